@@ -3,9 +3,7 @@ package e2e
 import (
 	"bytes"
 	"compress/gzip"
-	"crypto/sha512"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -21,31 +19,6 @@ func codeBlock(page, language string) string {
 	_, text, _ := strings.Cut(page, "```"+language+"\n")
 	text, _, _ = strings.Cut(text, "```")
 	return text
-}
-
-func TestDocs_pythonAndJavaScriptExamplesPrintTheHash(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	page := pageText(t, "../../web/docs/clients.md")
-	n := start(t, t.TempDir(), nil)
-	const data = "data=\x00\xff" // neither a form nor text
-	sum := sha512.Sum512([]byte(data))
-	for range 1000 - 1 {
-		sum = sha512.Sum512(sum[:])
-	}
-	for _, example := range []struct{ language, interpreter, file string }{{"python", "python3", "submit.py"}, {"js", "node", "submit.mjs"}} {
-		t.Run(example.language, func(t *testing.T) {
-			if _, err := exec.LookPath(example.interpreter); err != nil {
-				t.Skip(err)
-			}
-			source := strings.ReplaceAll(codeBlock(page, example.language), "127.0.0.1:5000", n.addr)
-			p := launch(t, example.file, example.interpreter, inputFile(t, example.file, source), inputFile(t, "input", data))
-			if exit, want := p.wait(downTimeout), fmt.Sprintf("%x\n", sum); exit != 0 || p.out.String() != want {
-				t.Errorf("exit code %d, stdout %q, want 0 and %q\n%s", exit, p.out.String(), want, p.log.String())
-			}
-		})
-	}
-	n.stop()
 }
 
 // The test builds the program in go-client.md as a separate module and runs it.

@@ -118,6 +118,19 @@ func TestDocs_readmeListsEveryPage(t *testing.T) {
 // block is what stands in a page to be run, with the comment before it.
 var block = regexp.MustCompile("(?s)(<!-- not run: ([^>]*) -->\n+)?```sh\n(.*?)```")
 
+// sourceBlock matches a block of code whose first line is a comment with its file name.
+var sourceBlock = regexp.MustCompile("(?s)```(?:python|js)\n((?:#|//) (\\w+\\.\\w+)\n.*?)```")
+
+// sourceFiles returns the files that a page asks its reader to save, by name.
+func sourceFiles(t *testing.T, page string) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	for _, m := range sourceBlock.FindAllStringSubmatch(pageText(t, page), -1) {
+		files[m[2]] = m[1]
+	}
+	return files
+}
+
 // serving matches a line that runs until it is ended.
 var serving = regexp.MustCompile(`^(\./workmanager|workmanager|go run \.) (node|worker|dashboard)\b`)
 
@@ -154,7 +167,7 @@ some_worker() { # as soon as there is one
 	done
 	return 1
 }
-finish() { [ -z "$pids" ] || kill $pids 2>/dev/null || true; wait; pids=; }
+finish() { [ -z "$pids" ] || { kill $pids 2>/dev/null || true; wait $pids || true; }; pids=; }
 trap finish EXIT
 n=0 pids=
 `)
@@ -201,7 +214,7 @@ n=0 pids=
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
-var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "clients.md", "glossary.md", "go-client.md", "guarantees.md", "limits.md", "performance.md"}
+var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "glossary.md", "go-client.md", "guarantees.md", "limits.md", "performance.md"}
 
 // TestDocs_commands runs every command of every page, in a network of its own,
 // where 10.0.0.1 and 10.0.0.2 are this machine. What says that it is not run says
@@ -225,6 +238,10 @@ func TestDocs_commands(t *testing.T) {
 				return
 			}
 			dir := t.TempDir()
+			for name, source := range sourceFiles(t, page) {
+				need(t, false, interpreters[filepath.Ext(name)])
+				writeText(t, filepath.Join(dir, name), source)
+			}
 			text = strings.Replace(text, "n=0 pids=\n", "n=0 pids=\nserve './workmanager node'\n", 1) // pages are for whoever has one
 			for _, err := range []error{
 				os.WriteFile(filepath.Join(dir, "README.md"), []byte(readme), 0o600),

@@ -1,0 +1,164 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// gallery is the API that the application of applications.md calls. It answers 429 to the first
+// three requests for a photo, which is more than the default retries. It ignores idempotency keys,
+// so that a repeated side effect shows.
+type gallery struct {
+	mu        sync.Mutex // guards the maps
+	requests  map[string]int
+	published map[string][]string // the thumbnails, by photo
+
+	hold sync.RWMutex // locked to delay the responses to accepted photos
+}
+
+func (g *gallery) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	photo := strings.TrimPrefix(r.URL.Path, "/")
+	thumbnail, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	if !g.accept(photo, string(thumbnail)) {
+		w.Header().Set("Retry-After", "1")
+		w.WriteHeader(http.StatusTooManyRequests)
+		return
+	}
+	g.hold.RLock()
+	defer g.hold.RUnlock()
+	w.WriteHeader(http.StatusCreated)
+}
+
+func (g *gallery) accept(photo, thumbnail string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.requests[photo]++
+	if g.requests[photo] <= 3 {
+		return false
+	}
+	g.published[photo] = append(g.published[photo], thumbnail)
+	return true
+}
+
+func (g *gallery) thumbnails(photo string) []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.published[photo]
+}
+
+// awaitPublished waits until the gallery has accepted n photos.
+func (g *gallery) awaitPublished(t *testing.T, n int) {
+	t.Helper()
+	poll(t, syncTimeout, fmt.Sprintf("the gallery has %d photos", n), func() string {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if len(g.published) < n {
+			return fmt.Sprintf("it has %d", len(g.published))
+		}
+		return ""
+	})
+}
+
+// The test runs the page's code, with other ports and with timeouts that suit a busy machine. While
+// photos are being published, it kills a node, replaces the worker and restarts the web server.
+// TestDocs_commands runs the page's commands.
+func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, false, "python3")
+	p := newPair(t, "--workers", "0")
+	g := &gallery{requests: map[string]int{}, published: map[string][]string{}}
+	galleryServer := httptest.NewServer(g)
+	t.Cleanup(galleryServer.Close)
+	site := &node{addr: freeAddr(t), http: &http.Client{}}
+
+	dir := t.TempDir()
+	_, port, _ := strings.Cut(site.addr, ":")
+	adapt := strings.NewReplacer("8000", port, "http://127.0.0.1:8001", galleryServer.URL, "timeout=20", "timeout=600", "timeout=25", "timeout=600")
+	for name, source := range sourceFiles(t, "../../web/docs/applications.md") {
+		writeText(t, filepath.Join(dir, name), adapt.Replace(source))
+	}
+	writeText(t, filepath.Join(dir, "workmanager.py"), string(p.a.must(http.StatusOK, "GET", "/clients/workmanager.py", nil).body))
+	python := func(args ...string) *process {
+		return launchBy(t, func(cmd *exec.Cmd) error {
+			cmd.Dir = dir
+			cmd.Env = append(cmd.Env, p.nodeVariable())
+			return startHere(cmd)
+		}, strings.Join(args, " "), append([]string{"python3"}, args...)...)
+	}
+	awaitStatus := func(photo, want string) {
+		t.Helper()
+		poll(t, syncTimeout, "the user sees "+want, func() string {
+			if r, err := site.ask("GET", "/photos/"+photo, nil); err != nil || string(r.body) != want+"\n" {
+				return fmt.Sprint(r, err)
+			}
+			return ""
+		})
+	}
+	upload := func(image string) string {
+		return strings.TrimSpace(string(site.must(http.StatusAccepted, "POST", "/photos", strings.NewReader(image)).body))
+	}
+	want := map[string]string{} // the thumbnails, by photo
+	uploadPhotos := func(n int) {
+		for range n {
+			pixel := fmt.Sprintf("%03d", len(want))
+			want[upload("P6 640 480 255\n"+strings.Repeat(pixel, 640*480))] = "P6 64 48 255\n" + strings.Repeat(pixel, 64*48)
+		}
+	}
+
+	site.process = python("app.py")
+	python("worker.py", "thumbnail")
+	old := python("worker.py", "publish")
+	awaitStatus("none", "no such photo")
+	p.a.must(http.StatusOK, "PUT", "/v1/kinds/publish/limit", strings.NewReader(`{"concurrency": 3, "rate": "20/1s"}`), "Content-Type", "application/json")
+	awaitStatus(upload("not an image"), "thumbnail failed: this is not a PPM image")
+
+	// Three photos have reached the gallery, and their handlers wait for its response.
+	g.hold.Lock()
+	respond := sync.OnceFunc(g.hold.Unlock)
+	defer respond()
+	uploadPhotos(6)
+	g.awaitPublished(t, 3)
+	p.awaitRedundant()
+	p.a.kill()
+	uploadPhotos(3)
+
+	python("worker.py", "publish")
+	old.signal(syscall.SIGTERM)
+	old.awaitText("for 3 running jobs")
+	site.kill()
+	respond()
+	old.mustSucceed()
+	g.awaitPublished(t, len(want))
+
+	site.process = python("app.py")
+	for photo, thumbnail := range want {
+		awaitStatus(photo, "published")
+		if got := g.thumbnails(photo); len(got) != 1 || got[0] != thumbnail {
+			t.Errorf("photo %s was published as %.20q, want once as %.20q", photo, got, thumbnail)
+		}
+	}
+	awaitStatus(upload("P6 2 2 255\n"), "thumbnail failed: the image is incomplete")
+
+	python("schedule.py").mustSucceed()
+	python("schedule.py").mustSucceed()
+	var reports api.JobList
+	decode(t, p.b.must(http.StatusOK, "GET", "/v1/jobs?kind=report&state=queued", nil), &reports)
+	if n := len(reports.Jobs); n != 3 && n != 4 { // 4 if a new hour has begun
+		t.Errorf("two runs of schedule.py queued %d jobs, want 3", n)
+	}
+}
