@@ -20,7 +20,7 @@ import (
 	"workmanager/web/client"
 )
 
-// The variables that tell a program which job it executes.
+// These variables identify the job of a program.
 const (
 	JobIDVariable      = "WORKMANAGER_JOB_ID"
 	JobAttemptVariable = "WORKMANAGER_JOB_ATTEMPT"

@@ -47,7 +47,7 @@ func (k Kind) RunsClientCommand() bool { return k.Command == "" }
 
 // Options are the optional settings of a program worker.
 type Options struct {
-	// ShutdownTimeout is how long running programs may continue after the worker was told to stop.
+	// ShutdownTimeout is how long running programs may continue after the worker has stopped leasing.
 	ShutdownTimeout time.Duration
 	// AllowArgs passes a job's arguments to a Kind's Command as "$@".
 	AllowArgs bool

@@ -145,7 +145,7 @@ func TestFlags(t *testing.T) {
 				want = "WORKMANAGER_INIT_NODE" // WORKMANAGER_NODE has URLs
 			}
 			variables := []string{want}
-			if isFilterFlag(f) || (name == runName || name == dashboardName) && !slices.Contains([]string{"node", "token", "ca"}, long) {
+			if hasNoVariable(f) || (name == runName || name == dashboardName) && !slices.Contains([]string{"node", "token", "ca"}, long) {
 				variables = nil // run and dashboard ignore the variables of nodes
 			}
 			if got := f.(cli.DocGenerationFlag).GetEnvVars(); !slices.Equal(got, variables) {

@@ -117,7 +117,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		"run":  {"", exitUsage},                                                                                                 // what follows "--" is the command
 		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", exitNotFound}, "dashboard": {"--listen " + addr, exitFailed}, // a busy port
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
-		"queue": {"nothing", exitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0},
+		"queue": {"nothing", exitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
 		"job": {"nothing", exitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, exitFailed}, "job input": {id, exitFailed}, "job stderr": {id, exitFailed}, "job logs": {id, exitFailed}, // it is a chain
 
 		"status": {"", 0}, "verify": {id + " file", 0},

@@ -78,7 +78,8 @@ func readSchedule(t *jobs.Task, j *api.Job) {
 	case "":
 		t.RunAt = *j.RunAt
 	case "scheduled":
-		t.Phase, t.Due, t.RunAt = jobs.Scheduled, *j.RunAt, *j.RunAt
+		t.Phase, t.Due = jobs.Scheduled, *j.RunAt
+		t.RunAt = t.Due
 	default:
 		t.Phase, t.Due = jobs.Paused, *j.RunAt
 		t.Snoozed = j.Delayed == "snoozed"

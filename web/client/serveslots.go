@@ -22,7 +22,7 @@ const (
 // concurrent use, but only one goroutine may call awaitDemand.
 type poolSlots struct {
 	busy chan struct{} // has an element for each running job
-	wake chan struct{} // tells awaitDemand to look again
+	wake chan struct{} // wakes awaitDemand
 
 	mu         sync.Mutex    // guards the rest
 	unfinished int           // jobs that run or wait for a slot
