@@ -9,3 +9,6 @@ func (s *Server) Patterns() []string {
 	}
 	return p
 }
+
+// QueryParams returns the query parameters that a route accepts without a warning or an error.
+func QueryParams(pattern string) []string { return queryRules[pattern].names }

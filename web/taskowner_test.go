@@ -57,6 +57,21 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			}
 		}
 	}
+	// The key of alice's job gives bob a job of his own.
+	sameKey := func(t *testing.T, method, path string) {
+		path = strings.Replace(path, "{kind}", "keyed", 1) + "?delay=1h"
+		if strings.Contains(path, "/run") {
+			path += "&wait=0"
+		}
+		locations := map[string]bool{}
+		for _, who := range []string{"alice", "bob"} {
+			_, head, _ := o.ask(who, method, path, "input", api.HeaderIdempotencyKey, "shared")
+			locations[head.Get("Location")] = true
+		}
+		if len(locations) != 2 || locations[""] {
+			t.Errorf("alice and bob get the jobs %v", locations)
+		}
+	}
 	rules := map[string]func(t *testing.T, method, path string){
 		"POST /v1/work/{kind}": func(t *testing.T, method, path string) {
 			leased()
@@ -71,6 +86,18 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			}
 			if status, body := o.do("alice", method, path, ""); status != http.StatusOK {
 				t.Errorf("alice gets %d %s, want a job of hers", status, body)
+			}
+		},
+		"POST /v1/kinds/{kind}/jobs": sameKey,
+		"POST /v1/kinds/{kind}/run":  sameKey,
+		"GET /v1/kinds/{kind}/limit": func(*testing.T, string, string) {}, // a limit is not about anybody's jobs
+		"GET /v1/ended": func(t *testing.T, method, path string) {
+			id := o.id(o.do("alice", "POST", "/v1/kinds/ended/jobs", "alice's input"))
+			o.must("alice", "DELETE", "/v1/jobs/"+id, "")
+			for who, want := range map[string]bool{"alice": true, "operator": true, "bob": false} {
+				if _, body := o.must(who, method, path, ""); strings.Contains(body, id) != want {
+					t.Errorf("the feed of %s: %s", who, body)
+				}
 			}
 		},
 		"HEAD /v1/contents/{sha512}": contents,
