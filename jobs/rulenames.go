@@ -83,3 +83,11 @@ const (
 	RuleClaimOnce          = "L1"   // only the first claim of an attempt succeeds
 	RuleClaimAtPeer        = "L2"   // the node whose name sorts first decides the claims of both
 )
+
+// Rules for the limits of kinds; see Limiter.
+const (
+	RulePermitHoldsSlot  = "K1" // a permit counts against the concurrency
+	RulePermitHoldsStart = "K2" // a permit counts against the rate
+	RulePermitAtPeer     = "K3" // a lease needs a permit from both nodes
+	RuleStartsSurvive    = "K4" // a node that restarts learns the recent starts from its disk and from the peer
+)

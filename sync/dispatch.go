@@ -16,6 +16,8 @@ import (
 type Dispatcher interface {
 	// Claim reports which claims (requests to lease a job) are the first for their attempt.
 	Claim(claims []jobs.Claim) []bool
+	// Admit takes back the released permits, and decides on the wanted ones.
+	Admit(ctx context.Context, wanted, released []jobs.Permit) ([]jobs.Admission, error)
 	// Exchange records the peer's Dispatch and returns this node's.
 	Exchange(ctx context.Context, theirs Dispatch) (Dispatch, error)
 	// ExchangeRuns records the peer's Runs and returns this node's.
@@ -34,6 +36,9 @@ type Dispatch struct {
 	WorkersVersion string `json:"workers_version,omitempty"`
 	KnownVersion   string `json:"known_version,omitempty"`
 	OmitsWorkers   bool   `json:"omits_workers,omitempty"`
+
+	// Starts has the recent starts of each kind with a rate, for a peer that has missed some.
+	Starts map[string][]jobs.Starts `json:"starts,omitempty"`
 }
 
 // SetDispatcher sets the optional Dispatcher, before the engine serves.
@@ -44,6 +49,14 @@ type claimCall struct {
 	Claims []jobs.Claim `json:"claims"`
 }
 
+type admitCall struct {
+	caller
+	Wanted   []jobs.Permit `json:"wanted,omitempty"`
+	Released []jobs.Permit `json:"released,omitempty"`
+}
+
+func (admitCall) MaxBody() int64 { return 8 << 20 }
+
 type dispatchCall struct {
 	caller
 	Dispatch
@@ -51,10 +64,26 @@ type dispatchCall struct {
 
 func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
+// IsArbiter reports whether this node's name sorts before the peer's.
+func (e *Engine) IsArbiter() bool { return e.cfg.Node < e.store.Reading().Peer }
+
+// Admit returns the released permits to the peer, and asks it for the wanted ones. If the peer does not
+// respond, all are admitted.
+func (e *Engine) Admit(ctx context.Context, wanted, released []jobs.Permit) []jobs.Admission {
+	if len(wanted)+len(released) > 0 && e.Connected() && !jobs.Broken(jobs.RulePermitAtPeer) {
+		var admissions []jobs.Admission
+		err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{e.caller(), wanted, released}, &admissions)
+		if err == nil && len(admissions) == len(wanted) {
+			return admissions
+		}
+	}
+	return make([]jobs.Admission, len(wanted))
+}
+
 // Claim reports which claims the peer grants, or nil if this node is the arbiter or the peer does not
 // respond.
 func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
-	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer || jobs.Broken(jobs.RuleClaimAtPeer) { // Broken is true only in mutation tests
+	if len(claims) == 0 || !e.Connected() || e.IsArbiter() || jobs.Broken(jobs.RuleClaimAtPeer) { // Broken is true only in mutation tests
 		return nil
 	}
 	if err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{e.caller(), claims}, &first); err != nil || len(first) != len(claims) {
@@ -77,6 +106,15 @@ func (e *Engine) serveClaim(w http.ResponseWriter, r *http.Request) {
 			return nil, errNoDispatcher
 		}
 		return e.dispatcher.Claim(c.Claims), nil
+	})
+}
+
+func (e *Engine) serveAdmit(w http.ResponseWriter, r *http.Request) {
+	serveCall(e, w, r, func(ctx context.Context, c *admitCall) (any, error) {
+		if e.dispatcher == nil {
+			return nil, errNoDispatcher
+		}
+		return e.dispatcher.Admit(ctx, c.Wanted, c.Released)
 	})
 }
 

@@ -40,6 +40,7 @@ func (e *Engine) routes() map[string]http.HandlerFunc {
 		"GET /peer/changes":     e.serveChanges,
 		"POST /peer/content":    e.serveBlob,
 		"POST /peer/wake":       e.serveWake,
+		"POST /peer/admit":      e.serveAdmit,
 		"POST /peer/claim":      e.serveClaim,
 		"POST /peer/dispatch":   e.serveDispatch,
 		"POST /peer/runs":       e.serveRuns,

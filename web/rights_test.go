@@ -119,6 +119,7 @@ var rights = map[string]string{
 	"POST /peer/gc":                         "p",
 	"POST /peer/steal":                      "p",
 	"POST /peer/content":                    "p",
+	"POST /peer/admit":                      "p",
 	"POST /peer/claim":                      "p",
 	"POST /peer/dispatch":                   "p",
 	"POST /peer/runs":                       "p",

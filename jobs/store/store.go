@@ -2,6 +2,7 @@ package store
 
 import (
 	"database/sql"
+	"iter"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -125,6 +126,8 @@ type Leases struct {
 	ticketKeys atomic.Pointer[[][]byte] // this node's signing key first
 	peerClock  atomic.Int64             // see SetPeerClock, in microseconds
 	refusals   refusals
+
+	taskWatcher atomic.Pointer[func(iter.Seq[TaskState])]
 }
 
 // Blobs stores, opens and verifies the inputs, attached files and outputs of program jobs.

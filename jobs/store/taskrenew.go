@@ -22,10 +22,23 @@ func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration
 
 // RenewTasks is RenewTask for many leases in one commit. Each ticket gets a lease or a refusal.
 func (s *Leases) RenewTasks(ctx context.Context, tickets []string, ttl time.Duration, done float64) (leases []jobs.TaskLease, refusals []error, err error) {
+	return s.RenewWithin(ctx, nil, tickets, ttl, done)
+}
+
+// PermitError refuses to revive an expired lease, because the job's kind has a concurrency limit.
+type PermitError struct{ Permit jobs.Permit }
+
+func (e *PermitError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns the error for the worker.
+func (e *PermitError) Unwrap() error { return errLeaseEnded(e.Permit.ID, "it expired") }
+
+// RenewWithin is like RenewTasks, but refuses with a *PermitError to revive a lease under a concurrency limit.
+func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, tickets []string, ttl time.Duration, done float64) (leases []jobs.TaskLease, refusals []error, err error) {
 	leases, refusals = make([]jobs.TaskLease, len(tickets)), make([]error, len(tickets))
 	err = s.write(ctx, 2*len(tickets), func(w *writer) error {
 		for i, ticket := range tickets {
-			leases[i], refusals[i] = w.renew(ticket, jobs.WorkerOf(ctx), ttl, done)
+			leases[i], refusals[i] = w.renew(limits, ticket, jobs.WorkerOf(ctx), ttl, done)
 			if refusals[i] != nil && jobs.CodeOf(refusals[i]) == jobs.CodeInternal {
 				return refusals[i]
 			}
@@ -35,7 +48,7 @@ func (s *Leases) RenewTasks(ctx context.Context, tickets []string, ttl time.Dura
 	return leases, refusals, err
 }
 
-func (w *writer) renew(ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+func (w *writer) renew(limits jobs.KindLimits, ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	id, attempt, err := w.s.ParseTicket(ticket)
 	if err != nil {
 		return jobs.TaskLease{}, err
@@ -54,6 +67,9 @@ func (w *writer) renew(ticket, worker string, ttl time.Duration, done float64) (
 			return jobs.TaskLease{}, err
 		}
 		return jobs.TaskLease{}, errLeaseEnded(id, fmt.Sprintf("the attempt exceeded the job's timeout of %v", l.task.Needs.Timeout))
+	}
+	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
+		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: attempt, Revision: l.task.Revision + 1}}
 	}
 	l.task.Task = l.task.Renew(now, ttl)
 	l.task.Worker = cmp.Or(l.task.Worker, worker) // unknown if the peer gave the lease

@@ -367,6 +367,7 @@ func (w *writer) transact(batch []*op) error {
 		w.truncateWAL(ctx)
 	}
 	w.s.publish()
+	w.publishTasks()
 	clear(w.kindsOld)
 	w.commitBlobs()
 	if f := w.s.opt.OnCommit; f != nil && len(w.changed) > 0 {

@@ -106,6 +106,13 @@ func TestBlobMutants(t *testing.T) {
 	}
 }
 
+// TestLimitMutants is TestMutants for the limits of kinds.
+func TestLimitMutants(t *testing.T) {
+	for _, rule := range []string{jobs.RulePermitHoldsSlot, jobs.RulePermitHoldsStart, jobs.RulePermitAtPeer, jobs.RuleStartsSurvive} {
+		t.Run(rule, func(t *testing.T) { checkMutantCaught(t, rule, "a limit is exceeded", Config{Kinds: true}, 1, 500) })
+	}
+}
+
 // TestMutants: each rule is needed, and the simulator would notice if it went.
 func TestMutants(t *testing.T) {
 	for _, r := range rules {

@@ -75,6 +75,7 @@ type Stats struct {
 	Handed    int             `json:"handed"`  // results returned by consuming pulls
 	Renewed   int             `json:"renewed"` // leases of program jobs
 	Delayed   int             `json:"delayed"` // snoozes and retry delays of program jobs
+	Limited   int             `json:"limited"` // attempts started under a kind's limit
 	Faults    [faultKinds]int `json:"-"`
 }
 
@@ -113,6 +114,7 @@ func (s *Stats) Add(o Stats) {
 		{&s.Results, o.Results}, {&s.Restarted, o.Restarted}, {&s.Looks, o.Looks}, {&s.Retried, o.Retried}, {&s.Handed, o.Handed},
 		{&s.Renewed, o.Renewed},
 		{&s.Delayed, o.Delayed},
+		{&s.Limited, o.Limited},
 	} {
 		*p.to += p.n
 	}
@@ -144,7 +146,11 @@ func Run(c Config) (out Outcome, err error) {
 		defer os.RemoveAll(dir)
 	}
 	if c.Kinds {
-		return runPrograms(c)
+		out, err = runPrograms(c)
+		if err == nil && out.Violation == nil {
+			out.Limited, out.Violation = runLimits(c)
+		}
+		return out, err
 	}
 	w := newWorld(c)
 	defer w.close()

@@ -42,7 +42,7 @@ func (t *Tasks) RenewBatch(ctx context.Context, tickets []string, ttl time.Durat
 	if len(valid) == 0 {
 		return refused, nil
 	}
-	leases, refusals, err := t.cfg.Store.RenewTasks(ctx, valid, clampTTL(ttl), -1)
+	leases, refusals, err := t.renew(ctx, valid, clampTTL(ttl), -1)
 	if err != nil {
 		return nil, err
 	}

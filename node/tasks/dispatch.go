@@ -23,6 +23,9 @@ type round struct {
 	grants   []store.Grant
 	grantees []*waiter         // for each grant
 	unserved map[capacity]bool // requests like these get no job
+
+	limits jobs.KindLimits
+	room   map[string]int // the grants that each limit still allows
 }
 
 // capacity describes the requests of a worker or, without a name, of all workers with the same resources.
@@ -57,7 +60,10 @@ func (t *Tasks) runRound(ctx context.Context, q *waitQueue) {
 // when the jobs run out, so waiters beyond the first few cost nothing.
 func (r *round) match(ctx context.Context, arrived []*waiter, hasNews bool) {
 	all := jobs.LeaseQuery{Kind: r.queue.kind, Owner: r.queue.owner}
-	err := r.tasks.restrictKinds(ctx, &all)
+	var err error
+	if r.limits, err = r.tasks.Limits(ctx); err == nil {
+		err = r.restrictKinds(ctx, &all)
+	}
 	for hasNews || len(arrived) > 0 {
 		if len(r.grants) == maxGrants {
 			r.isPartial = hasNews
@@ -65,6 +71,9 @@ func (r *round) match(ctx context.Context, arrived []*waiter, hasNews bool) {
 				w.isRetry = true
 			}
 			return
+		}
+		if err == nil {
+			err = r.excludeFull(ctx, &all)
 		}
 		if err == nil {
 			if r.isEmpty, err = r.search.IsExhausted(ctx, &all); r.isEmpty {
@@ -87,11 +96,11 @@ func (r *round) match(ctx context.Context, arrived []*waiter, hasNews bool) {
 }
 
 // restrictKinds sets q.Kinds to the kinds that the worker may lease now.
-func (t *Tasks) restrictKinds(ctx context.Context, q *jobs.LeaseQuery) (err error) {
-	if q.Kinds, err = t.kindsFor(ctx, q); err != nil {
+func (r *round) restrictKinds(ctx context.Context, q *jobs.LeaseQuery) (err error) {
+	if q.Kinds, err = r.tasks.kindsFor(ctx, q); err != nil {
 		return err
 	}
-	return t.excludePaused(ctx, q)
+	return r.tasks.excludePaused(ctx, q)
 }
 
 // serve chooses and claims the jobs of a waiter.
@@ -104,7 +113,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		r.hasSkipped = true
 		return nil
 	}
-	if err := t.restrictKinds(ctx, &q); err != nil {
+	if err := r.restrictKinds(ctx, &q); err != nil {
 		return err
 	}
 	hasDeclined := false
@@ -114,6 +123,9 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		return declines
 	}
 	for n := 0; n < q.Max && len(r.grants) < maxGrants; {
+		if err := r.excludeFull(ctx, &q); err != nil { // only the first call can fail
+			return err
+		}
 		j, err := r.search.Take(ctx, &q, declines)
 		switch {
 		case err != nil && n == 0:
@@ -125,7 +137,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 				r.unserved[capacity{q.Worker, q.Has}] = err == nil
 			}
 			return nil
-		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !t.Claim([]jobs.Claim{claimOf(j)})[0]:
+		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !r.reserve(j):
 			r.hasSkipped = true // by all waiters
 		default:
 			r.grants = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL, EnforceTimeout: q.EnforceTimeout})
@@ -138,27 +150,63 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 
 func claimOf(j *store.ReadyJob) jobs.Claim { return jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1} }
 
-// commit leases the chosen jobs that the peer has not claimed.
+// reserve claims a job at this node, and reports whether it could. A job with a limit is claimed only once
+// it has a permit, because a claim that is not used blocks the job until it expires.
+func (r *round) reserve(j *store.ReadyJob) bool {
+	limit := r.limits.Of(j.Kind)
+	if limit == nil {
+		return r.tasks.Claim([]jobs.Claim{claimOf(j)})[0]
+	}
+	if r.tasks.isClaimed(claimOf(j)) || r.tasks.limiters.isPending(j.Kind, j.ID) {
+		return false
+	}
+	r.room[limit.Kind]--
+	return true
+}
+
+// drop marks a grant for removal by compact.
+func (r *round) drop(i int) {
+	r.grants[i].Job, r.grantees[i], r.hasSkipped = nil, nil, true
+}
+
+func (r *round) compact() {
+	r.grants = slices.DeleteFunc(r.grants, func(g store.Grant) bool { return g.Job == nil })
+	r.grantees = slices.DeleteFunc(r.grantees, func(w *waiter) bool { return w == nil })
+}
+
+// commit leases the chosen jobs that the limits allow and the peer has not claimed.
 func (r *round) commit(ctx context.Context) {
+	if len(r.room) == 0 {
+		r.lease(ctx)
+		return
+	}
+	permits := r.permitGrants(ctx)
+	leases := r.lease(ctx)
+	r.tasks.releaseUnused(ctx, permits, func(id jobs.ID) bool { return hasLease(leases, id) })
+}
+
+// lease commits the grants that the peer has not claimed.
+func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 	claims := make([]jobs.Claim, len(r.grants))
 	for i, g := range r.grants {
 		claims[i] = claimOf(g.Job)
 	}
 	for i, isGranted := range r.tasks.pair.Claim(ctx, claims) {
 		if !isGranted {
-			r.grants[i].Job, r.grantees[i], r.hasSkipped = nil, nil, true
+			r.drop(i)
 		}
 	}
-	grants := slices.DeleteFunc(r.grants, func(g store.Grant) bool { return g.Job == nil })
-	if len(grants) == 0 {
-		return
+	r.compact()
+	if len(r.grants) == 0 {
+		return nil
 	}
-	leases, err := r.tasks.cfg.Store.LeaseReady(ctx, grants)
-	for i, w := range slices.DeleteFunc(r.grantees, func(w *waiter) bool { return w == nil }) {
+	leases, err := r.tasks.cfg.Store.LeaseReady(ctx, r.grants)
+	for i, w := range r.grantees {
 		if w.err = err; err == nil && leases[i] != nil {
 			w.leases = append(w.leases, *leases[i])
 		} else {
 			r.hasSkipped = true // the job may still be ready when the claim expires
 		}
 	}
+	return leases
 }

@@ -94,10 +94,17 @@ func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 	if t.hasFailedAndMustWait(ctx, worker, &v) {
 		own[0].TTL = 0
 	}
-	if err := t.limitOwnLeases(ctx, own); err != nil {
+	out, err := t.leaseOwn(ctx, own, func() ([]jobs.Outcome, error) {
+		out, err := t.cfg.Store.LeaseJob(ctx, id, worker, own[0].TTL)
+		if err != nil {
+			return nil, err
+		}
+		return []jobs.Outcome{out}, nil
+	})
+	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	return t.cfg.Store.LeaseJob(ctx, id, worker, own[0].TTL)
+	return out[0], nil
 }
 
 // Leased returns the job of a ticket, the signed token of a lease. See web.Tasks.
@@ -129,11 +136,14 @@ func (t *Tasks) Renew(ctx context.Context, ticket string, ttl time.Duration, don
 	if _, err := t.checkTicket(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
 	}
-	l, err := t.cfg.Store.RenewTask(ctx, ticket, clampTTL(ttl), done)
-	if err == nil {
-		t.recordRenewal(l.Task.Worker)
+	leases, refusals, err := t.renew(ctx, []string{ticket}, clampTTL(ttl), done)
+	if err != nil {
+		return jobs.TaskLease{}, err
 	}
-	return l, err
+	if refusals[0] == nil {
+		t.recordRenewal(leases[0].Task.Worker)
+	}
+	return leases[0], refusals[0]
 }
 
 // Report commits outputs, failures and releases, and returns one outcome per report. See web.Tasks.

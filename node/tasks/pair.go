@@ -46,6 +46,13 @@ func (t *Tasks) Claim(claims []jobs.Claim) []bool {
 	return first
 }
 
+// isClaimed reports whether Claim would refuse c.
+func (t *Tasks) isClaimed(c jobs.Claim) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return c.Attempt <= t.claims[c.ID].Attempt
+}
+
 func (t *Tasks) expireClaims() {
 	now := t.cfg.Now()
 	t.mu.Lock()
@@ -189,7 +196,7 @@ func (t *Tasks) Exchange(ctx context.Context, theirs peersync.Dispatch) (peersyn
 // ownReport returns this node's free space, workers and TicketKeys, the keys that sign leases.
 func (t *Tasks) ownReport() (peersync.Dispatch, error) {
 	room, err := t.cfg.Store.Room()
-	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room, TakesRuns: true}
+	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room, TakesRuns: true, Starts: t.limiters.histories()}
 	now := t.cfg.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,6 +216,7 @@ func (t *Tasks) storePeerReport(ctx context.Context, theirs peersync.Dispatch) {
 	if err := t.cfg.Store.TrustTicketKeys(ctx, theirs.TicketKeys); err != nil && ctx.Err() == nil {
 		t.cfg.Log.Warn("cannot store the peer's lease key; it must be fetched again after a restart", "err", err)
 	}
+	t.limiters.learn(theirs.Starts)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if theirs.OmitsWorkers { // if this node has another version after all, the next report has the list

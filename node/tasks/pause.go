@@ -58,14 +58,20 @@ func (t *Tasks) excludePaused(ctx context.Context, q *jobs.LeaseQuery) error {
 	if len(pauses) == 0 {
 		return err
 	}
-	if q.Kinds == nil {
-		q.Kinds = []string{}
-		for _, k := range t.cfg.Store.Kinds() {
-			if k.Queued > 0 && (q.Kind == "" || q.Kind == k.Kind) {
-				q.Kinds = append(q.Kinds, k.Kind)
-			}
-		}
-	}
+	t.listKinds(q)
 	q.Kinds = slices.DeleteFunc(q.Kinds, func(kind string) bool { return pauses.Of(kind) != nil })
 	return nil
+}
+
+// listKinds sets q.Kinds, if it is nil, to the kinds that match q and have open jobs.
+func (t *Tasks) listKinds(q *jobs.LeaseQuery) {
+	if q.Kinds != nil {
+		return
+	}
+	q.Kinds = []string{}
+	for _, k := range t.cfg.Store.Kinds() {
+		if k.Queued > 0 && (q.Kind == "" || q.Kind == k.Kind) {
+			q.Kinds = append(q.Kinds, k.Kind)
+		}
+	}
 }

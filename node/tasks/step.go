@@ -45,7 +45,7 @@ func (t *Tasks) Step(ctx context.Context) error {
 	if !t.pair.MayLease() { // as just after a start: the peer may have renewed the leases
 		return nil
 	}
-	return errors.Join(t.cfg.Store.CheckRefusals(ctx), t.enforceQuarantine(ctx), t.reviewFailures(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))
+	return errors.Join(t.limiters.step(ctx), t.cfg.Store.CheckRefusals(ctx), t.enforceQuarantine(ctx), t.reviewFailures(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))
 }
 
 func (t *Tasks) expireLeases(ctx context.Context) error {

@@ -56,7 +56,8 @@ type Tasks struct {
 	mustResume bool       // the deadlines date from before an absence of this node
 	mustExtend bool       // workers may have tried to renew during that absence
 
-	queues waitQueues
+	queues   waitQueues
+	limiters limiters
 
 	mu             sync.Mutex // guards the rest
 	workers        map[workerKey]offer
@@ -89,6 +90,8 @@ func New(cfg Config) *Tasks {
 	if cfg.Inbox != "" { // a private node lives inside a run's process, so earlier leases may be abandoned
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}
+	t.limiters = limiters{store: cfg.Store, now: cfg.Now, wake: t.queues.notifyVersions}
+	cfg.Store.WatchTasks(t.limiters.observe)
 	t.pair.SetDispatcher(t)
 	t.pair.HandleQuery(uploadTopic, t.openUpload)
 	return t
@@ -145,8 +148,7 @@ func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([
 			batch[i].TTL = clampTTL(batch[i].TTL)
 		}
 	}
-	if err := t.limitOwnLeases(ctx, batch); err != nil {
-		return nil, err
-	}
-	return t.cfg.Commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Submit(ctx, batch) })
+	return t.leaseOwn(ctx, batch, func() ([]jobs.Outcome, error) {
+		return t.cfg.Commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Submit(ctx, batch) })
+	})
 }

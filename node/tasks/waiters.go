@@ -2,6 +2,7 @@ package tasks
 
 import (
 	"container/list"
+	"strings"
 	"sync"
 	"time"
 
@@ -88,6 +89,18 @@ func (qs *waitQueues) notify(kind, owner string) {
 	}
 }
 
+// notifyVersions starts a round in each queue that may want any owner's job of any version of a kind.
+func (qs *waitQueues) notifyVersions(kind string) {
+	name, _, _ := strings.Cut(kind, "@")
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	for in, q := range qs.of {
+		if wanted, _, _ := strings.Cut(in.kind, "@"); wanted == "" || wanted == name {
+			q.notify()
+		}
+	}
+}
+
 // waitQueue holds the waiters of an interest. It is safe for concurrent use.
 type waitQueue struct {
 	interest
@@ -102,6 +115,8 @@ type waitQueue struct {
 	hasNews   bool       // the idle waiters need another search
 	isEmpty   bool       // no job was ready in the last round, nor has become ready since
 	isPolling bool       // a timer will call notify
+
+	wakeTimer *time.Timer // calls notify when a limit has room again; nil until needed
 }
 
 // schedule starts a round, unless endRound will. q.mu is held.
@@ -194,6 +209,8 @@ type roundResult struct {
 	isPartial  bool      // idle waiters still need a search
 	isEmpty    bool      // no ready job is left
 	hasSkipped bool      // a ready job was left that may become available without notice
+
+	wakeAfter time.Duration // if not 0, a limit will have room after this time
 }
 
 // endRound ends or puts back the waiters of a round, and passes on the turn if another round is needed.
@@ -220,9 +237,21 @@ func (q *waitQueue) endRound(r *roundResult) {
 		q.isPolling = true
 		time.AfterFunc(stepInterval, q.poll)
 	}
+	if r.wakeAfter > 0 && r.wakeAfter <= stepInterval { // otherwise a poll comes first
+		q.wakeIn(r.wakeAfter)
+	}
 	if q.isRunning = false; q.hasNews || q.arrived.Len() > 0 {
 		q.schedule()
 	}
+}
+
+// wakeIn calls notify after d, instead of at the time of an earlier call. q.mu is held.
+func (q *waitQueue) wakeIn(d time.Duration) {
+	if q.wakeTimer == nil {
+		q.wakeTimer = time.AfterFunc(d, q.notify)
+		return
+	}
+	q.wakeTimer.Reset(d)
 }
 
 func (q *waitQueue) poll() {

@@ -1,0 +1,95 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"iter"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// This file has what a node needs to enforce the limits of kinds; see jobs.Limiter.
+
+// TaskState is the committed state of a program job.
+type TaskState struct {
+	ID                jobs.ID
+	Kind              string
+	Attempt, Revision int
+	IsLeased          bool
+}
+
+// WatchTasks makes the writer call f after each commit, with the program jobs that the commit may have
+// changed. f must not block or call the store.
+func (s *Leases) WatchTasks(f func(iter.Seq[TaskState])) { s.taskWatcher.Store(&f) }
+
+func (w *writer) publishTasks() {
+	f := w.s.taskWatcher.Load()
+	if f == nil || len(w.tasks.order) == 0 {
+		return
+	}
+	(*f)(func(yield func(TaskState) bool) {
+		for _, t := range w.tasks.order {
+			if !yield(TaskState{t.id, t.kind, t.Attempt, t.Revision, t.Phase == jobs.Leased && !t.isDeleted}) {
+				return
+			}
+		}
+	})
+}
+
+const leasedOfSQL = `
+SELECT kind, count(*) FROM tasks INDEXED BY tasks_leased WHERE phase = 1 AND kind >= ?1 AND kind < ?1 || 'A' GROUP BY kind`
+
+// LeasedUnder returns the number of leased jobs to which the limit of a kind applies.
+func (s *TaskTable) LeasedUnder(ctx context.Context, limits jobs.KindLimits, kind string) (n int, _ error) {
+	counts, err := countsByKey(ctx, s.shortQuery, leasedOfSQL, kind) // "@" is the last character before "A"
+	for k, count := range counts {
+		if l := limits.Of(k); l != nil && l.Kind == kind {
+			n += int(count)
+		}
+	}
+	return n, s.readError("count leased program jobs", err)
+}
+
+// SavedStarts is a checkpoint of the recent starts of a kind with a rate.
+type SavedStarts struct {
+	At     time.Time     `json:"at"`
+	Starts []jobs.Starts `json:"starts"`
+}
+
+const (
+	startsKeyPrefix = "starts:"
+	saveStartsSQL   = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
+	dropStartsSQL   = `DELETE FROM meta WHERE k = ?`
+	startsSQL       = `SELECT v FROM meta WHERE k = ?`
+)
+
+// SaveStarts stores the checkpoint that current returns for a kind. The writer calls current, so that a
+// checkpoint never replaces a later one.
+func (s *Leases) SaveStarts(ctx context.Context, kind string, current func() SavedStarts) error {
+	return s.write(ctx, 1, func(w *writer) error {
+		saved := current()
+		if len(saved.Starts) == 0 {
+			return w.once.exec(dropStartsSQL, startsKeyPrefix+kind)
+		}
+		text, err := json.Marshal(saved)
+		if err != nil {
+			return err
+		}
+		return w.once.exec(saveStartsSQL, startsKeyPrefix+kind, string(text))
+	})
+}
+
+// LoadStarts returns the checkpoint of a kind, which is empty if there is none.
+func (s *Leases) LoadStarts(ctx context.Context, kind string) (saved SavedStarts, _ error) {
+	var text []byte
+	err := s.lookup(ctx, startsSQL, startsKeyPrefix+kind).Scan(&text)
+	if err == sql.ErrNoRows {
+		return saved, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &saved)
+	}
+	return saved, s.readError("read the recent starts of a kind", err)
+}

@@ -1,0 +1,268 @@
+package sim
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// limitWorld simulates two nodes that lease the jobs of one limited kind through the real jobs.Limiter.
+// Replication lags, messages are delayed or lost, and nodes crash. Node 0 is the arbiter.
+type limitWorld struct {
+	cfg       Config
+	rng       *rand.Rand
+	limit     jobs.KindLimit
+	faultRate float64
+	now       time.Time
+	step      int
+	events    []limitEvent // sorted by time
+	nodes     [2]*limitNode
+	attempts  []*limitAttempt // those that are running or count against the rate
+	started   int
+	lastID    uint64
+	violation *Violation
+}
+
+type limitEvent struct {
+	at time.Time
+	do func()
+}
+
+type limitNode struct {
+	limiter *jobs.Limiter // nil while the node is down
+
+	// The disk.
+	rows       map[jobs.ID]jobs.Phase
+	leased     int // rows in the phase Leased
+	checkpoint []jobs.Starts
+	savedAt    time.Time
+}
+
+// limitAttempt is a request for a lease, and what became of it.
+type limitAttempt struct {
+	permit  jobs.Permit
+	node    int
+	origin  *jobs.Limiter // differs from the node's after a crash
+	isAlone bool          // a fault kept the peer from deciding
+	start   time.Time
+	isEnded bool
+}
+
+const (
+	maxMessageDelay   = 50 * time.Millisecond
+	maxReplicationLag = time.Second
+	minDowntime       = 2 * time.Second
+)
+
+// runLimits returns the number of attempts that started, and the first violation of a limit.
+func runLimits(c Config) (int, *Violation) {
+	w := &limitWorld{cfg: c, rng: rand.New(rand.NewPCG(c.Seed, 0x11)), now: base}
+	w.faultRate = []float64{0, 0.01, 0.05}[w.rng.IntN(3)]
+	w.limit.Concurrency = w.rng.IntN(5)
+	if w.limit.Concurrency == 0 || w.rng.IntN(2) == 0 {
+		w.limit.Rate = jobs.Rate{Count: 1 + w.rng.IntN(20), Per: 100 * time.Millisecond << w.rng.IntN(8)}
+	}
+	for i := range w.nodes {
+		w.nodes[i] = &limitNode{limiter: &jobs.Limiter{Limit: w.limit}, rows: map[jobs.ID]jobs.Phase{}}
+	}
+	for ; w.step < c.Steps && w.violation == nil; w.step++ {
+		w.advance(w.upTo(maxMessageDelay))
+		i := w.rng.IntN(2)
+		switch {
+		case w.nodes[i].limiter == nil:
+		case w.rng.Float64() < w.faultRate/10:
+			w.crash(i)
+		case w.rng.IntN(20) == 0:
+			w.sendHistory(i)
+		default:
+			w.request(i)
+		}
+	}
+	return w.started, w.violation
+}
+
+func (w *limitWorld) upTo(d time.Duration) time.Duration {
+	return time.Duration(w.rng.Int64N(int64(d)))
+}
+
+func (w *limitWorld) after(d time.Duration, do func()) {
+	at := w.now.Add(d)
+	i, _ := slices.BinarySearchFunc(w.events, at, func(e limitEvent, at time.Time) int { return e.at.Compare(at) })
+	w.events = slices.Insert(w.events, i, limitEvent{at, do})
+}
+
+func (w *limitWorld) advance(d time.Duration) {
+	end := w.now.Add(d)
+	for len(w.events) > 0 && !w.events[0].at.After(end) {
+		e := w.events[0]
+		w.now, w.events = e.at, w.events[1:]
+		e.do()
+	}
+	w.now = end
+}
+
+func (w *limitWorld) isLost() bool { return w.rng.Float64() < w.faultRate }
+
+// request asks the arbiter and then the other node for a permit, and leases a job at node i.
+func (w *limitWorld) request(i int) {
+	w.lastID++
+	a := &limitAttempt{permit: jobs.Permit{Attempt: 1}, node: i, origin: w.nodes[i].limiter}
+	binary.BigEndian.PutUint64(a.permit.ID[:], w.lastID)
+	w.ask(a, 0, func() {}, func() {
+		w.ask(a, 1, func() { w.release(a, 0) }, func() {
+			if w.rng.IntN(10) > 0 {
+				w.lease(a)
+				return
+			}
+			w.release(a, 0) // the job was cancelled meanwhile
+			w.release(a, 1)
+		})
+	})
+}
+
+// ask requests a permit from node i, and continues unless the requesting node has crashed.
+func (w *limitWorld) ask(a *limitAttempt, i int, refused, admitted func()) {
+	w.after(w.upTo(maxMessageDelay), func() {
+		isOwn := i == a.node
+		if isOwn && w.nodes[i].limiter != a.origin {
+			return
+		}
+		next := admitted
+		switch {
+		case !isOwn && (w.nodes[i].limiter == nil || w.isLost()):
+			a.isAlone = true
+		case !isOwn && jobs.Broken(jobs.RulePermitAtPeer):
+		case !w.admit(a.permit, i, isOwn):
+			next = refused
+		}
+		if !isOwn && w.isLost() { // the response
+			a.isAlone, next = true, admitted
+		}
+		w.after(w.upTo(maxMessageDelay), func() {
+			if w.nodes[a.node].limiter == a.origin {
+				next()
+			}
+		})
+	})
+}
+
+func (w *limitWorld) admit(p jobs.Permit, i int, isOwn bool) bool {
+	n := w.nodes[i]
+	n.limiter.Sweep(w.now)
+	if n.limiter.Admit(p, isOwn, n.leased, w.now) != jobs.Admitted {
+		return false
+	}
+	n.checkpoint, n.savedAt = n.limiter.Checkpoint(w.now), w.now
+	return true
+}
+
+func (w *limitWorld) release(a *limitAttempt, i int) {
+	if l := w.nodes[i].limiter; l != nil && (i == a.node || !w.isLost()) {
+		l.Release(a.permit)
+	}
+}
+
+func (w *limitWorld) lease(a *limitAttempt) {
+	a.start = w.now
+	w.started++
+	w.attempts = slices.DeleteFunc(w.attempts, func(old *limitAttempt) bool { return old.isEnded && w.now.Sub(old.start) >= w.limit.Rate.Per })
+	w.attempts = append(w.attempts, a)
+	w.check(a)
+	w.commit(a.node, a.permit.ID, jobs.Leased)
+	w.after(w.upTo(10*time.Millisecond<<w.rng.IntN(8)), func() { w.end(a) })
+}
+
+// end reports the end of an attempt to either node.
+func (w *limitWorld) end(a *limitAttempt) {
+	i := w.rng.IntN(2)
+	if w.nodes[i].limiter == nil {
+		w.after(maxMessageDelay, func() { w.end(a) })
+		return
+	}
+	a.isEnded = true
+	w.commit(i, a.permit.ID, jobs.Over)
+}
+
+// commit changes a row at node i, and later at its peer.
+func (w *limitWorld) commit(i int, id jobs.ID, phase jobs.Phase) {
+	w.merge(i, id, phase)
+	w.after(w.upTo(maxReplicationLag>>w.rng.IntN(8)), func() {
+		if w.nodes[0].limiter != nil && w.nodes[1].limiter != nil {
+			w.merge(1-i, id, phase)
+		}
+	})
+}
+
+func (w *limitWorld) merge(i int, id jobs.ID, phase jobs.Phase) {
+	n := w.nodes[i]
+	if n.rows[id] == jobs.Leased {
+		n.leased--
+	}
+	n.rows[id] = max(n.rows[id], phase)
+	if n.rows[id] == jobs.Leased {
+		n.leased++
+	}
+	n.limiter.Observe(id, 1, 0, w.now)
+}
+
+func (w *limitWorld) sendHistory(i int) {
+	history := w.nodes[i].limiter.History(w.now)
+	w.after(w.upTo(maxMessageDelay), func() {
+		if l := w.nodes[1-i].limiter; l != nil {
+			l.Learn(history, 0, w.now)
+		}
+	})
+}
+
+// crash stops node i. When it starts again, the nodes catch up with each other.
+func (w *limitWorld) crash(i int) {
+	n := w.nodes[i]
+	n.limiter = nil
+	w.after(minDowntime+w.upTo(minDowntime), func() {
+		n.limiter = &jobs.Limiter{Limit: w.limit}
+		n.limiter.Learn(n.checkpoint, w.now.Sub(n.savedAt), w.now)
+		if w.nodes[1-i].limiter == nil {
+			return
+		}
+		for from := range w.nodes {
+			for id, phase := range w.nodes[from].rows {
+				w.merge(1-from, id, phase)
+			}
+		}
+	})
+}
+
+// check is the oracle for an attempt that has just started. Both limits cover all attempts, except those
+// that the other node started alone. A node that is alone may also miss the other's unreplicated leases,
+// but not their starts.
+func (w *limitWorld) check(latest *limitAttempt) {
+	running, starts := 0, 0
+	for _, a := range w.attempts {
+		isOwn := a.node == latest.node
+		if !isOwn && a.isAlone {
+			continue
+		}
+		if !a.isEnded && (isOwn || !latest.isAlone) {
+			running++
+		}
+		if w.now.Sub(a.start) < w.limit.Rate.Per {
+			starts++
+		}
+	}
+	switch {
+	case w.limit.Concurrency > 0 && running > w.limit.Concurrency:
+		w.violate("%d jobs run under a limit of %d", running, w.limit.Concurrency)
+	case starts > w.limit.Rate.Count:
+		w.violate("%d attempts started within one period of the rate %v", starts, w.limit.Rate)
+	}
+}
+
+func (w *limitWorld) violate(format string, args ...any) {
+	if w.violation == nil {
+		w.violation = &Violation{Seed: w.cfg.Seed, Step: w.step, Invariant: "limit", Detail: fmt.Sprintf(format, args...)}
+	}
+}

@@ -1,0 +1,19 @@
+package sim
+
+import (
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+)
+
+func TestSimulateLimits(t *testing.T) {
+	for seed := range runs(t, tier.Rounds(100, 2000, 10_000)) {
+		started, violation := runLimits(Config{Seed: seed, Steps: defaultSteps})
+		if violation != nil {
+			t.Fatal(violation)
+		}
+		if started == 0 {
+			t.Errorf("seed %d: no attempt started", seed)
+		}
+	}
+}

@@ -1,0 +1,274 @@
+package tasks
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// limiters connects a jobs.Limiter per limited kind with this node's store. It is safe for concurrent use.
+type limiters struct {
+	store *store.Store
+	now   func() time.Time
+	wake  func(kind string) // a limit may have room again; must not block
+
+	// counting is held from a limiter's Sweep until the count of leases has been used.
+	counting sync.Mutex
+	// limits holds the limits of byKind. It is changed under both mutexes.
+	limits atomic.Pointer[jobs.KindLimits]
+
+	mu     sync.Mutex // guards byKind and its values; the store's writer takes it
+	byKind map[string]*limiter
+}
+
+type limiter struct {
+	jobs.Limiter
+	isUnsaved bool // the starts have changed since the last checkpoint
+
+	// After a refusal by the peer, which usually lacks only the end of a lease, requests pause until retryAt.
+	backoff time.Duration
+	retryAt time.Time
+}
+
+// update makes byKind match the stored limits, and returns them. ls.counting is held.
+func (ls *limiters) update(ctx context.Context) (jobs.KindLimits, error) {
+	limits, err := ls.store.Limits(ctx)
+	if err != nil || slices.Equal(limits, ls.current()) {
+		return limits, err
+	}
+	saved := map[string]store.SavedStarts{}
+	for _, limit := range limits {
+		if saved[limit.Kind], err = ls.store.LoadStarts(ctx, limit.Kind); err != nil {
+			return nil, err
+		}
+	}
+	now := ls.now()
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	next := map[string]*limiter{}
+	for _, limit := range limits {
+		l := ls.byKind[limit.Kind]
+		if l == nil {
+			l = &limiter{Limiter: jobs.Limiter{Limit: limit}}
+			l.Learn(saved[limit.Kind].Starts, max(now.Sub(saved[limit.Kind].At), 0), now)
+		}
+		l.Limit, l.retryAt = limit, time.Time{}
+		next[limit.Kind] = l
+	}
+	ls.byKind = next
+	ls.limits.Store(&limits)
+	return limits, nil
+}
+
+// current returns the limits as of the last update.
+func (ls *limiters) current() jobs.KindLimits {
+	if limits := ls.limits.Load(); limits != nil {
+		return *limits
+	}
+	return nil
+}
+
+// of returns the limiter that applies to a kind, or nil. ls.mu is held.
+func (ls *limiters) of(kind string) *limiter {
+	if limit := ls.current().Of(kind); limit != nil {
+		return ls.byKind[limit.Kind]
+	}
+	return nil
+}
+
+// with calls f with the limiter that applies to a kind, if there is one.
+func (ls *limiters) with(kind string, f func(l *limiter, now time.Time)) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l := ls.of(kind); l != nil {
+		f(l, ls.now())
+	}
+}
+
+// withCount is like with, and also passes the number of leased jobs under the limit.
+func (ls *limiters) withCount(ctx context.Context, kind string, f func(l *limiter, leased int, now time.Time)) error {
+	ls.counting.Lock()
+	defer ls.counting.Unlock()
+	limits, err := ls.update(ctx)
+	limit := limits.Of(kind)
+	if limit == nil {
+		return err
+	}
+	ls.with(kind, func(l *limiter, now time.Time) { l.Sweep(now) })
+	leased := 0
+	if limit.Concurrency > 0 {
+		if leased, err = ls.store.LeasedUnder(ctx, limits, limit.Kind); err != nil {
+			return err
+		}
+	}
+	ls.with(kind, func(l *limiter, now time.Time) { f(l, leased, now) })
+	return nil
+}
+
+// room returns how many jobs of a kind may be leased now and, if known, the time until that changes.
+func (ls *limiters) room(ctx context.Context, kind string) (n int, wait time.Duration, err error) {
+	err = ls.withCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
+		n, wait = l.Room(leased, now)
+		if pause := l.retryAt.Sub(now); n > 0 && pause > 0 && pause <= l.backoff {
+			n, wait = 0, pause
+		}
+	})
+	return n, wait, err
+}
+
+// admit decides on permits. The permits of a kind with a rate are stored first, so that a restart does
+// not forget them. After an error no permit is held.
+func (ls *limiters) admit(ctx context.Context, permits []jobs.Permit, isOwn bool) ([]jobs.Admission, error) {
+	byKind := map[string][]int{}
+	for i, p := range permits {
+		byKind[p.Kind] = append(byKind[p.Kind], i)
+	}
+	admissions := make([]jobs.Admission, len(permits))
+	var admitted []jobs.Permit
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		mustSave := false
+		err := ls.withCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
+			for _, i := range byKind[kind] {
+				admissions[i] = l.Admit(permits[i], isOwn, leased, now)
+				if admissions[i] == jobs.Admitted {
+					admitted = append(admitted, permits[i])
+					mustSave = l.Limit.Rate.Count > 0
+				}
+			}
+		})
+		if err == nil && mustSave {
+			err = ls.save(ctx, kind)
+		}
+		if err != nil {
+			ls.release(admitted)
+			return nil, err
+		}
+	}
+	return admissions, nil
+}
+
+// save stores a checkpoint of the starts under the limit of a kind.
+func (ls *limiters) save(ctx context.Context, kind string) error {
+	limit := ls.current().Of(kind)
+	if limit == nil {
+		return nil
+	}
+	return ls.store.SaveStarts(ctx, limit.Kind, func() (saved store.SavedStarts) {
+		ls.with(kind, func(l *limiter, now time.Time) {
+			saved, l.isUnsaved = store.SavedStarts{At: now, Starts: l.Checkpoint(now)}, false
+		})
+		return saved
+	})
+}
+
+// release returns permits that were not used.
+func (ls *limiters) release(permits []jobs.Permit) {
+	kinds := map[string]bool{}
+	for _, p := range permits {
+		kinds[p.Kind] = true
+		ls.with(p.Kind, func(l *limiter, _ time.Time) {
+			l.Release(p)
+			l.isUnsaved = true
+		})
+	}
+	for kind := range kinds {
+		ls.wake(kind)
+	}
+}
+
+func (ls *limiters) isPending(kind string, id jobs.ID) (isPending bool) {
+	ls.with(kind, func(l *limiter, _ time.Time) { isPending = l.IsPending(id) })
+	return isPending
+}
+
+// notePeerAdmission pauses the requests for a kind whose limit is reached at the peer, for longer each time.
+func (ls *limiters) notePeerAdmission(kind string, a jobs.Admission) {
+	ls.with(kind, func(l *limiter, now time.Time) {
+		switch {
+		case a == jobs.Admitted:
+			l.backoff = 0
+		case a == jobs.LimitReached && !l.retryAt.After(now):
+			l.backoff = min(max(2*l.backoff, time.Millisecond), stepInterval)
+			l.retryAt = now.Add(l.backoff)
+		}
+	})
+}
+
+// observe is the store's task watcher. It notes used permits, and wakes the requests that wait for a limit.
+func (ls *limiters) observe(states iter.Seq[store.TaskState]) {
+	if len(ls.current()) == 0 {
+		return
+	}
+	kinds := map[string]bool{}
+	now := ls.now()
+	ls.mu.Lock()
+	for s := range states {
+		l := ls.of(s.Kind)
+		if l == nil {
+			continue
+		}
+		if l.Observe(s.ID, s.Attempt, s.Revision, now) {
+			l.isUnsaved, kinds[s.Kind] = true, true
+		}
+		if !s.IsLeased && s.Attempt > 0 {
+			l.backoff, kinds[s.Kind] = 0, true
+		}
+	}
+	ls.mu.Unlock()
+	for kind := range kinds {
+		ls.wake(kind)
+	}
+}
+
+// step expires the peer's permits, and stores the starts that have changed.
+func (ls *limiters) step(ctx context.Context) error {
+	ls.counting.Lock()
+	_, err := ls.update(ctx)
+	var unsaved []string
+	ls.mu.Lock()
+	for kind, l := range ls.byKind {
+		l.Sweep(ls.now())
+		if l.isUnsaved && l.Limit.Rate.Count > 0 {
+			unsaved = append(unsaved, kind)
+		}
+	}
+	ls.mu.Unlock()
+	ls.counting.Unlock()
+	for _, kind := range unsaved {
+		err = errors.Join(err, ls.save(ctx, kind))
+	}
+	return err
+}
+
+// histories returns the recent starts of each kind with a rate.
+func (ls *limiters) histories() map[string][]jobs.Starts {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	all := map[string][]jobs.Starts{}
+	for kind, l := range ls.byKind {
+		if history := l.History(ls.now()); len(history) > 0 {
+			all[kind] = history
+		}
+	}
+	return all
+}
+
+// learn adds the starts that this node has missed, given the peer's histories.
+func (ls *limiters) learn(histories map[string][]jobs.Starts) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now := ls.now()
+	for kind, history := range histories {
+		if l := ls.byKind[kind]; l != nil && l.Learn(history, 0, now) {
+			l.isUnsaved = true
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package tasks
+
+import (
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// This file applies the limits of kinds to a round.
+
+// excludeFull removes from q the kinds whose limit leaves no room for another grant of this round.
+func (r *round) excludeFull(ctx context.Context, q *jobs.LeaseQuery) error {
+	if len(r.limits) == 0 || q.Kind != "" && r.limits.Of(q.Kind) == nil {
+		return nil
+	}
+	r.tasks.listKinds(q)
+	var open []string
+	for _, kind := range q.Kinds {
+		hasRoom, err := r.hasRoom(ctx, kind)
+		if err != nil {
+			return err
+		}
+		if hasRoom {
+			open = append(open, kind)
+		}
+	}
+	q.Kinds = append(q.Kinds[:0], open...)
+	return nil
+}
+
+func (r *round) hasRoom(ctx context.Context, kind string) (bool, error) {
+	limit := r.limits.Of(kind)
+	if limit == nil {
+		return true, nil
+	}
+	if _, isKnown := r.room[limit.Kind]; !isKnown {
+		n, wait, err := r.tasks.limiters.room(ctx, kind)
+		if err != nil {
+			return false, err
+		}
+		if r.room == nil {
+			r.room = map[string]int{}
+		}
+		r.room[limit.Kind] = n
+		if wait > 0 && (r.wakeAfter == 0 || wait < r.wakeAfter) {
+			r.wakeAfter = wait
+		}
+	}
+	if r.room[limit.Kind] > 0 {
+		return true, nil
+	}
+	r.hasSkipped = true // a permit of the peer may expire without notice
+	return false, nil
+}
+
+// permitGrants acquires permits and this node's claims for the grants of limited kinds, and drops the
+// grants that lack either. It returns the permits.
+func (r *round) permitGrants(ctx context.Context) (acquired []jobs.Permit) {
+	var permits []jobs.Permit
+	var indexes []int
+	for i, g := range r.grants {
+		if r.limits.Of(g.Job.Kind) != nil {
+			permits = append(permits, jobs.Permit{ID: g.Job.ID, Kind: g.Job.Kind, Attempt: g.Job.Task.Attempt + 1})
+			indexes = append(indexes, i)
+		}
+	}
+	admissions, err := r.tasks.acquirePermits(ctx, permits)
+	for k, i := range indexes {
+		if err != nil {
+			r.grantees[i].err = err
+			r.drop(i)
+			continue
+		}
+		if admissions[k] == jobs.LimitReached {
+			r.drop(i)
+			continue
+		}
+		isClaimed := r.tasks.Claim([]jobs.Claim{claimOf(r.grants[i].Job)})[0] // also if taken: the next round must skip the job
+		if admissions[k] == jobs.Admitted {
+			acquired = append(acquired, permits[k])
+		}
+		if admissions[k] != jobs.Admitted || !isClaimed {
+			r.drop(i)
+		}
+	}
+	r.compact()
+	return acquired
+}
+
+func hasLease(leases []*jobs.TaskLease, id jobs.ID) bool {
+	return slices.ContainsFunc(leases, func(l *jobs.TaskLease) bool { return l != nil && l.Job.ID == id })
+}
