@@ -109,9 +109,10 @@ func (q queryRule) unknown(query string) (names []string) {
 	return names
 }
 
-// advice tells the sender of unknown parameters what to do instead.
+// advice returns what the sender of unknown parameters should do instead.
 func (q queryRule) advice(unknown []string) string {
-	isSubmission := slices.Contains(q.names, "ack") && (slices.Contains(q.names, "name") || slices.Contains(q.names, "lease"))
+	describesJob := slices.Contains(q.names, "name") || slices.Contains(q.names, "lease")
+	isSubmission := describesJob && slices.Contains(q.names, "ack")
 	hasSchedule := slices.ContainsFunc(unknown, func(name string) bool { return slices.Contains(scheduleParams, name) })
 	switch {
 	case isSubmission && hasSchedule:
