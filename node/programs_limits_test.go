@@ -83,6 +83,28 @@ func (p *virtualPair) work(kind string, d time.Duration) (starts []time.Time, pe
 	return starts, peak
 }
 
+func TestPrograms_servingClientUsesLeasesButReadsNoJobs(t *testing.T) {
+	runScenarios(t, []scenario{{name: "a client serves another owner's job", run: func(p *virtualPair) {
+		order := jobs.Order{ID: jobs.KeyID("", "", "mail"), Owner: "shop", Action: jobs.Action{Kind: "mail"}}
+		_, err := single(p.x.tasks.Submit(p.ctx, []jobs.Order{order}, jobs.AckDefault))
+		p.must(err)
+		ticket := p.x.leaseAll("mail", time.Hour, 1)[0].Ticket
+		mailer := jobs.WithView(jobs.WithOwner(p.ctx, "mailer"), "mailer")
+		_, err = p.y.tasks.Renew(jobs.WithServedKinds(mailer, []string{"sms"}), ticket, time.Hour, -1)
+		p.require(jobs.CodeOf(err) == jobs.CodeNotFound, "a renewal by a client that serves another kind returned %v", err)
+
+		mailer = jobs.WithServedKinds(mailer, []string{"mail"})
+		_, err = p.y.tasks.LeaseJob(mailer, order.ID, "w", time.Hour)
+		p.require(jobs.CodeOf(err) == jobs.CodeNotFound, "LeaseJob returned %v", err)
+		_, err = p.y.tasks.Input(mailer, order.ID)
+		p.require(jobs.CodeOf(err) == jobs.CodeNotFound, "Input returned %v", err)
+		_, err = p.y.tasks.Renew(mailer, ticket, time.Hour, -1)
+		p.must(err)
+		_, err = single(p.y.tasks.Report(mailer, []jobs.TaskReport{{Ticket: ticket, Error: "ended", Final: true}}))
+		p.must(err)
+	}}})
+}
+
 var limitScenarios = []scenario{
 	{"workers at both nodes fill the slots at once, and no more", func(p *virtualPair) {
 		kind, _ := p.x.limitedKind(2, jobs.Rate{}, 70)
@@ -106,8 +128,9 @@ var limitScenarios = []scenario{
 				kind, ids := n.limitedKind(limit.Concurrency, limit.Rate, 8)
 				p.blockFeeds()
 				p.require(n.leaseOwn(&programJob{id: ids[7]}, "run"), "%s gave the submitter no lease", n)
-				n.leaseAll(kind, time.Hour, 2)
-				n.peer.leaseAll(kind, time.Hour, 0)
+				p.require(n.leaseOwn(&programJob{id: ids[5]}, "run"), "%s gave the submitter no second lease", n)
+				n.peer.leaseAll(kind, time.Hour, 1)
+				n.leaseAll(kind, time.Hour, 0)
 				p.require(!n.peer.leaseOwn(&programJob{id: ids[6]}, "run"), "a submitter exceeded the limit")
 				p.settle()
 				own := jobs.Order{ID: jobs.KeyID("", kind, "own"), Action: jobs.Action{Kind: kind}, Worker: "run", TTL: time.Hour}
