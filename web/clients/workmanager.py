@@ -464,11 +464,10 @@ class _Node:
                 if not is_reused:
                     connection.connect()
                 connection.sock.settimeout(timeout)
-                # A node that rejects a body stops reading it, and its response has the reason.
-                with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
-                    # The timeout applies to each block of a stream, but to the whole of a bytes object.
-                    stream = io.BytesIO(body) if len(body) >= _LARGE_BODY else body
-                    connection.request(method, self._prefix + path, stream, headers)
+                if len(body) >= _LARGE_BODY:
+                    with contextlib.closing(connection):
+                        return _upload(connection, method, self._prefix + path, body, headers)
+                connection.request(method, self._prefix + path, body, headers)
                 response = connection.getresponse()
                 content = response.read()
             except BaseException as error:
@@ -488,6 +487,19 @@ class _Node:
         if self._tls:
             return http.client.HTTPSConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT, context=self._tls)
         return http.client.HTTPConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT)
+
+
+def _upload(
+    connection: http.client.HTTPConnection, method: str, path: str, body: bytes, headers: dict[str, str]
+) -> tuple[http.client.HTTPResponse, bytes]:
+    """Send a large body only once the node accepts it. Otherwise a broken pipe would hide the node's reason."""
+    connection.request(method, path, None, {**headers, "Expect": "100-continue"})
+    with http.client.HTTPResponse(connection.sock, method=method) as response:
+        if response.fp.peek().startswith(b"HTTP/1.1 100"):
+            with contextlib.suppress(ConnectionError, ssl.SSLError):  # the response may have the reason
+                connection.send(io.BytesIO(body))  # as a stream, so that the timeout applies to each block
+        response.begin()
+        return response, response.read()
 
 
 @dataclass(eq=False)
