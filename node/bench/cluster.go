@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -16,9 +17,10 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/web/api"
 )
 
-// This file starts the nodes and workers of Programs, and sends them requests.
+// This file starts the nodes and workers of a part, and sends them requests.
 
 // credentials let a client reach the nodes of a part.
 type credentials struct {
@@ -57,18 +59,44 @@ func (b *programBench) startNode(ctx context.Context, name, dir string, args ...
 			return nil, "", err
 		}
 	}
-	args = append([]string{"node", "--keys", "keys/" + name, "--data-dir", dir, "--workers", "0",
+	args = append([]string{"--keys", "keys/" + name, "--data-dir", dir,
 		"--rate", "0", "--max-connections", "0", "--max-waiters", "1000000", "--max-input-bytes", "4GiB"}, args...)
+	return b.launchNode(ctx, "https", args...)
+}
+
+// launchNode starts a node without hash workers on free ports.
+func (b *programBench) launchNode(ctx context.Context, scheme string, args ...string) (n *child, gossip string, err error) {
+	args = append([]string{"node", "--workers", "0"}, args...)
 	for range 3 { // another process may take a free port first
 		if gossip, err = freeAddr(); err != nil {
 			break
 		}
-		if n, err = startServer(b.command(ctx, "", b.Binary, append(args, "--gossip", gossip)...), b.client, "https"); err == nil {
+		if n, err = startServer(b.command(ctx, "", b.Binary, append(args, "--gossip", gossip)...), b.client, scheme); err == nil {
 			b.watch(n)
 			break
 		}
 	}
 	return n, gossip, err
+}
+
+// waitInSync waits until each node replicates from its peer.
+func (b *programBench) waitInSync(ctx context.Context, nodes []*child) error {
+	return waitUntil(ctx, "nodes were in sync", len(nodes), func() (inSync int64) {
+		for _, node := range nodes {
+			if b.status(ctx, node).Peer.Session == "sync" {
+				inSync++
+			}
+		}
+		return inSync
+	})
+}
+
+// status returns the status of a node, or the zero value if the request fails.
+func (b *programBench) status(ctx context.Context, node *child) (status api.Status) {
+	if reply, err := b.request(ctx, http.MethodGet, node.url+"/v1/status", "", ""); err == nil {
+		_ = json.Unmarshal(reply, &status)
+	}
+	return status
 }
 
 // watch makes the part wait for a process, and fail if the process does.
@@ -97,22 +125,30 @@ func (b *programBench) runOnWorker(ctx context.Context, runURL, workerURL, cores
 
 // request returns the body of a successful response.
 func (b *programBench) request(ctx context.Context, method, url, contentType, body string) ([]byte, error) {
+	_, reply, err := b.send(ctx, method, url, contentType, body)
+	return reply, err
+}
+
+// send returns the header and body of a successful response.
+func (b *programBench) send(ctx context.Context, method, url, contentType, body string) (http.Header, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	req.Header.Set("Authorization", "Bearer "+b.token)
+	if b.token != "" {
+		req.Header.Set("Authorization", "Bearer "+b.token)
+	}
 	req.Header.Set("Content-Type", contentType)
 	res, err := b.client.Do(req)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer res.Body.Close()
 	reply, err := io.ReadAll(res.Body)
 	if err == nil && res.StatusCode/100 != 2 {
 		err = fmt.Errorf("%s %s: %s: %s", method, url, res.Status, reply)
 	}
-	return reply, err
+	return res.Header, reply, err
 }
 
 // submitBatch submits n program jobs with different arguments.

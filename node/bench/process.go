@@ -150,6 +150,18 @@ func procStatus(pid string) map[string]int64 {
 // resident returns the process's resident memory in bytes, or 0 if unknown.
 func (c *child) resident() int64 { return procStatus(strconv.Itoa(c.cmd.Process.Pid))["VmRSS"] << 10 }
 
+// cpuSeconds returns the CPU time that the running process has used, or NaN if unknown.
+func (c *child) cpuSeconds() float64 {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.cmd.Process.Pid))
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if err != nil || len(fields) < 13 {
+		return math.NaN()
+	}
+	user, _ := strconv.ParseFloat(fields[11], 64) // both are numbers of 10 ms ticks
+	system, _ := strconv.ParseFloat(fields[12], 64)
+	return (user + system) / 100
+}
+
 // watchMemory samples the resident memory of the process and its supervisors until the process
 // exits, and returns the peak in bytes, or NaN without /proc. The shared binary counts once.
 func (c *child) watchMemory() float64 {

@@ -24,7 +24,7 @@ import (
 // MaxScale is the largest ProgramsConfig.Scale. Above it a node would refuse the file of the part "with".
 const MaxScale = 20
 
-// ProgramsConfig holds the settings of Programs.
+// ProgramsConfig holds the settings of Measure.
 type ProgramsConfig struct {
 	Dir    string            // parent of the temporary directory
 	Binary string            // the build to measure; empty means the running binary
@@ -67,8 +67,8 @@ type programBench struct {
 	running sync.WaitGroup          // goroutines and processes that end with the part's context
 }
 
-// Programs measures program jobs, and returns the figures. No process or file is left behind.
-func Programs(ctx context.Context, cfg ProgramsConfig) (figures []Figure, err error) {
+// Measure runs the parts that cfg selects, and returns the figures. No process or file is left behind.
+func Measure(ctx context.Context, parts []Part, cfg ProgramsConfig) (figures []Figure, err error) {
 	if cfg.Binary == "" {
 		cfg.Binary, err = os.Executable()
 	} else if cfg.Binary, err = filepath.Abs(cfg.Binary); err == nil {
@@ -80,7 +80,7 @@ func Programs(ctx context.Context, cfg ProgramsConfig) (figures []Figure, err er
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, err
 	}
-	for _, part := range ProgramParts {
+	for _, part := range parts {
 		if len(cfg.Only) > 0 && !slices.Contains(cfg.Only, part.Name) {
 			continue
 		}

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
-	"workmanager/web/api"
 )
 
 // This file has the parts that measure a shared node or a pair. The CPU time of a process covers its
@@ -258,16 +256,7 @@ func (b *programBench) pair(ctx context.Context) error {
 		return err
 	}
 	nodes := []*child{first, second}
-	err = waitUntil(ctx, "nodes were in sync", len(nodes), func() (inSync int64) {
-		for _, node := range nodes {
-			var status api.Status
-			if reply, err := b.request(ctx, http.MethodGet, node.url+"/v1/status", "", ""); err == nil && json.Unmarshal(reply, &status) == nil && status.Peer.Session == "sync" {
-				inSync++
-			}
-		}
-		return inSync
-	})
-	if err != nil {
+	if err := b.waitInSync(ctx, nodes); err != nil {
 		return err
 	}
 	n := 2 * b.scaled(5000)

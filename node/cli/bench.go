@@ -24,6 +24,7 @@ func (p *program) benchCommand() *cli.Command {
 			p.benchHashCommand(),
 			p.benchQueueCommand(),
 			p.benchProgramsCommand(),
+			p.benchSmallCommand(),
 			p.benchBareCommand(),
 		},
 	}
@@ -142,12 +143,28 @@ func (p *program) benchProgramsCommand() *cli.Command {
 		"compares them with xargs, and with GNU parallel if that is installed. CPU time includes\n" +
 		"the programs; memory does not. Simulated slots lease jobs over HTTPS and start no\n" +
 		"program. Takes about three minutes. The parts, with their sizes at --scale 1:\n"
-	for _, part := range bench.ProgramParts {
-		description += fmt.Sprintf("\n  %-8s %s", part.Name, part.Summary)
+	return p.benchPartsCommand("programs", "measure program jobs on this machine, beside xargs", description, bench.ProgramParts)
+}
+
+func (p *program) benchSmallCommand() *cli.Command {
+	description := "Measures the queue as an application uses it: distinct JSON inputs of 200 bytes, empty\n" +
+		"outputs, and plain HTTP without keys. Each part starts new nodes as separate processes in a\n" +
+		"temporary directory. Takes about two minutes. The parts, with their sizes at --scale 1:\n"
+	return p.benchPartsCommand("small", "measure small jobs on one node and on a pair", description, bench.SmallParts())
+}
+
+// benchPartsCommand returns a command that measures parts, and lists them after the description.
+func (p *program) benchPartsCommand(name, usage, description string, parts []bench.Part) *cli.Command {
+	width := 0
+	for _, part := range parts {
+		width = max(width, len(part.Name)+1)
+	}
+	for _, part := range parts {
+		description += fmt.Sprintf("\n  %-*s %s", width, part.Name, part.Summary)
 	}
 	return &cli.Command{
-		Name:        "programs",
-		Usage:       "measure program jobs on this machine, beside xargs",
+		Name:        name,
+		Usage:       usage,
 		Description: description,
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "only", Usage: "measure only `PART`; repeatable"},
@@ -156,16 +173,16 @@ func (p *program) benchProgramsCommand() *cli.Command {
 			&cli.StringFlag{Name: "dir", Usage: "create the files in `DIR`, on the disk to be measured", Value: os.TempDir()},
 			reportFlag(),
 		},
-		Action: withoutArgs(p.benchPrograms),
+		Action: withoutArgs(func(c *cli.Context) error { return p.benchParts(c, parts) }),
 	}
 }
 
-func (p *program) benchPrograms(c *cli.Context) error {
+func (p *program) benchParts(c *cli.Context, parts []bench.Part) error {
 	if scale := c.Float64("scale"); scale <= 0 || scale > bench.MaxScale {
 		return usagef("--scale must be above 0 and at most %d: %g given", bench.MaxScale, scale)
 	}
 	var names []string
-	for _, part := range bench.ProgramParts {
+	for _, part := range parts {
 		names = append(names, part.Name)
 	}
 	for _, name := range c.StringSlice("only") {
@@ -173,7 +190,7 @@ func (p *program) benchPrograms(c *cli.Context) error {
 			return usagef("--only: unknown part %q; choose from %s", name, strings.Join(names, ", "))
 		}
 	}
-	figures, err := bench.Programs(c.Context, bench.ProgramsConfig{
+	figures, err := bench.Measure(c.Context, parts, bench.ProgramsConfig{
 		Dir: c.String("dir"), Binary: c.String("binary"), Scale: c.Float64("scale"), Only: c.StringSlice("only"), OnPart: p.announcePart,
 	})
 	if err != nil {
@@ -205,6 +222,9 @@ func (p *program) printFigures(c *cli.Context, figures []bench.Figure) error {
 			ratio = fmt.Sprintf("%.2f of %s", f.Ratio, f.Baseline)
 		}
 		rows[i] = []any{f.Name, fmt.Sprintf("%.4g", f.Value), f.Unit, f.Note, ratio}
+		if f.Value >= 1000 {
+			rows[i][1] = fmt.Sprintf("%.0f", f.Value)
+		}
 		if f.IsMissing {
 			rows[i][1], rows[i][2] = "not measured", ""
 		}

@@ -21,7 +21,7 @@ func TestFormats(t *testing.T) {
 		"program ls": formatID, "program add": formatJSON, "program rm": formatJSON,
 		"enqueue": formatID, "token create": formatID, "job receipt": formatJSON, // on a terminal too
 		"node": words, "worker": words, "dashboard": words, "init": words, "verify": words, "backup": words, "backup verify": words, "restore": words,
-		"bench hash": words, "bench queue": words, "bench programs": words, "demo": words, "simulate": words, "simulate fleet": words, "doctor": words,
+		"bench hash": words, "bench queue": words, "bench programs": words, "bench small": words, "demo": words, "simulate": words, "simulate fleet": words, "doctor": words,
 		"run": words, "runs ls": words, "runs rm": words, "help": words, "version": words, "job output": words, "job input": words, "job stderr": words, "job logs": words, // the bytes themselves
 		"completion bash": words, "completion zsh": words, "completion fish": words, "completion powershell": words,
 	}

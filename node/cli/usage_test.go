@@ -47,7 +47,7 @@ func TestUsage(t *testing.T) {
 		{line: "pull --port 5000", code: 2, says: "unknown flag --port", hint: "workmanager pull --help"},
 		{line: "node --nam x", code: 2, says: "unknown flag --nam", hint: "did you mean --name? See 'workmanager node --help'"},
 		{line: "job x", code: 2, says: `unknown job command "x"`, hint: "workmanager job --help"},
-		{line: "bench", code: 2, says: "bench needs a command: hash, queue, programs", hint: "workmanager bench --help"},
+		{line: "bench", code: 2, says: "bench needs a command: hash, queue, programs, small", hint: "workmanager bench --help"},
 		{line: "bench programs --only tinny", code: 2, says: `--only: unknown part "tinny"; choose from idle, backlog, slots, worker, resume, wide, files, with, stdin, tiny, pair`, hint: "workmanager bench programs --help"},
 		{line: "bench programs --scale 0", code: 2, says: "--scale must be above 0 and at most 20: 0 given", hint: "workmanager bench programs --help"},
 		{line: "--nosuch", code: 2, says: "unknown flag --nosuch", hint: "workmanager --help"},

@@ -41,6 +41,35 @@ func TestBenchPrograms_measuresEveryPart(t *testing.T) {
 	checkBenchLeftNothing(t, dir)
 }
 
+func TestBenchSmall_measuresEveryPart(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	dir := t.TempDir()
+	p := launch(t, "bench", binary, "bench", "small", "--scale", "0.003", "--dir", dir, "-o", "json")
+	if code := p.wait(10 * time.Minute); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	var report struct{ Figures []bench.Figure }
+	if err := json.Unmarshal([]byte(p.out.String()), &report); err != nil {
+		t.Fatal(err)
+	}
+	parts, withBoth := map[string]bool{}, map[string]bool{}
+	for _, f := range report.Figures {
+		part, name, _ := strings.Cut(f.Name, ": ")
+		parts[part] = parts[part] || f.Value > 0
+		withBoth[part] = withBoth[part] || name == "durable on both" && f.Value > 0
+	}
+	for _, part := range bench.SmallParts() {
+		if !parts[part.Name] {
+			t.Errorf("no figure for the part %s", part.Name)
+		}
+		if want := strings.HasSuffix(part.Name, "-pair"); withBoth[part.Name] != want {
+			t.Errorf("%s has jobs on both nodes: %t, want %t", part.Name, withBoth[part.Name], want)
+		}
+	}
+	checkBenchLeftNothing(t, dir)
+}
+
 func TestBenchPrograms_interruptEndsAllProcesses(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
