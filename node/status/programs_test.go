@@ -35,6 +35,7 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 		"alice any kind": func(f *fixture) (context.Context, string) { return f.asClient("alice"), "" },
 		"another kind":   func(f *fixture) (context.Context, string) { return f.t.Context(), "zip" },
 		"enrolled":       func(f *fixture) (context.Context, string) { return jobs.WithEnrolled(f.t.Context()), "" },
+		"enrolled, gzip": func(f *fixture) (context.Context, string) { return jobs.WithEnrolled(f.t.Context()), "gzip" },
 	}
 	needs := []jobs.Needs{{}, {Cores: 3}, {Memory: 1<<30 + 1}, {Arch: "arm64"}, {Arch: jobs.NoArch}}
 	for _, programCores := range []int{0, 1, 3} { // 0: not registered

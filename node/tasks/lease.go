@@ -34,8 +34,14 @@ func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLe
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	t.beginRequest(workerKey{q.Kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined})
-	defer t.endRequest(q.Worker)
+	isOffer, err := t.mayLeaseKind(ctx, &q)
+	if err != nil {
+		return nil, err
+	}
+	if isOffer {
+		t.beginRequest(workerKey{q.Kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined})
+		defer t.endRequest(q.Worker)
+	}
 	queue := t.queues.acquire(interest{q.Kind, q.Owner, jobs.Enrolled(ctx)})
 	defer t.queues.release(queue)
 	w := &waiter{query: q, done: make(chan struct{}), isExpired: q.Wait <= 0}

@@ -174,6 +174,17 @@ func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, err
 	return kinds, nil
 }
 
+// mayLeaseKind reports whether the caller can get jobs of the kind that it asks for. An enrolled worker
+// gets none unless the kind is a registered program that the worker can run.
+func (t *Tasks) mayLeaseKind(ctx context.Context, q *jobs.LeaseQuery) (bool, error) {
+	if q.Kind == "" || !jobs.Enrolled(ctx) {
+		return true, nil
+	}
+	all, err := t.Programs(ctx)
+	p := all.Find(q.Kind)
+	return p != nil && canRun(q.Has, p.Needs), err
+}
+
 // canRun reports whether a worker with the given resources meets the needs of a job.
 func canRun(has, needs jobs.Needs) bool {
 	return has.Fits(needs.Class()) && (has.Memory == 0 || needs.Memory <= has.Memory)
