@@ -1028,8 +1028,8 @@ paths:
           name: enforce_timeout
           in: query
           description: >-
-            Whether the node ends the lease 5 s after the job's `timeout`, refuses renewals with 410, and
-            fails the attempt. By default it does so without `jobs`, and does not with `jobs`.
+            Whether the node refuses renewals with 410 after the job's `timeout`, and fails the
+            attempt within 2 s. By default it does so without `jobs`, and does not with `jobs`.
           schema: {type: boolean}
         - &unconfined
           name: unconfined
