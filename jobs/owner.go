@@ -43,7 +43,7 @@ func Sees(ctx context.Context, j Job) bool {
 	return (v == "" || v == j.Owner) && !Reserved(j.Kind)
 }
 
-// WithServedKinds returns a context whose caller may lease the jobs of these kinds, whoever owns them.
+// WithServedKinds returns a context whose caller may lease the jobs of these kinds, from any owner.
 func WithServedKinds(ctx context.Context, kinds []string) context.Context {
 	return context.WithValue(ctx, servedKey{}, kinds)
 }

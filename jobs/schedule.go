@@ -54,13 +54,17 @@ func (t Task) Schedule(now time.Time) Task {
 // EndDelay makes a delayed job ready.
 func (t Task) EndDelay() Task {
 	t.ReadyAt = t.Due
-	t.Phase, t.Due, t.Snoozed = Ready, time.Time{}, false
+	t.Phase = Ready
+	t.Due = time.Time{}
+	t.Snoozed = false
 	return t
 }
 
 // pause makes the job wait for d.
 func (t Task) pause(now time.Time, d time.Duration) Task {
-	t.Phase, t.Due, t.Period = Paused, now.Add(d), d
+	t.Phase = Paused
+	t.Due = now.Add(d)
+	t.Period = d
 	return t
 }
 
@@ -135,7 +139,9 @@ func (t Task) TimeOut(id ID, now time.Time) Task {
 // Renew extends the lease to ttl from now. An expired lease is revived.
 func (t Task) Renew(now time.Time, ttl time.Duration) Task {
 	t = t.Revive()
-	t.Phase, t.Due, t.Period = Leased, now.Add(ttl), ttl
+	t.Phase = Leased
+	t.Due = now.Add(ttl)
+	t.Period = ttl
 	if t.Since.IsZero() {
 		t.Since = now
 	}

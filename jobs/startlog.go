@@ -58,7 +58,7 @@ func (s startLog) union(other startLog, period time.Duration) startLog {
 	var ours, theirs, total int
 	for len(s) > 0 || len(other) > 0 {
 		var b startBucket
-		if len(other) == 0 || len(s) > 0 && s[len(s)-1].last.After(other[len(other)-1].last) {
+		if s.endsAfter(other) {
 			b, s = s[len(s)-1], s[:len(s)-1]
 			ours += b.count
 		} else {
@@ -75,4 +75,12 @@ func (s startLog) union(other startLog, period time.Duration) startLog {
 		merged = merged.add(b.last, b.count, period)
 	}
 	return merged
+}
+
+// endsAfter reports whether s has a later start than other. An empty log ends before any other.
+func (s startLog) endsAfter(other startLog) bool {
+	if len(s) == 0 || len(other) == 0 {
+		return len(s) > 0
+	}
+	return s[len(s)-1].last.After(other[len(other)-1].last)
 }

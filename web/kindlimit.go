@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/web/api"
 	"workmanager/web/auth"
+	"workmanager/web/wire"
 )
 
 // Limiter stores the operators' limits on kinds.
@@ -35,7 +36,7 @@ func (s *Server) serveLimit(h func(w http.ResponseWriter, r *http.Request, kind 
 		if err != nil {
 			return err
 		}
-		return s.reply(w, r, &api.KindLimit{Concurrency: l.Concurrency, Rate: l.Rate.String()})
+		return s.reply(w, r, wire.LimitStatusOf(&l))
 	})
 }
 

@@ -142,7 +142,10 @@ func (s *Server) readProgramQuery(p *params, sub *submission, kind string) error
 	if _, err := s.tasks(); err != nil {
 		return err
 	}
-	sub.isProgram, sub.Action.Kind, sub.key, sub.ack = true, kind, p.key(), p.ack()
+	sub.isProgram = true
+	sub.Action.Kind = kind
+	sub.key = p.key()
+	sub.ack = p.ack()
 	p.programJob(&sub.Order, nil)
 	if err := p.wrong.err(); err != nil {
 		return err

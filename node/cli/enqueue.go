@@ -199,7 +199,8 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 			err = fmt.Errorf("%s: %w", in[i].name, err)
 		}
 		id, d := v.ID, v.Durability
-		if err == nil && v.Task == nil && (format(c) != formatID || c.IsSet("key")) {
+		needsDetails := format(c) != formatID || c.IsSet("key")
+		if err == nil && v.Task == nil && needsDetails {
 			v, err = cl.Job(ctx, id, 0)
 			for retry.shouldRetry(ctx, err) {
 				v, err = cl.Job(ctx, id, 0)

@@ -34,10 +34,11 @@ func (p *program) limitCommand() *cli.Command {
 
 func (p *program) queueLimit(c *cli.Context) error {
 	kind := c.String("kind")
+	setsLimit := c.IsSet("concurrency") || c.IsSet("rate")
 	switch {
 	case kind == "":
 		return usagef("--kind NAME is required: the kind of the jobs to limit")
-	case c.Bool("clear") && (c.IsSet("concurrency") || c.IsSet("rate")):
+	case c.Bool("clear") && setsLimit:
 		return usagef("--clear cannot be used with --concurrency or --rate; to remove one limit, set it to 0")
 	case c.IsSet("rate") && strings.TrimSpace(c.String("rate")) == "":
 		return usagef("--rate is empty; give a rate such as 100/1m, or 0 to remove it")

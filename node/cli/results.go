@@ -92,7 +92,9 @@ func (p *program) results(c *cli.Context) error {
 		}
 		q.After = page.cursor
 		left -= page.items
-		if bounded && left <= 0 || !follow && !page.more {
+		isAtLimit := bounded && left <= 0
+		isAtEnd := !follow && !page.more
+		if isAtLimit || isAtEnd {
 			break
 		}
 	}

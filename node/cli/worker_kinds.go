@@ -68,8 +68,9 @@ func workerKinds(c *cli.Context) ([]agent.Kind, error) {
 func workerOptions(c *cli.Context, kinds []agent.Kind) (agent.Options, error) {
 	o := agent.Options{ShutdownTimeout: c.Duration("shutdown-timeout"), AllowArgs: c.Bool("allow-args"), SnoozeExit: c.Int("snooze-exit")}
 	hasCommand := slices.ContainsFunc(kinds, func(k agent.Kind) bool { return !k.RunsClientCommand() })
+	isFailureCode := 1 <= o.SnoozeExit && o.SnoozeExit <= 255
 	switch {
-	case c.IsSet("snooze-exit") && (o.SnoozeExit < 1 || o.SnoozeExit > 255):
+	case c.IsSet("snooze-exit") && !isFailureCode:
 		return o, usagef("--snooze-exit must be from 1 to 255: %d given", o.SnoozeExit)
 	case o.AllowArgs && !hasCommand:
 		return o, usagef("--allow-args needs --kind NAME='COMMAND', whose command gets the arguments")

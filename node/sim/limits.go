@@ -132,8 +132,9 @@ func (w *limitWorld) ask(a *limitAttempt, i int, refused, admitted func()) {
 			return
 		}
 		next := admitted
+		isUnreachable := func() bool { return w.nodes[i].limiter == nil || w.isLost() }
 		switch {
-		case !isOwn && (w.nodes[i].limiter == nil || w.isLost()):
+		case !isOwn && isUnreachable():
 			a.isAlone = true
 		case !isOwn && jobs.Broken(jobs.RulePermitAtPeer):
 		case !w.admit(a.permit, i, isOwn):
@@ -161,7 +162,11 @@ func (w *limitWorld) admit(p jobs.Permit, i int, isOwn bool) bool {
 }
 
 func (w *limitWorld) release(a *limitAttempt, i int) {
-	if l := w.nodes[i].limiter; l != nil && (i == a.node || !w.isLost()) {
+	l := w.nodes[i].limiter
+	if l == nil {
+		return
+	}
+	if i == a.node || !w.isLost() {
 		l.Release(a.permit)
 	}
 }
@@ -246,7 +251,8 @@ func (w *limitWorld) check(latest *limitAttempt) {
 		if !isOwn && a.isAlone {
 			continue
 		}
-		if !a.isEnded && (isOwn || !latest.isAlone) {
+		isCounted := isOwn || !latest.isAlone
+		if !a.isEnded && isCounted {
 			running++
 		}
 		if w.now.Sub(a.start) < w.limit.Rate.Per {

@@ -97,7 +97,8 @@ func (w *programWorld) leaseAndPause(n *programNode, s *fileProgramStore) {
 	n.check("delay", err)
 	n.check("delay", out[0].Err)
 	t := out[0].Task
-	if report.Back && (t.Failures != l.Task.Failures || !t.IsDelayed()) {
+	isSnoozed := t.Failures == l.Task.Failures && t.IsDelayed()
+	if report.Back && !isSnoozed {
 		w.violate("delay", j, "a snooze left phase %d and %d failures after %d", t.Phase, t.Failures, l.Task.Failures)
 	}
 	j.pause = pause{t.Attempt, t.Revision, t.By, now.Add(report.RetryAfter)}
@@ -122,7 +123,8 @@ func (w *programWorld) readEnded(n *programNode, s *fileProgramStore) {
 		if r == nil || !r.Job.Ended() || r.Job.Purged || w.isRetired(j) {
 			continue
 		}
-		if r.Job.Rank == jobs.Failed && (r.Job.Missing || r.Job.Retries < j.retries) {
+		mayReopen := r.Job.Missing || r.Job.Retries < j.retries
+		if r.Job.Rank == jobs.Failed && mayReopen {
 			continue // the job may be open again at the other node
 		}
 		covers := func(seen jobs.Job) bool { return isAtLeast(&seen, &r.Job) }

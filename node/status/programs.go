@@ -81,7 +81,10 @@ func secondsLeft(k *api.KindStatus) float64 {
 
 // isHeldUp reports whether the end of a kind's work depends on overdue jobs, which no estimate covers.
 func isHeldUp(k *api.KindStatus) bool {
-	return k.Overdue > 0 && (k.Overdue >= k.Leased || k.Due() == 0)
+	if k.Overdue == 0 {
+		return false
+	}
+	return k.Overdue >= k.Leased || k.Due() == 0
 }
 
 // kindTotals sums the program jobs of all kinds, for monitoring.

@@ -46,7 +46,8 @@ func (ls *limiters) update(ctx context.Context) (jobs.KindLimits, error) {
 	}
 	saved := map[string]store.SavedStarts{}
 	for _, limit := range limits {
-		if saved[limit.Kind], err = ls.store.LoadStarts(ctx, limit.Kind); err != nil {
+		saved[limit.Kind], err = ls.store.LoadStarts(ctx, limit.Kind)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -70,7 +70,8 @@ func (t *Tasks) listKinds(q *jobs.LeaseQuery) {
 	}
 	q.Kinds = []string{}
 	for _, k := range t.cfg.Store.Kinds() {
-		if k.Queued > 0 && (q.Kind == "" || q.Kind == k.Kind) {
+		isWanted := q.Kind == "" || q.Kind == k.Kind
+		if k.Queued > 0 && isWanted {
 			q.Kinds = append(q.Kinds, k.Kind)
 		}
 	}

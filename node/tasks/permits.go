@@ -10,8 +10,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Every lease of a kind with a limit needs a permit from both nodes; see jobs.Limiter. Whoever acquires
-// a permit must either commit the lease or release the permit.
+// Every lease of a kind with a limit needs a permit from both nodes; see jobs.Limiter. A caller that
+// acquires a permit must either commit the lease or release the permit.
 
 // Admit implements sync.Dispatcher.
 func (t *Tasks) Admit(ctx context.Context, wanted, released []jobs.Permit) ([]jobs.Admission, error) {
@@ -70,7 +70,7 @@ func (t *Tasks) admitAtPeer(ctx context.Context, permits []jobs.Permit) ([]jobs.
 	return admissions, nil
 }
 
-// releaseUnused releases those of the acquired permits whose lease was not committed.
+// releaseUnused releases each acquired permit whose lease was not committed.
 func (t *Tasks) releaseUnused(ctx context.Context, permits []jobs.Permit, isLeased func(jobs.ID) bool) {
 	var unused []jobs.Permit
 	for _, p := range permits {
@@ -107,7 +107,8 @@ func (t *Tasks) permitOwnLeases(ctx context.Context, batch []jobs.Order) ([]jobs
 	var applicants []*jobs.Order
 	for _, o := range orders {
 		j := known[o.ID]
-		if j.Phase == jobs.Over || j.Phase == jobs.Scheduled || j.Phase == jobs.Leased && j.Worker != o.Worker {
+		isTaken := j.Phase == jobs.Leased && j.Worker != o.Worker
+		if isTaken || j.Phase == jobs.Over || j.Phase == jobs.Scheduled {
 			o.TTL = 0
 			continue
 		}

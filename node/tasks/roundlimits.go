@@ -11,7 +11,8 @@ import (
 
 // excludeFull removes from q the kinds whose limit leaves no room for another grant of this round.
 func (r *round) excludeFull(ctx context.Context, q *jobs.LeaseQuery) error {
-	if len(r.limits) == 0 || q.Kind != "" && r.limits.Of(q.Kind) == nil {
+	isUnlimitedKind := q.Kind != "" && r.limits.Of(q.Kind) == nil
+	if len(r.limits) == 0 || isUnlimitedKind {
 		return nil
 	}
 	r.tasks.listKinds(q)
@@ -43,7 +44,8 @@ func (r *round) hasRoom(ctx context.Context, kind string) (bool, error) {
 			r.room = map[string]int{}
 		}
 		r.room[limit.Kind] = n
-		if wait > 0 && (r.wakeAfter == 0 || wait < r.wakeAfter) {
+		isEarliest := r.wakeAfter == 0 || wait < r.wakeAfter
+		if wait > 0 && isEarliest {
 			r.wakeAfter = wait
 		}
 	}

@@ -58,14 +58,18 @@ func (w *candidate) fits(n jobs.Needs) bool {
 // mayLease reports whether one of the workers may lease a job with this owner and these needs. With the
 // empty owner, it reports whether a worker may lease such jobs of all owners.
 func mayLease(workers []candidate, owner string, n jobs.Needs) bool {
-	return slices.ContainsFunc(workers, func(w candidate) bool { return (w.owner == "" || w.owner == owner) && w.fits(n) })
+	return slices.ContainsFunc(workers, func(w candidate) bool {
+		servesOwner := w.owner == "" || w.owner == owner
+		return servesOwner && w.fits(n)
+	})
 }
 
 // candidates returns the workers that want the jobs and are allowed to lease.
 func (c *Census) candidates(q Waiting) []candidate {
 	holders := map[string]string{} // the owner of a job that each worker runs
 	for _, a := range c.Running {
-		if a.Kind == q.Kind && (q.Owner == "" || q.Owner == a.Owner) {
+		matchesOwner := q.Owner == "" || q.Owner == a.Owner
+		if a.Kind == q.Kind && matchesOwner {
 			holders[a.Worker] = a.Owner
 		}
 	}

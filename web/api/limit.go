@@ -1,6 +1,6 @@
 package api
 
-// KindLimit limits the jobs of a kind, over all workers and both nodes. It is the body and the
+// KindLimit limits one kind's jobs, over all workers and both nodes. It is the body and the
 // response of PUT /v1/kinds/{kind}/limit. A zero field means no limit.
 type KindLimit struct {
 	Concurrency int    `json:"concurrency,omitempty"` // the maximum number of running jobs

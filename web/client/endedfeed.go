@@ -29,7 +29,8 @@ func (c *Client) EndedFeed(ctx context.Context, q jobs.ResultsQuery) (jobs.Ended
 	}
 	page := jobs.EndedPage{Jobs: make([]jobs.View, len(out.Jobs)), Cursor: out.Cursor, More: out.More, Restarted: out.Restarted}
 	for i := range out.Jobs {
-		if page.Jobs[i], err = toView(out.Jobs[i]); err != nil {
+		page.Jobs[i], err = toView(out.Jobs[i])
+		if err != nil {
 			return jobs.EndedPage{}, err
 		}
 	}

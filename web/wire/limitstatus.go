@@ -10,9 +10,5 @@ func LimitStatusOf(l *jobs.KindLimit) *api.KindLimit {
 	if l == nil {
 		return nil
 	}
-	out := &api.KindLimit{Concurrency: l.Concurrency}
-	if l.Rate.Count > 0 {
-		out.Rate = l.Rate.String()
-	}
-	return out
+	return &api.KindLimit{Concurrency: l.Concurrency, Rate: l.Rate.String()}
 }
