@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha512"
 	"encoding/base64"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -158,6 +159,17 @@ func (a Action) Encode() ([]byte, error) {
 			"the arguments, variables and file list take %d bytes, at most %d are allowed; send large data as the input, and many files as one archive", len(b), MaxActionBytes)
 	}
 	return b, nil
+}
+
+// PlainAction returns the canonical form of an action that has only a valid kind and the SHA-512 of an
+// input, which is nil for an empty input.
+func PlainAction(kind string, input []byte) []byte {
+	b := make([]byte, 0, len(`{"kind":"","input":""}`)+len(kind)+2*len(input))
+	b = append(append(b, `{"kind":"`...), kind...)
+	if input != nil {
+		b = hex.AppendEncode(append(b, `","input":"`...), input)
+	}
+	return append(b, `"}`...)
 }
 
 // DecodeAction is the inverse of Action.Encode.

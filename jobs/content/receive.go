@@ -1,6 +1,7 @@
 package content
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha512"
 	"errors"
@@ -21,7 +22,10 @@ const bufferBytes = 256 << 10
 // commits would wait behind a large final sync.
 const behindBytes = 8 * bufferBytes
 
-var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
+var (
+	buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
+	heads   = sync.Pool{New: func() any { return new([SmallBytes + 1]byte) }}
+)
 
 // Receive stores at most max bytes from r as a blob, a file named by SHA-512, pinned until Release. It is durable on
 // return, except that up to SmallBytes are returned in Held.Small and not written. Exceeding max, MaxBytes (the limit
@@ -42,10 +46,12 @@ func (f *Files) ReceiveCopy(ctx context.Context, r io.Reader, size int64) (*Held
 
 func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool) (*Held, error) {
 	in := &input{ctx: ctx, r: r, left: max, max: max}
-	head := make([]byte, SmallBytes+1)
+	buf := heads.Get().(*[SmallBytes + 1]byte)
+	defer heads.Put(buf)
+	head := buf[:]
 	n, err := in.fill(head)
 	if err == io.EOF && n <= SmallBytes {
-		return &Held{Sum: sha512.Sum512(head[:n]), Size: int64(n), Small: head[:n:n]}, nil
+		return &Held{Sum: sha512.Sum512(head[:n]), Size: int64(n), Small: bytes.Clone(head[:n])}, nil
 	}
 	if err != nil && err != io.EOF {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 
 // Damage to an unread blob (job input or output) would go unnoticed until the peer's copy is lost too.
 // So a node regularly checks that all referenced blobs exist, and slowly verifies hashes. The SQL table
-// "names" has the references. A blob up to content.SmallBytes is inline, in "contents"; others are files.
+// "names" has the references. The blobs in the rows of jobs are checked by verifySmallBlobs.
 
 const (
 	blobPage = 1000 // blobs per query
@@ -74,6 +74,7 @@ func (s *Blobs) CheckBlobs(ctx context.Context) error {
 // after the given hash and wraps around; next is where to continue.
 func (s *Blobs) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
 	next = after
+	rowsErr := s.verifySmallBlobs(ctx, limit/content.SmallBytes)
 	hasWrapped := false
 	verify := func(b referencedBlob) error {
 		if limit <= 0 || hasWrapped && b.Sum.String() > after.String() {
@@ -86,7 +87,7 @@ func (s *Blobs) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 	}
 	err = s.eachBlob(ctx, after, verify)
 	hasWrapped = true
-	err = errors.Join(err, s.eachBlob(ctx, jobs.Value{}, verify))
+	err = errors.Join(rowsErr, err, s.eachBlob(ctx, jobs.Value{}, verify))
 	return next, err
 }
 
@@ -125,10 +126,10 @@ func (s *Blobs) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
 	if c.Size > content.SmallBytes {
 		err = s.files.Verify(ctx, c.Sum)
 	} else {
-		_, err = s.openChecked(ctx, c) // an inline blob needs no Close
+		_, err = s.openChecked(ctx, new(taskRow), c) // an inline blob needs no Close
 	}
 	if errors.Is(err, content.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
-		return s.handleLostBlob(ctx, c.Sum, errors.Is(err, content.ErrDamaged))
+		return s.handleLostBlob(ctx, c.Sum, 0, errors.Is(err, content.ErrDamaged))
 	}
 	return err
 }

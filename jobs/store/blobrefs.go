@@ -14,8 +14,9 @@ import (
 )
 
 // Blobs (inputs, attached files and outputs) are reference-counted. Each row of the SQL table "names"
-// is a reference from a job to a blob. Blobs up to content.SmallBytes are stored inline in the table
-// "contents"; larger blobs are files. jobs.Broken is true only in mutation tests.
+// is a reference from a job to a blob. Attached files up to content.SmallBytes are stored inline in the
+// table "contents"; larger blobs are files. Small inputs and outputs have no reference: see smallblobs.go.
+// jobs.Broken is true only in mutation tests.
 
 // role is the reason why a job references a blob. The values are stored in names.role.
 type role int
@@ -85,27 +86,47 @@ const (
 	refSizeSQL      = `SELECT size FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
 	inlineBlobSQL   = `SELECT bytes FROM contents WHERE sum = ?`
 	saveInlineSQL   = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
-	blobUsageSQL    = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
-	fileSumsSQL     = `SELECT DISTINCT sum FROM names WHERE size > ?`
+	blobUsageSQL    = `
+SELECT owner, sum(size) FROM (
+  SELECT owner, max(size) AS size FROM names GROUP BY sum, owner
+  UNION ALL SELECT owner, coalesce(length(small_input), 0) + coalesce(length(small_output), 0) FROM tasks WHERE owner IS NOT NULL
+) WHERE owner <> '' GROUP BY owner HAVING sum(size) > 0`
+	fileSumsSQL = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
-// addUploadRef calls addRef for an upload, and stores a small blob inline.
-func (w *writer) addUploadRef(n int64, as role, owner string, u jobs.Upload) error {
+// addUploadRef calls addRef for an upload.
+func (w *writer) addUploadRef(n int64, as role, u jobs.Upload) error {
 	if u == nil || u.Content().Size == 0 {
 		return nil
 	}
-	c := u.Content()
-	if err := w.addRef(n, as, owner, c); err != nil {
-		return err
-	}
-	if own, ok := u.(*Upload); ok && own.held.Small != nil {
-		return w.once.exec(saveInlineSQL, c.Sum[:], own.held.Small)
+	return w.addRef(n, as, u.Content(), smallBytes(u))
+}
+
+// smallBytes returns the bytes of a small upload, or else nil.
+func smallBytes(u jobs.Upload) []byte {
+	if own, ok := u.(*Upload); ok {
+		return own.held.Small
 	}
 	return nil
 }
 
-// addRef adds a reference from row n to a stored blob.
-func (w *writer) addRef(n int64, as role, owner string, c jobs.Content) error {
+// addRef gives a blob to the saved task of row n. small has the bytes of a small blob; a larger one is
+// stored already.
+func (w *writer) addRef(n int64, as role, c jobs.Content, small []byte) error {
+	t, err := w.loadTask(n)
+	if t == nil {
+		return err
+	}
+	w.setSmallBlob(t, c.Sum[:], as, small)
+	if !t.isByHash(c.Sum[:], as) {
+		return nil
+	}
+	if small != nil {
+		if err := w.once.exec(saveInlineSQL, c.Sum[:], small); err != nil {
+			return err
+		}
+	}
+	owner := t.owner
 	had, err := w.owns(owner, c.Sum[:])
 	if err != nil {
 		return err
@@ -148,8 +169,16 @@ func (w *writer) dropRef(t *taskRow, sum []byte, as role) error {
 	if sum == nil {
 		return nil
 	}
+	cached, err := w.loadTask(t.n)
+	if cached == nil {
+		return err
+	}
+	w.setSmallBlob(cached, sum, as, nil)
+	if !t.isByHash(sum, as) {
+		return nil
+	}
 	var size int64
-	err := w.once.scan(&size, refSizeSQL, sum, t.owner, t.n, int(as))
+	err = w.once.scan(&size, refSizeSQL, sum, t.owner, t.n, int(as))
 	if err == sql.ErrNoRows {
 		return nil
 	}
@@ -209,6 +238,10 @@ func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
 		if u == nil || u.Content().Size == 0 || slices.ContainsFunc(more[:i], func(v jobs.Upload) bool { return v != nil && v.Content() == u.Content() }) {
 			continue
 		}
+		if u.Content().Size <= content.SmallBytes { // usually stored once for each job
+			size += u.Content().Size
+			continue
+		}
 		sum := u.Content().Sum
 		had, err := w.owns(owner, sum[:])
 		if err != nil {
@@ -235,6 +268,7 @@ func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
 // commitBlobs applies a committed transaction to the state in memory. Unreferenced files are deleted
 // before any write returns.
 func (w *writer) commitBlobs() {
+	delete(w.used, "") // no quota applies
 	for owner, by := range w.used {
 		if w.s.blobUsage[owner] += by; w.s.blobUsage[owner] == 0 {
 			delete(w.s.blobUsage, owner)

@@ -86,7 +86,11 @@ func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
 
 // Offer answers the peer's request with the blob, or else with the job's current row.
 func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err error) {
-	if out.Body, err = s.blobs.openBlob(ctx, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
+	t, _, err := s.task(ctx, want.ID)
+	if err != nil {
+		return out, err
+	}
+	if out.Body, err = s.blobs.openBlob(ctx, &t, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return out, err
 	}
 	out.Body = nil

@@ -17,7 +17,7 @@ import (
 // command and input hashes) and attempts, and together with the job's small blobs. This file attaches
 // briefs to outgoing rows and stores incoming briefs as tasks, the program jobs' rows in the table tasks.
 
-const briefSQL = `SELECT a.action, iif(t.phase = 1, NULL, a.stderr), ` + taskColumns + ` FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
+const briefSQL = `SELECT a.action, iif(t.phase = 1, NULL, a.stderr), ` + taskColumns + ` FROM tasks AS t LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 // maxSmallBytes bounds the small blobs sent with one row. The peer fetches the rest.
 const maxSmallBytes = 8 * content.SmallBytes
@@ -35,7 +35,7 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 	case err != nil:
 		return wrap(readingBrief, err)
 	}
-	t.Action = action
+	t.Action = t.actionFrom(action)
 	return s.setBrief(r, &t, stderr, query)
 }
 
@@ -53,8 +53,11 @@ func (s *core) setBrief(r *jobs.Row, t *taskRow, stderr []byte, query func(strin
 		if err != nil || c.Size > min(content.SmallBytes, left) {
 			continue
 		}
-		var b []byte
-		if err = query(inlineBlobSQL, c.Sum[:]).Scan(&b); err == sql.ErrNoRows {
+		b := t.smallBlob(c.Sum)
+		if b == nil {
+			err = query(inlineBlobSQL, c.Sum[:]).Scan(&b)
+		}
+		if err == sql.ErrNoRows {
 			err = nil // the peer will request the blob, and the loss is handled then
 			continue
 		}
@@ -230,21 +233,23 @@ func isSuccessor(was, now *jobs.Job) bool {
 // updateBrief copies the attempts and the output of a replicated row. syncTask does the rest.
 func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
 	t.Task = t.Follow(r, w.s.LeaseTime())
+	var outputs []jobs.Content
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
 		w.recordPeerDuration(r)
 		if t.Output.Size > 0 {
 			t.output = bytes.Clone(r.Job.Result[:])
 		}
-		for _, c := range r.Contents() {
-			if err := w.addRef(t.n, asOutput, t.owner, c); err != nil {
-				return err
-			}
-		}
+		outputs = r.Contents()
 	}
-	if err := w.receiveStderr(t.n, r.Brief); err != nil {
+	if err := w.saveTask(t); err != nil {
 		return err
 	}
-	return w.saveTask(t)
+	for _, c := range outputs {
+		if err := w.addRef(t.n, asOutput, c, w.arrived[c.Sum]); err != nil {
+			return err
+		}
+	}
+	return w.receiveStderr(t.n, r.Brief)
 }
 
 func (w *writer) receiveStderr(n int64, b *jobs.Brief) error {
@@ -334,7 +339,7 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 		as = asOutput
 	}
 	for _, c := range r.Contents() {
-		if err := w.addRef(n, as, j.Owner, c); err != nil {
+		if err := w.addRef(n, as, c, w.arrived[c.Sum]); err != nil {
 			return err
 		}
 	}

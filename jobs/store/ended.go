@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,16 +97,4 @@ func (s *Browser) CountReady(ctx context.Context, kind, owner string, limit int)
 	}
 	err := s.eachRow(ctx, query, func(r scanner) error { return r.Scan(&n) }, kind, owner, limit)
 	return n, s.readError("count the queued jobs", err)
-}
-
-// ReadBlob returns the bytes of a job's input or output.
-func (s *Blobs) ReadBlob(ctx context.Context, c jobs.Content) ([]byte, error) {
-	body, err := s.openChecked(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	b := make([]byte, c.Size)
-	_, err = io.ReadFull(body, b)
-	return b, err
 }

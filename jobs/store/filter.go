@@ -108,15 +108,25 @@ func (sel *selection) eachTask() string {
 
 // ofTask returns the conditions that cannot be checked on a tally.
 func (sel *selection) ofTask() string {
-	where := sel.equal("t.name", sel.Name) + sel.times("t.created_at") + sel.taskErrors()
+	where := sel.nameIs() + sel.times("t.created_at") + sel.taskErrors()
 	if sel.state == jobs.StateLeased {
 		where += " AND " + sel.isRunning()
 	}
 	return where
 }
 
+// hasName lets SQLite use the indexes of names, which omit the jobs without one.
+const hasName = "t.name <> ''"
+
+func (sel *selection) nameIs() string {
+	if sel.Name == "" {
+		return ""
+	}
+	return " AND " + hasName + sel.equal("t.name", sel.Name)
+}
+
 func (sel *selection) namePrefix() string {
-	return fmt.Sprintf("t.name >= %[1]s AND t.name < %[1]s || char(1114111)", sel.arg(sel.Search))
+	return fmt.Sprintf(hasName+" AND t.name >= %[1]s AND t.name < %[1]s || char(1114111)", sel.arg(sel.Search))
 }
 
 // maxRare is the number of matching jobs at which a name stops being rare.
@@ -126,7 +136,7 @@ const maxRare = 2500
 // searching every tally.
 func (s *Browser) isRareName(ctx context.Context, f jobs.Filter) bool {
 	sel := &selection{Filter: f}
-	where := sel.equal("t.name", f.Name)
+	where := sel.nameIs()
 	if f.Search != "" {
 		where += " AND " + sel.namePrefix()
 	}
@@ -175,7 +185,7 @@ func (s *Browser) sources(sel *selection) []source {
 		index = "tasks_rare_name"
 	}
 	if sel.state == jobs.StateLeased {
-		index = "tasks_leased"
+		index = "tasks_due"
 	}
 	all := []source{{sql: "SELECT t.created_at AS at, t.n AS n, 1 AS keep FROM tasks AS t INDEXED BY " + index + " WHERE " + where}}
 	const fromRows = "SELECT j.created_at AS at, j.n AS n, 1 AS keep FROM "

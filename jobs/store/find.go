@@ -134,7 +134,7 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 	if err == nil && t.Queued > 0 {
 		var n int64
 		if sel = (&selection{Filter: f, state: jobs.StateLeased, rare: rare, started: started}); sel.Plain() {
-			query := "SELECT count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.tasks()
+			query := "SELECT count(*) FROM tasks AS t INDEXED BY tasks_due WHERE " + sel.tasks()
 			err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
 		} else {
 			n, err = s.count(ctx, sel, &t)
@@ -223,7 +223,7 @@ func (s *Browser) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit i
 	}
 	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0)), sum(jobs * (rank = 1)), sum(jobs * (rank = 2)), sum(jobs * (rank = 3)),
   coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)
-FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks AS t INDEXED BY tasks_leased WHERE ` + sel.isRunning() + ` GROUP BY tally) ON tally = id
+FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks AS t INDEXED BY tasks_due WHERE ` + sel.isRunning() + ` GROUP BY tally) ON tally = id
 GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(limit)
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		var g Group
@@ -251,18 +251,6 @@ func (s *Browser) Latest(ctx context.Context, f jobs.Filter, state jobs.State, l
 		return err
 	}, sel.args...)
 	return out, s.readError("list jobs", err)
-}
-
-// ContentHead returns the first bytes of a blob for type detection, or nil if the blob is missing.
-func (s *Blobs) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
-	if f, err := s.files.Open(c.Sum); err == nil {
-		defer f.Close()
-		head = make([]byte, 512)
-		n, _ := f.Read(head) // an unreadable blob has no type
-		return head[:n]
-	}
-	_ = s.read.QueryRowContext(ctx, inlineBlobSQL, c.Sum[:]).Scan(&head) // likewise
-	return head
 }
 
 // NewestAt returns the submission time of the newest job.

@@ -100,7 +100,7 @@ func (s *Blobs) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Con
 	}
 	var inputs []jobs.Upload
 	for _, c := range row.Brief.Inputs() {
-		held, err := s.holdOrFetch(ctx, c, fetch)
+		held, err := s.holdOrFetch(ctx, &t, c, fetch)
 		if errors.Is(err, fs.ErrNotExist) {
 			if damage := s.describeDamage(c); damage != "" {
 				s.raiseAlarm(id, "its input "+damage+noOtherCopy)
@@ -118,7 +118,7 @@ func (s *Blobs) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Con
 }
 
 // holdOrFetch pins a blob, after fetching the blob if necessary.
-func (s *Blobs) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
+func (s *Blobs) holdOrFetch(ctx context.Context, t *taskRow, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
 	if held, ok := s.files.Hold(c.Sum); ok {
 		return held, nil
 	}
@@ -126,7 +126,7 @@ func (s *Blobs) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs
 		return nil, full
 	}
 	var body io.ReadCloser
-	body, err := s.openChecked(ctx, c)
+	body, err := s.openChecked(ctx, t, c)
 	if err != nil {
 		body, err = fetch(c)
 	}
@@ -166,7 +166,7 @@ func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 		return err
 	}
 	for _, u := range inputs {
-		if err := w.addUploadRef(r.n, asRetryInput, t.owner, u); err != nil {
+		if err := w.addUploadRef(r.n, asRetryInput, u); err != nil {
 			return err
 		}
 	}

@@ -136,7 +136,7 @@ func (w *writer) publishKinds() {
 func (s *core) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
 
 func leasedKindsSQL(sel *selection) string {
-	return "SELECT kind, count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.isRunning() + " GROUP BY kind"
+	return "SELECT kind, count(*) FROM tasks AS t INDEXED BY tasks_due WHERE " + sel.isRunning() + " GROUP BY kind"
 }
 
 // LeasedKinds returns the number of running jobs of each kind.
@@ -181,7 +181,7 @@ func (s *TaskTable) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.
 	return out, nil
 }
 
-const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 LIMIT ?`
+const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 AND t.due IS NOT NULL LIMIT ?`
 
 // LeasedTasks returns the IDs of up to limit leased program jobs.
 func (s *TaskTable) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, error) {
@@ -290,7 +290,7 @@ const (
 	// maxCounted bounds the rows that QueuedOf counts per class.
 	maxCounted   = 10_000
 	countedSQL   = `SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ? AND class = ? LIMIT ?)`
-	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 1`
+	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 1 AND t.due IS NOT NULL`
 )
 
 // QueuedOf splits the kind's waiting jobs, whose total the caller knows, by resource class. Classes

@@ -52,8 +52,8 @@ type startedTasks struct{ tallies, tasks []int64 }
 
 const runLeasesSQL = `
 SELECT t.tally, t.n, j.id, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', '')
-FROM tasks AS t INDEXED BY tasks_leased CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 1 AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_each(?2)))`
+FROM tasks AS t INDEXED BY tasks_due CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
+WHERE t.phase = 1 AND t.due IS NOT NULL AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_each(?2)))`
 
 // started finds the leased jobs of runs whose programs have started, according to the heartbeats.
 func (s *Browser) started(ctx context.Context) (out startedTasks, err error) {
@@ -94,12 +94,12 @@ func jsonArray[T string | int64](values []T) string {
 // isRunning returns the condition that a task t is leased and its program has started.
 func (sel *selection) isRunning() string {
 	if len(sel.started.tallies) == 0 {
-		return "t.phase = 1"
+		return "t.phase = 1 AND t.due IS NOT NULL"
 	}
 	in := func(values []int64) string {
 		return " IN (SELECT value FROM json_each(" + sel.arg(jsonArray(values)) + "))"
 	}
-	return "(t.phase = 1 AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
+	return "(t.phase = 1 AND t.due IS NOT NULL AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
 }
 
 // The Launch of a run (program, stdin and directory) is stored while the run has jobs, in the key-value table meta, so

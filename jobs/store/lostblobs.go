@@ -6,6 +6,7 @@ import (
 	"crypto/sha512"
 	"database/sql"
 	"fmt"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -30,15 +31,16 @@ func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 		if onDisk[jobs.Value(sum)] || jobs.Broken(jobs.RuleCompareAtStart) { // Broken is true only in mutation tests
 			continue
 		}
-		if err := s.handleLostBlob(ctx, jobs.Value(sum), false); err != nil {
+		if err := s.handleLostBlob(ctx, jobs.Value(sum), 0, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Blobs) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bool) error {
-	n, err := s.detachLostBlob(ctx, sum[:], isDamaged)
+// handleLostBlob handles a blob that could not be read by hash or, unless inRow is 0, from that row.
+func (s *Blobs) handleLostBlob(ctx context.Context, sum jobs.Value, inRow int64, isDamaged bool) error {
+	n, err := s.detachLostBlob(ctx, sum[:], inRow, isDamaged)
 	switch {
 	case isDamaged:
 		s.opt.Log.Error("an input or output was damaged on this disk, and is deleted", "sha512", sum.String()[:16], "jobs", n, "peer", s.Reading().Peer)
@@ -50,14 +52,11 @@ func (s *Blobs) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bo
 
 // detachLostBlob parks and counts the jobs that reference a lost blob: their rows are set aside until
 // the blob is fetched from the peer (see parked.go). Jobs that cannot be parked go to recordBlobLoss.
-func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
+func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, inRow int64, isDamaged bool) (int, error) {
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0
-		if intact, err := w.isIntact(jobs.Value(sum)); intact || err != nil { // uploaded or fetched again meanwhile
-			return err
-		}
-		rows, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum)
+		rows, err := w.rowsThatLost(jobs.Value(sum), inRow)
 		if err != nil {
 			return err
 		}
@@ -81,6 +80,22 @@ func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) 
 		return nil
 	})
 	return n, err
+}
+
+// rowsThatLost returns the rows whose blob is still lost: it may have been uploaded or fetched meanwhile.
+func (w *writer) rowsThatLost(sum jobs.Value, inRow int64) (rows []int64, _ error) {
+	isIntact, err := w.isIntact(sum)
+	if err == nil && !isIntact {
+		rows, err = sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum[:])
+	}
+	if err != nil {
+		return nil, err
+	}
+	t, _, err := w.taskOf(inRow)
+	if t.isDamaged(sum) && !slices.Contains(rows, inRow) {
+		rows = append(rows, inRow)
+	}
+	return rows, err
 }
 
 // isIntact reports whether a blob is on this node, and deletes a damaged inline blob.

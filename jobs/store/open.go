@@ -143,6 +143,7 @@ func (s *Store) open(ctx context.Context) error {
 	}
 	s.w = writer{s: s, db: db, conn: conn, cache: make(map[jobs.ID]row), prefetched: make(map[jobs.ID]row)}
 	s.w.once.w = &s.w
+	s.w.arrived = make(map[jobs.Value][]byte)
 	if err := s.w.start(ctx, path, version); err != nil {
 		return err
 	}

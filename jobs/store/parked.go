@@ -3,8 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"crypto/sha512"
-	"database/sql"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -31,6 +29,7 @@ type parking struct {
 	recheck        map[jobs.ID]bool        // parked versions to check again
 	unreplicated   map[int64]bool          // rows whose task changed and that still need a new lseq
 	holds          []*content.Held         // blob files held until the transaction ends
+	arrived        map[jobs.Value][]byte   // the small blobs of the version being applied
 	parked         map[jobs.ID]*parkedInfo // changes to the index; nil removes an entry
 
 	uncached []jobs.ID // failed jobs whose inputs must be fetched
@@ -49,7 +48,7 @@ func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	}
 	a := jobs.Receive(current, in, floor)
 	if !a.Ignored {
-		missing, err := w.firstMissingBlob(&a.Row)
+		missing, err := w.firstMissingBlob(&a.Row, old.n)
 		if err != nil {
 			return err
 		}
@@ -88,8 +87,9 @@ func (w *writer) currentRow(id jobs.ID) (row, *jobs.Row, error) {
 }
 
 // firstMissingBlob returns the first blob of a row that is not on this node, or nil. Earlier blobs are
-// held until the transaction ends.
-func (w *writer) firstMissingBlob(r *jobs.Row) (*jobs.Content, error) {
+// held until the transaction ends. n is the job's current row, or 0.
+func (w *writer) firstMissingBlob(r *jobs.Row, n int64) (*jobs.Content, error) {
+	clear(w.arrived)
 	for _, c := range r.Contents() {
 		if c.Size > content.SmallBytes {
 			h, exists := w.s.files.Hold(c.Sum)
@@ -99,19 +99,14 @@ func (w *writer) firstMissingBlob(r *jobs.Row) (*jobs.Content, error) {
 			w.holds = append(w.holds, h)
 			continue
 		}
-		if i := slices.IndexFunc(r.Small, func(b []byte) bool { return int64(len(b)) == c.Size && sha512.Sum512(b) == c.Sum }); i >= 0 {
-			if err := w.once.exec(saveInlineSQL, c.Sum[:], r.Small[i]); err != nil {
-				return nil, err
-			}
-			w.unreferenced = append(w.unreferenced, c) // deleted again unless the row is applied
-			continue
-		}
-		var one int
-		if err := w.once.scan(&one, "SELECT 1 FROM contents WHERE sum = ?", c.Sum[:]); err == sql.ErrNoRows {
-			return &c, nil
-		} else if err != nil {
+		b, err := w.findSmallBlob(r, n, c)
+		if err != nil {
 			return nil, err
 		}
+		if b == nil {
+			return &c, nil
+		}
+		w.arrived[c.Sum] = b
 	}
 	return nil, nil
 }
@@ -247,7 +242,7 @@ func (w *writer) recheckVersion(id jobs.ID) error {
 	if a.Ignored {
 		return w.unpark(id)
 	}
-	missing, err := w.firstMissingBlob(&a.Row)
+	missing, err := w.firstMissingBlob(&a.Row, old.n)
 	if err != nil {
 		return err
 	}
@@ -337,6 +332,7 @@ func (w *writer) endParking(committed bool) {
 	w.uncached = w.uncached[:0]
 	clear(w.parked)
 	clear(w.recheck)
+	clear(w.arrived)
 	clear(w.unreplicated)
 	for _, h := range w.holds {
 		h.Release()
@@ -408,10 +404,8 @@ func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row,
 	resent, _ := old.job.Resend(w.stamp())
 	full := jobs.Row{Job: resent, Ext: old.ext, Brief: brief}
 	for _, u := range uploadsOf(o) { // applyVersion adds the references
-		if own, ok := u.(*Upload); ok && own.held.Small != nil {
-			if err := w.once.exec(saveInlineSQL, own.held.Sum[:], own.held.Small); err != nil {
-				return out, false, err
-			}
+		if b := smallBytes(u); b != nil {
+			w.arrived[u.Content().Sum] = b
 		}
 	}
 	if err := w.applyVersion(old, &jobs.Row{Job: old.job}, full, jobs.Arrival{Row: full, Changed: true}, jobs.ID{}); err != nil {

@@ -134,7 +134,7 @@ func (s *Registry) ProgramFile(ctx context.Context, f jobs.ActionFile) (jobs.Fil
 	if err != nil {
 		return jobs.File{}, err
 	}
-	body, err := s.blobs.openBlob(ctx, c)
+	body, err := s.blobs.openBlob(ctx, new(taskRow), c)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = jobs.Errorf(jobs.CodeUnavailable, "program file %q was just removed, or is missing on this disk", f.Path).Retry(retryBusy)
 	}

@@ -138,6 +138,9 @@ type Blobs struct {
 	uploads   uploads
 	uncached  uncachedJobs
 	damage    damageLog
+
+	hasSmallIndexes atomic.Bool  // see indexSmallBlobsSQL
+	verifiedTo      atomic.Int64 // the last row that verifySmallBlobs has read
 }
 
 // Replica serves this node's feed to the peer, applies the peer's feed, and compares the two.

@@ -26,6 +26,8 @@ type taskRow struct {
 	input    []byte // SHA-512 of the blob, nil if the blob is empty
 	output   []byte
 	files    []byte // concatenated hashes of the attached files, without duplicates
+
+	smallInput, smallOutput []byte // see smallblobs.go; nil if the row has none
 }
 
 // inputSums returns the hashes of the input and the attached files.
@@ -40,7 +42,7 @@ func (t *taskRow) inputSums() [][]byte {
 const sumBytes = len(jobs.Value{})
 
 const (
-	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.files, t.info, t.tally`
+	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.files, t.info, t.tally, t.small_input, t.small_output`
 	rowByNSQL   = `SELECT ` + rowColumns + ` FROM jobs WHERE n = ?`
 )
 
@@ -50,7 +52,7 @@ func scanTask(r scanner, first ...any) (taskRow, error) {
 	var owner sql.NullString
 	var due sql.NullInt64
 	var info []byte
-	if err := r.Scan(append(first, &t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info, &t.tally)...); err != nil {
+	if err := r.Scan(append(first, &t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info, &t.tally, &t.smallInput, &t.smallOutput)...); err != nil {
 		return taskRow{}, err
 	}
 	if err := json.Unmarshal(info, &t.Task); err != nil {
@@ -217,7 +219,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	for _, u := range contents {
-		if err := w.addUploadRef(r.n, asInput, j.Owner, u); err != nil {
+		if err := w.addUploadRef(r.n, asInput, u); err != nil {
 			return jobs.Outcome{}, err
 		}
 	}
@@ -310,6 +312,9 @@ func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 // changeRole changes the role of the references to a job's input and attached files.
 func (w *writer) changeRole(t *taskRow, from, to role) error {
 	for _, sum := range t.inputSums() {
+		if !t.isByHash(sum, from) {
+			continue
+		}
 		if err := w.once.exec(changeRoleSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
 			return err
 		}
@@ -330,7 +335,7 @@ func (w *writer) checkRetryInputs(j *jobs.Job) error {
 	if err != nil {
 		return err
 	}
-	if !found || len(t.inputSums()) == 0 {
+	if !found || len(t.inputSums()) == 0 || t.smallInput != nil {
 		return nil
 	}
 	var size int64 // the references are dropped together, so checking the first is enough

@@ -48,21 +48,22 @@ const (
 // OR ROLLBACK spares SQLite the statement journal, a copy of each page that the statement changes.
 const (
 	taskSQL = `
-SELECT j.id, iif(length(a.action) <= ?2, a.action, NULL), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns + `
+SELECT j.id, iif(length(a.action) <= ?2, a.action, NULL), coalesce(length(a.action), 0), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns + `
 FROM tasks AS t LEFT JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?1`
 
 	insertTaskSQL = `
-INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, kind, owner, priority, input, input_size, files, created_at, name)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
+INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output, kind, owner, priority, input, input_size, files, created_at, name)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	updateLeaseSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5 WHERE n = ?1`
 	updateTaskSQL  = `
-UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10 WHERE n = ?1`
+UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10,
+  small_input = ?11, small_output = ?12 WHERE n = ?1`
 	renameTaskSQL = `UPDATE OR ROLLBACK tasks SET created_at = ?2, name = ?3 WHERE n = ?1`
 
 	insertActionSQL = `INSERT OR ROLLBACK INTO actions (n, action) VALUES (?, ?)`
 	actionSQL       = `SELECT action FROM actions WHERE n = ?`
 	stderrSQL       = `SELECT stderr FROM actions WHERE n = ?`
-	saveStderrSQL   = `UPDATE OR ROLLBACK actions SET stderr = ? WHERE n = ?`
+	saveStderrSQL   = `INSERT OR ROLLBACK INTO actions (stderr, n, action) VALUES (?, ?, x'') ON CONFLICT (n) DO UPDATE SET stderr = excluded.stderr`
 )
 
 // txTasks holds the tasks that the open transaction has used.
@@ -101,8 +102,9 @@ func (w *writer) loadTask(n int64) (*cachedTask, error) {
 		*t = l.task
 	} else {
 		var id []byte
+		var actionBytes int
 		var err error
-		t.taskRow, err = scanTask(w.once.row(taskSQL, n, maxCachedAction), &id, &t.action, &t.hasStderr, &t.created, &t.name)
+		t.taskRow, err = scanTask(w.once.row(taskSQL, n, maxCachedAction), &id, &t.action, &actionBytes, &t.hasStderr, &t.created, &t.name)
 		if err == sql.ErrNoRows {
 			return nil, nil
 		}
@@ -110,6 +112,9 @@ func (w *writer) loadTask(n int64) (*cachedTask, error) {
 			return nil, err
 		}
 		copy(t.id[:], id)
+		if actionBytes == 0 {
+			t.action = t.plainAction()
+		}
 	}
 	w.tasks.add(t)
 	return t, nil
@@ -122,6 +127,17 @@ func (w *writer) taskOf(n int64) (taskRow, bool, error) {
 		return taskRow{}, false, err
 	}
 	return t.taskRow, true, nil
+}
+
+// plainAction returns the action of a job that has only a kind and an input. Such an action is not stored.
+func (t *taskRow) plainAction() []byte { return jobs.PlainAction(t.kind, t.input) }
+
+// actionFrom returns a job's action, given the column actions.action.
+func (t *taskRow) actionFrom(stored []byte) []byte {
+	if len(stored) == 0 {
+		return t.plainAction()
+	}
+	return stored
 }
 
 // actionOf returns the action of a task in the open transaction.
@@ -146,6 +162,9 @@ func (w *writer) insertTask(t *cachedTask, action []byte) error {
 	w.countPhase(t.kind, jobs.Over, t.Phase)
 	if err := w.noteSchedules(&t.taskRow); err != nil {
 		return err
+	}
+	if bytes.Equal(action, t.plainAction()) {
+		return nil
 	}
 	return w.once.exec(insertActionSQL, t.n, action)
 }
@@ -223,12 +242,13 @@ func (w *writer) writeTask(t *cachedTask) error {
 	if err != nil {
 		return err
 	}
-	var space [18]any
+	var space [20]any
 	args := append(space[:0], t.n, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), int64(t.Attempt), string(info))
 	if t.unsaved == leaseChanged {
 		return w.exec(w.stmts.updateLease, 1, args...)
 	}
-	args = append(args, blobIf(t.output != nil, t.output), t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, t.tally)
+	args = append(args, blobIf(t.output != nil, t.output), t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, t.tally,
+		blobIf(t.smallInput != nil, t.smallInput), blobIf(t.smallOutput != nil, t.smallOutput))
 	if t.unsaved&taskIsNew != 0 {
 		return w.exec(w.stmts.insertTask, 1, append(args, t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
 			blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)...)

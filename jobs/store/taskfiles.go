@@ -20,18 +20,18 @@ func errNoBlob(id jobs.ID, what, why string) error {
 	return jobs.Errorf(jobs.CodeNotCompleted, "job %s has no %s: %s", id, what, why)
 }
 
-// openBlob opens a referenced blob. If the blob is missing or damaged, openBlob calls
+// openBlob opens a blob from the row t, which may be empty, or else by hash. If the blob is missing or damaged, openBlob calls
 // handleLostBlob and returns fs.ErrNotExist.
-func (s *Blobs) openBlob(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
-	body, err := s.openChecked(ctx, c)
+func (s *Blobs) openBlob(ctx context.Context, t *taskRow, c jobs.Content) (io.ReadSeekCloser, error) {
+	body, err := s.openChecked(ctx, t, c)
 	isDamaged := errors.Is(err, content.ErrDamaged)
 	if !isDamaged && !errors.Is(err, fs.ErrNotExist) {
 		return body, err
 	}
-	return nil, cmp.Or(s.handleLostBlob(context.WithoutCancel(ctx), c.Sum, isDamaged), fs.ErrNotExist)
+	return nil, cmp.Or(s.handleLostBlob(context.WithoutCancel(ctx), c.Sum, t.n, isDamaged), fs.ErrNotExist)
 }
 
-func (s *Blobs) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
+func (s *Blobs) openChecked(ctx context.Context, t *taskRow, c jobs.Content) (io.ReadSeekCloser, error) {
 	switch {
 	case c.Size == 0:
 		return nopCloser{bytes.NewReader(nil)}, nil
@@ -42,8 +42,11 @@ func (s *Blobs) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekClo
 		}
 		return f, nil
 	}
-	var b []byte
-	err := s.lookup(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
+	var err error
+	b := t.smallBlob(c.Sum)
+	if b == nil {
+		err = s.lookup(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
+	}
 	if err == sql.ErrNoRows {
 		return nil, fs.ErrNotExist
 	}
@@ -137,7 +140,7 @@ func (s *Blobs) openJobBlob(ctx context.Context, j jobs.Job, what string, of fun
 	if missing != "" {
 		return jobs.File{}, errNoBlob(j.ID, what, missing)
 	}
-	body, err := s.openBlob(ctx, c)
+	body, err := s.openBlob(ctx, &t, c)
 	if errors.Is(err, fs.ErrNotExist) {
 		return jobs.File{}, errNoBlob(j.ID, what, "it "+cmp.Or(s.describeDamage(c), "was deleted just now"))
 	}
@@ -145,4 +148,28 @@ func (s *Blobs) openJobBlob(ctx context.Context, j jobs.Job, what string, of fun
 		return jobs.File{}, err
 	}
 	return jobs.File{Content: c, Name: t.Name, Type: mediaType, Body: body}, nil
+}
+
+// BlobHead returns up to limit bytes from the start of a job's blob, or nil if it cannot be read. A
+// blob that fits is verified.
+func (s *Blobs) BlobHead(ctx context.Context, id jobs.ID, c jobs.Content, limit int64) []byte {
+	t, _, err := s.task(ctx, id)
+	if err != nil {
+		return nil
+	}
+	var body io.ReadCloser
+	if c.Size > max(limit, content.SmallBytes) {
+		body, err = s.files.Open(c.Sum)
+	} else {
+		body, err = s.openChecked(ctx, &t, c)
+	}
+	if err != nil {
+		return nil
+	}
+	defer body.Close()
+	head := make([]byte, min(limit, c.Size))
+	if _, err := io.ReadFull(body, head); err != nil {
+		return nil
+	}
+	return head
 }

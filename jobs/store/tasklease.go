@@ -34,12 +34,16 @@ func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl ti
 	return out, cmp.Or(err, out.Err)
 }
 
+const actionByIDSQL = `SELECT a.action, ` + taskColumns + ` FROM jobs AS j JOIN tasks AS t ON t.n = j.n LEFT JOIN actions AS a ON a.n = j.n WHERE j.id = ?`
+
 func (s *Leases) readAction(ctx context.Context, l *jobs.TaskLease) error {
 	if c := s.leased.get(l.Job.ID); c != nil && c.task.action != nil {
 		l.Task.Action = c.task.action
 		return nil
 	}
-	err := s.lookup(ctx, "SELECT a.action FROM jobs AS j JOIN actions AS a ON a.n = j.n WHERE j.id = ?", l.Job.ID[:]).Scan(&l.Task.Action)
+	var action []byte
+	t, err := scanTask(s.lookup(ctx, actionByIDSQL, l.Job.ID[:]), &action)
+	l.Task.Action = t.actionFrom(action)
 	if err == sql.ErrNoRows {
 		return errLeaseEnded(l.Job.ID, "it was purged")
 	}
@@ -129,7 +133,7 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this SHA-512; its action lists the hash of each file", l.Job.ID)
 	}
 	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
-	body, err := s.blobs.openBlob(ctx, c)
+	body, err := s.blobs.openBlob(ctx, new(taskRow), c)
 	if errors.Is(err, fs.ErrNotExist) {
 		return jobs.File{}, errLeaseEnded(l.Job.ID, "the job has just ended, or its file is missing on this disk")
 	}
@@ -230,10 +234,12 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 	}
 	if _, ok := r.Output.(jobs.Delivered); ok && c.Size > 0 {
 		l.task.Delivered, l.task.Worker, l.task.Since = true, "", time.Time{}
-	} else if err := w.addUploadRef(l.n, asOutput, l.job.Owner, r.Output); err != nil {
-		return jobs.Outcome{}, err
 	}
-	if err := w.saveTask(&l.task); err != nil {
+	err := w.saveTask(&l.task)
+	if err == nil && !l.task.Delivered {
+		err = w.addUploadRef(l.n, asOutput, r.Output)
+	}
+	if err != nil {
 		return jobs.Outcome{}, err
 	}
 	j := l.job

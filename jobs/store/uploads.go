@@ -248,21 +248,21 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		}
 	}
 	var size int64
+	var b []byte
 	err := s.lookup(ctx, ownsSQL, sum[:], owner).Scan(&size)
-	if err == sql.ErrNoRows {
-		return nil, errNotUploaded(sum)
-	}
-	if err != nil {
+	switch {
+	case err == sql.ErrNoRows:
+		b, err = s.ownedSmallBlob(ctx, owner, sum)
+	case err != nil:
 		return nil, s.readError("look up a blob", err)
-	}
-	if size > content.SmallBytes {
+	case size <= content.SmallBytes:
+		err = s.lookup(ctx, inlineBlobSQL, sum[:]).Scan(&b)
+	default:
 		if held, ok := s.files.Hold(sum); ok {
 			return &Upload{held}, nil
 		}
 		return nil, errNotUploaded(sum)
 	}
-	var b []byte
-	err = s.lookup(ctx, inlineBlobSQL, sum[:]).Scan(&b)
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // an upload replaces damaged bytes
 		return nil, errNotUploaded(sum)
 	}

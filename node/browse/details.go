@@ -47,12 +47,12 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	}
 	d.Command[0], d.Dir, d.Stdin = cmp.Or(launch.Program, d.Command[0]), launch.Dir, stdinOf(t, launch, d.Command[1:])
 	d.StderrTail = strings.ToValidUTF8(string(stderr[max(0, len(stderr)-stderrTail):]), "\uFFFD")
-	d.Input = b.describeBlob(ctx, t.Name, t.Input, v.Rank == jobs.Open || v.Rank == jobs.Failed && !t.Due.IsZero())
+	d.Input = b.describeBlob(ctx, v.ID, t.Name, t.Input, v.Rank == jobs.Open || v.Rank == jobs.Failed && !t.Due.IsZero())
 	switch v.Rank {
 	case jobs.Failed:
 		d.Input.KeptUntil = api.Instant(t.Due)
 	case jobs.Completed:
-		d.Output = b.describeBlob(ctx, t.Tags.Output, t.Output, !t.Expired)
+		d.Output = b.describeBlob(ctx, v.ID, t.Tags.Output, t.Output, !t.Expired)
 		d.Output.KeptUntil = api.Instant(t.Due)
 	}
 	programs, err := b.Store.Programs(ctx)
@@ -84,12 +84,15 @@ func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	return stdin
 }
 
+// sniffBytes is how much http.DetectContentType reads.
+const sniffBytes = 512
+
 // describeBlob detects the media type only while the job retains the blob. Otherwise a type would
 // reveal that another client has stored the same bytes.
-func (b *Browser) describeBlob(ctx context.Context, name string, c jobs.Content, kept bool) *api.JobContent {
+func (b *Browser) describeBlob(ctx context.Context, id jobs.ID, name string, c jobs.Content, kept bool) *api.JobContent {
 	out := &api.JobContent{Name: name, Bytes: c.Size}
 	if kept {
-		if head := b.Store.ContentHead(ctx, c); len(head) > 0 {
+		if head := b.Store.BlobHead(ctx, id, c, sniffBytes); len(head) > 0 {
 			out.Type, _, _ = strings.Cut(http.DetectContentType(head), ";")
 		}
 	}

@@ -36,7 +36,7 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 		j := api.EndedJob{Job: wire.JobOf(v), Stderr: jobs.DecodeLog(page[i].Stderr).Joined()}
 		if v.Rank == jobs.Completed && !t.Expired && t.Output.Size <= req.MaxOutputBytes && size < maxPageOutputs {
 			size += t.Output.Size
-			j.Output, _ = b.Store.ReadBlob(ctx, t.Output) // a download of the output reports the error
+			j.Output = b.Store.BlobHead(ctx, v.ID, t.Output, t.Output.Size) // a download of the output reports any error
 		}
 		out.Jobs = append(out.Jobs, j)
 	}

@@ -21,3 +21,25 @@ ALTER TABLE kinds ADD COLUMN scheduled INTEGER NOT NULL DEFAULT 0;
 UPDATE kinds SET paused = p.jobs
 FROM (SELECT kind, count(*) AS jobs FROM tasks WHERE phase = 2 AND due IS NOT NULL GROUP BY kind) AS p
 WHERE p.kind = kinds.kind;
+
+-- An input or output of up to 4 KiB is stored in its job's row, and not by hash. The tables names
+-- and contents keep the attached files and the references to larger blobs. A blob that the disk has
+-- lost becomes one with the wrong hash, which the next read reports.
+ALTER TABLE tasks ADD COLUMN small_input  BLOB;
+ALTER TABLE tasks ADD COLUMN small_output BLOB;
+UPDATE tasks SET small_input = coalesce((SELECT bytes FROM contents WHERE sum = input), x'00')
+WHERE input_size BETWEEN 1 AND 4096
+  AND EXISTS (SELECT 1 FROM names WHERE sum = input AND names.owner = coalesce(tasks.owner, '') AND names.n = tasks.n AND role <> 1);
+UPDATE tasks SET small_output = coalesce((SELECT bytes FROM contents WHERE sum = output), x'00')
+WHERE output_size BETWEEN 1 AND 4096
+  AND EXISTS (SELECT 1 FROM names WHERE sum = output AND names.owner = coalesce(tasks.owner, '') AND names.n = tasks.n AND role = 1);
+DELETE FROM names
+WHERE size <= 4096 AND (role = 1 OR NOT EXISTS (SELECT 1 FROM tasks WHERE tasks.n = names.n AND instr(files, names.sum) > 0));
+DELETE FROM contents WHERE NOT EXISTS (SELECT 1 FROM names WHERE names.sum = contents.sum);
+
+-- tasks_due has the leased jobs too, and no search is for jobs without a name.
+DROP INDEX tasks_leased;
+DROP INDEX tasks_named;
+DROP INDEX tasks_rare_name;
+CREATE INDEX tasks_named     ON tasks (tally, name, created_at DESC) WHERE name <> '';
+CREATE INDEX tasks_rare_name ON tasks (name)                         WHERE name <> '';
