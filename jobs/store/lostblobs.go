@@ -92,7 +92,7 @@ func (w *writer) rowsThatLost(sum jobs.Value, inRow int64) (rows []int64, _ erro
 		return nil, err
 	}
 	t, _, err := w.taskOf(inRow)
-	if t.isDamaged(sum) && !slices.Contains(rows, inRow) {
+	if t.hasLost(sum) && !slices.Contains(rows, inRow) {
 		rows = append(rows, inRow)
 	}
 	return rows, err

@@ -126,6 +126,7 @@ type statements struct {
 	updateLease, updateTask *sql.Stmt
 	insertTask, owns        *sql.Stmt
 	renumber                *sql.Stmt
+	insertProgramJob        *sql.Stmt
 }
 
 // prepare prepares every statement once.
@@ -145,7 +146,7 @@ func (w *writer) prepare(ctx context.Context) error {
 		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
 		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
 		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL},
-		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL},
+		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL}, {&w.stmts.insertProgramJob, insertProgramJobSQL},
 	} {
 		stmt, err := w.conn.PrepareContext(ctx, p.sql)
 		if err != nil {

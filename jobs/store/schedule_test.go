@@ -1,7 +1,9 @@
 package store_test
 
 import (
+	"crypto/sha512"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -148,5 +150,75 @@ func TestMigration_feedHasEarlierFailuresAndEachLaterEnd(t *testing.T) {
 		if page, _, _, err := k.List(t.Context(), "a", q); err != nil || len(page) != 1 {
 			t.Errorf("List(%+v) has %d jobs (%v), want only the completed job", q, len(page), err)
 		}
+	}
+}
+
+func TestMigration_keepsSmallInputsOutputsAndFiles(t *testing.T) {
+	k := openSchema7(t)
+	read := func(f jobs.File, err error) string {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer mustClose(t, f.Body)
+		b, err := io.ReadAll(f.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(b)
+	}
+	if got := read(k.Output(t.Context(), k.job(jobs.ID{1}))); got != "output 1" {
+		t.Errorf("output of job 1: %q", got)
+	}
+	for id, want := range map[byte]string{2: "input 2", 4: "input 4", 5: "input 5", 6: "shared", 7: "shared", 8: ""} {
+		if got := read(k.Input(t.Context(), k.job(jobs.ID{id}))); got != want {
+			t.Errorf("input of job %d: %q, want %q", id, got, want)
+		}
+	}
+	for _, want := range []string{"file 6", "shared"} {
+		l := k.lease("w")
+		if got := read(k.LeasedFile(t.Context(), l.Ticket, sha512.Sum512([]byte(want)))); got != want {
+			t.Errorf("file of job %d: %q, want %q", l.Job.ID[0], got, want)
+		}
+		if _, err := k.complete(l.Ticket, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var left int
+	if err := peek(t, k.dir).QueryRow("SELECT (SELECT count(*) FROM names) + (SELECT count(*) FROM contents)").Scan(&left); err != nil || left != 0 {
+		t.Errorf("%d blobs and references are left by hash (%v)", left, err)
+	}
+	if _, err := k.VerifyBlobs(t.Context(), jobs.Value{}, 1<<20); err != nil || k.Damage().Blobs != 0 {
+		t.Errorf("damage after the migration: %+v, %v", k.Damage(), err)
+	}
+}
+
+func TestHoldContent_findsTheSmallBlobsOfTheOwnersJobs(t *testing.T) {
+	k := openSchema7(t)
+	for _, tc := range []struct {
+		owner, blob string
+		want        bool
+	}{{"ann", "output 1", true}, {"ann", "input 4", true}, {"", "input 5", true}, {"bob", "output 1", false}, {"ann", "input 1", false}} {
+		_, err := k.HoldContent(t.Context(), tc.owner, sha512.Sum512([]byte(tc.blob)))
+		if tc.want && err != nil || !tc.want && jobs.CodeOf(err) != jobs.CodeNotUploaded {
+			t.Errorf("%q holds %q: %v, want success: %v", tc.owner, tc.blob, err, tc.want)
+		}
+	}
+}
+
+func TestEndedFeed_repeatsAJobThatFailedAgainAtThePeer(t *testing.T) {
+	k := openSchema7(t)
+	pairWithB(t, k.Store)
+	_, cursor := k.ended("")
+	row, err := k.Version(t.Context(), jobs.ID{2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	row.Job, _ = row.Job.Retry(k.now)
+	row.Job, _ = row.Job.Fail("again", k.now)
+	boot := jobs.ID{9}
+	mustReceive(t, k.Store, jobs.Chunk{Peer: "b", Boot: boot, Reset: true, Rows: []jobs.Row{*row}, Next: jobs.Cursor{Boot: boot, At: 1, SeenHead: 1}})
+	if ends, _ := k.ended(cursor); !slices.Equal(ends, []string{"2 failed"}) {
+		t.Errorf("after the cursor, the feed has %q", ends)
 	}
 }

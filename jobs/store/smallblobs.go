@@ -149,10 +149,10 @@ func (s *Blobs) verifyRows(ctx context.Context, page []taskRow) error {
 	for i := range page {
 		t := &page[i]
 		for _, sum := range []jobs.Value{t.Input.Sum, t.Output.Sum} {
-			if !t.isDamaged(sum) {
+			if !t.hasLost(sum) {
 				continue
 			}
-			if err := s.handleLostBlob(ctx, sum, t.n, true); err != nil {
+			if err := s.handleLostBlob(ctx, sum, t.n, t.smallBlob(sum) != nil); err != nil {
 				return err
 			}
 		}
@@ -160,8 +160,17 @@ func (s *Blobs) verifyRows(ctx context.Context, page []taskRow) error {
 	return nil
 }
 
-// isDamaged reports whether the row has bytes for a hash that do not match it.
-func (t *taskRow) isDamaged(sum jobs.Value) bool {
-	b := t.smallBlob(sum)
-	return b != nil && sha512.Sum512(b) != sum
+// hasLost reports whether the row should have the bytes for a hash, and has others or none.
+func (t *taskRow) hasLost(sum jobs.Value) bool {
+	var c jobs.Content
+	switch {
+	case t.output != nil && !t.Expired:
+		c = t.Output
+	case t.output == nil && (t.Phase != jobs.Over || !t.Due.IsZero()): // open, or failed and kept for a retry
+		c = t.Input
+	}
+	if c.Sum != sum || c.Size == 0 || c.Size > content.SmallBytes {
+		return false
+	}
+	return sha512.Sum512(t.smallBlob(sum)) != sum
 }

@@ -152,50 +152,84 @@ func uploadsOf(o *jobs.Order) []jobs.Upload {
 	return out
 }
 
+// submit stores a program job. Nearly every ID is new, so the row is inserted without a look first.
 func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
-	old, found, err := w.get(j.ID)
-	if err != nil {
-		return jobs.Outcome{}, err
+	if w.isParked(j.ID) {
+		if out, done, err := w.submitKnown(o, j, action); done || err != nil {
+			return out, err
+		}
 	}
-	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil {
-		return out, err
+	refusal := w.full(j.Owner)
+	if refusal == nil {
+		refusal = w.checkBlobQuota(j.Owner, uploadsOf(o)...)
 	}
-	if found {
-		if old, err = w.renumber(old); err != nil {
+	if refusal == nil {
+		r, isNew, err := w.insertOpenProgramJob(j)
+		if err != nil {
 			return jobs.Outcome{}, err
 		}
-		out := knownOutcome(old, &j)
-		if out.Err == nil {
-			err = errors.Join(w.updateNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
+		if isNew {
+			return w.addTask(o, r, action)
 		}
-		if out.Err == nil && err == nil {
-			out.Ticket, err = w.leaseTo(o, old)
-		}
+	}
+	if out, done, err := w.submitKnown(o, j, action); done || err != nil {
 		return out, err
 	}
-	input := jobs.EmptyContent
+	return jobs.Outcome{Job: j, Err: refusal}, nil
+}
+
+// submitKnown answers the submission of a job that exists. If done is false, the job is new.
+func (w *writer) submitKnown(o *jobs.Order, j jobs.Job, action []byte) (out jobs.Outcome, done bool, err error) {
+	old, found, err := w.get(j.ID)
+	if err != nil {
+		return out, false, err
+	}
+	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil || !found {
+		return out, done, err
+	}
+	if old, err = w.renumber(old); err != nil {
+		return out, false, err
+	}
+	out = knownOutcome(old, &j)
+	if out.Err == nil {
+		err = errors.Join(w.updateNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
+	}
+	if out.Err == nil && err == nil {
+		out.Ticket, err = w.leaseTo(o, old)
+	}
+	return out, true, err
+}
+
+const insertProgramJobSQL = `
+INSERT OR ROLLBACK INTO jobs (iterations, home, id, v1, priority, origin, created_at, owner, kind, lseq, rhash)
+VALUES (1, '', ?, ?, ?, ?, ?, ?, ?, ?, ?)` + onKnownID
+
+// insertOpenProgramJob inserts the row of a submitted job, unless its ID exists.
+func (w *writer) insertOpenProgramJob(j jobs.Job) (r row, isNew bool, err error) {
+	j = j.Born(w.s.opt.Node, w.stamp(), nil)
+	r = row{job: j, lseq: w.lseq + 1}
+	res, err := w.stmts.insertProgramJob.ExecContext(context.Background(), j.ID[:], j.V1[:], int64(j.Priority), j.Origin,
+		micros(j.CreatedAt), textIf(j.Owner != "", j.Owner), j.Kind, int64(r.lseq), j.Hash())
+	if err != nil {
+		return row{}, false, err
+	}
+	if n, err := res.RowsAffected(); err != nil || n == 0 {
+		return row{}, false, err
+	}
+	if r.n, err = res.LastInsertId(); err != nil {
+		return row{}, false, err
+	}
+	w.lseq = r.lseq
+	w.inserted(r)
+	return r, true, nil
+}
+
+// addTask adds the task and the blobs of a job whose row has just been inserted.
+func (w *writer) addTask(o *jobs.Order, r row, action []byte) (_ jobs.Outcome, err error) {
+	j, input := &r.job, jobs.EmptyContent
 	if o.Input != nil {
 		input = o.Input.Content()
 	}
-	contents := uploadsOf(o)
-	why := w.full(j.Owner)
-	if why == nil {
-		why = w.checkBlobQuota(j.Owner, contents...)
-	}
-	if why != nil {
-		return jobs.Outcome{Job: j, Err: why}, nil
-	}
-	ctx := context.Background()
-	w.lseq++
-	r := row{job: j.Born(w.s.opt.Node, w.stamp(), nil), lseq: w.lseq}
-	res, err := w.stmts.receive.ExecContext(ctx, receiveArgs(nil, &r)...)
-	if err != nil {
-		return jobs.Outcome{}, err
-	}
-	if r.n, err = res.LastInsertId(); err != nil {
-		return jobs.Outcome{}, err
-	}
-	w.inserted(r)
 	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: asStored(o.Name), taskRow: taskRow{
 		Task: jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input},
 		n:    r.n, kind: j.Kind, owner: j.Owner, priority: o.Priority, files: fileSums(o),
@@ -218,7 +252,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	if err := w.insertTask(t, action); err != nil {
 		return jobs.Outcome{}, err
 	}
-	for _, u := range contents {
+	for _, u := range uploadsOf(o) {
 		if err := w.addUploadRef(r.n, asInput, u); err != nil {
 			return jobs.Outcome{}, err
 		}

@@ -23,14 +23,13 @@ FROM (SELECT kind, count(*) AS jobs FROM tasks WHERE phase = 2 AND due IS NOT NU
 WHERE p.kind = kinds.kind;
 
 -- An input or output of up to 4 KiB is stored in its job's row, and not by hash. The tables names
--- and contents keep the attached files and the references to larger blobs. A blob that the disk has
--- lost becomes one with the wrong hash, which the next read reports.
+-- and contents keep the attached files and the references to larger blobs.
 ALTER TABLE tasks ADD COLUMN small_input  BLOB;
 ALTER TABLE tasks ADD COLUMN small_output BLOB;
-UPDATE tasks SET small_input = coalesce((SELECT bytes FROM contents WHERE sum = input), x'00')
+UPDATE tasks SET small_input = (SELECT bytes FROM contents WHERE sum = input)
 WHERE input_size BETWEEN 1 AND 4096
   AND EXISTS (SELECT 1 FROM names WHERE sum = input AND names.owner = coalesce(tasks.owner, '') AND names.n = tasks.n AND role <> 1);
-UPDATE tasks SET small_output = coalesce((SELECT bytes FROM contents WHERE sum = output), x'00')
+UPDATE tasks SET small_output = (SELECT bytes FROM contents WHERE sum = output)
 WHERE output_size BETWEEN 1 AND 4096
   AND EXISTS (SELECT 1 FROM names WHERE sum = output AND names.owner = coalesce(tasks.owner, '') AND names.n = tasks.n AND role = 1);
 DELETE FROM names
