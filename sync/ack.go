@@ -27,9 +27,24 @@ func (e *Engine) await(ctx context.Context, w *Wait, patience time.Duration) {
 	if patience == 0 {
 		return
 	}
-	if outlasts(ctx, w, patience) && outlasts(ctx, w, e.blobWait(w)) {
+	began := e.now()
+	for left := patience; left > 0; left = e.extension(began) {
+		if !outlasts(ctx, w, left) {
+			return
+		}
+	}
+	if outlasts(ctx, w, e.blobWait(w)) {
 		e.timedOut(w)
 	}
+}
+
+// extension returns how much longer a write that began waiting at the given time waits for a busy
+// peer. Slowing the callers lets the peer catch up; answering local would let it fall further behind.
+func (e *Engine) extension(began time.Time) time.Duration {
+	now := e.now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.giveUpAt(began, now, e.cfg.AckTimeout).Sub(now)
 }
 
 // outlasts reports whether a wait is still open after d.

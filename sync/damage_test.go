@@ -80,8 +80,8 @@ func TestDamage_isRepairedFromThePeer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}},
-		"changed row": {"small", func(n *comparedNode) { n.behind("UPDATE contents SET bytes = x'0102030405'") }},
-		"deleted row": {"small", func(n *comparedNode) { n.behind("DELETE FROM contents") }},
+		"changed row": {"small", func(n *comparedNode) { n.behind("UPDATE tasks SET small_input = x'0102030405'") }},
+		"deleted row": {"small", func(n *comparedNode) { n.behind("UPDATE tasks SET small_input = NULL") }},
 	} {
 		for _, isFailed := range []bool{false, true} {
 			p, id := newComparedPair(t), jobs.ID{1}

@@ -38,6 +38,13 @@ func (f *effectQueue) ack(to uint64) {
 	}
 }
 
+// effectsDelivered removes the effects of a request that the peer has answered.
+func (e *Engine) effectsDelivered(req wire.Request) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.effects.ack(req.EffectsTo)
+}
+
 // queueEffects queues an effect for each applied row with blobs; mu is held.
 func (e *Engine) queueEffects(rows []jobs.Row) {
 	if e.blobs == nil {

@@ -157,6 +157,7 @@ func (e *Engine) followOnce(ctx context.Context, addr string) error {
 		var next chan fetched
 		if got.reply.End.More {
 			next = make(chan fetched, 1)
+			e.effectsDelivered(got.req) // or the next request would repeat them, and the newer ones would wait
 			ahead := e.Ask()
 			ahead.Ahead, ahead.Durable = true, ahead.Cursor
 			if ahead.Cursor != got.req.Cursor {

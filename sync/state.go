@@ -1,6 +1,7 @@
 package sync
 
 import (
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -25,10 +26,10 @@ func (s Session) String() string {
 
 // The times of the protocol.
 const (
-	// AckTimeout is how long a write waits for the peer before it returns as
+	// AckTimeout is how long a write waits for a silent peer before it returns as
 	// local.
 	AckTimeout = 300 * time.Millisecond
-	// StrictTimeout is how long a write with ack=both waits at most.
+	// StrictTimeout is how long a write with ack=both waits for a silent peer.
 	StrictTimeout = 5 * time.Second
 
 	heartbeatInterval = 100 * time.Millisecond
@@ -39,6 +40,7 @@ const (
 	pauseGap          = 300 * time.Millisecond // between two ticks: this process was suspended
 	barrierTimeout    = 2 * time.Second        // without a session, until leases are granted
 	barrierMost       = 10 * time.Second       // whatever the session
+	stallTimeout      = 2 * time.Second        // alive, but confirming nothing: no longer waited for
 	maxTimeouts       = 3                      // in a row: leave sync
 	maxLagRows        = 50_000
 	maxLagAge         = 10 * time.Second
@@ -191,6 +193,7 @@ type state struct {
 
 	theirs       jobs.Cursor // their cursor over our feed, valid under our chain; zero if none
 	theirsAt     time.Time   // when their last request came
+	progressAt   time.Time   // when they last confirmed a row
 	openRequests int         // their open requests
 	hasRequested bool        // they have sent a request in this session, with a valid cursor
 	complete     bool        // we have read their feed to its end since our boot
@@ -212,13 +215,40 @@ func newState(now time.Time) state {
 	}
 }
 
-// following reports whether the peer reads our feed.
+// following reports whether the peer reads our feed. A peer sends no request while it commits a reply,
+// so a peer that is otherwise heard gets more time.
 func (s *state) following(now time.Time) bool {
-	return s.hasRequested && (s.openRequests > 0 || now.Sub(s.theirsAt) < silentSync*time.Duration(s.patience))
+	allowed := silentSync * time.Duration(s.patience)
+	if s.isHeard(now) {
+		allowed = max(allowed, stallTimeout)
+	}
+	return s.hasRequested && (s.openRequests > 0 || now.Sub(s.theirsAt) < allowed)
 }
+
+// isHeard reports whether the peer has sent something recently, or this node was too busy to listen.
+func (s *state) isHeard(now time.Time) bool {
+	return s.Fresh(now) || s.committing && s.lost.IsZero() && s.heardOnce
+}
+
+// giveUpAt returns when a write that began waiting at the given time stops waiting for the peer, as far
+// as is known now: once the peer is silent for timeout, or has confirmed nothing for stallTimeout.
+func (s *state) giveUpAt(began, now time.Time, timeout time.Duration) time.Time {
+	lastSign := latest(s.heard, s.progressAt)
+	if s.committing {
+		lastSign = now
+	}
+	silent := lastSign.Add(timeout)
+	stalled := latest(began, s.progressAt).Add(stallTimeout)
+	return slices.MinFunc([]time.Time{silent, stalled, began.Add(maxLagAge)}, time.Time.Compare)
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
 // asked records a request of the peer, with a cursor that is valid or zero.
 func (s *state) asked(now time.Time, c jobs.Cursor, head jobs.LSeq, complete bool) {
+	if c.At > s.theirs.At {
+		s.progressAt = now
+	}
 	s.theirs, s.theirsAt, s.hasRequested, s.peerComplete = c, now, true, complete
 	s.update(now, head)
 	if s.session == SessionCatchup && head-c.At <= enterSyncRows && c.Boot != (jobs.ID{}) && !now.Before(s.holdUntil) {
@@ -231,7 +261,7 @@ func (s *state) asked(now time.Time, c jobs.Cursor, head jobs.LSeq, complete boo
 // the peer makes the session enter sync.
 func (s *state) update(now time.Time, head jobs.LSeq) (left bool) {
 	s.recent.note(now, head)
-	fresh, following := s.Fresh(now) || s.committing && s.lost.IsZero() && s.heardOnce, s.following(now)
+	fresh, following := s.isHeard(now), s.following(now)
 	next := SessionCatchup
 	switch {
 	case !fresh && !following:
@@ -287,7 +317,7 @@ const (
 	reasonDown    = "peer_down: the peer does not answer"
 	reasonCatchup = "catchup: the peer is catching up"
 	reasonSlow    = "peer_slow: the peer confirms too slowly"
-	reasonTimeout = "peer_timeout: the peer did not confirm within 300ms"
+	reasonTimeout = "peer_timeout: the peer did not confirm in time"
 	reasonContent = "content: the peer has the job, and has not confirmed its input or output yet"
 	reasonAsked   = "ack=local: not waited for"
 )

@@ -277,9 +277,13 @@ func TestState_leaves_sync(t *testing.T) {
 			s.Lost(at(1))
 			return s.update(at(1), 100)
 		}, SessionConnected},
-		{"it_does_not_ask_for_600ms", func(s *state) bool {
-			s.Heard(at(600), true)
-			return s.update(at(600), 100)
+		{"it_is_heard_and_does_not_ask_for_1999ms", func(s *state) bool {
+			s.Heard(at(1999), true)
+			return s.update(at(1999), 100)
+		}, SessionSync},
+		{"it_is_heard_and_does_not_ask_for_2s", func(s *state) bool {
+			s.Heard(at(2000), true)
+			return s.update(at(2000), 100)
 		}, SessionConnected},
 		{"its_request_is_open", func(s *state) bool {
 			s.openRequests = 1
@@ -310,6 +314,25 @@ func TestState_leaves_sync(t *testing.T) {
 				t.Errorf("update reports left = %v in session %s", left, s.session)
 			}
 		})
+	}
+}
+
+func TestState_writeWaitsWhileThePeerMakesProgress(t *testing.T) {
+	for _, tc := range []struct {
+		name                   string
+		heard, confirmed, want int // milliseconds after the write began to wait
+	}{
+		{"frozen before the write", -50, -50, 250},
+		{"frozen during the wait", 100, 0, 400},
+		{"committing a large reply", 1500, 0, 1800},
+		{"heard but stalled", 1900, 0, 2000},
+		{"confirming earlier rows", 5000, 4000, 5300},
+		{"never reaching the row", 9900, 9900, 10_000},
+	} {
+		s := state{detector: detector{heard: at(tc.heard)}, progressAt: at(tc.confirmed)}
+		if got := s.giveUpAt(at(0), at(tc.heard), AckTimeout); !got.Equal(at(tc.want)) {
+			t.Errorf("%s: gives up after %v, want %d ms", tc.name, got.Sub(at(0)), tc.want)
+		}
 	}
 }
 
