@@ -39,7 +39,7 @@ func (w *writer) publishTasks() {
 }
 
 const leasedOfSQL = `
-SELECT kind, count(*) FROM tasks INDEXED BY tasks_leased WHERE phase = 1 AND kind >= ?1 AND kind < ?1 || 'A' GROUP BY kind`
+SELECT kind, count(*) FROM tasks INDEXED BY tasks_due WHERE phase = 1 AND due IS NOT NULL AND kind >= ?1 AND kind < ?1 || 'A' GROUP BY kind`
 
 // LeasedUnder returns the number of leased jobs to which the limit of a kind applies.
 func (s *TaskTable) LeasedUnder(ctx context.Context, limits jobs.KindLimits, kind string) (n int, _ error) {

@@ -64,8 +64,8 @@ type RunningAttempt struct {
 
 const runningAttemptsSQL = `
 SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', '')
-FROM tasks AS t INDEXED BY tasks_leased CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 1`
+FROM tasks AS t INDEXED BY tasks_due CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
+WHERE t.phase = 1 AND t.due IS NOT NULL`
 
 // RunningAttempts returns the attempts that are running at either node.
 func (s *Browser) RunningAttempts(ctx context.Context) ([]RunningAttempt, error) {
