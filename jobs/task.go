@@ -172,9 +172,28 @@ func PlainAction(kind string, input []byte) []byte {
 	return append(b, `"}`...)
 }
 
+// decodePlainAction decodes the result of PlainAction, several times as fast as package json.
+func decodePlainAction(b []byte) (a Action, ok bool) {
+	rest, hasPrefix := bytes.CutPrefix(b, []byte(`{"kind":"`))
+	rest, hasSuffix := bytes.CutSuffix(rest, []byte(`"}`))
+	kind, input, _ := bytes.Cut(rest, []byte(`","input":"`))
+	if !hasPrefix || !hasSuffix || !isLiteral(kind) || !isLiteral(input) {
+		return Action{}, false
+	}
+	return Action{Kind: string(kind), Input: string(input)}, true
+}
+
+// isLiteral reports whether b stands for itself inside a JSON string, and is ASCII.
+func isLiteral(b []byte) bool {
+	return !slices.ContainsFunc(b, func(c byte) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' })
+}
+
 // DecodeAction is the inverse of Action.Encode.
 func DecodeAction(b []byte) (Action, error) {
-	var a Action
+	a, isPlain := decodePlainAction(b)
+	if isPlain {
+		return a, nil
+	}
 	if err := json.Unmarshal(b, &a); err != nil {
 		return Action{}, fmt.Errorf("decode an action: %w", err)
 	}

@@ -31,23 +31,44 @@ func (s *Server) serveTasks(h func(http.ResponseWriter, *http.Request, Tasks) er
 	})
 }
 
-// inputWriter implements upload.Store by piping decoded data to Tasks.Receive. An inputWriter is not
-// safe for concurrent use, and the caller must call finish.
+// inputWriter implements upload.Store by passing decoded data to Tasks.Receive: small data at the end,
+// and larger data through a pipe. An inputWriter is not safe for concurrent use, and the caller must
+// call finish.
 type inputWriter struct {
-	ctx    context.Context //nolint:containedctx // scoped to one request
-	tasks  Tasks
-	body   *io.PipeWriter // nil until Begin
-	stored chan struct{}  // closed once blob and err are set
-	blob   jobs.Upload
-	err    error
+	ctx      context.Context //nolint:containedctx // scoped to one request
+	tasks    Tasks
+	hasBegun bool
+	head     []byte         // the data, until it exceeds maxHeadBytes
+	body     *io.PipeWriter // nil until then
+	stored   chan struct{}  // closed once blob and err are set
+	blob     jobs.Upload
+	err      error
 }
+
+// maxHeadBytes is the size up to which data is worth no goroutine.
+const maxHeadBytes = 4 << 10
 
 var errReplaced = errors.New("replaced by a later data field")
 
 func (in *inputWriter) Begin() {
 	in.finish(errReplaced)
+	*in = inputWriter{ctx: in.ctx, tasks: in.tasks, hasBegun: true}
+}
+
+func (in *inputWriter) Write(p []byte) (int, error) {
+	if in.body == nil && len(in.head)+len(p) <= maxHeadBytes {
+		in.head = append(in.head, p...)
+		return len(p), nil
+	}
+	if in.body == nil {
+		in.startPipe()
+	}
+	return in.body.Write(p)
+}
+
+func (in *inputWriter) startPipe() {
 	out, body := io.Pipe()
-	in.body, in.stored, in.blob, in.err = body, make(chan struct{}), nil, nil
+	in.body, in.stored = body, make(chan struct{})
 	go func() {
 		defer close(in.stored)
 		defer func() {
@@ -56,21 +77,24 @@ func (in *inputWriter) Begin() {
 			}
 			_ = out.CloseWithError(in.err) // never fails; with nil, writes get io.ErrClosedPipe
 		}()
-		in.blob, in.err = in.tasks.Receive(in.ctx, out)
+		in.blob, in.err = in.tasks.Receive(in.ctx, io.MultiReader(bytes.NewReader(in.head), out))
 	}()
 }
-
-func (in *inputWriter) Write(p []byte) (int, error) { return in.body.Write(p) }
 
 // finish returns the stored blob, or nil if there was no data. If readErr is not nil, the body
 // is incomplete: finish discards the blob and returns readErr.
 func (in *inputWriter) finish(readErr error) (jobs.Upload, error) {
-	if in.body == nil {
+	if !in.hasBegun {
 		return nil, readErr
 	}
-	_ = in.body.CloseWithError(readErr) // never fails
-	<-in.stored
-	in.body = nil
+	in.hasBegun = false
+	switch {
+	case in.body != nil:
+		_ = in.body.CloseWithError(readErr) // never fails
+		<-in.stored
+	case readErr == nil:
+		in.blob, in.err = in.tasks.Receive(in.ctx, bytes.NewReader(in.head))
+	}
 	if readErr == nil {
 		return in.blob, in.err
 	}

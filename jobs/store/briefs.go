@@ -290,7 +290,11 @@ func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 		return err
 	}
 	w.inserted(r)
-	if err := w.deleteTask(r.n); err != nil { // left over if an external tool deleted a row with this number
+	isOrphan, err := w.exists("SELECT 1 FROM tasks WHERE n = ?", r.n) // an external tool has deleted a row with this number
+	if isOrphan {
+		err = w.deleteTask(r.n)
+	}
+	if err != nil {
 		return err
 	}
 	if r.job.Purged {

@@ -248,7 +248,9 @@ func rseqIf(done bool, n jobs.RSeq) jobs.RSeq {
 
 func (w *writer) inserted(r row) {
 	w.count(jobs.Job{}, r.job)
-	w.remember(r)
+	if r.job.Kind == "" { // a program job is read with its task when it is leased
+		w.remember(r)
+	}
 	w.changed = append(w.changed, jobs.Changed{Row: r.wire(), RSeq: r.rseq, Via: r.via})
 }
 

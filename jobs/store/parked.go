@@ -78,6 +78,11 @@ func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 
 // currentRow returns the applied row and its replicated form, which is nil for an unknown job.
 func (w *writer) currentRow(id jobs.ID) (row, *jobs.Row, error) {
+	if _, isCached := w.cache[id]; !isCached { // most jobs from the peer are new
+		if found, err := w.exists("SELECT 1 FROM jobs WHERE id = ?", id[:]); err != nil || !found {
+			return row{}, nil, err
+		}
+	}
 	old, found, err := w.get(id)
 	if err != nil || !found {
 		return row{}, nil, err

@@ -82,6 +82,7 @@ func TestPlans(t *testing.T) {
 		"due":              {dueSQL, "SEARCH t USING INDEX tasks_due (phase=? AND due<?)"},
 		"has_due":          {hasDueSQL, "SCAN CONSTANT ROW; SCALAR SUBQUERY 1; SEARCH tasks USING COVERING INDEX tasks_due (phase=? AND due<?)"},
 		"timed_tasks":      {timedTasksSQL, "SEARCH t USING INDEX tasks_due (phase=? AND due>?)"},
+		"prefetch_tasks":   {prefetchTasksSQL, "SEARCH j USING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
 		"ended_feed":       {endedFeedSQL, "SEARCH jobs USING INDEX jobs_results (rseq>?)"},
 		"owned_ended_feed": {ownedEndedFeedSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
 		"ahead_task":       {aheadOfTaskSQL, "CO-ROUTINE (subquery-1); SEARCH tasks USING COVERING INDEX tasks_ready (kind=? AND class=? AND priority>?); SCAN (subquery-1)"},

@@ -142,6 +142,15 @@ func (w *writer) advance(c jobs.Chunk) error {
 // inserted in groups of eight.
 func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 	floor, _ := w.s.Floor()
+	var started []jobs.ID // program jobs that this node probably has
+	for i := range rows {
+		if b := rows[i].Brief; b != nil && !b.Run.IsZero() {
+			started = append(started, rows[i].Job.ID)
+		}
+	}
+	if err := w.prefetchTasks(started); err != nil {
+		return err
+	}
 	fresh := make([]row, 0, insertRows)
 	for i := range rows {
 		in := &rows[i]

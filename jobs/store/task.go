@@ -244,6 +244,7 @@ func (w *writer) addTask(o *jobs.Order, r row, action []byte) (_ jobs.Outcome, e
 	if o.TTL > 0 && t.Phase == jobs.Ready {
 		t.Task = t.Lease(o.Worker, now, o.TTL)
 		t.By = w.s.opt.Node
+		w.remember(r)
 		ticket = w.s.ticket(j.ID, t.Attempt)
 	}
 	if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {

@@ -47,9 +47,9 @@ const (
 
 // OR ROLLBACK spares SQLite the statement journal, a copy of each page that the statement changes.
 const (
-	taskSQL = `
-SELECT j.id, iif(length(a.action) <= ?2, a.action, NULL), coalesce(length(a.action), 0), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns + `
-FROM tasks AS t LEFT JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?1`
+	// The 4096 is maxCachedAction.
+	cachedTaskColumns = `j.id, iif(length(a.action) <= 4096, a.action, NULL), coalesce(length(a.action), 0), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns
+	taskSQL           = `SELECT ` + cachedTaskColumns + ` FROM tasks AS t LEFT JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 	insertTaskSQL = `
 INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output, kind, owner, priority, input, input_size, files, created_at, name)
@@ -97,26 +97,35 @@ func (w *writer) loadTask(n int64) (*cachedTask, error) {
 		}
 		return t, nil
 	}
-	t := new(cachedTask)
 	if l := w.s.leased.getByN(n); l != nil {
-		*t = l.task
-	} else {
-		var id []byte
-		var actionBytes int
-		var err error
-		t.taskRow, err = scanTask(w.once.row(taskSQL, n, maxCachedAction), &id, &t.action, &actionBytes, &t.hasStderr, &t.created, &t.name)
-		if err == sql.ErrNoRows {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		copy(t.id[:], id)
-		if actionBytes == 0 {
-			t.action = t.plainAction()
-		}
+		t := l.task
+		w.tasks.add(&t)
+		return &t, nil
+	}
+	t, err := scanCachedTask(w.once.row(taskSQL, n))
+	if err == sql.ErrNoRows {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
 	}
 	w.tasks.add(t)
+	return t, nil
+}
+
+// scanCachedTask reads cachedTaskColumns. If other columns precede them, they are scanned into first.
+func scanCachedTask(r scanner, first ...any) (t *cachedTask, err error) {
+	t = new(cachedTask)
+	var id []byte
+	var actionBytes int
+	t.taskRow, err = scanTask(r, append(first, &id, &t.action, &actionBytes, &t.hasStderr, &t.created, &t.name)...)
+	if err != nil {
+		return nil, err
+	}
+	copy(t.id[:], id)
+	if actionBytes == 0 {
+		t.action = t.plainAction()
+	}
 	return t, nil
 }
 

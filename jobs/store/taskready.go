@@ -242,7 +242,12 @@ type Grant struct {
 // the search.
 func (s *Leases) LeaseReady(ctx context.Context, grants []Grant) ([]*jobs.TaskLease, error) {
 	out := make([]*jobs.TaskLease, len(grants))
-	err := s.write(ctx, len(grants), func(w *writer) (err error) {
+	ids := make([]jobs.ID, len(grants))
+	for i := range grants {
+		ids[i] = grants[i].Job.ID
+	}
+	err := s.write(ctx, len(grants), func(w *writer) error {
+		err := w.prefetchTasks(ids)
 		for i := 0; i < len(grants) && err == nil; i++ {
 			out[i], err = w.leaseReady(&grants[i])
 		}

@@ -127,6 +127,14 @@ func (p *preparedOnce) exec(query string, args ...any) error {
 	return err
 }
 
+func (p *preparedOnce) query(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	s, err := p.stmt(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	return s.QueryContext(ctx, args...) //nolint:sqlclosecheck // sqlrows closes it
+}
+
 // scan reads a single value, or returns sql.ErrNoRows.
 func (p *preparedOnce) scan(to any, query string, args ...any) error {
 	return p.row(query, args...).Scan(to)
