@@ -175,7 +175,7 @@ func (s *Store) Run(ctx context.Context) error {
 			began := time.Now()
 			s.commitBatch(batch)
 			clear(batch)
-			time.Sleep(restAfter(int(s.lastTasks.Load()), time.Since(began)))
+			time.Sleep(restAfter(min(int(s.lastTasks.Load()), len(batch)), time.Since(began)))
 		case <-s.failed:
 			s.rejectWaiting()
 			return s.failure
