@@ -15,7 +15,7 @@ func TestPlainAction_isTheCanonicalForm(t *testing.T) {
 		if input != nil {
 			a.Input = jobs.Value(input).String()
 		}
-		if want, err := a.Encode(); err != nil || !bytes.Equal(jobs.PlainAction(a.Kind, input), want) {
+		if want, err := json.Marshal(a); err != nil || !bytes.Equal(jobs.PlainAction(a.Kind, input), want) {
 			t.Errorf("PlainAction = %s, want %s (%v)", jobs.PlainAction(a.Kind, input), want, err)
 		}
 	}

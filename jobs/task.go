@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha512"
 	"encoding/base64"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -150,6 +149,9 @@ func marshal(v any) ([]byte, error) {
 
 // Encode returns the canonical form: equal actions have equal bytes.
 func (a Action) Encode() ([]byte, error) {
+	if a.isPlain() {
+		return encodePlainAction(a.Kind, a.Input), nil
+	}
 	b, err := marshal(a)
 	if err != nil {
 		return nil, fmt.Errorf("encode an action: %w", err)
@@ -159,33 +161,6 @@ func (a Action) Encode() ([]byte, error) {
 			"the arguments, variables and file list take %d bytes, at most %d are allowed; send large data as the input, and many files as one archive", len(b), MaxActionBytes)
 	}
 	return b, nil
-}
-
-// PlainAction returns the canonical form of an action that has only a valid kind and the SHA-512 of an
-// input, which is nil for an empty input.
-func PlainAction(kind string, input []byte) []byte {
-	b := make([]byte, 0, len(`{"kind":"","input":""}`)+len(kind)+2*len(input))
-	b = append(append(b, `{"kind":"`...), kind...)
-	if input != nil {
-		b = hex.AppendEncode(append(b, `","input":"`...), input)
-	}
-	return append(b, `"}`...)
-}
-
-// decodePlainAction decodes the result of PlainAction, several times as fast as package json.
-func decodePlainAction(b []byte) (a Action, ok bool) {
-	rest, hasPrefix := bytes.CutPrefix(b, []byte(`{"kind":"`))
-	rest, hasSuffix := bytes.CutSuffix(rest, []byte(`"}`))
-	kind, input, _ := bytes.Cut(rest, []byte(`","input":"`))
-	if !hasPrefix || !hasSuffix || !isLiteral(kind) || !isLiteral(input) {
-		return Action{}, false
-	}
-	return Action{Kind: string(kind), Input: string(input)}, true
-}
-
-// isLiteral reports whether b stands for itself inside a JSON string, and is ASCII.
-func isLiteral(b []byte) bool {
-	return !slices.ContainsFunc(b, func(c byte) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' })
 }
 
 // DecodeAction is the inverse of Action.Encode.

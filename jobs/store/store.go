@@ -90,7 +90,6 @@ type core struct {
 	reading         atomic.Pointer[jobs.Reading]
 	floor, promise  atomic.Int64 // the agreed retention limit and this node's offer, in microseconds
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
-	lastTasks       atomic.Int64 // the number of program jobs in the commit
 	parked          parkedIndex
 	leased          leaseCache
 	release         releaseFlags

@@ -133,15 +133,3 @@ CREATE TEMP TRIGGER count_updates AFTER UPDATE ON tasks BEGIN INSERT INTO update
 		t.Errorf("%d updates of the task (%v), want 1", n, err)
 	}
 }
-
-func TestRestAfter_onlyFastCommitsOfSeveralProgramJobs(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct {
-		tasks      int
-		took, want time.Duration
-	}{{0, ms, 0}, {3, ms, 0}, {4, 0, 0}, {4, ms, 2 * ms}, {100, 3 * ms, ms}, {100, 10 * ms, 0}} {
-		if got := restAfter(c.tasks, c.took); got != c.want {
-			t.Errorf("restAfter(%d, %v) = %v, want %v", c.tasks, c.took, got, c.want)
-		}
-	}
-}

@@ -25,9 +25,6 @@ const (
 	// maxCachedRungs bounds the kept checkpoints of a cached row. A larger row is reread for each
 	// change, which costs little compared with the write.
 	maxCachedRungs = 512
-	// Commits of busyTasks or more program jobs are spaced by up to busyCommitInterval; see restAfter.
-	busyTasks          = 4
-	busyCommitInterval = 4 * time.Millisecond
 	// retryBusy is how long a client should wait after a full queue.
 	retryBusy = time.Second
 	// truncateInterval is how often the store tries to truncate a WAL that a reader
@@ -172,10 +169,8 @@ func (s *Store) Run(ctx context.Context) error {
 		case o := <-s.ops:
 			runtime.Gosched() // lets concurrent writers enqueue first: fewer, larger commits, and no wait if there are none
 			batch = s.fill(append(batch[:0], o))
-			began := time.Now()
 			s.commitBatch(batch)
 			clear(batch)
-			time.Sleep(restAfter(min(int(s.lastTasks.Load()), len(batch)), time.Since(began)))
 		case <-s.failed:
 			s.rejectWaiting()
 			return s.failure
@@ -187,16 +182,6 @@ func (s *Store) Run(ctx context.Context) error {
 			return s.Err()
 		}
 	}
-}
-
-// restAfter returns how long the writer lets writes gather after a commit of program jobs. Such a commit
-// writes some 30 pages however few jobs it has, and on a fast disk a busy writer would spend most of its
-// time on those. A commit of hash jobs, a slow commit and a nearly idle node have no rest.
-func restAfter(tasks int, took time.Duration) time.Duration {
-	if tasks < busyTasks {
-		return 0
-	}
-	return max(min(2*took, busyCommitInterval-took), 0)
 }
 
 // fill adds the waiting writes to batch, within the bounds of a transaction. It
@@ -364,7 +349,6 @@ func (w *writer) transact(batch []*op) error {
 		return explain("commit", err)
 	}
 	w.s.leased.add(w.tasks.leased)
-	w.s.lastTasks.Store(int64(len(w.tasks.order)))
 	clear(w.countsOld)
 	w.s.owned.commit()
 	w.s.sizing.commit(w.moves)
