@@ -258,6 +258,10 @@ type Task struct {
 	Revision int    `json:"revision,omitempty"` // counts changes of the RunState
 	By       string `json:"by,omitempty"`       // the node that made the last change
 
+	// OpenedAt is the position in this node's feed that the open job had before its attempts moved it.
+	// A peer that has read that far has the job. 0 means that the job has not moved.
+	OpenedAt LSeq `json:"opened_at,omitempty"`
+
 	Action []byte `json:"-"` // canonical JSON
 
 	Phase   Phase     `json:"-"`

@@ -23,7 +23,12 @@ func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
 		orPanic(a.tasks.Renew(ctx, l.Ticket, time.Duration(i+2)*time.Minute, 0))
 	}
 	changes := a.pair.Peer().UnderReplicated
-	if got := orPanic(a.status.Status(ctx)).Peer.UnderReplicated; got != 1 || changes < 5 {
-		t.Errorf("%d unreplicated jobs after %d changes of one job, want 1", got, changes)
+	if got := orPanic(a.status.Status(ctx)).Peer.UnderReplicated; got != 0 || changes < 5 {
+		t.Errorf("%d unreplicated jobs after %d renewals, want 0", got, changes)
+	}
+	orPanic(a.tasks.Submit(ctx, []jobs.Order{{ID: jobs.ID{99}, Action: jobs.Action{Kind: "new"}}}, jobs.AckDefault))
+	orPanic(a.tasks.Lease(ctx, jobs.LeaseQuery{Kind: "new", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
+	if got := orPanic(a.status.Status(ctx)).Peer.UnderReplicated; got != 1 {
+		t.Errorf("%d unreplicated jobs after one was submitted and leased, want 1", got)
 	}
 }

@@ -173,8 +173,13 @@ func (w *writer) replicateTasks() error {
 		return nil
 	}
 	for _, n := range slices.Sorted(maps.Keys(w.unreplicated)) {
-		r, found, err := w.get(w.tasks.byN[n].id)
+		t := w.tasks.byN[n]
+		r, found, err := w.get(t.id)
 		if found && r.n == n {
+			if t.OpenedAt == 0 && !t.isDeleted {
+				t.OpenedAt = r.lseq
+				t.unsaved |= leaseChanged
+			}
 			err = w.put(r, &row{job: r.job, n: r.n, ext: r.ext}, false)
 		}
 		if err != nil {

@@ -86,4 +86,4 @@ func parseResultsCursor(s string) ([]place, error) {
 	return places, nil
 }
 
-var errResultsCursor = jobs.Invalid("query", "after", "value_error.cursor", "is not a results cursor; omit it to start at the oldest result")
+var errResultsCursor = jobs.Invalid("query", "after", "value_error.cursor", "is not a cursor of this feed; omit it to start at the beginning")

@@ -59,9 +59,9 @@ func (s *ResultQueue) readAfter(ctx context.Context, cursor string, read func(*s
 	defer tx.Rollback() //nolint:errcheck // read-only
 	var out jobs.Results
 	var after jobs.RSeq
+	var places []place
 	if cursor != "" {
-		places, err := parseResultsCursor(cursor)
-		if err != nil {
+		if places, err = parseResultsCursor(cursor); err != nil {
 			return jobs.Results{}, err
 		}
 		covered := false
@@ -93,6 +93,11 @@ func (s *ResultQueue) readAfter(ctx context.Context, cursor string, read func(*s
 	boot, rcov, err := pairAt(ctx, tx, last)
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
+	}
+	for _, p := range places { // the reader may have got further at the peer than this node knows
+		if p.boot == boot {
+			rcov = max(rcov, p.n)
+		}
 	}
 	out.Cursor = resultsCursor(place{s.boot, last}, place{boot, rcov})
 	return out, nil

@@ -328,6 +328,7 @@ func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 		}
 		t.Phase, t.Due, t.Failures = jobs.Ready, time.Time{}, 0
 		t.Task = t.Schedule(w.s.LeaseTime())
+		t.OpenedAt = 0
 		return w.saveTask(&t)
 	case jobs.Failed:
 		err = w.changeRole(&t, asInput, asRetryInput)

@@ -6,13 +6,21 @@ import (
 	"workmanager/jobs"
 )
 
+// unreadSQL is given the cursor's At, BackAt and BackTo, and a limit.
 const unreadSQL = `
-SELECT (SELECT count(*) FROM (SELECT 1 FROM jobs WHERE lseq > ?1 LIMIT ?4))
-     + (SELECT count(*) FROM (SELECT 1 FROM jobs WHERE lseq > ?2 AND lseq <= ?3 LIMIT ?4))`
+SELECT count(*), coalesce(sum(rank = 0 AND EXISTS (
+  SELECT 1 FROM tasks AS t WHERE t.n = unread.n AND t.info ->> 'opened_at' <= iif(?2 < ?3, ?2, ?1)
+)), 0) FROM (
+  SELECT n, rank FROM jobs WHERE lseq > ?1 UNION ALL SELECT n, rank FROM jobs WHERE lseq > ?2 AND lseq <= ?3 LIMIT ?4
+) AS unread`
 
-// CountUnread counts the rows of the feed that a cursor has not covered. A row counts once however often
-// it has changed. A result of limit or more is a lower bound.
-func (s *Replica) CountUnread(ctx context.Context, c jobs.Cursor, limit int64) (n int64, err error) {
-	err = s.read.QueryRowContext(ctx, unreadSQL, int64(c.At), int64(c.BackAt), int64(c.BackTo), limit).Scan(&n)
-	return n, s.readError("count unreplicated jobs", err)
+// CountUnread counts the jobs that a reader at a cursor lacks in their current state. A job of which only
+// the lease or the attempts have changed does not count. If limit or more rows are unread, the result is limit.
+func (s *Replica) CountUnread(ctx context.Context, c jobs.Cursor, limit int64) (int64, error) {
+	var rows, onlyAttempts int64
+	err := s.read.QueryRowContext(ctx, unreadSQL, int64(c.At), int64(c.BackAt), int64(c.BackTo), limit).Scan(&rows, &onlyAttempts)
+	if rows < limit {
+		rows -= onlyAttempts
+	}
+	return rows, s.readError("count unreplicated jobs", err)
 }

@@ -251,9 +251,10 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 const maxUnreplicated = 20_000
 
 // countUnreplicated lowers p.UnderReplicated from the number of changes, which include every renewal of a
-// lease, to the number of changed jobs. Beyond maxUnreplicated jobs it remains an upper bound.
+// lease, to the number of jobs that the peer lacks in their current state.
+// Beyond maxUnreplicated jobs it remains an upper bound.
 func (r *Reader) countUnreplicated(ctx context.Context, p *api.PeerStatus) error {
-	if p.UnderReplicated <= 1 {
+	if p.UnderReplicated == 0 {
 		return nil
 	}
 	n, err := r.store.CountUnread(ctx, r.pair.PeerCursor(), maxUnreplicated)
