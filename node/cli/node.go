@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -148,8 +149,14 @@ func (p *program) node(c *cli.Context) error {
 	case text:
 		p.greet(cfg, n.Addr())
 	}
+	ballast := make([]byte, ballastBytes)
+	defer runtime.KeepAlive(ballast)
 	return n.Run(c.Context)
 }
+
+// ballastBytes is allocated and never touched, so it takes no memory itself. A node's live heap is a few
+// megabytes, and without the ballast a busy node would collect garbage fifty times a second.
+const ballastBytes = 16 << 20
 
 // started is the JSON output of a node at startup.
 type started struct {
