@@ -287,7 +287,7 @@ func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 		w.rseq++
 		r.rseq = w.rseq
 	}
-	res, err := w.stmts.receive.ExecContext(context.Background(), receiveArgs(nil, &r)...)
+	res, err := w.execInsert(&r)
 	if err != nil {
 		return err
 	}

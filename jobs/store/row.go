@@ -126,6 +126,7 @@ type statements struct {
 	updateLease, updateTask *sql.Stmt
 	insertTask, owns        *sql.Stmt
 	renumber                *sql.Stmt
+	insertTasks             *sql.Stmt
 	insertProgramJob        *sql.Stmt
 }
 
@@ -145,7 +146,7 @@ func (w *writer) prepare(ctx context.Context) error {
 		{&w.stmts.receive, receiveSQL(1)}, {&w.stmts.receive8, receiveSQL(insertRows)},
 		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
 		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
-		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL},
+		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL}, {&w.stmts.insertTasks, insertTasksSQL},
 		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL}, {&w.stmts.insertProgramJob, insertProgramJobSQL},
 	} {
 		stmt, err := w.conn.PrepareContext(ctx, p.sql)

@@ -201,15 +201,24 @@ func (w *writer) submitKnown(o *jobs.Order, j jobs.Job, action []byte) (out jobs
 }
 
 const insertProgramJobSQL = `
-INSERT OR ROLLBACK INTO jobs (iterations, home, id, v1, priority, origin, created_at, owner, kind, lseq, rhash)
-VALUES (1, '', ?, ?, ?, ?, ?, ?, ?, ?, ?)` + onKnownID
+INSERT OR ROLLBACK INTO jobs (iterations, home, id, v1, priority, origin, created_at, owner, kind, lseq, via, rhash)
+VALUES (1, '', ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)` + onKnownID
+
+// execInsert inserts a program job's row. A row that is unchanged since its submission needs few arguments.
+func (w *writer) execInsert(r *row) (sql.Result, error) {
+	j := &r.job
+	submitted := jobs.Job{ID: j.ID, V1: j.V1, Iterations: 1, Priority: j.Priority, Origin: j.Origin, CreatedAt: j.CreatedAt, Owner: j.Owner, Kind: j.Kind}
+	if *j != submitted || len(r.ext) > 0 {
+		return w.stmts.receive.ExecContext(context.Background(), receiveArgs(nil, r)...)
+	}
+	return w.stmts.insertProgramJob.ExecContext(context.Background(), j.ID[:], j.V1[:], int64(j.Priority), j.Origin,
+		micros(j.CreatedAt), textIf(j.Owner != "", j.Owner), j.Kind, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash())
+}
 
 // insertOpenProgramJob inserts the row of a submitted job, unless its ID exists.
 func (w *writer) insertOpenProgramJob(j jobs.Job) (r row, isNew bool, err error) {
-	j = j.Born(w.s.opt.Node, w.stamp(), nil)
-	r = row{job: j, lseq: w.lseq + 1}
-	res, err := w.stmts.insertProgramJob.ExecContext(context.Background(), j.ID[:], j.V1[:], int64(j.Priority), j.Origin,
-		micros(j.CreatedAt), textIf(j.Owner != "", j.Owner), j.Kind, int64(r.lseq), j.Hash())
+	r = row{job: j.Born(w.s.opt.Node, w.stamp(), nil), lseq: w.lseq + 1}
+	res, err := w.execInsert(&r)
 	if err != nil {
 		return row{}, false, err
 	}

@@ -51,9 +51,6 @@ const (
 	cachedTaskColumns = `j.id, iif(length(a.action) <= 4096, a.action, NULL), coalesce(length(a.action), 0), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns
 	taskSQL           = `SELECT ` + cachedTaskColumns + ` FROM tasks AS t LEFT JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
-	insertTaskSQL = `
-INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output, kind, owner, priority, input, input_size, files, created_at, name)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	updateLeaseSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5 WHERE n = ?1`
 	updateTaskSQL  = `
 UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10,
@@ -65,6 +62,14 @@ UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, outp
 	stderrSQL       = `SELECT stderr FROM actions WHERE n = ?`
 	saveStderrSQL   = `INSERT OR ROLLBACK INTO actions (stderr, n, action) VALUES (?, ?, x'') ON CONFLICT (n) DO UPDATE SET stderr = excluded.stderr`
 )
+
+var insertTaskSQL, insertTasksSQL = insertTaskRowsSQL(1), insertTaskRowsSQL(insertRows)
+
+func insertTaskRowsSQL(rows int) string {
+	return `
+INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output,
+  kind, owner, priority, input, input_size, files, created_at, name) VALUES ` + repeat(rows, "("+repeat(20, "?")+")")
+}
 
 // txTasks holds the tasks that the open transaction has used.
 type txTasks struct {
@@ -234,38 +239,69 @@ func (w *writer) dropTask(t *cachedTask) error {
 
 // flushTasks writes the changed tasks. A transaction must flush before searching the table tasks.
 func (w *writer) flushTasks() error {
+	var added []*cachedTask
 	for _, t := range w.tasks.order {
-		if t.unsaved == 0 {
-			continue
-		}
-		if err := w.writeTask(t); err != nil {
-			return fmt.Errorf("write program job %s: %w", t.id, err)
+		switch {
+		case t.unsaved&taskIsNew != 0:
+			added = append(added, t)
+		case t.unsaved != 0:
+			if err := w.updateTask(t); err != nil {
+				return fmt.Errorf("write program job %s: %w", t.id, err)
+			}
 		}
 		t.unsaved = 0
+	}
+	return wrap("write new program jobs", w.insertTasks(added))
+}
+
+func (w *writer) insertTasks(tasks []*cachedTask) (err error) {
+	var args []any
+	for len(tasks) > 0 {
+		stmt, n := w.stmts.insertTasks, insertRows
+		if len(tasks) < insertRows {
+			stmt, n = w.stmts.insertTask, 1
+		}
+		args = args[:0]
+		for _, t := range tasks[:n] {
+			if args, err = t.appendLeaseArgs(args); err != nil {
+				return err
+			}
+			args = append(t.appendTaskArgs(args), t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
+				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)
+		}
+		if err := w.exec(stmt, int64(n), args...); err != nil {
+			return err
+		}
+		tasks = tasks[n:]
 	}
 	return nil
 }
 
-func (w *writer) writeTask(t *cachedTask) error {
-	info, err := json.Marshal(&t.Task)
+func (w *writer) updateTask(t *cachedTask) error {
+	var space [12]any
+	args, err := t.appendLeaseArgs(space[:0])
 	if err != nil {
 		return err
 	}
-	var space [20]any
-	args := append(space[:0], t.n, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), int64(t.Attempt), string(info))
 	if t.unsaved == leaseChanged {
 		return w.exec(w.stmts.updateLease, 1, args...)
 	}
-	args = append(args, blobIf(t.output != nil, t.output), t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, t.tally,
-		blobIf(t.smallInput != nil, t.smallInput), blobIf(t.smallOutput != nil, t.smallOutput))
-	if t.unsaved&taskIsNew != 0 {
-		return w.exec(w.stmts.insertTask, 1, append(args, t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
-			blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)...)
-	}
-	if err := w.exec(w.stmts.updateTask, 1, args...); err != nil || t.unsaved&nameChanged == 0 {
+	if err := w.exec(w.stmts.updateTask, 1, t.appendTaskArgs(args)...); err != nil || t.unsaved&nameChanged == 0 {
 		return err
 	}
 	return w.once.exec(renameTaskSQL, t.n, t.created, t.name)
+}
+
+// appendLeaseArgs appends the arguments of updateLeaseSQL.
+func (t *cachedTask) appendLeaseArgs(args []any) ([]any, error) {
+	info, err := json.Marshal(&t.Task)
+	return append(args, t.n, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), int64(t.Attempt), string(info)), err
+}
+
+// appendTaskArgs appends the further arguments of updateTaskSQL.
+func (t *cachedTask) appendTaskArgs(args []any) []any {
+	return append(args, blobIf(t.output != nil, t.output), t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, t.tally,
+		blobIf(t.smallInput != nil, t.smallInput), blobIf(t.smallOutput != nil, t.smallOutput))
 }
 
 // prepareTasks is the last step of a transaction for its tasks. The jobs leave the cache before the
