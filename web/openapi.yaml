@@ -2918,10 +2918,10 @@ components:
       name: ack
       in: query
       description: >-
-        The required durability. By default the node waits up to 300 ms for the peer to confirm, and
+        The required durability. By default the node waits while the peer makes progress, and
         reports the durability reached. `local` does not wait. `both` returns 503 without writing while
         the nodes are not in sync, and 503 with `Workmanager-Durability: local` if the write is
-        committed here but the peer has not confirmed within 5 s. In either case, repeat the request
+        committed here but the peer has not confirmed in time (at least 5 s). In either case, repeat the request
         with the same Idempotency-Key.
       schema: {type: string, enum: [local, both]}
     IdempotencyKey:
