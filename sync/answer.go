@@ -94,6 +94,7 @@ func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 		e.ackedToken = req.AckToken
 	}
 	e.state.asked(now, good, e.tail.last, req.Complete)
+	e.tail.trim(good.At)
 	e.release(good)
 	e.releaseEffects(req.Effects, good)
 	if was == SessionSync && e.state.session != SessionSync {

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -304,6 +305,9 @@ func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (w
 		case wire.KindRow:
 			var row jobs.Row
 			if row, err = rows.Decode(payload); err == nil {
+				if len(reply.Rows) == cap(reply.Rows) { // append would grow it in many small steps
+					reply.Rows = slices.Grow(reply.Rows, 3*len(reply.Rows))
+				}
 				if reply.Rows = append(reply.Rows, row); len(reply.Rows) > maxReplyRows {
 					err = fmt.Errorf("%w: more than %d rows", errGarbage, maxReplyRows)
 				}

@@ -1,6 +1,11 @@
 package sync
 
-import "workmanager/jobs"
+import (
+	"slices"
+	"sort"
+
+	"workmanager/jobs"
+)
 
 // maxTail bounds the rows kept in memory after their commit, about 500 bytes
 // each: a peer in sync requests these, and reading them back from the disk
@@ -17,7 +22,7 @@ type tail struct {
 	from, last jobs.LSeq
 	results    jobs.RSeq // newest rseq committed, 0 while it is not known
 	rows       []jobs.Changed
-	keptBytes  int // of kept checkpoints added since rows was empty
+	keptBytes  int // at least the ExtraBytes of rows
 }
 
 // add appends the rows of a transaction.
@@ -56,6 +61,19 @@ func (t *tail) skip(changed []jobs.Changed) {
 	t.results = 0
 }
 
+// trim removes the rows up to a position, which the peer has confirmed.
+func (t *tail) trim(to jobs.LSeq) {
+	n := sort.Search(len(t.rows), func(i int) bool { return t.rows[i].LSeq > to })
+	if n == 0 {
+		return
+	}
+	t.from = max(t.from, t.rows[n-1].LSeq)
+	for i := range t.rows[:n] {
+		t.keptBytes -= t.rows[i].ExtraBytes()
+	}
+	t.rows = slices.Delete(t.rows, 0, n)
+}
+
 // clear removes all rows.
 func (t *tail) clear() {
 	clear(t.rows)
@@ -86,6 +104,9 @@ func (t *tail) chunk(q jobs.FeedQuery, boot jobs.ID) (jobs.Chunk, bool) {
 		if n := len(c.Rows); n == limit || n > 0 && bytes <= 0 {
 			at, c.More = c.Rows[n-1].LSeq, true
 			break
+		}
+		if c.Rows == nil {
+			c.Rows = make([]jobs.Row, 0, min(limit, len(t.rows)-i))
 		}
 		c.Rows = append(c.Rows, r.Row)
 		bytes -= tailRowBytes + r.ExtraBytes()

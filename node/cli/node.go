@@ -156,7 +156,7 @@ func (p *program) node(c *cli.Context) error {
 
 // ballastBytes is allocated and never touched, so it takes no memory itself. A node's live heap is a few
 // megabytes, and without the ballast a busy node would collect garbage fifty times a second.
-const ballastBytes = 16 << 20
+const ballastBytes = 8 << 20
 
 // started is the JSON output of a node at startup.
 type started struct {
