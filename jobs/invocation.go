@@ -154,10 +154,15 @@ type LiveRun struct {
 
 // AddHosts adds the slots of more to all, which has each host once.
 func AddHosts(all []HostSlots, more ...HostSlots) []HostSlots {
+	index := make(map[string]int, len(all))
+	for i, h := range all {
+		index[h.Host] = i
+	}
 	for _, h := range more {
-		if i := slices.IndexFunc(all, func(other HostSlots) bool { return other.Host == h.Host }); i >= 0 {
+		if i, isKnown := index[h.Host]; isKnown {
 			all[i].Slots += h.Slots
 		} else {
+			index[h.Host] = len(all)
 			all = append(all, h)
 		}
 	}
@@ -180,11 +185,12 @@ func SumInvocations(all []Invocation, rows Totals) LiveRun {
 			r.Total, r.Done, r.Failed = total, done, failed
 		}
 		r.Growing, r.Slots = r.Growing || v.Growing, r.Slots+v.Slots
-		r.Hosts = AddHosts(r.Hosts, v.Hosts...)
+		r.Hosts = append(r.Hosts, v.Hosts...)
 		if v.Slots > 0 && !slices.Contains(r.Workers, v.Worker) {
 			r.Workers = append(r.Workers, v.Worker)
 		}
 	}
+	r.Hosts = AddHosts(nil, r.Hosts...)
 	r.Unsubmitted = r.Total - r.Done - r.Failed - rows.Queued
 	if len(all) == 1 { // the above counts a job twice between its end and the next heartbeat
 		r.Unsubmitted = min(r.Unsubmitted, r.Total+r.Foreign-rows.Of(""))

@@ -9,10 +9,12 @@ import (
 )
 
 const (
-	// maxInvocations and maxStarted bound the invocations and running jobs. A client may use a quarter
-	// (1/jobs.CallerShare) of each.
-	maxInvocations = 1000
-	maxStarted     = 64_000
+	// maxInvocations and maxStarted bound the live invocations and their running jobs. A caller's share of
+	// maxInvocations also bounds its invocations that have ended or are silent.
+	maxInvocations jobs.Quota = 1000
+	maxStarted     jobs.Quota = 64_000
+	// maxExportBytes bounds each of the two lists for the peer, which accepts 32 MiB in all.
+	maxExportBytes = 15 << 20
 	// An invocation without heartbeats is kept for silentTTL: the process may only be suspended, and
 	// must still receive a cancellation. An ended invocation is kept until its leases have expired.
 	silentTTL = 24 * time.Hour
@@ -48,12 +50,12 @@ func (h *Heartbeats) AbandonBefore(t time.Time) {
 func (h *Heartbeats) Put(v jobs.Invocation) (jobs.Invocation, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.expire(v.LastAt)
 	return h.put(heartbeat{Invocation: v, isLocal: true}, v.LastAt)
 }
 
 // put is called with h.mu held.
 func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
-	h.expire(now)
 	at := slices.IndexFunc(h.all, func(old heartbeat) bool { return old.InvocationKey == b.InvocationKey })
 	if at >= 0 {
 		old := &h.all[at]
@@ -69,19 +71,54 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 			b.Foreign = min(b.Foreign, old.Foreign)
 		}
 	}
-	if err := h.checkRoom(&b, now); err != nil {
-		return jobs.Invocation{}, err
+	if err := h.checkRoom(&b, at < 0, now); err != nil {
+		if at < 0 || !b.Cancelled && !b.Ended {
+			return jobs.Invocation{}, err
+		}
+		b.Running = nil // a cancellation and an end must get through
 	}
 	if at >= 0 {
 		h.all[at] = b
 		return b.Invocation, nil
 	}
-	if len(h.all) >= maxInvocations { // checkRoom has found that some are not live
-		oldest := slices.IndexFunc(h.all, func(old heartbeat) bool { return !old.IsLive(now) })
-		h.all = slices.Delete(h.all, oldest, oldest+1)
+	if own := h.evictOwn(b.Owner, now); own >= 2*maxInvocations.Share(b.Owner) { // a share for each node
+		return jobs.Invocation{}, jobs.Errorf(jobs.CodeLimited, "too many active runs: you have %d at both nodes, which is the limit", own).Retry(jobs.HeartbeatTTL)
 	}
 	h.all = append(h.all, b)
 	return b.Invocation, nil
+}
+
+// evictOwn deletes one of an owner's invocations that are not live, if the owner has used up its share. It
+// returns how many invocations the owner has left.
+func (h *Heartbeats) evictOwn(owner string, now time.Time) (own int) {
+	victim := -1
+	for i := range h.all {
+		b := &h.all[i]
+		if b.Owner != owner {
+			continue
+		}
+		own++
+		if !b.IsLive(now) && (victim < 0 || b.importance() < h.all[victim].importance()) {
+			victim = i
+		}
+	}
+	if own >= maxInvocations.Share(owner) && victim >= 0 {
+		h.all = slices.Delete(h.all, victim, victim+1)
+		own--
+	}
+	return own
+}
+
+// importance orders the invocations that are not live. A process that has yet to learn of its
+// cancellation is forgotten last.
+func (b *heartbeat) importance() int {
+	switch {
+	case b.Ended:
+		return 0
+	case b.Cancelled:
+		return 2
+	}
+	return 1
 }
 
 func (h *Heartbeats) expire(now time.Time) {
@@ -91,25 +128,42 @@ func (h *Heartbeats) expire(now time.Time) {
 	})
 	for i := range h.all {
 		if !h.all[i].IsLive(now) {
-			h.all[i].Running = nil
+			h.all[i].Running, h.all[i].Hosts = nil, nil
 		}
 	}
 }
 
-func (h *Heartbeats) checkRoom(b *heartbeat, now time.Time) error {
-	for _, owner := range []string{"", b.Owner} {
-		share, live, started := 1, 1, len(b.Running)
-		if owner != "" {
-			share = jobs.CallerShare
+// liveCount is a number of live invocations, and of their running jobs.
+type liveCount struct{ runs, started int }
+
+func (c *liveCount) add(b *heartbeat) {
+	c.runs++
+	c.started += len(b.Running)
+}
+
+// checkRoom returns an error if b exceeds a quota. Each node applies the quotas to the heartbeats that it
+// receives directly, so the peer's are counted apart, and fit.
+func (h *Heartbeats) checkRoom(b *heartbeat, isNew bool, now time.Time) error {
+	var own, all liveCount
+	own.add(b)
+	all.add(b)
+	for i := range h.all {
+		other := &h.all[i]
+		if other.isLocal != b.isLocal || !other.IsLive(now) || other.InvocationKey == b.InvocationKey {
+			continue
 		}
-		for i := range h.all {
-			if o := &h.all[i]; o.IsLive(now) && o.InvocationKey != b.InvocationKey && (owner == "" || o.Owner == owner) {
-				live, started = live+1, started+len(o.Running)
-			}
+		all.add(other)
+		if other.Owner == b.Owner {
+			own.add(other)
 		}
-		if live > maxInvocations/share || started > maxStarted/share {
-			return jobs.Errorf(jobs.CodeLimited, "too many active runs: %d with %d running jobs; the limits are %d and %d", live, started, maxInvocations/share, maxStarted/share).Retry(jobs.HeartbeatTTL)
-		}
+	}
+	if isNew && !maxInvocations.Allows(b.Owner, own.runs, all.runs) {
+		return jobs.Errorf(jobs.CodeLimited, "too many active runs: %d of yours and %d in total; the limits are %d and %d",
+			own.runs, all.runs, maxInvocations.Share(b.Owner), maxInvocations).Retry(jobs.HeartbeatTTL)
+	}
+	if !maxStarted.Allows(b.Owner, own.started, all.started) {
+		return jobs.Errorf(jobs.CodeLimited, "too many running jobs in active runs: %d of yours and %d in total; the limits are %d and %d",
+			own.started, all.started, maxStarted.Share(b.Owner), maxStarted).Retry(jobs.HeartbeatTTL)
 	}
 	return nil
 }
@@ -148,19 +202,44 @@ func (h *Heartbeats) Export(now time.Time) (recent []jobs.Invocation, cancelled 
 			cancelled = append(cancelled, b.InvocationKey)
 		}
 	}
-	return recent, cancelled
+	return jobs.TrimToBudget(recent, maxExportBytes, measureInvocation), jobs.TrimToBudget(cancelled, maxExportBytes, measureKey)
+}
+
+// measureKey returns the owner of a key, and an upper bound on its size as JSON.
+func measureKey(k jobs.InvocationKey) (owner string, size int) {
+	const fields = 32
+	return k.Owner, fields + jobs.MaxJSONBytes(k.Owner, k.Run, k.ID)
+}
+
+// measureInvocation is like measureKey.
+func measureInvocation(v jobs.Invocation) (owner string, size int) {
+	const fields, hostFields, jobFields = 512, 48, 128
+	owner, size = measureKey(v.InvocationKey)
+	size += fields + jobs.MaxJSONBytes(v.Kind, v.Label, v.Worker, v.Host, v.Launch.Program, v.Launch.Stdin, v.Launch.Dir)
+	for _, host := range v.Hosts {
+		size += hostFields + jobs.MaxJSONBytes(host.Host)
+	}
+	for _, j := range v.Running {
+		size += jobFields + jobs.MaxJSONBytes(j.Host)
+	}
+	return owner, size
 }
 
 // Import merges the peer's Export, which the peer made at peerNow by its own clock.
 func (h *Heartbeats) Import(recent []jobs.Invocation, cancelled []jobs.InvocationKey, peerNow, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.expire(now)
 	for _, v := range recent {
 		v.FirstAt, v.LastAt = now.Add(v.FirstAt.Sub(peerNow)), now.Add(min(v.LastAt.Sub(peerNow), 0))
 		_, _ = h.put(heartbeat{Invocation: v}, now) // without room, the run is shown from its stored jobs
 	}
+	isCancelled := make(map[jobs.InvocationKey]bool, len(cancelled))
+	for _, key := range cancelled {
+		isCancelled[key] = true
+	}
 	for i := range h.all {
-		if b := &h.all[i]; slices.Contains(cancelled, b.InvocationKey) {
+		if b := &h.all[i]; isCancelled[b.InvocationKey] {
 			b.Cancelled = true
 		}
 	}

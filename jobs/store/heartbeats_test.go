@@ -46,19 +46,19 @@ func TestHeartbeats_areBoundedPerOwnerAndInTotal(t *testing.T) {
 	var h Heartbeats
 	now := time.Unix(1e9, 0)
 	fill := func(owner string) (n int) {
-		for ; n <= maxInvocations; n++ {
+		for ; n <= int(maxInvocations); n++ {
 			if _, err := h.Put(invocationAt(owner, fmt.Sprint(n), now)); jobs.CodeOf(err) == jobs.CodeLimited {
 				break
 			}
 		}
 		return n
 	}
-	share := maxInvocations / jobs.CallerShare
-	if own, rest := fill("ann"), fill(""); own != share || rest != maxInvocations-share {
+	share, most := maxInvocations.Share("ann"), int(maxInvocations)
+	if own, rest := fill("ann"), fill(""); own != share || rest != most-share {
 		t.Errorf("accepted %d of a client and %d others", own, rest)
 	}
 	now = now.Add(jobs.HeartbeatTTL)
-	if own, all := fill("bob"), len(h.Snapshot(now).All); own != share || all != maxInvocations {
+	if own, all := fill("bob"), len(h.Snapshot(now).All); own != share || all != most+share {
 		t.Errorf("after the others fell silent: accepted %d, remembers %d", own, all)
 	}
 }
@@ -76,5 +76,29 @@ func TestHeartbeats_importIgnoresClockSkew(t *testing.T) {
 	}
 	if echo, _ := b.Export(now.Add(time.Hour)); len(echo) > 0 {
 		t.Errorf("the peer sends back %+v", echo)
+	}
+}
+
+func TestHeartbeats_cancellationSurvivesTheOwnersOtherRuns(t *testing.T) {
+	var h Heartbeats
+	now := time.Unix(1e9, 0)
+	if _, err := h.Put(invocationAt("", "suspended", now)); err != nil {
+		t.Fatal(err)
+	}
+	h.Cancel(&jobs.Filter{})
+	for round := range 2 {
+		now = now.Add(jobs.HeartbeatTTL)
+		for i := range int(maxInvocations) - 1 {
+			v := invocationAt("", fmt.Sprint(round, "/", i), now)
+			v.Running = make([]jobs.StartedJob, int(maxStarted)/int(maxInvocations))
+			if _, err := h.Put(v); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	resumed := invocationAt("", "suspended", now)
+	resumed.Running = make([]jobs.StartedJob, 100) // more than is left of maxStarted
+	if v, err := h.Put(resumed); err != nil || !v.Cancelled {
+		t.Errorf("the resumed run is cancelled: %v (%v)", v.Cancelled, err)
 	}
 }
