@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -23,7 +24,15 @@ type kindCounts struct {
 	seconds  float64
 
 	paused, scheduled int64 // the open jobs in these phases
+
+	owner string // of the first job; the kind counts against this owner's share of maxKinds
 }
+
+func (c *kindCounts) isEmpty() bool { return c.Counts == jobs.Counts{} }
+
+// maxKinds bounds the kinds that a caller has introduced and that still have jobs. Rows from the peer are
+// always accepted.
+const maxKinds jobs.Quota = 10_000
 
 // readyKind identifies a kind and an owner with jobs ready to lease.
 type readyKind struct{ kind, owner string }
@@ -31,9 +40,11 @@ type readyKind struct{ kind, owner string }
 // recentAttempts is roughly the number of attempts in the average duration.
 const recentAttempts = 100
 
+const dropKindSQL = `DELETE FROM kinds WHERE kind = ?`
+
 const saveKindSQL = `
-INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
-ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7, paused = ?8, scheduled = ?9`
+INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
+ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7, paused = ?8, scheduled = ?9, owner = ?10`
 
 func (w *writer) countKind(old, now *jobs.Job) {
 	if old.Kind != "" {
@@ -42,8 +53,36 @@ func (w *writer) countKind(old, now *jobs.Job) {
 	}
 	if now.Kind != "" {
 		c := w.kindOf(now.Kind)
+		if old.Kind != now.Kind && c.isEmpty() {
+			c.owner = now.Owner
+		}
 		*c.of(now.Rank)++
 	}
+}
+
+// checkKindQuota returns an error if a kind is new, and the owner has used up its share of maxKinds.
+func (w *writer) checkKindQuota(owner, kind string) error {
+	share := maxKinds.Share(owner)
+	if len(w.kinds) < share || isRegistryKind(kind) {
+		return nil
+	}
+	if c := w.kinds[kind]; c != nil && !c.isEmpty() {
+		return nil
+	}
+	own := 0
+	for name, c := range w.kinds {
+		switch {
+		case c.isEmpty() && !c.dirty: // left by a rollback
+			delete(w.kinds, name)
+		case c.owner == owner:
+			own++
+		}
+	}
+	if own < share {
+		return nil
+	}
+	return jobs.Errorf(jobs.CodeLimited, "cannot add kind %q: your jobs have %s kinds, and the limit per caller is %s; use an existing kind, or wait until all jobs of a kind have expired (--retention)",
+		kind, jobs.Commas(int64(own)), jobs.Commas(int64(share))).Retry(retryFull)
 }
 
 // countPhase counts a task's move between two phases. Over also stands for a task that does not exist.
@@ -84,11 +123,17 @@ func (w *writer) kindOf(kind string) *kindCounts {
 	return c
 }
 
-func (w *writer) saveKinds() error {
+// saveKinds writes the counters, and deletes the kinds without jobs.
+func (w *writer) saveKinds() (err error) {
 	for kind := range w.kindsOld {
 		c := w.kinds[kind]
 		c.dirty = false
-		if err := w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled); err != nil {
+		if c.isEmpty() {
+			err = w.once.exec(dropKindSQL, kind)
+		} else {
+			err = w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled, c.owner)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -97,43 +142,99 @@ func (w *writer) saveKinds() error {
 
 func (w *writer) loadKinds(ctx context.Context) error {
 	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
-	w.tallies = txTallies{map[tallyKey]int64{}, map[int64]tallyChange{}}
+	if err := w.loadTallies(ctx); err != nil {
+		return err
+	}
 	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
-	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled FROM kinds", func(r scanner) error {
+	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
-		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled)
+		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled, &c.owner)
 		w.kinds[kind] = &c
 		return err
 	}))
 }
 
-// publishKinds makes the committed counts visible to readers.
+// publishKinds makes the committed counts visible to readers, and forgets the kinds without jobs.
 func (w *writer) publishKinds() {
-	if len(w.kindsOld) == 0 && w.s.kindCounts.Load() != nil {
+	w.tallies.commit()
+	var all []jobs.KindCount
+	switch published := w.s.kindCounts.Load(); {
+	case published == nil:
+		for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
+			all = w.publishKind(all, kind)
+		}
+	case len(w.kindsOld) == 0:
 		return
-	}
-	out := make([]jobs.KindCount, 0, len(w.kinds))
-	for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
-		c := w.kinds[kind]
-		if isRegistryKind(kind) {
-			w.publishRegistry(kind)
-			continue
-		}
-		k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
-		k.Delayed, k.Scheduled = c.paused+c.scheduled, c.scheduled
-		if c.attempts > 0 {
-			k.Seconds = c.seconds / float64(c.attempts)
-		}
-		if c.Total() > 0 {
-			out = append(out, k)
+	default:
+		all = slices.Clone(*published)
+		for kind := range w.kindsOld {
+			all = w.publishKind(all, kind)
 		}
 	}
-	w.s.kindCounts.Store(&out)
+	w.s.kindCounts.Store(&all)
+}
+
+// publishKind updates a kind in the sorted list all.
+func (w *writer) publishKind(all []jobs.KindCount, kind string) []jobs.KindCount {
+	c := w.kinds[kind]
+	if isRegistryKind(kind) {
+		w.publishRegistry(kind)
+		return all
+	}
+	if c.isEmpty() {
+		delete(w.kinds, kind)
+	}
+	k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
+	k.Delayed, k.Scheduled = c.paused+c.scheduled, c.scheduled
+	if c.attempts > 0 {
+		k.Seconds = c.seconds / float64(c.attempts)
+	}
+	i, isListed := findKind(all, kind)
+	switch hasJobs := c.Total() > 0; {
+	case hasJobs && isListed:
+		all[i] = k
+	case hasJobs:
+		all = slices.Insert(all, i, k)
+	case isListed:
+		all = slices.Delete(all, i, i+1)
+	}
+	return all
+}
+
+func findKind(sorted []jobs.KindCount, kind string) (int, bool) {
+	return slices.BinarySearchFunc(sorted, kind, func(k jobs.KindCount, kind string) int { return strings.Compare(k.Kind, kind) })
 }
 
 // Kinds returns the job counts per kind as of the last commit. Queued includes leased jobs.
 func (s *core) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
+
+// Kind is Kinds for a single kind. The counts are zero if the kind has no jobs.
+func (s *core) Kind(kind string) jobs.KindCount {
+	all := *s.kindCounts.Load()
+	if i, ok := findKind(all, kind); ok {
+		return all[i]
+	}
+	return jobs.KindCount{Kind: kind}
+}
+
+// OpenKinds returns the kinds that have open jobs and match a kind. The empty kind matches all.
+func (s *core) OpenKinds(match string) []string {
+	open := []string{}
+	if match != "" {
+		if s.Kind(match).Queued > 0 {
+			open = append(open, match)
+		}
+		return open
+	}
+	all := *s.kindCounts.Load()
+	for i := range all {
+		if all[i].Queued > 0 {
+			open = append(open, all[i].Kind)
+		}
+	}
+	return open
+}
 
 func leasedKindsSQL(sel *selection) string {
 	return "SELECT kind, count(*) FROM tasks AS t INDEXED BY tasks_due WHERE " + sel.isRunning() + " GROUP BY kind"
@@ -314,10 +415,8 @@ func (s *TaskTable) QueuedOf(ctx context.Context, kind string, waiting int64) (o
 // Running returns the leased program jobs by kind.
 func (s *TaskTable) Running(ctx context.Context) (map[string][]jobs.RunningJob, error) {
 	out := map[string][]jobs.RunningJob{}
-	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {
-		t, err := scanTask(r)
-		out[t.kind] = append(out[t.kind], jobs.RunningJob{Needs: t.Needs, Worker: t.Worker, Since: t.Since})
-		return err
+	err := s.EachLease(ctx, func(kind, _ string, t *jobs.Task) {
+		out[kind] = append(out[kind], jobs.RunningJob{Needs: t.Needs, Worker: t.Worker, Since: t.Since})
 	})
-	return out, s.readError("list leased program jobs", err)
+	return out, err
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"database/sql"
 	"unicode/utf8"
 
@@ -15,6 +16,8 @@ const (
 	// maxErrors bounds the distinct errors per run. Further errors share the tally otherErrors.
 	maxErrors   = 100
 	otherErrors = "other errors"
+	// maxTallies bounds the tallies of a client. Beyond it, a submission cannot begin a run or label.
+	maxTallies = 1_000_000
 
 	sameRun      = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
 	tallySQL     = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
@@ -30,12 +33,60 @@ type tallyKey struct {
 	error                   string
 }
 
-type tallyChange struct{ jobs, bytes, began, last int64 }
+type tallyChange struct {
+	jobs, bytes, began, last int64
+
+	owner string // set if rows is
+	rows  int64  // 1 if the tally was inserted, -1 if it was deleted
+}
 
 // txTallies holds the tally IDs and counter changes of the open transaction.
 type txTallies struct {
 	ids     map[tallyKey]int64
 	changes map[int64]tallyChange
+	byOwner map[string]int64 // the number of tallies as of the last commit
+}
+
+func (w *writer) loadTallies(ctx context.Context) error {
+	byOwner, err := countsByKey(ctx, w.conn.QueryContext, "SELECT owner, count(*) FROM tallies GROUP BY owner")
+	w.tallies = txTallies{ids: map[tallyKey]int64{}, changes: map[int64]tallyChange{}, byOwner: byOwner}
+	return wrap("count the runs of owners", err)
+}
+
+// countRow records that the open transaction has inserted or deleted a tally.
+func (t *txTallies) countRow(id int64, owner string, by int64) {
+	c := t.changes[id]
+	c.owner = owner
+	c.rows += by
+	t.changes[id] = c
+}
+
+// commit updates byOwner after a commit.
+func (t *txTallies) commit() {
+	for _, c := range t.changes {
+		if c.rows == 0 {
+			continue
+		}
+		t.byOwner[c.owner] += c.rows
+		if t.byOwner[c.owner] <= 0 {
+			delete(t.byOwner, c.owner)
+		}
+	}
+}
+
+const hasTallySQL = `SELECT EXISTS (SELECT 1 FROM tallies WHERE owner = ? AND run = ? AND label = ? AND kind = ?)`
+
+// checkTallyQuota returns a refusal if a client has maxTallies, and j's run, label and kind have none yet.
+func (w *writer) checkTallyQuota(j *jobs.Job, tags jobs.Tags) (refusal, err error) {
+	if j.Owner == "" || w.tallies.byOwner[j.Owner] < maxTallies {
+		return nil, nil
+	}
+	var exists bool
+	if err := w.once.scan(&exists, hasTallySQL, j.Owner, asStored(tags.Run), asStored(tags.Label), j.Kind); err != nil || exists {
+		return nil, err
+	}
+	return jobs.Errorf(jobs.CodeLimited, "the jobs of client %q have %s combinations of run, label, kind and outcome, the limit per client: use an existing run and label, or purge some jobs",
+		j.Owner, jobs.Commas(maxTallies)).Retry(retryFull), nil
 }
 
 // enterTally counts a job and returns its tally ID, or 0 for a hidden row (a program or pause).
@@ -85,6 +136,7 @@ func (w *writer) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
 			return w.tallyOf(k, began, at)
 		}
 		err = w.once.scan(&id, newTallySQL, args...)
+		w.tallies.countRow(id, k.owner, 1)
 	}
 	w.tallies.ids[k] = id
 	return id, err
@@ -141,8 +193,12 @@ func (w *writer) saveTallies() error {
 
 func (w *writer) dropTally(id int64) error {
 	var owner, run string
-	if err := w.once.row("DELETE FROM tallies WHERE id = ? RETURNING owner, run", id).Scan(&owner, &run); err != nil || run == "" {
+	if err := w.once.row("DELETE FROM tallies WHERE id = ? RETURNING owner, run", id).Scan(&owner, &run); err != nil {
 		return err
+	}
+	w.tallies.countRow(id, owner, -1)
+	if run == "" {
+		return nil
 	}
 	return w.once.exec(dropLaunchSQL, owner, run)
 }

@@ -159,9 +159,9 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 			return out, err
 		}
 	}
-	refusal := w.full(j.Owner)
-	if refusal == nil {
-		refusal = w.checkBlobQuota(j.Owner, uploadsOf(o)...)
+	refusal, err := w.checkLimits(o, &j)
+	if err != nil {
+		return jobs.Outcome{}, err
 	}
 	if refusal == nil {
 		r, isNew, err := w.insertOpenProgramJob(j)
@@ -176,6 +176,21 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return out, err
 	}
 	return jobs.Outcome{Job: j, Err: refusal}, nil
+}
+
+// checkLimits returns why there is no room for a new job, or nil.
+func (w *writer) checkLimits(o *jobs.Order, j *jobs.Job) (refusal, err error) {
+	refusal = w.full(j.Owner)
+	if refusal == nil {
+		refusal = w.checkBlobQuota(j.Owner, uploadsOf(o)...)
+	}
+	if refusal == nil {
+		refusal = w.checkKindQuota(j.Owner, j.Kind)
+	}
+	if refusal != nil {
+		return refusal, nil
+	}
+	return w.checkTallyQuota(j, o.Tags)
 }
 
 // submitKnown answers the submission of a job that exists. If done is false, the job is new.

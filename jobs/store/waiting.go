@@ -48,12 +48,34 @@ func (s *TaskTable) CountReadyOf(ctx context.Context, kind, owner string, class 
 	return n, s.readError("count queued program jobs", err)
 }
 
-const openByOwnerSQL = `SELECT owner, sum(jobs) FROM tallies WHERE rank = 0 AND kind = ? GROUP BY owner`
+const openByOwnerSQL = `SELECT kind, owner, sum(jobs) FROM tallies WHERE rank = 0 GROUP BY kind, owner`
 
-// OpenByOwner returns the number of open jobs of a kind by owner, with the key "" for jobs without one.
-func (s *TaskTable) OpenByOwner(ctx context.Context, kind string) (map[string]int64, error) {
-	open, err := countsByKey(ctx, s.query, openByOwnerSQL, kind)
+// OpenByOwner returns the number of open jobs by kind and owner, with the owner "" for jobs without one.
+func (s *TaskTable) OpenByOwner(ctx context.Context) (map[string]map[string]int64, error) {
+	open := map[string]map[string]int64{}
+	err := s.eachRow(ctx, openByOwnerSQL, func(r scanner) error {
+		var kind, owner string
+		var n int64
+		err := r.Scan(&kind, &owner, &n)
+		if open[kind] == nil {
+			open[kind] = map[string]int64{}
+		}
+		open[kind][owner] = n
+		return err
+	})
 	return open, s.readError("count open program jobs", err)
+}
+
+// EachLease calls f for each program job that is leased at either node.
+func (s *TaskTable) EachLease(ctx context.Context, f func(kind, owner string, t *jobs.Task)) error {
+	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {
+		t, err := scanTask(r)
+		if err == nil {
+			f(t.kind, t.owner, &t.Task)
+		}
+		return err
+	})
+	return s.readError("list leased program jobs", err)
 }
 
 // RunningAttempt is a leased job whose program has started.

@@ -3,7 +3,7 @@ package tasks
 import (
 	"context"
 	"fmt"
-	"maps"
+	"iter"
 	"slices"
 	"time"
 
@@ -17,8 +17,6 @@ const (
 	activeWindow = 10 * time.Second
 	// maxDeferral is how long a failed job is reserved for a better-ranked active worker.
 	maxDeferral = 10 * time.Minute
-	// holdersInterval is how long the list of the workers that hold leases is cached.
-	holdersInterval = time.Second
 )
 
 // rank orders the workers for a program job, the most promising first, so a retry goes to a worker likely
@@ -148,14 +146,51 @@ func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob, includeInac
 	t.refreshHolders(ctx, c.now)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for a, o := range t.offers(c.now) {
-		if canRun(o.has, needs) && a.accepts(j.Kind, j.Owner, program != nil) && (includeInactive || t.isActive(a.worker, c.now)) && !t.cfg.Workers.IsBarred(a.worker) {
-			if best = min(best, t.rankLocked(a.worker, j)); best == rankHealthy {
-				break
-			}
+	for worker := range c.ableWorkers(j, needs, program != nil) {
+		isAvailable := includeInactive || t.isActive(worker, c.now)
+		if !isAvailable || t.cfg.Workers.IsBarred(worker) {
+			continue
+		}
+		best = min(best, t.rankLocked(worker, j))
+		if best == rankHealthy {
+			break
 		}
 	}
 	return best
+}
+
+// ableWorkers yields the workers that can take a job, some more than once. A busy worker asks for nothing,
+// so after a restart or a failover only its lease shows which jobs it takes. c.tasks.mu is held.
+func (c *chooser) ableWorkers(j *store.ReadyJob, needs jobs.Needs, registered bool) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		t := c.tasks
+		isUnable := map[string]bool{}
+		for a, o := range t.offers(c.now) {
+			switch {
+			case !a.asksFor(j.Kind, registered):
+			case !a.accepts(j.Kind, j.Owner, registered) || !canRun(o.has, needs):
+				isUnable[a.worker] = true
+			case !yield(a.worker):
+				return
+			}
+		}
+		for _, h := range t.holders.byKind[j.Kind] {
+			if !isUnable[h.worker] && c.mayServe(&h, j.Owner) && !yield(h.worker) {
+				return
+			}
+		}
+	}
+}
+
+// mayServe reports whether a holder without an offer is taken to serve an owner. A lease of another
+// client's job does not show that. It counts only if the asking workers serve all owners, and if the
+// holder's offer may have been lost. c.tasks.mu is held.
+func (c *chooser) mayServe(h *holder, owner string) bool {
+	if h.owner == owner || h.owner == "" {
+		return true
+	}
+	isShared := c.queue != nil && c.queue.owner == ""
+	return isShared && !h.since.After(c.tasks.offersLostAt(c.now))
 }
 
 // rankOf ignores attempts whose lease was lost. A strike is a job that failed on the worker and passed elsewhere.
@@ -182,30 +217,7 @@ func (t *Tasks) rankLocked(worker string, j *store.ReadyJob) rank {
 // isActive reports whether a worker is waiting for a job, or has recently asked for or held one. t.mu is
 // held.
 func (t *Tasks) isActive(worker string, now time.Time) bool {
-	return t.waiting[worker] > 0 || now.Sub(t.busy[worker]) < activeWindow || now.Sub(t.holders[worker]) < activeWindow
-}
-
-// refreshHolders records the current lease holders, at most once per holdersInterval.
-func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
-	t.mu.Lock()
-	isFresh := now.Sub(t.holdersAt).Abs() < holdersInterval
-	t.mu.Unlock()
-	if isFresh {
-		return
-	}
-	running, err := t.cfg.Store.Running(ctx)
-	if err != nil {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.holdersAt = now
-	maps.DeleteFunc(t.holders, func(_ string, at time.Time) bool { return now.Sub(at).Abs() >= activeWindow })
-	for _, ofKind := range running {
-		for _, r := range ofKind {
-			t.holders[r.Worker] = now
-		}
-	}
+	return t.waiting[worker] > 0 || now.Sub(t.busy[worker]) < activeWindow || now.Sub(t.holders.seenAt[worker]) < activeWindow
 }
 
 const maxExclusions = 5

@@ -1,6 +1,7 @@
 package tasks_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -91,4 +92,46 @@ func TestQuarantine_endsLeases(t *testing.T) {
 	f.advance(time.Millisecond)
 	f.must(f.OrderQuarantine(ctx, "lift", "dead", "ops", ""))
 	f.mustEnd(f.ask("dead", time.Hour), "") // the job has no retries
+}
+
+func TestLease_afterARestartRetryWaitsForABusyWorker(t *testing.T) {
+	for name, c := range map[string]struct {
+		held   jobs.Order // the job of the busy worker
+		client string     // of the failing worker; "" if it serves all
+		waits  bool
+	}{
+		"same owner":               {jobs.Order{Owner: "ann"}, "ann", true},
+		"job without an owner":     {jobs.Order{}, "ann", true},
+		"workers serve all owners": {jobs.Order{Owner: "bob"}, "", true},
+		"another client's worker":  {jobs.Order{Owner: "bob"}, "ann", false},
+		"another kind":             {jobs.Order{Owner: "ann", Action: jobs.Action{Kind: "other"}}, "ann", false},
+		"another run's own job":    {jobs.Order{Owner: "ann", Tags: jobs.Tags{Run: "r"}, Worker: "run-host"}, "ann", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t)
+			held := c.held
+			held.ID, held.TTL = jobs.ID{1}, time.Hour
+			held.Worker, held.Action.Kind = cmp.Or(held.Worker, "good"), cmp.Or(held.Action.Kind, "k")
+			busy, err := f.Submit(t.Context(), []jobs.Order{held}, jobs.AckDefault)
+			f.must(err)
+			f.order(jobs.Order{ID: jobs.ID{2}, Owner: "ann", Retries: 5})
+			f.mustEnd(f.ask("bad", time.Hour), "no module")
+			f.close()
+			f.open("")
+			f.advance(20 * time.Second)
+			askAsBad := func() *jobs.TaskLease {
+				l, err := f.Lease(f.as(c.client), jobs.LeaseQuery{Kind: "k", Worker: "bad"})
+				f.must(err)
+				return l
+			}
+			if waits := askAsBad() == nil; waits != c.waits {
+				t.Fatalf("the retry waits: %v, want %v", waits, c.waits)
+			}
+			f.mustEnd(&jobs.TaskLease{Ticket: busy[0].Ticket}, "")
+			f.advance(15 * time.Second)
+			if c.waits && askAsBad() == nil {
+				t.Error("the retry waits for a worker that has gone")
+			}
+		})
+	}
 }

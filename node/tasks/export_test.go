@@ -1,5 +1,7 @@
 package tasks
 
+import "context"
+
 // IdleWaiters returns the number of lease requests that sleep after a search, in queues without a round.
 func (t *Tasks) IdleWaiters() (n int) {
 	t.queues.mu.Lock()
@@ -19,4 +21,29 @@ func (t *Tasks) Queues() int {
 	t.queues.mu.Lock()
 	defer t.queues.mu.Unlock()
 	return len(t.queues.of)
+}
+
+// TableSizes returns the number of entries in each table in memory.
+func (t *Tasks) TableSizes() map[string]int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return map[string]int{
+		"offers": len(t.workers), "busy": len(t.busy), "waiting": len(t.waiting), "records": len(t.records),
+		"holders": len(t.holders.seenAt), "claims": len(t.claims),
+	}
+}
+
+// HasRecord reports whether a failure of a worker is recorded.
+func (t *Tasks) HasRecord(worker, owner, kind string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.records[recordKey{worker: worker, owner: owner, kind: kind}] != nil
+}
+
+// IsHolder reports whether a worker is known to hold a lease.
+func (t *Tasks) IsHolder(ctx context.Context, worker string) bool {
+	t.refreshHolders(ctx, t.cfg.Now())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.holders.seenAt[worker].IsZero()
 }

@@ -39,7 +39,7 @@ func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLe
 		return nil, err
 	}
 	if isOffer {
-		t.beginRequest(workerKey{q.Kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined})
+		t.beginRequest(workerKey{q.Kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined, callerOf(ctx)})
 		defer t.endRequest(q.Worker)
 	}
 	queue := t.queues.acquire(interest{q.Kind, q.Owner, jobs.Enrolled(ctx)})
@@ -172,7 +172,7 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 	if err != nil {
 		return nil, err
 	}
-	t.recordOutcomes(committed)
+	t.recordOutcomes(callerOf(ctx), committed)
 	for i := range out {
 		if out[i].Err == nil {
 			out[i], committed = committed[0], committed[1:]

@@ -25,6 +25,8 @@ const (
 	dispatchTTL      = 3 * exchangeInterval
 	// retryFull is the Retry-After when the peer's disk is full.
 	retryFull = 10 * time.Second
+	// maxOfferBytes bounds the offers in a report, of which the peer accepts 8 MiB.
+	maxOfferBytes = 7 << 20
 )
 
 type claim struct {
@@ -204,12 +206,22 @@ func (t *Tasks) ownReport() (peersync.Dispatch, error) {
 	if d.OmitsWorkers = d.WorkersVersion == t.peer.KnownVersion; d.OmitsWorkers {
 		return d, err
 	}
+	d.Workers = t.exportOffers(now)
+	return d, err
+}
+
+// exportOffers returns this node's valid offers, within maxOfferBytes. t.mu is held.
+func (t *Tasks) exportOffers(now time.Time) (offers []jobs.WorkerOffer) {
 	for a, o := range t.workers {
 		if t.isPresent(a, o, now) {
-			d.Workers = append(d.Workers, jobs.WorkerOffer{Kind: a.kind, Owner: a.owner, Worker: a.worker, Has: o.has, Unconfined: o.unconfined})
+			offers = append(offers, jobs.WorkerOffer{Kind: a.kind, Owner: a.owner, Worker: a.worker, Has: o.has, Unconfined: o.unconfined})
 		}
 	}
-	return d, err
+	return jobs.TrimToBudget(offers, maxOfferBytes, func(o jobs.WorkerOffer) (string, int) {
+		const fields = 128
+		caller := t.workers[workerKey{o.Kind, o.Owner, o.Worker}].caller
+		return caller, fields + jobs.MaxJSONBytes(o.Kind, o.Owner, o.Worker, o.Has.Arch, o.Unconfined)
+	})
 }
 
 func (t *Tasks) storePeerReport(ctx context.Context, theirs peersync.Dispatch) {

@@ -65,14 +65,7 @@ func (t *Tasks) excludePaused(ctx context.Context, q *jobs.LeaseQuery) error {
 
 // listKinds sets q.Kinds, if it is nil, to the kinds that match q and have open jobs.
 func (t *Tasks) listKinds(q *jobs.LeaseQuery) {
-	if q.Kinds != nil {
-		return
-	}
-	q.Kinds = []string{}
-	for _, k := range t.cfg.Store.Kinds() {
-		isWanted := q.Kind == "" || q.Kind == k.Kind
-		if k.Queued > 0 && isWanted {
-			q.Kinds = append(q.Kinds, k.Kind)
-		}
+	if q.Kinds == nil {
+		q.Kinds = t.cfg.Store.OpenKinds(q.Kind)
 	}
 }

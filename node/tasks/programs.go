@@ -162,13 +162,10 @@ func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, err
 		return nil, err
 	}
 	kinds := []string{}
-	for _, k := range t.cfg.Store.Kinds() {
-		if k.Queued == 0 || q.Kind != "" && k.Kind != q.Kind {
-			continue
-		}
-		p := all.Find(k.Kind)
+	for _, kind := range t.cfg.Store.OpenKinds(q.Kind) {
+		p := all.Find(kind)
 		if p == nil && !enrolled || p != nil && enrolled && canRun(q.Has, p.Needs) {
-			kinds = append(kinds, k.Kind)
+			kinds = append(kinds, kind)
 		}
 	}
 	return kinds, nil

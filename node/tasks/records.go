@@ -34,10 +34,19 @@ type record struct {
 	pending []jobs.ID // failed here, and may still pass elsewhere
 	strikes int       // failed here, and passed elsewhere
 	at      time.Time // of the last failure or strike
+	caller  string    // whose share of maxWorkers the record uses
+}
+
+// deleteRecord is called with t.mu held.
+func (t *Tasks) deleteRecord(key recordKey) {
+	if r := t.records[key]; r != nil {
+		t.recordUsage.Release(r.caller)
+		delete(t.records, key)
+	}
 }
 
 // recordOutcomes clears a worker's record on a success, and adds failures that await a retry (phase Paused).
-func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
+func (t *Tasks) recordOutcomes(caller string, outcomes []jobs.Outcome) {
 	now := t.cfg.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,10 +66,12 @@ func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 		r := t.records[key]
 		switch {
 		case last.Error == "":
-			delete(t.records, key)
-		case o.Task.Phase != jobs.Paused || r == nil && len(t.records) >= maxWorkers:
+			t.deleteRecord(key)
+		case o.Task.Phase != jobs.Paused:
 		case r == nil:
-			t.records[key] = &record{pending: []jobs.ID{o.Job.ID}, at: now}
+			if t.recordUsage.Acquire(maxWorkers, caller) {
+				t.records[key] = &record{pending: []jobs.ID{o.Job.ID}, at: now, caller: caller}
+			}
 		default:
 			if r.at = now; len(r.pending) < maxPending && !slices.Contains(r.pending, o.Job.ID) {
 				r.pending = append(r.pending, o.Job.ID)
@@ -76,7 +87,7 @@ func (t *Tasks) reviewFailures(ctx context.Context) error {
 	t.mu.Lock()
 	for key, r := range t.records { // in random order
 		if now.Sub(r.at).Abs() > setAsideTime {
-			delete(t.records, key)
+			t.deleteRecord(key)
 		} else if n < reviewsPerStep && len(r.pending) > 0 {
 			sample[key], n = slices.Clone(r.pending), n+len(r.pending)
 		}
@@ -116,21 +127,18 @@ func (t *Tasks) resolve(key recordKey, id jobs.ID, hasPassed bool, now time.Time
 	if hasPassed {
 		r.strikes, r.at = r.strikes+1, now
 	} else if r.strikes == 0 && len(r.pending) == 0 { // the jobs were at fault
-		delete(t.records, key)
+		t.deleteRecord(key)
 	}
 	return hasPassed && r.strikes == maxStrikes
 }
 
 // SetAside returns how many workers this node has set aside for a kind that still has open jobs.
 func (t *Tasks) SetAside() int {
-	isOpen, workers := map[string]bool{}, map[string]bool{}
-	for _, k := range t.cfg.Store.Kinds() {
-		isOpen[k.Kind] = k.Queued > 0
-	}
+	workers := map[string]bool{}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key, r := range t.records {
-		if r.strikes >= maxStrikes && isOpen[key.kind] {
+		if r.strikes >= maxStrikes && t.cfg.Store.Kind(key.kind).Queued > 0 {
 			workers[key.worker] = true
 		}
 	}

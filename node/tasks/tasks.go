@@ -21,8 +21,9 @@ const (
 	stepInterval = 200 * time.Millisecond
 	// workerTimeout is how long a worker counts as present after a request. It exceeds any long poll.
 	workerTimeout = jobs.MaxWait + 10*time.Second
-	// maxWorkers bounds the tracked workers, about 200 bytes each.
-	maxWorkers = 10_000
+	// maxWorkers bounds the offers, the records and the holders, about 300 bytes each. A worker beyond it
+	// still gets jobs, but is not listed, and no retry is kept for it.
+	maxWorkers jobs.Quota = 20_000
 	// pruneInterval is how often absent workers are forgotten.
 	pruneInterval = 5 * time.Second
 )
@@ -43,8 +44,9 @@ type Config struct {
 
 // Tasks implements web.Tasks. It is safe for concurrent use.
 type Tasks struct {
-	cfg  Config
-	pair *peersync.Engine
+	cfg       Config
+	pair      *peersync.Engine
+	startedAt time.Time
 
 	stopping     chan struct{}
 	newHeartbeat chan struct{} // holds a token until the peer has the latest heartbeat of a run
@@ -61,7 +63,8 @@ type Tasks struct {
 
 	mu             sync.Mutex // guards the rest
 	workers        map[workerKey]offer
-	busy           map[string]time.Time // each worker's last lease request or renewal
+	offerUsage     jobs.QuotaUsage      // of workers
+	busy           map[string]time.Time // the last lease request or renewal of each worker in workers
 	waiting        map[string]int       // each worker's open lease requests
 	prunedAt       time.Time
 	workersVersion int64             // counts the changes of workers
@@ -69,9 +72,9 @@ type Tasks struct {
 	peer           peersync.Dispatch // the peer's last report, received at peerAt
 	peerAt         time.Time
 
-	records   map[recordKey]*record // each worker's failures since its last success
-	holders   map[string]time.Time  // when each worker was last seen with a lease, at either node
-	holdersAt time.Time
+	records     map[recordKey]*record // each worker's failures since its last success
+	recordUsage jobs.QuotaUsage
+	holders     *holderTable
 
 	enforced   map[string]string // the quarantined (distrusted) workers at the last enforceQuarantine
 	enforcedAt time.Time
@@ -82,9 +85,9 @@ func New(cfg Config) *Tasks {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, stopping: make(chan struct{}), queues: waitQueues{of: map[interest]*waitQueue{}},
+	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, startedAt: cfg.Now(), stopping: make(chan struct{}), queues: waitQueues{of: map[interest]*waitQueue{}},
 		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, waiting: map[string]int{}, claims: map[jobs.ID]claim{},
-		records: map[recordKey]*record{}, holders: map[string]time.Time{}, newHeartbeat: make(chan struct{}, 1)}
+		records: map[recordKey]*record{}, holders: new(holderTable), newHeartbeat: make(chan struct{}, 1)}
 	// A private node restarts only when the next run starts, so no worker has tried to renew a lease meanwhile.
 	t.freezes.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
 	if cfg.Inbox != "" { // a private node lives inside a run's process, so earlier leases may be abandoned

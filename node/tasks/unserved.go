@@ -67,9 +67,8 @@ func mayLease(workers []candidate, owner string, n jobs.Needs) bool {
 // candidates returns the workers that want the jobs and are allowed to lease.
 func (c *Census) candidates(q Waiting) []candidate {
 	holders := map[string]string{} // the owner of a job that each worker runs
-	for _, a := range c.Running {
-		matchesOwner := q.Owner == "" || q.Owner == a.Owner
-		if a.Kind == q.Kind && matchesOwner {
+	for _, a := range c.running[q.Kind] {
+		if q.Owner == "" || q.Owner == a.Owner {
 			holders[a.Worker] = a.Owner
 		}
 	}
@@ -84,7 +83,8 @@ func (c *Census) candidates(q Waiting) []candidate {
 		}
 	}
 	program := c.programs.Find(q.Kind)
-	for a, o := range c.offers {
+	for _, o := range slices.Concat(c.offers[q.Kind], c.offers[""]) {
+		a := o.workerKey
 		if !a.asksFor(q.Kind, program != nil) {
 			continue
 		}
@@ -98,10 +98,7 @@ func (c *Census) candidates(q Waiting) []candidate {
 		}
 		add(w)
 	}
-	for _, r := range c.live {
-		if r.Kind != q.Kind {
-			continue
-		}
+	for _, r := range c.live[q.Kind] {
 		for _, name := range r.Workers {
 			add(candidate{name: name, owner: r.Owner, source: fromHeartbeat})
 		}
@@ -165,11 +162,13 @@ func (c *Census) usefulWorkers(ctx context.Context, q Waiting, workers []candida
 
 // countUnserved counts the ready jobs that no worker may lease. Beyond store.MaxReadyCount jobs of one owner
 // and class, the result may be too low.
-func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candidate, ready []jobs.Needs) (total int64, _ error) {
-	open, err := c.tasks.cfg.Store.OpenByOwner(ctx, q.Kind)
-	if err != nil {
-		return 0, err
+func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candidate, ready []jobs.Needs) (total int64, err error) {
+	if c.open == nil {
+		if c.open, err = c.tasks.cfg.Store.OpenByOwner(ctx); err != nil {
+			return 0, err
+		}
 	}
+	open := c.open[q.Kind]
 	for owner := range open {
 		if q.Owner != "" && owner != q.Owner {
 			continue

@@ -22,6 +22,15 @@ type offer struct {
 	at         time.Time
 	has        jobs.Needs
 	unconfined string // why the worker has no sandbox, or ""
+	caller     string // whose share of maxWorkers the offer uses; unset in the peer's offers
+}
+
+// callerOf returns the name under which a request counts against a jobs.Quota.
+func callerOf(ctx context.Context) string {
+	if jobs.Enrolled(ctx) {
+		return "worker " + jobs.WorkerOf(ctx)
+	}
+	return jobs.OwnerOf(ctx)
 }
 
 // accepts reports whether the worker asks for jobs of this kind and owner.
@@ -48,14 +57,29 @@ func (t *Tasks) isBarred(a workerKey) bool {
 func (t *Tasks) beginRequest(a workerKey, o offer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if old, isKnown := t.workers[a]; isKnown || len(t.workers) < maxWorkers {
+	old, isKnown := t.workers[a]
+	if isKnown {
+		o.caller = old.caller
+	}
+	if isKnown || t.offerUsage.Acquire(maxWorkers, o.caller) {
 		if !isKnown || old.has != o.has || old.unconfined != o.unconfined || !t.isPresent(a, old, o.at) {
 			t.workersVersion++
 		}
 		t.workers[a] = o
+		t.busy[a.worker] = o.at
+	} else {
+		t.markBusy(a.worker, o.at)
 	}
 	t.waiting[a.worker]++
-	t.markBusy(a.worker, o.at)
+}
+
+// deleteOffer is called with t.mu held.
+func (t *Tasks) deleteOffer(a workerKey) {
+	if o, isKnown := t.workers[a]; isKnown {
+		t.offerUsage.Release(o.caller)
+		delete(t.workers, a)
+		t.workersVersion++
+	}
 }
 
 func (t *Tasks) endRequest(worker string) {
@@ -75,7 +99,7 @@ func (t *Tasks) recordRenewal(worker string) {
 
 // markBusy keeps all offers of a worker alive. t.mu is held.
 func (t *Tasks) markBusy(worker string, now time.Time) {
-	if _, isKnown := t.busy[worker]; isKnown || len(t.busy) < maxWorkers {
+	if _, isKnown := t.busy[worker]; isKnown {
 		t.busy[worker] = now
 	}
 }
@@ -96,16 +120,19 @@ func (t *Tasks) pruneAbsent(now time.Time) map[workerKey]offer {
 		return nil
 	}
 	doubtful := map[workerKey]offer{}
+	hasOffer := map[string]bool{}
 	t.prunedAt = now
 	for a, o := range t.workers {
 		if !t.isPresent(a, o, now) {
-			delete(t.workers, a)
-			t.workersVersion++
-		} else if now.Sub(o.at) > workerTimeout && t.waiting[a.worker] > 0 {
+			t.deleteOffer(a)
+			continue
+		}
+		hasOffer[a.worker] = true
+		if now.Sub(o.at) > workerTimeout && t.waiting[a.worker] > 0 {
 			doubtful[a] = o
 		}
 	}
-	maps.DeleteFunc(t.busy, func(_ string, at time.Time) bool { return now.Sub(at) > workerTimeout })
+	maps.DeleteFunc(t.busy, func(worker string, _ time.Time) bool { return !hasOffer[worker] })
 	return doubtful
 }
 
@@ -127,8 +154,7 @@ func (t *Tasks) pruneReplaced(doubtful map[workerKey]offer) {
 			return a.accepts(r.Kind, r.Owner, a.isEnrolled())
 		})
 		if !isBusy && t.workers[a].at.Equal(o.at) {
-			delete(t.workers, a)
-			t.workersVersion++
+			t.deleteOffer(a)
 		}
 	}
 }
@@ -187,7 +213,7 @@ func (t *Tasks) offers(now time.Time) iter.Seq2[workerKey, offer] {
 			}
 		}
 		for _, o := range t.peersOffers(now) {
-			if !yield(workerKey{o.Kind, o.Owner, o.Worker}, offer{t.peerAt, o.Has, o.Unconfined}) {
+			if !yield(workerKey{o.Kind, o.Owner, o.Worker}, offer{at: t.peerAt, has: o.Has, unconfined: o.Unconfined}) {
 				return
 			}
 		}

@@ -42,3 +42,10 @@ DROP INDEX tasks_named;
 DROP INDEX tasks_rare_name;
 CREATE INDEX tasks_named     ON tasks (tally, name, created_at DESC) WHERE name <> '';
 CREATE INDEX tasks_rare_name ON tasks (name)                         WHERE name <> '';
+
+-- A kind counts against the share of the owner of its first job, and is deleted with its last job.
+ALTER TABLE kinds ADD COLUMN owner TEXT NOT NULL DEFAULT '';
+DELETE FROM kinds WHERE open = 0 AND failed = 0 AND cancelled = 0 AND completed = 0;
+UPDATE kinds SET owner = earliest.owner
+FROM (SELECT kind, owner, min(began_at) FROM tallies GROUP BY kind) AS earliest
+WHERE earliest.kind = kinds.kind;

@@ -1,0 +1,103 @@
+package store
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// quotaStore is a store to which clients submit program jobs.
+type quotaStore struct {
+	*Store
+	t         *testing.T
+	dir       string
+	submitted int
+}
+
+func newQuotaStore(t *testing.T) *quotaStore {
+	s := &quotaStore{t: t, dir: t.TempDir()}
+	s.reopen()
+	t.Cleanup(func() { s.must(s.Close()) })
+	return s
+}
+
+func (s *quotaStore) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *quotaStore) reopen() {
+	if s.Store != nil {
+		s.must(s.Close())
+	}
+	var err error
+	s.Store, err = Open(s.t.Context(), s.dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	s.must(err)
+}
+
+func (s *quotaStore) order(owner, kind, run string) jobs.Order {
+	s.submitted++
+	return jobs.Order{ID: jobs.KeyID("", "", fmt.Sprint(s.submitted)), Owner: owner, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Run: run}}
+}
+
+func (s *quotaStore) want(code jobs.Code, o jobs.Order) {
+	s.t.Helper()
+	if _, err := s.Submit(s.t.Context(), []jobs.Order{o}); jobs.CodeOf(err) != code {
+		s.t.Errorf("a job of %s with kind %q and run %q: got %v, want the code %q", o.Owner, o.Action.Kind, o.Tags.Run, err, code)
+	}
+}
+
+// expire cancels jobs, and deletes them as the retention does.
+func (s *quotaStore) expire(orders ...jobs.Order) {
+	var facts []Fact
+	for _, o := range orders {
+		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }})
+	}
+	_, err := s.Record(s.t.Context(), facts)
+	s.must(err)
+	s.must(s.write(s.t.Context(), 1, func(w *writer) error {
+		_, err := w.expire(time.Now().Add(time.Hour))
+		return err
+	}))
+}
+
+func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
+	s := newQuotaStore(t)
+	share := maxKinds.Share("ann")
+	var batch []jobs.Order
+	for i := range share {
+		batch = append(batch, s.order("ann", fmt.Sprint("k", i), ""))
+	}
+	_, err := s.Submit(t.Context(), batch)
+	s.must(err)
+	s.reopen()
+	s.want(jobs.CodeLimited, s.order("ann", "new", ""))
+	s.want("", batch[0])
+	s.want("", s.order("ann", "k0", ""))
+
+	s.expire(batch[:3]...) // k0 has another job
+	var stored int
+	s.must(s.read.QueryRowContext(t.Context(), "SELECT count(*) FROM kinds").Scan(&stored))
+	if want := share - 2; stored != want || len(s.w.kinds) != want || len(s.Kinds()) != want {
+		t.Errorf("%d kinds are stored, %d cached and %d listed, want %d", stored, len(s.w.kinds), len(s.Kinds()), want)
+	}
+	s.want("", s.order("ann", "new", ""))
+}
+
+func TestTallies_clientAtTheLimitCannotBeginARun(t *testing.T) {
+	s := newQuotaStore(t)
+	s.want("", s.order("ann", "k", "first"))
+	s.reopen()
+	s.w.tallies.byOwner["ann"] += maxTallies - 2
+	last := s.order("ann", "k", "last")
+	s.want("", last)
+	s.want(jobs.CodeLimited, s.order("ann", "k", "new"))
+	s.want("", s.order("ann", "k", "first"))
+	s.want("", s.order("bob", "k", "new"))
+	s.expire(last)
+	s.want("", s.order("ann", "k", "new"))
+}

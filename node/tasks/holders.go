@@ -1,0 +1,77 @@
+package tasks
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// holdersInterval is how long the table of holders is cached.
+const holdersInterval = time.Second
+
+// holder is a worker that holds, or has just held, a lease of a job with this kind and owner.
+type holder struct {
+	workerKey
+	since  time.Time // the start of the lease
+	seenAt time.Time
+}
+
+// holderTable has the holders of both nodes. It is read from the store, so it survives a restart, and is
+// not modified afterwards. The zero value is empty.
+type holderTable struct {
+	readAt time.Time
+	byKind map[string][]holder  // without the runs that execute their own jobs
+	seenAt map[string]time.Time // by worker
+}
+
+// refreshHolders reads the holders, at most once per holdersInterval. A holder stays for activeWindow after
+// its lease, because it is about to ask for the next job.
+func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
+	t.mu.Lock()
+	old := t.holders
+	t.mu.Unlock()
+	if now.Sub(old.readAt).Abs() < holdersInterval {
+		return
+	}
+	next := &holderTable{readAt: now, byKind: map[string][]holder{}, seenAt: map[string]time.Time{}}
+	isAdded := map[workerKey]bool{}
+	var usage jobs.QuotaUsage
+	add := func(h holder) {
+		if isAdded[h.workerKey] || !usage.Acquire(maxWorkers, h.owner) {
+			return
+		}
+		isAdded[h.workerKey] = true
+		next.byKind[h.kind] = append(next.byKind[h.kind], h)
+		if h.seenAt.After(next.seenAt[h.worker]) {
+			next.seenAt[h.worker] = h.seenAt
+		}
+	}
+	err := t.cfg.Store.EachLease(ctx, func(kind, owner string, task *jobs.Task) {
+		if !task.IsRun(task.Worker) {
+			add(holder{workerKey{kind, owner, task.Worker}, task.Since, now})
+		}
+	})
+	if err != nil {
+		return
+	}
+	for _, ofKind := range old.byKind {
+		for _, h := range ofKind {
+			if now.Sub(h.seenAt).Abs() < activeWindow {
+				add(h)
+			}
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.holders = next
+}
+
+// offersLostAt returns the last time at which offers were lost: this node's start, or the end of the
+// peer's last report if the peer has been silent since. t.mu is held.
+func (t *Tasks) offersLostAt(now time.Time) time.Time {
+	if end := t.peerAt.Add(dispatchTTL); end.Before(now) && end.After(t.startedAt) {
+		return end
+	}
+	return t.startedAt
+}
