@@ -23,8 +23,10 @@ import (
 const (
 	actionPage        = 500         // jobs per commit
 	maxRunningActions = 4           // concurrent actions per caller
-	maxActions        = 1000        // actions whose progress is remembered
 	actionWait        = time.Second // how long Act waits, so short actions need no polling
+
+	// maxActions bounds the actions of a caller whose progress is remembered.
+	maxActions jobs.Quota = 1000
 )
 
 type action struct {
@@ -109,9 +111,13 @@ func (b *Browser) isStopping() bool {
 func (b *Browser) start(a *action, run func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	running := 0
+	own, running := 0, 0
 	for _, other := range b.actions {
-		if !other.Ended && other.owner == a.owner {
+		if other.owner != a.owner {
+			continue
+		}
+		own++
+		if !other.Ended {
 			running++
 		}
 	}
@@ -121,7 +127,8 @@ func (b *Browser) start(a *action, run func()) error {
 	if running >= maxRunningActions {
 		return jobs.Errorf(jobs.CodeLimited, "you have reached the limit of %d concurrent actions; wait until an action has finished", running).Retry(actionWait)
 	}
-	if i := slices.IndexFunc(b.actions, func(a *action) bool { return a.Ended }); i >= 0 && len(b.actions) >= maxActions {
+	if own >= maxActions.Share(a.owner) { // more than maxRunningActions, so one has ended
+		i := slices.IndexFunc(b.actions, func(other *action) bool { return other.Ended && other.owner == a.owner })
 		b.actions = slices.Delete(b.actions, i, i+1)
 	}
 	b.actions = append(b.actions, a)

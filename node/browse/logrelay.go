@@ -14,10 +14,10 @@ import (
 const (
 	// watchTTL is how long a job stays watched after the last read.
 	watchTTL = 10 * time.Second
-	// maxWatches bounds the watched jobs. A client may use a quarter (1/jobs.CallerShare).
-	maxWatches = 1000
-	// maxRelayBytes bounds the bytes of all live logs. When many jobs are watched, each stream gets less
-	// than jobs.MaxLiveLogBytes.
+	// maxWatches bounds the watched jobs. A watch counts against its first reader.
+	maxWatches jobs.Quota = 1000
+	// maxRelayBytes bounds the bytes of all live logs. The streams of a reader that watches many jobs get
+	// less than jobs.MaxLiveLogBytes.
 	maxRelayBytes = 64 << 20
 	// maxLiveAttempts is the number of a job's attempts that are kept, for retries between two reads.
 	maxLiveAttempts = 4
@@ -31,13 +31,15 @@ const (
 // to the next heartbeat names the job, and the run uploads the streams. Every upload and read names
 // its offsets, so either may be repeated or go to another node. The zero value is ready.
 type logRelay struct {
-	mu      sync.Mutex // guards watches and their fields
+	mu      sync.Mutex // guards the rest, and the fields of the watches
 	watches map[jobs.ID]*watch
+	usage   jobs.QuotaUsage
 }
 
 // watch is a job that was read within watchTTL.
 type watch struct {
 	owner, run string
+	reader     string
 	since      time.Time
 	expiry     *time.Timer
 	attempts   []*liveAttempt // oldest first
@@ -78,6 +80,7 @@ type liveQuery struct {
 	Owner, Run string
 	IsOpen     bool // the job has not ended, so a watch may be created
 	After      logCursor
+	reader     string // the caller; the peer takes it from the context of the query
 }
 
 // read marks a job as watched, and returns the attempts from the cursor on and the age of the watch.
@@ -113,19 +116,13 @@ func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration,
 
 // addWatch is called with r.mu held.
 func (r *logRelay) addWatch(q liveQuery) (*watch, error) {
-	own := 0
-	for _, w := range r.watches {
-		if w.owner == q.Owner {
-			own++
-		}
-	}
-	if share := maxWatches / jobs.CallerShare; len(r.watches) >= maxWatches || q.Owner != "" && own >= share {
-		return nil, jobs.Errorf(jobs.CodeLimited, "too many live logs were read in the last %s; the limits are %d jobs per client and %d in total", watchTTL, share, maxWatches).Retry(watchTTL)
+	if !r.usage.Acquire(maxWatches, q.reader) {
+		return nil, jobs.Errorf(jobs.CodeLimited, "too many live logs were read in the last %s; the limits are %d jobs per client and %d in total", watchTTL, maxWatches/jobs.CallerShare, maxWatches).Retry(watchTTL)
 	}
 	if r.watches == nil {
 		r.watches = map[jobs.ID]*watch{}
 	}
-	w := &watch{owner: q.Owner, run: q.Run, since: time.Now(), followers: map[uint32]follower{}}
+	w := &watch{owner: q.Owner, run: q.Run, reader: q.reader, since: time.Now(), followers: map[uint32]follower{}}
 	w.expiry, r.watches[q.ID] = time.AfterFunc(watchTTL, func() { r.forget(q.ID) }), w
 	return w, nil
 }
@@ -135,6 +132,7 @@ func (r *logRelay) forget(id jobs.ID) {
 	defer r.mu.Unlock()
 	if w := r.watches[id]; w != nil {
 		w.expiry.Stop()
+		r.usage.Release(w.reader)
 		delete(r.watches, id)
 	}
 }
@@ -192,18 +190,23 @@ func (r *logRelay) store(id jobs.ID, owner string, lease int, up *api.LogUpload)
 	return api.LogReceipt{Watched: true, Stdout: a.Stdout.End(), Stderr: a.Stderr.End()}
 }
 
-// trim drops the oldest bytes of the streams that exceed an equal share of maxRelayBytes. r.mu is held.
+// trim drops the oldest bytes of the streams that exceed their share. maxRelayBytes is divided fairly among
+// the readers, and a reader's part equally among its streams. r.mu is held.
 func (r *logRelay) trim() {
-	var streams []*api.LogChunk
+	streams, demands := map[string][]*api.LogChunk{}, map[string]int{}
 	for _, w := range r.watches {
 		for _, a := range w.attempts {
-			streams = append(streams, &a.Stdout, &a.Stderr)
+			streams[w.reader] = append(streams[w.reader], &a.Stdout, &a.Stderr)
+			demands[w.reader] = min(demands[w.reader]+2*jobs.MaxLiveLogBytes, maxRelayBytes)
 		}
 	}
-	limit := min(jobs.MaxLiveLogBytes, maxRelayBytes/len(streams))
-	for _, s := range streams {
-		if excess := len(s.Data) - limit; excess > 0 {
-			s.Offset, s.Data = s.Offset+int64(excess), slices.Clone(s.Data[excess:])
+	share := jobs.FairShare(maxRelayBytes, demands)
+	for _, own := range streams {
+		limit := min(jobs.MaxLiveLogBytes, share/len(own))
+		for _, s := range own {
+			if excess := len(s.Data) - limit; excess > 0 {
+				s.Offset, s.Data = s.Offset+int64(excess), slices.Clone(s.Data[excess:])
+			}
 		}
 	}
 }

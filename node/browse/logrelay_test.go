@@ -54,12 +54,12 @@ func TestLogRelay_isBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r logRelay
 		data, watched := make([]byte, jobs.MaxLiveLogBytes), 0
-		for ; watched <= maxWatches; watched++ {
-			if _, _, err := r.read(liveQuery{ID: jobs.ID{byte(watched), byte(watched >> 8)}, Owner: "ann", IsOpen: true}); jobs.CodeOf(err) == jobs.CodeLimited {
+		for ; watched <= int(maxWatches); watched++ {
+			if _, _, err := r.read(liveQuery{ID: jobs.ID{byte(watched), byte(watched >> 8)}, Owner: "ann", IsOpen: true, reader: "ann"}); jobs.CodeOf(err) == jobs.CodeLimited {
 				break
 			}
 		}
-		if watched != maxWatches/jobs.CallerShare {
+		if watched != maxWatches.Share("ann") {
 			t.Errorf("a client can watch %d jobs", watched)
 		}
 		for id := range r.watches {
@@ -72,6 +72,23 @@ func TestLogRelay_isBounded(t *testing.T) {
 		share := maxRelayBytes / (2 * maxLiveAttempts * watched)
 		if last := got[len(got)-1].Stdout; len(got) != maxLiveAttempts || len(last.Data) != share || last.Missing != int64(len(data)-share) {
 			t.Errorf("kept %d attempts, the last with %d bytes after %d missing", len(got), len(last.Data), last.Missing)
+		}
+	})
+}
+
+func TestLogRelay_floodDoesNotShortenAnotherReadersLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r logRelay
+		watch := func(id jobs.ID, reader string, data []byte) {
+			_, _, _ = r.read(liveQuery{ID: id, Owner: reader, IsOpen: true, reader: reader})
+			r.store(id, reader, 1, &api.LogUpload{Sequence: 1, Stdout: api.LogChunk{Data: data}})
+		}
+		watch(jobs.ID{}, "bob", make([]byte, jobs.MaxLiveLogBytes))
+		for i := range maxWatches.Share("ann") {
+			watch(jobs.ID{1, byte(i)}, "ann", []byte("x"))
+		}
+		if got, _, _ := r.read(liveQuery{}); got[0].Stdout.Missing != 0 {
+			t.Errorf("%d bytes are missing", got[0].Stdout.Missing)
 		}
 	})
 }

@@ -161,7 +161,7 @@ func (b *Browser) awaitLiveLog(ctx context.Context, id jobs.ID, c logCursor) (jo
 		if err != nil || v.Task == nil || v.Task.Tags.Run == "" {
 			return v, nil, err
 		}
-		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: !v.Ended(), After: c}
+		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: !v.Ended(), After: c, reader: jobs.OwnerOf(ctx)}
 		attempts, age, err := b.relay.read(q)
 		if err != nil {
 			return v, nil, err
@@ -193,11 +193,12 @@ func (b *Browser) readPeerLog(ctx context.Context, q liveQuery) (attempts []live
 	return attempts
 }
 
-func (b *Browser) serveLog(_ context.Context, arg string) (io.ReadCloser, error) {
+func (b *Browser) serveLog(ctx context.Context, arg string) (io.ReadCloser, error) {
 	var q liveQuery
 	if err := json.Unmarshal([]byte(arg), &q); err != nil || min(q.After.Stdout, q.After.Stderr) < 0 {
 		return nil, jobs.Errorf(jobs.CodeMalformed, "invalid query for a log: %q", jobs.Clip(arg))
 	}
+	q.reader = jobs.OwnerOf(ctx)
 	attempts, _, err := b.relay.read(q)
 	if err != nil {
 		return nil, err

@@ -40,12 +40,7 @@ func (b *Browser) addOutlook(ctx context.Context, k *api.Kind, f jobs.Filter, ce
 // countDelayed returns how many of k's queued jobs are delayed. The store counts them only by kind, so the
 // result is a lower bound under a filter other than the owner, and for an owner with a very long queue.
 func (b *Browser) countDelayed(ctx context.Context, k *api.Kind, owner string) (int64, error) {
-	var all jobs.KindCount
-	for _, c := range b.Store.Kinds() {
-		if c.Kind == k.Kind {
-			all = c
-		}
-	}
+	all := b.Store.Kind(k.Kind)
 	if all.Delayed == 0 {
 		return 0, nil
 	}

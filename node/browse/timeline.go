@@ -17,8 +17,9 @@ import (
 const (
 	// maxTimelineJobs bounds the ended jobs of a timeline. The cache holds about twice as many.
 	maxTimelineJobs = 250_000
-	maxTimelines    = 16
-	timelineTTL     = time.Minute
+	// maxTimelines bounds the cached runs of a caller.
+	maxTimelines jobs.Quota = 16
+	timelineTTL             = time.Minute
 )
 
 type timelineKey struct{ owner, run string }
@@ -31,6 +32,7 @@ type timelineCache struct {
 
 // cachedRun is the attempts of a run as of head, a position in the store's commit order.
 type cachedRun struct {
+	caller string // who requested the run first
 	size   int
 	expiry *time.Timer
 
@@ -47,7 +49,7 @@ func (b *Browser) Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeli
 	if !visible {
 		return timeline.New(nil).View(q), nil
 	}
-	run := b.timelines.get(timelineKey{f.Owner, f.Run})
+	run := b.timelines.get(timelineKey{f.Owner, f.Run}, jobs.OwnerOf(ctx))
 	select {
 	case run.busy <- struct{}{}:
 		defer func() { <-run.busy }()
@@ -68,14 +70,14 @@ func (b *Browser) Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeli
 	return t, nil
 }
 
-func (c *timelineCache) get(key timelineKey) *cachedRun {
+func (c *timelineCache) get(key timelineKey, caller string) *cachedRun {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if run := c.runs[key]; run != nil {
 		run.expiry.Reset(timelineTTL)
 		return run
 	}
-	run := &cachedRun{busy: make(chan struct{}, 1)}
+	run := &cachedRun{caller: caller, busy: make(chan struct{}, 1)}
 	run.expiry = time.AfterFunc(timelineTTL, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -87,23 +89,43 @@ func (c *timelineCache) get(key timelineKey) *cachedRun {
 		c.runs = map[timelineKey]*cachedRun{}
 	}
 	c.runs[key] = run
+	c.evict(run)
 	return run
 }
 
-// resize records the number of jobs in a run, and evicts other runs while the cache is too large.
+// resize records the number of jobs in a run.
 func (c *timelineCache) resize(run *cachedRun, size int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	run.size = size
-	total := 0
+	c.evict(run)
+}
+
+// evict makes room for a run among the runs of the same caller. Those of other callers go only if the
+// cache still has too many jobs, and are read again when requested. c.mu is held.
+func (c *timelineCache) evict(run *cachedRun) {
+	own, total := 0, 0
 	for _, r := range c.runs {
 		total += r.size
+		if r.caller == run.caller {
+			own++
+		}
+	}
+	remove := func(key timelineKey, r *cachedRun) {
+		r.expiry.Stop()
+		delete(c.runs, key)
+		total -= r.size
 	}
 	for key, r := range c.runs {
-		if r != run && (len(c.runs) > maxTimelines || total > 2*maxTimelineJobs) {
-			r.expiry.Stop()
-			delete(c.runs, key)
-			total -= r.size
+		isFull := own > maxTimelines.Share(run.caller) || total > 2*maxTimelineJobs
+		if isFull && r != run && r.caller == run.caller {
+			remove(key, r)
+			own--
+		}
+	}
+	for key, r := range c.runs {
+		if r != run && total > 2*maxTimelineJobs {
+			remove(key, r)
 		}
 	}
 }

@@ -114,3 +114,14 @@ func BenchmarkTimeline(b *testing.B) {
 		})
 	}
 }
+
+func TestTimelineCache_floodEvictsOnlyTheCallersRuns(t *testing.T) {
+	var c timelineCache
+	kept := c.get(timelineKey{"bob", "r"}, "bob")
+	for i := range 100 {
+		c.get(timelineKey{"ann", string(rune('a' + i))}, "ann")
+	}
+	if want := maxTimelines.Share("ann") + 1; len(c.runs) != want || c.get(timelineKey{"bob", "r"}, "bob") != kept {
+		t.Errorf("the cache has %d runs, want %d including bob's", len(c.runs), want)
+	}
+}
