@@ -72,7 +72,8 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 		}
 	}
 	if err := h.checkRoom(&b, at < 0, now); err != nil {
-		if at < 0 || !b.Cancelled && !b.Ended {
+		isStopping := b.Cancelled || b.Ended
+		if at < 0 || !isStopping {
 			return jobs.Invocation{}, err
 		}
 		b.Running = nil // a cancellation and an end must get through
@@ -98,7 +99,10 @@ func (h *Heartbeats) evictOwn(owner string, now time.Time) (own int) {
 			continue
 		}
 		own++
-		if !b.IsLive(now) && (victim < 0 || b.importance() < h.all[victim].importance()) {
+		if b.IsLive(now) {
+			continue
+		}
+		if victim < 0 || b.importance() < h.all[victim].importance() {
 			victim = i
 		}
 	}

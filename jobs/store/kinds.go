@@ -81,7 +81,7 @@ func (w *writer) checkKindQuota(owner, kind string) error {
 	if own < share {
 		return nil
 	}
-	return jobs.Errorf(jobs.CodeLimited, "cannot add kind %q: your jobs have %s kinds, and the limit per caller is %s; use an existing kind, or wait until all jobs of a kind have expired (--retention)",
+	return jobs.Errorf(jobs.CodeLimited, "cannot add kind %q: your jobs have %s kinds, and the limit per caller is %s; use an existing kind, or wait until all jobs of one kind have expired (--retention)",
 		kind, jobs.Commas(int64(own)), jobs.Commas(int64(share))).Retry(retryFull)
 }
 

@@ -101,8 +101,8 @@ func (c *timelineCache) resize(run *cachedRun, size int) {
 	c.evict(run)
 }
 
-// evict makes room for a run among the runs of the same caller. Those of other callers go only if the
-// cache still has too many jobs, and are read again when requested. c.mu is held.
+// evict makes room for a run among the runs of the same caller. The runs of others are evicted only if
+// the cache still has too many jobs, and are read again when requested. c.mu is held.
 func (c *timelineCache) evict(run *cachedRun) {
 	own, total := 0, 0
 	for _, r := range c.runs {
