@@ -110,7 +110,7 @@ func (s *Scheduler) launchAll(ctx context.Context, now time.Time, slots, special
 // stopsLaunches reports whether the next launch would be rejected for the same reason.
 func stopsLaunches(err error) bool {
 	var r *Refusal
-	return errors.As(err, &r) && (r.Kind == Invalid || r.Kind == Quota || r.Kind == Throttled)
+	return errors.As(err, &r) && slices.Contains([]Kind{Invalid, Quota, Throttled, Unverified}, r.Kind)
 }
 
 // countLaunch counts a launch towards the limit of the hour, once, however often it is
@@ -176,6 +176,12 @@ func (s *Scheduler) handleLaunch(now time.Time, x Slot, i Instance, err error) (
 		s.pause(now.Add(pauseTime), freePlanPause)
 		s.deps.Log.Error("launch rejected", "code", no.Code, "text", freePlanPause)
 		return at + "; launches pause for " + pauseTime.String(), false
+	case Unverified:
+		if s.paused.why != unverifiedPause {
+			s.deps.Log.Warn("launch rejected", "code", no.Code, "text", unverifiedPause)
+		}
+		s.pause(now.Add(s.cfg.Scaled(unverifiedTime)), unverifiedPause)
+		return at + "; " + unverifiedPause, false
 	case Mismatch:
 		pause := s.ledger.mismatch(now, s.view.listedAt, x)
 		if pause == 0 {

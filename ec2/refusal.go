@@ -35,15 +35,23 @@ type Kind int
 
 // The kinds.
 const (
-	Invalid   Kind = iota // the request is forbidden or invalid, and a retry would fail too
-	Capacity              // no capacity for this type in this zone
-	Quota                 // a quota of the account is used up
-	Throttled             // too many calls
-	Ended                 // the instance launched with this idempotency token has ended
-	Mismatch              // the token was used with other parameters
-	NoSpot                // the account cannot have Spot instances
-	FreePlan              // the account is on AWS's Free plan, which excludes this type
+	Invalid    Kind = iota // the request is forbidden or invalid, and a retry would fail too
+	Capacity               // no capacity for this type in this zone
+	Quota                  // a quota of the account is used up
+	Throttled              // too many calls
+	Ended                  // the instance launched with this idempotency token has ended
+	Mismatch               // the token was used with other parameters
+	NoSpot                 // the account cannot have Spot instances
+	FreePlan               // the account is on AWS's Free plan, which excludes this type
+	Unverified             // AWS has not verified the account for this region yet
 )
+
+// UnverifiedReason explains an Unverified refusal.
+const UnverifiedReason = "AWS is still verifying the account for this region (PendingVerification), " +
+	"which usually takes minutes and can take 4 hours"
+
+// unverifiedPause is the reason of a pause after an Unverified refusal.
+const unverifiedPause = UnverifiedReason + "; the launch is retried every minute"
 
 // FreePlanAdvice is the remedy for a FreePlan refusal.
 const FreePlanAdvice = "set --types c7i-flex.large,m7i-flex.large ($0.085 and $0.096 an hour) at both nodes, or upgrade the account to the Paid plan; " +
@@ -78,6 +86,8 @@ func KindOf(code string) Kind {
 		return Mismatch
 	case "AuthFailure.ServiceLinkedRoleCreationNotPermitted":
 		return NoSpot
+	case "PendingVerification":
+		return Unverified
 	}
 	return Invalid
 }

@@ -36,6 +36,9 @@ const (
 	// nothing else shows its end. A worker reports every few seconds.
 	unlistedTTL = 15 * time.Second
 
+	// unverifiedTime is the pause between launches while AWS verifies the account.
+	unverifiedTime = time.Minute
+
 	quotaTime   = 30 * time.Minute
 	pauseTime   = 15 * time.Minute
 	minThrottle = 10 * time.Second
@@ -140,10 +143,10 @@ type spotPrices struct {
 
 // peerState is the state shared by the other node's scheduler.
 type peerState struct {
-	away     bool
-	workers  map[string]Worker // that report there
-	orders   Orders
-	freePlan bool // the peer leads, and is pausedByFreePlan
+	away         bool
+	workers      map[string]Worker // that report there
+	orders       Orders
+	accountPause string // of the peer, if it leads
 }
 
 // machine is an instance with its state in the scheduler.
@@ -367,10 +370,13 @@ func (s *Scheduler) pause(until time.Time, why string) {
 	}
 }
 
-// pausedByFreePlan reports whether launches pause because the Free plan allows none of
-// the types.
-func (s *Scheduler) pausedByFreePlan(now time.Time) bool {
-	return now.Before(s.paused.until) && s.paused.why == freePlanPause
+// accountPause returns freePlanPause or unverifiedPause if launches pause for that reason, or else "".
+func (s *Scheduler) accountPause(now time.Time) string {
+	isAccount := s.paused.why == freePlanPause || s.paused.why == unverifiedPause
+	if isAccount && now.Before(s.paused.until) {
+		return s.paused.why
+	}
+	return ""
 }
 
 // input collects the arguments of Plan.

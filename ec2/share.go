@@ -34,7 +34,8 @@ type share struct {
 	Pauses  uint64   `json:"p,omitempty"` // the larger one holds
 	Asked   []string `json:"o,omitempty"` // instance and the operator's order
 
-	FreePlan bool `json:"f,omitempty"` // the leader pauses because the Free plan allows none of the types
+	FreePlan   bool `json:"f,omitempty"` // the leader pauses because the Free plan allows none of the types
+	Unverified bool `json:"v,omitempty"` // the leader pauses because AWS is verifying the account
 }
 
 func shareWorker(now time.Time, w Worker) string {
@@ -120,7 +121,9 @@ func (s *Scheduler) Share(now time.Time) []byte {
 		out.Asked = append(out.Asked, id+" "+string(s.operatorOrders[id].do))
 	}
 	if out.Leads = s.leading; s.leading {
-		out.Drain, out.FreePlan = s.orders.Drain, s.pausedByFreePlan(now)
+		out.Drain = s.orders.Drain
+		out.FreePlan = s.accountPause(now) == freePlanPause
+		out.Unverified = s.accountPause(now) == unverifiedPause
 		for id, ttl := range s.orders.Idle {
 			out.Idle = append(out.Idle, fmt.Sprintf("%s %d", id, int(ttl.Seconds())))
 		}
@@ -164,7 +167,14 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 			s.peer.workers[w.Instance] = w
 		}
 	}
-	s.peer.freePlan = in.FreePlan
+	switch {
+	case in.FreePlan:
+		s.peer.accountPause = freePlanPause
+	case in.Unverified:
+		s.peer.accountPause = unverifiedPause
+	default:
+		s.peer.accountPause = ""
+	}
 	if in.Pauses > s.paused.toggles {
 		s.paused.toggles = in.Pauses
 		s.wakeSoon()

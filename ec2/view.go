@@ -52,6 +52,7 @@ type Fleet struct {
 	Paused     string // why nothing is launched, "" if launches are allowed
 	ByOperator bool   // paused by an operator
 	ByFreePlan bool   // the account's Free plan allows none of the types
+	Unverified bool   // AWS is verifying the account
 	Boot       time.Duration
 	DrainTime  time.Duration
 	Spent      float64 // dollars today, of instances with a known price
@@ -84,11 +85,17 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		Launched: s.counts.launched, Refused: s.counts.refused,
 	}
 	f.Spent, f.Unpriced = s.spent(now)
+	accountPause := s.accountPause(now)
+	if accountPause == "" && !s.leading {
+		accountPause = s.peer.accountPause
+	}
 	switch {
 	case s.pausedByOperator():
 		f.Paused, f.ByOperator = OperatorPause, true
-	case s.pausedByFreePlan(now), s.peer.freePlan && !s.leading:
-		f.Paused, f.ByFreePlan = freePlanPause, true
+	case accountPause != "":
+		f.Paused = accountPause
+		f.ByFreePlan = accountPause == freePlanPause
+		f.Unverified = accountPause == unverifiedPause
 	case now.Before(s.paused.until):
 		f.Paused = fmt.Sprintf("until %s: %s", s.paused.until.UTC().Format(time.TimeOnly), s.paused.why)
 	}

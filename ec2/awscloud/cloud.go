@@ -50,8 +50,10 @@ type Config struct {
 
 // Cloud is an ec2.Cloud of EC2 instances, safe for concurrent use.
 type Cloud struct {
-	cfg    Config
-	client calls
+	cfg       Config
+	client    calls
+	sdk       aws.Config
+	quotasURL string
 }
 
 // New returns a Cloud with the region and credentials of the environment or of this instance.
@@ -69,7 +71,8 @@ func New(ctx context.Context, cfg Config) (*Cloud, error) {
 	if c.HTTPClient == nil { // the SDK would set its own only after the wrapping below
 		c.HTTPClient = awshttp.NewBuildableClient()
 	}
-	return &Cloud{cfg: cfg, client: callsOf(awsec2.NewFromConfig(c, func(o *awsec2.Options) { o.HTTPClient = bufferedBody{c.HTTPClient} }))}, nil
+	client := awsec2.NewFromConfig(c, func(o *awsec2.Options) { o.HTTPClient = bufferedBody{c.HTTPClient} })
+	return &Cloud{cfg: cfg, client: callsOf(client), sdk: c, quotasURL: quotasURL(c, client.Options().BaseEndpoint)}, nil
 }
 
 // bufferedBody sends each request with the body in memory, where Close does nothing. The SDK closes
@@ -286,34 +289,6 @@ func statusOf(err error) int {
 	return 0
 }
 
-// Terminate terminates instances. A single unknown ID makes EC2 reject the request, in which case each
-// ID is terminated separately. The error then lists the unknown IDs, which may be too new for EC2, and
-// the scheduler retries.
-func (c *Cloud) Terminate(ctx context.Context, ids []string) error {
-	err := c.terminate(ctx, ids)
-	if err == nil || len(ids) < 2 || !unknownInstance(err) {
-		return err
-	}
-	var errs []error
-	for _, id := range ids {
-		errs = append(errs, c.terminate(ctx, []string{id}))
-	}
-	return errors.Join(errs...)
-}
-
-func (c *Cloud) terminate(ctx context.Context, ids []string) error {
-	_, err := c.client.TerminateInstances(ctx, &awsec2.TerminateInstancesInput{InstanceIds: ids})
-	if err != nil {
-		return fmt.Errorf("terminate instances: %w", err)
-	}
-	return nil
-}
-
-func unknownInstance(err error) bool {
-	var apiErr apiError
-	return errors.As(err, &apiErr) && strings.HasPrefix(apiErr.ErrorCode(), "InvalidInstanceID")
-}
-
 // SpotPrices returns the current price of each type in each zone, in dollars an hour.
 func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Subnet) (map[ec2.Offer]float64, error) {
 	in := &awsec2.DescribeSpotPriceHistoryInput{
@@ -346,8 +321,27 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 	return out, nil
 }
 
-// ShutdownTerminates reports whether a power-off terminates the instance.
+// ShutdownTerminates reports whether a power-off terminates the instance. That holds for a Spot worker
+// whatever its attribute reads, which AWS does not document: the instance of a one-time request cannot stop.
 func (c *Cloud) ShutdownTerminates(ctx context.Context, id string) (bool, error) {
+	terminates, attributeErr := c.readShutdownBehavior(ctx, id)
+	if terminates {
+		return true, nil
+	}
+	found, err := c.InstancesByID(ctx, []string{id})
+	switch {
+	case err != nil:
+		return false, err
+	case len(found) == 0:
+		return false, fmt.Errorf("EC2 does not list instance %s", id)
+	case found[0].Spot:
+		return true, nil
+	}
+	return false, attributeErr
+}
+
+// readShutdownBehavior reports whether the instance's shutdown behaviour reads "terminate".
+func (c *Cloud) readShutdownBehavior(ctx context.Context, id string) (bool, error) {
 	out, err := c.client.DescribeInstanceAttribute(ctx, &awsec2.DescribeInstanceAttributeInput{
 		InstanceId: aws.String(id), Attribute: types.InstanceAttributeNameInstanceInitiatedShutdownBehavior,
 	})
@@ -360,11 +354,11 @@ func (c *Cloud) ShutdownTerminates(ctx context.Context, id string) (bool, error)
 
 // Permission is the result of trying one action that a fleet needs.
 type Permission struct {
-	Action   string
-	Err      error // nil: allowed
-	Denied   bool  // Err is a denial, not a failure to ask
-	FreePlan bool  // the account's Free plan excludes the instance type
-	Note     string
+	Action string
+	Err    error    // nil: allowed
+	Denied bool     // Err is a denial, not a failure to ask
+	Kind   ec2.Kind // of Err, if EC2 rejected the call
+	Note   string
 }
 
 // Permissions tests a fleet's EC2 permissions without side effects. Launching r (with tags)
@@ -377,8 +371,11 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 			err = nil
 		}
 		denied := errors.As(err, &apiErr) && slices.Contains(deniedCodes, apiErr.ErrorCode())
-		freePlan := errors.As(err, &apiErr) && ec2.NewRefusal(apiErr.ErrorCode(), apiErr.ErrorMessage()).Kind == ec2.FreePlan
-		out = append(out, Permission{Action: action, Err: err, Denied: denied, FreePlan: freePlan, Note: note})
+		kind := ec2.Invalid
+		if errors.As(err, &apiErr) {
+			kind = ec2.NewRefusal(apiErr.ErrorCode(), apiErr.ErrorMessage()).Kind
+		}
+		out = append(out, Permission{Action: action, Err: err, Denied: denied, Kind: kind, Note: note})
 	}
 	have, err := c.Instances(ctx)
 	add("ec2:DescribeInstances", err, fmt.Sprintf("%d instances of this cluster are listed", len(have)))
@@ -392,7 +389,7 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 		}
 		_, err := c.client.TerminateInstances(ctx, &awsec2.TerminateInstancesInput{InstanceIds: []string{i.ID}, DryRun: aws.Bool(true)})
 		add("ec2:TerminateInstances", err, "of "+i.ID)
-		_, err = c.ShutdownTerminates(ctx, i.ID)
+		_, err = c.readShutdownBehavior(ctx, i.ID)
 		add("ec2:DescribeInstanceAttribute", err, "of "+i.ID)
 		break
 	}

@@ -36,6 +36,16 @@ func (c *Cloud) Find(ctx context.Context, want Place, arch string) (Place, error
 	return want, err
 }
 
+// At returns a copy of c that launches at the place.
+func (c *Cloud) At(p Place) *Cloud {
+	at := *c
+	at.cfg.Image = p.Image
+	at.cfg.SecurityGroup = p.SecurityGroup
+	at.cfg.RootDevice = p.RootDevice
+	at.cfg.RootGiB = p.RootGiB
+	return &at
+}
+
 func (c *Cloud) findImage(ctx context.Context, want *Place, arch string) error {
 	in := &awsec2.DescribeImagesInput{}
 	if want.Image != "" {

@@ -23,7 +23,8 @@ func Config() ec2.Config {
 // instance metadata service.
 func Environment(url string) map[string]string {
 	return map[string]string{
-		"AWS_ENDPOINT_URL_EC2": url, "AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test",
+		"AWS_ENDPOINT_URL_EC2": url, "AWS_ENDPOINT_URL_SERVICE_QUOTAS": url,
+		"AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test",
 		"AWS_SESSION_TOKEN": "", "AWS_CA_BUNDLE": "", "AWS_PROFILE": "", "AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": "/dev/null", "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
 	}
 }

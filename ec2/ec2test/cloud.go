@@ -77,7 +77,7 @@ func number(text string) int {
 }
 
 func (c cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
-	l := launch{count: 1, Instance: Instance{
+	l := launch{count: 1, isHardened: true, Instance: Instance{
 		Type: r.Type, Subnet: r.Subnet, Spot: r.Spot, Token: r.Token, ShutdownTerminates: true,
 		Tags: map[string]string{slotTag: strconv.Itoa(r.Slot.Slot), genTag: strconv.Itoa(r.Gen)},
 	}}

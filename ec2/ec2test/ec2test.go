@@ -55,6 +55,9 @@ type Options struct {
 	// FreePlan rejects launches of all but FreePlanTypes. A dry run succeeds all the same:
 	// AWS does not document whether it checks the plan.
 	FreePlan bool
+	// AnyInstance is a policy without tag conditions. Terminating an unknown ID then gives
+	// InvalidInstanceID.NotFound instead of UnauthorizedOperation.
+	AnyInstance bool
 }
 
 // FreePlanTypes are the instance types that an account on AWS's Free plan may launch.
@@ -69,7 +72,8 @@ type Call struct {
 	Action, Token string
 	Type, Subnet  string
 	Spot          bool
-	Page          int // of a DescribeInstances, from 0
+	IsHardened    bool // the launch requires IMDSv2, encrypts its volume and has tags
+	Page          int  // of a DescribeInstances, from 0
 }
 
 // Fault is an error of a call.
@@ -141,6 +145,8 @@ type EC2 struct {
 	disruptedZone string            // the zone that is disrupted
 	calls         map[string]int
 	next          int
+	vcpuQuotas    map[bool]int // by Spot; nil: no limit
+	unknown       *Instance    // see ListUnknown
 }
 
 type token struct {
@@ -189,15 +195,16 @@ func (e *EC2) begin(c Call) (*Fault, *failure) {
 // launch has the parameters of RunInstances.
 type launch struct {
 	Instance
-	count  int
-	params string // all of them, but for the token
-	dry    bool
+	count      int
+	params     string // all of them, but for the token
+	dry        bool
+	isHardened bool
 }
 
 func (e *EC2) run(l launch) ([]Instance, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	fault, no := e.begin(Call{Action: "RunInstances", Token: l.Token, Type: l.Type, Subnet: l.Subnet, Spot: l.Spot})
+	fault, no := e.begin(Call{Action: "RunInstances", Token: l.Token, Type: l.Type, Subnet: l.Subnet, Spot: l.Spot, IsHardened: l.isHardened})
 	if no != nil {
 		return nil, no
 	}
@@ -237,6 +244,9 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 	}
 	if fault != nil && fault.Bind {
 		return nil, refuse(cmp.Or(fault.Status, 500), fault.Code, "%s", fault.Text)
+	}
+	if no := e.checkVCPUs(l.Instance); no != nil {
+		return nil, no
 	}
 	if e.o.Quota != nil {
 		if code := e.o.Quota(l.Instance, e.alive()); code != "" {
@@ -312,6 +322,11 @@ func (e *EC2) describe(page int, ids []string, match func(shown) bool) (out []sh
 			return nil, false, refuse(400, "InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", id)
 		}
 	}
+	if len(ids) == 0 && e.unknown != nil && len(e.alive()) > 0 {
+		if s := (shown{*e.unknown, ec2.Running}); match(s) {
+			out = append(out, s)
+		}
+	}
 	for _, i := range e.list {
 		s := shown{*i, i.state(now, lag, e.o.Shutdown)}
 		if s.state != "" && (len(ids) == 0 || slices.Contains(ids, i.ID)) && match(s) {
@@ -335,8 +350,13 @@ func (e *EC2) terminate(ids []string, dry bool) *failure {
 		return no
 	}
 	for _, id := range ids {
-		if e.byID[id] == nil {
+		switch {
+		case e.byID[id] != nil:
+		case e.o.AnyInstance:
 			return refuse(400, "InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", id)
+		default:
+			denial := Unauthorized()
+			return refuse(denial.Status, denial.Code, "%s", denial.Text)
 		}
 	}
 	if dry {

@@ -18,6 +18,10 @@ const maxBody = 1 << 20
 // ServeHTTP implements the protocol of EC2: forms in, XML out.
 func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
+	if r.Header.Get("X-Amz-Target") == QuotaTarget {
+		e.serveQuota(w, r)
+		return
+	}
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -191,6 +195,9 @@ func (e *EC2) wireRun(form url.Values) (any, *failure) {
 			}
 		}
 	}
+	requiresIMDSv2 := form.Get("MetadataOptions.HttpTokens") == "required"
+	isEncrypted := form.Get("BlockDeviceMapping.1.Ebs.Encrypted") == "true"
+	l.isHardened = requiresIMDSv2 && isEncrypted && len(l.Tags) > 0
 	params := url.Values{}
 	for k, v := range form {
 		if !slices.Contains([]string{"Action", "Version", "DryRun", "ClientToken"}, k) {
@@ -309,7 +316,10 @@ func (e *EC2) wireAttribute(form url.Values) (any, *failure) {
 	case "userData":
 		out.UserData = &wireValue{i.UserData}
 	case "instanceInitiatedShutdownBehavior":
-		out.Shutdown = &wireValue{map[bool]string{true: "terminate", false: "stop"}[i.ShutdownTerminates]}
+		out.Shutdown = &wireValue{"stop"}
+		if i.ShutdownTerminates && !i.Spot { // AWS does not document what Spot reports, so the fake assumes the worst
+			out.Shutdown = &wireValue{"terminate"}
+		}
 	default:
 		return nil, refuse(400, "InvalidParameterValue", "The attribute %s is not known", name)
 	}

@@ -32,6 +32,7 @@ func (p *program) doctorCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "types", Usage: "instance `TYPE`", Category: groupAWS},
 			&cli.StringFlag{Name: "worker-sg", Usage: "`ID` of the workers' security group", Category: groupAWS},
 			&cli.BoolFlag{Name: "spot", Usage: "check the permissions for Spot instances", DisableDefaultText: true, Category: groupAWS},
+			&cli.IntFlag{Name: "max-workers", Usage: "check that the vCPU quota has room for `N` workers", Value: doctor.DefaultMaxWorkers(), Category: groupAWS},
 			nodeFlag(),
 			reportFlag(),
 		},
@@ -45,13 +46,16 @@ func (p *program) doctor(c *cli.Context) error {
 	if c.Duration("timeout") <= 0 {
 		return usagef("--timeout must be above 0: %s given", c.Duration("timeout"))
 	}
+	if n := c.Int("max-workers"); n < 0 {
+		return usagef("--max-workers must not be negative: %d given", n)
+	}
 	cfg := doctor.Config{
 		Timeout: c.Duration("timeout"), Cluster: c.String("cluster"), Keys: c.String("keys"), CA: c.String("ca"), CACopy: caCopy(c),
 		DataDir: c.String("data-dir"), IsDataDirSet: c.IsSet("data-dir"), BackupDir: c.String("backup-dir"), IsBackupDirSet: c.IsSet("backup-dir"),
 		Nodes: c.StringSlice("node"), Token: c.Generic("token").(*secret).text, Join: c.StringSlice("join"),
 		Fleet: doctor.Fleet{
 			Kind: c.Generic("fleet").(*choice).value, AMI: c.String("ami"), Subnets: c.StringSlice("subnets"),
-			Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Spot: c.Bool("spot"),
+			Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Spot: c.Bool("spot"), MaxWorkers: c.Int("max-workers"),
 		},
 	}
 	if unknown := unknownVariables(os.Environ(), c.App.Commands); len(unknown) > 0 {

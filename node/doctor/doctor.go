@@ -8,13 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
-	"workmanager/ec2"
-	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
 	"workmanager/node/keys"
@@ -56,11 +53,12 @@ type Config struct {
 	Fleet   Fleet
 }
 
-// Fleet holds the settings for a dry-run launch of an EC2 worker.
+// Fleet holds the settings for a dry-run launch of an EC2 worker, and for the quota check.
 type Fleet struct {
 	Kind, AMI, SecurityGroup string
 	Subnets, Types           []string
 	Spot                     bool
+	MaxWorkers               int
 }
 
 func Run(ctx context.Context, cfg Config) []Finding {
@@ -194,38 +192,5 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 		d.add("disk", Warn, next, "%s", what)
 	default:
 		d.add("disk", OK, "", "%s", what)
-	}
-}
-
-// checkAWS checks the permissions of an EC2 fleet.
-func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
-	if f.Kind != "ec2" {
-		d.add("AWS", Skip, "", "--fleet is %s: no permissions are needed", f.Kind)
-		return
-	}
-	if f.AMI == "" || len(f.Subnets) == 0 || len(f.Types) == 0 || d.Cluster == "" {
-		d.add("AWS", Warn, "pass the node's --cluster, --ami, --subnets and --types; the node logs the defaults that it chose", "the permissions were not checked")
-		return
-	}
-	id, zone, _ := strings.Cut(f.Subnets[0], "=")
-	ctx, cancel := context.WithTimeout(ctx, 10*d.Timeout)
-	defer cancel()
-	a, err := awscloud.New(ctx, awscloud.Config{Cluster: d.Cluster, Image: f.AMI, SecurityGroup: f.SecurityGroup})
-	if err != nil {
-		d.add("AWS", Fail, "set AWS_REGION, and attach a role to the instance", "%v", err)
-		return
-	}
-	r := ec2.Request{Slot: ec2.Slot{Offer: ec2.Offer{Type: f.Types[0], Subnet: id, Zone: zone, Spot: f.Spot}}}
-	for _, right := range a.Permissions(ctx, r) {
-		switch {
-		case right.Err == nil:
-			d.add("AWS", OK, "", "may %s: %s", right.Action, right.Note)
-		case right.FreePlan:
-			d.add("AWS", Fail, ec2.FreePlanAdvice, "the account is on the Free plan, which excludes %s", r.Type)
-		case right.Denied:
-			d.add("AWS", Fail, "allow "+right.Action+" in the nodes' IAM role; 'scripts/setup.sh' creates such a role", "may not %s: %v", right.Action, right.Err)
-		default:
-			d.add("AWS", Fail, "correct the setting named in the error, or retry later if EC2 is unavailable", "%s failed: %v", right.Action, right.Err)
-		}
 	}
 }

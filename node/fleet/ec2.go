@@ -61,8 +61,7 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	config := awscloud.Config{Cluster: cfg.Cluster, UserData: data, Programs: sums}
-	finder, err := awscloud.New(ctx, config)
+	finder, err := awscloud.New(ctx, awscloud.Config{Cluster: cfg.Cluster, UserData: data, Programs: sums})
 	if err != nil {
 		return fail(err)
 	}
@@ -72,11 +71,7 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 		return fail(err)
 	}
 	cfg.Subnets = place.Subnets
-	config.Image, config.SecurityGroup, config.RootDevice, config.RootGiB = place.Image, place.SecurityGroup, place.RootDevice, place.RootGiB
-	aws, err := awscloud.New(ctx, config)
-	if err != nil {
-		return fail(err)
-	}
+	aws := finder.At(place)
 	c.aws.Store(aws)
 	c.Log.Info("fleet starts", "cluster", cfg.Cluster, "image", place.Image, "subnets", place.Subnets, "types", cfg.Types, "group", place.SecurityGroup)
 	return cfg, ec2.Deps{

@@ -323,7 +323,7 @@ func (m *Manager) admit(instance string, slot int, from netip.Addr) error {
 
 func fleetStatus(f ec2.Fleet) api.FleetStatus {
 	st := api.FleetStatus{
-		Kind: f.Kind, Leader: f.Leader, Min: f.Min, Max: f.Max, Want: f.Want, Have: f.Have, Paused: f.Paused, PauseAsked: f.ByOperator, PausePublic: f.ByFreePlan,
+		Kind: f.Kind, Leader: f.Leader, Min: f.Min, Max: f.Max, Want: f.Want, Have: f.Have, Paused: f.Paused, PauseAsked: f.ByOperator, PausePublic: f.ByFreePlan || f.Unverified,
 		DrainSeconds: f.DrainTime.Seconds(), BootSeconds: f.Boot.Seconds(), SpentToday: f.Spent, SpentUnknown: f.Unpriced, Launched: f.Launched, Refused: f.Refused, SeenAt: api.Instant(f.SeenAt),
 		Instances: []api.Instance{},
 	}

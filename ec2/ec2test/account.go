@@ -1,0 +1,110 @@
+package ec2test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"workmanager/ec2"
+)
+
+// QuotaTarget is the X-Amz-Target of GetServiceQuota, which the fake serves beside EC2's actions.
+const QuotaTarget = "ServiceQuotasV20190624.GetServiceQuota"
+
+// largeQuota is the reported vCPU quota until SetVCPUQuotas is called.
+const largeQuota = 1152
+
+// Unauthorized is the response to a call that a policy denies.
+func Unauthorized() *Fault {
+	return &Fault{Code: "UnauthorizedOperation", Status: http.StatusForbidden, Text: "You are not authorized to perform this operation."}
+}
+
+// PendingVerification is the response to a launch while AWS verifies a new account.
+func PendingVerification() *Fault {
+	return &Fault{Code: "PendingVerification", Text: "Your request for accessing resources in this region is being validated."}
+}
+
+// CompanyPolicy is an Options.Fault that denies launches, including dry runs, without IMDSv2, an
+// encrypted volume or tags.
+func CompanyPolicy(c Call) *Fault {
+	if c.Action == "RunInstances" && !c.IsHardened {
+		return Unauthorized()
+	}
+	return nil
+}
+
+// SetVCPUQuotas sets the quotas of the standard families, which the fake then reports and enforces.
+func (e *EC2) SetVCPUQuotas(onDemand, spot int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.vcpuQuotas = map[bool]int{false: onDemand, true: spot}
+}
+
+// checkVCPUs rejects an instance that exceeds its vCPU quota.
+func (e *EC2) checkVCPUs(i Instance) *failure {
+	limit, ok := e.vcpuQuotas[i.Spot]
+	if !ok {
+		return nil
+	}
+	vcpus := ec2.StandardVCPUs(i.Type)
+	for _, other := range e.alive() {
+		if other.Spot == i.Spot && other.StoppedAt.IsZero() {
+			vcpus += ec2.StandardVCPUs(other.Type)
+		}
+	}
+	switch {
+	case vcpus <= limit:
+		return nil
+	case i.Spot:
+		return refuse(400, "MaxSpotInstanceCountExceeded", "Max spot instance count exceeded")
+	}
+	return refuse(400, "VcpuLimitExceeded", "You have requested more vCPU capacity than your current vCPU limit of %d allows.", limit)
+}
+
+func (e *EC2) serveQuota(w http.ResponseWriter, r *http.Request) {
+	limit, no := e.quota(r)
+	w.Header().Set("Content-Type", "application/x-amz-json-1.1")
+	if no != nil {
+		w.WriteHeader(no.status)
+		fmt.Fprintf(w, `{"__type":%q,"Message":%q}`, no.code, no.text)
+		return
+	}
+	fmt.Fprintf(w, `{"Quota":{"ServiceCode":"ec2","Value":%d.0}}`, limit)
+}
+
+func (e *EC2) quota(r *http.Request) (int, *failure) {
+	var in struct{ ServiceCode, QuotaCode string }
+	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+		return 0, refuse(400, "SerializationException", "%v", err)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, no := e.begin(Call{Action: "GetServiceQuota"}); no != nil {
+		return 0, no
+	}
+	isSpot, ok := map[string]bool{"ec2 L-1216C47A": false, "ec2 L-34B43A08": true}[in.ServiceCode+" "+in.QuotaCode]
+	if !ok {
+		return 0, refuse(400, "NoSuchResourceException", "The quota %s does not exist.", in.QuotaCode)
+	}
+	if limit, ok := e.vcpuQuotas[isSpot]; ok {
+		return limit, nil
+	}
+	return largeQuota, nil
+}
+
+// StopOnShutdown changes an instance's shutdown behaviour to "stop".
+func (e *EC2) StopOnShutdown(id string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.byID[id].ShutdownTerminates = false
+}
+
+// ListUnknown makes lists show a copy of the first instance under an ID that no other call knows,
+// for as long as any instance is alive.
+func (e *EC2) ListUnknown(id string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	unknown := *e.list[0]
+	unknown.ID = id
+	e.unknown = &unknown
+}

@@ -1,0 +1,105 @@
+package doctor
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/ec2"
+	"workmanager/ec2/awscloud"
+	"workmanager/ec2/ec2test"
+)
+
+// serveAccount points the SDK at the fake, and adds an image to it.
+func serveAccount(t *testing.T, fake *ec2test.EC2) {
+	t.Helper()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.PostFormValue("Action") != "DescribeImages" {
+			fake.ServeHTTP(w, r)
+			return
+		}
+		fmt.Fprint(w, `<DescribeImagesResponse><imagesSet><item><imageId>ami-1</imageId>`+
+			`<rootDeviceName>/dev/xvda</rootDeviceName></item></imagesSet></DescribeImagesResponse>`)
+	}))
+	t.Cleanup(server.Close)
+	for name, value := range ec2test.Environment(server.URL) {
+		t.Setenv(name, value)
+	}
+}
+
+// launchInto launches an on-demand instance with 2 vCPUs as a worker of the cluster.
+func launchInto(t *testing.T, cluster string, slot int) {
+	t.Helper()
+	cloud, err := awscloud.New(t.Context(), awscloud.Config{Cluster: cluster, Image: "ami-1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := ec2.Config{Cluster: cluster, Types: []string{"t3.small"}, Subnets: []ec2.Subnet{{ID: "subnet-a"}}}
+	if _, err := cloud.Launch(t.Context(), cfg.Request(slot, 0)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// awsFindings returns the findings of the AWS checks, one per line.
+func awsFindings(t *testing.T, f Fleet) string {
+	f.Kind, f.AMI, f.SecurityGroup, f.Subnets = "ec2", "ami-1", "sg-1", []string{"subnet-a=zone-1"}
+	d := newDoctor(Config{Cluster: "test", Timeout: 5 * time.Second})
+	d.checkAWS(t.Context(), f)
+	var lines strings.Builder
+	for _, x := range d.found {
+		fmt.Fprintf(&lines, "%s %s: %s; %s\n", x.State, x.Check, x.What, x.Next)
+	}
+	return lines.String()
+}
+
+func TestCheckAWS_comparesQuotaWithMaxWorkers(t *testing.T) {
+	fake := ec2test.New(ec2test.Options{})
+	serveAccount(t, fake)
+	launchInto(t, "other", 0)
+	launchInto(t, "other", 1)
+	launchInto(t, "test", 0) // counts towards --max-workers instead
+	for _, row := range []struct {
+		quota, maxWorkers int
+		name              string
+		spot              bool
+		want              string
+	}{
+		{20, 8, "c8a.large", false, "ok quota: 16 of 20 on-demand vCPUs are free"},
+		{19, 8, "c8a.large", false, "enough for 7 workers, but --max-workers is 8"},
+		{5, 8, "c8a.large", false, "fail quota: 1 of 5 on-demand vCPUs are free for workers: too few for one c8a.large"},
+		{5, 1, "c8a.medium", false, "ok quota"},
+		{5, 0, "c8a.large", false, "ok quota"},
+		{5, 8, "c8a.large", true, "warn quota: 1 of 5 on-demand vCPUs and 5 of 5 Spot vCPUs are free for workers: enough for 2 workers"},
+		{5, 8, "g5.xlarge", false, "skip quota"},
+	} {
+		fake.SetVCPUQuotas(row.quota, 5)
+		got := awsFindings(t, Fleet{Types: []string{row.name}, MaxWorkers: row.maxWorkers, Spot: row.spot})
+		if !strings.Contains(got, row.want) {
+			t.Errorf("%+v:\n%s", row, got)
+		}
+	}
+}
+
+func TestCheckAWS_explainsTheAccount(t *testing.T) {
+	failing := func(action string, f *ec2test.Fault) func(ec2test.Call) *ec2test.Fault {
+		return func(c ec2test.Call) *ec2test.Fault {
+			if c.Action != action {
+				return nil
+			}
+			return f
+		}
+	}
+	for want, fault := range map[string]func(ec2test.Call) *ec2test.Fault{
+		"ok AWS: may ec2:RunInstances":          ec2test.CompanyPolicy,
+		"fail AWS: AWS is still verifying":      failing("RunInstances", ec2test.PendingVerification()),
+		"L-1216C47A: AccessDeniedException: no": failing("GetServiceQuota", &ec2test.Fault{Code: "AccessDeniedException", Text: "no"}),
+	} {
+		serveAccount(t, ec2test.New(ec2test.Options{Fault: fault}))
+		if got := awsFindings(t, Fleet{Types: []string{"c8a.large"}, MaxWorkers: 8}); !strings.Contains(got, want) {
+			t.Errorf("no %q in:\n%s", want, got)
+		}
+	}
+}
