@@ -85,6 +85,8 @@ free_plan_advice() {
 	say "Use --node-type t4g.small --types $free_worker_types, or upgrade the account to the Paid plan."
 }
 
+unverified='AWS is still verifying the account for this region (PendingVerification), which usually takes minutes and can take 4 hours.'
+
 # explain prints advice for the error of the last call.
 explain() {
 	case $(code) in
@@ -98,6 +100,7 @@ explain() {
 		say "AWS has no capacity for this type in that zone: try again later, or with another --node-type." ;;
 	RequestLimitExceeded | Throttling) say "AWS is throttling requests: try again in a minute." ;;
 	InvalidParameterCombination) ! grep -q 'instance type is not eligible for Free Tier' "$tmp/err" || free_plan_advice ;;
+	PendingVerification) say "$unverified Run setup again after AWS's email, or ask AWS Support if none arrives." ;;
 	OptInRequired) say "The account is not active in this region." ;;
 	'')
 		case $(cat "$tmp/err") in

@@ -9,6 +9,8 @@ set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
 . "$here/lib.sh"
+# shellcheck source=scripts/quota.sh
+. "$here/quota.sh"
 
 usage() {
 	cat <<'USAGE'
@@ -43,6 +45,9 @@ usage: scripts/setup.sh [flags]
   --smoke-worker          test that one worker launches, computes a job and terminates; the default
                           for a new deployment, until it has succeeded once
   --no-smoke-worker       skip that test
+
+For a new deployment, the defaults of --max-workers, --types and --node-type shrink to fit the
+account's vCPU quota. The plan shows the result.
 
 Settings are saved in the state folder and need not be repeated. "none" clears --allow-cidr, --ami,
 --max-input-bytes, --budget-per-day, --kms-key and --instance-profile. Exit codes: 0 done, 1 failed,
@@ -159,6 +164,7 @@ read_flags() {
 
 # settle_flags fills in omitted flags from the saved settings or the defaults.
 settle_flags() {
+	asked_node_type=$node_type asked_node_workers=$node_workers asked_max_workers=$max_workers asked_smoke_worker=$smoke_worker
 	[ -n "$allow" ] || allow=$(saved allow)
 	[ -n "$ssh_cidr" ] || ssh_cidr=$(saved ssh_cidr)
 	[ -n "$node_type" ] || node_type=$(saved node_type)
@@ -355,12 +361,14 @@ preflight() {
 		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'cannot list the subnets of the default VPC'
 	check_free_plan
 	check_ami
-	choose_zones
 	call ec2 describe-security-groups --filters Name=tag-key,Values=workmanager:cluster Name=tag:workmanager:role,Values=node \
 		--query "SecurityGroups[].Tags[?Key=='workmanager:cluster'][].Value" >"$tmp/list" || failed 'cannot list the security groups'
 	tr '\t' '\n' <"$tmp/list" >"$tmp/others"
 	[ -z "$lost" ] || grep -qx "$cluster" "$tmp/others" || exit_not_found
 	look_at_running
+	list_offers
+	check_quota
+	choose_zones
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||
 		note "$region already has deployments: $(tr '\n' ' ' <"$tmp/others")- creating another; --cluster ID resumes an existing one"
 }
@@ -425,13 +433,17 @@ look_at_running() {
 type_of() { of "$1" 8 | grep . || say "$node_type"; }
 size_of() { awk -v n="$1" '$1 == n { print $2; exit }' "$tmp/volumes" | grep . || say "$volume"; }
 
+# list_offers lists the zones of each type that setup may use.
+list_offers() {
+	call ec2 describe-instance-type-offerings --location-type availability-zone \
+		--filters "Name=instance-type,Values=$(list_of "$node_type $types $small_node_type $small_types")" \
+		--query 'InstanceTypeOfferings[].[InstanceType,Location]' >"$tmp/list" || failed 'cannot list the instance types'
+	tr '\t' ' ' <"$tmp/list" >"$tmp/offers"
+}
+
 # choose_zones takes the first two zones that have the type of the nodes and all
 # types of workers. Default types are dropped one by one until two such zones exist.
 choose_zones() {
-	call ec2 describe-instance-type-offerings --location-type availability-zone \
-		--filters "Name=instance-type,Values=$(list_of "$node_type $types")" \
-		--query 'InstanceTypeOfferings[].[InstanceType,Location]' >"$tmp/list" || failed 'cannot list the instance types'
-	tr '\t' ' ' <"$tmp/list" >"$tmp/offers"
 	while :; do
 		zones='' subnets=''
 		while read -r subnet zone; do
@@ -526,6 +538,7 @@ show_plan() {
 	[ -z "$free_plan" ] || say "              (the account is on AWS's Free plan, which allows few other types)"
 	[ -z "$ami" ] || say "              workers boot from $ami"
 	[ -z "$max_input" ] || say "              an input or output of a program job is limited to $max_input"
+	sed '1s/^/Quota         /; 1!s/^/              /' "$tmp/quota"
 	say "Cost          $(money)"
 	surplus | sed 's/^/              /'
 	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
@@ -623,20 +636,15 @@ find_images() {
 	IMAGE
 	worker_image=${ami:-$worker_image}
 	found "nodes: Debian 12, $node_image ($node_arch); workers: ${ami:-Debian 12, $worker_image} ($worker_arch)"
-	# Allowed at all? The words of the calls to come, without their doing.
-	dry ec2:RunInstances ec2 run-instances --image-id "$node_image" --instance-type "$node_type" --count 1
-	dry ec2:CreateSecurityGroup ec2 create-security-group --group-name "wm-$cluster-dry-run" --description 'dry run'
+	[ -z "$new" ] || create_group node --dry-run >/dev/null || check_dry_run ec2:CreateSecurityGroup
 }
 
-# dry ACTION ARGS... asks AWS whether we may.
-dry() {
-	action=$1
-	shift
-	if call "$@" --dry-run >/dev/null; then return; fi
+# check_dry_run ACTION fails unless the error of the last call reports a successful dry run.
+check_dry_run() {
 	case $(code) in
-	DryRunOperation) ;;
-	InvalidParameterCombination) failed "AWS rejected a dry run of $action" ;;
-	*) failed "$action is required but was denied" ;;
+	DryRunOperation) : >"$tmp/err" ;;
+	UnauthorizedOperation | AccessDenied | AccessDeniedException) failed "$1 is required but was denied" ;;
+	*) failed "AWS rejected a dry run of $1" ;;
 	esac
 }
 
@@ -702,8 +710,7 @@ find_groups() {
 	for role in node worker; do
 		id=$(awk -v n="wm-$cluster-$role" '$2 == n { print $1 }' "$tmp/groups")
 		if [ -z "$id" ]; then
-			id=$(call ec2 create-security-group --group-name "wm-$cluster-$role" --description "workmanager $cluster, ${role}s" --vpc-id "$vpc" \
-				--tag-specifications "ResourceType=security-group,Tags=$(tags "$role")" --query GroupId) || made_before "wm-$cluster-$role" || failed "cannot create the security group for ${role}s"
+			id=$(create_group "$role") || made_before "wm-$cluster-$role" || failed "cannot create the security group for ${role}s"
 			found "$role $id created"
 		else
 			found "$role $id exists"
@@ -712,6 +719,12 @@ find_groups() {
 	done
 	set_rules yes || failed 'cannot set the security group rules'
 	opened=yes
+}
+
+# create_group ROLE [--dry-run] prints the ID of a new security group.
+create_group() {
+	call ec2 create-security-group --group-name "wm-$cluster-$1" --description "workmanager $cluster, ${1}s" --vpc-id "$vpc" \
+		--tag-specifications "ResourceType=security-group,Tags=$(tags "$1")" --query GroupId ${2:+"$2"}
 }
 
 # made_before NAME waits for a security group that an interrupted setup created but AWS
@@ -845,13 +858,14 @@ look_at_nodes() {
 of() { awk -v n="$1" -v f="$2" '$1 == n { print $f; exit }' "$tmp/nodes"; }
 
 find_nodes() {
+	verification_tries=0
 	look_at_nodes || failed 'cannot list the nodes'
-	n=0
+	for node in a b; do # no node is billed unless both are permitted
+		[ -n "$(of "$node" 3)" ] || dry_launch "$node"
+	done
 	for node in a b; do
-		n=$((n + 1))
-		subnet=$(printf '%s' "$subnets" | cut -d ' ' -f "$n")
 		case $(of "$node" 3) in
-		'') launch "$node" "${subnet%=*}" ;;
+		'') launch "$node" ;;
 		stopped)
 			call ec2 start-instances --instance-ids "$(of "$node" 2)" >/dev/null || failed "cannot start node $node"
 			found "node $node $(of "$node" 2) was stopped; starting it"
@@ -876,23 +890,65 @@ find_nodes() {
 	for node in a b; do found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"; done
 }
 
-# launch NODE SUBNET launches a node. The client token makes retries idempotent. Its number
+# run_instance NODE NUMBER ARGS... has the arguments of a node's launch and of its dry run.
+# A policy may require any of them, so the two must not differ.
+run_instance() {
+	subnet=${subnets% *}
+	[ "$1" = a ] || subnet=${subnets#* }
+	instance_tags=$(tags node workmanager:node "$1" workmanager:deployment "$2")
+	volume_tags=$(tags node workmanager:node "$1")
+	shift 2
+	call ec2 run-instances "$@" --image-id "$node_image" --instance-type "$node_type" --count 1 \
+		--subnet-id "${subnet%=*}" --security-group-ids "$node_group" --associate-public-ip-address --key-name "wm-$cluster" \
+		--iam-instance-profile "Name=$profile" --instance-initiated-shutdown-behavior stop \
+		--metadata-options HttpEndpoint=enabled,HttpTokens=required,HttpPutResponseHopLimit=1 \
+		--block-device-mappings "DeviceName=$node_root,Ebs={Encrypted=true,VolumeType=gp3,VolumeSize=$volume,DeleteOnTermination=true}" \
+		--tag-specifications "ResourceType=instance,Tags=$instance_tags" "ResourceType=volume,Tags=$volume_tags" \
+		--query 'Instances[0].[InstanceId,State.Name]'
+}
+
+# next_number NODE prints the number of the node's next instance.
+next_number() { awk -v n="$1" '$1 == n && $7 + 0 > max { max = $7 + 0 } END { print max + 1 }' "$tmp/all"; }
+
+# dry_launch NODE fails unless AWS permits the node's launch.
+dry_launch() {
+	tries=0
+	until run_instance "$1" "$(next_number "$1")" --dry-run >/dev/null; do
+		tries=$((tries + 1))
+		wait_to_retry && continue
+		check_dry_run ec2:RunInstances
+		break
+	done
+}
+
+# wait_to_retry sleeps if the error of the last launch passes by itself. It fails for other
+# errors, and after too many tries.
+wait_to_retry() {
+	case $(code):$(cat "$tmp/err") in
+	InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
+		[ "$tries" -lt 24 ] || return 1
+		sleep "$pause"
+		;;
+	PendingVerification:*)
+		[ "$verification_tries" -gt 0 ] || found "$unverified Retrying for 15 minutes; you can also interrupt setup and run it again later."
+		verification_tries=$((verification_tries + 1))
+		[ "$verification_tries" -le 15 ] || return 1
+		sleep "$settle"
+		;;
+	*) return 1 ;;
+	esac
+}
+
+# launch NODE launches a node. The client token makes retries idempotent. Its number
 # is incremented when the node's previous instance is gone, because AWS does not launch again
 # for a used token. It is also incremented when a launch that failed for lack of capacity
 # has bound the token to other parameters.
 launch() {
 	waited=''
-	number=$(awk -v n="$1" '$1 == n && $7 + 0 > max { max = $7 + 0 } END { print max + 1 }' "$tmp/all")
+	number=$(next_number "$1")
 	tries=0
 	while :; do
-		id=$(call ec2 run-instances --client-token "wm-$cluster-node-$1-$number" --image-id "$node_image" --instance-type "$node_type" --count 1 \
-			--subnet-id "$2" --security-group-ids "$node_group" --associate-public-ip-address --key-name "wm-$cluster" \
-			--iam-instance-profile "Name=$profile" --instance-initiated-shutdown-behavior stop \
-			--metadata-options HttpEndpoint=enabled,HttpTokens=required,HttpPutResponseHopLimit=1 \
-			--block-device-mappings "DeviceName=$node_root,Ebs={Encrypted=true,VolumeType=gp3,VolumeSize=$volume,DeleteOnTermination=true}" \
-			--tag-specifications "ResourceType=instance,Tags=$(tags node workmanager:node "$1" workmanager:deployment "$number")" \
-			"ResourceType=volume,Tags=$(tags node workmanager:node "$1")" \
-			--query 'Instances[0].[InstanceId,State.Name]') && case $id in *terminated | *shutting-down) number=$((number + 1)) && continue ;; *) break ;; esac
+		id=$(run_instance "$1" "$number" --client-token "wm-$cluster-node-$1-$number") && case $id in *terminated | *shutting-down) number=$((number + 1)) && continue ;; *) break ;; esac
 		tries=$((tries + 1))
 		case $(code):$(cat "$tmp/err") in
 		IdempotentInstanceTerminated:*) number=$((number + 1)) ;;
@@ -905,11 +961,7 @@ launch() {
 			fi
 			number=$((number + 1))
 			;;
-		InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
-			[ "$tries" -lt 24 ] || failed "cannot launch node $1"
-			sleep "$pause"
-			;;
-		*) failed "cannot launch node $1" ;;
+		*) wait_to_retry || failed "cannot launch node $1" ;;
 		esac
 		[ "$tries" -lt 50 ] || failed "cannot launch node $1"
 	done
@@ -1150,6 +1202,7 @@ json_string() { sed -n "s/^.*\"$1\": *\"\\([^\"]*\\)\".*/\\1/p" "$2" | head -n 1
 # launch for a reason that waiting does not cure. Node a leads the fleet.
 wait_for_worker() {
 	found "job $id is waiting for a worker to boot, which takes one or two minutes"
+	is_explained=''
 	looks=0
 	until ask b client job wait "$id" --timeout "${pause}s" --no-progress -o json </dev/null >"$tmp/job"; do
 		ask a operator fleet ls -o json </dev/null >"$tmp/fleet" || true # the next round asks again
@@ -1157,6 +1210,10 @@ wait_for_worker() {
 		paused=$(json_string paused "$tmp/fleet")
 		case $paused in
 		*RequestLimitExceeded* | *Throttling*) ;;
+		*PendingVerification*)
+			[ -n "$is_explained" ] || found "$unverified The fleet retries every minute."
+			is_explained=yes
+			;;
 		*'Free plan'*) no_worker "$(free_plan_advice) After an upgrade the fleet may take 15 minutes to try again." ;;
 		until*) no_worker "launches are paused $paused" ;;
 		'an operator'*) no_worker "launches are paused: run 'workmanager fleet resume'" ;;
@@ -1165,7 +1222,9 @@ wait_for_worker() {
 			no_worker "the account's vCPU quota has no room for a worker beside the nodes (VcpuLimitExceeded): ask AWS for more ('Service Quotas', EC2)"
 		fi
 		looks=$((looks + 1))
-		[ "$looks" -lt $((patience * 2)) ] || no_worker "${paused:-$(json_string why "$tmp/decision")}; 'aws ec2 get-console-output' shows how an instance booted"
+		[ "$looks" -ge $((patience * 2)) ] || continue
+		case $paused in *PendingVerification*) no_worker "$unverified Run setup again after AWS's email." ;; esac
+		no_worker "${paused:-$(json_string why "$tmp/decision")}; 'aws ec2 get-console-output' shows how an instance booted"
 	done
 }
 

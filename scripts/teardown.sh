@@ -60,6 +60,7 @@ main() {
 	confirm
 
 	errors=0
+	denied=''
 	step='stopping the fleet'
 	stop_fleet
 	step='terminating instances'
@@ -183,16 +184,30 @@ limited() {
 	return "$limited_status"
 }
 
-# terminate IDS ends instances. One that AWS does not know keeps the others from
-# ending with it: then each is asked for by itself.
+# terminate IDS terminates instances, and adds those that it may not terminate to $denied.
+# One unknown ID makes AWS reject the whole request, so each is then terminated separately.
 terminate() {
 	[ $# -gt 0 ] || return 0
 	if call ec2 terminate-instances --instance-ids "$@" >/dev/null; then return 0; fi
 	case $(code):$# in
 	InvalidInstanceID.*:1) ;; # it is gone, or will be listed again
-	InvalidInstanceID.*) for i in "$@"; do terminate "$i"; done ;;
+	UnauthorizedOperation:1) # an unknown instance has no tags, so the policy denies it too
+		is_unknown "$1" && return
+		denied="$denied $1"
+		trouble "cannot terminate $1"
+		;;
+	InvalidInstanceID.* | UnauthorizedOperation:*) for i in "$@"; do terminate "$i"; done ;;
 	*) trouble "cannot terminate $*" ;;
 	esac
+}
+
+# is_unknown ID reports whether AWS does not know the instance. It keeps the last error.
+is_unknown() {
+	cp "$tmp/err" "$tmp/err.before"
+	known=$(call ec2 describe-instances --instance-ids "$1" --query 'Reservations[].Instances[].InstanceId') || known=$(code | grep . || say error)
+	mv "$tmp/err.before" "$tmp/err"
+	case $known in '' | InvalidInstanceID.*) return 0 ;; esac
+	return 1
 }
 
 # until_gone IDS waits until these have ended, as far as is known.
@@ -202,7 +217,10 @@ until_gone() {
 		left=" $*" # assumed if the instances cannot be listed
 		if { instances node && instances worker; } >"$tmp/living"; then
 			left=''
-			for i in "$@"; do grep -q "^$i	" "$tmp/living" && left="$left $i"; done
+			for i in "$@"; do
+				case "$denied " in *" $i "*) continue ;; esac
+				if grep -q "^$i	" "$tmp/living"; then left="$left $i"; fi
+			done
 		fi
 		[ -n "$left" ] || return 0
 		looks=$((looks + 1))
@@ -230,12 +248,15 @@ end_instances() {
 				trouble "instances did not terminate: $(cut -f 1 "$tmp/living" | tr '\n' ' ')"
 				return 0
 			}
+			denied_before=$denied
+			denied=''
 			ids=$(awk '$2 != "shutting-down" { print $1 }' "$tmp/living")
 			# shellcheck disable=SC2086 # words
 			terminate $ids
 			say "terminating $(cut -f 1 "$tmp/living" | tr '\n' ' ')"
 			# shellcheck disable=SC2046 # words
 			until_gone $(cut -f 1 "$tmp/living")
+			[ -z "$denied" ] || [ "$denied" != "$denied_before" ] || return 0 # denied twice: waiting does not help
 			continue
 		fi
 		if [ -n "$clear" ]; then

@@ -104,6 +104,10 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"accountId":%q,"accountPlanType":%q,"accountPlanStatus":"ACTIVE"}`, a.id, a.plan)
 		return
 	}
+	if r.Header.Get("X-Amz-Target") == ec2test.QuotaTarget {
+		a.ec2.ServeHTTP(w, r)
+		return
+	}
 	r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -225,7 +229,7 @@ func matchesFilters(f url.Values, id string, tags map[string]string) bool {
 }
 
 // offeredTypes lists the instance types, including those offered in one zone only.
-var offeredTypes = []string{"t3.small", "t3.medium", "t4g.small", "c8a.large", "m8a.large", "c7a.large", "c6a.large", "c8i.large", "c7i.large", "c6i.large", "m5.large", "c5.large", "c7i-flex.large", "m7i-flex.large"}
+var offeredTypes = []string{"t3.small", "t3.medium", "t4g.small", "c6g.medium", "c8a.medium", "c7a.medium", "c8a.large", "m8a.large", "c7a.large", "c6a.large", "c8i.large", "c7i.large", "c6i.large", "m5.large", "c5.large", "c7i-flex.large", "m7i-flex.large"}
 
 // network serves the EC2 actions of the scripts that do not concern instances.
 func (a *account) network(action string, f url.Values) (string, *awsError) {

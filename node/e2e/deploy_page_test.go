@@ -158,8 +158,8 @@ func (d *deployer) nodeOf(t *testing.T, cluster, node string) (host, instance st
 }
 
 var (
-	scriptCalls = regexp.MustCompile(`(aws )?\b(ec2|iam|freetier) "?([a-z]+(?:-[a-z$]+)+)`)
-	askedFor    = regexp.MustCompile(`"((?:ec2|iam|freetier):[A-Za-z]+)"`)
+	scriptCalls = regexp.MustCompile(`(aws )?\b(ec2|iam|freetier|service-quotas) "?([a-z]+(?:-[a-z$]+)+)`)
+	askedFor    = regexp.MustCompile(`"((?:ec2|iam|freetier|servicequotas):[A-Za-z]+)"`)
 )
 
 // TestDeployRights: what the page says that an operator must be allowed is what
@@ -168,7 +168,7 @@ func TestDeployRights(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	want := []string{"ec2:CreateTags", "iam:TagRole", "iam:TagInstanceProfile", "iam:PassRole"} // of calls that make something with tags, and of a launch with a profile
-	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh"} {
+	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh"} {
 		b, err := os.ReadFile("../../scripts/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -186,7 +186,7 @@ func TestDeployRights(t *testing.T) {
 					for word := range strings.SplitSeq(strings.Replace(m[3], "$verb", verb, 1), "-") {
 						action += strings.ToUpper(word[:1]) + word[1:]
 					}
-					want = append(want, m[2]+":"+action)
+					want = append(want, strings.ReplaceAll(m[2], "-", "")+":"+action)
 				}
 			}
 		}
@@ -230,6 +230,8 @@ func allowed(t *testing.T, calls []awsCall) {
 			service = "iam"
 		} else if c.action == getPlan {
 			service = "freetier"
+		} else if strings.Contains(c.authorization, "/servicequotas/") {
+			service = "servicequotas"
 		}
 		if c.action != "GetCallerIdentity" && !strings.Contains(string(b), `"`+service+":"+c.action+`"`) { // the former needs no right
 			t.Errorf("it asks for %s:%s, which operator.json does not allow", service, c.action)

@@ -129,6 +129,9 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(c.authorization, "/ec2/") {
 			answer = fmt.Appendf(nil, `<?xml version="1.0"?><Response><Errors><Error><Code>%s</Code><Message>refused by the test</Message></Error></Errors></Response>`, code)
 		}
+		if r.Header.Get("X-Amz-Target") != "" {
+			answer = fmt.Appendf(nil, `{"__type":%q,"Message":"refused by the test"}`, code)
+		}
 	default:
 		req, err := http.NewRequest(r.Method, "http://"+p.aws+r.URL.RequestURI(), bytes.NewReader(body))
 		if err != nil {

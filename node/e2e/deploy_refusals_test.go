@@ -173,7 +173,7 @@ func TestDeployRules(t *testing.T) {
 				if s.Condition["StringEquals"]["ec2:CreateAction"] != "RunInstances" {
 					t.Errorf("%s tags what is not just launched", s.Sid)
 				}
-			case a != "ec2:RunInstances":
+			case a != "ec2:RunInstances" && a != "servicequotas:GetServiceQuota":
 				t.Errorf("%s allows %s", s.Sid, a)
 			}
 			for _, r := range list(s.Resource) {
