@@ -20,6 +20,12 @@ type BackupFile = backup.File
 // Rotation limits the number and total size of the backups in a folder.
 type Rotation = backup.Rotation
 
+// SalvageReport describes what SalvageBackup has restored.
+type SalvageReport = backup.Report
+
+// DamagedBlobsError reports that a backup is damaged, and that SalvageBackup can restore it.
+type DamagedBlobsError = backup.DamagedBlobsError
+
 // Backup is BackupAndRotate with the default size limit.
 func Backup(ctx context.Context, dir, out string, keep int, now time.Time) (file string, info BackupInfo, err error) {
 	return BackupAndRotate(ctx, dir, out, Rotation{Keep: max(keep, 0)}, now)
@@ -55,4 +61,10 @@ func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 // Restore creates the data directory dir, which must be empty or missing, from a backup.
 func Restore(ctx context.Context, file, dir string) (BackupInfo, error) {
 	return backup.Restore(ctx, file, dir)
+}
+
+// SalvageBackup is Restore for a backup that may have damaged blobs. It restores the rest, and lists
+// the affected jobs.
+func SalvageBackup(ctx context.Context, file, dir string) (SalvageReport, error) {
+	return backup.Salvage(ctx, file, dir)
 }

@@ -1,6 +1,11 @@
 package store
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"workmanager/jobs"
+)
 
 // BackupInfo describes a backup. The released API of package node requires the type to be in this
 // package.
@@ -18,4 +23,41 @@ type BackupInfo struct {
 	Contents     int64 `json:"contents,omitempty"`
 	ContentBytes int64 `json:"content_bytes,omitempty"`
 	Lacking      int64 `json:"-"` // blobs that jobs reference and the backup lacks
+	DamagedJobs  int64 `json:"-"` // jobs whose row or action does not match its hash
+}
+
+// Loss is a part of a job that is damaged or missing in a backup.
+type Loss struct {
+	Job    jobs.ID
+	Name   string
+	Role   string     // one of the Role constants
+	Reason string     // ReasonDamaged or ReasonMissing
+	Blob   jobs.Value // the hash of the blob, for an input, output or file
+}
+
+// The values of Loss.Role.
+const (
+	RoleInput   = "input"
+	RoleOutput  = "output"
+	RoleFile    = "file"
+	RoleAnyBlob = "blob" // of a job that waits for a copy from the peer
+	RoleAction  = "action"
+	RoleRow     = "row"
+)
+
+// The values of Loss.Reason.
+const (
+	ReasonDamaged = "is damaged"
+	ReasonMissing = "is missing"
+)
+
+// IsBlob reports whether the lost part is a blob.
+func (l Loss) IsBlob() bool { return l.Role != RoleAction && l.Role != RoleRow }
+
+func (l Loss) String() string {
+	s := fmt.Sprintf("the %s of job %s %s", l.Role, l.Job, l.Reason)
+	if l.Name != "" {
+		s += fmt.Sprintf(" (name %q)", l.Name)
+	}
+	return s
 }

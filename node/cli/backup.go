@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
+	"workmanager/node/display"
 )
 
 func dataDirFlag(usage string) cli.Flag {
@@ -26,8 +27,8 @@ func (p *program) backupCommand() *cli.Command {
 			"database, with the inputs and outputs of its jobs and a checksum. It contains no keys\n" +
 			"or tokens, so also back up the directory created by 'workmanager init'. Jobs that are\n" +
 			"purged later remain in the backup.\n\n" +
-			"If inputs or outputs are missing from the disk, the command lists them, writes the backup\n" +
-			"without them and exits with 1. Complete backups are then deleted only to free space.",
+			"If inputs, outputs or jobs are damaged or missing on the disk, the command lists them, writes\n" +
+			"the backup and exits with 1. Complete backups are then deleted only to free space.",
 		Flags: []cli.Flag{
 			dataDirFlag("the node's data directory `DIR`"),
 			&cli.StringFlag{Name: "out", Usage: "write the backup to `FILE`; in an existing directory, the file is named after the node and the time"},
@@ -48,10 +49,13 @@ func (p *program) restoreCommand() *cli.Command {
 		Name:  "restore",
 		Usage: "restore a data directory from a backup",
 		Description: "The directory must be empty or not exist. Start the node on it under its original name;\n" +
-			"the node then copies all changes since the backup from its peer.",
+			"the node then copies all changes since the backup from its peer.\n\n" +
+			"A damaged backup is refused. If only inputs, outputs or attached files are damaged,\n" +
+			"--skip-damaged restores the rest, lists the affected jobs and exits with 3.",
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
 			dataDirFlag("create the data directory `DIR`"),
+			&cli.BoolFlag{Name: "skip-damaged", Usage: "restore a backup without its damaged inputs, outputs and attached files"},
 			reportFlag(),
 		},
 		Action: p.restore,
@@ -74,10 +78,21 @@ type backupReport struct {
 	Contents     int64 `json:"contents"`
 	ContentBytes int64 `json:"content_bytes"`
 	Lacking      int64 `json:"lacking"`
+	DamagedJobs  int64 `json:"damaged_jobs,omitempty"`
+	// Lost is set only by restore --skip-damaged.
+	Lost []lossReport `json:"lost,omitzero"`
+}
+
+// lossReport describes a part of a job that was not restored.
+type lossReport struct {
+	ID     string `json:"id"`
+	Name   string `json:"name"`
+	Part   string `json:"part"`
+	Reason string `json:"reason"` // damaged or missing
 }
 
 func newBackupReport(file, dir string, b node.BackupInfo) backupReport {
-	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking}
+	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking, b.DamagedJobs, nil}
 }
 
 func (k backupReport) String() string {
@@ -88,6 +103,9 @@ func (k backupReport) String() string {
 	}
 	if k.Lacking > 0 {
 		s += fmt.Sprintf(", without %s missing from the disk", jobs.Plural(k.Lacking, "blob"))
+	}
+	if k.DamagedJobs > 0 {
+		s += fmt.Sprintf(", with %s", jobs.Plural(k.DamagedJobs, "damaged job"))
 	}
 	return s
 }
@@ -111,7 +129,7 @@ func (p *program) backupVerify(c *cli.Context) error {
 	}
 	info, err := node.CheckBackup(c.Context, file)
 	if err != nil {
-		return err
+		return withSalvageHint(err, "'workmanager restore --skip-damaged' restores everything that is intact")
 	}
 	return p.printBackup(c, "ok: ", newBackupReport(file, "", info))
 }
@@ -122,15 +140,71 @@ func (p *program) restore(c *cli.Context) error {
 		return err
 	}
 	dir := c.String("data-dir")
+	if c.Bool("skip-damaged") {
+		return p.salvage(c, file, dir)
+	}
 	info, err := node.Restore(c.Context, file, dir)
+	if err != nil {
+		return withSalvageHint(err, "nothing was restored; add --skip-damaged to restore everything that is intact")
+	}
+	return p.printRestored(c, newBackupReport(file, dir, info))
+}
+
+// salvage is restore --skip-damaged.
+func (p *program) salvage(c *cli.Context, file, dir string) error {
+	r, err := node.SalvageBackup(c.Context, file, dir)
 	if err != nil {
 		return err
 	}
-	err = p.printBackup(c, "restored to "+dir+": ", newBackupReport(file, dir, info))
-	if err == nil {
-		p.say("start the node with --name %s --data-dir %s", info.Node, dir)
+	report := newBackupReport(file, dir, r.Info)
+	report.Lost = []lossReport{}
+	affected := map[jobs.ID]bool{}
+	for _, l := range r.Lost {
+		report.Lost = append(report.Lost, lossReport{l.Job.String(), l.Name, l.Role, strings.TrimPrefix(l.Reason, "is ")})
+		affected[l.Job] = true
 	}
-	return err
+	if r.IsUnproven {
+		p.say("this backup has no separate checksum of its database; the database passed the integrity check, and all jobs match their hashes")
+	}
+	if err := p.printRestored(c, report); err != nil {
+		return err
+	}
+	if len(affected) == 0 {
+		if r.IsDamaged {
+			p.say("the backup is damaged, but all jobs and blobs were recovered")
+		}
+		return nil
+	}
+	return &failure{
+		exit: exitJobFailed, code: "incomplete",
+		err:  fmt.Errorf("the backup was restored, but with %s", jobs.Plural(len(affected), "incomplete job")),
+		hint: "the node fetches lost blobs from its peer; if the peer has no copy, submit these jobs again",
+	}
+}
+
+// withSalvageHint adds a hint to the error for a backup that --skip-damaged can restore.
+func withSalvageHint(err error, hint string) error {
+	if _, ok := errors.AsType[*node.DamagedBlobsError](err); !ok {
+		return err
+	}
+	return &failure{exit: exitFailed, code: "failed", err: err, hint: hint}
+}
+
+func (p *program) printRestored(c *cli.Context, k backupReport) error {
+	if err := p.printBackup(c, "restored to "+k.DataDir+": ", k); err != nil {
+		return err
+	}
+	if len(k.Lost) > 0 && format(c) == formatTable {
+		var rows [][]any
+		for _, l := range k.Lost {
+			rows = append(rows, []any{l.ID, display.Printable(cmp.Or(l.Name, "-")), l.Part, l.Reason})
+		}
+		if err := p.printTable([]string{"ID", "NAME", "LOST", "REASON"}, rows); err != nil {
+			return err
+		}
+	}
+	p.say("start the node with --name %s --data-dir %s", k.Node, k.DataDir)
+	return nil
 }
 
 func oneFile(c *cli.Context) (string, error) {

@@ -2,13 +2,15 @@
 //
 // A backup is one file with three parts: the SQLite database, the blob files (jobs' inputs and outputs over 4 KiB,
 // "contents" in code), and a trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation,
-// extension and any other change are therefore detected. Without blobs, every release can restore the file.
+// extension and any other change are therefore detected. Without blobs, every release can restore the file. The
+// trailer also has checksums of the database alone, by which Salvage tells that only blobs are damaged.
 package backup
 
 import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -21,6 +23,7 @@ import (
 	"regexp"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/durable"
 	"workmanager/jobs/store"
@@ -29,6 +32,14 @@ import (
 
 // Info describes a backup.
 type Info = store.BackupInfo
+
+// description is the JSON in a backup's trailer. Earlier releases write only Info, and ignore the rest.
+type description struct {
+	Info
+	DatabaseSHA256 string `json:"database_sha256,omitempty"`
+	RowsSHA256     string `json:"rows_sha256,omitempty"`     // see hashRows
+	DatabaseLosses int    `json:"database_losses,omitempty"` // how many store.FindLosses has found
+}
 
 const (
 	trailerMark = "workmanager backup 1 "
@@ -42,7 +53,7 @@ const (
 // meanwhile leave the disk when Create returns. Memory is bounded by SQLite's cache.
 //
 // On the node's own disk, Create fails rather than use the space that the node needs. If the disk has
-// lost blobs, the rest is written and the error is an *IncompleteError.
+// lost blobs or damaged jobs, the rest is written and the error is an *IncompleteError.
 func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	d, err := describeDataDir(ctx, dir)
 	if err != nil {
@@ -70,26 +81,35 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 		_ = part.Close()           // already closed on success
 		_ = os.Remove(part.Name()) // already renamed on success
 	}()
-	info := Info{MadeAt: now.UTC().Truncate(time.Second)}
+	desc := description{Info: Info{MadeAt: now.UTC().Truncate(time.Second)}}
 	files, err := copyDatabase(ctx, dir, part.Name())
 	if err != nil {
 		return Info{}, err
 	}
 	defer files.remove()
-	if err := readInfo(ctx, &info, part.Name(), "quick_check"); err != nil {
+	db, err := openImmutable(part.Name())
+	if err != nil {
+		return Info{}, fmt.Errorf("back up: %w", err)
+	}
+	defer db.Close()
+	lost, err := describeCopy(ctx, &desc, db)
+	if err != nil {
 		return Info{}, fmt.Errorf("back up: the copy is damaged: %w", err)
 	}
 	to := &hashingWriter{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
 	if to.size, err = io.Copy(to.hash, contextReader{ctx, part}); err != nil {
 		return Info{}, fmt.Errorf("back up: read the copy: %w", err)
 	}
-	lost, err := appendBlobs(ctx, &info, to, files)
+	desc.DatabaseSHA256 = hex.EncodeToString(to.hash.Sum(nil))
+	lostFiles, err := appendBlobs(ctx, &desc.Info, db, to, files)
 	if err != nil {
 		return Info{}, err
 	}
-	info.Bytes = to.size
+	countLosses(&desc.Info, lost)
+	lost = append(lost, lostFiles...)
+	desc.Bytes = to.size
 	err = durable.Replace(out, part, func(w io.Writer) error {
-		_, err := w.Write(trailer(&info, to.hash))
+		_, err := w.Write(trailer(&desc, to.hash))
 		return err
 	})
 	if err != nil {
@@ -98,10 +118,41 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
-	if len(lost) > 0 {
-		return info, &IncompleteError{lost}
+	if len(lost) > 0 || desc.Lacking > 0 {
+		return desc.Info, &IncompleteError{lost}
 	}
-	return info, nil
+	return desc.Info, nil
+}
+
+// describeCopy checks the copied database, fills in d, and returns the losses inside the database.
+func describeCopy(ctx context.Context, d *description, db *sql.DB) ([]LostBlob, error) {
+	if err := readInfo(ctx, &d.Info, db, "quick_check"); err != nil { // the copy's indexes are new
+		return nil, err
+	}
+	lost, err := store.FindLosses(ctx, db, d.Schema)
+	if err != nil {
+		return nil, err
+	}
+	d.DatabaseLosses = len(lost)
+	d.RowsSHA256, err = hashRows(ctx, db)
+	return lost, err
+}
+
+// countLosses adds the losses inside the database to b's counts.
+func countLosses(b *Info, lost []LostBlob) {
+	blobs, damaged := map[jobs.Value]bool{}, map[jobs.ID]bool{}
+	for _, l := range lost {
+		switch {
+		case l.Role == store.RoleAnyBlob:
+			b.Lacking++
+		case l.IsBlob():
+			blobs[l.Blob] = true
+		default:
+			damaged[l.Job] = true
+		}
+	}
+	b.Lacking += int64(len(blobs))
+	b.DamagedJobs = int64(len(damaged))
 }
 
 // copyDatabase copies the database in dir, and returns links to the blobs that the copy references.
@@ -122,15 +173,10 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 	return files, nil
 }
 
-// readInfo runs an SQLite check on a database without a writer, and fills in b's counts. The table counts
-// covers hash jobs, kinds covers program jobs, and names lists the blobs that jobs reference.
-func readInfo(ctx context.Context, b *Info, path, check string) error {
-	db, err := openImmutable(path)
-	if err != nil {
-		return err
-	}
-	defer db.Close()
-	db.SetMaxOpenConns(1)
+// readInfo runs an SQLite check on a database without a writer, and fills in b's counts. b.Lacking counts
+// only blob files. The table counts covers hash jobs, kinds covers program jobs, and names lists the
+// blobs that jobs reference.
+func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error) {
 	scan := func(query string, to any) {
 		if err == nil {
 			if err = db.QueryRowContext(ctx, query).Scan(to); err != nil {
@@ -160,7 +206,7 @@ func readInfo(ctx context.Context, b *Info, path, check string) error {
 }
 
 // trailer returns the last line of a backup, and sets b.SHA256. h has hashed all preceding bytes.
-func trailer(b *Info, h hash.Hash) []byte {
+func trailer(b *description, h hash.Hash) []byte {
 	text, err := json.Marshal(b)
 	if err != nil {
 		panic("backup: cannot encode the trailer: " + err.Error())
@@ -174,15 +220,15 @@ func trailer(b *Info, h hash.Hash) []byte {
 var trailerPattern = regexp.MustCompile(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
 
 // openBackup opens a backup and parses the trailer. line is the hashed part of the trailer.
-func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
-	bad := func(why string) (*os.File, Info, []byte, error) {
+func openBackup(file string) (f *os.File, info description, line []byte, err error) {
+	bad := func(why string) (*os.File, description, []byte, error) {
 		if f != nil {
 			_ = f.Close() // read-only
 		}
-		return nil, Info{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
+		return nil, description{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
 	}
 	if f, err = os.Open(file); err != nil {
-		return nil, Info{}, nil, fmt.Errorf("open the backup: %w", err)
+		return nil, description{}, nil, fmt.Errorf("open the backup: %w", err)
 	}
 	fi, err := f.Stat()
 	if err != nil || !fi.Mode().IsRegular() {
@@ -202,7 +248,7 @@ func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
 	}
 	info.SHA256 = string(tail[m[4]:m[5]])
 	line = tail[m[0]:m[3]]
-	if info.Contents < 0 || info.Contents > fi.Size() || info.ContentBytes < 0 || databaseBytes(&info) < 0 {
+	if info.Contents < 0 || info.Contents > fi.Size() || info.ContentBytes < 0 || databaseBytes(&info.Info) < 0 {
 		return bad("the trailer has invalid sizes")
 	}
 	if want := info.Bytes + int64(len(line)) + int64(len(" \n")+len(info.SHA256)); fi.Size() != want {

@@ -2,11 +2,8 @@ package backup
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -21,53 +18,97 @@ import (
 const partName = "restore.part"
 
 // Check verifies the checksums of a backup and its blobs (job inputs and outputs), and the database. The
-// backup's directory needs space for a copy of the database.
+// backup's directory needs space for a copy of the database. If only blobs are damaged, the error is a
+// *DamagedBlobsError.
 func Check(ctx context.Context, file string) (Info, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(file), ".workmanager-check-*")
 	if err != nil {
 		return Info{}, fmt.Errorf("check the backup: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	return restore(ctx, file, filepath.Join(dir, "data"), func(string) (blobSink, error) { return hashOnly, nil })
+	r, err := restore(ctx, file, filepath.Join(dir, "data"), checkOnly)
+	return r.Info, err
 }
 
 // Restore creates the data directory dir from a backup. dir must be empty or not exist. On success dir
 // holds the complete database and blobs, and nothing else. A node started there has a new boot ID,
 // from which the peer detects the rollback, and both nodes replicate all rows again.
+//
+// If only blobs are damaged, the error is a *DamagedBlobsError.
 func Restore(ctx context.Context, file, dir string) (Info, error) {
-	return restore(ctx, file, dir, dirSink)
+	r, err := restore(ctx, file, dir, restoreAll)
+	return r.Info, err
 }
 
-func restore(ctx context.Context, file, dir string, newSink func(dir string) (blobSink, error)) (Info, error) {
+// Salvage is Restore for a backup that may have damaged blobs. It restores the rest. A node treats those
+// blobs as lost on its disk: it fetches them from its peer, or else records the loss in the jobs.
+func Salvage(ctx context.Context, file, dir string) (Report, error) {
+	return restore(ctx, file, dir, skipDamaged)
+}
+
+// Report describes a restored backup.
+type Report struct {
+	Info
+	// Lost lists the damaged blobs, and what the backup has lacked from the start.
+	Lost []LostBlob
+	// IsDamaged reports whether the file has changed since it was written.
+	IsDamaged bool
+	// IsUnproven reports whether the file is damaged, and has no checksum of the database alone. The
+	// database has passed all other checks.
+	IsUnproven bool
+}
+
+// DamagedBlobsError reports that a backup is damaged, and that Salvage can restore it.
+type DamagedBlobsError struct {
+	File string
+	Lost []LostBlob // empty if only the headers of blobs are damaged
+}
+
+func (e *DamagedBlobsError) Error() string {
+	if len(e.Lost) == 0 {
+		return e.File + " is damaged, but all jobs and blobs can be recovered"
+	}
+	return e.File + " is damaged:" + listLosses(e.Lost)
+}
+
+type restoreMode int
+
+const (
+	checkOnly restoreMode = iota // blob files are not written
+	restoreAll
+	skipDamaged
+)
+
+func restore(ctx context.Context, file, dir string, mode restoreMode) (Report, error) {
 	if err := datadir.InitSQLite(); err != nil {
-		return Info{}, err
+		return Report{}, err
 	}
 	f, info, line, err := openBackup(file)
 	if err != nil {
-		return Info{}, err
+		return Report{}, err
 	}
 	defer f.Close()
 	if info.Schema > store.LatestSchema() {
-		return Info{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, store.LatestSchema())
+		return Report{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, store.LatestSchema())
 	}
 	if err := checkEmpty(dir); err != nil {
-		return Info{}, err
+		return Report{}, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return Info{}, fmt.Errorf("restore: %w", err)
+		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	lock, err := datadir.Lock(dir, nil)
 	if err != nil {
-		return Info{}, err
+		return Report{}, err
 	}
 	defer lock.Close()
 	if err := checkEmpty(dir); err != nil { // another restore may have finished before we got the lock
-		return Info{}, err
+		return Report{}, err
 	}
 	path := filepath.Join(dir, partName)
 	part, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
-		return Info{}, fmt.Errorf("restore: %w", err)
+		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	defer part.Close()
 	done := false
@@ -77,38 +118,34 @@ func restore(ctx context.Context, file, dir string, newSink func(dir string) (bl
 		}
 	}()
 	if err := os.RemoveAll(filepath.Join(dir, datadir.Blobs)); err != nil { // left by an interrupted restore
-		return Info{}, fmt.Errorf("restore: %w", err)
+		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	sink := blobSink(hashOnly)
-	if info.Contents > 0 {
-		if sink, err = newSink(dir); err != nil {
-			return Info{}, fmt.Errorf("restore: %w", err)
+	if info.Contents > 0 && mode != checkOnly {
+		if sink, err = dirSink(dir); err != nil {
+			return Report{}, fmt.Errorf("restore: %w", err)
 		}
 	}
-	if err := unpack(ctx, f, info, line, part, sink); err != nil {
-		return Info{}, err
+	report, err := unpack(ctx, f, info, line, part, sink)
+	if err != nil {
+		return Report{}, err
+	}
+	if report.IsDamaged && mode != skipDamaged {
+		return Report{}, &DamagedBlobsError{file, report.Lost}
 	}
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
-		return Info{}, fmt.Errorf("restore: %w", err)
-	}
-	found := info
-	if err := readInfo(ctx, &found, path, "integrity_check"); err != nil {
-		return Info{}, fmt.Errorf("the database in %s is damaged: %w", file, err)
-	}
-	info.Lacking = found.Lacking
-	if found != info || found.Lacking < 0 {
-		return Info{}, fmt.Errorf("the database in %s does not match the trailer: found %+v, want %+v", file, found, info)
+		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	if err := os.Rename(path, filepath.Join(dir, datadir.Database)); err != nil {
-		return Info{}, fmt.Errorf("restore: %w", err)
+		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	done = true
 	for _, d := range []string{dir, filepath.Dir(dir)} {
 		if err := durable.TrySyncDir(d); err != nil {
-			return Info{}, fmt.Errorf("restore: %w", err)
+			return Report{}, fmt.Errorf("restore: %w", err)
 		}
 	}
-	return info, nil
+	return report, nil
 }
 
 // checkEmpty returns an error if dir holds anything but the remains of an interrupted restore.
@@ -122,28 +159,6 @@ func checkEmpty(dir string) error {
 		if name := e.Name(); name != partName && name != datadir.LockFile && !(begun && name == datadir.Blobs) {
 			return fmt.Errorf("restore into %s: the directory is not empty (%s); restore into a new one, and remove the old one once the node is running", dir, name)
 		}
-	}
-	return nil
-}
-
-// unpack copies the database of a backup to w, passes the blobs to sink, and verifies the checksum
-// of the whole file. A backup ends with a trailer, parsed as info; line is the hashed part of the trailer.
-func unpack(ctx context.Context, f *os.File, info Info, line []byte, w io.Writer, sink blobSink) error {
-	h := sha256.New()
-	in := io.TeeReader(io.LimitReader(contextReader{ctx, f}, info.Bytes), h)
-	if _, err := io.CopyN(w, in, databaseBytes(&info)); err != nil {
-		return fmt.Errorf("copy the database out of %s: %w", f.Name(), err)
-	}
-	if err := unpackBlobs(ctx, &info, in, sink); err != nil {
-		return fmt.Errorf("copy the inputs and outputs out of %s: %w", f.Name(), err)
-	}
-	n, err := io.Copy(io.Discard, in)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", f.Name(), err)
-	}
-	h.Write(line)
-	if got := hex.EncodeToString(h.Sum(nil)); n != 0 || got != info.SHA256 {
-		return fmt.Errorf("%s is damaged: its SHA-256 is %s and should be %s", f.Name(), got, info.SHA256)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ type File struct {
 	Path     string
 	Bytes    int64
 	MadeAt   time.Time // zero if the file is truncated
-	Complete bool      // no blob (job input or output) is missing; checksums are not verified
+	Complete bool      // no blob was missing and no job damaged when it was written; checksums are not verified
 
 	storeID []byte
 }
@@ -81,7 +81,7 @@ func inspectBackup(ctx context.Context, file string) (File, error) {
 	b := File{Path: file, Bytes: datadir.FileSize(filepath.Split(file)), storeID: d.storeID}
 	if f, info, _, err := openBackup(file); err == nil {
 		_ = f.Close() // only read
-		b.MadeAt, b.Complete = info.MadeAt, info.Contents == d.blobs
+		b.MadeAt, b.Complete = info.MadeAt, info.Contents == d.blobs && info.DatabaseLosses == 0
 	}
 	return b, nil
 }
