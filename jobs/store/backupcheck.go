@@ -24,8 +24,8 @@ const (
 	schemaSmallInRow = 8
 )
 
-// FindLosses lists what is damaged or missing inside a database of the given schema: rows, actions and
-// small blobs. Blob files are not checked.
+// FindLosses lists the damaged or missing rows, actions and small blobs in a database of the given
+// schema. Blob files are not checked.
 func FindLosses(ctx context.Context, db *sql.DB, schema int) ([]Loss, error) {
 	c := &lossFinder{db: db, schema: schema}
 	checks := []func(context.Context) error{c.checkRows}
@@ -85,7 +85,8 @@ func (c *lossFinder) checkTasks(ctx context.Context) error {
 		add := func(role, reason string, blob jobs.Value) {
 			c.losses = append(c.losses, Loss{Job: idOf(id), Name: name, Role: role, Reason: reason, Blob: blob})
 		}
-		if err != nil || t.output != nil && !bytes.Equal(t.output, result) {
+		hasWrongOutput := t.output != nil && !bytes.Equal(t.output, result)
+		if err != nil || hasWrongOutput {
 			add(RoleRow, ReasonDamaged, jobs.Value{})
 			return nil
 		}

@@ -3,7 +3,7 @@
 // A backup is one file with three parts: the SQLite database, the blob files (jobs' inputs and outputs over 4 KiB,
 // "contents" in code), and a trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation,
 // extension and any other change are therefore detected. Without blobs, every release can restore the file. The
-// trailer also has checksums of the database alone, by which Salvage tells that only blobs are damaged.
+// trailer also has checksums of the database alone, with which Salvage verifies that only blobs are damaged.
 package backup
 
 import (

@@ -98,10 +98,13 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, b Info) (err error
 		})
 		return nil
 	})
-	if err == nil && (left != 0 || leftBytes != 0) {
+	if err != nil {
+		return err
+	}
+	if left != 0 || leftBytes != 0 {
 		return errBlobList
 	}
-	return err
+	return nil
 }
 
 // isHeaderOf reports whether a header, which may be damaged or nil, belongs to c. The hashes of two
@@ -148,7 +151,7 @@ func (r *blobReader) losses(ctx context.Context, db *sql.DB) (all []LostBlob, _ 
 	return all, nil
 }
 
-// A blobSink consumes a blob and returns its hash. It keeps the blob only if the hash is that of want,
+// A blobSink consumes a blob and returns its hash. It keeps the blob only if the hash is want.Sum,
 // and must be safe for concurrent use.
 type blobSink func(ctx context.Context, r io.Reader, want jobs.Content) (jobs.Value, error)
 

@@ -98,8 +98,8 @@ func (f *findings) explainMismatch(ctx context.Context, db *sql.DB, want descrip
 		isExplained = f.damagedFiles > 0
 	case "": // from an earlier release: the hashes in the database are the only evidence
 		hasDamagedJob := slices.ContainsFunc(f.inDatabase, func(l LostBlob) bool { return !l.IsBlob() })
-		hasDamagedBlob := slices.ContainsFunc(f.inDatabase, func(l LostBlob) bool { return l.Reason == store.ReasonDamaged })
-		isExplained = !hasDamagedJob && (hasDamagedBlob || f.damagedFiles > 0)
+		hasDamagedBlob := f.damagedFiles > 0 || slices.ContainsFunc(f.inDatabase, func(l LostBlob) bool { return l.Reason == store.ReasonDamaged })
+		isExplained = hasDamagedBlob && !hasDamagedJob
 	default:
 		rows, err := hashRows(ctx, db)
 		if err != nil {
