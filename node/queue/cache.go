@@ -199,17 +199,18 @@ func (c *cache) clear() {
 	c.allDropped = c.dropped != nil
 }
 
-// startWarming records removals until the returned function is called, so that warming from an
-// older disk snapshot does not restore the removed entries.
-func (c *cache) startWarming() func() {
+// warm caches the results that read passes to put. warm records removals meanwhile, so that reading
+// an older disk snapshot does not restore the removed entries.
+func (c *cache) warm(read func(put func(jobs.Job)) error) error {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.dropped = map[work]struct{}{}
-	return func() {
+	c.mu.Unlock()
+	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.dropped, c.allDropped = nil, false
-	}
+	}()
+	return read(c.put)
 }
 
 func (c *cache) len() int {

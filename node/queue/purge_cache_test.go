@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"context"
 	"crypto/sha512"
-	"sync/atomic"
 	"testing"
 
 	"workmanager/jobs"
@@ -54,33 +52,26 @@ func TestPurge_while_the_cache_is_warmed(t *testing.T) {
 	if _, err := q.store.Record(t.Context(), facts); err != nil {
 		t.Fatal(err)
 	}
-	// purgeIn reads the results and purges the last of them during the read.
-	purgeIn := func(read func(context.Context) error) jobs.ID {
-		last := ids[len(ids)-1]
-		ids = ids[:len(ids)-1]
-		var calls atomic.Int64
-		if err := read(hookedContext{t.Context(), func() { // called for each row, and a few times before the first
-			if calls.Add(1) == 20 {
-				if _, err := q.Cancel(t.Context(), []jobs.ID{last}, true, jobs.AckDefault); err != nil {
+	purged, kept := ids[len(ids)-1], len(ids)-1
+	read := 0
+	err := q.cache.warm(func(put func(jobs.Job)) error {
+		// The purge runs on the reader's goroutine, so it has returned before the next row is read.
+		return q.store.Recent(t.Context(), 100, func(j jobs.Job) {
+			if read++; read == 1 {
+				if _, err := q.Cancel(t.Context(), []jobs.ID{purged}, true, jobs.AckDefault); err != nil {
 					t.Error(err)
 				}
 			}
-		}}); err != nil {
-			t.Fatal(err)
-		}
-		return last
+			put(j)
+		})
+	})
+	if err != nil || read != len(ids) {
+		t.Fatalf("read %d results (%v), want all %d, or the test proves nothing", read, err, len(ids))
 	}
-
-	seen := map[jobs.Value]bool{}
-	if id := purgeIn(func(ctx context.Context) error {
-		return q.store.Recent(ctx, 100, func(j jobs.Job) { seen[j.V1] = true })
-	}); !seen[sha512.Sum512(id[:])] {
-		t.Error("the read did not come to the result that was purged meanwhile: the test proves nothing")
-	}
-	if id := purgeIn(q.warm); cached(q, id) {
+	if cached(q, purged) {
 		t.Error("the purged value is in the cache")
 	}
-	if got := q.cache.len(); got != len(ids) {
-		t.Errorf("%d values are in the cache, want those of the %d jobs that were not purged", got, len(ids))
+	if got := q.cache.len(); got != kept {
+		t.Errorf("%d values are in the cache, want those of the %d jobs that were not purged", got, kept)
 	}
 }

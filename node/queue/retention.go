@@ -3,6 +3,8 @@ package queue
 import (
 	"context"
 	"time"
+
+	"workmanager/jobs"
 )
 
 const (
@@ -74,6 +76,5 @@ func (q *Queue) warm(ctx context.Context) error {
 	if q.cache.max == 0 {
 		return nil
 	}
-	defer q.cache.startWarming()()
-	return q.store.Recent(ctx, q.cache.max, q.cache.put)
+	return q.cache.warm(func(put func(jobs.Job)) error { return q.store.Recent(ctx, q.cache.max, put) })
 }
