@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -114,7 +113,6 @@ type programWorker struct {
 	reporter  reporter
 	renewer   renewer
 	rotation  rotation
-	hasWarned atomic.Bool // of a failed request, since the last success
 }
 
 // runSlots runs jobs in n slots. It leases jobs until leasing is done, and releases running jobs when ctx is done.
@@ -210,15 +208,12 @@ func (w *programWorker) handleError(leasing context.Context, kind Kind, err erro
 	w.activity.recordRequest(err)
 	switch code := jobs.CodeOf(err); {
 	case err == nil || leasing.Err() != nil:
-		w.hasWarned.Store(false)
 	case w.isRegistered && (code == jobs.CodeNoRoute || code == jobs.CodeMethod):
 		_ = ctxtime.Sleep(leasing, oldNodeWait)
 	case !w.isRegistered && code == jobs.CodeForbidden:
 		w.stop(err)
 	default:
-		if !w.hasWarned.Swap(true) {
-			w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
-		}
+		w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
 		_ = ctxtime.Sleep(leasing, time.Second)
 	}
 }

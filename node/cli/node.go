@@ -119,6 +119,7 @@ func (p *program) node(c *cli.Context) error {
 		}
 	}
 	log, text := p.logger(c)
+	defer flushRepeats(log)
 	node.Tune(cfg)
 	parts := node.Parts{Log: log, FleetUnconfined: checkFleetSandbox(c.Context, cfg, log)}
 	if os.Getenv("NOTIFY_SOCKET") != "" { // running under systemd
@@ -192,9 +193,9 @@ func (p *program) logger(c *cli.Context) (log *slog.Logger, text bool) {
 	o := logOptions(level)
 	switch format := c.Generic("log-format").(*choice).value; {
 	case format == "text", format == "auto" && screen.IsTerminal(p.stderr):
-		return slog.New(slog.NewTextHandler(newLossyLog(p.stderr), o)), true
+		return slog.New(newRepeatLimiter(slog.NewTextHandler(newLossyLog(p.stderr), o))), true
 	}
-	return slog.New(slog.NewJSONHandler(newLossyLog(p.stderr), o)), false
+	return slog.New(newRepeatLimiter(slog.NewJSONHandler(newLossyLog(p.stderr), o))), false
 }
 
 // logOptions formats durations as strings such as 2s; JSON logs would otherwise use nanoseconds.
