@@ -32,6 +32,7 @@ const (
 // An idle call only reads.
 func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
 	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, (*writer).endLease); err != nil {
+		s.outages.observe(err)
 		return err
 	}
 	if err := s.changeDue(ctx, jobs.Paused, now, maxDelaySlices, (*writer).endDelay); err != nil {
@@ -114,7 +115,11 @@ func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time,
 			return err
 		}
 		err := s.write(ctx, dueSlice, func(w *writer) error {
-			due, err := w.queryTasks(dueSQL, int64(phase), micros(now), dueSlice)
+			cutoff := now
+			if phase == jobs.Leased { // this write may have waited through an outage
+				cutoff = now.Add(-s.outages.pending())
+			}
+			due, err := w.queryTasks(dueSQL, int64(phase), micros(cutoff), dueSlice)
 			for i := 0; i < len(due) && err == nil; i++ {
 				err = change(w, &due[i])
 			}
@@ -160,14 +165,25 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 	})
 }
 
-// ResumeLeases corrects the deadlines after this node was stopped or frozen: see jobs.Task.Resume. The
-// change is not replicated, so that the peer's renewals and expiries win. An idle call only reads.
-func (s *Leases) ResumeLeases(ctx context.Context, extend bool) error {
+// resumeTask extends a lease by the duration of an outage, to at most a full period from now.
+func resumeTask(t jobs.Task, now time.Time, outage time.Duration) jobs.Task {
+	latest := t.Due.Add(outage)
+	t = t.Resume(now, true)
+	if t.Due.After(latest) {
+		t.Due = latest
+	}
+	return t
+}
+
+// ResumeLeases corrects the deadlines after a start, or after an outage in which this node could not
+// commit renewals: see jobs.Task.Resume. The change is not replicated, so that the peer's renewals and
+// expiries win. An idle call only reads.
+func (s *Leases) ResumeLeases(ctx context.Context, outage time.Duration) error {
 	var changed []int64
 	now := s.LeaseTime()
 	err := s.eachRow(ctx, timedTasksSQL, func(r scanner) error {
 		t, err := scanTask(r)
-		if !t.Resume(now, extend).Due.Equal(t.Due) {
+		if !resumeTask(t.Task, now, outage).Due.Equal(t.Due) {
 			changed = append(changed, t.n)
 		}
 		return err
@@ -180,7 +196,7 @@ func (s *Leases) ResumeLeases(ctx context.Context, extend bool) error {
 			for _, n := range some {
 				t, found, err := w.taskOf(n)
 				if found {
-					t.Task = t.Resume(s.LeaseTime(), extend)
+					t.Task = resumeTask(t.Task, s.LeaseTime(), outage)
 					err = w.saveTask(&t)
 				}
 				if err != nil {

@@ -64,6 +64,8 @@ type core struct {
 	clock  leaseClock
 	timing timing
 
+	outages outages
+
 	ops     chan *op
 	running atomic.Bool
 	stop    chan struct{} // closed when Run no longer accepts writes

@@ -45,6 +45,7 @@ func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, ticket
 		}
 		return nil
 	})
+	s.outages.observe(err)
 	return leases, refusals, err
 }
 

@@ -81,9 +81,8 @@ type writer struct {
 	addsSchedules bool // see noteSchedules
 	taskSynced    bool // the task already matches the new row, so put skips syncTask
 
-	checkpointAt     int // WAL size in pages that triggers a checkpoint
-	restartNext      time.Time
-	checkpointFailed bool // the last checkpoint failed
+	checkpointAt int // WAL size in pages that triggers a checkpoint
+	restartNext  time.Time
 
 	begin, commit, rollback *sql.Stmt
 	walSize, checkpointWAL  *sql.Stmt
@@ -278,6 +277,8 @@ var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: use the
 // commitBatch commits the ops in a single transaction and answers each. A failing op rolls back the
 // transaction; the ops are then retried singly, so that the others can succeed.
 func (s *core) commitBatch(batch []*op) {
+	s.outages.beginBatch() // before the lock, which maintenance may hold for long
+	defer s.outages.endBatch()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.Err()
@@ -448,10 +449,9 @@ func (w *writer) checkpoint(ctx context.Context) {
 	switch {
 	case err != nil && fatal(err):
 		w.s.fail(explain("checkpoint the WAL", err))
-	case err != nil && !w.checkpointFailed:
+	case err != nil:
 		w.s.opt.Log.Warn("WAL not moved into the database, will be retried", "err", err)
 	}
-	w.checkpointFailed = err != nil
 }
 
 // restartAt times checkpointAt is the size of the WAL from which on a checkpoint waits

@@ -75,6 +75,7 @@ type Queue struct {
 	wake           chan struct{}          // closed when a job becomes available, nil without waiters
 	waiters        int                    // long polls waiting on wake
 	lastStep       time.Time
+	hadOutage      bool      // reports were refused or blocked since the last step, so all leases get a full period
 	stalledAt      time.Time // when leases were last checked for progress
 }
 
@@ -311,12 +312,18 @@ func (q *Queue) wantPage() {
 
 // step expires leases, and commits pending losses, rollbacks and quarantines.
 func (q *Queue) step(ctx context.Context, now time.Time) error {
-	open := q.store.CountsOf(q.node)
+	open, isStalled := q.store.CountsOf(q.node), q.store.IsStalled()
 	q.mu.Lock()
-	if !q.lastStep.IsZero() && now.Sub(q.lastStep) > suspendedAfter {
+	if isStalled { // a worker cannot renew while its last report waits for the disk
+		q.hadOutage = true
+		q.mu.Unlock()
+		return nil
+	}
+	wasSuspended := !q.lastStep.IsZero() && now.Sub(q.lastStep) > suspendedAfter
+	if wasSuspended || q.hadOutage {
 		q.table.ExtendAll(now)
 	}
-	q.lastStep = now
+	q.lastStep, q.hadOutage = now, false
 	lost := q.table.Expire(now)
 	q.meter.lost.Add(int64(len(lost)))
 	for _, id := range lost {

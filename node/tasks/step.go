@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"workmanager/jobs/store"
 )
 
 // freezeThreshold is the longest gap between two readings of the clock in a running process.
@@ -34,7 +36,8 @@ func (p *freezeDetector) takeAbsence() (wasAbsent bool) {
 }
 
 // Step expires the leases, retry delays, blobs (inputs and outputs) and unused uploads of program jobs.
-// After a start or a freeze of this process, each lease gets its full duration again (mustResume, mustExtend).
+// Time in which this node could not commit renewals does not count against a lease: after a start, a freeze
+// of this process or a full disk, each lease gets a full period, and a stalled writer postpones the deadlines.
 // Step also fails jobs whose outputs were refused too long for lack of disk space (CheckRefusals), ends the
 // leases of distrusted workers, and counts failures against a worker if the jobs then succeeded elsewhere.
 func (t *Tasks) Step(ctx context.Context) error {
@@ -62,13 +65,15 @@ func (t *Tasks) expireLeases(ctx context.Context) error {
 	now := s.LeaseTime() // read before the check: a later freeze must not count against a lease
 	t.freezes.observe(t.cfg.Now)
 	if t.freezes.takeAbsence() {
-		t.mustResume, t.mustExtend = true, true
+		t.outage = store.UnboundedOutage
 	}
-	if t.mustResume {
-		if err := s.ResumeLeases(ctx, t.mustExtend); err != nil {
+	t.outage = max(t.outage, s.TakeOutage())
+	if t.mustResume || t.outage > 0 {
+		if err := s.ResumeLeases(ctx, t.outage); err != nil {
+			t.outage = store.UnboundedOutage // the outage continues
 			return err
 		}
-		t.mustResume = false
+		t.mustResume, t.outage = false, 0
 	}
 	return s.ExpireLeases(ctx, now)
 }

@@ -54,9 +54,9 @@ type Tasks struct {
 	programsMu   sync.Mutex // serializes changes to registered programs and pauses
 
 	freezes    freezeDetector
-	expiring   sync.Mutex // serializes the expiry of leases, and guards the next two
-	mustResume bool       // the deadlines date from before an absence of this node
-	mustExtend bool       // workers may have tried to renew during that absence
+	expiring   sync.Mutex    // serializes the expiry of leases, and guards the next two
+	mustResume bool          // the deadlines date from before the start of this node
+	outage     time.Duration // time without renewals that the deadlines do not yet allow for
 
 	queues   waitQueues
 	limiters limiters
@@ -88,8 +88,11 @@ func New(cfg Config) *Tasks {
 	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, startedAt: cfg.Now(), stopping: make(chan struct{}), queues: waitQueues{of: map[interest]*waitQueue{}},
 		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, waiting: map[string]int{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: new(holderTable), newHeartbeat: make(chan struct{}, 1)}
+	t.freezes.last, t.mustResume = cfg.Now(), true
 	// A private node restarts only when the next run starts, so no worker has tried to renew a lease meanwhile.
-	t.freezes.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
+	if cfg.Inbox == "" {
+		t.outage = store.UnboundedOutage
+	}
 	if cfg.Inbox != "" { // a private node lives inside a run's process, so earlier leases may be abandoned
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}

@@ -1,0 +1,79 @@
+package store
+
+import (
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+)
+
+const (
+	// stallThreshold is the longest time that a healthy writer needs for a batch.
+	stallThreshold = time.Second
+	// UnboundedOutage is the duration of an outage whose start is unknown. It gives each lease a full period.
+	UnboundedOutage = 100 * 365 * 24 * time.Hour
+)
+
+// outages measures the time in which the store could not commit renewals, which must not count
+// against a lease. It is safe for concurrent use.
+type outages struct {
+	mu        sync.Mutex    // guards the rest
+	busySince time.Time     // when the writer took its current batch; zero if it is idle
+	lost      time.Duration // since the last TakeOutage
+}
+
+func (o *outages) beginBatch() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.busySince = time.Now()
+}
+
+// endBatch counts only the time beyond stallThreshold, so leases still expire if every commit is slow.
+func (o *outages) endBatch() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lost = min(o.lost+o.stalledFor(), UnboundedOutage)
+	o.busySince = time.Time{}
+}
+
+// stalledFor returns how long the current batch has been overdue. o.mu is held.
+func (o *outages) stalledFor() time.Duration {
+	if o.busySince.IsZero() {
+		return 0
+	}
+	return max(time.Since(o.busySince)-stallThreshold, 0)
+}
+
+// observe records the outcome of a write that renews or expires leases. Other writes prove nothing:
+// a large one may fail for ever while renewals succeed.
+func (o *outages) observe(err error) {
+	if jobs.CodeOf(err) != jobs.CodeDiskFull && sqliteCode(err) == 0 {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lost = UnboundedOutage
+}
+
+func (o *outages) pending() time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lost
+}
+
+// TakeOutage returns for how long the store could not commit renewals since the last call. The caller
+// passes the result to ResumeLeases. Until TakeOutage is called, ExpireLeases allows for the outage.
+func (s *Leases) TakeOutage() time.Duration {
+	s.outages.mu.Lock()
+	defer s.outages.mu.Unlock()
+	lost := s.outages.lost
+	s.outages.lost = 0
+	return lost
+}
+
+// IsStalled reports whether the writer is overdue with its current batch, so that all writes wait.
+func (s *core) IsStalled() bool {
+	s.outages.mu.Lock()
+	defer s.outages.mu.Unlock()
+	return s.outages.stalledFor() > 0
+}

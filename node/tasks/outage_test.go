@@ -1,0 +1,110 @@
+package tasks_test
+
+import (
+	"database/sql"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/queue"
+	"workmanager/node/tasks"
+	peersync "workmanager/sync"
+)
+
+func TestStep_refusedWritesGiveAFullPeriod(t *testing.T) {
+	for name, c := range map[string]struct {
+		outage time.Duration
+		renews bool
+	}{
+		"longer than the lease":         {15 * time.Second, true},
+		"shorter than the lease":        {2 * time.Second, true},
+		"only the expiry has to commit": {15 * time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, l := startLeased(t)
+			db, err := sql.Open("sqlite", "file:"+filepath.Join(f.dir, "workmanager.db"))
+			f.must(err)
+			defer db.Close()
+			_, err = db.Exec("CREATE TRIGGER refuse BEFORE UPDATE ON tasks BEGIN SELECT raise(ABORT, 'refused'); END")
+			f.must(err)
+			for range c.outage / time.Second {
+				f.pass(time.Second)
+				if c.renews {
+					if _, err := f.Renew(t.Context(), l.Ticket, period, -1); err == nil {
+						t.Fatal("the renewal was committed")
+					}
+				}
+				_ = f.Step(t.Context()) // fails if it has to write
+			}
+			_, err = db.Exec("DROP TRIGGER refuse")
+			f.must(err)
+			f.expectReadyAfter(l, period)
+		})
+	}
+}
+
+// startSlow returns a running node in virtual time, whose commits of job rows take as long as delay says.
+func startSlow(t *testing.T, delay *atomic.Int64) *fixture {
+	f := &fixture{t: t}
+	opt := store.Options{Node: "a", Now: time.Now, DSN: "&_pragma=synchronous(OFF)"}
+	commits := queue.Listen(&opt)
+	opt.OnStamp = func([]jobs.Changed) { time.Sleep(time.Duration(delay.Load())) }
+	var err error
+	f.store, err = store.Open(t.Context(), t.TempDir(), opt)
+	f.must(err)
+	f.queue, err = queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: time.Now, Log: slog.New(slog.DiscardHandler)}}, f.store, commits)
+	f.must(err)
+	committer, workers := f.queue.Shared()
+	f.Tasks = tasks.New(tasks.Config{Store: f.store, Commit: committer, Workers: workers, OnPause: f.queue.FollowPauses, Max: 1 << 20, Now: time.Now})
+	var running sync.WaitGroup
+	running.Go(func() { _ = f.store.Run(t.Context()) })
+	running.Go(func() { _ = f.Run(t.Context()) })
+	t.Cleanup(func() {
+		running.Wait()
+		f.close()
+	})
+	time.Sleep(time.Second)
+	return f
+}
+
+func TestStep_stalledWriterDoesNotCountAgainstALease(t *testing.T) {
+	for name, c := range map[string]struct {
+		commit  time.Duration
+		commits int
+		want    jobs.Phase
+	}{
+		"one stall":            {15 * time.Second, 1, jobs.Leased},
+		"every commit is slow": {1500 * time.Millisecond, 10, jobs.Ready},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var delay atomic.Int64
+				f := startSlow(t, &delay)
+				expect := func(want jobs.Phase) {
+					t.Helper()
+					if task, _, err := f.store.Task(t.Context(), jobs.ID{1}); err != nil || task.Phase != want {
+						t.Fatalf("got phase %d (%v), want %d", task.Phase, err, want)
+					}
+				}
+				_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Retries: 5, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
+				f.must(err)
+				f.ask("w", period)
+				delay.Store(int64(c.commit))
+				for i := range c.commits {
+					f.submit(byte(2+i), "", "other")
+				}
+				delay.Store(0)
+				time.Sleep(period / 2)
+				expect(c.want)
+				time.Sleep(period)
+				expect(jobs.Ready)
+			})
+		})
+	}
+}
