@@ -44,7 +44,7 @@ func (e *ReportError) Unwrap() error { return e.Err }
 //
 // If the node has no room for the output, Drive calls onNoRoom with the refusal, keeps the lease
 // and sends the output again, and fails the job after jobs.MaxOutputWait. If onNoRoom is nil, Drive
-// returns the refusal at once.
+// returns the refusal at once. Other reports and temporary refusals are treated alike.
 //
 // Drive returns nil if the job is complete. Otherwise Drive returns the error of attempt, ErrLeaseLost,
 // jobs.ErrOutputWait, the cause of ctx, or a *ReportError. The caller closes the result.
@@ -81,15 +81,21 @@ func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Res
 			return &ReportError{refused}
 		}
 	}
+	var report func() error
 	switch {
 	case errors.Is(context.Cause(leased), ErrLeaseLost):
 		return ErrLeaseLost
 	case ctx.Err() != nil:
 		return errors.Join(context.Cause(ctx), lease.Release(ctx))
 	case errors.Is(err, ErrRelease):
-		refused = lease.Release(ctx)
+		report = func() error { return lease.Release(ctx) }
 	default:
-		refused = lease.Fail(ctx, result, err)
+		report = func() error { return lease.Fail(ctx, result, err) }
+	}
+	if onNoRoom == nil {
+		refused = report()
+	} else {
+		refused = client.SendReport(leased, report)
 	}
 	if refused != nil {
 		return &ReportError{errors.Join(err, refused)}

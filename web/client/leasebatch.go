@@ -74,6 +74,9 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 		if errors.Is(err, ErrUnreachable) || ctx.Err() != nil {
 			return
 		}
+		if IsTemporary(err) { // a request per lease would only add to the trouble
+			continue
+		}
 		for _, l := range batch {
 			// An earlier release lacks the route. A single renewal also tries the other node.
 			if err != nil || slices.Contains(out.Refused, l.l.ticket) {

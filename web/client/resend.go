@@ -10,39 +10,58 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
-// maxResendDelay bounds the time between two uploads of a refused output.
+// maxResendDelay bounds the time between two attempts to send a refused report.
 const maxResendDelay = 4 * time.Second
 
-// SendOutput calls send, and retries while the nodes have no space for the output. The caller must
-// keep renewing the lease. onRefusal, unless nil, is called with each such error. After
-// jobs.MaxOutputWait the error wraps jobs.ErrOutputWait, and the caller should fail the job.
-// If ctx ends between retries, SendOutput returns the context's cause.
+// IsTemporary reports whether the nodes refused a request for now: they are full, busy or stopping,
+// or the caller is over a limit. The same request may succeed later.
+func IsTemporary(err error) bool {
+	code := jobs.CodeOf(err)
+	return jobs.IsNoRoom(err) || code == jobs.CodeBusy || code == jobs.CodeStopping
+}
+
+// SendOutput is SendReport for a job's output. onRefusal, unless nil, is called whenever the nodes have
+// no space for the output. If that lasts for jobs.MaxOutputWait, the error wraps jobs.ErrOutputWait, and
+// the caller should fail the job.
 func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) error {
-	err := send()
-	if !jobs.IsNoRoom(err) {
-		return err
-	}
-	start, refusal := time.Now(), err
-	for delay := time.Second / 2; ; delay = min(2*delay, maxResendDelay) {
-		if onRefusal != nil {
+	err := resend(ctx, send, func(refusal error) {
+		if onRefusal != nil && jobs.IsNoRoom(refusal) {
 			onRefusal(refusal)
 		}
+	})
+	if jobs.IsNoRoom(err) {
+		return fmt.Errorf("%w: %w", jobs.ErrOutputWait, err)
+	}
+	return err
+}
+
+// SendReport calls send, and retries for up to jobs.MaxOutputWait while the refusal is temporary. The
+// caller must keep renewing the lease. If ctx ends between retries, SendReport returns the context's cause.
+func SendReport(ctx context.Context, send func() error) error {
+	return resend(ctx, send, func(error) {})
+}
+
+func resend(ctx context.Context, send func() error, onRefusal func(error)) error {
+	refusal := send()
+	if !IsTemporary(refusal) {
+		return refusal
+	}
+	start := time.Now()
+	for delay := time.Second / 2; time.Since(start) < jobs.MaxOutputWait; delay = min(2*delay, maxResendDelay) {
+		onRefusal(refusal)
 		if ctxtime.Sleep(ctx, delay) != nil {
 			return context.Cause(ctx)
 		}
-		err = send()
-		switch code := jobs.CodeOf(err); {
-		case jobs.IsNoRoom(err):
+		switch err := send(); {
+		case IsTemporary(err):
 			refusal = err
-		case errors.Is(err, ErrUnreachable), code == jobs.CodeUnavailable, code == jobs.CodeStopping, code == jobs.CodeBusy:
+		case errors.Is(err, ErrUnreachable), jobs.CodeOf(err) == jobs.CodeUnavailable:
 			// The node may be restarting with a higher limit.
 		default:
 			return err
 		}
-		if time.Since(start) >= jobs.MaxOutputWait {
-			return fmt.Errorf("%w: %w", jobs.ErrOutputWait, refusal)
-		}
 	}
+	return refusal
 }
 
 // Final returns an error with the text of err that also wraps ErrFinal, so that the job is not retried.
@@ -55,8 +74,11 @@ func (f finalError) Unwrap() []error { return []error{f.error, ErrFinal} }
 // deliver sends a job's output, and fails the job if the nodes will never accept the output.
 // leased ends with ctx, or when the lease is lost.
 func (l *lease) deliver(ctx, leased context.Context, output *spool) error {
-	stderrErr := l.sendStderr(ctx, output.stderr)
-	err := SendOutput(leased, func() error { return l.complete(ctx, output.open) }, nil)
+	var stderrErr error
+	err := SendOutput(leased, func() error {
+		stderrErr = l.sendStderr(ctx, output.stderr)
+		return l.complete(ctx, output.open)
+	}, nil)
 	switch {
 	case errors.Is(err, errLeaseLost):
 		return nil

@@ -179,7 +179,7 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken) {
 	if p.slots.acquire(leasing) {
 		err = p.runJob(running, leased, t)
 	} else {
-		err = p.release(running, t)
+		err = p.release(running, leased, t)
 	}
 	if err != nil {
 		p.options.Log.Warn("cannot report a job", "kind", p.kind, "job", t.ID, "err", err)
@@ -192,7 +192,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken) error {
 	if _, _, err := t.OpenInput(leased); err != nil { // the job is not at fault
 		_ = ctxtime.Sleep(leased, time.Second) // or it would come back at once
 		p.slots.free(time.Since(start))
-		return errors.Join(err, p.release(running, t))
+		return errors.Join(err, p.release(running, leased, t))
 	}
 	output, err := p.attempt(leased, t)
 	elapsed := time.Since(start)
@@ -212,13 +212,14 @@ func (p *pool) runJob(running, leased context.Context, t *Taken) error {
 	case errors.Is(context.Cause(leased), errLeaseLost):
 		return nil
 	case running.Err() != nil, errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
-		return p.release(running, t)
+		return p.release(running, leased, t)
 	}
 	r := OwnReport{Lease: t.Lease, Err: err}
 	if f, ok := errors.AsType[*Failed](err); ok {
 		r.Stderr = f.Stderr
 	}
-	return p.report(r, func() error { return t.Lease.Fail(running, err) })
+	fail := func() error { return t.Lease.Fail(running, err) }
+	return p.report(r, func() error { return SendReport(leased, fail) })
 }
 
 // attempt calls the handler within the job's timeout.
@@ -240,8 +241,9 @@ func (p *pool) attempt(ctx context.Context, t *Taken) (output *spool, err error)
 	return output, err
 }
 
-func (p *pool) release(ctx context.Context, t *Taken) error {
-	return p.report(OwnReport{Lease: t.Lease, IsReleased: true}, func() error { return t.Lease.HandBack(ctx) })
+func (p *pool) release(running, leased context.Context, t *Taken) error {
+	release := func() error { return t.Lease.HandBack(running) }
+	return p.report(OwnReport{Lease: t.Lease, IsReleased: true}, func() error { return SendReport(leased, release) })
 }
 
 // report sends r in a batch. If r is refused, sendAlone tries again by a route that fails over to

@@ -358,9 +358,9 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	case errors.Is(context.Cause(leaseCtx), errLeaseLost): // do failed because the lease was lost
 		return true, nil
 	case errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
-		return true, errors.Join(err, l.release(ctx))
+		return true, errors.Join(err, SendReport(leaseCtx, func() error { return l.release(ctx) }))
 	}
-	return true, l.fail(ctx, err)
+	return true, SendReport(leaseCtx, func() error { return l.fail(ctx, err) })
 }
 
 // Taken is a leased job and its input. The caller renews and ends the lease, and calls Close.

@@ -33,6 +33,8 @@ const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 
 const MAX_LEASES = 256; // per request
 const MAX_RENEWALS = 1000;
+const MAX_OUTPUT_WAIT = 600; // how long an output is sent again to nodes that have no room
+const RESEND_DELAY = 2;
 const MAX_REPORTS = 128;
 const MAX_INLINE_OUTPUT = 64 << 10;
 const LARGE_BODY = 1 << 20;
@@ -643,11 +645,11 @@ class Worker {
    * @param {unknown} error
    * @param {string} action
    */
-  async #pauseAfter(error, action) {
+  async #pauseAfter(error, action, delay = 1) {
     if (!(error instanceof WorkmanagerError)) throw error;
     if (!(error instanceof Unavailable) && error.status < 500) throw error;
     this.#transport.warn(`cannot ${action}, retrying: ${error.message}`);
-    await this.#pause(1);
+    await this.#pause(delay);
   }
 
   /**
@@ -772,13 +774,33 @@ class Worker {
       return;
     }
     try {
-      const headers = { "Content-Type": type };
-      await this.#request("PUT", `/v1/leases/${lease.ticket}`, { body, headers, retryFor: Infinity });
+      await this.#upload(lease, body, type);
       this.#held.delete(lease.ticket);
     } catch (error) {
       if (!(error instanceof WorkmanagerError)) throw error;
       this.#transport.warn(`job ${lease.job.id}: the output was rejected: ${error.message}`);
       this.#report(lease, { error: `the output was rejected: ${error.message}` });
+    }
+  }
+
+  /**
+   * Sends a large output, and sends it again while the nodes have no room.
+   * @param {Lease} lease
+   * @param {Buffer} body
+   * @param {string} type
+   */
+  async #upload(lease, body, type) {
+    const headers = { "Content-Type": type };
+    const deadline = now() + MAX_OUTPUT_WAIT;
+    for (;;) {
+      try {
+        await this.#request("PUT", `/v1/leases/${lease.ticket}`, { body, headers, retryFor: Infinity });
+        return;
+      } catch (error) {
+        const isFull = error instanceof WorkmanagerError && error.status === 507;
+        if (!isFull || now() > deadline || this.#state === "closed") throw error;
+        await this.#pauseAfter(error, "upload an output", RESEND_DELAY);
+      }
     }
   }
 
@@ -855,7 +877,7 @@ class Worker {
           for (const ticket of refused) await this.#checkRefusal(ticket);
         }
       } catch (error) {
-        await this.#pauseAfter(error, "renew leases");
+        await this.#pauseAfter(error, "renew leases", 0); // a pause could outlast a short lease
       }
     }
   }

@@ -57,6 +57,8 @@ _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
 
 _MAX_LEASES = 256  # per request
 _MAX_RENEWALS = 1000
+_MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have no room
+_RESEND_DELAY = 2.0
 _MAX_REPORTS = 128
 _MAX_INLINE_OUTPUT = 64 << 10
 _LARGE_BODY = 1 << 20
@@ -606,12 +608,12 @@ class _Worker:
         self._supervise(lambda: not leasing.is_alive(), _LEASE_POLL + 1)
         self._supervise(lambda: not self._held, 1 if self._error else _FINAL_REPORT_TIMEOUT)
 
-    def _pause_after(self, error: Error, action: str) -> None:
+    def _pause_after(self, error: Error, action: str, delay: float = 1) -> None:
         """Log an error and pause, or raise the error if retrying cannot help."""
         if not isinstance(error, Unavailable) and error.status < 500:
             raise error
         log.warning("cannot %s, retrying: %s", action, error)
-        self._closed.wait(1)
+        self._closed.wait(delay)
 
     def _lease_loop(self) -> None:
         path = "/v1/work/" + _segment(self._kind)
@@ -685,13 +687,25 @@ class _Worker:
             self._report(lease, output=_base64(output), type=media_type)
             return
         try:
-            headers = {"Content-Type": media_type}
-            self._client._request("PUT", f"/v1/leases/{lease.ticket}", None, output, headers, retry_for=math.inf)
+            self._upload(lease, output, media_type)
         except Error as error:
             log.warning("job %s: the output was rejected: %s", lease.job.id, error)
             self._report(lease, error=f"the output was rejected: {error}")
         else:
             self._forget(lease.ticket)
+
+    def _upload(self, lease: _Lease, output: bytes, media_type: str) -> None:
+        """Send a large output, and send it again while the nodes have no room."""
+        headers = {"Content-Type": media_type}
+        deadline = time.monotonic() + _MAX_OUTPUT_WAIT
+        while True:
+            try:
+                self._client._request("PUT", f"/v1/leases/{lease.ticket}", None, output, headers, retry_for=math.inf)
+                return
+            except Error as error:
+                if error.status != 507 or time.monotonic() > deadline or self._closed.is_set():
+                    raise
+                self._pause_after(error, "upload an output", _RESEND_DELAY)
 
     def _settle(self, lease: _Lease) -> bool:
         """Claim the right to decide the attempt's outcome. Only the first caller gets it."""
@@ -755,7 +769,7 @@ class _Worker:
                     for ticket in self._renew("/v1/renewals", body)["refused"]:
                         self._check_refusal(ticket)
             except Error as error:
-                self._pause_after(error, "renew leases")
+                self._pause_after(error, "renew leases", 0)  # a pause could outlast a short lease
 
     def _renew(self, path: str, body: bytes = b"") -> Any:
         # A frozen node must leave time to renew at the other.
