@@ -13,6 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"workmanager/jobs"
 	"workmanager/node/agent"
 	"workmanager/node/link"
 	"workmanager/node/run/output"
@@ -192,7 +193,11 @@ func (e *engine) upload(ctx context.Context, name string) (client.TaskFile, erro
 	if err != nil {
 		return f, err
 	}
-	content, err := e.queue.Upload(ctx, name)
+	var content jobs.Content
+	err = e.retryRefused(ctx, func() (err error) {
+		content, err = e.queue.Upload(ctx, name)
+		return err
+	})
 	f.Sum, f.Size = content.Sum, content.Size
 	return f, err
 }

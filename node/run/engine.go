@@ -74,6 +74,8 @@ type engine struct {
 
 	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice, withNotice, rerunNotice sync.Once
 
+	refusalNotice refusalNotice
+
 	storedBytes atomic.Int64 // see mayStore
 
 	inspected atomic.Int64 // failures on workers; see suggestWith

@@ -42,7 +42,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 		return result, err
 	}, e.onNoRoom(j))
 	j.waitFor("")
-	if _, isRefused := errors.AsType[*agent.ReportError](err); isRefused && !isRecoverable(err) && ctx.Err() == nil {
+	if _, isRefused := errors.AsType[*agent.ReportError](err); isRefused && !e.isRecoverable(err) && ctx.Err() == nil {
 		if jobs.CodeOf(err) != jobs.CodeTooLarge {
 			_ = lease.Release(ctx) // otherwise the lease expires
 			return 0, e.classifyRefusal(ctx, err)
@@ -58,7 +58,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 		return 0, err
 	case errors.Is(err, ErrJobCancelled):
 		return 0, ErrJobCancelled
-	case failure == nil || isRecoverable(err):
+	case failure == nil || e.isRecoverable(err):
 		return 0, err
 	case !e.mayRetry(j, j.failures, failure):
 		return 0, failure
@@ -81,7 +81,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 // onNoRoom returns the callback for an output refused by a full node. The callback is nil for the node
 // that "run" starts on this machine: only the user can free the disk, so the run stops.
 func (e *engine) onNoRoom(j *job) func(error) {
-	if isPrivateNode := e.Node == "" || e.Inbox != ""; isPrivateNode {
+	if e.hasPrivateNode() {
 		return nil
 	}
 	return func(refusal error) {

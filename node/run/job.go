@@ -44,6 +44,7 @@ type job struct {
 	failures        int            // failed attempts on this machine
 	seenTries       int            // attempts by workers already reported to the user
 	resubmits       int            // after recoverable errors
+	refusals        int            // temporary refusals by the node
 	fetchErrors     int            // downloads without an output
 	notBefore       time.Time      // until then the job is left to workers
 	arriving        time.Time      // since when the node has been waiting for a blob from its peer

@@ -111,14 +111,15 @@ func (e *engine) release(j *job) {
 // isRecoverable reports whether submitting the job again may help. The only copy of a job or blob
 // may have been on a lost disk; the run can recreate both, and the idempotency key prevents
 // duplicates.
-func isRecoverable(err error) bool {
-	if e, ok := errors.AsType[*jobs.Error](err); ok {
-		switch e.Code {
-		case jobs.CodeNotFound, jobs.CodeNotCompleted, jobs.CodeNotUploaded:
-			return true
-		case jobs.CodeUnavailable:
-			return e.RetryAfter < client.MaxRetryAfter // otherwise an operator has to act
-		}
+func (e *engine) isRecoverable(err error) bool {
+	switch jobs.CodeOf(err) {
+	case jobs.CodeNotFound, jobs.CodeNotCompleted, jobs.CodeNotUploaded:
+		return true
+	case jobs.CodeUnavailable:
+		return isUnavailable(err)
+	}
+	if e.shouldWait(err) {
+		return true
 	}
 	return errors.Is(err, agent.ErrLeaseLost) || errors.Is(err, errInputLost) || errors.Is(err, client.ErrOtherOutput) || errors.Is(err, client.ErrDamaged)
 }
@@ -128,10 +129,18 @@ func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if !isRecoverable(err) {
+	if !e.isRecoverable(err) {
 		return err
 	}
 	e.startOrder.pass(j.N)
+	if e.shouldWait(err) {
+		j.refusals++
+		j.waitFor("The node refuses requests for now: " + err.Error() + ".")
+		if err = e.waitAfterRefusal(ctx, j.refusals, err); err != nil && ctx.Err() == nil {
+			return e.abort(err)
+		}
+		return err
+	}
 	if j.resubmits++; j.resubmits > maxResubmits {
 		return e.abort(fmt.Errorf("%s was submitted %d times: %w", j.name, maxResubmits, err))
 	}
@@ -188,7 +197,7 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 // classifyRefusal ends the run if the node's refusal of one job applies to all jobs.
 func (e *engine) classifyRefusal(ctx context.Context, err error) error {
 	_, isFileError := errors.AsType[*fs.PathError](err)
-	if code := jobs.CodeOf(err); isFileError || isRecoverable(err) || code == jobs.CodeTooLarge || code == jobs.CodeInvalid || ctx.Err() != nil {
+	if code := jobs.CodeOf(err); isFileError || e.isRecoverable(err) || code == jobs.CodeTooLarge || code == jobs.CodeInvalid || ctx.Err() != nil {
 		return err
 	}
 	return e.abort(err)
@@ -355,7 +364,7 @@ func (e *engine) remoteFailure(ctx context.Context, j *job) error {
 		return j.failure
 	}
 	stderr, err := e.queue.Stderr(ctx, j.status.ID)
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil || e.shouldWait(err) {
 		return err
 	}
 	e.log(j, stderr)

@@ -85,8 +85,13 @@ func (e *engine) findRun(ctx context.Context) string {
 		if inv := r.Invocation; !isCandidate && (inv == nil || inv.Node == "" || inv.Family != e.runIDAt("")) {
 			continue
 		}
-		page, _, err := e.Client.Find(ctx, client.Search{JobFilter: api.JobFilter{Run: e.runTag(e.runName(r.Name))}, Limit: 1})
-		if err == nil && len(page.Jobs) > 0 {
+		hasJobs := false
+		err := e.retryRefused(ctx, func() error {
+			page, _, err := e.Client.Find(ctx, client.Search{JobFilter: api.JobFilter{Run: e.runTag(e.runName(r.Name))}, Limit: 1})
+			hasJobs = len(page.Jobs) > 0
+			return err
+		})
+		if err == nil && hasJobs {
 			return r.ID
 		}
 	}
@@ -388,7 +393,11 @@ func (e *engine) purge(ctx context.Context, wholeRun bool) {
 		}
 	}
 	for _, r := range requests {
-		if _, err := e.Client.Act(ctx, r, nil); err != nil {
+		err := e.retryRefused(ctx, func() error {
+			_, err := e.Client.Act(ctx, r, nil)
+			return err
+		})
+		if err != nil {
 			e.summary.Warnings = append(e.summary.Warnings, fmt.Sprintf(
 				"the values of --env are still at the node (%v); erase them with: workmanager job cancel --purge --run %s", err, template.Quote(e.tag)))
 			return

@@ -149,6 +149,7 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 	}
 	e := newEngine(p)
 	defer e.closeJournal()
+	ctx = client.WithRefusalHook(ctx, e.noteRefusal)
 	if err := e.openJournal(ctx); err != nil {
 		return Summary{}, err
 	}

@@ -197,6 +197,9 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 		again, _ := retryablehttp.DefaultRetryPolicy(ctx, nil, err)
 		return again || !t.roundOver(), nil
 	}
+	if isLastNode := (t.failed+1)%len(t.bases) == 0; isLastNode {
+		callRefusalHook(ctx, resp)
+	}
 	switch resp.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		t.failed++
