@@ -39,7 +39,7 @@ func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) 
 	if err != nil {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		q.hadOutage = q.hadOutage || ctx.Err() == nil // a worker that disconnects is no outage
+		q.hadOutage = q.hadOutage || ctx.Err() == nil // not if the worker has disconnected
 		for _, i := range r.indexes {
 			q.table.NotSaved(batch[i].LeaseRef)
 		}

@@ -50,7 +50,7 @@ func (e *engine) shouldWait(err error) bool {
 	return client.IsTemporary(err)
 }
 
-// noteRefusal tells the user why the run waits.
+// noteRefusal reports why the run waits.
 func (e *engine) noteRefusal(err error) {
 	if !e.hasPrivateNode() && e.refusalNotice.isDue() {
 		e.Observer.Notice("waiting for the node: " + err.Error())

@@ -26,7 +26,7 @@ func callRefusalHook(ctx context.Context, resp *http.Response) {
 	default:
 		return
 	}
-	problem, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes)) // the status says enough
+	problem, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes)) // the status is enough
 	_ = resp.Body.Close()
 	resp.Body = io.NopCloser(bytes.NewReader(problem))
 	hook(refusal(resp))
