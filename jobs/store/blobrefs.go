@@ -320,5 +320,8 @@ func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	if _, err := s.files.Sweep(); err != nil {
 		return err
 	}
-	return s.findMissingBlobs(ctx)
+	if err := s.findMissingBlobs(ctx); err != nil {
+		return err
+	}
+	return s.findRestoredLosses(ctx)
 }

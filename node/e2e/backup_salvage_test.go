@@ -12,7 +12,7 @@ import (
 
 func TestRestore_skippedBlobsAreFetchedFromThePeer(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, "--workers", "0", "--compare-interval", "1s")
+	p := newPair(t, "--workers", "0")
 	outputs := map[string]string{}
 	for _, output := range []string{"a small output", fileSized("large")} {
 		id := p.a.submitBoth("input")
@@ -53,13 +53,6 @@ func TestRestore_skippedBlobsAreFetchedFromThePeer(t *testing.T) {
 	}
 
 	p.a.up()
-	poll(t, syncTimeout, "node a has found the three losses", func() string {
-		log := p.a.log.String()
-		if strings.Count(log, `msg="an input or output`) < 3 {
-			return log
-		}
-		return ""
-	})
 	p.awaitRedundant()
 	p.b.kill()
 	for id, output := range outputs {

@@ -252,8 +252,6 @@ func checkSalvaged(t *testing.T, dir string, lost []string) {
 	t.Helper()
 	s := openStore(t, dir)
 	defer s.Close()
-	_, err := s.VerifyBlobs(t.Context(), jobs.Value{}, 1<<30)
-	check(t, err)
 	for _, b := range sampleBlobs {
 		isListed := slices.Contains(lost, b.loss("is damaged")) || slices.Contains(lost, b.loss("is missing"))
 		if isReadable(t, s, b) == isListed {

@@ -2,9 +2,11 @@ package backup
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -133,6 +135,11 @@ func restore(ctx context.Context, file, dir string, mode restoreMode) (Report, e
 	if report.IsDamaged && mode != skipDamaged {
 		return Report{}, &DamagedBlobsError{file, report.Lost}
 	}
+	if len(report.Lost) > 0 {
+		if err := markLosses(ctx, path); err != nil {
+			return Report{}, fmt.Errorf("restore: %w", err)
+		}
+	}
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
@@ -146,6 +153,16 @@ func restore(ctx context.Context, file, dir string, mode restoreMode) (Report, e
 		}
 	}
 	return report, nil
+}
+
+// markLosses makes the node that opens a restored database look for lost blobs at once.
+func markLosses(ctx context.Context, path string) error {
+	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?_pragma=journal_mode(OFF)")
+	if err != nil {
+		return err
+	}
+	_, err = db.ExecContext(ctx, store.MarkRestoredLossesSQL)
+	return errors.Join(err, db.Close())
 }
 
 // checkEmpty returns an error if dir holds anything but the remains of an interrupted restore.
