@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -86,6 +87,25 @@ func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
 		t.Errorf("%d kinds are stored, %d cached and %d listed, want %d", stored, len(s.w.kinds), len(s.Kinds()), want)
 	}
 	s.want("", s.order("ann", "new", ""))
+}
+
+func TestOldestTaskOf_manyKindsGiveTheOldestReadyJob(t *testing.T) {
+	s := newQuotaStore(t)
+	leased := s.order("ann", "a", "") // the oldest tally, whose ready job is the newest
+	leased.Worker, leased.TTL = "w", time.Hour
+	s.want("", leased)
+	kinds := []string{"a"}
+	for i := 2 * fewKinds; i > 0; i-- {
+		kinds = append(kinds, fmt.Sprint("k", i))
+		s.want("", s.order("ann", fmt.Sprint("k", i), ""))
+	}
+	s.want("", s.order("ann", "a", ""))
+	want, err := s.OldestTask(t.Context(), kinds[1])
+	s.must(err)
+	slices.Sort(kinds)
+	if got, err := s.OldestTaskOf(t.Context(), kinds); err != nil || !got.Equal(want) {
+		t.Errorf("got %v (%v), want %v", got, err, want)
+	}
 }
 
 func TestTallies_clientAtTheLimitCannotBeginARun(t *testing.T) {

@@ -1,7 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -64,6 +66,38 @@ func (s *TaskTable) OpenByOwner(ctx context.Context) (map[string]map[string]int6
 		return err
 	})
 	return open, s.readError("count open program jobs", err)
+}
+
+const (
+	// fewKinds is the number of kinds up to which OldestTaskOf reads them all.
+	fewKinds = 16
+	beganSQL = `SELECT kind, min(began_at) FROM tallies WHERE rank = 0 GROUP BY kind`
+)
+
+// OldestTaskOf is OldestTask for several kinds. No job is older than its tally, so of many kinds only those
+// with the oldest tallies are read.
+func (s *TaskTable) OldestTaskOf(ctx context.Context, kinds []string) (oldest time.Time, err error) {
+	var began map[string]int64
+	if len(kinds) > fewKinds {
+		if began, err = countsByKey(ctx, s.query, beganSQL); err != nil {
+			return oldest, s.readError("read the oldest program job", err)
+		}
+		kinds = slices.SortedFunc(slices.Values(kinds), func(a, b string) int { return cmp.Compare(began[a], began[b]) })
+	}
+	for _, kind := range kinds {
+		if !oldest.IsZero() && began[kind] >= micros(oldest) {
+			break
+		}
+		at, err := s.OldestTask(ctx, kind)
+		switch {
+		case err != nil:
+			return time.Time{}, err
+		case at.IsZero():
+		case oldest.IsZero() || at.Before(oldest):
+			oldest = at
+		}
+	}
+	return oldest, nil
 }
 
 // EachLease calls f for each program job that is leased at either node.

@@ -284,15 +284,9 @@ func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
 	defer r.mu.Unlock()
 	c := &r.oldestTask
 	if st.Now.Sub(c.readAt).Abs() >= oldestInterval || !slices.Equal(kinds, c.kinds) {
-		var oldest time.Time
-		for _, kind := range kinds {
-			at, err := r.store.OldestTask(ctx, kind)
-			if err != nil {
-				return err
-			}
-			if oldest.IsZero() || !at.IsZero() && at.Before(oldest) {
-				oldest = at
-			}
+		oldest, err := r.store.OldestTaskOf(ctx, kinds)
+		if err != nil {
+			return err
 		}
 		*c = oldestTask{kinds: kinds, at: oldest, readAt: st.Now}
 	}
