@@ -2,11 +2,11 @@ package web
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"net"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,15 +22,14 @@ import (
 
 // Resources that are counted in places and released after use.
 const (
-	placeWait   = iota // a long poll, a stream, a watched job
-	placeBatch         // a batch under way: its buffers, and the file of its replies
-	placeReport        // reportPiece bytes of what a worker reports
+	placeWait  = iota // a long poll, a stream, a watched job
+	placeBatch        // a batch under way: its buffers, and the file of its replies
 	placeKinds
 )
 
-var placeNames = [placeKinds]string{"long polls and streams", "batches", "report chunks of 16 KiB"}
+var placeNames = [placeKinds]string{"long polls and streams", "batches"}
 
-// maxBatches bounds the batches under way: some 4 MiB of memory each.
+// maxBatches bounds the batches under way.
 const maxBatches = 256
 
 const (
@@ -68,6 +67,14 @@ type accountKey struct {
 	addr netip.Addr
 }
 
+// String returns the caller's name in errors.
+func (k accountKey) String() string {
+	if k.addr.IsValid() {
+		return "address " + k.addr.String()
+	}
+	return k.role.Name() + " " + strconv.Quote(jobs.Clip(k.name))
+}
+
 // accounts has the accounts of recent callers. It is safe for concurrent use.
 type accounts struct {
 	limits jobs.Limits
@@ -97,14 +104,9 @@ func (t *accounts) get(key accountKey, now time.Time) *account {
 	a := t.of[key]
 	if a == nil {
 		t.makeRoom(now)
-		a = &account{requests: perSecond(t.limits.Rate, 1), bytes: perSecond(t.limits.RateBytes, leastBurst)}
-		if key.addr.IsValid() {
-			a.who = "address " + key.addr.String()
-			if t.limits.Tries > 0 {
-				a.unknownTokens = rate.NewLimiter(rate.Limit(float64(t.limits.Tries)/60), t.limits.Tries)
-			}
-		} else {
-			a.who = fmt.Sprintf("%s %q", key.role.Name(), jobs.Clip(key.name))
+		a = &account{who: key.String(), requests: perSecond(t.limits.Rate, 1), bytes: perSecond(t.limits.RateBytes, leastBurst)}
+		if key.addr.IsValid() && t.limits.Tries > 0 {
+			a.unknownTokens = rate.NewLimiter(rate.Limit(float64(t.limits.Tries)/60), t.limits.Tries)
 		}
 		t.of[key] = a
 	}
@@ -248,11 +250,8 @@ func (a *admission) Charge(n int) (wait time.Duration) {
 // returns a function that releases them.
 func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err error) {
 	most := int64(s.cfg.Limits.Waiters)
-	switch kind {
-	case placeBatch:
+	if kind == placeBatch {
 		most = min(most, maxBatches)
-	case placeReport:
-		most = maxReportPieces
 	}
 	a := admissionOf(ctx)
 	if a == nil {

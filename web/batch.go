@@ -26,12 +26,23 @@ const (
 	spoolPiece    = 32 << 10        // bytes of one write
 )
 
+// The memory of a batch.
+const (
+	// batchBytes is charged while a batch is open, for its read buffer and its replies.
+	batchBytes = batchRead + spoolMemory/2
+	// maxGroupBytes bounds the estimated memory of a group, apart from its last line.
+	maxGroupBytes = 4 << 20
+	hashLineBytes = 512 // the job, its outcome and its reply
+)
+
 // group is some consecutive lines of a batch.
 type group struct {
 	lines  []groupLine
 	jobs   []jobs.Job
 	orders []jobs.Order // program jobs
 	keyed  bool         // a line has a key of its own, which another line may have too
+	bytes  int64        // estimated memory
+	claims []*claim     // of bytes, once the group is queued
 }
 
 // groupLine is one line: a job of the group, or an error.
@@ -63,6 +74,8 @@ type batchRun struct {
 	worker     string // that gets the program jobs at once, for ttl unless that is 0
 	ttl        time.Duration
 	spool      *spool
+	memory     *allowance
+	lineMemory *allowance // of a line that is longer than batchRead
 
 	mu      sync.Mutex // guards the rest
 	change  sync.Cond
@@ -96,6 +109,12 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 		}
 		defer release()
 	}
+	b.memory, b.lineMemory = s.allowanceOf(w, r), s.newAllowance(r)
+	defer b.lineMemory.release()
+	var err error
+	if b.memory.stream, err = b.memory.acquire(r.Context(), poolStreams, batchBytes); err != nil {
+		return err
+	}
 	b.body = s.uploads.OpenLines(b.rc, r, batchIdle, admissionOf(r.Context()))
 	defer b.body.Close()
 
@@ -124,6 +143,7 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 	stages.Wait()
 	if b.open != nil { // no stage took the group
 		b.open.release()
+		releaseClaims(b.open.claims)
 	}
 	b.spool.close()
 	if sent != nil {
@@ -227,7 +247,7 @@ func (b *batchRun) parse() {
 				b.parseLine(g, &reader, line, text)
 			}
 			skipping = false
-			if len(g.lines) >= batchGroup {
+			if len(g.lines) >= batchGroup || g.bytes >= maxGroupBytes {
 				if !b.queueGroup(g) {
 					return
 				}
@@ -260,13 +280,57 @@ func (b *batchRun) parse() {
 				end = copy(buf, buf[start:end])
 				start = 0
 			} else {
-				buf = append(buf, make([]byte, len(buf))...)
+				if buf, last = b.growLineBuffer(buf); last != nil {
+					return
+				}
 			}
+		}
+		if len(buf) > batchRead && end-start < batchRead { // the long line has ended
+			end = copy(mem[:], buf[start:end])
+			buf, start = mem[:], 0
+			reader.out = nil
+			b.lineMemory.release()
 		}
 		if !b.queueGroup(g) {
 			return
 		}
 		g = groups.Get().(*group)
+	}
+}
+
+// growLineBuffer returns a copy of buf of twice the size. A long line is charged once, as if it were the longest.
+func (b *batchRun) growLineBuffer(buf []byte) ([]byte, error) {
+	if len(buf) == batchRead {
+		longest := int64(min(b.s.cfg.Limits.BatchLineBytes, maxClaim))
+		c, err := b.awaitMemory(b.lineMemory, poolLargeBodies, 3*longest) // the buffer and the decoded data
+		if err != nil {
+			return nil, err
+		}
+		b.lineMemory.body = c
+		b.lineMemory.watchBody(b.body)
+	}
+	return append(buf, make([]byte, len(buf))...), nil
+}
+
+// awaitMemory waits for memory for as long as the batch lasts. A batch is slowed down, not rejected.
+func (b *batchRun) awaitMemory(a *allowance, from pool, bytes int64) (*claim, error) {
+	if bytes <= freeBytes {
+		return nil, nil
+	}
+	for {
+		c := &claim{owner: a, pool: from, bytes: min(bytes, maxClaim)}
+		if err := b.s.budget.acquire(b.ctx, c); err == nil {
+			return c, nil
+		}
+		if err := b.ctx.Err(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func releaseClaims(claims []*claim) {
+	for _, c := range claims {
+		c.release()
 	}
 }
 
@@ -289,6 +353,14 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 		return
 	}
 	l, err := reader.read(text)
+	switch {
+	case err != nil:
+		g.bytes += lineItemBytes + decodedFactor*int64(len(err.Error()))
+	case l.isProgram:
+		g.bytes += 2*lineItemBytes + decodedFactor*int64(min(len(text), maxMember))
+	default:
+		g.bytes += hashLineBytes
+	}
 	if err == nil {
 		g.keyed = g.keyed || l.key != ""
 		if l.key == "" && b.key != "" {
@@ -327,18 +399,28 @@ func (b *batchRun) queueGroup(g *group) bool {
 		groups.Put(g)
 		return true
 	}
+	c, err := b.awaitMemory(b.memory, poolLargeWork, g.bytes)
+	if err != nil {
+		b.abort()
+	}
+	if c != nil {
+		g.claims = append(g.claims, c)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for {
 		switch {
 		case b.aborted:
 			g.release()
+			releaseClaims(g.claims)
 			return false
 		case b.open == nil:
 			b.open = g
 			b.change.Broadcast()
 			return true
-		case len(b.open.lines)+len(g.lines) <= batchGroup:
+		case len(b.open.lines)+len(g.lines) <= batchGroup && b.open.bytes+g.bytes <= maxGroupBytes:
+			b.open.bytes += g.bytes
+			b.open.claims = append(b.open.claims, g.claims...)
 			b.open.lines = append(b.open.lines, g.lines...)
 			b.open.jobs = append(b.open.jobs, g.jobs...)
 			b.open.orders = append(b.open.orders, g.orders...)
@@ -355,6 +437,7 @@ func (g *group) reset() {
 	clear(g.lines) // errors are not kept alive
 	clear(g.orders)
 	g.lines, g.jobs, g.orders, g.keyed = g.lines[:0], g.jobs[:0], g.orders[:0], false
+	g.bytes, g.claims = 0, nil
 }
 
 // release gives up the inputs of its orders.
@@ -407,6 +490,7 @@ func (b *batchRun) submit() {
 
 // commit makes a group durable and appends its replies.
 func (b *batchRun) commit(g *group, out []byte) []byte {
+	defer releaseClaims(g.claims)
 	outcomes, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.cfg.Queue.Enqueue(b.ctx, g.jobs, b.ack) })
 	ordered, orderErr := b.outcomes(len(g.orders), func() ([]jobs.Outcome, error) { return b.s.cfg.Tasks.Submit(b.ctx, slices.Clone(g.orders), b.ack) }) // release changes g.orders
 	g.release()
@@ -417,9 +501,9 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 		}
 		switch {
 		case l.err != nil:
-			out = b.s.appendError(out, l.line, l.err)
+			out = b.s.appendError(b.ctx, out, l.line, l.err)
 		case failed != nil:
-			out = b.s.appendError(out, l.line, failed)
+			out = b.s.appendError(b.ctx, out, l.line, failed)
 		default:
 			o := &(*of)[0]
 			*of = (*of)[1:]
@@ -430,7 +514,7 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 			case written != nil && written.Written:
 				out = b.s.appendWritten(out, l.line, o)
 			default:
-				out = b.s.appendError(out, l.line, o.Err)
+				out = b.s.appendError(b.ctx, out, l.line, o.Err)
 			}
 		}
 	}
@@ -447,6 +531,7 @@ func (b *batchRun) outcomes(n int, submit func() ([]jobs.Outcome, error)) ([]job
 		return nil, nil
 	}
 	found, err := submit()
+	err = b.s.excuseDisconnect(b.ctx, err)
 	if err == nil && len(found) != n {
 		err = fmt.Errorf("%d outcomes for %d jobs", len(found), n)
 	}

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha512"
 	"errors"
 	"strconv"
@@ -198,7 +199,8 @@ func appendReply(b []byte, line int64, out *jobs.Outcome) []byte {
 	return append(b, "\"}\n"...)
 }
 
-func (s *Server) appendError(b []byte, line int64, err error) []byte {
+func (s *Server) appendError(ctx context.Context, b []byte, line int64, err error) []byte {
+	err = s.excuseDisconnect(ctx, err)
 	p, _ := problem(err)
 	if _, told := errors.AsType[*jobs.Error](err); !told {
 		s.log.Error("a line of a batch failed", "line", line, "err", err)

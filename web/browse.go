@@ -115,6 +115,9 @@ func groupHandler[List any](s *Server, of func(Browser, context.Context, jobs.Fi
 		if s.cfg.Browser == nil {
 			return none, errNoBrowser
 		}
+		if err := reserve(ctx, req.limit, groupItemBytes); err != nil {
+			return none, err
+		}
 		return of(s.cfg.Browser, ctx, req.filter, req.limit)
 	}
 }

@@ -90,17 +90,20 @@ func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request, tasks Tasks)
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
-	serveFile(w, r, &f)
-	return nil
+	return s.serveFile(w, r, &f)
 }
 
 // serveFile writes a blob, or the requested range.
-func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
+func (s *Server) serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) error {
+	if err := s.reserveDownload(w, r, f.Size); err != nil {
+		return err
+	}
 	setFileHeaders(w.Header(), f)
 	if !oneRange(r.Header.Values("Range"), f.Size) {
 		r.Header.Del("Range") // servers may ignore Range
 	}
 	http.ServeContent(&deadlineWriter{ResponseWriter: w, rc: controller(w)}, r, "", time.Time{}, f.Body)
+	return nil
 }
 
 // holdFiles pins a job's attached files, which the submitter has uploaded and names by hash.

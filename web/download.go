@@ -133,8 +133,7 @@ func (s *Server) jobFile(name string, open func(Tasks, context.Context, jobs.ID)
 			return err
 		}
 		defer f.Body.Close() //nolint:errcheck // read-only
-		serveFile(w, r, &f)
-		return nil
+		return s.serveFile(w, r, &f)
 	})
 }
 

@@ -88,9 +88,7 @@ func problem(err error) (api.Problem, time.Duration) {
 // fail answers err. It is the only place that writes an error.
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h := w.Header()
-	if r.Context().Err() != nil && errors.Is(err, context.Canceled) {
-		err = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected") // never received
-	}
+	err = s.excuseDisconnect(r.Context(), err)
 	h.Del(api.HeaderWarning) // the warning describes an accepted job
 	p, retry := problem(err)
 	s.failed.count(jobs.Code(p.Code))
@@ -127,6 +125,22 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	shorten(w, r)
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(b) // a client that has gone is no error
+}
+
+// errDisconnected is never received.
+var errDisconnected = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected")
+
+// excuseDisconnect replaces an internal error if the client has disconnected. The database driver and the
+// file system report a cancelled context in many ways, which need not wrap context.Canceled.
+func (s *Server) excuseDisconnect(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() == nil {
+		return err
+	}
+	if jobs.CodeOf(err) != jobs.CodeInternal && !errors.Is(err, context.Canceled) {
+		return err
+	}
+	s.log.Debug("request abandoned by the client", "err", err)
+	return errDisconnected
 }
 
 // shorten gives the rest of an unread body little time. net/http reads some of

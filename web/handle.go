@@ -12,7 +12,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/upload"
-	"workmanager/web/wire"
 )
 
 // handler answers one request itself, or returns the error to answer.
@@ -94,16 +93,14 @@ func (s *Server) text(w http.ResponseWriter, r *http.Request, max int64) ([]byte
 	} else if !f.JSON() {
 		return nil, jobs.Errorf(jobs.CodeUnsupported, "the body must be JSON, with Content-Type: application/json")
 	}
-	b, err := s.openBody(w, r, max)
-	if err != nil {
-		return nil, err
-	}
-	defer b.Close()
-	return wire.ReadAll(b, r.ContentLength)
+	return s.readBody(w, r, max)
 }
 
 // unmarshal reads text that is one JSON object, and nothing else, into v.
 func unmarshal(text []byte, v any) error {
+	if err := checkItems("body", text, v); err != nil {
+		return err
+	}
 	var d *json.Decoder
 	err := decodeWhole(jobs.Text(text), func(text []byte) error {
 		d = json.NewDecoder(bytes.NewReader(text))
@@ -161,6 +158,9 @@ func (s *Server) reply(w http.ResponseWriter, r *http.Request, resp any) error {
 			return err
 		}
 	}
+	if err := s.holdResponse(w, r, body); err != nil {
+		return err
+	}
 	h := w.Header()
 	h["Content-Type"] = headerJSON
 	h["Cache-Control"] = headerNoStore
@@ -174,7 +174,7 @@ func (s *Server) reply(w http.ResponseWriter, r *http.Request, resp any) error {
 	}
 	shorten(w, r)
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a client that has gone is no error
+	s.send(w, r, body) // a client that has gone is no error
 	return nil
 }
 

@@ -37,6 +37,9 @@ func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunCont
 	return s.cfg.Browser.Heartbeat(ctx, v)
 }
 
+// endedPageBytes is the memory of a full api.EndedJobs, whose outputs and stderr take up to 6 MiB.
+const endedPageBytes = 16 << 20
+
 // endedJobs serves POST /v1/runs/ended, with which "workmanager run" follows many jobs at once.
 func (s *Server) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJobs, error) {
 	if s.cfg.Browser == nil {
@@ -48,6 +51,13 @@ func (s *Server) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJo
 		if ids[i], err = jobs.ParseID(text); err != nil {
 			return api.EndedJobs{}, jobs.Invalid("body", "ids", "value_error.uuid", "invalid job ID %q", jobs.Clip(text))
 		}
+	}
+	size := int64(endedPageBytes)
+	if len(ids) > 0 {
+		size = min(size, int64(len(ids))*(jobItemBytes+decodedFactor*(jobs.MaxStderrBytes+req.MaxOutputBytes)))
+	}
+	if err := reserve(ctx, 1, size); err != nil {
+		return api.EndedJobs{}, err
 	}
 	return s.cfg.Browser.Ended(ctx, req, ids)
 }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"slices"
 
@@ -51,12 +50,7 @@ func (s *Server) getLimit(_ http.ResponseWriter, r *http.Request, kind string) (
 
 func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
 	l := jobs.KindLimit{Kind: kind}
-	body, err := s.openBody(w, r, maxLimitBody)
-	if err != nil {
-		return l, err
-	}
-	defer body.Close()
-	text, err := io.ReadAll(body)
+	text, err := s.readBody(w, r, maxLimitBody)
 	if err != nil {
 		return l, err
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -27,6 +28,15 @@ func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks,
 	if err != nil {
 		return err
 	}
+	n, err := reserveLeases(s.allowanceOf(w, r), leases)
+	if err != nil {
+		return err
+	}
+	if n < len(leases) {
+		s.releaseLeases(r.Context(), leases[n:]...)
+		clear(leases[n:])
+		leases = leases[:n]
+	}
 	batch := api.LeaseBatch{Jobs: make([]api.BatchJob, len(leases))}
 	for i := range leases {
 		l, t := &leases[i], &leases[i].Task
@@ -42,14 +52,36 @@ func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks,
 	if r.Context().Err() != nil {
 		return nil
 	}
+	for i := range leases {
+		leases[i].Task = jobs.Task{} // only the tickets are needed while the worker reads
+	}
+	if err := s.holdResponse(w, r, body); err != nil {
+		return err
+	}
 	h := w.Header()
 	h["Content-Type"], h["Cache-Control"] = headerJSON, headerNoStore
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	out := &deadlineWriter{ResponseWriter: w, rc: controller(w)}
-	out.WriteHeader(http.StatusCreated)
-	_, err = out.Write(body)
-	delivered = err == nil && flushed(out.rc)
+	rc := controller(w)
+	_ = rc.SetWriteDeadline(time.Now().Add(replyTimeout)) // not supported in tests without a connection
+	w.WriteHeader(http.StatusCreated)
+	delivered = s.send(w, r, body) && flushed(rc)
 	return nil
+}
+
+// reserveLeases reserves the memory of a response, and returns how many of the leases fit. Without room
+// the worker gets fewer jobs at once, since leases would expire during a wait.
+func reserveLeases(a *allowance, leases []jobs.TaskLease) (int, error) {
+	for n := len(leases); ; n /= 2 {
+		var size int64
+		for i := range leases[:n] {
+			t := &leases[i].Task
+			size += lineItemBytes + decodedFactor*(int64(len(t.Action))+min(t.Input.Size, api.MaxInlineBytes))
+		}
+		err := a.tryReserve(size)
+		if err == nil || n == 1 {
+			return n, a.countRefusal(err)
+		}
+	}
 }
 
 // inlineInput returns a small input, or else nil. The worker learns of an error when it downloads the input.
@@ -87,8 +119,7 @@ func (s *Server) leasedInput(w http.ResponseWriter, r *http.Request, tasks Tasks
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
-	serveFile(w, r, &f)
-	return nil
+	return s.serveFile(w, r, &f)
 }
 
 const maxRenewalsBody = 128 << 10

@@ -28,6 +28,9 @@ const pageTopic = "jobs"
 
 // listJobs serves GET /v1/jobs.
 func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
+	if err := reserve(ctx, req.limit, jobItemBytes); err != nil {
+		return list, err
+	}
 	_, node, _ := strings.Cut(req.after, ".")
 	if node == "" || node == s.cfg.Node || s.cfg.Pair == nil || !s.cfg.Pair.Paired() {
 		return s.localPage(ctx, req)

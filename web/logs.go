@@ -26,7 +26,11 @@ func (s *Server) jobLogs(ctx context.Context, req logsRequest) (api.JobLogs, err
 	if s.cfg.Browser == nil {
 		return api.JobLogs{}, errNoBrowser
 	}
-	return s.cfg.Browser.Logs(ctx, req.id, req.after)
+	logs, err := s.cfg.Browser.Logs(ctx, req.id, req.after) // may wait for the log, so nothing is reserved yet
+	if err != nil {
+		return logs, err
+	}
+	return logs, reserve(ctx, len(logs.Stdout.Data)+len(logs.Stderr.Data), decodedFactor)
 }
 
 // uploadLog serves POST /v1/runs/logs, with which "workmanager run" sends the live log of a watched job.

@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"encoding/json"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -38,6 +39,27 @@ type members struct {
 	// still buffered. store is nil if all data stays in memory.
 	store    func() (bool, error)
 	storeErr error
+
+	// reserve is called once before members of more than freeMemberBytes in total are decoded; it may be nil.
+	reserve     func() error
+	reserveErr  error
+	memberBytes int
+}
+
+const (
+	freeMemberBytes = 2 << 10
+	// memberFactor relates the text of members such as args to the decoded values, which take at most maxMembersBytes.
+	memberFactor    = 8
+	maxMembersBytes = 4 << 20
+)
+
+// reserveMembers waits for the memory of a job's decoded members.
+func (s *Server) reserveMembers(w http.ResponseWriter, r *http.Request) error {
+	size := int64(maxMembersBytes)
+	if r.ContentLength >= 0 {
+		size = min(size, memberFactor*r.ContentLength)
+	}
+	return s.allowanceOf(w, r).reserveBody(r.Context(), size)
 }
 
 func newMembers(data *upload.Data) *members {
@@ -58,6 +80,14 @@ func (m *members) isKnown(name []byte) bool {
 
 // set decodes a member. If a member is repeated, the last value wins.
 func (m *members) set(name string, raw []byte) {
+	m.memberBytes += len(raw)
+	if m.memberBytes > freeMemberBytes && m.reserve != nil {
+		m.reserveErr = m.reserve()
+		m.reserve = nil
+	}
+	if m.reserveErr != nil {
+		return
+	}
 	m.found[name] = string(raw) != "null"
 	m.invalid[name] = m.decode(name, raw)
 }
@@ -105,6 +135,9 @@ func (m *members) decode(name string, raw []byte) error {
 	case "name":
 		return decodeMember(name, raw, &sub.Name, func(s string) error { return jobs.CheckName("body", s) })
 	case "args":
+		if err := checkItems(name, raw, &sub.Action.Args); err != nil {
+			return err
+		}
 		if sub.Action.Args = nil; json.Unmarshal(raw, &sub.Action.Args) != nil {
 			return jobs.Invalid("body", name, "type_error.list", `is not a list of strings; write an argument that is not UTF-8 as {"base64":"..."}`)
 		}

@@ -146,7 +146,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_waiting_requests{kind="batch"} 0`,
 	}
 	for _, reason := range []string{
-		"rate", "rate_bytes", "tries", "caller_places", "connections", "address_connections", "idle_closed",
+		"rate", "rate_bytes", "tries", "caller_places", "caller_memory", "connections", "address_connections", "idle_closed",
 		"busy", "disk_full", "stopping", "too_large", "too_slow", "unauthorized", "forbidden",
 	} {
 		want = append(want, `workmanager_limit_refusals_total{reason="`+reason+`"} 0`)

@@ -50,7 +50,8 @@ info:
     **Limits.** Requests and bytes per second, long polls, streams and connections are limited per token
     and per address. Open jobs are limited per client (the name of a token). Above a limit the response
     is 429 with `Retry-After`. A batch is one request; its lines count as bytes and as open jobs. The
-    operator sets the limits. They do not apply on loopback without keys.
+    operator sets the limits. They do not apply on loopback without keys. Every caller also has a fixed
+    share of the memory for bodies and responses; a request waits up to 5 seconds for it, and then gets 429.
 
     **Unknown parameters.** The routes below `/v1/kinds/{kind}/` and `GET /v1/ended` return 422 for an
     unknown query parameter, or for one that is given with two values. The other API routes ignore an
@@ -3114,8 +3115,8 @@ components:
     Limited:
       description: |
         The caller is over a limit: of requests or bytes per second, unknown tokens, or
-        concurrent long polls, streams or batches, for one token or one address; or of open
-        jobs, for one client at both nodes. `detail` names the limit and the caller. Nothing was
+        concurrent long polls, streams or batches, for one token or one address; of memory; or
+        of open jobs, for one client at both nodes. `detail` names the limit and the caller. Nothing was
         done; retry after Retry-After. Code `limited`. Any route may return it.
       headers:
         Retry-After: {$ref: '#/components/headers/RetryAfter'}

@@ -38,6 +38,12 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 		top = most
 		h.Set(api.HeaderTopLimit, strconv.FormatInt(most, 10))
 	}
+	memory := s.allowanceOf(w, r)
+	if top > 0 {
+		if err := memory.reserve(r.Context(), top*pulledItemBytes); err != nil {
+			return err
+		}
+	}
 	var out HandOut
 	var err error
 	switch {
@@ -49,7 +55,7 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 			setDurability(h, out.Durability)
 			written := false
 			defer func() { out.Settle(written) }() // after a panic too
-			written = writePulled(w, r, out.Results)
+			written = writePulled(w, r, memory, out.Results)
 			return nil
 		}
 	default:
@@ -58,12 +64,14 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writePulled(w, r, out.Results)
+	writePulled(w, r, memory, out.Results)
 	return nil
 }
 
 // writePulled writes the response and reports whether the client was still connected at the end.
-func writePulled(w http.ResponseWriter, r *http.Request, found []jobs.Result) bool {
+func writePulled(w http.ResponseWriter, r *http.Request, memory *allowance, found []jobs.Result) bool {
+	memory.work.resize(chunkBytes + int64(cap(found))*pulledItemBytes)
+	memory.watchResponse(controller(w))
 	h := w.Header()
 	h["Content-Type"] = headerJSON
 	h["Cache-Control"] = headerNoStore

@@ -26,7 +26,7 @@ func (s *Server) submitRaw(w http.ResponseWriter, r *http.Request, tasks Tasks) 
 	}
 	defer b.Close()
 	body := bufio.NewReader(b)
-	sub, err := readJobLine(body, &p.wrong)
+	sub, err := readJobLine(body, &p.wrong, func() error { return s.reserveMembers(w, r) })
 	if err != nil {
 		return err
 	}
@@ -44,9 +44,15 @@ func (s *Server) submitRaw(w http.ResponseWriter, r *http.Request, tasks Tasks) 
 }
 
 // readJobLine reads a program job without data from the first line of body. Invalid fields are added to wrong.
-func readJobLine(body *bufio.Reader, wrong *problems) (sub submission, err error) {
+// reserve is called once if the line is longer than the buffer of body.
+func readJobLine(body *bufio.Reader, wrong *problems, reserve func() error) (sub submission, err error) {
 	var line []byte
 	for err = bufio.ErrBufferFull; errors.Is(err, bufio.ErrBufferFull); {
+		if len(line) == body.Size() {
+			if err := reserve(); err != nil {
+				return sub, err
+			}
+		}
 		var part []byte
 		part, err = body.ReadSlice('\n')
 		if line = append(line, part...); len(line) > maxJobLine {

@@ -15,7 +15,8 @@ const (
 	refusedRate      refusal = iota + 1 // requests of one caller
 	refusedBytes                        // bytes of one caller
 	refusedTries                        // unknown tokens of one address
-	refusedPlaces                       // long polls, streams, batches or reports of one caller
+	refusedPlaces                       // long polls, streams or batches of one caller
+	refusedMemory                       // memory of one caller
 	refusedConns                        // all connections are in use
 	refusedAddr                         // those of one address are
 	closedIdle                          // an idle connection gave way to a new one
@@ -30,7 +31,7 @@ const (
 )
 
 var refusalWords = [refusals]string{
-	refusedRate: "rate", refusedBytes: "rate_bytes", refusedTries: "tries", refusedPlaces: "caller_places",
+	refusedRate: "rate", refusedBytes: "rate_bytes", refusedTries: "tries", refusedPlaces: "caller_places", refusedMemory: "caller_memory",
 	refusedConns: "connections", refusedAddr: "address_connections", closedIdle: "idle_closed",
 	refusedBusy: string(jobs.CodeBusy), refusedDiskFull: string(jobs.CodeDiskFull), refusedStopping: string(jobs.CodeStopping),
 	refusedTooLarge: string(jobs.CodeTooLarge), refusedSlow: "too_slow", refusedAuth: string(jobs.CodeAuth), refusedForbidden: string(jobs.CodeForbidden),

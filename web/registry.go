@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"io"
 	"net/http"
 
 	"workmanager/jobs"
@@ -88,13 +87,8 @@ func (s *Server) changePrograms(action string, change func(w http.ResponseWriter
 
 // addProgram implements PUT /v1/programs/{kind}.
 func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Program) (_ jobs.Programs, d jobs.Durability, err error) {
-	body, err := s.openBody(w, r, jobs.MaxActionBytes)
-	if err != nil {
-		return nil, d, err
-	}
-	defer body.Close()
 	var in api.Registration
-	text, err := io.ReadAll(body)
+	text, err := s.readBody(w, r, jobs.MaxActionBytes)
 	if err == nil {
 		err = unmarshal(text, &in)
 	}

@@ -63,18 +63,34 @@ func (r *resultsReply) appendJSON(b []byte) []byte {
 
 // results serves GET /v1/results.
 func (s *Server) results(ctx context.Context, req resultsRequest) (resultsReply, error) {
-	page, err := pollFeed(ctx, s, req, s.cfg.Reader.Results)
+	page, err := pollFeed(ctx, s, req, resultItemBytes, s.cfg.Reader.Results, func(p jobs.Results) bool { return p.More })
 	return resultsReply{page}, err
 }
 
+// minShortPage is the least number of items that a long poll asks for.
+const minShortPage = 4
+
 // pollFeed reads a page of a feed, as a long poll if the request may wait. A node that stops responds at once.
-func pollFeed[Page any](ctx context.Context, s *Server, req resultsRequest, read func(context.Context, jobs.ResultsQuery) (Page, error)) (Page, error) {
+//
+// A long poll reserves no memory, so it waits for a short page. If there is more, the page is read again in full.
+func pollFeed[Page any](ctx context.Context, s *Server, req resultsRequest, itemBytes int64,
+	read func(context.Context, jobs.ResultsQuery) (Page, error), hasMore func(Page) bool,
+) (Page, error) {
 	q := jobs.ResultsQuery{Kind: req.kind, After: req.after, Limit: req.limit, Wait: req.wait}
 	if q.Wait > 0 && !s.stopping() {
-		page, err := longPoll(ctx, s, func(ctx context.Context) (Page, error) { return read(ctx, q) })
-		if err == nil || !s.stopping() {
+		short := q
+		short.Limit = min(q.Limit, int(max(freeBytes/itemBytes, minShortPage)))
+		page, err := longPoll(ctx, s, func(ctx context.Context) (Page, error) { return read(ctx, short) })
+		if err != nil && !s.stopping() {
 			return page, err
 		}
+		if err == nil && (short.Limit == q.Limit || !hasMore(page)) {
+			return page, nil
+		}
+	}
+	if err := reserve(ctx, q.Limit, itemBytes); err != nil {
+		var none Page
+		return none, err
 	}
 	q.Wait = 0
 	return read(ctx, q)

@@ -44,7 +44,7 @@ type authorizedKey struct{}
 // call calls f for a request. With authentication, the response of a long call is withheld if the
 // credentials are no longer valid; cancelWhenRevoked checks during the call.
 func call[Req, Resp any](s *Server, w http.ResponseWriter, r *http.Request, f func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
-	ctx := r.Context()
+	ctx := context.WithValue(r.Context(), allowanceKey{}, s.allowanceOf(w, r))
 	if _, asked := auth.CallerOf(ctx); !asked {
 		return f(ctx, req)
 	}

@@ -87,7 +87,8 @@ type Server struct {
 	end    context.CancelCauseFunc
 
 	open       bool                     // no token is required
-	taken      [placeKinds]atomic.Int64 // places of long polls, streams, batches and reports
+	taken      [placeKinds]atomic.Int64 // places of long polls, streams and batches
+	budget     budget
 	uploads    *upload.Pool
 	spooled    atomic.Int64 // bytes of replies in files
 	accounts   *accounts
@@ -168,6 +169,8 @@ type response struct {
 	asked  *url.URL
 	status int
 	start  time.Time // zero where no line is written
+
+	allowance *allowance // nil until the request needs one
 }
 
 var responses = sync.Pool{New: func() any { return new(response) }}
@@ -201,7 +204,11 @@ func (w *response) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
-	return w.ResponseWriter.Write(p)
+	n, err := w.ResponseWriter.Write(p)
+	if w.allowance != nil {
+		w.allowance.recordProgress(n)
+	}
+	return n, err
 }
 
 // ServeHTTP answers one request. A panic in a handler costs its own request
@@ -236,6 +243,9 @@ func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 func (s *Server) finish(w *response, r *http.Request) {
 	if w.conn != nil {
 		w.conn.idle.Store(w.conn.t.tick())
+	}
+	if w.allowance != nil {
+		w.allowance.release()
 	}
 	if p := recover(); p != nil {
 		if p == http.ErrAbortHandler { //nolint:errorlint // net/http compares it so

@@ -12,7 +12,7 @@ import (
 // The most bytes of replies that wait for a slow client: first in memory, then in an
 // unlinked file. Then the batch waits too.
 const (
-	spoolMemory = 1 << 20
+	spoolMemory = 256 << 10
 	spoolFile   = 1 << 30
 	spoolFiles  = 4 << 30 // of all batches
 )

@@ -47,15 +47,10 @@ func (s *Server) acceptsUpload(r *http.Request) error {
 	return upload.CheckEncoding(r)
 }
 
-// openBody returns the body of r, of at most max bytes, to be closed.
-func (s *Server) openBody(w http.ResponseWriter, r *http.Request, max int64) (*upload.Body, error) {
-	return s.uploads.Open(controller(w), r, max, admissionOf(r.Context()))
-}
-
 // readData reads the body of r, in form f, and gives its data to d. The error ends
 // the request; d.Check returns the errors of the data alone.
 func (s *Server) readData(w http.ResponseWriter, r *http.Request, f upload.Form, d *upload.Data, idle time.Duration) error {
-	b, err := s.openBody(w, r, f.MaxBody(s.cfg.Limits.DataBytes))
+	b, err := s.openStream(w, r, f.MaxBody(s.cfg.Limits.DataBytes), hashedUploadBytes)
 	if err != nil {
 		return err
 	}

@@ -84,6 +84,7 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	data := upload.NewData(s.cfg.Limits.DataBytes)
 	defer data.Release()
 	m := newMembers(data)
+	m.reserve = func() error { return s.reserveMembers(w, r) }
 	kind, given := p.get("kind")
 	if s.cfg.Tasks != nil {
 		in := &inputWriter{ctx: r.Context(), tasks: s.cfg.Tasks}
@@ -110,6 +111,9 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 			err = withRawInputHint(err, kind)
 		}
 		return sub, err
+	}
+	if m.reserveErr != nil {
+		return sub, m.reserveErr
 	}
 	sub = m.finish(&p.wrong)
 	p.mergeKey(&sub, key)

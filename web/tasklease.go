@@ -168,6 +168,9 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
+	if err := s.reserveDownload(w, r, f.Size); err != nil {
+		return err
+	}
 	h := w.Header()
 	h.Set(api.HeaderJob, l.Job.ID.String())
 	h.Set(api.HeaderLease, l.Ticket)
@@ -361,12 +364,7 @@ const maxRenewal = 4 << 10
 func (s *Server) renewTask(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	ttl := p.lease()
-	b, err := s.openBody(w, r, maxRenewal)
-	if err != nil {
-		return err
-	}
-	defer b.Close()
-	text, err := io.ReadAll(b)
+	text, err := s.readBody(w, r, maxRenewal)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"net/http"
@@ -53,11 +52,16 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 	if err != nil {
 		return err
 	}
-	body, err := s.openBody(w, r, maxReportsBytes)
+	body, err := s.readBody(w, r, maxReportsBytes)
 	if err != nil {
 		return err
 	}
-	defer body.Close()
+	lineCount := min(bytes.Count(body, []byte("\n")), maxReports)
+	if need := decodedFactor*int64(len(body)) + int64(lineCount)*lineItemBytes; need > freeBytes {
+		if err := s.allowanceOf(w, r).reserve(r.Context(), need); err != nil {
+			return err
+		}
+	}
 	var parsed []reportLine
 	defer func() {
 		for _, t := range parsed {
@@ -66,10 +70,10 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 			}
 		}
 	}()
-	lines := bufio.NewScanner(body)
-	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes+1) // +1 so that the body's limit applies first
-	for line := int64(1); lines.Scan(); line++ {
-		text := lines.Bytes()
+	var line int64
+	for text := range bytes.Lines(body) {
+		line++
+		text = bytes.TrimRight(text, "\r\n")
 		if blanks(text, 0) == len(text) { // blank lines are counted but get no response
 			continue
 		}
@@ -80,9 +84,6 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 		l.err = s.readReport(r, text, &l)
 		l.Timing, l.Usage = timings.At(len(parsed)), usages.At(len(parsed))
 		parsed = append(parsed, l)
-	}
-	if err := lines.Err(); err != nil {
-		return err
 	}
 	s.adoptFiles(r.Context(), parsed)
 	var reports []jobs.TaskReport
@@ -104,20 +105,23 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 	var out []byte
 	for _, l := range parsed {
 		if l.err != nil {
-			out = s.appendError(out, l.line, l.err)
+			out = s.appendError(r.Context(), out, l.line, l.err)
 			continue
 		}
 		if o := &done[0]; o.Err != nil {
 			if l.Output != nil {
 				o.Err = tasks.RefuseOutput(r.Context(), l.Ticket, l.Output.Content().Size, o.Err)
 			}
-			out = s.appendError(out, l.line, o.Err)
+			out = s.appendError(r.Context(), out, l.line, o.Err)
 		} else {
 			out = appendReply(out, l.line, o)
 		}
 		done = done[1:]
 	}
-	_, _ = w.Write(out) // a disconnected client resends its reports
+	if err := s.holdResponse(w, r, out); err != nil {
+		return err
+	}
+	s.send(w, r, out) // a disconnected client resends its reports
 	return nil
 }
 

@@ -65,6 +65,9 @@ func (s *Server) runJob(w http.ResponseWriter, r *http.Request, read jobReader) 
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
+	if err := s.reserveDownload(w, r, f.Size); err != nil {
+		return err
+	}
 	sendFile(w, r, &f)
 	return nil
 }

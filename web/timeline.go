@@ -48,5 +48,8 @@ func (s *Server) timeline(ctx context.Context, req timelineRequest) (api.Timelin
 	if s.cfg.Browser == nil {
 		return api.Timeline{}, errNoBrowser
 	}
+	if err := reserve(ctx, req.query.Limit+req.query.Failures, barItemBytes); err != nil {
+		return api.Timeline{}, err
+	}
 	return s.cfg.Browser.Timeline(ctx, req.query)
 }

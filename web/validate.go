@@ -82,6 +82,9 @@ func message(fe validator.FieldError) (kind, msg string) {
 
 // decodeField reads a JSON value into v. Errors mention no Go types.
 func decodeField(in, name string, raw []byte, v any) error {
+	if err := checkItems(name, raw, v); err != nil {
+		return err
+	}
 	err := decodeWhole(raw, func(text []byte) error { return json.Unmarshal(text, v) })
 	if err == nil {
 		return nil

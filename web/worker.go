@@ -19,11 +19,6 @@ import (
 const (
 	maxLeaseBody  = 64 << 10
 	maxReportBody = 10 << 20
-	// maxReportPieces bounds the memory of all reports being read or answered: 256 MiB
-	// of bodies, 64 for one caller, in pieces of reportPiece. Parsing takes up to
-	// twice as much in addition.
-	maxReportPieces = 256 << 20 / reportPiece
-	reportPiece     = 16 << 10
 	// maxReportErrors bounds the errors in the answer to one batch.
 	maxReportErrors = 16
 )
@@ -68,15 +63,6 @@ func (r *leaseReply) appendJSON(b []byte) []byte {
 
 // reports answers POST /worker/report.
 func (s *Server) reports(w http.ResponseWriter, r *http.Request) error {
-	length := r.ContentLength
-	if length < 0 || length > maxReportBody {
-		length = maxReportBody
-	}
-	release, err := s.acquire(r.Context(), placeReport, int((length+reportPiece-1)/reportPiece))
-	if err != nil {
-		return err
-	}
-	defer release()
 	text, err := s.text(w, r, maxReportBody)
 	if err != nil {
 		return err

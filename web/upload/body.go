@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -34,8 +33,6 @@ const (
 
 	Small     = 4 << 10  // buffer size for bodies that fit
 	largeRead = 64 << 10 // buffer size for all other bodies
-	// maxLarge limits the large buffers in use to 256 MiB.
-	maxLarge = 4096
 )
 
 var (
@@ -43,10 +40,9 @@ var (
 	largeBuffers = sync.Pool{New: func() any { return new([largeRead]byte) }}
 )
 
-// Pool limits the total memory used by a server's request bodies.
+// Pool opens a server's request bodies.
 type Pool struct {
 	stopping context.Context //nolint:containedctx // of the server
-	large    atomic.Int64    // large buffers in use
 }
 
 // NewPool returns a Pool. Once stopping is done, reads fail with the context's cause.
@@ -72,6 +68,9 @@ type Body struct {
 	meter        Meter
 	disconnected <-chan struct{} // closed when the client disconnects
 
+	onRead  func(n int) // see Observe
+	onClose func()
+
 	head        [256]byte // the first bytes, for Warning
 	rawFallback bool      // a urlencoded body was not a form
 
@@ -83,6 +82,7 @@ type Body struct {
 	mu          sync.Mutex // guards the fields below, and deadline updates
 	closed      bool       // after Close, the deadline must not be changed
 	interrupted bool       // Interrupt was called
+	abortErr    error      // the argument of Abort
 	err         error
 }
 
@@ -113,6 +113,9 @@ func (p *Pool) OpenLines(rc *http.ResponseController, r *http.Request, idle time
 // SetIdle sets the longest stall allowed. Call SetIdle before the first Read.
 func (b *Body) SetIdle(d time.Duration) { b.idle = d }
 
+// Observe makes Read call onRead with the number of bytes read, and Close call onClose.
+func (b *Body) Observe(onRead func(n int), onClose func()) { b.onRead, b.onClose = onRead, onClose }
+
 // Read implements io.Reader.
 func (b *Body) Read(p []byte) (int, error) {
 	if b.err != nil {
@@ -125,6 +128,9 @@ func (b *Body) Read(p []byte) (int, error) {
 		copy(b.head[b.n:], p[:n])
 	}
 	b.n += int64(n)
+	if b.onRead != nil {
+		b.onRead(n)
+	}
 	if b.perLine {
 		b.waited += time.Since(now)
 	}
@@ -200,6 +206,10 @@ func (b *Body) updateDeadline(now time.Time) {
 // read to EOF, the remainder gets DrainTimeout instead. Close must be called before the handler
 // returns, and is idempotent.
 func (b *Body) Close() {
+	if b.onClose != nil {
+		b.onClose()
+		b.onClose = nil
+	}
 	if b.unregister != nil {
 		b.unregister()
 		b.unregister = nil
@@ -232,10 +242,13 @@ func (b *Body) Drain() bool {
 }
 
 // Interrupt makes the current and all later reads fail. Any goroutine may call Interrupt.
-func (b *Body) Interrupt() {
+func (b *Body) Interrupt() { b.Abort(nil) }
+
+// Abort is like Interrupt, but reads fail with err unless that is nil.
+func (b *Body) Abort(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.interrupted = true
+	b.interrupted, b.abortErr = true, err
 	if !b.closed {
 		_ = b.rc.SetReadDeadline(past)
 	}
@@ -259,6 +272,11 @@ func (b *Body) clientError(err error) error {
 		if b.pool.stopping.Err() != nil {
 			return context.Cause(b.pool.stopping)
 		}
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if b.abortErr != nil {
+			return b.abortErr
+		}
 		if b.perLine {
 			return jobs.Errorf(jobs.CodeTimeout, "no complete line was received within %v, the limit for a batch", b.idle)
 		}
@@ -276,10 +294,6 @@ func (b *Body) withBuffer(f func(buf []byte) error) error {
 		buf := smallBuffers.Get().(*[Small]byte)
 		defer smallBuffers.Put(buf)
 		return f(buf[:])
-	}
-	defer b.pool.large.Add(-1)
-	if b.pool.large.Add(1) > maxLarge {
-		return jobs.Errorf(jobs.CodeBusy, "%d large bodies are already being read, which is the limit", maxLarge)
 	}
 	buf := largeBuffers.Get().(*[largeRead]byte)
 	defer largeBuffers.Put(buf)

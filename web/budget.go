@@ -1,0 +1,231 @@
+package web
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// A pool is a part of the memory budget. Large requests have their own pools, so that they do not
+// delay small ones such as renewals. A request waits only for a pool that comes after all those
+// in which it holds memory, so requests cannot deadlock.
+type pool int
+
+const (
+	poolStreams     pool = iota // buffers of uploads, downloads and batches
+	poolSmallBodies             // bodies that are read into memory
+	poolLargeBodies
+	poolSmallWork // decoded requests, and responses being built or sent
+	poolLargeWork
+	poolCount
+)
+
+// pools has the share of one caller in each pool. The node has jobs.CallerShare times as much.
+var pools = [poolCount]struct {
+	share int64
+	name  string
+}{
+	poolStreams:     {32 << 20, "uploads, downloads and batches"},
+	poolSmallBodies: {8 << 20, "small request bodies"},
+	poolLargeBodies: {32 << 20, "large request bodies"},
+	poolSmallWork:   {8 << 20, "small requests and responses"},
+	poolLargeWork:   {32 << 20, "large requests and responses"},
+}
+
+const (
+	// freeBytes is the largest amount that is not counted. A connection takes more than that itself.
+	freeBytes = 16 << 10
+	// maxClaim caps a claim below the share of a large pool, so that any request is admitted alone.
+	maxClaim = 24 << 20
+	// memoryWait is how long a request waits for memory before it is rejected.
+	memoryWait = 5 * time.Second
+	// A transfer that moves less than stallBytes in stallTimeout is aborted if a request waits for its memory.
+	stallBytes    = 64 << 10
+	stallTimeout  = 4 * time.Second
+	stallInterval = 250 * time.Millisecond // between checks
+)
+
+// budget bounds the memory that requests hold, for the node and for each caller. A caller is a token,
+// or without one an address. The zero budget is ready, and safe for concurrent use.
+type budget struct {
+	mu    sync.Mutex // guards pools and all claims
+	pools [poolCount]poolState
+}
+
+type poolState struct {
+	total     int64
+	byCaller  map[accountKey]int64
+	granted   map[*claim]struct{}
+	waiting   []*claim // in order of arrival
+	checkedAt time.Time
+}
+
+// claim is some memory of a pool. A nil claim is valid and holds nothing.
+type claim struct {
+	owner *allowance
+	pool  pool
+	bytes int64
+	ready chan struct{} // closed when a waiting claim is granted
+}
+
+func (p *poolState) isAtShare(c *claim) bool {
+	return p.byCaller[c.owner.caller]+c.bytes > pools[c.pool].share
+}
+
+func (p *poolState) isFull(c *claim) bool {
+	return p.total+c.bytes > pools[c.pool].share*jobs.CallerShare
+}
+
+func (p *poolState) add(caller accountKey, bytes int64) {
+	p.total += bytes
+	p.byCaller[caller] += bytes
+	if p.byCaller[caller] == 0 {
+		delete(p.byCaller, caller)
+	}
+}
+
+func (p *poolState) grant(c *claim) {
+	if p.granted == nil {
+		p.granted, p.byCaller = map[*claim]struct{}{}, map[accountKey]int64{}
+	}
+	p.granted[c] = struct{}{}
+	p.add(c.owner.caller, c.bytes)
+}
+
+// grantWaiting grants waiting claims in order. A caller at its share does not delay other callers.
+func (p *poolState) grantWaiting() {
+	if len(p.waiting) == 0 {
+		return
+	}
+	atShare := map[accountKey]bool{}
+	isFull := false
+	p.waiting = slices.DeleteFunc(p.waiting, func(c *claim) bool {
+		switch {
+		case isFull || atShare[c.owner.caller]:
+		case p.isAtShare(c):
+			atShare[c.owner.caller] = true
+		case p.isFull(c):
+			isFull = true
+		default:
+			p.grant(c)
+			close(c.ready)
+			return true
+		}
+		return false
+	})
+}
+
+// abortStalled aborts the stalled transfers whose memory a waiting claim needs.
+func (p *poolState) abortStalled(now time.Time) {
+	if now.Sub(p.checkedAt) < stallInterval {
+		return
+	}
+	p.checkedAt = now
+	isWaiting := map[accountKey]bool{}
+	isFull := false
+	for _, c := range p.waiting {
+		isWaiting[c.owner.caller] = true
+		isFull = isFull || p.isFull(c) && !p.isAtShare(c)
+	}
+	for c := range p.granted {
+		if isFull || isWaiting[c.owner.caller] {
+			c.owner.abortIfStalled(now)
+		}
+	}
+}
+
+// refusal returns the error that names the limit which c has reached.
+func (p *poolState) refusal(c *claim) error {
+	limit := pools[c.pool]
+	if p.isAtShare(c) || !p.isFull(c) && p.byCaller[c.owner.caller] > 0 {
+		return jobs.Errorf(jobs.CodeLimited, "%s: more than %d MiB of memory for %s, the limit per caller; send fewer at once",
+			c.owner.caller, limit.share>>20, limit.name).Retry(busyRetry)
+	}
+	return jobs.Errorf(jobs.CodeBusy, "the node already uses %d MiB of memory for %s, which is the limit",
+		limit.share*jobs.CallerShare>>20, limit.name).Retry(busyRetry)
+}
+
+// tryAcquire grants c if there is room now, even if others wait: its memory is already in use.
+func (b *budget) tryAcquire(c *claim) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := &b.pools[c.pool]
+	if p.isAtShare(c) || p.isFull(c) {
+		return p.refusal(c)
+	}
+	p.grant(c)
+	return nil
+}
+
+// acquire grants c, waiting for up to memoryWait.
+func (b *budget) acquire(ctx context.Context, c *claim) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := &b.pools[c.pool]
+	if len(p.waiting) == 0 && !p.isAtShare(c) && !p.isFull(c) {
+		p.grant(c)
+		return nil
+	}
+	c.ready = make(chan struct{})
+	p.waiting = append(p.waiting, c)
+	p.grantWaiting()
+	deadline := time.Now().Add(memoryWait)
+	tick := time.NewTicker(stallInterval)
+	defer tick.Stop()
+	for {
+		if _, ok := p.granted[c]; ok {
+			return nil
+		}
+		now := time.Now()
+		err := context.Cause(ctx)
+		if err == nil && !now.Before(deadline) {
+			err = p.refusal(c)
+		}
+		if err != nil {
+			p.waiting = slices.DeleteFunc(p.waiting, func(other *claim) bool { return other == c })
+			p.grantWaiting()
+			return err
+		}
+		p.abortStalled(now)
+		b.mu.Unlock()
+		select {
+		case <-c.ready:
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+		b.mu.Lock()
+	}
+}
+
+// overdraw grants c even without room.
+func (b *budget) overdraw(c *claim) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.pools[c.pool].grant(c)
+}
+
+// resize replaces an estimate by the true size, which may exceed the share.
+func (c *claim) resize(bytes int64) {
+	if c == nil {
+		return
+	}
+	b := &c.owner.server.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := &b.pools[c.pool]
+	if _, ok := p.granted[c]; !ok {
+		return
+	}
+	p.add(c.owner.caller, bytes-c.bytes)
+	c.bytes = bytes
+	if bytes == 0 {
+		delete(p.granted, c)
+	}
+	p.grantWaiting()
+}
+
+// release returns the memory. It may be called more than once.
+func (c *claim) release() { c.resize(0) }
