@@ -82,6 +82,7 @@ func (a *allowance) acquire(ctx context.Context, from pool, bytes int64) (*claim
 	if err := a.server.budget.acquire(ctx, c); err != nil {
 		return nil, a.countRefusal(err)
 	}
+	a.server.garbage.beforeAllocating(c.bytes)
 	return c, nil
 }
 
@@ -134,6 +135,7 @@ func (a *allowance) tryReserve(bytes int64) error {
 		return err
 	}
 	a.work = c
+	a.server.garbage.beforeAllocating(c.bytes)
 	return nil
 }
 

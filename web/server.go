@@ -89,6 +89,7 @@ type Server struct {
 	open       bool                     // no token is required
 	taken      [placeKinds]atomic.Int64 // places of long polls, streams and batches
 	budget     budget
+	garbage    garbageLimiter
 	uploads    *upload.Pool
 	spooled    atomic.Int64 // bytes of replies in files
 	accounts   *accounts
