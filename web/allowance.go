@@ -193,6 +193,11 @@ func (a *allowance) watchResponse(rc *http.ResponseController) {
 	a.watch(func() { _ = rc.SetWriteDeadline(time.Unix(1, 0)) }) // not supported in tests without a connection
 }
 
+// hasTinyBody reports whether the body of r is too small to be counted.
+func hasTinyBody(r *http.Request) bool {
+	return r.ContentLength >= 0 && r.ContentLength <= upload.Small
+}
+
 // openBody returns the body of r, of at most limit bytes, for streaming. The caller must close it.
 func (s *Server) openBody(w http.ResponseWriter, r *http.Request, limit int64) (*upload.Body, error) {
 	return s.openStream(w, r, limit, storedUploadBytes)
@@ -201,7 +206,7 @@ func (s *Server) openBody(w http.ResponseWriter, r *http.Request, limit int64) (
 // openStream is openBody for a reader whose buffers have the given size.
 func (s *Server) openStream(w http.ResponseWriter, r *http.Request, limit, buffers int64) (*upload.Body, error) {
 	b, err := s.uploads.Open(controller(w), r, limit, admissionOf(r.Context()))
-	if err != nil || r.ContentLength >= 0 && r.ContentLength <= upload.Small {
+	if err != nil || hasTinyBody(r) {
 		return b, err
 	}
 	a := s.allowanceOf(w, r)
@@ -220,7 +225,7 @@ func (s *Server) readBody(w http.ResponseWriter, r *http.Request, limit int64) (
 		return nil, err
 	}
 	defer b.Close()
-	if r.ContentLength >= 0 && r.ContentLength <= upload.Small {
+	if hasTinyBody(r) {
 		text, err := readUpTo(b, nil, r.ContentLength)
 		if err != nil || int64(len(text)) <= r.ContentLength {
 			return text, err

@@ -128,7 +128,9 @@ func (p *poolState) abortStalled(now time.Time) {
 	isFull := false
 	for _, c := range p.waiting {
 		isWaiting[c.owner.caller] = true
-		isFull = isFull || p.isFull(c) && !p.isAtShare(c)
+		if p.isFull(c) && !p.isAtShare(c) {
+			isFull = true
+		}
 	}
 	for c := range p.granted {
 		if isFull || isWaiting[c.owner.caller] {
@@ -140,7 +142,8 @@ func (p *poolState) abortStalled(now time.Time) {
 // refusal returns the error that names the limit which c has reached.
 func (p *poolState) refusal(c *claim) error {
 	limit := pools[c.pool]
-	if p.isAtShare(c) || !p.isFull(c) && p.byCaller[c.owner.caller] > 0 {
+	isBehindOwnClaim := !p.isFull(c) && p.byCaller[c.owner.caller] > 0
+	if p.isAtShare(c) || isBehindOwnClaim {
 		return jobs.Errorf(jobs.CodeLimited, "%s: more than %d MiB of memory for %s, the limit per caller; send fewer at once",
 			c.owner.caller, limit.share>>20, limit.name).Retry(busyRetry)
 	}

@@ -20,7 +20,7 @@ import (
 const maxItems = 1 << 15
 
 // checkItems returns an error if an array or object in the JSON text has more items than its field in v
-// allows. name is that of the whole text in errors. Syntax errors are left to the decoder.
+// allows. Errors call the whole text name. Syntax errors are left to the decoder.
 func checkItems(name string, text []byte, v any) error {
 	if len(text) <= freeBytes/8 { // at most 700 items
 		return nil
