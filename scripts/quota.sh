@@ -47,9 +47,6 @@ check_quota() {
 	if [ "$room" = 0 ] && needs_a_worker; then
 		quota_failed "no ${types%% *} worker fits beside them" "$(no_worker_advice)"
 	fi
-	if [ -n "$asked_max_workers" ] && [ "$max_workers" != "$(saved max_workers)" ]; then
-		quota_failed "--max-workers $max_workers does not fit beside them" "pass --max-workers $room"
-	fi
 	say "WARNING: there is room for $room of the $max_workers workers" >>"$tmp/quota"
 }
 
@@ -105,7 +102,7 @@ needs_a_worker() {
 fit_defaults() {
 	usual_node_type=$node_type
 	usual_types=$types
-	if ! choose_sizes "${asked_max_workers:-1}"; then
+	if ! choose_sizes "${asked_max_workers:-1}" && ! choose_sizes 1; then
 		[ -z "$asked_max_workers$asked_types" ] && [ "$asked_smoke_worker" != yes ] || return 0
 		choose_sizes 0 || return 0
 	fi
