@@ -65,7 +65,7 @@ func (s *Replica) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
 
 // HasProgramJobs reports whether the store has any program job, applied or parked.
 func (s *core) HasProgramJobs() bool {
-	return len(*s.kindCounts.Load()) > 0 || s.registryVersion.Load() > 0 || s.Parking().Any()
+	return !s.kindList.isEmpty() || s.registryVersion.Load() > 0 || s.Parking().Any()
 }
 
 // Room returns the free bytes for blobs, minus the blobs still to be fetched from the peer.

@@ -126,10 +126,7 @@ func (w *writer) open() int64 {
 	for _, c := range w.counts {
 		n += c.Open
 	}
-	for _, c := range w.kinds {
-		n += c.Open
-	}
-	return n
+	return n + w.openProgramJobs()
 }
 
 // insertNew inserts the jobs gathered from the ops so far. Jobs of different

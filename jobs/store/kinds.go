@@ -4,9 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -153,87 +151,6 @@ func (w *writer) loadKinds(ctx context.Context) error {
 		w.kinds[kind] = &c
 		return err
 	}))
-}
-
-// publishKinds makes the committed counts visible to readers, and forgets the kinds without jobs.
-func (w *writer) publishKinds() {
-	w.tallies.commit()
-	var all []jobs.KindCount
-	switch published := w.s.kindCounts.Load(); {
-	case published == nil:
-		for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
-			all = w.publishKind(all, kind)
-		}
-	case len(w.kindsOld) == 0:
-		return
-	default:
-		all = slices.Clone(*published)
-		for kind := range w.kindsOld {
-			all = w.publishKind(all, kind)
-		}
-	}
-	w.s.kindCounts.Store(&all)
-}
-
-// publishKind updates a kind in the sorted list all.
-func (w *writer) publishKind(all []jobs.KindCount, kind string) []jobs.KindCount {
-	c := w.kinds[kind]
-	if isRegistryKind(kind) {
-		w.publishRegistry(kind)
-		return all
-	}
-	if c.isEmpty() {
-		delete(w.kinds, kind)
-	}
-	k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
-	k.Delayed, k.Scheduled = c.paused+c.scheduled, c.scheduled
-	if c.attempts > 0 {
-		k.Seconds = c.seconds / float64(c.attempts)
-	}
-	i, isListed := findKind(all, kind)
-	switch hasJobs := c.Total() > 0; {
-	case hasJobs && isListed:
-		all[i] = k
-	case hasJobs:
-		all = slices.Insert(all, i, k)
-	case isListed:
-		all = slices.Delete(all, i, i+1)
-	}
-	return all
-}
-
-func findKind(sorted []jobs.KindCount, kind string) (int, bool) {
-	return slices.BinarySearchFunc(sorted, kind, func(k jobs.KindCount, kind string) int { return strings.Compare(k.Kind, kind) })
-}
-
-// Kinds returns the job counts per kind as of the last commit. Queued includes leased jobs.
-func (s *core) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
-
-// Kind is Kinds for a single kind. The counts are zero if the kind has no jobs.
-func (s *core) Kind(kind string) jobs.KindCount {
-	all := *s.kindCounts.Load()
-	if i, ok := findKind(all, kind); ok {
-		return all[i]
-	}
-	return jobs.KindCount{Kind: kind}
-}
-
-// OpenKinds returns the kinds that have open jobs and match a kind. The empty kind matches all.
-func (s *core) OpenKinds(match string) []string {
-	open := []string{}
-	if match != "" {
-		if s.Kind(match).Queued > 0 {
-			open = append(open, match)
-		}
-		return open
-	}
-	all := *s.kindCounts.Load()
-	for i := range all {
-		if all[i].Queued > 0 {
-			open = append(open, all[i].Kind)
-		}
-	}
-	return open
 }
 
 func leasedKindsSQL(sel *selection) string {

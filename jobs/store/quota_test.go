@@ -12,12 +12,12 @@ import (
 // quotaStore is a store to which clients submit program jobs.
 type quotaStore struct {
 	*Store
-	t         *testing.T
+	t         testing.TB
 	dir       string
 	submitted int
 }
 
-func newQuotaStore(t *testing.T) *quotaStore {
+func newQuotaStore(t testing.TB) *quotaStore {
 	s := &quotaStore{t: t, dir: t.TempDir()}
 	s.reopen()
 	t.Cleanup(func() { s.must(s.Close()) })
@@ -120,4 +120,19 @@ func TestTallies_clientAtTheLimitCannotBeginARun(t *testing.T) {
 	s.want("", s.order("bob", "k", "new"))
 	s.expire(last)
 	s.want("", s.order("ann", "k", "new"))
+}
+
+// BenchmarkSubmit_manyKinds shows that a commit costs the same however many kinds there are.
+func BenchmarkSubmit_manyKinds(b *testing.B) {
+	for _, kinds := range []int{1, 2500} {
+		b.Run(fmt.Sprint(kinds), func(b *testing.B) {
+			s := newQuotaStore(b)
+			for i := range kinds {
+				s.want("", s.order("ann", fmt.Sprint("k", i), ""))
+			}
+			for b.Loop() {
+				s.want("", s.order("bob", "k0", ""))
+			}
+		})
+	}
 }

@@ -122,7 +122,7 @@ func (r *registrySnapshot) add(row scanner) error {
 // publishRegistry invalidates the cache if the commit changed rows of the reserved kind (kindsOld), or if
 // the store has just opened with such rows. Any job may now be leasable, so the empty readyKind announces all.
 func (w *writer) publishRegistry(kind string) {
-	if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && w.kinds[kind].Total() > 0 {
+	if _, changed := w.kindsOld[kind]; changed || !w.s.kindList.isLoaded && w.kinds[kind].Total() > 0 {
 		w.s.registryVersion.Add(1)
 		w.readyKinds[readyKind{}] = true
 	}

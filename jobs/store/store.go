@@ -85,7 +85,7 @@ type core struct {
 	// As of the last commit. Only the writer changes these.
 	counts          atomic.Pointer[jobs.Counts]
 	byHome          atomic.Pointer[map[string]jobs.Counts]
-	kindCounts      atomic.Pointer[[]jobs.KindCount]
+	kindList        kindList
 	homes           atomic.Pointer[[]string] // the nodes responsible for any row, sorted
 	committed       atomic.Int64             // latest position in the replication feed (lseq)
 	results         atomic.Int64             // latest position in the completion order of results (rseq)

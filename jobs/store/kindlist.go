@@ -1,0 +1,130 @@
+package store
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"workmanager/jobs"
+)
+
+// kindList has the job counts of the kinds as of the last commit. A commit updates only the kinds that it
+// has changed. It is safe for concurrent use.
+type kindList struct {
+	// Only the writer uses these.
+	isLoaded bool
+	open     int64 // the open jobs of all kinds, including registry entries
+
+	mu     sync.RWMutex // guards sorted
+	sorted []jobs.KindCount
+}
+
+// find is called with l.mu held.
+func (l *kindList) find(kind string) (int, bool) {
+	return slices.BinarySearchFunc(l.sorted, kind, func(k jobs.KindCount, kind string) int { return strings.Compare(k.Kind, kind) })
+}
+
+// set is called with l.mu held.
+func (l *kindList) set(kind string, c *kindCounts) {
+	k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
+	k.Delayed, k.Scheduled = c.paused+c.scheduled, c.scheduled
+	if c.attempts > 0 {
+		k.Seconds = c.seconds / float64(c.attempts)
+	}
+	i, isListed := l.find(kind)
+	switch hasJobs := c.Total() > 0; {
+	case hasJobs && isListed:
+		l.sorted[i] = k
+	case hasJobs:
+		l.sorted = slices.Insert(l.sorted, i, k)
+	case isListed:
+		l.sorted = slices.Delete(l.sorted, i, i+1)
+	}
+}
+
+func (l *kindList) isEmpty() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.sorted) == 0
+}
+
+// publishKinds makes the committed counts visible to readers, and forgets the kinds without jobs.
+func (w *writer) publishKinds() {
+	w.tallies.commit()
+	l := &w.s.kindList
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.isLoaded {
+		for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
+			w.publishKind(kind, 0)
+		}
+		l.isLoaded = true
+		return
+	}
+	for kind, old := range w.kindsOld {
+		w.publishKind(kind, old.Open)
+	}
+}
+
+// publishKind is called with the mutex of the kindList held.
+func (w *writer) publishKind(kind string, wasOpen int64) {
+	c := w.kinds[kind]
+	w.s.kindList.open += c.Open - wasOpen
+	if isRegistryKind(kind) {
+		w.publishRegistry(kind)
+		return
+	}
+	w.s.kindList.set(kind, c)
+	if c.isEmpty() {
+		delete(w.kinds, kind)
+	}
+}
+
+// openProgramJobs returns the number of open program jobs, including the current transaction.
+func (w *writer) openProgramJobs() int64 {
+	n := w.s.kindList.open
+	for kind, old := range w.kindsOld {
+		n += w.kinds[kind].Open - old.Open
+	}
+	return n
+}
+
+// Kinds returns the job counts per kind as of the last commit. Queued includes leased jobs.
+func (s *core) Kinds() []jobs.KindCount {
+	l := &s.kindList
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return slices.Clone(l.sorted)
+}
+
+// Kind is Kinds for a single kind. The counts are zero if the kind has no jobs.
+func (s *core) Kind(kind string) jobs.KindCount {
+	l := &s.kindList
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if i, ok := l.find(kind); ok {
+		return l.sorted[i]
+	}
+	return jobs.KindCount{Kind: kind}
+}
+
+// OpenKinds returns the kinds that have open jobs and match a kind. The empty kind matches all.
+func (s *core) OpenKinds(match string) []string {
+	open := []string{}
+	if match != "" {
+		if s.Kind(match).Queued > 0 {
+			open = append(open, match)
+		}
+		return open
+	}
+	l := &s.kindList
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for i := range l.sorted {
+		if l.sorted[i].Queued > 0 {
+			open = append(open, l.sorted[i].Kind)
+		}
+	}
+	return open
+}
