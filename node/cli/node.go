@@ -155,8 +155,8 @@ func (p *program) node(c *cli.Context) error {
 	return n.Run(c.Context)
 }
 
-// ballastBytes is allocated and never touched, so it takes no memory itself. A node's live heap is a few
-// megabytes, and without the ballast a busy node would collect garbage fifty times a second.
+// ballastBytes is allocated and never touched, so it takes no memory itself. It adds to a node's live heap of
+// a few megabytes, so that a busy node collects garbage less often, whatever GOGC is.
 const ballastBytes = 8 << 20
 
 // started is the JSON output of a node at startup.
