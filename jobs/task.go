@@ -477,9 +477,9 @@ type KindCount struct {
 	Program                                      string  // the registered NAME@VERSION, or ""
 	Growing                                      bool    // a live run is still reading its inputs
 
-	Delayed     int64      // those of Queued that wait for a time; see Task.IsDelayed
-	Scheduled   int64      // those of Delayed that wait for their first attempt
-	Unserved    int64      // those of Queued that are due, and that no present worker may lease
+	Delayed     int64      // queued jobs that wait for a time; see Task.IsDelayed
+	Scheduled   int64      // delayed jobs that wait for their first attempt
+	Unserved    int64      // queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   // sorted; may omit some of Workers
 	Limit       *KindLimit // nil means none
 }

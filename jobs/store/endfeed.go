@@ -13,7 +13,10 @@ import (
 
 // hasRSeq reports whether a row has a position among the results and ended jobs.
 func hasRSeq(j *jobs.Job) bool {
-	return j.Rank == jobs.Completed || j.Kind != "" && j.Ended()
+	if j.Kind == "" {
+		return j.Rank == jobs.Completed
+	}
+	return j.Ended()
 }
 
 // isSameEnd reports whether a reader who has seen the row as was need not see it again as now.

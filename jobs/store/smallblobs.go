@@ -59,7 +59,10 @@ func (t *taskRow) isByHash(sum []byte, as role) bool {
 // setSmallBlob stores b in the row, if the blob belongs there. A nil b deletes the blob.
 func (w *writer) setSmallBlob(t *cachedTask, sum []byte, as role, b []byte) {
 	column := t.smallColumn(sum, as)
-	if column == nil || *column == nil && b == nil {
+	if column == nil {
+		return
+	}
+	if *column == nil && b == nil {
 		return
 	}
 	w.used[t.owner] += int64(len(b) - len(*column))
@@ -162,11 +165,12 @@ func (s *Blobs) verifyRows(ctx context.Context, page []taskRow) error {
 
 // hasLost reports whether the row should have the bytes for a hash, and has others or none.
 func (t *taskRow) hasLost(sum jobs.Value) bool {
+	keepsInput := t.Phase != jobs.Over || !t.Due.IsZero() // open, or failed and kept for a retry
 	var c jobs.Content
 	switch {
 	case t.output != nil && !t.Expired:
 		c = t.Output
-	case t.output == nil && (t.Phase != jobs.Over || !t.Due.IsZero()): // open, or failed and kept for a retry
+	case t.output == nil && keepsInput:
 		c = t.Input
 	}
 	if c.Sum != sum || c.Size == 0 || c.Size > content.SmallBytes {

@@ -322,7 +322,8 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if err != nil || !found {
 		return "", err
 	}
-	if t.Phase == jobs.Scheduled || t.Phase == jobs.Leased && t.Worker != o.Worker {
+	isHeldByOther := t.Phase == jobs.Leased && t.Worker != o.Worker
+	if isHeldByOther || t.Phase == jobs.Scheduled {
 		return "", nil
 	}
 	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)

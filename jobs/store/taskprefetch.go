@@ -50,10 +50,8 @@ func (w *writer) addPrefetched(from scanner) error {
 	}
 	w.tasks.add(t)
 	if isUnchanged {
-		j := &r.job
-		copy(j.V1[:], v1)
-		j.ID, j.Kind, j.Owner = t.id, t.kind, t.owner
-		j.Iterations, j.Priority, j.CreatedAt = 1, uint8(t.priority), instant(created)
+		r.job = jobs.Job{ID: t.id, Kind: t.kind, Owner: t.owner, Iterations: 1, Priority: uint8(t.priority), Origin: r.job.Origin, CreatedAt: instant(created)}
+		copy(r.job.V1[:], v1)
 		r.n = t.n
 		w.remember(r)
 	}

@@ -10,9 +10,10 @@ import (
 // A variable that configures a node or a worker must not change what another command does.
 func TestVariables_ofNodeAndWorkerAreNotShared(t *testing.T) {
 	everywhere := []string{"node", "token", "ca", "output", "log-format", "log-level", "data-dir", "keys"}
-	released := []string{
+	exempt := []string{ // released flags, and the node's settings that doctor checks
 		"token create --name", "program add --cores", "bench bare --listen", "doctor --join", "doctor --cluster",
 		"doctor --fleet", "doctor --ami", "doctor --subnets", "doctor --types", "doctor --worker-sg", "doctor --spot",
+		"doctor --max-workers",
 	}
 	isServerFlag := map[string]bool{}
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
@@ -28,7 +29,7 @@ func TestVariables_ofNodeAndWorkerAreNotShared(t *testing.T) {
 		}
 		for _, f := range c.Flags {
 			flag := f.Names()[0]
-			isAllowed := slices.Contains(everywhere, flag) || slices.Contains(released, name+" --"+flag)
+			isAllowed := slices.Contains(everywhere, flag) || slices.Contains(exempt, name+" --"+flag)
 			if isServerFlag[flag] && !isAllowed && len(f.(cli.DocGenerationFlag).GetEnvVars()) > 0 {
 				t.Errorf("%q reads the variable of a node or a worker", name+" --"+flag)
 			}

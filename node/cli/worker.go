@@ -74,6 +74,7 @@ func (p *program) worker(c *cli.Context) (err error) {
 		return err
 	}
 	cfg.Log, _ = p.logger(c)
+	defer flushRepeats(cfg.Log)
 	if cfg.Kinds, err = workerKinds(c); err != nil {
 		return err
 	}
