@@ -49,6 +49,7 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 		"job stderr":  {unknownID, exitNotFound, ""},
 		"job logs":    {unknownID, exitNotFound, ""},
 		"queue pause": {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
+		"queue limit":   {"--kind k --concurrency 3 -o json", 0, "3"},
 		"quarantine ls": {}, "quarantine add": {"w1", 0, ""}, "quarantine lift": {"w1", 0, ""},
 		"program ls": {}, "program add": {"x /bin/sh", exitUsage, "private node"}, "program rm": {"x", exitUsage, "private node"},
 		"fleet ls": {}, "fleet explain": {}, "fleet drain": {"i-1", exitNotFound, "no fleet"}, "fleet terminate": {"i-1", exitNotFound, "no fleet"},
