@@ -153,7 +153,7 @@ func TestFleet_processes(t *testing.T) {
 		want[f.enqueue(o.name, o.iterations)] = o
 	}
 	var long []string
-	for i := range 2*hashchain.Lanes() + 8 { // more than two workers take at once
+	for i := range 8 * hashchain.Lanes() { // far more than two workers take at once, however wide the kernel
 		long = append(long, f.enqueue(fmt.Sprintf("a chain without an end %d", i), endless))
 	}
 	is := f.state(40*time.Second, "three workers are at work", func(is []api.Instance) bool { return len(working(is)) == 3 })
