@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -150,14 +149,8 @@ func (p *program) node(c *cli.Context) error {
 	case text:
 		p.greet(cfg, n.Addr())
 	}
-	ballast := make([]byte, ballastBytes)
-	defer runtime.KeepAlive(ballast)
 	return n.Run(c.Context)
 }
-
-// ballastBytes is allocated and never touched, so it takes no memory itself. It adds to a node's live heap of
-// a few megabytes, so that a busy node collects garbage less often, whatever GOGC is.
-const ballastBytes = 8 << 20
 
 // started is the JSON output of a node at startup.
 type started struct {
