@@ -84,8 +84,11 @@ var blobScenarios = []scenario{
 
 	{"a parked version survives a restart", func(p *virtualPair) {
 		p.x.blockRequests(blobRoute)
-		p.x.submitNew()
+		j := p.x.submitNew()
+		p.require(p.y.store.Parked(j.id), "%s has not parked %s", p.y, j)
+		p.x.blockRequests(feedRoute) // so that only the database of y can supply the version
 		p.y.restart()
+		p.require(p.y.store.Parked(j.id), "%s forgot the parked version of %s", p.y, j)
 	}, []string{jobs.RuleParkedIsDurable}},
 
 	{"a start deletes stray files and fetches missing ones", func(p *virtualPair) {
