@@ -35,7 +35,8 @@ func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 	out := make([]Effect, len(facts))
 	err := s.write(ctx, len(facts), func(w *writer) error {
 		w.defersEnds = true
-		defer func() { w.defersEnds, w.deferredEnds = false, w.deferredEnds[:0]; clear(w.prefetched) }()
+		defer w.stopDeferring()
+		defer clear(w.prefetched)
 		if err := w.lookAhead(facts); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"fmt"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/sqlrows"
@@ -87,8 +88,18 @@ const endRows = 16
 // by lseq.
 var endSQL = `
 UPDATE OR ROLLBACK jobs SET rank = 3, result = e.column1, done_at = e.column2, gc_after = e.column3, attempts = e.column4, lseq = e.column5,
-  rseq = e.column6, rhash = e.column7, ck_done = 0, ck_value = NULL, lost = 0, via = NULL
-FROM (VALUES ` + repeat(endRows, "(?, ?, ?, ?, ?, ?, ?, ?, ?)") + `) AS e WHERE jobs.n = e.column8 AND +jobs.lseq = e.column9`
+  rseq = e.column6, rhash = e.column7, via = e.column8, ck_done = 0, ck_value = NULL, lost = 0
+FROM (VALUES ` + repeat(endRows, "("+repeat(endArgs, "?")+")") + `) AS e WHERE jobs.n = e.column9 AND +jobs.lseq = e.column10`
+
+// endOneSQL is endSQL for a single row. It is cheaper than updateSQL, since SQLite checks the
+// constraints of every column that an UPDATE names.
+const endOneSQL = `
+UPDATE OR ROLLBACK jobs SET rank = 3, result = ?, done_at = ?, gc_after = ?, attempts = ?, lseq = ?,
+  rseq = ?, rhash = ?, via = ?, ck_done = 0, ck_value = NULL, lost = 0
+WHERE n = ? AND lseq = ?`
+
+// endArgs is the number of arguments for each row of endSQL.
+const endArgs = 10
 
 // completion is a row that completes, and its previous lseq.
 type completion struct {
@@ -96,10 +107,32 @@ type completion struct {
 	was jobs.LSeq
 }
 
+// appendArgs appends the arguments of endOneSQL.
+func (c *completion) appendArgs(args []any) []any {
+	r, j := &c.r, &c.r.job
+	return append(args, j.Result[:], micros(j.DoneAt), micros(j.GCAfter), int64(j.Attempts), int64(r.lseq),
+		int64(r.rseq), j.Hash(), blobIf(r.via != jobs.ID{}, r.via[:]), r.n, int64(c.was))
+}
+
 // isCompletion reports whether a change only completes a row that was open, as most do.
 func isCompletion(old, r *row) bool {
 	was, now := &old.job, &r.job
-	return was.Rank == jobs.Open && now.Rank == jobs.Completed && !now.Purged && !now.Verified && !now.Pulled && r.via == jobs.ID{} && sameCreation(old, r)
+	return was.Rank == jobs.Open && now.Rank == jobs.Completed && !now.Purged && !now.Verified && !now.Pulled && sameCreation(old, r)
+}
+
+// stopDeferring resets defersEnds, and discards the completions that a failed op has not flushed.
+func (w *writer) stopDeferring() {
+	w.defersEnds = false
+	w.deferredEnds = w.deferredEnds[:0]
+}
+
+// endOne writes a single completion.
+func (w *writer) endOne(c *completion) error {
+	var space [endArgs]any
+	if err := w.exec(w.stmts.endOne, 1, c.appendArgs(space[:0])...); err != nil {
+		return fmt.Errorf("job %s at lseq %d: %w", c.r.job.ID, c.was, err)
+	}
+	return nil
 }
 
 // flush writes the deferred completions.
@@ -107,11 +140,9 @@ func (w *writer) flush() error {
 	put := w.deferredEnds
 	w.deferredEnds = w.deferredEnds[:0]
 	for len(put) >= endRows {
-		args := make([]any, 0, 9*endRows)
+		args := make([]any, 0, endArgs*endRows)
 		for i := range put[:endRows] {
-			r := &put[i].r
-			j := &r.job
-			args = append(args, j.Result[:], micros(j.DoneAt), micros(j.GCAfter), int64(j.Attempts), int64(r.lseq), int64(r.rseq), j.Hash(), r.n, int64(put[i].was))
+			args = put[i].appendArgs(args)
 		}
 		if err := w.exec(w.stmts.end, endRows, args...); err != nil {
 			return err
@@ -119,7 +150,7 @@ func (w *writer) flush() error {
 		put = put[endRows:]
 	}
 	for i := range put {
-		if err := w.update(put[i].was, put[i].r, true); err != nil {
+		if err := w.endOne(&put[i]); err != nil {
 			return err
 		}
 	}

@@ -115,7 +115,8 @@ type statements struct {
 	insertOpen, insertOpen8 *sql.Stmt
 	insertDone, insertDone8 *sql.Stmt
 	get, near               *sql.Stmt
-	update, replace, end    *sql.Stmt
+	update, replace         *sql.Stmt
+	end, endOne             *sql.Stmt
 	saveCounts              *sql.Stmt
 	saveOwner, dropOwner    *sql.Stmt
 	receive, receive8       *sql.Stmt
@@ -141,7 +142,8 @@ func (w *writer) prepare(ctx context.Context) error {
 		{&w.walSize, "PRAGMA wal_checkpoint(NOOP)"}, {&w.checkpointWAL, "PRAGMA wal_checkpoint(PASSIVE)"},
 		{&w.stmts.insertOpen, insertOpenSQL(node, 1)}, {&w.stmts.insertOpen8, insertOpenSQL(node, insertRows)},
 		{&w.stmts.insertDone, insertDoneSQL(node, 1)}, {&w.stmts.insertDone8, insertDoneSQL(node, insertRows)},
-		{&w.stmts.get, getSQL}, {&w.stmts.near, prefetchSQL}, {&w.stmts.update, updateSQL}, {&w.stmts.replace, replaceSQL}, {&w.stmts.end, endSQL},
+		{&w.stmts.get, getSQL}, {&w.stmts.near, prefetchSQL}, {&w.stmts.update, updateSQL}, {&w.stmts.replace, replaceSQL},
+		{&w.stmts.end, endSQL}, {&w.stmts.endOne, endOneSQL},
 		{&w.stmts.saveCounts, saveCountsSQL}, {&w.stmts.saveOwner, saveOwnerSQL}, {&w.stmts.dropOwner, dropOwnerSQL},
 		{&w.stmts.receive, receiveSQL(1)}, {&w.stmts.receive8, receiveSQL(insertRows)},
 		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
@@ -254,7 +256,7 @@ func (w *writer) put(old row, r *row, copied bool) error {
 			err = w.flush()
 		}
 	default:
-		err = w.update(old.lseq, *r, true)
+		err = w.endOne(&completion{*r, old.lseq})
 	}
 	if err != nil {
 		return err

@@ -149,6 +149,8 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
+		w.defersEnds = true
+		defer w.stopDeferring()
 		for i := range reports {
 			var err error
 			if out[i], err = w.report(&reports[i]); jobs.CodeOf(err) != jobs.CodeInternal {
@@ -158,7 +160,7 @@ func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.
 				return err
 			}
 		}
-		return nil
+		return w.flush()
 	})
 	if err != nil {
 		return nil, err
