@@ -147,7 +147,7 @@ func (s *Store) open(ctx context.Context) error {
 	if err := s.w.start(ctx, path, version); err != nil {
 		return err
 	}
-	if s.read, err = sql.Open("sqlite", s.dsn(path, "&mode=ro&_pragma=query_only(1)&_pragma=cache_size(-4096)")); err != nil {
+	if s.read, err = sql.Open("sqlite", s.dsn(path, "&mode=ro&_pragma=query_only(1)")); err != nil {
 		return fmt.Errorf("open database for reading: %w", err)
 	}
 	s.read.SetMaxOpenConns(readers)
@@ -169,7 +169,9 @@ func (s *core) dsn(path, more string) string {
 		"?_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)" +
 		"&_pragma=fullfsync(1)&_pragma=checkpoint_fullfsync(1)" + // on macOS, fsync alone leaves data in the drive's cache
 		"&_pragma=wal_autocheckpoint(1000)&_pragma=journal_size_limit(67108864)" +
-		"&_pragma=cache_size(-16384)&_pragma=foreign_keys(0)&_pragma=secure_delete(1)&_pragma=temp_store(2)" + more + s.opt.DSN
+		"&_pragma=cache_size(-4096)" + // small, since a commit that has split a page scans the whole cache
+		"&_pragma=cache_spill(4000)" + // in pages: a large transaction still writes each page once
+		"&_pragma=foreign_keys(0)&_pragma=secure_delete(1)&_pragma=temp_store(2)" + more + s.opt.DSN
 }
 
 // damaged explains an error met while opening path.
