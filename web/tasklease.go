@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"mime"
@@ -203,9 +202,9 @@ const maxArgsHeader = 2 << 10
 
 // setArgsHeader sets the header with the arguments of an encoded action, if it has any.
 func setArgsHeader(h http.Header, action []byte) error {
-	var a jobs.Action
-	if err := json.Unmarshal(action, &a); err != nil {
-		return fmt.Errorf("decode the action of a leased job: %w", err)
+	a, err := jobs.DecodeAction(action)
+	if err != nil {
+		return err
 	}
 	query := url.Values{}
 	for _, arg := range a.Args {
