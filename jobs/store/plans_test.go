@@ -72,9 +72,9 @@ func TestPlans(t *testing.T) {
 
 		"task":             {taskSQL, "SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN; SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
 		"task_by_id":       {taskByIDSQL, "SEARCH j USING COVERING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
-		"ready":            {readySQL(readyOfKind), "SEARCH t USING INDEX tasks_ready (kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
-		"ready_owned":      {readySQL(readyOfOwner), "SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
-		"ready_any":        {readySQL(readyOfAny), "SEARCH t USING INDEX tasks_ready_any (owner=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
+		"ready":            {readySQL(readyOfKind), "SEARCH t USING INDEX tasks_ready (kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
+		"ready_owned":      {readySQL(readyOfOwner), "SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
+		"ready_any":        {readySQL(readyOfAny), "SEARCH t USING INDEX tasks_ready_any (owner=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
 		"classes":          {classesSQL(readyOfKind), "CO-ROUTINE classes; SETUP; SEARCH t USING COVERING INDEX tasks_ready (kind=?); RECURSIVE STEP; SCAN classes; CORRELATED SCALAR SUBQUERY 2; SEARCH t USING COVERING INDEX tasks_ready (kind=? AND class>?); SCAN classes"},
 		"classes_owned":    {classesSQL(readyOfOwner), "CO-ROUTINE classes; SETUP; SEARCH t USING COVERING INDEX tasks_ready_owner (owner=? AND kind=?); RECURSIVE STEP; SCAN classes; CORRELATED SCALAR SUBQUERY 2; SEARCH t USING COVERING INDEX tasks_ready_owner (owner=? AND kind=? AND class>?); SCAN classes"},
 		"classes_any":      {classesSQL(readyOfAny), "CO-ROUTINE classes; SETUP; SEARCH t USING COVERING INDEX tasks_ready_any (owner=?); RECURSIVE STEP; SCAN classes; CORRELATED SCALAR SUBQUERY 2; SEARCH t USING COVERING INDEX tasks_ready_any (owner=? AND class>?); SCAN classes"},
@@ -163,6 +163,7 @@ func TestPragmas(t *testing.T) {
 	for pragma, want := range map[string]string{
 		"synchronous": "2", "journal_mode": "wal", "secure_delete": "1", "temp_store": "2", "busy_timeout": "5000",
 		"wal_autocheckpoint": "0", "query_only": "0", // the writer moves the log by itself
+		"cache_spill": "4000", // SQLite would read a multiple of 256 as "off"
 	} {
 		var got string
 		if err := s.w.conn.QueryRowContext(t.Context(), "PRAGMA "+pragma).Scan(&got); err != nil || got != want {

@@ -94,6 +94,7 @@ type core struct {
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
 	parked          parkedIndex
 	leased          leaseCache
+	versions        taskVersions
 	release         releaseFlags
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"slices"
+	"sync/atomic"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/sqlrows"
@@ -13,12 +14,37 @@ import (
 // will change many program jobs reads them together, and derives what it can of their rows in the table
 // jobs from their tasks.
 
-var prefetchTasksSQL = `
-SELECT j.v1, j.origin, j.created_at, j.lseq,
+// storedJobColumns are the columns that scanStoredJob reads, from jobs AS j, tasks AS t and actions AS a.
+const storedJobColumns = `j.v1, j.origin, j.created_at, j.lseq,
   j.rank = 0 AND j.gc_after = 0 AND j.attempts = 0 AND j.lost = 0 AND j.retries = 0 AND j.restarts = 0 AND j.mark = 0 AND j.own_epoch = 0 AND j.home = ''
     AND j.verified = 0 AND j.pulled = 0 AND j.ck_done = 0 AND j.kept IS NULL AND j.ext IS NULL AND j.priority = t.priority AND j.owner IS t.owner,
-  ` + cachedTaskColumns + `
+  ` + cachedTaskColumns
+
+var prefetchTasksSQL = `
+SELECT ` + storedJobColumns + `
 FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n LEFT JOIN actions AS a ON a.n = j.n WHERE j.id IN (` + repeat(prefetchRows, "?") + `)`
+
+// storedJob is a program job as a query has read it.
+type storedJob struct {
+	task *cachedTask
+	row  *row // nil if the row has changed since the job was submitted
+}
+
+func scanStoredJob(from scanner) (storedJob, error) {
+	r := new(row)
+	j := &r.job
+	var v1 sql.RawBytes
+	var created int64
+	var isUnchanged bool
+	t, err := scanCachedTask(from, &v1, &j.Origin, &created, &r.lseq, &isUnchanged)
+	if err != nil || !isUnchanged {
+		return storedJob{task: t}, err
+	}
+	*j = jobs.Job{ID: t.id, Kind: t.kind, Owner: t.owner, Iterations: 1, Priority: uint8(t.priority), Origin: j.Origin, CreatedAt: instant(created)}
+	copy(j.V1[:], v1)
+	r.n = t.n
+	return storedJob{t, r}, nil
+}
 
 // prefetchTasks reads the program jobs among ids, so that get and loadTask need no query.
 func (w *writer) prefetchTasks(ids []jobs.ID) error {
@@ -38,24 +64,69 @@ func (w *writer) prefetchTasks(ids []jobs.ID) error {
 	return nil
 }
 
-// addPrefetched caches a row of prefetchTasksSQL, unless the transaction has a newer copy.
+// addPrefetched caches a row of prefetchTasksSQL.
 func (w *writer) addPrefetched(from scanner) error {
-	var r row
-	var v1 sql.RawBytes
-	var created int64
-	var isUnchanged bool // since the job was submitted
-	t, err := scanCachedTask(from, &v1, &r.job.Origin, &created, &r.lseq, &isUnchanged)
-	if err != nil || w.tasks.byN[t.n] != nil {
+	j, err := scanStoredJob(from)
+	if err != nil {
 		return err
 	}
-	w.tasks.add(t)
-	if isUnchanged {
-		r.job = jobs.Job{ID: t.id, Kind: t.kind, Owner: t.owner, Iterations: 1, Priority: uint8(t.priority), Origin: r.job.Origin, CreatedAt: instant(created)}
-		copy(r.job.V1[:], v1)
-		r.n = t.n
-		w.remember(r)
-	}
+	w.addStored(j)
 	return nil
+}
+
+// addStored caches a job, unless the transaction has a newer copy. The transaction may change j.task.
+func (w *writer) addStored(j storedJob) {
+	if w.tasks.byN[j.task.n] != nil {
+		return
+	}
+	w.tasks.add(j.task)
+	if j.row != nil {
+		w.remember(*j.row)
+	}
+}
+
+// prefetchGranted is prefetchTasks for the jobs of grants. It reads only those that may have changed
+// since the search read them.
+func (w *writer) prefetchGranted(grants []Grant) error {
+	var stale []jobs.ID
+	for i := range grants {
+		j := grants[i].Job
+		if w.s.versions.mayHaveChanged(j.n, j.version) {
+			stale = append(stale, j.ID)
+			continue
+		}
+		task := *j.stored.task // a retried transaction needs the original
+		w.addStored(storedJob{&task, j.stored.row})
+	}
+	return w.prefetchTasks(stale)
+}
+
+// taskVersions tells the writer whether a program job is still as a reader has read it. A version is a
+// number of transactions. Every change of a program job loads its task, so txTasks lists all changes.
+type taskVersions struct {
+	current atomic.Uint64 // to be loaded before the read
+
+	// lastUsed has the version that last used each task, by row number modulo the length. A collision
+	// only costs a second read. It is guarded by core.mu.
+	lastUsed [4096]uint64
+}
+
+// advance records the tasks of a transaction that has ended.
+func (v *taskVersions) advance(used []*cachedTask) {
+	next := v.current.Load() + 1
+	for _, t := range used {
+		*v.lastUseOf(t.n) = next
+	}
+	v.current.Store(next)
+}
+
+// mayHaveChanged reports whether a transaction after the given version may have changed row n.
+func (v *taskVersions) mayHaveChanged(n int64, version uint64) bool {
+	return *v.lastUseOf(n) > version
+}
+
+func (v *taskVersions) lastUseOf(n int64) *uint64 {
+	return &v.lastUsed[uint64(n)%uint64(len(v.lastUsed))]
 }
 
 // exists reports whether a query returns a row. It costs a fifth of reading a job that is absent.

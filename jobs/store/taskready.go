@@ -33,7 +33,8 @@ WITH RECURSIVE classes (class) AS (
 // readySQL lists the jobs of a class in lease order, up to a memory limit. The caller stops reading: with
 // a parameter in LIMIT, SQLite would compile the statement for each call.
 func readySQL(ready string) string {
-	return `SELECT j.id, ` + taskColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n`
+	return `SELECT ` + storedJobColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n
+WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n`
 }
 
 // readyScope selects ready jobs. An empty kind or owner matches all.
@@ -64,6 +65,8 @@ type ReadyJob struct {
 
 	n        int64
 	priority int
+	stored   storedJob // spares the lease a second read
+	version  uint64    // see taskVersions
 }
 
 // precedes reports whether j is leased before o: highest priority first, then oldest first.
@@ -81,12 +84,18 @@ func (s *TaskTable) readyClasses(ctx context.Context, sc readyScope) ([]jobs.Cla
 
 // readyJobs returns the first limit jobs of a class.
 func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out []*ReadyJob, _ error) {
+	version := s.versions.current.Load()
 	err := sqlrows.Each(ctx, s.shortQuery, readySQL(c.condition()), func(r scanner) error {
-		id, t, err := scanTaskWithID(r)
-		if out = append(out, &ReadyJob{id, t.kind, t.owner, t.Task, t.n, t.priority}); err == nil && len(out) == limit {
+		stored, err := scanStoredJob(r)
+		if err != nil {
+			return err
+		}
+		t := stored.task
+		out = append(out, &ReadyJob{ID: t.id, Kind: t.kind, Owner: t.owner, Task: t.Task, n: t.n, priority: t.priority, stored: stored, version: version})
+		if len(out) == limit {
 			return sqlrows.ErrStop
 		}
-		return err
+		return nil
 	}, c.kind, c.owner, int64(c.class), cmp.Or(c.memory, math.MaxInt64))
 	return out, s.readError("look for a job to lease", err)
 }
@@ -242,12 +251,8 @@ type Grant struct {
 // the search.
 func (s *Leases) LeaseReady(ctx context.Context, grants []Grant) ([]*jobs.TaskLease, error) {
 	out := make([]*jobs.TaskLease, len(grants))
-	ids := make([]jobs.ID, len(grants))
-	for i := range grants {
-		ids[i] = grants[i].Job.ID
-	}
 	err := s.write(ctx, len(grants), func(w *writer) error {
-		err := w.prefetchTasks(ids)
+		err := w.prefetchGranted(grants)
 		for i := 0; i < len(grants) && err == nil; i++ {
 			out[i], err = w.leaseReady(&grants[i])
 		}

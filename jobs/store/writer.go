@@ -318,6 +318,7 @@ func (w *writer) transact(batch []*op) error {
 	w.addsSchedules = false
 	defer w.tasks.reset()
 	err := w.run(ctx, batch)
+	w.s.versions.advance(w.tasks.order)
 	if err != nil {
 		if _, rerr := w.rollback.ExecContext(ctx); rerr != nil && fatal(rerr) {
 			err = rerr
