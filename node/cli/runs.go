@@ -13,9 +13,9 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/display"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/private"
 	"workmanager/node/run"
-	"workmanager/node/run/journal"
 	"workmanager/node/run/template"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -58,14 +58,14 @@ type unfinishedRun struct {
 	DiskBytes int64     `json:"disk_bytes"`
 	PID       int       `json:"pid,omitempty"` // while the run is active
 
-	info journal.Info
+	info legacy.Info
 }
 
 func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedRun, err error) {
 	if dir, err = private.StateDir(); err != nil {
 		return "", nil, err
 	}
-	infos, err := journal.List(dir)
+	infos, err := legacy.List(dir)
 	runs = make([]unfinishedRun, len(infos))
 	for i, info := range infos {
 		runs[i] = unfinishedRun{
@@ -177,7 +177,7 @@ func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
 			return err
 		}
 	}
-	if err := journal.Remove(dir, r.info); err != nil {
+	if err := legacy.Remove(dir, r.info); err != nil {
 		return err
 	}
 	switch {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -33,7 +34,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	if j.mustRedo {
 		previous = new(j.entry)
 	}
-	if previous != nil && previous.State == journal.Imported {
+	if previous != nil && previous.State == legacy.Imported {
 		if previous = nil; j.target != nil {
 			defer func() { j.target.RemoveLeftovers(j.entry.Key) }()
 		}
@@ -50,13 +51,13 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 		}
 	}
 	recipe := e.hashCommand(j)
-	isCurrent := !j.mustRedo && previous != nil && previous.State != journal.Forgotten && previous.Recipe == recipe && e.isSameInput(j, previous.Input, now)
-	isRerun := e.Frontend != nil && !e.Frontend.Resume && previous != nil && previous.State != journal.Forgotten
+	isCurrent := !j.mustRedo && previous != nil && previous.State != legacy.Forgotten && previous.Recipe == recipe && e.isSameInput(j, previous.Input, now)
+	isRerun := e.Frontend != nil && !e.Frontend.Resume && previous != nil && previous.State != legacy.Forgotten
 	if isRerun {
 		e.rerunNotice.Do(e.Frontend.OnUnfinished)
-		isCurrent, j.keepsEntry = false, previous.State == journal.Done
+		isCurrent, j.keepsEntry = false, previous.State == legacy.Done
 	}
-	j.isReused, j.hasHistory = isCurrent && previous.State == journal.Done, isCurrent
+	j.isReused, j.hasHistory = isCurrent && previous.State == legacy.Done, isCurrent
 	j.hasStatus, j.wasDoneBefore, j.isTargetWritten, j.status = false, false, false, Status{}
 	if j.isReused {
 		j.entry = *previous
@@ -65,7 +66,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 
 	version, err := e.keyVersion(j, now)
 	if err != nil {
-		if previous != nil && previous.State == journal.Started && !now.Exists() {
+		if previous != nil && previous.State == legacy.Started && !now.Exists() {
 			err = fmt.Errorf("%w; its job was cut off, so check that job's files", err)
 		}
 		return 0, err
@@ -79,34 +80,34 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 		generation = previous.Generation
 	case e.Key == "" || j.mustRedo:
 		generation = previous.Generation + 1
-	case !j.IsFile && now.Sum != "" && previous.State == journal.Done:
+	case !j.IsFile && now.Sum != "" && previous.State == legacy.Done:
 		// With --key, every machine must choose the same key for the same content.
 		n, _ := strconv.ParseInt(now.Sum[:7], 16, 32) // the sum is hexadecimal
 		generation = int(n) + 1
 	}
 	j.mustRedo = false
-	j.entry = journal.Entry{
+	j.entry = legacy.Entry{
 		Job: j.entry.Job, Name: j.entry.Name, IsFile: j.IsFile || now.Exists(), Recipe: recipe, Version: e.version, Input: now,
 		Generation: generation, Key: jobKey(e.name, j, e.attachments.keyParts(nil), version, generation),
 	}
 	if e.Shared || generation > 0 && !isCurrent {
-		return stateSubmit, e.record(j, journal.Queued)
+		return stateSubmit, e.record(j, legacy.Queued)
 	}
 	return stateSubmit, nil
 }
 
 // seemsFinished reports, without hashing or walking a directory, whether a job will reuse the result
 // that previous describes. previous may be nil.
-func (e *engine) seemsFinished(j *job, previous *journal.Entry) bool {
-	return previous != nil && previous.State == journal.Done && j.err == nil && (e.Frontend == nil || e.Frontend.Resume) &&
+func (e *engine) seemsFinished(j *job, previous *legacy.Entry) bool {
+	return previous != nil && previous.State == legacy.Done && j.err == nil && (e.Frontend == nil || e.Frontend.Resume) &&
 		!previous.Input.IsDir && previous.Input.HasSameMetadata(e.statInput(j)) && previous.Recipe == e.hashCommand(j)
 }
 
 // inherit applies an earlier invocation's record of a job's files.
-func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
+func (e *engine) inherit(j *job, previous *legacy.Entry) (err error) {
 	if j.target != nil && previous.HasRun {
 		j.target.RemoveLeftovers(previous.Key)
-		j.wroteTarget = previous.State != journal.Done && journal.Stat(j.target.Name) != previous.Target
+		j.wroteTarget = previous.State != legacy.Done && journal.Stat(j.target.Name) != previous.Target
 	}
 	j.wroteTarget = j.wroteTarget || previous.WroteTarget
 	if previous.IsFile && !j.isQuoted && e.quotesInput { // the job has removed the file named by the line
@@ -163,7 +164,7 @@ func (e *engine) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 
 // stampInput returns the state of the file named by a job's input. With --key the state includes
 // the content hash, taken from known if the file is unchanged.
-func (e *engine) stampInput(ctx context.Context, j *job, known *journal.Entry) (journal.Stamp, error) {
+func (e *engine) stampInput(ctx context.Context, j *job, known *legacy.Entry) (journal.Stamp, error) {
 	now := e.statInput(j)
 	if e.Key == "" || !now.Exists() || now.Size < 0 || now.IsDir && !j.IsFile {
 		return now, nil
@@ -211,9 +212,9 @@ func (e *engine) isSameInput(j *job, was, now journal.Stamp) bool {
 }
 
 // record writes the state of a job to the journal. An error stops the run.
-func (e *engine) record(j *job, s journal.State) error {
+func (e *engine) record(j *job, s legacy.State) error {
 	j.entry.State, j.entry.ID = s, j.status.ID
-	if j.keepsEntry && s != journal.Done {
+	if j.keepsEntry && s != legacy.Done {
 		return nil
 	}
 	if err := e.journal.Write(j.entry); err != nil {

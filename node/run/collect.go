@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/web/client"
@@ -58,7 +59,7 @@ func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	}
 	content := j.status.Task.Output
 	j.bytes = content.Size
-	isNew := j.entry.State != journal.Done
+	isNew := j.entry.State != legacy.Done
 	if isNew {
 		if next, err := e.reviewResult(ctx, j); err != nil || next != stateCollect {
 			return next, err
@@ -94,7 +95,7 @@ func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	if j.target != nil {
 		j.entry.SHA512 = content.Sum.String()
 	}
-	return next, e.record(j, journal.Done)
+	return next, e.record(j, legacy.Done)
 }
 
 // reviewResult checks a result that the node has and the journal lacks. stateCollect means valid.

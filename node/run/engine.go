@@ -13,8 +13,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/hashchain"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/link"
-	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
 
@@ -38,8 +38,8 @@ type engine struct {
 	queue    Queue
 	pool     pool
 	hosts    *hostPool // nil without Config.Hosts
-	journal  *journal.Journal
-	past     journal.Past
+	journal  *legacy.Journal
+	past     legacy.Past
 	monitor  *monitor
 	follower *follower
 	digests  *batcher[*hashchain.Message, func()]
@@ -277,7 +277,7 @@ func (e *engine) count(ctx context.Context, j *job, retracts bool) {
 	e.starts.countOutcome(j, j.err == nil)
 	e.reportWithoutAttempt(j)
 	if j.err != nil && j.hasStatus && j.entry.State == "" { // keeps the run unfinished, so the reason stays available
-		j.err = errors.Join(j.err, e.record(j, journal.Failed))
+		j.err = errors.Join(j.err, e.record(j, legacy.Failed))
 	}
 	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.wasDoneBefore, Err: j.err, Retracts: retracts}
 	if j.target != nil {

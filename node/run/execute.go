@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -49,7 +50,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 		}
 		err = finalError{errors.New(e.describeExcess("the output", j.entry.Size))}
 		_ = lease.Fail(ctx, j.result, err) // likewise
-		return 0, errors.Join(err, e.record(j, journal.Failed))
+		return 0, errors.Join(err, e.record(j, legacy.Failed))
 	}
 	switch {
 	case err == nil:
@@ -110,7 +111,7 @@ func (f finalError) Unwrap() []error { return []error{f.error, client.ErrFinal} 
 // attempt produces a job's result. The program is not run if an earlier attempt has left an
 // unreported result.
 func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
-	isDone := j.entry.State == journal.Done
+	isDone := j.entry.State == legacy.Done
 	if j.result == nil && isDone {
 		j.result = e.restoreResult(j)
 	}
@@ -141,8 +142,8 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 		if j.target != nil {
 			j.target.Discard()
 		}
-		if _, isCutOff := errors.AsType[cutOffError](err); !isCutOff && j.entry.State == journal.Started {
-			err = errors.Join(err, e.record(j, journal.Failed))
+		if _, isCutOff := errors.AsType[cutOffError](err); !isCutOff && j.entry.State == legacy.Started {
+			err = errors.Join(err, e.record(j, legacy.Failed))
 		}
 		return result, err
 	}
@@ -177,7 +178,7 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	if !before.HasSameMetadata(j.entry.Input) {
 		j.entry.Input = before
 	}
-	j.entry = journal.Entry{
+	j.entry = legacy.Entry{
 		Job: j.entry.Job, Name: j.entry.Name, IsFile: j.IsFile || before.Exists(), Key: j.entry.Key, Generation: j.entry.Generation,
 		Recipe: j.entry.Recipe, Version: e.version, Input: j.entry.Input, HasRun: true,
 	}
@@ -187,7 +188,7 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 		}
 		j.entry.Target, j.entry.WroteTarget = *j.targetWas, j.wroteTarget
 	}
-	if err := e.record(j, journal.Started); err != nil {
+	if err := e.record(j, legacy.Started); err != nil {
 		return nil, err
 	}
 	x := e.launch(ctx, j)

@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
@@ -275,7 +276,7 @@ func (f *fixture) run(cfg Config) (Summary, error) {
 	ctx, stop := context.WithCancelCause(f.t.Context())
 	defer stop(nil)
 	e := newEngine(p)
-	if e.journal, err = journal.Open(ctx, f.state, p.runID()); err != nil {
+	if e.journal, err = legacy.Open(ctx, f.state, p.runID()); err != nil {
 		return Summary{}, err
 	}
 	defer e.closeJournal()

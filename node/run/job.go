@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -26,7 +27,7 @@ type job struct {
 	ended   chan struct{} // closed when the job is ready for delivery
 
 	// entry is the job's latest entry in the journal, or the entry to be written.
-	entry      journal.Entry
+	entry      legacy.Entry
 	isReused   bool // an earlier invocation wrote entry, and the result is still valid
 	hasHistory bool // the journal knows the key from an earlier invocation
 	mustRedo   bool // the result under the present key is unusable
@@ -91,7 +92,7 @@ type jobSpec struct {
 func newJob(s jobSpec) *job {
 	return &job{
 		jobSpec: s, isFirst: make(chan struct{}), ended: make(chan struct{}),
-		entry: journal.Entry{Job: jobHash(s.name, s.occurrence), Name: jobs.Arg(s.name), IsFile: s.IsFile},
+		entry: legacy.Entry{Job: jobHash(s.name, s.occurrence), Name: jobs.Arg(s.name), IsFile: s.IsFile},
 	}
 }
 

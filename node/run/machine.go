@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
-	"workmanager/node/run/journal"
+	"workmanager/node/internal/legacy"
 	"workmanager/web/client"
 )
 
@@ -186,7 +186,7 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 		e.observe(j, status)
 		return stateDispatch, nil
 	}
-	if j.entry.State == journal.Done { // with another version of an attached script, for example
+	if j.entry.State == legacy.Done { // with another version of an attached script, for example
 		status, err := e.queue.Lease(ctx, j.entry.ID)
 		e.observe(j, status)
 		return stateDispatch, err
@@ -368,7 +368,7 @@ func (e *engine) remoteFailure(ctx context.Context, j *job) error {
 		return err
 	}
 	e.log(j, stderr)
-	if err := e.record(j, journal.Failed); err != nil {
+	if err := e.record(j, legacy.Failed); err != nil {
 		return err
 	}
 	return &client.Failed{Reason: j.status.Err, Stderr: stderr}

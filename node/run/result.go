@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/run/journal"
 )
 
@@ -48,7 +49,7 @@ func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) 
 // recordResult records a job as done. After changing the input, a job must not run again, even
 // after a power cut, unless a Frontend resumes only on request.
 func (e *engine) recordResult(j *job) error {
-	if err := e.record(j, journal.Done); err != nil || !j.hasChangedInput || e.Frontend != nil {
+	if err := e.record(j, legacy.Done); err != nil || !j.hasChangedInput || e.Frontend != nil {
 		return err
 	}
 	if err := e.journal.Sync(); err != nil {
@@ -166,9 +167,9 @@ func (e *engine) restoreResult(j *job) *agent.Result {
 	return result
 }
 
-func hasWholeOutput(e *journal.Entry) bool { return int64(len(e.Output)) == e.Size }
+func hasWholeOutput(e *legacy.Entry) bool { return int64(len(e.Output)) == e.Size }
 
-func recordedContent(e *journal.Entry) jobs.Content {
+func recordedContent(e *legacy.Entry) jobs.Content {
 	sum, _ := jobs.ParseValue(e.SHA512) // the zero value matches no file
 	return jobs.Content{Sum: sum, Size: e.Size}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/template"
 	"workmanager/web/api"
@@ -34,13 +35,13 @@ const (
 
 // openJournal opens the run, and applies --fresh.
 func (e *engine) openJournal(ctx context.Context) (err error) {
-	journal.Sweep(e.State, time.Now())
+	legacy.Sweep(e.State, time.Now())
 	for ; ; e.instance++ {
 		id := e.findRun(ctx)
-		if size := journal.Size(e.State, id); size > largeJournalBytes && e.Frontend == nil {
+		if size := legacy.Size(e.State, id); size > largeJournalBytes && e.Frontend == nil {
 			e.Observer.Notice(fmt.Sprintf("reading the saved progress of the run (%s)", humanize.IBytes(uint64(size))))
 		}
-		if e.journal, err = journal.Open(ctx, e.State, id); err != nil {
+		if e.journal, err = legacy.Open(ctx, e.State, id); err != nil {
 			return err
 		}
 		if e.Frontend == nil {
@@ -76,8 +77,8 @@ func (e *engine) findRun(ctx context.Context) string {
 	if e.Node == "" {
 		return id
 	}
-	runs, _ := journal.List(e.State) // Open reports an unreadable state directory
-	if slices.ContainsFunc(runs, func(r journal.Info) bool { return r.ID == id }) {
+	runs, _ := legacy.List(e.State) // Open reports an unreadable state directory
+	if slices.ContainsFunc(runs, func(r legacy.Info) bool { return r.ID == id }) {
 		return id
 	}
 	for _, r := range runs {
@@ -107,7 +108,7 @@ func (e *engine) closeJournal() {
 // importJobs records the jobs of a run begun by a release without journals, so an invocation over
 // some inputs does not erase the other jobs.
 func (e *engine) importJobs(ctx context.Context) error {
-	var entries []journal.Entry
+	var entries []legacy.Entry
 	occurrences := map[string]int{}
 	err := eachJob(ctx, e.Client, api.JobFilter{Run: e.tag}, func(v jobs.View) {
 		if v.Task == nil {
@@ -115,8 +116,8 @@ func (e *engine) importJobs(ctx context.Context) error {
 		}
 		name := v.Task.Name
 		occurrences[name]++
-		entries = append(entries, journal.Entry{
-			Job: jobHash(name, occurrences[name]), State: journal.Imported, Name: jobs.Arg(name), IsFile: exists(name), WasDone: v.Rank == jobs.Completed,
+		entries = append(entries, legacy.Entry{
+			Job: jobHash(name, occurrences[name]), State: legacy.Imported, Name: jobs.Arg(name), IsFile: exists(name), WasDone: v.Rank == jobs.Completed,
 		})
 	})
 	if err != nil && !errors.Is(err, client.ErrOldNode) {
@@ -154,7 +155,7 @@ func (e *engine) startOver(ctx context.Context) error {
 		if err := e.lockInputs(own...); err != nil {
 			return err
 		}
-		isPart = slices.ContainsFunc(e.journal.Inactive(), func(entry *journal.Entry) bool {
+		isPart = slices.ContainsFunc(e.journal.Inactive(), func(entry *legacy.Entry) bool {
 			_, isOwn := slices.BinarySearch(own, entry.Job)
 			return !isOwn
 		})
@@ -185,7 +186,7 @@ func (e *engine) lockInputs(sortedJobs ...string) error {
 		return nil
 	}
 	if holder, ok := e.journal.TryLock(fmt.Sprintf("inputs %x", sha256.Sum256([]byte(strings.Join(sortedJobs, ""))))); !ok {
-		return &journal.BusyError{PID: holder}
+		return &legacy.BusyError{PID: holder}
 	}
 	return nil
 }
@@ -212,7 +213,7 @@ func (e *engine) prepare(ctx context.Context) error {
 		}
 	}
 	host, _ := os.Hostname() // "" is a valid name
-	inv := journal.Invocation{
+	inv := legacy.Invocation{
 		Time: time.Now(), Host: host, Dir: jobs.Arg(e.workDir), Tag: e.tag, Node: e.Node, Family: e.runIDAt(""), Key: e.Key, Programs: e.programs, Version: e.version,
 	}
 	if e.past.Began.IsZero() && !e.journal.IsNew { // of an earlier release
@@ -235,17 +236,17 @@ func (e *engine) prepare(ctx context.Context) error {
 
 // surveyInputs counts repeatable inputs, and refuses the run if an input file or target is invalid.
 // The result is the journal's entries still valid for the inputs.
-func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
+func (e *engine) surveyInputs(ctx context.Context) ([]*legacy.Entry, error) {
 	inactive := e.journal.Inactive()
 	if !e.Inputs.IsRepeatable() {
 		return inactive, nil
 	}
-	byJob := make(map[string]*journal.Entry, len(inactive))
+	byJob := make(map[string]*legacy.Entry, len(inactive))
 	for _, entry := range inactive {
 		byJob[entry.Job] = entry
 	}
 	var own []string
-	var resumed []*journal.Entry
+	var resumed []*legacy.Entry
 	began, announce := time.Now(), sync.OnceFunc(func() { e.Observer.Notice("checking the inputs") })
 	for j, err := range e.jobs(ctx, e.newTargets()) {
 		if err != nil {
@@ -262,13 +263,13 @@ func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 				return nil, err
 			}
 		}
-		if entry := byJob[j.entry.Job]; entry != nil && (entry.State != journal.Done || e.Key != "" || entry.Input == e.statInput(j)) {
+		if entry := byJob[j.entry.Job]; entry != nil && (entry.State != legacy.Done || e.Key != "" || entry.Input == e.statInput(j)) {
 			resumed = append(resumed, entry)
 			delete(byJob, j.entry.Job)
 		}
 	}
 	for _, entry := range byJob {
-		if entry.State == journal.Started { // a glob no longer matches an input removed by the job
+		if entry.State == legacy.Started { // a glob no longer matches an input removed by the job
 			resumed = append(resumed, entry)
 		}
 	}
@@ -277,22 +278,22 @@ func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 	return resumed, e.lockInputs(own...)
 }
 
-func mayHaveRemovedInput(e *journal.Entry) bool {
-	return e.State == journal.Started || e.State == journal.Done && !e.Input.Exists()
+func mayHaveRemovedInput(e *legacy.Entry) bool {
+	return e.State == legacy.Started || e.State == legacy.Done && !e.Input.Exists()
 }
 
-func (e *engine) announceResume(entries []*journal.Entry) {
+func (e *engine) announceResume(entries []*legacy.Entry) {
 	var done, outdated int
 	var cutOff, touched, changed []string
 	for _, entry := range entries {
 		switch {
 		case entry.IsDone():
 			done++
-			if entry.State == journal.Done && entry.Version != e.version {
+			if entry.State == legacy.Done && entry.Version != e.version {
 				outdated++
 				changed = e.changedPrograms(changed, entry.Version)
 			}
-		case entry.State == journal.Started:
+		case entry.State == legacy.Started:
 			name := string(entry.Name)
 			cutOff = append(cutOff, name)
 			if now := journal.Stat(name); entry.Input.Exists() && now.Exists() && !now.IsDir && !now.HasSameMetadata(entry.Input) {

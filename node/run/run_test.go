@@ -20,6 +20,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/agent"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -271,9 +272,9 @@ func TestRun_commands(t *testing.T) {
 
 func TestRun_resume(t *testing.T) {
 	m := newTestbed(t)
-	unfinished := func(t *testing.T) []journal.Info {
+	unfinished := func(t *testing.T) []legacy.Info {
 		dir, _ := filepath.EvalSymlinks(must(os.Getwd()))
-		return slices.DeleteFunc(must(journal.List(m.base.State)), func(r journal.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
+		return slices.DeleteFunc(must(legacy.List(m.base.State)), func(r legacy.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
 	}
 	m.test(t, "one file alone does not erase the larger run", func(t *testing.T) {
 		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)

@@ -1,3 +1,4 @@
+// Package journal is the record of runs on the user's machine.
 package journal
 
 import (

@@ -1,4 +1,4 @@
-// Package journal stores the progress of runs on the user's machine.
+// Package legacy stores the progress of runs in the first journal format.
 //
 // A run has two files in the state directory. The name file, named by the run's identity, has the
 // random name from which the job keys derive. Every invocation holds a shared lock on the name
@@ -8,7 +8,7 @@
 // The journal, with the suffix ".journal", is a log of JSON lines to which concurrent invocations
 // append. The last invocation to leave compacts the journal, or deletes both files if no job
 // remains.
-package journal
+package legacy
 
 import (
 	"bufio"
@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"workmanager/jobs/durable"
+	"workmanager/node/run/journal"
 )
 
 const (
@@ -86,7 +87,7 @@ func Open(ctx context.Context, dir, id string) (*Journal, error) {
 }
 
 // Size returns the size in bytes of the journal that Open would read.
-func Size(dir, id string) int64 { return Stat(filepath.Join(dir, id) + suffix).Size }
+func Size(dir, id string) int64 { return journal.Stat(filepath.Join(dir, id) + suffix).Size }
 
 // BusyError is returned if another process works on the same jobs.
 type BusyError struct{ PID int }
@@ -498,4 +499,4 @@ func (j *Journal) release() {
 }
 
 // Created returns when the run's name was last written.
-func (j *Journal) Created() time.Time { return time.Unix(0, Stat(j.nameFile.Name()).Mtime) }
+func (j *Journal) Created() time.Time { return time.Unix(0, journal.Stat(j.nameFile.Name()).Mtime) }

@@ -1,10 +1,11 @@
-package journal
+package legacy
 
 import (
 	"encoding/json"
 	"strconv"
 
 	"workmanager/jobs"
+	"workmanager/node/run/journal"
 )
 
 // appendEntry appends the line of an entry, in the format of encoding/json. Every job writes two
@@ -39,7 +40,7 @@ func appendEntry(b []byte, by string, e *Entry) []byte {
 	return append(b, "}}\n"...)
 }
 
-func appendStamp(b []byte, field string, s Stamp) []byte {
+func appendStamp(b []byte, field string, s journal.Stamp) []byte {
 	if !s.Exists() {
 		return b
 	}

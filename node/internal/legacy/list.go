@@ -1,4 +1,4 @@
-package journal
+package legacy
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/durable"
+	"workmanager/node/run/journal"
 )
 
 // Info describes an unfinished run, from the run's two files: the name file and the journal of progress.
@@ -59,7 +60,7 @@ func describe(path string) (*Info, error) {
 		return nil, err
 	}
 	defer f.Close()
-	info := &Info{ID: filepath.Base(path), Began: time.Unix(0, Stat(path).Mtime), Bytes: Stat(path).Size + Stat(path+suffix).Size}
+	info := &Info{ID: filepath.Base(path), Began: time.Unix(0, journal.Stat(path).Mtime), Bytes: journal.Stat(path).Size + journal.Stat(path+suffix).Size}
 	if info.Name, _ = readName(f); info.Name == "" {
 		return nil, nil
 	}
@@ -126,7 +127,7 @@ const keyedRetention = 30 * 24 * time.Hour
 func Sweep(dir string, now time.Time) {
 	logs, _ := filepath.Glob(filepath.Join(dir, "*"+suffix)) // the pattern is valid
 	for _, log := range logs {
-		if now.Sub(time.Unix(0, Stat(log).Mtime)) < keyedRetention {
+		if now.Sub(time.Unix(0, journal.Stat(log).Mtime)) < keyedRetention {
 			continue
 		}
 		path := log[:len(log)-len(suffix)]

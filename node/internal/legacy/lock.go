@@ -1,4 +1,4 @@
-package journal
+package legacy
 
 import (
 	"crypto/sha256"

@@ -1,4 +1,4 @@
-package journal
+package legacy
 
 import (
 	"bufio"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/run/journal"
 )
 
 // State is the progress of a job.
@@ -42,12 +43,12 @@ type Entry struct {
 	Recipe     string  `json:"recipe,omitempty"`  // a hash of everything but the input that determines the result
 	Version    string  `json:"version,omitempty"` // Invocation.Version when the job ran
 	// Input is the input file's Stamp (size, times or hash): after the job for the state Done, otherwise before.
-	Input Stamp `json:"input,omitzero"`
+	Input journal.Stamp `json:"input,omitzero"`
 
 	// HasRun is set if the program was started on this machine. Target is the Stamp of the output file
 	// before the first attempt.
-	HasRun bool  `json:"ran,omitempty"`
-	Target Stamp `json:"target,omitzero"`
+	HasRun bool          `json:"ran,omitempty"`
+	Target journal.Stamp `json:"target,omitzero"`
 
 	Size     int64  `json:"size,omitempty"`   // of the output
 	IsStored bool   `json:"stored,omitempty"` // the node keeps a copy of the output
