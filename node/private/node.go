@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs/ctxtime"
 	"workmanager/node"
+	"workmanager/node/run/journal"
 )
 
 const (
@@ -210,7 +211,7 @@ func (n *Node) prepare() (err error) {
 		}
 	}
 	if n.socket == "" {
-		n.owner.isLocal = isLocal(n.cfg.Dir)
+		n.owner.isLocal = journal.IsLocal(n.cfg.Dir)
 		n.socket, err = socketPath(n.cfg.Dir, n.owner.isLocal)
 	}
 	return err

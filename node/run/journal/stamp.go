@@ -1,4 +1,3 @@
-// Package journal is the record of runs on the user's machine.
 package journal
 
 import (

@@ -1,0 +1,19 @@
+// Package journal is the record of runs on the user's machine.
+//
+// Each invocation of a run writes a segment: a directory that no other process appends to. The
+// segments of an unfinished run, or of all runs with one --key, form a scope. The state directory has:
+//
+//	format                      the version of this layout
+//	paused                      the paused queue or kinds; see Pause
+//	runs/SCOPE/control          cancellations and watched jobs; see Control
+//	runs/SCOPE/SEGMENT/journal  the invocation, the records of its jobs, and events
+//	runs/SCOPE/SEGMENT/outputs  small outputs, and the ends of stderr
+//	runs/SCOPE/SEGMENT/output-N a large output
+//	runs/SCOPE/SEGMENT/log-ID   the live log of a watched job
+//	runs/SCOPE/SEGMENT/live     locked and rewritten every second until the invocation ends
+//	history/SEGMENT/            a segment of a finished run
+//
+// A Journal is one invocation's view of its scope. Invocations exclude each other from a job without
+// file locks, which may be local to a host: each appends a claim to its own journal, and then reads
+// the journals of the others. Of two that claim a job together, at least one sees the other and withdraws.
+package journal

@@ -1,0 +1,176 @@
+package journal
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+)
+
+// forgetBatch is the number of Forgotten records in one write.
+const forgetBatch = 4096
+
+// Forget makes the given jobs run again, in this and in later invocations.
+func (j *Journal) Forget(jobs []Hash) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err := j.forget(jobs); err != nil {
+		return err
+	}
+	return j.Writer.Sync()
+}
+
+// forget writes a Forgotten record for each job that another invocation has recorded. j.mu is held.
+func (j *Journal) forget(jobs []Hash) error {
+	for batch := range slices.Chunk(jobs, forgetBatch) {
+		var records []Record
+		for _, job := range batch {
+			at, ok := j.view.latest[job]
+			if !ok || j.view.stateAt(at) == Forgotten {
+				continue
+			}
+			// The revision stays. It beats the older record, and not one that this invocation has written since.
+			records = append(records, Record{Job: job, State: Forgotten, Revision: at.revision, Generation: j.readLatest(job, at).Generation})
+			at.state = Forgotten
+			j.view.latest[job] = at
+		}
+		if err := j.Writer.Append(records...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Discard retires all earlier segments and gives the run a new name. It must precede Begin, and reports false
+// if another invocation is live.
+func (j *Journal) Discard(how Disposal) (bool, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	v := j.view
+	if err := v.refresh(); err != nil || v.hasLivePeer() {
+		return false, err
+	}
+	if err := Retire(v.endedSegments(), how); err != nil {
+		return false, err
+	}
+	fresh, err := Open(v.state, v.scope, v.run)
+	if err != nil {
+		return false, err
+	}
+	j.Name, j.view = fresh.Name, fresh.view
+	return true, nil
+}
+
+func (v *view) endedSegments() (segments []*Segment) {
+	for _, p := range v.peers {
+		if p.hasEnded() {
+			segments = append(segments, p.Segment)
+		}
+	}
+	return segments
+}
+
+// FinishOptions says how an invocation that has delivered all outputs leaves its run.
+type FinishOptions struct {
+	Disposal Disposal
+	// ForgetsAll also forgets the jobs that this invocation has not taken.
+	ForgetsAll bool
+}
+
+// Finish ends an invocation after all outputs are delivered. Without --key, its jobs and all jobs whose file is
+// gone are forgotten, and so run again next time. isRetired is set if no job remained, so that the run is over.
+func (j *Journal) Finish(opts FinishOptions) (isRetired bool, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	w, v := j.Writer, j.view
+	defer w.Close()
+	if w.Invocation.Key != "" {
+		return false, j.finishKeyed()
+	}
+	if err := v.refresh(); err != nil {
+		return false, err
+	}
+	v.applyFinishes()
+	if v.hasLivePeer() || j.hasOtherJobs(opts) {
+		if err := j.forget(v.ownJobs()); err != nil {
+			return false, err
+		}
+	}
+	markErr := w.AppendEvent(Event{Type: EventFinished}) // a full disk must not prevent the retirement
+
+	// Of two invocations that finish together, at least one sees that the other has ended.
+	_ = os.Remove(w.path(liveName))
+	if err := v.refresh(); err != nil {
+		return false, err
+	}
+	if v.hasLivePeer() {
+		return false, errors.Join(markErr, w.Sync())
+	}
+	v.applyFinishes()
+	if opts.Disposal == KeepNothing {
+		w.RemoveOutputs()
+	}
+	w.removeFiles(outputPrefix)
+	if j.hasOtherJobs(opts) {
+		return false, errors.Join(markErr, j.forget(v.ownJobs()), w.Sync())
+	}
+	if opts.Disposal != KeepNothing {
+		_ = w.Sync() // at worst the history lacks the last jobs
+	}
+	return true, Retire(append(v.endedSegments(), w.Segment), opts.Disposal)
+}
+
+// finishKeyed marks a run with --key as finished. An invocation without news leaves no segment, since cron
+// may start one every minute.
+func (j *Journal) finishKeyed() error {
+	w := j.Writer
+	wasFinished := false
+	for p := range j.invocations() {
+		wasFinished = p.events[EventFinished]
+	}
+	if wasFinished && !w.hasProgress.Load() {
+		return w.Remove()
+	}
+	return errors.Join(w.AppendEvent(Event{Type: EventFinished}), w.Sync())
+}
+
+// ownJobs returns the jobs that this invocation has taken over from others.
+func (v *view) ownJobs() (own []Hash) {
+	for job, at := range v.latest {
+		if at.isOwn {
+			own = append(own, job)
+		}
+	}
+	return own
+}
+
+// hasOtherJobs reports whether a job of another invocation keeps the run unfinished. j.mu is held.
+func (j *Journal) hasOtherJobs(opts FinishOptions) bool {
+	for job, at := range j.view.latest {
+		if opts.ForgetsAll || at.isOwn || j.view.stateAt(at) == Forgotten {
+			continue
+		}
+		r := j.readLatest(job, at)
+		if _, err := os.Lstat(r.Name); !r.IsFile || !errors.Is(err, fs.ErrNotExist) {
+			return true
+		}
+	}
+	return false
+}
+
+// Close leaves the run for a later invocation. A segment that records no job is not kept for that.
+func (j *Journal) Close(how Disposal) error {
+	w := j.Writer
+	if w == nil {
+		return nil
+	}
+	defer w.Close()
+	if w.hasProgress.Load() {
+		return w.Sync()
+	}
+	if !w.hasJobs.Load() {
+		how = KeepNothing
+	}
+	_ = os.Remove(w.path(liveName))
+	return Retire([]*Segment{w.Segment}, how)
+}

@@ -1,0 +1,21 @@
+//go:build !linux
+
+package journal
+
+import "golang.org/x/sys/unix"
+
+// BootID identifies the running kernel, or returns "".
+func BootID() string {
+	id, _ := unix.Sysctl("kern.bootsessionuuid")
+	return id
+}
+
+// IsLocal reports whether dir is on a known local file system.
+func IsLocal(dir string) bool {
+	var s unix.Statfs_t
+	if unix.Statfs(dir, &s) != nil {
+		return false
+	}
+	name := unix.ByteSliceToString(s.Fstypename[:])
+	return name == "apfs" || name == "hfs"
+}

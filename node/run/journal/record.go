@@ -1,0 +1,179 @@
+package journal
+
+import (
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Hash identifies a job within its run, independently of the state of its input.
+type Hash [10]byte
+
+// State is the progress of a job. The values are stored.
+type State uint8
+
+const (
+	Claimed   State = 1 // an invocation has reserved the job, which waits for a slot
+	Released  State = 2 // the invocation has withdrawn its claim
+	Queued    State = 3 // submitted to a node
+	Started   State = 4 // the program is running, or was cut off
+	Retrying  State = 5 // an attempt has failed, and another follows
+	Failed    State = 6
+	Cancelled State = 7
+	Done      State = 8
+	Forgotten State = 9  // the job belongs to a finished invocation, and runs again next time
+	Purged    State = 10 // a user has erased the job
+)
+
+// isProgress reports whether a record of this state replaces the job's earlier records.
+func (s State) isProgress() bool { return s != Claimed && s != Released }
+
+// holdsClaim reports whether the writer of a record of this state still works on the job.
+func (s State) holdsClaim() bool {
+	return s == Claimed || s == Queued || s == Started || s == Retrying
+}
+
+// Origin tells where a record's result comes from. The values are stored.
+type Origin uint8
+
+const (
+	Own Origin = 0
+	// Adopted means that another record with the same ID has the result: one of another run with the same --key.
+	Adopted Origin = 1
+	// Imported means that the job comes from a node's database, which does not know Job, Recipe and the stamps.
+	Imported Origin = 2
+)
+
+// Record is the state of a job at one moment.
+type Record struct {
+	Job    Hash
+	ID     jobs.ID // zero for a lock, and for a job that its node has not received yet
+	State  State
+	Origin Origin
+	// Revision orders the records of a job in different segments. Within a segment, a later record
+	// wins unless its revision is lower.
+	Revision uint32
+	Time     time.Time
+	Name     string // of the input
+	IsFile   bool   // Name was a file when the job started
+
+	// Args and OutputName describe the job for lists. Only Claimed has them.
+	Args       []string
+	OutputName string
+
+	Key        string // the idempotency key, if the job is at a node
+	Generation int    // how often the job has needed a new key and ID
+	Recipe     string // a hash of everything but the input that determines the result
+	// Input is the input file: after the job for Done, and otherwise before.
+	Input Stamp
+	// Target is the output file before the first attempt, and WroteTarget is set if the program wrote that file itself.
+	Target      Stamp
+	WroteTarget bool
+
+	// Attempt has the host and slot for Started. For later states it is the attempt that has just ended.
+	// A job that fails without an attempt has only Attempt.Error.
+	Attempt jobs.Try
+	Log     Blob // the end of stderr; after a failure, an encoded jobs.Log
+	Output  Blob
+	Sum     jobs.Value // the SHA-512 of an output that was written to a file
+	// Inline is a copy of a small output whose job must not run again, since it has changed its input.
+	Inline    []byte
+	LostFiles []string // files that the job left on a worker or host
+
+	// Source is the segment from which the record was read, and is not stored.
+	Source *Segment
+}
+
+// Location tells where the bytes of a Blob are. The values are stored.
+type Location uint8
+
+const (
+	Nowhere   Location = 0 // empty, or only in the user's output file
+	InOutputs Location = 1
+	InFile    Location = 2
+	AtNode    Location = 3
+)
+
+// Blob refers to stored bytes.
+type Blob struct {
+	Location Location
+	Offset   int64 // in the file "outputs", or the number of the blob's own file
+	Size     int64
+	CRC      uint32
+}
+
+// Invocation describes a process that works on a run. It is the first entry of a segment.
+type Invocation struct {
+	Time time.Time `json:"time"`
+	Host string    `json:"host"`
+	Boot string    `json:"boot,omitempty"` // distinguishes hosts with the same name
+	PID  int       `json:"pid"`
+
+	Run string `json:"run"` // the identity of the run: a hash of its command and directory
+	// Family is the identity of the run without its node.
+	Family string `json:"family,omitempty"`
+	Name   string `json:"name"` // the random seed of the jobs' idempotency keys
+	Tag    string `json:"tag"`  // the run's name in lists
+	Node   string `json:"node,omitempty"`
+	Key    string `json:"key,omitempty"`
+
+	Dir      jobs.Arg   `json:"dir"`
+	Command  []jobs.Arg `json:"command"`
+	Kind     string     `json:"kind,omitempty"`
+	Label    string     `json:"label,omitempty"`
+	Worker   string     `json:"worker,omitempty"`
+	Priority int        `json:"priority,omitempty"`
+	Retries  int        `json:"retries,omitempty"`
+	// HasStdin is set if the input is the program's stdin, and not an argument.
+	HasStdin bool `json:"stdin,omitempty"`
+
+	// Programs has a fingerprint of the program and of each script that the command names, and Version is
+	// a hash of Programs.
+	Programs map[string]string `json:"programs,omitempty"`
+	Version  string            `json:"version,omitempty"`
+
+	// IsImported is set if the segment was converted from the state of an earlier release.
+	IsImported bool `json:"imported,omitempty"`
+}
+
+// EventType is a change to a whole invocation or run.
+type EventType string
+
+const (
+	EventProgress  EventType = "progress"
+	EventFinished  EventType = "finished"   // the invocation has delivered all outputs
+	EventCancelled EventType = "cancelled"  // a user has cancelled the run
+	EventLocalOnly EventType = "local-only" // the command writes files, so workers must not get its jobs
+)
+
+// Event is an entry that concerns no single job.
+type Event struct {
+	Type     EventType `json:"type"`
+	Progress Progress  `json:"progress,omitzero"`
+}
+
+// Progress has the totals of an invocation. They include the jobs that earlier invocations did.
+type Progress struct {
+	// Total is the number of inputs, or with IsGrowing the number read so far.
+	Total     int     `json:"total"`
+	IsGrowing bool    `json:"growing,omitempty"`
+	Done      int     `json:"done"`
+	Failed    int     `json:"failed"`
+	Slots     []Slots `json:"slots,omitempty"`
+}
+
+// Slots is the number of programs that one machine runs at once.
+type Slots struct {
+	Host  string `json:"host"`
+	Count int    `json:"count"`
+}
+
+// Entry is an element of a segment's journal. Exactly one field is set.
+type Entry struct {
+	Invocation *Invocation
+	Record     *Record
+	Event      *Event
+}
+
+// JobID returns the ID of a local job. It equals the ID that the private node of earlier releases gave the key.
+func JobID(key string) jobs.ID { return jobs.KeyID("", "", key) }

@@ -1,0 +1,229 @@
+package journal
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// view is what the segments of a scope say about one run. It keeps only the position of each job's
+// latest record, since a run may have millions of jobs.
+type view struct {
+	state, scope string
+	run          string
+	isLocal      bool             // the file system is not shared with other hosts
+	now          func() time.Time // see Segment.isLiveAt
+
+	peers   []*peer
+	known   map[string]bool // the names of the peers, and of the own segment
+	active  []*peer         // the peers that may still write
+	listed  Stamp           // the directory when it was last listed, or zero if it may have changed since
+	latest  map[Hash]position
+	results map[jobs.ID]position // the results that other runs may adopt
+}
+
+// peer is a segment of another invocation.
+type peer struct {
+	*Segment
+	index  int32
+	offset int64 // up to which the journal has been read
+	isLive bool
+	events map[EventType]bool
+	// isForgotten is set if the invocation had finished when the view was opened, and has no --key.
+	isForgotten bool
+	claims      map[Hash]jobs.ID // while the invocation is live
+}
+
+// position is the place of a record, with the fields that a survey needs.
+type position struct {
+	offset   int64
+	peer     int32
+	revision uint32
+	state    State
+	hasInput bool
+	isOwn    bool // this invocation has taken over the job
+}
+
+func openView(state, scope, run string) (*view, error) {
+	v := &view{
+		state: state, scope: scope, run: run, isLocal: IsLocal(state), now: time.Now,
+		known: map[string]bool{}, latest: map[Hash]position{}, results: map[jobs.ID]position{},
+	}
+	if err := v.refresh(); err != nil {
+		return nil, err
+	}
+	v.applyFinishes()
+	return v, nil
+}
+
+// applyFinishes forgets the jobs of the invocations that have finished. Until then, the results of an
+// invocation that overlapped with this one stay valid, so that a job that both have runs once.
+func (v *view) applyFinishes() {
+	for _, p := range v.peers {
+		p.isForgotten = p.events[EventFinished] && p.Invocation != nil && p.Invocation.Key == ""
+	}
+}
+
+// refresh reads what the other invocations have written since the last call.
+func (v *view) refresh() error {
+	if err := v.list(); err != nil {
+		return fmt.Errorf("read the journal of the run: %w", err)
+	}
+	for _, p := range v.active {
+		if err := v.follow(p); err != nil {
+			return fmt.Errorf("read the journal of the run: %w", err)
+		}
+	}
+	v.active = slices.DeleteFunc(v.active, (*peer).hasEnded)
+	return nil
+}
+
+// maxClockStep bounds the granularity of file times.
+const maxClockStep = 2 * time.Second
+
+// list finds new segments. On a local disk, the time of the directory shows that there are none.
+func (v *view) list() error {
+	stamp := Stat(scopeDir(v.state, v.scope))
+	if v.listed.Exists() && stamp == v.listed {
+		return nil
+	}
+	v.listed = Stamp{}
+	if v.isLocal && time.Since(time.Unix(0, stamp.Mtime)) > maxClockStep {
+		v.listed = stamp
+	}
+	names, err := listDirs(scopeDir(v.state, v.scope))
+	for _, name := range names {
+		if !v.known[name] {
+			v.known[name] = true
+			p := &peer{Segment: newSegment(v.state, v.scope, name), index: int32(len(v.peers)), events: map[EventType]bool{}}
+			v.peers, v.active = append(v.peers, p), append(v.active, p)
+		}
+	}
+	return err
+}
+
+// hasEnded reports whether the segment is complete. An invocation creates its journal right after the directory.
+func (p *peer) hasEnded() bool {
+	if p.Invocation == nil {
+		return time.Since(time.Unix(0, Stat(p.Dir).Mtime)) > time.Hour
+	}
+	return !p.isLive
+}
+
+// follow reads the new entries of a peer. Liveness is checked first, so that nothing of a dead peer is missed.
+func (v *view) follow(p *peer) (err error) {
+	if p.Invocation == nil {
+		if err := p.ReadInvocation(); err != nil || p.Invocation == nil {
+			return err
+		}
+	}
+	p.isLive = p.isLiveAt(v.now)
+	if !p.isLive {
+		p.claims = nil
+		_ = os.Remove(p.path(liveName)) // evicts a process that is only frozen
+	} else if p.claims == nil {
+		p.claims = map[Hash]jobs.ID{}
+	}
+	p.offset, err = p.scan(p.offset, func(offset int64, frame []byte) error {
+		payload := frame[frameHeaderSize:]
+		if isRecord(payload) {
+			v.apply(p, offset, decodeHeader(payload))
+		} else if e, err := decodeEntry(payload); err == nil && e.Event != nil {
+			p.events[e.Event.Type] = true
+		}
+		return nil
+	})
+	return err
+}
+
+// apply enters a record into the view.
+func (v *view) apply(p *peer, offset int64, h recordHeader) {
+	if p.isLive && h.state.holdsClaim() {
+		p.claims[h.job] = h.id
+	} else if p.isLive {
+		delete(p.claims, h.job)
+	}
+	if !h.state.isProgress() {
+		return
+	}
+	at := position{offset: offset, peer: p.index, revision: h.revision, state: h.state, hasInput: h.flags&flagInput != 0}
+	hasResult := h.state == Done || h.state == Purged
+	isShared := h.origin == Imported || h.origin == Own && IsKeyScope(v.scope)
+	if hasResult && isShared {
+		v.results[h.id] = at
+	}
+	if p.Invocation.Run != v.run {
+		return
+	}
+	if old, ok := v.latest[h.job]; !ok || at.replaces(old) {
+		at.isOwn = old.isOwn
+		v.latest[h.job] = at
+	}
+}
+
+// replaces reports whether a record takes the place of one that was read earlier. A Forgotten record has
+// the revision of the record that it forgets, which may be in a younger segment.
+func (at position) replaces(old position) bool {
+	if at.revision != old.revision {
+		return at.revision > old.revision
+	}
+	return old.state != Forgotten
+}
+
+// stateAt returns the state of the job whose latest record is at a position.
+func (v *view) stateAt(at position) State {
+	if v.peers[at.peer].isForgotten {
+		return Forgotten
+	}
+	return at.state
+}
+
+// holder returns the live invocation that has claimed a job, or nil. Runs with the same --key share jobs by ID.
+func (v *view) holder(job Hash, id jobs.ID) *Invocation {
+	for _, p := range v.active {
+		if !p.isLive {
+			continue
+		}
+		if _, ok := p.claims[job]; ok && p.Invocation.Run == v.run {
+			return p.Invocation
+		}
+		if id == (jobs.ID{}) || !IsKeyScope(v.scope) {
+			continue
+		}
+		for _, claimed := range p.claims {
+			if claimed == id {
+				return p.Invocation
+			}
+		}
+	}
+	return nil
+}
+
+// hasLivePeer reports whether another invocation is active in the scope.
+func (v *view) hasLivePeer() bool {
+	return slices.ContainsFunc(v.active, func(p *peer) bool { return p.isLive })
+}
+
+// read returns the record at a position, or nil if it can no longer be read.
+func (v *view) read(at position, cache *blockCache) *Record {
+	p := v.peers[at.peer]
+	header := cache.read(p.Segment, journalName, at.offset, frameHeaderSize)
+	if header == nil {
+		return nil
+	}
+	length := min(int64(binary.LittleEndian.Uint32(header)), maxPayloadSize)
+	frame := cache.read(p.Segment, journalName, at.offset, frameHeaderSize+length)
+	if !isIntact(frame) {
+		return nil
+	}
+	r, err := decodeRecord(frame[frameHeaderSize:])
+	if err != nil {
+		return nil
+	}
+	r.Source = p.Segment
+	return r
+}
