@@ -2,10 +2,10 @@ package ec2
 
 import (
 	"net/netip"
-	"regexp"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 )
 
 // admitRetry is the delay before a worker registers again while its instance is not listed. The leader
@@ -13,7 +13,7 @@ import (
 const admitRetry = 5 * time.Second
 
 // instanceID matches the ID of an EC2 instance.
-var instanceID = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
+var instanceID = lazyregexp.New(`^i-[0-9a-f]{8,17}$`)
 
 // InstanceName reports whether a name has the form of an instance ID. Only a worker
 // that was authenticated by its instance has such a name.

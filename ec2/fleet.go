@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 )
 
 // State is where an instance is in its life.
@@ -204,7 +204,7 @@ func DefaultConfig() Config {
 const MaxWorkers = 200
 
 // clusterName matches names that fit a token beside two numbers.
-var clusterName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,39}$`)
+var clusterName = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,39}$`)
 
 // Validate reports every problem of the settings at once.
 func (c Config) Validate() error {

@@ -1,13 +1,14 @@
 package ec2
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // multipleSize matches the sizes that are a multiple of xlarge.
-var multipleSize = regexp.MustCompile(`^(?:metal-)?([0-9]*)(?:xlarge|xl)$`)
+var multipleSize = lazyregexp.New(`^(?:metal-)?([0-9]*)(?:xlarge|xl)$`)
 
 // IsStandard reports whether an instance type counts towards EC2's quotas for the standard
 // families. GPU types, for example, have other quotas.

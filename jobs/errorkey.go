@@ -1,10 +1,11 @@
 package jobs
 
 import (
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 )
 
 // volatileText matches addresses and long numbers such as PIDs.
-var volatileText = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]{4,}`)
+var volatileText = lazyregexp.New(`0x[0-9a-fA-F]+|[0-9]{4,}`)
 
 // ErrorKey normalizes the error of the job name, so that jobs failing for the same reason have equal keys.
 func ErrorKey(err, name string) string {

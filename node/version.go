@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -15,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 const (
@@ -43,7 +44,7 @@ var version = sync.OnceValue(func() string {
 })
 
 // goRun matches where 'go run' puts a binary: the work directory or the build cache.
-var goRun = regexp.MustCompile(`/(go-build\d+/b\d+/exe|[0-9a-f]{64}-d)/[^/]+$`)
+var goRun = lazyregexp.New(`/(go-build\d+/b\d+/exe|[0-9a-f]{64}-d)/[^/]+$`)
 
 // FindVersion is like Version, but runs git whenever the build recorded no version, as in a git
 // worktree or with -buildvcs=false.
@@ -108,7 +109,7 @@ func checkoutVersion(dir string, builtAt time.Time) string {
 	return v
 }
 
-var releaseTag = regexp.MustCompile(`(?m)^(v\d+\.\d+)\.(\d{1,9})(-[0-9A-Za-z.-]+)?$`)
+var releaseTag = lazyregexp.New(`(?m)^(v\d+\.\d+)\.(\d{1,9})(-[0-9A-Za-z.-]+)?$`)
 
 // pseudoPrefix returns the start of the pseudo-version of a commit after tags, which are sorted
 // highest first. See https://go.dev/ref/mod#pseudo-versions.

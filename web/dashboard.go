@@ -10,6 +10,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 
 	"workmanager/jobs"
 )
@@ -83,8 +84,8 @@ func holds(ifNoneMatch []string, etag string) bool {
 	return false
 }
 
-// pages are the assets by their path below the folder.
-var pages = loadPages()
+// pages returns the assets by their path below the folder.
+var pages = sync.OnceValue(loadPages)
 
 func loadPages() map[string]document {
 	found := map[string]document{}
@@ -117,7 +118,7 @@ func page(name string, w http.ResponseWriter, r *http.Request) error {
 			return sendAsset(file, w, r)
 		}
 	}
-	pages[name].ServeHTTP(w, r)
+	pages()[name].ServeHTTP(w, r)
 	return nil
 }
 
@@ -128,7 +129,7 @@ func (s *Server) asset(w http.ResponseWriter, r *http.Request) error {
 }
 
 func sendAsset(name string, w http.ResponseWriter, r *http.Request) error {
-	d, ok := pages[name]
+	d, ok := pages()[name]
 	if !ok || path.Ext(name) == ".html" {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such file", jobs.Clip(name))
 	}

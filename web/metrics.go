@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -292,14 +293,14 @@ var figures = []figure{
 		func(s *api.Status, set func(float64, ...string)) { set(1, s.Version, runtime.Version()) }},
 }
 
-// descs are the descriptions of figures, in their order.
-var descs = func() []*prometheus.Desc {
+// descs returns the descriptions of figures, in their order.
+var descs = sync.OnceValue(func() []*prometheus.Desc {
 	d := make([]*prometheus.Desc, len(figures))
 	for i, f := range figures {
 		d[i] = prometheus.NewDesc(f.name, f.help, f.labels, nil)
 	}
 	return d
-}()
+})
 
 // snapshot is a collector of one Status. A scrape reads one, so its figures
 // agree with each other.
@@ -307,7 +308,7 @@ type snapshot struct{ status api.Status }
 
 // Describe lists the figures.
 func (snapshot) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range descs {
+	for _, d := range descs() {
 		ch <- d
 	}
 	ch <- commitDesc
@@ -329,7 +330,7 @@ func commits(c api.CommitStatus) prometheus.Metric {
 func (c snapshot) Collect(ch chan<- prometheus.Metric) {
 	for i, f := range figures {
 		f.read(&c.status, func(v float64, labels ...string) {
-			ch <- prometheus.MustNewConstMetric(descs[i], f.kind, v, labels...)
+			ch <- prometheus.MustNewConstMetric(descs()[i], f.kind, v, labels...)
 		})
 	}
 	ch <- commits(c.status.SinceStart.Commits)

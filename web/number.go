@@ -3,20 +3,21 @@ package web
 import (
 	"encoding/json"
 	"errors"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // Many languages print a whole number as 1000.0 or 1e+06. Every route accepts these spellings in place
 // of an integer.
 
 var (
-	decimalNumber = regexp.MustCompile(`^([+-]?)([0-9]+)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,3}))?$`)
+	decimalNumber = lazyregexp.New(`^([+-]?)([0-9]+)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,3}))?$`)
 	// groupedNumber matches 1.000, which means one thousand in many countries.
-	groupedNumber = regexp.MustCompile(`^[+-]?[1-9][0-9]{0,2}\.000$`)
+	groupedNumber = lazyregexp.New(`^[+-]?[1-9][0-9]{0,2}\.000$`)
 	// jsonLiteral matches a JSON string or number.
-	jsonLiteral = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*`)
+	jsonLiteral = lazyregexp.New(`"(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*`)
 )
 
 // maxWholeDigits bounds the result of wholeDigits. No 64-bit integer is longer.
@@ -62,7 +63,7 @@ func decodeWhole(text []byte, decode func([]byte) error) error {
 	if te, ok := errors.AsType[*json.UnmarshalTypeError](err); !ok || !strings.HasPrefix(te.Value, "number ") {
 		return err
 	}
-	return decode(jsonLiteral.ReplaceAllFunc(text, func(literal []byte) []byte {
+	return decode(jsonLiteral.Compiled().ReplaceAllFunc(text, func(literal []byte) []byte {
 		if literal[0] != '"' {
 			if digits, ok := wholeDigits(string(literal)); ok {
 				return []byte(digits)

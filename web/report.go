@@ -61,7 +61,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 		fmt.Fprintf(&facts, "\n<dt>%s</dt><dd><bdi>%s</bdi></dd>", escapeText(f.Name), escapeText(f.Value))
 	}
 	_, err = strings.NewReplacer(
-		"{{nonce}}", rand.Text(), "{{style}}", string(pages["style.css"].body), "{{modules}}", importMap("timeline.js"),
+		"{{nonce}}", rand.Text(), "{{style}}", string(pages()["style.css"].body), "{{modules}}", importMap("timeline.js"),
 		"{{title}}", escapeText(r.Title), "{{facts}}", facts.String(), "{{data}}", string(text),
 	).WriteString(w, reportPage)
 	return err
@@ -78,7 +78,7 @@ func importMap(script string) string {
 		if urls["assets/"+names[0]] != "" {
 			continue
 		}
-		source := pages[names[0]].body
+		source := pages()[names[0]].body
 		urls["assets/"+names[0]] = "data:text/javascript;base64," + base64.StdEncoding.EncodeToString(relative.ReplaceAll(source, []byte(`$1"assets/$2"`)))
 		for _, match := range relative.FindAllSubmatch(source, -1) {
 			names = append(names, string(match[2]))

@@ -6,12 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 )
 
 // This file reads the times for which a program job waits: delay, run_at, max_backoff and retry_after.
@@ -77,7 +77,7 @@ func parseDelay(in, name, value string, limit time.Duration) (time.Duration, err
 }
 
 // daysPrefix matches a duration that starts with days or weeks, which time.ParseDuration lacks.
-var daysPrefix = regexp.MustCompile(`^(-?[0-9]+(?:\.[0-9]+)?)([dw])([0-9].*)?$`)
+var daysPrefix = lazyregexp.New(`^(-?[0-9]+(?:\.[0-9]+)?)([dw])([0-9].*)?$`)
 
 // parseSeconds reads a number of seconds, or a duration such as 90s, 1h30m, 7d or 1d12h.
 func parseSeconds(s string) (float64, bool) {
@@ -102,7 +102,7 @@ func parseSeconds(s string) (float64, bool) {
 
 // timestamp matches RFC 3339, and the variants that date libraries print: a space for the T, no seconds,
 // a zone without a colon. A space may stand for the zone's +, which a query decodes so.
-var timestamp = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?(?:(Z)| ?([-+ ])(\d\d)(?::?(\d\d))?)?$`)
+var timestamp = lazyregexp.New(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?(?:(Z)| ?([-+ ])(\d\d)(?::?(\d\d))?)?$`)
 
 // parseRunAt reads a time with a zone, at most jobs.MaxDelay from now.
 func parseRunAt(in, value string) (time.Time, error) {
@@ -151,12 +151,12 @@ func setRetryAfter(report *jobs.TaskReport, in, value string) error {
 }
 
 // numericRetryAfter matches the member retry_after with a number as its value.
-var numericRetryAfter = regexp.MustCompile(`("retry_after"\s*:\s*)(-?[0-9][0-9.eE+-]*)`)
+var numericRetryAfter = lazyregexp.New(`("retry_after"\s*:\s*)(-?[0-9][0-9.eE+-]*)`)
 
 // quoteRetryAfter makes a number of seconds in a report fit the string api.WorkReport.RetryAfter.
 func quoteRetryAfter(line []byte) []byte {
 	if !bytes.Contains(line, []byte(`"retry_after"`)) {
 		return line
 	}
-	return numericRetryAfter.ReplaceAll(line, []byte(`$1"$2"`))
+	return numericRetryAfter.Compiled().ReplaceAll(line, []byte(`$1"$2"`))
 }

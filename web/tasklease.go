@@ -10,12 +10,12 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/web/api"
 	"workmanager/web/auth"
 	"workmanager/web/upload"
@@ -86,7 +86,7 @@ func (p *params) worker() string {
 }
 
 // causePattern matches the name of a sysctl, and api.CauseOther.
-var causePattern = regexp.MustCompile(`^[a-z0-9_.]{0,64}$`)
+var causePattern = lazyregexp.New(`^[a-z0-9_.]{0,64}$`)
 
 // unconfined reads why a worker has no sandbox.
 func (p *params) unconfined() string {

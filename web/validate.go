@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 
 	"github.com/go-playground/validator/v10"
 
 	"workmanager/jobs"
 )
 
-// validate is the shared validator, safe for concurrent use.
-var validate = newValidator()
+// validate returns the shared validator, safe for concurrent use.
+var validate = sync.OnceValue(newValidator)
 
 func newValidator() *validator.Validate {
 	v := validator.New(validator.WithRequiredStructEnabled())
@@ -30,7 +31,7 @@ func newValidator() *validator.Validate {
 // check returns an *Error that lists every field of the struct v whose validate tag
 // does not hold. in is "query" or "body".
 func check(in string, v any) error {
-	err := validate.Struct(v)
+	err := validate().Struct(v)
 	if err == nil {
 		return nil
 	}

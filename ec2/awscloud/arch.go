@@ -3,14 +3,15 @@ package awscloud
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // arm matches the types with Arm processors: a g after the generation, and the first Arm type. The
 // pattern is right for all 1,263 types of November 2026 except Macs, which cannot run workers.
-var arm = regexp.MustCompile(`^(a1|[a-z]+[0-9]+[a-z]*g[a-z]*)[.-]`)
+var arm = lazyregexp.New(`^(a1|[a-z]+[0-9]+[a-z]*g[a-z]*)[.-]`)
 
 // ArchOf returns the architecture of an instance type: amd64 or arm64.
 func ArchOf(name string) string {

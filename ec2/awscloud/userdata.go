@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
+	"sync"
 	"text/template"
 	"time"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // UserData is the boot script of an instance. Both nodes must render the same bytes, since the launch
@@ -34,12 +36,14 @@ const maxUserData = 16 << 10
 //go:embed userdata.sh.tmpl
 var userDataText string
 
-var userDataTemplate = template.Must(template.New("userdata").Funcs(template.FuncMap{"join": strings.Join, "quote": shellQuote}).Parse(userDataText))
+var userDataTemplate = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("userdata").Funcs(template.FuncMap{"join": strings.Join, "quote": shellQuote}).Parse(userDataText))
+})
 
 var (
-	plainArg  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9:/._,=@+-]*$|^--?[a-z][A-Za-z0-9:/._,=@+-]*$`)
-	plainPath = regexp.MustCompile(`^/[A-Za-z0-9/._-]*$`)
-	sha256Hex = regexp.MustCompile(`^[0-9a-f]{64}$`)
+	plainArg  = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9:/._,=@+-]*$|^--?[a-z][A-Za-z0-9:/._,=@+-]*$`)
+	plainPath = lazyregexp.New(`^/[A-Za-z0-9/._-]*$`)
+	sha256Hex = lazyregexp.New(`^[0-9a-f]{64}$`)
 )
 
 // Render returns the script, or an error that names everything that is wrong.
@@ -82,7 +86,7 @@ func (u UserData) Render() ([]byte, error) {
 		u.FetchTime = 5 * time.Minute
 	}
 	var b bytes.Buffer
-	err := userDataTemplate.Execute(&b, struct {
+	err := userDataTemplate().Execute(&b, struct {
 		UserData
 		FetchSeconds int
 	}{u, int(u.FetchTime.Seconds())})

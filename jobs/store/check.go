@@ -31,7 +31,7 @@ var errCheck = errors.New("quick_check")
 // mustCheck reports whether the file, whose schema has the given version, must be checked before serving.
 func (s *Store) mustCheck(version int) bool {
 	_, err := os.Stat(filepath.Join(s.dir, suspectName))
-	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations)
+	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations())
 }
 
 // unmarkDamaged removes the damage marker after a successful check, or for a new database.

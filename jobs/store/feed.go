@@ -107,7 +107,7 @@ func (s *Replica) Chain() jobs.BootChain { return s.chain }
 func (s *Replica) ID() jobs.ID { return s.id }
 
 // Schema returns the version of the database's schema.
-func (s *Replica) Schema() int { return len(migrations) }
+func (s *Replica) Schema() int { return len(migrations()) }
 
 // readChain reads the boots.
 func (w *writer) readChain(ctx context.Context) (jobs.BootChain, error) {

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
+	"sync"
 )
 
 //go:embed migrations/*.sql
@@ -13,7 +14,7 @@ var migrationFiles embed.FS
 // migrations lists the steps of the schema in order; step i leads to version
 // i+1. A released one is never edited, and none touches lseq: that would
 // replicate the whole table.
-var migrations = func() []string {
+var migrations = sync.OnceValue(func() []string {
 	names, err := fs.Glob(migrationFiles, "migrations/*.sql") // sorted by name
 	if err != nil {
 		panic("store: " + err.Error()) // the pattern is constant
@@ -27,16 +28,16 @@ var migrations = func() []string {
 		steps = append(steps, string(b))
 	}
 	return steps
-}()
+})
 
 // migrate brings the schema from version to the newest, one transaction a step.
 func (w *writer) migrate(ctx context.Context, version int) error {
-	for i := version; i < len(migrations); i++ {
+	for i := version; i < len(migrations()); i++ {
 		tx, err := w.conn.BeginTx(ctx, nil)
 		if err != nil {
 			return fmt.Errorf("migrate to schema %d: %w", i+1, err)
 		}
-		if _, err := tx.ExecContext(ctx, migrations[i]+fmt.Sprintf("\nPRAGMA user_version = %d;", i+1)); err != nil {
+		if _, err := tx.ExecContext(ctx, migrations()[i]+fmt.Sprintf("\nPRAGMA user_version = %d;", i+1)); err != nil {
 			_ = tx.Rollback() // the error that matters is err
 			return fmt.Errorf("migrate to schema %d: %w", i+1, err)
 		}
@@ -48,4 +49,4 @@ func (w *writer) migrate(ctx context.Context, version int) error {
 }
 
 // LatestSchema returns the newest schema that this release can open.
-func LatestSchema() int { return len(migrations) }
+func LatestSchema() int { return len(migrations()) }

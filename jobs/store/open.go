@@ -214,8 +214,8 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	if err != nil {
 		return 0, damaged(path, err)
 	}
-	if version > len(migrations) {
-		return 0, fmt.Errorf("database %s has schema %d, this release knows up to %d: start the newer release that wrote it, or restore an older backup", path, version, len(migrations))
+	if version > len(migrations()) {
+		return 0, fmt.Errorf("database %s has schema %d, this release knows up to %d: start the newer release that wrote it, or restore an older backup", path, version, len(migrations()))
 	}
 	if version == 0 {
 		return 0, nil

@@ -72,7 +72,7 @@ func explainExit(c command.Command, exit command.Exit, stderr []byte) string {
 			return startReason(c, fmt.Sprintf("needs the interpreter %q, which is not on the PATH", words[1]))
 		}
 	}
-	if found := missingModuleLine().Find(tail(stderr, searched)); found != nil {
+	if found := missingModuleLine.Compiled().Find(tail(stderr, searched)); found != nil {
 		line = command.LastLine(found)
 	}
 	return withLine(exit.Failure(), line)

@@ -2,14 +2,13 @@ package agent
 
 import (
 	"io"
-	"regexp"
 	"strings"
-	"sync"
 	"syscall"
 	"unicode/utf8"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/web/client"
 )
 
@@ -107,16 +106,15 @@ const timeoutReason = "ended after its limit of"
 const missingModule = `Can't locate \S+ in @INC|Error(?: \[\w+\])?: Cannot find (?:module|package) |.*cannot load such file -- .*\(LoadError\)|` +
 	`(?:Error.*)?there is no package called|lua[\d.]*: .*module '.*' not found|Error: Could not find or load main class|dyld.*Library not loaded`
 
-// The patterns are compiled on first use, because this binary also starts as a short-lived helper.
 var (
-	missingModuleLine = lazyRegexp(`(?m)^(?:` + missingModule + `).*`)
-	missingReason     = lazyRegexp(`^(?:exit \d+|ended by signal abort[\w ]*): (?:` + missingModule +
+	missingModuleLine = lazyregexp.New(`(?m)^(?:` + missingModule + `).*`)
+	missingReason     = lazyregexp.New(`^(?:exit \d+|ended by signal abort[\w ]*): (?:` + missingModule +
 		`|(?:ModuleNotFoundError|ImportError): (?:No module named|.*cannot open shared object file)|\S*python[\d.]*: No module named` +
 		`|.*error while loading shared libraries|.*version .GLIBC\w*_[\d.]+' not found)` +
 		`|^exit 127: .*(?i:not found|no such file|symbol lookup error)` +
 		`|^exit 126: .*(?i:permission denied|cannot execute|exec format error|bad interpreter: no such|is a directory)` +
 		`|^there is no program |^worker \S+ has no program `)
-	permanentReason = lazyRegexp(`(?i)^(?:exit \d+: .*|ended by signal )(?:argument list too long|file ?size limit exceeded|file too large|cpu ?time limit exceeded)|` +
+	permanentReason = lazyregexp.New(`(?i)^(?:exit \d+: .*|ended by signal )(?:argument list too long|file ?size limit exceeded|file too large|cpu ?time limit exceeded)|` +
 		`^exit \d+: .*(?:/dev/tty.*(?:no such device|not configured)|(?:no such device|not configured).*/dev/tty|a terminal is required)|` +
 		`^(?:exceeded|it was beyond|it reached|the files that it wrote filled) its limit of `) // all but the first: older workers
 )
@@ -132,14 +130,10 @@ func CauseOf(reason string) Cause {
 		isStart && strings.Contains(reason, syscall.E2BIG.Error()),
 		strings.HasPrefix(reason, command.TerminalFailure),
 		strings.HasPrefix(reason, client.ErrFinal.Error()),
-		permanentReason().MatchString(reason):
+		permanentReason.MatchString(reason):
 		return Permanent
-	case isStart, missingReason().MatchString(reason):
+	case isStart, missingReason.MatchString(reason):
 		return Missing
 	}
 	return Unknown
-}
-
-func lazyRegexp(pattern string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }

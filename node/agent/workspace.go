@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/web/client"
 )
 
@@ -49,7 +50,7 @@ func isStorageError(err error) bool {
 	return isFileError && (isNoSpace(err) || isMachineError(err) || isAny(err, os.ErrNotExist, os.ErrPermission))
 }
 
-var noSpaceText = lazyRegexp(`(?i)no space left|ENOSPC|quota exceeded|disk (?:is )?full`)
+var noSpaceText = lazyregexp.New(`(?i)no space left|ENOSPC|quota exceeded|disk (?:is )?full`)
 
 // workspace is a worker's temporary directory, with the file cache and the pause after a fault. It
 // is safe for concurrent use.
@@ -157,7 +158,7 @@ func blameMachine(err error, workDir string, removeJobDir func()) error {
 		return err
 	}
 	f, isFailure := errors.AsType[*Failure](err)
-	ranOutOfSpace := isNoSpace(err) || isFailure && noSpaceText().Match(f.Stderr) || !hasSpace(workDir, probeBytes)
+	ranOutOfSpace := isNoSpace(err) || isFailure && noSpaceText.Match(f.Stderr) || !hasSpace(workDir, probeBytes)
 	if ranOutOfSpace {
 		removeJobDir()
 	}

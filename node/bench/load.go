@@ -11,11 +11,12 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // load is the result of a load generator.
@@ -40,10 +41,10 @@ func put(ctx context.Context, generator, url string, body []byte, connections in
 }
 
 var (
-	wrkRate   = regexp.MustCompile(`Requests/sec:\s+([0-9.]+)`)
-	wrkP50    = regexp.MustCompile(`50%\s+([0-9.]+(?:us|ms|s))`)
-	wrkP99    = regexp.MustCompile(`99%\s+([0-9.]+(?:us|ms|s))`)
-	wrkErrors = regexp.MustCompile(`Non-2xx or 3xx responses: ([0-9]+)`)
+	wrkRate   = lazyregexp.New(`Requests/sec:\s+([0-9.]+)`)
+	wrkP50    = lazyregexp.New(`50%\s+([0-9.]+(?:us|ms|s))`)
+	wrkP99    = lazyregexp.New(`99%\s+([0-9.]+(?:us|ms|s))`)
+	wrkErrors = lazyregexp.New(`Non-2xx or 3xx responses: ([0-9]+)`)
 )
 
 func putWrk(ctx context.Context, url string, body []byte, connections int, duration time.Duration) (load, error) {
@@ -67,7 +68,7 @@ func putWrk(ctx context.Context, url string, body []byte, connections int, durat
 		return load{}, fmt.Errorf("wrk printed no rate: %s", out)
 	}
 	for _, q := range []struct {
-		re *regexp.Regexp
+		re *lazyregexp.Regexp
 		to *time.Duration
 	}{{wrkP50, &l.P50}, {wrkP99, &l.P99}} {
 		if m := q.re.FindSubmatch(out); m != nil {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/keys"
 )
 
@@ -140,7 +140,7 @@ func parseHosts(list []string) ([]keys.Host, error) {
 }
 
 // plainPath matches a path that needs no shell quoting.
-var plainPath = regexp.MustCompile(`^[A-Za-z0-9_./@%+=:,-]+$`)
+var plainPath = lazyregexp.New(`^[A-Za-z0-9_./@%+=:,-]+$`)
 
 func clientEnv(dir string, hosts []keys.Host, made keys.Made) string {
 	ca := filepath.Join(dir, keys.CAFile)

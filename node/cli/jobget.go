@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/url"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/cli/screen"
 	"workmanager/node/display"
 	"workmanager/web/api"
@@ -170,7 +170,7 @@ func joinNonEmpty(sep string, parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), sep)
 }
 
-var bareWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+var bareWord = lazyregexp.New(`^[\w@%+:,./-]+$`)
 
 // shellLine quotes words for a shell, using only printable characters.
 func shellLine(all ...string) string {

@@ -2,20 +2,20 @@ package cli
 
 import (
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
 // idPattern matches a job ID, including a truncated ID or one with a typo near the end.
-var idPattern = regexp.MustCompile(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
+var idPattern = lazyregexp.New(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
 
 var errUnknownName = errors.New("no job has that name")
 

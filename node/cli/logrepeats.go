@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 )
 
 // digits matches the parts of an error that vary between repeats, such as ports and free bytes.
-var digits = regexp.MustCompile(`[0-9]+`)
+var digits = lazyregexp.New(`[0-9]+`)
 
 // repeatLimiter is a slog.Handler that logs a failure once, and its repeats as one line per
 // repeatInterval with their number in the attribute "repeats". A failure is a warning or an error with
@@ -78,7 +79,7 @@ func (h *repeatLimiter) failureKey(r slog.Record) (_ string, isFailure bool) {
 		value := a.Value.Resolve().String()
 		if a.Key == "err" {
 			isFailure = true
-			value = digits.ReplaceAllLiteralString(value, "0")
+			value = digits.Compiled().ReplaceAllLiteralString(value, "0")
 		}
 		fmt.Fprintf(&key, " %s=%q", a.Key, value)
 	}

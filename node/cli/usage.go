@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs/lazyregexp"
 
 	"workmanager/jobs"
 )
@@ -86,9 +87,9 @@ func likelyFlag(c *cli.Context, name string) string {
 }
 
 // valueErrorPatterns match the errors of package flag and urfave/cli for an invalid flag or variable.
-var valueErrorPatterns = []*regexp.Regexp{
-	regexp.MustCompile(`(?s)^invalid (?:boolean )?value "(?P<value>.*)" for (?:flag )?(?P<flag>-[^ :]+): (?P<why>.*)$`),
-	regexp.MustCompile(`(?s)^could not parse "(?P<value>.*)" (?:as .+ value )?from environment variable "(?P<where>[A-Z0-9_]+)"(?: as value)? for flag (?P<flag>[^ :]+): (?P<why>.*)$`),
+var valueErrorPatterns = []*lazyregexp.Regexp{
+	lazyregexp.New(`(?s)^invalid (?:boolean )?value "(?P<value>.*)" for (?:flag )?(?P<flag>-[^ :]+): (?P<why>.*)$`),
+	lazyregexp.New(`(?s)^could not parse "(?P<value>.*)" (?:as .+ value )?from environment variable "(?P<where>[A-Z0-9_]+)"(?: as value)? for flag (?P<flag>[^ :]+): (?P<why>.*)$`),
 }
 
 // rewriteValueError rewrites a value error of urfave/cli to name the flag or variable and the valid
@@ -100,7 +101,7 @@ func rewriteValueError(text string) string {
 			continue
 		}
 		part := func(name string) string {
-			if i := r.SubexpIndex(name); i >= 0 {
+			if i := r.Compiled().SubexpIndex(name); i >= 0 {
 				return m[i]
 			}
 			return ""

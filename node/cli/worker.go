@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"runtime"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/hashchain"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/worker"
 	"workmanager/node"
 	"workmanager/node/agent"
@@ -164,7 +164,7 @@ func nameOf(host string) string {
 	return strings.TrimPrefix(fmt.Sprintf("%.54s-%x", plain, sum[:4]), "-")
 }
 
-var notInNames = regexp.MustCompile(`[^A-Za-z0-9.-]+`)
+var notInNames = lazyregexp.New(`[^A-Za-z0-9.-]+`)
 
 // checkWorkerName returns an error for a name that nodes would reject.
 func checkWorkerName(name string) error {

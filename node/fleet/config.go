@@ -3,13 +3,13 @@ package fleet
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"workmanager/ec2"
 	"workmanager/jobs/hashchain"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/worker"
 )
 
@@ -56,10 +56,10 @@ const Nothing = -1
 func (f Config) On() bool { return f.Kind == Process || f.Kind == EC2 }
 
 var (
-	imageID  = regexp.MustCompile(`^ami-[0-9a-z-]+$`)
-	groupID  = regexp.MustCompile(`^sg-[0-9a-z-]+$`)
-	subnetID = regexp.MustCompile(`^subnet-[0-9a-z-]+(=[a-z0-9-]+)?$`)
-	typeName = regexp.MustCompile(`^[a-z][a-z0-9-]*\.[a-z0-9-]+$`)
+	imageID  = lazyregexp.New(`^ami-[0-9a-z-]+$`)
+	groupID  = lazyregexp.New(`^sg-[0-9a-z-]+$`)
+	subnetID = lazyregexp.New(`^subnet-[0-9a-z-]+(=[a-z0-9-]+)?$`)
+	typeName = lazyregexp.New(`^[a-z][a-z0-9-]*\.[a-z0-9-]+$`)
 )
 
 // Check reports every problem of the settings.

@@ -2,17 +2,17 @@ package fleet
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 )
 
 // regularType matches the types whose size follows from the name: family, multiple and size.
-var regularType = regexp.MustCompile(`^([cmr])[5-9][a-z-]*\.(?:metal-)?([0-9]*)(medium|large|xlarge|xl)$`)
+var regularType = lazyregexp.New(`^([cmr])[5-9][a-z-]*\.(?:metal-)?([0-9]*)(medium|large|xlarge|xl)$`)
 
 // shapesOf returns upper bounds on a worker's cores and memory for each EC2 instance type. A resource not
 // implied by the name is unlimited until reported by a worker of the type.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lazyregexp"
 )
 
 // This file gets hosts (machines that execute a run's jobs) from Slurm. A link is a connection to this binary on a
@@ -179,7 +180,7 @@ func (a *allocator) finish(ctx context.Context, r *request, err error) {
 	}
 }
 
-var queuedJob = regexp.MustCompile(`job (\d+) queued`)
+var queuedJob = lazyregexp.New(`job (\d+) queued`)
 
 // explainPending reports why Slurm does not grant a request, until ctx is done.
 func (a *allocator) explainPending(ctx context.Context, r *request, srun transport) {

@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // Spec names a host and says how to reach a shell there.
@@ -24,8 +25,8 @@ type Spec struct {
 }
 
 var (
-	countPrefix = regexp.MustCompile(`^(\d+)/`)
-	hostAndPort = regexp.MustCompile(`^([^:]+|[^:]*\[.+\]):(\d+)$`)
+	countPrefix = lazyregexp.New(`^(\d+)/`)
+	hostAndPort = lazyregexp.New(`^([^:]+|[^:]*\[.+\]):(\d+)$`)
 )
 
 // CutCount splits "N/host". The count is 0 without such a prefix.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // placeholder is a part of a command template that depends on the job, in the syntax of GNU parallel: {} is
@@ -76,8 +78,8 @@ func (x *syntax) match(s string) (p placeholder, length int, err error) {
 }
 
 var (
-	perlExpression = regexp.MustCompile(`(?s)^\{=.*?=\}`)
-	positionPrefix = regexp.MustCompile(`^(-?\d{1,9})\s*`)
+	perlExpression = lazyregexp.New(`(?s)^\{=.*?=\}`)
+	positionPrefix = lazyregexp.New(`^(-?\d{1,9})\s*`)
 )
 
 // parse parses the text between the braces of a placeholder.

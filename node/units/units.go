@@ -7,19 +7,20 @@ import (
 	"fmt"
 	"math"
 	"math/big"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 var (
-	plainNumber = regexp.MustCompile(`^[0-9]+(?:_[0-9]+)*(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?`)
+	plainNumber = lazyregexp.New(`^[0-9]+(?:_[0-9]+)*(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?`)
 	// localNumber matches a number with digit grouping or a decimal comma, and its unit.
-	localNumber = regexp.MustCompile(`^([0-9]+(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]+)+)(\s*[A-Za-zµ%]*)$`)
-	grouped     = regexp.MustCompile(`^[0-9]{1,3}(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]{2,3})*[,. '’\x{A0}\x{2009}\x{202F}][0-9]{3}$`) // includes Indian grouping: 10,00,000
-	notDigits   = regexp.MustCompile(`[^0-9]`)
+	localNumber = lazyregexp.New(`^([0-9]+(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]+)+)(\s*[A-Za-zµ%]*)$`)
+	grouped     = lazyregexp.New(`^[0-9]{1,3}(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]{2,3})*[,. '’\x{A0}\x{2009}\x{202F}][0-9]{3}$`) // includes Indian grouping: 10,00,000
+	notDigits   = lazyregexp.New(`[^0-9]`)
 )
 
 // leadingNumber returns the exact value of the number at the start of s, and the rest of s.
@@ -133,7 +134,7 @@ func ParseSize(s string) (int64, error) {
 	return 0, fmt.Errorf("invalid size %q; examples: 1000000, 64MiB", s)
 }
 
-var dayPrefix = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
+var dayPrefix = lazyregexp.New(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
 
 // ParseDuration is like time.ParseDuration, but also accepts spaces, days (30d) and weeks (2w).
 func ParseDuration(s string) (time.Duration, error) {

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"strings"
 
 	"github.com/hashicorp/memberlist"
 
+	"workmanager/jobs/lazyregexp"
 	"workmanager/sync/wire"
 )
 
@@ -222,7 +222,7 @@ type logWriter struct{ g *Agent }
 
 // otherLabel matches memberlist's log line about a node of another cluster, for which there is no
 // callback.
-var otherLabel = regexp.MustCompile(`unacceptable label "` + labelPrefix + `([^"]*)": from=(\S+)`)
+var otherLabel = lazyregexp.New(`unacceptable label "` + labelPrefix + `([^"]*)": from=(\S+)`)
 
 // Write logs a line of memberlist's.
 func (w *logWriter) Write(line []byte) (int, error) {

@@ -27,6 +27,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
@@ -59,11 +60,11 @@ const (
 // headerBytes is the size of a frame before its payload.
 const headerBytes = 4 + 1 + 4
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var castagnoli = sync.OnceValue(func() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) })
 
 // frameSum returns the checksum of a frame or packet.
 func frameSum(kind, rest []byte) uint32 {
-	return crc32.Update(crc32.Update(0, castagnoli, kind), castagnoli, rest)
+	return crc32.Update(crc32.Update(0, castagnoli(), kind), castagnoli(), rest)
 }
 
 // beginFrame appends the header of a frame that endFrame fills in. It returns

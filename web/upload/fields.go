@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 )
 
 // A submitted job's data is the whole body, or the field "data" of a form. This file tells the two apart,
@@ -84,8 +84,8 @@ func isForm(head []byte, complete bool) bool {
 }
 
 var (
-	jsonEnvelope = regexp.MustCompile(`^\s*\{(?:[^{]*,)?\s*"data"\s*:\s*"[A-Za-z0-9+/=\\]*(?:"|$)`)
-	formEnvelope = regexp.MustCompile(`^[\w.%+-]+=\S*&data=`)
+	jsonEnvelope = lazyregexp.New(`^\s*\{(?:[^{]*,)?\s*"data"\s*:\s*"[A-Za-z0-9+/=\\]*(?:"|$)`)
+	formEnvelope = lazyregexp.New(`^[\w.%+-]+=\S*&data=`)
 )
 
 // Warning returns a message if the body was read as raw bytes but looks like JSON or a form with

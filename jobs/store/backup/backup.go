@@ -20,12 +20,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/durable"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -217,7 +217,7 @@ func trailer(b *description, h hash.Hash) []byte {
 	return append(line, " "+b.SHA256+"\n"...)
 }
 
-var trailerPattern = regexp.MustCompile(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
+var trailerPattern = lazyregexp.New(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
 
 // openBackup opens a backup and parses the trailer. line is the hashed part of the trailer.
 func openBackup(file string) (f *os.File, info description, line []byte, err error) {
@@ -238,7 +238,7 @@ func openBackup(file string) (f *os.File, info description, line []byte, err err
 	if _, err := f.ReadAt(tail, fi.Size()-int64(len(tail))); err != nil {
 		return bad(err.Error())
 	}
-	m := trailerPattern.FindSubmatchIndex(tail)
+	m := trailerPattern.Compiled().FindSubmatchIndex(tail)
 	if m == nil {
 		return bad("the trailer is missing; the file is truncated or has another format")
 	}

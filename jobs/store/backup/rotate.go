@@ -11,13 +11,13 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -30,8 +30,8 @@ func Name(node string, now time.Time) string {
 }
 
 var (
-	backupNames = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup$`)
-	backupParts = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup\.part-\d+$`)
+	backupNames = lazyregexp.New(`^workmanager-.*-\d{8}T\d{6}Z\.backup$`)
+	backupParts = lazyregexp.New(`^workmanager-.*-\d{8}T\d{6}Z\.backup\.part-\d+$`)
 )
 
 // File is a backup in a folder of backups.

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // Table is a Source with one record for each row of some files. Blank rows are skipped, and the
@@ -147,7 +149,7 @@ func ScanCSV(in *bufio.Reader, comma rune, emit func(text string, row []string) 
 }
 
 // separatorHint matches the first line with which some exports name their separator for Excel.
-var separatorHint = regexp.MustCompile(`^(?i)"?sep=(.)"?\r?\n`)
+var separatorHint = lazyregexp.New(`^(?i)"?sep=(.)"?\r?\n`)
 
 func newCSVReader(r io.Reader, comma rune) *csv.Reader {
 	reader := csv.NewReader(r)

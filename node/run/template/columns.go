@@ -1,10 +1,11 @@
 package template
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // Columns describes the columns of a table.
@@ -53,7 +54,7 @@ func (c *Columns) find(name string) int {
 }
 
 // columnLike matches the text of a placeholder for a column, but not a shell variable.
-var columnLike = regexp.MustCompile(`(?:^|[^$])(\{\pL[\pL\pN_-]*(?:\.|/|//|/\.)?\})`)
+var columnLike = lazyregexp.New(`(?:^|[^$])(\{\pL[\pL\pN_-]*(?:\.|/|//|/\.)?\})`)
 
 // Unknown returns the first text in words that looks like the name of a column and is not, or "".
 // c may be nil.

@@ -1,9 +1,10 @@
 package template
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // This file finds the script in a command such as "sh -c 'wc {}'", and the quoting in effect at each
@@ -215,7 +216,7 @@ func (l *lexer) openExpansion() bool {
 		l.open("${", expanded, "}") || l.open("`", bare, "`")
 }
 
-var heredocStart = regexp.MustCompile(`^<<-?[ \t]*((?:'[^']*'|"[^"]*"|[^\s;&|<>()])+)`)
+var heredocStart = lazyregexp.New(`^<<-?[ \t]*((?:'[^']*'|"[^"]*"|[^\s;&|<>()])+)`)
 
 // scanBare consumes one token or character outside quotes.
 func (l *lexer) scanBare() {
@@ -273,7 +274,7 @@ func (l *lexer) startLine() {
 }
 
 // reparsing matches the start of a command whose next word is parsed by another shell.
-var reparsing = regexp.MustCompile(`^\s*((do|then|else|exec|time|command|sudo|!|\{)\s+)*(eval|ssh|trap|watch)\s|(sh|su|flock)\s(.*\s)?-\w*c\w*\s+$`)
+var reparsing = lazyregexp.New(`^\s*((do|then|else|exec|time|command|sudo|!|\{)\s+)*(eval|ssh|trap|watch)\s|(sh|su|flock)\s(.*\s)?-\w*c\w*\s+$`)
 
 func (l *lexer) position() position {
 	p := position{quoting: l.top().quoting, isIndirect: l.hasCase}

@@ -16,11 +16,11 @@ package template
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/run/input"
 )
 
@@ -246,7 +246,7 @@ func (c *Command) QuotedWords(r input.Record) ([]string, error) {
 
 // foreign matches placeholders of GNU parallel that are plain text here. The first group
 // excludes shell variables and repetitions in regular expressions.
-var foreign = regexp.MustCompile(`(^|[^$\])\\]|\$[^{])(\{(?:%|[1-9][0-9]?(?:\.|/|//|/\.)?)\})`)
+var foreign = lazyregexp.New(`(^|[^$\])\\]|\$[^{])(\{(?:%|[1-9][0-9]?(?:\.|/|//|/\.)?)\})`)
 
 // Unsupported returns the first text that GNU parallel would replace and this package does
 // not, or "" if there is none.
