@@ -212,7 +212,6 @@ func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
 func (p *program) prepareRun(ctx context.Context, cfg *run.Config, setSuspended func(bool)) {
 	executor, hosts := cfg.Executor, cfg.Hosts
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
-	tuneGC()
 	p.jobControl.add(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
 		hosts.SetSuspended(true)

@@ -138,14 +138,10 @@ func (t *Target) Fill(write func(io.Writer) error) error {
 	return nil
 }
 
-// FillBytes is Fill for an output in memory. A large output bypasses the page cache, since Commit
-// waits for the disk anyway.
+// FillBytes is Fill for an output in memory.
 func (t *Target) FillBytes(b []byte) error {
 	return t.Fill(func(w io.Writer) error {
-		n, err := writeDirect(t.file, b)
-		if err == nil && n < len(b) {
-			_, err = w.Write(b[n:])
-		}
+		_, err := w.Write(b)
 		return err
 	})
 }

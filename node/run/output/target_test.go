@@ -1,9 +1,7 @@
 package output
 
 import (
-	"bytes"
 	"io"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"sync"
@@ -83,26 +81,6 @@ func TestCommit_concurrentWritersLeaveAWholeFile(t *testing.T) {
 	writers.Wait()
 	if files, err := os.ReadDir("sub"); err != nil || len(files) != 1 {
 		t.Errorf("got %v and %v", files, err)
-	}
-}
-
-func TestFillBytes_writesAnySizeFromAnyAddress(t *testing.T) {
-	target := &Target{Name: "out", workDir: workDir(t)}
-	noise := make([]byte, 2<<20)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // never fails
-	for _, size := range []int{0, 1, 128<<10 - 1, 128 << 10, 128<<10 + 1, 1<<20 - 1, 1 << 20} {
-		for _, offset := range []int{0, 1} { // direct I/O may refuse an odd address
-			want := noise[offset:][:size]
-			if err := target.FillBytes(want); err != nil {
-				t.Fatal(err)
-			}
-			if err := target.Commit(false); err != nil {
-				t.Fatal(err)
-			}
-			if got, err := os.ReadFile("out"); err != nil || !bytes.Equal(got, want) {
-				t.Errorf("%d bytes from offset %d: the file has %d other bytes, %v", size, offset, len(got), err)
-			}
-		}
 	}
 }
 
