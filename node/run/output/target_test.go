@@ -3,6 +3,8 @@ package output
 import (
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -95,5 +97,20 @@ func TestSpool_returnsEverythingBeyondItsMemory(t *testing.T) {
 	}
 	if got, err := io.ReadAll(s.Reader()); err != nil || string(got) != want.String() {
 		t.Errorf("got %d bytes and %v", len(got), err)
+	}
+}
+
+func TestTargets_syncsEachDeviceOnce(t *testing.T) {
+	targets := Targets{taken: map[string]string{"/dev/out": "", filepath.Join(t.TempDir(), "missing", "out"): ""}}
+	for range 3 {
+		targets.taken[filepath.Join(t.TempDir(), "out")] = ""
+	}
+	var synced []string
+	err := targets.syncEachDevice(func(dir string) error {
+		synced = append(synced, dir)
+		return nil
+	})
+	if err != nil || len(synced) != 2 || !slices.Contains(synced, "/dev") {
+		t.Errorf("synced %q (%v), want /dev and one temporary directory", synced, err)
 	}
 }

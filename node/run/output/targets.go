@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"workmanager/node/run/input"
 	"workmanager/node/run/template"
@@ -75,18 +76,32 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 
 // Sync makes the names of all targets durable, along with the files written by programs on the same
 // file systems.
-func (t *Targets) Sync() error {
-	synced := map[string]bool{}
+func (t *Targets) Sync() error { return t.syncEachDevice(syncFileSystem) }
+
+// syncEachDevice calls sync with one directory of each device that has a target.
+func (t *Targets) syncEachDevice(sync func(dir string) error) error {
+	dirs := map[string]bool{}
 	for path := range t.taken {
-		if dir := filepath.Dir(path); !synced[dir] {
-			synced[dir] = true
-			if err := syncFileSystem(dir); err != nil {
-				return fmt.Errorf("sync the outputs in %s: %w", dir, err)
-			}
+		dirs[filepath.Dir(path)] = true
+	}
+	isSynced := map[uint64]bool{}
+	for dir := range dirs {
+		info, err := os.Stat(dir)
+		if errors.Is(err, fs.ErrNotExist) { // no job has written its output there
+			continue
+		}
+		if err == nil && !isSynced[deviceOf(info)] {
+			isSynced[deviceOf(info)] = true
+			err = sync(dir)
+		}
+		if err != nil {
+			return fmt.Errorf("sync the outputs in %s: %w", dir, err)
 		}
 	}
 	return nil
 }
+
+func deviceOf(info fs.FileInfo) uint64 { return uint64(info.Sys().(*syscall.Stat_t).Dev) }
 
 // IsInside reports whether path is dir or below dir. Symbolic links are not followed.
 func IsInside(dir, path string) bool {
