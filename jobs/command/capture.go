@@ -23,7 +23,7 @@ type Captured struct {
 }
 
 // MemoryBytes is the size of the largest output kept in memory, so that the next program does not wait
-// for the disk. MemoryBytes is also the pipe buffer size for large outputs.
+// for the disk. MemoryBytes is also the buffer size of a large pipe.
 const MemoryBytes = 1 << 20
 
 // smallOutputBytes is the size beyond which an output gets a pooled buffer and a larger pipe.

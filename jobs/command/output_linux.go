@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -29,8 +31,39 @@ func createInMemory(dir string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "input"), nil
 }
 
-// growPipe raises a pipe's buffer to MemoryBytes, within the user's limits.
-func growPipe(pipe int) { _, _ = unix.FcntlInt(uintptr(pipe), unix.F_SETPIPE_SZ, MemoryBytes) }
+// maxLargePipes bounds the open pipes that this process has grown. Once a user's pipes have 64 MiB of
+// buffers, Linux gives only 8 KiB to each new pipe of that user, in any process.
+const maxLargePipes = 4
+
+// largePipe identifies a grown pipe. The descriptor may since have been closed and reused.
+type largePipe struct {
+	fd    int
+	inode uint64
+}
+
+func (p largePipe) isClosed() bool { return !slices.Contains(inodesOf(p.fd), p.inode) }
+
+var largePipes struct {
+	mu   sync.Mutex // guards list
+	list []largePipe
+}
+
+// growPipe raises a pipe's buffer to MemoryBytes, within maxLargePipes and the user's limits. The
+// pipe counts until fd is closed.
+func growPipe(fd int) {
+	largePipes.mu.Lock()
+	defer largePipes.mu.Unlock()
+	largePipes.list = slices.DeleteFunc(largePipes.list, largePipe.isClosed)
+	if len(largePipes.list) == maxLargePipes {
+		return
+	}
+	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETPIPE_SZ, MemoryBytes); err != nil {
+		return // a small pipe is only slower
+	}
+	for _, inode := range inodesOf(fd) {
+		largePipes.list = append(largePipes.list, largePipe{fd, inode})
+	}
+}
 
 // Link stores the output as the file name, which must be on the file system of Limits.TempDir.
 // If Link fails, the caller can copy the output instead.

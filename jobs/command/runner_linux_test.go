@@ -258,3 +258,25 @@ func connectionOf(t *testing.T, r *Runner) *connection {
 	}
 	return conn
 }
+
+func TestLargePipe_growsOnlyAFewPipesAtOnce(t *testing.T) {
+	for round := range 2 { // closed pipes no longer count
+		t.Run(strconv.Itoa(round), func(t *testing.T) {
+			large := 0
+			for range 60 {
+				r, w, err := LargePipe()
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer r.Close()
+				defer w.Close()
+				if size, _ := unix.FcntlInt(r.Fd(), unix.F_GETPIPE_SZ, 0); size == MemoryBytes {
+					large++
+				}
+			}
+			if large != maxLargePipes {
+				t.Errorf("%d of 60 pipes are large, want %d", large, maxLargePipes)
+			}
+		})
+	}
+}

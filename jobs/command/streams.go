@@ -22,7 +22,7 @@ func Pipe() (read, write *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "|0"), os.NewFile(uintptr(fds[1]), "|1"), nil
 }
 
-// LargePipe is os.Pipe with a buffer of MemoryBytes, where possible.
+// LargePipe is os.Pipe with a buffer of MemoryBytes, unless a few such pipes are open already.
 func LargePipe() (read, write *os.File, err error) {
 	if read, write, err = os.Pipe(); err == nil {
 		growPipe(int(read.Fd()))
