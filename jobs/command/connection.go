@@ -20,6 +20,9 @@ import (
 // maxStarting bounds the unanswered start orders, because the kernel limits descriptors in transit.
 const maxStarting = 16
 
+// fullSocketDelay is the wait before a write to a full socket is retried.
+const fullSocketDelay = time.Millisecond
+
 // ErrSupervisorGone is the error of the programs of a supervisor that has died.
 var ErrSupervisorGone = errors.New("the supervisor process has ended, so the program was killed")
 
@@ -31,10 +34,11 @@ type connection struct {
 	starting chan struct{} // holds one value for each unanswered start order
 	done     chan struct{} // closed when the supervisor and its programs are gone
 
-	sendMu  sync.Mutex // guards the next three, and keeps orders whole
-	encoded bytes.Buffer
-	orders  *gob.Encoder
-	env     []string // of the last start order; nil before the first
+	sendMu   sync.Mutex // guards the next four, and keeps orders whole
+	encoded  bytes.Buffer
+	orders   *gob.Encoder
+	writeMsg func(b, oob []byte, addr *net.UnixAddr) (n, oobn int, err error) // of socket; tests replace it
+	env      []string                                                         // of the last start order; nil before the first
 
 	scanMu    sync.Mutex // guards the next two, so that concurrent jobs share a scan
 	scanned   []pipeUser
@@ -101,6 +105,7 @@ func connect(noSubreaper bool) (*connection, error) {
 	}
 	c := &connection{process: process, socket: socket.(*net.UnixConn), starting: make(chan struct{}, maxStarting), done: make(chan struct{}), calls: map[uint64]*call{}}
 	c.orders = gob.NewEncoder(&c.encoded)
+	c.writeMsg = c.socket.WriteMsgUnix
 	go c.receive()
 	return c, nil
 }
@@ -236,7 +241,8 @@ func (c *connection) send(o order, fds ...int) {
 	var rights []byte
 	if o.Op == opStart {
 		rights = syscall.UnixRights(fds...)
-		if o.HasEnv = c.env == nil || !slices.Equal(o.Env, c.env); o.HasEnv {
+		o.HasEnv = c.env == nil || !slices.Equal(o.Env, c.env)
+		if o.HasEnv {
 			c.env = append([]string{}, o.Env...)
 		} else {
 			o.Env = nil
@@ -244,14 +250,27 @@ func (c *connection) send(o order, fds ...int) {
 	}
 	c.encoded.Reset()
 	err := c.orders.Encode(o)
-	if b, n := c.encoded.Bytes(), 0; err == nil {
-		if n, _, err = c.socket.WriteMsgUnix(b, rights, nil); err == nil && n < len(b) {
-			_, err = c.socket.Write(b[n:])
-		}
+	if err == nil {
+		err = c.write(c.encoded.Bytes(), rights)
 	}
 	if err != nil {
 		_ = c.socket.CloseWrite() // fails if the supervisor is gone
 	}
+}
+
+// write writes b with descriptors attached. c.sendMu is held.
+func (c *connection) write(b, rights []byte) error {
+	n, _, err := c.writeMsg(b, rights, nil)
+	// On macOS, sendmsg fails instead of blocking if the socket has no room for the descriptors.
+	// One byte is enough to carry them, and fits once the supervisor has read.
+	for errors.Is(err, syscall.EMSGSIZE) {
+		time.Sleep(fullSocketDelay)
+		n, _, err = c.writeMsg(b[:1], rights, nil)
+	}
+	if err == nil && n < len(b) {
+		_, err = c.socket.Write(b[n:])
+	}
+	return err
 }
 
 func (c *connection) await(call *call) (report, error) {

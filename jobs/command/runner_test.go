@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -173,6 +174,28 @@ func BenchmarkCapture(b *testing.B) {
 	for b.Loop() {
 		if _, err := r.Capture(b.Context(), c, testLimits); err != nil {
 			b.Fatal(err)
+		}
+	}
+}
+
+func TestRunner_retriesWhenTheSocketHasNoRoomForDescriptors(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	conn, err := r.connection()
+	if err != nil {
+		t.Fatal(err)
+	}
+	writes := 0
+	conn.writeMsg = func(b, oob []byte, addr *net.UnixAddr) (int, int, error) {
+		writes++
+		if writes%3 != 0 {
+			return 0, 0, &net.OpError{Op: "write", Err: os.NewSyscallError("sendmsg", syscall.EMSGSIZE)}
+		}
+		return conn.socket.WriteMsgUnix(b, oob, addr)
+	}
+	for _, word := range []string{"one", "two"} {
+		if got := mustCapture(t, &r, script(t, "printf "+word), testLimits); string(got.Output.Bytes) != word {
+			t.Errorf("got %q, want %q", got.Output.Bytes, word)
 		}
 	}
 }
