@@ -108,7 +108,7 @@ func (j *Journal) Past() Past {
 		past.IsActive = past.IsActive || p.isLive
 		past.WasCancelled = past.WasCancelled || p.events[EventCancelled]
 		past.IsLocalOnly = past.IsLocalOnly || p.events[EventLocalOnly]
-		past.IsUnlisted = inv.IsImported && len(inv.Command) == 0 && len(j.view.latest) == 0
+		past.IsUnlisted = inv.isUnlisted() && len(j.view.latest) == 0
 		past.Programs[inv.Version] = inv.Programs
 	}
 	return past

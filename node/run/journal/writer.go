@@ -20,6 +20,9 @@ import (
 // MaxSmallOutput is the size of the largest output that the history keeps.
 const MaxSmallOutput = 64 << 10
 
+// nameLayout is the format of the time with which a segment's name begins.
+const nameLayout = "20060102T150405.000000"
+
 // Writer appends to a new segment. What it has written survives the end of the process at once, and a
 // power cut after Sync. Writer is safe for concurrent use.
 type Writer struct {
@@ -48,7 +51,7 @@ func Create(state, scope string, inv Invocation) (_ *Writer, err error) {
 		inv.Host, inv.Boot = thisHost()
 		inv.Time, inv.PID = now, os.Getpid()
 	}
-	name := inv.Time.UTC().Format("20060102T150405.000000") + "-" + rand.Text()[:8]
+	name := inv.Time.UTC().Format(nameLayout) + "-" + rand.Text()[:8]
 	w := &Writer{Segment: newSegment(state, scope, name)}
 	w.Invocation = &inv
 	w.lastBeat.Store(now.UnixNano())
