@@ -62,7 +62,8 @@ type Entry struct {
 	LostFiles []string `json:"lost_files,omitempty"`
 	WasDone   bool     `json:"was_done,omitempty"` // an Imported job has a result
 
-	by string // the ID of the invocation that wrote the entry
+	by   string // the ID of the invocation that wrote the entry
+	line int    // orders the entries of a journal
 }
 
 // IsDone reports whether the job has a result.
@@ -108,6 +109,7 @@ type history struct {
 	invocations map[string]*Invocation
 	events      map[event]bool
 	first, last *Invocation
+	lines       int
 }
 
 func newHistory() *history {
@@ -137,7 +139,8 @@ func (h *history) replay(r *bufio.Reader, skip string) (n int64, err error) {
 func (h *history) apply(l line) {
 	switch {
 	case l.Entry != nil:
-		l.Entry.by = l.By
+		h.lines++
+		l.Entry.by, l.Entry.line = l.By, h.lines
 		l.Entry.packStrings()
 		h.entries[l.Entry.Job] = l.Entry
 	case l.Begin != nil:

@@ -1,0 +1,265 @@
+package legacy
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/run/journal"
+	"workmanager/web/client"
+)
+
+// converter writes segments in a staging directory, and publishes each when it is complete.
+type converter struct {
+	state, staging string
+	db             *database
+}
+
+// draft is a segment that is yet to be written.
+type draft struct {
+	invocation journal.Invocation
+	events     []journal.EventType
+	records    []draftRecord
+}
+
+// draftRecord is a record whose output is still in the database.
+type draftRecord struct {
+	journal.Record
+	stored *storedJob // nil if the database lacks the job
+}
+
+// convert imports runs, their keys and one more key, which may be "". It returns their tag hashes.
+func (c *converter) convert(ctx context.Context, runs []*oldRun, key string) (map[string]bool, error) {
+	wanted, keys := map[string]bool{}, map[string]bool{}
+	if key != "" {
+		wanted[keyHash(key)], keys[key] = true, true
+	}
+	for _, r := range runs {
+		if r.isAtNode() {
+			continue
+		}
+		wanted[r.tagHash()] = true
+		if r.isKeyed() {
+			keys[r.first.Key] = true
+		}
+	}
+	if err := c.db.scan(ctx, wanted); err != nil {
+		return nil, err
+	}
+	for _, r := range runs {
+		if err := c.convertRun(ctx, r); err != nil {
+			return nil, err
+		}
+	}
+	for key := range keys {
+		if err := c.convertKey(ctx, key); err != nil {
+			return nil, err
+		}
+	}
+	return wanted, nil
+}
+
+func (c *converter) convertRun(ctx context.Context, r *oldRun) error {
+	scope := r.id
+	var stored []*storedJob
+	if !r.isAtNode() {
+		stored = c.db.jobs[r.tagHash()]
+		if r.isKeyed() {
+			scope = journal.KeyScope(r.tagHash())
+		}
+	}
+	for i, d := range r.drafts(stored) {
+		// After a crash, the same files give the same source.
+		if err := c.write(ctx, scope, d, fmt.Sprint(r.name, r.stamp, i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// convertKey imports the completed jobs of a key that its scope lacks.
+func (c *converter) convertKey(ctx context.Context, key string) error {
+	scope := journal.KeyScope(keyHash(key))
+	known, err := journal.Open(c.state, scope, "")
+	if err != nil {
+		return err
+	}
+	d := &draft{events: []journal.EventType{journal.EventFinished}}
+	for _, j := range c.db.jobs[keyHash(key)] {
+		if j.rank == jobs.Completed && known.Result(j.id) == nil {
+			d.invocation = journal.Invocation{Time: time.Now(), Tag: j.tag, Kind: j.kind, Key: key, IsImported: true}
+			d.records = append(d.records, importedRecord(journal.Hash(j.id[len(j.id)-len(journal.Hash{}):]), j))
+		}
+	}
+	if len(d.records) == 0 {
+		return nil
+	}
+	return c.write(ctx, scope, d, key)
+}
+
+// write copies the outputs of a draft's jobs, and publishes the segment. See journal.Writer.Publish for source.
+func (c *converter) write(ctx context.Context, scope string, d *draft, source string) error {
+	w, err := journal.Create(c.staging, scope, d.invocation)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	for batch := range slices.Chunk(d.records, client.MaxOwnBatch) {
+		var stored []*storedJob
+		for _, r := range batch {
+			if r.State == journal.Done && r.stored != nil {
+				stored = append(stored, r.stored)
+			}
+		}
+		blobs, err := c.db.copyOutputs(ctx, w, stored)
+		if err != nil {
+			return err
+		}
+		records := make([]journal.Record, len(batch))
+		for i, r := range batch {
+			if blob, ok := blobs[r.ID]; ok {
+				r.Output = blob
+			}
+			records[i] = r.Record
+		}
+		if err := w.Append(records...); err != nil {
+			return err
+		}
+	}
+	for _, t := range d.events {
+		if err := w.AppendEvent(journal.Event{Type: t}); err != nil {
+			return err
+		}
+	}
+	return w.Publish(c.state, source)
+}
+
+// drafts returns the segments of a run, oldest first: one for the first invocation, for the last, and for
+// each other version of the programs. stored has the run's jobs in the database.
+func (r *oldRun) drafts(stored []*storedJob) (drafts []*draft) {
+	byVersion := map[string]*draft{}
+	for _, inv := range slices.SortedFunc(maps.Values(r.invocations), func(a, b *Invocation) int { return a.Time.Compare(b.Time) }) {
+		if inv == r.last || byVersion[inv.Version] == nil {
+			byVersion[inv.Version] = &draft{invocation: r.convertInvocation(inv, stored)}
+			drafts = append(drafts, byVersion[inv.Version])
+		}
+	}
+	if len(drafts) == 0 { // the first release had no journals
+		drafts = append(drafts, &draft{invocation: r.convertInvocation(r.guessInvocation(stored), stored)})
+	}
+	last := drafts[len(drafts)-1]
+	for e := range r.events {
+		last.events = append(last.events, journal.EventType(e))
+	}
+
+	// The database adds the jobs that the first release submitted, and that no later one has seen.
+	byID := map[jobs.ID]*storedJob{}
+	isReplaced := map[string]bool{}
+	occurrences := map[string]int{}
+	for _, j := range stored {
+		byID[j.id] = j
+		occurrences[j.name]++
+		job := identity(j.name, strconv.Itoa(occurrences[j.name]))[:2*len(journal.Hash{})]
+		if e := r.entries[job]; e == nil && r.first == nil || e != nil && e.State == Imported {
+			isReplaced[job] = true
+			last.records = append(last.records, importedRecord(parseHash(job), j))
+		}
+	}
+	for _, e := range slices.SortedFunc(maps.Values(r.entries), func(a, b *Entry) int { return cmp.Compare(a.line, b.line) }) {
+		if !isReplaced[e.Job] {
+			d := cmp.Or(byVersion[e.Version], last)
+			d.records = append(d.records, r.convertEntry(e, byID, d.invocation.Time))
+		}
+	}
+	return drafts
+}
+
+// guessInvocation describes a run without a journal. A run whose jobs are at another node gets no Command.
+func (r *oldRun) guessInvocation(stored []*storedJob) *Invocation {
+	if len(stored) == 0 {
+		return &Invocation{Time: r.created}
+	}
+	return &Invocation{Time: stored[0].created, Tag: stored[0].tag, Command: []jobs.Arg{jobs.Arg(stored[0].kind)}}
+}
+
+func (r *oldRun) convertInvocation(inv *Invocation, stored []*storedJob) journal.Invocation {
+	converted := journal.Invocation{
+		Time: inv.Time, Host: inv.Host, Run: r.id, Family: inv.Family, Name: r.name, Tag: inv.Tag, Node: inv.Node, Key: inv.Key,
+		Dir: inv.Dir, Command: inv.Command, Programs: inv.Programs, Version: inv.Version, IsImported: true,
+	}
+	if i := slices.IndexFunc(stored, func(j *storedJob) bool { return j.tag == inv.Tag }); i >= 0 {
+		converted.Kind = stored[i].kind
+	}
+	return converted
+}
+
+var states = map[State]journal.State{
+	Imported: journal.Queued, Queued: journal.Queued, Started: journal.Started, Failed: journal.Failed, Done: journal.Done, Forgotten: journal.Forgotten,
+}
+
+// convertEntry returns the record of an entry. began stands in for the times that the database lacks.
+func (r *oldRun) convertEntry(e *Entry, byID map[jobs.ID]*storedJob, began time.Time) draftRecord {
+	record := journal.Record{
+		Job: parseHash(e.Job), ID: e.ID, State: cmp.Or(states[e.State], journal.Forgotten), Revision: 1, Time: began, Name: string(e.Name), IsFile: e.IsFile,
+		Key: e.Key, Generation: e.Generation, Recipe: e.Recipe, Input: e.Input, Target: e.Target, WroteTarget: e.WroteTarget,
+		Output: journal.Blob{Size: e.Size}, Inline: e.Output, LostFiles: e.LostFiles,
+	}
+	record.Sum, _ = jobs.ParseValue(e.SHA512) // only an output file has one
+	if e.State == Imported {
+		record.Origin = journal.Imported
+	}
+	if e.IsDone() {
+		record.State = journal.Done
+	}
+	if e.HasRun {
+		record.Attempt.At = began
+	}
+	if r.isAtNode() {
+		if e.IsStored {
+			record.Output.Location = journal.AtNode
+		}
+		return draftRecord{Record: record}
+	}
+
+	if e.Key != "" { // an entry may precede the job's submission
+		record.ID = journal.JobID(e.Key)
+	}
+	j := byID[record.ID]
+	if j == nil {
+		return draftRecord{Record: record}
+	}
+	record.Time, record.Attempt = cmp.Or(j.ended, j.created), cmp.Or(j.attempt, record.Attempt)
+	if j.rank == jobs.Completed && (e.State == Queued || e.State == Started) { // a power cut has lost the last entry
+		record.State, record.Output.Size, record.Sum = journal.Done, j.output.Size, j.output.Sum
+	}
+	return draftRecord{record, j}
+}
+
+// importedRecord returns the record of a job that only the database knows.
+func importedRecord(job journal.Hash, j *storedJob) draftRecord {
+	_, err := os.Lstat(j.name)
+	record := journal.Record{
+		Job: job, ID: j.id, State: journal.Failed, Origin: journal.Imported, Revision: 1, Time: cmp.Or(j.ended, j.created),
+		Name: j.name, IsFile: err == nil, Attempt: j.attempt,
+	}
+	switch j.rank {
+	case jobs.Open:
+		record.State = journal.Queued
+	case jobs.Completed:
+		record.State, record.Output.Size, record.Sum = journal.Done, j.output.Size, j.output.Sum
+	}
+	return draftRecord{record, j}
+}
+
+func parseHash(text string) (job journal.Hash) {
+	decoded, _ := hex.DecodeString(text) // a damaged hash matches no job
+	copy(job[:], decoded)
+	return job
+}

@@ -1,0 +1,110 @@
+package legacy
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"workmanager/jobs/durable"
+	"workmanager/node/run/journal"
+)
+
+// idLength is the length of a run's identity, which is the name of its name file.
+const idLength = 32
+
+// oldRun is the content of a run's two files.
+type oldRun struct {
+	*history
+	id, name string
+	created  time.Time
+	stamp    journal.Stamp // of the journal
+}
+
+// listNameFiles returns the paths of the name files in the state directory.
+func listNameFiles(state string) (paths []string) {
+	entries, _ := os.ReadDir(state) // the run reports an unreadable directory
+	for _, e := range entries {
+		if len(e.Name()) == idLength && strings.Trim(e.Name(), "0123456789abcdef") == "" && e.Type().IsRegular() {
+			paths = append(paths, filepath.Join(state, e.Name()))
+		}
+	}
+	return paths
+}
+
+// lockNameFiles opens and locks the name files of the inactive runs. The caller closes them, also after an error.
+func lockNameFiles(state string) (files []*os.File, hasActive bool, _ error) {
+	for _, path := range listNameFiles(state) {
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // the run has just finished
+		case err != nil:
+			return files, hasActive, err
+		case tryFlock(f, durable.Exclusive):
+			files = append(files, f)
+		default:
+			hasActive = true
+			_ = f.Close() // the file was not used
+		}
+	}
+	return files, hasActive, nil
+}
+
+// CheckInactive returns a *journal.BusyError if a process of an earlier release has a run open. It must follow
+// Import, which leaves only such runs.
+func CheckInactive(state, run string) error {
+	path := filepath.Join(state, run)
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	_, pid := readName(f)
+	if log, err := os.Open(path + suffix); err == nil { // the name file has the run's first process
+		defer log.Close()
+		lock := syscall.Flock_t{Type: syscall.F_WRLCK}
+		if syscall.FcntlFlock(log.Fd(), syscall.F_GETLK, &lock) == nil && lock.Type != syscall.F_UNLCK {
+			pid = int(lock.Pid)
+		}
+	}
+	host, _ := os.Hostname() // only for the message
+	return &journal.BusyError{Holder: &journal.Invocation{Host: host, PID: pid}}
+}
+
+// readRuns reads the runs of the name files that still exist and have a name.
+func readRuns(files []*os.File) (runs []*oldRun, _ error) {
+	for _, f := range files {
+		name, _ := readName(f)
+		if name == "" || !isLinked(f) {
+			continue
+		}
+		r := &oldRun{
+			history: newHistory(), id: filepath.Base(f.Name()), name: name,
+			created: time.Unix(0, journal.Stat(f.Name()).Mtime), stamp: journal.Stat(f.Name() + suffix),
+		}
+		log, err := os.Open(f.Name() + suffix)
+		if err == nil {
+			r.history, err = load(log)
+			_ = log.Close() // the file was only read
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the first release had no journals
+			return nil, err
+		}
+		runs = append(runs, r)
+	}
+	return runs, nil
+}
+
+// isAtNode reports whether the run has --node. For a run without a journal that is unknown.
+func (r *oldRun) isAtNode() bool { return r.first != nil && r.first.Node != "" }
+
+// tagHash returns the part after "~" in the run's tag.
+func (r *oldRun) tagHash() string {
+	if r.isKeyed() {
+		return keyHash(r.first.Key)
+	}
+	return nameHash(r.name)
+}
