@@ -16,8 +16,8 @@ import (
 	"workmanager/node/internal/legacy"
 	"workmanager/node/private"
 	"workmanager/node/run"
+	"workmanager/node/run/journal"
 	"workmanager/node/run/template"
-	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -25,26 +25,31 @@ import (
 const shortRunID = 8
 
 func (p *program) runsCommand() *cli.Command {
-	list := &cli.Command{Name: "ls", Usage: "list unfinished runs (the default)", Flags: []cli.Flag{reportFlag()}, Action: withoutArgs(p.listRuns)}
+	flags := func(usage string) []cli.Flag {
+		return []cli.Flag{&cli.BoolFlag{Name: "finished", Usage: usage}, reportFlag()}
+	}
+	const listUsage = "list the history: finished runs and their size"
+	list := &cli.Command{Name: "ls", Usage: "list unfinished runs (the default)", Flags: flags(listUsage), Action: withoutArgs(p.listRuns)}
 	return &cli.Command{
-		Name: "runs", Usage: "list or remove your unfinished runs",
+		Name: "runs", Usage: "list or remove your unfinished runs, or the history",
 		Description: "A run is unfinished until all its jobs have succeeded. Repeat its command in its\n" +
-			"directory to resume it. DISK is the size of its journal and its stored outputs.",
-		Flags:  []cli.Flag{reportFlag()},
+			"directory to resume it. DISK is the size of its journal and its stored outputs.\n" +
+			"The history keeps the arguments of finished runs for 30 days, and their small\n" +
+			"outputs for 7 days.",
+		Flags:  flags(listUsage),
 		Action: withoutArgs(p.listRuns),
 		Subcommands: []*cli.Command{list, {
 			Name: "rm", Usage: "remove unfinished runs and their stored outputs", ArgsUsage: "ID...",
-			Description: "Repeating a removed run's command starts over. Files written by its jobs are kept.",
-			Flags:       []cli.Flag{reportFlag()},
-			Action:      p.removeRuns,
+			Description: "Repeating a removed run's command starts over. Files written by its jobs are kept.\n" +
+				"The results of a --key stay, also with --finished, since no job of a key runs twice.",
+			Flags:  flags("remove the whole history instead, with its arguments and outputs"),
+			Action: p.removeRuns,
 		}},
 	}
 }
 
-// unfinishedRun is one row of "runs": an interrupted, failed or active "workmanager run", as recorded in a
-// journal (a log of progress) on this machine. Without Node, the jobs are at the private node,
-// a local node that "workmanager run" starts for one user.
-type unfinishedRun struct {
+// runRow is one row of "runs". Node is empty for a local run.
+type runRow struct {
 	ID        string    `json:"id"`
 	Run       string    `json:"run,omitempty"` // the name at the node: the label or program, "~" and a hash
 	StartedAt time.Time `json:"started_at"`
@@ -58,47 +63,45 @@ type unfinishedRun struct {
 	DiskBytes int64     `json:"disk_bytes"`
 	PID       int       `json:"pid,omitempty"` // while the run is active
 
-	info legacy.Info
+	info journal.Info
 }
 
-func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedRun, err error) {
+// wantsHistory reports whether --finished precedes or follows the subcommand.
+func wantsHistory(c *cli.Context) bool {
+	return slices.ContainsFunc(c.Lineage(), func(c *cli.Context) bool { return c.Bool("finished") })
+}
+
+// readRuns returns the state directory, and its unfinished runs or with --finished its history.
+func (p *program) readRuns(c *cli.Context) (dir string, runs []runRow, err error) {
 	if dir, err = private.StateDir(); err != nil {
 		return "", nil, err
 	}
-	infos, err := legacy.List(dir)
-	runs = make([]unfinishedRun, len(infos))
+	notice := func(text string) {
+		if format(c) == formatTable {
+			p.say("%s", display.Printable(text))
+		}
+	}
+	if err := legacy.Import(c.Context, dir, "", notice); err != nil {
+		return "", nil, err
+	}
+	list := journal.List
+	if wantsHistory(c) {
+		list = journal.ListHistory
+	}
+	infos, err := list(dir)
+	runs = make([]runRow, len(infos))
 	for i, info := range infos {
-		runs[i] = unfinishedRun{
-			ID: info.ID[:shortRunID], StartedAt: info.Began, Done: info.Done, Failed: info.Failed, CutOff: info.CutOff, DiskBytes: info.Bytes, PID: info.PID, info: info,
+		inv := info.Invocation
+		runs[i] = runRow{
+			ID: info.ID[:min(len(info.ID), shortRunID)], Run: inv.Tag, StartedAt: info.Began, Dir: string(inv.Dir), Node: inv.Node, Key: inv.Key,
+			Done: info.Done, Failed: info.Failed, CutOff: info.CutOff, DiskBytes: info.Bytes, PID: info.PID, info: info,
 		}
-		if r, inv := &runs[i], info.Invocation; inv != nil {
-			r.Run, r.Dir, r.Node, r.Key = inv.Tag, string(inv.Dir), inv.Node, inv.Key
-			for _, word := range inv.Command {
-				r.Command = append(r.Command, string(word))
-			}
+		for _, word := range inv.Command {
+			runs[i].Command = append(runs[i].Command, string(word))
 		}
 	}
-	if err != nil || !slices.ContainsFunc(runs, func(r unfinishedRun) bool { return r.Run == "" }) {
-		return dir, runs, err
-	}
-	// Runs started by a release without journals are described only at the node, which knows
-	// the names of their programs (kinds).
-	return dir, runs, p.withPrivateNode(c, dir, func(cl *client.Client) error {
-		list, err := cl.Runs(c.Context, api.JobFilter{}, maxRunsListed)
-		for i := range runs {
-			r := &runs[i]
-			at := slices.IndexFunc(list.Runs, func(known api.Run) bool { return run.IsTagOf(known.Run, r.info.Name) })
-			if r.Run == "" && at >= 0 {
-				known := list.Runs[at]
-				r.Run, r.Command, r.StartedAt = known.Run, known.Kinds, known.StartedAt
-				r.Done, r.Failed, r.DiskBytes = int(known.Totals.Completed), int(known.Totals.Failed), r.DiskBytes+known.OutputBytes
-			}
-		}
-		return err
-	})
+	return dir, runs, err
 }
-
-const maxRunsListed = 200
 
 func (p *program) withPrivateNode(c *cli.Context, dir string, f func(*client.Client) error) error {
 	cl, err := p.startPrivateNode(c, dir)
@@ -110,21 +113,52 @@ func (p *program) withPrivateNode(c *cli.Context, dir string, f func(*client.Cli
 }
 
 func (p *program) listRuns(c *cli.Context) error {
-	_, runs, err := p.unfinishedRuns(c)
+	dir, runs, err := p.readRuns(c)
 	switch f := format(c); {
 	case err != nil:
 		return err
 	case f == formatJSON:
-		return p.printJSON(f, map[string][]unfinishedRun{"runs": runs})
+		return p.printJSON(f, map[string][]runRow{"runs": runs})
 	case f == formatJSONL:
 		return printLines(p.stdout, f, runs, nil)
+	case wantsHistory(c):
+		return p.printHistory(dir, runs)
 	case len(runs) == 0:
 		_, err = fmt.Fprintln(p.stdout, "No unfinished runs.")
 		return err
 	}
+	return p.printRuns(runs, "stopped")
+}
+
+func (p *program) printHistory(dir string, runs []runRow) error {
+	summary := "No finished runs."
+	if len(runs) > 0 {
+		if err := p.printRuns(runs, "finished"); err != nil {
+			return err
+		}
+		summary = fmt.Sprintf("\nThe history has %s.", describeHistory(runs))
+	}
+	if size := private.DatabaseSize(dir); size > 0 {
+		summary += fmt.Sprintf(" The private node, which has a copy and the history of earlier releases, takes %s.", humanize.IBytes(uint64(size)))
+	}
+	_, err := fmt.Fprintln(p.stdout, summary)
+	return err
+}
+
+// describeHistory returns the number and the size of runs.
+func describeHistory(runs []runRow) string {
+	var size int64
+	for _, r := range runs {
+		size += r.DiskBytes
+	}
+	return fmt.Sprintf("%s (%s)", jobs.Plural(len(runs), "run"), humanize.IBytes(uint64(size)))
+}
+
+// printRuns prints the table of runs. idleState is the state of those that are not running.
+func (p *program) printRuns(runs []runRow, idleState string) error {
 	var rows [][]any
 	for _, r := range runs {
-		state, dir := "stopped", cmp.Or(r.Dir, "-")
+		state, dir := idleState, cmp.Or(r.Dir, "-")
 		if r.PID != 0 {
 			state = fmt.Sprintf("running (pid %d)", r.PID)
 		}
@@ -140,16 +174,22 @@ func (p *program) listRuns(c *cli.Context) error {
 }
 
 func (p *program) removeRuns(c *cli.Context) error {
-	if c.NArg() == 0 {
+	switch {
+	case wantsHistory(c) && c.NArg() > 0:
+		return usagef("rm --finished removes the whole history, and takes no run IDs")
+	case !wantsHistory(c) && c.NArg() == 0:
 		return usagef("rm needs run IDs; 'workmanager runs' lists them")
 	}
-	dir, runs, err := p.unfinishedRuns(c)
+	dir, runs, err := p.readRuns(c)
 	if err != nil {
 		return err
 	}
-	var removed []unfinishedRun
+	if wantsHistory(c) {
+		return p.removeHistory(c, dir, runs)
+	}
+	var removed []runRow
 	for _, id := range c.Args().Slice() {
-		matches := slices.DeleteFunc(slices.Clone(runs), func(r unfinishedRun) bool {
+		matches := slices.DeleteFunc(slices.Clone(runs), func(r runRow) bool {
 			return id == "" || !strings.HasPrefix(r.info.ID, strings.ToLower(id)) && r.Run != id && !strings.HasPrefix(r.Run, id+"~")
 		})
 		if len(matches) > 1 {
@@ -164,20 +204,17 @@ func (p *program) removeRuns(c *cli.Context) error {
 		removed = append(removed, matches[0])
 	}
 	if f := format(c); f != formatTable {
-		return p.printJSON(f, map[string][]unfinishedRun{"runs": removed})
+		return p.printJSON(f, map[string][]runRow{"runs": removed})
 	}
 	return nil
 }
 
-func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
-	// On NFS, the run may be active on another machine. Starting the private node first waits until no
-	// other machine owns the state directory.
-	if r.Node == "" && r.PID == 0 {
-		if _, err := p.startPrivateNode(c, dir); err != nil {
-			return err
-		}
+func (p *program) removeRun(c *cli.Context, dir string, r runRow) error {
+	how := journal.KeepRecords
+	if r.Node != "" || r.Run == "" { // the jobs are at a node
+		how = journal.KeepNothing
 	}
-	if err := legacy.Remove(dir, r.info); err != nil {
+	if err := r.info.Remove(how); err != nil {
 		return err
 	}
 	switch {
@@ -185,8 +222,32 @@ func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
 		p.say("removed run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
 	case r.Node != "":
 		p.say("removed run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
-	case r.Run != "":
+	case r.Run != "" && private.Exists(dir):
 		return p.withPrivateNode(c, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
 	}
+	return nil
+}
+
+// removeHistory deletes the finished runs, and erases their jobs and those of earlier releases from the private node.
+func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error {
+	segments, err := journal.ScopeSegments(dir, "") // runs lacks the damaged ones
+	if err != nil {
+		return err
+	}
+	for _, s := range segments {
+		if err := s.Remove(); err != nil {
+			return fmt.Errorf("remove the history: %w", err)
+		}
+	}
+	if private.Exists(dir) {
+		err := p.withPrivateNode(c, dir, func(cl *client.Client) error { return legacy.PurgeHistory(c.Context, dir, cl) })
+		if err != nil {
+			return fmt.Errorf("remove the history from the private node: %w", err)
+		}
+	}
+	if f := format(c); f != formatTable {
+		return p.printJSON(f, map[string][]runRow{"runs": runs})
+	}
+	p.say("removed the history of %s; unfinished runs stay, and so do the results of a --key until it has been unused for 30 days", describeHistory(runs))
 	return nil
 }
