@@ -153,7 +153,7 @@ func (v *view) apply(p *peer, offset int64, h recordHeader) {
 	at := position{offset: offset, peer: p.index, revision: h.revision, state: h.state, hasInput: h.flags&flagInput != 0}
 	hasResult := h.state == Done || h.state == Purged
 	isShared := h.origin == Imported || h.origin == Own && IsKeyScope(v.scope)
-	if hasResult && isShared {
+	if hasResult && isShared && h.id != (jobs.ID{}) {
 		v.results[h.id] = at
 	}
 	if p.Invocation.Run != v.run {
