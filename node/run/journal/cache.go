@@ -24,6 +24,9 @@ type block struct {
 
 // read returns size bytes of a segment's file, or nil. The bytes are valid until the next call.
 func (c *blockCache) read(s *Segment, name string, offset, size int64) []byte {
+	if offset < 0 || size < 0 || size > frameHeaderSize+maxPayloadSize || offset+size < 0 {
+		return nil
+	}
 	key := blockKey{s, name}
 	b := c.blocks[key]
 	if b == nil {

@@ -157,6 +157,9 @@ func (s *Segment) openUnverified(b Blob) (*BlobReader, error) {
 	if b.Size == 0 {
 		return &BlobReader{SectionReader: io.NewSectionReader(strings.NewReader(""), 0, 0)}, nil
 	}
+	if b.Size < 0 || b.Offset < 0 {
+		return nil, ErrDamaged
+	}
 	if b.Location != InOutputs && b.Location != InFile {
 		return nil, ErrDeleted
 	}
