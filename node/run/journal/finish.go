@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+
+	"workmanager/jobs"
 )
 
 // forgetBatch is the number of Forgotten records in one write.
@@ -134,10 +136,11 @@ func (j *Journal) finishKeyed() error {
 	return errors.Join(w.AppendEvent(Event{Type: EventFinished}), w.Sync())
 }
 
-// ownJobs returns the jobs that this invocation has taken over from others.
+// ownJobs returns the jobs that this invocation has taken over from others, and that no other has
+// claimed since.
 func (v *view) ownJobs() (own []Hash) {
 	for job, at := range v.latest {
-		if at.isOwn {
+		if at.isOwn && v.holder(job, jobs.ID{}) == nil {
 			own = append(own, job)
 		}
 	}
