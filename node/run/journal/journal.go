@@ -161,6 +161,8 @@ func (j *Journal) Peek(job Hash) *Record {
 	if !ok {
 		return nil
 	}
+	at.isRead = true
+	j.view.latest[job] = at
 	return j.readLatest(job, at)
 }
 
@@ -172,7 +174,7 @@ func (j *Journal) Take(job Hash) *Record {
 	if !ok {
 		return nil
 	}
-	at.isOwn = true
+	at.isOwn, at.isRead = true, true
 	j.view.latest[job] = at
 	return j.readLatest(job, at)
 }
@@ -264,7 +266,8 @@ func (v *view) checkClaim(r *Record, result *Record) error {
 	if holder := v.holder(r.Job, r.ID); holder != nil {
 		return &BusyError{holder}
 	}
-	if at, ok := v.latest[r.Job]; ok && at.revision >= r.Revision {
+	// All records of an attempt have one revision, so the job may have ended since the caller saw it start.
+	if at, ok := v.latest[r.Job]; ok && (at.revision >= r.Revision || !at.isRead) {
 		return ErrOutdated
 	}
 	at, ok := v.results[r.ID]

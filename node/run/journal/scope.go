@@ -46,6 +46,7 @@ type position struct {
 	state    State
 	hasInput bool
 	isOwn    bool // this invocation has taken over the job
+	isRead   bool // Peek or Take has returned the record
 }
 
 func openView(state, scope, run string) (*view, error) {
