@@ -41,7 +41,9 @@ func (inv *Invocation) Process() string {
 }
 
 // IsLive reports whether the segment's invocation is still active. s.Invocation must be set.
-func (s *Segment) IsLive() bool { return s.isLiveAt(time.Now) }
+func (s *Segment) IsLive() bool {
+	return s.isLiveAt(func() time.Time { return serverTime(s.state) })
+}
 
 // isLiveAt is IsLive by the clock that sets the times of files.
 func (s *Segment) isLiveAt(now func() time.Time) bool {
@@ -100,4 +102,15 @@ func (w *Writer) fileTime() time.Time {
 		return time.Unix(0, stamp.Mtime)
 	}
 	return time.Now()
+}
+
+// serverTime is fileTime for a process without a segment.
+func serverTime(state string) time.Time {
+	f, err := os.CreateTemp(state, outputPrefix) // Sweep deletes such a file if it is left
+	if err != nil {
+		return time.Now()
+	}
+	defer os.Remove(f.Name())
+	defer f.Close()
+	return modTime(f.Name())
 }

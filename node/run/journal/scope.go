@@ -51,7 +51,7 @@ type position struct {
 
 func openView(state, scope, run string) (*view, error) {
 	v := &view{
-		state: state, scope: scope, run: run, isLocal: IsLocal(state), now: time.Now,
+		state: state, scope: scope, run: run, isLocal: IsLocal(state), now: func() time.Time { return serverTime(state) },
 		known: map[string]bool{}, latest: map[Hash]position{}, results: map[jobs.ID]position{},
 	}
 	if err := v.refresh(); err != nil {
