@@ -8,24 +8,16 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"workmanager/jobs/disk"
 )
 
 // BackdateTime is how far Command.ListChanges moves the modification time of a new file into the past.
 // Timestamps are coarse, and would miss an edit right after the file was written.
 const BackdateTime = 2 * time.Second
 
-// fileState identifies one version of a file.
-type fileState struct {
-	mode         uint32
-	inode        uint64
-	size         int64
-	mtime, ctime int64
-}
-
 // snapshot describes the entries below a directory, except caches.
 type snapshot struct {
-	files map[string]fileState
+	files map[string]disk.Stamp
 	dirs  map[string]bool // true if empty
 }
 
@@ -55,7 +47,7 @@ func watchChanges(dir string, isOverlay bool) func() []string {
 
 // takeSnapshot describes root. With backdate, recent modification times are first moved into the past.
 func takeSnapshot(root string, backdate, isOverlay bool) snapshot {
-	s := snapshot{map[string]fileState{}, map[string]bool{}}
+	s := snapshot{map[string]disk.Stamp{}, map[string]bool{}}
 	var walk func(dir string)
 	walk = func(dir string) {
 		entries, _ := os.ReadDir(filepath.Join(root, dir)) // an unreadable directory counts as empty
@@ -63,21 +55,22 @@ func takeSnapshot(root string, backdate, isOverlay bool) snapshot {
 		for _, e := range entries {
 			name := path.Join(dir, e.Name())
 			file := filepath.Join(root, name)
-			var stat unix.Stat_t
 			switch {
 			case IsCache(e.Name()):
 			case e.IsDir():
 				walk(name)
-			case unix.Lstat(file, &stat) == nil:
-				if backdate && e.Type().IsRegular() && time.Since(time.Unix(stat.Mtim.Unix())) < BackdateTime {
-					stat.Mtim = unix.NsecToTimespec(stat.Mtim.Nano() - int64(BackdateTime))
-					_ = unix.UtimesNano(file, []unix.Timespec{stat.Atim, stat.Mtim}) // otherwise only such an edit is missed
-					_ = unix.Lstat(file, &stat)
+			default:
+				stamp := disk.StampOf(file)
+				mtime := time.Unix(0, stamp.Mtime)
+				if backdate && e.Type().IsRegular() && time.Since(mtime) < BackdateTime {
+					_ = os.Chtimes(file, time.Time{}, mtime.Add(-BackdateTime)) // otherwise only such an edit is missed
+					stamp = disk.StampOf(file)
 				}
 				if isOverlay {
-					stat.Ino, stat.Ctim = 0, unix.Timespec{}
+					stamp = stamp.IgnoringOwner()
+					stamp.Inode = 0
 				}
-				s.files[name] = fileState{uint32(stat.Mode), uint64(stat.Ino), stat.Size, stat.Mtim.Nano(), stat.Ctim.Nano()}
+				s.files[name] = stamp
 			}
 		}
 	}

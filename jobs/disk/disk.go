@@ -1,4 +1,5 @@
-// Package disk reads the free space of a file system and defines how much a node keeps free.
+// Package disk reads the state of a file system: its free space, how much of that a node keeps free,
+// and the stamps that tell whether a file has changed.
 package disk
 
 import (

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/command"
+	"workmanager/jobs/disk"
 	"workmanager/web/client"
 )
 
@@ -22,7 +23,7 @@ type slotDir struct {
 
 	path  string // "" if there is no directory
 	files map[string]slotFile
-	dirs  map[string]stamp // "." and the parents of files
+	dirs  map[string]disk.Stamp // "." and the parents of files
 }
 
 type slotFile struct {
@@ -45,7 +46,7 @@ func (d *slotDir) prepare(ctx context.Context, workDir string, cache *fileCache,
 		if err != nil {
 			return workerFault(fmt.Errorf("create the job's directory: %w", err))
 		}
-		d.path, d.files, d.dirs = dir, map[string]slotFile{}, map[string]stamp{".": d.dirStamp(dir)}
+		d.path, d.files, d.dirs = dir, map[string]slotFile{}, map[string]disk.Stamp{".": d.dirStamp(dir)}
 	}
 	var missing []client.TaskFile
 	for _, f := range files {
@@ -68,20 +69,19 @@ func (d *slotDir) prepare(ctx context.Context, workDir string, cache *fileCache,
 }
 
 // dirStamp returns the part of a directory's stamp that is independent of the entries.
-func (d *slotDir) dirStamp(name string) stamp {
-	s := stampOf(name)
+func (d *slotDir) dirStamp(name string) disk.Stamp {
+	s := disk.StampOf(name)
 	if d.isSandboxed { // the sandbox changes the owner
-		s.uid, s.gid = 0, 0
+		s = s.IgnoringOwner()
 	}
-	s.size, s.mtime, s.ctime = 0, 0, 0
-	return s
+	return disk.Stamp{Inode: s.Inode, Mode: s.Mode, UID: s.UID, GID: s.GID}
 }
 
 // hasSameStamp reports whether a file shows no sign of a change.
 func (d *slotDir) hasSameStamp(f slotFile) bool {
-	was, now := f.copy.stamp, stampOf(f.copy.path)
+	was, now := f.copy.stamp, disk.StampOf(f.copy.path)
 	if d.isSandboxed {
-		now.uid, now.gid, now.ctime = was.uid, was.gid, was.ctime
+		return now.IgnoringOwner() == was.IgnoringOwner()
 	}
 	return now == was
 }
@@ -97,7 +97,7 @@ func (d *slotDir) clean() {
 		d.remove()
 	}
 	maps.DeleteFunc(d.files, func(name string, _ slotFile) bool { return !kept[name] })
-	maps.DeleteFunc(d.dirs, func(name string, _ stamp) bool { return !kept[name] && name != "." })
+	maps.DeleteFunc(d.dirs, func(name string, _ disk.Stamp) bool { return !kept[name] && name != "." })
 }
 
 // cleanDir cleans one directory, and adds the names of the remaining files and their parents to kept.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/worker"
 	"workmanager/web/client"
 )
@@ -146,11 +147,11 @@ func TestWork_slotKeepsAnUnchangedFile(t *testing.T) {
 	task.Files = []client.TaskFile{attach(t, c, "model", "weights")}
 	first, _, _ := runTask(t, c, task)
 	name := filepath.Join(strings.Split(first, "\n")[0], "model")
-	was := stampOf(name)
+	was := disk.StampOf(name)
 	for range 2 {
 		out, stored, _ := runTask(t, c, task)
-		if _, lost := CutLostFiles([]byte(stored)); out != first || len(lost) != 1 || was == (stamp{}) || stampOf(name) != was {
-			t.Errorf("got %q after %q, lost files %q, and the stamp %v after %v", out, first, lost, stampOf(name), was)
+		if _, lost := CutLostFiles([]byte(stored)); out != first || len(lost) != 1 || !was.Exists() || disk.StampOf(name) != was {
+			t.Errorf("got %q after %q, lost files %q, and the stamp %v after %v", out, first, lost, disk.StampOf(name), was)
 		}
 	}
 }

@@ -12,9 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"workmanager/jobs/command"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 )
 
@@ -61,11 +60,11 @@ func walk(name string, info fs.FileInfo, parents []fs.FileInfo, visit func(strin
 const identityRecord = "WORKMANAGER.identity"
 
 func fileIdentity(name string) string {
-	var stat unix.Stat_t
-	if unix.Stat(name, &stat) != nil {
+	s, err := disk.StampOfTarget(name)
+	if err != nil {
 		return ""
 	}
-	return fmt.Sprint(stat.Ino, stat.Size, stat.Ctim.Nano())
+	return fmt.Sprint(s.Inode, s.Size, s.Ctime)
 }
 
 // writeArchive writes files as a tar archive.

@@ -19,6 +19,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/disk"
 	"workmanager/node/agent"
 )
 
@@ -61,7 +62,7 @@ type serverJob struct {
 	stdin   *os.File
 	// foreign has the files that matched Return before the start and were not sent. They may be the near
 	// end's own, so Cleanup leaves them alone unless the program has written them.
-	foreign map[string]stamp
+	foreign map[string]disk.Stamp
 	own     map[string]bool // the files known to be the near end's own, which Cleanup never removes
 }
 
@@ -219,7 +220,7 @@ func (s *server) noteForeignFiles(j *serverJob) {
 	if !j.Cleanup || j.private != nil || len(j.Return) == 0 {
 		return
 	}
-	j.foreign, j.own = map[string]stamp{}, map[string]bool{}
+	j.foreign, j.own = map[string]disk.Stamp{}, map[string]bool{}
 	for _, p := range j.Return {
 		base := resolveIn(j.dir, p.Base)
 		for _, name := range new(Finder).Find(base, p) {

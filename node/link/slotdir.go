@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs/command"
+	"workmanager/jobs/disk"
 	"workmanager/node/agent"
 )
 
@@ -24,33 +25,21 @@ type slotDir struct {
 	source string  // the directory with the originals of files
 	files  []entry // of the setup
 
-	copies  map[string]stamp           // the intact setup files in path
+	copies  map[string]disk.Stamp      // the intact setup files in path
 	watched map[string]*agent.FileCopy // the same, to find the edits that a stamp misses
-	inputs  map[string]stamp           // the files of the current job
+	inputs  map[string]disk.Stamp      // the files of the current job
 }
 
-// stamp identifies one version of a file. Files keep the modification time of the near end, so
-// even an immediate edit changes the stamp.
-type stamp struct {
-	inode       uint64
-	mode        uint32
-	size, mtime int64
-}
-
-func stampOf(path string) (s stamp) {
-	var stat unix.Stat_t
-	if unix.Lstat(path, &stat) == nil {
-		s = stamp{uint64(stat.Ino), uint32(stat.Mode), stat.Size, stat.Mtim.Nano()}
-	}
-	return s
-}
+// stampOf returns the stamp that shows whether a job has written a file. Files keep the modification
+// time of the near end, so even an immediate edit changes it.
+func stampOf(path string) disk.Stamp { return disk.StampOf(path).IgnoringOwner() }
 
 // prepare completes the setup files, creates dirs, and moves a job's files in from staging.
 func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
 	if d.copies == nil {
-		d.copies, d.watched = map[string]stamp{}, map[string]*agent.FileCopy{}
+		d.copies, d.watched = map[string]disk.Stamp{}, map[string]*agent.FileCopy{}
 	}
-	d.inputs = map[string]stamp{}
+	d.inputs = map[string]disk.Stamp{}
 	for _, dir := range append([]string{"."}, dirs...) {
 		if err := os.MkdirAll(filepath.Join(d.path, dir), 0o777); err != nil {
 			return err
@@ -77,7 +66,7 @@ func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
 }
 
 // place brings an entry from dir into the slot's directory, and records its stamp.
-func (d *slotDir) place(e entry, dir string, transfer func(from, to string) error, stamps map[string]stamp) error {
+func (d *slotDir) place(e entry, dir string, transfer func(from, to string) error, stamps map[string]disk.Stamp) error {
 	path := filepath.Join(d.path, e.name)
 	if e.isDir {
 		return os.MkdirAll(path, 0o777)
@@ -132,7 +121,7 @@ func (d *slotDir) changed() (names []string) {
 
 // removedInputs lists the files of the current job that no longer exist.
 func (d *slotDir) removedInputs() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.inputs)), func(name string) bool { return stampOf(filepath.Join(d.path, name)) != stamp{} })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.inputs)), func(name string) bool { return stampOf(filepath.Join(d.path, name)).Exists() })
 }
 
 // walk visits the entries below the directory, parents first. It restores the permissions that a
@@ -168,7 +157,7 @@ func (d *slotDir) reset() error {
 			errs = append(errs, os.Remove(filepath.Join(d.path, name)))
 		}
 	})
-	maps.DeleteFunc(d.copies, func(name string, _ stamp) bool { return !intact[name] })
+	maps.DeleteFunc(d.copies, func(name string, _ disk.Stamp) bool { return !intact[name] })
 	for _, name := range slices.Backward(dirs) {
 		_ = unix.Rmdir(filepath.Join(d.path, name)) // fails if the directory has setup files
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 )
 
@@ -53,13 +54,8 @@ type LiveStream struct {
 // Watcher reads a control file whenever it has changed. It is not safe for concurrent use.
 type Watcher[T any] struct {
 	path    string
-	version fileVersion
+	version disk.Stamp
 	value   T
-}
-
-type fileVersion struct {
-	inode       uint64
-	size, ctime int64
 }
 
 // WatchPause returns a Watcher for the pause.
@@ -75,11 +71,10 @@ func WatchControl(state, scope string) *Watcher[Control] {
 // Read returns the file's content, and whether it differs from the last call's. A missing file has the zero
 // value. If the file cannot be read, the last value stays.
 func (w *Watcher[T]) Read() (value T, isChanged bool) {
-	var st unix.Stat_t
-	if err := unix.Stat(w.path, &st); err != nil && err != unix.ENOENT {
+	version, err := disk.StampOfTarget(w.path)
+	if err != nil && err != unix.ENOENT {
 		return w.value, false
 	}
-	version := fileVersion{uint64(st.Ino), st.Size, st.Ctim.Nano()}
 	if version == w.version {
 		return w.value, false
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"workmanager/jobs/disk"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -30,21 +32,20 @@ func (s Stamp) HasSameMetadata(t Stamp) bool {
 }
 
 // Stat returns the Stamp of a file, or of a directory without the files inside.
-func Stat(name string) Stamp { return stat(name, unix.Stat) }
+func Stat(name string) Stamp {
+	s, _ := disk.StampOfTarget(name) // an unreadable file counts as missing
+	return portable(s)
+}
 
-func stat(name string, call func(string, *unix.Stat_t) error) Stamp {
-	var st unix.Stat_t
-	err := call(name, &st)
-	for err == unix.EINTR {
-		err = call(name, &st)
-	}
-	switch kind := st.Mode & unix.S_IFMT; {
-	case err != nil:
+// portable returns the part of a stamp that is the same on every host that mounts the file.
+func portable(s disk.Stamp) Stamp {
+	switch kind := s.Mode & unix.S_IFMT; {
+	case !s.Exists():
 		return Stamp{}
 	case kind != unix.S_IFREG && kind != unix.S_IFDIR && kind != unix.S_IFLNK:
 		return Stamp{Size: -1} // the times of a device do not reflect the content
 	default:
-		return Stamp{Size: st.Size, Mtime: st.Mtim.Nano(), Ctime: st.Ctim.Nano(), IsDir: kind == unix.S_IFDIR}
+		return Stamp{Size: s.Size, Mtime: s.Mtime, Ctime: s.Ctime, IsDir: kind == unix.S_IFDIR}
 	}
 }
 
@@ -66,7 +67,7 @@ func StatTree(name string) Stamp {
 				return total
 			}
 			path := dirs[0] + "/" + entry.Name()
-			s := stat(path, unix.Lstat)
+			s := portable(disk.StampOf(path))
 			total.Size, total.Mtime, total.Ctime = total.Size+s.Size, max(total.Mtime, s.Mtime), max(total.Ctime, s.Ctime)
 			if s.IsDir {
 				dirs = append(dirs, path)
