@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/node/internal/slotdir"
 	"workmanager/web/client"
 )
 
@@ -100,10 +101,13 @@ func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileRea
 }
 
 // isIntact reports whether a slot's copy of a file can be given to another job.
-func (f *fileCache) isIntact(file client.TaskFile, c *FileCopy) bool {
+func (f *fileCache) isIntact(file client.TaskFile, dir *slotdir.Dir) bool {
+	if dir.IsSandboxed { // no program can write to the copy
+		return true
+	}
 	kept := f.acquire(file)
 	defer f.release(file.Sum, kept)
-	return c.IsIntact(kept.name)
+	return dir.IsIntact(file.Path, kept.name)
 }
 
 // downloadTo writes a file into the job's directory, bypassing the cache.

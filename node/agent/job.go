@@ -113,7 +113,7 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	defer s.dir.clean()
 	var c command.Command
 	if err = s.dir.prepare(ctx, workDir, cache, job.Files, job.ReadFile); err == nil {
-		c, err = w.command(kind, &job.Leased, s.dir.path)
+		c, err = w.command(kind, &job.Leased, s.dir.Path())
 	}
 	if isStorageError(err) && !errors.Is(err, errWorkerFault) {
 		err = workerFault(err)
@@ -125,7 +125,7 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 		c.Env = setVariable(c.Env, JobIDVariable, job.ID.String())
 		c.Env = setVariable(c.Env, JobAttemptVariable, strconv.Itoa(job.Attempt))
 	}
-	c.Dir, c.Stdin, c.ListChanges = s.dir.path, stdin, kind.RunsClientCommand()
+	c.Dir, c.Stdin, c.ListChanges = s.dir.Path(), stdin, kind.RunsClientCommand()
 	result, err := s.executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: workDir})
 	if result.HasSurvivor || errors.Is(err, command.ErrSupervisorGone) { // a process may still write to the directory
 		s.dir.remove()

@@ -146,11 +146,11 @@ func TestScheduler_closesIdleSlots(t *testing.T) {
 		s := newTestScheduler(t, client.Needs{Cores: 2})
 		all := s.lease()
 		for _, job := range all {
-			job.slot.dir.path = t.TempDir()
+			job.slot.dir.Use(t.TempDir())
 			s.finish(time.Hour, job)
 			time.Sleep(slotIdleTime / 2)
 		}
-		dirs := []string{all[0].slot.dir.path, all[1].slot.dir.path}
+		dirs := []string{all[0].slot.dir.Path(), all[1].slot.dir.Path()}
 		if s.closeIdle(slotIdleTime); !isDeleted(dirs[0]) || isDeleted(dirs[1]) || len(s.idle) != 1 {
 			t.Errorf("deleted: %v and %v; %d slots are idle", isDeleted(dirs[0]), isDeleted(dirs[1]), len(s.idle))
 		}

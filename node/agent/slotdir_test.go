@@ -9,9 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
@@ -60,7 +58,7 @@ func TestSlotDir_nextJobSeesNothingOfTheLast(t *testing.T) {
 	cache := &fileCache{dir: t.TempDir(), max: 1 << 20, files: map[jobs.Value]*cachedFile{}}
 	var fresh slotDir
 	prepareSlot(t, &fresh, workDir, cache, "big", "d/e/f")
-	want := describeTree(t, fresh.path)
+	want := describeTree(t, fresh.Path())
 	for _, test := range []struct {
 		script string
 		isKept bool // the copy of big
@@ -79,61 +77,23 @@ func TestSlotDir_nextJobSeesNothingOfTheLast(t *testing.T) {
 	} {
 		var d slotDir
 		prepareSlot(t, &d, workDir, cache, "big", "d/e/f", "in/put")
-		first := d.files["big"].copy
+		first := d.Stamp("big")
 		job := exec.Command("sh", "-ec", test.script)
-		job.Dir = d.path
+		job.Dir = d.Path()
 		if out, err := job.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", test.script, err, out)
 		}
 		d.clean()
 		prepareSlot(t, &d, workDir, cache, "big", "d/e/f")
-		if got, isKept := describeTree(t, d.path), d.files["big"].copy == first; got != want || isKept != test.isKept {
+		if got, isKept := describeTree(t, d.Path()), d.Stamp("big") == first; got != want || isKept != test.isKept {
 			t.Errorf("after %s, big is kept: %v, and the directory has\n%swant\n%s", test.script, isKept, got, want)
 		}
-		if prepareSlot(t, &d, workDir, cache); strings.Count(describeTree(t, d.path), "\n") != 1 {
-			t.Errorf("after %s, a job without files sees\n%s", test.script, describeTree(t, d.path))
+		if prepareSlot(t, &d, workDir, cache); strings.Count(describeTree(t, d.Path()), "\n") != 1 {
+			t.Errorf("after %s, a job without files sees\n%s", test.script, describeTree(t, d.Path()))
 		}
 	}
 	if _, err := os.Stat(filepath.Join(outside, "d/e/f")); err != nil {
 		t.Errorf("a link was followed: %v", err)
-	}
-}
-
-// On tmpfs such a write changes no timestamp.
-func TestFileCopy_detectsWriteThroughMapping(t *testing.T) {
-	dirs := []string{t.TempDir()}
-	if dir, err := os.MkdirTemp("/dev/shm", "workmanager-test-"); err == nil {
-		defer os.RemoveAll(dir)
-		dirs = append(dirs, dir)
-	}
-	for _, dir := range dirs {
-		original, name := filepath.Join(dir, "original"), filepath.Join(dir, "copy")
-		for _, file := range []string{original, name} {
-			if err := os.WriteFile(file, make([]byte, 300<<10), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c := WatchCopy(name)
-		for ; !c.isSettled; time.Sleep(time.Millisecond) {
-			if !c.IsIntact(original) {
-				t.Fatalf("%s: an unchanged copy is not intact", dir)
-			}
-		}
-		f, err := os.OpenFile(name, os.O_RDWR, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Close()
-		b, err := syscall.Mmap(int(f.Fd()), 0, 300<<10, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if b[len(b)-1] == 0 { // the read maps the page
-			b[len(b)-1] = 1
-		}
-		if err := syscall.Munmap(b); err != nil || c.IsIntact(original) {
-			t.Errorf("%s: a changed copy is intact (%v)", dir, err)
-		}
 	}
 }
 

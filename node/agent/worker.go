@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/worker"
+	"workmanager/node/internal/slotdir"
 	"workmanager/web/client"
 )
 
@@ -160,7 +161,7 @@ type slot struct {
 }
 
 func (w *programWorker) newSlot() *slot {
-	return &slot{executor: Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{isSandboxed: w.isSandboxed}}
+	return &slot{executor: Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{Dir: slotdir.Dir{IsSandboxed: w.isSandboxed}}}
 }
 
 func (s *slot) close() {

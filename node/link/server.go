@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"workmanager/node/agent"
+	"workmanager/node/internal/slotdir"
 )
 
 // This file is the far end of a link: the process on a host that executes jobs for a run (the near end).
@@ -140,7 +141,7 @@ func serve(conn *pipeConn, step *slurmStep) {
 		removeFiles(s.setup.Dir, s.files)
 	}
 	if s.removeDir != nil {
-		(&slotDir{path: s.dir}).walk(func(string, bool) {}) // makes the directories writable
+		slotdir.Walk(s.dir, func(string) {}) // makes the directories writable
 		s.removeDir()
 	}
 }

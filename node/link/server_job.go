@@ -108,11 +108,7 @@ func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWri
 	}
 	if j.Dir == "" {
 		j.private, j.dir = &slot.dir, slot.dir.path
-		defer func() {
-			if slot.dir.reset() != nil { // no later job may see the files
-				slot.dir = slotDir{path: slot.dir.path + "+", source: slot.dir.source, files: slot.dir.files}
-			}
-		}()
+		defer slot.dir.reset()
 		if err := j.private.prepare(j.MakeDirs, staging, j.inputs); err != nil {
 			return fmt.Errorf("prepare the directory: %w", err)
 		}

@@ -1,33 +1,25 @@
 package link
 
 import (
-	"errors"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"workmanager/jobs/command"
 	"workmanager/jobs/disk"
-	"workmanager/node/agent"
+	"workmanager/node/internal/slotdir"
 )
 
-// On a host, a slot is room for one program, and setup files are those that all jobs need (--with).
-
-// slotDir is the private directory of a slot's jobs. It keeps its own copy of the setup files from
-// job to job, and replaces a file only if a job has changed it.
+// slotDir is the private directory of a slot's jobs, with its own copy of the setup files.
 type slotDir struct {
+	slotdir.Dir
 	path   string
 	source string  // the directory with the originals of files
 	files  []entry // of the setup
 
-	copies  map[string]disk.Stamp      // the intact setup files in path
-	watched map[string]*agent.FileCopy // the same, to find the edits that a stamp misses
-	inputs  map[string]disk.Stamp      // the files of the current job
+	inputs map[string]disk.Stamp // the files of the current job
 }
 
 // stampOf returns the stamp that shows whether a job has written a file. Files keep the modification
@@ -36,37 +28,42 @@ func stampOf(path string) disk.Stamp { return disk.StampOf(path).IgnoringOwner()
 
 // prepare completes the setup files, creates dirs, and moves a job's files in from staging.
 func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
-	if d.copies == nil {
-		d.copies, d.watched = map[string]disk.Stamp{}, map[string]*agent.FileCopy{}
-	}
-	d.inputs = map[string]disk.Stamp{}
 	for _, dir := range append([]string{"."}, dirs...) {
 		if err := os.MkdirAll(filepath.Join(d.path, dir), 0o777); err != nil {
 			return err
 		}
 	}
+	if d.Path() == "" {
+		d.Use(d.path)
+	}
 	for _, e := range d.files {
-		if _, ok := d.copies[e.name]; ok && d.watched[e.name].IsIntact(filepath.Join(d.source, e.name)) {
+		if d.IsIntact(e.name, filepath.Join(d.source, e.name)) {
 			continue
 		}
-		if err := d.place(e, d.source, copyFile, d.copies); err != nil {
+		if err := d.place(e, d.source, copyFile); err != nil {
 			return err
 		}
-		d.watched[e.name] = agent.WatchCopy(filepath.Join(d.path, e.name))
+		if !e.isDir {
+			d.Keep(e.name)
+		}
 	}
+	d.inputs = map[string]disk.Stamp{}
 	for _, e := range inputs {
 		if _, ok := d.inputs[e.name]; ok {
 			continue
 		}
-		if err := d.place(e, staging, os.Rename, d.inputs); err != nil {
+		if err := d.place(e, staging, os.Rename); err != nil {
 			return err
+		}
+		if !e.isDir {
+			d.inputs[e.name] = stampOf(filepath.Join(d.path, e.name))
 		}
 	}
 	return nil
 }
 
-// place brings an entry from dir into the slot's directory, and records its stamp.
-func (d *slotDir) place(e entry, dir string, transfer func(from, to string) error, stamps map[string]disk.Stamp) error {
+// place brings an entry from dir into the slot's directory.
+func (d *slotDir) place(e entry, dir string, transfer func(from, to string) error) error {
 	path := filepath.Join(d.path, e.name)
 	if e.isDir {
 		return os.MkdirAll(path, 0o777)
@@ -74,11 +71,7 @@ func (d *slotDir) place(e entry, dir string, transfer func(from, to string) erro
 	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
 		return err
 	}
-	if err := transfer(filepath.Join(dir, e.name), path); err != nil {
-		return err
-	}
-	stamps[e.name] = stampOf(path)
-	return nil
+	return transfer(filepath.Join(dir, e.name), path)
 }
 
 func copyFile(from, to string) error {
@@ -98,21 +91,18 @@ func copyFile(from, to string) error {
 func (d *slotDir) isUnchanged(name string) bool {
 	was, ok := d.inputs[name]
 	if !ok {
-		was, ok = d.copies[name]
+		was = d.Stamp(name).IgnoringOwner()
 	}
-	return ok && was == stampOf(filepath.Join(d.path, name))
+	return was.Exists() && was == stampOf(filepath.Join(d.path, name))
 }
 
 // isSetupFile reports whether a name belongs to a setup file, which is never returned.
-func (d *slotDir) isSetupFile(name string) bool {
-	_, ok := d.copies[name]
-	return ok
-}
+func (d *slotDir) isSetupFile(name string) bool { return d.Stamp(name).Exists() }
 
 // changed lists the files that the current job has created or changed, except caches.
 func (d *slotDir) changed() (names []string) {
-	d.walk(func(name string, isDir bool) {
-		if !isDir && !slices.ContainsFunc(strings.Split(name, "/"), command.IsCache) && !d.isUnchanged(name) {
+	slotdir.Walk(d.path, func(name string) {
+		if !slices.ContainsFunc(strings.Split(name, "/"), command.IsCache) && !d.isUnchanged(name) {
 			names = append(names, name)
 		}
 	})
@@ -124,42 +114,10 @@ func (d *slotDir) removedInputs() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.inputs)), func(name string) bool { return stampOf(filepath.Join(d.path, name)).Exists() })
 }
 
-// walk visits the entries below the directory, parents first. It restores the permissions that a
-// job may have taken from directories.
-func (d *slotDir) walk(visit func(name string, isDir bool)) {
-	_ = filepath.WalkDir(d.path, func(path string, e fs.DirEntry, err error) error { // reset notices what is left
-		if err != nil {
-			return nil
-		}
-		if e.IsDir() && unix.Access(path, unix.R_OK|unix.W_OK|unix.X_OK) != nil {
-			_ = os.Chmod(path, 0o700) // likewise
-		}
-		if path != d.path {
-			visit(path[len(d.path)+1:], e.IsDir())
-		}
-		return nil
-	})
-}
-
 // reset removes everything but the intact setup files.
-func (d *slotDir) reset() error {
+func (d *slotDir) reset() {
 	d.inputs = nil
-	var dirs []string
-	var errs []error
-	intact := map[string]bool{}
-	d.walk(func(name string, isDir bool) {
-		switch {
-		case isDir:
-			dirs = append(dirs, name)
-		case d.isUnchanged(name):
-			intact[name] = true
-		default:
-			errs = append(errs, os.Remove(filepath.Join(d.path, name)))
-		}
-	})
-	maps.DeleteFunc(d.copies, func(name string, _ disk.Stamp) bool { return !intact[name] })
-	for _, name := range slices.Backward(dirs) {
-		_ = unix.Rmdir(filepath.Join(d.path, name)) // fails if the directory has setup files
+	if d.Clean() != nil { // no later job may see the files
+		d.path += "+"
 	}
-	return errors.Join(errs...)
 }

@@ -21,8 +21,6 @@ func TestSlotDir_replacesFileEditedWithSameSizeAndTime(t *testing.T) {
 		if out, err := job.CombinedOutput(); err != nil || string(out) != "old" {
 			t.Errorf("the job read %q (%v)", out, err)
 		}
-		if err := d.reset(); err != nil {
-			t.Fatal(err)
-		}
+		d.reset()
 	}
 }

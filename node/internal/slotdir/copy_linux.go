@@ -1,4 +1,4 @@
-package agent
+package slotdir
 
 import "golang.org/x/sys/unix"
 

@@ -1,4 +1,4 @@
-package agent
+package slotdir
 
 import (
 	"bytes"
@@ -15,8 +15,8 @@ const (
 	coarseResolution = 2 * time.Second
 )
 
-// FileCopy detects changes to a copy of a file that is given to one job after another.
-type FileCopy struct {
+// fileCopy detects changes to a copy of a file that is given to one job after another.
+type fileCopy struct {
 	path             string
 	stamp            disk.Stamp
 	settlesAt        time.Time // a write before this time may leave ctime unchanged
@@ -24,19 +24,24 @@ type FileCopy struct {
 	hasReliableTimes bool
 }
 
-// WatchCopy records the state of a new copy, before the first job starts.
-func WatchCopy(path string) *FileCopy {
-	c := &FileCopy{path: path, stamp: disk.StampOf(path), hasReliableTimes: hasReliableTimes(path)}
-	if c.settlesAt = time.Now().Add(fineResolution); c.stamp.Ctime%int64(time.Second) == 0 {
+// watchCopy records the state of a new copy, before the first job starts.
+func watchCopy(path string) *fileCopy {
+	c := &fileCopy{path: path, stamp: disk.StampOf(path), hasReliableTimes: hasReliableTimes(path)}
+	c.settlesAt = time.Now().Add(fineResolution)
+	if c.stamp.Ctime%int64(time.Second) == 0 {
 		c.settlesAt = time.Now().Add(coarseResolution)
 	}
 	return c
 }
 
-// IsIntact reports, before another job starts, whether all jobs have left the copy unchanged. The
+// isIntact reports, before another job starts, whether all jobs have left the copy unchanged. The
 // contents are compared with the file original only if timestamps could have missed a write.
-func (c *FileCopy) IsIntact(original string) bool {
-	if disk.StampOf(c.path) != c.stamp || !(c.isSettled && c.hasReliableTimes) && !c.hasContentsOf(original) {
+func (c *fileCopy) isIntact(original string) bool {
+	if disk.StampOf(c.path) != c.stamp {
+		return false
+	}
+	isStampEnough := c.isSettled && c.hasReliableTimes
+	if !isStampEnough && !c.hasContentsOf(original) {
 		return false
 	}
 	c.isSettled = time.Now().After(c.settlesAt)
@@ -44,7 +49,7 @@ func (c *FileCopy) IsIntact(original string) bool {
 }
 
 // hasContentsOf reports whether the copy has the same bytes as another file.
-func (c *FileCopy) hasContentsOf(original string) bool {
+func (c *fileCopy) hasContentsOf(original string) bool {
 	f1, err := os.Open(c.path)
 	if err != nil {
 		return false
