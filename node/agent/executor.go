@@ -32,10 +32,17 @@ type Spec struct {
 
 // Result describes a finished program.
 type Result struct {
+	Exit
 	// Output is the program's stdout, or nil if the attempt failed; but see Spec.KeepFailedOutput.
-	Output   *command.Output
-	Stderr   []byte
-	Start    time.Time
+	Output *command.Output
+	Stderr []byte
+	Start  time.Time
+	// Delivered is set if the output is already in the user's output file, so the node needs no copy.
+	Delivered *jobs.Content
+}
+
+// Exit is the part of a Result that is valid on any machine. A host sends it after the streams.
+type Exit struct {
 	Duration time.Duration
 	// Usage has the figures of the program. The owner of the slot adds Host and Slot.
 	Usage jobs.Usage
@@ -49,8 +56,6 @@ type Result struct {
 	HasSurvivor bool
 	// Changed lists the files created, changed or removed by the program; see Command.ListChanges.
 	Changed []string
-	// Delivered is set if the output is already in the user's output file, so the node needs no copy.
-	Delivered *jobs.Content
 }
 
 // Warning describes the children that outlived the program, or returns "". r may be nil.
@@ -103,8 +108,9 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	start := time.Now()
 	got, err := e.capture(ctx, s)
 	exit := got.Exit
-	r := &Result{
-		Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start), Duration: exit.Took, Code: exit.Code, Signal: exit.Signal, TimedOut: exit.TimedOut,
+	r := &Result{Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start)}
+	r.Exit = Exit{
+		Duration: exit.Took, Code: exit.Code, Signal: exit.Signal, TimedOut: exit.TimedOut,
 		Killed: exit.Killed, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
 		Usage: jobs.Usage{CPUSeconds: float64(exit.CPU.Microseconds()) / 1e6, MaxRSSBytes: exit.Memory},
 	}

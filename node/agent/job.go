@@ -56,7 +56,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		}
 		elapsed := time.Since(start)
 		if result == nil { // no program was started
-			result = &Result{Start: start, Duration: elapsed}
+			result = &Result{Start: start, Exit: Exit{Duration: elapsed}}
 		}
 		result.Usage.Host, result.Usage.Slot = Hostname(), t.number
 		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)

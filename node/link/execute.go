@@ -138,22 +138,29 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 	if err = cmp.Or(err, response.err); err != nil { // ReadOutput takes io.ErrUnexpectedEOF for the end
 		return err
 	}
-	o := response.outcome
-	result.Duration = min(max(o.Duration, 0), time.Since(result.Start))
+	result.Exit = sanitizeExit(response.outcome.Exit, time.Since(result.Start))
 	result.Start = time.Now().Add(-result.Duration) // by this machine's clock
-	result.Code, result.Signal, result.TimedOut, result.HasSurvivor = o.Code, o.Signal, o.TimedOut, o.HasSurvivor
-	if u := o.Usage; u.CPUSeconds >= 0 && u.CPUSeconds < math.MaxInt32 && u.MaxRSSBytes >= 0 {
-		result.Usage.CPUSeconds, result.Usage.MaxRSSBytes = u.CPUSeconds, u.MaxRSSBytes
-	}
-	result.Killed, result.Changed = clipNames(o.Killed), clipNames(o.Left)
-	if !o.HasFiles {
+	if !response.outcome.HasFiles {
 		return nil
 	}
 	return req.receiveFiles(response)
 }
 
+// sanitizeExit bounds what a host claims about a request that took elapsed.
+func sanitizeExit(e agent.Exit, elapsed time.Duration) agent.Exit {
+	claimed := e.Usage
+	e.Usage = jobs.Usage{}
+	if claimed.CPUSeconds >= 0 && claimed.CPUSeconds < math.MaxInt32 && claimed.MaxRSSBytes >= 0 {
+		e.Usage = jobs.Usage{CPUSeconds: claimed.CPUSeconds, MaxRSSBytes: claimed.MaxRSSBytes}
+	}
+	e.Duration = min(max(e.Duration, 0), elapsed)
+	e.Killed = clipNames(e.Killed)
+	e.Changed = clipNames(e.Changed)
+	return e
+}
+
 func clipNames(names []string) []string {
-	names = names[:min(len(names), maxLeft)]
+	names = names[:min(len(names), maxNames)]
 	for i, name := range names {
 		names[i] = clipReason(name)
 	}

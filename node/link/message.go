@@ -10,11 +10,11 @@ import (
 	"io"
 	"net/http"
 	"sync"
-	"syscall"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/node/agent"
 )
 
 // This file has the requests and responses of a link. The near end of a link is the user's run; the far end is this
@@ -93,17 +93,10 @@ type outcome struct {
 	Fault  string // why the host could not serve the request
 	IsBusy bool   // the slot did not become free in time, so the program was not started
 
-	Failure     string // why the program failed
-	Duration    time.Duration
-	Usage       jobs.Usage
-	Code        int
-	Signal      syscall.Signal
-	TimedOut    bool
-	Killed      []string
-	HasSurvivor bool
-
-	Left     []string // new or changed files in a private directory that are not returned
-	HasFiles bool     // an archive follows
+	Failure string // why the program failed
+	// Exit.Changed has the new or changed files in a private directory that are not returned.
+	agent.Exit
+	HasFiles bool // an archive follows
 }
 
 // A frame is a kind, a length and a payload.

@@ -34,8 +34,8 @@ const (
 	// shutdownDelay is how long the far end withholds a failure that may come from the end of the
 	// host or its allocation, which signals the programs and the far end in any order.
 	shutdownDelay = 300 * time.Millisecond
-	// maxLeft bounds outcome.Left (changed files that are not returned) and outcome.Killed.
-	maxLeft = 100
+	// maxNames bounds outcome.Changed and outcome.Killed.
+	maxNames = 100
 )
 
 // serverSlot runs one job at a time.
@@ -156,7 +156,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		path = s.findProgram(j.dir, j.Fallback)
 	}
 	if path == "" {
-		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Code: 127}, nil
+		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Exit: agent.Exit{Code: 127}}, nil
 	}
 	out.send(frameStart, nil)
 	env := slices.DeleteFunc(slices.Clone(s.env), func(v string) bool {
@@ -171,7 +171,8 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		Timeout: j.Timeout, MaxOutput: math.MaxInt64,
 	})
 	r.Close() // the output was streamed
-	o := outcome{Duration: r.Duration, Usage: r.Usage, Code: r.Code, Signal: r.Signal, TimedOut: r.TimedOut, Killed: r.Killed[:min(len(r.Killed), maxLeft)], HasSurvivor: r.HasSurvivor}
+	o := outcome{Exit: r.Exit}
+	o.Killed = o.Killed[:min(len(o.Killed), maxNames)]
 	if errors.Is(err, command.ErrSupervisorGone) { // all programs were killed, as if the host had died
 		fmt.Fprintln(os.Stderr, err)
 		s.conn.close(err)
@@ -263,11 +264,11 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 		}
 	}
 	if j.private != nil {
-		o.Left = slices.DeleteFunc(j.private.changed(), func(name string) bool { return isReturned[name] })
+		o.Changed = slices.DeleteFunc(j.private.changed(), func(name string) bool { return isReturned[name] })
 		if len(files) == 0 { // the removal of an input was all that the program did
-			o.Left = append(o.Left, j.private.removedInputs()...)
+			o.Changed = append(o.Changed, j.private.removedInputs()...)
 		}
-		o.Left = o.Left[:min(len(o.Left), maxLeft)]
+		o.Changed = o.Changed[:min(len(o.Changed), maxNames)]
 	}
 	for _, f := range files {
 		if err := unix.Access(f.Source, unix.R_OK); err != nil {

@@ -8,6 +8,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"workmanager/node/agent"
 )
 
 // This file runs commands such as Slurm's srun on a cluster's login node, and relays their streams. A link is the
@@ -33,7 +35,7 @@ func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error
 	_, _ = io.Copy(out.stream(frameStdout), p) // ends when the command exits or is stopped
 	p.waitFor(time.Second)                     // so that stop does not replace the exit code
 	p.stop(false)
-	out.end(outcome{Code: p.exitCode()})
+	out.end(outcome{Exit: agent.Exit{Code: p.exitCode()}})
 	return nil
 }
 
