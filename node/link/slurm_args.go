@@ -1,10 +1,11 @@
 package link
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"workmanager/node/internal/shellwords"
 )
 
 // Slurm describes the allocations of a run.
@@ -23,7 +24,7 @@ var (
 
 // Validate refuses options that conflict with one shell per allocation.
 func (s *Slurm) Validate() error {
-	words, err := splitQuoted(s.Args)
+	words, err := shellwords.Shell.Split(s.Args)
 	if err != nil {
 		return fmt.Errorf("invalid --slurm-args %q: %w", s.Args, err)
 	}
@@ -50,37 +51,6 @@ func (s *Slurm) Validate() error {
 	return nil
 }
 
-// splitQuoted splits text into words as sh does, without expansions.
-func splitQuoted(text string) (words []string, _ error) {
-	var word []byte // nil between words
-	var quote byte
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\\' && i+1 < len(text) && (quote == 0 || quote == '"' && strings.IndexByte("\"\\$`\n", text[i+1]) >= 0):
-			if i++; text[i] != '\n' {
-				word = append(word, text[i])
-			}
-		case quote != 0 && c == quote:
-			quote = 0
-		case quote == 0 && (c == '\'' || c == '"'):
-			if quote = c; word == nil {
-				word = []byte{}
-			}
-		case quote != 0 || strings.IndexByte(" \t\r\n", c) < 0:
-			word = append(word, c)
-		case word != nil:
-			words, word = append(words, string(word)), nil
-		}
-	}
-	if quote != 0 {
-		return nil, errors.New("unterminated quote")
-	}
-	if word != nil {
-		words = append(words, string(word))
-	}
-	return words, nil
-}
-
 // srunScript runs srun without the variables that would redirect or alter the pipes.
 const srunScript = `unset SLURM_LABELIO SLURM_UNBUFFEREDIO SLURM_STDINMODE SLURM_STDOUTMODE SLURM_STDERRMODE
 command -v srun >/dev/null || { echo "srun is not on the PATH; name a login node with --ssh, or read its profile with --via 'ssh HOST bash -l'" >&2; exit 127; }
@@ -98,7 +68,7 @@ exec srun --overlap --cpu-bind=none --nodes=1 --ntasks=1 --cpus-per-task="$SLURM
 
 // srun returns the command for a new allocation. The user's options may replace those in defaults.
 func (s *Slurm) srun(defaults ...string) []string {
-	words, _ := splitQuoted(s.Args) // see Validate
+	words, _ := shellwords.Shell.Split(s.Args) // see Validate
 	command := srunCommand(append(defaults, words...)...)
 	if slices.Contains(words, "--exclusive") {
 		command = append(command, "-c", wholeNodeScript)

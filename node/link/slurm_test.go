@@ -7,20 +7,6 @@ import (
 	"time"
 )
 
-func TestSplitQuoted(t *testing.T) {
-	for text, want := range map[string][]string{
-		" \n":                      nil,
-		"-c 32\t-t \\\n 2:00:00\n": {"-c", "32", "-t", "2:00:00"},
-		`-J 'a "b" \' -C a&b|c`:    {"-J", `a "b" \`, "-C", "a&b|c"},
-		`--comment="it's \"\x" ''`: {`--comment=it's "\x`, ""},
-		`-w n[1-3] a\ b $HOME é`:   {"-w", "n[1-3]", "a b", "$HOME", "é"},
-	} {
-		if got, err := splitQuoted(text); err != nil || !slices.Equal(got, want) {
-			t.Errorf("splitQuoted(%q) = %q, %v; want %q", text, got, err, want)
-		}
-	}
-}
-
 func TestSlurmValidate(t *testing.T) {
 	for args, want := range map[string]string{
 		"": "",

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"workmanager/node/internal/shellwords"
 )
 
 // Parse parses the GNU parallel syntax of "workmanager parallel": the options of the configuration files, then of
@@ -86,31 +88,8 @@ func (o *Options) readPresets() (presets []preset, _ error) {
 }
 
 // splitWords splits text as a shell would, with quotes, backslashes and comments.
-func splitWords(text string) (words []string) {
-	var word []byte // nil between words
-	var quote byte
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case quote != 0 && c == quote:
-			quote = 0
-		case c == '\\' && quote != '\'' && i+1 < len(text):
-			i++
-			word = append(word, text[i])
-		case quote != 0:
-			word = append(word, c)
-		case c == '\'' || c == '"':
-			quote, word = c, append([]byte{}, word...)
-		case c == '#' && word == nil:
-			i += strings.IndexByte(text[i:]+"\n", '\n')
-		case !strings.ContainsRune(" \t\r\n", rune(c)):
-			word = append(word, c)
-		case word != nil:
-			words, word = append(words, string(word)), nil
-		}
-	}
-	if word != nil {
-		words = append(words, string(word))
-	}
+func splitWords(text string) []string {
+	words, _ := shellwords.Config.Split(text) // an unterminated quote ends with the text
 	return words
 }
 

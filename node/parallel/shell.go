@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"workmanager/node/internal/shellwords"
 	"workmanager/node/run/template"
 )
 
@@ -113,31 +114,21 @@ func (s *shell) command(line string, mayBeDirect bool) (path string, args []stri
 }
 
 // simpleWords returns the words of a line with no syntax but blanks and quotes, or nil.
-func simpleWords(line string) (words []string) {
-	var word []byte // nil between words
+func simpleWords(line string) []string {
 	for i := 0; i < len(line); i++ {
 		switch c := line[i]; {
 		case c == '\'' || c == '"':
 			quoted, _, isClosed := strings.Cut(line[i+1:], string(c))
-			if !isClosed || c == '"' && strings.ContainsAny(quoted, "$`\\") {
+			isExpanded := c == '"' && strings.ContainsAny(quoted, "$`\\")
+			if !isClosed || isExpanded {
 				return nil
 			}
-			if word == nil {
-				word = []byte{}
-			}
-			word = append(word, quoted...)
 			i += len(quoted) + 1
-		case isAlphanumeric(rune(c)) || strings.IndexByte("-_.+/,:@%=", c) >= 0:
-			word = append(word, c)
-		case c != ' ':
+		case !isAlphanumeric(rune(c)) && strings.IndexByte(" -_.+/,:@%=", c) < 0:
 			return nil
-		case word != nil:
-			words, word = append(words, string(word)), nil
 		}
 	}
-	if word != nil {
-		words = append(words, string(word))
-	}
+	words, _ := shellwords.Shell.Split(line) // all quotes are closed
 	return words
 }
 
