@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"workmanager/jobs/lazyregexp"
+	"workmanager/node/run/template"
 )
 
 // placeholder is a part of a command template that depends on the job, in the syntax of GNU parallel: {} is
@@ -88,8 +89,9 @@ func (x *syntax) parse(text string) (p placeholder, ok bool, err error) {
 		return p, true, nil
 	}
 	for i, name := range x.names {
-		if suffix, isName := strings.CutPrefix(text, name); isName && name != "" && modifiers[suffix] != nil {
-			return placeholder{position: i + 1, modify: modifiers[suffix]}, true, nil
+		suffix, isName := strings.CutPrefix(text, name)
+		if modify := pathRules.Modifier(suffix); isName && name != "" && modify != nil {
+			return placeholder{position: i + 1, modify: modify}, true, nil
 		}
 	}
 	suffix := text
@@ -97,7 +99,8 @@ func (x *syntax) parse(text string) (p placeholder, ok bool, err error) {
 		p.position, _ = strconv.Atoi(m[1]) // the pattern matched
 		suffix = text[len(m[0]):]
 	}
-	if p.modify = modifiers[suffix]; p.modify == nil && x.plus {
+	p.modify = pathRules.Modifier(suffix)
+	if p.modify == nil && x.plus {
 		if p.modify, err = plusModifier(suffix); err != nil {
 			return p, false, fmt.Errorf("{%s}: %w", text, err)
 		}
@@ -126,21 +129,12 @@ func (x *syntax) parseNumber(text string) func(*jobValues) string {
 	return nil
 }
 
-// modifiers has the function for each standard suffix of a placeholder.
-var modifiers = map[string]func(string) string{
-	"":   func(v string) string { return v },
-	".":  func(v string) string { return trimExtensions(v, 1) },
-	"/":  basename,
-	"//": dirname,
-	"/.": func(v string) string { return trimExtensions(basename(v), 1) },
-}
-
-func basename(v string) string { return v[strings.LastIndexByte(v, '/')+1:] }
+var pathRules = template.PathRules{Dir: dirname, TrimExtension: func(v string) string { return trimExtensions(v, 1) }}
 
 // dirname is dirname(1).
 func dirname(v string) string {
 	trimmed := strings.TrimRight(v, "/")
-	dir := strings.TrimRight(trimmed[:len(trimmed)-len(basename(trimmed))], "/")
+	dir := strings.TrimRight(trimmed[:len(trimmed)-len(template.Base(trimmed))], "/")
 	switch {
 	case dir != "":
 		return dir
@@ -170,7 +164,7 @@ func plusModifier(suffix string) (func(string) string, error) {
 	case "..", "...":
 		return func(v string) string { return trimExtensions(v, dots) }, nil
 	case "/..", "/...":
-		return func(v string) string { return trimExtensions(basename(v), dots) }, nil
+		return func(v string) string { return trimExtensions(template.Base(v), dots) }, nil
 	case "+.", "+..", "+...":
 		return func(v string) string { return strings.TrimPrefix(v[len(trimExtensions(v, dots)):], ".") }, nil
 	case "+/":

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"workmanager/node/run/template"
 )
 
 var errUnsupported = errors.New("this placeholder is not supported")
@@ -43,22 +45,12 @@ func (x *syntax) parseText(text string, repeatsContext bool) (pattern, error) {
 
 const blanks = " \t\n"
 
-func (x *syntax) parseWord(text string) (w word, _ error) {
-	start := 0
-	for i := 0; i < len(text); {
-		p, length, err := x.match(text[i:])
-		if err != nil {
-			return nil, err
-		}
-		if length == 0 {
-			i++
-			continue
-		}
-		w = append(w, segment{text: text[start:i]}, segment{placeholder: &p})
-		i += length
-		start = i
-	}
-	return append(w, segment{text: text[start:]}), nil
+func (x *syntax) parseWord(text string) (word, error) {
+	literal := func(text string) segment { return segment{text: text} }
+	return template.Scan(text, literal, func(_, rest string) (segment, int, error) {
+		p, length, err := x.match(rest)
+		return segment{placeholder: &p}, length, err
+	})
 }
 
 func (x *syntax) parseWords(texts []string) (words []word, _ error) {

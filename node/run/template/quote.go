@@ -29,7 +29,7 @@ func Quote(s string) string {
 
 // QuoteFor returns s in single quotes, and true, if the shell's quoting rules differ from POSIX.
 func QuoteFor(shell, s string) (string, bool) {
-	d := shells[base(shell)]
+	d := shells[Base(shell)]
 	if d == posix {
 		return "", false
 	}
@@ -38,7 +38,7 @@ func QuoteFor(shell, s string) (string, bool) {
 
 // IsShell reports whether a program is a shell.
 func IsShell(program string) bool {
-	_, ok := shells[base(program)]
+	_, ok := shells[Base(program)]
 	return ok
 }
 

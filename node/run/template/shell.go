@@ -31,7 +31,7 @@ var shellWrappers = []string{"flock", "runuser", "sg", "su"}
 // follow a program such as env, nice or timeout.
 func findScript(words []string) (int, dialect) {
 	for i, word := range words {
-		if slices.Contains(shellWrappers, base(word)) {
+		if slices.Contains(shellWrappers, Base(word)) {
 			if at := slices.IndexFunc(words[i:], isCommandFlag); at >= 0 && i+at+1 < len(words) {
 				if script, d := findScript(words[i+1:]); script >= 0 {
 					return i + 1 + script, d
@@ -39,7 +39,7 @@ func findScript(words []string) (int, dialect) {
 				return i + at + 1, posix
 			}
 		}
-		if d, ok := shells[strings.TrimRight(base(word), "-.0123456789")]; ok {
+		if d, ok := shells[strings.TrimRight(Base(word), "-.0123456789")]; ok {
 			if at := scriptArgument(words[i+1:]); at >= 0 {
 				return i + 1 + at, d
 			}

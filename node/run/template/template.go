@@ -29,17 +29,7 @@ const Default = "{}"
 
 const number = "{#}"
 
-// modifiers has the function for the end of each placeholder. The longest suffixes come first.
-var modifiers = []struct {
-	suffix string
-	apply  func(string) string
-}{
-	{"/.", func(name string) string { return base(trimExtension(name)) }},
-	{"//", dir},
-	{"/", base},
-	{".", trimExtension},
-	{"", func(name string) string { return name }},
-}
+var pathRules = PathRules{Dir: dir, TrimExtension: trimExtension}
 
 // Syntax selects the placeholders.
 type Syntax struct {
@@ -47,9 +37,6 @@ type Syntax struct {
 	// Columns is nil unless the records have columns. It has their names, if they have any.
 	Columns *Columns
 }
-
-// base returns the text after the last slash.
-func base(name string) string { return name[strings.LastIndexByte(name, '/')+1:] }
 
 // dir returns the text before the last slash, or "." if there is no slash.
 func dir(name string) string {
@@ -65,7 +52,7 @@ func dir(name string) string {
 
 // trimExtension removes the extension. A name such as ".profile" has none.
 func trimExtension(name string) string {
-	last := base(name)
+	last := Base(name)
 	if i := strings.LastIndexByte(last, '.'); i > 0 {
 		return name[:len(name)-len(last)+i]
 	}
@@ -84,28 +71,18 @@ type segment struct {
 type Pattern []segment
 
 func (syntax Syntax) ParsePattern(word string) Pattern {
-	var p Pattern
-	start := 0
-	for i := 0; i < len(word); {
-		s := syntax.match(word[i:])
-		if s.value == nil || s.column > 0 && strings.HasSuffix(word[:i], "$") { // ${1} belongs to a shell
-			i++
-			continue
+	literal := func(text string) segment { return segment{text: text} }
+	p, _ := Scan(word, literal, func(before, rest string) (segment, int, error) { // returns no error
+		s := syntax.match(rest)
+		if s.column > 0 && strings.HasSuffix(before, "$") { // ${1} belongs to a shell
+			return segment{}, 0, nil
 		}
-		if start < i {
-			p = append(p, segment{text: word[start:i]})
-		}
-		p = append(p, s)
-		i += len(s.text)
-		start = i
-	}
-	if start < len(word) {
-		p = append(p, segment{text: word[start:]})
-	}
+		return s, len(s.text), nil
+	})
 	return p
 }
 
-// match returns the longest placeholder at the start of s. Its value is nil if there is none.
+// match returns the longest placeholder at the start of s. It is zero if there is none.
 func (syntax Syntax) match(s string) (longest segment) {
 	for _, m := range syntax.Markers {
 		if len(m) > len(longest.text) && strings.HasPrefix(s, m) {
@@ -122,17 +99,21 @@ func (syntax Syntax) match(s string) (longest segment) {
 	if text == number {
 		return segment{text: text, value: func(r input.Record) string { return strconv.Itoa(r.Number()) }}
 	}
-	for _, m := range modifiers {
-		name, ok := strings.CutSuffix(text[1:len(text)-1], m.suffix)
-		if ok && name == "" {
-			return segment{text: text, value: func(r input.Record) string { return m.apply(r.Name()) }}
+	for _, suffix := range suffixes {
+		name, ok := strings.CutSuffix(text[1:len(text)-1], suffix)
+		if !ok {
+			continue
 		}
-		if column := syntax.Columns.find(name); ok && column > 0 {
+		modify := pathRules.Modifier(suffix)
+		if name == "" {
+			return segment{text: text, value: func(r input.Record) string { return modify(r.Name()) }}
+		}
+		if column := syntax.Columns.find(name); column > 0 {
 			return segment{text: text, column: column, value: func(r input.Record) string {
 				if column > len(r.Fields) { // see Pattern.Check
 					return ""
 				}
-				return m.apply(r.Fields[column-1])
+				return modify(r.Fields[column-1])
 			}}
 		}
 	}
