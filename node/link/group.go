@@ -14,9 +14,6 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
-// This file keeps a link (a connection through ssh or a similar command) to each machine that runs jobs.
-// A run is one "workmanager run", and a slot is room for one program on a host.
-
 // Config lists the hosts of a run.
 type Config struct {
 	// Hosts has the machines that run jobs or, with Slurm, the login node. Without one, Slurm's
@@ -95,13 +92,36 @@ type Group struct {
 // source is the state of one entry of Config.Hosts: a host, or the login node that provides Slurm allocations.
 type source struct {
 	name        string
-	isUp        bool
-	wasUp       bool
-	isTrying    bool // the first connection, or the first after a loss, is in progress
-	isExpected  bool // a host is likely to be added soon
-	isFinal     bool // no further host will be added
-	status      string
-	needsPrompt bool // a login without prompts was denied; only the source's goroutine uses it
+	state       sourceState
+	reason      string // what the source is waiting for or why it has failed, for the user; may be ""
+	needsPrompt bool   // a login without prompts was denied; only the source's goroutine uses it
+}
+
+type sourceState int
+
+const (
+	connecting    sourceState = iota // the first attempt is in progress
+	unreachable                      // no attempt has succeeded yet
+	connected                        // the link is up
+	awaitingGrant                    // connected, and Slurm is likely to grant an allocation soon
+	reconnecting                     // the first attempt after a loss is due or in progress
+	lost                             // that attempt has failed too
+	ended                            // the source will provide no further host
+)
+
+func (s sourceState) isConnected() bool { return s == connected || s == awaitingGrant }
+
+// afterSession returns the state that follows the end of a link or a failed attempt.
+func (s sourceState) afterSession(wasConnected, isFinal bool) sourceState {
+	switch {
+	case isFinal:
+		return ended
+	case wasConnected:
+		return reconnecting
+	case s == connecting || s == unreachable:
+		return unreachable
+	}
+	return lost
 }
 
 // NewGroup returns a group that is not connected yet.
@@ -114,10 +134,11 @@ func NewGroup(cfg Config) *Group {
 	seen := map[string]int{}
 	for i := range cfg.Hosts {
 		spec := &cfg.Hosts[i]
-		if seen[spec.Name]++; seen[spec.Name] > 1 {
+		seen[spec.Name]++
+		if seen[spec.Name] > 1 {
 			spec.Name += fmt.Sprintf(" (%d)", seen[spec.Name])
 		}
-		g.sources = append(g.sources, &source{name: spec.Name, isTrying: true, isExpected: true, status: "connecting"})
+		g.sources = append(g.sources, &source{name: spec.Name, state: connecting, reason: "connecting"})
 	}
 	return g
 }
@@ -160,60 +181,67 @@ func (g *Group) keep(ctx context.Context, s *source, session func(onUp func()) e
 	for backoff := time.Duration(0); ; {
 		var upSince time.Time
 		err := session(func() {
-			if upSince = time.Now(); isReported {
+			upSince = time.Now()
+			if isReported {
 				g.pool.Notice(s.name + ": connected")
 			}
 			isReported = false
-			g.update(func() { s.isUp, s.wasUp, s.isTrying, s.isExpected, s.status = true, true, false, false, "" })
+			g.update(func() { s.state, s.reason = connected, "" })
 		})
 		if ctx.Err() != nil {
 			return
 		}
-		wasUp, isFinal := !upSince.IsZero(), isPermanent(err) || errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased)
+		wasUp := !upSince.IsZero()
+		isGivenUp := errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased) // by the run itself
+		isFinal := isGivenUp || isPermanent(err)
 		switch {
-		case errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased): // the run itself gave up the host
+		case isGivenUp:
 		case wasUp && !isFinal:
 			g.pool.Notice(fmt.Sprintf("%s: connection lost: %v; its jobs run again", s.name, err))
 		case !isReported || isFinal:
 			g.pool.Notice(fmt.Sprintf("%s: %v", s.name, err))
 		}
 		isReported = true
-		isOutage := false
+		backoff = min(max(2*backoff, minBackoff), maxBackoff)
+		if wasUp && time.Since(upSince) > stableTime {
+			backoff = minBackoff
+		}
 		g.update(func() {
-			s.isUp, s.isTrying, s.isExpected, s.isFinal, s.status = false, wasUp && !isFinal, false, isFinal, err.Error()
+			s.state = s.state.afterSession(wasUp, isFinal)
+			s.reason = err.Error()
 			if wasUp {
 				g.lastUp = time.Now()
 			}
-			isOutage = !slices.ContainsFunc(g.sources, func(s *source) bool { return s.isUp })
+			if s.state != unreachable && g.isRecentOutage() {
+				backoff = min(backoff, maxOutageBackoff)
+			}
 		})
-		if backoff = min(max(2*backoff, minBackoff), maxBackoff); wasUp && time.Since(upSince) > stableTime {
-			backoff = minBackoff
-		} else if isOutage && s.wasUp && time.Since(g.outageStart()) < outageTimeout {
-			backoff = min(backoff, maxOutageBackoff)
-		}
 		if isFinal || ctxtime.Sleep(ctx, backoff) != nil {
 			return
 		}
 	}
 }
 
-func (g *Group) outageStart() time.Time {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.lastUp
+// isRecentOutage reports whether the last connected source was lost within outageTimeout. g.mu is held.
+func (g *Group) isRecentOutage() bool {
+	isAnyConnected := slices.ContainsFunc(g.sources, func(s *source) bool { return s.state.isConnected() })
+	return !isAnyConnected && time.Since(g.lastUp) < outageTimeout
 }
 
 // login connects to a host from this machine. Several ssh commands that prompt at once would read
 // each other's answers. So a login first tries without prompts, and if that is denied, waits for its
 // turn at the terminal. The option against prompts does not reach a jump host.
 func (g *Group) login(ctx context.Context, s *source, spec Spec) (*Host, error) {
-	isFirst := s.status == "connecting" // only the caller changes the status
-	if spec.batchCommand == nil {       // the command has no variant without prompts
+	isFirst := s.state == connecting // only the caller changes the state
+	if spec.batchCommand == nil {    // the command has no variant without prompts
 		return g.startLogin(ctx, s, spec.Command, g.logins, isFirst)
 	}
-	if mayPrompt := isFirst && spec.mayUseJumpHost(ctx); !s.needsPrompt && (!mayPrompt || len(g.sources) > 1) {
+	mayPrompt := isFirst && spec.mayUseJumpHost(ctx)
+	isOnlyPrompt := mayPrompt && len(g.sources) == 1
+	if !s.needsPrompt && !isOnlyPrompt {
 		h, err := g.startLogin(ctx, s, spec.batchCommand, g.logins, mayPrompt)
-		if _, s.needsPrompt = errors.AsType[deniedError](err); !s.needsPrompt {
+		_, s.needsPrompt = errors.AsType[deniedError](err)
+		if !s.needsPrompt {
 			return h, err
 		}
 	}
@@ -246,8 +274,9 @@ func (g *Group) startLogin(ctx context.Context, s *source, args []string, semaph
 	}
 	return connect(ctx, shell, g.cfg.Version, func(isSending bool) {
 		release()
-		if endPrompt(); isSending {
-			g.update(func() { s.status = "sending workmanager, once" })
+		endPrompt()
+		if isSending {
+			g.update(func() { s.reason = "sending workmanager, once" })
 		}
 	})
 }
@@ -315,13 +344,21 @@ func (g *Group) State() (state State) {
 	var reasons []string
 	hasHope := false
 	for _, s := range g.sources {
-		state.IsExpected = state.IsExpected || s.isExpected
-		hasHope = hasHope || s.isUp || s.isTrying || s.wasUp && !s.isFinal && time.Since(g.lastUp) < outageTimeout
-		if s.status != "" {
-			reasons = append(reasons, s.name+": "+s.status)
+		switch s.state {
+		case connecting, awaitingGrant:
+			state.IsExpected = true
+			hasHope = true
+		case connected, reconnecting:
+			hasHope = true
+		case lost:
+			hasHope = hasHope || time.Since(g.lastUp) < outageTimeout
+		}
+		if s.reason != "" {
+			reasons = append(reasons, s.name+": "+s.reason)
 		}
 	}
-	if state.Reason = strings.Join(reasons[:min(len(reasons), maxListed)], "; "); len(reasons) > maxListed {
+	state.Reason = strings.Join(reasons[:min(len(reasons), maxListed)], "; ")
+	if len(reasons) > maxListed {
 		state.Reason += fmt.Sprintf("; and %d more", len(reasons)-maxListed)
 	}
 	if !hasHope {

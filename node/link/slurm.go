@@ -38,7 +38,7 @@ func (g *Group) useSlurm(ctx context.Context, s *source, login *Host, onUp func(
 		onUp()
 		return g.useSteps(s, login)
 	}
-	g.update(func() { s.status = "checking the request with srun --test-only" })
+	g.update(func() { s.reason = "checking the request with srun --test-only" })
 	if _, err := login.output(ctx, g.cfg.Slurm.srun("--test-only")...); login.IsClosed() {
 		return login.reason()
 	} else if err != nil {
@@ -102,18 +102,28 @@ func (a *allocator) run() (err error) {
 				}
 				sruns.Go(func() { a.finish(requestCtx, r, a.allocate(requestCtx, r, args)) })
 			}
-			a.source.isExpected, a.source.status = false, ""
-			if len(pending) > 0 {
-				a.source.isExpected, a.source.status = time.Since(pending[0].began) < quickGrant, pending[0].reason
-			} else if a.refusal != nil {
-				a.source.status = a.refusal.Error()
-			}
+			a.describe(pending)
 		})
 		if ctxtime.Sleep(ctx, demandInterval) != nil {
 			return a.login.reason()
 		}
 	}
 	return err
+}
+
+// describe sets the state of the source from the pending requests. Group.mu is held.
+func (a *allocator) describe(pending []*request) {
+	s := a.source
+	s.state, s.reason = connected, ""
+	switch {
+	case len(pending) > 0:
+		s.reason = pending[0].reason
+		if time.Since(pending[0].began) < quickGrant {
+			s.state = awaitingGrant
+		}
+	case a.refusal != nil:
+		s.reason = a.refusal.Error()
+	}
 }
 
 // allocate runs one srun to its end. It returns an error unless the allocation was used.
@@ -229,9 +239,12 @@ func (g *Group) useSteps(s *source, login *Host) error {
 	}
 	var steps []*source
 	for i := range cpus {
-		steps = append(steps, &source{name: fmt.Sprintf("node %d of the allocation", i+1), isTrying: true, isExpected: true, status: "starting a step"})
+		steps = append(steps, &source{name: fmt.Sprintf("node %d of the allocation", i+1), state: connecting, reason: "starting a step"})
 	}
-	g.update(func() { g.sources, s.isUp, s.isFinal = append(g.sources, steps...), false, true })
+	g.update(func() {
+		g.sources = append(g.sources, steps...)
+		s.state = ended // the steps provide the hosts
+	})
 	defer g.update(func() {
 		g.sources = slices.DeleteFunc(g.sources, func(s *source) bool { return slices.Contains(steps, s) })
 	})
