@@ -162,7 +162,8 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 			_ = DrainOutput(&s.stdout, stdout, limits.Stderr) // a pipe has no read errors
 			return
 		}
-		if got.Output, outputErr = ReadOutput(&s.stdout, stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
+		got.Output, outputErr = ReadOutput(&s.stdout, stdout, c.Spill, limits.TempDir, limits.Output)
+		if outputErr != nil {
 			stop(outputErr)
 			_, _ = io.Copy(io.Discard, &s.stdout) // so that the program can end
 		}
@@ -264,7 +265,8 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		switch {
 		case len(head) < cap(head) || large != nil:
 		case len(head) >= smallOutputBytes:
-			if usePool(); p != nil {
+			usePool()
+			if p != nil {
 				p.grow()
 			}
 		default:
@@ -289,7 +291,8 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 			more, rerr = from.Read(buf[n:])
 			n += more
 		}
-		if ended = rerr == io.EOF || rerr == io.ErrUnexpectedEOF; !ended {
+		ended = rerr == io.EOF || rerr == io.ErrUnexpectedEOF
+		if !ended {
 			err = rerr
 		}
 		if _, werr := file.Write(buf[:n]); err == nil {
@@ -333,10 +336,7 @@ func LastLine(stderr []byte) string {
 		for begin > 0 && stderr[begin-1] != '\n' && stderr[begin-1] != '\r' {
 			begin--
 		}
-		line := stderr[begin:end]
-		for len(line) > 0 && (line[0] == ' ' || line[0] == '\t') {
-			line = line[1:]
-		}
+		line := bytes.TrimLeft(stderr[begin:end], " \t")
 		if len(line) > 0 {
 			if len(line) > maxLen {
 				for line = line[:maxLen]; len(line) > 0 && !utf8.Valid(line); {

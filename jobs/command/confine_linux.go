@@ -42,9 +42,11 @@ func installSeccomp() error {
 		return fmt.Errorf("no seccomp filter for %s", runtime.GOARCH)
 	}
 	const (
-		callAt, archAt, argumentAt = 0, 4, 16 // in struct seccomp_data
-		x32Calls                   = 1 << 30
-		enosys                     = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)
+		callAt     = 0 // the offsets in struct seccomp_data
+		archAt     = 4
+		argumentAt = 16
+		x32Calls   = 1 << 30
+		enosys     = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)
 	)
 	var f []unix.SockFilter
 	load := func(at uint32) { f = append(f, unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: at}) }

@@ -147,7 +147,8 @@ func (c *connection) deliver(r report) {
 	if call.isStarting {
 		call.isStarting = false
 		<-c.starting
-		if call.pid = r.PID; r.PID != 0 { // also after the exit, since a timeout covers the wait for children
+		call.pid = r.PID
+		if r.PID != 0 { // also after the exit, since a timeout covers the wait for children
 			call.onStart()
 		}
 	}

@@ -16,7 +16,9 @@ import (
 )
 
 const (
-	programStdin, programStdout, programStderr = 3, 4, 5
+	programStdin  = 3
+	programStdout = 4
+	programStderr = 5
 	// spareProcesses is added to a program's process limit for RLIMIT_NPROC. The kernel also counts
 	// the threads of PID 1, and the meter can report only a limit that the program is able to exceed.
 	spareProcesses = 32
@@ -66,15 +68,18 @@ func (o *initOrder) run() (r initReport, err error) {
 		runtime.LockOSThread() // never unlocked: start drops this thread's privileges
 		pid, r.Errno, err = o.start()
 	}()
-	if <-started; err != nil || r.Errno != 0 {
+	<-started
+	if err != nil || r.Errno != 0 {
 		return r, err
 	}
-	if r.Exit = watchProgram(pid, m, stop); !r.Exit.Stopped && r.Exit.Limit == "" {
+	r.Exit = watchProgram(pid, m, stop)
+	if !r.Exit.Stopped && r.Exit.Limit == "" {
 		o.watchChildren(&r.Exit, pid, m, stop)
 	}
 	var reaped syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &reaped)  // fails only for invalid arguments
-	if r.Exit.Usage = usageOf(&reaped); r.Exit.Limit != "" { // the program may still be running
+	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &reaped) // fails only for invalid arguments
+	r.Exit.Usage = usageOf(&reaped)
+	if r.Exit.Limit != "" { // the program may still be running
 		r.Exit.Usage = r.Exit.plus(newProcessTree(listProcesses()).measureDescendants(1))
 	}
 	return r, nil
@@ -90,7 +95,8 @@ func (o *initOrder) watchChildren(e *Exit, group int, m *meter, stop <-chan os.S
 		if len(holders) == 0 { // a holder may have forked and exited during the scan
 			holders = findHolders(inspectPipes(listDescendants(1)), pipes, group)
 		}
-		if len(holders) == 0 || isStopped || o.ChildWait > 0 && time.Since(start) >= o.ChildWait {
+		isExpired := o.ChildWait > 0 && time.Since(start) >= o.ChildWait
+		if len(holders) == 0 || isStopped || isExpired {
 			e.Killed = names(holders)
 			return
 		}
@@ -114,7 +120,10 @@ func (o *initOrder) start() (pid int, errno syscall.Errno, err error) {
 		attr.Sys.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
 		for _, fd := range attr.Files {
 			var s unix.Stat_t
-			if unix.Fstat(int(fd), &s) == nil && (s.Nlink == 0 || s.Mode&unix.S_IFMT == unix.S_IFIFO) {
+			if unix.Fstat(int(fd), &s) != nil {
+				continue
+			}
+			if s.Nlink == 0 || s.Mode&unix.S_IFMT == unix.S_IFIFO {
 				_ = unix.Fchown(int(fd), nobody, nobody) // lets the program open /dev/stdout
 			}
 		}

@@ -69,7 +69,8 @@ func inspectPipes(processes []process) []pipeUser {
 func findHolders(users []pipeUser, pipes []uint64, group int) []process {
 	var holders []process
 	for _, u := range users {
-		if !u.isVisible && u.group == group || slices.ContainsFunc(u.pipes, func(inode uint64) bool { return slices.Contains(pipes, inode) }) {
+		mayHold := !u.isVisible && u.group == group
+		if mayHold || slices.ContainsFunc(u.pipes, func(inode uint64) bool { return slices.Contains(pipes, inode) }) {
 			holders = append(holders, u.process)
 		}
 	}

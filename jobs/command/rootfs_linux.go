@@ -75,7 +75,9 @@ func mountJobDir(source *os.Root) (overlayBytes int64, err error) {
 		}
 		info, err := e.Info()
 		if err == nil {
-			names, hasDirs, overlayBytes = append(names, name), hasDirs || e.IsDir(), overlayBytes+info.Size()
+			names = append(names, name)
+			hasDirs = hasDirs || e.IsDir()
+			overlayBytes += info.Size()
 		}
 		return err
 	})

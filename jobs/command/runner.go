@@ -151,7 +151,8 @@ func (r *Runner) connection() (*connection, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start the supervisor: %w", err)
 	}
-	if r.conn = conn; r.isSuspended {
+	r.conn = conn
+	if r.isSuspended {
 		conn.request(opSuspend)
 	}
 	return conn, nil
@@ -243,7 +244,8 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		return exit, isClosed || s.waitFor(lateOutputTime), nil
 	}
 	if !isClosed && !exit.Stopped && !exit.NeedsTerminal {
-		if isClosed = r.waitForChildren(ctx, c, conn, s, &exit); !isClosed {
+		isClosed = r.waitForChildren(ctx, c, conn, s, &exit)
+		if !isClosed {
 			exit.Killed = names(conn.killHolders(call))
 		}
 		end.HasGroup = true // the answer to opFinish shows that the supervisor outlived the wait
@@ -256,7 +258,8 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		exit.NeedsTerminal = exit.NeedsTerminal || end.NeedsTerminal
 	}
 	for tries := 0; !isClosed && tries < holderKills; tries++ {
-		if isClosed = s.waitFor(holderExitTime); !isClosed && len(conn.killHolders(call)) == 0 {
+		isClosed = s.waitFor(holderExitTime)
+		if !isClosed && len(conn.killHolders(call)) == 0 {
 			break
 		}
 	}
@@ -291,7 +294,8 @@ func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connectio
 	exit.Took += elapsed()
 	isClosed := !s.hasWriters()
 	// Without WaitChildren the program's own exit is the result, and a timeout only shortens the wait.
-	exit.Stopped = !isClosed && ctx.Err() != nil && (c.WaitChildren || context.Cause(ctx) != errTimeout)
+	isResultKept := !c.WaitChildren && context.Cause(ctx) == errTimeout
+	exit.Stopped = !isClosed && ctx.Err() != nil && !isResultKept
 	return isClosed
 }
 

@@ -84,7 +84,9 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	if len(r.Exit.Killed) > 0 && ctx.Err() != nil {     // see waitForChildren
 		r.Exit.Stopped = r.Exit.Stopped || c.WaitChildren || context.Cause(ctx) != errTimeout
 	}
-	r.Exit.Start, r.Exit.Took, r.Exit.Usage = began, time.Since(began), r.Exit.atLeast(measured)
+	r.Exit.Start = began
+	r.Exit.Took = time.Since(began)
+	r.Exit.Usage = r.Exit.atLeast(measured)
 	return r.Exit, nil
 }
 

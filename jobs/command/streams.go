@@ -65,7 +65,7 @@ func (p *pipe) receive(b []byte) (int, error) {
 	switch {
 	case err == syscall.EINTR:
 		return p.receive(b)
-	case err == syscall.EAGAIN || n > 0 && p.drained > MemoryBytes: // no pipe buffers more
+	case err == syscall.EAGAIN, n > 0 && p.drained > MemoryBytes: // no pipe buffers more
 		p.isHeld = true
 		return 0, io.EOF
 	case err != nil:
@@ -84,7 +84,9 @@ func (p *pipe) discardRest() {
 		return
 	}
 	cat := exec.Command("cat")
-	cat.Stdin, cat.Dir, cat.SysProcAttr = p.file, "/", &syscall.SysProcAttr{Setsid: true}
+	cat.Stdin = p.file
+	cat.Dir = "/"
+	cat.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if cat.Start() == nil {
 		go cat.Wait() //nolint:errcheck // only reaps a process that may outlive the caller
 	}
@@ -98,7 +100,8 @@ func (p *pipe) closeWrite() {
 }
 
 func (p *pipe) close() {
-	if p.closeWrite(); p.file != nil {
+	p.closeWrite()
+	if p.file != nil {
 		_ = p.file.Close() // only read
 	} else {
 		_ = syscall.Close(p.read)
@@ -137,7 +140,8 @@ func (s *streams) start() {
 			_, _ = unix.FcntlInt(uintptr(p.read), unix.F_SETFL, unix.O_NONBLOCK) // cannot fail on an open pipe
 			p.file = os.NewFile(uintptr(p.read), "|0")
 			go func() {
-				if read(); finished.Add(1) == 2 {
+				read()
+				if finished.Add(1) == 2 {
 					close(s.done)
 				}
 			}()

@@ -229,7 +229,8 @@ func (s *supervisor) start(o order, fds []int) {
 	case s.hasChild <- struct{}{}:
 	default:
 	}
-	if s.unreported = append(s.unreported, p); len(s.unreported) >= maxStarting/2 {
+	s.unreported = append(s.unreported, p)
+	if len(s.unreported) >= maxStarting/2 {
 		s.reportStarts()
 	} else if !s.isReportDue {
 		s.isReportDue = true
@@ -379,7 +380,8 @@ func (s *supervisor) reap() {
 			if group, _ := syscall.Getpgid(pid); s.groups[group] != nil && isTerminalStop(status.StopSignal()) {
 				s.groups[group].denyTerminal()
 			}
-		case p != nil && !p.hasExited && (status.Exited() || status.Signaled()):
+		case p == nil || p.hasExited:
+		case status.Exited() || status.Signaled():
 			s.reportExit(p, status, &usage)
 		}
 		s.mu.Unlock()
@@ -393,7 +395,11 @@ func (s *supervisor) reportExit(p *program, status syscall.WaitStatus, usage *sy
 		ID: p.id, PID: p.pid, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
 		Start: p.start.UnixNano(), Took: time.Since(p.start), Usage: usageOf(usage),
 	}
-	r.HasGroup = (!p.keepsChildren || p.isStopped || p.needsTerminal) && groupExists(p.pid) || p.isExclusive && reapZombies()
+	mustEndGroup := !p.keepsChildren || p.isStopped || p.needsTerminal
+	r.HasGroup = mustEndGroup && groupExists(p.pid)
+	if p.isExclusive && !r.HasGroup {
+		r.HasGroup = reapZombies()
+	}
 	if !r.HasGroup {
 		s.forget(p)
 	}

@@ -104,7 +104,9 @@ func (t *Tail) borrow(file io.ReaderAt, fileSize int64, recent []byte) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.file, t.recent, t.size = file, recent, fileSize+int64(len(recent))
+	t.file = file
+	t.recent = recent
+	t.size = fileSize + int64(len(recent))
 }
 
 // release ends a view, before the buffer is reused or the file closed. t may be nil.

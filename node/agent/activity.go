@@ -22,7 +22,8 @@ type activity struct {
 func (a *activity) recordRequest(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.requestErr = err; err == nil {
+	a.requestErr = err
+	if err == nil {
 		a.lastResponse = time.Now()
 	}
 }

@@ -167,11 +167,15 @@ func (f *fileCache) release(sum jobs.Value, kept *cachedFile) {
 	if kept.users == 0 && !kept.isFetched { // without users, no download holds kept.mu
 		f.remove(sum, kept)
 	}
-	for f.bytes > f.max && len(f.files) > 1 || f.bytes > fits {
+	isOverMax := func() bool { return f.bytes > f.max && len(f.files) > 1 }
+	for isOverMax() || f.bytes > fits {
 		var oldest *cachedFile
 		var of jobs.Value
 		for sum, k := range f.files {
-			if k.users == 0 && (oldest == nil || k.used.Before(oldest.used)) {
+			if k.users > 0 {
+				continue
+			}
+			if oldest == nil || k.used.Before(oldest.used) {
 				oldest, of = k, sum
 			}
 		}

@@ -125,7 +125,9 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 		c.Env = setVariable(c.Env, JobIDVariable, job.ID.String())
 		c.Env = setVariable(c.Env, JobAttemptVariable, strconv.Itoa(job.Attempt))
 	}
-	c.Dir, c.Stdin, c.ListChanges = s.dir.Path(), stdin, kind.RunsClientCommand()
+	c.Dir = s.dir.Path()
+	c.Stdin = stdin
+	c.ListChanges = kind.RunsClientCommand()
 	result, err := s.executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: workDir})
 	if result.HasSurvivor || errors.Is(err, command.ErrSupervisorGone) { // a process may still write to the directory
 		s.dir.remove()

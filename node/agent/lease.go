@@ -56,7 +56,8 @@ func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Res
 		lease.Keep(leased, func() { lose(ErrLeaseLost) })
 	})
 	defer func() {
-		if lose(nil); !renewal.Stop() {
+		lose(nil)
+		if !renewal.Stop() {
 			<-stopped
 		}
 	}()

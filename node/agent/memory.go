@@ -21,7 +21,11 @@ func machineMemory(root fs.FS) int64 {
 	}
 	var smallest int64
 	limit := func(text string, unit int64) { // text is "max" for no limit
-		if n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil && n > 0 && (smallest == 0 || n*unit < smallest) {
+		n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+		if err != nil || n <= 0 {
+			return
+		}
+		if smallest == 0 || n*unit < smallest {
 			smallest = n * unit
 		}
 	}
@@ -57,7 +61,10 @@ func memoryCgroups(cgroups, mounts string) (dirs []string) {
 	for line := range strings.Lines(mounts) { // ID PARENT DEVICE ROOT MOUNTPOINT ... - TYPE SOURCE OPTIONS
 		before, after, _ := strings.Cut(line, " - ")
 		mount, system := strings.Fields(before), strings.Fields(after)
-		if len(mount) < 5 || len(system) < 3 || paths[system[0]] == "" || system[0] == "cgroup" && !hasMemory(system[2]) {
+		if len(mount) < 5 || len(system) < 3 || paths[system[0]] == "" {
+			continue
+		}
+		if system[0] == "cgroup" && !hasMemory(system[2]) {
 			continue
 		}
 		relative, isVisible := strings.CutPrefix(paths[system[0]]+"/", strings.TrimSuffix(unescape(mount[3]), "/")+"/")

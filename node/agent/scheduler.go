@@ -95,7 +95,8 @@ func (s *scheduler) nextRequest() request {
 	}
 	// The second limit leaves room for a queue and for two batches of reports.
 	n := min(free+ahead-len(s.queue), s.has.Cores+3*ahead-s.held) - s.requested
-	if n <= 0 || s.requests >= maxRequests || len(s.queue) > 0 && (!s.queue[0].isAhead || len(s.queue) > ahead/2) {
+	isJobBlocked := len(s.queue) > 0 && !s.queue[0].isAhead
+	if n <= 0 || s.requests >= maxRequests || isJobBlocked || len(s.queue) > ahead/2 {
 		return request{}
 	}
 	share := (n-1)/(maxRequests-s.requests) + 1
@@ -125,8 +126,11 @@ func (s *scheduler) beginRequest(ctx context.Context) (request, bool) {
 func (s *scheduler) endRequest(r request, leased []*client.Taken) []*ticket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.requests, s.requested, s.held = s.requests-1, s.requested-r.jobs, s.held+len(leased)
-	if s.hasBacklog = len(leased) >= r.jobs; time.Since(s.lastFinish) > max(streakTimeout, s.aheadTime) {
+	s.requests--
+	s.requested -= r.jobs
+	s.held += len(leased)
+	s.hasBacklog = len(leased) >= r.jobs
+	if time.Since(s.lastFinish) > max(streakTimeout, s.aheadTime) {
 		s.streak = 0
 	}
 	tickets := make([]*ticket, len(leased))
@@ -146,17 +150,22 @@ func (s *scheduler) endRequest(r request, leased []*client.Taken) []*ticket {
 func (s *scheduler) dispatch() {
 	for len(s.queue) > 0 {
 		t := s.queue[0]
-		if s.cores+t.cores > s.has.Cores || s.has.Memory > 0 && s.memory+t.memory > s.has.Memory {
+		lacksMemory := s.has.Memory > 0 && s.memory+t.memory > s.has.Memory
+		if s.cores+t.cores > s.has.Cores || lacksMemory {
 			break
 		}
-		s.cores, s.memory, s.queue = s.cores+t.cores, s.memory+t.memory, s.queue[1:]
+		s.cores += t.cores
+		s.memory += t.memory
+		s.queue = s.queue[1:]
 		if last := len(s.idle) - 1; last >= 0 {
 			t.slot, s.idle = s.idle[last], s.idle[:last]
 		} else {
 			t.slot = s.newSlot()
 		}
-		if t.number = slices.Index(s.isBusy, false) + 1; t.number == 0 {
-			s.isBusy, t.number = append(s.isBusy, false), len(s.isBusy)+1
+		t.number = slices.Index(s.isBusy, false) + 1
+		if t.number == 0 {
+			s.isBusy = append(s.isBusy, false)
+			t.number = len(s.isBusy)
 		}
 		s.isBusy[t.number-1] = true
 		close(t.granted)
@@ -205,7 +214,9 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *ticket) (*slot, err
 
 func (s *scheduler) putBack(t *ticket) {
 	t.slot.usedAt, s.isBusy[t.number-1] = time.Now(), false
-	s.cores, s.memory, s.idle = s.cores-t.cores, s.memory-t.memory, append(s.idle, t.slot)
+	s.cores -= t.cores
+	s.memory -= t.memory
+	s.idle = append(s.idle, t.slot)
 }
 
 // free returns the slot of a job that has occupied it for d. Only a success with a small output
@@ -214,7 +225,8 @@ func (s *scheduler) free(t *ticket, d time.Duration, isPlain bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.putBack(t)
-	if s.lastFinish = t.slot.usedAt; isPlain && !t.wasLost && d <= s.aheadTime {
+	s.lastFinish = t.slot.usedAt
+	if isPlain && !t.wasLost && d <= s.aheadTime {
 		s.streak++
 		s.mean += (d - s.mean) / time.Duration(min(s.streak, 16))
 	} else {

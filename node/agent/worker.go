@@ -152,7 +152,7 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	return nil
 }
 
-// slot is room for one program. The supervisor process and the directory are created for the first job.
+// slot has the supervisor process and the directory of one job at a time. Both are created for the first job.
 // Slots cannot share a supervisor, because nothing tells which job has left a daemon behind.
 type slot struct {
 	executor Executor
@@ -207,9 +207,11 @@ func (w *programWorker) handleError(leasing context.Context, kind Kind, err erro
 		err = nil                // the nodes have answered
 	}
 	w.activity.recordRequest(err)
-	switch code := jobs.CodeOf(err); {
+	code := jobs.CodeOf(err)
+	isOldNode := code == jobs.CodeNoRoute || code == jobs.CodeMethod
+	switch {
 	case err == nil || leasing.Err() != nil:
-	case w.isRegistered && (code == jobs.CodeNoRoute || code == jobs.CodeMethod):
+	case w.isRegistered && isOldNode:
 		_ = ctxtime.Sleep(leasing, oldNodeWait)
 	case !w.isRegistered && code == jobs.CodeForbidden:
 		w.stop(err)
@@ -235,7 +237,8 @@ func (r *rotation) next() (kind int, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	kind = r.requests % len(r.isEmpty)
-	switch r.requests++; {
+	r.requests++
+	switch {
 	case len(r.isEmpty) == 1:
 		return kind, nodeWait
 	case slices.Contains(r.isEmpty, false): // another kind may have jobs

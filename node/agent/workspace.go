@@ -46,8 +46,10 @@ func isMachineError(err error) bool {
 
 // isStorageError reports whether writing a job's files has failed for a reason other than their names.
 func isStorageError(err error) bool {
-	_, isFileError := errors.AsType[*os.PathError](err) // and not a network error
-	return isFileError && (isNoSpace(err) || isMachineError(err) || isAny(err, os.ErrNotExist, os.ErrPermission))
+	if _, ok := errors.AsType[*os.PathError](err); !ok { // a network error, for example
+		return false
+	}
+	return isNoSpace(err) || isMachineError(err) || isAny(err, os.ErrNotExist, os.ErrPermission)
 }
 
 var noSpaceText = lazyregexp.New(`(?i)no space left|ENOSPC|quota exceeded|disk (?:is )?full`)
@@ -158,7 +160,8 @@ func blameMachine(err error, workDir string, removeJobDir func()) error {
 		return err
 	}
 	f, isFailure := errors.AsType[*Failure](err)
-	ranOutOfSpace := isNoSpace(err) || isFailure && noSpaceText.Match(f.Stderr) || !hasSpace(workDir, probeBytes)
+	reportsNoSpace := isFailure && noSpaceText.Match(f.Stderr)
+	ranOutOfSpace := isNoSpace(err) || reportsNoSpace || !hasSpace(workDir, probeBytes)
 	if ranOutOfSpace {
 		removeJobDir()
 	}

@@ -17,8 +17,7 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// This file copies files as tar archives. The near end of a link is the user's run; the far end is this binary on
-// another machine, the host.
+// This file copies files as tar archives.
 
 // File is a local file or directory, and its name on a host.
 type File struct{ Source, Name string }
@@ -46,7 +45,11 @@ func walk(name string, info fs.FileInfo, parents []fs.FileInfo, visit func(strin
 	entries, err := os.ReadDir(name)
 	for _, e := range entries {
 		child := filepath.Join(name, e.Name())
-		if childInfo, statErr := os.Stat(child); statErr == nil && (childInfo.IsDir() || childInfo.Mode().IsRegular()) && !command.IsCache(e.Name()) {
+		childInfo, statErr := os.Stat(child)
+		if statErr != nil || command.IsCache(e.Name()) {
+			continue
+		}
+		if childInfo.IsDir() || childInfo.Mode().IsRegular() {
 			if err := walk(child, childInfo, append(parents, info), visit); err != nil {
 				return err
 			}

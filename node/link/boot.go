@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// This file starts the far end of a link (this binary, on another machine) through a shell there.
+// This file starts the far end through a shell on the host.
 
 // bootScript starts a binary on the host, and installs it first if the cache lacks it. Its
 // arguments are the marker, the binary's hash, and a pattern of the "uname -sm" outputs that it suits.
@@ -157,7 +157,8 @@ func (b *booter) nextMarked(prefix string) (string, error) {
 			}
 			return strings.TrimSuffix(rest, "\n"), nil
 		}
-		if b.printed += len(line); b.printed > maxLoginOutput {
+		b.printed += len(line)
+		if b.printed > maxLoginOutput {
 			return "", &permanentError{fmt.Errorf("the login printed more than %d MiB before a shell answered", maxLoginOutput>>20)}
 		}
 		if err == io.EOF {

@@ -21,8 +21,6 @@ import (
 	"workmanager/node/agent"
 )
 
-// This file runs one job on another machine, the host, and checks what the host sends back.
-
 // Request is a Job with its local files and streams.
 type Request struct {
 	Job
@@ -43,7 +41,7 @@ type Request struct {
 	Save func(name string, info fs.FileInfo, content io.Reader) error
 }
 
-// ErrBusy means that a job did not start, because its slot (room for one program) was still in use.
+// ErrBusy means that a job did not start, because its slot was still in use.
 var ErrBusy = errors.New("the slot on the host is busy")
 
 // LostError means that the link ended during a job.
@@ -124,7 +122,8 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 		request = u
 	}
 	body, err := h.post(ctx, routeRun, request)
-	if response.err = err; err != nil {
+	response.err = err
+	if err != nil {
 		return err
 	}
 	defer body.Close()
@@ -201,11 +200,14 @@ func (req *Request) receiveFiles(response *responseReader) error {
 			err = fmt.Errorf("%w: the host sent %.200q, which is not a regular file that --return matches", errProtocol, header.Name)
 		default:
 			content := &errorReader{r: archive}
-			if err = req.Save(req.localName(header.Name), header.FileInfo(), content); err != nil && (content.err == nil || content.err == io.EOF) {
+			err = req.Save(req.localName(header.Name), header.FileInfo(), content)
+			isLinkBroken := content.err != nil && content.err != io.EOF
+			if err != nil && !isLinkBroken {
 				return err
 			}
 		}
-		if response.err = err; err != nil {
+		response.err = err
+		if err != nil {
 			return err
 		}
 	}

@@ -17,8 +17,7 @@ import (
 	"time"
 )
 
-// This file opens and closes a link. The near end of a link is the user's run; the far end is this binary on another
-// machine, the host.
+// This file opens and closes a link.
 
 // maxCPUs bounds what a host may claim to have.
 const maxCPUs = 4096
@@ -56,8 +55,10 @@ func connect(ctx context.Context, shell transport, version string, onStep func(i
 	b := &booter{shell: shell, out: bufio.NewReaderSize(shell, maxFrameBytes), version: version, onStep: onStep}
 	keepShell := context.AfterFunc(ctx, func() { shell.stop(false) })
 	info, err := b.boot()
-	if keepShell(); err != nil {
-		if shell.stop(isPermanent(err)); isPermanent(err) {
+	keepShell()
+	if err != nil {
+		shell.stop(isPermanent(err))
+		if isPermanent(err) {
 			return nil, err
 		}
 		return nil, explainLogin(shell, err)
@@ -139,7 +140,8 @@ func (h *Host) reason() error {
 	case <-time.After(explainTimeout):
 	}
 	stderr := h.shell.stderr()
-	if bytes.Contains(stderr, []byte("DUE TO TIME LIMIT")) || !h.Deadline.IsZero() && time.Until(h.Deadline) < time.Second {
+	isAtDeadline := !h.Deadline.IsZero() && time.Until(h.Deadline) < time.Second
+	if isAtDeadline || bytes.Contains(stderr, []byte("DUE TO TIME LIMIT")) {
 		return ErrWallTime
 	}
 	if message := lastMessage(stderr); message != "" {

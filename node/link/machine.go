@@ -17,8 +17,7 @@ import (
 	"workmanager/node/agent"
 )
 
-// This file runs at the far end: this binary, started by ssh or Slurm to execute a run's programs on another machine.
-// A Slurm step is one srun command within an allocation.
+// This file runs at the far end. A Slurm step is one srun command within an allocation.
 
 // controllerTimeout bounds a query of Slurm's controller.
 const controllerTimeout = 10 * time.Second
@@ -62,7 +61,10 @@ func watchStep(ctx context.Context, timeLeft time.Duration) *slurmStep {
 
 func (s *slurmStep) isEnding() bool {
 	continued := s.continued.Load()
-	return continued != nil && time.Since(*continued) < stepEndDelay || !s.deadline.IsZero() && time.Until(s.deadline) < stepEndDelay
+	if continued != nil && time.Since(*continued) < stepEndDelay {
+		return true
+	}
+	return !s.deadline.IsZero() && time.Until(s.deadline) < stepEndDelay
 }
 
 // withhold delays the result of a program, so that the end of the step can cancel ctx first. Not

@@ -17,8 +17,7 @@ import (
 	"workmanager/node/agent"
 )
 
-// This file has the requests and responses of a link. The near end of a link is the user's run; the far end is this
-// binary on another machine, the host.
+// This file has the requests and responses of a link.
 
 // The routes of the far end. Bodies consist of frames, apart from tar archives and stdin.
 const (
@@ -210,7 +209,8 @@ func (r *responseReader) Read(p []byte) (n int, _ error) {
 		return 0, r.err
 	}
 	n, r.err = r.body.Read(p[:min(int64(len(p)), r.unread)])
-	if r.unread -= int64(n); r.err == io.EOF {
+	r.unread -= int64(n)
+	if r.err == io.EOF {
 		r.err = io.ErrUnexpectedEOF
 	}
 	if r.stdout != nil && n > 0 {

@@ -54,7 +54,8 @@ func (p Pattern) Matches(name string) bool {
 
 func matchElement(glob, element string) bool {
 	ok, _ := path.Match(glob, element) // a malformed pattern matches nothing
-	return ok && (!strings.HasPrefix(element, ".") || strings.HasPrefix(glob, "."))
+	isHidden := strings.HasPrefix(element, ".") && !strings.HasPrefix(glob, ".")
+	return ok && !isHidden
 }
 
 // UnmatchedText is the reason why a job fails if the pattern selects nothing.

@@ -17,8 +17,7 @@ import (
 	"workmanager/jobs/command"
 )
 
-// This file runs the local command, such as ssh or Slurm's srun, whose stdin and stdout carry a link. The near end of
-// a link is the user's run; the far end is this binary on another machine, the host.
+// This file runs the local command, such as ssh or srun, whose stdin and stdout carry a link.
 
 // transport is a running command. Reading and writing use its stdout and stdin.
 type transport interface {
@@ -59,7 +58,8 @@ func startProcess(args []string, copyStderr io.Writer) (*process, error) {
 	p := &process{cmd: exec.Command("/bin/sh", append([]string{"-c", `trap '' INT TSTP; exec "$@"`, "sh"}, args...)...), exited: make(chan struct{})}
 	p.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }) // a host gets no token
 	p.cmd.SysProcAttr, p.cmd.WaitDelay = endWithParent(), stderrTimeout
-	if p.cmd.Stderr = &p.log; copyStderr != nil {
+	p.cmd.Stderr = &p.log
+	if copyStderr != nil {
 		p.cmd.Stderr = io.MultiWriter(&p.log, copyStderr)
 	}
 	childStdin, stdin, err := os.Pipe()
@@ -72,7 +72,10 @@ func startProcess(args []string, copyStderr io.Writer) (*process, error) {
 		return nil, errors.Join(err, stdin.Close())
 	}
 	defer childStdout.Close()
-	p.stdin, p.stdout, p.cmd.Stdin, p.cmd.Stdout = stdin, stdout, childStdin, childStdout
+	p.stdin = stdin
+	p.stdout = stdout
+	p.cmd.Stdin = childStdin
+	p.cmd.Stdout = childStdout
 
 	started := make(chan error)
 	go func() {
@@ -80,7 +83,8 @@ func startProcess(args []string, copyStderr io.Writer) (*process, error) {
 		defer runtime.UnlockOSThread()
 		defer close(p.exited)
 		err := p.cmd.Start()
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			_ = p.cmd.Wait() // see exitCode
 		}
 	}()

@@ -24,7 +24,7 @@ import (
 	"workmanager/node/internal/slotdir"
 )
 
-// This file is the far end of a link: the process on a host that executes jobs for a run (the near end).
+// This file is the far end of a link.
 
 // The first arguments with which bootScript, the shell script sent to the host, starts this binary.
 const (
@@ -225,7 +225,8 @@ func (s *server) handleSuspend(body io.Reader) error {
 	if err := readRequest(body, &isSuspended); err != nil {
 		return err
 	}
-	if s.conn.isPatient.Store(isSuspended); isSuspended { // a suspended near end is silent, not dead
+	s.conn.isPatient.Store(isSuspended)
+	if isSuspended { // a suspended near end is silent, not dead
 		s.executor.Suspend()
 	} else {
 		s.executor.Resume()

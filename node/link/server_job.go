@@ -23,10 +23,7 @@ import (
 	"workmanager/node/agent"
 )
 
-// This file is the far end: the process that executes jobs on a remote host for the user's run (the near end).
-// A slot is room for one program; setup files are those that all jobs need. An empty Job.Dir selects the slot's
-// private temporary directory. Return has patterns of files to send back, and Cleanup deletes the transferred files
-// from any other Dir. With ReturnsInPlace, Dir is the near end's own directory, so nothing needs to be sent.
+// This file executes a Job at the far end.
 
 const (
 	// slotTimeout is how long a job that was sent ahead waits for its slot. Another machine may be idle.
@@ -179,7 +176,8 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 	}
 	if f, ok := errors.AsType[*agent.Failure](err); ok {
 		o.Failure, err = f.Reason, nil
-		if !r.TimedOut && (r.Signal != 0 || r.Code > 128) {
+		isSignaled := r.Signal != 0 || r.Code > 128
+		if isSignaled && !r.TimedOut {
 			_ = ctxtime.Sleep(ctx, shutdownDelay) // ctx is checked below
 		}
 	}
@@ -246,19 +244,24 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	for _, p := range j.Return {
 		base, isMatched, hasSetupFile := resolveIn(j.dir, p.Base), p.IsOptional, false
 		for _, name := range new(Finder).Find(base, p) {
-			if j.private != nil && (j.private.isUnchanged(name) || j.private.isSetupFile(name)) {
-				_, isLiteral := LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
-				isMatched = isMatched || isLiteral && !j.private.isSetupFile(name)
-				hasSetupFile = hasSetupFile || j.private.isSetupFile(name)
+			if j.private != nil && j.private.isSetupFile(name) {
+				hasSetupFile = true
 				continue
 			}
-			if isMatched = true; !isReturned[name] && !j.ReturnsInPlace {
+			if j.private != nil && j.private.isUnchanged(name) {
+				_, isLiteral := LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
+				isMatched = isMatched || isLiteral
+				continue
+			}
+			isMatched = true
+			if !isReturned[name] && !j.ReturnsInPlace {
 				isReturned[name] = true
 				files = append(files, File{filepath.Join(base, name), name})
 			}
 		}
 		if !isMatched && o.Failure == "" {
-			if o.Failure = p.UnmatchedText(); hasSetupFile {
+			o.Failure = p.UnmatchedText()
+			if hasSetupFile {
 				o.Failure += "; the program and the files of --with are never returned"
 			}
 		}

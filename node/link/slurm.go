@@ -15,8 +15,7 @@ import (
 	"workmanager/jobs/lazyregexp"
 )
 
-// This file gets hosts (machines that execute a run's jobs) from Slurm. A link is a connection to this binary on a
-// host, here over srun. A source is the status of one provider of hosts, and the pool assigns jobs to hosts.
+// This file gets hosts from Slurm, with links over srun.
 
 const (
 	maxPending = 2 // requests waiting in Slurm's queue
@@ -84,8 +83,9 @@ func (a *allocator) run() (err error) {
 		}
 		a.update(func() {
 			pending := slices.DeleteFunc(slices.Clone(a.requests), func(r *request) bool { return !r.isPending })
+			isRefused := a.refusals >= maxRefusals || isPermanent(a.refusal)
 			switch {
-			case len(a.requests) == 0 && (a.refusals >= maxRefusals || isPermanent(a.refusal)):
+			case len(a.requests) == 0 && isRefused:
 				err = &permanentError{a.refusal}
 			case time.Since(lastDemand) > withdrawDelay:
 				for _, r := range pending {
@@ -198,7 +198,8 @@ func (a *allocator) explainPending(ctx context.Context, r *request, srun transpo
 		id, reason := "", lastMessage(srun.stderr())
 		if m := queuedJob.FindSubmatch(srun.stderr()); m != nil {
 			out, _ := a.login.output(ctx, "squeue", "--noheader", "--states=PENDING", "--jobs="+string(m[1]), "--format=%r") // srun's message remains
-			if out = strings.TrimSpace(out); out != "" && out != "None" {
+			out = strings.TrimSpace(out)
+			if out != "" && out != "None" {
 				id, reason = string(m[1]), clipReason(out)
 			} else if delay < 4*reasonDelay {
 				continue // the scheduler has not looked at the request yet
@@ -213,7 +214,8 @@ func (a *allocator) explainPending(ctx context.Context, r *request, srun transpo
 		}
 		a.update(func() {
 			r.reason = text
-			if isNew = reason != a.reported && r == a.firstPending(); isNew {
+			isNew = reason != a.reported && r == a.firstPending()
+			if isNew {
 				a.reported = reason
 			}
 		})

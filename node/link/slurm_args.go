@@ -37,18 +37,22 @@ func (s *Slurm) Validate() error {
 		if name == "--" {
 			name, value, hasValue = strings.Cut(option, "=")
 		}
-		if !hasValue && i+1 < len(words) && (!strings.HasPrefix(words[i+1], "-") || strings.Contains(words[i+1], " ")) {
+		if !hasValue && i+1 < len(words) && isOptionValue(words[i+1]) {
 			i++
 			option, value = option+" "+words[i], words[i]
 		}
 		switch {
-		case slices.Contains(countOptions, name) && value != "1" || name == "--array" || name == "-a":
+		case slices.Contains(countOptions, name) && value != "1", name == "--array", name == "-a":
 			return fmt.Errorf("--slurm-args cannot have %q: each allocation is one task on one node; -c sets its cores, and --slurm the number of allocations", option)
 		case slices.Contains(ioOptions, name):
 			return fmt.Errorf("--slurm-args cannot have %q: workmanager uses the stdin, stdout and stderr of srun; --out stores the outputs of jobs", option)
 		}
 	}
 	return nil
+}
+
+func isOptionValue(word string) bool {
+	return !strings.HasPrefix(word, "-") || strings.Contains(word, " ")
 }
 
 // srunScript runs srun without the variables that would redirect or alter the pipes.

@@ -12,8 +12,7 @@ import (
 	"workmanager/node/agent"
 )
 
-// This file runs commands such as Slurm's srun on a cluster's login node, and relays their streams. A link is the
-// connection from the user's process to the far end, a copy of this binary on another machine (the host).
+// This file runs commands such as srun on a cluster's login node, and relays their streams.
 
 // handleSpawn runs a command at the far end until it exits or its stdin ends.
 func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error {
@@ -112,7 +111,8 @@ func (h *Host) output(ctx context.Context, args ...string) (string, error) {
 	p := h.spawn(args...)
 	defer context.AfterFunc(ctx, p.cancel)()
 	out, _ := io.ReadAll(io.LimitReader(p, maxOutput)) // the exit code reports errors
-	if p.stop(false); p.exitCode() != 0 {
+	p.stop(false)
+	if p.exitCode() != 0 {
 		return "", errors.New(explainExit(p))
 	}
 	return string(out), nil

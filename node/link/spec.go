@@ -56,8 +56,10 @@ func ParseSSH(text string, client []string) (Spec, error) {
 		target = strings.NewReplacer("[", "", "]", "").Replace(target)
 	}
 	host := target[strings.LastIndexByte(target, '@')+1:]
-	switch n, _ := strconv.ParseUint(port, 10, 32); {
-	case port != "" && (n < 1 || n > 65535):
+	n, _ := strconv.ParseUint(port, 10, 32)
+	isPortValid := n >= 1 && n <= 65535
+	switch {
+	case port != "" && !isPortValid:
 		return Spec{}, fmt.Errorf("invalid host %q: the port must be from 1 to 65535", name)
 	case strings.HasPrefix(target, "-") || strings.HasPrefix(host, "-"):
 		return Spec{}, fmt.Errorf("invalid host %q: a name cannot start with a hyphen; set options of ssh in ~/.ssh/config", name)

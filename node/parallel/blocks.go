@@ -82,7 +82,8 @@ func (f recordFormat) readHeader(in *bufio.Reader) (header []byte, _ error) {
 	}
 	for range lines {
 		line, err := in.ReadBytes('\n')
-		if header = append(header, line...); err == io.EOF {
+		header = append(header, line...)
+		if err == io.EOF {
 			break
 		} else if err != nil {
 			return nil, err
@@ -153,7 +154,9 @@ func (b *blockBudget) put(buf []byte) {
 		return
 	}
 	b.mu.Lock()
-	b.blocks, b.bytes, b.spare = b.blocks-1, b.bytes-cap(buf), append(b.spare, buf)
+	b.blocks--
+	b.bytes -= cap(buf)
+	b.spare = append(b.spare, buf)
 	b.mu.Unlock()
 	select {
 	case b.freed <- struct{}{}:
@@ -202,7 +205,7 @@ func (s *splitter) findEnd() int {
 	switch {
 	case s.records > 0:
 		return s.skip(s.data, s.records*s.lines)
-	case len(s.data) < s.size && (s.lines == 1 || !s.isAtEOF): // with -L, an incomplete last record gets its own job
+	case len(s.data) < s.size && s.lines == 1, len(s.data) < s.size && !s.isAtEOF: // with -L, an incomplete last record gets its own job
 		return -1
 	case s.lines == 1:
 		return s.last(s.data)
@@ -224,7 +227,8 @@ func (s *splitter) fill() error {
 		}
 		n, err := s.in.Read(s.buf[len(s.buf):min(cap(s.buf), s.size)])
 		s.buf = s.buf[:len(s.buf)+n]
-		if s.isAtEOF = err == io.EOF; err != nil && !s.isAtEOF {
+		s.isAtEOF = err == io.EOF
+		if err != nil && !s.isAtEOF {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // This file groups input rows (one value from each input source) into jobs, as GNU parallel does. -n and -N set
-// maxArgs (-1 if unset; 0 runs a job per row without values), and -L sets maxLines. A slot runs one job at a time.
+// maxArgs (-1 if unset; 0 runs a job per row without values), and -L sets maxLines.
 
 // defaultMaxChars is the length to which -m, -X and --xargs fill a line. The value is half of
 // Linux's limit for one argument, so that the command can pass the line to another shell.
@@ -31,7 +31,9 @@ func (inv *Invocation) records(ctx context.Context) iter.Seq2[input.Record, erro
 		isFirst := true
 		for row, err := range r.rows(ctx) {
 			if err == nil && isFirst {
-				isFirst, inv.names, inv.width = false, r.names, len(row)
+				isFirst = false
+				inv.names = r.names
+				inv.width = len(row)
 				err = inv.parseTemplates()
 			}
 			if err != nil {
@@ -72,17 +74,21 @@ func (g *grouper) add(row []string) bool {
 	if g.maxRows() > 1 {
 		alone := len(g.inv.line(input.Record{Fields: row}, 1))
 		added := len(g.inv.line(input.Record{Fields: slices.Concat(row, row)}, 1)) - alone
-		if len(g.rows) == g.maxRows() || len(g.rows) > 0 && g.length+added >= cmp.Or(o.maxChars, defaultMaxChars) {
+		isTooLong := len(g.rows) > 0 && g.length+added >= cmp.Or(o.maxChars, defaultMaxChars)
+		if len(g.rows) == g.maxRows() || isTooLong {
 			if !g.flush(len(g.rows)) {
 				return false
 			}
 		}
-		if g.length += added; len(g.rows) == 0 {
+		g.length += added
+		if len(g.rows) == 0 {
 			g.length = alone
 		}
 	}
 	g.rows = append(g.rows, row)
-	if n := g.maxRows(); len(g.rows) == n && (n == 1 || !o.spreads) { // otherwise these rows may be the last
+	n := g.maxRows()
+	maySpread := n > 1 && o.spreads // these rows may be the last
+	if len(g.rows) == n && !maySpread {
 		return g.flush(n)
 	}
 	return true

@@ -15,9 +15,7 @@ import (
 	"workmanager/node/run/input"
 )
 
-// This file runs the jobs of 'workmanager parallel' (GNU parallel's command line) on hosts: machines reached by ssh
-// through package link. A login is an entry of -S, a host or this machine; Count is the N of "N/host", or 0.
-// A slot is room for one program. A remote Dir of "" is a temporary directory, and "." is the login directory.
+// This file prepares the jobs for the machines of -S.
 
 const (
 	// temporaryDir is the value of --wd that gives each job a directory of its own.
@@ -155,7 +153,8 @@ func (inv *Invocation) launchOnHost(l *run.Launch, j *jobValues) (err error) {
 	}
 	_, l.Args = inv.shell.command(l.Line, false)
 	l.Path, l.Remote.Fallback = inv.shell.namesOnHost()
-	if l.Args[0] = l.Path; inv.opts.nice != nil {
+	l.Args[0] = l.Path
+	if inv.opts.nice != nil {
 		script := fmt.Sprintf(`exec nice -n %d "$(command -v "$0" || echo "$1")" -c "$2"`, *inv.opts.nice)
 		l.Path, l.Args = "sh", []string{"sh", "-c", script, l.Path, cmp.Or(l.Remote.Fallback, l.Path), l.Args[2]}
 	}

@@ -61,7 +61,8 @@ func (inv *Invocation) Launch(r input.Record, slot int, host *link.Host) (run.La
 		err := inv.launchOnHost(&l, j)
 		return l, err
 	}
-	if l.Dir = inv.workDir.expand(j, verbatim); l.Dir == temporaryDir { // "--wd ...": a directory per job
+	l.Dir = inv.workDir.expand(j, verbatim)
+	if l.Dir == temporaryDir { // "--wd ...": a directory per job
 		home, err := os.UserHomeDir()
 		if err != nil {
 			return l, fmt.Errorf("--wd ...: %w", err)

@@ -106,7 +106,8 @@ func parseLogin(text, client string) (login, error) {
 		return login{}, fmt.Errorf("-S %s: host groups are not supported; list the hosts", text)
 	}
 	count, name, err := link.CutCount(text)
-	if name = strings.TrimSpace(name); err != nil || name == localName {
+	name = strings.TrimSpace(name)
+	if err != nil || name == localName {
 		return login{link.Spec{Name: name, Count: count}, name}, err
 	}
 	address := name

@@ -15,7 +15,7 @@ import (
 )
 
 // Options is a parsed command line of "workmanager parallel", which takes the options of GNU parallel.
-// optionTable maps options to fields. A value is one input, and a slot is room for one running job.
+// optionTable maps options to fields. A value is one input.
 type Options struct {
 	// Info names a purely informational option, such as "help", or is "".
 	Info     string
@@ -159,7 +159,8 @@ var optionTable = []option{
 	{"link xapply", "", "take one value from each source, instead of all combinations", flag(func(o *Options) { o.link = true })},
 	{"0 null", "", "values end in a NUL byte", flag(func(o *Options) { o.delimiter = "\x00" })},
 	{"d delimiter", "TEXT", "values end in TEXT", func(o *Options, v string) error {
-		if o.delimiter = unescape(v); v == "" {
+		o.delimiter = unescape(v)
+		if v == "" {
 			return errors.New("the delimiter is empty")
 		}
 		return nil
@@ -173,14 +174,16 @@ var optionTable = []option{
 	{"header", ":", "the first value names the columns; with --pipe, repeat the first line in each block", text(func(o *Options, v string) { o.header = v })},
 	{"skip-first-line skipfirstline", "", "", flag(func(o *Options) { o.skipLines = 1 })},
 	{"trim", "SIDES", "", func(o *Options, v string) error {
-		if o.trim = v; !strings.Contains(" n l r lr rl ", " "+v+" ") {
+		o.trim = v
+		if !strings.Contains(" n l r lr rl ", " "+v+" ") {
 			return errors.New("want n, l, r or lr")
 		}
 		return nil
 	}},
 	{"E", "TEXT", "", text(func(o *Options, v string) { o.eof = &v })},
 	{"e eof", "[TEXT]", "", text(func(o *Options, v string) {
-		if o.eof = &v; v == "" {
+		o.eof = &v
+		if v == "" {
 			o.eof = nil
 		}
 	})},
@@ -222,7 +225,8 @@ var optionTable = []option{
 	}},
 	{"nice", "N", "run the jobs at niceness N", func(o *Options, v string) error {
 		n, err := strconv.Atoi(v)
-		if o.nice = &n; err != nil {
+		o.nice = &n
+		if err != nil {
 			return errors.New("want a whole number")
 		}
 		return nil
@@ -286,7 +290,8 @@ var optionTable = []option{
 }
 
 func setMaxLines(o *Options, n int) {
-	if o.maxLines, o.repeatsContext = n, true; n == 0 {
+	o.maxLines, o.repeatsContext = n, true
+	if n == 0 {
 		o.maxArgs = 0
 	}
 }
@@ -326,14 +331,16 @@ func (o *Options) ReadsStdin() bool {
 // validate refuses meaningless combinations of options, and completes the sources.
 func (o *Options) validate() error {
 	isStream := o.pipe || o.pipePart
+	hasOneFile := len(o.sources) == 1 && o.sources[0].path != ""
+	countsRecords := o.maxArgs >= 0 || o.maxLines > 0
 	switch {
-	case o.pipe && !o.pipePart && len(o.sources) > 0 && (len(o.sources) > 1 || o.sources[0].path == ""):
+	case o.pipe && !o.pipePart && len(o.sources) > 0 && !hasOneFile:
 		return errors.New("--pipe reads stdin or one file; values after ::: are not supported with it")
 	case isStream && len(o.command) == 0:
 		return errors.New("--pipe and --pipepart need a command")
 	case o.pipePart && len(o.sources) == 0:
 		return errors.New("--pipepart needs a file: add -a FILE")
-	case o.pipePart && (o.maxArgs >= 0 || o.maxLines > 0):
+	case o.pipePart && countsRecords:
 		return errors.New("--pipepart cannot count records, so -N, -n and -L are not supported with it; use --pipe")
 	case o.block < 0 && !o.pipePart:
 		return errors.New("a negative --block needs --pipepart")

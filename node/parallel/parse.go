@@ -98,7 +98,8 @@ func splitWords(text string) []string {
 func (o *Options) parseOptions(args []string) ([]string, error) {
 	for len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' {
 		arg := args[0]
-		if args = args[1:]; arg == "--" {
+		args = args[1:]
+		if arg == "--" {
 			break
 		}
 		var err error
@@ -134,7 +135,8 @@ func (o *Options) apply(name, value string, hasValue bool, args []string) ([]str
 	case hasValue || opt.value == "":
 	case len(args) == 0 && !opt.isOptional():
 		return nil, fmt.Errorf("%s needs a value: %s %s", name, name, opt.value)
-	case len(args) > 0 && (!opt.isOptional() || isOptionalValue(opt, args[0])):
+	case len(args) == 0:
+	case !opt.isOptional() || isOptionalValue(opt, args[0]):
 		value, args = args[0], args[1:]
 	}
 	err = opt.set(o, value)

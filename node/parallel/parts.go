@@ -41,7 +41,8 @@ func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error]
 		block, total := inv.opts.block, int64(0)
 		for _, s := range inv.opts.sources {
 			info, err := os.Stat(s.path)
-			if s.path == "" || s.path == input.Stdin || err == nil && !info.Mode().IsRegular() {
+			isSpecial := err == nil && !info.Mode().IsRegular()
+			if s.path == "" || s.path == input.Stdin || isSpecial {
 				err = fmt.Errorf("%q is not a regular file; name files with -a or ::::, or use --pipe", s.path)
 			}
 			if err != nil {

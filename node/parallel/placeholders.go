@@ -85,7 +85,8 @@ var (
 
 // parse parses the text between the braces of a placeholder.
 func (x *syntax) parse(text string) (p placeholder, ok bool, err error) {
-	if p.number = x.parseNumber(text); p.number != nil {
+	p.number = x.parseNumber(text)
+	if p.number != nil {
 		return p, true, nil
 	}
 	for i, name := range x.names {
@@ -115,7 +116,7 @@ func (x *syntax) parseNumber(text string) func(*jobValues) string {
 		return func(j *jobValues) string { return strconv.Itoa(j.seq) }
 	case text == "%", x.plus && text == "slot":
 		return func(j *jobValues) string { return strconv.Itoa(j.slot) }
-	case x.plus && (text == "host" || text == "sshlogin"):
+	case x.plus && text == "host", x.plus && text == "sshlogin":
 		return func(j *jobValues) string { return j.describeLogin(text == "host") }
 	case x.plus && text == "0%":
 		return func(j *jobValues) string { return padded(j.slot, j.slotCount) }

@@ -126,7 +126,9 @@ func openResultTable(name string, keep bool, stdout io.Writer) (*resultTable, er
 		return nil, fmt.Errorf("--results: %w", err)
 	}
 	size, _ := f.Seek(0, io.SeekEnd) // 0 for a pipe
-	t.w, t.file, t.hasHeader = f, f, size > 0
+	t.w = f
+	t.file = f
+	t.hasHeader = size > 0
 	return t, nil
 }
 

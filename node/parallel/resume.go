@@ -29,7 +29,10 @@ func (inv *Invocation) isSkipped(r input.Record) bool {
 	case o.resume == noResume:
 	case o.joblog != "":
 		entry, ok := inv.logged[r.Seq]
-		return ok && (o.resume == resumeUnfinished || !entry.HasFailed())
+		if !ok {
+			return false
+		}
+		return o.resume == resumeUnfinished || !entry.HasFailed()
 	case o.results != "" && o.resume == resumeUnfinished: // the files do not show which jobs failed
 		stdout, _, _ := inv.resultFiles("", r, 1)
 		_, err := os.Stat(stdout)

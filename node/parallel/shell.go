@@ -45,7 +45,8 @@ func findShell() (*shell, error) {
 func callingShell() string {
 	for pid := os.Getppid(); pid > 0; {
 		name, parent := describeProcess(pid)
-		if name = strings.TrimPrefix(name, "-"); template.IsShell(name) { // a login shell has the hyphen
+		name = strings.TrimPrefix(name, "-")
+		if template.IsShell(name) { // a login shell has the hyphen
 			if _, err := exec.LookPath(name); err == nil {
 				return name
 			}
@@ -75,7 +76,7 @@ func (s *shell) quote(value string) string {
 	if value == "" {
 		return "''"
 	}
-	if !strings.ContainsFunc(value, func(c rune) bool { return !isAlphanumeric(c) && !strings.ContainsRune("-_.+/", c) }) {
+	if !strings.ContainsFunc(value, func(c rune) bool { return !template.IsAlphanumeric(c) && !strings.ContainsRune("-_.+/", c) }) {
 		return value
 	}
 	if quoted, ok := template.QuoteFor(s.path, value); ok {
@@ -91,10 +92,6 @@ func (s *shell) namesOnHost() (name, fallback string) {
 		fallback = "sh"
 	}
 	return filepath.Base(s.path), fallback
-}
-
-func isAlphanumeric(c rune) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 }
 
 // command returns the program and the arguments that run a line. mayBeDirect allows running the
@@ -124,7 +121,7 @@ func simpleWords(line string) []string {
 				return nil
 			}
 			i += len(quoted) + 1
-		case !isAlphanumeric(rune(c)) && strings.IndexByte(" -_.+/,:@%=", c) < 0:
+		case !template.IsAlphanumeric(rune(c)) && strings.IndexByte(" -_.+/,:@%=", c) < 0:
 			return nil
 		}
 	}

@@ -67,7 +67,8 @@ func (r *reader) load(ctx context.Context) (tables [][][]string, _ error) {
 		if err := r.scan(ctx, s, func(row []string) error { rows = append(rows, row); return nil }); err != nil {
 			return nil, err
 		}
-		if last := len(tables) - 1; last >= 0 && (s.isLinked || r.link) { // :::+ links one source, --link all
+		isLinked := s.isLinked || r.link // :::+ links one source, --link all
+		if last := len(tables) - 1; last >= 0 && isLinked {
 			tables[last] = join(tables[last], rows, !s.isLinked)
 		} else {
 			tables = append(tables, rows)
@@ -158,7 +159,8 @@ func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) 
 	name := input.Describe(s.path)
 	if s.path != "" {
 		err = input.Read(ctx, s.path, r.stdin, consume)
-	} else if name = "the command line"; len(s.values) > 0 {
+	} else if len(s.values) > 0 {
+		name = "the command line"
 		err = consume(bufio.NewReader(strings.NewReader(strings.Join(s.values, r.delimiter) + r.delimiter)))
 	}
 	if err == nil || err == errStop {
@@ -214,7 +216,8 @@ func (r *reader) split(value string) []string {
 	} else if r.header == ":" {
 		row = strings.Split(value, "\t")
 	}
-	if trim == "" && (r.colsep != nil || r.header == ":") {
+	hasColumns := r.colsep != nil || r.header == ":"
+	if trim == "" && hasColumns {
 		trim = "lr"
 	}
 	const blanks = " \t\r\n\f\v"

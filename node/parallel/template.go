@@ -137,7 +137,8 @@ type command struct {
 // parseCommand parses the command. Without a placeholder, the values are appended, unless the input goes to
 // stdin (--pipe, --pipepart).
 func (x *syntax) parseCommand(o *Options) (c command, err error) {
-	if c.quotesWords = o.quote; o.quote {
+	c.quotesWords = o.quote
+	if o.quote {
 		c.repeatsContext = o.repeatsContext
 		if c.words, err = x.parseWords(o.command); err != nil {
 			return c, err

@@ -59,7 +59,8 @@ func (l *List) Records(ctx context.Context) iter.Seq2[Record, error] {
 				if entry == "" {
 					return nil
 				}
-				if n++; !yield(Record{N: n, Fields: []string{entry}, IsFile: l.Files}, nil) {
+				n++
+				if !yield(Record{N: n, Fields: []string{entry}, IsFile: l.Files}, nil) {
 					return errStopped
 				}
 				return nil
@@ -146,8 +147,10 @@ func scanLines(in *bufio.Reader, emit func(string) error) error {
 		}
 		line = strings.TrimRight(line, "\r\n")
 		entries := []string{line}
-		if n == 1 && strings.Contains(line, "\r") && (readErr == io.EOF || isAtEOF(in)) {
-			entries = strings.Split(line, "\r")
+		if n == 1 && strings.Contains(line, "\r") {
+			if readErr == io.EOF || isAtEOF(in) {
+				entries = strings.Split(line, "\r")
+			}
 		}
 		for _, entry := range entries {
 			if err := emit(entry); err != nil {
@@ -172,7 +175,8 @@ func decode(in *bufio.Reader) (*bufio.Reader, error) {
 	// recurs at the next read.
 	head, _ := in.Peek(2)
 	if string(head) == utf8BOM[:2] {
-		if head, _ = in.Peek(3); string(head) == utf8BOM {
+		head, _ = in.Peek(3)
+		if string(head) == utf8BOM {
 			_, err := in.Discard(3)
 			return in, err
 		}
@@ -183,7 +187,9 @@ func decode(in *bufio.Reader) (*bufio.Reader, error) {
 	hasBOM := !bytes.Contains(head, []byte{0})
 	raw, err := io.ReadAll(in)
 	// The output of "find . -print0" also starts with a character and a NUL byte.
-	if text := jobs.Text(raw); hasBOM || bytes.Contains(text, []byte("\n")) && bytes.Count(raw, []byte{0}) >= len(raw)/4 {
+	text := jobs.Text(raw)
+	looksLikeUTF16 := bytes.Contains(text, []byte("\n")) && bytes.Count(raw, []byte{0}) >= len(raw)/4
+	if hasBOM || looksLikeUTF16 {
 		raw = text
 	}
 	return bufio.NewReader(bytes.NewReader(raw)), err

@@ -42,7 +42,8 @@ func (t *Table) FirstRow(ctx context.Context) (first []string, err error) {
 			}
 		}
 		consumed := new(bytes.Buffer)
-		path, t.stream, stdin = Stdin, io.MultiReader(consumed, stdin), io.TeeReader(stdin, consumed)
+		t.stream = io.MultiReader(consumed, stdin)
+		path, stdin = Stdin, io.TeeReader(stdin, consumed)
 	}
 	err = t.scanRows(ctx, path, stdin, func(_ string, row []string) error {
 		first = row
@@ -71,7 +72,8 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 					isHeader, header = false, row
 					return nil
 				}
-				if n++; !yield(Record{N: n, Fields: row, Text: text}, nil) {
+				n++
+				if !yield(Record{N: n, Fields: row, Text: text}, nil) {
 					return errStopped
 				}
 				return nil

@@ -61,9 +61,10 @@ func Open(name string, keep bool, stdout io.Writer) (*Log, error) {
 			return nil, fmt.Errorf("--joblog: %w", err)
 		}
 		l.w, l.file = f, f
-		if last, ok := lastByte(path); ok && last != '\n' { // a crash has left a partial line
+		switch last, ok := lastByte(path); {
+		case ok && last != '\n': // a crash has left a partial line
 			prefix = "\n"
-		} else if ok || isAppend && !keep {
+		case ok, isAppend && !keep:
 			prefix = ""
 		}
 	}

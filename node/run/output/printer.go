@@ -139,7 +139,8 @@ func (p *Printer) buffer() []byte {
 
 func (p *Printer) fail(err error) {
 	if err != nil && p.err == nil {
-		if p.err = err; p.OnError != nil {
+		p.err = err
+		if p.OnError != nil {
 			p.OnError(err)
 		}
 	}
@@ -164,7 +165,8 @@ func (p *Printer) keep(job *pending, to io.Writer, r io.Reader) error {
 	if len(data) > 0 {
 		job.chunks = append(job.chunks, chunk{to: to, data: bytes.Clone(data)})
 	}
-	if p.memory += len(data); err != nil || p.memory < maxWaitingMemory {
+	p.memory += len(data)
+	if err != nil || p.memory < maxWaitingMemory {
 		return err
 	}
 	if p.overflow == nil {

@@ -35,7 +35,8 @@ func (t *tagReader) Read(p []byte) (int, error) {
 			t.ready.WriteString(t.tag)
 		}
 		end := bytes.IndexAny(t.untagged, "\n\r") + 1
-		if t.isMidLine = end == 0; t.isMidLine {
+		t.isMidLine = end == 0
+		if t.isMidLine {
 			end = len(t.untagged)
 		}
 		t.ready.Write(t.untagged[:end])

@@ -109,7 +109,9 @@ func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error
 		opened, err := f.Stat()
 		if err == nil {
 			var current fs.FileInfo
-			if current, err = dir.Lstat(name); errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(opened, current) {
+			current, err = dir.Lstat(name)
+			isReplaced := err == nil && !os.SameFile(opened, current)
+			if isReplaced || errors.Is(err, fs.ErrNotExist) {
 				_ = f.Close() // the other run has renamed the file
 				continue
 			}

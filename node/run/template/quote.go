@@ -15,8 +15,17 @@ func HasShellSyntax(text string) bool { return strings.ContainsAny(text, shellSy
 // isPlain reports whether no character of s is special to a shell.
 func isPlain(s string) bool {
 	return !strings.HasPrefix(s, "=") && !strings.ContainsFunc(s, func(c rune) bool { // zsh expands "=name"
-		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c < utf8.RuneSelf && !strings.ContainsRune("_@%+=:,./-", c)
+		return !IsAlphanumeric(c) && c < utf8.RuneSelf && !strings.ContainsRune("_@%+=:,./-", c)
 	})
+}
+
+// IsAlphanumeric reports whether c is an ASCII letter or digit.
+func IsAlphanumeric(c rune) bool {
+	switch {
+	case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
+		return true
+	}
+	return false
 }
 
 // Quote returns s as one word for a POSIX shell.
@@ -78,10 +87,9 @@ func (q *quoter) insert(value string, p position, d dialect) bool {
 		q.script.WriteString(value)
 		return true
 	}
-	if p.isEscaped || p.quoting == arithmetic || p.isReparsed && HasShellSyntax(value) {
-		return false
-	}
 	switch {
+	case p.isEscaped, p.quoting == arithmetic, p.isReparsed && HasShellSyntax(value):
+		return false
 	case p.quoting == comment:
 		q.script.WriteString("_")
 	case p.quoting == verbatim:

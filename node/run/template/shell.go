@@ -50,7 +50,10 @@ func findScript(words []string) (int, dialect) {
 
 // isCommandFlag reports whether arg is -c, alone or among other short flags.
 func isCommandFlag(arg string) bool {
-	return arg == "--command" || strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--") && strings.Contains(arg, "c")
+	if strings.HasPrefix(arg, "--") {
+		return arg == "--command"
+	}
+	return strings.HasPrefix(arg, "-") && strings.Contains(arg, "c")
 }
 
 // scriptArgument returns the index of the script among the arguments of a shell, or -1 if
@@ -227,7 +230,8 @@ func (l *lexer) scanBare() {
 	}
 	switch {
 	case l.open("'", singleQuoted, "'"), l.open(`"`, doubleQuoted, `"`):
-	case isPOSIX && (l.open("$'", ansiQuoted, "'") || startsWord && l.open("((", arithmetic, "))")):
+	case isPOSIX && l.open("$'", ansiQuoted, "'"):
+	case isPOSIX && startsWord && l.open("((", arithmetic, "))"):
 	case l.open("(", bare, ")"):
 	case startsWord && l.open("#", comment, ""):
 	case strings.HasPrefix(rest, "<<<"):

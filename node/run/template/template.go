@@ -168,7 +168,8 @@ func (syntax Syntax) Parse(words []string) *Command {
 	for _, word := range words {
 		c.words = append(c.words, syntax.ParsePattern(word))
 	}
-	if c.script, c.dialect = findScript(words); c.script >= 0 {
+	c.script, c.dialect = findScript(words)
+	if c.script >= 0 {
 		locate(c.words[c.script], c.dialect)
 	}
 	return c
@@ -240,7 +241,8 @@ func (c *Command) Unsupported() string {
 			if m := foreign.FindStringSubmatch(s.text); m != nil {
 				return m[2]
 			}
-			if len(p) == 1 && (s.text == ":::" || s.text == "::::") {
+			isSeparator := s.text == ":::" || s.text == "::::"
+			if len(p) == 1 && isSeparator {
 				return s.text
 			}
 		}
