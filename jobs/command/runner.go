@@ -294,8 +294,9 @@ func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connectio
 	exit.Took += elapsed()
 	isClosed := !s.hasWriters()
 	// Without WaitChildren the program's own exit is the result, and a timeout only shortens the wait.
-	isResultKept := !c.WaitChildren && context.Cause(ctx) == errTimeout
-	exit.Stopped = !isClosed && ctx.Err() != nil && !isResultKept
+	cause := context.Cause(ctx)
+	isResultKept := !c.WaitChildren && cause == errTimeout
+	exit.Stopped = !isClosed && cause != nil && !isResultKept
 	return isClosed
 }
 
