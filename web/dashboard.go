@@ -42,25 +42,28 @@ const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img
 type document struct {
 	body      []byte
 	mediaType string
-	etag      string
+	etag      func() string
 	length    string
 	policy    string
 }
 
 func newDocument(mediaType string, body []byte) document {
-	sum := sha256.Sum256(body)
-	return document{body: body, mediaType: mediaType, etag: `"` + hex.EncodeToString(sum[:16]) + `"`, length: strconv.Itoa(len(body)), policy: pagePolicy}
+	etag := sync.OnceValue(func() string {
+		sum := sha256.Sum256(body)
+		return `"` + hex.EncodeToString(sum[:16]) + `"`
+	})
+	return document{body: body, mediaType: mediaType, etag: etag, length: strconv.Itoa(len(body)), policy: pagePolicy}
 }
 
 // ServeHTTP answers 304 if the client has this document, else all of it.
 func (d document) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("ETag", d.etag)
+	h.Set("ETag", d.etag())
 	h.Set("Cache-Control", "no-cache")
 	h.Set("Content-Security-Policy", d.policy)
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
-	if holds(r.Header.Values("If-None-Match"), d.etag) {
+	if holds(r.Header.Values("If-None-Match"), d.etag()) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}

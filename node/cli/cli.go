@@ -50,7 +50,7 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	defer done()
 	normalizeEnvironment()
 	args = withLinkName(args)
-	app := p.app()
+	app := p.appFor(args)
 	if unknown := unknownVariables(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
 		p.say("%s; see 'workmanager help environment'", describeUnknownVariables(unknown))
 	}
@@ -65,7 +65,57 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	return p.report(ctx, err, wantsJSON(args))
 }
 
+// appFor returns the app for a command line. Building all commands would add a tenth to a short run,
+// so those that scripts call in a loop are built alone, unless variables must be checked against all flags.
+func (p *program) appFor(args []string) *cli.App {
+	if len(args) < 2 || len(unknownVariables(os.Environ(), nil)) > 0 {
+		return p.app()
+	}
+	switch args[1] {
+	case runName:
+		return p.newApp(p.runCommand())
+	case parallelName:
+		return p.newApp(p.parallelCommand())
+	case "version":
+		return p.newApp(p.versionCommand())
+	}
+	return p.app()
+}
+
+// app returns the app with all commands.
 func (p *program) app() *cli.App {
+	return p.newApp(
+		p.nodeCommand(),
+		p.workerCommand(),
+		p.initCommand(),
+		p.tokenCommand(),
+		p.runCommand(),
+		p.runsCommand(),
+		p.dashboardCommand(),
+		p.parallelCommand(),
+		p.enqueueCommand(),
+		p.pullCommand(),
+		p.resultsCommand(),
+		p.jobCommand(),
+		p.statusCommand(),
+		p.queueCommand(),
+		p.fleetCommand(),
+		p.programCommand(),
+		p.quarantineCommand(),
+		p.verifyCommand(),
+		p.backupCommand(),
+		p.restoreCommand(),
+		p.benchCommand(),
+		p.demoCommand(),
+		p.simulateCommand(),
+		p.doctorCommand(),
+		p.helpCommand(),
+		p.versionCommand(),
+		p.completionCommand(),
+	)
+}
+
+func (p *program) newApp(commands ...*cli.Command) *cli.App {
 	app := &cli.App{
 		Name:     "workmanager",
 		HelpName: "workmanager",
@@ -82,36 +132,8 @@ func (p *program) app() *cli.App {
 			"Exit codes: 0 success, 1 error, 2 usage error, 3 job failed, 4 not authorised,\n" +
 			"5 no node reachable, 6 not found, 7 timeout, 8 verification mismatch,\n" +
 			"130 interrupted.",
-		Version: node.Version(),
-		Commands: []*cli.Command{
-			p.nodeCommand(),
-			p.workerCommand(),
-			p.initCommand(),
-			p.tokenCommand(),
-			p.runCommand(),
-			p.runsCommand(),
-			p.dashboardCommand(),
-			p.parallelCommand(),
-			p.enqueueCommand(),
-			p.pullCommand(),
-			p.resultsCommand(),
-			p.jobCommand(),
-			p.statusCommand(),
-			p.queueCommand(),
-			p.fleetCommand(),
-			p.programCommand(),
-			p.quarantineCommand(),
-			p.verifyCommand(),
-			p.backupCommand(),
-			p.restoreCommand(),
-			p.benchCommand(),
-			p.demoCommand(),
-			p.simulateCommand(),
-			p.doctorCommand(),
-			p.helpCommand(),
-			p.versionCommand(),
-			p.completionCommand(),
-		},
+		Version:              node.Version(),
+		Commands:             commands,
 		Flags:                []cli.Flag{cli.HelpFlag}, // urfave/cli omits this flag if there is a help command
 		Reader:               p.stdin,
 		Writer:               p.stdout,

@@ -67,7 +67,8 @@ func likelyFlag(c *cli.Context, name string) string {
 		names = append(names, known.Names()...)
 	}
 	like := findSynonym(name, names)
-	if having := commandsWithFlag(name, c.App.Commands, ""); like == "" && len(having) > 0 {
+	all := new(program).app().Commands // c.App may have only the current command
+	if having := commandsWithFlag(name, all, ""); like == "" && len(having) > 0 {
 		if len(having) > 4 {
 			having = append(having[:3], "others")
 		}
