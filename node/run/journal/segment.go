@@ -32,6 +32,13 @@ func newSegment(state, scope, name string) *Segment {
 
 func (s *Segment) path(name string) string { return filepath.Join(s.Dir, name) }
 
+// InHistory returns the segment at the place that it has once its run has finished.
+func (s *Segment) InHistory() *Segment {
+	moved := newSegment(s.state, "", s.Name)
+	moved.Invocation = s.Invocation
+	return moved
+}
+
 // JournalStamp returns the state of the segment's journal. Mtime is the time of its last entry.
 func (s *Segment) JournalStamp() Stamp { return Stat(s.path(journalName)) }
 
@@ -124,6 +131,12 @@ func (s *Segment) blobPath(b Blob) (path string, offset int64) {
 		return s.path(outputPrefix + strconv.FormatInt(b.Offset, 10)), 0
 	}
 	return s.path(outputsName), b.Offset
+}
+
+// HasBlob reports whether the file of a blob still exists. An empty blob needs none.
+func (s *Segment) HasBlob(b Blob) bool {
+	path, _ := s.blobPath(b)
+	return b.Size == 0 || Stat(path).Exists()
 }
 
 // BlobReader reads a stored blob.
