@@ -262,6 +262,9 @@ type Task struct {
 	// A peer that has read that far has the job. 0 means that the job has not moved.
 	OpenedAt LSeq `json:"opened_at,omitempty"`
 
+	// Source is set only at the private node, for the job of a local run.
+	Source *Source `json:"source,omitempty"`
+
 	Action []byte `json:"-"` // canonical JSON
 
 	Phase   Phase     `json:"-"`

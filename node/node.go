@@ -46,6 +46,8 @@ type Parts struct {
 	StoreDSN string
 	// Owner, if not nil, guards a data directory shared with other hosts.
 	Owner Owner
+	// LocalRuns is nil except for the private node.
+	LocalRuns *LocalRuns
 
 	cloud func(Config) fleet.Cloud                                       // for tests: replaces the fleet's own
 	dial  func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
@@ -74,6 +76,7 @@ type Node struct {
 	debug    *debugServer     // nil if off
 	stepped  func() time.Time // when the queue stepped last
 	notifier notifier
+	local    localRuns
 }
 
 // New opens the store and the listener of a node and wires the components. Nothing starts before
@@ -111,6 +114,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 			}
 		},
 	}
+	opt.Journals = n.local.open(parts.LocalRuns)
 	commits := queue.Listen(&opt)
 	commits.Committed = func(changed []jobs.Changed) { n.fleet.JobsChanged(changed) }
 	st, err := store.Open(context.Background(), cfg.DataDir, opt)
@@ -144,14 +148,14 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		},
 		TLS: n.keys != nil, CheckpointInterval: cfg.CheckpointInterval, AuditRate: cfg.AuditRate,
 		CacheEntries: cfg.CacheEntries, CacheApart: cfg.Clients == ClientsOwn,
-		Fleet: func() []byte { return n.fleet.Shared() },
+		Fleet: func() []byte { return n.fleet.Shared() }, BeforeCancel: n.local.cancel,
 	}, st, commits); err != nil {
 		return nil, errors.Join(err, n.listener.Close(), st.Close())
 	}
 	n.pair, n.stepped = n.queue.Pair(), n.queue.SteppedAt
 	committer, workers := n.queue.Shared()
 	n.tasks = tasks.New(tasks.Config{
-		Store: st, Commit: committer, Workers: workers, OnPause: n.queue.FollowPauses,
+		Store: st, Commit: committer, Workers: workers, OnPause: n.followPauses, OnCancelRuns: n.local.cancelRuns,
 		Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log,
 	})
 	deps := fleet.Deps{
@@ -199,7 +203,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		apiConfig.Fleet = n.fleet
 	}
 	n.api = web.New(apiConfig)
-	n.server = &http.Server{Handler: n.api, ErrorLog: slog.NewLogLogger(parts.Log.Handler(), slog.LevelDebug)}
+	n.server = &http.Server{Handler: n.local.attach(parts.LocalRuns, n), ErrorLog: slog.NewLogLogger(parts.Log.Handler(), slog.LevelDebug)}
 	web.Tune(n.server)
 	n.listener = n.api.Listener(n.listener, n.keys != nil)
 	if n.debug, err = newDebug(cfg.DebugListen); err != nil {

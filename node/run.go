@@ -71,6 +71,7 @@ func (n *Node) Run(ctx context.Context) error {
 	blobChecks := start(func() error { return n.store.WatchBlobs(work, n.cfg.CompareInterval) })
 	taskLoop := start(func() error { return n.tasks.Run(work) })
 	actions := start(func() error { return n.browser.Run(work) })
+	indexing := start(func() error { return n.local.run(work) })
 	localWorker := start(func() error { return n.compute(work) })
 	pair := start(func() error { return n.pair.Run(work) })
 	rebalancing := start(func() error { return n.queue.Rebalance(work) })
@@ -113,7 +114,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.tasks.Stop()
 	n.pair.Stop()
 	stopWork()
-	for _, p := range []*service{scheduler, actions, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, rebalancing, keyReload, history, notifier, profiles, pair} {
+	for _, p := range []*service{scheduler, actions, indexing, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, rebalancing, keyReload, history, notifier, profiles, pair} {
 		if !p.wait(drainTimeout) {
 			fail(errors.New("a component did not stop in time"))
 		}

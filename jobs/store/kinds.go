@@ -189,6 +189,7 @@ func (s *TaskTable) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.
 		copy(args, some)
 		err := sqlrows.Each(ctx, s.shortQuery, tasksSQL, func(r scanner) error {
 			id, t, err := scanTaskWithID(r)
+			s.markDeletedOutput(&t.Task)
 			out[id] = t.Task
 			return err
 		}, args...)

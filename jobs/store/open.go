@@ -61,6 +61,8 @@ type Options struct {
 	DSN string
 	// Owner, if not nil, guards a directory that other hosts can reach.
 	Owner Owner
+	// Journals is nil except at the private node.
+	Journals Journals
 }
 
 // Owner is a claim on a data directory that does not depend on file locks.

@@ -90,6 +90,7 @@ func (s *core) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 	if err == sql.ErrNoRows {
 		return taskRow{}, false, nil
 	}
+	s.markDeletedOutput(&t.Task)
 	return t, err == nil, s.readError("read a program job", err)
 }
 

@@ -35,6 +35,8 @@ func (s *Blobs) openChecked(ctx context.Context, t *taskRow, c jobs.Content) (io
 	switch {
 	case c.Size == 0:
 		return nopCloser{bytes.NewReader(nil)}, nil
+	case t.Source != nil && s.opt.Journals != nil: // an indexed job has no input
+		return s.opt.Journals.Open(t.Source, t.Source.Output)
 	case c.Size > content.SmallBytes:
 		f, err := s.files.OpenChecked(c.Sum)
 		if err != nil {
@@ -89,8 +91,12 @@ func (s *Blobs) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 			return t.Output, "", "it was written to the --out file " + strconv.Quote(t.Tags.Output) + ", and the node kept no copy"
 		case t.OutputLoss != "":
 			return t.Output, "", t.OutputLoss
+		case t.Expired && t.Source != nil:
+			return t.Output, "", "it was delivered to the user and deleted, or has expired"
 		case t.Expired:
 			return t.Output, "", "outputs are kept for " + s.opt.KeepContents.String()
+		case t.Source != nil:
+			t.Output.Sum = j.Result
 		}
 		return t.Output, t.OutputType, ""
 	})
@@ -119,6 +125,10 @@ func (s *Blobs) readLog(ctx context.Context, id jobs.ID) (stored []byte, jobName
 	}
 	if !found {
 		return nil, "", errNoBlob(id, "stderr", "it is a hash job, or was purged")
+	}
+	if t.Source != nil {
+		stored, err = s.readIndexedLog(t.Source)
+		return stored, t.Name, err
 	}
 	if err := s.lookup(ctx, stderrSQL, t.n).Scan(&stored); err != nil && err != sql.ErrNoRows {
 		return nil, "", s.readError("read stderr", err)
@@ -158,7 +168,7 @@ func (s *Blobs) BlobHead(ctx context.Context, id jobs.ID, c jobs.Content, limit 
 		return nil
 	}
 	var body io.ReadCloser
-	if c.Size > max(limit, content.SmallBytes) {
+	if c.Size > max(limit, content.SmallBytes) && t.Source == nil {
 		body, err = s.files.Open(c.Sum)
 	} else {
 		body, err = s.openChecked(ctx, &t, c)

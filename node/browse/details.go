@@ -29,7 +29,11 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	if err != nil {
 		return d, err
 	}
-	t, stderr := v.Task, jobs.DecodeLog(row.Brief.Stderr).Joined()
+	stored := row.Brief.Stderr
+	if v.Task.Source != nil {
+		stored, _ = b.Store.StoredLog(ctx, v.ID) // "job stderr" reports a damaged log
+	}
+	t, stderr := v.Task, jobs.DecodeLog(stored).Joined()
 	d.Command, d.Env, d.ErrorKey = []string{action.ProgramName()}, slices.Sorted(maps.Keys(action.Env)), jobs.ErrorKey(v.Err, t.Name)
 	for _, arg := range action.Args {
 		d.Command = append(d.Command, string(arg))

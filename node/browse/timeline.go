@@ -186,16 +186,7 @@ func (r *cachedRun) layoutWith(open []timeline.Attempt) *timeline.Layout {
 
 // attemptsOf returns the finished attempts of a job.
 func attemptsOf(j *store.JobAttempts) []timeline.Attempt {
-	attempts := make([]timeline.Attempt, len(j.Task.Tries))
-	for i, try := range j.Task.Tries {
-		attempts[i] = timeline.Attempt{Job: j.ID, Name: j.Task.Name, HasJobFailed: j.Rank == jobs.Failed, Try: try}
-		if try.Lost {
-			attempts[i].State = timeline.Lost
-		} else if try.Error != "" {
-			attempts[i].State = timeline.Failed
-		}
-	}
-	return attempts
+	return timeline.AttemptsOf(j.ID, j.Rank, &j.Task)
 }
 
 // openAttempts returns the finished and running attempts of the open jobs that match f.

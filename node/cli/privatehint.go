@@ -47,6 +47,9 @@ func (p *program) hasPrivateRuns(c *cli.Context) bool {
 	if err != nil || !private.Exists(dir) {
 		return false
 	}
+	if private.HasLocalRuns(dir) { // saves the start of the node, and the import
+		return true
+	}
 	own := p.privateNode(c, dir)
 	ctx, cancel := context.WithTimeout(c.Context, privateHintTimeout)
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/screen"
 	"workmanager/node/display"
+	"workmanager/node/internal/index"
 	"workmanager/node/run"
 	"workmanager/node/run/template"
 	"workmanager/web"
@@ -51,21 +52,35 @@ func newRunReport(c *cli.Context, cfg *run.Config) (*runReport, error) {
 	return &runReport{file: file, cfg: cfg, began: time.Now()}, nil
 }
 
-// attach makes the run fetch its timeline, after checking that the node has timelines.
+// attach makes the run fetch its timeline, after checking that a shared node has timelines.
 func (r *runReport) attach(ctx context.Context) error {
-	_, err := r.cfg.Client.Timeline(ctx, api.TimelineQuery{Run: "~"})
-	if errors.Is(err, client.ErrOldNode) {
-		return errors.New("--report needs the timeline of the run, and the node is too old to have one; upgrade the node, or leave out --report")
+	if r.cfg.Client != nil {
+		_, err := r.cfg.Client.Timeline(ctx, api.TimelineQuery{Run: "~"})
+		if errors.Is(err, client.ErrOldNode) {
+			return errors.New("--report needs the timeline of the run, and the node is too old to have one; upgrade the node, or leave out --report")
+		}
+		if err != nil {
+			return err
+		}
 	}
 	r.cfg.BeforeCleanup = func(sum run.Summary) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timelineTimeout)
-		defer cancel()
-		notice := time.AfterFunc(time.Second, func() { r.cfg.Observer.Notice("reading the timeline for --report from the node") })
+		notice := time.AfterFunc(time.Second, func() { r.cfg.Observer.Notice("reading the timeline for --report") })
 		defer notice.Stop()
-		r.timeline, r.fetchErr = r.cfg.Client.Timeline(ctx, api.TimelineQuery{Run: sum.Run, Limit: api.MaxTimelineBars, Failures: api.MaxTimelineFailures})
+		r.timeline, r.fetchErr = r.fetchTimeline(ctx, sum.Run)
 		r.isFetched = true
 	}
-	return err
+	return nil
+}
+
+// fetchTimeline reads the timeline of a local run from its journal, and of any other run from its node.
+func (r *runReport) fetchTimeline(ctx context.Context, tag string) (api.Timeline, error) {
+	q := api.TimelineQuery{Run: tag, Limit: api.MaxTimelineBars, Failures: api.MaxTimelineFailures}
+	if r.cfg.Client == nil {
+		return index.Timeline(r.cfg.State, q)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timelineTimeout)
+	defer cancel()
+	return r.cfg.Client.Timeline(ctx, q)
 }
 
 // write writes the report of a run that has ended with runErr. It does nothing if r is nil, or if the run was

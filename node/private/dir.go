@@ -3,12 +3,16 @@ package private
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
+
+	"workmanager/node/run/journal"
 )
 
 // Names in the state directory, which holds the private node: the node that "workmanager run" starts
@@ -34,8 +38,22 @@ func StateDir() (string, error) {
 	return filepath.Join(dir, "workmanager"), nil
 }
 
-// Exists reports whether a private node has ever run in the state directory dir.
-func Exists(dir string) bool {
+// Exists reports whether the state directory dir has a private node, or local runs for one to list.
+func Exists(dir string) bool { return hasDatabase(dir) || HasLocalRuns(dir) }
+
+// HasLocalRuns reports whether the state directory dir has the journal of a local run, or journals that
+// this build cannot read.
+func HasLocalRuns(dir string) bool {
+	segments, err := journal.Segments(dir)
+	if _, isNewer := errors.AsType[*journal.FormatError](err); isNewer {
+		return true
+	}
+	return slices.ContainsFunc(segments, func(s *journal.Segment) bool {
+		return s.ReadInvocation() == nil && s.Invocation != nil && s.Invocation.Node == ""
+	})
+}
+
+func hasDatabase(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, dataName))
 	return err == nil
 }

@@ -88,6 +88,21 @@ func (n *Node) Start(ctx context.Context) error {
 	return conn.Close()
 }
 
+// CatchUp makes the database match the journals now, which erases the jobs of removed segments. It does
+// nothing if there is no database.
+func (n *Node) CatchUp(ctx context.Context) error {
+	if !hasDatabase(n.cfg.Dir) {
+		return nil
+	}
+	if err := n.Start(ctx); err != nil {
+		return err
+	}
+	cl := n.Client()
+	defer cl.Close()
+	_, err := cl.Status(ctx) // the node imports before any request
+	return err
+}
+
 // Suspend hands the node and the directory over to other processes, and delays new connections
 // until Resume. Call Suspend before stopping this process.
 func (n *Node) Suspend() {
@@ -205,6 +220,9 @@ func (n *Node) prepare() (err error) {
 	if n.owner.hasRecord() {
 		return nil
 	}
+	if err := journal.CheckFormat(n.cfg.Dir); err != nil {
+		return err
+	}
 	for _, dir := range []string{n.owner.dir, Inbox(n.cfg.Dir)} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
@@ -223,7 +241,7 @@ func (n *Node) host() error {
 	cfg.Name, cfg.DataDir, cfg.Listen, cfg.Inbox = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket, Inbox(n.cfg.Dir)
 	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
 	cfg.Limits.InputBytes = n.cfg.MaxOutput
-	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner})
+	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner, LocalRuns: &node.LocalRuns{Dir: n.cfg.Dir, Notice: n.cfg.Notice}})
 	if err != nil {
 		n.owner.unlock()
 		return err

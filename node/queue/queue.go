@@ -44,6 +44,8 @@ type Queue struct {
 	log        *slog.Logger
 	fleetState func() []byte // sent to the peer's scheduler
 
+	beforeCancel func(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
+
 	store    *store.Store
 	pair     *peersync.Engine
 	commit   *commit.Committer
@@ -101,6 +103,8 @@ type Config struct {
 	CacheApart         bool
 	// Fleet returns the state to send to the peer's scheduler, nil for none.
 	Fleet func() []byte
+	// BeforeCancel, if not nil, is called before jobs are cancelled or purged, and done afterwards.
+	BeforeCancel func(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
 }
 
 // New returns a queue over s, whose commits l reports. The first steps of Run fill the
@@ -109,7 +113,7 @@ func New(cfg Config, s *store.Store, l *CommitListener) (*Queue, error) {
 	q := &Queue{
 		node: cfg.Peer.Node, advertise: cfg.Peer.API, store: s, now: cfg.Peer.Now, log: cfg.Peer.Log,
 		cache: newCache(cfg.CacheEntries, cfg.CacheApart), checkpoint: cfg.CheckpointInterval, retention: cfg.Peer.Retention,
-		scheme: "http://", fleetState: cfg.Fleet,
+		scheme: "http://", fleetState: cfg.Fleet, beforeCancel: cfg.BeforeCancel,
 		stopping: make(chan struct{}), refill: make(chan struct{}, 1), takeOverSlot: make(chan struct{}, 1),
 		table: lease.New(s.Boot()), workers: map[string]*workerInfo{},
 		window: newWindow(maxWindow, windowPage), reads: map[*pageRead]struct{}{},
@@ -371,6 +375,13 @@ func (q *Queue) endStalledLeases(now time.Time) int {
 
 // Cancel cancels jobs, and with purge also erases the data. See web.Queue.
 func (q *Queue) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
+	if q.beforeCancel != nil {
+		done, err := q.beforeCancel(ctx, ids, purge)
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+	}
 	before, attempts := make([]jobs.Job, len(ids)), make([]uint32, len(ids))
 	q.mu.Lock()
 	for i, id := range ids {

@@ -48,6 +48,9 @@ func (t *Tasks) saveLaunches(ctx context.Context) {
 // marks after reconnecting.
 func (t *Tasks) CancelRuns(ctx context.Context, f jobs.Filter) {
 	t.cfg.Store.Heartbeats().Cancel(&f)
+	if t.cfg.OnCancelRuns != nil {
+		t.cfg.OnCancelRuns(ctx)
+	}
 	t.SyncRuns(ctx)
 }
 

@@ -34,7 +34,9 @@ type Config struct {
 	Workers *commit.Workers
 	// OnPause is called after a pause has begun or ended. Pauses apply to hash jobs too.
 	OnPause func(context.Context) error
-	Max     int64 // size limit of one input or output, in bytes
+	// OnCancelRuns, if not nil, is called after invocations were marked as cancelled.
+	OnCancelRuns func(context.Context)
+	Max          int64 // size limit of one input or output, in bytes
 	// Inbox is a directory from which workers may submit outputs by file name. Only a private node, which
 	// "run" starts for one user, has an inbox, because every caller must be the node's own user.
 	Inbox string

@@ -36,6 +36,20 @@ type Attempt struct {
 	jobs.Try
 }
 
+// AttemptsOf returns the finished attempts of a job.
+func AttemptsOf(id jobs.ID, rank jobs.Rank, t *jobs.Task) []Attempt {
+	attempts := make([]Attempt, len(t.Tries))
+	for i, try := range t.Tries {
+		attempts[i] = Attempt{Job: id, Name: t.Name, HasJobFailed: rank == jobs.Failed, Try: try}
+		if try.Lost {
+			attempts[i].State = Lost
+		} else if try.Error != "" {
+			attempts[i].State = Failed
+		}
+	}
+	return attempts
+}
+
 // Layout is the attempts of a run with their places. It is safe for concurrent use.
 type Layout struct {
 	items   []item // by start

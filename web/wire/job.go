@@ -63,6 +63,9 @@ func addTask(j *api.Job, v jobs.View) {
 	addDelay(j, v)
 	j.Name, j.Progress, j.OutputExpired = t.Name, t.Done, t.Expired
 	j.OutputDelivered, j.LocalOnly = t.Delivered, t.IsLocalOnly()
+	if t.Source != nil && v.Result == (jobs.Value{}) { // a local run does not hash a large output
+		j.Value = ""
+	}
 	j.InputBytes, j.Attempts = &t.Input.Size, uint32(t.Attempt) // the row's count is set only when the job ends
 	if v.Rank == jobs.Completed {
 		j.Progress, j.OutputBytes, j.OutputType = 1, &t.Output.Size, t.OutputType

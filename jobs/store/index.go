@@ -1,0 +1,333 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+// The private node is an index of the journals of local runs. This file writes the rows of their jobs
+// in bulk. Such a job has a jobs.Source and no blobs in this store.
+
+// Journals reads the outputs and logs of indexed jobs.
+type Journals interface {
+	Open(*jobs.Source, jobs.Extent) (io.ReadSeekCloser, error)
+	Exists(*jobs.Source, jobs.Extent) bool
+}
+
+// IndexedJob is a job of a local run. Task.Action is set, unless the job is purged.
+type IndexedJob struct {
+	Job  jobs.Job
+	Task jobs.Task
+}
+
+// IndexUpdate is one transaction of the index.
+type IndexUpdate struct {
+	IDs []jobs.ID // distinct
+	// Apply changes the job IDs[i], which is the zero value if unknown, and reports whether it did.
+	// Apply may run twice for a job.
+	Apply func(i int, j *IndexedJob) bool
+	// Launches has the Launch of each run by its name.
+	Launches map[string]jobs.Launch
+	// Cursors has how far each segment is imported. A nil value deletes the cursor.
+	Cursors map[string][]byte
+}
+
+// The cursors are in the table meta, so that earlier releases can still read the database.
+const (
+	saveCursorSQL = `INSERT OR REPLACE INTO meta (k, v) VALUES ('segment ' || ?, ?)`
+	dropCursorSQL = `DELETE FROM meta WHERE k = 'segment ' || ?`
+	cursorsSQL    = `SELECT substr(k, 9), v FROM meta WHERE k > 'segment ' AND k < 'segment!'`
+)
+
+// IndexCursors returns the stored IndexUpdate.Cursors.
+func (s *TaskTable) IndexCursors(ctx context.Context) (map[string][]byte, error) {
+	cursors := map[string][]byte{}
+	err := s.eachRow(ctx, cursorsSQL, func(r scanner) error {
+		var segment string
+		var cursor []byte
+		err := r.Scan(&segment, &cursor)
+		cursors[segment] = cursor
+		return err
+	})
+	return cursors, s.readError("read the cursors of the journals", err)
+}
+
+// UpdateIndex commits u. No limit on jobs applies, since the jobs exist already.
+func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
+	err := s.write(ctx, len(u.IDs)+1, func(w *writer) error {
+		for first := 0; first < len(u.IDs); first += idsPerLookup {
+			if err := w.indexJobs(&u, first, min(first+idsPerLookup, len(u.IDs))); err != nil {
+				return err
+			}
+		}
+		for run, launch := range u.Launches {
+			text, _ := json.Marshal(launch) // strings never fail
+			if err := w.once.exec(saveLaunchSQL, "", run, text); err != nil {
+				return err
+			}
+		}
+		for segment, cursor := range u.Cursors {
+			if err := w.saveCursor(segment, cursor); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		s.tryScrub()
+	}
+	return err
+}
+
+func (w *writer) saveCursor(segment string, cursor []byte) error {
+	if cursor == nil {
+		return w.once.exec(dropCursorSQL, segment)
+	}
+	return w.once.exec(saveCursorSQL, segment, cursor)
+}
+
+const idsPerLookup = 64
+
+var rowsByIDSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE id IN (` + repeat(idsPerLookup, "?") + `)`
+
+// lookUp returns the rows that exist among at most idsPerLookup IDs.
+func (w *writer) lookUp(ids []jobs.ID) (map[jobs.ID]row, error) {
+	args := make([]any, idsPerLookup) // NULL matches no job
+	for i := range ids {
+		args[i] = ids[i][:]
+	}
+	rows := map[jobs.ID]row{}
+	err := sqlrows.Each(context.Background(), w.once.query, rowsByIDSQL, func(from scanner) error {
+		r, err := scanRow(from)
+		rows[r.job.ID] = r
+		return err
+	}, args...)
+	return rows, err
+}
+
+// indexJobs applies u to the jobs u.IDs[first:end].
+func (w *writer) indexJobs(u *IndexUpdate, first, end int) error {
+	known, err := w.lookUp(u.IDs[first:end])
+	if err != nil {
+		return err
+	}
+	added := make([]IndexedJob, 0, end-first)
+	for i := first; i < end; i++ {
+		if old, ok := known[u.IDs[i]]; ok {
+			if err := w.updateIndexed(old, func(j *IndexedJob) bool { return u.Apply(i, j) }); err != nil {
+				return err
+			}
+			continue
+		}
+		var j IndexedJob
+		if u.Apply(i, &j) {
+			added = append(added, j)
+		}
+	}
+	for len(added) > 0 {
+		n := 1
+		if len(added) >= insertRows {
+			n = insertRows
+		}
+		if err := w.insertIndexed(added[:n]); err != nil {
+			return err
+		}
+		added = added[n:]
+	}
+	return nil
+}
+
+// updateIndexed changes an existing job, and replaces its task.
+func (w *writer) updateIndexed(old row, apply func(*IndexedJob) bool) error {
+	j := IndexedJob{Job: old.job}
+	t, err := w.loadTask(old.n)
+	if t != nil {
+		j.Task = t.Task
+		j.Task.Action, err = w.actionOf(t)
+	}
+	if err != nil || !apply(&j) {
+		return err
+	}
+	r := row{job: j.Job, n: old.n}
+	if j.Job.Purged { // put erases the task
+		return w.put(old, &r, false)
+	}
+	if err := w.deleteTask(old.n); err != nil {
+		return err
+	}
+	w.addIndexedTask(old.n, &j)
+	if err := w.once.exec(insertActionSQL, old.n, j.Task.Action); err != nil {
+		return err
+	}
+	w.taskSynced = true
+	defer func() { w.taskSynced = false }()
+	return w.put(old, &r, false)
+}
+
+// addIndexedTask adds the task of row n to the transaction, without a tally.
+func (w *writer) addIndexedTask(n int64, j *IndexedJob) *cachedTask {
+	t := &cachedTask{
+		taskRow: taskRow{Task: j.Task, n: n, kind: j.Job.Kind, priority: int(j.Job.Priority)},
+		id:      j.Job.ID, created: micros(j.Job.CreatedAt), name: asStored(j.Task.Name), unsaved: taskIsNew,
+	}
+	t.normalize()
+	w.tasks.add(t)
+	if j.Job.Rank == jobs.Completed {
+		w.recordDuration(j.Job.Kind, j.Task.LastTry().Secs)
+	}
+	return t
+}
+
+func insertIndexedSQL(rows int) string {
+	return `INSERT OR ROLLBACK INTO jobs (iterations, home, id, v1, priority, origin, created_at, gc_after, rank, result, err, done_at, lseq, rseq, rhash, kind, mark) VALUES ` +
+		repeat(rows, "(1, '', "+repeat(15, "?")+")")
+}
+
+func insertActionsSQL(rows int) string {
+	return `INSERT OR ROLLBACK INTO actions (n, action) VALUES ` + repeat(rows, "(?, ?)")
+}
+
+// insertIndexed inserts new jobs with one statement per table.
+func (w *writer) insertIndexed(added []IndexedJob) error {
+	rows := make([]row, len(added))
+	args := make([]any, 0, 15*len(added))
+	for i := range added {
+		r, j := &rows[i], &added[i].Job
+		j.Origin = w.s.opt.Node
+		w.lseq++
+		r.job, r.lseq = *j, w.lseq
+		if hasRSeq(j) {
+			w.rseq++
+			r.rseq = w.rseq
+		}
+		args = append(args, j.ID[:], j.V1[:], int64(j.Priority), j.Origin, micros(j.CreatedAt), micros(j.GCAfter), int64(j.Rank),
+			blobIf(j.Rank == jobs.Completed, j.Result[:]), textIf(j.Rank == jobs.Failed, j.Err), intIf(j.Ended(), micros(j.DoneAt)),
+			int64(r.lseq), intIf(r.rseq > 0, int64(r.rseq)), j.Hash(), j.Kind, markOf(j))
+	}
+	stmt, err := w.once.stmt(context.Background(), insertIndexedSQL(len(added)))
+	if err != nil {
+		return err
+	}
+	res, err := stmt.ExecContext(context.Background(), args...)
+	if err != nil {
+		return err
+	}
+	last, err := res.LastInsertId()
+	if err != nil {
+		return err
+	}
+	args = args[:0]
+	for i, r := range rows { // the rows of one statement get consecutive numbers
+		r.n = last - int64(len(rows)-1-i)
+		w.inserted(r)
+		t := w.addIndexedTask(r.n, &added[i])
+		if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
+			return err
+		}
+		args = append(args, r.n, added[i].Task.Action)
+	}
+	return w.once.exec(insertActionsSQL(len(added)), args...)
+}
+
+// inSegment selects the tasks t of the run ?1 whose Source names the segment ?2. The segment "" selects
+// the jobs that an earlier release has submitted.
+const inSegment = `t.tally IN (SELECT id FROM tallies WHERE owner = '' AND run = ?1 AND rank <= ?3) AND coalesce(t.info ->> '$.source.segment', '') = ?2`
+
+const (
+	segmentJobsSQL  = `SELECT j.id FROM tasks AS t INDEXED BY tasks_listed CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + inSegment
+	segmentTasksSQL = `SELECT t.n FROM tasks AS t INDEXED BY tasks_listed WHERE ` + inSegment
+)
+
+// OpenJobsOf returns the open jobs of a run that belong to a segment. See inSegment.
+func (s *TaskTable) OpenJobsOf(ctx context.Context, run, segment string) ([]jobs.ID, error) {
+	ids, err := sqlrows.Collect(ctx, s.query, segmentJobsSQL, scanID, run, segment, int64(jobs.Open))
+	return ids, s.readError("list the open jobs of a run", err)
+}
+
+// DeleteJobsOf erases the jobs of a run that belong to a segment. See inSegment. The next UpdateIndex
+// erases their remains from unused space.
+func (s *TaskTable) DeleteJobsOf(ctx context.Context, run, segment string) error {
+	rows, err := sqlrows.Collect(ctx, s.query, segmentTasksSQL, sqlrows.Column[int64], run, segment, int64(jobs.Completed))
+	if err != nil {
+		return s.readError("list the jobs of a run", err)
+	}
+	for page := range slices.Chunk(rows, 8*maxBatchRows) {
+		if err := s.write(ctx, len(page), func(w *writer) error { return w.deleteRows(jsonArray(page), segment == "") }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+const (
+	amongRows = ` IN (SELECT value FROM json_each(?))`
+	doomedSQL = `SELECT j.n, j.id, j.kind, j.rank, coalesce(j.rseq, 0), t.tally, t.output_size FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.n` + amongRows
+)
+
+// deleteRows deletes the program jobs whose numbers are in a JSON array.
+func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
+	if err := w.flushTasks(); err != nil {
+		return err
+	}
+	var lastEnd int64
+	var erased []int64 // have blobs, or may be cached
+	err := w.eachRow(doomedSQL, func(r scanner) error {
+		var t taskRow
+		var j jobs.Job
+		var id []byte
+		var rseq int64
+		if err := r.Scan(&t.n, &id, &j.Kind, &j.Rank, &rseq, &t.tally, &t.Output.Size); err != nil {
+			return err
+		}
+		lastEnd = max(lastEnd, rseq)
+		w.countKind(&j, &jobs.Job{})
+		delete(w.cache, jobs.ID(id))
+		if hasBlobs || j.Rank == jobs.Open {
+			erased = append(erased, t.n)
+		} else {
+			w.leaveTally(&t, t.Output.Size)
+		}
+		return nil
+	}, numbers)
+	if err != nil {
+		return err
+	}
+	for _, n := range erased {
+		if err := w.eraseTask(n); err != nil {
+			return err
+		}
+	}
+	for _, table := range []string{"tasks", "actions", "jobs"} {
+		if err := w.once.exec("DELETE FROM "+table+" WHERE n"+amongRows, numbers); err != nil {
+			return err
+		}
+	}
+	w.lseq++ // a scrub is due if the position of the last purge has moved
+	w.purging = true
+	return w.once.exec(highsSQL, int64(w.lseq), int64(w.rseq), lastEnd)
+}
+
+// readIndexedLog returns the stored log of an indexed job, which is empty once it was deleted.
+func (s *core) readIndexedLog(src *jobs.Source) ([]byte, error) {
+	if s.opt.Journals == nil || !s.opt.Journals.Exists(src, src.Log) {
+		return nil, nil
+	}
+	body, err := s.opt.Journals.Open(src, src.Log)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close() //nolint:errcheck // read-only
+	return io.ReadAll(body)
+}
+
+// markDeletedOutput sets t.Expired if the output of an indexed job is no longer in the journal.
+func (s *core) markDeletedOutput(t *jobs.Task) {
+	if t.Source != nil && t.Output.Size > 0 && !t.Expired {
+		t.Expired = s.opt.Journals == nil || !s.opt.Journals.Exists(t.Source, t.Source.Output)
+	}
+}

@@ -1,0 +1,23 @@
+package browse
+
+import (
+	"maps"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// A local run uploads no logs. The private node reads them from the run's journal, and passes them in here.
+
+// WatchedJobs returns the jobs whose live logs were read recently, sorted by ID.
+func (b *Browser) WatchedJobs() []jobs.ID {
+	b.relay.mu.Lock()
+	defer b.relay.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(b.relay.watches), func(x, y jobs.ID) int { return slices.Compare(x[:], y[:]) })
+}
+
+// RelayLog is UploadLog for an attempt, numbered as in jobs.Task, which may have ended.
+func (b *Browser) RelayLog(id jobs.ID, attempt int, up *api.LogUpload) {
+	b.relay.store(id, "", attempt, up)
+}

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/internal/index"
+)
+
+// LocalRuns makes a node the index of the journals in a state directory.
+type LocalRuns struct {
+	Dir string
+	// Notice reports a slow or failed import.
+	Notice func(text string)
+}
+
+// localRuns connects the parts of a node to its index. Without a LocalRuns, its methods do nothing.
+type localRuns struct {
+	journals *index.Journals
+	index    *index.Index
+}
+
+// open returns the value of store.Options.Journals.
+func (l *localRuns) open(cfg *LocalRuns) store.Journals {
+	if cfg == nil {
+		return nil
+	}
+	l.journals = index.NewJournals(cfg.Dir)
+	return l.journals
+}
+
+// attach creates the index, and returns the handler of the node's server.
+func (l *localRuns) attach(cfg *LocalRuns, n *Node) http.Handler {
+	if cfg == nil {
+		return n.api
+	}
+	l.index = index.New(index.Config{Journals: l.journals, Store: n.store, Runs: n.tasks, Logs: n.browser, Notice: cfg.Notice})
+	return l.index.Handler(n.api)
+}
+
+func (l *localRuns) run(ctx context.Context) error {
+	if l.index == nil {
+		return nil
+	}
+	return l.index.Run(ctx)
+}
+
+func (l *localRuns) cancel(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error) {
+	if l.index == nil {
+		return func() {}, nil
+	}
+	return l.index.Cancel(ctx, ids, purge)
+}
+
+func (l *localRuns) cancelRuns(ctx context.Context) {
+	if l.index != nil {
+		l.index.CancelRuns(ctx)
+	}
+}
+
+// followPauses applies the stored pauses to hash jobs and to local runs.
+func (n *Node) followPauses(ctx context.Context) error {
+	err := n.queue.FollowPauses(ctx)
+	if n.local.index != nil {
+		err = errors.Join(err, n.local.index.WritePause(ctx))
+	}
+	return err
+}
