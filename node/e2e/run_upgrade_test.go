@@ -1,10 +1,13 @@
 package e2e
 
 import (
+	"context"
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"workmanager/jobs/jobstest/tier"
 )
@@ -46,5 +49,129 @@ func TestRun_resumesARunOfTheFirstRelease(t *testing.T) {
 				t.Errorf("%v; printed %q and started %s\n%s", err, out, r.logLines(), log)
 			}
 		})
+	}
+}
+
+// upgradePrelude begins each script of TestRun_carriesOverTheStateOfReleases. The program ./job logs its start,
+// and prints its input. Until the file "free" exists, it fails for the input c, or with "hang" waits.
+const upgradePrelude = `set -e
+for name in a b c; do echo $name >$name; done
+cat >job <<'END'
+#!/bin/sh
+echo "$1" >>"$LOG"
+while test "$1" = c && test -e hang && ! test -e free; do sleep 0.05; done
+test "$1" != c || test -e free || exit 1
+case $2 in
+edit) echo edited >>"$1" ;;
+large) head -c 100000 /dev/zero ;;
+esac
+cat "$1"
+END
+chmod +x job
+export LOG="$PWD/log"
+fails() { if "$@" >/dev/null; then exit 1; fi; }
+await() { until grep -qs "$1" "$2"; do sleep 0.05; done; }
+`
+
+func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	cases := map[string]struct {
+		script, stdout, starts string
+		needsJournals          bool // the first release lacks the feature
+	}{
+		"failed": {script: `
+			fails $OLD run a b c --retries 0 -- ./job {}
+			$NEW runs | grep -c 'stopped  *2  *1 '
+			touch free
+			$NEW run a b c -- ./job {}
+			$NEW runs
+			$NEW run a -- ./job {}`,
+			stdout: "1 a b c No unfinished runs. a", starts: "a,a,b,c,c"},
+		"killed": {script: `
+			touch hang
+			$OLD run a b c -- ./job {} >printed &
+			await b printed; await c log
+			kill -9 $!; wait $! || touch free
+			$NEW run a b c -- ./job {}`,
+			stdout: "a b c", starts: "a,b,c,c"},
+		"active": {script: `
+			touch hang
+			$OLD run a b c -- ./job {} >printed &
+			await c log
+			fails $NEW run a b c -- ./job {} 2>stderr
+			grep -c "already active in process $!;" stderr
+			$NEW run a -- cat
+			touch free; wait $!; cat printed`,
+			stdout: "1 a a b c", starts: "a,b,c"},
+		"out": {script: `
+			fails $OLD run a b c --retries 0 --out {}.out -- ./job {}
+			rm b.out; touch free
+			$NEW run a b c --out {}.out -- ./job {} >/dev/null
+			cat *.out`,
+			stdout: "a b c", starts: "a,b,c,c"},
+		"large outputs": {script: `
+			fails $OLD run a b c --retries 0 -- ./job {} large
+			touch free
+			$NEW run a b c -- ./job {} large | wc -c`,
+			stdout: "300006", starts: "a,b,c,c"},
+		"in place": {needsJournals: true, script: `
+			fails $OLD run a b c --retries 0 -- ./job {} edit
+			touch free
+			$NEW run a b c -- ./job {} edit`,
+			stdout: "a edited b edited c edited", starts: "a,b,c,c"},
+		"key from another directory": {script: `
+			$OLD run a b --key daily -- ./job {} >/dev/null
+			$NEW runs
+			mkdir other; cp a b c job other; cd other; touch free
+			$NEW run a b c --key daily --label other -- ./job {}`,
+			stdout: "No unfinished runs. a b c", starts: "a,b,c"},
+		"parallel": {needsJournals: true, script: `
+			fails $OLD parallel --resume ./job ::: a b c
+			touch free
+			$NEW parallel -k --resume ./job ::: a b c`,
+			stdout: "a b c", starts: "a,b,c,c"},
+		"pause": {script: `
+			$OLD run a -- cat
+			$OLD queue pause --node @own >/dev/null
+			$NEW run b -- ./job {} 2>stderr &
+			await [Pp]aused stderr; test ! -e log
+			$NEW queue resume --node @own >/dev/null; wait $!`,
+			stdout: "a b", starts: "b", needsJournals: true},
+		"history": {script: `
+			$OLD run a -- ./job {} SECRET
+			fails $OLD run b c --retries 0 -- ./job {}
+			$NEW run a -- echo SECRET
+			$NEW job ls --node @own -o jsonl | wc -l
+			$NEW runs rm --finished
+			fails grep -r SECRET "$XDG_STATE_HOME"
+			touch free
+			$NEW run b c -- ./job {}`,
+			stdout: "a SECRET 4 b c", starts: "a,b,c,c"},
+	}
+	for _, commit := range []string{"fdbaff2", "a0b27308"} {
+		released := buildCommit(t, commit)
+		for name, tc := range cases {
+			if tc.needsJournals && commit == "fdbaff2" {
+				continue
+			}
+			t.Run(commit+"/"+name, func(t *testing.T) {
+				r := runner{dir: t.TempDir(), state: t.TempDir()}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				cmd := exec.CommandContext(ctx, "sh", "-xc", upgradePrelude+tc.script)
+				cmd.Env = append(environment(), "XDG_STATE_HOME="+r.state, "OLD="+released, "NEW="+binary)
+				var stderr strings.Builder
+				cmd.Dir, cmd.Stderr, cmd.WaitDelay = r.dir, &stderr, time.Second
+				cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+				out, err := cmd.Output()
+				if err != nil && cmd.Process != nil {
+					_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the runs in the background
+				}
+				if got := strings.Join(strings.Fields(string(out)), " "); err != nil || got != tc.stdout || r.logLines() != tc.starts {
+					t.Errorf("%v; printed %q and started %s\n%s", err, got, r.logLines(), &stderr)
+				}
+			})
+		}
 	}
 }

@@ -77,7 +77,7 @@ func (c *converter) convertRun(ctx context.Context, r *oldRun) error {
 	}
 	for i, d := range r.drafts(stored) {
 		// After a crash, the same files give the same source.
-		if err := c.write(ctx, scope, d, fmt.Sprint(r.name, r.stamp, i)); err != nil {
+		if err := c.write(ctx, scope, d, fmt.Sprint(r.name, r.stamp.Size, r.stamp.Mtime, i)); err != nil {
 			return err
 		}
 	}
