@@ -39,7 +39,7 @@ func StateDir() (string, error) {
 }
 
 // Exists reports whether the state directory dir has a private node, or local runs for one to list.
-func Exists(dir string) bool { return hasDatabase(dir) || HasLocalRuns(dir) }
+func Exists(dir string) bool { return HasDatabase(dir) || HasLocalRuns(dir) }
 
 // HasLocalRuns reports whether the state directory dir has the journal of a local run, or journals that
 // this build cannot read.
@@ -53,7 +53,8 @@ func HasLocalRuns(dir string) bool {
 	})
 }
 
-func hasDatabase(dir string) bool {
+// HasDatabase reports whether a private node has ever run in the state directory dir.
+func HasDatabase(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, dataName))
 	return err == nil
 }

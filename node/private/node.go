@@ -91,7 +91,7 @@ func (n *Node) Start(ctx context.Context) error {
 // CatchUp makes the database match the journals now, which erases the jobs of removed segments. It does
 // nothing if there is no database.
 func (n *Node) CatchUp(ctx context.Context) error {
-	if !hasDatabase(n.cfg.Dir) {
+	if !HasDatabase(n.cfg.Dir) {
 		return nil
 	}
 	if err := n.Start(ctx); err != nil {
@@ -241,11 +241,13 @@ func (n *Node) host() error {
 	cfg.Name, cfg.DataDir, cfg.Listen, cfg.Inbox = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket, Inbox(n.cfg.Dir)
 	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
 	cfg.Limits.InputBytes = n.cfg.MaxOutput
+	hadChanges := HasReleaseChanges(n.cfg.Dir)
 	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner, LocalRuns: &node.LocalRuns{Dir: n.cfg.Dir, Notice: n.cfg.Notice}})
 	if err != nil {
 		n.owner.unlock()
 		return err
 	}
+	markOpened(n.cfg.Dir, hadChanges)
 	started.Shrink(expireBudget) // most nodes end long before their timers fire
 	ctx, stop := context.WithCancel(context.Background())
 	h := &hosted{stop: stop, ended: make(chan struct{})}

@@ -20,7 +20,7 @@ const (
 // HasReleaseChanges reports whether an earlier release has opened the database in the state directory dir
 // since ClearReleaseChanges.
 func HasReleaseChanges(dir string) bool {
-	if !Exists(dir) {
+	if !HasDatabase(dir) {
 		return false
 	}
 	opened, _ := os.ReadFile(filepath.Join(dir, openedName)) // releases write none

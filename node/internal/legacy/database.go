@@ -44,7 +44,7 @@ type storedJob struct {
 // openDatabase waits until this host owns the state directory, if it has a database.
 func openDatabase(ctx context.Context, state string, notice func(string)) (*database, error) {
 	db := &database{state: state, jobs: map[string][]*storedJob{}}
-	if !private.Exists(state) {
+	if !private.HasDatabase(state) {
 		return db, nil
 	}
 	db.node = private.New(private.Config{

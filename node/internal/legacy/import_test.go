@@ -138,7 +138,7 @@ func TestImport_isIdempotent(t *testing.T) {
 	check(t, os.Link(filepath.Join(saved, runID+suffix), filepath.Join(state, runID+suffix)))
 	writeRun(t, state)
 	importAndOpen(t, state, "")
-	if segments, err := journal.Segments(state); len(segments) != 3 || private.Exists(state) {
+	if segments, err := journal.Segments(state); len(segments) != 3 || private.HasDatabase(state) {
 		t.Errorf("got %d segments and %v, or a database", len(segments), err)
 	}
 }
