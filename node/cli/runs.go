@@ -222,11 +222,13 @@ func (p *program) removeRun(c *cli.Context, dir string, r runRow) error {
 		p.say("removed run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
 	case r.Node != "":
 		p.say("removed run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
-	case r.Run != "" && private.Exists(dir):
+	case r.Run != "" && slices.ContainsFunc(r.info.Segments, isImported) && private.HasDatabase(dir): // has a release's outputs
 		return p.withPrivateNode(c, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
 	}
 	return nil
 }
+
+func isImported(s *journal.Segment) bool { return s.Invocation.IsImported }
 
 // removeHistory deletes the finished runs, and erases their jobs and those of earlier releases from the private node.
 func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error {
@@ -239,11 +241,12 @@ func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error
 			return fmt.Errorf("remove the history: %w", err)
 		}
 	}
-	if private.Exists(dir) {
-		err := p.withPrivateNode(c, dir, func(cl *client.Client) error { return legacy.PurgeHistory(c.Context, dir, cl) })
-		if err != nil {
-			return fmt.Errorf("remove the history from the private node: %w", err)
-		}
+	err = p.privateNode(c, dir).CatchUp(c.Context)
+	if err == nil && private.HasDatabase(dir) {
+		err = p.withPrivateNode(c, dir, func(cl *client.Client) error { return legacy.PurgeHistory(c.Context, dir, cl) })
+	}
+	if err != nil {
+		return fmt.Errorf("remove the history from the private node: %w", err)
 	}
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, map[string][]runRow{"runs": runs})
