@@ -60,10 +60,8 @@ func (s *TaskTable) IndexCursors(ctx context.Context) (map[string][]byte, error)
 // UpdateIndex commits u. No limit on jobs applies, since the jobs exist already.
 func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 	err := s.write(ctx, len(u.IDs)+1, func(w *writer) error {
-		for first := 0; first < len(u.IDs); first += idsPerLookup {
-			if err := w.indexJobs(&u, first, min(first+idsPerLookup, len(u.IDs))); err != nil {
-				return err
-			}
+		if err := w.indexJobs(&u); err != nil {
+			return err
 		}
 		for run, launch := range u.Launches {
 			text, _ := json.Marshal(launch) // strings never fail
@@ -91,13 +89,14 @@ func (w *writer) saveCursor(segment string, cursor []byte) error {
 	return w.once.exec(saveCursorSQL, segment, cursor)
 }
 
-const idsPerLookup = 64
+// indexRows is the number of jobs that one statement looks up or inserts.
+const indexRows = 64
 
-var rowsByIDSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE id IN (` + repeat(idsPerLookup, "?") + `)`
+var rowsByIDSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE id IN (` + repeat(indexRows, "?") + `)`
 
-// lookUp returns the rows that exist among at most idsPerLookup IDs.
+// lookUp returns the rows that exist among at most indexRows IDs.
 func (w *writer) lookUp(ids []jobs.ID) (map[jobs.ID]row, error) {
-	args := make([]any, idsPerLookup) // NULL matches no job
+	args := make([]any, indexRows) // NULL matches no job
 	for i := range ids {
 		args[i] = ids[i][:]
 	}
@@ -110,34 +109,37 @@ func (w *writer) lookUp(ids []jobs.ID) (map[jobs.ID]row, error) {
 	return rows, err
 }
 
-// indexJobs applies u to the jobs u.IDs[first:end].
-func (w *writer) indexJobs(u *IndexUpdate, first, end int) error {
-	known, err := w.lookUp(u.IDs[first:end])
-	if err != nil {
-		return err
-	}
-	added := make([]IndexedJob, 0, end-first)
-	for i := first; i < end; i++ {
-		if old, ok := known[u.IDs[i]]; ok {
+// indexJobs applies u to its jobs, and inserts the new ones in groups.
+func (w *writer) indexJobs(u *IndexUpdate) (err error) {
+	var known map[jobs.ID]row
+	added := make([]IndexedJob, 0, min(len(u.IDs), indexRows))
+	for i, id := range u.IDs {
+		if i%indexRows == 0 {
+			if known, err = w.lookUp(u.IDs[i:min(i+indexRows, len(u.IDs))]); err != nil {
+				return err
+			}
+		}
+		if old, ok := known[id]; ok {
 			if err := w.updateIndexed(old, func(j *IndexedJob) bool { return u.Apply(i, j) }); err != nil {
 				return err
 			}
 			continue
 		}
-		var j IndexedJob
-		if u.Apply(i, &j) {
-			added = append(added, j)
+		added = append(added, IndexedJob{})
+		if !u.Apply(i, &added[len(added)-1]) {
+			added = added[:len(added)-1]
+		}
+		if len(added) == indexRows {
+			if err := w.insertIndexed(added); err != nil {
+				return err
+			}
+			added = added[:0]
 		}
 	}
-	for len(added) > 0 {
-		n := 1
-		if len(added) >= insertRows {
-			n = insertRows
-		}
-		if err := w.insertIndexed(added[:n]); err != nil {
+	for one := range slices.Chunk(added, 1) {
+		if err := w.insertIndexed(one); err != nil {
 			return err
 		}
-		added = added[n:]
 	}
 	return nil
 }
@@ -194,20 +196,20 @@ func insertActionsSQL(rows int) string {
 
 // insertIndexed inserts new jobs with one statement per table.
 func (w *writer) insertIndexed(added []IndexedJob) error {
-	rows := make([]row, len(added))
+	firstLSeq := w.lseq + 1
+	rseqs := make([]jobs.RSeq, len(added))
 	args := make([]any, 0, 15*len(added))
 	for i := range added {
-		r, j := &rows[i], &added[i].Job
+		j := &added[i].Job
 		j.Origin = w.s.opt.Node
 		w.lseq++
-		r.job, r.lseq = *j, w.lseq
 		if hasRSeq(j) {
 			w.rseq++
-			r.rseq = w.rseq
+			rseqs[i] = w.rseq
 		}
 		args = append(args, j.ID[:], j.V1[:], int64(j.Priority), j.Origin, micros(j.CreatedAt), micros(j.GCAfter), int64(j.Rank),
 			blobIf(j.Rank == jobs.Completed, j.Result[:]), textIf(j.Rank == jobs.Failed, j.Err), intIf(j.Ended(), micros(j.DoneAt)),
-			int64(r.lseq), intIf(r.rseq > 0, int64(r.rseq)), j.Hash(), j.Kind, markOf(j))
+			int64(w.lseq), intIf(rseqs[i] > 0, int64(rseqs[i])), j.Hash(), j.Kind, markOf(j))
 	}
 	stmt, err := w.once.stmt(context.Background(), insertIndexedSQL(len(added)))
 	if err != nil {
@@ -222,11 +224,11 @@ func (w *writer) insertIndexed(added []IndexedJob) error {
 		return err
 	}
 	args = args[:0]
-	for i, r := range rows { // the rows of one statement get consecutive numbers
-		r.n = last - int64(len(rows)-1-i)
+	for i := range added { // the rows of one statement get consecutive numbers
+		r := row{job: added[i].Job, n: last - int64(len(added)-1-i), lseq: firstLSeq + jobs.LSeq(i), rseq: rseqs[i]}
 		w.inserted(r)
 		t := w.addIndexedTask(r.n, &added[i])
-		if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
+		if t.tally, err = w.enterTally(&added[i].Job, &t.Task); err != nil {
 			return err
 		}
 		args = append(args, r.n, added[i].Task.Action)
@@ -265,8 +267,8 @@ func (s *TaskTable) DeleteJobsOf(ctx context.Context, run, segment string) error
 }
 
 const (
-	amongRows = ` IN (SELECT value FROM json_each(?))`
-	doomedSQL = `SELECT j.n, j.id, j.kind, j.rank, coalesce(j.rseq, 0), t.tally, t.output_size FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.n` + amongRows
+	amongRows      = ` IN (SELECT value FROM json_each(?))`
+	deletedRowsSQL = `SELECT j.n, j.id, j.kind, j.rank, coalesce(j.rseq, 0), t.tally, t.output_size FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.n` + amongRows
 )
 
 // deleteRows deletes the program jobs whose numbers are in a JSON array.
@@ -276,9 +278,9 @@ func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
 	}
 	var lastEnd int64
 	var erased []int64 // have blobs, or may be cached
-	err := w.eachRow(doomedSQL, func(r scanner) error {
-		var t taskRow
-		var j jobs.Job
+	var t taskRow
+	var j jobs.Job
+	err := w.eachRow(deletedRowsSQL, func(r scanner) error {
 		var id []byte
 		var rseq int64
 		if err := r.Scan(&t.n, &id, &j.Kind, &j.Rank, &rseq, &t.tally, &t.Output.Size); err != nil {
