@@ -13,10 +13,11 @@ import (
 // The private node is an index of the journals of local runs. This file writes the rows of their jobs
 // in bulk. Such a job has a jobs.Source and no blobs in this store.
 
-// Journals reads the outputs and logs of indexed jobs.
+// Journals has the outputs and logs of indexed jobs.
 type Journals interface {
 	Open(*jobs.Source, jobs.Extent) (io.ReadSeekCloser, error)
 	Exists(*jobs.Source, jobs.Extent) bool
+	Erase(*jobs.Source, jobs.Extent) error
 }
 
 // IndexedJob is a job of a local run. Task.Action is set, unless the job is purged.
@@ -325,6 +326,18 @@ func (s *core) readIndexedLog(src *jobs.Source) ([]byte, error) {
 	}
 	defer body.Close() //nolint:errcheck // read-only
 	return io.ReadAll(body)
+}
+
+// dropIndexedOutput is dropOutput for an indexed job.
+func (w *writer) dropIndexedOutput(r row, t *taskRow) ([]byte, error) {
+	if t.Expired || t.Output.Size == 0 || w.s.opt.Journals == nil {
+		return nil, nil
+	}
+	if err := w.s.opt.Journals.Erase(t.Source, t.Source.Output); err != nil {
+		return nil, err
+	}
+	_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)
+	return r.job.Result[:], err
 }
 
 // markDeletedOutput sets t.Expired if the output of an indexed job is no longer in the journal.

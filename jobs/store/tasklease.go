@@ -326,6 +326,9 @@ func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
 		return nil, err
 	}
 	t, found, err := w.taskOf(r.n)
+	if found && t.Source != nil {
+		return w.dropIndexedOutput(r, &t)
+	}
 	if err != nil || !found || t.output == nil || t.Expired {
 		return nil, err
 	}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/internal/index"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -346,6 +348,46 @@ func TestIndex_purgeErasesJournal(t *testing.T) {
 	run.Close()
 	x.wantStates("")
 	x.wantErased("arg-kept", "./cat")
+}
+
+func TestIndex_dropOutputErasesJournal(t *testing.T) {
+	x := newIndexed(t)
+	begin(t, x.dir).run("a", journal.Done, "secret", "")
+	must(t, x.DropOutput(t.Context(), journal.JobID("a")))
+	if v, _ := x.job("a"); !v.Task.Expired {
+		t.Error("the output has not expired")
+	}
+	x.wantErased("secret")
+}
+
+func TestIndex_importsLargeRunInBatches(t *testing.T) {
+	tier.Long(t)
+	x := newIndexed(t)
+	const count = 16_100 // one job has records in two batches
+	run := begin(t, x.dir)
+	run.claim("first")
+	for i := range count {
+		run.run(fmt.Sprint(i), journal.Done, "", "")
+	}
+	run.end("first", journal.Failed, run.start("first"), "", "")
+	_, totals, err := x.Find(t.Context(), client.Search{Limit: 1})
+	if want := (jobs.Totals{Completed: count, Failed: 1}); totals != want {
+		t.Errorf("the totals are %+v (%v), want %+v", totals, err, want)
+	}
+}
+
+func TestTimeline_hasAttemptsBeforeResume(t *testing.T) {
+	dir := t.TempDir()
+	begin(t, dir).run("a", journal.Failed, "", "")
+	begin(t, dir, func(inv *journal.Invocation) { inv.Tag = "other~0" }).run("b", journal.Done, "", "")
+	second := begin(t, dir)
+	try := second.start("a")
+	second.end("a", journal.Done, try, "", "")
+	second.end("a", journal.Done, try, "", "") // after the output file was placed
+	got, err := index.Timeline(dir, api.TimelineQuery{Run: testRun})
+	if want := (api.AttemptCounts{Completed: 1, Failed: 1}); got.Attempts != want || !got.Failures[0].Retried {
+		t.Errorf("the timeline has %+v and %+v (%v)", got.Attempts, got.Failures, err)
+	}
 }
 
 func TestIndex_jobsLeaveWithTheirSegment(t *testing.T) {

@@ -51,6 +51,18 @@ func (j *Journals) locate(src *jobs.Source, e jobs.Extent) *journal.Segment {
 // Exists reports whether the bytes of an extent are still stored.
 func (j *Journals) Exists(src *jobs.Source, e jobs.Extent) bool { return j.locate(src, e) != nil }
 
+// Erase deletes the bytes of an extent.
+func (j *Journals) Erase(src *jobs.Source, e jobs.Extent) error {
+	s := j.locate(src, e)
+	if s == nil {
+		return nil
+	}
+	if err := s.EraseBlob(blobOf(e)); err != nil { // not an error of the store's disk
+		return jobs.Errorf(jobs.CodeUnavailable, "delete the output from the journal: %v", err)
+	}
+	return nil
+}
+
 // Open verifies the bytes of an extent, and returns a reader for them.
 func (j *Journals) Open(src *jobs.Source, e jobs.Extent) (io.ReadSeekCloser, error) {
 	s := j.locate(src, e)

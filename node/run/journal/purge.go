@@ -28,7 +28,7 @@ func (s *Segment) Purge(isPurged func(jobs.ID) bool) (remaining int, err error) 
 			return nil
 		}
 		s.RemoveLiveLog(r.ID)
-		if err := errors.Join(s.eraseBlob(r.Output), s.eraseBlob(r.Log)); err != nil {
+		if err := errors.Join(s.EraseBlob(r.Output), s.EraseBlob(r.Log)); err != nil {
 			return err
 		}
 		erased := make([]byte, len(frame))
@@ -42,7 +42,8 @@ func (s *Segment) Purge(isPurged func(jobs.ID) bool) (remaining int, err error) 
 	return remaining, nil
 }
 
-func (s *Segment) eraseBlob(b Blob) (err error) {
+// EraseBlob deletes or overwrites the bytes of a blob.
+func (s *Segment) EraseBlob(b Blob) (err error) {
 	path, offset := s.blobPath(b)
 	switch b.Location {
 	case InFile:
