@@ -21,8 +21,8 @@ func (p *program) dashboardCommand() *cli.Command {
 			"browser. A new URL is printed after each use. For a browser on another machine:\n\n" +
 			"  workmanager dashboard --listen 8080    # here\n" +
 			"  ssh -N -L 8080:127.0.0.1:8080 HOST     # there\n\n" +
-			"If the state directory is on a network file system, runs on other machines wait while\n" +
-			"the page is open, so start the dashboard on the machine of the run.",
+			"If the state directory is on a network file system, commands with --node @own on other\n" +
+			"machines wait while the page is open. Runs never do.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "listen", Usage: "serve at `PORT`, or at HOST:PORT on loopback", Value: "0", DefaultText: "a free port on 127.0.0.1"},
 			reportFlag(),

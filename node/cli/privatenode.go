@@ -24,7 +24,7 @@ import (
 )
 
 // privateAddress is the value of --node that selects the private node: a single node without tokens that
-// keeps one user's runs. The node lives inside whichever workmanager process needs the node first.
+// lists one user's local runs. The node lives inside whichever workmanager process needs the node first.
 const privateAddress = "@own"
 
 const defaultNodeDialTimeout = time.Second

@@ -21,7 +21,7 @@ const (
 )
 
 // Client returns a client for the private node: the user's own node, which runs inside whichever
-// "workmanager run" process started first (the hosting process) and listens on a Unix socket.
+// process needed it first (the hosting process) and listens on a Unix socket.
 func (n *Node) Client() *client.Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {

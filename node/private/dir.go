@@ -15,8 +15,7 @@ import (
 	"workmanager/node/run/journal"
 )
 
-// Names in the state directory, which holds the private node: the node that "workmanager run" starts
-// inside its own process. Processes of earlier releases use the first four names as well.
+// Names in the state directory. Processes of earlier releases use the first four names as well.
 const (
 	dataName   = "node"
 	lockName   = dataName + "/lock" // has the ID of the hosting process

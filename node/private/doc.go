@@ -1,18 +1,20 @@
-// Package private runs the private node, which keeps the jobs of one user's runs.
+// Package private runs the private node, which lists the jobs of one user's local runs.
+//
+// A local run starts no node and writes only its journal (package journal). The private node is an index
+// of the journals: see package index. It also accepts runs of earlier releases, which submit their jobs.
 //
 // The node has no dedicated process. The first process to need the node becomes the hosting
 // process, and others connect through a Unix socket. When the hosting process ends or is suspended,
 // the next process to connect takes over. A Dashboard connects a browser to the node.
 //
-// The state directory holds:
+// Besides the journals, the state directory holds:
 //
 //	node/     the node's data directory
-//	outputs/  the inbox, through which runs pass large outputs to the node without a copy
+//	outputs/  the inbox, through which runs of earlier releases pass large outputs to the node
 //	socket    the node's socket
-//	owners/   a record for each process that uses the directory
-//	ID        the name of an unfinished run, and ID.journal its progress (package journal)
+//	owners/   a record for each process that uses the node
 //
-// SQLite's write-ahead log needs shared memory, so only one host at a time may use the directory.
+// SQLite's write-ahead log needs shared memory, so only one host at a time may use the node.
 // The owner records (owner.go) enforce this rule without file locks, which a network file system
 // may lack or keep local to each host.
 package private

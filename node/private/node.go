@@ -44,7 +44,7 @@ type Config struct {
 	Lost func(error)
 }
 
-// Node is one process's access to the private node, which keeps the jobs of one user's runs. The first
+// Node is one process's access to the private node, which lists one user's local runs. The first
 // process to connect "hosts" the node: runs the node in-process. Others use a Unix socket. The noun "host" is a
 // machine; machines that share the state directory own the directory in turn. Node is safe for concurrent use.
 type Node struct {
