@@ -21,7 +21,7 @@ const (
 )
 
 // flaglessVariables belong to no flag, but are no mistake.
-var flaglessVariables = []string{caDataVariable, run.SlotVariable, agent.JobIDVariable, agent.JobAttemptVariable}
+var flaglessVariables = []string{caDataVariable, historyVariable, run.SlotVariable, agent.JobIDVariable, agent.JobAttemptVariable}
 
 // hasNoVariable reports whether a flag selects or describes jobs. Such a flag must not read a variable
 // like WORKMANAGER_KIND, which is meant for a node or a worker.
@@ -115,6 +115,7 @@ func environmentHelp(commands []*cli.Command) string {
 	}
 	b.WriteString("\n" + caDataVariable + ", set by client.env, is a copy of the CA certificate. It is\n" +
 		"used if the file in WORKMANAGER_CA cannot be read.\n")
+	b.WriteString("\n" + historyVariable + "=0 keeps nothing of a finished local run without --key.\n")
 	b.WriteString("\nA node with --fleet ec2 reads AWS_REGION, AWS_PROFILE and the other AWS SDK variables.\n" +
 		"NOTIFY_SOCKET and WATCHDOG_USEC (systemd) and GOGC and GOMAXPROCS (Go) also apply.\n")
 	return b.String()

@@ -15,6 +15,7 @@ import (
 	"workmanager/node/agent"
 	"workmanager/node/cli/screen"
 	"workmanager/node/display"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/parallel"
 	"workmanager/node/private"
 	"workmanager/node/run"
@@ -115,10 +116,11 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 			return 0, err
 		}
 	}
-	if err := p.usePrivateNode(c, &cfg); err != nil { // starts or joins this user's own queue server
-		return 0, err
+	cfg.Executor.Prepare()
+	cfg.DropsHistory, cfg.CheckInactive = dropsHistory(), legacy.CheckInactive
+	if err := legacy.Import(c.Context, cfg.State, "", view.Notice); err != nil && c.Context.Err() == nil {
+		view.Notice("warning: --resume cannot continue a run of an earlier release: " + err.Error())
 	}
-	defer cfg.Client.Close()
 	cfg.Hosts = inv.Hosts(node.Version(), view.SetSuspended)
 	cfg.Jobs = inv.LocalSlots()
 	p.prepareRun(c.Context, &cfg, view.SetSuspended)

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -19,6 +20,7 @@ import (
 	"workmanager/jobs/worker"
 	"workmanager/node/agent"
 	"workmanager/node/display"
+	"workmanager/node/internal/legacy"
 	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
@@ -49,7 +51,7 @@ func (p *program) runCommand() *cli.Command {
 			"  find . -name '*.log' -print0 | workmanager run -0 --files-from - -- sh -c 'grep ERROR | sort'\n\n" +
 			"No shell is started unless the command names one. File names are quoted in its script.\n" +
 			"Each job's stderr, and the stdout of a failed job, are printed on stderr.\n\n" +
-			"Without --node the jobs are kept by a private node in ~/.local/state/workmanager. After\n" +
+			"Without --node the jobs are recorded in a journal in ~/.local/state/workmanager. After\n" +
 			"Ctrl-C, a crash or a failed job, the same command in the same directory resumes: it runs\n" +
 			"only the jobs that are unfinished or whose input has changed. --fresh starts over, and so\n" +
 			"does a command whose jobs have all succeeded. 'workmanager runs' lists unfinished runs.\n\n" +
@@ -105,7 +107,7 @@ func (p *program) runCommand() *cli.Command {
 // ownNodeFlag is --node of a command that never guesses an address.
 func ownNodeFlag() cli.Flag {
 	f := nodeFlag().(*cli.StringSliceFlag)
-	f.DefaultText = "the private node"
+	f.DefaultText = "no node"
 	return f
 }
 
@@ -128,31 +130,22 @@ func (p *program) run(c *cli.Context) error {
 	}
 	cfg.Executor = new(agent.Executor)
 	defer cfg.Executor.Close()
+	if !cfg.Elsewhere {
+		cfg.Executor.Prepare()
+	}
+	cfg.DropsHistory, cfg.CheckInactive = dropsHistory(), legacy.CheckInactive
+	if err := legacy.Import(c.Context, cfg.State, cfg.Key, func(text string) { p.sayNotice(c, text) }); err != nil {
+		return err
+	}
 	if cfg.Node != "" {
 		if cfg.Client, err = p.programClient(c); err != nil {
 			return err
 		}
-		// Shared offers the jobs to the node's workers; Elsewhere runs none here. A node without tokens has no workers
-		// that run programs, and --halt and --delay (ControlsStarts) cannot control workers.
-		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != "" && !cfg.ControlsStarts() && cfg.Hosts == nil && len(cfg.Return) == 0
 		defer cfg.Client.Close()
-		status, err := cfg.Client.Status(c.Context)
-		if err != nil { // a wrong address fails at once
+		if err := configureNode(c, &cfg); err != nil {
 			return err
 		}
-		cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
-		if cfg.Shared && !cfg.Elsewhere {
-			if cfg.Elsewhere, err = isRegisteredProgram(c, &cfg); err != nil { // stored by "program add"
-				return err
-			}
-		}
-		cfg.Client.AwayRounds = runAwayRounds
 		defer cfg.Client.FindPeer(c.Context)()
-	} else {
-		if err := p.usePrivateNode(c, &cfg); err != nil {
-			return err
-		}
-		defer cfg.Client.Close()
 	}
 
 	if report != nil {
@@ -189,6 +182,33 @@ func (p *program) run(c *cli.Context) error {
 	return err
 }
 
+// configureNode asks the node of cfg.Client for its limits, and decides who executes the jobs.
+func configureNode(c *cli.Context, cfg *run.Config) error {
+	// A node without tokens has no workers that run programs.
+	needsThisMachine := cfg.ControlsStarts() || cfg.Hosts != nil || len(cfg.Return) > 0
+	mayUseWorkers := cfg.Client.Token != "" && !needsThisMachine
+	cfg.Shared = cfg.Elsewhere || mayUseWorkers
+	status, err := cfg.Client.Status(c.Context)
+	if err != nil { // a wrong address fails at once
+		return err
+	}
+	cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
+	if cfg.Shared && !cfg.Elsewhere {
+		if cfg.Elsewhere, err = isRegisteredProgram(c, cfg); err != nil { // stored by "program add"
+			return err
+		}
+	}
+	cfg.Client.AwayRounds = runAwayRounds
+	return nil
+}
+
+// sayNotice prints a notice of run before its screen has started.
+func (p *program) sayNotice(c *cli.Context, text string) {
+	if format(c) == formatTable && !c.Bool("quiet") {
+		p.say("%s", display.Printable(text))
+	}
+}
+
 func makeStateDir() (string, error) {
 	dir, err := private.StateDir()
 	if err != nil {
@@ -200,12 +220,12 @@ func makeStateDir() (string, error) {
 	return dir, nil
 }
 
-// usePrivateNode starts or joins the user's own node, and starts the helper that supervises programs.
-func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
-	cfg.Executor.Prepare()
-	cfg.Inbox = private.Inbox(cfg.State)
-	cfg.Client, err = p.startPrivateNode(c, cfg.State)
-	return err
+// historyVariable turns the history of finished runs off with the value 0.
+const historyVariable = "WORKMANAGER_HISTORY"
+
+func dropsHistory() bool {
+	keeps, err := strconv.ParseBool(os.Getenv(historyVariable))
+	return err == nil && !keeps
 }
 
 // prepareRun tunes the runtime for many short programs, and passes Ctrl-Z on to them.

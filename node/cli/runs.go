@@ -223,7 +223,7 @@ func (p *program) removeRun(c *cli.Context, dir string, r runRow) error {
 	case r.Node != "":
 		p.say("removed run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
 	case r.Run != "" && slices.ContainsFunc(r.info.Segments, isImported) && private.HasDatabase(dir): // has a release's outputs
-		return p.withPrivateNode(c, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
+		return p.withPrivateNode(c, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run) })
 	}
 	return nil
 }

@@ -17,11 +17,13 @@ import (
 	"io"
 	"iter"
 	"math"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/node/link"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
@@ -205,14 +207,15 @@ func (inv *Invocation) DryRun(ctx context.Context) error {
 	return w.Flush()
 }
 
-// Run runs all jobs and returns the exit code. cfg has the node, the executor, the observer and Hosts;
+// Run runs all jobs and returns the exit code. cfg has the state directory, the executor, the observer and Hosts;
 // Run sets the rest.
 func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum run.Summary, err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	o := inv.opts
+	cfg.TempDir = o.chooseTempDir(cfg.State)
 	s := &sink{Invocation: inv, printer: &output.Printer{
-		Stdout: inv.Stdout, Stderr: ignoreErrors{inv.Stderr}, KeepOrder: o.keepOrder, Dir: cmp.Or(o.tempDir, cfg.State), OnError: stop,
+		Stdout: inv.Stdout, Stderr: ignoreErrors{inv.Stderr}, KeepOrder: o.keepOrder, Dir: cfg.TempDir, OnError: stop,
 	}}
 	if o.joblog != "" {
 		if s.log, err = joblog.Open(o.joblog, o.resume != noResume, inv.Stdout); err != nil {
@@ -240,8 +243,7 @@ func (i ignoreErrors) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// configure fills cfg. A run.Frontend replaces how package run builds commands and prints outputs. With --joblog
-// or --results (hasOwnRecord), --resume relies on those files instead of the journal that package run keeps.
+// configure fills cfg.
 func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	o := inv.opts
 	line := strings.Join(o.command, " ")
@@ -249,30 +251,62 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	if words := strings.Fields(line); len(words) > 0 {
 		cfg.Label += " " + filepath.Base(words[0])
 	}
-	cfg.Inputs, cfg.Jobs, cfg.Timeout, cfg.Delay, cfg.Halt, cfg.MaxOutput = inv, inv.localSlots, o.timeout, o.delay, o.halt, math.MaxInt64-1
-	f := &run.Frontend{
-		Launcher: inv, Sink: s, Environ: inv.environ(), Attempts: o.attempts, Grace: killGrace, FitsJobs: inv.localSlots == maxSlots, HostPlan: inv.hostPlan,
-		StoresOutputs: o.buffering == grouped && !o.pipe && !o.pipePart && !o.hasOwnRecord(),
-		SkipsJobs:     o.hasOwnRecord() && o.resume != noResume, OnUnfinished: func() {},
+	cfg.Inputs, cfg.Jobs, cfg.MaxOutput = inv, inv.localSlots, math.MaxInt64-1
+	cfg.Timeout, cfg.Delay, cfg.Halt = o.timeout, o.delay, o.halt
+	cfg.Frontend = &run.Frontend{Policy: inv.policy(), Launcher: inv, Sink: s, Environ: inv.environ(), HostPlan: inv.hostPlan}
+}
+
+// policy returns the rules of GNU parallel. With --joblog or --results, --resume relies on those files
+// instead of the journal.
+func (inv *Invocation) policy() run.Policy {
+	o := inv.opts
+	storesOutputs := o.printsWholeOutputs() && !o.hasOwnRecord()
+	losesOutputs := o.keepOrder && !storesOutputs // those that wait for their turn end with the process
+	canResume := !o.hasOwnRecord() && !losesOutputs
+	p := run.Policy{
+		Retry:     run.RetryRule{Retries: max(o.attempts-1, 0), IsImmediate: true},
+		RunsAlone: true, Variant: fmt.Sprint(storesOutputs, canResume),
+		RepeatsJobs:         o.resume == noResume || !canResume,
+		EndsDespiteFailures: true, EndsWithReader: true, ForgetsAllJobs: o.hasOwnRecord() && o.resume != noResume,
+		Storage: run.StoreNone, PrintsFailedOutput: true, FitsJobs: inv.localSlots == maxSlots,
+		KeepsChildren: true, Grace: killGrace,
 	}
-	// Outputs buffered for -k are lost with the process, unless stored at the node.
-	canResume := !o.hasOwnRecord() && (f.StoresOutputs || !o.keepOrder)
-	f.Variant, f.Resume = fmt.Sprint(f.StoresOutputs, canResume), o.resume != noResume && canResume
+	if storesOutputs {
+		p.Storage = run.StoreSome
+	}
 	switch {
 	case canResume:
-		f.OnUnfinished = func() {
-			cfg.Observer.Notice("an earlier run of this command is unfinished; all jobs run again, and --resume would skip its finished jobs")
-		}
+		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, and --resume would skip its finished jobs"
 	case o.resume == noResume:
-		f.OnUnfinished = func() {
-			cfg.Observer.Notice("an earlier run of this command is unfinished; all jobs run again, since --resume is not given")
-		}
+		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, since --resume is not given"
 	case !o.hasOwnRecord():
-		f.OnUnfinished = func() {
-			cfg.Observer.Notice("all jobs run again: with -k and --pipe, --lb or -u, --resume needs --joblog from the first run on")
-		}
+		p.RepeatNotice = "all jobs run again: with -k and --pipe, --lb or -u, --resume needs --joblog from the first run on"
 	}
-	cfg.Frontend = f
+	return p
+}
+
+// printsWholeOutputs reports whether each output is printed in one piece, and can be printed again by a resume.
+func (o *Options) printsWholeOutputs() bool { return o.buffering == grouped && !o.pipe && !o.pipePart }
+
+// minStateSpace is the free space below which the state directory is avoided for waiting outputs.
+const minStateSpace = 4 << 30
+
+// chooseTempDir returns where outputs wait. In the state directory they can be stored without a copy.
+func (o *Options) chooseTempDir(state string) string {
+	if o.tempDir != "" {
+		return o.tempDir
+	}
+	own, err := disk.Stat(state)
+	if err != nil {
+		return os.TempDir()
+	}
+	if own.Free >= minStateSpace {
+		return state
+	}
+	if other, err := disk.Stat(os.TempDir()); err == nil && other.Free > own.Free {
+		return os.TempDir()
+	}
+	return state
 }
 
 // exitCode returns the number of failed jobs, unless --halt asks for another figure.
@@ -291,7 +325,7 @@ func (s *sink) exitCode(sum run.Summary) int {
 
 // SkippedNotice returns a note on the finished jobs whose outputs a resumed run did not print, or "".
 func (inv *Invocation) SkippedNotice(sum run.Summary) string {
-	if o := inv.opts; sum.Before == 0 || o.buffering == grouped && !o.pipe && !o.pipePart {
+	if sum.Before == 0 || inv.opts.printsWholeOutputs() {
 		return ""
 	}
 	return jobs.Plural(sum.Before, "finished job") + " skipped; --pipe, --lb and -u store no outputs, so these were not printed again"

@@ -1,6 +1,7 @@
 package parallel
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	jobcommand "workmanager/jobs/command"
+	"workmanager/node/agent"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
@@ -140,11 +142,12 @@ func release(r input.Record) {
 // that halts the run.
 func (s *sink) describeFailure(x *run.Execution) string {
 	line := jobs.Clip(x.Line)
+	_, isExit := errors.AsType[*agent.Failure](x.Err)
 	switch {
 	case x.Err == nil:
 	case x.TimedOut:
 		return fmt.Sprintf("killed after the --timeout of %s: %s", s.opts.timeout, line)
-	case x.Code == 0 && x.Signal == 0, strings.Contains(x.Err.Error(), jobcommand.TerminalFailure):
+	case !isExit, x.Code == 0 && x.Signal == 0, strings.Contains(x.Err.Error(), jobcommand.TerminalFailure):
 		return fmt.Sprintf("%s: %v", line, x.Err)
 	case s.opts.halt.On == run.OnFail:
 		return fmt.Sprintf("this job failed with exit code %d: %s", exitCode(x), line)
@@ -157,7 +160,7 @@ func exitCode(x *run.Execution) int {
 	switch {
 	case x.Err == nil:
 		return 0
-	case x.TimedOut || x.Code == 0 && x.Signal == 0:
+	case x.TimedOut, x.Code == 0 && x.Signal == 0:
 		return ExitError
 	case x.Signal != 0:
 		return 128 + int(x.Signal)
@@ -168,7 +171,9 @@ func exitCode(x *run.Execution) int {
 func (s *sink) noteOutcome(x *run.Execution) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if on := s.opts.halt.On; s.trigger == nil && (on == run.OnDone || on == run.OnFail && x.Err != nil) {
+	on := s.opts.halt.On
+	isCountedFailure := on == run.OnFail && x.Err != nil
+	if s.trigger == nil && (on == run.OnDone || isCountedFailure) {
 		s.trigger = new(exitCode(x))
 	}
 }

@@ -4,45 +4,47 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"workmanager/jobs"
-	"workmanager/jobs/command"
 	"workmanager/jobs/hashchain"
+	"workmanager/node/internal/batch"
+	"workmanager/node/run/journal"
 )
 
 // maxGroupedOutput bounds the outputs that are hashed in groups, since a group waits for its largest member.
 const maxGroupedOutput = 64 << 20
 
-// newDigests returns a batcher that groups outputs, since vector instructions hash a group in a fraction
-// of the time. The response is a function that hashes the whole group once, so that different groups use
-// different cores.
-func newDigests(mayDelay func(pending int) bool) *batcher[*hashchain.Message, func()] {
-	return &batcher[*hashchain.Message, func()]{maxSize: hashchain.SumLanes, mayDelay: mayDelay, send: func(group []*hashchain.Message) ([]func(), error) {
-		hashers := make([]func(), len(group))
-		hash := sync.OnceFunc(func() { hashchain.Sums(group) })
-		for i := range hashers {
-			hashers[i] = hash
-		}
-		return hashers, nil
-	}}
+// digester hashes outputs in groups, which vector instructions do in a fraction of the time.
+type digester struct {
+	// The response is a function that hashes the whole group once, so that different groups use different cores.
+	groups batch.Batcher[*hashchain.Message, func()]
 }
 
-// digest returns the size and the SHA-512 of a job's output.
-func (e *engine) digest(j *job, out *command.Output) (jobs.Content, error) {
+func newDigester(mayDelay func(pending int) bool) *digester {
+	send := func(group []*hashchain.Message) ([]func(), error) {
+		return slices.Repeat([]func(){sync.OnceFunc(func() { hashchain.Sums(group) })}, len(group)), nil
+	}
+	return &digester{batch.Batcher[*hashchain.Message, func()]{MaxSize: hashchain.SumLanes, MayDelay: mayDelay, Send: send}}
+}
+
+// sum returns the SHA-512 of an attempt's output.
+func (d *digester) sum(x *execution) (jobs.Value, error) {
+	out := x.Output
 	m := &hashchain.Message{Data: io.NewSectionReader(out, 0, out.Size()), Size: out.Size()}
 	if out.Bytes != nil {
 		m.Data = bytes.NewBuffer(out.Bytes)
 	}
-	// A job that has changed its input must be recorded without delay.
-	if m.Size <= maxBatchedOutput || m.Size > maxGroupedOutput || j.hasChangedInput {
+	holdsSlot := x.verdict.placement != toTarget || x.verdict.hasChangedInput
+	if holdsSlot || m.Size <= journal.MaxSmallOutput || m.Size > maxGroupedOutput {
 		hashchain.Sums([]*hashchain.Message{m})
 	} else {
-		hash, _ := e.digests.do(m) // never fails
+		hash, _ := d.groups.Do(m) // never fails
 		hash()
 	}
 	if m.Err != nil {
-		return jobs.Content{}, fmt.Errorf("read the output: %w", m.Err)
+		return jobs.Value{}, fmt.Errorf("read the output: %w", m.Err)
 	}
-	return jobs.Content{Sum: m.Sum, Size: m.Size}, nil
+	return m.Sum, nil
 }

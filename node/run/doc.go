@@ -1,15 +1,16 @@
-// Package run executes a command over many inputs, each as a job of a node, so finished work
-// survives the loss of this process, the node or the machine.
+// Package run executes a command over many inputs, one job each, so that finished work survives the
+// loss of this process or the machine. An invocation is one process's work on a run; a later invocation
+// resumes the run.
 //
-// A run submits a few jobs ahead and executes the jobs in local slots. The command always comes from
-// memory, never from a node's response. Every job has an idempotency key derived from the run and the
-// input, so a repeated submission finds the earlier result. An invocation is one process's work on a
-// run; a later invocation resumes the run.
+// A job takes this path:
 //
-// The node stores outputs. The run's journal, on this machine, stores the local facts: the state of
-// each input after the job, and which programs were interrupted. The two together decide whether a
-// result is still valid (admit.go).
+//	frontend   turns an input into a jobSpec (command.go, frontend.go)
+//	planner    asks plan whether the recorded result is still valid, and otherwise claims the job (planner.go, plan.go)
+//	backend    executes the job, or restores its result (local.go; node.go for --node)
+//	slots      waits for a slot and the gate, runs the program, and applies the RetryRule (slots.go, gate.go, retry.go)
+//	recorder   asks judge what an attempt has produced, places it and writes the journal (recorder.go, judge.go)
+//	printer    prints outputs, errors and the job log (printer.go)
 //
-// Each job is driven by a state machine (machine.go) over two interfaces, Queue and Slot. Outputs
-// are printed in the order of the inputs.
+// engine.go drives the jobs along this path, and invocation.go opens and finishes the run. The differences
+// between "workmanager run" and "workmanager parallel" are the fields of Policy.
 package run

@@ -2,335 +2,444 @@ package run
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
-	"workmanager/jobs/hashchain"
-	"workmanager/node/internal/legacy"
-	"workmanager/node/link"
+	"workmanager/node/run/input"
+	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
 
-const (
-	// Lease durations, and so the time for which a dead process blocks a job. privateTTL applies if
-	// only the same run can want the job, since a resumed run takes the lease over at once.
-	privateTTL = time.Minute
-	sharedTTL  = 7 * time.Second
-	// maxConcurrentIO bounds concurrent uploads, downloads and hashing.
-	maxConcurrentIO = 8
-)
-
-// maxUndelivered bounds the jobs waiting to be printed. A test lowers the bound.
+// maxUndelivered bounds the jobs that wait to be checked or printed. A test lowers the bound.
 var maxUndelivered = 100_000
 
-// engine is one process's work on a run. Each input becomes a job with a goroutine, which submits the job
-// to the node and executes the program in a slot or waits for a worker. Outputs are printed in input
-// order. The journal records progress on this machine, so a later invocation can resume.
-type engine struct {
-	*plan
-	queue    Queue
-	pool     pool
-	hosts    *hostPool // nil without Config.Hosts
-	journal  *legacy.Journal
-	past     legacy.Past
-	monitor  *monitor
-	follower *follower
-	digests  *batcher[*hashchain.Message, func()]
-	sink     Sink // nil if outputs are printed in the order of the inputs
-	starts   *startGate
-	stop     context.CancelCauseFunc
-	ttl      time.Duration // of leases
-
-	name           string // the seed of the jobs' idempotency keys
-	tag            string // the run's name at the node
-	programs       map[string]string
-	version        string // a hash of programs
-	attachments    attachments
-	transfers      transfers
-	returned       link.Finder // finds the returned files of earlier invocations
-	recipeKeyParts []string
-	targets        *output.Targets
-	total          int // of the inputs; -1 for a stream
-
-	inFlight   *window
-	startOrder turns
-	backlog    backlog
-	io         chan struct{}       // a semaphore for limitIO
-	ready      atomic.Int64        // leased jobs, running or waiting for a slot
-	front      atomic.Pointer[job] // the job for which delivery waits
-
-	// writesTargets is set once the program has itself written a job's target (file of --out).
-	writesTargets atomic.Bool
-
-	localOnly     chan struct{} // closed once workers must not get the jobs
-	localOnlyOnce sync.Once
-
-	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice, withNotice, rerunNotice sync.Once
-
-	refusalNotice refusalNotice
-
-	storedBytes atomic.Int64 // see mayStore
-
-	inspected atomic.Int64 // failures on workers; see suggestWith
-
-	mu         sync.Mutex // guards the rest
-	summary    Summary
-	disposable []jobs.ID // jobs whose outputs are deleted, or which are purged, when the invocation finishes
+// backend gets the results of jobs: from this machine and its hosts, or through a node.
+type backend interface {
+	controller
+	// prepare reads the attachments, before the first job. with has the files of --with.
+	prepare(ctx context.Context, with []string) (attachments, error)
+	// execute runs a claimed job until it has succeeded or failed for good.
+	execute(ctx context.Context, j *job) error
+	// restore puts the result of j.record in place. The error may be a *lostResult, here and in the
+	// other methods for a job.
+	restore(ctx context.Context, j *job) error
+	// openOutput returns the stored stdout of a finished job.
+	openOutput(ctx context.Context, j *job) (io.ReadCloser, error)
+	// restorers returns how many jobs are best restored at once.
+	restorers() int
+	// explain returns why a job waits, or "".
+	explain(ctx context.Context, j *job) string
+	// cleanUp removes what a finished invocation no longer needs. isOver is set if no job of the run remains.
+	cleanUp(ctx context.Context, isOver bool)
+	close()
 }
 
-func newEngine(p *plan) *engine {
-	slots, ahead, limit := fitOpenFiles(p.Jobs)
-	if slots < p.Jobs && !p.Elsewhere && (p.Frontend == nil || !p.Frontend.FitsJobs) {
-		p.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, p.Jobs, slots))
+// engine moves the jobs of an invocation from the inputs to the printer.
+type engine struct {
+	*invocation
+	planner  *planner
+	backend  backend
+	slots    *slots
+	recorder *recorder
+	printer  *printer
+	gate     *gate
+	window   *window
+	tally    *tally
+	logs     *logWatcher
+
+	targets *output.Targets
+	total   int                 // of the inputs; -1 for a stream
+	first   atomic.Pointer[job] // the job for which delivery waits
+}
+
+func newEngine(ctx context.Context, inv *invocation) *engine {
+	count, ahead, limit := fitOpenFiles(inv.Jobs)
+	if count < inv.Jobs && !inv.Elsewhere && !inv.policy.FitsJobs {
+		inv.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, inv.Jobs, count))
 	}
-	p.Jobs = slots
-	e := &engine{
-		plan: p, ttl: privateTTL, total: -1, targets: p.newTargets(),
-		inFlight: newWindow(slots, ahead, p.Shared), backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
-		io: make(chan struct{}, maxConcurrentIO), localOnly: make(chan struct{}),
+	e := &engine{invocation: inv, targets: inv.newTargets(), tally: newTally(inv), gate: newGate(inv.setup), logs: newLogWatcher()}
+	e.window = newWindow(count, ahead, inv.windowSize())
+	e.printer = &printer{setup: inv.setup, tally: e.tally, gate: e.gate, backlog: backlog{maxFiles: min(maxHeldFiles, ahead)}}
+	e.recorder = newRecorder(inv, e.window)
+	e.slots = newSlots(e, count)
+	e.planner = &planner{invocation: inv, turns: &e.slots.turns, hashers: make(chan struct{}, maxHashers)}
+	if inv.node != nil {
+		e.backend = newNodeBackend(ctx, e)
+	} else {
+		e.backend = newLocalBackend(e)
 	}
-	if p.Shared || p.Key != "" { // the same command may be running on another machine
-		e.ttl = sharedTTL
-		p.Worker += "-" + strings.ToLower(rand.Text()[:6])
-	}
-	if p.Frontend != nil {
-		e.sink = p.Frontend.Sink
-	} else if p.LineBuffer {
-		e.sink = newLineSink(p)
-	}
-	if p.Hosts != nil {
-		e.hosts = &hostPool{engine: e, blame: map[string]int{}, lacking: map[string]bool{}}
-		e.pool.isGrowing = true
-		e.inFlight.setSlots(slots + 1)
-	}
-	e.digests = newDigests(e.slotsHaveWork)
-	e.summary.Worker, e.returned.IsCached = p.Worker, true
+	e.gate.controller, e.logs.controller = e.backend, e.backend
 	return e
 }
 
-func (e *engine) addSlots(s Slot, n int) {
-	if n > 0 {
-		e.pool.add(&machine{Slot: s, name: localName}, n)
-	}
-}
-
-func (e *engine) abort(err error) error {
-	e.stop(err)
-	return err
-}
-
-func (e *engine) updateSummary(update func(*Summary)) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	update(&e.summary)
-}
-
-// limitIO calls f when fewer than maxConcurrentIO such calls are active.
-func (e *engine) limitIO(ctx context.Context, f func() error) error {
-	select {
-	case e.io <- struct{}{}:
-		defer func() { <-e.io }()
-		return f()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// slotCount returns the number of programs that the run itself can execute at once.
-func (e *engine) slotCount() int {
-	if e.Elsewhere {
-		return 0
-	}
-	return e.pool.size()
-}
-
-func (e *engine) process(ctx context.Context) error {
-	if err := e.prepare(ctx); err != nil {
+// prepare checks the inputs and reports earlier progress, before the first job.
+func (e *engine) prepare(ctx context.Context) error {
+	e.front.checkCommand()
+	s, err := e.survey(ctx)
+	if err != nil {
 		return err
 	}
-	err := e.runJobs(ctx)
-	if errors.Is(err, ErrCancelled) {
-		return errors.Join(err, e.journal.MarkCancelled())
+	with, err := listFiles(e.With)
+	if err != nil {
+		return err
 	}
-	return err
+	if e.planner.attachments, err = e.backend.prepare(ctx, with); err != nil {
+		return err
+	}
+	if err := e.slots.prepare(); err != nil {
+		return err
+	}
+	e.total = s.total
+	e.gate.threshold = e.Halt.Threshold(s.total)
+	e.tally.setPlan(e.slots.describe(), s.total)
+	if e.policy.AnnouncesResume {
+		e.announceResume(s)
+	}
+	return nil
 }
 
-// runJobs drives all jobs, and delivers their outputs in the order of the inputs.
+// runJobs works on all jobs, and delivers their outputs in the order of the inputs.
 func (e *engine) runJobs(ctx context.Context) error {
-	feeding, endFeeding := context.WithCancelCause(ctx)
-	defer endFeeding(nil)
-	e.starts = newStartGate(e, feeding.Done(), endFeeding)
 	background, endBackground := context.WithCancel(ctx)
 	var watchers sync.WaitGroup
+	watchers.Go(e.backend.watch(background))
+	watchers.Go(func() { e.maintainJournal(background) })
 	if !e.Detach {
-		watchers.Go(func() { e.monitor.run(background) })
+		watchers.Go(func() { e.logs.run(background) })
 		watchers.Go(func() { e.explainWaits(background) })
 	}
-	watchers.Go(func() { e.syncJournal(background) })
-	if e.Shared && !e.Detach {
-		watchers.Go(e.follower.start(background))
-	}
-	if e.hosts != nil {
-		e.hosts.runErr = ctx.Err
-		watchers.Go(func() { e.hosts.run(background) })
+	if hosts := e.slots.hosts; hosts != nil {
+		hosts.runErr = ctx.Err
+		watchers.Go(func() { hosts.run(background) })
 	}
 
-	// The checks of finished jobs leave the CPU to feed until feed has found a new job, or for a second.
-	mayCheck := make(chan struct{})
-	startChecks := sync.OnceFunc(func() { close(mayCheck) })
-	defer time.AfterFunc(time.Second, startChecks).Stop()
-	fed, order := make(chan fedJob, e.journal.Len()), make(chan *job, maxUndelivered)
-	var feeder sync.WaitGroup
-	feeder.Go(func() {
-		defer close(fed)
-		defer startChecks()
-		if err := e.feed(ctx, feeding, fed, startChecks); err != nil && !errors.Is(err, errHalted) {
-			e.stop(err)
-		}
-	})
-	feeder.Go(func() {
+	order := make(chan *job, maxUndelivered)
+	go func() { // ends before order is closed
 		defer close(order)
-		e.checkFinished(ctx, mayCheck, fed, order)
-	})
-	for j := range order {
-		e.front.Store(j)
-		close(j.isFirst)
-		<-j.ended
-		e.deliver(ctx, j)
-	}
-	feeder.Wait()
-	e.summary.IsHalted = context.Cause(feeding) == errHalted
+		if err := e.feed(ctx, order); err != nil {
+			e.abort(err)
+		}
+	}()
+	e.deliverAll(ctx, order)
+
 	endBackground()
 	watchers.Wait()
-	if !e.Detach {
-		e.monitor.end(ctx)
-	}
+	e.tally.update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
+	e.backend.end(ctx)
 	return context.Cause(ctx)
 }
 
-// work drives a job until only printing remains.
-func (e *engine) work(ctx context.Context, j *job) {
-	if j.err != nil {
-		e.startOrder.pass(j.N)
-	} else {
-		j.err = e.drive(ctx, j, stateAdmit, statePrint)
+// feed starts each job as the window allows, and sends all jobs to order. A job with a valid record needs only
+// a check of its result, which takes place outside the window so that no new job waits for it.
+func (e *engine) feed(ctx context.Context, order chan<- *job) error {
+	feeding, endFeeding := context.WithCancel(ctx)
+	defer endFeeding()
+	defer context.AfterFunc(e.gate.halted, endFeeding)()
+	if e.total < 0 {
+		e.Inputs = input.ReadAhead(e.Inputs, e.tally.setTotal)
 	}
-	if !e.Detach { // deliver reports the IDs in the order of the inputs
-		e.count(ctx, j, false)
+	starter := &workers{work: func(j *job) { e.work(ctx, j) }, idle: make(chan *job)}
+	defer close(starter.idle)
+	restorer := &restorers{work: func(j *job) { e.check(ctx, j) }, limit: e.backend.restorers()}
+	defer restorer.close()
+
+	count := 0
+	for spec, err := range e.jobs(feeding, e.targets) {
+		if feeding.Err() != nil {
+			return nil
+		}
+		if err == nil && count == 0 && e.total < 0 {
+			err = e.lockInputs(inputSet{spec.hash, 1})
+		}
+		if err != nil {
+			return err
+		}
+		count++
+		e.tally.raiseTotal(count, spec)
+		j := newJob(spec)
+		isReused, isDone := e.planner.reuseQuickly(j)
+		if !isDone {
+			e.front.checkJob(spec)
+		}
+		switch {
+		case isReused:
+			e.slots.turns.pass(j.N)
+			restorer.add(j)
+		case e.window.enter(feeding):
+			starter.start(j)
+		default:
+			return nil
+		}
+		order <- j
+	}
+	if e.total >= 0 && count != e.total { // the list has changed after it was counted
+		e.tally.setTotal(count)
+	}
+	return nil
+}
+
+// workers runs each job in a goroutine of its own. Reusing a goroutine saves growing a stack.
+type workers struct {
+	work func(*job)
+	idle chan *job
+}
+
+func (w *workers) start(j *job) {
+	select {
+	case w.idle <- j:
+	default:
+		go func() { // deliverAll waits for j.ended
+			for ; j != nil; j = <-w.idle {
+				w.work(j)
+			}
+		}()
 	}
 }
 
-// deliver prints the output of a job, after the outputs of all earlier jobs.
+// restorers works on a queue of jobs with a bounded number of goroutines.
+type restorers struct {
+	work         func(*job)
+	limit, count int
+	queue        chan *job
+}
+
+func (r *restorers) add(j *job) {
+	if r.queue == nil {
+		r.queue = make(chan *job, maxUndelivered)
+	}
+	if r.count < r.limit {
+		r.count++
+		go func() { // deliverAll waits for j.ended
+			for j := range r.queue {
+				r.work(j)
+			}
+		}()
+	}
+	r.queue <- j
+}
+
+func (r *restorers) close() {
+	if r.queue != nil {
+		close(r.queue)
+	}
+}
+
+// work gets the result of a job that has entered the window.
+func (e *engine) work(ctx context.Context, j *job) {
+	defer e.window.leave()
+	if j.invalid != nil {
+		e.end(ctx, j, j.invalid)
+		return
+	}
+	e.end(ctx, j, e.resolve(ctx, j, nil))
+}
+
+// check restores the result of a job with a valid record. If the result is lost, the job enters the window.
+func (e *engine) check(ctx context.Context, j *job) {
+	err := context.Cause(ctx)
+	if err == nil {
+		err = e.backend.restore(ctx, j)
+	}
+	loss, isLost := errors.AsType[*lostResult](err)
+	switch {
+	case !isLost:
+		e.end(ctx, j, err)
+	case e.window.enter(ctx):
+		go func() { // deliverAll waits for j.ended
+			defer e.window.leave()
+			e.end(ctx, j, e.resolve(ctx, j, loss))
+		}()
+	default:
+		e.end(ctx, j, context.Cause(ctx))
+	}
+}
+
+// resolve plans a job and gets its result. loss is why the result of j.record is unusable, or nil.
+func (e *engine) resolve(ctx context.Context, j *job, loss *lostResult) error {
+	for {
+		err := e.planner.admit(ctx, j, loss)
+		if err == nil && j.reason == reuse {
+			e.slots.turns.pass(j.N)
+			err = e.backend.restore(ctx, j)
+		} else if err == nil {
+			err = e.backend.execute(ctx, j)
+		}
+		var isLost bool
+		if loss, isLost = errors.AsType[*lostResult](err); !isLost {
+			return err
+		}
+	}
+}
+
+// end makes a job ready for delivery.
+func (e *engine) end(ctx context.Context, j *job, err error) {
+	defer close(j.ended)
+	e.slots.turns.pass(j.N)
+	j.err = err
+	if !e.Detach { // deliver reports the IDs in the order of the inputs
+		e.report(ctx, j, nil)
+	}
+}
+
+// report records and announces how a job has ended. retracted is what was counted for the job before, or nil.
+// A job that the end of the run has interrupted is not reported, and is left to the next invocation.
+func (e *engine) report(ctx context.Context, j *job, retracted *contribution) {
+	isInterrupted := j.err != nil && ctx.Err() != nil
+	if isInterrupted || errors.Is(j.err, errHalted) {
+		return
+	}
+	if errors.Is(j.err, ErrJobCancelled) {
+		j.err = ErrJobCancelled
+	}
+	if j.err != nil {
+		e.recorder.endWithout(j)
+	}
+	e.printer.endJob(j)
+	e.tally.count(j, retracted)
+}
+
+// deliverAll delivers the jobs in order, each when it has ended.
+func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
+	defer e.printer.flush()
+	for {
+		if len(order) == 0 {
+			e.printer.flush()
+		}
+		j, ok := <-order
+		if !ok {
+			return
+		}
+		select {
+		case <-j.ended:
+		default:
+			e.printer.flush()
+			e.first.Store(j)
+			close(j.isFirst)
+			<-j.ended
+			e.first.Store(nil)
+		}
+		e.deliver(ctx, j)
+	}
+}
+
+// deliver prints the stored output of a job, after the outputs of all earlier jobs.
 func (e *engine) deliver(ctx context.Context, j *job) {
-	defer e.backlog.drop(j)
+	defer e.printer.backlog.drop(j)
 	if e.Detach {
-		e.count(ctx, j, false)
+		e.report(ctx, j, nil)
 		return
 	}
 	if ctx.Err() != nil || j.err != nil || j.target != nil {
-		return // the next invocation prints the output of a completed job
+		return // the next invocation prints the output of a finished job
 	}
-	counted := j.outcome()
-	if j.err = e.drive(ctx, j, statePrint, stateDone); ctx.Err() != nil {
+	counted := j.contribution()
+	j.err = e.print(ctx, j)
+	if ctx.Err() != nil {
 		return
 	}
-	if j.err != nil || j.outcome() != counted { // the stored output was lost, and the job ran again
-		e.updateSummary(func(sum *Summary) { e.add(sum, counted, -1) })
-		e.count(ctx, j, true)
+	if j.err != nil || j.contribution() != counted { // the stored output was lost, and the job ran again
+		e.report(ctx, j, &counted)
 	}
 }
 
-// outcome is a successful job's contribution to the summary.
-type outcome struct {
-	bytes         int64
-	wasDoneBefore bool
-	version       string
-}
-
-func (j *job) outcome() outcome { return outcome{j.bytes, j.wasDoneBefore, j.entry.Version} }
-
-func (e *engine) add(sum *Summary, o outcome, sign int) {
-	sum.Done += sign
-	sum.Bytes += int64(sign) * o.bytes
-	if o.wasDoneBefore {
-		sum.Before += sign
-	}
-	if o.wasDoneBefore && o.version != e.version {
-		sum.Outdated += sign
-		sum.Changed = e.changedPrograms(sum.Changed, o.version)
-	}
-}
-
-// count adds a finished job to the summary. A job interrupted by the end of the run is not counted,
-// and is left to the next invocation.
-func (e *engine) count(ctx context.Context, j *job, retracts bool) {
-	if j.err != nil && ctx.Err() != nil || errors.Is(j.err, errHalted) {
-		return
-	}
-	e.starts.countOutcome(j, j.err == nil)
-	e.reportWithoutAttempt(j)
-	if j.err != nil && j.hasStatus && j.entry.State == "" { // keeps the run unfinished, so the reason stays available
-		j.err = errors.Join(j.err, e.record(j, legacy.Failed))
-	}
-	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.wasDoneBefore, Err: j.err, Retracts: retracts}
-	if j.target != nil {
-		r.Target = j.target.Name
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if j.err != nil {
-		e.summary.Failed++
-	} else {
-		e.add(&e.summary, j.outcome(), 1)
-		if j.isReused || e.hosts != nil {
-			e.summary.LostFiles = append(e.summary.LostFiles, j.entry.LostFiles...)
+// print writes a job's output, but nothing unless the whole output is available.
+func (e *engine) print(ctx context.Context, j *job) error {
+	for j.stage != printed {
+		if j.held != nil {
+			return e.printer.printStored(j, j.held)
 		}
-		if j.entry.IsStored && j.entry.Size > maxBatchedOutput || e.hasSecrets() {
-			e.disposable = append(e.disposable, j.status.ID)
+		stored, err := e.backend.openOutput(ctx, j)
+		if err == nil {
+			defer stored.Close()
+			return e.printer.printStored(j, stored)
+		}
+		if loss, isLost := errors.AsType[*lostResult](err); isLost {
+			e.printer.flush()
+			err = e.resolve(ctx, j, loss)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	j.status = Status{View: jobs.View{Job: jobs.Job{ID: j.status.ID}}} // up to 100,000 jobs wait for delivery
-	e.monitor.setCounts(e.summary.Done, e.summary.Failed)
-	e.Observer.Ended(r)
+	return nil
 }
 
-// acquireSlot waits for a free slot. Programs start in the order of the inputs.
-func (e *engine) acquireSlot(ctx context.Context, j *job) error {
-	if j.slot != nil {
-		return nil
+// finish ends an invocation whose outputs are all delivered. The outputs become durable, then the
+// journal forgets the jobs, and only then may a node delete its copies.
+func (e *engine) finish(ctx context.Context) error {
+	if e.targets != nil {
+		if err := e.targets.Sync(); err != nil {
+			return err
+		}
 	}
-	if err := e.startOrder.wait(ctx, j.N); err != nil {
-		return err
+	isOver, err := e.invocation.finish()
+	if err == nil {
+		e.backend.cleanUp(ctx, isOver)
 	}
-	var err error
-	j.slot, err = e.pool.acquire(ctx, j.claim)
 	return err
 }
 
-func (e *engine) releaseSlot(j *job) {
-	if j.slot != nil {
-		e.pool.release(j.slot)
-		j.slot = nil
+// maintainJournal shows other hosts that the invocation is alive, and bounds the records that a power cut loses.
+func (e *engine) maintainJournal(ctx context.Context) {
+	var syncer sync.WaitGroup
+	defer syncer.Wait()
+	syncer.Go(func() { // a slow disk must not delay the heartbeat
+		for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil && e.ledger.sync() == nil {
+		}
+	})
+	for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil {
+		if book := e.ledger.journal; book != nil && book.Writer != nil {
+			_ = e.ledger.check(book.Writer.Heartbeat()) // an error ends ctx
+		}
 	}
 }
 
-// journalSyncInterval bounds the entries lost in a power cut.
-const journalSyncInterval = time.Second
+// explainAfter is how long a run may make no progress before it says why.
+const explainAfter = time.Second
 
-func (e *engine) syncJournal(ctx context.Context) {
-	for ctxtime.Sleep(ctx, journalSyncInterval) == nil {
-		if !e.journal.IsDirty() {
+// explainWaits reports to the observer why the run makes no progress, until ctx is done.
+func (e *engine) explainWaits(ctx context.Context) {
+	var reported string
+	var last *job
+	var since, asked time.Time
+	for ctxtime.Sleep(ctx, controlInterval) == nil {
+		reason := ""
+		j := e.first.Load()
+		switch {
+		case j == nil || j != last || e.gate.isBusy():
+			last, since = j, time.Now()
+		case time.Since(since) < explainAfter || time.Since(asked) < explainAfter:
 			continue
+		default:
+			reason, asked = e.explainWait(ctx, j), time.Now()
 		}
-		if err := e.journal.Sync(); err != nil {
-			e.stop(err)
+		if reason != reported && ctx.Err() == nil {
+			reported = reason
+			e.Observer.Waiting(reason)
 		}
 	}
+}
+
+// explainWait returns why a job waits, or "" if the reason is unknown.
+func (e *engine) explainWait(ctx context.Context, j *job) string {
+	if reason := j.waitReason.Load(); reason != nil {
+		return *reason
+	}
+	if e.gate.isPaused() && e.Node == "" {
+		return "The queue is paused; 'workmanager queue resume --node @own' continues the run."
+	}
+	if e.gate.isPaused() {
+		return "The queue is paused; 'workmanager queue resume' continues the run."
+	}
+	if e.Hosts != nil {
+		if reason := e.Hosts.State().Reason; reason != "" {
+			return "Waiting for a slot (" + reason + ")."
+		}
+	}
+	return e.backend.explain(ctx, j)
 }

@@ -2,8 +2,10 @@ package run
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha512"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,8 +20,8 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
-	"workmanager/node/internal/legacy"
 	"workmanager/node/run/input"
+	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -28,7 +30,6 @@ import (
 // fakeQueue is a node in memory.
 type fakeQueue struct {
 	resultDelay time.Duration // of Result
-	latency     time.Duration // of a heartbeat's response
 
 	mu      sync.Mutex // guards the rest, and is held during the hooks
 	jobs    []*fakeJob
@@ -63,7 +64,7 @@ func (q *fakeQueue) call(name string, id jobs.ID, f func(*fakeJob) error) error 
 	return f(j)
 }
 
-func (q *fakeQueue) status(name string, id jobs.ID, withLease bool) (s Status, err error) {
+func (q *fakeQueue) status(name string, id jobs.ID, withLease bool) (s shared.Status, err error) {
 	err = q.call(name, id, func(j *fakeJob) error {
 		s.View = j.View
 		s.Task = new(*j.Task)
@@ -75,7 +76,7 @@ func (q *fakeQueue) status(name string, id jobs.ID, withLease bool) (s Status, e
 	return s, err
 }
 
-func (q *fakeQueue) Submit(_ context.Context, t client.Task, withLease bool) (Status, error) {
+func (q *fakeQueue) Submit(_ context.Context, t client.Task, withLease bool) (shared.Status, error) {
 	id := jobs.KeyID("", "", t.Key)
 	q.mu.Lock()
 	i := slices.IndexFunc(q.jobs, func(j *fakeJob) bool { return j.ID == id })
@@ -86,22 +87,22 @@ func (q *fakeQueue) Submit(_ context.Context, t client.Task, withLease bool) (St
 		}
 	} else if was := q.jobs[i].task; !slices.Equal(was.Args, t.Args) || (was.Input == nil) != (t.Input == nil) || !slices.Equal(was.Files, t.Files) {
 		q.mu.Unlock()
-		return Status{}, jobs.Errorf(jobs.CodeConflict, "the key has another action")
+		return shared.Status{}, jobs.Errorf(jobs.CodeConflict, "the key has another action")
 	}
 	q.mu.Unlock()
 	return q.status("submit", id, withLease)
 }
 
-func (q *fakeQueue) Lease(_ context.Context, id jobs.ID) (Status, error) {
+func (q *fakeQueue) Lease(_ context.Context, id jobs.ID) (shared.Status, error) {
 	return q.status("lease", id, true)
 }
 
-func (q *fakeQueue) Status(ctx context.Context, id jobs.ID, wait time.Duration) (Status, error) {
+func (q *fakeQueue) Status(ctx context.Context, id jobs.ID, wait time.Duration) (shared.Status, error) {
 	if s, err := q.status("status", id, false); err != nil || s.Ended() || wait == 0 {
 		return s, err
 	}
 	if err := ctxtime.Sleep(ctx, wait); err != nil {
-		return Status{}, err
+		return shared.Status{}, err
 	}
 	return q.status("status", id, false)
 }
@@ -137,7 +138,6 @@ func (q *fakeQueue) Stderr(_ context.Context, id jobs.ID) (stderr []byte, err er
 }
 
 func (q *fakeQueue) Heartbeat(_ context.Context, h api.RunHeartbeat) (_ api.RunControl, cancelled []jobs.ID, _ error) {
-	defer time.Sleep(q.latency)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.beats = append(q.beats, h)
@@ -149,11 +149,11 @@ func (q *fakeQueue) Heartbeat(_ context.Context, h api.RunHeartbeat) (_ api.RunC
 	return q.control, cancelled, nil
 }
 
-func (q *fakeQueue) Offer(ctx context.Context, t client.Task) (Status, error) {
+func (q *fakeQueue) Offer(ctx context.Context, t client.Task) (shared.Status, error) {
 	return q.Submit(ctx, t, false)
 }
 
-func (q *fakeQueue) Result(ctx context.Context, id jobs.ID) (Status, error) {
+func (q *fakeQueue) Result(ctx context.Context, id jobs.ID) (shared.Status, error) {
 	time.Sleep(q.resultDelay)
 	return q.Status(ctx, id, 0)
 }
@@ -204,7 +204,7 @@ func (l *fakeLease) Complete(_ context.Context, r *agent.Result) error {
 func (l *fakeLease) Fail(_ context.Context, _ *agent.Result, reason error) error {
 	return l.queue.call("fail", l.id, func(j *fakeJob) error {
 		j.Task.Tries = append(j.Task.Tries, jobs.Try{Error: reason.Error()})
-		if _, isFinal := reason.(finalError); isFinal || len(j.Task.Tries) > j.task.Retries {
+		if agent.IsFinal(reason) || len(j.Task.Tries) > j.task.Retries {
 			j.Rank, j.Err = jobs.Failed, reason.Error()
 		}
 		return nil
@@ -217,12 +217,13 @@ type program func(ctx context.Context, in string, attempt int) (stdout string, e
 
 func echo(_ context.Context, in string, _ int) (string, error) { return in + ";", nil }
 
-// fixture runs the engine without a node or processes, in a directory of its own.
+// fixture runs the engine without a real node or processes, in a directory of its own.
 type fixture struct {
-	recorder
+	observer
 	t       *testing.T
 	state   string
 	runName string // replaces the random name of the run
+	isLocal bool   // the run does not use queue
 	queue   *fakeQueue
 	program program
 	stop    context.CancelCauseFunc // interrupts the present invocation
@@ -263,30 +264,39 @@ func (f *fixture) ran() string {
 // run is Run with the fakes. It leaves the run unfinished, as after a kill, so that the next call
 // resumes.
 func (f *fixture) run(cfg Config) (Summary, error) {
-	f.recorder = recorder{}
-	cfg.State, cfg.Observer, cfg.Stdout, cfg.MaxOutput = f.state, &f.recorder, &f.stdout, 1<<20
+	f.observer = observer{}
+	cfg.State, cfg.Observer, cfg.Stdout, cfg.MaxOutput = f.state, &f.observer, &f.stdout, 1<<20
 	cfg.Jobs = max(cfg.Jobs, 1)
 	if cfg.Command == nil {
 		cfg.Command = []string{"echo", "{}"}
 	}
-	p, err := newPlan(cfg)
+	if !f.isLocal {
+		cfg.Node = cmp.Or(cfg.Node, "http://node")
+	}
+	s, err := newSetup(cfg)
 	if err != nil {
 		return Summary{}, err
 	}
 	ctx, stop := context.WithCancelCause(f.t.Context())
 	defer stop(nil)
-	e := newEngine(p)
-	if e.journal, err = legacy.Open(ctx, f.state, p.runID()); err != nil {
+	s.localSlot, s.queue, s.abort, f.stop = f, f.queue, stop, stop
+	inv := newInvocation(s)
+	defer inv.close()
+	if err := inv.open(ctx); err != nil {
 		return Summary{}, err
 	}
-	defer e.closeJournal()
-	if f.runName == "" {
-		f.runName = e.journal.Name
+	if f.runName != "" {
+		inv.name = s.runName(f.runName)
 	}
-	e.name, e.queue, e.stop, f.stop = p.runName(f.runName), f.queue, stop, stop
-	e.addSlots(f, e.Jobs)
-	err = e.process(ctx)
-	return e.summary, err
+	e := newEngine(ctx, inv)
+	defer e.backend.close()
+	if err = e.prepare(ctx); err == nil {
+		err = e.runJobs(ctx)
+	}
+	if errors.Is(err, ErrCancelled) {
+		err = errors.Join(err, inv.markCancelled())
+	}
+	return e.tally.result(), err
 }
 
 func (f *fixture) mustRun(cfg Config) Summary {
@@ -298,8 +308,8 @@ func (f *fixture) mustRun(cfg Config) Summary {
 	return sum
 }
 
-// recorder is an Observer that keeps all events.
-type recorder struct {
+// observer is an Observer that keeps all events.
+type observer struct {
 	stdout bytes.Buffer
 
 	mu       sync.Mutex // guards the rest
@@ -307,30 +317,30 @@ type recorder struct {
 	total    int
 }
 
-func (r *recorder) Started(input.Record) {}
-func (r *recorder) Stopped(input.Record) {}
-func (r *recorder) Notice(text string)   { r.Log(strings.NewReader(text + "\n")) }
-func (r *recorder) Waiting(text string)  { r.Notice(text) }
+func (r *observer) Started(input.Record) {}
+func (r *observer) Stopped(input.Record) {}
+func (r *observer) Notice(text string)   { r.Log(strings.NewReader(text + "\n")) }
+func (r *observer) Waiting(text string)  { r.Notice(text) }
 
-func (r *recorder) Planned(_, total int) {
+func (r *observer) Planned(_, total int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.total = total
 }
 
-func (r *recorder) Ended(res Result) {
+func (r *observer) Ended(res Result) {
 	if res.Err != nil {
 		r.Notice(fmt.Sprintf("FAILED %s: %v", res.Input.Name(), res.Err))
 	}
 }
 
-func (r *recorder) Log(from io.Reader) {
+func (r *observer) Log(from io.Reader) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, _ = io.Copy(&r.messages, from) // a missing message fails the test
 }
 
-func (r *recorder) expect(t *testing.T, stdout string, messages ...string) {
+func (r *observer) expect(t *testing.T, stdout string, messages ...string) {
 	t.Helper()
 	if got := r.stdout.String(); got != stdout {
 		t.Errorf("stdout is %.200q, want %.200q; messages:\n%s", got, stdout, &r.messages)
@@ -380,4 +390,17 @@ func expectFile(t *testing.T, name, want string) {
 	if got, err := os.ReadFile(name); err != nil || string(got) != want {
 		t.Errorf("%s has %.100q (%v), want %.100q", name, got, err, want)
 	}
+}
+
+// withFixtures runs a test at a fake node, and unless needsNode also as a local run.
+func withFixtures(t *testing.T, name string, needsNode bool, test func(*testing.T, *fixture)) {
+	t.Run(name+"/node", func(t *testing.T) { test(t, newFixture(t)) })
+	if needsNode {
+		return
+	}
+	t.Run(name+"/local", func(t *testing.T) {
+		f := newFixture(t)
+		f.isLocal = true
+		test(t, f)
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/run/internal/shared"
 	"workmanager/web/client"
 )
 
@@ -40,7 +41,7 @@ func echoJobs(ctx context.Context, c *client.Client) {
 
 func TestShared_submitsFollowsAndResumesInBatches(t *testing.T) {
 	const total = 300
-	m := newTestbed(t)
+	m := newNodeTestbed(t)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	ctx, stop := context.WithCancel(t.Context())
@@ -63,7 +64,7 @@ func TestShared_submitsFollowsAndResumesInBatches(t *testing.T) {
 				t.Errorf("the workers' attempts give %+v", sum)
 			}
 			m.expect(t, want.String(), messages...)
-			if n, polls := m.requests.Load(), pollsPerSecond*time.Since(began).Seconds(); n > total/2+int64(polls) {
+			if n, polls := m.requests.Load(), shared.PollsPerSecond*time.Since(began).Seconds(); n > total/2+int64(polls) {
 				t.Errorf("%d requests for %d jobs", n, total)
 			}
 		}

@@ -1,40 +1,23 @@
 package run
 
 import (
-	"time"
+	"fmt"
+	"slices"
+	"strings"
 
 	"workmanager/node/link"
 	"workmanager/node/run/input"
+	"workmanager/node/run/output"
 )
 
-// Frontend adapts a run to another command line, such as "workmanager parallel". The front end
-// builds the commands and prints the outputs. The run differs from "workmanager run" as follows:
-//
-//   - Every job runs, unless Resume is set. Concurrent invocations share no jobs.
-//   - A failed job does not keep the run unfinished.
-//   - Children of a program that has exited stay alive.
-//
-// Config.Command only identifies and describes the run.
+// Frontend adapts a run to another command line, such as "workmanager parallel", which builds the commands
+// and prints the outputs itself. Config.Command then only identifies and describes the run.
 type Frontend struct {
+	Policy
 	Launcher Launcher
 	Sink     Sink
 	Environ  []string  // of all programs, without the variables of Launch.Env
 	HostPlan link.Plan // for Config.Hosts; the run sets WorkDir
-	Variant  string    // part of the run's identity
-
-	// Resume skips the jobs completed by an unfinished invocation. Without Resume, OnUnfinished is
-	// called once if such an invocation exists, and the old results are kept until replaced.
-	Resume       bool
-	OnUnfinished func()
-	// StoresOutputs lets Resume pass the outputs of skipped jobs to the Sink again.
-	StoresOutputs bool
-	// SkipsJobs is set if Config.Inputs omits finished jobs. At the end, the run then also forgets the
-	// omitted jobs.
-	SkipsJobs bool
-
-	Attempts int           // of one job, without a delay between them; 0 means 1
-	Grace    time.Duration // see command.Command
-	FitsJobs bool          // lower Config.Jobs to the limit on open files without a notice
 }
 
 // Launcher builds the commands of a Frontend, and is called concurrently.
@@ -58,19 +41,43 @@ type Launch struct {
 	Files  []link.File
 }
 
-// maxStoredBytes bounds the outputs stored for crash recovery by an invocation of a Frontend. A
-// pipeline may pass on far more data than the disk has room for.
-const maxStoredBytes = 1 << 30
+// frontend turns inputs into commands.
+type frontend interface {
+	// expand sets the command and the result files of a job. targets is nil without Config.Out.
+	expand(j *jobSpec, targets *output.Targets) error
+	// asFile returns a job as it would be if its input named a file.
+	asFile(j *jobSpec) (*jobSpec, error)
+	// checkCommand and checkJob warn of probable mistakes.
+	checkCommand()
+	checkJob(j *jobSpec)
+	// launch returns the command of a job in a slot.
+	launch(j *jobSpec, s *slot) (Launch, error)
+	// hostPlan returns what every host needs.
+	hostPlan() (link.Plan, error)
+}
 
-// mayStore reports whether the node keeps an output of a Frontend, and accounts for the size. Outputs of
-// at most maxJournalOutput bytes are small enough not to count.
-func (e *engine) mayStore(size int64) bool {
-	if !e.Frontend.StoresOutputs {
-		return false
+// launcherFrontend is the frontend of a Frontend.
+type launcherFrontend struct{ *Frontend }
+
+// maxListedArg bounds an argument that is stored only for lists.
+const maxListedArg = 4 << 10
+
+func (f launcherFrontend) expand(j *jobSpec, _ *output.Targets) error {
+	j.words = f.Launcher.Words(j.Record)
+	j.args = slices.Clone(j.words)
+	for i, arg := range j.args {
+		if len(arg) > maxListedArg {
+			j.args[i] = strings.ToValidUTF8(arg[:maxListedArg], "") + fmt.Sprintf(" [%d more bytes]", len(arg)-maxListedArg)
+		}
 	}
-	if size > maxJournalOutput && e.storedBytes.Add(size) > maxStoredBytes {
-		e.storedBytes.Add(-size)
-		return false
-	}
-	return true
+	return nil
+}
+
+func (launcherFrontend) asFile(j *jobSpec) (*jobSpec, error) { return j, nil }
+func (launcherFrontend) checkCommand()                       {}
+func (launcherFrontend) checkJob(*jobSpec)                   {}
+func (f launcherFrontend) hostPlan() (link.Plan, error)      { return f.HostPlan, nil }
+
+func (f launcherFrontend) launch(j *jobSpec, s *slot) (Launch, error) {
+	return f.Launcher.Launch(j.Record, s.number, s.host)
 }

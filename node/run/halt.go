@@ -1,15 +1,11 @@
 package run
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math"
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 )
 
 // Halt is a condition under which a run ends early. The zero value never halts.
@@ -60,68 +56,7 @@ func (h Halt) Threshold(total int) int {
 	return h.Count
 }
 
-// errHalted is the error of the jobs not started or not finished because of a Halt.
-var errHalted = errors.New("the run was halted")
-
-// startGate spaces the starts of programs (--delay), and ends the starts when the Halt condition is met.
-type startGate struct {
-	*engine
-	threshold int
-	closed    <-chan struct{} // closed when no more jobs may start
-	close     context.CancelCauseFunc
-
-	mu        sync.Mutex // guards the rest
-	matched   int
-	nextStart time.Time
-}
-
-func newStartGate(e *engine, closed <-chan struct{}, close context.CancelCauseFunc) *startGate {
-	return &startGate{engine: e, threshold: e.Halt.Threshold(e.total), closed: closed, close: close}
-}
-
-// wait returns when Config.Delay has passed since the previous start.
-func (g *startGate) wait(ctx context.Context) {
-	if g.Delay <= 0 {
-		return
-	}
-	g.mu.Lock()
-	remaining := max(time.Until(g.nextStart), 0)
-	g.nextStart = time.Now().Add(remaining + g.Delay)
-	g.mu.Unlock()
-	g.sleep(ctx, remaining)
-}
-
-// sleep waits for d, unless ctx is done or the gate closes first.
-func (g *startGate) sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-g.closed:
-	case <-ctx.Done():
-	}
-}
-
-func (g *startGate) isClosed() bool {
-	select {
-	case <-g.closed:
-		return true
-	default:
-		return false
-	}
-}
-
-// countOutcome counts the outcome of a job once, and halts the run at the threshold.
-func (g *startGate) countOutcome(j *job, hasSucceeded bool) {
-	if g.threshold == 0 || j.isCounted {
-		return
-	}
-	j.isCounted = true
-	if g.Halt.On != OnDone && hasSucceeded != (g.Halt.On == OnSuccess) {
-		return
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.matched++; g.matched == g.threshold {
-		g.monitor.halt(g.Halt.Now, j.status.ID)
-		g.close(errHalted)
-	}
+// counts reports whether a job's outcome counts towards the halt.
+func (h Halt) counts(hasSucceeded bool) bool {
+	return h.On == OnDone || hasSucceeded == (h.On == OnSuccess)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
@@ -14,10 +15,9 @@ import (
 	"workmanager/node/link"
 )
 
-// This file decides what happens when a host (a machine reached by ssh or Slurm) joins, is lost or fails a job. A
-// machine that is set aside gets no further jobs. A Frontend is "workmanager parallel".
-// A slot is room for one program, and an allocation is a host that Slurm grants for a limited time (the wall time).
-// A suspect is a job that may be killing its hosts; a host runs one suspect at a time, so that a loss has one cause.
+// This file decides what happens when a host joins, is lost or fails a job. A machine that is set aside gets no
+// further jobs. A suspect is a job that may be killing its hosts; a host runs one suspect at a time, so that a loss
+// has one cause.
 
 const (
 	// hostTick is how often a run reviews its hosts.
@@ -35,13 +35,27 @@ const (
 
 // hostPool connects a link.Group with the pool of a run. It implements link.Pool.
 type hostPool struct {
-	*engine
-	runErr func() error // the Err method of the run's context
+	*setup
+	pool      *pool
+	window    *window
+	tally     *tally
+	suggester *suggester
+	transfers *transfers
+	resizing  sync.Mutex   // held while the number of slots is passed on
+	runErr    func() error // the Err method of the run's context
 	// pool.mu guards these.
 	blame   map[string]int  // by machine, the failures since its last success that passed elsewhere
 	lacking map[string]bool // the machines whose inability to run a job was reported
 	// notices are held back while the run has no slot, since its error may be about to repeat them.
 	notices []string
+}
+
+func newHostPool(s *slots) *hostPool {
+	s.pool.isGrowing = true
+	return &hostPool{
+		setup: s.setup, pool: &s.pool, window: s.window, tally: s.tally, suggester: &s.suggester,
+		blame: map[string]int{}, lacking: map[string]bool{},
+	}
 }
 
 // run keeps the hosts of the run until ctx is done, and ends the run if jobs wait in vain.
@@ -64,7 +78,7 @@ func (h *hostPool) run(ctx context.Context) {
 		}
 		if isStuck && state.Err != nil {
 			h.pool.update(func() { h.notices = nil })
-			h.stop(state.Err)
+			h.abort(state.Err)
 		} else if time.Since(began) > time.Second {
 			h.flushNotices()
 		}
@@ -108,14 +122,15 @@ func (h *hostPool) releaseIdle() {
 		for e := h.pool.waiters.Front(); e != nil && isUseless; e = e.Next() {
 			isUseless = !h.pool.hasTimeFor(m, &e.Value.(*waiter).claim)
 		}
-		if isUseless || m.host.IsAllocation && time.Since(m.idleSince) > idleTimeout {
+		hasTimedOut := m.host.IsAllocation && time.Since(m.idleSince) > idleTimeout
+		if isUseless || hasTimedOut {
 			h.pool.retire(m, link.ErrReleased)
 		}
 	}
 }
 
 func (h *hostPool) Add(host *link.Host) {
-	h.pool.add(&machine{Slot: &hostSlot{h.engine, host}, name: host.Name, host: host}, host.Slots)
+	h.pool.add(&machine{Slot: &hostSlot{h.setup, h.transfers, host}, name: host.Name, host: host}, host.Slots)
 	h.resize()
 }
 
@@ -134,67 +149,76 @@ func (h *hostPool) Waiting() (n int) {
 	if h.pool.waiters.Len() == 0 {
 		return 0
 	}
-	n = int(h.ready.Load()) // includes the jobs that wait for their turn
+	n = int(h.window.ready.Load()) // includes the jobs that wait for their turn
 	for _, m := range h.pool.machines {
 		n -= m.busy
 	}
 	return max(n, h.pool.waiters.Len())
 }
 
-// resize passes the number of slots to the limit on submitted jobs, to the node and to the progress display.
+// resize passes the number of slots to the window and the tally.
 func (h *hostPool) resize() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	n := h.pool.size()
-	h.inFlight.setSlots(n + 1) // two jobs can wait, so that two allocations can be pending
-	h.Observer.Planned(n, h.monitor.setSlots(n, h.pool.hostSlots()))
+	h.resizing.Lock()
+	defer h.resizing.Unlock()
+	machines := h.pool.describe()
+	h.window.setSlots(countSlots(machines) + 1) // two jobs can wait, so that two allocations can be pending
+	h.tally.setSlots(machines)
 }
 
 // errMoved is the error of an attempt that another slot repeats without using a retry.
 var errMoved = errors.New("the job moves to another slot")
 
-// judge applies the outcome of an attempt to the job and its machine. It replaces x.err with
-// errMoved if the attempt does not count.
-func (h *hostPool) judge(j *job, x *execution) {
-	g := j.slot
-	if lost, ok := errors.AsType[*link.LostError](x.err); ok {
-		x.err = h.countLoss(j, x, lost)
-	} else if errors.Is(x.err, link.ErrBusy) {
-		h.pool.update(func() { g.depth = 1 }) // stop sending jobs ahead to busy slots
-		x.err = errMoved
-	} else if x.err == nil {
+// review applies the outcome of an attempt to the job and its machine. It replaces x.Err with errMoved if the
+// attempt does not count.
+func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
+	g, cause := j.slot, x.Err
+	if cause == nil {
 		h.pool.observe(g, x.Duration, x.elapsed-x.Duration, !h.ControlsStarts())
 		h.countSuccess(j, g.name)
-	} else if !errors.Is(x.err, context.Canceled) {
-		h.countFailure(j, x)
+		return
 	}
-	if x.err == errMoved {
-		if j.moves++; j.moves > maxMoves {
-			x.err = finalError{fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.name, x.Err)}
-		}
+	h.awaitCancellation(ctx)
+	lost, isLost := errors.AsType[*link.LostError](cause)
+	switch {
+	case ctx.Err() != nil || errors.Is(cause, context.Canceled):
+	case isLost:
+		x.Err = h.countLoss(j, x, lost)
+	case errors.Is(cause, link.ErrBusy):
+		h.pool.update(func() { g.depth = 1 }) // stop sending jobs ahead to busy slots
+		x.Err = errMoved
+	default:
+		x.Err = h.countFailure(j, cause)
 	}
-	x.Err = x.err
+	if x.Err != errMoved {
+		return
+	}
+	j.attempts.moves++
+	if j.attempts.moves > maxMoves {
+		x.Err = agent.Final(fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.name, cause))
+	}
 }
 
 // countLoss returns errMoved unless a job has lost too many hosts.
 func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
-	if lost.HasSlept || j.slot.isAhead && !lost.HasStarted { // this machine slept, or the job still waited on the host
+	a := &j.attempts
+	wasWaiting := j.slot.isAhead && !lost.HasStarted
+	if lost.HasSlept || wasWaiting {
 		return errMoved
 	}
 	isWallTime := errors.Is(lost, link.ErrWallTime)
 	if x.hasPassedProbation.Load() {
-		j.losses, j.wasCleared = 0, true
+		a.losses, a.wasCleared = 0, true
 	}
-	j.losses++
-	j.claim.minTime = max(j.claim.minTime, x.elapsed) // the time that the next host must have left
-	j.claim.isSuspect = j.losses == maxLosses-1 && !isWallTime && !j.wasCleared && x.elapsed < maxProbation
+	a.losses++
+	a.claim.minTime = max(a.claim.minTime, x.elapsed) // the time that the next host must have left
+	a.claim.isSuspect = a.losses == maxLosses-1 && !isWallTime && !a.wasCleared && x.elapsed < maxProbation
 	switch {
-	case isWallTime && j.losses < maxLosses:
-		j.claim.minTime = unlimited / 2 // only a new allocation
+	case isWallTime && a.losses < maxLosses:
+		a.claim.minTime = unlimited / 2 // only a new allocation
 	case isWallTime:
-		return finalError{fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args", j.losses, j.slot.name, lost)}
-	case j.losses >= maxLosses:
-		return finalError{fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", j.losses, j.slot.name, lost)}
+		return agent.Final(fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args", a.losses, j.slot.name, lost))
+	case a.losses >= maxLosses:
+		return agent.Final(fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", a.losses, j.slot.name, lost))
 	}
 	return errMoved
 }
@@ -202,10 +226,10 @@ func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
 // startProbation clears a suspect that clearly outlives its earlier losses: another job caused them.
 func (h *hostPool) startProbation(j *job, x *execution) (stop func() bool) {
 	g := j.slot
-	if !j.claim.isSuspect {
+	if !j.attempts.claim.isSuspect {
 		return func() bool { return false }
 	}
-	return time.AfterFunc(2*j.claim.minTime+time.Second, func() {
+	return time.AfterFunc(2*j.attempts.claim.minTime+time.Second, func() {
 		x.hasPassedProbation.Store(true)
 		h.pool.update(func() {
 			if g.isSuspect {
@@ -215,39 +239,45 @@ func (h *hostPool) startProbation(j *job, x *execution) (stop func() bool) {
 	}).Stop
 }
 
-// countFailure makes a job prefer other machines. The job moves at once if the machine lacks a
-// program or has a fault, and another machine may do better.
-func (h *hostPool) countFailure(j *job, x *execution) {
-	name := j.slot.name
-	f, isFailure := errors.AsType[*agent.Failure](x.err)
-	_, isFault := errors.AsType[*link.FaultError](x.err)
-	if isFailure {
-		h.suggestWithForHost(j, f)
+// countFailure makes a job prefer other machines, and returns the attempt's error. That is errMoved if the
+// machine lacks a program or has a fault, and another machine may do better.
+func (h *hostPool) countFailure(j *job, err error) error {
+	name, host := j.slot.name, j.slot.host
+	f, isFailure := errors.AsType[*agent.Failure](err)
+	_, isFault := errors.AsType[*link.FaultError](err)
+	if isFailure && host != nil && !host.IsShared && h.policy.TracksFiles {
+		h.suggester.suggest(j.jobSpec, failureElsewhere{
+			machine: name, machines: "hosts", reason: f.Reason, stderr: jobs.DecodeLog(f.Stderr).Joined(), sent: h.transfers.sentNames(),
+		})
 	}
-	isUnable := isFault || isFailure && f.Cause == agent.Missing
-	isNew, mayMove := !slices.Contains(j.claim.failedOn, name), false
-	if isNew && (isFailure || isFault) {
-		j.claim.failedOn = append(j.claim.failedOn, name)
+	lacksProgram := isFailure && f.Cause == agent.Missing
+	blamesMachine := isFailure || isFault
+	if blamesMachine && !slices.Contains(j.attempts.claim.failedOn, name) {
+		j.attempts.claim.failedOn = append(j.attempts.claim.failedOn, name)
+		isUnable := isFault || lacksProgram
+		if isUnable && h.moveOn(j, err) {
+			return errMoved
+		}
 	}
-	isFirst := false
+	if host != nil && !errors.Is(err, command.ErrTooLarge) {
+		return fmt.Errorf("%w (on %s)", err, name)
+	}
+	return err
+}
+
+// moveOn reports whether a job that its machine cannot run has another machine to try, and says so once.
+func (h *hostPool) moveOn(j *job, cause error) (hasOther bool) {
+	name, isFirst := j.slot.name, false
 	h.pool.update(func() {
-		if mayMove = isUnable && isNew && h.pool.hasOtherMachine(j.claim.failedOn); mayMove && !h.lacking[name] {
+		hasOther = h.pool.hasOtherMachine(j.attempts.claim.failedOn)
+		if hasOther && !h.lacking[name] {
 			h.lacking[name], isFirst = true, true
 		}
 	})
 	if isFirst {
-		h.Notice(fmt.Sprintf("%s cannot run %s: %v; trying another machine", name, j.name, x.err))
+		h.Notice(fmt.Sprintf("%s cannot run %s: %v; trying another machine", name, j.name, cause))
 	}
-	switch {
-	case mayMove:
-		x.err = errMoved
-	case h.Frontend != nil && j.attempts+1 < h.Frontend.Attempts && !h.starts.isClosed():
-		j.attempts++
-		j.moves-- // the user has asked for these attempts
-		x.err = errMoved
-	case j.slot.host != nil && !errors.Is(x.err, command.ErrTooLarge):
-		x.err = fmt.Errorf("%w (on %s)", x.err, name)
-	}
+	return hasOther
 }
 
 // countSuccess blames the other machines on which a job has failed.
@@ -255,11 +285,12 @@ func (h *hostPool) countSuccess(j *job, name string) {
 	var setAside []string
 	h.pool.update(func() {
 		delete(h.blame, name)
-		for _, other := range j.claim.failedOn {
+		for _, other := range j.attempts.claim.failedOn {
 			if other == name {
 				continue
 			}
-			if h.blame[other]++; h.blame[other] < maxBlame {
+			h.blame[other]++
+			if h.blame[other] < maxBlame {
 				continue
 			}
 			for _, m := range slices.Clone(h.pool.machines) {
@@ -270,7 +301,7 @@ func (h *hostPool) countSuccess(j *job, name string) {
 			}
 		}
 	})
-	h.updateSummary(func(sum *Summary) {
+	h.tally.update(func(sum *Summary) {
 		if sum.Hosts == nil {
 			sum.Hosts = map[string]int{}
 		}

@@ -17,24 +17,19 @@ import (
 	"workmanager/node/run/output"
 )
 
-// This file sends one attempt to a host (a machine reached by ssh or Slurm), and stores the files that come back. An
-// attempt is one execution of a job. Frontend is set for "workmanager parallel". A Target is a file written under a
-// temporary name until Commit. result.Changed lists the files that the program wrote and left on the host.
-
 // hostSlot executes programs on a host.
 type hostSlot struct {
-	*engine
-	host *link.Host
+	*setup
+	transfers *transfers
+	host      *link.Host
 }
 
 func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error) {
 	req := link.Request{
-		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.State, Log: a.Log,
+		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.TempDir, Log: a.Log,
 	}
 	req.Path, req.Args, req.Env, req.Timeout, req.WaitChildren = a.Path, a.Args, a.Env, s.Timeout, s.WaitChildren
-	if f := s.Frontend; f != nil {
-		req.KeepChildren, req.KeepFailedOutput, req.Grace = true, true, f.Grace
-	}
+	req.KeepChildren, req.KeepFailedOutput, req.Grace = s.policy.KeepsChildren, s.policy.PrintsFailedOutput, s.policy.Grace
 	switch {
 	case a.StdinBlock != nil:
 		req.Stdin = func(w io.Writer) error {
@@ -51,22 +46,24 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error
 			return err
 		}
 	}
-	r := &receiver{engine: s.engine, inputs: a.Files, stdout: a.Target}
+	r := &receiver{setup: s.setup, transfers: s.transfers, inputs: a.Files, stdout: a.Target}
 	defer r.discard()
 	req.Save = r.save
 	result, err := s.host.Execute(ctx, req)
-	if _, isFailure := errors.AsType[*agent.Failure](err); err == nil || isFailure && req.ReturnsOnFailure {
+	_, isFailure := errors.AsType[*agent.Failure](err)
+	returnsAnyway := isFailure && req.ReturnsOnFailure
+	if err == nil || returnsAnyway {
 		if commitErr := r.commitInputs(); commitErr != nil {
 			result.Close()
 			return result, commitErr
 		}
 	}
-	if err != nil || len(result.Changed) == 0 || s.Frontend != nil {
+	if err != nil || len(result.Changed) == 0 || !s.policy.TracksFiles {
 		return result, err
 	}
 	if result.Output.Size() == 0 {
 		result.Close()
-		return result, finalError{fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(result.Changed))}
+		return result, agent.Final(fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(result.Changed)))
 	}
 	return result, nil
 }
@@ -76,10 +73,11 @@ const maxHeldInputs = 16
 
 // receiver stores the files that one attempt returns.
 type receiver struct {
-	*engine
-	inputs []link.File
-	stdout *output.Target // may be nil
-	size   int64
+	*setup
+	transfers *transfers
+	inputs    []link.File
+	stdout    *output.Target // may be nil
+	size      int64
 	// held has the new versions of inputs. They replace the inputs last, so that an attempt that is
 	// lost halfway is repeated on the original.
 	held []*output.Target
@@ -88,18 +86,20 @@ type receiver struct {
 func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error {
 	existing, _ := os.Stat(name) // usually there is none
 	if r.transfers.isProtected(name, existing) {
-		return finalError{fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", name)}
+		return agent.Final(fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", name))
 	}
 	// A second Target for the same name would wait for the lock of the first.
 	if r.stdout != nil && r.stdout.IsOpen() && r.relative(r.stdout.Name) == name {
-		return finalError{fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name)}
+		return agent.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
 	}
 	if slices.ContainsFunc(r.held, func(t *output.Target) bool { return t.Name == name }) {
 		return fmt.Errorf("the host returned %s twice", name)
 	}
 	// LiftOutLimit exempts output files from MaxOutput.
-	if r.size += info.Size(); !r.LiftOutLimit && (r.size > r.MaxOutput || r.size < 0) {
-		return finalError{fmt.Errorf("return %s: %w", name, r.tooLarge())}
+	r.size += info.Size()
+	isTooLarge := r.size > r.MaxOutput || r.size < 0
+	if isTooLarge && !r.LiftOutLimit {
+		return agent.Final(fmt.Errorf("return %s: %w", name, r.tooLarge()))
 	}
 	target := output.NewConfined(r.workDir, name)
 	defer func() {
@@ -109,10 +109,10 @@ func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error 
 	}()
 	f, err := target.Create()
 	if err != nil {
-		return finalError{err}
+		return agent.Final(err)
 	}
 	if space, err := disk.Stat(f.Name()); err == nil && info.Size() > space.Free {
-		return finalError{fmt.Errorf("return %s: the file has %s, and the disk has %s free", name, humanize.IBytes(uint64(info.Size())), humanize.IBytes(uint64(space.Free)))}
+		return agent.Final(fmt.Errorf("return %s: the file has %s, and the disk has %s free", name, humanize.IBytes(uint64(info.Size())), humanize.IBytes(uint64(space.Free))))
 	}
 	if _, err := io.Copy(f, content); err != nil {
 		return fmt.Errorf("return %s: %w", name, err)

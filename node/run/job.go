@@ -2,130 +2,136 @@ package run
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
-	"workmanager/node/internal/legacy"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
+	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
 
-// job is the work for one input, driven by a single goroutine at a time. The node knows the job by an
-// idempotency key, and the journal (the run's log on this machine) by jobHash. An invocation is one
-// process's work on the run; a later invocation resumes the run.
-type job struct {
-	jobSpec
-
-	isFirst chan struct{} // closed when all earlier jobs are delivered
-	ended   chan struct{} // closed when the job is ready for delivery
-
-	// entry is the job's latest entry in the journal, or the entry to be written.
-	entry      legacy.Entry
-	isReused   bool // an earlier invocation wrote entry, and the result is still valid
-	hasHistory bool // the journal knows the key from an earlier invocation
-	mustRedo   bool // the result under the present key is unusable
-
-	observedAt      time.Time // when status was received
-	status          Status
-	isOpenToWorkers bool           // workers may lease the job
-	isAttached      bool           // the job was submitted with files, so a worker may have run the job
-	wasDoneBefore   bool           // the job had completed before this invocation's first status
-	hasStatus       bool           // status comes from this invocation and the present key
-	mayReopen       bool           // a failure at the node comes from an earlier invocation
-	slot            *grant         // held by the job, or nil
-	result          *agent.Result  // a success not yet accepted by the node
-	failure         error          // of the latest attempt on this machine
-	failures        int            // failed attempts on this machine
-	seenTries       int            // attempts by workers already reported to the user
-	resubmits       int            // after recoverable errors
-	refusals        int            // temporary refusals by the node
-	fetchErrors     int            // downloads without an output
-	notBefore       time.Time      // until then the job is left to workers
-	arriving        time.Time      // since when the node has been waiting for a blob from its peer
-	targetWas       *journal.Stamp // the target before the first attempt
-	isTooLarge      bool           // the node has refused the input as too large
-	isLocked        bool           // in the journal
-	wroteTarget     bool           // the program wrote the target in an earlier invocation
-	hasChangedInput bool           // the program changed or removed the input
-	isTargetWritten bool           // the target has the output
-	isPrinted       bool           // the sink has the output
-	isReported      bool           // the sink and the job log have the end of the job
-	isCounted       bool           // the outcome has counted towards Config.Halt
-	keepsEntry      bool           // the journal keeps an earlier result until replaced
-	placeError      error          // why the target could not be written
-
-	// These are for runs with hosts (machines reached by ssh or Slurm).
-	claim      claim
-	attempts   int  // failed attempts that count towards Frontend.Attempts
-	moves      int  // attempts that did not count
-	losses     int  // hosts that were lost during an attempt
-	wasCleared bool // see hostPool.startProbation
-
-	// explainWaits reads these fields while the job is driven.
-	submitted  atomic.Pointer[jobs.ID]
-	waitReason atomic.Pointer[string]
-
-	held  *command.Output // an output waiting to be printed
-	bytes int64
-	err   error
-}
-
-// jobSpec is the part of a job that follows from the input and the command.
+// jobSpec is what follows from an input and the command. It does not change after the frontend has made it.
 type jobSpec struct {
 	input.Record
 	name       string
-	occurrence int            // 1 for the first input with this name
+	occurrence int // 1 for the first input with this name
+	hash       journal.Hash
 	words      []string       // the command with the input inserted verbatim, from which the key derives
 	args       []string       // the command as it is executed
 	isQuoted   bool           // the input is quoted in a shell script
 	target     *output.Target // the file of --out; nil means stdout
 	returns    []link.Pattern // see Config.Return
+	invalid    error          // why the input cannot become a command
 }
 
-func newJob(s jobSpec) *job {
-	return &job{
-		jobSpec: s, isFirst: make(chan struct{}), ended: make(chan struct{}),
-		entry: legacy.Entry{Job: jobHash(s.name, s.occurrence), Name: jobs.Arg(s.name), IsFile: s.IsFile},
-	}
+// origin tells who has produced a job's result.
+type origin int
+
+const (
+	fromAttempt origin = iota // this process, or nobody yet
+	fromEarlier               // an earlier invocation
+	fromWorker
+)
+
+// stage tells how much of a job's end the user has seen.
+type stage int
+
+const (
+	pending  stage = iota
+	reported       // the job log, the halt condition and the Sink have the last attempt
+	printed        // the Sink has the output too
+)
+
+// job is the progress of one job. One goroutine at a time works on it.
+type job struct {
+	*jobSpec
+	id jobs.ID
+	// record is the job's latest record, or the basis of the next one. It is nil until the job is planned.
+	record *journal.Record
+	reason reason // why the job runs
+	origin origin
+	stage  stage
+
+	attempts attempts
+	request  *waiter // for a slot
+	slot     *grant
+
+	held  *command.Output // an output that waits to be printed
+	bytes int64
+	err   error
+
+	isFirst chan struct{} // closed when all earlier jobs are delivered
+	ended   chan struct{} // closed when the job is ready for delivery
+
+	// Other goroutines read these to explain a wait.
+	waitReason atomic.Pointer[string]
+	remote     atomic.Pointer[shared.Job] // nil in a local run
 }
 
-// jobHash identifies a job in the journal, independently of the input's state.
-func jobHash(name string, occurrence int) string {
-	return identity(name, strconv.Itoa(occurrence))[:20]
+// attempts is the history of a job's attempts in this invocation.
+type attempts struct {
+	failures int
+	remote   jobs.Try // the last attempt that the node knows
+	// revision, unless 0, is that of the record of a success. See Policy.RepeatsJobs.
+	revision uint32
+	// targetBefore is the target before the first attempt.
+	targetBefore *journal.Stamp
+	// placeErr is why the target of a recorded output could not be written. A resume tries only that again.
+	placeErr error
+
+	// These are for runs with hosts.
+	claim      claim
+	moves      int  // attempts that did not count
+	losses     int  // hosts that were lost during an attempt
+	wasCleared bool // see hostPool.startProbation
 }
 
-// namesTarget reports whether the command contains the name of the job's output file, and so
-// probably writes the file itself.
-func (j *job) namesTarget() bool {
-	return len(j.words) > 0 && slices.ContainsFunc(j.words[1:], func(word string) bool {
-		name := strings.TrimPrefix(j.target.Name, "./")
-		for rest := word; ; {
-			before, after, found := strings.Cut(rest, name)
-			if !found {
-				return false
-			}
-			before = strings.TrimSuffix(before, "./")
-			if (before == "" || strings.ContainsAny(before[len(before)-1:], " \t\n'\"=>:") || len(before) == 2 && before[0] == '-') &&
-				(after == "" || strings.ContainsAny(after[:1], " \t\n'\";&|)")) {
-				return true
-			}
-			rest = rest[len(rest)-len(after)-len(name)+1:]
-		}
-	})
+func newJob(s *jobSpec) *job {
+	return &job{jobSpec: s, isFirst: make(chan struct{}), ended: make(chan struct{})}
 }
 
-// waitFor records why the job waits, for the user. "" clears the reason.
-func (j *job) waitFor(reason string) {
+// setWaitReason records why the job waits, for the user. "" clears the reason.
+func (j *job) setWaitReason(reason string) {
 	if reason == "" {
 		j.waitReason.Store(nil)
 		return
 	}
-	j.waitReason.Store(&reason)
+	j.waitReason.Store(new(reason))
+}
+
+// outputName returns the name of the job's target, or "".
+func (j *jobSpec) outputName() string {
+	if j.target == nil {
+		return ""
+	}
+	return j.target.Name
+}
+
+// namesTarget reports whether the command contains the name of the job's target, and so probably
+// writes the file itself.
+func (j *jobSpec) namesTarget() bool {
+	name := strings.TrimPrefix(j.target.Name, "./")
+	return len(j.words) > 0 && slices.ContainsFunc(j.words[1:], func(word string) bool { return containsPath(word, name) })
+}
+
+// containsPath reports whether path is a whole word, or the value of an option, within text.
+func containsPath(text, path string) bool {
+	for rest := text; ; {
+		before, after, found := strings.Cut(rest, path)
+		if !found {
+			return false
+		}
+		before = strings.TrimSuffix(before, "./")
+		isShortOption := len(before) == 2 && before[0] == '-'
+		startsWord := before == "" || isShortOption || strings.ContainsAny(before[len(before)-1:], " \t\n'\"=>:")
+		endsWord := after == "" || strings.ContainsAny(after[:1], " \t\n'\";&|)")
+		if startsWord && endsWord {
+			return true
+		}
+		rest = rest[len(rest)-len(after)-len(path)+1:]
+	}
 }

@@ -9,30 +9,24 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
-	"workmanager/web/api"
+	"workmanager/node/run/journal"
 )
 
+// logInterval is the time between two publications of a watched job's log, and logTimeout bounds one.
 const (
-	// logInterval is the time between two uploads of a watched job's log, and logTimeout bounds an upload.
 	logInterval = 200 * time.Millisecond
 	logTimeout  = 2 * time.Second
-	// maxFinalUploads bounds the uploads at the end of an attempt. A node that lacks earlier bytes needs
-	// more than one.
-	maxFinalUploads = 4
 )
 
-// logUploader sends the node the stdout and stderr of the jobs that users watch with "job logs" or the
-// dashboard. The responses to heartbeats name these jobs, and other jobs cause no request.
-type logUploader struct {
-	queue  Queue
-	worker string
-	wake   chan struct{} // holds a token after a job has become watched
+// logWatcher publishes the stdout and stderr of the jobs that users watch with "job logs" or the dashboard.
+type logWatcher struct {
+	controller controller
+	wake       chan struct{} // holds a token after a job has become watched
 
-	mu       sync.Mutex // guards the rest, and isWatched and received of each liveLog
+	mu       sync.Mutex // guards the rest, and isWatched of each liveLog
 	running  map[jobs.ID]*liveLog
 	watched  []jobs.ID
 	sequence int64
-	isUnread bool // see api.LogRequest
 }
 
 // liveLog has the streams of an attempt.
@@ -41,8 +35,15 @@ type liveLog struct {
 	sequence  int64
 	isDirect  bool // the program writes to the run's own stdout and stderr
 	isWatched bool // now or earlier
-	received  api.LogReceipt
+
+	publishing  sync.Mutex // held by the controller's caller; guards the rest
+	isPublished bool
+	hasEnded    bool
+	published   logPosition
 }
+
+// logPosition has an offset in each stream.
+type logPosition struct{ stdout, stderr int64 }
 
 func (l *liveLog) watch() {
 	l.Stdout.Watch()
@@ -50,116 +51,96 @@ func (l *liveLog) watch() {
 	l.isWatched = true
 }
 
-func newLogUploader(queue Queue, worker string) *logUploader {
-	return &logUploader{queue: queue, worker: worker, wake: make(chan struct{}, 1), running: map[jobs.ID]*liveLog{}}
+// since returns the streams from a position on, or from a later one if the bytes are gone.
+func (l *liveLog) since(from logPosition, isLast bool) journal.LiveLog {
+	log := journal.LiveLog{Sequence: l.sequence, HasEnded: isLast}
+	log.Stdout.Offset, log.Stdout.Data = l.Stdout.Since(from.stdout)
+	log.Stderr.Offset, log.Stderr.Data = l.Stderr.Since(from.stderr)
+	if l.isDirect {
+		log.Stdout.Note = "with --ungroup the program writes directly to the stdout and stderr of 'workmanager parallel'; --line-buffer keeps a log"
+	}
+	return log
 }
 
-// setWatched replaces the watched jobs. req may be nil.
-func (u *logUploader) setWatched(req *api.LogRequest) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.watched, u.isUnread = nil, req != nil && req.Unread; req == nil {
-		return
-	}
-	for _, text := range req.Jobs {
-		if id, err := jobs.ParseID(text); err == nil {
-			if u.watched = append(u.watched, id); u.running[id] != nil {
-				u.running[id].watch()
-			}
+func endOf(log journal.LiveLog) logPosition {
+	return logPosition{log.Stdout.Offset + int64(len(log.Stdout.Data)), log.Stderr.Offset + int64(len(log.Stderr.Data))}
+}
+
+func newLogWatcher() *logWatcher {
+	return &logWatcher{wake: make(chan struct{}, 1), running: map[jobs.ID]*liveLog{}}
+}
+
+// setWatched replaces the watched jobs.
+func (w *logWatcher) setWatched(ids []jobs.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.watched = ids
+	for _, id := range ids {
+		if l := w.running[id]; l != nil {
+			l.watch()
 		}
 	}
 	select {
-	case u.wake <- struct{}{}:
+	case w.wake <- struct{}{}:
 	default:
 	}
 }
 
-// hasUnread reports whether a watcher had yet to fetch uploaded bytes at the last heartbeat.
-func (u *logUploader) hasUnread() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.isUnread
-}
-
 // begin registers an attempt, before the program starts.
-func (u *logUploader) begin(id jobs.ID, l *liveLog) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.sequence++
-	if u.running[id], l.sequence = l, u.sequence; slices.Contains(u.watched, id) {
+func (w *logWatcher) begin(id jobs.ID, l *liveLog) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.sequence++
+	w.running[id], l.sequence = l, w.sequence
+	if slices.Contains(w.watched, id) {
 		l.watch()
 	}
 }
 
-// end uploads the last bytes of a watched attempt, so that the node has them before the outcome.
-func (u *logUploader) end(ctx context.Context, id jobs.ID, l *liveLog) {
-	u.mu.Lock()
-	delete(u.running, id)
+// end publishes the last bytes of a watched attempt, so that watchers have them before the outcome.
+func (w *logWatcher) end(ctx context.Context, id jobs.ID, l *liveLog) {
+	w.mu.Lock()
+	delete(w.running, id)
 	isWatched := l.isWatched
-	u.mu.Unlock()
-	if !isWatched {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logTimeout)
-	defer cancel()
-	for range maxFinalUploads {
-		if isRejected := u.upload(ctx, id, l, true); !isRejected {
-			return
-		}
+	w.mu.Unlock()
+	if isWatched {
+		w.publish(context.WithoutCancel(ctx), id, l, true)
 	}
 }
 
-// run uploads the new bytes of watched attempts until ctx is done.
-func (u *logUploader) run(ctx context.Context) {
+func (w *logWatcher) publish(ctx context.Context, id jobs.ID, l *liveLog, isLast bool) {
+	l.publishing.Lock()
+	defer l.publishing.Unlock()
+	if l.hasEnded {
+		return
+	}
+	l.hasEnded = isLast
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	w.controller.publishLog(ctx, id, l, isLast)
+}
+
+// run publishes the new bytes of watched attempts until ctx is done.
+func (w *logWatcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		u.mu.Lock()
-		watched := u.watched
-		u.mu.Unlock()
+		w.mu.Lock()
+		watched := w.watched
+		w.mu.Unlock()
 		if len(watched) == 0 {
 			select {
-			case <-u.wake:
+			case <-w.wake:
 			case <-ctx.Done():
 			}
 			continue
 		}
 		for _, id := range watched {
-			u.mu.Lock()
-			l := u.running[id]
-			u.mu.Unlock()
+			w.mu.Lock()
+			l := w.running[id]
+			w.mu.Unlock()
 			if l != nil {
-				limited, cancel := context.WithTimeout(ctx, logTimeout)
-				u.upload(limited, id, l, false)
-				cancel()
+				w.publish(ctx, id, l, false)
 			}
 		}
 		_ = ctxtime.Sleep(ctx, logInterval) // the loop checks ctx
 	}
-}
-
-// upload sends the bytes that follow the last receipt, and reports whether the node needs earlier bytes.
-// An upload without bytes shows that the attempt is still running.
-func (u *logUploader) upload(ctx context.Context, id jobs.ID, l *liveLog, isLast bool) (isRejected bool) {
-	u.mu.Lock()
-	from := l.received
-	u.mu.Unlock()
-	up := api.LogUpload{
-		ID: id.String(), Worker: u.worker, Sequence: l.sequence, Ended: isLast,
-		Stdout: chunkSince(&l.Stdout, from.Stdout), Stderr: chunkSince(&l.Stderr, from.Stderr),
-	}
-	if l.isDirect {
-		up.Stdout.Note = "with --ungroup the program writes directly to the stdout and stderr of 'workmanager parallel'; --line-buffer keeps a log"
-	}
-	receipt, err := u.queue.UploadLog(ctx, up)
-	if err != nil || !receipt.Watched { // the node reports a missing log to watchers
-		return false
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	l.received = receipt
-	return receipt.Stdout < up.Stdout.End() || receipt.Stderr < up.Stderr.End()
-}
-
-func chunkSince(t *command.Tail, offset int64) api.LogChunk {
-	start, data := t.Since(offset)
-	return api.LogChunk{Offset: start, Missing: max(start-offset, 0), Data: data}
 }

@@ -68,7 +68,7 @@ func testLiveLog(t *testing.T, m *testbed, run func(script string)) {
 
 func TestRun_followersGetLiveLogToTheLastByte(t *testing.T) {
 	tier.Long(t)
-	m := newTestbed(t)
+	m := newNodeTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
 		testLiveLog(t, m, func(script string) {
 			m.run(t, 0, Config{Inputs: abc[:1], Out: "{}.out"}, "sh", "-c", withGo(t, script))

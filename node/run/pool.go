@@ -10,10 +10,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/agent"
 	"workmanager/node/link"
-	"workmanager/web/api"
+	"workmanager/node/run/journal"
 )
-
-// A slot is room for one program, and a host is another machine reached by ssh or in a Slurm allocation.
 
 // localName is the name of this machine among the hosts.
 const localName = "this machine"
@@ -61,7 +59,7 @@ func (m *machine) hostname() string {
 	return m.name
 }
 
-// slot is room for one program.
+// slot is room for one program on a machine.
 type slot struct {
 	*machine
 	index  int // on its machine, from 0
@@ -90,7 +88,8 @@ type grant struct {
 
 type waiter struct {
 	claim
-	granted chan *grant // capacity 1
+	ready   chan struct{} // closed when grant is set
+	grant   *grant
 	element *list.Element
 }
 
@@ -146,21 +145,21 @@ func (p *pool) size() (n int) {
 	return n
 }
 
-// hostSlots returns the slots of the first api.MaxRunHosts machines, for a heartbeat.
-func (p *pool) hostSlots() (all []api.HostSlots) {
+// describe returns the slots of each machine.
+func (p *pool) describe() (all []journal.Slots) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, m := range p.machines[:min(len(p.machines), api.MaxRunHosts)] {
-		all = append(all, api.HostSlots{Host: jobs.CleanHost(m.hostname()), Slots: len(m.slots)})
+	for _, m := range p.machines {
+		all = append(all, journal.Slots{Host: jobs.CleanHost(m.hostname()), Count: len(m.slots)})
 	}
 	return all
 }
 
-// request queues a claim. The caller receives from w.granted, or calls cancel.
+// request queues a claim. The caller calls either await or cancel.
 func (p *pool) request(c claim) *waiter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w := &waiter{claim: c, granted: make(chan *grant, 1)}
+	w := &waiter{claim: c, ready: make(chan struct{})}
 	before := p.waiters.Back()
 	for before != nil && before.Value.(*waiter).order > c.order {
 		before = before.Prev()
@@ -174,23 +173,22 @@ func (p *pool) request(c claim) *waiter {
 	return w
 }
 
-// cancel withdraws a request. It does nothing after the caller has received the grant.
+// cancel withdraws a request, and releases its slot if it has one.
 func (p *pool) cancel(w *waiter) {
 	p.mu.Lock()
 	p.waiters.Remove(w.element)
+	g := w.grant
 	p.mu.Unlock()
-	select {
-	case g := <-w.granted:
+	if g != nil {
 		p.release(g)
-	default:
 	}
 }
 
-func (p *pool) acquire(ctx context.Context, c claim) (*grant, error) {
-	w := p.request(c)
+// await returns the slot of a request.
+func (p *pool) await(ctx context.Context, w *waiter) (*grant, error) {
 	select {
-	case g := <-w.granted:
-		return g, nil
+	case <-w.ready:
+		return w.grant, nil
 	case <-ctx.Done():
 		p.cancel(w)
 		return nil, context.Cause(ctx)
@@ -203,10 +201,12 @@ func (p *pool) release(g *grant) {
 	if g.isSuspect {
 		g.isSuspect, g.hasSuspect = false, false
 	}
-	if g.busy--; g.busy == 0 && g.host != nil {
+	g.busy--
+	if g.busy == 0 && g.host != nil {
 		g.idleSince = time.Now()
 	}
-	if g.load--; g.load == 0 && !g.isGone {
+	g.load--
+	if g.load == 0 && !g.isGone {
 		p.idle = append(p.idle, g.slot)
 	}
 	p.closeIfDone(g.machine)
@@ -227,7 +227,8 @@ func (p *pool) dispatch() {
 			s.busy++
 			s.hasSuspect = s.hasSuspect || g.isSuspect
 			p.waiters.Remove(e)
-			w.granted <- g
+			w.grant = g
+			close(w.ready)
 		}
 		e = next
 	}
@@ -246,7 +247,8 @@ func (p *pool) hasRoom() bool {
 // hasRoomAhead reports whether a busy machine may get another job. Jobs sent ahead start in any order,
 // so the only slot of a run gets none. p.mu is held.
 func (p *pool) hasRoomAhead(m *machine) bool {
-	return m.depth > 1 && m.busy < m.depth*len(m.slots) && (len(m.slots) > 1 || len(p.machines) > 1)
+	isOnlySlot := len(m.slots) == 1 && len(p.machines) == 1
+	return m.depth > 1 && m.busy < m.depth*len(m.slots) && !isOnlySlot
 }
 
 // choose returns the slot that has been idle longest, else the least loaded slot of a host that
@@ -267,7 +269,8 @@ func (p *pool) choose(c *claim) (best *slot) {
 	for _, m := range p.machines {
 		if p.hasRoomAhead(m) && !c.isSuspect && p.accepts(m, c) {
 			for _, s := range m.slots {
-				if s.load < m.depth && (best == nil || s.load < best.load) {
+				isBetter := best == nil || s.load < best.load
+				if s.load < m.depth && isBetter {
 					best = s
 				}
 			}
@@ -278,13 +281,13 @@ func (p *pool) choose(c *claim) (best *slot) {
 
 // accepts reports whether a job may start on a machine now. p.mu is held.
 func (p *pool) accepts(m *machine, c *claim) bool {
-	switch {
-	case m.host != nil && (m.host.IsClosed() || c.isSuspect && m.hasSuspect || !p.hasTimeFor(m, c)):
-		return false
-	case slices.Contains(c.failedOn, m.name):
-		return !p.hasOtherMachine(c.failedOn)
+	if m.host != nil {
+		wouldHaveTwoSuspects := c.isSuspect && m.hasSuspect
+		if m.host.IsClosed() || wouldHaveTwoSuspects || !p.hasTimeFor(m, c) {
+			return false
+		}
 	}
-	return true
+	return !slices.Contains(c.failedOn, m.name) || !p.hasOtherMachine(c.failedOn)
 }
 
 // hasOtherMachine reports whether a machine that is not among names is connected or expected. p.mu is held.

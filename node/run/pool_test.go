@@ -13,11 +13,11 @@ import (
 // grantOf returns the grant for a claim, or nil if the claim would wait.
 func grantOf(p *pool, c claim) *grant {
 	w := p.request(c)
-	defer p.cancel(w)
 	select {
-	case g := <-w.granted:
-		return g
+	case <-w.ready:
+		return w.grant
 	default:
+		p.cancel(w)
 		return nil
 	}
 }
@@ -103,28 +103,28 @@ func TestPool_prefersMachinesOnWhichAJobHasNotFailed(t *testing.T) {
 // Two long jobs share a host that one of them kills after a second.
 func TestLosses_failOnlyTheJobThatKillsItsHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hostPool{engine: new(engine)}
-		addHost(&h.pool, "h", 2, 0)
+		h := &hostPool{pool: new(pool)}
+		addHost(h.pool, "h", 2, 0)
 		bystander, killer := new(job), new(job)
 		lose := func(j *job, x *execution) error {
 			x.elapsed = time.Second
-			defer h.releaseSlot(j)
+			defer h.pool.release(j.slot)
 			return h.countLoss(j, x, &link.LostError{Reason: errors.New("closed")})
 		}
 		for range maxLosses - 1 {
-			bystander.slot, killer.slot = grantOf(&h.pool, bystander.claim), grantOf(&h.pool, killer.claim)
+			bystander.slot, killer.slot = grantOf(h.pool, bystander.attempts.claim), grantOf(h.pool, killer.attempts.claim)
 			if errs := []error{lose(bystander, new(execution)), lose(killer, new(execution))}; !slices.Equal(errs, []error{errMoved, errMoved}) {
 				t.Fatalf("got %v", errs)
 			}
 		}
 		x := new(execution)
-		bystander.slot = grantOf(&h.pool, bystander.claim)
+		bystander.slot = grantOf(h.pool, bystander.attempts.claim)
 		h.startProbation(bystander, x)
-		if grantOf(&h.pool, killer.claim) != nil {
+		if grantOf(h.pool, killer.attempts.claim) != nil {
 			t.Fatal("both suspects started together")
 		}
 		time.Sleep(5 * time.Second)
-		killer.slot = grantOf(&h.pool, killer.claim)
+		killer.slot = grantOf(h.pool, killer.attempts.claim)
 		if spared, failed := lose(bystander, x), lose(killer, new(execution)); spared != errMoved || failed == errMoved {
 			t.Errorf("the bystander got %v, and the killer %v", spared, failed)
 		}

@@ -99,7 +99,7 @@ func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
 	defer executor.Close()
 
 	run := func(t *testing.T, cfg Config, transport *refuser) {
-		var r recorder
+		var r observer
 		log := t.TempDir() + "/log"
 		transport.requests = map[string]int{}
 		cfg.Client = &client.Client{URLs: []string{url}, HTTP: &http.Client{Transport: transport}, Rounds: 1}
@@ -148,15 +148,13 @@ func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
 }
 
 func TestRun_lastingRefusalStopsTheRun(t *testing.T) {
-	for nodeURL, want := range map[string]time.Duration{"http://node": jobs.MaxOutputWait, "": 0} {
-		f := newFixture(t)
-		synctest.Test(t, func(t *testing.T) {
-			f.t, f.queue.fail = t, refusing("submit", 1<<30, jobs.CodeDiskFull)
-			start := time.Now()
-			sum, err := f.run(Config{Node: nodeURL, Inputs: lines("b")})
-			if waited := time.Since(start); jobs.CodeOf(err) != jobs.CodeDiskFull || sum.Failed > 0 || waited.Round(time.Minute) != want {
-				t.Errorf("node %q: got %+v and %v after %v, want the refusal after %v", nodeURL, sum, err, waited, want)
-			}
-		})
-	}
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.t, f.queue.fail = t, refusing("submit", 1<<30, jobs.CodeDiskFull)
+		start := time.Now()
+		sum, err := f.run(Config{Inputs: lines("b")})
+		if waited := time.Since(start); jobs.CodeOf(err) != jobs.CodeDiskFull || sum.Failed > 0 || waited.Round(time.Minute) != jobs.MaxOutputWait {
+			t.Errorf("got %+v and %v after %v, want the refusal after %v", sum, err, waited, jobs.MaxOutputWait)
+		}
+	})
 }

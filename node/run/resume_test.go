@@ -38,19 +38,22 @@ func TestRun_announcesASlowStart(t *testing.T) {
 		want         string
 	}{
 		{largeJournalBytes, 0, ""},
-		{2 * largeJournalBytes, 0, "reading the saved progress of the run (64 MiB)\n"},
+		{2 * largeJournalBytes, 0, "reading the saved progress of the run (256 MiB)\n"},
 		{0, time.Second, "checking the inputs\n"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var observer recorder
-			e := newEngine(must(newPlan(Config{Command: []string{"true"}, Inputs: slowSource{numbers(2 * manyInputs), tc.delay}, State: t.TempDir(), Observer: &observer})))
-			f := must(os.Create(filepath.Join(e.State, e.runID()+".journal")))
-			if err := errors.Join(f.Truncate(tc.journalBytes), f.Close(), e.openJournal(t.Context())); err != nil {
+			var o observer
+			s := must(newSetup(Config{Command: []string{"true"}, Inputs: slowSource{numbers(2 * manyInputs), tc.delay}, State: t.TempDir(), Observer: &o}))
+			segment := filepath.Join(s.State, "runs", s.runID("", 0), "earlier")
+			writeFile(t, filepath.Join(segment, "journal"), "")
+			inv := newInvocation(s)
+			if err := errors.Join(os.Truncate(filepath.Join(segment, "journal"), tc.journalBytes), inv.open(t.Context())); err != nil {
 				t.Fatal(err)
 			}
-			defer e.closeJournal()
-			if must(e.surveyInputs(t.Context())); observer.messages.String() != tc.want {
-				t.Errorf("%+v: got %q", tc, &observer.messages)
+			defer inv.close()
+			must(inv.survey(t.Context()))
+			if o.messages.String() != tc.want {
+				t.Errorf("%+v: got %q", tc, &o.messages)
 			}
 		})
 	}

@@ -3,190 +3,67 @@ package run
 import (
 	"context"
 	"errors"
-	"io"
 	"syscall"
-	"time"
-
-	"workmanager/jobs"
-	"workmanager/node/agent"
-	"workmanager/node/link"
-	"workmanager/node/run/input"
-	"workmanager/node/run/joblog"
-	"workmanager/node/run/template"
-	"workmanager/web/client"
 )
 
-// Config describes one invocation (process) of a run: a command over many inputs, one job each. A later invocation
-// resumes an unfinished run. A slot is room for one running program, and a host is a machine reached by ssh or Slurm.
-type Config struct {
-	Command     []string // the program and its arguments, with placeholders
-	Placeholder string   // stands for the whole input; "" means {}
-	Inputs      input.Source
-	Columns     *template.Columns // nil unless the inputs have columns
-	Lists       []string          // the files from which Inputs reads, which no output may replace
-	Kind        string            // the name by which workers ask for the jobs; "" means the name of the program
-	Label       string
-	Key         string // if set, no job runs twice, even after the run has finished
-	Fresh       bool   // discard the progress of earlier invocations
-
-	Out       string // the pattern of the output files; "" prints the outputs to Stdout
-	Stdout    io.Writer
-	MaxOutput int64 // bytes of one output
-	// LiftOutLimit exempts output files from MaxOutput where the node needs no copy.
-	LiftOutLimit bool
-	Tag          bool        // begin each printed line with the job's input and a tab
-	LineBuffer   bool        // print the lines of local programs at once, in any order
-	JobLog       *joblog.Log // may be nil
-
-	Jobs         int // the maximum number of concurrent programs on this machine
-	Retries      int
-	Timeout      time.Duration // of one attempt; 0 is no limit
-	WaitChildren bool          // see command.Command
-	Priority     int
-	// Delay is the shortest time between two starts. Delay and Halt need Shared to be false.
-	Delay    time.Duration
-	Halt     Halt // ends the run early after enough jobs have failed, succeeded or done either (OnDone)
-	Executor *agent.Executor
-
-	Client *client.Client
-	Node   string // the node's URLs, part of the run's identity; "" for the private node, local to this user
-	// NodeAliases has other values of Node that may name the same pair.
-	NodeAliases []string
-	// NodeLimit is the node's size limit for an input or output; 0 is unknown.
-	NodeLimit int64
-	Worker    string // the name under which this process leases jobs
-	State     string // the directory of the journals, which record progress for resuming
-	// Inbox is the directory from which the private node takes outputs by renaming. Inbox is on the
-	// same file system as State, and is "" for other nodes.
-	Inbox string
-
-	// Shared offers the jobs to the node's workers. The fields below apply to shared runs.
-	Shared    bool
-	Elsewhere bool     // execute nothing on this machine
-	Detach    bool     // only submit the jobs
-	With      []string // files to upload in addition to the files named by the command
-	Env       []string // names of variables to pass on
-	Cores     int      // per program; 0 means 1
-	Memory    int64    // bytes per program; 0 is unknown
-
-	// Hosts, unless nil, adds the slots of other machines, and Jobs may then be 0. Hosts get the
-	// files of With and the variables of Env. Shared must be false.
-	Hosts   *link.Group
-	Sharing link.Sharing // whether the hosts share this machine's file system
-	// Return has patterns, with placeholders, for the files that each job must write. The files are
-	// copied from hosts. Shared must be false.
-	Return []string
-
-	// BeforeCleanup, unless nil, is called after the last job, while the node still has the jobs. It is not
-	// called if the run is refused before the first job.
-	BeforeCleanup func(Summary)
-
-	Observer Observer
-	Frontend *Frontend // set for "workmanager parallel"; nil for "workmanager run"
-}
-
-// ControlsStarts reports whether the run decides when each job starts, which it cannot on workers.
-func (c *Config) ControlsStarts() bool { return c.Delay > 0 || c.Halt != Halt{} }
-
-// Observer receives the events of a run. The methods are called concurrently, and only Log may
-// block.
-type Observer interface {
-	// Planned reports the number of slots and inputs. total is -1 while the inputs are a stream,
-	// and Planned is called again at the end of the stream.
-	Planned(slots, total int)
-	// Started and Stopped enclose each attempt on this machine.
-	Started(input.Record)
-	Stopped(input.Record)
-	Ended(Result)
-	Notice(text string)
-	// Waiting reports why no job makes progress, or "" when progress resumes.
-	Waiting(reason string)
-	// Log receives the stderr of one attempt, and the stdout of a failed attempt.
-	Log(io.Reader)
-}
-
-// Result is the outcome of one job.
-type Result struct {
-	Input  input.Record
-	ID     jobs.ID
-	Target string // the output file; "" means Stdout
-	Bytes  int64
-	Before bool  // an earlier invocation did the job
-	Err    error // nil if the output is complete
-	// Retracts is set if the job was reported as done, but the output was then lost.
-	Retracts bool
-}
-
-// Summary is the outcome of an invocation.
-type Summary struct {
-	Run          string // the run's name at the node
-	Worker       string // the name in this invocation's leases
-	Done, Failed int
-	Bytes        int64
-	Before       int            // how many of Done come from earlier invocations
-	Outdated     int            // how many of Before come from an older version of the program
-	Changed      []string       // the files changed since the older version
-	Elsewhere    int            // jobs left to workers after an interruption
-	CutOff       []string       // inputs whose programs were stopped
-	Warnings     []string       // about the clean-up after the last job
-	LostFiles    []string       // files left on workers by jobs
-	Hosts        map[string]int // with Config.Hosts, the successful attempts by machine
-	IsHalted     bool           // the condition of Config.Halt was met
-	// Slowest has the longest duration and Largest the highest peak memory. Each is zero if unknown.
-	Slowest, Largest Peak
-}
-
-// ErrCancelled is returned if a user cancelled the run at the node.
-var ErrCancelled = errors.New("the run was cancelled")
+var (
+	// ErrCancelled is returned if a user has cancelled the run.
+	ErrCancelled = errors.New("the run was cancelled")
+	// ErrJobCancelled is the error of a job that a user has cancelled.
+	ErrJobCancelled = errors.New("the job was cancelled; --fresh starts the run over, with this job")
+)
 
 // Run executes all jobs and returns when their outputs are delivered. Failed jobs are counted
 // in the summary; an error concerns the whole run. When ctx is done, Run stops the programs and
 // leaves the remaining jobs to the next invocation.
 func Run(ctx context.Context, cfg Config) (Summary, error) {
-	p, err := newPlan(cfg)
+	s, err := newSetup(cfg)
 	if err != nil {
 		return Summary{}, err
 	}
-	e := newEngine(p)
-	defer e.closeJournal()
-	ctx = client.WithRefusalHook(ctx, e.noteRefusal)
-	if err := e.openJournal(ctx); err != nil {
+	return s.run(ctx)
+}
+
+func (s *setup) run(ctx context.Context) (Summary, error) {
+	ctx, s.abort = context.WithCancelCause(ctx)
+	defer s.abort(nil)
+	inv := newInvocation(s)
+	if inv.node != nil {
+		ctx = inv.node.WithNotices(ctx)
+	}
+	defer inv.close()
+	if err := inv.open(ctx); err != nil {
 		return Summary{}, err
 	}
 
-	// Reports outlive an interruption for a moment, so finished work is kept.
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	reportCtx, endReports := context.WithCancel(context.WithoutCancel(ctx))
-	defer endReports()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(finalReportTimeout, endReports) })()
-	e.stop = stop
-	e.queue = newNodeQueue(ctx, reportCtx, e)
-	e.addSlots(&localSlot{p}, e.Jobs)
-
-	err = e.process(ctx)
-	if hasBegun := e.monitor != nil; e.BeforeCleanup != nil && (hasBegun || ctx.Err() != nil) {
-		e.BeforeCleanup(e.summary)
+	e := newEngine(ctx, inv)
+	defer e.backend.close()
+	if err := e.prepare(ctx); err != nil {
+		return e.tally.result(), err
+	}
+	err := e.runJobs(ctx)
+	if errors.Is(err, ErrCancelled) {
+		err = errors.Join(err, inv.markCancelled())
+	}
+	if s.BeforeCleanup != nil {
+		s.BeforeCleanup(e.tally.result())
 	}
 	switch {
-	case e.Frontend != nil && errors.Is(err, syscall.EPIPE): // the reader wants no more, as after "| head"
-		err = errors.Join(err, e.finish(context.WithoutCancel(ctx), true))
-	case err == nil && e.isFinished():
-		err = e.finish(ctx, e.summary.IsHalted)
+	case errors.Is(err, syscall.EPIPE) && s.policy.EndsWithReader:
+		err = errors.Join(err, e.finish(context.WithoutCancel(ctx)))
+	case err == nil && s.isFinished(e.tally.result()):
+		err = e.finish(ctx)
 	}
-	return e.summary, err
+	return e.tally.result(), err
 }
 
-// isFinished reports whether an error-free invocation leaves nothing to resume.
-func (e *engine) isFinished() bool {
+// isFinished reports whether an invocation without an error leaves nothing to resume.
+func (s *setup) isFinished(sum Summary) bool {
 	switch {
-	case e.Detach:
+	case s.Detach:
 		return false
-	case e.summary.IsHalted && e.Halt.On != OnDone:
-		return e.Halt.On == OnSuccess
+	case sum.IsHalted && s.Halt.On != OnDone:
+		return s.Halt.On == OnSuccess
 	}
-	return e.summary.Failed == 0 || e.Frontend != nil
+	return sum.Failed == 0 || s.policy.EndsDespiteFailures
 }
-
-// finalReportTimeout is how long reports may take after an interruption.
-const finalReportTimeout = 5 * time.Second

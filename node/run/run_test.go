@@ -14,13 +14,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/agent"
-	"workmanager/node/internal/legacy"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -34,20 +32,28 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// testbed has a real private node, and runs real programs.
+// testbed runs real programs, and may have a real node.
 type testbed struct {
-	recorder
+	observer
 	base     Config
 	requests *atomic.Int64 // made by base.Client
 }
 
-func newTestbed(t *testing.T) *testbed {
+func newTestbed(t *testing.T) *testbed { return &testbed{base: Config{State: t.TempDir()}} }
+
+// withTestbeds runs a test with and without a node.
+func withTestbeds(t *testing.T, test func(*testing.T, *testbed)) {
+	t.Run("local", func(t *testing.T) { test(t, newTestbed(t)) })
+	t.Run("node", func(t *testing.T) { test(t, newNodeTestbed(t)) })
+}
+
+func newNodeTestbed(t *testing.T) *testbed {
 	state, err := os.MkdirTemp("", "run") // t.TempDir is too long for a socket
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg, socket := node.Default(), filepath.Join(state, "socket")
-	cfg.DataDir, cfg.Listen, cfg.Inbox, cfg.Workers = filepath.Join(state, "node"), "unix:"+socket, t.TempDir(), 0
+	cfg.DataDir, cfg.Listen, cfg.Workers = filepath.Join(state, "node"), "unix:"+socket, 0
 	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +81,7 @@ func newTestbed(t *testing.T) *testbed {
 			t.Error(err)
 		}
 	})
-	return &testbed{requests: requests, base: Config{Client: c, State: state, Inbox: cfg.Inbox}}
+	return &testbed{requests: requests, base: Config{Client: c, State: state, Node: "http://localhost"}}
 }
 
 // run runs a command, given as arguments, and fails the test unless failed jobs fail.
@@ -89,9 +95,9 @@ func (m *testbed) run(t *testing.T, failed int, cfg Config, command ...string) S
 }
 
 func (m *testbed) configure(cfg Config, command ...string) Config {
-	m.recorder = recorder{}
-	cfg.Client, cfg.State, cfg.Inbox, cfg.Executor = m.base.Client, m.base.State, m.base.Inbox, m.base.Executor
-	cfg.Command, cfg.Worker, cfg.Jobs, cfg.Observer, cfg.Stdout = command, "test", max(cfg.Jobs, 1), &m.recorder, &m.stdout
+	m.observer = observer{}
+	cfg.Client, cfg.State, cfg.Node, cfg.Executor = m.base.Client, m.base.State, m.base.Node, m.base.Executor
+	cfg.Command, cfg.Worker, cfg.Jobs, cfg.Observer, cfg.Stdout = command, "test", max(cfg.Jobs, 1), &m.observer, &m.stdout
 	if cfg.MaxOutput == 0 {
 		cfg.MaxOutput = 1 << 30
 	}
@@ -122,6 +128,9 @@ func (m *testbed) expectLargest(t *testing.T, sum Summary, host string) {
 	if p.Input != "192" || p.MaxRSSBytes < 192<<20 || p.CPUSeconds == 0 || p.Host != host || p.Slot != 1 || sum.Slowest.Seconds < p.Seconds || p.Seconds == 0 {
 		t.Fatalf("got %+v", sum)
 	}
+	if m.base.Client == nil {
+		return
+	}
 	if try := must(m.base.Client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
 		t.Errorf("the node has %+v, want %+v", try, p)
 	}
@@ -132,8 +141,9 @@ var abc = input.Files{"a", "b", "c"}
 // logged is a script that logs its input, prints the file, and fails for c until there is a file "ok".
 const logged = `printf '%s ' {} >>log; test {} != c || test -e ok && cat {}`
 
-func TestRun_outputFiles(t *testing.T) {
-	m := newTestbed(t)
+func TestRun_outputFiles(t *testing.T) { withTestbeds(t, testOutputFiles) }
+
+func testOutputFiles(t *testing.T, m *testbed) {
 	m.test(t, "the program's own file is kept", func(t *testing.T) {
 		writeFile(t, "b.res", "stale")
 		m.run(t, 0, Config{Inputs: abc, Out: "{.}.res"}, "cp", "{}", "{.}.res")
@@ -159,11 +169,11 @@ func TestRun_outputFiles(t *testing.T) {
 		expectFile(t, "a.res", "")
 	})
 	m.test(t, "a large output has no limit and no copy", func(t *testing.T) {
-		cfg := Config{Inputs: abc, Out: "out/{}", MaxOutput: 1000, LiftOutLimit: true}
+		cfg := Config{Inputs: abc, Out: "out/{}", MaxOutput: 1000, LiftOutLimit: true, NodeLimit: 1 << 20}
 		script := `printf '%s ' {} >>log; test {} != c || test -e ok && yes {} | head -c 3000000`
 		m.run(t, 1, cfg, "sh", "-c", script)
 		if err := filepath.WalkDir(m.base.State, func(path string, _ fs.DirEntry, err error) error {
-			if journal.Stat(path).Size == 3_000_000 {
+			if journal.Stat(path).Size == 3_000_000 && m.base.Node == "" {
 				t.Errorf("%s is a copy of an output", path)
 			}
 			return err
@@ -202,8 +212,9 @@ func TestRun_outputFiles(t *testing.T) {
 	})
 }
 
-func TestRun_commands(t *testing.T) {
-	m := newTestbed(t)
+func TestRun_commands(t *testing.T) { withTestbeds(t, testCommands) }
+
+func testCommands(t *testing.T, m *testbed) {
 	m.test(t, "a file name is never executed", func(t *testing.T) {
 		const name = "$(touch x).txt"
 		writeFile(t, name, "safe\n")
@@ -243,7 +254,7 @@ func TestRun_commands(t *testing.T) {
 	})
 	m.test(t, "a job that is cancelled just before it ends has failed", func(t *testing.T) {
 		cfg := m.configure(Config{Inputs: abc[:1], Label: "late"}, "cat")
-		cfg.Observer = cancelAtExit{&m.recorder, t, cfg.Client}
+		cfg.Observer = cancelAtExit{&m.observer, t, &m.base}
 		if sum, err := Run(t.Context(), cfg); err != nil || sum.Failed != 1 {
 			t.Errorf("got %+v and %v", sum, err)
 		}
@@ -270,11 +281,12 @@ func TestRun_commands(t *testing.T) {
 	})
 }
 
-func TestRun_resume(t *testing.T) {
-	m := newTestbed(t)
-	unfinished := func(t *testing.T) []legacy.Info {
+func TestRun_resume(t *testing.T) { withTestbeds(t, testResume) }
+
+func testResume(t *testing.T, m *testbed) {
+	unfinished := func(t *testing.T) []journal.Info {
 		dir, _ := filepath.EvalSymlinks(must(os.Getwd()))
-		return slices.DeleteFunc(must(legacy.List(m.base.State)), func(r legacy.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
+		return slices.DeleteFunc(must(journal.List(m.base.State)), func(r journal.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
 	}
 	m.test(t, "one file alone does not erase the larger run", func(t *testing.T) {
 		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
@@ -336,22 +348,6 @@ func TestRun_resume(t *testing.T) {
 		expectFile(t, "log", "x y c y c ")
 		expectFile(t, "y/copy", "2")
 	})
-	m.test(t, "a run without a journal is imported", func(t *testing.T) {
-		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
-		if err := os.Remove(filepath.Join(m.base.State, unfinished(t)[0].ID+".journal")); err != nil {
-			t.Fatal(err)
-		}
-		writeFile(t, "ok", "")
-		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", logged)
-		for time.Unix(0, journal.Stat("b").Ctime).Before(time.Unix(0, journal.Stat("log").Ctime)) {
-			overwrite(t, "b", "B\n")
-		}
-		m.run(t, 0, Config{Inputs: abc}, "sh", "-c", logged)
-		m.expect(t, "a\nB\nc\n", "resuming")
-		if log := must(os.ReadFile("log")); strings.Count(string(log), "a") != 1 || len(unfinished(t)) != 0 {
-			t.Errorf("ran %s; unfinished: %+v", log, unfinished(t))
-		}
-	})
 	m.test(t, "large outputs wait for their turn and for a resume", func(t *testing.T) {
 		var want strings.Builder
 		for i, size := range []int{100_000, 2_000_000} {
@@ -366,16 +362,18 @@ func TestRun_resume(t *testing.T) {
 
 // cancelAtExit cancels the jobs labelled "late" between a program's exit and its report.
 type cancelAtExit struct {
-	*recorder
-	t      *testing.T
-	client *client.Client
+	*observer
+	t    *testing.T
+	base *Config
 }
 
 func (c cancelAtExit) Stopped(input.Record) {
-	err := eachJob(c.t.Context(), c.client, api.JobFilter{Label: "late"}, func(v jobs.View) {
-		must(c.client.Cancel(c.t.Context(), v.ID, false, jobs.AckDefault))
-	})
-	if err != nil {
+	if node := c.base.Client; node != nil {
+		page, _, err := node.Find(c.t.Context(), client.Search{JobFilter: api.JobFilter{Label: "late"}})
+		must(node.Cancel(c.t.Context(), must(page, err).Jobs[0].ID, false, jobs.AckDefault))
+		return
+	}
+	if err := cancelLocalJob(c.base.State, "a"); err != nil {
 		c.t.Error(err)
 	}
 }

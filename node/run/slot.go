@@ -39,10 +39,10 @@ type Attempt struct {
 	Target *output.Target // the job's --out file, which owns the file from Spill
 }
 
-// localSlot executes programs on this machine, with the settings of the run (plan).
-type localSlot struct{ *plan }
+// localSlot executes programs on this machine.
+type localSlot struct{ *setup }
 
-func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result, err error) {
+func (s localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result, err error) {
 	stdin, closeStdin, err := openStdin(a)
 	if err != nil {
 		return nil, explainOpenFiles(fmt.Errorf("read the input: %w", err))
@@ -63,15 +63,14 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Resul
 		Command: command.Command{
 			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.WaitChildren,
 			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Log: a.Log,
+			KeepChildren: s.policy.KeepsChildren, Grace: s.policy.Grace,
 		},
-		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.State,
-	}
-	if f := s.Frontend; f != nil { // set only for "workmanager parallel"
-		spec.KeepChildren, spec.KeepFailedOutput, spec.Grace = true, true, f.Grace
+		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}
 	result, err = s.Executor.Execute(ctx, spec)
 	if err == nil && before != nil && before.Mode().IsRegular() {
-		if after, err := stdin.Stat(); err != nil || after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime()) {
+		after, err := stdin.Stat()
+		if err != nil || after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime()) {
 			result.Close()
 			return result, errors.New("the file changed while the program read it")
 		}

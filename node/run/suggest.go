@@ -1,17 +1,17 @@
 package run
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
-	"workmanager/jobs"
-	"workmanager/node/agent"
 	"workmanager/node/link"
+	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/output"
 )
 
@@ -22,56 +22,44 @@ const (
 	inspectedBytes = 4 << 10
 )
 
-// suggestWith suggests --with, which uploads files for workers, if the stderr of a job that failed on a
-// worker names local files that were not uploaded (attached). The notice appears once.
-func (e *engine) suggestWith(ctx context.Context, j *job) {
-	t := j.status.Task
-	if t == nil || j.failure != nil || len(t.Tries) <= j.seenTries {
-		return
-	}
-	i := slices.IndexFunc(t.Tries[j.seenTries:], func(try jobs.Try) bool { return try.Error != "" && !try.Lost && try.Worker != e.Worker })
-	if i < 0 || e.inspected.Add(1) > maxInspected {
-		return
-	}
-	try := t.Tries[j.seenTries+i]
-	stderr, _ := e.queue.Stderr(ctx, j.status.ID) // the reason has the most important line
-	var sent []string
-	for _, f := range e.attachments.files {
-		sent = append(sent, f.Path)
-	}
-	e.suggestFiles(j, try.Worker, stderr, try.Error, sent)
+// suggester suggests --with, once, if the stderr of a job that has failed on another machine names local
+// files that were not sent.
+type suggester struct {
+	observer  Observer
+	inspected atomic.Int64
+	notice    sync.Once
 }
 
-// suggestWithForHost is suggestWith for a job that has just failed on a host.
-func (e *engine) suggestWithForHost(j *job, f *agent.Failure) {
-	if e.Frontend != nil || j.slot.host == nil || j.slot.host.IsShared || e.inspected.Add(1) > maxInspected {
-		return
-	}
-	var sent []string
-	for _, f := range e.transfers.plan.Files {
-		sent = append(sent, f.Name)
-	}
-	e.suggestFiles(j, j.slot.name, jobs.DecodeLog(f.Stderr).Joined(), f.Reason, sent)
+// failureElsewhere is a failed attempt on a worker or a host.
+type failureElsewhere struct {
+	machine  string
+	machines string // "workers" or "hosts"
+	reason   string
+	stderr   []byte
+	sent     []string // the files and directories that the machine has
 }
 
-// suggestFiles gives the notice for a failure on a machine that has the files and directories in sent.
-func (e *engine) suggestFiles(j *job, machine string, stderr []byte, reason string, sent []string) {
+func (s *suggester) suggest(j *jobSpec, f failureElsewhere) {
+	if s.inspected.Add(1) > maxInspected {
+		return
+	}
 	dirs := []string{"."}
-	for _, name := range sent { // modules are found next to a script
+	for _, name := range f.sent { // modules are found next to a script
 		dirs = append(dirs, filepath.Dir(name))
 	}
-	names := localFilesIn(string(stderr[max(0, len(stderr)-inspectedBytes):])+"\n"+reason, slices.Compact(dirs))
-	names = slices.DeleteFunc(names, func(name string) bool {
-		return name == attachedPath(j.name) || j.target != nil && name == attachedPath(j.target.Name) ||
+	text := string(f.stderr[max(0, len(f.stderr)-inspectedBytes):]) + "\n" + f.reason
+	names := slices.DeleteFunc(localFilesIn(text, slices.Compact(dirs)), func(name string) bool {
+		return name == shared.PathOf(j.name) || name == shared.PathOf(j.outputName()) ||
 			slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(name) }) ||
-			slices.ContainsFunc(sent, func(path string) bool { return output.IsInside(path, name) })
+			slices.ContainsFunc(f.sent, func(path string) bool { return output.IsInside(path, name) })
 	})
-	if len(names) > 0 {
-		e.withNotice.Do(func() {
-			e.Observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which %s do not have; add --with %s",
-				j.name, machine, ListText(names), map[bool]string{true: "workers", false: "hosts"}[e.hosts == nil], strings.Join(quoteAll(names), " --with ")))
-		})
+	if len(names) == 0 {
+		return
 	}
+	s.notice.Do(func() {
+		s.observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which %s do not have; add --with %s",
+			j.name, f.machine, ListText(names), f.machines, strings.Join(quoteAll(names), " --with ")))
+	})
 }
 
 func quoteAll(names []string) (quoted []string) {
@@ -99,7 +87,9 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 			if isMissing || strings.ContainsAny(name, "./") {
 				paths = append(paths, name)
 			}
-			if isMissing && strings.Contains(line, name+"'") || isMissing && strings.ContainsAny(name, "./") || strings.Contains(line, "LoadError") {
+			looksLikeModule := strings.Contains(line, name+"'") || strings.ContainsAny(name, "./")
+			isMissingModule := isMissing && looksLikeModule
+			if isMissingModule || strings.Contains(line, "LoadError") {
 				module := strings.ReplaceAll(name, ".", "/")
 				for _, dir := range dirs {
 					for _, file := range []string{name, module + ".py", name + ".js", name + ".rb", name + ".lua", "lib/" + name} {
@@ -112,8 +102,9 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 				}
 			}
 			for _, path := range paths {
-				if _, err := statAttachment(path); err == nil && checkPortable(path) == nil && !slices.Contains(found, attachedPath(path)) {
-					found = append(found, attachedPath(path))
+				file, err := shared.StatFile(path)
+				if err == nil && shared.CheckPortable(path) == nil && !slices.Contains(found, file.Path) {
+					found = append(found, file.Path)
 				}
 			}
 		}

@@ -9,12 +9,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"workmanager/node/run/journal"
 )
 
-// This file detects that a run's program or scripts have changed since an earlier invocation, whose fingerprints
-// are in the run's journal (e.past). A version is the hash of all fingerprints.
+// This file detects that a run's program or scripts have changed since an earlier invocation.
 
 const (
 	// maxHashedProgram is the size up to which a program is compared by content, so an identical
@@ -25,15 +25,27 @@ const (
 )
 
 var (
-	scriptExtension = regexp.MustCompile(`(?i)\.(awk|bash|c?js|fish|go|groovy|jar|jl|jq|lua|m|mjs|mk|php|pl|py|r|rb|sed|sh|sql|tcl|ts|zsh)$`)
-	interpreter     = regexp.MustCompile(`^(-f|\.|source|(ba|da|k|z|fi)?sh|python[0-9.]*|perl|ruby|node|php|lua[0-9.]*|Rscript|julia|tclsh)$`)
+	scriptExtensions = strings.Fields(".awk .bash .cjs .fish .go .groovy .jar .jl .jq .js .lua .m .mjs .mk .php .pl .py .r .rb .sed .sh .sql .tcl .ts .zsh")
+	// interpreters has the words after which a script follows. Those of versioned may end in a version.
+	interpreters          = strings.Fields("-f . source sh bash dash ksh zsh fish perl ruby node php Rscript julia tclsh")
+	versionedInterpreters = []string{"python", "lua"}
 	// scriptToken matches a quoted string, a word or a command separator in a shell script.
-	scriptToken = regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s;&|<>()'"` + "`" + `]+|[;&|(\n` + "`" + `]`)
+	scriptToken = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s;&|<>()'"` + "`" + `]+|[;&|(\n` + "`" + `]`)
+	})
 )
+
+// isScript reports whether a word that names a file is a script, judging by its name and the word before it.
+func isScript(previous, word string) bool {
+	previous = filepath.Base(previous)
+	return slices.Contains(scriptExtensions, strings.ToLower(filepath.Ext(word))) ||
+		slices.Contains(interpreters, previous) ||
+		slices.Contains(versionedInterpreters, strings.TrimRight(previous, "0123456789."))
+}
 
 // fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
 // and a hash of all fingerprints. Data files do not count: a command may name a log file.
-func (p *plan) fingerprintPrograms() (programs map[string]string, version string) {
+func (s *setup) fingerprintPrograms() (programs map[string]string, version string) {
 	programs = map[string]string{}
 	visit := func(previous, word string, isCommand bool) {
 		path := word
@@ -47,19 +59,19 @@ func (p *plan) fingerprintPrograms() (programs map[string]string, version string
 		if err != nil || !info.Mode().IsRegular() {
 			return
 		}
-		if isCommand || scriptExtension.MatchString(word) || interpreter.MatchString(filepath.Base(previous)) || isExecutable(path, info) {
+		if isCommand || isScript(previous, word) || isExecutable(path, info) {
 			programs[word] = fingerprint(path, info)
 		}
 	}
 	previous := ""
-	for i, word := range p.Command {
-		if i == p.command.ScriptIndex() {
+	for i, word := range s.Command {
+		if i == s.command.ScriptIndex() {
 			before := ";"
-			for _, token := range scriptToken.FindAllString(word, maxScriptWords) {
+			for _, token := range scriptToken().FindAllString(word, maxScriptWords) {
 				visit(before, strings.Trim(token, `'"`), strings.Contains(";&|(\n`", before) || slices.Contains([]string{"do", "then", "else", "exec"}, before))
 				before = token
 			}
-		} else if !p.command.HasPlaceholder(i) {
+		} else if !s.command.HasPlaceholder(i) {
 			visit(previous, word, i == 0 || filepath.Base(previous) == "env")
 		}
 		if !strings.HasPrefix(word, "-") || word == "-f" { // "python3 -u tool" names a script
@@ -82,7 +94,11 @@ func isExecutable(path string, info os.FileInfo) bool {
 	defer f.Close()
 	var head [4]byte
 	_, _ = f.Read(head[:]) // a short file is neither
-	return string(head[:2]) == "#!" || info.Mode()&0o111 != 0 && (string(head[:]) == "\x7fELF" || string(head[1:]) == "\xfa\xed\xfe")
+	if string(head[:2]) == "#!" {
+		return true
+	}
+	isBinary := string(head[:]) == "\x7fELF" || string(head[1:]) == "\xfa\xed\xfe"
+	return isBinary && info.Mode()&0o111 != 0
 }
 
 func fingerprint(path string, info os.FileInfo) string {
@@ -94,12 +110,11 @@ func fingerprint(path string, info os.FileInfo) string {
 	return fmt.Sprintf("%d %d", info.Size(), info.ModTime().UnixNano())
 }
 
-// changedPrograms adds to names the programs that differ between an earlier version and now.
-func (e *engine) changedPrograms(names []string, version string) []string {
-	was := e.past.Programs[version]
-	for _, programs := range []map[string]string{e.programs, was} {
+// changedPrograms adds to names the programs whose fingerprints differ between two versions.
+func changedPrograms(names []string, was, now map[string]string) []string {
+	for _, programs := range []map[string]string{now, was} {
 		for name := range programs {
-			if was[name] != e.programs[name] && !slices.Contains(names, name) {
+			if was[name] != now[name] && !slices.Contains(names, name) {
 				names = append(names, name)
 				slices.Sort(names)
 			}

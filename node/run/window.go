@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -10,40 +11,63 @@ import (
 )
 
 const (
-	// aheadTime is how long the submitted jobs should keep the slots busy, so no slot waits for the
-	// node's disk.
+	// aheadTime is how long the admitted jobs should keep the slots busy, so that no slot waits for a disk or a node.
 	aheadTime = 400 * time.Millisecond
 	maxAhead  = 1000
+	// maxLocalAhead suffices to hide the syncs of a local run.
+	maxLocalAhead = 64
 	// The limit for a run whose jobs are offered to workers starts at minShared, and grows while fewer
 	// than fewQueued jobs wait for a worker.
 	minShared, maxShared = 1000, 20_000
 	fewQueued            = api.MaxQueuedCount / 2
 )
 
-// window bounds the jobs submitted to the node and not yet finished. The limit is high for short jobs, and
-// barely above the number of slots (concurrent programs) for long jobs.
+// windowSize tells what the jobs of a window wait for.
+type windowSize int
+
+const (
+	forDisk    windowSize = iota // the local disk
+	forNetwork                   // a node or a host
+	forWorkers
+)
+
+func (s *setup) windowSize() windowSize {
+	switch {
+	case s.Shared:
+		return forWorkers
+	case s.Node != "" || s.Hosts != nil:
+		return forNetwork
+	}
+	return forDisk
+}
+
+// window bounds the jobs that are admitted and not yet finished. The limit is high for short jobs, and
+// barely above the number of slots for long jobs. It implements shared.Load.
 type window struct {
-	ahead    int // the maximum number of jobs beyond the slots
-	isShared bool
-	changed  chan struct{} // has a token if there may be room
+	ahead   int // the maximum number of jobs beyond the slots
+	size    windowSize
+	changed chan struct{} // has a token if there may be room
+	ready   atomic.Int64  // the jobs that are running or wait for a slot
 
 	mu       sync.Mutex // guards the rest
 	slots    int
 	open     int
-	shared   int           // the limit if isShared
+	lent     int           // see lend
+	shared   int           // the limit for forWorkers
 	queued   int           // jobs that wait for a worker, as last reported
 	observed int           // the number of finished programs
 	mean     time.Duration // a moving average of their durations
 }
 
-func newWindow(slots, ahead int, isShared bool) *window {
-	return &window{slots: slots, ahead: ahead, isShared: isShared, shared: minShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
+func newWindow(slots, ahead int, size windowSize) *window {
+	return &window{slots: slots, ahead: ahead, size: size, shared: minShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
 }
 
 // enter waits until there is room for a job, and returns false if ctx is done first.
 func (w *window) enter(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		if w.tryEnter() {
+			w.signal() // there may be room for another caller too
 			return true
 		}
 		select {
@@ -64,11 +88,12 @@ func (w *window) tryEnter() bool {
 	return hasRoom
 }
 
-// adapt fits the limit to the workers, given how many jobs are queued at the node and how many of the
+// Adapt fits the limit to the workers, given how many jobs are queued at the node and how many of the
 // run's jobs are at the node.
-func (w *window) adapt(queued, submitted int) {
+func (w *window) Adapt(queued, submitted int) {
 	w.mu.Lock()
-	switch w.queued = queued; {
+	w.queued = queued
+	switch {
 	case queued < fewQueued && submitted >= w.shared*3/4:
 		w.shared = min(w.shared+fewQueued, maxShared)
 	case queued >= api.MaxQueuedCount:
@@ -78,8 +103,8 @@ func (w *window) adapt(queued, submitted int) {
 	w.signal()
 }
 
-// workersHaveWork reports whether the workers stay busy while submissions wait for a larger batch.
-func (w *window) workersHaveWork(int) bool {
+// WorkersHaveWork reports whether the workers stay busy while submissions wait for a larger batch.
+func (w *window) WorkersHaveWork(int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.queued >= fewQueued
@@ -87,12 +112,16 @@ func (w *window) workersHaveWork(int) bool {
 
 // limit returns the present size of the window. w.mu is held.
 func (w *window) limit() int {
-	if w.isShared {
+	if w.size == forWorkers {
 		return w.shared
 	}
 	wanted := int(int64(w.slots) * int64(aheadTime) / int64(max(w.mean, time.Microsecond)))
 	trusted := 4 * (w.slots + w.observed) // one quick program predicts little
-	return w.slots + max(min(wanted, trusted, w.ahead), 1)
+	if w.size == forDisk {
+		wanted = min(wanted, maxLocalAhead)
+	}
+	beyond := max(min(wanted, trusted), 1) + w.lent
+	return w.slots + max(min(beyond, w.ahead), 1)
 }
 
 func (w *window) setSlots(n int) {
@@ -102,13 +131,26 @@ func (w *window) setSlots(n int) {
 	w.signal()
 }
 
-func (w *window) slotCount() int {
+// SlotsHaveWork reports whether the slots stay busy while pending requests wait for a larger batch.
+func (w *window) SlotsHaveWork(pending int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.slots
+	return w.ready.Load() > int64(4*w.slots+pending/2)
 }
 
-func (w *window) size() int {
+// lend lets another job use the room of one that sleeps, until the returned function is called.
+func (w *window) lend() (reclaim func()) {
+	change := func(n int) {
+		w.mu.Lock()
+		w.lent += n
+		w.mu.Unlock()
+		w.signal()
+	}
+	change(1)
+	return func() { change(-1) }
+}
+
+func (w *window) Size() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.open
@@ -190,6 +232,10 @@ func (t *turns) pass(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n <= t.last {
+		return
+	}
+	if n == t.last+1 && len(t.passed) == 0 && len(t.waiting) == 0 { // the usual case of a resume
+		t.last = n
 		return
 	}
 	if t.passed == nil {

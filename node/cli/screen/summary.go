@@ -74,7 +74,7 @@ func (s *Run) diagnose(ctx context.Context, localWorker string) {
 	defer cancel()
 	for i := range s.failures {
 		f := &s.failures[i]
-		if f.job != (jobs.ID{}) {
+		if s.cfg.Client != nil && f.job != (jobs.ID{}) {
 			if v, err := s.cfg.Client.Job(ctx, f.job, 0); err == nil && v.Task != nil {
 				if v.Rank == jobs.Failed && f.stderr == nil && v.Err != "" { // the last attempt was remote
 					f.Error = v.Err

@@ -228,15 +228,14 @@ func (e *BusyError) Error() string {
 var ErrOutdated = errors.New("the job has a newer record")
 
 // Claim reserves a job for this invocation by writing r, whose State must be Claimed. r.Revision is one more
-// than that of the record on which the caller has decided to run the job, and result is the caller's
-// answer from Result. The claim lasts until a record ends the job or Releases it. The error may be a *BusyError
-// or ErrOutdated.
-func (j *Journal) Claim(r Record, result *Record) error {
+// than that of the record on which the caller has decided to run the job, and Result has given nothing for r.ID.
+// The claim lasts until a record ends the job or releases it. The error may be a *BusyError or ErrOutdated.
+func (j *Journal) Claim(r Record) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	v := j.view
 	if v.hasLivePeer() { // a waiting job leaves no trace
-		if err := v.checkClaim(&r, result); err != nil {
+		if err := v.checkClaim(&r); err != nil {
 			return err
 		}
 	}
@@ -248,7 +247,7 @@ func (j *Journal) Claim(r Record, result *Record) error {
 			return j.Writer.explain(err)
 		}
 	}
-	conflict := v.checkClaim(&r, result)
+	conflict := v.checkClaim(&r)
 	if conflict == nil {
 		return nil
 	}
@@ -259,7 +258,7 @@ func (j *Journal) Claim(r Record, result *Record) error {
 }
 
 // checkClaim returns why a job cannot be claimed now, or nil.
-func (v *view) checkClaim(r *Record, result *Record) error {
+func (v *view) checkClaim(r *Record) error {
 	if err := v.refresh(); err != nil {
 		return err
 	}
@@ -274,8 +273,7 @@ func (v *view) checkClaim(r *Record, result *Record) error {
 	if !ok || v.stateAt(at) == Forgotten {
 		return nil
 	}
-	isKnown := result != nil && result.Source == v.peers[at.peer].Segment
-	if !isKnown && v.read(at, new(blockCache)) != nil {
+	if v.read(at, new(blockCache)) != nil {
 		return ErrOutdated
 	}
 	return nil
@@ -288,7 +286,7 @@ const lockTries = 4
 func (j *Journal) Lock(name string) (err error) {
 	sum := sha256.Sum256([]byte("lock " + name))
 	for range lockTries {
-		err = j.Claim(Record{Job: Hash(sum[:]), State: Claimed, Revision: 1}, nil)
+		err = j.Claim(Record{Job: Hash(sum[:]), State: Claimed, Revision: 1})
 		if _, isBusy := errors.AsType[*BusyError](err); !isBusy {
 			break
 		}

@@ -86,7 +86,7 @@ func runOnce(j *Journal, name string, execute func()) (bool, error) {
 	if j.Take(r.Job) != nil || j.Result(r.ID) != nil {
 		return true, nil
 	}
-	err := j.Claim(r, nil)
+	err := j.Claim(r)
 	if isBusy(err) || errors.Is(err, ErrOutdated) {
 		return false, nil
 	}
@@ -147,9 +147,9 @@ func TestClaim_concurrentInvocationsRunEachJobOnce(t *testing.T) {
 func TestClaim_evictsAStaleHost(t *testing.T) {
 	state := t.TempDir()
 	frozen := beginOnHost(t, state, testRun, "frozen", "")
-	check(t, frozen.Claim(claimOf("a"), nil))
+	check(t, frozen.Claim(claimOf("a")))
 	other := begin(t, state, testRun, Invocation{})
-	if err := other.Claim(claimOf("a"), nil); !isBusy(err) || !strings.Contains(err.Error(), "process 7 on frozen") {
+	if err := other.Claim(claimOf("a")); !isBusy(err) || !strings.Contains(err.Error(), "process 7 on frozen") {
 		t.Fatalf("while the host is alive: %v", err)
 	}
 
@@ -159,7 +159,7 @@ func TestClaim_evictsAStaleHost(t *testing.T) {
 	if check(t, err); !Stat(frozen.Writer.path(liveName)).Exists() {
 		t.Fatal("a list has evicted the host")
 	}
-	check(t, other.Claim(claimOf("a"), nil))
+	check(t, other.Claim(claimOf("a")))
 	frozen.Writer.lastBeat.Store(lastBeat.UnixNano())
 	if err := frozen.Writer.Append(Record{Job: hashOf("a"), State: Done, Revision: 1}); !errors.Is(err, ErrEvicted) {
 		t.Errorf("the evicted host's record: %v", err)
@@ -224,7 +224,7 @@ func TestPurge_leavesNoByteOfTheJob(t *testing.T) {
 	for _, name := range []string{"SECRET", "public"} {
 		r := claimOf(name)
 		r.Name, r.Args, r.OutputName = name, []string{name}, name
-		check(t, j.Claim(r, nil))
+		check(t, j.Claim(r))
 		log, err := w.StoreBytes([]byte(name))
 		check(t, err)
 		r.State, r.Log, r.Attempt.Error, r.Inline, r.LostFiles = Retrying, log, name, []byte(name), []string{name}

@@ -112,7 +112,7 @@ func (m *model) begin() {
 func (m *model) start(inv *modelInvocation, name string) {
 	if m.isRunning(name) {
 		r := claimOf(name)
-		if err := inv.Claim(r, nil); !isBusy(err) {
+		if err := inv.Claim(r); !isBusy(err) {
 			m.Fatalf("the claim of the running job %s: %v", name, err)
 		}
 		return
@@ -130,7 +130,7 @@ func (m *model) start(inv *modelInvocation, name string) {
 			m.Logf("%s reuses %s", inv.Writer.Name, name)
 			return
 		}
-		err := inv.Claim(r, nil)
+		err := inv.Claim(r)
 		if errors.Is(err, ErrOutdated) {
 			continue
 		}

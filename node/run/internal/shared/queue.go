@@ -1,20 +1,17 @@
-package run
+package shared
 
 import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
+	"workmanager/node/internal/batch"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -71,12 +68,11 @@ type nodeQueue struct {
 	client  *client.Client
 	worker  string
 	ttl     time.Duration
-	inbox   string
-	submits batcher[client.Task, client.Owned]
-	reports batcher[client.OwnReport, error]
-	offers  batcher[client.Task, client.Owned]
-	results batcher[jobs.ID, Status] // the zero Status for a job that the node did not return
-	singles chan struct{}            // a semaphore for the requests that replace a batch
+	submits batch.Batcher[client.Task, client.Owned]
+	reports batch.Batcher[client.OwnReport, error]
+	offers  batch.Batcher[client.Task, client.Owned]
+	results batch.Batcher[jobs.ID, Status] // the zero Status for a job that the node did not return
+	singles limiter                        // for the requests that replace a batch
 
 	// Only Heartbeat uses these fields, and is not called concurrently.
 	isOldNode  bool
@@ -84,33 +80,35 @@ type nodeQueue struct {
 	cancelled  int64
 }
 
-// newNodeQueue returns the queue of e. Batches of submissions use ctx, and batches of reports use
-// reportCtx.
-func newNodeQueue(ctx, reportCtx context.Context, e *engine) *nodeQueue {
-	q := &nodeQueue{client: e.Client, worker: e.Worker, ttl: e.ttl, inbox: e.Inbox}
-	q.singles = make(chan struct{}, maxConcurrentIO)
-	q.offers = batcher[client.Task, client.Owned]{mayDelay: e.inFlight.workersHaveWork, maxSize: maxOffers, send: func(tasks []client.Task) ([]client.Owned, error) {
-		return q.client.SubmitOwnBatch(ctx, tasks, "", 0)
-	}}
-	query := api.EndedQuery{Run: e.tag}
-	if e.Out == "" { // otherwise the outputs are usually in their files
+// newNodeQueue returns the queue of a run. Batches of submissions use ctx, and batches of reports use reportCtx.
+func newNodeQueue(ctx, reportCtx context.Context, c *Client, cfg *Config) *nodeQueue {
+	q := &nodeQueue{client: c, worker: cfg.Worker, ttl: sharedTTL, singles: make(limiter, maxConcurrentIO)}
+	if cfg.Mode == Here && !cfg.HasKey {
+		q.ttl = privateTTL
+	}
+	query := api.EndedQuery{Run: cfg.Tag}
+	if !cfg.HasTargets { // otherwise the outputs are usually in their files
 		query.MaxOutputBytes = maxInlineOutput
 	}
-	q.results = batcher[jobs.ID, Status]{mayDelay: func(int) bool { return false }, maxSize: client.MaxOwnBatch, send: func(ids []jobs.ID) ([]Status, error) {
-		return q.readResults(ctx, query, ids)
-	}}
-	q.submits = batcher[client.Task, client.Owned]{mayDelay: e.slotsHaveWork, maxSize: client.MaxOwnBatch, send: func(tasks []client.Task) ([]client.Owned, error) {
-		return q.client.SubmitOwnBatch(ctx, tasks, q.worker, q.ttl)
-	}}
-	q.reports = batcher[client.OwnReport, error]{mayDelay: e.slotsHaveWork, maxSize: maxReports, send: func(reports []client.OwnReport) ([]error, error) {
-		return q.client.ReportOwn(reportCtx, reports)
-	}}
+	q.offers = batch.Batcher[client.Task, client.Owned]{
+		MaxSize: maxOffers, MayDelay: cfg.Load.WorkersHaveWork,
+		Send: func(tasks []client.Task) ([]client.Owned, error) { return c.SubmitOwnBatch(ctx, tasks, "", 0) },
+	}
+	q.submits = batch.Batcher[client.Task, client.Owned]{
+		MaxSize: client.MaxOwnBatch, MayDelay: cfg.Load.SlotsHaveWork,
+		Send: func(tasks []client.Task) ([]client.Owned, error) {
+			return c.SubmitOwnBatch(ctx, tasks, q.worker, q.ttl)
+		},
+	}
+	q.reports = batch.Batcher[client.OwnReport, error]{
+		MaxSize: maxReports, MayDelay: cfg.Load.SlotsHaveWork,
+		Send: func(reports []client.OwnReport) ([]error, error) { return c.ReportOwn(reportCtx, reports) },
+	}
+	q.results = batch.Batcher[jobs.ID, Status]{
+		MaxSize: client.MaxOwnBatch,
+		Send:    func(ids []jobs.ID) ([]Status, error) { return q.readResults(ctx, query, ids) },
+	}
 	return q
-}
-
-// slotsHaveWork reports whether the run's slots stay busy while pending requests wait for a larger batch.
-func (e *engine) slotsHaveWork(pending int) bool {
-	return e.ready.Load() > int64(4*e.inFlight.slotCount()+pending/2)
 }
 
 func (q *nodeQueue) status(v jobs.View, l *client.Lease, err error) (Status, error) {
@@ -126,12 +124,14 @@ func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (
 		return Status{View: v}, err
 	}
 	if t.Input == nil && len(t.Files) == 0 {
-		o, err := q.submits.do(t)
+		o, err := q.submits.Do(t)
 		v := jobs.View{Job: jobs.Job{ID: o.ID}}
 		if o.State == jobs.StateCompleted {
 			v.Rank = jobs.Completed
 		}
-		if err = cmp.Or(err, o.Err); err != nil || o.Lease != nil || !o.Existed || v.Ended() {
+		err = cmp.Or(err, o.Err)
+		needsDetails := err == nil && o.Existed && o.Lease == nil && !v.Ended()
+		if !needsDetails {
 			return q.status(v, o.Lease, err)
 		}
 	}
@@ -139,8 +139,9 @@ func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (
 }
 
 func (q *nodeQueue) Offer(ctx context.Context, t client.Task) (Status, error) {
-	o, err := q.offers.do(t)
-	if err = cmp.Or(err, o.Err); err == nil && o.Existed {
+	o, err := q.offers.Do(t)
+	err = cmp.Or(err, o.Err)
+	if err == nil && o.Existed {
 		return q.Result(ctx, o.ID)
 	}
 	return Status{View: jobs.View{Job: jobs.Job{ID: o.ID}}}, err
@@ -151,7 +152,7 @@ func (q *nodeQueue) Ended(ctx context.Context, query api.EndedQuery) (client.End
 }
 
 func (q *nodeQueue) Result(ctx context.Context, id jobs.ID) (Status, error) {
-	if s, err := q.results.do(id); err != nil || s.ID == id {
+	if s, err := q.results.Do(id); err != nil || s.ID == id {
 		return s, err
 	}
 	q.singles <- struct{}{}
@@ -163,7 +164,8 @@ func (q *nodeQueue) Result(ctx context.Context, id jobs.ID) (Status, error) {
 func (q *nodeQueue) readResults(ctx context.Context, query api.EndedQuery, ids []jobs.ID) ([]Status, error) {
 	index := make(map[jobs.ID]int, len(ids))
 	for i, id := range ids {
-		index[id], query.IDs = i, append(query.IDs, id.String())
+		index[id] = i
+		query.IDs = append(query.IDs, id.String())
 	}
 	page, err := q.client.Ended(ctx, query)
 	if errors.Is(err, client.ErrOldNode) {
@@ -210,10 +212,13 @@ func (q *nodeQueue) UploadLog(ctx context.Context, up api.LogUpload) (api.LogRec
 
 func (q *nodeQueue) Explain(ctx context.Context, id jobs.ID) (string, error) {
 	e, err := q.client.Explain(ctx, id)
-	if err != nil || e.State != string(jobs.StateQueued) && !strings.HasPrefix(e.Text, api.ExplainNoRoom) {
+	if err != nil {
 		return "", err
 	}
-	return e.Text, nil
+	if e.State == string(jobs.StateQueued) || strings.HasPrefix(e.Text, api.ExplainNoRoom) {
+		return e.Text, nil
+	}
+	return "", nil
 }
 
 func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control api.RunControl, cancelled []jobs.ID, err error) {
@@ -230,7 +235,8 @@ func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control 
 	if err != nil || control.CancelledJobs == q.cancelled {
 		return control, nil, err
 	}
-	if err = eachJob(ctx, q.client, filter, func(v jobs.View) { cancelled = append(cancelled, v.ID) }); err == nil {
+	err = eachJob(ctx, q.client, filter, func(v jobs.View) { cancelled = append(cancelled, v.ID) })
+	if err == nil {
 		q.cancelled = control.CancelledJobs
 	}
 	return control, cancelled, err
@@ -239,7 +245,8 @@ func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control 
 func (q *nodeQueue) sendHeartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
 	if !q.omitsHosts {
 		control, err := q.client.Heartbeat(ctx, h)
-		if q.omitsHosts = jobs.CodeOf(err) == jobs.CodeInvalid; !q.omitsHosts {
+		q.omitsHosts = jobs.CodeOf(err) == jobs.CodeInvalid
+		if !q.omitsHosts {
 			return control, err
 		}
 	}
@@ -281,20 +288,14 @@ func (l *nodeLease) sendOutput(ctx context.Context, r *agent.Result) error {
 	switch {
 	case r.Delivered != nil:
 		report.Delivered = r.Delivered
-		// The private node may be in a process of an earlier release, which needs the bytes.
-		if err := l.sendBatched(report); jobs.CodeOf(err) != jobs.CodeInvalid || out == nil {
+		err := l.sendBatched(report)
+		needsBytes := jobs.CodeOf(err) == jobs.CodeInvalid // as a node of an earlier release does
+		if !needsBytes || out == nil {
 			return err
 		}
 	case out.Bytes != nil && len(out.Bytes) <= maxBatchedOutput:
 		report.Output = out.Bytes
 		return l.sendBatched(report)
-	case l.queue.inbox != "":
-		report.File = fmt.Sprintf("%d-%s", os.Getpid(), rand.Text()) // the ID protects the file from the sweep
-		path := filepath.Join(l.queue.inbox, report.File)
-		if out.Link(path) == nil && l.sendFile(ctx, report, out.Bytes != nil) == nil {
-			return nil
-		}
-		_ = os.Remove(path) // the output is uploaded instead
 	}
 	return l.lease.Complete(ctx, func() (io.ReadCloser, int64, error) {
 		return io.NopCloser(io.NewSectionReader(out, 0, out.Size())), out.Size(), nil
@@ -302,19 +303,6 @@ func (l *nodeLease) sendOutput(ctx context.Context, r *agent.Result) error {
 }
 
 func (l *nodeLease) sendBatched(report client.OwnReport) error {
-	refused, err := l.queue.reports.do(report)
+	refused, err := l.queue.reports.Do(report)
 	return cmp.Or(err, refused)
-}
-
-// sendFile reports an output left in the inbox, a directory from which a node on this machine takes files.
-// A large output is not batched: a waiting output holds a descriptor, and hashing would delay the batch.
-func (l *nodeLease) sendFile(ctx context.Context, report client.OwnReport, isSmall bool) error {
-	if isSmall {
-		return l.sendBatched(report)
-	}
-	refused, err := l.queue.client.ReportOwn(ctx, []client.OwnReport{report})
-	if err != nil {
-		return err
-	}
-	return refused[0]
 }

@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
 	"workmanager/node/run/input"
+	"workmanager/node/run/journal"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -58,7 +59,8 @@ func worker(stdout, stderr string) func(*fakeJob) {
 
 const leftFiles = "\nworkmanager: files left on the worker and deleted: [\"b.res\"]\n"
 
-func TestMachine(t *testing.T) {
+// Each case that does not involve the node also runs without one.
+func TestEngine(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		cfg      Config
@@ -115,8 +117,8 @@ func TestMachine(t *testing.T) {
 		{name: "a lost target is a failure", cfg: Config{Shared: true, Elsewhere: true, Out: "{}.res"},
 			onSubmit: func(j *fakeJob) { j.complete(""); j.stderr = leftFiles }, lost: 3, failed: 1, messages: []string{"FAILED b: the program wrote b.res on a worker"}},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
-			f := newFixture(t)
+		needsNode := tc.fail != nil || tc.cfg.Shared
+		withFixtures(t, tc.name, needsNode, func(t *testing.T, f *fixture) {
 			synctest.Test(t, func(t *testing.T) {
 				f.t, f.queue.fail, f.queue.onSubmit, tc.cfg.Inputs = t, tc.fail, tc.onSubmit, lines("a", "b", "c")
 				if tc.program != nil {
@@ -137,7 +139,14 @@ func TestMachine(t *testing.T) {
 
 // TestResume runs the files a and b, changes something, and runs them again.
 func TestResume(t *testing.T) {
-	expire := func(_ *testing.T, f *fixture) { f.queue.change("b", func(j *fakeJob) { j.Task.Expired = true }) }
+	expire := func(t *testing.T, f *fixture) {
+		if !f.isLocal {
+			f.queue.change("b", func(j *fakeJob) { j.Task.Expired = true })
+			return
+		}
+		outputs := filepath.Join(must(journal.Segments(f.state))[0].Dir, "outputs")
+		writeFile(t, outputs, strings.Replace(string(must(os.ReadFile(outputs))), "b;", "x;", 1))
+	}
 	reopen := func(_ *testing.T, f *fixture) { f.queue.change("b", func(j *fakeJob) { j.Rank = jobs.Open }) }
 	edit := func(t *testing.T, _ *fixture) { overwrite(t, "b", "B") }
 	inPlace := func(ctx context.Context, in string, n int) (string, error) {
@@ -155,11 +164,12 @@ func TestResume(t *testing.T) {
 	damageTarget := func(t *testing.T, _ *fixture) { overwrite(t, "b.out", "x;") }
 	type change = func(*testing.T, *fixture)
 	for _, tc := range []struct {
-		name    string
-		cfg     Config
-		asLines bool
-		program program
-		changes []change
+		name      string
+		cfg       Config
+		asLines   bool
+		needsNode bool
+		program   program
+		changes   []change
 
 		reran, stdout string
 		messages      []string
@@ -183,22 +193,21 @@ func TestResume(t *testing.T) {
 		{name: "key, other content", cfg: Config{Key: "k"}, changes: []change{edit}, reran: "b", stdout: "a;b;"},
 		{name: "key, a line names other content", cfg: Config{Key: "k"}, asLines: true, changes: []change{edit}, reran: "b", stdout: "a;b;"},
 		{name: "output expired", changes: []change{expire}, reran: "b", stdout: "a;b;", messages: []string{"expired or is damaged"}},
-		{name: "output damaged", changes: []change{func(_ *testing.T, f *fixture) { f.queue.fail = refusing("output", maxFetches, jobs.CodeNotCompleted) }}, reran: "b", stdout: "a;b;"},
+		{name: "output damaged", needsNode: true, changes: []change{func(_ *testing.T, f *fixture) { f.queue.fail = refusing("output", 3, jobs.CodeNotCompleted) }}, reran: "b", stdout: "a;b;"},
 		{name: "output expired, file right", cfg: Config{Out: "{}.out"}, changes: []change{expire}},
 		{name: "output expired, file wrong", cfg: Config{Out: "{}.out"}, changes: []change{expire, damageTarget}, reran: "b"},
 		{name: "killed before the rename over a right file", cfg: Config{Out: "{}.out"}, changes: []change{reopen, func(t *testing.T, _ *fixture) {
 			writeFile(t, fmt.Sprintf(".workmanager-%.8x.part", sha256.Sum256([]byte("b.out"))), "b;")
 		}}},
-		{name: "the node lost the output", changes: []change{reopen}, reran: "b", stdout: "a;b;", messages: []string{"no longer has the output"}},
+		{name: "the node lost the output", needsNode: true, changes: []change{reopen}, reran: "b", stdout: "a;b;", messages: []string{"no longer has the output"}},
 		{name: "file wrong", cfg: Config{Out: "{}.out"}, changes: []change{damageTarget}},
 		{name: "file right, killed before the report", cfg: Config{Out: "{}.out"}, changes: []change{reopen}},
 		{name: "key, output expired, file right", cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire}},
-		{name: "key, output expired, file gone", cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire, removeTarget}, failed: 1, messages: []string{"no job runs twice"}},
+		{name: "key, output expired, file gone", needsNode: true, cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire, removeTarget}, failed: 1, messages: []string{"no job runs twice"}},
 		{name: "the program's file stays", cfg: Config{Out: "{}.out"}, program: writeTarget},
 		{name: "the program's file is gone", cfg: Config{Out: "{}.out"}, program: writeTarget, changes: []change{removeTarget}, reran: "b"},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
-			f := newFixture(t)
+		withFixtures(t, tc.name, tc.needsNode || tc.cfg.Shared, func(t *testing.T, f *fixture) {
 			writeFile(t, "a", "a")
 			writeFile(t, "b", "b")
 			synctest.Test(t, func(t *testing.T) {
@@ -248,7 +257,10 @@ func blockOn(input string, started func()) program {
 }
 
 func TestInterrupt_namesCutOffJobsAtStopAndResume(t *testing.T) {
-	f := newFixture(t)
+	withFixtures(t, "lines", false, testInterrupt)
+}
+
+func testInterrupt(t *testing.T, f *fixture) {
 	synctest.Test(t, func(t *testing.T) {
 		f.t, f.program = t, blockOn("b", func() { f.stop(context.Canceled) })
 		sum, err := f.run(Config{Inputs: lines("a", "b", "c")})
@@ -296,14 +308,13 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-func TestCancel_justBeforeTheStartOnASlowPrivateNode(t *testing.T) {
+func TestCancel_justBeforeTheStartOfALocalJob(t *testing.T) {
 	f := newFixture(t)
 	synctest.Test(t, func(t *testing.T) {
-		f.t, f.queue.latency = t, 100*time.Millisecond
+		f.t, f.isLocal = t, true
 		f.program = func(ctx context.Context, in string, _ int) (string, error) {
 			err := ctxtime.Sleep(ctx, time.Second)
-			f.queue.change("b", func(j *fakeJob) { j.Rank = jobs.Cancelled })
-			return in, err
+			return in, errors.Join(err, cancelLocalJob(f.state, "b"))
 		}
 		if f.mustRun(Config{Inputs: lines("a", "b", "c")}); f.ran() != "a c" {
 			t.Errorf("ran %q, want a and c", f.ran())
@@ -332,7 +343,7 @@ func TestResume_startsNewJobsWhileFinishedOnesAreChecked(t *testing.T) {
 }
 
 func TestWindow_followsTheWorkers(t *testing.T) {
-	w := newWindow(1, maxAhead, true)
+	w := newWindow(1, maxAhead, forWorkers)
 	for _, step := range []struct{ queued, submitted, times, want int }{
 		{queued: 0, submitted: 10, times: 5, want: minShared}, // the uploads are slow, not the window small
 		{queued: 0, submitted: maxShared, times: 4, want: minShared + 4*fewQueued},
@@ -340,7 +351,7 @@ func TestWindow_followsTheWorkers(t *testing.T) {
 		{queued: 1000, submitted: maxShared, times: 1000, want: minShared},
 	} {
 		for range step.times {
-			w.adapt(step.queued, step.submitted)
+			w.Adapt(step.queued, step.submitted)
 		}
 		if got := w.limit(); got != step.want {
 			t.Errorf("after %+v the limit is %d", step, got)
@@ -388,7 +399,7 @@ func TestHeartbeat_hasTheTotalAndOnlyRunningPrograms(t *testing.T) {
 
 func TestWindow_growsOnlyAfterManyQuickPrograms(t *testing.T) {
 	for quick, want := range map[int]int{0: 10, 1: 14, 500: 802} {
-		w := newWindow(2, maxAhead, false)
+		w := newWindow(2, maxAhead, forNetwork)
 		for range quick {
 			w.observe(time.Millisecond)
 		}
@@ -404,4 +415,18 @@ func TestDivideOpenFiles_lowersSlots(t *testing.T) {
 			t.Errorf("%d slots with %d files: got %d, want %d", tc.wanted, tc.limit, got, tc.want)
 		}
 	}
+}
+
+// cancelLocalJob cancels the jobs of the latest invocation that have the given name, as the private node does.
+func cancelLocalJob(state, name string) error {
+	segments := must(journal.Segments(state))
+	latest := segments[len(segments)-1]
+	var control journal.Control
+	must(latest.Read(0, func(e journal.Entry) error {
+		if e.Record != nil && e.Record.Name == name {
+			control.CancelledJobs = append(control.CancelledJobs, e.Record.ID)
+		}
+		return nil
+	}))
+	return journal.WriteControl(state, latest.Scope, control)
 }

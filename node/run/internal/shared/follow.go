@@ -1,4 +1,4 @@
-package run
+package shared
 
 import (
 	"context"
@@ -24,9 +24,9 @@ const (
 // follower learns in one request which jobs of a run the node's workers have ended. It only saves
 // requests: it misses jobs when a node fails, so each waiting job still polls its status now and then.
 type follower struct {
-	queue    Queue
-	inFlight *window
-	query    api.EndedQuery
+	queue Queue
+	load  Load
+	query api.EndedQuery
 
 	mu       sync.Mutex // guards the rest
 	isActive bool       // the node answers the query
@@ -36,10 +36,10 @@ type follower struct {
 	rotated   time.Time
 }
 
-func newFollower(e *engine) *follower {
+func newFollower(queue Queue, cfg *Config) *follower {
 	return &follower{
-		queue: e.queue, inFlight: e.inFlight, waiting: map[jobs.ID]chan Status{},
-		query: api.EndedQuery{Run: e.tag, Kind: e.Kind, ExceptWorker: e.Worker, MaxOutputBytes: maxInlineOutput},
+		queue: queue, load: cfg.Load, waiting: map[jobs.ID]chan Status{},
+		query: api.EndedQuery{Run: cfg.Tag, Kind: cfg.Kind, ExceptWorker: cfg.Worker, MaxOutputBytes: maxInlineOutput},
 	}
 }
 
@@ -49,7 +49,8 @@ func (f *follower) start(ctx context.Context) (run func()) {
 	return func() {
 		for delay := minFollowDelay; !errors.Is(err, client.ErrOldNode) && ctxtime.Sleep(ctx, delay) == nil; {
 			var n int
-			if n, err = f.poll(ctx); n > 0 {
+			n, err = f.poll(ctx)
+			if n > 0 {
 				delay = minFollowDelay
 			} else {
 				delay = min(2*delay, maxFollowDelay)
@@ -63,14 +64,15 @@ func (f *follower) poll(ctx context.Context) (int, error) {
 	page, err := f.queue.Ended(ctx, f.query)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.isActive = err == nil; err != nil {
+	f.isActive = err == nil
+	if err != nil {
 		return 0, err
 	}
 	f.query.After = page.Cursor
 	if time.Since(f.rotated) > unclaimedTime {
 		f.unclaimed, f.rotated = [2]map[jobs.ID]Status{{}, f.unclaimed[0]}, time.Now()
 	}
-	f.inFlight.adapt(page.Queued, len(f.waiting))
+	f.load.Adapt(page.Queued, len(f.waiting))
 	for _, j := range page.Jobs {
 		if ended, ok := f.waiting[j.ID]; ok {
 			ended <- endedStatus(j)

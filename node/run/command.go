@@ -1,0 +1,190 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/node/run/output"
+	"workmanager/node/run/template"
+)
+
+// SlotVariable is the environment variable with the number of a program's slot on its machine, from 1.
+const SlotVariable = "WORKMANAGER_SLOT"
+
+// commandFrontend is the frontend of "workmanager run": a command with placeholders.
+type commandFrontend struct {
+	*setup
+	path        string             // of the program; "" if nothing runs on this machine
+	quotesInput bool               // the input becomes part of a shell script
+	returns     []template.Pattern // of Config.Return
+
+	syntaxNotice, fileNotice, renameNotice sync.Once
+}
+
+func newCommandFrontend(s *setup) (*commandFrontend, error) {
+	f := &commandFrontend{setup: s, quotesInput: s.command.HasInputInScript()}
+	syntax := s.syntax
+	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
+	for _, text := range s.Return {
+		f.returns = append(f.returns, syntax.ParsePattern(text))
+	}
+	return f, f.findProgram()
+}
+
+// findProgram sets the program's path and the default kind, the name by which workers ask for jobs.
+func (f *commandFrontend) findProgram() error {
+	if len(f.Command) == 0 {
+		if f.Elsewhere && f.Kind != "" {
+			return nil // the workers of the kind have the command
+		}
+		return errors.New("no command given")
+	}
+	name := f.Command[0]
+	path, err := exec.LookPath(name)
+	if errors.Is(err, exec.ErrDot) {
+		err = nil
+	}
+	switch {
+	case err != nil && strings.ContainsAny(name, " |;<>"):
+		return fmt.Errorf(`program %q not found; do not quote the command as a whole, or name a shell: -- sh -c 'LINE with "$1"' sh {}`, name)
+	case f.command.HasPlaceholder(0):
+		return fmt.Errorf("the program %q has a placeholder; it must be the same for every input", name)
+	}
+	f.Kind = cmp.Or(f.Kind, kindOf(name))
+	usesOnlyHosts := f.Hosts != nil && f.Jobs == 0
+	if f.Elsewhere || usesOnlyHosts {
+		return nil
+	}
+	if _, isFunction := os.LookupEnv("BASH_FUNC_" + name + "%%"); err != nil && isFunction {
+		return fmt.Errorf(`%s is an exported shell function, not a program; call it through bash: -- bash -c '%s "$1"' bash {}`, name, name)
+	}
+	if err != nil && f.Hosts != nil {
+		return fmt.Errorf("cannot run the program %q on this machine: %w; --elsewhere uses only the hosts", name, errors.Unwrap(err))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot run the program %q: %w", name, errors.Unwrap(err))
+	}
+	if f.path, err = filepath.Abs(path); err != nil {
+		return fmt.Errorf("find the program: %w", err)
+	}
+	return nil
+}
+
+// kindOf derives a valid kind from the name of a program.
+func kindOf(program string) string {
+	kind := strings.Map(func(c rune) rune {
+		isAlphanumeric := unicode.IsLetter(c) || unicode.IsDigit(c)
+		if c < utf8.RuneSelf && isAlphanumeric {
+			return c
+		}
+		if strings.ContainsRune("._+@-", c) {
+			return c
+		}
+		return '-'
+	}, program[strings.LastIndexByte(program, '/')+1:])
+	return kind[:min(len(kind), jobs.MaxKindBytes)]
+}
+
+func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error) {
+	if err := f.command.Check(j.Record); err != nil {
+		return err
+	}
+	j.words = f.command.Words(j.Record)
+	j.args = j.words
+	if targets != nil {
+		if j.target, err = targets.Assign(j.Record); err != nil {
+			return err
+		}
+	}
+	if j.returns, err = f.returnPatterns(j.Record); err != nil {
+		return err
+	}
+	if f.quotesInput && (j.IsFile || f.Columns != nil || exists(j.name)) {
+		return f.quote(j)
+	}
+	return nil
+}
+
+func (f *commandFrontend) quote(j *jobSpec) (err error) {
+	j.isQuoted = true
+	j.args, err = f.command.QuotedWords(j.Record)
+	return err
+}
+
+func (f *commandFrontend) asFile(j *jobSpec) (*jobSpec, error) {
+	if j.isQuoted || !f.quotesInput {
+		return j, nil
+	}
+	quoted := *j
+	err := f.quote(&quoted)
+	return &quoted, err
+}
+
+func (f *commandFrontend) launch(j *jobSpec, s *slot) (l Launch, err error) {
+	l = Launch{Path: f.path, Args: j.args, Env: []string{SlotVariable + "=" + strconv.Itoa(s.index+1)}}
+	if f.JobLog != nil {
+		l.Line = f.shellLine(j)
+	}
+	if s.host != nil {
+		err = f.describeRemote(j, s.host, &l)
+	}
+	return l, err
+}
+
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}
+
+// DryRun prints the command of each job as a line for a shell, and runs nothing.
+func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
+	s, err := newSetup(cfg)
+	if err != nil {
+		return err
+	}
+	s.front.checkCommand()
+	for j, err := range s.jobs(ctx, s.newTargets()) {
+		if err == nil {
+			err = j.invalid
+		}
+		if err == nil && j.IsFile {
+			_, err = s.checkInput(j)
+		}
+		if err != nil {
+			return err
+		}
+		s.front.checkJob(j)
+		if _, err := fmt.Fprintln(w, s.shellLine(j)); err != nil {
+			return fmt.Errorf("print the commands: %w", err)
+		}
+	}
+	return nil
+}
+
+// shellLine returns the equivalent of a job as a line for a POSIX shell.
+func (s *setup) shellLine(j *jobSpec) string {
+	line := cmp.Or(template.Join(j.args), template.Quote(s.Kind))
+	switch {
+	case s.isInputInArgs:
+	case j.IsFile:
+		line += " < " + template.Quote(j.name)
+	default:
+		line = `printf '%s\n' ` + template.Quote(j.name) + " | " + line
+	}
+	if j.target != nil && !j.namesTarget() {
+		line += " > " + template.Quote(j.target.Name)
+	}
+	return line
+}

@@ -1,0 +1,146 @@
+package run
+
+import (
+	"io"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/agent"
+	"workmanager/node/link"
+	"workmanager/node/run/input"
+	"workmanager/node/run/internal/shared"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/template"
+)
+
+// Config describes one invocation of a run.
+type Config struct {
+	Command     []string // the program and its arguments, with placeholders
+	Placeholder string   // stands for the whole input; "" means {}
+	Inputs      input.Source
+	Columns     *template.Columns // nil unless the inputs have columns
+	Lists       []string          // the files from which Inputs reads, which no output may replace
+	Kind        string            // the name by which workers ask for the jobs; "" means the name of the program
+	Label       string
+	Key         string // if set, no job runs twice, even after the run has finished
+	Fresh       bool   // discard the progress of earlier invocations
+
+	Out       string // the pattern of the output files; "" prints the outputs to Stdout
+	Stdout    io.Writer
+	MaxOutput int64 // bytes of one output
+	// LiftOutLimit exempts output files from MaxOutput where the record needs no copy.
+	LiftOutLimit bool
+	Tag          bool        // begin each printed line with the job's input and a tab
+	LineBuffer   bool        // print the lines of local programs at once, in any order
+	JobLog       *joblog.Log // may be nil
+
+	Jobs         int // the maximum number of concurrent programs on this machine
+	Retries      int
+	Timeout      time.Duration // of one attempt; 0 is no limit
+	WaitChildren bool          // see command.Command
+	Priority     int
+	// Delay is the shortest time between two starts. Delay and Halt need Shared to be false.
+	Delay    time.Duration
+	Halt     Halt // ends the run early after enough jobs have failed, succeeded or done either (OnDone)
+	Executor *agent.Executor
+
+	State string // the directory of the journals
+	// TempDir holds the outputs that wait to be stored or printed; "" means State.
+	TempDir string
+	// CheckInactive, unless nil, returns a *journal.BusyError if a process of an earlier release has the run open.
+	CheckInactive func(state, run string) error
+	// DropsHistory keeps nothing of a finished run without Key.
+	DropsHistory bool
+	Worker       string // the name of this process in attempts and leases
+
+	// Node has the URLs of a shared node, and is part of the run's identity. "" is a local run, which needs no Client.
+	Node   string
+	Client *shared.Client
+	// NodeAliases has other values of Node that may name the same pair.
+	NodeAliases []string
+	// NodeLimit is the node's size limit for an input or output; 0 is unknown.
+	NodeLimit int64
+
+	// Shared offers the jobs to the node's workers. The fields below apply to shared runs.
+	Shared    bool
+	Elsewhere bool     // execute nothing on this machine
+	Detach    bool     // only submit the jobs
+	With      []string // files to upload in addition to the files named by the command
+	Env       []string // names of variables to pass on
+	Cores     int      // per program; 0 means 1
+	Memory    int64    // bytes per program; 0 is unknown
+
+	// Hosts, unless nil, adds the slots of other machines, and Jobs may then be 0. Hosts get the
+	// files of With and the variables of Env. Shared must be false.
+	Hosts   *link.Group
+	Sharing link.Sharing // whether the hosts share this machine's file system
+	// Return has patterns, with placeholders, for the files that each job must write. The files are
+	// copied from hosts. Shared must be false.
+	Return []string
+
+	// BeforeCleanup, unless nil, is called after the last job, while the record still has the jobs. It is not
+	// called if the run is refused before the first job.
+	BeforeCleanup func(Summary)
+
+	Observer Observer
+	Frontend *Frontend // set for "workmanager parallel"; nil for "workmanager run"
+}
+
+// ControlsStarts reports whether the run decides when each job starts, which it cannot on workers.
+func (c *Config) ControlsStarts() bool { return c.Delay > 0 || c.Halt != Halt{} }
+
+// Observer receives the events of a run. The methods are called concurrently, and only Log may
+// block.
+type Observer interface {
+	// Planned reports the number of slots and inputs. total is -1 while the inputs are a stream,
+	// and Planned is called again at the end of the stream.
+	Planned(slots, total int)
+	// Started and Stopped enclose each attempt on this machine.
+	Started(input.Record)
+	Stopped(input.Record)
+	Ended(Result)
+	Notice(text string)
+	// Waiting reports why no job makes progress, or "" when progress resumes.
+	Waiting(reason string)
+	// Log receives the stderr of one attempt, and the stdout of a failed attempt.
+	Log(io.Reader)
+}
+
+// Result is the outcome of one job.
+type Result struct {
+	Input  input.Record
+	ID     jobs.ID
+	Target string // the output file; "" means Stdout
+	Bytes  int64
+	Before bool  // an earlier invocation did the job
+	Err    error // nil if the output is complete
+	// Retracts is set if the job was reported as done, but the output was then lost.
+	Retracts bool
+}
+
+// Summary is the outcome of an invocation.
+type Summary struct {
+	Run          string // the run's name in lists
+	Worker       string // the name of this process in attempts and leases
+	Done, Failed int
+	Bytes        int64
+	Before       int            // how many of Done come from earlier invocations
+	Outdated     int            // how many of Before come from an older version of the program
+	Changed      []string       // the files changed since the older version
+	Elsewhere    int            // jobs left to workers after an interruption
+	CutOff       []string       // inputs whose programs were stopped
+	Warnings     []string       // about the clean-up after the last job
+	LostFiles    []string       // files left on workers by jobs
+	Hosts        map[string]int // with Config.Hosts, the successful attempts by machine
+	IsHalted     bool           // the condition of Config.Halt was met
+	// Slowest has the longest duration and Largest the highest peak memory. Each is zero if unknown.
+	Slowest, Largest Peak
+}
+
+// Peak is the last attempt of a job that holds a record of the run.
+type Peak struct {
+	Input   string  `json:"input"`
+	ID      jobs.ID `json:"id"`
+	Seconds float64 `json:"seconds"`
+	jobs.Usage
+}

@@ -1,0 +1,408 @@
+package shared
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/node/agent"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// maxResubmits bounds the recoverable errors of one job. With the client's own retries, it
+	// covers about ten minutes of an unavailable node.
+	maxResubmits  = 120
+	resubmitDelay = time.Second
+	// workersFirst is how long a job is left to workers after failing on this machine.
+	workersFirst = 3 * time.Second
+	// maxInspections bounds the failures on workers whose stderr is fetched for Local.InspectFailure.
+	maxInspections = 20
+)
+
+var (
+	// ErrCancelled is the error of a job that a user has cancelled, and ErrCancelledEarlier that of a job
+	// that was cancelled before this process submitted it.
+	ErrCancelled        = errors.New("the job was cancelled")
+	ErrCancelledEarlier = fmt.Errorf("%w earlier", ErrCancelled)
+
+	errInputLost = errors.New("the input or output was lost with a disk")
+	errConflict  = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
+)
+
+// Spec describes a job.
+type Spec struct {
+	Key    string // the idempotency key
+	Name   string // of the input
+	IsFile bool
+	// Args is the command. Words is the command with the input inserted verbatim, as earlier releases submitted it.
+	Args, Words []string
+	OutputName  string
+	// DoneID is the job's ID if an earlier invocation has recorded it as done.
+	DoneID jobs.ID
+	// IsFirst is closed when the run waits for this job before it can print more.
+	IsFirst <-chan struct{}
+}
+
+// Local is this machine's part in one job.
+type Local interface {
+	// Reserve asks for a slot. The channel is closed when the next Attempt can start at once.
+	Reserve() <-chan struct{}
+	// Unreserve withdraws the request or frees the slot. isContended means that a worker was first.
+	Unreserve(isContended bool)
+	// PassTurn lets later jobs start before this one.
+	PassTurn()
+	// Attempt executes the program once. A failure after which no retry may follow is agent.Final. If
+	// nodeCounts is set, workers have attempts too, and the node knows when the retries are used up.
+	Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*agent.Result, error)
+	// AwaitRetry waits until the attempt after a failure is due.
+	AwaitRetry(ctx context.Context, failure error)
+	// InspectFailure receives a failed attempt of a worker.
+	InspectFailure(try jobs.Try, stderr []byte)
+	// SetWaitReason records why the job waits. "" clears the reason.
+	SetWaitReason(reason string)
+}
+
+// age tells whether a job's status may be the work of an earlier invocation.
+type age int
+
+const (
+	unseen    age = iota // there is no status yet
+	inherited            // the job has not been open since this process submitted it
+	current
+)
+
+// Job is one job at the node. Only ID may be called concurrently.
+type Job struct {
+	Spec
+	// Status is the latest status.
+	Status Status
+	// WasCompleted is set if the job had completed before this process asked for it.
+	WasCompleted bool
+	// Result is a successful attempt on this machine. The caller closes it.
+	Result *agent.Result
+
+	local      Local
+	id         atomic.Pointer[jobs.ID]
+	form       form
+	age        age
+	observedAt time.Time // when Status was received
+	notBefore  time.Time // until then the job is left to workers
+	arriving   time.Time // since when the node has been waiting for a blob from its peer
+	failure    error     // of the latest attempt on this machine
+	isTooLarge bool      // the node has refused the input
+
+	seenTries   int // attempts by workers already reported to the user
+	resubmits   int // after recoverable errors
+	refusals    int // temporary refusals by the node
+	fetchErrors int // downloads without an output
+}
+
+// NewJob returns a job that has not been submitted.
+func NewJob(spec Spec, local Local) *Job { return &Job{Spec: spec, local: local} }
+
+// ID returns the job's ID, or zero before the node has answered.
+func (j *Job) ID() jobs.ID {
+	if id := j.id.Load(); id != nil {
+		return *id
+	}
+	return jobs.ID{}
+}
+
+// MayHaveRunOnWorker reports whether the job was submitted with the files that a worker needs.
+func (j *Job) MayHaveRunOnWorker() bool { return j.form.isAttached }
+
+// observe records a job's status at the node.
+func (j *Job) observe(s Status) {
+	if s.ID == (jobs.ID{}) {
+		return
+	}
+	if j.age == unseen {
+		j.age, j.WasCompleted = inherited, s.Rank == jobs.Completed
+		if s.Task != nil {
+			j.seenTries = len(s.Task.Tries)
+		}
+	}
+	j.Status, j.observedAt = s, time.Now()
+	j.id.Store(new(s.ID))
+}
+
+// Step is a step in the life of a job at the node:
+//
+//	submit ──> dispatch ──> execute ──> CompletedHere
+//	  ^        │  ^  │         │
+//	  │        v  │  └─────────│──────> Completed, Submitted
+//	  │        await           │
+//	  └─ retry, lost lease ────┘
+type Step int
+
+const (
+	stepSubmit   Step = iota // send the job to the node
+	stepDispatch             // act on the job's status
+	stepAwait                // wait for a change of status, or for a slot
+	stepExecute              // run the program under a lease
+
+	// Drive ends with one of these.
+
+	Submitted     // the run is Detached
+	CompletedHere // the node has accepted Job.Result
+	Completed     // by a worker, or by an earlier invocation
+)
+
+// Drive submits a job and follows it to its end. After an error, BackOff tells whether to call Drive again.
+func (r *Run) Drive(ctx context.Context, j *Job) (step Step, err error) {
+	defer j.local.Unreserve(false)
+	for err == nil {
+		switch step {
+		case stepSubmit:
+			step, err = stepDispatch, r.submit(ctx, j)
+		case stepDispatch:
+			step, err = r.dispatch(ctx, j)
+		case stepAwait:
+			step, err = r.await(ctx, j)
+		case stepExecute:
+			step, err = r.execute(ctx, j)
+		default:
+			return step, nil
+		}
+	}
+	return 0, err
+}
+
+// isRecoverable reports whether submitting the job again may help. The only copy of a job or blob
+// may have been on a lost disk; the run can recreate both, and the idempotency key prevents
+// duplicates.
+func isRecoverable(err error) bool {
+	switch jobs.CodeOf(err) {
+	case jobs.CodeNotFound, jobs.CodeNotCompleted, jobs.CodeNotUploaded:
+		return true
+	case jobs.CodeUnavailable:
+		return isUnavailable(err)
+	}
+	lost := []error{agent.ErrLeaseLost, errInputLost, client.ErrOtherOutput, client.ErrDamaged}
+	return isTemporary(err) || slices.ContainsFunc(lost, func(target error) bool { return errors.Is(err, target) })
+}
+
+// BackOff waits until a job may be driven again after err, or returns the error with which the job ends.
+func (r *Run) BackOff(ctx context.Context, j *Job, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if !isRecoverable(err) {
+		return err
+	}
+	j.local.PassTurn()
+	if isTemporary(err) {
+		j.refusals++
+		j.local.SetWaitReason("The node refuses requests for now: " + err.Error() + ".")
+		err = r.node.waitAfterRefusal(ctx, j.refusals, err)
+		if err != nil && ctx.Err() == nil {
+			r.cfg.Abort(err)
+		}
+		return err
+	}
+	j.resubmits++
+	if j.resubmits > maxResubmits {
+		err = fmt.Errorf("%s was submitted %d times: %w", j.Name, maxResubmits, err)
+		r.cfg.Abort(err)
+		return err
+	}
+	if j.resubmits == 1 {
+		return nil
+	}
+	j.local.SetWaitReason("No node accepts the jobs yet: " + err.Error() + ".")
+	return ctxtime.Sleep(ctx, resubmitDelay)
+}
+
+// submit gets the status of a job, by a submission unless the node has the recorded result.
+func (r *Run) submit(ctx context.Context, j *Job) error {
+	isDone := j.DoneID != jobs.ID{}
+	if isDone && j.resubmits == 0 { // saves the upload and a write
+		status, err := r.queue.Result(ctx, j.DoneID)
+		if err != nil && jobs.CodeOf(err) != jobs.CodeNotFound {
+			return err
+		}
+		if status.Rank == jobs.Completed {
+			j.observe(status)
+			return nil
+		}
+	}
+	status, err := r.submitter.submit(ctx, j)
+	if err == errConflict && isDone { // with another version of an attached script, for example
+		status, err = r.queue.Lease(ctx, j.DoneID)
+	}
+	if err == nil {
+		j.local.SetWaitReason("")
+	}
+	j.observe(status)
+	return err
+}
+
+// abortUnlessSpecific ends the run if the node's refusal of one job applies to all jobs. It returns err.
+func (c *Config) abortUnlessSpecific(ctx context.Context, err error) error {
+	_, isFileError := errors.AsType[*fs.PathError](err)
+	code := jobs.CodeOf(err)
+	isSpecific := isFileError || code == jobs.CodeTooLarge || code == jobs.CodeInvalid
+	if !isSpecific && !isRecoverable(err) && ctx.Err() == nil {
+		c.Abort(err)
+	}
+	return err
+}
+
+// dispatch chooses the next step from a job's status.
+func (r *Run) dispatch(ctx context.Context, j *Job) (Step, error) {
+	s := &j.Status
+	r.inspectFailure(ctx, j)
+	r.noteRemoteRetries(j)
+	if s.Lease != nil {
+		return stepExecute, nil
+	}
+	j.local.PassTurn()
+	// The node may have an earlier invocation's lower number of retries.
+	hasRetryHere := !j.form.isOpenToWorkers && j.failure != nil
+	switch {
+	case r.cfg.Mode == Detached:
+		return Submitted, nil
+	case s.Rank == jobs.Completed:
+		return Completed, nil
+	case s.Missing:
+		return 0, errInputLost
+	case s.Rank == jobs.Cancelled && j.age == inherited:
+		return 0, ErrCancelledEarlier
+	case s.Rank == jobs.Cancelled:
+		return 0, ErrCancelled
+	case s.Rank == jobs.Failed && (j.age == inherited || hasRetryHere):
+		if err := r.queue.Retry(ctx, s.ID); err != nil {
+			return 0, err
+		}
+		j.age, j.failure = current, nil
+		return stepSubmit, nil
+	case s.Rank == jobs.Failed:
+		return 0, r.finalFailure(ctx, j)
+	}
+	j.age = current
+	return stepAwait, nil
+}
+
+// OutputTooLargeError is the node's refusal of a successful attempt's output.
+type OutputTooLargeError struct{ text string }
+
+func (e *OutputTooLargeError) Error() string { return e.text }
+
+// execute has this machine run a job under the lease in its status, and reports the outcome.
+func (r *Run) execute(ctx context.Context, j *Job) (Step, error) {
+	lease := j.Status.Lease
+	j.Status.Lease, j.age = nil, current
+	var failure error
+	err := agent.Drive(ctx, lease, func(ctx context.Context) (*agent.Result, error) {
+		if j.Result != nil { // the report of an earlier attempt has failed
+			j.local.Unreserve(false)
+			return j.Result, nil
+		}
+		result, err := j.local.Attempt(ctx, j.Status.ID, j.form.isOpenToWorkers)
+		if err == nil {
+			j.Result = result
+		} else if ctx.Err() == nil && !errors.Is(err, agent.ErrRelease) {
+			failure = err
+		}
+		return result, err
+	}, func(refusal error) { r.noteNoRoom(j, refusal) })
+	j.local.SetWaitReason("")
+
+	_, isRefused := errors.AsType[*agent.ReportError](err)
+	switch {
+	case err == nil:
+		return CompletedHere, nil
+	case ctx.Err() != nil || isRecoverable(err):
+		return 0, err
+	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge && j.Result != nil && j.Result.Output != nil:
+		err = agent.Final(&OutputTooLargeError{r.cfg.describeExcess("the output", j.Result.Output.Size())})
+		_ = lease.Fail(ctx, j.Result, err) // otherwise the lease expires
+		return 0, err
+	case isRefused:
+		_ = lease.Release(ctx) // likewise
+		return 0, r.cfg.abortUnlessSpecific(ctx, err)
+	case failure == nil:
+		return 0, err
+	case agent.IsFinal(failure):
+		return 0, failure
+	}
+	j.failure = failure
+	if !j.form.isOpenToWorkers {
+		j.local.AwaitRetry(ctx, failure)
+		return stepSubmit, context.Cause(ctx)
+	}
+	j.notBefore = time.Now().Add(workersFirst)
+	status, err := r.queue.Status(ctx, j.Status.ID, 0)
+	j.observe(status)
+	if err == nil && !status.Ended() {
+		r.node.notice(fmt.Sprintf("%s: %v; retrying", j.Name, failure))
+	}
+	return stepDispatch, err
+}
+
+func (r *Run) noteNoRoom(j *Job, refusal error) {
+	j.local.SetWaitReason(fmt.Sprintf("%s: %v.", api.ExplainNoRoom, refusal))
+	r.noRoom.Do(func() {
+		r.node.notice(fmt.Sprintf("%s: the node has no room for the output, which is sent again for up to 10 minutes: %v", j.Name, refusal))
+	})
+}
+
+// inspectFailure passes a worker's new failure to the Local.
+func (r *Run) inspectFailure(ctx context.Context, j *Job) {
+	t := j.Status.Task
+	if t == nil || j.failure != nil || len(t.Tries) <= j.seenTries {
+		return
+	}
+	tries := t.Tries[j.seenTries:]
+	i := slices.IndexFunc(tries, func(try jobs.Try) bool { return try.Error != "" && !try.Lost && try.Worker != r.cfg.Worker })
+	if i < 0 || r.inspections.Add(1) > maxInspections {
+		return
+	}
+	stderr, _ := r.queue.Stderr(ctx, j.Status.ID) // the reason has the most important line
+	j.local.InspectFailure(tries[i], stderr)
+}
+
+// noteRemoteRetries reports the workers' failed attempts, except a final failure.
+func (r *Run) noteRemoteRetries(j *Job) {
+	if j.Status.Task == nil {
+		return
+	}
+	tries := j.Status.Task.Tries
+	for i := j.seenTries; i < len(tries); i++ {
+		try := tries[i]
+		isLast := i == len(tries)-1 && j.Status.Ended()
+		if try.Error != "" && try.Worker != r.cfg.Worker && !isLast {
+			r.node.notice(fmt.Sprintf("%s: %s (on %s); retrying", j.Name, try.Error, try.Worker))
+		}
+	}
+	j.seenTries = len(tries)
+}
+
+// WorkerFailure is the error of a job whose last attempt was on a worker.
+type WorkerFailure struct{ client.Failed }
+
+func (f *WorkerFailure) Unwrap() error { return &f.Failed }
+
+// finalFailure returns the error of a job that the node records as failed.
+func (r *Run) finalFailure(ctx context.Context, j *Job) error {
+	lastWorker := j.Status.Task.LastTry().Worker
+	if j.failure != nil && (lastWorker == "" || lastWorker == r.cfg.Worker) {
+		return j.failure
+	}
+	stderr, err := r.queue.Stderr(ctx, j.Status.ID)
+	if err != nil && ctx.Err() != nil {
+		return err
+	}
+	if isTemporary(err) {
+		return err
+	}
+	return &WorkerFailure{client.Failed{Reason: j.Status.Err, Stderr: stderr}}
+}

@@ -1,0 +1,160 @@
+package shared
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/web/api"
+)
+
+const (
+	// A heartbeat follows a change within heartbeatTick, and another within heartbeatInterval.
+	heartbeatTick     = 200 * time.Millisecond
+	heartbeatInterval = 500 * time.Millisecond
+	// heartbeatTimeout bounds the wait for a node that is down. Leased jobs start without it.
+	heartbeatTimeout = 2 * time.Second
+	// A program starts only after a heartbeat that is at most stalenessRoundTrips round trips old. While
+	// programs start more often than every burstInterval, the heartbeat may be burstStaleness old, plus
+	// stalenessPerJob for each running job.
+	stalenessRoundTrips = 20
+	burstInterval       = 20 * time.Millisecond
+	burstStaleness      = 100 * time.Millisecond
+	stalenessPerJob     = 200 * time.Microsecond
+	// maxListedJobs is the number of running jobs that a node accepts in a heartbeat.
+	maxListedJobs = 16_000
+	// startDelay is how long after the start of a program a heartbeat is sent.
+	startDelay = 25 * time.Millisecond
+)
+
+// Invocation is the process that a Monitor describes to the node, and that the node controls.
+type Invocation interface {
+	// Version returns a number that changes whenever Describe would give another result.
+	Version() int64
+	// Describe adds the totals, the slots and the running jobs to a heartbeat.
+	Describe(*api.RunHeartbeat)
+	// Obey applies the response to a heartbeat. cancelled has the cancelled jobs if they may have changed.
+	Obey(control api.RunControl, cancelled []jobs.ID)
+}
+
+// Monitor sends a run's progress to the node in heartbeats, and passes on the responses. A run leases jobs
+// ahead of time, so a leased job may have been cancelled or paused since.
+type Monitor struct {
+	queue      Queue
+	invocation Invocation
+	base       api.RunHeartbeat
+
+	sending chan struct{} // holds a token during a heartbeat
+	started chan struct{} // holds a token after a program has started
+
+	mu        sync.Mutex // guards the rest
+	version   int64      // of the last heartbeat
+	running   int        // the jobs in the last heartbeat
+	lastSent  time.Time  // when the last heartbeat began
+	lastStart time.Time  // when a job last asked to start
+	roundTrip time.Duration
+	isFailing bool // the last heartbeat failed
+}
+
+// NewMonitor returns a Monitor for the run's invocation.
+func (r *Run) NewMonitor(inv Invocation) *Monitor {
+	return &Monitor{
+		queue: r.queue, invocation: inv, sending: make(chan struct{}, 1), started: make(chan struct{}, 1),
+		base: api.RunHeartbeat{Run: r.cfg.Tag, Invocation: rand.Text()[:12], Kind: r.cfg.Kind, Label: ClipName(r.cfg.Label), Worker: r.cfg.Worker},
+	}
+}
+
+// Run sends heartbeats until ctx is done.
+func (m *Monitor) Run(ctx context.Context) {
+	isDue := func(age time.Duration) bool {
+		hasNews := m.invocation.Version() != m.version
+		return age >= heartbeatInterval || hasNews && age >= m.burstAge()
+	}
+	for ctx.Err() == nil {
+		m.sendIf(ctx, m.base, isDue)
+		select {
+		case <-m.started: // the node shows the job as queued until the next heartbeat
+			_ = ctxtime.Sleep(ctx, startDelay) // the loop checks ctx
+		case <-time.After(heartbeatTick):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// burstAge returns the shortest interval between heartbeats in a burst. m.mu is held.
+func (m *Monitor) burstAge() time.Duration {
+	return burstStaleness + time.Duration(m.running)*stalenessPerJob
+}
+
+// BeforeStart sends a heartbeat unless the last one is recent enough for a program to start.
+func (m *Monitor) BeforeStart(ctx context.Context) {
+	asked := time.Now()
+	m.mu.Lock()
+	allowed := stalenessRoundTrips * m.roundTrip
+	if asked.Sub(m.lastStart) < burstInterval {
+		allowed = max(allowed, m.burstAge())
+	}
+	m.lastStart = asked
+	isStale := func(time.Duration) bool { return !m.isFailing && asked.Sub(m.lastSent) > allowed }
+	mustSend := isStale(0)
+	m.mu.Unlock()
+	if mustSend {
+		m.sendIf(ctx, m.base, isStale)
+	}
+	select {
+	case m.started <- struct{}{}:
+	default:
+	}
+}
+
+// End sends the last heartbeat, also after an interruption.
+func (m *Monitor) End(ctx context.Context) {
+	beat := m.base
+	beat.Ended = true
+	m.sendIf(context.WithoutCancel(ctx), beat, func(time.Duration) bool { return !m.isFailing })
+}
+
+// sendIf sends a heartbeat if isDue, which is called with m.mu held and the age of the last heartbeat.
+func (m *Monitor) sendIf(ctx context.Context, beat api.RunHeartbeat, isDue func(age time.Duration) bool) {
+	select {
+	case m.sending <- struct{}{}:
+		defer func() { <-m.sending }()
+	case <-ctx.Done():
+		return
+	}
+	now := time.Now()
+	m.mu.Lock()
+	mustSend := isDue(now.Sub(m.lastSent))
+	m.mu.Unlock()
+	if !mustSend {
+		return
+	}
+	version := m.invocation.Version()
+	m.invocation.Describe(&beat)
+	beat.Running = beat.Running[:min(len(beat.Running), maxListedJobs)]
+
+	limited, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	control, cancelled, err := m.queue.Heartbeat(limited, beat)
+	if err == nil || control.Cancelled { // a pause outlasts a failed heartbeat
+		m.invocation.Obey(control, cancelled)
+	}
+	took := time.Since(now)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.version, m.running, m.lastSent = version, len(beat.Running), now
+	m.isFailing = err != nil && ctx.Err() == nil
+	if err == nil && (m.roundTrip == 0 || took < m.roundTrip) {
+		m.roundTrip = took
+	}
+}
+
+// UploadLog sends a part of a watched job's live log.
+func (m *Monitor) UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
+	up.Worker = m.base.Worker
+	return m.queue.UploadLog(ctx, up)
+}

@@ -1,0 +1,189 @@
+package shared
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// maxRefusals bounds the temporary refusals of one job or call, which are resubmitDelay apart.
+	maxRefusals = int(jobs.MaxOutputWait / resubmitDelay)
+	// refusalNoticeInterval is the shortest time between two notices about refusals.
+	refusalNoticeInterval = time.Minute
+)
+
+// Client is the client of a node's API.
+type Client = client.Client
+
+// Node is a node or a pair. Its methods wait through temporary refusals, and say so.
+type Node struct {
+	client *Client
+	notice func(text string)
+
+	mu         sync.Mutex // guards lastNotice
+	lastNotice time.Time
+}
+
+// NewNode returns a Node that reports its waits to notice.
+func NewNode(c *Client, notice func(text string)) *Node { return &Node{client: c, notice: notice} }
+
+// WithNotices returns a context in which the client's own waits for the node are reported too.
+func (n *Node) WithNotices(ctx context.Context) context.Context {
+	return client.WithRefusalHook(ctx, n.noteRefusal)
+}
+
+// HasRun reports whether the node has a job with the given tag.
+func (n *Node) HasRun(ctx context.Context, tag string) (hasJobs bool) {
+	err := n.retryRefused(ctx, func() error {
+		page, _, err := n.client.Find(ctx, client.Search{JobFilter: api.JobFilter{Run: tag}, Limit: 1})
+		hasJobs = len(page.Jobs) > 0
+		return err
+	})
+	return err == nil && hasJobs
+}
+
+// EachJob calls f for each job of a run, oldest first. A node that cannot list jobs has none.
+func (n *Node) EachJob(ctx context.Context, tag string, f func(jobs.View)) error {
+	if err := eachJob(ctx, n.client, api.JobFilter{Run: tag}, f); !errors.Is(err, client.ErrOldNode) {
+		return err
+	}
+	return nil
+}
+
+func eachJob(ctx context.Context, c *Client, filter api.JobFilter, f func(jobs.View)) error {
+	for search := (client.Search{JobFilter: filter}); ; {
+		page, _, err := c.Find(ctx, search)
+		for _, v := range page.Jobs {
+			f(v)
+		}
+		if err != nil || !page.More {
+			return err
+		}
+		search.After = page.Cursor
+	}
+}
+
+// CancelOpenJobs cancels the jobs of a run that no invocation will finish.
+func (n *Node) CancelOpenJobs(ctx context.Context, tag string) error {
+	var open []string
+	for _, state := range []jobs.State{jobs.StateQueued, jobs.StateLeased} {
+		err := eachJob(ctx, n.client, api.JobFilter{Run: tag, State: string(state)}, func(v jobs.View) {
+			if !v.Ended() {
+				open = append(open, v.ID.String())
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for ids := range slices.Chunk(open, client.MaxOwnBatch) {
+		if _, err := n.client.Act(ctx, api.ActionRequest{Do: "cancel", IDs: ids}, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DropOutputs deletes the stored outputs of jobs.
+func (n *Node) DropOutputs(ctx context.Context, ids []jobs.ID) error {
+	return n.client.DropOutputs(ctx, ids)
+}
+
+// DropRunOutputs deletes all stored outputs of a run.
+func (n *Node) DropRunOutputs(ctx context.Context, tag string) error {
+	var stored []jobs.ID
+	err := eachJob(ctx, n.client, api.JobFilter{Run: tag, State: string(jobs.StateCompleted)}, func(v jobs.View) {
+		if !v.Expired {
+			stored = append(stored, v.ID)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return n.DropOutputs(ctx, stored)
+}
+
+// PurgeRun erases all jobs of a run.
+func (n *Node) PurgeRun(ctx context.Context, tag string) error {
+	return n.act(ctx, api.ActionRequest{Do: "purge", Filter: &api.JobFilter{Run: tag}})
+}
+
+// PurgeJobs erases jobs.
+func (n *Node) PurgeJobs(ctx context.Context, all []jobs.ID) error {
+	for ids := range slices.Chunk(all, client.MaxOwnBatch) {
+		r := api.ActionRequest{Do: "purge"}
+		for _, id := range ids {
+			r.IDs = append(r.IDs, id.String())
+		}
+		if err := n.act(ctx, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *Node) act(ctx context.Context, r api.ActionRequest) error {
+	return n.retryRefused(ctx, func() error {
+		_, err := n.client.Act(ctx, r, nil)
+		return err
+	})
+}
+
+// isTemporary reports whether err is a refusal that may pass by itself.
+func isTemporary(err error) bool {
+	isWaitOver := errors.Is(err, jobs.ErrOutputWait)
+	return !isWaitOver && client.IsTemporary(err)
+}
+
+// isUnavailable reports whether the node cannot answer now, and no operator has to act.
+func isUnavailable(err error) bool {
+	e, ok := errors.AsType[*jobs.Error](err)
+	return ok && e.Code == jobs.CodeUnavailable && e.RetryAfter < client.MaxRetryAfter
+}
+
+// noteRefusal reports why the run waits, at most once a minute.
+func (n *Node) noteRefusal(err error) {
+	n.mu.Lock()
+	isDue := time.Since(n.lastNotice) >= refusalNoticeInterval
+	if isDue {
+		n.lastNotice = time.Now()
+	}
+	n.mu.Unlock()
+	if isDue {
+		n.notice("waiting for the node: " + err.Error())
+	}
+}
+
+// waitAfterRefusal waits before the next try after the given number of refusals, or returns why there is none.
+func (n *Node) waitAfterRefusal(ctx context.Context, refusals int, err error) error {
+	if refusals > maxRefusals {
+		return fmt.Errorf("the node has refused requests for more than %.0f minutes: %w", jobs.MaxOutputWait.Minutes(), err)
+	}
+	n.noteRefusal(err)
+	if ctxtime.Sleep(ctx, resubmitDelay) != nil {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+// retryRefused repeats a call that belongs to no single job while the node refuses it for now.
+func (n *Node) retryRefused(ctx context.Context, call func() error) error {
+	for refusals := 1; ; refusals++ {
+		err := call()
+		if !isTemporary(err) && !isUnavailable(err) {
+			return err
+		}
+		if err := n.waitAfterRefusal(ctx, refusals, err); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,145 @@
+// Package shared is the part of "workmanager run --node" that talks to the node.
+//
+// A Run submits each job under an idempotency key, so that a repeated submission finds the earlier
+// result. It then leases the job and has this machine execute it, unless a worker is first. The command
+// always comes from memory, never from a node's response. The node stores the outputs.
+package shared
+
+import (
+	"context"
+	"crypto/rand"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Lease durations, and so the time for which a dead process blocks a job. privateTTL applies if
+	// only the same run can want the job, since a resumed run takes the lease over at once.
+	privateTTL = time.Minute
+	sharedTTL  = 7 * time.Second
+	// maxConcurrentIO bounds concurrent uploads and downloads.
+	maxConcurrentIO = 8
+	// finalReportTimeout is how long reports may take after an interruption, so that finished work is kept.
+	finalReportTimeout = 5 * time.Second
+)
+
+// Mode tells who executes the jobs of a run.
+type Mode int
+
+const (
+	Here      Mode = iota // only this process
+	Anywhere              // this process and the node's workers
+	Elsewhere             // only the workers
+	Detached              // only the workers, and this process does not wait for them
+)
+
+// Config describes a run at a node.
+type Config struct {
+	Mode             Mode
+	Tag, Kind, Label string
+	Worker           string // see WorkerName
+	Priority         int
+	Retries          int
+	Cores            int
+	Memory           int64
+	Timeout          time.Duration
+
+	HasKey        bool  // other machines may run the same jobs
+	HasTargets    bool  // the outputs go to files
+	IsInputInArgs bool  // otherwise the input is the program's stdin
+	SizeLimit     int64 // of the node, for an input or output; 0 is unknown
+
+	Load Load
+	// Abort ends the whole run.
+	Abort func(error)
+	// Queue, unless nil, replaces the node's API.
+	Queue Queue
+}
+
+// Load is the limit on the jobs that a run has submitted and not finished.
+type Load interface {
+	// Size returns the number of such jobs.
+	Size() int
+	// Adapt fits the limit to the number of jobs that are queued at the node, and of those that the run awaits.
+	Adapt(queued, awaited int)
+	// SlotsHaveWork and WorkersHaveWork report whether pending requests can wait for a larger batch.
+	SlotsHaveWork(pending int) bool
+	WorkersHaveWork(pending int) bool
+}
+
+// WorkerName returns the name under which a process leases jobs. The name is unique if the same command
+// may be running on another machine.
+func WorkerName(base string, mode Mode, hasKey bool) string {
+	if mode == Here && !hasKey {
+		return base
+	}
+	return base + "-" + strings.ToLower(rand.Text()[:6])
+}
+
+// Run is one process's work on a run at a node. It is safe for concurrent use.
+type Run struct {
+	cfg         Config
+	node        *Node
+	queue       Queue
+	submitter   *submitter
+	follower    *follower
+	transfers   limiter
+	endReports  func()
+	inspections atomic.Int64 // see Run.inspectFailure
+	noRoom      sync.Once
+
+	leftToWorkers atomic.Int64
+}
+
+// NewRun returns a Run whose requests end with ctx. The caller calls Close.
+func (n *Node) NewRun(ctx context.Context, cfg Config) *Run {
+	reportCtx, endReports := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(finalReportTimeout, endReports) })
+	r := &Run{cfg: cfg, node: n, queue: cfg.Queue, transfers: make(limiter, maxConcurrentIO)}
+	r.endReports = func() {
+		stop()
+		endReports()
+	}
+	if r.queue == nil {
+		r.queue = newNodeQueue(ctx, reportCtx, n.client, &r.cfg)
+	}
+	r.submitter = &submitter{cfg: &r.cfg, node: n, queue: r.queue, transfers: r.transfers, localOnly: make(chan struct{})}
+	r.follower = newFollower(r.queue, &r.cfg)
+	return r
+}
+
+// Close ends the reports that are still pending.
+func (r *Run) Close() { r.endReports() }
+
+// Follow begins to follow the jobs that workers end, before any job is submitted. It returns a function that
+// follows them until ctx is done.
+func (r *Run) Follow(ctx context.Context) (follow func()) {
+	if r.cfg.Mode != Anywhere && r.cfg.Mode != Elsewhere {
+		return func() {}
+	}
+	return r.follower.start(ctx)
+}
+
+// KeepFromWorkers lets workers lease no further job, and reports whether they could before.
+func (r *Run) KeepFromWorkers() (isNew bool) {
+	r.submitter.localOnlyOnce.Do(func() {
+		close(r.submitter.localOnly)
+		isNew = true
+	})
+	return isNew
+}
+
+// limiter bounds the number of concurrent calls.
+type limiter chan struct{}
+
+func (l limiter) do(ctx context.Context, f func() error) error {
+	select {
+	case l <- struct{}{}:
+		defer func() { <-l }()
+		return f()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

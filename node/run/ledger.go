@@ -1,0 +1,81 @@
+package run
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"workmanager/jobs"
+	"workmanager/node/run/journal"
+)
+
+// ledger is the run's journal under its Policy: after an error, the run either stops or continues without
+// a record. It is safe for concurrent use.
+type ledger struct {
+	setup   *setup
+	journal *journal.Journal // nil if it could not be opened
+	isOff   atomic.Bool      // nothing more is written
+}
+
+// check handles an error of the journal, and returns it if the run stops.
+func (l *ledger) check(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case l.setup.policy.NeedsRecord:
+		return l.setup.fail(err)
+	}
+	if !l.isOff.Swap(true) {
+		l.setup.Observer.Notice("warning: continuing without a record, so --resume will repeat jobs: " + err.Error())
+	}
+	return nil
+}
+
+// write calls f with the writer of this invocation, unless the run has no record.
+func (l *ledger) write(f func(*journal.Writer) error) error {
+	if l.isOff.Load() {
+		return nil
+	}
+	return l.check(f(l.journal.Writer))
+}
+
+func (l *ledger) append(records ...journal.Record) error {
+	return l.write(func(w *journal.Writer) error { return w.Append(records...) })
+}
+
+func (l *ledger) appendEvent(e journal.Event) error {
+	return l.write(func(w *journal.Writer) error { return w.AppendEvent(e) })
+}
+
+func (l *ledger) sync() error { return l.write((*journal.Writer).Sync) }
+
+// take returns the latest record of a job in another invocation, or nil.
+func (l *ledger) take(job journal.Hash) *journal.Record {
+	if l.journal == nil {
+		return nil
+	}
+	return l.journal.Take(job)
+}
+
+// result returns the record of another run or release that has the result for an ID, or nil.
+func (l *ledger) result(id jobs.ID) *journal.Record {
+	if l.journal == nil || id == (jobs.ID{}) {
+		return nil
+	}
+	return l.journal.Result(id)
+}
+
+// reserve makes a claim or takes a lock with f. A conflict with another invocation is not an error of the journal.
+func (l *ledger) reserve(f func(*journal.Journal) error) error {
+	if l.isOff.Load() {
+		return nil
+	}
+	err := f(l.journal)
+	if _, isBusy := errors.AsType[*journal.BusyError](err); isBusy || errors.Is(err, journal.ErrOutdated) {
+		return err
+	}
+	return l.check(err)
+}
+
+func (l *ledger) lock(name string) error {
+	return l.reserve(func(j *journal.Journal) error { return j.Lock(name) })
+}

@@ -1,0 +1,317 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/node/run/journal"
+)
+
+const (
+	// claimInterval is about how often a job checks whether another invocation has released it.
+	claimInterval = 50 * time.Millisecond
+	// maxHashers bounds the inputs that are hashed at once.
+	maxHashers = 8
+)
+
+// planner gathers the facts for plan, and claims the jobs that must run.
+type planner struct {
+	*invocation
+	turns       *turns
+	attachments attachments
+	// cancelled has the jobs of a local run that a user had cancelled before this invocation began.
+	cancelled map[jobs.ID]bool
+	hashers   chan struct{} // a semaphore
+
+	lossNotice, repeatNotice sync.Once
+}
+
+// reuseQuickly reports, without hashing or walking a directory, whether a job has a valid record, and if
+// so sets j.record. isDone is set if the job has finished before, perhaps with another input.
+func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
+	last := p.latestRecord(j)
+	if last == nil || last.State != journal.Done {
+		return false, false
+	}
+	if j.invalid != nil || last.Input.IsDir || !last.Input.HasSameMetadata(p.statInput(j.jobSpec)) {
+		return false, true
+	}
+	if plan(p.gatherFacts(j, last, last.Input)).reason != reuse || p.restoreQuoting(j, last) != nil {
+		return false, true
+	}
+	j.reuseRecord(last)
+	return true, true
+}
+
+func (j *job) reuseRecord(r *journal.Record) {
+	j.record, j.id, j.reason, j.origin = r, r.ID, reuse, fromEarlier
+}
+
+// errAdopted means that a job has got the record of another run, and must be planned again.
+var errAdopted = errors.New("another run has the job")
+
+// admit plans a job, and claims it if it must run. It waits while another invocation has the job. loss is
+// why the result of j.record is unusable, or nil.
+func (p *planner) admit(ctx context.Context, j *job, loss *lostResult) error {
+	defer j.setWaitReason("")
+	for lost := j.record; ; {
+		last := p.latestRecord(j)
+		if last != lost {
+			loss = nil
+		}
+		err := p.tryAdmit(ctx, j, last, loss)
+		if busy, ok := errors.AsType[*journal.BusyError](err); ok {
+			p.turns.pass(j.N)
+			j.setWaitReason(fmt.Sprintf("Waiting for %s, which is running the same command on %s.", busy.Holder.Process(), j.name))
+			err = ctxtime.Sleep(ctx, claimInterval/2+rand.N(claimInterval)) // two invocations must not collide again
+		} else if err == journal.ErrOutdated || err == errAdopted {
+			err = nil
+		} else {
+			return err
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// latestRecord returns the latest record of a job in any invocation, or nil.
+func (p *planner) latestRecord(j *job) *journal.Record {
+	other := p.ledger.take(j.hash)
+	if j.record != nil && (other == nil || other.Revision <= j.record.Revision) {
+		return j.record
+	}
+	if other != nil && other.Origin == journal.Adopted && other.State == journal.Done {
+		copyResult(other, p.ledger.result(other.ID))
+	}
+	return other
+}
+
+// copyResult gives an Adopted record the result of the record that owns it, which may be gone.
+func copyResult(r, owner *journal.Record) {
+	if owner == nil {
+		r.State = journal.Forgotten
+		return
+	}
+	r.State, r.Time, r.Source = owner.State, owner.Time, owner.Source
+	r.Output, r.Sum, r.Inline, r.LostFiles = owner.Output, owner.Sum, owner.Inline, owner.LostFiles
+}
+
+func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) facts {
+	f := facts{
+		last: last, recipe: p.hashRecipe(j.jobSpec), input: input, isFile: j.IsFile,
+		hasKey: p.Key != "", repeatsJobs: p.policy.RepeatsJobs, nonce: 1 + rand.IntN(1<<30),
+	}
+	if last != nil && p.Node == "" { // a node has its own retention
+		f.age = time.Since(last.Time)
+	}
+	return f
+}
+
+func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, loss *lostResult) error {
+	var input journal.Stamp
+	var err error
+	if last != nil {
+		if err := p.restoreQuoting(j, last); err != nil {
+			return err
+		}
+		input, err = p.stamp(ctx, j, last.Input)
+	} else if j.IsFile || p.Shared {
+		input, err = p.stamp(ctx, j, journal.Stamp{})
+	}
+	if err != nil {
+		return err
+	}
+	f := p.gatherFacts(j, last, input)
+	f.loss = loss
+	d := plan(f)
+	if d.refusal != nil {
+		return d.refusal
+	}
+	if d.reason == reuse {
+		j.reuseRecord(last)
+		return nil
+	}
+
+	r, err := p.newRecord(j, f, d)
+	if err != nil {
+		return err
+	}
+	if owner := p.ledger.result(r.ID); owner != nil {
+		return p.adopt(ctx, j, r, owner)
+	}
+	if err := p.claim(j, r); err != nil {
+		return err
+	}
+	p.announce(j, d.reason, f)
+	if d.reason == isRepeated && last.State == journal.Done {
+		r.Revision = 0 // the old result stays the latest record until there is a new one
+		j.attempts.revision = last.Revision + 1
+	}
+	j.record, j.id, j.reason, j.origin = r, r.ID, d.reason, fromAttempt
+	return nil
+}
+
+// restoreQuoting quotes a line that named a file, which the job may have removed.
+func (p *planner) restoreQuoting(j *job, last *journal.Record) (err error) {
+	if last.IsFile {
+		j.jobSpec, err = p.front.asFile(j.jobSpec)
+	}
+	return err
+}
+
+// stamp returns the state of a job's input. known is an earlier state.
+func (p *planner) stamp(ctx context.Context, j *job, known journal.Stamp) (journal.Stamp, error) {
+	if p.Key != "" {
+		select {
+		case p.hashers <- struct{}{}:
+			defer func() { <-p.hashers }()
+		case <-ctx.Done():
+			return known, context.Cause(ctx)
+		}
+	}
+	return p.stampInput(j.jobSpec, known)
+}
+
+// hashRecipe returns a hash of everything but the input that determines a job's result. A new version
+// of a script does not count: finished results are kept, with a notice.
+func (p *planner) hashRecipe(j *jobSpec) string {
+	parts := make([]string, 0, 16)
+	parts = append(parts, strconv.FormatBool(j.IsFile))
+	parts = append(parts, j.words...)
+	sum := digestOf(append(parts, p.attachments.recipeParts...)...)
+	return hex.EncodeToString(sum[:8])
+}
+
+// newRecord returns the first record of a job that must run.
+func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error) {
+	last := f.last
+	version, err := p.keyVersion(j, f.input)
+	if err != nil {
+		if last != nil && last.State == journal.Started && !f.input.Exists() {
+			err = fmt.Errorf("%w; its job was cut off, so check that job's files", err)
+		}
+		return nil, err
+	}
+	r := &journal.Record{
+		Job: j.hash, State: journal.Claimed, Revision: 1, Name: j.name, IsFile: j.IsFile || f.input.Exists(),
+		Generation: d.generation, Recipe: f.recipe, Input: f.input,
+	}
+	p.assignKey(j, r, version)
+	for p.cancelled[r.ID] && p.past.WasCancelled && p.Key == "" { // the user has cancelled the run, and now resumes it
+		r.Generation++
+		p.assignKey(j, r, version)
+	}
+	if last == nil {
+		return r, nil
+	}
+	r.Revision = last.Revision + 1
+	if j.target != nil && last.State != journal.Forgotten {
+		j.target.RemoveLeftovers(cmp.Or(last.Key, r.Key))
+		r.WroteTarget = last.WroteTarget || hasChangedTarget(j, last)
+	}
+	return r, nil
+}
+
+// hasChangedTarget reports whether the target has changed since an attempt that did not succeed began.
+func hasChangedTarget(j *job, last *journal.Record) bool {
+	hasRun := last.State == journal.Started || last.State == journal.Retrying || last.State == journal.Failed
+	return hasRun && last.Origin == journal.Own && journal.Stat(j.target.Name) != last.Target
+}
+
+// assignKey sets the idempotency key of a record, and in a local run the ID.
+func (p *planner) assignKey(j *job, r *journal.Record, version []string) {
+	r.Key = jobKey(p.name, j.jobSpec, p.attachments.keyParts, version, r.Generation)
+	if p.Node == "" {
+		r.ID = journal.JobID(r.Key)
+	}
+}
+
+// keyVersion returns the input file's part of a job's key.
+func (p *planner) keyVersion(j *job, now journal.Stamp) ([]string, error) {
+	if !j.IsFile {
+		return nil, nil
+	}
+	info, err := p.checkInput(j.jobSpec)
+	if err != nil {
+		return nil, err
+	}
+	size := info.Size()
+	if now.Sum == "" {
+		return []string{strconv.FormatInt(size, 10), strconv.FormatInt(info.ModTime().UnixNano(), 10)}, nil
+	}
+	if info.IsDir() {
+		size = 0 // a directory's size depends on the file system
+	}
+	sum, err := hex.DecodeString(now.Sum)
+	return []string{strconv.FormatInt(size, 10), string(sum)}, err
+}
+
+// adopt gives a job the result that another run with the same --key, or an earlier release, has under the
+// job's ID. It returns errAdopted.
+func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (err error) {
+	if r.Input, err = p.stamp(ctx, j, r.Input); err != nil {
+		return err
+	}
+	r.IsFile, r.Origin = j.IsFile || r.Input.Exists(), journal.Adopted
+	copyResult(r, owner)
+	if p.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
+		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
+	}
+	if j.target != nil && r.Output.Size == 0 {
+		r.WroteTarget = owner.WroteTarget || hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
+	}
+	j.record = r
+	stored := *r
+	stored.Output, stored.Inline = journal.Blob{}, nil // the owner's segment has them
+	return cmp.Or(p.ledger.append(stored), errAdopted)
+}
+
+// hasOwnTarget reports whether a job that was created at the given time, ran elsewhere and printed nothing
+// seems to have written its target itself.
+func hasOwnTarget(j *job, created time.Time) bool {
+	now := journal.Stat(j.target.Name)
+	if now.Size == 0 {
+		return false
+	}
+	return now.Ctime > created.UnixNano() || j.namesTarget()
+}
+
+// claim reserves a job for this invocation. Runs with --key at a node rely on its leases instead, since
+// their state directories may differ.
+func (p *planner) claim(j *job, r *journal.Record) error {
+	if p.Node != "" && p.Key != "" {
+		return nil
+	}
+	claim := journal.Record{Job: r.Job, ID: r.ID, State: journal.Claimed, Revision: r.Revision}
+	if p.Node == "" {
+		claim.Name, claim.IsFile, claim.OutputName = j.name, j.IsFile, j.outputName()
+		claim.Args = j.args[min(1, len(j.args)):]
+	}
+	return p.ledger.reserve(func(book *journal.Journal) error { return book.Claim(claim) })
+}
+
+// announce tells the user, once, that finished jobs run again.
+func (p *planner) announce(j *job, why reason, f facts) {
+	switch {
+	case why == isRepeated && p.policy.RepeatNotice != "":
+		p.repeatNotice.Do(func() { p.Observer.Notice(p.policy.RepeatNotice) })
+	case why == resultLost && f.loss == nil:
+		p.noteLoss(j, "the job was purged")
+	case why == resultLost && f.loss.cause != rejected:
+		p.noteLoss(j, f.loss.text)
+	}
+}
+
+func (p *planner) noteLoss(j *job, text string) {
+	p.lossNotice.Do(func() { p.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, text)) })
+}

@@ -1,0 +1,69 @@
+package run
+
+import "time"
+
+// Policy has the rules in which the front ends differ.
+type Policy struct {
+	Retry RetryRule
+
+	// RunsAlone gives concurrent invocations of one command separate runs, instead of sharing their jobs.
+	// Variant is then part of the run's identity.
+	RunsAlone bool
+	Variant   string
+	// RepeatsJobs runs the finished jobs of an unfinished run again, and keeps the old results until they are
+	// replaced. RepeatNotice, unless empty, precedes the first such job.
+	RepeatsJobs  bool
+	RepeatNotice string
+
+	// EndsDespiteFailures finishes a run whose jobs have all ended, even if some have failed.
+	EndsDespiteFailures bool
+	// EndsWithReader finishes a run when its stdout is closed, as after "| head".
+	EndsWithReader bool
+	// ForgetsAllJobs makes a finished invocation forget the jobs that Config.Inputs has omitted too.
+	ForgetsAllJobs bool
+
+	Storage Storage
+	// NeedsRecord stops the run if the journal cannot be written. Otherwise the run continues without one.
+	NeedsRecord bool
+	// TracksFiles makes directories count as inputs, syncs the record of a job that has changed its input, and
+	// reports the files that a job has left on a host.
+	TracksFiles bool
+
+	// PrintsInOrder prints stdout from the record, in the order of the inputs. Otherwise the Sink gets it
+	// when the attempt ends.
+	PrintsInOrder bool
+	// PrintsFailedOutput gives the Sink the whole stdout of a failed attempt.
+	PrintsFailedOutput bool
+	// PrintsCutOff gives the Sink the attempts that the run has stopped.
+	PrintsCutOff bool
+	// AnnouncesResume describes the earlier progress, and a slow start.
+	AnnouncesResume bool
+	// FitsJobs lowers Config.Jobs to the limit on open files without a notice.
+	FitsJobs bool
+
+	// KeepsChildren and Grace: see command.Command.
+	KeepsChildren bool
+	Grace         time.Duration
+}
+
+// Storage tells which outputs the record keeps for a resume.
+type Storage int
+
+const (
+	StoreAll Storage = iota
+	// StoreSome keeps outputs up to a total of maxStoredBytes. A pipeline may pass on far more data than the
+	// disk has room for. A resume runs the other jobs again.
+	StoreSome
+	// StoreNone keeps no output. A resume skips the finished jobs without printing them.
+	StoreNone
+)
+
+const maxStoredBytes = 1 << 30
+
+// runPolicy returns the policy of "workmanager run".
+func runPolicy(cfg *Config) Policy {
+	return Policy{
+		Retry:       RetryRule{Retries: cfg.Retries},
+		NeedsRecord: true, TracksFiles: true, PrintsInOrder: !cfg.LineBuffer, PrintsCutOff: true, AnnouncesResume: true,
+	}
+}

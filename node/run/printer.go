@@ -1,0 +1,183 @@
+package run
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"workmanager/jobs/command"
+	"workmanager/node/agent"
+	"workmanager/node/run/output"
+)
+
+// Sink prints what jobs have written. The methods are called concurrently.
+type Sink interface {
+	// Start is called before each attempt of this process. A non-nil writer receives the stream while
+	// the program runs.
+	Start(*Execution) (stdout, stderr io.Writer)
+	// End is called for each attempt that is not discarded, for a job that fails without an attempt, and in
+	// the order of the inputs for each stored output. An error ends the run.
+	End(*Execution) error
+}
+
+// printer passes the ends of attempts and jobs to the Sink, the job log and the halt condition.
+type printer struct {
+	*setup
+	tally   *tally
+	gate    *gate
+	backlog backlog
+}
+
+// endAttempt prints an attempt before another program can start in its slot, so a single slot prints in the
+// order of the inputs. isLast is set if no retry follows.
+func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
+	if isLast {
+		p.markReported(j, x.Err == nil)
+		p.tally.notePeaks(j, x.Duration.Seconds(), x.Usage)
+	}
+	if x.Err == nil && !p.policy.PrintsInOrder {
+		j.stage = printed
+	}
+	err := p.sink.End(&x.Execution)
+	if p.JobLog != nil && isLast {
+		err = errors.Join(err, p.JobLog.Write(x.LogEntry()))
+	}
+	return p.fail(err)
+}
+
+// markReported counts the outcome of a job towards --halt, once.
+func (p *printer) markReported(j *job, hasSucceeded bool) {
+	if j.stage == pending {
+		j.stage = reported
+		p.gate.count(j.id, hasSucceeded)
+	}
+}
+
+// cutOff reports an attempt that the run has stopped.
+func (p *printer) cutOff(j *job, x *execution) {
+	p.tally.update(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
+	if p.policy.PrintsCutOff {
+		_ = p.fail(p.sink.End(&x.Execution)) // the job has failed anyway
+	}
+}
+
+// endJob reports the end of a job whose last attempt this process did not make.
+func (p *printer) endJob(j *job) {
+	if j.stage != pending {
+		return
+	}
+	p.markReported(j, j.err == nil)
+	try := j.attempts.remote
+	if try.Secs > 0 {
+		p.tally.notePeaks(j, try.Secs, try.Usage)
+	}
+	wasDone := j.origin == fromEarlier && j.err == nil
+	if wasDone || p.Detach {
+		return
+	}
+	x := Execution{Input: j.Record, Result: &agent.Result{Start: time.Now()}, Err: j.err}
+	var err error
+	if j.err != nil {
+		err = p.sink.End(&x)
+	}
+	if p.JobLog != nil {
+		entry := x.LogEntry()
+		entry.Command, entry.Received = p.shellLine(j.jobSpec), j.bytes
+		if !try.At.IsZero() {
+			entry.Host, entry.Start, entry.Duration = try.Worker, try.At, try.End().Sub(try.At)
+			_, _ = fmt.Sscanf(try.Error, "exit %d", &entry.Code) // other reasons have no code
+		}
+		err = errors.Join(err, p.JobLog.Write(entry))
+	}
+	_ = p.fail(err) // the run stops
+}
+
+// noResult stands for the attempt of a stored output.
+var noResult agent.Result
+
+// printStored prints the stored output of a job. An error ends the run, since no later output could be written either.
+func (p *printer) printStored(j *job, stdout io.Reader) error {
+	j.stage = printed
+	return p.fail(p.sink.End(&Execution{Input: j.Record, Result: &noResult, IsStored: true, Stdout: stdout}))
+}
+
+// flush writes the stored outputs that the Sink has buffered.
+func (p *printer) flush() {
+	if sink, ok := p.sink.(interface{ flush() error }); ok {
+		_ = p.fail(sink.flush()) // the run stops
+	}
+}
+
+// logRemote shows the user the stderr of a worker's attempt.
+func (p *printer) logRemote(j *job, stderr []byte) {
+	if len(stderr) > 0 {
+		p.Observer.Log(output.TagLines(bytes.NewReader(stderr), p.tagOf(j.Record)))
+	}
+}
+
+const (
+	// maxHeldBytes bounds the outputs that wait in memory, and maxHeldFiles those that wait in open
+	// files. Other outputs are read from the record when they are due.
+	maxHeldBytes = 64 << 20
+	maxHeldFiles = 64
+)
+
+// backlog accounts for the outputs that wait to be printed. It is safe for concurrent use.
+type backlog struct {
+	maxFiles int
+
+	mu    sync.Mutex // guards the rest
+	bytes int
+	files int
+}
+
+func (b *backlog) hasRoom() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytes < maxHeldBytes
+}
+
+// take moves the output of an attempt to j.held, if it has yet to be printed and there is room.
+func (b *backlog) take(j *job, result *agent.Result) {
+	if j.stage != printed && b.hold(j, result.Output) {
+		result.Output = nil
+	}
+}
+
+// hold makes out the held output of j, and reports whether there was room. An empty output always has room.
+func (b *backlog) hold(j *job, out *command.Output) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	hasRoom := b.files < b.maxFiles
+	if out.Bytes != nil {
+		hasRoom = b.bytes < maxHeldBytes || len(out.Bytes) == 0
+	}
+	if hasRoom {
+		j.held = out
+		b.count(out, 1)
+	}
+	return hasRoom
+}
+
+func (b *backlog) drop(j *job) {
+	if j.held == nil {
+		return
+	}
+	b.mu.Lock()
+	b.count(j.held, -1)
+	b.mu.Unlock()
+	_ = j.held.Close() // the output was only read
+	j.held = nil
+}
+
+// count adds an output, or with the sign -1 subtracts it. b.mu is held.
+func (b *backlog) count(out *command.Output, sign int) {
+	if out.Bytes != nil {
+		b.bytes += sign * cap(out.Bytes)
+	} else {
+		b.files += sign
+	}
+}

@@ -1,0 +1,286 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"workmanager/node/agent"
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// slots executes attempts on this machine and on hosts.
+type slots struct {
+	*setup
+	pool      pool
+	turns     turns
+	hosts     *hostPool // nil without Config.Hosts
+	suggester suggester
+
+	gate     *gate
+	window   *window
+	recorder *recorder
+	printer  *printer
+	tally    *tally
+	logs     *logWatcher
+}
+
+// newSlots returns the slots of a run, of which count are on this machine.
+func newSlots(e *engine, count int) *slots {
+	s := &slots{
+		setup: e.setup, suggester: suggester{observer: e.Observer},
+		gate: e.gate, window: e.window, recorder: e.recorder, printer: e.printer, tally: e.tally, logs: e.logs,
+	}
+	if count > 0 && !e.Elsewhere {
+		s.pool.add(&machine{Slot: e.localSlot, name: localName}, count)
+	}
+	if e.Hosts != nil {
+		s.hosts = newHostPool(s)
+		s.window.setSlots(count + 1)
+	}
+	return s
+}
+
+// prepare finds what the hosts need, before the first job.
+func (s *slots) prepare() (err error) {
+	if s.hosts != nil {
+		s.hosts.transfers, err = newTransfers(s.setup)
+	}
+	return err
+}
+
+func (s *slots) describe() []journal.Slots { return s.pool.describe() }
+
+// errRepeat is the error of an attempt that is repeated at once, and whose output is discarded.
+var errRepeat = errors.New("the attempt is repeated")
+
+// attempt executes a job until an attempt counts, and records the outcome. The error is agent.Final unless the
+// caller is to retry the job after awaitRetry, and wraps agent.ErrRelease if the program was stopped or did not
+// start. The caller closes the result.
+func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (*agent.Result, error) {
+	defer s.release(j)
+	x, err := s.executeOnce(ctx, j, rule)
+	for err == errRepeat {
+		x, err = s.executeOnce(ctx, j, rule)
+	}
+	if err == nil && x.verdict.placement == toTarget {
+		if !x.verdict.hasChangedInput { // otherwise the record must be durable before the next program starts
+			s.release(j)
+		}
+		err = s.recorder.place(j, x)
+	}
+	if j.target != nil {
+		j.target.Discard()
+	}
+	if x == nil {
+		return nil, err
+	}
+	if err != nil {
+		x.Result.Close()
+	}
+	return x.Result, err
+}
+
+// executeOnce runs a job's program in a slot, and handles the outcome before the next program can start there.
+// The execution is nil if the job was not attempted.
+func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execution, error) {
+	s.window.ready.Add(1)
+	defer s.window.ready.Add(-1)
+	ctx, done, err := s.acquire(ctx, j)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
+	}
+	defer done()
+	if err := s.recorder.start(j); err != nil {
+		return nil, err
+	}
+
+	x := s.launch(ctx, j)
+	defer x.stderr.spool.Close()
+	if x.Err != nil && ctx.Err() != nil {
+		s.printer.cutOff(j, x)
+		return x, fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))
+	}
+	if x.Err == errMoved {
+		return nil, s.repeat(j, x)
+	}
+	s.window.observe(x.Duration)
+	s.recorder.examine(j, x)
+	if x.Err != nil {
+		return x, s.fail(j, x, rule)
+	}
+	return x, s.succeed(j, x)
+}
+
+// acquire waits for a slot and for the gate. Programs start in the order of the inputs.
+func (s *slots) acquire(ctx context.Context, j *job) (_ context.Context, done func(), err error) {
+	defer s.turns.pass(j.N)
+	if j.slot == nil && j.request == nil {
+		if err := s.turns.wait(ctx, j.N); err != nil {
+			return nil, nil, err
+		}
+		j.request = s.pool.request(j.attempts.claim)
+	}
+	if j.slot == nil {
+		j.slot, err = s.pool.await(ctx, j.request)
+		j.request = nil
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	if s.hosts != nil {
+		s.hosts.awaitCancellation(ctx)
+	}
+	return s.gate.start(ctx, j.id, j.slot.slot)
+}
+
+// release frees a job's slot, or withdraws its request for one.
+func (s *slots) release(j *job) {
+	if j.request != nil {
+		s.pool.cancel(j.request)
+		j.request = nil
+	}
+	if j.slot != nil {
+		s.pool.release(j.slot)
+		j.slot = nil
+	}
+}
+
+// launch runs the program in the job's slot.
+func (s *slots) launch(ctx context.Context, j *job) *execution {
+	s.Observer.Started(j.Record)
+	defer s.Observer.Stopped(j.Record)
+	began := time.Now()
+	x := &execution{Execution: Execution{Input: j.Record, Slot: j.slot.number}, stderr: logSpool{spool: output.Spool{Dir: s.TempDir}}}
+	if s.hosts != nil {
+		defer s.hosts.startProbation(j, x)()
+	}
+	isLocal := j.slot.host == nil
+	if !isLocal {
+		x.Host = j.slot.name
+	}
+	x.Launch, x.Err = s.front.launch(j.jobSpec, j.slot.slot)
+	if x.Err == nil {
+		s.executeInSlot(ctx, j, x)
+	}
+	x.elapsed = time.Since(began)
+	if x.Err == nil && isLocal { // a host checks for itself
+		if p := new(link.Finder).Unmatched(".", j.returns); p != nil {
+			x.Err = agent.NewFailure(p.UnmatchedText(), x.Result, nil)
+			x.Result.Close()
+		}
+	}
+	if x.Result == nil { // no program was started
+		x.Result = &agent.Result{Start: began}
+	}
+	x.Usage.Host, x.Usage.Slot = j.slot.hostname(), j.slot.index+1
+	x.openStreams()
+	if s.hosts != nil {
+		s.hosts.review(ctx, j, x)
+	}
+	return x
+}
+
+func (s *slots) executeInSlot(ctx context.Context, j *job, x *execution) {
+	x.Remote.Slot = j.slot.index
+	a := s.connectStreams(j, x)
+	_, isFile := a.Stdout.(*os.File)
+	x.log.isDirect = isFile && a.IsStreamed && j.slot.host == nil
+	s.logs.begin(j.id, &x.log)
+	defer s.logs.end(ctx, j.id, &x.log)
+	x.Result, x.Err = j.slot.Execute(ctx, a)
+	if f, ok := errors.AsType[*agent.Failure](x.Err); ok && a.IsStreamed { // the result has no stdout
+		start, stdout := x.log.Stdout.Since(0)
+		f.Stderr = agent.EncodeLog(stdout, start+int64(len(stdout)), x.Result.Stderr)
+	}
+}
+
+// connectStreams connects the program's stdin, stdout and stderr, and sets the limit on the output.
+func (s *slots) connectStreams(j *job, x *execution) Attempt {
+	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, Log: &x.log.Log, MaxOutput: s.MaxOutput}
+	stdout, stderr := s.sink.Start(&x.Execution)
+	a.Stdout, a.IsStreamed = stdout, stdout != nil && s.policy.Storage == StoreNone
+	if stderr != nil {
+		a.Stderr = stderr
+	}
+	switch {
+	case s.isInputInArgs:
+	case j.IsFile:
+		a.StdinFile = j.name
+	default:
+		a.StdinText = j.name + "\n"
+	}
+	if j.target == nil || s.recorder.maxCopy == unlimited {
+		return a
+	}
+	if s.LiftOutLimit {
+		a.MaxOutput = unlimited
+	}
+	if s.Key == "" {
+		a.Spill, a.Target = j.target.Create, j.target
+	}
+	return a
+}
+
+// repeat discards an attempt. With hosts, the next one may be better off on another machine.
+func (s *slots) repeat(j *job, x *execution) error {
+	x.Result.Close()
+	if j.target != nil {
+		j.target.Discard() // may have the start of a large output
+	}
+	if s.hosts != nil {
+		s.release(j)
+	}
+	return errRepeat
+}
+
+// fail records and prints a failed attempt, and applies the retry rule.
+func (s *slots) fail(j *job, x *execution, rule RetryRule) error {
+	j.attempts.failures++
+	action := rule.next(j.attempts.failures, x.Err, s.gate.isHalted())
+	if err := s.recorder.fail(j, x, action); err != nil {
+		return err
+	}
+	if action == retryNow {
+		return s.repeat(j, x)
+	}
+	if err := s.printer.endAttempt(j, x, action == giveUp); err != nil {
+		return err
+	}
+	if action == giveUp {
+		return agent.Final(x.Err)
+	}
+	return x.Err
+}
+
+// succeed records and prints a successful attempt. An output that is stored is recorded first, since a resumed
+// run can print the copy. Any other output is printed before the job counts as done.
+func (s *slots) succeed(j *job, x *execution) error {
+	j.bytes = x.StdoutSize
+	if x.verdict.placement == toTarget { // the caller places the output
+		return s.printer.endAttempt(j, x, true)
+	}
+	if !s.recorder.reserveStorage(x.StdoutSize) {
+		if err := s.printer.endAttempt(j, x, true); err != nil {
+			return err
+		}
+		return s.recorder.succeedWithoutOutput(j, x)
+	}
+	if err := s.recorder.succeed(j, x); err != nil {
+		return err
+	}
+	return s.printer.endAttempt(j, x, true)
+}
+
+// awaitRetry announces the retry after a failure, and waits until it is due.
+func (s *slots) awaitRetry(ctx context.Context, j *job, failure error) {
+	failures := j.attempts.failures
+	delay := retryDelay(failures)
+	s.Observer.Notice(fmt.Sprintf("%s: %v; retry %d of %d in %s", j.name, failure, failures, s.policy.Retry.Retries, delay))
+	defer s.window.lend()()
+	s.gate.sleep(ctx, delay)
+}

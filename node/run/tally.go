@@ -1,0 +1,153 @@
+package run
+
+import (
+	"sync"
+
+	"workmanager/jobs"
+	"workmanager/node/run/journal"
+)
+
+// tally has the totals of an invocation, and passes them to the Observer. It is safe for concurrent use.
+type tally struct {
+	inv *invocation
+
+	mu        sync.Mutex // guards the rest
+	summary   Summary
+	total     int // of the inputs, or the number read so far
+	isGrowing bool
+	hasFiles  bool // the inputs are files
+	slots     []journal.Slots
+	version   int64 // counts the changes of the progress
+}
+
+func newTally(inv *invocation) *tally {
+	return &tally{inv: inv, summary: Summary{Run: inv.tag, Worker: inv.Worker}}
+}
+
+func (t *tally) update(change func(*Summary)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change(&t.summary)
+}
+
+func (t *tally) result() Summary {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.summary
+}
+
+// progress returns the totals, and a number that grows whenever they change.
+func (t *tally) progress() (journal.Progress, int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return journal.Progress{Total: t.total, IsGrowing: t.isGrowing, Done: t.summary.Done, Failed: t.summary.Failed, Slots: t.slots}, t.version
+}
+
+// replan applies a change of the slots or of the number of inputs.
+func (t *tally) replan(change func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change()
+	t.version++
+	total := t.total
+	if t.isGrowing {
+		total = -1
+	}
+	t.inv.Observer.Planned(countSlots(t.slots), total)
+}
+
+func countSlots(machines []journal.Slots) (n int) {
+	for _, m := range machines {
+		n += m.Count
+	}
+	return n
+}
+
+// setPlan records the slots and the number of inputs, which is -1 for a stream.
+func (t *tally) setPlan(slots []journal.Slots, total int) {
+	t.replan(func() { t.slots, t.total, t.isGrowing = slots, max(total, 0), total < 0 })
+}
+
+func (t *tally) setSlots(slots []journal.Slots) { t.replan(func() { t.slots = slots }) }
+
+// setTotal records the final number of inputs.
+func (t *tally) setTotal(total int) { t.replan(func() { t.total, t.isGrowing = total, false }) }
+
+// raiseTotal records that j is the nth input.
+func (t *tally) raiseTotal(n int, j *jobSpec) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.total, t.hasFiles = max(t.total, n), j.IsFile
+	t.version++
+}
+
+func (t *tally) inputsAreFiles() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.hasFiles
+}
+
+// contribution is a successful job's part of the summary.
+type contribution struct {
+	bytes    int64
+	isBefore bool
+	version  string // of the program, if an earlier invocation of this run has the result
+}
+
+func (j *job) contribution() contribution {
+	c := contribution{bytes: j.bytes, isBefore: j.origin == fromEarlier}
+	if c.isBefore && j.record.Source != nil && j.record.Origin == journal.Own {
+		c.version = j.record.Source.Invocation.Version
+	}
+	return c
+}
+
+// add adds a contribution, or with the sign -1 subtracts it. t.mu is held.
+func (t *tally) add(c contribution, sign int) {
+	sum := &t.summary
+	sum.Done += sign
+	sum.Bytes += int64(sign) * c.bytes
+	if !c.isBefore {
+		return
+	}
+	sum.Before += sign
+	if t.inv.isOutdated(c.version) {
+		sum.Outdated += sign
+		sum.Changed = changedPrograms(sum.Changed, t.inv.past.Programs[c.version], t.inv.programs)
+	}
+}
+
+// count adds a job that has ended. retracted is what was counted for the job before, or nil.
+func (t *tally) count(j *job, retracted *contribution) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.version++
+	if retracted != nil {
+		t.add(*retracted, -1)
+	}
+	if j.err != nil {
+		t.summary.Failed++
+	} else {
+		t.add(j.contribution(), 1)
+	}
+	if j.record != nil {
+		t.summary.LostFiles = append(t.summary.LostFiles, j.record.LostFiles...)
+	}
+	t.inv.Observer.Ended(Result{
+		Input: j.Record, ID: j.id, Target: j.outputName(), Bytes: j.bytes, Before: j.origin == fromEarlier && j.err == nil,
+		Err: j.err, Retracts: retracted != nil,
+	})
+}
+
+// notePeaks enters the last attempt of a job into the summary, if it is the slowest or the largest so far.
+func (t *tally) notePeaks(j *job, seconds float64, u jobs.Usage) {
+	p := Peak{Input: j.name, ID: j.id, Seconds: seconds, Usage: u}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if seconds > t.summary.Slowest.Seconds {
+		t.summary.Slowest = p
+	}
+	if u.MaxRSSBytes > t.summary.Largest.MaxRSSBytes {
+		t.summary.Largest = p
+	}
+}
