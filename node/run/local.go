@@ -199,7 +199,8 @@ func (c *fileController) watch(ctx context.Context) func() {
 func (c *fileController) publishLog(_ context.Context, id jobs.ID, l *liveLog, isLast bool) {
 	log := l.since(logPosition{}, isLast)
 	end := endOf(log)
-	if l.isPublished && l.published == end && !isLast {
+	isUnchanged := l.isPublished && l.published == end && !isLast
+	if isUnchanged && c.ledger.journal.Writer.HasLiveLog(id) { // the node deletes the file when a new watch begins
 		return
 	}
 	l.isPublished, l.published = true, end

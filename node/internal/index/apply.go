@@ -156,11 +156,9 @@ func reopen(j *store.IndexedJob) {
 	if !j.Job.Ended() {
 		return
 	}
-	j.Job.Rank, j.Job.Err, j.Job.DoneAt = jobs.Open, "", time.Time{}
-	j.Job.Result, j.Job.Expired = jobs.Value{}, false
-	t := &j.Task
-	t.Phase, t.Due, t.Failures = jobs.Ready, time.Time{}, 0
-	t.Output, t.Expired, t.Delivered = jobs.Content{}, false, false
+	was, t := j.Job, j.Task
+	j.Job = jobs.Job{ID: was.ID, V1: was.V1, Iterations: 1, Kind: was.Kind, Priority: was.Priority, Origin: was.Origin, CreatedAt: was.CreatedAt, GCAfter: was.GCAfter}
+	j.Task = jobs.Task{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Source: t.Source, Attempt: t.Attempt, Tries: t.Tries}
 }
 
 // requeue ends the lease of a job whose attempt was cut off.

@@ -25,7 +25,7 @@ func (s selection) add(run string, id jobs.ID) {
 	s[run][id] = true
 }
 
-// Cancel tells the runs of the jobs that they are cancelled, and with purge erases the jobs from the
+// Cancel adds open jobs to the control files of their runs, and with purge erases the jobs from the
 // journals. The caller then changes the database, and calls done. No import runs in between.
 func (x *Index) Cancel(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error) {
 	if err := x.lockSegments(ctx); err != nil {
@@ -152,7 +152,10 @@ func (x *Index) purge(ctx context.Context, purged selection) error {
 	for run, ids := range purged {
 		scopes := x.scopesOf(run)
 		for _, s := range x.segments {
-			if s.Segment == nil || s.Run != run && !scopes[s.Scope] {
+			if s.Segment == nil {
+				continue
+			}
+			if s.Run != run && !scopes[s.Scope] {
 				continue
 			}
 			hasPurges, err := x.purgeSegment(s, ids)
@@ -183,10 +186,12 @@ func (x *Index) purgeSegment(s *segment, ids map[jobs.ID]bool) (hasPurges bool, 
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
-	case err == nil && remaining == 0 && s.Phase != live && (hasPurges || s.HasPurges):
-		err = journal.Retire([]*journal.Segment{s.Segment}, journal.KeepNothing)
+	case err != nil || remaining > 0 || s.Phase == live:
+		return hasPurges, err
+	case hasPurges || s.HasPurges:
+		return hasPurges, journal.Retire([]*journal.Segment{s.Segment}, journal.KeepNothing)
 	}
-	return hasPurges, err
+	return false, nil
 }
 
 // lastWrite returns when the invocation last wrote to its journal.

@@ -144,11 +144,11 @@ func (x *Index) Run(ctx context.Context) error {
 			x.catchUp(ctx)
 		}
 	}
-	select {
-	case x.busy <- struct{}{}:
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), pollInterval)
+	defer cancel()
+	if x.lock(stopping) == nil {
 		defer x.unlock()
-		_ = x.requestLogs(nil) // otherwise a run writes logs that nobody reads
-	default:
+		_ = x.setWatches(nil, nil) // at worst a run keeps writing a live log
 	}
 	return nil
 }

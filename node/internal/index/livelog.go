@@ -46,7 +46,8 @@ func (x *Index) relayLogs(ctx context.Context) error {
 		}
 		w := x.logs.watches[id]
 		if w == nil {
-			w = newWatch(s, id, &t)
+			w = &watch{segment: s.Name}
+			s.RemoveLiveLog(id) // may be out of date; the run writes it again
 		}
 		x.relayLog(s, id, &t, w)
 		watches[id] = w
@@ -54,38 +55,24 @@ func (x *Index) relayLogs(ctx context.Context) error {
 			requested[s.Scope] = append(requested[s.Scope], id)
 		}
 	}
-	for id, w := range x.logs.watches {
-		if s := x.cfg.Journals.find(w.segment); s != nil && watches[id] == nil {
-			s.RemoveLiveLog(id)
-		}
-	}
-	x.logs.watches = watches
-	x.logs.isActive.Store(len(watches) > 0)
-	return x.requestLogs(requested)
-}
-
-// newWatch returns a watch that skips the log of an attempt which has ended before a running one.
-func newWatch(s *journal.Segment, id jobs.ID, t *jobs.Task) *watch {
-	l, err := s.ReadLiveLog(id)
-	if err != nil || !l.HasEnded || t.Phase == jobs.Over {
-		return &watch{segment: s.Name}
-	}
-	return &watch{segment: s.Name, sequence: l.Sequence, hasEnded: true}
+	return x.setWatches(watches, requested)
 }
 
 // relayLog passes on the live log of a job. The file does not name the attempt, so a new log belongs to the
 // latest attempt in the database, unless that attempt already has a log.
 func (x *Index) relayLog(s *journal.Segment, id jobs.ID, t *jobs.Task, w *watch) {
 	l, err := s.ReadLiveLog(id)
-	if err != nil { // the node tells the reader that there is no live log
+	if err != nil { // the node reports a missing log to its reader
 		return
 	}
-	if w.segment != s.Name || w.sequence != l.Sequence {
-		if t.Attempt <= w.attempt {
-			return
-		}
+	isNew := w.segment != s.Name || w.sequence != l.Sequence
+	isRunning := t.Phase == jobs.Leased && t.Attempt == w.attempt
+	switch {
+	case isNew && t.Attempt > w.attempt:
 		*w = watch{segment: s.Name, sequence: l.Sequence, attempt: t.Attempt}
-	} else if isRunning := t.Phase == jobs.Leased && t.Attempt == w.attempt; w.hasEnded || !isRunning && !l.HasEnded {
+	case isNew, w.hasEnded:
+		return
+	case !isRunning && !l.HasEnded: // the attempt was cut off
 		return
 	}
 	w.hasEnded = l.HasEnded
@@ -99,8 +86,16 @@ func chunkOf(s journal.LiveStream) api.LogChunk {
 	return api.LogChunk{Offset: s.Offset, Missing: s.Offset, Data: s.Data, Note: s.Note}
 }
 
-// requestLogs writes Control.Watched in the scopes in which it has changed.
-func (x *Index) requestLogs(requested map[string][]jobs.ID) error {
+// setWatches deletes the logs that are no longer watched, and writes Control.Watched where it has changed.
+func (x *Index) setWatches(watches map[jobs.ID]*watch, requested map[string][]jobs.ID) error {
+	for id, w := range x.logs.watches {
+		if s := x.cfg.Journals.find(w.segment); s != nil && watches[id] == nil {
+			s.RemoveLiveLog(id)
+		}
+	}
+	x.logs.watches = watches
+	x.logs.isActive.Store(len(watches) > 0)
+
 	write := func(scope string) error {
 		if slices.Equal(requested[scope], x.logs.requested[scope]) {
 			return nil

@@ -138,5 +138,8 @@ func (s *Segment) ReadLiveLog(id jobs.ID) (l LiveLog, err error) {
 	return l, err
 }
 
+// HasLiveLog reports whether a job has a live log.
+func (s *Segment) HasLiveLog(id jobs.ID) bool { return Stat(s.path(logPrefix + id.String())).Exists() }
+
 // RemoveLiveLog deletes the live log of a job, if any.
 func (s *Segment) RemoveLiveLog(id jobs.ID) { _ = os.Remove(s.path(logPrefix + id.String())) }
