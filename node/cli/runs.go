@@ -211,7 +211,7 @@ func (p *program) removeRuns(c *cli.Context) error {
 
 func (p *program) removeRun(c *cli.Context, dir string, r runRow) error {
 	how := journal.KeepRecords
-	if r.Node != "" || r.Run == "" { // the jobs are at a node
+	if r.Node != "" || r.Run == "" || dropsHistory() { // a run without a tag is at a node too
 		how = journal.KeepNothing
 	}
 	if err := r.info.Remove(how); err != nil {

@@ -145,7 +145,7 @@ func (c *converter) write(ctx context.Context, scope string, d *draft, source st
 // each other version of the programs. stored has the run's jobs in the database.
 func (r *oldRun) drafts(stored []*storedJob) (drafts []*draft) {
 	byVersion := map[string]*draft{}
-	for _, inv := range slices.SortedFunc(maps.Values(r.invocations), func(a, b *Invocation) int { return a.Time.Compare(b.Time) }) {
+	for _, inv := range slices.SortedFunc(maps.Values(r.invocations), func(a, b *journal.Invocation) int { return a.Time.Compare(b.Time) }) {
 		if inv == r.last || byVersion[inv.Version] == nil {
 			byVersion[inv.Version] = &draft{invocation: r.convertInvocation(inv, stored)}
 			drafts = append(drafts, byVersion[inv.Version])
@@ -156,7 +156,7 @@ func (r *oldRun) drafts(stored []*storedJob) (drafts []*draft) {
 	}
 	last := drafts[len(drafts)-1]
 	for e := range r.events {
-		last.events = append(last.events, journal.EventType(e))
+		last.events = append(last.events, e)
 	}
 
 	// The database adds the jobs that the first release submitted, and that no later one has seen.
@@ -167,12 +167,12 @@ func (r *oldRun) drafts(stored []*storedJob) (drafts []*draft) {
 		byID[j.id] = j
 		occurrences[j.name]++
 		job := identity(j.name, strconv.Itoa(occurrences[j.name]))[:2*len(journal.Hash{})]
-		if e := r.entries[job]; e == nil && r.first == nil || e != nil && e.State == Imported {
+		if r.isUnlisted(job) {
 			isReplaced[job] = true
 			last.records = append(last.records, importedRecord(parseHash(job), j))
 		}
 	}
-	for _, e := range slices.SortedFunc(maps.Values(r.entries), func(a, b *Entry) int { return cmp.Compare(a.line, b.line) }) {
+	for _, e := range slices.SortedFunc(maps.Values(r.entries), func(a, b *entry) int { return cmp.Compare(a.line, b.line) }) {
 		if !isReplaced[e.Job] {
 			d := cmp.Or(byVersion[e.Version], last)
 			d.records = append(d.records, r.convertEntry(e, byID, d.invocation.Time))
@@ -181,42 +181,41 @@ func (r *oldRun) drafts(stored []*storedJob) (drafts []*draft) {
 	return drafts
 }
 
-// guessInvocation describes a run without a journal. A run whose jobs are at another node gets no Command.
-func (r *oldRun) guessInvocation(stored []*storedJob) *Invocation {
-	if len(stored) == 0 {
-		return &Invocation{Time: r.created}
+// isUnlisted reports whether only the database describes a job of the run.
+func (r *oldRun) isUnlisted(job string) bool {
+	if e := r.entries[job]; e != nil {
+		return e.State == unlisted
 	}
-	return &Invocation{Time: stored[0].created, Tag: stored[0].tag, Command: []jobs.Arg{jobs.Arg(stored[0].kind)}}
+	return r.first == nil
 }
 
-func (r *oldRun) convertInvocation(inv *Invocation, stored []*storedJob) journal.Invocation {
-	converted := journal.Invocation{
-		Time: inv.Time, Host: inv.Host, Run: r.id, Family: inv.Family, Name: r.name, Tag: inv.Tag, Node: inv.Node, Key: inv.Key,
-		Dir: inv.Dir, Command: inv.Command, Programs: inv.Programs, Version: inv.Version, IsImported: true,
+// guessInvocation describes a run without a journal. A run whose jobs are at another node gets no Command.
+func (r *oldRun) guessInvocation(stored []*storedJob) *journal.Invocation {
+	if len(stored) == 0 {
+		return &journal.Invocation{Time: r.created}
 	}
+	return &journal.Invocation{Time: stored[0].created, Tag: stored[0].tag, Command: []jobs.Arg{jobs.Arg(stored[0].kind)}}
+}
+
+func (r *oldRun) convertInvocation(inv *journal.Invocation, stored []*storedJob) journal.Invocation {
+	converted := *inv
+	converted.Run, converted.Name, converted.IsImported = r.id, r.name, true
 	if i := slices.IndexFunc(stored, func(j *storedJob) bool { return j.tag == inv.Tag }); i >= 0 {
 		converted.Kind = stored[i].kind
 	}
 	return converted
 }
 
-var states = map[State]journal.State{
-	Imported: journal.Queued, Queued: journal.Queued, Started: journal.Started, Failed: journal.Failed, Done: journal.Done, Forgotten: journal.Forgotten,
-}
-
 // convertEntry returns the record of an entry. began stands in for the times that the database lacks.
-func (r *oldRun) convertEntry(e *Entry, byID map[jobs.ID]*storedJob, began time.Time) draftRecord {
+func (r *oldRun) convertEntry(e *entry, byID map[jobs.ID]*storedJob, began time.Time) draftRecord {
 	record := journal.Record{
-		Job: parseHash(e.Job), ID: e.ID, State: cmp.Or(states[e.State], journal.Forgotten), Revision: 1, Time: began, Name: string(e.Name), IsFile: e.IsFile,
+		Job: parseHash(e.Job), ID: e.ID, State: e.state(), Revision: 1, Time: began, Name: string(e.Name), IsFile: e.IsFile,
 		Key: e.Key, Generation: e.Generation, Recipe: e.Recipe, Input: e.Input, Target: e.Target, WroteTarget: e.WroteTarget,
 		Output: journal.Blob{Size: e.Size}, Inline: e.Output, LostFiles: e.LostFiles,
 	}
 	record.Sum, _ = jobs.ParseValue(e.SHA512) // only an output file has one
-	if e.State == Imported {
+	if e.State == unlisted {
 		record.Origin = journal.Imported
-	}
-	if e.IsDone() {
-		record.State = journal.Done
 	}
 	if e.HasRun {
 		record.Attempt.At = began
@@ -236,7 +235,7 @@ func (r *oldRun) convertEntry(e *Entry, byID map[jobs.ID]*storedJob, began time.
 		return draftRecord{Record: record}
 	}
 	record.Time, record.Attempt = cmp.Or(j.ended, j.created), cmp.Or(j.attempt, record.Attempt)
-	if j.rank == jobs.Completed && (e.State == Queued || e.State == Started) { // a power cut has lost the last entry
+	if j.rank == jobs.Completed && (record.State == journal.Queued || record.State == journal.Started) { // a power cut has lost the last entry
 		record.State, record.Output.Size, record.Sum = journal.Done, j.output.Size, j.output.Sum
 	}
 	return draftRecord{record, j}

@@ -2,9 +2,11 @@ package legacy
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -13,8 +15,11 @@ import (
 	"workmanager/node/run/journal"
 )
 
-// idLength is the length of a run's identity, which is the name of its name file.
-const idLength = 32
+const (
+	idLength   = 32 // of a run's identity
+	nameLength = 26 // of its random name
+	suffix     = ".journal"
+)
 
 // oldRun is the content of a run's two files.
 type oldRun struct {
@@ -43,7 +48,7 @@ func lockNameFiles(state string) (files []*os.File, hasActive bool, _ error) {
 		case errors.Is(err, fs.ErrNotExist): // the run has just finished
 		case err != nil:
 			return files, hasActive, err
-		case tryFlock(f, durable.Exclusive):
+		case tryLock(f):
 			files = append(files, f)
 		default:
 			hasActive = true
@@ -87,7 +92,7 @@ func readRuns(files []*os.File) (runs []*oldRun, _ error) {
 		}
 		log, err := os.Open(f.Name() + suffix)
 		if err == nil {
-			r.history, err = load(log)
+			err = r.replay(log)
 			_ = log.Close() // the file was only read
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the first release had no journals
@@ -96,6 +101,46 @@ func readRuns(files []*os.File) (runs []*oldRun, _ error) {
 		runs = append(runs, r)
 	}
 	return runs, nil
+}
+
+// readName returns the contents of a name file. The name is "" if the file is empty or damaged.
+func readName(f *os.File) (name string, pid int) {
+	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 100)) // an unreadable name is a missing name
+	name, rest, isWhole := strings.Cut(string(text), " ")
+	pid, _ = strconv.Atoi(strings.TrimSpace(rest)) // only for a message
+	if !isWhole || len(name) != nameLength {
+		return "", pid
+	}
+	return name, pid
+}
+
+// isLinked reports whether f is still the file at its path.
+func isLinked(f *os.File) bool {
+	opened, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	current, err := os.Stat(f.Name())
+	return err == nil && os.SameFile(opened, current)
+}
+
+// tryLock reports whether no other process has a lock on f. A file system without locks prevents no import.
+func tryLock(f *os.File) bool {
+	return !errors.Is(durable.TryLock(f, durable.Exclusive), durable.ErrLocked)
+}
+
+// remove deletes the files of a run, whose name file is locked. The name goes first: a name without a journal
+// would look like a run of the first release.
+func remove(f *os.File) error {
+	if err := errors.Join(f.Truncate(0), f.Sync()); err != nil {
+		return err
+	}
+	for _, path := range []string{f.Name() + suffix, f.Name() + suffix + ".new", f.Name()} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // isAtNode reports whether the run has --node. For a run without a journal that is unknown.

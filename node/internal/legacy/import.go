@@ -105,7 +105,7 @@ func importAll(ctx context.Context, state, key string, notice func(string)) erro
 	private.ClearReleaseChanges(state)
 	for _, f := range files {
 		if isLinked(f) {
-			err = cmp.Or(err, remove(f.Name()))
+			err = cmp.Or(err, remove(f))
 		}
 	}
 	return err
@@ -117,7 +117,7 @@ func lockImport(ctx context.Context, state string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	for !tryFlock(f, durable.Exclusive) {
+	for !tryLock(f) {
 		if err := ctxtime.Sleep(ctx, lockInterval); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
