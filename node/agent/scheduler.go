@@ -243,11 +243,12 @@ func (s *scheduler) forget() {
 	s.dispatch()
 }
 
-// hasQueue reports whether jobs that were leased ahead keep the slots busy.
-func (s *scheduler) hasQueue() bool {
+// mayDelayReports reports whether pending reports may wait for more: jobs that were leased ahead keep
+// the slots busy, and the reports cover less than aheadTime of work.
+func (s *scheduler) mayDelayReports(pending int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.queue) > 0 && s.queue[0].isAhead
+	return len(s.queue) > 0 && s.queue[0].isAhead && pending < s.ahead()
 }
 
 // closeIdle ends the supervisors and deletes the files of the slots that have been idle for at least d.

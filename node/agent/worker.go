@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/worker"
+	"workmanager/node/internal/batch"
 	"workmanager/node/internal/slotdir"
 	"workmanager/web/client"
 )
@@ -111,7 +112,7 @@ type programWorker struct {
 	activity  activity
 	space     workspace
 	scheduler *scheduler
-	reporter  reporter
+	reporter  *batch.Batcher[client.OwnReport, error]
 	renewer   renewer
 	rotation  rotation
 }
@@ -127,14 +128,17 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	defer w.scheduler.closeIdle(0)
 	w.rotation.isEmpty = make([]bool, len(w.kinds))
 
-	w.reporter = reporter{pending: make(chan *pendingReport, client.MaxOwnBatch), send: func(reports []client.OwnReport) ([]error, error) {
-		ctx, cancel := ctxtime.WithGrace(ctx, reportGrace)
-		defer cancel()
-		return w.client.ReportOwn(ctx, reports)
-	}}
+	w.reporter = &batch.Batcher[client.OwnReport, error]{
+		MaxSize:  client.MaxOwnBatch,
+		MayDelay: w.scheduler.mayDelayReports,
+		Send: func(reports []client.OwnReport) ([]error, error) {
+			ctx, cancel := ctxtime.WithGrace(ctx, reportGrace)
+			defer cancel()
+			return sendReports(ctx, w.client, reports), nil
+		},
+	}
 	serving, stopServing := context.WithCancel(ctx)
 	var background, working sync.WaitGroup
-	background.Go(w.reporter.run)
 	background.Go(func() { w.renewer.run(serving, w.client, LeaseDuration/3) })
 	background.Go(func() {
 		for ctxtime.Sleep(serving, slotIdleTime/2) == nil {
@@ -146,7 +150,6 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 		working.Go(func() { w.leaseAndRun(ctx, leasing, r, &working) })
 	}
 	working.Wait()
-	close(w.reporter.pending)
 	stopServing()
 	background.Wait()
 	return nil

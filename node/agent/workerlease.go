@@ -20,8 +20,6 @@ const (
 	maxBatchedOutput = 4 << 10
 	// maxBatchBytes bounds the outputs and stderr in a batch of reports.
 	maxBatchBytes = 512 << 10
-	// reportDelay is how long a report may wait for others while the slots have more jobs to run.
-	reportDelay = 50 * time.Millisecond
 )
 
 // workerLease is the Lease of a worker's job. Renewals and small reports are batched with those of the
@@ -65,66 +63,29 @@ func (l workerLease) Fail(ctx context.Context, r *Result, reason error) error {
 // other node, and that no proxy refuses because of other jobs' outputs.
 func (l workerLease) report(r client.OwnReport, sendAlone func() error) error {
 	r.Lease = l.lease
-	err := l.w.reporter.report(r, !l.w.scheduler.hasQueue())
+	err, _ := l.w.reporter.Do(r) // the response is the report's error
 	if _, isRefused := errors.AsType[*jobs.Error](err); isRefused {
 		return sendAlone()
 	}
 	return err
 }
 
-// reporter combines concurrent reports into one request. It is safe for concurrent use.
-type reporter struct {
-	send    func([]client.OwnReport) ([]error, error)
-	pending chan *pendingReport
-}
-
-type pendingReport struct {
-	client.OwnReport
-	isUrgent bool
-	done     chan error
-}
-
-// report waits until r has been sent. Unless isUrgent, r may first wait for more reports.
-func (b *reporter) report(r client.OwnReport, isUrgent bool) error {
-	p := &pendingReport{r, isUrgent, make(chan error, 1)}
-	b.pending <- p
-	return <-p.done
-}
-
-// run sends reports until b.pending is closed.
-func (b *reporter) run() {
-	for first := range b.pending {
-		batch := b.collect(first)
-		reports := make([]client.OwnReport, len(batch))
-		for i, p := range batch {
-			reports[i] = p.OwnReport
+// sendReports sends reports in as few requests as maxBatchBytes allows, and returns the error of each.
+func sendReports(ctx context.Context, cl *client.Client, reports []client.OwnReport) []error {
+	var errs []error
+	for len(reports) > 0 {
+		n := 0
+		for size := 0; n < len(reports) && size < maxBatchBytes; n++ {
+			size += len(reports[n].Output) + len(reports[n].Stderr)
 		}
-		refusals, err := b.send(reports)
-		for i, p := range batch {
-			if err != nil {
-				p.done <- err
-			} else {
-				p.done <- refusals[i]
-			}
+		refusals, err := cl.ReportOwn(ctx, reports[:n])
+		if err != nil {
+			refusals = slices.Repeat([]error{err}, n)
 		}
+		errs = append(errs, refusals...)
+		reports = reports[n:]
 	}
-}
-
-// collect returns the batch that starts with p.
-func (b *reporter) collect(p *pendingReport) (batch []*pendingReport) {
-	timer := time.NewTimer(reportDelay)
-	defer timer.Stop()
-	for size, isDue := 0, false; ; {
-		batch, size, isDue = append(batch, p), size+len(p.Output)+len(p.Stderr), isDue || p.isUrgent
-		if len(batch) == client.MaxOwnBatch || size >= maxBatchBytes || isDue && len(b.pending) == 0 {
-			return batch
-		}
-		select {
-		case p = <-b.pending: // not closed, since the callers of batch are waiting
-		case <-timer.C:
-			return batch
-		}
-	}
+	return errs
 }
 
 // renewer renews all leases of a worker together. It is safe for concurrent use.
