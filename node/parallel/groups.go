@@ -34,7 +34,7 @@ func (inv *Invocation) records(ctx context.Context) iter.Seq2[input.Record, erro
 				isFirst = false
 				inv.names = r.names
 				inv.width = len(row)
-				err = inv.parseTemplates()
+				err = inv.templates.parse(inv.opts)
 			}
 			if err != nil {
 				yield(input.Record{}, err)

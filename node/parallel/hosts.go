@@ -24,32 +24,45 @@ const (
 	maxHostSlots = 128
 )
 
-// planSlots reads the logins and counts their slots. A host's CPUs are unknown before the login,
-// so the total assumes as many CPUs as this machine has.
-func (inv *Invocation) planSlots() (err error) {
-	if inv.logins, err = inv.opts.readLogins(inv.Stdin); err != nil {
-		return err
-	}
-	for _, l := range inv.logins {
-		var n int
-		if l.isLocal() {
-			n, err = parseSlots(inv.opts.jobs, cmp.Or(l.Count, inv.CPUs))
-			inv.localSlots = n
-		} else {
-			n, err = inv.hostSlots(l.Count, inv.CPUs, 0)
-			inv.hosts = append(inv.hosts, l.Spec)
-		}
-		if err != nil {
-			return err
-		}
-		inv.slots += n
-	}
-	return nil
+// machines has the machines of -S, or else this one.
+type machines struct {
+	jobs       string // the value of -j
+	logins     []login
+	hosts      []link.Spec // the logins of other machines
+	localSlots int
+	slots      int // on all machines
 }
 
+// findMachines reads the logins and counts their slots. A host's CPUs are unknown before the login,
+// so the total assumes as many CPUs as this machine has.
+func findMachines(o *Options, cfg Config) (m machines, err error) {
+	m.jobs = o.jobs
+	if m.logins, err = o.readLogins(cfg.Stdin); err != nil {
+		return m, err
+	}
+	for _, l := range m.logins {
+		var n int
+		if l.isLocal() {
+			n, err = parseSlots(m.jobs, cmp.Or(l.Count, cfg.CPUs))
+			m.localSlots = n
+		} else {
+			n, err = m.hostSlots(l.Count, cfg.CPUs, 0)
+			m.hosts = append(m.hosts, l.Spec)
+		}
+		if err != nil {
+			return m, err
+		}
+		m.slots += n
+	}
+	return m, nil
+}
+
+// LocalSlots returns the number of jobs that run at once on this machine.
+func (m *machines) LocalSlots() int { return m.localSlots }
+
 // hostSlots applies -j to a login's Count, or else to the host's CPUs. parseSlots returns maxSlots for -j 0.
-func (inv *Invocation) hostSlots(count, cpus int, _ int64) (int, error) {
-	n, err := parseSlots(inv.opts.jobs, cmp.Or(count, cpus))
+func (m *machines) hostSlots(count, cpus int, _ int64) (int, error) {
+	n, err := parseSlots(m.jobs, cmp.Or(count, cpus))
 	if n == maxSlots {
 		n = maxHostSlots
 	}
@@ -57,17 +70,17 @@ func (inv *Invocation) hostSlots(count, cpus int, _ int64) (int, error) {
 }
 
 // Hosts returns the value for run.Config.Hosts. See link.Config for the arguments.
-func (inv *Invocation) Hosts(version string, onLogin func(isActive bool)) *link.Group {
-	if len(inv.hosts) == 0 {
+func (m *machines) Hosts(version string, onLogin func(isActive bool)) *link.Group {
+	if len(m.hosts) == 0 {
 		return nil
 	}
-	return link.NewGroup(link.Config{Hosts: inv.hosts, Slots: inv.hostSlots, Version: version, OnLogin: onLogin})
+	return link.NewGroup(link.Config{Hosts: m.hosts, Slots: m.hostSlots, Version: version, OnLogin: onLogin})
 }
 
 // loginOf returns the login with the name of a link.Host; "" means this machine.
-func (inv *Invocation) loginOf(name string) *login {
-	if i := slices.IndexFunc(inv.logins, func(l login) bool { return l.Name == name }); i >= 0 {
-		return &inv.logins[i]
+func (m *machines) loginOf(name string) *login {
+	if i := slices.IndexFunc(m.logins, func(l login) bool { return l.Name == name }); i >= 0 {
+		return &m.logins[i]
 	}
 	return &login{link.Spec{Name: localName}, localName}
 }

@@ -53,25 +53,16 @@ type Config struct {
 // Invocation is one execution of a command line. Invocation implements input.Source and run.Launcher.
 type Invocation struct {
 	Config
+	machines
+	templates // final before the first record
+
 	opts   *Options
-	slots  int // concurrent jobs on all machines; see planSlots
 	shell  *shell
 	nice   []string             // the words that precede each command, or nil
 	logged map[int]joblog.Entry // the job log that is resumed
 
-	logins     []login // the machines of --sshlogin
-	localSlots int
-	hosts      []link.Spec // the logins of other machines
-	hostPlan   link.Plan
-	dir        string // the current directory; set only with hosts
-
-	// These are final before the first record.
-	names                  []string // of the columns
-	width                  int      // the number of columns
-	command                command
-	tag, workDir, results  pattern
-	transferFiles, returns []word
-	needsTotal             bool
+	hostPlan link.Plan
+	dir      string // the current directory; set only with hosts
 
 	counted []input.Record // all records, if their number is needed in advance
 	total   int            // including skipped jobs; 0 unless counted is set
@@ -79,11 +70,11 @@ type Invocation struct {
 
 // New checks an invocation, and reads all inputs if the options need the number of jobs.
 func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err error) {
-	inv = &Invocation{Config: cfg, opts: opts, width: 1}
+	inv = &Invocation{Config: cfg, opts: opts, templates: templates{width: 1}}
 	if opts.resume == retryFailed {
 		opts.command, opts.quote, opts.pipe, opts.pipePart = nil, false, false, false
 	}
-	if err := inv.planSlots(); err != nil {
+	if inv.machines, err = findMachines(opts, cfg); err != nil {
 		return nil, err
 	}
 	if inv.shell, err = findShell(); err != nil {
@@ -94,7 +85,7 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 			return nil, err
 		}
 	}
-	if err := cmp.Or(inv.parseTemplates(), inv.readJobLog()); err != nil {
+	if err := cmp.Or(inv.templates.parse(opts), inv.readJobLog()); err != nil {
 		return nil, err
 	}
 	if err := inv.planHosts(); err != nil {
@@ -118,25 +109,6 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 		inv.counted = counted
 	}
 	return inv, nil
-}
-
-// parseTemplates parses all options with placeholders.
-func (inv *Invocation) parseTemplates() error {
-	o := inv.opts
-	x := &syntax{markers: o.markers, names: inv.names, plus: o.plus}
-	var errs [6]error
-	inv.command, errs[0] = x.parseCommand(o)
-	inv.workDir, errs[1] = x.parseText(o.workDir, false)
-	inv.results, errs[2] = x.parseText(o.results, false)
-	if inv.tag = (pattern{words: []word{allValues}}); o.tag != nil && *o.tag != valuesTag {
-		inv.tag, errs[3] = x.parseText(*o.tag, o.repeatsContext)
-	}
-	inv.returns, errs[4] = x.parseWords(o.returns)
-	if inv.transferFiles, errs[5] = x.parseWords(o.transferFiles); o.transfer {
-		inv.transferFiles = append(inv.transferFiles, allValues)
-	}
-	inv.needsTotal = x.needsTotal
-	return cmp.Or(errs[:]...)
 }
 
 // scan reads the records of the jobs that must run, and counts all jobs in total.
@@ -187,9 +159,6 @@ func (inv *Invocation) Records(ctx context.Context) iter.Seq2[input.Record, erro
 
 // IsRepeatable implements input.Source.
 func (inv *Invocation) IsRepeatable() bool { return inv.counted != nil }
-
-// LocalSlots returns the number of jobs that run at once on this machine.
-func (inv *Invocation) LocalSlots() int { return inv.localSlots }
 
 // DryRun prints the command of each job.
 func (inv *Invocation) DryRun(ctx context.Context) error {

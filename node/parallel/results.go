@@ -38,15 +38,15 @@ func (inv *Invocation) resultFiles(host string, r input.Record, slot int) (stdou
 
 // resultDir returns the directory of a job below the --results directory: the name or number of
 // each column, followed by the value.
-func (inv *Invocation) resultDir(r input.Record) string {
+func (t *templates) resultDir(r input.Record) string {
 	if r.Stdin != nil {
 		return strconv.Itoa(r.Number())
 	}
 	var pairs [][2]string
 	for i, value := range r.Fields {
-		pairs = append(pairs, [2]string{inv.columnName(i%inv.width, ""), value})
+		pairs = append(pairs, [2]string{t.columnName(i%t.width, ""), value})
 	}
-	if len(inv.names) > 0 {
+	if len(t.names) > 0 {
 		slices.SortStableFunc(pairs, func(a, b [2]string) int { return cmp.Compare(a[0], b[0]) })
 	}
 	var elements []string
@@ -56,9 +56,9 @@ func (inv *Invocation) resultDir(r input.Record) string {
 	return strings.Join(elements, "/")
 }
 
-func (inv *Invocation) columnName(i int, prefix string) string {
-	if i < len(inv.names) {
-		return inv.names[i]
+func (t *templates) columnName(i int, prefix string) string {
+	if i < len(t.names) {
+		return t.names[i]
 	}
 	return prefix + strconv.Itoa(i+1)
 }
@@ -75,8 +75,8 @@ func pathElement(value string) string {
 
 // writeResultFiles writes the files of a job. --resume looks for stdout, so stdout is written last,
 // and atomically.
-func (inv *Invocation) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) error {
-	stdoutFile, stderrFile, seqFile := inv.resultFiles(x.Host, x.Input, x.Slot)
+func (s *sink) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) error {
+	stdoutFile, stderrFile, seqFile := s.resultFiles(x.Host, x.Input, x.Slot)
 	partial := filepath.Join(filepath.Dir(stdoutFile), fmt.Sprintf(".partial-%d-%d", os.Getpid(), x.Input.N))
 	err := os.MkdirAll(filepath.Dir(stdoutFile), 0o777)
 	if err == nil {

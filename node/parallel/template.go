@@ -1,6 +1,7 @@
 package parallel
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -9,6 +10,37 @@ import (
 )
 
 var errUnsupported = errors.New("this placeholder is not supported")
+
+// templates has the options with placeholders, and the columns that they refer to.
+type templates struct {
+	names []string // of the columns
+	width int      // the number of columns
+
+	command                command
+	tag, workDir, results  pattern
+	transferFiles, returns []word
+	needsTotal             bool
+}
+
+// parse parses the options. It is called again when the names of the columns are known.
+func (t *templates) parse(o *Options) error {
+	x := &syntax{markers: o.markers, names: t.names, plus: o.plus}
+	var errs [6]error
+	t.command, errs[0] = x.parseCommand(o)
+	t.workDir, errs[1] = x.parseText(o.workDir, false)
+	t.results, errs[2] = x.parseText(o.results, false)
+	t.tag = pattern{words: []word{allValues}}
+	if o.tag != nil && *o.tag != valuesTag {
+		t.tag, errs[3] = x.parseText(*o.tag, o.repeatsContext)
+	}
+	t.returns, errs[4] = x.parseWords(o.returns)
+	t.transferFiles, errs[5] = x.parseWords(o.transferFiles)
+	if o.transfer {
+		t.transferFiles = append(t.transferFiles, allValues)
+	}
+	t.needsTotal = x.needsTotal
+	return cmp.Or(errs[:]...)
+}
 
 // segment is literal text or a placeholder of GNU parallel. A placeholder has either a number, such as the job's for
 // {#}, or a position among the job's input values: from 1, negative from the end, or 0 for all. modify edits a value.
