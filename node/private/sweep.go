@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 const (
@@ -19,8 +20,8 @@ const (
 )
 
 var (
-	temporaryPattern = regexp.MustCompile(`^(workmanager-)?output-`)
-	runPattern       = regexp.MustCompile(`^[0-9a-f]{32}$`)
+	temporaryPattern = lazyregexp.New(`^(workmanager-)?output-`)
+	runPattern       = lazyregexp.New(`^[0-9a-f]{32}$`)
 )
 
 // leftovers returns the temporary output files that killed "workmanager run" processes have left in their state

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +22,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/agent"
 	"workmanager/node/display"
 	"workmanager/node/run"
@@ -316,7 +316,7 @@ func writeGroups(b *strings.Builder, failures []failure, width int) {
 	}
 }
 
-var digits = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]+([.,][0-9]+)*`)
+var digits = lazyregexp.New(`0x[0-9a-fA-F]+|[0-9]+([.,][0-9]+)*`)
 
 // errorPattern removes the input's name, quoted values and all numbers from an error, so that similar
 // errors compare equal.
