@@ -15,11 +15,10 @@ import (
 	"workmanager/node/run/journal"
 )
 
-// Names in the state directory. Processes of earlier releases use the first four names as well.
+// Names in the state directory. Processes of earlier releases use the first three names as well.
 const (
 	dataName   = "node"
 	lockName   = dataName + "/lock" // has the ID of the hosting process
-	inboxName  = "outputs"
 	socketName = "socket"
 	ownersName = "owners"
 )
@@ -58,9 +57,8 @@ func HasDatabase(dir string) bool {
 	return err == nil
 }
 
-// Inbox returns the directory through which runs pass outputs to the node. Each file name begins
-// with the writer's process ID and a hyphen.
-func Inbox(dir string) string { return filepath.Join(dir, inboxName) }
+// Inbox returns the directory through which runs of earlier releases pass outputs to the node.
+func Inbox(dir string) string { return filepath.Join(dir, journal.InboxName) }
 
 // readLock returns the ID of the process that last hosted the node, or 0 if unknown.
 func readLock(dir string) int {

@@ -182,12 +182,6 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 	}
 	if !n.hasStarted {
 		n.hasStarted = true
-		paths := leftovers(n.cfg.Dir, n.owner)
-		n.background.Go(func() {
-			for _, path := range paths {
-				_ = os.Remove(path) // the next start tries again
-			}
-		})
 		n.background.Go(n.watchResponses)
 	}
 	conn, err := net.Dial("unix", n.socket)

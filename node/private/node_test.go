@@ -297,31 +297,6 @@ func TestOwner_excludesWithoutFlock(t *testing.T) {
 	}
 }
 
-func TestStart_sweepsOnlyLeftovers(t *testing.T) {
-	t.Parallel()
-	live, dead := fmt.Sprint(os.Getppid()), fmt.Sprint(deadPID(t))
-	const run = "0123456789abcdef0123456789abcdef"
-	for _, runPID := range []string{live, dead} { // of a run of an earlier release
-		dir := t.TempDir()
-		stays := map[string]bool{
-			"outputs/" + live + "-X": true, "outputs/" + dead + "-X": false, run + ".journal": true, "notes": true,
-			"outputs/X": runPID == live, "output-1": runPID == live, "workmanager-output-1": runPID == live,
-		}
-		for name := range stays {
-			writeFile(t, filepath.Join(dir, name), "x")
-		}
-		writeFile(t, filepath.Join(dir, run), "NAME "+runPID+"\n")
-		p := newProcess(t, dir, "a")
-		must(t, p.Start(t.Context()))
-		p.Close()
-		for name, want := range stays {
-			if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
-				t.Errorf("run is alive: %t; %s: %v", runPID == live, name, err)
-			}
-		}
-	}
-}
-
 func TestStart_expiresAndShrinks(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour

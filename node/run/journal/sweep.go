@@ -18,6 +18,9 @@ const (
 	keepLeftovers = time.Hour
 )
 
+// InboxName is the directory through which runs of earlier releases pass outputs to the private node.
+const InboxName = "outputs"
+
 const (
 	// sweptName is the file whose modification time is that of the last sweep.
 	sweptName     = "swept"
@@ -51,6 +54,7 @@ func Sweep(state string, now time.Time, addedBytes int64) {
 		sweepScope(state, scope, now)
 	}
 	removeOld(state, now, outputPrefix, "workmanager-"+outputPrefix, StagingPrefix)
+	removeOld(filepath.Join(state, InboxName), now.Add(-keepOutputs), "") // a suspended release may need its files for long
 }
 
 func modTime(path string) time.Time { return time.Unix(0, Stat(path).Mtime) }
