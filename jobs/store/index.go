@@ -277,6 +277,8 @@ func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
 	if err := w.flushTasks(); err != nil {
 		return err
 	}
+	w.lseq++ // a scrub is due if the position of the last purge has moved
+	w.purging = true
 	var lastEnd int64
 	var erased []int64 // have blobs, or may be cached
 	var t taskRow
@@ -290,6 +292,10 @@ func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
 		lastEnd = max(lastEnd, rseq)
 		w.countKind(&j, &jobs.Job{})
 		delete(w.cache, jobs.ID(id))
+		if j.Rank == jobs.Open { // ends the long polls for the job
+			gone := jobs.Job{ID: jobs.ID(id), Kind: j.Kind, Rank: jobs.Cancelled, Purged: true}
+			w.changed = append(w.changed, jobs.Changed{Row: jobs.Row{Job: gone, LSeq: w.lseq}})
+		}
 		if hasBlobs || j.Rank == jobs.Open {
 			erased = append(erased, t.n)
 		} else {
@@ -310,8 +316,6 @@ func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
 			return err
 		}
 	}
-	w.lseq++ // a scrub is due if the position of the last purge has moved
-	w.purging = true
 	return w.once.exec(highsSQL, int64(w.lseq), int64(w.rseq), lastEnd)
 }
 

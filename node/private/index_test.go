@@ -2,6 +2,7 @@ package private
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha512"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -265,23 +267,24 @@ func TestIndex_followsRunAcrossKillAndResume(t *testing.T) {
 func TestIndex_longPollFollowsLiveRun(t *testing.T) {
 	x := newIndexed(t)
 	run := begin(t, x.dir)
-	run.claim("a")
-	try := run.start("a")
-	x.wantStates("a:leased")
-	done := make(chan jobs.View)
-	go func() {
-		v, _ := x.Job(t.Context(), journal.JobID("a"), time.Minute)
-		done <- v
-	}()
-	time.Sleep(50 * time.Millisecond) // if the request comes later, the test only proves less
-	run.end("a", journal.Done, try, "", "")
-	select {
-	case v := <-done:
-		if v.Rank != jobs.Completed {
-			t.Errorf("the job is %s", v.State())
-		}
-	case <-time.After(15 * time.Second):
-		t.Error("the long poll has not ended")
+	await := func(name string, change func(jobs.Try)) (v jobs.View, err error) {
+		run.claim(name)
+		try := run.start(name)
+		x.job(name)
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second) // less than the wait
+		defer cancel()
+		var poll sync.WaitGroup
+		poll.Go(func() { v, err = x.Job(ctx, journal.JobID(name), time.Minute) })
+		time.Sleep(50 * time.Millisecond) // if the request comes later, the test only proves less
+		change(try)
+		poll.Wait()
+		return v, err
+	}
+	if v, err := await("a", func(try jobs.Try) { run.end("a", journal.Done, try, "", "") }); v.Rank != jobs.Completed {
+		t.Errorf("the job is %s: %v", v.State(), err)
+	}
+	if _, err := await("b", func(jobs.Try) { run.retire(journal.KeepNothing) }); jobs.CodeOf(err) != jobs.CodeNotFound {
+		t.Errorf("the wait for the job of a removed run ended with %v", err)
 	}
 }
 

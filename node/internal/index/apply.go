@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha512"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -189,6 +190,7 @@ func endAttempt(j *store.IndexedJob, r *journal.Record) {
 	} else {
 		t.Source.Log = extentOf(r.Log)
 	}
+	try.Secs = math.Round(try.Secs*1e6) / 1e6 // as in a worker's report
 	try.Worker = cmp.Or(try.Worker, workerOf(r.Source.Invocation))
 	try.Error = strings.ToValidUTF8(try.Error[:min(len(try.Error), jobs.MaxErrBytes)], "")
 	tries := t.Tries
