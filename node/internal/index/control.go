@@ -168,7 +168,7 @@ func (x *Index) purge(ctx context.Context, purged selection) error {
 			}
 		}
 	}
-	return x.commit(ctx, cursors)
+	return cursors.write(ctx, x.cfg.Store, nil)
 }
 
 // purgeSegment erases jobs from a segment, and reports whether it had any. The segment of a dead invocation
