@@ -13,8 +13,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// The run hosts the private node when it is stopped, and takes the node back afterwards.
-func TestRun_ctrlZStopsProgramsAndHandsOverNode(t *testing.T) {
+func TestRun_ctrlZStopsPrograms(t *testing.T) {
 	t.Parallel()
 	need(t, true, "ps")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -61,7 +60,7 @@ func TestRun_ctrlZStopsProgramsAndHandsOverNode(t *testing.T) {
 	}
 }
 
-func TestRun_sharesNodeWhereFlockFails(t *testing.T) {
+func TestRun_worksWhereFlockFails(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	need(t, true, "strace")

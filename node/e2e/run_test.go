@@ -29,7 +29,7 @@ func (r *runner) command(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffe
 	return cmd, &out, &log
 }
 
-// The test kills runs and their node at random moments and repeats the command. In the end every
+// The test kills runs at random moments and repeats the command. In the end every
 // output exists and is correct, and no partial file remains.
 func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
@@ -114,47 +114,94 @@ func TestRun_leasesOfKilledRunExpire(t *testing.T) {
 	}
 }
 
-// Two runs share a node that the first run hosts. When the first is killed, the second takes over
-// and produces every output.
-func TestRun_secondRunTakesOverNode(t *testing.T) {
+// Runs share no process and no lock, and none of them starts a node.
+func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
-	line := func(n int) []string {
-		return []string{"--lines", "--jobs", "2", "--label", fmt.Sprint(n), "--", "sh", "-c", "sleep 0.05; echo $1 from " + fmt.Sprint(n), "x", "{}"}
-	}
-	var want, lines strings.Builder
-	for i := range 40 {
-		fmt.Fprintln(&lines, i)
-		fmt.Fprintln(&want, i, "from 2")
-	}
-	first, _, firstLog := r.command(line(1)...)
-	first.Stdin = strings.NewReader(lines.String())
-	if err := first.Start(); err != nil {
-		t.Fatal(err)
-	}
-	poll(t, 20*time.Second, "the first has a node", func() string {
-		if _, err := os.Stat(filepath.Join(r.state, "workmanager", "socket")); err != nil {
-			return err.Error()
+	r.write(t, "a", "b")
+	command := []string{"--", "sh", "-c", `echo {} >>log; until test {} != a || test -e free; do sleep 0.02; done; cat {}`}
+	stopped := launch(t, "run", slices.Concat([]string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, binary, "run", "a"}, command)...)
+	poll(t, 20*time.Second, "the first run has started its job", func() string {
+		if got := r.logLines(); got != "a" {
+			return "started: " + got
 		}
 		return ""
 	})
-	second, out, secondLog := r.command(line(2)...)
-	second.Stdin = strings.NewReader(lines.String())
-	if err := second.Start(); err != nil {
-		t.Fatal(err)
+	stopped.signal(syscall.SIGSTOP)
+	for _, args := range [][]string{append([]string{"b"}, command...), {"b", "--", "cat"}} {
+		other, out, log := r.command(args...)
+		timer := time.AfterFunc(time.Minute, func() { _ = other.Process.Kill() }) // ends a hang
+		if err := other.Run(); err != nil || out.String() != "b\n" {
+			t.Errorf("%q beside a stopped run: %v, %q\n%s", args, err, out, log)
+		}
+		timer.Stop()
 	}
-	pause(300 * time.Millisecond) // usually mid-run; any timing must pass
-	if err := first.Process.Kill(); err != nil {
-		t.Fatal(err)
+	r.write(t, "free")
+	stopped.signal(syscall.SIGCONT)
+	if code := stopped.wait(downTimeout); code != 0 || stopped.out.String() != "a\n" {
+		t.Errorf("the stopped run exited with %d: %q\n%s", code, &stopped.out, &stopped.log)
 	}
-	_ = first.Wait() // killed
-	if err := second.Wait(); err != nil || out.String() != want.String() {
-		t.Errorf("the other run: %v, %q\n%s\n%s", err, out, secondLog, firstLog)
+	if _, err := os.Stat(filepath.Join(r.state, "workmanager", "node")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a run has started the private node: %v", err)
 	}
-	again, out, log := r.command(line(1)...)
-	again.Stdin = strings.NewReader(lines.String())
-	if err := again.Run(); err != nil || out.String() != strings.ReplaceAll(want.String(), "from 2", "from 1") {
-		t.Errorf("the first one again: %v, %q\n%s", err, out, log)
+}
+
+// Each invocation has a host name of its own, and every lock succeeds, as on NFS mounted with local_lock.
+func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, true, "unshare", "strace", "hostname")
+	if out, err := exec.Command("unshare", "-u", "strace", "-o", os.DevNull, "true").CombinedOutput(); err != nil {
+		skip(t, "no host name of its own can be had: %v: %s", err, out)
+	}
+	r := runner{dir: t.TempDir(), state: t.TempDir()}
+	const count = 60
+	// The jobs wait until all hosts have started one, which shows that no host waits for another.
+	const job = `echo {} >>log; touch "on-$(hostname)"; until test $(ls on-* | wc -l) = 3; do sleep 0.02; done; echo {}`
+	const host = `hostname $1; seq $2 | exec strace -f --seccomp-bpf -o /dev/null -e trace=flock -e inject=flock:retval=0 "$0" run -q -j 2 --key k --lines -- sh -c "$3" >$1.out`
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", `for h in h1 h2 h3; do timeout 120 unshare -u sh -c "$1" "$0" $h $2 "$3" & done; wait; cat h?.out | wc -l`,
+		binary, host, fmt.Sprint(count), job)
+	cmd.Dir, cmd.Env = r.dir, append(environment(), "XDG_STATE_HOME="+r.state)
+	out, err := cmd.CombinedOutput()
+	if started := strings.Split(r.logLines(), ","); err != nil || strings.TrimSpace(string(out)) != fmt.Sprint(3*count) || len(started) != count {
+		t.Errorf("%v: %s\nstarted %d of %d jobs: %s", err, out, len(started), count, started)
+	}
+}
+
+// The state directory has room for neither the outputs nor, later, the records.
+func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
+	t.Parallel()
+	canMount(t)
+	ns, state := newNamespace(t), t.TempDir()
+	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", state); err != nil {
+		skip(t, "%v", err)
+	}
+	for _, before := range []string{":", `cat /dev/zero >"$XDG_STATE_HOME/fill" 2>/dev/null`} {
+		script := before + `; "$0" parallel -k -j2 'head -c 3000000 /dev/zero #' ::: 1 2 3 4 | wc -c`
+		argv := append(ns.enter(), "env", "XDG_STATE_HOME="+state, "TMPDIR="+t.TempDir(), "sh", "-c", script, binary)
+		cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+		var log bytes.Buffer
+		cmd.Env, cmd.Stderr = environment(), &log
+		out, err := cmd.Output()
+		if err != nil || strings.TrimSpace(string(out)) != "12000000" || strings.Count(log.String(), "continuing without a record") != 1 {
+			t.Errorf("after %q: %v, %s bytes\n%s", before, err, out, &log)
+		}
+	}
+}
+
+func TestRun_historyIsKeptUnlessTurnedOff(t *testing.T) {
+	t.Parallel()
+	for value, wantsCopy := range map[string]bool{"": true, "0": false} {
+		r := runner{dir: t.TempDir(), state: t.TempDir()}
+		r.write(t, "a")
+		cmd, _, log := r.command("a", "--", "echo", "s3cret", "{}")
+		cmd.Env = append(cmd.Env, "WORKMANAGER_HISTORY="+value)
+		if err := cmd.Run(); err != nil || log.Len() > 0 {
+			t.Fatalf("%v\n%s", err, log)
+		}
+		if hasCopy := exec.Command("grep", "-rq", "s3cret", r.state).Run() == nil; hasCopy != wantsCopy {
+			t.Errorf("WORKMANAGER_HISTORY=%s: the state directory has the argument: %t", value, hasCopy)
+		}
 	}
 }
 
@@ -181,7 +228,7 @@ func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
 	}
 }
 
-// The private node's disk fills up during a run. The run exits with the reason, and the same
+// The state directory fills up during a run. The run exits with the reason, and the same
 // command resumes once there is space.
 func TestRun_diskFull(t *testing.T) {
 	t.Parallel()
