@@ -112,7 +112,8 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 	cfg := run.Config{Executor: new(agent.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + nameOf(hostname())}
 	defer cfg.Executor.Close()
 	if cfg.State, err = makeStateDir(); err != nil { // GNU parallel needs no home
-		if cfg.State, _ = private.TempDir(); cfg.State == "" { // the first error says more
+		cfg.State, _ = private.TempDir() // the first error says more
+		if cfg.State == "" {
 			return 0, err
 		}
 	}

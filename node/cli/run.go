@@ -272,22 +272,27 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
 	}
 	// Without a command, --kind names a program that the workers already have.
-	cfg.Elsewhere = !hasHosts(c) && (c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0)
+	namesOnlyKind := cfg.Node != "" && len(command) == 0
+	wantsWorkers := c.Bool("elsewhere") || cfg.Detach || namesOnlyKind
+	cfg.Elsewhere = wantsWorkers && !hasHosts(c)
 	cfg.LiftOutLimit = !c.IsSet("max-output")
 	var err error
 	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
 		return cfg, usagef("%v", err)
 	}
+	workersHaveCommand := cfg.Elsewhere && cfg.Kind != ""
+	needsOtherMachines := cfg.Elsewhere || len(cfg.Env) > 0
+	storesOutputs := cfg.Out == "" || cfg.Node != "" || cfg.Key != ""
 	switch {
 	case cfg.Elsewhere && cfg.ControlsStarts():
 		err = usagef("--halt and --delay apply to jobs on this machine: leave out --elsewhere and --detach")
-	case len(command) == 0 && (!cfg.Elsewhere || cfg.Kind == ""):
+	case len(command) == 0 && !workersHaveCommand:
 		err = usagef("run needs a command after --: workmanager run *.txt -- wc -w")
-	case cfg.Node == "" && !hasHosts(c) && (cfg.Elsewhere || len(cfg.Env) > 0):
+	case cfg.Node == "" && !hasHosts(c) && needsOtherMachines:
 		err = usagef("--elsewhere, --detach and --env need other machines: add --node, or for --elsewhere and --env also --ssh or --slurm")
 	case cfg.Retries < 0 || cfg.Retries > jobs.MaxRetries:
 		err = usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, cfg.Retries)
-	case cfg.MaxOutput < 1 || cfg.MaxOutput > agent.MaxOutput && (cfg.Out == "" || cfg.Node != "" || cfg.Key != ""):
+	case cfg.MaxOutput < 1, cfg.MaxOutput > agent.MaxOutput && storesOutputs:
 		err = usagef("--max-output must be from 1 byte to %s: %s given", &size{agent.MaxOutput}, &size{cfg.MaxOutput})
 	case cfg.Priority < 0 || cfg.Priority > jobs.MaxPriority:
 		err = usagef("--priority must be from 0 to %d: %d given", jobs.MaxPriority, cfg.Priority)
@@ -322,7 +327,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 func (p *program) runInputs(c *cli.Context, args []string) (_ input.Source, lists []string, _ error) {
 	list := &input.List{Paths: args, Stdin: p.stdin, NUL: c.Bool("null"), Files: c.IsSet("files-from")}
 	switch {
-	case list.Files && (c.Bool("lines") || len(args) > 0):
+	case list.Files && c.Bool("lines"), list.Files && len(args) > 0:
 		return nil, nil, usagef("--files-from has the names of all input files: leave out --lines and the files before the --")
 	case list.Files && c.String("files-from") == "":
 		return nil, nil, usagef("--files-from is empty: name a file, or - for stdin")
@@ -354,7 +359,7 @@ func (p *program) readTable(c *cli.Context, paths []string, cfg *run.Config) (er
 	switch {
 	case c.IsSet("files-from"):
 		return usagef("--files-from has file names, not columns: leave out --csv and --colsep")
-	case c.IsSet("colsep") && (separator == "" || c.Bool("csv") && !isCharacter):
+	case c.IsSet("colsep") && separator == "", c.IsSet("colsep") && c.Bool("csv") && !isCharacter:
 		return usagef("invalid --colsep %q: give one character, or without --csv a regular expression", separator)
 	case c.Bool("csv") && isCharacter:
 		table.Comma, _ = utf8.DecodeRuneInString(separator)
@@ -387,9 +392,9 @@ func localSlots(c *cli.Context) (int, error) {
 	switch {
 	case cores < 1 || cores > maxCores:
 		return 0, usagef("--cores must be from 1 to %d: %d given", maxCores, cores)
-	case c.IsSet("jobs") && (n < 1 || n > maxCores):
+	case c.IsSet("jobs") && n < 1, n > maxCores:
 		return 0, usagef("--jobs must be from 1 to %d: %d given", maxCores, n)
-	case hasHosts(c) && c.Bool("elsewhere") || c.IsSet("slurm") && !c.IsSet("jobs"):
+	case hasHosts(c) && c.Bool("elsewhere"), c.IsSet("slurm") && !c.IsSet("jobs"):
 		return 0, nil
 	case c.IsSet("jobs") || c.Bool("elsewhere") || c.Bool("detach"):
 		return max(n, 1), nil

@@ -72,7 +72,10 @@ type Invocation struct {
 func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err error) {
 	inv = &Invocation{Config: cfg, opts: opts, templates: templates{width: 1}}
 	if opts.resume == retryFailed {
-		opts.command, opts.quote, opts.pipe, opts.pipePart = nil, false, false, false
+		opts.command = nil
+		opts.quote = false
+		opts.pipe = false
+		opts.pipePart = false
 	}
 	if inv.machines, err = findMachines(opts, cfg); err != nil {
 		return nil, err
@@ -95,7 +98,8 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 	if needsTotal && opts.pipe && !opts.pipePart {
 		return nil, errors.New("--pipe does not know the number of jobs, which {##}, {0#} and a percentage in --halt need")
 	}
-	if needsTotal || opts.Progress && !opts.pipe || inv.checksReturnsFirst() {
+	showsTotal := opts.Progress && !opts.pipe
+	if needsTotal || showsTotal || inv.checksReturnsFirst() {
 		counted := []input.Record{}
 		for r, err := range inv.scan(ctx, &inv.total) {
 			if err == nil {
@@ -130,12 +134,14 @@ func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Rec
 				return
 			}
 			seq++
-			if r.Seq = cmp.Or(r.Seq, seq); inv.isSkipped(r) {
+			r.Seq = cmp.Or(r.Seq, seq)
+			if inv.isSkipped(r) {
 				release(r)
 				continue
 			}
 			n++
-			if r.N = n; !yield(r, nil) {
+			r.N = n
+			if !yield(r, nil) {
 				return
 			}
 		}
@@ -216,12 +222,18 @@ func (i ignoreErrors) Write(p []byte) (int, error) {
 func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	o := inv.opts
 	line := strings.Join(o.command, " ")
-	cfg.Command, cfg.Kind, cfg.Label = []string{"sh", "-c", cmp.Or(line, "{}")}, "sh", "parallel"
+	cfg.Command = []string{"sh", "-c", cmp.Or(line, "{}")}
+	cfg.Kind = "sh"
+	cfg.Label = "parallel"
 	if words := strings.Fields(line); len(words) > 0 {
 		cfg.Label += " " + filepath.Base(words[0])
 	}
-	cfg.Inputs, cfg.Jobs, cfg.MaxOutput = inv, inv.localSlots, math.MaxInt64-1
-	cfg.Timeout, cfg.Delay, cfg.Halt = o.timeout, o.delay, o.halt
+	cfg.Inputs = inv
+	cfg.Jobs = inv.localSlots
+	cfg.MaxOutput = math.MaxInt64 - 1
+	cfg.Timeout = o.timeout
+	cfg.Delay = o.delay
+	cfg.Halt = o.halt
 	cfg.Frontend = &run.Frontend{Policy: inv.policy(), Launcher: inv, Sink: s, Environ: inv.environ(), HostPlan: inv.hostPlan}
 }
 

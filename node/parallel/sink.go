@@ -110,7 +110,9 @@ func (s *sink) End(x *run.Execution) error {
 	case s.opts.results != "":
 		err = s.writeResultFiles(x, stdout, stderr)
 	case s.buffering() == grouped:
-		job.Tag, job.Stdout, job.Stderr = s.tagOf(x.Host, x.Input, x.Slot), stdout, stderr
+		job.Tag = s.tagOf(x.Host, x.Input, x.Slot)
+		job.Stdout = stdout
+		job.Stderr = stderr
 	}
 	if err != nil {
 		return err
@@ -173,7 +175,8 @@ func (s *sink) noteOutcome(x *run.Execution) {
 	defer s.mu.Unlock()
 	on := s.opts.halt.On
 	isCountedFailure := on == run.OnFail && x.Err != nil
-	if s.trigger == nil && (on == run.OnDone || isCountedFailure) {
+	isCounted := on == run.OnDone || isCountedFailure
+	if s.trigger == nil && isCounted {
 		s.trigger = new(exitCode(x))
 	}
 }

@@ -111,7 +111,10 @@ func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error
 	if j.returns, err = f.returnPatterns(j.Record); err != nil {
 		return err
 	}
-	if f.quotesInput && (j.IsFile || f.Columns != nil || exists(j.name)) {
+	if !f.quotesInput {
+		return nil
+	}
+	if j.IsFile || f.Columns != nil || exists(j.name) {
 		return f.quote(j)
 	}
 	return nil

@@ -67,7 +67,7 @@ func newEngine(ctx context.Context, inv *invocation) *engine {
 	e.printer = &printer{setup: inv.setup, tally: e.tally, gate: e.gate, backlog: backlog{maxFiles: min(maxHeldFiles, ahead)}}
 	e.recorder = newRecorder(inv, e.window)
 	e.slots = newSlots(e, count)
-	e.planner = &planner{invocation: inv, turns: &e.slots.turns, hashers: make(chan struct{}, maxHashers)}
+	e.planner = &planner{invocation: inv, turns: &e.slots.turns, window: e.window, hashers: make(chan struct{}, maxHashers)}
 	if inv.node != nil {
 		e.backend = newNodeBackend(ctx, e)
 	} else {
@@ -269,8 +269,7 @@ func (e *engine) resolve(ctx context.Context, j *job, loss *lostResult) error {
 		} else if err == nil {
 			err = e.backend.execute(ctx, j)
 		}
-		var isLost bool
-		if loss, isLost = errors.AsType[*lostResult](err); !isLost {
+		if !errors.As(err, &loss) {
 			return err
 		}
 	}

@@ -41,7 +41,8 @@ func ParseHalt(text string) (Halt, error) {
 		h := Halt{Now: m[1] == "now", On: Outcome(m[2])}
 		h.Count, _ = strconv.Atoi(m[3]) // one of the two is empty
 		h.Percent, _ = strconv.ParseFloat(m[4], 64)
-		if h.Count > 0 || h.Percent > 0 && h.Percent <= 100 {
+		isPercentage := h.Percent > 0 && h.Percent <= 100
+		if h.Count > 0 || isPercentage {
 			return h, nil
 		}
 	}

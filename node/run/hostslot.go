@@ -28,8 +28,14 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error
 	req := link.Request{
 		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.TempDir, Log: a.Log,
 	}
-	req.Path, req.Args, req.Env, req.Timeout, req.WaitChildren = a.Path, a.Args, a.Env, s.Timeout, s.WaitChildren
-	req.KeepChildren, req.KeepFailedOutput, req.Grace = s.policy.KeepsChildren, s.policy.PrintsFailedOutput, s.policy.Grace
+	req.Path = a.Path
+	req.Args = a.Args
+	req.Env = a.Env
+	req.Timeout = s.Timeout
+	req.WaitChildren = s.WaitChildren
+	req.KeepChildren = s.policy.KeepsChildren
+	req.KeepFailedOutput = s.policy.PrintsFailedOutput
+	req.Grace = s.policy.Grace
 	switch {
 	case a.StdinBlock != nil:
 		req.Stdin = func(w io.Writer) error {

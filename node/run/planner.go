@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// claimInterval is about how often a job checks whether another invocation has released it.
-	claimInterval = 50 * time.Millisecond
+	// A job checks at growing intervals whether another invocation has released it.
+	minClaimDelay, maxClaimDelay = 25 * time.Millisecond, 400 * time.Millisecond
 	// maxHashers bounds the inputs that are hashed at once.
 	maxHashers = 8
 )
@@ -27,6 +27,7 @@ const (
 type planner struct {
 	*invocation
 	turns       *turns
+	window      *window
 	attachments attachments
 	// cancelled has the jobs of a local run that a user had cancelled before this invocation began.
 	cancelled map[jobs.ID]bool
@@ -53,32 +54,24 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 }
 
 func (j *job) reuseRecord(r *journal.Record) {
-	j.record, j.id, j.reason, j.origin = r, r.ID, reuse, fromEarlier
+	j.record = r
+	j.id = r.ID
+	j.reason = reuse
+	j.origin = fromEarlier
 }
 
-// errAdopted means that a job has got the record of another run, and must be planned again.
-var errAdopted = errors.New("another run has the job")
+// errPlanAgain means that the facts about a job have changed: it has got the record of another run, or
+// another invocation has worked on it.
+var errPlanAgain = errors.New("the job must be planned again")
 
-// admit plans a job, and claims it if it must run. It waits while another invocation has the job. loss is
-// why the result of j.record is unusable, or nil.
+// admit plans a job, and claims it if it must run. loss is why the result of j.record is unusable, or nil.
 func (p *planner) admit(ctx context.Context, j *job, loss *lostResult) error {
-	defer j.setWaitReason("")
-	for lost := j.record; ; {
+	for lostRecord := j.record; ; {
 		last := p.latestRecord(j)
-		if last != lost {
+		if last != lostRecord {
 			loss = nil
 		}
-		err := p.tryAdmit(ctx, j, last, loss)
-		if busy, ok := errors.AsType[*journal.BusyError](err); ok {
-			p.turns.pass(j.N)
-			j.setWaitReason(fmt.Sprintf("Waiting for %s, which is running the same command on %s.", busy.Holder.Process(), j.name))
-			err = ctxtime.Sleep(ctx, claimInterval/2+rand.N(claimInterval)) // two invocations must not collide again
-		} else if err == journal.ErrOutdated || err == errAdopted {
-			err = nil
-		} else {
-			return err
-		}
-		if err != nil {
+		if err := p.tryAdmit(ctx, j, last, loss); err != errPlanAgain {
 			return err
 		}
 	}
@@ -87,10 +80,13 @@ func (p *planner) admit(ctx context.Context, j *job, loss *lostResult) error {
 // latestRecord returns the latest record of a job in any invocation, or nil.
 func (p *planner) latestRecord(j *job) *journal.Record {
 	other := p.ledger.take(j.hash)
-	if j.record != nil && (other == nil || other.Revision <= j.record.Revision) {
+	if other == nil {
 		return j.record
 	}
-	if other != nil && other.Origin == journal.Adopted && other.State == journal.Done {
+	if j.record != nil && j.record.Revision >= other.Revision {
+		return j.record
+	}
+	if other.Origin == journal.Adopted && other.State == journal.Done {
 		copyResult(other, p.ledger.result(other.ID))
 	}
 	return other
@@ -102,8 +98,13 @@ func copyResult(r, owner *journal.Record) {
 		r.State = journal.Forgotten
 		return
 	}
-	r.State, r.Time, r.Source = owner.State, owner.Time, owner.Source
-	r.Output, r.Sum, r.Inline, r.LostFiles = owner.Output, owner.Sum, owner.Inline, owner.LostFiles
+	r.State = owner.State
+	r.Time = owner.Time
+	r.Source = owner.Source
+	r.Output = owner.Output
+	r.Sum = owner.Sum
+	r.Inline = owner.Inline
+	r.LostFiles = owner.LostFiles
 }
 
 func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) facts {
@@ -149,7 +150,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 	if owner := p.ledger.result(r.ID); owner != nil {
 		return p.adopt(ctx, j, r, owner)
 	}
-	if err := p.claim(j, r); err != nil {
+	if err := p.claim(ctx, j, r); err != nil {
 		return err
 	}
 	p.announce(j, d.reason, f)
@@ -157,7 +158,10 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 		r.Revision = 0 // the old result stays the latest record until there is a new one
 		j.attempts.revision = last.Revision + 1
 	}
-	j.record, j.id, j.reason, j.origin = r, r.ID, d.reason, fromAttempt
+	j.record = r
+	j.id = r.ID
+	j.reason = d.reason
+	j.origin = fromAttempt
 	return nil
 }
 
@@ -257,7 +261,7 @@ func (p *planner) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 }
 
 // adopt gives a job the result that another run with the same --key, or an earlier release, has under the
-// job's ID. It returns errAdopted.
+// job's ID. It returns errPlanAgain.
 func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (err error) {
 	if r.Input, err = p.stamp(ctx, j, r.Input); err != nil {
 		return err
@@ -273,7 +277,7 @@ func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (
 	j.record = r
 	stored := *r
 	stored.Output, stored.Inline = journal.Blob{}, nil // the owner's segment has them
-	return cmp.Or(p.ledger.append(stored), errAdopted)
+	return cmp.Or(p.ledger.append(stored), errPlanAgain)
 }
 
 // hasOwnTarget reports whether a job that was created at the given time, ran elsewhere and printed nothing
@@ -288,16 +292,41 @@ func hasOwnTarget(j *job, created time.Time) bool {
 
 // claim reserves a job for this invocation. Runs with --key at a node rely on its leases instead, since
 // their state directories may differ.
-func (p *planner) claim(j *job, r *journal.Record) error {
+func (p *planner) claim(ctx context.Context, j *job, r *journal.Record) error {
 	if p.Node != "" && p.Key != "" {
 		return nil
 	}
 	claim := journal.Record{Job: r.Job, ID: r.ID, State: journal.Claimed, Revision: r.Revision}
 	if p.Node == "" {
-		claim.Name, claim.IsFile, claim.OutputName = j.name, j.IsFile, j.outputName()
+		claim.Name = j.name
+		claim.IsFile = j.IsFile
+		claim.OutputName = j.outputName()
 		claim.Args = j.args[min(1, len(j.args)):]
 	}
-	return p.ledger.reserve(func(book *journal.Journal) error { return book.Claim(claim) })
+	err := p.ledger.reserve(func(book *journal.Journal) error { return book.Claim(claim) })
+	if busy, ok := errors.AsType[*journal.BusyError](err); ok {
+		return cmp.Or(p.awaitRelease(ctx, j, r.ID, busy.Holder), errPlanAgain)
+	}
+	if errors.Is(err, journal.ErrOutdated) {
+		return errPlanAgain
+	}
+	return err
+}
+
+// awaitRelease waits while another invocation has a job. Later jobs go first.
+func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *journal.Invocation) error {
+	p.turns.pass(j.N)
+	defer p.window.lend()()
+	j.setWaitReason(fmt.Sprintf("Waiting for %s, which is running the same command on %s.", holder.Process(), j.name))
+	defer j.setWaitReason("")
+	for delay := minClaimDelay; ; delay = min(2*delay, maxClaimDelay) {
+		if err := ctxtime.Sleep(ctx, delay/2+rand.N(delay)); err != nil { // two invocations must not collide again
+			return err
+		}
+		if !p.ledger.journal.IsHeld(j.hash, id) {
+			return nil
+		}
+	}
 }
 
 // announce tells the user, once, that finished jobs run again.

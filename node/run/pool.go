@@ -97,7 +97,9 @@ type waiter struct {
 func (p *pool) add(m *machine, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	m.joined, m.idleSince, m.depth = time.Now(), time.Now(), 1
+	m.joined = time.Now()
+	m.idleSince = time.Now()
+	m.depth = 1
 	for i, free := 0, 0; i < n; i++ {
 		for free < len(p.numbers) && p.numbers[free] {
 			free++

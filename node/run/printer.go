@@ -87,7 +87,9 @@ func (p *printer) endJob(j *job) {
 		entry := x.LogEntry()
 		entry.Command, entry.Received = p.shellLine(j.jobSpec), j.bytes
 		if !try.At.IsZero() {
-			entry.Host, entry.Start, entry.Duration = try.Worker, try.At, try.End().Sub(try.At)
+			entry.Host = try.Worker
+			entry.Start = try.At
+			entry.Duration = try.End().Sub(try.At)
 			_, _ = fmt.Sscanf(try.Error, "exit %d", &entry.Code) // other reasons have no code
 		}
 		err = errors.Join(err, p.JobLog.Write(entry))

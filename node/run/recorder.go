@@ -56,7 +56,9 @@ func newRecorder(inv *invocation, w *window) *recorder {
 
 // write appends j.record in a new state.
 func (r *recorder) write(j *job, state journal.State) error {
-	j.record.State, j.record.ID, j.record.Time = state, j.id, time.Now()
+	j.record.State = state
+	j.record.ID = j.id
+	j.record.Time = time.Now()
 	if state == journal.Done {
 		j.record.Revision = max(j.record.Revision, j.attempts.revision)
 	}
@@ -98,7 +100,9 @@ func (r *recorder) examine(j *job, x *execution) {
 		e.inputAfter, e.err = r.stampInput(j.jobSpec, record.Input)
 	}
 	if e.err == nil && j.target != nil {
-		e.target, e.targetBefore, e.targetAfter = j.target.Name, record.Target, journal.Stat(j.target.Name)
+		e.target = j.target.Name
+		e.targetBefore = record.Target
+		e.targetAfter = journal.Stat(j.target.Name)
 		e.mayOwnTarget = record.WroteTarget || r.writesTargets.Load() || j.namesTarget()
 	}
 	x.verdict = judge(e)

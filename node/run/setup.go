@@ -70,12 +70,16 @@ func newSetup(cfg Config) (*setup, error) {
 // chooseFrontend is the only place that asks which command the run serves.
 func (s *setup) chooseFrontend() error {
 	if f := s.Frontend; f != nil {
-		s.policy, s.front, s.sink = f.Policy, launcherFrontend{f}, f.Sink
+		s.policy = f.Policy
+		s.front = launcherFrontend{f}
+		s.sink = f.Sink
 		s.isInputInArgs, s.environ = true, f.Environ
 		return nil
 	}
 	front, err := newCommandFrontend(s)
-	s.policy, s.front, s.sink = runPolicy(&s.Config), front, newTextSink(&s.Config)
+	s.policy = runPolicy(&s.Config)
+	s.front = front
+	s.sink = newTextSink(&s.Config)
 	s.isInputInArgs, s.protected = s.command.NamesInput(), []string{front.path}
 	s.environ = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
 	return err

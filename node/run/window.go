@@ -138,7 +138,7 @@ func (w *window) SlotsHaveWork(pending int) bool {
 	return w.ready.Load() > int64(4*w.slots+pending/2)
 }
 
-// lend lets another job use the room of one that sleeps, until the returned function is called.
+// lend lets another job use the room of one that only waits, until the returned function is called.
 func (w *window) lend() (reclaim func()) {
 	change := func(n int) {
 		w.mu.Lock()

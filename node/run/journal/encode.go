@@ -69,7 +69,9 @@ type recordHeader struct {
 }
 
 func decodeHeader(payload []byte) (h recordHeader) {
-	h.state, h.origin, h.flags = State(payload[1]), Origin(payload[2]), payload[3]
+	h.state = State(payload[1])
+	h.origin = Origin(payload[2])
+	h.flags = payload[3]
 	rest := payload[4:]
 	rest = rest[copy(h.job[:], rest):]
 	rest = rest[copy(h.id[:], rest):]

@@ -227,6 +227,21 @@ func (e *BusyError) Error() string {
 // ErrOutdated means that another invocation has recorded a job since the caller read its record.
 var ErrOutdated = errors.New("the job has a newer record")
 
+// minRefreshInterval limits the reading that many waiting jobs cause.
+const minRefreshInterval = 20 * time.Millisecond
+
+// IsHeld reports whether another invocation had a claim on a job a moment ago. After an error it reports
+// false, and the next Claim returns the error.
+func (j *Journal) IsHeld(job Hash, id jobs.ID) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	v := j.view
+	if time.Since(v.refreshed) >= minRefreshInterval && v.refresh() != nil {
+		return false
+	}
+	return v.holder(job, id) != nil
+}
+
 // Claim reserves a job for this invocation by writing r, whose State must be Claimed. r.Revision is one more
 // than that of the record on which the caller has decided to run the job, and Result has given nothing for r.ID.
 // The claim lasts until a record ends the job or releases it. The error may be a *BusyError or ErrOutdated.
@@ -266,8 +281,10 @@ func (v *view) checkClaim(r *Record) error {
 		return &BusyError{holder}
 	}
 	// All records of an attempt have one revision, so the job may have ended since the caller saw it start.
-	if at, ok := v.latest[r.Job]; ok && (at.revision >= r.Revision || !at.isRead) {
-		return ErrOutdated
+	if at, ok := v.latest[r.Job]; ok {
+		if at.revision >= r.Revision || !at.isRead {
+			return ErrOutdated
+		}
 	}
 	at, ok := v.results[r.ID]
 	if !ok || v.stateAt(at) == Forgotten {

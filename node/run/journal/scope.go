@@ -18,12 +18,13 @@ type view struct {
 	isLocal      bool             // the file system is not shared with other hosts
 	now          func() time.Time // see Segment.isLiveAt
 
-	peers   []*peer
-	known   map[string]bool // the names of the peers, and of the own segment
-	active  []*peer         // the peers that may still write
-	listed  Stamp           // the directory when it was last listed, or zero if it may have changed since
-	latest  map[Hash]position
-	results map[jobs.ID]position // the results that other runs may adopt
+	peers     []*peer
+	known     map[string]bool // the names of the peers, and of the own segment
+	active    []*peer         // the peers that may still write
+	listed    Stamp           // the directory when it was last listed, or zero if it may have changed since
+	refreshed time.Time
+	latest    map[Hash]position
+	results   map[jobs.ID]position // the results that other runs may adopt
 }
 
 // peer is a segment of another invocation.
@@ -71,6 +72,7 @@ func (v *view) applyFinishes() {
 
 // refresh reads what the other invocations have written since the last call.
 func (v *view) refresh() error {
+	v.refreshed = time.Now()
 	if err := v.list(); err != nil {
 		return fmt.Errorf("read the journal of the run: %w", err)
 	}
@@ -153,7 +155,8 @@ func (v *view) apply(p *peer, offset int64, h recordHeader) {
 	}
 	at := position{offset: offset, peer: p.index, revision: h.revision, state: h.state, hasInput: h.flags&flagInput != 0}
 	hasResult := h.state == Done || h.state == Purged
-	isShared := h.origin == Imported || h.origin == Own && IsKeyScope(v.scope)
+	isKeyed := h.origin == Own && IsKeyScope(v.scope)
+	isShared := isKeyed || h.origin == Imported
 	if hasResult && isShared && h.id != (jobs.ID{}) {
 		v.results[h.id] = at
 	}

@@ -63,12 +63,15 @@ func StatTree(name string) Stamp {
 	for dirs := []string{name}; len(dirs) > 0; dirs = dirs[1:] {
 		entries, _ := os.ReadDir(dirs[0]) // a program cannot read an unreadable directory either
 		for _, entry := range entries {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return total
 			}
 			path := dirs[0] + "/" + entry.Name()
 			s := portable(disk.StampOf(path))
-			total.Size, total.Mtime, total.Ctime = total.Size+s.Size, max(total.Mtime, s.Mtime), max(total.Ctime, s.Ctime)
+			total.Size = total.Size + s.Size
+			total.Mtime = max(total.Mtime, s.Mtime)
+			total.Ctime = max(total.Ctime, s.Ctime)
 			if s.IsDir {
 				dirs = append(dirs, path)
 			}

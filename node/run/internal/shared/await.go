@@ -70,7 +70,8 @@ func (r *Run) await(ctx context.Context, j *Job) (Step, error) {
 		j.observe(next)
 		return stepDispatch, nil
 	}
-	if ctx.Err() != nil && (s.Leased || r.cfg.Mode == Elsewhere) {
+	isWithWorkers := s.Leased || r.cfg.Mode == Elsewhere
+	if ctx.Err() != nil && isWithWorkers {
 		r.leftToWorkers.Add(1)
 	}
 	return 0, err

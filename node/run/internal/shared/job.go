@@ -267,6 +267,7 @@ func (r *Run) dispatch(ctx context.Context, j *Job) (Step, error) {
 	j.local.PassTurn()
 	// The node may have an earlier invocation's lower number of retries.
 	hasRetryHere := !j.form.isOpenToWorkers && j.failure != nil
+	mayReopen := j.age == inherited || hasRetryHere
 	switch {
 	case r.cfg.Mode == Detached:
 		return Submitted, nil
@@ -278,7 +279,7 @@ func (r *Run) dispatch(ctx context.Context, j *Job) (Step, error) {
 		return 0, ErrCancelledEarlier
 	case s.Rank == jobs.Cancelled:
 		return 0, ErrCancelled
-	case s.Rank == jobs.Failed && (j.age == inherited || hasRetryHere):
+	case s.Rank == jobs.Failed && mayReopen:
 		if err := r.queue.Retry(ctx, s.ID); err != nil {
 			return 0, err
 		}
@@ -394,7 +395,8 @@ func (f *WorkerFailure) Unwrap() error { return &f.Failed }
 // finalFailure returns the error of a job that the node records as failed.
 func (r *Run) finalFailure(ctx context.Context, j *Job) error {
 	lastWorker := j.Status.Task.LastTry().Worker
-	if j.failure != nil && (lastWorker == "" || lastWorker == r.cfg.Worker) {
+	wasHere := lastWorker == "" || lastWorker == r.cfg.Worker
+	if j.failure != nil && wasHere {
 		return j.failure
 	}
 	stderr, err := r.queue.Stderr(ctx, j.Status.ID)

@@ -70,8 +70,10 @@ func (r *Run) NewMonitor(inv Invocation) *Monitor {
 // Run sends heartbeats until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
 	isDue := func(age time.Duration) bool {
-		hasNews := m.invocation.Version() != m.version
-		return age >= heartbeatInterval || hasNews && age >= m.burstAge()
+		if m.invocation.Version() != m.version {
+			return age >= min(m.burstAge(), heartbeatInterval)
+		}
+		return age >= heartbeatInterval
 	}
 	for ctx.Err() == nil {
 		m.sendIf(ctx, m.base, isDue)
@@ -146,9 +148,12 @@ func (m *Monitor) sendIf(ctx context.Context, beat api.RunHeartbeat, isDue func(
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.version, m.running, m.lastSent = version, len(beat.Running), now
+	m.version = version
+	m.running = len(beat.Running)
+	m.lastSent = now
 	m.isFailing = err != nil && ctx.Err() == nil
-	if err == nil && (m.roundTrip == 0 || took < m.roundTrip) {
+	isFastest := m.roundTrip == 0 || took < m.roundTrip
+	if err == nil && isFastest {
 		m.roundTrip = took
 	}
 }

@@ -188,9 +188,12 @@ func (s *submitter) obstacle(j *Job) string {
 	if s.attachments.obstacle != "" || !j.IsFile {
 		return s.attachments.obstacle
 	}
-	if info, err := os.Stat(j.Name); err == nil && info.IsDir() {
+	info, err := os.Stat(j.Name)
+	switch {
+	case err != nil: // the upload reports it
+	case info.IsDir():
 		return fmt.Sprintf("%q is a directory", j.Name)
-	} else if err == nil && (j.isTooLarge || s.cfg.exceedsLimit(info.Size())) {
+	case j.isTooLarge || s.cfg.exceedsLimit(info.Size()):
 		return s.cfg.describeExcess(strconv.Quote(j.Name), info.Size())
 	}
 	if err := CheckPortable(j.Name); err != nil && s.cfg.IsInputInArgs {
