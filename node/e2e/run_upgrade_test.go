@@ -127,8 +127,10 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			$NEW run a b c --key daily --label other -- ./job {}`,
 			stdout: "No unfinished runs. a b c", starts: "a,b,c"},
 		"parallel": {needsJournals: true, script: `
-			fails $OLD parallel --resume ./job ::: a b c
-			touch free
+			touch hang
+			$OLD parallel -j1 ./job ::: a b c >printed &
+			await b printed; await c log
+			kill -9 $!; wait $! || touch free
 			$NEW parallel -k --resume ./job ::: a b c`,
 			stdout: "a b c", starts: "a,b,c,c"},
 		"pause": {script: `
