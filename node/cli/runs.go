@@ -41,7 +41,8 @@ func (p *program) runsCommand() *cli.Command {
 		Subcommands: []*cli.Command{list, {
 			Name: "rm", Usage: "remove unfinished runs and their stored outputs", ArgsUsage: "ID...",
 			Description: "Repeating a removed run's command starts over. Files written by its jobs are kept.\n" +
-				"The results of a --key stay, also with --finished, since no job of a key runs twice.",
+				"The results of a --key stay, also with --finished, since no job of a key runs twice.\n" +
+				"A key that only the first release has used counts as history until its next use.",
 			Flags:  flags("remove the whole history instead, with its arguments and outputs"),
 			Action: p.removeRuns,
 		}},
@@ -230,7 +231,7 @@ func (p *program) removeRun(c *cli.Context, dir string, r runRow) error {
 
 func isImported(s *journal.Segment) bool { return s.Invocation.IsImported }
 
-// removeHistory deletes the finished runs, and erases their jobs and those of earlier releases from the private node.
+// removeHistory deletes the finished runs.
 func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error {
 	segments, err := journal.ScopeSegments(dir, "") // runs lacks the damaged ones
 	if err != nil {
@@ -241,11 +242,7 @@ func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error
 			return fmt.Errorf("remove the history: %w", err)
 		}
 	}
-	err = p.privateNode(c, dir).CatchUp(c.Context)
-	if err == nil && private.HasDatabase(dir) {
-		err = p.withPrivateNode(c, dir, func(cl *client.Client) error { return legacy.PurgeHistory(c.Context, dir, cl) })
-	}
-	if err != nil {
+	if err := p.removeIndexedHistory(c, dir); err != nil {
 		return fmt.Errorf("remove the history from the private node: %w", err)
 	}
 	if f := format(c); f != formatTable {
@@ -253,4 +250,21 @@ func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error
 	}
 	p.say("removed the history of %s; unfinished runs stay, and so do the results of a --key until it has been unused for 30 days", describeHistory(runs))
 	return nil
+}
+
+// removeIndexedHistory erases the jobs of removed segments, and the history of releases, from the private node.
+func (p *program) removeIndexedHistory(c *cli.Context, dir string) error {
+	if !private.HasDatabase(dir) {
+		return nil
+	}
+	own := p.privateNode(c, dir)
+	if err := own.CatchUp(c.Context); err != nil {
+		return err
+	}
+	err := p.withPrivateNode(c, dir, func(cl *client.Client) error { return legacy.PurgeHistory(c.Context, dir, cl) })
+	if err != nil {
+		return err
+	}
+	own.Suspend() // the database shrinks when the node starts
+	return own.Resume(c.Context)
 }

@@ -199,7 +199,8 @@ func (r *oldRun) guessInvocation(stored []*storedJob) *journal.Invocation {
 
 func (r *oldRun) convertInvocation(inv *journal.Invocation, stored []*storedJob) journal.Invocation {
 	converted := *inv
-	converted.Run, converted.Name, converted.IsImported = r.id, r.name, true
+	converted.Run, converted.Name = r.id, r.name
+	converted.IsImported = true
 	if i := slices.IndexFunc(stored, func(j *storedJob) bool { return j.tag == inv.Tag }); i >= 0 {
 		converted.Kind = stored[i].kind
 	}
@@ -235,8 +236,9 @@ func (r *oldRun) convertEntry(e *entry, byID map[jobs.ID]*storedJob, began time.
 		return draftRecord{Record: record}
 	}
 	record.Time, record.Attempt = cmp.Or(j.ended, j.created), cmp.Or(j.attempt, record.Attempt)
-	if j.rank == jobs.Completed && (record.State == journal.Queued || record.State == journal.Started) { // a power cut has lost the last entry
-		record.State, record.Output.Size, record.Sum = journal.Done, j.output.Size, j.output.Sum
+	isOpen := record.State == journal.Queued || record.State == journal.Started
+	if isOpen && j.rank == jobs.Completed { // a power cut has lost the last entry
+		j.setResult(&record)
 	}
 	return draftRecord{record, j}
 }
@@ -252,9 +254,15 @@ func importedRecord(job journal.Hash, j *storedJob) draftRecord {
 	case jobs.Open:
 		record.State = journal.Queued
 	case jobs.Completed:
-		record.State, record.Output.Size, record.Sum = journal.Done, j.output.Size, j.output.Sum
+		j.setResult(&record)
 	}
 	return draftRecord{record, j}
+}
+
+// setResult marks a record as done, with the job's output.
+func (j *storedJob) setResult(r *journal.Record) {
+	r.State = journal.Done
+	r.Output.Size, r.Sum = j.output.Size, j.output.Sum
 }
 
 func parseHash(text string) (job journal.Hash) {

@@ -206,32 +206,38 @@ type blobFile struct {
 
 func (b blobFile) Link(name string) error { return os.Link(b.path, name) }
 
-// PurgeHistory erases the jobs of all runs from the private node c, except those of unfinished runs and of the
-// keys that have a scope. It must follow Import.
+// maxActionIDs is the limit of api.ActionRequest.IDs.
+const maxActionIDs = 10_000
+
+// PurgeHistory erases the jobs of all runs from the private node c, except the runs that have a
+// segment. It must follow Import.
 func PurgeHistory(ctx context.Context, state string, c *client.Client) error {
 	if len(listNameFiles(state)) > 0 {
 		return errors.New("a run of an earlier release is active; wait for it")
 	}
-	tags := map[string]bool{}
-	if err := eachRunJob(ctx, c, func(v jobs.View) { tags[v.Task.Tags.Run] = true }); err != nil {
+	idsByHash := map[string][]string{}
+	err := eachRunJob(ctx, c, func(v jobs.View) {
+		hash := tagHash(v.Task.Tags.Run)
+		idsByHash[hash] = append(idsByHash[hash], v.ID.String())
+	})
+	if err != nil {
 		return err
 	}
 	segments, err := journal.Segments(state) // after the jobs, so that it has every run that has started meanwhile
 	if err != nil {
 		return err
 	}
-	isKept := map[string]bool{}
 	for _, s := range segments {
 		if err := s.ReadInvocation(); err != nil {
 			return err
 		}
 		if s.Invocation != nil {
-			isKept[tagHash(s.Invocation.Tag)] = true
+			delete(idsByHash, tagHash(s.Invocation.Tag))
 		}
 	}
-	maps.DeleteFunc(tags, func(tag string, _ bool) bool { return isKept[tagHash(tag)] })
-	for tag := range tags {
-		if _, err := c.Act(ctx, api.ActionRequest{Do: "purge", Filter: &api.JobFilter{Run: tag}}, nil); err != nil {
+	all := slices.Concat(slices.Collect(maps.Values(idsByHash))...)
+	for ids := range slices.Chunk(all, maxActionIDs) {
+		if _, err := c.Act(ctx, api.ActionRequest{Do: "purge", IDs: ids}, nil); err != nil {
 			return err
 		}
 	}

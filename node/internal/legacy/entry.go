@@ -10,7 +10,7 @@ import (
 	"workmanager/node/run/journal"
 )
 
-// states maps the states of entries to those of records.
+// states maps the state of an entry to the state of its record.
 var states = map[string]journal.State{
 	"queued": journal.Queued, "started": journal.Started, "failed": journal.Failed, "done": journal.Done,
 	unlisted: journal.Queued,

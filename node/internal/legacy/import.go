@@ -23,7 +23,7 @@ const (
 	// importLockName is the file whose lock an importing process holds.
 	importLockName = "import.lock"
 	// tagsName is the file with the tag hashes of the database's runs that are not imported. Each is a
-	// finished run or a --key, and only a run that brings the key can tell which.
+	// finished run or a --key, and is imported once a run has a key with that hash.
 	tagsName = "released-tags"
 
 	lockInterval = 20 * time.Millisecond
@@ -65,7 +65,8 @@ func importAll(ctx context.Context, state, key string, notice func(string)) erro
 	}
 	// An active release may be stopped, or own the directory on another host. Only a key cannot wait for its end.
 	hasChanges := private.HasReleaseChanges(state)
-	isScanDue := hasChanges && (!hasActive || key != "")
+	canWait := hasActive && key == ""
+	isScanDue := hasChanges && !canWait
 	if len(files) == 0 && !isScanDue && !isKeyPending(state, key) {
 		return nil
 	}

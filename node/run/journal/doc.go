@@ -5,7 +5,7 @@
 //
 //	format                      the version of this layout
 //	paused                      the paused queue or kinds; see Pause
-//	swept                       its time is that of the last Sweep
+//	swept                       touched by each Sweep
 //	runs/SCOPE/control          cancellations and watched jobs; see Control
 //	runs/SCOPE/SEGMENT/journal  the invocation, the records of its jobs, and events
 //	runs/SCOPE/SEGMENT/outputs  small outputs, and the ends of stderr

@@ -95,7 +95,8 @@ func (r *Info) summarize() error {
 	for i, s := range r.Segments {
 		size, _ := s.Size()
 		r.Bytes += size
-		if isLive[i] = s.IsLive(); isLive[i] {
+		isLive[i] = s.IsLive()
+		if isLive[i] {
 			r.PID = s.Invocation.PID
 		}
 		_, err := s.scan(0, func(_ int64, frame []byte) error {
@@ -108,7 +109,8 @@ func (r *Info) summarize() error {
 				return nil
 			}
 			h := decodeHeader(payload)
-			if !h.state.isProgress() || isHistory && h.state == Forgotten {
+			hidesResult := isHistory && h.state == Forgotten
+			if !h.state.isProgress() || hidesResult {
 				return nil
 			}
 			at := position{peer: int32(i), revision: h.revision, state: h.state}
@@ -126,7 +128,8 @@ func (r *Info) summarize() error {
 	finishForgets := !isKeyed && !isHistory
 	hasJobs := false
 	for _, at := range latest {
-		if at.state == Forgotten || finishForgets && isFinished[at.peer] {
+		isOver := finishForgets && isFinished[at.peer]
+		if at.state == Forgotten || isOver {
 			continue
 		}
 		hasJobs = true

@@ -22,7 +22,7 @@ const (
 const InboxName = "outputs"
 
 const (
-	// sweptName is the file whose modification time is that of the last sweep.
+	// sweptName is the file that each sweep touches.
 	sweptName     = "swept"
 	sweepInterval = 15 * time.Minute
 	// Each MiB that an invocation has added brings the next sweep forward by sweepAdvance.
@@ -79,7 +79,7 @@ func removeOld(dir string, now time.Time, prefixes ...string) {
 	}
 }
 
-// sweepHistory deletes what has expired, and then the oldest outputs and records that exceed the budget.
+// sweepHistory deletes expired outputs and records, and then the oldest that exceed the budget.
 func sweepHistory(state string, now time.Time, budget int64) {
 	type usage struct {
 		*Segment
@@ -103,7 +103,8 @@ func sweepHistory(state string, now time.Time, budget int64) {
 	}
 	slices.SortStableFunc(history, func(a, b usage) int { return cmp.Compare(b.age, a.age) })
 	for _, u := range history {
-		if u.outputs > 0 && (u.age > keepOutputs || records+outputs > budget) {
+		isDue := u.age > keepOutputs || records+outputs > budget
+		if isDue && u.outputs > 0 {
 			u.RemoveOutputs()
 			outputs -= u.outputs
 		}
