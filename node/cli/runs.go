@@ -248,7 +248,11 @@ func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, map[string][]runRow{"runs": runs})
 	}
-	p.say("removed the history of %s; unfinished runs stay, and so do the results of a --key until it has been unused for 30 days", describeHistory(runs))
+	removed := describeHistory(runs)
+	if private.HasDatabase(dir) {
+		removed += ", and all other history in the private node"
+	}
+	p.say("removed the history of %s; unfinished runs stay, and so do the results of a --key until it has been unused for 30 days", removed)
 	return nil
 }
 
