@@ -239,24 +239,27 @@ func (e *engine) work(ctx context.Context, j *job) {
 	e.end(ctx, j, e.resolve(ctx, j, nil))
 }
 
-// check restores the result of a job with a valid record. If the result is lost, the job enters the window.
+// check restores the result of a job that seems to have a valid record. Otherwise the job enters the window.
 func (e *engine) check(ctx context.Context, j *job) {
-	err := context.Cause(ctx)
-	if err == nil {
-		err = e.backend.restore(ctx, j)
-	}
-	loss, isLost := errors.AsType[*lostResult](err)
-	switch {
-	case !isLost:
-		e.end(ctx, j, err)
-	case e.window.enter(ctx):
-		go func() { // deliverAll waits for j.ended
-			defer e.window.leave()
-			e.end(ctx, j, e.resolve(ctx, j, loss))
-		}()
-	default:
+	if ctx.Err() != nil {
 		e.end(ctx, j, context.Cause(ctx))
+		return
 	}
+	var loss *lostResult
+	if !e.planner.namesNewFile(j) {
+		if err := e.backend.restore(ctx, j); !errors.As(err, &loss) {
+			e.end(ctx, j, err)
+			return
+		}
+	}
+	if !e.window.enter(ctx) {
+		e.end(ctx, j, context.Cause(ctx))
+		return
+	}
+	go func() { // deliverAll waits for j.ended
+		defer e.window.leave()
+		e.end(ctx, j, e.resolve(ctx, j, loss))
+	}()
 }
 
 // resolve plans a job and gets its result. loss is why the result of j.record is unusable, or nil.

@@ -36,14 +36,17 @@ type planner struct {
 	lossNotice, repeatNotice sync.Once
 }
 
-// reuseQuickly reports, without hashing or walking a directory, whether a job has a valid record, and if
-// so sets j.record. isDone is set if the job has finished before, perhaps with another input.
+// reuseQuickly reports, without hashing or walking a directory, whether a job seems to have a valid record, and
+// if so sets j.record. isDone is set if the job has finished before, perhaps with another input.
 func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	last := p.latestRecord(j)
 	if last == nil || last.State != journal.Done {
 		return false, false
 	}
-	if j.invalid != nil || last.Input.IsDir || !last.Input.HasSameMetadata(p.statInput(j.jobSpec)) {
+	if j.invalid != nil || last.Input.IsDir {
+		return false, true
+	}
+	if last.IsFile && !last.Input.HasSameMetadata(p.statInput(j.jobSpec)) { // for other jobs, see namesNewFile
 		return false, true
 	}
 	if plan(p.gatherFacts(j, last, last.Input)).reason != reuse || p.restoreQuoting(j, last) != nil {
@@ -51,6 +54,12 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	}
 	j.reuseRecord(last)
 	return true, true
+}
+
+// namesNewFile reports whether the line of a quickly reused job has become the name of a file, or names
+// another one. That is rare, so the goroutine that reads the inputs leaves the system call to others.
+func (p *planner) namesNewFile(j *job) bool {
+	return !j.record.IsFile && !j.record.Input.HasSameMetadata(p.statInput(j.jobSpec))
 }
 
 func (j *job) reuseRecord(r *journal.Record) {

@@ -27,14 +27,13 @@ func (j *Journal) forget(jobs []Hash) error {
 	for batch := range slices.Chunk(jobs, forgetBatch) {
 		var records []Record
 		for _, job := range batch {
-			at, ok := j.view.latest[job]
-			if !ok || j.view.stateAt(at) == Forgotten {
+			at := j.view.latest.find(job)
+			if at == nil || j.view.stateAt(*at) == Forgotten {
 				continue
 			}
 			// The revision stays. It beats the older record, and not one that this invocation has written since.
-			records = append(records, Record{Job: job, State: Forgotten, Revision: at.revision, Generation: j.readLatest(job, at).Generation})
+			records = append(records, Record{Job: job, State: Forgotten, Revision: at.revision, Generation: j.readLatest(*at).Generation})
 			at.state = Forgotten
-			j.view.latest[job] = at
 		}
 		if err := j.Writer.Append(records...); err != nil {
 			return err
@@ -139,9 +138,9 @@ func (j *Journal) finishKeyed() error {
 // ownJobs returns the jobs that this invocation has taken over from others, and that no other has
 // claimed since.
 func (v *view) ownJobs() (own []Hash) {
-	for job, at := range v.latest {
-		if at.isOwn && v.holder(job, jobs.ID{}) == nil {
-			own = append(own, job)
+	for _, at := range v.latest.all {
+		if at.isOwn && v.holder(at.job, jobs.ID{}) == nil {
+			own = append(own, at.job)
 		}
 	}
 	return own
@@ -149,11 +148,11 @@ func (v *view) ownJobs() (own []Hash) {
 
 // hasOtherJobs reports whether a job of another invocation keeps the run unfinished. j.mu is held.
 func (j *Journal) hasOtherJobs(opts FinishOptions) bool {
-	for job, at := range j.view.latest {
+	for _, at := range j.view.latest.all {
 		if opts.ForgetsAll || at.isOwn || j.view.stateAt(at) == Forgotten {
 			continue
 		}
-		r := j.readLatest(job, at)
+		r := j.readLatest(at)
 		if _, err := os.Lstat(r.Name); !r.IsFile || !errors.Is(err, fs.ErrNotExist) {
 			return true
 		}

@@ -108,7 +108,7 @@ func (j *Journal) Past() Past {
 		past.IsActive = past.IsActive || p.isLive
 		past.WasCancelled = past.WasCancelled || p.events[EventCancelled]
 		past.IsLocalOnly = past.IsLocalOnly || p.events[EventLocalOnly]
-		past.IsUnlisted = inv.isUnlisted() && len(j.view.latest) == 0
+		past.IsUnlisted = inv.isUnlisted() && len(j.view.latest.all) == 0
 		past.Programs[inv.Version] = inv.Programs
 	}
 	return past
@@ -123,20 +123,20 @@ type Outline struct {
 	IsActive bool   // the record's invocation is live
 }
 
-func (v *view) outline(job Hash, at position) Outline {
+func (v *view) outline(at position) Outline {
 	p := v.peers[at.peer]
-	return Outline{Job: job, State: v.stateAt(at), HasInput: at.hasInput, Version: p.Invocation.Version, IsActive: p.isLive}
+	return Outline{Job: at.job, State: v.stateAt(at), HasInput: at.hasInput, Version: p.Invocation.Version, IsActive: p.isLive}
 }
 
 // Outline returns the outline of a job, and whether another invocation has a record of it.
 func (j *Journal) Outline(job Hash) (Outline, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	at, ok := j.view.latest[job]
-	if !ok {
+	at := j.view.latest.find(job)
+	if at == nil {
 		return Outline{}, false
 	}
-	return j.view.outline(job, at), true
+	return j.view.outline(*at), true
 }
 
 // Outlines yields the jobs of the other invocations, except forgotten jobs. The loop must not use j.
@@ -144,8 +144,8 @@ func (j *Journal) Outlines() iter.Seq[Outline] {
 	return func(yield func(Outline) bool) {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		for job, at := range j.view.latest {
-			if o := j.view.outline(job, at); o.State != Forgotten && !yield(o) {
+		for _, at := range j.view.latest.all {
+			if o := j.view.outline(at); o.State != Forgotten && !yield(o) {
 				return
 			}
 		}
@@ -157,36 +157,34 @@ func (j *Journal) Outlines() iter.Seq[Outline] {
 func (j *Journal) Peek(job Hash) *Record {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	at, ok := j.view.latest[job]
-	if !ok {
+	at := j.view.latest.find(job)
+	if at == nil {
 		return nil
 	}
 	at.isRead = true
-	j.view.latest[job] = at
-	return j.readLatest(job, at)
+	return j.readLatest(*at)
 }
 
 // Take is Peek for a job of this invocation, which Finish then forgets.
 func (j *Journal) Take(job Hash) *Record {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	at, ok := j.view.latest[job]
-	if !ok {
+	at := j.view.latest.find(job)
+	if at == nil {
 		return nil
 	}
 	at.isOwn, at.isRead = true, true
-	j.view.latest[job] = at
-	return j.readLatest(job, at)
+	return j.readLatest(*at)
 }
 
 // readLatest returns the record at a position. A record that has become unreadable counts as forgotten.
-func (j *Journal) readLatest(job Hash, at position) *Record {
+func (j *Journal) readLatest(at position) *Record {
 	r := j.view.read(at, &j.records)
 	if r == nil {
-		return &Record{Job: job, State: Forgotten, Revision: at.revision}
+		return &Record{Job: at.job, State: Forgotten, Revision: at.revision}
 	}
 	if j.view.stateAt(at) == Forgotten {
-		return &Record{Job: job, State: Forgotten, Revision: at.revision, Generation: r.Generation}
+		return &Record{Job: at.job, State: Forgotten, Revision: at.revision, Generation: r.Generation}
 	}
 	return r
 }
@@ -281,7 +279,7 @@ func (v *view) checkClaim(r *Record) error {
 		return &BusyError{holder}
 	}
 	// All records of an attempt have one revision, so the job may have ended since the caller saw it start.
-	if at, ok := v.latest[r.Job]; ok {
+	if at := v.latest.find(r.Job); at != nil {
 		if at.revision >= r.Revision || !at.isRead {
 			return ErrOutdated
 		}

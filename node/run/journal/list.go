@@ -88,7 +88,7 @@ func listScope(state, scope string) (runs []Info, _ error) {
 
 // summarize sets the fields that derive from the segments. Unlike a view, it evicts no invocation.
 func (r *Info) summarize() error {
-	latest := map[Hash]position{}
+	var latest positions
 	isLive := make([]bool, len(r.Segments))
 	isFinished := make([]bool, len(r.Segments))
 	isHistory := r.Segments[0].Scope == ""
@@ -113,10 +113,7 @@ func (r *Info) summarize() error {
 			if !h.state.isProgress() || hidesResult {
 				return nil
 			}
-			at := position{peer: int32(i), revision: h.revision, state: h.state}
-			if old, ok := latest[h.job]; !ok || at.replaces(old) {
-				latest[h.job] = at
-			}
+			latest.add(position{job: h.job, peer: int32(i), revision: h.revision, state: h.state})
 			return nil
 		})
 		if err != nil {
@@ -127,7 +124,7 @@ func (r *Info) summarize() error {
 	isKeyed := r.Invocation.Key != ""
 	finishForgets := !isKeyed && !isHistory
 	hasJobs := false
-	for _, at := range latest {
+	for _, at := range latest.all {
 		isOver := finishForgets && isFinished[at.peer]
 		if at.state == Forgotten || isOver {
 			continue

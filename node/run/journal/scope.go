@@ -23,7 +23,7 @@ type view struct {
 	active    []*peer         // the peers that may still write
 	listed    Stamp           // the directory when it was last listed, or zero if it may have changed since
 	refreshed time.Time
-	latest    map[Hash]position
+	latest    positions
 	results   map[jobs.ID]position // the results that other runs may adopt
 }
 
@@ -39,21 +39,10 @@ type peer struct {
 	claims      map[Hash]jobs.ID // while the invocation is live
 }
 
-// position is the place of a record, with the fields that a survey needs.
-type position struct {
-	offset   int64
-	peer     int32
-	revision uint32
-	state    State
-	hasInput bool
-	isOwn    bool // this invocation has taken over the job
-	isRead   bool // Peek or Take has returned the record
-}
-
 func openView(state, scope, run string) (*view, error) {
 	v := &view{
 		state: state, scope: scope, run: run, isLocal: IsLocal(state), now: func() time.Time { return serverTime(state) },
-		known: map[string]bool{}, latest: map[Hash]position{}, results: map[jobs.ID]position{},
+		known: map[string]bool{}, results: map[jobs.ID]position{},
 	}
 	if err := v.refresh(); err != nil {
 		return nil, err
@@ -153,7 +142,7 @@ func (v *view) apply(p *peer, offset int64, h recordHeader) {
 	if !h.state.isProgress() {
 		return
 	}
-	at := position{offset: offset, peer: p.index, revision: h.revision, state: h.state, hasInput: h.flags&flagInput != 0}
+	at := position{job: h.job, offset: offset, peer: p.index, revision: h.revision, state: h.state, hasInput: h.flags&flagInput != 0}
 	hasResult := h.state == Done || h.state == Purged
 	isKeyed := h.origin == Own && IsKeyScope(v.scope)
 	isShared := isKeyed || h.origin == Imported
@@ -163,19 +152,7 @@ func (v *view) apply(p *peer, offset int64, h recordHeader) {
 	if p.Invocation.Run != v.run {
 		return
 	}
-	if old, ok := v.latest[h.job]; !ok || at.replaces(old) {
-		at.isOwn = old.isOwn
-		v.latest[h.job] = at
-	}
-}
-
-// replaces reports whether a record takes the place of one that was read earlier. A Forgotten record has
-// the revision of the record that it forgets, which may be in a younger segment.
-func (at position) replaces(old position) bool {
-	if at.revision != old.revision {
-		return at.revision > old.revision
-	}
-	return old.state != Forgotten
+	v.latest.add(at)
 }
 
 // stateAt returns the state of the job whose latest record is at a position.
