@@ -231,7 +231,9 @@ func dropsHistory() bool {
 // prepareRun tunes the runtime for many short programs, and passes Ctrl-Z on to them.
 func (p *program) prepareRun(ctx context.Context, cfg *run.Config, setSuspended func(bool)) {
 	executor, hosts := cfg.Executor, cfg.Hosts
-	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
+	if cfg.Out != "" || cfg.Hosts != nil { // otherwise idle processors only cost time
+		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
+	}
 	p.jobControl.add(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
 		hosts.SetSuspended(true)

@@ -156,19 +156,26 @@ func (w *window) Size() int {
 	return w.open
 }
 
-func (w *window) leave() {
-	w.mu.Lock()
-	w.open--
-	w.mu.Unlock()
-	w.signal()
-}
+func (w *window) leave() { w.update(func() { w.open-- }) }
 
 func (w *window) observe(d time.Duration) {
+	w.update(func() {
+		w.observed++
+		w.mean += (d - w.mean) / time.Duration(min(w.observed, 8))
+	})
+}
+
+// update applies a change, and wakes a caller of enter once there is room for several jobs. Admitting short
+// jobs one at a time would cost a context switch each.
+func (w *window) update(change func()) {
 	w.mu.Lock()
-	w.observed++
-	w.mean += (d - w.mean) / time.Duration(min(w.observed, 8))
+	change()
+	limit := w.limit()
+	hasRoom := limit-w.open > min((limit-w.slots)/2, maxLocalAhead/2)
 	w.mu.Unlock()
-	w.signal()
+	if hasRoom {
+		w.signal()
+	}
 }
 
 func (w *window) signal() {
