@@ -15,8 +15,12 @@ import (
 	"workmanager/node/run/output"
 )
 
-// maxUndelivered bounds the jobs that wait to be checked or printed. A test lowers the bound.
-var maxUndelivered = 100_000
+const (
+	// maxUndelivered bounds the jobs that wait to be printed, and maxReused those among them that an earlier
+	// invocation has done. The latter arrive faster than most readers take them.
+	maxUndelivered = 100_000
+	maxReused      = 20_000
+)
 
 // backend gets the results of jobs: from this machine and its hosts, or through a node.
 type backend interface {
@@ -54,6 +58,7 @@ type engine struct {
 
 	targets *output.Targets
 	total   int                 // of the inputs; -1 for a stream
+	reused  chan struct{}       // a semaphore for maxReused
 	first   atomic.Pointer[job] // the job for which delivery waits
 }
 
@@ -63,6 +68,7 @@ func newEngine(ctx context.Context, inv *invocation) *engine {
 		inv.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, inv.Jobs, count))
 	}
 	e := &engine{invocation: inv, targets: inv.newTargets(), tally: newTally(inv), gate: newGate(inv.setup), logs: newLogWatcher()}
+	e.reused = make(chan struct{}, maxReused)
 	e.window = newWindow(count, ahead, inv.windowSize())
 	e.printer = &printer{setup: inv.setup, tally: e.tally, gate: e.gate, backlog: backlog{maxFiles: min(maxHeldFiles, ahead)}}
 	e.recorder = newRecorder(inv, e.window)
@@ -169,6 +175,8 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 		switch {
 		case isReused:
 			e.slots.turns.pass(j.N)
+			e.reused <- struct{}{}
+			j.isAhead = true
 			restorer.add(j)
 		case e.window.enter(feeding):
 			starter.start(j)
@@ -210,7 +218,7 @@ type restorers struct {
 
 func (r *restorers) add(j *job) {
 	if r.queue == nil {
-		r.queue = make(chan *job, maxUndelivered)
+		r.queue = make(chan *job, maxReused)
 	}
 	if r.count < r.limit {
 		r.count++
@@ -326,6 +334,9 @@ func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
 			e.first.Store(nil)
 		}
 		e.deliver(ctx, j)
+		if j.isAhead {
+			<-e.reused
+		}
 	}
 }
 

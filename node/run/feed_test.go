@@ -27,8 +27,6 @@ func (w *awaitingWriter) Write(p []byte) (int, error) {
 }
 
 func TestResume_newJobStartsBeforeEarlierOutputsArePrinted(t *testing.T) {
-	defer func(n int) { maxUndelivered = n }(maxUndelivered)
-	maxUndelivered = 40
 	m := newTestbed(t)
 	m.test(t, "the last of 40 failed", func(t *testing.T) {
 		command := []string{"sh", "-c", `test $0 -lt 40 || { test -e fixed && : >started; } && echo $0`, "{}"}

@@ -64,6 +64,7 @@ type job struct {
 	bytes int64
 	err   error
 
+	isAhead bool          // the job counts towards maxReused
 	isFirst chan struct{} // closed when all earlier jobs are delivered
 	ended   chan struct{} // closed when the job is ready for delivery
 
