@@ -39,6 +39,20 @@ func (t processTree) descendants(pid int) []process {
 	return slices.DeleteFunc(found, func(p process) bool { return p.isZombie || p.pid == pid })
 }
 
+// members returns the live members of a process group, ordered by PID.
+func (t processTree) members(group int) []process {
+	var found []process
+	for _, children := range t {
+		for _, p := range children {
+			if p.group == group && !p.isZombie {
+				found = append(found, p)
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b process) int { return a.pid - b.pid })
+	return found
+}
+
 func listDescendants(pid int) []process { return newProcessTree(listProcesses()).descendants(pid) }
 
 // sendSignal signals a process, or the group -pid. The target may have exited already.

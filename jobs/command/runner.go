@@ -23,6 +23,9 @@ const DefaultGrace = 5 * time.Second
 // DefaultChildWait is how long children may hold stdout or stderr after a program has exited.
 const DefaultChildWait = 10 * time.Second
 
+// DefaultGroupWait is the usual Command.GroupWait. It lets a writer such as "tee >(gzip >x.gz)" finish.
+const DefaultGroupWait = 2 * time.Second
+
 // Command is a program to run.
 type Command struct {
 	Path string   // as returned by exec.LookPath
@@ -41,6 +44,10 @@ type Command struct {
 	// WaitChildren lifts the limit on how long children may hold stdout or stderr after the
 	// program has exited.
 	WaitChildren bool
+	// GroupWait is how long the rest of the process group may run after the program has exited and its
+	// stdout and stderr are closed. With 0, the group is killed at once and Exit.KilledInGroup stays
+	// empty. A sandbox ignores GroupWait.
+	GroupWait time.Duration
 	// KeepChildren lets the children of a program that has exited by itself outlive the program
 	// and the Runner. Their later output is discarded.
 	KeepChildren bool
@@ -78,6 +85,8 @@ type Exit struct {
 	NeedsTerminal bool
 	// Killed names the children killed for holding stdout or stderr too long.
 	Killed []string
+	// KilledInGroup names the other members of the process group that were killed; see Command.GroupWait.
+	KilledInGroup []string
 	// HasSurvivor means that an unkillable process still holds stdout or stderr.
 	HasSurvivor bool
 	// Changed lists the files in Command.Dir that the program created, changed or removed.
@@ -243,12 +252,24 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	if c.KeepChildren && !exit.Stopped && !exit.NeedsTerminal {
 		return exit, isClosed || s.waitFor(lateOutputTime), nil
 	}
+	var holders []process
 	if !isClosed && !exit.Stopped && !exit.NeedsTerminal {
 		isClosed = r.waitForChildren(ctx, c, conn, s, &exit)
 		if !isClosed {
-			exit.Killed = names(conn.killHolders(call))
+			holders = conn.killHolders(call)
+			exit.Killed = names(holders)
 		}
 		end.HasGroup = true // the answer to opFinish shows that the supervisor outlived the wait
+	}
+	if end.HasGroup && c.GroupWait > 0 && !exit.Stopped && !exit.NeedsTerminal {
+		elapsed := r.clock.stopwatch()
+		members := r.waitForGroup(ctx, conn, end.PID, c.GroupWait)
+		members = slices.DeleteFunc(members, func(p process) bool { return hasPID(holders, p.pid) })
+		exit.Took += elapsed()
+		exit.KilledInGroup = names(members)
+		// A timeout only shortens the wait, but an interrupted job is incomplete.
+		isInterrupted := ctx.Err() != nil && context.Cause(ctx) != errTimeout
+		exit.Stopped = isInterrupted && len(members) > 0
 	}
 	if end.HasGroup {
 		conn.send(order{Op: opFinish, ID: call.id, KillAll: r.Exclusive})
@@ -298,6 +319,22 @@ func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connectio
 	isResultKept := !c.WaitChildren && cause == errTimeout
 	exit.Stopped = !isClosed && cause != nil && !isResultKept
 	return isClosed
+}
+
+// waitForGroup waits until a process group is empty, for at most limit, and returns the remaining members.
+func (r *Runner) waitForGroup(ctx context.Context, conn *connection, group int, limit time.Duration) []process {
+	elapsed := r.clock.stopwatch()
+	for delay := minPollDelay; groupExists(group); delay = min(2*delay, maxPollDelay) {
+		if elapsed() >= limit || ctx.Err() != nil || !conn.isAlive() {
+			return conn.trees.scan().members(group)
+		}
+		time.Sleep(delay)
+	}
+	return nil
+}
+
+func hasPID(processes []process, pid int) bool {
+	return slices.ContainsFunc(processes, func(p process) bool { return p.pid == pid })
 }
 
 func names(processes []process) (list []string) {

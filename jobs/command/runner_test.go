@@ -128,6 +128,56 @@ func TestRunner_waitsForChildrenThatHoldTheOutput(t *testing.T) {
 	}
 }
 
+func TestRunner_waitsForTheRestOfTheGroup(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	c := script(t, `exec >/dev/null 2>&1; (while kill -0 $$; do sleep 0.01; done; sleep 0.02; echo late >file) &`)
+	c.GroupWait = time.Hour
+	exit := mustCapture(t, &r, c, testLimits).Exit
+	if text, _ := os.ReadFile(filepath.Join(c.Dir, "file")); string(text) != "late\n" || exit.KilledInGroup != nil {
+		t.Errorf("got %q, %+v", text, exit)
+	}
+}
+
+func TestRunner_namesEachKilledChildOnce(t *testing.T) {
+	r := Runner{ChildWait: time.Millisecond}
+	defer r.Close()
+	c := script(t, `exec 3>&1 >/dev/null 2>&1; sleep 600 & echo $! >&3; exec 4>pid 3>&-; sleep 600 & echo $! >&4`)
+	c.GroupWait = time.Millisecond
+	got := mustCapture(t, &r, c, testLimits)
+	member, _ := os.ReadFile(filepath.Join(c.Dir, "pid"))
+	all := fmt.Sprint(got.Exit.Killed, got.Exit.KilledInGroup)
+	for _, pid := range []string{string(got.Output.Bytes), string(member)} {
+		if strings.Count(all, "(pid "+strings.TrimSpace(pid)+")") != 1 {
+			t.Errorf("killed %s, want %s once", all, pid)
+		}
+	}
+	if got.Exit.Stopped || got.Exit.Failure() != "" {
+		t.Errorf("got %+v, want success", got.Exit)
+	}
+}
+
+func TestRunner_interruptedWaitForTheGroupStopsTheJob(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	c := script(t, `exec >/dev/null 2>&1; (while kill -0 $$; do sleep 0.01; done; : >exited; exec sleep 600) &`)
+	c.GroupWait = time.Hour
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() {
+		waitUntil(time.Minute, func() bool {
+			_, err := os.Stat(filepath.Join(c.Dir, "exited"))
+			return err == nil
+		})
+		cancel()
+	})
+	if got, err := r.Capture(ctx, c, testLimits); err != nil || !got.Exit.Stopped {
+		t.Errorf("got %+v, %v", got.Exit, err)
+	}
+}
+
 func TestClock_doesNotAdvanceWhilePaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c clock

@@ -27,6 +27,9 @@ const (
 	killTimeout = 3 * time.Second
 	// groupTimeout bounds the wait for a killed group, which may contain another parent's zombie.
 	groupTimeout = 250 * time.Millisecond
+	// minPollDelay and maxPollDelay bound the backoff of a wait for processes that wait4 does not report.
+	minPollDelay = 200 * time.Microsecond
+	maxPollDelay = 50 * time.Millisecond
 )
 
 // Supervise runs the supervisor, a worker's child that starts all programs, if started with Argument.
@@ -297,7 +300,7 @@ func (s *supervisor) finish(o order) {
 // waitUntil polls isDone for at most timeout.
 func waitUntil(timeout time.Duration, isDone func() bool) {
 	deadline := time.Now().Add(timeout)
-	for delay := 200 * time.Microsecond; !isDone() && time.Now().Before(deadline); delay = min(2*delay, 50*time.Millisecond) {
+	for delay := minPollDelay; !isDone() && time.Now().Before(deadline); delay = min(2*delay, maxPollDelay) {
 		time.Sleep(delay)
 	}
 }

@@ -50,8 +50,9 @@ type Exit struct {
 	Code     int
 	Signal   syscall.Signal
 	TimedOut bool
-	// Killed names the child processes killed after the program had exited.
-	Killed []string
+	// Killed names the holders of stdout or stderr that were killed after the program had exited, and
+	// KilledInGroup the other members of its process group.
+	Killed, KilledInGroup []string
 	// HasSurvivor is set if an unkillable process still holds stdout or stderr.
 	HasSurvivor bool
 	// Changed lists the files created, changed or removed by the program; see Command.ListChanges.
@@ -60,20 +61,29 @@ type Exit struct {
 
 // Warning describes the children that outlived the program, or returns "". r may be nil.
 func (r *Result) Warning() string {
-	const maxNames = 10
 	const held = "still held the job's stdout or stderr after the program had exited"
-	switch {
-	case r == nil:
-	case len(r.Killed) > 0:
-		names := strings.Join(r.Killed[:min(len(r.Killed), maxNames)], ", ")
-		if len(r.Killed) > maxNames {
-			names += fmt.Sprintf(" and %d more", len(r.Killed)-maxNames)
-		}
-		return fmt.Sprintf("killed %s, which %s", names, held)
-	case r.HasSurvivor:
-		return "ignored further output of a process that " + held
+	if r == nil {
+		return ""
 	}
-	return ""
+	var parts []string
+	if len(r.Killed) > 0 {
+		parts = append(parts, fmt.Sprintf("killed %s, which %s", joinNames(r.Killed), held))
+	} else if r.HasSurvivor {
+		parts = append(parts, "ignored further output of a process that "+held)
+	}
+	if len(r.KilledInGroup) > 0 {
+		parts = append(parts, fmt.Sprintf("killed %s, which still ran after the program had exited; make the program wait for its children", joinNames(r.KilledInGroup)))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// joinNames lists the first few names, and counts the rest.
+func joinNames(names []string) string {
+	const maxNames = 10
+	if len(names) <= maxNames {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 }
 
 // Describe attaches the program's timing and usage to the next report on l. r may be nil.
@@ -111,7 +121,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	r := &Result{Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start)}
 	r.Exit = Exit{
 		Duration: exit.Took, Code: exit.Code, Signal: exit.Signal, TimedOut: exit.TimedOut,
-		Killed: exit.Killed, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
+		Killed: exit.Killed, KilledInGroup: exit.KilledInGroup, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
 		Usage: jobs.Usage{CPUSeconds: float64(exit.CPU.Microseconds()) / 1e6, MaxRSSBytes: exit.Memory},
 	}
 	var reason string

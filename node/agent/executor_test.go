@@ -174,3 +174,15 @@ func TestExecute_cancelledProgramHasNoOutput(t *testing.T) {
 type writerFunc func([]byte)
 
 func (f writerFunc) Write(p []byte) (int, error) { f(p); return len(p), nil }
+
+func TestWarning_namesKilledMembersOfTheGroup(t *testing.T) {
+	var e Executor
+	defer e.Close()
+	s := program(t, "#!/bin/sh\nexec >/dev/null 2>&1; sleep 600 &")
+	s.GroupWait = time.Millisecond
+	r, err := e.Execute(t.Context(), s)
+	defer r.Close()
+	if got := r.Warning(); err != nil || !strings.HasPrefix(got, "killed ") || !strings.Contains(got, "(pid ") {
+		t.Errorf("got %q and %v", got, err)
+	}
+}

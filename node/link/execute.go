@@ -154,6 +154,7 @@ func sanitizeExit(e agent.Exit, elapsed time.Duration) agent.Exit {
 	}
 	e.Duration = min(max(e.Duration, 0), elapsed)
 	e.Killed = clipNames(e.Killed)
+	e.KilledInGroup = clipNames(e.KilledInGroup)
 	e.Changed = clipNames(e.Changed)
 	return e
 }

@@ -31,7 +31,7 @@ const (
 	// shutdownDelay is how long the far end withholds a failure that may come from the end of the
 	// host or its allocation, which signals the programs and the far end in any order.
 	shutdownDelay = 300 * time.Millisecond
-	// maxNames bounds outcome.Changed and outcome.Killed.
+	// maxNames bounds the lists of files and processes in an outcome.
 	maxNames = 100
 )
 
@@ -163,13 +163,15 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 	r, err := s.executor.Execute(ctx, agent.Spec{
 		Command: command.Command{
 			Path: path, Args: j.Args, Env: env, ExtraEnv: append(j.Env, "PWD="+j.dir), Dir: j.dir, Stdin: j.stdin, Grace: j.Grace,
-			WaitChildren: j.WaitChildren, KeepChildren: j.KeepChildren, CopyStdout: out.stream(frameStdout), CopyStderr: out.stream(frameStderr), IsStreamed: true,
+			WaitChildren: j.WaitChildren, KeepChildren: j.KeepChildren, GroupWait: command.DefaultGroupWait,
+			CopyStdout: out.stream(frameStdout), CopyStderr: out.stream(frameStderr), IsStreamed: true,
 		},
 		Timeout: j.Timeout, MaxOutput: math.MaxInt64,
 	})
 	r.Close() // the output was streamed
 	o := outcome{Exit: r.Exit}
 	o.Killed = o.Killed[:min(len(o.Killed), maxNames)]
+	o.KilledInGroup = o.KilledInGroup[:min(len(o.KilledInGroup), maxNames)]
 	if errors.Is(err, command.ErrSupervisorGone) { // all programs were killed, as if the host had died
 		fmt.Fprintln(os.Stderr, err)
 		s.conn.close(err)

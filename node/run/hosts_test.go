@@ -146,6 +146,11 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		m.expect(t, "dataalibtooldatablibtooldataclibtool")
 		expectFile(t, "lib/deep/data", "data")
 	})
+	m.test(t, "a host waits for the process group, and names what it kills", func(t *testing.T) {
+		m.runOnHosts(t, 0, Config{Inputs: abc[:1], Return: []string{"late"}}, leavesChildren, sh)
+		m.expect(t, "", "killed sleep (pid ")
+		expectFile(t, "late", "late\n")
+	})
 	m.test(t, "a host cannot replace the program, or write through a link", func(t *testing.T) {
 		const tool = "#!/bin/sh\nmkdir -p out; echo new >$(cat)"
 		outside := t.TempDir()

@@ -63,7 +63,7 @@ func (s localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result
 		Command: command.Command{
 			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.WaitChildren,
 			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Log: a.Log,
-			KeepChildren: s.policy.KeepsChildren, Grace: s.policy.Grace,
+			KeepChildren: s.policy.KeepsChildren, Grace: s.policy.Grace, GroupWait: command.DefaultGroupWait,
 		},
 		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}
