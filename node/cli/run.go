@@ -86,8 +86,11 @@ func (p *program) runCommand() *cli.Command {
 			&cli.BoolFlag{Name: "wait-children", Usage: "wait without a limit, instead of 10 s, for children that hold a job's stdout or stderr", DisableDefaultText: true},
 			&cli.GenericFlag{Name: "max-output", Usage: "maximum `SIZE` of one output", Value: &size{1 << 30}, DefaultText: "1GiB; none for --out on this machine"},
 			&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "update", Usage: "skip a job whose results of --out and --return exist and are not older than its inputs, as make does", DisableDefaultText: true},
+			&cli.GenericFlag{Name: "needs", Value: &fileNames{}, Usage: "each job also reads the files that match `PATTERN`, as in '{}.bai', and runs again if they change; may be repeated"},
+			&cli.BoolFlag{Name: "explain", Usage: "print for each job whether it would run and why, and run nothing", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "dry-run", Usage: "print the commands and run nothing", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only failures on stderr: no stderr of jobs, notices or progress", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only failures and warnings about results on stderr: no stderr of jobs, notices or progress", DisableDefaultText: true},
 			&cli.StringFlag{Name: "label", Usage: "distinguish this run from another of the same command by `TEXT`"},
 			&cli.StringFlag{Name: "key", Usage: "never run a job twice under this `KEY`, even after the run has finished: for cron"},
 			&cli.StringFlag{Name: "kind", Usage: "`NAME` of the kind of the jobs", DefaultText: "the program's name"},
@@ -95,7 +98,7 @@ func (p *program) runCommand() *cli.Command {
 			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores", Value: 1},
 			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &size{}, DefaultText: "unknown"},
 			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupElsewhere},
-			&cli.StringSliceFlag{Name: "env", Usage: "pass the variable `NAME` to hosts and workers; may be repeated", Category: groupElsewhere},
+			&cli.StringSliceFlag{Name: "env", Usage: "the jobs read the variable `NAME`: hosts and workers get it, and a resume warns if it has changed; may be repeated", Category: groupElsewhere},
 			&cli.BoolFlag{Name: "elsewhere", Usage: "run nothing on this machine; without a command, --kind selects the workers", DisableDefaultText: true, Category: groupElsewhere},
 			&cli.BoolFlag{Name: "detach", Usage: "submit the jobs, print their IDs and exit; the same command collects the outputs", DisableDefaultText: true, Category: groupElsewhere},
 			ownNodeFlag(), reportFlag(),
@@ -136,6 +139,11 @@ func (p *program) run(c *cli.Context) error {
 	cfg.DropsHistory, cfg.CheckInactive = dropsHistory(), legacy.CheckInactive
 	if err := legacy.Import(c.Context, cfg.State, cfg.Key, func(text string) { p.sayNotice(c, text) }); err != nil {
 		return err
+	}
+	if c.Bool("explain") {
+		view := p.runScreen(c, &cfg)
+		defer view.Stop() //nolint:errcheck // no names are printed
+		return run.Explain(c.Context, cfg, p.stdout)
 	}
 	if cfg.Node != "" {
 		if cfg.Client, err = p.programClient(c); err != nil {
@@ -264,6 +272,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	files, command := splitRun(c.Args().Slice())
 	cfg := run.Config{
 		Command: command, Placeholder: c.String("placeholder"), Kind: c.String("kind"), Label: c.String("label"), Key: c.String("key"), Fresh: c.Bool("fresh"),
+		Update: c.Bool("update"), Needs: c.Generic("needs").(*fileNames).list,
 		Out: c.String("out"), Stdout: p.stdout, MaxOutput: c.Generic("max-output").(*size).n,
 		Retries: c.Int("retries"), Timeout: c.Duration("job-timeout"), WaitChildren: c.Bool("wait-children"), Priority: c.Int("priority"),
 		Worker: jobs.RunWorkerPrefix + nameOf(hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
@@ -283,15 +292,16 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		return cfg, usagef("%v", err)
 	}
 	workersHaveCommand := cfg.Elsewhere && cfg.Kind != ""
-	needsOtherMachines := cfg.Elsewhere || len(cfg.Env) > 0
 	storesOutputs := cfg.Out == "" || cfg.Node != "" || cfg.Key != ""
 	switch {
 	case cfg.Elsewhere && cfg.ControlsStarts():
 		err = usagef("--halt and --delay apply to jobs on this machine: leave out --elsewhere and --detach")
 	case len(command) == 0 && !workersHaveCommand:
 		err = usagef("run needs a command after --: workmanager run *.txt -- wc -w")
-	case cfg.Node == "" && !hasHosts(c) && needsOtherMachines:
-		err = usagef("--elsewhere, --detach and --env need other machines: add --node, or for --elsewhere and --env also --ssh or --slurm")
+	case cfg.Node == "" && !hasHosts(c) && cfg.Elsewhere:
+		err = usagef("--elsewhere and --detach need other machines: add --node, or for --elsewhere also --ssh or --slurm")
+	case c.Bool("explain") && cfg.Node != "":
+		err = usagef("--explain reads the record of a local run: leave out --node")
 	case cfg.Retries < 0 || cfg.Retries > jobs.MaxRetries:
 		err = usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, cfg.Retries)
 	case cfg.MaxOutput < 1, cfg.MaxOutput > agent.MaxOutput && storesOutputs:

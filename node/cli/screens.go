@@ -33,7 +33,7 @@ func (p *program) meter(c *cli.Context, noun string, count int) (m *screen.Meter
 // runScreen starts the progress screen of a run and makes it the observer of cfg.
 func (p *program) runScreen(c *cli.Context, cfg *run.Config) *screen.Run {
 	opts := screen.RunConfig{Config: p.screenConfig(c), JSON: format(c) != formatTable, Quiet: c.Bool("quiet")}
-	if c.Bool("dry-run") {
+	if c.Bool("dry-run") || c.Bool("explain") {
 		opts.NoBar, opts.Interval = true, 0
 	} else if slices.Contains(cfg.Lists, input.Stdin) && screen.IsTerminal(p.stdin) {
 		opts.NoBar = true // a bar would overwrite the typing

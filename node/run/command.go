@@ -29,16 +29,21 @@ type commandFrontend struct {
 	path        string             // of the program; "" if nothing runs on this machine
 	quotesInput bool               // the input becomes part of a shell script
 	returns     []template.Pattern // of Config.Return
+	needs       []template.Pattern // of Config.Needs
+	paths       []template.Path    // of the command
 
 	syntaxNotice, fileNotice, renameNotice sync.Once
 }
 
 func newCommandFrontend(s *setup) (*commandFrontend, error) {
-	f := &commandFrontend{setup: s, quotesInput: s.command.HasInputInScript()}
+	f := &commandFrontend{setup: s, quotesInput: s.command.HasInputInScript(), paths: s.command.Paths()}
 	syntax := s.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	for _, text := range s.Return {
 		f.returns = append(f.returns, syntax.ParsePattern(text))
+	}
+	for _, text := range s.Needs {
+		f.needs = append(f.needs, syntax.ParsePattern(text))
 	}
 	return f, f.findProgram()
 }
@@ -109,6 +114,9 @@ func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error
 		}
 	}
 	if j.returns, err = f.returnPatterns(j.Record); err != nil {
+		return err
+	}
+	if err := f.checkNeeds(j); err != nil {
 		return err
 	}
 	if !f.quotesInput {

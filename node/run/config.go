@@ -24,6 +24,9 @@ type Config struct {
 	Label       string
 	Key         string // if set, no job runs twice, even after the run has finished
 	Fresh       bool   // discard the progress of earlier invocations
+	// Update skips the jobs whose results of Out and Return are not older than their inputs.
+	Update bool
+	Needs  []string // patterns, with placeholders, for further inputs of each job
 
 	Out       string // the pattern of the output files; "" prints the outputs to Stdout
 	Stdout    io.Writer
@@ -100,6 +103,8 @@ type Observer interface {
 	Stopped(input.Record)
 	Ended(Result)
 	Notice(text string)
+	// Warn reports that a result may be wrong or incomplete. The summary has the text too.
+	Warn(text string)
 	// Waiting reports why no job makes progress, or "" when progress resumes.
 	Waiting(reason string)
 	// Log receives the stderr of one attempt, and the stdout of a failed attempt.
@@ -130,6 +135,7 @@ type Summary struct {
 	Elsewhere    int            // jobs left to workers after an interruption
 	CutOff       []string       // inputs whose programs were stopped
 	Warnings     []string       // about the clean-up after the last job
+	Doubts       []string       // the texts of Observer.Warn
 	LostFiles    []string       // files left on workers by jobs
 	Hosts        map[string]int // with Config.Hosts, the successful attempts by machine
 	IsHalted     bool           // the condition of Config.Halt was met

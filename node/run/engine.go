@@ -85,16 +85,15 @@ func newEngine(ctx context.Context, inv *invocation) *engine {
 
 // prepare checks the inputs and reports earlier progress, before the first job.
 func (e *engine) prepare(ctx context.Context) error {
+	if err := checkOpenFiles(); err != nil {
+		return err
+	}
 	e.front.checkCommand()
 	s, err := e.survey(ctx)
 	if err != nil {
 		return err
 	}
-	with, err := listFiles(e.With)
-	if err != nil {
-		return err
-	}
-	if e.planner.attachments, err = e.backend.prepare(ctx, with); err != nil {
+	if err := e.attach(ctx); err != nil {
 		return err
 	}
 	if err := e.slots.prepare(); err != nil {
@@ -107,6 +106,15 @@ func (e *engine) prepare(ctx context.Context) error {
 		e.announceResume(s)
 	}
 	return nil
+}
+
+// attach reads the files and variables that are part of every job.
+func (e *engine) attach(ctx context.Context) error {
+	with, err := listFiles(e.With)
+	if err == nil {
+		e.planner.attachments, err = e.backend.prepare(ctx, with)
+	}
+	return err
 }
 
 // runJobs works on all jobs, and delivers their outputs in the order of the inputs.
@@ -274,10 +282,12 @@ func (e *engine) check(ctx context.Context, j *job) {
 func (e *engine) resolve(ctx context.Context, j *job, loss *lostResult) error {
 	for {
 		err := e.planner.admit(ctx, j, loss)
-		if err == nil && j.reason == reuse {
+		switch {
+		case err != nil || j.reason == isUpToDate:
+		case j.reason == reuse:
 			e.slots.turns.pass(j.N)
 			err = e.backend.restore(ctx, j)
-		} else if err == nil {
+		default:
 			err = e.backend.execute(ctx, j)
 		}
 		if !errors.As(err, &loss) {

@@ -161,7 +161,6 @@ func TestResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	damageTarget := func(t *testing.T, _ *fixture) { overwrite(t, "b.out", "x;") }
 	type change = func(*testing.T, *fixture)
 	for _, tc := range []struct {
 		name      string
@@ -195,12 +194,12 @@ func TestResume(t *testing.T) {
 		{name: "output expired", changes: []change{expire}, reran: "b", stdout: "a;b;", messages: []string{"expired or is damaged"}},
 		{name: "output damaged", needsNode: true, changes: []change{func(_ *testing.T, f *fixture) { f.queue.fail = refusing("output", 3, jobs.CodeNotCompleted) }}, reran: "b", stdout: "a;b;"},
 		{name: "output expired, file right", cfg: Config{Out: "{}.out"}, changes: []change{expire}},
-		{name: "output expired, file wrong", cfg: Config{Out: "{}.out"}, changes: []change{expire, damageTarget}, reran: "b"},
+		{name: "output expired, file gone", cfg: Config{Out: "{}.out"}, changes: []change{expire, removeTarget}, reran: "b"},
 		{name: "killed before the rename over a right file", cfg: Config{Out: "{}.out"}, changes: []change{reopen, func(t *testing.T, _ *fixture) {
 			writeFile(t, fmt.Sprintf(".workmanager-%.8x.part", sha256.Sum256([]byte("b.out"))), "b;")
 		}}},
 		{name: "the node lost the output", needsNode: true, changes: []change{reopen}, reran: "b", stdout: "a;b;", messages: []string{"no longer has the output"}},
-		{name: "file wrong", cfg: Config{Out: "{}.out"}, changes: []change{damageTarget}},
+		{name: "file gone", cfg: Config{Out: "{}.out"}, changes: []change{removeTarget}},
 		{name: "file right, killed before the report", cfg: Config{Out: "{}.out"}, changes: []change{reopen}},
 		{name: "key, output expired, file right", cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire}},
 		{name: "key, output expired, file gone", needsNode: true, cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire, removeTarget}, failed: 1, messages: []string{"no job runs twice"}},
@@ -373,6 +372,37 @@ func TestPause_holdsJobsThatAreAlreadyLeased(t *testing.T) {
 		})
 		f.mustRun(Config{Inputs: lines("a", "b")})
 		f.expect(t, "a;b;", "The queue is paused")
+	})
+}
+
+func TestPause_outlastsAFailedHeartbeat(t *testing.T) {
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.t, f.queue.control = t, api.RunControl{Paused: true}
+		f.queue.grantsDespitePause = true
+		time.AfterFunc(time.Minute, func() { f.queue.setHeartbeatError(errors.New("no answer")) })
+		time.AfterFunc(2*time.Minute, func() {
+			if f.ran() != "" {
+				t.Errorf("ran %q during the pause", f.ran())
+			}
+			f.queue.setHeartbeatError(nil)
+			f.queue.setControl(api.RunControl{})
+		})
+		f.mustRun(Config{Inputs: lines("a")})
+		f.expect(t, "a;")
+	})
+}
+
+func TestHalt_jobKeepsItsSlotUntilItsLastAttempt(t *testing.T) {
+	withFixtures(t, "lines", false, func(t *testing.T, f *fixture) {
+		synctest.Test(t, func(t *testing.T) {
+			log := &agent.Failure{Failed: client.Failed{Stderr: []byte("why")}, Stdout: []byte("why"), StdoutSize: 3}
+			f.t, f.program = t, failing(9, log)
+			f.mustRun(Config{Inputs: lines("a", "b", "c", "d"), Retries: 2, Halt: Halt{Now: true, On: OnFail, Count: 1}})
+			if f.ran() != "a b b b" || strings.Count(f.messages.String(), "why") != 1 {
+				t.Errorf("ran %q, with these messages:\n%s", f.ran(), &f.messages)
+			}
+		})
 	})
 }
 

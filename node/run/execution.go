@@ -26,6 +26,8 @@ type Execution struct {
 	// Stdout and Stderr have any output not streamed, and may be nil.
 	Stdout, Stderr io.Reader
 	StdoutSize     int64
+	// IsRepetition is set if the attempt has failed with the same output as the one before.
+	IsRepetition bool
 	// IsStored is set if Stdout is a stored output. Only Input is set too.
 	IsStored bool
 }

@@ -30,11 +30,14 @@ import (
 // fakeQueue is a node in memory.
 type fakeQueue struct {
 	resultDelay time.Duration // of Result
+	// grantsDespitePause stands for leases that were granted before the pause.
+	grantsDespitePause bool
 
 	mu      sync.Mutex // guards the rest, and is held during the hooks
 	jobs    []*fakeJob
 	control api.RunControl
 	beats   []api.RunHeartbeat
+	beatErr error
 	// fail returns the error of a call, or nil. onSubmit may change a new job, as a worker would.
 	fail     func(call string, j *fakeJob) error
 	onSubmit func(j *fakeJob)
@@ -68,7 +71,8 @@ func (q *fakeQueue) status(name string, id jobs.ID, withLease bool) (s shared.St
 	err = q.call(name, id, func(j *fakeJob) error {
 		s.View = j.View
 		s.Task = new(*j.Task)
-		if withLease && !j.Ended() && !j.Leased && !q.control.Paused {
+		isHeld := q.control.Paused && !q.grantsDespitePause
+		if withLease && !j.Ended() && !j.Leased && !isHeld {
 			s.Lease = &fakeLease{q, id}
 		}
 		return nil
@@ -140,6 +144,9 @@ func (q *fakeQueue) Stderr(_ context.Context, id jobs.ID) (stderr []byte, err er
 func (q *fakeQueue) Heartbeat(_ context.Context, h api.RunHeartbeat) (_ api.RunControl, cancelled []jobs.ID, _ error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.beatErr != nil {
+		return api.RunControl{}, nil, q.beatErr
+	}
 	q.beats = append(q.beats, h)
 	for _, j := range q.jobs {
 		if j.Rank == jobs.Cancelled {
@@ -183,6 +190,12 @@ func (q *fakeQueue) setControl(c api.RunControl) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.control = c
+}
+
+func (q *fakeQueue) setHeartbeatError(err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.beatErr = err
 }
 
 type fakeLease struct {
@@ -320,6 +333,7 @@ type observer struct {
 func (r *observer) Started(input.Record) {}
 func (r *observer) Stopped(input.Record) {}
 func (r *observer) Notice(text string)   { r.Log(strings.NewReader(text + "\n")) }
+func (r *observer) Warn(text string)     { r.Notice("warning: " + text) }
 func (r *observer) Waiting(text string)  { r.Notice(text) }
 
 func (r *observer) Planned(_, total int) {

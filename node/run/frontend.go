@@ -47,6 +47,8 @@ type frontend interface {
 	expand(j *jobSpec, targets *output.Targets) error
 	// asFile returns a job as it would be if its input named a file.
 	asFile(j *jobSpec) (*jobSpec, error)
+	// namedFiles lists the further inputs of a job.
+	namedFiles(j *jobSpec) []namedFile
 	// checkCommand and checkJob warn of probable mistakes.
 	checkCommand()
 	checkJob(j *jobSpec)
@@ -74,6 +76,7 @@ func (f launcherFrontend) expand(j *jobSpec, _ *output.Targets) error {
 }
 
 func (launcherFrontend) asFile(j *jobSpec) (*jobSpec, error) { return j, nil }
+func (launcherFrontend) namedFiles(*jobSpec) []namedFile     { return nil }
 func (launcherFrontend) checkCommand()                       {}
 func (launcherFrontend) checkJob(*jobSpec)                   {}
 func (f launcherFrontend) hostPlan() (link.Plan, error)      { return f.HostPlan, nil }

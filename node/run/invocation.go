@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -27,6 +28,8 @@ type invocation struct {
 	ledger *ledger
 	node   *shared.Node // nil in a local run
 	past   journal.Past
+	// traces reads what earlier attempts have left, also in finished runs. Few runs need that.
+	traces func() map[journal.Hash]journal.Trace
 
 	scope    string
 	name     string // the seed of the jobs' keys
@@ -117,6 +120,7 @@ func (inv *invocation) read(run string) (err error) {
 		inv.Observer.Notice(fmt.Sprintf("reading the saved progress of the run (%s)", humanize.IBytes(uint64(size))))
 	}
 	inv.ledger.journal, err = journal.Open(inv.State, inv.scope, run)
+	inv.traces = sync.OnceValue(func() map[journal.Hash]journal.Trace { return journal.Earlier(inv.State, inv.scope, run) })
 	inv.loadPast()
 	return inv.ledger.check(err)
 }
@@ -167,7 +171,7 @@ func (inv *invocation) describe() journal.Invocation {
 	d := journal.Invocation{
 		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.Node, Key: inv.Key, Dir: jobs.Arg(inv.workDir),
 		Kind: inv.Kind, Label: ClipName(inv.Label), Worker: inv.Worker, Priority: inv.Priority, Retries: inv.policy.Retry.Retries,
-		HasStdin: !inv.isInputInArgs, Programs: inv.programs, Version: inv.version,
+		HasStdin: !inv.isInputInArgs, Programs: inv.fingerprints, Version: inv.version,
 	}
 	for _, word := range inv.Command {
 		d.Command = append(d.Command, jobs.Arg(word))

@@ -51,10 +51,11 @@ type job struct {
 	*jobSpec
 	id jobs.ID
 	// record is the job's latest record, or the basis of the next one. It is nil until the job is planned.
-	record *journal.Record
-	reason reason // why the job runs
-	origin origin
-	stage  stage
+	record      *journal.Record
+	reason      reason // why the job runs
+	explanation string // of reason, for the user
+	origin      origin
+	stage       stage
 
 	attempts attempts
 	request  *waiter // for a slot
@@ -76,11 +77,15 @@ type job struct {
 // attempts is the history of a job's attempts in this invocation.
 type attempts struct {
 	failures int
+	log      string   // a hash of the last failure's output
 	remote   jobs.Try // the last attempt that the node knows
 	// revision, unless 0, is that of the record of a success. See Policy.RepeatsJobs.
 	revision uint32
 	// targetBefore is the target before the first attempt.
 	targetBefore *journal.Stamp
+	// returnsBefore has the matches of --return before the first attempt.
+	returnsBefore [][]journal.File
+	inputInode    uint64 // before the latest attempt
 	// placeErr is why the target of a recorded output could not be written. A resume tries only that again.
 	placeErr error
 

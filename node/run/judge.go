@@ -3,6 +3,7 @@ package run
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
@@ -18,12 +19,31 @@ type evidence struct {
 	maxOutput int64
 
 	inputBefore, inputAfter journal.Stamp
+	// hasGrown is set if the input is the same file, and longer. hadGrown is set if the job runs again for that.
+	hasGrown, hadGrown bool
+	hasOtherResult     bool // the job declares a result besides its input
+
+	filesBefore, filesAfter []journal.File // the further inputs
+	// The matches of each pattern of --return.
+	returnsBefore, returnsAfter [][]journal.File
+	written                     []string // by a recorded attempt
 
 	target                    string // "" means stdout
 	targetBefore, targetAfter journal.Stamp
-	// mayOwnTarget is set if the program is known to write such files, or names this one.
-	mayOwnTarget bool
+	targetAuthor              author // of targetBefore
+	hasPlaceholder            bool   // the program may know the name of the target
 }
+
+// author is what is known about the origin of an existing target.
+type author int
+
+const (
+	unknownAuthor author = iota
+	byStdout             // a recorded attempt's stdout
+	byProgram            // a recorded success has written it
+	byFailure            // it changed during or after an attempt that did not succeed
+	likelyProgram        // the command names it, or the program has written the targets of other jobs
+)
 
 // placement tells where the result of a successful attempt belongs.
 type placement int
@@ -38,9 +58,18 @@ const (
 type verdict struct {
 	err       error // nil if the attempt has succeeded
 	placement placement
+	// keepsOldTarget means that the present target gets another name, instead of being replaced.
+	keepsOldTarget bool
+
 	// hasChangedInput means that the job must not run again, since it would find another input.
 	hasChangedInput bool
-	note            string // for the user, or ""
+	// hasMissedInput means that the job has not seen all of its input, and runs once more next time.
+	hasMissedInput bool
+	files          []journal.File // see journal.Record
+
+	warnings []string
+	// inputWarning is shown only for the first job, since a program that edits one input edits them all.
+	inputWarning string
 }
 
 // judge decides what an attempt has produced.
@@ -51,28 +80,98 @@ func judge(e evidence) verdict {
 	if e.err != nil {
 		return verdict{err: e.err}
 	}
-	size := e.result.Output.Size()
-	v := verdict{hasChangedInput: e.inputBefore.Exists() && !e.inputAfter.HasSameMetadata(e.inputBefore)}
-	isEdited := e.inputAfter.Exists() && !e.inputAfter.IsDir && e.inputAfter.Mtime != e.inputBefore.Mtime
-	if v.hasChangedInput && isEdited && size > 0 {
-		v.note = fmt.Sprintf("note: %s changed while its job ran; the job is assumed to have changed it", e.name)
+	var v verdict
+	if e.target != "" {
+		v.judgeTarget(&e)
 	}
-
-	wroteTarget := e.targetAfter.Exists() && e.targetAfter != e.targetBefore
-	leftTarget := e.targetAfter.Exists() && size == 0 && e.mayOwnTarget // as make leaves a file that is up to date
-	switch {
-	case e.target == "":
-		v.placement = toStdout
-	case wroteTarget && size > 0:
-		reason := fmt.Sprintf("the program wrote %s itself and also printed %s; the file was kept. Remove --out, or let the program write only to stdout",
-			e.target, jobs.Plural(size, "byte"))
-		v.err = agent.Final(agent.NewFailure(reason, e.result, nil))
-	case wroteTarget || leftTarget:
-		v.placement = inTarget
-	default:
-		v.placement = toTarget
+	if v.err != nil {
+		return verdict{err: v.err}
 	}
+	v.judgeInput(&e)
+	v.judgeFiles(&e)
+	v.judgeReturns(&e)
 	return v
+}
+
+// judgeTarget decides whether stdout becomes the target. It never replaces a file that the program wrote.
+func (v *verdict) judgeTarget(e *evidence) {
+	size := e.result.Output.Size()
+	hasWritten := e.targetAfter != e.targetBefore
+	v.placement = toTarget
+	switch {
+	case !e.targetAfter.Exists():
+	case hasWritten && size > 0:
+		v.refuse(e, fmt.Sprintf("the program wrote %s itself and also printed %s; the file was kept. Remove --out, or let the program write only to stdout",
+			e.target, jobs.Plural(size, "byte")))
+	case hasWritten:
+		v.placement = inTarget
+	case e.targetAuthor == byStdout:
+	case e.targetAuthor == byProgram && size > 0:
+		v.refuse(e, fmt.Sprintf("the program wrote %s itself in an earlier run, and now printed %s; the file was kept. Remove the file or --out, or let the program print nothing",
+			e.target, jobs.Plural(size, "byte")))
+	case size > 0:
+		v.keepsOldTarget = e.targetAuthor == byFailure
+	case e.targetAuthor == unknownAuthor:
+		v.keepsOldTarget = e.hasPlaceholder && e.targetAfter.Size > 0
+	case e.targetAuthor == likelyProgram:
+		v.placement = inTarget
+		v.warnings = append(v.warnings, describeUnwritten(e.name, e.target))
+	default: // as make leaves a file that is up to date
+		v.placement = inTarget
+	}
+}
+
+func (v *verdict) refuse(e *evidence, reason string) {
+	v.err = agent.Final(agent.NewFailure(reason, e.result, nil))
+}
+
+func describeUnwritten(job, file string) string {
+	return fmt.Sprintf("%s: the job did not write %s, which was there before", job, file)
+}
+
+// judgeInput decides who has changed the input: usually the job, but an append beside another result is
+// probably someone else's.
+func (v *verdict) judgeInput(e *evidence) {
+	v.hasChangedInput = e.inputBefore.Exists() && !e.inputAfter.HasSameMetadata(e.inputBefore)
+	v.hasMissedInput = e.hasGrown && e.hasOtherResult && !e.hadGrown
+	isEdited := e.inputAfter.Exists() && !e.inputAfter.IsDir && e.inputAfter.Mtime != e.inputBefore.Mtime
+	switch {
+	case v.hasMissedInput:
+		v.warnings = append(v.warnings, fmt.Sprintf("%s grew while its job ran, so the result may be incomplete; the job runs once more next time", e.name))
+	case v.hasChangedInput && isEdited && e.result.Output.Size() > 0:
+		v.inputWarning = fmt.Sprintf("%s changed while its job ran; the job is assumed to have changed it", e.name)
+	}
+}
+
+// judgeFiles tells the further inputs from the files that the job has created or changed.
+func (v *verdict) judgeFiles(e *evidence) {
+	for _, now := range e.filesAfter {
+		was := findFile(e.filesBefore, now.Name)
+		if was != nil && was.Stamp.HasSameMetadata(now.Stamp) {
+			now = *was
+		} else {
+			now.Role = journal.Written
+		}
+		v.files = append(v.files, now)
+	}
+}
+
+// judgeReturns notes the matches of --return that the job has written, and warns of a pattern without one.
+func (v *verdict) judgeReturns(e *evidence) {
+	room := maxRecordedResults
+	for i, matches := range e.returnsAfter {
+		isOld := map[journal.File]bool{}
+		for _, f := range e.returnsBefore[i] {
+			isOld[f] = !slices.Contains(e.written, f.Name)
+		}
+		own := slices.DeleteFunc(slices.Clone(matches), func(f journal.File) bool { return isOld[f] })
+		if len(own) == 0 && len(matches) > 0 {
+			v.warnings = append(v.warnings, describeUnwritten(e.name, matches[0].Name))
+		}
+		own = own[:min(len(own), room)]
+		room -= len(own)
+		v.files = append(v.files, own...)
+	}
 }
 
 func outputTooLarge(limit int64) error {

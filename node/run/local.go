@@ -11,7 +11,6 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/agent"
 	"workmanager/node/run/journal"
 )
 
@@ -39,8 +38,9 @@ func (b *localBackend) prepare(_ context.Context, with []string) (attachments, e
 }
 
 func (b *localBackend) execute(ctx context.Context, j *job) error {
+	defer b.slots.release(j)
 	result, err := b.slots.attempt(ctx, j, b.policy.Retry)
-	for err != nil && !agent.IsFinal(err) && !errors.Is(err, agent.ErrRelease) && ctx.Err() == nil {
+	for isRetried(ctx, err) {
 		b.slots.awaitRetry(ctx, j, err)
 		result, err = b.slots.attempt(ctx, j, b.policy.Retry)
 	}
@@ -88,6 +88,18 @@ func (b *localBackend) restore(_ context.Context, j *job) error {
 		return err
 	}
 	return j.target.Commit(false)
+}
+
+// verify is restore without any change to the files.
+func (b *localBackend) verify(j *job) error {
+	if isComplete, err := b.recorder.checkFiles(j); isComplete || err != nil {
+		return err
+	}
+	stored, err := b.openOutput(context.Background(), j)
+	if err == nil {
+		err = stored.Close()
+	}
+	return err
 }
 
 // readStored returns the verified output of j.record: in memory, or else as a file.

@@ -196,6 +196,7 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 	j.bytes = content.Size
 	isRecorded := j.record.State == journal.Done
 	if !isRecorded {
+		j.record.Target = journal.Stat(j.outputName())
 		if err := b.review(ctx, j, remote); err != nil {
 			return err
 		}
@@ -426,7 +427,7 @@ func (l *localShare) rebuildResult() *agent.Result {
 	if out := inlineOutput(j.record); out != nil {
 		return &agent.Result{Output: out}
 	}
-	if !hasTarget {
+	if !hasTarget || !j.target.Has(jobs.Content{Sum: j.record.Sum, Size: j.record.Output.Size}) {
 		return nil
 	}
 	out, err := openTarget(j)

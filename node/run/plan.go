@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"time"
@@ -22,13 +23,19 @@ type facts struct {
 	recipe string          // see journal.Record
 	input  journal.Stamp
 	isFile bool
+	name   string         // of the input
+	files  []journal.File // the further inputs that exist
+
+	// With --update, ages is not nil, and hasFailed is set if the last recorded attempt has failed or was cut off.
+	ages      *ages
+	hasFailed bool
 
 	hasKey      bool
 	repeatsJobs bool // see Policy
 	nonce       int  // a positive random number
 }
 
-// reason is why a job runs, or reuse.
+// reason is why a job runs, or why it does not.
 type reason int
 
 const (
@@ -40,6 +47,7 @@ const (
 	commandChanged // an argument, or a file of --with
 	resultLost
 	isRepeated // see Policy.RepeatsJobs
+	isUpToDate // --update skips the job
 )
 
 // continuesRecord reports whether a job that runs for this reason keeps its key and ID.
@@ -47,7 +55,8 @@ func (r reason) continuesRecord() bool { return r == isUnfinished || r == wasCut
 
 // decision is the result of plan.
 type decision struct {
-	reason reason
+	reason      reason
+	explanation string
 	// generation is a part of the job's key. A new generation makes a new job of the same input.
 	generation int
 	// refusal is set if the job needs to run and must not.
@@ -73,12 +82,32 @@ const (
 
 // plan decides whether a job runs.
 func plan(f facts) decision {
+	d := planByRecord(f)
+	if f.ages == nil || d.reason == reuse || d.reason == resultLost {
+		return d
+	}
+	hasGrown := f.last != nil && f.last.HasGrown
+	switch {
+	case d.reason.continuesRecord() || hasGrown:
+	case f.hasFailed:
+		d.explanation = "its last attempt failed or was cut off"
+	case f.ages.oldestResult == 0:
+		d.explanation = "a result is missing"
+	case f.ages.oldestResult < f.ages.newestInput:
+		d.explanation = f.ages.input + " is newer than a result"
+	default:
+		return decision{reason: isUpToDate, explanation: "up to date"}
+	}
+	return d
+}
+
+func planByRecord(f facts) decision {
 	last := f.last
 	switch {
 	case last == nil || last.Origin == journal.Imported:
-		return decision{reason: isNew}
+		return decision{reason: isNew, explanation: "new"}
 	case last.State == journal.Forgotten:
-		return decision{reason: isNew, generation: last.Generation + 1}
+		return decision{reason: isNew, explanation: "new", generation: last.Generation + 1}
 	case f.repeatsJobs: // the journal keeps the old result, and so lacks the generations of interrupted repeats
 		return decision{reason: isRepeated, generation: f.nonce}
 	case last.State == journal.Purged:
@@ -86,21 +115,29 @@ func plan(f facts) decision {
 	case f.loss != nil:
 		return planLoss(f, f.loss)
 	case last.Recipe != f.recipe:
-		return decision{reason: commandChanged, generation: nextGeneration(f)}
-	case !isSameInput(f):
-		return decision{reason: inputChanged, generation: nextGeneration(f)}
-	case last.State == journal.Done:
-		return decision{reason: reuse, generation: last.Generation}
-	case last.State == journal.Started:
-		return decision{reason: wasCutOff, generation: last.Generation}
+		return decision{reason: commandChanged, explanation: "an argument or a file of --with changed", generation: nextGeneration(f)}
 	}
-	return decision{reason: isUnfinished, generation: last.Generation}
+	if name := changedInput(f, last); name != "" {
+		return decision{reason: inputChanged, explanation: name + " changed", generation: nextGeneration(f)}
+	}
+	d := decision{reason: isUnfinished, generation: last.Generation}
+	switch last.State {
+	case journal.Done:
+		d.reason = reuse
+	case journal.Started:
+		d.reason, d.explanation = wasCutOff, "cut off"
+	case journal.Cancelled:
+		d.explanation = "cancelled"
+	default:
+		d.explanation = "failed"
+	}
+	return d
 }
 
 // planLoss decides about a finished job whose result is unusable. Under --key it runs again only if the
 // result was lost by accident, or if the key no longer covers it.
 func planLoss(f facts, loss *lostResult) decision {
-	d := decision{reason: resultLost, generation: f.last.Generation + 1}
+	d := decision{reason: resultLost, explanation: loss.text, generation: f.last.Generation + 1}
 	hasExpired := loss.cause == deleted && f.age >= outputRetention
 	isDeliberate := loss.cause == removed || hasExpired
 	if f.hasKey && isDeliberate && f.age < keyRetention {
@@ -109,29 +146,67 @@ func planLoss(f facts, loss *lostResult) decision {
 	return d
 }
 
-// nextGeneration returns the generation of a job whose input or command has changed. Under --key, every
+// nextGeneration returns the generation of a job whose inputs or command have changed. Under --key, every
 // machine must choose the same key for the same content.
 func nextGeneration(f facts) int {
-	switch {
-	case !f.hasKey:
+	if !f.hasKey {
 		return f.last.Generation + 1
-	case f.isFile || f.input.Sum == "" || f.last.State != journal.Done:
-		return 0 // the key of a file has its content already
 	}
-	n, _ := strconv.ParseInt(f.input.Sum[:7], 16, 32) // the sum is hexadecimal
+	sum := f.input.Sum
+	if f.isFile { // the key has that content already
+		sum = ""
+	}
+	for _, file := range f.files {
+		if file.Role == journal.Read && file.Stamp.Sum != "" && !wasWritten(f.last, file.Name) {
+			sum = identity(sum, file.Name, file.Stamp.Sum)
+		}
+	}
+	if sum == "" {
+		return 0
+	}
+	n, _ := strconv.ParseInt(sum[:7], 16, 32) // the sum is hexadecimal
 	return int(n) + 1
 }
 
-// isSameInput reports whether the recorded state of the input is as good as the present one.
-func isSameInput(f facts) bool {
-	was, now := f.last.Input, f.input
+func wasWritten(r *journal.Record, name string) bool {
+	was := findFile(r.Files, name)
+	return was != nil && was.Role != journal.Read
+}
+
+// changedInput returns the name of an input that differs from its state in a record, or "".
+func changedInput(f facts, r *journal.Record) string {
+	if !isSame(f, r.Input, f.input, f.isFile) {
+		return cmp.Or(f.name, "the input")
+	}
+	if !r.HasFiles || r.State != journal.Done { // only a success tells which files the job writes itself
+		return ""
+	}
+	for _, now := range f.files {
+		if now.Role == journal.Read && findFile(r.Files, now.Name) == nil {
+			return now.Name
+		}
+	}
+	for _, was := range r.Files {
+		var now journal.Stamp
+		if file := findFile(f.files, was.Name); file != nil {
+			now = file.Stamp
+		}
+		if was.Role == journal.Read && !isSame(f, was.Stamp, now, false) {
+			return was.Name
+		}
+	}
+	return ""
+}
+
+// isSame reports whether a result for a file in one state is valid in another. Under --key only the content
+// counts, and the user may consume a file that is not required.
+func isSame(f facts, was, now journal.Stamp, isRequired bool) bool {
 	if !f.hasKey {
 		return was == now
 	}
-	if was.Sum == now.Sum {
+	hasOneSum := was.Sum == "" || now.Sum == ""
+	if hasOneSum && !isRequired {
 		return true
 	}
-	// A line may name a file that the job wrote and the user has consumed.
-	hasOneSum := was.Sum == "" || now.Sum == ""
-	return !f.isFile && hasOneSum
+	return was.Sum == now.Sum
 }

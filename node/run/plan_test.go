@@ -18,6 +18,11 @@ func TestPlan(t *testing.T) {
 		return &journal.Record{State: state, Generation: 3, Input: file}
 	}
 	done := record(journal.Done)
+	reads := func(s journal.Stamp) []journal.File { return []journal.File{{Name: "x", Stamp: s}} }
+	withFiles := func(files []journal.File) *journal.Record {
+		return &journal.Record{State: journal.Done, Generation: 3, Files: files, HasFiles: true}
+	}
+	written := []journal.File{{Name: "x", Stamp: file, Role: journal.Written}}
 	const day = 24 * time.Hour
 	for _, tc := range []struct {
 		name       string
@@ -39,6 +44,20 @@ func TestPlan(t *testing.T) {
 		{name: "purged", facts: facts{last: record(journal.Purged)}, reason: resultLost, generation: 4},
 		{name: "result removed", facts: facts{last: done, input: file, loss: &lostResult{cause: removed}}, reason: resultLost, generation: 4},
 
+		{name: "a further input", facts: facts{last: withFiles(reads(file)), files: reads(file)}, reason: reuse, generation: 3},
+		{name: "a further input touched", facts: facts{last: withFiles(reads(file)), files: reads(touched)}, reason: inputChanged, generation: 4},
+		{name: "a further input removed", facts: facts{last: withFiles(reads(file))}, reason: inputChanged, generation: 4},
+		{name: "a further input added", facts: facts{last: withFiles(nil), files: reads(file)}, reason: inputChanged, generation: 4},
+		{name: "the job's own file edited", facts: facts{last: withFiles(written), files: reads(edited)}, reason: reuse, generation: 3},
+		{name: "a release's record is trusted", facts: facts{last: done, input: file, files: reads(file)}, reason: reuse, generation: 3},
+		{name: "key, a further input touched", facts: facts{hasKey: true, last: withFiles(reads(file)), files: reads(touched)}, reason: reuse, generation: 3},
+
+		{name: "update, as old as the input", facts: facts{ages: &ages{oldestResult: 5, newestInput: 5}}, reason: isUpToDate},
+		{name: "update, older", facts: facts{ages: &ages{oldestResult: 4, newestInput: 5}}, reason: isNew},
+		{name: "update, missing", facts: facts{ages: &ages{}}, reason: isNew},
+		{name: "update, failed in a discarded run", facts: facts{ages: &ages{oldestResult: 5}, hasFailed: true}, reason: isNew},
+		{name: "update, cut off", facts: facts{ages: &ages{oldestResult: 5}, last: record(journal.Started), input: file}, reason: wasCutOff, generation: 3},
+
 		{name: "key, touched", facts: facts{hasKey: true, isFile: true, last: done, input: touched}, reason: reuse, generation: 3},
 		{name: "key, edited", facts: facts{hasKey: true, isFile: true, last: done, input: edited}, reason: inputChanged},
 		{name: "key, a line's file edited", facts: facts{hasKey: true, last: done, input: edited}, reason: inputChanged, generation: 3},
@@ -59,6 +78,7 @@ func TestPlan(t *testing.T) {
 
 func TestJudge(t *testing.T) {
 	old, changed := journal.Stamp{Size: 1, Mtime: 1}, journal.Stamp{Size: 1, Mtime: 2}
+	returned := [][]journal.File{{{Name: "r", Stamp: old}}}
 	for _, tc := range []struct {
 		name     string
 		evidence evidence
@@ -66,7 +86,8 @@ func TestJudge(t *testing.T) {
 
 		placement                placement
 		hasChangedInput, hasNote bool
-		fails, isFinal           bool
+		fails, isFinal, keepsOld bool
+		warnings                 int
 	}{
 		{name: "stdout", stdout: "x", placement: toStdout},
 		{name: "a failure", evidence: evidence{err: errors.New("exit 1")}, fails: true},
@@ -78,7 +99,16 @@ func TestJudge(t *testing.T) {
 		{name: "a new target", evidence: evidence{target: "t"}, stdout: "x", placement: toTarget},
 		{name: "a stale target", evidence: evidence{target: "t", targetBefore: old, targetAfter: old}, placement: toTarget},
 		{name: "the program's target", evidence: evidence{target: "t", targetBefore: old, targetAfter: changed}, placement: inTarget},
-		{name: "a target that is up to date", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, mayOwnTarget: true}, placement: inTarget},
+		{name: "a target that is up to date", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, targetAuthor: byProgram}, placement: inTarget},
+		{name: "a target that the command names", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, targetAuthor: likelyProgram}, placement: inTarget, warnings: 1},
+		{name: "output over the program's target", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, targetAuthor: byProgram}, stdout: "x", fails: true, isFinal: true},
+		{name: "output over a failed attempt's target", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, targetAuthor: byFailure}, stdout: "x", placement: toTarget, keepsOld: true},
+		{name: "no output over an unknown target", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, hasPlaceholder: true}, placement: toTarget, keepsOld: true},
+		{name: "no output over an earlier one", evidence: evidence{target: "t", targetBefore: old, targetAfter: old, hasPlaceholder: true, targetAuthor: byStdout}, placement: toTarget},
+		{name: "input grown beside a result", evidence: evidence{inputBefore: old, inputAfter: changed, hasGrown: true, hasOtherResult: true}, hasChangedInput: true, warnings: 1},
+		{name: "input grown again", evidence: evidence{inputBefore: old, inputAfter: changed, hasGrown: true, hadGrown: true, hasOtherResult: true}, hasChangedInput: true},
+		{name: "a returned file was there", evidence: evidence{returnsBefore: returned, returnsAfter: returned}, warnings: 1},
+		{name: "a returned file of an earlier attempt", evidence: evidence{returnsBefore: returned, returnsAfter: returned, written: []string{"r"}}},
 		{name: "the program's target and output", evidence: evidence{target: "t", targetAfter: changed}, stdout: "x", fails: true, isFinal: true},
 	} {
 		tc.evidence.result = &agent.Result{Output: command.BytesOutput([]byte(tc.stdout))}
@@ -86,7 +116,8 @@ func TestJudge(t *testing.T) {
 		if (v.err != nil) != tc.fails || agent.IsFinal(v.err) != tc.isFinal {
 			t.Errorf("%s: got the error %v", tc.name, v.err)
 		}
-		if v.placement != tc.placement || v.hasChangedInput != tc.hasChangedInput || (v.note != "") != tc.hasNote {
+		if v.placement != tc.placement || v.hasChangedInput != tc.hasChangedInput || (v.inputWarning != "") != tc.hasNote ||
+			v.keepsOldTarget != tc.keepsOld || len(v.warnings) != tc.warnings {
 			t.Errorf("%s: got %+v", tc.name, v)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -43,13 +44,24 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	if last == nil || last.State != journal.Done {
 		return false, false
 	}
-	if j.invalid != nil || last.Input.IsDir {
+	isDir := func(f journal.File) bool { return f.Stamp.IsDir }
+	if j.invalid != nil || last.Input.IsDir || slices.ContainsFunc(last.Files, isDir) {
 		return false, true
 	}
 	if last.IsFile && !last.Input.HasSameMetadata(p.statInput(j.jobSpec)) { // for other jobs, see namesNewFile
 		return false, true
 	}
-	if plan(p.gatherFacts(j, last, last.Input)).reason != reuse || p.restoreQuoting(j, last) != nil {
+	f := p.gatherFacts(j, last, last.Input)
+	f.files = p.statFiles(j.jobSpec)
+	for i, now := range f.files {
+		was := findFile(last.Files, now.Name)
+		if was != nil && was.Stamp.HasSameMetadata(now.Stamp) {
+			f.files[i] = *was
+		} else if was != nil && was.Role == journal.Read {
+			return false, true // may need a hash
+		}
+	}
+	if plan(f).reason != reuse || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
 	j.reuseRecord(last)
@@ -67,6 +79,13 @@ func (j *job) reuseRecord(r *journal.Record) {
 	j.id = r.ID
 	j.reason = reuse
 	j.origin = fromEarlier
+}
+
+// skip ends a job whose results are up to date.
+func (j *job) skip() {
+	j.reuseRecord(new(journal.Record))
+	j.reason, j.stage = isUpToDate, printed
+	j.bytes = journal.Stat(j.outputName()).Size
 }
 
 // errPlanAgain means that the facts about a job have changed: it has got the record of another run, or
@@ -118,7 +137,7 @@ func copyResult(r, owner *journal.Record) {
 
 func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) facts {
 	f := facts{
-		last: last, recipe: p.hashRecipe(j.jobSpec), input: input, isFile: j.IsFile,
+		last: last, recipe: p.hashRecipe(j.jobSpec), input: input, isFile: j.IsFile, name: j.name,
 		hasKey: p.Key != "", repeatsJobs: p.policy.RepeatsJobs, nonce: 1 + rand.IntN(1<<30),
 	}
 	if last != nil && p.Node == "" { // a node has its own retention
@@ -127,28 +146,48 @@ func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp)
 	return f
 }
 
-func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, loss *lostResult) error {
+// readFacts is gatherFacts with the present state of all files.
+func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (f facts, err error) {
+	var known journal.Record
+	if last != nil {
+		known = *last
+	}
 	var input journal.Stamp
-	var err error
+	if last != nil || j.IsFile || p.Shared || p.Key != "" {
+		if input, err = p.stamp(ctx, j, known.Input); err != nil {
+			return f, err
+		}
+	}
+	f = p.gatherFacts(j, last, input)
+	f.files = p.stampFiles(j.jobSpec, known.Files)
+	if p.Update {
+		trace := p.traces()[j.hash]
+		f.ages, f.hasFailed = new(p.readAges(j.jobSpec, f.files, trace.Written)), trace.IsIncomplete
+	}
+	return f, nil
+}
+
+func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, loss *lostResult) error {
 	if last != nil {
 		if err := p.restoreQuoting(j, last); err != nil {
 			return err
 		}
-		input, err = p.stamp(ctx, j, last.Input)
-	} else if j.IsFile || p.Shared {
-		input, err = p.stamp(ctx, j, journal.Stamp{})
 	}
+	f, err := p.readFacts(ctx, j, last)
 	if err != nil {
 		return err
 	}
-	f := p.gatherFacts(j, last, input)
 	f.loss = loss
 	d := plan(f)
-	if d.refusal != nil {
+	j.explanation = d.explanation
+	switch {
+	case d.refusal != nil:
 		return d.refusal
-	}
-	if d.reason == reuse {
+	case d.reason == reuse:
 		j.reuseRecord(last)
+		return nil
+	case d.reason == isUpToDate:
+		j.skip()
 		return nil
 	}
 
@@ -217,9 +256,12 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 	}
 	r := &journal.Record{
 		Job: j.hash, State: journal.Claimed, Revision: 1, Name: j.name, IsFile: j.IsFile || f.input.Exists(),
-		Generation: d.generation, Recipe: f.recipe, Input: f.input,
+		Generation: d.generation, Recipe: f.recipe, Input: f.input, Files: f.files, HasFiles: p.policy.TracksFiles,
 	}
 	p.assignKey(j, r, version)
+	if p.Key != "" && d.reason == inputChanged {
+		p.findEarlierVersion(j, r, f, version)
+	}
 	for p.cancelled[r.ID] && p.past.WasCancelled && p.Key == "" { // the user has cancelled the run, and now resumes it
 		r.Generation++
 		p.assignKey(j, r, version)
@@ -227,12 +269,38 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 	if last == nil {
 		return r, nil
 	}
-	r.Revision = last.Revision + 1
+	r.Revision, r.HasGrown = last.Revision+1, last.HasGrown
 	if j.target != nil && last.State != journal.Forgotten {
-		j.target.RemoveLeftovers(cmp.Or(last.Key, r.Key))
+		p.removeLeftovers(j, cmp.Or(last.Key, r.Key))
 		r.WroteTarget = last.WroteTarget || hasChangedTarget(j, last)
 	}
 	return r, nil
+}
+
+// findEarlierVersion chooses the key of a job whose inputs have changed under --key. They may have returned to
+// a content that has a result, unless the program writes its results itself: a later attempt has replaced those.
+func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version []string) {
+	first := journal.Record{}
+	p.assignKey(j, &first, version)
+	if owner := p.ledger.result(first.ID); owner != nil && changedInput(f, owner) == "" {
+		r.Generation = 0
+		p.assignKey(j, r, version)
+	}
+	isTaken := func(owner *journal.Record) bool {
+		writesResults := owner.WroteTarget || len(j.returns) > 0
+		return writesResults || changedInput(f, owner) != ""
+	}
+	for owner := p.ledger.result(r.ID); owner != nil && owner.State == journal.Done && isTaken(owner); owner = p.ledger.result(r.ID) {
+		r.Generation++
+		p.assignKey(j, r, version)
+	}
+}
+
+// removeLeftovers removes the temporary file of a job's target, unless the run only explains.
+func (inv *invocation) removeLeftovers(j *job, key string) {
+	if !inv.ledger.isOff.Load() {
+		j.target.RemoveLeftovers(key)
+	}
 }
 
 // hasChangedTarget reports whether the target has changed since an attempt that did not succeed began.
@@ -277,6 +345,13 @@ func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (
 	}
 	r.IsFile, r.Origin = j.IsFile || r.Input.Exists(), journal.Adopted
 	copyResult(r, owner)
+	r.Files, r.HasFiles = owner.Files, owner.HasFiles // plan compares them with the files here
+	if !j.IsFile && owner.Input.Sum != "" && owner.Input.Sum != r.Input.Sum {
+		r.Input = owner.Input
+	}
+	if j.target != nil { // whatever is there now is not this result, and not a user's change of it
+		r.Target = journal.Stat(j.target.Name)
+	}
 	if p.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
 		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
 	}

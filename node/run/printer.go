@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"sync"
 	"time"
 
@@ -41,7 +42,15 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 	if x.Err == nil && !p.policy.PrintsInOrder {
 		j.stage = printed
 	}
+	if f, ok := errors.AsType[*agent.Failure](x.Err); ok {
+		log := identity(string(f.Stderr), strconv.FormatInt(x.stderr.spool.Size(), 10))
+		x.IsRepetition = log == j.attempts.log
+		j.attempts.log = log
+	}
 	err := p.sink.End(&x.Execution)
+	if warning := x.Warning(); warning != "" {
+		p.doubts.warn(fmt.Sprintf("%s: %s; --wait-children waits without a limit", j.name, warning))
+	}
 	if p.JobLog != nil && isLast {
 		err = errors.Join(err, p.JobLog.Write(x.LogEntry()))
 	}

@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/disk"
 	"workmanager/node/agent"
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
@@ -27,8 +30,7 @@ const (
 
 // recorder writes the attempts of jobs to the journal, and their outputs to their targets.
 type recorder struct {
-	*setup
-	ledger *ledger
+	*invocation
 	// maxCopy is the size of the largest output that is stored although it also goes to a target.
 	maxCopy  int64
 	digester *digester
@@ -40,7 +42,7 @@ type recorder struct {
 }
 
 func newRecorder(inv *invocation, w *window) *recorder {
-	r := &recorder{setup: inv.setup, ledger: inv.ledger, digester: newDigester(w.SlotsHaveWork), returned: link.Finder{IsCached: true}}
+	r := &recorder{invocation: inv, digester: newDigester(w.SlotsHaveWork), returned: link.Finder{IsCached: true}}
 	switch {
 	case inv.Node == "" && inv.Key == "":
 		r.maxCopy = journal.MaxSmallOutput
@@ -80,6 +82,7 @@ func (r *recorder) start(j *job) error {
 	j.record = &journal.Record{
 		Job: last.Job, Revision: last.Revision, Name: j.name, IsFile: j.IsFile || input.Exists(),
 		Key: last.Key, Generation: last.Generation, Recipe: last.Recipe, Input: input, WroteTarget: last.WroteTarget,
+		Files: r.stampFiles(j.jobSpec, last.Files), HasFiles: r.policy.TracksFiles, HasGrown: last.HasGrown,
 		Attempt: jobs.Try{Worker: r.Worker, At: time.Now(), Usage: jobs.Usage{Host: j.slot.hostname(), Slot: j.slot.index + 1}},
 	}
 	if j.target != nil {
@@ -88,30 +91,82 @@ func (r *recorder) start(j *job) error {
 		}
 		j.record.Target = *j.attempts.targetBefore
 	}
+	if j.attempts.returnsBefore == nil {
+		j.attempts.returnsBefore = statReturns(j.jobSpec)
+	}
+	if input.Exists() && r.hasOtherResult(j.jobSpec) {
+		j.attempts.inputInode = inodeAt(j.name)
+	}
 	return r.write(j, journal.Started)
 }
 
-// examine looks at the files of an attempt that has ended, and sets its verdict and its error.
-func (r *recorder) examine(j *job, x *execution) {
+// inodeAt returns the inode number of a file, or 0.
+func inodeAt(name string) uint64 {
+	stamp, _ := disk.StampOfTarget(name)
+	return stamp.Inode
+}
+
+// gatherEvidence looks at the files of an attempt that has ended.
+func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
 	record := j.record
 	e := evidence{name: j.name, result: x.Result, err: x.Err, maxOutput: r.MaxOutput, inputBefore: record.Input, inputAfter: record.Input}
 	isStdin := j.IsFile && !r.isInputInArgs // the slot has verified that the file did not change
 	if e.err == nil && !isStdin {
 		e.inputAfter, e.err = r.stampInput(j.jobSpec, record.Input)
 	}
-	if e.err == nil && j.target != nil {
-		e.target = j.target.Name
-		e.targetBefore = record.Target
-		e.targetAfter = journal.Stat(j.target.Name)
-		e.mayOwnTarget = record.WroteTarget || r.writesTargets.Load() || j.namesTarget()
+	if e.err != nil {
+		return e
 	}
-	x.verdict = judge(e)
-	x.Err = x.verdict.err
+	isLonger := e.inputBefore.Exists() && !e.inputAfter.IsDir && e.inputAfter.Size > e.inputBefore.Size
+	e.hasGrown = isLonger && inodeAt(j.name) == j.attempts.inputInode
+	e.hadGrown, e.hasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
+	e.filesBefore, e.filesAfter = record.Files, r.statFiles(j.jobSpec)
+
+	e.returnsBefore, e.returnsAfter = j.attempts.returnsBefore, statReturns(j.jobSpec)
+	if slices.ContainsFunc(e.returnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
+		e.written = r.traces()[j.hash].Written
+	}
+	if j.target == nil {
+		return e
+	}
+	e.target, e.hasPlaceholder = j.target.Name, r.isInputInArgs
+	e.targetBefore, e.targetAfter = record.Target, journal.Stat(j.target.Name)
+	if e.targetAfter.Exists() && e.targetAfter == e.targetBefore {
+		e.targetAuthor = r.findAuthor(j)
+	}
+	return e
+}
+
+// findAuthor returns who has written a target that the job has left alone.
+func (r *recorder) findAuthor(j *job) author {
+	trace := r.traces()[j.hash]
+	switch {
+	case trace.WroteTarget:
+		return byProgram
+	case j.record.WroteTarget:
+		return byFailure
+	case trace.HasSucceeded:
+		return byStdout
+	case r.writesTargets.Load() || j.namesTarget():
+		return likelyProgram
+	}
+	return unknownAuthor
+}
+
+// examine judges an attempt that has ended, and sets its verdict and its error.
+func (r *recorder) examine(j *job, x *execution) {
+	e, record := r.gatherEvidence(j, x), j.record
+	v := judge(e)
+	x.verdict, x.Err = v, v.err
 	record.Attempt = x.describe(r.Worker)
 	if x.Err != nil {
 		return
 	}
-	record.Input, record.WroteTarget = e.inputAfter, x.verdict.placement == inTarget
+	record.Files, record.HasGrown = v.files, v.hasMissedInput
+	if !v.hasMissedInput {
+		record.Input = e.inputAfter
+	}
+	record.WroteTarget = v.placement == inTarget
 	if record.WroteTarget {
 		r.writesTargets.Store(true)
 	}
@@ -119,8 +174,11 @@ func (r *recorder) examine(j *job, x *execution) {
 		return
 	}
 	record.LostFiles = x.Changed
-	if x.verdict.note != "" {
-		r.inputNotice.Do(func() { r.Observer.Notice(x.verdict.note) })
+	for _, text := range v.warnings {
+		r.doubts.warn(text)
+	}
+	if v.inputWarning != "" {
+		r.inputNotice.Do(func() { r.doubts.warn(v.inputWarning) })
 	}
 }
 
@@ -257,6 +315,11 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	if !wasSpilled {
 		err = fillTarget(t, x.Output)
 	}
+	if err == nil && x.verdict.keepsOldTarget {
+		if err := r.keepOldTarget(j); err != nil {
+			return agent.Final(err)
+		}
+	}
 	if err == nil || isCopied { // the record precedes the rename, so a job whose target exists never runs again
 		if err := r.writeDone(j, x); err != nil {
 			return err
@@ -284,6 +347,24 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 		x.Output, err = openTarget(j)
 	}
 	return err
+}
+
+// keepOldTarget renames a job's target to the first free name of the form NAME.~N~.
+func (r *recorder) keepOldTarget(j *job) error {
+	name := j.target.Name
+	backup := name + ".~1~"
+	for n := 2; exists(backup); n++ {
+		backup = fmt.Sprintf("%s.~%d~", name, n)
+	}
+	path, err := filepath.EvalSymlinks(name) // Commit writes through a link
+	if err == nil {
+		err = os.Rename(path, backup)
+	}
+	if err != nil {
+		return fmt.Errorf("keep the old %s, which the program may have written: %w", name, err)
+	}
+	r.doubts.warn(fmt.Sprintf("%s: the output replaces %s, which the program may have written earlier; kept the old file as %s", j.name, name, backup))
+	return nil
 }
 
 func fillTarget(t *output.Target, out *command.Output) error {
@@ -316,27 +397,44 @@ func (r *recorder) restampDirectory(j *job) (err error) {
 	return r.write(j, journal.Done)
 }
 
-// checkFiles looks at the result files of a job with a valid record. isComplete means that the stored
-// output is not needed. The error is a *lostResult.
+// checkFiles looks at the declared results of a job with a valid record. isComplete means that the stored
+// output is not needed. The error is a *lostResult. Under --key, a user may remove what the program has delivered.
 func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	record := j.record
 	j.bytes = record.Output.Size
-	if p := r.returned.Unmatched(".", j.returns); p != nil && r.Key == "" {
-		return false, &lostResult{removed, "no file matches --return " + p.Glob}
+	if loss := r.findMissingReturn(j); loss != nil && r.Key == "" {
+		return false, loss
 	}
 	if j.target == nil {
 		return false, nil
 	}
-	j.target.RemoveLeftovers(record.Key)
-	if !record.WroteTarget {
-		return j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}), nil
-	}
+	r.removeLeftovers(j, record.Key)
 	now := journal.Stat(j.target.Name)
-	if !now.Exists() {
+	switch {
+	case record.WroteTarget && !now.Exists() && r.Key == "":
 		return false, &lostResult{removed, "the program wrote " + j.target.Name + ", and that file is gone"}
+	case record.WroteTarget:
+	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
+	case !now.Exists() || now == record.Target || !record.HasFiles: // a crash may have preceded the rename
+		return false, nil
+	default:
+		r.doubts.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.target.Name))
 	}
 	j.bytes = now.Size
 	return true, nil
+}
+
+// findMissingReturn returns the loss of a file of --return, or nil.
+func (r *recorder) findMissingReturn(j *job) *lostResult {
+	if p := r.returned.Unmatched(".", j.returns); p != nil {
+		return &lostResult{removed, "no file matches --return " + p.Glob}
+	}
+	for _, f := range j.record.Files {
+		if f.Role == journal.Returned && !exists(f.Name) {
+			return &lostResult{removed, "the program wrote " + f.Name + ", and that file is gone"}
+		}
+	}
+	return nil
 }
 
 // inlineOutput returns the output of a record that has the whole of it, or nil.

@@ -181,7 +181,9 @@ func testOutputFiles(t *testing.T, m *testbed) {
 			t.Error(err)
 		}
 		writeFile(t, "ok", "")
-		overwrite(t, "out/b", strings.Repeat("x", 3_000_000))
+		if err := os.Remove("out/b"); err != nil {
+			t.Fatal(err)
+		}
 		m.run(t, 0, cfg, "sh", "-c", script)
 		expectFile(t, "out/b", strings.Repeat("b\n", 1_500_000))
 		if log, _ := os.ReadFile("log"); strings.Count(string(log), "a") != 1 {

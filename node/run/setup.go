@@ -32,9 +32,12 @@ type setup struct {
 	workDir       string   // the current directory without symbolic links
 	environ       []string // of the programs
 	protected     []string // files that no host may replace, besides those of Config
-	// programs has a fingerprint of the program and of each script, and version is a hash of them all.
-	programs map[string]string
-	version  string
+	// programs has a fingerprint of the program and of each script. fingerprints adds those of the variables,
+	// and version is a hash of them all.
+	programs, fingerprints map[string]string
+	version                string
+	sums                   sumCache
+	doubts                 doubts
 
 	// abort ends the run with an error.
 	abort context.CancelCauseFunc
@@ -53,6 +56,9 @@ func newSetup(cfg Config) (*setup, error) {
 	if cfg.Halt.Percent > 0 && !cfg.Inputs.IsRepeatable() {
 		return nil, errors.New("--halt with a percentage needs the number of inputs, which a stream does not have; save the list to a file, or give a number of jobs")
 	}
+	if cfg.Update && cfg.Out == "" && len(cfg.Return) == 0 {
+		return nil, errors.New("--update needs the results of the jobs, to compare them with the inputs; add --out or --return")
+	}
 	if err := jobs.CheckKind("flag", s.Kind); err != nil {
 		return nil, err
 	}
@@ -63,7 +69,8 @@ func newSetup(cfg Config) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
-	s.programs, s.version = s.fingerprintPrograms()
+	s.doubts.observer = s.Observer
+	s.fingerprintCommand()
 	return s, nil
 }
 
@@ -156,11 +163,15 @@ func (s *setup) statInput(j *jobSpec) journal.Stamp {
 	if !stamp.IsDir {
 		return stamp
 	}
-	dir, err := filepath.Abs(j.name)
+	return s.statDirectory(j.name)
+}
+
+func (s *setup) statDirectory(name string) journal.Stamp {
+	dir, err := filepath.Abs(name)
 	if err != nil || !s.policy.TracksFiles || output.IsInside(dir, s.workDir) || output.IsInside(dir, s.State) {
 		return journal.Stamp{Size: -1, IsDir: true}
 	}
-	return journal.StatTree(j.name)
+	return journal.StatTree(name)
 }
 
 // stampInput is statInput, with the hash of the content under --key. known is an earlier stamp, whose hash

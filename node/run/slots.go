@@ -61,8 +61,14 @@ var errRepeat = errors.New("the attempt is repeated")
 // attempt executes a job until an attempt counts, and records the outcome. The error is agent.Final unless the
 // caller is to retry the job after awaitRetry, and wraps agent.ErrRelease if the program was stopped or did not
 // start. The caller closes the result.
-func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (*agent.Result, error) {
-	defer s.release(j)
+func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *agent.Result, err error) {
+	defer func() {
+		// Otherwise later jobs would run while the one that may halt the run waits for its retry.
+		keepsSlot := s.Halt != Halt{} && isRetried(ctx, err)
+		if !keepsSlot {
+			s.release(j)
+		}
+	}()
 	x, err := s.executeOnce(ctx, j, rule)
 	for err == errRepeat {
 		x, err = s.executeOnce(ctx, j, rule)
@@ -83,6 +89,11 @@ func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (*agent.Res
 		x.Result.Close()
 	}
 	return x.Result, err
+}
+
+// isRetried reports whether another attempt follows one that has returned err.
+func isRetried(ctx context.Context, err error) bool {
+	return err != nil && !agent.IsFinal(err) && !errors.Is(err, agent.ErrRelease) && ctx.Err() == nil
 }
 
 // executeOnce runs a job's program in a slot, and handles the outcome before the next program can start there.

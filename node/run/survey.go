@@ -123,20 +123,15 @@ func (inv *invocation) announceResume(s *survey) {
 	var outdated int
 	var changed []string
 	for version, n := range s.versions {
-		if inv.isOutdated(version) {
+		if names := inv.changesSince(version); len(names) > 0 {
 			outdated += n
-			changed = changedPrograms(changed, inv.past.Programs[version], inv.programs)
+			changed = mergeNames(changed, names)
 		}
 	}
 	if outdated > 0 {
-		inv.Observer.Notice("warning: " + OutdatedText(outdated, changed) + "; " + restart)
+		inv.doubts.warn(OutdatedText(outdated, changed) + "; " + restart)
 	}
 	inv.announceCutOff(s.cutOff)
-}
-
-// isOutdated reports whether a result comes from another known version of the program.
-func (inv *invocation) isOutdated(version string) bool {
-	return version != inv.version && inv.past.Programs[version] != nil
 }
 
 func (inv *invocation) announceCutOff(hashes []journal.Hash) {
@@ -155,7 +150,7 @@ func (inv *invocation) announceCutOff(hashes []journal.Hash) {
 	}
 	if len(touched) > 0 {
 		slices.Sort(touched)
-		inv.Observer.Notice("warning: changed since the job was started, so a program that edits in place may be applied twice: " + ListText(touched))
+		inv.doubts.warn("changed since the job was started, so a program that edits in place may be applied twice: " + ListText(touched))
 	}
 }
 

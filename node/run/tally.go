@@ -1,6 +1,7 @@
 package run
 
 import (
+	"fmt"
 	"sync"
 
 	"workmanager/jobs"
@@ -17,11 +18,12 @@ type tally struct {
 	isGrowing bool
 	hasFiles  bool // the inputs are files
 	slots     []journal.Slots
-	version   int64 // counts the changes of the progress
+	outdated  map[string]bool // by version of the program
+	version   int64           // counts the changes of the progress
 }
 
 func newTally(inv *invocation) *tally {
-	return &tally{inv: inv, summary: Summary{Run: inv.tag, Worker: inv.Worker}}
+	return &tally{inv: inv, outdated: map[string]bool{}, summary: Summary{Run: inv.tag, Worker: inv.Worker}}
 }
 
 func (t *tally) update(change func(*Summary)) {
@@ -33,6 +35,7 @@ func (t *tally) update(change func(*Summary)) {
 func (t *tally) result() Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.summary.Doubts = t.inv.doubts.all()
 	return t.summary
 }
 
@@ -111,9 +114,15 @@ func (t *tally) add(c contribution, sign int) {
 		return
 	}
 	sum.Before += sign
-	if t.inv.isOutdated(c.version) {
+	isOutdated, isKnown := t.outdated[c.version]
+	if !isKnown {
+		changed := t.inv.changesSince(c.version)
+		isOutdated = len(changed) > 0
+		t.outdated[c.version] = isOutdated
+		sum.Changed = mergeNames(sum.Changed, changed)
+	}
+	if isOutdated {
 		sum.Outdated += sign
-		sum.Changed = changedPrograms(sum.Changed, t.inv.past.Programs[c.version], t.inv.programs)
 	}
 }
 
@@ -130,7 +139,10 @@ func (t *tally) count(j *job, retracted *contribution) {
 	} else {
 		t.add(j.contribution(), 1)
 	}
-	if j.record != nil {
+	if j.record != nil && len(j.record.LostFiles) > 0 {
+		if len(t.summary.LostFiles) == 0 { // the summary has all of them
+			t.inv.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.name, ListText(j.record.LostFiles)))
+		}
 		t.summary.LostFiles = append(t.summary.LostFiles, j.record.LostFiles...)
 	}
 	t.inv.Observer.Ended(Result{

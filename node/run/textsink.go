@@ -71,7 +71,7 @@ func (s *textSink) Start(x *Execution) (stdout, stderr io.Writer) {
 
 func (s *textSink) End(x *Execution) error {
 	tag := s.cfg.tagOf(x.Input)
-	if x.Slot > 0 {
+	if x.Slot > 0 && !x.IsRepetition {
 		s.logAttempt(x, tag)
 	}
 	switch {
@@ -108,9 +108,6 @@ func (s *textSink) logAttempt(x *Execution, tag string) {
 	}
 	if len(parts) > 0 {
 		s.cfg.Observer.Log(output.TagLines(io.MultiReader(parts...), tag))
-	}
-	if warning := x.Warning(); warning != "" {
-		s.cfg.Observer.Notice(fmt.Sprintf("warning: %s: %s; --wait-children waits without a limit", name, warning))
 	}
 }
 

@@ -171,10 +171,7 @@ func (f *commandFrontend) returnPatterns(r input.Record) (patterns []link.Patter
 		return nil, nil
 	}
 	name := r.Name()
-	r.Text, r.Fields = link.EscapeGlob(r.Text), slices.Clone(r.Fields)
-	for i, field := range r.Fields {
-		r.Fields[i] = link.EscapeGlob(field)
-	}
+	r = escapeGlobs(r)
 	for i, pattern := range f.returns {
 		if err := pattern.Check(r); err != nil {
 			return nil, fmt.Errorf("--return %s: %w", f.Return[i], err)
@@ -189,6 +186,15 @@ func (f *commandFrontend) returnPatterns(r input.Record) (patterns []link.Patter
 		patterns = append(patterns, link.Pattern{Glob: glob})
 	}
 	return patterns, nil
+}
+
+// escapeGlobs returns a record whose values match only themselves in a pattern.
+func escapeGlobs(r input.Record) input.Record {
+	r.Text, r.Fields = link.EscapeGlob(r.Text), slices.Clone(r.Fields)
+	for i, field := range r.Fields {
+		r.Fields[i] = link.EscapeGlob(field)
+	}
+	return r
 }
 
 // describeRemote completes the launch of a job on a host.

@@ -14,7 +14,7 @@ import (
 	"workmanager/node/run/journal"
 )
 
-// This file detects that a run's program or scripts have changed since an earlier invocation.
+// This file detects that a run's program, scripts or variables have changed since an earlier invocation.
 
 const (
 	// maxHashedProgram is the size up to which a program is compared by content, so an identical
@@ -43,9 +43,22 @@ func isScript(previous, word string) bool {
 		slices.Contains(versionedInterpreters, strings.TrimRight(previous, "0123456789."))
 }
 
+// fingerprintCommand sets the fingerprints and the version of the run.
+func (s *setup) fingerprintCommand() {
+	var paths []string
+	s.programs, paths = s.fingerprintPrograms()
+	s.fingerprints = maps.Clone(s.programs)
+	s.fingerprintVariables(s.fingerprints, paths)
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(s.fingerprints)) {
+		parts = append(parts, name, s.fingerprints[name])
+	}
+	s.version = identity(parts...)[:12]
+}
+
 // fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
-// and a hash of all fingerprints. Data files do not count: a command may name a log file.
-func (s *setup) fingerprintPrograms() (programs map[string]string, version string) {
+// and their paths. Data files do not count: a command may name a log file.
+func (s *setup) fingerprintPrograms() (programs map[string]string, paths []string) {
 	programs = map[string]string{}
 	visit := func(previous, word string, isCommand bool) {
 		path := word
@@ -61,6 +74,7 @@ func (s *setup) fingerprintPrograms() (programs map[string]string, version strin
 		}
 		if isCommand || isScript(previous, word) || isExecutable(path, info) {
 			programs[word] = fingerprint(path, info)
+			paths = append(paths, path)
 		}
 	}
 	previous := ""
@@ -78,11 +92,7 @@ func (s *setup) fingerprintPrograms() (programs map[string]string, version strin
 			previous = word
 		}
 	}
-	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(programs)) {
-		parts = append(parts, name, programs[name])
-	}
-	return programs, identity(parts...)[:12]
+	return programs, paths
 }
 
 // isExecutable reports whether a file starts like a script or, with execute permission, like a binary.
@@ -110,15 +120,23 @@ func fingerprint(path string, info os.FileInfo) string {
 	return fmt.Sprintf("%d %d", info.Size(), info.ModTime().UnixNano())
 }
 
-// changedPrograms adds to names the programs whose fingerprints differ between two versions.
-func changedPrograms(names []string, was, now map[string]string) []string {
-	for _, programs := range []map[string]string{now, was} {
-		for name := range programs {
-			if was[name] != now[name] && !slices.Contains(names, name) {
-				names = append(names, name)
-				slices.Sort(names)
-			}
+// changesSince returns the programs and variables that have changed since an earlier version, if that is known.
+func (inv *invocation) changesSince(version string) (names []string) {
+	was, now := inv.past.Programs[version], inv.fingerprints
+	if version == inv.version || was == nil {
+		return nil
+	}
+	_, knowsVariables := was[variablesMark]
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(now))) {
+		isComparable := knowsVariables || !strings.HasPrefix(name, variablesMark)
+		if isComparable && was[name] != now[name] {
+			names = append(names, name)
 		}
 	}
-	return names
+	return mergeNames(nil, names)
+}
+
+// mergeNames returns the sorted union of two lists.
+func mergeNames(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

@@ -2,6 +2,7 @@ package run
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -195,6 +196,17 @@ func fitOpenFiles(wanted int) (slots, ahead, limit int) {
 	limit = int(min(rlimit.Cur, 1<<20))
 	slots, ahead = divideOpenFiles(wanted, limit)
 	return slots, ahead, limit
+}
+
+// minOpenFiles is the limit on open files that a single slot needs.
+const minOpenFiles = 32
+
+// checkOpenFiles returns an error if the limit on open files would fail every job.
+func checkOpenFiles() error {
+	if _, _, limit := fitOpenFiles(1); limit > 0 && limit < minOpenFiles {
+		return fmt.Errorf("the limit on open files is %d, and a run needs at least %d; raise it with 'ulimit -n'", limit, minOpenFiles)
+	}
+	return nil
 }
 
 func divideOpenFiles(wanted, limit int) (slots, ahead int) {

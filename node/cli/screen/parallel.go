@@ -91,6 +91,9 @@ func (s *Parallel) Notice(text string) {
 	}
 }
 
+// Warn implements run.Observer.
+func (s *Parallel) Warn(text string) { s.Notice("warning: " + text) }
+
 // Waiting implements run.Observer.
 func (s *Parallel) Waiting(reason string) { s.Notice(reason) }
 

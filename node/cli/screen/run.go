@@ -114,6 +114,16 @@ func (s *Run) Notice(text string) {
 	s.pendingLines = append(s.pendingLines, "workmanager: "+display.Printable(text))
 }
 
+// Warn prints a doubt about a result, also with --quiet. A summary in JSON has it instead.
+func (s *Run) Warn(text string) {
+	if s.opts.JSON {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pendingLines = append(s.pendingLines, "workmanager: warning: "+display.Printable(text))
+}
+
 // Log prints a job's stderr.
 func (s *Run) Log(r io.Reader) {
 	if !s.isVerbose {
@@ -363,5 +373,5 @@ type Report struct {
 
 // Report returns the summary of a stopped run.
 func (s *Run) Report(sum run.Summary) Report {
-	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings, sum.Hosts, sum.Slowest, sum.Largest}
+	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, slices.Concat(sum.Doubts, sum.Warnings), sum.Hosts, sum.Slowest, sum.Largest}
 }

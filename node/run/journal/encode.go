@@ -34,6 +34,8 @@ const (
 	flagTarget
 	flagAttempt
 	flagSum
+	flagFiles
+	flagGrown
 )
 
 var crcTable = sync.OnceValue(func() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) })
@@ -84,7 +86,7 @@ func isRecord(payload []byte) bool {
 }
 
 func flagsOf(r *Record) (flags byte) {
-	for i, isSet := range [...]bool{r.IsFile, r.WroteTarget, r.Input.Exists(), r.Target.Exists(), r.Attempt != jobs.Try{}, r.Sum != jobs.Value{}} {
+	for i, isSet := range [...]bool{r.IsFile, r.WroteTarget, r.Input.Exists(), r.Target.Exists(), r.Attempt != jobs.Try{}, r.Sum != jobs.Value{}, r.HasFiles || len(r.Files) > 0, r.HasGrown} {
 		if isSet {
 			flags |= 1 << i
 		}
@@ -123,6 +125,9 @@ func appendRecord(b []byte, r *Record) []byte {
 	}
 	if flags&flagSum != 0 {
 		b = append(b, r.Sum[:]...)
+	}
+	if flags&flagFiles != 0 {
+		b = appendFiles(appendBool(b, r.HasFiles), r.Files)
 	}
 	sealFrame(b[start:])
 	return b
@@ -172,6 +177,15 @@ func appendStamp(b []byte, s Stamp) []byte {
 	return appendString(appendBool(b, s.IsDir), s.Sum)
 }
 
+func appendFiles(b []byte, files []File) []byte {
+	b = binary.AppendVarint(b, int64(len(files)))
+	for _, f := range files {
+		b = appendStamp(appendString(b, f.Name), f.Stamp)
+		b = binary.AppendVarint(b, int64(f.Role))
+	}
+	return b
+}
+
 func appendAttempt(b []byte, a *jobs.Try) []byte {
 	b = appendString(b, a.Worker)
 	b = appendTime(b, a.At)
@@ -209,6 +223,7 @@ func decodeRecord(payload []byte) (*Record, error) {
 	r := &Record{
 		Job: h.job, ID: h.id, State: h.state, Origin: h.origin, Revision: h.revision,
 		IsFile: h.flags&flagFile != 0, WroteTarget: h.flags&flagWroteTarget != 0,
+		HasGrown: h.flags&flagGrown != 0,
 	}
 	d := decoder{rest: payload[recordHeaderSize:]}
 	r.Time = d.time()
@@ -233,6 +248,10 @@ func decodeRecord(payload []byte) (*Record, error) {
 	}
 	if h.flags&flagSum != 0 {
 		copy(r.Sum[:], d.bytes(int64(len(r.Sum))))
+	}
+	if h.flags&flagFiles != 0 {
+		r.HasFiles = d.bool()
+		r.Files = d.files()
 	}
 	return r, d.err
 }
@@ -296,6 +315,13 @@ func (d *decoder) blob() Blob {
 
 func (d *decoder) stamp() Stamp {
 	return Stamp{Size: d.int(), Mtime: d.int(), Ctime: d.int(), IsDir: d.bool(), Sum: d.string()}
+}
+
+func (d *decoder) files() (files []File) {
+	for n := d.int(); n > 0 && d.err == nil; n-- {
+		files = append(files, File{Name: d.string(), Stamp: d.stamp(), Role: Role(d.int())})
+	}
+	return files
 }
 
 func (d *decoder) attempt() jobs.Try {

@@ -70,6 +70,13 @@ type Record struct {
 	Target      Stamp
 	WroteTarget bool
 
+	// Files has the further inputs: before the job, and for Done also what the job has written. HasFiles is
+	// false in the records of earlier releases, which did not look at such files.
+	Files    []File
+	HasFiles bool
+	// HasGrown is set if another process seems to have appended to the input during the latest success.
+	HasGrown bool
+
 	// Attempt has the host and slot for Started. For later states it is the attempt that has just ended.
 	// A job that fails without an attempt has only Attempt.Error.
 	Attempt jobs.Try
@@ -83,6 +90,22 @@ type Record struct {
 	// Source is the segment from which the record was read, and is not stored.
 	Source *Segment
 }
+
+// File is a file of a job besides its input and its output file.
+type File struct {
+	Name  string
+	Stamp Stamp
+	Role  Role
+}
+
+// Role tells what a File is to its job. The values are stored.
+type Role uint8
+
+const (
+	Read     Role = 0 // a further input
+	Written  Role = 1 // the job has created or changed it, so it is no input
+	Returned Role = 2 // a match of --return that the job has written
+)
 
 // Location tells where the bytes of a Blob are. The values are stored.
 type Location uint8

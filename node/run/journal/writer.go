@@ -51,7 +51,7 @@ func Create(state, scope string, inv Invocation) (_ *Writer, err error) {
 		inv.Host, inv.Boot = thisHost()
 		inv.Time, inv.PID = now, os.Getpid()
 	}
-	name := inv.Time.UTC().Format(nameLayout) + "-" + rand.Text()[:8]
+	name := inv.Time.UTC().Format(nameLayout) + runMark(inv.Run) + rand.Text()[:8]
 	w := &Writer{Segment: newSegment(state, scope, name)}
 	w.Invocation = &inv
 	w.lastBeat.Store(now.UnixNano())

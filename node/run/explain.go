@@ -1,0 +1,73 @@
+package run
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"workmanager/node/display"
+	"workmanager/node/run/journal"
+)
+
+// Explain prints for each job of a local run whether it would run, and why. It runs and records nothing.
+func Explain(ctx context.Context, cfg Config, w io.Writer) error {
+	s, err := newSetup(cfg)
+	if err != nil {
+		return err
+	}
+	ctx, s.abort = context.WithCancelCause(ctx)
+	defer s.abort(nil)
+	inv := newInvocation(s)
+	if err := inv.read(s.runID("", 0)); err != nil {
+		return err
+	}
+	inv.ledger.isOff.Store(true)
+	if s.Fresh {
+		inv.ledger.journal = nil
+	}
+	e := newEngine(ctx, inv)
+	if err := e.attach(ctx); err != nil {
+		return err
+	}
+	out := bufio.NewWriter(w)
+	for spec, err := range s.jobs(ctx, e.targets) {
+		if err != nil {
+			return errors.Join(err, out.Flush())
+		}
+		action, why := e.explainJob(ctx, newJob(spec))
+		fmt.Fprintf(out, "%s\t%s\t%s\n", action, display.Printable(spec.name), display.Printable(why))
+	}
+	if err := out.Flush(); err != nil {
+		return fmt.Errorf("print the reasons: %w", err)
+	}
+	return nil
+}
+
+// explainJob returns "run", "skip" or "fail", and the reason.
+func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
+	err := j.invalid
+	var loss *lostResult
+	for err == nil {
+		err = e.planner.admit(ctx, j, loss)
+		if err != nil || j.reason != reuse {
+			break
+		}
+		if !errors.As(e.backend.(*localBackend).verify(j), &loss) {
+			break
+		}
+	}
+	switch {
+	case err != nil:
+		return "fail", err.Error()
+	case j.reason == isUpToDate:
+		return "skip", j.explanation
+	case j.reason != reuse:
+		return "run", j.explanation
+	}
+	if changed := e.changesSince(j.contribution().version); len(changed) > 0 && j.record.Origin == journal.Own {
+		return "skip", "done, but " + ListText(changed) + " changed since"
+	}
+	return "skip", "done"
+}

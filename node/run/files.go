@@ -1,0 +1,212 @@
+package run
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// This file finds the files of a job besides its input: further inputs, and the results that it declares with
+// --out and --return.
+
+// maxRecordedResults bounds the matches of --return that the record of one job names.
+const maxRecordedResults = 1000
+
+// namedFile is a name that a job may read.
+type namedFile struct {
+	name          string
+	mayBeDir      bool // a directory of that name counts too
+	isRedirection bool // the job's script writes it
+}
+
+// namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
+// placeholder, and the matches of --needs. The files need not exist.
+func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
+	add := func(file namedFile) {
+		isListed := slices.ContainsFunc(files, func(other namedFile) bool { return other.name == file.name })
+		if file.name != "" && file.name != j.name && !isListed && !f.touchesResult(j, file.name) {
+			files = append(files, file)
+		}
+	}
+	for _, cell := range j.Fields {
+		add(namedFile{name: cell, mayBeDir: true})
+	}
+	for _, p := range f.paths {
+		add(namedFile{name: p.Expand(j.Record), isRedirection: p.IsRedirection})
+	}
+	for _, p := range f.needs {
+		matches, _ := filepath.Glob(p.Expand(escapeGlobs(j.Record))) // expand has checked the pattern
+		for _, name := range matches {
+			add(namedFile{name: name, mayBeDir: true})
+		}
+	}
+	return files
+}
+
+// checkNeeds returns an error if a pattern of --needs is invalid for a job.
+func (f *commandFrontend) checkNeeds(j *jobSpec) error {
+	for i, p := range f.needs {
+		err := p.Check(j.Record)
+		if err == nil {
+			_, err = filepath.Match(p.Expand(escapeGlobs(j.Record)), "")
+		}
+		if err != nil {
+			return fmt.Errorf("--needs %s: %w", f.Needs[i], err)
+		}
+	}
+	return nil
+}
+
+// touchesResult reports whether a name is a declared result of a job, or a directory that contains one.
+func (s *setup) touchesResult(j *jobSpec, name string) bool {
+	if j.target == nil && len(j.returns) == 0 {
+		return false
+	}
+	name = s.relative(name)
+	if j.target != nil && output.IsInside(name, s.relative(j.target.Name)) {
+		return true
+	}
+	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
+		prefix, _ := link.LiteralPrefix(p.Glob)
+		return p.Matches(name) || output.IsInside(name, filepath.Dir(prefix))
+	})
+}
+
+// statFiles returns the further inputs of a job that exist.
+func (s *setup) statFiles(j *jobSpec) (files []journal.File) {
+	for _, f := range s.front.namedFiles(j) {
+		stamp := journal.Stat(f.name)
+		if stamp.IsDir && f.mayBeDir {
+			stamp = s.statDirectory(f.name)
+		}
+		isIgnoredDir := stamp.IsDir && !f.mayBeDir
+		if !stamp.Exists() || stamp.Size < 0 || isIgnoredDir {
+			continue
+		}
+		file := journal.File{Name: f.name, Stamp: stamp}
+		if f.isRedirection {
+			file.Role = journal.Written
+		}
+		files = append(files, file)
+	}
+	return files
+}
+
+// stampFiles is statFiles with what an earlier record knows about the unchanged files: their role and their
+// hash. Under --key, the other inputs are hashed.
+func (s *setup) stampFiles(j *jobSpec, known []journal.File) []journal.File {
+	files := s.statFiles(j)
+	for i, f := range files {
+		was := findFile(known, f.Name)
+		switch {
+		case was != nil && was.Stamp.HasSameMetadata(f.Stamp):
+			files[i] = *was
+		case s.Key != "" && f.Role == journal.Read:
+			files[i].Stamp.Sum = s.sums.get(f)
+		}
+	}
+	return files
+}
+
+func findFile(files []journal.File, name string) *journal.File {
+	if i := slices.IndexFunc(files, func(f journal.File) bool { return f.Name == name }); i >= 0 {
+		return &files[i]
+	}
+	return nil
+}
+
+// sumCache hashes each version of a file once, since many jobs may name the same file.
+type sumCache struct{ sums sync.Map }
+
+// get returns the hash of a file, or "" if the file is unreadable.
+func (c *sumCache) get(f journal.File) string {
+	sum, _ := c.sums.LoadOrStore(f, sync.OnceValue(func() string {
+		sum, err := journal.Sum(f.Name)
+		if err != nil {
+			return ""
+		}
+		return sum
+	}))
+	return sum.(func() string)()
+}
+
+// statReturns returns the files that match each pattern of --return.
+func statReturns(j *jobSpec) [][]journal.File {
+	all := make([][]journal.File, len(j.returns))
+	for i, p := range j.returns {
+		for _, name := range new(link.Finder).Find(".", p) {
+			all[i] = append(all[i], journal.File{Name: name, Stamp: journal.Stat(name), Role: journal.Returned})
+		}
+	}
+	return all
+}
+
+// hasOtherResult reports whether a job declares a result besides its input.
+func (s *setup) hasOtherResult(j *jobSpec) bool {
+	input := s.relative(j.name)
+	if j.target != nil && s.relative(j.target.Name) != input {
+		return true
+	}
+	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return !p.Matches(input) })
+}
+
+// ages has the modification times by which --update decides.
+type ages struct {
+	oldestResult int64  // 0 if a declared result is missing
+	newestInput  int64  // 0 if there is none
+	input        string // the name of the newest input
+}
+
+// readAges compares a job's declared results with its inputs. written has the files that the job is known to write.
+func (s *setup) readAges(j *jobSpec, files []journal.File, written []string) (a ages) {
+	addInput := func(name string, stamp journal.Stamp) {
+		if stamp.Mtime > a.newestInput {
+			a.newestInput, a.input = stamp.Mtime, name
+		}
+	}
+	if !s.touchesResult(j, j.name) {
+		addInput(j.name, s.statInput(j))
+	} else if stamp := journal.Stat(j.name); stamp.IsDir { // the results themselves change the directory
+		addInput(j.name, s.newestBelow(j))
+	}
+	for _, f := range files {
+		if f.Role == journal.Read && !slices.Contains(written, f.Name) {
+			addInput(f.Name, f.Stamp)
+		}
+	}
+	for _, name := range s.With {
+		addInput(name, journal.StatTree(name))
+	}
+
+	var times []int64
+	if j.target != nil {
+		times = append(times, journal.Stat(j.target.Name).Mtime)
+	}
+	for _, matches := range statReturns(j) {
+		if len(matches) == 0 {
+			times = append(times, 0)
+		}
+		for _, f := range matches {
+			times = append(times, f.Stamp.Mtime)
+		}
+	}
+	a.oldestResult = slices.Min(times)
+	return a
+}
+
+// newestBelow returns the newest file below a job's input directory that is not one of its results.
+func (s *setup) newestBelow(j *jobSpec) (newest journal.Stamp) {
+	_ = filepath.WalkDir(j.name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
+		if err == nil && !d.IsDir() && !s.touchesResult(j, name) {
+			newest.Mtime = max(newest.Mtime, journal.Stat(name).Mtime)
+		}
+		return nil
+	})
+	return newest
+}

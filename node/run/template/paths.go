@@ -1,0 +1,98 @@
+package template
+
+import (
+	"slices"
+	"strings"
+)
+
+// Path is a part of a command that depends on the record, and may be the name of a file.
+type Path struct {
+	Pattern
+	// IsRedirection is set if a script redirects output to the path.
+	IsRedirection bool
+}
+
+// Paths returns the words of the command and of its script that have a placeholder, and the values of such
+// words as --in={} and -i{}.
+func (c *Command) Paths() (paths []Path) {
+	add := func(p Path) {
+		isKnown := slices.ContainsFunc(paths, func(other Path) bool { return other.text() == p.text() })
+		if p.HasPlaceholder() && !isKnown {
+			paths = append(paths, p)
+		}
+	}
+	for i, word := range c.words {
+		words := []Path{{Pattern: word}}
+		if i == c.script { // quotes may enclose a name with blanks, or a whole command
+			words = slices.Concat(splitScript(word, true), splitScript(word, false))
+		}
+		for _, w := range words {
+			add(w)
+			if value, ok := optionValue(w.Pattern); ok {
+				add(Path{Pattern: value})
+			}
+		}
+	}
+	return paths
+}
+
+// text returns the word as it was written.
+func (p Pattern) text() string {
+	var b strings.Builder
+	for _, s := range p {
+		b.WriteString(s.text)
+	}
+	return b.String()
+}
+
+// optionValue returns what follows the "=" or the letter of an option.
+func optionValue(p Pattern) (Pattern, bool) {
+	if len(p) < 2 || p[0].value != nil {
+		return nil, false
+	}
+	start := p[0].text
+	_, value, found := strings.Cut(start, "=")
+	if !found && len(start) >= 2 && start[0] == '-' && start[1] != '-' {
+		value, found = start[2:], true
+	}
+	return slices.Concat(Pattern{{text: value}}, p[1:]), found
+}
+
+// splitScript splits a shell script at blanks and operators, and removes the quotes. Unless obeysQuotes, it
+// also splits quoted text.
+func splitScript(script Pattern, obeysQuotes bool) (words []Path) {
+	var word Path
+	var quote rune
+	for _, s := range script {
+		if s.value != nil {
+			word.Pattern = append(word.Pattern, s)
+			continue
+		}
+		for _, c := range s.text {
+			isQuote := c == '\'' || c == '"'
+			switch {
+			case isQuote && !obeysQuotes:
+			case isQuote && quote == 0:
+				quote = c
+			case c == quote:
+				quote = 0
+			case quote != 0 || !strings.ContainsRune(" \t\n;&|<>()`", c):
+				word.appendText(string(c))
+			case len(word.Pattern) > 0:
+				words = append(words, word)
+				word = Path{IsRedirection: c == '>'}
+			case c != ' ' && c != '\t':
+				word.IsRedirection = c == '>'
+			}
+		}
+	}
+	return append(words, word)
+}
+
+func (p *Path) appendText(text string) {
+	if last := len(p.Pattern) - 1; last >= 0 && p.Pattern[last].value == nil {
+		p.Pattern[last].text += text
+		return
+	}
+	p.Pattern = append(p.Pattern, segment{text: text})
+}

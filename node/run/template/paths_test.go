@@ -1,0 +1,29 @@
+package template
+
+import (
+	"slices"
+	"testing"
+
+	"workmanager/node/run/input"
+)
+
+func TestCommand_Paths(t *testing.T) {
+	for _, tc := range []struct{ command, want []string }{
+		{[]string{"cat", "{}.fq", "ref.fa"}, []string{"s.fq"}},
+		{[]string{"tool", "--in={}.a", "-id/{}"}, []string{"--in=s.a", "s.a", "-id/s", "d/s"}},
+		{[]string{"sh", "-c", "cat {}_1 <{}_2|sort > {}.out 2>{}.log"}, []string{"s_1", "s_2", ">s.out", ">s.log"}},
+		{[]string{"sh", "-c", `wc "my {}.txt" "$(cat {}.list)"`}, []string{"my s.txt", "$(cat s.list)", "s.txt", "s.list"}},
+	} {
+		var got []string
+		for _, p := range (Syntax{Markers: []string{Default}}).Parse(tc.command).Paths() {
+			name := p.Expand(input.Record{Fields: []string{"s"}})
+			if p.IsRedirection {
+				name = ">" + name
+			}
+			got = append(got, name)
+		}
+		if !slices.Equal(got, tc.want) {
+			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
+		}
+	}
+}
