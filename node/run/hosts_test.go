@@ -151,6 +151,14 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		m.expect(t, "", "killed sleep (pid ")
 		expectFile(t, "late", "late\n")
 	})
+	m.test(t, "the directory of --out may be a link", func(t *testing.T) {
+		if err := os.Symlink(t.TempDir(), "o"); err != nil {
+			t.Fatal(err)
+		}
+		m.runOnHosts(t, 0, Config{Inputs: lines("1"), Out: "o/{}", Return: []string{"r/{}"}}, "echo {} >o/{}; echo {} >r/{}", sh)
+		expectFile(t, "o/1", "1\n")
+		expectFile(t, "r/1", "1\n")
+	})
 	m.test(t, "a host cannot replace the program, or write through a link", func(t *testing.T) {
 		const tool = "#!/bin/sh\nmkdir -p out; echo new >$(cat)"
 		outside := t.TempDir()

@@ -94,8 +94,9 @@ func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error 
 	if r.transfers.isProtected(name, existing) {
 		return agent.Final(fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", name))
 	}
+	isOut := r.stdout != nil && r.relative(r.stdout.Name) == name
 	// A second Target for the same name would wait for the lock of the first.
-	if r.stdout != nil && r.stdout.IsOpen() && r.relative(r.stdout.Name) == name {
+	if isOut && r.stdout.IsOpen() {
 		return agent.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
 	}
 	if slices.ContainsFunc(r.held, func(t *output.Target) bool { return t.Name == name }) {
@@ -108,6 +109,9 @@ func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error 
 		return agent.Final(fmt.Errorf("return %s: %w", name, r.tooLarge()))
 	}
 	target := output.NewConfined(r.workDir, name)
+	if isOut { // the directory of --out may be a link that leads elsewhere
+		target = r.stdout.Clone()
+	}
 	defer func() {
 		if !slices.Contains(r.held, target) {
 			target.Discard()

@@ -23,8 +23,8 @@ type Target struct {
 	// Name is the path expanded from the user's pattern.
 	Name string
 
-	workDir    string
-	isConfined bool // the file must stay inside workDir, even if links change meanwhile
+	workDir string
+	root    string // unless "", the file must stay inside this directory, even if links change meanwhile
 
 	dir        *os.Root // the directory of the target while a temporary file is open
 	base, temp string   // names in dir
@@ -33,8 +33,11 @@ type Target struct {
 
 // NewConfined returns the target for a name that must stay inside workDir.
 func NewConfined(workDir, name string) *Target {
-	return &Target{Name: name, workDir: workDir, isConfined: true}
+	return &Target{Name: name, workDir: workDir, root: workDir}
 }
+
+// Clone returns a target for the same file, without a temporary file.
+func (t *Target) Clone() *Target { return &Target{Name: t.Name, workDir: t.workDir, root: t.root} }
 
 // Create returns the empty temporary file, creating the directory if needed. The caller writes the
 // output to the file, and then calls Commit or Discard.
@@ -73,17 +76,23 @@ func tempName(path string) string {
 
 // openDir creates and opens a directory.
 func (t *Target) openDir(dir string) (*os.Root, error) {
-	if !t.isConfined {
+	if t.root == "" {
 		if err := os.MkdirAll(dir, 0o777); err != nil {
 			return nil, err
 		}
 		return os.OpenRoot(dir)
 	}
-	rel, err := filepath.Rel(t.workDir, dir)
+	rel, err := filepath.Rel(t.root, dir)
 	if err != nil || !filepath.IsLocal(rel) {
-		return nil, errors.New("a symbolic link leads outside the current directory")
+		if t.root == t.workDir {
+			return nil, errors.New("a symbolic link leads outside the current directory")
+		}
+		return nil, fmt.Errorf("a symbolic link leads outside %s", t.root)
 	}
-	root, err := os.OpenRoot(t.workDir)
+	root, err := os.OpenRoot(t.root)
+	if errors.Is(err, fs.ErrNotExist) && os.MkdirAll(t.root, 0o777) == nil {
+		root, err = os.OpenRoot(t.root)
+	}
 	if err != nil {
 		return nil, err
 	}

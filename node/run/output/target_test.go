@@ -1,6 +1,7 @@
 package output
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -35,7 +36,7 @@ func write(t *Target, content string) error {
 
 func TestAssign_refusesUnsafeTargets(t *testing.T) {
 	dir := workDir(t)
-	if err := os.Symlink("..", "up"); err != nil {
+	if err := errors.Join(os.Symlink("..", "up"), os.Mkdir("o", 0o700), os.Symlink("..", "o/back"), os.Symlink("../..", "o/up")); err != nil {
 		t.Fatal(err)
 	}
 	for _, tc := range []struct {
@@ -52,6 +53,15 @@ func TestAssign_refusesUnsafeTargets(t *testing.T) {
 		{"{}", "../a", false, "outside"},
 		{"{}", "up/a", false, "outside"},
 		{"../{}", "a", true, ""},
+		{"../results/{}.txt", "a sub/a", false, ""},
+		{"../results/{}.txt", "../a", false, "outside ../results/"},
+		{"../results/x{}", "/../../a", false, "outside ../results/"},
+		{"../all", "a", false, ""},
+		{filepath.Dir(dir) + "/results/{}", "a", false, ""},
+		{"up/{}", "a", false, ""},
+		{"o/{}", "../a", false, "outside o/"},
+		{"o/{}", "up/a", false, "outside o/"},
+		{"o/{}", "back/a", false, ""},
 		{"{}.gz", dir + "/new/a", false, ""},
 	} {
 		targets := NewTargets(tc.pattern, template.Syntax{}, dir, []string{"list"})
@@ -65,6 +75,21 @@ func TestAssign_refusesUnsafeTargets(t *testing.T) {
 	}
 }
 
+func TestCreate_staysInsideTheTypedDirectory(t *testing.T) {
+	targets := NewTargets("../results/{}/out", template.Syntax{}, workDir(t), nil)
+	a, errA := targets.Assign(input.Record{Fields: []string{"a"}})
+	b, errB := targets.Assign(input.Record{Fields: []string{"b"}})
+	if err := errors.Join(errA, errB); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(write(a, "a"), os.Symlink("..", "../results/b")); err != nil {
+		t.Fatal(err)
+	}
+	if err := write(b, "b"); err == nil || !strings.Contains(err.Error(), "leads outside") {
+		t.Errorf("got %v, want a refusal of the new link", err)
+	}
+}
+
 // Runs with the same key write the same target at the same time.
 func TestCommit_concurrentWritersLeaveAWholeFile(t *testing.T) {
 	dir, content := workDir(t), strings.Repeat("x", 100_000)
@@ -72,7 +97,7 @@ func TestCommit_concurrentWritersLeaveAWholeFile(t *testing.T) {
 	var writers sync.WaitGroup
 	for range 4 {
 		writers.Go(func() {
-			target := &Target{Name: "sub/out", workDir: dir, isConfined: true}
+			target := &Target{Name: "sub/out", workDir: dir, root: dir}
 			for range 5 {
 				if err := write(target, content); err != nil || !target.Has(want) {
 					t.Errorf("the file is wrong after %v", err)

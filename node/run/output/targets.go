@@ -3,6 +3,7 @@
 package output
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,6 +21,8 @@ type Targets struct {
 	text    string
 	pattern template.Pattern
 	workDir string
+	dir     string            // the part of the pattern up to the last slash before the first placeholder; may be ""
+	realDir string            // dir as an absolute path without symbolic links
 	inputs  map[string]bool   // resolved paths protected from outputs
 	taken   map[string]string // resolved paths of outputs, with the name of their record
 }
@@ -31,6 +34,8 @@ func NewTargets(pattern string, syntax template.Syntax, workDir string, protecte
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	t := &Targets{text: pattern, pattern: syntax.ParsePattern(pattern), workDir: workDir,
 		inputs: map[string]bool{}, taken: map[string]string{}}
+	t.dir, _ = filepath.Split(t.pattern.Prefix())
+	t.realDir = resolve(workDir, cmp.Or(t.dir, "."))
 	for _, name := range protected {
 		t.inputs[resolve(workDir, name)] = true
 	}
@@ -41,7 +46,7 @@ func NewTargets(pattern string, syntax template.Syntax, workDir string, protecte
 func (t *Targets) HasPlaceholder() bool { return t.pattern.HasPlaceholder() }
 
 // Assign returns the target of a record. A line is untrusted text, so a line's target must be
-// inside the current directory.
+// inside the directory that precedes the first placeholder.
 func (t *Targets) Assign(r input.Record) (*Target, error) {
 	if err := t.pattern.Check(r); err != nil {
 		return nil, fmt.Errorf("--out %s: %w", t.text, err)
@@ -51,8 +56,12 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 		return nil, fmt.Errorf("--out %s gives %q for %q, which is not a file name", t.text, name, in)
 	}
 	path := resolve(t.workDir, name)
-	if !r.IsFile && !IsInside(t.workDir, path) {
-		return nil, fmt.Errorf("--out %s gives %q for the line %q, which is outside the current directory", t.text, name, in)
+	root := ""
+	if !r.IsFile && t.HasPlaceholder() {
+		root = t.findRoot(name, path)
+		if root == "" {
+			return nil, fmt.Errorf("--out %s gives %q for the line %q, which is outside %s", t.text, name, in, cmp.Or(t.dir, "the current directory"))
+		}
 	}
 	if r.IsFile {
 		source := resolve(t.workDir, in)
@@ -71,7 +80,19 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 		return nil, fmt.Errorf("--out %s gives %q for both %q and %q", t.text, name, other, in)
 	}
 	t.taken[path] = in
-	return &Target{Name: name, workDir: t.workDir, isConfined: !r.IsFile}, nil
+	return &Target{Name: name, workDir: t.workDir, root: root}, nil
+}
+
+// findRoot returns the trusted directory that contains a target, or "". path is name without symbolic links.
+func (t *Targets) findRoot(name, path string) string {
+	if IsInside(t.realDir, path) {
+		return t.realDir
+	}
+	// A link below dir may lead anywhere in the current directory.
+	if IsInside(t.dir, name) && IsInside(t.workDir, path) {
+		return t.workDir
+	}
+	return ""
 }
 
 // Sync makes the names of all targets durable, along with the files written by programs on the same

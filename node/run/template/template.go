@@ -151,6 +151,18 @@ func (p Pattern) HasPlaceholder() bool {
 	return slices.ContainsFunc(p, func(s segment) bool { return s.value != nil })
 }
 
+// Prefix returns the text before the first placeholder.
+func (p Pattern) Prefix() string {
+	var b strings.Builder
+	for _, s := range p {
+		if s.value != nil {
+			break
+		}
+		b.WriteString(s.text)
+	}
+	return b.String()
+}
+
 // namesInput reports whether the word contains the input or a part of the input.
 func (p Pattern) namesInput() bool {
 	return slices.ContainsFunc(p, func(s segment) bool { return s.value != nil && s.text != number })
