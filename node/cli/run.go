@@ -382,9 +382,9 @@ func (p *program) readTable(c *cli.Context, paths []string, cfg *run.Config) (er
 			return usagef("invalid --colsep %q: %v", separator, err)
 		}
 	}
-	first, err := table.FirstRow(c.Context)
-	cfg.Columns = template.NewColumns(first, c.Bool("header"), append([]string{cfg.Out}, cfg.Command...))
-	table.HasHeader = cfg.Columns.HasHeader
+	// Config.Return is not set yet.
+	words := slices.Concat(cfg.Templates(), c.Generic("return").(*fileNames).list)
+	cfg.Columns, err = template.ReadColumns(c.Context, table, c.Bool("header"), words)
 	cfg.Inputs, cfg.Lists = table, paths
 	return err
 }

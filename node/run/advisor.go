@@ -3,16 +3,29 @@ package run
 import (
 	"fmt"
 	"os"
+	"slices"
 
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs"
+	"workmanager/node/agent"
 	"workmanager/node/run/template"
 )
 
 // maxLinesChecked is how many input lines checkJob compares with the file system.
 const maxLinesChecked = 100
 
-// checkCommand warns of text that looks like a placeholder.
+// checkCommand warns of text that looks like a placeholder, and of too many jobs for the memory.
 func (f *commandFrontend) checkCommand() {
-	if text := f.Columns.Unknown(append([]string{f.Out}, f.Command...)); text != "" {
+	if f.Memory > 0 && !f.Elsewhere && !f.Detach {
+		if text := memoryWarning(f.Jobs, f.Memory, agent.MachineMemory()); text != "" {
+			f.Observer.Notice(text)
+		}
+	}
+	if text := f.Columns.Ambiguous(f.Templates()); text != "" {
+		f.Observer.Notice(fmt.Sprintf("warning: several columns are named %s, and the first is used; a number such as {2} selects another", text))
+	}
+	if text := f.Columns.Unknown(f.Templates()); text != "" {
 		f.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, ListText(f.Columns.FirstRow)))
 	}
 	switch text := f.command.Unsupported(); text {
@@ -22,6 +35,20 @@ func (f *commandFrontend) checkCommand() {
 	default:
 		f.Observer.Notice(fmt.Sprintf("warning: %s is not a placeholder and is passed to the program as text; the placeholders are {} {.} {/} {//} {/.} {#}", text))
 	}
+}
+
+// Templates returns the words that may name columns.
+func (c *Config) Templates() []string { return slices.Concat([]string{c.Out}, c.Command, c.Return) }
+
+// memoryWarning returns a warning if slots programs of need bytes each exceed total, and otherwise "".
+// A total of 0 is unknown.
+func memoryWarning(slots int, need, total int64) string {
+	fitting := total / need
+	if total == 0 || int64(slots) <= fitting {
+		return ""
+	}
+	return fmt.Sprintf("warning: --jobs %d overrides --memory %s, although this machine's %s have room for %s",
+		slots, humanize.IBytes(uint64(need)), humanize.IBytes(uint64(total)), jobs.Plural(int(fitting), "job"))
 }
 
 // checkJob warns, once each, of a line that becomes shell code and of a line that was meant as a file.

@@ -168,9 +168,10 @@ func isAtEOF(in *bufio.Reader) bool {
 	return err == io.EOF
 }
 
+const utf8BOM = "\xEF\xBB\xBF"
+
 // decode returns the text of in as UTF-8 without a byte order mark.
 func decode(in *bufio.Reader) (*bufio.Reader, error) {
-	const utf8BOM = "\xEF\xBB\xBF"
 	// Peeking further would make a short first line wait for the second. A read error
 	// recurs at the next read.
 	head, _ := in.Peek(2)

@@ -26,33 +26,56 @@ type Table struct {
 	Separator *regexp.Regexp
 	// Comma separates the columns of CSV; 0 means that the first rows decide.
 	Comma rune
-	// HasHeader skips the first row of each file.
+	// HasHeader skips the first row of each file and its repetitions, and makes a wider row an error.
 	HasHeader bool
 
-	stream io.Reader // replaces the first path after FirstRow has read from a stream
+	stream io.Reader // replaces the first path after Peek has read from a stream
 }
 
-// FirstRow returns the first row of the first file, or nil if the file is empty. Call FirstRow before Records.
-func (t *Table) FirstRow(ctx context.Context) (first []string, err error) {
+// Row is a row of a table.
+type Row struct {
+	Line  int    // of the row's start in its file, from 1
+	Text  string // the row as one line
+	Cells []string
+}
+
+// PossibleCells returns the cells of r, followed by those that any usual separator would give. A title
+// above a table hides the table's separator.
+func (r Row) PossibleCells() []string {
+	cells := slices.Clone(r.Cells)
+	for _, comma := range commas {
+		for cell := range strings.SplitSeq(r.Text, string(comma)) {
+			cells = append(cells, strings.Trim(cell, `" `))
+		}
+	}
+	return cells
+}
+
+// Peek calls visit for the rows of the first file, until visit fails or wants no more. Call Peek at most
+// once, before Records, which yields the same rows again.
+func (t *Table) Peek(ctx context.Context, visit func(Row) (wantsMore bool, _ error)) (err error) {
 	path, stdin := t.Paths[0], t.Stdin
 	if !t.IsRepeatable() {
 		if path != Stdin {
 			if stdin, err = os.Open(path); err != nil { // stays open for Records
-				return nil, fmt.Errorf("read the table: %w", err)
+				return fmt.Errorf("read the table: %w", err)
 			}
 		}
 		consumed := new(bytes.Buffer)
 		t.stream = io.MultiReader(consumed, stdin)
 		path, stdin = Stdin, io.TeeReader(stdin, consumed)
 	}
-	err = t.scanRows(ctx, path, stdin, func(_ string, row []string) error {
-		first = row
-		return errStopped
+	err = t.scanRows(ctx, path, stdin, func(row Row) error {
+		wantsMore, err := visit(row)
+		if err == nil && !wantsMore {
+			return errStopped
+		}
+		return err
 	})
 	if err != nil && err != errStopped {
-		return nil, fmt.Errorf("read the table from %s: %w", Describe(t.Paths[0]), err)
+		return fmt.Errorf("read the table from %s: %w", Describe(t.Paths[0]), err)
 	}
-	return first, nil
+	return nil
 }
 
 func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
@@ -64,16 +87,22 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 			if i == 0 && t.stream != nil {
 				path, stdin = Stdin, t.stream
 			}
-			err := t.scanRows(ctx, path, stdin, func(text string, row []string) error {
+			err := t.scanRows(ctx, path, stdin, func(row Row) error {
 				if isHeader {
-					if header != nil && !slices.Equal(header, row) {
-						return fmt.Errorf("its header %q differs from that of %s", text, Describe(t.Paths[0]))
+					if header != nil && !slices.Equal(header, row.Cells) {
+						return fmt.Errorf("its header %q differs from that of %s", row.Text, Describe(t.Paths[0]))
 					}
-					isHeader, header = false, row
+					isHeader, header = false, row.Cells
 					return nil
 				}
+				if isRepeatedHeader(row.Cells, header) {
+					return nil
+				}
+				if err := t.checkWidth(row, header); err != nil {
+					return err
+				}
 				n++
-				if !yield(Record{N: n, Fields: row, Text: text}, nil) {
+				if !yield(Record{N: n, Fields: row.Cells, Text: row.Text}, nil) {
 					return errStopped
 				}
 				return nil
@@ -88,25 +117,64 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 	}
 }
 
-func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit func(text string, row []string) error) error {
-	if t.Separator == nil {
-		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return ScanCSV(in, t.Comma, emit) })
+// isRepeatedHeader reports whether a row is the header again, as in concatenated files. In a single
+// column, a value may well equal the column's name.
+func isRepeatedHeader(cells, header []string) bool {
+	if len(header) < 2 || len(cells) != len(header) {
+		return false
 	}
+	return strings.TrimPrefix(cells[0], utf8BOM) == header[0] && slices.Equal(cells[1:], header[1:])
+}
+
+// checkWidth returns an error if a row has text beyond the last column of header, which may be nil.
+func (t *Table) checkWidth(row Row, header []string) error {
+	if header == nil || len(row.Cells) <= len(header) || isBlank(row.Cells[len(header):]) {
+		return nil
+	}
+	hint := "put a cell that contains the separator in double quotes"
+	if t.Separator != nil {
+		// Where blanks separate the columns, as in the output of ps, the last column is often free text.
+		if t.Separator.MatchString(" ") || t.Separator.MatchString("  ") {
+			return nil
+		}
+		hint = "for cells in double quotes, use --csv"
+	}
+	return fmt.Errorf("line %d has %d cells, but the header has %d: %.200q; %s", row.Line, len(row.Cells), len(header), row.Text, hint)
+}
+
+func isBlank(cells []string) bool {
+	return !slices.ContainsFunc(cells, func(cell string) bool { return strings.TrimSpace(cell) != "" })
+}
+
+func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit func(Row) error) error {
+	if t.Separator == nil {
+		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return scanCSV(in, t.Comma, newTableReader, emit) })
+	}
+	n := 0
 	return (&List{Stdin: stdin, NUL: t.NUL}).scan(ctx, path, func(line string) error {
+		n++
 		if strings.TrimSpace(line) == "" {
 			return nil
 		}
-		row := t.Separator.Split(line, -1)
-		for i := range row {
-			row[i] = strings.TrimSpace(row[i])
+		cells := t.Separator.Split(line, -1)
+		for i := range cells {
+			cells[i] = strings.TrimSpace(cells[i])
 		}
-		return emit(line, row)
+		return emit(Row{Line: n, Text: line, Cells: cells})
 	})
 }
 
 // ScanCSV calls emit for each row of CSV as spreadsheets save it, with the row as one line of CSV.
-// If comma is 0, the first rows decide between tab, semicolon, comma and vertical bar.
+// If comma is 0, the first rows decide between tab, semicolon, comma and vertical bar. Unlike in a
+// Table, a quote at the start of a cell always begins a quoted cell.
 func ScanCSV(in *bufio.Reader, comma rune, emit func(text string, row []string) error) error {
+	return scanCSV(in, comma, newCSVReader, func(row Row) error { return emit(row.Text, row.Cells) })
+}
+
+// rowReader returns the next row and the number of its first line, or io.EOF.
+type rowReader func() (cells []string, line int, err error)
+
+func scanCSV(in *bufio.Reader, comma rune, newReader func(io.Reader, rune) rowReader, emit func(Row) error) error {
 	in, err := decode(in)
 	if err != nil {
 		return err
@@ -122,29 +190,30 @@ func ScanCSV(in *bufio.Reader, comma rune, emit func(text string, row []string) 
 	}
 	if m := separatorHint.FindSubmatch(head); m != nil {
 		comma, _ = utf8.DecodeRune(m[1])
-		_, _ = in.Discard(len(m[0])) // the bytes are buffered
+		_, _ = in.Discard(len(m[0]))                         // the bytes are buffered
+		text = io.MultiReader(strings.NewReader("\n"), text) // keeps the line numbers
 	} else if comma == 0 {
-		comma = guessComma(head)
+		comma = guessComma(head, newReader)
 	}
-	var line bytes.Buffer
-	r, w := newCSVReader(text, comma), csv.NewWriter(&line)
+	var buf bytes.Buffer
+	read, w := newReader(text, comma), csv.NewWriter(&buf)
 	w.Comma = comma
 	for {
-		row, err := r.Read()
+		cells, line, err := read()
 		if err == io.EOF {
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("invalid CSV with %q between the columns: %w", comma, err)
 		}
-		if strings.TrimSpace(strings.Join(row, "")) == "" {
+		if isBlank(cells) {
 			continue
 		}
-		line.Reset()
-		if err := w.WriteAll([][]string{row}); err != nil {
+		buf.Reset()
+		if err := w.WriteAll([][]string{cells}); err != nil {
 			return err
 		}
-		if err := emit(strings.TrimSuffix(line.String(), "\n"), row); err != nil {
+		if err := emit(Row{Line: line, Text: strings.TrimSuffix(buf.String(), "\n"), Cells: cells}); err != nil {
 			return err
 		}
 	}
@@ -153,23 +222,40 @@ func ScanCSV(in *bufio.Reader, comma rune, emit func(text string, row []string) 
 // separatorHint matches the first line with which some exports name their separator for Excel.
 var separatorHint = lazyregexp.New(`^(?i)"?sep=(.)"?\r?\n`)
 
-func newCSVReader(r io.Reader, comma rune) *csv.Reader {
+func newCSVReader(r io.Reader, comma rune) rowReader {
 	reader := csv.NewReader(r)
 	reader.Comma, reader.FieldsPerRecord = comma, -1
 	reader.TrimLeadingSpace = comma != '\t' && comma != ' '
 	reader.LazyQuotes = comma == '\t' // tab-separated files rarely escape a quote
-	return reader
+	return func() ([]string, int, error) {
+		cells, err := reader.Read()
+		if err != nil {
+			return nil, 0, err
+		}
+		line, _ := reader.FieldPos(0)
+		return cells, line, nil
+	}
 }
+
+func newTableReader(r io.Reader, comma rune) rowReader {
+	if comma == '\t' {
+		return (&tsvReader{in: bufio.NewReader(r)}).read
+	}
+	return newCSVReader(r, comma)
+}
+
+// commas has the usual separators of CSV.
+const commas = "\t;,|"
 
 // guessComma returns the separator that gives the most rows of head the same number of columns.
 // A comma loses a tie, because it is also a decimal mark.
-func guessComma(head []byte) rune {
+func guessComma(head []byte, newReader func(io.Reader, rune) rowReader) rune {
 	const maxRows = 20
 	best, bestRows := ',', 0
-	for _, comma := range "\t;,|" {
-		r, width, rows := newCSVReader(bytes.NewReader(head), comma), 0, 0
+	for _, comma := range commas {
+		read, width, rows := newReader(bytes.NewReader(head), comma), 0, 0
 		for n := range maxRows {
-			row, err := r.Read()
+			row, _, err := read()
 			if err != nil {
 				break
 			}

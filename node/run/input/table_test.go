@@ -2,6 +2,7 @@ package input
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -18,10 +19,27 @@ func TestTable_readsCSVAsSpreadsheetsSaveIt(t *testing.T) {
 		"a\n1\n":          "[a] [1]",
 		"a,b\n\"1,2\n":    "[a b] line 2",
 		"PK\x03\x04rest,": "export a workbook as CSV",
+
+		// Quotes in tab-separated files
+		"a\tb\n\"big\" one\t1\nx\t\"y\" or \"z\"\r\n":     `[a b] ["big" one|1] [x|"y" or "z"]`,
+		"a\tb\n\"1\r\n\"\"2\"\"\"\t\"x\ty\"\n\"\"\t3\t\n": "[a b] [1\n\"2\"|x\ty] [|3|]",
+		"a\tb\n\"big\t1\nx\t2\n":                          "[a b] line 2: the quote",
+		"a\tb\n1\t\"\n2\t\"\n":                            "[a b] line 2: the quote",
+		"a\tb\n1\t\"x":                                    "[a b] line 2: the quote",
+
+		// Rows that are wider than the header, or repeat it
+		"a,b\n1,2,,\n3\n":               "[a b] [1|2||] [3]",
+		"a,b\n\nx,0,5\n":                `[a b] line 3 has 3 cells, but the header has 2: "x,0,5"`,
+		"sep=,\na\nSmith, John\n":       "[a] line 3 has 2 cells",
+		"a,b\n1,2\n\uFEFFa,b\n3,4\na,b": "[a b] [1|2] [3|4]",
+		"a\na\n":                        "[a] [a]",
 	} {
 		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(in)}, HasHeader: true}
-		first, err := table.FirstRow(t.Context())
-		got := fmt.Sprint(first)
+		got := "[]"
+		err := table.Peek(t.Context(), func(first Row) (bool, error) {
+			got = fmt.Sprint(first.Cells)
+			return false, nil
+		})
 		if err == nil {
 			for r, readErr := range table.Records(t.Context()) {
 				if err = readErr; err == nil {
@@ -31,6 +49,18 @@ func TestTable_readsCSVAsSpreadsheetsSaveIt(t *testing.T) {
 		}
 		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), strings.TrimPrefix(want, got+" ")) {
 			t.Errorf("%q: got %q and %v, want %q", in, got, err, want)
+		}
+	}
+}
+
+func TestTable_separatorRefusesWideRowsUnlessItIsBlank(t *testing.T) {
+	for separator, isRefused := range map[string]bool{",": true, " +": false} {
+		text := strings.ReplaceAll("a b\n1 2 3\n", " ", separator[:1])
+		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(text)}, Separator: regexp.MustCompile(separator), HasHeader: true}
+		for _, err := range table.Records(t.Context()) {
+			if (err != nil) != isRefused {
+				t.Errorf("%q: got %v", separator, err)
+			}
 		}
 	}
 }

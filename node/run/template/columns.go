@@ -1,11 +1,14 @@
 package template
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"workmanager/jobs/lazyregexp"
+	"workmanager/node/run/input"
 )
 
 // Columns describes the columns of a table.
@@ -15,15 +18,67 @@ type Columns struct {
 	HasHeader bool
 }
 
-// NewColumns returns the columns of a table. Its first row is a header if hasHeader is set, or if
-// one of words has a placeholder with the text of a cell.
-func NewColumns(firstRow []string, hasHeader bool, words []string) *Columns {
-	c := &Columns{FirstRow: firstRow, HasHeader: true}
-	c.HasHeader = hasHeader || slices.ContainsFunc(words, func(word string) bool {
-		numbered := Syntax{Columns: &Columns{}}.ParsePattern(word)
-		return countPlaceholders(Syntax{Columns: c}.ParsePattern(word)) > countPlaceholders(numbered)
+// maxTitleRows is how many rows ReadColumns searches for a header below the first row.
+const maxTitleRows = 100
+
+// ReadColumns returns the columns of a table, and sets table.HasHeader. The first row is a header if
+// hasHeader is set, or if one of words has a placeholder with the text of a cell. It is an error if a
+// later row has more of these names, since the first row is then a title or a comment.
+func ReadColumns(ctx context.Context, table *input.Table, hasHeader bool, words []string) (*Columns, error) {
+	c := &Columns{HasHeader: hasHeader}
+	var names, rows int
+	err := table.Peek(ctx, func(row input.Row) (wantsMore bool, _ error) {
+		rows++
+		if rows == 1 {
+			names = countNames(row.Cells, words)
+			c.FirstRow = row.Cells
+			c.HasHeader = hasHeader || names > 0
+			// A usable stream must not wait for further rows.
+			return table.IsRepeatable() || c.usesOnlyUnknown(words), nil
+		}
+		if countNames(row.PossibleCells(), words) > names {
+			return false, fmt.Errorf("the header must be the first row, but the names of the columns are in line %d: %.200q; remove the lines above it, as 'tail -n +%[1]d' does", row.Line, row.Text)
+		}
+		return rows <= maxTitleRows, nil
 	})
-	return c
+	table.HasHeader = c.HasHeader
+	return c, err
+}
+
+// countNames returns how many placeholders in words name a cell of header.
+func countNames(header, words []string) (n int) {
+	named := Syntax{Columns: &Columns{FirstRow: header, HasHeader: true}}
+	numbered := Syntax{Columns: &Columns{}}
+	for _, word := range words {
+		n += countPlaceholders(named.ParsePattern(word)) - countPlaceholders(numbered.ParsePattern(word))
+	}
+	return n
+}
+
+// usesOnlyUnknown reports whether words seem to name a column, and refer to none of c.
+func (c *Columns) usesOnlyUnknown(words []string) bool {
+	for _, word := range words {
+		if slices.ContainsFunc(Syntax{Columns: c}.ParsePattern(word), func(s segment) bool { return s.column > 0 }) {
+			return false
+		}
+	}
+	return c.Unknown(words) != ""
+}
+
+// Ambiguous returns the first placeholder in words with the name of several columns, or "". c may be nil.
+func (c *Columns) Ambiguous(words []string) string {
+	if c == nil || !c.HasHeader {
+		return ""
+	}
+	for _, word := range words {
+		for _, s := range (Syntax{Columns: c}).ParsePattern(word) {
+			isNamed := s.column > 0 && countNames(c.FirstRow, []string{s.text}) > 0
+			if isNamed && slices.Contains(c.FirstRow[s.column:], c.FirstRow[s.column-1]) {
+				return s.text
+			}
+		}
+	}
+	return ""
 }
 
 func countPlaceholders(p Pattern) (n int) {

@@ -1,0 +1,35 @@
+package run
+
+import (
+	"testing"
+
+	"workmanager/node/agent"
+)
+
+func TestMemoryWarning_onlyIfTheJobsDoNotFit(t *testing.T) {
+	for _, tc := range []struct {
+		slots       int
+		need, total int64
+		want        string
+	}{
+		{4, 15 << 30, 24 << 30, "warning: --jobs 4 overrides --memory 15 GiB, although this machine's 24 GiB have room for 1 job"},
+		{2, 12 << 30, 24 << 30, ""},
+		{0, 48 << 30, 24 << 30, ""},
+		{4, 15 << 30, 0, ""},
+	} {
+		if got := memoryWarning(tc.slots, tc.need, tc.total); got != tc.want {
+			t.Errorf("%+v: got %q", tc, got)
+		}
+	}
+}
+
+func TestRun_jobsOverrideMemoryWithAWarning(t *testing.T) {
+	if agent.MachineMemory() == 0 {
+		t.Skip("the size of the memory is unknown")
+	}
+	m := newTestbed(t)
+	m.test(t, "local", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: abc, Jobs: 2, Memory: agent.MachineMemory()}, "true")
+		m.expect(t, "", "--jobs 2 overrides --memory")
+	})
+}
