@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
+	"unicode"
 
 	"github.com/dustin/go-humanize"
 
@@ -51,11 +53,13 @@ func memoryWarning(slots int, need, total int64) string {
 		slots, humanize.IBytes(uint64(need)), humanize.IBytes(uint64(total)), jobs.Plural(int(fitting), "job"))
 }
 
-// checkJob warns, once each, of a line that becomes shell code and of a line that was meant as a file.
+// checkJob warns, once each, of a value with invisible padding, of a line that becomes shell code, and of a
+// line that was meant as a file.
 func (f *commandFrontend) checkJob(j *jobSpec) {
 	if j.IsFile {
 		return
 	}
+	f.checkPadding(j)
 	if !j.isQuoted && f.quotesInput && template.HasShellSyntax(j.name) {
 		f.syntaxNotice.Do(func() {
 			f.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.name))
@@ -70,4 +74,22 @@ func (f *commandFrontend) checkJob(j *jobSpec) {
 			f.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.name))
 		})
 	}
+}
+
+// checkPadding warns of a padded value in the command. The value is not trimmed, since the padding may be data.
+func (f *commandFrontend) checkPadding(j *jobSpec) {
+	if !slices.ContainsFunc(j.Fields, isPadded) {
+		return
+	}
+	values := f.command.Values(j.Record)
+	if i := slices.IndexFunc(values, isPadded); i >= 0 && !exists(values[i]) {
+		f.paddingNotice.Do(func() {
+			f.Observer.Notice(fmt.Sprintf("warning: %.200q has trailing white space or a byte order mark, which the program gets too", values[i]))
+		})
+	}
+}
+
+// isPadded reports whether a value has characters at either end that an editor does not show.
+func isPadded(value string) bool {
+	return strings.TrimRightFunc(value, unicode.IsSpace) != value || strings.HasPrefix(value, "\uFEFF")
 }

@@ -33,3 +33,13 @@ func TestRun_jobsOverrideMemoryWithAWarning(t *testing.T) {
 		m.expect(t, "", "--jobs 2 overrides --memory")
 	})
 }
+
+func TestRun_warnsOnceOfPaddedArguments(t *testing.T) {
+	m := newTestbed(t)
+	m.test(t, "local", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: lines(" 1", "2 ", "2 ")}, "printf", "<%s>", "{}")
+		m.expect(t, "< 1><2 ><2 >", `"2 " has trailing white space`)
+		m.run(t, 0, Config{Inputs: lines("2 ")}, "cat")
+		m.expect(t, "2 \n", "!white space")
+	})
+}

@@ -32,7 +32,7 @@ type commandFrontend struct {
 	needs       []template.Pattern // of Config.Needs
 	paths       []template.Path    // of the command
 
-	syntaxNotice, fileNotice, renameNotice sync.Once
+	syntaxNotice, paddingNotice, fileNotice, renameNotice sync.Once
 }
 
 func newCommandFrontend(s *setup) (*commandFrontend, error) {

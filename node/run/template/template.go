@@ -219,6 +219,18 @@ func (c *Command) Words(r input.Record) []string {
 	return words
 }
 
+// Values returns the values that the command's placeholders have for a record.
+func (c *Command) Values(r input.Record) (values []string) {
+	for _, p := range c.words {
+		for _, s := range p {
+			if s.value != nil {
+				values = append(values, s.value(r))
+			}
+		}
+	}
+	return values
+}
+
 // QuotedWords is like Words, but quotes the values in a shell script. It returns an error
 // if a value cannot be made safe at its position.
 func (c *Command) QuotedWords(r input.Record) ([]string, error) {
