@@ -49,8 +49,8 @@ func memoryWarning(slots int, need, total int64) string {
 	if total == 0 || int64(slots) <= fitting {
 		return ""
 	}
-	return fmt.Sprintf("warning: --jobs %d overrides --memory %s, although this machine's %s have room for %s",
-		slots, humanize.IBytes(uint64(need)), humanize.IBytes(uint64(total)), jobs.Plural(int(fitting), "job"))
+	return fmt.Sprintf("warning: --jobs %d overrides --memory, although this machine's %s have room for only %s of %s",
+		slots, humanize.IBytes(uint64(total)), jobs.Plural(int(fitting), "job"), humanize.IBytes(uint64(need)))
 }
 
 // checkJob warns, once each, of a value with invisible padding, of a line that becomes shell code, and of a

@@ -12,7 +12,7 @@ func TestMemoryWarning_onlyIfTheJobsDoNotFit(t *testing.T) {
 		need, total int64
 		want        string
 	}{
-		{4, 15 << 30, 24 << 30, "warning: --jobs 4 overrides --memory 15 GiB, although this machine's 24 GiB have room for 1 job"},
+		{4, 15 << 30, 24 << 30, "warning: --jobs 4 overrides --memory, although this machine's 24 GiB have room for only 1 job of 15 GiB"},
 		{2, 12 << 30, 24 << 30, ""},
 		{0, 48 << 30, 24 << 30, ""},
 		{4, 15 << 30, 0, ""},
