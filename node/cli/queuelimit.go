@@ -52,6 +52,9 @@ func (p *program) queueLimit(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if setsLimit && isPrivateNodeSelected(c) {
+		p.say("warning: the limit does not apply to local runs; use --jobs and --delay")
+	}
 	if format(c) != formatTable {
 		return p.printJSON(format(c), limit)
 	}

@@ -189,6 +189,21 @@ func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
 	}
 }
 
+func TestRun_stopsIfALargeOutputFillsTheStateDirectory(t *testing.T) {
+	t.Parallel()
+	canMount(t)
+	ns, state := newNamespace(t), t.TempDir()
+	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", state); err != nil {
+		skip(t, "%v", err)
+	}
+	r := runner{dir: t.TempDir()}
+	r.write(t, "a", "b")
+	err := ns.run("env", "-C", r.dir, "XDG_STATE_HOME="+state, binary, "run", "-j1", "a", "b", "--", "sh", "-c", "echo {} >>log; seq 1000000")
+	if err == nil || !strings.Contains(err.Error(), "the disk is full") || r.logLines() != "a" {
+		t.Errorf("started %s, and got %v", r.logLines(), err)
+	}
+}
+
 func TestRun_historyIsKeptUnlessTurnedOff(t *testing.T) {
 	t.Parallel()
 	for value, wantsCopy := range map[string]bool{"": true, "0": false} {

@@ -22,6 +22,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
 	"workmanager/node/link"
@@ -188,7 +190,9 @@ func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum r
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	o := inv.opts
-	cfg.TempDir = o.chooseTempDir(cfg.State)
+	if cfg.TempDir, err = o.chooseTempDir(cfg.State); err != nil {
+		return ExitError, sum, err
+	}
 	s := &sink{Invocation: inv, printer: &output.Printer{
 		Stdout: inv.Stdout, Stderr: ignoreErrors{inv.Stderr}, KeepOrder: o.keepOrder, Dir: cfg.TempDir, OnError: stop,
 	}}
@@ -269,25 +273,26 @@ func (inv *Invocation) policy() run.Policy {
 // printsWholeOutputs reports whether each output is printed in one piece, and can be printed again by a resume.
 func (o *Options) printsWholeOutputs() bool { return o.buffering == grouped && !o.pipe && !o.pipePart }
 
-// minStateSpace is the free space below which the state directory is avoided for waiting outputs.
-const minStateSpace = 4 << 30
+// ampleSpace is the free space with which $TMPDIR is taken without a comparison.
+const ampleSpace = 4 << 30
 
-// chooseTempDir returns where outputs wait. In the state directory they can be stored without a copy.
-func (o *Options) chooseTempDir(state string) string {
+// chooseTempDir returns where large outputs wait: in $TMPDIR as with GNU parallel, since a home may have a
+// quota, unless the state directory has more room.
+func (o *Options) chooseTempDir(state string) (string, error) {
 	if o.tempDir != "" {
-		return o.tempDir
+		if err := unix.Access(o.tempDir+"/", unix.W_OK); err != nil {
+			return "", fmt.Errorf("--tmpdir %s: %w", o.tempDir, err)
+		}
+		return o.tempDir, nil
 	}
-	own, err := disk.Stat(state)
-	if err != nil {
-		return os.TempDir()
+	temp, err := disk.Stat(os.TempDir())
+	if err != nil || unix.Access(os.TempDir(), unix.W_OK) != nil {
+		return state, nil
 	}
-	if own.Free >= minStateSpace {
-		return state
+	if own, err := disk.Stat(state); err == nil && temp.Free < min(own.Free, ampleSpace) {
+		return state, nil
 	}
-	if other, err := disk.Stat(os.TempDir()); err == nil && other.Free > own.Free {
-		return os.TempDir()
-	}
-	return state
+	return os.TempDir(), nil
 }
 
 // exitCode returns the number of failed jobs, unless --halt asks for another figure.

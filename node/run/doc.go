@@ -2,15 +2,17 @@
 // loss of this process or the machine. An invocation is one process's work on a run; a later invocation
 // resumes the run.
 //
-// A job takes this path:
+// Run (run.go) validates the Config (setup.go), opens the journal (invocation.go) and checks the inputs
+// (survey.go). engine.feed then reads the inputs, and engine.resolve takes each job along this path:
 //
-//	frontend   turns an input into a jobSpec (command.go, frontend.go)
+//	frontend   turns an input into a jobSpec (command.go for "run", frontend.go for "parallel")
 //	planner    asks plan whether the recorded result is still valid, and otherwise claims the job (planner.go, plan.go)
 //	backend    executes the job, or restores its result (local.go; node.go for --node)
 //	slots      waits for a slot and the gate, runs the program, and applies the RetryRule (slots.go, gate.go, retry.go)
 //	recorder   asks judge what an attempt has produced, places it and writes the journal (recorder.go, judge.go)
-//	printer    prints outputs, errors and the job log (printer.go)
+//	printer    passes the attempt to the Sink (printer.go; textsink.go is the Sink of "run")
 //
-// engine.go drives the jobs along this path, and invocation.go opens and finishes the run. The differences
-// between "workmanager run" and "workmanager parallel" are the fields of Policy.
+// The Sink of "parallel" prints stdout when the attempt ends. For "run", engine.deliver prints it from the
+// record, in the order of the inputs. This and the other differences between the two are fields of Policy.
+// A job whose record is plainly valid takes a shortcut from feed to the backend (engine.check).
 package run

@@ -73,7 +73,7 @@ func newEngine(ctx context.Context, inv *invocation) *engine {
 	e.printer = &printer{setup: inv.setup, tally: e.tally, gate: e.gate, backlog: backlog{maxFiles: min(maxHeldFiles, ahead)}}
 	e.recorder = newRecorder(inv, e.window)
 	e.slots = newSlots(e, count)
-	e.planner = &planner{invocation: inv, turns: &e.slots.turns, window: e.window, hashers: make(chan struct{}, maxHashers)}
+	e.planner = &planner{invocation: inv, turns: &e.slots.turns, window: e.window, gate: e.gate, hashers: make(chan struct{}, maxHashers)}
 	if inv.node != nil {
 		e.backend = newNodeBackend(ctx, e)
 	} else {
@@ -286,7 +286,7 @@ func (e *engine) resolve(ctx context.Context, j *job, loss *lostResult) error {
 	for {
 		err := e.planner.admit(ctx, j, loss)
 		switch {
-		case err != nil || j.reason == isUpToDate:
+		case err != nil || j.reason.isSkipped():
 		case j.reason == reuse:
 			e.slots.turns.pass(j.N)
 			err = e.backend.restore(ctx, j)

@@ -61,7 +61,7 @@ func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
 	switch {
 	case err != nil:
 		return "fail", err.Error()
-	case j.reason == isUpToDate:
+	case j.reason.isSkipped():
 		return "skip", j.explanation
 	case j.reason != reuse:
 		return "run", j.explanation

@@ -39,16 +39,21 @@ type facts struct {
 type reason int
 
 const (
-	reuse        reason = iota // the recorded result is valid
-	isNew                      // there is no record, or it belongs to a finished invocation
-	isUnfinished               // it was submitted, has failed or was cancelled
-	wasCutOff                  // its program was stopped
+	unplanned    reason = iota
+	reuse               // the recorded result is valid
+	isNew               // there is no record, or it belongs to a finished invocation
+	isUnfinished        // it was submitted, has failed or was cancelled
+	wasCutOff           // its program was stopped
 	inputChanged
 	commandChanged // an argument, or a file of --with
 	resultLost
 	isRepeated // see Policy.RepeatsJobs
+	wasPurged  // under --key the job does not run again, although its result is erased
 	isUpToDate // --update skips the job
 )
+
+// isSkipped reports whether a job neither runs nor has a result to restore.
+func (r reason) isSkipped() bool { return r == wasPurged || r == isUpToDate }
 
 // continuesRecord reports whether a job that runs for this reason keeps its key and ID.
 func (r reason) continuesRecord() bool { return r == isUnfinished || r == wasCutOff }
@@ -83,7 +88,7 @@ const (
 // plan decides whether a job runs.
 func plan(f facts) decision {
 	d := planByRecord(f)
-	if f.ages == nil || d.reason == reuse || d.reason == resultLost {
+	if f.ages == nil || d.reason == reuse || d.reason == resultLost || d.reason == wasPurged {
 		return d
 	}
 	hasGrown := f.last != nil && f.last.HasGrown
@@ -110,6 +115,8 @@ func planByRecord(f facts) decision {
 		return decision{reason: isNew, explanation: "new", generation: last.Generation + 1}
 	case f.repeatsJobs: // the journal keeps the old result, and so lacks the generations of interrupted repeats
 		return decision{reason: isRepeated, generation: f.nonce}
+	case last.State == journal.Purged && f.hasKey:
+		return planPurged(f)
 	case last.State == journal.Purged:
 		return planLoss(f, &lostResult{removed, "the job was purged"})
 	case f.loss != nil:
@@ -132,6 +139,18 @@ func planByRecord(f facts) decision {
 		d.explanation = "failed"
 	}
 	return d
+}
+
+// planPurged decides about an erased job under --key. The erased record lacks the stamps, so only the job's
+// ID tells whether the inputs are the same. A record is Adopted if the ID has been found.
+func planPurged(f facts) decision {
+	switch {
+	case f.last.Origin != journal.Adopted:
+		return decision{reason: isNew, explanation: "new", generation: f.last.Generation}
+	case changedInput(f, f.last) != "":
+		return decision{reason: inputChanged, explanation: f.name + " changed", generation: nextGeneration(f)}
+	}
+	return decision{reason: wasPurged, explanation: "done, and purged"}
 }
 
 // planLoss decides about a finished job whose result is unusable. Under --key it runs again only if the

@@ -29,6 +29,7 @@ type planner struct {
 	*invocation
 	turns       *turns
 	window      *window
+	gate        *gate
 	attachments attachments
 	// cancelled has the jobs of a local run that a user had cancelled before this invocation began.
 	cancelled map[jobs.ID]bool
@@ -81,11 +82,15 @@ func (j *job) reuseRecord(r *journal.Record) {
 	j.origin = fromEarlier
 }
 
-// skip ends a job whose results are up to date.
-func (j *job) skip() {
+// skip ends a job that neither runs nor has a result to restore.
+func (p *planner) skip(j *job, why reason) {
 	j.reuseRecord(new(journal.Record))
-	j.reason, j.stage = isUpToDate, printed
-	j.bytes = journal.Stat(j.outputName()).Size
+	j.reason, j.stage = why, printed
+	target := journal.Stat(j.outputName())
+	j.bytes = target.Size
+	if why == wasPurged && !target.Exists() {
+		p.doubts.warn(j.name + " has no output: its job was purged, and with --key no job runs twice")
+	}
 }
 
 // errPlanAgain means that the facts about a job have changed: it has got the record of another run, or
@@ -186,8 +191,8 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 	case d.reason == reuse:
 		j.reuseRecord(last)
 		return nil
-	case d.reason == isUpToDate:
-		j.skip()
+	case d.reason.isSkipped():
+		p.skip(j, d.reason)
 		return nil
 	}
 
@@ -356,7 +361,15 @@ func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (
 		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
 	}
 	if j.target != nil && r.Output.Size == 0 {
-		r.WroteTarget = owner.WroteTarget || hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
+		// After an earlier record of this run, the target is that attempt's result.
+		mayBeProgram := r.Revision == 1 || owner.Origin == journal.Imported
+		r.WroteTarget = owner.WroteTarget
+		if !r.WroteTarget && mayBeProgram {
+			r.WroteTarget = hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
+		}
+		if r.WroteTarget && !r.Target.Exists() {
+			p.doubts.warn(fmt.Sprintf("%s is missing: the job did not write it here, but has written its file in another run with this --key", j.target.Name))
+		}
 	}
 	j.record = r
 	stored := *r
@@ -403,7 +416,7 @@ func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *
 	defer p.window.lend()()
 	j.setWaitReason(fmt.Sprintf("Waiting for %s, which is running the same command on %s.", holder.Process(), j.name))
 	defer j.setWaitReason("")
-	for delay := minClaimDelay; ; delay = min(2*delay, maxClaimDelay) {
+	for delay := minClaimDelay; !p.gate.isHalted(); delay = min(2*delay, maxClaimDelay) {
 		if err := ctxtime.Sleep(ctx, delay/2+rand.N(delay)); err != nil { // two invocations must not collide again
 			return err
 		}
@@ -411,6 +424,7 @@ func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *
 			return nil
 		}
 	}
+	return errHalted
 }
 
 // announce tells the user, once, that finished jobs run again.

@@ -202,7 +202,7 @@ func (r *recorder) fail(j *job, x *execution, next retryAction) error {
 func (r *recorder) endWithout(j *job) {
 	record := j.record
 	switch {
-	case record == nil || j.reason == reuse:
+	case record == nil || j.reason == reuse || j.reason == unplanned:
 	case j.err == ErrJobCancelled: // the job may be purged too, so nothing of it is written again
 		j.record = &journal.Record{Job: record.Job, Revision: record.Revision, Generation: record.Generation, Recipe: record.Recipe, Input: record.Input, Target: record.Target}
 		_ = r.write(j, journal.Cancelled) // an error stops the run

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"syscall"
 	"time"
 
 	"workmanager/node/agent"
@@ -119,12 +120,19 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 	if x.Err == errMoved {
 		return nil, s.repeat(j, x)
 	}
+	if j.target == nil && s.policy.NeedsRecord && isDiskFull(x.Err) { // every other job would fail too
+		return x, s.setup.fail(fmt.Errorf("store the output of %s in %s: the disk is full: %w", j.name, s.TempDir, x.Err))
+	}
 	s.window.observe(x.Duration)
 	s.recorder.examine(j, x)
 	if x.Err != nil {
 		return x, s.fail(j, x, rule)
 	}
 	return x, s.succeed(j, x)
+}
+
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // acquire waits for a slot and for the gate. Programs start in the order of the inputs.

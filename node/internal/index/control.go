@@ -188,6 +188,9 @@ func (x *Index) purgeSegment(s *segment, ids map[jobs.ID]bool) (hasPurges bool, 
 		return false, nil
 	case err != nil || remaining > 0 || s.Phase == live:
 		return hasPurges, err
+	case journal.IsKeyScope(s.Scope) && hasPurges: // the records keep the jobs from running twice
+		return true, s.EraseCommand()
+	case journal.IsKeyScope(s.Scope):
 	case hasPurges || s.HasPurges:
 		return hasPurges, journal.Retire([]*journal.Segment{s.Segment}, journal.KeepNothing)
 	}

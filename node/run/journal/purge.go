@@ -1,8 +1,11 @@
 package journal
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 
@@ -40,6 +43,23 @@ func (s *Segment) Purge(isPurged func(jobs.ID) bool) (remaining int, err error) 
 		return remaining, fmt.Errorf("erase the jobs from the journal: %w", err)
 	}
 	return remaining, nil
+}
+
+// EraseCommand removes the command's arguments from the segment's Invocation.
+func (s *Segment) EraseCommand() error {
+	_, err := s.scan(0, func(offset int64, frame []byte) error {
+		e, err := decodeEntry(frame[frameHeaderSize:])
+		if err != nil || e.Invocation == nil {
+			return io.EOF
+		}
+		inv := e.Invocation
+		inv.Command = inv.Command[:min(len(inv.Command), 1)]
+		erased := bytes.Repeat([]byte{' '}, len(frame))
+		copy(erased, encodeJSON(typeInvocation, inv))
+		path := s.path(journalName)
+		return cmp.Or(overwrite(path, offset, sealFrame(erased)), syncPaths([]string{path}), io.EOF)
+	})
+	return ignoreEOF(err)
 }
 
 // EraseBlob deletes or overwrites the bytes of a blob.
