@@ -49,7 +49,10 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 	}
 	err := p.sink.End(&x.Execution)
 	if warning := x.Warning(); warning != "" {
-		p.doubts.warn(fmt.Sprintf("%s: %s; --wait-children waits without a limit", j.name, warning))
+		if len(x.Killed) > 0 || x.HasSurvivor {
+			warning += "; --wait-children waits without a limit"
+		}
+		p.doubts.warn(j.name + ": " + warning)
 	}
 	if p.JobLog != nil && isLast {
 		err = errors.Join(err, p.JobLog.Write(x.LogEntry()))
