@@ -7,7 +7,7 @@
 // process, and others connect through a Unix socket. When the hosting process ends or is suspended,
 // the next process to connect takes over. A Dashboard connects a browser to the node.
 //
-// Besides the journals, the state directory holds:
+// In addition to the journals, the state directory holds:
 //
 //	node/     the node's data directory
 //	outputs/  the inbox, through which runs of earlier releases pass large outputs to the node

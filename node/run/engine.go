@@ -27,7 +27,7 @@ type backend interface {
 	controller
 	// prepare reads the attachments, before the first job. with has the files of --with.
 	prepare(ctx context.Context, with []string) (attachments, error)
-	// execute runs a claimed job until it has succeeded or failed for good.
+	// execute runs a claimed job until it has succeeded or failed permanently.
 	execute(ctx context.Context, j *job) error
 	// restore puts the result of j.record in place. The error may be a *lostResult, here and in the
 	// other methods for a job.
@@ -425,7 +425,7 @@ func (e *engine) maintainJournal(ctx context.Context) {
 	}
 }
 
-// explainAfter is how long a run may make no progress before it says why.
+// explainAfter is how long a run may make no progress before it reports why.
 const explainAfter = time.Second
 
 // explainWaits reports to the observer why the run makes no progress, until ctx is done.

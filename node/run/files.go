@@ -12,7 +12,7 @@ import (
 	"workmanager/node/run/output"
 )
 
-// This file finds the files of a job besides its input: further inputs, and the results that it declares with
+// This file finds the files of a job in addition to its input: further inputs, and the results that it declares with
 // --out and --return.
 
 // maxRecordedResults bounds the matches of --return that the record of one job names.
@@ -147,7 +147,7 @@ func statReturns(j *jobSpec) [][]journal.File {
 	return all
 }
 
-// hasOtherResult reports whether a job declares a result besides its input.
+// hasOtherResult reports whether a job declares a result in addition to its input.
 func (s *setup) hasOtherResult(j *jobSpec) bool {
 	input := s.relative(j.name)
 	if j.target != nil && s.relative(j.target.Name) != input {

@@ -25,7 +25,7 @@ const (
 	// idleTimeout is how long a run keeps an allocation without jobs.
 	idleTimeout = 30 * time.Second
 	// maxLosses is the number of hosts that may be lost under one job, and maxMoves the number of
-	// times that a job may move for any reason besides its own failure.
+	// times that a job may move for any reason in addition to its own failure.
 	maxLosses, maxMoves = 3, 50
 	// maxBlame is the number of consecutive failures that pass elsewhere before a machine is set aside.
 	maxBlame = 3
@@ -265,7 +265,7 @@ func (h *hostPool) countFailure(j *job, err error) error {
 	return err
 }
 
-// moveOn reports whether a job that its machine cannot run has another machine to try, and says so once.
+// moveOn reports whether a job that its machine cannot run has another machine to try, and reports that once.
 func (h *hostPool) moveOn(j *job, cause error) (hasOther bool) {
 	name, isFirst := j.slot.name, false
 	h.pool.update(func() {

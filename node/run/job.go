@@ -28,16 +28,16 @@ type jobSpec struct {
 	invalid    error          // why the input cannot become a command
 }
 
-// origin tells who has produced a job's result.
+// origin describes who has produced a job's result.
 type origin int
 
 const (
-	fromAttempt origin = iota // this process, or nobody yet
+	fromAttempt origin = iota // this process; also before there is a result
 	fromEarlier               // an earlier invocation
 	fromWorker
 )
 
-// stage tells how much of a job's end the user has seen.
+// stage describes how much of a job's end the user has seen.
 type stage int
 
 const (

@@ -21,7 +21,7 @@ type evidence struct {
 	inputBefore, inputAfter journal.Stamp
 	// hasGrown is set if the input is the same file, and longer. hadGrown is set if the job runs again for that.
 	hasGrown, hadGrown bool
-	hasOtherResult     bool // the job declares a result besides its input
+	hasOtherResult     bool // the job declares a result in addition to its input
 
 	filesBefore, filesAfter []journal.File // the further inputs
 	// The matches of each pattern of --return.
@@ -45,7 +45,7 @@ const (
 	likelyProgram        // the command names it, or the program has written the targets of other jobs
 )
 
-// placement tells where the result of a successful attempt belongs.
+// placement describes where the result of a successful attempt belongs.
 type placement int
 
 const (

@@ -142,7 +142,7 @@ func planByRecord(f facts) decision {
 }
 
 // planPurged decides about an erased job under --key. The erased record lacks the stamps, so only the job's
-// ID tells whether the inputs are the same. A record is Adopted if the ID has been found.
+// ID reports whether the inputs are the same. A record is Adopted if the ID has been found.
 func planPurged(f facts) decision {
 	switch {
 	case f.last.Origin != journal.Adopted:
@@ -197,7 +197,7 @@ func changedInput(f facts, r *journal.Record) string {
 	if !isSame(f, r.Input, f.input, f.isFile) {
 		return cmp.Or(f.name, "the input")
 	}
-	if !r.HasFiles || r.State != journal.Done { // only a success tells which files the job writes itself
+	if !r.HasFiles || r.State != journal.Done { // only a success describes which files the job writes itself
 		return ""
 	}
 	for _, now := range f.files {

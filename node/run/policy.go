@@ -46,7 +46,7 @@ type Policy struct {
 	Grace         time.Duration
 }
 
-// Storage tells which outputs the record keeps for a resume.
+// Storage describes which outputs the record keeps for a resume.
 type Storage int
 
 const (

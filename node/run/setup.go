@@ -31,7 +31,7 @@ type setup struct {
 	isInputInArgs bool     // otherwise the input is the program's stdin
 	workDir       string   // the current directory without symbolic links
 	environ       []string // of the programs
-	protected     []string // files that no host may replace, besides those of Config
+	protected     []string // files that no host may replace, in addition to those of Config
 	// programs has a fingerprint of the program and of each script. fingerprints adds those of the variables,
 	// and version is a hash of them all.
 	programs, fingerprints map[string]string

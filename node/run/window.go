@@ -23,7 +23,7 @@ const (
 	fewQueued            = api.MaxQueuedCount / 2
 )
 
-// windowSize tells what the jobs of a window wait for.
+// windowSize describes what the jobs of a window wait for.
 type windowSize int
 
 const (

@@ -26,7 +26,7 @@ const (
 	recordHeaderSize = 4 + len(Hash{}) + len(jobs.ID{}) + 4
 )
 
-// The flags of a record tell which optional fields follow, and hold its booleans.
+// The flags of a record indicate which optional fields follow, and hold its booleans.
 const (
 	flagFile = 1 << iota
 	flagWroteTarget

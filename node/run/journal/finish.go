@@ -71,7 +71,7 @@ func (v *view) endedSegments() (segments []*Segment) {
 	return segments
 }
 
-// FinishOptions says how an invocation that has delivered all outputs leaves its run.
+// FinishOptions describes how an invocation that has delivered all outputs leaves its run.
 type FinishOptions struct {
 	Disposal Disposal
 	// ForgetsAll also forgets the jobs that this invocation has not taken.

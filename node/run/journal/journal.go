@@ -94,7 +94,7 @@ type Past struct {
 	Programs map[string]map[string]string
 }
 
-// Past returns what the segments say about the run as a whole.
+// Past returns what the segments record about the run as a whole.
 func (j *Journal) Past() Past {
 	j.mu.Lock()
 	defer j.mu.Unlock()

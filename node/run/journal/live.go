@@ -13,7 +13,7 @@ import (
 )
 
 // A live invocation holds a lock on its file "live", and rewrites the file every HeartbeatInterval. On
-// its own host the lock tells whether it is alive. Other hosts may not see the lock, and wait until the
+// its own host the lock reports whether it is alive. Other hosts may not see the lock, and wait until the
 // file has not changed for staleAfter. They then delete the file, which is how an invocation that was only
 // frozen learns that it has lost its claims.
 const (

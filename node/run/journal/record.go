@@ -33,7 +33,7 @@ func (s State) holdsClaim() bool {
 	return s == Claimed || s == Queued || s == Started || s == Retrying
 }
 
-// Origin tells where a record's result comes from. The values are stored.
+// Origin describes where a record's result comes from. The values are stored.
 type Origin uint8
 
 const (
@@ -91,23 +91,23 @@ type Record struct {
 	Source *Segment
 }
 
-// File is a file of a job besides its input and its output file.
+// File is a file of a job in addition to its input and its output file.
 type File struct {
 	Name  string
 	Stamp Stamp
 	Role  Role
 }
 
-// Role tells what a File is to its job. The values are stored.
+// Role describes what a File is to its job. The values are stored.
 type Role uint8
 
 const (
 	Read     Role = 0 // a further input
-	Written  Role = 1 // the job has created or changed it, so it is no input
+	Written  Role = 1 // the job has created or changed it, so it is not an input
 	Returned Role = 2 // a match of --return that the job has written
 )
 
-// Location tells where the bytes of a Blob are. The values are stored.
+// Location describes where the bytes of a Blob are. The values are stored.
 type Location uint8
 
 const (

@@ -30,7 +30,7 @@ type attachments struct {
 	obstacle string
 }
 
-// Needs names what every job of a run needs besides its input.
+// Needs names what every job of a run needs in addition to its input.
 type Needs struct {
 	// Program is the command's first word if that is a path, and Words are its other words without placeholders.
 	Program string

@@ -16,7 +16,7 @@ const (
 	// arrivalTimeout is how long a node may wait for a blob from the peer, which may be dead, before
 	// the job is submitted again.
 	arrivalTimeout = 3 * time.Second
-	// explainTimeout is how long the node may take to say why a job waits.
+	// explainTimeout is how long the node may take to explain why a job waits.
 	explainTimeout = time.Second
 )
 

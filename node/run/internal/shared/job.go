@@ -70,7 +70,7 @@ type Local interface {
 	SetWaitReason(reason string)
 }
 
-// age tells whether a job's status may be the work of an earlier invocation.
+// age reports whether a job's status may be the work of an earlier invocation.
 type age int
 
 const (
@@ -156,7 +156,7 @@ const (
 	Completed     // by a worker, or by an earlier invocation
 )
 
-// Drive submits a job and follows it to its end. After an error, BackOff tells whether to call Drive again.
+// Drive submits a job and follows it to its end. After an error, BackOff reports whether to call Drive again.
 func (r *Run) Drive(ctx context.Context, j *Job) (step Step, err error) {
 	defer j.local.Unreserve(false)
 	for err == nil {

@@ -24,7 +24,7 @@ const (
 // Client is the client of a node's API.
 type Client = client.Client
 
-// Node is a node or a pair. Its methods wait through temporary refusals, and say so.
+// Node is a node or a pair. Its methods wait through temporary refusals, and report them.
 type Node struct {
 	client *Client
 	notice func(text string)

@@ -25,7 +25,7 @@ const (
 	finalReportTimeout = 5 * time.Second
 )
 
-// Mode tells who executes the jobs of a run.
+// Mode describes who executes the jobs of a run.
 type Mode int
 
 const (
