@@ -40,7 +40,9 @@ func (f *commandFrontend) checkCommand() {
 }
 
 // Templates returns the words that may name columns.
-func (c *Config) Templates() []string { return slices.Concat([]string{c.Out}, c.Command, c.Return, c.Needs) }
+func (c *Config) Templates() []string {
+	return slices.Concat([]string{c.Out}, c.Command, c.Return, c.Needs)
+}
 
 // memoryWarning returns a warning if slots programs of need bytes each exceed total, and otherwise "".
 // A total of 0 is unknown.

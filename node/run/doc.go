@@ -3,13 +3,13 @@
 // resumes the run.
 //
 // Run (run.go) validates the Config (setup.go), opens the journal (invocation.go) and checks the inputs
-// (survey.go). engine.feed then reads the inputs, and engine.resolve takes each job along this path:
+// (survey.go). engine.feed (feed.go) then reads the inputs, and engine.resolve (engine.go) takes each job along this path:
 //
 //	frontend   turns an input into a jobSpec (command.go for "run", frontend.go for "parallel")
 //	planner    asks plan whether the recorded result is still valid, and otherwise claims the job (planner.go, plan.go)
 //	backend    executes the job, or restores its result (local.go; node.go for --node)
 //	slots      waits for a slot and the gate, runs the program, and applies the RetryRule (slots.go, gate.go, retry.go)
-//	recorder   asks judge what an attempt has produced, places it and writes the journal (recorder.go, judge.go)
+//	recorder   asks judge what an attempt has produced, places it and writes the journal (recorder.go, judge.go, place.go)
 //	printer    passes the attempt to the Sink (printer.go; textsink.go is the Sink of "run")
 //
 // The Sink of "parallel" prints stdout when the attempt ends. For "run", engine.deliver prints it from the

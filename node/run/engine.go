@@ -7,10 +7,8 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -151,103 +149,6 @@ func (e *engine) runJobs(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// feed starts each job as the window allows, and sends all jobs to order. A job with a valid record needs only
-// a check of its result, which takes place outside the window so that no new job waits for it.
-func (e *engine) feed(ctx context.Context, order chan<- *job) error {
-	feeding, endFeeding := context.WithCancel(ctx)
-	defer endFeeding()
-	defer context.AfterFunc(e.gate.halted, endFeeding)()
-	if e.total < 0 {
-		e.Inputs = input.ReadAhead(e.Inputs, e.tally.setTotal)
-	}
-	starter := &workers{work: func(j *job) { e.work(ctx, j) }, idle: make(chan *job)}
-	defer close(starter.idle)
-	restorer := &restorers{work: func(j *job) { e.check(ctx, j) }, limit: e.backend.restorers()}
-	defer restorer.close()
-
-	count := 0
-	for spec, err := range e.jobs(feeding, e.targets) {
-		if feeding.Err() != nil {
-			return nil
-		}
-		if err == nil && count == 0 && e.total < 0 {
-			err = e.lockInputs(inputSet{spec.hash, 1})
-		}
-		if err != nil {
-			return err
-		}
-		count++
-		e.tally.raiseTotal(count, spec)
-		j := newJob(spec)
-		isReused, isDone := e.planner.reuseQuickly(j)
-		if !isDone {
-			e.front.checkJob(spec)
-		}
-		switch {
-		case isReused:
-			e.slots.turns.pass(j.N)
-			e.reused <- struct{}{}
-			j.isAhead = true
-			restorer.add(j)
-		case e.window.enter(feeding):
-			starter.start(j)
-		default:
-			return nil
-		}
-		order <- j
-	}
-	if e.total >= 0 && count != e.total { // the list has changed after it was counted
-		e.tally.setTotal(count)
-	}
-	return nil
-}
-
-// workers runs each job in a goroutine of its own. Reusing a goroutine saves growing a stack.
-type workers struct {
-	work func(*job)
-	idle chan *job
-}
-
-func (w *workers) start(j *job) {
-	select {
-	case w.idle <- j:
-	default:
-		go func() { // deliverAll waits for j.ended
-			for ; j != nil; j = <-w.idle {
-				w.work(j)
-			}
-		}()
-	}
-}
-
-// restorers works on a queue of jobs with a bounded number of goroutines.
-type restorers struct {
-	work         func(*job)
-	limit, count int
-	queue        chan *job
-}
-
-func (r *restorers) add(j *job) {
-	if r.queue == nil {
-		r.queue = make(chan *job, maxReused)
-	}
-	if r.count < r.limit {
-		r.count++
-		go func() { // deliverAll waits for j.ended
-			for j := range r.queue {
-				r.work(j)
-			}
-		}()
-	}
-	r.queue <- j
-}
-
-func (r *restorers) close() {
-	if r.queue != nil {
-		close(r.queue)
-	}
-}
-
 // work gets the result of a job that has entered the window.
 func (e *engine) work(ctx context.Context, j *job) {
 	defer e.window.leave()
@@ -326,75 +227,6 @@ func (e *engine) report(ctx context.Context, j *job, retracted *contribution) {
 	e.tally.count(j, retracted)
 }
 
-// deliverAll delivers the jobs in order, each when it has ended.
-func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
-	defer e.printer.flush()
-	for {
-		if len(order) == 0 {
-			e.printer.flush()
-		}
-		j, ok := <-order
-		if !ok {
-			return
-		}
-		select {
-		case <-j.ended:
-		default:
-			e.printer.flush()
-			e.first.Store(j)
-			close(j.isFirst)
-			<-j.ended
-			e.first.Store(nil)
-		}
-		e.deliver(ctx, j)
-		if j.isAhead {
-			<-e.reused
-		}
-	}
-}
-
-// deliver prints the stored output of a job, after the outputs of all earlier jobs.
-func (e *engine) deliver(ctx context.Context, j *job) {
-	defer e.printer.backlog.drop(j)
-	if e.Detach {
-		e.report(ctx, j, nil)
-		return
-	}
-	if ctx.Err() != nil || j.err != nil || j.target != nil {
-		return // the next invocation prints the output of a finished job
-	}
-	counted := j.contribution()
-	j.err = e.print(ctx, j)
-	if ctx.Err() != nil {
-		return
-	}
-	if j.err != nil || j.contribution() != counted { // the stored output was lost, and the job ran again
-		e.report(ctx, j, &counted)
-	}
-}
-
-// print writes a job's output, but nothing unless the whole output is available.
-func (e *engine) print(ctx context.Context, j *job) error {
-	for j.stage != printed {
-		if j.held != nil {
-			return e.printer.printStored(j, j.held)
-		}
-		stored, err := e.backend.openOutput(ctx, j)
-		if err == nil {
-			defer stored.Close()
-			return e.printer.printStored(j, stored)
-		}
-		if loss, isLost := errors.AsType[*lostResult](err); isLost {
-			e.printer.flush()
-			err = e.resolve(ctx, j, loss)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // finish ends an invocation whose outputs are all delivered. The outputs become durable, then the
 // journal forgets the jobs, and only then may a node delete its copies.
 func (e *engine) finish(ctx context.Context) error {
@@ -423,49 +255,4 @@ func (e *engine) maintainJournal(ctx context.Context) {
 			_ = e.ledger.check(book.Writer.Heartbeat()) // an error ends ctx
 		}
 	}
-}
-
-// explainAfter is how long a run may make no progress before it reports why.
-const explainAfter = time.Second
-
-// explainWaits reports to the observer why the run makes no progress, until ctx is done.
-func (e *engine) explainWaits(ctx context.Context) {
-	var reported string
-	var last *job
-	var since, asked time.Time
-	for ctxtime.Sleep(ctx, controlInterval) == nil {
-		reason := ""
-		j := e.first.Load()
-		switch {
-		case j == nil || j != last || e.gate.isBusy():
-			last, since = j, time.Now()
-		case time.Since(since) < explainAfter || time.Since(asked) < explainAfter:
-			continue
-		default:
-			reason, asked = e.explainWait(ctx, j), time.Now()
-		}
-		if reason != reported && ctx.Err() == nil {
-			reported = reason
-			e.Observer.Waiting(reason)
-		}
-	}
-}
-
-// explainWait returns why a job waits, or "" if the reason is unknown.
-func (e *engine) explainWait(ctx context.Context, j *job) string {
-	if reason := j.waitReason.Load(); reason != nil {
-		return *reason
-	}
-	if e.gate.isPaused() && e.Node == "" {
-		return "The queue is paused; 'workmanager queue resume --node @own' continues the run."
-	}
-	if e.gate.isPaused() {
-		return "The queue is paused; 'workmanager queue resume' continues the run."
-	}
-	if e.Hosts != nil {
-		if reason := e.Hosts.State().Reason; reason != "" {
-			return "Waiting for a slot (" + reason + ")."
-		}
-	}
-	return e.backend.explain(ctx, j)
 }

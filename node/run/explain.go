@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"workmanager/jobs"
 	"workmanager/node/display"
 	"workmanager/node/run/journal"
 )
@@ -47,6 +48,9 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 
 // explainJob returns "run", "skip" or "fail", and the reason.
 func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
+	if book := e.ledger.journal; book != nil && book.IsHeld(j.hash, jobs.ID{}) {
+		return "skip", "another process has it"
+	}
 	err := j.invalid
 	var loss *lostResult
 	for err == nil {

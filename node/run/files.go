@@ -78,8 +78,9 @@ func (s *setup) touchesResult(j *jobSpec, name string) bool {
 	})
 }
 
-// statFiles returns the further inputs of a job that exist.
-func (s *setup) statFiles(j *jobSpec) (files []journal.File) {
+// statFiles returns the further inputs of a job that exist. input is the state of the input itself.
+func (s *setup) statFiles(j *jobSpec, input journal.Stamp) (files []journal.File) {
+	files = s.statLinks(j, j.name, input)
 	for _, f := range s.front.namedFiles(j) {
 		stamp := journal.Stat(f.name)
 		if stamp.IsDir && f.mayBeDir {
@@ -94,14 +95,41 @@ func (s *setup) statFiles(j *jobSpec) (files []journal.File) {
 			file.Role = journal.Written
 		}
 		files = append(files, file)
+		files = append(files, s.statLinks(j, f.name, stamp)...)
 	}
 	return files
 }
 
+// statLinks returns the targets of the symbolic links below a directory, whose own stamp covers only the links.
+func (s *setup) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links []journal.File) {
+	if !stamp.IsDir || stamp.Size < 0 {
+		return nil
+	}
+	seen := 0
+	_ = filepath.WalkDir(dir+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
+		seen++
+		if seen > journal.MaxTreeEntries {
+			return filepath.SkipAll
+		}
+		if err != nil || d.Type() != os.ModeSymlink || s.touchesResult(j, name) {
+			return nil
+		}
+		target := journal.Stat(name)
+		if target.IsDir {
+			target = s.statDirectory(name)
+		}
+		if target.Exists() && target.Size >= 0 {
+			links = append(links, journal.File{Name: name, Stamp: target})
+		}
+		return nil
+	})
+	return links
+}
+
 // stampFiles is statFiles with what an earlier record knows about the unchanged files: their role and their
 // hash. Under --key, the other inputs are hashed.
-func (s *setup) stampFiles(j *jobSpec, known []journal.File) []journal.File {
-	files := s.statFiles(j)
+func (s *setup) stampFiles(j *jobSpec, input journal.Stamp, known []journal.File) []journal.File {
+	files := s.statFiles(j, input)
 	for i, f := range files {
 		was := findFile(known, f.Name)
 		switch {

@@ -4,22 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
-	"io"
-	"os"
-	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/jobs/disk"
 	"workmanager/node/agent"
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/output"
 )
 
 const (
@@ -82,7 +75,7 @@ func (r *recorder) start(j *job) error {
 	j.record = &journal.Record{
 		Job: last.Job, Revision: last.Revision, Name: j.name, IsFile: j.IsFile || input.Exists(),
 		Key: last.Key, Generation: last.Generation, Recipe: last.Recipe, Input: input, WroteTarget: last.WroteTarget,
-		Files: r.stampFiles(j.jobSpec, last.Files), HasFiles: r.policy.TracksFiles, HasGrown: last.HasGrown,
+		Files: r.stampFiles(j.jobSpec, input, last.Files), HasFiles: r.policy.TracksFiles, HasGrown: last.HasGrown,
 		Attempt: jobs.Try{Worker: r.Worker, At: time.Now(), Usage: jobs.Usage{Host: j.slot.hostname(), Slot: j.slot.index + 1}},
 	}
 	if j.target != nil {
@@ -98,59 +91,6 @@ func (r *recorder) start(j *job) error {
 		j.attempts.inputInode = inodeAt(j.name)
 	}
 	return r.write(j, journal.Started)
-}
-
-// inodeAt returns the inode number of a file, or 0.
-func inodeAt(name string) uint64 {
-	stamp, _ := disk.StampOfTarget(name)
-	return stamp.Inode
-}
-
-// gatherEvidence looks at the files of an attempt that has ended.
-func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
-	record := j.record
-	e := evidence{name: j.name, result: x.Result, err: x.Err, maxOutput: r.MaxOutput, inputBefore: record.Input, inputAfter: record.Input}
-	isStdin := j.IsFile && !r.isInputInArgs // the slot has verified that the file did not change
-	if e.err == nil && !isStdin {
-		e.inputAfter, e.err = r.stampInput(j.jobSpec, record.Input)
-	}
-	if e.err != nil {
-		return e
-	}
-	isLonger := e.inputBefore.Exists() && !e.inputAfter.IsDir && e.inputAfter.Size > e.inputBefore.Size
-	e.hasGrown = isLonger && inodeAt(j.name) == j.attempts.inputInode
-	e.hadGrown, e.hasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
-	e.filesBefore, e.filesAfter = record.Files, r.statFiles(j.jobSpec)
-
-	e.returnsBefore, e.returnsAfter = j.attempts.returnsBefore, statReturns(j.jobSpec)
-	if slices.ContainsFunc(e.returnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
-		e.written = r.traces()[j.hash].Written
-	}
-	if j.target == nil {
-		return e
-	}
-	e.target, e.hasPlaceholder = j.target.Name, r.isInputInArgs
-	e.targetBefore, e.targetAfter = record.Target, journal.Stat(j.target.Name)
-	if e.targetAfter.Exists() && e.targetAfter == e.targetBefore {
-		e.targetAuthor = r.findAuthor(j)
-	}
-	return e
-}
-
-// findAuthor returns who has written a target that the job has left alone.
-func (r *recorder) findAuthor(j *job) author {
-	trace := r.traces()[j.hash]
-	switch {
-	case trace.WroteTarget:
-		return byProgram
-	case j.record.WroteTarget:
-		return byFailure
-	case trace.HasSucceeded:
-		return byStdout
-	case r.writesTargets.Load() || j.namesTarget():
-		return likelyProgram
-	}
-	return unknownAuthor
 }
 
 // examine judges an attempt that has ended, and sets its verdict and its error.
@@ -295,146 +235,6 @@ func (r *recorder) writeDone(j *job, x *execution) error {
 		err = r.ledger.sync()
 	}
 	return err
-}
-
-// place writes the output of a successful attempt to the job's target, and records the job as done. If only
-// the target has the output, x.Delivered describes it.
-func (r *recorder) place(j *job, x *execution) (err error) {
-	t, size := j.target, x.StdoutSize
-	if j.record.Sum, err = r.digester.sum(x); err != nil {
-		return err
-	}
-	j.attempts.targetBefore = nil // the file is about to change
-	j.record.Output = journal.Blob{Size: size}
-	isCopied, wasSpilled := size <= r.maxCopy, t.IsOpen()
-	if isCopied {
-		if err := r.storeOutput(j, x.Output); err != nil {
-			return err
-		}
-	}
-	if !wasSpilled {
-		err = fillTarget(t, x.Output)
-	}
-	if err == nil && x.verdict.keepsOldTarget {
-		if err := r.keepOldTarget(j); err != nil {
-			return agent.Final(err)
-		}
-	}
-	if err == nil || isCopied { // the record precedes the rename, so a job whose target exists never runs again
-		if err := r.writeDone(j, x); err != nil {
-			return err
-		}
-	}
-	if err == nil {
-		err = t.Commit(!isCopied)
-	}
-	if err != nil && isCopied && !wasSpilled {
-		j.attempts.placeErr = err
-		return nil
-	}
-	if err != nil {
-		r.failWithoutAttempt(j, err)
-		return agent.Final(err)
-	}
-	if err := r.restampDirectory(j); err != nil {
-		return err
-	}
-	if !isCopied {
-		x.Delivered = &jobs.Content{Sum: j.record.Sum, Size: size}
-	}
-	if wasSpilled && r.Node != "" { // the node reads the output from its file
-		x.Result.Close()
-		x.Output, err = openTarget(j)
-	}
-	return err
-}
-
-// keepOldTarget renames a job's target to the first free name of the form NAME.~N~.
-func (r *recorder) keepOldTarget(j *job) error {
-	name := j.target.Name
-	backup := name + ".~1~"
-	for n := 2; exists(backup); n++ {
-		backup = fmt.Sprintf("%s.~%d~", name, n)
-	}
-	path, err := filepath.EvalSymlinks(name) // Commit writes through a link
-	if err == nil {
-		err = os.Rename(path, backup)
-	}
-	if err != nil {
-		return fmt.Errorf("keep the old %s, which the program may have written: %w", name, err)
-	}
-	r.doubts.warn(fmt.Sprintf("%s: the output replaces %s, which the program may have written earlier; kept the old file as %s", j.name, name, backup))
-	return nil
-}
-
-func fillTarget(t *output.Target, out *command.Output) error {
-	if out.Bytes != nil {
-		return t.FillBytes(out.Bytes)
-	}
-	return t.Fill(func(w io.Writer) error {
-		_, err := out.WriteTo(w)
-		return err
-	})
-}
-
-// openTarget returns a job's target as its output.
-func openTarget(j *job) (*command.Output, error) {
-	f, err := os.Open(j.target.Name)
-	if err != nil {
-		return nil, fmt.Errorf("%s was removed before its upload", j.target.Name)
-	}
-	return command.FileOutput(f, j.record.Output.Size), nil
-}
-
-// restampDirectory records the state of an input directory again, since the target may be inside it.
-func (r *recorder) restampDirectory(j *job) (err error) {
-	if !j.record.Input.IsDir {
-		return nil
-	}
-	if j.record.Input, err = r.stampInput(j.jobSpec, journal.Stamp{}); err != nil {
-		return err
-	}
-	return r.write(j, journal.Done)
-}
-
-// checkFiles looks at the declared results of a job with a valid record. isComplete means that the stored
-// output is not needed. The error is a *lostResult. Under --key, a user may remove what the program has delivered.
-func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
-	record := j.record
-	j.bytes = record.Output.Size
-	if loss := r.findMissingReturn(j); loss != nil && r.Key == "" {
-		return false, loss
-	}
-	if j.target == nil {
-		return false, nil
-	}
-	r.removeLeftovers(j, record.Key)
-	now := journal.Stat(j.target.Name)
-	switch {
-	case record.WroteTarget && !now.Exists() && r.Key == "":
-		return false, &lostResult{removed, "the program wrote " + j.target.Name + ", and that file is gone"}
-	case record.WroteTarget:
-	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
-	case !now.Exists() || now == record.Target || !record.HasFiles: // a crash may have preceded the rename
-		return false, nil
-	default:
-		r.doubts.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.target.Name))
-	}
-	j.bytes = now.Size
-	return true, nil
-}
-
-// findMissingReturn returns the loss of a file of --return, or nil.
-func (r *recorder) findMissingReturn(j *job) *lostResult {
-	if p := r.returned.Unmatched(".", j.returns); p != nil {
-		return &lostResult{removed, "no file matches --return " + p.Glob}
-	}
-	for _, f := range j.record.Files {
-		if f.Role == journal.Returned && !exists(f.Name) {
-			return &lostResult{removed, "the program wrote " + f.Name + ", and that file is gone"}
-		}
-	}
-	return nil
 }
 
 // inlineOutput returns the output of a record that has the whole of it, or nil.

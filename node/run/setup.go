@@ -179,11 +179,12 @@ func (s *setup) statDirectory(name string) journal.Stamp {
 func (s *setup) stampInput(j *jobSpec, known journal.Stamp) (journal.Stamp, error) {
 	now := s.statInput(j)
 	hasContent := now.Exists() && now.Size >= 0
-	isChanceDirectory := now.IsDir && !j.IsFile
-	if s.Key == "" || !hasContent || isChanceDirectory {
+	if s.Key == "" || !hasContent {
 		return now, nil
 	}
-	if known.Sum != "" && known.HasSameMetadata(now) && !now.IsDir {
+	// The stamp of a large directory covers only a part of it. That will do for a line, which may name it by chance.
+	isCovered := !now.IsDir || !j.IsFile
+	if known.Sum != "" && known.HasSameMetadata(now) && isCovered {
 		return known, nil
 	}
 	var err error

@@ -49,8 +49,8 @@ func portable(s disk.Stamp) Stamp {
 	}
 }
 
-// maxTreeEntries bounds the cost of StatTree.
-const maxTreeEntries = 10_000
+// MaxTreeEntries bounds the cost of StatTree.
+const MaxTreeEntries = 10_000
 
 // StatTree is like Stat, but the Stamp of a directory has the total size and the latest times of
 // the directory and the first 10,000 entries in the tree, in breadth-first order.
@@ -59,7 +59,7 @@ func StatTree(name string) Stamp {
 	if !total.IsDir {
 		return total
 	}
-	left := maxTreeEntries
+	left := MaxTreeEntries
 	for dirs := []string{name}; len(dirs) > 0; dirs = dirs[1:] {
 		entries, _ := os.ReadDir(dirs[0]) // a program cannot read an unreadable directory either
 		for _, entry := range entries {

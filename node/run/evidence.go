@@ -1,0 +1,105 @@
+package run
+
+import (
+	"fmt"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/node/run/journal"
+)
+
+// This file looks at the files of a job: for judge after an attempt, and before a result is reused.
+
+// inodeAt returns the inode number of a file, or 0.
+func inodeAt(name string) uint64 {
+	stamp, _ := disk.StampOfTarget(name)
+	return stamp.Inode
+}
+
+// gatherEvidence looks at the files of an attempt that has ended.
+func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
+	record := j.record
+	e := evidence{name: j.name, result: x.Result, err: x.Err, maxOutput: r.MaxOutput, inputBefore: record.Input, inputAfter: record.Input}
+	isStdin := j.IsFile && !r.isInputInArgs // the slot has verified that the file did not change
+	if e.err == nil && !isStdin {
+		e.inputAfter, e.err = r.stampInput(j.jobSpec, record.Input)
+	}
+	if e.err != nil {
+		return e
+	}
+	isLonger := e.inputBefore.Exists() && !e.inputAfter.IsDir && e.inputAfter.Size > e.inputBefore.Size
+	e.hasGrown = isLonger && inodeAt(j.name) == j.attempts.inputInode
+	e.hadGrown, e.hasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
+	e.filesBefore, e.filesAfter = record.Files, r.statFiles(j.jobSpec, e.inputAfter)
+
+	e.returnsBefore, e.returnsAfter = j.attempts.returnsBefore, statReturns(j.jobSpec)
+	if slices.ContainsFunc(e.returnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
+		e.written = r.traces()[j.hash].Written
+	}
+	if j.target == nil {
+		return e
+	}
+	e.target, e.hasPlaceholder = j.target.Name, r.isInputInArgs
+	e.targetBefore, e.targetAfter = record.Target, journal.Stat(j.target.Name)
+	if e.targetAfter.Exists() && e.targetAfter == e.targetBefore {
+		e.targetAuthor = r.findAuthor(j)
+	}
+	return e
+}
+
+// findAuthor returns who has written a target that the job has left alone.
+func (r *recorder) findAuthor(j *job) author {
+	trace := r.traces()[j.hash]
+	switch {
+	case trace.WroteTarget:
+		return byProgram
+	case j.record.WroteTarget:
+		return byFailure
+	case trace.HasSucceeded:
+		return byStdout
+	case r.writesTargets.Load() || j.namesTarget():
+		return likelyProgram
+	}
+	return unknownAuthor
+}
+
+// checkFiles looks at the declared results of a job with a valid record. isComplete means that the stored
+// output is not needed. The error is a *lostResult. Under --key, a user may remove what the program has delivered.
+func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
+	record := j.record
+	j.bytes = record.Output.Size
+	if loss := r.findMissingReturn(j); loss != nil && r.Key == "" {
+		return false, loss
+	}
+	if j.target == nil {
+		return false, nil
+	}
+	r.removeLeftovers(j, record.Key)
+	now := journal.Stat(j.target.Name)
+	switch {
+	case record.WroteTarget && !now.Exists() && r.Key == "":
+		return false, &lostResult{removed, "the program wrote " + j.target.Name + ", and that file is gone"}
+	case record.WroteTarget:
+	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
+	case !now.Exists() || now == record.Target || !record.HasFiles: // a crash may have preceded the rename
+		return false, nil
+	default:
+		r.doubts.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.target.Name))
+	}
+	j.bytes = now.Size
+	return true, nil
+}
+
+// findMissingReturn returns the loss of a file of --return, or nil.
+func (r *recorder) findMissingReturn(j *job) *lostResult {
+	if p := r.returned.Unmatched(".", j.returns); p != nil {
+		return &lostResult{removed, "no file matches --return " + p.Glob}
+	}
+	for _, f := range j.record.Files {
+		if f.Role == journal.Returned && !exists(f.Name) {
+			return &lostResult{removed, "the program wrote " + f.Name + ", and that file is gone"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package run
+
+import (
+	"context"
+
+	"workmanager/node/run/input"
+)
+
+// feed starts each job as the window allows, and sends all jobs to order. A job with a valid record needs only
+// a check of its result, which takes place outside the window so that no new job waits for it.
+func (e *engine) feed(ctx context.Context, order chan<- *job) error {
+	feeding, endFeeding := context.WithCancel(ctx)
+	defer endFeeding()
+	defer context.AfterFunc(e.gate.halted, endFeeding)()
+	if e.total < 0 {
+		e.Inputs = input.ReadAhead(e.Inputs, e.tally.setTotal)
+	}
+	starter := &workers{work: func(j *job) { e.work(ctx, j) }, idle: make(chan *job)}
+	defer close(starter.idle)
+	restorer := &restorers{work: func(j *job) { e.check(ctx, j) }, limit: e.backend.restorers()}
+	defer restorer.close()
+
+	count := 0
+	for spec, err := range e.jobs(feeding, e.targets) {
+		if feeding.Err() != nil {
+			return nil
+		}
+		if err == nil && count == 0 && e.total < 0 {
+			err = e.lockInputs(inputSet{spec.hash, 1})
+		}
+		if err != nil {
+			return err
+		}
+		count++
+		e.tally.raiseTotal(count, spec)
+		j := newJob(spec)
+		isReused, isDone := e.planner.reuseQuickly(j)
+		if !isDone {
+			e.front.checkJob(spec)
+		}
+		switch {
+		case isReused:
+			e.slots.turns.pass(j.N)
+			e.reused <- struct{}{}
+			j.isAhead = true
+			restorer.add(j)
+		case e.window.enter(feeding):
+			starter.start(j)
+		default:
+			return nil
+		}
+		order <- j
+	}
+	if e.total >= 0 && count != e.total { // the list has changed after it was counted
+		e.tally.setTotal(count)
+	}
+	return nil
+}
+
+// workers runs each job in a goroutine of its own. Reusing a goroutine saves growing a stack.
+type workers struct {
+	work func(*job)
+	idle chan *job
+}
+
+func (w *workers) start(j *job) {
+	select {
+	case w.idle <- j:
+	default:
+		go func() { // deliverAll waits for j.ended
+			for ; j != nil; j = <-w.idle {
+				w.work(j)
+			}
+		}()
+	}
+}
+
+// restorers works on a queue of jobs with a bounded number of goroutines.
+type restorers struct {
+	work         func(*job)
+	limit, count int
+	queue        chan *job
+}
+
+func (r *restorers) add(j *job) {
+	if r.queue == nil {
+		r.queue = make(chan *job, maxReused)
+	}
+	if r.count < r.limit {
+		r.count++
+		go func() { // deliverAll waits for j.ended
+			for j := range r.queue {
+				r.work(j)
+			}
+		}()
+	}
+	r.queue <- j
+}
+
+func (r *restorers) close() {
+	if r.queue != nil {
+		close(r.queue)
+	}
+}

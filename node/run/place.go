@@ -1,0 +1,116 @@
+package run
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/agent"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// This file writes the output of a job to its target.
+
+// place writes the output of a successful attempt to the job's target, and records the job as done. If only
+// the target has the output, x.Delivered describes it.
+func (r *recorder) place(j *job, x *execution) (err error) {
+	t, size := j.target, x.StdoutSize
+	if j.record.Sum, err = r.digester.sum(x); err != nil {
+		return err
+	}
+	j.attempts.targetBefore = nil // the file is about to change
+	j.record.Output = journal.Blob{Size: size}
+	isCopied, wasSpilled := size <= r.maxCopy, t.IsOpen()
+	if isCopied {
+		if err := r.storeOutput(j, x.Output); err != nil {
+			return err
+		}
+	}
+	if !wasSpilled {
+		err = fillTarget(t, x.Output)
+	}
+	if err == nil && x.verdict.keepsOldTarget {
+		if err := r.keepOldTarget(j); err != nil {
+			return agent.Final(err)
+		}
+	}
+	if err == nil || isCopied { // the record precedes the rename, so a job whose target exists never runs again
+		if err := r.writeDone(j, x); err != nil {
+			return err
+		}
+	}
+	if err == nil {
+		err = t.Commit(!isCopied)
+	}
+	if err != nil && isCopied && !wasSpilled {
+		j.attempts.placeErr = err
+		return nil
+	}
+	if err != nil {
+		r.failWithoutAttempt(j, err)
+		return agent.Final(err)
+	}
+	if err := r.restampDirectory(j); err != nil {
+		return err
+	}
+	if !isCopied {
+		x.Delivered = &jobs.Content{Sum: j.record.Sum, Size: size}
+	}
+	if wasSpilled && r.Node != "" { // the node reads the output from its file
+		x.Result.Close()
+		x.Output, err = openTarget(j)
+	}
+	return err
+}
+
+// keepOldTarget renames a job's target to the first free name of the form NAME.~N~.
+func (r *recorder) keepOldTarget(j *job) error {
+	name := j.target.Name
+	backup := name + ".~1~"
+	for n := 2; exists(backup); n++ {
+		backup = fmt.Sprintf("%s.~%d~", name, n)
+	}
+	path, err := filepath.EvalSymlinks(name) // Commit writes through a link
+	if err == nil {
+		err = os.Rename(path, backup)
+	}
+	if err != nil {
+		return fmt.Errorf("keep the old %s, which the program may have written: %w", name, err)
+	}
+	r.doubts.warn(fmt.Sprintf("%s: the output replaces %s, which the program may have written earlier; kept the old file as %s", j.name, name, backup))
+	return nil
+}
+
+func fillTarget(t *output.Target, out *command.Output) error {
+	if out.Bytes != nil {
+		return t.FillBytes(out.Bytes)
+	}
+	return t.Fill(func(w io.Writer) error {
+		_, err := out.WriteTo(w)
+		return err
+	})
+}
+
+// openTarget returns a job's target as its output.
+func openTarget(j *job) (*command.Output, error) {
+	f, err := os.Open(j.target.Name)
+	if err != nil {
+		return nil, fmt.Errorf("%s was removed before its upload", j.target.Name)
+	}
+	return command.FileOutput(f, j.record.Output.Size), nil
+}
+
+// restampDirectory records the state of an input directory again, since the target may be inside it.
+func (r *recorder) restampDirectory(j *job) (err error) {
+	if !j.record.Input.IsDir {
+		return nil
+	}
+	if j.record.Input, err = r.stampInput(j.jobSpec, journal.Stamp{}); err != nil {
+		return err
+	}
+	return r.write(j, journal.Done)
+}

@@ -1,0 +1,53 @@
+package run
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs/ctxtime"
+)
+
+// explainAfter is how long a run may make no progress before it reports why.
+const explainAfter = time.Second
+
+// explainWaits reports to the observer why the run makes no progress, until ctx is done.
+func (e *engine) explainWaits(ctx context.Context) {
+	var reported string
+	var last *job
+	var since, asked time.Time
+	for ctxtime.Sleep(ctx, controlInterval) == nil {
+		reason := ""
+		j := e.first.Load()
+		switch {
+		case j == nil || j != last || e.gate.isBusy():
+			last, since = j, time.Now()
+		case time.Since(since) < explainAfter || time.Since(asked) < explainAfter:
+			continue
+		default:
+			reason, asked = e.explainWait(ctx, j), time.Now()
+		}
+		if reason != reported && ctx.Err() == nil {
+			reported = reason
+			e.Observer.Waiting(reason)
+		}
+	}
+}
+
+// explainWait returns why a job waits, or "" if the reason is unknown.
+func (e *engine) explainWait(ctx context.Context, j *job) string {
+	if reason := j.waitReason.Load(); reason != nil {
+		return *reason
+	}
+	if e.gate.isPaused() && e.Node == "" {
+		return "The queue is paused; 'workmanager queue resume --node @own' continues the run."
+	}
+	if e.gate.isPaused() {
+		return "The queue is paused; 'workmanager queue resume' continues the run."
+	}
+	if e.Hosts != nil {
+		if reason := e.Hosts.State().Reason; reason != "" {
+			return "Waiting for a slot (" + reason + ")."
+		}
+	}
+	return e.backend.explain(ctx, j)
+}
