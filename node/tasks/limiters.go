@@ -38,6 +38,16 @@ type limiter struct {
 	retryAt time.Time
 }
 
+// pause returns the time until the peer may be asked again. Resetting backoff ends a pause, and so does a
+// clock that was set back.
+func (l *limiter) pause(now time.Time) time.Duration {
+	left := l.retryAt.Sub(now)
+	if left < 0 || left > l.backoff {
+		return 0
+	}
+	return left
+}
+
 // update makes byKind match the stored limits, and returns them. ls.counting is held.
 func (ls *limiters) update(ctx context.Context) (jobs.KindLimits, error) {
 	limits, err := ls.store.Limits(ctx)
@@ -118,7 +128,7 @@ func (ls *limiters) withCount(ctx context.Context, kind string, f func(l *limite
 func (ls *limiters) room(ctx context.Context, kind string) (n int, wait time.Duration, err error) {
 	err = ls.withCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
 		n, wait = l.Room(leased, now)
-		if pause := l.retryAt.Sub(now); n > 0 && pause > 0 && pause <= l.backoff {
+		if pause := l.pause(now); n > 0 && pause > 0 {
 			n, wait = 0, pause
 		}
 	})
@@ -196,7 +206,7 @@ func (ls *limiters) notePeerAdmission(kind string, a jobs.Admission) {
 		switch {
 		case a == jobs.Admitted:
 			l.backoff = 0
-		case a == jobs.LimitReached && !l.retryAt.After(now):
+		case a == jobs.LimitReached && l.pause(now) == 0:
 			l.backoff = min(max(2*l.backoff, time.Millisecond), stepInterval)
 			l.retryAt = now.Add(l.backoff)
 		}
