@@ -18,6 +18,7 @@
 //	WORKMANAGER_E2E_LINES=200000  lines of a large batch
 //	WORKMANAGER_E2E_BATCHES=4     batches of each shape in the batch loop
 //	WORKMANAGER_E2E_SEED=1        of the random choices; printed by each test that makes some
+//	WORKMANAGER_E2E_ORACLE=1-500  the seeds, or one seed, with which run is compared to a shell loop
 //	WORKMANAGER_E2E_SKIP=fail     a skip is a failure
 //	WORKMANAGER_E2E_DASH=1        what an open dashboard costs with a million jobs: a quarter of an hour
 //	WORKMANAGER_E2E_DASH_JOBS, WORKMANAGER_E2E_DASH_SECONDS   so many, and how long the tab is watched

@@ -1,0 +1,405 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// oracleTraits lists the dimensions of a scenario. The empty value is the simplest, and a repeated
+// value is more likely.
+var oracleTraits = map[string][]string{
+	"list":    {"", "", "lines", "lines", "csv"},                           // arguments by default
+	"input":   {"", "", "", "word", "word", "dir", "link"},                 // a regular file by default; a word names no path
+	"names":   {"", "", "odd"},                                             // with spaces and shell syntax
+	"call":    {"", "", "", "stdin", "shell", "logged"},                    // ./step {} by default
+	"second":  {"", "", "word", "word", "flag", "needs", "with", "hidden"}, // how a second input is named
+	"var":     {"", "read"},                                                // the program reads $LR
+	"prints":  {"", "", "no"},
+	"result":  {"", "", "", "file", "file", "named", "append", "dir"}, // a named result is a word of the command
+	"skips":   {"", "yes"},                                            // it leaves an existing result alone
+	"inplace": {"", "", "", "", "", "", "", "", "rewrite", "replace", "grow", "remove"},
+	"child":   append(make([]string, 32), "holder", "holder", "writer", "writer", "writer", "daemon"),
+	"out":     {"", "", "stdout", "subdir", "result", "result"}, // "result" is the file that the program writes
+	"return":  {"", "yes"},
+	"key":     {"", "", "yes"},
+	"backend": {"", "", "", "", "", "", "", "shared-fs", "shared-fs", "worker"},
+}
+
+// oracleEvents lists what can happen between two runs.
+var oracleEvents = []string{
+	"edit input", "edit input", "revert input", "delete input", "edit second", "edit second", "revert second", "delete second",
+	"edit result", "edit result", "delete result", "delete result", "edit out", "delete out", "variable", "script", "cd",
+}
+
+// oracleFaults lists what can happen to one job of a run. A late fault follows the program's writes.
+var oracleFaults = []string{"", "", "", "", "fail", "fail", "fail", "fail late", "interrupt", "interrupt late", "kill", "kill late", "append"}
+
+const haltFlag = "--halt=soon,fail=1"
+
+// A scenario is a program with its inputs, and a history.
+type scenario struct {
+	traits map[string]string
+	jobs   int
+	events []oracleEvent
+}
+
+type oracleEvent struct {
+	kind  string   // "run" or one of oracleEvents
+	job   int      // the job that the event or the fault affects
+	fault string   // of a run
+	flags []string // of a run
+}
+
+func newScenario(seed int) scenario {
+	rng := rand.New(rand.NewPCG(uint64(seed), 43))
+	pick := func(from []string) string { return from[rng.IntN(len(from))] }
+	s := scenario{traits: map[string]string{}, jobs: 2 + rng.IntN(2)}
+	for _, name := range slices.Sorted(maps.Keys(oracleTraits)) {
+		s.traits[name] = pick(oracleTraits[name])
+	}
+	if s.is("out", "result") && !s.is("result", "") && rng.IntN(4) > 0 {
+		s.traits["prints"] = "no" // otherwise every job fails
+	}
+	s.normalize()
+	runs := 3 + rng.IntN(3)
+	if s.is("child", "daemon") {
+		runs = 1 // each job takes 2 s
+	}
+	updates := rng.IntN(3) == 0
+	for i := range runs {
+		for n := rng.IntN(min(2+2*i, 4)); n > 0; {
+			e := oracleEvent{kind: pick(oracleEvents), job: rng.IntN(s.jobs) * rng.IntN(2)}
+			if s.shell(e, 0) != "" {
+				s.events = append(s.events, e)
+				n--
+			}
+		}
+		e := oracleEvent{kind: "run", job: max(rng.IntN(s.jobs), rng.IntN(s.jobs)), fault: pick(oracleFaults)}
+		if s.is("backend", "worker") && e.fault != "" { // a worker's job outlives the run, and has a copy of its input
+			e.fault = "fail"
+		}
+		for _, flag := range []string{"-q", "-j3", haltFlag} {
+			if rng.IntN(4) == 0 {
+				e.flags = append(e.flags, flag)
+			}
+		}
+		if updates && rng.IntN(4) > 0 {
+			e.flags = append(e.flags, "--update")
+		}
+		s.events = append(s.events, e)
+	}
+	return s
+}
+
+func (s scenario) String() string {
+	text := fmt.Sprintf("%d jobs", s.jobs)
+	for _, name := range slices.Sorted(maps.Keys(s.traits)) {
+		if !s.is(name, "") {
+			text += " " + name + "=" + s.traits[name]
+		}
+	}
+	for _, e := range s.events {
+		text += fmt.Sprint("; ", e.kind, " ", e.flags, " ", e.fault, " ", e.job)
+	}
+	return strings.Join(strings.Fields(strings.ReplaceAll(text, "[]", "")), " ")
+}
+
+func (s scenario) is(trait string, values ...string) bool {
+	return slices.Contains(values, s.traits[trait])
+}
+
+// normalize resets the traits that contradict others.
+func (s scenario) normalize() {
+	reset := func(trait string, contradicts bool) {
+		if contradicts {
+			s.traits[trait] = ""
+		}
+	}
+	if s.is("backend", "worker") { // it gets only the input file and --with, and returns only stdout
+		for _, trait := range []string{"result", "inplace", "child"} {
+			reset(trait, true)
+		}
+		reset("call", !s.is("call", "stdin"))
+		reset("second", !s.is("second", "with"))
+		reset("input", s.is("input", "dir"))
+		reset("list", !s.is("input", "word"))
+	}
+	reset("input", s.is("input", "word") && s.is("list", ""))
+	reset("call", s.is("call", "stdin") && (s.is("input", "dir") || s.is("list", "csv")))
+	reset("second", s.is("call", "stdin") && s.is("second", "word", "flag"))
+	reset("result", s.is("call", "stdin") && s.is("result", "named"))
+	reset("names", s.is("call", "shell", "logged") && s.is("list", "lines")) // a line may be inserted as code
+	reset("inplace", s.is("input", "word", "dir") || s.readsFileFromStdin())
+	reset("inplace", s.is("input", "link") && s.is("inplace", "replace", "remove"))
+	reset("out", s.is("out", "result") && s.is("result", "dir"))
+	reset("skips", s.is("result", ""))
+	reset("return", s.is("result", "") || s.is("out", "result"))
+}
+
+func (s scenario) readsFileFromStdin() bool { return s.is("list", "") && s.is("call", "stdin") }
+
+// name returns the argument, line or cell of a job.
+func (s scenario) name(job int) string {
+	if s.is("names", "odd") {
+		return []string{"a b", "it's", "é$x;"}[job]
+	}
+	return []string{"a", "b", "c"}[job]
+}
+
+// path returns a job's "input", "second" input, "result" or "out" file, or "" if it has none.
+func (s scenario) path(role, name string) string {
+	switch role + " " + s.traits[role] {
+	case "input word", "second ", "result ", "out ":
+		return ""
+	case "input dir":
+		return name + "/x"
+	case "input ", "input link":
+		return name
+	case "second with":
+		return "ref"
+	case "result dir":
+		return name + ".res/x"
+	case "out stdout":
+		return name + ".out"
+	case "out subdir":
+		return "o/" + name
+	}
+	if role == "second" {
+		return name + ".fq"
+	}
+	return name + ".res"
+}
+
+// shell returns the command for an event, or "" if the event does not apply. Version 0 is the
+// original content of a file.
+func (s scenario) shell(e oracleEvent, version int) string {
+	switch e.kind {
+	case "variable":
+		return fmt.Sprintf("export LR=%d", version)
+	case "script":
+		if s.is("backend", "worker") && s.is("key", "yes") { // an uploaded script is part of the key
+			return ""
+		}
+		return fmt.Sprintf("echo '# %d' >>step", version)
+	case "cd":
+		return "cd ../$(basename \"$PWD\" | tr 12 21)"
+	}
+	verb, role, _ := strings.Cut(e.kind, " ")
+	name := s.name(e.job)
+	path := s.path(role, name)
+	if path == "" || verb == "delete" && path == "ref" {
+		return ""
+	}
+	if verb == "delete" {
+		return "rm -rf " + oracleQuote(strings.TrimSuffix(path, "/x"))
+	}
+	if verb == "revert" {
+		version = 0
+	}
+	if path == "ref" {
+		name = path
+	}
+	write := fmt.Sprintf("printf %%s %s >%s", oracleQuote(fmt.Sprintf("%s:v%03d", name, version)), oracleQuote(path))
+	if dir, _, ok := strings.Cut(path, "/"); ok {
+		return fmt.Sprintf("mkdir -p %s; %s", oracleQuote(dir), write)
+	}
+	if role == "input" && s.is("input", "link") {
+		return fmt.Sprintf("[ -L %[1]s ] || ln -s %[1]s.target %[1]s; %s", oracleQuote(path), write)
+	}
+	return write
+}
+
+// setup returns the commands that fill the directory 1, and its copy 2.
+func (s scenario) setup() string {
+	lines := []string{"mkdir 1 ctl; cd 1", "cat >step <<'END'\n" + s.program() + "END", "chmod +x step"}
+	for job := range s.jobs {
+		lines = append(lines, s.shell(oracleEvent{kind: "revert input", job: job}, 0), s.shell(oracleEvent{kind: "revert second", job: job}, 0))
+	}
+	if slices.ContainsFunc(s.events, func(e oracleEvent) bool { return e.kind == "cd" }) {
+		lines = append(lines, "cp -RP . ../2")
+	}
+	return strings.Join(slices.DeleteFunc(lines, func(l string) bool { return l == "" }), "\n")
+}
+
+// program returns the script ./step. It logs its job in $CTL/ran and takes its fault from $CTL/fault.
+func (s scenario) program() string {
+	var b strings.Builder
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			fmt.Fprintf(&b, format+"\n", args...)
+		}
+	}
+	input, result := s.path("input", "$id"), s.path("result", "$id")
+	add(true, "#!/bin/sh")
+	add(s.is("call", "stdin"), `IFS=: read -r id data`)
+	add(!s.is("call", "stdin"), `id=$1 data=`)
+	add(true, `echo "$id" >>"$CTL/ran"; . "$CTL/fault"`)
+	add(input != "" && !s.readsFileFromStdin(), `[ -e "%[1]s" ] || exit 1; read -r data <"%[1]s"`, input)
+	add(!s.is("second", ""), `[ ! -e "%[1]s" ] || { read -r more <"%[1]s"; data="$data $more"; }`, s.path("second", "$id"))
+	add(s.is("var", "read"), `data="$data $LR"`)
+	add(true, "fault early")
+	add(s.is("inplace", "rewrite"), `printf %%s "$id:done" >"$id"`)
+	add(s.is("inplace", "replace"), `printf %%s "$id:replaced" >"$id.new"; mv "./$id.new" "./$id"`)
+	add(s.is("inplace", "grow"), `printf + >>"$id"`)
+	add(s.is("inplace", "remove"), `rm "./$id"`)
+	add(s.is("result", "dir"), `[ -d "$id.res" ] || mkdir "./$id.res"`)
+	skip := map[string]string{"yes": `[ -e "` + result + `" ] || `}[s.traits["skips"]]
+	add(s.is("result", "file", "named", "dir"), `%secho "result $data" >"%s"`, skip, result)
+	add(s.is("result", "append"), `%secho "result $data" >>"%s"`, skip, result)
+	add(s.is("prints", ""), `echo "$id: $data"`)
+	add(true, "fault late")
+	// The children are slow so that they outlive the program. Nothing waits for that time.
+	add(s.is("child", "holder"), `(sleep 0.05; echo "$data" >"$id.gz") &`)
+	add(s.is("child", "writer"), `(sleep 0.05; echo "$data" >"$id.gz") >/dev/null 2>&1 &`)
+	add(s.is("child", "daemon"), `sleep 60 >/dev/null 2>&1 3>&- &`)
+	return b.String()
+}
+
+// faultScript returns the content of $CTL/fault. A job that is to be cut off blocks on the FIFO
+// $CTL/gate, which only the binary's jobs have.
+func (s scenario) faultScript(e oracleEvent) string {
+	kind, isLate := strings.CutSuffix(e.fault, " late")
+	action := `[ ! -p "$CTL/gate" ] || read -r _ <"$CTL/gate"; exit 1`
+	switch {
+	case kind == "", kind == "append" && s.is("input", "word", "dir"):
+		return "fault() { :; }"
+	case kind == "append":
+		action = `printf + >>"$id"`
+	case kind == "fail":
+		action = "exit 1"
+	}
+	moment := map[bool]string{false: "early", true: "late"}[isLate]
+	return fmt.Sprintf(`fault() { case $1:$id in %s:%s) %s; esac; }`, moment, oracleQuote(s.name(e.job)), action)
+}
+
+// words returns the command, given the placeholder for a job's name.
+func (s scenario) words(name string) []string {
+	if s.is("call", "stdin") {
+		return []string{"./step"}
+	}
+	words := []string{"./step", name}
+	if s.is("second", "word") {
+		words = append(words, name+".fq")
+	}
+	if s.is("second", "flag") {
+		words = append(words, "--in="+name+".fq")
+	}
+	if s.is("result", "named") {
+		words = append(words, name+".res")
+	}
+	if s.is("call", "logged") {
+		words = append(words, ">"+name+".log", "2>&1")
+	}
+	if s.is("call", "shell", "logged") {
+		return []string{"sh", "-c", strings.Join(words, " ")}
+	}
+	return words
+}
+
+// flags returns the flags of a run that apply to this scenario.
+func (s scenario) flags(e oracleEvent) []string {
+	// Only a record tells a file that the job writes from an input, unless the file is declared.
+	namesOwnFile := s.is("call", "logged") || s.is("result", "named") && s.is("return", "") && !s.is("out", "result")
+	canUpdate := (!s.is("out", "") || s.is("return", "yes")) && !namesOwnFile
+	mayStop := e.cutsOff() || slices.Contains(e.flags, haltFlag)
+	flags := slices.DeleteFunc(slices.Clone(e.flags), func(f string) bool {
+		switch f {
+		case "--update":
+			return !canUpdate
+		case "-j3":
+			return mayStop
+		case haltFlag:
+			return s.is("backend", "worker")
+		}
+		return false
+	})
+	if !slices.Contains(flags, "-j3") {
+		flags = append(flags, "-j1")
+	}
+	return flags
+}
+
+func (e oracleEvent) cutsOff() bool {
+	return strings.HasPrefix(e.fault, "interrupt") || strings.HasPrefix(e.fault, "kill")
+}
+
+// invocation returns the arguments and the stdin of a run over names.
+func (s scenario) invocation(e oracleEvent, names []string) (args []string, stdin string) {
+	args = append([]string{"run", "--retries=0"}, s.flags(e)...)
+	add := func(applies bool, words ...string) {
+		if applies {
+			args = append(args, words...)
+		}
+	}
+	name := "{}"
+	switch s.traits["list"] {
+	case "":
+		args = append(args, names...)
+	case "lines":
+		args = append(args, "--lines")
+		stdin = strings.Join(names, "\n") + "\n"
+	case "csv":
+		name = "{sample}"
+		args = append(args, "--csv")
+		stdin = "n,sample\n0," + strings.Join(names, "\n0,") + "\n"
+	}
+	add(!s.is("out", ""), "--out", s.path("out", name))
+	add(s.is("return", "yes"), "--return", name+".res")
+	add(s.is("second", "needs"), "--needs", name+".fq")
+	add(s.is("second", "with"), "--with", "ref")
+	add(s.is("key", "yes"), "--key", "nightly")
+	add(s.is("backend", "shared-fs"), "--via", "1/sh", "--shared-fs", "--elsewhere")
+	add(s.is("backend", "worker"), "--elsewhere", "--env", "CTL")
+	add(s.is("backend", "worker") && s.is("var", "read"), "--env", "LR")
+	return slices.Concat(args, []string{"--"}, s.words(name)), stdin
+}
+
+// simpler returns the scenarios that differ from s by one simplification.
+func (s scenario) simpler() []scenario {
+	var all []scenario
+	add := func(change func(*scenario)) {
+		c := scenario{maps.Clone(s.traits), s.jobs, slices.Clone(s.events)}
+		change(&c)
+		c.normalize()
+		all = append(all, c)
+	}
+	for i := range slices.Backward(s.events) {
+		add(func(c *scenario) { c.events = slices.Delete(c.events, i, i+1) })
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.traits)) {
+		if !s.is(name, "") {
+			add(func(c *scenario) { c.traits[name] = "" })
+		}
+	}
+	if s.jobs > 1 {
+		add(func(c *scenario) {
+			c.jobs--
+			for i := range c.events {
+				c.events[i].job = min(c.events[i].job, c.jobs-1)
+			}
+		})
+	}
+	for i, e := range s.events {
+		if e.fault != "" {
+			add(func(c *scenario) { c.events[i].fault = "" })
+		}
+		for j := range e.flags {
+			add(func(c *scenario) { c.events[i].flags = slices.Delete(slices.Clone(e.flags), j, j+1) })
+		}
+	}
+	return all
+}
+
+// oracleQuote joins words for sh, and quotes those that need it.
+func oracleQuote(words ...string) string {
+	words = slices.Clone(words)
+	for i, w := range words {
+		if strings.ContainsAny(w, " \n'\"$;&<>{}()") {
+			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}

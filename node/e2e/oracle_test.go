@@ -1,0 +1,378 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
+)
+
+// Each seed generates a program, its inputs and a history of runs and edits. The binary plays the
+// history in one tree. A model predicts which jobs run, and a shell loop executes those in another
+// tree. Stdout, the warnings and the files must agree after every run.
+func TestRun_matchesShellLoop(t *testing.T) {
+	t.Parallel()
+	first, last := 1, tier.Rounds(24, 200, 5000)
+	if seeds := os.Getenv("WORKMANAGER_E2E_ORACLE"); seeds != "" {
+		if _, err := fmt.Sscanf(seeds+"-"+seeds, "%d-%d", &first, &last); err != nil {
+			t.Fatalf("WORKMANAGER_E2E_ORACLE=%s: want a seed or a range such as 1-500", seeds)
+		}
+	}
+	n, keys, clients := closedNode(t, "alice")
+	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
+	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
+
+	var hasFailed atomic.Bool
+	for seed := first; seed <= last; seed++ {
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			t.Parallel()
+			f := playScenario(t, newScenario(seed), access)
+			if f == nil {
+				return
+			}
+			if hasFailed.Swap(true) { // shrinking costs as much as dozens of seeds
+				t.Fatalf("WORKMANAGER_E2E_ORACLE=%d: %s\n%v", seed, f.difference, f.scenario)
+			}
+			f = f.shrink(t, access)
+			t.Fatalf("WORKMANAGER_E2E_ORACLE=%d: %s\n%v\nStderr of the last run:\n%sTo reproduce, in an empty directory:\n%s",
+				seed, f.difference, f.scenario, f.stderr, f.script)
+		})
+	}
+}
+
+// An oracleFailure is a scenario whose last run differs from the loop.
+type oracleFailure struct {
+	scenario   scenario
+	difference string // "KIND: details"
+	stderr     string
+	script     string
+}
+
+// shrink simplifies the scenario while it shows the same kind of difference.
+func (f *oracleFailure) shrink(t *testing.T, access []string) *oracleFailure {
+	kind, _, _ := strings.Cut(f.difference, ":")
+	candidates := f.scenario.simpler()
+	for i, misses := 0, 0; misses < len(candidates); {
+		simpler := playScenario(t, candidates[i%len(candidates)], access)
+		if simpler != nil && strings.HasPrefix(simpler.difference, kind+":") {
+			f = simpler
+			candidates, misses = f.scenario.simpler(), 0
+			continue
+		}
+		i++
+		misses++
+	}
+	return f
+}
+
+// playScenario returns the first difference between the binary and the loop, or nil.
+// access has the variables for a node with a worker.
+func playScenario(t *testing.T, s scenario, access []string) *oracleFailure {
+	actual := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
+	loop := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
+	m := newOracleModel(s, loop)
+	actual.shell(actual.root, s.setup())
+	loop.shell(loop.root, s.setup())
+	loop.tick()
+	script := "export CTL=$PWD/ctl XDG_STATE_HOME=$PWD/state LR=0\n" + s.setup() + "\n"
+	if s.is("backend", "worker") {
+		actual.env = access
+		script = "# Needs WORKMANAGER_NODE, WORKMANAGER_CA and WORKMANAGER_TOKEN for a node with a worker.\n" + script
+	}
+	for i, e := range s.events {
+		actual.awaitNewTimestamp()
+		if e.kind != "run" {
+			command := s.shell(e, i+1)
+			script += command + "\n"
+			actual.apply(e, command, i+1)
+			loop.apply(e, command, i+1)
+			loop.tick()
+			continue
+		}
+		difference, stderr, command := playRun(m, actual, e)
+		if m.isUnspecified {
+			t.Logf("stopped at event %d of %d: the rules allow several outcomes", i+1, len(s.events))
+			break
+		}
+		script += command
+		if difference != "" {
+			s.events = s.events[:i+1]
+			return &oracleFailure{s, difference, stderr, script}
+		}
+	}
+	return nil
+}
+
+// playRun plays one run in both trees. It returns their difference, or "", the binary's stderr
+// and the run as a script.
+func playRun(m *oracleModel, actual *oracleTree, e oracleEvent) (difference, stderr, script string) {
+	var names []string
+	for job := range m.jobs {
+		if name := m.name(job); !m.is("list", "") || m.loop.file(m.path("input", name)).exists() {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		return "", "", ""
+	}
+	for _, tree := range []*oracleTree{actual, m.loop} {
+		tree.write("../ctl/fault", m.faultScript(e))
+		tree.write("../ctl/ran", "")
+	}
+	want := m.run(e, names)
+	if m.isUnspecified {
+		return "", "", ""
+	}
+	args, stdin := m.invocation(e, names)
+	command := "workmanager " + oracleQuote(args...)
+	var signal syscall.Signal
+	if want.isCutOff {
+		signal, want.code = syscall.SIGINT, 130
+		if strings.HasPrefix(e.fault, "kill") && want.isRecorded {
+			signal, want.code = syscall.SIGKILL, -1
+			for phrase := range want.warnings { // they may still be queued
+				want.warnings[phrase] = false
+			}
+		}
+		command = fmt.Sprintf("{ mkfifo $CTL/gate; timeout -s %d 2 %s; rm $CTL/gate; }", signal, command)
+	}
+	if stdin != "" {
+		command = fmt.Sprintf("printf %q | %s", strings.ReplaceAll(stdin, "$", `\044`), command)
+	}
+	script = fmt.Sprintf("cat >$CTL/fault <<'END'\n%s\nEND\n%s\n", m.faultScript(e), command)
+
+	stdout, stderr, code := actual.invoke(args, stdin, signal, want.stdout)
+	for out, a := range want.lateRestores {
+		if f := actual.file(out); f.exists() && f.content == a.stdout {
+			m.place(out, a)
+		}
+	}
+	ran := strings.FieldsFunc(actual.file("../ctl/ran").content, func(r rune) bool { return r == '\n' })
+	slices.Sort(ran)
+	switch {
+	case !slices.Equal(ran, want.ran):
+		difference = fmt.Sprintf("jobs: ran %q, want %q", ran, want.ran)
+	case code != want.code:
+		difference = fmt.Sprintf("exit code: %d, want %d", code, want.code)
+	case !want.acceptsStdout(stdout, m.is("out", "")):
+		difference = fmt.Sprintf("stdout: %q, want %q", stdout, want.stdout)
+	default:
+		difference = cmp.Or(actual.compare(m.loop), want.checkWarnings(stderr))
+	}
+	return difference, stderr, script
+}
+
+// An oracleTree holds the working directories 1 and 2, and the control files in ctl.
+type oracleTree struct {
+	t     *testing.T
+	root  string
+	dir   string // the current directory
+	lr    string // the value of $LR
+	env   []string
+	clock int64 // the logical time of the last tick
+}
+
+type oracleFile struct {
+	info    fs.FileInfo // nil if the file is missing
+	content string
+	time    int64
+}
+
+func (f oracleFile) exists() bool { return f.info != nil }
+
+func (o *oracleTree) must(err error) {
+	if err != nil {
+		o.t.Helper()
+		o.t.Fatal(err)
+	}
+}
+
+func (o *oracleTree) abs(path string) string { return filepath.Join(o.root, o.dir, path) }
+
+func (o *oracleTree) file(path string) oracleFile {
+	info, err := os.Stat(o.abs(path))
+	if err != nil || info.IsDir() {
+		return oracleFile{}
+	}
+	content, err := os.ReadFile(o.abs(path))
+	o.must(err)
+	return oracleFile{info, string(content), info.ModTime().Unix()}
+}
+
+func (o *oracleTree) write(path, content string) {
+	o.must(os.MkdirAll(filepath.Dir(o.abs(path)), 0o700))
+	o.must(os.WriteFile(o.abs(path), []byte(content), 0o600))
+	o.clock++
+	o.must(os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
+}
+
+// paths returns the files of both working directories, relative to the current one.
+func (o *oracleTree) paths() []string {
+	var paths []string
+	o.must(fs.WalkDir(os.DirFS(o.root), ".", func(path string, d fs.DirEntry, err error) error {
+		if path == "ctl" || path == "state" {
+			return fs.SkipDir
+		}
+		if err == nil && !d.IsDir() {
+			paths = append(paths, "../"+path)
+		}
+		return err
+	}))
+	return paths
+}
+
+// tick gives the next logical time to the files written since the last tick. The model thus sees
+// every write in the loop's tree, however coarse the file system's clock is.
+func (o *oracleTree) tick() {
+	o.clock++
+	for _, path := range o.paths() {
+		if o.file(path).time > o.clock {
+			o.must(os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
+		}
+	}
+}
+
+// awaitNewTimestamp waits until a write gets a later mtime than all earlier writes.
+func (o *oracleTree) awaitNewTimestamp() {
+	now := func() time.Time {
+		o.must(os.WriteFile(o.abs("../ctl/clock"), []byte("x"), 0o600))
+		return o.file("../ctl/clock").info.ModTime()
+	}
+	start := now()
+	pollEvery(o.t, time.Millisecond, upTimeout, "the file system's clock advances", func() string {
+		if !now().After(start) {
+			return start.String()
+		}
+		return ""
+	})
+}
+
+// compare returns the first file that differs from the loop's, or "".
+func (o *oracleTree) compare(loop *oracleTree) string {
+	describe := func(tree *oracleTree) map[string]string {
+		files := map[string]string{}
+		for _, path := range tree.paths() {
+			files[path] = strconv.Quote(tree.file(path).content)
+		}
+		return files
+	}
+	got, want := describe(o), describe(loop)
+	for _, path := range slices.Concat(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(got))) {
+		if got[path] != want[path] {
+			return fmt.Sprintf("files: %s is %s, want %s", path[len("../"):], cmp.Or(got[path], "missing"), cmp.Or(want[path], "none"))
+		}
+	}
+	return ""
+}
+
+func (o *oracleTree) command(ctx context.Context, argv ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Dir = o.abs(".")
+	cmd.Env = append(environment(), "PWD="+cmd.Dir, "CTL="+o.abs("../ctl"), "XDG_STATE_HOME="+o.abs("../state"), "LR="+o.lr)
+	cmd.Env = append(cmd.Env, o.env...)
+	return cmd
+}
+
+func (o *oracleTree) shell(dir, script string) {
+	cmd := o.command(o.t.Context(), "sh", "-ec", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		o.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+}
+
+func (o *oracleTree) apply(e oracleEvent, command string, version int) {
+	switch e.kind {
+	case "variable":
+		o.lr = strconv.Itoa(version)
+	case "cd":
+		o.dir = map[string]string{"1": "2", "2": "1"}[o.dir]
+	default:
+		o.shell(o.abs("."), command)
+	}
+}
+
+// execute is the body of the shell loop. It waits for all children but the daemon, which closes
+// descriptor 3.
+func (o *oracleTree) execute(s scenario, name string) (stdout string, ok bool) {
+	argv := s.words(name)
+	if argv[0] == "sh" {
+		argv = s.words(oracleQuote(name))
+	}
+	cmd := o.command(o.t.Context(), append([]string{"sh", "-c", `exec "$@" 3>&1`, "sh"}, argv...)...)
+	cmd.Stdin = strings.NewReader(name + "\n")
+	if s.is("list", "") {
+		cmd.Stdin = strings.NewReader(o.file(name).content)
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	out, err := cmd.Output()
+	if err == nil && s.is("child", "daemon") {
+		o.must(syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL))
+	}
+	o.tick()
+	return string(out), err == nil
+}
+
+// invoke runs the binary. It sends a nonzero signal once a job blocks at the gate and the earlier
+// jobs have printed wantStdout.
+func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, wantStdout string) (stdout, stderr string, code int) {
+	ctx, cancel := context.WithTimeout(o.t.Context(), downTimeout)
+	defer cancel()
+	var out, log jobstest.Buffer
+	cmd := o.command(ctx, append([]string{binary}, args...)...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &log
+	cmd.WaitDelay = time.Second // a killed run's jobs may hold the pipes
+	gatePath := o.abs("../ctl/gate")
+	if signal != 0 {
+		o.must(syscall.Mkfifo(gatePath, 0o600))
+		defer os.Remove(gatePath)
+	}
+	o.must(cmd.Start())
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		_ = cmd.Wait() // the caller checks the exit code
+		cancel()
+	}()
+	var gate *os.File
+	for signal != 0 && ctx.Err() == nil {
+		if gate == nil {
+			gate, _ = os.OpenFile(gatePath, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails until a job reads
+		}
+		if gate != nil && mentionsAllJobs(out.String(), wantStdout) {
+			_ = cmd.Process.Signal(signal) // the caller checks the exit code
+			break
+		}
+		pause(2 * time.Millisecond)
+	}
+	<-exited
+	if gate != nil {
+		o.must(gate.Close()) // a job that outlived the run exits
+	}
+	return out.String(), log.String(), cmd.ProcessState.ExitCode()
+}
+
+// mentionsAllJobs reports whether stdout has a line for each job of want. It ignores the data after
+// a job's name, so that wrong data is reported without a timeout.
+func mentionsAllJobs(stdout, want string) bool {
+	for line := range strings.Lines(want) {
+		if name, _, _ := strings.Cut(line, ":"); !strings.Contains("\n"+stdout, "\n"+name) {
+			return false
+		}
+	}
+	return true
+}
