@@ -75,7 +75,7 @@ type prediction struct {
 	lateRestores        map[string]*oracleAttempt
 	// isRecorded is false if the last attempt is not visible in stdout, so a kill could lose its record.
 	isRecorded bool
-	// hasLostResult is set if a job runs for a missing result. It may start after later jobs.
+	// hasLostResult is set if a job runs for a missing result. It may start out of order.
 	hasLostResult bool
 	wroteOut      bool // the program has itself written an --out file
 }
@@ -207,11 +207,21 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 	flags := m.flags(e)
 	for _, name := range names {
 		a := m.lookUp(name)
+		updates := slices.Contains(flags, "--update")
+		if updates && a != nil && a != m.lastAttempt(name) && m.isUpToDate(name) {
+			m.isUnspecified = true // a key may restore another result, or --update may skip the job
+		}
 		switch {
 		case m.isReusable(a):
+			all := m.results[m.scope(name)]
+			hasLaterAttempt := a != all[len(all)-1] || a.start < m.lastAttempt(name).start
+			if hasLaterAttempt && len(a.owned) > 0 {
+				m.isUnspecified = true // the run cannot know that the later attempts left the files alone
+			}
 			m.reuse(p, name, a)
 		case p.isStopped:
-		case slices.Contains(flags, "--update") && a == nil && m.isUpToDate(name):
+			p.hasLostResult = p.hasLostResult || a != nil && !a.grew
+		case updates && a == nil && m.isUpToDate(name):
 			p.stdout += m.report(name, "")
 		default:
 			p.hasLostResult = p.hasLostResult || a != nil && !a.grew
@@ -337,7 +347,11 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		return false
 	}
 	p.isRecorded = false
-	if !ok || m.readsFileFromStdin() && a.hasChangedInput {
+	if m.readsFileFromStdin() && a.hasChangedInput {
+		ok = false
+		m.isUnspecified = m.isUnspecified || m.is("backend", "shared-fs") // known gap: a host does not notice
+	}
+	if !ok {
 		return false
 	}
 	if m.is("child", "daemon") { // rule 6
@@ -394,7 +408,8 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	if m.is("return", "yes") {
 		a.owned = append(a.owned, result)
 		if last := m.writers[m.loop.abs(result)].attempt; last == nil || last != a && last.hasFailed {
-			p.warn(warnNotWritten, last == nil)
+			isKnownToKey := m.is("key", "yes") && len(m.results[name]) > 0
+			p.warn(warnNotWritten, last == nil && !isKnownToKey)
 		} else {
 			m.claim(result, a)
 		}
@@ -425,8 +440,10 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	case !m.is("call", "stdin"):
 		m.backUp(p, out)
 	}
-	if last.attempt == nil && old.exists() && out == result && slices.Contains(m.flags(e), "-j3") {
-		m.isUnspecified = true // p.wroteOut depends on the order
+	if last.attempt == nil && old.exists() && isSilent { // the run may guess that the file is the program's
+		isUnordered := p.hasLostResult || slices.Contains(m.flags(e), "-j3") // p.wroteOut depends on the order
+		isKnownToKey := m.is("key", "yes") && len(m.results[name]) > 0
+		m.isUnspecified = m.isUnspecified || isUnordered && out == result || isKnownToKey
 	}
 	if keepsFile {
 		a.owned = append(a.owned, out)

@@ -27,17 +27,23 @@ import (
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
 	first, last := 1, tier.Rounds(24, 200, 5000)
+	regressions := []int{806, 1085} // seeds that found a fault; valid while the grammar is unchanged
 	if seeds := os.Getenv("WORKMANAGER_E2E_ORACLE"); seeds != "" {
 		if _, err := fmt.Sscanf(seeds+"-"+seeds, "%d-%d", &first, &last); err != nil {
 			t.Fatalf("WORKMANAGER_E2E_ORACLE=%s: want a seed or a range such as 1-500", seeds)
 		}
+		regressions = nil
 	}
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
 
 	var hasFailed atomic.Bool
+	seeds := slices.DeleteFunc(regressions, func(seed int) bool { return seed <= last })
 	for seed := first; seed <= last; seed++ {
+		seeds = append(seeds, seed)
+	}
+	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
 			f := playScenario(t, newScenario(seed), access)
