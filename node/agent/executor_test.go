@@ -181,8 +181,11 @@ func TestWarning_namesKilledMembersOfTheGroup(t *testing.T) {
 	s := program(t, "#!/bin/sh\nexec >/dev/null 2>&1; sleep 600 &")
 	s.GroupWait = time.Millisecond
 	r, err := e.Execute(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer r.Close()
-	if got := r.Warning(); err != nil || !strings.HasPrefix(got, "killed ") || !strings.Contains(got, "(pid ") {
-		t.Errorf("got %q and %v", got, err)
+	if got := r.Warning(); !strings.HasPrefix(got, "killed ") || !strings.Contains(got, "(pid ") {
+		t.Errorf("got %q", got)
 	}
 }
