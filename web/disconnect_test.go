@@ -10,12 +10,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
+	"workmanager/web/upload"
 )
 
 // leavingBody is the body of a client that disconnects at its end.
@@ -130,4 +132,24 @@ func serveUntilAborted(h http.Handler, w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	h.ServeHTTP(w, r)
+}
+
+// A response that takes longer than upload.DrainTimeout must not cancel later requests on its connection.
+func TestSlowResponse_leavesConnectionUsable(t *testing.T) {
+	t.Parallel()
+	k := newTasks()
+	node := (&fake{tasks: k, job: k.view}).server(t)
+	s := &service{t: t, Server: serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		node.ServeHTTP(w, r)
+		if r.ContentLength == 0 {
+			return
+		}
+		select {
+		case <-r.Context().Done():
+			t.Errorf("%s %s was cancelled although its client waits", r.Method, r.URL)
+		case <-time.After(2 * upload.DrainTimeout):
+		}
+	}))}
+	s.submitAndLease("k", "", "input")
+	s.do("POST", "/v1/outputs/drop", strings.NewReader(`{"ids": ["invalid"]}`), "Content-Type: application/json")
 }

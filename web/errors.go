@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -146,12 +147,32 @@ func (s *Server) excuseDisconnect(ctx context.Context, err error) error {
 // shorten gives the rest of an unread body little time. net/http reads some of
 // it before it answers, to keep the connection; a client that still sends, or
 // has stopped sending, must not delay its answer.
+//
+// After the end of a body, net/http waits for a disconnect. It would take an expired
+// read deadline for one, and cancel all later requests on the connection.
 func shorten(w http.ResponseWriter, r *http.Request) {
-	if r.ContentLength != 0 {
-		rc := http.NewResponseController(w)
-		_ = rc.SetReadDeadline(time.Now().Add(upload.DrainTimeout)) // not supported in tests without a connection
-		_ = rc.SetWriteDeadline(time.Now().Add(replyTimeout))
+	if r.ContentLength == 0 {
+		return
 	}
+	rc := http.NewResponseController(w)
+	_ = rc.SetWriteDeadline(time.Now().Add(replyTimeout)) // not supported in tests without a connection
+	if own, ok := w.(*response); !ok || !own.body.sawEOF.Load() {
+		_ = rc.SetReadDeadline(time.Now().Add(upload.DrainTimeout))
+	}
+}
+
+// trackedBody is a request body that remembers whether it was read to its end.
+type trackedBody struct {
+	io.ReadCloser
+	sawEOF atomic.Bool
+}
+
+func (b *trackedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF {
+		b.sawEOF.Store(true)
+	}
+	return n, err
 }
 
 // hangUp makes net/http answer without reading the body any further, and close

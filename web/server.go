@@ -171,7 +171,8 @@ type response struct {
 	status int
 	start  time.Time // zero where no line is written
 
-	allowance *allowance // nil until the request needs one
+	body      *trackedBody // nil if the request has none
+	allowance *allowance   // nil until the request needs one
 }
 
 var responses = sync.Pool{New: func() any { return new(response) }}
@@ -222,6 +223,11 @@ func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	}
 	if s.log.Enabled(r.Context(), slog.LevelDebug) {
 		w.start = time.Now()
+	}
+	if r.ContentLength != 0 {
+		w.body = &trackedBody{ReadCloser: r.Body}
+		r = r.WithContext(r.Context()) // a copy, because net/http inspects the original's body
+		r.Body = w.body
 	}
 	defer s.finish(w, r)
 
