@@ -97,9 +97,7 @@ func (e *engine) prepare(ctx context.Context) error {
 	if err := e.slots.prepare(); err != nil {
 		return err
 	}
-	if err := e.makeResultDirs(); err != nil {
-		return err
-	}
+	e.makeResultDirs()
 	e.total = s.total
 	e.gate.threshold = e.Halt.Threshold(s.total)
 	e.tally.setPlan(e.slots.describe(), s.total)

@@ -1,7 +1,6 @@
 package run
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,32 +11,24 @@ import (
 
 // makeResultDirs creates the directories that Out and Return name before their first placeholder or
 // wildcard, so that a program can write its results itself.
-func (s *setup) makeResultDirs() error {
+func (s *setup) makeResultDirs() {
 	syntax := s.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	prefix := func(pattern string) string { return syntax.ParsePattern(strings.TrimRight(pattern, "/")).Prefix() }
 	if s.Out != "" {
-		if err := makeParent(prefix(s.Out)); err != nil {
-			return fmt.Errorf("--out %s: %w", s.Out, err)
-		}
+		makeParent(prefix(s.Out))
 	}
 	for _, pattern := range s.Return {
 		literal, _ := link.LiteralPrefix(prefix(pattern))
-		if !filepath.IsLocal(s.relative(literal)) { // returnPatterns reports the error
-			continue
-		}
-		if err := makeParent(literal); err != nil {
-			return fmt.Errorf("--return %s: %w", pattern, err)
+		if filepath.IsLocal(s.relative(literal)) { // otherwise returnPatterns reports the error
+			makeParent(literal)
 		}
 	}
-	return nil
 }
 
 // makeParent creates the directory that ends at the last slash of name, if there is one.
-func makeParent(name string) error {
-	dir, _ := filepath.Split(name)
-	if dir == "" {
-		return nil
+func makeParent(name string) {
+	if dir, _ := filepath.Split(name); dir != "" {
+		_ = os.MkdirAll(dir, 0o777) // each job that needs the directory fails with the reason
 	}
-	return os.MkdirAll(dir, 0o777)
 }
