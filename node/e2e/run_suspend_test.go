@@ -68,7 +68,7 @@ func TestRun_worksWhereFlockFails(t *testing.T) {
 		skip(t, "strace cannot trace: %v: %s", err, out)
 	}
 	cmd := exec.CommandContext(t.Context(), "strace", "-f", "--seccomp-bpf", "-o", os.DevNull, "-e", "trace=flock", "-e", "inject=flock:error=ENOSYS",
-		"sh", "-c", `for i in 1 2 3; do seq 5 | "$0" run -q --label $i --lines -- cat >$i & done; wait; cat 1 2 3`, binary)
+		"sh", "-c", `for i in 1 2 3; do seq 5 | "$0" run -q --label $i --lines -- cat >out$i & done; wait; cat out?`, binary)
 	cmd.Dir, cmd.Env = t.TempDir(), append(environment(), "XDG_STATE_HOME="+t.TempDir())
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != strings.Repeat("1\n2\n3\n4\n5\n", 3) {
 		t.Errorf("%v\n%s", err, out)
