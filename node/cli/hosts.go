@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
@@ -24,6 +23,8 @@ func hostFlags() []cli.Flag {
 		&cli.GenericFlag{Name: "via", Value: &fileNames{}, Usage: "like --ssh, for a `COMMAND` that starts sh on a host, as in 'docker exec -i box sh'; may be repeated", Category: groupHosts},
 		&cli.IntFlag{Name: "slurm", Usage: "run the jobs in up to `N` allocations; --ssh or --via then names the login node", DefaultText: "none", Category: groupHosts},
 		&cli.StringFlag{Name: "slurm-args", Usage: "`OPTIONS` of srun for each allocation, as in '-c 32 -t 2:00:00'", Category: groupHosts},
+		&cli.BoolFlag{Name: "slurm-new", Usage: "inside sbatch or salloc, request new allocations instead of using that one", DisableDefaultText: true, Category: groupHosts},
+		&cli.StringFlag{Name: "work-dir", Usage: "on hosts, run the jobs in private directories below `DIR`", DefaultText: "the host's $TMPDIR", Category: groupHosts},
 		&cli.GenericFlag{Name: "return", Value: &fileNames{}, Usage: "each job writes files that match `PATTERN`, as in '{.}.mp3'; they are copied from hosts; may be repeated", Category: groupHosts},
 		&cli.BoolFlag{Name: "shared-fs", Usage: "hosts see this directory, so copy nothing; detected for --slurm without a login node", DisableDefaultText: true, Category: groupHosts},
 	}
@@ -35,10 +36,11 @@ func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || 
 // is room for one program. onLogin is told whether a login that may prompt is in progress.
 func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	cfg.Return = c.Generic("return").(*fileNames).list
+	cfg.HostDir = c.String("work-dir")
 	specs, err := hostSpecs(c)
-	hosts := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin}
+	hosts := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin, GPUs: c.Int("gpus")}
 	if c.IsSet("slurm") {
-		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args")}
+		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), IsNew: c.Bool("slurm-new")}
 	}
 	switch {
 	case err != nil:
@@ -46,6 +48,14 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 		err = errors.New("--return needs --ssh, --via or --slurm: the workers of a node return only stdout")
 	case c.IsSet("slurm-args") && hosts.Slurm == nil:
 		err = errors.New("--slurm-args needs --slurm N, the number of allocations")
+	case c.Bool("slurm-new") && hosts.Slurm == nil:
+		err = errors.New("--slurm-new needs --slurm N, the number of allocations")
+	case c.IsSet("work-dir") && !hasHosts(c):
+		err = errors.New("--work-dir needs --ssh, --via or --slurm: on this machine, jobs run in the current directory")
+	case c.IsSet("work-dir") && cfg.HostDir == "":
+		err = errors.New("--work-dir is empty: without it, jobs run below the host's $TMPDIR")
+	case c.IsSet("work-dir") && c.Bool("shared-fs"):
+		err = errors.New("--work-dir conflicts with --shared-fs, with which jobs run in the current directory")
 	case c.Bool("shared-fs") && !hasHosts(c):
 		err = errors.New("--shared-fs needs --ssh, --via or --slurm")
 	case !hasHosts(c):
@@ -66,7 +76,7 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	switch {
 	case c.Bool("shared-fs"):
 		cfg.Sharing = link.Shared
-	case len(specs) == 0:
+	case len(specs) == 0 && cfg.HostDir == "":
 		cfg.Sharing = link.MaybeShared // copy files only to a host that does not see this directory
 	}
 	cores, need := cfg.Cores, cfg.Memory
@@ -102,17 +112,4 @@ func hostSpecs(c *cli.Context) (specs []link.Spec, _ error) {
 		specs = append(specs, spec)
 	}
 	return specs, nil
-}
-
-// fitSlots returns how many programs that need the given cores and bytes fit on a machine.
-func fitSlots(machine string, cores int, need int64, cpus int, memory int64) (int, error) {
-	switch {
-	case cores > cpus:
-		return 0, fmt.Errorf("--cores %d: %s has %d", cores, machine, cpus)
-	case need <= 0 || memory <= 0:
-		return cpus / cores, nil
-	case need > memory:
-		return 0, fmt.Errorf("--memory %s: %s has %s", &size{need}, machine, humanize.IBytes(uint64(memory)))
-	}
-	return min(cpus/cores, int(memory/need)), nil
 }

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs"
-	"workmanager/jobs/worker"
 	"workmanager/node/agent"
 	"workmanager/node/display"
 	"workmanager/node/internal/legacy"
@@ -95,7 +94,8 @@ func (p *program) runCommand() *cli.Command {
 			&cli.StringFlag{Name: "key", Usage: "never run a job twice under this `KEY`, even after the run has finished: for cron"},
 			&cli.StringFlag{Name: "kind", Usage: "`NAME` of the kind of the jobs", DefaultText: "the program's name"},
 			&cli.IntFlag{Name: "priority", Usage: "`N` from 0 to 9: higher goes first"},
-			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores", Value: 1},
+			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores; also sets $OMP_NUM_THREADS and its relatives", Value: 1},
+			&cli.IntFlag{Name: "gpus", Usage: "each program gets `N` GPUs of its own, in $CUDA_VISIBLE_DEVICES; no job runs on a worker", DefaultText: "none"},
 			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &size{}, DefaultText: "unknown"},
 			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupElsewhere},
 			&cli.StringSliceFlag{Name: "env", Usage: "the jobs read the variable `NAME`: hosts and workers get it, and a resume warns if it has changed; may be repeated", Category: groupElsewhere},
@@ -193,7 +193,7 @@ func (p *program) run(c *cli.Context) error {
 // configureNode asks the node of cfg.Client for its limits, and decides who executes the jobs.
 func configureNode(c *cli.Context, cfg *run.Config) error {
 	// A node without tokens has no workers that run programs.
-	needsThisMachine := cfg.ControlsStarts() || cfg.Hosts != nil || len(cfg.Return) > 0
+	needsThisMachine := cfg.ControlsStarts() || cfg.Hosts != nil || len(cfg.Return) > 0 || len(cfg.GPUs) > 0
 	mayUseWorkers := cfg.Client.Token != "" && !needsThisMachine
 	cfg.Shared = cfg.Elsewhere || mayUseWorkers
 	status, err := cfg.Client.Status(c.Context)
@@ -287,6 +287,9 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	wantsWorkers := c.Bool("elsewhere") || cfg.Detach || namesOnlyKind
 	cfg.Elsewhere = wantsWorkers && !hasHosts(c)
 	cfg.LiftOutLimit = !c.IsSet("max-output")
+	if c.IsSet("cores") {
+		cfg.Threads = cfg.Cores
+	}
 	var err error
 	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
 		return cfg, usagef("%v", err)
@@ -328,6 +331,9 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	}
 	if err == nil {
 		cfg.Jobs, err = localSlots(c)
+	}
+	if err == nil {
+		err = p.assignGPUs(c, &cfg)
 	}
 	if err == nil {
 		err = configureHosts(c, &cfg, func(mayPrompt bool) { p.screen.Load().SetSuspended(mayPrompt) })
@@ -395,27 +401,6 @@ func splitRun(args []string) (files, command []string) {
 		return args[:at], args[at+1:]
 	}
 	return args, nil
-}
-
-// localSlots returns how many programs run at once on this machine: as many as its cores and memory
-// allow, unless --jobs is given.
-func localSlots(c *cli.Context) (int, error) {
-	cores, n := c.Int("cores"), c.Int("jobs")
-	switch {
-	case cores < 1 || cores > maxCores:
-		return 0, usagef("--cores must be from 1 to %d: %d given", maxCores, cores)
-	case c.IsSet("jobs") && n < 1, n > maxCores:
-		return 0, usagef("--jobs must be from 1 to %d: %d given", maxCores, n)
-	case hasHosts(c) && c.Bool("elsewhere"), c.IsSet("slurm") && !c.IsSet("jobs"):
-		return 0, nil
-	case c.IsSet("jobs") || c.Bool("elsewhere") || c.Bool("detach"):
-		return max(n, 1), nil
-	}
-	n, err := fitSlots("this machine", cores, c.Generic("memory").(*size).n, worker.CPUs(), agent.MachineMemory())
-	if err != nil {
-		return 0, usagef("%v; see --elsewhere", err)
-	}
-	return n, nil
 }
 
 func hostname() string {

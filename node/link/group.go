@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/internal/gpu"
 )
 
 // Config lists the hosts of a run.
@@ -22,6 +23,8 @@ type Config struct {
 	Slurm *Slurm
 	// Slots returns the number of slots of a host. count is Spec.Count, and memory is in bytes, 0 if unknown.
 	Slots func(count, cpus int, memory int64) (int, error)
+	// GPUs is the number of devices that each slot needs for itself.
+	GPUs int
 	// Version is that of this build.
 	Version string
 	// OnLogin, unless nil, is told whether a login is in progress that may prompt.
@@ -307,7 +310,22 @@ func (g *Group) use(h *Host, count int, onUp func()) (err error) {
 	return h.reason()
 }
 
+// assignGPUs divides a host's GPUs among its slots, and drops the slots that get none.
+func (g *Group) assignGPUs(h *Host) (err error) {
+	if g.cfg.GPUs == 0 {
+		return nil
+	}
+	if h.GPUs, err = gpu.Divide(h.conn.ctx, h.output, g.cfg.GPUs); err != nil {
+		return &permanentError{fmt.Errorf("--gpus %d: %w", g.cfg.GPUs, err)}
+	}
+	h.Slots = min(h.Slots, len(h.GPUs))
+	return nil
+}
+
 func (g *Group) prepare(h *Host) (err error) {
+	if err := g.assignGPUs(h); err != nil {
+		return err
+	}
 	p := g.plan
 	if p.Sharing != NotShared {
 		if h.IsShared, err = h.sees(h.conn.ctx, p.WorkDir, p.Sharing == Shared); err != nil {

@@ -27,6 +27,8 @@ type Host struct {
 	// Name is the name that the user gave, or that of a Slurm node.
 	Name  string
 	Slots int
+	// GPUs has the value of CUDA_VISIBLE_DEVICES for each slot, if Config.GPUs is set.
+	GPUs []string
 	// IsShared means that the host sees the run's directory under the same path.
 	IsShared bool
 	// IsAllocation means that the host is a Slurm allocation, which is released while it is idle.

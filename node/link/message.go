@@ -62,7 +62,10 @@ type Job struct {
 
 // Setup is what all jobs on a host share.
 type Setup struct {
-	Env []string
+	Env     []string
+	Threads int // see agent.LimitThreads
+	// WorkRoot is the parent of the private directories; "" means the host's temporary directory.
+	WorkRoot string
 	// Dir receives the files; see Job.Dir.
 	Dir     string
 	Cleanup bool // remove the files from Dir when the link ends

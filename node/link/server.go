@@ -205,6 +205,7 @@ func (s *server) handleSetup(body io.Reader) (err error) {
 		return err
 	}
 	s.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }), s.setup.Env...)
+	s.env = agent.LimitThreads(s.env, s.setup.Threads)
 	s.executor.Prepare()
 	if s.dir, s.removeDir, err = agent.MakeWorkDir(); err != nil {
 		return err

@@ -14,6 +14,10 @@ type Slurm struct {
 	Allocations int
 	// Args has options of srun, with quotes and backslashes as in sh. Nothing is expanded.
 	Args string
+	// Cores and GPUs are what one job needs; 0 is unspecified.
+	Cores, GPUs int
+	// IsNew requests allocations even inside an allocation.
+	IsNew bool
 }
 
 // These options of srun are refused, except for a count of 1.

@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/gpu"
 	"workmanager/node/run/output"
 	"workmanager/node/run/template"
 )
@@ -148,8 +149,13 @@ func (f *commandFrontend) launch(j *jobSpec, s *slot) (l Launch, err error) {
 	if f.JobLog != nil {
 		l.Line = f.shellLine(j)
 	}
+	gpus := f.GPUs
 	if s.host != nil {
+		gpus = s.host.GPUs
 		err = f.describeRemote(j, s.host, &l)
+	}
+	if len(gpus) > 0 {
+		l.Env = append(l.Env, gpu.Variable+"="+gpus[s.index])
 	}
 	return l, err
 }

@@ -46,6 +46,9 @@ type Config struct {
 	Delay    time.Duration
 	Halt     Halt // ends the run early after enough jobs have failed, succeeded or done either (OnDone)
 	Executor *agent.Executor
+	// GPUs, unless empty, has the value of CUDA_VISIBLE_DEVICES for each slot of this machine.
+	GPUs    []string
+	Threads int // see agent.LimitThreads
 
 	State string // the directory of the journals
 	// TempDir holds the outputs that wait to be stored or printed; "" means State.
@@ -77,6 +80,7 @@ type Config struct {
 	// files of With and the variables of Env. Shared must be false.
 	Hosts   *link.Group
 	Sharing link.Sharing // whether the hosts share this machine's file system
+	HostDir string       // see link.Setup.WorkRoot
 	// Return has patterns, with placeholders, for the files that each job must write. The files are
 	// copied from hosts. Shared must be false.
 	Return []string

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/node/agent"
+	"workmanager/node/internal/gpu"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -88,7 +90,11 @@ func (s *setup) chooseFrontend() error {
 	s.front = front
 	s.sink = newTextSink(&s.Config)
 	s.isInputInArgs, s.protected = s.command.NamesInput(), []string{front.path}
-	s.environ = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
+	s.environ = slices.DeleteFunc(os.Environ(), func(v string) bool {
+		isPerSlot := len(s.GPUs) > 0 && strings.HasPrefix(v, gpu.Variable+"=")
+		return isPerSlot || strings.HasPrefix(v, "WORKMANAGER_")
+	})
+	s.environ = agent.LimitThreads(s.environ, s.Threads)
 	return err
 }
 

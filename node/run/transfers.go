@@ -78,7 +78,7 @@ func (t *transfers) sentNames() (names []string) {
 // hostPlan selects the files of --with, the scripts, and the files that the command names.
 // Hosts must have everything that the command names by an absolute path.
 func (f *commandFrontend) hostPlan() (link.Plan, error) {
-	plan := link.Plan{Sharing: f.Sharing}
+	plan := link.Plan{Setup: link.Setup{Threads: f.Threads, WorkRoot: f.HostDir}, Sharing: f.Sharing}
 	env, err := lookUpEnv(f.Env)
 	if err != nil {
 		return plan, err
