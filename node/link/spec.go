@@ -22,6 +22,8 @@ type Spec struct {
 	Count int
 	// batchCommand, unless nil, is like Command, but fails where Command would prompt on the terminal.
 	batchCommand []string
+	// configCommand, unless nil, prints the configuration of ssh for the host.
+	configCommand []string
 }
 
 var (
@@ -68,28 +70,52 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	}):
 		return Spec{}, fmt.Errorf("invalid host %q; give names separated by commas, as in h1,4/ann@h2", text)
 	}
-	if client == nil {
-		client = []string{"ssh"}
-	}
 	// ServerAliveInterval ends a login whose network fails before the link has its own keepalives.
 	args := []string{"-T", "-o", "ServerAliveInterval=10"}
 	if port != "" {
 		args = append(args, "-p", port)
 	}
 	args = append(args, "--", target, "sh")
-	if !hasTerminal() {
-		return Spec{Name: name, Count: count, Command: slices.Concat(client, []string{"-o", "ConnectTimeout=10"}, args)}, nil
+	s := Spec{Name: name, Count: count}
+	if client == nil {
+		client = []string{"ssh"}
+		s.configCommand = slices.Concat(client, []string{"-G"}, args)
 	}
-	client = slices.Concat(client, []string{"-o", "ConnectTimeout=30"}) // includes the prompts of a jump host
-	return Spec{Name: name, Count: count, Command: slices.Concat(client, args), batchCommand: slices.Concat(client, []string{"-o", "BatchMode=yes"}, args)}, nil
+	if !hasTerminal() {
+		s.Command = slices.Concat(withDefaultTimeout(client, 10), args)
+		return s, nil
+	}
+	client = withDefaultTimeout(client, 30) // includes the prompts of a jump host
+	s.Command = slices.Concat(client, args)
+	s.batchCommand = slices.Concat(client, []string{"-o", "BatchMode=yes"}, args)
+	return s, nil
+}
+
+// timeoutScript runs the ssh command %[1]s with a ConnectTimeout of %[2]d seconds, unless the user's
+// configuration has one. It is part of each login, so that many hosts are looked up concurrently.
+const timeoutScript = `case $(%[1]s -G "$@" </dev/null 2>/dev/null) in
+*'connecttimeout '[0-9]*) exec %[1]s "$@" ;;
+*) exec %[1]s -o ConnectTimeout=%[2]d "$@" ;;
+esac`
+
+// withDefaultTimeout wraps an ssh command in timeoutScript.
+func withDefaultTimeout(client []string, seconds int) []string {
+	if _, err := exec.LookPath(client[0]); err != nil {
+		return client // starting it reports the error
+	}
+	var words []string
+	for _, word := range client {
+		words = append(words, "'"+strings.ReplaceAll(word, "'", `'\''`)+"'")
+	}
+	return []string{"/bin/sh", "-c", fmt.Sprintf(timeoutScript, strings.Join(words, " "), seconds), "sh"}
 }
 
 // mayUseJumpHost reports whether the configuration of ssh may have a proxy for the host.
 func (s Spec) mayUseJumpHost(ctx context.Context) bool {
-	if s.Command[0] != "ssh" {
+	if s.configCommand == nil {
 		return true
 	}
-	config, err := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, s.Command[1:]...)...).Output()
+	config, err := exec.CommandContext(ctx, s.configCommand[0], s.configCommand[1:]...).Output()
 	return err != nil || bytes.Contains(config, []byte("\nproxyjump ")) || bytes.Contains(config, []byte("\nproxycommand "))
 }
 

@@ -1,6 +1,9 @@
 package link
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,8 +24,32 @@ func TestParseSSH_validHosts(t *testing.T) {
 		{"2/ssh://ann@[::1]:22", "ssh://ann@[::1]:22", 2, "-- ssh://ann@[::1]:22 sh"},
 	} {
 		s, err := ParseSSH(c.text, nil)
-		if line := strings.Join(s.Command, " "); err != nil || s.Name != c.name || s.Count != c.count || !strings.HasPrefix(line, "ssh ") || !strings.HasSuffix(line, c.end) {
+		if line := strings.Join(s.Command, " "); err != nil || s.Name != c.name || s.Count != c.count || !strings.HasSuffix(line, c.end) {
 			t.Errorf("ParseSSH(%q) = %+v, %v", c.text, s, err)
+		}
+	}
+}
+
+func TestParseSSH_setsConnectTimeoutOnlyIfUserHasNone(t *testing.T) {
+	if _, err := exec.LookPath("ssh"); err != nil {
+		t.Skip(err)
+	}
+	config := filepath.Join(t.TempDir(), "it's config")
+	if err := os.WriteFile(config, []byte("Host slow\nConnectTimeout 77\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	fallback := "10"
+	if hasTerminal() {
+		fallback = "30"
+	}
+	for host, want := range map[string]string{"ann@slow:2222": "77", "other": fallback} {
+		s, err := ParseSSH(host, []string{"ssh", "-G", "-F", config}) // prints its options and does not connect
+		if err != nil {
+			t.Fatal(err)
+		}
+		out, err := exec.Command(s.Command[0], s.Command[1:]...).Output()
+		if err != nil || !strings.Contains(string(out), "\nconnecttimeout "+want+"\n") {
+			t.Errorf("%s: %v; want a timeout of %s in:\n%s", host, err, want, out)
 		}
 	}
 }

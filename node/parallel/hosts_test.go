@@ -63,14 +63,14 @@ func TestNew_readsLoginsAndCountsSlots(t *testing.T) {
 }
 
 func TestParseLogin_buildsTheCommand(t *testing.T) {
-	for _, tc := range []struct{ text, client, host, prefix, suffix string }{
-		{"4/ann@h", "", "h", "ssh -", "-- ann@h sh"},
-		{"ssh -p 22 h", "other", "h", `/bin/sh -c exec ssh -p 22 "$@" sh -`, "-- h sh"},
-		{"2//usr/bin/ssh h", "", "h", `/bin/sh -c exec /usr/bin/ssh "$@" sh -`, "-- h sh"},
+	for _, tc := range []struct{ text, client, host, part, suffix string }{
+		{"4/ann@h", "", "h", "ssh", "-- ann@h sh"},
+		{"ssh -p 22 h", "other", "h", `exec ssh -p 22 "$@"`, "-- h sh"},
+		{"2//usr/bin/ssh h", "", "h", `exec /usr/bin/ssh "$@"`, "-- h sh"},
 		{"pod", "kubectl exec -i", "pod", `/bin/sh -c exec kubectl exec -i "$@" sh pod`, "pod -- sh"},
 	} {
 		l, err := parseLogin(tc.text, tc.client)
-		if got := strings.Join(l.Command, " "); err != nil || l.host != tc.host || !strings.HasPrefix(got, tc.prefix) || !strings.HasSuffix(got, tc.suffix) {
+		if got := strings.Join(l.Command, " "); err != nil || l.host != tc.host || !strings.Contains(got, tc.part) || !strings.HasSuffix(got, tc.suffix) {
 			t.Errorf("%s: got %s on %s, %v", tc.text, got, l.host, err)
 		}
 	}
