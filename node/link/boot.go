@@ -23,6 +23,9 @@ import (
 //
 // A binary is intact if it prints its own hash. An exit code would not do: sh runs an empty file
 // with success. A binary that was stored but does not run is not sent to another directory.
+//
+// Hosts that share a home install at the same time, and on NFS a rename over a running binary
+// crashes it. So ln installs the binary, and mv only where ln fails and no intact copy exists.
 const bootScript = `{
 wm_mark=%s wm_hash=%s wm_dir= wm_stored=
 wm_cache=${XDG_CACHE_HOME:-${HOME:-/dev/null}/.cache}/workmanager/bin
@@ -38,13 +41,20 @@ wm_receive() {
 	rm -rf "$wm_dir"
 	return 1
 }
+wm_install() {
+	mkdir -p "$1" && {
+		ln "$wm_dir/workmanager" "$1/workmanager" 2>/dev/null || wm_check "$1" 2>/dev/null || mv -f "$wm_dir/workmanager" "$1/workmanager"
+	}
+	set -- $?
+	rm -rf "$wm_dir"
+	return "$1"
+}
 trap '[ -z "$wm_dir" ] || rm -rf "$wm_dir"; exit 1' HUP TERM PIPE
 wm_system=$(uname -sm)
 printf '\n%%s\n' "$wm_mark system $wm_system"
 case $wm_system in %s)
 	if wm_check "$wm_cache/$wm_hash" 2>/dev/null || {
-		(umask 077 && mkdir -p "$wm_cache") 2>/dev/null && wm_receive "$wm_cache/new." && mkdir -p "$wm_cache/$wm_hash" &&
-			mv -f "$wm_dir/workmanager" "$wm_cache/$wm_hash/workmanager" && rmdir "$wm_dir"
+		(umask 077 && mkdir -p "$wm_cache") 2>/dev/null && wm_receive "$wm_cache/new." && wm_install "$wm_cache/$wm_hash"
 	}; then
 		exec "$wm_cache/$wm_hash/workmanager" ` + serveArgument + ` "$wm_mark" "$wm_cache" ''
 	fi

@@ -58,6 +58,7 @@ func TestBoot_installsAndCaches(t *testing.T) {
 		{"first login", "", cached, 1},
 		{"login prints", `echo "workmanager-X ready {}"; printf %070000d 1; echo warning >&2`, cached, 1},
 		{"no gzip", `mkdir bin; for p in uname mkdir mktemp chmod head cat mv rm rmdir; do ln -s "$(command -v $p)" bin; done; PATH=$PWD/bin`, cached, 1},
+		{"no hard links", `mkdir bin; printf '#!/bin/sh\nexit 1\n' >bin/ln; chmod +x bin/ln; PATH=$PWD/bin:$PATH`, cached, 1},
 		{"cached binary is empty", damage, cached, 1},
 		{"cached binary has another hash", damage + `echo echo other >$f`, cached, 1},
 		{"cached binary crashes", damage + `echo 'kill -KILL $$' >$f`, cached, 1},
@@ -80,6 +81,20 @@ func TestBoot_installsAndCaches(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestBoot_keepsBinaryThatAnotherHostInstalledMeanwhile(t *testing.T) {
+	const other = `d=home/.cache/workmanager/bin/hash; mkdir -p $d; cp binary $d/workmanager; chmod +x $d/workmanager; ln $d/workmanager running`
+	h := newBootHost(t, standInBinary)
+	path, _, err := h.boot(`mkdir bin; printf '#!/bin/sh\n%s\nexec %s -d\n' '` + other + `' "$(command -v gzip)" >bin/gzip; chmod +x bin/gzip; PATH=$PWD/bin:$PATH`)
+	started, startedErr := os.Stat(filepath.Join(h.dir, path))
+	running, runningErr := os.Stat(filepath.Join(h.dir, "running"))
+	if err := errors.Join(err, startedErr, runningErr); err != nil {
+		t.Fatal(err)
+	}
+	if !os.SameFile(started, running) {
+		t.Errorf("%s was replaced", path)
 	}
 }
 
