@@ -29,6 +29,8 @@ func explainStart(c command.Command, err error) string {
 	switch {
 	case errors.Is(err, syscall.E2BIG) || head == "":
 		return err.Error()
+	case errors.Is(err, syscall.EACCES) && isNoExec(programFile(c)):
+		detail = "is in " + describeNoExec(filepath.Dir(programFile(c)))
 	case machine != elf.EM_NONE && arch != runtime.GOARCH:
 		detail = fmt.Sprintf("is built for %s, and this machine is %s", arch, runtime.GOARCH)
 	case strings.HasPrefix(head, utf8BOM+"#!"):
@@ -49,16 +51,27 @@ func explainStart(c command.Command, err error) string {
 	return startReason(c, detail)
 }
 
+// describeNoExec names a directory in which no program can start, and says what to do.
+func describeNoExec(dir string) string {
+	if root := workRootOf(dir); root != "" {
+		return root + ", which is mounted noexec; choose another directory with --work-dir, or with TMPDIR for a worker"
+	}
+	return dir + ", which is mounted noexec; move the program to another file system"
+}
+
 func startReason(c command.Command, detail string) string {
 	return fmt.Sprintf("%v: %s %s", command.ErrStart, c.Args[0], detail)
 }
 
 // explainExit returns the reason why a started program failed.
 func explainExit(c command.Command, exit command.Exit, stderr []byte) string {
-	const notFound, searched = 127, 4 << 10
+	const notExecutable, notFound, searched = 126, 127, 4 << 10
 	line := command.LastLine(stderr)
 	if exit.NeedsTerminal {
 		return exit.Failure()
+	}
+	if exit.Code == notExecutable && workRootOf(c.Dir) != "" && isNoExec(c.Dir) { // a shell could not start a file of the job
+		return withLine(exit.Failure(), line) + "; the job ran in " + describeNoExec(c.Dir)
 	}
 	// env and shells start, and then reject the rest of the #! line.
 	text := strings.ToLower(string(tail(stderr, searched)))

@@ -67,7 +67,7 @@ type workspace struct {
 
 // create replaces the directory with an empty directory. Unless s is new, s.mu is held.
 func (s *workspace) create() error {
-	dir, remove, err := MakeWorkDir()
+	dir, remove, err := MakeWorkDir(os.TempDir())
 	if err != nil {
 		return err
 	}

@@ -207,7 +207,7 @@ func (s *server) handleSetup(body io.Reader) (err error) {
 	s.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }), s.setup.Env...)
 	s.env = agent.LimitThreads(s.env, s.setup.Threads)
 	s.executor.Prepare()
-	if s.dir, s.removeDir, err = agent.MakeWorkDir(); err != nil {
+	if s.dir, s.removeDir, err = makeWorkDir(s.setup.WorkRoot); err != nil {
 		return err
 	}
 	if s.setup.Dir == "" {
