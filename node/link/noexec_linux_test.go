@@ -40,7 +40,7 @@ func TestMakeWorkDir_errorNamesNoexecRoot(t *testing.T) {
 	var executor agent.Executor
 	defer executor.Close()
 	for _, args := range [][]string{{program}, {"/bin/sh", "-c", "./p"}} {
-		r, err := executor.Execute(t.Context(), agent.Spec{Command: command.Command{Path: args[0], Args: args, Dir: dir}, MaxOutput: 1 << 10})
+		r, err := executor.Execute(t.Context(), agent.Spec{Command: command.Command{Path: args[0], Args: args, Dir: dir, Stdin: os.Stdin}, MaxOutput: 1 << 10})
 		r.Close()
 		if want := root + ", which is mounted noexec; choose another directory with --work-dir"; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", args, err, want)
