@@ -240,8 +240,10 @@ func (c *connection) send(o order, fds ...int) {
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
 	var rights []byte
-	if o.Op == opStart {
+	if len(fds) > 0 {
 		rights = syscall.UnixRights(fds...)
+	}
+	if o.Op == opStart {
 		o.HasEnv = c.env == nil || !slices.Equal(o.Env, c.env)
 		if o.HasEnv {
 			c.env = append([]string{}, o.Env...)

@@ -20,6 +20,9 @@ const (
 	opFinish
 	opSuspend
 	opResume
+	// opRenew and opHold have no answer; see Runner.Renew and Runner.Hold.
+	opRenew
+	opHold
 )
 
 type order struct {

@@ -141,6 +141,7 @@ type Runner struct {
 	clock          clock
 	isShortProgram atomic.Bool // the last program ended within shortProgramTime, and wrote little
 	expectsLarge   atomic.Bool // the last program quickly wrote more than smallOutputBytes
+	isWatched      atomic.Bool // Renew was called
 
 	mu          sync.Mutex // guards the rest, and orders the start of the supervisor and suspension
 	conn        *connection
@@ -155,6 +156,9 @@ func (r *Runner) connection() (*connection, error) {
 	defer r.mu.Unlock()
 	if r.conn != nil && r.conn.isAlive() {
 		return r.conn, nil
+	}
+	if r.isWatched.Load() { // others may already rely on the end of all programs
+		return nil, ErrSupervisorGone
 	}
 	conn, err := connect(r.noSubreaper)
 	if err != nil {

@@ -82,6 +82,7 @@ type supervisor struct {
 
 	forking sync.Mutex // held from a fork until the program is registered; taken before mu
 	env     []string   // of the last start order; only serve uses it
+	held    []int      // the descriptor of opHold; only serve uses it
 
 	// mu guards the rest, and is held while a report is written, to keep a program's reports in order.
 	mu           sync.Mutex
@@ -92,6 +93,9 @@ type supervisor struct {
 	groups       map[int]*program    // the same, by PID
 	isSuspended  bool
 	keepsOrphans bool // at exit, spare the children of programs that have ended
+
+	isWatched      bool // see watchdog.go
+	missedRenewals int
 }
 
 // program is a process group, whose leader may have exited.
@@ -113,9 +117,7 @@ func (s *supervisor) serve() {
 		var o order
 		err := orders.Decode(&o)
 		if err == nil && o.Op == opStart {
-			n := min(3, len(socket.fds))
-			s.start(o, socket.fds[:n])
-			socket.fds = slices.Delete(socket.fds, 0, n)
+			s.start(o, socket.take(3))
 			continue
 		}
 		s.mu.Lock()
@@ -126,6 +128,10 @@ func (s *supervisor) serve() {
 			s.stop(o)
 		case o.Op == opFinish:
 			s.finish(o)
+		case o.Op == opRenew:
+			s.renew()
+		case o.Op == opHold:
+			s.hold(socket.take(1))
 		default:
 			s.setSuspended(o.Op == opSuspend)
 			s.send(report{ID: o.ID})
@@ -138,6 +144,14 @@ func (s *supervisor) serve() {
 type orderReader struct {
 	oob []byte
 	fds []int
+}
+
+// take removes up to n descriptors from the queue.
+func (r *orderReader) take(n int) []int {
+	n = min(n, len(r.fds))
+	taken := slices.Clone(r.fds[:n])
+	r.fds = slices.Delete(r.fds, 0, n)
+	return taken
 }
 
 func (r *orderReader) Read(p []byte) (int, error) {
@@ -177,6 +191,9 @@ func (s *supervisor) exit() {
 		s.killRunning()
 	} else {
 		s.killAll()
+	}
+	if s.isWatched {
+		fmt.Fprint(os.Stderr, StoppedLine)
 	}
 	os.Exit(0)
 }

@@ -126,6 +126,9 @@ func serve(conn *pipeConn, step *slurmStep) {
 	s.mu.Lock()
 	s.isClosed = true
 	s.mu.Unlock()
+	if conn.isPatient.Load() { // the programs were stopped for an unknown time, so another attempt may be running
+		s.executor.Close()
+	}
 	s.executor.Resume()
 	finished := make(chan struct{})
 	go func() {
@@ -206,7 +209,7 @@ func (s *server) handleSetup(body io.Reader) (err error) {
 	}
 	s.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }), s.setup.Env...)
 	s.env = agent.LimitThreads(s.env, s.setup.Threads)
-	s.executor.Prepare()
+	s.watchLink()
 	if s.dir, s.removeDir, err = makeWorkDir(s.setup.WorkRoot); err != nil {
 		return err
 	}

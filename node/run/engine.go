@@ -142,6 +142,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 
 	endBackground()
 	watchers.Wait()
+	e.slots.fence.close()
 	e.tally.update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
 	e.backend.end(ctx)
 	return context.Cause(ctx)
@@ -252,5 +253,6 @@ func (e *engine) maintainJournal(ctx context.Context) {
 		if book := e.ledger.journal; book != nil && book.Writer != nil {
 			_ = e.ledger.check(book.Writer.Heartbeat()) // an error ends ctx
 		}
+		_ = e.slots.fence.renew() // likewise
 	}
 }

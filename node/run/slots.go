@@ -21,6 +21,7 @@ type slots struct {
 	turns     turns
 	hosts     *hostPool // nil without Config.Hosts
 	suggester suggester
+	fence     fence
 
 	gate     *gate
 	window   *window
@@ -33,7 +34,7 @@ type slots struct {
 // newSlots returns the slots of a run, of which count are on this machine.
 func newSlots(e *engine, count int) *slots {
 	s := &slots{
-		setup: e.setup, suggester: suggester{observer: e.Observer},
+		setup: e.setup, suggester: suggester{observer: e.Observer}, fence: fence{setup: e.setup, ledger: e.ledger},
 		gate: e.gate, window: e.window, recorder: e.recorder, printer: e.printer, tally: e.tally, logs: e.logs,
 	}
 	if count > 0 && !e.Elsewhere {
@@ -107,18 +108,24 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
 	}
 	defer done()
+	host := j.slot.host
+	if err := s.fence.enter(ctx, host); err != nil {
+		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
+	}
 	if err := s.recorder.start(j); err != nil {
 		return nil, err
 	}
 
 	x := s.launch(ctx, j)
 	defer x.stderr.spool.Close()
+	isLost := host != nil && host.IsClosed()
+	s.fence.leave(host, x.Err != nil && (isLost || ctx.Err() != nil))
 	if x.Err != nil && ctx.Err() != nil {
 		s.printer.cutOff(j, x)
 		return x, fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))
 	}
 	if x.Err == errMoved {
-		return nil, s.repeat(j, x)
+		return nil, s.move(ctx, j, x)
 	}
 	if j.target == nil && s.policy.NeedsRecord && isDiskFull(x.Err) { // every other job would fail too
 		return x, s.setup.fail(fmt.Errorf("store the output of %s in %s: the disk is full: %w", j.name, s.TempDir, x.Err))
@@ -255,6 +262,20 @@ func (s *slots) repeat(j *job, x *execution) error {
 		s.release(j)
 	}
 	return errRepeat
+}
+
+// move discards an attempt that does not count, and waits until it is dead if its host was lost.
+func (s *slots) move(ctx context.Context, j *job, x *execution) error {
+	host := j.slot.host
+	repeat := s.repeat(j, x)
+	if host == nil || !host.IsClosed() {
+		return repeat
+	}
+	defer s.window.lend()()
+	if err := s.fence.awaitHost(ctx, host); err != nil {
+		return fmt.Errorf("%w: %w", agent.ErrRelease, err)
+	}
+	return repeat
 }
 
 // fail records and prints a failed attempt, and applies the retry rule.

@@ -12,6 +12,7 @@
 //	runs/SCOPE/SEGMENT/output-N a large output
 //	runs/SCOPE/SEGMENT/log-ID   the live log of a watched job
 //	runs/SCOPE/SEGMENT/live     locked and rewritten every second until the invocation ends
+//	runs/SCOPE/SEGMENT/fence    exists while programs may be running; see Fence
 //	history/SEGMENT/            a segment of a finished run
 //
 // A Journal is one invocation's view of its scope. Invocations exclude each other from a job without

@@ -58,6 +58,7 @@ func (j *Journal) Discard(how Disposal) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	fresh.view.fences = append(fresh.view.fences, v.fences...)
 	j.Name, j.view = fresh.Name, fresh.view
 	return true, nil
 }

@@ -27,6 +27,7 @@ const (
 	journalName = "journal"
 	outputsName = "outputs"
 	liveName    = "live"
+	fenceName   = "fence"
 
 	outputPrefix   = "output-"
 	logPrefix      = "log-"

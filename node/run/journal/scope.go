@@ -25,6 +25,7 @@ type view struct {
 	refreshed time.Time
 	latest    positions
 	results   map[jobs.ID]position // the results that other runs may adopt
+	fences    []peerFence
 }
 
 // peer is a segment of another invocation.
@@ -117,6 +118,7 @@ func (v *view) follow(p *peer) (err error) {
 	if !p.isLive {
 		p.claims = nil
 		_ = os.Remove(p.path(liveName)) // evicts a process that is only frozen
+		v.noteFence(p)
 	} else if p.claims == nil {
 		p.claims = map[Hash]jobs.ID{}
 	}

@@ -1,0 +1,27 @@
+package link
+
+import (
+	"bytes"
+
+	"workmanager/jobs/command"
+)
+
+// This file bounds how long programs outlive their link.
+
+// StopDelay is the longest time for which a host's programs run after the near end has closed the link or died.
+const StopDelay = 3*keepAliveInterval + command.StopDelay
+
+// watchLink renews the supervisor while the near end is heard. So the programs also end if this process freezes.
+func (s *server) watchLink() {
+	s.executor.Renew()
+	go s.conn.everyTick(func() {
+		if s.conn.idleTicks.Load() <= 1 {
+			s.executor.Renew()
+		}
+	})
+}
+
+// HasStopped reports whether the host has confirmed that its programs are dead. A silent host cannot.
+func (h *Host) HasStopped() bool {
+	return h.shell != nil && bytes.Contains(h.shell.stderr(), []byte(command.StoppedLine))
+}

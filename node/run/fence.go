@@ -1,0 +1,162 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"workmanager/jobs/ctxtime"
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+)
+
+const (
+	// fencePollInterval is how often a job checks whether an earlier attempt has ended.
+	fencePollInterval = 50 * time.Millisecond
+	// fenceNoticeDelay is how long a job waits for an earlier attempt before the run says so.
+	fenceNoticeDelay = time.Second
+)
+
+// fence keeps two attempts of a job from writing to a shared disk at once. An attempt can outlive its
+// invocation or its link, but not by more than link.StopDelay. fence is safe for concurrent use.
+type fence struct {
+	setup  *setup
+	ledger *ledger
+
+	mu        sync.Mutex // guards the rest
+	file      *journal.Fence
+	running   int                      // attempts on hosts that share the disk
+	abandoned map[*link.Host]time.Time // the hosts that may still run an attempt, and when they were given up
+	renewed   time.Time
+	notice    string // the last one
+}
+
+// enter precedes an attempt. It waits for the programs of dead invocations, and makes later invocations wait for
+// this attempt. host is nil for this machine.
+func (f *fence) enter(ctx context.Context, host *link.Host) error {
+	if f.ledger.isOff.Load() || !f.setup.policy.TracksFiles {
+		return nil
+	}
+	err := f.await(ctx, func() string {
+		if dead := f.ledger.journal.FencedBy(journal.HeartbeatInterval + link.StopDelay); dead != nil {
+			return "the programs of " + dead.Process()
+		}
+		return ""
+	})
+	if err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.file == nil {
+		if f.file, err = f.ledger.journal.Writer.CreateFence(); err != nil {
+			return f.ledger.check(err)
+		}
+		if f.setup.Executor != nil && f.setup.Jobs > 0 {
+			f.setup.Executor.Hold(f.file.File)
+		}
+	}
+	if !f.covers(host) {
+		return nil
+	}
+	f.running++
+	if time.Since(f.renewed) < journal.HeartbeatInterval {
+		return nil
+	}
+	return f.renewLocked()
+}
+
+func (f *fence) covers(host *link.Host) bool { return host != nil && host.IsShared && f.file != nil }
+
+// leave follows an attempt. isAbandoned means that the run has stopped waiting for its outcome.
+func (f *fence) leave(host *link.Host, isAbandoned bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.covers(host) {
+		return
+	}
+	f.running--
+	if isAbandoned {
+		if f.abandoned == nil {
+			f.abandoned = map[*link.Host]time.Time{}
+		}
+		f.abandoned[host] = time.Now()
+	}
+}
+
+// awaitHost waits until the attempts that were abandoned on a host are dead.
+func (f *fence) awaitHost(ctx context.Context, host *link.Host) error {
+	return f.await(ctx, func() string {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.mayStillRun(host) {
+			return "the programs on " + host.Name
+		}
+		return ""
+	})
+}
+
+// mayStillRun reports whether an attempt that was abandoned on a host may be alive. f.mu is held.
+func (f *fence) mayStillRun(host *link.Host) bool {
+	return time.Since(f.abandoned[host]) < link.StopDelay && !host.HasStopped()
+}
+
+// await waits until blocker returns "".
+func (f *fence) await(ctx context.Context, blocker func() string) error {
+	for began := time.Now(); ; {
+		what := blocker()
+		if what == "" {
+			return nil
+		}
+		if time.Since(began) > fenceNoticeDelay {
+			f.announce(fmt.Sprintf("waiting for %s to end, so that no job runs twice at once; this takes up to %s", what, link.StopDelay))
+		}
+		if ctxtime.Sleep(ctx, fencePollInterval) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (f *fence) announce(text string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if text != f.notice {
+		f.notice = text
+		f.setup.Observer.Notice(text)
+	}
+}
+
+// renew is called every journal.HeartbeatInterval.
+func (f *fence) renew() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.running == 0 {
+		return nil
+	}
+	return f.renewLocked()
+}
+
+func (f *fence) renewLocked() error {
+	f.renewed = time.Now()
+	if err := f.file.Renew(); err != nil {
+		return f.ledger.check(fmt.Errorf("record the progress of the run: %w", err))
+	}
+	return nil
+}
+
+// close follows the last attempt and the end of all links. It leaves the file if a host may still run a program.
+func (f *fence) close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.file == nil {
+		return
+	}
+	defer f.file.File.Close()
+	for host := range f.abandoned {
+		if f.mayStillRun(host) {
+			return
+		}
+	}
+	f.file.Remove()
+}

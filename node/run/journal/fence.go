@@ -1,0 +1,82 @@
+package journal
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"workmanager/jobs/durable"
+)
+
+// A Fence is a file that keeps later invocations from starting programs while those of a dead invocation may
+// still write. For programs on the invocation's own machine, their supervisor holds the file's lock. For programs
+// on hosts, the file is not empty, and its age is the time since the hosts last heard from the invocation.
+type Fence struct{ File *os.File }
+
+// CreateFence creates and locks the fence of the segment.
+func (w *Writer) CreateFence() (*Fence, error) {
+	f, err := os.OpenFile(w.path(fenceName), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, w.explain(err)
+	}
+	_ = durable.Lock(f) // without locks, only hosts are fenced
+	return &Fence{f}, nil
+}
+
+// Renew records that hosts may be running programs now.
+func (f *Fence) Renew() error {
+	file, err := os.OpenFile(f.File.Name(), os.O_WRONLY, 0) // NFS writes through on close
+	if err != nil {
+		return err
+	}
+	_, err = file.Write([]byte{'\n'})
+	return errors.Join(err, file.Close())
+}
+
+// Remove records that all programs are dead.
+func (f *Fence) Remove() {
+	_ = os.Remove(f.File.Name()) // at worst the next invocation waits
+}
+
+// peerFence is the fence of a dead invocation. It stays open, because --fresh deletes the segment.
+type peerFence struct {
+	owner *Invocation
+	file  *os.File
+	// renewed is the last Renew by this machine's clock, or zero.
+	renewed time.Time
+}
+
+// noteFence opens the fence of a peer that has ended, if it has left one.
+func (v *view) noteFence(p *peer) {
+	file, err := os.Open(p.path(fenceName))
+	if err != nil {
+		return
+	}
+	f := peerFence{owner: p.Invocation, file: file}
+	if info, err := file.Stat(); err == nil && info.Size() > 0 {
+		age := max(v.now().Sub(info.ModTime()), 0)
+		f.renewed = time.Now().Add(-age)
+	}
+	v.fences = append(v.fences, f)
+}
+
+// FencedBy returns a dead invocation whose programs may still be running, or nil. Programs on hosts are dead
+// hostDelay after the last Renew.
+func (j *Journal) FencedBy(hostDelay time.Duration) *Invocation {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	v := j.view
+	v.fences = slices.DeleteFunc(v.fences, func(f peerFence) bool {
+		if time.Since(f.renewed) < hostDelay || errors.Is(durable.TryLock(f.file, durable.Shared), durable.ErrLocked) {
+			return false
+		}
+		_ = os.Remove(f.file.Name()) // or the next invocation checks it again
+		_ = f.file.Close()           // only read
+		return true
+	})
+	if len(v.fences) == 0 {
+		return nil
+	}
+	return v.fences[0].owner
+}
