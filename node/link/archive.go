@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs/command"
@@ -20,11 +21,28 @@ import (
 // This file copies files as tar archives.
 
 // File is a local file or directory, and its name on a host.
-type File struct{ Source, Name string }
+type File struct {
+	Source, Name string
+	// Except has the names below a directory that are not sent.
+	Except map[string]bool
+	// OnOmit, unless nil, is called for what cannot be sent below a directory. reason has a form such as "is a socket".
+	OnOmit func(source, reason string)
+}
 
 // Walk calls visit for a regular file, or for a directory and everything below. It follows symbolic
 // links, and below a directory it leaves out caches, special files and dangling links.
 func Walk(name string, visit func(name string, info fs.FileInfo) error) error {
+	return walker{visit: visit, skip: command.IsCache}.start(name)
+}
+
+// walker visits the regular files and directories of a tree.
+type walker struct {
+	visit  func(name string, info fs.FileInfo) error
+	skip   func(element string) bool
+	onOmit func(name, reason string) // may be nil
+}
+
+func (w walker) start(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
 		return err
@@ -32,31 +50,50 @@ func Walk(name string, visit func(name string, info fs.FileInfo) error) error {
 	if !info.IsDir() && !info.Mode().IsRegular() {
 		return &fs.PathError{Op: "read", Path: name, Err: errors.New("not a regular file or directory")}
 	}
-	return walk(name, info, nil, visit)
+	return w.walk(name, info, nil)
 }
 
-func walk(name string, info fs.FileInfo, parents []fs.FileInfo, visit func(string, fs.FileInfo) error) error {
-	if slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }) {
-		return nil // a link to a parent
-	}
-	if err := visit(name, info); err != nil || !info.IsDir() {
+func (w walker) walk(name string, info fs.FileInfo, parents []fs.FileInfo) error {
+	if err := w.visit(name, info); err != nil || !info.IsDir() {
 		return err
 	}
+	parents = append(parents, info)
 	entries, err := os.ReadDir(name)
 	for _, e := range entries {
-		child := filepath.Join(name, e.Name())
-		childInfo, statErr := os.Stat(child)
-		if statErr != nil || command.IsCache(e.Name()) {
+		if w.skip(e.Name()) || isTemporary(e.Name()) {
 			continue
 		}
-		if childInfo.IsDir() || childInfo.Mode().IsRegular() {
-			if err := walk(child, childInfo, append(parents, info), visit); err != nil {
+		child := filepath.Join(name, e.Name())
+		childInfo, reason := statChild(child, parents)
+		if reason == "" {
+			if err := w.walk(child, childInfo, parents); err != nil {
 				return err
 			}
+		} else if w.onOmit != nil {
+			w.onOmit(child, reason)
 		}
 	}
 	return err
 }
+
+// statChild describes an entry of a directory, or returns why it cannot be copied.
+func statChild(name string, parents []fs.FileInfo) (_ fs.FileInfo, reason string) {
+	info, err := os.Stat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, "is missing, or a link to a missing file"
+	case err != nil:
+		return nil, fmt.Sprintf("is unreadable (%v)", errors.Unwrap(err))
+	case !info.IsDir() && !info.Mode().IsRegular():
+		return nil, "is not a regular file or directory"
+	case slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }):
+		return nil, "is a link to a directory above it"
+	}
+	return info, ""
+}
+
+// isBytecode reports whether an element of a name is Python's cache, which local jobs rewrite and hosts rebuild.
+func isBytecode(element string) bool { return element == "__pycache__" }
 
 // identityRecord is the PAX record that lets a host recognize the near end's own file on a shared
 // file system.
@@ -74,7 +111,7 @@ func fileIdentity(name string) string {
 func writeArchive(w io.Writer, files []File) error {
 	archive := tar.NewWriter(w)
 	for _, f := range files {
-		err := Walk(f.Source, func(source string, info fs.FileInfo) error {
+		visit := func(source string, info fs.FileInfo) error {
 			rel, err := filepath.Rel(f.Source, source)
 			if err != nil {
 				return err
@@ -83,9 +120,12 @@ func writeArchive(w io.Writer, files []File) error {
 			if info.IsDir() {
 				return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name})
 			}
+			if f.Except[name] && rel != "." {
+				return nil
+			}
 			return writeEntry(archive, source, name, false)
-		})
-		if err != nil {
+		}
+		if err := (walker{visit: visit, skip: isBytecode, onOmit: f.OnOmit}).start(f.Source); err != nil {
 			return err
 		}
 	}
@@ -167,10 +207,14 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 		} else if err != nil && err != tar.ErrInsecurePath {
 			return entries, err
 		}
-		if isPrivate && !filepath.IsLocal(h.Name) {
-			return entries, fmt.Errorf("%q is not a relative path inside the current directory", h.Name)
+		name := h.Name
+		if isPrivate {
+			if !IsInArea(name) {
+				return entries, fmt.Errorf("%q is not a relative path inside the current directory", name)
+			}
+			name = storedName(name)
 		}
-		path := resolveIn(dir, h.Name)
+		path := resolveIn(dir, name)
 		switch {
 		case h.Typeflag == tar.TypeDir:
 			err = os.MkdirAll(path, 0o777)
@@ -187,6 +231,11 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 		}
 		entries = append(entries, entry{name: h.Name, isDir: h.Typeflag == tar.TypeDir})
 	}
+}
+
+// storedName returns where extract stores a name in a private directory, which a name such as ../x must not leave.
+func storedName(name string) string {
+	return strings.ReplaceAll(filepath.Clean(name), "../", "..up/")
 }
 
 func resolveIn(dir, name string) string {

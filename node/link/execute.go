@@ -36,13 +36,26 @@ type Request struct {
 	TempDir                string
 	KeepFailedOutput       bool
 	Log                    *command.Log // see command.Command
+}
 
-	// Save stores a returned file. The name is clean, local, and matches Job.Return after Pattern.Into.
-	Save func(name string, info fs.FileInfo, content io.Reader) error
+// Receiver stores the files that a job returns.
+type Receiver interface {
+	Save(f Returned, content io.Reader) error
+}
+
+// Returned describes a file that a job returns.
+type Returned struct {
+	Name      string // clean and local; it matches Pattern after Pattern.Into
+	Pattern   Pattern
+	Info      fs.FileInfo
+	HasFailed bool // the job has failed; see Job.ReturnsOnFailure
 }
 
 // ErrBusy means that a job did not start, because its slot was still in use.
 var ErrBusy = errors.New("the slot on the host is busy")
+
+// ErrIncomplete is wrapped by the failure of a job whose files were not all saved.
+var ErrIncomplete = errors.New("the returned files are incomplete")
 
 // LostError means that the link ended during a job.
 type LostError struct {
@@ -77,6 +90,8 @@ func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) 
 	switch o := response.outcome; {
 	case ctx.Err() != nil && err != nil:
 		err = context.Cause(ctx)
+	case err != nil && response.err == nil && o != nil && o.Failure != "": // its files could not be stored
+		err = agent.NewFailure(fmt.Sprintf("%s; %v", clipReason(o.Failure), err), result, ErrIncomplete)
 	case errors.Is(err, command.ErrTooLarge):
 		result.Duration = time.Since(result.Start) // the host has sent no outcome
 		err = agent.NewFailure(err.Error(), result, err)
@@ -111,7 +126,7 @@ func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) 
 // to blame for its error.
 func (h *Host) exchange(ctx context.Context, req *Request, response *responseReader, result *agent.Result) (err error) {
 	req.HasFiles, req.HasStdin = len(req.Files) > 0, req.Stdin != nil
-	var request io.Reader = bytes.NewReader(encodeMessage(req.Job))
+	var request io.Reader = bytes.NewReader(req.encodeJob())
 	if req.HasFiles || req.HasStdin {
 		u := startUpload(req.write)
 		defer func() {
@@ -167,9 +182,15 @@ func clipNames(names []string) []string {
 	return names
 }
 
+func (req *Request) encodeJob() []byte {
+	job := req.Job
+	job.Receiver = nil
+	return encodeMessage(job)
+}
+
 // write writes the body of the request.
 func (req *Request) write(w io.Writer) error {
-	_, err := w.Write(encodeMessage(req.Job))
+	_, err := w.Write(req.encodeJob())
 	if err == nil && req.HasFiles {
 		err = writeArchive(w, req.Files)
 	}
@@ -179,7 +200,7 @@ func (req *Request) write(w io.Writer) error {
 	return err
 }
 
-// receiveFiles passes the archive at the end of a response to Save.
+// receiveFiles passes the archive at the end of a response to the Receiver.
 func (req *Request) receiveFiles(response *responseReader) error {
 	archive := tar.NewReader(response.body)
 	for n := 0; ; n++ {
@@ -201,7 +222,7 @@ func (req *Request) receiveFiles(response *responseReader) error {
 			err = fmt.Errorf("%w: the host sent %.200q, which is not a regular file that --return matches", errProtocol, header.Name)
 		default:
 			content := &errorReader{r: archive}
-			err = req.Save(req.localName(header.Name), header.FileInfo(), content)
+			err = req.Receiver.Save(req.describe(header, response.outcome), content)
 			isLinkBroken := content.err != nil && content.err != io.EOF
 			if err != nil && !isLinkBroken {
 				return err
@@ -214,10 +235,10 @@ func (req *Request) receiveFiles(response *responseReader) error {
 	}
 }
 
-// localName returns where a file that mayReturn has accepted is stored.
-func (req *Request) localName(name string) string {
-	i := slices.IndexFunc(req.Return, func(p Pattern) bool { return p.Matches(name) })
-	return filepath.Join(req.Return[i].Into, name)
+// describe describes a file that mayReturn has accepted.
+func (req *Request) describe(h *tar.Header, o *outcome) Returned {
+	p := req.Return[slices.IndexFunc(req.Return, func(p Pattern) bool { return p.Matches(h.Name) })]
+	return Returned{Name: filepath.Join(p.Into, h.Name), Pattern: p, Info: h.FileInfo(), HasFailed: o.Failure != ""}
 }
 
 func (req *Request) mayReturn(h *tar.Header) bool {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"net/http"
 	"regexp"
@@ -58,17 +57,21 @@ func returning(t testing.TB, h tar.Header) []byte {
 	return b.Bytes()
 }
 
+type receiverFunc func(name string, content io.Reader) error
+
+func (f receiverFunc) Save(r Returned, content io.Reader) error { return f(r.Name, content) }
+
 // executeCanned runs a job that returns res/*, and returns the names that were saved.
 func executeCanned(t *testing.T, response []byte) (saved []string, _ error) {
 	result, err := cannedHost(t, response).Execute(t.Context(), Request{
-		Job: Job{Return: []Pattern{{Glob: "res/*"}}}, MaxOutput: 1000,
-		Save: func(name string, _ fs.FileInfo, content io.Reader) error {
+		MaxOutput: 1000,
+		Job: Job{Return: []Pattern{{Glob: "res/*"}}, Receiver: receiverFunc(func(name string, content io.Reader) error {
 			_, err := io.Copy(io.Discard, content)
 			if err == nil {
 				saved = append(saved, name)
 			}
 			return err
-		},
+		})},
 	})
 	result.Close()
 	return saved, err
@@ -130,12 +133,12 @@ func FuzzResponse(f *testing.F) {
 		if _, err := io.Copy(io.Discard, response); err != nil {
 			return
 		}
-		req := Request{Job: Job{Return: []Pattern{{Glob: "res/*"}}}, Save: func(name string, _ fs.FileInfo, _ io.Reader) error {
+		req := Request{Job: Job{Return: []Pattern{{Glob: "res/*"}}, Receiver: receiverFunc(func(name string, _ io.Reader) error {
 			if !strings.HasPrefix(name, "res/") || strings.Contains(name+"/", "/../") {
 				t.Errorf("saved %q", name)
 			}
 			return nil
-		}}
+		})}}
 		_ = req.receiveFiles(response) // most inputs are invalid
 	})
 }

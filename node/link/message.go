@@ -42,6 +42,8 @@ type Job struct {
 	Dir string
 	// MakeDirs has directories to create in a private directory.
 	MakeDirs []string
+	// Require has the absolute paths without which the job fails.
+	Require []string
 	// StdinFile, unless "", names a file on the host that is the program's stdin.
 	StdinFile string
 
@@ -49,6 +51,8 @@ type Job struct {
 	WaitChildren, KeepChildren bool
 
 	Return []Pattern
+	// Receiver gets the files of Return, and stays at the near end.
+	Receiver Receiver
 	// ReturnsInPlace only checks Return, because Dir is the near end's own directory.
 	ReturnsInPlace bool
 	// ReturnsOnFailure sends the matching files also if the program fails.

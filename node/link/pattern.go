@@ -22,6 +22,8 @@ type Pattern struct {
 	Into string
 	// IsOptional lets the job succeed without a match.
 	IsOptional bool
+	// FollowsLinks accepts symbolic links in LiteralPath, wherever they lead.
+	FollowsLinks bool
 }
 
 const globSyntax = `*?[\`
@@ -44,6 +46,20 @@ func LiteralPrefix(glob string) (prefix string, isComplete bool) {
 		b.WriteByte(glob[i])
 	}
 	return b.String(), true
+}
+
+// LiteralPath returns the elements that precede the first one with a wildcard, as a name on the user's machine.
+func (p Pattern) LiteralPath() string {
+	prefix, isComplete := LiteralPrefix(p.Glob)
+	if !isComplete {
+		prefix = path.Dir(prefix)
+	}
+	return filepath.Join(p.Into, prefix)
+}
+
+// isTemporary reports whether an element of a name belongs to a file or directory that a run is still writing.
+func isTemporary(element string) bool {
+	return strings.HasPrefix(element, ".workmanager-") && strings.HasSuffix(element, ".part")
 }
 
 // Matches reports whether the pattern selects a relative name.
@@ -94,16 +110,39 @@ func (f *Finder) Find(dir string, p Pattern) (files []string) {
 		}
 		matches = next
 	}
+	_, isLiteral := LiteralPrefix(p.Glob)
 	for _, match := range matches {
 		root := filepath.Join(dir, match)
+		if isLiteral && p.FollowsLinks {
+			root = followLink(root)
+		}
 		_ = filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error { // a missing file is no match
-			if err == nil && d.Type().IsRegular() {
+			switch {
+			case err != nil:
+			case isTemporary(d.Name()) && d.IsDir():
+				return filepath.SkipDir
+			case d.Type().IsRegular() && !isTemporary(d.Name()):
 				files = append(files, match+name[len(root):])
 			}
 			return nil
 		})
 	}
 	return files
+}
+
+// followLink returns the target of a symbolic link, and any other name as it is.
+func followLink(name string) string {
+	if _, err := os.Readlink(name); err != nil {
+		return name
+	}
+	target, err := filepath.EvalSymlinks(name)
+	if err == nil {
+		target, err = filepath.Abs(target)
+	}
+	if err != nil {
+		return name
+	}
+	return target
 }
 
 func (f *Finder) list(dir string) []string {

@@ -2,6 +2,7 @@ package link
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func (s *server) slot(index int) *serverSlot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.slots[index] == nil {
-		s.slots[index] = &serverSlot{make(chan struct{}, 1), slotDir{path: filepath.Join(s.dir, "slot-"+strconv.Itoa(index+1)), source: s.setupDir(), files: s.files}}
+		s.slots[index] = &serverSlot{make(chan struct{}, 1), slotDir{area: filepath.Join(s.dir, "slot-"+strconv.Itoa(index+1)), source: s.setupDir(), files: s.files}}
 	}
 	return s.slots[index]
 }
@@ -104,7 +105,7 @@ func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWri
 		return ctx.Err()
 	}
 	if j.Dir == "" {
-		j.private, j.dir = &slot.dir, slot.dir.path
+		j.private, j.dir = &slot.dir, slot.dir.workDir()
 		defer slot.dir.reset()
 		if err := j.private.prepare(j.MakeDirs, staging, j.inputs); err != nil {
 			return fmt.Errorf("prepare the directory: %w", err)
@@ -154,6 +155,12 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 	}
 	if path == "" {
 		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Exit: agent.Exit{Code: 127}}, nil
+	}
+	for _, name := range j.Require {
+		if _, err := os.Stat(name); err != nil {
+			reason := fmt.Sprintf("%v: %s: %v; absolute paths are not sent, so copy the file to the host or use a relative path", command.ErrStart, name, errors.Unwrap(err))
+			return outcome{Failure: reason, Exit: agent.Exit{Code: 127}}, nil
+		}
 	}
 	out.send(frameStart, nil)
 	env := slices.DeleteFunc(slices.Clone(s.env), func(v string) bool {
@@ -258,7 +265,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 			isMatched = true
 			if !isReturned[name] && !j.ReturnsInPlace {
 				isReturned[name] = true
-				files = append(files, File{filepath.Join(base, name), name})
+				files = append(files, File{Source: filepath.Join(base, name), Name: name})
 			}
 		}
 		if !isMatched && o.Failure == "" {
@@ -277,7 +284,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	}
 	for _, f := range files {
 		if err := unix.Access(f.Source, unix.R_OK); err != nil {
-			o.Failure = fmt.Sprintf("return %s: %v", f.Name, err)
+			o.Failure = cmp.Or(o.Failure, fmt.Sprintf("return %s: %v", f.Name, err))
 			return nil
 		}
 	}

@@ -20,7 +20,7 @@ func (d *doubts) warn(text string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case len(d.list) > maxDoubts:
+	case len(d.list) > maxDoubts || slices.Contains(d.list, text):
 		return
 	case len(d.list) == maxDoubts:
 		text = "further warnings about results are omitted"

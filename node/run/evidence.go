@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/node/link"
 	"workmanager/node/run/journal"
 )
 
@@ -33,10 +34,7 @@ func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
 	e.hadGrown, e.hasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
 	e.filesBefore, e.filesAfter = record.Files, r.statFiles(j.jobSpec, e.inputAfter)
 
-	e.returnsBefore, e.returnsAfter = j.attempts.returnsBefore, statReturns(j.jobSpec)
-	if slices.ContainsFunc(e.returnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
-		e.written = r.traces()[j.hash].Written
-	}
+	r.gatherReturns(j, &e)
 	if j.target == nil {
 		return e
 	}
@@ -46,6 +44,35 @@ func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
 		e.targetAuthor = r.findAuthor(j)
 	}
 	return e
+}
+
+// gatherReturns looks at the declared results. A host has reported them itself.
+func (r *recorder) gatherReturns(j *job, e *evidence) {
+	e.patterns, e.returnsBefore = j.returns, j.attempts.returnsBefore
+	if j.receiver == nil {
+		e.returnsAfter, e.salvaged = statReturns(j.jobSpec), r.returnedEarlier(j.jobSpec, journal.Salvaged)
+	} else {
+		e.returnsAfter = matchDelivered(j.returns, j.receiver.delivered, e.returnsBefore)
+		e.hasArrivals = len(j.receiver.delivered) > 0
+	}
+	if slices.ContainsFunc(e.returnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
+		e.written = r.traces()[j.hash].Written
+	}
+	if r.policy.TracksFiles {
+		e.leftOnHost = e.result.Changed
+	}
+}
+
+// matchDelivered returns the delivered files by pattern. A pattern without one has matched an unchanged input.
+func matchDelivered(patterns []link.Pattern, delivered []journal.File, before [][]journal.File) [][]journal.File {
+	all := make([][]journal.File, len(patterns))
+	for i, p := range patterns {
+		all[i] = slices.DeleteFunc(slices.Clone(delivered), func(f journal.File) bool { return !p.Matches(f.Name) })
+		if len(all[i]) == 0 {
+			all[i] = before[i]
+		}
+	}
+	return all
 }
 
 // findAuthor returns who has written a target that the job has left alone.

@@ -4,12 +4,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/template"
 )
 
 // This file finds the files of a job in addition to its input: further inputs, and the results that it declares with
@@ -23,6 +26,9 @@ type namedFile struct {
 	name          string
 	mayBeDir      bool // a directory of that name counts too
 	isRedirection bool // the job's script writes it
+	// touchesResult is set for a cell that is or contains a declared result. Hosts get it, but its changes do not count.
+	touchesResult bool
+	pattern       template.Pattern // from which the name derives; nil for a cell
 }
 
 // namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
@@ -30,7 +36,11 @@ type namedFile struct {
 func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 	add := func(file namedFile) {
 		isListed := slices.ContainsFunc(files, func(other namedFile) bool { return other.name == file.name })
-		if file.name != "" && file.name != j.name && !isListed && !f.touchesResult(j, file.name) {
+		if file.name == "" || file.name == j.name || isListed {
+			return
+		}
+		file.touchesResult = f.touchesResult(j, file.name)
+		if !file.touchesResult || file.pattern == nil {
 			files = append(files, file)
 		}
 	}
@@ -38,12 +48,12 @@ func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 		add(namedFile{name: cell, mayBeDir: true})
 	}
 	for _, p := range f.paths {
-		add(namedFile{name: p.Expand(j.Record), isRedirection: p.IsRedirection})
+		add(namedFile{name: p.Expand(j.Record), isRedirection: p.IsRedirection, pattern: p.Pattern})
 	}
 	for _, p := range f.needs {
 		matches, _ := filepath.Glob(p.Expand(escapeGlobs(j.Record))) // expand has checked the pattern
 		for _, name := range matches {
-			add(namedFile{name: name, mayBeDir: true})
+			add(namedFile{name: name, mayBeDir: true, pattern: p})
 		}
 	}
 	return files
@@ -82,6 +92,9 @@ func (s *setup) touchesResult(j *jobSpec, name string) bool {
 func (s *setup) statFiles(j *jobSpec, input journal.Stamp) (files []journal.File) {
 	files = s.statLinks(j, j.name, input)
 	for _, f := range s.front.namedFiles(j) {
+		if f.touchesResult {
+			continue
+		}
 		stamp := journal.Stat(f.name)
 		if stamp.IsDir && f.mayBeDir {
 			stamp = s.statDirectory(f.name)
@@ -216,7 +229,10 @@ func (s *setup) readAges(j *jobSpec, files []journal.File, written []string) (a 
 	if j.target != nil {
 		times = append(times, journal.Stat(j.target.Name).Mtime)
 	}
-	for _, matches := range statReturns(j) {
+	for i, matches := range statReturns(j) {
+		matches = slices.DeleteFunc(matches, func(f journal.File) bool {
+			return isSetAside(f.Name, j.returns[i]) && !slices.Contains(written, f.Name)
+		})
 		if len(matches) == 0 {
 			times = append(times, 0)
 		}
@@ -226,6 +242,15 @@ func (s *setup) readAges(j *jobSpec, files []journal.File, written []string) (a 
 	}
 	a.oldestResult = slices.Min(times)
 	return a
+}
+
+// setAsideSuffix matches the end of the name of a failed attempt's file, or of a replaced file.
+var setAsideSuffix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\.(failed|~\d+~)$`) })
+
+// isSetAside reports whether a match of a pattern has a name that a run gives to files that are not results.
+func isSetAside(name string, p link.Pattern) bool {
+	suffix := setAsideSuffix().FindString(name)
+	return suffix != "" && !strings.HasSuffix(p.Glob, suffix)
 }
 
 // newestBelow returns the newest file below a job's input directory that is not one of its results.

@@ -167,7 +167,7 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 			t.Fatal(err)
 		}
 		for name, want := range map[string]string{"tool": "never returned", "alias": "refusing to replace alias", "out/x": "outside the current directory"} {
-			m.runOnHosts(t, 1, Config{Inputs: lines(name), Return: []string{name}}, "./tool", sh)
+			m.runOnHosts(t, 1, Config{Inputs: lines(name), Return: []string{strings.Replace(name, "out/", "o*/", 1)}}, "./tool", sh)
 			m.expect(t, "", want)
 		}
 		expectFile(t, "tool", tool)

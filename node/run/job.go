@@ -14,7 +14,8 @@ import (
 	"workmanager/node/run/output"
 )
 
-// jobSpec is what follows from an input and the command. It does not change after the frontend has made it.
+// jobSpec is what follows from an input and the command. Apart from receiver, it does not change after the
+// frontend has made it.
 type jobSpec struct {
 	input.Record
 	name       string
@@ -26,6 +27,9 @@ type jobSpec struct {
 	target     *output.Target // the file of --out; nil means stdout
 	returns    []link.Pattern // see Config.Return
 	invalid    error          // why the input cannot become a command
+
+	// receiver is set for each attempt on a host that returns files, and is otherwise nil.
+	receiver *receiver
 }
 
 // origin describes who has produced a job's result.

@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/link"
 	"workmanager/node/run/journal"
 )
 
@@ -27,6 +28,11 @@ type evidence struct {
 	// The matches of each pattern of --return.
 	returnsBefore, returnsAfter [][]journal.File
 	written                     []string // by a recorded attempt
+	patterns                    []link.Pattern
+	salvaged                    map[string]bool // the unchanged files that failed attempts have returned
+
+	leftOnHost  []string // new or changed files that were not returned
+	hasArrivals bool     // a host has returned files
 
 	target                    string // "" means stdout
 	targetBefore, targetAfter journal.Stamp
@@ -80,6 +86,9 @@ func judge(e evidence) verdict {
 	if e.err != nil {
 		return verdict{err: e.err}
 	}
+	if err := e.checkResults(); err != nil {
+		return verdict{err: err}
+	}
 	var v verdict
 	if e.target != "" {
 		v.judgeTarget(&e)
@@ -91,6 +100,22 @@ func judge(e evidence) verdict {
 	v.judgeFiles(&e)
 	v.judgeReturns(&e)
 	return v
+}
+
+// checkResults returns an error if the program has exited with 0, and its result is nevertheless missing.
+func (e *evidence) checkResults() error {
+	hasResultFile := e.hasArrivals || len(e.patterns) > 0
+	if len(e.leftOnHost) > 0 && !hasResultFile && e.result.Output.Size() == 0 {
+		return agent.Final(fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(e.leftOnHost)))
+	}
+	for i, p := range e.patterns {
+		matches := e.returnsAfter[i]
+		isResult := func(f journal.File) bool { return !e.salvaged[f.Name] }
+		if len(matches) > 0 && !slices.ContainsFunc(matches, isResult) {
+			return agent.NewFailure(p.UnmatchedText(), e.result, nil)
+		}
+	}
+	return nil
 }
 
 // judgeTarget decides whether stdout becomes the target. It never replaces a file that the program wrote.
@@ -159,12 +184,16 @@ func (v *verdict) judgeFiles(e *evidence) {
 // judgeReturns notes the matches of --return that the job has written, and warns of a pattern without one.
 func (v *verdict) judgeReturns(e *evidence) {
 	room := maxRecordedResults
+	isWritten := map[string]bool{}
+	for _, name := range e.written {
+		isWritten[name] = true
+	}
 	for i, matches := range e.returnsAfter {
 		isOld := map[journal.File]bool{}
 		for _, f := range e.returnsBefore[i] {
-			isOld[f] = !slices.Contains(e.written, f.Name)
+			isOld[f] = !isWritten[f.Name]
 		}
-		own := slices.DeleteFunc(slices.Clone(matches), func(f journal.File) bool { return isOld[f] })
+		own := slices.DeleteFunc(slices.Clone(matches), func(f journal.File) bool { return isOld[f] || e.salvaged[f.Name] })
 		if len(own) == 0 && len(matches) > 0 {
 			v.warnings = append(v.warnings, describeUnwritten(e.name, matches[0].Name))
 		}
@@ -172,6 +201,57 @@ func (v *verdict) judgeReturns(e *evidence) {
 		room -= len(own)
 		v.files = append(v.files, own...)
 	}
+}
+
+// occupant describes the file that has the name of a returned file.
+type occupant int
+
+const (
+	vacant     occupant = iota
+	ofSameJob           // returned by an earlier attempt, and unchanged
+	ofOtherJob          // returned by another job, and unchanged
+	ofUnknown
+)
+
+// arrivalEvidence is what judgeArrival knows about a returned file.
+type arrivalEvidence struct {
+	old       occupant
+	isSent    bool // the host has got a copy of the old file
+	isOwnName bool // the name derives from the job's input
+	isSame    bool // the old file is contested, and has the same content
+}
+
+// isContested reports whether the old file may matter to someone else. A host has not seen a file that was not
+// sent, so a program that appends would lose it.
+func (e arrivalEvidence) isContested() bool {
+	if e.old == ofUnknown {
+		return !e.isSent && !e.isOwnName
+	}
+	return e.old == ofOtherJob
+}
+
+// arrivalVerdict is the result of judgeArrival.
+type arrivalVerdict struct {
+	// keepsOld, unless "", describes the old file, which gets another name instead of being replaced.
+	keepsOld string
+	// role is Received if a later attempt may remove the file, and otherwise Returned.
+	role journal.Role
+}
+
+// judgeArrival decides whether a returned file may replace the old one.
+func judgeArrival(e arrivalEvidence) arrivalVerdict {
+	v := arrivalVerdict{role: journal.Received}
+	if e.isSent || e.isSame {
+		v.role = journal.Returned
+	}
+	switch {
+	case !e.isContested() || e.isSame:
+	case e.old == ofOtherJob:
+		v.keepsOld = "that of another job"
+	default:
+		v.keepsOld = "a file that the host did not have"
+	}
+	return v
 }
 
 func outputTooLarge(limit int64) error {

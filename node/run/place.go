@@ -1,10 +1,12 @@
 package run
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
@@ -67,17 +69,27 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	return err
 }
 
-// keepOldTarget renames a job's target to the first free name of the form NAME.~N~.
-func (r *recorder) keepOldTarget(j *job) error {
-	name := j.target.Name
+// keepBackup renames a file to the first free name of the form NAME.~N~, and returns that name.
+func keepBackup(name string) (string, error) {
 	backup := name + ".~1~"
 	for n := 2; exists(backup); n++ {
 		backup = fmt.Sprintf("%s.~%d~", name, n)
 	}
-	path, err := filepath.EvalSymlinks(name) // Commit writes through a link
-	if err == nil {
-		err = os.Rename(path, backup)
+	path, err := filepath.EvalSymlinks(name) // a new file is written through a link
+	if err != nil {
+		return "", err
 	}
+	err = os.Rename(path, backup)
+	if errors.Is(err, syscall.EXDEV) && path != name {
+		return keepBackup(path)
+	}
+	return backup, err
+}
+
+// keepOldTarget gives a job's target another name.
+func (r *recorder) keepOldTarget(j *job) error {
+	name := j.target.Name
+	backup, err := keepBackup(name)
 	if err != nil {
 		return fmt.Errorf("keep the old %s, which the program may have written: %w", name, err)
 	}

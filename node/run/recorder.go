@@ -13,6 +13,7 @@ import (
 	"workmanager/node/agent"
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
 )
 
 const (
@@ -28,14 +29,15 @@ type recorder struct {
 	maxCopy  int64
 	digester *digester
 	returned link.Finder // finds the returned files of earlier invocations
+	receipts receipts
 
-	writesTargets atomic.Bool  // the program has itself written a job's target
-	storedBytes   atomic.Int64 // see StoreSome
-	inputNotice   sync.Once
+	writesTargets             atomic.Bool  // the program has itself written a job's target
+	storedBytes               atomic.Int64 // see StoreSome
+	inputNotice, failedNotice sync.Once
 }
 
 func newRecorder(inv *invocation, w *window) *recorder {
-	r := &recorder{invocation: inv, digester: newDigester(w.SlotsHaveWork), returned: link.Finder{IsCached: true}}
+	r := &recorder{invocation: inv, digester: newDigester(w.SlotsHaveWork), returned: link.Finder{IsCached: true}, receipts: receipts{ledger: inv.ledger}}
 	switch {
 	case inv.Node == "" && inv.Key == "":
 		r.maxCopy = journal.MaxSmallOutput
@@ -90,7 +92,34 @@ func (r *recorder) start(j *job) error {
 	if input.Exists() && r.hasOtherResult(j.jobSpec) {
 		j.attempts.inputInode = inodeAt(j.name)
 	}
+	r.prepareReceiver(j)
 	return r.write(j, journal.Started)
+}
+
+// prepareReceiver sets j.receiver, and removes the files that were in transit when an earlier attempt was cut off.
+func (r *recorder) prepareReceiver(j *job) {
+	j.receiver = nil
+	if !r.policy.TracksFiles {
+		return
+	}
+	owner := r.scope + string(j.hash[:])
+	if j.reason != isNew {
+		for _, p := range r.hostReturns(j.jobSpec) {
+			(&output.Stage{Owner: owner}).RemoveLeftovers(p.LiteralPath())
+		}
+	}
+	if host := j.slot.host; host != nil && !host.IsShared {
+		j.receiver = &receiver{setup: r.setup, recorder: r, job: j, stage: output.Stage{Owner: owner}}
+	}
+}
+
+// returnedEarlier returns the unchanged files with one of the roles that hosts have returned for a job.
+func (r *recorder) returnedEarlier(j *jobSpec, roles ...journal.Role) map[string]bool {
+	if len(j.returns) == 0 {
+		return nil
+	}
+	defer r.receipts.lock()()
+	return r.receipts.unchanged(j.hash, roles...)
 }
 
 // examine judges an attempt that has ended, and sets its verdict and its error.
@@ -114,6 +143,7 @@ func (r *recorder) examine(j *job, x *execution) {
 		return
 	}
 	record.LostFiles = x.Changed
+	removeReturned(j.jobSpec, e.salvaged)
 	for _, text := range v.warnings {
 		r.doubts.warn(text)
 	}

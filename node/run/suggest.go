@@ -78,7 +78,7 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 	missing := regexp.MustCompile(`(?i)no such|not found|no module|cannot|can't|could not|couldn't|unable|not exist|missing`)
 	word := regexp.MustCompile("[^\\s'\"`‘’“”:;,()<>=\\[\\]]+")
 	quoted := regexp.MustCompile(`'[^'"]+'|"[^'"]+"`)
-	jobDir := regexp.MustCompile(`^.*/(?:workmanager-job|workmanager-worker-\d+/slot)-\d+/`)
+	jobDir := regexp.MustCompile(`^.*/(?:workmanager-job-\d+|slot-\d+(?:/_/_/_/job)?)/`)
 	for line := range strings.Lines(stderr) {
 		isMissing := missing.MatchString(line)
 		for _, name := range slices.Concat(word.FindAllString(line, -1), quoted.FindAllString(line, -1)) {

@@ -12,8 +12,10 @@ import (
 	"strings"
 	"syscall"
 
+	"workmanager/node/agent"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
+	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
 
@@ -89,7 +91,7 @@ func (f *commandFrontend) hostPlan() (link.Plan, error) {
 	add := func(name string) {
 		name = f.relative(name)
 		if !slices.ContainsFunc(plan.Files, func(sent link.File) bool { return output.IsInside(sent.Name, name) }) {
-			plan.Files = append(plan.Files, link.File{Source: name, Name: name})
+			plan.Files = append(plan.Files, link.File{Source: name, Name: name, OnOmit: f.warnOmitted})
 		}
 	}
 	for _, name := range f.With {
@@ -183,7 +185,7 @@ func (f *commandFrontend) returnPatterns(r input.Record) (patterns []link.Patter
 		if !filepath.IsLocal(glob) || glob == "." {
 			return nil, fmt.Errorf("--return %s gives %q for %q, which is not below the current directory; {/} and {/.} leave out the input's directory", f.Return[i], glob, name)
 		}
-		patterns = append(patterns, link.Pattern{Glob: glob})
+		patterns = append(patterns, link.Pattern{Glob: glob, FollowsLinks: true})
 	}
 	return patterns, nil
 }
@@ -197,46 +199,120 @@ func escapeGlobs(r input.Record) input.Record {
 	return r
 }
 
+// hostReturns returns the patterns of a job on a host that has its own files.
+func (s *setup) hostReturns(j *jobSpec) []link.Pattern {
+	if j.target == nil {
+		return j.returns
+	}
+	name := s.relative(j.target.Name) // the program may write that file itself
+	if !filepath.IsLocal(name) {
+		return j.returns
+	}
+	return append(slices.Clip(j.returns), link.Pattern{Glob: link.EscapeGlob(name), IsOptional: true, FollowsLinks: true})
+}
+
 // describeRemote completes the launch of a job on a host.
-func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch) (err error) {
+func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch) error {
 	l.Path, l.Remote.Return = f.Command[0], j.returns
+	inputs := f.existingInputs(j)
 	if host.IsShared { // the host sees the run's directory under the same path
 		l.Remote.Dir, l.Remote.ReturnsInPlace = f.workDir, true
-		return nil
-	}
-	if j.target != nil { // the program may write that file itself
-		if name := f.relative(j.target.Name); filepath.IsLocal(name) {
-			l.Remote.Return = append(slices.Clip(j.returns), link.Pattern{Glob: link.EscapeGlob(name), IsOptional: true})
-		}
-	}
-	for _, p := range l.Remote.Return { // a program may rely on a directory for its results
-		prefix, _ := link.LiteralPrefix(p.Glob)
-		for dir := path.Dir(prefix); dir != "."; dir = path.Dir(dir) {
-			if info, err := os.Stat(dir); err == nil && info.IsDir() {
-				l.Remote.MakeDirs = append(l.Remote.MakeDirs, dir)
-				break
-			}
-		}
-	}
-	if !f.isInputInArgs {
-		return nil
-	}
-	if !j.IsFile { // a line is text, unless it names a file here
-		for _, name := range j.Fields {
-			if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && filepath.IsLocal(name) {
-				l.Files = append(l.Files, link.File{Source: name, Name: filepath.Clean(name)})
+		for _, in := range inputs {
+			if filepath.IsAbs(in.name) {
+				l.Remote.Require = append(l.Remote.Require, in.name)
 			}
 		}
 		return nil
 	}
-	name := f.relative(j.name)
-	if !filepath.IsLocal(name) {
-		name = strings.TrimPrefix(f.absolute(name), "/")
+	l.Remote.Return, l.Remote.Receiver = f.hostReturns(j), j.receiver
+	l.Remote.ReturnsOnFailure = len(j.returns) > 0
+	for _, p := range l.Remote.Return {
+		if dir := resultDir(p); dir != "." {
+			l.Remote.MakeDirs = append(l.Remote.MakeDirs, dir)
+		}
 	}
-	l.Files = []link.File{{Source: j.name, Name: name}}
-	if filepath.IsLocal(j.name) {
-		return nil
+	return f.addInputs(j, inputs, l)
+}
+
+// resultDir returns the directory on which a program may rely for the results of a pattern.
+func resultDir(p link.Pattern) string {
+	name, isComplete := link.LiteralPrefix(p.Glob)
+	if info, err := os.Lstat(name); isComplete && err == nil && info.Mode().Type() == fs.ModeSymlink { // not made by the program
+		return existingDir(name)
 	}
+	return existingDir(path.Dir(name))
+}
+
+// existingInputs returns the files and directories that a job reads by their names.
+func (f *commandFrontend) existingInputs(j *jobSpec) (inputs []namedFile) {
+	if j.IsFile && f.isInputInArgs {
+		inputs = append(inputs, namedFile{name: j.name})
+	}
+	named := f.namedFiles(j)
+	if !j.IsFile {
+		named = append(named, namedFile{name: j.name, mayBeDir: true})
+	}
+	for _, file := range named {
+		stamp := journal.Stat(file.name)
+		switch {
+		case !stamp.Exists() || stamp.Size < 0 || file.isRedirection:
+		case stamp.IsDir && !file.mayBeDir:
+		case stamp.IsDir && output.IsInside(f.absolute(file.name), f.workDir):
+			if file.name == j.name { // in a table, "." usually means a missing value
+				f.warnOmitted(file.name, "contains the current directory")
+			}
+		default:
+			inputs = append(inputs, file)
+		}
+	}
+	return inputs
+}
+
+// addInputs decides how a host gets each input of a job.
+func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (err error) {
+	record := j.Record
+	isRenamed := j.IsFile && f.isInputInArgs && !filepath.IsLocal(j.name)
+	if isRenamed {
+		if record, err = f.renameInput(j, l); err != nil {
+			return err
+		}
+	}
+	// A directory is sent without the results of earlier attempts, which would otherwise mix with the new ones.
+	var results map[string]bool
+	if slices.ContainsFunc(inputs, func(in namedFile) bool { return f.touchesResult(j, in.name) }) {
+		results = j.receiver.recorder.returnedEarlier(j, journal.Received, journal.Salvaged)
+	}
+	for _, in := range inputs {
+		name := filepath.Clean(in.name)
+		followsInput := in.name == j.name || in.pattern.Expand(record) != in.pattern.Expand(j.Record)
+		if isRenamed && followsInput {
+			name = f.nameOnHost(name)
+		}
+		isInSetup := slices.ContainsFunc(f.With, func(with string) bool { return output.IsInside(f.relative(with), name) })
+		switch {
+		case filepath.IsAbs(name):
+			l.Remote.Require = append(l.Remote.Require, name)
+		case isInSetup && in.pattern != nil:
+		case !link.IsInArea(name):
+			return agent.Final(fmt.Errorf("cannot send %s to hosts: it is too far above the current directory; link it into this directory, or use --shared-fs", name))
+		default:
+			l.Files = append(l.Files, link.File{Source: in.name, Name: name, Except: results, OnOmit: f.warnOmitted})
+		}
+	}
+	return nil
+}
+
+// nameOnHost returns a name below the current directory for any file.
+func (s *setup) nameOnHost(name string) string {
+	if name = s.relative(name); filepath.IsLocal(name) {
+		return name
+	}
+	return strings.TrimPrefix(s.absolute(name), "/")
+}
+
+// renameInput puts the name that an input has on hosts into the arguments, and returns the record with that name.
+func (f *commandFrontend) renameInput(j *jobSpec, l *Launch) (_ input.Record, err error) {
+	name := f.nameOnHost(j.name)
 	f.renameNotice.Do(func() {
 		f.Observer.Notice(fmt.Sprintf("on hosts, inputs have relative names: %s is %s", j.name, name))
 	})
@@ -248,5 +324,9 @@ func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch)
 	if j.isQuoted {
 		l.Args, err = f.command.QuotedWords(renamed)
 	}
-	return err
+	return renamed, err
+}
+
+func (s *setup) warnOmitted(name, reason string) {
+	s.doubts.warn(fmt.Sprintf("hosts do not get %s, which %s", name, reason))
 }

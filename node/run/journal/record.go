@@ -23,14 +23,15 @@ const (
 	Done      State = 8
 	Forgotten State = 9  // the job belongs to a finished invocation, and runs again next time
 	Purged    State = 10 // a user has erased the job
+	Receipt   State = 11 // a host has returned Record.Files, which are about to get their names
 )
 
 // isProgress reports whether a record of this state replaces the job's earlier records.
-func (s State) isProgress() bool { return s != Claimed && s != Released }
+func (s State) isProgress() bool { return s != Claimed && s != Released && s != Receipt }
 
 // holdsClaim reports whether the writer of a record of this state still works on the job.
 func (s State) holdsClaim() bool {
-	return s == Claimed || s == Queued || s == Started || s == Retrying
+	return s == Claimed || s == Queued || s == Started || s == Receipt || s == Retrying
 }
 
 // Origin describes where a record's result comes from. The values are stored.
@@ -105,6 +106,10 @@ const (
 	Read     Role = 0 // a further input
 	Written  Role = 1 // the job has created or changed it, so it is not an input
 	Returned Role = 2 // a match of --return that the job has written
+
+	// Only a Receipt has these. A later attempt removes such a file, unless it returns the file again.
+	Received Role = 3 // a result of this job alone
+	Salvaged Role = 4 // a file of a failed attempt
 )
 
 // Location describes where the bytes of a Blob are. The values are stored.

@@ -6,6 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const canSyncFileSystem = true
+
 // syncFileSystem makes all files on the file system of dir durable.
 func syncFileSystem(dir string) error {
 	d, err := os.Open(dir)

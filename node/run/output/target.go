@@ -31,14 +31,6 @@ type Target struct {
 	file       *os.File // the temporary file
 }
 
-// NewConfined returns the target for a name that must stay inside workDir.
-func NewConfined(workDir, name string) *Target {
-	return &Target{Name: name, workDir: workDir, root: workDir}
-}
-
-// Clone returns a target for the same file, without a temporary file.
-func (t *Target) Clone() *Target { return &Target{Name: t.Name, workDir: t.workDir, root: t.root} }
-
 // Create returns the empty temporary file, creating the directory if needed. The caller writes the
 // output to the file, and then calls Commit or Discard.
 func (t *Target) Create() (*os.File, error) {
@@ -53,7 +45,7 @@ func (t *Target) Create() (*os.File, error) {
 func (t *Target) wrap(err error) error { return fmt.Errorf("write %s: %w", t.Name, withoutPath(err)) }
 
 func (t *Target) create() (err error) {
-	path := resolve(t.workDir, t.Name)
+	path := Resolve(t.workDir, t.Name)
 	mode := os.FileMode(0o666)
 	if info, err := os.Stat(path); err == nil {
 		if !info.Mode().IsRegular() {
@@ -194,7 +186,7 @@ func (t *Target) Discard() {
 // RemoveLeftovers removes the target's temporary file left by a killed run. Earlier releases named
 // the file after the job's key.
 func (t *Target) RemoveLeftovers(key string) {
-	path := resolve(t.workDir, t.Name)
+	path := Resolve(t.workDir, t.Name)
 	for _, name := range []string{tempName(path), "." + key + ".part"} {
 		f, err := os.OpenFile(filepath.Join(filepath.Dir(path), name), os.O_RDWR|syscall.O_NOFOLLOW, 0)
 		if err != nil {

@@ -20,7 +20,7 @@ func workDir(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resolve("/", dir)
+	return Resolve("/", dir)
 }
 
 func write(t *Target, content string) error {

@@ -35,9 +35,9 @@ func NewTargets(pattern string, syntax template.Syntax, workDir string, protecte
 	t := &Targets{text: pattern, pattern: syntax.ParsePattern(pattern), workDir: workDir,
 		inputs: map[string]bool{}, taken: map[string]string{}}
 	t.dir, _ = filepath.Split(t.pattern.Prefix())
-	t.realDir = resolve(workDir, cmp.Or(t.dir, "."))
+	t.realDir = Resolve(workDir, cmp.Or(t.dir, "."))
 	for _, name := range protected {
-		t.inputs[resolve(workDir, name)] = true
+		t.inputs[Resolve(workDir, name)] = true
 	}
 	return t
 }
@@ -55,7 +55,7 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 	if strings.HasSuffix(name, "/") || name == "" || strings.Contains(name, "\x00") {
 		return nil, fmt.Errorf("--out %s gives %q for %q, which is not a file name", t.text, name, in)
 	}
-	path := resolve(t.workDir, name)
+	path := Resolve(t.workDir, name)
 	root := ""
 	if !r.IsFile && t.HasPlaceholder() {
 		root = t.findRoot(name, path)
@@ -64,7 +64,7 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 		}
 	}
 	if r.IsFile {
-		source := resolve(t.workDir, in)
+		source := Resolve(t.workDir, in)
 		if source == path || isSameFile(name, in) {
 			return nil, fmt.Errorf("--out %s gives %q, which is the input itself", t.text, name)
 		}
@@ -130,13 +130,13 @@ func IsInside(dir, path string) bool {
 	return err == nil && filepath.IsLocal(rel)
 }
 
-// resolve returns the absolute path of name without symbolic links. The file need not exist.
-func resolve(workDir, name string) string {
+// Resolve returns the absolute path of name without symbolic links. The file need not exist.
+func Resolve(workDir, name string) string {
 	path, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		path = name
 		if dir, last := filepath.Split(strings.TrimRight(name, "/")); dir != "" {
-			return filepath.Join(resolve(workDir, dir), last)
+			return filepath.Join(Resolve(workDir, dir), last)
 		}
 	}
 	if filepath.IsAbs(path) {

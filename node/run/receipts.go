@@ -1,0 +1,76 @@
+package run
+
+import (
+	"slices"
+	"sync"
+
+	"workmanager/node/run/journal"
+)
+
+// receipts knows which job has returned a file from a host, in this invocation or an earlier one of the command.
+type receipts struct {
+	ledger *ledger
+
+	// mu guards the rest. It is held while a job's files get their names, so that no other job replaces them unseen.
+	mu     sync.Mutex
+	byName map[string]receipt // nil until the journal is read
+	byJob  map[journal.Hash][]string
+}
+
+// receipt describes the latest file that was returned under a name.
+type receipt struct {
+	job         journal.Hash
+	role        journal.Role
+	size, mtime int64
+}
+
+// matches reports whether a file is unchanged. The ctime does not count, since the rename follows the receipt.
+func (r receipt) matches(now journal.Stamp) bool {
+	return now.Exists() && !now.IsDir && now.Size == r.size && now.Mtime == r.mtime
+}
+
+// lock locks r, and reads the journal if that is still to do.
+func (r *receipts) lock() (unlock func()) {
+	r.mu.Lock()
+	if r.byName != nil {
+		return r.mu.Unlock
+	}
+	r.byName, r.byJob = map[string]receipt{}, map[journal.Hash][]string{}
+	if r.ledger.journal != nil {
+		r.ledger.journal.EachReceipt(r.enter)
+	}
+	return r.mu.Unlock
+}
+
+func (r *receipts) enter(record *journal.Record) {
+	for _, f := range record.Files {
+		if last, ok := r.byName[f.Name]; !ok || last.job != record.Job {
+			r.byJob[record.Job] = append(r.byJob[record.Job], f.Name)
+		}
+		r.byName[f.Name] = receipt{record.Job, f.Role, f.Stamp.Size, f.Stamp.Mtime}
+	}
+}
+
+// add records files that are about to get their names during the attempt of started. r is locked.
+func (r *receipts) add(started *journal.Record, files []journal.File) error {
+	records := journal.Receipts(started, files)
+	for i := range records {
+		r.enter(&records[i])
+	}
+	if len(records) == 0 {
+		return nil
+	}
+	return r.ledger.append(records...)
+}
+
+// unchanged returns the files with one of the roles that are still as a job has returned them. r is locked.
+func (r *receipts) unchanged(job journal.Hash, roles ...journal.Role) map[string]bool {
+	names := map[string]bool{}
+	for _, name := range r.byJob[job] {
+		last := r.byName[name]
+		if last.job == job && slices.Contains(roles, last.role) && last.matches(journal.Stat(name)) {
+			names[name] = true
+		}
+	}
+	return names
+}

@@ -1,0 +1,360 @@
+package run
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"workmanager/node/agent"
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// This file stores the files that a host returns. They get their names only after all have arrived.
+
+// failedSuffix is appended to the names of the files that a failed attempt returns.
+const failedSuffix = ".failed"
+
+// receiver stores the files that one attempt returns.
+type receiver struct {
+	// recorder and job are nil unless Policy.TracksFiles.
+	recorder *recorder
+	job      *job
+
+	*setup
+	transfers *transfers
+	attempt   *Attempt
+	stage     output.Stage
+	files     []*arrival
+	isSaved   map[string]bool
+	size      int64
+
+	// delivered has the files that a successful attempt has put in place.
+	delivered []journal.File
+}
+
+// arrival is a returned file.
+type arrival struct {
+	journal.File
+	pattern  link.Pattern
+	staged   string    // the temporary path
+	path     string    // the final path, without symbolic links
+	modified time.Time // on the host
+	verdict  arrivalVerdict
+}
+
+// Save implements link.Receiver.
+func (r *receiver) Save(f link.Returned, content io.Reader) error {
+	name := f.Name
+	if f.HasFailed && r.policy.TracksFiles {
+		if f.Pattern.IsOptional { // the file of --out
+			return nil
+		}
+		name += failedSuffix
+	}
+	// The job's Target is open if stdout was too large for memory.
+	if t := r.attempt.Target; t != nil && t.IsOpen() && r.relative(t.Name) == name {
+		return agent.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
+	}
+	if r.isSaved[name] {
+		return fmt.Errorf("the host returned %s twice", name)
+	}
+	r.isSaved[name] = true
+	// LiftOutLimit exempts output files from MaxOutput.
+	r.size += f.Info.Size()
+	isTooLarge := r.size > r.MaxOutput || r.size < 0
+	if isTooLarge && !r.LiftOutLimit {
+		return agent.Final(fmt.Errorf("return %s: %w", name, r.tooLarge()))
+	}
+	if r.stage.Owner == "" {
+		r.stage.Owner = name
+	}
+	staged, err := r.stage.Add(existingDir(f.Pattern.LiteralPath()), f.Info, content)
+	if err != nil {
+		return agent.Final(fmt.Errorf("return %s: %w", name, err))
+	}
+	r.files = append(r.files, &arrival{File: journal.File{Name: name}, pattern: f.Pattern, staged: staged, modified: f.Info.ModTime()})
+	return nil
+}
+
+// existingDir returns a relative name if it is a directory, and otherwise its nearest parent that is one.
+func existingDir(name string) string {
+	for name != "." && !journal.Stat(name).IsDir {
+		name = filepath.Dir(name)
+	}
+	return name
+}
+
+// commit gives all files their names, or none. took is the duration of the program.
+func (r *receiver) commit(took time.Duration, hasFailed bool) error {
+	if err := r.stage.SyncFiles(); err != nil {
+		return fmt.Errorf("sync the returned files: %w", err)
+	}
+	r.setTimes(took)
+	if err := r.replaceAll(hasFailed); err != nil {
+		return err
+	}
+	if err := r.stage.SyncNames(); err != nil {
+		return fmt.Errorf("sync the returned files: %w", err)
+	}
+	if hasFailed {
+		return nil
+	}
+	for _, f := range r.files {
+		r.delivered = append(r.delivered, journal.File{Name: f.Name, Stamp: journal.Stat(f.Name), Role: journal.Returned})
+	}
+	return nil
+}
+
+// setTimes gives the files the order of age that they had on the host, whose clock may differ from that of this
+// file system. No file becomes older than the program, and so than the inputs.
+func (r *receiver) setTimes(took time.Duration) {
+	if len(r.files) < 2 {
+		return
+	}
+	now := time.Unix(0, journal.Stat(r.files[len(r.files)-1].staged).Mtime)
+	slices.SortStableFunc(r.files, func(a, b *arrival) int { return a.modified.Compare(b.modified) })
+	newest := r.files[len(r.files)-1].modified
+	t := now.Add(-took)
+	for i, f := range r.files {
+		if i > 0 && f.modified.After(r.files[i-1].modified) {
+			t = t.Add(time.Microsecond)
+		}
+		if shifted := now.Add(-newest.Sub(f.modified)); shifted.After(t) {
+			t = shifted
+		}
+		_ = os.Chtimes(f.staged, time.Time{}, t) // some file systems refuse, and the content is what counts
+	}
+}
+
+// replaceAll checks every name before it changes the first.
+func (r *receiver) replaceAll(hasFailed bool) error {
+	var stale map[string]bool
+	if len(r.attempt.Remote.Return) == 0 {
+		return nil
+	}
+	if r.job != nil {
+		defer r.recorder.receipts.lock()()
+		stale = r.findStale(hasFailed)
+	}
+	for _, f := range r.files {
+		if err := r.locate(f, stale); err != nil {
+			return agent.Final(err)
+		}
+	}
+	if r.job != nil {
+		if err := r.record(hasFailed); err != nil {
+			return err
+		}
+		removeReturned(r.job.jobSpec, stale)
+	}
+	// New versions of inputs come last, so that an attempt that is cut off here is repeated on the originals.
+	for _, isSent := range []bool{false, true} {
+		for _, f := range r.files {
+			if r.isSent(f.Name) != isSent {
+				continue
+			}
+			if err := r.replace(f); err != nil {
+				return agent.Final(fmt.Errorf("write %s: %w", f.Name, err))
+			}
+		}
+	}
+	return nil
+}
+
+// findStale returns the unchanged files of the job's earlier attempts that this attempt has not returned again.
+// A failure leaves the results of a success alone.
+func (r *receiver) findStale(hasFailed bool) map[string]bool {
+	roles := []journal.Role{journal.Salvaged}
+	if !hasFailed {
+		roles = append(roles, journal.Received)
+	}
+	stale := r.recorder.receipts.unchanged(r.job.hash, roles...)
+	maps.DeleteFunc(stale, func(name string, _ bool) bool { return r.isSaved[name] || r.isSent(name) })
+	delete(stale, r.relative(r.job.outputName())) // judgeTarget decides about that file
+	return stale
+}
+
+// isSent reports whether the host has got a copy of a name, if it existed.
+func (r *receiver) isSent(name string) bool {
+	return slices.ContainsFunc(r.attempt.Files, func(f link.File) bool {
+		return f.Name == name || output.IsInside(f.Name, name) && !f.Except[name]
+	})
+}
+
+// locate sets the path of a file, or returns why the host must not write it. The stale files do not count.
+func (r *receiver) locate(f *arrival, stale map[string]bool) error {
+	existing, _ := os.Stat(f.Name) // usually there is none
+	if r.transfers.isProtected(f.Name, existing) {
+		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", f.Name)
+	}
+	f.path = output.Resolve(r.workDir, f.Name)
+	isConfined := output.IsInside(r.workDir, f.path)
+	if !isConfined && f.pattern.FollowsLinks {
+		isConfined = output.IsInside(output.Resolve(r.workDir, f.pattern.LiteralPath()), f.path)
+	}
+	if !isConfined {
+		return fmt.Errorf("write %s: a symbolic link leads outside the current directory; name the link in --return, without a wildcard", f.Name)
+	}
+	if existing != nil && !existing.Mode().IsRegular() && !hasOnlyStale(f.Name, stale) {
+		return fmt.Errorf("write %s: not a regular file", f.Name)
+	}
+	dir := existingDir(filepath.Dir(f.Name))
+	for name := filepath.Dir(f.Name); name != dir; name = filepath.Dir(name) {
+		if exists(name) && !stale[name] {
+			return fmt.Errorf("write %s: %s is not a directory", f.Name, name)
+		}
+	}
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return fmt.Errorf("write %s: %w", f.Name, err)
+	}
+	return nil
+}
+
+// hasOnlyStale reports whether a name is a directory that disappears with the stale files.
+func hasOnlyStale(name string, stale map[string]bool) bool {
+	entries, _ := os.ReadDir(name) // anything else stays
+	return len(entries) > 0 && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		child := filepath.Join(name, e.Name())
+		return !stale[child] && !hasOnlyStale(child, stale)
+	})
+}
+
+// record judges the files, and writes their receipts.
+func (r *receiver) record(hasFailed bool) error {
+	files := make([]journal.File, len(r.files))
+	for i, f := range r.files {
+		f.Stamp = journal.Stat(f.staged)
+		f.verdict = judgeArrival(r.gatherEvidence(f))
+		f.Role = f.verdict.role
+		if hasFailed {
+			f.Role = journal.Salvaged
+		}
+		files[i] = f.File
+	}
+	return r.recorder.receipts.add(r.job.record, files)
+}
+
+func (r *receiver) gatherEvidence(f *arrival) (e arrivalEvidence) {
+	old := journal.Stat(f.Name)
+	if !old.Exists() || old.IsDir {
+		return e
+	}
+	last, isKnown := r.recorder.receipts.byName[f.Name]
+	switch isUnchanged := isKnown && last.matches(old); {
+	case isUnchanged && last.job != r.job.hash:
+		e.old = ofOtherJob
+	case isUnchanged && last.role != journal.Returned:
+		e.old = ofSameJob
+	default:
+		e.old = ofUnknown
+	}
+	e.isSent = r.isSent(f.Name)
+	e.isOwnName = f.pattern.IsOptional || r.isOwnName(f.Name)
+	e.isSame = e.isContested() && old.Size == f.Stamp.Size && hasSameContent(f.Name, f.staged)
+	return e
+}
+
+func hasSameContent(a, b string) bool {
+	x, errA := journal.Sum(a)
+	y, errB := journal.Sum(b)
+	return errA == nil && errB == nil && x == y
+}
+
+// isOwnName reports whether the name of a file seems to derive from the job's input, and not to be common to all jobs.
+func (r *receiver) isOwnName(name string) bool {
+	name = strings.TrimSuffix(name, failedSuffix)
+	if slices.ContainsFunc(r.Return, func(text string) bool { return r.relative(text) == name }) {
+		return false
+	}
+	values := append([]string{strconv.Itoa(r.job.Number())}, r.job.Fields...)
+	return slices.ContainsFunc(values, func(value string) bool {
+		base := filepath.Base(value)
+		stem, _, _ := strings.Cut(base, ".")
+		return containsToken(name, cmp.Or(stem, base))
+	})
+}
+
+// containsToken reports whether text has token, other than within a longer word or number.
+func containsToken(text, token string) bool {
+	for i := range len(text) - len(token) + 1 {
+		if strings.HasPrefix(text[i:], token) && isBoundary(text, i) && isBoundary(text, i+len(token)) {
+			return true
+		}
+	}
+	return false
+}
+
+func isBoundary(text string, i int) bool {
+	if i == 0 || i == len(text) {
+		return true
+	}
+	pair := strings.ToLower(text[i-1 : i+1])
+	return strings.Trim(pair, "0123456789") != "" && strings.Trim(pair, "abcdefghijklmnopqrstuvwxyz") != ""
+}
+
+func (r *receiver) replace(f *arrival) error {
+	if f.verdict.keepsOld != "" {
+		backup, err := keepBackup(f.Name)
+		if err != nil {
+			return err
+		}
+		r.doubts.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
+			r.job.name, f.Name, f.verdict.keepsOld, backup))
+	}
+	return r.stage.Move(f.staged, f.path)
+}
+
+// removeReturned removes files that a job has returned, and the directories of its own that become empty.
+func removeReturned(j *jobSpec, names map[string]bool) {
+	for name := range names {
+		if os.Remove(name) != nil { // the directory may be read-only
+			continue
+		}
+		for dir := filepath.Dir(name); isReturnedDir(j, dir); dir = filepath.Dir(dir) {
+			if unix.Rmdir(dir) != nil { // not empty, or a link
+				break
+			}
+		}
+	}
+}
+
+func isReturnedDir(j *jobSpec, dir string) bool {
+	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(dir) })
+}
+
+// finish ends an attempt whose program has returned err, and returns the attempt's error.
+func (r *receiver) finish(result *agent.Result, err error) error {
+	defer r.stage.Discard()
+	_, isFailure := errors.AsType[*agent.Failure](err)
+	if err == nil {
+		return r.commit(result.Duration, false)
+	}
+	if !isFailure || errors.Is(err, link.ErrIncomplete) || len(r.files) == 0 {
+		return err
+	}
+	commitErr := r.commit(result.Duration, true)
+	switch {
+	case r.job == nil:
+		return cmp.Or(commitErr, err)
+	case commitErr != nil:
+		r.Observer.Notice(fmt.Sprintf("%s: the files of the failed job are lost: %v", r.job.name, commitErr))
+	default:
+		r.recorder.failedNotice.Do(func() {
+			r.Observer.Notice(fmt.Sprintf("%s failed; its files are kept as NAME%s, such as %s", r.job.name, failedSuffix, r.files[0].Name))
+		})
+	}
+	return err
+}
