@@ -79,9 +79,7 @@ func (c *pipeConn) checkSilence() {
 	if now-c.lastTick.Swap(now) >= silentTicks-1 {
 		c.wokeAt.Store(now)
 	}
-	if c.isPatient.Load() {
-		c.idleTicks.Store(0)
-	} else if c.idleTicks.Add(1) > silentTicks {
+	if c.idleTicks.Add(1) > silentTicks && !c.isPatient.Load() {
 		c.close(errSilent)
 	}
 }

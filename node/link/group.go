@@ -153,6 +153,7 @@ func (g *Group) Run(ctx context.Context, plan Plan, pool Pool) {
 	for i, spec := range g.cfg.Hosts {
 		s := g.sources[i]
 		keepers.Go(func() {
+			var previous time.Time // when the previous link was opened
 			g.keep(ctx, s, func(onUp func()) error {
 				h, err := g.login(ctx, s, spec)
 				if err != nil {
@@ -163,6 +164,9 @@ func (g *Group) Run(ctx context.Context, plan Plan, pool Pool) {
 					return g.useSlurm(ctx, s, h, onUp)
 				}
 				h.Name = spec.Name
+				h.isSSH = spec.batchCommand != nil
+				h.hasCrashed = !previous.IsZero() && h.hasCrashedSince(previous)
+				previous = time.Now()
 				return g.use(h, spec.Count, onUp)
 			})
 		})
@@ -327,6 +331,9 @@ func (g *Group) prepare(h *Host) (err error) {
 		return err
 	}
 	p := g.plan
+	if h.job != nil { // otherwise a job's own srun waits for the CPUs of the far end's step
+		p.Env = append([]string{"SLURM_OVERLAP=1"}, p.Env...)
+	}
 	if p.Sharing != NotShared {
 		if h.IsShared, err = h.sees(h.conn.ctx, p.WorkDir, p.Sharing == Shared); err != nil {
 			return err

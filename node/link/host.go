@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -33,7 +34,7 @@ type Host struct {
 	IsShared bool
 	// IsAllocation means that the host is a Slurm allocation, which is released while it is idle.
 	IsAllocation bool
-	// Deadline is when Slurm ends the host; the zero time is never.
+	// Deadline is when Slurm ends the host, apart from Extension; the zero time is never.
 	Deadline time.Time
 
 	info    hostInfo
@@ -41,6 +42,13 @@ type Host struct {
 	conn    *pipeConn
 	client  *http.ClientConn
 	stopped chan struct{} // closed when shell has exited
+	isSSH   bool          // shell is ssh itself
+	job     *slurmJob     // nil outside Slurm
+	// hasCrashed means that the previous link to this machine ended with a crash or a hang.
+	hasCrashed bool
+
+	explain   sync.Once // sets endReason
+	endReason error
 }
 
 // The causes for Host.Close.
@@ -126,34 +134,6 @@ func (h *Host) closeAndWait(cause error) error {
 
 // IsClosed reports whether the link has ended.
 func (h *Host) IsClosed() bool { return h.conn != nil && h.conn.ctx.Err() != nil }
-
-// explainTimeout is how long the command of a closed link may take to print the reason.
-const explainTimeout = 500 * time.Millisecond
-
-// reason waits until the link has ended, and returns the cause.
-func (h *Host) reason() error {
-	<-h.conn.ctx.Done()
-	cause := context.Cause(h.conn.ctx)
-	if cause != errClosed {
-		return cause
-	}
-	select {
-	case <-h.stopped:
-	case <-time.After(explainTimeout):
-	}
-	stderr := h.shell.stderr()
-	isAtDeadline := !h.Deadline.IsZero() && time.Until(h.Deadline) < time.Second
-	if isAtDeadline || bytes.Contains(stderr, []byte("DUE TO TIME LIMIT")) {
-		return ErrWallTime
-	}
-	if message := lastMessage(stderr); message != "" {
-		return errors.New(message)
-	}
-	return cause
-}
-
-// ErrWallTime means that Slurm ended a host at its time limit.
-var ErrWallTime = errors.New("the allocation reached its time limit")
 
 // post sends a request and returns the body of the response.
 func (h *Host) post(ctx context.Context, route string, body io.Reader) (io.ReadCloser, error) {

@@ -28,7 +28,7 @@ func isSlurmStep() bool { return os.Getenv("SLURM_STEP_ID") != "" }
 // processes in any order. A program that catches the signal may exit, even with 0, before the far
 // end has received its own, and that result must not count.
 type slurmStep struct {
-	deadline  time.Time                 // zero without a time limit
+	deadline  atomic.Pointer[time.Time] // nil without a time limit
 	continued atomic.Pointer[time.Time] // the last SIGCONT, which precedes the SIGTERM of scancel
 }
 
@@ -42,7 +42,8 @@ func watchStep(ctx context.Context, timeLeft time.Duration) *slurmStep {
 	}
 	s := new(slurmStep)
 	if timeLeft > 0 {
-		s.deadline = time.Now().Add(timeLeft)
+		s.deadline.Store(new(time.Now().Add(timeLeft)))
+		go s.followDeadline(ctx)
 	}
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGCONT)
@@ -59,12 +60,32 @@ func watchStep(ctx context.Context, timeLeft time.Duration) *slurmStep {
 	return s
 }
 
+// followDeadline updates the deadline after each suspension, which does not count toward the time limit.
+func (s *slurmStep) followDeadline(ctx context.Context) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGCONT)
+	for {
+		select {
+		case <-signals:
+		case <-ctx.Done():
+			return
+		}
+		if ctxtime.Sleep(ctx, stepEndDelay) != nil { // the signal came from scancel
+			return
+		}
+		if _, timeLeft := parseJobLimits(showOwnJob(ctx), 0); timeLeft > 0 {
+			s.deadline.Store(new(time.Now().Add(timeLeft)))
+		}
+	}
+}
+
 func (s *slurmStep) isEnding() bool {
 	continued := s.continued.Load()
 	if continued != nil && time.Since(*continued) < stepEndDelay {
 		return true
 	}
-	return !s.deadline.IsZero() && time.Until(s.deadline) < stepEndDelay
+	deadline := s.deadline.Load()
+	return deadline != nil && time.Until(*deadline) < stepEndDelay
 }
 
 // withhold delays the result of a program, so that the end of the step can cancel ctx first. Not
@@ -103,25 +124,36 @@ func describeHost(ctx context.Context, version string) hostInfo {
 		info.TimeLeft = max(time.Until(time.Unix(end, 0)), time.Second)
 	}
 	if memory == 0 || info.TimeLeft == 0 { // unlike sbatch, srun 22.05 sets no variable for --mem
-		ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
-		defer cancel()
-		out, _ := exec.CommandContext(ctx, "scontrol", "show", "job", os.Getenv("SLURM_JOB_ID")).Output() // the limits stay unknown
-		jobMemory, timeLeft := parseJobLimits(string(out), info.CPUs)
+		jobMemory, timeLeft := parseJobLimits(showOwnJob(ctx), info.CPUs)
 		memory, info.TimeLeft = cmp.Or(memory, jobMemory), cmp.Or(info.TimeLeft, timeLeft)
 	}
 	info.Memory = cmp.Or(memory, info.Memory)
 	return info
 }
 
-// parseJobLimits returns the memory and the remaining time from the output of "scontrol show job".
-// Each is 0 if it is unknown or unlimited.
-func parseJobLimits(text string, cpus int) (memory int64, timeLeft time.Duration) {
+// showOwnJob returns the output of "scontrol show job" for this process's allocation, or "".
+func showOwnJob(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "scontrol", "show", "job", os.Getenv("SLURM_JOB_ID")).Output() // the limits stay unknown
+	return string(out)
+}
+
+// parseJobFields returns the first value of each field in the output of "scontrol show job".
+func parseJobFields(text string) map[string]string {
 	fields := map[string]string{}
 	for field := range strings.FieldsSeq(text) {
 		if name, value, _ := strings.Cut(field, "="); fields[name] == "" {
 			fields[name] = value
 		}
 	}
+	return fields
+}
+
+// parseJobLimits returns the memory and the remaining time from the output of "scontrol show job".
+// Each is 0 if it is unknown or unlimited.
+func parseJobLimits(text string, cpus int) (memory int64, timeLeft time.Duration) {
+	fields := parseJobFields(text)
 	if limit := parseSlurmTime(fields["TimeLimit"]); limit > 0 {
 		timeLeft = max(limit-parseSlurmTime(fields["RunTime"]), time.Second)
 	}

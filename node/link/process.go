@@ -146,7 +146,7 @@ func isPermanent(err error) bool {
 // lastMessage returns the line of a command's stderr that best explains its end, or "".
 func lastMessage(stderr []byte) string {
 	lines := strings.Split(strings.TrimSpace(string(stderr)), "\n")
-	for _, cause := range []string{"CANCELLED AT", "Host key verification failed", "Permission denied (", "srun: unrecognized option", "srun: invalid option", "srun: option "} { // other lines follow these
+	for _, cause := range []string{"oom-kill", "oom_kill", "memory limit", "CANCELLED AT", "Host key verification failed", "Permission denied (", "srun: unrecognized option", "srun: invalid option", "srun: option "} { // other lines follow these
 		if i := slices.IndexFunc(lines, func(line string) bool { return strings.Contains(line, cause) }); i >= 0 {
 			return command.LastLine([]byte(lines[i]))
 		}

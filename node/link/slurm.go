@@ -1,12 +1,12 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -27,24 +27,19 @@ const (
 	quickGrant = 10 * time.Second
 	// The reason for a pending request is fetched after reasonDelay, and then every reasonInterval.
 	reasonDelay, reasonInterval = time.Second, 30 * time.Second
-	// maxRefusals is the number of consecutive failed requests that ends the run if it has no allocation.
-	maxRefusals = 3
 )
 
 // useSlurm provides hosts through the link to a login node. It returns why that has ended.
 func (g *Group) useSlurm(ctx context.Context, s *source, login *Host, onUp func()) error {
-	if login.info.AllocatedCPUs != "" {
+	if login.info.AllocatedCPUs != "" && !g.cfg.Slurm.IsNew {
 		onUp()
 		return g.useSteps(s, login)
 	}
-	g.update(func() { s.reason = "checking the request with srun --test-only" })
-	if _, err := login.output(ctx, g.cfg.Slurm.srun("--test-only")...); login.IsClosed() {
-		return login.reason()
-	} else if err != nil {
-		return &permanentError{fmt.Errorf("Slurm refuses the allocation: %w", err)} //nolint:staticcheck // a name
+	a := &allocator{Group: g, source: s, login: login}
+	if err := a.checkOptions(ctx); err != nil {
+		return err
 	}
 	onUp()
-	a := &allocator{Group: g, source: s, login: login}
 	return a.run()
 }
 
@@ -53,14 +48,15 @@ type allocator struct {
 	*Group
 	source *source
 	login  *Host
+	// suspected, unless nil, is a refusal by "srun --test-only" that a real request has to confirm.
+	suspected *refusal
 
 	// Group.mu guards the rest.
-	requests  []*request
-	excluded  []string // Slurm nodes that the run no longer uses (ErrSetAside)
-	refusals  int      // consecutive requests that failed
-	refusal   error    // of the latest
-	notBefore time.Time
-	reported  string // the last reason that was reported
+	requests   []*request
+	excluded   []string // Slurm nodes that the run no longer uses (ErrSetAside)
+	failed     failedRequests
+	wasGranted bool   // Slurm has granted a request, so the options are valid
+	reported   string // the last reason that was reported
 }
 
 // request is an srun that is pending or has its allocation.
@@ -69,6 +65,31 @@ type request struct {
 	isPending bool
 	reason    string
 	withdraw  context.CancelFunc
+}
+
+// checkOptions returns an error if Slurm would refuse every request.
+func (a *allocator) checkOptions(ctx context.Context) error {
+	a.update(func() { a.source.reason = "checking the request with srun --test-only" })
+	srun := a.login.spawn(a.cfg.Slurm.srun("--test-only")...)
+	_, err := srun.output(ctx)
+	if a.login.IsClosed() {
+		return a.login.reason()
+	}
+	if err == nil {
+		return nil
+	}
+	r := parseRefusal(srun.stderr())
+	switch {
+	case r == nil:
+		return &permanentError{&refusal{kind: finalRefusal, reason: cmp.Or(joinMessages(srun.stderr()), err.Error())}}
+	case r.kind == finalRefusal:
+		return &permanentError{r}
+	case r.kind == transientRefusal:
+		a.countFailure(r)
+	default: // only a real request tells drained nodes from missing ones
+		a.suspected = r
+	}
+	return nil
 }
 
 func (a *allocator) run() (err error) {
@@ -83,15 +104,17 @@ func (a *allocator) run() (err error) {
 		}
 		a.update(func() {
 			pending := slices.DeleteFunc(slices.Clone(a.requests), func(r *request) bool { return !r.isPending })
-			isRefused := a.refusals >= maxRefusals || isPermanent(a.refusal)
+			isGivingUp := a.failed.final != nil && len(pending) == len(a.requests)
 			switch {
-			case len(a.requests) == 0 && isRefused:
-				err = &permanentError{a.refusal}
+			case isGivingUp && len(pending) == 0:
+				err = &permanentError{a.failed.final}
 			case time.Since(lastDemand) > withdrawDelay:
+				a.failed.since = time.Time{}
 				for _, r := range pending {
 					r.withdraw()
 				}
-			case len(pending) < min(waiting, maxPending) && len(a.requests) < a.cfg.Slurm.Allocations && time.Now().After(a.notBefore):
+			case isGivingUp: // unless a pending request is granted
+			case len(pending) < min(waiting, maxPending) && len(a.requests) < a.cfg.Slurm.Allocations && time.Now().After(a.failed.notBefore):
 				r := &request{began: time.Now(), isPending: true, reason: "waiting for an allocation"}
 				var requestCtx context.Context
 				requestCtx, r.withdraw = context.WithCancel(ctx)
@@ -121,8 +144,8 @@ func (a *allocator) describe(pending []*request) {
 		if time.Since(pending[0].began) < quickGrant {
 			s.state = awaitingGrant
 		}
-	case a.refusal != nil:
-		s.reason = a.refusal.Error()
+	case a.failed.last != nil:
+		s.reason = a.failed.last.Error()
 	}
 }
 
@@ -139,7 +162,7 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 		a.update(func() { r.reason = "starting in the allocation" })
 	})
 	if err != nil {
-		return err
+		return a.explainFailure(srun, err)
 	}
 	defer h.closeAndWait(errClosed) //nolint:errcheck // returns its argument
 	defer a.track(h)()
@@ -148,17 +171,23 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 		return &permanentError{fmt.Errorf("%s: %w; -c and --mem in --slurm-args set the size of an allocation", h.Name, err)}
 	}
 	wasUsed := false
-	err = a.use(h, 0, func() {
+	err = a.useInSlurm(h, a.login, func() {
 		wasUsed = true
-		a.update(func() { r.isPending, a.refusals, a.refusal = false, 0, nil })
+		a.update(func() {
+			r.isPending = false
+			a.wasGranted = true
+			a.failed = failedRequests{}
+		})
 	})
 	switch {
+	case !wasUsed && IsExternal(err):
+		return &refusal{kind: transientRefusal, reason: err.Error()}
 	case !wasUsed:
 		return fmt.Errorf("%s: %w", h.Name, err)
 	case errors.Is(err, ErrSetAside):
 		a.update(func() {
 			if slices.Contains(a.excluded, h.Name) { // the user's --exclude has replaced ours
-				a.notBefore = time.Now().Add(maxBackoff)
+				a.failed.notBefore = time.Now().Add(maxBackoff)
 			}
 			a.excluded = append(a.excluded, h.Name)
 		})
@@ -168,6 +197,23 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 	return nil
 }
 
+// explainFailure returns why srun did not reach a shell. err is the error of connect.
+func (a *allocator) explainFailure(srun transport, err error) error {
+	r := parseRefusal(srun.stderr())
+	if r == nil || isPermanent(err) {
+		return err
+	}
+	a.update(func() {
+		if r.kind == noSuchNode && a.wasGranted {
+			r.kind = transientRefusal
+		}
+		if queuedJob.Match(srun.stderr()) { // the time in the queue was no outage
+			a.failed.since = time.Time{}
+		}
+	})
+	return r
+}
+
 // nodeName makes the name that a node reports safe for messages and for srun's options.
 func nodeName(name string) string {
 	return regexp.MustCompile(`[^\w.-]`).ReplaceAllString(name[:min(len(name), 64)], "_")
@@ -175,24 +221,40 @@ func nodeName(name string) string {
 
 // finish forgets a request whose srun has exited, with the error of allocate.
 func (a *allocator) finish(ctx context.Context, r *request, err error) {
-	isRefused, isNew := err != nil && ctx.Err() == nil, false
+	if err != nil && ctx.Err() == nil {
+		a.countFailure(err)
+	}
 	r.withdraw()
 	a.update(func() {
 		a.requests = slices.DeleteFunc(a.requests, func(other *request) bool { return other == r })
-		if isRefused {
-			isNew = a.refusal == nil || a.refusal.Error() != err.Error()
-			a.refusals, a.refusal = a.refusals+1, err
-			a.notBefore = time.Now().Add(min(time.Second<<min(a.refusals-1, 10), maxBackoff))
+		if err == nil { // the allocation that has ended may have filled a submit limit
+			a.failed = failedRequests{notBefore: a.failed.notBefore}
 		}
 	})
-	if isNew && !isPermanent(err) {
-		a.pool.Notice(fmt.Sprintf("%s: no allocation: %v", a.source.name, err))
+}
+
+// countFailure records and reports a failed request. A final failure is reported only if it does not end the run.
+func (a *allocator) countFailure(err error) {
+	notice := ""
+	a.update(func() {
+		notice = a.failed.add(err, time.Now())
+		hasAllocation := slices.ContainsFunc(a.requests, func(r *request) bool { return !r.isPending })
+		if a.failed.final != nil && !hasAllocation {
+			notice = ""
+		}
+	})
+	if notice != "" {
+		a.pool.Notice(a.source.name + ": " + notice)
 	}
 }
 
-var queuedJob = lazyregexp.New(`job (\d+) queued`)
+var (
+	queuedJob = lazyregexp.New(`job (\d+) queued`)
+	// impossibleText matches the reasons for which a request stays pending until the cluster is reconfigured.
+	impossibleText = lazyregexp.New(`^(Partition(Config|NodeLimit|TimeLimit)|BadConstraints|MaxMemPerLimit)`)
+)
 
-// explainPending reports why Slurm does not grant a request, until ctx is done.
+// explainPending reports why Slurm does not grant a request, until ctx is done. It withdraws an impossible request.
 func (a *allocator) explainPending(ctx context.Context, r *request, srun transport) {
 	for delay := reasonDelay; ctxtime.Sleep(ctx, delay) == nil; delay = min(2*delay, reasonInterval) {
 		id, reason := "", lastMessage(srun.stderr())
@@ -207,6 +269,11 @@ func (a *allocator) explainPending(ctx context.Context, r *request, srun transpo
 		}
 		if reason == "" || ctx.Err() != nil {
 			continue
+		}
+		if a.suspected != nil && impossibleText.MatchString(reason) {
+			a.countFailure(a.suspected)
+			r.withdraw()
+			return
 		}
 		text, isNew := reason, false
 		if id != "" {
@@ -231,58 +298,4 @@ func (a *allocator) firstPending() *request {
 		return a.requests[i]
 	}
 	return nil
-}
-
-// useSteps starts one step on each node of the allocation in which the login shell runs.
-func (g *Group) useSteps(s *source, login *Host) error {
-	cpus := parseNodeCPUs(login.info.AllocatedCPUs)
-	if g.cfg.Slurm.Args != "" {
-		g.pool.Notice("--slurm-args is ignored inside an allocation")
-	}
-	var steps []*source
-	for i := range cpus {
-		steps = append(steps, &source{name: fmt.Sprintf("node %d of the allocation", i+1), state: connecting, reason: "starting a step"})
-	}
-	g.update(func() {
-		g.sources = append(g.sources, steps...)
-		s.state = ended // the steps provide the hosts
-	})
-	defer g.update(func() {
-		g.sources = slices.DeleteFunc(g.sources, func(s *source) bool { return slices.Contains(steps, s) })
-	})
-	ctx := login.conn.ctx
-	var keepers sync.WaitGroup
-	for i, step := range steps {
-		keepers.Go(func() {
-			g.keep(ctx, step, func(onUp func()) error {
-				// --overlap shares the CPUs with the step in which the run itself may be.
-				srun := login.spawn(srunCommand("--overlap", "--ntasks-per-node=1", "--relative="+strconv.Itoa(i), "--cpus-per-task="+strconv.Itoa(cpus[i]))...)
-				h, err := connect(ctx, srun, g.cfg.Version, func(bool) {})
-				if err != nil {
-					return err
-				}
-				defer g.track(h)()
-				h.Name, h.info.CPUs = nodeName(h.info.Hostname), cpus[i]
-				return g.use(h, 0, onUp)
-			})
-		})
-	}
-	keepers.Wait()
-	if login.IsClosed() {
-		return login.reason()
-	}
-	return &permanentError{errors.New("no node of the allocation is left, or its remaining time is too short for a job")}
-}
-
-// parseNodeCPUs returns the CPUs of each node from SLURM_JOB_CPUS_PER_NODE, as in "72(x2),36".
-func parseNodeCPUs(text string) (cpus []int) {
-	const maxNodes = 10_000
-	for field := range strings.SplitSeq(text, ",") {
-		n, nodes := 0, 1
-		_, _ = fmt.Sscanf(field, "%d(x%d)", &n, &nodes) // the second number is optional
-		for range min(nodes, maxNodes-len(cpus)) {
-			cpus = append(cpus, min(max(n, 1), maxCPUs))
-		}
-	}
-	return cpus
 }

@@ -59,3 +59,29 @@ func TestParseJobLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestSlurm_requestsCoresAndGPUsUnlessTheOptionsDo(t *testing.T) {
+	const cpus, gpus = "--cpus-per-task=4", "--gres=gpu:2"
+	for want, list := range map[string][]string{
+		cpus + " " + gpus:            {"", "-C c4 -J '-c 2'", "--exclusive=user", "--exclude n1 --mem 1G --ntasks 1", "--cpu-bind=none --gpu-bind=none --gres-flags=enforce-binding"},
+		cpus + " " + gpus + ",ssd:1": {"--gres ssd:1"},
+		gpus:                         {"-c8", "-c 8", "-vc8", "--cpus-per-task 8", "--cpus-per-t=8", "--cpus-per-gpu=2", "--mincpus=8", "--exclusive", "--exclus -p a", "--tres-per-task=cpu=8"},
+		cpus:                         {"-G1", "--gpus 1", "--gres=ssd:1,gpu:a100:1", "--gpus-per-node=1", "--gpus-per-task=1", "--ntasks-per-gpu=1", "--tres-per-task=gres/gpu:1"},
+	} {
+		for _, args := range list {
+			s := &Slurm{Args: args, Cores: 4, GPUs: 2}
+			options, err := s.parseOptions()
+			if got := strings.Join(s.impliedOptions(options), " "); err != nil || got != want {
+				t.Errorf("%q implies %q (%v), want %q", args, got, err, want)
+			}
+		}
+	}
+}
+
+func TestParseGPUs(t *testing.T) {
+	for gres, want := range map[string]int{"": 0, "gpu:2(IDX:0,3)": 2, "gpu:a100:2(IDX:0-1),gpu:2080:1(IDX:2),ssd:9": 3, "gpumem:8": 0} {
+		if got := parseGPUs(gres); got != want {
+			t.Errorf("parseGPUs(%q) = %d, want %d", gres, got, want)
+		}
+	}
+}

@@ -107,8 +107,12 @@ func (p *remoteProcess) stop(bool) {
 
 // output runs a short command on the host and returns its stdout.
 func (h *Host) output(ctx context.Context, args ...string) (string, error) {
+	return h.spawn(args...).output(ctx)
+}
+
+// output waits for a short command and returns its stdout.
+func (p *remoteProcess) output(ctx context.Context) (string, error) {
 	const maxOutput = 64 << 10
-	p := h.spawn(args...)
 	defer context.AfterFunc(ctx, p.cancel)()
 	out, _ := io.ReadAll(io.LimitReader(p, maxOutput)) // the exit code reports errors
 	p.stop(false)

@@ -1,0 +1,147 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"workmanager/jobs/lazyregexp"
+)
+
+// This file explains why a link has ended, and whether a program on the host may be to blame.
+
+// ErrWallTime means that Slurm ended a host at its time limit.
+var ErrWallTime = errors.New("the allocation reached its time limit")
+
+// externalError is the end of a link by a lost network, preemption or scancel.
+type externalError struct{ error }
+
+func (e *externalError) Unwrap() error { return e.error }
+
+// IsExternal reports whether a link has ended for a reason that no program on the host has caused.
+func IsExternal(err error) bool {
+	_, ok := errors.AsType[*externalError](err)
+	return ok
+}
+
+// explainTimeout is how long the command of a closed link may take to print the reason.
+const explainTimeout = 500 * time.Millisecond
+
+// reason waits until the link has ended, and returns the cause.
+func (h *Host) reason() error {
+	<-h.conn.ctx.Done()
+	h.explain.Do(func() { h.endReason = h.observeEnd().explain() })
+	return h.endReason
+}
+
+// linkEnd is what is known about the end of a link.
+type linkEnd struct {
+	cause  error
+	stderr []byte // of the command, if cause is errClosed
+
+	isSlurm      bool
+	isAtDeadline bool
+	isPreempted  bool
+	// isCutOff means that something between this machine and the host has failed: ssh, the login node or Slurm's controller.
+	isCutOff   bool
+	hasCrashed bool // see Host
+}
+
+func (h *Host) observeEnd() linkEnd {
+	e := linkEnd{cause: context.Cause(h.conn.ctx), isSlurm: h.job != nil, hasCrashed: h.hasCrashed}
+	if e.cause == errClosed {
+		select {
+		case <-h.stopped:
+			e.isCutOff = h.isSSH && h.shell.exitCode() < 0 // ssh was killed on this machine
+		case <-time.After(explainTimeout):
+		}
+		e.stderr = h.shell.stderr()
+		e.isAtDeadline = h.TimeLeft() < time.Second
+	}
+	if !e.isSlurm {
+		return e
+	}
+	isSilentWithController := e.cause == errSilent && h.job.isCutOff.Load()
+	e.isCutOff = isSilentWithController || h.job.login.IsClosed()
+	if e.cause == errClosed && !e.isCutOff && !cancelText.Match(e.stderr) {
+		// Preemption with a grace time begins with a mere SIGTERM.
+		text, _ := h.job.show(h.job.login.conn.ctx) // the end stays unexplained
+		preempted := parseJobFields(text)["PreemptTime"]
+		e.isPreempted = preempted != "" && preempted != "None"
+	}
+	return e
+}
+
+var (
+	// cancelText matches what srun prints when Slurm ends a step, and harmText the causes for which a program may be to blame.
+	cancelText = lazyregexp.New(`CANCELLED AT|Job step aborted|has been revoked`)
+	harmText   = lazyregexp.New(`(?i)oom.kill|out of memory|memory limit|node failure`)
+	// networkText matches what ssh prints when it loses its connection.
+	networkText = lazyregexp.New(`Connection reset|Broken pipe|closed by remote host|not responding|timed out|No route to host|Network is (unreachable|down)|client_loop: |Killed by signal`)
+)
+
+// explain returns the error for the end of a link.
+func (e linkEnd) explain() error {
+	if e.isAtDeadline || strings.Contains(string(e.stderr), "DUE TO TIME LIMIT") {
+		return ErrWallTime
+	}
+	if e.isPreempted {
+		return &externalError{errors.New("the allocation was preempted")}
+	}
+	err := e.cause
+	if message := lastMessage(e.stderr); message != "" {
+		err = errors.New(message)
+	}
+	if e.isExternal() {
+		return &externalError{err}
+	}
+	return err
+}
+
+func (e linkEnd) isExternal() bool {
+	switch {
+	case e.isCutOff:
+		return true
+	case e.isSlurm: // the login node is reachable, so silence is the fault of the host
+		return cancelText.Match(e.stderr) && !harmText.Match(e.stderr)
+	case e.hasCrashed: // a crash looks like a lost network until the host is back
+		return false
+	}
+	return e.cause == errSilent || networkText.MatchString(lastMessage(e.stderr))
+}
+
+// healthScript prints the evidence for showsCrash that the host has.
+const healthScript = `sed 's/^/uptime /' /proc/uptime; cat /proc/pressure/memory
+ps -U "$(id -u)" -o stat= -o args= | grep '^ *T.* [s]erve-link ' | sed 's/^/stopped /'`
+
+// hasCrashedSince reports whether the machine has restarted since t, or shows signs of a hang.
+func (h *Host) hasCrashedSince(t time.Time) bool {
+	ctx, cancel := context.WithTimeout(h.conn.ctx, silentTicks*keepAliveInterval)
+	defer cancel()
+	health, _ := h.output(ctx, "/bin/sh", "-c", healthScript) // no evidence
+	return showsCrash(health, time.Since(t))
+}
+
+// showsCrash reports whether the output of healthScript shows a restart within period, a far end that
+// is stopped, or a recent stall for lack of memory.
+func showsCrash(health string, period time.Duration) bool {
+	const maxStallPercent = 10
+	for line := range strings.Lines(health) {
+		switch fields := strings.Fields(line); {
+		case len(fields) < 3:
+		case fields[0] == "stopped":
+			return true
+		case fields[0] == "uptime":
+			if seconds, err := strconv.ParseFloat(fields[1], 64); err == nil && seconds < period.Seconds() {
+				return true
+			}
+		case fields[0] == "full":
+			if percent, _ := strconv.ParseFloat(strings.TrimPrefix(fields[2], "avg60="), 64); percent > maxStallPercent { // 0 if invalid
+				return true
+			}
+		}
+	}
+	return false
+}

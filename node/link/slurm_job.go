@@ -1,0 +1,128 @@
+package link
+
+import (
+	"context"
+	"math"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"workmanager/jobs/ctxtime"
+)
+
+// This file asks Slurm about a host that is silent. "scontrol suspend", preemption and gang scheduling
+// stop all processes of an allocation, and continue them later.
+
+const (
+	// quietTicks is the silence after which Slurm is asked, in units of keepAliveInterval.
+	quietTicks = 3
+	// suspendedInterval is the time between the queries about a suspended allocation.
+	suspendedInterval = 30 * time.Second
+)
+
+// slurmJob is the allocation of a host.
+type slurmJob struct {
+	id    string
+	login *Host
+
+	isSuspended atomic.Bool
+	isCutOff    atomic.Bool  // the latest query has failed
+	extension   atomic.Int64 // see Host.Extension
+}
+
+// IsSuspended reports whether Slurm has suspended the host.
+func (h *Host) IsSuspended() bool { return h.job != nil && h.job.isSuspended.Load() }
+
+// Extension returns how far Slurm has moved Deadline, which it does by the duration of each suspension.
+func (h *Host) Extension() time.Duration {
+	if h.job == nil {
+		return 0
+	}
+	return time.Duration(h.job.extension.Load())
+}
+
+// TimeLeft returns the time until Slurm ends the host. Without a limit, that is the maximum duration.
+func (h *Host) TimeLeft() time.Duration {
+	if h.Deadline.IsZero() {
+		return math.MaxInt64
+	}
+	return time.Until(h.Deadline) + h.Extension()
+}
+
+// useInSlurm is use for a host that srun has started on login.
+func (g *Group) useInSlurm(h, login *Host, onUp func()) error {
+	out, _ := h.output(h.conn.ctx, "/bin/sh", "-c", `echo "$SLURM_JOB_ID"`) // use reports a broken link
+	id, _ := strconv.ParseUint(strings.TrimSpace(out), 10, 32)              // Slurm knows no job 0
+	h.job = &slurmJob{id: strconv.FormatUint(id, 10), login: login}
+	ctx, cancel := context.WithCancel(h.conn.ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	watcher.Go(func() { g.watchJob(ctx, h) })
+	return g.use(h, 0, onUp)
+}
+
+// show returns the output of "scontrol show job".
+func (j *slurmJob) show(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	defer cancel()
+	return j.login.output(ctx, "scontrol", "show", "job", j.id)
+}
+
+func (h *Host) isQuiet() bool { return h.conn.idleTicks.Load() >= quietTicks }
+
+// watchJob asks Slurm once about each silence of a host, until ctx is done. It also asks after a
+// stop of this process, which may have been suspended with the allocation.
+func (g *Group) watchJob(ctx context.Context, h *Host) {
+	wasQuiet, wokeAt := false, h.conn.wokeAt.Load()
+	for ctxtime.Sleep(ctx, keepAliveInterval) == nil {
+		hasFallenQuiet := h.isQuiet() && !wasQuiet
+		if latest := h.conn.wokeAt.Load(); hasFallenQuiet || latest != wokeAt {
+			wokeAt = latest
+			g.awaitResumption(ctx, h)
+		}
+		wasQuiet = h.isQuiet()
+	}
+}
+
+// awaitResumption keeps a link open for as long as its allocation is suspended.
+func (g *Group) awaitResumption(ctx context.Context, h *Host) {
+	h.conn.isPatient.Store(true)
+	defer h.conn.isPatient.Store(false)
+	if isSuspended, _ := h.querySuspension(ctx); !isSuspended { // without an answer, the silence ends the link
+		return
+	}
+	h.job.isSuspended.Store(true)
+	defer h.job.isSuspended.Store(false)
+	g.pool.Notice(h.Name + ": Slurm has suspended the allocation; its jobs wait until it is resumed")
+	for confirmed := time.Now(); time.Since(confirmed) < retryWindow; {
+		for began := time.Now(); h.isQuiet() && time.Since(began) < suspendedInterval; {
+			if ctxtime.Sleep(ctx, keepAliveInterval/4) != nil {
+				return
+			}
+		}
+		isSuspended, err := h.querySuspension(ctx)
+		isResumed := err == nil && !isSuspended
+		if isResumed || !h.isQuiet() {
+			h.conn.idleTicks.Store(0) // the host may need a moment to answer
+			g.pool.Notice(h.Name + ": the allocation is no longer suspended")
+			return
+		}
+		if err == nil {
+			confirmed = time.Now()
+		}
+	}
+}
+
+// querySuspension asks Slurm whether a host is suspended, and updates its Extension.
+func (h *Host) querySuspension(ctx context.Context) (bool, error) {
+	text, err := h.job.show(ctx)
+	h.job.isCutOff.Store(err != nil)
+	if _, timeLeft := parseJobLimits(text, 0); timeLeft > 0 && !h.Deadline.IsZero() {
+		h.job.extension.Store(int64(timeLeft - time.Until(h.Deadline)))
+	}
+	state := parseJobFields(text)["JobState"]
+	return state == "SUSPENDED" || state == "STOPPED", err
+}
