@@ -15,22 +15,17 @@ import (
 	"workmanager/node/link"
 )
 
-// This file decides what happens when a host joins, is lost or fails a job. A machine that is set aside gets no
-// further jobs. A suspect is a job that may be killing its hosts; a host runs one suspect at a time, so that a loss
-// has one cause.
+// This file decides what happens when a host joins or fails a job. A machine that is set aside gets no further jobs.
 
 const (
 	// hostTick is how often a run reviews its hosts.
 	hostTick = 100 * time.Millisecond
 	// idleTimeout is how long a run keeps an allocation without jobs.
 	idleTimeout = 30 * time.Second
-	// maxLosses is the number of hosts that may be lost under one job, and maxMoves the number of
-	// times that a job may move for any reason in addition to its own failure.
-	maxLosses, maxMoves = 3, 50
+	// maxMoves is the number of times that a job may move because a host is busy or cannot run it.
+	maxMoves = 50
 	// maxBlame is the number of consecutive failures that pass elsewhere before a machine is set aside.
 	maxBlame = 3
-	// maxProbation is the longest duration before a loss for which a job is suspected of killing its host.
-	maxProbation = time.Minute
 )
 
 // hostPool connects a link.Group with the pool of a run. It implements link.Pool.
@@ -173,7 +168,7 @@ var errMoved = errors.New("the job moves to another slot")
 func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 	g, cause := j.slot, x.Err
 	if cause == nil {
-		h.pool.observe(g, x.Duration, x.elapsed-x.Duration, !h.ControlsStarts())
+		h.pool.observe(g, g.runTime(x.Duration), x.elapsed-x.Duration, !h.ControlsStarts())
 		h.countSuccess(j, g.name)
 		return
 	}
@@ -183,6 +178,7 @@ func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 	case ctx.Err() != nil || errors.Is(cause, context.Canceled):
 	case isLost:
 		x.Err = h.countLoss(j, x, lost)
+		return
 	case errors.Is(cause, link.ErrBusy):
 		h.pool.update(func() { g.depth = 1 }) // stop sending jobs ahead to busy slots
 		x.Err = errMoved
@@ -196,47 +192,6 @@ func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 	if j.attempts.moves > maxMoves {
 		x.Err = agent.Final(fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.name, cause))
 	}
-}
-
-// countLoss returns errMoved unless a job has lost too many hosts.
-func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
-	a := &j.attempts
-	wasWaiting := j.slot.isAhead && !lost.HasStarted
-	if lost.HasSlept || wasWaiting {
-		return errMoved
-	}
-	isWallTime := errors.Is(lost, link.ErrWallTime)
-	if x.hasPassedProbation.Load() {
-		a.losses, a.wasCleared = 0, true
-	}
-	a.losses++
-	a.claim.minTime = max(a.claim.minTime, x.elapsed) // the time that the next host must have left
-	a.claim.isSuspect = a.losses == maxLosses-1 && !isWallTime && !a.wasCleared && x.elapsed < maxProbation
-	switch {
-	case isWallTime && a.losses < maxLosses:
-		a.claim.minTime = unlimited / 2 // only a new allocation
-	case isWallTime:
-		return agent.Final(fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args", a.losses, j.slot.name, lost))
-	case a.losses >= maxLosses:
-		return agent.Final(fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", a.losses, j.slot.name, lost))
-	}
-	return errMoved
-}
-
-// startProbation clears a suspect that clearly outlives its earlier losses: another job caused them.
-func (h *hostPool) startProbation(j *job, x *execution) (stop func() bool) {
-	g := j.slot
-	if !j.attempts.claim.isSuspect {
-		return func() bool { return false }
-	}
-	return time.AfterFunc(2*j.attempts.claim.minTime+time.Second, func() {
-		x.hasPassedProbation.Store(true)
-		h.pool.update(func() {
-			if g.isSuspect {
-				g.isSuspect, g.hasSuspect = false, false
-			}
-		})
-	}).Stop
 }
 
 // countFailure makes a job prefer other machines, and returns the attempt's error. That is errMoved if the

@@ -77,6 +77,8 @@ type claim struct {
 	minTime time.Duration
 	// isSuspect keeps the job from hosts that run another suspect, so that the next loss has one cause.
 	isSuspect bool
+	// interruptions is the number of losses that did not count against the job.
+	interruptions int
 }
 
 // grant is a job's use of a slot.
@@ -84,6 +86,18 @@ type grant struct {
 	*slot
 	isAhead   bool // the slot was busy
 	isSuspect bool
+	// hasWholeAllocation means that no other allocation would give the job more time.
+	hasWholeAllocation bool
+	extension          time.Duration // of the host, when the slot was granted
+}
+
+// runTime returns a duration within the grant without the time for which Slurm has suspended the host.
+func (g *grant) runTime(d time.Duration) time.Duration {
+	if g.host == nil {
+		return d
+	}
+	suspended := max(g.host.Extension()-g.extension, 0)
+	return max(d-suspended, 0)
 }
 
 type waiter struct {
@@ -225,6 +239,10 @@ func (p *pool) dispatch() {
 		w, next := e.Value.(*waiter), step(e)
 		if s := p.choose(&w.claim); s != nil {
 			g := &grant{slot: s, isAhead: s.load > 0, isSuspect: w.isSuspect && s.host != nil}
+			if s.host != nil {
+				g.hasWholeAllocation = s.isNew()
+				g.extension = s.host.Extension()
+			}
 			s.load++
 			s.busy++
 			s.hasSuspect = s.hasSuspect || g.isSuspect
@@ -285,7 +303,7 @@ func (p *pool) choose(c *claim) (best *slot) {
 func (p *pool) accepts(m *machine, c *claim) bool {
 	if m.host != nil {
 		wouldHaveTwoSuspects := c.isSuspect && m.hasSuspect
-		if m.host.IsClosed() || wouldHaveTwoSuspects || !p.hasTimeFor(m, c) {
+		if m.host.IsClosed() || m.host.IsSuspended() || wouldHaveTwoSuspects || !p.hasTimeFor(m, c) {
 			return false
 		}
 	}
@@ -304,10 +322,12 @@ func (p *pool) hasTimeFor(m *machine, c *claim) bool {
 		return true
 	}
 	const margin = time.Second
-	age, left := time.Since(m.joined), time.Until(m.host.Deadline)
 	expected := max(slices.Max(p.recent[:]), c.minTime)
-	return left > expected+expected/10+margin || age < min(left/20, time.Minute)
+	return m.host.TimeLeft() > expected+expected/10+margin || m.isNew()
 }
+
+// isNew reports whether a host has nearly all of its time left.
+func (m *machine) isNew() bool { return time.Since(m.joined) < min(m.host.TimeLeft()/20, time.Minute) }
 
 // maxDepth bounds machine.depth.
 const maxDepth = 32

@@ -103,7 +103,7 @@ func TestPool_prefersMachinesOnWhichAJobHasNotFailed(t *testing.T) {
 // Two long jobs share a host that one of them kills after a second.
 func TestLosses_failOnlyTheJobThatKillsItsHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hostPool{pool: new(pool)}
+		h := &hostPool{setup: new(setup), pool: new(pool)}
 		addHost(h.pool, "h", 2, 0)
 		bystander, killer := new(job), new(job)
 		lose := func(j *job, x *execution) error {
@@ -111,7 +111,7 @@ func TestLosses_failOnlyTheJobThatKillsItsHost(t *testing.T) {
 			defer h.pool.release(j.slot)
 			return h.countLoss(j, x, &link.LostError{Reason: errors.New("closed")})
 		}
-		for range maxLosses - 1 {
+		for range minLossLimit - 1 {
 			bystander.slot, killer.slot = grantOf(h.pool, bystander.attempts.claim), grantOf(h.pool, killer.attempts.claim)
 			if errs := []error{lose(bystander, new(execution)), lose(killer, new(execution))}; !slices.Equal(errs, []error{errMoved, errMoved}) {
 				t.Fatalf("got %v", errs)

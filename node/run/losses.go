@@ -1,0 +1,125 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"workmanager/node/agent"
+	"workmanager/node/link"
+)
+
+// This file decides which losses of a host count against the jobs that ran there. A suspect is a job that may be
+// killing its hosts; a host runs one suspect at a time, so that a loss has one cause.
+
+const (
+	// minLossLimit is the number of counted losses at which a job fails, unless it has more attempts than that.
+	minLossLimit = 3
+	// maxProbation is the longest duration before a loss for which a job is suspected of killing its host.
+	maxProbation = time.Minute
+	// interruptionsPerWarning is the number of uncounted losses between two warnings about a job.
+	interruptionsPerWarning = 5
+)
+
+// hostLossCause is why a host was lost, as far as one job is concerned.
+type hostLossCause int
+
+const (
+	beforeStart   hostLossCause = iota // the job was still waiting for its slot
+	external                           // preemption, scancel, a lost network, or the sleep of this machine
+	lateWallTime                       // the time limit, in an allocation that was partly used when the job started
+	wholeWallTime                      // the time limit, although the job had a whole allocation
+	unexplained                        // the job may have killed the host
+)
+
+// loss is an attempt that has ended with its host.
+type loss struct {
+	cause              hostLossCause
+	elapsed            time.Duration
+	hasPassedProbation bool
+}
+
+// lossRecord is what the losses so far mean for a job.
+type lossRecord struct {
+	claim
+	counted    int
+	wasCleared bool // the job has passed a probation, and gets no second one
+}
+
+func classifyLoss(lost *link.LostError, g *grant) hostLossCause {
+	isWallTime := errors.Is(lost, link.ErrWallTime)
+	switch {
+	case g.isAhead && !lost.HasStarted:
+		return beforeStart
+	case lost.HasSlept || link.IsExternal(lost):
+		return external
+	case isWallTime && g.hasWholeAllocation:
+		return wholeWallTime
+	case isWallTime:
+		return lateWallTime
+	}
+	return unexplained
+}
+
+// after returns the record after another loss, and whether the job then fails.
+func (r lossRecord) after(l loss, retries int) (_ lossRecord, isFinal bool) {
+	if l.hasPassedProbation {
+		r.counted = 0
+		r.wasCleared = true
+		r.isSuspect = false
+	}
+	switch l.cause {
+	case beforeStart:
+		return r, false
+	case lateWallTime, wholeWallTime:
+		r.minTime = unlimited / 2 // only a new allocation
+	default:
+		r.minTime = max(r.minTime, l.elapsed)
+	}
+	if l.cause == external || l.cause == lateWallTime {
+		r.interruptions++
+		return r, false
+	}
+	r.counted++
+	limit := max(minLossLimit, retries+1)
+	mayBeKiller := l.cause == unexplained && !r.wasCleared && l.elapsed < maxProbation
+	r.isSuspect = mayBeKiller && r.counted >= minLossLimit-1
+	return r, r.counted >= limit
+}
+
+// countLoss returns errMoved unless too many losses count against a job.
+func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
+	a, host := &j.attempts, j.slot.name
+	l := loss{cause: classifyLoss(lost, j.slot), elapsed: j.slot.runTime(x.elapsed), hasPassedProbation: x.hasPassedProbation.Load()}
+	if lost.HasSlept {
+		l.elapsed = 0 // unknown
+	}
+	r, isFinal := lossRecord{a.claim, a.losses, a.wasCleared}.after(l, h.policy.Retry.Retries)
+	if r.interruptions > a.claim.interruptions && r.interruptions%interruptionsPerWarning == 0 {
+		h.Notice(fmt.Sprintf("%s was interrupted %d times, last on %s: %v; it starts again until it completes", j.name, r.interruptions, host, lost))
+	}
+	a.claim, a.losses, a.wasCleared = r.claim, r.counted, r.wasCleared
+	switch {
+	case !isFinal:
+		return errMoved
+	case l.cause == wholeWallTime:
+		return agent.Final(fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args, or --retries if the job resumes from a checkpoint", r.counted, host, lost))
+	}
+	return agent.Final(fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", r.counted, host, lost))
+}
+
+// startProbation clears a suspect that clearly outlives its earlier losses: another job caused them.
+func (h *hostPool) startProbation(j *job, x *execution) (stop func() bool) {
+	g := j.slot
+	if !j.attempts.claim.isSuspect {
+		return func() bool { return false }
+	}
+	return time.AfterFunc(2*min(j.attempts.claim.minTime, maxProbation)+time.Second, func() {
+		x.hasPassedProbation.Store(true)
+		h.pool.update(func() {
+			if g.isSuspect {
+				g.isSuspect, g.hasSuspect = false, false
+			}
+		})
+	}).Stop
+}
