@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// slurmConf has three nodes for one test at a time, and a partition for each test that mostly waits.
+// slurmConf has three nodes for one test at a time, and partitions for the tests that run meanwhile.
+// Its GPUs are null devices.
 const slurmConf = `ClusterName=lab
 SlurmctldHost=login(127.0.0.1)
 SlurmUser=root
@@ -24,7 +25,7 @@ SlurmdPidFile=/srv/slurmd-%n.pid
 SlurmctldLogFile=/srv/slurmctld.log
 SlurmdLogFile=/srv/slurmd-%n.log
 ProctrackType=proctrack/linuxproc
-TaskPlugin=task/none
+TaskPlugin=task/affinity
 JobAcctGatherType=jobacct_gather/none
 MpiDefault=none
 MailProg=/bin/true
@@ -33,12 +34,19 @@ SelectTypeParameters=CR_CPU
 SlurmdParameters=config_overrides
 ReturnToService=2
 MessageTimeout=60
-NodeName=n[1-7] NodeHostname=login NodeAddr=127.0.0.1 Port=[7001-7007] CPUs=2 RealMemory=1000
+GresTypes=gpu
+PreemptType=preempt/partition_prio
+PreemptMode=CANCEL
+NodeName=n[1-11] NodeHostname=login NodeAddr=127.0.0.1 Port=[7001-7011] CPUs=2 RealMemory=1000 Gres=gpu:fake:4
 PartitionName=main Nodes=n[1-3] Default=YES
 PartitionName=idle Nodes=n4
 PartitionName=fit Nodes=n5
 PartitionName=wall Nodes=n6
 PartitionName=outlast Nodes=n7
+PartitionName=pause Nodes=n8
+PartitionName=low Nodes=n9
+PartitionName=urgent Nodes=n9 PriorityTier=2
+PartitionName=pair Nodes=n[10-11]
 `
 
 // slurmInit is process 1 of the lab. Its arguments are the lab's directory and the binary. With only
@@ -48,6 +56,8 @@ cd "$1"; chmod 755 .; umask 022
 mkdir -p bin etc state spool tmp home/ann/.ssh home/bob; chmod 1777 tmp
 cp "$2" bin/workmanager; chmod 755 bin/workmanager
 cp slurm.conf etc/
+for n in 0 1 2 3; do mknod gpu$n c 1 3; done
+echo 'Name=gpu Type=fake File=/srv/gpu[0-3]' >etc/gres.conf
 { grep -Ev '^(ann|bob):' /etc/passwd; echo 'ann:*:2277:2277::/home/ann:/bin/sh'; echo 'bob:*:2278:2277::/home/bob:/bin/sh'; } >passwd
 { cat /etc/group; echo 'lab:x:2277:'; } >group
 echo '127.0.0.1 localhost login' >hosts
@@ -67,8 +77,8 @@ chown -R ann home/ann; chown bob home/bob
 (umask 077; head -c 128 /dev/urandom >munge.key)
 munged --key-file /srv/munge.key --log-file /srv/munged.log --pid-file /srv/munged.pid --seed-file /srv/munged.seed
 slurmctld -c
-for n in 1 2 3 4 5 6 7; do mkdir spool/n$n; slurmd -N n$n; done
-until [ "$(sinfo -h -N -t idle | wc -l)" = 7 ]; do sleep 0.2; done
+for n in $(seq 11); do mkdir spool/n$n; slurmd -N n$n; done
+until [ "$(sinfo -h -N -t idle -o %N | sort -u | wc -l)" = 11 ]; do sleep 0.2; done
 echo ready
 while :; do sleep 3600 & wait; done
 `

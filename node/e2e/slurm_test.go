@@ -30,6 +30,9 @@ func TestSlurm_cluster(t *testing.T) {
 		{"jobStartsOnlyIfItFits", slurmFit},
 		{"wallTimeMovesJob", slurmWallTime},
 		{"jobOutlastsEveryAllocation", slurmOutlast},
+		{"suspendedAllocationIsKept", slurmSuspend},
+		{"outagesAndPreemptionCostNothing", func(s *slurmSession) { slurmOutages(s); slurmPreempt(s) }},
+		{"coresAndGPUs", func(s *slurmSession) { slurmImplied(s); slurmInsideResources(s); slurmNew(s) }},
 	} {
 		waiting.Go(func() { t.Run(c.name, func(t *testing.T) { c.test(lab.session(t, "bob")) }) })
 	}
@@ -56,7 +59,7 @@ func TestSlurm_cluster(t *testing.T) {
 
 func slurmShared(s *slurmSession) {
 	s.expect(`mkdir tools; printf '#!/bin/sh\necho "$SLURM_JOB_NAME,$MODULE,${SLURMD_NODENAME%%?}" >$1.out\n' >tools/sim; chmod +x tools/sim
-		export PATH=$PWD/tools:$PATH MODULE=loaded SLURM_LABELIO=1 SLURM_UNBUFFEREDIO=1
+		export PATH=$PWD/tools:$PATH MODULE=loaded SLURM_LABELIO=1 SLURM_UNBUFFEREDIO=1 SRUN_INPUT=none SRUN_OUTPUT=none SRUN_ERROR=none
 		seq 20 | workmanager run --slurm 2 --slurm-args "-J 'my -n 4 \$job' --comment=\"it's\" -N1" --lines -- sim {}
 		cat *.out | uniq -c | tr -s ' '`, "20 my -n 4 $job,loaded,n")
 }
@@ -84,11 +87,14 @@ func slurmRefusals(s *slurmSession) {
 		code  int
 		want  string
 	}{
-		{"--slurm-args '-p nope'", 1, "Slurm refuses the allocation: allocation failure: Invalid partition"},
-		{"--slurm-args '-c 64' --ssh login", 1, "Slurm refuses the allocation"},
+		{"--slurm-args '-p nope'", 1, "Slurm refuses the allocation: invalid partition specified: nope"},
+		{"--slurm-args --gres=nope", 1, "Slurm refuses the allocation: Invalid generic resource"},
+		{"--slurm-args '-c 64' --ssh login", 1, "Slurm refuses the allocation: Requested node configuration"},
+		{"--slurm-args '--mem 9G'", 1, "Slurm refuses the allocation"},
+		{"--gpus 9", 1, "Slurm refuses the allocation"},
 		{"--slurm-args --bogus", 1, "unrecognized option '--bogus'"},
 		{"--slurm-args '-n 4'", 2, `cannot have "-n 4"`},
-		{"--cores 2", 1, "-c and --mem in --slurm-args"},
+		{"--cores 2 --slurm-args '-c 1'", 1, "-c and --mem in --slurm-args"},
 		{"--via 'env PATH=$PWD/bin sh'", 1, "srun is not on the PATH"},
 	} {
 		s.finish(s.start(`mkdir -p bin; ln -sf /bin/sh /bin/uname bin; echo 1 | workmanager run --slurm 1 --lines `+c.flags+` -- touch started`), c.code, c.want)
