@@ -234,13 +234,15 @@ func (e arrivalEvidence) isContested() bool {
 type arrivalVerdict struct {
 	// keepsOld, unless "", describes the old file, which gets another name instead of being replaced.
 	keepsOld string
+	// holdsOld means that the old file is only presumed to be an earlier result of the job.
+	holdsOld bool
 	// role is Received if a later attempt may remove the file, and otherwise Returned.
 	role journal.Role
 }
 
 // judgeArrival decides whether a returned file may replace the old one.
 func judgeArrival(e arrivalEvidence) arrivalVerdict {
-	v := arrivalVerdict{role: journal.Received}
+	v := arrivalVerdict{role: journal.Received, holdsOld: e.old == ofUnknown && e.isOwnName && !e.isSent}
 	if e.isSent || e.isSame {
 		v.role = journal.Returned
 	}

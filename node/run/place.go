@@ -69,12 +69,18 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	return err
 }
 
-// keepBackup renames a file to the first free name of the form NAME.~N~, and returns that name.
-func keepBackup(name string) (string, error) {
+// backupName returns the first free name of the form NAME.~N~.
+func backupName(name string) string {
 	backup := name + ".~1~"
 	for n := 2; exists(backup); n++ {
 		backup = fmt.Sprintf("%s.~%d~", name, n)
 	}
+	return backup
+}
+
+// keepBackup renames a file to its backupName, and returns that name.
+func keepBackup(name string) (string, error) {
+	backup := backupName(name)
 	path, err := filepath.EvalSymlinks(name) // a new file is written through a link
 	if err != nil {
 		return "", err

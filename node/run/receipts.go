@@ -1,11 +1,15 @@
 package run
 
 import (
+	"os"
 	"slices"
 	"sync"
 
 	"workmanager/node/run/journal"
 )
+
+// The bounds of receipts.originals.
+const maxOriginal, maxOriginals = 64 << 10, 16 << 20
 
 // receipts knows which job has returned a file from a host, in this invocation or an earlier one of the command.
 type receipts struct {
@@ -15,6 +19,10 @@ type receipts struct {
 	mu     sync.Mutex
 	byName map[string]receipt // nil until the journal is read
 	byJob  map[journal.Hash][]string
+	// originals has the small files of unknown origin that a job has replaced without a backup. If a second job
+	// returns the name, such a file was not an old result, but perhaps the header of a table.
+	originals     map[string][]byte
+	originalBytes int64
 }
 
 // receipt describes the latest file that was returned under a name.
@@ -36,6 +44,7 @@ func (r *receipts) lock() (unlock func()) {
 		return r.mu.Unlock
 	}
 	r.byName, r.byJob = map[string]receipt{}, map[journal.Hash][]string{}
+	r.originals = map[string][]byte{}
 	if r.ledger.journal != nil {
 		r.ledger.journal.EachReceipt(r.enter)
 	}
@@ -73,4 +82,26 @@ func (r *receipts) unchanged(job journal.Hash, roles ...journal.Role) map[string
 		}
 	}
 	return names
+}
+
+// holdOriginal remembers the content of a file that is about to be replaced, if there is room. r is locked.
+func (r *receipts) holdOriginal(name string) {
+	size := journal.Stat(name).Size
+	if size > maxOriginal || r.originalBytes+size > maxOriginals {
+		return
+	}
+	if content, err := os.ReadFile(name); err == nil {
+		r.originals[name] = content
+		r.originalBytes += size + int64(len(name))
+	}
+}
+
+// restoreOriginal writes what holdOriginal has remembered, if anything, to a backup. r is locked.
+func (r *receipts) restoreOriginal(name string) error {
+	content, ok := r.originals[name]
+	if !ok {
+		return nil
+	}
+	delete(r.originals, name)
+	return os.WriteFile(backupName(name), content, 0o666)
 }

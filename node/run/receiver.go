@@ -190,7 +190,10 @@ func (r *receiver) findStale(hasFailed bool) map[string]bool {
 // isSent reports whether the host has got a copy of a name, if it existed.
 func (r *receiver) isSent(name string) bool {
 	return slices.ContainsFunc(r.attempt.Files, func(f link.File) bool {
-		return f.Name == name || output.IsInside(f.Name, name) && !f.Except[name]
+		if f.Except[name] {
+			return f.Name == name
+		}
+		return output.IsInside(f.Name, name)
 	})
 }
 
@@ -283,7 +286,7 @@ func (r *receiver) isOwnName(name string) bool {
 	return slices.ContainsFunc(values, func(value string) bool {
 		base := filepath.Base(value)
 		stem, _, _ := strings.Cut(base, ".")
-		return containsToken(name, cmp.Or(stem, base))
+		return value != "" && containsToken(name, cmp.Or(stem, base))
 	})
 }
 
@@ -306,7 +309,13 @@ func isBoundary(text string, i int) bool {
 }
 
 func (r *receiver) replace(f *arrival) error {
+	if f.verdict.holdsOld {
+		r.recorder.receipts.holdOriginal(f.Name)
+	}
 	if f.verdict.keepsOld != "" {
+		if err := r.recorder.receipts.restoreOriginal(f.Name); err != nil {
+			return err
+		}
 		backup, err := keepBackup(f.Name)
 		if err != nil {
 			return err

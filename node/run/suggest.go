@@ -47,7 +47,8 @@ func (s *suggester) suggest(j *jobSpec, f failureElsewhere) {
 	for _, name := range f.sent { // modules are found next to a script
 		dirs = append(dirs, filepath.Dir(name))
 	}
-	text := string(f.stderr[max(0, len(f.stderr)-inspectedBytes):]) + "\n" + f.reason
+	reason, _, _ := strings.Cut(f.reason, "; absolute paths") // the words of that hint are not names
+	text := string(f.stderr[max(0, len(f.stderr)-inspectedBytes):]) + "\n" + reason
 	names := slices.DeleteFunc(localFilesIn(text, slices.Compact(dirs)), func(name string) bool {
 		return name == shared.PathOf(j.name) || name == shared.PathOf(j.outputName()) ||
 			slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(name) }) ||

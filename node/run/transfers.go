@@ -304,7 +304,8 @@ func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (
 
 // nameOnHost returns a name below the current directory for any file.
 func (s *setup) nameOnHost(name string) string {
-	if name = s.relative(name); filepath.IsLocal(name) {
+	name = s.relative(name)
+	if filepath.IsLocal(name) {
 		return name
 	}
 	return strings.TrimPrefix(s.absolute(name), "/")

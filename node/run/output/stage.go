@@ -145,6 +145,9 @@ func (s *Stage) Move(staged, path string) error {
 
 // makeDir creates a directory if needed, and notes it for SyncNames, with the parents that it changes.
 func (s *Stage) makeDir(dir string) error {
+	if s.changed[dir] {
+		return nil
+	}
 	if s.changed == nil {
 		s.changed = map[string]bool{}
 	}
