@@ -38,15 +38,17 @@ echo "srun: error: QOSMaxSubmitJobPerUserLimit
 srun: error: Unable to allocate resources: Job violates accounting/QOS policy (job submit limit, user's size and/or time limits)" >&2; exit 1`
 	const run = "echo 1 | PATH=$PWD/bin:$PATH SLURM_CONF=$PWD/slurm.conf workmanager run --slurm 1 --slurm-args '-p low' --lines -- echo {}"
 	const cutOff = "sed -i 's/^MessageTimeout.*/MessageTimeout=1\\nSlurmctldPort=7099/' slurm.conf"
+	const inAllocation = "salloc -Q -p low sh -c "
 	s.root("mkdir bin; echo " + shellWord(limitedSrun) + " >bin/srun; chmod 755 bin bin/srun; cp /etc/slurm/slurm.conf .")
-	for _, c := range []struct{ begin, message, end string }{
-		{cutOff, "Unable to contact slurm controller (connect failure); trying again for up to 10 minutes", "cp /etc/slurm/slurm.conf ."},
-		{"scontrol update NodeName=n9 State=drain Reason=test", "is pending: ", "scontrol update NodeName=n9 State=resume"},
-		{"scontrol update PartitionName=low State=drain", "Required partition not available", "scontrol update PartitionName=low State=up"},
-		{"touch limit", "QOSMaxSubmitJobPerUserLimit", "rm limit"},
+	for _, c := range []struct{ script, begin, message, end string }{
+		{inAllocation + shellWord(run), cutOff, "trying again for up to 10 minutes", "cp /etc/slurm/slurm.conf ."},
+		{run, cutOff, "Unable to contact slurm controller (connect failure); trying again for up to 10 minutes", "cp /etc/slurm/slurm.conf ."},
+		{run, "scontrol update NodeName=n9 State=drain Reason=test", "is pending: ", "scontrol update NodeName=n9 State=resume"},
+		{run, "scontrol update PartitionName=low State=drain", "Required partition not available", "scontrol update PartitionName=low State=up"},
+		{run, "touch limit", "QOSMaxSubmitJobPerUserLimit", "rm limit"},
 	} {
 		s.root(c.begin)
-		p := s.start(run)
+		p := s.start(c.script)
 		s.awaitStderr(p, c.message)
 		s.root(c.end)
 		if got := s.finish(p, 0); got != "1" {
@@ -110,4 +112,17 @@ func slurmNew(s *slurmSession) {
 		sh -c 'test $SLURM_JOB_ID != $1 && echo $SLURM_CPUS_ON_NODE,$CUDA_VISIBLE_DEVICES,$SLURM_MEM_PER_NODE' {} $SLURM_JOB_ID >result 2>&1; touch done`
 	s.expect("echo "+shellWord(job)+` >job; sbatch -Q -p pair -N1 -n2 --ntasks-per-gpu=1 --mem 100 --wrap 'sh job'
 		until test -e done; do sleep 0.2; done; grep -x 2,, result || cat result`, "2,,")
+}
+
+// slurmLoginLost breaks the connection to the login node three times during one job.
+func slurmLoginLost(s *slurmSession) {
+	job := fmt.Sprintf(`sh -c 'echo $SLURM_JOB_ID >>%s/started; until test -e %[1]s/go; do sleep 0.2; done' {}`, s.cwd)
+	p := s.start("echo 1 | workmanager run --slurm 1 --via 'echo $$ >ssh.pid; exec ssh login sh' --retries 0 --lines -- " + job)
+	for n := 1; n <= 3; n++ {
+		s.awaitLine(p, "started", n)
+		s.root("kill -KILL $(cat ssh.pid)")
+	}
+	s.awaitLine(p, "started", 4)
+	s.root("touch go")
+	s.finish(p, 0, "connection lost")
 }

@@ -46,6 +46,7 @@ func TestSlurm_cluster(t *testing.T) {
 		{"loginNodeComputesWithJobsFlag", slurmLocalJobs},
 		{"insideAllocation", slurmInside},
 		{"scancelMovesJob", slurmCancel},
+		{"lostLoginCostsNothing", slurmLoginLost},
 		{"interruptLeavesNothing", slurmInterrupt},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -164,7 +164,7 @@ func (g *Group) Run(ctx context.Context, plan Plan, pool Pool) {
 					return g.useSlurm(ctx, s, h, onUp)
 				}
 				h.Name = spec.Name
-				h.isSSH = spec.batchCommand != nil
+				h.isSSH = spec.configCommand != nil
 				h.hasCrashed = !previous.IsZero() && h.hasCrashedSince(previous)
 				previous = time.Now()
 				return g.use(h, spec.Count, onUp)

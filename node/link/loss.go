@@ -36,7 +36,7 @@ func (h *Host) reason() error {
 	return h.endReason
 }
 
-// linkEnd is what is known about the end of a link.
+// linkEnd has the evidence about the end of a link.
 type linkEnd struct {
 	cause  error
 	stderr []byte // of the command, if cause is errClosed

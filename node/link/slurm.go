@@ -86,7 +86,7 @@ func (a *allocator) checkOptions(ctx context.Context) error {
 		return &permanentError{r}
 	case r.kind == transientRefusal:
 		a.countFailure(r)
-	default: // only a real request tells drained nodes from missing ones
+	default: // only a real request distinguishes drained nodes from missing ones
 		a.suspected = r
 	}
 	return nil

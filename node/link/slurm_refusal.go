@@ -25,7 +25,7 @@ type refusalKind int
 const (
 	finalRefusal     refusalKind = iota // the same request would be refused again
 	transientRefusal                    // Slurm may accept the request later
-	noSuchNode                          // no node suits the request; "srun --test-only" also says so of drained nodes
+	noSuchNode                          // no node suits the request; "srun --test-only" also reports this for drained nodes
 )
 
 // refusal means that Slurm has rejected or cancelled a request.

@@ -98,7 +98,9 @@ func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
 	if r.interruptions > a.claim.interruptions && r.interruptions%interruptionsPerWarning == 0 {
 		h.Notice(fmt.Sprintf("%s was interrupted %d times, last on %s: %v; it starts again until it completes", j.name, r.interruptions, host, lost))
 	}
-	a.claim, a.losses, a.wasCleared = r.claim, r.counted, r.wasCleared
+	a.claim = r.claim
+	a.losses = r.counted
+	a.wasCleared = r.wasCleared
 	switch {
 	case !isFinal:
 		return errMoved
