@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os/exec"
 	"slices"
 	"strings"
 )
@@ -55,16 +56,25 @@ type oracleEvent struct {
 
 func newScenario(seed int) scenario {
 	rng := rand.New(rand.NewPCG(uint64(seed), 43))
+	s := drawScenario(rng, oracleTraits, 3)
+	if _, err := exec.LookPath("flock"); err == nil && s.is("backend", "") && rng.IntN(4) == 0 {
+		s.traits["stop"] = "slow"
+	}
+	return s
+}
+
+// drawScenario returns a random scenario with minRuns runs, or up to two more.
+func drawScenario(rng *rand.Rand, traits map[string][]string, minRuns int) scenario {
 	pick := func(from []string) string { return from[rng.IntN(len(from))] }
 	s := scenario{traits: map[string]string{}, jobs: 2 + rng.IntN(2)}
-	for _, name := range slices.Sorted(maps.Keys(oracleTraits)) {
-		s.traits[name] = pick(oracleTraits[name])
+	for _, name := range slices.Sorted(maps.Keys(traits)) {
+		s.traits[name] = pick(traits[name])
 	}
 	if s.is("out", "result") && !s.is("result", "") && rng.IntN(4) > 0 {
 		s.traits["prints"] = "no" // otherwise every job fails
 	}
 	s.normalize()
-	runs := 3 + rng.IntN(3)
+	runs := minRuns + rng.IntN(3)
 	if s.is("child", "daemon") {
 		runs = 1 // each job takes 2 s
 	}
@@ -134,9 +144,10 @@ func (s scenario) normalize() {
 	reset("names", s.is("call", "shell", "logged") && s.is("list", "lines")) // a line may be inserted as code
 	reset("inplace", s.is("input", "word", "dir") || s.readsFileFromStdin())
 	reset("inplace", s.is("input", "link") && s.is("inplace", "replace", "remove"))
+	s.normalizeForHosts(reset)
 	reset("out", s.is("out", "result") && s.is("result", "dir"))
 	reset("skips", s.is("result", ""))
-	reset("return", s.is("result", "") || s.is("out", "result"))
+	reset("return", s.is("return", "yes") && s.is("result", "") || s.is("out", "result"))
 }
 
 func (s scenario) readsFileFromStdin() bool { return s.is("list", "") && s.is("call", "stdin") }
@@ -160,8 +171,10 @@ func (s scenario) path(role, name string) string {
 		return name
 	case "second with":
 		return "ref"
-	case "result dir":
+	case "result dir", "result parts":
 		return name + ".res/x"
+	case "result common":
+		return "all.res"
 	case "out stdout":
 		return name + ".out"
 	case "out subdir":
@@ -171,6 +184,17 @@ func (s scenario) path(role, name string) string {
 		return name + ".fq"
 	}
 	return name + ".res"
+}
+
+// returnPattern returns the value of --return, or "".
+func (s scenario) returnPattern(name string) string {
+	switch s.traits["return"] {
+	case "yes":
+		return strings.TrimSuffix(s.path("result", name), "/x")
+	case "input":
+		return name
+	}
+	return ""
 }
 
 // shell returns the command for an event, or "" if the event does not apply. Version 0 is the
@@ -237,6 +261,7 @@ func (s scenario) program() string {
 	add(s.is("call", "stdin"), `IFS=: read -r id data`)
 	add(!s.is("call", "stdin"), `id=$1 data=`)
 	add(true, `echo "$id" >>"$CTL/ran"; . "$CTL/fault"`)
+	add(s.is("stop", "slow"), `exec 9>"$CTL/lock.$id"; flock -n 9 || echo "$id" >>"$CTL/overlaps"`) // rule 8
 	add(input != "" && !s.readsFileFromStdin(), `[ -e "%[1]s" ] || exit 1; read -r data <"%[1]s"`, input)
 	add(!s.is("second", ""), `[ ! -e "%[1]s" ] || { read -r more <"%[1]s"; data="$data $more"; }`, s.path("second", "$id"))
 	add(s.is("var", "read"), `data="$data $LR"`)
@@ -245,10 +270,14 @@ func (s scenario) program() string {
 	add(s.is("inplace", "replace"), `printf %%s "$id:replaced" >"$id.new"; mv "./$id.new" "./$id"`)
 	add(s.is("inplace", "grow"), `printf + >>"$id"`)
 	add(s.is("inplace", "remove"), `rm "./$id"`)
-	add(s.is("result", "dir"), `[ -d "$id.res" ] || mkdir "./$id.res"`)
+	add(s.is("result", "dir", "parts"), `[ -d "$id.res" ] || mkdir "./$id.res"`)
 	skip := map[string]string{"yes": `[ -e "` + result + `" ] || `}[s.traits["skips"]]
-	add(s.is("result", "file", "named", "dir"), `%secho "result $data" >"%s"`, skip, result)
+	add(s.is("result", "file", "named", "dir", "parts"), `%secho "result $data" >"%s"`, skip, result)
 	add(s.is("result", "append"), `%secho "result $data" >>"%s"`, skip, result)
+	add(s.is("result", "parts"), `: >"$id.res/part $data"; touch -t 202001010000 "./$id.res/y"`)
+	add(s.is("result", "common"), `%secho "$id $data" >>all.res`, skip)
+	add(s.is("scratch", "file"), `echo "$data" >"$id.tmp"`)
+	add(s.is("scratch", "parent"), `echo "$data" >"../$id.tmp"`)
 	add(s.is("prints", ""), `echo "$id: $data"`)
 	add(true, "fault late")
 	// The children are slow so that they outlive the program. Nothing waits for that time.
@@ -262,7 +291,7 @@ func (s scenario) program() string {
 // $CTL/gate, which only the binary's jobs have.
 func (s scenario) faultScript(e oracleEvent) string {
 	kind, isLate := strings.CutSuffix(e.fault, " late")
-	action := `[ ! -p "$CTL/gate" ] || read -r _ <"$CTL/gate"; exit 1`
+	action := `[ -p "$CTL/gate" ] || exit 1; ` + s.blockCommand(`read -r _ <"$CTL/gate"`)
 	switch {
 	case kind == "", kind == "append" && s.is("input", "word", "dir"):
 		return "fault() { :; }"
@@ -270,6 +299,8 @@ func (s scenario) faultScript(e oracleEvent) string {
 		action = `printf + >>"$id"`
 	case kind == "fail":
 		action = "exit 1"
+	case e.losesLink():
+		action = s.linkFaultAction(e)
 	}
 	moment := map[bool]string{false: "early", true: "late"}[isLate]
 	return fmt.Sprintf(`fault() { case $1:$id in %s:%s) %s; esac; }`, moment, oracleQuote(s.name(e.job)), action)
@@ -304,6 +335,7 @@ func (s scenario) flags(e oracleEvent) []string {
 	// Only a record tells a file that the job writes from an input, unless the file is declared.
 	namesOwnFile := s.is("call", "logged") || s.is("result", "named") && s.is("return", "") && !s.is("out", "result")
 	canUpdate := (!s.is("out", "") || s.is("return", "yes")) && !namesOwnFile
+	canUpdate = canUpdate && !s.is("result", "parts", "common") && !s.is("return", "input")
 	mayStop := e.cutsOff() || slices.Contains(e.flags, haltFlag)
 	flags := slices.DeleteFunc(slices.Clone(e.flags), func(f string) bool {
 		switch f {
@@ -311,9 +343,11 @@ func (s scenario) flags(e oracleEvent) []string {
 			// Known gap: a worker's output that equals its file does not renew the file's mtime.
 			return !canUpdate || s.is("backend", "worker")
 		case "-j3":
-			return mayStop
-		case haltFlag:
-			return s.is("backend", "worker")
+			return mayStop || e.losesLink() || s.is("result", "common")
+		case hereFlag:
+			return true
+		case haltFlag: // a lost job may run again after later jobs
+			return s.is("backend", "worker") || e.losesLink()
 		}
 		return false
 	})
@@ -348,11 +382,11 @@ func (s scenario) invocation(e oracleEvent, names []string) (args []string, stdi
 		stdin = "n,sample\n0," + strings.Join(names, "\n0,") + "\n"
 	}
 	add(!s.is("out", ""), "--out", s.path("out", name))
-	add(s.is("return", "yes"), "--return", name+".res")
+	add(!s.is("return", ""), "--return", s.returnPattern(name))
 	add(s.is("second", "needs"), "--needs", name+".fq")
 	add(s.is("second", "with"), "--with", "ref")
 	add(s.is("key", "yes"), "--key", "nightly")
-	add(s.is("backend", "shared-fs"), "--via", "1/sh", "--shared-fs", "--elsewhere")
+	args = append(args, s.hostFlags(e)...)
 	add(s.is("backend", "worker"), "--elsewhere", "--env", "CTL")
 	add(s.is("backend", "worker") && s.is("var", "read"), "--env", "LR")
 	return slices.Concat(args, []string{"--"}, s.words(name)), stdin
@@ -365,7 +399,9 @@ func (s scenario) simpler() []scenario {
 		c := scenario{maps.Clone(s.traits), s.jobs, slices.Clone(s.events)}
 		change(&c)
 		c.normalize()
-		all = append(all, c)
+		if c.is("backend", "copy", "shared-fs") || !slices.ContainsFunc(c.events, oracleEvent.losesLink) {
+			all = append(all, c)
+		}
 	}
 	for i := range slices.Backward(s.events) {
 		add(func(c *scenario) { c.events = slices.Delete(c.events, i, i+1) })

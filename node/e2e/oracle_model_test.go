@@ -25,12 +25,13 @@ const (
 // the rules for a job's files in the manual, and must not be derived from the engine.
 type oracleModel struct {
 	scenario
-	loop    *oracleTree
-	results map[string][]*oracleAttempt // reusable attempts by scope, oldest first
-	last    map[string]*oracleAttempt   // by directory and job
-	writers map[string]oracleWrite      // by absolute path: the last write of a declared result
-	changed map[string]bool             // by absolute path: a success of its job has changed it
-	warned  map[string]bool             // the doubts that have been reported
+	loop     *oracleTree
+	results  map[string][]*oracleAttempt // reusable attempts by scope, oldest first
+	last     map[string]*oracleAttempt   // by directory and job
+	writers  map[string]oracleWrite      // by absolute path: the last write of a declared result
+	changed  map[string]bool             // by absolute path: a success of its job has changed it
+	warned   map[string]bool             // the doubts that have been reported
+	returned map[string]returnedFile     // by absolute path
 	// isUnspecified ends the scenario: the rules allow more than one outcome.
 	isUnspecified bool
 }
@@ -39,6 +40,7 @@ func newOracleModel(s scenario, loop *oracleTree) *oracleModel {
 	return &oracleModel{
 		scenario: s, loop: loop, results: map[string][]*oracleAttempt{},
 		last: map[string]*oracleAttempt{}, writers: map[string]oracleWrite{}, changed: map[string]bool{}, warned: map[string]bool{},
+		returned: map[string]returnedFile{},
 	}
 }
 
@@ -55,6 +57,7 @@ type oracleAttempt struct {
 	hasFailed       bool
 	isCutOff        bool
 	hasChangedInput bool
+	hasLeftFiles    bool // on a host
 	grew            bool // the job must run once more
 	wasOutdated     bool // a run has seen another script or variable since
 }
@@ -211,6 +214,9 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 		if updates && a != nil && a != m.lastAttempt(name) && m.isUpToDate(name) {
 			m.isUnspecified = true // a key may restore another result, or --update may skip the job
 		}
+		if a != nil && m.is("result", "common") {
+			m.isUnspecified = true // rule 5 repeats a job whose result was replaced, but by rule 7 the last job wins
+		}
 		switch {
 		case m.isReusable(a):
 			all := m.results[m.scope(name)]
@@ -285,6 +291,9 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 		m.warnOnce(p, warnOldVersion, m.loop.lr)
 		m.warnOnce(p, warnVariable, m.loop.lr)
 	}
+	if a.hasLeftFiles {
+		p.warn(warnLeftOnHost, false)
+	}
 	if !p.isStopped {
 		p.stdout += m.report(name, a.stdout)
 	}
@@ -333,7 +342,8 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 
 	oldResult := m.loop.file(result)
 	var ok bool
-	a.stdout, ok = m.loop.execute(m.scenario, name)
+	a.isCutOff = e.cutsOff() && name == m.name(e.job) && m.reachesFault(name, a)
+	a.stdout, ok = m.execute(p, e, name, a)
 	a.after = m.inputs(name)
 	a.hasChangedInput = a.after[input].time != a.before[input].time
 	p.ran = append(p.ran, name)
@@ -341,9 +351,8 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		m.claim(result, a)
 	}
 
-	reachesFault := input == "" || a.before[input].exists()
-	if e.cutsOff() && name == m.name(e.job) && reachesFault {
-		a.isCutOff, p.isCutOff = true, true
+	if a.isCutOff {
+		p.isCutOff = true
 		return false
 	}
 	p.isRecorded = false
@@ -361,6 +370,9 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		return false
 	}
 	a.hasFailed = false
+	if a.hasLeftFiles { // rule 9
+		p.warn(warnLeftOnHost, true)
+	}
 	m.settleInputs(p, name, a)
 	m.results[scope] = append(m.results[scope], a)
 	p.stdout += m.report(name, a.stdout)

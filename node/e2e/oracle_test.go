@@ -26,36 +26,47 @@ import (
 // tree. Stdout, the warnings and the files must agree after every run.
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
-	first, last := 1, tier.Rounds(24, 200, 5000)
-	regressions := []int{806, 1085} // seeds that found a fault; valid while the grammar is unchanged
-	if seeds := os.Getenv("WORKMANAGER_E2E_ORACLE"); seeds != "" {
-		if _, err := fmt.Sscanf(seeds+"-"+seeds, "%d-%d", &first, &last); err != nil {
-			t.Fatalf("WORKMANAGER_E2E_ORACLE=%s: want a seed or a range such as 1-500", seeds)
-		}
-		regressions = nil
-	}
+	seeds := oracleSeeds(t, tier.Rounds(24, 200, 5000), []int{806, 1085})
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
+	playSeeds(t, seeds, newScenario, access)
+}
 
-	var hasFailed atomic.Bool
+const oracleSeedsVariable = "WORKMANAGER_E2E_ORACLE"
+
+// oracleSeeds returns the seeds that the environment names, or else those up to last and the
+// regressions. A regression is a seed that found a fault, and is valid while the grammar is unchanged.
+func oracleSeeds(t *testing.T, last int, regressions []int) []int {
+	first := 1
+	if text := os.Getenv(oracleSeedsVariable); text != "" {
+		if _, err := fmt.Sscanf(text+"-"+text, "%d-%d", &first, &last); err != nil {
+			t.Fatalf("%s=%s: want a seed or a range such as 1-500", oracleSeedsVariable, text)
+		}
+		regressions = nil
+	}
 	seeds := slices.DeleteFunc(regressions, func(seed int) bool { return seed <= last })
 	for seed := first; seed <= last; seed++ {
 		seeds = append(seeds, seed)
 	}
+	return seeds
+}
+
+// playSeeds plays each seed in a parallel subtest. env has the variables for the backends.
+func playSeeds(t *testing.T, seeds []int, generate func(seed int) scenario, env []string) {
+	var hasFailed atomic.Bool
 	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
-			f := playScenario(t, newScenario(seed), access)
+			f := playScenario(t, generate(seed), env)
 			if f == nil {
 				return
 			}
-			if hasFailed.Swap(true) { // shrinking costs as much as dozens of seeds
-				t.Fatalf("WORKMANAGER_E2E_ORACLE=%d: %s\n%v", seed, f.difference, f.scenario)
+			t.Errorf("%s=%d: %s\n%v\nStderr of the last run:\n%s", oracleSeedsVariable, seed, f.difference, f.scenario, f.stderr)
+			if !hasFailed.Swap(true) { // shrinking costs as much as dozens of seeds
+				f = f.shrink(t, env)
+				t.Logf("simplified: %s\n%v\nStderr of the last run:\n%sTo reproduce, in an empty directory:\n%s", f.difference, f.scenario, f.stderr, f.script)
 			}
-			f = f.shrink(t, access)
-			t.Fatalf("WORKMANAGER_E2E_ORACLE=%d: %s\n%v\nStderr of the last run:\n%sTo reproduce, in an empty directory:\n%s",
-				seed, f.difference, f.scenario, f.stderr, f.script)
 		})
 	}
 }
@@ -68,12 +79,16 @@ type oracleFailure struct {
 	script     string
 }
 
+// shrinkTimeout bounds shrink, since each candidate may wait for a silent host.
+const shrinkTimeout = time.Minute
+
 // shrink simplifies the scenario while it shows the same kind of difference.
-func (f *oracleFailure) shrink(t *testing.T, access []string) *oracleFailure {
+func (f *oracleFailure) shrink(t *testing.T, env []string) *oracleFailure {
 	kind, _, _ := strings.Cut(f.difference, ":")
 	candidates := f.scenario.simpler()
-	for i, misses := 0, 0; misses < len(candidates); {
-		simpler := playScenario(t, candidates[i%len(candidates)], access)
+	end := time.Now().Add(shrinkTimeout)
+	for i, misses := 0, 0; misses < len(candidates) && time.Now().Before(end); {
+		simpler := playScenario(t, candidates[i%len(candidates)], env)
 		if simpler != nil && strings.HasPrefix(simpler.difference, kind+":") {
 			f = simpler
 			candidates, misses = f.scenario.simpler(), 0
@@ -86,8 +101,7 @@ func (f *oracleFailure) shrink(t *testing.T, access []string) *oracleFailure {
 }
 
 // playScenario returns the first difference between the binary and the loop, or nil.
-// access has the variables for a node with a worker.
-func playScenario(t *testing.T, s scenario, access []string) *oracleFailure {
+func playScenario(t *testing.T, s scenario, env []string) *oracleFailure {
 	actual := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
 	loop := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
 	m := newOracleModel(s, loop)
@@ -95,8 +109,10 @@ func playScenario(t *testing.T, s scenario, access []string) *oracleFailure {
 	loop.shell(loop.root, s.setup())
 	loop.tick()
 	script := "export CTL=$PWD/ctl XDG_STATE_HOME=$PWD/state LR=0\n" + s.setup() + "\n"
+	if s.is("backend", "worker", "copy", "shared-fs") {
+		actual.env = env
+	}
 	if s.is("backend", "worker") {
-		actual.env = access
 		script = "# Needs WORKMANAGER_NODE, WORKMANAGER_CA and WORKMANAGER_TOKEN for a node with a worker.\n" + script
 	}
 	for i, e := range s.events {
@@ -160,6 +176,12 @@ func playRun(m *oracleModel, actual *oracleTree, e oracleEvent) (difference, std
 		command = fmt.Sprintf("printf %q | %s", strings.ReplaceAll(stdin, "$", `\044`), command)
 	}
 	script = fmt.Sprintf("cat >$CTL/fault <<'END'\n%s\nEND\n%s\n", m.faultScript(e), command)
+	if e.losesLink() {
+		actual.write("../ctl/host", hostScript(e))
+		actual.must(os.RemoveAll(actual.abs("../ctl/pipe")))
+		defer actual.endFrozenHost()
+		script = fmt.Sprintf("rm -f $CTL/pipe; cat >$CTL/host <<'END'\n%s\nEND\n%s", hostScript(e), script)
+	}
 
 	stdout, stderr, code := actual.invoke(args, stdin, signal, want.stdout)
 	for out, a := range want.lateRestores {
@@ -169,15 +191,17 @@ func playRun(m *oracleModel, actual *oracleTree, e oracleEvent) (difference, std
 	}
 	ran := strings.FieldsFunc(actual.file("../ctl/ran").content, func(r rune) bool { return r == '\n' })
 	slices.Sort(ran)
-	switch {
+	switch overlaps := actual.file("../ctl/overlaps"); {
+	case overlaps.exists():
+		difference = fmt.Sprintf("overlap: %q started while an earlier attempt ran", overlaps.content)
 	case !slices.Equal(ran, want.ran):
 		difference = fmt.Sprintf("jobs: ran %q, want %q", ran, want.ran)
 	case code != want.code:
 		difference = fmt.Sprintf("exit code: %d, want %d", code, want.code)
 	case !want.acceptsStdout(stdout, m.is("out", "")):
-		difference = fmt.Sprintf("stdout: %q, want %q", stdout, want.stdout)
+		difference = fmt.Sprintf("stdout: %q, want %q", tail(stdout, 500), want.stdout)
 	default:
-		difference = cmp.Or(actual.compare(m.loop), want.checkWarnings(stderr))
+		difference = cmp.Or(actual.compare(m.loop), actual.checkAges(), want.checkWarnings(stderr))
 	}
 	return difference, stderr, script
 }
@@ -272,7 +296,7 @@ func (o *oracleTree) compare(loop *oracleTree) string {
 	describe := func(tree *oracleTree) map[string]string {
 		files := map[string]string{}
 		for _, path := range tree.paths() {
-			files[path] = strconv.Quote(tree.file(path).content)
+			files[path] = strconv.Quote(tail(tree.file(path).content, 200))
 		}
 		return files
 	}
@@ -314,12 +338,13 @@ func (o *oracleTree) apply(e oracleEvent, command string, version int) {
 
 // execute is the body of the shell loop. It waits for all children but the daemon, which closes
 // descriptor 3.
-func (o *oracleTree) execute(s scenario, name string) (stdout string, ok bool) {
+func (o *oracleTree) execute(s scenario, name string, env ...string) (stdout string, ok bool) {
 	argv := s.words(name)
 	if argv[0] == "sh" {
 		argv = s.words(oracleQuote(name))
 	}
 	cmd := o.command(o.t.Context(), append([]string{"sh", "-c", `exec "$@" 3>&1`, "sh"}, argv...)...)
+	cmd.Env = append(cmd.Env, env...)
 	cmd.Stdin = strings.NewReader(name + "\n")
 	if s.is("list", "") {
 		cmd.Stdin = strings.NewReader(o.file(name).content)
