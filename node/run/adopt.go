@@ -80,6 +80,19 @@ func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (
 	return cmp.Or(p.ledger.append(stored), errPlanAgain)
 }
 
+// checkAdoptedVersion warns, once, if an adopted result is from another version of the command. The survey
+// sees only the versions of this run's latest records.
+func (p *planner) checkAdoptedVersion(r *journal.Record) {
+	if r.Origin != journal.Adopted || r.Source == nil || r.Source.Invocation == nil {
+		return
+	}
+	if changed := p.changesFrom(r.Source.Invocation.Programs); len(changed) > 0 {
+		p.versionNotice.Do(func() {
+			p.doubts.warn(ListText(changed) + " changed; results from the old version kept; " + p.restartHint())
+		})
+	}
+}
+
 // hasOwnTarget reports whether a job that was created at the given time, ran elsewhere and printed nothing
 // seems to have written its target itself.
 func hasOwnTarget(j *job, created time.Time) bool {

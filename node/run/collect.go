@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
@@ -32,6 +34,9 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 		if err := b.review(ctx, j, remote); err != nil {
 			return err
 		}
+		if err := b.protectTarget(j, content); err != nil {
+			return err
+		}
 	}
 	if err := b.fetch(ctx, j, remote, content); err != nil || isRecorded {
 		return err
@@ -41,6 +46,30 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 		j.record.Output.Location = journal.AtNode
 	}
 	return b.recorder.write(j, journal.Done)
+}
+
+// protectTarget applies judgeTarget to an existing target, before a worker's output replaces it.
+func (b *nodeBackend) protectTarget(j *job, content jobs.Content) error {
+	if j.target == nil || j.record.WroteTarget || !j.record.Target.Exists() {
+		return nil
+	}
+	if j.target.Has(content) {
+		if j.origin == fromWorker {
+			_ = os.Chtimes(j.target.Name, time.Time{}, time.Now()) // otherwise --update repeats the job
+		}
+		return nil
+	}
+	e, v := evidence{name: j.name, result: new(agent.Result)}, verdict{}
+	b.recorder.gatherTarget(j, &e)
+	v.judgeTarget(&e, content.Size)
+	for _, text := range v.warnings {
+		b.doubts.warn(text)
+	}
+	j.record.WroteTarget = v.placement == inTarget
+	if v.keepsOldTarget {
+		return b.recorder.keepOldTarget(j)
+	}
+	return v.err
 }
 
 var errNoOutput = &lostResult{removed, "the stored output has expired or is damaged"}

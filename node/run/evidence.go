@@ -18,6 +18,34 @@ func inodeAt(name string) uint64 {
 	return stamp.Inode
 }
 
+// inodesOf returns the inode numbers of the files that a job's input or its cells name.
+func inodesOf(j *jobSpec) map[string]uint64 {
+	inodes := map[string]uint64{}
+	for _, name := range j.Fields {
+		if inode := inodeAt(name); inode != 0 {
+			inodes[name] = inode
+		}
+	}
+	return inodes
+}
+
+// findGrown returns those of the input and the cells that are the same file as before, and longer.
+func (e *evidence) findGrown(inodes map[string]uint64) (names []string) {
+	check := func(name string, was, now journal.Stamp) {
+		isLonger := was.Exists() && !now.IsDir && now.Size > was.Size
+		if inode, ok := inodes[name]; ok && isLonger && inodeAt(name) == inode {
+			names = append(names, name)
+		}
+	}
+	check(e.name, e.inputBefore, e.inputAfter)
+	for _, now := range e.filesAfter {
+		if was := findFile(e.filesBefore, now.Name); was != nil && was.Role == journal.Read {
+			check(now.Name, was.Stamp, now.Stamp)
+		}
+	}
+	return names
+}
+
 // gatherEvidence looks at the files of an attempt that has ended.
 func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
 	record := j.record
@@ -29,21 +57,22 @@ func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
 	if e.err != nil {
 		return e
 	}
-	isLonger := e.inputBefore.Exists() && !e.inputAfter.IsDir && e.inputAfter.Size > e.inputBefore.Size
-	e.hasGrown = isLonger && inodeAt(j.name) == j.attempts.inputInode
 	e.hadGrown, e.hasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
 	e.filesBefore, e.filesAfter = record.Files, r.statFiles(j.jobSpec, e.inputAfter)
-
+	e.grown = e.findGrown(j.attempts.inodes)
 	r.gatherReturns(j, &e)
-	if j.target == nil {
-		return e
+	if j.target != nil {
+		r.gatherTarget(j, &e)
 	}
+	return e
+}
+
+func (r *recorder) gatherTarget(j *job, e *evidence) {
 	e.target, e.hasPlaceholder = j.target.Name, r.isInputInArgs
-	e.targetBefore, e.targetAfter = record.Target, journal.Stat(j.target.Name)
+	e.targetBefore, e.targetAfter = j.record.Target, journal.Stat(j.target.Name)
 	if e.targetAfter.Exists() && e.targetAfter == e.targetBefore {
 		e.targetAuthor = r.findAuthor(j)
 	}
-	return e
 }
 
 // gatherReturns looks at the declared results. A host has reported them itself.

@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"io"
+	"os"
 
 	"workmanager/node/agent"
 	"workmanager/node/link"
@@ -49,7 +50,12 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error
 	}
 	r.transfers, r.attempt, r.isSaved = s.transfers, &a, map[string]bool{}
 	req.Receiver = r
+	before, _ := os.Stat(a.StdinFile) // usually there is none
 	result, err := s.host.Execute(ctx, req)
+	if after, _ := os.Stat(a.StdinFile); err == nil && wasModified(before, after) {
+		result.Close()
+		err = errStdinChanged
+	}
 	if finishErr := r.finish(result, err); finishErr != err {
 		result.Close()
 		return result, finishErr

@@ -89,7 +89,7 @@ type attempts struct {
 	targetBefore *journal.Stamp
 	// returnsBefore has the matches of --return before the first attempt.
 	returnsBefore [][]journal.File
-	inputInode    uint64 // before the latest attempt
+	inodes        map[string]uint64 // of the input and the cells, before the latest attempt
 	// placeErr is why the target of a recorded output could not be written. A resume tries only that again.
 	placeErr error
 

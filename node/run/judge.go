@@ -20,9 +20,9 @@ type evidence struct {
 	maxOutput int64
 
 	inputBefore, inputAfter journal.Stamp
-	// hasGrown is set if the input is the same file, and longer. hadGrown is set if the job runs again for that.
-	hasGrown, hadGrown bool
-	hasOtherResult     bool // the job declares a result in addition to its input
+	grown                   []string // see findGrown
+	hadGrown                bool     // the job runs again because an input grew
+	hasOtherResult          bool     // the job declares a result in addition to its input
 
 	filesBefore, filesAfter []journal.File // the further inputs
 	// The matches of each pattern of --return.
@@ -91,7 +91,7 @@ func judge(e evidence) verdict {
 	}
 	var v verdict
 	if e.target != "" {
-		v.judgeTarget(&e)
+		v.judgeTarget(&e, e.result.Output.Size())
 	}
 	if v.err != nil {
 		return verdict{err: v.err}
@@ -118,9 +118,8 @@ func (e *evidence) checkResults() error {
 	return nil
 }
 
-// judgeTarget decides whether stdout becomes the target. It never replaces a file that the program wrote.
-func (v *verdict) judgeTarget(e *evidence) {
-	size := e.result.Output.Size()
+// judgeTarget decides whether size bytes of stdout become the target. It never replaces a file that the program wrote.
+func (v *verdict) judgeTarget(e *evidence, size int64) {
 	hasWritten := e.targetAfter != e.targetBefore
 	v.placement = toTarget
 	switch {
@@ -158,11 +157,11 @@ func describeUnwritten(job, file string) string {
 // probably someone else's.
 func (v *verdict) judgeInput(e *evidence) {
 	v.hasChangedInput = e.inputBefore.Exists() && !e.inputAfter.HasSameMetadata(e.inputBefore)
-	v.hasMissedInput = e.hasGrown && e.hasOtherResult && !e.hadGrown
+	v.hasMissedInput = len(e.grown) > 0 && e.hasOtherResult && !e.hadGrown
 	isEdited := e.inputAfter.Exists() && !e.inputAfter.IsDir && e.inputAfter.Mtime != e.inputBefore.Mtime
 	switch {
 	case v.hasMissedInput:
-		v.warnings = append(v.warnings, fmt.Sprintf("%s grew while its job ran, so the result may be incomplete; the job runs once more next time", e.name))
+		v.warnings = append(v.warnings, fmt.Sprintf("%s grew while its job ran, so the result may be incomplete; the job runs once more next time", ListText(e.grown)))
 	case v.hasChangedInput && isEdited && e.result.Output.Size() > 0:
 		v.inputWarning = fmt.Sprintf("%s changed while its job ran; the job is assumed to have changed it", e.name)
 	}
@@ -172,7 +171,9 @@ func (v *verdict) judgeInput(e *evidence) {
 func (v *verdict) judgeFiles(e *evidence) {
 	for _, now := range e.filesAfter {
 		was := findFile(e.filesBefore, now.Name)
-		if was != nil && was.Stamp.HasSameMetadata(now.Stamp) {
+		isUnchanged := was != nil && was.Stamp.HasSameMetadata(now.Stamp)
+		isMissed := v.hasMissedInput && slices.Contains(e.grown, now.Name) // the old stamp makes the job run again
+		if isUnchanged || isMissed {
 			now = *was
 		} else {
 			now.Role = journal.Written

@@ -35,7 +35,7 @@ type planner struct {
 	cancelled map[jobs.ID]bool
 	hashers   chan struct{} // a semaphore
 
-	lossNotice, repeatNotice sync.Once
+	lossNotice, repeatNotice, versionNotice sync.Once
 }
 
 // reuseQuickly reports, without hashing or walking a directory, whether a job seems to have a valid record, and
@@ -174,6 +174,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 	case d.refusal != nil:
 		return d.refusal
 	case d.reason == reuse:
+		p.checkAdoptedVersion(last)
 		j.reuseRecord(last)
 		return nil
 	case d.reason.isSkipped():

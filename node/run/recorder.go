@@ -89,8 +89,8 @@ func (r *recorder) start(j *job) error {
 	if j.attempts.returnsBefore == nil {
 		j.attempts.returnsBefore = statReturns(j.jobSpec)
 	}
-	if input.Exists() && r.hasOtherResult(j.jobSpec) {
-		j.attempts.inputInode = inodeAt(j.name)
+	if r.hasOtherResult(j.jobSpec) {
+		j.attempts.inodes = inodesOf(j.jobSpec)
 	}
 	r.prepareReceiver(j)
 	return r.write(j, journal.Started)

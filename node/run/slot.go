@@ -68,14 +68,23 @@ func (s localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result
 		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}
 	result, err = s.Executor.Execute(ctx, spec)
-	if err == nil && before != nil && before.Mode().IsRegular() {
-		after, err := stdin.Stat()
-		if err != nil || after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime()) {
+	if err == nil && before != nil {
+		if after, err := stdin.Stat(); err != nil || wasModified(before, after) {
 			result.Close()
-			return result, errors.New("the file changed while the program read it")
+			return result, errStdinChanged
 		}
 	}
 	return result, explainOpenFiles(err)
+}
+
+var errStdinChanged = errors.New("the file changed while the program read it")
+
+// wasModified reports whether two descriptions, which may be nil, show a write to one regular file.
+func wasModified(before, after os.FileInfo) bool {
+	if !os.SameFile(before, after) || !before.Mode().IsRegular() {
+		return false
+	}
+	return after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime())
 }
 
 func explainOpenFiles(err error) error {

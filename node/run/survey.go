@@ -106,12 +106,16 @@ func (inv *invocation) surveyJob(j *jobSpec, s *survey) error {
 	return nil
 }
 
+func (inv *invocation) restartHint() string {
+	if inv.Key != "" {
+		return "another --key starts over"
+	}
+	return "--fresh starts over"
+}
+
 // announceResume tells the user what earlier invocations have left.
 func (inv *invocation) announceResume(s *survey) {
-	restart := "--fresh starts over"
-	if inv.Key != "" {
-		restart = "another --key starts over"
-	}
+	restart := inv.restartHint()
 	if s.resumed > 0 && inv.past.IsUnfinished {
 		count := jobs.Plural(s.done, "job")
 		if s.total >= 0 {

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -29,9 +30,10 @@ func isSessionVariable(name string) bool {
 // in one of the scripts.
 func (s *setup) fingerprintVariables(fingerprints map[string]string, scripts []string) {
 	fingerprints[variablesMark] = variablesMark
+	salt := cmp.Or(s.Key, s.workDir) // the runs of a key compare their hashes across directories
 	add := func(name string) {
 		if value, ok := os.LookupEnv(name); ok {
-			fingerprints["$"+name] = identity(s.workDir, name, value)[:16]
+			fingerprints["$"+name] = identity(salt, name, value)[:16]
 		}
 	}
 	for _, name := range s.Env {

@@ -121,11 +121,19 @@ func fingerprint(path string, info os.FileInfo) string {
 }
 
 // changesSince returns the programs and variables that have changed since an earlier version, if that is known.
-func (inv *invocation) changesSince(version string) (names []string) {
-	was, now := inv.past.Programs[version], inv.fingerprints
-	if version == inv.version || was == nil {
+func (inv *invocation) changesSince(version string) []string {
+	if version == inv.version {
 		return nil
 	}
+	return inv.changesFrom(inv.past.Programs[version])
+}
+
+// changesFrom is like changesSince, given the fingerprints of the earlier version.
+func (inv *invocation) changesFrom(was map[string]string) (names []string) {
+	if was == nil {
+		return nil
+	}
+	now := inv.fingerprints
 	_, knowsVariables := was[variablesMark]
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(now))) {
 		isComparable := knowsVariables || !strings.HasPrefix(name, variablesMark)
