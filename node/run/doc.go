@@ -12,6 +12,8 @@
 //	recorder   asks judge what an attempt has produced, places it and writes the journal (recorder.go, judge.go, place.go)
 //	printer    passes the attempt to the Sink (printer.go; textsink.go is the Sink of "run")
 //
+// On a host, a receiver stages the returned files (receiver.go), and the fence delays an attempt until the last one is dead (fence.go).
+//
 // The Sink of "parallel" prints stdout when the attempt ends. For "run", engine.deliver prints it from the
 // record, in the order of the inputs. This and the other differences between the two are fields of Policy.
 // A job whose record is plainly valid takes a shortcut from feed to the backend (engine.check).
