@@ -99,15 +99,23 @@ func awaitSignal(ctx context.Context, signals <-chan os.Signal, want os.Signal) 
 // canBeContinued reports false if this process has a terminal but no shell with job control, as
 // under "ssh -t". The kernel ignores Ctrl-Z there too.
 func canBeContinued() bool {
+	// Slurm stops and continues a batch job itself. Its SIGTSTP may be handled only after its SIGCONT.
+	if os.Getenv("SLURM_JOB_ID") != "" && !hasTerminal() {
+		return false
+	}
 	if session, err := unix.Getsid(0); err != nil || session != syscall.Getpgrp() {
 		return true
 	}
+	return !hasTerminal() && os.Getpid() != 1 // process 1 cannot stop itself
+}
+
+func hasTerminal() bool {
 	tty, err := os.Open("/dev/tty")
 	if err != nil {
-		return os.Getpid() != 1 // process 1 cannot stop itself
+		return false
 	}
 	_ = tty.Close() // nothing was written
-	return false
+	return true
 }
 
 func (j *jobControl) close() {

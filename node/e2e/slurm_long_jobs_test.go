@@ -9,10 +9,11 @@ import (
 
 // This file has the cases of TestSlurm_cluster about interruptions, outages, cores and GPUs.
 
-// slurmSuspend suspends an allocation for longer than a link may be silent.
+// slurmSuspend suspends an allocation for longer than a link may be silent: first one that the run
+// has requested, and then a batch job with the run in it.
 func slurmSuspend(s *slurmSession) {
 	const run = "echo 1 | workmanager run --slurm 1 --slurm-args '-p pause -t 10' --lines -- " + holdUntilGo
-	for _, script := range []string{run} {
+	for _, script := range []string{run, "echo " + shellWord(run+" && touch done") + " >job; sbatch -p pause -t 10 --wrap 'sh job'; until test -e done; do sleep 0.5; done"} {
 		s.root("rm -f go started")
 		p := s.start(script)
 		id := s.awaitLine(p, "started", 1)
