@@ -101,7 +101,7 @@ func (m *oracleModel) placeReturned(p *prediction, name string, files map[string
 	}
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		old, last := m.loop.file(path), m.returned[m.loop.abs(path)]
-		// Known gap: a file named after its job is replaced, even if the program would have appended to it.
+		// As the manual says, a file named after its job is replaced, even if the program would have appended to it.
 		isCommon := m.is("result", "common") && path == m.path("result", name)
 		if isCommon && old.exists() && old.content != files[path] && last != (returnedFile{name, old.time}) {
 			m.backUp(p, path)

@@ -340,8 +340,7 @@ func (s scenario) flags(e oracleEvent) []string {
 	flags := slices.DeleteFunc(slices.Clone(e.flags), func(f string) bool {
 		switch f {
 		case "--update":
-			// Known gap: a worker's output that equals its file does not renew the file's mtime.
-			return !canUpdate || s.is("backend", "worker")
+			return !canUpdate
 		case "-j3":
 			return mayStop || e.losesLink() || s.is("result", "common")
 		case hereFlag:

@@ -282,12 +282,10 @@ func (m *oracleModel) warnOnce(p *prediction, phrase, subject string) {
 // reuse delivers the result of an earlier attempt (rules 2 and 5).
 func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 	script := m.loop.file("step").content
-	// Known gap: under --key, only the latest attempt in this directory is compared.
-	isCompared := a == m.lastAttempt(name)
-	if isCompared && a.script != script {
+	if a.script != script {
 		m.warnOnce(p, warnOldVersion, script)
 	}
-	if isCompared && m.is("var", "read") && a.lr != m.loop.lr {
+	if m.is("var", "read") && a.lr != m.loop.lr {
 		m.warnOnce(p, warnOldVersion, m.loop.lr)
 		m.warnOnce(p, warnVariable, m.loop.lr)
 	}
@@ -358,7 +356,6 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	p.isRecorded = false
 	if m.readsFileFromStdin() && a.hasChangedInput {
 		ok = false
-		m.isUnspecified = m.isUnspecified || m.is("backend", "shared-fs") // known gap: a host does not notice
 	}
 	if !ok {
 		return false
@@ -383,9 +380,22 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 // settleInputs applies rules 1 and 3 to the files that a successful job has changed.
 func (m *oracleModel) settleInputs(p *prediction, name string, a *oracleAttempt) {
 	input := m.path("input", name)
-	if m.is("list", "csv") { // rule 3 does not cover a cell, which is a further input
+	was, now := a.before[input], a.after[input]
+	hasResult := m.declaredResult(name) != "" || !m.is("out", "")
+	isLonger := os.SameFile(was.info, now.info) && len(now.content) > len(was.content)
+	a.grew = hasResult && isLonger && !a.grew // a second growth is accepted
+	isCell := m.is("list", "csv")
+	switch {
+	case a.grew && isCell && m.changed[m.loop.abs(input)]: // the run may remember that the job writes this file
+		m.isUnspecified = true
+	case a.grew:
+		p.warn(warnGrew, true)
+	case isCell: // a further input, unless it grew
 		input = ""
+	case now.exists() && now.time != was.time && a.stdout != "":
+		p.warn(warnEdited, true)
 	}
+
 	a.inherited = map[string]oracleFile{}
 	for path, now := range a.after {
 		switch {
@@ -400,17 +410,6 @@ func (m *oracleModel) settleInputs(p *prediction, name string, a *oracleAttempt)
 		}
 		delete(a.before, path)
 		delete(a.after, path)
-	}
-
-	was, now := a.before[input], a.after[input]
-	hasResult := m.declaredResult(name) != "" || !m.is("out", "")
-	isLonger := os.SameFile(was.info, now.info) && len(now.content) > len(was.content)
-	a.grew = hasResult && isLonger && !a.grew // a second growth is accepted
-	switch {
-	case a.grew:
-		p.warn(warnGrew, true)
-	case now.exists() && now.time != was.time && a.stdout != "":
-		p.warn(warnEdited, true)
 	}
 }
 
@@ -435,8 +434,6 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	keepsFile := false
 	switch {
 	case !old.exists():
-	case m.is("backend", "worker"): // known gap: a worker's empty output may replace a file without a copy
-		m.isUnspecified = m.isUnspecified || isSilent && old.content != ""
 	case isProgramFile && !isSilent:
 		return false
 	case isProgramFile:
