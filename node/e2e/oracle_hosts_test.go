@@ -26,7 +26,8 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 		seeds = slices.DeleteFunc(seeds, func(seed int) bool { return newHostScenario(seed).awaitsSilence() })
 	}
 	// All hosts share these directories. The first run installs the binary.
-	env := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
+	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
+	env := backendEnv{"copy": dirs, "shared-fs": dirs}
 	first := scenario{traits: map[string]string{"backend": "copy"}, jobs: 1, events: []oracleEvent{{kind: "run"}}}
 	if f := playScenario(t, first, env); f != nil {
 		t.Fatalf("%s\n%s", f.difference, f.stderr)

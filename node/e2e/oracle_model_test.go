@@ -147,6 +147,9 @@ func (m *oracleModel) lookUp(name string) *oracleAttempt {
 			if isEarlier && a.hasChangedInput || !m.matches(a.inherited) {
 				m.isUnspecified = true
 			}
+			if m.hasFailedWithOtherFiles(name, a) { // the job may be retried, or get its earlier result
+				m.isUnspecified = true
+			}
 			return a
 		}
 		if m.is("key", "yes") && m.matches(a.before) { // the job's change of its input is undone
@@ -154,6 +157,12 @@ func (m *oracleModel) lookUp(name string) *oracleAttempt {
 		}
 	}
 	return nil
+}
+
+// hasFailedWithOtherFiles reports whether a job has failed since a, with the same input and other further inputs.
+func (m *oracleModel) hasFailedWithOtherFiles(name string, a *oracleAttempt) bool {
+	last, input := m.lastAttempt(name), m.path("input", name)
+	return last.hasFailed && last.start > a.start && last.before[input].content == a.after[input].content
 }
 
 // isReusable applies rules 3 and 5 to an attempt with the present inputs.
@@ -333,7 +342,7 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		start: m.loop.clock, script: m.loop.file("step").content, lr: m.loop.lr,
 		before: m.inputs(name), outBefore: m.loop.file(m.path("out", name)), hasFailed: true, grew: last.grew,
 	}
-	if last.hasFailed {
+	if last.hasFailed && !m.is("backend", "worker") { // a worker's attempt cannot have written the file
 		a.outBefore = last.outBefore
 	}
 	m.last[m.loop.abs(name)] = a
@@ -453,6 +462,9 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 		isUnordered := p.hasLostResult || slices.Contains(m.flags(e), "-j3") // p.wroteOut depends on the order
 		isKnownToKey := m.is("key", "yes") && len(m.results[name]) > 0
 		m.isUnspecified = m.isUnspecified || isUnordered && out == result || isKnownToKey
+	}
+	if m.is("backend", "worker") && last.isStdout && isSilent && old.content != "" {
+		m.isUnspecified = true // a copy is kept unless the node has a record of the same job
 	}
 	if keepsFile {
 		a.owned = append(a.owned, out)

@@ -30,7 +30,7 @@ func TestRun_matchesShellLoop(t *testing.T) {
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
-	playSeeds(t, seeds, newScenario, access)
+	playSeeds(t, seeds, newScenario, backendEnv{"worker": access})
 }
 
 const oracleSeedsVariable = "WORKMANAGER_E2E_ORACLE"
@@ -52,8 +52,11 @@ func oracleSeeds(t *testing.T, last int, regressions []int) []int {
 	return seeds
 }
 
-// playSeeds plays each seed in a parallel subtest. env has the variables for the backends.
-func playSeeds(t *testing.T, seeds []int, generate func(seed int) scenario, env []string) {
+// backendEnv has the variables that the binary needs, by backend.
+type backendEnv map[string][]string
+
+// playSeeds plays each seed in a parallel subtest.
+func playSeeds(t *testing.T, seeds []int, generate func(seed int) scenario, env backendEnv) {
 	var hasFailed atomic.Bool
 	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
@@ -83,7 +86,7 @@ type oracleFailure struct {
 const shrinkTimeout = time.Minute
 
 // shrink simplifies the scenario while it shows the same kind of difference.
-func (f *oracleFailure) shrink(t *testing.T, env []string) *oracleFailure {
+func (f *oracleFailure) shrink(t *testing.T, env backendEnv) *oracleFailure {
 	kind, _, _ := strings.Cut(f.difference, ":")
 	candidates := f.scenario.simpler()
 	end := time.Now().Add(shrinkTimeout)
@@ -101,7 +104,7 @@ func (f *oracleFailure) shrink(t *testing.T, env []string) *oracleFailure {
 }
 
 // playScenario returns the first difference between the binary and the loop, or nil.
-func playScenario(t *testing.T, s scenario, env []string) *oracleFailure {
+func playScenario(t *testing.T, s scenario, env backendEnv) *oracleFailure {
 	actual := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
 	loop := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
 	m := newOracleModel(s, loop)
@@ -109,9 +112,7 @@ func playScenario(t *testing.T, s scenario, env []string) *oracleFailure {
 	loop.shell(loop.root, s.setup())
 	loop.tick()
 	script := "export CTL=$PWD/ctl XDG_STATE_HOME=$PWD/state LR=0\n" + s.setup() + "\n"
-	if s.is("backend", "worker", "copy", "shared-fs") {
-		actual.env = env
-	}
+	actual.env = env[s.traits["backend"]]
 	if s.is("backend", "worker") {
 		script = "# Needs WORKMANAGER_NODE, WORKMANAGER_CA and WORKMANAGER_TOKEN for a node with a worker.\n" + script
 	}
