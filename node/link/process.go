@@ -1,6 +1,7 @@
 package link
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -145,6 +146,7 @@ func isPermanent(err error) bool {
 
 // lastMessage returns the line of a command's stderr that best explains its end, or "".
 func lastMessage(stderr []byte) string {
+	stderr = bytes.ReplaceAll(stderr, []byte(command.StoppedLine), nil)
 	lines := strings.Split(strings.TrimSpace(string(stderr)), "\n")
 	for _, cause := range []string{"oom-kill", "oom_kill", "memory limit", "CANCELLED AT", "Host key verification failed", "Permission denied (", "srun: unrecognized option", "srun: invalid option", "srun: option "} { // other lines follow these
 		if i := slices.IndexFunc(lines, func(line string) bool { return strings.Contains(line, cause) }); i >= 0 {
