@@ -230,8 +230,9 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 		case m.isReusable(a):
 			all := m.results[m.scope(name)]
 			hasLaterAttempt := a != all[len(all)-1] || a.start < m.lastAttempt(name).start
-			if hasLaterAttempt && len(a.owned) > 0 {
-				m.isUnspecified = true // the run cannot know that the later attempts left the files alone
+			isOneOfSeveral := len(all) > 1 && a != m.lastAttempt(name)
+			if (hasLaterAttempt || isOneOfSeveral) && len(a.owned) > 0 {
+				m.isUnspecified = true // the run cannot know which attempt has written the files here
 			}
 			m.reuse(p, name, a)
 		case p.isStopped:

@@ -47,7 +47,7 @@ func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version
 
 // adopt gives a job the result that another run with the same --key, or an earlier release, has under the
 // job's ID. It returns errPlanAgain.
-func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (err error) {
+func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.Record) (err error) {
 	if r.Input, err = p.stamp(ctx, j, r.Input); err != nil {
 		return err
 	}
@@ -70,7 +70,8 @@ func (p *planner) adopt(ctx context.Context, j *job, r, owner *journal.Record) (
 		if !r.WroteTarget && mayBeProgram {
 			r.WroteTarget = hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
 		}
-		if r.WroteTarget && !r.Target.Exists() {
+		isReusable := changedInput(f, r) == ""
+		if r.WroteTarget && !r.Target.Exists() && isReusable {
 			p.doubts.warn(fmt.Sprintf("%s is missing: the job did not write it here, but has written its file in another run with this --key", j.target.Name))
 		}
 	}

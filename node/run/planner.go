@@ -187,7 +187,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 		return err
 	}
 	if owner := p.ledger.result(r.ID); owner != nil {
-		return p.adopt(ctx, j, r, owner)
+		return p.adopt(ctx, j, f, r, owner)
 	}
 	if err := p.claim(ctx, j, r); err != nil {
 		return err
