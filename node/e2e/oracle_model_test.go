@@ -147,6 +147,9 @@ func (m *oracleModel) lookUp(name string) *oracleAttempt {
 			if isEarlier && a.hasChangedInput || !m.matches(a.inherited) {
 				m.isUnspecified = true
 			}
+			if len(m.results[m.scope(name)]) > 1 && m.hasRemovedFile(a) { // a removed file matches several results
+				m.isUnspecified = true
+			}
 			if m.hasFailedWithOtherFiles(name, a) { // the job may be retried, or get its earlier result
 				m.isUnspecified = true
 			}
@@ -157,6 +160,16 @@ func (m *oracleModel) lookUp(name string) *oracleAttempt {
 		}
 	}
 	return nil
+}
+
+// hasRemovedFile reports whether an input of a no longer exists.
+func (m *oracleModel) hasRemovedFile(a *oracleAttempt) bool {
+	for path, was := range a.after {
+		if was.exists() && !m.loop.file(path).exists() {
+			return true
+		}
+	}
+	return false
 }
 
 // hasFailedWithOtherFiles reports whether a job has failed since a, with the same input and other further inputs.
@@ -343,7 +356,7 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		start: m.loop.clock, script: m.loop.file("step").content, lr: m.loop.lr,
 		before: m.inputs(name), outBefore: m.loop.file(m.path("out", name)), hasFailed: true, grew: last.grew,
 	}
-	if last.hasFailed && !m.is("backend", "worker") { // a worker's attempt cannot have written the file
+	if last.hasFailed {
 		a.outBefore = last.outBefore
 	}
 	m.last[m.loop.abs(name)] = a
@@ -444,6 +457,9 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	keepsFile := false
 	switch {
 	case !old.exists():
+	case m.is("backend", "worker") && (last.isStdout || old.time != a.outBefore.time):
+		// An empty output keeps the file, keeps a copy or replaces it, depending on whether the job's key has changed.
+		m.isUnspecified = m.isUnspecified || isSilent && old.content != ""
 	case isProgramFile && !isSilent:
 		return false
 	case isProgramFile:
@@ -463,9 +479,6 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 		isUnordered := p.hasLostResult || slices.Contains(m.flags(e), "-j3") // p.wroteOut depends on the order
 		isKnownToKey := m.is("key", "yes") && len(m.results[name]) > 0
 		m.isUnspecified = m.isUnspecified || isUnordered && out == result || isKnownToKey
-	}
-	if m.is("backend", "worker") && last.isStdout && isSilent && old.content != "" {
-		m.isUnspecified = true // a copy is kept unless the node has a record of the same job
 	}
 	if keepsFile {
 		a.owned = append(a.owned, out)
