@@ -44,10 +44,6 @@ type Options struct {
 	spreads            bool // -m, -X
 	repeatsContext     bool // -X, -N, -L
 
-	// Placeholders.
-	markers map[string]string // replacements of "{}", "{.}" and so on
-	plus    bool
-
 	// Slots.
 	jobs           string
 	delay, timeout time.Duration
@@ -74,10 +70,8 @@ type Options struct {
 	results        string
 	resume         resumeMode
 
-	// Splitting a stream into blocks of whole records, each the stdin of a job.
-	pipe, pipePart   bool
-	block            int64 // negative: blocks per slot
-	recStart, recEnd *string
+	streamOptions
+	placeholderOptions
 
 	plain    bool     // read no default options
 	profiles []string // files of options, read instead of the default files
@@ -101,7 +95,7 @@ const (
 )
 
 func defaultOptions() *Options {
-	return &Options{argSep: ":::", argFileSep: "::::", delimiter: "\n", maxArgs: -1, jobs: "100%", block: 1 << 20, markers: map[string]string{}}
+	return &Options{argSep: ":::", argFileSep: "::::", delimiter: "\n", maxArgs: -1, jobs: "100%", streamOptions: streamOptions{block: 1 << 20}}
 }
 
 // option is a flag. Messages and the help use the first name.
@@ -134,21 +128,15 @@ func count(set func(*Options, int)) func(*Options, string) error {
 	}
 }
 
-func marker(standard string) func(*Options, string) error {
-	return text(func(o *Options, v string) {
-		if v != "" {
-			o.markers[standard] = v
-		}
-	})
-}
-
 func info(name string) func(*Options, string) error {
 	return flag(func(o *Options) { o.Info = name })
 }
 
 var noEffect = flag(func(*Options) {})
 
-var optionTable = []option{
+var optionTable = slices.Concat(generalOptionTable, placeholderOptionTable, streamOptionTable)
+
+var generalOptionTable = []option{
 	{"j jobs P max-procs", "N", "run N jobs at once on each machine; also 0 (as many as possible), +N, -N and N% of the CPUs", text(func(o *Options, v string) { o.jobs = v })},
 	{"k keep-order keeporder", "", "print the outputs in the order of the inputs", flag(func(o *Options) { o.keepOrder = true })},
 	{"no-keep-order nokeeporder nok", "", "", flag(func(o *Options) { o.keepOrder = false })},
@@ -203,16 +191,6 @@ var optionTable = []option{
 	{"X", "", "like -m, and repeat the word around {} for each value", flag(func(o *Options) { o.fillsLine, o.spreads, o.repeatsContext = true, true, true })},
 	{"xargs", "", "", flag(func(o *Options) { o.fillsLine = true })},
 	{"s max-chars maxchars", "N", "", count(func(o *Options, n int) { o.maxChars = n })},
-
-	{"I", "TEXT", "TEXT stands for the value instead of {}", marker("{}")},
-	{"i replace", "[TEXT]", "", marker("{}")},
-	{"extensionreplace er", "TEXT", "", marker("{.}")},
-	{"basenamereplace bnr", "TEXT", "", marker("{/}")},
-	{"dirnamereplace dnr", "TEXT", "", marker("{//}")},
-	{"basenameextensionreplace bner", "TEXT", "", marker("{/.}")},
-	{"seqreplace", "TEXT", "", marker("{#}")},
-	{"slotreplace", "TEXT", "", marker("{%}")},
-	{"plus", "", "more placeholders, such as {..}, {+.}, {##} and {%suffix}", flag(func(o *Options) { o.plus = true })},
 
 	{"delay", "TIME", "wait TIME between two starts", func(o *Options, v string) (err error) { o.delay, err = parseDuration(v); return err }},
 	{"timeout", "TIME", "kill a job after TIME", func(o *Options, v string) (err error) { o.timeout, err = parseDuration(v); return err }},
@@ -269,17 +247,6 @@ var optionTable = []option{
 	{"resume-failed resumefailed", "", "like --resume, but run the failed jobs again", flag(func(o *Options) { o.resume = max(o.resume, resumeFailed) })},
 	{"retry-failed retryfailed", "", "", flag(func(o *Options) { o.resume = retryFailed })},
 
-	{"pipe spreadstdin", "", "split stdin into blocks, each the stdin of a job", flag(func(o *Options) { o.pipe = true })},
-	{"pipepart pipe-part", "", "like --pipe, for the files of -a", flag(func(o *Options) { o.pipePart = true })},
-	{"block block-size blocksize", "SIZE", "size of a block; default 1M", func(o *Options, v string) (err error) {
-		if o.block, err = parseSize(v); err == nil && o.block == 0 {
-			return errors.New("a block cannot be empty")
-		}
-		return err
-	}},
-	{"recstart", "TEXT", "", text(func(o *Options, v string) { o.recStart = new(unescape(v)) })},
-	{"recend", "TEXT", "", text(func(o *Options, v string) { o.recEnd = new(unescape(v)) })},
-
 	{"plain", "", "", flag(func(o *Options) { o.plain = true })},
 	{"J profile", "NAME", "", text(func(o *Options, v string) { o.profiles = append(o.profiles, v) })},
 	{"will-cite willcite no-notice nonotice nn gnu", "", "", noEffect},
@@ -330,20 +297,10 @@ func (o *Options) ReadsStdin() bool {
 
 // validate refuses meaningless combinations of options, and completes the sources.
 func (o *Options) validate() error {
-	isStream := o.pipe || o.pipePart
-	hasOneFile := len(o.sources) == 1 && o.sources[0].path != ""
-	countsRecords := o.maxArgs >= 0 || o.maxLines > 0
+	if err := o.validateStream(); err != nil {
+		return err
+	}
 	switch {
-	case o.pipe && !o.pipePart && len(o.sources) > 0 && !hasOneFile:
-		return errors.New("--pipe reads stdin or one file; values after ::: are not supported with it")
-	case isStream && len(o.command) == 0:
-		return errors.New("--pipe and --pipepart need a command")
-	case o.pipePart && len(o.sources) == 0:
-		return errors.New("--pipepart needs a file: add -a FILE")
-	case o.pipePart && countsRecords:
-		return errors.New("--pipepart cannot count records, so -N, -n and -L are not supported with it; use --pipe")
-	case o.block < 0 && !o.pipePart:
-		return errors.New("a negative --block needs --pipepart")
 	case o.resume == retryFailed && o.joblog == "":
 		return errors.New("--retry-failed needs --joblog")
 	case o.resume != noResume && o.joblog == "" && isTable(o.results):
@@ -351,7 +308,7 @@ func (o *Options) validate() error {
 	case o.resume != noResume && o.shuffle && o.joblog != "":
 		return errors.New("--resume with --joblog needs the same order of jobs, which --shuf changes")
 	}
-	if _, err := strconv.Atoi(o.header); o.header != "" && o.header != ":" && err != nil && !isStream {
+	if _, err := strconv.Atoi(o.header); o.header != "" && o.header != ":" && err != nil && !o.isStream() {
 		return fmt.Errorf("--header %q is not supported without --pipe; give : or a number of lines", o.header)
 	}
 	if len(o.sources) == 0 {

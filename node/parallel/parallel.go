@@ -9,28 +9,16 @@
 package parallel
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
-	"math"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"workmanager/jobs"
-	"workmanager/jobs/disk"
 	"workmanager/node/link"
-	"workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
-	"workmanager/node/run/output"
 )
 
 const (
@@ -167,152 +155,3 @@ func (inv *Invocation) Records(ctx context.Context) iter.Seq2[input.Record, erro
 
 // IsRepeatable implements input.Source.
 func (inv *Invocation) IsRepeatable() bool { return inv.counted != nil }
-
-// DryRun prints the command of each job.
-func (inv *Invocation) DryRun(ctx context.Context) error {
-	w := bufio.NewWriter(inv.Stdout)
-	for r, err := range inv.Records(ctx) {
-		if err != nil {
-			return errors.Join(err, w.Flush())
-		}
-		release(r)
-		slot := inv.slotOf(r)
-		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf("", r, slot))); err != nil {
-			return fmt.Errorf("write the output: %w", err)
-		}
-	}
-	return w.Flush()
-}
-
-// Run runs all jobs and returns the exit code. cfg has the state directory, the executor, the observer and Hosts;
-// Run sets the rest.
-func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum run.Summary, err error) {
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	o := inv.opts
-	if cfg.TempDir, err = o.chooseTempDir(cfg.State); err != nil {
-		return ExitError, sum, err
-	}
-	s := &sink{Invocation: inv, printer: &output.Printer{
-		Stdout: inv.Stdout, Stderr: ignoreErrors{inv.Stderr}, KeepOrder: o.keepOrder, Dir: cfg.TempDir, OnError: stop,
-	}}
-	if o.joblog != "" {
-		if s.log, err = joblog.Open(o.joblog, o.resume != noResume, inv.Stdout); err != nil {
-			return ExitError, sum, err
-		}
-	}
-	if isTable(o.results) {
-		s.table, err = openResultTable(o.results, o.resume != noResume, inv.Stdout)
-	}
-	if err == nil {
-		inv.configure(&cfg, s)
-		sum, err = run.Run(ctx, cfg)
-	}
-	if err = cmp.Or(err, s.printer.Close(), s.log.Close(), s.table.close()); err != nil {
-		return ExitError, sum, err
-	}
-	return s.exitCode(sum), sum, nil
-}
-
-// ignoreErrors keeps a closed stderr from ending the run.
-type ignoreErrors struct{ w io.Writer }
-
-func (i ignoreErrors) Write(p []byte) (int, error) {
-	_, _ = i.w.Write(p)
-	return len(p), nil
-}
-
-// configure fills cfg.
-func (inv *Invocation) configure(cfg *run.Config, s *sink) {
-	o := inv.opts
-	line := strings.Join(o.command, " ")
-	cfg.Command = []string{"sh", "-c", cmp.Or(line, "{}")}
-	cfg.Kind = "sh"
-	cfg.Label = "parallel"
-	if words := strings.Fields(line); len(words) > 0 {
-		cfg.Label += " " + filepath.Base(words[0])
-	}
-	cfg.Inputs = inv
-	cfg.Jobs = inv.localSlots
-	cfg.MaxOutput = math.MaxInt64 - 1
-	cfg.Timeout = o.timeout
-	cfg.Delay = o.delay
-	cfg.Halt = o.halt
-	cfg.Frontend = &run.Frontend{Policy: inv.policy(), Launcher: inv, Sink: s, Environ: inv.environ(), HostPlan: inv.hostPlan}
-}
-
-// policy returns the rules of GNU parallel. With --joblog or --results, --resume relies on those files
-// instead of the journal.
-func (inv *Invocation) policy() run.Policy {
-	o := inv.opts
-	storesOutputs := o.printsWholeOutputs() && !o.hasOwnRecord()
-	losesOutputs := o.keepOrder && !storesOutputs // those that wait for their turn end with the process
-	canResume := !o.hasOwnRecord() && !losesOutputs
-	p := run.Policy{
-		Retry:     run.RetryRule{Retries: max(o.attempts-1, 0), IsImmediate: true},
-		RunsAlone: true, Variant: fmt.Sprint(storesOutputs, canResume),
-		RepeatsJobs:         o.resume == noResume || !canResume,
-		EndsDespiteFailures: true, EndsWithReader: true, ForgetsAllJobs: o.hasOwnRecord() && o.resume != noResume,
-		Storage: run.StoreNone, PrintsFailedOutput: true, FitsJobs: inv.localSlots == maxSlots,
-		KeepsChildren: true, Grace: killGrace,
-	}
-	if storesOutputs {
-		p.Storage = run.StoreSome
-	}
-	switch {
-	case canResume:
-		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, and --resume would skip its finished jobs"
-	case o.resume == noResume:
-		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, since --resume is not given"
-	case !o.hasOwnRecord():
-		p.RepeatNotice = "all jobs run again: with -k and --pipe, --lb or -u, --resume needs --joblog from the first run on"
-	}
-	return p
-}
-
-// printsWholeOutputs reports whether each output is printed in one piece, and can be printed again by a resume.
-func (o *Options) printsWholeOutputs() bool { return o.buffering == grouped && !o.pipe && !o.pipePart }
-
-// ampleSpace is the free space with which $TMPDIR is taken without a comparison.
-const ampleSpace = 4 << 30
-
-// chooseTempDir returns where large outputs wait: in $TMPDIR as with GNU parallel, since a home may have a
-// quota, unless the state directory has more room.
-func (o *Options) chooseTempDir(state string) (string, error) {
-	if o.tempDir != "" {
-		if err := unix.Access(o.tempDir+"/", unix.W_OK); err != nil {
-			return "", fmt.Errorf("--tmpdir %s: %w", o.tempDir, err)
-		}
-		return o.tempDir, nil
-	}
-	temp, err := disk.Stat(os.TempDir())
-	if err != nil || unix.Access(os.TempDir(), unix.W_OK) != nil {
-		return state, nil
-	}
-	if own, err := disk.Stat(state); err == nil && temp.Free < min(own.Free, ampleSpace) {
-		return state, nil
-	}
-	return os.TempDir(), nil
-}
-
-// exitCode returns the number of failed jobs, unless --halt asks for another figure.
-func (s *sink) exitCode(sum run.Summary) int {
-	halt := s.opts.halt
-	switch {
-	case sum.IsHalted && halt.On == run.OnSuccess:
-		return 0
-	case sum.IsHalted && halt.Threshold(len(s.counted)) == 1 && s.trigger != nil:
-		return *s.trigger // the exit code of the job that caused the halt
-	case halt.Percent > 0 && sum.Failed > 0:
-		return (100*sum.Failed + len(s.counted) - 1) / len(s.counted)
-	}
-	return min(sum.Failed, maxFailedCode)
-}
-
-// SkippedNotice returns a note on the finished jobs whose outputs a resumed run did not print, or "".
-func (inv *Invocation) SkippedNotice(sum run.Summary) string {
-	if sum.Before == 0 || inv.opts.printsWholeOutputs() {
-		return ""
-	}
-	return jobs.Plural(sum.Before, "finished job") + " skipped; --pipe, --lb and -u store no outputs, so these were not printed again"
-}

@@ -1,0 +1,62 @@
+package parallel
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"path/filepath"
+	"strings"
+
+	"workmanager/node/run"
+)
+
+// configure fills cfg.
+func (inv *Invocation) configure(cfg *run.Config, s *sink) {
+	o := inv.opts
+	line := strings.Join(o.command, " ")
+	cfg.Command = []string{"sh", "-c", cmp.Or(line, "{}")}
+	cfg.Kind = "sh"
+	cfg.Label = "parallel"
+	if words := strings.Fields(line); len(words) > 0 {
+		cfg.Label += " " + filepath.Base(words[0])
+	}
+	cfg.Inputs = inv
+	cfg.Jobs = inv.localSlots
+	cfg.MaxOutput = math.MaxInt64 - 1
+	cfg.Timeout = o.timeout
+	cfg.Delay = o.delay
+	cfg.Halt = o.halt
+	cfg.Frontend = &run.Frontend{Policy: inv.policy(), Launcher: inv, Sink: s, Environ: inv.environ(), HostPlan: inv.hostPlan}
+}
+
+// policy returns the rules of GNU parallel. With --joblog or --results, --resume relies on those files
+// instead of the journal.
+func (inv *Invocation) policy() run.Policy {
+	o := inv.opts
+	storesOutputs := o.printsWholeOutputs() && !o.hasOwnRecord()
+	losesOutputs := o.keepOrder && !storesOutputs // those that wait for their turn end with the process
+	canResume := !o.hasOwnRecord() && !losesOutputs
+	p := run.Policy{
+		Retry:     run.RetryRule{Retries: max(o.attempts-1, 0), IsImmediate: true},
+		RunsAlone: true, Variant: fmt.Sprint(storesOutputs, canResume),
+		RepeatsJobs:         o.resume == noResume || !canResume,
+		EndsDespiteFailures: true, EndsWithReader: true, ForgetsAllJobs: o.hasOwnRecord() && o.resume != noResume,
+		Storage: run.StoreNone, PrintsFailedOutput: true, FitsJobs: inv.localSlots == maxSlots,
+		KeepsChildren: true, Grace: killGrace,
+	}
+	if storesOutputs {
+		p.Storage = run.StoreSome
+	}
+	switch {
+	case canResume:
+		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, and --resume would skip its finished jobs"
+	case o.resume == noResume:
+		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, since --resume is not given"
+	case !o.hasOwnRecord():
+		p.RepeatNotice = "all jobs run again: with -k and --pipe, --lb or -u, --resume needs --joblog from the first run on"
+	}
+	return p
+}
+
+// printsWholeOutputs reports whether each output is printed in one piece, and can be printed again by a resume.
+func (o *Options) printsWholeOutputs() bool { return o.buffering == grouped && !o.pipe && !o.pipePart }

@@ -1,0 +1,118 @@
+package parallel
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/node/run"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/output"
+)
+
+// Run runs all jobs and returns the exit code. cfg has the state directory, the executor, the observer and Hosts;
+// Run sets the rest.
+func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum run.Summary, err error) {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	o := inv.opts
+	if cfg.TempDir, err = o.chooseTempDir(cfg.State); err != nil {
+		return ExitError, sum, err
+	}
+	s := &sink{Invocation: inv, printer: &output.Printer{
+		Stdout: inv.Stdout, Stderr: ignoreErrors{inv.Stderr}, KeepOrder: o.keepOrder, Dir: cfg.TempDir, OnError: stop,
+	}}
+	if o.joblog != "" {
+		if s.log, err = joblog.Open(o.joblog, o.resume != noResume, inv.Stdout); err != nil {
+			return ExitError, sum, err
+		}
+	}
+	if isTable(o.results) {
+		s.table, err = openResultTable(o.results, o.resume != noResume, inv.Stdout)
+	}
+	if err == nil {
+		inv.configure(&cfg, s)
+		sum, err = run.Run(ctx, cfg)
+	}
+	if err = cmp.Or(err, s.printer.Close(), s.log.Close(), s.table.close()); err != nil {
+		return ExitError, sum, err
+	}
+	return s.exitCode(sum), sum, nil
+}
+
+// ignoreErrors keeps a closed stderr from ending the run.
+type ignoreErrors struct{ w io.Writer }
+
+func (i ignoreErrors) Write(p []byte) (int, error) {
+	_, _ = i.w.Write(p)
+	return len(p), nil
+}
+
+// ampleSpace is the free space with which $TMPDIR is taken without a comparison.
+const ampleSpace = 4 << 30
+
+// chooseTempDir returns where large outputs wait: in $TMPDIR as with GNU parallel, since a home may have a
+// quota, unless the state directory has more room.
+func (o *Options) chooseTempDir(state string) (string, error) {
+	if o.tempDir != "" {
+		if err := unix.Access(o.tempDir+"/", unix.W_OK); err != nil {
+			return "", fmt.Errorf("--tmpdir %s: %w", o.tempDir, err)
+		}
+		return o.tempDir, nil
+	}
+	temp, err := disk.Stat(os.TempDir())
+	if err != nil || unix.Access(os.TempDir(), unix.W_OK) != nil {
+		return state, nil
+	}
+	if own, err := disk.Stat(state); err == nil && temp.Free < min(own.Free, ampleSpace) {
+		return state, nil
+	}
+	return os.TempDir(), nil
+}
+
+// exitCode returns the number of failed jobs, unless --halt asks for another figure.
+func (s *sink) exitCode(sum run.Summary) int {
+	halt := s.opts.halt
+	switch {
+	case sum.IsHalted && halt.On == run.OnSuccess:
+		return 0
+	case sum.IsHalted && halt.Threshold(len(s.counted)) == 1 && s.trigger != nil:
+		return *s.trigger // the exit code of the job that caused the halt
+	case halt.Percent > 0 && sum.Failed > 0:
+		return (100*sum.Failed + len(s.counted) - 1) / len(s.counted)
+	}
+	return min(sum.Failed, maxFailedCode)
+}
+
+// SkippedNotice returns a note on the finished jobs whose outputs a resumed run did not print, or "".
+func (inv *Invocation) SkippedNotice(sum run.Summary) string {
+	if sum.Before == 0 || inv.opts.printsWholeOutputs() {
+		return ""
+	}
+	return jobs.Plural(sum.Before, "finished job") + " skipped; --pipe, --lb and -u store no outputs, so these were not printed again"
+}
+
+// DryRun prints the command of each job.
+func (inv *Invocation) DryRun(ctx context.Context) error {
+	w := bufio.NewWriter(inv.Stdout)
+	for r, err := range inv.Records(ctx) {
+		if err != nil {
+			return errors.Join(err, w.Flush())
+		}
+		release(r)
+		slot := inv.slotOf(r)
+		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf("", r, slot))); err != nil {
+			return fmt.Errorf("write the output: %w", err)
+		}
+	}
+	return w.Flush()
+}
