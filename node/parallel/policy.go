@@ -57,6 +57,3 @@ func (inv *Invocation) policy() run.Policy {
 	}
 	return p
 }
-
-// printsWholeOutputs reports whether each output is printed in one piece, and can be printed again by a resume.
-func (o *Options) printsWholeOutputs() bool { return o.buffering == grouped && !o.pipe && !o.pipePart }

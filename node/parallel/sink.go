@@ -180,3 +180,6 @@ func (s *sink) noteOutcome(x *run.Execution) {
 		s.trigger = new(exitCode(x))
 	}
 }
+
+// printsWholeOutputs reports whether each output is printed in one piece, and can be printed again by a resume.
+func (o *Options) printsWholeOutputs() bool { return o.buffering == grouped && !o.pipe && !o.pipePart }
