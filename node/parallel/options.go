@@ -72,6 +72,8 @@ type Options struct {
 
 	streamOptions
 	placeholderOptions
+	loadOptions
+	semaphoreOptions
 
 	plain    bool     // read no default options
 	profiles []string // files of options, read instead of the default files
@@ -134,7 +136,7 @@ func info(name string) func(*Options, string) error {
 
 var noEffect = flag(func(*Options) {})
 
-var optionTable = slices.Concat(generalOptionTable, placeholderOptionTable, streamOptionTable)
+var optionTable = slices.Concat(generalOptionTable, placeholderOptionTable, streamOptionTable, loadOptionTable, semaphoreOptionTable)
 
 var generalOptionTable = []option{
 	{"j jobs P max-procs", "N", "run N jobs at once on each machine; also 0 (as many as possible), +N, -N and N% of the CPUs", text(func(o *Options, v string) { o.jobs = v })},
@@ -252,7 +254,6 @@ var generalOptionTable = []option{
 	{"will-cite willcite no-notice nonotice nn gnu", "", "", noEffect},
 	{"citation bibtex", "", "", info("citation")},
 	{"number-of-cores number-of-threads number-of-cpus", "", "", info("cpus")},
-	{"V version", "", "", info("version")},
 	{"h help", "", "", info("help")},
 }
 

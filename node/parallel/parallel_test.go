@@ -27,7 +27,13 @@ func newInvocation(t *testing.T, stdin string, args ...string) *Invocation {
 
 func TestParse_refusesByName(t *testing.T) {
 	for line, want := range map[string]string{
-		"--semaphore x":           "--semaphore is not supported",
+		"--tmux x":                "--tmux is not supported",
+		"--sqlm x":                "--sqlm (--sqlmaster) is not supported",
+		"--fil x":                 "--fil is ambiguous",
+		"--tm x":                  "--tm is ambiguous",
+		"--total 3 x":             "--total is not supported",
+		"--X x":                   "--X is not supported",
+		"---tag x":                "---tag is not supported",
 		"-kp x":                   "-p is not supported",
 		"--re x":                  "--re is ambiguous",
 		"--tag=1 x":               "--tag takes no value",

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"workmanager/node/internal/shellwords"
 )
@@ -76,7 +77,7 @@ func (o *Options) readPresets() (presets []preset, _ error) {
 	}
 	for _, path := range paths {
 		content, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) && len(o.profiles) == 0 {
+		if isUnreachable(err) && len(o.profiles) == 0 {
 			continue
 		}
 		if err != nil {
@@ -85,6 +86,11 @@ func (o *Options) readPresets() (presets []preset, _ error) {
 		presets = append(presets, preset{path, splitWords(strings.TrimPrefix(string(content), "\uFEFF"))})
 	}
 	return append(presets, preset{"$PARALLEL", splitWords(os.Getenv("PARALLEL"))}), nil
+}
+
+// isUnreachable reports whether err means that a file is missing, or that this user cannot get to it.
+func isUnreachable(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
 }
 
 // splitWords splits text as a shell would, with quotes, backslashes and comments.
@@ -152,33 +158,6 @@ func isOptionalValue(opt *option, arg string) bool {
 		return err == nil
 	}
 	return !strings.HasPrefix(arg, "-")
-}
-
-// findOption returns the option with a name such as "-k" or "--keep".
-func findOption(dashedName string) (*option, error) {
-	name := strings.TrimLeft(dashedName, "-")
-	if len(name) > 1 {
-		name = strings.ToLower(name)
-	}
-	var candidates []*option
-	var fullNames []string
-	for i := range optionTable {
-		opt := &optionTable[i]
-		names := strings.Fields(opt.names)
-		if slices.Contains(names, name) {
-			return opt, nil
-		}
-		if at := slices.IndexFunc(names, func(n string) bool { return strings.HasPrefix(n, name) }); at >= 0 && len(name) > 1 {
-			candidates, fullNames = append(candidates, opt), append(fullNames, dashed(names[at]))
-		}
-	}
-	switch len(candidates) {
-	case 0:
-		return nil, fmt.Errorf("the option %s is not supported; 'workmanager parallel --help' lists the options", dashedName)
-	case 1:
-		return candidates[0], nil
-	}
-	return nil, fmt.Errorf("%s is ambiguous: %s", dashedName, strings.Join(fullNames, ", "))
 }
 
 // parseOperands splits the words after the options into the command and the sources of inputs: values after
