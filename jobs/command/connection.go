@@ -66,7 +66,7 @@ type call struct {
 }
 
 // connect starts a supervisor process.
-func connect(noSubreaper bool) (*connection, error) {
+func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
 	self, err := executable()
 	if err != nil {
 		return nil, err
@@ -97,7 +97,10 @@ func connect(noSubreaper bool) (*connection, error) {
 	if noSubreaper {
 		process.Env = append(process.Env, noSubreaperEnv+"=1")
 	}
-	process.ExtraFiles = []*os.File{theirs}
+	if len(extraFiles) > 0 {
+		process.Env = append(process.Env, inheritedEnv+"="+encodeInherited(extraFiles))
+	}
+	process.ExtraFiles = append([]*os.File{theirs}, extraFiles...)
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C and Ctrl-Z are for this process
 	if err := process.Start(); err != nil {
 		_ = socket.Close() // nothing was sent

@@ -136,6 +136,8 @@ type Runner struct {
 	Exclusive bool
 	// ChildWait, if not 0, replaces DefaultChildWait.
 	ChildWait time.Duration
+	// ExtraFiles are open in every program outside a sandbox, as with exec.Cmd.
+	ExtraFiles []*os.File
 
 	noSubreaper    bool
 	clock          clock
@@ -160,7 +162,7 @@ func (r *Runner) connection() (*connection, error) {
 	if r.isWatched.Load() { // others may already rely on the end of all programs
 		return nil, ErrSupervisorGone
 	}
-	conn, err := connect(r.noSubreaper)
+	conn, err := connect(r.noSubreaper, r.ExtraFiles)
 	if err != nil {
 		return nil, fmt.Errorf("start the supervisor: %w", err)
 	}

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
-	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -54,6 +53,7 @@ func Supervise() {
 	// inherit an ignored signal.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	s := &supervisor{reports: gob.NewEncoder(os.NewFile(runnerFD, "runner")), hasChild: make(chan struct{}, 1), programs: map[uint64]*program{}, groups: map[int]*program{}}
+	s.inherited = inheritedDescriptors()
 	shrinkResidentSet()
 	go s.reap()
 	go s.inspect()
@@ -62,23 +62,16 @@ func Supervise() {
 
 // keepDescriptors hides all descriptors of this process, even if inherited, from programs.
 func keepDescriptors() {
-	for _, dir := range []string{"/proc/self/fd", "/dev/fd"} {
-		entries, err := os.ReadDir(dir)
-		for _, e := range entries {
-			if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
-				syscall.CloseOnExec(fd)
-			}
-		}
-		if err == nil {
-			return
-		}
+	for _, fd := range openDescriptors() {
+		syscall.CloseOnExec(fd)
 	}
 }
 
 // supervisor is the state of the process that starts, stops and reaps a Runner's programs. No thread
 // or descriptor per program is needed: one goroutine blocks in recvmsg and another in wait4.
 type supervisor struct {
-	hasChild chan struct{} // wakes reap
+	hasChild  chan struct{} // wakes reap
+	inherited []uintptr     // see Runner.ExtraFiles
 
 	forking sync.Mutex // held from a fork until the program is registered; taken before mu
 	env     []string   // of the last start order; only serve uses it
@@ -223,7 +216,7 @@ func (s *supervisor) start(o order, fds []int) {
 	var err error = syscall.EMFILE // the kernel drops descriptors beyond the limit
 	if len(fds) == 3 {
 		p.pid, err = syscall.ForkExec(o.Path, o.Args, &syscall.ProcAttr{
-			Dir: o.Dir, Env: append(s.env, o.ExtraEnv...), Files: []uintptr{uintptr(fds[0]), uintptr(fds[1]), uintptr(fds[2])},
+			Dir: o.Dir, Env: append(s.env, o.ExtraEnv...), Files: append([]uintptr{uintptr(fds[0]), uintptr(fds[1]), uintptr(fds[2])}, s.inherited...),
 			Sys: &syscall.SysProcAttr{Setpgid: true},
 		})
 	}

@@ -20,6 +20,8 @@ type hangup struct {
 	terminals []int          // standard file descriptors that were terminals at startup
 	reload    chan os.Signal // capacity 1: pending reloads are coalesced
 	canReload atomic.Bool    // reload has a receiver
+	// onSignal, unless nil, replaces the default.
+	onSignal atomic.Pointer[func()]
 }
 
 func newHangup() *hangup {
@@ -48,6 +50,10 @@ func (h *hangup) watch(ctx context.Context) (context.Context, func()) {
 			case <-ctx.Done():
 				return
 			case s := <-h.signals:
+				if f := h.onSignal.Load(); f != nil {
+					(*f)()
+					continue
+				}
 				if !h.canReload.Load() || h.isTerminalClosed() {
 					cancel()
 					return

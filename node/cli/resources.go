@@ -73,3 +73,15 @@ func (p *program) assignGPUs(c *cli.Context, cfg *run.Config) error {
 	cfg.Jobs = min(cfg.Jobs, len(cfg.GPUs))
 	return nil
 }
+
+// startConditions parses --load and --memfree.
+func startConditions(c *cli.Context) (conditions run.Conditions, err error) {
+	conditions.MinFree = c.Generic("memfree").(*size).n
+	if !c.IsSet("load") {
+		return conditions, nil
+	}
+	if conditions.MaxLoad, err = run.ParseLoad(c.String("load"), worker.CPUs()); err != nil {
+		return conditions, usagef("invalid --load %q: %v", c.String("load"), err)
+	}
+	return conditions, nil
+}

@@ -77,6 +77,8 @@ func (p *program) runCommand() *cli.Command {
 			&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times, after 1, 4, 16 s and so on", Value: jobs.DefaultRetries},
 			&cli.DurationFlag{Name: "job-timeout", Usage: "stop a program after `DURATION`; 0 is never", DefaultText: "never"},
 			&cli.DurationFlag{Name: "delay", Usage: "wait `DURATION` between two starts; no job runs on a worker", DefaultText: "none"},
+			&cli.StringFlag{Name: "load", Usage: "start a job only while fewer than `N` processes are running on this machine; also N% of the CPUs; no job runs on a worker", DefaultText: "no limit"},
+			&cli.GenericFlag{Name: "memfree", Usage: "start a job only while this machine has `SIZE` of free memory; no job runs on a worker", Value: &size{}, DefaultText: "no limit"},
 			&cli.StringFlag{Name: "halt", Usage: "end the run early `WHEN` jobs fail or succeed, as in soon,fail=1 or now,success=1; no job runs on a worker", DefaultText: "never"},
 			&cli.BoolFlag{Name: "tag", Usage: "begin each printed line with the job's input and a tab", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "line-buffer", Aliases: []string{"lb"}, Usage: "print lines as the programs write them, instead of whole outputs in order", DisableDefaultText: true},
@@ -294,11 +296,14 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
 		return cfg, usagef("%v", err)
 	}
+	if cfg.Conditions, err = startConditions(c); err != nil {
+		return cfg, err
+	}
 	workersHaveCommand := cfg.Elsewhere && cfg.Kind != ""
 	storesOutputs := cfg.Out == "" || cfg.Node != "" || cfg.Key != ""
 	switch {
 	case cfg.Elsewhere && cfg.ControlsStarts():
-		err = usagef("--halt and --delay apply to jobs on this machine: leave out --elsewhere and --detach")
+		err = usagef("--halt, --delay, --load and --memfree apply to jobs on this machine: leave out --elsewhere and --detach")
 	case len(command) == 0 && !workersHaveCommand:
 		err = usagef("run needs a command after --: workmanager run *.txt -- wc -w")
 	case cfg.Node == "" && !hasHosts(c) && cfg.Elsewhere:

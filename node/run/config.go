@@ -1,6 +1,7 @@
 package run
 
 import (
+	"context"
 	"io"
 	"time"
 
@@ -43,8 +44,12 @@ type Config struct {
 	WaitChildren bool          // see command.Command
 	Priority     int
 	// Delay is the shortest time between two starts. Delay and Halt need Shared to be false.
-	Delay    time.Duration
-	Halt     Halt // ends the run early after enough jobs have failed, succeeded or done either (OnDone)
+	Delay time.Duration
+	Halt  Halt // ends the run early after enough jobs have failed, succeeded or done either (OnDone)
+	// Conditions need Shared to be false, and Hosts to be nil.
+	Conditions Conditions
+	// Drain, once done, ends the run like a Halt that lets the running programs finish. It may be nil.
+	Drain    context.Context
 	Executor *agent.Executor
 	// GPUs, unless empty, has the value of CUDA_VISIBLE_DEVICES for each slot of this machine.
 	GPUs    []string
@@ -94,7 +99,9 @@ type Config struct {
 }
 
 // ControlsStarts reports whether the run decides when each job starts, which it cannot on workers.
-func (c *Config) ControlsStarts() bool { return c.Delay > 0 || c.Halt != Halt{} }
+func (c *Config) ControlsStarts() bool {
+	return c.Delay > 0 || c.Halt != Halt{} || c.Conditions != Conditions{}
+}
 
 // Observer receives the events of a run. The methods are called concurrently, and only Log may
 // block.
@@ -142,7 +149,7 @@ type Summary struct {
 	Doubts       []string       // the texts of Observer.Warn
 	LostFiles    []string       // files left on workers by jobs
 	Hosts        map[string]int // with Config.Hosts, the successful attempts by machine
-	IsHalted     bool           // the condition of Config.Halt was met
+	IsHalted     bool           // the condition of Config.Halt was met, or Config.Drain is done
 	// Slowest has the longest duration and Largest the highest peak memory. Each is zero if unknown.
 	Slowest, Largest Peak
 }

@@ -1,9 +1,11 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -28,14 +30,17 @@ type controller interface {
 // errHalted is the error of the jobs not started or not finished because of a Halt.
 var errHalted = errors.New("the run was halted")
 
-// gate decides when a program may start: it applies --delay, --halt, a pause and cancellations. It knows the
+// gate decides when a program may start: it applies --delay, --halt, the Conditions, a pause and cancellations. It knows the
 // running programs, and is safe for concurrent use.
 type gate struct {
 	controller controller
 	delay      time.Duration
 	halt       Halt
-	threshold  int             // see Halt.Threshold
-	halted     context.Context // done once the condition of halt is met
+	conditions Conditions
+	entry      chan struct{}          // a semaphore, held from the check of the conditions until the start
+	obstacle   atomic.Pointer[string] // why the conditions have delayed a job for explainAfter
+	threshold  int                    // see Halt.Threshold
+	halted     context.Context        // done once the condition of halt is met
 	setHalted  context.CancelFunc
 
 	mu        sync.Mutex // guards the rest
@@ -54,14 +59,19 @@ type runningJob struct {
 }
 
 func newGate(s *setup) *gate {
-	g := &gate{delay: s.Delay, halt: s.Halt, running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{}}
-	g.halted, g.setHalted = context.WithCancel(context.Background())
+	g := &gate{delay: s.Delay, halt: s.Halt, conditions: s.Conditions, entry: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{}}
+	g.halted, g.setHalted = context.WithCancel(cmp.Or(s.Drain, context.Background()))
 	return g
 }
 
 // start waits until a job may start in a slot, and registers it as running until done is called. The
 // returned context ends if the job is cancelled or halted.
 func (g *gate) start(ctx context.Context, id jobs.ID, s *slot) (_ context.Context, done func(), _ error) {
+	if g.conditions != (Conditions{}) {
+		g.entry <- struct{}{} // the holder gives way when the run ends
+		defer func() { <-g.entry }()
+		g.awaitConditions(ctx, id)
+	}
 	g.awaitDelay(ctx)
 	g.controller.beforeStart(ctx)
 	g.mu.Lock()
@@ -89,6 +99,26 @@ func (g *gate) start(ctx context.Context, id jobs.ID, s *slot) (_ context.Contex
 		delete(g.running, id)
 		g.version++
 	}, nil
+}
+
+// awaitConditions returns when the conditions hold, or the job will not start.
+func (g *gate) awaitConditions(ctx context.Context, id jobs.ID) {
+	defer g.obstacle.Store(nil)
+	for began := time.Now(); ctx.Err() == nil && !g.isHalted() && !g.isCancelled(id); g.sleep(ctx, loadDelay) {
+		u, err := g.conditions.measure()
+		if err != nil { // newSetup has seen it work
+			continue
+		}
+		var ages []time.Duration
+		g.eachRunning(func(_ jobs.ID, r runningJob) { ages = append(ages, time.Since(r.start)) })
+		text := g.conditions.obstacle(u, ages)
+		if text == "" {
+			return
+		}
+		if time.Since(began) >= explainAfter {
+			g.obstacle.Store(&text)
+		}
+	}
 }
 
 // awaitDelay returns when Config.Delay has passed since the previous start.

@@ -61,12 +61,21 @@ func newSetup(cfg Config) (*setup, error) {
 	if cfg.Update && cfg.Out == "" && len(cfg.Return) == 0 {
 		return nil, errors.New("--update needs the results of the jobs, to compare them with the inputs; add --out or --return")
 	}
+	if cfg.Conditions != (Conditions{}) && cfg.Hosts != nil {
+		return nil, errors.New("--load and --memfree watch only this machine, so they are not supported with hosts")
+	}
+	if _, err := cfg.Conditions.measure(); err != nil {
+		return nil, err
+	}
 	if err := jobs.CheckKind("flag", s.Kind); err != nil {
 		return nil, err
 	}
 	dir, err := os.Getwd()
 	if err == nil {
 		s.workDir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil && !s.policy.TracksFiles { // the directory then only identifies the run
+		s.workDir, err = os.Getenv("PWD"), nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)

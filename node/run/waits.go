@@ -18,7 +18,9 @@ func (e *engine) explainWaits(ctx context.Context) {
 	for ctxtime.Sleep(ctx, controlInterval) == nil {
 		reason := ""
 		j := e.first.Load()
-		switch {
+		switch obstacle := e.gate.obstacle.Load(); {
+		case obstacle != nil: // also while other programs run
+			reason = *obstacle
 		case j == nil || j != last || e.gate.isBusy():
 			last, since = j, time.Now()
 		case time.Since(since) < explainAfter || time.Since(asked) < explainAfter:
