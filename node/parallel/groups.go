@@ -34,7 +34,10 @@ func (inv *Invocation) records(ctx context.Context) iter.Seq2[input.Record, erro
 				isFirst = false
 				inv.names = r.names
 				inv.width = len(row)
-				err = inv.templates.parse(inv.opts)
+				if g.maxRows() > 1 {
+					inv.evaluator.rowWidth = len(row)
+				}
+				err = inv.parseTemplates()
 			}
 			if err != nil {
 				yield(input.Record{}, err)
@@ -74,6 +77,9 @@ func (g *grouper) add(row []string) bool {
 	if g.maxRows() > 1 {
 		alone := len(g.inv.line(input.Record{Fields: row}, 1))
 		added := len(g.inv.line(input.Record{Fields: slices.Concat(row, row)}, 1)) - alone
+		if g.inv.usesPerl() && g.inv.evaluator.measuresLines {
+			g.inv.evaluator.forget(0)
+		}
 		isTooLong := len(g.rows) > 0 && g.length+added >= cmp.Or(o.maxChars, defaultMaxChars)
 		if len(g.rows) == g.maxRows() || isTooLong {
 			if !g.flush(len(g.rows)) {

@@ -3,7 +3,8 @@
 // Parse reads the options. An Invocation turns the inputs into records, one per job (sources.go, groups.go,
 // blocks.go, parts.go), builds the command of each record (template.go, shell.go, launcher.go) and
 // prints the outputs (sink.go, results.go). logins.go and hosts.go prepare the jobs for other
-// machines. Package run schedules, records and executes the jobs.
+// machines. A child process evaluates Perl code (expressions.go, evaluator.go, perl_jobs.go, perl.go).
+// Package run schedules, records and executes the jobs.
 //
 // The behavior follows the manual of GNU parallel and its observed results; no code is shared.
 package parallel
@@ -56,13 +57,21 @@ type Invocation struct {
 
 	counted []input.Record // all records, if their number is needed in advance
 	total   int            // including skipped jobs; 0 unless counted is set
+	skipped int            // by skip() or --filter, in a dry run
 }
 
 // New checks an invocation, and reads all inputs if the options need the number of jobs.
-func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err error) {
-	inv = &Invocation{Config: cfg, opts: opts, templates: templates{width: 1}}
+func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err error) {
+	inv := &Invocation{Config: cfg, opts: opts, templates: templates{width: 1}}
+	inv.evaluator = inv.newEvaluator(ctx)
+	defer func() {
+		if err != nil {
+			inv.evaluator.close()
+		}
+	}()
 	if opts.resume == retryFailed {
 		opts.command = nil
+		opts.filters = nil
 		opts.quote = false
 		opts.pipe = false
 		opts.pipePart = false
@@ -84,9 +93,15 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 	if err := inv.planHosts(); err != nil {
 		return nil, err
 	}
+	awaitsNames := opts.header != "" && !opts.pipe && !opts.pipePart && opts.resume != retryFailed
+	if !awaitsNames { // {=name code =} is invalid until the header is read
+		if err := inv.compile(); err != nil {
+			return nil, err
+		}
+	}
 	needsTotal := inv.needsTotal || opts.halt.Percent > 0
 	if needsTotal && opts.pipe && !opts.pipePart {
-		return nil, errors.New("--pipe does not know the number of jobs, which {##}, {0#} and a percentage in --halt need")
+		return nil, errors.New("--pipe does not know the number of jobs, which {##}, {0#}, total_jobs() and a percentage in --halt need")
 	}
 	showsTotal := opts.Progress && !opts.pipe
 	if needsTotal || showsTotal || inv.checksReturnsFirst() {
@@ -103,6 +118,14 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 		inv.counted = counted
 	}
 	return inv, nil
+}
+
+// parseTemplates parses and compiles the templates again, once the columns are known.
+func (inv *Invocation) parseTemplates() error {
+	if err := inv.templates.parse(inv.opts); err != nil {
+		return err
+	}
+	return inv.compile()
 }
 
 // scan reads the records of the jobs that must run, and counts all jobs in total.
@@ -127,6 +150,7 @@ func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Rec
 			r.Seq = cmp.Or(r.Seq, seq)
 			if inv.isSkipped(r) {
 				release(r)
+				inv.evaluator.forget(r.Seq)
 				continue
 			}
 			n++

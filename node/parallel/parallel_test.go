@@ -113,9 +113,9 @@ func FuzzBlocks(f *testing.F) {
 func FuzzTemplate(f *testing.F) {
 	f.Add("echo {1/.} {%a} {/a/b} {:1:2} {-1} {+..}", "a/b.c")
 	f.Fuzz(func(_ *testing.T, text, value string) {
-		x := &syntax{plus: true, names: []string{value}}
+		x := &syntax{placeholderOptions: placeholderOptions{plus: true}, names: []string{value}}
 		if c, err := x.parseCommand(&Options{command: []string{text}, repeatsContext: true}); err == nil {
-			c.line(&jobValues{values: []string{value, ""}}, verbatim) // must not panic
+			c.line(&jobValues{values: []string{value, ""}, isIdentity: true}, verbatim) // must not panic
 		}
 	})
 }

@@ -1,9 +1,15 @@
 package parallel
 
+import "errors"
+
 // placeholderOptions describes the placeholders of a command.
 type placeholderOptions struct {
 	markers map[string]string // replacements of "{}", "{.}" and so on
 	plus    bool
+
+	shorthands []shorthand // in order of precedence
+	parens     string      // the replacement of "{==}"
+	filters    []string
 }
 
 func marker(standard string) func(*Options, string) error {
@@ -28,4 +34,13 @@ var placeholderOptionTable = []option{
 	{"seqreplace", "TEXT", "", marker("{#}")},
 	{"slotreplace", "TEXT", "", marker("{%}")},
 	{"plus", "", "more placeholders, such as {..}, {+.}, {##} and {%suffix}", flag(func(o *Options) { o.plus = true })},
+	{"rpl", "'TAG CODE'", "TAG stands for the Perl expression {= CODE =}", (*Options).addShorthand},
+	{"parens", "TEXT", "", func(o *Options, v string) error {
+		o.parens = v
+		if v == "" || len(v)%2 != 0 {
+			return errors.New("want two halves of equal length, as in {==}")
+		}
+		return nil
+	}},
+	{"filter", "CODE", "run only the jobs for which the Perl code is true, as in '{1} < {2}'", text(func(o *Options, v string) { o.filters = append(o.filters, v) })},
 }

@@ -19,7 +19,9 @@ type placeholder struct {
 	number func(j *jobValues) string
 	// position selects a value, from 1; a negative position counts from the end. 0 means all values.
 	position int
-	modify   func(string) string
+	// Either modify or expression turns a value into the text.
+	modify     func(string) string
+	expression *expression
 }
 
 // jobValues has the placeholder values of a job.
@@ -29,6 +31,10 @@ type jobValues struct {
 	total, slotCount int
 	// login is the job's machine. If it is nil, {host} and {sshlogin} become variables for the shell.
 	login *login
+	// isIdentity makes an expression expand to its code instead of its result.
+	isIdentity bool
+	// isSkipped is set by an expansion that calls skip(), and by a false --filter.
+	isSkipped bool
 }
 
 func (j *jobValues) describeLogin(isHostOnly bool) string {
@@ -45,27 +51,32 @@ func (j *jobValues) describeLogin(isHostOnly bool) string {
 
 // syntax recognizes placeholders.
 type syntax struct {
-	markers    map[string]string // the user's replacements for "{}", "{.}" and so on
-	names      []string          // of the columns
-	plus       bool              // --plus enables further placeholders
-	needsTotal bool              // set once a placeholder needs the number of jobs
+	placeholderOptions
+	names     []string // of the columns
+	evaluator *evaluator
+
+	needsTotal  bool          // set once a placeholder needs the number of jobs
+	expressions []*expression // all that were parsed
 }
 
 var standardPlaceholders = []string{"{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"}
 
 // match returns the placeholder at the start of s and its length, or a length of 0.
 func (x *syntax) match(s string) (p placeholder, length int, err error) {
+	if p, length = x.matchExpression(s); length > 0 {
+		return p, length, nil
+	}
 	for _, standard := range standardPlaceholders {
 		if marker := cmp.Or(x.markers[standard], standard); len(marker) > length && strings.HasPrefix(s, marker) {
 			p, _, _ = x.parse(standard[1 : len(standard)-1])
 			length = len(marker)
 		}
 	}
+	if short, n := x.matchShorthand(s, length); n > 0 {
+		return short, n, nil
+	}
 	if length > 0 || s[0] != '{' {
 		return p, length, nil
-	}
-	if m := perlExpression.FindString(s); m != "" {
-		return p, 0, fmt.Errorf("%s: Perl expressions are not supported; --plus has placeholders such as {%%suffix} and {/old/new}", m)
 	}
 	end := strings.IndexByte(s, '}')
 	if end < 0 || slices.Contains(standardPlaceholders, s[:end+1]) { // another marker has replaced it
@@ -78,10 +89,7 @@ func (x *syntax) match(s string) (p placeholder, length int, err error) {
 	return p, end + 1, nil
 }
 
-var (
-	perlExpression = lazyregexp.New(`(?s)^\{=.*?=\}`)
-	positionPrefix = lazyregexp.New(`^(-?\d{1,9})\s*`)
-)
+var positionPrefix = lazyregexp.New(`^(-?\d{1,9})\s*`)
 
 // parse parses the text between the braces of a placeholder.
 func (x *syntax) parse(text string) (p placeholder, ok bool, err error) {
@@ -92,6 +100,9 @@ func (x *syntax) parse(text string) (p placeholder, ok bool, err error) {
 	for i, name := range x.names {
 		suffix, isName := strings.CutPrefix(text, name)
 		if modify := pathRules.Modifier(suffix); isName && name != "" && modify != nil {
+			if p, n := x.matchShorthand("{"+strconv.Itoa(i+1)+suffix+"}", 0); n > 0 { // --rpl has redefined the suffix
+				return p, true, nil
+			}
 			return placeholder{position: i + 1, modify: modify}, true, nil
 		}
 	}

@@ -24,6 +24,7 @@ import (
 func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum run.Summary, err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	defer inv.evaluator.close()
 	o := inv.opts
 	if cfg.TempDir, err = o.chooseTempDir(cfg.State); err != nil {
 		return ExitError, sum, err
@@ -41,9 +42,10 @@ func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum r
 	}
 	if err == nil {
 		inv.configure(&cfg, s)
+		inv.wrapForPerl(&cfg)
 		sum, err = run.Run(ctx, cfg)
 	}
-	if err = cmp.Or(err, s.printer.Close(), s.log.Close(), s.table.close()); err != nil {
+	if err = cmp.Or(err, inv.closePerl(), s.printer.Close(), s.log.Close(), s.table.close()); err != nil {
 		return ExitError, sum, err
 	}
 	return s.exitCode(sum), sum, nil
@@ -103,6 +105,7 @@ func (inv *Invocation) SkippedNotice(sum run.Summary) string {
 
 // DryRun prints the command of each job.
 func (inv *Invocation) DryRun(ctx context.Context) error {
+	defer inv.evaluator.close()
 	w := bufio.NewWriter(inv.Stdout)
 	for r, err := range inv.Records(ctx) {
 		if err != nil {
@@ -110,9 +113,15 @@ func (inv *Invocation) DryRun(ctx context.Context) error {
 		}
 		release(r)
 		slot := inv.slotOf(r)
+		if err := inv.evaluate(r, slot); err == errSkipped { // GNU parallel prints these too
+			inv.skipped++
+		} else if err != nil {
+			return errors.Join(err, w.Flush())
+		}
 		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf("", r, slot))); err != nil {
 			return fmt.Errorf("write the output: %w", err)
 		}
+		inv.evaluator.forget(r.Number())
 	}
 	return w.Flush()
 }

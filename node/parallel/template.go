@@ -19,12 +19,16 @@ type templates struct {
 	command                command
 	tag, workDir, results  pattern
 	transferFiles, returns []word
+	filters                []pattern
 	needsTotal             bool
+
+	expressions []*expression // of all the above
+	evaluator   *evaluator
 }
 
 // parse parses the options. It is called again when the names of the columns are known.
 func (t *templates) parse(o *Options) error {
-	x := &syntax{markers: o.markers, names: t.names, plus: o.plus}
+	x := &syntax{placeholderOptions: o.placeholderOptions, names: t.names, evaluator: t.evaluator}
 	var errs [6]error
 	t.command, errs[0] = x.parseCommand(o)
 	t.workDir, errs[1] = x.parseText(o.workDir, false)
@@ -38,7 +42,21 @@ func (t *templates) parse(o *Options) error {
 	if o.transfer {
 		t.transferFiles = append(t.transferFiles, allValues)
 	}
+	t.filters = nil
+	for _, text := range o.filters {
+		filter, err := x.parseText(text, false)
+		if err != nil {
+			return err
+		}
+		t.filters = append(t.filters, filter)
+	}
+	for _, short := range o.shorthands {
+		if o.header != "" && slices.Contains(standardPlaceholders, short.tag) { // {name} will use it, once the header is read
+			x.newExpression(short.tag, short.code)
+		}
+	}
 	t.needsTotal = x.needsTotal
+	t.expressions = x.expressions
 	return cmp.Or(errs[:]...)
 }
 
@@ -62,6 +80,11 @@ type pattern struct {
 // parseText parses text in which white space separates the words.
 func (x *syntax) parseText(text string, repeatsContext bool) (pattern, error) {
 	whole, err := x.parseWord(text)
+	return splitAtBlanks(whole, repeatsContext), err
+}
+
+// splitAtBlanks splits the literal text of whole at white space.
+func splitAtBlanks(whole word, repeatsContext bool) pattern {
 	p := pattern{repeatsContext: repeatsContext, words: []word{nil}}
 	for _, s := range whole {
 		for s.placeholder == nil && strings.ContainsAny(s.text, blanks) {
@@ -72,7 +95,7 @@ func (x *syntax) parseText(text string, repeatsContext bool) (pattern, error) {
 		}
 		p.words[len(p.words)-1] = append(p.words[len(p.words)-1], s)
 	}
-	return p, err
+	return p
 }
 
 const blanks = " \t\n"
@@ -131,7 +154,7 @@ func (p pattern) expandWord(w word, j *jobValues, quote func(string) string) (wo
 	if p.repeatsContext && len(j.values) > 1 && slices.ContainsFunc(w, segment.isList) {
 		lists = slices.Collect(slices.Chunk(j.values, 1))
 	}
-	for _, list := range lists {
+	for first, list := range lists { // first is the index of list[0] among the values
 		current := ""
 		for _, s := range w {
 			switch {
@@ -139,22 +162,32 @@ func (p pattern) expandWord(w word, j *jobValues, quote func(string) string) (wo
 				current += s.text
 			case s.number != nil:
 				current += s.number(j)
+			case s.expression != nil && len(j.values) == 0 && s.position <= 1: // as with -N0
+				current += s.expand(j, 0, quote)
 			case s.isList():
-				for i, v := range list {
+				for i := range list {
 					if i > 0 {
 						words, current = append(words, current), ""
 					}
-					current += quote(s.modify(v))
+					current += s.expand(j, first+i, quote)
 				}
 			case s.position > 0 && s.position <= len(j.values):
-				current += quote(s.modify(j.values[s.position-1]))
+				current += s.expand(j, s.position-1, quote)
 			case s.position < 0 && -s.position <= len(j.values):
-				current += quote(s.modify(j.values[len(j.values)+s.position]))
+				current += s.expand(j, len(j.values)+s.position, quote)
 			}
 		}
 		words = append(words, current)
 	}
 	return words
+}
+
+// expand returns the text for the job's value at index i.
+func (p *placeholder) expand(j *jobValues, i int, quote func(string) string) string {
+	if p.expression != nil {
+		return p.expression.expand(j, i, quote)
+	}
+	return quote(p.modify(j.values[i]))
 }
 
 func verbatim(v string) string { return v }
@@ -170,13 +203,23 @@ type command struct {
 // stdin (--pipe, --pipepart).
 func (x *syntax) parseCommand(o *Options) (c command, err error) {
 	c.quotesWords = o.quote
-	if o.quote {
-		c.repeatsContext = o.repeatsContext
-		if c.words, err = x.parseWords(o.command); err != nil {
-			return c, err
-		}
-	} else if c.pattern, err = x.parseText(strings.Join(o.command, " "), o.repeatsContext); err != nil {
+	c.repeatsContext = o.repeatsContext
+	args := []string{strings.Join(o.command, " ")}
+	if o.quote || len(o.shorthands) > 0 { // the pattern of a tag must not match across arguments
+		args = x.joinExpressions(o.command)
+	}
+	if c.words, err = x.parseWords(args); err != nil {
 		return c, err
+	}
+	if !o.quote {
+		var whole word
+		for i, w := range c.words {
+			if i > 0 {
+				whole = append(whole, segment{text: " "})
+			}
+			whole = append(whole, w...)
+		}
+		c.pattern = splitAtBlanks(whole, o.repeatsContext)
 	}
 	if !c.hasPlaceholder() && !o.pipe && !o.pipePart {
 		if len(o.command) == 0 {
