@@ -19,10 +19,12 @@ import (
 type recordFormat struct {
 	end, start string // a boundary lies between the two
 	header     string // see Options.header
+	skipLines  int    // before the header
+	isCSV      bool   // no boundary lies between double quotes
 }
 
 func (o *Options) recordFormat() recordFormat {
-	f := recordFormat{end: o.delimiter, header: o.header}
+	f := recordFormat{end: "\n", header: o.header, skipLines: o.skipLines, isCSV: o.csv}
 	if o.recStart != nil {
 		f.end, f.start = "", *o.recStart
 	}
@@ -33,7 +35,20 @@ func (o *Options) recordFormat() recordFormat {
 }
 
 // next returns the first boundary after the start of data, or -1.
-func (f recordFormat) next(data []byte) int {
+func (f recordFormat) next(data []byte) (end int) {
+	for quotes := 0; end == 0 || quotes%2 == 1; {
+		size := f.nextSeparator(data[end:])
+		if size < 0 {
+			return -1
+		}
+		quotes += f.countQuotes(data[end : end+size])
+		end += size
+	}
+	return end
+}
+
+// nextSeparator is like next, but ignores quotes.
+func (f recordFormat) nextSeparator(data []byte) int {
 	from := 0
 	if f.end == "" {
 		from = min(1, len(data))
@@ -46,10 +61,33 @@ func (f recordFormat) next(data []byte) int {
 
 // last returns the last boundary in data, or a number below 1.
 func (f recordFormat) last(data []byte) int {
-	if i := bytes.LastIndex(data, []byte(f.end+f.start)); i >= 0 {
-		return i + len(f.end)
+	separator := []byte(f.end + f.start)
+	quotes := f.countQuotes(data)
+	for {
+		i := bytes.LastIndex(data, separator)
+		if i < 0 {
+			return -1
+		}
+		quotes -= f.countQuotes(data[i:])
+		if quotes%2 == 0 {
+			return i + len(f.end)
+		}
+		data = data[:i]
 	}
-	return -1
+}
+
+func (f recordFormat) countQuotes(data []byte) int {
+	if !f.isCSV {
+		return 0
+	}
+	return bytes.Count(data, []byte{'"'})
+}
+
+// removeSeparators returns a block without the separators of its records.
+func (f recordFormat) removeSeparators(block []byte) []byte {
+	block = bytes.ReplaceAll(block, []byte(f.end+f.start), nil)
+	block = bytes.TrimPrefix(block, []byte(f.start))
+	return bytes.TrimSuffix(block, []byte(f.end))
 }
 
 // skip returns the end of the first n records of data, or -1 if there are fewer.
@@ -62,6 +100,22 @@ func (f recordFormat) skip(data []byte, n int) (end int) {
 		end += size
 	}
 	return end
+}
+
+// skipFirstLines consumes the lines of --skip-first-line, and returns their size.
+func (f recordFormat) skipFirstLines(in *bufio.Reader) (size int64, _ error) {
+	for lines := f.skipLines; lines > 0; {
+		part, err := in.ReadSlice('\n')
+		size += int64(len(part))
+		switch err {
+		case nil, io.EOF:
+			lines--
+		case bufio.ErrBufferFull:
+		default:
+			return 0, err
+		}
+	}
+	return size, nil
 }
 
 // readHeader consumes the header to repeat in each block: a number of lines, or the match of a
@@ -236,33 +290,89 @@ func (s *splitter) fill() error {
 	return nil
 }
 
+// nonBlankReader omits the lines that have only white space.
+type nonBlankReader struct {
+	in   *bufio.Reader
+	line []byte // the unread part of the current line
+	err  error
+}
+
+func (r *nonBlankReader) Read(p []byte) (int, error) {
+	for len(r.line) == 0 {
+		if r.err != nil {
+			return 0, r.err
+		}
+		r.line, r.err = r.in.ReadBytes('\n')
+		if r.err == nil && len(bytes.Trim(r.line, " \t\r\n\f\v")) == 0 {
+			r.line = nil
+		}
+	}
+	n := copy(p, r.line)
+	r.line = r.line[n:]
+	return n, nil
+}
+
+// splitStream calls emit for each block of --pipe, until emit returns an error. data is valid only during the call.
+func (inv *Invocation) splitStream(ctx context.Context, emit func(header, data []byte) error) error {
+	o, path := inv.opts, inv.opts.sources[0].path
+	err := input.Read(ctx, path, inv.Stdin, func(in *bufio.Reader) error {
+		s := splitter{recordFormat: o.recordFormat(), in: in, size: int(o.block), records: max(o.maxArgs, 0), lines: max(o.maxLines, 1)}
+		if o.skipEmpty {
+			s.in = &nonBlankReader{in: in}
+		}
+		if _, err := s.skipFirstLines(in); err != nil {
+			return err
+		}
+		header, err := s.readHeader(in)
+		if err != nil {
+			return err
+		}
+		for {
+			data, err := s.cut()
+			if err != nil || data == nil {
+				return err
+			}
+			if o.removesSeparators {
+				data = s.removeSeparators(data)
+			}
+			if err := emit(header, data); err != nil {
+				return err
+			}
+		}
+	})
+	if err == nil || err == errStop {
+		return nil
+	}
+	return fmt.Errorf("read %s: %w", input.Describe(path), err)
+}
+
 // streamBlocks yields the jobs of --pipe.
 func (inv *Invocation) streamBlocks(ctx context.Context) iter.Seq2[input.Record, error] {
+	if inv.opts.roundRobin {
+		return inv.roundRobinJobs(ctx)
+	}
 	return func(yield func(input.Record, error) bool) {
-		o, path := inv.opts, inv.opts.sources[0].path
 		budget := &blockBudget{slots: inv.slots, freed: make(chan struct{}, 1)}
 		checksums := crc32.MakeTable(crc32.Castagnoli)
-		err := input.Read(ctx, path, inv.Stdin, func(in *bufio.Reader) error {
-			s := splitter{recordFormat: o.recordFormat(), in: in, size: int(o.block), records: max(o.maxArgs, 0), lines: max(o.maxLines, 1)}
-			header, err := s.readHeader(in)
-			for n := 1; err == nil; n++ {
-				var data, buf []byte
-				if data, err = s.cut(); err != nil || data == nil {
-					break
-				}
-				if buf, err = budget.get(ctx, len(data)); err != nil {
-					break
-				}
-				// The checksum keeps --resume from skipping a block of other data.
-				name := fmt.Sprintf("block %d (%d bytes, CRC %08x)", n, len(data), crc32.Update(crc32.Checksum(header, checksums), checksums, data))
-				if !yield(input.Record{Fields: []string{""}, Text: name, Stdin: &memoryBlock{header, append(buf, data...), budget}}, nil) {
-					break
-				}
+		n := 0
+		err := inv.splitStream(ctx, func(header, data []byte) error {
+			n++
+			if len(header)+len(data) == 0 { // the block had only separators
+				return nil
 			}
-			return err
+			buf, err := budget.get(ctx, len(data))
+			if err != nil {
+				return err
+			}
+			// The checksum keeps --resume from skipping a block of other data.
+			name := fmt.Sprintf("block %d (%d bytes, CRC %08x)", n, len(data), crc32.Update(crc32.Checksum(header, checksums), checksums, data))
+			if !yield(input.Record{Seq: n, Fields: []string{""}, Text: name, Stdin: &memoryBlock{header, append(buf, data...), budget}}, nil) {
+				return errStop
+			}
+			return nil
 		})
 		if err != nil {
-			yield(input.Record{}, fmt.Errorf("read %s: %w", input.Describe(path), err))
+			yield(input.Record{}, err)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 // filePart is a byte range of a file for --pipepart, read only when the job runs.
 type filePart struct {
 	header       []byte
+	headerOffset int64
 	path         string
 	offset, size int64
 }
@@ -35,10 +36,39 @@ func (p *filePart) WriteTo(w io.Writer) (int64, error) {
 	return n, err
 }
 
+// dryRunLine returns the command of a job for --dry-run. With -vv, the command reads its part of --pipepart
+// itself, so that a shell can execute the line.
+func (inv *Invocation) dryRunLine(r input.Record, slot int) string {
+	line := inv.line(r, slot)
+	p, isPart := r.Stdin.(*filePart)
+	if !isPart || !inv.opts.showsSource {
+		return line
+	}
+	section := func(offset, size int64) string {
+		return fmt.Sprintf("tail -c +%d <%s | head -c %d", offset+1, inv.shell.quote(p.path), size)
+	}
+	source := section(p.offset, p.size)
+	if len(p.header) > 0 {
+		source = "(" + section(p.headerOffset, int64(len(p.header))) + "; " + source + ")"
+	}
+	return source + " | (" + line + ")"
+}
+
+// partSize returns the size of a part, or the negated number of parts for each slot.
+func (o *Options) partSize() int64 {
+	switch {
+	case o.roundRobin:
+		return -1
+	case !o.hasBlock:
+		return -10
+	}
+	return o.block
+}
+
 // fileParts yields the jobs of --pipepart, which gives each job about --block bytes of a file on stdin.
 func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
-		block, total := inv.opts.block, int64(0)
+		block, total := inv.opts.partSize(), int64(0)
 		for _, s := range inv.opts.sources {
 			info, err := os.Stat(s.path)
 			isSpecial := err == nil && !info.Mode().IsRegular()
@@ -54,8 +84,20 @@ func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error]
 		if block < 0 { // --block -N means N parts for each slot (concurrent job)
 			block = total/(-block*int64(inv.slots)) + 1
 		}
+		seq := 0
+		emit := func(r input.Record) error {
+			seq++
+			// The parts depend on -j, and the job log identifies them only by number.
+			if logged := inv.logged[seq].Sent; logged > 0 && logged != r.Stdin.Size() {
+				return fmt.Errorf("part %d has %d bytes, but had %d in %s; resume with the file, -j and --block of that run", seq, r.Stdin.Size(), logged, inv.opts.joblog)
+			}
+			if !yield(r, nil) {
+				return errStop
+			}
+			return nil
+		}
 		for _, s := range inv.opts.sources {
-			if err := splitFile(s.path, block, inv.opts.recordFormat(), yield); err == errStop {
+			if err := splitFile(s.path, block, inv.opts.recordFormat(), emit); err == errStop {
 				return
 			} else if err != nil {
 				yield(input.Record{}, fmt.Errorf("--pipepart: %w", err))
@@ -65,8 +107,8 @@ func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error]
 	}
 }
 
-// splitFile yields the parts of a file. Each ends with the record that crosses the block size.
-func splitFile(path string, block int64, format recordFormat, yield func(input.Record, error) bool) error {
+// splitFile calls emit for the parts of a file. Each ends with the record that crosses the block size.
+func splitFile(path string, block int64, format recordFormat, emit func(input.Record) error) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -76,16 +118,19 @@ func splitFile(path string, block int64, format recordFormat, yield func(input.R
 	if err != nil {
 		return err
 	}
-	header, err := format.readHeader(bufio.NewReaderSize(f, 64<<10))
-	for offset := int64(len(header)); err == nil && offset < info.Size(); {
+	in := bufio.NewReaderSize(f, 64<<10)
+	skipped, err := format.skipFirstLines(in)
+	if err != nil {
+		return err
+	}
+	header, err := format.readHeader(in)
+	for offset := skipped + int64(len(header)); err == nil && offset < info.Size(); {
 		var end int64
 		if end, err = findBoundary(f, offset+block, info.Size(), format); err != nil {
 			break
 		}
 		name := fmt.Sprintf("%s bytes %d-%d (modified %d)", path, offset, end, info.ModTime().UnixNano())
-		if !yield(input.Record{Fields: []string{""}, Text: name, Stdin: &filePart{header, path, offset, end - offset}}, nil) {
-			return errStop
-		}
+		err = emit(input.Record{Text: name, Stdin: &filePart{header, skipped, path, offset, end - offset}})
 		offset = end
 	}
 	return err

@@ -73,9 +73,9 @@ func pathElement(value string) string {
 	return name[:min(len(name), maxName)]
 }
 
-// writeResultFiles writes the files of a job. --resume looks for stdout, so stdout is written last,
-// and atomically.
-func (s *sink) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) error {
+// writeResultFiles writes the files of a job, and returns the name of its stdout. --resume looks for stdout,
+// so stdout is written last, and atomically.
+func (s *sink) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) (string, error) {
 	stdoutFile, stderrFile, seqFile := s.resultFiles(x.Host, x.Input, x.Slot)
 	partial := filepath.Join(filepath.Dir(stdoutFile), fmt.Sprintf(".partial-%d-%d", os.Getpid(), x.Input.N))
 	err := os.MkdirAll(filepath.Dir(stdoutFile), 0o777)
@@ -87,9 +87,9 @@ func (s *sink) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) erro
 	}
 	if err != nil {
 		_ = os.Remove(partial) // the file may not exist
-		return fmt.Errorf("--results: %w", err)
+		return "", fmt.Errorf("--results: %w", err)
 	}
-	return nil
+	return stdoutFile, nil
 }
 
 func writeFile(name string, content io.Reader) error {

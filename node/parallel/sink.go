@@ -100,15 +100,25 @@ func (s *sink) End(x *run.Execution) error {
 	}
 	job := output.Job{N: x.Input.N}
 	var err error
+	var file string // has the stdout, for --files
 	switch {
 	case s.table != nil:
+		if s.opts.files {
+			if file, err = s.saveOutput(stdout); err != nil {
+				return err
+			}
+			stdout = strings.NewReader(file)
+		}
 		var names []string
 		for i := range x.Input.Fields {
 			names = append(names, s.columnName(i, "V"))
 		}
 		err = s.table.write(entry, names, x.Input.Fields, stdout, stderr)
 	case s.opts.results != "":
-		err = s.writeResultFiles(x, stdout, stderr)
+		file, err = s.writeResultFiles(x, stdout, stderr)
+	case s.opts.files:
+		file, err = s.saveOutput(stdout)
+		job.Stderr = stderr
 	case s.buffering() == grouped:
 		job.Tag = s.tagOf(x.Host, x.Input, x.Slot)
 		job.Stdout = stdout
@@ -116,6 +126,10 @@ func (s *sink) End(x *run.Execution) error {
 	}
 	if err != nil {
 		return err
+	}
+	if s.opts.files {
+		job.Tag = s.tagOf(x.Host, x.Input, x.Slot)
+		job.Stdout = strings.NewReader(file + "\n")
 	}
 	if text := s.describeFailure(x); text != "" {
 		job.Stderr = io.MultiReader(orEmpty(job.Stderr), strings.NewReader(Prefix+text+"\n"))
@@ -135,7 +149,7 @@ func orEmpty(r io.Reader) io.Reader {
 
 // release frees a finished or skipped job's block, the job's part of the stream that --pipe splits.
 func release(r input.Record) {
-	if b, ok := r.Stdin.(*memoryBlock); ok {
+	if b, ok := r.Stdin.(interface{ release() }); ok {
 		b.release()
 	}
 }

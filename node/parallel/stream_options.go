@@ -1,18 +1,29 @@
 package parallel
 
-import "errors"
+import (
+	"cmp"
+	"errors"
+)
 
 // streamOptions describes how a stream is split into blocks of whole records, each the stdin of a job.
 type streamOptions struct {
-	pipe, pipePart   bool
-	block            int64 // negative: blocks per slot
-	recStart, recEnd *string
+	pipe, pipePart    bool
+	block             int64 // negative: blocks per slot
+	hasBlock          bool  // --block is given
+	recStart, recEnd  *string
+	removesSeparators bool
+	roundRobin        bool
+	// showsSource (-vv) makes --dry-run show how a job of --pipepart gets its input.
+	showsSource bool
+	// files keeps each stdout in a file, and prints the file's name.
+	files bool
 }
 
 var streamOptionTable = []option{
 	{"pipe spreadstdin", "", "split stdin into blocks, each the stdin of a job", flag(func(o *Options) { o.pipe = true })},
 	{"pipepart pipe-part", "", "like --pipe, for the files of -a", flag(func(o *Options) { o.pipePart = true })},
-	{"block block-size blocksize", "SIZE", "size of a block; default 1M", func(o *Options, v string) (err error) {
+	{"block block-size blocksize", "SIZE", "size of a block; default 1M, and 10 blocks for each slot with --pipepart", func(o *Options, v string) (err error) {
+		o.hasBlock = true
 		if o.block, err = parseSize(v); err == nil && o.block == 0 {
 			return errors.New("a block cannot be empty")
 		}
@@ -20,10 +31,17 @@ var streamOptionTable = []option{
 	}},
 	{"recstart", "TEXT", "", text(func(o *Options, v string) { o.recStart = new(unescape(v)) })},
 	{"recend", "TEXT", "", text(func(o *Options, v string) { o.recEnd = new(unescape(v)) })},
+	{"remove-rec-sep removerecsep rrs", "", "remove the text of --recstart and --recend from the blocks of --pipe", flag(func(o *Options) { o.removesSeparators = true })},
+	{"round-robin roundrobin round", "", "start one job in each slot, and distribute the blocks of --pipe among them", flag(func(o *Options) { o.roundRobin = true })},
+	{"files output-as-files outputasfiles", "", "keep each stdout in a file in --tmpdir, and print the file's name", flag(func(o *Options) { o.files = true })},
 }
 
 // validateStream refuses the options that make no sense with --pipe and --pipepart, or without them.
+// It also sets the options that others imply.
 func (o *Options) validateStream() error {
+	if o.roundRobin && len(o.sources) == 0 {
+		o.pipe = true
+	}
 	hasOneFile := len(o.sources) == 1 && o.sources[0].path != ""
 	countsRecords := o.maxArgs >= 0 || o.maxLines > 0
 	switch {
@@ -37,8 +55,14 @@ func (o *Options) validateStream() error {
 		return errors.New("--pipepart cannot count records, so -N, -n and -L are not supported with it; use --pipe")
 	case o.block < 0 && !o.pipePart:
 		return errors.New("a negative --block needs --pipepart")
+	case o.isStream() && o.shuffle:
+		return errors.New("--shuf is not supported with --pipe and --pipepart; shuffle the input with shuf")
+	case o.pipePart && o.removesSeparators:
+		return errors.New("--remove-rec-sep is not supported with --pipepart; use --pipe")
+	case o.pipePart && o.csv:
+		return errors.New("--csv is not supported with --pipepart, which could split a quoted field; use --pipe")
 	}
-	return nil
+	return cmp.Or(o.validateRoundRobin(), o.validateFiles())
 }
 
 func (o *streamOptions) isStream() bool { return o.pipe || o.pipePart }

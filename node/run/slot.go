@@ -123,6 +123,9 @@ func openStdin(a Attempt) (*os.File, func() error, error) {
 	return r, r.Close, w.Close()
 }
 
+// interrupter is a block whose WriteTo may wait for more data. Interrupt makes WriteTo return.
+type interrupter interface{ Interrupt() }
+
 // feedPipe returns a pipe to which a goroutine writes data, and a function that ends both.
 func feedPipe(data io.WriterTo) (*os.File, func() error, error) {
 	r, w, err := command.LargePipe()
@@ -137,6 +140,9 @@ func feedPipe(data io.WriterTo) (*os.File, func() error, error) {
 	}()
 	return r, func() error {
 		_ = w.Close() // a program need not read stdin
+		if s, ok := data.(interrupter); ok {
+			s.Interrupt()
+		}
 		err := <-written
 		if errors.Is(err, os.ErrClosed) {
 			err = nil
