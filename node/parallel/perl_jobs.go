@@ -160,7 +160,7 @@ func (f *perlFrontend) End(x *run.Execution) error {
 	if x.Slot == 0 { // the job was not launched
 		_ = f.evaluate(x.Input, f.inv.slotOf(x.Input)) // errorAt returns an error in the code
 	}
-	if x.Err == errSkipped { // an exit code needs no message
+	if errors.Is(x.Err, errSkipped) { // an exit code needs no message
 		x.Code = skippedCode
 		x.Err = agent.NewFailure(errSkipped.Error(), x.Result, nil)
 	}

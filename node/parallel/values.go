@@ -76,9 +76,13 @@ func parseSlots(text string, cpus int) (int, error) {
 	return int(min(max(math.Ceil(n), 1), maxSlots)), nil
 }
 
-// unescape replaces escapes such as \t, \0, \033 and \x1b. Other backslashes are kept.
+// unescape replaces escapes such as \t, \0, \033 and \x1b. Other backslashes are kept. Inside
+// {= =} only the escapes of GNU parallel count, since \b and \\ belong to the Perl code.
 func unescape(text string) string {
-	return regexp.MustCompile(`\\(?:[0-7]{1,3}|x[[:xdigit:]]{1,2}|[abefnrtv\\])`).ReplaceAllStringFunc(text, func(escape string) string {
+	return regexp.MustCompile(`(?s)\{=.*?=\}|\\(?:[0-7]{1,3}|x[[:xdigit:]]{1,2}|[abefnrtv\\])`).ReplaceAllStringFunc(text, func(escape string) string {
+		if escape[0] == '{' {
+			return regexp.MustCompile(`\\(?:[0-7]{3}|[0-7nrt])`).ReplaceAllStringFunc(escape, unescape)
+		}
 		digits, base := escape[1:], 8
 		if i := strings.Index(`abefnrtv\`, digits); i >= 0 {
 			return "\a\b\x1b\f\n\r\t\v\\"[i : i+1]
