@@ -95,7 +95,8 @@ func (x *expression) expand(j *jobValues, i int, quote func(string) string) stri
 			return r, nil
 		})
 	}
-	if r.isUnquoted || (r.text == "" && len(j.values) == 0) {
+	isAbsent := r.text == "" && len(j.values) == 0 // like {} with -N0
+	if r.isUnquoted || isAbsent {
 		return r.text
 	}
 	return quote(r.text)
