@@ -31,6 +31,29 @@ func (o *Options) validateRoundRobin() error {
 	return nil
 }
 
+// hasStreamValues reports whether the only source is a plain list after :::, with which --pipe --round-robin
+// gives each job one value.
+func (o *Options) hasStreamValues() bool {
+	if !o.roundRobin || !o.pipe || o.pipePart || len(o.sources) != 1 || o.sources[0].path != "" {
+		return false
+	}
+	groupsValues := o.maxArgs == 0 || o.maxArgs > 1 || o.maxLines > 1 || o.fillsLine
+	dropsValues := o.header != "" || o.skipLines > 0 || o.eof != nil || o.skipEmpty
+	editsValues := o.colsep != nil || o.csv || o.trim != ""
+	return !groupsValues && !dropsValues && !editsValues
+}
+
+// streamFields returns the values of job n of --round-robin.
+func (o *Options) streamFields(n int) []string {
+	switch {
+	case o.streamValues == nil:
+		return []string{""}
+	case n > len(o.streamValues):
+		return nil
+	}
+	return []string{o.streamValues[n-1]}
+}
+
 // roundRobinJobs yields the jobs of --pipe --round-robin: one for each slot, unless there are fewer blocks.
 func (inv *Invocation) roundRobinJobs(ctx context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
@@ -52,7 +75,7 @@ func (inv *Invocation) roundRobinJobs(ctx context.Context) iter.Seq2[input.Recor
 		n := 0
 		for s := range d.added {
 			n++
-			if !yield(input.Record{Fields: []string{""}, Text: fmt.Sprintf("stream %d", n), Stdin: s}, nil) {
+			if !yield(input.Record{Fields: inv.opts.streamFields(n), Text: fmt.Sprintf("stream %d", n), Stdin: s}, nil) {
 				return
 			}
 		}

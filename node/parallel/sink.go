@@ -109,11 +109,15 @@ func (s *sink) End(x *run.Execution) error {
 			}
 			stdout = strings.NewReader(file)
 		}
+		values := x.Input.Fields
+		if x.Input.Stdin != nil && values == nil { // the table of a stream has one empty column
+			values = []string{""}
+		}
 		var names []string
-		for i := range x.Input.Fields {
+		for i := range values {
 			names = append(names, s.columnName(i, "V"))
 		}
-		err = s.table.write(entry, names, x.Input.Fields, stdout, stderr)
+		err = s.table.write(entry, names, values, stdout, stderr)
 	case s.opts.results != "":
 		file, err = s.writeResultFiles(x, stdout, stderr)
 	case s.opts.files:

@@ -13,6 +13,8 @@ type streamOptions struct {
 	recStart, recEnd  *string
 	removesSeparators bool
 	roundRobin        bool
+	// streamValues has a value for each job of --round-robin, or is nil.
+	streamValues []string
 	// showsSource (-vv) makes --dry-run show how a job of --pipepart gets its input.
 	showsSource bool
 	// files keeps each stdout in a file, and prints the file's name.
@@ -41,6 +43,10 @@ var streamOptionTable = []option{
 func (o *Options) validateStream() error {
 	if o.roundRobin && len(o.sources) == 0 {
 		o.pipe = true
+	}
+	if o.hasStreamValues() {
+		o.streamValues = o.sources[0].values
+		o.sources = nil
 	}
 	hasOneFile := len(o.sources) == 1 && o.sources[0].path != ""
 	countsRecords := o.maxArgs >= 0 || o.maxLines > 0
