@@ -54,7 +54,8 @@ func (o *Options) streamFields(n int) []string {
 	return []string{o.streamValues[n-1]}
 }
 
-// roundRobinJobs yields the jobs of --pipe --round-robin: one for each slot, unless there are fewer blocks.
+// roundRobinJobs yields the jobs of --pipe --round-robin: one for each slot. A job starts with its first block,
+// or at the end of the input without one, as a script may rely on the files that it creates.
 func (inv *Invocation) roundRobinJobs(ctx context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
 		// The distributor never waits for yield, which may itself wait for a job that needs more blocks.
@@ -71,6 +72,9 @@ func (inv *Invocation) roundRobinJobs(ctx context.Context) iter.Seq2[input.Recor
 			defer close(d.added)
 			defer d.close()
 			err = inv.splitStream(ctx, d.add)
+			for err == nil && !inv.opts.DryRun && len(d.streams) < d.slots {
+				d.update(func() { d.addStream(nil) })
+			}
 		})
 		n := 0
 		for s := range d.added {
@@ -113,10 +117,7 @@ func (d *distributor) add(header, data []byte) error {
 	defer d.mu.Unlock()
 	defer d.changed.Broadcast()
 	if len(d.streams) < d.slots {
-		s := &jobStream{d: d, overflow: output.Spool{Dir: d.dir}}
-		s.push(slices.Concat(header, data))
-		d.streams = append(d.streams, s)
-		d.added <- s
+		d.addStream(slices.Concat(header, data))
 		return nil
 	}
 	for !d.isClosed && d.has(streamWaiting, streamRunning) {
@@ -137,6 +138,14 @@ func (d *distributor) add(header, data []byte) error {
 		d.changed.Wait()
 	}
 	return errStop
+}
+
+// addStream adds a job whose input begins with data. d.mu is held.
+func (d *distributor) addStream(data []byte) {
+	s := &jobStream{d: d, overflow: output.Spool{Dir: d.dir}}
+	s.push(data)
+	d.streams = append(d.streams, s)
+	d.added <- s
 }
 
 // has reports whether any stream is in one of the states. d.mu is held.

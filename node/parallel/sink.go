@@ -94,6 +94,12 @@ func (s *sink) End(x *run.Execution) error {
 	release(x.Input)
 	s.noteOutcome(x)
 
+	if x.Input.Stdin != nil && entry.Sent == 0 { // a job of --round-robin that got no block
+		if x.Err == nil {
+			return s.printer.Print(output.Job{N: x.Input.N})
+		}
+		x.Stdout = nil
+	}
 	stdout, stderr := orEmpty(x.Stdout), orEmpty(x.Stderr)
 	if s.opts.verbose && s.buffering() == grouped {
 		stdout = io.MultiReader(strings.NewReader(x.Line+"\n"), stdout)

@@ -38,8 +38,8 @@ func TestPipe_optionsShapeTheBlocks(t *testing.T) {
 		{"--rrs --recstart > --recend ;", ">>a;;>>b;>;;", ">a;>b;"},
 		{"--rrs --recend ; -N1", "a;;b;", "a|b"},
 		{"--round -j2 -N1 -k --header :", "h\n1\n2\n3\n", "h\n1\n3\n|h\n2\n"},
-		{"--round -j3 -N1", "1\n2\n", "1\n|2\n"},
-		{"--round", "", ""},
+		{"--round -j3 -N1", "1\n2\n", "1\n|2\n|"},
+		{"--round -j2", "", "|"},
 	} {
 		inv := newInvocation(t, c.stdin, strings.Fields("--pipe "+c.args+" cat")...)
 		if got := strings.Join(readStreams(t, inv), "|"); got != c.want {

@@ -23,3 +23,5 @@ parallel -k --files --tmpdir . echo ::: a b | xargs -I F sh -c 'cat F; rm F'
 parallel -k --files --tag --tmpdir . -v echo ::: a b | while read -r tag file; do echo "$tag"; cat "$file"; rm "$file"; done
 seq 4 | parallel -k --files --tmpdir . --pipe -N2 xargs | xargs -I F sh -c 'cat F; rm F'
 parallel -k --files --tag --results r echo ::: a b
+seq 2 | parallel -j3 --pipe --round 'cat >x{#}; echo done'
+parallel -j2 --pipe --round 'echo x; exit 1' </dev/null
