@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"math"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"workmanager/jobs"
 )
@@ -28,6 +28,9 @@ type List struct {
 	Stdin io.Reader // read for the path Stdin
 	NUL   bool      // entries end in a NUL byte, and may contain any other byte
 	Files bool      // entries are names of input files
+
+	findStart sync.Once
+	start     int64 // the first offset of Stdin, if that is a regular file
 }
 
 // IsRepeatable implements Source, and is true if all lists are regular files.
@@ -41,21 +44,11 @@ func (l *List) IsRepeatable() bool {
 	})
 }
 
-// regularFile returns r if r is an open regular file, and nil otherwise.
-func regularFile(r io.Reader) *os.File {
-	if f, ok := r.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-			return f
-		}
-	}
-	return nil
-}
-
 func (l *List) Records(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		n := 0
 		for _, path := range l.Paths {
-			err := l.scan(ctx, path, func(entry string) error {
+			err := l.scan(ctx, path, l.openStdin(), func(entry string) error {
 				if entry == "" {
 					return nil
 				}
@@ -85,8 +78,8 @@ func Describe(path string) string {
 	return path
 }
 
-func (l *List) scan(ctx context.Context, path string, emit func(string) error) error {
-	return Read(ctx, path, l.Stdin, func(in *bufio.Reader) error {
+func (l *List) scan(ctx context.Context, path string, stdin io.Reader, emit func(string) error) error {
+	return Read(ctx, path, stdin, func(in *bufio.Reader) error {
 		if l.NUL {
 			return scanNUL(in, emit)
 		}
@@ -99,26 +92,28 @@ func (l *List) scan(ctx context.Context, path string, emit func(string) error) e
 }
 
 // Read calls consume with the content of a file, or with stdin for the path Stdin. Reading ends
-// when ctx is done.
+// when ctx is done. If stdin is a regular file, its offset ends up after the consumed bytes.
 func Read(ctx context.Context, path string, stdin io.Reader, consume func(*bufio.Reader) error) error {
-	var r io.Reader
+	const bufferSize = 64 << 10
 	if path != Stdin {
 		f, err := os.Open(path)
 		if err != nil {
 			return errors.Unwrap(err)
 		}
 		defer f.Close()
-		r = &contextReader{ctx: ctx, r: f}
-	} else if f := regularFile(stdin); f != nil {
-		offset, err := f.Seek(0, io.SeekCurrent)
-		if err != nil {
-			return err
-		}
-		r = io.NewSectionReader(f, offset, math.MaxInt64-offset) // leaves the offset for the next pass
-	} else {
-		r = &contextReader{ctx: ctx, r: stdin}
+		return consume(bufio.NewReaderSize(&contextReader{ctx: ctx, r: f}, bufferSize))
 	}
-	return consume(bufio.NewReaderSize(r, 64<<10))
+	if pass, ok := stdin.(*filePass); ok {
+		return consume(bufio.NewReaderSize(pass, bufferSize))
+	}
+	f := regularFile(stdin)
+	if f == nil {
+		return consume(bufio.NewReaderSize(&contextReader{ctx: ctx, r: stdin}, bufferSize))
+	}
+	in := bufio.NewReaderSize(f, bufferSize)
+	err := consume(in)
+	_, _ = f.Seek(-int64(in.Buffered()), io.SeekCurrent) // a regular file is seekable
+	return err
 }
 
 func scanNUL(in *bufio.Reader, emit func(string) error) error {

@@ -54,7 +54,7 @@ func (r Row) PossibleCells() []string {
 // Peek calls visit for the rows of the first file, until visit fails or wants no more. Call Peek at most
 // once, before Records, which yields the same rows again.
 func (t *Table) Peek(ctx context.Context, visit func(Row) (wantsMore bool, _ error)) (err error) {
-	path, stdin := t.Paths[0], t.Stdin
+	path, stdin := t.Paths[0], t.openStdin()
 	if !t.IsRepeatable() {
 		if path != Stdin {
 			if stdin, err = os.Open(path); err != nil { // stays open for Records
@@ -83,7 +83,7 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 		var header []string
 		n := 0
 		for i, name := range t.Paths {
-			path, stdin, isHeader := name, t.Stdin, t.HasHeader
+			path, stdin, isHeader := name, t.openStdin(), t.HasHeader
 			if i == 0 && t.stream != nil {
 				path, stdin = Stdin, t.stream
 			}
@@ -151,7 +151,7 @@ func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit
 		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return scanCSV(in, t.Comma, newTableReader, emit) })
 	}
 	n := 0
-	return (&List{Stdin: stdin, NUL: t.NUL}).scan(ctx, path, func(line string) error {
+	return t.scan(ctx, path, stdin, func(line string) error {
 		n++
 		if strings.TrimSpace(line) == "" {
 			return nil

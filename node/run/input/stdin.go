@@ -1,0 +1,42 @@
+package input
+
+import (
+	"io"
+	"os"
+)
+
+// regularFile returns r if r is an open regular file, and nil otherwise.
+func regularFile(r io.Reader) *os.File {
+	if f, ok := r.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f
+		}
+	}
+	return nil
+}
+
+// openStdin returns stdin for one pass over the list. Every pass over a regular file begins at the same offset.
+func (l *List) openStdin() io.Reader {
+	f := regularFile(l.Stdin)
+	if f == nil {
+		return l.Stdin
+	}
+	l.findStart.Do(func() { l.start, _ = f.Seek(0, io.SeekCurrent) }) // a regular file is seekable
+	return &filePass{f, l.start}
+}
+
+// filePass reads a file independently of other passes. At the end it moves the file's offset there, so that
+// a later command does not read the same lines.
+type filePass struct {
+	file   *os.File
+	offset int64
+}
+
+func (p *filePass) Read(buf []byte) (int, error) {
+	n, err := p.file.ReadAt(buf, p.offset)
+	p.offset += int64(n)
+	if err == io.EOF {
+		_, _ = p.file.Seek(p.offset, io.SeekStart)
+	}
+	return n, err
+}
