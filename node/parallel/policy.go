@@ -27,6 +27,29 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	cfg.Delay = o.delay
 	cfg.Halt = o.halt
 	cfg.Frontend = &run.Frontend{Policy: inv.policy(), Launcher: inv, Sink: s, Environ: inv.environ(), HostPlan: inv.hostPlan}
+	if o.resume == resumeFailed && o.joblog == "" {
+		o.useHistory(cfg)
+	}
+}
+
+// useHistory makes --resume-failed without a job log skip the jobs that have succeeded in finished runs, or
+// tells the user why it cannot.
+func (o *Options) useHistory(cfg *run.Config) {
+	const repeats = "--resume-failed repeats successful jobs too: "
+	const advice = "; use --joblog from the first run on"
+	p := &cfg.Frontend.Policy
+	switch {
+	case o.results != "":
+		cfg.Observer.Notice(repeats + "the files of --results do not show which jobs have failed" + advice)
+	case p.RepeatsJobs:
+		p.RepeatNotice = ""
+		cfg.Observer.Notice(repeats + "with -k and --pipe, --lb or -u, no outputs are stored" + advice)
+	case cfg.DropsHistory:
+		cfg.Observer.Notice(repeats + "with WORKMANAGER_HISTORY=0, finished runs leave no record" + advice)
+	default:
+		p.UsesHistory = true
+		p.NoRecordNotice = "--resume-failed also runs the jobs of which no earlier run of this command, in this directory, has left a record"
+	}
 }
 
 // policy returns the rules of GNU parallel. With --joblog or --results, --resume relies on those files

@@ -30,6 +30,8 @@ type invocation struct {
 	past   journal.Past
 	// traces reads what earlier attempts have left, also in finished runs. Few runs need that.
 	traces func() map[journal.Hash]journal.Trace
+	// history is nil without Policy.UsesHistory.
+	history *journal.History
 
 	scope    string
 	name     string // the seed of the jobs' keys
@@ -121,6 +123,9 @@ func (inv *invocation) read(run string) (err error) {
 	}
 	inv.ledger.journal, err = journal.Open(inv.State, inv.scope, run)
 	inv.traces = sync.OnceValue(func() map[journal.Hash]journal.Trace { return journal.Earlier(inv.State, inv.scope, run) })
+	if inv.policy.UsesHistory && err == nil {
+		inv.history = journal.OpenHistory(inv.State, inv.scope, inv.runID("", 0))
+	}
 	inv.loadPast()
 	return inv.ledger.check(err)
 }
@@ -171,7 +176,7 @@ func (inv *invocation) describe() journal.Invocation {
 	d := journal.Invocation{
 		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.Node, Key: inv.Key, Dir: jobs.Arg(inv.workDir),
 		Kind: inv.Kind, Label: ClipName(inv.Label), Worker: inv.Worker, Priority: inv.Priority, Retries: inv.policy.Retry.Retries,
-		HasStdin: !inv.isInputInArgs, Programs: inv.fingerprints, Version: inv.version,
+		HasStdin: !inv.isInputInArgs, Programs: inv.fingerprints, Version: inv.version, UsesHistory: inv.policy.UsesHistory,
 	}
 	for _, word := range inv.Command {
 		d.Command = append(d.Command, jobs.Arg(word))

@@ -35,7 +35,7 @@ type planner struct {
 	cancelled map[jobs.ID]bool
 	hashers   chan struct{} // a semaphore
 
-	lossNotice, repeatNotice, versionNotice sync.Once
+	lossNotice, repeatNotice, versionNotice, noRecordNotice sync.Once
 }
 
 // reuseQuickly reports, without hashing or walking a directory, whether a job seems to have a valid record, and
@@ -112,7 +112,7 @@ func (p *planner) admit(ctx context.Context, j *job, loss *lostResult) error {
 
 // latestRecord returns the latest record of a job in any invocation, or nil.
 func (p *planner) latestRecord(j *job) *journal.Record {
-	other := p.ledger.take(j.hash)
+	other := p.takeRecord(j.hash)
 	if other == nil {
 		return j.record
 	}
@@ -123,6 +123,24 @@ func (p *planner) latestRecord(j *job) *journal.Record {
 		copyResult(other, p.ledger.result(other.ID))
 	}
 	return other
+}
+
+// takeRecord returns the latest record of a job in another invocation of the run, or else a result from the history.
+func (p *planner) takeRecord(job journal.Hash) *journal.Record {
+	own := p.ledger.take(job)
+	isUnfinished := own != nil && own.State != journal.Forgotten
+	if isUnfinished || p.history == nil {
+		return own
+	}
+	result := p.history.Result(job)
+	if result == nil {
+		return own
+	}
+	if own != nil { // a further record must follow the run's own
+		result.Revision = own.Revision
+		result.Generation = own.Generation
+	}
+	return result
 }
 
 func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) facts {
@@ -354,6 +372,8 @@ func (p *planner) announce(j *job, why reason, f facts) {
 	switch {
 	case why == isRepeated && p.policy.RepeatNotice != "":
 		p.repeatNotice.Do(func() { p.Observer.Notice(p.policy.RepeatNotice) })
+	case why == isNew && p.history != nil && p.history.Lacks(j.hash):
+		p.noRecordNotice.Do(func() { p.Observer.Notice(p.policy.NoRecordNotice) })
 	case why == resultLost && f.loss == nil:
 		p.noteLoss(j, "the job was purged")
 	case why == resultLost && f.loss.cause != rejected:

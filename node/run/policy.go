@@ -14,6 +14,9 @@ type Policy struct {
 	// replaced. RepeatNotice, unless empty, precedes the first such job.
 	RepeatsJobs  bool
 	RepeatNotice string
+	// UsesHistory reuses the results of finished runs too. NoRecordNotice precedes the first job that no run has recorded.
+	UsesHistory    bool
+	NoRecordNotice string
 
 	// EndsDespiteFailures finishes a run whose jobs have all ended, even if some have failed.
 	EndsDespiteFailures bool

@@ -160,6 +160,8 @@ type Invocation struct {
 	Programs map[string]string `json:"programs,omitempty"`
 	Version  string            `json:"version,omitempty"`
 
+	// UsesHistory is set if the invocation skips the jobs that have succeeded in finished runs. See History.
+	UsesHistory bool `json:"history,omitempty"`
 	// IsImported is set if the segment was converted from the state of an earlier release.
 	IsImported bool `json:"imported,omitempty"`
 }
