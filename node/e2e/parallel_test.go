@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	parallelLines    = "testdata/parallel/lines.sh"
+	parallelLines    = "testdata/parallel/*.sh"
 	parallelExpected = "testdata/parallel/expected.json"
 )
 
@@ -93,17 +93,18 @@ func (s *shellSession) describe(t *testing.T, line string) (result, stderr strin
 	return result, stderr
 }
 
-// describeLines returns the result of every step-th line of parallelLines with one program, and
+// describeLines returns the result of every step-th line of each file of parallelLines with one program, and
 // compares it with the recorded result unless isRecording.
 func describeLines(t *testing.T, program string, step int, isRecording bool) map[string]string {
 	var want map[string]string
 	if err := json.Unmarshal([]byte(pageText(t, parallelExpected)), &want); err != nil {
 		t.Fatal(err)
 	}
-	var mu sync.Mutex // guards results
+	files, _ := filepath.Glob(parallelLines) // the pattern is valid
+	var mu sync.Mutex                        // guards results
 	results, state := map[string]string{}, t.TempDir()
-	t.Run("line", func(t *testing.T) {
-		for i, line := range strings.Split(pageText(t, parallelLines), "\n") {
+	describeFile := func(t *testing.T, file string) {
+		for i, line := range strings.Split(pageText(t, file), "\n") {
 			if line == "" || line[0] == '#' || i%step != 0 {
 				continue
 			}
@@ -122,7 +123,10 @@ func describeLines(t *testing.T, program string, step int, isRecording bool) map
 				results[line] = got
 			})
 		}
-	})
+	}
+	for _, file := range files {
+		t.Run(filepath.Base(file), func(t *testing.T) { describeFile(t, file) })
+	}
 	return results
 }
 

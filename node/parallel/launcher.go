@@ -97,7 +97,7 @@ func niceCommand(niceness int) ([]string, error) {
 func (inv *Invocation) environ() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return name == "PARALLEL_SEQ" || name == "PARALLEL_JOBSLOT" || name == inv.opts.slotVariable
+		return slices.Contains([]string{"PARALLEL_SEQ", "PARALLEL_JOBSLOT", preludeVariable, inv.opts.slotVariable}, name)
 	})
 	if inv.opts.tempDir != "" {
 		env = append(env, "TMPDIR="+inv.opts.tempDir)

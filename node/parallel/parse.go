@@ -164,13 +164,16 @@ func isOptionalValue(opt *option, arg string) bool {
 // argSep (":::") or files after argFileSep ("::::"). A "+" suffix links (pairs) a source with the previous source.
 func (o *Options) parseOperands(words []string) {
 	separator := ""
+	separators := 0
 	for _, word := range words {
 		switch isLinked := strings.HasSuffix(separator, "+") && separator != o.argFileSep; {
 		case word == o.argSep || word == o.argSep+"+":
 			separator = word
+			separators++
 			o.sources = append(o.sources, source{isLinked: word != o.argSep})
 		case word == o.argFileSep || word == o.argFileSep+"+":
 			separator = word
+			separators++
 		case separator == "":
 			o.command = append(o.command, word)
 		case separator == o.argSep || separator == o.argSep+"+":
@@ -179,5 +182,8 @@ func (o *Options) parseOperands(words []string) {
 		default:
 			o.sources = append(o.sources, source{path: word, isLinked: isLinked})
 		}
+	}
+	if separators == 1 { // a lone ::: without values is no source, so stdin may take its place
+		o.sources = slices.DeleteFunc(o.sources, func(s source) bool { return s.path == "" && len(s.values) == 0 })
 	}
 }

@@ -18,6 +18,8 @@ import (
 // shell runs command lines.
 type shell struct {
 	path string
+	// prelude precedes each line; see preludeVariable.
+	prelude string
 	// isSkippable is set if, for a simple line, the shell only executes the program.
 	isSkippable bool
 	programs    sync.Map // paths by name
@@ -37,9 +39,13 @@ func findShell() (*shell, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot run the shell: %w; set PARALLEL_SHELL", err)
 	}
+	prelude, err := readPrelude(path)
+	if err != nil {
+		return nil, err
+	}
 	// Other shells read startup files, which may define functions or change PATH.
 	isSkippable := slices.Contains([]string{"sh", "ash", "bash", "dash"}, filepath.Base(path)) && os.Getenv("BASH_ENV")+os.Getenv("SHELLOPTS")+os.Getenv("BASHOPTS") == ""
-	return &shell{path: path, isSkippable: isSkippable}, nil
+	return &shell{path: path, prelude: prelude, isSkippable: isSkippable && prelude == ""}, nil
 }
 
 func callingShell() string {
@@ -87,8 +93,9 @@ func (s *shell) quote(value string) string {
 }
 
 // namesOnHost returns the shell to look for on a host, and a substitute that reads the same quotes, or "".
+// A prelude is written for one shell.
 func (s *shell) namesOnHost() (name, fallback string) {
-	if _, hasOwnQuotes := template.QuoteFor(s.path, "'"); !hasOwnQuotes {
+	if _, hasOwnQuotes := template.QuoteFor(s.path, "'"); !hasOwnQuotes && s.prelude == "" {
 		fallback = "sh"
 	}
 	return filepath.Base(s.path), fallback
@@ -104,6 +111,7 @@ func (s *shell) command(line string, mayBeDirect bool) (path string, args []stri
 			}
 		}
 	}
+	line = s.withPrelude(line)
 	if strings.HasPrefix(line, "-") || strings.HasPrefix(line, "+") { // not an option of the shell
 		line = " " + line
 	}
