@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/command"
 	"workmanager/jobs/worker"
 	"workmanager/node"
 	"workmanager/node/agent"
@@ -49,10 +51,16 @@ func (p *program) parallelCommand() *cli.Command {
 	}
 }
 
-// withLinkName inserts the command into the arguments of a binary that is linked as "parallel".
+// withLinkName inserts the command into the arguments of a binary that is linked as "parallel" or "sem".
 func withLinkName(args []string) []string {
-	if len(args) > 0 && filepath.Base(args[0]) == parallelName {
+	if len(args) == 0 {
+		return args
+	}
+	switch filepath.Base(args[0]) {
+	case parallelName:
 		return slices.Insert(slices.Clone(args), 1, parallelName)
+	case "sem":
+		return slices.Insert(slices.Clone(args), 1, parallelName, "--semaphore")
 	}
 	return args
 }
@@ -83,16 +91,16 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 	if err != nil {
 		return 0, err
 	}
-	switch opts.Info {
-	case "help":
-		return 0, cli.ShowCommandHelp(c.Lineage()[1], parallelName)
-	case "version":
-		_, err = fmt.Fprintf(p.stdout, "workmanager parallel %s, which accepts the command lines of GNU parallel\n", node.Version())
-	case "cpus":
-		_, err = fmt.Fprintln(p.stdout, worker.CPUs())
-	}
-	if opts.Info != "" {
-		return 0, err
+	switch {
+	case opts.Info != "":
+		return p.parallelInfo(c, opts)
+	case opts.IsSemaphore:
+		state, err := parallelStateDir()
+		if err != nil {
+			return 0, err
+		}
+		cfg := parallel.Config{Stdin: p.stdin, Stdout: p.stdout, Stderr: p.stderr, CPUs: worker.CPUs()}
+		return parallel.Semaphore(c.Context, opts, cfg, state, append([]string{parallelName}, c.Args().Slice()...))
 	}
 
 	view := screen.StartParallel(screen.Config{Stdout: withoutSIGPIPE(p.stdout), Stderr: p.stderr}, parallel.Prefix, opts.Progress && !opts.DryRun)
@@ -111,12 +119,12 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 
 	cfg := run.Config{Executor: new(agent.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + nameOf(hostname())}
 	defer cfg.Executor.Close()
-	if cfg.State, err = makeStateDir(); err != nil { // GNU parallel needs no home
-		cfg.State, _ = private.TempDir() // the first error says more
-		if cfg.State == "" {
-			return 0, err
-		}
+	if cfg.State, err = parallelStateDir(); err != nil {
+		return 0, err
 	}
+	cfg.Conditions = opts.Conditions(worker.CPUs())
+	cfg.Drain = p.drainOnHangup(view)
+	cfg.Executor.ExtraFiles = command.InheritedFiles()
 	cfg.Executor.Prepare()
 	cfg.DropsHistory, cfg.CheckInactive = dropsHistory(), legacy.CheckInactive
 	if err := legacy.Import(c.Context, cfg.State, "", view.Notice); err != nil && c.Context.Err() == nil {
@@ -132,4 +140,44 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 	}
 	view.Notice(inv.SkippedNotice(sum))
 	return code, err
+}
+
+// parallelInfo prints what an option such as --version asks for.
+func (p *program) parallelInfo(c *cli.Context, opts *parallel.Options) (code int, err error) {
+	switch opts.Info {
+	case "help":
+		err = cli.ShowCommandHelp(c.Lineage()[1], parallelName)
+	case "version":
+		_, err = fmt.Fprint(p.stdout, parallel.VersionText(node.Version()))
+	case "minversion":
+		_, err = fmt.Fprintln(p.stdout, parallel.GNUVersion)
+		if opts.MinVersion > parallel.GNUVersion {
+			code = parallel.ExitError
+		}
+	case "cpus":
+		_, err = fmt.Fprintln(p.stdout, worker.CPUs())
+	}
+	return code, err
+}
+
+// parallelStateDir returns the state directory or, since GNU parallel needs no home, a temporary one.
+func parallelStateDir() (string, error) {
+	dir, err := makeStateDir()
+	if err == nil {
+		return dir, nil
+	}
+	if dir, _ = private.TempDir(); dir == "" { // the first error says more
+		return "", err
+	}
+	return dir, nil
+}
+
+// drainOnHangup returns a context that SIGHUP ends, instead of that of the command.
+func (p *program) drainOnHangup(view *screen.Parallel) context.Context {
+	ctx, drain := context.WithCancel(context.Background())
+	p.hangup.onSignal.Store(new(func() {
+		drain()
+		view.Notice("SIGHUP: no further job starts, and the running jobs finish; SIGTERM stops them")
+	}))
+	return ctx
 }

@@ -18,10 +18,12 @@ import (
 // optionTable maps options to fields. A value is one input.
 type Options struct {
 	// Info names a purely informational option, such as "help", or is "".
-	Info     string
-	DryRun   bool
-	Progress bool
+	Info       string
+	MinVersion int
+	DryRun     bool
+	Progress   bool
 
+	given   []string // the first name of each option
 	command []string
 	quote   bool
 	sources []source
@@ -136,7 +138,7 @@ func info(name string) func(*Options, string) error {
 
 var noEffect = flag(func(*Options) {})
 
-var optionTable = slices.Concat(generalOptionTable, placeholderOptionTable, streamOptionTable, loadOptionTable, semaphoreOptionTable)
+var optionTable = slices.Concat(generalOptionTable, placeholderOptionTable, streamOptionTable, loadOptionTable, semaphoreOptionTable, versionOptionTable)
 
 var generalOptionTable = []option{
 	{"j jobs P max-procs", "N", "run N jobs at once on each machine; also 0 (as many as possible), +N, -N and N% of the CPUs", text(func(o *Options, v string) { o.jobs = v })},

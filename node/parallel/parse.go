@@ -145,6 +145,7 @@ func (o *Options) apply(name, value string, hasValue bool, args []string) ([]str
 	case !opt.isOptional() || isOptionalValue(opt, args[0]):
 		value, args = args[0], args[1:]
 	}
+	o.given = append(o.given, strings.Fields(opt.names)[0])
 	err = opt.set(o, value)
 	if _, isComplete := errors.AsType[*completeError](err); err != nil && !isComplete {
 		err = fmt.Errorf("invalid %s %q: %w", name, value, err)

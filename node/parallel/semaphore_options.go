@@ -1,6 +1,62 @@
 package parallel
 
-// semaphoreOptions describes the use of the command as a counting semaphore.
-type semaphoreOptions struct{}
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
 
-var semaphoreOptionTable = []option{}
+// semaphoreOptions describes the use of the command as a counting semaphore.
+type semaphoreOptions struct {
+	IsSemaphore   bool
+	semaphoreName string // "" means the name of the terminal
+	inForeground  bool
+	waitsForAll   bool
+	// semaphoreTimeout, if positive, is when the command starts anyway. If negative, it is when the call gives up.
+	semaphoreTimeout time.Duration
+}
+
+// ofSemaphore returns the setter of an option that implies --semaphore.
+func ofSemaphore(set func(*Options, string) error) func(*Options, string) error {
+	return func(o *Options, v string) error {
+		o.IsSemaphore = true
+		return set(o, v)
+	}
+}
+
+var semaphoreOptionTable = []option{
+	{"semaphore", "", "start the command in the background once fewer than -j run under the same --id; a link named sem does the same", ofSemaphore(noEffect)},
+	{"id semaphore-name semaphorename", "NAME", "the name of the semaphore; default: that of the terminal", ofSemaphore(text(func(o *Options, v string) { o.semaphoreName = v }))},
+	{"fg", "", "with --semaphore, wait for the command and return its exit code", ofSemaphore(flag(func(o *Options) { o.inForeground = true }))},
+	{"bg", "", "", ofSemaphore(noEffect)},
+	{"wait", "", "wait for all commands of the semaphore", ofSemaphore(flag(func(o *Options) { o.waitsForAll = true }))},
+	{"semaphore-timeout semaphoretimeout st", "TIME", "", ofSemaphore(func(o *Options, v string) (err error) {
+		v, isNegative := strings.CutPrefix(v, "-")
+		if o.semaphoreTimeout, err = parseDuration(v); isNegative {
+			o.semaphoreTimeout *= -1
+		}
+		return err
+	})},
+}
+
+// validateSemaphore refuses the options that a single command in the caller's own process group cannot have.
+func (o *Options) validateSemaphore() error {
+	if !o.ReadsStdin() || len(o.sources) > 1 {
+		return errors.New("--semaphore runs one command, and takes no values from :::, :::: or -a")
+	}
+	if o.waitsForAll && len(o.command) > 0 {
+		return errors.New("--wait runs no command; call it by itself")
+	}
+	for _, name := range o.given {
+		if !slices.Contains(semaphoreCompatible, name) {
+			return fmt.Errorf("%s is not supported with --semaphore", dashed(name))
+		}
+	}
+	return nil
+}
+
+// semaphoreCompatible has the first names of the options that work with --semaphore.
+var semaphoreCompatible = strings.Fields(`semaphore id fg bg wait semaphore-timeout j k q dry-run nice wd tmpdir tag tagstring lb u group
+	t pipe plain J will-cite I plus env`)

@@ -17,8 +17,9 @@ type Parallel struct {
 	console      *console
 	showProgress bool
 
-	mu    sync.Mutex // guards count
-	count runProgress
+	mu         sync.Mutex // guards the rest
+	count      runProgress
+	lastReason string // of Waiting
 }
 
 // StartParallel starts showing an invocation. Each notice begins with prefix.
@@ -95,7 +96,18 @@ func (s *Parallel) Notice(text string) {
 func (s *Parallel) Warn(text string) { s.Notice("warning: " + text) }
 
 // Waiting implements run.Observer.
-func (s *Parallel) Waiting(reason string) { s.Notice(reason) }
+func (s *Parallel) Waiting(reason string) {
+	s.mu.Lock()
+	s.count.waitReason = reason
+	isNew := reason != "" && reason != s.lastReason
+	if isNew {
+		s.lastReason = reason
+	}
+	s.mu.Unlock()
+	if isNew {
+		s.Notice(reason)
+	}
+}
 
 // Log implements run.Observer. Package parallel prints the stderr of jobs itself.
 func (s *Parallel) Log(io.Reader) {}
