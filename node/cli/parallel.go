@@ -66,13 +66,21 @@ func withLinkName(args []string) []string {
 }
 
 func (p *program) parallel(c *cli.Context) error {
-	code, err := p.runParallel(c)
+	code := parallel.ExitError
+	opts, err := parallel.Parse(c.Args().Slice())
+	if err == nil {
+		code, err = p.runParallel(c, opts)
+	}
 	switch {
 	case errors.Is(err, syscall.EPIPE):
 		code = exitBrokenPipe
 	case err != nil && c.Context.Err() != nil:
 		code = exitInterrupted
-		fmt.Fprintln(p.stderr, parallel.Prefix+"interrupted; add --resume to the same command to continue")
+		message := "interrupted"
+		if opts != nil && opts.IsResumable() {
+			message += "; add --resume to the same command to continue"
+		}
+		fmt.Fprintln(p.stderr, parallel.Prefix+message)
 	case err != nil:
 		code = parallel.ExitError
 		if hint := classify(c.Context, err).hint; hint != "" {
@@ -86,11 +94,7 @@ func (p *program) parallel(c *cli.Context) error {
 	return &failure{exit: code, code: "failed", said: true, err: errors.New("parallel failed")}
 }
 
-func (p *program) runParallel(c *cli.Context) (code int, _ error) {
-	opts, err := parallel.Parse(c.Args().Slice())
-	if err != nil {
-		return 0, err
-	}
+func (p *program) runParallel(c *cli.Context, opts *parallel.Options) (code int, _ error) {
 	switch {
 	case opts.Info != "":
 		return p.parallelInfo(c, opts)
@@ -114,7 +118,7 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 		return 0, err
 	}
 	if opts.DryRun {
-		return 0, inv.DryRun(c.Context)
+		return inv.DryRun(c.Context)
 	}
 
 	cfg := run.Config{Executor: new(agent.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + nameOf(hostname())}

@@ -57,7 +57,6 @@ type Invocation struct {
 
 	counted []input.Record // all records, if their number is needed in advance
 	total   int            // including skipped jobs; 0 unless counted is set
-	skipped int            // by skip() or --filter, in a dry run
 }
 
 // New checks an invocation, and reads all inputs if the options need the number of jobs.

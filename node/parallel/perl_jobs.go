@@ -178,6 +178,3 @@ func (inv *Invocation) closePerl() error {
 	inv.evaluator.close()
 	return inv.evaluator.errorAt(math.MaxInt)
 }
-
-// DryRunCode returns the exit code after DryRun: the number of jobs that skip() or --filter would skip.
-func (inv *Invocation) DryRunCode() int { return min(inv.skipped, maxFailedCode) }

@@ -29,7 +29,7 @@ func dryRunPerl(t *testing.T, args ...string) (string, error) {
 	inv, err := New(t.Context(), opts, Config{Stdin: strings.NewReader(""), CPUs: 2})
 	if err == nil {
 		inv.Stdout = &out
-		err = inv.DryRun(t.Context())
+		_, err = inv.DryRun(t.Context())
 	}
 	return out.String(), err
 }

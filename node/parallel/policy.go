@@ -71,6 +71,7 @@ func (inv *Invocation) policy() run.Policy {
 		p.Storage = run.StoreSome
 	}
 	switch {
+	case !o.IsResumable():
 	case canResume:
 		p.RepeatNotice = "an earlier run of this command is unfinished; all jobs run again, and --resume would skip its finished jobs"
 	case o.resume == noResume:

@@ -11,6 +11,12 @@ import (
 	"workmanager/node/run/joblog"
 )
 
+// IsResumable reports whether --resume may be added to the command.
+func (o *Options) IsResumable() bool {
+	dealsBlocks := o.roundRobin && o.pipe && !o.pipePart
+	return !dealsBlocks && !o.IsSemaphore
+}
+
 // hasOwnRecord reports whether --resume relies on the files of GNU parallel's --joblog or --results, instead of
 // workmanager's own record of an interrupted run.
 func (o *Options) hasOwnRecord() bool { return o.joblog != "" || o.results != "" }

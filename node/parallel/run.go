@@ -103,25 +103,26 @@ func (inv *Invocation) SkippedNotice(sum run.Summary) string {
 	return jobs.Plural(sum.Before, "finished job") + " skipped; --pipe, --lb and -u store no outputs, so these were not printed again"
 }
 
-// DryRun prints the command of each job.
-func (inv *Invocation) DryRun(ctx context.Context) error {
+// DryRun prints the command of each job. The exit code is the number of jobs that skip() or --filter would skip.
+func (inv *Invocation) DryRun(ctx context.Context) (code int, err error) {
 	defer inv.evaluator.close()
 	w := bufio.NewWriter(inv.Stdout)
+	skipped := 0
 	for r, err := range inv.Records(ctx) {
 		if err != nil {
-			return errors.Join(err, w.Flush())
+			return ExitError, errors.Join(err, w.Flush())
 		}
 		release(r)
 		slot := inv.slotOf(r)
 		if err := inv.evaluate(r, slot); err == errSkipped { // GNU parallel prints these too
-			inv.skipped++
+			skipped++
 		} else if err != nil {
-			return errors.Join(err, w.Flush())
+			return ExitError, errors.Join(err, w.Flush())
 		}
-		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf("", r, slot))); err != nil {
-			return fmt.Errorf("write the output: %w", err)
+		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.dryRunLine(r, slot)+"\n"), inv.tagOf("", r, slot))); err != nil {
+			return ExitError, fmt.Errorf("write the output: %w", err)
 		}
 		inv.evaluator.forget(r.Number())
 	}
-	return w.Flush()
+	return min(skipped, maxFailedCode), w.Flush()
 }

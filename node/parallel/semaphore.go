@@ -47,6 +47,10 @@ func Semaphore(ctx context.Context, opts *Options, cfg Config, state string, arg
 	if err != nil {
 		return 0, err
 	}
+	if inv.usesPerl() {
+		inv.evaluator.close()
+		return 0, errors.New("{= perl =} is not supported with --semaphore")
+	}
 	if opts.DryRun {
 		_, err := fmt.Fprintln(inv.Stdout, inv.line(soleRecord, 1))
 		return 0, err
