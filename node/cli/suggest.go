@@ -49,7 +49,6 @@ var parallelFlagHints = []struct{ flags, hint string }{
 	{"resume-failed retry-failed", "omit it: the same command retries the failed jobs, and --retries N sets the retries per job."},
 	{"results res files", "use --out with a placeholder, as in --out '{}.out'."},
 	{"halt-on-error", "use --halt, as in --halt soon,fail=1."},
-	{"memfree", "use --memory SIZE, the memory that each program needs."},
 	{"S sshlogin sshloginfile slf", "use --ssh HOSTS, as in --ssh h1,4/h2."},
 	{"trc", "use --return PATTERN; inputs are copied to hosts, and removed there, by themselves."},
 	{"basefile bf transferfile tf", "use --with FILE."},
