@@ -44,7 +44,7 @@ type Options struct {
 	maxChars           int
 	fillsLine          bool // -m, -X, --xargs
 	spreads            bool // -m, -X
-	repeatsContext     bool // -X, -N, -L
+	repeatsContext     bool // -X, -N, and -L without -m or --xargs
 
 	// Slots.
 	jobs           string
@@ -184,7 +184,11 @@ var generalOptionTable = []option{
 	{"arg-file-sep argfilesep", "TEXT", "", text(func(o *Options, v string) { o.argFileSep = v })},
 	{"n max-args maxargs", "N", "pass N values to each job", count(func(o *Options, n int) { o.maxArgs = n })},
 	{"N max-replace-args maxreplaceargs", "N", "like -n, and repeat the word around {} for each value", count(func(o *Options, n int) { o.maxArgs, o.repeatsContext = n, true })},
-	{"L", "N", "", count(setMaxLines)},
+	{"L", "N", "", count(func(o *Options, n int) {
+		if !slices.Contains(o.given, "l") { // -l wins in either order
+			setMaxLines(o, n)
+		}
+	})},
 	{"l max-lines maxlines", "[N]", "", func(o *Options, v string) error {
 		if v == "" {
 			v = "1"
@@ -260,7 +264,7 @@ var generalOptionTable = []option{
 }
 
 func setMaxLines(o *Options, n int) {
-	o.maxLines, o.repeatsContext = n, true
+	o.maxLines = n
 	if n == 0 {
 		o.maxArgs = 0
 	}
@@ -298,7 +302,7 @@ func (o *Options) ReadsStdin() bool {
 	return o.resume != retryFailed && slices.ContainsFunc(o.sources, func(s source) bool { return s.path == input.Stdin })
 }
 
-// validate refuses meaningless combinations of options, and completes the sources.
+// validate refuses meaningless combinations of options, and completes the sources and the implied options.
 func (o *Options) validate() error {
 	if err := o.validateStream(); err != nil {
 		return err
@@ -313,6 +317,9 @@ func (o *Options) validate() error {
 	}
 	if _, err := strconv.Atoi(o.header); o.header != "" && o.header != ":" && err != nil && !o.isStream() {
 		return fmt.Errorf("--header %q is not supported without --pipe; give : or a number of lines", o.header)
+	}
+	if slices.Contains(o.given, "L") && !o.fillsLine {
+		o.repeatsContext = true
 	}
 	if len(o.sources) == 0 {
 		o.sources = []source{{path: input.Stdin}}

@@ -75,6 +75,9 @@ func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err err
 		opts.pipe = false
 		opts.pipePart = false
 	}
+	if err := opts.checkSingleStream(cfg.Stdin); err != nil {
+		return nil, err
+	}
 	if inv.machines, err = findMachines(opts, cfg); err != nil {
 		return nil, err
 	}

@@ -72,7 +72,7 @@ func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error]
 		for _, s := range inv.opts.sources {
 			info, err := os.Stat(s.path)
 			isSpecial := err == nil && !info.Mode().IsRegular()
-			if s.path == "" || s.path == input.Stdin || isSpecial {
+			if s.path == input.Stdin || isSpecial {
 				err = fmt.Errorf("%q is not a regular file; name files with -a or ::::, or use --pipe", s.path)
 			}
 			if err != nil {

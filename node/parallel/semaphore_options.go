@@ -44,17 +44,28 @@ var semaphoreOptionTable = []option{
 // validateSemaphore refuses the options that a single command in the caller's own process group cannot have.
 func (o *Options) validateSemaphore() error {
 	if !o.ReadsStdin() || len(o.sources) > 1 {
-		return errors.New("--semaphore runs one command, and takes no values from :::, :::: or -a")
+		return fmt.Errorf("%s runs one command, and takes no values from :::, :::: or -a", o.semaphoreCause())
 	}
 	if o.waitsForAll && len(o.command) > 0 {
 		return errors.New("--wait runs no command; call it by itself")
 	}
 	for _, name := range o.given {
 		if !slices.Contains(semaphoreCompatible, name) {
-			return fmt.Errorf("%s is not supported with --semaphore", dashed(name))
+			return fmt.Errorf("%s is not supported with %s", dashed(name), o.semaphoreCause())
 		}
 	}
 	return nil
+}
+
+// semaphoreCause names --semaphore for a message, with the option that implies it.
+func (o *Options) semaphoreCause() string {
+	for _, opt := range semaphoreOptionTable[1:] {
+		name := strings.Fields(opt.names)[0]
+		if slices.Contains(o.given, name) {
+			return "--semaphore (implied by " + dashed(name) + ")"
+		}
+	}
+	return "--semaphore"
 }
 
 // semaphoreCompatible has the first names of the options that work with --semaphore.

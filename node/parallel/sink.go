@@ -91,6 +91,9 @@ func (s *sink) End(x *run.Execution) error {
 		x.StdoutSize = counter.(*countingWriter).n.Load()
 	}
 	entry := x.LogEntry()
+	if s.opts.verbose && s.buffering() != ungrouped { // the command counts as output
+		entry.Received += int64(len(x.Line) + 1)
+	}
 	release(x.Input)
 	s.noteOutcome(x)
 

@@ -216,8 +216,7 @@ func (r *reader) split(value string) []string {
 	} else if r.header == ":" {
 		row = strings.Split(value, "\t")
 	}
-	hasColumns := r.colsep != nil || r.header == ":"
-	if trim == "" && hasColumns {
+	if trim == "" && r.colsep != nil {
 		trim = "lr"
 	}
 	const blanks = " \t\r\n\f\v"

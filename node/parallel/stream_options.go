@@ -3,6 +3,10 @@ package parallel
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
 )
 
 // streamOptions describes how a stream is split into blocks of whole records, each the stdin of a job.
@@ -39,11 +43,8 @@ var streamOptionTable = []option{
 }
 
 // validateStream refuses the options that make no sense with --pipe and --pipepart, or without them.
-// It also sets the options that others imply.
+// It also moves the values of --round-robin to streamValues.
 func (o *Options) validateStream() error {
-	if o.roundRobin && len(o.sources) == 0 {
-		o.pipe = true
-	}
 	if o.hasStreamValues() {
 		o.streamValues = o.sources[0].values
 		o.sources = nil
@@ -51,12 +52,16 @@ func (o *Options) validateStream() error {
 	hasOneFile := len(o.sources) == 1 && o.sources[0].path != ""
 	countsRecords := o.maxArgs >= 0 || o.maxLines > 0
 	switch {
+	case o.roundRobin && !o.isStream() && len(o.sources) == 0: // GNU parallel ignores it, though its manual implies --pipe
+		return errors.New("--round-robin distributes the blocks of a stream; add --pipe")
 	case o.pipe && !o.pipePart && len(o.sources) > 0 && !hasOneFile:
 		return errors.New("--pipe reads stdin or one file; values after ::: are not supported with it")
 	case o.isStream() && len(o.command) == 0:
 		return errors.New("--pipe and --pipepart need a command")
 	case o.pipePart && len(o.sources) == 0:
 		return errors.New("--pipepart needs a file: add -a FILE")
+	case o.pipePart && slices.ContainsFunc(o.sources, func(s source) bool { return s.path == "" }):
+		return errors.New("--pipepart takes no values after :::; name files with -a or ::::")
 	case o.pipePart && countsRecords:
 		return errors.New("--pipepart cannot count records, so -N, -n and -L are not supported with it; use --pipe")
 	case o.block < 0 && !o.pipePart:
@@ -69,6 +74,23 @@ func (o *Options) validateStream() error {
 		return errors.New("--csv is not supported with --pipepart, which could split a quoted field; use --pipe")
 	}
 	return cmp.Or(o.validateRoundRobin(), o.validateFiles())
+}
+
+// checkSingleStream refuses --pipe with a file if stdin has data too. GNU parallel would split stdin, and
+// take values from the file.
+func (o *Options) checkSingleStream(stdin io.Reader) error {
+	f, isFile := stdin.(*os.File)
+	if !isFile || !o.pipe || o.pipePart || o.ReadsStdin() {
+		return nil
+	}
+	info, err := f.Stat()
+	if err != nil { // a closed stdin has no data
+		return nil
+	}
+	if info.Mode().IsRegular() || info.Mode()&os.ModeNamedPipe != 0 {
+		return fmt.Errorf("--pipe with -a or :::: is not supported while stdin is a pipe or a file; to split %s, redirect stdin from it", o.sources[0].path)
+	}
+	return nil
 }
 
 func (o *streamOptions) isStream() bool { return o.pipe || o.pipePart }

@@ -58,7 +58,7 @@ func numberedLines(n int) (lines []string) {
 func TestRoundRobin_fewerSlotsThanJobsLoseNothing(t *testing.T) {
 	lines := numberedLines(1500)
 	stdin := strings.Join(lines, "")
-	streams := readStreams(t, newInvocation(t, stdin, "--round", "-j3", "-N1", "cat"))
+	streams := readStreams(t, newInvocation(t, stdin, "--pipe", "--round", "-j3", "-N1", "cat"))
 	if got := slices.Sorted(strings.Lines(strings.Join(streams, ""))); !slices.Equal(got, lines) {
 		t.Errorf("got %d lines, want the %d of the input", len(got), len(lines))
 	}
@@ -67,13 +67,13 @@ func TestRoundRobin_fewerSlotsThanJobsLoseNothing(t *testing.T) {
 	for i, line := range lines {
 		want[i%3] += line
 	}
-	if got := readStreams(t, newInvocation(t, stdin, "--round", "-k", "-j3", "-N1", "cat")); !slices.Equal(got, want) {
+	if got := readStreams(t, newInvocation(t, stdin, "--pipe", "--round", "-k", "-j3", "-N1", "cat")); !slices.Equal(got, want) {
 		t.Error("with -k, the jobs did not get the blocks in rotation")
 	}
 }
 
 func TestRoundRobin_endedJobsGetNoMoreBlocks(t *testing.T) {
-	inv := newInvocation(t, strings.Join(numberedLines(1000), ""), "--round", "-k", "-j2", "-N1", "cat")
+	inv := newInvocation(t, strings.Join(numberedLines(1000), ""), "--pipe", "--round", "-k", "-j2", "-N1", "cat")
 	var size int64
 	for r, err := range inv.Records(t.Context()) {
 		if err != nil {
@@ -108,10 +108,11 @@ func TestPipePart_dryRunLinesReadTheParts(t *testing.T) {
 
 func TestParse_refusesStreamOptions(t *testing.T) {
 	for line, want := range map[string]string{
-		"--round --retries 2 x":           "--retries is not supported",
-		"--round --resume x":              "--resume",
-		"--round -S h x":                  "-S and --slf are not supported",
+		"--pipe --round --retries 2 x":    "--retries is not supported",
+		"--pipe --round --resume x":       "--resume",
+		"--pipe --round -S h x":           "-S and --slf are not supported",
 		"--pipe --round -N2 x ::: a":      "values after :::",
+		"--round x":                       "add --pipe",
 		"--pipe --shuf x":                 "--shuf is not supported",
 		"--pipepart --csv -a f x":         "--csv is not supported",
 		"--pipepart --rrs -a f x":         "--remove-rec-sep is not supported",
