@@ -193,6 +193,8 @@ func TestParallel_beyondTheRecordedLines(t *testing.T) {
 	}{
 		{`PATH=$(dirname $(type -p parallel)) PARALLEL_SHELL=$BASH parallel ': >ran {= s/a/b/ =}' ::: a; echo $? $(ls)`, "255\n", 0, "perl"},
 		{`parallel --id x 'touch ran {= $_=1 =}'; echo $? $(ls)`, "255\n", 0, "not supported with --semaphore"},
+		{`seq 2 | parallel --pipe -a values cat`, "", 255, "redirect stdin from it"},
+		{`parallel --pipe -a <(echo a) cat </dev/null`, "a\n", 0, ""},
 		{`parallel --sql db touch ::: a`, "", 255, "--sql is not supported"},
 		{`workmanager parallel -v echo -h --help -o json ::: --`, "echo -h --help -o json --\n-h --help -o json --\n", 0, ""},
 		{`parallel 'printf %s {} | wc -c' ::: $(head -c 100000 /dev/zero | tr '\0' x)`, "100000\n", 0, ""},

@@ -22,3 +22,6 @@ PARALLEL_ENV=$'d="a\001b"' parallel 'echo "$d"' ::: c
 PARALLEL_ENV=d=1 parallel --pipe 'echo $d; cat' <f
 PARALLEL_ENV=d=1 parallel --dry-run 'echo $d' ::: a
 seq -f 'v%g=1' 30000 >e; PARALLEL_ENV=e parallel echo ::: a; echo $?; rm e
+parallel -k -l2 echo x{}y ::: a b c; parallel -k -l3 -L2 echo x{}y ::: a b c; parallel -k -L2 --xargs echo x{}y ::: a b c
+printf 'h\ti\n a \t b \n' | parallel --header : --dry-run echo {h} {i}
+parallel -j1 -v --joblog l echo ::: a; cut -f5,6 l; rm l

@@ -23,7 +23,7 @@ parallel -k --tagstring '\033[30;3{=$_=++$::color%8=}m' seq {} ::: 1 2
 parallel --tagstring '{= s/\ba\b/\\/ =}' echo ::: 'a ab'
 parallel --results 'out/{= $_=uc =}/' echo ::: a b
 parallel --wd '{= $_=uc =}' 'echo {} >here' ::: a b
-parallel -k echo '{= $_=length =}' '{= s/a/b/ =}' ::: $'\xff\xc3\xa9a\n'
+parallel -k echo '{= $_=length =}' '{= s/a/b/ =}' ::: $'\xff\xc3\xa9a\n' | cksum
 parallel -k echo {#} {= 'if($arg[1]==$arg[2]) { skip() }' =} ::: 1 2 ::: 1 2
 parallel -k --tagstring '{= $_==2 and $job->skip() =}' echo ::: 1 2 3
 parallel -j1 --joblog log echo '{= $_==2 and skip =}' ::: 1 2 3; cut -f1,7- log; rm log
