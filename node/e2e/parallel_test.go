@@ -195,6 +195,7 @@ func TestParallel_beyondTheRecordedLines(t *testing.T) {
 		{`parallel --id x 'touch ran {= $_=1 =}'; echo $? $(ls)`, "255\n", 0, "not supported with --semaphore"},
 		{`seq 2 | parallel --pipe -a values cat`, "", 255, "redirect stdin from it"},
 		{`parallel --pipe -a <(echo a) cat </dev/null`, "a\n", 0, ""},
+		{`parallel --retry-failed --joblog none echo ::: a`, "", 255, "use --resume-failed"},
 		{`parallel --sql db touch ::: a`, "", 255, "--sql is not supported"},
 		{`workmanager parallel -v echo -h --help -o json ::: --`, "echo -h --help -o json --\n-h --help -o json --\n", 0, ""},
 		{`parallel 'printf %s {} | wc -c' ::: $(head -c 100000 /dev/zero | tr '\0' x)`, "100000\n", 0, ""},

@@ -68,6 +68,9 @@ func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err err
 			inv.evaluator.close()
 		}
 	}()
+	if err := inv.readJobLog(); err != nil {
+		return nil, err
+	}
 	if opts.resume == retryFailed {
 		opts.command = nil
 		opts.filters = nil
@@ -89,7 +92,7 @@ func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err err
 			return nil, err
 		}
 	}
-	if err := cmp.Or(inv.templates.parse(opts), inv.readJobLog()); err != nil {
+	if err := inv.templates.parse(opts); err != nil {
 		return nil, err
 	}
 	if err := inv.planHosts(); err != nil {

@@ -2,6 +2,7 @@ package parallel
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"maps"
 	"os"
@@ -22,10 +23,17 @@ func (o *Options) IsResumable() bool {
 func (o *Options) hasOwnRecord() bool { return o.joblog != "" || o.results != "" }
 
 func (inv *Invocation) readJobLog() (err error) {
-	if inv.opts.resume != noResume && inv.opts.joblog != "" {
-		inv.logged, err = joblog.Read(inv.opts.joblog)
+	o := inv.opts
+	if o.resume == noResume || o.joblog == "" {
+		return nil
 	}
-	return err
+	if inv.logged, err = joblog.Read(o.joblog); err != nil {
+		return err
+	}
+	if o.resume == retryFailed && len(inv.logged) == 0 && len(o.command) > 0 { // GNU parallel would run the command
+		return fmt.Errorf("--retry-failed finds no jobs in %s; use --resume-failed to run the command", o.joblog)
+	}
+	return nil
 }
 
 // isSkipped reports whether the job log or the results show that a job need not run. --resume
