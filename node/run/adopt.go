@@ -63,6 +63,7 @@ func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.
 	if p.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
 		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
 	}
+	r.WroteTarget = false // a failed attempt in this directory has not written that result
 	if j.target != nil && r.Output.Size == 0 {
 		// After an earlier record of this run, the target is that attempt's result.
 		mayBeProgram := r.Revision == 1 || owner.Origin == journal.Imported
