@@ -22,9 +22,6 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 	t.Parallel()
 	need(t, false, "flock")
 	seeds := oracleSeeds(t, tier.Rounds(8, 100, 1000), nil)
-	if !tier.IsLong() && os.Getenv(oracleSeedsVariable) == "" {
-		seeds = slices.DeleteFunc(seeds, func(seed int) bool { return newHostScenario(seed).awaitsSilence() })
-	}
 	// All hosts share these directories. The first run installs the binary.
 	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
 	env := backendEnv{"copy": dirs, "shared-fs": dirs}

@@ -55,8 +55,11 @@ func oracleSeeds(t *testing.T, last int, regressions []int) []int {
 // backendEnv has the variables that the binary needs, by backend.
 type backendEnv map[string][]string
 
-// playSeeds plays each seed in a parallel subtest.
+// playSeeds plays each seed in a parallel subtest. The quick tier omits those that wait for a silent host.
 func playSeeds(t *testing.T, seeds []int, generate func(seed int) scenario, env backendEnv) {
+	if !tier.IsLong() && os.Getenv(oracleSeedsVariable) == "" {
+		seeds = slices.DeleteFunc(seeds, func(seed int) bool { return generate(seed).awaitsSilence() })
+	}
 	var hasFailed atomic.Bool
 	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
