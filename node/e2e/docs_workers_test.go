@@ -13,8 +13,7 @@ import (
 	"workmanager/web/api"
 )
 
-// The test runs the manual's commands for workers over HTTP, changing only the port. A person
-// types more slowly than a script, so the test lets a worker lease its job before killing it.
+// The test runs the manual's commands for workers over HTTP, changing only the port.
 func TestDocs_httpWorkerCommands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -34,9 +33,6 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 	}
 	script := "set -e\nexport WORKMANAGER_NODE=" + n.url("") + "\n"
 	for line := range strings.SplitSeq(strings.ReplaceAll(blocks[0][3]+blocks[1][3], "127.0.0.1:5000", n.addr), "\n") {
-		if strings.HasPrefix(line, "kill -9 ") {
-			script += "until curl -fsS " + n.url("/v1/jobs") + " | grep -q leased; do sleep 0.02; done\n"
-		}
 		script += line + "\n"
 		if strings.Contains(line, "ls -l") {
 			script += "gzip -dc small.gz | cmp - README.md; rm small.gz; echo as it should be\n"

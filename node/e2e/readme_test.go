@@ -4,12 +4,13 @@ import (
 	"crypto/sha512"
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"workmanager/web/api"
 )
 
 // repoPath returns the absolute path of a file of the repository.
@@ -23,17 +24,17 @@ func repoPath(t *testing.T, name string) string {
 }
 
 // TestReadme_firstScreen runs the commands of the first 40 lines and checks their output.
-// Only the port differs, and the built binary stands in for "go run .".
+// Only the port differs, and the built binary stands in for "go run . node".
 func TestReadme_firstScreen(t *testing.T) {
 	t.Parallel()
-	need(t, false, "bash", "curl")
+	need(t, false, "bash", "curl", "python3")
 	readme := pageText(t, "../../README.md")
 	screen := strings.Join(strings.Split(readme, "\n")[:40], "\n")
 	var lines []string
 	for _, m := range block.FindAllStringSubmatch(screen, -1) {
 		lines = append(lines, strings.Split(strings.TrimSpace(m[3]), "\n")...)
 	}
-	starts := []string{"go run . node", "curl -X PUT", "curl -X PUT", "curl -X POST", "go run . run ", "scripts/setup.sh", "go test ./..."}
+	starts := []string{"go run . node", "PYTHONPATH=", "curl --json", "curl --json", "curl -X PUT", "curl -X POST", "scripts/setup.sh", "go test ./..."}
 	if len(lines) != len(starts) || lines[0] != starts[0] {
 		t.Fatalf("the first screen has the commands %q, want %q", lines, starts)
 	}
@@ -44,17 +45,10 @@ func TestReadme_firstScreen(t *testing.T) {
 	}
 
 	n := start(t, t.TempDir(), nil)
-	clone, state := t.TempDir(), t.TempDir()
-	for _, name := range []string{"README.md", "web"} {
-		if err := os.Symlink(repoPath(t, name), filepath.Join(clone, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
 	shell := func(line string) []byte {
-		line = strings.NewReplacer("127.0.0.1:5000", n.addr, "go run .", shellWord(binary)).Replace(line)
-		cmd := exec.CommandContext(t.Context(), "bash", "-c", line)
+		cmd := exec.CommandContext(t.Context(), "bash", "-c", strings.ReplaceAll(line, "127.0.0.1:5000", n.addr))
 		var stderr strings.Builder
-		cmd.Dir, cmd.Env, cmd.Stderr = clone, append(environment(), "XDG_STATE_HOME="+state), &stderr
+		cmd.Env, cmd.Stderr = environment(), &stderr
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", line, err, stderr.String())
@@ -62,40 +56,35 @@ func TestReadme_firstScreen(t *testing.T) {
 		return out
 	}
 
-	want := map[string]string{}
-	for i, data := range []string{readme, "hello"} {
-		var submitted map[string]string
-		if out := shell(lines[1+i]); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
-			t.Fatalf("%s: %s", lines[1+i], out)
-		}
-		sum := sha512.Sum512([]byte(data))
-		for range 1000 - 1 {
-			sum = sha512.Sum512(sum[:])
-		}
-		want[submitted["Work ID"]] = fmt.Sprintf("%x", sum)
-		if shown := fmt.Sprintf("%x…", sum[:8]); data == "hello" && !strings.Contains(lines[1+i], shown) {
-			t.Errorf("%s: the comment does not show %s", lines[1+i], shown)
-		}
+	worker := "cd " + shellWord(repoPath(t, ".")) + "; exec env " + strings.TrimSuffix(lines[1], "&")
+	launch(t, "worker", "env", "WORKMANAGER_NODE="+n.url(""), "bash", "-c", worker)
+	if got := shell(lines[2]); string(got) != "Hello, Ann" {
+		t.Errorf("%s printed %q", lines[2], got)
 	}
+	var delayed api.Job
+	if out := shell(lines[3]); json.Unmarshal(out, &delayed) != nil || delayed.Delayed != "scheduled" {
+		t.Errorf("%s printed %s, want a scheduled job", lines[3], out)
+	}
+
+	var submitted map[string]string
+	if out := shell(lines[4]); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
+		t.Fatalf("%s: %s", lines[4], out)
+	}
+	sum := sha512.Sum512([]byte("hello"))
+	for range 1000 - 1 {
+		sum = sha512.Sum512(sum[:])
+	}
+	if shown := fmt.Sprintf("%x…", sum[:8]); !strings.Contains(lines[5], shown) {
+		t.Errorf("%s: the comment does not show %s", lines[5], shown)
+	}
+	want := fmt.Sprintf(`{"Work ID":%q,"Value":"%x"}`, submitted["Work ID"], sum)
 	for range 2 { // a pull removes nothing
-		poll(t, upTimeout, "both hashes are pulled", func() string {
-			var pulled []map[string]string
-			out := shell(lines[3])
-			if json.Unmarshal(out, &pulled) != nil || len(pulled) != len(want) {
-				return string(out)
-			}
-			for _, r := range pulled {
-				if r["Value"] != want[r["Work ID"]] {
-					t.Fatalf("pulled %v, want %v", r, want)
-				}
+		poll(t, upTimeout, "the hash is pulled", func() string {
+			if out := string(shell(lines[5])); !strings.Contains(out, want) {
+				return "pulled " + out
 			}
 			return ""
 		})
-	}
-
-	counts := shell(`for f in web/docs/*.md; do wc -w <"$f"; done`)
-	if got := shell(lines[4]); string(got) != string(counts) {
-		t.Errorf("%s printed\n%s\nwant\n%s", lines[4], got, counts)
 	}
 	n.stop()
 }
