@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"workmanager/jobs/store"
 )
 
 // Build describes how this binary was built.
@@ -16,6 +18,7 @@ type Build struct {
 	OS       string `json:"os"`
 	Arch     string `json:"arch"`
 	GOAMD64  string `json:"goamd64,omitempty"` // the instruction set level
+	Schema   int    `json:"schema"`            // of the databases that it writes
 }
 
 // Commit returns the revision, with a note if there were uncommitted changes.
@@ -28,7 +31,7 @@ func (b Build) Commit() string {
 
 // ReadBuild returns the build information of this binary.
 func ReadBuild() Build {
-	b := Build{Version: FindVersion(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
+	b := Build{Version: FindVersion(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Schema: store.LatestSchema()}
 	b.Modified = strings.HasSuffix(b.Version, "+dirty")
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -28,6 +28,6 @@ func (p *program) version(c *cli.Context) error {
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, b)
 	}
-	_, err := fmt.Fprintf(p.stdout, "workmanager %s, %s %s/%s\n", b.Version, b.Go, b.OS, b.Arch)
+	_, err := fmt.Fprintf(p.stdout, "workmanager %s, %s %s/%s, database schema %d\n", b.Version, b.Go, b.OS, b.Arch, b.Schema)
 	return err
 }
