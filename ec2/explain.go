@@ -55,7 +55,7 @@ func (p *planner) whyHold() string {
 	case boot > 0:
 		who += " and " + jobs.Plural(boot, "booting instance")
 	}
-	why := fmt.Sprintf("%s can do the %.0f lane-seconds of work within %s", who, p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)))
+	why := fmt.Sprintf("%s can finish the jobs, which take %.0f s in all, within %s", who, p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)))
 	if boot > 0 && since > p.in.Boot {
 		why += fmt.Sprintf("; one has not registered since its launch %s ago, and is terminated after %s", seconds(since), seconds(p.cfg.Scaled(registerLimit)))
 	}
@@ -71,6 +71,6 @@ func (p *planner) whyLaunch() string {
 	if p.out.Work <= p.out.Capacity {
 		return fmt.Sprintf("--min-workers is %d", p.cfg.Min)
 	}
-	return fmt.Sprintf("%.0f lane-seconds of work are to be done in %s, and %s can do %.0f",
+	return fmt.Sprintf("the jobs take %.0f s in all and are due in %s, in which %s can do %.0f s of them",
 		p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)), jobs.Plural(p.out.Have, "worker"), p.out.Capacity)
 }

@@ -78,7 +78,7 @@ func TestPlan(t *testing.T) {
 			}, "", "hold at 2"},
 		"one that boots does no work": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 30*time.Second)} }, "",
-			"hold at 1: 1 booting instance can do the 99 lane-seconds of work within 5m0s"},
+			"hold at 1: 1 booting instance can finish the jobs, which take 99 s in all, within 5m0s"},
 		"one that was never heard of": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 4*time.Minute)} }, "",
 			"within 5m0s; one has not registered since its launch 4m0s ago, and is terminated after 10m0s"},
@@ -86,7 +86,7 @@ func TestPlan(t *testing.T) {
 			func(_ *Config, in *Input) {
 				backlog(in, 20, 99)
 				in.Machines = []Machine{worked(0, min2, 16), booting(1, 30*time.Second)}
-			}, "", "hold at 2: 1 worker and 1 booting instance can do the"},
+			}, "", "hold at 2: 1 worker and 1 booting instance can finish the jobs"},
 		"those that have nearly booted count for more": {
 			func(_ *Config, in *Input) { backlog(in, 1000, 4.5); in.Machines = []Machine{booting(0, time.Minute)} }, "", "hold at 1"},
 		"those that drain do not": {

@@ -2317,7 +2317,7 @@ paths:
       tags: [internal]
       operationId: enrol
       x-internal: true
-      summary: Exchange an enrolment token for a worker credential.
+      summary: Exchange a worker token for a worker credential.
       description: |
         Send the token as `Authorization: Bearer`, and the credential in its place from then on.
         The credential is valid for this name only, at both nodes, for an hour or until its

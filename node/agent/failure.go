@@ -119,6 +119,9 @@ var (
 		`^(?:exceeded|it was beyond|it reached|the files that it wrote filled) its limit of `) // all but the first: older workers
 )
 
+// releasedFinalText is the text of client.ErrFinal in the reasons that earlier releases have stored.
+const releasedFinalText = "no other try can help"
+
 // CauseOf classifies the stored reason of a failed attempt.
 func CauseOf(reason string) Cause {
 	isExit := strings.HasPrefix(reason, "exit ")
@@ -130,6 +133,7 @@ func CauseOf(reason string) Cause {
 		isStart && strings.Contains(reason, syscall.E2BIG.Error()),
 		strings.HasPrefix(reason, command.TerminalFailure),
 		strings.HasPrefix(reason, client.ErrFinal.Error()),
+		strings.HasPrefix(reason, releasedFinalText),
 		permanentReason.MatchString(reason):
 		return Permanent
 	case isStart, missingReason.MatchString(reason):

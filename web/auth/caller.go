@@ -28,7 +28,7 @@ var roles = []struct {
 }{
 	{Client, "client", "client", "a client's token"},
 	{Operator, "operator", "operator", "an operator's token"},
-	{Enrol, "worker", "worker's token", "a worker's enrolment token"},
+	{Enrol, "worker", "worker's token", "a worker's token"},
 	{Worker, "enrolled", "worker", "a worker's credential, from POST /worker/enrol"},
 	{Peer, "peer", "peer", "the certificate of a node of this pair"},
 }

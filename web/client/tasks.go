@@ -299,9 +299,9 @@ func (l *lease) download(ctx context.Context, path, what string, w io.Writer) er
 // job is not at fault: release the lease, so that the job keeps its retries.
 var ErrFileUnavailable = errors.New("file temporarily unavailable")
 
-// ErrFinal marks a job's error as permanent: a job whose error wraps ErrFinal is not retried. The text
-// must not change, because stored failure reasons are searched for the text.
-var ErrFinal = errors.New("no other try can help")
+// ErrFinal marks a job's error as permanent: a job whose error wraps ErrFinal is not retried. Stored
+// failure reasons are searched for its text.
+var ErrFinal = errors.New("permanent failure")
 
 // Failed is a job's error together with the program's stderr. The nodes keep the tail of Stderr.
 type Failed struct {
