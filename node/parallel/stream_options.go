@@ -61,7 +61,7 @@ func (o *Options) validateStream() error {
 	case o.pipePart && len(o.sources) == 0:
 		return errors.New("--pipepart needs a file: add -a FILE")
 	case o.pipePart && slices.ContainsFunc(o.sources, func(s source) bool { return s.path == "" }):
-		return errors.New("--pipepart takes no values after :::; name files with -a or ::::")
+		return errors.New("--pipepart takes no values after :::; name files after :::: or with -a")
 	case o.pipePart && countsRecords:
 		return errors.New("--pipepart cannot count records, so -N, -n and -L are not supported with it; use --pipe")
 	case o.block < 0 && !o.pipePart:
