@@ -261,7 +261,7 @@ func (s scenario) program() string {
 	add(s.is("call", "stdin"), `IFS=: read -r id data`)
 	add(!s.is("call", "stdin"), `id=$1 data=`)
 	add(true, `echo "$id" >>"$CTL/ran"; . "$CTL/fault"`)
-	add(s.is("stop", "slow"), `exec 9>"$CTL/lock.$id"; flock -n 9 || echo "$id" >>"$CTL/overlaps"`) // rule 8
+	add(s.is("stop", "slow"), `exec 9>"$CTL/lock.${PWD##*/}.$id"; flock -n 9 || echo "$id" >>"$CTL/overlaps"`) // rule 8
 	add(input != "" && !s.readsFileFromStdin(), `[ -e "%[1]s" ] || exit 1; read -r data <"%[1]s"`, input)
 	add(!s.is("second", ""), `[ ! -e "%[1]s" ] || { read -r more <"%[1]s"; data="$data $more"; }`, s.path("second", "$id"))
 	add(s.is("var", "read"), `data="$data $LR"`)

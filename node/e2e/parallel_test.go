@@ -8,10 +8,12 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -96,6 +98,9 @@ func (s *shellSession) describe(t *testing.T, line string) (result, stderr strin
 // describeLines returns the result of every step-th line of each file of parallelLines with one program, and
 // compares it with the recorded result unless isRecording.
 func describeLines(t *testing.T, program string, step int, isRecording bool) map[string]string {
+	if signal.Ignored(syscall.SIGHUP) { // under nohup; a handler keeps the shells from inheriting that
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	var want map[string]string
 	if err := json.Unmarshal([]byte(pageText(t, parallelExpected)), &want); err != nil {
 		t.Fatal(err)
