@@ -51,7 +51,7 @@ func explainStart(c command.Command, err error) string {
 	return startReason(c, detail)
 }
 
-// describeNoExec names a directory in which no program can start, and says what to do.
+// describeNoExec names a directory in which no program can start, and suggests a remedy.
 func describeNoExec(dir string) string {
 	if root := workRootOf(dir); root != "" {
 		return root + ", which is mounted noexec; choose another directory with --work-dir, or with TMPDIR for a worker"

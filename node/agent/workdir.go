@@ -18,10 +18,10 @@ import (
 )
 
 // A work directory is locked while its process lives. On NFS and Lustre only the same mount of the
-// same kernel sees that lock, so the directory's name says who may trust the lock; see workDirOwner.
+// same kernel sees that lock, so the directory's name records who may trust the lock; see workDirOwner.
 const (
 	workDirPrefix = "workmanager-jobs-"
-	// releasedPrefix is that of earlier releases, which delete every such directory that seems unlocked.
+	// releasedPrefix is the prefix of earlier releases, which delete every such directory that seems unlocked.
 	releasedPrefix = "workmanager-worker-"
 	newPrefix      = "workmanager-new-" // until the directory is locked
 

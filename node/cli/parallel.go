@@ -170,13 +170,13 @@ func parallelStateDir() (string, error) {
 	if err == nil {
 		return dir, nil
 	}
-	if dir, _ = private.TempDir(); dir == "" { // the first error says more
+	if dir, _ = private.TempDir(); dir == "" { // the first error is more specific
 		return "", err
 	}
 	return dir, nil
 }
 
-// drainOnHangup returns a context that SIGHUP ends, instead of that of the command.
+// drainOnHangup returns a context that SIGHUP ends, instead of the command's context.
 func (p *program) drainOnHangup(view *screen.Parallel) context.Context {
 	ctx, drain := context.WithCancel(context.Background())
 	p.hangup.onSignal.Store(new(func() {

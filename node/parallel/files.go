@@ -39,7 +39,7 @@ func (s *sink) saveOutput(stdout io.Reader) (string, error) {
 	}
 	_, err = io.Copy(f, stdout)
 	if err = cmp.Or(err, f.Close()); err != nil {
-		_ = os.Remove(f.Name()) // the first error says more
+		_ = os.Remove(f.Name()) // the first error is more specific
 		return "", fmt.Errorf("--files: %w", err)
 	}
 	return f.Name(), nil

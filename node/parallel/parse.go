@@ -184,7 +184,7 @@ func (o *Options) parseOperands(words []string) {
 			o.sources = append(o.sources, source{path: word, isLinked: isLinked})
 		}
 	}
-	if separators == 1 { // a lone ::: without values is no source, so stdin may take its place
+	if separators == 1 { // a lone ::: without values is not a source, so stdin may take its place
 		o.sources = slices.DeleteFunc(o.sources, func(s source) bool { return s.path == "" && len(s.values) == 0 })
 	}
 }

@@ -147,8 +147,11 @@ func (inv *Invocation) runHolding(ctx context.Context, place *semaphore.Place) (
 		fmt.Fprintln(inv.Stderr, l.Line)
 	}
 	cmd := exec.CommandContext(ctx, l.Path)
-	cmd.Args, cmd.Dir, cmd.Env = l.Args, l.Dir, append(inv.environ(), l.Env...)
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, killGrace
+	cmd.Args = l.Args
+	cmd.Dir = l.Dir
+	cmd.Env = append(inv.environ(), l.Env...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = killGrace
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = inv.Stdin, inv.Stdout, inv.Stderr
 	tag := inv.tagOf("", soleRecord, 1)
 	isDirect := inv.opts.buffering == ungrouped || inv.opts.buffering == lineBuffered && tag == ""

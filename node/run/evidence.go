@@ -29,7 +29,7 @@ func inodesOf(j *jobSpec) map[string]uint64 {
 	return inodes
 }
 
-// findGrown returns those of the input and the cells that are the same file as before, and longer.
+// findGrown returns the files, named by the input or a cell, that have the same inode as before and are longer.
 func (e *evidence) findGrown(inodes map[string]uint64) (names []string) {
 	check := func(name string, was, now journal.Stamp) {
 		isLonger := was.Exists() && !now.IsDir && now.Size > was.Size

@@ -14,7 +14,7 @@ import (
 const (
 	// fencePollInterval is how often a job checks whether an earlier attempt has ended.
 	fencePollInterval = 50 * time.Millisecond
-	// fenceNoticeDelay is how long a job waits for an earlier attempt before the run says so.
+	// fenceNoticeDelay is how long a job waits for an earlier attempt before the run reports it.
 	fenceNoticeDelay = time.Second
 )
 

@@ -64,7 +64,7 @@ func Divide(ctx context.Context, run Runner, perSlot int) ([]string, error) {
 	return slots, nil
 }
 
-// parse returns the devices in the output of listScript, and what has listed them.
+// parse returns the devices in the output of listScript, and the source of the list.
 func parse(out string) (devices []string, source string, _ error) {
 	if value, ok := strings.CutPrefix(out, Variable+"="); ok {
 		return parseVariable(value), fmt.Sprintf("%s=%.200q", Variable, value), nil
