@@ -88,7 +88,7 @@ func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 	was := e.state.session
 	e.peer.skew, e.peer.parkedFrom = req.Now.Sub(now), req.ParkedFrom
 	if e.newsFor != req.Boot { // a restarted peer may lack the rows that came from its previous boot
-		e.newsFor, e.news = req.Boot, e.tail.last
+		e.newsFor, e.news, e.urgent = req.Boot, e.tail.last, e.tail.last
 	}
 	if req.AckTokenBoot == e.me.Boot {
 		e.ackedToken = req.AckToken

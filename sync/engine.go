@@ -85,6 +85,7 @@ type Engine struct {
 	peer       peerView
 	tail       tail
 	news       jobs.LSeq // newest committed that did not come from newsFor
+	urgent     jobs.LSeq // likewise, without the rows that only report a lease
 	newsFor    jobs.ID   // the peer's boot in its last request
 	ackToken   uint64    // the newest token issued: a write waits until the peer returns the token
 	ackedToken uint64    // the newest that the peer has returned
@@ -158,7 +159,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 		lastWarned: map[string]time.Time{},
 		news:       store.Head(),
 	}
-	e.tail.from, e.tail.last = e.news, e.news
+	e.tail.from, e.tail.last, e.urgent = e.news, e.news, e.news
 	e.blobs, _ = store.(Contents)
 	e.inputs, _ = store.(InputCache)
 	e.net.init(e)
@@ -190,10 +191,14 @@ func (e *Engine) Committed(changed []jobs.Changed) {
 		e.tail.skip(changed)
 	}
 	news := false
-	for i := len(changed) - 1; i >= 0; i-- {
-		if c := &changed[i]; c.Via == (jobs.ID{}) || c.Via != e.newsFor {
-			e.news, news = c.LSeq, true
-			break
+	for i := range changed {
+		c := &changed[i]
+		if c.Via != (jobs.ID{}) && c.Via == e.newsFor {
+			continue
+		}
+		e.news, news = c.LSeq, true
+		if !e.isUnawaitedLease(c) {
+			e.urgent = c.LSeq
 		}
 	}
 	if news {
@@ -204,6 +209,11 @@ func (e *Engine) Committed(changed []jobs.Changed) {
 	if news && !synced {
 		e.gossipNews(changed)
 	}
+}
+
+// isUnawaitedLease reports whether c is a leased program job for which no write waits; mu is held.
+func (e *Engine) isUnawaitedLease(c *jobs.Changed) bool {
+	return c.Brief != nil && c.Brief.Run.Phase == jobs.Leased && e.waiters.byID[c.Job.ID] == nil
 }
 
 // issueToken issues a new ack token, and ends the peer's long poll, so that the next request returns

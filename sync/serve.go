@@ -20,6 +20,9 @@ const (
 	// echoAge is how long a reply waits that could only move the cursor past
 	// the requester's own rows: one for each would cost a request a commit.
 	echoAge = 100 * time.Millisecond
+	// leaseAge is how long a request waits before it gets a reply that has only leases. On a busy
+	// node a short job ends sooner, and then costs the peer one write instead of two.
+	leaseAge = 20 * time.Millisecond
 
 	mediaFrames = "application/x-workmanager-frames"
 )
@@ -166,9 +169,11 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 	parked := time.Now()
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
+	leasesDue := time.NewTimer(leaseAge)
+	defer leasesDue.Stop()
 	for first := true; ; first = false {
-		news, wake := e.hasNews(req)
 		age := time.Since(parked)
+		news, wake := e.hasNews(req, age)
 		if last := age >= req.Wait || age >= echoAge && e.canAdvance(req); news || last || e.stopping() {
 			reply, err := e.read(ctx, req)
 			if err != nil {
@@ -185,6 +190,7 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 		}
 		select {
 		case <-wake:
+		case <-leasesDue.C:
 		case <-tick.C:
 			h := wire.Heartbeat{Head: e.store.Head(), Now: e.now(), Load: e.loadOf()}
 			if err := a.send(wire.AppendHeartbeat((*a.buf)[:0], &h)); err != nil {
@@ -224,16 +230,20 @@ func (a *answer) send(b []byte) error {
 	return a.rc.Flush()
 }
 
-// hasNews reports whether there is something for the requester, and returns the
+// hasNews reports whether there is something for a request of the given age, and returns the
 // channel that is closed at the next news.
-func (e *Engine) hasNews(req wire.Request) (bool, <-chan struct{}) {
+func (e *Engine) hasNews(req wire.Request, age time.Duration) (bool, <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.wake == nil {
 		e.wake = make(chan struct{})
 	}
+	news := e.news
+	if age < leaseAge {
+		news = e.urgent
+	}
 	good := e.state.theirs == req.Cursor && req.Cursor.Boot != (jobs.ID{})
-	return !good || e.ackToken > e.ackedToken || req.Cursor.Refilling() || e.newsFor != req.Boot || e.news > req.Cursor.At, e.wake
+	return !good || e.ackToken > e.ackedToken || req.Cursor.Refilling() || e.newsFor != req.Boot || news > req.Cursor.At, e.wake
 }
 
 // canAdvance reports whether the requester's cursor could advance, over its own rows.

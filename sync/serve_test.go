@@ -317,6 +317,39 @@ func TestServe_parks(t *testing.T) {
 	}
 }
 
+func TestServe_onlyUnawaitedLeasesAreDelayed(t *testing.T) {
+	const soon, late = leaseAge / 4, 2 * leaseAge
+	for name, tc := range map[string]struct {
+		phase       jobs.Phase
+		awaited     bool
+		commit, end time.Duration // after the request
+	}{
+		"lease on a busy node":  {jobs.Leased, false, soon, leaseAge},
+		"lease on an idle node": {jobs.Leased, false, late, late},
+		"awaited lease":         {jobs.Leased, true, soon, soon},
+		"new job":               {jobs.Ready, false, soon, soon},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newShelved("a", 1, time.Now)
+				x.up(t)
+				row := jobs.Row{Job: newJob(1, ""), LSeq: 1, Brief: &jobs.Brief{Run: jobs.RunState{Phase: tc.phase}}}
+				if tc.awaited {
+					defer x.Cancel(x.Expect([]jobs.ID{row.Job.ID}))
+				}
+				time.AfterFunc(tc.commit, func() { x.Committed([]jobs.Changed{{Row: row}}) })
+				began := time.Now()
+				v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: began, Wait: time.Second,
+					AckTokenBoot: x.s.boot, AckToken: x.ackToken})
+				x.Handler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/peer/changes?"+v.Encode(), nil))
+				if took := time.Since(began); took != tc.end {
+					t.Errorf("the reply ended after %v, want %v", took, tc.end)
+				}
+			})
+		})
+	}
+}
+
 func (x *shelved) client(t *testing.T) *http.Client {
 	return &http.Client{Transport: &http.Transport{DialContext: x.serve(t).dial, DisableKeepAlives: true}}
 }
