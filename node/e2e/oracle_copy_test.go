@@ -16,6 +16,8 @@ const warnLeftOnHost = "left files"
 func (m *oracleModel) execute(p *prediction, e oracleEvent, name string, a *oracleAttempt) (stdout string, ok bool) {
 	if e.losesLink() && name == m.name(e.job) && m.reachesFault(name, a) {
 		p.ran = append(p.ran, name)
+		// Other jobs may overtake the lost one, and the last to return a common file wins.
+		m.isUnspecified = m.isUnspecified || m.is("result", "common")
 		if m.is("backend", "shared-fs") { // the writes of the lost attempt stay
 			m.loop.execute(m.scenario, name, "RELAY="+lostInLoop)
 			m.isUnspecified = m.isUnspecified || !m.matches(a.before)
@@ -69,9 +71,15 @@ func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt
 	case !ok:
 		m.placeFailed(name, returned)
 	case isIncomplete && !hasOutput:
+		if m.is("child", "daemon") { // the program itself has succeeded
+			p.warn(warnKilled, false)
+		}
 		return stdout, false
 	default:
 		a.hasLeftFiles = isIncomplete
+		if m.is("result", "parts") {
+			a.parts = slices.DeleteFunc(slices.Collect(maps.Keys(returned)), func(path string) bool { return path == m.path("out", name) })
+		}
 		m.placeReturned(p, name, returned)
 	}
 	return stdout, ok
@@ -91,14 +99,7 @@ type returnedFile struct {
 
 // placeReturned applies rule 7 to the files of a successful attempt.
 func (m *oracleModel) placeReturned(p *prediction, name string, files map[string]string) {
-	for path, r := range m.returned {
-		rel, err := filepath.Rel(m.loop.abs("."), path)
-		m.loop.must(err)
-		_, isReturnedAgain := files[rel]
-		if r.job == name && filepath.IsLocal(rel) && !isReturnedAgain && m.loop.file(rel).time == r.time {
-			m.loop.must(os.Remove(path))
-		}
-	}
+	m.removeReturned(name, "", files)
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		old, last := m.loop.file(path), m.returned[m.loop.abs(path)]
 		// As the manual says, a file named after its job is replaced, even if the program would have appended to it.
@@ -110,8 +111,25 @@ func (m *oracleModel) placeReturned(p *prediction, name string, files map[string
 	}
 }
 
+// removeReturned removes the unchanged files with a suffix that a job has returned, unless again has
+// them without the suffix.
+func (m *oracleModel) removeReturned(name, suffix string, again map[string]string) {
+	for path, r := range m.returned {
+		rel, err := filepath.Rel(m.loop.abs("."), path)
+		m.loop.must(err)
+		stem, hasSuffix := strings.CutSuffix(rel, suffix)
+		_, isReturnedAgain := again[stem]
+		if r.job == name && filepath.IsLocal(rel) && hasSuffix && !isReturnedAgain && m.loop.file(rel).time == r.time {
+			m.loop.must(os.Remove(path))
+		}
+	}
+}
+
 // placeFailed gives the --return files of a failed attempt the suffix .failed.
 func (m *oracleModel) placeFailed(name string, files map[string]string) {
+	if len(files) > 0 {
+		m.removeReturned(name, ".failed", files)
+	}
 	for path, content := range files {
 		if m.returnPattern(name) != "" && path != m.path("out", name) {
 			m.receive(name, path+".failed", content)
@@ -119,7 +137,9 @@ func (m *oracleModel) placeFailed(name string, files map[string]string) {
 	}
 }
 
+// receive replaces a file with a new one, so a returned input has not grown in place (rule 3).
 func (m *oracleModel) receive(job, path, content string) {
-	m.loop.write(path, content)
+	m.loop.write(path+".new", content)
+	m.loop.must(os.Rename(m.loop.abs(path+".new"), m.loop.abs(path)))
 	m.returned[m.loop.abs(path)] = returnedFile{job, m.loop.clock}
 }

@@ -49,6 +49,7 @@ type oracleAttempt struct {
 	script, lr string
 	stdout     string
 	owned      []string // the declared results that are the program's
+	parts      []string // the files of a returned directory
 
 	before, after map[string]oracleFile // the inputs
 	inherited     map[string]oracleFile // named files that an earlier attempt wrote; they may or may not count
@@ -182,6 +183,11 @@ func (m *oracleModel) hasFailedWithOtherFiles(name string, a *oracleAttempt) boo
 func (m *oracleModel) isReusable(a *oracleAttempt) bool {
 	if a == nil || a.grew {
 		return false
+	}
+	for _, path := range a.parts {
+		if !m.loop.file(path).exists() && m.is("key", "") {
+			return false
+		}
 	}
 	for _, path := range a.owned {
 		exists, writer := m.loop.file(path).exists(), m.writers[m.loop.abs(path)].attempt
