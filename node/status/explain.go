@@ -101,7 +101,7 @@ func explainLease(e *api.Explanation, v jobs.View) {
 	if v.Iterations < 1<<20 {
 		percent = 100 * v.Done / v.Iterations
 	}
-	e.Text = fmt.Sprintf("Leased to worker %s, %d %% done.", v.Worker, percent)
+	e.Text = fmt.Sprintf("Running on worker %s, %d %% done.", v.Worker, percent)
 	if eta := v.ETA(); eta > 0 {
 		addReason(e, "About %s left at %s iterations/s. A chain is serial, so more workers would not help.", formatEstimate(eta.Seconds()), formatSI(v.Rate))
 	} else {
@@ -139,7 +139,7 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w waiting) {
 	f := &st.Fleet
 	switch {
 	case w.Blocked && w.isHome:
-		e.Text = "Waiting: this node leases no jobs until it has caught up with the peer after starting."
+		e.Text = "Waiting: this node starts no jobs until it has caught up with the peer after starting."
 	case !w.isHome && w.homeDead:
 		e.Text = fmt.Sprintf("Queued at node %s, which is down. This node takes the job over as soon as a worker is free.", v.Home)
 	case !w.isHome && st.Peer.Session == "down":

@@ -70,7 +70,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 		addReason(e, "Without room the job fails in %s.", formatEstimate((jobs.MaxOutputWait - now.Sub(refusal.First)).Seconds()))
 	case t.Phase == jobs.Leased:
-		e.Text = fmt.Sprintf("Leased to worker %s for %s so far.", t.Worker, formatAge(now.Sub(t.Since)))
+		e.Text = fmt.Sprintf("Running on worker %s for %s so far.", t.Worker, formatAge(now.Sub(t.Since)))
 		if host := r.hostOf(&v); host != "" {
 			e.Text = fmt.Sprintf("Running on %s for %s so far.", host, formatAge(now.Sub(t.Since)))
 		}

@@ -34,7 +34,7 @@ func TestExplainWait_namesMainObstacle(t *testing.T) {
 			[]string{"behind 2 jobs", "The fleet is at its maximum of 2 and wants 9."}, 0},
 		"quarantine": {api.Status{Workers: 1, Audit: api.AuditStatus{Quarantined: []api.Quarantine{{Worker: "w9", Reason: "a wrong value"}}}}, waiting{isHome: true}, v,
 			[]string{"Worker w9 is quarantined and gets no jobs: a wrong value."}, 0},
-		"barred":      {alive, waiting{isHome: true, Place: queue.Place{Blocked: true}}, v, []string{"Waiting: this node leases no jobs until"}, 0},
+		"barred":      {alive, waiting{isHome: true, Place: queue.Place{Blocked: true}}, v, []string{"Waiting: this node starts no jobs until"}, 0},
 		"dead home":   {alive, waiting{homeDead: true}, v, []string{"Queued at node a, which is down. This node takes the job over"}, 0},
 		"silent home": {api.Status{Workers: 1, Peer: api.PeerStatus{Session: "down"}}, waiting{}, v, []string{"Queued at node a, which is down."}, 0},
 		"lost before": {alive, waiting{isHome: true}, jobs.View{Job: jobs.Job{Iterations: 9, Home: "a", Attempts: 2, Lost: 2, Checkpoint: jobs.Progress{Done: 4}}},
@@ -73,8 +73,8 @@ func TestExplain_describesLeasedAndEndedHashJobs(t *testing.T) {
 		"at once":     {explainEnd, job(func(v *jobs.View) { v.Rank, v.Iterations = jobs.Completed, 1 }), "A single iteration is computed during the upload"},
 		"failed":      {explainEnd, job(func(v *jobs.View) { v.Rank, v.Err, v.Attempts = jobs.Failed, "5 workers lost", 5 }), "Failed: 5 workers lost.\n5 attempts made."},
 		"cancelled":   {explainEnd, job(func(v *jobs.View) { v.Rank = jobs.Cancelled }), "Cancelled 1 min 30 s after submission."},
-		"leased":      {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker, v.Done, v.Rate = true, "w1", 500, 50 }), "Leased to worker w1, 50 % done.\nAbout 10 s left at 50 iterations/s."},
-		"just leased": {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker = true, "w1" }), "Leased to worker w1, 0 % done.\nThe worker has not reported"},
+		"leased":      {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker, v.Done, v.Rate = true, "w1", 500, 50 }), "Running on worker w1, 50 % done.\nAbout 10 s left at 50 iterations/s."},
+		"just leased": {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker = true, "w1" }), "Running on worker w1, 0 % done.\nThe worker has not reported"},
 		"long":        {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker, v.Iterations, v.Done = true, "w1", 1<<53, 1<<52 }), "50 % done."},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -66,7 +66,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	open := s.Queued + s.Leased
 	queued := jobs.Plural(s.Queued, "job") + " queued"
 	if s.Queued == 0 {
-		queued = jobs.Plural(s.Leased, "job") + " leased"
+		queued = jobs.Plural(s.Leased, "job") + " running"
 	}
 	worker := hashWorkerNoun(o.hasProgramWorkers)
 	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, worker))
@@ -179,7 +179,7 @@ func stalledReason(s *api.Status) string {
 	if n := len(s.Audit.Quarantined); n > 0 {
 		return jobs.Plural(n, "worker") + " quarantined; see 'workmanager quarantine ls'."
 	}
-	return "Either a leased job reports no progress or no worker requests jobs. Check the workers and the node's log."
+	return "Either a running job reports no progress or no worker requests jobs. Check the workers and the node's log."
 }
 
 // finiteRate returns x, or 0 if x is negative or not finite, which JSON cannot encode.

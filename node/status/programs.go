@@ -258,13 +258,13 @@ func describeProgress(k *api.KindStatus, isPrivate bool) string {
 	case isUnserved(k):
 		return formatJobs(k.Unserved, k.Kind) + " queued, and no worker is available"
 	case k.Growing:
-		return fmt.Sprintf("%s queued so far, %d leased", formatJobs(k.Due(), k.Kind), k.Leased)
+		return fmt.Sprintf("%s queued so far, %d running", formatJobs(k.Due(), k.Kind), k.Leased)
 	case k.LeftSecs > 0:
 		return fmt.Sprintf("%s left, about %s", formatJobs(k.Due()+k.Leased, k.Kind), formatEstimate(k.LeftSecs))
 	case k.Due() == 0:
-		return formatJobs(k.Leased, k.Kind) + " leased"
+		return formatJobs(k.Leased, k.Kind) + " running"
 	}
-	return fmt.Sprintf("%s queued, %d leased", formatJobs(k.Due(), k.Kind), k.Leased)
+	return fmt.Sprintf("%s queued, %d running", formatJobs(k.Due(), k.Kind), k.Leased)
 }
 
 // addOldestTask makes OldestQueuedAt include the due program jobs, except for kinds that a pause or

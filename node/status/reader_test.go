@@ -94,7 +94,7 @@ func TestExplain_namesHostOfRunningJob(t *testing.T) {
 	f := newFixture(t)
 	id := f.submit("gzip", jobs.Needs{})
 	f.lease("run-laptop")
-	f.expect(id, "Leased to worker run-laptop")
+	f.expect(id, "Running on worker run-laptop")
 	must(f.store.Heartbeats().Put(jobs.Invocation{
 		Kind: "gzip", Worker: "run-laptop", FirstAt: f.now, LastAt: f.now, Running: []jobs.StartedJob{{ID: id, Host: "h2"}},
 	}))
@@ -106,7 +106,7 @@ func TestExplain_followsProgramJobThroughItsStates(t *testing.T) {
 	good, bad, last := f.submit("gzip", jobs.Needs{}), f.submit("gzip", jobs.Needs{}), f.submit("gzip", jobs.Needs{})
 	f.expect(good, "Waiting: no worker offers gzip.", "worker --kind gzip=COMMAND")
 	l := f.lease("w1")
-	f.expect(good, "Leased to worker w1", "the lease expires in 30 s")
+	f.expect(good, "Running on worker w1", "the lease expires in 30 s")
 	f.finish(l, "")
 	f.expect(good, "Completed 4 s after submission.")
 	f.expect(bad, "Next in the queue")
