@@ -1,4 +1,4 @@
-// The rules for the JavaScript client; scripts/check applies them.
+// The rules for the JavaScript client and the typed modules of the dashboard; scripts/check applies them.
 import { createRequire } from "node:module";
 
 const require = createRequire(`${process.env.WORKMANAGER_E2E_NPM}/`);

@@ -66,6 +66,8 @@ type Launch struct {
 	Program string `json:"program,omitempty"` // as typed by the user
 	Stdin   string `json:"stdin,omitempty"`   // as in api.JobDetails
 	Dir     string `json:"dir,omitempty"`
+	// Template is the command with its placeholders, if known. NUL separates the words.
+	Template string `json:"template,omitempty"`
 }
 
 // IsLive reports whether the heartbeats show that the process is still working.

@@ -72,14 +72,15 @@ var routeExamples = map[string]string{
 		`curl -f -T README.md $NODE/v1/run/gzip -o README.md.gz`,
 	"runKind": `workmanager worker --kind upper='tr a-z A-Z'    # in another terminal` + "\n" +
 		`curl -f --json '{"name":"Ann"}' $NODE/v1/kinds/upper/run`,
-	"submitToKind": `curl --json '{"to":"ann@example.com"}' "$NODE/v1/kinds/mail/jobs?delay=10m&label=welcome"`,
-	"getLimit":     `curl $NODE/v1/kinds/mail/limit`,
-	"setLimit":     `curl -X PUT --json '{"concurrency":4,"rate":"100/1m"}' $NODE/v1/kinds/mail/limit`,
-	"clearLimit":   `curl -X DELETE $NODE/v1/kinds/mail/limit`,
-	"submitBatch":  `seq 3 | jq -c '{data: "aGVsbG8=", iterations: .}' | curl --data-binary @- $NODE/v1/jobs/batch`,
-	"submitRaw":    `{ echo '{"kind":"copy","env":{"LANG":"C"}}'; cat README.md; } | curl --data-binary @- $NODE/v1/jobs/raw`,
-	"submitJob":    `curl --json '{"data":"aGVsbG8=","iterations":5}' $NODE/v1/jobs`,
-	"workerBinary": `curl -f $NODE/worker/binary/amd64 -o worker`,
+	"submitToKind":    `curl --json '{"to":"ann@example.com"}' "$NODE/v1/kinds/mail/jobs?delay=10m&label=welcome"`,
+	"getKindActivity": `curl "$NODE/v1/kinds/mail/activity?span=24h"`,
+	"getLimit":        `curl $NODE/v1/kinds/mail/limit`,
+	"setLimit":        `curl -X PUT --json '{"concurrency":4,"rate":"100/1m"}' $NODE/v1/kinds/mail/limit`,
+	"clearLimit":      `curl -X DELETE $NODE/v1/kinds/mail/limit`,
+	"submitBatch":     `seq 3 | jq -c '{data: "aGVsbG8=", iterations: .}' | curl --data-binary @- $NODE/v1/jobs/batch`,
+	"submitRaw":       `{ echo '{"kind":"copy","env":{"LANG":"C"}}'; cat README.md; } | curl --data-binary @- $NODE/v1/jobs/raw`,
+	"submitJob":       `curl --json '{"data":"aGVsbG8=","iterations":5}' $NODE/v1/jobs`,
+	"workerBinary":    `curl -f $NODE/worker/binary/amd64 -o worker`,
 }
 
 // exampleNeeds names the examples that a node with default flags cannot serve.

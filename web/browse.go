@@ -23,6 +23,7 @@ type Browser interface {
 	Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error)
 	Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error)
 	Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeline, error)
+	Activity(ctx context.Context, kind string, span, step time.Duration) (api.KindActivity, error)
 	Details(ctx context.Context, v *jobs.View) (api.JobDetails, error)
 	// Logs returns a job's stdout and stderr after a cursor. UploadLog supplies a live log.
 	Logs(ctx context.Context, id jobs.ID, after string) (api.JobLogs, error)

@@ -2070,6 +2070,34 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/kinds/{kind}/activity:
+    get:
+      tags: [status]
+      operationId: getKindActivity
+      summary: Get the throughput, waiting time and duration of a kind, and its next delayed jobs.
+      description: |
+        The figures are computed from the stored program jobs, so they survive a restart, and they omit
+        purged and expired jobs. A client gets the figures of its own jobs. Above 20,000 jobs they come
+        from a sample. The two lists are taken from the next 100,000 delayed jobs of all kinds.
+      parameters:
+        - $ref: '#/components/parameters/KindPath'
+        - name: span
+          in: query
+          description: The period to return.
+          schema: {type: string, enum: [1h, 24h], default: 1h}
+      responses:
+        '200':
+          description: The figures.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/KindActivity'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/kinds/{kind}/limit:
     parameters:
       - $ref: '#/components/parameters/KindPath'
@@ -3508,6 +3536,45 @@ components:
         cursor: {type: string, minLength: 1, description: Send it as `after`.}
         more: {type: boolean, description: More pages follow.}
         restarted: {type: boolean, description: The position of the cursor is unknown; some jobs may repeat or be gone.}
+    KindActivity:
+      type: object
+      description: The recent past and the near future of a kind's jobs.
+      required: [step_seconds, steps, total, scheduled, retrying]
+      properties:
+        step_seconds: {type: integer, description: The length of a step.}
+        steps: {type: array, items: {$ref: '#/components/schemas/Period'}, description: 'A step per minute or per half hour, oldest first. The last one has not ended.'}
+        total: {$ref: '#/components/schemas/Period'}
+        sampled: {type: boolean, description: The figures are estimates from a sample of the jobs.}
+        scheduled: {type: array, items: {$ref: '#/components/schemas/DelayedJob'}, description: The next ten jobs that wait for their first start.}
+        retrying: {type: array, items: {$ref: '#/components/schemas/DelayedJob'}, description: The next ten jobs that wait for a retry or the end of a snooze.}
+    Period:
+      type: object
+      description: |
+        The jobs that ended in a period. `wait` is the time from when a completed job was due until its first
+        attempt, and `duration` is that of its successful attempt. Both are absent if no job has completed.
+      required: [at, completed, failed]
+      properties:
+        at: {type: string, format: date-time, description: The beginning of the period.}
+        completed: {type: integer, minimum: 0}
+        failed: {type: integer, minimum: 0, description: Jobs that failed with no retry left.}
+        wait: {$ref: '#/components/schemas/Quantiles'}
+        duration: {$ref: '#/components/schemas/Quantiles'}
+    Quantiles:
+      type: object
+      description: The median and the 95th percentile, in seconds.
+      required: [median, p95]
+      properties:
+        median: {type: number, minimum: 0}
+        p95: {type: number, minimum: 0}
+    DelayedJob:
+      type: object
+      description: A queued job that is not due.
+      required: [id, run_at]
+      properties:
+        id: {$ref: '#/components/schemas/ID'}
+        name: {type: string}
+        run_at: {type: string, format: date-time, description: When the job becomes due.}
+        error: {type: string, description: 'The error of the last attempt, unless the job is snoozed.'}
     KindLimit:
       type: object
       description: A limit on the jobs of a kind. An absent field means no limit.
@@ -3631,6 +3698,7 @@ components:
         overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual.}
         run: {type: string, description: 'The full identifier, for use in filters.'}
         name: {type: string, description: The identifier without its `~` suffix.}
+        template: {type: array, items: {type: string}, description: 'The command with its placeholders. A shared node infers it from two jobs, and writes `…` for other differences.'}
         owner: {type: string}
         kinds: {type: array, items: {type: string}}
         totals: {$ref: '#/components/schemas/Totals'}

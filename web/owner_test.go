@@ -343,6 +343,19 @@ func TestOwners(t *testing.T) {
 				}
 			}
 		},
+		"GET /v1/kinds/{kind}/activity": func(t *testing.T, method, _ string) {
+			_, body := o.do("alice", "POST", "/v1/kinds/later/jobs?delay=1h", "", "Content-Type", "application/octet-stream")
+			var j api.Job
+			if err := json.Unmarshal([]byte(body), &j); err != nil {
+				t.Fatal(err)
+			}
+			defer o.do("alice", "DELETE", "/v1/jobs/"+j.ID, "")
+			for _, who := range []string{"alice", "bob"} {
+				if status, body := o.do(who, method, "/v1/kinds/later/activity", ""); status != 200 || strings.Contains(body, j.ID) != (who == "alice") {
+					t.Errorf("a delayed job of alice, for %s: %d %s", who, status, body)
+				}
+			}
+		},
 		"GET /v1/timeline": func(t *testing.T, method, path string) {
 			_, body := o.do("alice", "POST", "/v1/jobs?kind=nap&run=drawn~1", "", "Content-Type", "application/octet-stream")
 			var j api.Job

@@ -83,6 +83,7 @@ var rights = map[string]string{
 	"POST /v1/jobs/actions":                 "co",
 	"GET /v1/actions/{action}":              "co",
 	"GET /v1/runs":                          "co",
+	"GET /v1/kinds/{kind}/activity":         "co",
 	"GET /v1/timeline":                      "co",
 	"GET /v1/failures":                      "co",
 	"GET /v1/kinds":                         "co",

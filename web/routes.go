@@ -61,6 +61,7 @@ func (s *Server) table() []route {
 		{"GET /v1/timeline", users, handle(s, s.timeline)},
 		{"GET /v1/failures", users, handle(s, groupHandler(s, Browser.Failures))},
 		{"GET /v1/kinds", users, handle(s, groupHandler(s, Browser.Kinds))},
+		{"GET /v1/kinds/{kind}/activity", users, handle(s, s.kindActivity)},
 		{"POST /v1/queue", operators, handleJSON(s, maxRenewal, s.pauseQueue)},
 		{"GET /v1/kinds/{kind}/limit", users, s.serveLimit(s.getLimit)},
 		{"PUT /v1/kinds/{kind}/limit", operators, s.serveLimit(s.putLimit)},

@@ -41,6 +41,7 @@ var queryRules = map[string]queryRule{
 	"GET /v1/kinds/{kind}/limit":    strict(),
 	"PUT /v1/kinds/{kind}/limit":    strict(),
 	"DELETE /v1/kinds/{kind}/limit": strict(),
+	"GET /v1/kinds/{kind}/activity": strict("span"),
 	"GET /v1/ended":                 strict(feedParams...),
 
 	"PUT /enqueue":              lenient(enqueueParams...),

@@ -37,3 +37,6 @@ func (s *core) LeaseTime() time.Time {
 	now, _ := s.clock.read()
 	return now
 }
+
+// Now returns the time of the clock that dates jobs.
+func (s *core) Now() time.Time { return s.opt.Now() }

@@ -121,6 +121,9 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
 			r.Name = g.Key[:at]
 		}
+		if r.Template, err = b.template(ctx, g.Owner, g.Key); err != nil {
+			return l, err
+		}
 		if g.Failed > 0 {
 			failed, err := b.Store.Latest(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key}, jobs.StateFailed, samples)
 			if err != nil {

@@ -34,10 +34,9 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 		stored, _ = b.Store.StoredLog(ctx, v.ID) // "job stderr" reports a damaged log
 	}
 	t, stderr := v.Task, jobs.DecodeLog(stored).Joined()
-	d.Command, d.Env, d.ErrorKey = []string{action.ProgramName()}, slices.Sorted(maps.Keys(action.Env)), jobs.ErrorKey(v.Err, t.Name)
-	for _, arg := range action.Args {
-		d.Command = append(d.Command, string(arg))
-	}
+	d.Command = commandOf(&action)
+	d.Env = slices.Sorted(maps.Keys(action.Env))
+	d.ErrorKey = jobs.ErrorKey(v.Err, t.Name)
 	for _, f := range action.Files {
 		if d.Files = append(d.Files, f.Path); f.Path == d.Command[0] && f.Executable {
 			d.Command[0] = "./" + f.Path

@@ -1,37 +1,91 @@
 package e2e
 
 import (
-	"encoding/json"
-	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
 
-	"workmanager/jobs/jobstest/tier"
+	"github.com/chromedp/chromedp/kb"
+
 	"workmanager/web/api"
 )
 
-func TestDashboard_showsDelayedJobsAndLimits(t *testing.T) {
-	tier.Long(t)
-	const wait = 20 * time.Second
-	n := newPair(t, "--workers", "0").a
-	r, err := n.ask("POST", "/v1/kinds/mail/jobs?delay=3h", strings.NewReader("hello"))
-	var job api.Job
-	if err != nil || json.Unmarshal([]byte(r.body), &job) != nil || job.ID == "" {
-		t.Fatalf("submit: %+v, %v", r, err)
+// An application's jobs have no runs. An operator follows them by kind, limits a kind and cancels a scheduled job.
+func TestScreens_service(t *testing.T) {
+	m := newTeam(t)
+	submit := func(query, input string) string {
+		var j api.Job
+		decode(t, m.call("mara", "POST", "v1/kinds/mail/jobs?"+query, input, "Content-Type", "application/json"), &j)
+		return j.ID
 	}
-	n.must(http.StatusOK, "PUT", "/v1/kinds/mail/limit", strings.NewReader(`{"concurrency":4}`), "Content-Type", "application/json")
+	scheduled := submit("delay=3h&name=reminder", `{"id":12345678901234567890,"b":[],"a":"<b>\\"}`)
+	m.login("operator")
+	m.says("#forecast-text", "Nothing due, 1 job delayed")
+	m.says(".tiles", "1 delayed", "Running")
+	m.says("#kinds", "mail", "idle", "1 delayed")
+	if runs := m.text("#runs"); runs != "" {
+		t.Errorf("an overview without runs has their card: %s", runs)
+	}
 
-	b := browse(t, n.url("/"))
-	b.until(wait, "#forecast-text", "Nothing due, 1 job delayed")
-	b.until(wait, ".tiles", "1 delayed")
-	b.open("#/kinds")
-	b.until(wait, "#kinds", "idle", "1 delayed, limited to 4 at once")
-	b.open("#/job/" + job.ID)
-	b.until(wait, "#job", "Scheduled for", "in 3 h")
-	b.until(wait, "#here", "Runs at")
+	sent := submit("name=welcome", "{}")
+	m.open("#/kinds")
+	m.says("#kinds", "No worker offers mail")
+	m.call("operator", "PUT", m.lease("mail", "smtp-1"), `{"accepted":true}`)
+	submit("name=bounce&retries=0", "{}")
+	m.call("operator", "DELETE", m.lease("mail", "smtp-1")+"?reason="+url.QueryEscape("\x1b[1;31mno such\x1b[0m mailbox"), "")
+	submit("name=greylisted", "{}")
+	m.call("operator", "DELETE", m.lease("mail", "smtp-1")+"?reason=busy&retry_after=1h", "")
+	submit("name=slow", "{}")
+	m.call("operator", "POST", "v1/work/mail?worker=smtp-1&lease=1h", "")
 
-	n.submit("mail", "now")
-	b.open("#/kinds")
-	b.until(wait, "#kinds", "No worker offers mail")
+	m.click("mail")
+	for _, span := range []string{"24 h", "1 h"} {
+		m.click(span)
+		m.says("#completed-chart", "1 completed", map[string]string{"24 h": "per 30 min", "1 h": "per minute"}[span])
+		m.says("#failed-chart", "1 failed")
+	}
+	m.holds(time.Minute, `["#completed-chart .done", "#failed-chart .failed", "#wait-chart path.steps", "#duration-chart path.depth"].every(
+		(s) => document.querySelector(s.replace(" ", " svg ")).getBBox().width > 0)`)
+	m.says("#running", "slow", "on smtp-1")
+	m.says("#retrying", "greylisted", "busy")
+	m.says("#scheduled", "reminder", "in 3 h")
+	m.says("#failures", "no such mailbox")
+	m.says("#kind-workers", "smtp-1")
+
+	m.fill("#rate", "often"+kb.Enter)
+	m.says("#limits .error", "often")
+	m.fill("#concurrency", "4")
+	m.fill("#rate", "100/1m"+kb.Enter)
+	m.says("#kind", "limited to 4 at once and 100/1m")
+	m.click("Close")
+	m.click("Pause")
+	m.fill("#ask-field", "maintenance"+kb.Enter)
+	m.says("#kind", "paused", "maintenance")
+	m.checkPage(t, "a kind")
+	m.click("Resume")
+	if all := m.all(); strings.Contains(strings.ToLower(all), "leased") {
+		t.Errorf("the page says leased for running:\n%s", all)
+	}
+
+	m.open("#/job/" + sent)
+	m.says("#output", "{\n  \"accepted\": true\n}")
+	m.open("#/job/" + scheduled)
+	m.says("#job", "scheduled", "Runs at", "in 3 h")
+	m.says("#input", "{\n  \"id\": 12345678901234567890,\n  \"b\": [],\n  \"a\": \"<b>\\\\\"\n}")
+	if here := m.text("#here"); here != "" {
+		t.Errorf("a job that names no program has a command: %s", here)
+	}
+	m.checkPage(t, "a scheduled job")
+	m.click("Cancel…")
+	m.click("Cancel 1 job")
+	m.says("#job", "cancelled")
+
+	m.login("jonas")
+	m.open("#/kind/mail")
+	m.says("#completed-chart", "0 completed")
+	m.says("#limits", "Limited to 4 at once", "An operator")
+	if all := m.all(); strings.Contains(all, "greylisted") || strings.Contains(all, "Pause") {
+		t.Errorf("jonas sees what is mara's or an operator's:\n%s", all)
+	}
 }

@@ -27,7 +27,7 @@ func TestDashboard(t *testing.T) {
 	p := newPair(t, "--workers", "1")
 	b := browse(t, p.a.url("/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
-	b.says("#runs", "None yet")
+	b.says("#kinds", "No jobs yet")
 	b.click("Hash job")
 	b.paints(t)
 	run := func(name string, f func(t *testing.T)) {
@@ -255,7 +255,7 @@ func TestDashboard(t *testing.T) {
 		host, _ := os.Hostname()
 		b.says("#hosts tbody", host, "\t2\t")
 		b.do(chromedp.Evaluate[chromedp.Void](`document.querySelector("#hosts tbody a").click()`)) // the columns move as jobs end
-		b.says("#run", "1 of 4 completed", "2 failed", "1 leased")
+		b.says("#run", "1 of 4 completed", "2 failed", "1 running")
 		b.holds(30*time.Second, `getComputedStyle(document.querySelector("#run .running")).strokeDasharray !== "none"`)
 		b.says("#failures li", "2", "no key '…'", `For example: "k`)
 		page := ask[string](b, `location.hash`)
@@ -273,7 +273,7 @@ func TestDashboard(t *testing.T) {
 		}
 		b.says("#list tbody tr", "large", "MiB")
 		b.click("large")
-		b.says("#usage", "CPU", "peak memory", "on "+host)
+		b.says("#job", "CPU time", "Peak memory", host)
 		b.says("#attempts", "CPU", "peak memory", "on "+host)
 		b.open("#/")
 	})

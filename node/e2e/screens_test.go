@@ -306,6 +306,7 @@ func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 		{"#/run/" + url.PathEscape(markup), "#run", markup, "2 failed", "printf"},
 		{"#/job/" + failed[1], "#main", "😀", "Download all"},
 		{"#/machines", "#offers", "sh"},
+		{"#/kind/sh", "#failures", "<img src=x id=made>"},
 		{"#/job/" + failed[0], "#stderr", markup},
 	} {
 		m.open(page[0])
@@ -336,7 +337,7 @@ func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 		m.open("#/job/" + id)
 	}
 	const script = `<script>console.error("an output has run")</script>`
-	for output, want := range map[string]string{"<html>" + script: "No preview of text/html", "GIF89a" + script: "cannot be displayed", "<svg>" + script: script, strings.Repeat("a", 1<<20): "The first 16 KiB", "": "The output is empty"} {
+	for output, want := range map[string]string{"<html>" + script: "<html>" + script, "%PDF-" + script: "No preview of application/pdf", "GIF89a" + script: "cannot be displayed", "<svg>" + script: script, strings.Repeat("a", 1<<20): "The first 16 KiB", "": "The output is empty"} {
 		show(output, "image/png")
 		m.says("#output", want)
 	}

@@ -25,7 +25,7 @@ import (
 // TestScreenshots takes the pictures of the README from the running program. It
 // runs only if it is told where to put them:
 //
-//	WORKMANAGER_E2E_SHOTS=web/screenshots go test -run Screenshots ./node/e2e
+//	WORKMANAGER_E2E_SHOTS=web/screenshots go test -timeout 2h -run Screenshots ./node/e2e
 func TestScreenshots(t *testing.T) {
 	dir := shotsDir(t)
 	need(t, false, "python3", "gzip", "xz")
@@ -61,21 +61,36 @@ func TestScreenshots(t *testing.T) {
 	submit("render&run=julia-film", "frame-%03d.txt", 240, func(i int) string { return fmt.Sprint(i) })
 	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
 
-	shoot := func(page, there string, names ...string) {
-		t.Helper()
-		b.open(page)
-		b.holds(time.Minute, `document.querySelector(`+quoted(there)+`)`)
-		for _, name := range names {
-			b.dark(strings.HasSuffix(name, "dark"))
-			b.phone(strings.HasSuffix(name, "phone"))
-			b.shoot(dir, name)
-		}
-	}
-	shoot("#/", ".plot", "busy-light", "busy-dark", "busy-phone")
+	b.shootPage(dir, "#/", ".plot", "runs-light")
 	worker("attic")
 	p.a.enqueue("a long chain", 500_000_000)
 	p.b.kill()
-	shoot("#/machines", "[data-state=split]", "split-dark")
+	b.shootPage(dir, "#/machines", "[data-state=split]", "split-dark")
+}
+
+// TestScreenshots_service takes those of an application's jobs. It needs an hour to fill the charts,
+// unless WORKMANAGER_E2E_SHOTS_AFTER gives other seconds.
+func TestScreenshots_service(t *testing.T) {
+	dir := shotsDir(t)
+	need(t, false, "python3")
+	p := newPair(t, "--workers", "0")
+	launch(t, "shop", "env", "PYTHONPATH=../../web/clients", "python3", "-B", "testdata/shop.py", p.a.url(""))
+	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 3600)) * time.Second)
+	b := browse(t, p.a.url("/"))
+	b.shootPage(dir, "#/", ".plot", "busy-light", "busy-dark", "busy-phone")
+	b.shootPage(dir, "#/kind/mail", "#duration-chart", "kind-light", "kind-dark")
+}
+
+// shootPage takes pictures of a page once it has the element ready. The end of a name gives the theme or the width.
+func (b *tab) shootPage(dir, page, ready string, names ...string) {
+	b.t.Helper()
+	b.open(page)
+	b.holds(time.Minute, `document.querySelector(`+quoted(ready)+`)`)
+	for _, name := range names {
+		b.dark(strings.HasSuffix(name, "dark"))
+		b.phone(strings.HasSuffix(name, "phone"))
+		b.shoot(dir, name)
+	}
 }
 
 // renderProgram reads the number of a frame and writes a Julia set as a PNG.

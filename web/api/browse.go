@@ -54,6 +54,7 @@ type Run struct {
 	Name        string     `json:"name"` // Run without its "~" suffix
 	Owner       string     `json:"owner,omitempty"`
 	Kinds       []string   `json:"kinds"`
+	Template    []string   `json:"template,omitempty"` // the command, with placeholders
 	Totals      Totals     `json:"totals"`
 	OutputBytes int64      `json:"output_bytes"`
 	StartedAt   time.Time  `json:"started_at"`

@@ -5,6 +5,7 @@ import { connect, dataAge, idPattern, keep, load, oldAfter, onChange, state, tur
 import { jobsURL } from "./data.js";
 import { Dialogs, notify, showDialog } from "./actions.js";
 import { JobPage } from "./jobs.js";
+import { KindPage } from "./kind.js";
 import { Kinds } from "./kinds.js";
 import { Jobs } from "./list.js";
 import { Machines } from "./machines.js";
@@ -19,7 +20,7 @@ function Theme() {
     else document.documentElement.dataset.theme = theme;
     keep("workmanager.theme", theme);
   }, [theme]);
-  return html`<button type="button" id="theme" onClick=${() => setTheme(themes[(themes.indexOf(theme) + 1) % themes.length])}><span aria-hidden="true">◐ </span><span class="optional">Theme: </span>${theme}</button>`;
+  return html`<button type="button" id="theme" class="quiet" onClick=${() => setTheme(themes[(themes.indexOf(theme) + 1) % themes.length])}><span aria-hidden="true">◐ </span><span class="optional">Theme: </span>${theme}</button>`;
 }
 
 /** How old is what stands here? */
@@ -45,22 +46,22 @@ function Search() {
     location.hash = idPattern.test(id) ? "#/job/" + id : jobsURL({ q });
   };
   return html`<form class="search" role="search" onSubmit=${go}>
-    <input type="search" id="search" aria-label="Find jobs by name or ID" aria-keyshortcuts="/" placeholder="Find jobs by name or ID" autocomplete="off" spellcheck=${false} />
+    <input type="search" id="search" aria-label="Find jobs by name or ID" aria-keyshortcuts="/" placeholder="Find jobs by name or ID" enterkeyhint="search" autocapitalize="off" autocomplete="off" spellcheck=${false} />
   </form>`;
 }
 
-const sections = new Map([["", "Overview"], ["jobs", "Jobs"], ["job", "Jobs"], ["run", "Jobs"], ["kinds", "Kinds"], ["machines", "Machines"]]);
+const sections = new Map([["", "Overview"], ["jobs", "Jobs"], ["job", "Jobs"], ["run", "Jobs"], ["kinds", "Kinds"], ["kind", "Kinds"], ["machines", "Machines"]]);
 let place = {}; // parsed from the URL: #/page/name?params
 
 function Top() {
-  const links = [["#/", "Overview"], ["#/jobs", "Jobs"], ["#/kinds", "Kinds"], ["#/machines", "Machines"], ["docs/run", "Manual"]];
+  const links = [["#/", "Overview"], ["#/kinds", "Kinds"], ["#/jobs", "Jobs"], ["#/machines", "Machines"], ["docs/run", "Manual"]];
   return html`<header class="top">
     <h1><a href="#/">workmanager</a></h1>
     <nav aria-label="Pages">${links.map(([to, word]) => html`<a key=${to} href=${to} aria-current=${sections.get(place.page) === word ? "page" : null}>${word}</a>`)}</nav>
     <${Search} />
     <${Age} />
     <${Theme} />
-    ${state.you.tokens ? html`<form method="post" action="logout"><button type="submit" id="logout" title=${`${state.you.name}, ${state.you.role}`}>Log out</button></form>` : null}
+    ${state.you.tokens ? html`<form method="post" action="logout"><button type="submit" id="logout" class="quiet" title=${`${state.you.name}, ${state.you.role}`}>Log out</button></form>` : null}
   </header>`;
 }
 
@@ -72,6 +73,7 @@ function Page({ s }) {
     case "": return html`<${Overview} s=${s} />`;
     case "jobs": case "run": return html`${isPaused(s) && html`<${Forecast} s=${s} />`}${list}`;
     case "kinds": return html`<${Kinds} />`;
+    case "kind": return name ? html`<${KindPage} key=${name} kind=${name} />` : html`<${Kinds} />`;
     case "machines": return html`<${Forecast} s=${s} /><${Trouble} s=${s} /><${Machines} s=${s} />`;
   }
   return html`<p class="card">There is no such page. <a href="#/">Overview</a></p>`;

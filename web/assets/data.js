@@ -37,6 +37,7 @@ export function query(params) {
 
 export const jobsURL = (filter) => "#/jobs" + query(filter);
 export const runURL = (run) => "#/run/" + encodeURIComponent(run);
+export const kindURL = (kind) => "#/kind/" + encodeURIComponent(kind);
 export const runName = (run) => run.replace(/(.)~[^~]*$/s, "$1");
 
 /** Returns the number of jobs in a state, or in all states. */

@@ -1,9 +1,9 @@
 // Failed jobs grouped by error, with the probable cause.
 import { html } from "./lib/preact-htm.js";
-import { count, plain, when } from "./format.js";
+import { count, plain, uncolour, when } from "./format.js";
 import { jobsURL, query, useData } from "./data.js";
 import { canRetry, retry } from "./actions.js";
-import { Card, Problem, text } from "./parts.js";
+import { Card, errorText, Problem, text } from "./parts.js";
 
 export const sameCommand = "To retry, run the same workmanager run command again.";
 
@@ -22,17 +22,16 @@ export function Failures({ filter, failed, brief }) {
   const groups = list?.failures ?? [], retryable = groups.filter(canRetry), promising = retryable.filter((g) => g.verdict !== "files"), all = { ...filter, state: "failed" };
   const filterFor = (subset) => ({ ...all, error_key: subset.map((g) => g.error_key) });
   const retryGroups = (subset) => retry({ filter: filterFor(subset) }, sum(subset));
-  const aside = brief ? html`<a href=${jobsURL(all)}>all ${count(failed)}</a>` : retryable.length > 0 && (retryable.length > 1 || !promising.length) && html`<span class="group">
+  const aside = brief ? html`<a href=${jobsURL(all)}>All ${count(failed)}</a>` : retryable.length > 0 && (retryable.length > 1 || !promising.length) && html`<span class="group">
     ${promising.length > 0 && promising.length < retryable.length && html`<button class="primary" onClick=${() => retryGroups(promising)}>Retry the ${count(sum(promising))} that may succeed</button>`}
     ${retryable.length < groups.length ? html`<button onClick=${() => retryGroups(retryable)}>Retry ${count(sum(retryable))}</button>`
       : html`<button onClick=${() => retry({ filter: all }, failed)}>Retry all ${count(failed)}</button>`}</span>`;
-  return html`<${Card} id="failures" title=${brief ? "Failures" : "By error"} aside=${failed > 0 && aside}>
+  return html`<${Card} id="failures" title=${brief ? "Failures" : "Failures by error"} aside=${failed > 0 && aside}>
     <${Problem} error=${error} />
     <ul class="rows groups live">${groups.map((g) => html`<li key=${g.error_key}><span class="n">${count(g.jobs)}</span>
-      <div><p class="name clamp">${text(g.error_key.replace(exit, ""))}</p>${g.example && html`<p class="clamp">${g.jobs > 1 ? "For example: " : "Value: "}${text(g.example)}</p>`}<p class="sub">${g.kinds.concat(exit.exec(g.error_key)?.[1] ?? []).join(", ")} · last ${when(g.last_at)}. <${Verdict} g=${g} /></p></div>
-      <div class="acts"><a class="button small" href=${jobsURL(filterFor([g]))} aria-label=${"Show: " + plain(g.error_key)}>Show</a>
-        ${promising.includes(g) && html`<button class="small" aria-label=${`Retry ${count(g.jobs)}: ${plain(g.error_key)}`} onClick=${() => retryGroups([g])}>Retry ${count(g.jobs)}</button>`}</div></li>`)}</ul>
-    ${failed === 0 && html`<p class="empty">No job has failed.</p>`}
+      <div><p class="name clamp">${errorText(g.error_key.replace(exit, ""))}</p>${g.example && html`<p class="clamp">${g.jobs > 1 ? "For example: " : "Value: "}${errorText(g.example)}</p>`}<p class="sub">${["Kind " + g.kinds.join(", "), exit.exec(g.error_key)?.[1], "last at " + when(g.last_at)].filter(Boolean).join(" · ")}</p><p class="sub"><${Verdict} g=${g} /></p></div>
+      <div class="acts"><a class="button small" href=${jobsURL(filterFor([g]))} aria-label=${"Show: " + plain(uncolour(g.error_key))}>Show</a>
+        ${promising.includes(g) && html`<button class="small" aria-label=${`Retry ${count(g.jobs)}: ${plain(uncolour(g.error_key))}`} onClick=${() => retryGroups([g])}>Retry ${count(g.jobs)}</button>`}</div></li>`)}</ul>
     ${list?.more && html`<p class="hint">These are the most frequent errors.</p>`}
   <//>`;
 }

@@ -83,6 +83,12 @@ export function when(instant, exact) {
   return day === new Date().toDateString() ? clock(at, exact) : day.slice(4, 11) + clock(at);
 }
 
+/** Says how far away an API timestamp is: in 35 min. */
+export function fromNow(at) {
+  const left = seconds(at) - Date.now() / 1000;
+  return left < 1 ? "now" : "in " + about(left < 10 ? Math.ceil(left) : left);
+}
+
 /** Formats a duration given in seconds. */
 export function lasted(s) {
   return s < 1 ? Math.max(Math.round(s * 1000), 0) + " ms" : s < 10 ? s.toFixed(1) + " s" : age(s);
@@ -100,6 +106,9 @@ export const unseen = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
 export function plain(s = "") {
   return s.replace(unseen, (c) => c === "\n" ? "\\n" : "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 }
+
+/** Removes the colour codes of a terminal. */
+export const uncolour = (s = "") => s.replace(/\x1b(?:\[[\d;:]*[mK]|\(B)/g, "");
 
 /** Sanitizes a file name: no directory, no leading dot. */
 export function fileName(s) {

@@ -2,7 +2,7 @@
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, clock, count, lasted, plain, plural, seconds, short } from "./format.js";
 import { call, ended, forget, state, take } from "./store.js";
-import { Ask, Card, Copy, Line, Scroll, State, nodeFlag } from "./parts.js";
+import { Ask, Card, Copy, Facts, Line, Scroll, State, nodeFlag } from "./parts.js";
 import { canRetry } from "./actions.js";
 import { Verify } from "./check.js";
 import { Task } from "./task.js";
@@ -152,7 +152,7 @@ export function JobPage({ id }) {
   const why = useWhy(id, Boolean(j), j);
   const { list } = state, place = list?.ids.indexOf(id) ?? -1;
   const step = (by, word) => list.ids[place + by] && html`<a href=${"#/job/" + list.ids[place + by]}>${word}</a>`;
-  const head = place < 0 ? html`<p><a href="#/jobs">← Jobs</a></p>`
+  const head = place < 0 ? html`<p class="crumb"><a href="#/jobs">← Jobs</a></p>`
     : html`<p class="crumb"><a href=${list.at}>← ${list.title}</a>${step(-1, "Previous")}${step(1, "Next")}</p>`;
   if (j?.kind) return html`${head}<${Task} job=${j} why=${html`<${Why} why=${why} />`} />`;
   if (!j) {
@@ -179,14 +179,13 @@ export function JobPage({ id }) {
         <span class="row"><${Copy} text=${id} what="the ID" label="Copy ID" /><${Retry} j=${j} ask=${setAsk} />
         ${ended(j) ? j.purged ? null : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, true))}>Purge</button>`
         : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, false))}>Cancel</button>`}</span></div>
-      <dl class="facts">${facts.map((f) => html`<dt key=${f[0]}>${f[0]}</dt><dd key=${f[0] + "-is"}>${f[1]}</dd>`)}</dl>
+      <${Facts} of=${facts} />
     </section>
     <div class="grid">
-      <${Card} id="why" title="Explanation"><div id="why-text"><${Why} why=${why} /></div>
+      <div class="column"><${Card} id="why" title="Explanation"><div id="why-text"><${Why} why=${why} /></div>
         <${Line} text=${`workmanager job explain ${id}${nodeFlag()}`} what="the explain command" /><//>
-      <${Card} id="verify" title="Verify"><${Verify} j=${j} file /><//>
-      <${Checkpoints} j=${j} />
-      <${Receipt} j=${j} />
+        <${Checkpoints} j=${j} /></div>
+      <div class="column"><${Card} id="verify" title="Verify"><${Verify} j=${j} file /><//><${Receipt} j=${j} /></div>
     </div>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />`;
 }

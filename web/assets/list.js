@@ -1,15 +1,15 @@
 // The job list, with filters (stored in the URL) and selection.
 import { html, useRef, useState } from "./lib/preact-htm.js";
-import { bytes, count, lasted, plain, plural, short, when } from "./format.js";
+import { bytes, count, fromNow, lasted, plain, plural, short, when } from "./format.js";
 import { ended, isPrivate, state } from "./store.js";
 import { groupFilter, jobsURL, query, runURL, runName, total, useData } from "./data.js";
 import { canRetry, confirmAction, retry } from "./actions.js";
 import { Failures } from "./failures.js";
 import { RunHead } from "./runs.js";
 import { Timeline } from "./timeline.js";
-import { Card, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
+import { Card, errorText, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
 
-const tabs = { "": "All", queued: "Queued", leased: "Leased", failed: "Failed", completed: "Completed", cancelled: "Cancelled" };
+const tabs = { "": "All", queued: "Queued", leased: "Running", failed: "Failed", completed: "Completed", cancelled: "Cancelled" };
 const chips = { q: "Name or ID begins with", name: "Name", label: "Label", error: "Error contains", error_key: "Error" };
 const sorts = { time: ["Duration", "slowest first"], cpu: ["CPU", "most CPU time first"], memory: ["Memory", "most memory first"], host: ["Host", "by host"] };
 const filterKeys = ["state", "kind", "run", "owner", "since", ...Object.keys(chips)];
@@ -32,16 +32,17 @@ function Filters({ filter, order, sort, urlWith }) {
     ${select("run", "Run", "any run", counted(runs?.runs, "run"))}
     ${(filter.owner || state.you.tokens && state.you.role === "operator") && select("owner", "Owner", "anyone", counted(runs?.owners, "owner"))}
     ${select("since", "Submitted", "any time", [["1h", "last hour"], ["24h", "last 24 h"], ["7d", "last 7 days"]])}
-    ${Object.entries(chips).map(([key, word]) => filter[key] && html`<a class="button set clip" title="Remove this filter" href=${urlWith({ [key]: "" })}>× ${word}: ${text(String(filter[key]))}</a>`)}
+    ${Object.entries(chips).map(([key, word]) => filter[key] && html`<a class="button set clip" title="Remove this filter" href=${urlWith({ [key]: "" })}>× ${word}: ${errorText(String(filter[key]))}</a>`)}
     ${select("order", "Order", "newest first", [["oldest", "oldest first"], ...Object.entries(sorts).map(([key, [, word]]) => [key, word])], sort ?? order ?? "")}</div>`;
 }
 
 function outcome(j) {
   if (j.purged) return "purged";
-  if (j.error) return text(j.error);
+  if (j.error) return errorText(j.error);
   const part = j.progress ?? j.done / j.iterations;
   if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
-  if (j.state !== "completed") return j.tries && html`<span class="soft">after ${text(j.tries.at(-1).error)}</span>`;
+  const lastError = j.tries?.at(-1).error;
+  if (j.state !== "completed") return html`<span class="soft">${j.delayed && fromNow(j.run_at)}${lastError && [j.delayed ? ", after " : "after ", errorText(lastError)]}</span>`;
   if (!j.kind) return html`<code class="soft">${j.value?.slice(0, 16)}…</code>`;
   return html`<span class="soft">${bytes(j.output_bytes ?? 0)}</span> ${!j.output_expired && html`<a href=${`v1/jobs/${j.id}/output`} download="">download</a>`}`;
 }
@@ -66,7 +67,8 @@ function Bulk({ jobs, all, filter, totals, selectAll, clear }) {
 const cell = (value, format) => value ? format(value) : null;
 
 function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
-  const hasUsage = sort || jobs.some((j) => j.kind);
+  const hasUsage = sort && sort !== "time" || jobs.some((j) => j.host || j.cpu_seconds);
+  const isSortable = sort || jobs.some((j) => j.kind);
   const last = useRef(0), owners = !inRun && jobs.some((j) => j.owner && j.owner !== state.you.name);
   const toggle = (e, i) => { // Shift extends the selection from the last click
     const from = e.shiftKey ? last.current : i, range = jobs.slice(Math.min(from, i), Math.max(from, i) + 1).map((j) => j.id);
@@ -76,18 +78,18 @@ function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
   return html`<table class="list live"><caption class="hidden">Jobs</caption>
     <thead><tr><td class="tick"><input type="checkbox" aria-label="Select all shown" checked=${ids.length === jobs.length} onClick=${(e) => pick(e.target.checked ? jobs.map((j) => j.id) : [])} /></td>
       <th scope="col">Job</th><th scope="col">Status</th>
-      ${hasUsage ? Object.entries(sorts).map(([key, [word, title]]) => html`<th scope="col" class="num sort" aria-sort=${key !== sort ? null : key === "host" ? "ascending" : "descending"}>
+      ${isSortable ? Object.entries(sorts).slice(0, hasUsage ? undefined : 1).map(([key, [word, title]]) => html`<th scope="col" class="num sort" aria-sort=${key !== sort ? null : key === "host" ? "ascending" : "descending"}>
         <a href=${urlWith(ordering(key === sort ? "" : key))} title=${key === sort ? "Sort newest first" : "Sort " + title}>${word}${key === sort && " ▾"}</a></th>`) : html`<th scope="col" class="num">Duration</th>`}
       ${["Attempts", "When", ...owners ? ["Owner"] : []].map((h) => html`<th scope="col" class="num">${h}</th>`)}</tr></thead>
     <tbody>${jobs.map((j, i) => html`<tr key=${j.id} class=${ids.includes(j.id) ? "on" : ""}>
       <td class="tick"><input type="checkbox" aria-label=${"Select " + plain(j.name || j.id)} checked=${ids.includes(j.id)} onClick=${(e) => toggle(e, i)} /></td>
-      <th scope="row"><a class="name clamp" href=${"#/job/" + j.id}>${text(j.name || j.id)}</a>${!inRun && html`<span class="sub clamp">${j.kind ?? "sha512 × " + short(j.iterations)}${j.run && [" · ", text(runName(j.run))]}</span>`}</th>
-      <td class="what"><span class="clamp"><${State} state=${j.state} /> ${outcome(j)}</span></td>
+      <th scope="row"><a class="name clamp" href=${"#/job/" + j.id}>${text(j.name || j.id)}</a>${!inRun && html`<span class="sub clamp">${j.kind ? "Kind " + j.kind : "sha512 × " + short(j.iterations)}${j.run && [" · run ", text(runName(j.run))]}</span>`}</th>
+      <td class="what"><span class="clamp"><${State} state=${j.state} delayed=${j.delayed} /> ${outcome(j)}</span></td>
       <td class="num" data-word="duration">${cell(j.seconds ?? j.run_seconds, lasted)}</td>
       ${hasUsage && html`<td class="num" data-word="CPU">${cell(j.cpu_seconds, lasted)}</td><td class="num" data-word="memory">${cell(j.max_rss_bytes, bytes)}</td>
         <td class="num" data-word="on">${cell(j.host, (host) => html`<span class="host" title=${plain(host)}>${text(host)}</span>`)}</td>`}
       <td class="num" data-word="attempts">${j.attempts || null}</td>
-      <td class="num" title=${ended(j) ? "Finished" : "Submitted"}>${when(j.finished_at ?? j.created_at, true)}</td>${owners && html`<td class="num">${text(j.owner)}</td>`}</tr>`)}</tbody></table>`;
+      <td class="num" data-word=${ended(j) ? "finished" : "submitted"} title=${ended(j) ? "Finished" : "Submitted"}>${when(j.finished_at ?? j.created_at, true)}</td>${owners && html`<td class="num" data-word="by">${text(j.owner)}</td>`}</tr>`)}</tbody></table>`;
 }
 
 /** Returns the CLI command that lists the same jobs. */

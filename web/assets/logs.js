@@ -1,13 +1,13 @@
 // The stdout and stderr of a job's latest attempt, live while a run executes the job.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
-import { plain } from "./format.js";
+import { plain, uncolour } from "./format.js";
 import { call, ended } from "./store.js";
 import { Card, Copy, Problem, text } from "./parts.js";
 
 const maxShown = 64 << 10;
 
 /** Strips terminal colours and escapes control characters. */
-export const sanitize = (s) => s.replace(/\x1b\[[\d;]*[mK]/g, "").replace(/\r\n?/g, "\n").replace(/[^\n\t]+/g, plain).trimEnd();
+export const sanitize = (s) => uncolour(s).replace(/\r\n?/g, "\n").replace(/[^\n\t]+/g, plain).trimEnd();
 
 /** Returns a stream with a chunk appended. */
 function append(stream = { text: "", decoder: new TextDecoder() }, { data = "", missing, note }) {

@@ -66,8 +66,8 @@ export function Nodes({ s }) {
     ["State", mark(s.writable ? ["●", "good", "up"] : ["■", "bad", "read only"]), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
     ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
     ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : plural(p.behind, "row")],
-    ...(programs ? [["Program jobs queued, leased", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
-    ["Hash jobs queued, leased", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
+    ...(programs ? [["Program jobs queued, running", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
+    ["Hash jobs queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
     ["Hash workers", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
     ["Clock", "–", isDown ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
@@ -94,8 +94,8 @@ export function Workers({ s }) {
   return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${count(here)} at this node, one per core</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
-        <caption class="hidden">Connected workers with their leases and rates</caption>
-        <thead><tr><th scope="col">Process</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Leases</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
+        <caption class="hidden">Connected workers with their running jobs and rates</caption>
+        <thead><tr><th scope="col">Process</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
         <tbody>${list.slice(0, 50).map((w) => {
           const quiet = seconds(s.now) - seconds(w.seen_at);
           return html`<tr key=${w.name + "/" + w.instance}><th scope="row"><code>${text(w.name)}</code>${w.kernel ? html` <span class="soft">${w.kernel}</span>` : ""}</th>
@@ -173,7 +173,7 @@ export function Fleet({ s }) {
     : n ? html`<${Scroll} label="Table of instances" tall>
       <table class="live">
         <caption class="hidden">Instances with their state, rate and price</caption>
-        <thead><tr><th scope="col">Instance</th><th scope="col">State</th><th scope="col" class="num">Leases</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
+        <thead><tr><th scope="col">Instance</th><th scope="col">State</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
         <tbody>${f.instances.slice(0, 100).map((i) => {
           const [m, level] = phases[i.state] ?? ["○", "soft"];
           return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address}</span></th>

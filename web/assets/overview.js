@@ -1,15 +1,15 @@
-// The overview page: forecast, problems, job counts and recent runs.
+// The overview page: forecast, problems, job counts, kinds and recent runs.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
 import { isPrivate, state } from "./store.js";
-import { jobsURL, useData } from "./data.js";
+import { jobsURL, kindURL, useData } from "./data.js";
 import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
-import { hasNoWorker } from "./kinds.js";
+import { hasNoWorker, KindList } from "./kinds.js";
 import { describeWorkers, instanceCount, perHour, session, workerCount } from "./machines.js";
-import { Card, Problem, text } from "./parts.js";
+import { Card, Problem, text, Tile } from "./parts.js";
 import { Runs } from "./runs.js";
 import { Submit } from "./submit.js";
 
@@ -41,8 +41,8 @@ export function Forecast({ s, kinds = [] }) {
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
     <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? headline(f) : "Connecting."}</strong></p>
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
-    ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
-    ${names && html`<p class="warn say">▲ ${unserved.some((k) => k.workers.length) ? "No present worker may lease some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a></p>`}
+    ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href=${kindURL(p.kind)}>${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
+    ${names && html`<p class="warn say">▲ ${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a></p>`}
     <${Announcement} f=${f} /></div><${Pause} />
   </section>`;
 }
@@ -80,12 +80,12 @@ function describeQueued(s, oldest, delayed) {
 }
 
 function Tiles({ s, t, oldest, delayed }) {
-  const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
+  const tile = (name, href, value, sub, warn) => html`<${Tile} name=${name} href=${href} value=${value} note=${sub} warn=${warn} />`;
   const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, delayed) : "none")}
-    ${jobs("Leased", "leased", () => s.private ? t.leased ? "running now" : "none" : plural(workerCount(s), "worker"))}
+    ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : plural(workerCount(s), "worker"))}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
     ${f?.kind === "ec2" && (!instanceCount(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", instanceCount(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
@@ -94,7 +94,7 @@ function Tiles({ s, t, oldest, delayed }) {
 
 function Summary({ s }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
-  return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">all</a>`}><p class="live">
+  return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">All machines</a>`}><p class="live">
     ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && describeWorkers(s)}${f.kind !== "none" && ` The fleet runs ${count(f.running)} of at most ${plural(f.max, "instance")}.`}</p><//>`;
 }
 
@@ -102,10 +102,20 @@ const chart = html`<${Chart} />`; // reusing the element stops each snapshot fro
 
 export function Overview({ s }) {
   const [queued, error] = useData("v1/jobs?state=queued&order=oldest&limit=1");
-  const kinds = useData("v1/kinds", 4)[0]?.kinds ?? [];
-  return html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
-    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} delayed=${kinds.reduce((n, k) => n + (k.delayed ?? 0), 0)} />
-    <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />
-      ${!isPrivate() && html`${chart}<${Submit} s=${s} offered=${kinds.find((k) => k.workers.length)?.kind} /><${MyJobs} />`}</div>
-    ${s && html`<${Summary} s=${s} />`}`;
+  const [kindList] = useData("v1/kinds", 4), kinds = kindList?.kinds ?? [];
+  const [latestRun] = useData("v1/runs?limit=1");
+  const failed = queued?.totals.failed;
+  const runs = (isPrivate() || latestRun?.runs.length > 0) && html`<${Runs} kinds=${kinds} />`;
+  const failures = failed > 0 && html`<${Failures} failed=${failed} brief />`;
+  const machines = s && html`<${Summary} s=${s} />`;
+  const head = html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
+    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} delayed=${kinds.reduce((n, k) => n + (k.delayed ?? 0), 0)} />`;
+  if (isPrivate()) return html`${head}${runs}${failures}${machines}`;
+  const kindsCard = latestRun && html`<${KindList} list=${kindList} most=${6} />`;
+  return html`${head}${!runs && kindsCard}
+    <div class="grid fill">
+      <div class="column">${runs}${!runs && failures}${chart}</div>
+      <div class="column">${runs && failures}<${Submit} s=${s} offered=${kinds.find((k) => k.workers.length)?.kind} />${(runs || failures) && machines}</div>
+    </div>
+    <${MyJobs} />${runs ? kindsCard : !failures && machines}`;
 }

@@ -1,16 +1,19 @@
 // Small things that every panel uses.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
-import { plain, unseen } from "./format.js";
+import { plain, uncolour, unseen } from "./format.js";
 import { isPrivate } from "./store.js";
 
 /** Renders user text with invisible characters escaped and its direction isolated. */
 export const text = (s) => html`<bdi>${plain(s)}</bdi>`;
 
+/** Renders the error of a job, which may be a coloured line of its stderr. */
+export const errorText = (s) => text(uncolour(s));
+
 export const Problem = ({ error }) => error && html`<p class="error" role="alert">■ ${text(error)}</p>`;
 
 /** A group of toggle buttons. of is a list of [value, label]. */
 export function Choice({ label, of, value, set }) {
-  return html`<div class="group" role="group" aria-label=${label}>${of.map(([v, word]) => html`<button type="button" class="small" aria-pressed=${v === value} onClick=${() => set(v)}>${word}</button>`)}</div>`;
+  return html`<div class="choice" role="group" aria-label=${label}>${of.map(([v, word]) => html`<button type="button" class="small" aria-pressed=${v === value} onClick=${() => set(v)}>${word}</button>`)}</div>`;
 }
 
 /** A segmented bar. Each part is [class, start, length] and has a minimum width. A running part is striped. */
@@ -22,14 +25,32 @@ export function Track({ of, parts }) {
   })}</svg>`;
 }
 
-/** The symbol and colour of each state. The name is always shown too. */
-const states = {
-  queued: ["○", "soft"], leased: ["▶", ""], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
+/** A state in a pill. The symbol and the colour only repeat the word. */
+export function Badge({ look: [mark, level], word }) {
+  return html`<span class=${"badge " + level}><span aria-hidden="true">${mark}</span> ${word}</span>`;
+}
+
+const stateLooks = {
+  queued: ["○", "soft"], leased: ["▶", "busy"], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
 };
 
-export function State({ state }) {
-  const [mark, level] = states[state] ?? ["○", "soft"];
-  return html`<span class=${level}><span aria-hidden="true">${mark}</span> ${state}</span>`;
+/** Returns the word for a state of the API. */
+export const stateWord = (state) => state === "leased" ? "running" : state;
+
+/** delayed is the reason why a queued job is not due, if any. */
+export function State({ state, delayed }) {
+  const word = delayed === "retry" ? "retrying" : delayed ?? stateWord(state);
+  return html`<${Badge} look=${stateLooks[state] ?? stateLooks.queued} word=${word} />`;
+}
+
+/** A large figure that links to its jobs. */
+export function Tile({ name, href, value, note, warn }) {
+  return html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${note || ""}</span></a>`;
+}
+
+/** A list of labelled values. Each fact is [label, value], and is omitted without a value. */
+export function Facts({ of, look = "facts" }) {
+  return html`<dl class=${look}>${of.filter(([, value]) => value).map(([label, value]) => html`<div key=${label}><dt>${label}</dt><dd>${value}</dd></div>`)}</dl>`;
 }
 
 /** A section with its heading. */
@@ -108,6 +129,9 @@ export function quote(s) {
   if (s.match(unseen)) return "$'" + s.replace(/['\\]/g, octal).replace(unseen, octal) + "'";
   return /^[A-Za-z0-9_.,:@%+/-]+$|^-[\w=.,:/-]+$/.test(s) ? s : "'" + s.replaceAll("'", "'\\''") + "'";
 }
+
+/** Formats a run's template. A word needs no quotes for its placeholders. */
+export const templateLine = (words) => words.map((w) => /^[^\s'"$|&;<>*?()]+$/.test(w) ? plain(w) : quote(w)).join(" ");
 
 export const commandLine = (words) => words.map(quote).join(" ");
 

@@ -2,19 +2,19 @@
 import { html, useState } from "./lib/preact-htm.js";
 import { about, count, lasted, plain, plural, seconds, when } from "./format.js";
 import { isPrivate, state } from "./store.js";
-import { jobsURL, query, runURL, total, useData } from "./data.js";
+import { jobsURL, kindURL, query, runURL, total, useData } from "./data.js";
 import { canRetry, confirmAction, notifyError, retry } from "./actions.js";
 import { saveOutputs } from "./archive.js";
-import { Card, Choice, commandLine, Problem, text, Track } from "./parts.js";
+import { Card, Choice, Problem, templateLine, text, Track } from "./parts.js";
 
 function remaining(r, kinds) {
   if (r.finished_at) return "took " + lasted(seconds(r.finished_at) - seconds(r.started_at));
   const k = kinds?.find((k) => r.kinds.includes(k.kind));
   if (k?.paused) return html`<span class="warn">▲ paused</span>`;
   if (r.overdue) return html`${r.left_seconds && r.overdue < r.totals.leased && about(r.left_seconds) + " left, "}<span class="warn">▲ ${plural(r.overdue, "job")} overdue</span>`;
-  if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "running";
+  if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "in progress";
   if (isPrivate()) return r.active ? "waiting" : html`<span class="warn">▲ stopped; the same command resumes</span>`;
-  return k?.unserved && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waiting";
+  return k?.unserved && !k.workers.length ? html`<a class="warn" href=${kindURL(k.kind)}>▲ no worker offers ${k.kind}</a>` : "waiting";
 }
 
 /** Returns a run's totals. An active run excludes the jobs of earlier invocations that it has replaced. */
@@ -27,17 +27,15 @@ function progress({ totals: t, active }) {
 /** isHeader selects the larger form for the run's own page. */
 function Run({ r, kinds, isHeader }) {
   const filter = { run: r.run, owner: r.owner }, t = progress(r), all = total(t);
-  const first = useData("v1/jobs" + query({ ...filter, limit: 1 }), 0)[0]?.jobs[0];
-  const command = useData(first && `v1/jobs/${first.id}?details=true`, 0)[0]?.command;
   const button = (word, onClick) => html`<button class=${isHeader ? "" : "small"} aria-label=${word + " of " + plain(r.name)} onClick=${onClick}>${word}</button>`;
   return html`<li><div>
-      <div class="clamp">${isHeader ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runURL(r.run)}>${text(r.name)}</a>`} <code class="soft">${commandLine(command ?? r.kinds)}</code></div>
-      <p class="sub">${r.owner && [text(r.owner), ", "]}${when(r.started_at)} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} completed${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsURL({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
-        ${[[t.leased, "leased"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)}</p></div>
+      <div class="clamp">${isHeader ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runURL(r.run)}>${text(r.name)}</a>`} <code class="soft">${templateLine(r.template ?? r.kinds)}</code></div>
+      <p class="sub">Started ${when(r.started_at)}${r.owner && [" by ", text(r.owner)]} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} completed${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsURL({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
+        ${[[t.leased, "running"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)} · ${remaining(r, kinds)}</p></div>
     <div class="acts">${t.failed > 0 && canRetry(r) && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
       ${r.output_bytes > 0 && (isHeader || r.finished_at) && button("Download " + plural(t.completed, "file"), () => saveOutputs(r).catch(notifyError))}
       ${isHeader && !r.finished_at && button("Cancel the rest", () => confirmAction("cancel", { filter }, []))}</div>
-    <div class="way"><${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /><span class="sub">${remaining(r, kinds)}</span></div></li>`;
+    <${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /></li>`;
 }
 
 const rows = (runs, props) => html`<ul class="rows runs live">${runs?.map((r) => html`<${Run} key=${r.owner + "/" + r.run} r=${r} ...${props} />`)}</ul>`;
@@ -49,7 +47,7 @@ export function Runs({ kinds }) {
   const { you } = state;
   return html`<${Card} id="runs" title="Runs" aside=${you.tokens && you.role === "operator" && html`<${Choice} label="Owner" value=${owner} set=${setOwner} of=${[["", "All"], [you.name, "Mine"]]} />`}>
     <${Problem} error=${error} />${rows(list?.runs, { kinds })}
-    ${list?.runs.length === 0 && html`<p class="empty">None yet. Start a run with ${!isPrivate() && "the form below or with "}<code>workmanager run</code>.</p>`}
+    ${list?.runs.length === 0 && html`<p class="empty">None yet. A run applies one command to many inputs, as in <code>workmanager run *.txt -- wc -l</code>.</p>`}
     ${list?.more && (limit < 50 ? html`<button class="link hint" onClick=${() => setLimit(50)}>More runs</button>` : html`<a href="#/jobs">All jobs</a>`)}
   <//>`;
 }

@@ -2,7 +2,7 @@
 import { html, useLayoutEffect, useMemo, useRef, useState } from "./lib/preact-htm.js";
 import { bytes, count, lasted, plain, plural, when } from "./format.js";
 import { query, useData } from "./data.js";
-import { Card, Problem, Scroll, text } from "./parts.js";
+import { Card, errorText, Problem, Scroll, text } from "./parts.js";
 
 const { abs, max, min, round } = Math, axisHeight = 34, sum = (all) => all.reduce((a, b) => a + b, 0);
 const layers = ["sparse", "completed", "running", "lost", "failed"]; // from bottom to top
@@ -75,13 +75,13 @@ const figures = (b) => [lasted(b.seconds), b.cpu_seconds && lasted(b.cpu_seconds
 function Details({ t, b, jobURL }) {
   const [wall, cpu, memory] = figures(b), host = t.hosts[b.host], slot = !b.count && b.state !== "running" && host.slots[b.lane];
   return html`${b.count && `${count(b.count)} attempts. The longest: `}<b>${jobLink(b, jobURL)}</b> ${b.state}, ${wall}${cpu && ", CPU " + cpu}${memory && ", memory " + memory}${" on "}
-    ${text(host.name)}${slot > 0 && ", slot " + slot}, from ${when(timeOf(t, b.start), true)}. <span class="bad">${text(b.error)}</span>`;
+    ${text(host.name)}${slot > 0 && ", slot " + slot}, from ${when(timeOf(t, b.start), true)}. <span class="bad">${errorText(b.error)}</span>`;
 }
 
 function List({ t, title, bars, more, hasReasons, jobURL, isOpen, show, children }) {
   return bars.length > 0 && html`<details open=${isOpen}><summary><b>${title}</b> <span class="soft">${children}</span></summary><${Scroll} label=${title} tall=${!isOpen}><table class="wrap"><caption class="hidden">${title}</caption>
     <thead><tr>${["Job", ...hasReasons ? ["Reason"] : [], "Duration", "CPU", "Memory", "Host", "Bar"].map((h) => html`<th scope="col">${h}</th>`)}</tr></thead>
-    <tbody>${bars.map((b) => html`<tr><th scope="row">${jobLink(b, jobURL)}</th>${hasReasons && html`<td>${text(b.error)}${b.retried && " (retried)"}</td>`}
+    <tbody>${bars.map((b) => html`<tr><th scope="row">${jobLink(b, jobURL)}</th>${hasReasons && html`<td>${errorText(b.error)}${b.retried && " (retried)"}</td>`}
       ${b.host < 0 ? html`<td colspan="5"></td>` : html`${[...figures(b), text(t.hosts[b.host].name)].map((v) => html`<td class="nowrap">${v}</td>`)}
         <td class="nowrap"><button class="small" aria-label=${"Zoom to " + plain(b.name || b.id)} onClick=${() => show(b)}>Zoom</button></td>`}</tr>`)}</tbody></table><//>
     ${more > 0 && html`<p class="hint">${count(more)} more are not listed.</p>`}</details>`;

@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/sha512"
 	"encoding/json"
+	"strings"
 	"sync"
+
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 	"workmanager/node/run/journal"
@@ -78,8 +80,13 @@ func (b *batch) hashOutput(r *journal.Record) jobs.Value {
 func launchOf(r *journal.Record) jobs.Launch {
 	inv := r.Source.Invocation
 	l := jobs.Launch{Dir: string(inv.Dir)}
-	if len(inv.Command) > 0 {
-		l.Program = string(inv.Command[0])
+	var words []string
+	for _, word := range inv.Command {
+		words = append(words, string(word))
+	}
+	if len(words) > 0 {
+		l.Program = words[0]
+		l.Template = strings.Join(words, "\x00")
 	}
 	switch {
 	case !inv.HasStdin:

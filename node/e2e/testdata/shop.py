@@ -1,0 +1,55 @@
+"""The jobs of a small shop, and their workers, for the screenshots. The argument is the node's URL."""
+
+import itertools
+import math
+import random
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+import workmanager
+
+queue = workmanager.Client(sys.argv[1])
+
+
+def take(seconds: float) -> None:
+    time.sleep(seconds * random.lognormvariate(0, 0.4))
+
+
+def mail(job: workmanager.Attempt) -> object:
+    take(0.35)
+    if job.json()["order"] % 61 == 0:
+        raise workmanager.Permanent("550 mailbox unavailable")
+    if random.random() < 0.02:
+        raise workmanager.Retry("421 too many connections", 240)
+    return {"accepted": [job.json()["to"]], "queued": True}
+
+
+def invoice(job: workmanager.Attempt) -> object:
+    take(2)
+    return {"order": job.json()["order"], "pages": 2}
+
+
+def webhook(job: workmanager.Attempt) -> object:
+    take(0.15)
+    if job.json()["order"] % 97 == 0:
+        raise workmanager.Permanent("410 Gone")
+    return {"status": 204}
+
+
+handlers: dict[str, Callable[[workmanager.Attempt], object]] = {"mail": mail, "invoice": invoice, "webhook": webhook}
+for kind, handler in handlers.items():
+    threading.Thread(
+        target=queue.work, args=(kind, handler), kwargs={"concurrency": 2, "name": f"{kind}-1"}, daemon=True
+    ).start()
+
+for order in itertools.count(4000):
+    data = {"order": order, "to": f"customer{order % 400}@example.com", "items": [{"sku": "A-17", "count": 2}]}
+    queue.submit("mail", data, name=f"confirm-{order}")
+    queue.submit("webhook", data, name=f"order-{order}")
+    if order % 3 == 0:
+        queue.submit("invoice", data, name=f"invoice-{order}")
+    if order % 50 == 0:
+        queue.submit("mail", data, name=f"reminder-{order}", delay=7200)
+    time.sleep(random.expovariate(1.6 + math.sin(time.monotonic() / 200)))

@@ -1,0 +1,37 @@
+package web
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// activityBytes is the memory for the figures of the jobs that one request reads.
+const activityBytes = 2 << 20
+
+type activityRequest struct {
+	kind string
+	Span string `json:"span" validate:"omitempty,oneof=1h 24h"`
+}
+
+func (q *activityRequest) read(p *params) error {
+	q.kind = p.r.PathValue("kind")
+	q.Span, _ = p.get("span")
+	return jobs.CheckKind("path", q.kind)
+}
+
+// kindActivity serves GET /v1/kinds/{kind}/activity.
+func (s *Server) kindActivity(ctx context.Context, req activityRequest) (api.KindActivity, error) {
+	if s.cfg.Browser == nil {
+		return api.KindActivity{}, errNoBrowser
+	}
+	if err := reserve(ctx, 1, activityBytes); err != nil {
+		return api.KindActivity{}, err
+	}
+	if req.Span == "24h" {
+		return s.cfg.Browser.Activity(ctx, req.kind, 24*time.Hour, 30*time.Minute)
+	}
+	return s.cfg.Browser.Activity(ctx, req.kind, time.Hour, time.Minute)
+}

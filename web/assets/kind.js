@@ -1,0 +1,170 @@
+// @ts-check
+// The page of one kind: its charts, its open jobs, its workers and its limits.
+import { html, useState } from "./lib/preact-htm.js";
+import { count, fromNow, lasted, plural, when } from "./format.js";
+import { call, isPrivate, state } from "./store.js";
+import { jobsURL, query, refresh, useData } from "./data.js";
+import { notify, Pause } from "./actions.js";
+import { Charts } from "./activity.js";
+import { Chart } from "./chart.js";
+import { Failures } from "./failures.js";
+import { describeLimit, KindStatus, NoWorker } from "./kinds.js";
+import { Card, Choice, errorText, Problem, text, Tile } from "./parts.js";
+
+/**
+ * @typedef {import("./activity.js").DelayedJob} DelayedJob
+ * @typedef {{concurrency?: number, rate?: string}} Limit
+ * @typedef {{queued: number, leased: number, failed: number, completed: number, cancelled: number}} Totals
+ * @typedef {{kind: string, program?: string, totals: Totals, workers: string[], delayed?: number, overdue?: number, limit?: Limit}} Kind
+ * @typedef {{id: string, name?: string, when: string, note?: unknown}} Row
+ */
+
+/** The kind of hash jobs, which have neither attempts nor limits. */
+const hashKind = "sha512";
+/** The length of the lists of jobs, as in GET /v1/kinds/{kind}/activity. */
+const listed = 10;
+
+/** @param {{k: Kind}} props */
+function Tiles({ k }) {
+  const t = k.totals;
+  /** @param {keyof Totals} jobState */
+  const href = (jobState) => jobsURL({ kind: k.kind, state: jobState });
+  return html`<nav class="card tiles live" aria-label="Jobs by state">
+    <${Tile} name="Queued" href=${href("queued")} value=${count(t.queued)} note=${k.delayed && count(k.delayed) + " delayed"} />
+    <${Tile} name="Running" href=${href("leased")} value=${count(t.leased)} note=${k.overdue && count(k.overdue) + " overdue"} warn />
+    <${Tile} name="Failed" href=${href("failed")} value=${count(t.failed)} note=${t.failed && "▲ see why"} warn />
+    <${Tile} name="Completed" href=${href("completed")} value=${count(t.completed)} note=${t.cancelled && count(t.cancelled) + " cancelled"} />
+  </nav>`;
+}
+
+/** @param {{id: string, title: string, rows?: Row[], all: string}} props */
+function JobList({ id, title, rows, all }) {
+  const size = rows?.length === listed ? html`<a href=${all}>the first ${listed}</a>` : rows && (rows.length || "none");
+  return html`<div class="part" id=${id}><h3>${title} <span class="sub">${size}</span></h3>
+    <ul class="rows brief live">${rows?.map((row) => html`<li key=${row.id}>
+      <a class="name clip" href=${"#/job/" + row.id}>${text(row.name || row.id)}</a>
+      <span class="sub clip">${row.note}</span>
+      <span class="sub nowrap">${row.when}</span>
+    </li>`)}</ul>
+  </div>`;
+}
+
+/**
+ * @param {DelayedJob} j
+ * @returns {Row}
+ */
+function delayedRow(j) {
+  return { id: j.id, name: j.name, when: fromNow(j.run_at), note: j.error ? errorText(j.error) : "at " + when(j.run_at, true) };
+}
+
+/**
+ * @param {{id: string, name?: string, run_seconds?: number, worker?: string}} j
+ * @returns {Row}
+ */
+function runningRow(j) {
+  return { id: j.id, name: j.name, when: "for " + lasted(j.run_seconds ?? 0), note: j.worker && !isPrivate() && ["on ", text(j.worker)] };
+}
+
+/** @param {{kind: string, activity?: import("./activity.js").Activity}} props */
+function OpenJobs({ kind, activity }) {
+  const [running] = useData("v1/jobs" + query({ kind, state: "leased", order: "oldest", limit: listed }));
+  const queued = jobsURL({ kind, state: "queued" });
+  return html`<${Card} id="open" title="Open jobs">
+    <${JobList} id="running" title="Running" rows=${running?.jobs.map(runningRow)} all=${jobsURL({ kind, state: "leased" })} />
+    <${JobList} id="retrying" title="Retrying" rows=${activity?.retrying.map(delayedRow)} all=${queued} />
+    <${JobList} id="scheduled" title="Scheduled" rows=${activity?.scheduled.map(delayedRow)} all=${queued} />
+  <//>`;
+}
+
+/** @param {{url: string, limit: Limit}} props */
+function LimitForm({ url, limit }) {
+  const [concurrency, setConcurrency] = useState(String(limit.concurrency ?? ""));
+  const [rate, setRate] = useState(limit.rate ?? "");
+  const [error, setError] = useState("");
+  /** @param {Event} e */
+  const save = async (e) => {
+    e.preventDefault();
+    if (!/^\d*$/.test(concurrency.trim())) {
+      setError(`Invalid number of jobs "${concurrency}"; give a whole number, or nothing for no limit.`);
+      return;
+    }
+    const wanted = { concurrency: Number(concurrency), rate: rate.trim() };
+    try {
+      await call("PUT", url, wanted);
+    } catch (refusal) {
+      setError(refusal instanceof Error ? refusal.message : String(refusal));
+      return;
+    }
+    setError("");
+    notify(wanted.concurrency || wanted.rate ? "The limit is saved." : "The limit is removed.");
+    refresh();
+  };
+  /** @param {(value: string) => void} set */
+  const onInput = (set) => (/** @type {{target: HTMLInputElement}} */ e) => set(e.target.value);
+  return html`<form class="limits" onSubmit=${save}>
+    <div><label for="concurrency">Jobs at once</label>
+      <input type="text" id="concurrency" inputmode="numeric" placeholder="no limit" autocomplete="off" value=${concurrency} onInput=${onInput(setConcurrency)} /></div>
+    <div><label for="rate">Starts per period</label>
+      <input type="text" id="rate" placeholder="no limit" autocomplete="off" aria-describedby="rate-hint" value=${rate} onInput=${onInput(setRate)} /></div>
+    <button type="submit" class="primary">Save</button>
+  </form>
+  <p class="hint" id="rate-hint">Write a rate as 100/1m or 5/s. Limits hold over all workers and both nodes.</p>
+  <${Problem} error=${error} />`;
+}
+
+/** @param {{k: Kind}} props */
+function Limits({ k }) {
+  const url = `v1/kinds/${encodeURIComponent(k.kind)}/limit`;
+  const [own, error] = useData(url, 5);
+  const isOperator = state.you.role === "operator";
+  const limit = describeLimit(k.limit ?? own);
+  return html`<${Card} id="limits" title="Limits" aside=${isOperator && html`<span class="sub">${limit ? "now " + limit : "none now"}</span>`}>
+    <${Problem} error=${error} />
+    ${isOperator && own && html`<${LimitForm} key=${JSON.stringify(own)} url=${url} limit=${own} />`}
+    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} An operator sets the limits.</p>`}
+  <//>`;
+}
+
+/** @param {{k: Kind}} props */
+function Workers({ k }) {
+  return html`<${Card} id="kind-workers" title="Workers" aside=${k.workers.length > 0 && html`<span class="sub">${plural(k.workers.length, "worker")}</span>`}>
+    <ul class="chips live">${k.workers.map((name) => html`<li><code>${text(name)}</code></li>`)}</ul>
+    ${k.workers.length === 0 && html`<p class="empty">No worker asks for this kind now. <a href="docs/workers">How to start one</a></p>`}
+  <//>`;
+}
+
+/** @param {{k: Kind}} props */
+function ProgramKind({ k }) {
+  const [span, setSpan] = useState("1h");
+  const [activity, error] = useData(`v1/kinds/${encodeURIComponent(k.kind)}/activity?span=${span}`, 5);
+  return html`<div class="head bare">
+      <p class="sub">${span === "1h" ? "The last hour" : "The last 24 hours"}${activity?.sampled && ", estimated from a sample of the jobs"}</p>
+      <${Choice} label="Time shown" value=${span} set=${setSpan} of=${[["1h", "1 h"], ["24h", "24 h"]]} />
+    </div>
+    <${Problem} error=${error} />
+    ${activity && html`<${Charts} activity=${activity} />`}
+    <div class="grid">
+      <${OpenJobs} kind=${k.kind} activity=${activity} />
+      <div class="column">
+        ${!isPrivate() && html`<${Limits} k=${k} /><${Workers} k=${k} />`}
+        ${k.totals.failed > 0 && html`<${Failures} filter=${{ kind: k.kind }} failed=${k.totals.failed} />`}
+      </div>
+    </div>`;
+}
+
+/** @param {{kind: string}} props */
+export function KindPage({ kind }) {
+  const [list, error] = useData("v1/kinds" + query({ kind }));
+  if (!list) return html`<section class="card" aria-label="The kind"><${Problem} error=${error} />${!error && html`<p class="empty">Loading.</p>`}</section>`;
+  /** @type {Kind[]} */
+  const kinds = list.kinds;
+  const none = { queued: 0, leased: 0, failed: 0, completed: 0, cancelled: 0 };
+  const k = kinds.find((other) => other.kind === kind) ?? { kind, totals: none, workers: [] };
+  return html`<p class="crumb"><a href="#/kinds">← Kinds</a></p>
+    <section class="card live" id="kind" aria-label="The kind">
+      <div class="split"><div><h2 class="title">${text(k.program ?? kind)}</h2><${KindStatus} k=${k} /></div><${Pause} kind=${kind} large /></div>
+      <${NoWorker} k=${k} /><${Problem} error=${error} />
+    </section>
+    <${Tiles} k=${k} />
+    ${kind === hashKind ? html`<${Chart} />` : html`<${ProgramKind} k=${k} />`}`;
+}
