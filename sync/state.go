@@ -251,10 +251,17 @@ func (s *state) asked(now time.Time, c jobs.Cursor, head jobs.LSeq, complete boo
 	}
 	s.theirs, s.theirsAt, s.hasRequested, s.peerComplete = c, now, true, complete
 	s.update(now, head)
-	if s.session == SessionCatchup && head-c.At <= enterSyncRows && c.Boot != (jobs.ID{}) && !now.Before(s.holdUntil) {
+	isClose := c.Boot != (jobs.ID{}) && head-c.At <= enterSyncRows
+	if s.session == SessionCatchup && isClose && !now.Before(s.holdUntil) && !s.isStalled(now) {
 		s.enter(now, SessionSync)
 		s.timeouts = 0
 	}
+}
+
+// isStalled reports whether the peer has had rows to confirm for stallTimeout and has confirmed none,
+// as when its disk is full. Waiting for such a peer would delay every write in vain.
+func (s *state) isStalled(now time.Time) bool {
+	return now.Sub(s.progressAt) >= stallTimeout && s.recent.age(now, s.theirs.At) >= stallTimeout
 }
 
 // update applies the passage of time, and reports whether the session has left sync. Only a request of

@@ -336,6 +336,22 @@ func TestState_writeWaitsWhileThePeerMakesProgress(t *testing.T) {
 	}
 }
 
+func TestState_stalledPeerIsNotAwaitedUntilItConfirmsARow(t *testing.T) {
+	c := jobs.Cursor{Boot: jobs.ID{9}, At: 100, SeenHead: 100}
+	s := inSync(t, 100)
+	s.alive(0, 2200, c, 110)
+	s.timeouts = maxTimeouts
+	s.alive(2200, 60_000, c, 110)
+	if s.reason() != reasonSlow {
+		t.Errorf("stalled peer: session %s, reason %q, want %q", s.session, s.reason(), reasonSlow)
+	}
+	c.At = 110
+	s.alive(60_000, 60_050, c, 110)
+	if s.session != SessionSync {
+		t.Errorf("session %s after the peer has confirmed rows, want sync", s.session)
+	}
+}
+
 // TestState_hold_off: a node that leaves sync for being slow comes back after a hold
 // that doubles each time up to its bound; one that was cut off comes back at once.
 func TestState_hold_off(t *testing.T) {
