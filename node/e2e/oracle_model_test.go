@@ -473,7 +473,9 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	case old.time != a.outBefore.time && isSilent: // a failed attempt may have written it
 		keepsFile = true
 	case old.time != a.outBefore.time:
-		m.backUp(p, out)
+		if old.content != a.stdout {
+			m.backUp(p, out)
+		}
 	case last.isStdout || !isSilent:
 	case m.is("out", "result") && (m.is("result", "named") || p.wroteOut): // the program seems to write such files
 		keepsFile = true

@@ -79,7 +79,7 @@ func runPowerLoss(t *testing.T) {
 	must(line...)
 	all, err := os.ReadDir(ns.path(filepath.Join(mnt, "out")))
 	if found := whole("at the end"); found != count || len(all) != count {
-		t.Errorf("got %d outputs among %d files (%v), want %d", found, len(all), err, count)
+		t.Errorf("got %d outputs among the files %v (%v), want %d and no other file", found, all, err, count)
 	}
 	did, err := os.ReadFile(ran)
 	if err != nil {

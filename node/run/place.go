@@ -35,7 +35,8 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	if !wasSpilled {
 		err = fillTarget(t, x.Output)
 	}
-	if err == nil && x.verdict.keepsOldTarget {
+	// An identical target is not worth keeping. It appears when a power cut loses a job's last record.
+	if err == nil && x.verdict.keepsOldTarget && !t.Has(jobs.Content{Sum: j.record.Sum, Size: size}) {
 		if err := r.keepOldTarget(j); err != nil {
 			return agent.Final(err)
 		}
