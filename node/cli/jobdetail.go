@@ -119,7 +119,7 @@ func describeDelay(t *jobs.Task) string {
 	case t.Snoozed:
 		return "snoozed until " + due
 	case len(t.Tries) > 0:
-		return "retrying after " + display.Printable(t.Tries[len(t.Tries)-1].Error) + ", at " + due
+		return "retrying at " + due + " after " + display.Printable(t.Tries[len(t.Tries)-1].Error)
 	}
 	return "retrying at " + due
 }

@@ -223,10 +223,11 @@ func TestDashboard(t *testing.T) {
 	})
 
 	more("no sideways scrolling, on a desk or a phone", func(t *testing.T) {
-		for _, width := range []int64{390, 1280} {
-			b.do(chromedp.EmulateViewport(width, 900))
-			b.holds(10*time.Second, fmt.Sprintf(`document.documentElement.scrollWidth <= %d`, width)) // the chart follows its box
-			b.holds(10*time.Second, `document.querySelector("header").offsetHeight < 90`)
+		// On a phone, the navigation and the search each have a row of the header.
+		for _, screen := range []struct{ width, headerHeight int64 }{{390, 150}, {1280, 90}} {
+			b.do(chromedp.EmulateViewport(screen.width, 900))
+			b.holds(10*time.Second, fmt.Sprintf(`document.documentElement.scrollWidth <= %d`, screen.width)) // the chart follows its box
+			b.holds(10*time.Second, fmt.Sprintf(`document.querySelector("header").offsetHeight < %d`, screen.headerHeight))
 		}
 	})
 

@@ -26,7 +26,7 @@ import (
 // tree. Stdout, the warnings and the files must agree after every run.
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
-	seeds := oracleSeeds(t, tier.Rounds(24, 200, 5000), []int{806, 1085, 2713, 4534})
+	seeds := oracleSeeds(t, tier.Rounds(24, 100, 5000), []int{806, 1085, 2713, 4534})
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)

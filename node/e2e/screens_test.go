@@ -345,10 +345,10 @@ func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 	m.holds(time.Minute, `document.querySelector("#output img")?.naturalWidth === 7`)
 	m.checkPage(t, "a picture")
 	m.click("..")
-	files := m.download("Download 6 files")
+	files := m.download("Download 7 files")
 	for name := range files {
-		if !filepath.IsLocal(name) || len(files) != 6 {
-			t.Errorf("the archive has %q among %d files, want 6 in its folder", name, len(files))
+		if !filepath.IsLocal(name) || len(files) != 7 {
+			t.Errorf("the archive has %q among %d files, want 7 in its folder", name, len(files))
 		}
 	}
 

@@ -78,7 +78,7 @@ func TestScreenshots_service(t *testing.T) {
 	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 3600)) * time.Second)
 	b := browse(t, p.a.url("/"))
 	b.shootPage(dir, "#/", ".plot", "busy-light", "busy-dark", "busy-phone")
-	b.shootPage(dir, "#/kind/mail", "#duration-chart", "kind-light", "kind-dark")
+	b.shootPage(dir, "#/kind/mail", "#duration-chart", "kind-light")
 }
 
 // shootPage takes pictures of a page once it has the element ready. The end of a name gives the theme or the width.

@@ -267,7 +267,7 @@ func testInterrupt(t *testing.T, f *fixture) {
 			t.Errorf("got %+v and %v", sum, err)
 		}
 		f.mustRun(Config{Inputs: lines("a", "b", "c")})
-		if f.expect(t, "a;b;c;", "1 job cut off, whose files may be incomplete: b\n"); f.ran() != "a b b c" {
+		if f.expect(t, "a;b;c;", "1 job cut off, whose results may be incomplete: b\n"); f.ran() != "a b b c" {
 			t.Errorf("ran %q", f.ran())
 		}
 	})

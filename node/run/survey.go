@@ -165,7 +165,7 @@ func OutdatedText(results int, changed []string) string {
 
 // CutOffText describes the jobs whose programs were stopped.
 func CutOffText(names []string) string {
-	return fmt.Sprintf("%s cut off, whose files may be incomplete: %s", jobs.Plural(len(names), "job"), ListText(names))
+	return fmt.Sprintf("%s cut off, whose results may be incomplete: %s", jobs.Plural(len(names), "job"), ListText(names))
 }
 
 // ListText joins the first hundred names, and counts the others.

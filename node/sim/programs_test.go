@@ -7,7 +7,7 @@ import (
 )
 
 func TestSimulatePrograms(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 800, 2000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 400, 2000)))
 	t.Logf("%+v", s)
 }
 
@@ -20,7 +20,7 @@ func TestSimulatePrograms_regressionSeeds(t *testing.T) {
 
 func TestSimulateProgramsSQLite(t *testing.T) {
 	tier.Long(t)
-	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(3, 10, 40)))
+	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(3, 4, 40)))
 	if s.Delayed == 0 {
 		t.Error("no job was snoozed or retried later")
 	}

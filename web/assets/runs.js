@@ -7,13 +7,17 @@ import { canRetry, confirmAction, notifyError, retry } from "./actions.js";
 import { saveOutputs } from "./archive.js";
 import { Card, Choice, Problem, templateLine, text, Track } from "./parts.js";
 
+/** A stopped run has jobs only for the inputs that it had reached. */
+const isStopped = (r) => isPrivate() && !r.active && !r.finished_at;
+
 function remaining(r, kinds) {
   if (r.finished_at) return "took " + lasted(seconds(r.finished_at) - seconds(r.started_at));
   const k = kinds?.find((k) => r.kinds.includes(k.kind));
   if (k?.paused) return html`<span class="warn">▲ paused</span>`;
   if (r.overdue) return html`${r.left_seconds && r.overdue < r.totals.leased && about(r.left_seconds) + " left, "}<span class="warn">▲ ${plural(r.overdue, "job")} overdue</span>`;
   if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "in progress";
-  if (isPrivate()) return r.active ? "waiting" : html`<span class="warn">▲ stopped; the same command resumes</span>`;
+  if (isStopped(r)) return html`<span class="warn">▲ stopped; the same command resumes</span>`;
+  if (isPrivate()) return "waiting";
   return k?.unserved && !k.workers.length ? html`<a class="warn" href=${kindURL(k.kind)}>▲ no worker offers ${k.kind}</a>` : "waiting";
 }
 
@@ -30,7 +34,7 @@ function Run({ r, kinds, isHeader }) {
   const button = (word, onClick) => html`<button class=${isHeader ? "" : "small"} aria-label=${word + " of " + plain(r.name)} onClick=${onClick}>${word}</button>`;
   return html`<li><div>
       <div class="clamp">${isHeader ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runURL(r.run)}>${text(r.name)}</a>`} <code class="soft">${templateLine(r.template ?? r.kinds)}</code></div>
-      <p class="sub">Started ${when(r.started_at)}${r.owner && [" by ", text(r.owner)]} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} completed${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsURL({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
+      <p class="sub">Started ${when(r.started_at)}${r.owner && [" by ", text(r.owner)]} · ${count(t.completed)} of ${(t.growing || isStopped(r)) && "at least "}${count(all)} completed${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsURL({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
         ${[[t.leased, "running"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)} · ${remaining(r, kinds)}</p></div>
     <div class="acts">${t.failed > 0 && canRetry(r) && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
       ${r.output_bytes > 0 && (isHeader || r.finished_at) && button("Download " + plural(t.completed, "file"), () => saveOutputs(r).catch(notifyError))}

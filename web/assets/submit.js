@@ -167,7 +167,7 @@ export function Submit({ s, offered }) {
           : html`<input type="text" id="command" placeholder=${offered ?? "gzip"} autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
           <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>${chain ? "Enqueue" : "Run"}</button>
         </div>
-        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker runs the program once per file, with the file as stdin. Stdout is kept as the output." + (state.you.tokens ? "" : " Without tokens, workmanager worker does not accept arguments from jobs.")}</p>
+        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker runs the program once per file, with the file as stdin. Stdout is kept as the output." + (state.you.tokens ? "" : " This node has no tokens, so give only the name of a kind, without arguments.")}</p>
       </div>
       ${part >= 0 && size > 1 << 20 ? html`<progress max="1" value=${part} aria-label="Upload" />` : null}
       <p class="error" id="submit-error" role="alert">${error && "■ " + error}</p>

@@ -78,7 +78,7 @@ function Failure({ j }) {
   const isErrorPage = j.input?.type === "text/html" && !/\.x?html?$/i.test(j.name);
   return html`<p class="name">${errorText(j.error)}</p>
     <p>${isErrorPage && html`<strong class="warn">▲ The input looks like HTML. </strong>`}
-      ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsURL({ ...sameError, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>
+      ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsURL({ ...sameError, state: "failed" })}>${count(group.jobs - 1)} more with a similar error</a>`}`}</p>
     ${!canRetry(j) && (!group || canRetry(group)) && html`<p>${sameCommand}</p>`}`;
 }
 

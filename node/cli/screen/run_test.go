@@ -247,7 +247,7 @@ func TestFailure_setAttempts(t *testing.T) {
 		{"here_only", []jobs.Try{{Worker: "here", Error: "exit 1"}, {Worker: "here", Error: "exit 1"}}, "", 0},
 		{"the_same_on_two", []jobs.Try{{Worker: "here", Error: "x.wav: bad at 7"}, {Worker: "b", Error: "x.wav: bad at 8"}}, "same error on 2 workers", 0},
 		{"different_on_two", []jobs.Try{{Worker: "here", Error: "no space"}, {Worker: "b", Error: "exit 1"}}, "", 0},
-		{"another_one", []jobs.Try{{Worker: "b", Error: "exit 1"}, {Worker: "here", Lost: true, Error: "lost"}}, "only on b", 1},
+		{"another_one", []jobs.Try{{Worker: "b", Error: "exit 1"}, {Worker: "here", Lost: true, Error: "lost"}}, "tried only on b", 1},
 		{"none", nil, "", 0},
 	} {
 		f := failure{Input: "x.wav"}

@@ -116,7 +116,7 @@ func FailedWhere(attempts []jobs.Try, input, localWorker string) (where string, 
 	case len(workers) > 1 && len(patterns) == 1:
 		return fmt.Sprintf("same error on %d workers", len(workers)), false
 	case len(workers) == 1 && last != localWorker:
-		return "only on " + display.Printable(last), true
+		return "tried only on " + display.Printable(last), true
 	}
 	return "", false
 }
