@@ -21,6 +21,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/keys"
 	peersync "workmanager/sync"
@@ -400,7 +401,7 @@ func TestRights(t *testing.T) {
 			}
 			method, path, _ := strings.Cut(pattern, " ")
 			path = strings.NewReplacer("{$}", "", "{id}", "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", "{name}", "style.css", "{arch}", "mips").Replace(path)
-			for _, path := range []string{path, path + "?x=1"} {
+			for _, path := range []string{path, path + "?x=1"}[:tier.Of(1, 2)] {
 				tried++
 				resp, err := call(method, path)
 				if who.is == cut {

@@ -7,12 +7,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestPauses: no kernel can be preempted, so a chunk is short enough that the
 // collector need not wait long for the cores. 65,536 steps would hold it up for
 // 50 ms and more.
 func TestPauses(t *testing.T) {
+	tier.Long(t)
 	stop := make(chan struct{})
 	var cores sync.WaitGroup
 	for core := range runtime.GOMAXPROCS(0) {

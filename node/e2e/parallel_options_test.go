@@ -268,7 +268,7 @@ func TestParallel_everyOptionGivesTheResultOfGNUParallelOrIsRefused(t *testing.T
 	}
 	t.Run("alone", func(t *testing.T) {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))
-		step := tier.Rounds(40, 1, 1) // GNU parallel takes a quarter of a second to start
+		step := tier.Rounds(40, 2, 1) // GNU parallel takes a quarter of a second to start
 		for i, calls := range slices.Collect(slices.Chunk(alone, len(baseCommands))) {
 			if (i+seed)%step != 0 {
 				continue
