@@ -30,7 +30,7 @@ func filterFlag(name, usage string) cli.Flag {
 func filterFlags() []cli.Flag {
 	return []cli.Flag{
 		filterFlag("kind", "select jobs whose kind is `NAME`; hash jobs have the kind "+jobs.ChainKind),
-		filterFlag("run", "select jobs of all runs named `NAME`; 'job ls -o wide' shows each run's unique name"),
+		filterFlag("run", "select jobs of all runs named `NAME`, or of one run by its ID in 'workmanager runs' or its unique name in 'job ls -o wide'"),
 		filterFlag("owner", "select jobs of the client `NAME`"),
 		filterFlag("label", "select jobs with the label `TEXT`"),
 		filterFlag("search", "select jobs whose name or ID begins with `TEXT`"),
@@ -66,7 +66,7 @@ func parseFilter(c *cli.Context) (f api.JobFilter, given bool, err error) {
 	if state != "" && !slices.Contains(jobs.States, state) {
 		return f, given, usagef("--state must be one of %s: %q given", strings.ReplaceAll(strings.Trim(fmt.Sprint(jobs.States), "[]"), " ", ", "), state)
 	}
-	return api.JobFilter{State: string(state), Kind: c.String("kind"), Run: c.String("run"), Owner: c.String("owner"), Label: c.String("label"),
+	return api.JobFilter{State: string(state), Kind: c.String("kind"), Run: resolveRunID(c.String("run")), Owner: c.String("owner"), Label: c.String("label"),
 		Search: c.String("search"), Error: c.String("error"), Since: c.String("since")}, given, nil
 }
 

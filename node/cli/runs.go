@@ -67,6 +67,24 @@ type runRow struct {
 	info journal.Info
 }
 
+// resolveRunID returns the unique name of the run that "runs" lists with this ID. It returns any other
+// text unchanged.
+func resolveRunID(text string) string {
+	dir, err := private.StateDir()
+	if err != nil || len(text) != shortRunID || strings.Trim(text, "0123456789abcdef") != "" {
+		return text
+	}
+	for _, list := range []func(string) ([]journal.Info, error){journal.List, journal.ListHistory} {
+		infos, _ := list(dir) // "runs" reports an unreadable directory
+		for _, info := range infos {
+			if strings.HasPrefix(info.ID, text) && info.Invocation.Tag != "" {
+				return info.Invocation.Tag
+			}
+		}
+	}
+	return text
+}
+
 // wantsHistory reports whether --finished precedes or follows the subcommand.
 func wantsHistory(c *cli.Context) bool {
 	return slices.ContainsFunc(c.Lineage(), func(c *cli.Context) bool { return c.Bool("finished") })
