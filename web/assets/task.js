@@ -12,7 +12,7 @@ import { Content } from "./preview.js";
 function Attempts({ j }) {
   const tries = j.tries, from = Math.min(seconds(j.created_at), seconds(tries[0].at)), to = Math.max(...tries.map((t) => seconds(t.at) + t.seconds));
   const unlisted = ended(j) ? j.attempts - tries.length : 0;
-  return html`<${Card} id="attempts" title="Attempts" aside=${unlisted > 0 && html`<span class="soft">${count(unlisted)} more, interrupted or too old to list</span>`}>
+  return html`<${Card} id="attempts" title="Attempts" aside=${unlisted > 0 && html`<span class="sub">${count(unlisted)} more, interrupted or too old to list</span>`}>
     <ol class="rows tries">${tries.map((t, i) => html`<li><span class="soft">${i + 1}</span>
       <div><p class="clamp"><${State} state=${t.error ? "failed" : "completed"} /> ${t.error && t.error === tries[i - 1]?.error ? "same error" : errorText(t.error)}</p><p class="sub">${text(["Started " + when(t.at, true), usage(t), t.worker && !(t.host && isPrivate()) && "worker " + t.worker].filter(Boolean).join(", "))}</p></div>
       <${Track} of=${to - from} parts=${[[t.error ? "failed" : "done", seconds(t.at) - from, t.seconds]]} /><span class="num">${lasted(t.seconds)}</span></li>`)}</ol><//>`;
