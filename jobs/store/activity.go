@@ -11,8 +11,7 @@ import (
 	"workmanager/jobs"
 )
 
-// This file reads what the charts and lists of a kind's page show. No query decodes a number of jobs that
-// grows with the queue.
+// This file has the queries for a kind's charts and lists. Each decodes a bounded number of jobs.
 
 const (
 	// MaxEnds is about the most jobs that RecentEnds reads.

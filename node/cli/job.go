@@ -28,13 +28,13 @@ func (p *program) jobCommand() *cli.Command {
 				Action:       p.jobGet,
 			},
 			{
-				Name: "wait", Usage: "wait for jobs to finish; exit 3 if any failed, was cancelled or was purged", ArgsUsage: "ID|NAME...|-",
+				Name: "wait", Usage: "wait for jobs to finish; exit 3 if any failed, was cancelled or was purged", ArgsUsage: "ID...|-",
 				Flags:        append(append([]cli.Flag{timeoutFlag()}, formats()...), progressFlags()...),
 				BashComplete: p.completeIDs,
 				Action:       p.jobWait,
 			},
 			{
-				Name: "cancel", Usage: "cancel jobs, or erase them with --purge", ArgsUsage: "ID|NAME...|-",
+				Name: "cancel", Usage: "cancel jobs, or erase them with --purge", ArgsUsage: "ID...|-",
 				Description: "A finished job keeps its state. --purge erases a job's stored data, including its\n" +
 					"result, and cannot be undone.\n\n" +
 					"With a filter instead of IDs, cancels all matching unfinished jobs, or with --purge\n" +
@@ -83,12 +83,12 @@ func (p *program) jobCancel(c *cli.Context) error {
 		do = api.DoPurge
 	}
 	return p.applyAction(c, do, func(c *cli.Context) error {
-		cl, done := p.clientOrPrivate(c)
-		defer done()
-		ids, err := p.readJobs(c, cl)
+		ids, err := p.readIDs(c)
 		if err != nil {
 			return err
 		}
+		cl, done := p.clientOrPrivate(c)
+		defer done()
 		return p.eachJob(c, ids, func(id jobs.ID) (jobs.View, error) {
 			return cl.Cancel(c.Context, id, do == api.DoPurge, jobs.AckDefault)
 		})
@@ -201,14 +201,14 @@ func reason(s string) string {
 }
 
 func (p *program) jobWait(c *cli.Context) error {
-	cl, done := p.clientOrPrivate(c)
-	defer done()
-	ids, err := p.readJobs(c, cl)
+	ids, err := p.readIDs(c)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs keep running; repeat the command to wait again")
 	defer cancel()
+	cl, done := p.clientOrPrivate(c)
+	defer done()
 	m, stopMeter := p.meter(c, "jobs", len(ids))
 	var list jobs.List
 	err = p.awaitAll(ctx, cl, ids, m, func(_ int, v jobs.View) error {

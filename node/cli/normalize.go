@@ -78,8 +78,11 @@ func checkStringFlags(c *cli.Context) error {
 	return nil
 }
 
-// readJobs returns the jobs that the arguments give by ID, or by name unless cl is nil. "-" reads
-// IDs from stdin. White space and commas separate IDs.
+// readIDs parses the job IDs in the arguments; "-" reads IDs from stdin. White space and commas
+// separate IDs. Invalid IDs are reported before any request is sent.
+func (p *program) readIDs(c *cli.Context) ([]jobs.ID, error) { return p.readJobs(c, nil) }
+
+// readJobs is like readIDs, but also resolves job names if cl is not nil.
 func (p *program) readJobs(c *cli.Context, cl *client.Client) ([]jobs.ID, error) {
 	var ids []jobs.ID
 	var invalid []error

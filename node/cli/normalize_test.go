@@ -48,7 +48,7 @@ func TestReadIDs(t *testing.T) {
 		var ids []jobs.ID
 		app := testApp()
 		p := &program{stdin: strings.NewReader(tc.stdin)}
-		find(find(app.Commands, "job").Subcommands, "get").Action = func(c *cli.Context) (err error) { ids, err = p.readJobs(c, nil); return err }
+		find(find(app.Commands, "job").Subcommands, "get").Action = func(c *cli.Context) (err error) { ids, err = p.readIDs(c); return err }
 		err := app.Run(append([]string{"workmanager", "job", "get"}, tc.args...))
 		var got []string
 		for _, id := range ids {

@@ -28,7 +28,7 @@ func TestUsage(t *testing.T) {
 		{line: "sumbit f", code: 2, says: `unknown command "sumbit"`, hint: "did you mean submit? See 'workmanager --help'"},
 		{line: "submit f", code: 2, says: "--iterations N (or -n N) is required: the number of SHA-512 iterations, 1 to 9007199254740992", hint: "workmanager enqueue --help"},
 		{line: "wait", code: 2, says: "job wait needs a job ID, or - to read them from stdin", hint: "workmanager job wait --help"},
-		{line: "cancel 0193a2c4-7e21-7c3e", code: 2, says: `id: "0193a2c4-7e21-7c3e" is not a job ID; one looks like 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801`, hint: "workmanager job cancel --help"},
+		{line: "cancel abc", code: 2, says: `id: "abc" is not a job ID; one looks like 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801`, hint: "workmanager job cancel --help"},
 		{line: "list --state over", code: 2, says: `--state must be one of queued, leased, completed, failed, cancelled: "over" given`, hint: "workmanager job ls --help"},
 		{line: "cancle", code: 2, says: `unknown command "cancle"`, hint: "did you mean cancel? See 'workmanager --help'"},
 		{line: "delete", code: 2, says: `unknown command "delete"`, hint: "did you mean cancel? See 'workmanager --help'"},
