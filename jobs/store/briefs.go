@@ -279,29 +279,20 @@ func (w *writer) deleteTask(n int64) error {
 	return err
 }
 
-// insertProgramJob inserts the row and the task of a replicated program job.
+// insertProgramJob inserts the row and the task of a replicated program job that is known to be new.
 func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
-	w.lseq++
-	r.lseq = w.lseq
-	if hasRSeq(&r.job) {
-		w.rseq++
-		r.rseq = w.rseq
-	}
-	res, err := w.execInsert(&r)
+	isNew, err := w.insertProgramRow(&r)
 	if err != nil {
 		return err
 	}
-	if r.n, err = res.LastInsertId(); err != nil {
-		return err
+	if !isNew {
+		return fmt.Errorf("insert job %s: it exists already", r.job.ID)
 	}
-	w.inserted(r)
-	isOrphan, err := w.exists("SELECT 1 FROM tasks WHERE n = ?", r.n) // an external tool has deleted a row with this number
-	if isOrphan {
-		err = w.deleteTask(r.n)
-	}
-	if err != nil {
-		return err
-	}
+	return w.addReplicatedTask(&r, full)
+}
+
+// addReplicatedTask is addTask for a row from the peer.
+func (w *writer) addReplicatedTask(r *row, full *jobs.Row) error {
 	if r.job.Purged {
 		w.purging = true // a parked version may have contained the job's data
 	} else if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {
@@ -310,7 +301,7 @@ func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 	if err := w.retally(jobs.Open, &r.job, r.n); err != nil {
 		return err
 	}
-	return w.briefLastInsert(&r)
+	return w.briefLastInsert(r)
 }
 
 // insertBrief inserts the task and blob references of a replicated row. t holds the locally known

@@ -34,41 +34,7 @@ type Effect struct {
 func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 	out := make([]Effect, len(facts))
 	err := s.write(ctx, len(facts), func(w *writer) error {
-		w.defersEnds = true
-		defer w.stopDeferring()
-		defer clear(w.prefetched)
-		if err := w.lookAhead(facts); err != nil {
-			return err
-		}
-		for i, f := range facts {
-			var full error
-			r, found, changed, err := w.change(f.ID, func(j jobs.Job) (jobs.Job, bool) {
-				now, changed := f.Apply(j, w.stamp)
-				if changed && j.Ended() && !now.Ended() {
-					if full = w.full(now.Owner); full == nil {
-						full = w.checkRetryInputs(&j)
-					}
-					if full != nil {
-						return j, false
-					}
-				}
-				return now, changed
-			})
-			if err == nil && !found && w.isParked(f.ID) {
-				if out[i], err = w.changeParked(f); err != nil {
-					return err
-				}
-				continue
-			}
-			if err == nil && found && !changed {
-				r, err = w.renumber(r)
-			}
-			if err != nil {
-				return err
-			}
-			out[i] = Effect{Job: r.job, LSeq: r.lseq, Found: found, Changed: changed, Err: full}
-		}
-		return w.flush()
+		return w.deferEnds(func() error { return w.record(facts, out) })
 	})
 	if err != nil {
 		return nil, err
@@ -77,6 +43,43 @@ func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 		s.tryScrub()
 	}
 	return out, nil
+}
+
+// record applies the facts and sets their effects.
+func (w *writer) record(facts []Fact, out []Effect) error {
+	defer clear(w.prefetched)
+	if err := w.lookAhead(facts); err != nil {
+		return err
+	}
+	for i, f := range facts {
+		var full error
+		r, found, changed, err := w.change(f.ID, func(j jobs.Job) (jobs.Job, bool) {
+			now, changed := f.Apply(j, w.stamp)
+			if changed && j.Ended() && !now.Ended() {
+				if full = w.full(now.Owner); full == nil {
+					full = w.checkRetryInputs(&j)
+				}
+				if full != nil {
+					return j, false
+				}
+			}
+			return now, changed
+		})
+		if err == nil && !found && w.isParked(f.ID) {
+			if out[i], err = w.changeParked(f); err != nil {
+				return err
+			}
+			continue
+		}
+		if err == nil && found && !changed {
+			r, err = w.renumber(r)
+		}
+		if err != nil {
+			return err
+		}
+		out[i] = Effect{Job: r.job, LSeq: r.lseq, Found: found, Changed: changed, Err: full}
+	}
+	return nil
 }
 
 // full returns why no job of an owner may be reopened, nil if one may.

@@ -42,6 +42,9 @@ type parking struct {
 // receiveTask merges a version from the peer's feed. If a blob of the merged row is missing, the
 // version is parked and the current row stays.
 func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
+	if isNew, err := w.receiveNewTask(in, boot, floor); isNew || err != nil {
+		return err
+	}
 	old, current, err := w.currentRow(in.Job.ID)
 	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.isParked(in.Job.ID) {
 		return err
@@ -66,23 +69,42 @@ func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if err := w.unpark(in.Job.ID); err != nil || a.Ignored {
 		return err
 	}
-	via := jobs.ID{}
-	if a.Echo && !w.lostRow {
-		via = boot
-	}
 	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer sent this row earlier, and has since lost the row
 		return w.put(old, &row{job: old.job, n: old.n, ext: old.ext}, false)
 	}
-	return w.applyVersion(old, current, in, a, via)
+	return w.applyVersion(old, current, in, a, w.viaOf(&a, boot))
+}
+
+// receiveNewTask is receiveTask for the usual version: of a new job, and with all its blobs. The row is
+// inserted without a look first. If isNew is false, nothing has changed.
+func (w *writer) receiveNewTask(in jobs.Row, boot jobs.ID, floor time.Time) (isNew bool, err error) {
+	if _, isCached := w.cache[in.Job.ID]; isCached || w.isParked(in.Job.ID) {
+		return false, nil
+	}
+	a := jobs.Receive(nil, in, floor)
+	if a.Ignored {
+		return false, nil
+	}
+	if missing, err := w.firstMissingBlob(&a.Row, 0); missing != nil || err != nil {
+		return false, err
+	}
+	r := row{job: a.Row.Job, ext: a.Row.Ext, via: w.viaOf(&a, boot)}
+	if isNew, err := w.insertProgramRow(&r); !isNew || err != nil {
+		return false, err
+	}
+	return true, w.addReplicatedTask(&r, &a.Row)
+}
+
+// viaOf returns row.via for a version from the given boot: zero if the merged row must be sent back.
+func (w *writer) viaOf(a *jobs.Arrival, boot jobs.ID) jobs.ID {
+	if a.Echo && !w.lostRow {
+		return boot
+	}
+	return jobs.ID{}
 }
 
 // currentRow returns the applied row and its replicated form, which is nil for an unknown job.
 func (w *writer) currentRow(id jobs.ID) (row, *jobs.Row, error) {
-	if _, isCached := w.cache[id]; !isCached { // most jobs from the peer are new
-		if found, err := w.exists("SELECT 1 FROM jobs WHERE id = ?", id[:]); err != nil || !found {
-			return row{}, nil, err
-		}
-	}
 	old, found, err := w.get(id)
 	if err != nil || !found {
 		return row{}, nil, err

@@ -120,10 +120,17 @@ func isCompletion(old, r *row) bool {
 	return was.Rank == jobs.Open && now.Rank == jobs.Completed && !now.Purged && !now.Verified && !now.Pulled && sameCreation(old, r)
 }
 
-// stopDeferring resets defersEnds, and discards the completions that a failed op has not flushed.
-func (w *writer) stopDeferring() {
+// deferEnds calls f, and writes the completions that f makes in groups. A statement of f that reads the
+// table jobs must call flush first, as get does.
+func (w *writer) deferEnds(f func() error) error {
+	w.defersEnds = true
+	err := f()
 	w.defersEnds = false
-	w.deferredEnds = w.deferredEnds[:0]
+	if err != nil {
+		w.deferredEnds = w.deferredEnds[:0]
+		return err
+	}
+	return w.flush()
 }
 
 // endOne writes a single completion.

@@ -103,7 +103,7 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 			return err
 		}
 		from := len(w.changed)
-		if err := w.receive(c.Rows, c.Boot); err != nil {
+		if err := w.deferEnds(func() error { return w.receive(c.Rows, c.Boot) }); err != nil {
 			return err
 		}
 		changed = append(changed, w.changed[from:]...)
@@ -269,6 +269,9 @@ func (w *writer) insertReceived(fresh []row, came []jobs.Row, boot jobs.ID, floo
 			continue
 		}
 		w.lseq, w.rseq = first, firstR // the numbers assigned after the last new row are reused
+		if err := w.flush(); err != nil {
+			return err
+		}
 		var known []row
 		for _, r := range some {
 			there, err := scanRow(w.stmts.get.QueryRowContext(context.Background(), r.job.ID[:]))

@@ -165,7 +165,8 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	if refusal == nil {
-		r, isNew, err := w.insertOpenProgramJob(j)
+		r := row{job: j.Born(w.s.opt.Node, w.stamp(), nil)}
+		isNew, err := w.insertProgramRow(&r)
 		if err != nil {
 			return jobs.Outcome{}, err
 		}
@@ -231,22 +232,28 @@ func (w *writer) execInsert(r *row) (sql.Result, error) {
 		micros(j.CreatedAt), textIf(j.Owner != "", j.Owner), j.Kind, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash())
 }
 
-// insertOpenProgramJob inserts the row of a submitted job, unless its ID exists.
-func (w *writer) insertOpenProgramJob(j jobs.Job) (r row, isNew bool, err error) {
-	r = row{job: j.Born(w.s.opt.Node, w.stamp(), nil), lseq: w.lseq + 1}
-	res, err := w.execInsert(&r)
+// insertProgramRow inserts the row of a program job and sets its numbers, unless the ID exists.
+func (w *writer) insertProgramRow(r *row) (isNew bool, err error) {
+	r.lseq = w.lseq + 1
+	if hasRSeq(&r.job) {
+		r.rseq = w.rseq + 1
+	}
+	res, err := w.execInsert(r)
 	if err != nil {
-		return row{}, false, err
+		return false, err
 	}
 	if n, err := res.RowsAffected(); err != nil || n == 0 {
-		return row{}, false, err
+		return false, err
 	}
 	if r.n, err = res.LastInsertId(); err != nil {
-		return row{}, false, err
+		return false, err
 	}
-	w.lseq = r.lseq
-	w.inserted(r)
-	return r, true, nil
+	w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
+	w.inserted(*r)
+	if r.n <= w.lastTask { // an external tool may have deleted the row with this number, and left its task
+		err = w.deleteTask(r.n)
+	}
+	return true, err
 }
 
 // addTask adds the task and the blobs of a job whose row has just been inserted.

@@ -173,6 +173,7 @@ func (w *writer) insertTask(t *cachedTask, action []byte) error {
 		w.readyKinds[readyKind{t.kind, t.owner}] = true
 	}
 	w.tasks.add(t)
+	w.lastTask = max(w.lastTask, t.n)
 	w.countPhase(t.kind, jobs.Over, t.Phase)
 	if err := w.noteSchedules(&t.taskRow); err != nil {
 		return err

@@ -149,18 +149,7 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
-		w.defersEnds = true
-		defer w.stopDeferring()
-		for i := range reports {
-			var err error
-			if out[i], err = w.report(&reports[i]); jobs.CodeOf(err) != jobs.CodeInternal {
-				out[i].Err, err = err, nil
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return w.flush()
+		return w.deferEnds(func() error { return w.reportAll(reports, out) })
 	})
 	if err != nil {
 		return nil, err
@@ -174,6 +163,20 @@ func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.
 		}
 	}
 	return out, nil
+}
+
+// reportAll applies the reports and sets their outcomes.
+func (w *writer) reportAll(reports []jobs.TaskReport, out []jobs.Outcome) error {
+	for i := range reports {
+		var err error
+		if out[i], err = w.report(&reports[i]); jobs.CodeOf(err) != jobs.CodeInternal {
+			out[i].Err, err = err, nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {

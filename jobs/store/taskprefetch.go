@@ -128,13 +128,3 @@ func (v *taskVersions) mayHaveChanged(n int64, version uint64) bool {
 func (v *taskVersions) lastUseOf(n int64) *uint64 {
 	return &v.lastUsed[uint64(n)%uint64(len(v.lastUsed))]
 }
-
-// exists reports whether a query returns a row. It costs a fifth of reading a job that is absent.
-func (w *writer) exists(query string, args ...any) (bool, error) {
-	var one int
-	err := w.once.scan(&one, query, args...)
-	if err == sql.ErrNoRows {
-		return false, nil
-	}
-	return err == nil, err
-}

@@ -77,6 +77,7 @@ type writer struct {
 	readyKinds       map[readyKind]bool
 	tallies          txTallies
 	tasks            txTasks
+	lastTask         int64 // no task has a higher row number
 	parking
 	addsSchedules bool // see noteSchedules
 	taskSynced    bool // the task already matches the new row, so put skips syncTask
@@ -626,7 +627,8 @@ func (w *writer) load(ctx context.Context) error {
 	err := w.conn.QueryRowContext(ctx, `
 SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM meta WHERE k = 'lseq_high'), 0), coalesce((SELECT max(start_lseq) - 1 FROM boots), 0)),
        max(coalesce((SELECT max(rseq) FROM jobs WHERE rseq IS NOT NULL), 0), coalesce((SELECT v FROM meta WHERE k = 'rseq_high'), 0), coalesce((SELECT max(start_rseq) - 1 FROM boots), 0)),
-       max(coalesce((SELECT max(created_at) FROM jobs), 0), coalesce((SELECT done_at FROM jobs WHERE rseq IS NOT NULL ORDER BY rseq DESC LIMIT 1), 0))`).Scan(&lseq, &rseq, &newest)
+       max(coalesce((SELECT max(created_at) FROM jobs), 0), coalesce((SELECT done_at FROM jobs WHERE rseq IS NOT NULL ORDER BY rseq DESC LIMIT 1), 0)),
+       coalesce((SELECT max(n) FROM tasks), 0)`).Scan(&lseq, &rseq, &newest, &w.lastTask)
 	if err != nil {
 		return fmt.Errorf("read heads: %w", err)
 	}
