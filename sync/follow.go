@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -272,11 +273,16 @@ func clipText(s string) string { return s[:min(len(s), 300)] }
 // maxReplyRows bounds the rows accepted from one reply, whatever was requested.
 const maxReplyRows = 4 * wire.MaxChunkRows
 
+var frameReaders = sync.Pool{New: func() any { return wire.NewFrameReader(nil) }}
+
 // readReply reads a reply to its end.
 func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (wire.Reply, error) {
 	var reply wire.Reply
 	var rows wire.RowDecoder
-	frames, greeted := wire.NewFrameReader(body), false
+	frames := frameReaders.Get().(*wire.FrameReader)
+	defer frameReaders.Put(frames)
+	frames.Reset(body)
+	greeted := false
 	bad := func(err error) (wire.Reply, error) {
 		if ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 			e.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -214,7 +215,11 @@ func (a *answer) finish(r *wire.Reply, schema int) error {
 		row := wire.ForSchema(r.Rows[i], schema)
 		b = wire.AppendRow(b, &row)
 	}
-	return a.send(wire.AppendEnd(b, &r.End))
+	b = wire.AppendEnd(b, &r.End)
+	if !a.hello { // spares both nodes the final chunk
+		a.w.Header().Set("Content-Length", strconv.Itoa(len(b)))
+	}
+	return a.send(b)
 }
 
 func (a *answer) send(b []byte) error {

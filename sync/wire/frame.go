@@ -100,6 +100,12 @@ func NewFrameReader(r io.Reader) *FrameReader {
 	return &FrameReader{r: bufio.NewReaderSize(r, 64<<10)}
 }
 
+// Reset makes f read from r, and keeps the buffer for reading ahead.
+func (f *FrameReader) Reset(r io.Reader) {
+	f.r.Reset(r)
+	f.buf, f.err = nil, nil
+}
+
 // Next returns the next frame; the payload is valid until the following call. The error is io.EOF
 // at a frame boundary, wraps errFrameLong, errFrameShort or errFrameSum for an invalid frame, and
 // wraps the read error otherwise. For a truncated frame it also wraps io.ErrUnexpectedEOF, which
