@@ -40,9 +40,12 @@ type tallyChange struct {
 	rows  int64  // 1 if the tally was inserted, -1 if it was deleted
 }
 
-// txTallies holds the tally IDs and counter changes of the open transaction.
+// maxCachedTallies bounds the tally IDs that are kept for the next transaction.
+const maxCachedTallies = 1024
+
+// txTallies holds the counter changes of the open transaction.
 type txTallies struct {
-	ids     map[tallyKey]int64
+	ids     map[tallyKey]int64 // a cache, cleared by a rollback and by the deletion of a tally
 	changes map[int64]tallyChange
 	byOwner map[string]int64 // the number of tallies as of the last commit
 }
@@ -51,6 +54,14 @@ func (w *writer) loadTallies(ctx context.Context) error {
 	byOwner, err := countsByKey(ctx, w.conn.QueryContext, "SELECT owner, count(*) FROM tallies GROUP BY owner")
 	w.tallies = txTallies{ids: map[tallyKey]int64{}, changes: map[int64]tallyChange{}, byOwner: byOwner}
 	return wrap("count the runs of owners", err)
+}
+
+// begin prepares t for a new transaction.
+func (t *txTallies) begin() {
+	clear(t.changes)
+	if len(t.ids) > maxCachedTallies {
+		clear(t.ids)
+	}
 }
 
 // countRow records that the open transaction has inserted or deleted a tally.
@@ -197,6 +208,7 @@ func (w *writer) dropTally(id int64) error {
 		return err
 	}
 	w.tallies.countRow(id, owner, -1)
+	clear(w.tallies.ids)
 	if run == "" {
 		return nil
 	}

@@ -83,6 +83,7 @@ type writer struct {
 	taskSynced    bool // the task already matches the new row, so put skips syncTask
 
 	checkpointAt int // WAL size in pages that triggers a checkpoint
+	measureNext  time.Time
 	restartNext  time.Time
 
 	begin, commit, rollback *sql.Stmt
@@ -332,6 +333,7 @@ func (w *writer) transact(batch []*op) error {
 			w.s.release.hasSchedules.Store(false)
 		}
 		clear(w.cache)
+		clear(w.tallies.ids)
 		w.s.leased.clear()
 		for home, c := range w.countsOld {
 			*w.counts[home] = c
@@ -377,8 +379,7 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	}
 	w.newJobs = w.newJobs[:0]
 	clear(w.s.owned.pending)
-	clear(w.tallies.ids)
-	clear(w.tallies.changes)
+	w.tallies.begin()
 	for _, o := range batch {
 		if !o.enqueues {
 			if err := w.insertNew(); err != nil {
@@ -434,13 +435,18 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	return err
 }
 
+// measureInterval is how often the size of the WAL is read. SQLite compiles a PRAGMA for each call.
+const measureInterval = 20 * time.Millisecond
+
 // checkpoint moves a grown WAL into the database, after the callers were answered. SQLite's automatic
 // checkpoint runs inside COMMIT, and does not report a failed write or fsync.
 func (w *writer) checkpoint(ctx context.Context) {
 	var busy, pages, moved int
-	if !w.s.isWritable() {
+	now := time.Now()
+	if now.Before(w.measureNext) || !w.s.isWritable() {
 		return
 	}
+	w.measureNext = now.Add(measureInterval)
 	err := w.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
 	if err == nil && pages >= w.checkpointAt && pages > moved {
 		err = w.checkpointWAL.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
