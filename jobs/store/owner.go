@@ -23,11 +23,11 @@ WHERE owner = ?3 AND rseq IS NOT NULL AND rseq > ?1 AND +rank = 3 AND purged = 0
 
 	ownedNewestSQL = `
 SELECT id, result, iterations, done_at FROM jobs
-WHERE owner = ?3 AND rank = 3 AND pulled = 0 AND purged = 0 AND home = ?1 ORDER BY done_at DESC, id DESC LIMIT ?2`
+WHERE owner = ?3 AND ` + isPullable + ` AND home = ?1 ORDER BY done_at DESC, id DESC LIMIT ?2`
 
 	ownedOldestSQL = `
 SELECT id, result, iterations, done_at, lseq FROM jobs
-WHERE owner = ?4 AND rank = 3 AND pulled = 0 AND purged = 0 AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
+WHERE owner = ?4 AND ` + isPullable + ` AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
 )
 
 // byOwner returns the statement and arguments for all jobs, or for an owner, who is then the last

@@ -15,9 +15,12 @@ import (
 // consumeSlice bounds the results that one transaction hands out.
 const consumeSlice = 1000
 
+// isPullable is the condition of the indexes jobs_pull and jobs_owner_pull. Only a hash job has a home.
+const isPullable = `rank = 3 AND pulled = 0 AND purged = 0 AND home <> ''`
+
 const newestSQL = `
 SELECT id, result, iterations, done_at FROM jobs
-WHERE rank = 3 AND pulled = 0 AND purged = 0 AND home = ? ORDER BY done_at DESC, id DESC LIMIT ?`
+WHERE ` + isPullable + ` AND home = ? ORDER BY done_at DESC, id DESC LIMIT ?`
 
 // Newest returns up to top results of all homes, newest first, except consumed and purged
 // results. With an owner it returns only that owner's results.
@@ -67,7 +70,7 @@ func (s *resultScanner) result(err error) (jobs.Result, error) {
 
 const oldestSQL = `
 SELECT id, result, iterations, done_at, lseq FROM jobs
-WHERE rank = 3 AND pulled = 0 AND purged = 0 AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
+WHERE ` + isPullable + ` AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
 
 // oldest returns up to want results of the homes that take accepts, each home's oldest first, and the
 // newest lseq. The caller must hold or mark the results, which later scans skip.

@@ -43,6 +43,12 @@ DROP INDEX tasks_rare_name;
 CREATE INDEX tasks_named     ON tasks (tally, name, created_at DESC) WHERE name <> '';
 CREATE INDEX tasks_rare_name ON tasks (name)                         WHERE name <> '';
 
+-- A pull returns only hash jobs. Program jobs have no home.
+DROP INDEX jobs_pull;
+DROP INDEX jobs_owner_pull;
+CREATE INDEX jobs_pull       ON jobs (home, done_at)        WHERE rank = 3 AND pulled = 0 AND purged = 0 AND home <> '';
+CREATE INDEX jobs_owner_pull ON jobs (owner, home, done_at) WHERE owner IS NOT NULL AND rank = 3 AND pulled = 0 AND purged = 0 AND home <> '';
+
 -- A kind counts against the share of the owner of its first job, and is deleted with its last job.
 ALTER TABLE kinds ADD COLUMN owner TEXT NOT NULL DEFAULT '';
 DELETE FROM kinds WHERE open = 0 AND failed = 0 AND cancelled = 0 AND completed = 0;
