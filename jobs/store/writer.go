@@ -83,7 +83,6 @@ type writer struct {
 	taskSynced    bool // the task already matches the new row, so put skips syncTask
 
 	checkpointAt int // WAL size in pages that triggers a checkpoint
-	measureNext  time.Time
 	restartNext  time.Time
 
 	begin, commit, rollback *sql.Stmt
@@ -435,18 +434,13 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	return err
 }
 
-// measureInterval is how often the size of the WAL is read. SQLite compiles a PRAGMA for each call.
-const measureInterval = 20 * time.Millisecond
-
 // checkpoint moves a grown WAL into the database, after the callers were answered. SQLite's automatic
 // checkpoint runs inside COMMIT, and does not report a failed write or fsync.
 func (w *writer) checkpoint(ctx context.Context) {
 	var busy, pages, moved int
-	now := time.Now()
-	if now.Before(w.measureNext) || !w.s.isWritable() {
+	if !w.s.isWritable() {
 		return
 	}
-	w.measureNext = now.Add(measureInterval)
 	err := w.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
 	if err == nil && pages >= w.checkpointAt && pages > moved {
 		err = w.checkpointWAL.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
