@@ -133,3 +133,33 @@ CREATE TEMP TRIGGER count_updates AFTER UPDATE ON tasks BEGIN INSERT INTO update
 		t.Errorf("%d updates of the task (%v), want 1", n, err)
 	}
 }
+
+func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
+	order := jobs.Order{ID: jobs.ID{2}, Action: jobs.Action{Kind: "k"}, Tags: jobs.Tags{Run: "r"}}
+	for name, forget := range map[string]func(*cacheFixture){
+		"rolled back": func(f *cacheFixture) {
+			j, action, err := order.Job()
+			f.check(nil, err)
+			_ = f.write(t.Context(), 1, func(w *writer) error { // fails on purpose
+				f.check(w.submit(&order, j, action))
+				return fmt.Errorf("a later write fails")
+			})
+		},
+		"deleted": func(f *cacheFixture) {
+			earlier := order
+			earlier.ID = jobs.ID{3}
+			f.check(f.Submit(t.Context(), []jobs.Order{earlier}))
+			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
+			f.check(f.Record(t.Context(), []Fact{{ID: earlier.ID, Apply: cancel}}))
+		},
+	} {
+		f := newCacheFixture(t, false, jobs.Order{})
+		forget(f)
+		f.check(f.Submit(t.Context(), []jobs.Order{order}))
+		var counted int
+		f.check(nil, f.read.QueryRow("SELECT coalesce(sum(jobs), 0) FROM tallies WHERE run = 'r' AND rank = 0").Scan(&counted))
+		if counted != 1 {
+			t.Errorf("%s: the run has %d open jobs in its tally, want 1", name, counted)
+		}
+	}
+}

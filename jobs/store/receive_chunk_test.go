@@ -1,0 +1,114 @@
+package store_test
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// The writer defers and groups the statements of a chunk. That must not change what it stores.
+func TestReceive_chunkEqualsItsRowsOneByOne(t *testing.T) {
+	versions := append(programVersions(t, 20), hashVersions(t, 20)...)
+	for seed := range uint64(5) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		grouped, single := newTaskStore(t), newTaskStore(t)
+		pairWithB(t, grouped.Store)
+		pairWithB(t, single.Store)
+		for range 3 {
+			rows := make([]jobs.Row, 1+random.IntN(len(versions)))
+			for i := range rows {
+				rows[i] = versions[random.IntN(len(versions))]
+				single.receive(rows[i])
+			}
+			grouped.receive(rows...)
+		}
+		for _, v := range versions {
+			got, want := grouped.version(v.Job.ID), single.version(v.Job.ID)
+			if !reflect.DeepEqual(got, want) {
+				t.Fatalf("seed %d: job %s is\n%+v, want\n%+v", seed, v.Job.ID, got, want)
+			}
+		}
+		if got, want := grouped.Kinds(), single.Kinds(); !reflect.DeepEqual(got, want) {
+			t.Fatalf("seed %d: the kinds are %+v, want %+v", seed, got, want)
+		}
+		if got, want := grouped.Counts(), single.Counts(); got != want {
+			t.Fatalf("seed %d: the counts are %+v, want %+v", seed, got, want)
+		}
+	}
+}
+
+// programVersions returns the rows of n program jobs when queued, leased and completed.
+func programVersions(t *testing.T, n byte) (versions []jobs.Row) {
+	k := newTaskStore(t)
+	for i := range n {
+		id := k.submit(i+1, []byte{i}).ID
+		versions = append(versions, *k.version(id))
+		ticket := k.lease("w").Ticket
+		versions = append(versions, *k.version(id))
+		if _, err := k.complete(ticket, []byte{i, i}); err != nil {
+			t.Fatal(err)
+		}
+		versions = append(versions, *k.version(id))
+	}
+	return versions
+}
+
+// hashVersions returns the rows of n hash jobs when queued and completed.
+func hashVersions(t *testing.T, n int) (versions []jobs.Row) {
+	for i, queued := range foreignRows(t, n, 9) {
+		completed, _ := queued.Job.Complete(jobs.Value{byte(i)}, queued.Job.CreatedAt.Add(time.Second))
+		versions = append(versions, queued, jobs.Row{Job: completed})
+	}
+	return versions
+}
+
+// receive commits rows as the next chunk of node b.
+func (k *taskStore) receive(rows ...jobs.Row) {
+	k.t.Helper()
+	c := foreign(rows...)
+	c.From = k.Reading().Cursor
+	c.Next.At += c.From.At
+	c.Next.SeenHead = c.Next.At
+	c.Reset = c.From == jobs.Cursor{}
+	mustReceive(k.t, k.Store, c)
+}
+
+// version returns the replicated row of a job without its position in the feed, or nil.
+func (k *taskStore) version(id jobs.ID) *jobs.Row {
+	k.t.Helper()
+	r, err := k.Version(k.t.Context(), id)
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	if r != nil {
+		r.LSeq = 0
+	}
+	return r
+}
+
+// SQLite reuses the number of a row that an external tool has deleted, while the row's task remains.
+func TestInsert_replacesAnOrphanedTask(t *testing.T) {
+	queued := programVersions(t, 1)[0]
+	for name, insert := range map[string]func(*taskStore){
+		"submitted":  func(k *taskStore) { k.submit(1, []byte{0}) },
+		"replicated": func(k *taskStore) { k.receive(queued) },
+	} {
+		for _, restarts := range []bool{false, true} {
+			k := newTaskStore(t)
+			pairWithB(t, k.Store)
+			k.submit(2, []byte("orphaned"))
+			execSQL(t, k.dir, "DELETE FROM jobs")
+			if restarts {
+				mustClose(t, k)
+				k.open()
+			}
+			insert(k)
+			if got := k.version(queued.Job.ID); got == nil || !reflect.DeepEqual(got.Small, queued.Small) {
+				t.Errorf("%s, restarts = %v: the job is %+v, want its own input", name, restarts, got)
+			}
+		}
+	}
+}
