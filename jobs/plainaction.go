@@ -17,8 +17,7 @@ const (
 // PlainAction returns the canonical form of an action that has only a valid kind and the SHA-512 of an
 // input, which is empty for an empty input.
 func PlainAction(kind string, input []byte) []byte {
-	var text [2 * len(Value{})]byte
-	return encodePlainAction(kind, hex.AppendEncode(text[:0], input))
+	return encodePlainAction(kind, hex.EncodeToString(input))
 }
 
 func (a *Action) isPlain() bool {
@@ -28,15 +27,11 @@ func (a *Action) isPlain() bool {
 	return len(a.Kind) <= MaxKindBytes && len(a.Input) <= 2*len(Value{}) && isLiteral(a.Kind) && isLiteral(a.Input)
 }
 
-func encodePlainAction[Text string | []byte](kind string, input Text) []byte {
-	b := make([]byte, 0, len(plainPrefix)+len(kind)+len(plainInfix)+len(input)+len(plainSuffix))
-	b = append(b, plainPrefix...)
-	b = append(b, kind...)
-	if len(input) > 0 {
-		b = append(b, plainInfix...)
-		b = append(b, input...)
+func encodePlainAction(kind, input string) []byte {
+	if input == "" {
+		return []byte(plainPrefix + kind + plainSuffix)
 	}
-	return append(b, plainSuffix...)
+	return []byte(plainPrefix + kind + plainInfix + input + plainSuffix)
 }
 
 func decodePlainAction(b []byte) (a Action, ok bool) {

@@ -168,13 +168,12 @@ func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.
 // reportAll applies the reports and sets their outcomes.
 func (w *writer) reportAll(reports []jobs.TaskReport, out []jobs.Outcome) error {
 	for i := range reports {
-		var err error
-		if out[i], err = w.report(&reports[i]); jobs.CodeOf(err) != jobs.CodeInternal {
-			out[i].Err, err = err, nil
-		}
-		if err != nil {
+		outcome, err := w.report(&reports[i])
+		if err != nil && jobs.CodeOf(err) == jobs.CodeInternal {
 			return err
 		}
+		outcome.Err = err
+		out[i] = outcome
 	}
 	return nil
 }
