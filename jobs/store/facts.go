@@ -56,7 +56,8 @@ func (w *writer) record(facts []Fact, out []Effect) error {
 		r, found, changed, err := w.change(f.ID, func(j jobs.Job) (jobs.Job, bool) {
 			now, changed := f.Apply(j, w.stamp)
 			if changed && j.Ended() && !now.Ended() {
-				if full = w.full(now.Owner); full == nil {
+				full = w.full(now.Owner)
+				if full == nil {
 					full = w.checkRetryInputs(&j)
 				}
 				if full != nil {
@@ -66,7 +67,8 @@ func (w *writer) record(facts []Fact, out []Effect) error {
 			return now, changed
 		})
 		if err == nil && !found && w.isParked(f.ID) {
-			if out[i], err = w.changeParked(f); err != nil {
+			out[i], err = w.changeParked(f)
+			if err != nil {
 				return err
 			}
 			continue
