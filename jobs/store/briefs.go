@@ -281,18 +281,22 @@ func (w *writer) deleteTask(n int64) error {
 
 // insertProgramJob inserts the row and the task of a replicated program job that is known to be new.
 func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
-	isNew, err := w.insertProgramRow(&r)
+	rows := []row{r}
+	isNew, err := w.insertProgramRows(rows)
 	if err != nil {
 		return err
 	}
 	if !isNew {
 		return fmt.Errorf("insert job %s: it exists already", r.job.ID)
 	}
-	return w.addReplicatedTask(&r, full)
+	return w.addReplicatedTask(&rows[0], full)
 }
 
 // addReplicatedTask is addTask for a row from the peer.
 func (w *writer) addReplicatedTask(r *row, full *jobs.Row) error {
+	if err := w.keepRow(r); err != nil {
+		return err
+	}
 	if r.job.Purged {
 		w.purging = true // a parked version may have contained the job's data
 	} else if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {

@@ -29,6 +29,14 @@ func insertDoneSQL(node string, rows int) string {
 // Idempotency-Key.
 const onKnownID = " ON CONFLICT (id) DO NOTHING"
 
+// insertsByRowCount returns the INSERT for each number of rows from 1 to insertRows.
+func insertsByRowCount(insert func(rows int) string) (queries [insertRows + 1]string) {
+	for rows := 1; rows <= insertRows; rows++ {
+		queries[rows] = insert(rows)
+	}
+	return queries
+}
+
 func repeat(rows int, row string) string { return row + strings.Repeat(", "+row, rows-1) }
 
 // quote returns s as an SQL literal.
@@ -47,7 +55,7 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	var refused error
 	var over []int // indexes of the jobs beyond their owner's share
 	share := s.opt.Limits.ClientShare()
-	err := s.do(ctx, &op{rows: len(batch), enqueues: true, apply: func(w *writer) error {
+	err := s.do(ctx, &op{rows: len(batch), kind: opEnqueue, apply: func(w *writer) error {
 		refused, over = nil, over[:0]
 		if open := s.opt.Limits.OpenJobs; w.open()+int64(len(batch)) > open {
 			refused = jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open and %d new: try again when some have ended, or raise --max-open-jobs",

@@ -42,9 +42,6 @@ type parking struct {
 // receiveTask merges a version from the peer's feed. If a blob of the merged row is missing, the
 // version is parked and the current row stays.
 func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
-	if isNew, err := w.receiveNewTask(in, boot, floor); isNew || err != nil {
-		return err
-	}
 	old, current, err := w.currentRow(in.Job.ID)
 	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.isParked(in.Job.ID) {
 		return err
@@ -75,24 +72,71 @@ func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	return w.applyVersion(old, current, in, a, w.viaOf(&a, boot))
 }
 
-// receiveNewTask is receiveTask for the usual version: of a new job, and with all its blobs. The row is
-// inserted without a look first. If isNew is false, nothing has changed.
-func (w *writer) receiveNewTask(in jobs.Row, boot jobs.ID, floor time.Time) (isNew bool, err error) {
-	if _, isCached := w.cache[in.Job.ID]; isCached || w.isParked(in.Job.ID) {
-		return false, nil
+// receiveTasks is receiveTask for consecutive versions of program jobs.
+func (w *writer) receiveTasks(versions []jobs.Row, boot jobs.ID, floor time.Time) error {
+	if !w.isCurrentChunk && !jobs.Broken(jobs.RuleLateParksNothing) { // a late chunk must not replace a newer parked version
+		return nil
 	}
-	a := jobs.Receive(nil, in, floor)
-	if a.Ignored {
-		return false, nil
+	for len(versions) > 0 {
+		rows := w.probablyNewRows(versions, boot, floor)
+		stored, err := w.receiveNewTasks(rows, versions)
+		if err != nil {
+			return err
+		}
+		end := max(len(rows), 1)
+		for _, in := range versions[stored:end] {
+			if err := w.receiveTask(in, boot, floor); err != nil {
+				return err
+			}
+		}
+		versions = versions[end:]
 	}
-	if missing, err := w.firstMissingBlob(&a.Row, 0); missing != nil || err != nil {
-		return false, err
+	return nil
+}
+
+// probablyNewRows returns the rows for insertProgramRows of the first versions, as long as these look
+// like jobs that were just submitted, and carry their blobs.
+func (w *writer) probablyNewRows(versions []jobs.Row, boot jobs.ID, floor time.Time) (rows []row) {
+	for _, in := range versions[:min(len(versions), insertRows)] {
+		_, isCached := w.cache[in.Job.ID]
+		if isCached || w.isParked(in.Job.ID) || len(in.Small) < len(in.Contents()) {
+			break
+		}
+		a := jobs.Receive(nil, in, floor)
+		r := row{job: a.Row.Job, ext: a.Row.Ext, via: w.viaOf(&a, boot)}
+		if a.Ignored || !r.isAsSubmitted() {
+			break
+		}
+		if rows == nil {
+			rows = make([]row, 0, min(len(versions), insertRows))
+		}
+		rows = append(rows, r)
 	}
-	r := row{job: a.Row.Job, ext: a.Row.Ext, via: w.viaOf(&a, boot)}
-	if isNew, err := w.insertProgramRow(&r); !isNew || err != nil {
-		return false, err
+	return rows
+}
+
+// receiveNewTasks stores the first versions, given their probablyNewRows, and returns how many of them
+// were new and complete.
+func (w *writer) receiveNewTasks(rows []row, versions []jobs.Row) (stored int, err error) {
+	if len(rows) == 0 {
+		return 0, nil
 	}
-	return true, w.addReplicatedTask(&r, &a.Row)
+	if areNew, err := w.insertProgramRows(rows); !areNew || err != nil {
+		return 0, err
+	}
+	for i := range rows {
+		missing, err := w.firstMissingBlob(&versions[i], 0)
+		if err != nil {
+			return i, err
+		}
+		if missing != nil {
+			return i, w.dropRows()
+		}
+		if err := w.addReplicatedTask(&rows[i], &versions[i]); err != nil {
+			return i, err
+		}
+	}
+	return len(rows), nil
 }
 
 // viaOf returns row.via for a version from the given boot: zero if the merged row must be sent back.

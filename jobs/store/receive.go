@@ -138,8 +138,7 @@ func (w *writer) advance(c jobs.Chunk) error {
 	return w.recordPair(c.Boot, c.RCov)
 }
 
-// receive merges rows from the peer's boot with the local ones. New rows are
-// inserted in groups of eight.
+// receive merges rows from the peer's boot with the local ones.
 func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 	floor, _ := w.s.Floor()
 	var started []jobs.ID // program jobs that this node probably has
@@ -151,22 +150,29 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 	if err := w.prefetchTasks(started); err != nil {
 		return err
 	}
+	for len(rows) > 0 {
+		isProgram := rows[0].Job.Kind != ""
+		n := 1
+		for n < len(rows) && (rows[n].Job.Kind != "") == isProgram {
+			n++
+		}
+		receiveRun := w.receiveHashJobs
+		if isProgram {
+			receiveRun = w.receiveTasks
+		}
+		if err := receiveRun(rows[:n], boot, floor); err != nil {
+			return err
+		}
+		rows = rows[n:]
+	}
+	return nil
+}
+
+// receiveHashJobs merges consecutive rows of hash jobs. New rows are inserted in groups of eight.
+func (w *writer) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.Time) error {
 	fresh := make([]row, 0, insertRows)
 	for i := range rows {
 		in := &rows[i]
-		if in.Job.Kind != "" {
-			if err := w.insertReceived(fresh, rows[:i], boot, floor); err != nil {
-				return err
-			}
-			fresh = fresh[:0]
-			if !w.isCurrentChunk && !jobs.Broken(jobs.RuleLateParksNothing) { // a late chunk must not replace a newer parked version
-				continue
-			}
-			if err := w.receiveTask(*in, boot, floor); err != nil {
-				return err
-			}
-			continue
-		}
 		if slices.ContainsFunc(fresh, func(r row) bool { return r.job.ID == in.Job.ID }) { // no peer of this release sends a job twice
 			if err := w.insertReceived(fresh, rows[:i], boot, floor); err != nil {
 				return err

@@ -11,7 +11,23 @@ import (
 
 // The writer defers and groups the statements of a chunk. That must not change what it stores.
 func TestReceive_chunkEqualsItsRowsOneByOne(t *testing.T) {
-	versions := append(programVersions(t, 20), hashVersions(t, 20)...)
+	programs := programVersions(t, 60)
+	t.Run("all states", func(t *testing.T) { testChunks(t, append(programs[:60:60], hashVersions(t, 20)...)) })
+	t.Run("new program jobs", func(t *testing.T) {
+		var queued []jobs.Row
+		for i := 0; i < len(programs); i += 3 {
+			row := programs[i]
+			if i%7 == 0 { // a damaged input is parked
+				row.Small = [][]byte{[]byte("damaged")}
+			}
+			queued = append(queued, row)
+		}
+		testChunks(t, queued)
+	})
+}
+
+// testChunks receives random choices of versions in chunks and singly, and compares the results.
+func testChunks(t *testing.T, versions []jobs.Row) {
 	for seed := range uint64(5) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		grouped, single := newTaskStore(t), newTaskStore(t)

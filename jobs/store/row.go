@@ -125,10 +125,7 @@ type statements struct {
 	saveReading             *sql.Stmt
 	lastPair, savePair      *sql.Stmt
 	updateLease, updateTask *sql.Stmt
-	insertTask, owns        *sql.Stmt
-	renumber                *sql.Stmt
-	insertTasks             *sql.Stmt
-	insertProgramJob        *sql.Stmt
+	owns, renumber          *sql.Stmt
 }
 
 // prepare prepares every statement once.
@@ -148,8 +145,8 @@ func (w *writer) prepare(ctx context.Context) error {
 		{&w.stmts.receive, receiveSQL(1)}, {&w.stmts.receive8, receiveSQL(insertRows)},
 		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
 		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
-		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL}, {&w.stmts.insertTasks, insertTasksSQL},
-		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL}, {&w.stmts.insertProgramJob, insertProgramJobSQL},
+		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL},
+		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL},
 	} {
 		stmt, err := w.conn.PrepareContext(ctx, p.sql)
 		if err != nil {

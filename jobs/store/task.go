@@ -108,22 +108,16 @@ func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outc
 	if full := s.disk.usage().Full; full != nil {
 		return s.answerKnown(ctx, rows, full)
 	}
-	invalid := make([]bool, len(batch))
-	for i := range out {
-		invalid[i] = out[i].Err != nil
-	}
-	err := s.write(ctx, 3*len(batch), func(w *writer) error {
-		for i := range batch {
-			if invalid[i] {
-				continue
-			}
-			var err error
-			if out[i], err = w.submit(&batch[i], rows[i], actions[i]); err != nil {
-				return err
-			}
+	valid := make([]submission, 0, len(batch))
+	for i := range batch {
+		if out[i].Err == nil {
+			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i]})
 		}
+	}
+	err := s.do(ctx, &op{rows: 3 * len(batch), kind: opSubmit, apply: func(w *writer) error {
+		w.submissions = append(w.submissions, valid...)
 		return nil
-	})
+	}})
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +147,62 @@ func uploadsOf(o *jobs.Order) []jobs.Upload {
 	return out
 }
 
-// submit stores a program job. Nearly every ID is new, so the row is inserted without a look first.
+// submission is a program job to store and the destination of its outcome.
+type submission struct {
+	order  *jobs.Order
+	job    *jobs.Job
+	action []byte
+	out    *jobs.Outcome
+}
+
+// submitGathered stores the program jobs gathered from the ops so far.
+func (w *writer) submitGathered() error {
+	todo := w.submissions
+	w.submissions = todo[:0]
+	defer clear(todo)
+	for group := range slices.Chunk(todo, insertRows) {
+		stored, err := w.submitNew(group)
+		if err != nil {
+			return err
+		}
+		for _, s := range group[stored:] {
+			if *s.out, err = w.submit(s.order, *s.job, s.action); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// submitNew is submit for the usual group, whose jobs are all new and within the limits. It returns how
+// many jobs it has stored, from the start of the group.
+func (w *writer) submitNew(group []submission) (stored int, err error) {
+	rows := make([]row, len(group))
+	for i, s := range group {
+		if w.isParked(s.job.ID) || w.full(s.job.Owner) != nil {
+			return 0, nil
+		}
+		rows[i].job = s.job.Born(w.s.opt.Node, w.stamp(), nil)
+	}
+	if areNew, err := w.insertProgramRows(rows); !areNew || err != nil {
+		return 0, err
+	}
+	for i, s := range group {
+		refusal, err := w.checkLimits(s.order, s.job)
+		if err != nil {
+			return i, err
+		}
+		if refusal != nil {
+			return i, w.dropRows()
+		}
+		if *s.out, err = w.addTask(s.order, &rows[i], s.action); err != nil {
+			return i, err
+		}
+	}
+	return len(group), nil
+}
+
+// submit stores a program job.
 func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
 	if w.isParked(j.ID) {
 		if out, done, err := w.submitKnown(o, j, action); done || err != nil {
@@ -165,13 +214,13 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	if refusal == nil {
-		r := row{job: j.Born(w.s.opt.Node, w.stamp(), nil)}
-		isNew, err := w.insertProgramRow(&r)
+		rows := []row{{job: j.Born(w.s.opt.Node, w.stamp(), nil)}}
+		isNew, err := w.insertProgramRows(rows)
 		if err != nil {
 			return jobs.Outcome{}, err
 		}
 		if isNew {
-			return w.addTask(o, r, action)
+			return w.addTask(o, &rows[0], action)
 		}
 	}
 	if out, done, err := w.submitKnown(o, j, action); done || err != nil {
@@ -217,47 +266,11 @@ func (w *writer) submitKnown(o *jobs.Order, j jobs.Job, action []byte) (out jobs
 	return out, true, err
 }
 
-const insertProgramJobSQL = `
-INSERT OR ROLLBACK INTO jobs (iterations, home, id, v1, priority, origin, created_at, owner, kind, lseq, via, rhash)
-VALUES (1, '', ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)` + onKnownID
-
-// execInsert inserts a program job's row. A row that is unchanged since its submission needs few arguments.
-func (w *writer) execInsert(r *row) (sql.Result, error) {
-	j := &r.job
-	submitted := jobs.Job{ID: j.ID, V1: j.V1, Iterations: 1, Priority: j.Priority, Origin: j.Origin, CreatedAt: j.CreatedAt, Owner: j.Owner, Kind: j.Kind}
-	if *j != submitted || len(r.ext) > 0 {
-		return w.stmts.receive.ExecContext(context.Background(), receiveArgs(nil, r)...)
+// addTask keeps a row of insertProgramRows, and adds the job's task and blobs.
+func (w *writer) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, err error) {
+	if err := w.keepRow(r); err != nil {
+		return jobs.Outcome{}, err
 	}
-	return w.stmts.insertProgramJob.ExecContext(context.Background(), j.ID[:], j.V1[:], int64(j.Priority), j.Origin,
-		micros(j.CreatedAt), textIf(j.Owner != "", j.Owner), j.Kind, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash())
-}
-
-// insertProgramRow inserts the row of a program job and sets its numbers, unless the ID exists.
-func (w *writer) insertProgramRow(r *row) (isNew bool, err error) {
-	r.lseq = w.lseq + 1
-	if hasRSeq(&r.job) {
-		r.rseq = w.rseq + 1
-	}
-	res, err := w.execInsert(r)
-	if err != nil {
-		return false, err
-	}
-	if n, err := res.RowsAffected(); err != nil || n == 0 {
-		return false, err
-	}
-	if r.n, err = res.LastInsertId(); err != nil {
-		return false, err
-	}
-	w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
-	w.inserted(*r)
-	if r.n <= w.lastTask { // an external tool may have deleted the row with this number, and left its task
-		err = w.deleteTask(r.n)
-	}
-	return true, err
-}
-
-// addTask adds the task and the blobs of a job whose row has just been inserted.
-func (w *writer) addTask(o *jobs.Order, r row, action []byte) (_ jobs.Outcome, err error) {
 	j, input := &r.job, jobs.EmptyContent
 	if o.Input != nil {
 		input = o.Input.Content()
@@ -276,7 +289,7 @@ func (w *writer) addTask(o *jobs.Order, r row, action []byte) (_ jobs.Outcome, e
 	if o.TTL > 0 && t.Phase == jobs.Ready {
 		t.Task = t.Lease(o.Worker, now, o.TTL)
 		t.By = w.s.opt.Node
-		w.remember(r)
+		w.remember(*r)
 		ticket = w.s.ticket(j.ID, t.Attempt)
 	}
 	if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
@@ -291,7 +304,7 @@ func (w *writer) addTask(o *jobs.Order, r row, action []byte) (_ jobs.Outcome, e
 		}
 	}
 	w.markForRecheck(j.ID)
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefLastInsert(&r)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefLastInsert(r)
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.

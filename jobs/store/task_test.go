@@ -30,8 +30,10 @@ type taskStore struct {
 	attached map[jobs.ID][][]byte // attached files
 }
 
-func newTaskStore(t *testing.T) *taskStore {
-	k := &taskStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir(), attached: map[jobs.ID][][]byte{}}
+func newTaskStore(t *testing.T) *taskStore { return newLimitedTaskStore(t, jobs.Limits{}) }
+
+func newLimitedTaskStore(t *testing.T, limits jobs.Limits) *taskStore {
+	k := &taskStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir(), limits: limits, attached: map[jobs.ID][][]byte{}}
 	k.open()
 	return k
 }

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 
 	"workmanager/jobs"
@@ -63,13 +64,11 @@ UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, outp
 	saveStderrSQL   = `INSERT OR ROLLBACK INTO actions (stderr, n, action) VALUES (?, ?, x'') ON CONFLICT (n) DO UPDATE SET stderr = excluded.stderr`
 )
 
-var insertTaskSQL, insertTasksSQL = insertTaskRowsSQL(1), insertTaskRowsSQL(insertRows)
-
-func insertTaskRowsSQL(rows int) string {
+var insertTasksSQL = insertsByRowCount(func(rows int) string {
 	return `
 INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output,
   kind, owner, priority, input, input_size, files, created_at, name) VALUES ` + repeat(rows, "("+repeat(20, "?")+")")
-}
+})
 
 // txTasks holds the tasks that the open transaction has used.
 type txTasks struct {
@@ -256,24 +255,19 @@ func (w *writer) flushTasks() error {
 }
 
 func (w *writer) insertTasks(tasks []*cachedTask) (err error) {
-	var args []any
-	for len(tasks) > 0 {
-		stmt, n := w.stmts.insertTasks, insertRows
-		if len(tasks) < insertRows {
-			stmt, n = w.stmts.insertTask, 1
-		}
+	args := make([]any, 0, 20*min(len(tasks), insertRows))
+	for group := range slices.Chunk(tasks, insertRows) {
 		args = args[:0]
-		for _, t := range tasks[:n] {
+		for _, t := range group {
 			if args, err = t.appendLeaseArgs(args); err != nil {
 				return err
 			}
 			args = append(t.appendTaskArgs(args), t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
 				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)
 		}
-		if err := w.exec(stmt, int64(n), args...); err != nil {
+		if err := w.once.exec(insertTasksSQL[len(group)], args...); err != nil {
 			return err
 		}
-		tasks = tasks[n:]
 	}
 	return nil
 }

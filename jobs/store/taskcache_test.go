@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -161,5 +162,45 @@ func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
 		if counted != 1 {
 			t.Errorf("%s: the run has %d open jobs in its tally, want 1", name, counted)
 		}
+	}
+}
+
+// Requests in one transaction share INSERT statements. Each still sees the jobs of the earlier ones.
+func TestCommitBatch_aChangeSeesTheJobsGatheredBeforeIt(t *testing.T) {
+	f := newCacheFixture(t, false, jobs.Order{})
+	f.running.Store(true) // the test takes the place of Run
+	defer f.running.Store(false)
+	var batch []*op
+	errs := make(chan error)
+	queue := func(write func() error) {
+		go func() { errs <- write() }()
+		batch = append(batch, <-f.ops)
+	}
+	var seen []int
+	for id := range byte(5) {
+		queue(func() error {
+			_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2 + id}, Action: jobs.Action{Kind: "k"}}})
+			return err
+		})
+		if id%2 == 0 {
+			continue
+		}
+		queue(func() error {
+			return f.write(t.Context(), 1, func(w *writer) error {
+				n, err := w.int(t.Context(), "SELECT count(*) FROM jobs")
+				seen = append(seen, n)
+				return err
+			})
+		})
+	}
+	f.commitBatch(batch)
+	for range batch {
+		f.check(nil, <-errs)
+	}
+	if want := []int{3, 5}; !slices.Equal(seen, want) {
+		t.Errorf("the changes saw %v jobs, want %v", seen, want)
+	}
+	if n, err := f.w.int(t.Context(), "SELECT count(*) FROM jobs JOIN tasks USING (n)"); n != 6 || err != nil {
+		t.Errorf("%d jobs are stored (%v), want 6", n, err)
 	}
 }

@@ -36,11 +36,21 @@ const (
 // is retried. apply must pass a caller's mistake back by other means: a returned error
 // rolls back the transaction for all ops.
 type op struct {
-	rows     int
-	enqueues bool // apply only gathers new jobs; rejected rather than made to wait
-	apply    func(*writer) error
-	done     chan error // capacity 1
+	rows  int
+	kind  opKind
+	apply func(*writer) error
+	done  chan error // capacity 1
 }
+
+// opKind says what an op's apply does. New jobs are only gathered, so that jobs of different requests
+// can share an INSERT statement.
+type opKind uint8
+
+const (
+	opChange  opKind = iota // executes statements
+	opEnqueue               // gathers hash jobs; rejected rather than made to wait
+	opSubmit                // gathers program jobs
+)
 
 // writer is the state of the only writing connection, guarded by core.mu.
 type writer struct {
@@ -61,6 +71,7 @@ type writer struct {
 	pairs         int             // written since the start
 	changed       []jobs.Changed  // of the open transaction
 	newJobs       []insertion     // gathered in the transaction, not yet inserted
+	submissions   []submission    // likewise, of program jobs
 	purging       bool            // a purge is in the open transaction
 	truncate      bool            // purged bytes may still be in the WAL
 	truncateAfter time.Time       // a reader holds the WAL, so no truncation before this time
@@ -235,7 +246,7 @@ func (s *core) do(ctx context.Context, o *op) error {
 		s.commitBatch([]*op{o})
 		return <-o.done
 	}
-	if !o.enqueues {
+	if o.kind != opEnqueue {
 		select {
 		case s.ops <- o:
 		case <-ctx.Done():
@@ -376,12 +387,12 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	if _, err := w.begin.ExecContext(ctx); err != nil {
 		return err
 	}
-	w.newJobs = w.newJobs[:0]
+	w.newJobs, w.submissions = w.newJobs[:0], w.submissions[:0]
 	clear(w.s.owned.pending)
 	w.tallies.begin()
 	for _, o := range batch {
-		if !o.enqueues {
-			if err := w.insertNew(); err != nil {
+		if o.kind == opChange {
+			if err := w.insertGathered(); err != nil {
 				return err
 			}
 		}
@@ -389,7 +400,7 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 			return err
 		}
 	}
-	if err := w.insertNew(); err != nil {
+	if err := w.insertGathered(); err != nil {
 		return err
 	}
 	if err := w.replicateTasks(); err != nil {
@@ -432,6 +443,15 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	}
 	_, err := w.commit.ExecContext(ctx)
 	return err
+}
+
+// insertGathered stores the new jobs gathered from the ops so far. The hash jobs come first: they have
+// passed the limits already.
+func (w *writer) insertGathered() error {
+	if err := w.insertNew(); err != nil {
+		return err
+	}
+	return w.submitGathered()
 }
 
 // checkpoint moves a grown WAL into the database, after the callers were answered. SQLite's automatic
