@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"modernc.org/sqlite"
+
 	"workmanager/jobs"
 )
 
@@ -94,6 +96,7 @@ type writer struct {
 	taskSynced    bool // the task already matches the new row, so put skips syncTask
 
 	checkpointAt int // WAL size in pages that triggers a checkpoint
+	walRoom      int // pages that can be written before the WAL may have that size
 	restartNext  time.Time
 
 	begin, commit, rollback *sql.Stmt
@@ -458,10 +461,14 @@ func (w *writer) insertGathered() error {
 // checkpoint runs inside COMMIT, and does not report a failed write or fsync.
 func (w *writer) checkpoint(ctx context.Context) {
 	var busy, pages, moved int
-	if !w.s.isWritable() {
+	w.walRoom -= w.pagesWritten()
+	if w.walRoom > 0 || !w.s.isWritable() {
 		return
 	}
 	err := w.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
+	if err == nil {
+		w.walRoom = w.checkpointAt - pages
+	}
 	if err == nil && pages >= w.checkpointAt && pages > moved {
 		err = w.checkpointWAL.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
 	}
@@ -474,6 +481,21 @@ func (w *writer) checkpoint(ctx context.Context) {
 	case err != nil:
 		w.s.opt.Log.Warn("WAL not moved into the database, will be retried", "err", err)
 	}
+}
+
+// pagesWritten returns how many pages were written to the WAL since the last call. It is much cheaper
+// than asking for the WAL's size, since SQLite compiles a PRAGMA for each call.
+func (w *writer) pagesWritten() int {
+	pages := w.checkpointAt // if SQLite does not say, the WAL is measured
+	_ = w.conn.Raw(func(conn any) error {
+		if c, ok := conn.(sqlite.DBStatus); ok {
+			if n, _, err := c.Status(sqlite.DBStatusCacheWrite, true); err == nil {
+				pages = n
+			}
+		}
+		return nil
+	})
+	return pages
 }
 
 // restartAt times checkpointAt is the size of the WAL from which on a checkpoint waits
