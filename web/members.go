@@ -209,12 +209,16 @@ func (m *members) finish(p *problems) submission {
 		p.add(m.data.Check())
 	}
 	for _, name := range memberNames {
+		found, isPresent := m.found[name]
+		if !isPresent {
+			continue
+		}
 		switch {
-		case m.found[name] && m.sub.isProgram && slices.Contains(hashOnly, name):
+		case found && m.sub.isProgram && slices.Contains(hashOnly, name):
 			p.add(errHashOnly("body", name))
-		case m.found[name] && !m.sub.isProgram && slices.Contains(scheduleParams, name):
+		case found && !m.sub.isProgram && slices.Contains(scheduleParams, name):
 			p.add(jobs.Invalid("body", name, "value_error.extra", `allowed for program jobs only; example: {"kind":"mail","delay":"10m"}`))
-		case m.found[name] && !m.sub.isProgram && slices.Contains(programOnly, name):
+		case found && !m.sub.isProgram && slices.Contains(programOnly, name):
 			p.add(jobs.Invalid("body", name, "value_error.extra", "allowed for program jobs only; set kind too"))
 		default:
 			p.add(m.invalid[name])
