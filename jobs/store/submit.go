@@ -1,0 +1,266 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// Submit commits program jobs and returns the outcomes in order. Like Enqueue, Submit returns the
+// stored job for a known ID and rejects jobs over a limit. The caller must hold the uploads until
+// Submit returns.
+func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
+	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
+	out := make([]jobs.Outcome, len(batch))
+	for i := range batch {
+		if rows[i], actions[i], out[i].Err = batch[i].Job(); out[i].Err != nil && len(batch) == 1 {
+			return nil, out[i].Err
+		}
+	}
+	if full := s.disk.usage().Full; full != nil {
+		return s.answerKnown(ctx, rows, full)
+	}
+	valid := make([]submission, 0, len(batch))
+	for i := range batch {
+		if out[i].Err == nil {
+			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i]})
+		}
+	}
+	err := s.do(ctx, &op{rows: 3 * len(batch), kind: opSubmit, apply: func(w *writer) error {
+		w.submissions = append(w.submissions, valid...)
+		return nil
+	}})
+	if err != nil {
+		return nil, err
+	}
+	for i := range batch {
+		if out[i].Err != nil || out[i].Existed { // an existing job may have ended and dropped its references
+			continue
+		}
+		for _, u := range uploadsOf(&batch[i]) {
+			if own, ok := u.(*Upload); ok {
+				own.held.Named()
+			}
+		}
+	}
+	if len(batch) == 1 && out[0].Err != nil {
+		return nil, out[0].Err
+	}
+	return out, nil
+}
+
+// uploadsOf returns the input of a submission, which may be nil, followed by the attached files.
+func uploadsOf(o *jobs.Order) []jobs.Upload {
+	out := make([]jobs.Upload, 1, 1+len(o.Files))
+	out[0] = o.Input
+	for _, f := range o.Files {
+		out = append(out, f.Upload)
+	}
+	return out
+}
+
+// submission is a program job to store and the destination of its outcome.
+type submission struct {
+	order  *jobs.Order
+	job    *jobs.Job
+	action []byte
+	out    *jobs.Outcome
+}
+
+// submitGathered stores the program jobs gathered from the ops so far.
+func (w *writer) submitGathered() error {
+	todo := w.submissions
+	w.submissions = todo[:0]
+	defer clear(todo)
+	for group := range slices.Chunk(todo, insertRows) {
+		stored, err := w.submitNew(group)
+		if err != nil {
+			return err
+		}
+		for _, s := range group[stored:] {
+			if *s.out, err = w.submit(s.order, *s.job, s.action); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// submitNew is submit for the usual group, whose jobs are all new and within the limits. It returns how
+// many jobs it has stored, from the start of the group.
+func (w *writer) submitNew(group []submission) (stored int, err error) {
+	rows := make([]row, len(group))
+	for i, s := range group {
+		if w.isParked(s.job.ID) || w.full(s.job.Owner) != nil {
+			return 0, nil
+		}
+		rows[i].job = s.job.Born(w.s.opt.Node, w.stamp(), nil)
+	}
+	if areNew, err := w.insertProgramRows(rows); !areNew || err != nil {
+		return 0, err
+	}
+	for i, s := range group {
+		refusal, err := w.checkLimits(s.order, s.job)
+		if err != nil {
+			return i, err
+		}
+		if refusal != nil {
+			return i, w.dropRows()
+		}
+		if *s.out, err = w.addTask(s.order, &rows[i], s.action); err != nil {
+			return i, err
+		}
+	}
+	return len(group), nil
+}
+
+// submit stores a program job.
+func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
+	if w.isParked(j.ID) {
+		if out, done, err := w.submitKnown(o, j, action); done || err != nil {
+			return out, err
+		}
+	}
+	refusal, err := w.checkLimits(o, &j)
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
+	if refusal == nil {
+		rows := []row{{job: j.Born(w.s.opt.Node, w.stamp(), nil)}}
+		isNew, err := w.insertProgramRows(rows)
+		if err != nil {
+			return jobs.Outcome{}, err
+		}
+		if isNew {
+			return w.addTask(o, &rows[0], action)
+		}
+	}
+	if out, done, err := w.submitKnown(o, j, action); done || err != nil {
+		return out, err
+	}
+	return jobs.Outcome{Job: j, Err: refusal}, nil
+}
+
+// checkLimits returns why there is no room for a new job, or nil.
+func (w *writer) checkLimits(o *jobs.Order, j *jobs.Job) (refusal, err error) {
+	refusal = w.full(j.Owner)
+	if refusal == nil {
+		refusal = w.checkBlobQuota(j.Owner, uploadsOf(o)...)
+	}
+	if refusal == nil {
+		refusal = w.checkKindQuota(j.Owner, j.Kind)
+	}
+	if refusal != nil {
+		return refusal, nil
+	}
+	return w.checkTallyQuota(j, o.Tags)
+}
+
+// submitKnown answers the submission of a job that exists. If done is false, the job is new.
+func (w *writer) submitKnown(o *jobs.Order, j jobs.Job, action []byte) (out jobs.Outcome, done bool, err error) {
+	old, found, err := w.get(j.ID)
+	if err != nil {
+		return out, false, err
+	}
+	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil || !found {
+		return out, done, err
+	}
+	if old, err = w.renumber(old); err != nil {
+		return out, false, err
+	}
+	out = knownOutcome(old, &j)
+	if out.Err == nil {
+		err = errors.Join(w.updateNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
+	}
+	if out.Err == nil && err == nil {
+		out.Ticket, err = w.leaseTo(o, old)
+	}
+	return out, true, err
+}
+
+// addTask keeps a row of insertProgramRows, and adds the job's task and blobs.
+func (w *writer) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, err error) {
+	if err := w.keepRow(r); err != nil {
+		return jobs.Outcome{}, err
+	}
+	j, input := &r.job, jobs.EmptyContent
+	if o.Input != nil {
+		input = o.Input.Content()
+	}
+	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: asStored(o.Name), taskRow: taskRow{
+		Task: jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input},
+		n:    r.n, kind: j.Kind, owner: j.Owner, priority: o.Priority, files: fileSums(o),
+	}}
+	if input.Size > 0 {
+		t.input = input.Sum[:]
+	}
+	ticket := ""
+	now := w.s.LeaseTime()
+	t.RunAt, t.MaxBackoff = o.StartAfter(now), o.MaxBackoff
+	t.Task = t.Schedule(now)
+	if o.TTL > 0 && t.Phase == jobs.Ready {
+		t.Task = t.Lease(o.Worker, now, o.TTL)
+		t.By = w.s.opt.Node
+		w.remember(*r)
+		ticket = w.s.ticket(j.ID, t.Attempt)
+	}
+	if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
+		return jobs.Outcome{}, err
+	}
+	if err := w.insertTask(t, action); err != nil {
+		return jobs.Outcome{}, err
+	}
+	for _, u := range uploadsOf(o) {
+		if err := w.addUploadRef(r.n, asInput, u); err != nil {
+			return jobs.Outcome{}, err
+		}
+	}
+	w.markForRecheck(j.ID)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefLastInsert(r)
+}
+
+// fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
+func fileSums(o *jobs.Order) (sums []byte) {
+	seen := map[jobs.Value]bool{}
+	for _, f := range o.Files {
+		if c := f.Upload.Content(); c.Size > 0 && !seen[c.Sum] {
+			seen[c.Sum] = true
+			sums = append(sums, c.Sum[:]...)
+		}
+	}
+	return sums
+}
+
+// updateNeeds applies the resource needs of a resubmitted job, since the old needs may have fitted no
+// worker.
+func (w *writer) updateNeeds(o *jobs.Order, r row) error {
+	if r.job.Rank > jobs.Failed {
+		return nil
+	}
+	t, found, err := w.taskOf(r.n)
+	if err != nil || !found || t.Needs == o.Needs {
+		return err
+	}
+	t.Needs = o.Needs
+	return w.saveAndReplicate(&t)
+}
+
+// leaseTo leases a job to the submitter, if the submission has a TTL, no other worker holds the job
+// and its scheduled start has come.
+func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
+	if o.TTL <= 0 || r.job.Ended() {
+		return "", nil
+	}
+	t, found, err := w.taskOf(r.n)
+	if err != nil || !found {
+		return "", err
+	}
+	isHeldByOther := t.Phase == jobs.Leased && t.Worker != o.Worker
+	if isHeldByOther || t.Phase == jobs.Scheduled {
+		return "", nil
+	}
+	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
+	return w.s.ticket(r.job.ID, t.Attempt), w.saveAndReplicate(&t)
+}
