@@ -172,7 +172,7 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 	defer tick.Stop()
 	leasesDue := time.NewTimer(leaseAge)
 	defer leasesDue.Stop()
-	for first := true; ; first = false {
+	for {
 		age := time.Since(parked)
 		news, wake := e.hasNews(req, age)
 		if last := age >= req.Wait || age >= echoAge && e.canAdvance(req); news || last || e.stopping() {
@@ -182,7 +182,7 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 			}
 			return a.finish(&reply, req.Schema)
 		}
-		if first {
+		if !a.hello && age >= leaseAge { // a busy node has news sooner, and then needs only one write
 			h := e.hello()
 			if err := a.send(wire.AppendHello((*a.buf)[:0], &h)); err != nil {
 				return err
