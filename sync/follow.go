@@ -312,7 +312,7 @@ func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (w
 			var row jobs.Row
 			if row, err = rows.Decode(payload); err == nil {
 				if len(reply.Rows) == cap(reply.Rows) { // append would grow it in many small steps
-					reply.Rows = slices.Grow(reply.Rows, 3*len(reply.Rows))
+					reply.Rows = slices.Grow(reply.Rows, max(3*len(reply.Rows), 16))
 				}
 				if reply.Rows = append(reply.Rows, row); len(reply.Rows) > maxReplyRows {
 					err = fmt.Errorf("%w: more than %d rows", errGarbage, maxReplyRows)

@@ -289,10 +289,13 @@ func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 	if !isNew {
 		return fmt.Errorf("insert job %s: it exists already", r.job.ID)
 	}
-	return w.addReplicatedTask(&rows[0], full)
+	if err := w.addReplicatedTask(&rows[0], full); err != nil {
+		return err
+	}
+	return w.briefLastInsert(&rows[0])
 }
 
-// addReplicatedTask is addTask for a row from the peer.
+// addReplicatedTask is addTask for a row from the peer. The caller attaches the brief to the change.
 func (w *writer) addReplicatedTask(r *row, full *jobs.Row) error {
 	if err := w.keepRow(r); err != nil {
 		return err
@@ -302,10 +305,7 @@ func (w *writer) addReplicatedTask(r *row, full *jobs.Row) error {
 	} else if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {
 		return err
 	}
-	if err := w.retally(jobs.Open, &r.job, r.n); err != nil {
-		return err
-	}
-	return w.briefLastInsert(r)
+	return w.retally(jobs.Open, &r.job, r.n)
 }
 
 // insertBrief inserts the task and blob references of a replicated row. t holds the locally known

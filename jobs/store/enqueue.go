@@ -29,14 +29,6 @@ func insertDoneSQL(node string, rows int) string {
 // Idempotency-Key.
 const onKnownID = " ON CONFLICT (id) DO NOTHING"
 
-// insertsByRowCount returns the INSERT for each number of rows from 1 to insertRows.
-func insertsByRowCount(insert func(rows int) string) (queries [insertRows + 1]string) {
-	for rows := 1; rows <= insertRows; rows++ {
-		queries[rows] = insert(rows)
-	}
-	return queries
-}
-
 func repeat(rows int, row string) string { return row + strings.Repeat(", "+row, rows-1) }
 
 // quote returns s as an SQL literal.

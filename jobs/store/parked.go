@@ -97,7 +97,7 @@ func (w *writer) receiveTasks(versions []jobs.Row, boot jobs.ID, floor time.Time
 // probablyNewRows returns the rows for insertProgramRows of the first versions, as long as these look
 // like jobs that were just submitted, and carry their blobs.
 func (w *writer) probablyNewRows(versions []jobs.Row, boot jobs.ID, floor time.Time) (rows []row) {
-	for _, in := range versions[:min(len(versions), insertRows)] {
+	for _, in := range versions[:min(len(versions), maxGroup)] {
 		_, isCached := w.cache[in.Job.ID]
 		if isCached || w.isParked(in.Job.ID) || len(in.Small) < len(in.Contents()) {
 			break
@@ -108,7 +108,7 @@ func (w *writer) probablyNewRows(versions []jobs.Row, boot jobs.ID, floor time.T
 			break
 		}
 		if rows == nil {
-			rows = make([]row, 0, min(len(versions), insertRows))
+			rows = make([]row, 0, min(len(versions), maxGroup))
 		}
 		rows = append(rows, r)
 	}
@@ -135,6 +135,8 @@ func (w *writer) receiveNewTasks(rows []row, versions []jobs.Row) (stored int, e
 		if err := w.addReplicatedTask(&rows[i], &versions[i]); err != nil {
 			return i, err
 		}
+		change := &w.changed[len(w.changed)-1]
+		change.Brief, change.Small = versions[i].Brief, versions[i].Small // stored as received
 	}
 	return len(rows), nil
 }

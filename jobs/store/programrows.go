@@ -10,6 +10,17 @@ import (
 // This file inserts the rows of program jobs into the table jobs. Nearly every ID is new, so a row is
 // inserted without a look first.
 
+// maxGroup is how many program jobs share an INSERT. Most commits of single submissions then need only one.
+const maxGroup = 16
+
+// insertsByRowCount returns the INSERT for each number of rows from 1 to maxGroup.
+func insertsByRowCount(insert func(rows int) string) (queries [maxGroup + 1]string) {
+	for rows := 1; rows <= maxGroup; rows++ {
+		queries[rows] = insert(rows)
+	}
+	return queries
+}
+
 // insertSubmittedSQL inserts rows for which isAsSubmitted is true.
 var insertSubmittedSQL = insertsByRowCount(func(rows int) string {
 	return `INSERT OR ROLLBACK INTO jobs (iterations, home, id, v1, priority, origin, created_at, owner, kind, lseq, via, rhash) VALUES ` +
@@ -47,7 +58,7 @@ func (w *writer) execInsert(rows []row) (sql.Result, error) {
 	return stmt.ExecContext(ctx, args...)
 }
 
-// insertProgramRows inserts up to insertRows rows with one statement, and sets their numbers. If an ID
+// insertProgramRows inserts up to maxGroup rows with one statement, and sets their numbers. If an ID
 // exists already, it inserts none. The caller must pass the rows to keepRow in order, or call dropRows.
 func (w *writer) insertProgramRows(rows []row) (areNew bool, err error) {
 	res, err := w.execInsert(rows)

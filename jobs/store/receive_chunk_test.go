@@ -128,3 +128,29 @@ func TestInsert_replacesAnOrphanedTask(t *testing.T) {
 		}
 	}
 }
+
+// The changes that Receive returns are sent on from memory, so they must equal the stored rows.
+func TestReceive_returnsNewProgramJobsAsStored(t *testing.T) {
+	versions := programVersions(t, 6)
+	var rows []jobs.Row
+	for i := range 6 {
+		rows = append(rows, versions[3*i+i/2]) // two jobs in each state
+	}
+	k := newTaskStore(t)
+	pairWithB(t, k.Store)
+	changed, err := k.Receive(t.Context(), foreign(rows...))
+	if len(changed) != len(rows) || err != nil {
+		t.Fatalf("%d rows have changed (%v), want %d", len(changed), err, len(rows))
+	}
+	for _, c := range changed {
+		c.LSeq = 0
+		stored := k.version(c.Job.ID)
+		if c.Brief == nil || c.Brief.Run.Left > stored.Brief.Run.Left {
+			t.Fatalf("job %s has the brief %+v, want %+v", c.Job.ID, c.Brief, stored.Brief)
+		}
+		stored.Brief.Run.Left = c.Brief.Run.Left // the stored lease has a grace period
+		if !reflect.DeepEqual(&c.Row, stored) {
+			t.Errorf("job %s is\n%+v, want\n%+v", c.Job.ID, c.Row, stored)
+		}
+	}
+}

@@ -74,7 +74,7 @@ func (w *writer) submitGathered() error {
 	todo := w.submissions
 	w.submissions = todo[:0]
 	defer clear(todo)
-	for group := range slices.Chunk(todo, insertRows) {
+	for group := range slices.Chunk(todo, maxGroup) {
 		stored, err := w.submitNew(group)
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ func TestSubmit_batchEqualsItsJobsOneByOne(t *testing.T) {
 		limits.OpenJobs, limits.ClientJobs = 1+random.Int64N(ids), 1+random.Int64N(ids/2)
 		grouped, single := newLimitedTaskStore(t, limits), newLimitedTaskStore(t, limits)
 		for range 5 {
-			batch := make([]jobs.Order, 2+random.IntN(20))
+			batch := make([]jobs.Order, 2+random.IntN(40))
 			var want []string
 			for i := range batch {
 				batch[i] = jobs.Order{

@@ -255,8 +255,8 @@ func (w *writer) flushTasks() error {
 }
 
 func (w *writer) insertTasks(tasks []*cachedTask) (err error) {
-	args := make([]any, 0, 20*min(len(tasks), insertRows))
-	for group := range slices.Chunk(tasks, insertRows) {
+	args := make([]any, 0, 20*min(len(tasks), maxGroup))
+	for group := range slices.Chunk(tasks, maxGroup) {
 		args = args[:0]
 		for _, t := range group {
 			if args, err = t.appendLeaseArgs(args); err != nil {
