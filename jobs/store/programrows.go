@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"sync"
 
 	"workmanager/jobs"
 )
@@ -13,12 +14,15 @@ import (
 // maxGroup is how many program jobs share an INSERT. Most commits of single submissions then need only one.
 const maxGroup = 16
 
-// insertsByRowCount returns the INSERT for each number of rows from 1 to maxGroup.
-func insertsByRowCount(insert func(rows int) string) (queries [maxGroup + 1]string) {
-	for rows := 1; rows <= maxGroup; rows++ {
-		queries[rows] = insert(rows)
-	}
-	return queries
+// insertsByRowCount caches the INSERT that build returns for each number of rows from 1 to maxGroup.
+func insertsByRowCount(build func(rows int) string) func(rows int) string {
+	all := sync.OnceValue(func() (queries [maxGroup + 1]string) {
+		for rows := 1; rows <= maxGroup; rows++ {
+			queries[rows] = build(rows)
+		}
+		return queries
+	})
+	return func(rows int) string { return all()[rows] }
 }
 
 // insertSubmittedSQL inserts rows for which isAsSubmitted is true.
@@ -51,7 +55,7 @@ func (w *writer) execInsert(rows []row) (sql.Result, error) {
 		args = append(args, j.ID[:], j.V1[:], int64(j.Priority), j.Origin, micros(j.CreatedAt), textIf(j.Owner != "", j.Owner),
 			j.Kind, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash())
 	}
-	stmt, err := w.once.stmt(ctx, insertSubmittedSQL[len(rows)])
+	stmt, err := w.once.stmt(ctx, insertSubmittedSQL(len(rows)))
 	if err != nil {
 		return nil, err
 	}

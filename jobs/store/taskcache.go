@@ -265,7 +265,7 @@ func (w *writer) insertTasks(tasks []*cachedTask) (err error) {
 			args = append(t.appendTaskArgs(args), t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
 				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)
 		}
-		if err := w.once.exec(insertTasksSQL[len(group)], args...); err != nil {
+		if err := w.once.exec(insertTasksSQL(len(group)), args...); err != nil {
 			return err
 		}
 	}

@@ -4,18 +4,23 @@ import (
 	"context"
 	"time"
 
-	"modernc.org/sqlite"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // checkpoint moves a grown WAL into the database, after the callers were answered. SQLite's automatic
 // checkpoint runs inside COMMIT, and does not report a failed write or fsync.
 func (w *writer) checkpoint(ctx context.Context) {
-	var busy, pages, moved int
-	w.walRoom -= w.pagesWritten()
+	// Counting pages is much cheaper than measuring the WAL, since SQLite compiles a PRAGMA for each call.
+	written, err := datadir.PagesWritten(w.conn)
+	if err != nil {
+		written = w.walRoom // measure it now
+	}
+	w.walRoom -= written
 	if w.walRoom > 0 || !w.s.isWritable() {
 		return
 	}
-	err := w.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
+	var busy, pages, moved int
+	err = w.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
 	if err == nil {
 		w.walRoom = w.checkpointAt - pages
 	}
@@ -31,21 +36,6 @@ func (w *writer) checkpoint(ctx context.Context) {
 	case err != nil:
 		w.s.opt.Log.Warn("WAL not moved into the database, will be retried", "err", err)
 	}
-}
-
-// pagesWritten returns how many pages were written to the WAL since the last call. It is much cheaper
-// than asking for the WAL's size, since SQLite compiles a PRAGMA for each call.
-func (w *writer) pagesWritten() int {
-	pages := w.checkpointAt // if SQLite does not say, the WAL is measured
-	_ = w.conn.Raw(func(conn any) error {
-		if c, ok := conn.(sqlite.DBStatus); ok {
-			if n, _, err := c.Status(sqlite.DBStatusCacheWrite, true); err == nil {
-				pages = n
-			}
-		}
-		return nil
-	})
-	return pages
 }
 
 // restartAt times checkpointAt is the size of the WAL from which on a checkpoint waits

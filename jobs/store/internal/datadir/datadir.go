@@ -2,6 +2,7 @@
 package datadir
 
 import (
+	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"fmt"
@@ -110,4 +111,17 @@ func RegisterFunction(name string, n int32, f func(args []string) string) {
 		}
 		return f(args), nil
 	})
+}
+
+// PagesWritten returns how many pages conn has written to the WAL since the last call.
+func PagesWritten(conn *sql.Conn) (pages int, err error) {
+	err = conn.Raw(func(driverConn any) error {
+		c, ok := driverConn.(sqlite.DBStatus)
+		if !ok {
+			return errors.ErrUnsupported
+		}
+		pages, _, err = c.Status(sqlite.DBStatusCacheWrite, true)
+		return err
+	})
+	return pages, err
 }
