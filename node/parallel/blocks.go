@@ -312,10 +312,18 @@ func (r *nonBlankReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// pipeSource divides the data of --pipe and --pipepart into jobs.
+type pipeSource struct {
+	opts   *Options
+	stdin  io.Reader
+	slots  int
+	logged loggedJobs
+}
+
 // splitStream calls emit for each block of --pipe, until emit returns an error. data is valid only during the call.
-func (inv *Invocation) splitStream(ctx context.Context, emit func(header, data []byte) error) error {
-	o, path := inv.opts, inv.opts.sources[0].path
-	err := input.Read(ctx, path, inv.Stdin, func(in *bufio.Reader) error {
+func (src pipeSource) splitStream(ctx context.Context, emit func(header, data []byte) error) error {
+	o, path := src.opts, src.opts.sources[0].path
+	err := input.Read(ctx, path, src.stdin, func(in *bufio.Reader) error {
 		s := splitter{recordFormat: o.recordFormat(), in: in, size: int(o.block), records: max(o.maxArgs, 0), lines: max(o.maxLines, 1)}
 		if o.skipEmpty {
 			s.in = &nonBlankReader{in: in}
@@ -347,15 +355,15 @@ func (inv *Invocation) splitStream(ctx context.Context, emit func(header, data [
 }
 
 // streamBlocks yields the jobs of --pipe.
-func (inv *Invocation) streamBlocks(ctx context.Context) iter.Seq2[input.Record, error] {
-	if inv.opts.roundRobin {
-		return inv.roundRobinJobs(ctx)
+func (src pipeSource) streamBlocks(ctx context.Context) iter.Seq2[input.Record, error] {
+	if src.opts.roundRobin {
+		return src.roundRobinJobs(ctx)
 	}
 	return func(yield func(input.Record, error) bool) {
-		budget := &blockBudget{slots: inv.slots, freed: make(chan struct{}, 1)}
+		budget := &blockBudget{slots: src.slots, freed: make(chan struct{}, 1)}
 		checksums := crc32.MakeTable(crc32.Castagnoli)
 		n := 0
-		err := inv.splitStream(ctx, func(header, data []byte) error {
+		err := src.splitStream(ctx, func(header, data []byte) error {
 			n++
 			if len(header)+len(data) == 0 { // the block had only separators
 				return nil

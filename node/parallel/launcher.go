@@ -94,13 +94,13 @@ func niceCommand(niceness int) ([]string, error) {
 }
 
 // environ returns the variables common to all jobs.
-func (inv *Invocation) environ() []string {
+func (o *Options) environ() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"PARALLEL_SEQ", "PARALLEL_JOBSLOT", preludeVariable, inv.opts.slotVariable}, name)
+		return slices.Contains([]string{"PARALLEL_SEQ", "PARALLEL_JOBSLOT", preludeVariable, o.slotVariable}, name)
 	})
-	if inv.opts.tempDir != "" {
-		env = append(env, "TMPDIR="+inv.opts.tempDir)
+	if o.tempDir != "" {
+		env = append(env, "TMPDIR="+o.tempDir)
 	}
 	return append(env, "PARALLEL_PID="+strconv.Itoa(os.Getpid()), "PARALLEL_SSHHOST=:", "PARALLEL_SSHLOGIN=:")
 }

@@ -19,7 +19,6 @@ import (
 
 	"workmanager/node/link"
 	"workmanager/node/run/input"
-	"workmanager/node/run/joblog"
 )
 
 const (
@@ -49,8 +48,8 @@ type Invocation struct {
 
 	opts   *Options
 	shell  *shell
-	nice   []string             // the words that precede each command, or nil
-	logged map[int]joblog.Entry // the job log that is resumed
+	nice   []string // the words that precede each command, or nil
+	logged loggedJobs
 
 	hostPlan link.Plan
 	dir      string // the current directory; set only with hosts
@@ -136,13 +135,14 @@ func (inv *Invocation) parseTemplates() error {
 // scan reads the records of the jobs that must run, and counts all jobs in total.
 func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Record, error] {
 	all := inv.records
+	pipe := pipeSource{opts: inv.opts, stdin: inv.Stdin, slots: inv.slots, logged: inv.logged}
 	switch o := inv.opts; {
 	case o.resume == retryFailed:
-		all = inv.failedCommands
+		all = inv.logged.failedCommands
 	case o.pipePart:
-		all = inv.fileParts
+		all = pipe.fileParts
 	case o.pipe:
-		all = inv.streamBlocks
+		all = pipe.streamBlocks
 	}
 	return func(yield func(input.Record, error) bool) {
 		n, seq := 0, 0

@@ -66,10 +66,10 @@ func (o *Options) partSize() int64 {
 }
 
 // fileParts yields the jobs of --pipepart, which gives each job about --block bytes of a file on stdin.
-func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error] {
+func (src pipeSource) fileParts(context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
-		block, total := inv.opts.partSize(), int64(0)
-		for _, s := range inv.opts.sources {
+		block, total := src.opts.partSize(), int64(0)
+		for _, s := range src.opts.sources {
 			info, err := os.Stat(s.path)
 			isSpecial := err == nil && !info.Mode().IsRegular()
 			if s.path == input.Stdin || isSpecial {
@@ -82,22 +82,22 @@ func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error]
 			total += info.Size()
 		}
 		if block < 0 { // --block -N means N parts for each slot (concurrent job)
-			block = total/(-block*int64(inv.slots)) + 1
+			block = total/(-block*int64(src.slots)) + 1
 		}
 		seq := 0
 		emit := func(r input.Record) error {
 			seq++
 			// The parts depend on -j, and the job log identifies them only by number.
-			if logged := inv.logged[seq].Sent; logged > 0 && logged != r.Stdin.Size() {
-				return fmt.Errorf("part %d has %d bytes, but had %d in %s; resume with the file, -j and --block of that run", seq, r.Stdin.Size(), logged, inv.opts.joblog)
+			if logged := src.logged[seq].Sent; logged > 0 && logged != r.Stdin.Size() {
+				return fmt.Errorf("part %d has %d bytes, but had %d in %s; resume with the file, -j and --block of that run", seq, r.Stdin.Size(), logged, src.opts.joblog)
 			}
 			if !yield(r, nil) {
 				return errStop
 			}
 			return nil
 		}
-		for _, s := range inv.opts.sources {
-			if err := splitFile(s.path, block, inv.opts.recordFormat(), emit); err == errStop {
+		for _, s := range src.opts.sources {
+			if err := splitFile(s.path, block, src.opts.recordFormat(), emit); err == errStop {
 				return
 			} else if err != nil {
 				yield(input.Record{}, fmt.Errorf("--pipepart: %w", err))

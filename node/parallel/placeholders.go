@@ -63,7 +63,8 @@ var standardPlaceholders = []string{"{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "
 
 // match returns the placeholder at the start of s and its length, or a length of 0.
 func (x *syntax) match(s string) (p placeholder, length int, err error) {
-	if p, length = x.matchExpression(s); length > 0 {
+	p, length = x.matchExpression(s)
+	if length > 0 {
 		return p, length, nil
 	}
 	for _, standard := range standardPlaceholders {

@@ -26,7 +26,7 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	cfg.Timeout = o.timeout
 	cfg.Delay = o.delay
 	cfg.Halt = o.halt
-	cfg.Frontend = &run.Frontend{Policy: inv.policy(), Launcher: inv, Sink: s, Environ: inv.environ(), HostPlan: inv.hostPlan}
+	cfg.Frontend = &run.Frontend{Policy: o.policy(inv.localSlots), Launcher: inv, Sink: s, Environ: o.environ(), HostPlan: inv.hostPlan}
 	if o.resume == resumeFailed && o.joblog == "" {
 		o.useHistory(cfg)
 	}
@@ -54,8 +54,7 @@ func (o *Options) useHistory(cfg *run.Config) {
 
 // policy returns the rules of GNU parallel. With --joblog or --results, --resume relies on those files
 // instead of the journal.
-func (inv *Invocation) policy() run.Policy {
-	o := inv.opts
+func (o *Options) policy(localSlots int) run.Policy {
 	storesOutputs := o.printsWholeOutputs() && !o.hasOwnRecord()
 	losesOutputs := o.keepOrder && !storesOutputs // those that wait for their turn end with the process
 	canResume := !o.hasOwnRecord() && !losesOutputs
@@ -64,7 +63,7 @@ func (inv *Invocation) policy() run.Policy {
 		RunsAlone: true, Variant: fmt.Sprint(storesOutputs, canResume),
 		RepeatsJobs:         o.resume == noResume || !canResume,
 		EndsDespiteFailures: true, EndsWithReader: true, ForgetsAllJobs: o.hasOwnRecord() && o.resume != noResume,
-		Storage: run.StoreNone, PrintsFailedOutput: true, FitsJobs: inv.localSlots == maxSlots,
+		Storage: run.StoreNone, PrintsFailedOutput: true, FitsJobs: localSlots == maxSlots,
 		KeepsChildren: true, Grace: killGrace,
 	}
 	if storesOutputs {

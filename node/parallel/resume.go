@@ -22,6 +22,9 @@ func (o *Options) IsResumable() bool {
 // workmanager's own record of an interrupted run.
 func (o *Options) hasOwnRecord() bool { return o.joblog != "" || o.results != "" }
 
+// loggedJobs has the entries of the job log that is resumed, by sequence number.
+type loggedJobs map[int]joblog.Entry
+
 func (inv *Invocation) readJobLog() (err error) {
 	o := inv.opts
 	if o.resume == noResume || o.joblog == "" {
@@ -56,10 +59,10 @@ func (inv *Invocation) isSkipped(r input.Record) bool {
 }
 
 // failedCommands yields the jobs of --retry-failed.
-func (inv *Invocation) failedCommands(context.Context) iter.Seq2[input.Record, error] {
+func (l loggedJobs) failedCommands(context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
-		for _, seq := range slices.Sorted(maps.Keys(inv.logged)) {
-			if entry := inv.logged[seq]; entry.HasFailed() && !yield(input.Record{Seq: seq, Fields: []string{entry.Command}}, nil) {
+		for _, seq := range slices.Sorted(maps.Keys(l)) {
+			if entry := l[seq]; entry.HasFailed() && !yield(input.Record{Seq: seq, Fields: []string{entry.Command}}, nil) {
 				return
 			}
 		}

@@ -56,10 +56,10 @@ func (o *Options) streamFields(n int) []string {
 
 // roundRobinJobs yields the jobs of --pipe --round-robin: one for each slot. A job starts with its first block,
 // or at the end of the input without one, as a script may rely on the files that it creates.
-func (inv *Invocation) roundRobinJobs(ctx context.Context) iter.Seq2[input.Record, error] {
+func (src pipeSource) roundRobinJobs(ctx context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
 		// The distributor never waits for yield, which may itself wait for a job that needs more blocks.
-		d := &distributor{slots: inv.slots, isStrict: inv.opts.keepOrder, dir: inv.opts.tempDir, added: make(chan *jobStream, inv.slots)}
+		d := &distributor{slots: src.slots, isStrict: src.opts.keepOrder, dir: src.opts.tempDir, added: make(chan *jobStream, src.slots)}
 		d.changed.L = &d.mu
 		ctx, cancel := context.WithCancel(ctx)
 		var reader sync.WaitGroup
@@ -71,15 +71,15 @@ func (inv *Invocation) roundRobinJobs(ctx context.Context) iter.Seq2[input.Recor
 		reader.Go(func() {
 			defer close(d.added)
 			defer d.close()
-			err = inv.splitStream(ctx, d.add)
-			for err == nil && !inv.opts.DryRun && len(d.streams) < d.slots {
+			err = src.splitStream(ctx, d.add)
+			for err == nil && !src.opts.DryRun && len(d.streams) < d.slots {
 				d.update(func() { d.addStream(nil) })
 			}
 		})
 		n := 0
 		for s := range d.added {
 			n++
-			if !yield(input.Record{Fields: inv.opts.streamFields(n), Text: fmt.Sprintf("stream %d", n), Stdin: s}, nil) {
+			if !yield(input.Record{Fields: src.opts.streamFields(n), Text: fmt.Sprintf("stream %d", n), Stdin: s}, nil) {
 				return
 			}
 		}

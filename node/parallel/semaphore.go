@@ -55,11 +55,12 @@ func Semaphore(ctx context.Context, opts *Options, cfg Config, state string, arg
 		_, err := fmt.Fprintln(inv.Stdout, inv.line(soleRecord, 1))
 		return 0, err
 	}
+	c := semaphoreCommand{inv}
 	if handedOver != nil {
-		return inv.runHolding(ctx, handedOver)
+		return c.runHolding(ctx, handedOver)
 	}
 	name := sha256.Sum256([]byte(cmp.Or(opts.semaphoreName, terminalName())))
-	place, err := inv.awaitSemaphore(ctx, semaphore.Semaphore(filepath.Join(state, "semaphores", fmt.Sprintf("%x", name[:12]))))
+	place, err := c.awaitSemaphore(ctx, semaphore.Semaphore(filepath.Join(state, "semaphores", fmt.Sprintf("%x", name[:12]))))
 	switch {
 	case errors.Is(err, errSemaphoreTimeout):
 		fmt.Fprintln(inv.Stderr, Prefix+err.Error())
@@ -67,10 +68,13 @@ func Semaphore(ctx context.Context, opts *Options, cfg Config, state string, arg
 	case place == nil:
 		return 0, err
 	case opts.inForeground:
-		return inv.runHolding(ctx, place)
+		return c.runHolding(ctx, place)
 	}
-	return 0, inv.detach(place, argv)
+	return 0, c.detach(place, argv)
 }
+
+// semaphoreCommand is an invocation with --semaphore. Its only job is soleRecord.
+type semaphoreCommand struct{ *Invocation }
 
 var soleRecord = input.Record{N: 1, Seq: 1}
 
@@ -84,8 +88,8 @@ func terminalName() string {
 }
 
 // awaitSemaphore returns a place, or nil with --wait.
-func (inv *Invocation) awaitSemaphore(ctx context.Context, s semaphore.Semaphore) (place *semaphore.Place, err error) {
-	o, limited := inv.opts, ctx
+func (c semaphoreCommand) awaitSemaphore(ctx context.Context, s semaphore.Semaphore) (place *semaphore.Place, err error) {
+	o, limited := c.opts, ctx
 	if o.semaphoreTimeout != 0 {
 		var cancel context.CancelFunc
 		limited, cancel = context.WithTimeoutCause(ctx, o.semaphoreTimeout.Abs(), errSemaphoreTimeout)
@@ -94,16 +98,16 @@ func (inv *Invocation) awaitSemaphore(ctx context.Context, s semaphore.Semaphore
 	if o.waitsForAll {
 		return nil, s.Wait(limited)
 	}
-	place, err = s.Acquire(limited, inv.slots)
+	place, err = s.Acquire(limited, c.slots)
 	if errors.Is(err, errSemaphoreTimeout) && o.semaphoreTimeout > 0 {
-		fmt.Fprintln(inv.Stderr, Prefix+err.Error()+"; starting the command anyway")
+		fmt.Fprintln(c.Stderr, Prefix+err.Error()+"; starting the command anyway")
 		return s.Acquire(ctx, math.MaxInt)
 	}
 	return place, err
 }
 
 // detach passes the place to a new process, which runs the command.
-func (inv *Invocation) detach(place *semaphore.Place, argv []string) error {
+func (c semaphoreCommand) detach(place *semaphore.Place, argv []string) error {
 	fd, err := unix.Dup(int(place.File.Fd())) // inherited like the caller's descriptors, which keep their numbers
 	if err != nil {
 		return err
@@ -113,7 +117,7 @@ func (inv *Invocation) detach(place *semaphore.Place, argv []string) error {
 		return err
 	}
 	cmd := exec.Command(self, argv...)
-	cmd.Env = append(os.Environ(), placeVariable+"="+strconv.Itoa(fd)+" "+place.File.Name(), "PARALLEL_SHELL="+inv.shell.path)
+	cmd.Env = append(os.Environ(), placeVariable+"="+strconv.Itoa(fd)+" "+place.File.Name(), "PARALLEL_SHELL="+c.shell.path)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return cmd.Start()
 }
@@ -131,7 +135,7 @@ func takeOverPlace() *semaphore.Place {
 }
 
 // runHolding runs the command, prints its output and releases the place.
-func (inv *Invocation) runHolding(ctx context.Context, place *semaphore.Place) (int, error) {
+func (c semaphoreCommand) runHolding(ctx context.Context, place *semaphore.Place) (int, error) {
 	defer place.Release()
 	var heartbeat sync.WaitGroup
 	defer heartbeat.Wait()
@@ -139,26 +143,26 @@ func (inv *Invocation) runHolding(ctx context.Context, place *semaphore.Place) (
 	defer cancel()
 	heartbeat.Go(func() { place.KeepAlive(ctx) })
 
-	l, err := inv.Launch(soleRecord, 1, nil)
+	l, err := c.Launch(soleRecord, 1, nil)
 	if err != nil {
 		return 0, err
 	}
-	if inv.opts.trace {
-		fmt.Fprintln(inv.Stderr, l.Line)
+	if c.opts.trace {
+		fmt.Fprintln(c.Stderr, l.Line)
 	}
 	cmd := exec.CommandContext(ctx, l.Path)
 	cmd.Args = l.Args
 	cmd.Dir = l.Dir
-	cmd.Env = append(inv.environ(), l.Env...)
+	cmd.Env = append(c.opts.environ(), l.Env...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = killGrace
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = inv.Stdin, inv.Stdout, inv.Stderr
-	tag := inv.tagOf("", soleRecord, 1)
-	isDirect := inv.opts.buffering == ungrouped || inv.opts.buffering == lineBuffered && tag == ""
-	if isDirect {
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
+	tag := c.tagOf("", soleRecord, 1)
+	printsPlainLines := c.opts.buffering == lineBuffered && tag == ""
+	if c.opts.buffering == ungrouped || printsPlainLines {
 		err = cmd.Run()
 	} else {
-		err = inv.runGrouped(cmd, tag)
+		err = c.runGrouped(cmd, tag)
 	}
 	exit, hasFailed := errors.AsType[*exec.ExitError](err)
 	if !hasFailed || ctx.Err() != nil {
@@ -172,10 +176,10 @@ func (inv *Invocation) runHolding(ctx context.Context, place *semaphore.Place) (
 
 // runGrouped runs cmd, and then prints its stdout and stderr. Files hold them, so that a child that stays
 // behind neither delays the end nor gets SIGPIPE.
-func (inv *Invocation) runGrouped(cmd *exec.Cmd, tag string) error {
+func (c semaphoreCommand) runGrouped(cmd *exec.Cmd, tag string) error {
 	var held [2]*os.File
 	for i := range held {
-		f, err := os.CreateTemp(inv.opts.tempDir, "par")
+		f, err := os.CreateTemp(c.opts.tempDir, "par")
 		if err != nil {
 			return err
 		}
@@ -187,7 +191,7 @@ func (inv *Invocation) runGrouped(cmd *exec.Cmd, tag string) error {
 	}
 	cmd.Stdout, cmd.Stderr = held[0], held[1]
 	runErr := cmd.Run()
-	for i, w := range []io.Writer{inv.Stdout, inv.Stderr} {
+	for i, w := range []io.Writer{c.Stdout, c.Stderr} {
 		if _, err := io.Copy(w, output.TagLines(io.NewSectionReader(held[i], 0, math.MaxInt64), tag)); err != nil {
 			return fmt.Errorf("write the output: %w", err)
 		}

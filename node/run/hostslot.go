@@ -48,7 +48,9 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error
 	if !ok {
 		r = &receiver{setup: s.setup}
 	}
-	r.transfers, r.attempt, r.isSaved = s.transfers, &a, map[string]bool{}
+	r.transfers = s.transfers
+	r.attempt = &a
+	r.isSaved = map[string]bool{}
 	req.Receiver = r
 	before, _ := os.Stat(a.StdinFile) // usually there is none
 	result, err := s.host.Execute(ctx, req)

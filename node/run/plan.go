@@ -195,7 +195,8 @@ func wasWritten(r *journal.Record, name string) bool {
 // changedInput returns the name of an input that differs from its state in a record, or "".
 func changedInput(f facts, r *journal.Record) string {
 	wasRemoved := r.HasFiles && r.IsFile && !r.Input.Exists() // by the job
-	if wasRemoved && f.input.Exists() || !isSame(f, r.Input, f.input, f.isFile) {
+	hasReappeared := wasRemoved && f.input.Exists()
+	if hasReappeared || !isSame(f, r.Input, f.input, f.isFile) {
 		return cmp.Or(f.name, "the input")
 	}
 	if !r.HasFiles || r.State != journal.Done { // only a success describes which files the job writes itself

@@ -268,7 +268,8 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 		Generation: d.generation, Recipe: f.recipe, Input: f.input, Files: f.files, HasFiles: p.policy.TracksFiles,
 	}
 	p.assignKey(j, r, version)
-	if p.Key != "" && (d.reason == inputChanged || d.reason == commandChanged) {
+	hasChanged := d.reason == inputChanged || d.reason == commandChanged
+	if p.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
 	}
 	for p.cancelled[r.ID] && p.past.WasCancelled && p.Key == "" { // the user has cancelled the run, and now resumes it

@@ -24,6 +24,7 @@ import (
 // setup is a validated Config, with what follows from it before the run is opened.
 type setup struct {
 	Config
+	commandVersion
 	policy Policy
 	front  frontend
 	sink   Sink
@@ -34,12 +35,8 @@ type setup struct {
 	workDir       string   // the current directory without symbolic links
 	environ       []string // of the programs
 	protected     []string // files that no host may replace, in addition to those of Config
-	// programs has a fingerprint of the program and of each script. fingerprints adds those of the variables,
-	// and version is a hash of them all.
-	programs, fingerprints map[string]string
-	version                string
-	sums                   sumCache
-	doubts                 doubts
+	sums          sumCache
+	doubts        doubts
 
 	// abort ends the run with an error.
 	abort context.CancelCauseFunc
@@ -81,7 +78,8 @@ func newSetup(cfg Config) (*setup, error) {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
 	s.doubts.observer = s.Observer
-	s.fingerprintCommand()
+	salt := cmp.Or(s.Key, s.workDir) // the runs of a key compare their hashes across directories
+	s.commandVersion = newCommandVersion(&s.Config, s.command, salt)
 	return s, nil
 }
 

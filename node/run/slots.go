@@ -119,7 +119,8 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 	x := s.launch(ctx, j)
 	defer x.stderr.spool.Close()
 	isLost := host != nil && host.IsClosed()
-	s.fence.leave(host, x.Err != nil && (isLost || ctx.Err() != nil))
+	isCutOff := isLost || ctx.Err() != nil
+	s.fence.leave(host, x.Err != nil && isCutOff)
 	if x.Err != nil && ctx.Err() != nil {
 		s.printer.cutOff(j, x)
 		return x, fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))

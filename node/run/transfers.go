@@ -328,6 +328,6 @@ func (f *commandFrontend) renameInput(j *jobSpec, l *Launch) (_ input.Record, er
 	return renamed, err
 }
 
-func (s *setup) warnOmitted(name, reason string) {
-	s.doubts.warn(fmt.Sprintf("hosts do not get %s, which %s", name, reason))
+func (f *commandFrontend) warnOmitted(name, reason string) {
+	f.doubts.warn(fmt.Sprintf("hosts do not get %s, which %s", name, reason))
 }

@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -26,20 +25,19 @@ func isSessionVariable(name string) bool {
 	return slices.Contains(sessionVariables, name) || slices.ContainsFunc(sessionPrefixes, hasPrefix)
 }
 
-// fingerprintVariables adds a hash of each variable that --env names, or whose name occurs in the command or
+// fingerprintVariables returns a hash of each variable that --env names, or whose name occurs in the command or
 // in one of the scripts.
-func (s *setup) fingerprintVariables(fingerprints map[string]string, scripts []string) {
-	fingerprints[variablesMark] = variablesMark
-	salt := cmp.Or(s.Key, s.workDir) // the runs of a key compare their hashes across directories
+func fingerprintVariables(cfg *Config, scripts []string, salt string) map[string]string {
+	fingerprints := map[string]string{variablesMark: variablesMark}
 	add := func(name string) {
 		if value, ok := os.LookupEnv(name); ok {
 			fingerprints["$"+name] = identity(salt, name, value)[:16]
 		}
 	}
-	for _, name := range s.Env {
+	for _, name := range cfg.Env {
 		add(name)
 	}
-	texts := slices.Clone(s.Command[min(1, len(s.Command)):])
+	texts := slices.Clone(cfg.Command[min(1, len(cfg.Command)):])
 	for _, path := range scripts {
 		texts = append(texts, readScript(path))
 	}
@@ -51,6 +49,7 @@ func (s *setup) fingerprintVariables(fingerprints map[string]string, scripts []s
 			}
 		}
 	}
+	return fingerprints
 }
 
 // readScript returns the text of a script, or "" for a binary or a large file.

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"workmanager/node/run/journal"
+	"workmanager/node/run/template"
 )
 
 // This file detects that a run's program, scripts or variables have changed since an earlier invocation.
@@ -43,22 +44,28 @@ func isScript(previous, word string) bool {
 		slices.Contains(versionedInterpreters, strings.TrimRight(previous, "0123456789."))
 }
 
-// fingerprintCommand sets the fingerprints and the version of the run.
-func (s *setup) fingerprintCommand() {
-	var paths []string
-	s.programs, paths = s.fingerprintPrograms()
-	s.fingerprints = maps.Clone(s.programs)
-	s.fingerprintVariables(s.fingerprints, paths)
+// commandVersion identifies the state of a run's program, scripts and variables.
+type commandVersion struct {
+	programs     map[string]string // a fingerprint of the program and of each script
+	fingerprints map[string]string // those of programs, and of the variables
+	version      string            // a hash of fingerprints
+}
+
+// newCommandVersion fingerprints cfg.Command, of which parsed is the template. salt enters the hashes of variables.
+func newCommandVersion(cfg *Config, parsed *template.Command, salt string) commandVersion {
+	programs, paths := fingerprintPrograms(cfg.Command, parsed)
+	all := maps.Clone(programs)
+	maps.Copy(all, fingerprintVariables(cfg, paths, salt))
 	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(s.fingerprints)) {
-		parts = append(parts, name, s.fingerprints[name])
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		parts = append(parts, name, all[name])
 	}
-	s.version = identity(parts...)[:12]
+	return commandVersion{programs: programs, fingerprints: all, version: identity(parts...)[:12]}
 }
 
 // fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
 // and their paths. Data files do not count: a command may name a log file.
-func (s *setup) fingerprintPrograms() (programs map[string]string, paths []string) {
+func fingerprintPrograms(words []string, parsed *template.Command) (programs map[string]string, paths []string) {
 	programs = map[string]string{}
 	visit := func(previous, word string, isCommand bool) {
 		path := word
@@ -78,14 +85,14 @@ func (s *setup) fingerprintPrograms() (programs map[string]string, paths []strin
 		}
 	}
 	previous := ""
-	for i, word := range s.Command {
-		if i == s.command.ScriptIndex() {
+	for i, word := range words {
+		if i == parsed.ScriptIndex() {
 			before := ";"
 			for _, token := range scriptToken().FindAllString(word, maxScriptWords) {
 				visit(before, strings.Trim(token, `'"`), strings.Contains(";&|(\n`", before) || slices.Contains([]string{"do", "then", "else", "exec"}, before))
 				before = token
 			}
-		} else if !s.command.HasPlaceholder(i) {
+		} else if !parsed.HasPlaceholder(i) {
 			visit(previous, word, i == 0 || filepath.Base(previous) == "env")
 		}
 		if !strings.HasPrefix(word, "-") || word == "-f" { // "python3 -u tool" names a script
