@@ -15,7 +15,8 @@ func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outc
 	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
 	out := make([]jobs.Outcome, len(batch))
 	for i := range batch {
-		if rows[i], actions[i], out[i].Err = batch[i].Job(); out[i].Err != nil && len(batch) == 1 {
+		rows[i], actions[i], out[i].Err = batch[i].Job()
+		if out[i].Err != nil && len(batch) == 1 {
 			return nil, out[i].Err
 		}
 	}
@@ -80,7 +81,8 @@ func (w *writer) submitGathered() error {
 			return err
 		}
 		for _, s := range group[stored:] {
-			if *s.out, err = w.submit(s.order, *s.job, s.action); err != nil {
+			*s.out, err = w.submit(s.order, *s.job, s.action)
+			if err != nil {
 				return err
 			}
 		}
@@ -109,7 +111,8 @@ func (w *writer) submitNew(group []submission) (stored int, err error) {
 		if refusal != nil {
 			return i, w.dropRows()
 		}
-		if *s.out, err = w.addTask(s.order, &rows[i], s.action); err != nil {
+		*s.out, err = w.addTask(s.order, &rows[i], s.action)
+		if err != nil {
 			return i, err
 		}
 	}
