@@ -17,6 +17,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/receipt"
 	"workmanager/jobs/store"
 	"workmanager/node/browse"
@@ -49,8 +50,9 @@ type Parts struct {
 	// LocalRuns is nil except for the private node.
 	LocalRuns *LocalRuns
 
-	cloud func(Config) fleet.Cloud                                       // for tests: replaces the fleet's own
-	dial  func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
+	cloud    func(Config) fleet.Cloud                                       // for tests: replaces the fleet's own
+	dial     func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
+	statDisk func(dir string) (disk.Space, error)                           // for tests: see store.Options
 	// FleetUnconfined is why workers of a process fleet have no sandbox here, or "". See api.Unconfined.
 	FleetUnconfined string
 }
@@ -108,6 +110,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	}()
 	opt := store.Options{
 		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, KeepContents: cfg.KeepOutputs, Owner: parts.Owner,
+		StatDisk: parts.statDisk,
 		OnReady: func(kind, owner string) {
 			if n.tasks != nil { // nil while the store opens
 				n.tasks.Ready(kind, owner)

@@ -96,7 +96,7 @@ func single(out []jobs.Outcome, err error) (jobs.Outcome, error) {
 func (n *virtualNode) lease(j *programJob, worker string) string {
 	defer synctest.Wait()
 	l, err := n.tasks.Lease(n.p.ctx, jobs.LeaseQuery{Kind: j.kind, Worker: worker, TTL: leaseTTL})
-	n.p.must(err)
+	n.mustUnlessStale(err)
 	if l == nil {
 		return ""
 	}

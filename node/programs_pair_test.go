@@ -117,11 +117,13 @@ func (p *virtualPair) await(what string, ok func() bool) {
 	}
 }
 
-// settle ends all network faults, and waits until the nodes have the same rows and blobs.
+// settle ends all faults of the network and the disks, and waits until the nodes have the same rows and blobs.
 func (p *virtualPair) settle() {
 	p.logf("settle")
 	p.x.unblock()
 	p.y.unblock()
+	p.x.setShort(false)
+	p.y.setShort(false)
 	p.await("both nodes are in sync, with nothing parked", func() bool {
 		return p.x.isInSync() && p.y.isInSync() && !p.x.store.Parking().Any() && !p.y.store.Parking().Any()
 	})
@@ -142,6 +144,7 @@ type virtualNode struct {
 	stop        func()       // nil while the node is down
 	clockOffset atomic.Int64 // a time.Duration
 	fuse        fuse
+	isShort     atomic.Bool // the disk is within its reserve
 
 	mu        sync.Mutex               // guards the rest
 	pipes     *pipeListener            // nil while the node is down
@@ -176,7 +179,7 @@ func (n *virtualNode) start() {
 	}
 	n.fuse.Store(0)
 	node, err := New(n.cfg, Parts{
-		StoreDSN: unsyncedDSN, Log: log, Owner: &n.fuse,
+		StoreDSN: unsyncedDSN, Log: log, Owner: &n.fuse, statDisk: n.statDisk,
 		Now:  func() time.Time { return time.Now().Add(time.Duration(n.clockOffset.Load())) },
 		dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.peer.connect(ctx, n) },
 	})

@@ -117,6 +117,9 @@ func (w *randomWalk) lease(n *virtualNode, j *programJob) {
 }
 
 func (w *randomWalk) fault(n *virtualNode) {
+	if w.diskFault(n) {
+		return
+	}
 	switch step := w.rng.IntN(16); {
 	case step < 4:
 		w.settle()

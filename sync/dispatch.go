@@ -68,9 +68,9 @@ func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 func (e *Engine) IsArbiter() bool { return e.cfg.Node < e.store.Reading().Peer }
 
 // Admit returns the released permits to the peer, and asks it for the wanted ones. If the peer does not
-// respond, all are admitted.
+// respond, or would decide from a stale copy, all are admitted.
 func (e *Engine) Admit(ctx context.Context, wanted, released []jobs.Permit) []jobs.Admission {
-	if len(wanted)+len(released) > 0 && e.Connected() && !jobs.Broken(jobs.RulePermitAtPeer) {
+	if len(wanted)+len(released) > 0 && e.Connected() && !e.isPeerSilentlyStale() && !jobs.Broken(jobs.RulePermitAtPeer) {
 		var admissions []jobs.Admission
 		err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{e.caller(), wanted, released}, &admissions)
 		if err == nil && len(admissions) == len(wanted) {
@@ -95,7 +95,16 @@ func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) 
 // Exchange sends this node's Dispatch and returns the peer's.
 func (e *Engine) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, err error) {
 	err = e.call(ctx, stealTimeout, http.MethodPost, "/peer/dispatch", dispatchCall{e.caller(), ours}, &theirs)
+	if err == nil {
+		e.recordRoom(theirs.Room)
+	}
 	return theirs, err
+}
+
+func (e *Engine) recordRoom(room int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.peer.hasNoRoom = room == 0
 }
 
 var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node does not lease program jobs")
@@ -123,6 +132,7 @@ func (e *Engine) serveDispatch(w http.ResponseWriter, r *http.Request) {
 		if e.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
+		e.recordRoom(c.Room)
 		return e.dispatcher.Exchange(ctx, c.Dispatch)
 	})
 }

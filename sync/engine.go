@@ -81,6 +81,7 @@ type Engine struct {
 
 	mu         sync.Mutex // guards the rest; never held across a call to the store
 	state      state
+	intake     intake
 	waiters    waiters
 	peer       peerView
 	tail       tail
@@ -127,6 +128,7 @@ type peerView struct {
 	addrStored   bool          // these are on the disk
 	fetchErr     string        // error of the last blob fetch, "" on success
 	refused      string        // why the peer rejects this node, or ""
+	hasNoRoom    bool          // its last Dispatch reported no free space
 }
 
 // counters count since the start.
@@ -264,6 +266,7 @@ const fleetInterval = time.Second
 func (e *Engine) loadOf() Load {
 	l := e.host.Load()
 	l.Parked, l.ParkedFor = e.parkedFor()
+	e.addStorage(&l)
 	if l.Fleet == nil {
 		return l
 	}
@@ -306,11 +309,13 @@ func (e *Engine) updateState(f func(now time.Time)) {
 
 // MayLease reports whether leases may be granted: only after the peer's feed
 // was read once since the start, or was out of reach for two seconds. So the
-// node does not repeat jobs that the peer has finished meanwhile.
+// node does not repeat jobs that the peer has finished meanwhile. For the same
+// reason MayLease is false while the node is Stale.
 func (e *Engine) MayLease() bool {
+	now := e.now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return !e.state.barrier && e.twins.excludedFor == ""
+	return !e.state.barrier && e.twins.excludedFor == "" && !e.isStale(now)
 }
 
 // MayTakeOver returns the node whose jobs may be taken over now, "" if none.

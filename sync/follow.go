@@ -128,6 +128,9 @@ func (e *Engine) follow(ctx context.Context) {
 			if e.ExclusionReason() != "" {
 				return
 			}
+			if errors.Is(err, errNotStored) { // after a longer pause the peer would seem to be down
+				backoff = heartbeatInterval
+			}
 		}
 		t := time.NewTimer(backoff*8/10 + rand.N(backoff*4/10))
 		select {

@@ -21,12 +21,19 @@ func (e *Engine) Ask() wire.Request {
 	if len(told) < len(e.effects.list) { // the next request has more effects
 		wait = 0
 	}
+	rows := wire.MaxChunkRows
+	if e.intake.err != nil { // the reply will probably be refused too
+		rows = 1
+	}
 	return wire.Request{Identity: e.me, Effects: e.withoutParked(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
-		AckTokenBoot: e.peer.ackTokenBoot, AckToken: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: wire.MaxChunkRows, Bytes: wire.MaxChunkBytes}
+		AckTokenBoot: e.peer.ackTokenBoot, AckToken: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: rows, Bytes: wire.MaxChunkBytes}
 }
 
 // errGarbage means that a reply is not valid in the protocol.
 var errGarbage = errors.New("invalid response from the peer")
+
+// errNotStored means that the peer has replied, and this node could not commit the reply.
+var errNotStored = errors.New("cannot store the rows")
 
 // chunkOf returns a reply as the chunk to commit. It returns an error if the
 // cursor would move to an impossible position.
@@ -62,8 +69,10 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 		e.mu.Unlock()
 		return err
 	}
+	startedAt := e.now()
 	e.mu.Lock()
 	e.state.committing = true
+	e.intake.startedAt = startedAt
 	e.mu.Unlock()
 	if jobs.Broken(jobs.RuleRowsBeforeCursor) && len(c.Rows) > 1 {
 		first := c
@@ -77,8 +86,9 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 	now := e.now()
 	e.mu.Lock()
 	e.state.committing = false
+	e.state.heard = now
+	e.intake.record(&c, err)
 	if err == nil {
-		e.state.heard = now
 		e.effects.ack(req.EffectsTo)
 		if current {
 			e.queueEffects(c.Rows)
@@ -103,7 +113,7 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 	}
 	e.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("store rows from node %s: %w", h.Node, err)
+		return fmt.Errorf("%w of node %s: %w", errNotStored, h.Node, err)
 	}
 	if e.parking().Any() {
 		signal(e.net.wanted)

@@ -4256,6 +4256,7 @@ components:
         since: {type: string, format: date-time, description: When the session entered this state.}
         reason: {type: string, minLength: 1, description: 'Why writes are `local`, as in Workmanager-Durability-Reason; absent if they are not.'}
         refused: {type: string, minLength: 1, description: 'Why the nodes reject each other, such as another cluster.'}
+        stale: {type: string, minLength: 1, description: 'Why this node leases no jobs: it cannot store the changes of a peer that can.'}
         api: {type: string, minLength: 1, description: The peer's API address.}
         gossip: {type: string, minLength: 1}
         alive: {type: boolean, description: Gossip reaches the peer.}

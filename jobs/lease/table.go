@@ -269,6 +269,12 @@ func (t *Table) ExtendAll(now time.Time) {
 	}
 }
 
+// IsOverdue reports whether Expire would end the lease of a job.
+func (t *Table) IsOverdue(now time.Time, id jobs.ID) bool {
+	e := t.entries[id]
+	return e != nil && e.holder != "" && e.ttl > 0 && e.deadline.Before(now)
+}
+
 func (t *Table) hold(now time.Time, e *entry, worker string, ttl time.Duration, fence jobs.Fence) {
 	if e.holder != "" {
 		panic(fmt.Sprintf("lease: J4: job %s has two holders, %s and %s", e.id, e.holder, worker))

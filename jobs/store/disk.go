@@ -24,8 +24,9 @@ type Disk struct {
 // diskWatch reads the disk usage at most once in diskEvery.
 type diskWatch struct {
 	dir   string
-	limit int64        // Limits.StoreBytes
-	spare func() int64 // free bytes inside the database file
+	limit int64                                // Limits.StoreBytes
+	stat  func(dir string) (disk.Space, error) // nil is disk.Stat
+	spare func() int64                         // free bytes inside the database file
 
 	mu   sync.Mutex // guards the rest
 	at   time.Time
@@ -43,7 +44,11 @@ func (d *diskWatch) usage() Disk {
 
 func (d *diskWatch) read() Disk {
 	k := Disk{StoreBytes: datadir.FileSize(d.dir, datadir.Database), WALBytes: datadir.FileSize(d.dir, datadir.Database+"-wal")}
-	space, err := disk.Stat(d.dir)
+	stat := disk.Stat
+	if d.stat != nil {
+		stat = d.stat
+	}
+	space, err := stat(d.dir)
 	if err != nil {
 		return k // no reason to reject jobs: a write will fail if there is no room
 	}

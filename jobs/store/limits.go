@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // This file has what a node needs to enforce the limits of kinds; see jobs.Limiter.
@@ -41,15 +42,37 @@ func (w *writer) publishTasks() {
 const leasedOfSQL = `
 SELECT kind, count(*) FROM tasks INDEXED BY tasks_due WHERE phase = 1 AND due IS NOT NULL AND kind >= ?1 AND kind < ?1 || 'A' GROUP BY kind`
 
+const leasedJobsOfSQL = `
+SELECT t.kind, j.id FROM tasks AS t INDEXED BY tasks_due JOIN jobs AS j ON j.n = t.n
+WHERE t.phase = 1 AND t.due IS NOT NULL AND t.kind >= ?1 AND t.kind < ?1 || 'A'`
+
 // LeasedUnder returns the number of leased jobs to which the limit of a kind applies.
 func (s *TaskTable) LeasedUnder(ctx context.Context, limits jobs.KindLimits, kind string) (n int, _ error) {
-	counts, err := countsByKey(ctx, s.shortQuery, leasedOfSQL, kind) // "@" is the last character before "A"
+	counts, err := s.leasedByKind(ctx, kind)
 	for k, count := range counts {
 		if l := limits.Of(k); l != nil && l.Kind == kind {
 			n += int(count)
 		}
 	}
 	return n, s.readError("count leased program jobs", err)
+}
+
+// leasedByKind counts the leased jobs of a kind and its versions; "@" is the last character before "A". A job
+// that the peer has completed does not count, although its output may never fit on this disk.
+func (s *TaskTable) leasedByKind(ctx context.Context, kind string) (map[string]int64, error) {
+	if !s.parked.hasResults() {
+		return countsByKey(ctx, s.shortQuery, leasedOfSQL, kind)
+	}
+	counts := map[string]int64{}
+	err := sqlrows.Each(ctx, s.shortQuery, leasedJobsOfSQL, func(r scanner) error {
+		var jobKind string
+		id, err := scanID(scanFirst{r, &jobKind})
+		if parked := s.parked.get(id); parked == nil || !parked.isCompleted {
+			counts[jobKind]++
+		}
+		return err
+	}, kind)
+	return counts, err
 }
 
 // SavedStarts is a checkpoint of the recent starts of a kind with a rate.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -59,6 +60,8 @@ type Options struct {
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
 	// it to inject a failing file system, or to weaken synchronous.
 	DSN string
+	// StatDisk returns the space of the file system that holds the database; nil is disk.Stat.
+	StatDisk func(dir string) (disk.Space, error)
 	// Owner, if not nil, guards a directory that other hosts can reach.
 	Owner Owner
 	// Journals is nil except at the private node.

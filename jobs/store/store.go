@@ -34,7 +34,7 @@ type Store struct {
 func newStore(dir string, lock *os.File, opt Options) *Store {
 	c := &core{
 		opt: opt, dir: dir,
-		disk:   diskWatch{dir: dir, limit: opt.Limits.StoreBytes},
+		disk:   diskWatch{dir: dir, limit: opt.Limits.StoreBytes, stat: opt.StatDisk},
 		ops:    make(chan *op, maxQueuedOps),
 		stop:   make(chan struct{}),
 		failed: make(chan struct{}),

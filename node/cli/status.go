@@ -268,6 +268,9 @@ func forecast(s api.Status, now time.Time) string {
 		}
 		prefix += ". "
 	}
+	if s.Peer.Stale != "" {
+		prefix += fmt.Sprintf("Only node %s leases jobs until this node has caught up. ", s.Peer.Node)
+	}
 	f := s.Forecast
 	at := ""
 	if f.State == api.ForecastDraining && f.DoneAt != nil && f.LeftSeconds >= 60 {

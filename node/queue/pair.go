@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 	"workmanager/web/api"
 )
 
@@ -42,16 +43,24 @@ func (q *Queue) OrderQuarantine(ctx context.Context, do, worker, by, reason stri
 // Done and Arriving are jobs per 1,000 s. FreeLanes is the workers' cores minus their leases.
 func (q *Queue) Load() peersync.Load {
 	mine, f := q.store.CountsOf(q.node), q.meter.lastFlow()
+	storage := wire.StorageWorks
+	if q.store.Disk().Short {
+		storage = wire.StorageFails
+	}
+	isStale := q.pair.Stale() != nil
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l := peersync.Load{
-		Leased: int64(q.table.Leased()), Remaining: mine.Remaining,
+		Leased: int64(q.table.Leased()), Remaining: mine.Remaining, Storage: storage,
 		Rate: int64(f.Iterations), Done: int64(f.Completed * 1000), Arriving: int64(f.Arriving * 1000), Incoming: int64(min(f.Incoming, 1<<62)),
 	}
 	if q.fleetState != nil {
 		l.Fleet = q.fleetState()
 	}
 	l.Waiting = max(mine.Open-l.Leased, 0)
+	if isStale { // the workers get no jobs here; a peer of an earlier release then steals the jobs
+		return l
+	}
 	for key, s := range q.workers {
 		cores := int64(max(s.worker.Cores, 1))
 		l.Workers += cores
@@ -95,7 +104,7 @@ func (q *Queue) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
 func (q *Queue) GiveAway(ctx context.Context, to string, most int) ([]jobs.ID, error) {
 	q.mu.Lock()
 	least := uint64(0)
-	if len(q.workers) > 0 {
+	if len(q.workers) > 0 && !q.leasingBlocked {
 		least = stealMinIterations
 		most = min(most, (q.table.Waiting()+1)/2)
 	}

@@ -73,7 +73,7 @@ type Queue struct {
 	workers        map[string]*workerInfo // by key
 	rollbacks      []rollback             // orders to discard progress, not committed yet
 	paused         bool                   // by an operator
-	leasingBlocked bool                   // the peer's jobs have not been read yet
+	leasingBlocked bool                   // see sync.Engine.MayLease
 	wake           chan struct{}          // closed when a job becomes available, nil without waiters
 	waiters        int                    // long polls waiting on wake
 	lastStep       time.Time
@@ -197,6 +197,9 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 		if q.answerDraining(ctx, w, timeout) { // a draining worker gets no new jobs
 			return nil, nil
 		}
+		if err := q.pair.Stale(); err != nil && w.Instance != "" { // a remote worker turns to the peer
+			return nil, err
+		}
 		if err := q.FollowPauses(ctx); err != nil { // a pause may just have come from the peer
 			return nil, err
 		}
@@ -268,6 +271,7 @@ func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan stru
 		return nil, nil
 	}
 	q.noteWorker(now, w)
+	q.followMayLease()
 	if drains, _ := q.roster.Draining(w); q.leasingBlocked || q.paused || drains {
 		c.Jobs = 0
 	}
@@ -317,11 +321,17 @@ func (q *Queue) wantPage() {
 // step expires leases, and commits pending losses, rollbacks and quarantines.
 func (q *Queue) step(ctx context.Context, now time.Time) error {
 	open, isStalled := q.store.CountsOf(q.node), q.store.IsStalled()
+	isStale := q.pair.Stale() != nil
 	q.mu.Lock()
 	if isStalled { // a worker cannot renew while its last report waits for the disk
 		q.hadOutage = true
 		q.mu.Unlock()
 		return nil
+	}
+	if isStale {
+		q.hadOutage = true
+		q.mu.Unlock()
+		return errors.Join(q.saveRollbacks(ctx), q.verifier.Save(ctx))
 	}
 	wasSuspended := !q.lastStep.IsZero() && now.Sub(q.lastStep) > suspendedAfter
 	if wasSuspended || q.hadOutage {

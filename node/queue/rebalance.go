@@ -101,15 +101,18 @@ func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 	return err
 }
 
+// followMayLease updates leasingBlocked, and wakes the waiting workers at a change. q.mu is held.
+func (q *Queue) followMayLease() {
+	if isBlocked := !q.pair.MayLease(); isBlocked != q.leasingBlocked {
+		q.leasingBlocked = isBlocked
+		q.wakeWorkers(1)
+	}
+}
+
 // rebalance finds work for idle workers.
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
-	if may := q.pair.MayLease(); may && q.leasingBlocked { // false after a start, until the peer is read or times out
-		q.leasingBlocked = false
-		q.wakeWorkers(1)
-	} else if !may {
-		q.leasingBlocked = true
-	}
+	q.followMayLease()
 	idle, blocked, cores := q.hasIdleWorkers(), q.leasingBlocked || q.paused, 0
 	for _, s := range q.workers {
 		cores += max(s.worker.Cores, 1)
@@ -117,6 +120,10 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Unlock()
 	if blocked {
 		return nil
+	}
+	p := q.pair.Peer()
+	if p.LoadFresh && p.Load.IsStale && cores > 0 {
+		return q.relieve(ctx, p.Node)
 	}
 	if !idle {
 		return q.takeOverEarly(ctx, cores)
@@ -129,7 +136,6 @@ func (q *Queue) rebalance(ctx context.Context) error {
 		}
 		return nil
 	}
-	p := q.pair.Peer()
 	if p.Session == peersync.SessionDown || !p.LoadFresh || !worthStealing(&p.Load) {
 		return nil
 	}

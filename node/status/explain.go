@@ -26,6 +26,13 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 	if paused, err := r.explainPause(ctx, &e, &v); paused || err != nil {
 		return e, err
 	}
+	if st.Peer.Stale != "" && !v.Ended() {
+		addReason(&e, "For now, %s.", st.Peer.Stale)
+		if !v.Leased {
+			e.Text = fmt.Sprintf("Waiting, as far as this node knows; node %s has the current state.", st.Peer.Node)
+			return e, nil
+		}
+	}
 	if v.Kind != "" {
 		if jobs.OwnerOf(ctx) != "" {
 			st.Fleet = redactFleet(st.Fleet)

@@ -56,6 +56,8 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 		add("%s is catching up; %s", name, copies)
 	}
 	switch {
+	case p.Stale != "":
+		add("%s", p.Stale)
 	case lagging(p.Arriving, p.Complete, p.ArrivingSeconds):
 		why := ""
 		if p.ArrivingError != "" {

@@ -236,6 +236,9 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 			Conflicts: r.store.Conflicts(),
 		},
 	}
+	if err := r.pair.Stale(); err != nil {
+		st.Stale = err.Error()
+	}
 	open := r.store.CountsOf(p.Node).Open
 	if p.LoadFresh {
 		if p.Refilling || !p.Complete { // the peer has jobs that are not replicated here yet

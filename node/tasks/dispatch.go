@@ -48,12 +48,26 @@ func (t *Tasks) runRound(ctx context.Context, q *waitQueue) {
 		r.held = append(r.held, arrived...)
 		q.endRound(&r.roundResult)
 	}()
+	if err := t.pair.Stale(); err != nil {
+		r.refuse(arrived, err)
+		return
+	}
 	if !t.pair.MayLease() {
 		r.hasSkipped = true
 		return
 	}
 	r.match(ctx, arrived, idle > 0)
 	r.commit(ctx)
+}
+
+// refuse ends all requests of the queue with err.
+func (r *round) refuse(arrived []*waiter, err error) {
+	for w := r.queue.takeIdle(); w != nil; w = r.queue.takeIdle() {
+		r.held = append(r.held, w)
+	}
+	for _, w := range slices.Concat(r.held, arrived) {
+		w.err = err
+	}
 }
 
 // match chooses jobs for the idle waiters, if hasNews is set, and then for the arrived waiters. It stops

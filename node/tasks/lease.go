@@ -89,6 +89,9 @@ func (t *Tasks) await(ctx context.Context, queue *waitQueue, w *waiter) {
 
 // LeaseJob leases one job to the job's submitter: a "workmanager run" that executes the job itself.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
+	if err := t.pair.Stale(); err != nil {
+		return jobs.Outcome{}, err
+	}
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err == nil {
 		err = checkOwner(ctx, &v.Job)

@@ -16,7 +16,16 @@ import (
 // Admit implements sync.Dispatcher.
 func (t *Tasks) Admit(ctx context.Context, wanted, released []jobs.Permit) ([]jobs.Admission, error) {
 	t.limiters.release(released)
-	return t.limiters.admit(ctx, wanted, false)
+	return t.admit(ctx, wanted, false)
+}
+
+// admit decides on permits at this node. A stale node would count leases that have ended, so it admits
+// everything, and the peer decides alone.
+func (t *Tasks) admit(ctx context.Context, permits []jobs.Permit, isOwn bool) ([]jobs.Admission, error) {
+	if t.pair.Stale() != nil {
+		return make([]jobs.Admission, len(permits)), nil
+	}
+	return t.limiters.admit(ctx, permits, isOwn)
 }
 
 // acquirePermits asks both nodes for permits, the arbiter first. If each node asked itself first, both
@@ -59,7 +68,7 @@ func (t *Tasks) acquirePermits(ctx context.Context, permits []jobs.Permit) ([]jo
 }
 
 func (t *Tasks) admitHere(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
-	return t.limiters.admit(ctx, permits, true)
+	return t.admit(ctx, permits, true)
 }
 
 func (t *Tasks) admitAtPeer(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
@@ -131,6 +140,11 @@ func (t *Tasks) permitOwnLeases(ctx context.Context, batch []jobs.Order) ([]jobs
 
 // leaseOwn calls commit, after clearing the TTL of the orders whose submitter must not get the lease.
 func (t *Tasks) leaseOwn(ctx context.Context, batch []jobs.Order, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	if t.pair.Stale() != nil {
+		for i := range batch {
+			batch[i].TTL = 0
+		}
+	}
 	permits, err := t.permitOwnLeases(ctx, batch) // before the claims, which cannot be released
 	if err == nil {
 		err = t.limitOwnLeases(ctx, batch)

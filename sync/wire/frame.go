@@ -200,6 +200,8 @@ const (
 	helloIncoming
 	helloParked
 	helloParkedFor // microseconds
+	helloStorage
+	helloStale
 )
 
 var helloNames = []string{
@@ -209,7 +211,7 @@ var helloNames = []string{
 	helloNow: "now", helloReset: "reset", helloLiveFrom: "live_from", helloComplete: "complete",
 	helloWaiting: "waiting", helloRemaining: "remaining", helloLeased: "leased", helloFreeLanes: "free_lanes",
 	helloWorkers: "workers", helloFleet: "fleet", helloRate: "rate", helloDone: "done", helloArriving: "arriving", helloIncoming: "incoming",
-	helloParked: "parked", helloParkedFor: "parked_for",
+	helloParked: "parked", helloParkedFor: "parked_for", helloStorage: "storage", helloStale: "stale",
 }
 
 // AppendHello appends the frame of h.
@@ -369,6 +371,8 @@ func appendLoad(b []byte, l *Load) []byte {
 	b = appendUint(b, helloIncoming, uint64(max(l.Incoming, 0)))
 	b = appendUint(b, helloParked, uint64(max(l.Parked, 0)))
 	b = appendUint(b, helloParkedFor, uint64(max(l.ParkedFor.Microseconds(), 0)))
+	b = appendUint(b, helloStorage, uint64(l.Storage))
+	b = appendFlag(b, helloStale, l.IsStale)
 	return b
 }
 
@@ -401,6 +405,12 @@ func (l *Load) field(key uint64, val []byte) (err error) {
 		var us int64
 		us, err = readNumber[int64](val, math.MaxInt64/1000)
 		l.ParkedFor = time.Duration(us) * time.Microsecond
+	case helloStorage:
+		var n int
+		n, err = readNumber[int](val, math.MaxUint8)
+		l.Storage = Storage(n)
+	case helloStale:
+		l.IsStale, err = readFlag(val)
 	case helloFleet:
 		if len(val) > maxFleet {
 			return fmt.Errorf("has %d bytes, at most %d", len(val), maxFleet)

@@ -96,7 +96,20 @@ type Load struct {
 
 	Parked    int64         // jobs that are waiting for blobs
 	ParkedFor time.Duration // age of the oldest parked job
+
+	Storage Storage
+	IsStale bool // the node cannot store the receiver's rows, and leaves all leases to the receiver
 }
+
+// Storage is whether a node can store its peer's rows.
+type Storage uint8
+
+// The states of a node's storage.
+const (
+	StorageUnknown Storage = iota // an earlier release does not tell
+	StorageWorks
+	StorageFails
+)
 
 // Heartbeat is sent periodically during a long poll.
 type Heartbeat struct {

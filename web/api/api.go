@@ -402,6 +402,7 @@ type PeerStatus struct {
 	Since   *time.Time `json:"since,omitempty"`
 	Reason  string     `json:"reason,omitempty"`  // why writes are local
 	Refused string     `json:"refused,omitempty"` // why the two do not talk
+	Stale   string     `json:"stale,omitempty"`   // why this node leaves all leases to the peer
 	API     string     `json:"api,omitempty"`
 	Gossip  string     `json:"gossip,omitempty"`
 	Alive   bool       `json:"alive"` // gossip says so

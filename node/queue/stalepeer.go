@@ -1,0 +1,56 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"workmanager/jobs"
+	peersync "workmanager/sync"
+)
+
+// reliefJobs bounds the jobs that one call of relieve takes over.
+const reliefJobs = 1024
+
+// relieve takes over hash jobs of a peer that leases none because its copy is stale, except the jobs that
+// are running there. Stealing would not do: the peer may be unable to commit the transfer.
+func (q *Queue) relieve(ctx context.Context, peer string) error {
+	now := q.now()
+	if now.Before(q.balance.stealAt) || q.store.CountsOf(peer).Open == 0 {
+		return nil
+	}
+	q.balance.stealAt = now.Add(10 * stepInterval)
+	running, err := q.runningAtPeer(ctx)
+	if errors.Is(err, peersync.ErrNoPeer) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("list the leases of node %s: %w", peer, err)
+	}
+	taken, err := q.store.TakeOverExcept(ctx, peer, reliefJobs, running)
+	if err != nil {
+		return fmt.Errorf("take over jobs of node %s: %w", peer, err)
+	}
+	q.meter.takenOver.Add(int64(len(taken)))
+	if len(taken) > 0 {
+		q.balance.stealAt = now.Add(stepInterval)
+	}
+	return nil
+}
+
+// runningAtPeer returns the hash jobs that the peer has leased.
+func (q *Queue) runningAtPeer(ctx context.Context) (map[jobs.ID]bool, error) {
+	running := map[jobs.ID]bool{}
+	page := peersync.LeasedPage{More: true}
+	for page.More {
+		var err error
+		page, err = q.pair.Leased(ctx, nil, page.Until, reliefJobs)
+		if err != nil {
+			return nil, err
+		}
+		for i := range page.Jobs {
+			running[page.Jobs[i].ID] = true
+		}
+	}
+	return running, nil
+}
