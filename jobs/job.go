@@ -213,6 +213,8 @@ type ResultsQuery struct {
 	After string
 	Limit int
 	Wait  time.Duration
+	// PeerBoot is the boot of the serving node's peer while that is connected. The node sets it.
+	PeerBoot ID
 }
 
 // Result is a completed job's value, as clients pull and follow it.

@@ -34,6 +34,7 @@ const (
 	RuleLaterBirth          = "M25"        // a merge counts retention from the later creation
 	RuleAskBeforeDenying    = "M26"        // the peer is asked before a job is reported as unknown
 	RuleRetryWins           = "M27"        // a later retry wins over a failure
+	RulePeerPlaceKept       = "M28"        // a results cursor keeps the reader's position at the other node
 	RulePulledWhenWritten   = "pull-early" // a result is marked as pulled once its response was written
 	RuleKeyAtBoth           = "pull-key"   // both nodes know the results that a key has received
 )

@@ -283,6 +283,7 @@ func (p *virtualPair) finish() {
 		})
 	}
 	p.settle()
+	p.checkReaders()
 	for _, j := range p.jobs {
 		switch row := p.x.row(j); {
 		case row.Kind == "" || row.Missing && !row.Purged:

@@ -47,6 +47,8 @@ type virtualPair struct {
 	x, y *virtualNode // the seed decides which is node a
 	jobs []*programJob
 
+	readers []*feedReader // see readFeeds
+
 	trace   []string
 	blobs   int            // made so far
 	fetches atomic.Int64   // requests for blobs since the last sleep

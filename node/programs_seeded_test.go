@@ -56,6 +56,7 @@ func (w *randomWalk) steps(n int) {
 		} else {
 			w.call(at)
 		}
+		w.readFeeds()
 		w.checkFiles()
 	}
 }

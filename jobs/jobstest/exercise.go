@@ -51,6 +51,8 @@ func Exercise(t *testing.T, seeds int, newDisk func(t testing.TB) Disk) {
 		{"results_go_on_at_the_other_node", results},
 		{"results_do_not_skip_a_row_that_moved", trapR},
 		{"results_of_a_lost_disk_restart", resultsRestart},
+		{"results_advance_at_alternating_nodes", resultsAdvance},
+		{"results_cursor_follows_the_boots_of_the_peer", resultsFollowBoots},
 		{"result_takes_one_number", oneRSeq},
 		{"other_value_takes_a_new_number", newRSeq},
 		{"purge_arrives", purgeArrives},

@@ -123,6 +123,92 @@ func resultsRestart(w *world) {
 	}
 }
 
+// resultsAdvance: a reader that changes nodes after every page, or every second page, restarts at most
+// once and sees each result at most twice.
+func resultsAdvance(w *world) {
+	check := func(when string) {
+		for _, stay := range []int{1, 2} {
+			nodes := []*node{w.a, w.b}
+			seen := map[jobs.ID]int{}
+			restarts, ends := 0, map[*node]bool{}
+			q := jobs.ResultsQuery{Limit: 2}
+			for turn := 0; len(ends) < 2; turn++ {
+				n := nodes[turn/stay%2]
+				page, err := n.Results(context.Background(), q)
+				n.ok(err)
+				q.After = page.Cursor
+				if page.Restarted {
+					restarts++
+				}
+				if !page.More {
+					ends[n] = true
+				}
+				for _, r := range page.Results {
+					seen[r.ID]++
+					if seen[r.ID] > 2 || restarts > 1 {
+						w.t.Fatalf("%s, %d pages per visit: %d restarts, and result %v %d times", when, stay, restarts, r.ID, seen[r.ID])
+					}
+				}
+			}
+			for _, n := range nodes {
+				all, _, _ := n.follow("", 100)
+				if slices.ContainsFunc(all, func(id jobs.ID) bool { return seen[id] == 0 }) {
+					w.t.Errorf("%s, %d pages per visit: a result of %s is skipped", when, stay, n.name)
+				}
+			}
+		}
+	}
+	w.a.done(9)
+	w.b.done(9)
+	check("before the nodes have met")
+	w.meetAll()
+	check("after one large chunk")
+	backup := w.b.disk.Copy()
+	for range 9 {
+		w.a.done(1)
+		w.meetAll()
+	}
+	w.b.replace(backup)
+	w.b.done(20)
+	check("restored, in a partition")
+	w.meetAll()
+	check("restored")
+	w.b.replace(w.newDisk())
+	w.b.meet(w.a)
+	w.b.done(20)
+	check("rebuilt, in a partition")
+	w.meetAll()
+	check("rebuilt")
+}
+
+// resultsFollowBoots: a reader that stays at one node keeps a useful position at the other, across the
+// restarts and disks of the other.
+func resultsFollowBoots(w *world) {
+	q := jobs.ResultsQuery{Limit: 100}
+	check := func(when string) {
+		w.now = w.now.Add(2 * time.Second)
+		w.b.done(3)
+		w.meetAll()
+		page, err := w.a.Results(context.Background(), q)
+		w.a.ok(err)
+		q.After = page.Cursor
+		if again, _, restarted := w.b.follow(page.Cursor, 100); restarted || len(again) > 0 {
+			w.t.Errorf("%s: %d results again at b, restarted %v", when, len(again), restarted)
+		}
+	}
+	check("at first")
+	w.b.restart()
+	check("after a restart")
+	w.b.restart()
+	_, cursor, _ := w.b.follow(q.After, 100)
+	q.After = cursor // of a boot that is unknown to a
+	w.b.replace(w.newDisk())
+	w.b.meet(w.a)
+	w.meetAll()
+	q.PeerBoot = w.b.Boot()
+	check("after a disk loss")
+}
+
 func oneRSeq(w *world) {
 	ctx := context.Background()
 	j := w.a.fresh(1)[0]

@@ -44,7 +44,7 @@ WHERE owner = ?3 AND rseq IS NOT NULL AND rseq > ?1 AND home = '' AND ?2 IN ('',
 // the caller makes them from the rows.
 func (s *ResultQueue) EndedAfter(ctx context.Context, q jobs.ResultsQuery) ([]jobs.Row, jobs.EndedPage, error) {
 	var rows []jobs.Row
-	page, err := s.readAfter(ctx, q.After, func(tx *sql.Tx, after jobs.RSeq) (last jobs.RSeq, more bool, err error) {
+	page, err := s.readAfter(ctx, q, func(tx *sql.Tx, after jobs.RSeq) (last jobs.RSeq, more bool, err error) {
 		query, args := byOwner(q.Owner, endedFeedSQL, ownedEndedFeedSQL, int64(after), q.Kind)
 		err = sqlrows.Each(ctx, tx.QueryContext, query, func(from scanner) error {
 			r, err := scanRow(from)

@@ -7,9 +7,9 @@ import (
 	"workmanager/jobs"
 )
 
-// A results cursor is a position in the issuing node's results. It also carries a position
-// for the peer, from the issuer's newest pair: the issuer has returned every result that the
-// peer numbers up to that position. A feed position would not work, since rows move in the feed.
+// A pair translates a position in this node's results into one in the peer's: a reader at the first
+// has seen every result that the peer numbers up to the second. A feed position would not work, since
+// rows move in the feed.
 
 const (
 	// maxPairs bounds the pairs kept; the newestPairs latest are never thinned out.

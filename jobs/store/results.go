@@ -23,7 +23,7 @@ WHERE rseq IS NOT NULL AND rseq > ?1 AND +rank = 3 AND purged = 0 AND home <> ''
 // the oldest result, and Restarted is set.
 func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
 	results := []jobs.Result{}
-	page, err := s.readAfter(ctx, q.After, func(tx *sql.Tx, after jobs.RSeq) (last jobs.RSeq, more bool, err error) {
+	page, err := s.readAfter(ctx, q, func(tx *sql.Tx, after jobs.RSeq) (last jobs.RSeq, more bool, err error) {
 		query, args := byOwner(q.Owner, resultsSQL, ownedResultsSQL, int64(after), q.Limit+1)
 		if q.Kind != "" {
 			args = append(args, q.Kind)
@@ -46,9 +46,9 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 	return page, err
 }
 
-// readAfter resolves a cursor, calls read with its position, and returns a page without results. read
-// returns the position of the last row that it took, and whether it left any.
-func (s *ResultQueue) readAfter(ctx context.Context, cursor string, read func(*sql.Tx, jobs.RSeq) (last jobs.RSeq, more bool, err error)) (jobs.Results, error) {
+// readAfter resolves the cursor of q, calls read with its position, and returns a page without results.
+// read returns the position of the last row that it took, and whether it left any.
+func (s *ResultQueue) readAfter(ctx context.Context, q jobs.ResultsQuery, read func(*sql.Tx, jobs.RSeq) (last jobs.RSeq, more bool, err error)) (jobs.Results, error) {
 	if err := s.Err(); err != nil {
 		return jobs.Results{}, err
 	}
@@ -57,31 +57,23 @@ func (s *ResultQueue) readAfter(ctx context.Context, cursor string, read func(*s
 		return jobs.Results{}, s.readError("read results", err)
 	}
 	defer tx.Rollback() //nolint:errcheck // read-only
+	mark, err := ParseBookmark(q, s.chain)
+	if err != nil {
+		return jobs.Results{}, err
+	}
 	var out jobs.Results
-	var after jobs.RSeq
-	var places []place
-	if cursor != "" {
-		if places, err = parseResultsCursor(cursor); err != nil {
-			return jobs.Results{}, err
-		}
-		covered := false
-		for _, p := range places { // issued by this node, or by the peer with a position for this node
-			if covered = s.chain.CoversResult(p.boot, p.n); covered {
-				after = p.n
-				break
-			}
-		}
+	if q.After != "" {
 		var gone int64
 		if err := tx.QueryRowContext(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'rseq_gone'), 0)").Scan(&gone); err != nil {
 			return jobs.Results{}, s.readError("resolve the results cursor", err)
 		}
-		out.Restarted = !covered || jobs.RSeq(gone) > after
+		out.Restarted = mark.IsLost || jobs.RSeq(gone) > mark.After
 	}
-	last, more, err := read(tx, after)
+	last, more, err := read(tx, mark.After)
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
-	last = max(last, after)
+	last = max(last, mark.After)
 	out.More = more
 	if !out.More { // everything was returned, so the cursor also passes results dropped by retention
 		var head, rhead int64
@@ -90,16 +82,10 @@ func (s *ResultQueue) readAfter(ctx context.Context, cursor string, read func(*s
 		}
 		last = max(last, jobs.RSeq(rhead))
 	}
-	boot, rcov, err := pairAt(ctx, tx, last)
+	out.Cursor, err = mark.Next(last, func(at jobs.RSeq) (jobs.ID, jobs.RSeq, error) { return pairAt(ctx, tx, at) })
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
-	for _, p := range places { // the reader may have got further at the peer than this node knows
-		if p.boot == boot {
-			rcov = max(rcov, p.n)
-		}
-	}
-	out.Cursor = resultsCursor(place{s.boot, last}, place{boot, rcov})
 	return out, nil
 }
 

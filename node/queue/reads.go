@@ -155,6 +155,7 @@ func (q *Queue) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 func (q *Queue) Results(ctx context.Context, query jobs.ResultsQuery) (page jobs.Results, err error) {
 	query.Owner = jobs.ViewOf(ctx)
 	err = q.pollResults(ctx, query, func() (bool, error) {
+		query.PeerBoot = q.peerBoot()
 		page, err = q.store.Results(ctx, query)
 		return len(page.Results) > 0, err
 	})
@@ -167,6 +168,7 @@ func (q *Queue) Ended(ctx context.Context, query jobs.ResultsQuery) (jobs.EndedP
 	var rows []jobs.Row
 	var page jobs.EndedPage
 	err := q.pollResults(ctx, query, func() (found bool, err error) {
+		query.PeerBoot = q.peerBoot()
 		rows, page, err = q.store.EndedAfter(ctx, query)
 		query.After = page.Cursor // so that the next read skips the jobs of other kinds
 		return len(rows) > 0 || page.Restarted, err
@@ -176,6 +178,14 @@ func (q *Queue) Ended(ctx context.Context, query jobs.ResultsQuery) (jobs.EndedP
 	}
 	page.Jobs = q.views(rows)
 	return page, q.commit.AttachTasks(ctx, page.Jobs)
+}
+
+// peerBoot returns the boot of the peer, or zero if it is not connected and so may have restarted.
+func (q *Queue) peerBoot() jobs.ID {
+	if !q.pair.Connected() {
+		return jobs.ID{}
+	}
+	return q.pair.Peer().Boot
 }
 
 // pollResults calls read until it finds something, once and then after each new result, for up to query.Wait.

@@ -5,7 +5,6 @@ package sim
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"maps"
 	"slices"
 	"sort"
@@ -461,44 +460,22 @@ func (s *memStore) GiveAway(_ context.Context, ids []jobs.ID, to string) (moved 
 	return moved, err
 }
 
-// memPlace is a place in the results of one boot.
-type memPlace struct {
-	boot jobs.ID
-	n    jobs.RSeq
-}
-
-// memCursor packs a place here and, if its boot is not zero, one at the peer.
-func memCursor(here, there memPlace) string {
-	b := binary.BigEndian.AppendUint64(append(make([]byte, 0, 48), here.boot[:]...), uint64(here.n))
-	if there.boot != (jobs.ID{}) {
-		b = binary.BigEndian.AppendUint64(append(b, there.boot[:]...), uint64(there.n))
-	}
-	return string(b)
-}
-
 // Results returns the results behind a cursor in rseq order.
 func (s *memStore) Results(_ context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
 	d := s.d
 	if err := s.alive(); err != nil {
 		return jobs.Results{}, err
 	}
-	out := jobs.Results{Results: []jobs.Result{}}
-	var after jobs.RSeq
-	if q.After != "" {
-		if len(q.After)%24 != 0 || len(q.After) > 48 {
-			return jobs.Results{}, jobs.Invalid("query", "after", "value_error.cursor", "invalid results cursor")
-		}
-		covered := false
-		for b := []byte(q.After); len(b) > 0 && !covered; b = b[24:] {
-			n := jobs.RSeq(binary.BigEndian.Uint64(b[16:]))
-			if covered = d.chain.CoversResult(jobs.ID(b[:16]), n); covered {
-				after = n
-			}
-		}
-		out.Restarted = !covered || d.gone > after
+	mark, err := store.ParseBookmark(q, d.chain)
+	if err != nil {
+		return jobs.Results{}, err
 	}
-	last := after
-	for i := d.done.find(int64(after) + 1); i < len(d.done.at); i++ {
+	out := jobs.Results{Results: []jobs.Result{}}
+	if q.After != "" {
+		out.Restarted = mark.IsLost || d.gone > mark.After
+	}
+	last := mark.After
+	for i := d.done.find(int64(mark.After) + 1); i < len(d.done.at); i++ {
 		r := d.done.rows[i]
 		if r == nil || r.job.Purged {
 			continue
@@ -513,10 +490,15 @@ func (s *memStore) Results(_ context.Context, q jobs.ResultsQuery) (jobs.Results
 	if !out.More {
 		last = max(last, d.rseq)
 	}
-	var there memPlace
-	if i := sort.Search(len(d.pairs), func(i int) bool { return d.pairs[i].own > last }); i > 0 {
-		there = memPlace{d.pairs[i-1].boot, d.pairs[i-1].rcov}
+	out.Cursor, err = mark.Next(last, d.pairAt)
+	return out, err
+}
+
+// pairAt is a store.PairFunc.
+func (d *disk) pairAt(at jobs.RSeq) (jobs.ID, jobs.RSeq, error) {
+	i := sort.Search(len(d.pairs), func(i int) bool { return d.pairs[i].own > at })
+	if i == 0 {
+		return jobs.ID{}, 0, nil
 	}
-	out.Cursor = memCursor(memPlace{s.boot, last}, there)
-	return out, nil
+	return d.pairs[i-1].boot, d.pairs[i-1].rcov, nil
 }

@@ -53,6 +53,7 @@ var rules = []mutant{
 	{jobs.RuleLaterBirth, "a merge forgets the later birth", 245, 20000},
 	{jobs.RuleRetryWins, "a failure overrides a later retry", 1, 500},
 	{jobs.RuleAskBeforeDenying, "after catching up, a job is reported as not found without asking the peer", 1, 500},
+	{jobs.RulePeerPlaceKept, "a cursor forgets the position at the other node", 1, 500},
 	{jobs.RulePulledWhenWritten, "results are marked before the response is written", 1, 500},
 	{jobs.RuleKeyAtBoth, "a key's results are not recorded at the peer", 1, 500},
 }

@@ -278,7 +278,7 @@ type got struct {
 // read reads a page at a node.
 func (c *client) read(n *node, limit int) (more bool) {
 	w := c.w
-	page, err := n.rows.Results(ctx, jobs.ResultsQuery{After: c.cursor, Limit: limit})
+	page, err := n.rows.Results(ctx, jobs.ResultsQuery{After: c.cursor, Limit: limit, PeerBoot: peerBoot(n.eng)})
 	if err != nil {
 		w.violate("I15", nil, "%v: %v", n, err)
 	}
@@ -318,7 +318,7 @@ func (c *client) read(n *node, limit int) (more bool) {
 	}
 	w.hash(uint64(len(page.Results)) ^ 0xabc)
 	if w.cfg.Trace != nil {
-		w.tracef("%d %.2fs client %d reads at %s: %d results, more %v, restarted %v, cursor %x", w.step, float64(w.t)/1e6, c.i, n.name, len(page.Results), page.More, page.Restarted, c.cursor)
+		w.tracef("%d %.2fs client %d reads at %s: %d results, more %v, restarted %v, cursor %s", w.step, float64(w.t)/1e6, c.i, n.name, len(page.Results), page.More, page.Restarted, c.cursor)
 		for _, r := range page.Results {
 			w.tracef("    result %d", w.job(r.ID).i)
 		}
@@ -395,14 +395,15 @@ func (w *world) rest() {
 	if sum[0] != sum[1] {
 		w.violate("I3", nil, "equal rows, different digests")
 	}
+	w.clients = append(w.clients, &client{w: w, i: len(w.clients), got: make([]got, len(w.jobs))}) // one that starts only now
 	for _, c := range w.clients {
-		n := w.nodes[w.rng.IntN(2)]
-		for c.read(n, 100) {
+		if !reachesEnd(w.rng, len(w.jobs), func(i, limit int) bool { return c.read(w.nodes[i], limit) }) {
+			w.violate("I15", nil, "client %d changes nodes and does not reach the end of the results", c.i)
 		}
 		for i, j := range w.jobs {
 			p := &a.shadow[i]
 			if p.there && p.job.Rank == jobs.Completed && !p.job.Purged && !c.got[i].told && !j.remade && c.got[i].works&(1<<j.workOf(p.job.V1, p.job.Iterations)) == 0 {
-				w.violate("I15", j, "client %d has followed the results to the end at %v without seeing the job", c.i, n)
+				w.violate("I15", j, "client %d has followed the results to the end without seeing the job", c.i)
 			}
 		}
 		for _, i := range c.missed {

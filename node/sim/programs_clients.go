@@ -259,13 +259,16 @@ func (w *programWorld) retry(n *programNode) {
 	}
 }
 
-// readResults reads a page of results from either node with a single cursor. After the last page
-// the client must have seen every result at the node.
 func (w *programWorld) readResults(n *programNode) {
-	if !n.up {
-		return
+	if n.up {
+		w.readResultsPage(n, 1+w.rng.IntN(100))
 	}
-	got, err := n.rows.Results(ctx, jobs.ResultsQuery{Kind: "k", After: w.cursor, Limit: 1 + w.rng.IntN(100)})
+}
+
+// readResultsPage reads a page of results from either node with a single cursor. After the last page
+// the client must have seen every result at the node.
+func (w *programWorld) readResultsPage(n *programNode, limit int) (more bool) {
+	got, err := n.rows.Results(ctx, jobs.ResultsQuery{Kind: "k", After: w.cursor, Limit: limit, PeerBoot: peerBoot(n.eng)})
 	n.check("results", err)
 	w.cursor = got.Cursor
 	w.stats.Results += len(got.Results)
@@ -281,6 +284,7 @@ func (w *programWorld) readResults(n *programNode) {
 			w.violate("results", j, "the cursor skipped the job's result at %v", n)
 		}
 	}
+	return got.More
 }
 
 // checkListed checks that a job listed as replicated is applied at the peer, with all blobs.

@@ -36,7 +36,7 @@ func (w *programWorld) stepDelays(n *programNode) {
 	}
 	switch w.delayRNG.IntN(12) {
 	case 0:
-		w.readEnded(n, s)
+		w.readEnded(n, s, 1+w.delayRNG.IntN(100))
 	case 1:
 		n.check("delay", s.ExpireLeases(ctx, s.LeaseTime()))
 		w.checkDelayed(n, s)
@@ -107,8 +107,8 @@ func (w *programWorld) leaseAndPause(n *programNode, s *fileProgramStore) {
 
 // readEnded reads a page of ended jobs from either node with a single cursor. After the last page the
 // client must have seen each job as it has ended at the node, or in a later state.
-func (w *programWorld) readEnded(n *programNode, s *fileProgramStore) {
-	rows, page, err := s.EndedAfter(ctx, jobs.ResultsQuery{After: w.endedCursor, Limit: 1 + w.delayRNG.IntN(100)})
+func (w *programWorld) readEnded(n *programNode, s *fileProgramStore, limit int) (more bool) {
+	rows, page, err := s.EndedAfter(ctx, jobs.ResultsQuery{After: w.endedCursor, Limit: limit, PeerBoot: peerBoot(n.eng)})
 	n.check("ended", err)
 	w.endedCursor = page.Cursor
 	for i := range rows {
@@ -116,7 +116,7 @@ func (w *programWorld) readEnded(n *programNode, s *fileProgramStore) {
 		j.seenEnds = append(j.seenEnds, rows[i].Job)
 	}
 	if page.More {
-		return
+		return true
 	}
 	for _, j := range w.jobs {
 		r := n.row(j.id)
@@ -132,4 +132,5 @@ func (w *programWorld) readEnded(n *programNode, s *fileProgramStore) {
 			w.violate("ended", j, "the cursor skipped the job, which is %v at %v after %d retries", r.Job.Rank, n, r.Job.Retries)
 		}
 	}
+	return false
 }

@@ -46,6 +46,26 @@ func (w *programWorld) converge() {
 	}
 	w.checkFiles()
 	w.checkRows()
+	w.checkReaders()
+	w.cursor, w.endedCursor = "", "" // readers that start only now
+	for _, j := range w.jobs {
+		j.seen, j.seenEnds = false, nil
+	}
+	w.checkReaders()
+}
+
+// checkReaders checks that readers which change nodes reach the end of both feeds.
+func (w *programWorld) checkReaders() {
+	if !reachesEnd(w.rng, len(w.jobs), func(i, limit int) bool { return w.readResultsPage(w.nodes[i], limit) }) {
+		w.violate("results", nil, "a client that changes nodes does not reach the end")
+	}
+	readEnded := func(i, limit int) bool {
+		s, hasFeed := w.nodes[i].rows.(*fileProgramStore)
+		return hasFeed && w.readEnded(w.nodes[i], s, limit)
+	}
+	if !reachesEnd(w.rng, len(w.jobs), readEnded) {
+		w.violate("ended", nil, "a client that changes nodes does not reach the end")
+	}
 }
 
 // checkRows compares the converged nodes with each other and with the acknowledgments. A job may vanish only if the

@@ -1,0 +1,42 @@
+package sim
+
+import (
+	"math/rand/v2"
+
+	"workmanager/jobs"
+	peersync "workmanager/sync"
+)
+
+// peerBoot returns jobs.ResultsQuery.PeerBoot for a node. The simulated nodes have no addresses, so the
+// session stands for Engine.Connected.
+func peerBoot(e *peersync.Engine) jobs.ID {
+	if p := e.Peer(); p.Session != peersync.SessionDown {
+		return p.Boot
+	}
+	return jobs.ID{}
+}
+
+// pageFunc reads up to limit items of a feed at node i, and advances the reader's cursor.
+type pageFunc func(i, limit int) (more bool)
+
+// reachesEnd reads a feed that no longer changes, at both nodes, and reports whether the reader gets
+// the last page of each. The page size is random, and so is whether the reader alternates or
+// changes nodes at random. Neither node has more than items, and the reader may see each once per node.
+func reachesEnd(rng *rand.Rand, items int, read pageFunc) bool {
+	limit, alternates := 1+rng.IntN(10), rng.IntN(2) == 0
+	var pages [2]int
+	var isAtEnd [2]bool
+	for i := rng.IntN(2); isAtEnd != [2]bool{true, true}; {
+		isAtEnd[i] = !read(i, limit)
+		if !isAtEnd[i] {
+			pages[i]++
+		}
+		if pages[i] > items/limit {
+			return false
+		}
+		if alternates || rng.IntN(2) == 0 {
+			i = 1 - i
+		}
+	}
+	return true
+}
