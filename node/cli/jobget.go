@@ -159,10 +159,7 @@ func failureCause(t *jobs.Task, d api.JobDetails) string {
 	if t.IsLocalOnly() { // the run is the only worker, whichever hosts it used
 		return typeNote
 	}
-	where, isOneWorker := screen.FailedWhere(t.Tries, t.Name, "")
-	if where != "" && !isOneWorker {
-		where += ": a retry will not help"
-	}
+	where, _ := screen.FailedWhere(t.Tries, t.Name, "")
 	return joinNonEmpty("; ", typeNote, where)
 }
 

@@ -181,7 +181,7 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	}
 	var rows [][]any
 	for _, g := range l.Failures {
-		cause := map[string]string{api.VerdictFiles: "bad input", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
+		cause := map[string]string{api.VerdictFiles: "input or dependency", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
 		if f == formatTable || f == formatWide {
 			row := []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(cause)}
 			if hasExamples {

@@ -195,12 +195,12 @@ func TestScreens(t *testing.T) {
 		m.call("operator", "DELETE", m.lease("mp3", "full")+"?reason=No+space", "")
 	}
 	m.open("#/jobs?state=failed")
-	m.says("#failures", "A retry will not help", "it fails only on full")
-	m.click("Retry the 2 that may succeed")
+	m.says("#failures", "It failed on several workers", "it fails only on full")
+	m.click("Retry 2")
 	m.says("#notice", "2 jobs queued again")
 	m.awaitTotals("kind=mp3", api.Totals{Queued: 2, Completed: 1, Failed: 1})
 	m.click("broken.wav")
-	m.says("#job", "looks like HTML", "will not help")
+	m.says("#job", "looks like HTML", "It failed on several workers")
 	m.says("#attempts", "full", "good", "same error")
 
 	// Another client sees none of these jobs, and cancels by keyboard.

@@ -274,7 +274,7 @@ func unmetNeed(has []jobs.Needs, n jobs.Needs) string {
 
 func formatMiB(n int64) string { return jobs.Commas((n+1<<20-1)>>20) + " MiB" }
 
-// retryAdvice guesses whether the input or a machine caused a failure, and explains how to retry.
+// retryAdvice describes where a job has failed, and explains how to retry.
 func retryAdvice(t *jobs.Task) string {
 	workers := map[string]bool{}
 	for _, try := range t.Tries {
@@ -287,7 +287,7 @@ func retryAdvice(t *jobs.Task) string {
 	case t.Needs.Arch == jobs.NoArch:
 		return "To retry, repeat the 'workmanager run' command in the same directory."
 	case len(workers) > 1:
-		return fmt.Sprintf("Probably bad input: the job failed on %d workers.", len(workers)) + retry
+		return fmt.Sprintf("The job failed on %d workers, so check its input and what it depends on.", len(workers)) + retry
 	case len(t.Tries) > 1:
 		return "All attempts failed on the same worker; another worker may succeed." + retry
 	}

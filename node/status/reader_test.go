@@ -119,7 +119,7 @@ func TestExplain_followsProgramJobThroughItsStates(t *testing.T) {
 	f.now = f.now.Add(time.Minute)
 	must(0, f.tasks.Step(t.Context()))
 	f.finish(f.lease("w2"), "bad header")
-	f.expect(bad, "Failed: bad header", "Probably bad input: the job failed on 2 workers.")
+	f.expect(bad, "Failed: bad header", "The job failed on 2 workers, so check its input")
 	if groups := must(f.Status(t.Context())).Failures.Groups; len(groups) != 1 || groups[0].Example != bad.String() {
 		t.Errorf("failures = %+v, want job %v", groups, bad)
 	}

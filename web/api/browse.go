@@ -93,7 +93,7 @@ type OwnerJobs struct {
 
 // The likely causes of a Failure.
 const (
-	VerdictFiles   = "files"   // most jobs failed the same way on two workers, so a retry will not help
+	VerdictFiles   = "files"   // most jobs failed the same way on two workers: their input, or a dependency of all workers
 	VerdictMachine = "machine" // all jobs failed on one worker, while other workers succeed
 )
 
