@@ -39,7 +39,8 @@ type hostPool struct {
 	resizing  sync.Mutex   // held while the number of slots is passed on
 	runErr    func() error // the Err method of the run's context
 	// pool.mu guards these.
-	blame   map[string]int  // by machine, the failures since its last success that passed elsewhere
+	blame   map[string]int // by machine, the failures since its last success that passed elsewhere
+	outages outageFilter
 	lacking map[string]bool // the machines whose inability to run a job was reported
 	// notices are held back while the run has no slot, since its error may be about to repeat them.
 	notices []string
@@ -169,7 +170,7 @@ func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 	g, cause := j.slot, x.Err
 	if cause == nil {
 		h.pool.observe(g, g.runTime(x.Duration), x.elapsed-x.Duration, !h.ControlsStarts())
-		h.countSuccess(j, g.name)
+		h.countSuccess(j, g.name, time.Now().Add(-x.elapsed))
 		return
 	}
 	h.awaitCancellation(ctx)
@@ -210,6 +211,11 @@ func (h *hostPool) countFailure(j *job, err error) error {
 	if blamesMachine && !slices.Contains(j.attempts.claim.failedOn, name) {
 		j.attempts.claim.failedOn = append(j.attempts.claim.failedOn, name)
 		isUnable := isFault || lacksProgram
+		h.pool.update(func() {
+			if isUnable || h.outages.countsAgainst(name, time.Now()) {
+				j.attempts.blamed = append(j.attempts.blamed, name)
+			}
+		})
 		if isUnable && h.moveOn(j, err) {
 			return errMoved
 		}
@@ -235,12 +241,13 @@ func (h *hostPool) moveOn(j *job, cause error) (hasOther bool) {
 	return hasOther
 }
 
-// countSuccess blames the other machines on which a job has failed.
-func (h *hostPool) countSuccess(j *job, name string) {
+// countSuccess blames the other machines whose failures at a job count against them.
+func (h *hostPool) countSuccess(j *job, name string, start time.Time) {
 	var setAside []string
 	h.pool.update(func() {
 		delete(h.blame, name)
-		for _, other := range j.attempts.claim.failedOn {
+		h.outages.addSuccess(start)
+		for _, other := range j.attempts.blamed {
 			if other == name {
 				continue
 			}

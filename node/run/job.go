@@ -95,9 +95,10 @@ type attempts struct {
 
 	// These are for runs with hosts.
 	claim      claim
-	moves      int  // attempts that did not count
-	losses     int  // hosts that were lost during an attempt
-	wasCleared bool // see hostPool.startProbation
+	blamed     []string // the machines of claim.failedOn against which the failure counts if the job passes
+	moves      int      // attempts that did not count
+	losses     int      // hosts that were lost during an attempt
+	wasCleared bool     // see hostPool.startProbation
 }
 
 func newJob(s *jobSpec) *job {

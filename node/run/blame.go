@@ -1,0 +1,29 @@
+package run
+
+import "time"
+
+// outageFilter distinguishes a broken machine from an outage of something that all machines need. After
+// either, the failed jobs pass elsewhere.
+type outageFilter struct {
+	successAt time.Time            // the latest start of a successful attempt
+	countedAt map[string]time.Time // by machine, the last failure that counted
+}
+
+func (f *outageFilter) addSuccess(start time.Time) {
+	if start.After(f.successAt) {
+		f.successAt = start
+	}
+}
+
+// countsAgainst records a failure, and reports whether it counts against the machine: only if a successful
+// attempt has begun since the last failure that did.
+func (f *outageFilter) countsAgainst(machine string, now time.Time) bool {
+	if !f.successAt.After(f.countedAt[machine]) {
+		return false
+	}
+	if f.countedAt == nil {
+		f.countedAt = map[string]time.Time{}
+	}
+	f.countedAt[machine] = now
+	return true
+}
