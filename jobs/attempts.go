@@ -13,6 +13,12 @@ import (
 // MaxLostAttempts is how often a program job's lease may expire, on any number of workers.
 const MaxLostAttempts = 10
 
+// SuspectLosses is the number of losses that makes a job a suspect: it may be crashing its workers.
+const SuspectLosses = 2
+
+// firstIsolation is the Isolation of a new suspect.
+const firstIsolation = 30 * time.Second
+
 // The errors of a lost attempt. The error of the loss that failed the job ends in lossHint instead, so
 // that a retry of the job starts a new count.
 const (
@@ -38,21 +44,61 @@ func (t Task) RecentTries() []Try {
 	return t.Tries
 }
 
-// Lose records that the lease has expired. The job is ready again at once, unless lost on MaxLost
-// different workers or MaxLostAttempts times: then the phase is Over, and the last Try has the reason.
-// "workmanager run" also executes the jobs that it submits. Such losses do not count: a crashed run
-// restarts only by hand, so no crash loop can arise.
-func (t Task) Lose(now time.Time) Task {
+// Lose records that the lease has expired. The job is ready again at once, unless lost MaxLostAttempts times,
+// or as the only job of MaxLost different workers: then the phase is Over, and the last Try has the reason.
+func (t Task) Lose(now time.Time) Task { return t.end(now, lossExpired, true).judgeLosses() }
+
+// LoseShared is Lose for a worker that had other jobs, any of which may have crashed it.
+func (t Task) LoseShared(now time.Time) Task {
 	t = t.end(now, lossExpired, true)
-	losses, workers := 0, map[string]bool{}
+	t.Tries[len(t.Tries)-1].Shared = true
+	return t.judgeLosses()
+}
+
+// mayBeCrash reports whether an attempt may have ended with a crash of the worker. That includes a timeout
+// which the worker did not report. "workmanager run" also executes the jobs that it submits. Such losses do
+// not count: a crashed run restarts only by hand, so no crash loop can arise.
+func (t Task) mayBeCrash(try Try) bool {
+	if try.Error == lossQuarantined || t.IsRun(try.Worker) {
+		return false
+	}
+	return try.Lost || try.Shared
+}
+
+// Isolation returns how long the job's worker should get no other suspect, or 0 if the job is not one.
+// The time doubles with each loss, so that a long job outlasts it in the end. The last attempt gets a day.
+func (t Task) Isolation() time.Duration {
+	losses := 0
 	for _, try := range t.RecentTries() {
-		if try.Lost && try.Error != lossQuarantined && !t.IsRun(try.Worker) {
-			losses, workers[try.Worker] = losses+1, true
+		if t.mayBeCrash(try) {
+			losses++
+		}
+	}
+	switch {
+	case losses < SuspectLosses:
+		return 0
+	case losses >= MaxLostAttempts-1:
+		return MaxTaskLease
+	}
+	return firstIsolation << (losses - SuspectLosses)
+}
+
+// judgeLosses sets the phase after a loss.
+func (t Task) judgeLosses() Task {
+	losses, workers, lostAlone := 0, map[string]bool{}, map[string]bool{}
+	for _, try := range t.RecentTries() {
+		if !try.Lost || !t.mayBeCrash(try) {
+			continue
+		}
+		losses++
+		workers[try.Worker] = true
+		if !try.Shared {
+			lostAlone[try.Worker] = true
 		}
 	}
 	t.Phase = Over
 	switch last := &t.Tries[len(t.Tries)-1]; {
-	case len(workers) >= MaxLost:
+	case len(lostAlone) >= MaxLost:
 		last.Error = fmt.Sprintf("%d workers were lost while running this job%s", len(workers), lossHint)
 	case losses >= MaxLostAttempts:
 		last.Error = fmt.Sprintf("%d attempts were lost, on %s%s", losses, Plural(len(workers), "worker"), lossHint)

@@ -39,3 +39,18 @@ func TestLose_killedRunIsNotCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestLoseShared_countsOnlyTowardsTheLostAttempts(t *testing.T) {
+	var task jobs.Task
+	at := time.Unix(1e9, 0)
+	isolations := []time.Duration{0, 30 * time.Second, time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute, 16 * time.Minute, 32 * time.Minute, 24 * time.Hour}
+	for i, want := range isolations {
+		task = task.Lease(fmt.Sprint("w", i), at, time.Second).LoseShared(at)
+		if task.Phase != jobs.Ready || task.Isolation() != want {
+			t.Fatalf("after %d losses: phase %d and isolation %v, want ready and %v", i+1, task.Phase, task.Isolation(), want)
+		}
+	}
+	if task = task.Lease("last", at, time.Second).LoseShared(at); task.Phase != jobs.Over || task.Isolation() != 0 {
+		t.Errorf("after the last loss: phase %d, and a retry has the isolation %v", task.Phase, task.Isolation())
+	}
+}

@@ -302,8 +302,9 @@ type Try struct {
 	Worker string    `json:"worker,omitempty"`
 	At     time.Time `json:"at"`
 	Secs   float64   `json:"seconds"`
-	Error  string    `json:"error,omitempty"` // why the attempt failed
-	Lost   bool      `json:"lost,omitempty"`  // the lease expired or was revoked
+	Error  string    `json:"error,omitempty"`  // why the attempt failed
+	Lost   bool      `json:"lost,omitempty"`   // the lease expired or was revoked
+	Shared bool      `json:"shared,omitempty"` // the lease ran out while the worker had other jobs
 	Usage
 }
 

@@ -31,7 +31,7 @@ const (
 // ExpireLeases ends the leases, and a bounded number of the delays, that are due by now, a LeaseTime.
 // An idle call only reads.
 func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
-	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, (*writer).endLease); err != nil {
+	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, new(expiry).endLease); err != nil {
 		s.outages.observe(err)
 		return err
 	}
@@ -47,8 +47,12 @@ func (w *writer) endDelay(t *taskRow) error {
 	return w.saveTask(t)
 }
 
-func (w *writer) endLease(t *taskRow) error {
+func (e *expiry) endLease(w *writer, t *taskRow) error {
 	r, err := scanRow(w.once.row(rowByNSQL, t.n))
+	if err != nil {
+		return err
+	}
+	isShared, err := e.isShared(w, t)
 	if err != nil {
 		return err
 	}
@@ -58,6 +62,9 @@ func (w *writer) endLease(t *taskRow) error {
 		t.Task = t.HandBack()
 	case t.IsTimedOut(t.Due):
 		t.Task = t.TimeOut(r.job.ID, w.s.LeaseTime())
+		t.Tries[len(t.Tries)-1].Shared = isShared // a crash looks the same
+	case isShared:
+		t.Task = t.LoseShared(w.s.LeaseTime())
 	default:
 		t.Task = t.Lose(w.s.LeaseTime())
 	}

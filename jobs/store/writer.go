@@ -76,7 +76,8 @@ type writer struct {
 	truncate      bool            // purged bytes may still be in the WAL
 	truncateAfter time.Time       // a reader holds the WAL, so no truncation before this time
 	countsOld     map[string]counts
-	moves         []move // of the open transaction
+	sharedLosses  map[string]time.Time // when each worker last lost one of several leases
+	moves         []move               // of the open transaction
 
 	// The state of the open transaction for program jobs: see blobrefs.go and kinds.go.
 	kinds            map[string]*kindCounts

@@ -39,6 +39,8 @@ type chooser struct {
 
 	best      map[rankKey]rank
 	hasOthers map[string]bool // by worker
+
+	hasReadSuspects bool
 }
 
 // rankKey identifies a job that has attempts, or all similar jobs that have none.
@@ -63,6 +65,11 @@ func (c *chooser) retryAge(task *jobs.Task) (age time.Duration, isRetry bool) {
 func (c *chooser) isForSubmitter(j *store.ReadyJob) bool {
 	_, isRetry := c.retryAge(&j.Task)
 	return isRetry && c.bestSubmitter(j) == rankSubmitter
+}
+
+// declines reports whether a worker leaves a job to others for now.
+func (c *chooser) declines(ctx context.Context, worker string, j *store.ReadyJob) bool {
+	return c.prefersOther(ctx, worker, j) || c.mustWait(ctx, worker, j)
 }
 
 // prefersOther reports whether a job is kept for a worker of a better rank. A healthy worker leaves only

@@ -132,7 +132,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 	}
 	hasDeclined := false
 	declines := func(j *store.ReadyJob) bool {
-		declines := !r.choice.isForSubmitter(j) && r.choice.prefersOther(ctx, q.Worker, j)
+		declines := !r.choice.isForSubmitter(j) && r.choice.declines(ctx, q.Worker, j)
 		hasDeclined, r.hasSkipped = hasDeclined || declines, r.hasSkipped || declines
 		return declines
 	}
@@ -151,7 +151,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 				r.unserved[capacity{q.Worker, q.Has}] = err == nil
 			}
 			return nil
-		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !r.reserve(j):
+		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !r.choice.admit(q.Worker, j) || !r.reserve(j):
 			r.hasSkipped = true // by all waiters
 		default:
 			r.grants = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL, EnforceTimeout: q.EnforceTimeout})

@@ -9,16 +9,20 @@ import (
 )
 
 // This file detects a broken worker: a worker whose failed program jobs then succeed on other workers.
+// They also do after an outage of something that all workers need, so other workers must have been
+// succeeding between the failures.
 
 const (
-	// maxStrikes is how many failures in a row must pass on other workers before a worker is set aside:
-	// given similar jobs only if no other worker is active.
+	// maxStrikes is the number of strikes (see countStrikes) at which a worker is set aside: given similar
+	// jobs only if no other worker is active.
 	maxStrikes = 3
 	// setAsideTime is how long a record counts after its last failure.
 	setAsideTime = 10 * time.Minute
-	// maxPending bounds record.pending, and reviewsPerStep bounds the jobs read per reviewFailures.
-	maxPending     = 8
+	// maxFailures bounds record.failures, and reviewsPerStep bounds the jobs read per reviewFailures.
+	maxFailures    = 8
 	reviewsPerStep = 32
+	// successSamples is the number of completed jobs that show when other workers were succeeding.
+	successSamples = 50
 )
 
 // recordKey identifies a worker and a group of similar jobs. The run is included because a kind (a
@@ -31,10 +35,66 @@ func keyOf(worker, owner, kind string, task *jobs.Task) recordKey {
 
 // record has a worker's failures at this node since the worker's last success.
 type record struct {
-	pending []jobs.ID // failed here, and may still pass elsewhere
-	strikes int       // failed here, and passed elsewhere
-	at      time.Time // of the last failure or strike
-	caller  string    // whose share of maxWorkers the record uses
+	failures []failure // oldest first
+	strikes  int       // the highest result of countStrikes
+	at       time.Time // of the last failure or strike
+	caller   string    // whose share of maxWorkers the record uses
+}
+
+// failure is a failed attempt of a job that had a retry left.
+type failure struct {
+	id          jobs.ID
+	state       failureState
+	start, end  time.Time
+	lastSuccess time.Time // the latest known start, up to end, of a successful attempt on another worker
+}
+
+// failureState is what became of the job of a failure.
+type failureState int
+
+const (
+	unreviewed failureState = iota
+	stillOpen
+	passedElsewhere
+	excused // the job did not pass, or passed on a worker where it had failed too
+)
+
+// add adds a failure, unless the job has one. A full record drops the failure that follows its predecessor
+// most closely, since failures at the same time are a single strike.
+func (r *record) add(f failure) {
+	if slices.ContainsFunc(r.failures, func(o failure) bool { return o.id == f.id }) {
+		return
+	}
+	r.failures = append(r.failures, f)
+	if len(r.failures) <= maxFailures {
+		return
+	}
+	gap := func(i int) time.Duration { return r.failures[i].end.Sub(r.failures[i-1].end) }
+	closest := 1
+	for i := 2; i < len(r.failures); i++ {
+		if gap(i) <= gap(closest) {
+			closest = i
+		}
+	}
+	r.failures = slices.Delete(r.failures, closest, closest+1)
+}
+
+// countStrikes counts the failures whose jobs passed elsewhere. After the first, a failure counts only if
+// both its attempt and a successful one on another worker began since the previous strike. So an outage, in
+// which no worker succeeds, is one strike.
+func (r *record) countStrikes() (strikes int) {
+	var previous time.Time
+	for _, f := range r.failures {
+		if f.state != passedElsewhere {
+			continue
+		}
+		isSeparate := f.lastSuccess.After(previous) && !f.start.Before(previous)
+		if strikes == 0 || isSeparate {
+			strikes++
+			previous = f.end
+		}
+	}
+	return strikes
 }
 
 // deleteRecord is called with t.mu held.
@@ -55,6 +115,9 @@ func (t *Tasks) recordOutcomes(caller string, outcomes []jobs.Outcome) {
 		if o.Err != nil || o.Existed || o.Task == nil || len(o.Task.Tries) == 0 {
 			continue
 		}
+		if o.Task.Attempt > jobs.SuspectLosses && o.Task.Phase != jobs.Leased {
+			t.suspects.release(o.Job.ID)
+		}
 		if o.Task.Snoozed || o.Task.Phase == jobs.Ready || o.Task.Phase == jobs.Leased { // the report added no try
 			continue
 		}
@@ -63,73 +126,139 @@ func (t *Tasks) recordOutcomes(caller string, outcomes []jobs.Outcome) {
 			continue
 		}
 		key := keyOf(last.Worker, o.Job.Owner, o.Job.Kind, o.Task)
-		r := t.records[key]
+		r, failed := t.records[key], failure{id: o.Job.ID, start: last.At, end: last.End()}
 		switch {
 		case last.Error == "":
 			t.deleteRecord(key)
 		case o.Task.Phase != jobs.Paused:
 		case r == nil:
 			if t.recordUsage.Acquire(maxWorkers, caller) {
-				t.records[key] = &record{pending: []jobs.ID{o.Job.ID}, at: now, caller: caller}
+				t.records[key] = &record{failures: []failure{failed}, at: now, caller: caller}
 			}
 		default:
-			if r.at = now; len(r.pending) < maxPending && !slices.Contains(r.pending, o.Job.ID) {
-				r.pending = append(r.pending, o.Job.ID)
-			}
+			r.at = now
+			r.add(failed)
 		}
 	}
 }
 
-// reviewFailures turns the pending failures that have passed elsewhere into strikes. The store is
-// read because the other worker may report to the other node.
+// reviewFailures finds out which failures count as strikes. The store is read because the other workers
+// may report to the other node.
 func (t *Tasks) reviewFailures(ctx context.Context) error {
-	now, sample, n := t.cfg.Now(), map[recordKey][]jobs.ID{}, 0
-	t.mu.Lock()
-	for key, r := range t.records { // in random order
-		if now.Sub(r.at).Abs() > setAsideTime {
-			t.deleteRecord(key)
-		} else if n < reviewsPerStep && len(r.pending) > 0 {
-			sample[key], n = slices.Clone(r.pending), n+len(r.pending)
+	for key, failures := range t.sampleFailures() {
+		hasNews := false
+		for i := range failures {
+			f := &failures[i]
+			hasNews = hasNews || f.state == unreviewed
+			if err := t.reviewFailure(ctx, key.worker, f); err != nil {
+				return err
+			}
+			hasNews = hasNews || f.state == passedElsewhere
 		}
-	}
-	t.mu.Unlock()
-	for key, ids := range sample {
-		for _, id := range ids {
-			j, found, err := t.cfg.Store.Job(ctx, id)
-			if err != nil {
+		var successes []time.Time
+		if hasNews {
+			var err error
+			if successes, err = t.othersSuccesses(ctx, key); err != nil {
 				return err
 			}
-			if found && !j.Ended() {
-				continue
-			}
-			task, _, err := t.cfg.Store.Task(ctx, id)
-			if err != nil {
-				return err
-			}
-			hasPassed := j.Rank == jobs.Completed && len(task.Tries) > 0 && !task.FailedAt(key.worker) // the last try was elsewhere
-			if t.resolve(key, id, hasPassed, now) {
-				t.cfg.Log.Warn("worker set aside: its failed jobs pass on other workers", "worker", key.worker, "kind", key.kind, "for", setAsideTime)
-			}
+		}
+		if t.resolve(key, failures, successes) {
+			t.cfg.Log.Warn("worker set aside: its failed jobs pass on other workers", "worker", key.worker, "kind", key.kind, "for", setAsideTime)
 		}
 	}
 	return nil
 }
 
-// resolve removes a pending job from a record, and reports whether the worker is now set aside.
-func (t *Tasks) resolve(key recordKey, id jobs.ID, hasPassed bool, now time.Time) bool {
+// sampleFailures deletes the old records, and returns about reviewsPerStep of the failures whose jobs were
+// open at the last review.
+func (t *Tasks) sampleFailures() map[recordKey][]failure {
+	now, sample, n := t.cfg.Now(), map[recordKey][]failure{}, 0
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key, r := range t.records { // in random order
+		if now.Sub(r.at).Abs() > setAsideTime {
+			t.deleteRecord(key)
+			continue
+		}
+		if n >= reviewsPerStep {
+			continue
+		}
+		for _, f := range r.failures {
+			if f.state != passedElsewhere {
+				sample[key] = append(sample[key], f)
+				n++
+			}
+		}
+	}
+	return sample
+}
+
+// reviewFailure updates the state of a worker's failure from its job.
+func (t *Tasks) reviewFailure(ctx context.Context, worker string, f *failure) error {
+	j, found, err := t.cfg.Store.Job(ctx, f.id)
+	if err != nil {
+		return err
+	}
+	if found && !j.Ended() {
+		f.state = stillOpen
+		return nil
+	}
+	task, _, err := t.cfg.Store.Task(ctx, f.id)
+	if err != nil {
+		return err
+	}
+	f.state = excused
+	last := task.LastTry()
+	hasFailedThereToo := slices.ContainsFunc(task.Tries, func(try jobs.Try) bool {
+		return try.Worker == last.Worker && try.Error != "" && !try.Lost
+	})
+	if j.Rank == jobs.Completed && len(task.Tries) > 0 && last.Worker != worker && !hasFailedThereToo {
+		f.state = passedElsewhere
+	}
+	return nil
+}
+
+// othersSuccesses returns when the latest successful attempts of other workers at similar jobs began.
+func (t *Tasks) othersSuccesses(ctx context.Context, key recordKey) (starts []time.Time, _ error) {
+	latest, err := t.cfg.Store.Latest(ctx, jobs.Filter{Owner: key.owner, Kind: key.kind, Run: key.run}, jobs.StateCompleted, successSamples)
+	for i := range latest {
+		if try := latest[i].LastTry(); try.Error == "" && try.Worker != key.worker {
+			starts = append(starts, try.At)
+		}
+	}
+	return starts, err
+}
+
+// resolve enters reviewed failures and other workers' successes in a record, and reports whether that sets
+// the worker aside.
+func (t *Tasks) resolve(key recordKey, reviewed []failure, successes []time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.records[key]
 	if r == nil {
 		return false
 	}
-	r.pending = slices.DeleteFunc(r.pending, func(other jobs.ID) bool { return other == id })
-	if hasPassed {
-		r.strikes, r.at = r.strikes+1, now
-	} else if r.strikes == 0 && len(r.pending) == 0 { // the jobs were at fault
+	for i := range r.failures {
+		f := &r.failures[i]
+		if k := slices.IndexFunc(reviewed, func(o failure) bool { return o.id == f.id }); k >= 0 {
+			f.state = reviewed[k].state
+		}
+		for _, start := range successes {
+			if start.After(f.lastSuccess) && !start.After(f.end) {
+				f.lastSuccess = start
+			}
+		}
+	}
+	r.failures = slices.DeleteFunc(r.failures, func(f failure) bool { return f.state == excused })
+	before := r.strikes
+	r.strikes = max(before, r.countStrikes())
+	if r.strikes > before {
+		r.at = t.cfg.Now()
+	}
+	if r.strikes == 0 && len(r.failures) == 0 { // the worker was not at fault
 		t.deleteRecord(key)
 	}
-	return hasPassed && r.strikes == maxStrikes
+	return before < maxStrikes && r.strikes >= maxStrikes
 }
 
 // SetAside returns how many workers this node has set aside for a kind that still has open jobs.

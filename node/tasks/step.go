@@ -43,6 +43,7 @@ func (p *freezeDetector) takeAbsence() (wasAbsent bool) {
 func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
 	t.pruneWorkers()
+	t.suspects.prune(t.cfg.Store.LeaseTime())
 	t.expireClaims()    // a claim keeps the two nodes from leasing the same attempt
 	t.saveLaunches(ctx) // how each "workmanager run" started its programs
 	if t.pair.Stale() != nil {

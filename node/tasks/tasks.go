@@ -62,6 +62,7 @@ type Tasks struct {
 
 	queues   waitQueues
 	limiters limiters
+	suspects suspectTable
 
 	mu             sync.Mutex // guards the rest
 	workers        map[workerKey]offer
@@ -90,6 +91,7 @@ func New(cfg Config) *Tasks {
 	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, startedAt: cfg.Now(), stopping: make(chan struct{}), queues: waitQueues{of: map[interest]*waitQueue{}},
 		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, waiting: map[string]int{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: new(holderTable), newHeartbeat: make(chan struct{}, 1)}
+	t.suspects = suspectTable{chosen: suspectsByWorker{}, waits: map[jobs.Claim]suspectWait{}}
 	t.freezes.last, t.mustResume = cfg.Now(), true
 	// A private node restarts only when the next run starts, so no worker has tried to renew a lease meanwhile.
 	if cfg.Inbox == "" {

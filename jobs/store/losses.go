@@ -1,0 +1,59 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// This file finds out whether a worker lost a lease alone or together with others, and lists the leases of
+// jobs that may be crashing their workers.
+
+const (
+	leasesByWorkerSQL = `
+SELECT coalesce(info ->> 'worker', ''), count(*) FROM tasks INDEXED BY tasks_due WHERE phase = 1 AND due IS NOT NULL GROUP BY 1`
+	repeatedLeasesSQL = `
+SELECT j.id, ` + taskColumns + ` FROM tasks AS t INDEXED BY tasks_due CROSS JOIN jobs AS j ON j.n = t.n
+WHERE t.phase = 1 AND t.due IS NOT NULL AND t.attempt > ?`
+)
+
+// expiry is one pass over the leases that are due.
+type expiry struct {
+	leases map[string]int64 // by worker, before the first expiry; nil until then
+}
+
+// isShared reports whether the worker of a lease that expires holds other leases, or has lost others since
+// this one began. The leases of a crashed worker expire at different times.
+func (e *expiry) isShared(w *writer, t *taskRow) (bool, error) {
+	if e.leases == nil {
+		leases, err := countsByKey(context.Background(), w.conn.QueryContext, leasesByWorkerSQL)
+		if err != nil {
+			return false, err
+		}
+		e.leases = leases
+		maps.DeleteFunc(w.sharedLosses, func(worker string, _ time.Time) bool { return leases[worker] == 0 })
+	}
+	if e.leases[t.Worker] <= 1 {
+		return w.sharedLosses[t.Worker].After(t.Since), nil
+	}
+	if w.sharedLosses == nil {
+		w.sharedLosses = map[string]time.Time{}
+	}
+	w.sharedLosses[t.Worker] = w.s.LeaseTime()
+	return true, nil
+}
+
+// EachLeasedSuspect calls f for each suspect (see jobs.Task.Isolation) that is leased at either node.
+func (s *TaskTable) EachLeasedSuspect(ctx context.Context, f func(jobs.ID, *jobs.Task)) error {
+	err := s.eachRow(ctx, repeatedLeasesSQL, func(r scanner) error {
+		var id []byte
+		t, err := scanTask(r, &id)
+		if err == nil && t.Isolation() > 0 {
+			f(idOf(id), &t.Task)
+		}
+		return err
+	}, jobs.SuspectLosses)
+	return s.readError("list leased program jobs", err)
+}
