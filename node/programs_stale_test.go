@@ -179,7 +179,7 @@ var staleScenarios = []scenario{
 
 // TestPrograms_seededDisks is the part of TestPrograms_seeded that combines full disks with limits.
 func TestPrograms_seededDisks(t *testing.T) {
-	for seed := 1; seed <= tier.Rounds(3, 20, 200); seed++ {
+	for seed := 1; seed <= tier.Rounds(4, 20, 200); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) { (&randomWalk{virtualPair: p}).limitsOnFullDisks() }); err != nil {
 				t.Error(err)
@@ -226,7 +226,9 @@ func (w *randomWalk) limitsOnFullDisks() {
 	rate := jobs.Rate{Count: 2, Per: 3 * time.Second}
 	d.limit = pick(w.rng, jobs.KindLimit{Concurrency: 1}, jobs.KindLimit{Concurrency: 2, Rate: rate}, jobs.KindLimit{Rate: rate})
 	d.limit.Kind, d.ids = pick(w.rng, w.nodes()...).limitedKind(d.limit.Concurrency, d.limit.Rate, 10)
-	d.leaseAt(pick(w.rng, w.nodes()...))
+	for range 2 { // every slot is taken when the disk fills up
+		d.leaseAt(pick(w.rng, w.nodes()...), time.Hour)
+	}
 	d.toggleDisk(pick(w.rng, w.nodes()...))
 	for range 30 {
 		d.step(pick(w.rng, w.nodes()...))
@@ -266,7 +268,7 @@ func (d *diskWalk) step(n *virtualNode) {
 	case step < 8:
 		d.cancelAt(n, pick(d.rng, d.ids...))
 	case step < 16 || len(d.held) == 0:
-		d.leaseAt(n)
+		d.leaseAt(n, pick(d.rng, leaseTTL, time.Hour))
 	case step < 19:
 		d.renewAt(n, &d.held[d.rng.IntN(len(d.held))])
 	default:
@@ -284,9 +286,9 @@ func (d *diskWalk) wait(n *virtualNode) {
 }
 
 // leaseAt asks for a lease by a random route, and checks the lease that it gets.
-func (d *diskWalk) leaseAt(n *virtualNode) {
+func (d *diskWalk) leaseAt(n *virtualNode, ttl time.Duration) {
 	var l jobs.TaskLease
-	now, ttl := time.Now(), pick(d.rng, leaseTTL, time.Hour)
+	now := time.Now()
 	if d.rng.IntN(3) == 0 {
 		d.blobs++
 		out, err := n.tasks.LeaseJob(d.ctx, pick(d.rng, d.ids...), fmt.Sprint("run", d.blobs), ttl)
@@ -379,7 +381,7 @@ func (d *diskWalk) drain() {
 		for len(d.held) > 0 {
 			d.endAt(n, d.held[0].TaskLease)
 		}
-		d.leaseAt(n)
+		d.leaseAt(n, time.Hour)
 		return !slices.ContainsFunc(d.ids, func(id jobs.ID) bool { return n.task(id).Phase != jobs.Over })
 	})
 }

@@ -44,8 +44,8 @@ func (e *Engine) isStale(now time.Time) bool {
 	if !e.intake.isBehind && e.intakeProblem(now) == "" {
 		return false
 	}
-	isPeerDown := e.state.gone || e.state.Silent(now) && !e.state.committing
-	return !isPeerDown && e.canPeerStore()
+	isPeerSilent := e.state.Silent(now) && !e.state.committing // during a commit nobody listens
+	return !e.state.gone && !isPeerSilent && e.canPeerStore()
 }
 
 // canPeerStore reports whether the peer can store rows, by its own account; mu is held.
