@@ -26,6 +26,8 @@ type RunState struct {
 	// An earlier release ignores these fields, and does not send them back.
 	Snoozed  bool          `json:"snoozed,omitempty"`
 	TimeLeft time.Duration `json:"time_left,omitempty"` // until an enforced timeout; 0 if there is none
+
+	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 }
 
 // peerGrace extends a replicated lease by the time that a renewal needs to replicate.
@@ -53,7 +55,7 @@ func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
 
 func (t *Task) runState(now time.Time) RunState {
 	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
-		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries}
+		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries, VoidTickets: t.VoidTickets}
 	switch t.Phase {
 	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
@@ -96,6 +98,9 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.followTimeout(r, now)
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries
+		for _, tag := range r.VoidTickets {
+			t = t.VoidTicket(tag)
+		}
 		switch r.Phase {
 		case Leased:
 			t.Due = now.Add(r.Left + peerGrace)
@@ -112,7 +117,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	case j.Ended():
 		t.Phase, t.Due, t.Worker, t.Since, t.Done = Over, kept, "", time.Time{}, 0
 	case t.Phase == Over: // the job was retried
-		t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
+		t = t.Reopen()
 	}
 	return t.Schedule(now).limitLease()
 }

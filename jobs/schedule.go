@@ -113,9 +113,12 @@ func (t Task) EndAttempt(id ID, r *TaskReport, now time.Time) Task {
 const timeoutGrace = 2 * time.Second
 
 // EnforceTimeout makes the lease that has just begun end with the job's timeout, if there is one.
-func (t Task) EnforceTimeout() Task {
+func (t Task) EnforceTimeout() Task { return t.EnforceTimeoutFrom(t.Since) }
+
+// EnforceTimeoutFrom is EnforceTimeout for an attempt that began at start.
+func (t Task) EnforceTimeoutFrom(start time.Time) Task {
 	if t.Needs.Timeout > 0 {
-		t.TimeoutAt = t.Since.Add(t.Needs.Timeout)
+		t.TimeoutAt = start.Add(t.Needs.Timeout)
 	}
 	return t.limitLease()
 }

@@ -255,6 +255,9 @@ type Task struct {
 	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay ended at this node
 	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
 
+	// VoidTickets identifies the latest tickets that may not even deliver an output, oldest first.
+	VoidTickets []uint32 `json:"void_tickets,omitempty"`
+
 	Revision int    `json:"revision,omitempty"` // counts changes of the RunState
 	By       string `json:"by,omitempty"`       // the node that made the last change
 
@@ -413,6 +416,22 @@ func (t Task) Fail(now time.Time, why string, final bool) Task {
 func (t Task) HandBack() Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Ready, "", time.Time{}, time.Time{}, 0
 	t.Returned, t.TimeoutAt = true, time.Time{}
+	return t
+}
+
+// VoidTicket adds the tag of a ticket to VoidTickets, which keeps MaxTries of them.
+func (t Task) VoidTicket(tag uint32) Task {
+	if !slices.Contains(t.VoidTickets, tag) {
+		t.VoidTickets = append(slices.Clip(t.VoidTickets[max(0, len(t.VoidTickets)+1-MaxTries):]), tag)
+	}
+	return t
+}
+
+// Reopen makes a failed job ready for a retry. Its last lease stays ended.
+func (t Task) Reopen() Task {
+	t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
+	t.Returned = t.Attempt > 0
+	t.TimeoutAt = time.Time{}
 	return t
 }
 

@@ -17,11 +17,7 @@ import (
 // TestPrograms_seeded mixes random calls and faults with the fault scenarios. A seed repeats the
 // steps, though not the order of goroutines. WORKMANAGER_PAIR_SEEDS=N runs N seeds.
 func TestPrograms_seeded(t *testing.T) {
-	seeds, err := strconv.Atoi(os.Getenv("WORKMANAGER_PAIR_SEEDS"))
-	if err != nil {
-		seeds = tier.Of(2, 12)
-	}
-	for seed := 1; seed <= seeds; seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Of(2, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) {
 				w := randomWalk{virtualPair: p}
@@ -31,11 +27,20 @@ func TestPrograms_seeded(t *testing.T) {
 				p.logf("%s", s.name)
 				s.run(p)
 				w.steps(40)
+				w.finishTickets()
 			}); err != nil {
 				t.Error(err)
 			}
 		})
 	}
+}
+
+// pairSeeds returns WORKMANAGER_PAIR_SEEDS, or else usual.
+func pairSeeds(usual int) int {
+	if seeds, err := strconv.Atoi(os.Getenv("WORKMANAGER_PAIR_SEEDS")); err == nil {
+		return seeds
+	}
+	return usual
 }
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
@@ -46,6 +51,8 @@ type randomWalk struct {
 	own     []*programJob
 	tickets map[*programJob][]string // including those of leases that have ended
 	newDisk *virtualNode             // the node whose disk was replaced last
+
+	ticketWalk ticketWalk
 }
 
 func (w *randomWalk) steps(n int) {
@@ -57,6 +64,9 @@ func (w *randomWalk) steps(n int) {
 			w.call(at)
 		}
 		w.readFeeds()
+		if w.rng.IntN(2) == 0 {
+			w.ticketStep(pick(w.rng, w.nodes()...))
+		}
 		w.checkFiles()
 	}
 }

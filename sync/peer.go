@@ -118,6 +118,20 @@ func (e *Engine) KeepsSchedules() (keeps, said bool) {
 	return e.peer.hello.ProtoMax >= wire.ProtoSchedules, e.peer.hello.ProtoMax > 0
 }
 
+// ReadsTicketTerms is like KeepsRetries for tickets that carry the terms of their lease.
+func (e *Engine) ReadsTicketTerms() (reads, said bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.peer.hello.ProtoMax >= wire.ProtoTicketTerms, e.peer.hello.ProtoMax > 0
+}
+
+// Skew returns the peer's clock minus this node's, as last seen.
+func (e *Engine) Skew() time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.peer.skew
+}
+
 // Paired reports whether there is a peer, or one is configured.
 func (e *Engine) Paired() bool { return e.paired() }
 

@@ -1350,8 +1350,8 @@ paths:
 
         Content-Type is stored as the output's media type. Safe to repeat: the first output wins, and
         `value` identifies it. An output is accepted even after the lease expires, unless the job was
-        cancelled. The upload may stall for at most 30 s, so write a slow program's output to a file
-        first.
+        cancelled or the worker has given the lease back. The upload may stall for at most 30 s, so
+        write a slow program's output to a file first.
       parameters:
         - $ref: '#/components/parameters/Timing'
         - $ref: '#/components/parameters/Usage'
@@ -3077,7 +3077,7 @@ components:
       content: *bytes
     LeaseEnded:
       description: >-
-        The job was cancelled, has finished, or was leased to another worker after this lease expired.
+        The lease was given back or timed out, or the job has ended or was leased again.
         Stop and lease the next job. Code `lease_ended`.
       content: *problem
     Malformed:

@@ -220,6 +220,10 @@ func (w *writer) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Ar
 	if err := w.deleteTask(old.n); err != nil {
 		return err
 	}
+	if old.job.V1 != r.job.V1 { // nothing that is known about the dropped action holds for the kept one
+		t.Task = w.voidShortTickets(old.job.ID, &t.Task)
+		w.s.refusals.remove(old.job.ID)
+	}
 	if err := w.insertBrief(old.n, &a.Row, t.Task); err != nil {
 		return err
 	}

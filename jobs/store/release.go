@@ -12,7 +12,7 @@ import (
 // releaseFlags mirror rows of the table meta.
 type releaseFlags struct {
 	olderPeer, peerContents, peerSchedules atomic.Bool
-	hasSchedules                           atomic.Bool
+	peerTicketTerms, hasSchedules          atomic.Bool
 }
 
 const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
@@ -27,6 +27,7 @@ func (w *writer) loadReleaseFlags(ctx context.Context) error {
 	f := &w.s.release
 	for key, to := range map[string]*atomic.Bool{
 		"older_peer": &f.olderPeer, "peer_contents": &f.peerContents, "peer_schedules": &f.peerSchedules, "has_schedules": &f.hasSchedules,
+		"peer_ticket_terms": &f.peerTicketTerms,
 	} {
 		isSet, err := w.flag(ctx, key)
 		if err != nil {
@@ -68,6 +69,14 @@ func (s *Replica) PeerKeepsSchedules() bool { return s.release.peerSchedules.Loa
 // NotePeerSchedules stores the value for PeerKeepsSchedules.
 func (s *Replica) NotePeerSchedules(ctx context.Context, keeps bool) error {
 	return s.saveFlag(ctx, "peer_schedules", &s.release.peerSchedules, keeps)
+}
+
+// PeerReadsTicketTerms reports whether the peer's release, as last reported, accepts tickets with terms.
+func (s *Replica) PeerReadsTicketTerms() bool { return s.release.peerTicketTerms.Load() }
+
+// NotePeerTicketTerms stores the value for PeerReadsTicketTerms.
+func (s *Replica) NotePeerTicketTerms(ctx context.Context, reads bool) error {
+	return s.saveFlag(ctx, "peer_ticket_terms", &s.release.peerTicketTerms, reads)
 }
 
 // HasSchedules reports whether the store has ever had a job for which jobs.NeedsSchedules is true.

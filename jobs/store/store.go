@@ -127,6 +127,7 @@ type Leases struct {
 
 	ticketKeys atomic.Pointer[[][]byte] // this node's signing key first
 	peerClock  atomic.Int64             // see SetPeerClock, in microseconds
+	ticketPeer atomic.Pointer[TicketPeer]
 	refusals   refusals
 
 	taskWatcher atomic.Pointer[func(iter.Seq[TaskState])]

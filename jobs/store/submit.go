@@ -207,7 +207,7 @@ func (w *writer) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, 
 		t.Task = t.Lease(o.Worker, now, o.TTL)
 		t.By = w.s.opt.Node
 		w.remember(*r)
-		ticket = w.s.ticket(j.ID, t.Attempt)
+		ticket = w.issueTicket(j, &t.Task)
 	}
 	if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
 		return jobs.Outcome{}, err
@@ -265,5 +265,5 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 		return "", nil
 	}
 	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
-	return w.s.ticket(r.job.ID, t.Attempt), w.saveAndReplicate(&t)
+	return w.issueTicket(&r.job, &t.Task), w.saveAndReplicate(&t)
 }

@@ -115,8 +115,7 @@ func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 		if err := w.changeRole(&t, asRetryInput, asInput); err != nil {
 			return err
 		}
-		t.Phase, t.Due, t.Failures = jobs.Ready, time.Time{}, 0
-		t.Task = t.Schedule(w.s.LeaseTime())
+		t.Task = t.Reopen().Schedule(w.s.LeaseTime())
 		t.OpenedAt = 0
 		return w.saveTask(&t)
 	case jobs.Failed:

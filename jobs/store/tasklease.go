@@ -50,72 +50,23 @@ func (s *Leases) readAction(ctx context.Context, l *jobs.TaskLease) error {
 	return s.readError("read a job's action", err)
 }
 
-// leasedJob is the job of a ticket: the row common to all jobs, and the program job's attempts (task).
-type leasedJob struct {
-	row
-	task    taskRow
-	current bool // the ticket belongs to the latest lease, which was not released
-}
-
-// jobOfTicket returns the job of a parsed ticket, or an error if the job was cancelled or purged.
-func (w *writer) jobOfTicket(id jobs.ID, attempt int) (leasedJob, error) {
-	r, found, err := w.get(id)
-	if err != nil {
-		return leasedJob{}, err
-	}
-	if !found {
-		return leasedJob{}, w.s.errNoRow(id)
-	}
-	t, found, err := w.taskOf(r.n)
-	if err != nil {
-		return leasedJob{}, err
-	}
-	if !found {
-		return leasedJob{}, errLeaseEnded(id, "it was purged")
-	}
-	if r.job.Rank == jobs.Cancelled {
-		return leasedJob{}, errLeaseEnded(id, "it was cancelled")
-	}
-	if attempt > t.Attempt && !r.job.Ended() { // the peer granted the lease, which is not replicated yet
-		t.Task = t.Lease("", w.s.LeaseTime(), jobs.DefaultTaskLease)
-		t.Attempt = attempt
-	}
-	return leasedJob{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
-}
-
-// checkCurrent returns an error unless the worker still holds the lease.
-func (l *leasedJob) checkCurrent() error {
-	switch {
-	case l.current:
-		return nil
-	case l.job.Ended():
-		return errLeaseEnded(l.job.ID, "the job is already "+l.job.Rank.String())
-	}
-	return errLeaseEnded(l.job.ID, "it expired or was released")
-}
-
-// LeasedTask returns the job of a ticket with its action, unless the lease was superseded.
+// LeasedTask returns the job of a current ticket, with its action.
 func (s *Leases) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, error) {
-	id, attempt, err := s.ParseTicket(ticket)
-	if err != nil {
+	l, err := s.readLease(ctx, ticket)
+	if err := cmp.Or(err, l.late); err != nil {
 		return jobs.TaskLease{}, err
 	}
-	j, found, err := s.Job(ctx, id)
-	if err != nil {
-		return jobs.TaskLease{}, err
-	}
-	t, hasTask, err := s.tasks.Task(ctx, id)
-	if err != nil {
-		return jobs.TaskLease{}, err
-	}
-	if !found {
-		return jobs.TaskLease{}, s.errNoRow(id)
-	}
-	if !hasTask || j.Ended() || t.Attempt > attempt {
-		return jobs.TaskLease{}, errLeaseEnded(id, "the job has ended, or another worker holds it")
-	}
-	out := jobs.TaskLease{Job: j, Task: t, Ticket: ticket}
+	out := jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
 	return out, s.readAction(ctx, &out)
+}
+
+// AwaitsOutput returns the task of an open job whose latest attempt is the ticket's, which may be late.
+func (s *Leases) AwaitsOutput(ctx context.Context, ticket string) (jobs.Task, error) {
+	l, err := s.readLease(ctx, ticket)
+	if err == nil && (l.job.Ended() || l.ticket.attempt < l.task.Attempt) {
+		err = l.late
+	}
+	return l.task.Task, err
 }
 
 // LeasedFile opens an attached file of the job that LeasedTask returns.
@@ -135,7 +86,8 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
 	body, err := s.blobs.openBlob(ctx, new(taskRow), c)
 	if errors.Is(err, fs.ErrNotExist) {
-		return jobs.File{}, errLeaseEnded(l.Job.ID, "the job has just ended, or its file is missing on this disk")
+		_, err = s.LeasedTask(ctx, ticket) // the job may have just ended
+		return jobs.File{}, cmp.Or(err, error(jobs.Errorf(jobs.CodeUnavailable, "file %s of job %s is missing on this disk: try again", action.Files[i].Path, l.Job.ID).Retry(time.Second)))
 	}
 	if err != nil {
 		return jobs.File{}, err
@@ -143,9 +95,9 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 	return jobs.File{Content: c, Name: action.Files[i].Path, Body: body}, nil
 }
 
-// Report commits workers' reports and returns the outcomes in order. A report on an ended lease has an
-// error as outcome, but an output is accepted from any current or former lease. Outcome.Existed means
-// that the job keeps an earlier output. The caller must hold the outputs until Report returns.
+// Report commits workers' reports and returns the outcomes in order. A report that its ticket does not
+// allow changes nothing, and has an error as outcome. Outcome.Existed means that the job keeps an earlier
+// output. The caller must hold the outputs until Report returns.
 func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
@@ -179,41 +131,34 @@ func (w *writer) reportAll(reports []jobs.TaskReport, out []jobs.Outcome) error 
 }
 
 func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
-	id, attempt, err := w.s.ParseTicket(r.Ticket)
+	l, err := w.jobOfTicket(r.Ticket)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	l, err := w.jobOfTicket(id, attempt)
-	if err != nil {
+	if r.Output != nil {
+		return w.complete(&l, r)
+	}
+	if !l.isCurrent() {
+		return jobs.Outcome{}, l.late
+	}
+	if err := w.saveReportedStderr(l.n, r); err != nil {
 		return jobs.Outcome{}, err
 	}
-	if !l.current && !l.job.Ended() && r.Output == nil {
-		return jobs.Outcome{}, l.checkCurrent()
-	}
-	if !l.current && l.job.Rank != jobs.Completed && l.task.WasRevoked() {
-		return jobs.Outcome{}, errLeaseEnded(id, "a worker of the job was quarantined, so only the current lease counts")
-	}
-	if r.Stderr != nil {
-		tail := r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):]
-		if err := w.saveStderr(l.n, tail); err != nil {
-			return jobs.Outcome{}, err
-		}
-	}
-	now := w.stamp()
-	switch {
-	case r.Output != nil:
-		return w.complete(&l, r, now)
-	case r.Back || r.Error != "":
-		if err := l.checkCurrent(); err != nil {
-			return jobs.Outcome{}, err
-		}
-		l.task.Task = l.task.EndAttempt(id, r, w.s.LeaseTime())
-		return w.endAttempt(&l.task, l.row, now)
+	if r.Back || r.Error != "" {
+		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.s.LeaseTime()).VoidTicket(l.ticket.tag)
+		return w.endAttempt(&l.task, l.row, w.stamp())
 	}
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveAndReplicate(&l.task)
 }
 
-func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs.Outcome, error) {
+func (w *writer) saveReportedStderr(n int64, r *jobs.TaskReport) error {
+	if r.Stderr == nil {
+		return nil
+	}
+	return w.saveStderr(n, r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):])
+}
+
+func (w *writer) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, error) {
 	if l.job.Rank == jobs.Completed {
 		var err error
 		if l.row, err = w.renumber(l.row); err != nil {
@@ -221,11 +166,17 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 		}
 		return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task, Existed: true}, nil
 	}
+	if !l.isCurrent() && l.task.WasRevoked() {
+		return jobs.Outcome{}, errLeaseEnded(l.job.ID, "a worker of the job was quarantined, so only the current lease counts")
+	}
 	c := r.Output.Content()
 	if err := w.checkReserve(l.job.Owner, c); err != nil {
 		return jobs.Outcome{}, err
 	}
-	if l.current {
+	if err := w.saveReportedStderr(l.n, r); err != nil {
+		return jobs.Outcome{}, err
+	}
+	if l.isCurrent() {
 		timed, end := l.task.Revive().Timed(r.Timing, w.s.LeaseTime())
 		l.task.Task = timed.Complete(end, c, r.Type).WithUsage(r.Usage)
 		w.recordDuration(l.job.Kind, end.Sub(timed.Since).Seconds())
@@ -248,7 +199,7 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 	}
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
-	if j, _ = j.Complete(c.Sum, now); l.task.Delivered {
+	if j, _ = j.Complete(c.Sum, w.stamp()); l.task.Delivered {
 		j, _ = j.Expire()
 	}
 	next := row{job: j, n: l.n, ext: l.ext}

@@ -282,7 +282,7 @@ func (w *writer) leaseReady(g *Grant) (*jobs.TaskLease, error) {
 	if g.EnforceTimeout {
 		t.Task = t.EnforceTimeout()
 	}
-	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.s.ticket(r.job.ID, t.Attempt)}, w.saveAndReplicate(&t)
+	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.issueTicket(&r.job, &t.Task)}, w.saveAndReplicate(&t)
 }
 
 // LeaseTask is Take and LeaseReady for a single job. The lease is nil if no job matches.

@@ -50,17 +50,11 @@ func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, ticket
 }
 
 func (w *writer) renew(limits jobs.KindLimits, ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
-	id, attempt, err := w.s.ParseTicket(ticket)
-	if err != nil {
+	l, err := w.jobOfTicket(ticket)
+	if err := cmp.Or(err, l.late); err != nil {
 		return jobs.TaskLease{}, err
 	}
-	l, err := w.jobOfTicket(id, attempt)
-	if err == nil {
-		err = l.checkCurrent()
-	}
-	if err != nil {
-		return jobs.TaskLease{}, err
-	}
+	id := l.job.ID
 	now := w.s.LeaseTime()
 	if l.task.IsTimedOut(now) {
 		l.task.Task = l.task.TimeOut(id, now)
@@ -70,7 +64,7 @@ func (w *writer) renew(limits jobs.KindLimits, ticket, worker string, ttl time.D
 		return jobs.TaskLease{}, errLeaseEnded(id, fmt.Sprintf("the attempt exceeded the job's timeout of %v", l.task.Needs.Timeout))
 	}
 	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
-		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: attempt, Revision: l.task.Revision + 1}}
+		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}
 	}
 	l.task.Task = l.task.Renew(now, ttl)
 	l.task.Worker = cmp.Or(l.task.Worker, worker) // unknown if the peer gave the lease

@@ -14,13 +14,34 @@ import (
 	"workmanager/jobs"
 )
 
-// A ticket is the token of a lease: the job ID, the attempt number and an HMAC of both. A ticket
-// cannot be guessed, and proves that a late output comes from a worker that once held the job. Tickets
-// survive a restart. The nodes of a pair exchange keys, so either node accepts a ticket.
+// A ticket is the signed token of a lease. It cannot be guessed, and proves that a late output comes
+// from a worker that once held the job. Tickets survive a restart. The nodes of a pair exchange keys, so
+// either node accepts a ticket.
+//
+// A ticket consists of the job ID, the attempt number, the terms, and an HMAC of these. A short ticket has
+// no terms. Earlier releases know no other form, so a node issues short tickets while its peer has one.
+type ticket struct {
+	id      jobs.ID
+	attempt int          // not unique: while the nodes are apart, each can lease the job
+	terms   *ticketTerms // nil for a short ticket
+	tag     uint32       // the start of the HMAC; see jobs.Task.VoidTickets
+	isPeers bool         // it was not signed with this node's key
+}
+
+// ticketTerms describe a lease to a node that did not grant it.
+type ticketTerms struct {
+	action         []byte    // the first 8 bytes of Job.V1
+	retries        uint32    // Job.Retries
+	start          time.Time // by the clock of the node that granted the lease
+	period         time.Duration
+	enforceTimeout bool
+}
 
 const (
-	ticketSum      = 12 // bytes of the signature
-	ticketKeyBytes = 32
+	ticketNameBytes  = 16 + 4
+	ticketTermsBytes = 8 + 4 + 8 + 4 + 1
+	ticketSumBytes   = 12
+	ticketKeyBytes   = 32
 	// maxTicketKeys bounds the trusted keys: both nodes' current keys and the keys of replaced disks.
 	maxTicketKeys = 16
 )
@@ -57,48 +78,114 @@ func (s *Leases) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 	})
 }
 
-func (s *Leases) ticket(id jobs.ID, attempt int) string {
-	return signTicket(s.TicketKeys()[0], id, attempt)
+// TicketPeer describes the node that accepts this node's tickets too. Its methods must not block or call
+// the store.
+type TicketPeer interface {
+	// ReadsTicketTerms reports whether the peer accepts tickets with terms, and whether that is known.
+	ReadsTicketTerms() (reads, known bool)
+	// Skew returns the peer's clock minus this node's, as last seen.
+	Skew() time.Duration
 }
 
-func signTicket(key []byte, id jobs.ID, attempt int) string {
-	b := binary.BigEndian.AppendUint32(id[:len(id):len(id)], uint32(attempt))
+// SetTicketPeer connects the store to a peer.
+func (s *Leases) SetTicketPeer(p TicketPeer) { s.ticketPeer.Store(&p) }
+
+// needsShortTickets reports whether there is a peer that may know only short tickets.
+func (w *writer) needsShortTickets() bool {
+	if p := w.s.ticketPeer.Load(); p != nil {
+		if reads, known := (*p).ReadsTicketTerms(); known {
+			return !reads
+		}
+	}
+	return w.paired() && !w.s.PeerReadsTicketTerms()
+}
+
+// startOf returns when the lease of a ticket with terms began, by this node's clock.
+func (s *Leases) startOf(t *ticket) time.Time {
+	if p := s.ticketPeer.Load(); p != nil && t.isPeers {
+		return t.terms.start.Add(-(*p).Skew())
+	}
+	return t.terms.start
+}
+
+// issueTicket returns the ticket of the lease that t has just been given.
+func (w *writer) issueTicket(j *jobs.Job, t *jobs.Task) string {
+	b := appendTicketName(make([]byte, 0, ticketNameBytes+ticketTermsBytes+ticketSumBytes), j.ID, t.Attempt)
+	key := w.s.TicketKeys()[0]
+	// The short ticket is void if this node has issued it before, for an action that was dropped.
+	if !w.needsShortTickets() || slices.Contains(t.VoidTickets, tagOf(ticketSum(key, b))) {
+		b = append(b, j.V1[:8]...)
+		b = binary.BigEndian.AppendUint32(b, j.Retries)
+		b = binary.BigEndian.AppendUint64(b, uint64(micros(t.Since)))
+		b = binary.BigEndian.AppendUint32(b, uint32(t.Period.Milliseconds()))
+		enforce := byte(0)
+		if !t.TimeoutAt.IsZero() {
+			enforce = 1
+		}
+		b = append(b, enforce)
+	}
+	return base64.RawURLEncoding.EncodeToString(append(b, ticketSum(key, b)...))
+}
+
+func appendTicketName(b []byte, id jobs.ID, attempt int) []byte {
+	return binary.BigEndian.AppendUint32(append(b, id[:]...), uint32(attempt))
+}
+
+func ticketSum(key, signed []byte) []byte {
 	h := hmac.New(sha256.New, key)
-	h.Write(b)
-	return base64.RawURLEncoding.EncodeToString(h.Sum(b)[:len(b)+ticketSum])
+	h.Write(signed)
+	return h.Sum(nil)[:ticketSumBytes]
+}
+
+func tagOf(sum []byte) uint32 { return binary.BigEndian.Uint32(sum) }
+
+// voidShortTickets returns the task from which a job starts when a merge has replaced the action of the
+// task dropped. A short ticket does not show its action, so those that this node issued become void.
+func (w *writer) voidShortTickets(id jobs.ID, dropped *jobs.Task) (t jobs.Task) {
+	for attempt := max(dropped.Attempt-jobs.MaxTries, 0) + 1; attempt <= dropped.Attempt; attempt++ {
+		t = t.VoidTicket(tagOf(ticketSum(w.s.TicketKeys()[0], appendTicketName(nil, id, attempt))))
+	}
+	return t
+}
+
+// parseTicket verifies and decodes a ticket.
+func (s *Leases) parseTicket(text string) (ticket, error) {
+	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	size := len(b) - ticketSumBytes
+	hasValidSize := size == ticketNameBytes || size == ticketNameBytes+ticketTermsBytes
+	if err != nil || !hasValidSize || strings.ContainsAny(text, "\r\n") {
+		return ticket{}, errNoLease()
+	}
+	signed, sum := b[:size], b[size:]
+	signer := slices.IndexFunc(s.TicketKeys(), func(key []byte) bool { return hmac.Equal(ticketSum(key, signed), sum) })
+	if signer < 0 {
+		return ticket{}, errNoLease()
+	}
+	t := ticket{id: jobs.ID(b[:16]), attempt: int(binary.BigEndian.Uint32(b[16:])), tag: tagOf(sum), isPeers: signer > 0}
+	if terms := signed[ticketNameBytes:]; len(terms) > 0 {
+		t.terms = &ticketTerms{
+			action:         terms[:8],
+			retries:        binary.BigEndian.Uint32(terms[8:]),
+			start:          instant(int64(binary.BigEndian.Uint64(terms[12:]))),
+			period:         time.Duration(binary.BigEndian.Uint32(terms[20:])) * time.Millisecond,
+			enforceTimeout: terms[24] == 1,
+		}
+	}
+	return t, nil
 }
 
 // ParseTicket verifies a ticket and returns the job ID and attempt number.
-func (s *Leases) ParseTicket(ticket string) (jobs.ID, int, error) {
-	b, err := base64.RawURLEncoding.Strict().DecodeString(ticket)
-	if err != nil || len(b) != 16+4+ticketSum || strings.ContainsAny(ticket, "\r\n") {
-		return jobs.ID{}, 0, errNoLease()
-	}
-	id, attempt := jobs.ID(b[:16]), int(binary.BigEndian.Uint32(b[16:]))
-	if !slices.ContainsFunc(s.TicketKeys(), func(key []byte) bool { return hmac.Equal([]byte(signTicket(key, id, attempt)), []byte(ticket)) }) {
-		return jobs.ID{}, 0, errNoLease()
-	}
-	return id, attempt, nil
+func (s *Leases) ParseTicket(text string) (jobs.ID, int, error) {
+	t, err := s.parseTicket(text)
+	return t.id, t.attempt, err
 }
 
 // TicketJob verifies a ticket and returns the job ID.
-func (s *Leases) TicketJob(ticket string) (jobs.ID, error) {
-	id, _, err := s.ParseTicket(ticket)
-	return id, err
+func (s *Leases) TicketJob(text string) (jobs.ID, error) {
+	t, err := s.parseTicket(text)
+	return t.id, err
 }
 
 func errNoLease() error {
 	return jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
-}
-
-func errLeaseEnded(id jobs.ID, why string) error {
-	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: %s; stop working on it", id, why)
-}
-
-// errNoRow is the error for a valid ticket whose job has no row on this node.
-func (s *Leases) errNoRow(id jobs.ID) error {
-	if peer := s.Reading().Peer; peer != "" {
-		return jobs.Errorf(jobs.CodeUnavailable, "job %s is not replicated to this node yet: try again, or use node %s", id, peer).Retry(time.Second)
-	}
-	return errLeaseEnded(id, "it was purged")
 }

@@ -56,9 +56,13 @@ func (q *Queue) peerSupportsRetries() bool {
 	return !q.store.PeerIsOlder()
 }
 
-// savePeerRelease commits for the next start whether the peer supports retries, program jobs and
-// schedules.
+// savePeerRelease commits what the peer's release supports.
 func (q *Queue) savePeerRelease(ctx context.Context) error {
+	if reads, known := q.pair.ReadsTicketTerms(); known && reads != q.store.PeerReadsTicketTerms() {
+		if err := q.store.NotePeerTicketTerms(ctx, reads); err != nil {
+			return err
+		}
+	}
 	if keeps, known := q.pair.KeepsSchedules(); known && keeps != q.store.PeerKeepsSchedules() {
 		if err := q.store.NotePeerSchedules(ctx, keeps); err != nil {
 			return err

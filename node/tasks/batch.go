@@ -47,7 +47,7 @@ func (t *Tasks) RenewBatch(ctx context.Context, tickets []string, ttl time.Durat
 		return nil, err
 	}
 	for i, ticket := range valid {
-		if refusals[i] != nil {
+		if t.confirmRefusal(ctx, ticket, refusals[i]) != nil {
 			refused = append(refused, ticket)
 		} else {
 			t.recordRenewal(leases[i].Task.Worker)

@@ -125,7 +125,7 @@ func (t *Tasks) Leased(ctx context.Context, ticket string) (jobs.TaskLease, erro
 	if err == nil {
 		err = t.attachProgram(ctx, &l)
 	}
-	return l, err
+	return l, t.confirmRefusal(ctx, ticket, err)
 }
 
 // File opens a file of a leased job or of its registered program. See web.Tasks.
@@ -135,9 +135,9 @@ func (t *Tasks) File(ctx context.Context, ticket string, sum jobs.Value) (jobs.F
 	}
 	f, err := t.cfg.Store.LeasedFile(ctx, ticket, sum)
 	if jobs.CodeOf(err) == jobs.CodeNotFound && jobs.Enrolled(ctx) {
-		return t.programFile(ctx, ticket, sum)
+		f, err = t.programFile(ctx, ticket, sum)
 	}
-	return f, err
+	return f, t.confirmRefusal(ctx, ticket, err)
 }
 
 // Renew extends a lease. See web.Tasks.
@@ -152,7 +152,7 @@ func (t *Tasks) Renew(ctx context.Context, ticket string, ttl time.Duration, don
 	if refusals[0] == nil {
 		t.recordRenewal(leases[0].Task.Worker)
 	}
-	return leases[0], refusals[0]
+	return leases[0], t.confirmRefusal(ctx, ticket, refusals[0])
 }
 
 // Report commits outputs, failures and releases, and returns one outcome per report. See web.Tasks.
@@ -161,8 +161,8 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 	valid, ids, ack := make([]jobs.TaskReport, 0, len(reports)), make([]jobs.ID, 0, len(reports)), jobs.AckLocal
 	for i, r := range reports {
 		id, err := t.checkTicket(ctx, r.Ticket)
-		if d, ok := r.Output.(jobs.Delivered); ok && t.cfg.Inbox == "" && (d.Size <= t.cfg.Max || jobs.Enrolled(ctx)) {
-			err = jobs.Invalid("body", "delivered", "value_error.const", "a shared node accepts a delivered output only from the job's owner, and only above --max-input-bytes; send the output itself")
+		if d, ok := r.Output.(jobs.Delivered); ok && err == nil {
+			err = t.checkDelivered(ctx, id, d)
 		}
 		if out[i].Err = err; err != nil {
 			continue
@@ -179,6 +179,7 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 	for i := range out {
 		if out[i].Err == nil {
 			out[i], committed = committed[0], committed[1:]
+			out[i].Err = t.confirmRefusal(ctx, reports[i].Ticket, out[i].Err)
 		}
 	}
 	return out, nil

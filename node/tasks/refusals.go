@@ -14,10 +14,11 @@ func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why
 	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) {
 		return why
 	}
-	if _, err := t.checkTicket(ctx, ticket); err != nil {
+	id, err := t.checkTicket(ctx, ticket)
+	if err != nil {
 		return why
 	}
-	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
+	task, err := t.cfg.Store.AwaitsOutput(ctx, ticket)
 	switch {
 	case jobs.CodeOf(err) == jobs.CodeLeaseEnded && !isTooLarge: // so that the worker stops sending
 		return err
@@ -25,11 +26,11 @@ func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why
 		return why
 	case !isTooLarge:
 		err = t.cfg.Store.RecordRefusal(ctx, ticket, size, why.Error())
-	case !l.Task.IsLeasedToRun(): // a "workmanager run" with the lease still has the output, and decides
+	case !task.IsLeasedToRun(): // a "workmanager run" with the lease still has the output, and decides
 		_, err = t.Report(ctx, []jobs.TaskReport{{Ticket: ticket, Error: jobs.OutputTooLarge(why).Error(), Final: true}})
 	}
 	if err != nil && ctx.Err() == nil {
-		t.cfg.Log.Warn("cannot fail a job whose output was refused", "job", l.Job.ID, "err", err)
+		t.cfg.Log.Warn("cannot fail a job whose output was refused", "job", id, "err", err)
 	}
 	return why
 }

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -47,6 +48,58 @@ func (t *Tasks) checkTicket(ctx context.Context, ticket string) (jobs.ID, error)
 		err = checkOwner(ctx, &j)
 	}
 	return id, err
+}
+
+// checkDelivered returns an error unless the caller may complete a job without sending the output. That is
+// for the job's submitter, who has the output already, and only if a shared node cannot store it.
+func (t *Tasks) checkDelivered(ctx context.Context, id jobs.ID, d jobs.Delivered) error {
+	isPrivate := t.cfg.Inbox != ""
+	isAllowed := !jobs.Enrolled(ctx) && (isPrivate || d.Size > t.cfg.Max)
+	if isAllowed && jobs.OwnerOf(ctx) != "" {
+		v, err := t.cfg.Commit.Job(jobs.WithView(ctx, ""), id)
+		if err != nil {
+			return err
+		}
+		isAllowed = checkOwner(ctx, &v.Job) == nil
+	}
+	if !isAllowed {
+		return jobs.Invalid("body", "delivered", "value_error.const", "a shared node accepts a delivered output only from the job's owner, and only above --max-input-bytes; send the output itself")
+	}
+	return nil
+}
+
+// confirmRefusal returns the error for a request with a valid ticket that has ended with err. It makes
+// CodeLeaseEnded true, by ending a lease that is still current. It also ends the wait for a row that the
+// peer does not have either.
+func (t *Tasks) confirmRefusal(ctx context.Context, ticket string, err error) error {
+	if err == nil {
+		return nil
+	}
+	switch jobs.CodeOf(err) {
+	case jobs.CodeLeaseEnded:
+		if _, refusal := t.cfg.Store.LeasedTask(ctx, ticket); refusal == nil {
+			return cmp.Or(t.cfg.Store.EndLease(ctx, ticket), err)
+		}
+	case jobs.CodeUnavailable:
+		if id, isLost := t.isLeaseLost(ctx, ticket); isLost {
+			return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: neither node has it any more; stop working on it", id)
+		}
+	}
+	return err
+}
+
+// isLeaseLost reports whether both nodes are known to lack the row for which a ticket was issued.
+func (t *Tasks) isLeaseLost(ctx context.Context, ticket string) (jobs.ID, bool) {
+	id, err := t.cfg.Store.TicketJob(ticket)
+	if err != nil || !t.pair.Connected() {
+		return id, false
+	}
+	theirs, found, err := t.pair.Find(ctx, id)
+	if err != nil || found && !t.cfg.Store.IsAheadOf(ticket, &theirs.Job) {
+		return id, false
+	}
+	_, err = t.cfg.Store.LeasedTask(ctx, ticket)
+	return id, jobs.CodeOf(err) == jobs.CodeUnavailable
 }
 
 // checkOwner refuses a client that does not own j. With --clients all, a client sees such jobs.

@@ -102,6 +102,7 @@ func New(cfg Config) *Tasks {
 	}
 	t.limiters = limiters{store: cfg.Store, now: cfg.Now, wake: t.queues.notifyVersions}
 	cfg.Store.WatchTasks(t.limiters.observe)
+	cfg.Store.SetTicketPeer(t.pair)
 	t.pair.SetDispatcher(t)
 	t.pair.HandleQuery(uploadTopic, t.openUpload)
 	return t

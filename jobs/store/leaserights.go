@@ -1,0 +1,174 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// A lease is the right to one attempt of one action. This file decides what its ticket may do:
+//
+//   - A current ticket reads, renews and reports. It stays current after it has expired, until another
+//     worker gets the job.
+//   - A late ticket only delivers an output. Its attempt was ended by the node, or its job has ended.
+//   - A void ticket does nothing. Its worker has given it back, or its job was cancelled or purged, or has
+//     another action now.
+
+// leasedJob is the job of a ticket that is not void.
+type leasedJob struct {
+	row
+	task   taskRow
+	ticket ticket
+	late   error // why the ticket is late; nil if it is current
+}
+
+func (l *leasedJob) isCurrent() bool { return l.late == nil }
+
+// jobOfTicket returns the job of a ticket, and adopts the lease of a current ticket. The error tells why
+// a ticket is invalid or void.
+func (w *writer) jobOfTicket(text string) (leasedJob, error) {
+	l, err := w.s.resolveTicket(text, w.get, func(r *row) (taskRow, bool, error) { return w.taskOf(r.n) })
+	if err == nil && l.isCurrent() {
+		l.task.Task = w.s.adopt(&l.ticket, l.task.Task)
+	}
+	return l, err
+}
+
+// readLease is jobOfTicket outside of a transaction. It adopts nothing.
+func (s *Leases) readLease(ctx context.Context, text string) (leasedJob, error) {
+	return s.resolveTicket(text,
+		func(id jobs.ID) (row, bool, error) { return s.row(ctx, id) },
+		func(r *row) (taskRow, bool, error) { return s.task(ctx, r.job.ID) })
+}
+
+func (s *Leases) resolveTicket(text string, getRow func(jobs.ID) (row, bool, error), getTask func(*row) (taskRow, bool, error)) (leasedJob, error) {
+	t, err := s.parseTicket(text)
+	if err != nil {
+		return leasedJob{}, err
+	}
+	r, found, err := getRow(t.id)
+	if err != nil {
+		return leasedJob{}, err
+	}
+	if !found {
+		return leasedJob{}, s.errNotReplicated(t.id)
+	}
+	task, found, err := getTask(&r)
+	if err != nil {
+		return leasedJob{}, err
+	}
+	if !found {
+		return leasedJob{}, errLeaseEnded(t.id, "it was purged")
+	}
+	if err := s.checkVoid(&t, &r.job, &task.Task); err != nil {
+		return leasedJob{}, err
+	}
+	return leasedJob{row: r, task: task, ticket: t, late: s.checkLate(&t, &r.job, &task.Task)}, nil
+}
+
+// checkVoid returns an error if a ticket has no right to job j, whose task is task.
+func (s *Leases) checkVoid(t *ticket, j *jobs.Job, task *jobs.Task) error {
+	isForOtherAction := t.compareAction(j) != 0
+	switch {
+	case isForOtherAction && t.isAheadOf(j):
+		return s.errNotReplicated(t.id)
+	case isForOtherAction:
+		return errLeaseEnded(t.id, "its Idempotency-Key was also used for another input, which is kept")
+	case j.Rank == jobs.Cancelled:
+		return errLeaseEnded(t.id, "it was cancelled")
+	case slices.Contains(task.VoidTickets, t.tag):
+		return errLeaseEnded(t.id, "it was given back, or the job has another input now")
+	}
+	return nil
+}
+
+// checkLate returns an error unless a ticket that is not void is current.
+func (s *Leases) checkLate(t *ticket, j *jobs.Job, task *jobs.Task) error {
+	switch {
+	case t.isAheadOf(j):
+		return s.errNotReplicated(t.id)
+	case j.Ended():
+		return errLeaseEnded(t.id, "the job is already "+j.Rank.String())
+	case t.attempt < task.Attempt:
+		return errLeaseEnded(t.id, "the job was leased again")
+	case t.attempt == task.Attempt && task.Returned:
+		return errLeaseEnded(t.id, "it timed out, expired or was released")
+	}
+	return nil
+}
+
+// compareAction orders the ticket's action and the job's as jobs.Merge does, which keeps the smaller.
+func (t *ticket) compareAction(j *jobs.Job) int {
+	if t.terms == nil {
+		return 0
+	}
+	return bytes.Compare(t.terms.action, j.V1[:len(t.terms.action)])
+}
+
+// isAheadOf reports whether the ticket may be for a row that will replace j: one with another action,
+// or a retry of a failed job.
+func (t *ticket) isAheadOf(j *jobs.Job) bool {
+	if order := t.compareAction(j); order != 0 {
+		return order < 0 || j.Missing
+	}
+	return j.Rank == jobs.Failed && t.terms != nil && t.terms.retries > j.Retries
+}
+
+// IsAheadOf reports whether a valid ticket may be for a row that will replace j.
+func (s *Leases) IsAheadOf(text string, j *jobs.Job) bool {
+	t, err := s.parseTicket(text)
+	return err == nil && t.isAheadOf(j)
+}
+
+// adopt returns task with the lease of a current ticket, which the peer may have granted and not
+// replicated. The attempt keeps its start and its timeout.
+func (s *Leases) adopt(t *ticket, task jobs.Task) jobs.Task {
+	now := s.LeaseTime()
+	terms := ticketTerms{start: now, period: jobs.DefaultTaskLease}
+	if t.terms != nil {
+		terms = *t.terms
+		terms.start = s.startOf(t)
+	}
+	if terms.start.After(now) {
+		terms.start = now
+	}
+	if t.attempt > task.Attempt {
+		task = task.Lease("", now, terms.period)
+		task.Attempt = t.attempt
+		task.Since = terms.start
+	}
+	if terms.enforceTimeout && task.TimeoutAt.IsZero() {
+		task = task.EnforceTimeoutFrom(terms.start)
+	}
+	return task
+}
+
+// EndLease makes a current ticket late, and the job ready. No attempt is counted.
+func (s *Leases) EndLease(ctx context.Context, ticket string) error {
+	return s.write(ctx, 2, func(w *writer) error {
+		l, err := w.jobOfTicket(ticket)
+		if err != nil && jobs.CodeOf(err) == jobs.CodeInternal {
+			return err
+		}
+		if err != nil || !l.isCurrent() {
+			return nil
+		}
+		l.task.Task = l.task.HandBack()
+		return w.saveAndReplicate(&l.task)
+	})
+}
+
+func errLeaseEnded(id jobs.ID, why string) error {
+	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: %s; stop working on it", id, why)
+}
+
+// errNotReplicated is the error for a valid ticket whose row this node does not have.
+func (s *Leases) errNotReplicated(id jobs.ID) error {
+	if peer := s.Reading().Peer; peer != "" {
+		return jobs.Errorf(jobs.CodeUnavailable, "job %s is not replicated to this node yet: try again, or use node %s", id, peer).Retry(time.Second)
+	}
+	return errLeaseEnded(id, "it was purged")
+}
