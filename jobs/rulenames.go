@@ -35,6 +35,7 @@ const (
 	RuleAskBeforeDenying    = "M26"        // the peer is asked before a job is reported as unknown
 	RuleRetryWins           = "M27"        // a later retry wins over a failure
 	RulePeerPlaceKept       = "M28"        // a results cursor keeps the reader's position at the other node
+	RuleObsoleteFails       = "M29"        // an open row below the floor fails at a node that lacks the job
 	RulePulledWhenWritten   = "pull-early" // a result is marked as pulled once its response was written
 	RuleKeyAtBoth           = "pull-key"   // both nodes know the results that a key has received
 )

@@ -51,6 +51,7 @@ type randomWalk struct {
 	own     []*programJob
 	tickets map[*programJob][]string // including those of leases that have ended
 	newDisk *virtualNode             // the node whose disk was replaced last
+	backups []*pairBackup
 
 	ticketWalk ticketWalk
 }
@@ -66,6 +67,9 @@ func (w *randomWalk) steps(n int) {
 		w.readFeeds()
 		if w.rng.IntN(2) == 0 {
 			w.ticketStep(pick(w.rng, w.nodes()...))
+		}
+		if w.rng.IntN(20) == 0 {
+			w.backUpOrRestore(at)
 		}
 		w.checkFiles()
 	}

@@ -310,12 +310,16 @@ func (e *Engine) updateState(f func(now time.Time)) {
 // MayLease reports whether leases may be granted: only after the peer's feed
 // was read once since the start, or was out of reach for two seconds. So the
 // node does not repeat jobs that the peer has finished meanwhile. For the same
-// reason MayLease is false while the node is Stale.
+// reason MayLease is false while the node is Stale, or checks an old backup
+// against the peer's feed.
 func (e *Engine) MayLease() bool {
 	now := e.now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return !e.state.barrier && e.twins.excludedFor == "" && !e.isStale(now)
+	if e.state.barrier || e.twins.excludedFor != "" {
+		return false
+	}
+	return !e.isStale(now) && !e.isCheckingObsoleteRows()
 }
 
 // MayTakeOver returns the node whose jobs may be taken over now, "" if none.

@@ -20,6 +20,7 @@ type shelf struct {
 	id, boot jobs.ID
 	commit   func([]jobs.Changed) // after each commit, nil none
 	fail     atomic.Bool          // Receive fails
+	obsolete atomic.Bool          // HasObsoleteRows
 
 	mu             sync.Mutex // guards the rest
 	log            []jobs.Changed
@@ -115,6 +116,8 @@ func (s *shelf) SetPeer(_ context.Context, node, api, gossip string) error {
 	}
 	return nil
 }
+
+func (s *shelf) HasObsoleteRows() bool { return s.obsolete.Load() }
 
 func (s *shelf) Floor() (floor, promise time.Time) {
 	s.mu.Lock()

@@ -110,6 +110,24 @@ func (e *Engine) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, 
 	return true, nil
 }
 
+// MayRefresh reports whether the retention of old open jobs may be restarted. After a restore their age
+// is the only sign that they may have ended, so the peer's feed must be read first. Waiting costs
+// nothing, because the floor does not rise until then.
+func (e *Engine) MayRefresh() bool {
+	if !e.paired() {
+		return true
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.complete && !e.store.HasObsoleteRows()
+}
+
+// isCheckingObsoleteRows reports whether the peer's feed is about to show which obsolete rows may run; mu is
+// held.
+func (e *Engine) isCheckingObsoleteRows() bool {
+	return e.state.session != SessionDown && e.store.HasObsoleteRows()
+}
+
 // RaiseAlone raises the floor of a node that has no peer. With one, the floor
 // does not rise while the two are out of sync.
 func (e *Engine) RaiseAlone(ctx context.Context) error {

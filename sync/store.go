@@ -54,4 +54,6 @@ type Store interface {
 	Floor() (floor, promise time.Time)
 	Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LSeq, error)
 	Raise(ctx context.Context, floor time.Time) error
+	// HasObsoleteRows reports whether open rows may lie below the floor; see jobs.Job.IsObsolete.
+	HasObsoleteRows() bool
 }

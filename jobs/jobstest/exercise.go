@@ -34,6 +34,7 @@ func Exercise(t *testing.T, seeds int, newDisk func(t testing.TB) Disk) {
 		{"another_peer_is_read_from_the_start", anotherPeer},
 		{"cursor_survives_a_restart", cursorStays},
 		{"floor_is_learnt_before_the_rows", floorFirst},
+		{"obsolete_rows_fail_at_the_end_of_the_feed", obsoleteRows},
 		{"floor_raises_open_rows", floorRaises},
 		{"floor_and_promise_survive_a_restart", floorStays},
 		{"ended_unknown_row_below_the_floor_is_ignored", belowFloor},

@@ -2,12 +2,13 @@ package jobstest
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
 )
 
-// floorFirst: a chunk's floor is applied before the rows, so an open row below the floor is raised on
+// floorFirst: a chunk's floor is applied before the rows, so an open row below the floor fails on
 // arrival, and sent back.
 func floorFirst(w *world) {
 	job := w.a.fresh(1)[0]
@@ -18,11 +19,11 @@ func floorFirst(w *world) {
 	if f, _ := w.b.Floor(); !f.Equal(floor) {
 		w.t.Errorf("the floor is %v, want %v", f, floor)
 	}
-	if len(changed) != 1 || !changed[0].Job.GCAfter.Equal(floor) || changed[0].Via != (jobs.ID{}) {
-		w.t.Errorf("an open row below the floor came in as %+v, want it at the floor and to go back", changed)
+	if len(changed) != 1 || changed[0].Job.Rank != jobs.Failed || changed[0].Job.Key().Before(floor) || changed[0].Via != (jobs.ID{}) {
+		w.t.Errorf("an open row below the floor came in as %+v, want it failed above the floor and to go back", changed)
 	}
 	if came := w.a.pullAll(w.b, 10); len(came) != 1 || came[0].Job.ID != job.ID {
-		w.t.Errorf("%v goes back, want the raised row", came)
+		w.t.Errorf("%v goes back, want the failed row", came)
 	}
 	w.meetAll()
 	w.same()
@@ -31,6 +32,39 @@ func floorFirst(w *world) {
 	w.b.take(c)
 	if f, _ := w.b.Floor(); !f.Equal(floor) {
 		w.t.Errorf("the floor fell to %v", f)
+	}
+}
+
+// obsoleteRows: a restored node fails the open rows that the peer has deleted, once it has read the peer's
+// feed to the end.
+func obsoleteRows(w *world) {
+	ctx := context.Background()
+	gone, open := w.b.fresh(1)[0], w.b.fresh(3)
+	w.meetAll()
+	backup := w.a.disk.Copy()
+	w.b.record(gone.ID, cancel)
+	w.now = w.now.Add(time.Hour)
+	w.b.ok(w.b.Raise(ctx, w.now))
+	w.b.expire()
+	w.a.replace(backup)
+	w.now = w.now.Add(time.Hour)
+	open = append(open, w.a.fresh(1)...)
+
+	w.a.pull(w.b, 1)
+	w.a.restart()
+	if !w.a.HasObsoleteRows() || w.a.row(gone.ID).Job.Ended() {
+		w.t.Errorf("before the end of the feed: obsolete rows %v, the row is %+v", w.a.HasObsoleteRows(), w.a.row(gone.ID))
+	}
+	w.a.pullAll(w.b, 1)
+	if j := w.a.row(gone.ID).Job; w.a.HasObsoleteRows() || !strings.HasPrefix(j.Err, jobs.ObsoleteReason) || j.Key().Before(w.now) {
+		w.t.Errorf("at the end of the feed: obsolete rows %v, the job is %+v", w.a.HasObsoleteRows(), j)
+	}
+	w.meetAll()
+	w.same()
+	for _, j := range open {
+		if r := w.b.row(j.ID); r.Job.Ended() {
+			w.t.Errorf("an open job has ended: %+v", r)
+		}
 	}
 }
 

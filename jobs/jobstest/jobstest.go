@@ -39,6 +39,7 @@ type Store interface {
 	Floor() (floor, promise time.Time)
 	Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LSeq, error)
 	Raise(ctx context.Context, floor time.Time) error
+	HasObsoleteRows() bool
 	Refresh(ctx context.Context, before time.Time, limit int) (int, error)
 	Expire(ctx context.Context) (int, error)
 

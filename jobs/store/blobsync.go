@@ -174,11 +174,15 @@ func (w *writer) abandonVersion(p *jobs.Row, boot jobs.ID) error {
 		return err
 	}
 	_, current, err := w.currentRow(p.Job.ID)
-	if floor, _ := w.s.Floor(); err != nil || current != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
+	floor, _ := w.s.Floor()
+	if err != nil || current != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}
 	missing.Job.Err = w.reportLoss(p, boot) + ": submit it again"
+	if p.Job.IsObsolete(floor) {
+		missing.Job.Err = jobs.ObsoleteReason + ", and " + missing.Job.Err
+	}
 	return w.insertProgramJob(row{job: missing.Job}, &missing)
 }
 

@@ -98,55 +98,64 @@ func (w *writer) oldestOpen() (int64, error) {
 	return oldest, note(oldestRaisedSQL)
 }
 
-// Raise commits a higher floor, and restarts the retention of older open rows at the floor: an open
-// row is never dropped.
+// Raise commits a higher floor that this node has promised, and restarts the retention of older open
+// rows at the floor: an open row is never dropped.
 func (s *Replica) Raise(ctx context.Context, floor time.Time) error {
 	return s.write(ctx, 1, func(w *writer) error { return w.raise(floor) })
 }
 
 func (w *writer) raise(floor time.Time) error {
-	t := micros(floor)
-	if t <= w.s.floor.Load() {
-		return nil
-	}
-	if _, err := w.conn.ExecContext(context.Background(), setMetaSQL, "gc_floor", t); err != nil {
+	if hasRisen, err := w.setFloor(floor); !hasRisen {
 		return err
 	}
-	for {
-		n, err := w.restamp(t, t, expireSlice)
-		if err != nil {
-			return err
-		}
-		if n < expireSlice {
-			break
-		}
+	return w.changeBelowFloor(func(j jobs.Job) jobs.Job {
+		j.GCAfter = instant(micros(floor))
+		return j
+	})
+}
+
+// setFloor stores a floor that is higher than the present one.
+func (w *writer) setFloor(floor time.Time) (hasRisen bool, err error) {
+	t := micros(floor)
+	if t <= w.s.floor.Load() {
+		return false, nil
+	}
+	if _, err := w.conn.ExecContext(context.Background(), setMetaSQL, "gc_floor", t); err != nil {
+		return false, err
 	}
 	w.s.floor.Store(t)
 	w.last = max(w.last, t)
-	return nil
+	return true, nil
 }
 
-// restamp moves the start of retention of at most limit open rows below an instant, and returns the
-// number.
-func (w *writer) restamp(below, to int64, limit int) (int, error) {
-	n := 0
+// changeBelowFloor changes all open rows below the floor. change must end the job or raise its key.
+func (w *writer) changeBelowFloor(change func(jobs.Job) jobs.Job) error {
 	for _, home := range w.openHomes() {
 		for p := range jobs.MaxPriority + 1 {
-			found, err := w.openBelow(home, p, below, limit-n)
-			if err != nil {
-				return n, err
-			}
-			for _, old := range found {
-				r := row{job: old.job, n: old.n, ext: old.ext}
-				r.job.GCAfter = instant(to)
-				if err := w.put(old, &r, false); err != nil {
-					return n, err
-				}
-				n++
+			if err := w.changeOpen(home, p, change); err != nil {
+				return err
 			}
 		}
 	}
-	return n, nil
+	return nil
+}
+
+// changeOpen is changeBelowFloor for one home and priority.
+func (w *writer) changeOpen(home string, priority int, change func(jobs.Job) jobs.Job) error {
+	for {
+		found, err := w.openBelow(home, priority, w.s.floor.Load(), expireSlice)
+		if err != nil {
+			return err
+		}
+		for _, old := range found {
+			if err := w.put(old, &row{job: change(old.job), n: old.n, ext: old.ext}, false); err != nil {
+				return err
+			}
+		}
+		if len(found) < expireSlice {
+			return nil
+		}
+	}
 }
 
 func (w *writer) openBelow(home string, priority int, below int64, limit int) ([]row, error) {

@@ -258,7 +258,7 @@ func (w *writer) start(ctx context.Context, path string, version int) error {
 		return damaged(path, err)
 	}
 	for _, step := range []func(context.Context) error{
-		func(ctx context.Context) error { return w.migrate(ctx, version) }, w.prepare, w.load, w.loadKinds, w.newBoot, w.numberOldEnds, w.regroupFailures,
+		func(ctx context.Context) error { return w.migrate(ctx, version) }, w.prepare, w.load, w.loadKinds, w.findObsoleteRows, w.newBoot, w.numberOldEnds, w.regroupFailures,
 	} {
 		if err := step(ctx); err != nil {
 			return damaged(path, err)

@@ -46,7 +46,7 @@ func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.isParked(in.Job.ID) {
 		return err
 	}
-	a := jobs.Receive(current, in, floor)
+	a := jobs.ReceiveAt(current, in, floor, w.stamp)
 	if !a.Ignored {
 		missing, err := w.firstMissingBlob(&a.Row, old.n)
 		if err != nil {
@@ -102,7 +102,7 @@ func (w *writer) probablyNewRows(versions []jobs.Row, boot jobs.ID, floor time.T
 		if isCached || w.isParked(in.Job.ID) || len(in.Small) < len(in.Contents()) {
 			break
 		}
-		a := jobs.Receive(nil, in, floor)
+		a := jobs.ReceiveAt(nil, in, floor, w.stamp)
 		r := row{job: a.Row.Job, ext: a.Row.Ext, via: w.viaOf(&a, boot)}
 		if a.Ignored || !r.isAsSubmitted() {
 			break
@@ -311,7 +311,7 @@ func (w *writer) recheckVersion(id jobs.ID) error {
 		return err
 	}
 	floor, _ := w.s.Floor()
-	a := jobs.Receive(current, in, floor)
+	a := jobs.ReceiveParked(current, in, floor)
 	if a.Ignored {
 		return w.unpark(id)
 	}
@@ -325,6 +325,9 @@ func (w *writer) recheckVersion(id jobs.ID) error {
 	}
 	if err := w.unpark(id); err != nil {
 		return err
+	}
+	if a.Row.Job.IsObsolete(floor) {
+		w.noteObsoleteRows()
 	}
 	return w.applyVersion(old, current, in, a, jobs.ID{})
 }

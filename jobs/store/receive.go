@@ -99,12 +99,17 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 		if c.Peer != w.reading.Peer {
 			return fmt.Errorf("received a chunk from node %q, but the peer is %q", c.Peer, w.reading.Peer)
 		}
-		if err := w.raise(c.Floor); err != nil {
+		if err := w.learnFloor(c.Floor); err != nil {
 			return err
 		}
 		from := len(w.changed)
 		if err := w.deferEnds(func() error { return w.receive(c.Rows, c.Boot) }); err != nil {
 			return err
+		}
+		if w.isCurrentChunk && !c.More {
+			if err := w.failObsoleteRows(); err != nil {
+				return err
+			}
 		}
 		changed = append(changed, w.changed[from:]...)
 		return w.advance(c)
@@ -186,7 +191,7 @@ func (w *writer) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.Time)
 			}
 			continue
 		}
-		a := jobs.Receive(nil, *in, floor)
+		a := jobs.ReceiveAt(nil, *in, floor, w.stamp)
 		if a.Ignored {
 			// It may exist all the same, ended and not yet dropped, or open.
 			old, found, err := w.get(in.Job.ID)

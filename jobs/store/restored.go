@@ -3,7 +3,53 @@ package store
 import (
 	"context"
 	"fmt"
+	"time"
+
+	"workmanager/jobs"
 )
+
+// HasObsoleteRows reports whether open rows may lie below the floor; see jobs.Job.IsObsolete. They are updated
+// or fail while the peer's feed is read to its end.
+func (s *Replica) HasObsoleteRows() bool { return s.hasObsoleteRows.Load() }
+
+// learnFloor stores the peer's floor. Open rows below it become obsolete.
+func (w *writer) learnFloor(floor time.Time) error {
+	if hasRisen, err := w.setFloor(floor); !hasRisen {
+		return err
+	}
+	return w.findObsoleteRows(context.Background())
+}
+
+func (w *writer) findObsoleteRows(context.Context) error {
+	oldest, err := w.oldestOpen()
+	if oldest > 0 && oldest < w.s.floor.Load() {
+		w.noteObsoleteRows()
+	}
+	return err
+}
+
+// noteObsoleteRows takes effect before the commit, so that no obsolete row is leased.
+func (w *writer) noteObsoleteRows() {
+	w.hasObsoleteRows = true
+	w.s.hasObsoleteRows.Store(true)
+}
+
+// failObsoleteRows fails the rows that are still obsolete at the end of the peer's feed: the peer lacks them.
+func (w *writer) failObsoleteRows() error {
+	if !w.hasObsoleteRows {
+		return nil
+	}
+	w.hasObsoleteRows = false
+	failed := 0
+	err := w.changeBelowFloor(func(j jobs.Job) jobs.Job {
+		failed++
+		return j.FailObsolete(w.stamp())
+	})
+	if failed > 0 && err == nil {
+		w.s.opt.Log.Warn("this node was restored from an old backup; open jobs that the peer no longer has are marked as failed", "jobs", failed)
+	}
+	return err
+}
 
 // MarkRestoredLossesSQL makes the next start look for lost small blobs. Every start finds missing blob
 // files, but small blobs are otherwise checked only in the background.

@@ -91,6 +91,7 @@ type core struct {
 	results         atomic.Int64             // latest position in the completion order of results (rseq)
 	reading         atomic.Pointer[jobs.Reading]
 	floor, promise  atomic.Int64 // the agreed retention limit and this node's offer, in microseconds
+	hasObsoleteRows atomic.Bool  // set before a commit, and cleared after it
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
 	parked          parkedIndex
 	leased          leaseCache

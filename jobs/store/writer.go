@@ -79,6 +79,8 @@ type writer struct {
 	sharedLosses  map[string]time.Time // when each worker last lost one of several leases
 	moves         []move               // of the open transaction
 
+	hasObsoleteRows bool // core.hasObsoleteRows, including the open transaction
+
 	// The state of the open transaction for program jobs: see blobrefs.go and kinds.go.
 	kinds            map[string]*kindCounts
 	kindsOld         map[string]kindCounts
@@ -341,6 +343,7 @@ func (w *writer) transact(batch []*op) error {
 		w.s.floor.Store(floor)
 		w.s.promise.Store(promise)
 		w.s.clock.offset.Store(offset)
+		w.hasObsoleteRows = w.s.hasObsoleteRows.Load()
 		if w.addsSchedules {
 			w.s.release.hasSchedules.Store(false)
 		}
@@ -382,6 +385,7 @@ func (w *writer) transact(batch []*op) error {
 	if f := w.s.opt.OnCommit; f != nil && len(w.changed) > 0 {
 		f(w.changed)
 	}
+	w.s.hasObsoleteRows.Store(w.hasObsoleteRows) // after OnCommit, which takes failed jobs out of the lease table
 	return nil
 }
 

@@ -43,16 +43,10 @@ func (q *Queue) Retain(ctx context.Context) error {
 // a peer. An old open (unfinished) job would hold the floor back, so Expire first restarts the retention of such jobs.
 func (q *Queue) Expire(ctx context.Context) error {
 	now := q.now()
-	for range refreshSlices {
-		done, err := q.store.Refresh(ctx, now.Add(-q.retention/2), refreshSlice)
-		if err != nil {
-			return err
-		}
-		if done < refreshSlice {
-			break
-		}
+	if err := q.refresh(ctx, now); err != nil {
+		return err
 	}
-	if err := q.pair.RaiseAlone(ctx); err != nil {
+	if err := q.raiseAlone(ctx, now); err != nil {
 		return err
 	}
 	total := 0
@@ -70,6 +64,30 @@ func (q *Queue) Expire(ctx context.Context) error {
 		q.log.Info("retention dropped ended jobs", "jobs", total, "retention", q.retention)
 	}
 	return nil
+}
+
+// refresh restarts the retention of old open jobs.
+func (q *Queue) refresh(ctx context.Context, now time.Time) error {
+	if !q.pair.MayRefresh() {
+		return nil
+	}
+	for range refreshSlices {
+		done, err := q.store.Refresh(ctx, now.Add(-q.retention/2), refreshSlice)
+		if err != nil || done < refreshSlice {
+			return err
+		}
+	}
+	return nil
+}
+
+// raiseAlone raises the floor only if there is a job to delete. The floor of a new, empty node would
+// otherwise fail the open jobs of a restored node that joins it.
+func (q *Queue) raiseAlone(ctx context.Context, now time.Time) error {
+	hasExpired, err := q.store.HasEndedBefore(ctx, now.Add(-q.retention))
+	if err != nil || !hasExpired {
+		return err
+	}
+	return q.pair.RaiseAlone(ctx)
 }
 
 func (q *Queue) warm(ctx context.Context) error {

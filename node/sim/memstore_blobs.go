@@ -144,7 +144,7 @@ func (s *memStore) firstMissing(r *jobs.Row) (jobs.Content, bool) {
 // version is parked and the current row stays in effect.
 func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 	old := s.d.rows[in.Job.ID]
-	a := jobs.Receive(here(old), in, floor)
+	a := jobs.ReceiveAt(here(old), in, floor, s.stamp)
 	if _, lacks := s.firstMissing(&a.Row); lacks && !a.Ignored && !jobs.Broken(jobs.RuleContentFirst) {
 		s.park(old, in, boot)
 		return
@@ -194,7 +194,7 @@ func (s *memStore) recheckParked() {
 			continue
 		}
 		old := s.d.rows[id]
-		a := jobs.Receive(here(old), p.row, instant(s.d.floor))
+		a := jobs.ReceiveParked(here(old), p.row, instant(s.d.floor))
 		if _, lacks := s.firstMissing(&a.Row); lacks && !a.Ignored {
 			continue
 		}

@@ -73,7 +73,7 @@ func (s *memStore) Receive(_ context.Context, c jobs.Chunk) ([]jobs.Changed, err
 	}
 	var changed []jobs.Changed
 	err := s.commit(func() {
-		s.raise(micros(c.Floor))
+		s.setFloor(micros(c.Floor))
 		from := len(s.changed)
 		floor := instant(s.d.floor)
 		_, current := s.reading.Take(c)
@@ -82,6 +82,9 @@ func (s *memStore) Receive(_ context.Context, c jobs.Chunk) ([]jobs.Changed, err
 				continue // older than the parked version; the feed resends it if needed
 			}
 			s.receive(in, c.Boot, floor)
+		}
+		if current && !c.More {
+			s.failObsoleteRows()
 		}
 		changed = slices.Clone(s.changed[from:])
 		s.advance(c)
@@ -230,7 +233,27 @@ func (s *memStore) raise(t int64) {
 		now.GCAfter = floor
 		s.put(old, now, old.ext, jobs.ID{}, false)
 	}
-	s.d.floor, s.last = t, max(s.last, t)
+	s.setFloor(t)
+}
+
+func (s *memStore) setFloor(t int64) {
+	if t > s.d.floor {
+		s.d.floor, s.last = t, max(s.last, t)
+	}
+}
+
+func (s *memStore) obsoleteRows() []*memRow {
+	floor := instant(s.d.floor)
+	return s.openRows(func(j *jobs.Job) bool { return j.IsObsolete(floor) })
+}
+
+// HasObsoleteRows reports whether open rows lie below the floor.
+func (s *memStore) HasObsoleteRows() bool { return len(s.obsoleteRows()) > 0 }
+
+func (s *memStore) failObsoleteRows() {
+	for _, old := range s.obsoleteRows() {
+		s.put(old, old.job.FailObsolete(s.stamp()), old.ext, jobs.ID{}, false)
+	}
 }
 
 // Refresh counts the retention of this home's old open jobs from now on.

@@ -52,6 +52,7 @@ var rules = []mutant{
 	{jobs.RuleLateChunk, "a late chunk moves the cursor", 1, 500},
 	{jobs.RuleLaterBirth, "a merge forgets the later birth", 245, 20000},
 	{jobs.RuleRetryWins, "a failure overrides a later retry", 1, 500},
+	{jobs.RuleObsoleteFails, "an open row of an old backup is accepted as open", 1, 5000},
 	{jobs.RuleAskBeforeDenying, "after catching up, a job is reported as not found without asking the peer", 1, 500},
 	{jobs.RulePeerPlaceKept, "a cursor forgets the position at the other node", 1, 500},
 	{jobs.RulePulledWhenWritten, "results are marked before the response is written", 1, 500},

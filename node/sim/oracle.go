@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 
 	"workmanager/jobs"
 )
@@ -88,6 +89,13 @@ func (w *world) violate(invariant string, j *job, format string, args ...any) {
 // damages counts those to both disks.
 func (w *world) damages() int { return w.nodes[0].damages + w.nodes[1].damages }
 
+// mustStayEnded reports whether retention has dropped a job, and nothing but the loss or restore of one
+// disk has happened to it since. A second loss may take the floor with it.
+func (w *world) mustStayEnded(j *job) bool {
+	isDropped := j.gone[0] || j.gone[1]
+	return isDropped && w.damages() <= j.goneHurt+1 && !j.remade && !j.retried
+}
+
 // seen checks a row that a node has committed.
 func (w *world) seen(n *node, c *jobs.Changed) {
 	j := w.job(c.Job.ID)
@@ -126,8 +134,15 @@ func (w *world) seen(n *node, c *jobs.Changed) {
 		if !now.Ended() && now.GCAfter.After(p.job.GCAfter) {
 			w.stats.Restamped++
 		}
-	} else if !now.Ended() && (j.gone[0] || j.gone[1]) && w.damages() == j.goneHurt && !j.remade && !j.retried && !n.enqueuing {
+	} else if !now.Ended() && w.mustStayEnded(j) && !n.enqueuing {
 		w.violate("I7", j, "%v reopened the job after retention dropped it: %+v", n, *now)
+	}
+	if now.Rank == jobs.Failed && strings.HasPrefix(now.Err, jobs.ObsoleteReason) {
+		isOpenAtBoth := j.both && !j.ended
+		if isOpenAtBoth || w.damages() == 0 {
+			w.violate("I7", j, "%v failed a job that both nodes had open: %+v", n, *now)
+		}
+		j.ended = true
 	}
 	if now.Pulled && !j.given {
 		w.violate("I18", j, "%v marked an undelivered result as pulled: %+v", n, *now)
@@ -381,6 +396,9 @@ func (w *world) rest() {
 		x, y := &a.shadow[i], &b.shadow[i]
 		if x.there != y.there || x.there && !x.job.Equal(y.job) {
 			w.violate("I3", j, "the rows differ after convergence\na %+v\nb %+v", *x, *y)
+		}
+		if x.there && !x.job.Ended() && w.mustStayEnded(j) {
+			w.violate("I7", j, "open again after retention dropped it: %+v", *x)
 		}
 		if digest && x.there {
 			sum[0], sum[1] = sum[0]+x.job.Hash(), sum[1]+y.job.Hash()

@@ -13,7 +13,7 @@ func (w *programWorld) stepRetention(n *programNode) {
 	if !n.up || w.retention == time.Hour { // an hour stands for a simulation without expiry
 		return
 	}
-	if w.chance(0.3) {
+	if w.chance(0.3) && n.eng.MayRefresh() {
 		count, err := n.rows.Refresh(ctx, n.now().Add(-2*w.retention), 20)
 		n.check("floor", err)
 		w.stats.Restamped += count

@@ -200,8 +200,10 @@ func (w *world) collect(n *node) {
 		return
 	}
 	w.note("collect", n.i)
-	if _, err := n.rows.Refresh(ctx, n.now().Add(-w.retention/2), 1+w.rng.IntN(20)); err != nil {
-		w.violate("I6", nil, "%v: %v", n, err)
+	if limit := 1 + w.rng.IntN(20); n.eng.MayRefresh() {
+		if _, err := n.rows.Refresh(ctx, n.now().Add(-w.retention/2), limit); err != nil {
+			w.violate("I6", nil, "%v: %v", n, err)
+		}
 	}
 	inStep := w.chance(0.7)
 	if inStep {

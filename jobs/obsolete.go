@@ -1,0 +1,39 @@
+package jobs
+
+import "time"
+
+// Both nodes keep the key of every open row at or above the floor. An open row below the floor is
+// obsolete: it comes from a backup, and the job may have ended and been deleted since. If the peer still
+// has the job, the merge brings the row up to date. Otherwise the job fails. It is not deleted, because
+// the backup may hold its only copy.
+
+// ObsoleteReason begins the error of a job whose obsolete row has failed.
+const ObsoleteReason = "restored from an old backup"
+
+// IsObsolete reports whether j is open and below the floor.
+func (j Job) IsObsolete(floor time.Time) bool { return !j.Ended() && j.Key().Before(floor) }
+
+// FailObsolete fails an obsolete job that the peer lacks.
+func (j Job) FailObsolete(now time.Time) Job {
+	j, _ = j.Fail(ObsoleteReason+": the job may have ended since; retry it only if it should run", now)
+	return j
+}
+
+// ReceiveAt is Receive, except that an unknown obsolete job fails at the time that now returns.
+func ReceiveAt(here *Row, in Row, floor time.Time, now func() time.Time) Arrival {
+	a := Receive(here, in, floor)
+	if here != nil || a.Ignored || !in.Job.IsObsolete(floor) || broken(RuleObsoleteFails) {
+		return a
+	}
+	in.Job = in.Job.FailObsolete(now())
+	return Arrival{Row: in, Changed: true}
+}
+
+// ReceiveParked is Receive for a version that was parked. The version may come from a backup too, so an
+// obsolete row stays obsolete.
+func ReceiveParked(here *Row, in Row, floor time.Time) Arrival {
+	if here != nil || !in.Job.Ended() {
+		floor = time.Time{}
+	}
+	return Receive(here, in, floor)
+}
