@@ -55,9 +55,9 @@ func (t Task) LoseShared(now time.Time) Task {
 	return t.judgeLosses()
 }
 
-// mayBeCrash reports whether an attempt may have ended with a crash of the worker. That includes a timeout
-// which the worker did not report. "workmanager run" also executes the jobs that it submits. Such losses do
-// not count: a crashed run restarts only by hand, so no crash loop can arise.
+// mayBeCrash reports whether an attempt may have ended with a crash of the worker. That includes an
+// unreported timeout on a worker that had other jobs. "workmanager run" also executes the jobs that it submits.
+// Such losses do not count: a crashed run restarts only by hand, so no crash loop can arise.
 func (t Task) mayBeCrash(try Try) bool {
 	if try.Error == lossQuarantined || t.IsRun(try.Worker) {
 		return false

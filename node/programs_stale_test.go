@@ -210,8 +210,8 @@ type diskWalk struct {
 	held      []heldLease
 	starts    []time.Time
 	ended     map[jobs.ID]bool
-	hasMissed map[*virtualNode]bool // the peer has changed a job since the node's disk filled up
-	wereApart bool                  // both disks were full, so each node decided alone
+	missed    map[*virtualNode][]jobs.ID // the jobs that the peer has changed last since the node's disk filled up
+	wereApart bool                       // both disks were full, so each node decided alone
 }
 
 type heldLease struct {
@@ -222,7 +222,7 @@ type heldLease struct {
 // limitsOnFullDisks runs a diskWalk until its jobs have ended. One disk may still be full afterwards.
 func (w *randomWalk) limitsOnFullDisks() {
 	w.settle()
-	d := diskWalk{randomWalk: w, ended: map[jobs.ID]bool{}, hasMissed: map[*virtualNode]bool{}}
+	d := diskWalk{randomWalk: w, ended: map[jobs.ID]bool{}, missed: map[*virtualNode][]jobs.ID{}}
 	rate := jobs.Rate{Count: 2, Per: 3 * time.Second}
 	d.limit = pick(w.rng, jobs.KindLimit{Concurrency: 1}, jobs.KindLimit{Concurrency: 2, Rate: rate}, jobs.KindLimit{Rate: rate})
 	d.limit.Kind, d.ids = pick(w.rng, w.nodes()...).limitedKind(d.limit.Concurrency, d.limit.Rate, 10)
@@ -238,18 +238,24 @@ func (w *randomWalk) limitsOnFullDisks() {
 }
 
 // isStale reports whether n must know that its copy is stale.
-func (d *diskWalk) isStale(n *virtualNode) bool { return d.hasMissed[n] && !n.peer.isShort.Load() }
+func (d *diskWalk) isStale(n *virtualNode) bool {
+	return len(d.missed[n]) > 0 && !n.peer.isShort.Load()
+}
 
-// changedAt records that n has changed a job.
-func (d *diskWalk) changedAt(n *virtualNode) {
-	if n.peer.isShort.Load() && !d.hasMissed[n.peer] {
-		d.hasMissed[n.peer] = true
+// changedAt records that n has changed a job. That may replace the change which n has missed.
+func (d *diskWalk) changedAt(n *virtualNode, id jobs.ID) {
+	d.missed[n] = slices.DeleteFunc(d.missed[n], func(other jobs.ID) bool { return other == id })
+	if !n.peer.isShort.Load() {
+		return
+	}
+	d.missed[n.peer] = append(d.missed[n.peer], id)
+	if len(d.missed[n.peer]) == 1 {
 		d.sleep(100 * time.Millisecond)
 	}
 }
 
 func (d *diskWalk) toggleDisk(n *virtualNode) {
-	d.hasMissed[n] = false
+	d.missed[n] = nil
 	n.setShort(!n.isShort.Load())
 	d.wereApart = d.wereApart || n.isShort.Load() && n.peer.isShort.Load()
 }
@@ -311,7 +317,7 @@ func (d *diskWalk) leaseAt(n *virtualNode, ttl time.Duration) {
 		d.require(!d.ended[l.Job.ID], "%s leased a job that has ended", n)
 		d.checkLimit(now)
 	}
-	d.changedAt(n)
+	d.changedAt(n, l.Job.ID)
 }
 
 func (d *diskWalk) checkLimit(now time.Time) {
@@ -336,7 +342,7 @@ func (d *diskWalk) renewAt(n *virtualNode, l *heldLease) {
 	_, err := n.tasks.Renew(d.ctx, l.Ticket, time.Hour, -1)
 	d.logf("renew %s at %s: %v", l.Job.ID, n, err)
 	d.must(err)
-	d.changedAt(n)
+	d.changedAt(n, l.Job.ID)
 }
 
 // endAt reports an output or, where there is no room for one, a final failure.
@@ -364,7 +370,7 @@ func (d *diskWalk) cancelAt(n *virtualNode, id jobs.ID) {
 func (d *diskWalk) endedAt(n *virtualNode, id jobs.ID) {
 	if !d.ended[id] {
 		d.ended[id] = true
-		d.changedAt(n)
+		d.changedAt(n, id)
 	}
 }
 

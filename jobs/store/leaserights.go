@@ -150,11 +150,11 @@ func (s *Leases) adopt(t *ticket, task jobs.Task) jobs.Task {
 func (s *Leases) EndLease(ctx context.Context, ticket string) error {
 	return s.write(ctx, 2, func(w *writer) error {
 		l, err := w.jobOfTicket(ticket)
-		if err != nil && jobs.CodeOf(err) == jobs.CodeInternal {
-			return err
+		if err != nil && jobs.CodeOf(err) != jobs.CodeInternal {
+			return nil // the ticket is void
 		}
 		if err != nil || !l.isCurrent() {
-			return nil
+			return err
 		}
 		l.task.Task = l.task.HandBack()
 		return w.saveAndReplicate(&l.task)

@@ -323,14 +323,12 @@ func (q *Queue) step(ctx context.Context, now time.Time) error {
 	open, isStalled := q.store.CountsOf(q.node), q.store.IsStalled()
 	isStale := q.pair.Stale() != nil
 	q.mu.Lock()
-	if isStalled { // a worker cannot renew while its last report waits for the disk
+	if isStalled || isStale { // workers cannot renew here, or may be renewing at the peer
 		q.hadOutage = true
 		q.mu.Unlock()
-		return nil
-	}
-	if isStale {
-		q.hadOutage = true
-		q.mu.Unlock()
+		if isStalled {
+			return nil
+		}
 		return errors.Join(q.saveRollbacks(ctx), q.verifier.Save(ctx))
 	}
 	wasSuspended := !q.lastStep.IsZero() && now.Sub(q.lastStep) > suspendedAfter
