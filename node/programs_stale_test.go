@@ -242,10 +242,11 @@ func (d *diskWalk) isStale(n *virtualNode) bool {
 	return len(d.missed[n]) > 0 && !n.peer.isShort.Load()
 }
 
-// changedAt records that n has changed a job. That may replace the change which n has missed.
+// changedAt records that n has changed a job. That may replace the change which n has missed, and the merge
+// may discard a change to a job that has ended at the peer.
 func (d *diskWalk) changedAt(n *virtualNode, id jobs.ID) {
 	d.missed[n] = slices.DeleteFunc(d.missed[n], func(other jobs.ID) bool { return other == id })
-	if !n.peer.isShort.Load() {
+	if !n.peer.isShort.Load() || n.peer.task(id).Phase == jobs.Over {
 		return
 	}
 	d.missed[n.peer] = append(d.missed[n.peer], id)
