@@ -479,6 +479,9 @@ type TaskReport struct {
 	Timing *Timing // nil if unknown
 	Usage  Usage
 
+	// ByNode means that a node ends the attempt, and not its worker, whose output is still accepted.
+	ByNode bool
+
 	// RetryAfter, if positive, is the delay before the next attempt. With Back it snoozes the job.
 	RetryAfter time.Duration
 }

@@ -248,7 +248,7 @@ func (s *Server) releaseLeases(ctx context.Context, leases ...jobs.TaskLease) {
 	defer cancel()
 	reports := make([]jobs.TaskReport, len(leases))
 	for i := range leases {
-		reports[i] = jobs.TaskReport{Ticket: leases[i].Ticket, Back: true}
+		reports[i] = jobs.TaskReport{Ticket: leases[i].Ticket, Back: true, ByNode: true}
 	}
 	if _, err := s.cfg.Tasks.Report(ctx, reports); err != nil {
 		s.log.Debug("cannot release leases; they will expire", "jobs", len(leases), "err", err)

@@ -145,7 +145,10 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		return jobs.Outcome{}, err
 	}
 	if r.Back || r.Error != "" {
-		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.s.LeaseTime()).VoidTicket(l.ticket.tag)
+		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.s.LeaseTime())
+		if !r.ByNode {
+			l.task.Task = l.task.VoidTicket(l.ticket.tag)
+		}
 		return w.endAttempt(&l.task, l.row, w.stamp())
 	}
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveAndReplicate(&l.task)

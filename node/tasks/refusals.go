@@ -27,7 +27,7 @@ func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why
 	case !isTooLarge:
 		err = t.cfg.Store.RecordRefusal(ctx, ticket, size, why.Error())
 	case !task.IsLeasedToRun(): // a "workmanager run" with the lease still has the output, and decides
-		_, err = t.Report(ctx, []jobs.TaskReport{{Ticket: ticket, Error: jobs.OutputTooLarge(why).Error(), Final: true}})
+		_, err = t.Report(ctx, []jobs.TaskReport{{Ticket: ticket, Error: jobs.OutputTooLarge(why).Error(), Final: true, ByNode: true}})
 	}
 	if err != nil && ctx.Err() == nil {
 		t.cfg.Log.Warn("cannot fail a job whose output was refused", "job", id, "err", err)

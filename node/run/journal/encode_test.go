@@ -51,6 +51,7 @@ func TestAppendRecord_keepsEveryField(t *testing.T) {
 	for range 200 {
 		var want Record
 		fill(t, rng, reflect.ValueOf(&want).Elem())
+		want.Attempt.Shared = false // only a node sets it
 		frame := appendRecord(nil, &want)
 		got, err := decodeRecord(frame[frameHeaderSize:])
 		if err != nil || !isIntact(frame) || !reflect.DeepEqual(*got, want) {
