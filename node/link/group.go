@@ -77,6 +77,8 @@ type Group struct {
 	cfg      Config
 	logins   chan struct{} // a semaphore
 	terminal chan struct{} // a semaphore for the one login that may prompt
+	// isSlurmHere means that Slurm's commands run on this machine.
+	isSlurmHere bool
 
 	// Run sets these.
 	plan Plan
@@ -129,11 +131,12 @@ func (s sourceState) afterSession(wasConnected, isFinal bool) sourceState {
 
 // NewGroup returns a group that is not connected yet.
 func NewGroup(cfg Config) *Group {
-	if cfg.Slurm != nil && len(cfg.Hosts) == 0 {
+	isSlurmHere := cfg.Slurm != nil && len(cfg.Hosts) == 0
+	if isSlurmHere {
 		cfg.Hosts = []Spec{{Name: "slurm", Command: []string{"/bin/sh"}}}
 	}
 	cfg.Hosts = slices.Clone(cfg.Hosts)
-	g := &Group{cfg: cfg, logins: make(chan struct{}, maxLogins), terminal: make(chan struct{}, 1)}
+	g := &Group{cfg: cfg, isSlurmHere: isSlurmHere, logins: make(chan struct{}, maxLogins), terminal: make(chan struct{}, 1)}
 	seen := map[string]int{}
 	for i := range cfg.Hosts {
 		spec := &cfg.Hosts[i]

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"workmanager/node/run/journal"
@@ -26,20 +27,65 @@ func copyResult(r, owner *journal.Record) {
 	r.LostFiles = owner.LostFiles
 }
 
+// findOwner returns the record of another run that has the key of r, or nil.
+func (p *planner) findOwner(r *journal.Record) *journal.Record {
+	if p.Node != "" && p.Key != "" {
+		return p.siblings()[r.Key]
+	}
+	return p.ledger.result(r.ID)
+}
+
+// hasOtherContent reports whether a job's inputs differ from those of another run's record with the same key. The
+// key covers only an input file. Sizes and times mean nothing here, and a file that only one side has is a difference.
+func hasOtherContent(f facts, owner *journal.Record) bool {
+	if owner.State == journal.Purged { // the stamps are erased
+		return false
+	}
+	was, now := owner.Input.Sum, f.input.Sum
+	if !owner.HasFiles { // the record of an earlier release is trusted as far as it is silent
+		return !f.isFile && was != "" && now != "" && was != now
+	}
+	if !f.isFile && was != now {
+		return true
+	}
+	for _, file := range f.files {
+		if file.Role == journal.Read && findFile(owner.Files, file.Name) == nil {
+			return true
+		}
+	}
+	return slices.ContainsFunc(owner.Files, func(file journal.File) bool {
+		here := findFile(f.files, file.Name)
+		return file.Role == journal.Read && (here == nil || here.Stamp.Sum != file.Stamp.Sum)
+	})
+}
+
+// avoidOtherContent gives a job under --key a new key if its own belongs to a record with other inputs.
+func (p *planner) avoidOtherContent(j *job, r *journal.Record, f facts, version []string) {
+	owner := p.findOwner(r)
+	if owner == nil || !hasOtherContent(f, owner) {
+		return
+	}
+	f.last = owner
+	r.Generation = nextGeneration(f)
+	p.assignKey(j, r, version)
+	p.findEarlierVersion(j, r, f, version)
+}
+
 // findEarlierVersion chooses the key of a job whose inputs have changed under --key. They may have returned to
 // a content that has a result, unless the program writes its results itself: a later attempt has replaced those.
 func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version []string) {
+	differs := func(owner *journal.Record) bool { return changedInput(f, owner) != "" || hasOtherContent(f, owner) }
 	first := journal.Record{}
 	p.assignKey(j, &first, version)
-	if owner := p.ledger.result(first.ID); owner != nil && changedInput(f, owner) == "" {
+	if owner := p.findOwner(&first); owner != nil && !differs(owner) {
 		r.Generation = 0
 		p.assignKey(j, r, version)
 	}
 	isTaken := func(owner *journal.Record) bool {
 		writesResults := owner.WroteTarget || len(j.returns) > 0
-		return writesResults || changedInput(f, owner) != ""
+		return owner.State != journal.Purged && (writesResults || differs(owner))
 	}
-	for owner := p.ledger.result(r.ID); owner != nil && owner.State == journal.Done && isTaken(owner); owner = p.ledger.result(r.ID) {
+	for owner := p.findOwner(r); owner != nil && isTaken(owner); owner = p.findOwner(r) {
 		r.Generation++
 		p.assignKey(j, r, version)
 	}
@@ -48,14 +94,19 @@ func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version
 // adopt gives a job the result that another run with the same --key, or an earlier release, has under the
 // job's ID. It returns errPlanAgain.
 func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.Record) (err error) {
+	if hasOtherContent(f, owner) { // the owner has finished since the key was chosen
+		return errPlanAgain
+	}
 	if r.Input, err = p.stamp(ctx, j, r.Input); err != nil {
 		return err
 	}
 	r.IsFile, r.Origin = j.IsFile || r.Input.Exists(), journal.Adopted
 	copyResult(r, owner)
-	r.Files, r.HasFiles = owner.Files, owner.HasFiles // plan compares them with the files here
-	if !j.IsFile && owner.Input.Sum != "" && owner.Input.Sum != r.Input.Sum {
-		r.Input = owner.Input
+	r.Files, r.HasFiles = slices.Clone(owner.Files), owner.HasFiles
+	for i, file := range r.Files {
+		if file.Role == journal.Read { // the content is the same, and only a stamp from here shows a later change
+			r.Files[i].Stamp = findFile(f.files, file.Name).Stamp
+		}
 	}
 	if j.target != nil { // whatever is there now is not this result, and not a user's change of it
 		r.Target = journal.Stat(j.target.Name)
@@ -71,10 +122,9 @@ func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.
 		if !r.WroteTarget && mayBeProgram {
 			r.WroteTarget = hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
 		}
-		isReusable := changedInput(f, r) == ""
-		if r.WroteTarget && !r.Target.Exists() && isReusable {
-			p.doubts.warn(fmt.Sprintf("%s is missing: the job did not write it here, but has written its file in another run with this --key", j.target.Name))
-		}
+	}
+	if changedInput(f, r) == "" {
+		p.checkAdoptedResults(j, r, owner)
 	}
 	j.record = r
 	stored := *r
@@ -82,16 +132,58 @@ func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.
 	return cmp.Or(p.ledger.append(stored), errPlanAgain)
 }
 
-// checkAdoptedVersion warns, once, if an adopted result is from another version of the command. The survey
-// sees only the versions of this run's latest records.
+// checkAdoptedResults warns of the results that the program wrote in the owner's run, unless they are here.
+func (p *planner) checkAdoptedResults(j *job, r, owner *journal.Record) {
+	check := func(name string, isOwners bool) {
+		const reason = "the job did not write it here, but has written its file in another run with this --key"
+		switch {
+		case !exists(name):
+			p.doubts.warn(fmt.Sprintf("%s is missing: %s", name, reason))
+		case !isOwners && owner.HasFiles:
+			p.doubts.warn(fmt.Sprintf("%s may be stale: %s", name, reason))
+		}
+	}
+	if r.WroteTarget {
+		check(j.target.Name, wasWrittenDuring(r.Target, owner))
+	}
+	for _, file := range r.Files {
+		if file.Role == journal.Returned {
+			now := journal.Stat(file.Name)
+			check(file.Name, now.Size == file.Stamp.Size && now.Mtime == file.Stamp.Mtime)
+		}
+	}
+}
+
+// wasWrittenDuring reports whether a file has last changed during the attempt of a record.
+func wasWrittenDuring(file journal.Stamp, r *journal.Record) bool {
+	const clockStep = 10 * time.Millisecond // file times lag behind the clock
+	start := r.Attempt.At.Add(-clockStep)
+	isDuring := func(t int64) bool { return start.UnixNano() <= t && t <= r.Time.UnixNano() }
+	return isDuring(file.Mtime) || isDuring(file.Ctime)
+}
+
+// checkAdoptedVersion warns if a reused result is from another run, with another version of the command. The
+// survey sees only the versions of this run's latest records.
 func (p *planner) checkAdoptedVersion(r *journal.Record) {
-	if r.Origin != journal.Adopted || r.Source == nil || r.Source.Invocation == nil {
+	source := r.Source
+	if p.Node != "" && p.Key != "" {
+		owner := p.findOwner(r)
+		if owner == nil || owner.Time.After(r.Time) {
+			return
+		}
+		source = owner.Source
+	} else if r.Origin != journal.Adopted {
 		return
 	}
-	if changed := p.changesFrom(r.Source.Invocation.Programs); len(changed) > 0 {
-		p.versionNotice.Do(func() {
-			p.doubts.warn(ListText(changed) + " changed; results from the old version kept; " + p.restartHint())
-		})
+	if source == nil || source.Invocation == nil {
+		return
+	}
+	if _, isChecked := p.checkedSources.LoadOrStore(source, true); isChecked {
+		return
+	}
+	changed := p.withoutWritten(p.changesFrom(source.Invocation.Programs), source.Invocation.Family)
+	if len(changed) > 0 {
+		p.doubts.warn(ListText(changed) + " changed; results from the old version kept; " + p.restartHint())
 	}
 }
 

@@ -143,6 +143,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	endBackground()
 	watchers.Wait()
 	e.slots.fence.close()
+	e.recordChangedFiles()
 	e.tally.update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
 	e.backend.end(ctx)
 	return context.Cause(ctx)
@@ -247,6 +248,7 @@ func (e *engine) maintainJournal(ctx context.Context) {
 	defer syncer.Wait()
 	syncer.Go(func() { // a slow disk must not delay the heartbeat
 		for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil && e.ledger.sync() == nil {
+			e.recordChangedFiles()
 		}
 	})
 	for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil {

@@ -30,6 +30,8 @@ type invocation struct {
 	past   journal.Past
 	// traces reads what earlier attempts have left, also in finished runs. Few runs need that.
 	traces func() map[journal.Hash]journal.Trace
+	// siblings reads the records of the other runs with the same --key at a node.
+	siblings func() map[string]*journal.Record
 	// history is nil without Policy.UsesHistory.
 	history *journal.History
 
@@ -123,6 +125,7 @@ func (inv *invocation) read(run string) (err error) {
 	}
 	inv.ledger.journal, err = journal.Open(inv.State, inv.scope, run)
 	inv.traces = sync.OnceValue(func() map[journal.Hash]journal.Trace { return journal.Earlier(inv.State, inv.scope, run) })
+	inv.siblings = sync.OnceValue(func() map[string]*journal.Record { return journal.Siblings(inv.State, inv.scope, inv.Key) })
 	if inv.policy.UsesHistory && err == nil {
 		inv.history = journal.OpenHistory(inv.State, inv.scope, inv.runID("", 0))
 	}

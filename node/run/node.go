@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/node/link"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 )
@@ -51,6 +53,8 @@ func (b *nodeBackend) prepare(ctx context.Context, with []string) (attachments, 
 			return attachments{}, err
 		}
 		if a := b.newAttachments(files, with, env); isPortable {
+			b.exemptUploads(files)
+			b.warnOfGaps(link.NotShared)
 			if len(files) > 0 {
 				b.Observer.Notice("uploaded for workers: " + ListText(a.paths()))
 			}
@@ -60,6 +64,16 @@ func (b *nodeBackend) prepare(ctx context.Context, with []string) (attachments, 
 	files, err := hashFiles(with)
 	b.run.SetFiles(files)
 	return b.newAttachments(files, with, env), err
+}
+
+// exemptUploads omits the uploaded data files from the command's version, since a change makes the jobs run again.
+func (b *nodeBackend) exemptUploads(files []shared.File) {
+	for name := range b.fingerprints {
+		_, isProgram := b.programs[name]
+		if !isProgram && slices.ContainsFunc(files, func(f shared.File) bool { return f.Path == shared.PathOf(name) }) {
+			b.fingerprints[name] = exempt
+		}
+	}
 }
 
 // needs returns what the workers need for every job.
@@ -101,6 +115,9 @@ func (b *nodeBackend) submit(ctx context.Context, j *job, doneID jobs.ID) error 
 	j.remote.Store(remote)
 	if err := b.drive(ctx, j, remote); err != nil {
 		return err
+	}
+	if j.origin == fromEarlier {
+		b.planner.checkAdoptedVersion(j.record)
 	}
 	if j.held != nil || j.target != nil { // up to maxUndelivered jobs wait for delivery
 		j.remote.Store(nil)

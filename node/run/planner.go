@@ -35,7 +35,8 @@ type planner struct {
 	cancelled map[jobs.ID]bool
 	hashers   chan struct{} // a semaphore
 
-	lossNotice, repeatNotice, versionNotice, noRecordNotice sync.Once
+	lossNotice, repeatNotice, noRecordNotice sync.Once
+	checkedSources                           sync.Map // the segments that checkAdoptedVersion has seen
 }
 
 // reuseQuickly reports, without hashing or walking a directory, whether a job seems to have a valid record, and
@@ -65,6 +66,7 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	if plan(f).reason != reuse || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
+	p.checkAdoptedVersion(last)
 	j.reuseRecord(last)
 	return true, true
 }
@@ -271,6 +273,8 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 	hasChanged := d.reason == inputChanged || d.reason == commandChanged
 	if p.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
+	} else if p.Key != "" {
+		p.avoidOtherContent(j, r, f, version)
 	}
 	for p.cancelled[r.ID] && p.past.WasCancelled && p.Key == "" { // the user has cancelled the run, and now resumes it
 		r.Generation++

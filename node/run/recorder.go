@@ -124,6 +124,7 @@ func (r *recorder) returnedEarlier(j *jobSpec, roles ...journal.Role) map[string
 
 // examine judges an attempt that has ended, and sets its verdict and its error.
 func (r *recorder) examine(j *job, x *execution) {
+	r.recordChangedFiles()
 	e, record := r.gatherEvidence(j, x), j.record
 	v := judge(e)
 	x.verdict, x.Err = v, v.err

@@ -78,8 +78,7 @@ func newSetup(cfg Config) (*setup, error) {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
 	s.doubts.observer = s.Observer
-	salt := cmp.Or(s.Key, s.workDir) // the runs of a key compare their hashes across directories
-	s.commandVersion = newCommandVersion(&s.Config, s.command, salt)
+	s.fingerprintCommand()
 	return s, nil
 }
 

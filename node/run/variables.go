@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -8,10 +9,6 @@ import (
 	"workmanager/node/agent"
 	"workmanager/node/run/template"
 )
-
-// The fingerprints of a run have an entry "$NAME" for each variable that matters, and variablesMark, which
-// the records of earlier releases lack.
-const variablesMark = "$"
 
 // Variables of the login and of the scheduler differ between invocations without meaning anything for the results.
 var (
@@ -25,31 +22,39 @@ func isSessionVariable(name string) bool {
 	return slices.Contains(sessionVariables, name) || slices.ContainsFunc(sessionPrefixes, hasPrefix)
 }
 
-// fingerprintVariables returns a hash of each variable that --env names, or whose name occurs in the command or
-// in one of the scripts.
-func fingerprintVariables(cfg *Config, scripts []string, salt string) map[string]string {
-	fingerprints := map[string]string{variablesMark: variablesMark}
+// fingerprintVariables adds to s.fingerprints a hash of each variable that --env names, or whose name occurs in the
+// command or in one of the scripts.
+func (s *setup) fingerprintVariables() {
+	salt := identity(cmp.Or(s.Key, s.workDir))
+	s.fingerprints[saltEntry] = salt
 	add := func(name string) {
-		if value, ok := os.LookupEnv(name); ok {
-			fingerprints["$"+name] = identity(salt, name, value)[:16]
+		if _, ok := os.LookupEnv(name); ok {
+			s.fingerprints["$"+name] = s.hashVariable(name, salt)
 		}
 	}
-	for _, name := range cfg.Env {
+	for _, name := range s.Env {
 		add(name)
 	}
-	texts := slices.Clone(cfg.Command[min(1, len(cfg.Command)):])
-	for _, path := range scripts {
+	texts := slices.Clone(s.Command[min(1, len(s.Command)):])
+	for _, path := range s.scripts {
 		texts = append(texts, readScript(path))
 	}
 	isSeparator := func(c rune) bool { return c != '_' && !template.IsAlphanumeric(c) }
 	for _, text := range texts {
 		for name := range strings.FieldsFuncSeq(text, isSeparator) {
-			if _, ok := os.LookupEnv(name); ok && !isSessionVariable(name) {
+			if !isSessionVariable(name) {
 				add(name)
 			}
 		}
 	}
-	return fingerprints
+}
+
+// hashVariable returns the fingerprint of a variable, given the saltEntry of the fingerprints.
+func (s *setup) hashVariable(name, salt string) string {
+	if salt == oldSalt {
+		salt = cmp.Or(s.Key, s.workDir)
+	}
+	return identity(salt, name, os.Getenv(name))[:16]
 }
 
 // readScript returns the text of a script, or "" for a binary or a large file.

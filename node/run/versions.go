@@ -15,10 +15,10 @@ import (
 	"workmanager/node/run/template"
 )
 
-// This file detects that a run's program, scripts or variables have changed since an earlier invocation.
+// This file detects that a run's program, scripts, files or variables have changed since an earlier invocation.
 
 const (
-	// maxHashedProgram is the size up to which a program is compared by content, so an identical
+	// maxHashedProgram is the size up to which a file is compared by content, so an identical
 	// rebuild or copy does not count as a change.
 	maxHashedProgram = 256 << 10
 	// maxScriptWords bounds the words of a shell script looked up as programs.
@@ -44,27 +44,56 @@ func isScript(previous, word string) bool {
 		slices.Contains(versionedInterpreters, strings.TrimRight(previous, "0123456789."))
 }
 
-// commandVersion identifies the state of a run's program, scripts and variables.
+// commandVersion identifies the state of a run's program, scripts, files and variables.
 type commandVersion struct {
-	programs     map[string]string // a fingerprint of the program and of each script
-	fingerprints map[string]string // those of programs, and of the variables
-	version      string            // a hash of fingerprints
+	programs map[string]string // a fingerprint of the program and of each script
+	scripts  []string          // the paths of programs
+	// fingerprints has those of programs, of the other files that the command names, and of the variables. They
+	// may be compared with those of any command and directory, but only by changesFrom.
+	fingerprints map[string]string
+	version      string // a hash of fingerprints
+	watched      watchedFiles
+	gaps         gaps
 }
 
-// newCommandVersion fingerprints cfg.Command, of which parsed is the template. salt enters the hashes of variables.
-func newCommandVersion(cfg *Config, parsed *template.Command, salt string) commandVersion {
-	programs, paths := fingerprintPrograms(cfg.Command, parsed)
-	all := maps.Clone(programs)
-	maps.Copy(all, fingerprintVariables(cfg, paths, salt))
-	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		parts = append(parts, name, all[name])
+const (
+	// saltEntry is the entry of the fingerprints that has the salt of the variables' hashes. Releases that compared
+	// no variables lack it, and those that compared no further files have oldSalt there.
+	saltEntry = "$"
+	oldSalt   = "$"
+	// exempt is the fingerprint of a file that does not count.
+	exempt = "-"
+	// gapSuffix ends the entry of a variable or program that other machines have lacked.
+	gapSuffix = " on other machines"
+)
+
+// fileEntry returns the entry of the fingerprints for a word that names files. That of a variable is "$NAME".
+func fileEntry(word string) string {
+	if strings.HasPrefix(word, "$") {
+		word = `"` + word + `"`
 	}
-	return commandVersion{programs: programs, fingerprints: all, version: identity(parts...)[:12]}
+	return strings.ToValidUTF8(word, "\uFFFD") // the entries are stored as JSON
+}
+
+// fingerprintCommand sets s.commandVersion.
+func (s *setup) fingerprintCommand() {
+	s.programs, s.scripts = fingerprintPrograms(s.Command, s.command)
+	s.fingerprints = maps.Clone(s.programs)
+	s.fingerprintVariables()
+	if s.policy.TracksFiles {
+		s.fingerprintFiles()
+	}
+	s.gaps = s.findGaps()
+	s.fingerprintGaps()
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(s.fingerprints)) {
+		parts = append(parts, name, s.fingerprints[name])
+	}
+	s.version = identity(parts...)[:12]
 }
 
 // fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
-// and their paths. Data files do not count: a command may name a log file.
+// and their paths.
 func fingerprintPrograms(words []string, parsed *template.Command) (programs map[string]string, paths []string) {
 	programs = map[string]string{}
 	visit := func(previous, word string, isCommand bool) {
@@ -124,10 +153,14 @@ func fingerprint(path string, info os.FileInfo) string {
 			return sum[:16]
 		}
 	}
+	return stampText(path, info)
+}
+
+func stampText(_ string, info os.FileInfo) string {
 	return fmt.Sprintf("%d %d", info.Size(), info.ModTime().UnixNano())
 }
 
-// changesSince returns the programs and variables that have changed since an earlier version, if that is known.
+// changesSince returns the files and variables that have changed since an earlier version, if that is known.
 func (inv *invocation) changesSince(version string) []string {
 	if version == inv.version {
 		return nil
@@ -140,15 +173,40 @@ func (inv *invocation) changesFrom(was map[string]string) (names []string) {
 	if was == nil {
 		return nil
 	}
-	now := inv.fingerprints
-	_, knowsVariables := was[variablesMark]
-	for _, name := range slices.Concat(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(now))) {
-		isComparable := knowsVariables || !strings.HasPrefix(name, variablesMark)
-		if isComparable && was[name] != now[name] {
+	for _, name := range mergeNames(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(inv.fingerprints))) {
+		if inv.hasChanged(name, was) {
 			names = append(names, name)
 		}
 	}
-	return mergeNames(nil, names)
+	return inv.withoutWritten(names, inv.runID("", 0))
+}
+
+// hasChanged reports whether an entry of the fingerprints differs. What an earlier release did not compare is trusted.
+func (s *setup) hasChanged(name string, was map[string]string) bool {
+	salt, knowsVariables := was[saltEntry]
+	knowsFiles := knowsVariables && salt != oldSalt
+	before, now := was[name], s.fingerprints[name]
+	_, isProgram := s.programs[name]
+	switch {
+	case name == saltEntry || before == exempt || now == exempt:
+		return false
+	case strings.HasSuffix(name, gapSuffix):
+		return now == ""
+	case strings.HasPrefix(name, "$") && now != "":
+		return knowsVariables && before != s.hashVariable(name[1:], salt)
+	case before == "" && !isProgram && !knowsFiles:
+		return false
+	}
+	return before != now
+}
+
+// withoutWritten removes the files that have changed while the jobs of a run were running.
+func (inv *invocation) withoutWritten(names []string, family string) []string {
+	if len(names) == 0 || inv.ledger.journal == nil {
+		return names
+	}
+	written := inv.ledger.journal.ChangedFiles(family)
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(written, name) })
 }
 
 // mergeNames returns the sorted union of two lists.

@@ -114,6 +114,18 @@ func (j *Journal) Past() Past {
 	return past
 }
 
+// ChangedFiles returns the files of EventFilesChanged in the other invocations with an Invocation.Family.
+func (j *Journal) ChangedFiles(family string) (names []string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, p := range j.view.peers {
+		if p.Invocation != nil && p.Invocation.Family == family {
+			names = append(names, p.changedFiles...)
+		}
+	}
+	return names
+}
+
 // Outline has the fields of a job's latest record that can be had without reading it.
 type Outline struct {
 	Job      Hash

@@ -155,7 +155,7 @@ type Invocation struct {
 	// HasStdin is set if the input is the program's stdin, and not an argument.
 	HasStdin bool `json:"stdin,omitempty"`
 
-	// Programs has a fingerprint of the program and of each script that the command names, and Version is
+	// Programs has a fingerprint of each program, file and variable that the command names, and Version is
 	// a hash of Programs.
 	Programs map[string]string `json:"programs,omitempty"`
 	Version  string            `json:"version,omitempty"`
@@ -174,12 +174,15 @@ const (
 	EventFinished  EventType = "finished"   // the invocation has delivered all outputs
 	EventCancelled EventType = "cancelled"  // a user has cancelled the run
 	EventLocalOnly EventType = "local-only" // the command writes files, so workers must not get its jobs
+	// EventFilesChanged means that files that the command names have changed while jobs ran.
+	EventFilesChanged EventType = "files-changed"
 )
 
 // Event is an entry that concerns no single job.
 type Event struct {
 	Type     EventType `json:"type"`
 	Progress Progress  `json:"progress,omitzero"`
+	Files    []string  `json:"files,omitempty"` // keys of Invocation.Programs
 }
 
 // Progress has the totals of an invocation. They include the jobs that earlier invocations did.

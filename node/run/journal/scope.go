@@ -35,6 +35,8 @@ type peer struct {
 	offset int64 // up to which the journal has been read
 	isLive bool
 	events map[EventType]bool
+	// changedFiles has the files of EventFilesChanged.
+	changedFiles []string
 	// isForgotten is set if the invocation had finished when the view was opened, and has no --key.
 	isForgotten bool
 	claims      map[Hash]jobs.ID // while the invocation is live
@@ -128,6 +130,7 @@ func (v *view) follow(p *peer) (err error) {
 			v.apply(p, offset, decodeHeader(payload))
 		} else if e, err := decodeEntry(payload); err == nil && e.Event != nil {
 			p.events[e.Event.Type] = true
+			p.changedFiles = append(p.changedFiles, e.Event.Files...)
 		}
 		return nil
 	})

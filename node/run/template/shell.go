@@ -112,15 +112,7 @@ const hole = 0
 
 // locate sets the position of each placeholder in a script.
 func locate(script Pattern, d dialect) {
-	var text strings.Builder
-	for _, s := range script {
-		if s.value != nil {
-			text.WriteByte(hole)
-		} else {
-			text.WriteString(s.text)
-		}
-	}
-	l := lexer{text: text.String(), dialect: d, stack: []frame{{}}, holes: map[int]position{}}
+	l := lexer{text: script.withHoles(), dialect: d, stack: []frame{{}}, holes: map[int]position{}}
 	l.run()
 	offset := 0
 	for i, s := range script {

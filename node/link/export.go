@@ -1,0 +1,24 @@
+package link
+
+import (
+	"slices"
+	"strings"
+)
+
+// Exports reports whether Slurm gives a variable of this process to all hosts. Behind a login it exports those
+// of the login instead.
+func (g *Group) Exports(name string) bool {
+	if !g.isSlurmHere {
+		return false
+	}
+	exported := []string{"ALL"}
+	options, _ := g.cfg.Slurm.parseOptions() // Validate reports the error
+	for _, o := range options {
+		if o.is("--export") {
+			exported = strings.Split(o.value, ",")
+		}
+	}
+	return slices.ContainsFunc(exported, func(item string) bool {
+		return strings.EqualFold(item, "ALL") || item == name || strings.HasPrefix(item, name+"=")
+	})
+}

@@ -1,0 +1,205 @@
+package run
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+	"workmanager/node/run/template"
+)
+
+// This file finds the files that a command names without a placeholder, and notices those that change while jobs run.
+
+// commandFile is a word, or a part of one, that names files or may do so later.
+type commandFile struct {
+	name  string   // as the command has it
+	globs []string // one for each directory in which the word may be used
+	stamp string   // when the invocation began
+}
+
+// paths returns the regular files that the word names now.
+func (f *commandFile) paths() (paths []string) {
+	for _, glob := range f.globs {
+		matches, _ := filepath.Glob(glob) // a bad pattern matches nothing
+		for _, path := range matches {
+			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && !isProcessFile(path) {
+				paths = append(paths, path)
+			}
+		}
+	}
+	return paths
+}
+
+// isProcessFile reports whether a file differs for each process that opens it.
+func isProcessFile(path string) bool {
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(path, prefix) }
+	return slices.ContainsFunc([]string{"/dev/std", "/dev/fd/", "/proc/", "/sys/"}, hasPrefix)
+}
+
+// describe returns a hash of what describeFile says about each file, or "" if there is none.
+func (f *commandFile) describe(describeFile func(path string, info os.FileInfo) string) string {
+	var parts []string
+	for _, path := range f.paths() {
+		if info, err := os.Stat(path); err == nil {
+			parts = append(parts, filepath.Base(path), describeFile(path, info))
+		}
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return identity(parts...)[:16]
+}
+
+// findCommandFiles returns the candidates among the words of a command, and the files to which its script redirects.
+func findCommandFiles(c *template.Command) (files []commandFile, redirected []string) {
+	script := c.Script()
+	words, dirs := c.Arguments(), []string{""}
+	for _, command := range template.SimpleCommands(script) {
+		words = append(words, command...)
+		if len(command) == 2 && command[0].Text == "cd" {
+			dirs = append(dirs, expandWord(command[1].Text))
+		}
+	}
+	isSeen := map[string]bool{}
+	for _, w := range words {
+		if w.IsRedirection {
+			redirected = append(redirected, expandWord(w.Text))
+			continue
+		}
+		for _, part := range possibleNames(w.Text) {
+			path := part
+			if w.IsInScript {
+				path = expandWord(part)
+			}
+			if path == "" || template.HasHole(part) || isSeen[part] {
+				continue
+			}
+			isSeen[part] = true
+			isOperator := part == "*" || strings.Contains(script, "case ") // of arithmetic, or a pattern of case
+			if !w.IsGlob || isOperator {
+				path = link.EscapeGlob(path)
+			}
+			files = append(files, commandFile{name: fileEntry(part), globs: globsIn(dirs, path)})
+		}
+	}
+	return files, redirected
+}
+
+// possibleNames returns a word and, unless it names a file, its parts, as in --db=ref.fa, -xref.fa and open("ref.fa").
+func possibleNames(word string) []string {
+	names := []string{word}
+	if exists(word) {
+		return names
+	}
+	if _, value, ok := strings.Cut(word, "="); ok {
+		names = append(names, value)
+		if exists(value) {
+			return names
+		}
+	}
+	if len(word) > 2 && word[0] == '-' && word[1] != '-' {
+		names = append(names, word[2:])
+	}
+	isSeparator := func(c rune) bool { return strings.ContainsRune(" \t\n'\"`=,:;@&|<>()", c) }
+	return append(names, strings.FieldsFunc(word, isSeparator)...)
+}
+
+// expandWord replaces a leading tilde and the variables in a word. It returns "" if a variable is not set.
+func expandWord(word string) string {
+	if rest, ok := strings.CutPrefix(word, "~/"); ok {
+		word = "$HOME/" + rest
+	}
+	isKnown := true
+	word = os.Expand(word, func(name string) string {
+		value, ok := os.LookupEnv(name)
+		isKnown = isKnown && ok
+		return value
+	})
+	if !isKnown {
+		return ""
+	}
+	return word
+}
+
+func globsIn(dirs []string, glob string) (globs []string) {
+	if filepath.IsAbs(glob) {
+		return []string{glob}
+	}
+	for _, dir := range dirs {
+		if dir != "" {
+			dir = link.EscapeGlob(dir) + "/"
+		}
+		globs = append(globs, dir+glob)
+	}
+	return slices.Compact(globs)
+}
+
+// fingerprintFiles adds the files that the command names to s.fingerprints.
+func (s *setup) fingerprintFiles() {
+	files, redirected := findCommandFiles(s.command)
+	// A change of the files of --with and --needs makes the jobs run again, so no old result is kept.
+	others := slices.Concat(redirected, s.With)
+	for _, glob := range s.Needs {
+		matches, _ := filepath.Glob(glob) // checkNeeds reports a bad pattern
+		others = append(others, matches...)
+	}
+	isExempt := func(path string) bool {
+		return slices.ContainsFunc(others, func(other string) bool {
+			return other != "" && output.IsInside(s.absolute(other), s.absolute(path))
+		})
+	}
+	for name := range s.programs {
+		if exists(name) && isExempt(name) {
+			s.fingerprints[name] = exempt
+		}
+	}
+	for _, f := range files {
+		if _, isProgram := s.programs[f.name]; isProgram {
+			continue
+		}
+		f.stamp = f.describe(stampText) // before the content is read
+		counts := func(path string) bool { return !isExempt(path) }
+		paths := f.paths()
+		switch {
+		case len(paths) == 0:
+		case slices.ContainsFunc(paths, counts):
+			s.fingerprints[f.name] = f.describe(fingerprint)
+		default:
+			s.fingerprints[f.name] = exempt
+		}
+		s.watched.files = append(s.watched.files, f)
+	}
+}
+
+// watchedFiles has the files of the command that have not changed since the invocation began.
+type watchedFiles struct {
+	mu    sync.Mutex // guards files
+	files []commandFile
+}
+
+// recordChangedFiles notes the files of the command that have changed since the last call. The jobs are assumed
+// to write them. The note precedes the record of the job, so that it survives a kill.
+func (inv *invocation) recordChangedFiles() {
+	inv.watched.mu.Lock()
+	files := inv.watched.files
+	inv.watched.mu.Unlock()
+	var names []string
+	for _, f := range files {
+		if f.describe(stampText) != f.stamp {
+			names = append(names, f.name)
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	_ = inv.ledger.appendEvent(journal.Event{Type: journal.EventFilesChanged, Files: names}) // an error stops the run
+	inv.watched.mu.Lock()
+	defer inv.watched.mu.Unlock()
+	isChanged := func(f commandFile) bool { return slices.Contains(names, f.name) }
+	inv.watched.files = slices.DeleteFunc(slices.Clone(inv.watched.files), isChanged)
+}

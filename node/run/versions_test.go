@@ -1,0 +1,248 @@
+package run
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"workmanager/node/agent"
+	"workmanager/node/link"
+
+	"workmanager/node/run/journal"
+)
+
+func mustSetUp(t *testing.T, cfg Config, command ...string) *invocation {
+	t.Helper()
+	cfg.Command, cfg.Inputs = command, abc
+	s, err := newSetup(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newInvocation(s)
+}
+
+func sh(script string) []string { return []string{"sh", "-c", script} }
+
+func TestChangesFrom_namedFiles(t *testing.T) {
+	for _, tc := range []struct {
+		command    []string
+		cfg        Config
+		file, want string
+	}{
+		{command: []string{"cat", "ref", "{}"}, file: "ref", want: "ref"},
+		{command: []string{"cat", "--db=ref", "{}"}, file: "ref", want: "ref"},
+		{command: []string{"cat", "-xref"}, file: "ref", want: "ref"},
+		{command: []string{"cat", "--in={},ref"}, file: "ref", want: "ref"},
+		{command: []string{"cat", `open("ref")`}, file: "ref", want: "ref"},
+		{command: sh(`cat {}<ref`), file: "ref", want: "ref"},
+		{command: sh(`grep '>' ref; grep \> ref 2>&1`), file: "ref", want: "ref"},
+		{command: sh(`echo "$(cat ref)"`), file: "ref", want: "ref"},
+		{command: sh(`cat --db="my ref"`), file: "my ref", want: "my ref"},
+		{command: sh(`cat my\ ref`), file: "my ref", want: "my ref"},
+		{command: sh(`cd d && cat x.fa`), file: "d/x.fa", want: "x.fa"},
+		{command: sh(`cat d/*.fa`), file: "d/x.fa", want: "d/*.fa"},
+		{command: sh(`cat $SSH_DIR/x.fa`), file: "d/x.fa", want: `"$SSH_DIR/x.fa"`},
+		{command: sh(`cat absent`), file: "absent", want: "absent"},
+
+		{command: sh(`cat "my ref"`), file: "ref"},
+		{command: sh(`cat ref{} # ref`), file: "ref"},
+		{command: sh(`cat {} >>ref; wc ./ref`), file: "ref"},
+		{command: sh(`cat {} 2> "ref"`), file: "ref"},
+		{command: sh(`find d -name 'd/*.fa'; echo $((2 * 3))`), file: "d/x.fa"},
+		{command: sh(`cat ref`), cfg: Config{With: []string{"."}}, file: "ref"},
+		{command: sh(`cat ref`), cfg: Config{Needs: []string{"r*"}}, file: "ref"},
+	} {
+		t.Chdir(t.TempDir())
+		t.Setenv("SSH_DIR", "d")
+		for _, name := range []string{"ref", "my ref", "d/x.fa"} {
+			writeFile(t, name, "old")
+		}
+		was := mustSetUp(t, tc.cfg, tc.command...).fingerprints
+		writeFile(t, tc.file, "new")
+		if got := mustSetUp(t, tc.cfg, tc.command...).changesFrom(was); strings.Join(got, ",") != tc.want {
+			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
+		}
+	}
+}
+
+func TestChangesFrom_otherDirectoryAndRelease(t *testing.T) {
+	t.Setenv("SEED", "1")
+	setUp := func(cfg Config) *invocation {
+		t.Chdir(t.TempDir())
+		writeFile(t, "ref", "same")
+		return mustSetUp(t, cfg, sh("cat ref $SEED")...)
+	}
+	first, second := setUp(Config{Key: "k"}), setUp(Config{})
+	released := map[string]string{"sh": second.programs["sh"], "cat": second.programs["cat"], "$": "$", "$SEED": identity(second.workDir, "SEED", "1")[:16]}
+	for _, was := range []map[string]string{first.fingerprints, released} {
+		t.Setenv("SEED", "1")
+		if got := second.changesFrom(was); len(got) > 0 {
+			t.Errorf("%v: got %q", was, got)
+		}
+		t.Setenv("SEED", "2")
+		if got := second.changesFrom(was); !slices.Equal(got, []string{"$SEED"}) {
+			t.Errorf("%v: got %q", was, got)
+		}
+	}
+}
+
+func TestRun_fileThatJobsWriteIsNoChange(t *testing.T) {
+	withTestbeds(t, func(t *testing.T, m *testbed) {
+		m.test(t, "resume", func(t *testing.T) {
+			command := sh("cat ref | tee -a log; test {} != c")
+			writeFile(t, "ref", "old\n")
+			m.run(t, 1, Config{Inputs: abc}, command...)
+			writeFile(t, "log", "")
+			m.run(t, 1, Config{Inputs: abc}, command...)
+			m.expect(t, "old\nold\n", "!changed")
+			writeFile(t, "ref", "new\n")
+			m.run(t, 1, Config{Inputs: abc}, command...)
+			m.expect(t, "old\nold\n", "ref changed; 2 results from the old version kept", "!log")
+		})
+	})
+}
+
+// In each case, the directories have the given files, and a job of the second reuses the result only if they are equal.
+func TestRun_keyComparesContentInEachDirectory(t *testing.T) {
+	type files map[string]string
+	cases := []struct {
+		name          string
+		first, second files
+		cfg           Config
+	}{
+		{name: "a word", first: files{"s.fq": "1"}, second: files{"s.fq": "2"}},
+		{name: "equal", first: files{"s.fq": "1"}, second: files{"s.fq": "1"}},
+		{name: "only here", second: files{"s.fq": "2"}},
+		{name: "only there", first: files{"s.fq": "1"}},
+		{name: "a line names a file here", second: files{"s": "2"}},
+		{name: "a line names a file there", first: files{"s": "1"}},
+		{name: "needs", first: files{"idx": "1"}, second: files{"idx": "2"}, cfg: Config{Needs: []string{"id?"}}},
+	}
+	withTestbeds(t, func(t *testing.T, m *testbed) {
+		for _, tc := range cases {
+			m.test(t, tc.name, func(t *testing.T) {
+				dirs := []string{t.TempDir(), t.TempDir()}
+				contents := []files{tc.first, tc.second}
+				for i, dir := range dirs {
+					for name, text := range contents[i] {
+						writeFile(t, filepath.Join(dir, name), text)
+					}
+				}
+				cfg := tc.cfg
+				cfg.Key = tc.name
+				for step, i := range []int{0, 1, 0, 1} {
+					t.Chdir(dirs[i])
+					m.base.Executor = newExecutor(t)
+					cfg.Inputs = lines("s")
+					sum := m.run(t, 0, cfg, sh(`cat {}.fq {} i$(echo dx) 2>/dev/null; echo`)...)
+					m.expect(t, contents[i]["s.fq"]+contents[i]["s"]+contents[i]["idx"]+"\n", "!warning")
+					isReused := step > 1 || step == 1 && tc.name == "equal"
+					if isReused != (sum.Before == 1) {
+						t.Errorf("step %d: got %+v", step, sum)
+					}
+				}
+			})
+		}
+		m.test(t, "a file of the command", func(t *testing.T) {
+			for step, text := range []string{"1", "2", "2"} {
+				if step < 2 {
+					t.Chdir(t.TempDir())
+					writeFile(t, "ref", text)
+					m.base.Executor = newExecutor(t)
+				}
+				sum := m.run(t, 0, Config{Inputs: lines("s"), Key: "ref"}, sh("cat ref")...)
+				if warns := strings.Contains(ListText(sum.Doubts), "ref changed"); warns != (step > 0) {
+					t.Errorf("step %d: got %+v", step, sum)
+				}
+			}
+		})
+	})
+}
+
+func TestHasOtherContent_ignoresEqualStamps(t *testing.T) {
+	read := func(sum string) []journal.File {
+		return []journal.File{{Name: "x", Stamp: journal.Stamp{Size: 1, Mtime: 1, Ctime: 1, Sum: sum}}}
+	}
+	if !hasOtherContent(facts{files: read("a")}, &journal.Record{HasFiles: true, Files: read("b")}) {
+		t.Error("files that were written at the same time count as equal")
+	}
+	if hasOtherContent(facts{files: read("a")}, &journal.Record{}) {
+		t.Error("a record without files is not trusted")
+	}
+}
+
+func TestWarnOfGaps(t *testing.T) {
+	dir, outside := t.TempDir(), t.TempDir()
+	t.Chdir(dir)
+	for _, name := range []string{".venv/pyvenv.cfg", ".venv/bin/py", ".venv/bin/activate", outside + "/conda-meta/history", outside + "/bin/tool"} {
+		writeFile(t, name, "")
+		if err := os.Chmod(name, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writeFile(t, "seed.sh", "#!/bin/sh\necho $SEED")
+	writeFile(t, "plain.py", "SEED = 1")
+	writeFile(t, "direct.py", "#!"+dir+"/.venv/bin/py")
+	writeFile(t, "found.py", "#!/usr/bin/env tool")
+	t.Setenv("SEED", "7")
+	t.Setenv("SLURM_JOB_ID", "7")
+	t.Setenv("PATH", outside+"/bin:"+os.Getenv("PATH"))
+	slurm := func(args string, login ...link.Spec) *link.Group {
+		return link.NewGroup(link.Config{Hosts: login, Slurm: &link.Slurm{Args: args}})
+	}
+	const variable, venv = "$SEED is set here and is not passed", "virtual environment"
+	for _, tc := range []struct {
+		command []string
+		cfg     Config
+		want    string
+	}{
+		{command: sh("sim $SEED"), want: variable},
+		{command: []string{"./seed.sh"}, want: variable},
+		{command: sh("sim $SEED"), cfg: Config{Shared: true, Elsewhere: true}, want: variable},
+		{command: sh("sim $SEED"), cfg: Config{Hosts: slurm("--export=NONE")}, want: variable},
+		{command: sh("sim $SEED"), cfg: Config{Hosts: slurm("", link.Spec{Name: "login"})}, want: variable},
+		{command: sh("sim $SEED"), cfg: Config{Hosts: slurm("")}},
+		{command: sh("sim $SEED"), cfg: Config{Env: []string{"SEED"}}},
+		{command: sh("sim $HOME $SLURM_JOB_ID $UNSET")},
+		{command: sh("SEED=1 ./seed.sh")},
+		{command: []string{"env", "SEED=1", "./seed.sh"}},
+		{command: []string{"python3", "plain.py", "SEED", "$SEED"}},
+
+		{command: []string{".venv/bin/py"}, want: venv},
+		{command: []string{"tool"}, want: venv},
+		{command: []string{"nice", "-n", "5", "tool"}, want: venv},
+		{command: []string{"./direct.py"}, want: venv},
+		{command: []string{"./found.py"}, want: venv},
+		{command: sh("cat {} | A=1 tool"), want: venv},
+		{command: sh(". .venv/bin/activate; py"), want: venv},
+		{command: []string{"tool"}, cfg: Config{Sharing: link.Shared}, want: venv},
+		{command: []string{"tool"}, cfg: Config{Sharing: link.Shared, Env: []string{"PATH"}}},
+		{command: []string{"tool"}, cfg: Config{Sharing: link.MaybeShared, Hosts: slurm("")}},
+		{command: []string{".venv/bin/py"}, cfg: Config{Sharing: link.Shared}},
+		{command: []string{".venv/bin/py"}, cfg: Config{With: []string{".venv"}}},
+		{command: []string{outside + "/bin/tool"}},
+		{command: sh(". /opt/env/bin/activate; tool")},
+		{command: sh("echo tool .venv/bin/py")},
+	} {
+		cfg := tc.cfg
+		cfg.Observer = new(observer)
+		if cfg.Hosts == nil && !cfg.Shared {
+			cfg.Hosts = link.NewGroup(link.Config{})
+		}
+		s := mustSetUp(t, cfg, tc.command...)
+		s.warnOfGaps(cfg.Sharing)
+		got := s.doubts.all()
+		if len(got) != min(len(tc.want), 1) || !strings.Contains(ListText(got), tc.want) {
+			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
+		}
+	}
+}
+
+// newExecutor returns an executor whose supervisor inherits the current directory.
+func newExecutor(t *testing.T) *agent.Executor {
+	e := new(agent.Executor)
+	t.Cleanup(e.Close)
+	return e
+}
