@@ -35,7 +35,7 @@ func (p *planner) findOwner(r *journal.Record) *journal.Record {
 	return p.ledger.result(r.ID)
 }
 
-// hasOtherContent reports whether a job's inputs differ from those of another run's record with the same key. The
+// hasOtherContent reports whether a job's inputs differ from another run's record with the same key. The
 // key covers only an input file. Sizes and times mean nothing here, and a file that only one side has is a difference.
 func hasOtherContent(f facts, owner *journal.Record) bool {
 	if owner.State == journal.Purged { // the stamps are erased
@@ -53,10 +53,15 @@ func hasOtherContent(f facts, owner *journal.Record) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(owner.Files, func(file journal.File) bool {
-		here := findFile(f.files, file.Name)
-		return file.Role == journal.Read && (here == nil || here.Stamp.Sum != file.Stamp.Sum)
-	})
+	for _, file := range owner.Files {
+		if file.Role != journal.Read {
+			continue
+		}
+		if here := findFile(f.files, file.Name); here == nil || here.Stamp.Sum != file.Stamp.Sum {
+			return true
+		}
+	}
+	return false
 }
 
 // avoidOtherContent gives a job under --key a new key if its own belongs to a record with other inputs.
@@ -82,10 +87,13 @@ func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version
 		p.assignKey(j, r, version)
 	}
 	isTaken := func(owner *journal.Record) bool {
+		if owner == nil || owner.State == journal.Purged {
+			return false
+		}
 		writesResults := owner.WroteTarget || len(j.returns) > 0
-		return owner.State != journal.Purged && (writesResults || differs(owner))
+		return writesResults || differs(owner)
 	}
-	for owner := p.findOwner(r); owner != nil && isTaken(owner); owner = p.findOwner(r) {
+	for isTaken(p.findOwner(r)) {
 		r.Generation++
 		p.assignKey(j, r, version)
 	}

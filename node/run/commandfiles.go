@@ -41,7 +41,7 @@ func isProcessFile(path string) bool {
 	return slices.ContainsFunc([]string{"/dev/std", "/dev/fd/", "/proc/", "/sys/"}, hasPrefix)
 }
 
-// describe returns a hash of what describeFile says about each file, or "" if there is none.
+// describe returns a hash of the result of describeFile for each file, or "" if there is none.
 func (f *commandFile) describe(describeFile func(path string, info os.FileInfo) string) string {
 	var parts []string
 	for _, path := range f.paths() {

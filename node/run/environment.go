@@ -45,7 +45,8 @@ func (s *setup) findGaps() gaps {
 
 // passes reports whether a variable has this machine's value on the others.
 func (s *setup) passes(name string) bool {
-	return slices.Contains(s.Env, name) || s.Hosts != nil && s.Hosts.Exports(name)
+	isExported := s.Hosts != nil && s.Hosts.Exports(name)
+	return isExported || slices.Contains(s.Env, name)
 }
 
 // findUnpassed returns the variables that the command or its scripts read, and that only this machine has.
@@ -172,11 +173,14 @@ func (s *setup) warnOfGaps(sharing link.Sharing) {
 		if !s.lacks(v, sharing) {
 			continue
 		}
-		remedy := "create one there and name its program by the absolute path, or use --shared-fs with a path such as " + filepath.Join(v.dir, "bin", filepath.Base(v.program))
-		if s.Shared {
-			remedy = "start each worker in one of its own, and deactivate this one"
-		} else if sharing != link.NotShared {
-			remedy = "add --env PATH, or name the program as " + filepath.Join(v.dir, "bin", v.program)
+		var remedy string
+		switch path := s.relative(filepath.Join(v.dir, "bin", filepath.Base(v.program))); {
+		case s.Shared:
+			remedy = "start each worker in its own, deactivate this one, and name the program without a path"
+		case sharing == link.NotShared:
+			remedy = "create one there and name its program by the absolute path, or use --shared-fs and " + path
+		default:
+			remedy = "add --env PATH, or name the program as " + path
 		}
 		s.doubts.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, machines, remedy))
 	}

@@ -48,8 +48,8 @@ func isScript(previous, word string) bool {
 type commandVersion struct {
 	programs map[string]string // a fingerprint of the program and of each script
 	scripts  []string          // the paths of programs
-	// fingerprints has those of programs, of the other files that the command names, and of the variables. They
-	// may be compared with those of any command and directory, but only by changesFrom.
+	// fingerprints has an entry for each program, each other file that the command names, and each variable.
+	// Only changesFrom can compare them, and it does so across commands and directories.
 	fingerprints map[string]string
 	version      string // a hash of fingerprints
 	watched      watchedFiles
@@ -67,7 +67,7 @@ const (
 	gapSuffix = " on other machines"
 )
 
-// fileEntry returns the entry of the fingerprints for a word that names files. That of a variable is "$NAME".
+// fileEntry returns the entry of the fingerprints for a word that names files. A variable's entry is "$NAME".
 func fileEntry(word string) string {
 	if strings.HasPrefix(word, "$") {
 		word = `"` + word + `"`
