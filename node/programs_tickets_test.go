@@ -266,6 +266,14 @@ func (p *virtualPair) leaseConflict(key string) (kept, dropped *heldTicket, lose
 	return held[1], held[0], p.x
 }
 
+// restartWithClock restarts n with a clock that differs from the true time by offset, and settles.
+func (n *virtualNode) restartWithClock(offset time.Duration) {
+	n.crash()
+	n.setClock(offset)
+	n.start()
+	n.p.settle()
+}
+
 func (p *virtualPair) wantCode(err error, want jobs.Code) {
 	p.require(err != nil && jobs.CodeOf(err) == want, "got %v, want %s", err, want)
 }
@@ -288,20 +296,17 @@ var ticketScenarios = []scenario{
 	{name: "an adopted lease keeps its timeout", run: func(p *virtualPair) {
 		for i, skew := range []time.Duration{0, time.Hour, -time.Hour} {
 			key := fmt.Sprint("slow", i)
-			p.x.setClock(skew)
-			p.sleep(3 * time.Second)
-			p.settle()
+			p.x.restartWithClock(skew)
 			p.must(p.x.submitCopy(key, p.newBlob(4)))
 			p.partition()
 			h := p.x.leaseCopy(key, leaseTTL)
 			p.sleep(attemptTimeout - time.Second)
 			p.must(p.y.use(h, callRenew))
-			p.sleep(leaseTTL) // the skew is measured with the delay of a message
+			p.sleep(attemptTimeout - time.Second) // a delayed message makes the measured skew lenient
 			p.wantCode(p.y.use(h, callRenew), jobs.CodeLeaseEnded)
 			p.must(p.y.use(h, callOutput))
-			p.x.setClock(0)
-			p.settle()
 		}
+		p.x.restartWithClock(0)
 	}},
 
 	{name: "a lease that is given back does not void the peer's lease of the same attempt", run: func(p *virtualPair) {
