@@ -236,6 +236,11 @@ func (p *program) removeRun(c *cli.Context, dir string, r runRow) error {
 	if err := r.info.Remove(how); err != nil {
 		return err
 	}
+	if dropsHistory() {
+		if err := journal.EraseAttempts(dir, journal.RetiredFrom(dir, r.info.Segments[0].Scope)); err != nil {
+			return err
+		}
+	}
 	switch {
 	case r.Key != "":
 		p.say("removed run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
@@ -259,6 +264,9 @@ func (p *program) removeHistory(c *cli.Context, dir string, runs []runRow) error
 		if err := s.Remove(); err != nil {
 			return fmt.Errorf("remove the history: %w", err)
 		}
+	}
+	if err := journal.EraseAttempts(dir, journal.RetiredFrom(dir, "")); err != nil {
+		return fmt.Errorf("remove the history: %w", err)
 	}
 	if err := p.removeIndexedHistory(c, dir); err != nil {
 		return fmt.Errorf("remove the history from the private node: %w", err)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 
-	"workmanager/node/link"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/output"
 )
@@ -19,6 +18,8 @@ type attachments struct {
 	files []shared.File
 	// keyParts is their part of a job's key. recipeParts omits the scripts, whose change only causes a warning.
 	keyParts, recipeParts []string
+	// releasedParts, unless nil, returns recipeParts with the run's own files below --with, which earlier releases counted.
+	releasedParts func() []string
 }
 
 // newAttachments describes files, among which are those of with.
@@ -39,27 +40,21 @@ func (s *setup) newAttachments(files []shared.File, with []string, env map[strin
 	return a
 }
 
+// findReleasedParts implements attachments.releasedParts. all has every file of --with.
+func findReleasedParts(s *setup, a attachments, all []string) []string {
+	files, _ := hashFiles(all) // then no record matches
+	var env map[string]string
+	if s.Shared {
+		env, _ = lookUpEnv(s.Env) // likewise
+	}
+	return s.newAttachments(shared.Distinct(append(files, a.files...)), all, env).recipeParts
+}
+
 func (a *attachments) paths() (paths []string) {
 	for _, f := range a.files {
 		paths = append(paths, f.Path)
 	}
 	return paths
-}
-
-// listFiles replaces the directories among the names of --with by the files below them.
-func listFiles(with []string) (files []string, _ error) {
-	for _, name := range with {
-		err := link.Walk(name, func(file string, info fs.FileInfo) error {
-			if !info.IsDir() {
-				files = append(files, file)
-			}
-			return nil
-		})
-		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-			return nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
-		}
-	}
-	return files, nil
 }
 
 // hashFiles describes the files of --with.

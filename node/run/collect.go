@@ -30,6 +30,9 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 	j.bytes = content.Size
 	isRecorded := j.record.State == journal.Done
 	if !isRecorded {
+		if err := b.recorder.setAside(j); err != nil {
+			return err
+		}
 		j.record.Target = journal.Stat(j.outputName())
 		if err := b.review(ctx, j, remote); err != nil {
 			return err
@@ -38,8 +41,16 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 			return err
 		}
 	}
-	if err := b.fetch(ctx, j, remote, content); err != nil || isRecorded {
+	if err := b.fetch(ctx, j, remote, content); err != nil {
 		return err
+	}
+	if j.target != nil && !j.record.WroteTarget {
+		if err := b.book.noteDelivered(j); err != nil {
+			return err
+		}
+	}
+	if isRecorded {
+		return nil
 	}
 	j.record.Output, j.record.Sum = journal.Blob{Size: content.Size}, content.Sum
 	if !remote.Status.Task.Expired {

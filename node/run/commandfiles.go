@@ -198,6 +198,7 @@ func (inv *invocation) recordChangedFiles() {
 		return
 	}
 	_ = inv.ledger.appendEvent(journal.Event{Type: journal.EventFilesChanged, Files: names}) // an error stops the run
+	inv.book.noteChangedFiles(names)
 	inv.watched.mu.Lock()
 	defer inv.watched.mu.Unlock()
 	isChanged := func(f commandFile) bool { return slices.Contains(names, f.name) }

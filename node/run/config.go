@@ -25,7 +25,7 @@ type Config struct {
 	Label       string
 	Key         string // if set, no job runs twice, even after the run has finished
 	Fresh       bool   // discard the progress of earlier invocations
-	// Update skips the jobs whose results of Out and Return are not older than their inputs.
+	// Update skips the jobs whose results of Out and Return are up to date.
 	Update bool
 	Needs  []string // patterns, with placeholders, for further inputs of each job
 

@@ -65,6 +65,7 @@ func newEngine(ctx context.Context, inv *invocation) *engine {
 	if count < inv.Jobs && !inv.Elsewhere && !inv.policy.FitsJobs {
 		inv.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, inv.Jobs, count))
 	}
+	inv.book = newResultBook(ctx, inv)
 	e := &engine{invocation: inv, targets: inv.newTargets(), tally: newTally(inv), gate: newGate(inv.setup), logs: newLogWatcher()}
 	e.reused = make(chan struct{}, maxReused)
 	e.window = newWindow(count, ahead, inv.windowSize())
@@ -109,10 +110,15 @@ func (e *engine) prepare(ctx context.Context) error {
 
 // attach reads the files and variables that are part of every job.
 func (e *engine) attach(ctx context.Context) error {
-	with, err := listFiles(e.With)
-	if err == nil {
-		e.planner.attachments, err = e.backend.prepare(ctx, with)
+	with, all, err := e.book.listWith(ctx)
+	if err != nil {
+		return err
 	}
+	a, err := e.backend.prepare(ctx, with)
+	if len(with) < len(all) {
+		a.releasedParts = sync.OnceValue(func() []string { return findReleasedParts(e.setup, a, all) })
+	}
+	e.planner.attachments = a
 	return err
 }
 
@@ -249,6 +255,9 @@ func (e *engine) maintainJournal(ctx context.Context) {
 	syncer.Go(func() { // a slow disk must not delay the heartbeat
 		for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil && e.ledger.sync() == nil {
 			e.recordChangedFiles()
+			if e.results != nil {
+				e.results.Sync()
+			}
 		}
 	})
 	for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil {

@@ -106,6 +106,12 @@ func matchDelivered(patterns []link.Pattern, delivered []journal.File, before []
 
 // findAuthor returns who has written a target that the job has left alone.
 func (r *recorder) findAuthor(j *job) author {
+	if r.Update {
+		name := resultName(r.workDir, j.target.Name)
+		if a := r.book.findWriter(name, j.record.Target); isStdout(a, name) {
+			return byStdout
+		}
+	}
 	trace := r.traces()[j.hash]
 	switch {
 	case trace.WroteTarget:
@@ -128,6 +134,9 @@ func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	if loss := r.findMissingReturn(j); loss != nil && r.Key == "" {
 		return false, loss
 	}
+	if loss := r.findReplacedResult(j); loss != nil {
+		return false, loss
+	}
 	if j.target == nil {
 		return false, nil
 	}
@@ -139,6 +148,8 @@ func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	case record.WroteTarget:
 	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
 	case !now.Exists() || now == record.Target || !record.HasFiles: // a crash may have preceded the rename
+		return false, nil
+	case r.hasOtherStdout(j, now):
 		return false, nil
 	default:
 		r.doubts.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.target.Name))
@@ -158,4 +169,32 @@ func (r *recorder) findMissingReturn(j *job) *lostResult {
 		}
 	}
 	return nil
+}
+
+// findReplacedResult returns the loss of a result of the program that another attempt has written since, or nil.
+func (r *recorder) findReplacedResult(j *job) *lostResult {
+	files := j.record.Files
+	if j.target != nil && j.record.WroteTarget {
+		files = append(slices.Clip(files), journal.File{Name: j.target.Name, Role: journal.Returned})
+	}
+	for _, f := range files {
+		if f.Role != journal.Returned || r.results == nil {
+			continue
+		}
+		now := journal.Stat(f.Name)
+		if !now.Exists() || now.HasSameSizeAndMtime(f.Stamp) {
+			continue
+		}
+		if loss := r.book.checkReused(j, f.Name, now); loss != nil {
+			return loss
+		}
+	}
+	return nil
+}
+
+// hasOtherStdout reports whether the target of a reused job is the unchanged stdout of another attempt.
+func (r *recorder) hasOtherStdout(j *job, now journal.Stamp) bool {
+	name := resultName(r.workDir, j.target.Name)
+	a := r.book.findWriter(name, now)
+	return isStdout(a, name) && a.Left(name, now)
 }

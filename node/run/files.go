@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
 
 	"workmanager/node/link"
@@ -195,71 +193,4 @@ func (s *setup) hasOtherResult(j *jobSpec) bool {
 		return true
 	}
 	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return !p.Matches(input) })
-}
-
-// ages has the modification times by which --update decides.
-type ages struct {
-	oldestResult int64  // 0 if a declared result is missing
-	newestInput  int64  // 0 if there is none
-	input        string // the name of the newest input
-}
-
-// readAges compares a job's declared results with its inputs. written has the files that the job is known to write.
-func (s *setup) readAges(j *jobSpec, files []journal.File, written []string) (a ages) {
-	addInput := func(name string, stamp journal.Stamp) {
-		if stamp.Mtime > a.newestInput {
-			a.newestInput, a.input = stamp.Mtime, name
-		}
-	}
-	if !s.touchesResult(j, j.name) {
-		addInput(j.name, s.statInput(j))
-	} else if stamp := journal.Stat(j.name); stamp.IsDir { // the results themselves change the directory
-		addInput(j.name, s.newestBelow(j))
-	}
-	for _, f := range files {
-		if f.Role == journal.Read && !slices.Contains(written, f.Name) {
-			addInput(f.Name, f.Stamp)
-		}
-	}
-	for _, name := range s.With {
-		addInput(name, journal.StatTree(name))
-	}
-
-	var times []int64
-	if j.target != nil {
-		times = append(times, journal.Stat(j.target.Name).Mtime)
-	}
-	for i, matches := range statReturns(j) {
-		matches = slices.DeleteFunc(matches, func(f journal.File) bool {
-			return isSetAside(f.Name, j.returns[i]) && !slices.Contains(written, f.Name)
-		})
-		if len(matches) == 0 {
-			times = append(times, 0)
-		}
-		for _, f := range matches {
-			times = append(times, f.Stamp.Mtime)
-		}
-	}
-	a.oldestResult = slices.Min(times)
-	return a
-}
-
-// setAsideSuffix matches the end of the name of a failed attempt's file, or of a replaced file.
-var setAsideSuffix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\.(failed|~\d+~)$`) })
-
-// isSetAside reports whether a match of a pattern has a name that a run gives to files that are not results.
-func isSetAside(name string, p link.Pattern) bool {
-	suffix := setAsideSuffix().FindString(name)
-	return suffix != "" && !strings.HasSuffix(p.Glob, suffix)
-}
-
-// newestBelow returns the newest file below a job's input directory that is not one of its results.
-func (s *setup) newestBelow(j *jobSpec) (newest journal.Stamp) {
-	_ = filepath.WalkDir(j.name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
-		if err == nil && !d.IsDir() && !s.touchesResult(j, name) {
-			newest.Mtime = max(newest.Mtime, journal.Stat(name).Mtime)
-		}
-		return nil
-	})
-	return newest
 }

@@ -26,6 +26,7 @@ const largeJournalBytes = 128 << 20
 type invocation struct {
 	*setup
 	ledger *ledger
+	book   *resultBook
 	node   *shared.Node // nil in a local run
 	past   journal.Past
 	// traces reads what earlier attempts have left, also in finished runs. Few runs need that.
@@ -340,6 +341,7 @@ func (inv *invocation) finish() (isOver bool, err error) {
 
 // close leaves an unfinished run for a later invocation.
 func (inv *invocation) close() {
+	defer closeResults(inv)
 	if inv.ledger.journal == nil || inv.isClosed {
 		return
 	}

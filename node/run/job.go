@@ -90,6 +90,10 @@ type attempts struct {
 	// returnsBefore has the matches of --return before the first attempt.
 	returnsBefore [][]journal.File
 	inodes        map[string]uint64 // of the input and the cells, before the latest attempt
+	// entry is the attempt in progress, for the journal of results.
+	entry *journal.Attempt
+	// setAside has the results that get another name before the first attempt. See decision.
+	setAside []string
 	// placeErr is why the target of a recorded output could not be written. A resume tries only that again.
 	placeErr error
 

@@ -257,6 +257,64 @@ func judgeArrival(e arrivalEvidence) arrivalVerdict {
 	return v
 }
 
+// contest describes a result of one job that another attempt has written too.
+type contest struct {
+	file       journal.File // its role is Received if own has got it from a host
+	own, other *journal.Attempt
+	isListed   bool // the job of other is a further one among the present inputs
+	// isOwnPattern is set if both have the pattern of the file, which derives from the name of the input.
+	isOwnPattern bool
+}
+
+// isOfOtherJob reports whether two attempts have the same command and different inputs.
+func isOfOtherJob(a, b *journal.Attempt) bool {
+	return a.Author.Command == b.Author.Command && a.Line != b.Line
+}
+
+// isFromHost reports whether a host has returned a file of an attempt. judgeArrival compares such files.
+func isFromHost(a *journal.Attempt, name string) bool {
+	f := findFile(a.Files, name)
+	return f != nil && f.Role == journal.Received
+}
+
+// judgeCollision reports whether a success has replaced the result of another job. was is the file before.
+func judgeCollision(e contest, was journal.Stamp) bool {
+	name, other := e.file.Name, e.other
+	isOtherFile := isOfOtherJob(e.own, other) && e.own.IsFile && other.IsFile // another line may be this one, edited
+	switch {
+	case other.State != journal.Done || !e.isListed && !isOtherFile:
+		return false
+	case e.file.Role == journal.Received && isFromHost(other, name):
+		return false
+	case namesExactly(e.own, name) || e.isOwnPattern:
+		return other.Left(name, was) || other.Author.Segment == e.own.Author.Segment
+	}
+	return other.Left(name, was) && !other.IsShared // concurrent jobs in one directory see each other's files
+}
+
+// reuseVerdict is the result of judgeReuse.
+type reuseVerdict int
+
+const (
+	runAgain reuseVerdict = iota
+	keepResult
+	keepWithWarning
+)
+
+// judgeReuse decides about a finished job whose result a later attempt has written. Among the jobs of one
+// command the last wins, as in a shell loop.
+func judgeReuse(e contest) reuseVerdict {
+	isExact := namesExactly(e.own, e.file.Name)
+	mayBeShared := e.other.IsShared || e.other.State == journal.Started
+	switch {
+	case e.isListed && isExact && !isFromHost(e.other, e.file.Name):
+		return keepWithWarning
+	case e.isListed, !isExact && mayBeShared && isOfOtherJob(e.own, e.other):
+		return keepResult
+	}
+	return runAgain
+}
+
 func outputTooLarge(limit int64) error {
 	return fmt.Errorf("%w: more than %s bytes; --max-output raises the limit", command.ErrTooLarge, jobs.Commas(limit))
 }

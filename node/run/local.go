@@ -84,10 +84,13 @@ func (b *localBackend) restore(_ context.Context, j *job) error {
 		_, err := io.Copy(w, stored)
 		return err
 	})
+	if err == nil {
+		err = j.target.Commit(false)
+	}
 	if err != nil {
 		return err
 	}
-	return j.target.Commit(false)
+	return b.book.noteDelivered(j)
 }
 
 // verify is restore without any change to the files.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -101,6 +102,23 @@ func (r *recorder) keepOldTarget(j *job) error {
 		return fmt.Errorf("keep the old %s, which the program may have written: %w", name, err)
 	}
 	r.doubts.warn(fmt.Sprintf("%s: the output replaces %s, which the program may have written earlier; kept the old file as %s", j.name, name, backup))
+	return nil
+}
+
+// setAside gives other names to the results that an attempt began, and that someone else may have written since.
+func (r *recorder) setAside(j *job) error {
+	names := j.attempts.setAside
+	j.attempts.setAside = nil
+	for _, name := range names {
+		backup := backupName(name)
+		switch err := os.Rename(name, backup); {
+		case errors.Is(err, fs.ErrNotExist): // another job has the same pattern
+		case err != nil:
+			return fmt.Errorf("keep the old %s, which may be incomplete: %w", name, errors.Unwrap(err))
+		default:
+			r.doubts.warn(fmt.Sprintf("%s: an attempt that began %s was cut off, so the job runs again; kept the old file as %s", j.name, name, backup))
+		}
+	}
 	return nil
 }
 

@@ -26,9 +26,11 @@ type facts struct {
 	name   string         // of the input
 	files  []journal.File // the further inputs that exist
 
-	// With --update, ages is not nil, and hasFailed is set if the last recorded attempt has failed or was cut off.
-	ages      *ages
-	hasFailed bool
+	hasReleasedRecipe bool // last has the recipe that an earlier release computes for the job
+
+	update *updateFacts // nil without --update, and with --fresh
+	// linkErr is set if the target is a link to the input, and the program is not known to have made it.
+	linkErr error
 
 	hasKey      bool
 	repeatsJobs bool // see Policy
@@ -66,6 +68,10 @@ type decision struct {
 	generation int
 	// refusal is set if the job needs to run and must not.
 	refusal error
+	// setAside has the results that get another name before the job runs, since a user may have written them.
+	setAside []string
+	// changes has the parts of the command that have changed since the results of a skipped job were made.
+	changes []string
 }
 
 // lostResult is the error of a recorded result that cannot be used.
@@ -82,26 +88,20 @@ const (
 	removed lossCause = iota // by the user, or by a node
 	deleted                  // from the journal: by its retention, or by a power cut
 	damaged
+	replaced // by another attempt
 	rejected // the result is of no use to this run, which is not worth a notice
 )
 
 // plan decides whether a job runs.
 func plan(f facts) decision {
 	d := planByRecord(f)
-	if f.ages == nil || d.reason == reuse || d.reason == resultLost || d.reason == wasPurged {
-		return d
+	isReplaced := f.loss != nil && f.loss.cause == replaced
+	isSettled := d.reason == reuse || d.reason == wasPurged || d.reason == resultLost && !isReplaced
+	if f.update != nil && !isSettled {
+		d = planUpdate(f, d)
 	}
-	hasGrown := f.last != nil && f.last.HasGrown
-	switch {
-	case d.reason.continuesRecord() || hasGrown:
-	case f.hasFailed:
-		d.explanation = "its last attempt failed or was cut off"
-	case f.ages.oldestResult == 0:
-		d.explanation = "a result is missing"
-	case f.ages.oldestResult < f.ages.newestInput:
-		d.explanation = f.ages.input + " is newer than a result"
-	default:
-		return decision{reason: isUpToDate, explanation: "up to date"}
+	if f.linkErr != nil && d.reason != reuse && !d.reason.isSkipped() {
+		d.refusal = f.linkErr
 	}
 	return d
 }
@@ -121,7 +121,7 @@ func planByRecord(f facts) decision {
 		return planLoss(f, &lostResult{removed, "the job was purged"})
 	case f.loss != nil:
 		return planLoss(f, f.loss)
-	case last.Recipe != f.recipe:
+	case last.Recipe != f.recipe && !f.hasReleasedRecipe:
 		return decision{reason: commandChanged, explanation: "an argument or a file of --with changed", generation: nextGeneration(f)}
 	}
 	if name := changedInput(f, last); name != "" {

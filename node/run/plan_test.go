@@ -52,12 +52,6 @@ func TestPlan(t *testing.T) {
 		{name: "a release's record is trusted", facts: facts{last: done, input: file, files: reads(file)}, reason: reuse, generation: 3},
 		{name: "key, a further input touched", facts: facts{hasKey: true, last: withFiles(reads(file)), files: reads(touched)}, reason: reuse, generation: 3},
 
-		{name: "update, as old as the input", facts: facts{ages: &ages{oldestResult: 5, newestInput: 5}}, reason: isUpToDate},
-		{name: "update, older", facts: facts{ages: &ages{oldestResult: 4, newestInput: 5}}, reason: isNew},
-		{name: "update, missing", facts: facts{ages: &ages{}}, reason: isNew},
-		{name: "update, failed in a discarded run", facts: facts{ages: &ages{oldestResult: 5}, hasFailed: true}, reason: isNew},
-		{name: "update, cut off", facts: facts{ages: &ages{oldestResult: 5}, last: record(journal.Started), input: file}, reason: wasCutOff, generation: 3},
-
 		{name: "key, touched", facts: facts{hasKey: true, isFile: true, last: done, input: touched}, reason: reuse, generation: 3},
 		{name: "key, edited", facts: facts{hasKey: true, isFile: true, last: done, input: edited}, reason: inputChanged},
 		{name: "key, a line's file edited", facts: facts{hasKey: true, last: done, input: edited}, reason: inputChanged, generation: 3},

@@ -85,12 +85,19 @@ func (j *job) reuseRecord(r *journal.Record) {
 }
 
 // skip ends a job that neither runs nor has a result to restore.
-func (p *planner) skip(j *job, why reason) {
+func (p *planner) skip(j *job, d decision) {
 	j.reuseRecord(new(journal.Record))
-	j.reason, j.stage = why, printed
+	j.reason, j.stage = d.reason, printed
 	target := journal.Stat(j.outputName())
 	j.bytes = target.Size
-	if why == wasPurged && !target.Exists() {
+	if len(d.changes) > 0 {
+		hint := "--fresh starts over"
+		if p.Key != "" {
+			hint = "--fresh without --key starts over"
+		}
+		p.doubts.warn(ListText(d.changes) + " changed; results from the old version kept; " + hint)
+	}
+	if d.reason == wasPurged && !target.Exists() {
 		p.doubts.warn(j.name + " has no output: its job was purged, and with --key no job runs twice")
 	}
 }
@@ -147,8 +154,11 @@ func (p *planner) takeRecord(job journal.Hash) *journal.Record {
 
 func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) facts {
 	f := facts{
-		last: last, recipe: p.hashRecipe(j.jobSpec), input: input, isFile: j.IsFile, name: j.name,
+		last: last, recipe: hashRecipe(j.jobSpec, p.attachments.recipeParts), input: input, isFile: j.IsFile, name: j.name,
 		hasKey: p.Key != "", repeatsJobs: p.policy.RepeatsJobs, nonce: 1 + rand.IntN(1<<30),
+	}
+	if parts := p.attachments.releasedParts; parts != nil && last != nil && last.State == journal.Done && last.Recipe != f.recipe {
+		f.hasReleasedRecipe = last.Recipe == hashRecipe(j.jobSpec, parts())
 	}
 	if last != nil && p.Node == "" { // a node has its own retention
 		f.age = time.Since(last.Time)
@@ -170,9 +180,11 @@ func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (
 	}
 	f = p.gatherFacts(j, last, input)
 	f.files = p.stampFiles(j.jobSpec, input, known.Files)
-	if p.Update {
-		trace := p.traces()[j.hash]
-		f.ages, f.hasFailed = new(p.readAges(j.jobSpec, f.files, trace.Written)), trace.IsIncomplete
+	if p.Update && !p.Fresh {
+		f.update = p.book.readUpdateFacts(j.jobSpec, f.files)
+	}
+	if j.target != nil && j.target.LinkErr != nil && !hasMadeLink(p.setup, j.target.Name) {
+		f.linkErr = j.target.LinkErr
 	}
 	return f, nil
 }
@@ -198,7 +210,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 		j.reuseRecord(last)
 		return nil
 	case d.reason.isSkipped():
-		p.skip(j, d.reason)
+		p.skip(j, d)
 		return nil
 	}
 
@@ -220,6 +232,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 	j.record = r
 	j.id = r.ID
 	j.reason = d.reason
+	j.attempts.setAside = d.setAside
 	j.origin = fromAttempt
 	return nil
 }
@@ -247,11 +260,11 @@ func (p *planner) stamp(ctx context.Context, j *job, known journal.Stamp) (journ
 
 // hashRecipe returns a hash of everything but the input that determines a job's result. A new version
 // of a script does not count: finished results are kept, with a notice.
-func (p *planner) hashRecipe(j *jobSpec) string {
+func hashRecipe(j *jobSpec, attachments []string) string {
 	parts := make([]string, 0, 16)
 	parts = append(parts, strconv.FormatBool(j.IsFile))
 	parts = append(parts, j.words...)
-	sum := digestOf(append(parts, p.attachments.recipeParts...)...)
+	sum := digestOf(append(parts, attachments...)...)
 	return hex.EncodeToString(sum[:8])
 }
 
@@ -280,10 +293,11 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 		r.Generation++
 		p.assignKey(j, r, version)
 	}
+	r.HasGrown = f.update != nil && f.update.last != nil && f.update.last.HasGrown
 	if last == nil {
 		return r, nil
 	}
-	r.Revision, r.HasGrown = last.Revision+1, last.HasGrown
+	r.Revision, r.HasGrown = last.Revision+1, r.HasGrown || last.HasGrown
 	if j.target != nil && last.State != journal.Forgotten {
 		p.removeLeftovers(j, cmp.Or(last.Key, r.Key))
 		r.WroteTarget = last.WroteTarget || hasChangedTarget(j, last)

@@ -68,6 +68,9 @@ func (r *recorder) write(j *job, state journal.State) error {
 
 // start records that a job's program is about to start in j.slot.
 func (r *recorder) start(j *job) error {
+	if err := r.setAside(j); err != nil {
+		return agent.Final(err)
+	}
 	last := j.record
 	input := r.statInput(j.jobSpec)
 	if input.HasSameMetadata(last.Input) {
@@ -93,7 +96,10 @@ func (r *recorder) start(j *job) error {
 		j.attempts.inodes = inodesOf(j.jobSpec)
 	}
 	r.prepareReceiver(j)
-	return r.write(j, journal.Started)
+	if err := r.write(j, journal.Started); err != nil {
+		return err
+	}
+	return r.book.begin(j)
 }
 
 // prepareReceiver sets j.receiver, and removes the files that were in transit when an earlier attempt was cut off.
@@ -258,7 +264,10 @@ func (r *recorder) writeDone(j *job, x *execution) error {
 	if isIrreversible && x.StdoutSize <= maxInlineOutput {
 		j.record.Inline = bytes.Clone(x.Output.Bytes)
 	}
-	err := r.storeLog(j, x.Result.Stderr)
+	err := r.book.endDone(j)
+	if err == nil {
+		err = r.storeLog(j, x.Result.Stderr)
+	}
 	if err == nil {
 		err = r.write(j, journal.Done)
 	}

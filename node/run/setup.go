@@ -31,10 +31,12 @@ type setup struct {
 
 	syntax        template.Syntax
 	command       *template.Command
-	isInputInArgs bool     // otherwise the input is the program's stdin
-	workDir       string   // the current directory without symbolic links
-	environ       []string // of the programs
-	protected     []string // files that no host may replace, in addition to those of Config
+	isInputInArgs bool             // otherwise the input is the program's stdin
+	workDir       string           // the current directory without symbolic links
+	environ       []string         // of the programs
+	protected     []string         // files that no host may replace, in addition to those of Config
+	leftOut       map[string]bool  // the files below a directory of --with that the run itself writes
+	results       *journal.Results // nil unless the run declares results and is recorded
 	sums          sumCache
 	doubts        doubts
 
@@ -77,6 +79,9 @@ func newSetup(cfg Config) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
+	if declaresResults := s.Out != "" || len(s.Return) > 0; declaresResults && s.State != "" && s.policy.TracksFiles {
+		s.results = journal.OpenResults(s.State, s.workDir)
+	}
 	s.doubts.observer = s.Observer
 	s.fingerprintCommand()
 	return s, nil
@@ -117,7 +122,9 @@ func (s *setup) newTargets() *output.Targets {
 	if s.Out == "" {
 		return nil
 	}
-	return output.NewTargets(s.Out, s.syntax, s.workDir, slices.Concat(s.Lists, s.With))
+	targets := output.NewTargets(s.Out, s.syntax, s.workDir, slices.Concat(s.Lists, s.With))
+	targets.AcceptsLink = func(name string) bool { return s.Update || hasMadeLink(s, name) }
+	return targets
 }
 
 // jobs yields a job for each input. An error concerns the whole run, and ends the sequence.

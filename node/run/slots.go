@@ -74,6 +74,7 @@ func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *agent.R
 	}()
 	x, err := s.executeOnce(ctx, j, rule)
 	for err == errRepeat {
+		s.recorder.book.endUnfinished(j)
 		x, err = s.executeOnce(ctx, j, rule)
 	}
 	if err == nil && x.verdict.placement == toTarget {
@@ -82,6 +83,7 @@ func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *agent.R
 		}
 		err = s.recorder.place(j, x)
 	}
+	s.recorder.book.endUnfinished(j)
 	if j.target != nil {
 		j.target.Discard()
 	}
@@ -122,6 +124,9 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 	isLost := host != nil && host.IsClosed()
 	isCutOff := isLost || ctx.Err() != nil
 	s.fence.leave(host, x.Err != nil && isCutOff)
+	if x.Err != nil && isCutOff && host != nil && host.IsShared { // the program may still write
+		s.recorder.book.take(j)
+	}
 	if x.Err != nil && ctx.Err() != nil {
 		s.printer.cutOff(j, x)
 		return x, fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))

@@ -43,9 +43,9 @@ func (t *transfers) isProtected(name string, existing fs.FileInfo) bool {
 	return existing != nil && t.inodes[inodeOf(existing)]
 }
 
-func (t *transfers) protect(name string) {
+func (t *transfers) protect(name string, except map[string]bool) {
 	_ = link.Walk(name, func(name string, info fs.FileInfo) error { // a missing file is reported where it is needed
-		if !info.IsDir() {
+		if !info.IsDir() && !except[filepath.Clean(name)] {
 			t.names[filepath.Clean(name)], t.inodes[inodeOf(info)] = true, true
 		}
 		return nil
@@ -61,10 +61,13 @@ func newTransfers(s *setup) (*transfers, error) {
 	plan.WorkDir = s.workDir
 	t := &transfers{plan: plan, names: map[string]bool{}, inodes: map[inode]bool{}}
 	for _, f := range plan.Files {
-		t.protect(f.Source)
+		t.protect(f.Source, f.Except)
 	}
-	for _, name := range slices.Concat(s.With, s.Lists, s.protected, slices.Collect(maps.Keys(s.programs))) {
-		t.protect(name)
+	for _, name := range s.With {
+		t.protect(s.relative(name), s.leftOut)
+	}
+	for _, name := range slices.Concat(s.Lists, s.protected, slices.Collect(maps.Keys(s.programs))) {
+		t.protect(name, nil)
 	}
 	return t, nil
 }
@@ -91,7 +94,7 @@ func (f *commandFrontend) hostPlan() (link.Plan, error) {
 	add := func(name string) {
 		name = f.relative(name)
 		if !slices.ContainsFunc(plan.Files, func(sent link.File) bool { return output.IsInside(sent.Name, name) }) {
-			plan.Files = append(plan.Files, link.File{Source: name, Name: name, OnOmit: f.warnOmitted})
+			plan.Files = append(plan.Files, link.File{Source: name, Name: name, Except: f.leftOut, OnOmit: f.warnOmitted})
 		}
 	}
 	for _, name := range f.With {
@@ -292,7 +295,7 @@ func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (
 		switch {
 		case filepath.IsAbs(name):
 			l.Remote.Require = append(l.Remote.Require, name)
-		case isInSetup && in.pattern != nil:
+		case isInSetup && in.pattern != nil && !f.leftOut[name]:
 		case !link.IsInArea(name):
 			return agent.Final(fmt.Errorf("cannot send %s to hosts: it is too far above the current directory; link it into this directory, or use --shared-fs", name))
 		default:

@@ -168,7 +168,14 @@ func (x *Index) purge(ctx context.Context, purged selection) error {
 			}
 		}
 	}
-	return cursors.write(ctx, x.cfg.Store, nil)
+	if err := cursors.write(ctx, x.cfg.Store, nil); err != nil || len(purged) == 0 {
+		return err
+	}
+	isPurged := map[jobs.ID]bool{}
+	for _, ids := range purged {
+		maps.Copy(isPurged, ids)
+	}
+	return journal.EraseAttempts(x.state, func(a *journal.Attempt) bool { return isPurged[a.ID] })
 }
 
 // purgeSegment erases jobs from a segment, and reports whether it had any. The segment of a dead invocation

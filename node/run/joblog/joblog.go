@@ -46,6 +46,14 @@ type Log struct {
 	file *os.File // nil for stdout
 }
 
+// Name returns the name of the log's file, or "" if l is nil or goes to stdout.
+func (l *Log) Name() string {
+	if l == nil || l.file == nil {
+		return ""
+	}
+	return l.file.Name()
+}
+
 // Open opens the log named by --joblog. The file is replaced, unless the name begins with "+" or
 // keep is set. The name "-" stands for stdout.
 func Open(name string, keep bool, stdout io.Writer) (*Log, error) {

@@ -14,6 +14,7 @@
 //	runs/SCOPE/SEGMENT/live     locked and rewritten every second until the invocation ends
 //	runs/SCOPE/SEGMENT/fence    exists while programs may be running; see Fence
 //	history/SEGMENT/            a segment of a finished run
+//	results/DIRECTORY/LOG       the attempts that wrote results in one working directory; see Results
 //
 // A Journal is one invocation's view of its scope. Invocations exclude each other from a job without
 // file locks, which may be local to a host: each appends a claim to its own journal, and then reads

@@ -22,6 +22,8 @@ const (
 	typeInvocation = 'I'
 	typeRecord     = 'R'
 	typeEvent      = 'E'
+	typeAuthor     = 'A' // only in a log of Results, like the next
+	typeAttempt    = 'T'
 
 	recordHeaderSize = 4 + len(Hash{}) + len(jobs.ID{}) + 4
 )

@@ -13,6 +13,15 @@ func BootID() string {
 	return strings.TrimSpace(string(id))
 }
 
+// birthTime returns when a file was created, in Unix nanoseconds, or 0.
+func birthTime(name string) int64 {
+	var s unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_BTIME, &s) != nil || s.Mask&unix.STATX_BTIME == 0 {
+		return 0
+	}
+	return s.Btime.Sec*1e9 + int64(s.Btime.Nsec)
+}
+
 const zfsMagic = 0x2fc12fc1
 
 // IsLocal reports whether dir is on a known local file system. NFS, Lustre, FUSE and every unknown

@@ -10,6 +10,15 @@ func BootID() string {
 	return id
 }
 
+// birthTime returns when a file was created, in Unix nanoseconds, or 0.
+func birthTime(name string) int64 {
+	var s unix.Stat_t
+	if unix.Stat(name, &s) != nil {
+		return 0
+	}
+	return s.Btim.Nano()
+}
+
 // IsLocal reports whether dir is on a known local file system.
 func IsLocal(dir string) bool {
 	var s unix.Statfs_t

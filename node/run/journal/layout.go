@@ -23,6 +23,7 @@ const (
 	pausedName  = "paused"
 	runsName    = "runs"
 	historyName = "history"
+	resultsName = "results"
 	controlName = "control"
 	journalName = "journal"
 	outputsName = "outputs"

@@ -70,7 +70,11 @@ func (s *Segment) ReadInvocation() error {
 // valid only during the call. A power cut or a full disk may have left a partial frame, and a frame may
 // be in the process of being written.
 func (s *Segment) scan(offset int64, visit func(offset int64, frame []byte) error) (end int64, _ error) {
-	f, err := os.Open(s.path(journalName)) // NFS shows the writes of another host only to a new descriptor
+	return scanFile(s.path(journalName), offset, visit)
+}
+
+func scanFile(path string, offset int64, visit func(offset int64, frame []byte) error) (end int64, _ error) {
+	f, err := os.Open(path) // NFS shows the writes of another host only to a new descriptor
 	if errors.Is(err, fs.ErrNotExist) {
 		return offset, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 
@@ -30,6 +31,9 @@ func (s Stamp) HasSameMetadata(t Stamp) bool {
 	s.Sum, t.Sum = "", ""
 	return s == t
 }
+
+// HasSameSizeAndMtime reports whether s and t are equal apart from Ctime and Sum, as they are after a chmod or a rename.
+func (s Stamp) HasSameSizeAndMtime(t Stamp) bool { return s.Size == t.Size && s.Mtime == t.Mtime }
 
 // Stat returns the Stamp of a file, or of a directory without the files inside.
 func Stat(name string) Stamp {
@@ -59,25 +63,33 @@ func StatTree(name string) Stamp {
 	if !total.IsDir {
 		return total
 	}
-	left := MaxTreeEntries
-	for dirs := []string{name}; len(dirs) > 0; dirs = dirs[1:] {
-		entries, _ := os.ReadDir(dirs[0]) // a program cannot read an unreadable directory either
-		for _, entry := range entries {
-			left--
-			if left < 0 {
-				return total
-			}
-			path := dirs[0] + "/" + entry.Name()
-			s := portable(disk.StampOf(path))
-			total.Size = total.Size + s.Size
-			total.Mtime = max(total.Mtime, s.Mtime)
-			total.Ctime = max(total.Ctime, s.Ctime)
-			if s.IsDir {
-				dirs = append(dirs, path)
+	for _, s := range Tree(name) {
+		total.Size += s.Size
+		total.Mtime = max(total.Mtime, s.Mtime)
+		total.Ctime = max(total.Ctime, s.Ctime)
+	}
+	return total
+}
+
+// Tree yields the first 10,000 entries below a directory by their relative names, in breadth-first order.
+func Tree(root string) iter.Seq2[string, Stamp] {
+	return func(yield func(string, Stamp) bool) {
+		left := MaxTreeEntries
+		for dirs := []string{""}; len(dirs) > 0; dirs = dirs[1:] {
+			entries, _ := os.ReadDir(root + "/" + dirs[0]) // a program cannot read an unreadable directory either
+			for _, entry := range entries {
+				name := dirs[0] + entry.Name()
+				s := portable(disk.StampOf(root + "/" + name))
+				left--
+				if left < 0 || !yield(name, s) {
+					return
+				}
+				if s.IsDir {
+					dirs = append(dirs, name+"/")
+				}
 			}
 		}
 	}
-	return total
 }
 
 // Sum returns the hexadecimal SHA-256 of a file's content, or of the names and contents of the

@@ -49,6 +49,7 @@ func Sweep(state string, now time.Time, addedBytes int64) {
 	_ = os.Chtimes(marker, now, now)
 
 	sweepHistory(state, now, historyBudget)
+	sweepResults(state, now, historyBudget)
 	scopes, _ := Scopes(state)
 	for _, scope := range scopes {
 		sweepScope(state, scope, now)

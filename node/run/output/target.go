@@ -22,6 +22,8 @@ import (
 type Target struct {
 	// Name is the path expanded from the user's pattern.
 	Name string
+	// LinkErr is set if the file is a link to the job's input, and so cannot get an output.
+	LinkErr error
 
 	workDir string
 	root    string // unless "", the file must stay inside this directory, even if links change meanwhile
@@ -34,6 +36,9 @@ type Target struct {
 // Create returns the empty temporary file, creating the directory if needed. The caller writes the
 // output to the file, and then calls Commit or Discard.
 func (t *Target) Create() (*os.File, error) {
+	if t.LinkErr != nil {
+		return nil, t.LinkErr
+	}
 	t.Discard()
 	if err := t.create(); err != nil {
 		t.Discard()
@@ -128,6 +133,15 @@ func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error
 }
 
 func (t *Target) IsOpen() bool { return t.file != nil }
+
+// StatTemporary returns the size and the mtime, in Unix nanoseconds, that the target has after Commit, or zeros.
+func (t *Target) StatTemporary() (size, mtime int64) {
+	info, err := t.file.Stat() // fails for nil
+	if err != nil {
+		return 0, 0
+	}
+	return info.Size(), info.ModTime().UnixNano()
+}
 
 func (t *Target) Fill(write func(io.Writer) error) error {
 	f, err := t.Create()

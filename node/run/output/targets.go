@@ -18,6 +18,9 @@ import (
 
 // Targets assigns an output file (--out) to each record (input). Targets is not safe for concurrent use.
 type Targets struct {
+	// AcceptsLink, unless nil, reports whether a target may be a link to its input. Stdout never goes to such a target.
+	AcceptsLink func(name string) bool
+
 	text    string
 	pattern template.Pattern
 	workDir string
@@ -63,10 +66,16 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 			return nil, fmt.Errorf("--out %s gives %q for the line %q, which is outside %s", t.text, name, in, cmp.Or(t.dir, "the current directory"))
 		}
 	}
+	var linkErr error
 	if r.IsFile {
 		source := Resolve(t.workDir, in)
 		if source == path || isSameFile(name, in) {
-			return nil, fmt.Errorf("--out %s gives %q, which is the input itself", t.text, name)
+			linkErr = fmt.Errorf("--out %s gives %q, which is the input itself", t.text, name)
+			path = t.locateLink(name)
+			isLink := path != source && path != t.locateLink(in)
+			if !isLink || t.AcceptsLink == nil || !t.AcceptsLink(name) {
+				return nil, linkErr
+			}
 		}
 		if other, ok := t.taken[source]; ok {
 			return nil, fmt.Errorf("--out %s gives %q for %q, which is also an input", t.text, in, other)
@@ -80,7 +89,13 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 		return nil, fmt.Errorf("--out %s gives %q for both %q and %q", t.text, name, other, in)
 	}
 	t.taken[path] = in
-	return &Target{Name: name, workDir: t.workDir, root: root}, nil
+	return &Target{Name: name, workDir: t.workDir, root: root, LinkErr: linkErr}, nil
+}
+
+// locateLink is Resolve without following a link in the last element.
+func (t *Targets) locateLink(name string) string {
+	dir, base := filepath.Split(name)
+	return filepath.Join(Resolve(t.workDir, cmp.Or(dir, ".")), base)
 }
 
 // findRoot returns the trusted directory that contains a target, or "". path is name without symbolic links.

@@ -1,0 +1,107 @@
+package journal
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Attempt is an entry of Results: what one execution of a job has done to its declared results. All names are
+// free of symbolic links, and relative to the working directory if they are inside it.
+type Attempt struct {
+	Author *Author
+	// State is Done, Failed for an attempt that has ended otherwise, or Started if nothing is known of its end.
+	State       State
+	Began, Time time.Time
+	Job         Hash
+	ID          jobs.ID
+
+	// Line is a hash of the job's input or cells, and Words one of its expanded command. Neither depends on
+	// how a path is spelled.
+	Line, Words Hash
+	IsFile      bool
+	Inputs      []File // only for Done
+	HasGrown    bool   // see Record
+
+	Patterns []string // of the declared results
+	// Files has the results that the attempt has written, as it left them. Their role is Written for stdout.
+	Files []File
+	// Ctime is the latest ctime of the matches of Patterns at Time. A match with a later one has changed since. For
+	// Done it covers only a file that stdout is about to replace.
+	Ctime int64
+	// IsShared is set if a concurrent attempt had an overlapping pattern, and so may have written some of Files.
+	IsShared bool
+}
+
+// Author describes the invocation and the version of the command that an Attempt belongs to.
+type Author struct {
+	Scope   string `json:"scope"`
+	Segment string `json:"segment"`
+	// Command is a hash of the command with its placeholders, and Declared one of the patterns of its results.
+	Command  string            `json:"command"`
+	Declared string            `json:"declared"`
+	Programs map[string]string `json:"programs,omitempty"` // see Invocation
+	// Changed has the keys of Programs whose files have changed while the invocation's jobs ran.
+	Changed []string `json:"changed,omitempty"`
+}
+
+// isLive reports whether the author's process is still at work.
+func (a *Author) isLive(state string) bool {
+	s := newSegment(state, a.Scope, a.Segment)
+	return s.ReadInvocation() == nil && s.Invocation != nil && s.IsLive()
+}
+
+// Left reports whether a file is as the attempt has left it.
+func (a *Attempt) Left(name string, now Stamp) bool {
+	return slices.ContainsFunc(a.Files, func(f File) bool { return f.Name == name && f.Stamp.HasSameSizeAndMtime(now) })
+}
+
+// appendAttemptFrame appends the frame of an attempt, whose Author is that of the preceding author's frame.
+func appendAttemptFrame(b []byte, a *Attempt) []byte {
+	start := len(b)
+	b = append(b, make([]byte, frameHeaderSize)...)
+	b = append(b, typeAttempt)
+	b = binary.AppendVarint(b, int64(a.State))
+	b = appendTime(b, a.Began)
+	b = appendTime(b, a.Time)
+	for _, field := range [...][]byte{a.Job[:], a.ID[:], a.Line[:], a.Words[:]} {
+		b = append(b, field...)
+	}
+	for _, field := range [...]bool{a.IsFile, a.HasGrown, a.IsShared} {
+		b = appendBool(b, field)
+	}
+	b = binary.AppendVarint(b, a.Ctime)
+	b = appendStrings(b, a.Patterns)
+	b = appendFiles(b, a.Inputs)
+	b = appendFiles(b, a.Files)
+	sealFrame(b[start:])
+	return b
+}
+
+// decodeAuthor returns nil if the payload is not an author's.
+func decodeAuthor(payload []byte) *Author {
+	a := new(Author)
+	if payload[0] != typeAuthor || json.Unmarshal(payload[1:], a) != nil {
+		return nil
+	}
+	return a
+}
+
+func decodeAttempt(payload []byte) (*Attempt, error) {
+	d := decoder{rest: payload[1:]}
+	a := &Attempt{State: State(d.int()), Began: d.time(), Time: d.time()}
+	for _, field := range [...][]byte{a.Job[:], a.ID[:], a.Line[:], a.Words[:]} {
+		copy(field, d.bytes(int64(len(field))))
+	}
+	for _, field := range [...]*bool{&a.IsFile, &a.HasGrown, &a.IsShared} {
+		*field = d.bool()
+	}
+	a.Ctime = d.int()
+	a.Patterns = d.strings()
+	a.Inputs = d.files()
+	a.Files = d.files()
+	return a, d.err
+}

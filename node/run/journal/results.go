@@ -1,0 +1,307 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs/disk"
+)
+
+// Results is the journal of the declared results of one working directory, which all commands share. Each
+// invocation appends to a log of its own, so nothing is locked. The logs of others are read on demand, and what
+// cannot be read is missing. Results is safe for concurrent use.
+type Results struct {
+	state string
+
+	mu        sync.Mutex // guards the rest
+	index     resultIndex
+	refreshed time.Time // zero until the logs have been read
+	log       *os.File  // nil until the first Append
+	length    int64
+	encoder   attemptEncoder
+}
+
+// OpenResults returns the journal of a working directory, also after a rename. It reads and creates nothing.
+func OpenResults(state, workDir string) *Results {
+	id := fmt.Sprintf("%x", disk.StampOf(workDir).Inode) // a device's number differs between hosts and boots
+	if IsLocal(workDir) {
+		// The time tells a directory from a later one with its inode. The clients of a file server may disagree
+		// about it, so there only the stamps of the results do that.
+		id += fmt.Sprintf("-%x", birthTime(workDir))
+	}
+	return &Results{state: state, index: newResultIndex(filepath.Join(state, resultsName, id), time.Now())}
+}
+
+// Append writes an attempt to the log of w's invocation. With isIndexed, the look-ups of r find it too.
+func (r *Results) Append(w *Writer, a *Attempt, isIndexed bool) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.log == nil {
+		log, err := createLog(r.index.dir, w.Name)
+		if err != nil {
+			return w.explain(err)
+		}
+		r.log, r.index.own = log, w.Name
+	}
+	frames := r.encoder.encode(a)
+	if _, err := r.log.WriteAt(frames, r.length); err != nil {
+		r.encoder = attemptEncoder{} // the next write replaces a partial frame
+		return w.explain(err)
+	}
+	r.length += int64(len(frames))
+	if isIndexed {
+		r.index.add(a)
+	}
+	return nil
+}
+
+func createLog(dir, name string) (f *os.File, err error) {
+	for range 10 { // a sweep removes an empty directory
+		if err = os.MkdirAll(dir, 0o700); err == nil {
+			f, err = os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return f, err
+}
+
+// attemptEncoder encodes the frames of one log.
+type attemptEncoder struct {
+	author *Author // of the last attempt
+	buf    []byte
+}
+
+// encode returns the frames of an attempt, which are valid until the next call.
+func (e *attemptEncoder) encode(a *Attempt) []byte {
+	e.buf = e.buf[:0]
+	if a.Author != e.author {
+		e.author = a.Author
+		e.buf = append(e.buf, encodeJSON(typeAuthor, a.Author)...)
+	}
+	e.buf = appendAttemptFrame(e.buf, a)
+	return e.buf
+}
+
+// Sync makes the appended attempts durable. A power cut before that leaves their results to be judged by age.
+func (r *Results) Sync() {
+	r.mu.Lock()
+	log := r.log
+	r.mu.Unlock()
+	if log != nil {
+		_ = log.Sync() // the run's own journal reports a failing disk
+	}
+}
+
+// Close ends the log, and merges the logs of the directory if that is due. It follows the end of the invocation.
+func (r *Results) Close() {
+	if r.log == nil {
+		return
+	}
+	r.Sync()
+	_ = r.log.Close() // only Sync promises durability
+	if isMergeDue(r.index.dir) {
+		_ = mergeLogs(r.state, r.index.dir, time.Now(), nil) // the next invocation tries again
+	}
+}
+
+// refresh reads the logs, unless it has done so since a file last changed. An attempt is logged before it
+// writes. r.mu is held.
+func (r *Results) refresh(now Stamp) {
+	if r.refreshed.IsZero() || now.Ctime > r.refreshed.Add(-maxClockStep).UnixNano() {
+		r.refreshed = time.Now()
+		r.index.readAll()
+	}
+}
+
+// LastOfJob returns the latest attempt with a line and patterns, of any command, or nil.
+func (r *Results) LastOfJob(line Hash, patterns []string) *Attempt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refresh(Stamp{})
+	return r.index.byJob[jobKey{line, joinPatterns(patterns)}]
+}
+
+// LastOfFile returns the latest attempt that is known to have written a file, or nil. If isOld is false, the file
+// is newer than this invocation, and no log is read.
+func (r *Results) LastOfFile(name string, isOld bool) *Attempt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if isOld {
+		r.refresh(Stamp{})
+	}
+	return r.index.byFile[name]
+}
+
+// FindWriter returns the attempt that has left a file in its present state, or else one that was cut off and may
+// have done so, or nil. matches reports whether a pattern selects a name.
+func (r *Results) FindWriter(name string, now Stamp, matches func(pattern, name string) bool) *Attempt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if a := r.index.byFile[name]; a != nil && a.Left(name, now) {
+		return a
+	}
+	r.refresh(now)
+	last := r.index.byFile[name]
+	if last != nil && last.Left(name, now) {
+		return last
+	}
+	if last != nil && last.State == Done && now.Ctime <= last.Ctime { // its stdout never got the name
+		return last
+	}
+	var writer *Attempt
+	for _, attempts := range r.index.started {
+		for _, a := range attempts {
+			isMatch := slices.ContainsFunc(a.Patterns, func(pattern string) bool { return matches(pattern, name) })
+			if isMatch && now.Ctime > a.Ctime && a.follows(last) {
+				writer, last = a, a
+			}
+		}
+	}
+	return writer
+}
+
+// HasChangedInRun reports whether a key of author.Programs is among Author.Changed of the same invocation, or of a
+// later one of the command.
+func (r *Results) HasChangedInRun(author *Author, name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.index.changed[commandFile{author.Command, name}] >= author.Segment
+}
+
+// IsRunning reports whether the process of a Started attempt is still at work.
+func (r *Results) IsRunning(a *Attempt) bool { return a.Author.isLive(r.state) }
+
+// follows reports whether a is at least as recent as b, which may be nil.
+func (a *Attempt) follows(b *Attempt) bool { return b == nil || !a.Time.Before(b.Time) }
+
+// resultIndex has the attempts in the logs of a directory that no later one has superseded.
+type resultIndex struct {
+	dir     string
+	expiry  time.Time             // earlier attempts are ignored
+	own     string                // the name of a log that is not read
+	cursors map[string]*logCursor // by the name of the log
+
+	byFile  map[string]*Attempt
+	byJob   map[jobKey]*Attempt
+	started map[string][]*Attempt  // the attempts without an end, by their joined patterns
+	changed map[commandFile]string // the latest segment with the file in Author.Changed
+}
+
+type commandFile struct{ command, name string }
+
+type jobKey struct {
+	line     Hash
+	patterns string
+}
+
+func joinPatterns(patterns []string) string { return strings.Join(patterns, "\x00") }
+
+// logCursor is the position up to which a log has been read.
+type logCursor struct {
+	offset int64
+	author *Author
+}
+
+func newResultIndex(dir string, now time.Time) resultIndex {
+	return resultIndex{
+		dir: dir, expiry: now.Add(-keepRecords), cursors: map[string]*logCursor{},
+		byFile: map[string]*Attempt{}, byJob: map[jobKey]*Attempt{}, started: map[string][]*Attempt{},
+		changed: map[commandFile]string{},
+	}
+}
+
+func (x *resultIndex) add(a *Attempt) {
+	if a.Time.Before(x.expiry) {
+		return
+	}
+	for _, name := range a.Author.Changed {
+		key := commandFile{a.Author.Command, name}
+		x.changed[key] = max(x.changed[key], a.Author.Segment)
+	}
+	patterns := joinPatterns(a.Patterns)
+	if key := (jobKey{a.Line, patterns}); a.follows(x.byJob[key]) {
+		x.byJob[key] = a
+	}
+	for _, f := range a.Files {
+		if a.follows(x.byFile[f.Name]) {
+			x.byFile[f.Name] = a
+		}
+	}
+	started := slices.DeleteFunc(x.started[patterns], a.ends)
+	if a.State == Started {
+		started = append(started, a)
+	}
+	x.started[patterns] = started
+	if len(started) == 0 {
+		delete(x.started, patterns)
+	}
+}
+
+// ends reports whether a is the end of a Started attempt with the same patterns, or a success that replaces it.
+func (a *Attempt) ends(started *Attempt) bool {
+	if a.Job == started.Job && a.Began.Equal(started.Began) {
+		return true
+	}
+	isOfSameInvocation := a.Author.Segment == started.Author.Segment
+	mayBeConcurrent := isOfSameInvocation && a.Job != started.Job
+	return a.State == Done && a.Began.After(started.Time) && !mayBeConcurrent
+}
+
+// readAll reads what the logs have gained. A merge may replace logs meanwhile, so it ends with a listing that
+// has no news.
+func (x *resultIndex) readAll() {
+	for hasNews := true; hasNews; {
+		hasNews = false
+		for _, name := range listLogs(x.dir) {
+			if name == x.own {
+				continue
+			}
+			if x.cursors[name] == nil {
+				x.cursors[name], hasNews = new(logCursor), true
+			}
+			_ = x.cursors[name].read(filepath.Join(x.dir, name), x.add)
+		}
+	}
+}
+
+// read calls visit for the further attempts of a log.
+func (c *logCursor) read(path string, visit func(*Attempt)) (err error) {
+	end := c.offset
+	c.offset, err = scanFile(path, c.offset, func(offset int64, frame []byte) error {
+		if offset != end { // the damaged frame may have been an author's
+			c.author = nil
+		}
+		end = offset + int64(len(frame))
+		switch payload := frame[frameHeaderSize:]; payload[0] {
+		case typeAuthor:
+			c.author = decodeAuthor(payload)
+		case typeAttempt:
+			if a, err := decodeAttempt(payload); err == nil && c.author != nil {
+				a.Author = c.author
+				visit(a)
+			}
+		}
+		return nil
+	})
+	return err
+}
+
+// listLogs returns the names of the logs in dir, oldest first.
+func listLogs(dir string) (names []string) {
+	entries, _ := os.ReadDir(dir) // usually there is none yet
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), mergePrefix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}

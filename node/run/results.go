@@ -1,0 +1,445 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// This file writes the attempts of jobs to the journal of results, which all commands of a directory share.
+
+// resultBook is an invocation's access to the journal of results. It is safe for concurrent use.
+type resultBook struct {
+	*invocation
+	// with has one entry for each name of --with. It is set before the first job.
+	with []journal.File
+	// listedJobs returns the jobs of the inputs, or nil for a stream.
+	listedJobs func() map[journal.Hash]bool
+	changes    sync.Map // the result of findChanges by author
+
+	mu      sync.Mutex // guards the rest, and orders the ends of attempts
+	author  *journal.Author
+	running map[*job]*journal.Attempt // the attempts with patterns of --return
+}
+
+func newResultBook(ctx context.Context, inv *invocation) *resultBook {
+	b := &resultBook{invocation: inv, running: map[*job]*journal.Attempt{}}
+	declared := identity(append([]string{inv.Out}, inv.Return...)...)
+	b.author = &journal.Author{Scope: inv.scope, Command: hashCommand(inv.setup), Declared: declared, Programs: inv.fingerprints}
+	if book := inv.ledger.journal; book != nil && book.Writer != nil {
+		b.author.Segment = book.Writer.Name
+	}
+	isRepeatable := inv.Inputs.IsRepeatable()
+	b.listedJobs = sync.OnceValue(func() map[journal.Hash]bool {
+		if !isRepeatable {
+			return nil
+		}
+		listed := map[journal.Hash]bool{}
+		for j, err := range inv.jobs(ctx, nil) {
+			if err == nil { // the run reports an error
+				listed[j.hash] = true
+			}
+		}
+		return listed
+	})
+	return b
+}
+
+// closeResults ends the log of results. It follows the end of the run's own journal.
+func closeResults(inv *invocation) {
+	if inv.results == nil {
+		return
+	}
+	inv.results.Close()
+	if !inv.DropsHistory || inv.Key != "" {
+		return
+	}
+	if err := inv.results.Erase(journal.RetiredFrom(inv.State, inv.scope)); err != nil {
+		inv.Observer.Notice("warning: " + err.Error())
+	}
+}
+
+// noteChangedFiles adds to the records of further attempts that files of the command have changed while jobs ran.
+func (b *resultBook) noteChangedFiles(names []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	author := *b.author
+	author.Changed = mergeNames(author.Changed, names)
+	b.author = &author
+}
+
+func (b *resultBook) currentAuthor() *journal.Author {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.author
+}
+
+// hashCommand identifies the words of the command, whatever the inputs and the directory are.
+func hashCommand(s *setup) string {
+	if len(s.Command) == 0 { // the workers of the kind have it
+		return identity(s.Kind)
+	}
+	return identity(slices.Concat(s.syntax.Markers, s.Command)...)
+}
+
+// resolveName returns the name of a file without symbolic links, relative to the current directory if it is inside.
+func resolveName(workDir, name string) string {
+	path := output.Resolve(workDir, name)
+	if rel, err := filepath.Rel(workDir, path); err == nil && filepath.IsLocal(rel) {
+		return rel
+	}
+	return path
+}
+
+// resultName is like resolveName, but a result may itself be a link.
+func resultName(workDir, name string) string {
+	dir, base := filepath.Split(name)
+	if dir == "" {
+		return base
+	}
+	return filepath.Join(resolveName(workDir, dir), base)
+}
+
+// resolvePattern returns a pattern that selects the resultName of each match of p.
+func resolvePattern(workDir string, p link.Pattern) string {
+	literal := p.LiteralPath()
+	_, isComplete := link.LiteralPrefix(p.Glob)
+	switch {
+	case literal == ".":
+		return p.Glob
+	case isComplete && !journal.Stat(literal).IsDir:
+		return link.EscapeGlob(resultName(workDir, literal))
+	}
+	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
+	return filepath.Join(link.EscapeGlob(resolveName(workDir, literal)), filepath.Join(rest...))
+}
+
+func matchesPattern(pattern, name string) bool { return link.Pattern{Glob: pattern}.Matches(name) }
+
+// namesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
+func namesExactly(a *journal.Attempt, name string) bool {
+	return slices.Contains(a.Patterns, link.EscapeGlob(name))
+}
+
+// describeJob returns the fields of an attempt that follow from its job.
+func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
+	record := j.Record
+	record.Fields = slices.Clone(j.Fields)
+	for i, field := range record.Fields {
+		if j.IsFile || exists(field) {
+			record.Fields[i] = resolveName(b.workDir, field)
+		}
+	}
+	if len(record.Fields) == 1 {
+		record.Text = ""
+	}
+	words := b.command.Words(record)
+	if !b.isInputInArgs && !j.IsFile { // the program reads the text itself
+		words = append(words, j.name)
+	}
+	line, expanded := digestOf(record.Fields...), digestOf(words...)
+	a := &journal.Attempt{Author: b.currentAuthor(), Job: j.hash, Line: journal.Hash(line[:]), Words: journal.Hash(expanded[:]), IsFile: j.IsFile}
+	for _, p := range j.returns {
+		a.Patterns = append(a.Patterns, resolvePattern(b.workDir, p))
+	}
+	if j.target != nil {
+		a.Patterns = append(a.Patterns, link.EscapeGlob(resultName(b.workDir, j.target.Name)))
+	}
+	return a
+}
+
+// listInputs returns the inputs of a job as an Attempt has them, given the input itself and the further inputs.
+func (b *resultBook) listInputs(j *jobSpec, input journal.Stamp, files []journal.File) []journal.File {
+	inputs := slices.Clone(b.with)
+	for _, f := range append([]journal.File{{Name: j.name, Stamp: input}}, files...) {
+		if !f.Stamp.Exists() || f.Stamp.Size < 0 || f.Role == journal.Returned {
+			continue
+		}
+		stamp := journal.Stamp{Size: f.Stamp.Size, Mtime: f.Stamp.Mtime}
+		if f.Stamp.IsDir {
+			stamp = journal.Stamp{Sum: b.hashTree(j, f.Name)}
+		}
+		inputs = append(inputs, journal.File{Name: resolveName(b.workDir, f.Name), Stamp: stamp, Role: f.Role})
+	}
+	return inputs
+}
+
+func (b *resultBook) append(a *journal.Attempt) error {
+	a.Time = time.Now()
+	isIndexed := len(b.Return) > 0 // two jobs never have one target
+	return b.ledger.write(func(w *journal.Writer) error { return b.results.Append(w, a, isIndexed) })
+}
+
+// begin records that a job's program is about to start.
+func (b *resultBook) begin(j *job) error {
+	if b.results == nil {
+		return nil
+	}
+	a := b.describeJob(j.jobSpec)
+	a.State, a.ID, a.Began = journal.Started, j.id, time.Now()
+	a.Ctime = latestCtime(listBefore(j))
+	own := *a // the journal keeps a
+	j.attempts.entry = &own
+	if len(j.returns) > 0 && j.receiver == nil {
+		b.noteOverlaps(j)
+	}
+	return b.append(a)
+}
+
+// listBefore returns the declared results of a job before its first attempt.
+func listBefore(j *job) []journal.File {
+	files := slices.Concat(j.attempts.returnsBefore...)
+	if j.target != nil {
+		files = append(files, journal.File{Name: j.target.Name, Stamp: j.record.Target})
+	}
+	return files
+}
+
+func latestCtime(files []journal.File) (ctime int64) {
+	for _, f := range files {
+		ctime = max(ctime, f.Stamp.Ctime)
+	}
+	return ctime
+}
+
+// noteOverlaps marks the running attempts whose results cannot be told from those of j.
+func (b *resultBook) noteOverlaps(j *job) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for other, a := range b.running {
+		for _, p := range j.returns {
+			if slices.ContainsFunc(other.returns, func(q link.Pattern) bool { return mayOverlap(p, q) }) {
+				a.IsShared, j.attempts.entry.IsShared = true, true
+			}
+		}
+	}
+	b.running[j] = j.attempts.entry
+}
+
+// mayOverlap reports whether two patterns may select the same file.
+func mayOverlap(p, q link.Pattern) bool {
+	prefixOf := func(p link.Pattern) string {
+		prefix, isComplete := link.LiteralPrefix(p.Glob)
+		if isComplete {
+			return prefix + "/"
+		}
+		return prefix
+	}
+	x, y := prefixOf(p), prefixOf(q)
+	return strings.HasPrefix(x, y) || strings.HasPrefix(y, x)
+}
+
+// take ends a job's attempt without a record, and returns it, or nil if none is in progress.
+func (b *resultBook) take(j *job) *journal.Attempt {
+	a := j.attempts.entry
+	if a == nil {
+		return nil
+	}
+	j.attempts.entry = nil
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.running, j)
+	return a
+}
+
+// endUnfinished records what an attempt has left, unless it has succeeded. Its program must be dead.
+func (b *resultBook) endUnfinished(j *job) {
+	a := b.take(j)
+	if a == nil {
+		return
+	}
+	files := slices.Concat(statReturns(j.jobSpec)...)
+	if j.target != nil {
+		files = append(files, journal.File{Name: j.target.Name, Stamp: journal.Stat(j.target.Name), Role: journal.Returned})
+	}
+	if j.receiver != nil {
+		for _, f := range j.receiver.files {
+			files = append(files, journal.File{Name: f.Name, Stamp: journal.Stat(f.Name), Role: journal.Salvaged})
+		}
+	}
+	b.recordChangedFiles()
+	a.State, a.Author, a.Ctime = journal.Failed, b.currentAuthor(), latestCtime(files)
+	before := stampsByName(listBefore(j))
+	for _, f := range files {
+		if f.Stamp.Exists() && f.Stamp != before[f.Name] && len(a.Files) < maxRecordedResults {
+			f.Name = resultName(b.workDir, f.Name)
+			a.Files = append(a.Files, f)
+		}
+	}
+	_ = b.append(a) // an error stops the run
+}
+
+func stampsByName(files []journal.File) map[string]journal.Stamp {
+	stamps := make(map[string]journal.Stamp, len(files))
+	for _, f := range files {
+		stamps[f.Name] = f.Stamp
+	}
+	return stamps
+}
+
+// endDone records the success that j.record describes. A target for stdout is still to be renamed.
+func (b *resultBook) endDone(j *job) error {
+	started := b.take(j)
+	if started == nil {
+		return nil
+	}
+	record := j.record
+	a := b.describeJob(j.jobSpec) // the job may have created or removed a file that its line names
+	a.State, a.ID, a.Began, a.IsShared, a.HasGrown = journal.Done, j.id, started.Began, started.IsShared, record.HasGrown
+	a.Inputs = b.listInputs(j.jobSpec, record.Input, record.Files)
+	if j.target != nil {
+		target := journal.File{Name: resultName(b.workDir, j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Returned}
+		if !record.WroteTarget {
+			a.Ctime = target.Stamp.Ctime
+			target.Stamp.Size, target.Stamp.Mtime = j.target.StatTemporary()
+			target.Role = journal.Written
+		}
+		a.Files = append(a.Files, target)
+	}
+
+	before := stampsByName(listBefore(j))
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, f := range record.Files {
+		if f.Role != journal.Returned {
+			continue
+		}
+		was := before[f.Name]
+		f.Name = resultName(b.workDir, f.Name)
+		if j.receiver != nil {
+			f.Role = journal.Received
+		}
+		a.Files = append(a.Files, f)
+		if f.Stamp != was && b.hasCollided(j, a, f, was) {
+			b.warnOfCollision(f.Name)
+		}
+	}
+	return b.append(a)
+}
+
+// hasCollided reports whether an attempt has written the result of another job. was is the file before.
+func (b *resultBook) hasCollided(j *job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
+	other := b.results.LastOfFile(f.Name, was.Exists())
+	if other == nil {
+		return false
+	}
+	return judgeCollision(contest{file: f, own: a, other: other, isListed: b.isListed(a, other), isOwnPattern: b.hasOwnPattern(j, other, f.Name)}, was)
+}
+
+// isListed reports whether another attempt belongs to a further job among the present inputs.
+func (b *resultBook) isListed(own, other *journal.Attempt) bool {
+	if !isOfOtherJob(own, other) {
+		return false
+	}
+	return other.Author.Segment == own.Author.Segment || b.listedJobs()[other.Job]
+}
+
+// hasOwnPattern reports whether another attempt has selected a file by a pattern that derives from the name of j's input.
+func (b *resultBook) hasOwnPattern(j *job, other *journal.Attempt, name string) bool {
+	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
+	return stem != "" && slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
+		isConstant := slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
+		return !isConstant && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
+	})
+}
+
+func (b *resultBook) warnOfCollision(name string) {
+	b.doubts.warn(fmt.Sprintf("%s is the result of another job too, and the last one wins. Give each job its own result names", name))
+}
+
+// noteDelivered records that a stored output, or that of a worker, has become a job's target.
+func (b *resultBook) noteDelivered(j *job) error {
+	record := j.record
+	a := b.describeJob(j.jobSpec)
+	a.State, a.ID, a.Began, a.HasGrown = journal.Done, j.id, time.Now(), record.HasGrown
+	input, files := record.Input, record.Files
+	if j.origin == fromEarlier { // under --key, the files may have been touched since
+		input = b.statInput(j.jobSpec)
+		files = b.stampFiles(j.jobSpec, input, record.Files)
+	}
+	a.Inputs = b.listInputs(j.jobSpec, input, files)
+	a.Files = []journal.File{{Name: resultName(b.workDir, j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Written}}
+	for _, f := range record.Files {
+		if f.Role == journal.Returned {
+			f.Name = resultName(b.workDir, f.Name)
+			a.Files = append(a.Files, f)
+		}
+	}
+	if source := record.Source; source != nil && source.Invocation != nil && source.Invocation.Version != b.version {
+		author := *a.Author
+		author.Programs = source.Invocation.Programs
+		a.Author = &author
+	}
+	return b.append(a)
+}
+
+// findWriter returns the attempt that has left a result as it is now, or that may have done so, or nil.
+func (b *resultBook) findWriter(name string, now journal.Stamp) *journal.Attempt {
+	return b.results.FindWriter(name, now, matchesPattern)
+}
+
+// checkReused returns the loss of a result that the program of a reused job has written, or nil.
+func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *lostResult {
+	f := journal.File{Name: resultName(b.workDir, name), Stamp: now}
+	other := b.findWriter(f.Name, now)
+	if other == nil || other.State == journal.Done && other.ID == j.record.ID {
+		return nil
+	}
+	own := b.describeJob(j.jobSpec)
+	isListed := b.isListed(own, other) || isOfOtherJob(own, other) && b.listedJobs() == nil // a stream may still have the job
+	switch judgeReuse(contest{file: f, own: own, other: other, isListed: isListed}) {
+	case runAgain:
+		return &lostResult{replaced, "another attempt has written " + name}
+	case keepWithWarning:
+		b.warnOfCollision(f.Name)
+	}
+	return nil
+}
+
+// hasMadeLink reports whether a record shows that the program has made a target, which is a link to its input.
+func hasMadeLink(s *setup, name string) bool {
+	if s.results == nil {
+		return false
+	}
+	name = resultName(s.workDir, name)
+	a := s.results.LastOfFile(name, true)
+	return a != nil && a.Author.Command == hashCommand(s) && !isStdout(a, name)
+}
+
+// isStdout reports whether an attempt, which may be nil, has left its stdout under a name.
+func isStdout(a *journal.Attempt, name string) bool {
+	if a == nil {
+		return false
+	}
+	f := findFile(a.Files, name)
+	return f != nil && f.Role == journal.Written
+}
+
+// hashTree returns a hash of the names, sizes and mtimes below an input directory, without the job's results.
+func (b *resultBook) hashTree(j *jobSpec, dir string) string {
+	var parts []string
+	for name, stamp := range journal.Tree(dir) {
+		path := filepath.Join(dir, name)
+		if strings.Contains(name, ".workmanager-") || b.touchesResult(j, trimSetAside(path)) {
+			continue
+		}
+		if stamp.IsDir { // its times change with its entries
+			stamp = journal.Stamp{}
+		}
+		parts = append(parts, name, describeStamp(stamp))
+	}
+	return identity(parts...)
+}
+
+func describeStamp(s journal.Stamp) string {
+	return strconv.FormatInt(s.Size, 10) + " " + strconv.FormatInt(s.Mtime, 10)
+}

@@ -1,0 +1,149 @@
+package run
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+)
+
+// This file gathers the facts by which plan decides under --update.
+
+// readUpdateFacts looks at the declared results of a job, and at their records.
+func (b *resultBook) readUpdateFacts(j *jobSpec, files []journal.File) *updateFacts {
+	job := b.describeJob(j)
+	job.Inputs = b.listInputs(j, b.statInput(j), files)
+	u := &updateFacts{job: job, last: b.results.LastOfJob(job.Line, job.Patterns)}
+	var written []string
+	if u.last == nil { // an earlier release may have run the job
+		trace := b.traces()[j.hash]
+		u.hasFailed, written = trace.IsIncomplete, trace.Written
+	}
+	groups := statReturns(j)
+	for i, p := range j.returns {
+		groups[i] = slices.DeleteFunc(groups[i], func(f journal.File) bool {
+			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.isOfLastSuccess(resultName(b.workDir, f.Name), f.Stamp)
+		})
+	}
+	if j.target != nil {
+		groups = append(groups, nil)
+		if now := journal.Stat(j.target.Name); now.Exists() {
+			groups[len(groups)-1] = []journal.File{{Name: j.target.Name, Stamp: now}}
+		}
+	}
+	for _, matches := range groups {
+		var results []resultFacts
+		for _, f := range matches {
+			results = append(results, b.readResult(j, f, u))
+		}
+		u.results = append(u.results, results)
+	}
+	u.isPartMissing = isPartMissing(u)
+	u.newestInput = b.findNewestInput(j, files, written, u.last)
+	return u
+}
+
+func (b *resultBook) readResult(j *jobSpec, f journal.File, u *updateFacts) resultFacts {
+	r := resultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
+	if u.isOfLastSuccess(r.Name, r.Stamp) {
+		r.writer = u.last // a concurrent attempt may have listed the file too
+	} else {
+		r.writer = b.findWriter(r.Name, r.Stamp)
+	}
+	switch {
+	case r.writer == nil:
+	case r.writer.State == journal.Done:
+		r.changes = b.findChanges(r.writer.Author)
+	case r.writer.State == journal.Started:
+		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return resultName(b.workDir, field) == r.Name })
+		r.isInUse = isInput || b.results.IsRunning(r.writer)
+	}
+	return r
+}
+
+// findChanges returns the files and variables of the command that have changed since an author's attempts.
+func (b *resultBook) findChanges(author *journal.Author) []string {
+	names, ok := b.changes.Load(author)
+	if !ok {
+		names = slices.DeleteFunc(b.changesFrom(author.Programs), func(name string) bool { return b.results.HasChangedInRun(author, name) })
+		b.changes.Store(author, names)
+	}
+	return names.([]string)
+}
+
+// isPartMissing reports whether a file is gone that a success of the job has written for one of its patterns.
+func isPartMissing(u *updateFacts) bool {
+	attempts := map[*journal.Attempt]bool{u.last: true}
+	for _, r := range slices.Concat(u.results...) {
+		attempts[r.writer] = true
+	}
+	for a := range attempts {
+		if a == nil || a.State != journal.Done || a.Line != u.job.Line {
+			continue
+		}
+		for _, f := range a.Files {
+			isDeclared := slices.ContainsFunc(u.job.Patterns, func(pattern string) bool { return matchesPattern(pattern, f.Name) })
+			if isDeclared && !exists(f.Name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// findNewestInput returns the input with the latest mtime. written and last, which may be nil, tell which of
+// the files the job writes itself.
+func (b *resultBook) findNewestInput(j *jobSpec, files []journal.File, written []string, last *journal.Attempt) (newest journal.File) {
+	add := func(name string, stamp journal.Stamp) {
+		if stamp.Mtime > newest.Stamp.Mtime {
+			newest = journal.File{Name: name, Stamp: stamp}
+		}
+	}
+	if !b.touchesResult(j, j.name) {
+		add(j.name, b.statInput(j))
+	} else if stamp := journal.Stat(j.name); stamp.IsDir { // the results themselves change the directory
+		add(j.name, b.newestBelow(j))
+	}
+	for _, f := range files {
+		isWritten := slices.Contains(written, f.Name)
+		if last != nil {
+			was := findFile(last.Inputs, resolveName(b.workDir, f.Name))
+			isWritten = was != nil && was.Role != journal.Read
+		}
+		if f.Role == journal.Read && !isWritten {
+			add(f.Name, f.Stamp)
+		}
+	}
+	for _, f := range b.with {
+		add(f.Name, f.Stamp)
+	}
+	return newest
+}
+
+// newestBelow returns the newest file below a job's input directory that is not one of its results.
+func (b *resultBook) newestBelow(j *jobSpec) (newest journal.Stamp) {
+	_ = filepath.WalkDir(j.name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
+		if err == nil && !d.IsDir() && !b.touchesResult(j, name) {
+			newest.Mtime = max(newest.Mtime, journal.Stat(name).Mtime)
+		}
+		return nil
+	})
+	return newest
+}
+
+// setAsideSuffix matches the end of the name of a failed attempt's file, or of a replaced file.
+var setAsideSuffix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(\.failed|\.~\d+~)+$`) })
+
+// isSetAside reports whether a match of a pattern has a name that a run gives to files that are not results.
+func isSetAside(name string, p link.Pattern) bool {
+	suffix := setAsideSuffix().FindString(name)
+	return suffix != "" && !strings.HasSuffix(p.Glob, filepath.Ext(suffix))
+}
+
+// trimSetAside returns the name that a file had before it was set aside, and any other name as it is.
+func trimSetAside(name string) string { return setAsideSuffix().ReplaceAllString(name, "") }

@@ -1,0 +1,95 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// This file finds the files of --with.
+
+// listWith returns the files of --with, with directories replaced by the files below them. inputs omits what the
+// run itself writes there. It sets b.with and b.leftOut.
+func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ error) {
+	var isOwn func(name string) bool
+	b.leftOut = map[string]bool{}
+	for _, root := range b.With {
+		var newest int64
+		var parts []string
+		err := link.Walk(root, func(name string, info fs.FileInfo) error {
+			if info.IsDir() {
+				return nil
+			}
+			all = append(all, name)
+			if name != root && isOwn == nil {
+				isOwn = b.findOwnFiles(ctx)
+			}
+			if name != root && isOwn(name) {
+				b.leftOut[b.relative(name)] = true
+				return nil
+			}
+			inputs = append(inputs, name)
+			stamp := journal.Stamp{Size: info.Size(), Mtime: info.ModTime().UnixNano()}
+			newest = max(newest, stamp.Mtime)
+			rel, _ := filepath.Rel(root, name) // name begins with root
+			parts = append(parts, rel, describeStamp(stamp))
+			return nil
+		})
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			return nil, nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
+		}
+		b.with = append(b.with, journal.File{Name: resolveName(b.workDir, root), Stamp: journal.Stamp{Mtime: newest, Sum: identity(parts...)}})
+	}
+	return inputs, all, nil
+}
+
+// findOwnFiles returns a function that reports whether the run itself writes a file.
+func (b *resultBook) findOwnFiles(ctx context.Context) func(name string) bool {
+	own := map[string]bool{}
+	if name := b.JobLog.Name(); name != "" {
+		own[resultName(b.workDir, name)] = true
+	}
+	if b.Out != "" && b.Inputs.IsRepeatable() {
+		for j, err := range b.jobs(ctx, b.newTargets()) {
+			if err == nil && j.target != nil { // the run reports an error
+				own[resultName(b.workDir, j.target.Name)] = true
+			}
+		}
+	}
+	for _, trace := range b.traces() {
+		for _, name := range trace.Written {
+			own[resultName(b.workDir, name)] = true
+		}
+	}
+	state := output.Resolve(b.workDir, b.State)
+	return func(name string) bool {
+		name = resultName(b.workDir, name)
+		isOwn := func(name string) bool { return own[name] || b.hasWritten(name) }
+		return slices.ContainsFunc([]string{name, trimSetAside(name)}, isOwn) || output.IsInside(state, b.absolute(name))
+	}
+}
+
+// hasWritten reports whether the journal of results shows that the command has written a file. --update also
+// continues the work of other commands with the same results.
+func (b *resultBook) hasWritten(name string) bool {
+	if b.results == nil {
+		return false
+	}
+	isOwn := func(a *journal.Attempt) bool {
+		if a == nil {
+			return false
+		}
+		if a.Author.Command == b.author.Command {
+			return true
+		}
+		return a.Author.Declared == b.author.Declared && (b.Update || isStdout(a, name))
+	}
+	return isOwn(b.results.LastOfFile(name, true)) || isOwn(b.findWriter(name, journal.Stat(name)))
+}
