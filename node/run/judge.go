@@ -282,7 +282,7 @@ func judgeCollision(e contest, was journal.Stamp) bool {
 	name, other := e.file.Name, e.other
 	isOtherFile := isOfOtherJob(e.own, other) && e.own.IsFile && other.IsFile // another line may be this one, edited
 	switch {
-	case other.State != journal.Done || !e.isListed && !isOtherFile:
+	case other.State != journal.Done, !e.isListed && !isOtherFile:
 		return false
 	case e.file.Role == journal.Received && isFromHost(other, name):
 		return false

@@ -95,8 +95,9 @@ const (
 // plan decides whether a job runs.
 func plan(f facts) decision {
 	d := planByRecord(f)
-	isReplaced := f.loss != nil && f.loss.cause == replaced
-	isSettled := d.reason == reuse || d.reason == wasPurged || d.reason == resultLost && !isReplaced
+	isReplaced := f.loss != nil && f.loss.cause == replaced // the record of the new result may do
+	isLost := d.reason == resultLost && !isReplaced
+	isSettled := d.reason == reuse || d.reason == wasPurged || isLost
 	if f.update != nil && !isSettled {
 		d = planUpdate(f, d)
 	}

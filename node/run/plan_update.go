@@ -34,7 +34,10 @@ type resultFacts struct {
 
 // isUnfinished reports whether an attempt began the result, and did not finish it.
 func (r resultFacts) isUnfinished() bool {
-	return r.writer != nil && (r.writer.State != journal.Done || !r.writer.Left(r.Name, r.Stamp))
+	if r.writer == nil {
+		return false
+	}
+	return r.writer.State != journal.Done || !r.writer.Left(r.Name, r.Stamp)
 }
 
 // planUpdate decides whether --update skips a job. d is the decision without --update.
@@ -82,7 +85,7 @@ func planUpdate(f facts, d decision) decision {
 }
 
 // selectResults returns the results that belong to a job. A directory or a wildcard may also have the files of
-// others, which a success of the job tells from its own.
+// other jobs, which the job's last success does not list.
 func selectResults(u *updateFacts) (all []resultFacts) {
 	last := u.last
 	if last == nil || last.State != journal.Done {
@@ -93,8 +96,8 @@ func selectResults(u *updateFacts) (all []resultFacts) {
 			if findFile(last.Files, r.Name) == nil {
 				return true
 			}
-			wasMistaken := last.IsShared && !namesExactly(last, r.Name) && r.writer != nil && isOfOtherJob(last, r.writer)
-			return wasMistaken
+			// A concurrent job has written the file while the last success ran.
+			return last.IsShared && !namesExactly(last, r.Name) && r.writer != nil && isOfOtherJob(last, r.writer)
 		})
 		if len(own) == 0 {
 			own = matches
@@ -107,12 +110,8 @@ func selectResults(u *updateFacts) (all []resultFacts) {
 // isJobIncomplete reports whether the command has tried a job without success, and its results are still as then.
 func isJobIncomplete(f facts, d decision) bool {
 	u := f.update
-	if d.reason.continuesRecord() {
-		hasRun := f.last.State == journal.Started || f.last.State == journal.Retrying || f.last.State == journal.Failed
-		isKnown := u.last != nil && (hasRun && u.last.ID == f.last.ID || u.last.Time.After(f.last.Time))
-		if !isKnown { // the record is of an earlier release, or of a job that never started here
-			return true
-		}
+	if d.reason.continuesRecord() && !supersedes(u.last, f.last) {
+		return true
 	}
 	if u.last == nil {
 		return u.hasFailed
@@ -120,6 +119,21 @@ func isJobIncomplete(f facts, d decision) bool {
 	hasChanged := func(r resultFacts) bool { return r.Stamp.Ctime > u.last.Ctime }
 	isSameCommand := u.last.Author.Command == u.job.Author.Command
 	return u.last.State != journal.Done && isSameCommand && !slices.ContainsFunc(slices.Concat(u.results...), hasChanged)
+}
+
+// supersedes reports whether an attempt, which may be nil, is the one that a record describes, or a later one. The
+// journal of results lacks the attempts of earlier releases, and those of workers.
+func supersedes(a *journal.Attempt, r *journal.Record) bool {
+	if a == nil {
+		return false
+	}
+	isSame := hasRun(r) && a.ID == r.ID
+	return isSame || a.Time.After(r.Time)
+}
+
+// hasRun reports whether a record describes an attempt that did not succeed.
+func hasRun(r *journal.Record) bool {
+	return r.State == journal.Started || r.State == journal.Retrying || r.State == journal.Failed
 }
 
 // explainStale returns why a finished result is out of date, or "".

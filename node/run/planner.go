@@ -314,8 +314,7 @@ func (inv *invocation) removeLeftovers(j *job, key string) {
 
 // hasChangedTarget reports whether the target has changed since an attempt that did not succeed began.
 func hasChangedTarget(j *job, last *journal.Record) bool {
-	hasRun := last.State == journal.Started || last.State == journal.Retrying || last.State == journal.Failed
-	return hasRun && last.Origin == journal.Own && journal.Stat(j.target.Name) != last.Target
+	return hasRun(last) && last.Origin == journal.Own && journal.Stat(j.target.Name) != last.Target
 }
 
 // assignKey sets the idempotency key of a record, and in a local run the ID.

@@ -2,7 +2,6 @@ package run
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/output"
 )
 
 // This file writes the attempts of jobs to the journal of results, which all commands of a directory share.
@@ -91,45 +89,6 @@ func hashCommand(s *setup) string {
 	return identity(slices.Concat(s.syntax.Markers, s.Command)...)
 }
 
-// resolveName returns the name of a file without symbolic links, relative to the current directory if it is inside.
-func resolveName(workDir, name string) string {
-	path := output.Resolve(workDir, name)
-	if rel, err := filepath.Rel(workDir, path); err == nil && filepath.IsLocal(rel) {
-		return rel
-	}
-	return path
-}
-
-// resultName is like resolveName, but a result may itself be a link.
-func resultName(workDir, name string) string {
-	dir, base := filepath.Split(name)
-	if dir == "" {
-		return base
-	}
-	return filepath.Join(resolveName(workDir, dir), base)
-}
-
-// resolvePattern returns a pattern that selects the resultName of each match of p.
-func resolvePattern(workDir string, p link.Pattern) string {
-	literal := p.LiteralPath()
-	_, isComplete := link.LiteralPrefix(p.Glob)
-	switch {
-	case literal == ".":
-		return p.Glob
-	case isComplete && !journal.Stat(literal).IsDir:
-		return link.EscapeGlob(resultName(workDir, literal))
-	}
-	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
-	return filepath.Join(link.EscapeGlob(resolveName(workDir, literal)), filepath.Join(rest...))
-}
-
-func matchesPattern(pattern, name string) bool { return link.Pattern{Glob: pattern}.Matches(name) }
-
-// namesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
-func namesExactly(a *journal.Attempt, name string) bool {
-	return slices.Contains(a.Patterns, link.EscapeGlob(name))
-}
-
 // describeJob returns the fields of an attempt that follow from its job.
 func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
 	record := j.Record
@@ -154,6 +113,15 @@ func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
 	if j.target != nil {
 		a.Patterns = append(a.Patterns, link.EscapeGlob(resultName(b.workDir, j.target.Name)))
 	}
+	return a
+}
+
+func (b *resultBook) newAttempt(j *job, state journal.State) *journal.Attempt {
+	a := b.describeJob(j.jobSpec)
+	a.State = state
+	a.ID = j.id
+	a.Began = time.Now()
+	a.HasGrown = j.record.HasGrown
 	return a
 }
 
@@ -184,8 +152,7 @@ func (b *resultBook) begin(j *job) error {
 	if b.results == nil {
 		return nil
 	}
-	a := b.describeJob(j.jobSpec)
-	a.State, a.ID, a.Began = journal.Started, j.id, time.Now()
+	a := b.newAttempt(j, journal.Started)
 	a.Ctime = latestCtime(listBefore(j))
 	own := *a // the journal keeps a
 	j.attempts.entry = &own
@@ -211,7 +178,7 @@ func latestCtime(files []journal.File) (ctime int64) {
 	return ctime
 }
 
-// noteOverlaps marks the running attempts whose results cannot be told from those of j.
+// noteOverlaps marks the running attempts that may write the same files as j.
 func (b *resultBook) noteOverlaps(j *job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -223,19 +190,6 @@ func (b *resultBook) noteOverlaps(j *job) {
 		}
 	}
 	b.running[j] = j.attempts.entry
-}
-
-// mayOverlap reports whether two patterns may select the same file.
-func mayOverlap(p, q link.Pattern) bool {
-	prefixOf := func(p link.Pattern) string {
-		prefix, isComplete := link.LiteralPrefix(p.Glob)
-		if isComplete {
-			return prefix + "/"
-		}
-		return prefix
-	}
-	x, y := prefixOf(p), prefixOf(q)
-	return strings.HasPrefix(x, y) || strings.HasPrefix(y, x)
 }
 
 // take ends a job's attempt without a record, and returns it, or nil if none is in progress.
@@ -267,7 +221,9 @@ func (b *resultBook) endUnfinished(j *job) {
 		}
 	}
 	b.recordChangedFiles()
-	a.State, a.Author, a.Ctime = journal.Failed, b.currentAuthor(), latestCtime(files)
+	a.State = journal.Failed
+	a.Author = b.currentAuthor()
+	a.Ctime = latestCtime(files)
 	before := stampsByName(listBefore(j))
 	for _, f := range files {
 		if f.Stamp.Exists() && f.Stamp != before[f.Name] && len(a.Files) < maxRecordedResults {
@@ -293,8 +249,9 @@ func (b *resultBook) endDone(j *job) error {
 		return nil
 	}
 	record := j.record
-	a := b.describeJob(j.jobSpec) // the job may have created or removed a file that its line names
-	a.State, a.ID, a.Began, a.IsShared, a.HasGrown = journal.Done, j.id, started.Began, started.IsShared, record.HasGrown
+	a := b.newAttempt(j, journal.Done) // the job may have created or removed a file that its line names
+	a.Began = started.Began
+	a.IsShared = started.IsShared
 	a.Inputs = b.listInputs(j.jobSpec, record.Input, record.Files)
 	if j.target != nil {
 		target := journal.File{Name: resultName(b.workDir, j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Returned}
@@ -326,41 +283,10 @@ func (b *resultBook) endDone(j *job) error {
 	return b.append(a)
 }
 
-// hasCollided reports whether an attempt has written the result of another job. was is the file before.
-func (b *resultBook) hasCollided(j *job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
-	other := b.results.LastOfFile(f.Name, was.Exists())
-	if other == nil {
-		return false
-	}
-	return judgeCollision(contest{file: f, own: a, other: other, isListed: b.isListed(a, other), isOwnPattern: b.hasOwnPattern(j, other, f.Name)}, was)
-}
-
-// isListed reports whether another attempt belongs to a further job among the present inputs.
-func (b *resultBook) isListed(own, other *journal.Attempt) bool {
-	if !isOfOtherJob(own, other) {
-		return false
-	}
-	return other.Author.Segment == own.Author.Segment || b.listedJobs()[other.Job]
-}
-
-// hasOwnPattern reports whether another attempt has selected a file by a pattern that derives from the name of j's input.
-func (b *resultBook) hasOwnPattern(j *job, other *journal.Attempt, name string) bool {
-	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
-	return stem != "" && slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
-		isConstant := slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
-		return !isConstant && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
-	})
-}
-
-func (b *resultBook) warnOfCollision(name string) {
-	b.doubts.warn(fmt.Sprintf("%s is the result of another job too, and the last one wins. Give each job its own result names", name))
-}
-
-// noteDelivered records that a stored output, or that of a worker, has become a job's target.
+// noteDelivered records that a stored output, or a worker's output, has become a job's target.
 func (b *resultBook) noteDelivered(j *job) error {
 	record := j.record
-	a := b.describeJob(j.jobSpec)
-	a.State, a.ID, a.Began, a.HasGrown = journal.Done, j.id, time.Now(), record.HasGrown
+	a := b.newAttempt(j, journal.Done)
 	input, files := record.Input, record.Files
 	if j.origin == fromEarlier { // under --key, the files may have been touched since
 		input = b.statInput(j.jobSpec)
@@ -385,24 +311,6 @@ func (b *resultBook) noteDelivered(j *job) error {
 // findWriter returns the attempt that has left a result as it is now, or that may have done so, or nil.
 func (b *resultBook) findWriter(name string, now journal.Stamp) *journal.Attempt {
 	return b.results.FindWriter(name, now, matchesPattern)
-}
-
-// checkReused returns the loss of a result that the program of a reused job has written, or nil.
-func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *lostResult {
-	f := journal.File{Name: resultName(b.workDir, name), Stamp: now}
-	other := b.findWriter(f.Name, now)
-	if other == nil || other.State == journal.Done && other.ID == j.record.ID {
-		return nil
-	}
-	own := b.describeJob(j.jobSpec)
-	isListed := b.isListed(own, other) || isOfOtherJob(own, other) && b.listedJobs() == nil // a stream may still have the job
-	switch judgeReuse(contest{file: f, own: own, other: other, isListed: isListed}) {
-	case runAgain:
-		return &lostResult{replaced, "another attempt has written " + name}
-	case keepWithWarning:
-		b.warnOfCollision(f.Name)
-	}
-	return nil
 }
 
 // hasMadeLink reports whether a record shows that the program has made a target, which is a link to its input.

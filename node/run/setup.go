@@ -79,7 +79,8 @@ func newSetup(cfg Config) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
-	if declaresResults := s.Out != "" || len(s.Return) > 0; declaresResults && s.State != "" && s.policy.TracksFiles {
+	declaresResults := s.Out != "" || len(s.Return) > 0
+	if declaresResults && s.State != "" && s.policy.TracksFiles {
 		s.results = journal.OpenResults(s.State, s.workDir)
 	}
 	s.doubts.observer = s.Observer

@@ -96,7 +96,7 @@ func isPartMissing(u *updateFacts) bool {
 	return false
 }
 
-// findNewestInput returns the input with the latest mtime. written and last, which may be nil, tell which of
+// findNewestInput returns the input with the latest mtime. written and last, which may be nil, show which of
 // the files the job writes itself.
 func (b *resultBook) findNewestInput(j *jobSpec, files []journal.File, written []string, last *journal.Attempt) (newest journal.File) {
 	add := func(name string, stamp journal.Stamp) {

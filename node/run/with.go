@@ -89,7 +89,8 @@ func (b *resultBook) hasWritten(name string) bool {
 		if a.Author.Command == b.author.Command {
 			return true
 		}
-		return a.Author.Declared == b.author.Declared && (b.Update || isStdout(a, name))
+		isReplaceable := b.Update || isStdout(a, name)
+		return isReplaceable && a.Author.Declared == b.author.Declared
 	}
 	return isOwn(b.results.LastOfFile(name, true)) || isOwn(b.findWriter(name, journal.Stat(name)))
 }

@@ -32,8 +32,8 @@ type Results struct {
 func OpenResults(state, workDir string) *Results {
 	id := fmt.Sprintf("%x", disk.StampOf(workDir).Inode) // a device's number differs between hosts and boots
 	if IsLocal(workDir) {
-		// The time tells a directory from a later one with its inode. The clients of a file server may disagree
-		// about it, so there only the stamps of the results do that.
+		// A later directory may reuse the inode. The clients of a file server may disagree about the time, so
+		// there only the stamps of the results guard against that.
 		id += fmt.Sprintf("-%x", birthTime(workDir))
 	}
 	return &Results{state: state, index: newResultIndex(filepath.Join(state, resultsName, id), time.Now())}

@@ -175,7 +175,7 @@ func RetiredFrom(state, scope string) func(*Attempt) bool {
 
 // sweepResults deletes the expired attempts, and then the oldest logs that exceed the budget.
 func sweepResults(state string, now time.Time, budget int64) {
-	// A day's delay saves a merge at every sweep. Readers ignore what has expired.
+	// A day's delay saves a merge at every sweep. Readers ignore expired attempts.
 	overdue := now.Add(-keepRecords - 24*time.Hour).UTC().Format(nameLayout)
 	var logs []File
 	for _, dir := range resultDirs(state) {

@@ -1,0 +1,64 @@
+package run
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+)
+
+// This file gathers the evidence about a result that two attempts have written.
+
+// hasCollided reports whether an attempt has written the result of another job. was is the file before.
+func (b *resultBook) hasCollided(j *job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
+	other := b.results.LastOfFile(f.Name, was.Exists())
+	if other == nil {
+		return false
+	}
+	return judgeCollision(contest{file: f, own: a, other: other, isListed: b.isListed(a, other), isOwnPattern: b.hasOwnPattern(j, other, f.Name)}, was)
+}
+
+// isListed reports whether another attempt belongs to a further job among the present inputs.
+func (b *resultBook) isListed(own, other *journal.Attempt) bool {
+	if !isOfOtherJob(own, other) {
+		return false
+	}
+	return other.Author.Segment == own.Author.Segment || b.listedJobs()[other.Job]
+}
+
+// hasOwnPattern reports whether another attempt has selected a file by a pattern that derives from the name of j's input.
+func (b *resultBook) hasOwnPattern(j *job, other *journal.Attempt, name string) bool {
+	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
+	return stem != "" && slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
+		isConstant := slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
+		return !isConstant && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
+	})
+}
+
+func (b *resultBook) warnOfCollision(name string) {
+	b.doubts.warn(fmt.Sprintf("%s is the result of another job too, and the last one wins. Give each job its own result names", name))
+}
+
+// checkReused returns the loss of a result that the program of a reused job has written, or nil.
+func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *lostResult {
+	f := journal.File{Name: resultName(b.workDir, name), Stamp: now}
+	other := b.findWriter(f.Name, now)
+	if other == nil { // a user has changed the file
+		return nil
+	}
+	if other.State == journal.Done && other.ID == j.record.ID {
+		return nil
+	}
+	own := b.describeJob(j.jobSpec)
+	mayFollow := isOfOtherJob(own, other) && b.listedJobs() == nil // in a stream
+	switch judgeReuse(contest{file: f, own: own, other: other, isListed: mayFollow || b.isListed(own, other)}) {
+	case runAgain:
+		return &lostResult{replaced, "another attempt has written " + name}
+	case keepWithWarning:
+		b.warnOfCollision(f.Name)
+	}
+	return nil
+}

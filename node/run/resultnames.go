@@ -1,0 +1,65 @@
+package run
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"workmanager/node/link"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// This file gives files and patterns the names that they have in the journal of results, however they are spelled.
+
+// resolveName returns the name of a file without symbolic links, relative to the current directory if it is inside.
+func resolveName(workDir, name string) string {
+	path := output.Resolve(workDir, name)
+	if rel, err := filepath.Rel(workDir, path); err == nil && filepath.IsLocal(rel) {
+		return rel
+	}
+	return path
+}
+
+// resultName is like resolveName, but a result may itself be a link.
+func resultName(workDir, name string) string {
+	dir, base := filepath.Split(name)
+	if dir == "" {
+		return base
+	}
+	return filepath.Join(resolveName(workDir, dir), base)
+}
+
+// resolvePattern returns a pattern that selects the resultName of each match of p.
+func resolvePattern(workDir string, p link.Pattern) string {
+	literal := p.LiteralPath()
+	_, isComplete := link.LiteralPrefix(p.Glob)
+	switch {
+	case literal == ".":
+		return p.Glob
+	case isComplete && !journal.Stat(literal).IsDir:
+		return link.EscapeGlob(resultName(workDir, literal))
+	}
+	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
+	return filepath.Join(link.EscapeGlob(resolveName(workDir, literal)), filepath.Join(rest...))
+}
+
+func matchesPattern(pattern, name string) bool { return link.Pattern{Glob: pattern}.Matches(name) }
+
+// namesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
+func namesExactly(a *journal.Attempt, name string) bool {
+	return slices.Contains(a.Patterns, link.EscapeGlob(name))
+}
+
+// mayOverlap reports whether two patterns may select the same file.
+func mayOverlap(p, q link.Pattern) bool {
+	prefixOf := func(p link.Pattern) string {
+		prefix, isComplete := link.LiteralPrefix(p.Glob)
+		if isComplete {
+			return prefix + "/"
+		}
+		return prefix
+	}
+	x, y := prefixOf(p), prefixOf(q)
+	return strings.HasPrefix(x, y) || strings.HasPrefix(y, x)
+}
