@@ -11,17 +11,24 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
+	"workmanager/node/run/input"
 	"workmanager/node/run/template"
 )
 
 // maxLinesChecked is how many input lines checkJob compares with the file system.
 const maxLinesChecked = 100
 
-// checkCommand warns of text that looks like a placeholder, and of too many jobs for the memory.
+// checkCommand warns of text that looks like a placeholder, of rows that are no data, and of too many jobs for the memory.
 func (f *commandFrontend) checkCommand() {
 	if f.Memory > 0 && !f.Elsewhere && !f.Detach {
 		if text := memoryWarning(f.Jobs, f.Memory, agent.MachineMemory()); text != "" {
 			f.Observer.Notice(text)
+		}
+	}
+	if table, ok := f.Inputs.(*input.Table); ok {
+		table.Warn = f.doubts.warn
+		if table.HeaderLine != "" {
+			f.Observer.Notice(fmt.Sprintf("skipping %s above the header %.200q", jobs.Plural(f.Columns.TitleLines, "line"), table.HeaderLine))
 		}
 	}
 	if text := f.Columns.Ambiguous(f.Templates()); text != "" {

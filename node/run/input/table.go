@@ -29,6 +29,11 @@ type Table struct {
 	// HasHeader skips the first row of each file and its repetitions, and makes a wider row an error.
 	HasHeader bool
 
+	// HeaderLine, unless "", is the line of the header. The lines above it in each file are skipped.
+	HeaderLine string
+	// Warn, unless nil, is told of a last row that looks like a total.
+	Warn func(text string)
+
 	stream io.Reader // replaces the first path after Peek has read from a stream
 }
 
@@ -39,24 +44,21 @@ type Row struct {
 	Cells []string
 }
 
-// PossibleCells returns the cells of r, followed by those that any usual separator would give. A title
-// above a table hides the table's separator.
-func (r Row) PossibleCells() []string {
-	cells := slices.Clone(r.Cells)
-	for _, comma := range commas {
-		for cell := range strings.SplitSeq(r.Text, string(comma)) {
-			cells = append(cells, strings.Trim(cell, `" `))
-		}
-	}
-	return cells
+// Peek calls visit for the rows of the first file, until visit wants no more. Call Peek
+// before Records, which yields the same rows again.
+func (t *Table) Peek(ctx context.Context, visit func(Row) (wantsMore bool)) error {
+	return t.peek(ctx, t.scanRows, visit)
 }
 
-// Peek calls visit for the rows of the first file, until visit fails or wants no more. Call Peek at most
-// once, before Records, which yields the same rows again.
-func (t *Table) Peek(ctx context.Context, visit func(Row) (wantsMore bool, _ error)) (err error) {
+// rowScanner calls emit for the rows of a file.
+type rowScanner func(ctx context.Context, path string, stdin io.Reader, emit func(Row) error) error
+
+func (t *Table) peek(ctx context.Context, scan rowScanner, visit func(Row) bool) (err error) {
 	path, stdin := t.Paths[0], t.openStdin()
 	if !t.IsRepeatable() {
-		if path != Stdin {
+		if t.stream != nil {
+			stdin = t.stream
+		} else if path != Stdin {
 			if stdin, err = os.Open(path); err != nil { // stays open for Records
 				return fmt.Errorf("read the table: %w", err)
 			}
@@ -65,12 +67,11 @@ func (t *Table) Peek(ctx context.Context, visit func(Row) (wantsMore bool, _ err
 		t.stream = io.MultiReader(consumed, stdin)
 		path, stdin = Stdin, io.TeeReader(stdin, consumed)
 	}
-	err = t.scanRows(ctx, path, stdin, func(row Row) error {
-		wantsMore, err := visit(row)
-		if err == nil && !wantsMore {
+	err = scan(ctx, path, stdin, func(row Row) error {
+		if !visit(row) {
 			return errStopped
 		}
-		return err
+		return nil
 	})
 	if err != nil && err != errStopped {
 		return fmt.Errorf("read the table from %s: %w", Describe(t.Paths[0]), err)
@@ -87,6 +88,7 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 			if i == 0 && t.stream != nil {
 				path, stdin = Stdin, t.stream
 			}
+			var last Row
 			err := t.scanRows(ctx, path, stdin, func(row Row) error {
 				if isHeader {
 					if header != nil && !slices.Equal(header, row.Cells) {
@@ -102,6 +104,7 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 					return err
 				}
 				n++
+				last = row
 				if !yield(Record{N: n, Fields: row.Cells, Text: row.Text}, nil) {
 					return errStopped
 				}
@@ -112,6 +115,9 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 					yield(Record{}, fmt.Errorf("read the table from %s: %w", Describe(name), err))
 				}
 				return
+			}
+			if t.Warn != nil && isTotal(last.Cells) {
+				t.Warn(fmt.Sprintf("the last row of %s looks like a total, but is a job like the others: %.200q; remove line %d unless you mean it", Describe(name), last.Text, last.Line))
 			}
 		}
 	}
@@ -124,6 +130,19 @@ func isRepeatedHeader(cells, header []string) bool {
 		return false
 	}
 	return strings.TrimPrefix(cells[0], utf8BOM) == header[0] && slices.Equal(cells[1:], header[1:])
+}
+
+// totalLabel matches what spreadsheets in several languages write at the start of a row of totals.
+var totalLabel = lazyregexp.New(`^(?i)((grand |sub-?)?total[se]?|totaal|gesamt(summe|ergebnis)?|summe|итого|合计|合計)\s*:?$`)
+
+// isTotal reports whether the first text of a row is the label of a total.
+func isTotal(cells []string) bool {
+	for _, cell := range cells {
+		if cell = strings.TrimSpace(cell); cell != "" {
+			return totalLabel.MatchString(cell)
+		}
+	}
+	return false
 }
 
 // checkWidth returns an error if a row has text beyond the last column of header, which may be nil.
@@ -148,13 +167,33 @@ func isBlank(cells []string) bool {
 
 func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit func(Row) error) error {
 	if t.Separator == nil {
-		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return scanCSV(in, t.Comma, newTableReader, emit) })
+		newReader := func(r io.Reader, comma rune) rowReader { return newTableReader(blankTitle(r, t.HeaderLine), comma) }
+		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return scanCSV(in, t.Comma, newReader, emit) })
 	}
+	isTitle := t.HeaderLine != ""
+	err := t.scanLines(ctx, path, stdin, func(row Row) error {
+		if isTitle && row.Text != t.HeaderLine {
+			return nil
+		}
+		isTitle = false
+		return emit(row)
+	})
+	if err == nil && isTitle {
+		return fmt.Errorf("it lacks the header %q", t.HeaderLine)
+	}
+	return err
+}
+
+// scanLines emits each line that is not blank as a row. For CSV, see splitLine.
+func (t *Table) scanLines(ctx context.Context, path string, stdin io.Reader, emit func(Row) error) error {
 	n := 0
 	return t.scan(ctx, path, stdin, func(line string) error {
 		n++
 		if strings.TrimSpace(line) == "" {
 			return nil
+		}
+		if t.Separator == nil {
+			return emit(Row{Line: n, Text: line, Cells: t.splitLine(line)})
 		}
 		cells := t.Separator.Split(line, -1)
 		for i := range cells {
@@ -256,6 +295,9 @@ func guessComma(head []byte, newReader func(io.Reader, rune) rowReader) rune {
 		read, width, rows := newReader(bytes.NewReader(head), comma), 0, 0
 		for n := range maxRows {
 			row, _, err := read()
+			for err == nil && len(row) == 1 && row[0] == "" { // an empty line
+				row, _, err = read()
+			}
 			if err != nil {
 				break
 			}

@@ -36,9 +36,9 @@ func TestTable_readsCSVAsSpreadsheetsSaveIt(t *testing.T) {
 	} {
 		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(in)}, HasHeader: true}
 		got := "[]"
-		err := table.Peek(t.Context(), func(first Row) (bool, error) {
+		err := table.Peek(t.Context(), func(first Row) bool {
 			got = fmt.Sprint(first.Cells)
-			return false, nil
+			return false
 		})
 		if err == nil {
 			for r, readErr := range table.Records(t.Context()) {
@@ -61,6 +61,24 @@ func TestTable_separatorRefusesWideRowsUnlessItIsBlank(t *testing.T) {
 			if (err != nil) != isRefused {
 				t.Errorf("%q: got %v", separator, err)
 			}
+		}
+	}
+}
+
+func TestTable_warnsOnlyOfALastRowOfTotals(t *testing.T) {
+	for last, want := range map[string]bool{
+		"Total,3": true, "TOTAL:,3\n,\n": true, ",Grand Total,3": true, "Gesamt,": true,
+		"Total Recall,3": false, "total.txt,3": false, "sum,3": false, "b,total": false, "Total,1\nb,2": false,
+	} {
+		warned := false
+		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader("a,1\n" + last)}, Warn: func(string) { warned = true }}
+		for _, err := range table.Records(t.Context()) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if warned != want {
+			t.Errorf("%q: warned is %v, want %v", last, warned, want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package template
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,33 +17,71 @@ type Columns struct {
 	FirstRow []string
 	// HasHeader means that FirstRow has the names of the columns.
 	HasHeader bool
+	// TitleLines is the number of lines above FirstRow that are skipped.
+	TitleLines int
 }
 
-// maxTitleRows is how many rows ReadColumns searches for a header below the first row.
-const maxTitleRows = 100
-
-// ReadColumns returns the columns of a table, and sets table.HasHeader. The first row is a header if
-// hasHeader is set, or if one of words has a placeholder with the text of a cell. It is an error if a
-// later row has more of these names, since the first row is then a title or a comment.
+// ReadColumns returns the columns of a table, and sets table.HasHeader and table.HeaderLine. The first row is
+// a header if hasHeader is set, or if one of words has a placeholder with the text of a cell. If a later line
+// is a better header, the lines above it are a title or a comment.
 func ReadColumns(ctx context.Context, table *input.Table, hasHeader bool, words []string) (*Columns, error) {
-	c := &Columns{HasHeader: hasHeader}
-	var names, rows int
-	err := table.Peek(ctx, func(row input.Row) (wantsMore bool, _ error) {
-		rows++
-		if rows == 1 {
-			names = countNames(row.Cells, words)
+	c := new(Columns)
+	readFirstRow := func() error {
+		return table.Peek(ctx, func(row input.Row) bool {
 			c.FirstRow = row.Cells
-			c.HasHeader = hasHeader || names > 0
-			// A usable stream must not wait for further rows.
-			return table.IsRepeatable() || c.usesOnlyUnknown(words), nil
+			c.HasHeader = hasHeader || countNames(row.Cells, words) > 0
+			table.HasHeader = c.HasHeader
+			return false
+		})
+	}
+	rowErr := readFirstRow() // a title need not be a valid row
+	if rowErr == nil && !table.IsRepeatable() && !c.usesOnlyUnknown(words) { // a usable stream must not wait for further rows
+		return c, nil
+	}
+	header, err := findHeader(ctx, table, c.FirstRow, words)
+	switch {
+	case header.Line == 0 || err != nil:
+		return c, cmp.Or(rowErr, err)
+	case missingName(header.Cells, words) != "":
+		return c, fmt.Errorf("read the table from %s: line %d looks like the header, but has no column %s: %.200q; correct the name, or remove the lines above it, as 'tail -n +%[2]d' does",
+			input.Describe(table.Paths[0]), header.Line, missingName(header.Cells, words), header.Text)
+	}
+	table.HeaderLine = header.Text
+	c.TitleLines = header.Line - 1
+	return c, readFirstRow()
+}
+
+// findHeader returns the line that is a better header than the first row, or the zero Row. That is the first line
+// with the most names of words, or the line with the same names and several columns below a row with only one.
+func findHeader(ctx context.Context, table *input.Table, firstRow, words []string) (header input.Row, _ error) {
+	best, isFirst := firstRow, true
+	err := table.PeekLines(ctx, func(row input.Row) bool {
+		names, bestNames := countNames(row.Cells, words), countNames(best, words)
+		isWider := countTexts(best) == 1 && countTexts(row.Cells) > 1
+		isBetter := names > bestNames || names == bestNames && names > 0 && isWider
+		if isBetter && !isFirst {
+			header, best = row, row.Cells
 		}
-		if countNames(row.PossibleCells(), words) > names {
-			return false, fmt.Errorf("the header must be the first row, but the names of the columns are in line %d: %.200q; remove the lines above it, as 'tail -n +%[1]d' does", row.Line, row.Text)
-		}
-		return rows <= maxTitleRows, nil
+		isFirst = false
+		isUsableStream := !table.IsRepeatable() && header.Line > 0 && missingName(best, words) == ""
+		return row.Line <= input.MaxTitleLines && !isUsableStream
 	})
-	table.HasHeader = c.HasHeader
-	return c, err
+	return header, err
+}
+
+// missingName returns the first name in words that header lacks, or "".
+func missingName(header, words []string) string {
+	return (&Columns{FirstRow: header, HasHeader: true}).Unknown(words)
+}
+
+// countTexts returns the number of cells that are not blank.
+func countTexts(cells []string) (n int) {
+	for _, cell := range cells {
+		if strings.TrimSpace(cell) != "" {
+			n++
+		}
+	}
+	return n
 }
 
 // countNames returns how many placeholders in words name a cell of header.

@@ -2,9 +2,11 @@ package template
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -12,22 +14,68 @@ import (
 	"workmanager/node/run/input"
 )
 
-func TestReadColumns_refusesRowsAboveTheHeader(t *testing.T) {
-	for _, tc := range []struct{ text, command, want string }{
-		{"Samples,\n\nsample,size\na,1\n", "{sample}", "line 3"},
-		{"Samples, March\nsample;size\na;1\n", "{Sample/}", "line 2"},
-		{"# note\nid\tSample ID\n1\ta\n", "{Sample ID}", "line 2"},
-		{"Sample\nsample,size\na,1\n", "{sample} {size}", "line 2"},
-		{"name,verb\na,print\n", "{name} {print}", ""},
-		{"a,1\nb,2\n", "{1} {print}", ""},
-	} {
-		path := filepath.Join(t.TempDir(), "table")
-		if err := os.WriteFile(path, []byte(tc.text), 0o600); err != nil {
-			t.Fatal(err)
+// readTable returns the rows of a table for a command, or the error.
+func readTable(t *testing.T, table *input.Table, command string) (rows string) {
+	if _, err := ReadColumns(t.Context(), table, false, []string{command}); err != nil {
+		return err.Error()
+	}
+	for r, err := range table.Records(t.Context()) {
+		if err != nil {
+			return err.Error()
 		}
-		_, err := ReadColumns(t.Context(), &input.Table{List: input.List{Paths: []string{path}}}, false, []string{tc.command})
-		if (err != nil) != (tc.want != "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%+v: got %v", tc, err)
+		rows += fmt.Sprint(r.Fields)
+	}
+	return rows
+}
+
+func writeTable(t *testing.T, text string) string {
+	path := filepath.Join(t.TempDir(), "table")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestReadColumns_skipsAnyTitleAboveAnyTable(t *testing.T) {
+	titles := []string{"", "Samples\n", "Samples,\n\n", "Samples, March; all\nby Ann\n;\n", "\uFEFFThe 5\" \"disks\n", "\"open\n", strings.Repeat("# note\n", input.MaxTitleLines)}
+	for _, title := range titles {
+		for _, separator := range []string{",", ";", "\t", "|"} {
+			for _, newline := range []string{"\n", "\r\n", "\r"} {
+				text := strings.NewReplacer("_", separator, "\n", newline).Replace(title + "\"sample\"_\"read count\"\n\"a\"_1\nb_2\n")
+				file := &input.Table{List: input.List{Paths: []string{writeTable(t, text)}}}
+				stream := &input.Table{List: input.List{Paths: []string{input.Stdin}, Stdin: strings.NewReader(text)}}
+				for _, table := range []*input.Table{file, stream} {
+					if got := readTable(t, table, "{Sample/} {read count}"); got != "[a 1][b 2]" {
+						t.Errorf("%.80q from %s: got %s", text, table.Paths[0], got)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestReadColumns_choosesTheHeader(t *testing.T) {
+	for _, tc := range []struct{ text, second, command, want string }{
+		{"Sample\nsample,size\na,1\n", "", "{sample} {size}", "[a 1]"},
+		{"Sample,\nsample,size\na,1\n", "", "{sample}", "[a 1]"},
+		{"name,verb\na,print\n", "", "{name} {print}", "[a print]"},
+		{"name\nname\n", "", "{name}", "[name]"},
+		{"a,1\nb,2\n", "", "{1} {print}", "[a 1][b 2]"},
+		{"Title\nname,size\na,1\n", "", "{name} {sise}", "line 2 looks like the header, but has no column {sise}"},
+		{"Title\n\nname,size\na,1,2\n", "", "{name}", "line 4 has 3 cells"},
+		{"May\nname,size\na,1\n", "June\n\nname,size\nb,2\n", "{name}", "[a 1][b 2]"},
+		{"May\nname,size\na,1\n", "size,name\n2,b\n", "{name}", "header"},
+	} {
+		for _, separator := range []*regexp.Regexp{nil, regexp.MustCompile(",")} {
+			table := &input.Table{List: input.List{Paths: []string{writeTable(t, tc.text)}}, Separator: separator}
+			if tc.second != "" {
+				table.Paths = append(table.Paths, writeTable(t, tc.second))
+			}
+			got := readTable(t, table, tc.command)
+			isError := strings.HasPrefix(got, "read the table")
+			if got != tc.want && !(isError && strings.Contains(got, tc.want)) {
+				t.Errorf("%+v with the separator %v: got %s", tc, separator, got)
+			}
 		}
 	}
 }

@@ -1,0 +1,54 @@
+package input
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"strings"
+)
+
+// This file handles the lines above the header of a table. They need not be valid CSV, and hide the separator.
+
+// MaxTitleLines is how many lines may precede a header.
+const MaxTitleLines = 100
+
+// PeekLines is like Peek, but makes a row of each line, whatever its quotes.
+func (t *Table) PeekLines(ctx context.Context, visit func(Row) (wantsMore bool)) error {
+	return t.peek(ctx, t.scanLines, visit)
+}
+
+// splitLine returns the cells of one line of CSV, by the separator that gives the most.
+func (t *Table) splitLine(line string) (best []string) {
+	candidates := commas
+	if t.Comma != 0 {
+		candidates = string(t.Comma)
+	}
+	for _, comma := range candidates {
+		cells, _, _ := newTableReader(strings.NewReader(line), comma)() // an invalid line has no cells
+		if len(cells) > len(best) {
+			best = cells
+		}
+	}
+	return best
+}
+
+// blankTitle returns the text of r with empty lines in place of those above header, which keeps the line
+// numbers. Without such a line, the text is unchanged.
+func blankTitle(r io.Reader, header string) io.Reader {
+	if header == "" {
+		return r
+	}
+	in := bufio.NewReader(r)
+	var title strings.Builder
+	for n := range MaxTitleLines + 1 {
+		line, err := in.ReadString('\n')
+		if strings.TrimRight(line, "\r\n") == header {
+			return io.MultiReader(strings.NewReader(strings.Repeat("\n", n)+line), in)
+		}
+		title.WriteString(line)
+		if err != nil { // it recurs at the next read
+			break
+		}
+	}
+	return io.MultiReader(strings.NewReader(title.String()), in)
+}
