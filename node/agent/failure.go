@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"bytes"
+	"errors"
 	"io"
 	"strings"
 	"syscall"
@@ -45,6 +47,23 @@ func (f *Failure) Unwrap() []error {
 		errs = append(errs, f.Err)
 	}
 	return errs
+}
+
+// WithoutQuote returns the text of an error without the line that it quotes from the program's stderr.
+func WithoutQuote(err error) string {
+	failed, ok := errors.AsType[*client.Failed](err)
+	if !ok {
+		return err.Error()
+	}
+	stderr := jobs.DecodeLog(failed.Stderr).Stderr
+	_, quote, _ := strings.Cut(failed.Reason, ": ")
+	if !bytes.Contains(stderr, []byte(quote)) { // a hint may follow the line
+		quote = command.LastLine(stderr)
+	}
+	if quote == "" {
+		return err.Error()
+	}
+	return strings.Replace(err.Error(), ": "+quote, "", 1)
 }
 
 const maxFailedStdout = 1 << 20

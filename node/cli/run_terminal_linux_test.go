@@ -34,7 +34,7 @@ func TestRun_terminalKeepsNoBar(t *testing.T) {
 	got = regexp.MustCompile(`in \d+(\.\d+)?s|[0-9a-f-]{36}`).ReplaceAllString(got, "*")
 	got = regexp.MustCompile(`(?m)^Slowest job: .*\n`).ReplaceAllString(got, "") // a busy machine makes this a long run
 	// Outputs are in input order, but the failure line may be anywhere.
-	failure := "FAILED  fails  exit 4: why\n"
+	failure := "FAILED  fails  exit 4\n"
 	if !strings.Contains(got, failure) {
 		t.Errorf("no failure line in %s", got)
 	}

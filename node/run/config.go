@@ -130,6 +130,8 @@ type Result struct {
 	Bytes  int64
 	Before bool  // an earlier invocation did the job
 	Err    error // nil if the output is complete
+	// Brief is Err without the parts that Observer.Log and Observer.Notice have already shown.
+	Brief string
 	// Retracts is set if the job was reported as done, but the output was then lost.
 	Retracts bool
 }

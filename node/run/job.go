@@ -80,9 +80,10 @@ type job struct {
 
 // attempts is the history of a job's attempts in this invocation.
 type attempts struct {
-	failures int
-	log      string   // a hash of the last failure's output
-	remote   jobs.Try // the last attempt that the node knows
+	failures  int
+	log       string   // a hash of the last failure's output
+	announced string   // the last failure that a notice has described; see describe
+	remote    jobs.Try // the last attempt that the node knows
 	// revision, unless 0, is that of the record of a success. See Policy.RepeatsJobs.
 	revision uint32
 	// targetBefore is the target before the first attempt.

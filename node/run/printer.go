@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,6 +59,21 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 		err = errors.Join(err, p.JobLog.Write(x.LogEntry()))
 	}
 	return p.fail(err)
+}
+
+// describe returns what the user does not know of a failure yet, and remembers it. The Sink has printed the
+// program's stderr. A mere exit code is repeated.
+func (a *attempts) describe(err error) string {
+	reason, text := err.Error(), agent.WithoutQuote(err)
+	if f, ok := errors.AsType[*agent.Failure](err); ok {
+		reason = f.Reason // without the host
+	}
+	isRepeated := reason == a.announced
+	a.announced = reason
+	if isRepeated && !strings.HasPrefix(reason, "exit ") {
+		return strings.Replace(err.Error(), reason, "the same error again", 1)
+	}
+	return text
 }
 
 // markReported counts the outcome of a job towards --halt, once.

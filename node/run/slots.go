@@ -327,7 +327,7 @@ func (s *slots) succeed(j *job, x *execution) error {
 func (s *slots) awaitRetry(ctx context.Context, j *job, failure error) {
 	failures := j.attempts.failures
 	delay := retryDelay(failures)
-	s.Observer.Notice(fmt.Sprintf("%s: %v; retry %d of %d in %s", j.name, failure, failures, s.policy.Retry.Retries, delay))
+	s.Observer.Notice(fmt.Sprintf("%s: %s; retry %d of %d in %s", j.name, j.attempts.describe(failure), failures, s.policy.Retry.Retries, delay))
 	defer s.window.lend()()
 	s.gate.sleep(ctx, delay)
 }

@@ -134,8 +134,10 @@ func (t *tally) count(j *job, retracted *contribution) {
 	if retracted != nil {
 		t.add(*retracted, -1)
 	}
+	brief := ""
 	if j.err != nil {
 		t.summary.Failed++
+		brief = j.attempts.describe(j.err)
 	} else {
 		t.add(j.contribution(), 1)
 	}
@@ -147,7 +149,7 @@ func (t *tally) count(j *job, retracted *contribution) {
 	}
 	t.inv.Observer.Ended(Result{
 		Input: j.Record, ID: j.id, Target: j.outputName(), Bytes: j.bytes, Before: j.origin == fromEarlier && j.err == nil,
-		Err: j.err, Retracts: retracted != nil,
+		Err: j.err, Brief: brief, Retracts: retracted != nil,
 	})
 }
 

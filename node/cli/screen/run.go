@@ -179,13 +179,17 @@ func (s *Run) Ended(r run.Result) {
 		f.setStderr(jobs.DecodeLog(failed.Stderr).Joined())
 	}
 	if len(s.failures) < maxLiveFailures {
-		s.pendingLines = append(s.pendingLines, s.failureLine(f, now))
+		why := f.Error
+		if s.isVerbose && r.Brief != "" {
+			why = r.Brief
+		}
+		s.pendingLines = append(s.pendingLines, s.failureLine(f.Input, why, now))
 	}
 	s.failures = append(s.failures, f)
 }
 
-func (s *Run) failureLine(f failure, now time.Time) string {
-	name, why := display.Fit(f.Input, 100), display.Fit(f.Error, 500)
+func (s *Run) failureLine(name, why string, now time.Time) string {
+	name, why = display.Fit(name, 100), display.Fit(why, 500)
 	switch {
 	case s.opts.JSON:
 		return fmt.Sprintf("workmanager: FAILED  %s: %s", name, why)

@@ -56,7 +56,9 @@ type failure struct {
 
 // setStderr keeps the last two lines of a program's stderr.
 func (f *failure) setStderr(stderr []byte) {
-	f.reason = strings.TrimSuffix(f.Error, ": "+command.LastLine(stderr))
+	if line := command.LastLine(stderr); line != "" {
+		f.reason = strings.Replace(f.Error, ": "+line, "", 1) // the name of a host may follow
+	}
 	stderr = stderr[max(0, len(stderr)-4096):]
 	f.stderr = nil
 	for line := range strings.FieldsFuncSeq(string(stderr), func(c rune) bool { return c == '\n' || c == '\r' }) {

@@ -344,7 +344,7 @@ func (r *Run) execute(ctx context.Context, j *Job) (Step, error) {
 	status, err := r.queue.Status(ctx, j.Status.ID, 0)
 	j.observe(status)
 	if err == nil && !status.Ended() {
-		r.node.notice(fmt.Sprintf("%s: %v; retrying", j.Name, failure))
+		r.node.notice(fmt.Sprintf("%s: %s; retrying", j.Name, agent.WithoutQuote(failure)))
 	}
 	return stepDispatch, err
 }
@@ -380,6 +380,9 @@ func (r *Run) noteRemoteRetries(j *Job) {
 	for i := j.seenTries; i < len(tries); i++ {
 		try := tries[i]
 		isLast := i == len(tries)-1 && j.Status.Ended()
+		if i > 0 && try.Error != "" && try.Error == tries[i-1].Error {
+			try.Error = "the same error again"
+		}
 		if try.Error != "" && try.Worker != r.cfg.Worker && !isLast {
 			r.node.notice(fmt.Sprintf("%s: %s (on %s); retrying", j.Name, try.Error, try.Worker))
 		}
