@@ -60,8 +60,8 @@ func (p *program) assignGPUs(c *cli.Context, cfg *run.Config) error {
 	case perJob == 0 || cfg.Jobs == 0 || c.Bool("dry-run") || c.Bool("explain"):
 		return nil
 	}
-	var err error
-	cfg.GPUs, err = gpu.Divide(c.Context, gpu.RunHere, perJob)
+	slots, total, err := gpu.Divide(c.Context, gpu.RunHere, perJob)
+	cfg.GPUs = slots
 	switch {
 	case err != nil && !hasHosts(c):
 		return usagef("--gpus %d: %v", perJob, err)
@@ -69,6 +69,10 @@ func (p *program) assignGPUs(c *cli.Context, cfg *run.Config) error {
 		p.sayNotice(c, fmt.Sprintf("this machine runs no jobs: --gpus %d: %v", perJob, err))
 	case c.IsSet("jobs") && len(cfg.GPUs) < cfg.Jobs:
 		p.sayNotice(c, fmt.Sprintf("this machine has GPUs for %s at once, not for --jobs %d", jobs.Plural(len(cfg.GPUs), "job"), cfg.Jobs))
+	case !c.IsSet("jobs"):
+		if why := gpu.ExplainIdle(total, perJob, cfg.Jobs); why != "" {
+			p.sayNotice(c, "this machine "+why)
+		}
 	}
 	cfg.Jobs = min(cfg.Jobs, len(cfg.GPUs))
 	return nil

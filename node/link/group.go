@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/internal/gpu"
 )
 
 // Config lists the hosts of a run.
@@ -84,8 +83,9 @@ type Group struct {
 	plan Plan
 	pool Pool
 
-	copyNotice sync.Once
-	stopping   sync.WaitGroup // waits for the commands of closed links
+	copyNotice, idleGPUNotice, gpuListNotice sync.Once
+
+	stopping sync.WaitGroup // waits for the commands of closed links
 
 	mu      sync.Mutex // guards the rest
 	sources []*source
@@ -305,7 +305,10 @@ func (g *Group) use(h *Host, count int, onUp func()) (err error) {
 	if h.Slots, err = g.cfg.Slots(count, h.info.CPUs, h.info.Memory); err != nil {
 		return &permanentError{err}
 	}
-	if err := g.prepare(h); h.IsClosed() {
+	if err = g.assignGPUs(h, count); err == nil {
+		err = g.prepare(h)
+	}
+	if h.IsClosed() {
 		return h.reason()
 	} else if err != nil {
 		return err
@@ -317,22 +320,7 @@ func (g *Group) use(h *Host, count int, onUp func()) (err error) {
 	return h.reason()
 }
 
-// assignGPUs divides a host's GPUs among its slots, and drops the slots that get none.
-func (g *Group) assignGPUs(h *Host) (err error) {
-	if g.cfg.GPUs == 0 {
-		return nil
-	}
-	if h.GPUs, err = gpu.Divide(h.conn.ctx, h.output, g.cfg.GPUs); err != nil {
-		return &permanentError{fmt.Errorf("--gpus %d: %w", g.cfg.GPUs, err)}
-	}
-	h.Slots = min(h.Slots, len(h.GPUs))
-	return nil
-}
-
 func (g *Group) prepare(h *Host) (err error) {
-	if err := g.assignGPUs(h); err != nil {
-		return err
-	}
 	p := g.plan
 	if h.job != nil { // otherwise a job's own srun waits for the CPUs of the far end's step
 		p.Env = append([]string{"SLURM_OVERLAP=1"}, p.Env...)

@@ -35,10 +35,11 @@ func RunHere(ctx context.Context, args ...string) (string, error) {
 	return string(out), err
 }
 
-// Divide returns a value of Variable for each slot that a machine can give perSlot devices of its own.
+// Divide returns a value of Variable for each slot that a machine can give perSlot devices of its own,
+// and the number of its devices.
 // The devices are those of the inherited Variable or, if that is unset, those that nvidia-smi lists.
 // It is an error if they do not suffice for one slot.
-func Divide(ctx context.Context, run Runner, perSlot int) ([]string, error) {
+func Divide(ctx context.Context, run Runner, perSlot int) (slots []string, total int, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listTimeout, fmt.Errorf("nvidia-smi did not answer within %s", listTimeout))
 	defer cancel()
 	out, err := run(ctx, "/bin/sh", "-c", listScript)
@@ -46,22 +47,34 @@ func Divide(ctx context.Context, run Runner, perSlot int) ([]string, error) {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the GPUs: %w", err)
+		return nil, 0, fmt.Errorf("list the GPUs: %w", err)
 	}
 	devices, source, err := parse(strings.TrimSpace(out))
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if len(devices) < perSlot {
-		return nil, fmt.Errorf("%s lists %s", source, jobs.Plural(len(devices), "GPU"))
+		return nil, 0, fmt.Errorf("%s lists %s", source, jobs.Plural(len(devices), "GPU"))
 	}
-	var slots []string
 	for share := range slices.Chunk(devices, perSlot) {
 		if len(share) == perSlot {
 			slots = append(slots, strings.Join(share, ","))
 		}
 	}
-	return slots, nil
+	return slots, len(devices), nil
+}
+
+// ExplainIdle says why a machine does not use all of its devices, or returns "". room is the number of jobs
+// that its CPUs and memory allow.
+func ExplainIdle(total, perSlot, room int) string {
+	fitting := total / perSlot
+	switch {
+	case room < fitting:
+		return fmt.Sprintf("uses only %d of its %d GPUs, because its CPUs and memory have room for %s", room*perSlot, total, jobs.Plural(room, "job"))
+	case total%perSlot > 0:
+		return fmt.Sprintf("uses only %d of its %d GPUs, because each job needs %d", fitting*perSlot, total, perSlot)
+	}
+	return ""
 }
 
 // parse returns the devices in the output of listScript, and the source of the list.

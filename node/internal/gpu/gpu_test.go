@@ -40,7 +40,7 @@ func TestDivide(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		slots, err := Divide(t.Context(), RunHere, tc.perSlot)
+		slots, _, err := Divide(t.Context(), RunHere, tc.perSlot)
 		if err != nil && !strings.Contains(err.Error(), tc.want) || err == nil && strings.Join(slots, " ") != tc.want {
 			t.Errorf("%+v: got %q, %v", tc, slots, err)
 		}
