@@ -23,6 +23,8 @@ const (
 	// opRenew and opHold have no answer; see Runner.Renew and Runner.Hold.
 	opRenew
 	opHold
+	// opTerminate has no answer; see Runner.Terminate.
+	opTerminate
 )
 
 type order struct {

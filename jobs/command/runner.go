@@ -145,9 +145,10 @@ type Runner struct {
 	expectsLarge   atomic.Bool // the last program quickly wrote more than smallOutputBytes
 	isWatched      atomic.Bool // Renew was called
 
-	mu          sync.Mutex // guards the rest, and orders the start of the supervisor and suspension
-	conn        *connection
-	isSuspended bool
+	mu           sync.Mutex // guards the rest, and orders the start of the supervisor and suspension
+	conn         *connection
+	isSuspended  bool
+	isTerminated bool
 }
 
 // Prepare starts the supervisor now, so that the first program does not have to wait.
@@ -187,7 +188,7 @@ func (r *Runner) setSuspended(isSuspended bool, op operation) {
 		return
 	}
 	r.isSuspended = isSuspended
-	r.clock.setPaused(isSuspended)
+	r.clock.setPaused(isSuspended || r.isTerminated)
 	if r.conn != nil {
 		r.conn.request(op)
 	}

@@ -51,8 +51,10 @@ func Supervise() {
 	}
 	// Only the Runner ends the supervisor. The signals are caught, because programs would
 	// inherit an ignored signal.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	s := &supervisor{reports: gob.NewEncoder(os.NewFile(runnerFD, "runner")), hasChild: make(chan struct{}, 1), programs: map[uint64]*program{}, groups: map[int]*program{}}
+	s.terminated = make(chan os.Signal, 1)
+	signal.Notify(s.terminated, syscall.SIGTERM)
 	s.inherited = inheritedDescriptors()
 	shrinkResidentSet()
 	go s.reap()
@@ -70,8 +72,9 @@ func keepDescriptors() {
 // supervisor is the state of the process that starts, stops and reaps a Runner's programs. No thread
 // or descriptor per program is needed: one goroutine blocks in recvmsg and another in wait4.
 type supervisor struct {
-	hasChild  chan struct{} // wakes reap
-	inherited []uintptr     // see Runner.ExtraFiles
+	hasChild   chan struct{}  // wakes reap
+	terminated chan os.Signal // receives this process's SIGTERM
+	inherited  []uintptr      // see Runner.ExtraFiles
 
 	forking sync.Mutex // held from a fork until the program is registered; taken before mu
 	env     []string   // of the last start order; only serve uses it
@@ -125,6 +128,8 @@ func (s *supervisor) serve() {
 			s.renew()
 		case o.Op == opHold:
 			s.hold(socket.take(1))
+		case o.Op == opTerminate:
+			go s.terminate(o.Grace)
 		default:
 			s.setSuspended(o.Op == opSuspend)
 			s.send(report{ID: o.ID})

@@ -43,7 +43,7 @@ type Receiver interface {
 	Save(f Returned, content io.Reader) error
 }
 
-// Returned describes a file that a job returns.
+// Returned describes a file or an empty directory that a job returns.
 type Returned struct {
 	Name      string // clean and local; it matches Pattern after Pattern.Into
 	Pattern   Pattern
@@ -219,7 +219,7 @@ func (req *Request) receiveFiles(response *responseReader) error {
 		case n == maxReturnedFiles:
 			return fmt.Errorf("more than %d files match --return; pack them into an archive", maxReturnedFiles)
 		case !req.mayReturn(header):
-			err = fmt.Errorf("%w: the host sent %.200q, which is not a regular file that --return matches", errProtocol, header.Name)
+			err = fmt.Errorf("%w: the host sent %.200q, which is not a regular file or directory that --return matches", errProtocol, header.Name)
 		default:
 			content := &errorReader{r: archive}
 			err = req.Receiver.Save(req.describe(header, response.outcome), content)
@@ -242,6 +242,7 @@ func (req *Request) describe(h *tar.Header, o *outcome) Returned {
 }
 
 func (req *Request) mayReturn(h *tar.Header) bool {
-	return h.Typeflag == tar.TypeReg && !req.ReturnsInPlace && filepath.IsLocal(h.Name) && filepath.Clean(h.Name) == h.Name &&
+	isFileOrDir := h.Typeflag == tar.TypeReg || h.Typeflag == tar.TypeDir
+	return isFileOrDir && !req.ReturnsInPlace && filepath.IsLocal(h.Name) && filepath.Clean(h.Name) == h.Name &&
 		slices.ContainsFunc(req.Return, func(p Pattern) bool { return p.Matches(h.Name) })
 }

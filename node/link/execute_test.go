@@ -77,7 +77,7 @@ func executeCanned(t *testing.T, response []byte) (saved []string, _ error) {
 	return saved, err
 }
 
-func TestExecute_acceptsOnlyRegularFilesThatMatch(t *testing.T) {
+func TestExecute_acceptsOnlyFilesAndDirectoriesThatMatch(t *testing.T) {
 	for _, tc := range []struct {
 		header     tar.Header
 		isAccepted bool
@@ -92,7 +92,8 @@ func TestExecute_acceptsOnlyRegularFilesThatMatch(t *testing.T) {
 		{tar.Header{Name: "res/a", Typeflag: tar.TypeSymlink, Linkname: "other"}, false},
 		{tar.Header{Name: "res/a", Typeflag: tar.TypeLink, Linkname: "other"}, false},
 		{tar.Header{Name: "res/a", Typeflag: tar.TypeFifo}, false},
-		{tar.Header{Name: "res/a", Typeflag: tar.TypeDir}, false},
+		{tar.Header{Name: "res/a", Typeflag: tar.TypeDir}, true},
+		{tar.Header{Name: "other", Typeflag: tar.TypeDir}, false},
 	} {
 		saved, err := executeCanned(t, returning(t, tc.header))
 		if tc.isAccepted != (len(saved) == 1) || tc.isAccepted != (err == nil) || err != nil && !errors.Is(err, errProtocol) {

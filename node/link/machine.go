@@ -28,8 +28,9 @@ func isSlurmStep() bool { return os.Getenv("SLURM_STEP_ID") != "" }
 // processes in any order. A program that catches the signal may exit, even with 0, before the far
 // end has received its own, and that result must not count.
 type slurmStep struct {
-	deadline  atomic.Pointer[time.Time] // nil without a time limit
-	continued atomic.Pointer[time.Time] // the last SIGCONT, which precedes the SIGTERM of scancel
+	terminated context.Context           //nolint:containedctx // done once this process has got SIGTERM
+	deadline   atomic.Pointer[time.Time] // nil without a time limit
+	continued  atomic.Pointer[time.Time] // the last SIGCONT, which precedes the SIGTERM of scancel
 }
 
 // stepEndDelay is how long a result is withheld when the step is about to end.
@@ -41,6 +42,7 @@ func watchStep(ctx context.Context, timeLeft time.Duration) *slurmStep {
 		return nil
 	}
 	s := new(slurmStep)
+	s.terminated, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM) // stays until the exit, since Slurm repeats the signal
 	if timeLeft > 0 {
 		s.deadline.Store(new(time.Now().Add(timeLeft)))
 		go s.followDeadline(ctx)
@@ -100,6 +102,9 @@ func (s *slurmStep) withhold(ctx context.Context, duration time.Duration, hasFai
 	}
 	if s.isEnding() {
 		_ = ctxtime.Sleep(ctx, stepEndDelay) // likewise
+	}
+	if s.terminated.Err() != nil {
+		<-ctx.Done()
 	}
 }
 

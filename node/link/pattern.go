@@ -91,7 +91,13 @@ type Finder struct {
 }
 
 // Find returns the regular files below dir that a pattern selects, relative to dir.
-func (f *Finder) Find(dir string, p Pattern) (files []string) {
+func (f *Finder) Find(dir string, p Pattern) []string {
+	files, _ := f.findWithDirs(dir, p)
+	return files
+}
+
+// findWithDirs is like Find, and also returns the selected directories that contain no regular file or directory.
+func (f *Finder) findWithDirs(dir string, p Pattern) (files, emptyDirs []string) {
 	matches := []string{"."}
 	for glob := range strings.SplitSeq(p.Glob, "/") {
 		prefix, isComplete := LiteralPrefix(glob)
@@ -119,15 +125,25 @@ func (f *Finder) Find(dir string, p Pattern) (files []string) {
 		_ = filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error { // a missing file is no match
 			switch {
 			case err != nil:
+				return nil
 			case isTemporary(d.Name()) && d.IsDir():
 				return filepath.SkipDir
-			case d.Type().IsRegular() && !isTemporary(d.Name()):
-				files = append(files, match+name[len(root):])
+			case isTemporary(d.Name()) || !d.IsDir() && !d.Type().IsRegular():
+				return nil
+			}
+			name = match + name[len(root):]
+			if last := len(emptyDirs) - 1; last >= 0 && emptyDirs[last] == filepath.Dir(name) {
+				emptyDirs = emptyDirs[:last]
+			}
+			if d.IsDir() {
+				emptyDirs = append(emptyDirs, name)
+			} else {
+				files = append(files, name)
 			}
 			return nil
 		})
 	}
-	return files
+	return files, emptyDirs
 }
 
 // followLink returns the target of a symbolic link, and any other name as it is.

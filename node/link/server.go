@@ -57,7 +57,11 @@ func Serve(version string) {
 func serveStdio(version, marker, cacheDir, tempDir string) {
 	_ = syscall.Setpgid(0, 0) // so that the clean-up survives a kill of the run's process group; fails for a session leader
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGHUP)
+	endSignals := []os.Signal{syscall.SIGHUP}
+	if !isSlurmStep() { // see drain
+		endSignals = append(endSignals, syscall.SIGTERM)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), endSignals...)
 	defer stop()
 	switch {
 	case tempDir == "":
@@ -94,6 +98,8 @@ type server struct {
 	executor agent.Executor
 	step     *slurmStep // predicts when Slurm ends this process; nil outside Slurm
 
+	running sync.RWMutex // each program has a read lock; see drain
+
 	// handleSetup sets these before any job arrives.
 	setup     Setup
 	env       []string
@@ -117,6 +123,9 @@ const (
 // serve answers requests until conn ends, and then stops all programs and deletes their files.
 func serve(conn *pipeConn, step *slurmStep) {
 	s := &server{conn: conn, slots: map[int]*serverSlot{}, step: step}
+	if step != nil {
+		defer context.AfterFunc(step.terminated, s.drain)()
+	}
 	httpServer := &http.Server{
 		Handler: s, Protocols: unencryptedHTTP2(), ErrorLog: log.New(io.Discard, "", 0), // the near end reports a broken link
 		BaseContext: func(net.Listener) context.Context { return conn.ctx },
@@ -147,6 +156,25 @@ func serve(conn *pipeConn, step *slurmStep) {
 		slotdir.Walk(s.dir, func(string) {}) // makes the directories writable
 		s.removeDir()
 	}
+}
+
+// drain follows Slurm's SIGTERM. It starts no further program, and ends the link when the running ones have
+// ended or Slurm has killed them. Until then the near end does not restart their jobs, and can still stop them.
+func (s *server) drain() {
+	s.executor.Terminate(shutdownDelay)
+	s.running.Lock()
+	defer s.running.Unlock()
+	s.conn.close(errClosed)
+}
+
+// runProgram is Executor.Execute, except that it starts nothing during a drain.
+func (s *server) runProgram(ctx context.Context, spec agent.Spec) (*agent.Result, error) {
+	s.running.RLock()
+	defer s.running.RUnlock()
+	if err := ctx.Err(); err != nil {
+		return new(agent.Result), err
+	}
+	return s.executor.Execute(ctx, spec)
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {

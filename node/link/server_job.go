@@ -54,10 +54,11 @@ func (s *server) slot(index int) *serverSlot {
 // serverJob is a Job at the far end.
 type serverJob struct {
 	Job
-	dir     string   // absolute
-	private *slotDir // nil unless dir is private
-	inputs  []entry
-	stdin   *os.File
+	dir       string   // absolute
+	private   *slotDir // nil unless dir is private
+	inputs    []entry
+	emptyDirs []string // are returned with the files
+	stdin     *os.File
 	// foreign has the files that matched Return before the start and were not sent. They may be the near
 	// end's own, so Cleanup leaves them alone unless the program has written them.
 	foreign map[string]disk.Stamp
@@ -118,6 +119,9 @@ func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWri
 	}
 	files := j.findResults(&o)
 	out.end(o)
+	if !o.HasFiles {
+		return nil
+	}
 	if err := j.sendResults(out.w, files); err != nil {
 		panic(http.ErrAbortHandler) // an archive cannot carry an error
 	}
@@ -167,7 +171,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		name, _, _ := strings.Cut(v, "=")
 		return name == "PWD" || slices.ContainsFunc(j.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") })
 	})
-	r, err := s.executor.Execute(ctx, agent.Spec{
+	r, err := s.runProgram(ctx, agent.Spec{
 		Command: command.Command{
 			Path: path, Args: j.Args, Env: env, ExtraEnv: append(j.Env, "PWD="+j.dir), Dir: j.dir, Stdin: j.stdin, Grace: j.Grace,
 			WaitChildren: j.WaitChildren, KeepChildren: j.KeepChildren, GroupWait: command.DefaultGroupWait,
@@ -250,9 +254,12 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 		return nil
 	}
 	isReturned := map[string]bool{}
+	var emptyDirs []string
 	for _, p := range j.Return {
 		base, isMatched, hasSetupFile := resolveIn(j.dir, p.Base), p.IsOptional, false
-		for _, name := range new(Finder).Find(base, p) {
+		names, dirs := new(Finder).findWithDirs(base, p)
+		emptyDirs = append(emptyDirs, dirs...)
+		for _, name := range names {
 			if j.private != nil && j.private.isSetupFile(name) {
 				hasSetupFile = true
 				continue
@@ -291,14 +298,27 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	if o.Failure != "" && !j.ReturnsOnFailure {
 		return nil
 	}
-	o.HasFiles = len(files) > 0
+	if o.Failure == "" && !j.ReturnsInPlace {
+		j.emptyDirs = j.withoutSentDirs(emptyDirs)
+	}
+	o.HasFiles = len(files)+len(j.emptyDirs) > 0
 	return files
 }
 
-func (j *serverJob) sendResults(w io.Writer, files []File) error {
-	if len(files) == 0 {
+// withoutSentDirs removes the directories that the near end has sent. One may be empty only because the results
+// of an earlier attempt were left out.
+func (j *serverJob) withoutSentDirs(dirs []string) []string {
+	if len(dirs) == 0 {
 		return nil
 	}
+	isSent := map[string]bool{}
+	for _, e := range j.inputs {
+		isSent[filepath.Clean(e.name)] = true
+	}
+	return slices.DeleteFunc(dirs, func(name string) bool { return isSent[name] })
+}
+
+func (j *serverJob) sendResults(w io.Writer, files []File) error {
 	// On a shared file system, removing an input later would remove a returned file of the same name.
 	j.inputs = slices.DeleteFunc(j.inputs, func(e entry) bool {
 		return j.Cleanup && slices.ContainsFunc(files, func(f File) bool { return f.Source == resolveIn(j.dir, e.name) })
@@ -306,6 +326,11 @@ func (j *serverJob) sendResults(w io.Writer, files []File) error {
 	archive := tar.NewWriter(w)
 	for _, f := range files {
 		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup && !j.own[f.Source] && j.foreign[f.Source] != stampOf(f.Source)); err != nil {
+			return err
+		}
+	}
+	for _, name := range j.emptyDirs {
+		if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name}); err != nil {
 			return err
 		}
 	}

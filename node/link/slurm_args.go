@@ -17,14 +17,17 @@ type Slurm struct {
 	Args string
 	// Cores and GPUs are what one job needs; 0 is unspecified.
 	Cores, GPUs int
+	// Memory is what one job needs, in bytes; 0 is unspecified.
+	Memory int64
 	// IsNew requests allocations even inside an allocation.
 	IsNew bool
 }
 
 // These options of srun are refused, except for a count of 1.
 var (
-	countOptions = []string{"-n", "-N", "--ntasks", "--ntasks-per-node", "--nodes"}
+	countOptions = []string{"-n", "-N", "--ntasks", "--ntasks-per-node", "--tasks-per-node", "--nodes"}
 	ioOptions    = []string{"-o", "-i", "-e", "-l", "-u", "-Q", "--output", "--input", "--error", "--label", "--unbuffered", "--quiet", "--pty", "--multi-prog", "--test-only"}
+	helpOptions  = []string{"-h", "-V", "--help", "--usage", "--version"}
 )
 
 // option is one option of srun.
@@ -80,10 +83,12 @@ func (s *Slurm) Validate() error {
 	options, err := s.parseOptions()
 	for _, o := range options {
 		switch {
-		case slices.Contains(countOptions, o.name) && o.value != "1", o.name == "--array", o.name == "-a":
+		case o.is(countOptions...) && o.value != "1", o.is("-a", "--array"):
 			return fmt.Errorf("--slurm-args cannot have %q: each allocation is one task on one node; -c sets its cores, and --slurm the number of allocations", o.text)
-		case slices.Contains(ioOptions, o.name):
+		case o.is(ioOptions...):
 			return fmt.Errorf("--slurm-args cannot have %q: workmanager uses the stdin, stdout and stderr of srun; --out stores the outputs of jobs", o.text)
+		case o.is(helpOptions...):
+			return fmt.Errorf("--slurm-args cannot have %q, with which srun starts nothing", o.text)
 		}
 	}
 	return err
@@ -107,10 +112,17 @@ func (o option) setsGPUs() bool {
 	return o.is("-G", "--gpus", "--gpus-per-node", "--gpus-per-socket", "--gpus-per-task") || isPerGPU
 }
 
+func (o option) setsMemory() bool { return o.is("--mem", "--mem-per-cpu", "--mem-per-gpu") }
+
 // impliedOptions returns the options that request what one job needs, unless the user's options do.
 func (s *Slurm) impliedOptions(options []option) (implied []string) {
-	if s.Cores > 0 && !slices.ContainsFunc(options, option.setsCPUs) {
+	setsCPUs := slices.ContainsFunc(options, option.setsCPUs)
+	if s.Cores > 0 && !setsCPUs {
 		implied = append(implied, "--cpus-per-task="+strconv.Itoa(s.Cores))
+	}
+	if s.Memory > 0 && !setsCPUs && !slices.ContainsFunc(options, option.setsMemory) {
+		unit := int64(max(s.Cores, 1)) << 20 // one MiB for each CPU
+		implied = append(implied, fmt.Sprintf("--mem-per-cpu=%dM", (s.Memory-1)/unit+1))
 	}
 	if s.GPUs > 0 && !slices.ContainsFunc(options, option.setsGPUs) {
 		others := ""
@@ -161,10 +173,15 @@ func stepCommand(node allocatedNode) []string {
 	return srunCommand(stepScript, options...)
 }
 
-// wholeNodeScript replaces a step by one with all CPUs of the allocation, unless -c was given.
+// wholeNodeScript starts a second step with all CPUs of the allocation, unless -c was given.
 // srun --exclusive allocates a whole node, but confines its own step to one CPU.
+//
+// At SIGTERM, srun kills its step at once. So the inner srun is detached from the outer step, whose processes
+// get that signal from Slurm, and cat waits for it.
 const wholeNodeScript = `test -z "$SLURM_CPUS_PER_TASK" || exec /bin/sh
-exec srun --overlap --cpu-bind=none --nodes=1 --ntasks=1 --cpus-per-task="$SLURM_JOB_CPUS_PER_NODE" /bin/sh`
+trap '' TERM
+exec 3<&0 4>&1
+(srun --overlap --cpu-bind=none --nodes=1 --ntasks=1 --cpus-per-task="$SLURM_JOB_CPUS_PER_NODE" /bin/sh 5>&1 <&3 >&4 &) | cat`
 
 // srun returns the command for a new allocation. The user's options may replace those in defaults.
 func (s *Slurm) srun(defaults ...string) []string {

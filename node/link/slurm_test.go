@@ -15,17 +15,23 @@ func TestSlurmValidate(t *testing.T) {
 		"--ntasks-per-core=2 --nice=-5 -pnormal":      "",
 		"--comment 'try -n 4' -J '-o x' --overcommit": "",
 
-		"-c 2 -n4":       `"-n4"`,
-		"-N 1-2":         `"-N 1-2"`,
-		"'--ntasks' 8":   `"--ntasks 8"`,
-		"--array=1-9":    `"--array=1-9"`,
-		"-olog":          `"-olog"`,
-		"--output=1":     `"--output=1"`,
-		"--exclusive -l": `"-l"`,
-		"--pty":          `"--pty"`,
-		"gpu":            "not an option",
-		"-c 2 : -c 4":    "not an option",
-		"-J 'unfinished": "unterminated quote",
+		"--ntasks-per-n=1 --tasks 1 --nodel=n1 --quit --exclu=n2 --over": "",
+
+		"--outp=x":         `"--outp=x"`,
+		"--tasks=2":        `"--tasks=2"`,
+		"--ntasks-per-n 2": `"--ntasks-per-n 2"`,
+		"--vers":           "starts nothing",
+		"-c 2 -n4":         `"-n4"`,
+		"-N 1-2":           `"-N 1-2"`,
+		"'--ntasks' 8":     `"--ntasks 8"`,
+		"--array=1-9":      `"--array=1-9"`,
+		"-olog":            `"-olog"`,
+		"--output=1":       `"--output=1"`,
+		"--exclusive -l":   `"-l"`,
+		"--pty":            `"--pty"`,
+		"gpu":              "not an option",
+		"-c 2 : -c 4":      "not an option",
+		"-J 'unfinished":   "unterminated quote",
 	} {
 		err := (&Slurm{Args: args}).Validate()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -74,6 +80,28 @@ func TestSlurm_requestsCoresAndGPUsUnlessTheOptionsDo(t *testing.T) {
 			if got := strings.Join(s.impliedOptions(options), " "); err != nil || got != want {
 				t.Errorf("%q implies %q (%v), want %q", args, got, err, want)
 			}
+		}
+	}
+}
+
+func TestSlurm_requestsMemoryUnlessTheOptionsSizeTheAllocation(t *testing.T) {
+	for _, tc := range []struct {
+		args  string
+		cores int
+		want  string
+	}{
+		{"", 0, "--mem-per-cpu=573M"},
+		{"--mem-bind=local --exclusive=user", 4, "--cpus-per-task=4 --mem-per-cpu=144M"},
+		{"--mem 1G", 0, ""},
+		{"--mem-per-c=1G", 0, ""},
+		{"--mem-per-gpu=1G", 0, ""},
+		{"-c 2", 4, ""},
+		{"--exclusive", 0, ""},
+	} {
+		s := &Slurm{Args: tc.args, Cores: tc.cores, Memory: 600e6}
+		options, err := s.parseOptions()
+		if got := strings.Join(s.impliedOptions(options), " "); err != nil || got != tc.want {
+			t.Errorf("%+v: got %q, %v", tc, got, err)
 		}
 	}
 }

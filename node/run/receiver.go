@@ -38,6 +38,7 @@ type receiver struct {
 	attempt   *Attempt
 	stage     output.Stage
 	files     []*arrival
+	emptyDirs []*arrival
 	isSaved   map[string]bool
 	size      int64
 
@@ -45,9 +46,10 @@ type receiver struct {
 	delivered []journal.File
 }
 
-// arrival is a returned file.
+// arrival is a returned file or empty directory.
 type arrival struct {
 	journal.File
+	isDir    bool
 	pattern  link.Pattern
 	staged   string    // the temporary path
 	path     string    // the final path, without symbolic links
@@ -58,6 +60,10 @@ type arrival struct {
 // Save implements link.Receiver.
 func (r *receiver) Save(f link.Returned, content io.Reader) error {
 	name := f.Name
+	if f.Info.IsDir() {
+		r.emptyDirs = append(r.emptyDirs, &arrival{File: journal.File{Name: name}, isDir: true, pattern: f.Pattern})
+		return nil
+	}
 	if f.HasFailed && r.policy.TracksFiles {
 		if f.Pattern.IsOptional { // the file of --out
 			return nil
@@ -149,7 +155,7 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 		defer r.recorder.receipts.lock()()
 		stale = r.findStale(hasFailed)
 	}
-	for _, f := range r.files {
+	for _, f := range slices.Concat(r.files, r.emptyDirs) {
 		if err := r.locate(f, stale); err != nil {
 			return agent.Final(err)
 		}
@@ -159,6 +165,11 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 			return err
 		}
 		removeReturned(r.job.jobSpec, stale)
+	}
+	for _, d := range r.emptyDirs {
+		if err := r.stage.MakeDir(d.path); err != nil {
+			return agent.Final(fmt.Errorf("write %s: %w", d.Name, err))
+		}
 	}
 	// New versions of inputs come last, so that an attempt that is cut off here is repeated on the originals.
 	for _, isSent := range []bool{false, true} {
@@ -204,6 +215,9 @@ func (r *receiver) locate(f *arrival, stale map[string]bool) error {
 		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", f.Name)
 	}
 	f.path = output.Resolve(r.workDir, f.Name)
+	if f.isDir && existing != nil && existing.IsDir() {
+		return nil
+	}
 	isConfined := output.IsInside(r.workDir, f.path)
 	if !isConfined && f.pattern.FollowsLinks {
 		isConfined = output.IsInside(output.Resolve(r.workDir, f.pattern.LiteralPath()), f.path)
@@ -211,11 +225,14 @@ func (r *receiver) locate(f *arrival, stale map[string]bool) error {
 	if !isConfined {
 		return fmt.Errorf("write %s: a symbolic link leads outside the current directory; name the link in --return, without a wildcard", f.Name)
 	}
-	if existing != nil && !existing.Mode().IsRegular() && !hasOnlyStale(f.Name, stale) {
+	needed := filepath.Dir(f.Name)
+	if f.isDir {
+		needed = f.Name
+	} else if existing != nil && !existing.Mode().IsRegular() && !hasOnlyStale(f.Name, stale) {
 		return fmt.Errorf("write %s: not a regular file", f.Name)
 	}
-	dir := existingDir(filepath.Dir(f.Name))
-	for name := filepath.Dir(f.Name); name != dir; name = filepath.Dir(name) {
+	dir := existingDir(needed)
+	for name := needed; name != dir; name = filepath.Dir(name) {
 		if exists(name) && !stale[name] {
 			return fmt.Errorf("write %s: %s is not a directory", f.Name, name)
 		}

@@ -133,7 +133,7 @@ func (s *Stage) Move(staged, path string) error {
 	if old, err := os.Stat(path); err == nil {
 		_ = os.Chmod(staged, old.Mode().Perm()) // some file systems have no permissions
 	}
-	if err := s.makeDir(filepath.Dir(path)); err != nil {
+	if err := s.MakeDir(filepath.Dir(path)); err != nil {
 		return withoutPath(err)
 	}
 	err := os.Rename(staged, path)
@@ -143,8 +143,8 @@ func (s *Stage) Move(staged, path string) error {
 	return errors.Unwrap(err)
 }
 
-// makeDir creates a directory if needed, and notes it for SyncNames, with the parents that it changes.
-func (s *Stage) makeDir(dir string) error {
+// MakeDir creates a directory if needed, and notes it for SyncNames, with the parents that it changes.
+func (s *Stage) MakeDir(dir string) error {
 	if s.changed[dir] {
 		return nil
 	}

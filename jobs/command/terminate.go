@@ -1,0 +1,34 @@
+package command
+
+import (
+	"syscall"
+	"time"
+)
+
+// Terminate is for a process that has got SIGTERM from a batch system, which decides when to kill. It lifts
+// the time limits of the programs and their children, and sees that they get the signal once: a second one
+// could interrupt a checkpoint. Some systems signal every descendant and others only this process, so the
+// supervisor passes the signal on unless it gets its own within delay.
+func (r *Runner) Terminate(delay time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isTerminated = true
+	r.clock.setPaused(true)
+	if r.conn != nil {
+		r.conn.send(order{Op: opTerminate, Grace: delay})
+	}
+}
+
+// terminate executes opTerminate.
+func (s *supervisor) terminate(delay time.Duration) {
+	select {
+	case <-s.terminated:
+		return
+	case <-time.After(delay):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for group := range s.groups {
+		sendSignal(-group, syscall.SIGTERM)
+	}
+}
