@@ -37,12 +37,10 @@ func setEnvVariable(f cli.Flag) {
 
 // Groups of flags in the help.
 const (
-	groupClient   = "NODE AND OUTPUT"
-	groupProgress = "PROGRESS"
-	groupLimits   = "LIMITS"
-	groupPair     = "PAIR"
-	// groupElsewhere has the flags of run that concern a node's workers.
-	groupElsewhere  = "OTHER MACHINES"
+	groupClient     = "NODE AND OUTPUT"
+	groupProgress   = "PROGRESS"
+	groupLimits     = "LIMITS"
+	groupPair       = "PAIR"
 	groupKeys       = "KEYS"
 	groupProgramJob = "PROGRAM JOBS"
 	groupKindLimit  = "LIMIT OF A KIND"

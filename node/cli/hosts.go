@@ -12,27 +12,12 @@ import (
 	"workmanager/node/run"
 )
 
-const groupHosts = "SSH AND SLURM"
-
 // maxAllocations bounds --slurm.
 const maxAllocations = 1000
 
-func hostFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.GenericFlag{Name: "ssh", Value: &fileNames{}, Usage: "also run jobs on `HOSTS`, separated by commas; 4/h2 gives h2 four slots", Category: groupHosts},
-		&cli.GenericFlag{Name: "via", Value: &fileNames{}, Usage: "like --ssh, for a `COMMAND` that starts sh on a host, as in 'docker exec -i box sh'; may be repeated", Category: groupHosts},
-		&cli.IntFlag{Name: "slurm", Usage: "run the jobs in up to `N` allocations; --ssh or --via then names the login node", DefaultText: "none", Category: groupHosts},
-		&cli.StringFlag{Name: "slurm-args", Usage: "`OPTIONS` of srun for each allocation, as in '-c 32 -t 2:00:00'", Category: groupHosts},
-		&cli.BoolFlag{Name: "slurm-new", Usage: "inside sbatch or salloc, request new allocations instead of using that one", DisableDefaultText: true, Category: groupHosts},
-		&cli.StringFlag{Name: "work-dir", Usage: "on hosts, run the jobs in private directories below `DIR`", DefaultText: "the host's $TMPDIR", Category: groupHosts},
-		&cli.GenericFlag{Name: "return", Value: &fileNames{}, Usage: "each job writes files that match `PATTERN`, as in '{.}.mp3'; they are copied from hosts; may be repeated", Category: groupHosts},
-		&cli.BoolFlag{Name: "shared-fs", Usage: "hosts see this directory, so copy nothing; detected for --slurm without a login node", DisableDefaultText: true, Category: groupHosts},
-	}
-}
-
 func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || c.IsSet("slurm") }
 
-// configureHosts validates hostFlags and applies them to cfg. A host is a machine reached by ssh or Slurm, and a slot
+// configureHosts validates the flags about hosts and applies them to cfg. A host is a machine reached by ssh or Slurm, and a slot
 // is room for one program. onLogin is told whether a login that may prompt is in progress.
 func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	cfg.Return = c.Generic("return").(*fileNames).list
@@ -40,7 +25,7 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	specs, err := hostSpecs(c)
 	hosts := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin, GPUs: c.Int("gpus")}
 	if c.IsSet("slurm") {
-		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), IsNew: c.Bool("slurm-new")}
+		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), Memory: cfg.Memory, IsNew: c.Bool("slurm-new")}
 	}
 	switch {
 	case err != nil:

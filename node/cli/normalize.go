@@ -61,6 +61,9 @@ func checkStringFlags(c *cli.Context) error {
 		case *cli.StringFlag:
 			values = []string{c.String(f.Name)}
 			path = strings.Contains(f.Usage, "`DIR`") || strings.Contains(f.Usage, "`FILE`")
+			if c.Command.Name == runName && f.Name == "work-dir" { // the host expands it
+				path = false
+			}
 		case *cli.StringSliceFlag:
 			values = c.StringSlice(f.Name)
 		}

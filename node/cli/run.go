@@ -64,56 +64,9 @@ func (p *program) runCommand() *cli.Command {
 			"only stdout comes back. Everyone who may see the jobs sees the arguments; pass a secret\n" +
 			"with --env, which only workers get.\n\n" +
 			"Exit code 3: a job has failed or was cancelled.",
-		Flags: slices.Concat(progressFlags(), hostFlags(), []cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "write each output to a `FILE`, named with placeholders, and print the names", DefaultText: "print the outputs"},
-			&cli.BoolFlag{Name: "lines", Usage: "run a job for each line of stdin, or of the files", DisableDefaultText: true},
-			&cli.StringFlag{Name: "files-from", Usage: "read the names of the input files from `FILE`, one per line; - is stdin"},
-			&cli.BoolFlag{Name: "null", Aliases: []string{"0"}, Usage: "lines end in a NUL byte, as from find -print0", DisableDefaultText: true},
-			&cli.StringFlag{Name: "placeholder", Aliases: []string{"I"}, Usage: "`STRING` stands for the input, and {} is ordinary text", DefaultText: "{}"},
-			&cli.BoolFlag{Name: "csv", Usage: "run a job for each row of CSV in stdin or the files; {2} or {name} is a column", DisableDefaultText: true},
-			&cli.StringFlag{Name: "colsep", Usage: "like --lines, with columns split at `SEP`, a character or a regular expression"},
-			&cli.BoolFlag{Name: "header", Usage: "the first row names the columns; implied by a placeholder such as {name}", DisableDefaultText: true},
-			&cli.IntFlag{Name: "jobs", Aliases: []string{"j"}, Usage: "run `N` programs at once", DefaultText: "one per CPU"},
-			&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times, after 1, 4, 16 s and so on", Value: jobs.DefaultRetries},
-			&cli.DurationFlag{Name: "job-timeout", Usage: "stop a program after `DURATION`; 0 is never", DefaultText: "never"},
-			&cli.DurationFlag{Name: "delay", Usage: "wait `DURATION` between two starts; no job runs on a worker", DefaultText: "none"},
-			&cli.StringFlag{Name: "load", Usage: "start a job only while fewer than `N` processes are running on this machine; also N% of the CPUs; no job runs on a worker", DefaultText: "no limit"},
-			&cli.GenericFlag{Name: "memfree", Usage: "start a job only while this machine has `SIZE` of free memory; no job runs on a worker", Value: &size{}, DefaultText: "no limit"},
-			&cli.StringFlag{Name: "halt", Usage: "end the run early `WHEN` jobs fail or succeed, as in soon,fail=1 or now,success=1; no job runs on a worker", DefaultText: "never"},
-			&cli.BoolFlag{Name: "tag", Usage: "begin each printed line with the job's input and a tab", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "line-buffer", Aliases: []string{"lb"}, Usage: "print lines as the programs write them, instead of whole outputs in order", DisableDefaultText: true},
-			&cli.StringFlag{Name: "joblog", Usage: "append a line for each job to `FILE`, in the format of GNU parallel"},
-			&cli.StringFlag{Name: "report", Usage: "at the end, write the timeline, the slowest jobs and the failures to `FILE`, a self-contained HTML page"},
-			&cli.BoolFlag{Name: "wait-children", Usage: "wait without a limit, instead of 10 s, for children that hold a job's stdout or stderr", DisableDefaultText: true},
-			&cli.GenericFlag{Name: "max-output", Usage: "maximum `SIZE` of one output", Value: &size{1 << 30}, DefaultText: "1GiB; none for --out on this machine"},
-			&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "update", Usage: "skip a job whose results of --out and --return exist and are not older than its inputs, as make does", DisableDefaultText: true},
-			&cli.GenericFlag{Name: "needs", Value: &fileNames{}, Usage: "each job also reads the files that match `PATTERN`, as in '{}.bai', and runs again if they change; may be repeated"},
-			&cli.BoolFlag{Name: "explain", Usage: "print for each job whether it would run and why, and run nothing", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "dry-run", Usage: "print the commands and run nothing", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only failures and warnings about results on stderr: no stderr of jobs, notices or progress", DisableDefaultText: true},
-			&cli.StringFlag{Name: "label", Usage: "distinguish this run from another of the same command by `TEXT`"},
-			&cli.StringFlag{Name: "key", Usage: "never run a job twice under this `KEY`, even after the run has finished: for cron"},
-			&cli.StringFlag{Name: "kind", Usage: "`NAME` of the kind of the jobs", DefaultText: "the program's name"},
-			&cli.IntFlag{Name: "priority", Usage: "`N` from 0 to 9: higher goes first"},
-			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores; also sets $OMP_NUM_THREADS and its relatives", Value: 1},
-			&cli.IntFlag{Name: "gpus", Usage: "each program gets `N` GPUs of its own, in $CUDA_VISIBLE_DEVICES; no job runs on a worker", DefaultText: "none"},
-			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &size{}, DefaultText: "unknown"},
-			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupElsewhere},
-			&cli.StringSliceFlag{Name: "env", Usage: "the jobs read the variable `NAME`: hosts and workers get it, and a resume warns if it has changed; may be repeated", Category: groupElsewhere},
-			&cli.BoolFlag{Name: "elsewhere", Usage: "run nothing on this machine; without a command, --kind selects the workers", DisableDefaultText: true, Category: groupElsewhere},
-			&cli.BoolFlag{Name: "detach", Usage: "submit the jobs, print their IDs and exit; the same command collects the outputs", DisableDefaultText: true, Category: groupElsewhere},
-			ownNodeFlag(), reportFlag(),
-		}),
+		Flags: runFlags(), CustomHelpTemplate: runHelpTemplate,
 		Action: p.run,
 	}
-}
-
-// ownNodeFlag is --node of a command that never guesses an address.
-func ownNodeFlag() cli.Flag {
-	f := nodeFlag().(*cli.StringSliceFlag)
-	f.DefaultText = "no node"
-	return f
 }
 
 func (p *program) run(c *cli.Context) error {
@@ -376,7 +329,7 @@ func (p *program) readTable(c *cli.Context, paths []string, cfg *run.Config) (er
 	if len(paths) == 0 {
 		paths = []string{input.Stdin}
 	}
-	table := &input.Table{List: input.List{Paths: paths, Stdin: p.stdin, NUL: c.Bool("null")}}
+	table := &input.Table{List: input.List{Paths: paths, Stdin: p.stdin, NUL: c.Bool("null") && !c.Bool("csv")}}
 	separator := strings.ReplaceAll(c.String("colsep"), `\t`, "\t")
 	isCharacter := utf8.RuneCountInString(separator) == 1
 	switch {

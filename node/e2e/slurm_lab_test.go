@@ -37,7 +37,7 @@ MessageTimeout=60
 GresTypes=gpu
 PreemptType=preempt/partition_prio
 PreemptMode=CANCEL
-NodeName=n[1-11] NodeHostname=login NodeAddr=127.0.0.1 Port=[7001-7011] CPUs=2 RealMemory=1000 Gres=gpu:fake:4
+NodeName=n[1-12] NodeHostname=login NodeAddr=127.0.0.1 Port=[7001-7012] CPUs=2 RealMemory=1000 Gres=gpu:fake:4
 PartitionName=main Nodes=n[1-3] Default=YES
 PartitionName=idle Nodes=n4
 PartitionName=fit Nodes=n5
@@ -47,6 +47,8 @@ PartitionName=pause Nodes=n8
 PartitionName=low Nodes=n9
 PartitionName=urgent Nodes=n9 PriorityTier=2
 PartitionName=pair Nodes=n[10-11]
+PartitionName=grace Nodes=n12 GraceTime=120 DefMemPerCPU=100
+PartitionName=rush Nodes=n12 PriorityTier=2
 `
 
 // slurmInit is process 1 of the lab. Its arguments are the lab's directory and the binary. With only
@@ -77,8 +79,8 @@ chown -R ann home/ann; chown bob home/bob
 (umask 077; head -c 128 /dev/urandom >munge.key)
 munged --key-file /srv/munge.key --log-file /srv/munged.log --pid-file /srv/munged.pid --seed-file /srv/munged.seed
 slurmctld -c
-for n in $(seq 11); do mkdir spool/n$n; slurmd -N n$n; done
-until [ "$(sinfo -h -N -t idle -o %N | sort -u | wc -l)" = 11 ]; do sleep 0.2; done
+for n in $(seq 12); do mkdir spool/n$n; slurmd -N n$n; done
+until [ "$(sinfo -h -N -t idle -o %N | sort -u | wc -l)" = 12 ]; do sleep 0.2; done
 echo ready
 while :; do sleep 3600 & wait; done
 `

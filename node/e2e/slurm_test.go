@@ -32,6 +32,7 @@ func TestSlurm_cluster(t *testing.T) {
 		{"jobOutlastsEveryAllocation", slurmOutlast},
 		{"suspendedAllocationIsKept", slurmSuspend},
 		{"outagesAndPreemptionCostNothing", func(s *slurmSession) { slurmOutages(s); slurmPreempt(s) }},
+		{"memoryAndCheckpoints", func(s *slurmSession) { slurmSizes(s); slurmCheckpoint(s) }},
 		{"coresAndGPUs", func(s *slurmSession) { slurmImplied(s); slurmInsideResources(s); slurmNew(s) }},
 	} {
 		waiting.Go(func() { t.Run(c.name, func(t *testing.T) { c.test(lab.session(t, "bob")) }) })
@@ -41,6 +42,7 @@ func TestSlurm_cluster(t *testing.T) {
 		{"unsharedDirectoryIsCopied", slurmUnshared},
 		{"fromLaptop", slurmLaptop},
 		{"badRequestIsRefused", slurmRefusals},
+		{"abbreviationsAreRefused", slurmAbbreviations},
 		{"requestsAreBounded", slurmRequests},
 		{"slotsFollowCoresAndMemory", slurmSlots},
 		{"loginNodeComputesWithJobsFlag", slurmLocalJobs},
