@@ -128,7 +128,7 @@ func (f *Finder) findWithDirs(dir string, p Pattern) (files, emptyDirs []string)
 				return nil
 			case isTemporary(d.Name()) && d.IsDir():
 				return filepath.SkipDir
-			case isTemporary(d.Name()) || !d.IsDir() && !d.Type().IsRegular():
+			case isTemporary(d.Name()), !d.IsDir() && !d.Type().IsRegular():
 				return nil
 			}
 			name = match + name[len(root):]

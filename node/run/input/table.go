@@ -31,7 +31,7 @@ type Table struct {
 
 	// HeaderLine, unless "", is the line of the header. The lines above it in each file are skipped.
 	HeaderLine string
-	// Warn, unless nil, is told of a last row that looks like a total.
+	// Warn, unless nil, receives a warning about a last row that looks like a total.
 	Warn func(text string)
 
 	stream io.Reader // replaces the first path after Peek has read from a stream
@@ -138,8 +138,8 @@ var totalLabel = lazyregexp.New(`^(?i)((grand |sub-?)?total[se]?|totaal|gesamt(s
 // isTotal reports whether the first text of a row is the label of a total.
 func isTotal(cells []string) bool {
 	for _, cell := range cells {
-		if cell = strings.TrimSpace(cell); cell != "" {
-			return totalLabel.MatchString(cell)
+		if text := strings.TrimSpace(cell); text != "" {
+			return totalLabel.MatchString(text)
 		}
 	}
 	return false

@@ -57,8 +57,10 @@ func findHeader(ctx context.Context, table *input.Table, firstRow, words []strin
 	best, isFirst := firstRow, true
 	err := table.PeekLines(ctx, func(row input.Row) bool {
 		names, bestNames := countNames(row.Cells, words), countNames(best, words)
-		isWider := countTexts(best) == 1 && countTexts(row.Cells) > 1
-		isBetter := names > bestNames || names == bestNames && names > 0 && isWider
+		isBetter := names > bestNames
+		if names == bestNames && names > 0 {
+			isBetter = countTexts(best) == 1 && countTexts(row.Cells) > 1
+		}
 		if isBetter && !isFirst {
 			header, best = row, row.Cells
 		}
