@@ -149,6 +149,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	endBackground()
 	watchers.Wait()
 	e.slots.fence.close()
+	e.book.endAbandoned()
 	e.recordChangedFiles()
 	e.tally.update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
 	e.backend.end(ctx)

@@ -107,7 +107,7 @@ func selectResults(u *updateFacts) (all []resultFacts) {
 	return all
 }
 
-// isJobIncomplete reports whether the command has tried a job without success, and its results are still as then.
+// isJobIncomplete reports whether a job's last attempt did not succeed, and its results are still as then.
 func isJobIncomplete(f facts, d decision) bool {
 	u := f.update
 	if d.reason.continuesRecord() && !supersedes(u.last, f.last) {
@@ -117,8 +117,7 @@ func isJobIncomplete(f facts, d decision) bool {
 		return u.hasFailed
 	}
 	hasChanged := func(r resultFacts) bool { return r.Stamp.Ctime > u.last.Ctime }
-	isSameCommand := u.last.Author.Command == u.job.Author.Command
-	return u.last.State != journal.Done && isSameCommand && !slices.ContainsFunc(slices.Concat(u.results...), hasChanged)
+	return u.last.State != journal.Done && !slices.ContainsFunc(slices.Concat(u.results...), hasChanged)
 }
 
 // supersedes reports whether an attempt, which may be nil, is the one that a record describes, or a later one. The

@@ -79,7 +79,7 @@ func TestPlan_update(t *testing.T) {
 		},
 		{name: "stdout never got the name", update: updateFacts{results: writtenBy(attempt(func(a *journal.Attempt) { a.Files = nil }))}, explanation: "an attempt began r and did not finish"},
 		{name: "failed without a trace", update: updateFacts{results: writtenBy(nil), last: attempt(failed)}, explanation: "its last attempt failed or was cut off"},
-		{name: "another command failed without a trace", update: updateFacts{results: writtenBy(attempt()), last: attempt(failed, otherCommand)}, isSkipped: true},
+		{name: "another command failed without a trace", update: updateFacts{results: writtenBy(attempt()), last: attempt(failed, otherCommand)}, explanation: "its last attempt failed or was cut off"},
 		{name: "written after a failure", update: updateFacts{results: writtenBy(nil), last: attempt(failed, func(a *journal.Attempt) { a.Ctime-- })}, isSkipped: true},
 		{name: "a release's run was cut off", facts: facts{last: cutOff}, update: updateFacts{results: writtenBy(nil)}, explanation: "cut off"},
 		{name: "a release's discarded run failed", update: updateFacts{results: writtenBy(nil), hasFailed: true}, explanation: "its last attempt failed or was cut off"},

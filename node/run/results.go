@@ -24,9 +24,17 @@ type resultBook struct {
 	listedJobs func() map[journal.Hash]bool
 	changes    sync.Map // the result of findChanges by author
 
-	mu      sync.Mutex // guards the rest, and orders the ends of attempts
-	author  *journal.Author
-	running map[*job]*journal.Attempt // the attempts with patterns of --return
+	mu        sync.Mutex // guards the rest, and orders the ends of attempts
+	author    *journal.Author
+	running   map[*job]*journal.Attempt // the attempts with patterns of --return
+	abandoned []abandonedAttempt
+}
+
+// abandonedAttempt is an attempt on a host with this file system, for whose end the run has stopped waiting.
+type abandonedAttempt struct {
+	job     *job
+	attempt *journal.Attempt
+	host    *link.Host
 }
 
 func newResultBook(ctx context.Context, inv *invocation) *resultBook {
@@ -154,6 +162,9 @@ func (b *resultBook) begin(j *job) error {
 	}
 	a := b.newAttempt(j, journal.Started)
 	a.Ctime = latestCtime(listBefore(j))
+	b.mu.Lock()
+	b.abandoned = slices.DeleteFunc(b.abandoned, func(old abandonedAttempt) bool { return old.job == j })
+	b.mu.Unlock()
 	own := *a // the journal keeps a
 	j.attempts.entry = &own
 	if len(j.returns) > 0 && j.receiver == nil {
@@ -207,10 +218,30 @@ func (b *resultBook) take(j *job) *journal.Attempt {
 
 // endUnfinished records what an attempt has left, unless it has succeeded. Its program must be dead.
 func (b *resultBook) endUnfinished(j *job) {
-	a := b.take(j)
-	if a == nil {
-		return
+	if a := b.take(j); a != nil {
+		b.appendUnfinished(j, a)
 	}
+}
+
+// abandon leaves a job's attempt without an end, since its program may still write.
+func (b *resultBook) abandon(j *job, host *link.Host) {
+	if a := b.take(j); a != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.abandoned = append(b.abandoned, abandonedAttempt{j, a, host})
+	}
+}
+
+// endAbandoned ends the abandoned attempts whose programs are known to be dead. It follows the end of all jobs and links.
+func (b *resultBook) endAbandoned() {
+	for _, a := range b.abandoned {
+		if a.host.HasStopped() {
+			b.appendUnfinished(a.job, a.attempt)
+		}
+	}
+}
+
+func (b *resultBook) appendUnfinished(j *job, a *journal.Attempt) {
 	files := slices.Concat(statReturns(j.jobSpec)...)
 	if j.target != nil {
 		files = append(files, journal.File{Name: j.target.Name, Stamp: journal.Stat(j.target.Name), Role: journal.Returned})

@@ -124,8 +124,8 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 	isLost := host != nil && host.IsClosed()
 	isCutOff := isLost || ctx.Err() != nil
 	s.fence.leave(host, x.Err != nil && isCutOff)
-	if x.Err != nil && isCutOff && host != nil && host.IsShared { // the program may still write
-		s.recorder.book.take(j)
+	if x.Err != nil && isCutOff && host != nil && host.IsShared {
+		s.recorder.book.abandon(j, host)
 	}
 	if x.Err != nil && ctx.Err() != nil {
 		s.printer.cutOff(j, x)
