@@ -37,7 +37,7 @@ func runFlags() []cli.Flag {
 		&cli.GenericFlag{Name: "return", Value: &fileNames{}, Usage: "each job writes files that match `PATTERN`, as in '{.}.mp3'; --update and a resume check them, and hosts send them back; may be repeated"},
 		&cli.BoolFlag{Name: "lines", Usage: "run a job for each line of stdin, or of the files", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "csv", Usage: "run a job for each row of CSV in stdin or the files; {2} or {name} is a column", DisableDefaultText: true},
-		&cli.BoolFlag{Name: "update", Usage: "skip a job whose results of --out and --return exist and are not older than its inputs, as make does", DisableDefaultText: true},
+		&cli.BoolFlag{Name: "update", Usage: "skip a job whose results of --out and --return are up to date: by their record, or else by age", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "dry-run", Usage: "print the commands and run nothing", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only failures and warnings about results on stderr: no stderr of jobs, notices or progress", DisableDefaultText: true},

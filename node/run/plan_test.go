@@ -40,6 +40,7 @@ func TestPlan(t *testing.T) {
 		{name: "touched", facts: facts{last: done, input: touched}, reason: inputChanged, generation: 4},
 		{name: "removed", facts: facts{last: done}, reason: inputChanged, generation: 4},
 		{name: "another recipe", facts: facts{last: done, input: file, recipe: "x"}, reason: commandChanged, generation: 4},
+		{name: "the recipe of a release", facts: facts{last: done, input: file, recipe: "x", hasReleasedRecipe: true}, reason: reuse, generation: 3},
 		{name: "without a resume", facts: facts{last: done, input: file, repeatsJobs: true, nonce: 77}, reason: isRepeated, generation: 77},
 		{name: "purged", facts: facts{last: record(journal.Purged)}, reason: resultLost, generation: 4},
 		{name: "result removed", facts: facts{last: done, input: file, loss: &lostResult{cause: removed}}, reason: resultLost, generation: 4},
