@@ -18,7 +18,7 @@ func (b *resultBook) hasCollided(j *job, a *journal.Attempt, f journal.File, was
 	if other == nil {
 		return false
 	}
-	return judgeCollision(contest{file: f, own: a, other: other, isListed: b.isListed(a, other), isOwnPattern: b.hasOwnPattern(j, other, f.Name)}, was)
+	return judgeCollision(contest{file: f, own: a, other: other, isListed: b.isListed(a, other), isOwnPattern: b.hasOwnPattern(j.jobSpec, other, f.Name)}, was)
 }
 
 // isListed reports whether another attempt belongs to a further job among the present inputs.
@@ -30,7 +30,7 @@ func (b *resultBook) isListed(own, other *journal.Attempt) bool {
 }
 
 // hasOwnPattern reports whether another attempt has selected a file by a pattern that derives from the name of j's input.
-func (b *resultBook) hasOwnPattern(j *job, other *journal.Attempt, name string) bool {
+func (b *resultBook) hasOwnPattern(j *jobSpec, other *journal.Attempt, name string) bool {
 	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
 	return stem != "" && slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
 		isConstant := slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })

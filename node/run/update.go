@@ -50,7 +50,8 @@ func (b *resultBook) readUpdateFacts(j *jobSpec, files []journal.File) *updateFa
 
 func (b *resultBook) readResult(j *jobSpec, f journal.File, u *updateFacts) resultFacts {
 	r := resultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
-	if u.isOfLastSuccess(r.Name, r.Stamp) {
+	mayBeShared := !namesExactly(u.job, r.Name) && !b.hasOwnPattern(j, u.job, r.Name)
+	if mayBeShared && u.isOfLastSuccess(r.Name, r.Stamp) {
 		r.writer = u.last // a concurrent attempt may have listed the file too
 	} else {
 		r.writer = b.findWriter(r.Name, r.Stamp)
