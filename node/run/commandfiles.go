@@ -139,27 +139,27 @@ func globsIn(dirs []string, glob string) (globs []string) {
 	return slices.Compact(globs)
 }
 
-// fingerprintFiles adds the files that the command names to s.fingerprints.
-func (s *setup) fingerprintFiles() {
-	files, redirected := findCommandFiles(s.command)
+// addFiles adds the files that the command names to v.fingerprints.
+func (v *commandVersion) addFiles(cfg *Config, dir currentDir, c *template.Command) {
+	files, redirected := findCommandFiles(c)
 	// A change of the files of --with and --needs makes the jobs run again, so no old result is kept.
-	others := slices.Concat(redirected, s.With)
-	for _, glob := range s.Needs {
+	others := slices.Concat(redirected, cfg.With)
+	for _, glob := range cfg.Needs {
 		matches, _ := filepath.Glob(glob) // checkNeeds reports a bad pattern
 		others = append(others, matches...)
 	}
 	isExempt := func(path string) bool {
 		return slices.ContainsFunc(others, func(other string) bool {
-			return other != "" && output.IsInside(s.absolute(other), s.absolute(path))
+			return other != "" && output.IsInside(dir.absolute(other), dir.absolute(path))
 		})
 	}
-	for name := range s.programs {
+	for name := range v.programs {
 		if exists(name) && isExempt(name) {
-			s.fingerprints[name] = exempt
+			v.fingerprints[name] = exempt
 		}
 	}
 	for _, f := range files {
-		if _, isProgram := s.programs[f.name]; isProgram {
+		if _, isProgram := v.programs[f.name]; isProgram {
 			continue
 		}
 		f.stamp = f.describe(stampText) // before the content is read
@@ -168,11 +168,11 @@ func (s *setup) fingerprintFiles() {
 		switch {
 		case len(paths) == 0:
 		case slices.ContainsFunc(paths, counts):
-			s.fingerprints[f.name] = f.describe(fingerprint)
+			v.fingerprints[f.name] = f.describe(fingerprint)
 		default:
-			s.fingerprints[f.name] = exempt
+			v.fingerprints[f.name] = exempt
 		}
-		s.watched.files = append(s.watched.files, f)
+		v.watched.files = append(v.watched.files, f)
 	}
 }
 

@@ -22,6 +22,8 @@ var wrappers = strings.Fields("! { . source if elif while until then else do com
 
 // gaps is what other machines lack of this one's environment.
 type gaps struct {
+	cfg       *Config
+	dir       currentDir
 	variables []string
 	venvs     []venv
 }
@@ -34,26 +36,24 @@ type venv struct {
 
 func (v venv) isOnPath() bool { return !strings.Contains(v.program, "/") }
 
-// findGaps returns nothing for a run that uses only this machine.
-func (s *setup) findGaps() gaps {
-	isLocal := s.Hosts == nil && !s.Shared
-	if isLocal || !s.policy.TracksFiles {
-		return gaps{}
-	}
-	return gaps{variables: s.findUnpassed(), venvs: s.findVenvs()}
+// findGaps inspects a command, and the programs and scripts that are sent with it.
+func findGaps(cfg *Config, dir currentDir, c *template.Command, scripts []string) gaps {
+	g := gaps{cfg: cfg, dir: dir, venvs: findVenvs(c, scripts)}
+	g.variables = g.findUnpassed(c, scripts)
+	return g
 }
 
 // passes reports whether a variable has this machine's value on the others.
-func (s *setup) passes(name string) bool {
-	isExported := s.Hosts != nil && s.Hosts.Exports(name)
-	return isExported || slices.Contains(s.Env, name)
+func (g gaps) passes(name string) bool {
+	isExported := g.cfg.Hosts != nil && g.cfg.Hosts.Exports(name)
+	return isExported || slices.Contains(g.cfg.Env, name)
 }
 
 // findUnpassed returns the variables that the command or its scripts read, and that only this machine has.
-func (s *setup) findUnpassed() (names []string) {
+func (g gaps) findUnpassed(c *template.Command, scripts []string) (names []string) {
 	isUnpassed := func(name string) bool {
 		isLocale := name == "LANG" || name == "LANGUAGE" || strings.HasPrefix(name, "LC_")
-		return os.Getenv(name) != "" && !isSessionVariable(name) && !isLocale && !s.passes(name)
+		return os.Getenv(name) != "" && !isSessionVariable(name) && !isLocale && !g.passes(name)
 	}
 	var assigned, arguments []string
 	scan := func(text string, language template.Language) (own []string) {
@@ -63,7 +63,7 @@ func (s *setup) findUnpassed() (names []string) {
 		return own
 	}
 	isEnv := false
-	for _, w := range s.command.Arguments() {
+	for _, w := range c.Arguments() {
 		if name, _, ok := strings.Cut(w.Text, "="); ok && isEnv {
 			assigned = append(assigned, name)
 		}
@@ -71,17 +71,12 @@ func (s *setup) findUnpassed() (names []string) {
 		arguments = append(arguments, w.Text)
 	}
 	scan(strings.Join(arguments, " "), template.Other)
-	own := scan(s.command.Script(), template.Shell)
+	own := scan(c.Script(), template.Shell)
 	assigned = append(assigned, own...)
-	for _, path := range s.sentScripts() {
+	for _, path := range scripts {
 		scan(readScript(path), languageOf(path))
 	}
 	return names
-}
-
-// sentScripts returns the paths of the programs and scripts, except those on the PATH, of which a host has its own.
-func (s *setup) sentScripts() []string {
-	return slices.DeleteFunc(slices.Clone(s.scripts), func(path string) bool { return s.programs[path] == "" })
 }
 
 func languageOf(script string) template.Language {
@@ -99,9 +94,9 @@ func languageOf(script string) template.Language {
 }
 
 // findVenvs returns the virtual environments of the programs that the command and its scripts start.
-func (s *setup) findVenvs() (venvs []venv) {
-	commands := slices.Concat([][]template.Word{s.command.Arguments()}, template.SimpleCommands(s.command.Script()))
-	for _, path := range s.sentScripts() {
+func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
+	commands := slices.Concat([][]template.Word{c.Arguments()}, template.SimpleCommands(c.Script()))
+	for _, path := range scripts {
 		var shebang []template.Word
 		for _, text := range agent.ReadShebang(path) {
 			shebang = append(shebang, template.Word{Text: text})
@@ -146,57 +141,58 @@ func venvOf(program string) string {
 }
 
 // lacks reports whether another machine will not use a virtual environment.
-func (s *setup) lacks(v venv, sharing link.Sharing) bool {
+func (g gaps) lacks(v venv, sharing link.Sharing) bool {
 	isShared := sharing != link.NotShared
 	switch {
 	case v.isOnPath():
-		return !isShared || !s.passes("PATH")
+		return !isShared || !g.passes("PATH")
 	case isShared:
 		return false
-	case filepath.IsAbs(v.dir) && !filepath.IsLocal(s.relative(v.dir)):
+	case filepath.IsAbs(v.dir) && !filepath.IsLocal(g.dir.relative(v.dir)):
 		return false // like any absolute path, the host has it or fails the job
 	}
-	isSent := slices.ContainsFunc(s.With, func(with string) bool { return output.IsInside(s.relative(with), v.dir) })
+	isSent := slices.ContainsFunc(g.cfg.With, func(with string) bool { return output.IsInside(g.dir.relative(with), v.dir) })
 	return !isSent || filepath.Base(v.program) == "activate" // that script has the absolute path
 }
 
-// warnOfGaps warns of what the other machines lack, if they have the given view of this directory.
-func (s *setup) warnOfGaps(sharing link.Sharing) {
+// warn warns of what the other machines lack, if they have the given view of this directory.
+func (g gaps) warn(d *doubts, sharing link.Sharing) {
+	if len(g.variables)+len(g.venvs) == 0 {
+		return
+	}
 	machines := "hosts"
-	if s.Shared {
+	if g.cfg.Shared {
 		machines = "workers"
 	}
-	for _, name := range s.gaps.variables {
-		s.doubts.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, machines, name))
+	for _, name := range g.variables {
+		d.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, machines, name))
 	}
-	for _, v := range s.gaps.venvs {
-		if !s.lacks(v, sharing) {
+	for _, v := range g.venvs {
+		if !g.lacks(v, sharing) {
 			continue
 		}
 		var remedy string
-		switch path := s.relative(filepath.Join(v.dir, "bin", filepath.Base(v.program))); {
-		case s.Shared:
+		switch path := g.dir.relative(filepath.Join(v.dir, "bin", filepath.Base(v.program))); {
+		case g.cfg.Shared:
 			remedy = "start each worker in its own, deactivate this one, and name the program without a path"
 		case sharing == link.NotShared:
 			remedy = "create one there and name its program by the absolute path, or use --shared-fs and " + path
 		default:
 			remedy = "add --env PATH, or name the program as " + path
 		}
-		s.doubts.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, machines, remedy))
+		d.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, machines, remedy))
 	}
 }
 
-// fingerprintGaps adds an entry to s.fingerprints for each gap, so that results from before its remedy count as old.
-func (s *setup) fingerprintGaps() {
-	if s.Hosts == nil { // at a node, --env makes the jobs run again
-		return
+// entries returns an entry of the fingerprints for each gap, so that results from before its remedy count as old.
+func (g gaps) entries() (names []string) {
+	for _, name := range g.variables {
+		names = append(names, "$"+name+gapSuffix)
 	}
-	for _, name := range s.gaps.variables {
-		s.fingerprints["$"+name+gapSuffix] = gapSuffix
-	}
-	for _, v := range s.gaps.venvs {
-		if s.lacks(v, s.Sharing) {
-			s.fingerprints[fileEntry(v.program)+gapSuffix] = gapSuffix
+	for _, v := range g.venvs {
+		if g.lacks(v, g.cfg.Sharing) {
+			names = append(names, fileEntry(v.program)+gapSuffix)
 		}
 	}
+	return names
 }

@@ -127,7 +127,7 @@ func (h *hostPool) releaseIdle() {
 
 func (h *hostPool) Add(host *link.Host) {
 	if h.Sharing == link.MaybeShared && !host.IsShared {
-		h.warnOfGaps(link.NotShared)
+		h.gaps.warn(&h.doubts, link.NotShared)
 	}
 	h.pool.add(&machine{Slot: &hostSlot{h.setup, h.transfers, host}, name: host.Name, host: host}, host.Slots)
 	h.resize()

@@ -13,8 +13,8 @@ import (
 // resumes only while they hold.
 func TestKeys_matchReleasedFormat(t *testing.T) {
 	const name = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-	plain := &setup{Config: Config{Kind: "gzip", Command: []string{"gzip", "-9"}}, workDir: "/data"}
-	full := &setup{Config: Config{Node: "https://a:5000 https://b:5000", Out: "{.}.out", Label: "nightly", Kind: "sh", Command: []string{"sh", "-c", "wc {}"}}, workDir: "/data"}
+	plain := &setup{Config: Config{Kind: "gzip", Command: []string{"gzip", "-9"}}, currentDir: currentDir{"/data"}}
+	full := &setup{Config: Config{Node: "https://a:5000 https://b:5000", Out: "{.}.out", Label: "nightly", Kind: "sh", Command: []string{"sh", "-c", "wc {}"}}, currentDir: currentDir{"/data"}}
 	for got, want := range map[string]string{
 		plain.runID("", 0):       "68829037bfd71e4452da03e740768218",
 		full.runID(full.Node, 0): "854e8a48ccdc985836802d4979d6a24e",

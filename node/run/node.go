@@ -54,7 +54,7 @@ func (b *nodeBackend) prepare(ctx context.Context, with []string) (attachments, 
 		}
 		if a := b.newAttachments(files, with, env); isPortable {
 			b.exemptUploads(files)
-			b.warnOfGaps(link.NotShared)
+			b.gaps.warn(&b.doubts, link.NotShared)
 			if len(files) > 0 {
 				b.Observer.Notice("uploaded for workers: " + ListText(a.paths()))
 			}

@@ -25,6 +25,7 @@ import (
 type setup struct {
 	Config
 	commandVersion
+	currentDir
 	policy Policy
 	front  frontend
 	sink   Sink
@@ -32,13 +33,13 @@ type setup struct {
 	syntax        template.Syntax
 	command       *template.Command
 	isInputInArgs bool             // otherwise the input is the program's stdin
-	workDir       string           // the current directory without symbolic links
 	environ       []string         // of the programs
 	protected     []string         // files that no host may replace, in addition to those of Config
 	leftOut       map[string]bool  // the files below a directory of --with that the run itself writes
 	results       *journal.Results // nil unless the run declares results and is recorded
 	sums          sumCache
 	doubts        doubts
+	gaps          gaps
 
 	// abort ends the run with an error.
 	abort context.CancelCauseFunc

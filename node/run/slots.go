@@ -50,7 +50,7 @@ func newSlots(e *engine, count int) *slots {
 // prepare finds what the hosts need, before the first job.
 func (s *slots) prepare() (err error) {
 	if s.hosts != nil {
-		s.warnOfGaps(s.Sharing)
+		s.gaps.warn(&s.doubts, s.Sharing)
 		s.hosts.transfers, err = newTransfers(s.setup)
 	}
 	return err

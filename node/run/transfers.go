@@ -149,27 +149,6 @@ func checkLocal(name string) error {
 	return nil
 }
 
-// relative returns a name relative to the current directory if it is inside, and otherwise the clean name.
-func (s *setup) relative(name string) string {
-	if filepath.IsLocal(name) {
-		return filepath.Clean(name)
-	}
-	logical, _ := os.Getwd() // may have symbolic links, unlike workDir
-	for _, dir := range []string{s.workDir, logical} {
-		if rel, err := filepath.Rel(dir, s.absolute(name)); err == nil && filepath.IsLocal(rel) {
-			return rel
-		}
-	}
-	return filepath.Clean(name)
-}
-
-func (s *setup) absolute(name string) string {
-	if filepath.IsAbs(name) {
-		return filepath.Clean(name)
-	}
-	return filepath.Join(s.workDir, name)
-}
-
 // returnPatterns expands Config.Return for a record. Wildcards in the record's values are literal.
 func (f *commandFrontend) returnPatterns(r input.Record) (patterns []link.Pattern, _ error) {
 	if len(f.returns) == 0 {

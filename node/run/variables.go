@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -22,21 +21,21 @@ func isSessionVariable(name string) bool {
 	return slices.Contains(sessionVariables, name) || slices.ContainsFunc(sessionPrefixes, hasPrefix)
 }
 
-// fingerprintVariables adds to s.fingerprints a hash of each variable that --env names, or whose name occurs in the
+// addVariables adds to v.fingerprints a hash of each variable that --env names, or whose name occurs in the
 // command or in one of the scripts.
-func (s *setup) fingerprintVariables() {
-	salt := identity(cmp.Or(s.Key, s.workDir))
-	s.fingerprints[saltEntry] = salt
+func (v *commandVersion) addVariables(cfg *Config, scripts []string) {
+	salt := identity(v.owner)
+	v.fingerprints[saltEntry] = salt
 	add := func(name string) {
 		if _, ok := os.LookupEnv(name); ok {
-			s.fingerprints["$"+name] = s.hashVariable(name, salt)
+			v.fingerprints["$"+name] = v.hashVariable(name, salt)
 		}
 	}
-	for _, name := range s.Env {
+	for _, name := range cfg.Env {
 		add(name)
 	}
-	texts := slices.Clone(s.Command[min(1, len(s.Command)):])
-	for _, path := range s.scripts {
+	texts := slices.Clone(cfg.Command[min(1, len(cfg.Command)):])
+	for _, path := range scripts {
 		texts = append(texts, readScript(path))
 	}
 	isSeparator := func(c rune) bool { return c != '_' && !template.IsAlphanumeric(c) }
@@ -50,9 +49,9 @@ func (s *setup) fingerprintVariables() {
 }
 
 // hashVariable returns the fingerprint of a variable, given the saltEntry of the fingerprints.
-func (s *setup) hashVariable(name, salt string) string {
+func (v *commandVersion) hashVariable(name, salt string) string {
 	if salt == oldSalt {
-		salt = cmp.Or(s.Key, s.workDir)
+		salt = v.owner
 	}
 	return identity(salt, name, os.Getenv(name))[:16]
 }

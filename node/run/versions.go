@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -47,13 +48,12 @@ func isScript(previous, word string) bool {
 // commandVersion identifies the state of a run's program, scripts, files and variables.
 type commandVersion struct {
 	programs map[string]string // a fingerprint of the program and of each script
-	scripts  []string          // the paths of programs
 	// fingerprints has an entry for each program, each other file that the command names, and each variable.
 	// Only changesFrom can compare them, and it does so across commands and directories.
 	fingerprints map[string]string
 	version      string // a hash of fingerprints
 	watched      watchedFiles
-	gaps         gaps
+	owner        string // the key or else the directory of the run, from which the salt derives
 }
 
 const (
@@ -75,16 +75,23 @@ func fileEntry(word string) string {
 	return strings.ToValidUTF8(word, "\uFFFD") // the entries are stored as JSON
 }
 
-// fingerprintCommand sets s.commandVersion.
+// fingerprintCommand sets s.commandVersion and s.gaps.
 func (s *setup) fingerprintCommand() {
-	s.programs, s.scripts = fingerprintPrograms(s.Command, s.command)
-	s.fingerprints = maps.Clone(s.programs)
-	s.fingerprintVariables()
+	programs, paths := fingerprintPrograms(s.Command, s.command)
+	s.commandVersion = commandVersion{programs: programs, fingerprints: maps.Clone(programs), owner: cmp.Or(s.Key, s.workDir)}
+	s.addVariables(&s.Config, paths)
 	if s.policy.TracksFiles {
-		s.fingerprintFiles()
+		s.addFiles(&s.Config, s.currentDir, s.command)
 	}
-	s.gaps = s.findGaps()
-	s.fingerprintGaps()
+	if s.policy.TracksFiles && (s.Hosts != nil || s.Shared) {
+		isOnPath := func(path string) bool { return programs[path] == "" } // a host has its own
+		s.gaps = findGaps(&s.Config, s.currentDir, s.command, slices.DeleteFunc(paths, isOnPath))
+	}
+	if s.Hosts != nil { // at a node, --env makes the jobs run again
+		for _, name := range s.gaps.entries() {
+			s.fingerprints[name] = gapSuffix
+		}
+	}
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(s.fingerprints)) {
 		parts = append(parts, name, s.fingerprints[name])
@@ -182,18 +189,18 @@ func (inv *invocation) changesFrom(was map[string]string) (names []string) {
 }
 
 // hasChanged reports whether an entry of the fingerprints differs. What an earlier release did not compare is trusted.
-func (s *setup) hasChanged(name string, was map[string]string) bool {
+func (v *commandVersion) hasChanged(name string, was map[string]string) bool {
 	salt, knowsVariables := was[saltEntry]
 	knowsFiles := knowsVariables && salt != oldSalt
-	before, now := was[name], s.fingerprints[name]
-	_, isProgram := s.programs[name]
+	before, now := was[name], v.fingerprints[name]
+	_, isProgram := v.programs[name]
 	switch {
 	case name == saltEntry || before == exempt || now == exempt:
 		return false
 	case strings.HasSuffix(name, gapSuffix):
 		return now == ""
 	case strings.HasPrefix(name, "$") && now != "":
-		return knowsVariables && before != s.hashVariable(name[1:], salt)
+		return knowsVariables && before != v.hashVariable(name[1:], salt)
 	case before == "" && !isProgram && !knowsFiles:
 		return false
 	}

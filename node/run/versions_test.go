@@ -173,7 +173,7 @@ func TestHasOtherContent_ignoresEqualStamps(t *testing.T) {
 	}
 }
 
-func TestWarnOfGaps(t *testing.T) {
+func TestGaps_warn(t *testing.T) {
 	dir, outside := t.TempDir(), t.TempDir()
 	t.Chdir(dir)
 	for _, name := range []string{".venv/pyvenv.cfg", ".venv/bin/py", ".venv/bin/activate", outside + "/conda-meta/history", outside + "/bin/tool"} {
@@ -232,7 +232,7 @@ func TestWarnOfGaps(t *testing.T) {
 			cfg.Hosts = link.NewGroup(link.Config{})
 		}
 		s := mustSetUp(t, cfg, tc.command...)
-		s.warnOfGaps(cfg.Sharing)
+		s.gaps.warn(&s.doubts, cfg.Sharing)
 		got := s.doubts.all()
 		if len(got) != min(len(tc.want), 1) || !strings.Contains(ListText(got), tc.want) {
 			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
