@@ -17,22 +17,22 @@ import (
 
 // commandFile is a word, or a part of one, that names files or may do so later.
 type commandFile struct {
-	name  string   // as the command has it
-	globs []string // one for each directory in which the word may be used
-	stamp string   // when the invocation began
+	name  string         // as the command has it
+	globs []string       // one for each directory in which the word may be used
+	found []journal.File // the result of stat when the invocation began
 }
 
-// paths returns the regular files that the word names now.
-func (f *commandFile) paths() (paths []string) {
+// stat returns the regular files that the word names now, with their sizes and mtimes.
+func (f *commandFile) stat() (files []journal.File) {
 	for _, glob := range f.globs {
 		matches, _ := filepath.Glob(glob) // a bad pattern matches nothing
 		for _, path := range matches {
 			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && !isProcessFile(path) {
-				paths = append(paths, path)
+				files = append(files, journal.File{Name: path, Stamp: sizeAndMtime(info)})
 			}
 		}
 	}
-	return paths
+	return files
 }
 
 // isProcessFile reports whether a file differs for each process that opens it.
@@ -41,16 +41,11 @@ func isProcessFile(path string) bool {
 	return slices.ContainsFunc([]string{"/dev/std", "/dev/fd/", "/proc/", "/sys/"}, hasPrefix)
 }
 
-// describe returns a hash of the result of describeFile for each file, or "" if there is none.
-func (f *commandFile) describe(describeFile func(path string, info os.FileInfo) string) string {
+// fingerprint returns a hash of the fingerprints of the files that were found.
+func (f *commandFile) fingerprint() string {
 	var parts []string
-	for _, path := range f.paths() {
-		if info, err := os.Stat(path); err == nil {
-			parts = append(parts, filepath.Base(path), describeFile(path, info))
-		}
-	}
-	if len(parts) == 0 {
-		return ""
+	for _, file := range f.found {
+		parts = append(parts, filepath.Base(file.Name), fingerprint(file.Name, file.Stamp))
 	}
 	return identity(parts...)[:16]
 }
@@ -162,14 +157,11 @@ func (v *commandVersion) addFiles(cfg *Config, dir currentDir, c *template.Comma
 		if _, isProgram := v.programs[f.name]; isProgram {
 			continue
 		}
-		f.stamp = f.describe(stampText) // before the content is read
-		counts := func(path string) bool { return !isExempt(path) }
-		paths := f.paths()
-		switch {
-		case len(paths) == 0:
-		case slices.ContainsFunc(paths, counts):
-			v.fingerprints[f.name] = f.describe(fingerprint)
-		default:
+		f.found = f.stat()
+		counts := func(file journal.File) bool { return !isExempt(file.Name) }
+		if slices.ContainsFunc(f.found, counts) {
+			v.fingerprints[f.name] = f.fingerprint()
+		} else if len(f.found) > 0 {
 			v.fingerprints[f.name] = exempt
 		}
 		v.watched.files = append(v.watched.files, f)
@@ -190,7 +182,7 @@ func (inv *invocation) recordChangedFiles() {
 	inv.watched.mu.Unlock()
 	var names []string
 	for _, f := range files {
-		if f.describe(stampText) != f.stamp {
+		if !slices.Equal(f.stat(), f.found) {
 			names = append(names, f.name)
 		}
 	}

@@ -24,6 +24,7 @@ var wrappers = strings.Fields("! { . source if elif while until then else do com
 type gaps struct {
 	cfg       *Config
 	dir       currentDir
+	machines  string // "hosts" or "workers"
 	variables []string
 	venvs     []venv
 }
@@ -38,7 +39,10 @@ func (v venv) isOnPath() bool { return !strings.Contains(v.program, "/") }
 
 // findGaps inspects a command, and the programs and scripts that are sent with it.
 func findGaps(cfg *Config, dir currentDir, c *template.Command, scripts []string) gaps {
-	g := gaps{cfg: cfg, dir: dir, venvs: findVenvs(c, scripts)}
+	g := gaps{cfg: cfg, dir: dir, machines: "hosts", venvs: findVenvs(c, scripts)}
+	if cfg.Shared {
+		g.machines = "workers"
+	}
 	g.variables = g.findUnpassed(c, scripts)
 	return g
 }
@@ -112,7 +116,8 @@ func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
 		for _, w := range words {
 			v := venv{dir: venvOf(w.Text), program: w.Text}
 			isOverridden := setsPath && v.isOnPath()
-			if v.dir != "" && !isOverridden && !slices.ContainsFunc(venvs, func(other venv) bool { return other.dir == v.dir }) {
+			isListed := slices.ContainsFunc(venvs, func(other venv) bool { return other.dir == v.dir })
+			if v.dir != "" && !isOverridden && !isListed {
 				venvs = append(venvs, v)
 			}
 			setsPath = setsPath || strings.HasPrefix(w.Text, "PATH=") || filepath.Base(w.Text) == "activate"
@@ -157,22 +162,16 @@ func (g gaps) lacks(v venv, sharing link.Sharing) bool {
 
 // warn warns of what the other machines lack, if they have the given view of this directory.
 func (g gaps) warn(d *doubts, sharing link.Sharing) {
-	if len(g.variables)+len(g.venvs) == 0 {
-		return
-	}
-	machines := "hosts"
-	if g.cfg.Shared {
-		machines = "workers"
-	}
 	for _, name := range g.variables {
-		d.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, machines, name))
+		d.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, g.machines, name))
 	}
 	for _, v := range g.venvs {
 		if !g.lacks(v, sharing) {
 			continue
 		}
 		var remedy string
-		switch path := g.dir.relative(filepath.Join(v.dir, "bin", filepath.Base(v.program))); {
+		path := g.dir.relative(filepath.Join(v.dir, "bin", filepath.Base(v.program)))
+		switch {
 		case g.cfg.Shared:
 			remedy = "start each worker in its own, deactivate this one, and name the program without a path"
 		case sharing == link.NotShared:
@@ -180,7 +179,7 @@ func (g gaps) warn(d *doubts, sharing link.Sharing) {
 		default:
 			remedy = "add --env PATH, or name the program as " + path
 		}
-		d.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, machines, remedy))
+		d.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, g.machines, remedy))
 	}
 }
 

@@ -121,7 +121,7 @@ func isJobIncomplete(f facts, d decision) bool {
 }
 
 // supersedes reports whether an attempt, which may be nil, is the one that a record describes, or a later one. The
-// journal of results lacks the attempts of earlier releases, and those of workers.
+// journal of results lacks the attempts of earlier releases and of workers.
 func supersedes(a *journal.Attempt, r *journal.Record) bool {
 	if a == nil {
 		return false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -70,7 +69,7 @@ func closeResults(inv *invocation) {
 		return
 	}
 	if err := inv.results.Erase(journal.RetiredFrom(inv.State, inv.scope)); err != nil {
-		inv.Observer.Notice("warning: " + err.Error())
+		inv.Observer.Notice("warning: erase the records of results: " + err.Error())
 	}
 }
 
@@ -377,8 +376,4 @@ func (b *resultBook) hashTree(j *jobSpec, dir string) string {
 		parts = append(parts, name, describeStamp(stamp))
 	}
 	return identity(parts...)
-}
-
-func describeStamp(s journal.Stamp) string {
-	return strconv.FormatInt(s.Size, 10) + " " + strconv.FormatInt(s.Mtime, 10)
 }

@@ -34,7 +34,7 @@ type setup struct {
 	command       *template.Command
 	isInputInArgs bool             // otherwise the input is the program's stdin
 	environ       []string         // of the programs
-	protected     []string         // files that no host may replace, in addition to those of Config
+	protected     []string         // files that no host may replace, in addition to With and Lists
 	leftOut       map[string]bool  // the files below a directory of --with that the run itself writes
 	results       *journal.Results // nil unless the run declares results and is recorded
 	sums          sumCache

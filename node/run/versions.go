@@ -31,7 +31,8 @@ var (
 	// interpreters has the words after which a script follows. Those of versioned may end in a version.
 	interpreters          = strings.Fields("-f . source sh bash dash ksh zsh fish perl ruby node php Rscript julia tclsh")
 	versionedInterpreters = []string{"python", "lua"}
-	// scriptToken matches a quoted string, a word or a command separator in a shell script.
+	// scriptToken matches a quoted string, a word or a command separator in a shell script. It finds the same
+	// programs as in earlier releases, whose records have them; template.SimpleCommands would find others.
 	scriptToken = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s;&|<>()'"` + "`" + `]+|[;&|(\n` + "`" + `]`)
 	})
@@ -83,7 +84,8 @@ func (s *setup) fingerprintCommand() {
 	if s.policy.TracksFiles {
 		s.addFiles(&s.Config, s.currentDir, s.command)
 	}
-	if s.policy.TracksFiles && (s.Hosts != nil || s.Shared) {
+	usesOtherMachines := s.Hosts != nil || s.Shared
+	if s.policy.TracksFiles && usesOtherMachines {
 		isOnPath := func(path string) bool { return programs[path] == "" } // a host has its own
 		s.gaps = findGaps(&s.Config, s.currentDir, s.command, slices.DeleteFunc(paths, isOnPath))
 	}
@@ -116,7 +118,7 @@ func fingerprintPrograms(words []string, parsed *template.Command) (programs map
 			return
 		}
 		if isCommand || isScript(previous, word) || isExecutable(path, info) {
-			programs[word] = fingerprint(path, info)
+			programs[word] = fingerprint(path, sizeAndMtime(info))
 			paths = append(paths, path)
 		}
 	}
@@ -154,18 +156,20 @@ func isExecutable(path string, info os.FileInfo) bool {
 	return isBinary && info.Mode()&0o111 != 0
 }
 
-func fingerprint(path string, info os.FileInfo) string {
-	if info.Size() <= maxHashedProgram {
+func fingerprint(path string, stamp journal.Stamp) string {
+	if stamp.Size <= maxHashedProgram {
 		if sum, err := journal.Sum(path); err == nil {
 			return sum[:16]
 		}
 	}
-	return stampText(path, info)
+	return describeStamp(stamp)
 }
 
-func stampText(_ string, info os.FileInfo) string {
-	return fmt.Sprintf("%d %d", info.Size(), info.ModTime().UnixNano())
+func sizeAndMtime(info os.FileInfo) journal.Stamp {
+	return journal.Stamp{Size: info.Size(), Mtime: info.ModTime().UnixNano()}
 }
+
+func describeStamp(s journal.Stamp) string { return fmt.Sprintf("%d %d", s.Size, s.Mtime) }
 
 // changesSince returns the files and variables that have changed since an earlier version, if that is known.
 func (inv *invocation) changesSince(version string) []string {

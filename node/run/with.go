@@ -36,7 +36,7 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 				return nil
 			}
 			inputs = append(inputs, name)
-			stamp := journal.Stamp{Size: info.Size(), Mtime: info.ModTime().UnixNano()}
+			stamp := sizeAndMtime(info)
 			newest = max(newest, stamp.Mtime)
 			rel, _ := filepath.Rel(root, name) // name begins with root
 			parts = append(parts, rel, describeStamp(stamp))

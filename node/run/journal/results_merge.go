@@ -143,16 +143,12 @@ func resultDirs(state string) []string {
 
 // Erase removes attempts, with the earlier ones that they have superseded. The attempts of live invocations stay.
 func (r *Results) Erase(isErased func(*Attempt) bool) error {
-	return erase(r.state, []string{r.index.dir}, isErased)
+	return mergeLogs(r.state, r.index.dir, time.Now(), isErased)
 }
 
 // EraseAttempts is Results.Erase for all working directories.
 func EraseAttempts(state string, isErased func(*Attempt) bool) error {
-	return erase(state, resultDirs(state), isErased)
-}
-
-func erase(state string, dirs []string, isErased func(*Attempt) bool) error {
-	for _, dir := range dirs {
+	for _, dir := range resultDirs(state) {
 		if err := mergeLogs(state, dir, time.Now(), isErased); err != nil {
 			return fmt.Errorf("erase the records of results: %w", err)
 		}
