@@ -34,7 +34,7 @@ func ReadColumns(ctx context.Context, table *input.Table, hasHeader bool, words 
 			return false
 		})
 	}
-	rowErr := readFirstRow() // a title need not be a valid row
+	rowErr := readFirstRow()                                                 // a title need not be a valid row
 	if rowErr == nil && !table.IsRepeatable() && !c.usesOnlyUnknown(words) { // a usable stream must not wait for further rows
 		return c, nil
 	}
