@@ -34,8 +34,9 @@ func ReadColumns(ctx context.Context, table *input.Table, hasHeader bool, words 
 			return false
 		})
 	}
-	rowErr := readFirstRow()                                                 // a title need not be a valid row
-	if rowErr == nil && !table.IsRepeatable() && !c.usesOnlyUnknown(words) { // a usable stream must not wait for further rows
+	rowErr := readFirstRow() // a title need not be a valid row
+	// A usable stream must not wait for further rows.
+	if rowErr == nil && !table.IsRepeatable() && !c.usesOnlyUnknown(words) {
 		return c, nil
 	}
 	header, err := findHeader(ctx, table, c.FirstRow, words)
