@@ -33,9 +33,13 @@ func (b *resultBook) isListed(own, other *journal.Attempt) bool {
 func (b *resultBook) hasOwnPattern(j *jobSpec, other *journal.Attempt, name string) bool {
 	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
 	return stem != "" && slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
-		isConstant := slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
-		return !isConstant && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
+		return !b.isConstant(p) && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
 	})
+}
+
+// isConstant reports whether a pattern of --return has no placeholder.
+func (b *resultBook) isConstant(p link.Pattern) bool {
+	return slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
 }
 
 func (b *resultBook) warnOfCollision(name string) {

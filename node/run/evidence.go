@@ -3,6 +3,7 @@ package run
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
@@ -64,7 +65,47 @@ func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
 	if j.target != nil {
 		r.gatherTarget(j, &e)
 	}
+	e.outdated = r.book.findOutdated(j)
 	return e
+}
+
+// findOutdated returns the declared results that are as a success of the job has left them with other inputs.
+func (b *resultBook) findOutdated(j *job) map[string]bool {
+	before := listBefore(j)
+	if b.results == nil || len(before) == 0 {
+		return nil
+	}
+	job := sync.OnceValue(func() *journal.Attempt {
+		a := b.describeJob(j.jobSpec)
+		a.Inputs = b.listInputs(j.jobSpec, j.record.Input, j.record.Files)
+		return a
+	})
+	outdated := map[string]bool{}
+	for _, f := range before {
+		if !f.Stamp.Exists() || journal.Stat(f.Name) != f.Stamp {
+			continue
+		}
+		r := resultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
+		r.writer = b.results.LastOfFile(r.Name, true)
+		if r.writer != nil && !r.isUnfinished() && b.isEarlierResult(j, job(), r) {
+			outdated[f.Name] = explainStale(&updateFacts{job: job()}, r) != ""
+		}
+	}
+	return outdated
+}
+
+// isEarlierResult reports whether the writer of a result is an attempt of the same job, perhaps with an edited line.
+func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r resultFacts) bool {
+	mayBeOfOthers := r.writer.IsShared && !namesExactly(own, r.Name)
+	switch {
+	case r.writer.Author.Command != own.Author.Command, mayBeOfOthers:
+		return false
+	case r.writer.Line == own.Line:
+		return true
+	case own.IsFile || !slices.Equal(r.writer.Patterns, own.Patterns) || b.isListed(own, r.writer):
+		return false
+	}
+	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(r.Name) && !b.isConstant(p) })
 }
 
 func (r *recorder) gatherTarget(j *job, e *evidence) {

@@ -24,7 +24,7 @@ type namedFile struct {
 	name          string
 	mayBeDir      bool // a directory of that name counts too
 	isRedirection bool // the job's script writes it
-	// touchesResult is set for a cell that is or contains a declared result. Hosts get it, but its changes do not count.
+	// touchesResult is set for a name that is or contains a declared result. Hosts get it only if it is a cell.
 	touchesResult bool
 	pattern       template.Pattern // from which the name derives; nil for a cell
 }
@@ -38,9 +38,7 @@ func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 			return
 		}
 		file.touchesResult = f.touchesResult(j, file.name)
-		if !file.touchesResult || file.pattern == nil {
-			files = append(files, file)
-		}
+		files = append(files, file)
 	}
 	for _, cell := range j.Fields {
 		add(namedFile{name: cell, mayBeDir: true})

@@ -30,6 +30,7 @@ type evidence struct {
 	written                     []string // by a recorded attempt
 	patterns                    []link.Pattern
 	salvaged                    map[string]bool // the unchanged files that failed attempts have returned
+	outdated                    map[string]bool // see findOutdated
 
 	leftOnHost  []string // new or changed files that were not returned
 	hasArrivals bool     // a host has returned files
@@ -140,6 +141,9 @@ func (v *verdict) judgeTarget(e *evidence, size int64) {
 	case e.targetAuthor == likelyProgram:
 		v.placement = inTarget
 		v.warnings = append(v.warnings, describeUnwritten(e.name, e.target))
+	case e.outdated[e.target]:
+		v.placement = inTarget
+		v.warnings = append(v.warnings, describeOutdated(e.name, e.target))
 	default: // as make leaves a file that is up to date
 		v.placement = inTarget
 	}
@@ -151,6 +155,10 @@ func (v *verdict) refuse(e *evidence, reason string) {
 
 func describeUnwritten(job, file string) string {
 	return fmt.Sprintf("%s: the job did not write %s, which was there before", job, file)
+}
+
+func describeOutdated(job string, files ...string) string {
+	return fmt.Sprintf("%s: the job did not write %s again, although its inputs have changed; remove what is out of date", job, ListText(files))
 }
 
 // judgeInput decides who has changed the input: usually the job, but an append beside another result is
@@ -182,7 +190,7 @@ func (v *verdict) judgeFiles(e *evidence) {
 	}
 }
 
-// judgeReturns notes the matches of --return that the job has written, and warns of a pattern without one.
+// judgeReturns notes the matches of --return that the job has written, and warns of outdated ones and of a pattern without one.
 func (v *verdict) judgeReturns(e *evidence) {
 	room := maxRecordedResults
 	isWritten := map[string]bool{}
@@ -192,10 +200,18 @@ func (v *verdict) judgeReturns(e *evidence) {
 	for i, matches := range e.returnsAfter {
 		isOld := map[journal.File]bool{}
 		for _, f := range e.returnsBefore[i] {
-			isOld[f] = !isWritten[f.Name]
+			isOld[f] = !isWritten[f.Name] || e.outdated[f.Name]
+		}
+		var outdated []string
+		for _, f := range matches {
+			if e.outdated[f.Name] {
+				outdated = append(outdated, f.Name)
+			}
 		}
 		own := slices.DeleteFunc(slices.Clone(matches), func(f journal.File) bool { return isOld[f] || e.salvaged[f.Name] })
-		if len(own) == 0 && len(matches) > 0 {
+		if len(outdated) > 0 {
+			v.warnings = append(v.warnings, describeOutdated(e.name, outdated...))
+		} else if len(own) == 0 && len(matches) > 0 {
 			v.warnings = append(v.warnings, describeUnwritten(e.name, matches[0].Name))
 		}
 		own = own[:min(len(own), room)]

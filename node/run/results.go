@@ -135,7 +135,13 @@ func (b *resultBook) newAttempt(j *job, state journal.State) *journal.Attempt {
 // listInputs returns the inputs of a job as an Attempt has them, given the input itself and the further inputs.
 func (b *resultBook) listInputs(j *jobSpec, input journal.Stamp, files []journal.File) []journal.File {
 	inputs := slices.Clone(b.with)
-	for _, f := range append([]journal.File{{Name: j.name, Stamp: input}}, files...) {
+	matched := slices.DeleteFunc(b.findMatchedInputs(j), func(f journal.File) bool { return f.Name == b.relative(j.name) })
+	for i, f := range matched {
+		if findFile(files, f.Name) != nil { // as a result
+			matched[i].Role = journal.Written
+		}
+	}
+	for _, f := range slices.Concat([]journal.File{{Name: j.name, Stamp: input}}, files, matched) {
 		if !f.Stamp.Exists() || f.Stamp.Size < 0 || f.Role == journal.Returned {
 			continue
 		}

@@ -230,7 +230,7 @@ func (f *commandFrontend) existingInputs(j *jobSpec) (inputs []namedFile) {
 	if j.IsFile && f.isInputInArgs {
 		inputs = append(inputs, namedFile{name: j.name})
 	}
-	named := f.namedFiles(j)
+	named := slices.DeleteFunc(f.namedFiles(j), func(file namedFile) bool { return file.touchesResult && file.pattern != nil })
 	if !j.IsFile {
 		named = append(named, namedFile{name: j.name, mayBeDir: true})
 	}

@@ -36,16 +36,57 @@ func (b *resultBook) readUpdateFacts(j *jobSpec, files []journal.File) *updateFa
 			groups[len(groups)-1] = []journal.File{{Name: j.target.Name, Stamp: now}}
 		}
 	}
+	matchedInputs := stampsByName(b.findMatchedInputs(j))
+	files = slices.Clip(files)
 	for _, matches := range groups {
 		var results []resultFacts
 		for _, f := range matches {
-			results = append(results, b.readResult(j, f, u))
+			r := b.readResult(j, f, u)
+			isInput := matchedInputs[f.Name].Exists() && !slices.Contains(written, f.Name)
+			if isInput && !r.isUnfinished() && !b.isJobResult(u, r.Name) {
+				files = append(files, journal.File{Name: f.Name, Stamp: f.Stamp})
+			} else {
+				results = append(results, r)
+			}
 		}
 		u.results = append(u.results, results)
 	}
 	u.isPartMissing = isPartMissing(u)
 	u.newestInput = b.findNewestInput(j, files, written, u.last)
 	return u
+}
+
+// findMatchedInputs returns the files that a job may read, and that a pattern of --return selects without naming them.
+func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
+	if len(j.returns) == 0 {
+		return nil
+	}
+	for _, f := range append(b.front.namedFiles(j), namedFile{name: j.name, mayBeDir: true}) {
+		name := b.relative(f.name)
+		isMatch := slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(name) })
+		if !isMatch || f.isRedirection || namesExactly(b.describeJob(j), resultName(b.workDir, name)) {
+			continue
+		}
+		names := []string{name}
+		if f.mayBeDir && journal.Stat(name).IsDir {
+			names = new(link.Finder).Find(".", link.Pattern{Glob: link.EscapeGlob(name)})
+		}
+		for _, name := range names {
+			if stamp := journal.Stat(name); stamp.Exists() && !stamp.IsDir {
+				files = append(files, journal.File{Name: name, Stamp: stamp})
+			}
+		}
+	}
+	return files
+}
+
+// isJobResult reports whether a record shows that a job has written a file, which may have changed since.
+func (b *resultBook) isJobResult(u *updateFacts, name string) bool {
+	if u.last != nil && findFile(u.last.Files, name) != nil {
+		return true
+	}
+	a := b.results.LastOfFile(name, true)
+	return a != nil && a.Line == u.job.Line && a.Author.Command == u.job.Author.Command
 }
 
 func (b *resultBook) readResult(j *jobSpec, f journal.File, u *updateFacts) resultFacts {
