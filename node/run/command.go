@@ -32,12 +32,14 @@ type commandFrontend struct {
 	returns     []template.Pattern // of Config.Return
 	needs       []template.Pattern // of Config.Needs
 	paths       []template.Path    // of the command
+	expanded    []template.Path    // those of paths that a shell expands
 
 	syntaxNotice, paddingNotice, fileNotice, renameNotice sync.Once
 }
 
 func newCommandFrontend(s *setup) (*commandFrontend, error) {
 	f := &commandFrontend{setup: s, quotesInput: s.command.HasInputInScript(), paths: s.command.Paths()}
+	f.expanded = expandPaths(f.paths)
 	syntax := s.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	for _, text := range s.Return {

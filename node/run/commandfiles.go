@@ -109,6 +109,11 @@ func expandWord(word string) string {
 	if rest, ok := strings.CutPrefix(word, "~/"); ok {
 		word = "$HOME/" + rest
 	}
+	for _, prefix := range []string{"$PWD/", "${PWD}/"} { // a job on a host has another directory
+		if rest, ok := strings.CutPrefix(word, prefix); ok {
+			word = "./" + rest
+		}
+	}
 	isKnown := true
 	word = os.Expand(word, func(name string) string {
 		value, ok := os.LookupEnv(name)

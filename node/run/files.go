@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"workmanager/node/link"
+	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/node/run/template"
@@ -27,10 +28,12 @@ type namedFile struct {
 	// touchesResult is set for a name that is or contains a declared result. Hosts get it only if it is a cell.
 	touchesResult bool
 	pattern       template.Pattern // from which the name derives; nil for a cell
+	isExpanded    bool             // the name results from a wildcard or a variable
 }
 
 // namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
-// placeholder, and the matches of --needs. The files need not exist.
+// placeholder, and the matches of --needs. The files need not exist. If a shell expands such words, an entry
+// without a name and then their expansions come last.
 func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 	add := func(file namedFile) {
 		isListed := slices.ContainsFunc(files, func(other namedFile) bool { return other.name == file.name })
@@ -52,7 +55,44 @@ func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 			add(namedFile{name: name, mayBeDir: true, pattern: p})
 		}
 	}
+	if len(f.expanded) > 0 {
+		files = append(files, namedFile{})
+	}
+	for _, p := range f.expanded {
+		for _, name := range matchPath(p, j.Record) {
+			if !f.touchesResult(j, trimSetAside(name)) {
+				add(namedFile{name: name, isRedirection: p.IsRedirection, pattern: p.Pattern, isExpanded: true})
+			}
+		}
+	}
 	return files
+}
+
+// expandPaths returns the paths that a shell expands, with their variables replaced.
+func expandPaths(paths []template.Path) (expanded []template.Path) {
+	for _, p := range paths {
+		if p.HasVariable {
+			p.Pattern = p.MapText(expandWord)
+		}
+		if p.Pattern != nil && (p.HasVariable || p.IsGlob) {
+			expanded = append(expanded, p)
+		}
+	}
+	return expanded
+}
+
+// matchPath returns the names that a path stands for.
+func matchPath(p template.Path, r input.Record) []string {
+	if !p.IsGlob {
+		return []string{p.Expand(r)}
+	}
+	glob := p.Expand(escapeGlobs(r))
+	matches, _ := filepath.Glob(glob) // a bad pattern matches nothing
+	isHidden := func(name string) bool { return filepath.Base(name)[0] == '.' }
+	if isHidden(glob) {
+		return matches
+	}
+	return slices.DeleteFunc(matches, isHidden)
 }
 
 // checkNeeds returns an error if a pattern of --needs is invalid for a job.
@@ -88,6 +128,10 @@ func (s *setup) touchesResult(j *jobSpec, name string) bool {
 func (s *setup) statFiles(j *jobSpec, input journal.Stamp) (files []journal.File) {
 	files = s.statLinks(j, j.name, input)
 	for _, f := range s.front.namedFiles(j) {
+		if f.name == "" {
+			files = append(files, journal.File{Role: journal.Expansions})
+			continue
+		}
 		if f.touchesResult {
 			continue
 		}

@@ -3,6 +3,7 @@ package run
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -193,6 +194,15 @@ func wasWritten(r *journal.Record, name string) bool {
 	return was != nil && was.Role != journal.Read
 }
 
+// knownTo returns the facts without the inputs that the release which wrote a record did not look for.
+func (f facts) knownTo(r *journal.Record) facts {
+	isMark := func(file journal.File) bool { return file.Role == journal.Expansions }
+	if i := slices.IndexFunc(f.files, isMark); i >= 0 && !slices.ContainsFunc(r.Files, isMark) {
+		f.files = f.files[:i]
+	}
+	return f
+}
+
 // changedInput returns the name of an input that differs from its state in a record, or "".
 func changedInput(f facts, r *journal.Record) string {
 	wasRemoved := r.HasFiles && r.IsFile && !r.Input.Exists() // by the job
@@ -203,7 +213,7 @@ func changedInput(f facts, r *journal.Record) string {
 	if !r.HasFiles || r.State != journal.Done { // only a success describes which files the job writes itself
 		return ""
 	}
-	for _, now := range f.files {
+	for _, now := range f.knownTo(r).files {
 		if now.Role == journal.Read && findFile(r.Files, now.Name) == nil {
 			return now.Name
 		}

@@ -154,3 +154,16 @@ func TestRetryRule(t *testing.T) {
 		}
 	}
 }
+
+func TestChangedInput_trustsRecordWithoutExpansions(t *testing.T) {
+	mark := journal.File{Role: journal.Expansions}
+	f := facts{files: []journal.File{mark, {Name: "a_R1"}}}
+	r := &journal.Record{State: journal.Done, HasFiles: true}
+	if got := changedInput(f, r); got != "" {
+		t.Errorf("record of an earlier release: got %q, want no change", got)
+	}
+	r.Files = []journal.File{mark}
+	if got := changedInput(f, r); got != "a_R1" {
+		t.Errorf("record without a match: got %q, want a_R1", got)
+	}
+}

@@ -219,7 +219,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 		return err
 	}
 	if owner := p.ledger.result(r.ID); owner != nil {
-		return p.adopt(ctx, j, f, r, owner)
+		return p.adopt(ctx, j, f.knownTo(owner), r, owner)
 	}
 	if err := p.claim(ctx, j, r); err != nil {
 		return err
@@ -287,7 +287,9 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 	if p.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
 	} else if p.Key != "" {
-		p.avoidOtherContent(j, r, f, version)
+		if owner := p.findOwner(r); owner != nil && hasOtherContent(f.knownTo(owner), owner) {
+			p.avoidOtherContent(j, r, f, version)
+		}
 	}
 	for p.cancelled[r.ID] && p.past.WasCancelled && p.Key == "" { // the user has cancelled the run, and now resumes it
 		r.Generation++

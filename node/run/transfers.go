@@ -200,7 +200,7 @@ func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch)
 	if host.IsShared { // the host sees the run's directory under the same path
 		l.Remote.Dir, l.Remote.ReturnsInPlace = f.workDir, true
 		for _, in := range inputs {
-			if filepath.IsAbs(in.name) {
+			if filepath.IsAbs(in.name) && !in.isExpanded {
 				l.Remote.Require = append(l.Remote.Require, in.name)
 			}
 		}
@@ -272,6 +272,7 @@ func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (
 		}
 		isInSetup := slices.ContainsFunc(f.With, func(with string) bool { return output.IsInside(f.relative(with), name) })
 		switch {
+		case filepath.IsAbs(name) && in.isExpanded: // the host may expand the word to another path
 		case filepath.IsAbs(name):
 			l.Remote.Require = append(l.Remote.Require, name)
 		case isInSetup && in.pattern != nil && !f.leftOut[name]:

@@ -110,6 +110,10 @@ const (
 	// Only a Receipt has these. A later attempt removes such a file, unless it returns the file again.
 	Received Role = 3 // a result of this job alone
 	Salvaged Role = 4 // a file of a failed attempt
+
+	// Expansions marks an entry without a name. It precedes the inputs that a script names by a wildcard or a
+	// variable, which earlier releases did not record.
+	Expansions Role = 5
 )
 
 // Location describes where the bytes of a Blob are. The values are stored.

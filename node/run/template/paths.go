@@ -10,14 +10,18 @@ type Path struct {
 	Pattern
 	// IsRedirection is set if a script redirects output to the path.
 	IsRedirection bool
+	IsGlob        bool // a shell expands its wildcards
+	HasVariable   bool // a shell expands its variables or its tilde
 }
 
 // Paths returns the words of the command and of its script that have a placeholder, and the values of such
 // words as --in={} and -i{}.
 func (c *Command) Paths() (paths []Path) {
 	add := func(p Path) {
-		isKnown := slices.ContainsFunc(paths, func(other Path) bool { return other.text() == p.text() })
-		if p.HasPlaceholder() && !isKnown {
+		if i := slices.IndexFunc(paths, func(other Path) bool { return other.text() == p.text() }); i >= 0 {
+			paths[i].IsGlob = paths[i].IsGlob || p.IsGlob
+			paths[i].HasVariable = paths[i].HasVariable || p.HasVariable
+		} else if p.HasPlaceholder() {
 			paths = append(paths, p)
 		}
 	}
@@ -29,7 +33,7 @@ func (c *Command) Paths() (paths []Path) {
 		for _, w := range words {
 			add(w)
 			if value, ok := optionValue(w.Pattern); ok {
-				add(Path{Pattern: value})
+				add(Path{Pattern: value, IsGlob: w.IsGlob, HasVariable: w.HasVariable})
 			}
 		}
 	}
@@ -43,6 +47,20 @@ func (p Pattern) text() string {
 		b.WriteString(s.text)
 	}
 	return b.String()
+}
+
+// MapText returns the word with its literal parts replaced by mapping, or nil if mapping returns "" for one.
+func (p Pattern) MapText(mapping func(string) string) Pattern {
+	p = slices.Clone(p)
+	for i, s := range p {
+		if s.value != nil || s.text == "" {
+			continue
+		}
+		if p[i].text = mapping(s.text); p[i].text == "" {
+			return nil
+		}
+	}
+	return p
 }
 
 // optionValue returns what follows the "=" or the letter of an option.
@@ -63,6 +81,7 @@ func optionValue(p Pattern) (Pattern, bool) {
 func splitScript(script Pattern, obeysQuotes bool) (words []Path) {
 	var word Path
 	var quote rune
+	depth := 0 // of parentheses, within which a command is not quoted
 	for _, s := range script {
 		if s.value != nil {
 			word.Pattern = append(word.Pattern, s)
@@ -70,6 +89,12 @@ func splitScript(script Pattern, obeysQuotes bool) (words []Path) {
 		}
 		for _, c := range s.text {
 			isQuote := c == '\'' || c == '"'
+			switch c {
+			case '(':
+				depth++
+			case ')':
+				depth--
+			}
 			switch {
 			case isQuote && !obeysQuotes:
 			case isQuote && quote == 0:
@@ -77,6 +102,9 @@ func splitScript(script Pattern, obeysQuotes bool) (words []Path) {
 			case c == quote:
 				quote = 0
 			case quote != 0 || !strings.ContainsRune(" \t\n;&|<>()`", c):
+				if obeysQuotes || depth > 0 {
+					word.noteExpansion(c, quote)
+				}
 				word.appendText(string(c))
 			case len(word.Pattern) > 0:
 				words = append(words, word)
@@ -87,6 +115,16 @@ func splitScript(script Pattern, obeysQuotes bool) (words []Path) {
 		}
 	}
 	return append(words, word)
+}
+
+// noteExpansion notes what a shell does with the next character of the word. quote is the open quote, or 0.
+func (p *Path) noteExpansion(c, quote rune) {
+	switch c {
+	case '*', '?', '[':
+		p.IsGlob = p.IsGlob || quote == 0
+	case '$', '~':
+		p.HasVariable = p.HasVariable || quote != '\''
+	}
 }
 
 func (p *Path) appendText(text string) {
