@@ -20,6 +20,8 @@ type commandFile struct {
 	name  string         // as the command has it
 	globs []string       // one for each directory in which the word may be used
 	found []journal.File // the result of stat when the invocation began
+
+	isInScript bool
 }
 
 // stat returns the regular files that the word names now, with their sizes and mtimes.
@@ -79,7 +81,7 @@ func findCommandFiles(c *template.Command) (files []commandFile, redirected []st
 			if !w.IsGlob || isOperator {
 				path = link.EscapeGlob(path)
 			}
-			files = append(files, commandFile{name: fileEntry(part), globs: globsIn(dirs, path)})
+			files = append(files, commandFile{name: fileEntry(part), globs: globsIn(dirs, path), isInScript: w.IsInScript})
 		}
 	}
 	return files, redirected
@@ -139,6 +141,13 @@ func globsIn(dirs []string, glob string) (globs []string) {
 	return slices.Compact(globs)
 }
 
+// isInsideAny reports whether a path is one of roots, or is below one.
+func isInsideAny(dir currentDir, roots []string, path string) bool {
+	return slices.ContainsFunc(roots, func(root string) bool {
+		return root != "" && output.IsInside(dir.absolute(root), dir.absolute(path))
+	})
+}
+
 // addFiles adds the files that the command names to v.fingerprints.
 func (v *commandVersion) addFiles(cfg *Config, dir currentDir, c *template.Command) {
 	files, redirected := findCommandFiles(c)
@@ -148,11 +157,7 @@ func (v *commandVersion) addFiles(cfg *Config, dir currentDir, c *template.Comma
 		matches, _ := filepath.Glob(glob) // checkNeeds reports a bad pattern
 		others = append(others, matches...)
 	}
-	isExempt := func(path string) bool {
-		return slices.ContainsFunc(others, func(other string) bool {
-			return other != "" && output.IsInside(dir.absolute(other), dir.absolute(path))
-		})
-	}
+	isExempt := func(path string) bool { return isInsideAny(dir, others, path) }
 	for name := range v.programs {
 		if exists(name) && isExempt(name) {
 			v.fingerprints[name] = exempt

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/node/agent"
 	"workmanager/node/link"
+	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/node/run/template"
 )
@@ -27,6 +28,7 @@ type gaps struct {
 	machines  string // "hosts" or "workers"
 	variables []string
 	venvs     []venv
+	files     []string // named by the script, and not sent
 }
 
 // venv is a virtual environment of Python or conda that the command uses.
@@ -44,7 +46,38 @@ func findGaps(cfg *Config, dir currentDir, c *template.Command, scripts []string
 		g.machines = "workers"
 	}
 	g.variables = g.findUnpassed(c, scripts)
+	g.files = g.findUnsent(c, scripts)
 	return g
+}
+
+// findUnsent returns the first file of each word of the command's script that other machines do not get.
+func (g gaps) findUnsent(c *template.Command, scripts []string) (names []string) {
+	files, redirected := findCommandFiles(c)
+	isDir := func(word string) bool { return journal.Stat(word).IsDir }
+	wholeWords := slices.DeleteFunc(slices.Clone(g.cfg.Command), isDir)
+	ignored := slices.Concat(redirected, g.cfg.With, wholeWords, []string{g.cfg.Out})
+	if !g.cfg.Shared { // workers get only whole words
+		ignored = append(ignored, scripts...)
+	}
+	for _, glob := range slices.Concat(g.cfg.Needs, g.cfg.Return) {
+		matches, _ := filepath.Glob(glob) // a bad pattern is reported for each job
+		ignored = append(ignored, matches...)
+	}
+	for _, words := range template.SimpleCommands(c.Script()) {
+		if !strings.Contains(words[0].Text, "/") { // a builtin, or a program on the PATH
+			files = slices.DeleteFunc(files, func(f commandFile) bool { return f.name == words[0].Text })
+		}
+	}
+	isUnsent := func(file journal.File) bool {
+		return !filepath.IsAbs(file.Name) && !isInsideAny(g.dir, ignored, file.Name)
+	}
+	for _, f := range files {
+		found := f.stat()
+		if i := slices.IndexFunc(found, isUnsent); i >= 0 && f.isInScript {
+			names = mergeNames(names, []string{filepath.Clean(found[i].Name)})
+		}
+	}
+	return names
 }
 
 // passes reports whether a variable has this machine's value on the others.
@@ -164,6 +197,11 @@ func (g gaps) lacks(v venv, sharing link.Sharing) bool {
 func (g gaps) warn(d *doubts, sharing link.Sharing) {
 	for _, name := range g.variables {
 		d.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, g.machines, name))
+	}
+	if sharing == link.NotShared {
+		for _, name := range g.files {
+			d.warn(fmt.Sprintf("%s is not sent to %s, although the script names it; add --with %s", name, g.machines, template.Quote(name)))
+		}
 	}
 	for _, v := range g.venvs {
 		if !g.lacks(v, sharing) {

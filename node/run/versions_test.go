@@ -193,6 +193,8 @@ func TestGaps_warn(t *testing.T) {
 		return link.NewGroup(link.Config{Hosts: login, Slurm: &link.Slurm{Args: args}})
 	}
 	const variable, venv = "$SEED is set here and is not passed", "virtual environment"
+	const unsent = "ref is not sent"
+	writeFile(t, "ref", "")
 	for _, tc := range []struct {
 		command []string
 		cfg     Config
@@ -224,7 +226,17 @@ func TestGaps_warn(t *testing.T) {
 		{command: []string{".venv/bin/py"}, cfg: Config{With: []string{".venv"}}},
 		{command: []string{outside + "/bin/tool"}},
 		{command: sh(". /opt/env/bin/activate; tool")},
-		{command: sh("echo tool .venv/bin/py")},
+		{command: sh("echo tool " + dir + "/.venv/bin/py")},
+
+		{command: sh("cat ref {} | sort"), want: unsent},
+		{command: sh("cat $PWD/r*f"), want: unsent},
+		{command: sh("sim --db=ref"), cfg: Config{Shared: true, Elsewhere: true}, want: unsent},
+		{command: sh("cat ref"), cfg: Config{Sharing: link.Shared}},
+		{command: sh("cat ref"), cfg: Config{With: []string{"."}}},
+		{command: sh("cat ref"), cfg: Config{Needs: []string{"r*"}}},
+		{command: append(sh("cat ./ref"), "sh", "ref")},
+		{command: sh("python3 plain.py >ref; wc ref")},
+		{command: sh("ref " + dir + "/ref")},
 	} {
 		cfg := tc.cfg
 		cfg.Observer = new(observer)
