@@ -83,6 +83,7 @@ func (s *setup) fingerprintCommand() {
 	s.addVariables(&s.Config, paths)
 	if s.policy.TracksFiles {
 		s.addFiles(&s.Config, s.currentDir, s.command)
+		s.addWrapped(s.command)
 	}
 	usesOtherMachines := s.Hosts != nil || s.Shared
 	if s.policy.TracksFiles && usesOtherMachines {
@@ -138,6 +139,27 @@ func fingerprintPrograms(words []string, parsed *template.Command) (programs map
 		}
 	}
 	return programs, paths
+}
+
+// addWrapped adds to v.fingerprints the programs on the PATH that follow a wrapper or an assignment. They are not
+// among v.programs, since the records of earlier releases lack them.
+func (v *commandVersion) addWrapped(c *template.Command) {
+	for _, words := range append(template.SimpleCommands(c.Script()), c.Arguments()) {
+		isWrapped := false
+		for _, w := range words {
+			path, err := exec.LookPath(w.Text)
+			isNew := v.fingerprints[w.Text] == "" && !strings.Contains(w.Text, "/")
+			if info, statErr := os.Stat(path); statErr == nil && isNew {
+				v.fingerprints[w.Text] = fingerprint(path, sizeAndMtime(info))
+			}
+			isWrapper := slices.Contains(wrappers, filepath.Base(w.Text))
+			isWrapped = isWrapped || isWrapper
+			mayPrecedeProgram := err != nil && (isWrapped || strings.Contains(w.Text, "="))
+			if !isWrapper && !mayPrecedeProgram {
+				break
+			}
+		}
+	}
 }
 
 // isExecutable reports whether a file starts like a script or, with execute permission, like a binary.

@@ -67,6 +67,36 @@ func TestChangesFrom_namedFiles(t *testing.T) {
 	}
 }
 
+func TestChangesFrom_wrappedProgram(t *testing.T) {
+	bin := t.TempDir()
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	for _, tc := range []struct {
+		command []string
+		want    string
+	}{
+		{[]string{"nice", "-n", "5", "tool", "{}"}, "tool"},
+		{[]string{"env", "A=1", "nohup", "tool"}, "tool"},
+		{sh("ls {} | timeout 5 xargs -n 1 tool"), "tool"},
+		{sh("if A=1 tool; then :; fi"), "tool"},
+		{[]string{"nice", "echo", "tool"}, ""},
+		{sh("cd tool"), ""},
+	} {
+		writeFile(t, bin+"/tool", "old")
+		if err := os.Chmod(bin+"/tool", 0o755); err != nil {
+			t.Fatal(err)
+		}
+		old := mustSetUp(t, Config{}, tc.command...)
+		writeFile(t, bin+"/tool", "new")
+		inv := mustSetUp(t, Config{}, tc.command...)
+		if got := inv.changesFrom(old.fingerprints); strings.Join(got, ",") != tc.want {
+			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
+		}
+		if got := inv.changesFrom(old.programs); len(got) > 0 {
+			t.Errorf("%q: got %q after an upgrade, want no change", tc.command, got)
+		}
+	}
+}
+
 func TestChangesFrom_otherDirectoryAndRelease(t *testing.T) {
 	t.Setenv("SEED", "1")
 	setUp := func(cfg Config) *invocation {
