@@ -112,8 +112,11 @@ func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.
 	copyResult(r, owner)
 	r.Files, r.HasFiles = slices.Clone(owner.Files), owner.HasFiles
 	for i, file := range r.Files {
-		if file.Role == journal.Read { // the content is the same, and only a stamp from here shows a later change
+		switch {
+		case file.Role == journal.Read: // the content is the same, and only a stamp from here shows a later change
 			r.Files[i].Stamp = findFile(f.files, file.Name).Stamp
+		case file.Role == journal.Returned && !journal.Stat(file.Name).HasSameSizeAndMtime(file.Stamp):
+			r.Files[i].Stamp = journal.Stamp{} // see checkAdoptedResults
 		}
 	}
 	if j.target != nil { // whatever is there now is not this result, and not a user's change of it
@@ -131,33 +134,45 @@ func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.
 			r.WroteTarget = hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
 		}
 	}
-	if changedInput(f, r) == "" {
-		p.checkAdoptedResults(j, r, owner)
-	}
 	j.record = r
 	stored := *r
 	stored.Output, stored.Inline = journal.Blob{}, nil // the owner's segment has them
 	return cmp.Or(p.ledger.append(stored), errPlanAgain)
 }
 
-// checkAdoptedResults warns of the results that the program wrote in the owner's run, unless they are here.
+// checkAdopted warns of the doubts about a reused result that another run has made.
+func (p *planner) checkAdopted(j *job, r *journal.Record) {
+	p.checkAdoptedVersion(r)
+	if r.Origin != journal.Adopted {
+		return
+	}
+	if owner := p.findOwner(r); owner != nil {
+		p.checkAdoptedResults(j, r, owner)
+	}
+}
+
+// checkAdoptedResults warns of the results that the program wrote in the owner's run, unless they were here
+// when the record was adopted, or are now. The user may change or remove those that were.
 func (p *planner) checkAdoptedResults(j *job, r, owner *journal.Record) {
-	check := func(name string, isOwners bool) {
-		const reason = "the job did not write it here, but has written its file in another run with this --key"
-		switch {
-		case !exists(name):
+	check := func(name string, isOwners func(now journal.Stamp) bool) {
+		const reason = "the job did not write it here, but has written its file in another run with this --key; move it here, or use another --key"
+		switch now := journal.Stat(name); {
+		case !now.Exists():
 			p.doubts.warn(fmt.Sprintf("%s is missing: %s", name, reason))
-		case !isOwners && owner.HasFiles:
+		case !isOwners(now):
 			p.doubts.warn(fmt.Sprintf("%s may be stale: %s", name, reason))
 		}
 	}
-	if r.WroteTarget {
-		check(j.target.Name, wasWrittenDuring(r.Target, owner))
+	isOwnersTarget := func(s journal.Stamp) bool { return s.Exists() && (!owner.HasFiles || wasWrittenDuring(s, owner)) }
+	if r.WroteTarget && !isOwnersTarget(r.Target) {
+		check(j.target.Name, isOwnersTarget)
 	}
 	for _, file := range r.Files {
-		if file.Role == journal.Returned {
-			now := journal.Stat(file.Name)
-			check(file.Name, now.Size == file.Stamp.Size && now.Mtime == file.Stamp.Mtime)
+		if file.Role != journal.Returned || file.Stamp.Exists() {
+			continue
+		}
+		if theirs := findFile(owner.Files, file.Name); theirs != nil {
+			check(file.Name, theirs.Stamp.HasSameSizeAndMtime)
 		}
 	}
 }

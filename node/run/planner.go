@@ -66,7 +66,7 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	if plan(f).reason != reuse || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
-	p.checkAdoptedVersion(last)
+	p.checkAdopted(j, last)
 	j.reuseRecord(last)
 	return true, true
 }
@@ -206,7 +206,7 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 	case d.refusal != nil:
 		return d.refusal
 	case d.reason == reuse:
-		p.checkAdoptedVersion(last)
+		p.checkAdopted(j, last)
 		j.reuseRecord(last)
 		return nil
 	case d.reason.isSkipped():
