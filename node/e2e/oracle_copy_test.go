@@ -10,23 +10,61 @@ import (
 
 // This file is the oracle's model of a job on a host.
 
-const warnLeftOnHost = "left files"
+const (
+	warnLeftOnHost = "left files"
+	warnNotPassed  = "is not passed"
+	warnNotSent    = "is not sent"
+	warnVenv       = "virtual environment"
+)
+
+// describeVariables describes what the programs of a run get of $LR.
+func (m *oracleModel) describeVariables(e oracleEvent) string {
+	switch {
+	case m.omitsVariable(e):
+		return "without " + m.loop.lr
+	case m.is("var", "read"):
+		return m.loop.lr
+	}
+	return ""
+}
+
+// omitsFile reports whether only a script names the second file, so that the host does not get it.
+func (m *oracleModel) omitsFile() bool {
+	return m.is("backend", "copy") && m.is("second", "ref") && m.is("call", "shell", "logged")
+}
+
+// warnOfHost applies rule 11. The warnings are required if a job runs.
+func (m *oracleModel) warnOfHost(p *prediction, e oracleEvent) {
+	if m.omitsVariable(e) {
+		p.warn(warnNotPassed, len(p.ran) > 0)
+	}
+	if m.omitsFile() {
+		p.warn(warnNotSent, len(p.ran) > 0)
+	}
+	if m.is("venv", "yes") && m.is("backend", "copy") {
+		p.warn(warnVenv, len(p.ran) > 0)
+	}
+}
 
 // execute runs a job in the loop, as its backend and the fault of its link demand.
 func (m *oracleModel) execute(p *prediction, e oracleEvent, name string, a *oracleAttempt) (stdout string, ok bool) {
+	var env []string
+	if m.omitsVariable(e) && m.is("environment", "other") {
+		env = []string{hostVariable}
+	}
 	if e.losesLink() && name == m.name(e.job) && m.reachesFault(name, a) {
 		p.ran = append(p.ran, name)
 		// Other jobs may overtake the lost one, and the last to return a common file wins.
 		m.isUnspecified = m.isUnspecified || m.is("result", "common")
 		if m.is("backend", "shared-fs") { // the writes of the lost attempt stay
-			m.loop.execute(m.scenario, name, "RELAY="+lostInLoop)
+			m.loop.execute(m.scenario, name, append(env, "RELAY="+lostInLoop)...)
 			m.isUnspecified = m.isUnspecified || !m.matches(a.before)
 		}
 	}
 	if m.is("backend", "copy") {
-		return m.executeOnCopy(p, name, a)
+		return m.executeOnCopy(p, name, a, env)
 	}
-	return m.loop.execute(m.scenario, name)
+	return m.loop.execute(m.scenario, name, env...)
 }
 
 func (m *oracleModel) reachesFault(name string, a *oracleAttempt) bool {
@@ -35,18 +73,16 @@ func (m *oracleModel) reachesFault(name string, a *oracleAttempt) bool {
 }
 
 // executeOnCopy runs a job in a directory that has only its inputs (rule 1), and returns its declared results.
-func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt) (stdout string, ok bool) {
+func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt, env []string) (stdout string, ok bool) {
 	host := &oracleTree{t: m.loop.t, root: m.loop.abs("../ctl/private"), dir: "1", lr: m.loop.lr, env: []string{"CTL=" + m.loop.abs("../ctl")}}
 	defer os.RemoveAll(host.root)
-	host.write("step", m.loop.file("step").content)
-	host.must(os.Chmod(host.abs("step"), 0o700))
-	for path, f := range a.before {
-		if f.exists() {
-			host.write(path, f.content)
-		}
+	sent := slices.AppendSeq([]string{"step", venvPython}, maps.Keys(a.before))
+	if m.is("second", "ref", "dot") && !m.omitsFile() {
+		sent = append(sent, m.path("second", name))
 	}
+	host.copyFrom(m.loop, sent)
 	sentAt := host.clock
-	stdout, ok = host.execute(m.scenario, name)
+	stdout, ok = host.execute(m.scenario, name, env...)
 
 	returned, isIncomplete := map[string]string{}, false
 	for _, path := range host.paths() {
@@ -104,7 +140,11 @@ func (m *oracleModel) placeReturned(p *prediction, name string, files map[string
 		old, last := m.loop.file(path), m.returned[m.loop.abs(path)]
 		// As the manual says, a file named after its job is replaced, even if the program would have appended to it.
 		isCommon := m.is("result", "common") && path == m.path("result", name)
-		if isCommon && old.exists() && old.content != files[path] && last != (returnedFile{name, old.time}) {
+		isOfSibling := strings.HasPrefix(last.job, m.runID()) && last.job != m.jobID(name) && last.time == old.time
+		if !isCommon && isOfSibling && old.content != files[path] { // with another spelling or cell
+			m.isUnspecified = true // the run may still know that job
+		}
+		if isCommon && old.exists() && old.content != files[path] && last != (returnedFile{m.jobID(name), old.time}) {
 			m.backUp(p, path)
 		}
 		m.receive(name, path, files[path])
@@ -119,7 +159,7 @@ func (m *oracleModel) removeReturned(name, suffix string, again map[string]strin
 		m.loop.must(err)
 		stem, hasSuffix := strings.CutSuffix(rel, suffix)
 		_, isReturnedAgain := again[stem]
-		if r.job == name && filepath.IsLocal(rel) && hasSuffix && !isReturnedAgain && m.loop.file(rel).time == r.time {
+		if r.job == m.jobID(name) && filepath.IsLocal(rel) && hasSuffix && !isReturnedAgain && m.loop.file(rel).time == r.time {
 			m.loop.must(os.Remove(path))
 		}
 	}
@@ -138,8 +178,8 @@ func (m *oracleModel) placeFailed(name string, files map[string]string) {
 }
 
 // receive replaces a file with a new one, so a returned input has not grown in place (rule 3).
-func (m *oracleModel) receive(job, path, content string) {
+func (m *oracleModel) receive(name, path, content string) {
 	m.loop.write(path+".new", content)
 	m.loop.must(os.Rename(m.loop.abs(path+".new"), m.loop.abs(path)))
-	m.returned[m.loop.abs(path)] = returnedFile{job, m.loop.clock}
+	m.returned[m.loop.abs(path)] = returnedFile{m.jobID(name), m.loop.clock}
 }

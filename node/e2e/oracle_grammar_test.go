@@ -12,19 +12,20 @@ import (
 // oracleTraits lists the dimensions of a scenario. The empty value is the simplest, and a repeated
 // value is more likely.
 var oracleTraits = map[string][]string{
-	"list":    {"", "", "lines", "lines", "csv"},                           // arguments by default
-	"input":   {"", "", "", "word", "word", "dir", "link"},                 // a regular file by default; a word names no path
-	"names":   {"", "", "odd"},                                             // with spaces and shell syntax
-	"call":    {"", "", "", "stdin", "shell", "logged"},                    // ./step {} by default
-	"second":  {"", "", "word", "word", "flag", "needs", "with", "hidden"}, // how a second input is named
-	"var":     {"", "read"},                                                // the program reads $LR
+	"list":    {"", "", "lines", "lines", "csv"},                                         // arguments by default
+	"input":   {"", "", "", "word", "word", "dir", "link"},                               // a regular file by default; a word names no path
+	"names":   {"", "", "odd"},                                                           // with spaces and shell syntax
+	"call":    {"", "", "", "stdin", "shell", "logged"},                                  // ./step {} by default
+	"second":  {"", "", "word", "word", "flag", "needs", "with", "ref", "dot", "hidden"}, // how a second file is named
+	"var":     {"", "read"},                                                              // the program reads $LR
 	"prints":  {"", "", "no"},
 	"result":  {"", "", "", "file", "file", "named", "append", "dir"}, // a named result is a word of the command
-	"skips":   {"", "yes"},                                            // it leaves an existing result alone
-	"inplace": {"", "", "", "", "", "", "", "", "rewrite", "replace", "grow", "remove"},
+	"skips":   {"", "", "", "yes"},                                    // it leaves an existing result alone
+	"inplace": append(make([]string, 14), "rewrite", "replace", "grow", "remove"),
 	"child":   append(make([]string, 32), "holder", "holder", "writer", "writer", "writer", "daemon"),
 	"out":     {"", "", "stdout", "subdir", "result", "result"}, // "result" is the file that the program writes
-	"return":  {"", "yes"},
+	"return":  {"", "yes", "yes"},
+	"glob":    {"", "", "yes"}, // the pattern of --return has a wildcard
 	"key":     {"", "", "yes"},
 	"backend": {"", "", "", "", "", "", "", "shared-fs", "shared-fs", "worker"},
 }
@@ -32,19 +33,50 @@ var oracleTraits = map[string][]string{
 // oracleEvents lists what can happen between two runs.
 var oracleEvents = []string{
 	"edit input", "edit input", "revert input", "delete input", "edit second", "edit second", "revert second", "delete second",
-	"edit result", "edit result", "delete result", "delete result", "edit out", "delete out", "variable", "script", "cd",
+	"edit result", "edit result", "delete result", "delete result", "edit out", "delete out", "variable", "script", "cd", "cd",
+	"replace input", "replace second", "append input", "chmod input", "cell", "cell", "cell", "cell", "cell", "cell",
+	"option", "spell", "rename", "key",
 }
 
+// renamingEvents make a job another one with the same results. They often follow a run that was cut off.
+var renamingEvents = []string{"option", "spell", "spell", "rename"}
+
 // oracleFaults lists what can happen to one job of a run. A late fault follows the program's writes.
-var oracleFaults = []string{"", "", "", "", "fail", "fail", "fail", "fail late", "interrupt", "interrupt late", "kill", "kill late", "append"}
+var oracleFaults = []string{"", "", "", "", "fail", "fail", "fail", "fail late", "interrupt", "interrupt late", "interrupt late", "kill", "kill late", "kill late", "append"}
 
 const haltFlag = "--halt=soon,fail=1"
+
+// settings are what a history has changed about the command line. They are part of a scenario while it is played.
+type settings struct {
+	option int            // a word of the command
+	prefix string         // of the inputs' names: "" or "./"
+	cells  map[string]int // by job
+}
+
+// apply updates the scenario for an event that changes the command line.
+func (s *scenario) apply(e oracleEvent, version int) {
+	switch e.kind {
+	case "option":
+		s.option = 1 - s.option
+	case "spell":
+		s.prefix = map[string]string{"": "./"}[s.prefix]
+	case "cell":
+		s.cells[s.name(e.job)] = version
+	case "key":
+		s.traits["key"] = map[string]string{"": "yes"}[s.traits["key"]]
+	}
+}
 
 // A scenario is a program with its inputs, and a history.
 type scenario struct {
 	traits map[string]string
 	jobs   int
 	events []oracleEvent
+	settings
+}
+
+func (s scenario) clone() scenario {
+	return scenario{maps.Clone(s.traits), s.jobs, slices.Clone(s.events), settings{cells: map[string]int{}}}
 }
 
 type oracleEvent struct {
@@ -78,16 +110,22 @@ func drawScenario(rng *rand.Rand, traits map[string][]string, minRuns int) scena
 	if s.is("child", "daemon") {
 		runs = 1 // each job takes 2 s
 	}
-	updates := rng.IntN(3) == 0
+	updates := rng.IntN(2) == 0
 	for i := range runs {
 		for n := rng.IntN(min(2+2*i, 4)); n > 0; {
 			e := oracleEvent{kind: pick(oracleEvents), job: rng.IntN(s.jobs) * rng.IntN(2)}
+			if i > 0 && s.events[len(s.events)-1].cutsOff() && rng.IntN(2) == 0 {
+				e.kind = pick(renamingEvents)
+			}
 			if s.shell(e, 0) != "" {
 				s.events = append(s.events, e)
 				n--
 			}
 		}
 		e := oracleEvent{kind: "run", job: max(rng.IntN(s.jobs), rng.IntN(s.jobs)), fault: pick(oracleFaults)}
+		if i == runs-1 && rng.IntN(4) > 0 { // only a success is compared with the truth
+			e.fault = ""
+		}
 		if s.is("backend", "worker") && e.fault != "" { // a worker's job outlives the run, and has a copy of its input
 			e.fault = "fail"
 		}
@@ -98,6 +136,9 @@ func drawScenario(rng *rand.Rand, traits map[string][]string, minRuns int) scena
 		}
 		if updates && rng.IntN(4) > 0 {
 			e.flags = append(e.flags, "--update")
+		}
+		if i > 0 && rng.IntN(12) == 0 {
+			e.flags = append(e.flags, "--fresh")
 		}
 		s.events = append(s.events, e)
 	}
@@ -139,7 +180,7 @@ func (s scenario) normalize() {
 	}
 	reset("input", s.is("input", "word") && s.is("list", ""))
 	reset("call", s.is("call", "stdin") && (s.is("input", "dir") || s.is("list", "csv")))
-	reset("second", s.is("call", "stdin") && s.is("second", "word", "flag"))
+	reset("second", s.is("call", "stdin") && s.is("second", "word", "flag", "ref"))
 	reset("result", s.is("call", "stdin") && s.is("result", "named"))
 	reset("names", s.is("call", "shell", "logged") && s.is("list", "lines")) // a line may be inserted as code
 	reset("inplace", s.is("input", "word", "dir") || s.readsFileFromStdin())
@@ -148,6 +189,10 @@ func (s scenario) normalize() {
 	reset("out", s.is("out", "result") && s.is("result", "dir"))
 	reset("skips", s.is("result", ""))
 	reset("return", s.is("return", "yes") && s.is("result", "") || s.is("out", "result"))
+	reset("glob", !s.is("return", "yes"))
+	hasUndeclaredResult := !s.is("result", "") && !s.is("return", "yes") && !s.is("out", "result")
+	writesOtherFiles := !s.is("inplace", "") || !s.is("child", "") || !s.is("scratch", "") || s.is("call", "logged")
+	reset("second", s.is("second", "dot") && (hasUndeclaredResult || writesOtherFiles || s.is("result", "common") || s.is("venv", "yes")))
 }
 
 func (s scenario) readsFileFromStdin() bool { return s.is("list", "") && s.is("call", "stdin") }
@@ -169,7 +214,7 @@ func (s scenario) path(role, name string) string {
 		return name + "/x"
 	case "input ", "input link":
 		return name
-	case "second with":
+	case "second with", "second ref":
 		return "ref"
 	case "result dir", "result parts":
 		return name + ".res/x"
@@ -207,9 +252,14 @@ func (s scenario) shell(e oracleEvent, version int) string {
 		if s.is("backend", "worker") && s.is("key", "yes") { // an uploaded script is part of the key
 			return ""
 		}
-		return fmt.Sprintf("echo '# %d' >>step", version)
+		return fmt.Sprintf("sed -i 's/^version=.*/version=%d/' step", version)
 	case "cd":
-		return "cd ../$(basename \"$PWD\" | tr 12 21)"
+		return `cd ../$(basename "$PWD" | cut -c1 | tr 12 21)*`
+	case "rename":
+		return `mv "$PWD" "$PWD+"; cd "$PWD+"`
+	case "option", "spell", "cell", "key":
+		applies := map[string]bool{"option": true, "spell": s.is("list", ""), "cell": s.is("list", "csv"), "key": !s.is("backend", "worker")}
+		return map[bool]string{true: ": change the " + e.kind}[applies[e.kind]]
 	}
 	verb, role, _ := strings.Cut(e.kind, " ")
 	name := s.name(e.job)
@@ -217,16 +267,23 @@ func (s scenario) shell(e oracleEvent, version int) string {
 	if path == "" || verb == "delete" && path == "ref" {
 		return ""
 	}
-	if verb == "delete" {
+	switch verb {
+	case "delete":
 		return "rm -rf " + oracleQuote(strings.TrimSuffix(path, "/x"))
-	}
-	if verb == "revert" {
+	case "append":
+		return fmt.Sprintf("[ ! -e %[1]s ] || printf + >>%[1]s", oracleQuote(path))
+	case "chmod":
+		return fmt.Sprintf("[ ! -e %[1]s ] || chmod %[2]o %[1]s", oracleQuote(path), 0o600+2*version)
+	case "revert":
 		version = 0
 	}
 	if path == "ref" {
 		name = path
 	}
 	write := fmt.Sprintf("printf %%s %s >%s", oracleQuote(fmt.Sprintf("%s:v%03d", name, version)), oracleQuote(path))
+	if verb == "replace" { // with an older file
+		write += fmt.Sprintf("; touch -d @%d %s", oracleEpoch-version, oracleQuote(path))
+	}
 	if dir, _, ok := strings.Cut(path, "/"); ok {
 		return fmt.Sprintf("mkdir -p %s; %s", oracleQuote(dir), write)
 	}
@@ -236,14 +293,20 @@ func (s scenario) shell(e oracleEvent, version int) string {
 	return write
 }
 
-// setup returns the commands that fill the directory 1, and its copy 2.
+// setup returns the commands that fill the directory 1, and its copy 2, in which one second file differs.
 func (s scenario) setup() string {
 	lines := []string{"mkdir 1 ctl; cd 1", "cat >step <<'END'\n" + s.program() + "END", "chmod +x step"}
+	if s.is("venv", "yes") {
+		lines = append(lines, venvSetup)
+	}
 	for job := range s.jobs {
 		lines = append(lines, s.shell(oracleEvent{kind: "revert input", job: job}, 0), s.shell(oracleEvent{kind: "revert second", job: job}, 0))
 	}
 	if slices.ContainsFunc(s.events, func(e oracleEvent) bool { return e.kind == "cd" }) {
 		lines = append(lines, "cp -RP . ../2")
+		if edit := s.shell(oracleEvent{kind: "edit second", job: s.jobs - 1}, 99); edit != "" && !s.is("second", "hidden") {
+			lines = append(lines, "(cd ../2; "+edit+")")
+		}
 	}
 	return strings.Join(slices.DeleteFunc(lines, func(l string) bool { return l == "" }), "\n")
 }
@@ -257,14 +320,17 @@ func (s scenario) program() string {
 		}
 	}
 	input, result := s.path("input", "$id"), s.path("result", "$id")
-	add(true, "#!/bin/sh")
+	add(true, "#!/bin/sh\nversion=0\noption=$1; shift")
 	add(s.is("call", "stdin"), `IFS=: read -r id data`)
-	add(!s.is("call", "stdin"), `id=$1 data=`)
+	add(!s.is("call", "stdin"), `id=${1#./} data=`)
 	add(true, `echo "$id" >>"$CTL/ran"; . "$CTL/fault"`)
-	add(s.is("stop", "slow"), `exec 9>"$CTL/lock.${PWD##*/}.$id"; flock -n 9 || echo "$id" >>"$CTL/overlaps"`) // rule 8
+	add(s.is("stop", "slow"), `exec 9>"$CTL/lock.${PWD##*/}.$run.$id"; flock -n 9 || echo "$id" >>"$CTL/overlaps"`) // rule 8
 	add(input != "" && !s.readsFileFromStdin(), `[ -e "%[1]s" ] || exit 1; read -r data <"%[1]s"`, input)
 	add(!s.is("second", ""), `[ ! -e "%[1]s" ] || { read -r more <"%[1]s"; data="$data $more"; }`, s.path("second", "$id"))
 	add(s.is("var", "read"), `data="$data $LR"`)
+	add(s.is("venv", "yes"), `data="$data $package"`)
+	add(s.is("list", "csv"), `data="$data $2"`)
+	add(true, `data="$data $option s$version"`)
 	add(true, "fault early")
 	add(s.is("inplace", "rewrite"), `printf %%s "$id:done" >"$id"`)
 	add(s.is("inplace", "replace"), `printf %%s "$id:replaced" >"$id.new"; mv "./$id.new" "./$id"`)
@@ -280,6 +346,7 @@ func (s scenario) program() string {
 	add(s.is("scratch", "parent"), `echo "$data" >"../$id.tmp"`)
 	add(s.is("prints", ""), `echo "$id: $data"`)
 	add(true, "fault late")
+	add(s.is("result", "file", "named", "dir") && s.is("skips", ""), `echo end >>"%s"`, result) // a late fault leaves a partial file
 	// The children are slow so that they outlive the program. Nothing waits for that time.
 	add(s.is("child", "holder"), `(sleep 0.05; echo "$data" >"$id.gz") &`)
 	add(s.is("child", "writer"), `(sleep 0.05; echo "$data" >"$id.gz") >/dev/null 2>&1 &`)
@@ -290,11 +357,12 @@ func (s scenario) program() string {
 // faultScript returns the content of $CTL/fault. A job that is to be cut off blocks on the FIFO
 // $CTL/gate, which only the binary's jobs have.
 func (s scenario) faultScript(e oracleEvent) string {
+	run := fmt.Sprintf("run=%s%d; ", s.traits["key"], s.option) // another command has other jobs
 	kind, isLate := strings.CutSuffix(e.fault, " late")
 	action := `[ -p "$CTL/gate" ] || exit 1; ` + s.blockCommand(`read -r _ <"$CTL/gate"`)
 	switch {
 	case kind == "", kind == "append" && s.is("input", "word", "dir"):
-		return "fault() { :; }"
+		return run + "fault() { :; }"
 	case kind == "append":
 		action = `printf + >>"$id"`
 	case kind == "fail":
@@ -303,15 +371,25 @@ func (s scenario) faultScript(e oracleEvent) string {
 		action = s.linkFaultAction(e)
 	}
 	moment := map[bool]string{false: "early", true: "late"}[isLate]
-	return fmt.Sprintf(`fault() { case $1:$id in %s:%s) %s; esac; }`, moment, oracleQuote(s.name(e.job)), action)
+	return run + fmt.Sprintf(`fault() { case $1:$id in %s:%s) %s; esac; }`, moment, oracleQuote(s.name(e.job)), action)
 }
 
-// words returns the command, given the placeholder for a job's name.
-func (s scenario) words(name string) []string {
-	if s.is("call", "stdin") {
-		return []string{"./step"}
+// words returns the command, given the text or the placeholders for a job's name and cell.
+func (s scenario) words(name, cell string) []string {
+	words := []string{"./step", fmt.Sprint("-o", s.option)}
+	if s.is("venv", "yes") {
+		words = slices.Insert(words, 0, venvPython)
 	}
-	words := []string{"./step", name}
+	if s.is("call", "stdin") {
+		return words
+	}
+	words = append(words, name)
+	if s.is("list", "csv") {
+		words = append(words, cell)
+	}
+	if s.is("second", "ref") {
+		words = append(words, "ref")
+	}
 	if s.is("second", "word") {
 		words = append(words, name+".fq")
 	}
@@ -341,6 +419,8 @@ func (s scenario) flags(e oracleEvent) []string {
 		switch f {
 		case "--update":
 			return !canUpdate
+		case "--fresh":
+			return s.is("key", "yes")
 		case "-j3":
 			return mayStop || e.losesLink() || s.is("result", "common")
 		case hereFlag:
@@ -371,31 +451,41 @@ func (s scenario) invocation(e oracleEvent, names []string) (args []string, stdi
 	name := "{}"
 	switch s.traits["list"] {
 	case "":
-		args = append(args, names...)
+		for _, name := range names {
+			args = append(args, s.prefix+name)
+		}
 	case "lines":
 		args = append(args, "--lines")
 		stdin = strings.Join(names, "\n") + "\n"
 	case "csv":
 		name = "{sample}"
 		args = append(args, "--csv")
-		stdin = "n,sample\n0," + strings.Join(names, "\n0,") + "\n"
+		stdin = "cell,sample\n"
+		for _, name := range names {
+			stdin += s.cell(name) + "," + name + "\n"
+		}
 	}
 	add(!s.is("out", ""), "--out", s.path("out", name))
-	add(!s.is("return", ""), "--return", s.returnPattern(name))
+	add(!s.is("return", "") && s.is("glob", ""), "--return", s.returnPattern(name))
+	add(s.is("glob", "yes"), "--return", strings.Replace(s.returnPattern(name), ".res", ".r?s", 1))
 	add(s.is("second", "needs"), "--needs", name+".fq")
 	add(s.is("second", "with"), "--with", "ref")
+	add(s.is("second", "dot"), "--with", ".")
 	add(s.is("key", "yes"), "--key", "nightly")
 	args = append(args, s.hostFlags(e)...)
 	add(s.is("backend", "worker"), "--elsewhere", "--env", "CTL")
 	add(s.is("backend", "worker") && s.is("var", "read"), "--env", "LR")
-	return slices.Concat(args, []string{"--"}, s.words(name)), stdin
+	return slices.Concat(args, []string{"--"}, s.words(name, "{cell}")), stdin
 }
+
+// cell returns the value of a job's further column.
+func (s scenario) cell(name string) string { return fmt.Sprint("c", s.cells[name]) }
 
 // simpler returns the scenarios that differ from s by one simplification.
 func (s scenario) simpler() []scenario {
 	var all []scenario
 	add := func(change func(*scenario)) {
-		c := scenario{maps.Clone(s.traits), s.jobs, slices.Clone(s.events)}
+		c := s.clone()
 		change(&c)
 		c.normalize()
 		if c.is("backend", "copy", "shared-fs") || !slices.ContainsFunc(c.events, oracleEvent.losesLink) {

@@ -21,12 +21,12 @@ import (
 func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 	t.Parallel()
 	need(t, false, "flock")
-	seeds := oracleSeeds(t, tier.Rounds(8, 40, 1000), nil)
+	seeds := oracleSeeds(t, tier.Rounds(8, 40, 1000))
 	// All hosts share these directories. The first run installs the binary.
 	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
 	env := backendEnv{"copy": dirs, "shared-fs": dirs}
 	first := scenario{traits: map[string]string{"backend": "copy"}, jobs: 1, events: []oracleEvent{{kind: "run"}}}
-	if f := playScenario(t, first, env); f != nil {
+	if f, _ := playScenario(t, first, env); f != nil {
 		t.Fatalf("%s\n%s", f.difference, f.stderr)
 	}
 	playSeeds(t, seeds, newHostScenario, env)
@@ -34,12 +34,22 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 
 // hostTraits replaces and extends oracleTraits. The backend "copy" is a host without a shared disk.
 var hostTraits = map[string][]string{
-	"backend": {"copy", "copy", "shared-fs"},
-	"result":  {"", "", "file", "file", "named", "append", "dir", "parts", "parts", "common"}, // all jobs append to a common file
-	"return":  {"", "yes", "yes", "yes", "input"},
-	"scratch": {"", "", "", "", "file", "parent"}, // the program leaves a file in its directory, or above
-	"stop":    {"", "slow"},                       // a program that is cut off needs time to stop
+	"backend":     {"copy", "copy", "shared-fs"},
+	"result":      append(slices.Repeat([]string{"", "file", "file", "named", "append", "dir", "parts"}, 3), "common"), // all jobs append to a common file
+	"return":      {"", "yes", "yes", "yes", "input"},
+	"scratch":     {"", "", "", "", "file", "parent"},  // the program leaves a file in its directory, or above
+	"environment": {"", "", "other"},                   // the host has another value of $LR
+	"passes":      {"", "", "no"},                      // --env names $LR
+	"venv":        {"", "", "", "", "", "", "", "yes"}, // the interpreter of the program is in a virtual environment
+	"stop":        {"", "slow"},                        // a program that is cut off needs time to stop
 }
+
+// A virtual environment, whose interpreter finds a package by its own path.
+const (
+	venvPython = ".venv/bin/python"
+	venvSetup  = `mkdir -p .venv/bin .venv/lib; echo 'home = /usr/bin' >.venv/pyvenv.cfg; echo ours >.venv/lib/package
+printf '#!/bin/sh\npackage=$(cat .venv/lib/package 2>/dev/null) exec sh "$@"\n' >.venv/bin/python; chmod +x .venv/bin/python`
+)
 
 // The faults of a link. Each ends the first link of a run during one job, which then runs again.
 const (
@@ -93,6 +103,9 @@ func (s scenario) drawHostFault(rng *rand.Rand, fault string) string {
 // normalizeForHosts is the part of normalize for hostTraits.
 func (s scenario) normalizeForHosts(reset func(trait string, contradicts bool)) {
 	isCopied := s.is("backend", "copy")
+	for _, trait := range []string{"environment", "passes", "venv"} {
+		reset(trait, !s.is("backend", "copy", "shared-fs"))
+	}
 	reset("stop", isCopied) // the attempts have directories of their own
 	reset("result", s.is("result", "parts", "common") && !isCopied)
 	reset("out", s.is("result", "parts", "common") && s.is("out", "result"))
@@ -122,21 +135,41 @@ func (s scenario) awaitsSilence() bool {
 	})
 }
 
+// usesHost reports whether the jobs of a run go to the host.
+func (s scenario) usesHost(e oracleEvent) bool {
+	return s.is("backend", "copy", "shared-fs") && !slices.Contains(e.flags, hereFlag)
+}
+
+// omitsVariable reports whether a run does not pass a variable that its program reads on the host.
+func (s scenario) omitsVariable(e oracleEvent) bool {
+	return s.usesHost(e) && s.is("var", "read") && s.is("passes", "no")
+}
+
+// hostVariable is what the host adds to the environment if that differs from ours.
+const hostVariable = "LR=host"
+
 // hostFlags returns the flags that select the host of a run.
 func (s scenario) hostFlags(e oracleEvent) []string {
-	if !s.is("backend", "copy", "shared-fs") || slices.Contains(e.flags, hereFlag) {
+	if !s.usesHost(e) {
 		return nil
 	}
-	via := "1/sh"
+	slots, shell := "1/", "sh"
 	if e.losesLink() {
-		via = "1/sh ../ctl/host"
+		shell = "sh ../ctl/host"
 	} else if slices.Contains(s.flags(e), "-j3") {
-		via = "3/sh"
+		slots = "3/"
+	}
+	if s.is("environment", "other") {
+		shell = "env " + hostVariable + " " + shell
+	}
+	flags := []string{"--via", slots + shell, "--elsewhere", "--env", "CTL"}
+	if s.is("var", "read") && s.is("passes", "") {
+		flags = append(flags, "--env", "LR")
 	}
 	if s.is("backend", "shared-fs") {
-		return []string{"--via", via, "--elsewhere", "--shared-fs"}
+		flags = append(flags, "--shared-fs")
 	}
-	return []string{"--via", via, "--elsewhere"}
+	return flags
 }
 
 // hostScript returns the content of $CTL/host. The first link of a run has a relay, as ssh is one,

@@ -11,6 +11,7 @@ import (
 
 // The warnings of the rules, by a phrase of each.
 const (
+	warningPrefix  = "workmanager: warning: "
 	warnOldVersion = "from the old version kept"
 	warnVariable   = "$LR"
 	warnGrew       = "grew while its job ran"
@@ -19,37 +20,58 @@ const (
 	warnForeign    = "has changed since its job wrote it"
 	warnKilled     = "killed"
 	warnNotWritten = "did not write"
+	warnElsewhere  = "has written its file in another run"
 )
 
 // An oracleModel predicts what 'workmanager run' does, and does the same in a shell loop. It follows
 // the rules for a job's files in the manual, and must not be derived from the engine.
 type oracleModel struct {
 	scenario
-	loop     *oracleTree
-	results  map[string][]*oracleAttempt // reusable attempts by scope, oldest first
-	last     map[string]*oracleAttempt   // by directory and job
-	writers  map[string]oracleWrite      // by absolute path: the last write of a declared result
-	changed  map[string]bool             // by absolute path: a success of its job has changed it
-	warned   map[string]bool             // the doubts that have been reported
-	returned map[string]returnedFile     // by absolute path
-	// isUnspecified ends the scenario: the rules allow more than one outcome.
+	loop      *oracleTree
+	results   map[string][]*oracleAttempt // reusable attempts by scope, oldest first
+	traces    map[string]jobTrace         // by jobID
+	records   map[string]resultRecord     // by absolute path: see rule 10
+	tries     map[string]resultsOfTry     // by absolute path of the input: the last attempt of any run
+	changed   map[string]bool             // by absolute path: a success of its job has changed it
+	warned    map[string]bool             // the doubts that have been reported
+	returned  map[string]returnedFile     // by absolute path
+	renames   map[string]int              // by working directory; the loop's tree keeps its names
+	updates   bool                        // the present run has --update
+	variables string                      // what the present run's programs get of $LR
+	// isUnspecified means that the model has given up: the rules allow more than one outcome.
 	isUnspecified bool
 }
 
 func newOracleModel(s scenario, loop *oracleTree) *oracleModel {
 	return &oracleModel{
 		scenario: s, loop: loop, results: map[string][]*oracleAttempt{},
-		last: map[string]*oracleAttempt{}, writers: map[string]oracleWrite{}, changed: map[string]bool{}, warned: map[string]bool{},
-		returned: map[string]returnedFile{},
+		traces: map[string]jobTrace{}, records: map[string]resultRecord{}, tries: map[string]resultsOfTry{},
+		changed: map[string]bool{}, warned: map[string]bool{}, returned: map[string]returnedFile{}, renames: map[string]int{},
 	}
 }
 
+// apply plays an event between two runs.
+func (m *oracleModel) apply(e oracleEvent, command string, version int) {
+	m.scenario.apply(e, version)
+	if e.kind == "rename" {
+		m.renames[m.loop.dir]++
+		return
+	}
+	m.loop.apply(e, command, version)
+	m.loop.tick()
+}
+
 type oracleAttempt struct {
-	start      int64 // logical time
-	script, lr string
+	start      int64  // logical time
+	job        string // see jobID
+	script, lr string // see commandFiles
+	variables  string
+	option     int
+	cell       string
 	stdout     string
-	owned      []string // the declared results that are the program's
-	parts      []string // the files of a returned directory
+	knownTo    map[string]bool // by jobID: the jobs that have made or reused the result
+	owned      []string        // the declared results that are the program's
+	parts      []string        // the files of a returned directory
 
 	before, after map[string]oracleFile // the inputs
 	inherited     map[string]oracleFile // named files that an earlier attempt wrote; they may or may not count
@@ -57,10 +79,18 @@ type oracleAttempt struct {
 
 	hasFailed       bool
 	isCutOff        bool
+	wasKilled       bool
 	hasChangedInput bool
 	hasLeftFiles    bool // on a host
 	grew            bool // the job must run once more
+	hasMissedInput  bool // grew, also after the run has finished
 	wasOutdated     bool // a run has seen another script or variable since
+}
+
+// A jobTrace is what the attempts of a job have left behind.
+type jobTrace struct {
+	last        *oracleAttempt
+	out, result oracleWrite // the job's last write of the --out file, and of another declared result
 }
 
 type oracleWrite struct {
@@ -88,12 +118,38 @@ func (p *prediction) warn(phrase string, isRequired bool) {
 	p.warnings[phrase] = p.warnings[phrase] || isRequired
 }
 
-// scope identifies a job: a key spans directories, and a run does not.
-func (m *oracleModel) scope(name string) string {
+// runID identifies the runs of one command, key and directory.
+func (m *oracleModel) runID() string {
+	return fmt.Sprint(m.loop.dir, " ", m.renames[m.loop.dir], " ", m.traits["key"], " ", m.option, " ")
+}
+
+// jobID identifies a job within a run: by its input as spelled, or by its whole row.
+func (m *oracleModel) jobID(name string) string { return m.runID() + m.prefix + name + m.cell(name) }
+
+// scope identifies the attempts that a job can reuse: a key spans directories, and a run does not.
+func (m *oracleModel) scope(name string) string { return m.runScope() + m.prefix + name + m.cell(name) }
+
+func (m *oracleModel) runScope() string {
 	if m.is("key", "yes") {
-		return name
+		return fmt.Sprint("key ", m.option, " ")
 	}
-	return m.loop.abs(name)
+	return m.runID()
+}
+
+// writer returns a job's last write of a declared result.
+func (m *oracleModel) writer(name, path string) oracleWrite {
+	if path == m.path("out", name) {
+		return m.traces[m.jobID(name)].out
+	}
+	return m.traces[m.jobID(name)].result
+}
+
+// commandFiles returns the content of the files that the command names (rule 2).
+func (m *oracleModel) commandFiles() string {
+	if m.is("second", "ref") {
+		return m.loop.file("step").content + m.loop.file("ref").content
+	}
+	return m.loop.file("step").content
 }
 
 // declaredResult returns the file that the program writes, if --out or --return names it.
@@ -107,7 +163,11 @@ func (m *oracleModel) declaredResult(name string) string {
 // inputs returns the files that may count as a job's inputs (rule 1).
 func (m *oracleModel) inputs(name string) map[string]oracleFile {
 	paths := []string{m.path("input", name)}
-	if !m.is("second", "hidden") {
+	switch m.traits["second"] {
+	case "hidden", "ref":
+	case "dot":
+		paths = append(paths, ".")
+	default:
 		paths = append(paths, m.path("second", name))
 	}
 	if m.is("result", "named") && m.declaredResult(name) == "" {
@@ -116,18 +176,52 @@ func (m *oracleModel) inputs(name string) map[string]oracleFile {
 	files := map[string]oracleFile{}
 	for _, path := range paths {
 		if path != "" {
-			files[path] = m.loop.file(path)
+			files[path] = m.input(path)
 		}
 	}
 	return files
 }
 
+// input returns the state of an input. For "--with .", it describes all files but the results.
+func (m *oracleModel) input(path string) oracleFile {
+	if path != "." {
+		return m.loop.file(path)
+	}
+	all := oracleFile{info: m.loop.file("step").info}
+	for _, path := range m.loop.paths() {
+		path, isHere := strings.CutPrefix(path, "../"+m.loop.dir+"/")
+		isResult := strings.HasPrefix(path, "o/") || strings.Contains(path, ".out") || strings.Contains(path, ".res")
+		if f := m.loop.file(path); isHere && !isResult {
+			all.content += path + "=" + f.content + "\n"
+			all.time += f.time
+		}
+	}
+	return all
+}
+
+// hasForeignResult reports whether "--with ." may include a file that looks like a result. That is so if no
+// record shows that this command wrote it.
+func (m *oracleModel) hasForeignResult(names []string) bool {
+	for job := range m.jobs {
+		name := m.name(job)
+		for _, path := range m.declaredResults(name) {
+			r := m.records[m.loop.abs(path)]
+			isKnown := r.attempt != nil && (r.attempt.option == m.option || r.isStdout || m.updates)
+			isTarget := path == m.path("out", name) && slices.Contains(names, name) && m.is("list", "") // a stream has no list of targets
+			if m.loop.file(path).exists() && !isKnown && !isTarget {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // matches reports whether the inputs are as recorded.
 func (m *oracleModel) matches(recorded map[string]oracleFile) bool {
 	for path, was := range recorded {
-		now := m.loop.file(path)
-		comparesContent := m.is("key", "yes") || path == "ref"
-		if !comparesContent && now.time != was.time {
+		now := m.input(path)
+		comparesContent := m.is("key", "yes") || path == "ref" || path == "."
+		if !comparesContent && (now.time != was.time || now.exists() && now.info.Mode() != was.info.Mode()) {
 			return false
 		}
 		if now.exists() && now.content != was.content {
@@ -141,6 +235,9 @@ func (m *oracleModel) matches(recorded map[string]oracleFile) bool {
 func (m *oracleModel) lookUp(name string) *oracleAttempt {
 	for _, a := range slices.Backward(m.results[m.scope(name)]) {
 		if m.is("backend", "worker") && m.is("var", "read") && a.lr != m.loop.lr { // --env is part of the job
+			continue
+		}
+		if !a.knownTo[m.jobID(name)] && m.hasRemovedFile(a) { // only a run that has had the file may do without it
 			continue
 		}
 		if m.matches(a.after) {
@@ -166,7 +263,7 @@ func (m *oracleModel) lookUp(name string) *oracleAttempt {
 // hasRemovedFile reports whether an input of a no longer exists.
 func (m *oracleModel) hasRemovedFile(a *oracleAttempt) bool {
 	for path, was := range a.after {
-		if was.exists() && !m.loop.file(path).exists() {
+		if was.exists() && !m.input(path).exists() {
 			return true
 		}
 	}
@@ -180,7 +277,7 @@ func (m *oracleModel) hasFailedWithOtherFiles(name string, a *oracleAttempt) boo
 }
 
 // isReusable applies rules 3 and 5 to an attempt with the present inputs.
-func (m *oracleModel) isReusable(a *oracleAttempt) bool {
+func (m *oracleModel) isReusable(name string, a *oracleAttempt) bool {
 	if a == nil || a.grew {
 		return false
 	}
@@ -190,40 +287,33 @@ func (m *oracleModel) isReusable(a *oracleAttempt) bool {
 		}
 	}
 	for _, path := range a.owned {
-		exists, writer := m.loop.file(path).exists(), m.writers[m.loop.abs(path)].attempt
+		exists, writer := m.loop.file(path).exists(), m.writer(name, path).attempt
 		if !exists && m.is("key", "") {
 			return false
 		}
 		if exists && writer != nil && writer.start > a.start {
 			return false
 		}
+		hasWritten := writer == a || a.job != m.jobID(name)
+		if other := m.bindingAttempt(path); exists && hasWritten && other != nil && other != a { // of any command
+			return false
+		}
 	}
 	return true
 }
 
-// isUpToDate reports whether --update skips a job.
-func (m *oracleModel) isUpToDate(name string) bool {
-	for _, path := range []string{m.path("out", name), m.declaredResult(name)} {
-		if path == "" {
-			continue
-		}
-		result := m.loop.file(path)
-		if !result.exists() {
-			return false
-		}
-		for path, input := range m.inputs(name) {
-			if input.time > result.time {
-				m.isUnspecified = m.isUnspecified || m.changed[m.loop.abs(path)]
-				return false
-			}
-		}
-	}
-	last := m.lastAttempt(name)
-	return !last.hasFailed && !last.grew
+func (m *oracleModel) lastAttempt(name string) *oracleAttempt {
+	return cmp.Or(m.traces[m.jobID(name)].last, new(oracleAttempt))
 }
 
-func (m *oracleModel) lastAttempt(name string) *oracleAttempt {
-	return cmp.Or(m.last[m.loop.abs(name)], new(oracleAttempt))
+// predict is run, unless the model has given up. Then it only tells how to cut the run off.
+func (m *oracleModel) predict(e oracleEvent, names []string) *prediction {
+	if !m.isUnspecified {
+		if p := m.run(e, names); !m.isUnspecified {
+			return p
+		}
+	}
+	return &prediction{isCutOff: e.cutsOff(), isRecorded: true}
 }
 
 // run predicts a run over names, and executes its jobs in the loop.
@@ -232,13 +322,25 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 	if m.is("list", "lines") && m.is("call", "stdin") {
 		p.warn("the program gets the line itself", false)
 	}
-	for job := range m.jobs {
-		m.allowEarlyWarnings(p, m.name(job))
-	}
+	m.variables = m.describeVariables(e)
+	m.allowEarlyWarnings(p)
 	flags := m.flags(e)
+	updates := slices.Contains(flags, "--update")
+	if slices.Contains(flags, "--fresh") {
+		updates = false
+		for _, name := range names {
+			m.forget(name)
+		}
+	}
+	m.updates = updates
+	if m.is("second", "dot") && m.hasForeignResult(names) {
+		m.isUnspecified = true
+	}
 	for _, name := range names {
 		a := m.lookUp(name)
-		updates := slices.Contains(flags, "--update")
+		if updates {
+			m.allowUpdateWarnings(p, name)
+		}
 		if updates && a != nil && a != m.lastAttempt(name) && m.isUpToDate(name) {
 			m.isUnspecified = true // a key may restore another result, or --update may skip the job
 		}
@@ -246,7 +348,7 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 			m.isUnspecified = true // rule 5 repeats a job whose result was replaced, but by rule 7 the last job wins
 		}
 		switch {
-		case m.isReusable(a):
+		case m.isReusable(name, a):
 			all := m.results[m.scope(name)]
 			hasLaterAttempt := a != all[len(all)-1] || a.start < m.lastAttempt(name).start
 			isOneOfSeveral := len(all) > 1 && a != m.lastAttempt(name)
@@ -258,7 +360,11 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 			p.hasLostResult = p.hasLostResult || a != nil && !a.grew
 		case updates && a == nil && m.isUpToDate(name):
 			p.stdout += m.report(name, "")
+			m.warnOfChangedCommand(p, name)
 		default:
+			if updates {
+				m.setAsideDoubtfulResults(p, name)
+			}
 			p.hasLostResult = p.hasLostResult || a != nil && !a.grew
 			if !m.attempt(p, e, name, a) {
 				p.code = 3
@@ -266,6 +372,7 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 			}
 		}
 	}
+	m.warnOfHost(p, e)
 	if p.isStopped && p.hasLostResult {
 		m.isUnspecified = true
 	}
@@ -278,19 +385,31 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 	return p
 }
 
+// forget makes an unfinished run forget a job, except for what its attempts have written.
+func (m *oracleModel) forget(name string) {
+	delete(m.results, m.jobID(name))
+	trace := m.traces[m.jobID(name)]
+	trace.last = nil
+	m.traces[m.jobID(name)] = trace
+}
+
 // allowEarlyWarnings allows the warnings that a run prints before it knows which jobs run.
-func (m *oracleModel) allowEarlyWarnings(p *prediction, name string) {
-	for _, a := range m.results[m.scope(name)] {
-		hasOtherVariable := m.is("var", "read") && a.lr != m.loop.lr
-		if hasOtherVariable || a.script != m.loop.file("step").content {
-			a.wasOutdated = true
-		}
-		if a.wasOutdated {
-			p.warn(warnOldVersion, false)
+func (m *oracleModel) allowEarlyWarnings(p *prediction) {
+	for scope, attempts := range m.results {
+		for _, a := range attempts {
+			if !strings.HasPrefix(scope, m.runScope()) {
+				continue
+			}
+			a.wasOutdated = a.wasOutdated || a.script != m.commandFiles() || a.variables != m.variables
+			if a.wasOutdated {
+				p.warn(warnOldVersion, false)
+			}
 		}
 	}
-	if m.lastAttempt(name).isCutOff {
-		p.warn("may be applied twice", false)
+	for job, trace := range m.traces {
+		if strings.HasPrefix(job, m.runID()) && trace.last != nil && trace.last.isCutOff {
+			p.warn("may be applied twice", false)
+		}
 	}
 }
 
@@ -310,13 +429,22 @@ func (m *oracleModel) warnOnce(p *prediction, phrase, subject string) {
 
 // reuse delivers the result of an earlier attempt (rules 2 and 5).
 func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
-	script := m.loop.file("step").content
+	a.knownTo[m.jobID(name)] = true
+	script := m.commandFiles()
 	if a.script != script {
 		m.warnOnce(p, warnOldVersion, script)
 	}
 	if m.is("var", "read") && a.lr != m.loop.lr {
 		m.warnOnce(p, warnOldVersion, m.loop.lr)
 		m.warnOnce(p, warnVariable, m.loop.lr)
+	}
+	if a.variables != m.variables {
+		m.warnOnce(p, warnOldVersion, m.variables)
+	}
+	for _, path := range a.owned {
+		if m.records[m.loop.abs(path)].attempt != a || m.loop.file(path).time != m.records[m.loop.abs(path)].time {
+			m.warnIfAdopted(p, name, a, path)
+		}
 	}
 	if a.hasLeftFiles {
 		p.warn(warnLeftOnHost, false)
@@ -325,30 +453,36 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 		p.stdout += m.report(name, a.stdout)
 	}
 	out := m.path("out", name)
-	now, last := m.loop.file(out), m.writers[m.loop.abs(out)]
+	now, last := m.loop.file(out), m.writer(name, out)
 	switch {
-	case out == "":
-	case slices.Contains(a.owned, out):
-		if !now.exists() {
-			p.warn("has written its file in another run", false)
-		}
+	case out == "", slices.Contains(a.owned, out):
 	case now.exists() && now.content == a.stdout:
-		m.writers[m.loop.abs(out)] = oracleWrite{attempt: a, isStdout: true}
-	case now.exists() && last.attempt == a:
+		m.noteWrite(name, out, oracleWrite{attempt: a, isStdout: true})
+	case now.exists() && last.attempt == a && !m.isRecordedStdout(out):
 		m.warnOnce(p, warnForeign, now.content)
-	case now.exists() && a.stdout == "" && !last.isStdout: // the file may be the program's
+	case now.exists() && a.stdout == "" && !last.isStdout && !m.isRecordedStdout(out): // the file may be the program's
 		m.isUnspecified = true
 	case p.isStopped:
-		p.lateRestores[out] = a
+		p.lateRestores[name] = a
 	default:
-		m.place(out, a)
+		m.place(name, a)
+	}
+}
+
+// warnIfAdopted handles a result that a reused attempt has not left here as it is. That is a doubt if the attempt
+// was in the other directory. If it was in this one under another name, the user may have changed the result since.
+func (m *oracleModel) warnIfAdopted(p *prediction, name string, a *oracleAttempt, path string) {
+	if a.job != m.jobID(name) {
+		isInOtherDirectory := !strings.HasPrefix(a.job, m.loop.dir)
+		p.warn(warnElsewhere, isInOtherDirectory && !m.loop.file(path).exists() && !p.isStopped)
 	}
 }
 
 // place writes an attempt's stdout to its --out file.
-func (m *oracleModel) place(out string, a *oracleAttempt) {
+func (m *oracleModel) place(name string, a *oracleAttempt) {
+	out := m.path("out", name)
 	m.loop.write(out, a.stdout)
-	m.writers[m.loop.abs(out)] = oracleWrite{attempt: a, isStdout: true}
+	m.noteWrite(name, out, oracleWrite{attempt: a, isStdout: true})
 }
 
 // attempt executes a job in the loop, and reports whether it succeeds. It replaces previous, which may be nil.
@@ -359,23 +493,31 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	})
 	last := m.lastAttempt(name)
 	a := &oracleAttempt{
-		start: m.loop.clock, script: m.loop.file("step").content, lr: m.loop.lr,
+		start: m.loop.clock, job: m.jobID(name), knownTo: map[string]bool{m.jobID(name): true},
+		variables: m.variables, option: m.option, cell: m.cell(name), script: m.commandFiles(), lr: m.loop.lr,
 		before: m.inputs(name), outBefore: m.loop.file(m.path("out", name)), hasFailed: true, grew: last.grew,
 	}
 	if last.hasFailed {
 		a.outBefore = last.outBefore
 	}
-	m.last[m.loop.abs(name)] = a
+	if m.updates {
+		m.consultRecords(name, a)
+	}
+	trace := m.traces[m.jobID(name)]
+	trace.last = a
+	m.traces[m.jobID(name)] = trace
+	defer m.recordResults(name, a, m.statResults(name))
 
 	oldResult := m.loop.file(result)
 	var ok bool
 	a.isCutOff = e.cutsOff() && name == m.name(e.job) && m.reachesFault(name, a)
+	a.wasKilled = a.isCutOff && strings.HasPrefix(e.fault, "kill") && p.isRecorded
 	a.stdout, ok = m.execute(p, e, name, a)
 	a.after = m.inputs(name)
 	a.hasChangedInput = a.after[input].time != a.before[input].time
 	p.ran = append(p.ran, name)
 	if m.loop.file(result).time != oldResult.time {
-		m.claim(result, a)
+		m.claim(name, result, a)
 	}
 
 	if a.isCutOff {
@@ -413,6 +555,7 @@ func (m *oracleModel) settleInputs(p *prediction, name string, a *oracleAttempt)
 	hasResult := m.declaredResult(name) != "" || !m.is("out", "")
 	isLonger := os.SameFile(was.info, now.info) && len(now.content) > len(was.content)
 	a.grew = hasResult && isLonger && !a.grew // a second growth is accepted
+	a.hasMissedInput = a.grew
 	isCell := m.is("list", "csv")
 	switch {
 	case a.grew && isCell && m.changed[m.loop.abs(input)]: // the run may remember that the job writes this file
@@ -428,7 +571,7 @@ func (m *oracleModel) settleInputs(p *prediction, name string, a *oracleAttempt)
 	a.inherited = map[string]oracleFile{}
 	for path, now := range a.after {
 		switch {
-		case path == input:
+		case path == input || path == ".":
 			continue
 		case now.exists() && now.time != a.before[path].time:
 			m.changed[m.loop.abs(path)] = true
@@ -447,17 +590,20 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	result, out := m.declaredResult(name), m.path("out", name)
 	if m.is("return", "yes") {
 		a.owned = append(a.owned, result)
-		if last := m.writers[m.loop.abs(result)].attempt; last == nil || last != a && last.hasFailed {
-			isKnownToKey := m.is("key", "yes") && len(m.results[name]) > 0
+		if last := m.writer(name, result).attempt; last == nil || last != a && last.hasFailed {
+			isKnownToKey := m.is("key", "yes") && len(m.results[m.scope(name)]) > 0
 			p.warn(warnNotWritten, last == nil && !isKnownToKey)
 		} else {
-			m.claim(result, a)
+			if last != a { // the file may be from other inputs
+				p.warn(warnNotWritten, false)
+			}
+			m.claim(name, result, a)
 		}
 	}
 	if out == "" {
 		return true
 	}
-	old, last := m.loop.file(out), m.writers[m.loop.abs(out)]
+	old, last := m.loop.file(out), m.writer(name, out)
 	isSilent := a.stdout == ""
 	isProgramFile := last.attempt == a || last.attempt != nil && !last.isStdout && !last.attempt.hasFailed
 	keepsFile := false
@@ -480,27 +626,38 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	case m.is("out", "result") && (m.is("result", "named") || p.wroteOut): // the program seems to write such files
 		keepsFile = true
 		p.warn(warnNotWritten, true)
-	case !m.is("call", "stdin"):
+	case !m.is("call", "stdin") && old.content != "":
 		m.backUp(p, out)
 	}
 	if last.attempt == nil && old.exists() && isSilent { // the run may guess that the file is the program's
 		isUnordered := p.hasLostResult || slices.Contains(m.flags(e), "-j3") // p.wroteOut depends on the order
-		isKnownToKey := m.is("key", "yes") && len(m.results[name]) > 0
+		isKnownToKey := m.is("key", "yes") && len(m.results[m.scope(name)]) > 0
 		m.isUnspecified = m.isUnspecified || isUnordered && out == result || isKnownToKey
 	}
 	if keepsFile {
 		a.owned = append(a.owned, out)
 		p.wroteOut = true
-		m.claim(out, a)
+		m.claim(name, out, a)
 	} else {
-		m.place(out, a)
+		m.place(name, a)
 	}
 	return true
 }
 
 // claim records a file as the program's result of an attempt.
-func (m *oracleModel) claim(path string, a *oracleAttempt) {
-	m.writers[m.loop.abs(path)] = oracleWrite{attempt: a}
+func (m *oracleModel) claim(name, path string, a *oracleAttempt) {
+	m.noteWrite(name, path, oracleWrite{attempt: a})
+}
+
+func (m *oracleModel) noteWrite(name, path string, w oracleWrite) {
+	trace := m.traces[m.jobID(name)]
+	if path == m.path("out", name) {
+		trace.out = w
+	} else {
+		trace.result = w
+	}
+	m.traces[m.jobID(name)] = trace
+	m.records[m.loop.abs(path)] = resultRecord{oracleWrite: w, time: m.loop.file(path).time}
 }
 
 func (m *oracleModel) backUp(p *prediction, out string) {
@@ -527,7 +684,7 @@ func (p *prediction) acceptsStdout(stdout string, isOrdered bool) bool {
 func (p *prediction) checkWarnings(stderr string) string {
 	var warnings string
 	for line := range strings.Lines(stderr) {
-		if !strings.HasPrefix(line, "workmanager: warning: ") {
+		if !strings.HasPrefix(line, warningPrefix) {
 			continue
 		}
 		warnings += line

@@ -22,11 +22,15 @@ import (
 )
 
 // Each seed generates a program, its inputs and a history of runs and edits. The binary plays the
-// history in one tree. A model predicts which jobs run, and a shell loop executes those in another
-// tree. Stdout, the warnings and the files must agree after every run.
+// history in one tree, and every run is checked twice:
+//
+//   - If it succeeds without a warning, its results must equal those of a shell loop in a clean copy of
+//     the inputs (oracle_truth_test.go).
+//   - A model predicts which jobs run, and a shell loop executes those in another tree. Stdout, the
+//     warnings and the files must agree, until the rules allow several outcomes (oracle_model_test.go).
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
-	seeds := oracleSeeds(t, tier.Rounds(24, 100, 5000), []int{806, 1085, 2713, 4534})
+	seeds := oracleSeeds(t, tier.Rounds(24, 100, 5000))
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
@@ -35,17 +39,14 @@ func TestRun_matchesShellLoop(t *testing.T) {
 
 const oracleSeedsVariable = "WORKMANAGER_E2E_ORACLE"
 
-// oracleSeeds returns the seeds that the environment names, or else those up to last and the
-// regressions. A regression is a seed that found a fault, and is valid while the grammar is unchanged.
-func oracleSeeds(t *testing.T, last int, regressions []int) []int {
+// oracleSeeds returns the seeds that the environment names, or else those up to last.
+func oracleSeeds(t *testing.T, last int) (seeds []int) {
 	first := 1
 	if text := os.Getenv(oracleSeedsVariable); text != "" {
 		if _, err := fmt.Sscanf(text+"-"+text, "%d-%d", &first, &last); err != nil {
 			t.Fatalf("%s=%s: want a seed or a range such as 1-500", oracleSeedsVariable, text)
 		}
-		regressions = nil
 	}
-	seeds := slices.DeleteFunc(regressions, func(seed int) bool { return seed <= last })
 	for seed := first; seed <= last; seed++ {
 		seeds = append(seeds, seed)
 	}
@@ -61,10 +62,21 @@ func playSeeds(t *testing.T, seeds []int, generate func(seed int) scenario, env 
 		seeds = slices.DeleteFunc(seeds, func(seed int) bool { return generate(seed).awaitsSilence() })
 	}
 	var hasFailed atomic.Bool
+	var givenUp atomic.Int64
+	t.Cleanup(func() {
+		const minSeeds = 40 // fewer say little about the rate
+		t.Logf("the model gave up on %d of %d seeds", givenUp.Load(), len(seeds))
+		if len(seeds) >= minSeeds && 10*int(givenUp.Load()) > len(seeds) {
+			t.Error("that is more than a tenth")
+		}
+	})
 	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
-			f := playScenario(t, generate(seed), env)
+			f, hasGivenUp := playScenario(t, generate(seed), env)
+			if hasGivenUp {
+				givenUp.Add(1)
+			}
 			if f == nil {
 				return
 			}
@@ -94,7 +106,7 @@ func (f *oracleFailure) shrink(t *testing.T, env backendEnv) *oracleFailure {
 	candidates := f.scenario.simpler()
 	end := time.Now().Add(shrinkTimeout)
 	for i, misses := 0, 0; misses < len(candidates) && time.Now().Before(end); {
-		simpler := playScenario(t, candidates[i%len(candidates)], env)
+		simpler, _ := playScenario(t, candidates[i%len(candidates)], env)
 		if simpler != nil && strings.HasPrefix(simpler.difference, kind+":") {
 			f = simpler
 			candidates, misses = f.scenario.simpler(), 0
@@ -106,11 +118,12 @@ func (f *oracleFailure) shrink(t *testing.T, env backendEnv) *oracleFailure {
 	return f
 }
 
-// playScenario returns the first difference between the binary and the loop, or nil.
-func playScenario(t *testing.T, s scenario, env backendEnv) *oracleFailure {
-	actual := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
-	loop := &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0"}
-	m := newOracleModel(s, loop)
+// playScenario returns the first difference between the binary and a loop, or nil, and whether the model
+// gave up.
+func playScenario(t *testing.T, s scenario, env backendEnv) (_ *oracleFailure, hasGivenUp bool) {
+	actual, loop := newOracleTree(t), newOracleTree(t)
+	m := newOracleModel(s.clone(), loop)
+	truth := newOracleTruth(&m.scenario, actual)
 	actual.shell(actual.root, s.setup())
 	loop.shell(loop.root, s.setup())
 	loop.tick()
@@ -122,33 +135,32 @@ func playScenario(t *testing.T, s scenario, env backendEnv) *oracleFailure {
 	for i, e := range s.events {
 		actual.awaitNewTimestamp()
 		if e.kind != "run" {
-			command := s.shell(e, i+1)
+			command := m.shell(e, i+1)
+			if command == "" { // a simplification has left it behind
+				continue
+			}
 			script += command + "\n"
 			actual.apply(e, command, i+1)
-			loop.apply(e, command, i+1)
-			loop.tick()
+			m.apply(e, command, i+1)
+			truth.note(e)
 			continue
 		}
-		difference, stderr, command := playRun(m, actual, e)
-		if m.isUnspecified {
-			t.Logf("stopped at event %d of %d: the rules allow several outcomes", i+1, len(s.events))
-			break
-		}
+		difference, stderr, command := playRun(m, truth, actual, e)
 		script += command
 		if difference != "" {
 			s.events = s.events[:i+1]
-			return &oracleFailure{s, difference, stderr, script}
+			return &oracleFailure{s, difference, stderr, script}, m.isUnspecified
 		}
 	}
-	return nil
+	return nil, m.isUnspecified
 }
 
-// playRun plays one run in both trees. It returns their difference, or "", the binary's stderr
+// playRun plays one run. It returns how the binary differs from a loop, or "", the binary's stderr
 // and the run as a script.
-func playRun(m *oracleModel, actual *oracleTree, e oracleEvent) (difference, stderr, script string) {
+func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEvent) (difference, stderr, script string) {
 	var names []string
 	for job := range m.jobs {
-		if name := m.name(job); !m.is("list", "") || m.loop.file(m.path("input", name)).exists() {
+		if name := m.name(job); !m.is("list", "") || actual.file(m.path("input", name)).exists() {
 			names = append(names, name)
 		}
 	}
@@ -159,10 +171,7 @@ func playRun(m *oracleModel, actual *oracleTree, e oracleEvent) (difference, std
 		tree.write("../ctl/fault", m.faultScript(e))
 		tree.write("../ctl/ran", "")
 	}
-	want := m.run(e, names)
-	if m.isUnspecified {
-		return "", "", ""
-	}
+	want := m.predict(e, names)
 	args, stdin := m.invocation(e, names)
 	command := "workmanager " + oracleQuote(args...)
 	var signal syscall.Signal
@@ -188,16 +197,24 @@ func playRun(m *oracleModel, actual *oracleTree, e oracleEvent) (difference, std
 	}
 
 	stdout, stderr, code := actual.invoke(args, stdin, signal, want.stdout)
-	for out, a := range want.lateRestores {
-		if f := actual.file(out); f.exists() && f.content == a.stdout {
-			m.place(out, a)
+	truth.note(e)
+	if code == 0 && !strings.Contains(stderr, warningPrefix) {
+		difference = truth.compare(e, names, stdout)
+	}
+	if overlaps := actual.file("../ctl/overlaps"); overlaps.exists() {
+		difference = fmt.Sprintf("overlap: %q started while an earlier attempt ran", overlaps.content)
+	}
+	if difference != "" || m.isUnspecified {
+		return difference, stderr, script
+	}
+	for name, a := range want.lateRestores {
+		if f := actual.file(m.path("out", name)); f.exists() && f.content == a.stdout {
+			m.place(name, a)
 		}
 	}
 	ran := strings.FieldsFunc(actual.file("../ctl/ran").content, func(r rune) bool { return r == '\n' })
 	slices.Sort(ran)
-	switch overlaps := actual.file("../ctl/overlaps"); {
-	case overlaps.exists():
-		difference = fmt.Sprintf("overlap: %q started while an earlier attempt ran", overlaps.content)
+	switch {
 	case !slices.Equal(ran, want.ran):
 		difference = fmt.Sprintf("jobs: ran %q, want %q", ran, want.ran)
 	case code != want.code:
@@ -218,6 +235,15 @@ type oracleTree struct {
 	lr    string // the value of $LR
 	env   []string
 	clock int64 // the logical time of the last tick
+
+	suffixes map[string]string // what renames have appended to each working directory
+}
+
+// oracleEpoch is the first logical time. Files that are older than all others precede it.
+const oracleEpoch = 1_000_000
+
+func newOracleTree(t *testing.T) *oracleTree {
+	return &oracleTree{t: t, root: t.TempDir(), dir: "1", lr: "0", clock: oracleEpoch, suffixes: map[string]string{}}
 }
 
 type oracleFile struct {
@@ -235,7 +261,10 @@ func (o *oracleTree) must(err error) {
 	}
 }
 
-func (o *oracleTree) abs(path string) string { return filepath.Join(o.root, o.dir, path) }
+func (o *oracleTree) abs(path string) string {
+	dir, rest, _ := strings.Cut(filepath.Join(o.dir, path), "/")
+	return filepath.Join(o.root, dir+o.suffixes[dir], rest)
+}
 
 func (o *oracleTree) file(path string) oracleFile {
 	info, err := os.Stat(o.abs(path))
@@ -254,6 +283,16 @@ func (o *oracleTree) write(path, content string) {
 	o.must(os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
 }
 
+// copyFrom copies those of the files that another tree has. All become executable.
+func (o *oracleTree) copyFrom(other *oracleTree, paths []string) {
+	for _, path := range paths {
+		if f := other.file(path); f.exists() {
+			o.write(path, f.content)
+			o.must(os.Chmod(o.abs(path), 0o700))
+		}
+	}
+}
+
 // paths returns the files of both working directories, relative to the current one.
 func (o *oracleTree) paths() []string {
 	var paths []string
@@ -262,7 +301,8 @@ func (o *oracleTree) paths() []string {
 			return fs.SkipDir
 		}
 		if err == nil && !d.IsDir() {
-			paths = append(paths, "../"+path)
+			dir, rest, _ := strings.Cut(path, "/")
+			paths = append(paths, filepath.Join("..", strings.TrimRight(dir, "+"), rest))
 		}
 		return err
 	}))
@@ -335,6 +375,10 @@ func (o *oracleTree) apply(e oracleEvent, command string, version int) {
 		o.lr = strconv.Itoa(version)
 	case "cd":
 		o.dir = map[string]string{"1": "2", "2": "1"}[o.dir]
+	case "rename":
+		o.shell(o.abs("."), command)
+		o.suffixes[o.dir] += "+"
+	case "option", "spell", "cell", "key":
 	default:
 		o.shell(o.abs("."), command)
 	}
@@ -343,9 +387,9 @@ func (o *oracleTree) apply(e oracleEvent, command string, version int) {
 // execute is the body of the shell loop. It waits for all children but the daemon, which closes
 // descriptor 3.
 func (o *oracleTree) execute(s scenario, name string, env ...string) (stdout string, ok bool) {
-	argv := s.words(name)
+	argv := s.words(name, s.cell(name))
 	if argv[0] == "sh" {
-		argv = s.words(oracleQuote(name))
+		argv = s.words(oracleQuote(name), s.cell(name))
 	}
 	cmd := o.command(o.t.Context(), append([]string{"sh", "-c", `exec "$@" 3>&1`, "sh"}, argv...)...)
 	cmd.Env = append(cmd.Env, env...)
@@ -388,7 +432,7 @@ func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, 
 		if gate == nil {
 			gate, _ = os.OpenFile(gatePath, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails until a job reads
 		}
-		if gate != nil && mentionsAllJobs(out.String(), wantStdout) {
+		if gate != nil && mentionsAllJobs(respell(out.String()), wantStdout) {
 			_ = cmd.Process.Signal(signal) // the caller checks the exit code
 			break
 		}
@@ -398,8 +442,11 @@ func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, 
 	if gate != nil {
 		o.must(gate.Close()) // a job that outlived the run exits
 	}
-	return out.String(), log.String(), cmd.ProcessState.ExitCode()
+	return respell(out.String()), log.String(), cmd.ProcessState.ExitCode()
 }
+
+// respell undoes the prefix of the inputs in the names of --out files.
+func respell(stdout string) string { return strings.ReplaceAll(stdout, "./", "") }
 
 // mentionsAllJobs reports whether stdout has a line for each job of want. It ignores the data after
 // a job's name, so that wrong data is reported without a timeout.
