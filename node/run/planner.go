@@ -181,7 +181,7 @@ func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (
 	f = p.gatherFacts(j, last, input)
 	f.files = p.stampFiles(j.jobSpec, input, known.Files)
 	if p.Update && !p.Fresh {
-		f.update = p.book.readUpdateFacts(j.jobSpec, f.files)
+		f.update = p.book.update.readUpdateFacts(j.jobSpec, f.files)
 	}
 	if j.target != nil && j.target.LinkErr != nil && !hasMadeLink(p.setup, j.target.Name) {
 		f.linkErr = j.target.LinkErr

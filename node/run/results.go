@@ -21,7 +21,7 @@ type resultBook struct {
 	with []journal.File
 	// listedJobs returns the jobs of the inputs, or nil for a stream.
 	listedJobs func() map[journal.Hash]bool
-	changes    sync.Map // the result of findChanges by author
+	update     updateChecker
 
 	mu        sync.Mutex // guards the rest, and orders the ends of attempts
 	author    *journal.Author
@@ -38,6 +38,7 @@ type abandonedAttempt struct {
 
 func newResultBook(ctx context.Context, inv *invocation) *resultBook {
 	b := &resultBook{invocation: inv, running: map[*job]*journal.Attempt{}}
+	b.update.book = b
 	declared := identity(append([]string{inv.Out}, inv.Return...)...)
 	b.author = &journal.Author{Scope: inv.scope, Command: hashCommand(inv.setup), Declared: declared, Programs: inv.fingerprints}
 	if book := inv.ledger.journal; book != nil && book.Writer != nil {

@@ -14,20 +14,26 @@ import (
 
 // This file gathers the facts by which plan decides under --update.
 
+// updateChecker reads the facts of --update from a resultBook. It is safe for concurrent use.
+type updateChecker struct {
+	book    *resultBook
+	changes sync.Map // the result of findChanges by author
+}
+
 // readUpdateFacts looks at the declared results of a job, and at their records.
-func (b *resultBook) readUpdateFacts(j *jobSpec, files []journal.File) *updateFacts {
-	job := b.describeJob(j)
-	job.Inputs = b.listInputs(j, b.statInput(j), files)
-	u := &updateFacts{job: job, last: b.results.LastOfJob(job.Line, job.Patterns)}
+func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *updateFacts {
+	job := c.book.describeJob(j)
+	job.Inputs = c.book.listInputs(j, c.book.statInput(j), files)
+	u := &updateFacts{job: job, last: c.book.results.LastOfJob(job.Line, job.Patterns)}
 	var written []string
 	if u.last == nil { // an earlier release may have run the job
-		trace := b.traces()[j.hash]
+		trace := c.book.traces()[j.hash]
 		u.hasFailed, written = trace.IsIncomplete, trace.Written
 	}
 	groups := statReturns(j)
 	for i, p := range j.returns {
 		groups[i] = slices.DeleteFunc(groups[i], func(f journal.File) bool {
-			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.isOfLastSuccess(resultName(b.workDir, f.Name), f.Stamp)
+			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.isOfLastSuccess(resultName(c.book.workDir, f.Name), f.Stamp)
 		})
 	}
 	if j.target != nil {
@@ -36,14 +42,14 @@ func (b *resultBook) readUpdateFacts(j *jobSpec, files []journal.File) *updateFa
 			groups[len(groups)-1] = []journal.File{{Name: j.target.Name, Stamp: now}}
 		}
 	}
-	matchedInputs := stampsByName(b.findMatchedInputs(j))
+	matchedInputs := stampsByName(c.book.findMatchedInputs(j))
 	files = slices.Clip(files)
 	for _, matches := range groups {
 		var results []resultFacts
 		for _, f := range matches {
-			r := b.readResult(j, f, u)
+			r := c.readResult(j, f, u)
 			isInput := matchedInputs[f.Name].Exists() && !slices.Contains(written, f.Name)
-			if isInput && !r.isUnfinished() && !b.isJobResult(u, r.Name) {
+			if isInput && !r.isUnfinished() && !c.isJobResult(u, r.Name) {
 				files = append(files, journal.File{Name: f.Name, Stamp: f.Stamp})
 			} else {
 				results = append(results, r)
@@ -52,7 +58,7 @@ func (b *resultBook) readUpdateFacts(j *jobSpec, files []journal.File) *updateFa
 		u.results = append(u.results, results)
 	}
 	u.isPartMissing = isPartMissing(u)
-	u.newestInput = b.findNewestInput(j, files, written, u.last)
+	u.newestInput = c.findNewestInput(j, files, written, u.last)
 	return u
 }
 
@@ -81,39 +87,39 @@ func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
 }
 
 // isJobResult reports whether a record shows that a job has written a file, which may have changed since.
-func (b *resultBook) isJobResult(u *updateFacts, name string) bool {
+func (c *updateChecker) isJobResult(u *updateFacts, name string) bool {
 	if u.last != nil && findFile(u.last.Files, name) != nil {
 		return true
 	}
-	a := b.results.LastOfFile(name, true)
+	a := c.book.results.LastOfFile(name, true)
 	return a != nil && a.Line == u.job.Line && a.Author.Command == u.job.Author.Command
 }
 
-func (b *resultBook) readResult(j *jobSpec, f journal.File, u *updateFacts) resultFacts {
-	r := resultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
-	mayBeShared := !namesExactly(u.job, r.Name) && !b.hasOwnPattern(j, u.job, r.Name)
+func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *updateFacts) resultFacts {
+	r := resultFacts{File: journal.File{Name: resultName(c.book.workDir, f.Name), Stamp: f.Stamp}}
+	mayBeShared := !namesExactly(u.job, r.Name) && !c.book.hasOwnPattern(j, u.job, r.Name)
 	if mayBeShared && u.isOfLastSuccess(r.Name, r.Stamp) {
 		r.writer = u.last // a concurrent attempt may have listed the file too
 	} else {
-		r.writer = b.findWriter(r.Name, r.Stamp)
+		r.writer = c.book.findWriter(r.Name, r.Stamp)
 	}
 	switch {
 	case r.writer == nil:
 	case r.writer.State == journal.Done:
-		r.changes = b.findChanges(r.writer.Author)
+		r.changes = c.findChanges(r.writer.Author)
 	case r.writer.State == journal.Started:
-		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return resultName(b.workDir, field) == r.Name })
-		r.isInUse = isInput || b.results.IsRunning(r.writer)
+		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return resultName(c.book.workDir, field) == r.Name })
+		r.isInUse = isInput || c.book.results.IsRunning(r.writer)
 	}
 	return r
 }
 
 // findChanges returns the files and variables of the command that have changed since an author's attempts.
-func (b *resultBook) findChanges(author *journal.Author) []string {
-	names, ok := b.changes.Load(author)
+func (c *updateChecker) findChanges(author *journal.Author) []string {
+	names, ok := c.changes.Load(author)
 	if !ok {
-		names = slices.DeleteFunc(b.changesFrom(author.Programs), func(name string) bool { return b.results.HasChangedInRun(author, name) })
-		b.changes.Store(author, names)
+		names = slices.DeleteFunc(c.book.changesFrom(author.Programs), func(name string) bool { return c.book.results.HasChangedInRun(author, name) })
+		c.changes.Store(author, names)
 	}
 	return names.([]string)
 }
@@ -140,37 +146,37 @@ func isPartMissing(u *updateFacts) bool {
 
 // findNewestInput returns the input with the latest mtime. written and last, which may be nil, show which of
 // the files the job writes itself.
-func (b *resultBook) findNewestInput(j *jobSpec, files []journal.File, written []string, last *journal.Attempt) (newest journal.File) {
+func (c *updateChecker) findNewestInput(j *jobSpec, files []journal.File, written []string, last *journal.Attempt) (newest journal.File) {
 	add := func(name string, stamp journal.Stamp) {
 		if stamp.Mtime > newest.Stamp.Mtime {
 			newest = journal.File{Name: name, Stamp: stamp}
 		}
 	}
-	if !b.touchesResult(j, j.name) {
-		add(j.name, b.statInput(j))
+	if !c.book.touchesResult(j, j.name) {
+		add(j.name, c.book.statInput(j))
 	} else if stamp := journal.Stat(j.name); stamp.IsDir { // the results themselves change the directory
-		add(j.name, b.newestBelow(j))
+		add(j.name, c.newestBelow(j))
 	}
 	for _, f := range files {
 		isWritten := slices.Contains(written, f.Name)
 		if last != nil {
-			was := findFile(last.Inputs, resolveName(b.workDir, f.Name))
+			was := findFile(last.Inputs, resolveName(c.book.workDir, f.Name))
 			isWritten = was != nil && was.Role != journal.Read
 		}
 		if f.Role == journal.Read && !isWritten {
 			add(f.Name, f.Stamp)
 		}
 	}
-	for _, f := range b.with {
+	for _, f := range c.book.with {
 		add(f.Name, f.Stamp)
 	}
 	return newest
 }
 
 // newestBelow returns the newest file below a job's input directory that is not one of its results.
-func (b *resultBook) newestBelow(j *jobSpec) (newest journal.Stamp) {
+func (c *updateChecker) newestBelow(j *jobSpec) (newest journal.Stamp) {
 	_ = filepath.WalkDir(j.name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
-		if err == nil && !d.IsDir() && !b.touchesResult(j, name) {
+		if err == nil && !d.IsDir() && !c.book.touchesResult(j, name) {
 			newest.Mtime = max(newest.Mtime, journal.Stat(name).Mtime)
 		}
 		return nil
