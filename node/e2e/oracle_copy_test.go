@@ -54,8 +54,6 @@ func (m *oracleModel) execute(p *prediction, e oracleEvent, name string, a *orac
 	}
 	if e.losesLink() && name == m.name(e.job) && m.reachesFault(name, a) {
 		p.ran = append(p.ran, name)
-		// Other jobs may overtake the lost one, and the last to return a common file wins.
-		m.isUnspecified = m.isUnspecified || m.is("result", "common")
 		if m.is("backend", "shared-fs") { // the writes of the lost attempt stay
 			m.loop.execute(m.scenario, name, append(env, "RELAY="+lostInLoop)...)
 			m.isUnspecified = m.isUnspecified || !m.matches(a.before)

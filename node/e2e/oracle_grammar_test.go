@@ -272,8 +272,9 @@ func (s scenario) shell(e oracleEvent, version int) string {
 		return "rm -rf " + oracleQuote(strings.TrimSuffix(path, "/x"))
 	case "append":
 		return fmt.Sprintf("[ ! -e %[1]s ] || printf + >>%[1]s", oracleQuote(path))
-	case "chmod":
-		return fmt.Sprintf("[ ! -e %[1]s ] || chmod %[2]o %[1]s", oracleQuote(path), 0o600+2*version)
+	case "chmod": // to another mode each time, since the model knows no ctime
+		modes := strings.Fields("602 604 606 620 622 624 626 640 642 646 660 662 664 666")
+		return fmt.Sprintf("[ ! -e %[1]s ] || chmod %[2]s %[1]s", oracleQuote(path), modes[version%len(modes)])
 	case "revert":
 		version = 0
 	}
@@ -361,7 +362,7 @@ func (s scenario) faultScript(e oracleEvent) string {
 	kind, isLate := strings.CutSuffix(e.fault, " late")
 	action := `[ -p "$CTL/gate" ] || exit 1; ` + s.blockCommand(`read -r _ <"$CTL/gate"`)
 	switch {
-	case kind == "", kind == "append" && s.is("input", "word", "dir"):
+	case kind == "", kind == "append" && (s.is("input", "word", "dir") || s.is("second", "dot")):
 		return run + "fault() { :; }"
 	case kind == "append":
 		action = `printf + >>"$id"`

@@ -90,6 +90,7 @@ func (s scenario) drawHostFault(rng *rand.Rand, fault string) string {
 		percent = 12
 	}
 	switch n := rng.IntN(100); {
+	case s.is("result", "common"): // other jobs could overtake the lost one, and the last to return the file wins
 	case n < 2:
 		return []string{freezeAndGoOn, freezeAndKill}[rng.IntN(2)] + late
 	case n < percent:

@@ -338,6 +338,9 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 	}
 	for _, name := range names {
 		a := m.lookUp(name)
+		if a != nil && a.job != m.jobID(name) {
+			p.warn(warnElsewhere, false)
+		}
 		if updates {
 			m.allowUpdateWarnings(p, name)
 		}
@@ -441,10 +444,10 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 	if a.variables != m.variables {
 		m.warnOnce(p, warnOldVersion, m.variables)
 	}
-	for _, path := range a.owned {
-		if m.records[m.loop.abs(path)].attempt != a || m.loop.file(path).time != m.records[m.loop.abs(path)].time {
-			m.warnIfAdopted(p, name, a, path)
-		}
+	isMissing := func(path string) bool { return !m.loop.file(path).exists() }
+	isFromOtherDirectory := !strings.HasPrefix(a.job, m.loop.dir)
+	if isFromOtherDirectory && slices.ContainsFunc(a.owned, isMissing) && m.is("skips", "") { // rule 9
+		p.warn(warnElsewhere, !p.isStopped)
 	}
 	if a.hasLeftFiles {
 		p.warn(warnLeftOnHost, false)
@@ -466,15 +469,6 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 		p.lateRestores[name] = a
 	default:
 		m.place(name, a)
-	}
-}
-
-// warnIfAdopted handles a result that a reused attempt has not left here as it is. That is a doubt if the attempt
-// was in the other directory. If it was in this one under another name, the user may have changed the result since.
-func (m *oracleModel) warnIfAdopted(p *prediction, name string, a *oracleAttempt, path string) {
-	if a.job != m.jobID(name) {
-		isInOtherDirectory := !strings.HasPrefix(a.job, m.loop.dir)
-		p.warn(warnElsewhere, isInOtherDirectory && !m.loop.file(path).exists() && !p.isStopped)
 	}
 }
 
