@@ -383,6 +383,9 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 		for _, name := range names {
 			delete(m.results, m.scope(name))
 			m.lastAttempt(name).grew = false
+			if m.lastAttempt(name).hasFailed { // --update has skipped it since
+				m.forget(name)
+			}
 		}
 	}
 	return p
@@ -582,15 +585,15 @@ func (m *oracleModel) settleInputs(p *prediction, name string, a *oracleAttempt)
 // settleResults applies rules 4 and 9 after a program has succeeded, and reports whether its job has.
 func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a *oracleAttempt) bool {
 	result, out := m.declaredResult(name), m.path("out", name)
+	if result != "" && m.writer(name, result).attempt != a { // an existing file may be from other inputs
+		p.warn(warnNotWritten, false)
+	}
 	if m.is("return", "yes") {
 		a.owned = append(a.owned, result)
 		if last := m.writer(name, result).attempt; last == nil || last != a && last.hasFailed {
 			isKnownToKey := m.is("key", "yes") && len(m.results[m.scope(name)]) > 0
 			p.warn(warnNotWritten, last == nil && !isKnownToKey)
-		} else {
-			if last != a { // the file may be from other inputs
-				p.warn(warnNotWritten, false)
-			}
+		} else if last == a || m.hasSameInputs(name, last) {
 			m.claim(name, result, a)
 		}
 	}

@@ -76,6 +76,18 @@ func (p *planner) avoidOtherContent(j *job, r *journal.Record, f facts, version 
 	p.findEarlierVersion(j, r, f, version)
 }
 
+// findChangedVersion gives a new job under --key the key that another run chose for the same inputs after they
+// had changed there, if that key has a record.
+func (p *planner) findChangedVersion(j *job, r *journal.Record, f facts, version []string) {
+	f.last = new(journal.Record)
+	changed := journal.Record{Generation: nextGeneration(f)}
+	p.assignKey(j, &changed, version)
+	if owner := p.findOwner(&changed); owner != nil && !hasOtherContent(f, owner) {
+		r.Generation = changed.Generation
+		p.assignKey(j, r, version)
+	}
+}
+
 // findEarlierVersion chooses the key of a job whose inputs have changed under --key. They may have returned to
 // a content that has a result, unless the program writes its results itself: a later attempt has replaced those.
 func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version []string) {

@@ -287,7 +287,10 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 	if p.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
 	} else if p.Key != "" {
-		if owner := p.findOwner(r); owner != nil && hasOtherContent(f.knownTo(owner), owner) {
+		switch owner := p.findOwner(r); {
+		case owner == nil && last == nil:
+			p.findChangedVersion(j, r, f, version)
+		case owner != nil && hasOtherContent(f.knownTo(owner), owner):
 			p.avoidOtherContent(j, r, f, version)
 		}
 	}
