@@ -28,6 +28,11 @@ func (m *oracleModel) describeVariables(e oracleEvent) string {
 	return ""
 }
 
+// hasOtherVariables reports whether an attempt has had neither our $LR nor what the present run's programs get.
+func (m *oracleModel) hasOtherVariables(a *oracleAttempt) bool {
+	return a.variables != m.variables && a.variables != m.loop.lr
+}
+
 // omitsFile reports whether only a script names the second file, so that the host does not get it.
 func (m *oracleModel) omitsFile() bool {
 	return m.is("backend", "copy") && m.is("second", "ref") && m.is("call", "shell", "logged")

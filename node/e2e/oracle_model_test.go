@@ -444,7 +444,7 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 		m.warnOnce(p, warnOldVersion, m.loop.lr)
 		m.warnOnce(p, warnVariable, m.loop.lr)
 	}
-	if a.variables != m.variables {
+	if m.hasOtherVariables(a) {
 		m.warnOnce(p, warnOldVersion, m.variables)
 	}
 	isMissing := func(path string) bool { return !m.loop.file(path).exists() }

@@ -141,7 +141,7 @@ func (m *oracleModel) hasSameInputs(name string, a *oracleAttempt) bool {
 func (m *oracleModel) hasChangedCommand(name string) bool {
 	return slices.ContainsFunc(m.declaredResults(name), func(path string) bool {
 		a := m.bindingAttempt(path)
-		return a != nil && (a.script != m.commandFiles() || a.option != m.option || a.variables != m.variables)
+		return a != nil && (a.script != m.commandFiles() || a.option != m.option || m.hasOtherVariables(a))
 	})
 }
 
