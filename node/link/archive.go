@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
+	"workmanager/node/run/fileglob"
 )
 
 // This file copies files as tar archives.
@@ -60,7 +61,7 @@ func (w walker) walk(name string, info fs.FileInfo, parents []fs.FileInfo) error
 	parents = append(parents, info)
 	entries, err := os.ReadDir(name)
 	for _, e := range entries {
-		if w.skip(e.Name()) || isTemporary(e.Name()) {
+		if w.skip(e.Name()) || fileglob.IsTemporary(e.Name()) {
 			continue
 		}
 		child := filepath.Join(name, e.Name())

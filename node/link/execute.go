@@ -19,6 +19,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/run/fileglob"
 )
 
 // Request is a Job with its local files and streams.
@@ -46,7 +47,7 @@ type Receiver interface {
 // Returned describes a file or an empty directory that a job returns.
 type Returned struct {
 	Name      string // clean and local; it matches Pattern after Pattern.Into
-	Pattern   Pattern
+	Pattern   fileglob.Pattern
 	Info      fs.FileInfo
 	HasFailed bool // the job has failed; see Job.ReturnsOnFailure
 }
@@ -237,12 +238,12 @@ func (req *Request) receiveFiles(response *responseReader) error {
 
 // describe describes a file that mayReturn has accepted.
 func (req *Request) describe(h *tar.Header, o *outcome) Returned {
-	p := req.Return[slices.IndexFunc(req.Return, func(p Pattern) bool { return p.Matches(h.Name) })]
+	p := req.Return[slices.IndexFunc(req.Return, func(p fileglob.Pattern) bool { return p.Matches(h.Name) })]
 	return Returned{Name: filepath.Join(p.Into, h.Name), Pattern: p, Info: h.FileInfo(), HasFailed: o.Failure != ""}
 }
 
 func (req *Request) mayReturn(h *tar.Header) bool {
 	isFileOrDir := h.Typeflag == tar.TypeReg || h.Typeflag == tar.TypeDir
 	return isFileOrDir && !req.ReturnsInPlace && filepath.IsLocal(h.Name) && filepath.Clean(h.Name) == h.Name &&
-		slices.ContainsFunc(req.Return, func(p Pattern) bool { return p.Matches(h.Name) })
+		slices.ContainsFunc(req.Return, func(p fileglob.Pattern) bool { return p.Matches(h.Name) })
 }

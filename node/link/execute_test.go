@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/command"
+	"workmanager/node/run/fileglob"
 )
 
 // cannedShell is a transport to a host that answers every request with the same bytes.
@@ -65,7 +66,7 @@ func (f receiverFunc) Save(r Returned, content io.Reader) error { return f(r.Nam
 func executeCanned(t *testing.T, response []byte) (saved []string, _ error) {
 	result, err := cannedHost(t, response).Execute(t.Context(), Request{
 		MaxOutput: 1000,
-		Job: Job{Return: []Pattern{{Glob: "res/*"}}, Receiver: receiverFunc(func(name string, content io.Reader) error {
+		Job: Job{Return: []fileglob.Pattern{{Glob: "res/*"}}, Receiver: receiverFunc(func(name string, content io.Reader) error {
 			_, err := io.Copy(io.Discard, content)
 			if err == nil {
 				saved = append(saved, name)
@@ -134,7 +135,7 @@ func FuzzResponse(f *testing.F) {
 		if _, err := io.Copy(io.Discard, response); err != nil {
 			return
 		}
-		req := Request{Job: Job{Return: []Pattern{{Glob: "res/*"}}, Receiver: receiverFunc(func(name string, _ io.Reader) error {
+		req := Request{Job: Job{Return: []fileglob.Pattern{{Glob: "res/*"}}, Receiver: receiverFunc(func(name string, _ io.Reader) error {
 			if !strings.HasPrefix(name, "res/") || strings.Contains(name+"/", "/../") {
 				t.Errorf("saved %q", name)
 			}

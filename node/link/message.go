@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/run/fileglob"
 )
 
 // This file has the requests and responses of a link.
@@ -50,7 +51,7 @@ type Job struct {
 	Timeout, Grace             time.Duration // see command.Command and command.Limits
 	WaitChildren, KeepChildren bool
 
-	Return []Pattern
+	Return []fileglob.Pattern
 	// Receiver gets the files of Return, and stays at the near end.
 	Receiver Receiver
 	// ReturnsInPlace only checks Return, because Dir is the near end's own directory.

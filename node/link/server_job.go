@@ -22,6 +22,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/disk"
 	"workmanager/node/agent"
+	"workmanager/node/run/fileglob"
 )
 
 // This file executes a Job at the far end.
@@ -231,7 +232,7 @@ func (s *server) noteForeignFiles(j *serverJob) {
 	j.foreign, j.own = map[string]disk.Stamp{}, map[string]bool{}
 	for _, p := range j.Return {
 		base := resolveIn(j.dir, p.Base)
-		for _, name := range new(Finder).Find(base, p) {
+		for _, name := range new(fileglob.Finder).Find(base, p) {
 			path := filepath.Join(base, name)
 			j.foreign[path] = stampOf(path)
 		}
@@ -257,7 +258,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	var emptyDirs []string
 	for _, p := range j.Return {
 		base, isMatched, hasSetupFile := resolveIn(j.dir, p.Base), p.IsOptional, false
-		names, dirs := new(Finder).findWithDirs(base, p)
+		names, dirs := new(fileglob.Finder).FindWithDirs(base, p)
 		emptyDirs = append(emptyDirs, dirs...)
 		for _, name := range names {
 			if j.private != nil && j.private.isSetupFile(name) {
@@ -265,7 +266,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 				continue
 			}
 			if j.private != nil && j.private.isUnchanged(name) {
-				_, isLiteral := LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
+				_, isLiteral := fileglob.LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
 				isMatched = isMatched || isLiteral
 				continue
 			}

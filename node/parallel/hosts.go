@@ -12,6 +12,7 @@ import (
 
 	"workmanager/node/link"
 	"workmanager/node/run"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
 )
 
@@ -192,16 +193,16 @@ func hostFile(source string) link.File {
 }
 
 // returnPatterns expands --return for a job. Wildcards in the job's values are literal.
-func (inv *Invocation) returnPatterns(j *jobValues) (patterns []link.Pattern, _ error) {
-	for _, glob := range expandNames(inv.returns, j, link.EscapeGlob) {
-		p := link.Pattern{Glob: filepath.Clean(glob)}
+func (inv *Invocation) returnPatterns(j *jobValues) (patterns []fileglob.Pattern, _ error) {
+	for _, glob := range expandNames(inv.returns, j, fileglob.Escape) {
+		p := fileglob.Pattern{Glob: filepath.Clean(glob)}
 		if dir, rest, ok := strings.Cut(glob, "/./"); ok { // the reverse of hostFile
-			dir, _ = link.LiteralPrefix(dir + "/")
+			dir, _ = fileglob.LiteralPrefix(dir + "/")
 			p.Glob, p.Into = filepath.Clean("./"+rest), filepath.Clean(dir)
 			if rel, err := filepath.Rel(inv.dir, dir); err == nil {
 				p.Into = rel
 			}
-		} else if rel, err := filepath.Rel(link.EscapeGlob(inv.dir), glob); err == nil {
+		} else if rel, err := filepath.Rel(fileglob.Escape(inv.dir), glob); err == nil {
 			p.Base, p.Glob = inv.dir, rel
 		}
 		if _, err := filepath.Match(p.Glob, ""); err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
 )
 
@@ -110,12 +111,12 @@ func TestLaunch_describesDirectoryAndReturnsOnAHost(t *testing.T) {
 	dir := enterHome(t, map[string]string{})
 	for _, tc := range []struct {
 		options, values, dir string
-		returns              []link.Pattern
+		returns              []fileglob.Pattern
 	}{
-		{"--return {.}_*", "d/[a].x", ".", []link.Pattern{{Glob: `d/\[a]_*`}}},
-		{"--wd . -X --return {}.o", "a b", "w", []link.Pattern{{Glob: "a.o"}, {Glob: "b.o"}}},
-		{"--wd ... --return {}", dir + "/d/./e/a", "", []link.Pattern{{Glob: "e/a", Into: "d"}}},
-		{"--wd x/{/} --return {}", dir + "/d/a", "x/a", []link.Pattern{{Glob: "d/a", Base: dir}}},
+		{"--return {.}_*", "d/[a].x", ".", []fileglob.Pattern{{Glob: `d/\[a]_*`}}},
+		{"--wd . -X --return {}.o", "a b", "w", []fileglob.Pattern{{Glob: "a.o"}, {Glob: "b.o"}}},
+		{"--wd ... --return {}", dir + "/d/./e/a", "", []fileglob.Pattern{{Glob: "e/a", Into: "d"}}},
+		{"--wd x/{/} --return {}", dir + "/d/a", "x/a", []fileglob.Pattern{{Glob: "d/a", Base: dir}}},
 	} {
 		inv := newInvocation(t, "", strings.Fields("-S h "+tc.options+" true")...)
 		l, err := inv.Launch(input.Record{N: 1, Fields: strings.Fields(tc.values)}, 1, &link.Host{Name: "h"})

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/node/run/template"
@@ -79,7 +79,7 @@ func findCommandFiles(c *template.Command) (files []commandFile, redirected []st
 			isSeen[part] = true
 			isOperator := part == "*" || strings.Contains(script, "case ") // of arithmetic, or a pattern of case
 			if !w.IsGlob || isOperator {
-				path = link.EscapeGlob(path)
+				path = fileglob.Escape(path)
 			}
 			files = append(files, commandFile{name: fileEntry(part), globs: globsIn(dirs, path), isInScript: w.IsInScript})
 		}
@@ -134,7 +134,7 @@ func globsIn(dirs []string, glob string) (globs []string) {
 	}
 	for _, dir := range dirs {
 		if dir != "" {
-			dir = link.EscapeGlob(dir) + "/"
+			dir = fileglob.Escape(dir) + "/"
 		}
 		globs = append(globs, dir+glob)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 )
 
@@ -32,13 +32,13 @@ func (b *resultBook) isListed(own, other *journal.Attempt) bool {
 // hasOwnPattern reports whether another attempt has selected a file by a pattern that derives from the name of j's input.
 func (b *resultBook) hasOwnPattern(j *jobSpec, other *journal.Attempt, name string) bool {
 	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
-	return stem != "" && slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
+	return stem != "" && slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool {
 		return !b.isConstant(p) && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
 	})
 }
 
 // isConstant reports whether a pattern of --return has no placeholder.
-func (b *resultBook) isConstant(p link.Pattern) bool {
+func (b *resultBook) isConstant(p fileglob.Pattern) bool {
 	return slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
 }
 

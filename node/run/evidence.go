@@ -7,7 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 )
 
@@ -105,7 +105,7 @@ func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r resultFacts
 	case own.IsFile || !slices.Equal(r.writer.Patterns, own.Patterns) || b.isListed(own, r.writer):
 		return false
 	}
-	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(r.Name) && !b.isConstant(p) })
+	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(r.Name) && !b.isConstant(p) })
 }
 
 func (r *recorder) gatherTarget(j *job, e *evidence) {
@@ -134,7 +134,7 @@ func (r *recorder) gatherReturns(j *job, e *evidence) {
 }
 
 // matchDelivered returns the delivered files by pattern. A pattern without one has matched an unchanged input.
-func matchDelivered(patterns []link.Pattern, delivered []journal.File, before [][]journal.File) [][]journal.File {
+func matchDelivered(patterns []fileglob.Pattern, delivered []journal.File, before [][]journal.File) [][]journal.File {
 	all := make([][]journal.File, len(patterns))
 	for i, p := range patterns {
 		all[i] = slices.DeleteFunc(slices.Clone(delivered), func(f journal.File) bool { return !p.Matches(f.Name) })

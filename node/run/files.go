@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -118,8 +118,8 @@ func (s *setup) touchesResult(j *jobSpec, name string) bool {
 	if j.target != nil && output.IsInside(name, s.relative(j.target.Name)) {
 		return true
 	}
-	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool {
-		prefix, _ := link.LiteralPrefix(p.Glob)
+	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool {
+		prefix, _ := fileglob.LiteralPrefix(p.Glob)
 		return p.Matches(name) || output.IsInside(name, filepath.Dir(prefix))
 	})
 }
@@ -221,7 +221,7 @@ func (c *sumCache) get(f journal.File) string {
 func statReturns(j *jobSpec) [][]journal.File {
 	all := make([][]journal.File, len(j.returns))
 	for i, p := range j.returns {
-		for _, name := range new(link.Finder).Find(".", p) {
+		for _, name := range new(fileglob.Finder).Find(".", p) {
 			all[i] = append(all[i], journal.File{Name: name, Stamp: journal.Stat(name), Role: journal.Returned})
 		}
 	}
@@ -234,5 +234,5 @@ func (s *setup) hasOtherResult(j *jobSpec) bool {
 	if j.target != nil && s.relative(j.target.Name) != input {
 		return true
 	}
-	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return !p.Matches(input) })
+	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return !p.Matches(input) })
 }

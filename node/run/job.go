@@ -7,7 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
@@ -21,12 +21,12 @@ type jobSpec struct {
 	name       string
 	occurrence int // 1 for the first input with this name
 	hash       journal.Hash
-	words      []string       // the command with the input inserted verbatim, from which the key derives
-	args       []string       // the command as it is executed
-	isQuoted   bool           // the input is quoted in a shell script
-	target     *output.Target // the file of --out; nil means stdout
-	returns    []link.Pattern // see Config.Return
-	invalid    error          // why the input cannot become a command
+	words      []string           // the command with the input inserted verbatim, from which the key derives
+	args       []string           // the command as it is executed
+	isQuoted   bool               // the input is quoted in a shell script
+	target     *output.Target     // the file of --out; nil means stdout
+	returns    []fileglob.Pattern // see Config.Return
+	invalid    error              // why the input cannot become a command
 
 	// receiver is set for each attempt on a host that returns files, and is otherwise nil.
 	receiver *receiver

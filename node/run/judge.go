@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 )
 
@@ -28,7 +28,7 @@ type evidence struct {
 	// The matches of each pattern of --return.
 	returnsBefore, returnsAfter [][]journal.File
 	written                     []string // by a recorded attempt
-	patterns                    []link.Pattern
+	patterns                    []fileglob.Pattern
 	salvaged                    map[string]bool // the unchanged files that failed attempts have returned
 	outdated                    map[string]bool // see findOutdated
 

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/node/agent"
 	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -50,7 +51,7 @@ type receiver struct {
 type arrival struct {
 	journal.File
 	isDir    bool
-	pattern  link.Pattern
+	pattern  fileglob.Pattern
 	staged   string    // the temporary path
 	path     string    // the final path, without symbolic links
 	modified time.Time // on the host
@@ -358,7 +359,7 @@ func removeReturned(j *jobSpec, names map[string]bool) {
 }
 
 func isReturnedDir(j *jobSpec, dir string) bool {
-	return slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(dir) })
+	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(dir) })
 }
 
 // finish ends an attempt whose program has returned err, and returns the attempt's error.

@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -28,7 +28,7 @@ type recorder struct {
 	// maxCopy is the size of the largest output that is stored although it also goes to a target.
 	maxCopy  int64
 	digester *digester
-	returned link.Finder // finds the returned files of earlier invocations
+	returned fileglob.Finder // finds the returned files of earlier invocations
 	receipts receipts
 
 	writesTargets             atomic.Bool  // the program has itself written a job's target
@@ -37,7 +37,7 @@ type recorder struct {
 }
 
 func newRecorder(inv *invocation, w *window) *recorder {
-	r := &recorder{invocation: inv, digester: newDigester(w.SlotsHaveWork), returned: link.Finder{IsCached: true}, receipts: receipts{ledger: inv.ledger}}
+	r := &recorder{invocation: inv, digester: newDigester(w.SlotsHaveWork), returned: fileglob.Finder{IsCached: true}, receipts: receipts{ledger: inv.ledger}}
 	switch {
 	case inv.Node == "" && inv.Key == "":
 		r.maxCopy = journal.MaxSmallOutput

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/template"
 )
 
@@ -19,7 +19,7 @@ func (s *setup) makeResultDirs() {
 		makeParent(prefix(s.Out))
 	}
 	for _, pattern := range s.Return {
-		literal, _ := link.LiteralPrefix(prefix(pattern))
+		literal, _ := fileglob.LiteralPrefix(prefix(pattern))
 		if filepath.IsLocal(s.relative(literal)) { // otherwise returnPatterns reports the error
 			makeParent(literal)
 		}

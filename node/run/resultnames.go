@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -31,30 +31,30 @@ func resultName(workDir, name string) string {
 }
 
 // resolvePattern returns a pattern that selects the resultName of each match of p.
-func resolvePattern(workDir string, p link.Pattern) string {
+func resolvePattern(workDir string, p fileglob.Pattern) string {
 	literal := p.LiteralPath()
-	_, isComplete := link.LiteralPrefix(p.Glob)
+	_, isComplete := fileglob.LiteralPrefix(p.Glob)
 	switch {
 	case literal == ".":
 		return p.Glob
 	case isComplete && !journal.Stat(literal).IsDir:
-		return link.EscapeGlob(resultName(workDir, literal))
+		return fileglob.Escape(resultName(workDir, literal))
 	}
 	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
-	return filepath.Join(link.EscapeGlob(resolveName(workDir, literal)), filepath.Join(rest...))
+	return filepath.Join(fileglob.Escape(resolveName(workDir, literal)), filepath.Join(rest...))
 }
 
-func matchesPattern(pattern, name string) bool { return link.Pattern{Glob: pattern}.Matches(name) }
+func matchesPattern(pattern, name string) bool { return fileglob.Pattern{Glob: pattern}.Matches(name) }
 
 // namesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
 func namesExactly(a *journal.Attempt, name string) bool {
-	return slices.Contains(a.Patterns, link.EscapeGlob(name))
+	return slices.Contains(a.Patterns, fileglob.Escape(name))
 }
 
 // mayOverlap reports whether two patterns may select the same file.
-func mayOverlap(p, q link.Pattern) bool {
-	prefixOf := func(p link.Pattern) string {
-		prefix, isComplete := link.LiteralPrefix(p.Glob)
+func mayOverlap(p, q fileglob.Pattern) bool {
+	prefixOf := func(p fileglob.Pattern) string {
+		prefix, isComplete := fileglob.LiteralPrefix(p.Glob)
 		if isComplete {
 			return prefix + "/"
 		}

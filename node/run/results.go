@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 )
 
@@ -119,7 +120,7 @@ func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
 		a.Patterns = append(a.Patterns, resolvePattern(b.workDir, p))
 	}
 	if j.target != nil {
-		a.Patterns = append(a.Patterns, link.EscapeGlob(resultName(b.workDir, j.target.Name)))
+		a.Patterns = append(a.Patterns, fileglob.Escape(resultName(b.workDir, j.target.Name)))
 	}
 	return a
 }
@@ -201,7 +202,7 @@ func (b *resultBook) noteOverlaps(j *job) {
 	defer b.mu.Unlock()
 	for other, a := range b.running {
 		for _, p := range j.returns {
-			if slices.ContainsFunc(other.returns, func(q link.Pattern) bool { return mayOverlap(p, q) }) {
+			if slices.ContainsFunc(other.returns, func(q fileglob.Pattern) bool { return mayOverlap(p, q) }) {
 				a.IsShared, j.attempts.entry.IsShared = true, true
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"workmanager/node/agent"
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -202,7 +202,7 @@ func (s *slots) launch(ctx context.Context, j *job) *execution {
 	}
 	x.elapsed = time.Since(began)
 	if x.Err == nil && isLocal { // a host checks for itself
-		if p := new(link.Finder).Unmatched(".", j.returns); p != nil {
+		if p := new(fileglob.Finder).Unmatched(".", j.returns); p != nil {
 			x.Err = agent.NewFailure(p.UnmatchedText(), x.Result, nil)
 			x.Result.Close()
 		}

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/output"
 )
@@ -51,7 +51,7 @@ func (s *suggester) suggest(j *jobSpec, f failureElsewhere) {
 	text := string(f.stderr[max(0, len(f.stderr)-inspectedBytes):]) + "\n" + reason
 	names := slices.DeleteFunc(localFilesIn(text, slices.Compact(dirs)), func(name string) bool {
 		return name == shared.PathOf(j.name) || name == shared.PathOf(j.outputName()) ||
-			slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(name) }) ||
+			slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(name) }) ||
 			slices.ContainsFunc(f.sent, func(path string) bool { return output.IsInside(path, name) })
 	})
 	if len(names) == 0 {

@@ -14,6 +14,7 @@ import (
 
 	"workmanager/node/agent"
 	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -150,7 +151,7 @@ func checkLocal(name string) error {
 }
 
 // returnPatterns expands Config.Return for a record. Wildcards in the record's values are literal.
-func (f *commandFrontend) returnPatterns(r input.Record) (patterns []link.Pattern, _ error) {
+func (f *commandFrontend) returnPatterns(r input.Record) (patterns []fileglob.Pattern, _ error) {
 	if len(f.returns) == 0 {
 		return nil, nil
 	}
@@ -167,22 +168,22 @@ func (f *commandFrontend) returnPatterns(r input.Record) (patterns []link.Patter
 		if !filepath.IsLocal(glob) || glob == "." {
 			return nil, fmt.Errorf("--return %s gives %q for %q, which is not below the current directory; {/} and {/.} leave out the input's directory", f.Return[i], glob, name)
 		}
-		patterns = append(patterns, link.Pattern{Glob: glob, FollowsLinks: true})
+		patterns = append(patterns, fileglob.Pattern{Glob: glob, FollowsLinks: true})
 	}
 	return patterns, nil
 }
 
 // escapeGlobs returns a record whose values match only themselves in a pattern.
 func escapeGlobs(r input.Record) input.Record {
-	r.Text, r.Fields = link.EscapeGlob(r.Text), slices.Clone(r.Fields)
+	r.Text, r.Fields = fileglob.Escape(r.Text), slices.Clone(r.Fields)
 	for i, field := range r.Fields {
-		r.Fields[i] = link.EscapeGlob(field)
+		r.Fields[i] = fileglob.Escape(field)
 	}
 	return r
 }
 
 // hostReturns returns the patterns of a job on a host that has its own files.
-func (s *setup) hostReturns(j *jobSpec) []link.Pattern {
+func (s *setup) hostReturns(j *jobSpec) []fileglob.Pattern {
 	if j.target == nil {
 		return j.returns
 	}
@@ -190,7 +191,7 @@ func (s *setup) hostReturns(j *jobSpec) []link.Pattern {
 	if !filepath.IsLocal(name) {
 		return j.returns
 	}
-	return append(slices.Clip(j.returns), link.Pattern{Glob: link.EscapeGlob(name), IsOptional: true, FollowsLinks: true})
+	return append(slices.Clip(j.returns), fileglob.Pattern{Glob: fileglob.Escape(name), IsOptional: true, FollowsLinks: true})
 }
 
 // describeRemote completes the launch of a job on a host.
@@ -217,8 +218,8 @@ func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch)
 }
 
 // resultDir returns the directory on which a program may rely for the results of a pattern.
-func resultDir(p link.Pattern) string {
-	name, isComplete := link.LiteralPrefix(p.Glob)
+func resultDir(p fileglob.Pattern) string {
+	name, isComplete := fileglob.LiteralPrefix(p.Glob)
 	if info, err := os.Lstat(name); isComplete && err == nil && info.Mode().Type() == fs.ModeSymlink { // not made by the program
 		return existingDir(name)
 	}

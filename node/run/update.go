@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"workmanager/node/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 )
 
@@ -69,13 +69,13 @@ func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
 	}
 	for _, f := range append(b.front.namedFiles(j), namedFile{name: j.name, mayBeDir: true}) {
 		name := b.relative(f.name)
-		isMatch := slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(name) })
+		isMatch := slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
 		if !isMatch || f.isRedirection || namesExactly(b.describeJob(j), resultName(b.workDir, name)) {
 			continue
 		}
 		names := []string{name}
 		if f.mayBeDir && journal.Stat(name).IsDir {
-			names = new(link.Finder).Find(".", link.Pattern{Glob: link.EscapeGlob(name)})
+			names = new(fileglob.Finder).Find(".", fileglob.Pattern{Glob: fileglob.Escape(name)})
 		}
 		for _, name := range names {
 			if stamp := journal.Stat(name); stamp.Exists() && !stamp.IsDir {
@@ -188,7 +188,7 @@ func (c *updateChecker) newestBelow(j *jobSpec) (newest journal.Stamp) {
 var setAsideSuffix = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(\.failed|\.~\d+~)+$`) })
 
 // isSetAside reports whether a match of a pattern has a name that a run gives to files that are not results.
-func isSetAside(name string, p link.Pattern) bool {
+func isSetAside(name string, p fileglob.Pattern) bool {
 	suffix := setAsideSuffix().FindString(name)
 	return suffix != "" && !strings.HasSuffix(p.Glob, filepath.Ext(suffix))
 }

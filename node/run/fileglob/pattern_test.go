@@ -1,4 +1,4 @@
-package link
+package fileglob
 
 import (
 	"math/rand/v2"
@@ -27,7 +27,7 @@ func TestFind_agreesWithMatches(t *testing.T) {
 	}
 	finder := Finder{IsCached: true}
 	for _, name := range names {
-		if got := finder.Find(dir, Pattern{Glob: EscapeGlob(name)}); !slices.Equal(got, []string{name}) {
+		if got := finder.Find(dir, Pattern{Glob: Escape(name)}); !slices.Equal(got, []string{name}) {
 			t.Errorf("the escaped name %q finds %q", name, got)
 		}
 	}

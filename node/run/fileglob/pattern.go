@@ -1,4 +1,5 @@
-package link
+// Package fileglob matches and finds the files that a pattern of --return selects.
+package fileglob
 
 import (
 	"fmt"
@@ -28,8 +29,8 @@ type Pattern struct {
 
 const globSyntax = `*?[\`
 
-// EscapeGlob returns a pattern that matches only text.
-func EscapeGlob(text string) string {
+// Escape returns a pattern that matches only text.
+func Escape(text string) string {
 	return strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `\`, `\\`).Replace(text)
 }
 
@@ -57,8 +58,8 @@ func (p Pattern) LiteralPath() string {
 	return filepath.Join(p.Into, prefix)
 }
 
-// isTemporary reports whether an element of a name belongs to a file or directory that a run is still writing.
-func isTemporary(element string) bool {
+// IsTemporary reports whether an element of a name belongs to a file or directory that a run is still writing.
+func IsTemporary(element string) bool {
 	return strings.HasPrefix(element, ".workmanager-") && strings.HasSuffix(element, ".part")
 }
 
@@ -92,12 +93,12 @@ type Finder struct {
 
 // Find returns the regular files below dir that a pattern selects, relative to dir.
 func (f *Finder) Find(dir string, p Pattern) []string {
-	files, _ := f.findWithDirs(dir, p)
+	files, _ := f.FindWithDirs(dir, p)
 	return files
 }
 
-// findWithDirs is like Find, and also returns the selected directories that contain no regular file or directory.
-func (f *Finder) findWithDirs(dir string, p Pattern) (files, emptyDirs []string) {
+// FindWithDirs is like Find, and also returns the selected directories that contain no regular file or directory.
+func (f *Finder) FindWithDirs(dir string, p Pattern) (files, emptyDirs []string) {
 	matches := []string{"."}
 	for glob := range strings.SplitSeq(p.Glob, "/") {
 		prefix, isComplete := LiteralPrefix(glob)
@@ -126,9 +127,9 @@ func (f *Finder) findWithDirs(dir string, p Pattern) (files, emptyDirs []string)
 			switch {
 			case err != nil:
 				return nil
-			case isTemporary(d.Name()) && d.IsDir():
+			case IsTemporary(d.Name()) && d.IsDir():
 				return filepath.SkipDir
-			case isTemporary(d.Name()), !d.IsDir() && !d.Type().IsRegular():
+			case IsTemporary(d.Name()), !d.IsDir() && !d.Type().IsRegular():
 				return nil
 			}
 			name = match + name[len(root):]
