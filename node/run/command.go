@@ -32,14 +32,14 @@ type commandFrontend struct {
 	returns     []template.Pattern // of Config.Return
 	needs       []template.Pattern // of Config.Needs
 	paths       []template.Path    // of the command
-	expanded    []template.Path    // those of paths that a shell expands
+	expanded    []template.Path    // see expandPaths
 
 	syntaxNotice, paddingNotice, fileNotice, renameNotice sync.Once
 }
 
 func newCommandFrontend(s *setup) (*commandFrontend, error) {
 	f := &commandFrontend{setup: s, quotesInput: s.command.HasInputInScript(), paths: s.command.Paths()}
-	f.expanded = expandPaths(f.paths)
+	f.expanded = expandPaths(s.command)
 	syntax := s.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	for _, text := range s.Return {

@@ -28,7 +28,7 @@ type namedFile struct {
 	// touchesResult is set for a name that is or contains a declared result. Hosts get it only if it is a cell.
 	touchesResult bool
 	pattern       template.Pattern // from which the name derives; nil for a cell
-	isExpanded    bool             // the name results from a wildcard or a variable
+	isExpanded    bool             // the name is not a literal word of the command
 }
 
 // namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
@@ -68,13 +68,14 @@ func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 	return files
 }
 
-// expandPaths returns the paths that a shell expands, with their variables replaced.
-func expandPaths(paths []template.Path) (expanded []template.Path) {
-	for _, p := range paths {
+// expandPaths returns the paths of a command that are not literal words, with their variables replaced.
+func expandPaths(c *template.Command) (expanded []template.Path) {
+	isLiteral := func(p template.Path) bool { return !p.HasVariable && !p.IsGlob }
+	for _, p := range append(slices.DeleteFunc(c.Paths(), isLiteral), c.DerivedPaths()...) {
 		if p.HasVariable {
 			p.Pattern = p.MapText(expandWord)
 		}
-		if p.Pattern != nil && (p.HasVariable || p.IsGlob) {
+		if p.Pattern != nil {
 			expanded = append(expanded, p)
 		}
 	}

@@ -3,6 +3,8 @@ package template
 import (
 	"slices"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 // Path is a part of a command that depends on the record, and may be the name of a file.
@@ -38,6 +40,84 @@ func (c *Command) Paths() (paths []Path) {
 		}
 	}
 	return paths
+}
+
+// DerivedPaths returns the further names that may result from the words of the command: the parts of an
+// argument, as in open("{}.txt") and {}.a,{}.b, the alternatives in braces, and the words of the script
+// below each directory that it enters.
+func (c *Command) DerivedPaths() []Path {
+	var paths []Path
+	for i, word := range c.words {
+		if i != c.script {
+			paths = append(paths, splitScript(word, false)...)
+			continue
+		}
+		var dirs []Path
+		words := splitScript(word, true)
+		for n, w := range words {
+			names := expandBraces(w)
+			for _, dir := range dirs {
+				for _, name := range expandBraces(w) {
+					names = append(names, name.below(dir))
+				}
+			}
+			if n > 0 && slices.Contains([]string{"cd", "pushd"}, words[n-1].text()) {
+				dirs = append(dirs, names[0], names[len(names)-1]) // a subshell may have left the last one
+			}
+			paths = append(paths, names...)
+		}
+	}
+	known := c.Paths()
+	for _, p := range slices.Concat(known, paths) {
+		if !p.IsRedirection {
+			paths = append(paths, splitScript(p.MapText(listSeparators.Replace), false)...)
+		}
+	}
+	isSeen := map[string]bool{}
+	for _, p := range known {
+		isSeen[p.text()] = true
+	}
+	return slices.DeleteFunc(paths, func(p Path) bool {
+		wasSeen := isSeen[p.text()]
+		isSeen[p.text()] = true
+		return wasSeen || !p.HasPlaceholder()
+	})
+}
+
+var (
+	listSeparators = strings.NewReplacer(",", " ", "=", " ", ":", " ", "@", " ")
+	braceList      = lazyregexp.New(`\{[^{}]*,[^{}]*\}`)
+)
+
+// maxAlternatives bounds the names that expandBraces returns for a word.
+const maxAlternatives = 64
+
+// expandBraces returns a word for each alternative of a word such as {}.{bam,bai}.
+func expandBraces(p Path) (paths []Path) {
+	for i, s := range p.Pattern {
+		at := braceList.Compiled().FindStringIndex(s.text)
+		if s.value != nil || at == nil {
+			continue
+		}
+		for choice := range strings.SplitSeq(s.text[at[0]+1:at[1]-1], ",") {
+			p.Pattern = slices.Clone(p.Pattern)
+			p.Pattern[i].text = s.text[:at[0]] + choice + s.text[at[1]:]
+			paths = append(paths, expandBraces(p)...)
+			if len(paths) >= maxAlternatives {
+				return paths[:maxAlternatives]
+			}
+		}
+		return paths
+	}
+	return []Path{p}
+}
+
+// below returns the path that p names once a script has entered dir.
+func (p Path) below(dir Path) Path {
+	p.Pattern = slices.Concat(dir.Pattern, Pattern{{text: "/"}}, p.Pattern)
+	p.IsGlob = p.IsGlob || dir.IsGlob
+	p.HasVariable = p.HasVariable || dir.HasVariable
+	return p
 }
 
 // text returns the word as it was written.
