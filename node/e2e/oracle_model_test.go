@@ -71,6 +71,7 @@ type oracleAttempt struct {
 	stdout     string
 	knownTo    map[string]bool // by jobID: the jobs that have made or reused the result
 	owned      []string        // the declared results that are the program's
+	claimed    []string        // those of them that the attempt has written, or has found up to date
 	parts      []string        // the files of a returned directory
 
 	before, after map[string]oracleFile // the inputs
@@ -294,7 +295,7 @@ func (m *oracleModel) isReusable(name string, a *oracleAttempt) bool {
 		if exists && writer != nil && writer.start > a.start {
 			return false
 		}
-		hasWritten := writer == a || a.job != m.jobID(name)
+		hasWritten := writer == a || a.job != m.jobID(name) && slices.Contains(a.claimed, path)
 		if other := m.bindingAttempt(path); exists && hasWritten && other != nil && other != a { // of any command
 			return false
 		}
@@ -494,7 +495,7 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		variables: m.variables, option: m.option, cell: m.cell(name), script: m.commandFiles(), lr: m.loop.lr,
 		before: m.inputs(name), outBefore: m.loop.file(m.path("out", name)), hasFailed: true, grew: last.grew,
 	}
-	if last.hasFailed {
+	if last.hasFailed && !m.isRecordedStdout(m.path("out", name)) {
 		a.outBefore = last.outBefore
 	}
 	if m.updates {
@@ -593,7 +594,7 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 		if last := m.writer(name, result).attempt; last == nil || last != a && last.hasFailed {
 			isKnownToKey := m.is("key", "yes") && len(m.results[m.scope(name)]) > 0
 			p.warn(warnNotWritten, last == nil && !isKnownToKey)
-		} else if last == a || m.hasSameInputs(name, last) {
+		} else if last == a || !m.isOutdated(name, result, last) {
 			m.claim(name, result, a)
 		}
 	}
@@ -641,8 +642,17 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	return true
 }
 
+// isOutdated reports whether a result is as an attempt has left it that had other inputs.
+func (m *oracleModel) isOutdated(name, path string, a *oracleAttempt) bool {
+	if m.loop.file(path).exists() && m.bindingAttempt(path) == nil { // the user has edited it
+		return false
+	}
+	return a.hasMissedInput || !m.hasSameInputs(name, a)
+}
+
 // claim records a file as the program's result of an attempt.
 func (m *oracleModel) claim(name, path string, a *oracleAttempt) {
+	a.claimed = append(a.claimed, path)
 	m.noteWrite(name, path, oracleWrite{attempt: a})
 }
 

@@ -37,6 +37,31 @@ func TestRun_matchesShellLoop(t *testing.T) {
 	playSeeds(t, seeds, newScenario, backendEnv{"worker": access})
 }
 
+// Fewer than one in a thousand seeds have one of these histories.
+func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
+	t.Parallel()
+	run := oracleEvent{kind: "run"}
+	for name, s := range map[string]scenario{
+		"a success leaves the file of a killed attempt": {
+			traits: map[string]string{"result": "file", "return": "yes", "skips": "yes"},
+			events: []oracleEvent{{kind: "run", fault: "kill late"}, run, {kind: "run", flags: []string{"--update"}}},
+		},
+		"another job's stdout follows an interrupted attempt": {
+			traits: map[string]string{"inplace": "grow", "out": "stdout", "prints": "no"},
+			events: []oracleEvent{{kind: "run", fault: "interrupt"}, {kind: "spell"}, run, {kind: "spell"}, run},
+		},
+		"a key's result is newer than the file of an edited row": {
+			traits: map[string]string{"key": "yes", "list": "csv", "result": "file", "return": "yes"},
+			events: []oracleEvent{run, {kind: "cd"}, {kind: "cell"}, run, {kind: "cd"}, run},
+		},
+	} {
+		s.jobs = 1
+		if f, _ := playScenario(t, s, nil); f != nil {
+			t.Errorf("%s: %s\n%s", name, f.difference, f.stderr)
+		}
+	}
+}
+
 const oracleSeedsVariable = "WORKMANAGER_E2E_ORACLE"
 
 // oracleSeeds returns the seeds that the environment names, or else those up to last.

@@ -57,7 +57,8 @@ func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *lostRe
 		return nil
 	}
 	own := b.describeJob(j.jobSpec)
-	mayFollow := isOfOtherJob(own, other) && b.listedJobs() == nil // in a stream
+	isLaterJob := isOfOtherJob(own, other) && other.Time.After(j.record.Time)
+	mayFollow := isLaterJob && b.listedJobs() == nil // in a stream
 	switch judgeReuse(contest{file: f, own: own, other: other, isListed: mayFollow || b.isListed(own, other)}) {
 	case runAgain:
 		return &lostResult{replaced, "another attempt has written " + name}

@@ -147,17 +147,18 @@ func matchDelivered(patterns []fileglob.Pattern, delivered []journal.File, befor
 
 // findAuthor returns who has written a target that the job has left alone.
 func (r *recorder) findAuthor(j *job) author {
-	if r.Update {
+	isRecordedStdout := func() bool {
 		name := resultName(r.workDir, j.target.Name)
-		if a := r.book.findWriter(name, j.record.Target); isStdout(a, name) {
-			return byStdout
-		}
+		return isStdout(r.book.findWriter(name, j.record.Target), name)
+	}
+	if r.Update && isRecordedStdout() {
+		return byStdout
 	}
 	trace := r.traces()[j.hash]
 	switch {
 	case trace.WroteTarget:
 		return byProgram
-	case j.record.WroteTarget:
+	case j.record.WroteTarget && !isRecordedStdout():
 		return byFailure
 	case trace.HasSucceeded:
 		return byStdout

@@ -44,8 +44,6 @@ func resolvePattern(workDir string, p fileglob.Pattern) string {
 	return filepath.Join(fileglob.Escape(resolveName(workDir, literal)), filepath.Join(rest...))
 }
 
-func matchesPattern(pattern, name string) bool { return fileglob.Pattern{Glob: pattern}.Matches(name) }
-
 // namesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
 func namesExactly(a *journal.Attempt, name string) bool {
 	return slices.Contains(a.Patterns, fileglob.Escape(name))

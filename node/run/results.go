@@ -348,7 +348,7 @@ func (b *resultBook) noteDelivered(j *job) error {
 
 // findWriter returns the attempt that has left a result as it is now, or that may have done so, or nil.
 func (b *resultBook) findWriter(name string, now journal.Stamp) *journal.Attempt {
-	return b.results.FindWriter(name, now, matchesPattern)
+	return b.results.FindWriter(name, now)
 }
 
 // hasMadeLink reports whether a record shows that the program has made a target, which is a link to its input.

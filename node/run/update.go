@@ -135,7 +135,7 @@ func isPartMissing(u *updateFacts) bool {
 			continue
 		}
 		for _, f := range a.Files {
-			isDeclared := slices.ContainsFunc(u.job.Patterns, func(pattern string) bool { return matchesPattern(pattern, f.Name) })
+			isDeclared := slices.ContainsFunc(u.job.Patterns, func(pattern string) bool { return fileglob.Match(pattern, f.Name) })
 			if isDeclared && !exists(f.Name) {
 				return true
 			}

@@ -69,6 +69,9 @@ func (p Pattern) Matches(name string) bool {
 	return len(elements) >= len(globs) && slices.EqualFunc(globs, elements[:len(globs)], matchElement)
 }
 
+// Match reports whether a glob selects a name, as Pattern.Matches does.
+func Match(glob, name string) bool { return Pattern{Glob: glob}.Matches(name) }
+
 func matchElement(glob, element string) bool {
 	ok, _ := path.Match(glob, element) // a malformed pattern matches nothing
 	isHidden := strings.HasPrefix(element, ".") && !strings.HasPrefix(glob, ".")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/disk"
+	"workmanager/node/run/fileglob"
 )
 
 // Results is the journal of the declared results of one working directory, which all commands share. Each
@@ -142,8 +143,8 @@ func (r *Results) LastOfFile(name string, isOld bool) *Attempt {
 }
 
 // FindWriter returns the attempt that has left a file in its present state, or else one that was cut off and may
-// have done so, or nil. matches reports whether a pattern selects a name.
-func (r *Results) FindWriter(name string, now Stamp, matches func(pattern, name string) bool) *Attempt {
+// have done so, or nil.
+func (r *Results) FindWriter(name string, now Stamp) *Attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if a := r.index.byFile[name]; a != nil && a.Left(name, now) {
@@ -160,7 +161,7 @@ func (r *Results) FindWriter(name string, now Stamp, matches func(pattern, name 
 	var writer *Attempt
 	for _, attempts := range r.index.started {
 		for _, a := range attempts {
-			isMatch := slices.ContainsFunc(a.Patterns, func(pattern string) bool { return matches(pattern, name) })
+			isMatch := slices.ContainsFunc(a.Patterns, func(pattern string) bool { return fileglob.Match(pattern, name) })
 			if isMatch && now.Ctime > a.Ctime && a.follows(last) {
 				writer, last = a, a
 			}
@@ -253,7 +254,19 @@ func (a *Attempt) ends(started *Attempt) bool {
 	}
 	isOfSameInvocation := a.Author.Segment == started.Author.Segment
 	mayBeConcurrent := isOfSameInvocation && a.Job != started.Job
-	return a.State == Done && a.Began.After(started.Time) && !mayBeConcurrent
+	isLaterSuccess := a.State == Done && a.Began.After(started.Time)
+	return isLaterSuccess && !mayBeConcurrent && a.hasAllResults()
+}
+
+// hasAllResults reports whether a has a file for each pattern. A program may succeed without writing
+// one, because it finds the partial file of an earlier attempt.
+func (a *Attempt) hasAllResults() bool {
+	for _, pattern := range a.Patterns {
+		if !slices.ContainsFunc(a.Files, func(f File) bool { return fileglob.Match(pattern, f.Name) }) {
+			return false
+		}
+	}
+	return true
 }
 
 // readAll reads what the logs have gained. A merge may replace logs meanwhile, so it ends with a listing that

@@ -84,8 +84,7 @@ func (w resultWriter) end() {
 
 // findState returns the state of the writer of a file with a size, or 0.
 func findState(state, dir, name string, size int64) State {
-	isEqual := func(a, b string) bool { return a == b }
-	if a := OpenResults(state, dir).FindWriter(name, Stamp{Size: size, Ctime: 1}, isEqual); a != nil {
+	if a := OpenResults(state, dir).FindWriter(name, Stamp{Size: size, Ctime: 1}); a != nil {
 		return a.State
 	}
 	return 0
