@@ -35,7 +35,7 @@ func newMeter(limits Sandbox, overlayBytes int64) (*meter, error) {
 	return &meter{limits: limits, baseline: baseline + overlayBytes}, err
 }
 
-// exceeded returns a failure reason if the program is over a limit, or "". Package agent
+// exceeded returns a failure reason if the program is over a limit, or "". Package exec
 // recognizes these reasons by their prefix.
 func (m *meter) exceeded() string {
 	files, full, err1 := fileUsage()

@@ -7,8 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/agent"
 	"workmanager/node/run"
+	"workmanager/node/worker"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 )
 
 // flaglessVariables belong to no flag, but are no mistake.
-var flaglessVariables = []string{caDataVariable, historyVariable, run.SlotVariable, agent.JobIDVariable, agent.JobAttemptVariable}
+var flaglessVariables = []string{caDataVariable, historyVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable}
 
 // hasNoVariable reports whether a flag selects or describes jobs. Such a flag must not read a variable
 // like WORKMANAGER_KIND, which is meant for a node or a worker.

@@ -14,9 +14,9 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/agent"
 	"workmanager/node/cli/screen"
 	"workmanager/node/display"
+	"workmanager/node/internal/exec"
 	"workmanager/node/internal/legacy"
 	"workmanager/node/parallel"
 	"workmanager/node/private"
@@ -121,7 +121,7 @@ func (p *program) runParallel(c *cli.Context, opts *parallel.Options) (code int,
 		return inv.DryRun(c.Context)
 	}
 
-	cfg := run.Config{Executor: new(agent.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + nameOf(hostname())}
+	cfg := run.Config{Executor: new(exec.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + nameOf(hostname())}
 	defer cfg.Executor.Close()
 	if cfg.State, err = parallelStateDir(); err != nil {
 		return 0, err

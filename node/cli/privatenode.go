@@ -17,8 +17,8 @@ import (
 
 	"workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/agent"
 	"workmanager/node/display"
+	"workmanager/node/internal/exec"
 	"workmanager/node/private"
 	"workmanager/web/client"
 )
@@ -56,7 +56,7 @@ func (p *program) privateNode(c *cli.Context, dir string) *private.Node {
 		return p.private
 	}
 	p.private = private.New(private.Config{
-		Dir: dir, MaxOutput: agent.MaxOutput,
+		Dir: dir, MaxOutput: exec.MaxOutput,
 		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 		Notice: func(text string) {
 			if screen := p.screen.Load(); screen != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -75,7 +75,7 @@ func (p *program) programAdd(c *cli.Context) error {
 		if err := checkRunnable(name); err != nil {
 			return err
 		}
-		if in.Command[0], in.Arch = filepath.Clean(name), agent.Architecture(name); !filepath.IsLocal(name) {
+		if in.Command[0], in.Arch = filepath.Clean(name), exec.Architecture(name); !filepath.IsLocal(name) {
 			in.Command[0] = filepath.Base(name)
 		}
 		if err := upload(name, in.Command[0], true); err != nil {
@@ -98,7 +98,7 @@ func (p *program) programAdd(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, warning := range agent.ImageWarnings(c.Args().Get(1), uploaded) {
+	for _, warning := range exec.ImageWarnings(c.Args().Get(1), uploaded) {
 		p.say("warning: %s", warning)
 	}
 	return p.printPrograms(c, added)
@@ -116,7 +116,7 @@ func checkRunnable(name string) error {
 	if statRegular(name) == nil {
 		return usagef("%s: not a regular file", name)
 	}
-	problem, err := agent.StartProblem(name)
+	problem, err := exec.StartProblem(name)
 	if problem != "" {
 		return usagef("%s", problem)
 	}

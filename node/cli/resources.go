@@ -8,7 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/worker"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/internal/gpu"
 	"workmanager/node/run"
 )
@@ -29,7 +29,7 @@ func localSlots(c *cli.Context) (int, error) {
 	case c.IsSet("jobs") || c.Bool("elsewhere") || c.Bool("detach"):
 		return max(n, 1), nil
 	}
-	n, err := fitSlots("this machine", cores, c.Generic("memory").(*size).n, worker.CPUs(), agent.MachineMemory())
+	n, err := fitSlots("this machine", cores, c.Generic("memory").(*size).n, worker.CPUs(), exec.MachineMemory())
 	if err != nil {
 		return 0, usagef("%v; see --elsewhere", err)
 	}

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
 	"workmanager/node/display"
+	"workmanager/node/internal/exec"
 	"workmanager/node/internal/legacy"
 	"workmanager/node/private"
 	"workmanager/node/run"
@@ -86,7 +86,7 @@ func (p *program) run(c *cli.Context) error {
 	if cfg.State, err = makeStateDir(); err != nil {
 		return err
 	}
-	cfg.Executor = new(agent.Executor)
+	cfg.Executor = new(exec.Executor)
 	defer cfg.Executor.Close()
 	if !cfg.Elsewhere {
 		cfg.Executor.Prepare()
@@ -265,8 +265,8 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		err = usagef("--explain reads the record of a local run: leave out --node")
 	case cfg.Retries < 0 || cfg.Retries > jobs.MaxRetries:
 		err = usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, cfg.Retries)
-	case cfg.MaxOutput < 1, cfg.MaxOutput > agent.MaxOutput && storesOutputs:
-		err = usagef("--max-output must be from 1 byte to %s: %s given", &size{agent.MaxOutput}, &size{cfg.MaxOutput})
+	case cfg.MaxOutput < 1, cfg.MaxOutput > exec.MaxOutput && storesOutputs:
+		err = usagef("--max-output must be from 1 byte to %s: %s given", &size{exec.MaxOutput}, &size{cfg.MaxOutput})
 	case cfg.Priority < 0 || cfg.Priority > jobs.MaxPriority:
 		err = usagef("--priority must be from 0 to %d: %d given", jobs.MaxPriority, cfg.Priority)
 	case c.IsSet("out") && cfg.Out == "":

@@ -6,7 +6,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node"
-	"workmanager/node/agent"
+	"workmanager/node/worker"
 )
 
 // checkFleetSandbox returns why the workers that a node starts on its own machine (--fleet process) would
@@ -20,7 +20,7 @@ func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) s
 	if err == nil || ctx.Err() != nil {
 		return ""
 	}
-	cause := agent.UnconfinedCause()
-	log.Warn("the fleet will run registered programs without a sandbox, as this node's user", "err", err, "hint", agent.SandboxHint(cause))
+	cause := worker.UnconfinedCause()
+	log.Warn("the fleet will run registered programs without a sandbox, as this node's user", "err", err, "hint", worker.SandboxHint(cause))
 	return cause
 }

@@ -16,10 +16,9 @@ import (
 
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/lazyregexp"
-	"workmanager/jobs/worker"
+	hashworker "workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/agent"
-	"workmanager/node/remote"
+	"workmanager/node/worker"
 )
 
 const (
@@ -42,7 +41,7 @@ func (p *program) workerCommand() *cli.Command {
 			"run' instead, and with --kind only the named kinds. With --registered it runs hash jobs\n" +
 			"and the programs registered with 'workmanager program add'.\n\n" +
 			"With --shutdown-timeout, a signal first lets running programs finish. The programs of\n" +
-			"--kind and --programs get $" + agent.JobIDVariable + " and $" + agent.JobAttemptVariable + ".\n\n" +
+			"--kind and --programs get $" + worker.JobIDVariable + " and $" + worker.JobAttemptVariable + ".\n\n" +
 			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
 			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
 		Flags: []cli.Flag{
@@ -69,7 +68,7 @@ func (p *program) workerCommand() *cli.Command {
 }
 
 func (p *program) worker(c *cli.Context) (err error) {
-	cfg := remote.Config{Programs: c.Bool("programs"), Registered: c.Bool("registered") || c.Bool("ec2"), EC2: c.Bool("ec2"), SpotNotice: c.Bool("spot-notice")}
+	cfg := worker.Config{Programs: c.Bool("programs"), Registered: c.Bool("registered") || c.Bool("ec2"), EC2: c.Bool("ec2"), SpotNotice: c.Bool("spot-notice")}
 	if cfg.Config, err = workerConfig(c); err != nil {
 		return err
 	}
@@ -100,7 +99,7 @@ func (p *program) worker(c *cli.Context) (err error) {
 	if cfg.Registered && cl.Token == "" && cl.Instance == nil {
 		return usagef("--registered needs a worker token (--token) and nodes with --keys; otherwise any caller could run code on this machine")
 	}
-	cfg.Cores = cmp.Or(cfg.Cores, worker.CPUs())
+	cfg.Cores = cmp.Or(cfg.Cores, hashworker.CPUs())
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + ioThreads) // a computing thread does not yield within a chunk
 	cfg.Log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
 	if f := format(c); f != formatTable {
@@ -108,7 +107,7 @@ func (p *program) worker(c *cli.Context) (err error) {
 			return err
 		}
 	}
-	if err = remote.Run(c.Context, cfg); errors.Is(err, remote.ErrNoTokens) {
+	if err = worker.Run(c.Context, cfg); errors.Is(err, worker.ErrNoTokens) {
 		return &failure{exit: exitUsage, code: "usage", err: err, hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'"}
 	}
 	return err
@@ -124,8 +123,8 @@ type workerStarted struct {
 	PID      int      `json:"pid"`
 }
 
-func workerConfig(c *cli.Context) (worker.Config, error) {
-	cfg := worker.Config{
+func workerConfig(c *cli.Context) (hashworker.Config, error) {
+	cfg := hashworker.Config{
 		Name: c.String("name"), Version: node.Version(), Cores: c.Int("cores"), Lanes: c.Int("lanes"),
 		IdleTimeout: c.Duration("idle-timeout"), CutoffTimeout: c.Duration("cutoff-timeout"),
 		HeartbeatInterval: workerHeartbeat, Nice: true, Measure: true,

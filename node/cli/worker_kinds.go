@@ -8,12 +8,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/worker"
 )
 
 // kindCommands collects the values of "worker --kind". A kind is the name by which a worker asks for
 // program jobs. --programs takes every kind, and --registered the programs stored by "program add".
-type kindCommands struct{ list []agent.Kind }
+type kindCommands struct{ list []worker.Kind }
 
 func (v *kindCommands) Set(s string) error {
 	kind, line, found := strings.Cut(s, "=")
@@ -23,10 +23,10 @@ func (v *kindCommands) Set(s string) error {
 	if strings.TrimSpace(line) == "" && found {
 		return fmt.Errorf("%q has no command; use %s='COMMAND', which reads the input from stdin, or just %s to run the program of that name", jobs.Clip(s), kind, kind)
 	}
-	if slices.ContainsFunc(v.list, func(k agent.Kind) bool { return k.Name == kind }) {
+	if slices.ContainsFunc(v.list, func(k worker.Kind) bool { return k.Name == kind }) {
 		return fmt.Errorf("duplicate kind %s", kind)
 	}
-	v.list = append(v.list, agent.Kind{Name: kind, Command: line})
+	v.list = append(v.list, worker.Kind{Name: kind, Command: line})
 	return nil
 }
 
@@ -47,7 +47,7 @@ func kindFlag() cli.Flag {
 }
 
 // workerKinds returns the kinds selected by --kind and --programs, or nil for a hash worker.
-func workerKinds(c *cli.Context) ([]agent.Kind, error) {
+func workerKinds(c *cli.Context) ([]worker.Kind, error) {
 	kinds := c.Generic("kind").(*kindCommands).list
 	if c.Bool("registered") && (len(kinds) > 0 || c.Bool("programs")) {
 		return nil, usagef("--registered cannot be used with --kind or --programs; start a separate worker for those jobs")
@@ -56,7 +56,7 @@ func workerKinds(c *cli.Context) ([]agent.Kind, error) {
 		if len(kinds) > 0 {
 			return nil, usagef("--programs cannot be used with --kind: it already runs every kind")
 		}
-		kinds = []agent.Kind{{}}
+		kinds = []worker.Kind{{}}
 	}
 	if c.Bool("ec2") && len(kinds) > 0 {
 		return nil, usagef("--ec2 cannot be used with --kind or --programs: an instance runs registered programs only, since other programs could impersonate it")
@@ -65,9 +65,9 @@ func workerKinds(c *cli.Context) ([]agent.Kind, error) {
 }
 
 // workerOptions returns the settings that apply only to the programs of kinds.
-func workerOptions(c *cli.Context, kinds []agent.Kind) (agent.Options, error) {
-	o := agent.Options{ShutdownTimeout: c.Duration("shutdown-timeout"), AllowArgs: c.Bool("allow-args"), SnoozeExit: c.Int("snooze-exit")}
-	hasCommand := slices.ContainsFunc(kinds, func(k agent.Kind) bool { return !k.RunsClientCommand() })
+func workerOptions(c *cli.Context, kinds []worker.Kind) (worker.Options, error) {
+	o := worker.Options{ShutdownTimeout: c.Duration("shutdown-timeout"), AllowArgs: c.Bool("allow-args"), SnoozeExit: c.Int("snooze-exit")}
+	hasCommand := slices.ContainsFunc(kinds, func(k worker.Kind) bool { return !k.RunsClientCommand() })
 	isFailureCode := 1 <= o.SnoozeExit && o.SnoozeExit <= 255
 	switch {
 	case c.IsSet("snooze-exit") && !isFailureCode:

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"workmanager/node/agent"
+	"workmanager/node/worker"
 )
 
 // This file is the demo's load of program jobs: a "workmanager run" whose files are processed by workers.
@@ -74,7 +74,7 @@ func (d *demo) filesDone(ctx context.Context) (int64, error) {
 // checkFiles waits for the end of the run, and counts the missing and the wrong outputs.
 func (d *demo) checkFiles(ctx context.Context) (lost, wrong int, err error) {
 	if !d.files.hasExited() {
-		d.logf("waiting for the run; the leases of the dead workers expire after %v", agent.LeaseDuration)
+		d.logf("waiting for the run; the leases of the dead workers expire after %v", worker.LeaseDuration)
 	}
 	if err := until(ctx, func() (bool, error) { return d.files.hasExited(), nil }); err != nil {
 		return 0, 0, err

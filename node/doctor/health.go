@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
 	"workmanager/node/display"
 	"workmanager/node/status"
+	"workmanager/node/worker"
 	"workmanager/web/api"
 )
 
@@ -83,7 +83,7 @@ func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 	note(&warnings, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	note(&warnings, s.Fleet.Leader && s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
 	for _, u := range s.Unconfined { // why workers run programs without a sandbox
-		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeUnconfined(u), agent.SandboxHint(u.Cause)))
+		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeUnconfined(u), worker.SandboxHint(u.Cause)))
 	}
 	code := HealthOK
 	switch {

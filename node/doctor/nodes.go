@@ -21,11 +21,11 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
-	"workmanager/node/agent"
 	"workmanager/node/display"
 	"workmanager/node/keys"
 	"workmanager/node/private"
 	"workmanager/node/status"
+	"workmanager/node/worker"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -294,7 +294,7 @@ func (d *doctor) checkStatus(st api.Status) {
 		}
 	}
 	for _, u := range st.Unconfined { // workers that run programs without a sandbox
-		d.add("sandbox", Warn, agent.SandboxHint(u.Cause)+"; then restart those workers, or the node that runs the fleet", "%s: %s", name, DescribeUnconfined(u))
+		d.add("sandbox", Warn, worker.SandboxHint(u.Cause)+"; then restart those workers, or the node that runs the fleet", "%s: %s", name, DescribeUnconfined(u))
 	}
 	d.checkFleet(name, st.Fleet)
 	d.checkPeer(name, st)

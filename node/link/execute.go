@@ -18,7 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/fileglob"
 )
 
@@ -74,9 +74,9 @@ func (l *LostError) Unwrap() error { return l.Reason }
 const maxReturnedFiles = 100_000
 
 // Execute runs a job and saves the files that it returns. The results are those of
-// agent.Executor.Execute, and Result.Changed lists the files that were left on the host. Other
+// exec.Executor.Execute, and Result.Changed lists the files that were left on the host. Other
 // errors are ErrBusy, a *LostError and a *FaultError (the host could not serve the request).
-func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) {
+func (h *Host) Execute(ctx context.Context, req Request) (*exec.Result, error) {
 	if req.Log == nil {
 		req.Log = new(command.Log)
 	}
@@ -85,17 +85,17 @@ func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) 
 	if req.CopyStderr != nil {
 		response.stderr = io.MultiWriter(stderr, req.CopyStderr)
 	}
-	result := &agent.Result{Start: time.Now()}
+	result := &exec.Result{Start: time.Now()}
 	err := h.exchange(ctx, &req, response, result)
 	result.Stderr = stderr.bytes()
 	switch o := response.outcome; {
 	case ctx.Err() != nil && err != nil:
 		err = context.Cause(ctx)
 	case err != nil && response.err == nil && o != nil && o.Failure != "": // its files could not be stored
-		err = agent.NewFailure(fmt.Sprintf("%s; %v", clipReason(o.Failure), err), result, ErrIncomplete)
+		err = exec.NewFailure(fmt.Sprintf("%s; %v", clipReason(o.Failure), err), result, ErrIncomplete)
 	case errors.Is(err, command.ErrTooLarge):
 		result.Duration = time.Since(result.Start) // the host has sent no outcome
-		err = agent.NewFailure(err.Error(), result, err)
+		err = exec.NewFailure(err.Error(), result, err)
 	case response.err != nil:
 		// A stream also breaks alone, if the host cannot read a file that it has begun to return.
 		if errors.Is(response.err, errProtocol) {
@@ -115,7 +115,7 @@ func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) 
 	case o.Failure == "":
 		return result, nil
 	default:
-		if err = agent.NewFailure(clipReason(o.Failure), result, nil); req.KeepFailedOutput {
+		if err = exec.NewFailure(clipReason(o.Failure), result, nil); req.KeepFailedOutput {
 			return result, err
 		}
 	}
@@ -125,7 +125,7 @@ func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) 
 
 // exchange sends a request and reads its response. It sets response.err if the host or the link is
 // to blame for its error.
-func (h *Host) exchange(ctx context.Context, req *Request, response *responseReader, result *agent.Result) (err error) {
+func (h *Host) exchange(ctx context.Context, req *Request, response *responseReader, result *exec.Result) (err error) {
 	req.HasFiles, req.HasStdin = len(req.Files) > 0, req.Stdin != nil
 	var request io.Reader = bytes.NewReader(req.encodeJob())
 	if req.HasFiles || req.HasStdin {
@@ -162,7 +162,7 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 }
 
 // sanitizeExit bounds what a host claims about a request that took elapsed.
-func sanitizeExit(e agent.Exit, elapsed time.Duration) agent.Exit {
+func sanitizeExit(e exec.Exit, elapsed time.Duration) exec.Exit {
 	claimed := e.Usage
 	e.Usage = jobs.Usage{}
 	if claimed.CPUSeconds >= 0 && claimed.CPUSeconds < math.MaxInt32 && claimed.MaxRSSBytes >= 0 {

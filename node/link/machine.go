@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"os"
-	"os/exec"
+	osexec "os/exec"
 	"os/signal"
 	"strconv"
 	"strings"
@@ -14,7 +14,7 @@ import (
 
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/worker"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 // This file runs at the far end. A Slurm step is one srun command within an allocation.
@@ -110,7 +110,7 @@ func (s *slurmStep) withhold(ctx context.Context, duration time.Duration, hasFai
 
 // describeHost returns the resources of this machine or, in a Slurm step, those of the step.
 func describeHost(ctx context.Context, version string) hostInfo {
-	info := hostInfo{Version: version, CPUs: worker.CPUs(), Memory: agent.MachineMemory()}
+	info := hostInfo{Version: version, CPUs: worker.CPUs(), Memory: exec.MachineMemory()}
 	info.Hostname, _ = os.Hostname() // the name is only shown
 	if os.Getenv("SLURM_JOB_ID") != "" {
 		info.AllocatedCPUs = os.Getenv("SLURM_JOB_CPUS_PER_NODE")
@@ -140,7 +140,7 @@ func describeHost(ctx context.Context, version string) hostInfo {
 func showOwnJob(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "scontrol", "show", "job", os.Getenv("SLURM_JOB_ID")).Output() // the limits stay unknown
+	out, _ := osexec.CommandContext(ctx, "scontrol", "show", "job", os.Getenv("SLURM_JOB_ID")).Output() // the limits stay unknown
 	return string(out)
 }
 

@@ -14,7 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/fileglob"
 )
 
@@ -68,7 +68,7 @@ type Job struct {
 // Setup is what all jobs on a host share.
 type Setup struct {
 	Env     []string
-	Threads int // see agent.LimitThreads
+	Threads int // see exec.LimitThreads
 	// WorkRoot is the parent of the private directories; "" means the host's temporary directory.
 	WorkRoot string
 	// Dir receives the files; see Job.Dir.
@@ -102,7 +102,7 @@ type outcome struct {
 
 	Failure string // why the program failed
 	// Exit.Changed has the new or changed files in a private directory that are not returned.
-	agent.Exit
+	exec.Exit
 	HasFiles bool // an archive follows
 }
 

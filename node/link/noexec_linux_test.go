@@ -2,21 +2,21 @@ package link
 
 import (
 	"os"
-	"os/exec"
+	osexec "os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 func TestMakeWorkDir_errorNamesNoexecRoot(t *testing.T) {
 	root := os.Getenv("NOEXEC_ROOT")
 	if root == "" { // start again in a mount namespace
 		const mount = `mount -t tmpfs -o noexec none "$NOEXEC_ROOT" || exit 77; exec "$@"`
-		cmd := exec.Command("sh", "-c", mount, "sh", os.Args[0], "-test.run=^"+t.Name()+"$")
+		cmd := osexec.Command("sh", "-c", mount, "sh", os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), "NOEXEC_ROOT="+t.TempDir())
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 		out, err := cmd.CombinedOutput()
@@ -37,10 +37,10 @@ func TestMakeWorkDir_errorNamesNoexecRoot(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	var executor agent.Executor
+	var executor exec.Executor
 	defer executor.Close()
 	for _, args := range [][]string{{program}, {"/bin/sh", "-c", "./p"}} {
-		r, err := executor.Execute(t.Context(), agent.Spec{Command: command.Command{Path: args[0], Args: args, Dir: dir, Stdin: os.Stdin}, MaxOutput: 1 << 10})
+		r, err := executor.Execute(t.Context(), exec.Spec{Command: command.Command{Path: args[0], Args: args, Dir: dir, Stdin: os.Stdin}, MaxOutput: 1 << 10})
 		r.Close()
 		if want := root + ", which is mounted noexec; choose another directory with --work-dir"; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", args, err, want)

@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/internal/slotdir"
 )
 
@@ -95,7 +95,7 @@ func pruneCache(dir string) {
 // server is the far end of a link.
 type server struct {
 	conn     *pipeConn
-	executor agent.Executor
+	executor exec.Executor
 	step     *slurmStep // predicts when Slurm ends this process; nil outside Slurm
 
 	running sync.RWMutex // each program has a read lock; see drain
@@ -168,11 +168,11 @@ func (s *server) drain() {
 }
 
 // runProgram is Executor.Execute, except that it starts nothing during a drain.
-func (s *server) runProgram(ctx context.Context, spec agent.Spec) (*agent.Result, error) {
+func (s *server) runProgram(ctx context.Context, spec exec.Spec) (*exec.Result, error) {
 	s.running.RLock()
 	defer s.running.RUnlock()
 	if err := ctx.Err(); err != nil {
-		return new(agent.Result), err
+		return new(exec.Result), err
 	}
 	return s.executor.Execute(ctx, spec)
 }
@@ -236,7 +236,7 @@ func (s *server) handleSetup(body io.Reader) (err error) {
 		return err
 	}
 	s.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }), s.setup.Env...)
-	s.env = agent.LimitThreads(s.env, s.setup.Threads)
+	s.env = exec.LimitThreads(s.env, s.setup.Threads)
 	s.watchLink()
 	if s.dir, s.removeDir, err = makeWorkDir(s.setup.WorkRoot); err != nil {
 		return err

@@ -21,7 +21,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/disk"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/fileglob"
 )
 
@@ -159,12 +159,12 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		path = s.findProgram(j.dir, j.Fallback)
 	}
 	if path == "" {
-		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Exit: agent.Exit{Code: 127}}, nil
+		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Exit: exec.Exit{Code: 127}}, nil
 	}
 	for _, name := range j.Require {
 		if _, err := os.Stat(name); err != nil {
 			reason := fmt.Sprintf("%v: %s: %v; absolute paths are not sent, so copy the file to the host or use a relative path", command.ErrStart, name, errors.Unwrap(err))
-			return outcome{Failure: reason, Exit: agent.Exit{Code: 127}}, nil
+			return outcome{Failure: reason, Exit: exec.Exit{Code: 127}}, nil
 		}
 	}
 	out.send(frameStart, nil)
@@ -172,7 +172,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		name, _, _ := strings.Cut(v, "=")
 		return name == "PWD" || slices.ContainsFunc(j.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") })
 	})
-	r, err := s.runProgram(ctx, agent.Spec{
+	r, err := s.runProgram(ctx, exec.Spec{
 		Command: command.Command{
 			Path: path, Args: j.Args, Env: env, ExtraEnv: append(j.Env, "PWD="+j.dir), Dir: j.dir, Stdin: j.stdin, Grace: j.Grace,
 			WaitChildren: j.WaitChildren, KeepChildren: j.KeepChildren, GroupWait: command.DefaultGroupWait,
@@ -188,7 +188,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		fmt.Fprintln(os.Stderr, err)
 		s.conn.close(err)
 	}
-	if f, ok := errors.AsType[*agent.Failure](err); ok {
+	if f, ok := errors.AsType[*exec.Failure](err); ok {
 		o.Failure, err = f.Reason, nil
 		isSignaled := r.Signal != 0 || r.Code > 128
 		if isSignaled && !r.TimedOut {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 // This file runs commands such as srun on a cluster's login node, and relays their streams.
@@ -34,7 +34,7 @@ func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error
 	_, _ = io.Copy(out.stream(frameStdout), p) // ends when the command exits or is stopped
 	p.waitFor(time.Second)                     // so that stop does not replace the exit code
 	p.stop(false)
-	out.end(outcome{Exit: agent.Exit{Code: p.exitCode()}})
+	out.end(outcome{Exit: exec.Exit{Code: p.exitCode()}})
 	return nil
 }
 

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 // makeWorkDir creates the far end's own directory in the directory that a Setup.WorkRoot names.
 func makeWorkDir(workRoot string) (dir string, remove func(), err error) {
 	root, err := makeWorkRoot(workRoot)
 	if err == nil {
-		dir, remove, err = agent.MakeWorkDir(root)
+		dir, remove, err = exec.MakeWorkDir(root)
 	}
 	switch {
 	case err == nil:

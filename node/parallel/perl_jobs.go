@@ -8,7 +8,7 @@ import (
 	"math"
 	"sync"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
@@ -162,7 +162,7 @@ func (f *perlFrontend) End(x *run.Execution) error {
 	}
 	if errors.Is(x.Err, errSkipped) { // an exit code needs no message
 		x.Code = skippedCode
-		x.Err = agent.NewFailure(errSkipped.Error(), x.Result, nil)
+		x.Err = exec.NewFailure(errSkipped.Error(), x.Result, nil)
 	}
 	if evaluator.errorAt(seq) != nil {
 		release(x.Input)

@@ -10,7 +10,7 @@ import (
 
 	"workmanager/jobs"
 	jobcommand "workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
@@ -171,7 +171,7 @@ func release(r input.Record) {
 // that halts the run.
 func (s *sink) describeFailure(x *run.Execution) string {
 	line := jobs.Clip(x.Line)
-	_, isExit := errors.AsType[*agent.Failure](x.Err)
+	_, isExit := errors.AsType[*exec.Failure](x.Err)
 	switch {
 	case x.Err == nil:
 	case x.TimedOut:

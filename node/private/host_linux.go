@@ -6,13 +6,13 @@ import (
 	"os"
 	"strings"
 
-	"workmanager/node/run/journal"
+	"workmanager/jobs/disk"
 )
 
 // kernelIDs identifies the running kernel and this process's PID namespace. An unknown ID is "".
 func kernelIDs() (boot, pidSpace string) {
 	link, _ := os.Readlink("/proc/self/ns/pid")
-	return journal.BootID(), strings.Trim(link, "pid:[]")
+	return disk.BootID(), strings.Trim(link, "pid:[]")
 }
 
 // processState returns the state letter of proc_pid_stat(5), or 0 if unknown.

@@ -2,11 +2,11 @@
 
 package private
 
-import "workmanager/node/run/journal"
+import "workmanager/jobs/disk"
 
 // kernelIDs identifies the running kernel, or returns "". There is only one PID namespace.
 func kernelIDs() (boot, pidSpace string) {
-	return journal.BootID(), ""
+	return disk.BootID(), ""
 }
 
 // processState returns 0: the state of a process is unknown here.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/disk"
 	"workmanager/node"
 	"workmanager/node/run/journal"
 )
@@ -223,7 +224,7 @@ func (n *Node) prepare() (err error) {
 		}
 	}
 	if n.socket == "" {
-		n.owner.isLocal = journal.IsLocal(n.cfg.Dir)
+		n.owner.isLocal = disk.IsLocal(n.cfg.Dir)
 		n.socket, err = socketPath(n.cfg.Dir, n.owner.isLocal)
 	}
 	return err

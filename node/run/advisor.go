@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/template"
 )
@@ -21,7 +21,7 @@ const maxLinesChecked = 100
 // checkCommand warns of text that looks like a placeholder, of rows that are no data, and of too many jobs for the memory.
 func (f *commandFrontend) checkCommand() {
 	if f.Memory > 0 && !f.Elsewhere && !f.Detach {
-		if text := memoryWarning(f.Jobs, f.Memory, agent.MachineMemory()); text != "" {
+		if text := memoryWarning(f.Jobs, f.Memory, exec.MachineMemory()); text != "" {
 			f.Observer.Notice(text)
 		}
 	}

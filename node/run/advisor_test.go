@@ -3,7 +3,7 @@ package run
 import (
 	"testing"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 func TestMemoryWarning_onlyIfTheJobsDoNotFit(t *testing.T) {
@@ -24,12 +24,12 @@ func TestMemoryWarning_onlyIfTheJobsDoNotFit(t *testing.T) {
 }
 
 func TestRun_jobsOverrideMemoryWithAWarning(t *testing.T) {
-	if agent.MachineMemory() == 0 {
+	if exec.MachineMemory() == 0 {
 		t.Skip("the size of the memory is unknown")
 	}
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
-		m.run(t, 0, Config{Inputs: abc, Jobs: 2, Memory: agent.MachineMemory()}, "true")
+		m.run(t, 0, Config{Inputs: abc, Jobs: 2, Memory: exec.MachineMemory()}, "true")
 		m.expect(t, "", "--jobs 2 overrides --memory")
 	})
 }

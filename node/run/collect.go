@@ -13,7 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -70,7 +70,7 @@ func (b *nodeBackend) protectTarget(j *job, content jobs.Content) error {
 		}
 		return nil
 	}
-	e, v := evidence{name: j.name, result: new(agent.Result)}, verdict{}
+	e, v := evidence{name: j.name, result: new(exec.Result)}, verdict{}
 	b.recorder.gatherTarget(j, &e)
 	v.judgeTarget(&e, content.Size)
 	for _, text := range v.warnings {
@@ -152,7 +152,7 @@ func (b *nodeBackend) review(ctx context.Context, j *job, remote *shared.Job) (e
 	if err != nil {
 		return err
 	}
-	stderr, lost := agent.CutLostFiles(stored)
+	stderr, lost := exec.CutLostFiles(stored)
 	if len(lost) > 0 {
 		return b.reviewLostFiles(j, stderr, lost)
 	}

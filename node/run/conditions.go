@@ -9,7 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 // Conditions delay the start of programs while this machine is busy. They never stop a program.
@@ -49,15 +49,15 @@ type usage struct {
 
 func (c Conditions) measure() (u usage, err error) {
 	if c.MaxLoad > 0 {
-		if u.runnable, err = agent.RunnableThreads(); err != nil {
+		if u.runnable, err = exec.RunnableThreads(); err != nil {
 			return u, fmt.Errorf("--load: %w", err)
 		}
 	}
 	if c.MinFree > 0 {
-		if u.available, err = agent.AvailableMemory(); err != nil {
+		if u.available, err = exec.AvailableMemory(); err != nil {
 			return u, fmt.Errorf("--memfree: %w", err)
 		}
-		u.total = agent.MachineMemory()
+		u.total = exec.MachineMemory()
 	}
 	return u, nil
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/internal/shared"
@@ -50,10 +50,10 @@ type Config struct {
 	Conditions Conditions
 	// Drain, once done, ends the run like a Halt that lets the running programs finish. It may be nil.
 	Drain    context.Context
-	Executor *agent.Executor
+	Executor *exec.Executor
 	// GPUs, unless empty, has the value of CUDA_VISIBLE_DEVICES for each slot of this machine.
 	GPUs    []string
-	Threads int // see agent.LimitThreads
+	Threads int // see exec.LimitThreads
 
 	State string // the directory of the journals
 	// TempDir holds the outputs that wait to be stored or printed; "" means State.

@@ -15,15 +15,15 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
-	"workmanager/web/client"
 )
 
-func failure(reason string, cause agent.Cause) error {
-	return &agent.Failure{Failed: client.Failed{Reason: reason}, Cause: cause}
+func failure(reason string, cause exec.Cause) error {
+	return &exec.Failure{Failed: joberr.Failed{Reason: reason}, Cause: cause}
 }
 
 // failing returns a program whose first attempts on the input "b" fail.
@@ -75,17 +75,17 @@ func TestEngine(t *testing.T) {
 		err         string
 	}{
 		{name: "success", ran: "a b c", stdout: "a;b;c;"},
-		{name: "each retry is reported", cfg: Config{Retries: 2}, program: failing(2, failure("exit 1", agent.Unknown)),
+		{name: "each retry is reported", cfg: Config{Retries: 2}, program: failing(2, failure("exit 1", exec.Unknown)),
 			ran: "a b b b c", stdout: "a;b;c;", messages: []string{"b: exit 1; retry 1 of 2 in 1s", "b: exit 1; retry 2 of 2 in 4s"}},
-		{name: "retries run out", cfg: Config{Retries: 1}, program: failing(9, failure("exit 1", agent.Unknown)),
+		{name: "retries run out", cfg: Config{Retries: 1}, program: failing(9, failure("exit 1", exec.Unknown)),
 			ran: "a b b c", stdout: "a;c;", failed: 1, messages: []string{"FAILED b: exit 1", "!retry 2"}},
-		{name: "a missing library is not retried", cfg: Config{Retries: 2}, program: failing(9, failure("exit 127", agent.Missing)),
+		{name: "a missing library is not retried", cfg: Config{Retries: 2}, program: failing(9, failure("exit 127", exec.Missing)),
 			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"!retry"}},
-		{name: "a limit is not retried", cfg: Config{Retries: 2}, program: failing(9, failure("file too large", agent.Permanent)),
+		{name: "a limit is not retried", cfg: Config{Retries: 2}, program: failing(9, failure("file too large", exec.Permanent)),
 			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"!retry"}},
-		{name: "a failed job's stdout is logged", program: failing(9, &agent.Failure{Stdout: []byte("--- FAIL"), StdoutSize: 8}),
+		{name: "a failed job's stdout is logged", program: failing(9, &exec.Failure{Stdout: []byte("--- FAIL"), StdoutSize: 8}),
 			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"--- FAIL\n"}},
-		{name: "binary stdout is not logged", program: failing(9, &agent.Failure{Stdout: []byte("\x1f\x8b\x00"), StdoutSize: 3}),
+		{name: "binary stdout is not logged", program: failing(9, &exec.Failure{Stdout: []byte("\x1f\x8b\x00"), StdoutSize: 3}),
 			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"3 bytes of binary stdout not shown", "!\x8b"}},
 		{name: "a refused report is repeated without the program", fail: refusing("complete", 3, jobs.CodeUnavailable), ran: "a b c", stdout: "a;b;c;"},
 		{name: "a job that the node lost is submitted again", fail: refusing("submit", 4, jobs.CodeNotFound), ran: "a b c", stdout: "a;b;c;"},
@@ -104,7 +104,7 @@ func TestEngine(t *testing.T) {
 				return nil
 			},
 			ran: "a c", stdout: "a;c;", failed: 1, messages: []string{"b: exit 1 (on w1); retrying", "remote reason", "FAILED b: exit 2", "!(on w2)"}},
-		{name: "a shared job is retried here", cfg: Config{Shared: true, Retries: 1}, program: failing(1, failure("exit 1", agent.Unknown)),
+		{name: "a shared job is retried here", cfg: Config{Shared: true, Retries: 1}, program: failing(1, failure("exit 1", exec.Unknown)),
 			ran: "a b b c", stdout: "a;b;c;", messages: []string{"b: exit 1; retrying"}},
 		{name: "a job that only left files on a worker runs here", cfg: Config{Shared: true}, onSubmit: worker("", leftFiles),
 			ran: "a b c", stdout: "a;b;c;", messages: []string{"wrote files on a worker (b.res)"}},
@@ -396,7 +396,7 @@ func TestPause_outlastsAFailedHeartbeat(t *testing.T) {
 func TestHalt_jobKeepsItsSlotUntilItsLastAttempt(t *testing.T) {
 	withFixtures(t, "lines", false, func(t *testing.T, f *fixture) {
 		synctest.Test(t, func(t *testing.T) {
-			log := &agent.Failure{Failed: client.Failed{Stderr: []byte("why")}, Stdout: []byte("why"), StdoutSize: 3}
+			log := &exec.Failure{Failed: joberr.Failed{Stderr: []byte("why")}, Stdout: []byte("why"), StdoutSize: 3}
 			f.t, f.program = t, failing(9, log)
 			f.mustRun(Config{Inputs: lines("a", "b", "c", "d"), Retries: 2, Halt: Halt{Now: true, On: OnFail, Count: 1}})
 			if f.ran() != "a b b b" || strings.Count(f.messages.String(), "why") != 1 {

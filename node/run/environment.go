@@ -3,12 +3,12 @@ package run
 import (
 	"fmt"
 	"os"
-	"os/exec"
+	osexec "os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -117,7 +117,7 @@ func (g gaps) findUnpassed(c *template.Command, scripts []string) (names []strin
 }
 
 func languageOf(script string) template.Language {
-	if words := agent.ReadShebang(script); len(words) > 0 {
+	if words := exec.ReadShebang(script); len(words) > 0 {
 		if slices.ContainsFunc(words, template.IsShell) {
 			return template.Shell
 		}
@@ -135,7 +135,7 @@ func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
 	commands := slices.Concat([][]template.Word{c.Arguments()}, template.SimpleCommands(c.Script()))
 	for _, path := range scripts {
 		var shebang []template.Word
-		for _, text := range agent.ReadShebang(path) {
+		for _, text := range exec.ReadShebang(path) {
 			shebang = append(shebang, template.Word{Text: text})
 		}
 		commands = append(commands, shebang)
@@ -167,7 +167,7 @@ func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
 func venvOf(program string) string {
 	path := expandWord(program)
 	if !strings.Contains(path, "/") {
-		path, _ = exec.LookPath(path) // a builtin has no file
+		path, _ = osexec.LookPath(path) // a builtin has no file
 	}
 	bin := filepath.Dir(path)
 	dir := filepath.Dir(bin)

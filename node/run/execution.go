@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
 )
@@ -19,7 +19,7 @@ type Execution struct {
 	Launch
 
 	// The rest is set for Sink.End.
-	*agent.Result
+	*exec.Result
 	// Err is nil if the program succeeded. If Code, Signal and TimedOut do not give the reason, the
 	// program was not started or the output was lost.
 	Err error

@@ -19,7 +19,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
@@ -206,7 +206,7 @@ type fakeLease struct {
 func (l *fakeLease) Keep(context.Context, func())  {}
 func (l *fakeLease) Release(context.Context) error { return nil }
 
-func (l *fakeLease) Complete(_ context.Context, r *agent.Result) error {
+func (l *fakeLease) Complete(_ context.Context, r *exec.Result) error {
 	return l.queue.call("complete", l.id, func(j *fakeJob) error {
 		output, err := io.ReadAll(io.NewSectionReader(r.Output, 0, r.Output.Size()))
 		j.complete(string(output))
@@ -214,10 +214,10 @@ func (l *fakeLease) Complete(_ context.Context, r *agent.Result) error {
 	})
 }
 
-func (l *fakeLease) Fail(_ context.Context, _ *agent.Result, reason error) error {
+func (l *fakeLease) Fail(_ context.Context, _ *exec.Result, reason error) error {
 	return l.queue.call("fail", l.id, func(j *fakeJob) error {
 		j.Task.Tries = append(j.Task.Tries, jobs.Try{Error: reason.Error()})
-		if agent.IsFinal(reason) || len(j.Task.Tries) > j.task.Retries {
+		if exec.IsFinal(reason) || len(j.Task.Tries) > j.task.Retries {
 			j.Rank, j.Err = jobs.Failed, reason.Error()
 		}
 		return nil
@@ -252,7 +252,7 @@ func newFixture(t *testing.T) *fixture {
 }
 
 // Execute implements Slot.
-func (f *fixture) Execute(ctx context.Context, a Attempt) (*agent.Result, error) {
+func (f *fixture) Execute(ctx context.Context, a Attempt) (*exec.Result, error) {
 	in := a.StdinFile + strings.TrimSpace(a.StdinText)
 	if in == "" {
 		in = a.Args[len(a.Args)-1]
@@ -263,9 +263,9 @@ func (f *fixture) Execute(ctx context.Context, a Attempt) (*agent.Result, error)
 	f.attemptsMu.Unlock()
 	stdout, err := f.program(ctx, in, n)
 	if err != nil {
-		return &agent.Result{}, err
+		return &exec.Result{}, err
 	}
-	return &agent.Result{Output: command.BytesOutput([]byte(stdout))}, nil
+	return &exec.Result{Output: command.BytesOutput([]byte(stdout))}, nil
 }
 
 func (f *fixture) ran() string {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
@@ -63,7 +63,7 @@ func (c *nodeController) Describe(beat *api.RunHeartbeat) {
 	progress, _ := c.tally.progress()
 	beat.Total, beat.Growing = int64(progress.Total), progress.IsGrowing
 	beat.Done, beat.Failed = int64(progress.Done), int64(progress.Failed)
-	beat.Host, beat.Slots = agent.Hostname(), countSlots(progress.Slots)
+	beat.Host, beat.Slots = exec.Hostname(), countSlots(progress.Slots)
 	for _, m := range progress.Slots[:min(len(progress.Slots), api.MaxRunHosts)] {
 		beat.Hosts = append(beat.Hosts, api.HostSlots{Host: m.Host, Slots: m.Count})
 	}

@@ -11,7 +11,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 )
 
@@ -194,7 +195,7 @@ func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 	}
 	j.attempts.moves++
 	if j.attempts.moves > maxMoves {
-		x.Err = agent.Final(fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.name, cause))
+		x.Err = joberr.Final(fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.name, cause))
 	}
 }
 
@@ -202,14 +203,14 @@ func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 // machine lacks a program or has a fault, and another machine may do better.
 func (h *hostPool) countFailure(j *job, err error) error {
 	name, host := j.slot.name, j.slot.host
-	f, isFailure := errors.AsType[*agent.Failure](err)
+	f, isFailure := errors.AsType[*exec.Failure](err)
 	_, isFault := errors.AsType[*link.FaultError](err)
 	if isFailure && host != nil && !host.IsShared && h.policy.TracksFiles {
 		h.suggester.suggest(j.jobSpec, failureElsewhere{
 			machine: name, machines: "hosts", reason: f.Reason, stderr: jobs.DecodeLog(f.Stderr).Joined(), sent: h.transfers.sentNames(),
 		})
 	}
-	lacksProgram := isFailure && f.Cause == agent.Missing
+	lacksProgram := isFailure && f.Cause == exec.Missing
 	blamesMachine := isFailure || isFault
 	if blamesMachine && !slices.Contains(j.attempts.claim.failedOn, name) {
 		j.attempts.claim.failedOn = append(j.attempts.claim.failedOn, name)

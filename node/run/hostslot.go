@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 )
 
@@ -16,7 +16,7 @@ type hostSlot struct {
 	host      *link.Host
 }
 
-func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error) {
+func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*exec.Result, error) {
 	req := link.Request{
 		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.TempDir, Log: a.Log,
 	}

@@ -7,7 +7,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 )
@@ -15,7 +16,7 @@ import (
 // evidence is what judge knows about an attempt that has ended by itself.
 type evidence struct {
 	name      string // of the input
-	result    *agent.Result
+	result    *exec.Result
 	err       error
 	maxOutput int64
 
@@ -82,7 +83,7 @@ type verdict struct {
 // judge decides what an attempt has produced.
 func judge(e evidence) verdict {
 	if errors.Is(e.err, command.ErrTooLarge) {
-		return verdict{err: agent.Final(outputTooLarge(e.maxOutput))}
+		return verdict{err: joberr.Final(outputTooLarge(e.maxOutput))}
 	}
 	if e.err != nil {
 		return verdict{err: e.err}
@@ -107,13 +108,13 @@ func judge(e evidence) verdict {
 func (e *evidence) checkResults() error {
 	hasResultFile := e.hasArrivals || len(e.patterns) > 0
 	if len(e.leftOnHost) > 0 && !hasResultFile && e.result.Output.Size() == 0 {
-		return agent.Final(fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(e.leftOnHost)))
+		return joberr.Final(fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(e.leftOnHost)))
 	}
 	for i, p := range e.patterns {
 		matches := e.returnsAfter[i]
 		isResult := func(f journal.File) bool { return !e.salvaged[f.Name] }
 		if len(matches) > 0 && !slices.ContainsFunc(matches, isResult) {
-			return agent.NewFailure(p.UnmatchedText(), e.result, nil)
+			return exec.NewFailure(p.UnmatchedText(), e.result, nil)
 		}
 	}
 	return nil
@@ -150,7 +151,7 @@ func (v *verdict) judgeTarget(e *evidence, size int64) {
 }
 
 func (v *verdict) refuse(e *evidence, reason string) {
-	v.err = agent.Final(agent.NewFailure(reason, e.result, nil))
+	v.err = joberr.Final(exec.NewFailure(reason, e.result, nil))
 }
 
 func describeUnwritten(job, file string) string {

@@ -5,7 +5,8 @@ import (
 	"fmt"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/journal"
 )
 
@@ -40,7 +41,7 @@ func (l *localShare) InspectFailure(try jobs.Try, stderr []byte) {
 	})
 }
 
-func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*agent.Result, error) {
+func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error) {
 	j := l.job
 	j.id = id
 	if j.record.State == journal.Done { // the node has never received the result, or has lost it
@@ -49,7 +50,7 @@ func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (
 			return result, nil
 		}
 		if _, err := l.checkInput(j.jobSpec); err != nil && j.IsFile {
-			return nil, agent.Final(fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err))
+			return nil, joberr.Final(fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err))
 		}
 		l.planner.noteLoss(j, "the node no longer has the output")
 		j.reason = resultLost
@@ -60,14 +61,14 @@ func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (
 }
 
 // rebuildResult returns the result of the job's record, or nil if the output is lost.
-func (l *localShare) rebuildResult() *agent.Result {
+func (l *localShare) rebuildResult() *exec.Result {
 	j := l.job
 	hasTarget, err := l.recorder.checkFiles(j)
 	if err != nil {
 		return nil
 	}
 	if out := inlineOutput(j.record); out != nil {
-		return &agent.Result{Output: out}
+		return &exec.Result{Output: out}
 	}
 	if !hasTarget || !j.target.Has(jobs.Content{Sum: j.record.Sum, Size: j.record.Output.Size}) {
 		return nil
@@ -76,7 +77,7 @@ func (l *localShare) rebuildResult() *agent.Result {
 	if err != nil {
 		return nil
 	}
-	result := &agent.Result{Output: out}
+	result := &exec.Result{Output: out}
 	if out.Size() > l.recorder.maxCopy {
 		result.Delivered = &jobs.Content{Sum: j.record.Sum, Size: out.Size()}
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
 	"workmanager/node/link"
 )
 
@@ -105,9 +105,9 @@ func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
 	case !isFinal:
 		return errMoved
 	case l.cause == wholeWallTime:
-		return agent.Final(fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args, or --retries if the job resumes from a checkpoint", r.counted, host, lost))
+		return joberr.Final(fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args, or --retries if the job resumes from a checkpoint", r.counted, host, lost))
 	}
-	return agent.Final(fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", r.counted, host, lost))
+	return joberr.Final(fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", r.counted, host, lost))
 }
 
 // startProbation clears a suspect that clearly outlives its earlier losses: another job caused them.

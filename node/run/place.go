@@ -11,7 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -39,7 +39,7 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	// An identical target is not worth keeping. It appears when a power cut loses a job's last record.
 	if err == nil && x.verdict.keepsOldTarget && !t.Has(jobs.Content{Sum: j.record.Sum, Size: size}) {
 		if err := r.keepOldTarget(j); err != nil {
-			return agent.Final(err)
+			return joberr.Final(err)
 		}
 	}
 	if err == nil || isCopied { // the record precedes the rename, so a job whose target exists never runs again
@@ -56,7 +56,7 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	}
 	if err != nil {
 		r.failWithoutAttempt(j, err)
-		return agent.Final(err)
+		return joberr.Final(err)
 	}
 	if err := r.restampDirectory(j); err != nil {
 		return err

@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/journal"
 )
 
@@ -107,9 +108,9 @@ func TestJudge(t *testing.T) {
 		{name: "a returned file of an earlier attempt", evidence: evidence{returnsBefore: returned, returnsAfter: returned, written: []string{"r"}}},
 		{name: "the program's target and output", evidence: evidence{target: "t", targetAfter: changed}, stdout: "x", fails: true, isFinal: true},
 	} {
-		tc.evidence.result = &agent.Result{Output: command.BytesOutput([]byte(tc.stdout))}
+		tc.evidence.result = &exec.Result{Output: command.BytesOutput([]byte(tc.stdout))}
 		v := judge(tc.evidence)
-		if (v.err != nil) != tc.fails || agent.IsFinal(v.err) != tc.isFinal {
+		if (v.err != nil) != tc.fails || exec.IsFinal(v.err) != tc.isFinal {
 			t.Errorf("%s: got the error %v", tc.name, v.err)
 		}
 		if v.placement != tc.placement || v.hasChangedInput != tc.hasChangedInput || (v.inputWarning != "") != tc.hasNote ||
@@ -120,8 +121,8 @@ func TestJudge(t *testing.T) {
 }
 
 func TestRetryRule(t *testing.T) {
-	transient, missing, permanent := failure("exit 1", agent.Unknown), failure("exit 127", agent.Missing), failure("too large", agent.Permanent)
-	final := agent.Final(errors.New("the host was lost"))
+	transient, missing, permanent := failure("exit 1", exec.Unknown), failure("exit 127", exec.Missing), failure("too large", exec.Permanent)
+	final := joberr.Final(errors.New("the host was lost"))
 	backOff, immediate, atNode := RetryRule{Retries: 2}, RetryRule{Retries: 2, IsImmediate: true}, RetryRule{isCountedByNode: true}
 	for _, tc := range []struct {
 		rule     RetryRule

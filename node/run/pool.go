@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 	"workmanager/node/run/journal"
 )
@@ -54,7 +54,7 @@ type machine struct {
 // hostname returns the name under which attempts are recorded.
 func (m *machine) hostname() string {
 	if m.host == nil {
-		return agent.Hostname()
+		return exec.Hostname()
 	}
 	return m.name
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/output"
 )
 
@@ -43,7 +43,7 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 	if x.Err == nil && !p.policy.PrintsInOrder {
 		j.stage = printed
 	}
-	if f, ok := errors.AsType[*agent.Failure](x.Err); ok {
+	if f, ok := errors.AsType[*exec.Failure](x.Err); ok {
 		log := identity(string(f.Stderr), strconv.FormatInt(x.stderr.spool.Size(), 10))
 		x.IsRepetition = log == j.attempts.log
 		j.attempts.log = log
@@ -64,8 +64,8 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 // describe returns what the user does not know of a failure yet, and remembers it. The Sink has printed the
 // program's stderr. A mere exit code is repeated.
 func (a *attempts) describe(err error) string {
-	reason, text := err.Error(), agent.WithoutQuote(err)
-	if f, ok := errors.AsType[*agent.Failure](err); ok {
+	reason, text := err.Error(), exec.WithoutQuote(err)
+	if f, ok := errors.AsType[*exec.Failure](err); ok {
 		reason = f.Reason // without the host
 	}
 	isRepeated := reason == a.announced
@@ -106,7 +106,7 @@ func (p *printer) endJob(j *job) {
 	if wasDone || p.Detach {
 		return
 	}
-	x := Execution{Input: j.Record, Result: &agent.Result{Start: time.Now()}, Err: j.err}
+	x := Execution{Input: j.Record, Result: &exec.Result{Start: time.Now()}, Err: j.err}
 	var err error
 	if j.err != nil {
 		err = p.sink.End(&x)
@@ -126,7 +126,7 @@ func (p *printer) endJob(j *job) {
 }
 
 // noResult stands for the attempt of a stored output.
-var noResult agent.Result
+var noResult exec.Result
 
 // printStored prints the stored output of a job. An error ends the run, since no later output could be written either.
 func (p *printer) printStored(j *job, stdout io.Reader) error {
@@ -171,7 +171,7 @@ func (b *backlog) hasRoom() bool {
 }
 
 // take moves the output of an attempt to j.held, if it has yet to be printed and there is room.
-func (b *backlog) take(j *job, result *agent.Result) {
+func (b *backlog) take(j *job, result *exec.Result) {
 	if j.stage != printed && b.hold(j, result.Output) {
 		result.Output = nil
 	}

@@ -16,7 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
@@ -73,7 +74,7 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 	}
 	// The job's Target is open if stdout was too large for memory.
 	if t := r.attempt.Target; t != nil && t.IsOpen() && r.relative(t.Name) == name {
-		return agent.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
+		return joberr.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
 	}
 	if r.isSaved[name] {
 		return fmt.Errorf("the host returned %s twice", name)
@@ -83,14 +84,14 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 	r.size += f.Info.Size()
 	isTooLarge := r.size > r.MaxOutput || r.size < 0
 	if isTooLarge && !r.LiftOutLimit {
-		return agent.Final(fmt.Errorf("return %s: %w", name, r.tooLarge()))
+		return joberr.Final(fmt.Errorf("return %s: %w", name, r.tooLarge()))
 	}
 	if r.stage.Owner == "" {
 		r.stage.Owner = name
 	}
 	staged, err := r.stage.Add(existingDir(f.Pattern.LiteralPath()), f.Info, content)
 	if err != nil {
-		return agent.Final(fmt.Errorf("return %s: %w", name, err))
+		return joberr.Final(fmt.Errorf("return %s: %w", name, err))
 	}
 	r.files = append(r.files, &arrival{File: journal.File{Name: name}, pattern: f.Pattern, staged: staged, modified: f.Info.ModTime()})
 	return nil
@@ -158,7 +159,7 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 	}
 	for _, f := range slices.Concat(r.files, r.emptyDirs) {
 		if err := r.locate(f, stale); err != nil {
-			return agent.Final(err)
+			return joberr.Final(err)
 		}
 	}
 	if r.job != nil {
@@ -169,7 +170,7 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 	}
 	for _, d := range r.emptyDirs {
 		if err := r.stage.MakeDir(d.path); err != nil {
-			return agent.Final(fmt.Errorf("write %s: %w", d.Name, err))
+			return joberr.Final(fmt.Errorf("write %s: %w", d.Name, err))
 		}
 	}
 	// New versions of inputs come last, so that an attempt that is cut off here is repeated on the originals.
@@ -179,7 +180,7 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 				continue
 			}
 			if err := r.replace(f); err != nil {
-				return agent.Final(fmt.Errorf("write %s: %w", f.Name, err))
+				return joberr.Final(fmt.Errorf("write %s: %w", f.Name, err))
 			}
 		}
 	}
@@ -363,9 +364,9 @@ func isReturnedDir(j *jobSpec, dir string) bool {
 }
 
 // finish ends an attempt whose program has returned err, and returns the attempt's error.
-func (r *receiver) finish(result *agent.Result, err error) error {
+func (r *receiver) finish(result *exec.Result, err error) error {
 	defer r.stage.Discard()
-	_, isFailure := errors.AsType[*agent.Failure](err)
+	_, isFailure := errors.AsType[*exec.Failure](err)
 	if err == nil {
 		return r.commit(result.Duration, false)
 	}

@@ -10,7 +10,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -69,7 +70,7 @@ func (r *recorder) write(j *job, state journal.State) error {
 // start records that a job's program is about to start in j.slot.
 func (r *recorder) start(j *job) error {
 	if err := r.setAside(j); err != nil {
-		return agent.Final(err)
+		return joberr.Final(err)
 	}
 	last := j.record
 	input := r.statInput(j.jobSpec)
@@ -162,7 +163,7 @@ func (r *recorder) examine(j *job, x *execution) {
 // fail records a failed attempt.
 func (r *recorder) fail(j *job, x *execution, next retryAction) error {
 	log := x.Result.Stderr
-	if f, ok := errors.AsType[*agent.Failure](x.Err); ok {
+	if f, ok := errors.AsType[*exec.Failure](x.Err); ok {
 		log = f.Stderr
 	}
 	if err := r.storeLog(j, log); err != nil {

@@ -20,7 +20,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -95,7 +95,7 @@ func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("SECRET", "x")
 	writeFile(t, "attached", "x")
-	executor := new(agent.Executor)
+	executor := new(exec.Executor)
 	defer executor.Close()
 
 	run := func(t *testing.T, cfg Config, transport *refuser) {

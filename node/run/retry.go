@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 )
 
 // RetryRule decides what follows a failed attempt.
@@ -30,18 +30,18 @@ const (
 // next returns the step after a job's latest failure. failures includes that one. isHalted is set if the
 // run starts no more programs.
 func (r RetryRule) next(failures int, err error, isHalted bool) retryAction {
-	f, isProgram := errors.AsType[*agent.Failure](err)
+	f, isProgram := errors.AsType[*exec.Failure](err)
 	hasRetries := failures <= r.Retries
 	if r.IsImmediate {
-		isRepeatable := isProgram || !agent.IsFinal(err)
+		isRepeatable := isProgram || !exec.IsFinal(err)
 		if isRepeatable && hasRetries && !isHalted {
 			return retryNow
 		}
 		return giveUp
 	}
-	mayPass := !isProgram || f.Cause == agent.Unknown
+	mayPass := !isProgram || f.Cause == exec.Unknown
 	switch {
-	case agent.IsFinal(err):
+	case exec.IsFinal(err):
 		return giveUp
 	case r.isCountedByNode: // a worker may have what this machine lacks
 		return retryLater

@@ -18,7 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -108,7 +108,7 @@ func (m *testbed) configure(cfg Config, command ...string) Config {
 func (m *testbed) test(t *testing.T, name string, f func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		t.Chdir(t.TempDir())
-		m.base.Executor = new(agent.Executor) // its supervisor inherits the directory
+		m.base.Executor = new(exec.Executor) // its supervisor inherits the directory
 		defer m.base.Executor.Close()
 		for _, name := range abc {
 			writeFile(t, name, name+"\n")
@@ -229,7 +229,7 @@ func testCommands(t *testing.T, m *testbed) {
 	})
 	m.test(t, "the summary and the node have the usage of a failed job", func(t *testing.T) {
 		sum := m.run(t, 1, Config{Inputs: lines("1", "192", "2")}, "sh", "-c", largeIf192)
-		m.expectLargest(t, sum, agent.Hostname())
+		m.expectLargest(t, sum, exec.Hostname())
 	})
 	m.test(t, "other lines are inserted with one warning", func(t *testing.T) {
 		m.run(t, 0, Config{Inputs: lines("echo 1; echo 2", "echo 3 | cat")}, "sh", "-c", "{}")

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/internal/gpu"
 	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
@@ -107,7 +107,7 @@ func (s *setup) chooseFrontend() error {
 		isPerSlot := len(s.GPUs) > 0 && strings.HasPrefix(v, gpu.Variable+"=")
 		return isPerSlot || strings.HasPrefix(v, "WORKMANAGER_")
 	})
-	s.environ = agent.LimitThreads(s.environ, s.Threads)
+	s.environ = exec.LimitThreads(s.environ, s.Threads)
 	return err
 }
 

@@ -11,15 +11,15 @@ import (
 	"syscall"
 
 	"workmanager/jobs/command"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/output"
 )
 
 // Slot executes one program at a time.
 type Slot interface {
-	// Execute runs an attempt and waits. See agent.Executor.Execute for the results.
-	Execute(ctx context.Context, a Attempt) (*agent.Result, error)
+	// Execute runs an attempt and waits. See exec.Executor.Execute for the results.
+	Execute(ctx context.Context, a Attempt) (*exec.Result, error)
 }
 
 // Attempt is one execution of a job's command.
@@ -42,7 +42,7 @@ type Attempt struct {
 // localSlot executes programs on this machine.
 type localSlot struct{ *setup }
 
-func (s localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result, err error) {
+func (s localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result, err error) {
 	stdin, closeStdin, err := openStdin(a)
 	if err != nil {
 		return nil, explainOpenFiles(fmt.Errorf("read the input: %w", err))
@@ -59,7 +59,7 @@ func (s localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result
 			return nil, fmt.Errorf("read the input: %w", err)
 		}
 	}
-	spec := agent.Spec{
+	spec := exec.Spec{
 		Command: command.Command{
 			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.WaitChildren,
 			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Log: a.Log,

@@ -8,7 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -61,10 +62,10 @@ func (s *slots) describe() []journal.Slots { return s.pool.describe() }
 // errRepeat is the error of an attempt that is repeated at once, and whose output is discarded.
 var errRepeat = errors.New("the attempt is repeated")
 
-// attempt executes a job until an attempt counts, and records the outcome. The error is agent.Final unless the
-// caller is to retry the job after awaitRetry, and wraps agent.ErrRelease if the program was stopped or did not
+// attempt executes a job until an attempt counts, and records the outcome. The error is worker.Final unless the
+// caller is to retry the job after awaitRetry, and wraps exec.ErrRelease if the program was stopped or did not
 // start. The caller closes the result.
-func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *agent.Result, err error) {
+func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *exec.Result, err error) {
 	defer func() {
 		// Otherwise later jobs would run while the one that may halt the run waits for its retry.
 		keepsSlot := s.Halt != Halt{} && isRetried(ctx, err)
@@ -98,7 +99,7 @@ func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *agent.R
 
 // isRetried reports whether another attempt follows one that has returned err.
 func isRetried(ctx context.Context, err error) bool {
-	return err != nil && !agent.IsFinal(err) && !errors.Is(err, agent.ErrRelease) && ctx.Err() == nil
+	return err != nil && !exec.IsFinal(err) && !errors.Is(err, exec.ErrRelease) && ctx.Err() == nil
 }
 
 // executeOnce runs a job's program in a slot, and handles the outcome before the next program can start there.
@@ -108,12 +109,12 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 	defer s.window.ready.Add(-1)
 	ctx, done, err := s.acquire(ctx, j)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
+		return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	defer done()
 	host := j.slot.host
 	if err := s.fence.enter(ctx, host); err != nil {
-		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
+		return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	if err := s.recorder.start(j); err != nil {
 		return nil, err
@@ -129,7 +130,7 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execu
 	}
 	if x.Err != nil && ctx.Err() != nil {
 		s.printer.cutOff(j, x)
-		return x, fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))
+		return x, fmt.Errorf("%w: %w", exec.ErrRelease, context.Cause(ctx))
 	}
 	if x.Err == errMoved {
 		return nil, s.move(ctx, j, x)
@@ -203,12 +204,12 @@ func (s *slots) launch(ctx context.Context, j *job) *execution {
 	x.elapsed = time.Since(began)
 	if x.Err == nil && isLocal { // a host checks for itself
 		if p := new(fileglob.Finder).Unmatched(".", j.returns); p != nil {
-			x.Err = agent.NewFailure(p.UnmatchedText(), x.Result, nil)
+			x.Err = exec.NewFailure(p.UnmatchedText(), x.Result, nil)
 			x.Result.Close()
 		}
 	}
 	if x.Result == nil { // no program was started
-		x.Result = &agent.Result{Start: began}
+		x.Result = &exec.Result{Start: began}
 	}
 	x.Usage.Host, x.Usage.Slot = j.slot.hostname(), j.slot.index+1
 	x.openStreams()
@@ -226,9 +227,9 @@ func (s *slots) executeInSlot(ctx context.Context, j *job, x *execution) {
 	s.logs.begin(j.id, &x.log)
 	defer s.logs.end(ctx, j.id, &x.log)
 	x.Result, x.Err = j.slot.Execute(ctx, a)
-	if f, ok := errors.AsType[*agent.Failure](x.Err); ok && a.IsStreamed { // the result has no stdout
+	if f, ok := errors.AsType[*exec.Failure](x.Err); ok && a.IsStreamed { // the result has no stdout
 		start, stdout := x.log.Stdout.Since(0)
-		f.Stderr = agent.EncodeLog(stdout, start+int64(len(stdout)), x.Result.Stderr)
+		f.Stderr = exec.EncodeLog(stdout, start+int64(len(stdout)), x.Result.Stderr)
 	}
 }
 
@@ -280,7 +281,7 @@ func (s *slots) move(ctx context.Context, j *job, x *execution) error {
 	}
 	defer s.window.lend()()
 	if err := s.fence.awaitHost(ctx, host); err != nil {
-		return fmt.Errorf("%w: %w", agent.ErrRelease, err)
+		return fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	return repeat
 }
@@ -299,7 +300,7 @@ func (s *slots) fail(j *job, x *execution, rule RetryRule) error {
 		return err
 	}
 	if action == giveUp {
-		return agent.Final(x.Err)
+		return joberr.Final(x.Err)
 	}
 	return x.Err
 }

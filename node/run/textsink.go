@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
 	"workmanager/node/display"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/output"
 )
@@ -35,7 +35,7 @@ func (l *logSpool) Write(p []byte) (int, error) {
 }
 
 // reader returns the collected stderr. result, which may be nil, has the end of a truncated stderr.
-func (l *logSpool) reader(result *agent.Result) io.Reader {
+func (l *logSpool) reader(result *exec.Result) io.Reader {
 	if !l.isTruncated || result == nil {
 		return l.spool.Reader()
 	}
@@ -100,7 +100,7 @@ func (s *textSink) logAttempt(x *Execution, tag string) {
 	var parts []io.Reader
 	name := x.Input.Name()
 	wasStreamed := s.lines != nil && s.cfg.Out == ""
-	if f, ok := errors.AsType[*agent.Failure](x.Err); ok && !wasStreamed {
+	if f, ok := errors.AsType[*exec.Failure](x.Err); ok && !wasStreamed {
 		parts = stdoutExcerpt(name, f.Stdout, f.StdoutSize)
 	}
 	if x.Stderr != nil {
@@ -132,7 +132,7 @@ func stdoutExcerpt(name string, tail []byte, size int64) []io.Reader {
 		return nil
 	}
 	name = display.Printable(name)
-	if !agent.IsText(tail) {
+	if !exec.IsText(tail) {
 		return []io.Reader{strings.NewReader(fmt.Sprintf("[%s: %s of binary stdout not shown]\n", name, jobs.Plural(size, "byte")))}
 	}
 	var parts []io.Reader

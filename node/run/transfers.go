@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
 	"workmanager/node/link"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
@@ -278,7 +278,7 @@ func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (
 			l.Remote.Require = append(l.Remote.Require, name)
 		case isInSetup && in.pattern != nil && !f.leftOut[name]:
 		case !link.IsInArea(name):
-			return agent.Final(fmt.Errorf("cannot send %s to hosts: it is too far above the current directory; link it into this directory, or use --shared-fs", name))
+			return joberr.Final(fmt.Errorf("cannot send %s to hosts: it is too far above the current directory; link it into this directory, or use --shared-fs", name))
 		default:
 			l.Files = append(l.Files, link.File{Source: in.name, Name: name, Except: results, OnOmit: f.warnOmitted})
 		}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/template"
 )
 
@@ -62,7 +62,7 @@ func readScript(path string) string {
 		return ""
 	}
 	text, err := os.ReadFile(path)
-	if err != nil || !agent.IsText(text) {
+	if err != nil || !exec.IsText(text) {
 		return ""
 	}
 	return string(text)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/link"
 
 	"workmanager/node/run/journal"
@@ -283,8 +283,8 @@ func TestGaps_warn(t *testing.T) {
 }
 
 // newExecutor returns an executor whose supervisor inherits the current directory.
-func newExecutor(t *testing.T) *agent.Executor {
-	e := new(agent.Executor)
+func newExecutor(t *testing.T) *exec.Executor {
+	e := new(exec.Executor)
 	t.Cleanup(e.Close)
 	return e
 }

@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/joberr"
 )
 
 // maxResendDelay bounds the time between two attempts to send a refused report.
@@ -65,11 +66,7 @@ func resend(ctx context.Context, send func() error, onRefusal func(error)) error
 }
 
 // Final returns an error with the text of err that also wraps ErrFinal, so that the job is not retried.
-func Final(err error) error { return finalError{err} }
-
-type finalError struct{ error }
-
-func (f finalError) Unwrap() []error { return []error{f.error, ErrFinal} }
+func Final(err error) error { return joberr.Final(err) }
 
 // deliver sends a job's output, and fails the job if the nodes will never accept the output.
 // leased ends with ctx, or when the lease is lost.

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/joberr"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -299,18 +300,11 @@ func (l *lease) download(ctx context.Context, path, what string, w io.Writer) er
 // job is not at fault: release the lease, so that the job keeps its retries.
 var ErrFileUnavailable = errors.New("file temporarily unavailable")
 
-// ErrFinal marks a job's error as permanent: a job whose error wraps ErrFinal is not retried. Stored
-// failure reasons are searched for its text.
-var ErrFinal = errors.New("permanent failure")
+// ErrFinal marks a job's error as permanent: a job whose error wraps ErrFinal is not retried.
+var ErrFinal = joberr.ErrFinal
 
 // Failed is a job's error together with the program's stderr. The nodes keep the tail of Stderr.
-type Failed struct {
-	Reason string
-	Stderr []byte
-}
-
-// Error returns the reason.
-func (f *Failed) Error() string { return f.Reason }
+type Failed = joberr.Failed
 
 // Done is a job's output together with the program's stderr. The function passed to Work may
 // return a *Done as its output.

@@ -17,10 +17,10 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/jobs/joberr"
 	"workmanager/node/display"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
-	"workmanager/web/client"
 )
 
 type RunConfig struct {
@@ -175,7 +175,7 @@ func (s *Run) Ended(r run.Result) {
 		return
 	}
 	f := failure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), isLine: !r.Input.IsFile, job: r.ID, isCancelled: errors.Is(r.Err, run.ErrJobCancelled)}
-	if failed, ok := errors.AsType[*client.Failed](r.Err); ok && len(s.failures) < maxFailuresShown {
+	if failed, ok := errors.AsType[*joberr.Failed](r.Err); ok && len(s.failures) < maxFailuresShown {
 		f.setStderr(jobs.DecodeLog(failed.Stderr).Joined())
 	}
 	if len(s.failures) < maxLiveFailures {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/joberr"
 	"workmanager/node/display"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
@@ -345,7 +346,7 @@ Run the same command again to retry the failed jobs.
 					time.Sleep(10 * time.Second)
 					r := run.Result{Input: in, Target: in.Name() + ".out", Bytes: 7}
 					if in.N == tc.fail {
-						r.Err = &client.Failed{Reason: "exit 1: no", Stderr: []byte("no\n")}
+						r.Err = &joberr.Failed{Reason: "exit 1: no", Stderr: []byte("no\n")}
 						sum.Failed++
 					} else {
 						sum.Done++

@@ -23,8 +23,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/lazyregexp"
-	"workmanager/node/agent"
 	"workmanager/node/display"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run"
 )
 
@@ -98,7 +98,7 @@ func (s *Run) diagnose(ctx context.Context, localWorker string) {
 func (f *failure) setAttempts(attempts []jobs.Try, localWorker string) {
 	var isOneWorker bool
 	f.where, isOneWorker = FailedWhere(attempts, f.Input, localWorker)
-	if isOneWorker && agent.CauseOf(f.Error) == agent.Unknown {
+	if isOneWorker && exec.CauseOf(f.Error) == exec.Unknown {
 		f.notes = append(f.notes, "A retry may succeed")
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/private"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
@@ -48,7 +48,7 @@ func openDatabase(ctx context.Context, state string, notice func(string)) (*data
 		return db, nil
 	}
 	db.node = private.New(private.Config{
-		Dir: state, MaxOutput: agent.MaxOutput, Log: slog.New(slog.DiscardHandler), Notice: notice,
+		Dir: state, MaxOutput: exec.MaxOutput, Log: slog.New(slog.DiscardHandler), Notice: notice,
 		Lost: func(error) {}, // the next request fails
 	})
 	db.client = db.node.Client()

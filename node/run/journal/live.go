@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 )
 
@@ -23,7 +24,7 @@ const (
 
 var thisHost = sync.OnceValues(func() (name, boot string) {
 	name, _ = os.Hostname() // the boot ID still identifies a host without a name
-	return name, BootID()
+	return name, disk.BootID()
 })
 
 // IsHere reports whether the invocation was started on this host since its last boot.

@@ -32,10 +32,10 @@ type Results struct {
 // OpenResults returns the journal of a working directory, also after a rename. It reads and creates nothing.
 func OpenResults(state, workDir string) *Results {
 	id := fmt.Sprintf("%x", disk.StampOf(workDir).Inode) // a device's number differs between hosts and boots
-	if IsLocal(workDir) {
+	if disk.IsLocal(workDir) {
 		// A later directory may reuse the inode. The clients of a file server may disagree about the time, so
 		// there only the stamps of the results guard against that.
-		id += fmt.Sprintf("-%x", birthTime(workDir))
+		id += fmt.Sprintf("-%x", disk.BirthTime(workDir))
 	}
 	return &Results{state: state, index: newResultIndex(filepath.Join(state, resultsName, id), time.Now())}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 )
 
 func generateAttempt(r *rand.Rand) *Attempt {
@@ -141,11 +142,11 @@ func TestResults_followTheirDirectory(t *testing.T) {
 	if findState(state, renamed, "r", 1) != Started {
 		t.Error("a rename has lost the record")
 	}
-	born := birthTime(renamed)
-	if born == 0 || !IsLocal(renamed) {
+	born := disk.BirthTime(renamed)
+	if born == 0 || !disk.IsLocal(renamed) {
 		return
 	}
-	for dir = renamed; birthTime(dir) == born; { // many file systems reuse the inode
+	for dir = renamed; disk.BirthTime(dir) == born; { // many file systems reuse the inode
 		mustSucceed(os.Remove(dir))
 		mustSucceed(os.Mkdir(dir, 0o700))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 )
 
 // view is what the segments of a scope say about one run. It keeps only the position of each job's
@@ -44,7 +45,7 @@ type peer struct {
 
 func openView(state, scope, run string) (*view, error) {
 	v := &view{
-		state: state, scope: scope, run: run, isLocal: IsLocal(state), now: func() time.Time { return serverTime(state) },
+		state: state, scope: scope, run: run, isLocal: disk.IsLocal(state), now: func() time.Time { return serverTime(state) },
 		known: map[string]bool{}, results: map[jobs.ID]position{},
 	}
 	if err := v.refresh(); err != nil {

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/output"
 	"workmanager/web/client"
 )
@@ -118,7 +118,7 @@ func (s *submitter) findFiles(needs Needs) (names []string, _ error) {
 		}
 	}
 	if a.obstacle == "" && needs.Program != "" {
-		a.arch = agent.Architecture(needs.Program)
+		a.arch = exec.Architecture(needs.Program)
 	}
 	return names, nil
 }

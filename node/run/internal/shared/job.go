@@ -11,7 +11,9 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/agent"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
+	"workmanager/node/worker"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -59,9 +61,9 @@ type Local interface {
 	Unreserve(isContended bool)
 	// PassTurn lets later jobs start before this one.
 	PassTurn()
-	// Attempt executes the program once. A failure after which no retry may follow is agent.Final. If
+	// Attempt executes the program once. A failure after which no retry may follow is worker.Final. If
 	// nodeCounts is set, workers have attempts too, and the node knows when the retries are used up.
-	Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*agent.Result, error)
+	Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error)
 	// AwaitRetry waits until the attempt after a failure is due.
 	AwaitRetry(ctx context.Context, failure error)
 	// InspectFailure receives a failed attempt of a worker.
@@ -87,7 +89,7 @@ type Job struct {
 	// WasCompleted is set if the job had completed before this process asked for it.
 	WasCompleted bool
 	// Result is a successful attempt on this machine. The caller closes it.
-	Result *agent.Result
+	Result *exec.Result
 
 	local      Local
 	id         atomic.Pointer[jobs.ID]
@@ -186,7 +188,7 @@ func isRecoverable(err error) bool {
 	case jobs.CodeUnavailable:
 		return isUnavailable(err)
 	}
-	lost := []error{agent.ErrLeaseLost, errInputLost, client.ErrOtherOutput, client.ErrDamaged}
+	lost := []error{worker.ErrLeaseLost, errInputLost, client.ErrOtherOutput, client.ErrDamaged}
 	return isTemporary(err) || slices.ContainsFunc(lost, func(target error) bool { return errors.Is(err, target) })
 }
 
@@ -302,7 +304,7 @@ func (r *Run) execute(ctx context.Context, j *Job) (Step, error) {
 	lease := j.Status.Lease
 	j.Status.Lease, j.age = nil, current
 	var failure error
-	err := agent.Drive(ctx, lease, func(ctx context.Context) (*agent.Result, error) {
+	err := worker.Drive(ctx, lease, func(ctx context.Context) (*exec.Result, error) {
 		if j.Result != nil { // the report of an earlier attempt has failed
 			j.local.Unreserve(false)
 			return j.Result, nil
@@ -310,21 +312,21 @@ func (r *Run) execute(ctx context.Context, j *Job) (Step, error) {
 		result, err := j.local.Attempt(ctx, j.Status.ID, j.form.isOpenToWorkers)
 		if err == nil {
 			j.Result = result
-		} else if ctx.Err() == nil && !errors.Is(err, agent.ErrRelease) {
+		} else if ctx.Err() == nil && !errors.Is(err, exec.ErrRelease) {
 			failure = err
 		}
 		return result, err
 	}, func(refusal error) { r.noteNoRoom(j, refusal) })
 	j.local.SetWaitReason("")
 
-	_, isRefused := errors.AsType[*agent.ReportError](err)
+	_, isRefused := errors.AsType[*worker.ReportError](err)
 	switch {
 	case err == nil:
 		return CompletedHere, nil
 	case ctx.Err() != nil || isRecoverable(err):
 		return 0, err
 	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge && j.Result != nil && j.Result.Output != nil:
-		err = agent.Final(&OutputTooLargeError{r.cfg.describeExcess("the output", j.Result.Output.Size())})
+		err = joberr.Final(&OutputTooLargeError{r.cfg.describeExcess("the output", j.Result.Output.Size())})
 		_ = lease.Fail(ctx, j.Result, err) // otherwise the lease expires
 		return 0, err
 	case isRefused:
@@ -332,7 +334,7 @@ func (r *Run) execute(ctx context.Context, j *Job) (Step, error) {
 		return 0, r.cfg.abortUnlessSpecific(ctx, err)
 	case failure == nil:
 		return 0, err
-	case agent.IsFinal(failure):
+	case exec.IsFinal(failure):
 		return 0, failure
 	}
 	j.failure = failure
@@ -344,7 +346,7 @@ func (r *Run) execute(ctx context.Context, j *Job) (Step, error) {
 	status, err := r.queue.Status(ctx, j.Status.ID, 0)
 	j.observe(status)
 	if err == nil && !status.Ended() {
-		r.node.notice(fmt.Sprintf("%s: %s; retrying", j.Name, agent.WithoutQuote(failure)))
+		r.node.notice(fmt.Sprintf("%s: %s; retrying", j.Name, exec.WithoutQuote(failure)))
 	}
 	return stepDispatch, err
 }

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
 	"workmanager/node/internal/batch"
+	"workmanager/node/internal/exec"
+	"workmanager/node/worker"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -47,7 +48,7 @@ type Queue interface {
 type Status struct {
 	jobs.View
 	// Lease is set if this process may execute the job.
-	Lease agent.Lease
+	Lease worker.Lease
 	// The node may send the streams of an ended job along. Output is nil if it did not, or is empty.
 	HasStderr      bool
 	Stderr, Output []byte
@@ -257,7 +258,7 @@ func (q *nodeQueue) sendHeartbeat(ctx context.Context, h api.RunHeartbeat) (api.
 	return q.client.Heartbeat(ctx, h)
 }
 
-// nodeLease implements agent.Lease with the cheapest report supported by the node.
+// nodeLease implements worker.Lease with the cheapest report supported by the node.
 type nodeLease struct {
 	lease *client.Lease
 	queue *nodeQueue
@@ -267,23 +268,23 @@ func (l *nodeLease) Keep(ctx context.Context, lost func()) { l.lease.Keep(ctx, l
 
 func (l *nodeLease) Release(ctx context.Context) error { return l.lease.HandBack(ctx) }
 
-func (l *nodeLease) Fail(ctx context.Context, r *agent.Result, reason error) error {
-	r.Describe(l.lease)
+func (l *nodeLease) Fail(ctx context.Context, r *exec.Result, reason error) error {
+	worker.Describe(l.lease, r)
 	return l.lease.Fail(ctx, reason)
 }
 
-// Complete returns agent.ErrLeaseLost if the node did not record the output, so the job is
+// Complete returns worker.ErrLeaseLost if the node did not record the output, so the job is
 // submitted again.
-func (l *nodeLease) Complete(ctx context.Context, r *agent.Result) error {
+func (l *nodeLease) Complete(ctx context.Context, r *exec.Result) error {
 	err := l.sendOutput(ctx, r)
 	if err == nil && l.lease.IsIgnored() {
-		return agent.ErrLeaseLost
+		return worker.ErrLeaseLost
 	}
 	return err
 }
 
-func (l *nodeLease) sendOutput(ctx context.Context, r *agent.Result) error {
-	r.Describe(l.lease)
+func (l *nodeLease) sendOutput(ctx context.Context, r *exec.Result) error {
+	worker.Describe(l.lease, r)
 	report, out := client.OwnReport{Lease: l.lease, Stderr: r.Stderr}, r.Output
 	switch {
 	case r.Delivered != nil:

@@ -1,9 +1,0 @@
-package agent
-
-import "golang.org/x/sys/unix"
-
-// isNoExec reports whether path is on a file system that is mounted noexec.
-func isNoExec(path string) bool {
-	var s unix.Statfs_t
-	return unix.Statfs(path, &s) == nil && s.Flags&unix.ST_NOEXEC != 0
-}

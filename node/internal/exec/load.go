@@ -1,0 +1,75 @@
+package exec
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// RunnableThreads returns how many threads of other processes are running or waiting for a CPU now. Unlike
+// the load average, it does not lag by a minute.
+func RunnableThreads() (int, error) { return runnableThreads(os.DirFS("/")) }
+
+func runnableThreads(root fs.FS) (n int, _ error) {
+	text, err := fs.ReadFile(root, "proc/loadavg")
+	if err == nil {
+		_, err = fmt.Sscanf(string(text), "%f %f %f %d/", new(float64), new(float64), new(float64), &n)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("the load is known only on Linux: %w", err)
+	}
+	own := 0
+	threads, _ := fs.Glob(root, "proc/self/task/*/stat") // the pattern is valid
+	for _, name := range threads {
+		if stat, _ := fs.ReadFile(root, name); strings.Contains(string(stat), ") R ") { // a thread may have ended
+			own++
+		}
+	}
+	return max(n-max(own, 1), 0), nil
+}
+
+// AvailableMemory returns the bytes that new programs can take without swapping or exceeding a cgroup's limit.
+func AvailableMemory() (int64, error) { return availableMemory(os.DirFS("/")) }
+
+func availableMemory(root fs.FS) (int64, error) {
+	read := func(name string) string {
+		text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/")) // a missing file is no limit
+		return string(text)
+	}
+	kib, ok := numberAfter(read("/proc/meminfo"), "MemAvailable:")
+	if !ok {
+		return 0, errors.New("the free memory is known only on Linux: /proc/meminfo has no MemAvailable")
+	}
+	available := kib << 10
+	for _, dir := range memoryCgroups(read("/proc/self/cgroup"), read("/proc/self/mountinfo")) {
+		limit, ok := numberAfter(cmp.Or(read(dir+"/memory.max"), read(dir+"/memory.limit_in_bytes")), "")
+		if !ok || limit > 1<<60 {
+			continue
+		}
+		used, _ := numberAfter(cmp.Or(read(dir+"/memory.current"), read(dir+"/memory.usage_in_bytes")), "")
+		stat := "\n" + read(dir+"/memory.stat")
+		for _, cache := range []string{"active_file ", "inactive_file "} { // the kernel reclaims these
+			size, ok := numberAfter(stat, "\ntotal_"+cache) // version 1
+			if !ok {
+				size, _ = numberAfter(stat, "\n"+cache)
+			}
+			used -= size
+		}
+		available = min(available, limit-used)
+	}
+	return available, nil
+}
+
+// numberAfter returns the integer that follows a label in text.
+func numberAfter(text, label string) (n int64, ok bool) {
+	_, rest, _ := strings.Cut(text, label)
+	for field := range strings.FieldsSeq(rest) {
+		n, err := strconv.ParseInt(field, 10, 64)
+		return n, err == nil
+	}
+	return 0, false
+}

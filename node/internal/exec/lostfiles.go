@@ -1,0 +1,47 @@
+package exec
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// lostFilesPrefix starts the last line of a job's stored stderr if the job left files in the
+// temporary directory on a worker. A JSON array of their names follows. The names are part of
+// stderr because every released node stores and replicates stderr.
+const lostFilesPrefix = "\nworkmanager: files left on the worker and deleted: "
+
+// The list of lost files has at most this many names and bytes. A last entry counts the others.
+const (
+	maxLostFiles = 100
+	maxLostBytes = 16 << 10
+)
+
+// AppendLostFiles appends names to a job's stderr, within jobs.MaxStderrBytes.
+func AppendLostFiles(stderr []byte, names []string) []byte {
+	if len(names) == 0 {
+		return stderr
+	}
+	for n := min(len(names), maxLostFiles); ; n /= 2 {
+		listed := slices.Clip(names[:n])
+		if n < len(names) {
+			listed = append(listed, fmt.Sprintf("(%d more)", len(names)-n))
+		}
+		if list, _ := json.Marshal(listed); len(list) <= maxLostBytes { // strings always encode
+			return Tail(slices.Concat(stderr, []byte(lostFilesPrefix), list, []byte("\n")), jobs.MaxStderrBytes)
+		}
+	}
+}
+
+// CutLostFiles splits the stored stderr of a job into the program's own stderr and the names of the
+// files the job created, changed or removed on the worker.
+func CutLostFiles(stored []byte) (stderr []byte, names []string) {
+	i := bytes.LastIndex(stored, []byte(lostFilesPrefix))
+	if i < 0 || json.Unmarshal(stored[i+len(lostFilesPrefix):], &names) != nil {
+		return stored, nil
+	}
+	return stored[:i], names
+}

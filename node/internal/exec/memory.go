@@ -1,0 +1,77 @@
+package exec
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// MachineMemory returns the bytes of memory available to this process and its children: the minimum
+// of the physical memory and the cgroup limits, or 0 if unknown.
+func MachineMemory() int64 { return machineMemory(os.DirFS("/")) }
+
+func machineMemory(root fs.FS) int64 {
+	read := func(name string) string {
+		text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/")) // a missing file is no limit
+		return string(text)
+	}
+	var smallest int64
+	limit := func(text string, unit int64) { // text is "max" for no limit
+		n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+		if err != nil || n <= 0 {
+			return
+		}
+		if smallest == 0 || n*unit < smallest {
+			smallest = n * unit
+		}
+	}
+	var kib string
+	_, _ = fmt.Sscanf(read("/proc/meminfo"), "MemTotal: %s", &kib) // stays empty
+	limit(kib, 1<<10)
+	for _, dir := range memoryCgroups(read("/proc/self/cgroup"), read("/proc/self/mountinfo")) {
+		limit(read(dir+"/memory.max"), 1)
+		limit(read(dir+"/memory.limit_in_bytes"), 1)
+		// Version 1 also reveals the limits of ancestors hidden from a container.
+		_, rest, _ := strings.Cut(read(dir+"/memory.stat"), "hierarchical_memory_limit ")
+		value, _, _ := strings.Cut(rest, "\n")
+		limit(value, 1)
+	}
+	return smallest
+}
+
+// memoryCgroups returns the directories of the process's memory cgroups and of all visible
+// ancestors. The arguments are the texts of /proc/self/cgroup and /proc/self/mountinfo.
+func memoryCgroups(cgroups, mounts string) (dirs []string) {
+	hasMemory := func(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
+	paths := map[string]string{} // by file system type
+	for line := range strings.Lines(cgroups) {
+		switch f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); { // ID:CONTROLLERS:PATH
+		case len(f) < 3:
+		case f[1] == "":
+			paths["cgroup2"] = f[2]
+		case hasMemory(f[1]):
+			paths["cgroup"] = f[2]
+		}
+	}
+	unescape := strings.NewReplacer(`\040`, " ", `\134`, `\`).Replace
+	for line := range strings.Lines(mounts) { // ID PARENT DEVICE ROOT MOUNTPOINT ... - TYPE SOURCE OPTIONS
+		before, after, _ := strings.Cut(line, " - ")
+		mount, system := strings.Fields(before), strings.Fields(after)
+		if len(mount) < 5 || len(system) < 3 || paths[system[0]] == "" {
+			continue
+		}
+		if system[0] == "cgroup" && !hasMemory(system[2]) {
+			continue
+		}
+		relative, isVisible := strings.CutPrefix(paths[system[0]]+"/", strings.TrimSuffix(unescape(mount[3]), "/")+"/")
+		for dir := path.Clean("/" + relative); isVisible; dir = path.Dir(dir) {
+			dirs = append(dirs, path.Join(unescape(mount[4]), dir))
+			isVisible = dir != "/"
+		}
+	}
+	return dirs
+}

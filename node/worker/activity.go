@@ -1,0 +1,66 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	hashworker "workmanager/jobs/worker"
+)
+
+var errIdle = errors.New("idle timeout")
+
+// activity tracks when a worker last had a job and last reached a node.
+type activity struct {
+	mu                    sync.Mutex // guards the rest
+	lastJob, lastResponse time.Time
+	running               int
+	requestErr            error // of the last request
+}
+
+func (a *activity) recordRequest(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.requestErr = err
+	if err == nil {
+		a.lastResponse = time.Now()
+	}
+}
+
+// addRunning changes the number of running jobs, and restarts the idle timeout.
+func (a *activity) addRunning(n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.running += n
+	a.lastJob = time.Now()
+}
+
+func (a *activity) runningJobs() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.running
+}
+
+func (a *activity) lastBusy() time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.running > 0 {
+		return time.Now()
+	}
+	return a.lastJob
+}
+
+// checkTimeouts returns an error if the worker has had no job, or has reached no node, for too long.
+func (a *activity) checkTimeouts(cfg hashworker.Config) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case a.running > 0:
+	case cfg.IdleTimeout > 0 && time.Since(a.lastJob) > cfg.IdleTimeout:
+		return errIdle
+	case cfg.CutoffTimeout > 0 && a.requestErr != nil && time.Since(a.lastResponse) > cfg.CutoffTimeout:
+		return fmt.Errorf("the worker ends after %s: %w", cfg.CutoffTimeout, a.requestErr)
+	}
+	return nil
+}

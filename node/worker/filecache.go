@@ -1,0 +1,223 @@
+package worker
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/node/internal/slotdir"
+	"workmanager/web/client"
+)
+
+// maxCacheBytes bounds the size of a worker's fileCache.
+const maxCacheBytes = 4 << 30
+
+// fileCache downloads each file attached to jobs once. Programs get copies (see slotDir), and so
+// cannot affect the cache. It is safe for concurrent use.
+type fileCache struct {
+	dir string
+	max int64 // bytes; a larger latest file is kept if the disk has room
+
+	mu    sync.Mutex // guards the rest
+	files map[jobs.Value]*cachedFile
+	bytes int64
+}
+
+type cachedFile struct {
+	name string
+	size int64
+
+	// Guarded by fileCache.mu.
+	users int
+	used  time.Time
+
+	mu        sync.Mutex // guards isFetched, and is held during the download
+	isFetched bool
+}
+
+// fileReader writes a file of a job to w, as client.Leased.ReadFile does.
+type fileReader func(ctx context.Context, f client.TaskFile, w io.Writer) error
+
+// place copies the files of a job into dir.
+func (f *fileCache) place(ctx context.Context, files []client.TaskFile, read fileReader, dir string) error {
+	if len(files) == 0 {
+		return nil
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return fmt.Errorf("open the job's directory: %w", err)
+	}
+	defer root.Close()
+	for _, file := range files {
+		err := jobs.CheckPath("job", file.Path)
+		if err == nil {
+			err = root.MkdirAll(path.Dir(file.Path), 0o700)
+		}
+		if err == nil {
+			err = f.copy(ctx, file, read, root)
+		}
+		if isStorageError(err) { // the cache fills the disk, or its files were deleted
+			f.evictUnused()
+			_ = root.Remove(file.Path) // the file may not exist
+			err = downloadTo(ctx, file, read, root)
+		}
+		if isNoSpace(err) {
+			return fmt.Errorf("the worker's temporary directory has no room for %s, of %d MiB: %w", file.Path, (file.Size+1<<20-1)>>20, err)
+		}
+		if err != nil {
+			return fmt.Errorf("get file %s of the job: %w", file.Path, err)
+		}
+	}
+	return nil
+}
+
+func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
+	kept := f.acquire(file)
+	defer f.release(file.Sum, kept)
+	if err := kept.fetch(ctx, file, read); err != nil {
+		return err
+	}
+	in, err := os.Open(kept.name)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := createJobFile(file, to)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Close())
+}
+
+// isIntact reports whether a slot's copy of a file can be given to another job.
+func (f *fileCache) isIntact(file client.TaskFile, dir *slotdir.Dir) bool {
+	if dir.IsSandboxed { // no program can write to the copy
+		return true
+	}
+	kept := f.acquire(file)
+	defer f.release(file.Sum, kept)
+	return dir.IsIntact(file.Path, kept.name)
+}
+
+// downloadTo writes a file into the job's directory, bypassing the cache.
+func downloadTo(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
+	out, err := createJobFile(file, to)
+	if err != nil {
+		return err
+	}
+	return download(ctx, file, read, out)
+}
+
+func createJobFile(file client.TaskFile, in *os.Root) (*os.File, error) {
+	mode := os.FileMode(0o600)
+	if file.Executable {
+		mode = 0o700
+	}
+	return in.OpenFile(file.Path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+}
+
+// evictUnused removes all files not being copied for a job.
+func (f *fileCache) evictUnused() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for sum, kept := range f.files {
+		if kept.users == 0 {
+			f.remove(sum, kept)
+		}
+	}
+}
+
+// acquire returns the cache entry of a file, which stays until release.
+func (f *fileCache) acquire(file client.TaskFile) *cachedFile {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	kept := f.files[file.Sum]
+	if kept == nil {
+		kept = &cachedFile{name: filepath.Join(f.dir, file.Sum.String()), size: file.Size}
+		f.files[file.Sum] = kept
+		f.bytes += kept.size
+	}
+	kept.users++
+	return kept
+}
+
+// release evicts the least recently used files while the cache is too large, or takes more than
+// half of the available space (free space plus the cache).
+func (f *fileCache) release(sum jobs.Value, kept *cachedFile) {
+	space, err := disk.Stat(f.dir)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	fits := f.bytes
+	if err == nil && space.Total > 0 {
+		fits = (space.Free + f.bytes) / 2
+	}
+	kept.users--
+	kept.used = time.Now()
+	if kept.users == 0 && !kept.isFetched { // without users, no download holds kept.mu
+		f.remove(sum, kept)
+	}
+	isOverMax := func() bool { return f.bytes > f.max && len(f.files) > 1 }
+	for isOverMax() || f.bytes > fits {
+		var oldest *cachedFile
+		var of jobs.Value
+		for sum, k := range f.files {
+			if k.users > 0 {
+				continue
+			}
+			if oldest == nil || k.used.Before(oldest.used) {
+				oldest, of = k, sum
+			}
+		}
+		if oldest == nil {
+			return
+		}
+		f.remove(of, oldest)
+	}
+}
+
+func (f *fileCache) remove(sum jobs.Value, kept *cachedFile) {
+	delete(f.files, sum)
+	f.bytes -= kept.size
+	_ = os.Remove(kept.name) // the directory is removed when the worker ends
+}
+
+// fetch downloads the file on first use.
+func (k *cachedFile) fetch(ctx context.Context, file client.TaskFile, read fileReader) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.isFetched {
+		return nil
+	}
+	_ = os.Mkdir(filepath.Dir(k.name), 0o700) // usually exists already
+	out, err := os.OpenFile(k.name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err == nil {
+		err = download(ctx, file, read, out)
+	}
+	k.isFetched = err == nil
+	return err
+}
+
+// download writes a file to out, closes out, and checks the hash.
+func download(ctx context.Context, file client.TaskFile, read fileReader, out *os.File) error {
+	hash := sha512.New()
+	buf := bufio.NewWriterSize(out, 256<<10)
+	err := read(ctx, file, io.MultiWriter(buf, hash))
+	if err = errors.Join(err, buf.Flush(), out.Close()); err != nil {
+		return err
+	}
+	if jobs.Value(hash.Sum(nil)) != file.Sum {
+		return errors.New("SHA-512 mismatch")
+	}
+	return nil
+}

@@ -1,0 +1,251 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	osexec "os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/internal/exec"
+	"workmanager/web/client"
+)
+
+// These variables identify the job of a program.
+const (
+	JobIDVariable      = "WORKMANAGER_JOB_ID"
+	JobAttemptVariable = "WORKMANAGER_JOB_ATTEMPT"
+)
+
+// runJob executes a leased program job on a worker and reports the outcome. A job still waiting for a slot
+// when leasing ends is released. The error concerns the nodes: a failed job is not an error.
+func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *client.Taken, t *ticket) error {
+	defer job.Close()
+	w.activity.addRunning(1)
+	defer w.activity.addRunning(-1)
+	log := func(level slog.Level, msg string, args ...any) {
+		if w.log.Enabled(ctx, level) {
+			w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name).Log(ctx, level, msg, args...)
+		}
+	}
+	var warnOnce sync.Once
+	onNoRoom := func(refusal error) {
+		warnOnce.Do(func() {
+			log(slog.LevelWarn, "the node has no room for the output; sending it again", "limit", jobs.MaxOutputWait, "err", refusal)
+		})
+	}
+	var result *exec.Result
+	defer func() { result.Close() }()
+	err := Drive(ctx, workerLease{job.Lease, w}, func(ctx context.Context) (*exec.Result, error) {
+		s, err := w.scheduler.acquire(ctx, leasing, t)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
+		}
+		start := time.Now()
+		if result, err = w.attempt(ctx, s, kind, job); errors.Is(err, client.ErrFileUnavailable) {
+			err = fmt.Errorf("%w: %w", exec.ErrRelease, err)
+		}
+		elapsed := time.Since(start)
+		if result == nil { // no program was started
+			result = &exec.Result{Start: start, Exit: exec.Exit{Duration: elapsed}}
+		}
+		result.Usage.Host, result.Usage.Slot = exec.Hostname(), t.number
+		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)
+		return result, err
+	}, onNoRoom)
+	if warning := result.Warning(); warning != "" {
+		log(slog.LevelWarn, "child processes outlived the program", "detail", warning)
+	}
+	_, isRefused := errors.AsType[*ReportError](err)
+	switch {
+	case err == nil:
+		level := slog.LevelInfo
+		if t.isAhead && result.Duration <= aheadTime { // there may be thousands a second
+			level = slog.LevelDebug
+		}
+		log(level, "job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
+	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge: // a proxy or an earlier release leaves the job open
+		err = client.Final(jobs.OutputTooLarge(err))
+		log(slog.LevelWarn, "job failed", "err", err)
+		return job.Lease.Fail(ctx, err)
+	case !isRefused && errors.Is(err, errNoSlot):
+	case isRefused || ctx.Err() != nil || errors.Is(err, exec.ErrRelease):
+		return err
+	case client.IsSnooze(err):
+		log(slog.LevelInfo, "job snoozed", "detail", err)
+	case errors.Is(err, ErrLeaseLost):
+		log(slog.LevelInfo, "job stopped", "reason", err)
+	case errors.Is(err, command.ErrSandbox):
+		log(slog.LevelError, "program not started", "err", err)
+	default:
+		log(slog.LevelWarn, "job failed", "err", err)
+	}
+	return nil
+}
+
+// attempt runs the program of a job in the directory of a slot.
+func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *client.Taken) (*exec.Result, error) {
+	if err := w.checkAllowed(kind, &job.Leased); err != nil {
+		return nil, err
+	}
+	workDir, cache := w.space.current()
+	input, stdin, err := job.OpenInput(ctx)
+	if err == nil && stdin == nil {
+		if stdin, err = command.InputFile(workDir, input); err != nil {
+			return nil, workerFault(fmt.Errorf("store the input: %w", err))
+		}
+		defer stdin.Close()
+	}
+	if errors.Is(err, client.ErrTempDir) {
+		return nil, workerFault(fmt.Errorf("store the input: %w", err))
+	} else if err != nil { // the job is not at fault
+		return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
+	}
+	defer s.dir.clean()
+	var c command.Command
+	if err = s.dir.prepare(ctx, workDir, cache, job.Files, job.ReadFile); err == nil {
+		c, err = w.command(kind, &job.Leased, s.dir.Path())
+	}
+	if isStorageError(err) && !errors.Is(err, errWorkerFault) {
+		err = workerFault(err)
+	}
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil { // the job may have been cancelled meanwhile
+		return nil, err
+	}
+	if !w.isRegistered {
+		c.Env = setVariable(c.Env, JobIDVariable, job.ID.String())
+		c.Env = setVariable(c.Env, JobAttemptVariable, strconv.Itoa(job.Attempt))
+	}
+	c.Dir = s.dir.Path()
+	c.Stdin = stdin
+	c.ListChanges = kind.RunsClientCommand()
+	result, err := s.executor.Execute(ctx, exec.Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: exec.MaxOutput, TempDir: workDir})
+	if result.HasSurvivor || errors.Is(err, command.ErrSupervisorGone) { // a process may still write to the directory
+		s.dir.remove()
+	}
+	if w.isSnooze(result, err) {
+		return result, client.Snooze(snoozeTime(result.Stderr))
+	}
+	if err != nil && ctx.Err() == nil {
+		err = blameMachine(err, workDir, s.dir.remove)
+	}
+	return result, err
+}
+
+// isSnooze reports whether a program has exited by itself with the code that snoozes its job.
+func (w *programWorker) isSnooze(r *exec.Result, err error) bool {
+	f, ok := errors.AsType[*exec.Failure](err)
+	if !ok || f.Err != nil || r.TimedOut {
+		return false
+	}
+	return w.options.SnoozeExit != 0 && r.Code == w.options.SnoozeExit
+}
+
+// checkAllowed returns an error if a job has more than this worker accepts from a submitter.
+func (w *programWorker) checkAllowed(kind Kind, job *client.Leased) error {
+	// A submitter must not be able to add anything to a fixed command.
+	if !kind.RunsClientCommand() {
+		if len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind {
+			return fmt.Errorf("%w: the job has variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, kind.Name)
+		}
+		if len(job.Args) > 0 && !w.options.AllowArgs {
+			return fmt.Errorf("%w: the job has arguments, and the worker's command for %s takes only the input: submit it without them, or start the worker with --allow-args", client.ErrFinal, kind.Name)
+		}
+	}
+	if job.Steered && !w.isSandboxed { // Steered: the submitter added arguments or files, which could make the program read secrets
+		return fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
+	}
+	return nil
+}
+
+// command returns the command of a job whose files are in dir. The command is fixed by the worker
+// (--kind NAME=COMMAND), chosen by the submitter, or registered at the node by an operator.
+func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (command.Command, error) {
+	env := programEnv(os.Environ())
+	if !kind.RunsClientCommand() {
+		shell, err := osexec.LookPath("sh")
+		if err != nil {
+			return command.Command{}, fmt.Errorf("run %s: %w", kind.Name, err)
+		}
+		args := append([]string{"sh", "-c", kind.Command, "sh"}, job.Args...) // the second "sh" is $0
+		return command.Command{Path: shell, Args: args, Env: env}, nil
+	}
+	var libraries string // relative to the job's directory
+	if w.isRegistered && len(job.Libraries) > 0 {
+		var err error
+		if libraries, err = exec.LinkLibraries(dir, job.Libraries); err != nil {
+			return command.Command{}, err
+		}
+	}
+	if w.isSandboxed {
+		return w.sandboxCommand(job, libraries)
+	}
+	if libraries != "" {
+		env = exec.PrependLibraryPath(env, filepath.Join(dir, libraries))
+	}
+	path, err := w.findProgram(kind, job, dir)
+	if err != nil {
+		return command.Command{}, err
+	}
+	for variable, value := range job.Env {
+		env = setVariable(env, variable, value)
+	}
+	slices.Sort(env) // an unchanged environment is not sent to the supervisor again
+	return command.Command{Path: path, Args: append([]string{job.Program}, job.Args...), Env: env}, nil
+}
+
+func setVariable(env []string, name, value string) []string {
+	env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, name+"=") })
+	return append(env, name+"="+value)
+}
+
+func (w *programWorker) findProgram(kind Kind, job *client.Leased, dir string) (string, error) {
+	switch {
+	case kind.Name != "" && job.Program != kind.Name:
+		return "", fmt.Errorf("the job names the program %s, and this worker runs %s only", job.Program, kind.Name)
+	case kind.Name == "" && hasAttachedProgram(job):
+		return filepath.Join(dir, job.Program), nil
+	case strings.Contains(job.Program, "/"):
+		return "", fmt.Errorf("%w: the program %s is not attached to the job", client.ErrFinal, job.Program)
+	}
+	path, err := osexec.LookPath(job.Program)
+	if err != nil {
+		return "", fmt.Errorf("there is no program %s on the PATH of worker %s (%s): install it there, or attach it to the job", job.Program, w.name, exec.Hostname())
+	}
+	return filepath.Abs(path)
+}
+
+func hasAttachedProgram(job *client.Leased) bool {
+	return slices.ContainsFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable })
+}
+
+// programEnv returns the worker's variables for a program to inherit. Other variables could hold
+// the worker's token or the machine's credentials.
+func programEnv(all []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return !slices.Contains([]string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LANGUAGE", "TZ", "TMPDIR"}, name) && !strings.HasPrefix(name, "LC_")
+	})
+}
+
+// appendWarning appends the warning of r to a job's stderr, within jobs.MaxStderrBytes.
+func appendWarning(stderr []byte, r *exec.Result) []byte {
+	if r.Warning() == "" {
+		return stderr
+	}
+	line := "workmanager: warning: " + r.Warning() + "\n"
+	if len(stderr) > 0 && stderr[len(stderr)-1] != '\n' {
+		line = "\n" + line
+	}
+	return exec.Tail(slices.Concat(stderr, []byte(line)), jobs.MaxStderrBytes)
+}

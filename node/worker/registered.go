@@ -1,0 +1,127 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	osexec "os/exec"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"workmanager/jobs/command"
+	hashworker "workmanager/jobs/worker"
+	"workmanager/node/internal/exec"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// drainTime is how long programs may continue after an order to drain. The scheduler
+	// terminates the instance after two minutes.
+	drainTime = 90 * time.Second
+	// processesPerCore bounds the processes and threads of a program.
+	processesPerCore = 256
+	// oldNodeWait is the delay after a request to a node without the registered programs API.
+	oldNodeWait = 15 * time.Second
+)
+
+// Registered runs registered programs (stored at the node by an operator) on a worker that also computes
+// hash jobs ("chains"). Programs run in a sandbox where the machine allows one.
+type Registered struct {
+	Config     hashworker.Config
+	Client     *client.Client
+	IsInstance bool // this is an EC2 instance, whose identity a program with network access could use
+}
+
+// Run leases program jobs until chains, the loop for hash jobs, returns: when the context leasing ends, on a node's
+// order to drain (take no more jobs), or when idle. In the last two cases, running programs get drainTime to finish.
+// ctx stops the programs, and outlasts leasing after EC2 announces the end of a Spot instance.
+func (r Registered) Run(ctx, leasing context.Context, chains func(hashworker.Config) error) error {
+	log := r.Config.Log
+	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true}
+	switch err := command.CheckSandbox(leasing); {
+	case leasing.Err() != nil:
+		return chains(r.Config)
+	case err == nil:
+		w.isSandboxed = true
+		log.Info("registered programs run in a sandbox, without a network")
+	case r.IsInstance:
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", SandboxHint(UnconfinedCause()))
+		return chains(r.Config)
+	default:
+		w.unconfined = UnconfinedCause()
+		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", SandboxHint(w.unconfined))
+	}
+	running, release := context.WithCancel(ctx)
+	defer release()
+	taking, stopTaking := context.WithCancel(leasing)
+	defer stopTaking()
+	var working sync.WaitGroup
+	working.Go(func() {
+		if err := w.runSlots(running, taking, r.Config.Cores); err != nil {
+			log.Error("this worker takes no programs, only chains", "err", err)
+		}
+	})
+	r.Config.LastBusy = w.activity.lastBusy
+	err := chains(r.Config)
+	stopTaking()
+	switch cause := context.Cause(leasing); {
+	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // an error or a shutdown
+		release()
+	case cause == nil: // drained or idle
+		log.Info("draining: running programs may finish", "within", drainTime)
+		defer time.AfterFunc(drainTime, release).Stop()
+	}
+	working.Wait()
+	return err
+}
+
+// sandboxLimits returns the cores and memory of a job's sandbox. By default a job gets a share,
+// proportional to cores, of seven eighths of the memory; the rest is for the system and the worker.
+func sandboxLimits(n, has client.Needs) client.Needs {
+	n.Cores = max(n.Cores, 1)
+	share := has.Memory / 8 * 7 / int64(max(has.Cores, hashworker.CPUs()))
+	n.Memory = cmp.Or(n.Memory, cmp.Or(share, 1<<30)*int64(n.Cores))
+	return n
+}
+
+// sandboxCommand returns a job's command. libraries is the job's directory of shared libraries, or "".
+func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
+	c := command.Command{
+		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
+		Env:     []string{"HOME=/tmp", "LANG=C.UTF-8", "PATH=" + command.SandboxPath, "TMPDIR=/tmp"},
+		Sandbox: &command.Sandbox{Cores: job.Needs.Cores, Memory: job.Needs.Memory, Processes: processesPerCore * job.Needs.Cores},
+	}
+	if libraries != "" {
+		c.Env = exec.PrependLibraryPath(c.Env, filepath.Join(command.SandboxDir, libraries))
+	}
+	if hasAttachedProgram(job) {
+		return c, nil
+	}
+	for _, dir := range filepath.SplitList(command.SandboxPath) {
+		if found, err := osexec.LookPath(filepath.Join(dir, job.Program)); err == nil {
+			c.Path = found
+			return c, nil
+		}
+	}
+	return c, fmt.Errorf("worker %s has no program %s in %s: install it there, or register its file", w.name, job.Program, command.SandboxPath)
+}
+
+// UnconfinedCause returns why this machine has no sandbox: the name of a sysctl, or api.CauseOther.
+func UnconfinedCause() string { return cmp.Or(command.BlockingSysctl(), api.CauseOther) }
+
+// SandboxHint returns the fix for the given cause of a sandbox failure.
+func SandboxHint(cause string) string {
+	switch cause {
+	case command.SysctlAppArmor:
+		return "load the package's AppArmor profile, or run 'sysctl " + cause + "=0'"
+	case command.SysctlClone:
+		return "run 'sysctl " + cause + "=1'"
+	case command.SysctlMaxNamespaces:
+		return "run 'sysctl " + cause + "=15000'"
+	}
+	return "the sandbox needs Linux 5.14 or later and permission to create user namespaces and mount /proc: check the container or systemd unit, and the sysctls " +
+		command.SysctlAppArmor + ", " + command.SysctlClone + " and " + command.SysctlMaxNamespaces
+}

@@ -1,0 +1,122 @@
+// Package worker leases jobs from nodes over HTTP. [Run] chooses between hash jobs and program jobs, reacts to
+// Spot notices, and stops a worker that the nodes keep rejecting. [Work] is the lease loop for a user's programs,
+// and [Registered] for an operator's. [Drive] renews and reports one lease.
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/ec2/awscloud"
+	"workmanager/jobs"
+	hashworker "workmanager/jobs/worker"
+	"workmanager/web/client"
+
+	"workmanager/jobs/ctxtime"
+)
+
+// Config selects the jobs of a worker and its nodes.
+type Config struct {
+	hashworker.Config
+	Client *client.Client
+
+	Kinds      []Kind  // the program jobs to run instead of hash jobs
+	Options    Options // for Kinds
+	Programs   bool    // if the nodes forbid Kinds for the token, enrol and continue as with Registered
+	Registered bool    // run registered programs as well as hash jobs
+	EC2        bool    // the worker is an EC2 instance that the nodes launched
+	SpotNotice bool    // watch for Spot notices even if the machine is not recognised as an instance
+}
+
+// ErrNoTokens means that a worker refuses to run clients' commands for a node without tokens.
+var ErrNoTokens = errors.New("requires no tokens, so any caller could choose what this worker runs")
+
+// Run leases and executes jobs until parent is done, the worker is drained or idle, or the nodes
+// stay unreachable or keep rejecting the worker.
+func Run(parent context.Context, cfg Config) (err error) {
+	cl, log := cfg.Client, cfg.Log
+	ctx, stop := context.WithCancelCause(parent)
+	running, release := context.WithCancel(parent) // programs keep running after a Spot notice, until spotMargin
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer release()
+	defer stop(nil)
+	if isRequested := cfg.SpotNotice || cfg.EC2; isRequested || awscloud.OnInstance() {
+		watching.Go(func() {
+			if at, ok := awaitSpotNotice(ctx, log, isRequested); ok {
+				stop(nil)
+				_ = ctxtime.Sleep(running, time.Until(at.Add(-spotMargin))) // release in either case
+				release()
+			}
+		})
+	}
+	src := &rejectionWatcher{source: cl, now: time.Now, stop: stop}
+	switch {
+	case cfg.EC2:
+		src.limit = instanceRejectionLimit
+	case cl.RenewToken == nil: // no limit for a token from a file, which may still be replaced
+		src.limit, src.untilAccepted = tokenRejectionLimit, true
+	}
+	if len(cfg.Kinds) > 0 {
+		if slices.ContainsFunc(cfg.Kinds, Kind.RunsClientCommand) {
+			err = requireTokens(ctx, cl)
+		}
+		if err == nil {
+			err = WorkWith(ctx, cfg.Config, cl, cfg.Kinds, cfg.Options)
+		}
+		if !cfg.Programs || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
+			return err
+		}
+		cl.Worker, cfg.Registered = cfg.Name, true
+		if _, enrolErr := cl.Enrol(ctx); enrolErr != nil {
+			return err
+		}
+		log.Info("a worker token owns no jobs; continuing as with --registered")
+	}
+	chains := func(cfg hashworker.Config) error { // the loop for hash jobs
+		err := hashworker.Run(ctx, cfg, src)
+		if errors.Is(err, hashworker.ErrCutOff) {
+			return src.cutoffError(cfg.CutoffTimeout)
+		}
+		return err
+	}
+	if cfg.Registered {
+		err = Registered{Config: cfg.Config, Client: cl, IsInstance: cfg.EC2 || awscloud.OnInstance()}.Run(running, ctx, chains)
+	} else {
+		err = chains(cfg.Config)
+	}
+	if err != nil {
+		return err
+	}
+	log.Info("worker stopped", "worker", cfg.Name)
+	if cause := context.Cause(ctx); parent.Err() == nil && jobs.CodeOf(cause) != jobs.CodeInternal {
+		return cause // set if the nodes rejected the worker
+	}
+	return nil
+}
+
+// requireTokens returns an error if a node accepts requests without a token, because any caller
+// could then choose what this worker runs. Unreachable nodes are skipped: a node without tokens
+// also refuses to lease such jobs.
+func requireTokens(ctx context.Context, cl *client.Client) error {
+	var authErr error
+	for _, url := range cl.URLs {
+		anonymous := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, CACopy: cl.CACopy, Rounds: 1}
+		_, err := anonymous.Status(ctx)
+		anonymous.Close()
+		if err == nil {
+			return fmt.Errorf("node %s %w", url, ErrNoTokens)
+		}
+		if jobs.CodeOf(err) == jobs.CodeAuth {
+			authErr = err
+		}
+	}
+	if cl.Token == "" {
+		return authErr
+	}
+	return nil
+}

@@ -1,0 +1,269 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// aheadTime is how much work a worker leases beyond its free slots, and the limit of a short job.
+	aheadTime = 50 * time.Millisecond
+	// maxAhead bounds the jobs leased ahead.
+	maxAhead = 128
+	// A job that was leased ahead is released if it gets no slot within queueFactor times aheadTime.
+	queueFactor = 4
+	// streakTimeout is how long after the last short job a worker expects more of them.
+	streakTimeout = time.Second
+)
+
+// errNoSlot is returned for a job that was leased ahead and would have to wait behind a long job.
+var errNoSlot = errors.New("all slots are busy")
+
+// scheduler decides how many jobs a worker leases, and assigns slots, cores and memory to them in order.
+//
+// A worker normally leases a job for each free core, and the next job after the report. While jobs are
+// short and the node has a backlog, the worker also leases ahead, so that one request serves many jobs.
+// While a job waits for resources, the worker requests no other jobs, so that a large job cannot starve.
+//
+// A scheduler is safe for concurrent use, but only one goroutine may call beginRequest.
+type scheduler struct {
+	has       client.Needs
+	kinds     int // each kind needs a request of its own
+	aheadTime time.Duration
+	newSlot   func() *slot
+	wake      chan struct{} // tells beginRequest that a request is due
+
+	mu     sync.Mutex // guards the rest
+	cores  int        // in use
+	memory int64
+	idle   []*slot   // the last is reused first, so that few slots need a supervisor and files
+	isBusy []bool    // by ticket.number, from 1 at index 0
+	queue  []*ticket // leased jobs without a slot
+	held   int       // leased jobs that have not been reported
+
+	requests, requested int  // open requests, and the jobs that they ask for
+	isUnbatched         bool // the node leases one job per request
+	hasBacklog          bool // the last request got all the jobs that it asked for
+	jobCores            int  // of the latest job
+
+	streak     int           // consecutive short jobs
+	mean       time.Duration // of those jobs
+	lastFinish time.Time
+}
+
+// request is a permission to lease jobs.
+type request struct {
+	jobs    int
+	isAhead bool // there is no free slot for some of the jobs
+}
+
+// ticket is a leased job's place in the queue.
+type ticket struct {
+	cores   int
+	memory  int64
+	isAhead bool
+	wasLost bool
+	granted chan struct{} // closed when slot is set
+	slot    *slot
+	number  int // of the slot, from 1: the lowest that was free
+}
+
+func newScheduler(has client.Needs, kinds int, newSlot func() *slot) *scheduler {
+	return &scheduler{has: has, kinds: kinds, aheadTime: aheadTime, newSlot: newSlot, wake: make(chan struct{}, 1), jobCores: 1}
+}
+
+// ahead returns how many jobs to lease beyond the free cores. s.mu is held.
+func (s *scheduler) ahead() int {
+	if !s.hasBacklog || s.isUnbatched {
+		return 0
+	}
+	return min(maxAhead, s.streak/2, int(time.Duration(s.has.Cores)*s.aheadTime/max(s.mean, 1))/s.jobCores)
+}
+
+// nextRequest returns the request that is due, which is for no jobs if none is. s.mu is held.
+func (s *scheduler) nextRequest() request {
+	ahead, free, maxRequests := s.ahead(), (s.has.Cores-s.cores+s.jobCores-1)/s.jobCores, s.kinds
+	if s.isUnbatched {
+		maxRequests = s.has.Cores
+	}
+	// The second limit leaves room for a queue and for two batches of reports.
+	n := min(free+ahead-len(s.queue), s.has.Cores+3*ahead-s.held) - s.requested
+	isJobBlocked := len(s.queue) > 0 && !s.queue[0].isAhead
+	if n <= 0 || s.requests >= maxRequests || isJobBlocked || len(s.queue) > ahead/2 {
+		return request{}
+	}
+	share := (n-1)/(maxRequests-s.requests) + 1
+	return request{jobs: min(share, api.MaxBatchJobs), isAhead: ahead > 0}
+}
+
+// beginRequest waits until the worker should lease jobs. It returns false if ctx ends first.
+func (s *scheduler) beginRequest(ctx context.Context) (request, bool) {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		r := s.nextRequest()
+		if r.jobs > 0 {
+			s.requests, s.requested = s.requests+1, s.requested+r.jobs
+			s.mu.Unlock()
+			return r, true
+		}
+		s.mu.Unlock()
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+		}
+	}
+	return request{}, false
+}
+
+// endRequest queues the jobs of a request. For each ticket, call acquire and finally forget.
+func (s *scheduler) endRequest(r request, leased []*client.Taken) []*ticket {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requests--
+	s.requested -= r.jobs
+	s.held += len(leased)
+	s.hasBacklog = len(leased) >= r.jobs
+	if time.Since(s.lastFinish) > max(streakTimeout, s.aheadTime) {
+		s.streak = 0
+	}
+	tickets := make([]*ticket, len(leased))
+	for i, job := range leased {
+		t := &ticket{cores: min(max(job.Needs.Cores, 1), s.has.Cores), memory: job.Needs.Memory, isAhead: r.isAhead, wasLost: job.WasLost, granted: make(chan struct{})}
+		if s.has.Memory > 0 {
+			t.memory = min(t.memory, s.has.Memory)
+		}
+		tickets[i], s.jobCores, s.isUnbatched = t, t.cores, !job.IsBatched
+	}
+	s.queue = append(s.queue, tickets...)
+	s.dispatch()
+	return tickets
+}
+
+// dispatch gives slots to the first jobs of the queue, and wakes beginRequest. s.mu is held.
+func (s *scheduler) dispatch() {
+	for len(s.queue) > 0 {
+		t := s.queue[0]
+		lacksMemory := s.has.Memory > 0 && s.memory+t.memory > s.has.Memory
+		if s.cores+t.cores > s.has.Cores || lacksMemory {
+			break
+		}
+		s.cores += t.cores
+		s.memory += t.memory
+		s.queue = s.queue[1:]
+		if last := len(s.idle) - 1; last >= 0 {
+			t.slot, s.idle = s.idle[last], s.idle[:last]
+		} else {
+			t.slot = s.newSlot()
+		}
+		t.number = slices.Index(s.isBusy, false) + 1
+		if t.number == 0 {
+			s.isBusy = append(s.isBusy, false)
+			t.number = len(s.isBusy)
+		}
+		s.isBusy[t.number-1] = true
+		close(t.granted)
+	}
+	if s.nextRequest().jobs > 0 {
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// acquire waits for a job's slot, which the caller must free unless there is an error. The wait ends
+// with either context.
+func (s *scheduler) acquire(ctx, leasing context.Context, t *ticket) (*slot, error) {
+	var expired <-chan time.Time
+	if t.isAhead {
+		limit := queueFactor * s.aheadTime
+		if t.wasLost { // the job must not be lost again with another job that kills workers
+			limit = 0
+		}
+		timer := time.NewTimer(limit)
+		defer timer.Stop()
+		expired = timer.C
+	}
+	select {
+	case <-t.granted:
+	case <-expired:
+	case <-ctx.Done():
+	case <-leasing.Done():
+	}
+	err := cmp.Or(context.Cause(ctx), context.Cause(leasing))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case t.slot == nil:
+		s.queue, s.streak = slices.DeleteFunc(s.queue, func(other *ticket) bool { return other == t }), 0
+	case err != nil:
+		s.putBack(t)
+	default:
+		return t.slot, nil
+	}
+	s.dispatch()
+	return nil, cmp.Or(err, errNoSlot)
+}
+
+func (s *scheduler) putBack(t *ticket) {
+	t.slot.usedAt, s.isBusy[t.number-1] = time.Now(), false
+	s.cores -= t.cores
+	s.memory -= t.memory
+	s.idle = append(s.idle, t.slot)
+}
+
+// free returns the slot of a job that has occupied it for d. Only a success with a small output
+// (isPlain) is a reason to lease ahead.
+func (s *scheduler) free(t *ticket, d time.Duration, isPlain bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.putBack(t)
+	s.lastFinish = t.slot.usedAt
+	if isPlain && !t.wasLost && d <= s.aheadTime {
+		s.streak++
+		s.mean += (d - s.mean) / time.Duration(min(s.streak, 16))
+	} else {
+		s.streak = 0
+	}
+	s.dispatch()
+}
+
+// forget records that a job has been reported.
+func (s *scheduler) forget() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held--
+	s.dispatch()
+}
+
+// mayDelayReports reports whether pending reports may wait for more: jobs that were leased ahead keep
+// the slots busy, and the reports cover less than aheadTime of work.
+func (s *scheduler) mayDelayReports(pending int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queue) > 0 && s.queue[0].isAhead && pending < s.ahead()
+}
+
+// closeIdle ends the supervisors and deletes the files of the slots that have been idle for at least d.
+func (s *scheduler) closeIdle(d time.Duration) {
+	s.mu.Lock()
+	n := 0
+	for n < len(s.idle) && time.Since(s.idle[n].usedAt) >= d {
+		n++
+	}
+	stale := slices.Clone(s.idle[:n])
+	s.idle = slices.Delete(s.idle, 0, n)
+	s.mu.Unlock()
+	var closing sync.WaitGroup
+	for _, slot := range stale {
+		closing.Go(slot.close)
+	}
+	closing.Wait()
+}

@@ -1,0 +1,256 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/jobs/ctxtime"
+	hashworker "workmanager/jobs/worker"
+	"workmanager/node/internal/batch"
+	"workmanager/node/internal/exec"
+	"workmanager/node/internal/slotdir"
+	"workmanager/web/client"
+)
+
+const (
+	// LeaseDuration is how long the job of a dead worker stays leased. Hash jobs use the same.
+	LeaseDuration = 7 * time.Second
+	// kindWait is how long a worker with several kinds waits for a job of one kind.
+	kindWait = time.Second
+	// nodeWait is how long a worker waits for a job at one node before it tries the other.
+	nodeWait = 5 * time.Second
+	// slotIdleTime is how long an unused slot keeps its supervisor and its files.
+	slotIdleTime = time.Minute
+	// A worker that stops waits this long for the response to a report, and to a request for jobs to
+	// run ahead. The jobs in a lost response would stay leased until they expire.
+	reportGrace = 5 * time.Second
+	leaseGrace  = time.Second
+)
+
+// Kind selects program jobs by name, and the jobs' command. Command is a line for the shell; if Command is
+// empty, the worker runs the program called Name. The zero Kind selects jobs of every kind, and runs the
+// program named by each job.
+type Kind struct{ Name, Command string }
+
+// RunsClientCommand reports whether the submitter of a job chooses the command. For such a kind a
+// worker takes only the jobs of the worker's own client, and only from nodes that require tokens.
+func (k Kind) RunsClientCommand() bool { return k.Command == "" }
+
+// Options are the optional settings of a program worker.
+type Options struct {
+	// ShutdownTimeout is how long running programs may continue after the worker has stopped leasing.
+	ShutdownTimeout time.Duration
+	// AllowArgs passes a job's arguments to a Kind's Command as "$@".
+	AllowArgs bool
+	// SnoozeExit, if not 0, is the exit code with which a program snoozes its job.
+	SnoozeExit int
+}
+
+// Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
+// has passed.
+func Work(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds []Kind) error {
+	return WorkWith(ctx, cfg, cl, kinds, Options{})
+}
+
+// WorkWith is like Work, with options.
+func WorkWith(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds []Kind, o Options) error {
+	defer cl.FindPeer(ctx)()
+	ctx, stop := context.WithCancelCause(ctx)
+	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, options: o, stop: stop}
+	w.activity.lastJob, w.activity.lastResponse = time.Now(), time.Now()
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for ctxtime.Sleep(ctx, time.Second) == nil {
+			if err := w.activity.checkTimeouts(cfg); err != nil {
+				stop(err)
+			}
+		}
+		if n := w.activity.runningJobs(); n > 0 && o.ShutdownTimeout > 0 {
+			cfg.Log.Info("waiting for running programs to finish; a second signal stops them at once", "jobs", n, "timeout", o.ShutdownTimeout)
+		}
+	})
+	running, release := ctxtime.WithGrace(ctx, o.ShutdownTimeout)
+	defer release()
+	stop(w.runSlots(running, ctx, cfg.Cores))
+	if o.ShutdownTimeout > 0 && running.Err() != nil {
+		cfg.Log.Warn("shutdown timeout passed; stopped the remaining programs and released their jobs", "timeout", o.ShutdownTimeout)
+	}
+	watching.Wait()
+	if err := context.Cause(ctx); !errors.Is(err, errIdle) && !errors.Is(err, context.Canceled) {
+		return err
+	}
+	cfg.Log.Info("worker stopped", "worker", cfg.Name)
+	return nil
+}
+
+// programWorker is the shared state of a worker's slots.
+type programWorker struct {
+	log     *slog.Logger
+	client  *client.Client
+	name    string
+	kinds   []Kind
+	options Options
+	stop    context.CancelCauseFunc // nil if isRegistered: the hash worker decides when to stop
+
+	isRegistered bool // runs the programs that an operator has stored at the node
+	isSandboxed  bool
+	unconfined   string        // why registered programs run without a sandbox; see api.Unconfined
+	childWait    time.Duration // see command.Runner
+
+	aheadTime time.Duration // if not 0, replaces the constant
+
+	activity  activity
+	space     workspace
+	scheduler *scheduler
+	reporter  *batch.Batcher[client.OwnReport, error]
+	renewer   renewer
+	rotation  rotation
+}
+
+// runSlots runs jobs in n slots. It leases jobs until leasing is done, and releases running jobs when ctx is done.
+func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
+	if err := w.space.create(); err != nil {
+		return err
+	}
+	defer func() { w.space.remove() }()
+	w.scheduler = newScheduler(client.Needs{Cores: n, Memory: exec.MachineMemory(), Arch: runtime.GOARCH}, len(w.kinds), w.newSlot)
+	w.scheduler.aheadTime = cmp.Or(w.aheadTime, aheadTime)
+	defer w.scheduler.closeIdle(0)
+	w.rotation.isEmpty = make([]bool, len(w.kinds))
+
+	w.reporter = &batch.Batcher[client.OwnReport, error]{
+		MaxSize:  client.MaxOwnBatch,
+		MayDelay: w.scheduler.mayDelayReports,
+		Send: func(reports []client.OwnReport) ([]error, error) {
+			ctx, cancel := ctxtime.WithGrace(ctx, reportGrace)
+			defer cancel()
+			return sendReports(ctx, w.client, reports), nil
+		},
+	}
+	serving, stopServing := context.WithCancel(ctx)
+	var background, working sync.WaitGroup
+	background.Go(func() { w.renewer.run(serving, w.client, LeaseDuration/3) })
+	background.Go(func() {
+		for ctxtime.Sleep(serving, slotIdleTime/2) == nil {
+			w.scheduler.closeIdle(slotIdleTime)
+		}
+	})
+	for r, ok := w.scheduler.beginRequest(leasing); ok; r, ok = w.scheduler.beginRequest(leasing) {
+		w.space.awaitUsable(leasing, w.logFault)
+		working.Go(func() { w.leaseAndRun(ctx, leasing, r, &working) })
+	}
+	working.Wait()
+	stopServing()
+	background.Wait()
+	return nil
+}
+
+// slot has the supervisor process and the directory of one job at a time. Both are created for the first job.
+// Slots cannot share a supervisor, because nothing tells which job has left a daemon behind.
+type slot struct {
+	executor exec.Executor
+	dir      slotDir
+	usedAt   time.Time
+}
+
+func (w *programWorker) newSlot() *slot {
+	return &slot{executor: exec.Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{Dir: slotdir.Dir{IsSandboxed: w.isSandboxed}}}
+}
+
+func (s *slot) close() {
+	s.executor.Close()
+	s.dir.remove()
+}
+
+// leaseAndRun sends one request for jobs, and starts a goroutine in working for each job.
+func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, working *sync.WaitGroup) {
+	index, wait := w.rotation.next()
+	kind, asking := w.kinds[index], leasing
+	if r.isAhead && leasing.Err() == nil {
+		var cancel context.CancelFunc
+		asking, cancel = ctxtime.WithGrace(leasing, leaseGrace)
+		defer cancel()
+		wait = 0 // the next jobs after a pause may be long ones
+	}
+	leased, err := w.client.TakeBatch(asking, kind.Name, client.WorkOptions{
+		Worker: w.name, Wait: wait, Lease: LeaseDuration, Has: w.scheduler.has, Own: kind.RunsClientCommand(), Unconfined: w.unconfined,
+	}, r.jobs)
+	w.rotation.record(index, len(leased) == 0)
+	w.handleError(leasing, kind, err)
+	for i := 0; w.isSandboxed && i < len(leased); i++ {
+		leased[i].Needs = sandboxLimits(leased[i].Needs, w.scheduler.has)
+	}
+	for i, t := range w.scheduler.endRequest(r, leased) {
+		working.Go(func() {
+			defer w.scheduler.forget()
+			err := w.runJob(ctx, leasing, kind, leased[i], t)
+			if !errors.Is(err, errWorkerFault) {
+				w.space.resetDelay()
+			}
+			w.handleError(leasing, kind, err)
+		})
+	}
+}
+
+// handleError records the outcome of a request or a job, and after an error waits before the next request.
+func (w *programWorker) handleError(leasing context.Context, kind Kind, err error) {
+	if isAny(err, errWorkerFault, client.ErrTempDir) {
+		w.logFault(err, w.space.pause())
+		w.scheduler.closeIdle(0) // their files may fill the disk
+		err = nil                // the nodes have answered
+	}
+	w.activity.recordRequest(err)
+	code := jobs.CodeOf(err)
+	isOldNode := code == jobs.CodeNoRoute || code == jobs.CodeMethod
+	switch {
+	case err == nil || leasing.Err() != nil:
+	case w.isRegistered && isOldNode:
+		_ = ctxtime.Sleep(leasing, oldNodeWait)
+	case !w.isRegistered && code == jobs.CodeForbidden:
+		w.stop(err)
+	default:
+		w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
+		_ = ctxtime.Sleep(leasing, time.Second)
+	}
+}
+
+func (w *programWorker) logFault(err error, pause time.Duration) {
+	w.log.Error("this worker cannot run jobs and leaves them to others; check its temporary directory", "dir", os.TempDir(), "pause", pause, "err", err)
+}
+
+// rotation changes the kind with every request, so that no kind's backlog starves the other kinds.
+type rotation struct {
+	mu       sync.Mutex // guards the rest
+	requests int
+	isEmpty  []bool // by kind: the last request returned no job
+}
+
+// next returns the index of the next kind to request, and how long to wait for a job.
+func (r *rotation) next() (kind int, wait time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	kind = r.requests % len(r.isEmpty)
+	r.requests++
+	switch {
+	case len(r.isEmpty) == 1:
+		return kind, nodeWait
+	case slices.Contains(r.isEmpty, false): // another kind may have jobs
+		return kind, 0
+	}
+	return kind, kindWait
+}
+
+func (r *rotation) record(kind int, isEmpty bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isEmpty[kind] = isEmpty
+}

@@ -1,0 +1,127 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/node/internal/exec"
+	"workmanager/web/client"
+)
+
+const (
+	// maxBatchedOutput is the largest output that is sent in a batch of reports. A node stores larger
+	// outputs as files, and would sync those of a batch one after another.
+	maxBatchedOutput = 4 << 10
+	// maxBatchBytes bounds the outputs and stderr in a batch of reports.
+	maxBatchBytes = 512 << 10
+)
+
+// workerLease is the Lease of a worker's job. Renewals and small reports are batched with those of the
+// worker's other jobs.
+type workerLease struct {
+	lease *client.Lease
+	w     *programWorker
+}
+
+func (l workerLease) Keep(ctx context.Context, lost func()) { l.w.renewer.keep(ctx, l.lease, lost) }
+
+func (l workerLease) Release(ctx context.Context) error {
+	return l.report(client.OwnReport{IsReleased: true}, func() error { return l.lease.HandBack(ctx) })
+}
+
+func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
+	Describe(l.lease, r)
+	stderr := exec.AppendLostFiles(appendWarning(r.Stderr, r), r.Changed)
+	send := func() error {
+		return l.lease.Complete(ctx, func() (io.ReadCloser, int64, error) {
+			return io.NopCloser(io.NewSectionReader(r.Output, 0, r.Output.Size())), r.Output.Size(), nil
+		}, stderr)
+	}
+	if r.Output.Size() > maxBatchedOutput {
+		return send()
+	}
+	return l.report(client.OwnReport{Output: r.Output.Bytes, Type: "application/octet-stream", Stderr: stderr}, send)
+}
+
+func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) error {
+	Describe(l.lease, r)
+	report := client.OwnReport{Err: reason}
+	if f, ok := errors.AsType[*exec.Failure](reason); ok {
+		f.Stderr = appendWarning(f.Stderr, r)
+		report.Stderr = f.Stderr
+	}
+	return l.report(report, func() error { return l.lease.Fail(ctx, reason) })
+}
+
+// report sends r in a batch. If r is refused, sendAlone tries again by a route that fails over to the
+// other node, and that no proxy refuses because of other jobs' outputs.
+func (l workerLease) report(r client.OwnReport, sendAlone func() error) error {
+	r.Lease = l.lease
+	err, _ := l.w.reporter.Do(r) // the response is the report's error
+	if _, isRefused := errors.AsType[*jobs.Error](err); isRefused {
+		return sendAlone()
+	}
+	return err
+}
+
+// sendReports sends reports in as few requests as maxBatchBytes allows, and returns the error of each.
+func sendReports(ctx context.Context, cl *client.Client, reports []client.OwnReport) []error {
+	var errs []error
+	for len(reports) > 0 {
+		n := 0
+		for size := 0; n < len(reports) && size < maxBatchBytes; n++ {
+			size += len(reports[n].Output) + len(reports[n].Stderr)
+		}
+		refusals, err := cl.ReportOwn(ctx, reports[:n])
+		if err != nil {
+			refusals = slices.Repeat([]error{err}, n)
+		}
+		errs = append(errs, refusals...)
+		reports = reports[n:]
+	}
+	return errs
+}
+
+// renewer renews all leases of a worker together. It is safe for concurrent use.
+type renewer struct {
+	mu     sync.Mutex // guards leases
+	leases map[*client.Lease]func()
+}
+
+// keep implements Lease.Keep.
+func (r *renewer) keep(ctx context.Context, l *client.Lease, lost func()) {
+	r.mu.Lock()
+	if r.leases == nil {
+		r.leases = map[*client.Lease]func(){}
+	}
+	r.leases[l] = lost
+	r.mu.Unlock()
+	<-ctx.Done()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.leases, l)
+}
+
+// run renews the leases at each interval until ctx is done.
+func (r *renewer) run(ctx context.Context, cl *client.Client, interval time.Duration) {
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	for ctxtime.Sleep(ctx, interval) == nil {
+		r.mu.Lock()
+		leases := maps.Clone(r.leases)
+		r.mu.Unlock()
+		// The retries for one lease must not delay the next renewal of the others.
+		renewing.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, LeaseDuration)
+			defer cancel()
+			cl.Renew(ctx, slices.Collect(maps.Keys(leases)), func(l *client.Lease) { leases[l]() })
+		})
+	}
+}

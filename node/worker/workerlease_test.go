@@ -1,0 +1,236 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	hashworker "workmanager/jobs/worker"
+	"workmanager/web/client"
+)
+
+// requestCounter is a transport that counts requests by route, and can make the node look like an earlier release.
+type requestCounter struct {
+	http.RoundTripper
+	isOldNode bool
+
+	mu     sync.Mutex // guards counts
+	counts map[string]int
+}
+
+var ticketInPath = regexp.MustCompile(`/v1/leases/[^/]+`)
+
+func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
+	c.mu.Lock()
+	c.counts[r.Method+" "+ticketInPath.ReplaceAllString(r.URL.Path, "LEASE")]++
+	c.mu.Unlock()
+	if c.isOldNode {
+		r = r.Clone(r.Context())
+		r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "jobs=", "unknown=", 1)
+		r.URL.Path = strings.NewReplacer("/v1/renewals", "/unknown", "/input", "/unknown").Replace(r.URL.Path)
+	}
+	return c.RoundTripper.RoundTrip(r)
+}
+
+// countRequests returns another client of c's node, and its counts, which may be read while the client is idle.
+func countRequests(t *testing.T, c *client.Client, isOldNode bool) (*client.Client, map[string]int) {
+	ca, err := os.ReadFile(c.CAFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+	t.Cleanup(transport.CloseIdleConnections)
+	counter := &requestCounter{RoundTripper: transport, isOldNode: isOldNode, counts: map[string]int{}}
+	return &client.Client{URLs: c.URLs, Token: c.Token, HTTP: &http.Client{Transport: counter}}, counter.counts
+}
+
+// startEagerWorker starts a worker with one slot, to which every job is short.
+func startEagerWorker(t *testing.T, c *client.Client) *testWorker {
+	return startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
+		w := &programWorker{log: cfg.Log, client: c, name: cfg.Name, kinds: []Kind{{}}, aheadTime: time.Hour}
+		return w.runSlots(ctx, ctx, 1)
+	})
+}
+
+func submitAll(t *testing.T, c *client.Client, n int, task func(int) client.Task) (ids []jobs.ID) {
+	t.Helper()
+	for i := range n {
+		v, err := c.Submit(t.Context(), task(i))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids = append(ids, v.ID)
+	}
+	return ids
+}
+
+// awaitJob waits until a job satisfies isDone.
+func awaitJob(t *testing.T, c *client.Client, id jobs.ID, isDone func(jobs.View) bool) jobs.View {
+	t.Helper()
+	for ; ; time.Sleep(time.Millisecond) {
+		v, err := c.Job(t.Context(), id, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if isDone(v) {
+			return v
+		}
+	}
+}
+
+func hasEnded(v jobs.View) bool { return v.Ended() }
+
+func TestWorker_leasesAndReportsInBatches(t *testing.T) {
+	const n = 60
+	for _, isOldNode := range []bool{false, true} {
+		c := startNode(t)
+		ids := submitAll(t, c, n, func(i int) client.Task {
+			task := shell("read n; echo out $n; echo err $n >&2")
+			task.Input = client.Bytes(fmt.Appendln(nil, i))
+			return task
+		})
+		counted, counts := countRequests(t, c, isOldNode)
+		w := startEagerWorker(t, counted)
+		for i, id := range ids {
+			v, got := awaitJob(t, c, id, hasEnded), new(bytes.Buffer)
+			if c.Output(t.Context(), id, got) != nil || c.Stderr(t.Context(), id, got) != nil || got.String() != fmt.Sprintf("out %d\nerr %[1]d\n", i) || v.Task.Attempt != 1 {
+				t.Errorf("old node %v, job %d: got %q in attempt %d", isOldNode, i, got, v.Task.Attempt)
+			}
+		}
+		w.stop()
+		if leases := counts["POST /v1/work"]; counts["PUT LEASE"]+counts["PUT LEASE/stderr"]+counts["GET LEASE/input"] > 0 ||
+			isOldNode && counts["GET LEASE"] != n || !isOldNode && (counts["GET LEASE"] > 0 || leases >= n) {
+			t.Errorf("old node %v: %d jobs took the requests %v", isOldNode, n, counts)
+		}
+	}
+}
+
+func TestWorker_timeInItsQueueIsNoPartOfAnAttempt(t *testing.T) {
+	c, gate := startNode(t), filepath.Join(t.TempDir(), "open")
+	ids := submitAll(t, c, 12, func(i int) client.Task {
+		switch i {
+		case 9:
+			return shell("until test -e " + gate + "; do sleep 0.01; done")
+		case 11:
+			return client.Task{Kind: "no-such", Retries: -1}
+		}
+		return shell(":")
+	})
+	start := time.Now()
+	startEagerWorker(t, c)
+	awaitJob(t, c, ids[11], func(v jobs.View) bool { return v.Leased })
+	time.Sleep(time.Since(start)) // the last two jobs wait for half of the test
+	if err := os.WriteFile(gate, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var sum float64
+	for _, id := range ids {
+		sum += awaitJob(t, c, id, hasEnded).Task.Tries[0].Secs
+	}
+	if elapsed := time.Since(start); sum > elapsed.Seconds() {
+		t.Errorf("the attempts in one slot took %.3f s in %s", sum, elapsed)
+	}
+}
+
+func TestWorker_releasesItsQueueWhenStopped(t *testing.T) {
+	c := startNode(t)
+	ids := submitAll(t, c, 12, func(i int) client.Task {
+		if i == 9 {
+			return shell("sleep 600")
+		}
+		return shell(":")
+	})
+	w := startEagerWorker(t, c)
+	awaitJob(t, c, ids[8], hasEnded)
+	awaitJob(t, c, ids[10], func(v jobs.View) bool { return v.Leased })
+	w.stop()
+	for _, id := range ids[9:11] {
+		if v, err := c.Job(t.Context(), id, 0); err != nil || v.State() != jobs.StateQueued || len(v.Task.Tries) > 0 {
+			t.Errorf("a job is %s with the attempts %+v (%v)", v.State(), v.Task.Tries, err)
+		}
+	}
+}
+
+func TestRenewer_sendsOneRequestAndFindsTheLostLease(t *testing.T) {
+	for isOldNode, want := range map[bool]map[string]int{
+		false: {"POST /v1/renewals": 1, "POST LEASE": 1},
+		true:  {"POST /v1/renewals": 1, "POST LEASE": 5},
+	} {
+		c := startNode(t)
+		ids := submitAll(t, c, 5, func(int) client.Task { return client.Task{Kind: "k"} })
+		counted, counts := countRequests(t, c, isOldNode)
+		var leases []*client.Lease
+		for len(leases) < len(ids) {
+			taken, err := counted.TakeBatch(t.Context(), "k", client.WorkOptions{Lease: time.Hour}, len(ids))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, job := range taken {
+				leases = append(leases, job.Lease)
+			}
+		}
+		if _, err := c.Cancel(t.Context(), ids[2], false, jobs.AckDefault); err != nil {
+			t.Fatal(err)
+		}
+		clear(counts)
+		lost := make(chan *client.Lease, len(leases))
+		counted.Renew(t.Context(), leases, func(l *client.Lease) { lost <- l })
+		if len(lost) != 1 || <-lost != leases[2] || !maps.Equal(counts, want) {
+			t.Errorf("old node %v: the wrong leases are lost, or the requests %v are not %v", isOldNode, counts, want)
+		}
+
+		ctx, stop := context.WithCancel(t.Context())
+		var r renewer
+		var running sync.WaitGroup
+		running.Go(func() { r.run(ctx, counted, time.Millisecond) })
+		r.keep(ctx, leases[2], stop) // returns when the lease is found to be lost
+		running.Wait()
+	}
+}
+
+func TestWorker_writesALargeInputOnce(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
+	}
+	const size = 3 << 20
+	for _, isOldNode := range []bool{false, true} {
+		c := startNode(t)
+		if _, err := c.Submit(t.Context(), client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k", Input: client.Bytes(make([]byte, size))}); err != nil {
+			t.Fatal(err)
+		}
+		counted, _ := countRequests(t, c, isOldNode)
+		before := bytesWritten(t)
+		w := startEagerWorker(t, counted)
+		out, _, reason := runTask(t, c, client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k2"}) // after the first job
+		w.stop()
+		// The node, in the same process, writes the input to its socket.
+		if written := bytesWritten(t) - before; out != "0\n" || written < 2*size || written >= 3*size {
+			t.Errorf("old node %v: %d bytes were written for an input of %d (%q, %q)", isOldNode, written, size, out, reason)
+		}
+	}
+}
+
+func bytesWritten(t *testing.T) int {
+	text, err := os.ReadFile("/proc/self/io")
+	if err != nil {
+		t.Skip(err)
+	}
+	n, _ := strconv.Atoi(regexp.MustCompile(`wchar: (\d+)`).FindStringSubmatch(string(text))[1]) // digits
+	return n
+}
