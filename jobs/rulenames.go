@@ -1,6 +1,6 @@
 package jobs
 
-// Replication rules that the simulator (node/sim) breaks in turn, to prove that each violation is
+// Replication rules that the simulator (node/internal/tools/sim) breaks in turn, to prove that each violation is
 // detected. Only a build with the tag mutants can break a rule.
 //
 // A row is a job's replicated state. A node's feed lists its rows in commit order, numbered by lseq, and is sent in

@@ -2,7 +2,7 @@
 
 package jobs
 
-// Break is the rule that is switched off, "" for none. See node/sim.
+// Break is the rule that is switched off, "" for none. See node/internal/tools/sim.
 var Break string
 
 func broken(rule string) bool { return Break == rule }

@@ -7,7 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
-	"workmanager/node/internal/index"
+	"workmanager/node/run/own/index"
 )
 
 // LocalRuns makes a node the index of the journals in a state directory.

@@ -63,7 +63,7 @@
 // The core is synchronous, takes time as an argument and has no goroutine: state.go,
 // wait.go, floor.go, and the engine: engine.go, answer.go (requests of the peer), take.go
 // (its replies), stale.go (replies that cannot be stored), twin.go (two nodes with one name).
-// The simulator (node/sim) drives it.
+// The simulator (node/internal/tools/sim) drives it.
 // Around it are follow.go and serve.go (HTTP), events.go (gossip and the engine), calls.go
 // and consume.go (calls to the peer), repair.go (comparing) and run.go (the loops).
 // Package wire has the messages and their encoding; package gossip runs memberlist.

@@ -21,7 +21,7 @@ import (
 // the floor. jobs.Receive merges two rows: Ignored means dropped by retention, Changed that the merge adds something,
 // and Echo that the result equals the peer's row. A task is a program job's attempts and blob hashes, stored under
 // the row number n. Job.Missing means that the input is lost; V1 is the hash of the command and inputs.
-// jobs.Broken is true only in mutation tests, where node/sim shows why each rule is needed.
+// jobs.Broken is true only in mutation tests, where node/internal/tools/sim shows why each rule is needed.
 
 // parking is the writer's state for parked versions. The collections cover the open transaction.
 type parking struct {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/units"
+	"workmanager/node/internal/units"
 )
 
 // kind describes whether a flag takes a value.

@@ -12,7 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 )
 
 func dataDirFlag(usage string) cli.Flag {

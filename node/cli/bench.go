@@ -11,9 +11,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/hashchain"
-	"workmanager/node/bench"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
+	"workmanager/node/internal/tools/bench"
 )
 
 func (p *program) benchCommand() *cli.Command {

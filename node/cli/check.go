@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/doctor"
+	"workmanager/node/internal/tools/doctor"
 )
 
 func checkFlags() []cli.Flag {

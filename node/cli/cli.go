@@ -12,9 +12,9 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node"
-	"workmanager/node/cli/screen"
-	"workmanager/node/link"
-	"workmanager/node/private"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/run/hosts/link"
+	"workmanager/node/run/own/private"
 )
 
 // program holds the state of one invocation.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/private"
+	"workmanager/node/run/own/private"
 )
 
 const dashboardName = "dashboard"

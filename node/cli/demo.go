@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/demo"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
+	"workmanager/node/internal/tools/demo"
 )
 
 func (p *program) demoCommand() *cli.Command {

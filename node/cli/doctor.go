@@ -9,7 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
-	"workmanager/node/doctor"
+	"workmanager/node/internal/tools/doctor"
 )
 
 func (p *program) doctorCommand() *cli.Command {

@@ -16,7 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
-	"workmanager/node/cli/screen"
+	"workmanager/node/cli/internal/screen"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"

@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/web/client"
 )
 

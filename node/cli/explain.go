@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 )
 
 func (p *program) explainCommand() *cli.Command {

@@ -8,7 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 )
 

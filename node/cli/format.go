@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/cli/screen"
+	"workmanager/node/cli/internal/screen"
 )
 
 // The formats of -o. json is one indented document; jsonl has the same fields, one item per line.

@@ -8,8 +8,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
-	"workmanager/node/link"
 	"workmanager/node/run"
+	"workmanager/node/run/hosts/link"
 )
 
 // maxAllocations bounds --slurm.

@@ -16,7 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/durable"
-	"workmanager/node/cli/screen"
+	"workmanager/node/cli/internal/screen"
 	"workmanager/web/client"
 )
 

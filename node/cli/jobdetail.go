@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"

@@ -15,8 +15,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lazyregexp"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )

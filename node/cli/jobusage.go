@@ -7,8 +7,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
 )
 
 // This file shows what attempts used: in "job ls --sort", and in "job get".

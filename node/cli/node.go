@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
-	"workmanager/node/cli/screen"
-	"workmanager/node/doctor"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/tools/doctor"
 	"workmanager/node/keys"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"workmanager/jobs"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )

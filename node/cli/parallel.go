@@ -14,13 +14,13 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
-	"workmanager/node/internal/legacy"
-	"workmanager/node/parallel"
-	"workmanager/node/private"
 	"workmanager/node/run"
+	"workmanager/node/run/own/legacy"
+	"workmanager/node/run/own/private"
+	"workmanager/node/run/parallel"
 )
 
 // parallelName is the command that parses its own arguments.

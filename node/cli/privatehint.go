@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/private"
+	"workmanager/node/run/own/private"
 	"workmanager/web/api"
 )
 

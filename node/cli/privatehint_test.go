@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/private"
+	"workmanager/node/run/own/private"
 )
 
 func TestPrivateHint_repeatsTheCommandIfThereArePrivateRuns(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 
 	"workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
-	"workmanager/node/private"
+	"workmanager/node/run/own/private"
 	"workmanager/web/client"
 )
 

@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/worker"
 	"workmanager/node/internal/exec"
-	"workmanager/node/internal/gpu"
+	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/run"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"

@@ -17,13 +17,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
-	"workmanager/node/internal/legacy"
-	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
+	"workmanager/node/run/own/legacy"
+	"workmanager/node/run/own/private"
 	"workmanager/node/run/template"
 )
 

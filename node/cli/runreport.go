@@ -12,10 +12,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
-	"workmanager/node/internal/index"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
 	"workmanager/node/run"
+	"workmanager/node/run/own/index"
 	"workmanager/node/run/template"
 	"workmanager/web"
 	"workmanager/web/api"

@@ -12,11 +12,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
-	"workmanager/node/internal/legacy"
-	"workmanager/node/private"
+	"workmanager/node/internal/display"
 	"workmanager/node/run"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/own/legacy"
+	"workmanager/node/run/own/private"
 	"workmanager/node/run/template"
 	"workmanager/web/client"
 )

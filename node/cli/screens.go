@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/cli/screen"
+	"workmanager/node/cli/internal/screen"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 )

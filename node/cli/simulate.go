@@ -9,7 +9,7 @@ import (
 
 	"workmanager/ec2/ec2sim"
 	"workmanager/jobs/worker"
-	"workmanager/node/sim"
+	"workmanager/node/internal/tools/sim"
 )
 
 func (p *program) simulateCommand() *cli.Command {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/sim"
+	"workmanager/node/internal/tools/sim"
 )
 
 func TestRepeatCommand_givesTheSameConfig(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
-	"workmanager/node/doctor"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
+	"workmanager/node/internal/tools/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
 	"workmanager/web/client"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/doctor"
+	"workmanager/node/internal/tools/doctor"
 	"workmanager/web/api"
 )
 

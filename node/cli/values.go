@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node/units"
+	"workmanager/node/internal/units"
 )
 
 // This file has the value types of flags and environment variables. They replace the parsers of

@@ -16,7 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/receipt"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/web/client"
 )
 

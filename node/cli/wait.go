@@ -9,8 +9,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/cli/screen"
-	"workmanager/node/display"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/internal/display"
 	"workmanager/web/client"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/node/bench"
+	"workmanager/node/internal/tools/bench"
 )
 
 func TestBenchPrograms_measuresEveryPart(t *testing.T) {

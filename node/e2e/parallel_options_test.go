@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/node/parallel"
+	"workmanager/node/run/parallel"
 )
 
 // optionSamples has a value, as shell words, for each supported option that takes one. The key is

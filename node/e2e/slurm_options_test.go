@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	hostlink "workmanager/node/link"
+	hostlink "workmanager/node/run/hosts/link"
 )
 
 // This file has the cases of TestSlurm_cluster about options, and about the time for a checkpoint.

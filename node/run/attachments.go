@@ -8,8 +8,8 @@ import (
 	"os"
 	"slices"
 
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/output"
+	"workmanager/node/run/shared"
 )
 
 // attachments describes the files and variables that are part of every job of a run: the files of --with, and

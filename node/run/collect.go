@@ -14,9 +14,9 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/shared"
 )
 
 // This file fetches the outputs of a run from its node.

@@ -16,7 +16,7 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
-	"workmanager/node/internal/gpu"
+	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/run/output"
 	"workmanager/node/run/template"
 )

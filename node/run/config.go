@@ -7,10 +7,10 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/joblog"
+	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 )
 

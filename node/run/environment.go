@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/node/run/template"

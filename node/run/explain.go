@@ -8,7 +8,7 @@ import (
 	"io"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
 )
 

@@ -21,8 +21,8 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/shared"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

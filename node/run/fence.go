@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/run/internal/shared"
+	"workmanager/node/run/shared"
 	"workmanager/web/client"
 )
 

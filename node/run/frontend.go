@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/output"
 )

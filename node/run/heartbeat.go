@@ -7,8 +7,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/shared"
 	"workmanager/web/api"
 )
 

@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 )
 
 // This file decides what happens when a host joins or fails a job. A machine that is set aside gets no further jobs.

@@ -14,7 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 )
 

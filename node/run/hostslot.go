@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 )
 
 // hostSlot executes programs on a host.

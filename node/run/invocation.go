@@ -14,8 +14,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 )
 

@@ -9,9 +9,9 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/shared"
 )
 
 // jobSpec is what follows from an input and the command. Apart from receiver, it does not change after the

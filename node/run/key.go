@@ -7,8 +7,8 @@ import (
 	"os"
 	"strconv"
 
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/shared"
 )
 
 // This file names runs and jobs. The formats are stored and must not change; see TestKeys_matchReleasedFormat.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs/joberr"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 )
 
 // This file decides which losses of a host count against the jobs that ran there. A suspect is a job that may be

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 )
 
 func TestLossRecord_failsAJobOnlyForItsOwnLosses(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"workmanager/jobs"
-	"workmanager/node/link"
-	"workmanager/node/run/internal/shared"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/shared"
 )
 
 // nodeBackend gets the results of a run through a node, which stores the outputs. The journal has the facts

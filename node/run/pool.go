@@ -9,7 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 )
 

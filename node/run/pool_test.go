@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 )
 
 // grantOf returns the grant for a claim, or nil if the claim would wait.

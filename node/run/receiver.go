@@ -18,8 +18,8 @@ import (
 
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
 	"workmanager/node/run/fileglob"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/node/link"
 	"workmanager/node/run/fileglob"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 )
 

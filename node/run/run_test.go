@@ -19,7 +19,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"

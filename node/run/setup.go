@@ -14,10 +14,10 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
-	"workmanager/node/internal/gpu"
-	"workmanager/node/run/internal/shared"
+	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"workmanager/node/run/fileglob"
-	"workmanager/node/run/internal/shared"
 	"workmanager/node/run/output"
+	"workmanager/node/run/shared"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
-	"workmanager/node/display"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/output"

@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"workmanager/jobs/joberr"
-	"workmanager/node/link"
 	"workmanager/node/run/fileglob"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"

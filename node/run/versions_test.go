@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"workmanager/node/internal/exec"
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 
 	"workmanager/node/run/journal"
 )

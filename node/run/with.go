@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"workmanager/node/link"
+	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )

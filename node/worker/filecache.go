@@ -15,7 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
-	"workmanager/node/internal/slotdir"
+	"workmanager/node/internal/exec/slotdir"
 	"workmanager/web/client"
 )
 

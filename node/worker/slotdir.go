@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs/command"
-	"workmanager/node/internal/slotdir"
+	"workmanager/node/internal/exec/slotdir"
 	"workmanager/web/client"
 )
 

@@ -17,7 +17,7 @@ import (
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node/internal/batch"
 	"workmanager/node/internal/exec"
-	"workmanager/node/internal/slotdir"
+	"workmanager/node/internal/exec/slotdir"
 	"workmanager/web/client"
 )
 

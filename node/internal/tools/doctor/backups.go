@@ -1,0 +1,60 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs"
+	"workmanager/node"
+	"workmanager/node/internal/display"
+)
+
+const (
+	// DefaultBackupDir is where workmanager-backup.service writes.
+	DefaultBackupDir = "/var/backups/workmanager"
+	// staleBackup is longer than the timer's day plus its random delay.
+	staleBackup = 30 * time.Hour
+)
+
+// checkBackups checks the age, size and completeness of the backups in a directory. isSet is false
+// for the default directory, which need not exist.
+func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now time.Time) {
+	list, err := node.ListBackups(ctx, dir)
+	switch {
+	case !isSet && errors.Is(err, fs.ErrNotExist):
+		d.add("backups", Skip, "", "%s does not exist, and no --backup-dir was given", dir)
+		return
+	case !isSet && errors.Is(err, fs.ErrPermission):
+		d.add("backups", Skip, "", "%s is readable only by root and the node's user", dir)
+		return
+	case err != nil:
+		d.add("backups", Fail, "set --backup-dir to the --out directory of 'workmanager backup'", "%v", err)
+		return
+	}
+	const next = "run 'systemctl start workmanager-backup' or your own backup command; 'journalctl -u workmanager-backup' shows why a backup failed"
+	if len(list) == 0 {
+		d.add("backups", Warn, next, "%s has no backups", dir)
+		return
+	}
+	var bytes int64
+	newest := list[0]
+	for _, b := range list {
+		if bytes += b.Bytes; !b.MadeAt.Before(newest.MadeAt) {
+			newest = b
+		}
+	}
+	what := fmt.Sprintf("%s has %s in %s", dir, jobs.Plural(len(list), "backup"), humanize.IBytes(uint64(bytes)))
+	switch age := max(now.Sub(newest.MadeAt), 0); {
+	case !newest.Complete:
+		d.add("backups", Warn, next, "%s; the newest, %s, is incomplete", what, newest.Path)
+	case age > staleBackup:
+		d.add("backups", Warn, next, "%s; the newest is %s old", what, display.Duration(age))
+	default:
+		d.add("backups", OK, "", "%s; the newest is %s old", what, display.Duration(age))
+	}
+}

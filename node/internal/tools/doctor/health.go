@@ -1,0 +1,119 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/internal/display"
+	"workmanager/node/status"
+	"workmanager/node/worker"
+	"workmanager/web/api"
+)
+
+// The exit codes of monitoring systems such as Nagios.
+const (
+	HealthOK = iota
+	HealthWarning
+	HealthCritical
+	HealthUnknown
+)
+
+var healthStates = []string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
+
+// Health is the result of 'workmanager status --check'.
+type Health struct {
+	State    string   `json:"state"` // OK, WARNING, CRITICAL or UNKNOWN
+	Code     int      `json:"code"`
+	Problems []string `json:"problems"` // critical problems first
+	Summary  string   `json:"said"`     // the problems and the main figures in one line
+}
+
+// UnknownHealth returns the result for a node whose status could not be read.
+func UnknownHealth(err error) Health {
+	return Health{State: healthStates[HealthUnknown], Code: HealthUnknown, Problems: []string{err.Error()}, Summary: err.Error()}
+}
+
+// CheckHealth evaluates a node's status. oldest limits how long a job may be queued (0 means no
+// limit), lag limits the replication lag, and nodes is the number of nodes that must be up.
+// A conflicting value is a second, different hash for one job; a row is a job's replicated state.
+// A quarantined worker is barred from leases. Launches start the worker machines of the fleet.
+func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
+	critical, warnings := []string{}, []string{}
+	note := func(list *[]string, isTrue bool, format string, args ...any) {
+		if isTrue {
+			*list = append(*list, fmt.Sprintf(format, args...))
+		}
+	}
+	up := 1
+	if s.Peer.Heard || s.Peer.Session == "sync" || s.Peer.Session == "catchup" {
+		up = 2 // the peer has just responded, or replication is running
+	}
+	open := s.Queued + s.Leased
+	note(&critical, !s.Writable, "new jobs are refused: %s", s.WriteProblem)
+	note(&critical, s.ValueAlarms() > 0, "%s detected", jobs.Plural(s.ValueAlarms(), "conflicting value"))
+	for _, kind := range s.ProgramConflicts {
+		critical = append(critical, "alarm: "+jobs.DescribeConflict(kind))
+	}
+	note(&critical, s.Peer.Compare.Alarms > 0, "%s damaged", jobs.Plural(s.Peer.Compare.Alarms, "row"))
+	note(&critical, status.BlobAlarm(&s) != "", "%s", status.BlobAlarm(&s))
+	note(&critical, open > 0 && s.Workers == 0, "%s and no worker", jobs.Plural(open, "job"))
+	note(&critical, up < nodes, "only %d of %d nodes is up", up, nodes)
+	if c := s.Certificate; c != nil {
+		left := min(c.DaysLeft, c.CADaysLeft)
+		list := &warnings
+		if left < 7 {
+			list = &critical
+		}
+		note(list, left < WarnDays, "a certificate expires in %s", jobs.Plural(max(left, 0), "day"))
+	}
+	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
+		age := s.Now.Sub(*at)
+		note(&warnings, age > oldest, "%s without a worker for %s", jobs.Plural(s.AllKinds.Unserved, "program job"), display.Duration(age))
+	}
+	note(&warnings, s.AllKinds.RefusedOutputs > 0, "no space for the output of %s: free disk space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
+	note(&warnings, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that succeed on other workers", jobs.Plural(s.AllKinds.SetAside, "worker"))
+	if at := s.OldestQueuedAt; at != nil && oldest > 0 {
+		age := s.Now.Sub(*at)
+		note(&warnings, age > oldest, "the oldest job has been queued for %s", display.Duration(age))
+	}
+	warnings = append(warnings, status.Apart(&s, lag)...) // why some rows may be on one disk only
+	note(&warnings, display.Seconds(s.Peer.SkewSeconds).Abs() >= FailSkew, "the clocks of the two nodes differ by %s", display.Duration(display.Seconds(s.Peer.SkewSeconds).Abs()))
+	note(&warnings, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
+	note(&warnings, s.Fleet.Leader && s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
+	for _, u := range s.Unconfined { // why workers run programs without a sandbox
+		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeUnconfined(u), worker.SandboxHint(u.Cause)))
+	}
+	code := HealthOK
+	switch {
+	case len(critical) > 0:
+		code = HealthCritical
+	case len(warnings) > 0:
+		code = HealthWarning
+	}
+	problems := append(critical, warnings...)
+	all := s.AllJobs()
+	queued := jobs.Plural(all.Queued, "job") + " queued"
+	if n := s.AllKinds.Delayed; n > 0 {
+		queued += " (" + jobs.Commas(n) + " delayed)"
+	}
+	figures := fmt.Sprintf("node %s, %s, %d leased, %s", s.Node, queued, all.Leased, jobs.Plural(s.AllWorkers(), "worker"))
+	return Health{State: healthStates[code], Code: code, Problems: problems, Summary: strings.Join(append(problems, figures), "; ")}
+}
+
+// CertificateProblems returns a sentence for each certificate that expires soon.
+func CertificateProblems(s api.Status) []string {
+	c := s.Certificate
+	if c == nil {
+		return nil
+	}
+	var out []string
+	if c.DaysLeft < WarnDays {
+		out = append(out, fmt.Sprintf("The certificate of %s expires in %s, on %s: workmanager init --renew.", s.Node, jobs.Plural(max(c.DaysLeft, 0), "day"), c.ExpiresAt.Format(time.DateOnly)))
+	}
+	if c.CADaysLeft < WarnDays {
+		out = append(out, fmt.Sprintf("The certificate authority of the pair expires in %s, on %s: create new keys.", jobs.Plural(max(c.CADaysLeft, 0), "day"), c.CAExpiresAt.Format(time.DateOnly)))
+	}
+	return out
+}

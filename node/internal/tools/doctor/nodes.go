@@ -1,0 +1,369 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs"
+	"workmanager/node"
+	"workmanager/node/internal/display"
+	"workmanager/node/keys"
+	"workmanager/node/run/own/private"
+	"workmanager/node/status"
+	"workmanager/node/worker"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// checkNodes checks each given node and the node's peer, the other node of the pair: the API port, the
+// status, and the gossip port, on which the two nodes detect each other's failure.
+func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, gossip []string) {
+	seen := map[string]api.Status{} // by node name
+	isEncrypted := false            // the nodes use TLS, so their gossip is encrypted
+	apis := map[string]bool{}       // addresses already checked
+	for _, u := range urls {
+		host, secure := d.address(u)
+		apis[host], isEncrypted = true, isEncrypted || secure
+		if !d.checkAPI(ctx, u, host, secure) {
+			continue
+		}
+		if st, ok := d.fetchStatus(ctx, u, token); ok {
+			seen[st.Node] = st
+		}
+	}
+	for _, st := range seen {
+		if a := st.Peer.API; a != "" && !apis[a] && seen[st.Peer.Node].Node == "" {
+			d.checkPort(ctx, st.Peer.Node+"'s API", a)
+		}
+		if g := st.Peer.Gossip; g != "" && !slices.Contains(gossip, g) {
+			gossip = append(gossip, g)
+		}
+	}
+	isPeerSilent := map[string]bool{}
+	for _, node := range slices.Sorted(maps.Keys(seen)) {
+		st := seen[node]
+		d.checkStatus(st)
+		isPeerSilent[st.Peer.Gossip] = d.silent[st.Peer.API]
+	}
+	_, noKey := os.Stat(filepath.Join(d.Keys, keys.GossipFile)) // used only with --keys
+	for _, g := range gossip {
+		switch {
+		case isEncrypted && d.Keys == "":
+			d.add("port", Skip, "", "gossip at %s: skipped: encrypted gossip needs --keys with a node's key directory", g)
+		case isPeerSilent[g]:
+			d.add("port", Skip, "", "gossip at %s: skipped: that node does not respond", g)
+		case d.Keys != "" && noKey != nil:
+			d.add("port", Skip, "", "gossip at %s: skipped: %s has no %s", g, d.Keys, keys.GossipFile)
+		default:
+			d.checkGossip(ctx, g)
+		}
+	}
+	versions := map[string][]string{}
+	for name, st := range seen {
+		versions[st.Version] = append(versions[st.Version], name)
+	}
+	switch {
+	case len(versions) > 1:
+		d.add("versions", Warn, "finish the upgrade: stop, replace and start the nodes one after the other", "the nodes run different versions: %s", listVersions(versions))
+	case len(versions) == 1:
+		d.add("versions", OK, "", "%s; this program is %s", listVersions(versions), node.Version())
+	}
+}
+
+// checkPrivateNode checks the node that "run" starts, which has no port, certificate or peer.
+func (d *doctor) checkPrivateNode(ctx context.Context, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 2*d.Timeout)
+	defer cancel()
+	if st, err := cl.Status(ctx); err != nil {
+		d.add("status", Fail, private.Hint, "the private node: %v", err)
+	} else {
+		d.checkStatus(st)
+	}
+}
+
+func listVersions(versions map[string][]string) string {
+	var out []string
+	for v, nodes := range versions {
+		slices.Sort(nodes)
+		out = append(out, "node "+strings.Join(nodes, " and ")+" "+v)
+	}
+	slices.Sort(out)
+	return strings.Join(out, ", ")
+}
+
+// address returns the host:port of a node's URL, and whether the URL uses TLS.
+func (d *doctor) address(s string) (host string, secure bool) {
+	if !strings.Contains(s, "://") {
+		return s, d.CA != ""
+	}
+	u, err := url.Parse(s)
+	if err != nil {
+		return s, false
+	}
+	secure = u.Scheme == "https"
+	if u.Port() == "" {
+		return net.JoinHostPort(u.Hostname(), map[bool]string{true: "443", false: "80"}[secure]), secure
+	}
+	return u.Host, secure
+}
+
+// checkPort checks that a process listens at addr and responds.
+func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
+	defer cancel()
+	begin := time.Now()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		next := "allow TCP to " + addr + " in the security group or firewall"
+		if isRefused(err) {
+			next = "is the node running? Start it with 'workmanager node', or check 'systemctl status workmanager'"
+		}
+		d.add("port", Fail, next, "%s at %s, TCP: %v", what, addr, err)
+		return false
+	}
+	defer conn.Close()
+	took := time.Since(begin)
+	// The kernel accepts connections even for a stopped process. A running server responds to
+	// this request, if only with a TLS error.
+	end, _ := ctx.Deadline()
+	_ = conn.SetDeadline(end)
+	var one [1]byte
+	_, err = io.WriteString(conn, "GET /healthz HTTP/1.0\r\n\r\n")
+	if err == nil {
+		_, err = conn.Read(one[:])
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		d.silent[addr] = true
+		d.add("port", Fail, unresponsiveFix, "%s at %s accepts connections but does not respond within %s", what, addr, d.Timeout)
+		return false
+	}
+	d.add("port", OK, "", "%s at %s responds over TCP in %s", what, addr, display.Duration(took))
+	if host, _, err := net.SplitHostPort(addr); err == nil && IsLoopbackName(host, conn.RemoteAddr().String()) {
+		d.add("address", Warn, "use an address that other machines can reach, also in --listen and --gossip, or remove the name from the loopback line of /etc/hosts",
+			"%s resolves to %s on this machine: other machines cannot reach a node that listens there", host, conn.RemoteAddr())
+	}
+	return true
+}
+
+// unresponsiveFix is the advice for a node that accepts connections but does not respond.
+const unresponsiveFix = "check the node's process, not the firewall: it may be stopped ('kill -CONT PID' resumes it), or its machine or disk may hang"
+
+// IsLoopbackName reports whether host is a name other than localhost that resolved to the
+// loopback address addr. Debian maps a machine's own name to 127.0.1.1.
+func IsLoopbackName(host, addr string) bool {
+	at, _, err := net.SplitHostPort(addr)
+	ip := net.ParseIP(at)
+	return err == nil && ip != nil && ip.IsLoopback() && net.ParseIP(host) == nil && host != "" && !strings.EqualFold(host, "localhost")
+}
+
+func isRefused(err error) bool { return strings.Contains(err.Error(), "connection refused") }
+
+// checkAPI checks a node's port and, with TLS, the certificate.
+func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool {
+	if !d.checkPort(ctx, "the API", host) {
+		return false
+	}
+	if !secure {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
+	defer cancel()
+	// Any certificate is accepted here and verified below, to name the problem.
+	conn, err := (&tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}}).DialContext(ctx, "tcp", host) //nolint:gosec // see above
+	if err != nil {
+		d.add("certificate", Fail, "does that node run with --keys? If not, use http://", "no TLS at %s: %v", host, err)
+		return false
+	}
+	defer conn.Close()
+	chain := conn.(*tls.Conn).ConnectionState().PeerCertificates
+	leaf := chain[0]
+	opt := x509.VerifyOptions{CurrentTime: time.Now(), Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		opt.Intermediates.AddCert(c)
+	}
+	opt.DNSName, _, _ = net.SplitHostPort(host) // valid, since the dial succeeded
+	if d.CA != "" {
+		pem, err := os.ReadFile(d.CA)
+		if err != nil && d.CACopy != nil {
+			pem, err = d.CACopy, nil
+		}
+		opt.Roots = x509.NewCertPool()
+		if err != nil || !opt.Roots.AppendCertsFromPEM(jobs.Text(pem)) {
+			d.add("certificate", Fail, "use the ca.crt that 'workmanager init' created", "cannot verify %s with the CA file %s: %v", u, d.CA, cmp.Or(err, errors.New("no certificate found")))
+			return false
+		}
+	}
+	renew := "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node"
+	if _, err := leaf.Verify(opt); err != nil {
+		next := renew
+		var unknown x509.UnknownAuthorityError
+		var name x509.HostnameError
+		switch {
+		case errors.As(err, &unknown):
+			next = "set --ca to this pair's ca.crt"
+		case errors.As(err, &name):
+			next = "use a name or address that the certificate lists, or add this one with 'workmanager init --out DIR --renew --node NAME=HOST,HOST', repeating the existing hosts"
+		}
+		d.add("certificate", Fail, next, "the certificate of %s: %v", u, err)
+		return false
+	}
+	d.checkExpiry("certificate", "the certificate of "+u, leaf.NotAfter, renew)
+	return true
+}
+
+// fetchStatus gets a node's status and compares the node's clock with this machine's.
+func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, bool) {
+	ctx, cancel := context.WithTimeout(ctx, 2*d.Timeout)
+	defer cancel()
+	cl := &client.Client{URLs: []string{u}, Token: token, CAFile: d.CA, CACopy: d.CACopy, Rounds: 1}
+	defer cl.Close()
+	begin := time.Now()
+	st, err := cl.Status(ctx)
+	if err != nil {
+		next := "see the node's log"
+		if code := jobs.CodeOf(err); code == jobs.CodeAuth || code == jobs.CodeForbidden {
+			next = "set WORKMANAGER_TOKEN to a client or operator token; 'workmanager init' writes one to " + keys.EnvFile
+		}
+		d.add("status", Fail, next, "%s: %v", u, err)
+		return st, false
+	}
+	took := time.Since(begin)
+	// The node read the clock at some time during the request.
+	skew := st.Now.Sub(begin.Add(took / 2))
+	d.checkClock("the clocks of node "+st.Node+" and this machine", skew, took/2)
+	return st, true
+}
+
+func (d *doctor) checkClock(what string, skew, margin time.Duration) {
+	next := "check each machine's clock with 'timedatectl', and install chrony"
+	switch off := max(skew.Abs()-margin, 0); {
+	case off >= FailSkew:
+		d.add("clock", Fail, next, "%s differ by %s", what, display.Duration(skew.Abs()))
+	case off >= warnSkew:
+		d.add("clock", Warn, next, "%s differ by %s", what, display.Duration(skew.Abs()))
+	default:
+		d.add("clock", OK, "", "%s differ by less than %s", what, display.Duration(max(skew.Abs(), 10*time.Millisecond)+margin))
+	}
+}
+
+func (d *doctor) checkStatus(st api.Status) {
+	name := "node " + st.Node
+	k := st.AllKinds.Jobs
+	kept := st.Queued + st.Leased + st.Completed + st.Failed + st.Cancelled + k.Queued + k.Leased + k.Completed + k.Failed + k.Cancelled
+	size := fmt.Sprintf("%s keeps %s in %s, and has %s free", name, jobs.Plural(kept, "job"),
+		humanize.IBytes(uint64(max(0, st.StoreBytes+st.WALBytes))), humanize.IBytes(uint64(max(0, st.DiskFreeBytes))))
+	if st.Writable {
+		d.add("database", OK, "", "%s", size)
+	} else {
+		next := "free disk space on the node, or raise --max-store-bytes"
+		if strings.HasSuffix(st.Peer.Refused, st.WriteProblem) { // the cause is a duplicate node name
+			next = "stop one of the two nodes with this name, then restart this node if you kept it"
+		}
+		d.add("database", Fail, next, "%s rejects new jobs: %s", name, st.WriteProblem)
+	}
+	for _, kind := range st.ProgramConflicts {
+		d.add("programs", Fail, "'workmanager program ls' shows the version in effect", "%s: %s", name, jobs.DescribeConflict(kind))
+	}
+	if st.ValueAlarms() > 0 { // conflicting values of a hash job
+		d.add("values", Fail, "see the node's log, and WorkmanagerValuesDisagree in /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.ValueAlarms(), "pair"))
+	}
+	if alarm := status.BlobAlarm(&st); alarm != "" { // jobs lost an input or output to disk damage
+		d.add("values", Fail, "see the node's log, and WorkmanagerBlobsLost in /docs/alerts", "at %s, %s", name, alarm)
+	}
+	if n := len(st.Audit.Quarantined); n > 0 {
+		d.add("values", Fail, "stop that worker, or run 'workmanager quarantine lift' once its machine is repaired", "%s has quarantined %s, including %s: %s", name, jobs.Plural(n, "worker"), st.Audit.Quarantined[0].Worker, st.Audit.Quarantined[0].Reason)
+	}
+	if c := st.Certificate; c != nil {
+		if c.CADaysLeft < WarnDays {
+			d.checkExpiry("authority", "the CA certificate of "+name, c.CAExpiresAt, "create new keys with 'workmanager init' and restart both nodes with them")
+		}
+	}
+	for _, u := range st.Unconfined { // workers that run programs without a sandbox
+		d.add("sandbox", Warn, worker.SandboxHint(u.Cause)+"; then restart those workers, or the node that runs the fleet", "%s: %s", name, DescribeUnconfined(u))
+	}
+	d.checkFleet(name, st.Fleet)
+	d.checkPeer(name, st)
+}
+
+// checkFleet warns if the launching of EC2 workers is paused.
+func (d *doctor) checkFleet(name string, f api.FleetStatus) {
+	switch {
+	case f.Paused == "":
+	case f.PauseAsked:
+		d.add("fleet", Warn, "run 'workmanager fleet resume'", "%s launches no workers: %s", name, f.Paused)
+	case f.Paused == api.PausedForNow: // replaces the reason in a client's view
+		d.add("fleet", Warn, "run doctor with an operator's token to see the reason", "%s launches no workers", name)
+	default:
+		d.add("fleet", Warn, "'workmanager fleet explain' lists the rejected launches", "%s launches no workers: %s", name, f.Paused)
+	}
+}
+
+func (d *doctor) checkPeer(name string, st api.Status) {
+	peer := st.Peer
+	trouble := strings.Join(PeerProblems(st), " ")
+	switch {
+	case peer.Session == api.SessionNone:
+		d.add("peer", Warn, "start a second node with --join and this node's gossip address", "%s has no peer: every job is on one disk", name)
+		return
+	case peer.Refused != "":
+		d.add("peer", Fail, "both nodes need the same --cluster and keys, but different names and data directories", "%s and its peer do not replicate: %s", name, peer.Refused)
+	case d.silent[peer.API]:
+		d.add("peer", Fail, unresponsiveFix, "%s: %s", name, trouble)
+	case peer.Session == "down":
+		d.add("peer", Fail, "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?", "%s: %s", name, trouble)
+	case peer.Session == "connected": // only one direction works
+		d.add("peer", Fail, "open the ports in both directions: API (TCP) and gossip (TCP and UDP)", "%s: %s", name, trouble)
+	case len(status.Apart(&st, status.InFlight)) > 0: // some rows (job states) may be on a single disk
+		d.add("peer", Fail, "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress", "%s: %s", name, trouble)
+	case trouble != "":
+		d.add("peer", Warn, "'workmanager status' shows both nodes", "%s: %s", name, trouble)
+	default:
+		d.add("peer", OK, "", "%s and node %s are in sync, %s behind", name, peer.Node, jobs.Plural(peer.UnderReplicated, "row"))
+	}
+	if peer.Session != "down" {
+		d.checkClock(fmt.Sprintf("the clocks of %s and node %s", name, peer.Node), display.Seconds(peer.SkewSeconds), 0)
+	}
+}
+
+// checkGossip checks that gossip responds over TCP and UDP.
+func (d *doctor) checkGossip(ctx context.Context, addr string) {
+	took, tcp, udp := node.ProbeGossip(ctx, addr, d.Cluster, keys.Files{Dir: d.Keys}, d.Timeout)
+	if tcp != nil {
+		next := "allow TCP to " + addr + " in the security group or firewall"
+		if isRefused(tcp) {
+			next = "is the node running, with this --gossip address?"
+		}
+		d.add("port", Fail, next, "gossip at %s, TCP: %v", addr, tcp)
+	} else {
+		d.add("port", OK, "", "gossip at %s responds over TCP", addr)
+	}
+	switch {
+	case udp == nil:
+		d.add("port", OK, "", "gossip at %s responds over UDP in %s", addr, display.Duration(took))
+	case tcp != nil:
+		d.add("port", Fail, "fix TCP first", "gossip at %s, UDP: %v", addr, udp)
+	default:
+		next := "allow UDP to " + addr + " in the security group or firewall, since failure detection is slower over TCP"
+		if d.Keys == "" {
+			next += "; or pass the node's --keys and --cluster, without which it ignores the probe"
+		} else if d.Cluster == "" {
+			next += "; or pass the node's --cluster, without which it ignores the probe"
+		}
+		d.add("port", Fail, next, "gossip at %s, UDP: %v", addr, udp)
+	}
+}

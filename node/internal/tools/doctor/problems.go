@@ -1,0 +1,70 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/internal/display"
+	"workmanager/node/status"
+	"workmanager/web/api"
+)
+
+// Thresholds and descriptions shared by 'workmanager status' and doctor.
+const (
+	// WarnDays is the number of days before a certificate expires at which warnings begin.
+	WarnDays = 30
+	// warnSkew is the smallest clock difference to warn about.
+	warnSkew = 500 * time.Millisecond
+	// FailSkew is the clock difference at which displayed times, retention and token expiry go wrong.
+	FailSkew = 30 * time.Second
+)
+
+// PeerProblems returns a sentence for each problem in the replication with the other node, the peer.
+func PeerProblems(s api.Status) []string {
+	peer := s.Peer
+	name := cmp.Or(peer.Node, "the peer")
+	var out []string
+	say := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	for _, why := range status.Apart(&s, status.InFlight) { // why the nodes are out of sync, beyond normal lag
+		say("%s.", strings.ToUpper(why[:1])+why[1:])
+	}
+	if c := peer.Compare; c.Alarms > 0 {
+		say("ALARM: %s damaged, or different at the two nodes again after a repair; see the node's log.", jobs.Plural(c.Alarms, "job"))
+	}
+	if c := peer.Compare; c.Error != "" {
+		say("The last comparison of the two nodes failed: %s.", c.Error)
+	}
+	if d := display.Seconds(peer.SkewSeconds); d.Abs() >= warnSkew && peer.Session != "down" {
+		say("The clock of %s is %s.", name, DescribeSkew(peer.SkewSeconds))
+	}
+	return out
+}
+
+// DescribeSkew describes the offset of a clock from this node's clock.
+func DescribeSkew(seconds float64) string {
+	d := display.Seconds(seconds)
+	switch {
+	case d.Abs() < 10*time.Millisecond:
+		return "in step"
+	case d > 0:
+		return display.Duration(d) + " ahead"
+	}
+	return display.Duration(-d) + " behind"
+}
+
+// DescribeUnconfined returns a sentence about workers that lack a sandbox for registered programs, which an
+// operator has stored at the nodes. u.Fleet means the workers that the node starts on its own machine.
+func DescribeUnconfined(u api.Unconfined) string {
+	where := jobs.Plural(u.Workers, "worker")
+	if u.Fleet {
+		where = "the workers of --fleet process"
+	}
+	text := "registered programs run without a sandbox on " + where
+	if u.Cause != api.CauseOther {
+		text += fmt.Sprintf(": sysctl %s forbids user namespaces", u.Cause)
+	}
+	return text
+}
