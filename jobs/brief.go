@@ -131,7 +131,7 @@ func (r *Row) ExtraBytes() int {
 func (r *Row) Contents() []Content {
 	b, j := r.Brief, &r.Job
 	switch {
-	case b == nil || j.Purged || j.Missing || j.Expired && !broken(RuleExpiredNamesNone): // broken is true only in mutation tests
+	case b == nil || j.Purged || j.Missing || j.Expired:
 		return nil
 	case j.Rank == Open:
 		return b.inputs
@@ -181,9 +181,6 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 // cmpBriefs orders two briefs of the same action by attempt state, then by submission options.
 func cmpBriefs(a, b *Brief) int {
 	run := a.Run.compare(&b.Run)
-	if broken(RuleRunTravels) {
-		run = 0
-	}
 	return cmp.Or(run, strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
 		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input),
 		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output),

@@ -30,9 +30,6 @@ type Cursor struct {
 
 // Covers reports whether the row with lseq l was read.
 func (c Cursor) Covers(l LSeq) bool {
-	if broken(RuleBothStretches) {
-		return l <= c.At
-	}
 	return l <= c.BackAt || c.BackTo < l && l <= c.At
 }
 
@@ -58,9 +55,6 @@ func (b BootChain) find(boot ID) int {
 // that boot ended at or above SeenHead. Otherwise numbers above the end were
 // assigned twice, or the disk was replaced, and the reader must start over.
 func (b BootChain) Covers(c Cursor) bool {
-	if broken(RuleBootChain) {
-		return true
-	}
 	i := b.find(c.Boot)
 	if i < 0 {
 		return false
@@ -109,10 +103,6 @@ func (b BootChain) Resume(c Cursor, head LSeq) (from Cursor, reset bool) {
 	if b.Covers(c) {
 		return c, false
 	}
-	if i := b.find(c.Boot); i >= 0 && broken(RuleReset) {
-		c.At = min(c.At, b[i+1].StartLSeq-1)
-		return c, false
-	}
 	return Begin(b[len(b)-1].ID, head, c), true
 }
 
@@ -121,9 +111,6 @@ func (b BootChain) Resume(c Cursor, head LSeq) (from Cursor, reset bool) {
 // at once.
 func Begin(boot ID, head LSeq, had Cursor) Cursor {
 	c := Cursor{Boot: boot, At: head, SeenHead: head, BackTo: head}
-	if broken(RuleRefillRestarts) {
-		c.BackAt = had.BackAt
-	}
 	return c.endBackfill()
 }
 
@@ -173,9 +160,7 @@ func Receive(here *Row, in Row, floor time.Time) Arrival {
 		if Diverge(here.Job, in.Job) || disagreeRungs(here.Job, in.Job) && cmpWork(here.Job, in.Job) == 0 {
 			now.Job, _ = now.Job.Distrust() // this is replicated to the sender, which rolls back its row too
 		}
-	} else if in.Job.Ended() && in.Job.Key().Before(floor) && !broken(RuleFloor) {
-		return Arrival{Row: in, Ignored: true}
-	} else if !in.Job.Ended() && in.Job.Key().Before(floor) && (broken(RuleOpenBelowFloor) || broken(RuleFloorAgreed)) {
+	} else if in.Job.Ended() && in.Job.Key().Before(floor) {
 		return Arrival{Row: in, Ignored: true}
 	}
 	now.Job, _ = now.Job.Raised(floor)
@@ -185,7 +170,7 @@ func Receive(here *Row, in Row, floor time.Time) Arrival {
 	return Arrival{
 		Row:     now,
 		Changed: here == nil || !now.Job.Equal(here.Job) || !bytes.Equal(now.Ext, here.Ext) || !now.Brief.equal(here.Brief),
-		Echo:    now.Job.Equal(in.Job) && bytes.Equal(now.Ext, in.Ext) && now.Brief.equal(in.Brief) || broken(RuleEcho),
+		Echo:    now.Job.Equal(in.Job) && bytes.Equal(now.Ext, in.Ext) && now.Brief.equal(in.Brief),
 	}
 }
 
@@ -193,7 +178,7 @@ func Receive(here *Row, in Row, floor time.Time) Arrival {
 // that this node has promised, is ignored in any state: a copy may arrive long after the job was
 // dropped.
 func ReceiveCopy(here *Row, in Row, floor, promise time.Time) Arrival {
-	if in.Job.Key().Before(later(floor, promise)) && !broken(RuleCopyAboveFloor) {
+	if in.Job.Key().Before(later(floor, promise)) {
 		return Arrival{Row: in, Ignored: true}
 	}
 	return Receive(here, in, floor)
@@ -238,7 +223,7 @@ type Reading struct {
 // complete. The result is false for a late chunk, requested from another cursor: the rows are valid,
 // the cursor is not.
 func (r Reading) Take(c Chunk) (Reading, bool) {
-	if r.Cursor != c.From && !broken(RuleLateChunk) {
+	if r.Cursor != c.From {
 		return r, false
 	}
 	if c.Reset {

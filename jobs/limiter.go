@@ -78,9 +78,6 @@ func (l *Limiter) freeSlots(leased int) int {
 	if l.Limit.Concurrency == 0 {
 		return math.MaxInt
 	}
-	if broken(RulePermitHoldsSlot) {
-		return l.Limit.Concurrency - leased
-	}
 	return l.Limit.Concurrency - leased - l.slots
 }
 
@@ -88,9 +85,6 @@ func (l *Limiter) freeStarts(now time.Time) int {
 	l.starts = l.starts.after(now.Add(-l.Limit.Rate.Per))
 	if l.Limit.Rate.Count == 0 {
 		return math.MaxInt
-	}
-	if broken(RulePermitHoldsStart) {
-		return l.Limit.Rate.Count - l.starts.total()
 	}
 	return l.Limit.Rate.Count - l.starts.total() - l.pending
 }
@@ -200,9 +194,6 @@ func (l *Limiter) Checkpoint(now time.Time) []Starts {
 // Learn adds the starts that this node has missed, given the peer's History or a Checkpoint that was
 // taken elapsed ago. It reports whether there were any.
 func (l *Limiter) Learn(history []Starts, elapsed time.Duration, now time.Time) bool {
-	if broken(RuleStartsSurvive) {
-		return false
-	}
 	var theirs startLog
 	unmatched := l.pending // the newest of their starts may be the permits that are pending here
 	for _, s := range slices.Backward(history) {

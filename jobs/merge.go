@@ -58,7 +58,7 @@ func Merge(a, b Job) Job {
 	m.Pulled = a.Pulled || b.Pulled
 	m.CreatedAt = earlier(a.CreatedAt, b.CreatedAt)
 	m.GCAfter = later(a.GCAfter, b.GCAfter)
-	if !a.CreatedAt.Equal(b.CreatedAt) && !broken(RuleLaterBirth) {
+	if !a.CreatedAt.Equal(b.CreatedAt) {
 		m.GCAfter = later(a.Key(), b.Key()) // else a late copy of the younger could outlive both
 	}
 	return m
@@ -107,9 +107,6 @@ func Diverge(a, b Job) bool {
 // is a total order on (purged, work, retries unless final, rank, verified,
 // result, err, end).
 func cmpState(a, b Job) int {
-	if broken(RulePurgeWins) && a.Purged != b.Purged {
-		return cmp.Or(cmp.Compare(a.Rank, b.Rank), CompareBool(a.Purged, b.Purged))
-	}
 	return cmp.Or(
 		CompareBool(a.Purged, b.Purged),
 		cmpMissing(a, b),
@@ -125,9 +122,6 @@ func cmpState(a, b Job) int {
 }
 
 func cmpMissing(a, b Job) int {
-	if broken(RuleMissingLoses) {
-		return 0
-	}
 	return -CompareBool(a.Missing, b.Missing)
 }
 
@@ -139,7 +133,7 @@ func cmpWork(a, b Job) int {
 // A completed or cancelled row is never retried, and wins over a concurrent
 // retry on the other node.
 func cmpRetries(a, b Job) int {
-	if a.Rank > Failed || b.Rank > Failed || broken(RuleRetryWins) {
+	if a.Rank > Failed || b.Rank > Failed {
 		return 0
 	}
 	return cmp.Compare(a.Retries, b.Retries)

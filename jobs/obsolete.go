@@ -22,7 +22,7 @@ func (j Job) FailObsolete(now time.Time) Job {
 // ReceiveAt is Receive, except that an unknown obsolete job fails at the time that now returns.
 func ReceiveAt(here *Row, in Row, floor time.Time, now func() time.Time) Arrival {
 	a := Receive(here, in, floor)
-	if here != nil || a.Ignored || !in.Job.IsObsolete(floor) || broken(RuleObsoleteFails) {
+	if here != nil || a.Ignored || !in.Job.IsObsolete(floor) {
 		return a
 	}
 	in.Job = in.Job.FailObsolete(now())

@@ -1,7 +1,11 @@
 package jobs
 
+// Broken reports whether a replication rule is switched off. It is always false, except in the tests
+// that scripts/mutants builds.
+func Broken(string) bool { return false }
+
 // Replication rules that the simulator (node/internal/tools/sim) breaks in turn, to prove that each violation is
-// detected. Only a build with the tag mutants can break a rule.
+// detected.
 //
 // A row is a job's replicated state. A node's feed lists its rows in commit order, numbered by lseq, and is sent in
 // chunks; a cursor is the peer's position in the feed. A reset rereads the feed (a backfill). A boot is a lifetime of

@@ -132,7 +132,7 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 		}
 		hash.Write(buf[:n])
 	}
-	if jobs.Value(hash.Sum(nil)) == sum || jobs.Broken(jobs.RuleCheckOffered) { // Broken is true only in mutation tests
+	if jobs.Value(hash.Sum(nil)) == sum {
 		f.markChecked(sum, info)
 		return nil
 	}

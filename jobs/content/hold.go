@@ -110,7 +110,7 @@ func (h *Held) Release() {
 	}
 	recheck := u.recheck || !u.isReferenced
 	u.recheck, u.isReferenced = false, false
-	if recheck && !jobs.Broken(jobs.RuleUnlinkAtEnd) { // Broken is true only in mutation tests
+	if recheck {
 		if _, err := h.files.unlinkUnreferenced(h.Sum); err != nil {
 			h.files.logUnlinkError(err)
 		}
@@ -140,9 +140,6 @@ const unlinkers = 16
 // Sweep unlinks and counts the files that are neither referenced nor held, up to the first error.
 func (f *Files) Sweep() (removed int, err error) {
 	for sum := range f.All() {
-		if jobs.Broken(jobs.RuleSweepAtStart) {
-			break
-		}
 		gone, err := f.drop(sum)
 		if err != nil {
 			return removed, err
@@ -157,7 +154,7 @@ func (f *Files) Sweep() (removed int, err error) {
 func (f *Files) drop(sum jobs.Value) (gone bool, err error) {
 	u := f.lockBlob(sum)
 	defer f.unlockBlob(sum, u)
-	if u.holds > 0 && !jobs.Broken(jobs.RuleHoldThenLook) {
+	if u.holds > 0 {
 		u.recheck = true
 		return false, nil
 	}

@@ -8,6 +8,6 @@ import (
 	"workmanager/jobs"
 )
 
-// With the tag mutants the rule named in the environment is switched off, and
+// Under scripts/mutants the rule named in the environment is switched off, and
 // the suite must fail. Use -count=1: the test cache does not see this variable.
 func init() { jobs.Break = os.Getenv("WORKMANAGER_BREAK") }

@@ -41,7 +41,9 @@ func (t *Tasks) Claim(claims []jobs.Claim) []bool {
 	defer t.mu.Unlock()
 	for i, c := range claims {
 		was := t.claims[c.ID]
-		if first[i] = c.Attempt > was.Attempt || jobs.Broken(jobs.RuleClaimOnce) || c.Holder != "" && c.Holder == was.Holder; first[i] { // Broken is true only in mutation tests
+		isRepeated := c.Holder != "" && c.Holder == was.Holder
+		first[i] = c.Attempt > was.Attempt || isRepeated
+		if first[i] {
 			t.claims[c.ID] = claim{c, now}
 		}
 	}

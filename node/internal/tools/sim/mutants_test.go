@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs"
 )
 
-// With the tag mutants the rule named in the environment is switched off in
+// Under scripts/mutants the rule named in the environment is switched off in
 // every test, to see what it does. Use -count=1: the test cache does not see this
 // variable.
 func init() { jobs.Break = os.Getenv("WORKMANAGER_BREAK") }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/worker"
 )
 
@@ -164,9 +163,6 @@ func Run(c Config) (out Outcome, err error) {
 		case error:
 			out.Violation = w.broken("panic", nil, "%v", r)
 		default:
-			if jobs.Broken("") { // a build that looks for bugs of the simulator itself
-				out.Violation = w.broken("panic", nil, "%v", r)
-			}
 			panic(fmt.Sprintf("seed %d, step %d: %v", c.Seed, w.step, r))
 		}
 		out.Seed, out.Trace, out.Stats = c.Seed, w.trace, w.stats

@@ -1,0 +1,104 @@
+// Mutants runs the tests that break the rules of replication, one at a time. It inserts the bugs
+// of mutants.txt through an overlay, so they are built once and the product has none of them.
+//
+// Usage, in the module's root:
+//
+//	go run ./scripts/mutants [arguments of go test]
+package main
+
+import (
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+//go:embed mutants.txt
+var mutants string
+
+func main() {
+	if err := run(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "mutants:", err)
+		os.Exit(1)
+	}
+}
+
+func run(args []string) error {
+	files, err := apply(os.DirFS("."), mutants)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "mutants")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	overlay, err := writeOverlay(dir, files)
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command("go", append([]string{"test", "-vet=off", "-tags=mutants", "-overlay=" + overlay}, args...)...)
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	return cmd.Run()
+}
+
+// apply returns the text of each file that the replacements change, by name.
+func apply(root fs.FS, replacements string) (map[string]string, error) {
+	files := map[string]string{}
+	var errs []error
+	for _, block := range strings.Split(replacements, "\n@@ ")[1:] {
+		name, lines, _ := strings.Cut(block, "\n")
+		if _, ok := files[name]; !ok {
+			text, err := fs.ReadFile(root, name)
+			if err != nil {
+				return nil, err
+			}
+			files[name] = string(text)
+		}
+		original, mutated := parse(lines)
+		if n := strings.Count(files[name], original); n != 1 {
+			errs = append(errs, fmt.Errorf("%s has this text %d times, want once; update scripts/mutants/mutants.txt:%s", name, n, original))
+		}
+		files[name] = strings.Replace(files[name], original, mutated, 1)
+	}
+	return files, errors.Join(errs...)
+}
+
+// parse returns both sides of a replacement. They begin with a newline, so that only whole lines match.
+func parse(lines string) (original, mutated string) {
+	original, mutated = "\n", "\n"
+	for line := range strings.Lines(lines) {
+		if line[0] != '+' {
+			original += line[1:]
+		}
+		if line[0] != '-' {
+			mutated += line[1:]
+		}
+	}
+	return original, mutated
+}
+
+// writeOverlay writes the files to dir, and returns the argument for -overlay.
+func writeOverlay(dir string, files map[string]string) (string, error) {
+	paths := map[string]string{}
+	for name, text := range files {
+		path := filepath.Join(dir, strconv.Itoa(len(paths))+".go")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			return "", err
+		}
+		paths[name] = path
+	}
+	data, err := json.Marshal(map[string]any{"Replace": paths})
+	if err != nil {
+		return "", err
+	}
+	overlay := filepath.Join(dir, "overlay.json")
+	return overlay, os.WriteFile(overlay, data, 0o600)
+}
