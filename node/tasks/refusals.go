@@ -10,7 +10,7 @@ import (
 // worker. A full disk is recorded, and an oversized output fails the job. ticket identifies the lease.
 func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why error) error {
 	isTooLarge := jobs.CodeOf(why) == jobs.CodeTooLarge
-	// Inbox is set only on the node that "workmanager run" starts for itself; that run stops on the error.
+	// Inbox is set only on the private node, whose run stops on the error.
 	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) {
 		return why
 	}

@@ -32,7 +32,7 @@ func (t *Tasks) Heartbeat(ctx context.Context, v jobs.Invocation) (jobs.Invocati
 	case t.newHeartbeat <- struct{}{}:
 	default:
 	}
-	if v.Ended { // the node that "run" started may stop before the periodic save
+	if v.Ended { // a private node may stop before the periodic save
 		t.saveLaunches(ctx)
 	}
 	return v, rows, nil

@@ -37,8 +37,8 @@ type Config struct {
 	// OnCancelRuns, if not nil, is called after invocations were marked as cancelled.
 	OnCancelRuns func(context.Context)
 	Max          int64 // size limit of one input or output, in bytes
-	// Inbox is a directory from which workers may submit outputs by file name. Only a private node, which
-	// "run" starts for one user, has an inbox, because every caller must be the node's own user.
+	// Inbox is a directory from which workers may submit outputs by file name. Only a private node
+	// has an inbox, because every caller must be the node's own user.
 	Inbox string
 	Now   func() time.Time
 	Log   *slog.Logger
@@ -93,11 +93,11 @@ func New(cfg Config) *Tasks {
 		records: map[recordKey]*record{}, holders: new(holderTable), newHeartbeat: make(chan struct{}, 1)}
 	t.suspects = suspectTable{chosen: suspectsByWorker{}, waits: map[jobs.Claim]suspectWait{}}
 	t.freezes.last, t.mustResume = cfg.Now(), true
-	// A private node restarts only when the next run starts, so no worker has tried to renew a lease meanwhile.
+	// A private node restarts only when the next command needs it, so no worker has tried to renew a lease meanwhile.
 	if cfg.Inbox == "" {
 		t.outage = store.UnboundedOutage
 	}
-	if cfg.Inbox != "" { // a private node lives inside a run's process, so earlier leases may be abandoned
+	if cfg.Inbox != "" { // a private node lives inside a command's process, so earlier leases may be abandoned
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}
 	t.limiters = limiters{store: cfg.Store, now: cfg.Now, wake: t.queues.notifyVersions}
