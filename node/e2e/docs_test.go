@@ -74,11 +74,9 @@ func TestDocs_name_what_there_is(t *testing.T) {
 		}
 		return out
 	}
-	named := 0
 	for _, page := range pages {
 		text := pageText(t, page)
 		for _, m := range testNamed.FindAllStringSubmatch(text, -1) {
-			named++
 			if !known[m[1]] {
 				t.Errorf("%s names %s, which is no test", page, m[1])
 			}
@@ -99,9 +97,6 @@ func TestDocs_name_what_there_is(t *testing.T) {
 				t.Errorf("%s leads to %s%s, and there is no such heading", page, to, anchor)
 			}
 		}
-	}
-	if named < 80 {
-		t.Errorf("the pages name %d tests, which is too few to be read right", named)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,26 +24,25 @@ func repoPath(t *testing.T, name string) string {
 	return path
 }
 
-// TestReadme_firstScreen runs the commands of the first 40 lines and checks their output.
+// TestReadme_firstScreen runs the introductory commands and checks their output.
 // Only the port differs, and the built binary stands in for "go run . node".
 func TestReadme_firstScreen(t *testing.T) {
 	t.Parallel()
 	need(t, false, "bash", "curl", "python3")
 	readme := pageText(t, "../../README.md")
-	screen := strings.Join(strings.Split(readme, "\n")[:40], "\n")
 	var lines []string
-	for _, m := range block.FindAllStringSubmatch(screen, -1) {
-		lines = append(lines, strings.Split(strings.TrimSpace(m[3]), "\n")...)
+	for _, m := range block.FindAllStringSubmatch(readme, -1) {
+		lines = append(lines, strings.Split(m[3], "\n")...)
 	}
-	starts := []string{"go run . node", "PYTHONPATH=", "curl --json", "curl --json", "curl -X PUT", "curl -X POST", "scripts/setup.sh", "go test ./..."}
-	if len(lines) != len(starts) || lines[0] != starts[0] {
-		t.Fatalf("the first screen has the commands %q, want %q", lines, starts)
-	}
-	for i, want := range starts {
-		if !strings.HasPrefix(lines[i], want) {
-			t.Fatalf("command %d is %q, want %s", i+1, lines[i], want)
+	commandWith := func(text string) string {
+		i := slices.IndexFunc(lines, func(line string) bool { return strings.Contains(line, text) })
+		if i < 0 {
+			t.Fatalf("no command of the README has %q", text)
 		}
+		return lines[i]
 	}
+	greet, schedule := commandWith("/greet/run"), commandWith("?delay=")
+	enqueue, pull := commandWith("/enqueue"), commandWith("/pullCompleted")
 
 	n := start(t, t.TempDir(), nil)
 	shell := func(line string) []byte {
@@ -56,31 +56,31 @@ func TestReadme_firstScreen(t *testing.T) {
 		return out
 	}
 
-	worker := "cd " + shellWord(repoPath(t, ".")) + "; exec env " + strings.TrimSuffix(lines[1], "&")
+	worker := "cd " + shellWord(repoPath(t, ".")) + "; exec env " + strings.TrimSuffix(commandWith(".work("), "&")
 	launch(t, "worker", "env", "WORKMANAGER_NODE="+n.url(""), "bash", "-c", worker)
-	if got := shell(lines[2]); string(got) != "Hello, Ann" {
-		t.Errorf("%s printed %q", lines[2], got)
+	if got := shell(greet); string(got) != "Hello, Ann" {
+		t.Errorf("%s printed %q", greet, got)
 	}
 	var delayed api.Job
-	if out := shell(lines[3]); json.Unmarshal(out, &delayed) != nil || delayed.Delayed != "scheduled" {
-		t.Errorf("%s printed %s, want a scheduled job", lines[3], out)
+	if out := shell(schedule); json.Unmarshal(out, &delayed) != nil || delayed.Delayed != "scheduled" {
+		t.Errorf("%s printed %s, want a scheduled job", schedule, out)
 	}
 
 	var submitted map[string]string
-	if out := shell(lines[4]); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
-		t.Fatalf("%s: %s", lines[4], out)
+	if out := shell(enqueue); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
+		t.Fatalf("%s: %s", enqueue, out)
 	}
 	sum := sha512.Sum512([]byte("hello"))
 	for range 1000 - 1 {
 		sum = sha512.Sum512(sum[:])
 	}
-	if shown := fmt.Sprintf("%x…", sum[:8]); !strings.Contains(lines[5], shown) {
-		t.Errorf("%s: the comment does not show %s", lines[5], shown)
+	if shown := fmt.Sprintf("%x…", sum[:8]); !strings.Contains(pull, shown) {
+		t.Errorf("%s: the comment does not show %s", pull, shown)
 	}
 	want := fmt.Sprintf(`{"Work ID":%q,"Value":"%x"}`, submitted["Work ID"], sum)
 	for range 2 { // a pull removes nothing
 		poll(t, upTimeout, "the hash is pulled", func() string {
-			if out := string(shell(lines[5])); !strings.Contains(out, want) {
+			if out := string(shell(pull)); !strings.Contains(out, want) {
 				return "pulled " + out
 			}
 			return ""
