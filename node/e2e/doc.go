@@ -3,6 +3,9 @@
 // parser. What can be shown in one process is shown beside the code; what is
 // here needs a process that can die.
 //
+// The name of a file begins with its subject: service, run, deploy or docs. The
+// harness files have what they share.
+//
 // TestMain builds the binary once. Every node listens on loopback only and
 // dies with the test. Each wait is a poll with a deadline, and a test that
 // fails prints what its nodes logged.

@@ -25,9 +25,9 @@ import (
 // history in one tree, and every run is checked twice:
 //
 //   - If it succeeds without a warning, its results must equal those of a shell loop in a clean copy of
-//     the inputs (oracle_truth_test.go).
+//     the inputs (run_oracle_truth_test.go).
 //   - A model predicts which jobs run, and a shell loop executes those in another tree. Stdout, the
-//     warnings and the files must agree, until the rules allow several outcomes (oracle_model_test.go).
+//     warnings and the files must agree, until the rules allow several outcomes (run_oracle_model_test.go).
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
 	seeds := oracleSeeds(t, tier.Rounds(24, 100, 5000))
