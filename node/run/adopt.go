@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // This file finds a job's result in another run with the same --key, or in the record of an earlier release.
@@ -35,54 +37,25 @@ func (p *planner) findOwner(r *journal.Record) *journal.Record {
 	return p.ledger.result(r.ID)
 }
 
-// hasOtherContent reports whether a job's inputs differ from another run's record with the same key. The
-// key covers only an input file. Sizes and times mean nothing here, and a file that only one side has is a difference.
-func hasOtherContent(f facts, owner *journal.Record) bool {
-	if owner.State == journal.Purged { // the stamps are erased
-		return false
-	}
-	was, now := owner.Input.Sum, f.input.Sum
-	if !owner.HasFiles { // the record of an earlier release is trusted as far as it is silent
-		return !f.isFile && was != "" && now != "" && was != now
-	}
-	if !f.isFile && was != now {
-		return true
-	}
-	for _, file := range f.files {
-		if file.Role == journal.Read && findFile(owner.Files, file.Name) == nil {
-			return true
-		}
-	}
-	for _, file := range owner.Files {
-		if file.Role != journal.Read {
-			continue
-		}
-		if here := findFile(f.files, file.Name); here == nil || here.Stamp.Sum != file.Stamp.Sum {
-			return true
-		}
-	}
-	return false
-}
-
 // avoidOtherContent gives a job under --key a new key if its own belongs to a record with other inputs.
-func (p *planner) avoidOtherContent(j *job, r *journal.Record, f facts, version []string) {
+func (p *planner) avoidOtherContent(j *job, r *journal.Record, f rules.Facts, version []string) {
 	owner := p.findOwner(r)
-	if owner == nil || !hasOtherContent(f, owner) {
+	if owner == nil || !rules.HasOtherContent(f, owner) {
 		return
 	}
-	f.last = owner
-	r.Generation = nextGeneration(f)
+	f.Last = owner
+	r.Generation = rules.NextGeneration(f)
 	p.assignKey(j, r, version)
 	p.findEarlierVersion(j, r, f, version)
 }
 
 // findChangedVersion gives a new job under --key the key that another run chose for the same inputs after they
 // had changed there, if that key has a record.
-func (p *planner) findChangedVersion(j *job, r *journal.Record, f facts, version []string) {
-	f.last = new(journal.Record)
-	changed := journal.Record{Generation: nextGeneration(f)}
+func (p *planner) findChangedVersion(j *job, r *journal.Record, f rules.Facts, version []string) {
+	f.Last = new(journal.Record)
+	changed := journal.Record{Generation: rules.NextGeneration(f)}
 	p.assignKey(j, &changed, version)
-	if owner := p.findOwner(&changed); owner != nil && !hasOtherContent(f, owner) {
+	if owner := p.findOwner(&changed); owner != nil && !rules.HasOtherContent(f, owner) {
 		r.Generation = changed.Generation
 		p.assignKey(j, r, version)
 	}
@@ -90,8 +63,10 @@ func (p *planner) findChangedVersion(j *job, r *journal.Record, f facts, version
 
 // findEarlierVersion chooses the key of a job whose inputs have changed under --key. They may have returned to
 // a content that has a result, unless the program writes its results itself: a later attempt has replaced those.
-func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version []string) {
-	differs := func(owner *journal.Record) bool { return changedInput(f, owner) != "" || hasOtherContent(f, owner) }
+func (p *planner) findEarlierVersion(j *job, r *journal.Record, f rules.Facts, version []string) {
+	differs := func(owner *journal.Record) bool {
+		return rules.ChangedInput(f, owner) != "" || rules.HasOtherContent(f, owner)
+	}
 	first := journal.Record{}
 	p.assignKey(j, &first, version)
 	if owner := p.findOwner(&first); owner != nil && !differs(owner) {
@@ -113,8 +88,8 @@ func (p *planner) findEarlierVersion(j *job, r *journal.Record, f facts, version
 
 // adopt gives a job the result that another run with the same --key, or an earlier release, has under the
 // job's ID. It returns errPlanAgain.
-func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.Record) (err error) {
-	if hasOtherContent(f, owner) { // the owner has finished since the key was chosen
+func (p *planner) adopt(ctx context.Context, j *job, f rules.Facts, r, owner *journal.Record) (err error) {
+	if rules.HasOtherContent(f, owner) { // the owner has finished since the key was chosen
 		return errPlanAgain
 	}
 	if r.Input, err = p.stamp(ctx, j, r.Input); err != nil {
@@ -126,7 +101,7 @@ func (p *planner) adopt(ctx context.Context, j *job, f facts, r, owner *journal.
 	for i, file := range r.Files {
 		switch {
 		case file.Role == journal.Read: // the content is the same, and only a stamp from here shows a later change
-			r.Files[i].Stamp = findFile(f.files, file.Name).Stamp
+			r.Files[i].Stamp = journal.FindFile(f.Files, file.Name).Stamp
 		case file.Role == journal.Returned && !journal.Stat(file.Name).HasSameSizeAndMtime(file.Stamp):
 			r.Files[i].Stamp = journal.Stamp{} // see checkAdoptedResults
 		}
@@ -175,7 +150,10 @@ func (p *planner) checkAdoptedResults(j *job, r, owner *journal.Record) {
 			p.doubts.warn(fmt.Sprintf("%s may be stale: %s", name, reason))
 		}
 	}
-	isOwnersTarget := func(s journal.Stamp) bool { return s.Exists() && (!owner.HasFiles || wasWrittenDuring(s, owner)) }
+	isOwnersTarget := func(s journal.Stamp) bool {
+		mayBeOwners := !owner.HasFiles || wasWrittenDuring(s, owner)
+		return s.Exists() && mayBeOwners
+	}
 	if r.WroteTarget && !isOwnersTarget(r.Target) {
 		check(j.target.Name, isOwnersTarget)
 	}
@@ -183,7 +161,7 @@ func (p *planner) checkAdoptedResults(j *job, r, owner *journal.Record) {
 		if file.Role != journal.Returned || file.Stamp.Exists() {
 			continue
 		}
-		if theirs := findFile(owner.Files, file.Name); theirs != nil {
+		if theirs := journal.FindFile(owner.Files, file.Name); theirs != nil {
 			check(file.Name, theirs.Stamp.HasSameSizeAndMtime)
 		}
 	}
@@ -218,7 +196,7 @@ func (p *planner) checkAdoptedVersion(r *journal.Record) {
 	}
 	changed := p.withoutWritten(p.changesFrom(source.Invocation.Programs), source.Invocation.Family)
 	if len(changed) > 0 {
-		p.doubts.warn(ListText(changed) + " changed; results from the old version kept; " + p.restartHint())
+		p.doubts.warn(display.List(changed) + " changed; results from the old version kept; " + p.restartHint())
 	}
 }
 

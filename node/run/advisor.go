@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/template"
@@ -35,7 +36,7 @@ func (f *commandFrontend) checkCommand() {
 		f.Observer.Notice(fmt.Sprintf("warning: several columns are named %s, and the first is used; a number such as {2} selects another", text))
 	}
 	if text := f.Columns.Unknown(f.Templates()); text != "" {
-		f.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, ListText(f.Columns.FirstRow)))
+		f.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, display.List(f.Columns.FirstRow)))
 	}
 	switch text := f.command.Unsupported(); text {
 	case "":

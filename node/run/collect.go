@@ -16,6 +16,7 @@ import (
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 	"workmanager/node/run/shared"
 )
 
@@ -59,7 +60,7 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 	return b.recorder.write(j, journal.Done)
 }
 
-// protectTarget applies judgeTarget to an existing target, before a worker's output replaces it.
+// protectTarget applies JudgeTarget to an existing target, before a worker's output replaces it.
 func (b *nodeBackend) protectTarget(j *job, content jobs.Content) error {
 	if j.target == nil || j.record.WroteTarget || !j.record.Target.Exists() {
 		return nil
@@ -70,20 +71,20 @@ func (b *nodeBackend) protectTarget(j *job, content jobs.Content) error {
 		}
 		return nil
 	}
-	e, v := evidence{name: j.name, result: new(exec.Result)}, verdict{}
+	e, v := rules.Evidence{Name: j.name, Result: new(exec.Result)}, rules.Verdict{}
 	b.recorder.gatherTarget(j, &e)
-	v.judgeTarget(&e, content.Size)
-	for _, text := range v.warnings {
+	v.JudgeTarget(&e, content.Size)
+	for _, text := range v.Warnings {
 		b.doubts.warn(text)
 	}
-	j.record.WroteTarget = v.placement == inTarget
-	if v.keepsOldTarget {
+	j.record.WroteTarget = v.Placement == rules.InTarget
+	if v.KeepsOldTarget {
 		return b.recorder.keepOldTarget(j)
 	}
-	return v.err
+	return v.Err
 }
 
-var errNoOutput = &lostResult{removed, "the stored output has expired or is damaged"}
+var errNoOutput = &rules.LostResult{Cause: rules.Removed, Text: "the stored output has expired or is damaged"}
 
 // fetch writes the output to the job's target. A small output for stdout is downloaded early, to overlap the downloads.
 func (b *nodeBackend) fetch(ctx context.Context, j *job, remote *shared.Job, content jobs.Content) error {
@@ -134,14 +135,14 @@ func (b *nodeBackend) review(ctx context.Context, j *job, remote *shared.Job) (e
 		j.origin = fromEarlier
 	}
 	// The job is from an earlier release or another machine, or a power cut has lost its record.
-	isStranger := remote.WasCompleted && !j.reason.continuesRecord()
+	isStranger := remote.WasCompleted && !j.reason.ContinuesRecord()
 	if isStranger {
 		if record.Input, err = b.planner.stamp(ctx, j, record.Input); err != nil {
 			return err
 		}
 		record.IsFile = j.IsFile || record.Input.Exists()
 		if b.Key == "" && record.Input.Ctime > status.DoneAt.UnixNano() {
-			return &lostResult{rejected, "the input has changed"}
+			return &rules.LostResult{Cause: rules.Rejected, Text: "the input has changed"}
 		}
 	}
 	record.WroteTarget = j.target != nil && j.bytes == 0 && hasOwnTarget(j, status.CreatedAt) // a worker may share this file system
@@ -173,7 +174,7 @@ func (b *nodeBackend) reviewLostFiles(j *job, stderr []byte, lost []string) erro
 			}
 		}
 		if b.Key == "" {
-			return &lostResult{rejected, "the files are on a worker"}
+			return &rules.LostResult{Cause: rules.Rejected, Text: "the files are on a worker"}
 		}
 	}
 	b.printer.logRemote(j, stderr)

@@ -49,7 +49,7 @@ func (f *commandFile) fingerprint() string {
 	for _, file := range f.found {
 		parts = append(parts, filepath.Base(file.Name), fingerprint(file.Name, file.Stamp))
 	}
-	return identity(parts...)[:16]
+	return journal.Identity(parts...)[:16]
 }
 
 // findCommandFiles returns the candidates among the words of a command, and the files to which its script redirects.

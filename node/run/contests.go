@@ -8,6 +8,7 @@ import (
 
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // This file gathers the evidence about a result that two attempts have written.
@@ -18,12 +19,12 @@ func (b *resultBook) hasCollided(j *job, a *journal.Attempt, f journal.File, was
 	if other == nil {
 		return false
 	}
-	return judgeCollision(contest{file: f, own: a, other: other, isListed: b.isListed(a, other), isOwnPattern: b.hasOwnPattern(j.jobSpec, other, f.Name)}, was)
+	return rules.JudgeCollision(rules.Contest{File: f, Own: a, Other: other, IsListed: b.isListed(a, other), IsOwnPattern: b.hasOwnPattern(j.jobSpec, other, f.Name)}, was)
 }
 
-// isListed reports whether another attempt belongs to a further job among the present inputs.
+// IsListed reports whether another attempt belongs to a further job among the present inputs.
 func (b *resultBook) isListed(own, other *journal.Attempt) bool {
-	if !isOfOtherJob(own, other) {
+	if !rules.IsOfOtherJob(own, other) {
 		return false
 	}
 	return other.Author.Segment == own.Author.Segment || b.listedJobs()[other.Job]
@@ -47,7 +48,7 @@ func (b *resultBook) warnOfCollision(name string) {
 }
 
 // checkReused returns the loss of a result that the program of a reused job has written, or nil.
-func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *lostResult {
+func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *rules.LostResult {
 	f := journal.File{Name: resultName(b.workDir, name), Stamp: now}
 	other := b.findWriter(f.Name, now)
 	if other == nil { // a user has changed the file
@@ -57,12 +58,12 @@ func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *lostRe
 		return nil
 	}
 	own := b.describeJob(j.jobSpec)
-	isLaterJob := isOfOtherJob(own, other) && other.Time.After(j.record.Time)
+	isLaterJob := rules.IsOfOtherJob(own, other) && other.Time.After(j.record.Time)
 	mayFollow := isLaterJob && b.listedJobs() == nil // in a stream
-	switch judgeReuse(contest{file: f, own: own, other: other, isListed: mayFollow || b.isListed(own, other)}) {
-	case runAgain:
-		return &lostResult{replaced, "another attempt has written " + name}
-	case keepWithWarning:
+	switch rules.JudgeReuse(rules.Contest{File: f, Own: own, Other: other, IsListed: mayFollow || b.isListed(own, other)}) {
+	case rules.RunAgain:
+		return &rules.LostResult{Cause: rules.Replaced, Text: "another attempt has written " + name}
+	case rules.KeepWithWarning:
 		b.warnOfCollision(f.Name)
 	}
 	return nil

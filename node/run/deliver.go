@@ -3,6 +3,8 @@ package run
 import (
 	"context"
 	"errors"
+
+	"workmanager/node/run/rules"
 )
 
 // deliverAll delivers the jobs in order, each when it has ended.
@@ -63,7 +65,7 @@ func (e *engine) print(ctx context.Context, j *job) error {
 			defer stored.Close()
 			return e.printer.printStored(j, stored)
 		}
-		if loss, isLost := errors.AsType[*lostResult](err); isLost {
+		if loss, isLost := errors.AsType[*rules.LostResult](err); isLost {
 			e.printer.flush()
 			err = e.resolve(ctx, j, loss)
 		}

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/node/internal/batch"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // maxGroupedOutput bounds the outputs that are hashed in groups, since a group waits for its largest member.
@@ -36,7 +37,7 @@ func (d *digester) sum(x *execution) (jobs.Value, error) {
 	if out.Bytes != nil {
 		m.Data = bytes.NewBuffer(out.Bytes)
 	}
-	holdsSlot := x.verdict.placement != toTarget || x.verdict.hasChangedInput
+	holdsSlot := x.verdict.Placement != rules.ToTarget || x.verdict.HasChangedInput
 	if holdsSlot || m.Size <= journal.MaxSmallOutput || m.Size > maxGroupedOutput {
 		hashchain.Sums([]*hashchain.Message{m})
 	} else {

@@ -6,10 +6,10 @@
 // (survey.go). engine.feed (feed.go) then reads the inputs, and engine.resolve (engine.go) takes each job along this path:
 //
 //	frontend   turns an input into a jobSpec (command.go for "run", frontend.go for "parallel")
-//	planner    asks plan whether the recorded result is still valid, and otherwise claims the job (planner.go, plan.go)
+//	planner    asks rules.Plan whether the recorded result is still valid, and otherwise claims the job (planner.go)
 //	backend    executes the job, or restores its result (local.go; node.go for --node)
-//	slots      waits for a slot and the gate, runs the program, and applies the RetryRule (slots.go, gate.go, retry.go)
-//	recorder   asks judge what an attempt has produced, places it and writes the journal (recorder.go, judge.go, place.go)
+//	slots      waits for a slot and the gate, runs the program, and applies rules.Retry (slots.go, gate.go)
+//	recorder   asks rules.Judge what an attempt has produced, places it and writes the journal (recorder.go, place.go)
 //	printer    passes the attempt to the Sink (printer.go; textsink.go is the Sink of "run")
 //
 // On a host, a receiver stages the returned files (receiver.go), and the fence delays an attempt until the last one is dead (fence.go).

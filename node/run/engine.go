@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 )
 
 const (
@@ -27,7 +28,7 @@ type backend interface {
 	prepare(ctx context.Context, with []string) (attachments, error)
 	// execute runs a claimed job until it has succeeded or failed permanently.
 	execute(ctx context.Context, j *job) error
-	// restore puts the result of j.record in place. The error may be a *lostResult, here and in the
+	// restore puts the result of j.record in place. The error may be a *LostResult, here and in the
 	// other methods for a job.
 	restore(ctx context.Context, j *job) error
 	// openOutput returns the stored stdout of a finished job.
@@ -172,7 +173,7 @@ func (e *engine) check(ctx context.Context, j *job) {
 		e.end(ctx, j, context.Cause(ctx))
 		return
 	}
-	var loss *lostResult
+	var loss *rules.LostResult
 	if !e.planner.namesNewFile(j) {
 		if err := e.backend.restore(ctx, j); !errors.As(err, &loss) {
 			e.end(ctx, j, err)
@@ -190,12 +191,12 @@ func (e *engine) check(ctx context.Context, j *job) {
 }
 
 // resolve plans a job and gets its result. loss is why the result of j.record is unusable, or nil.
-func (e *engine) resolve(ctx context.Context, j *job, loss *lostResult) error {
+func (e *engine) resolve(ctx context.Context, j *job, loss *rules.LostResult) error {
 	for {
 		err := e.planner.admit(ctx, j, loss)
 		switch {
-		case err != nil || j.reason.isSkipped():
-		case j.reason == reuse:
+		case err != nil || j.reason.IsSkipped():
+		case j.reason == rules.Reuse:
 			e.slots.turns.pass(j.N)
 			err = e.backend.restore(ctx, j)
 		default:

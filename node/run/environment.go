@@ -12,6 +12,7 @@ import (
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 	"workmanager/node/run/template"
 )
 
@@ -74,7 +75,7 @@ func (g gaps) findUnsent(c *template.Command, scripts []string) (names []string)
 	for _, f := range files {
 		found := f.stat()
 		if i := slices.IndexFunc(found, isUnsent); i >= 0 && f.isInScript {
-			names = mergeNames(names, []string{filepath.Clean(found[i].Name)})
+			names = rules.MergeNames(names, []string{filepath.Clean(found[i].Name)})
 		}
 	}
 	return names
@@ -96,7 +97,7 @@ func (g gaps) findUnpassed(c *template.Command, scripts []string) (names []strin
 	scan := func(text string, language template.Language) (own []string) {
 		isInherited := func(name string) bool { return isUnpassed(name) && !slices.Contains(assigned, name) }
 		read, own := template.Variables(text, language, isInherited)
-		names = mergeNames(names, read)
+		names = rules.MergeNames(names, read)
 		return own
 	}
 	isEnv := false

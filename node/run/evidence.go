@@ -9,9 +9,10 @@ import (
 	"workmanager/jobs/disk"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
-// This file looks at the files of a job: for judge after an attempt, and before a result is reused.
+// This file looks at the files of a job: for rules.Judge after an attempt, and before a result is reused.
 
 // inodeAt returns the inode number of a file, or 0.
 func inodeAt(name string) uint64 {
@@ -31,16 +32,16 @@ func inodesOf(j *jobSpec) map[string]uint64 {
 }
 
 // findGrown returns the files, named by the input or a cell, that have the same inode as before and are longer.
-func (e *evidence) findGrown(inodes map[string]uint64) (names []string) {
+func findGrown(e *rules.Evidence, inodes map[string]uint64) (names []string) {
 	check := func(name string, was, now journal.Stamp) {
 		isLonger := was.Exists() && !now.IsDir && now.Size > was.Size
 		if inode, ok := inodes[name]; ok && isLonger && inodeAt(name) == inode {
 			names = append(names, name)
 		}
 	}
-	check(e.name, e.inputBefore, e.inputAfter)
-	for _, now := range e.filesAfter {
-		if was := findFile(e.filesBefore, now.Name); was != nil && was.Role == journal.Read {
+	check(e.Name, e.InputBefore, e.InputAfter)
+	for _, now := range e.FilesAfter {
+		if was := journal.FindFile(e.FilesBefore, now.Name); was != nil && was.Role == journal.Read {
 			check(now.Name, was.Stamp, now.Stamp)
 		}
 	}
@@ -48,24 +49,24 @@ func (e *evidence) findGrown(inodes map[string]uint64) (names []string) {
 }
 
 // gatherEvidence looks at the files of an attempt that has ended.
-func (r *recorder) gatherEvidence(j *job, x *execution) evidence {
+func (r *recorder) gatherEvidence(j *job, x *execution) rules.Evidence {
 	record := j.record
-	e := evidence{name: j.name, result: x.Result, err: x.Err, maxOutput: r.MaxOutput, inputBefore: record.Input, inputAfter: record.Input}
+	e := rules.Evidence{Name: j.name, Result: x.Result, Err: x.Err, MaxOutput: r.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
 	isStdin := j.IsFile && !r.isInputInArgs // the slot has verified that the file did not change
-	if e.err == nil && !isStdin {
-		e.inputAfter, e.err = r.stampInput(j.jobSpec, record.Input)
+	if e.Err == nil && !isStdin {
+		e.InputAfter, e.Err = r.stampInput(j.jobSpec, record.Input)
 	}
-	if e.err != nil {
+	if e.Err != nil {
 		return e
 	}
-	e.hadGrown, e.hasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
-	e.filesBefore, e.filesAfter = record.Files, r.statFiles(j.jobSpec, e.inputAfter)
-	e.grown = e.findGrown(j.attempts.inodes)
+	e.HadGrown, e.HasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
+	e.FilesBefore, e.FilesAfter = record.Files, r.statFiles(j.jobSpec, e.InputAfter)
+	e.Grown = findGrown(&e, j.attempts.inodes)
 	r.gatherReturns(j, &e)
 	if j.target != nil {
 		r.gatherTarget(j, &e)
 	}
-	e.outdated = r.book.findOutdated(j)
+	e.Outdated = r.book.findOutdated(j)
 	return e
 }
 
@@ -85,51 +86,51 @@ func (b *resultBook) findOutdated(j *job) map[string]bool {
 		if !f.Stamp.Exists() || journal.Stat(f.Name) != f.Stamp {
 			continue
 		}
-		r := resultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
-		r.writer = b.results.LastOfFile(r.Name, true)
-		if r.writer != nil && !r.isUnfinished() && b.isEarlierResult(j, job(), r) {
-			outdated[f.Name] = explainStale(&updateFacts{job: job()}, r) != ""
+		r := rules.ResultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
+		r.Writer = b.results.LastOfFile(r.Name, true)
+		if r.Writer != nil && !r.IsUnfinished() && b.isEarlierResult(j, job(), r) {
+			outdated[f.Name] = rules.ExplainStale(&rules.UpdateFacts{Job: job()}, r) != ""
 		}
 	}
 	return outdated
 }
 
 // isEarlierResult reports whether the writer of a result is an attempt of the same job, perhaps with an edited line.
-func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r resultFacts) bool {
-	mayBeOfOthers := r.writer.IsShared && !namesExactly(own, r.Name)
+func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r rules.ResultFacts) bool {
+	mayBeOfOthers := r.Writer.IsShared && !rules.NamesExactly(own, r.Name)
 	switch {
-	case r.writer.Author.Command != own.Author.Command, mayBeOfOthers:
+	case r.Writer.Author.Command != own.Author.Command, mayBeOfOthers:
 		return false
-	case r.writer.Line == own.Line:
+	case r.Writer.Line == own.Line:
 		return true
-	case own.IsFile || !slices.Equal(r.writer.Patterns, own.Patterns) || b.isListed(own, r.writer):
+	case own.IsFile || !slices.Equal(r.Writer.Patterns, own.Patterns) || b.isListed(own, r.Writer):
 		return false
 	}
 	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(r.Name) && !b.isConstant(p) })
 }
 
-func (r *recorder) gatherTarget(j *job, e *evidence) {
-	e.target, e.hasPlaceholder = j.target.Name, r.isInputInArgs
-	e.targetBefore, e.targetAfter = j.record.Target, journal.Stat(j.target.Name)
-	if e.targetAfter.Exists() && e.targetAfter == e.targetBefore {
-		e.targetAuthor = r.findAuthor(j)
+func (r *recorder) gatherTarget(j *job, e *rules.Evidence) {
+	e.Target, e.HasPlaceholder = j.target.Name, r.isInputInArgs
+	e.TargetBefore, e.TargetAfter = j.record.Target, journal.Stat(j.target.Name)
+	if e.TargetAfter.Exists() && e.TargetAfter == e.TargetBefore {
+		e.TargetAuthor = r.findAuthor(j)
 	}
 }
 
 // gatherReturns looks at the declared results. A host has reported them itself.
-func (r *recorder) gatherReturns(j *job, e *evidence) {
-	e.patterns, e.returnsBefore = j.returns, j.attempts.returnsBefore
+func (r *recorder) gatherReturns(j *job, e *rules.Evidence) {
+	e.Patterns, e.ReturnsBefore = j.returns, j.attempts.returnsBefore
 	if j.receiver == nil {
-		e.returnsAfter, e.salvaged = statReturns(j.jobSpec), r.returnedEarlier(j.jobSpec, journal.Salvaged)
+		e.ReturnsAfter, e.Salvaged = statReturns(j.jobSpec), r.returnedEarlier(j.jobSpec, journal.Salvaged)
 	} else {
-		e.returnsAfter = matchDelivered(j.returns, j.receiver.delivered, e.returnsBefore)
-		e.hasArrivals = len(j.receiver.delivered) > 0
+		e.ReturnsAfter = matchDelivered(j.returns, j.receiver.delivered, e.ReturnsBefore)
+		e.HasArrivals = len(j.receiver.delivered) > 0
 	}
-	if slices.ContainsFunc(e.returnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
-		e.written = r.traces()[j.hash].Written
+	if slices.ContainsFunc(e.ReturnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
+		e.Written = r.traces()[j.hash].Written
 	}
 	if r.policy.TracksFiles {
-		e.leftOnHost = e.result.Changed
+		e.LeftOnHost = e.Result.Changed
 	}
 }
 
@@ -146,30 +147,30 @@ func matchDelivered(patterns []fileglob.Pattern, delivered []journal.File, befor
 }
 
 // findAuthor returns who has written a target that the job has left alone.
-func (r *recorder) findAuthor(j *job) author {
+func (r *recorder) findAuthor(j *job) rules.Author {
 	isRecordedStdout := func() bool {
 		name := resultName(r.workDir, j.target.Name)
 		return isStdout(r.book.findWriter(name, j.record.Target), name)
 	}
 	if r.Update && isRecordedStdout() {
-		return byStdout
+		return rules.ByStdout
 	}
 	trace := r.traces()[j.hash]
 	switch {
 	case trace.WroteTarget:
-		return byProgram
+		return rules.ByProgram
 	case j.record.WroteTarget && !isRecordedStdout():
-		return byFailure
+		return rules.ByFailure
 	case trace.HasSucceeded:
-		return byStdout
+		return rules.ByStdout
 	case r.writesTargets.Load() || j.namesTarget():
-		return likelyProgram
+		return rules.LikelyProgram
 	}
-	return unknownAuthor
+	return rules.UnknownAuthor
 }
 
 // checkFiles looks at the declared results of a job with a valid record. isComplete means that the stored
-// output is not needed. The error is a *lostResult. Under --key, a user may remove what the program has delivered.
+// output is not needed. The error is a *LostResult. Under --key, a user may remove what the program has delivered.
 func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	record := j.record
 	j.bytes = record.Output.Size
@@ -186,7 +187,7 @@ func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	now := journal.Stat(j.target.Name)
 	switch {
 	case record.WroteTarget && !now.Exists() && r.Key == "":
-		return false, &lostResult{removed, "the program wrote " + j.target.Name + ", and that file is gone"}
+		return false, &rules.LostResult{Cause: rules.Removed, Text: "the program wrote " + j.target.Name + ", and that file is gone"}
 	case record.WroteTarget:
 	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
 	case !now.Exists() || now == record.Target || !record.HasFiles: // a crash may have preceded the rename
@@ -201,20 +202,20 @@ func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 }
 
 // findMissingReturn returns the loss of a file of --return, or nil.
-func (r *recorder) findMissingReturn(j *job) *lostResult {
+func (r *recorder) findMissingReturn(j *job) *rules.LostResult {
 	if p := r.returned.Unmatched(".", j.returns); p != nil {
-		return &lostResult{removed, "no file matches --return " + p.Glob}
+		return &rules.LostResult{Cause: rules.Removed, Text: "no file matches --return " + p.Glob}
 	}
 	for _, f := range j.record.Files {
 		if f.Role == journal.Returned && !exists(f.Name) {
-			return &lostResult{removed, "the program wrote " + f.Name + ", and that file is gone"}
+			return &rules.LostResult{Cause: rules.Removed, Text: "the program wrote " + f.Name + ", and that file is gone"}
 		}
 	}
 	return nil
 }
 
 // findReplacedResult returns the loss of a result of the program that another attempt has written since, or nil.
-func (r *recorder) findReplacedResult(j *job) *lostResult {
+func (r *recorder) findReplacedResult(j *job) *rules.LostResult {
 	files := j.record.Files
 	if j.target != nil && j.record.WroteTarget {
 		files = append(slices.Clip(files), journal.File{Name: j.target.Name, Role: journal.Returned})

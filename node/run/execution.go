@@ -9,6 +9,7 @@ import (
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
+	"workmanager/node/run/rules"
 )
 
 // Execution describes one attempt at a job, for the Sink and the job log.
@@ -53,7 +54,7 @@ type execution struct {
 	Execution
 	stderr  logSpool
 	log     liveLog
-	verdict verdict
+	verdict rules.Verdict
 
 	elapsed            time.Duration // includes transfers
 	hasPassedProbation atomic.Bool   // ran too long to have caused the earlier losses of hosts

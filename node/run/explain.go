@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // Explain prints for each job of a local run whether it would run, and why. It runs and records nothing.
@@ -52,10 +53,10 @@ func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
 		return "skip", "another process has it"
 	}
 	err := j.invalid
-	var loss *lostResult
+	var loss *rules.LostResult
 	for err == nil {
 		err = e.planner.admit(ctx, j, loss)
-		if err != nil || j.reason != reuse {
+		if err != nil || j.reason != rules.Reuse {
 			break
 		}
 		if !errors.As(e.backend.(*localBackend).verify(j), &loss) {
@@ -65,13 +66,13 @@ func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
 	switch {
 	case err != nil:
 		return "fail", err.Error()
-	case j.reason.isSkipped():
+	case j.reason.IsSkipped():
 		return "skip", j.explanation
-	case j.reason != reuse:
+	case j.reason != rules.Reuse:
 		return "run", j.explanation
 	}
 	if changed := e.changesSince(j.contribution().version); len(changed) > 0 && j.record.Origin == journal.Own {
-		return "skip", "done, but " + ListText(changed) + " changed since"
+		return "skip", "done, but " + display.List(changed) + " changed since"
 	}
 	return "skip", "done"
 }

@@ -17,9 +17,6 @@ import (
 // This file finds the files of a job in addition to its input: further inputs, and the results that it declares with
 // --out and --return.
 
-// maxRecordedResults bounds the matches of --return that the record of one job names.
-const maxRecordedResults = 1000
-
 // namedFile is a name that a job may read.
 type namedFile struct {
 	name          string
@@ -185,7 +182,7 @@ func (s *setup) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links []
 func (s *setup) stampFiles(j *jobSpec, input journal.Stamp, known []journal.File) []journal.File {
 	files := s.statFiles(j, input)
 	for i, f := range files {
-		was := findFile(known, f.Name)
+		was := journal.FindFile(known, f.Name)
 		switch {
 		case was != nil && was.Stamp.HasSameMetadata(f.Stamp):
 			files[i] = *was
@@ -194,13 +191,6 @@ func (s *setup) stampFiles(j *jobSpec, input journal.Stamp, known []journal.File
 		}
 	}
 	return files
-}
-
-func findFile(files []journal.File, name string) *journal.File {
-	if i := slices.IndexFunc(files, func(f journal.File) bool { return f.Name == name }); i >= 0 {
-		return &files[i]
-	}
-	return nil
 }
 
 // sumCache hashes each version of a file once, since many jobs may name the same file.
@@ -229,7 +219,7 @@ func statReturns(j *jobSpec) [][]journal.File {
 	return all
 }
 
-// hasOtherResult reports whether a job declares a result in addition to its input.
+// HasOtherResult reports whether a job declares a result in addition to its input.
 func (s *setup) hasOtherResult(j *jobSpec) bool {
 	input := s.relative(j.name)
 	if j.target != nil && s.relative(j.target.Name) != input {

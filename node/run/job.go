@@ -11,6 +11,7 @@ import (
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 	"workmanager/node/run/shared"
 )
 
@@ -56,8 +57,8 @@ type job struct {
 	id jobs.ID
 	// record is the job's latest record, or the basis of the next one. It is nil until the job is planned.
 	record      *journal.Record
-	reason      reason // why the job runs
-	explanation string // of reason, for the user
+	reason      rules.Reason // why the job runs
+	explanation string       // of reason, for the user
 	origin      origin
 	stage       stage
 
@@ -86,14 +87,14 @@ type attempts struct {
 	remote    jobs.Try // the last attempt that the node knows
 	// revision, unless 0, is that of the record of a success. See Policy.RepeatsJobs.
 	revision uint32
-	// targetBefore is the target before the first attempt.
+	// TargetBefore is the target before the first attempt.
 	targetBefore *journal.Stamp
-	// returnsBefore has the matches of --return before the first attempt.
+	// ReturnsBefore has the matches of --return before the first attempt.
 	returnsBefore [][]journal.File
 	inodes        map[string]uint64 // of the input and the cells, before the latest attempt
 	// entry is the attempt in progress, for the journal of results.
 	entry *journal.Attempt
-	// setAside has the results that get another name before the first attempt. See decision.
+	// SetAside has the results that get another name before the first attempt. See decision.
 	setAside []string
 	// placeErr is why the target of a recorded output could not be written. A resume tries only that again.
 	placeErr error

@@ -2,8 +2,6 @@ package run
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"os"
 	"strconv"
 
@@ -13,23 +11,9 @@ import (
 
 // This file names runs and jobs. The formats are stored and must not change; see TestKeys_matchReleasedFormat.
 
-func digestOf(parts ...string) [sha256.Size]byte {
-	text := make([]byte, 0, 256)
-	for _, p := range parts {
-		text = strconv.AppendInt(text, int64(len(p)), 10)
-		text = append(append(text, ':'), p...)
-	}
-	return sha256.Sum256(text)
-}
-
-func identity(parts ...string) string {
-	sum := digestOf(parts...)
-	return hex.EncodeToString(sum[:16])
-}
-
 // jobHash identifies a job in the journal. occurrence numbers the inputs of the same name, from 1.
 func jobHash(name string, occurrence int) journal.Hash {
-	sum := digestOf(name, strconv.Itoa(occurrence))
+	sum := journal.Digest(name, strconv.Itoa(occurrence))
 	return journal.Hash(sum[:])
 }
 
@@ -47,7 +31,7 @@ func (s *setup) runID(node string, instance int) string {
 		host, _ := os.Hostname() // the stamps of one host mean nothing on another
 		parts = append(parts, "\x00key", s.Key, host)
 	}
-	return identity(parts...)
+	return journal.Identity(parts...)
 }
 
 // runName returns the name from which the keys of a run derive. A run without --key has a random
@@ -64,14 +48,14 @@ func (s *setup) runTag(name string) string {
 	return shared.ClipName(cmp.Or(s.Label, s.Kind) + "~" + tagHash(name))
 }
 
-func tagHash(name string) string { return identity(name)[:8] }
+func tagHash(name string) string { return journal.Identity(name)[:8] }
 
 // jobKey returns the idempotency key of a job. marks describes the attachments. version is the size
 // of an input file and the modification time or, with --key, the SHA-256. j.occurrence numbers inputs of the
 // same name. A new generation gives a new key, so that an input runs again.
 func jobKey(runName string, j *jobSpec, marks, version []string, generation int) string {
 	parts := append([]string{runName, j.name, strconv.Itoa(j.occurrence)}, j.words...)
-	key := "run-" + identity(append(append(parts, marks...), version...)...)
+	key := "run-" + journal.Identity(append(append(parts, marks...), version...)...)
 	if generation > 0 {
 		key += "-" + strconv.Itoa(generation)
 	}

@@ -12,6 +12,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // localBackend executes the jobs of a run without a node. The journal is their only record.
@@ -123,14 +124,14 @@ func (b *localBackend) readStored(j *job) (small *command.Output, large io.ReadC
 			return nil, file, nil
 		}
 	default:
-		return nil, nil, &lostResult{removed, "its output file is gone or has changed"}
+		return nil, nil, &rules.LostResult{Cause: rules.Removed, Text: "its output file is gone or has changed"}
 	}
 	const text = "the stored output has expired or is damaged"
 	switch {
 	case errors.Is(err, journal.ErrDeleted):
-		err = &lostResult{deleted, text}
+		err = &rules.LostResult{Cause: rules.Deleted, Text: text}
 	case errors.Is(err, journal.ErrDamaged):
-		err = &lostResult{damaged, text}
+		err = &rules.LostResult{Cause: rules.Damaged, Text: text}
 	}
 	return nil, nil, err
 }

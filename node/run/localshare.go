@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // localShare implements shared.Local for one job.
@@ -53,10 +54,10 @@ func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (
 			return nil, joberr.Final(fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err))
 		}
 		l.planner.noteLoss(j, "the node no longer has the output")
-		j.reason = resultLost
+		j.reason = rules.ResultLost
 	}
 	rule := l.policy.Retry
-	rule.isCountedByNode = nodeCounts
+	rule.IsCountedByNode = nodeCounts
 	return l.slots.attempt(ctx, j, rule)
 }
 

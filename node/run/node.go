@@ -9,8 +9,10 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 	"workmanager/node/run/shared"
 )
 
@@ -56,7 +58,7 @@ func (b *nodeBackend) prepare(ctx context.Context, with []string) (attachments, 
 			b.exemptUploads(files)
 			b.gaps.warn(&b.doubts, link.NotShared)
 			if len(files) > 0 {
-				b.Observer.Notice("uploaded for workers: " + ListText(a.paths()))
+				b.Observer.Notice("uploaded for workers: " + display.List(a.paths()))
 			}
 			return a, nil
 		}
@@ -92,7 +94,7 @@ func (b *nodeBackend) needs(with []string, env map[string]string) shared.Needs {
 }
 
 func (b *nodeBackend) execute(ctx context.Context, j *job) error {
-	hasNewKey := j.record.Generation > 0 && !j.reason.continuesRecord()
+	hasNewKey := j.record.Generation > 0 && !j.reason.ContinuesRecord()
 	if b.Shared || hasNewKey { // the next invocation must find the job
 		if err := b.recorder.write(j, journal.Queued); err != nil {
 			return err
@@ -165,11 +167,11 @@ func (b *nodeBackend) explainEnd(j *job, err error) error {
 	}
 	switch {
 	case errors.Is(err, shared.ErrCancelledEarlier) && b.past.WasCancelled && b.Key == "":
-		return &lostResult{rejected, "the run was cancelled"} // and the user now resumes it
+		return &rules.LostResult{Cause: rules.Rejected, Text: "the run was cancelled"} // and the user now resumes it
 	case errors.Is(err, shared.ErrCancelled):
 		return ErrJobCancelled
 	case errors.Is(err, shared.ErrPurged):
-		return &lostResult{removed, err.Error()}
+		return &rules.LostResult{Cause: rules.Removed, Text: err.Error()}
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 		err = fillTarget(t, x.Output)
 	}
 	// An identical target is not worth keeping. It appears when a power cut loses a job's last record.
-	if err == nil && x.verdict.keepsOldTarget && !t.Has(jobs.Content{Sum: j.record.Sum, Size: size}) {
+	if err == nil && x.verdict.KeepsOldTarget && !t.Has(jobs.Content{Sum: j.record.Sum, Size: size}) {
 		if err := r.keepOldTarget(j); err != nil {
 			return joberr.Final(err)
 		}
@@ -105,7 +105,7 @@ func (r *recorder) keepOldTarget(j *job) error {
 	return nil
 }
 
-// setAside gives other names to the results that an attempt began, and that someone else may have written since.
+// SetAside gives other names to the results that an attempt began, and that someone else may have written since.
 func (r *recorder) setAside(j *job) error {
 	names := j.attempts.setAside
 	j.attempts.setAside = nil

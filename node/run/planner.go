@@ -14,7 +14,9 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 const (
@@ -24,7 +26,7 @@ const (
 	maxHashers = 8
 )
 
-// planner gathers the facts for plan, and claims the jobs that must run.
+// planner gathers the facts for rules.Plan, and claims the jobs that must run.
 type planner struct {
 	*invocation
 	turns       *turns
@@ -54,16 +56,16 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 		return false, true
 	}
 	f := p.gatherFacts(j, last, last.Input)
-	f.files = p.statFiles(j.jobSpec, last.Input)
-	for i, now := range f.files {
-		was := findFile(last.Files, now.Name)
+	f.Files = p.statFiles(j.jobSpec, last.Input)
+	for i, now := range f.Files {
+		was := journal.FindFile(last.Files, now.Name)
 		if was != nil && was.Stamp.HasSameMetadata(now.Stamp) {
-			f.files[i] = *was
+			f.Files[i] = *was
 		} else if was != nil && was.Role == journal.Read {
 			return false, true // may need a hash
 		}
 	}
-	if plan(f).reason != reuse || p.restoreQuoting(j, last) != nil {
+	if rules.Plan(f).Reason != rules.Reuse || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
 	p.checkAdopted(j, last)
@@ -80,24 +82,24 @@ func (p *planner) namesNewFile(j *job) bool {
 func (j *job) reuseRecord(r *journal.Record) {
 	j.record = r
 	j.id = r.ID
-	j.reason = reuse
+	j.reason = rules.Reuse
 	j.origin = fromEarlier
 }
 
 // skip ends a job that neither runs nor has a result to restore.
-func (p *planner) skip(j *job, d decision) {
+func (p *planner) skip(j *job, d rules.Decision) {
 	j.reuseRecord(new(journal.Record))
-	j.reason, j.stage = d.reason, printed
+	j.reason, j.stage = d.Reason, printed
 	target := journal.Stat(j.outputName())
 	j.bytes = target.Size
-	if len(d.changes) > 0 {
+	if len(d.Changes) > 0 {
 		hint := "--fresh starts over"
 		if p.Key != "" {
 			hint = "--fresh without --key starts over"
 		}
-		p.doubts.warn(ListText(d.changes) + " changed; results from the old version kept; " + hint)
+		p.doubts.warn(display.List(d.Changes) + " changed; results from the old version kept; " + hint)
 	}
-	if d.reason == wasPurged && !target.Exists() {
+	if d.Reason == rules.Purged && !target.Exists() {
 		p.doubts.warn(j.name + " has no output: its job was purged, and with --key no job runs twice")
 	}
 }
@@ -107,7 +109,7 @@ func (p *planner) skip(j *job, d decision) {
 var errPlanAgain = errors.New("the job must be planned again")
 
 // admit plans a job, and claims it if it must run. loss is why the result of j.record is unusable, or nil.
-func (p *planner) admit(ctx context.Context, j *job, loss *lostResult) error {
+func (p *planner) admit(ctx context.Context, j *job, loss *rules.LostResult) error {
 	for lostRecord := j.record; ; {
 		last := p.latestRecord(j)
 		if last != lostRecord {
@@ -152,22 +154,22 @@ func (p *planner) takeRecord(job journal.Hash) *journal.Record {
 	return result
 }
 
-func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) facts {
-	f := facts{
-		last: last, recipe: hashRecipe(j.jobSpec, p.attachments.recipeParts), input: input, isFile: j.IsFile, name: j.name,
-		hasKey: p.Key != "", repeatsJobs: p.policy.RepeatsJobs, nonce: 1 + rand.IntN(1<<30),
+func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) rules.Facts {
+	f := rules.Facts{
+		Last: last, Recipe: hashRecipe(j.jobSpec, p.attachments.recipeParts), Input: input, IsFile: j.IsFile, Name: j.name,
+		HasKey: p.Key != "", RepeatsJobs: p.policy.RepeatsJobs, Nonce: 1 + rand.IntN(1<<30),
 	}
-	if parts := p.attachments.releasedParts; parts != nil && last != nil && last.State == journal.Done && last.Recipe != f.recipe {
-		f.hasReleasedRecipe = last.Recipe == hashRecipe(j.jobSpec, parts())
+	if parts := p.attachments.releasedParts; parts != nil && last != nil && last.State == journal.Done && last.Recipe != f.Recipe {
+		f.HasReleasedRecipe = last.Recipe == hashRecipe(j.jobSpec, parts())
 	}
 	if last != nil && p.Node == "" { // a node has its own retention
-		f.age = time.Since(last.Time)
+		f.Age = time.Since(last.Time)
 	}
 	return f
 }
 
 // readFacts is gatherFacts with the present state of all files.
-func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (f facts, err error) {
+func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (f rules.Facts, err error) {
 	var known journal.Record
 	if last != nil {
 		known = *last
@@ -179,17 +181,17 @@ func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (
 		}
 	}
 	f = p.gatherFacts(j, last, input)
-	f.files = p.stampFiles(j.jobSpec, input, known.Files)
+	f.Files = p.stampFiles(j.jobSpec, input, known.Files)
 	if p.Update && !p.Fresh {
-		f.update = p.book.update.readUpdateFacts(j.jobSpec, f.files)
+		f.Update = p.book.update.readUpdateFacts(j.jobSpec, f.Files)
 	}
 	if j.target != nil && j.target.LinkErr != nil && !hasMadeLink(p.setup, j.target.Name) {
-		f.linkErr = j.target.LinkErr
+		f.LinkErr = j.target.LinkErr
 	}
 	return f, nil
 }
 
-func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, loss *lostResult) error {
+func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, loss *rules.LostResult) error {
 	if last != nil {
 		if err := p.restoreQuoting(j, last); err != nil {
 			return err
@@ -199,17 +201,17 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 	if err != nil {
 		return err
 	}
-	f.loss = loss
-	d := plan(f)
-	j.explanation = d.explanation
+	f.Loss = loss
+	d := rules.Plan(f)
+	j.explanation = d.Explanation
 	switch {
-	case d.refusal != nil:
-		return d.refusal
-	case d.reason == reuse:
+	case d.Refusal != nil:
+		return d.Refusal
+	case d.Reason == rules.Reuse:
 		p.checkAdopted(j, last)
 		j.reuseRecord(last)
 		return nil
-	case d.reason.isSkipped():
+	case d.Reason.IsSkipped():
 		p.skip(j, d)
 		return nil
 	}
@@ -219,20 +221,20 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 		return err
 	}
 	if owner := p.ledger.result(r.ID); owner != nil {
-		return p.adopt(ctx, j, f.knownTo(owner), r, owner)
+		return p.adopt(ctx, j, f.KnownTo(owner), r, owner)
 	}
 	if err := p.claim(ctx, j, r); err != nil {
 		return err
 	}
-	p.announce(j, d.reason, f)
-	if d.reason == isRepeated && last.State == journal.Done {
+	p.announce(j, d.Reason, f)
+	if d.Reason == rules.Repeated && last.State == journal.Done {
 		r.Revision = 0 // the old result stays the latest record until there is a new one
 		j.attempts.revision = last.Revision + 1
 	}
 	j.record = r
 	j.id = r.ID
-	j.reason = d.reason
-	j.attempts.setAside = d.setAside
+	j.reason = d.Reason
+	j.attempts.setAside = d.SetAside
 	j.origin = fromAttempt
 	return nil
 }
@@ -264,33 +266,33 @@ func hashRecipe(j *jobSpec, attachments []string) string {
 	parts := make([]string, 0, 16)
 	parts = append(parts, strconv.FormatBool(j.IsFile))
 	parts = append(parts, j.words...)
-	sum := digestOf(append(parts, attachments...)...)
+	sum := journal.Digest(append(parts, attachments...)...)
 	return hex.EncodeToString(sum[:8])
 }
 
 // newRecord returns the first record of a job that must run.
-func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error) {
-	last := f.last
-	version, err := p.keyVersion(j, f.input)
+func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.Record, error) {
+	last := f.Last
+	version, err := p.keyVersion(j, f.Input)
 	if err != nil {
-		if last != nil && last.State == journal.Started && !f.input.Exists() {
+		if last != nil && last.State == journal.Started && !f.Input.Exists() {
 			err = fmt.Errorf("%w; its job was cut off, so check that job's files", err)
 		}
 		return nil, err
 	}
 	r := &journal.Record{
-		Job: j.hash, State: journal.Claimed, Revision: 1, Name: j.name, IsFile: j.IsFile || f.input.Exists(),
-		Generation: d.generation, Recipe: f.recipe, Input: f.input, Files: f.files, HasFiles: p.policy.TracksFiles,
+		Job: j.hash, State: journal.Claimed, Revision: 1, Name: j.name, IsFile: j.IsFile || f.Input.Exists(),
+		Generation: d.Generation, Recipe: f.Recipe, Input: f.Input, Files: f.Files, HasFiles: p.policy.TracksFiles,
 	}
 	p.assignKey(j, r, version)
-	hasChanged := d.reason == inputChanged || d.reason == commandChanged
+	hasChanged := d.Reason == rules.InputChanged || d.Reason == rules.CommandChanged
 	if p.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
 	} else if p.Key != "" {
 		switch owner := p.findOwner(r); {
 		case owner == nil && last == nil:
 			p.findChangedVersion(j, r, f, version)
-		case owner != nil && hasOtherContent(f.knownTo(owner), owner):
+		case owner != nil && rules.HasOtherContent(f.KnownTo(owner), owner):
 			p.avoidOtherContent(j, r, f, version)
 		}
 	}
@@ -298,7 +300,7 @@ func (p *planner) newRecord(j *job, f facts, d decision) (*journal.Record, error
 		r.Generation++
 		p.assignKey(j, r, version)
 	}
-	r.HasGrown = f.update != nil && f.update.last != nil && f.update.last.HasGrown
+	r.HasGrown = f.Update != nil && f.Update.Last != nil && f.Update.Last.HasGrown
 	if last == nil {
 		return r, nil
 	}
@@ -319,7 +321,7 @@ func (inv *invocation) removeLeftovers(j *job, key string) {
 
 // hasChangedTarget reports whether the target has changed since an attempt that did not succeed began.
 func hasChangedTarget(j *job, last *journal.Record) bool {
-	return hasRun(last) && last.Origin == journal.Own && journal.Stat(j.target.Name) != last.Target
+	return rules.HasRun(last) && last.Origin == journal.Own && journal.Stat(j.target.Name) != last.Target
 }
 
 // assignKey sets the idempotency key of a record, and in a local run the ID.
@@ -391,16 +393,16 @@ func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *
 }
 
 // announce tells the user, once, that finished jobs run again.
-func (p *planner) announce(j *job, why reason, f facts) {
+func (p *planner) announce(j *job, why rules.Reason, f rules.Facts) {
 	switch {
-	case why == isRepeated && p.policy.RepeatNotice != "":
+	case why == rules.Repeated && p.policy.RepeatNotice != "":
 		p.repeatNotice.Do(func() { p.Observer.Notice(p.policy.RepeatNotice) })
-	case why == isNew && p.history != nil && p.history.Lacks(j.hash):
+	case why == rules.New && p.history != nil && p.history.Lacks(j.hash):
 		p.noRecordNotice.Do(func() { p.Observer.Notice(p.policy.NoRecordNotice) })
-	case why == resultLost && f.loss == nil:
+	case why == rules.ResultLost && f.Loss == nil:
 		p.noteLoss(j, "the job was purged")
-	case why == resultLost && f.loss.cause != rejected:
-		p.noteLoss(j, f.loss.text)
+	case why == rules.ResultLost && f.Loss.Cause != rules.Rejected:
+		p.noteLoss(j, f.Loss.Text)
 	}
 }
 

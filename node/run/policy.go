@@ -1,10 +1,14 @@
 package run
 
-import "time"
+import (
+	"time"
+
+	"workmanager/node/run/rules"
+)
 
 // Policy has the rules in which the front ends differ.
 type Policy struct {
-	Retry RetryRule
+	Retry rules.Retry
 
 	// RunsAlone gives concurrent invocations of one command separate runs, instead of sharing their jobs.
 	// Variant is then part of the run's identity.
@@ -66,7 +70,7 @@ const maxStoredBytes = 1 << 30
 // runPolicy returns the policy of "workmanager run".
 func runPolicy(cfg *Config) Policy {
 	return Policy{
-		Retry:       RetryRule{Retries: cfg.Retries},
+		Retry:       rules.Retry{Retries: cfg.Retries},
 		NeedsRecord: true, TracksFiles: true, PrintsInOrder: !cfg.LineBuffer, PrintsCutOff: true, AnnouncesResume: true,
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
+	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
 
@@ -44,7 +45,7 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 		j.stage = printed
 	}
 	if f, ok := errors.AsType[*exec.Failure](x.Err); ok {
-		log := identity(string(f.Stderr), strconv.FormatInt(x.stderr.spool.Size(), 10))
+		log := journal.Identity(string(f.Stderr), strconv.FormatInt(x.stderr.spool.Size(), 10))
 		x.IsRepetition = log == j.attempts.log
 		j.attempts.log = log
 	}

@@ -22,6 +22,7 @@ import (
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 )
 
 // This file stores the files that a host returns. They get their names only after all have arrived.
@@ -56,7 +57,7 @@ type arrival struct {
 	staged   string    // the temporary path
 	path     string    // the final path, without symbolic links
 	modified time.Time // on the host
-	verdict  arrivalVerdict
+	verdict  rules.ArrivalVerdict
 }
 
 // Save implements link.Receiver.
@@ -196,11 +197,11 @@ func (r *receiver) findStale(hasFailed bool) map[string]bool {
 	}
 	stale := r.recorder.receipts.unchanged(r.job.hash, roles...)
 	maps.DeleteFunc(stale, func(name string, _ bool) bool { return r.isSaved[name] || r.isSent(name) })
-	delete(stale, r.relative(r.job.outputName())) // judgeTarget decides about that file
+	delete(stale, r.relative(r.job.outputName())) // JudgeTarget decides about that file
 	return stale
 }
 
-// isSent reports whether the host has got a copy of a name, if it existed.
+// IsSent reports whether the host has got a copy of a name, if it existed.
 func (r *receiver) isSent(name string) bool {
 	return slices.ContainsFunc(r.attempt.Files, func(f link.File) bool {
 		if f.Except[name] {
@@ -259,8 +260,8 @@ func (r *receiver) record(hasFailed bool) error {
 	files := make([]journal.File, len(r.files))
 	for i, f := range r.files {
 		f.Stamp = journal.Stat(f.staged)
-		f.verdict = judgeArrival(r.gatherEvidence(f))
-		f.Role = f.verdict.role
+		f.verdict = rules.JudgeArrival(r.gatherEvidence(f))
+		f.Role = f.verdict.Role
 		if hasFailed {
 			f.Role = journal.Salvaged
 		}
@@ -269,7 +270,7 @@ func (r *receiver) record(hasFailed bool) error {
 	return r.recorder.receipts.add(r.job.record, files)
 }
 
-func (r *receiver) gatherEvidence(f *arrival) (e arrivalEvidence) {
+func (r *receiver) gatherEvidence(f *arrival) (e rules.ArrivalEvidence) {
 	old := journal.Stat(f.Name)
 	if !old.Exists() || old.IsDir {
 		return e
@@ -277,15 +278,15 @@ func (r *receiver) gatherEvidence(f *arrival) (e arrivalEvidence) {
 	last, isKnown := r.recorder.receipts.byName[f.Name]
 	switch isUnchanged := isKnown && last.matches(old); {
 	case isUnchanged && last.job != r.job.hash:
-		e.old = ofOtherJob
+		e.Old = rules.OfOtherJob
 	case isUnchanged && last.role != journal.Returned:
-		e.old = ofSameJob
+		e.Old = rules.OfSameJob
 	default:
-		e.old = ofUnknown
+		e.Old = rules.OfUnknown
 	}
-	e.isSent = r.isSent(f.Name)
-	e.isOwnName = f.pattern.IsOptional || r.isOwnName(f.Name)
-	e.isSame = e.isContested() && old.Size == f.Stamp.Size && hasSameContent(f.Name, f.staged)
+	e.IsSent = r.isSent(f.Name)
+	e.IsOwnName = f.pattern.IsOptional || r.isOwnName(f.Name)
+	e.IsSame = e.IsContested() && old.Size == f.Stamp.Size && hasSameContent(f.Name, f.staged)
 	return e
 }
 
@@ -295,7 +296,7 @@ func hasSameContent(a, b string) bool {
 	return errA == nil && errB == nil && x == y
 }
 
-// isOwnName reports whether the name of a file seems to derive from the job's input, and not to be common to all jobs.
+// IsOwnName reports whether the name of a file seems to derive from the job's input, and not to be common to all jobs.
 func (r *receiver) isOwnName(name string) bool {
 	name = strings.TrimSuffix(name, failedSuffix)
 	if slices.ContainsFunc(r.Return, func(text string) bool { return r.relative(text) == name }) {
@@ -328,10 +329,10 @@ func isBoundary(text string, i int) bool {
 }
 
 func (r *receiver) replace(f *arrival) error {
-	if f.verdict.holdsOld {
+	if f.verdict.HoldsOld {
 		r.recorder.receipts.holdOriginal(f.Name)
 	}
-	if f.verdict.keepsOld != "" {
+	if f.verdict.KeepsOld != "" {
 		if err := r.recorder.receipts.restoreOriginal(f.Name); err != nil {
 			return err
 		}
@@ -340,7 +341,7 @@ func (r *receiver) replace(f *arrival) error {
 			return err
 		}
 		r.doubts.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
-			r.job.name, f.Name, f.verdict.keepsOld, backup))
+			r.job.name, f.Name, f.verdict.KeepsOld, backup))
 	}
 	return r.stage.Move(f.staged, f.path)
 }

@@ -15,6 +15,7 @@ import (
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 )
 
 const (
@@ -110,7 +111,7 @@ func (r *recorder) prepareReceiver(j *job) {
 		return
 	}
 	owner := r.scope + string(j.hash[:])
-	if j.reason != isNew {
+	if j.reason != rules.New {
 		for _, p := range r.hostReturns(j.jobSpec) {
 			(&output.Stage{Owner: owner}).RemoveLeftovers(p.LiteralPath())
 		}
@@ -133,17 +134,17 @@ func (r *recorder) returnedEarlier(j *jobSpec, roles ...journal.Role) map[string
 func (r *recorder) examine(j *job, x *execution) {
 	r.recordChangedFiles()
 	e, record := r.gatherEvidence(j, x), j.record
-	v := judge(e)
-	x.verdict, x.Err = v, v.err
+	v := rules.Judge(e)
+	x.verdict, x.Err = v, v.Err
 	record.Attempt = x.describe(r.Worker)
 	if x.Err != nil {
 		return
 	}
-	record.Files, record.HasGrown = v.files, v.hasMissedInput
-	if !v.hasMissedInput {
-		record.Input = e.inputAfter
+	record.Files, record.HasGrown = v.Files, v.HasMissedInput
+	if !v.HasMissedInput {
+		record.Input = e.InputAfter
 	}
-	record.WroteTarget = v.placement == inTarget
+	record.WroteTarget = v.Placement == rules.InTarget
 	if record.WroteTarget {
 		r.writesTargets.Store(true)
 	}
@@ -151,17 +152,17 @@ func (r *recorder) examine(j *job, x *execution) {
 		return
 	}
 	record.LostFiles = x.Changed
-	removeReturned(j.jobSpec, e.salvaged)
-	for _, text := range v.warnings {
+	removeReturned(j.jobSpec, e.Salvaged)
+	for _, text := range v.Warnings {
 		r.doubts.warn(text)
 	}
-	if v.inputWarning != "" {
-		r.inputNotice.Do(func() { r.doubts.warn(v.inputWarning) })
+	if v.InputWarning != "" {
+		r.inputNotice.Do(func() { r.doubts.warn(v.InputWarning) })
 	}
 }
 
 // fail records a failed attempt.
-func (r *recorder) fail(j *job, x *execution, next retryAction) error {
+func (r *recorder) fail(j *job, x *execution, next rules.RetryAction) error {
 	log := x.Result.Stderr
 	if f, ok := errors.AsType[*exec.Failure](x.Err); ok {
 		log = f.Stderr
@@ -169,7 +170,7 @@ func (r *recorder) fail(j *job, x *execution, next retryAction) error {
 	if err := r.storeLog(j, log); err != nil {
 		return err
 	}
-	if next == giveUp {
+	if next == rules.GiveUp {
 		return r.write(j, journal.Failed)
 	}
 	return r.write(j, journal.Retrying)
@@ -180,7 +181,7 @@ func (r *recorder) fail(j *job, x *execution, next retryAction) error {
 func (r *recorder) endWithout(j *job) {
 	record := j.record
 	switch {
-	case record == nil || j.reason == reuse || j.reason == unplanned:
+	case record == nil || j.reason == rules.Reuse || j.reason == rules.Unplanned:
 	case j.err == ErrJobCancelled: // the job may be purged too, so nothing of it is written again
 		j.record = &journal.Record{Job: record.Job, Revision: record.Revision, Generation: record.Generation, Recipe: record.Recipe, Input: record.Input, Target: record.Target}
 		_ = r.write(j, journal.Cancelled) // an error stops the run
@@ -213,7 +214,7 @@ func (r *recorder) reserveStorage(size int64) bool {
 
 // succeed stores the output of a successful attempt, and records the job as done.
 func (r *recorder) succeed(j *job, x *execution) (err error) {
-	if x.verdict.placement == inTarget {
+	if x.verdict.Placement == rules.InTarget {
 		j.bytes = journal.Stat(j.target.Name).Size
 	}
 	if r.Key != "" && r.Node == "" { // another run may compare the output with its target
@@ -232,7 +233,7 @@ func (r *recorder) succeedWithoutOutput(j *job, x *execution) error {
 	if r.policy.Storage != StoreNone {
 		j.record.Recipe = "" // a resumed run needs the output, so the job runs again
 	}
-	x.verdict.hasChangedInput = false
+	x.verdict.HasChangedInput = false
 	return r.writeDone(j, x)
 }
 
@@ -261,7 +262,7 @@ func (r *recorder) storeLog(j *job, log []byte) error {
 
 // writeDone records a job as done. A job that has changed its input must not run again, even after a power cut.
 func (r *recorder) writeDone(j *job, x *execution) error {
-	isIrreversible := x.verdict.hasChangedInput && r.policy.TracksFiles
+	isIrreversible := x.verdict.HasChangedInput && r.policy.TracksFiles
 	if isIrreversible && x.StdoutSize <= maxInlineOutput {
 		j.record.Inline = bytes.Clone(x.Output.Bytes)
 	}

@@ -2,7 +2,6 @@ package run
 
 import (
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"workmanager/node/run/fileglob"
@@ -42,11 +41,6 @@ func resolvePattern(workDir string, p fileglob.Pattern) string {
 	}
 	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
 	return filepath.Join(fileglob.Escape(resolveName(workDir, literal)), filepath.Join(rest...))
-}
-
-// namesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
-func namesExactly(a *journal.Attempt, name string) bool {
-	return slices.Contains(a.Patterns, fileglob.Escape(name))
 }
 
 // mayOverlap reports whether two patterns may select the same file.

@@ -11,6 +11,7 @@ import (
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // This file writes the attempts of jobs to the journal of results, which all commands of a directory share.
@@ -40,7 +41,7 @@ type abandonedAttempt struct {
 func newResultBook(ctx context.Context, inv *invocation) *resultBook {
 	b := &resultBook{invocation: inv, running: map[*job]*journal.Attempt{}}
 	b.update.book = b
-	declared := identity(append([]string{inv.Out}, inv.Return...)...)
+	declared := journal.Identity(append([]string{inv.Out}, inv.Return...)...)
 	b.author = &journal.Author{Scope: inv.scope, Command: hashCommand(inv.setup), Declared: declared, Programs: inv.fingerprints}
 	if book := inv.ledger.journal; book != nil && book.Writer != nil {
 		b.author.Segment = book.Writer.Name
@@ -80,7 +81,7 @@ func (b *resultBook) noteChangedFiles(names []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	author := *b.author
-	author.Changed = mergeNames(author.Changed, names)
+	author.Changed = rules.MergeNames(author.Changed, names)
 	b.author = &author
 }
 
@@ -93,9 +94,9 @@ func (b *resultBook) currentAuthor() *journal.Author {
 // hashCommand identifies the words of the command, whatever the inputs and the directory are.
 func hashCommand(s *setup) string {
 	if len(s.Command) == 0 { // the workers of the kind have it
-		return identity(s.Kind)
+		return journal.Identity(s.Kind)
 	}
-	return identity(slices.Concat(s.syntax.Markers, s.Command)...)
+	return journal.Identity(slices.Concat(s.syntax.Markers, s.Command)...)
 }
 
 // describeJob returns the fields of an attempt that follow from its job.
@@ -114,7 +115,7 @@ func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
 	if !b.isInputInArgs && !j.IsFile { // the program reads the text itself
 		words = append(words, j.name)
 	}
-	line, expanded := digestOf(record.Fields...), digestOf(words...)
+	line, expanded := journal.Digest(record.Fields...), journal.Digest(words...)
 	a := &journal.Attempt{Author: b.currentAuthor(), Job: j.hash, Line: journal.Hash(line[:]), Words: journal.Hash(expanded[:]), IsFile: j.IsFile}
 	for _, p := range j.returns {
 		a.Patterns = append(a.Patterns, resolvePattern(b.workDir, p))
@@ -139,7 +140,7 @@ func (b *resultBook) listInputs(j *jobSpec, input journal.Stamp, files []journal
 	inputs := slices.Clone(b.with)
 	matched := slices.DeleteFunc(b.findMatchedInputs(j), func(f journal.File) bool { return f.Name == b.relative(j.name) })
 	for i, f := range matched {
-		if findFile(files, f.Name) != nil { // as a result
+		if journal.FindFile(files, f.Name) != nil { // as a result
 			matched[i].Role = journal.Written
 		}
 	}
@@ -264,7 +265,7 @@ func (b *resultBook) appendUnfinished(j *job, a *journal.Attempt) {
 	a.Ctime = latestCtime(files)
 	before := stampsByName(listBefore(j))
 	for _, f := range files {
-		if f.Stamp.Exists() && f.Stamp != before[f.Name] && len(a.Files) < maxRecordedResults {
+		if f.Stamp.Exists() && f.Stamp != before[f.Name] && len(a.Files) < rules.MaxRecordedResults {
 			f.Name = resultName(b.workDir, f.Name)
 			a.Files = append(a.Files, f)
 		}
@@ -366,7 +367,7 @@ func isStdout(a *journal.Attempt, name string) bool {
 	if a == nil {
 		return false
 	}
-	f := findFile(a.Files, name)
+	f := journal.FindFile(a.Files, name)
 	return f != nil && f.Role == journal.Written
 }
 
@@ -383,5 +384,5 @@ func (b *resultBook) hashTree(j *jobSpec, dir string) string {
 		}
 		parts = append(parts, name, describeStamp(stamp))
 	}
-	return identity(parts...)
+	return journal.Identity(parts...)
 }

@@ -17,6 +17,7 @@ import (
 	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 )
@@ -219,4 +220,4 @@ func (s *setup) stampInput(j *jobSpec, known journal.Stamp) (journal.Stamp, erro
 	return journal.Stamp{}, nil // a line may name an unreadable file by chance
 }
 
-func (s *setup) tooLarge() error { return outputTooLarge(s.MaxOutput) }
+func (s *setup) tooLarge() error { return rules.OutputTooLarge(s.MaxOutput) }

@@ -13,6 +13,7 @@ import (
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 )
 
 // slots executes attempts on this machine and on hosts.
@@ -65,7 +66,7 @@ var errRepeat = errors.New("the attempt is repeated")
 // attempt executes a job until an attempt counts, and records the outcome. The error is worker.Final unless the
 // caller is to retry the job after awaitRetry, and wraps exec.ErrRelease if the program was stopped or did not
 // start. The caller closes the result.
-func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *exec.Result, err error) {
+func (s *slots) attempt(ctx context.Context, j *job, rule rules.Retry) (_ *exec.Result, err error) {
 	defer func() {
 		// Otherwise later jobs would run while the one that may halt the run waits for its retry.
 		keepsSlot := s.Halt != Halt{} && isRetried(ctx, err)
@@ -78,8 +79,8 @@ func (s *slots) attempt(ctx context.Context, j *job, rule RetryRule) (_ *exec.Re
 		s.recorder.book.endUnfinished(j)
 		x, err = s.executeOnce(ctx, j, rule)
 	}
-	if err == nil && x.verdict.placement == toTarget {
-		if !x.verdict.hasChangedInput { // otherwise the record must be durable before the next program starts
+	if err == nil && x.verdict.Placement == rules.ToTarget {
+		if !x.verdict.HasChangedInput { // otherwise the record must be durable before the next program starts
 			s.release(j)
 		}
 		err = s.recorder.place(j, x)
@@ -104,7 +105,7 @@ func isRetried(ctx context.Context, err error) bool {
 
 // executeOnce runs a job's program in a slot, and handles the outcome before the next program can start there.
 // The execution is nil if the job was not attempted.
-func (s *slots) executeOnce(ctx context.Context, j *job, rule RetryRule) (*execution, error) {
+func (s *slots) executeOnce(ctx context.Context, j *job, rule rules.Retry) (*execution, error) {
 	s.window.ready.Add(1)
 	defer s.window.ready.Add(-1)
 	ctx, done, err := s.acquire(ctx, j)
@@ -287,19 +288,19 @@ func (s *slots) move(ctx context.Context, j *job, x *execution) error {
 }
 
 // fail records and prints a failed attempt, and applies the retry rule.
-func (s *slots) fail(j *job, x *execution, rule RetryRule) error {
+func (s *slots) fail(j *job, x *execution, rule rules.Retry) error {
 	j.attempts.failures++
-	action := rule.next(j.attempts.failures, x.Err, s.gate.isHalted())
+	action := rule.Next(j.attempts.failures, x.Err, s.gate.isHalted())
 	if err := s.recorder.fail(j, x, action); err != nil {
 		return err
 	}
-	if action == retryNow {
+	if action == rules.RetryNow {
 		return s.repeat(j, x)
 	}
-	if err := s.printer.endAttempt(j, x, action == giveUp); err != nil {
+	if err := s.printer.endAttempt(j, x, action == rules.GiveUp); err != nil {
 		return err
 	}
-	if action == giveUp {
+	if action == rules.GiveUp {
 		return joberr.Final(x.Err)
 	}
 	return x.Err
@@ -309,7 +310,7 @@ func (s *slots) fail(j *job, x *execution, rule RetryRule) error {
 // run can print the copy. Any other output is printed before the job counts as done.
 func (s *slots) succeed(j *job, x *execution) error {
 	j.bytes = x.StdoutSize
-	if x.verdict.placement == toTarget { // the caller places the output
+	if x.verdict.Placement == rules.ToTarget { // the caller places the output
 		return s.printer.endAttempt(j, x, true)
 	}
 	if !s.recorder.reserveStorage(x.StdoutSize) {
@@ -327,7 +328,7 @@ func (s *slots) succeed(j *job, x *execution) error {
 // awaitRetry announces the retry after a failure, and waits until it is due.
 func (s *slots) awaitRetry(ctx context.Context, j *job, failure error) {
 	failures := j.attempts.failures
-	delay := retryDelay(failures)
+	delay := rules.RetryDelay(failures)
 	s.Observer.Notice(fmt.Sprintf("%s: %s; retry %d of %d in %s", j.name, j.attempts.describe(failure), failures, s.policy.Retry.Retries, delay))
 	defer s.window.lend()()
 	s.gate.sleep(ctx, delay)

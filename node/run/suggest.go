@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"workmanager/node/internal/display"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/output"
 	"workmanager/node/run/shared"
@@ -59,7 +60,7 @@ func (s *suggester) suggest(j *jobSpec, f failureElsewhere) {
 	}
 	s.notice.Do(func() {
 		s.observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which %s do not have; add --with %s",
-			j.name, f.machine, ListText(names), f.machines, strings.Join(quoteAll(names), " --with ")))
+			j.name, f.machine, display.List(names), f.machines, strings.Join(quoteAll(names), " --with ")))
 	})
 }
 

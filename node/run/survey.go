@@ -4,12 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // A check of more than manyInputs inputs is announced after slowCheckTime.
@@ -129,7 +130,7 @@ func (inv *invocation) announceResume(s *survey) {
 	for version, n := range s.versions {
 		if names := inv.changesSince(version); len(names) > 0 {
 			outdated += n
-			changed = mergeNames(changed, names)
+			changed = rules.MergeNames(changed, names)
 		}
 	}
 	if outdated > 0 {
@@ -154,25 +155,19 @@ func (inv *invocation) announceCutOff(hashes []journal.Hash) {
 	}
 	if len(touched) > 0 {
 		slices.Sort(touched)
-		inv.doubts.warn("changed since the job was started, so a program that edits in place may be applied twice: " + ListText(touched))
+		inv.doubts.warn("changed since the job was started, so a program that edits in place may be applied twice: " + display.List(touched))
 	}
 }
 
 // OutdatedText describes the results from an old version of the changed files.
 func OutdatedText(results int, changed []string) string {
-	return fmt.Sprintf("%s changed; %s from the old version kept", ListText(changed), jobs.Plural(results, "result"))
+	return fmt.Sprintf("%s changed; %s from the old version kept", display.List(changed), jobs.Plural(results, "result"))
 }
 
 // CutOffText describes the jobs whose programs were stopped.
 func CutOffText(names []string) string {
-	return fmt.Sprintf("%s cut off, whose results may be incomplete: %s", jobs.Plural(len(names), "job"), ListText(names))
+	return fmt.Sprintf("%s cut off, whose results may be incomplete: %s", jobs.Plural(len(names), "job"), display.List(names))
 }
 
-// ListText joins the first hundred names, and counts the others.
-func ListText(names []string) string {
-	const most = 100
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %s more", strings.Join(names[:most], ", "), jobs.Commas(int64(len(names)-most)))
-}
+// ListText is display.List.
+func ListText(names []string) string { return display.List(names) }

@@ -5,7 +5,9 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
 // tally has the totals of an invocation, and passes them to the Observer. It is safe for concurrent use.
@@ -119,7 +121,7 @@ func (t *tally) add(c contribution, sign int) {
 		changed := t.inv.changesSince(c.version)
 		isOutdated = len(changed) > 0
 		t.outdated[c.version] = isOutdated
-		sum.Changed = mergeNames(sum.Changed, changed)
+		sum.Changed = rules.MergeNames(sum.Changed, changed)
 	}
 	if isOutdated {
 		sum.Outdated += sign
@@ -143,7 +145,7 @@ func (t *tally) count(j *job, retracted *contribution) {
 	}
 	if j.record != nil && len(j.record.LostFiles) > 0 {
 		if len(t.summary.LostFiles) == 0 { // the summary has all of them
-			t.inv.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.name, ListText(j.record.LostFiles)))
+			t.inv.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.name, display.List(j.record.LostFiles)))
 		}
 		t.summary.LostFiles = append(t.summary.LostFiles, j.record.LostFiles...)
 	}

@@ -10,9 +10,10 @@ import (
 
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
-// This file gathers the facts by which plan decides under --update.
+// This file gathers the facts by which rules.Plan decides under --update.
 
 // updateChecker reads the facts of --update from a resultBook. It is safe for concurrent use.
 type updateChecker struct {
@@ -21,19 +22,19 @@ type updateChecker struct {
 }
 
 // readUpdateFacts looks at the declared results of a job, and at their records.
-func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *updateFacts {
+func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *rules.UpdateFacts {
 	job := c.book.describeJob(j)
 	job.Inputs = c.book.listInputs(j, c.book.statInput(j), files)
-	u := &updateFacts{job: job, last: c.book.results.LastOfJob(job.Line, job.Patterns)}
+	u := &rules.UpdateFacts{Job: job, Last: c.book.results.LastOfJob(job.Line, job.Patterns)}
 	var written []string
-	if u.last == nil { // an earlier release may have run the job
+	if u.Last == nil { // an earlier release may have run the job
 		trace := c.book.traces()[j.hash]
-		u.hasFailed, written = trace.IsIncomplete, trace.Written
+		u.HasFailed, written = trace.IsIncomplete, trace.Written
 	}
 	groups := statReturns(j)
 	for i, p := range j.returns {
 		groups[i] = slices.DeleteFunc(groups[i], func(f journal.File) bool {
-			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.isOfLastSuccess(resultName(c.book.workDir, f.Name), f.Stamp)
+			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.IsOfLastSuccess(resultName(c.book.workDir, f.Name), f.Stamp)
 		})
 	}
 	if j.target != nil {
@@ -45,20 +46,20 @@ func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *updat
 	matchedInputs := stampsByName(c.book.findMatchedInputs(j))
 	files = slices.Clip(files)
 	for _, matches := range groups {
-		var results []resultFacts
+		var results []rules.ResultFacts
 		for _, f := range matches {
 			r := c.readResult(j, f, u)
 			isInput := matchedInputs[f.Name].Exists() && !slices.Contains(written, f.Name)
-			if isInput && !r.isUnfinished() && !c.isJobResult(u, r.Name) {
+			if isInput && !r.IsUnfinished() && !c.isJobResult(u, r.Name) {
 				files = append(files, journal.File{Name: f.Name, Stamp: f.Stamp})
 			} else {
 				results = append(results, r)
 			}
 		}
-		u.results = append(u.results, results)
+		u.Results = append(u.Results, results)
 	}
-	u.isPartMissing = isPartMissing(u)
-	u.newestInput = c.findNewestInput(j, files, written, u.last)
+	u.IsPartMissing = isPartMissing(u)
+	u.NewestInput = c.findNewestInput(j, files, written, u.Last)
 	return u
 }
 
@@ -70,7 +71,7 @@ func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
 	for _, f := range append(b.front.namedFiles(j), namedFile{name: j.name, mayBeDir: true}) {
 		name := b.relative(f.name)
 		isMatch := slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
-		if !isMatch || f.isRedirection || namesExactly(b.describeJob(j), resultName(b.workDir, name)) {
+		if !isMatch || f.isRedirection || rules.NamesExactly(b.describeJob(j), resultName(b.workDir, name)) {
 			continue
 		}
 		names := []string{name}
@@ -87,29 +88,29 @@ func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
 }
 
 // isJobResult reports whether a record shows that a job has written a file, which may have changed since.
-func (c *updateChecker) isJobResult(u *updateFacts, name string) bool {
-	if u.last != nil && findFile(u.last.Files, name) != nil {
+func (c *updateChecker) isJobResult(u *rules.UpdateFacts, name string) bool {
+	if u.Last != nil && journal.FindFile(u.Last.Files, name) != nil {
 		return true
 	}
 	a := c.book.results.LastOfFile(name, true)
-	return a != nil && a.Line == u.job.Line && a.Author.Command == u.job.Author.Command
+	return a != nil && a.Line == u.Job.Line && a.Author.Command == u.Job.Author.Command
 }
 
-func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *updateFacts) resultFacts {
-	r := resultFacts{File: journal.File{Name: resultName(c.book.workDir, f.Name), Stamp: f.Stamp}}
-	mayBeShared := !namesExactly(u.job, r.Name) && !c.book.hasOwnPattern(j, u.job, r.Name)
-	if mayBeShared && u.isOfLastSuccess(r.Name, r.Stamp) {
-		r.writer = u.last // a concurrent attempt may have listed the file too
+func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
+	r := rules.ResultFacts{File: journal.File{Name: resultName(c.book.workDir, f.Name), Stamp: f.Stamp}}
+	mayBeShared := !rules.NamesExactly(u.Job, r.Name) && !c.book.hasOwnPattern(j, u.Job, r.Name)
+	if mayBeShared && u.IsOfLastSuccess(r.Name, r.Stamp) {
+		r.Writer = u.Last // a concurrent attempt may have listed the file too
 	} else {
-		r.writer = c.book.findWriter(r.Name, r.Stamp)
+		r.Writer = c.book.findWriter(r.Name, r.Stamp)
 	}
 	switch {
-	case r.writer == nil:
-	case r.writer.State == journal.Done:
-		r.changes = c.findChanges(r.writer.Author)
-	case r.writer.State == journal.Started:
+	case r.Writer == nil:
+	case r.Writer.State == journal.Done:
+		r.Changes = c.findChanges(r.Writer.Author)
+	case r.Writer.State == journal.Started:
 		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return resultName(c.book.workDir, field) == r.Name })
-		r.isInUse = isInput || c.book.results.IsRunning(r.writer)
+		r.IsInUse = isInput || c.book.results.IsRunning(r.Writer)
 	}
 	return r
 }
@@ -124,18 +125,18 @@ func (c *updateChecker) findChanges(author *journal.Author) []string {
 	return names.([]string)
 }
 
-// isPartMissing reports whether a file is gone that a success of the job has written for one of its patterns.
-func isPartMissing(u *updateFacts) bool {
-	attempts := map[*journal.Attempt]bool{u.last: true}
-	for _, r := range slices.Concat(u.results...) {
-		attempts[r.writer] = true
+// IsPartMissing reports whether a file is gone that a success of the job has written for one of its patterns.
+func isPartMissing(u *rules.UpdateFacts) bool {
+	attempts := map[*journal.Attempt]bool{u.Last: true}
+	for _, r := range slices.Concat(u.Results...) {
+		attempts[r.Writer] = true
 	}
 	for a := range attempts {
-		if a == nil || a.State != journal.Done || a.Line != u.job.Line {
+		if a == nil || a.State != journal.Done || a.Line != u.Job.Line {
 			continue
 		}
 		for _, f := range a.Files {
-			isDeclared := slices.ContainsFunc(u.job.Patterns, func(pattern string) bool { return fileglob.Match(pattern, f.Name) })
+			isDeclared := slices.ContainsFunc(u.Job.Patterns, func(pattern string) bool { return fileglob.Match(pattern, f.Name) })
 			if isDeclared && !exists(f.Name) {
 				return true
 			}
@@ -160,7 +161,7 @@ func (c *updateChecker) findNewestInput(j *jobSpec, files []journal.File, writte
 	for _, f := range files {
 		isWritten := slices.Contains(written, f.Name)
 		if last != nil {
-			was := findFile(last.Inputs, resolveName(c.book.workDir, f.Name))
+			was := journal.FindFile(last.Inputs, resolveName(c.book.workDir, f.Name))
 			isWritten = was != nil && was.Role != journal.Read
 		}
 		if f.Role == journal.Read && !isWritten {

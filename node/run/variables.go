@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"workmanager/node/internal/exec"
+	"workmanager/node/run/journal"
 	"workmanager/node/run/template"
 )
 
@@ -24,7 +25,7 @@ func isSessionVariable(name string) bool {
 // addVariables adds to v.fingerprints a hash of each variable that --env names, or whose name occurs in the
 // command or in one of the scripts.
 func (v *commandVersion) addVariables(cfg *Config, scripts []string) {
-	salt := identity(v.owner)
+	salt := journal.Identity(v.owner)
 	v.fingerprints[saltEntry] = salt
 	add := func(name string) {
 		if _, ok := os.LookupEnv(name); ok {
@@ -53,7 +54,7 @@ func (v *commandVersion) hashVariable(name, salt string) string {
 	if salt == oldSalt {
 		salt = v.owner
 	}
-	return identity(salt, name, os.Getenv(name))[:16]
+	return journal.Identity(salt, name, os.Getenv(name))[:16]
 }
 
 // readScript returns the text of a script, or "" for a binary or a large file.

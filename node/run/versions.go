@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 	"workmanager/node/run/template"
 )
 
@@ -99,7 +100,7 @@ func (s *setup) fingerprintCommand() {
 	for _, name := range slices.Sorted(maps.Keys(s.fingerprints)) {
 		parts = append(parts, name, s.fingerprints[name])
 	}
-	s.version = identity(parts...)[:12]
+	s.version = journal.Identity(parts...)[:12]
 }
 
 // fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
@@ -154,7 +155,8 @@ func (v *commandVersion) addWrapped(c *template.Command) {
 			}
 			isWrapper := slices.Contains(wrappers, filepath.Base(w.Text))
 			isWrapped = isWrapped || isWrapper
-			mayPrecedeProgram := err != nil && (isWrapped || strings.Contains(w.Text, "="))
+			isPrefix := isWrapped || strings.Contains(w.Text, "=")
+			mayPrecedeProgram := err != nil && isPrefix
 			if !isWrapper && !mayPrecedeProgram {
 				break
 			}
@@ -206,7 +208,7 @@ func (inv *invocation) changesFrom(was map[string]string) (names []string) {
 	if was == nil {
 		return nil
 	}
-	for _, name := range mergeNames(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(inv.fingerprints))) {
+	for _, name := range rules.MergeNames(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(inv.fingerprints))) {
 		if inv.hasChanged(name, was) {
 			names = append(names, name)
 		}
@@ -240,9 +242,4 @@ func (inv *invocation) withoutWritten(names []string, family string) []string {
 	}
 	written := inv.ledger.journal.ChangedFiles(family)
 	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(written, name) })
-}
-
-// mergeNames returns the sorted union of two lists.
-func mergeNames(a, b []string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/hosts/link"
-
 	"workmanager/node/run/journal"
 )
 
@@ -105,7 +105,7 @@ func TestChangesFrom_otherDirectoryAndRelease(t *testing.T) {
 		return mustSetUp(t, cfg, sh("cat ref $SEED")...)
 	}
 	first, second := setUp(Config{Key: "k"}), setUp(Config{})
-	released := map[string]string{"sh": second.programs["sh"], "cat": second.programs["cat"], "$": "$", "$SEED": identity(second.workDir, "SEED", "1")[:16]}
+	released := map[string]string{"sh": second.programs["sh"], "cat": second.programs["cat"], "$": "$", "$SEED": journal.Identity(second.workDir, "SEED", "1")[:16]}
 	for _, was := range []map[string]string{first.fingerprints, released} {
 		t.Setenv("SEED", "1")
 		if got := second.changesFrom(was); len(got) > 0 {
@@ -183,24 +183,12 @@ func TestRun_keyComparesContentInEachDirectory(t *testing.T) {
 					m.base.Executor = newExecutor(t)
 				}
 				sum := m.run(t, 0, Config{Inputs: lines("s"), Key: "ref"}, sh("cat ref")...)
-				if warns := strings.Contains(ListText(sum.Doubts), "ref changed"); warns != (step > 0) {
+				if warns := strings.Contains(display.List(sum.Doubts), "ref changed"); warns != (step > 0) {
 					t.Errorf("step %d: got %+v", step, sum)
 				}
 			}
 		})
 	})
-}
-
-func TestHasOtherContent_ignoresEqualStamps(t *testing.T) {
-	read := func(sum string) []journal.File {
-		return []journal.File{{Name: "x", Stamp: journal.Stamp{Size: 1, Mtime: 1, Ctime: 1, Sum: sum}}}
-	}
-	if !hasOtherContent(facts{files: read("a")}, &journal.Record{HasFiles: true, Files: read("b")}) {
-		t.Error("files that were written at the same time count as equal")
-	}
-	if hasOtherContent(facts{files: read("a")}, &journal.Record{}) {
-		t.Error("a record without files is not trusted")
-	}
 }
 
 func TestGaps_warn(t *testing.T) {
@@ -276,7 +264,7 @@ func TestGaps_warn(t *testing.T) {
 		s := mustSetUp(t, cfg, tc.command...)
 		s.gaps.warn(&s.doubts, cfg.Sharing)
 		got := s.doubts.all()
-		if len(got) != min(len(tc.want), 1) || !strings.Contains(ListText(got), tc.want) {
+		if len(got) != min(len(tc.want), 1) || !strings.Contains(display.List(got), tc.want) {
 			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
 		}
 	}

@@ -45,7 +45,7 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			return nil, nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
 		}
-		b.with = append(b.with, journal.File{Name: resolveName(b.workDir, root), Stamp: journal.Stamp{Mtime: newest, Sum: identity(parts...)}})
+		b.with = append(b.with, journal.File{Name: resolveName(b.workDir, root), Stamp: journal.Stamp{Mtime: newest, Sum: journal.Identity(parts...)}})
 	}
 	return inputs, all, nil
 }

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -214,3 +215,11 @@ type Entry struct {
 
 // JobID returns the ID of a local job. It equals the ID that the private node of earlier releases gave the key.
 func JobID(key string) jobs.ID { return jobs.KeyID("", "", key) }
+
+// FindFile returns the file with the given name, or nil.
+func FindFile(files []File, name string) *File {
+	if i := slices.IndexFunc(files, func(f File) bool { return f.Name == name }); i >= 0 {
+		return &files[i]
+	}
+	return nil
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"workmanager/node/run"
+	"workmanager/node/run/rules"
 )
 
 // configure fills cfg.
@@ -59,7 +60,7 @@ func (o *Options) policy(localSlots int) run.Policy {
 	losesOutputs := o.keepOrder && !storesOutputs // those that wait for their turn end with the process
 	canResume := !o.hasOwnRecord() && !losesOutputs
 	p := run.Policy{
-		Retry:     run.RetryRule{Retries: max(o.attempts-1, 0), IsImmediate: true},
+		Retry:     rules.Retry{Retries: max(o.attempts-1, 0), IsImmediate: true},
 		RunsAlone: true, Variant: fmt.Sprint(storesOutputs, canResume),
 		RepeatsJobs:         o.resume == noResume || !canResume,
 		EndsDespiteFailures: true, EndsWithReader: true, ForgetsAllJobs: o.hasOwnRecord() && o.resume != noResume,

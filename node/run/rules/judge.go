@@ -1,0 +1,347 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/display"
+	"workmanager/node/internal/exec"
+	"workmanager/node/run/fileglob"
+	"workmanager/node/run/journal"
+)
+
+// Evidence is what Judge knows about an attempt that has ended by itself.
+type Evidence struct {
+	Name      string // of the input
+	Result    *exec.Result
+	Err       error
+	MaxOutput int64
+
+	InputBefore, InputAfter journal.Stamp
+	Grown                   []string // the inputs that have the same inode as before, and are longer
+	HadGrown                bool     // the job runs again because an input grew
+	HasOtherResult          bool     // the job declares a result in addition to its input
+
+	FilesBefore, FilesAfter []journal.File // the further inputs
+	// The matches of each pattern of --return.
+	ReturnsBefore, ReturnsAfter [][]journal.File
+	Written                     []string // by a recorded attempt
+	Patterns                    []fileglob.Pattern
+	Salvaged                    map[string]bool // the unchanged files that failed attempts have returned
+	Outdated                    map[string]bool // the results that an earlier success has made from other inputs
+
+	LeftOnHost  []string // new or changed files that were not returned
+	HasArrivals bool     // a host has returned files
+
+	Target                    string // "" means stdout
+	TargetBefore, TargetAfter journal.Stamp
+	TargetAuthor              Author // of TargetBefore
+	HasPlaceholder            bool   // the program may know the name of the target
+}
+
+// Author is what is known about the origin of an existing target.
+type Author int
+
+const (
+	UnknownAuthor Author = iota
+	ByStdout             // a recorded attempt's stdout
+	ByProgram            // a recorded success has written it
+	ByFailure            // it changed during or after an attempt that did not succeed
+	LikelyProgram        // the command names it, or the program has written the targets of other jobs
+)
+
+// Placement describes where the result of a successful attempt belongs.
+type Placement int
+
+const (
+	ToStdout Placement = iota
+	ToTarget           // stdout becomes the target
+	InTarget           // the program has written the target itself
+)
+
+// Verdict is the result of Judge.
+type Verdict struct {
+	Err       error // nil if the attempt has succeeded
+	Placement Placement
+	// KeepsOldTarget means that the present target gets another name, instead of being replaced.
+	KeepsOldTarget bool
+
+	// HasChangedInput means that the job must not run again, since it would find another input.
+	HasChangedInput bool
+	// HasMissedInput means that the job has not seen all of its input, and runs once more next time.
+	HasMissedInput bool
+	Files          []journal.File // see journal.Record
+
+	Warnings []string
+	// InputWarning is shown only for the first job, since a program that edits one input edits them all.
+	InputWarning string
+}
+
+// Judge decides what an attempt has produced.
+func Judge(e Evidence) Verdict {
+	if errors.Is(e.Err, command.ErrTooLarge) {
+		return Verdict{Err: joberr.Final(OutputTooLarge(e.MaxOutput))}
+	}
+	if e.Err != nil {
+		return Verdict{Err: e.Err}
+	}
+	if err := e.checkResults(); err != nil {
+		return Verdict{Err: err}
+	}
+	var v Verdict
+	if e.Target != "" {
+		v.JudgeTarget(&e, e.Result.Output.Size())
+	}
+	if v.Err != nil {
+		return Verdict{Err: v.Err}
+	}
+	v.judgeInput(&e)
+	v.judgeFiles(&e)
+	v.judgeReturns(&e)
+	return v
+}
+
+// checkResults returns an error if the program has exited with 0, and its result is nevertheless missing.
+func (e *Evidence) checkResults() error {
+	hasResultFile := e.HasArrivals || len(e.Patterns) > 0
+	if len(e.LeftOnHost) > 0 && !hasResultFile && e.Result.Output.Size() == 0 {
+		return joberr.Final(fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", display.List(e.LeftOnHost)))
+	}
+	for i, p := range e.Patterns {
+		matches := e.ReturnsAfter[i]
+		isResult := func(f journal.File) bool { return !e.Salvaged[f.Name] }
+		if len(matches) > 0 && !slices.ContainsFunc(matches, isResult) {
+			return exec.NewFailure(p.UnmatchedText(), e.Result, nil)
+		}
+	}
+	return nil
+}
+
+// JudgeTarget decides whether size bytes of stdout become the target. It never replaces a file that the program wrote.
+func (v *Verdict) JudgeTarget(e *Evidence, size int64) {
+	hasWritten := e.TargetAfter != e.TargetBefore
+	v.Placement = ToTarget
+	switch {
+	case !e.TargetAfter.Exists():
+	case hasWritten && size > 0:
+		v.refuse(e, fmt.Sprintf("the program wrote %s itself and also printed %s; the file was kept. Remove --out, or let the program write only to stdout",
+			e.Target, jobs.Plural(size, "byte")))
+	case hasWritten:
+		v.Placement = InTarget
+	case e.TargetAuthor == ByStdout:
+	case e.TargetAuthor == ByProgram && size > 0:
+		v.refuse(e, fmt.Sprintf("the program wrote %s itself in an earlier run, and now printed %s; the file was kept. Remove the file or --out, or let the program print nothing",
+			e.Target, jobs.Plural(size, "byte")))
+	case size > 0:
+		v.KeepsOldTarget = e.TargetAuthor == ByFailure
+	case e.TargetAuthor == UnknownAuthor:
+		v.KeepsOldTarget = e.HasPlaceholder && e.TargetAfter.Size > 0
+	case e.TargetAuthor == LikelyProgram:
+		v.Placement = InTarget
+		v.Warnings = append(v.Warnings, describeUnwritten(e.Name, e.Target))
+	case e.Outdated[e.Target]:
+		v.Placement = InTarget
+		v.Warnings = append(v.Warnings, describeOutdated(e.Name, e.Target))
+	default: // as make leaves a file that is up to date
+		v.Placement = InTarget
+	}
+}
+
+func (v *Verdict) refuse(e *Evidence, reason string) {
+	v.Err = joberr.Final(exec.NewFailure(reason, e.Result, nil))
+}
+
+func describeUnwritten(job, file string) string {
+	return fmt.Sprintf("%s: the job did not write %s, which was there before", job, file)
+}
+
+func describeOutdated(job string, files ...string) string {
+	return fmt.Sprintf("%s: the job did not write %s again, although its inputs have changed; remove what is out of date", job, display.List(files))
+}
+
+// judgeInput decides who has changed the input: usually the job, but an append beside another result is
+// probably someone else's.
+func (v *Verdict) judgeInput(e *Evidence) {
+	v.HasChangedInput = e.InputBefore.Exists() && !e.InputAfter.HasSameMetadata(e.InputBefore)
+	v.HasMissedInput = len(e.Grown) > 0 && e.HasOtherResult && !e.HadGrown
+	isEdited := e.InputAfter.Exists() && !e.InputAfter.IsDir && e.InputAfter.Mtime != e.InputBefore.Mtime
+	switch {
+	case v.HasMissedInput:
+		v.Warnings = append(v.Warnings, fmt.Sprintf("%s grew while its job ran, so the result may be incomplete; the job runs once more next time", display.List(e.Grown)))
+	case v.HasChangedInput && isEdited && e.Result.Output.Size() > 0:
+		v.InputWarning = fmt.Sprintf("%s changed while its job ran; the job is assumed to have changed it", e.Name)
+	}
+}
+
+// judgeFiles tells the further inputs from the files that the job has created or changed.
+func (v *Verdict) judgeFiles(e *Evidence) {
+	for _, now := range e.FilesAfter {
+		was := journal.FindFile(e.FilesBefore, now.Name)
+		isUnchanged := was != nil && was.Stamp.HasSameMetadata(now.Stamp)
+		isMissed := v.HasMissedInput && slices.Contains(e.Grown, now.Name) // the old stamp makes the job run again
+		if isUnchanged || isMissed {
+			now = *was
+		} else {
+			now.Role = journal.Written
+		}
+		v.Files = append(v.Files, now)
+	}
+}
+
+// judgeReturns notes the matches of --return that the job has written, and warns of outdated ones and of a pattern without one.
+func (v *Verdict) judgeReturns(e *Evidence) {
+	room := MaxRecordedResults
+	isWritten := map[string]bool{}
+	for _, name := range e.Written {
+		isWritten[name] = true
+	}
+	for i, matches := range e.ReturnsAfter {
+		isOld := map[journal.File]bool{}
+		for _, f := range e.ReturnsBefore[i] {
+			isOld[f] = !isWritten[f.Name] || e.Outdated[f.Name]
+		}
+		var outdated []string
+		for _, f := range matches {
+			if e.Outdated[f.Name] {
+				outdated = append(outdated, f.Name)
+			}
+		}
+		own := slices.DeleteFunc(slices.Clone(matches), func(f journal.File) bool { return isOld[f] || e.Salvaged[f.Name] })
+		if len(outdated) > 0 {
+			v.Warnings = append(v.Warnings, describeOutdated(e.Name, outdated...))
+		} else if len(own) == 0 && len(matches) > 0 {
+			v.Warnings = append(v.Warnings, describeUnwritten(e.Name, matches[0].Name))
+		}
+		own = own[:min(len(own), room)]
+		room -= len(own)
+		v.Files = append(v.Files, own...)
+	}
+}
+
+// Occupant describes the file that has the name of a returned file.
+type Occupant int
+
+const (
+	Vacant     Occupant = iota
+	OfSameJob           // returned by an earlier attempt, and unchanged
+	OfOtherJob          // returned by another job, and unchanged
+	OfUnknown
+)
+
+// ArrivalEvidence is what JudgeArrival knows about a returned file.
+type ArrivalEvidence struct {
+	Old       Occupant
+	IsSent    bool // the host has got a copy of the old file
+	IsOwnName bool // the name derives from the job's input
+	IsSame    bool // the old file is contested, and has the same content
+}
+
+// IsContested reports whether the old file may matter to someone else. A host has not seen a file that was not
+// sent, so a program that appends would lose it.
+func (e ArrivalEvidence) IsContested() bool {
+	if e.Old == OfUnknown {
+		return !e.IsSent && !e.IsOwnName
+	}
+	return e.Old == OfOtherJob
+}
+
+// ArrivalVerdict is the result of JudgeArrival.
+type ArrivalVerdict struct {
+	// KeepsOld, unless "", describes the old file, which gets another name instead of being replaced.
+	KeepsOld string
+	// HoldsOld means that the old file is only presumed to be an earlier result of the job.
+	HoldsOld bool
+	// Role is Received if a later attempt may remove the file, and otherwise Returned.
+	Role journal.Role
+}
+
+// JudgeArrival decides whether a returned file may replace the old one.
+func JudgeArrival(e ArrivalEvidence) ArrivalVerdict {
+	v := ArrivalVerdict{Role: journal.Received, HoldsOld: e.Old == OfUnknown && e.IsOwnName && !e.IsSent}
+	if e.IsSent || e.IsSame {
+		v.Role = journal.Returned
+	}
+	switch {
+	case !e.IsContested() || e.IsSame:
+	case e.Old == OfOtherJob:
+		v.KeepsOld = "that of another job"
+	default:
+		v.KeepsOld = "a file that the host did not have"
+	}
+	return v
+}
+
+// Contest describes a result of one job that another attempt has written too.
+type Contest struct {
+	File       journal.File // its role is Received if Own has got it from a host
+	Own, Other *journal.Attempt
+	IsListed   bool // the job of Other is a further one among the present inputs
+	// IsOwnPattern is set if both have the pattern of the file, which derives from the name of the input.
+	IsOwnPattern bool
+}
+
+// IsOfOtherJob reports whether two attempts have the same command and different inputs.
+func IsOfOtherJob(a, b *journal.Attempt) bool {
+	return a.Author.Command == b.Author.Command && a.Line != b.Line
+}
+
+// isFromHost reports whether a host has returned a file of an attempt. JudgeArrival compares such files.
+func isFromHost(a *journal.Attempt, name string) bool {
+	f := journal.FindFile(a.Files, name)
+	return f != nil && f.Role == journal.Received
+}
+
+// JudgeCollision reports whether a success has replaced the result of another job. was is the file before.
+func JudgeCollision(e Contest, was journal.Stamp) bool {
+	name, other := e.File.Name, e.Other
+	isOtherFile := IsOfOtherJob(e.Own, other) && e.Own.IsFile && other.IsFile // another line may be this one, edited
+	switch {
+	case other.State != journal.Done, !e.IsListed && !isOtherFile:
+		return false
+	case e.File.Role == journal.Received && isFromHost(other, name):
+		return false
+	case NamesExactly(e.Own, name) || e.IsOwnPattern:
+		return other.Left(name, was) || other.Author.Segment == e.Own.Author.Segment
+	}
+	return other.Left(name, was) && !other.IsShared // concurrent jobs in one directory see each other's files
+}
+
+// ReuseVerdict is the result of JudgeReuse.
+type ReuseVerdict int
+
+const (
+	RunAgain ReuseVerdict = iota
+	KeepResult
+	KeepWithWarning
+)
+
+// JudgeReuse decides about a finished job whose result a later attempt has written. Among the jobs of one
+// command the last wins, as in a shell loop.
+func JudgeReuse(e Contest) ReuseVerdict {
+	isExact := NamesExactly(e.Own, e.File.Name)
+	mayBeShared := e.Other.IsShared || e.Other.State == journal.Started
+	switch {
+	case e.IsListed && isExact && !isFromHost(e.Other, e.File.Name):
+		return KeepWithWarning
+	case e.IsListed, !isExact && mayBeShared && IsOfOtherJob(e.Own, e.Other):
+		return KeepResult
+	}
+	return RunAgain
+}
+
+// OutputTooLarge returns the error of an output above --max-output.
+func OutputTooLarge(limit int64) error {
+	return fmt.Errorf("%w: more than %s bytes; --max-output raises the limit", command.ErrTooLarge, jobs.Commas(limit))
+}
+
+// NamesExactly reports whether a file is a declared result by its very name, rather than by a wildcard or a directory.
+func NamesExactly(a *journal.Attempt, name string) bool {
+	return slices.Contains(a.Patterns, fileglob.Escape(name))
+}
+
+// MaxRecordedResults bounds the matches of --return that the record of one job names.
+const MaxRecordedResults = 1000

@@ -1,0 +1,274 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"workmanager/node/run/journal"
+)
+
+// A node keeps a job for 30 days and its output for 7, and so does the journal of a key.
+const (
+	outputRetention = 7 * 24 * time.Hour
+	keyRetention    = 30 * 24 * time.Hour
+)
+
+// Facts is what Plan knows about a job.
+type Facts struct {
+	Last   *journal.Record // the latest record, or nil
+	Loss   *LostResult     // why the result of Last is unusable, or nil
+	Age    time.Duration   // of Last
+	Recipe string          // see journal.Record
+	Input  journal.Stamp
+	IsFile bool
+	Name   string         // of the input
+	Files  []journal.File // the further inputs that exist
+
+	HasReleasedRecipe bool // Last has the recipe that an earlier release computes for the job
+
+	Update *UpdateFacts // nil without --update, and with --fresh
+	// LinkErr is set if the target is a link to the input, and the program is not known to have made it.
+	LinkErr error
+
+	HasKey      bool
+	RepeatsJobs bool // see run.Policy
+	Nonce       int  // a positive random number
+}
+
+// Reason is why a job runs, or why it does not.
+type Reason int
+
+const (
+	Unplanned  Reason = iota
+	Reuse             // the recorded result is valid
+	New               // there is no record, or it belongs to a finished invocation
+	Unfinished        // it was submitted, has failed or was cancelled
+	CutOff            // its program was stopped
+	InputChanged
+	CommandChanged // an argument, or a file of --with
+	ResultLost
+	Repeated // see run.Policy.RepeatsJobs
+	Purged   // under --key the job does not run again, although its result is erased
+	UpToDate // --update skips the job
+)
+
+// IsSkipped reports whether a job neither runs nor has a result to restore.
+func (r Reason) IsSkipped() bool { return r == Purged || r == UpToDate }
+
+// ContinuesRecord reports whether a job that runs for this reason keeps its key and ID.
+func (r Reason) ContinuesRecord() bool { return r == Unfinished || r == CutOff }
+
+// Decision is the result of Plan.
+type Decision struct {
+	Reason      Reason
+	Explanation string
+	// Generation is a part of the job's key. A new generation makes a new job of the same input.
+	Generation int
+	// Refusal is set if the job needs to run and must not.
+	Refusal error
+	// SetAside has the results that get another name before the job runs, since a user may have written them.
+	SetAside []string
+	// Changes has the parts of the command that have changed since the results of a skipped job were made.
+	Changes []string
+}
+
+// LostResult is the error of a recorded result that cannot be used.
+type LostResult struct {
+	Cause LossCause
+	Text  string
+}
+
+func (l *LostResult) Error() string { return l.Text }
+
+// LossCause is why a result was lost.
+type LossCause int
+
+const (
+	Removed LossCause = iota // by the user, or by a node
+	Deleted                  // from the journal: by its retention, or by a power cut
+	Damaged
+	Replaced // by another attempt
+	Rejected // the result is of no use to this run, which is not worth a notice
+)
+
+// Plan decides whether a job runs.
+func Plan(f Facts) Decision {
+	d := planByRecord(f)
+	isReplaced := f.Loss != nil && f.Loss.Cause == Replaced // the record of the new result may do
+	isLost := d.Reason == ResultLost && !isReplaced
+	isSettled := d.Reason == Reuse || d.Reason == Purged || isLost
+	if f.Update != nil && !isSettled {
+		d = planUpdate(f, d)
+	}
+	if f.LinkErr != nil && d.Reason != Reuse && !d.Reason.IsSkipped() {
+		d.Refusal = f.LinkErr
+	}
+	return d
+}
+
+func planByRecord(f Facts) Decision {
+	last := f.Last
+	switch {
+	case last == nil || last.Origin == journal.Imported:
+		return Decision{Reason: New, Explanation: "new"}
+	case last.State == journal.Forgotten:
+		return Decision{Reason: New, Explanation: "new", Generation: last.Generation + 1}
+	case f.RepeatsJobs: // the journal keeps the old result, and so lacks the generations of interrupted repeats
+		return Decision{Reason: Repeated, Generation: f.Nonce}
+	case last.State == journal.Purged && f.HasKey:
+		return planPurged(f)
+	case last.State == journal.Purged:
+		return planLoss(f, &LostResult{Cause: Removed, Text: "the job was purged"})
+	case f.Loss != nil:
+		return planLoss(f, f.Loss)
+	case last.Recipe != f.Recipe && !f.HasReleasedRecipe:
+		return Decision{Reason: CommandChanged, Explanation: "an argument or a file of --with changed", Generation: NextGeneration(f)}
+	}
+	if name := ChangedInput(f, last); name != "" {
+		return Decision{Reason: InputChanged, Explanation: name + " changed", Generation: NextGeneration(f)}
+	}
+	d := Decision{Reason: Unfinished, Generation: last.Generation}
+	switch last.State {
+	case journal.Done:
+		d.Reason = Reuse
+	case journal.Started:
+		d.Reason, d.Explanation = CutOff, "cut off"
+	case journal.Cancelled:
+		d.Explanation = "cancelled"
+	default:
+		d.Explanation = "failed"
+	}
+	return d
+}
+
+// planPurged decides about an erased job under --key. The erased record lacks the stamps, so only the job's
+// ID reports whether the inputs are the same. A record is Adopted if the ID has been found.
+func planPurged(f Facts) Decision {
+	switch {
+	case f.Last.Origin != journal.Adopted:
+		return Decision{Reason: New, Explanation: "new", Generation: f.Last.Generation}
+	case ChangedInput(f, f.Last) != "":
+		return Decision{Reason: InputChanged, Explanation: f.Name + " changed", Generation: NextGeneration(f)}
+	}
+	return Decision{Reason: Purged, Explanation: "done, and purged"}
+}
+
+// planLoss decides about a finished job whose result is unusable. Under --key it runs again only if the
+// result was lost by accident, or if the key no longer covers it.
+func planLoss(f Facts, loss *LostResult) Decision {
+	d := Decision{Reason: ResultLost, Explanation: loss.Text, Generation: f.Last.Generation + 1}
+	hasExpired := loss.Cause == Deleted && f.Age >= outputRetention
+	isDeliberate := loss.Cause == Removed || hasExpired
+	if f.HasKey && isDeliberate && f.Age < keyRetention {
+		d.Refusal = fmt.Errorf("the job was done before, but %s, and with --key no job runs twice; use another --key", loss.Text)
+	}
+	return d
+}
+
+// NextGeneration returns the generation of a job whose inputs or command have changed. Under --key, every
+// machine must choose the same key for the same content.
+func NextGeneration(f Facts) int {
+	if !f.HasKey {
+		return f.Last.Generation + 1
+	}
+	sum := f.Input.Sum
+	if f.IsFile { // the key has that content already
+		sum = ""
+	}
+	for _, file := range f.Files {
+		if file.Role == journal.Read && file.Stamp.Sum != "" && !wasWritten(f.Last, file.Name) {
+			sum = journal.Identity(sum, file.Name, file.Stamp.Sum)
+		}
+	}
+	if sum == "" {
+		return 0
+	}
+	n, _ := strconv.ParseInt(sum[:7], 16, 32) // the sum is hexadecimal
+	return int(n) + 1
+}
+
+func wasWritten(r *journal.Record, name string) bool {
+	was := journal.FindFile(r.Files, name)
+	return was != nil && was.Role != journal.Read
+}
+
+// KnownTo returns the facts without the inputs that the release which wrote a record did not look for.
+func (f Facts) KnownTo(r *journal.Record) Facts {
+	isMark := func(file journal.File) bool { return file.Role == journal.Expansions }
+	if i := slices.IndexFunc(f.Files, isMark); i >= 0 && !slices.ContainsFunc(r.Files, isMark) {
+		f.Files = f.Files[:i]
+	}
+	return f
+}
+
+// ChangedInput returns the name of an input that differs from its state in a record, or "".
+func ChangedInput(f Facts, r *journal.Record) string {
+	wasRemoved := r.HasFiles && r.IsFile && !r.Input.Exists() // by the job
+	hasReappeared := wasRemoved && f.Input.Exists()
+	if hasReappeared || !isSame(f, r.Input, f.Input, f.IsFile) {
+		return cmp.Or(f.Name, "the input")
+	}
+	if !r.HasFiles || r.State != journal.Done { // only a success describes which files the job writes itself
+		return ""
+	}
+	for _, now := range f.KnownTo(r).Files {
+		if now.Role == journal.Read && journal.FindFile(r.Files, now.Name) == nil {
+			return now.Name
+		}
+	}
+	for _, was := range r.Files {
+		var now journal.Stamp
+		if file := journal.FindFile(f.Files, was.Name); file != nil {
+			now = file.Stamp
+		}
+		if was.Role == journal.Read && !isSame(f, was.Stamp, now, false) {
+			return was.Name
+		}
+	}
+	return ""
+}
+
+// IsSame reports whether a result for a file in one state is valid in another. Under --key only the content
+// counts, and the user may consume a file that is not required.
+func isSame(f Facts, was, now journal.Stamp, isRequired bool) bool {
+	if !f.HasKey {
+		return was == now
+	}
+	hasOneSum := was.Sum == "" || now.Sum == ""
+	if hasOneSum && !isRequired {
+		return true
+	}
+	return was.Sum == now.Sum
+}
+
+// HasOtherContent reports whether a job's inputs differ from another run's record with the same key. The
+// key covers only an input file. Sizes and times mean nothing here, and a file that only one side has is a difference.
+func HasOtherContent(f Facts, owner *journal.Record) bool {
+	if owner.State == journal.Purged { // the stamps are erased
+		return false
+	}
+	was, now := owner.Input.Sum, f.Input.Sum
+	if !owner.HasFiles { // the record of an earlier release is trusted as far as it is silent
+		return !f.IsFile && was != "" && now != "" && was != now
+	}
+	if !f.IsFile && was != now {
+		return true
+	}
+	for _, file := range f.Files {
+		if file.Role == journal.Read && journal.FindFile(owner.Files, file.Name) == nil {
+			return true
+		}
+	}
+	for _, file := range owner.Files {
+		if file.Role != journal.Read {
+			continue
+		}
+		if here := journal.FindFile(f.Files, file.Name); here == nil || here.Stamp.Sum != file.Stamp.Sum {
+			return true
+		}
+	}
+	return false
+}

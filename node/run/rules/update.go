@@ -1,0 +1,178 @@
+package rules
+
+import (
+	"slices"
+
+	"workmanager/node/internal/display"
+	"workmanager/node/run/journal"
+)
+
+// UpdateFacts is what Plan knows about the declared results of a job under --update.
+type UpdateFacts struct {
+	Job  *journal.Attempt // the job as it would be recorded now
+	Last *journal.Attempt // the latest attempt with the same line and patterns, of any command, or nil
+	// HasFailed is set if Last is nil, and the last attempt in the run's own journals has failed or was cut off.
+	HasFailed bool
+
+	Results       [][]ResultFacts // the matches of each pattern
+	IsPartMissing bool            // a file of a directory or a wildcard is gone
+	NewestInput   journal.File
+}
+
+// IsOfLastSuccess reports whether the job's last attempt has succeeded, and has left a file as it is.
+func (u *UpdateFacts) IsOfLastSuccess(name string, now journal.Stamp) bool {
+	return u.Last != nil && u.Last.State == journal.Done && u.Last.Left(name, now)
+}
+
+// ResultFacts describes an existing result.
+type ResultFacts struct {
+	journal.File
+	// Writer is the attempt that has left the file as it is, or a Started one that may have. nil leaves only the age.
+	Writer  *journal.Attempt
+	Changes []string // the files and variables of the command that have changed since Writer
+	IsInUse bool     // the file is the job's input, or Writer is still running
+}
+
+// IsUnfinished reports whether an attempt began the result, and did not finish it.
+func (r ResultFacts) IsUnfinished() bool {
+	if r.Writer == nil {
+		return false
+	}
+	return r.Writer.State != journal.Done || !r.Writer.Left(r.Name, r.Stamp)
+}
+
+// planUpdate decides whether --update skips a job. d is the decision without --update.
+func planUpdate(f Facts, d Decision) Decision {
+	u := f.Update
+	results := selectResults(u)
+	for _, r := range results {
+		if r.Writer != nil && r.Writer.State == journal.Started && !r.IsInUse {
+			d.SetAside = append(d.SetAside, r.Name)
+		}
+	}
+	unfinished := slices.IndexFunc(results, ResultFacts.IsUnfinished)
+	isIncomplete := unfinished >= 0 || isJobIncomplete(f, d)
+	switch {
+	case isIncomplete && d.Reason.ContinuesRecord():
+		return d
+	case unfinished >= 0:
+		d.Explanation = "an attempt began " + results[unfinished].Name + " and did not finish"
+		return d
+	case isIncomplete:
+		d.Explanation = "its last attempt failed or was cut off"
+		return d
+	case u.Last == nil && f.Last != nil && f.Last.HasGrown:
+		return d
+	case u.IsPartMissing || slices.ContainsFunc(u.Results, func(matches []ResultFacts) bool { return len(matches) == 0 }):
+		d.Explanation = "a result is missing"
+		return d
+	}
+
+	skip := Decision{Reason: UpToDate, Explanation: "up to date"}
+	for _, r := range results {
+		if why := ExplainStale(u, r); why != "" {
+			d.Explanation = why
+			return d
+		}
+		skip.Changes = MergeNames(skip.Changes, r.Changes)
+		if r.Writer != nil && r.Writer.Author.Command != u.Job.Author.Command {
+			skip.Changes = MergeNames(skip.Changes, []string{"the command"})
+		}
+	}
+	if len(skip.Changes) > 0 {
+		skip.Explanation += ", but " + display.List(skip.Changes) + " changed since"
+	}
+	return skip
+}
+
+// selectResults returns the results that belong to a job. A directory or a wildcard may also have the files of
+// other jobs, which the job's last success does not list.
+func selectResults(u *UpdateFacts) (all []ResultFacts) {
+	last := u.Last
+	if last == nil || last.State != journal.Done {
+		return slices.Concat(u.Results...)
+	}
+	for _, matches := range u.Results {
+		own := slices.DeleteFunc(slices.Clone(matches), func(r ResultFacts) bool {
+			if journal.FindFile(last.Files, r.Name) == nil {
+				return true
+			}
+			// A concurrent job has written the file while the last success ran.
+			return last.IsShared && !NamesExactly(last, r.Name) && r.Writer != nil && IsOfOtherJob(last, r.Writer)
+		})
+		if len(own) == 0 {
+			own = matches
+		}
+		all = append(all, own...)
+	}
+	return all
+}
+
+// isJobIncomplete reports whether a job's last attempt did not succeed, and its results are still as then.
+func isJobIncomplete(f Facts, d Decision) bool {
+	u := f.Update
+	if d.Reason.ContinuesRecord() && !supersedes(u.Last, f.Last) {
+		return true
+	}
+	if u.Last == nil {
+		return u.HasFailed
+	}
+	hasChanged := func(r ResultFacts) bool { return r.Stamp.Ctime > u.Last.Ctime }
+	return u.Last.State != journal.Done && !slices.ContainsFunc(slices.Concat(u.Results...), hasChanged)
+}
+
+// supersedes reports whether an attempt, which may be nil, is the one that a record describes, or a later one. The
+// journal of results lacks the attempts of earlier releases and of workers.
+func supersedes(a *journal.Attempt, r *journal.Record) bool {
+	if a == nil {
+		return false
+	}
+	isSame := HasRun(r) && a.ID == r.ID
+	return isSame || a.Time.After(r.Time)
+}
+
+// HasRun reports whether a record describes an attempt that did not succeed.
+func HasRun(r *journal.Record) bool {
+	return r.State == journal.Started || r.State == journal.Retrying || r.State == journal.Failed
+}
+
+// ExplainStale returns why a finished result is out of date, or "".
+func ExplainStale(u *UpdateFacts, r ResultFacts) string {
+	was, now := r.Writer, u.Job
+	if was == nil {
+		if r.Stamp.Mtime < u.NewestInput.Stamp.Mtime {
+			return u.NewestInput.Name + " is newer than a result"
+		}
+		return ""
+	}
+	switch {
+	case was.Line != now.Line && now.IsFile:
+		return r.Name + " was made from another input"
+	case was.Line != now.Line:
+		return "its line or a cell changed"
+	case was.Words != now.Words && was.Author.Command == now.Author.Command:
+		return "an argument changed"
+	case was.HasGrown:
+		return "an input grew while the job ran"
+	}
+	for _, input := range now.Inputs {
+		if input.Role == journal.Read && journal.FindFile(was.Inputs, input.Name) == nil {
+			return input.Name + " is a new input"
+		}
+	}
+	for _, old := range was.Inputs {
+		switch input := journal.FindFile(now.Inputs, old.Name); {
+		case old.Role != journal.Read:
+		case input == nil:
+			return old.Name + " is no longer an input"
+		case input.Stamp != old.Stamp:
+			return old.Name + " changed"
+		}
+	}
+	return ""
+}
+
+// MergeNames returns the sorted union of two lists.
+func MergeNames(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
