@@ -194,7 +194,7 @@ type admission struct {
 	caller          auth.Caller
 	known           bool
 	addr            netip.Addr
-	accounts        [2]*account // nil entries are not charged
+	accounts        [2]*account // by address and by token; nil entries are not charged
 }
 
 type admissionKey struct{}
@@ -214,13 +214,13 @@ func admissionOf(ctx context.Context) *admission {
 }
 
 // admit charges the request to all accounts of a.
-func (s *Server) admit(a *admission, now time.Time) error {
+func (g *gate) admit(a *admission, now time.Time) error {
 	for _, acc := range a.accounts {
 		if acc == nil {
 			continue
 		}
 		if why, err := acc.admit(now); err != nil {
-			s.refused.count(why)
+			g.refused.count(why)
 			return err
 		}
 	}
@@ -248,8 +248,8 @@ func (a *admission) Charge(n int) (wait time.Duration) {
 
 // acquire reserves n units of a resource against the server's and the caller's limits, and
 // returns a function that releases them.
-func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err error) {
-	most := int64(s.cfg.Limits.Waiters)
+func (g *gate) acquire(ctx context.Context, kind, n int) (release func(), err error) {
+	most := int64(g.accounts.limits.Waiters)
 	if kind == placeBatch {
 		most = min(most, maxBatches)
 	}
@@ -258,7 +258,7 @@ func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err 
 		a = &admission{}
 	}
 	back := func() {
-		s.taken[kind].Add(int64(-n))
+		g.taken[kind].Add(int64(-n))
 		for _, acc := range a.accounts {
 			if acc != nil {
 				acc.taken[kind].Add(int64(-n))
@@ -266,7 +266,7 @@ func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err 
 		}
 	}
 	// All are taken before any is looked at, so that all can be given back.
-	full := s.taken[kind].Add(int64(n)) > most
+	full := g.taken[kind].Add(int64(n)) > most
 	var over *account
 	share := max(most/jobs.CallerShare, 1)
 	for _, acc := range a.accounts {
@@ -277,7 +277,7 @@ func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err 
 	switch {
 	case over != nil:
 		back()
-		s.refused.count(refusedPlaces)
+		g.refused.count(refusedPlaces)
 		return nil, jobs.Errorf(jobs.CodeLimited, "%s: more than %d %s at once, the limit per caller", over.who, share, placeNames[kind]).Retry(busyRetry)
 	case full:
 		back()

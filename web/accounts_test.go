@@ -97,15 +97,19 @@ func (distrust) QuarantineList(context.Context) (api.QuarantineList, error) {
 // guarded returns a server that asks for tokens, with what change makes of the
 // limits.
 func guarded(change func(*jobs.Limits), log io.Writer) *Server {
+	return New(guardedConfig(change, log))
+}
+
+func guardedConfig(change func(*jobs.Limits), log io.Writer) Config {
 	l := jobs.DefaultLimits()
 	if change != nil {
 		change(&l)
 	}
 	n := byte(0)
-	return New(Config{
+	return Config{
 		Limits: l, Keeper: doorman{}, Queue: queue{}, Reader: reader{}, Fleet: orders{}, Quarantine: distrust{new(string)}, Log: slog.New(slog.NewTextHandler(log, nil)),
 		NewID: func(context.Context, string) (jobs.ID, error) { n++; return jobs.ID{1, n}, nil },
-	})
+	}
 }
 
 // call sends one request from an address.
@@ -175,7 +179,7 @@ func TestRate_of_a_token(t *testing.T) {
 		if passed != 10 {
 			t.Errorf("%d requests pass a second later, want 10", passed)
 		}
-		if n := s.refused.n[refusedRate].Load(); n != 11 {
+		if n := s.gate.refused.n[refusedRate].Load(); n != 11 {
 			t.Errorf("%d refusals counted, want 11", n)
 		}
 	})
@@ -253,7 +257,7 @@ func TestRate_of_bytes(t *testing.T) {
 		}
 		// Who owes more than a second's worth is not begun with: here another
 		// body of the token stands in for many at once.
-		s.accounts.get(accountKey{role: auth.Client, name: "ci"}, time.Now()).bytes.ReserveN(time.Now(), 2<<20)
+		s.gate.accounts.get(accountKey{role: auth.Client, name: "ci"}, time.Now()).bytes.ReserveN(time.Now(), 2<<20)
 		limited(t, callAs(s, there, "client/ci", "PUT", "/enqueue?iterations=1", "x"), "1", `client "ci"`, "1048576 bytes per second", "--rate-bytes")
 		if w := callAs(s, there, "client/other", "PUT", "/enqueue?iterations=1", "x"); w.Code != 200 {
 			t.Errorf("another token: %d, want 200", w.Code)
@@ -339,10 +343,10 @@ func TestPlaces(t *testing.T) {
 			t.Errorf("when all are taken: %d %s", w.Code, w.Body)
 		}
 		time.Sleep(31 * time.Second)
-		if n := s.taken[placeWait].Load(); n != 0 {
+		if n := s.gate.taken[placeWait].Load(); n != 0 {
 			t.Errorf("%d places are not given back", n)
 		}
-		for k, a := range s.accounts.of {
+		for k, a := range s.gate.accounts.of {
 			if n := a.taken[placeWait].Load(); n != 0 {
 				t.Errorf("%v has %d places", k, n)
 			}
@@ -404,8 +408,9 @@ func TestAccounts_are_bounded(t *testing.T) {
 // TestAudit holds what is noted, of whom, and what is not.
 func TestAudit(t *testing.T) {
 	var log bytes.Buffer
-	s := guarded(nil, &log)
-	ordered := s.cfg.Quarantine.(distrust).by
+	cfg := guardedConfig(nil, &log)
+	s := New(cfg)
+	ordered := cfg.Quarantine.(distrust).by
 	const known, unknown = "01000000-0000-7000-8000-000000000001", "02000000-0000-7000-8000-000000000001"
 	form := []string{"Content-Type", "application/x-www-form-urlencoded"}
 	for _, c := range []struct {
@@ -515,10 +520,10 @@ func TestAudit_is_bounded(t *testing.T) {
 			t.Errorf("the oldest entry is %+v, want the operator's", last)
 		}
 		for range 3 * maxEvents {
-			s.auditLog.event(nil, "login", "dashboard", nil)
-			s.auditLog.action(context.Background(), "pause", "", nil)
+			s.gate.audit.event(nil, "login", "dashboard", nil)
+			s.gate.audit.action(context.Background(), "pause", "", nil)
 		}
-		if n := len(s.auditLog.read(10 * maxEvents).Entries); n != maxActions+maxEvents {
+		if n := len(s.gate.audit.read(10 * maxEvents).Entries); n != maxActions+maxEvents {
 			t.Errorf("%d entries are kept, want %d", n, maxActions+maxEvents)
 		}
 	})
@@ -528,11 +533,11 @@ func TestAudit_is_bounded(t *testing.T) {
 // asked for.
 func BenchmarkAdmit(b *testing.B) {
 	s := guarded(nil, io.Discard)
-	h := s.guard(users, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	h := s.serve(s.gate.guard(users, func(http.ResponseWriter, *http.Request) error { return nil }))
 	r := httptest.NewRequest("GET", "/v1/status", nil)
 	r.RemoteAddr = here
 	r.Header.Set("Authorization", "Bearer client/ci")
-	s.accounts.limits.Rate = 1 << 30
+	s.gate.accounts.limits.Rate = 1 << 30
 	w := httptest.NewRecorder()
 	b.ReportAllocs()
 	for b.Loop() {

@@ -23,15 +23,15 @@ func (q *activityRequest) read(p *params) error {
 }
 
 // kindActivity serves GET /v1/kinds/{kind}/activity.
-func (s *Server) kindActivity(ctx context.Context, req activityRequest) (api.KindActivity, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) kindActivity(ctx context.Context, req activityRequest) (api.KindActivity, error) {
+	if s.browser == nil {
 		return api.KindActivity{}, errNoBrowser
 	}
 	if err := reserve(ctx, 1, activityBytes); err != nil {
 		return api.KindActivity{}, err
 	}
 	if req.Span == "24h" {
-		return s.cfg.Browser.Activity(ctx, req.kind, 24*time.Hour, 30*time.Minute)
+		return s.browser.Activity(ctx, req.kind, 24*time.Hour, 30*time.Minute)
 	}
-	return s.cfg.Browser.Activity(ctx, req.kind, time.Hour, time.Minute)
+	return s.browser.Activity(ctx, req.kind, time.Hour, time.Minute)
 }

@@ -35,10 +35,18 @@ const (
 	pulledItemBytes = 128 // the response is streamed
 )
 
+// transport reads request bodies and writes responses within the memory budget. It is safe for concurrent use.
+type transport struct {
+	budget  budget
+	garbage garbageLimiter
+	uploads *upload.Pool
+	refused *refusalCounts
+}
+
 // allowance is the memory of one request. It is released when the request ends.
 type allowance struct {
-	server *Server
-	caller accountKey
+	transport *transport
+	caller    accountKey
 	// Only the handler's goroutine uses these.
 	stream, body, work *claim
 
@@ -51,19 +59,19 @@ type allowance struct {
 type allowanceKey struct{}
 
 // allowanceOf returns the allowance of a request, which is created on first use.
-func (s *Server) allowanceOf(w http.ResponseWriter, r *http.Request) *allowance {
+func (t *transport) allowanceOf(w http.ResponseWriter, r *http.Request) *allowance {
 	own := w.(*response)
 	if own.allowance == nil {
-		own.allowance = s.newAllowance(r)
+		own.allowance = t.newAllowance(r)
 	}
 	return own.allowance
 }
 
-func (s *Server) newAllowance(r *http.Request) *allowance {
+func (t *transport) newAllowance(r *http.Request) *allowance {
 	if a := admissionOf(r.Context()); a != nil && a.known {
-		return &allowance{server: s, caller: accountKey{role: a.caller.Role, name: a.caller.Name}}
+		return &allowance{transport: t, caller: accountKey{role: a.caller.Role, name: a.caller.Name}}
 	}
-	return &allowance{server: s, caller: accountKey{addr: addrOf(r)}}
+	return &allowance{transport: t, caller: accountKey{addr: addrOf(r)}}
 }
 
 func (a *allowance) release() {
@@ -79,16 +87,16 @@ func (a *allowance) acquire(ctx context.Context, from pool, bytes int64) (*claim
 		return nil, nil
 	}
 	c := &claim{owner: a, pool: from, bytes: min(bytes, maxClaim)}
-	if err := a.server.budget.acquire(ctx, c); err != nil {
+	if err := a.transport.budget.acquire(ctx, c); err != nil {
 		return nil, a.countRefusal(err)
 	}
-	a.server.garbage.beforeAllocating(c.bytes)
+	a.transport.garbage.beforeAllocating(c.bytes)
 	return c, nil
 }
 
 func (a *allowance) countRefusal(err error) error {
 	if jobs.CodeOf(err) == jobs.CodeLimited {
-		a.server.refused.count(refusedMemory)
+		a.transport.refused.count(refusedMemory)
 	}
 	return err
 }
@@ -131,11 +139,11 @@ func (a *allowance) tryReserve(bytes int64) error {
 		return nil
 	}
 	c := &claim{owner: a, pool: workPool(bytes), bytes: min(bytes, maxClaim)}
-	if err := a.server.budget.tryAcquire(c); err != nil {
+	if err := a.transport.budget.tryAcquire(c); err != nil {
 		return err
 	}
 	a.work = c
-	a.server.garbage.beforeAllocating(c.bytes)
+	a.transport.garbage.beforeAllocating(c.bytes)
 	return nil
 }
 
@@ -199,17 +207,17 @@ func hasTinyBody(r *http.Request) bool {
 }
 
 // openBody returns the body of r, of at most limit bytes, for streaming. The caller must close it.
-func (s *Server) openBody(w http.ResponseWriter, r *http.Request, limit int64) (*upload.Body, error) {
-	return s.openStream(w, r, limit, storedUploadBytes)
+func (t *transport) openBody(w http.ResponseWriter, r *http.Request, limit int64) (*upload.Body, error) {
+	return t.openStream(w, r, limit, storedUploadBytes)
 }
 
 // openStream is openBody for a reader whose buffers have the given size.
-func (s *Server) openStream(w http.ResponseWriter, r *http.Request, limit, buffers int64) (*upload.Body, error) {
-	b, err := s.uploads.Open(controller(w), r, limit, admissionOf(r.Context()))
+func (t *transport) openStream(w http.ResponseWriter, r *http.Request, limit, buffers int64) (*upload.Body, error) {
+	b, err := t.uploads.Open(controller(w), r, limit, admissionOf(r.Context()))
 	if err != nil || hasTinyBody(r) {
 		return b, err
 	}
-	a := s.allowanceOf(w, r)
+	a := t.allowanceOf(w, r)
 	if a.stream, err = a.acquire(r.Context(), poolStreams, buffers); err != nil {
 		b.Close()
 		return nil, err
@@ -219,8 +227,8 @@ func (s *Server) openStream(w http.ResponseWriter, r *http.Request, limit, buffe
 }
 
 // readBody returns the whole body of r, of at most limit bytes, and reserves the memory for decoding it.
-func (s *Server) readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
-	b, err := s.uploads.Open(controller(w), r, limit, admissionOf(r.Context()))
+func (t *transport) readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
+	b, err := t.uploads.Open(controller(w), r, limit, admissionOf(r.Context()))
 	if err != nil {
 		return nil, err
 	}
@@ -236,7 +244,7 @@ func (s *Server) readBody(w http.ResponseWriter, r *http.Request, limit int64) (
 	if r.ContentLength > 0 {
 		sizes = []int64{r.ContentLength}
 	}
-	a := s.allowanceOf(w, r)
+	a := t.allowanceOf(w, r)
 	var text []byte
 	for _, size := range sizes {
 		size = min(size, limit)
@@ -278,12 +286,12 @@ func readUpTo(r io.Reader, text []byte, size int64) ([]byte, error) {
 
 // holdResponse charges an encoded response in place of the request's reservations. Without a reservation
 // and without room, a read is rejected; the response to a change must be sent in any case.
-func (s *Server) holdResponse(w http.ResponseWriter, r *http.Request, body []byte) error {
+func (t *transport) holdResponse(w http.ResponseWriter, r *http.Request, body []byte) error {
 	size := int64(cap(body))
 	if size <= freeBytes && w.(*response).allowance == nil {
 		return nil
 	}
-	a := s.allowanceOf(w, r)
+	a := t.allowanceOf(w, r)
 	a.body.release()
 	switch {
 	case size <= freeBytes:
@@ -297,18 +305,18 @@ func (s *Server) holdResponse(w http.ResponseWriter, r *http.Request, body []byt
 		a.work.resize(size)
 	default:
 		a.work = &claim{owner: a, pool: workPool(size), bytes: size}
-		s.budget.overdraw(a.work)
+		t.budget.overdraw(a.work)
 	}
 	return nil
 }
 
 // send writes a response body that holdResponse has charged, and reports whether the client took it.
-func (s *Server) send(w http.ResponseWriter, r *http.Request, body []byte) bool {
+func (t *transport) send(w http.ResponseWriter, r *http.Request, body []byte) bool {
 	if len(body) <= freeBytes {
 		_, err := w.Write(body)
 		return err == nil
 	}
-	a := s.allowanceOf(w, r)
+	a := t.allowanceOf(w, r)
 	a.watchResponse(controller(w))
 	defer a.watch(nil)
 	for len(body) > 0 {
@@ -322,14 +330,27 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, body []byte) bool 
 }
 
 // reserveDownload waits for the buffers that sending a file of that size needs.
-func (s *Server) reserveDownload(w http.ResponseWriter, r *http.Request, size int64) (err error) {
+func (t *transport) reserveDownload(w http.ResponseWriter, r *http.Request, size int64) (err error) {
 	if size <= freeBytes {
 		return nil
 	}
-	a := s.allowanceOf(w, r)
+	a := t.allowanceOf(w, r)
 	if a.stream, err = a.acquire(r.Context(), poolStreams, downloadBytes); err != nil {
 		return err
 	}
 	a.watchResponse(controller(w))
+	return nil
+}
+
+// serveFile writes a blob, or the requested range.
+func (t *transport) serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) error {
+	if err := t.reserveDownload(w, r, f.Size); err != nil {
+		return err
+	}
+	setFileHeaders(w.Header(), f)
+	if !oneRange(r.Header.Values("Range"), f.Size) {
+		r.Header.Del("Range") // servers may ignore Range
+	}
+	http.ServeContent(&deadlineWriter{ResponseWriter: w, rc: controller(w)}, r, "", time.Time{}, f.Body)
 	return nil
 }

@@ -49,9 +49,8 @@ func (r *ring) add(e api.AuditEntry) {
 	r.list = append(r.list, e)
 }
 
-func (t *auditLog) init(log *slog.Logger) {
-	t.log, t.quiet = log, rate.NewLimiter(auditRate, auditBurst)
-	t.actions.max, t.events.max = maxActions, maxEvents
+func newAuditLog(log *slog.Logger) *auditLog {
+	return &auditLog{log: log, quiet: rate.NewLimiter(auditRate, auditBurst), actions: ring{max: maxActions}, events: ring{max: maxEvents}}
 }
 
 // outcomeOf returns "done", or the code of the error.
@@ -144,7 +143,7 @@ func (q *auditRequest) read(p *params) error {
 	return nil
 }
 
-// readAuditLog answers GET /v1/audit.
-func (s *Server) readAuditLog(_ context.Context, req auditRequest) (api.AuditLog, error) {
-	return s.auditLog.read(req.limit), nil
+// list answers GET /v1/audit.
+func (t *auditLog) list(_ context.Context, req auditRequest) (api.AuditLog, error) {
+	return t.read(req.limit), nil
 }

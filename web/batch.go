@@ -62,7 +62,7 @@ var (
 // group; submit, several of it, takes the group, commits it and puts its
 // replies, in turn, into the spool; send gives them to the client.
 type batchRun struct {
-	s          *Server
+	s          *submitServer
 	ctx        context.Context //nolint:containedctx // of this one request, whose life this is
 	stop       context.CancelFunc
 	rc         *http.ResponseController
@@ -89,33 +89,33 @@ type batchRun struct {
 
 // batch answers POST /v1/jobs/batch: one job a line, one reply a line, in
 // order, while both streams go on.
-func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
 	if err := checkLinesBody(r); err != nil {
 		return err
 	}
-	p := params{r: r, limits: &s.cfg.Limits}
-	b := &batchRun{s: s, authorized: func() bool { return s.stillAuthorized(r) }, ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), rc: controller(w)}
+	p := params{r: r}
+	b := &batchRun{s: s, authorized: func() bool { return s.gate.stillAuthorized(r) }, ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), rc: controller(w)}
 	b.worker, b.ttl = p.leaseTo()
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
 	for _, kind := range []int{placeWait, placeBatch} {
-		release, err := s.acquire(r.Context(), kind, 1)
+		release, err := s.gate.acquire(r.Context(), kind, 1)
 		if err != nil {
 			return err
 		}
 		defer release()
 	}
-	b.memory, b.lineMemory = s.allowanceOf(w, r), s.newAllowance(r)
+	b.memory, b.lineMemory = s.transport.allowanceOf(w, r), s.transport.newAllowance(r)
 	defer b.lineMemory.release()
 	var err error
 	if b.memory.stream, err = b.memory.acquire(r.Context(), poolStreams, batchBytes); err != nil {
 		return err
 	}
-	b.body = s.uploads.OpenLines(b.rc, r, batchIdle, admissionOf(r.Context()))
+	b.body = s.transport.uploads.OpenLines(b.rc, r, batchIdle, admissionOf(r.Context()))
 	defer b.body.Close()
 
 	_ = b.rc.EnableFullDuplex() // HTTP/2 always is, and a test without a connection needs it not
@@ -128,7 +128,7 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 	b.ctx, b.stop = context.WithCancel(r.Context())
 	defer b.stop()
 	b.change.L = &b.mu
-	b.spool = newSpool(s.cfg.SpillDir, b.rc, &s.spooled)
+	b.spool = newSpool(s.spillDir, b.rc, &s.spooled)
 	var stages sync.WaitGroup
 	b.stage(&stages, "parse", b.parse)
 	for range batchInFlight {
@@ -196,11 +196,11 @@ func (b *batchRun) parse() {
 	mem := lineBuffers.Get().(*[batchRead]byte)
 	defer lineBuffers.Put(mem)
 	buf := mem[:]
-	reader := lineReader{max: b.s.cfg.Limits.DataBytes, receive: b.receive}
+	reader := lineReader{max: b.s.limits.DataBytes, receive: b.receive}
 	g := groups.Get().(*group)
 	start, end := 0, 0
 	line := int64(0) // the number of the line that begins at start
-	most := int64(b.s.cfg.Limits.BatchJobs)
+	most := int64(b.s.limits.BatchJobs)
 	skipping := false // the line is too long, its rest is thrown away
 	var last error    // why the batch ended before its body did
 
@@ -271,7 +271,7 @@ func (b *batchRun) parse() {
 		}
 		if start == end || skipping {
 			start, end = 0, 0
-		} else if end-start > b.s.cfg.Limits.BatchLineBytes {
+		} else if end-start > b.s.limits.BatchLineBytes {
 			g.lines = append(g.lines, groupLine{line: line + 1, err: b.longLine()})
 			skipping = true
 			start, end = 0, 0
@@ -301,7 +301,7 @@ func (b *batchRun) parse() {
 // growLineBuffer returns a copy of buf of twice the size. A long line is charged once, as if it were the longest.
 func (b *batchRun) growLineBuffer(buf []byte) ([]byte, error) {
 	if len(buf) == batchRead {
-		longest := int64(min(b.s.cfg.Limits.BatchLineBytes, maxClaim))
+		longest := int64(min(b.s.limits.BatchLineBytes, maxClaim))
 		c, err := b.awaitMemory(b.lineMemory, poolLargeBodies, 3*longest) // the buffer and the decoded data
 		if err != nil {
 			return nil, err
@@ -319,7 +319,7 @@ func (b *batchRun) awaitMemory(a *allowance, from pool, bytes int64) (*claim, er
 	}
 	for {
 		c := &claim{owner: a, pool: from, bytes: min(bytes, maxClaim)}
-		if err := b.s.budget.acquire(b.ctx, c); err == nil {
+		if err := a.transport.budget.acquire(b.ctx, c); err == nil {
 			return c, nil
 		}
 		if err := b.ctx.Err(); err != nil {
@@ -339,7 +339,7 @@ func overBatch(most int64) error {
 }
 
 func (b *batchRun) longLine() error {
-	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself, or, if the line holds many jobs, send one per line with curl --data-binary (-d removes line breaks)", b.s.cfg.Limits.BatchLineBytes)
+	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself, or, if the line holds many jobs, send one per line with curl --data-binary (-d removes line breaks)", b.s.limits.BatchLineBytes)
 }
 
 // parseLine adds a line to g. A blank line is counted but not answered.
@@ -348,7 +348,7 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 	if blanks(text, 0) == len(text) {
 		return
 	}
-	if len(text) > b.s.cfg.Limits.BatchLineBytes {
+	if len(text) > b.s.limits.BatchLineBytes {
 		g.lines = append(g.lines, groupLine{line: line, err: b.longLine()})
 		return
 	}
@@ -386,8 +386,8 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 
 // receive stores the input of a program job.
 func (b *batchRun) receive(data []byte) (jobs.Upload, error) {
-	if _, err := b.s.tasks(); err != nil {
-		return nil, err
+	if b.s.tasks == nil {
+		return nil, errNoTasks
 	}
 	return b.s.receiveBytes(b.ctx, data)
 }
@@ -491,8 +491,8 @@ func (b *batchRun) submit() {
 // commit makes a group durable and appends its replies.
 func (b *batchRun) commit(g *group, out []byte) []byte {
 	defer releaseClaims(g.claims)
-	outcomes, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.cfg.Queue.Enqueue(b.ctx, g.jobs, b.ack) })
-	ordered, orderErr := b.outcomes(len(g.orders), func() ([]jobs.Outcome, error) { return b.s.cfg.Tasks.Submit(b.ctx, slices.Clone(g.orders), b.ack) }) // release changes g.orders
+	outcomes, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, g.jobs, b.ack) })
+	ordered, orderErr := b.outcomes(len(g.orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(g.orders), b.ack) }) // release changes g.orders
 	g.release()
 	for _, l := range g.lines {
 		of, failed := &outcomes, err
@@ -501,9 +501,9 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 		}
 		switch {
 		case l.err != nil:
-			out = b.s.appendError(b.ctx, out, l.line, l.err)
+			out = appendError(b.ctx, b.s.log, out, l.line, l.err)
 		case failed != nil:
-			out = b.s.appendError(b.ctx, out, l.line, failed)
+			out = appendError(b.ctx, b.s.log, out, l.line, failed)
 		default:
 			o := &(*of)[0]
 			*of = (*of)[1:]
@@ -512,9 +512,9 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 			case o.Err == nil:
 				out = appendReply(out, l.line, o)
 			case written != nil && written.Written:
-				out = b.s.appendWritten(out, l.line, o)
+				out = appendWritten(out, l.line, o)
 			default:
-				out = b.s.appendError(b.ctx, out, l.line, o.Err)
+				out = appendError(b.ctx, b.s.log, out, l.line, o.Err)
 			}
 		}
 	}
@@ -531,7 +531,7 @@ func (b *batchRun) outcomes(n int, submit func() ([]jobs.Outcome, error)) ([]job
 		return nil, nil
 	}
 	found, err := submit()
-	err = b.s.excuseDisconnect(b.ctx, err)
+	err = excuseDisconnect(b.ctx, b.s.log, err)
 	if err == nil && len(found) != n {
 		err = fmt.Errorf("%d outcomes for %d jobs", len(found), n)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha512"
 	"errors"
+	"log/slog"
 	"strconv"
 
 	"workmanager/jobs"
@@ -199,18 +200,18 @@ func appendReply(b []byte, line int64, out *jobs.Outcome) []byte {
 	return append(b, "\"}\n"...)
 }
 
-func (s *Server) appendError(ctx context.Context, b []byte, line int64, err error) []byte {
-	err = s.excuseDisconnect(ctx, err)
+func appendError(ctx context.Context, log *slog.Logger, b []byte, line int64, err error) []byte {
+	err = excuseDisconnect(ctx, log, err)
 	p, _ := problem(err)
 	if _, told := errors.AsType[*jobs.Error](err); !told {
-		s.log.Error("a line of a batch failed", "line", line, "err", err)
+		log.Error("a line of a batch failed", "line", line, "err", err)
 	}
 	return appendLine(b, api.BatchLine{Line: line, Error: &p})
 }
 
 // appendWritten appends the reply to a line whose job is committed, but not as durable
 // as required.
-func (s *Server) appendWritten(b []byte, line int64, out *jobs.Outcome) []byte {
+func appendWritten(b []byte, line int64, out *jobs.Outcome) []byte {
 	p, _ := problem(out.Err)
 	return appendLine(b, api.BatchLine{
 		Line: line, ID: out.Job.ID.String(), State: string(jobs.StateOf(out.Job.Rank, false)),

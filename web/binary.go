@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -50,11 +51,18 @@ func newProgramFigures() programFigures {
 	}
 }
 
+// binaryServer serves the worker binary.
+type binaryServer struct {
+	programs Programs     // may be nil
+	sending  atomic.Int64 // downloads in progress
+	sent     programFigures
+}
+
 // program serves GET /worker/binary/{arch} without authentication: an instance downloads the binary
 // before having a credential, and the binary is public.
-func (s *Server) program(w http.ResponseWriter, r *http.Request) error {
+func (s *binaryServer) program(w http.ResponseWriter, r *http.Request) error {
 	arch := r.PathValue("arch")
-	if s.cfg.Programs == nil || arch != "amd64" && arch != "arm64" {
+	if s.programs == nil || arch != "amd64" && arch != "arm64" {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such binary; use amd64 or arm64", jobs.Clip(r.URL.Path))
 	}
 	count := func(code int) { s.sent.requests.WithLabelValues(arch, strconv.Itoa(code)).Inc() }
@@ -64,7 +72,7 @@ func (s *Server) program(w http.ResponseWriter, r *http.Request) error {
 		return jobs.Errorf(jobs.CodeBusy, "%d downloads of the binary are in progress, which is the limit", maxPrograms).Retry(programsRetry)
 	}
 	defer s.sending.Add(-1)
-	p, err := s.cfg.Programs.Program(arch)
+	p, err := s.programs.Program(arch)
 	if err != nil {
 		said, _ := problem(err)
 		count(said.Status)

@@ -48,6 +48,13 @@ const (
 
 var errNoBrowser = jobs.Errorf(jobs.CodeNoRoute, "this node does not support runs, groups or bulk actions")
 
+// browseServer serves runs, logs, bulk actions and pauses.
+type browseServer struct {
+	audit   *auditLog
+	browser Browser // may be nil
+	newID   idFunc
+}
+
 // filter reads the filter parameters other than state. given is false if there are none.
 func (p *params) filter() (f jobs.Filter, given bool) {
 	in := api.JobFilter{ErrorKeys: p.r.URL.Query()["error_key"]}
@@ -111,21 +118,21 @@ func (q *groupRequest) read(p *params) error {
 }
 
 // groupHandler returns the handler of GET /v1/runs, /v1/failures or /v1/kinds.
-func groupHandler[List any](s *Server, of func(Browser, context.Context, jobs.Filter, int) (List, error)) func(context.Context, groupRequest) (List, error) {
+func groupHandler[List any](b Browser, of func(Browser, context.Context, jobs.Filter, int) (List, error)) func(context.Context, groupRequest) (List, error) {
 	return func(ctx context.Context, req groupRequest) (none List, _ error) {
-		if s.cfg.Browser == nil {
+		if b == nil {
 			return none, errNoBrowser
 		}
 		if err := reserve(ctx, req.limit, groupItemBytes); err != nil {
 			return none, err
 		}
-		return of(s.cfg.Browser, ctx, req.filter, req.limit)
+		return of(b, ctx, req.filter, req.limit)
 	}
 }
 
 // bulkAction serves POST /v1/jobs/actions.
-func (s *Server) bulkAction(ctx context.Context, req api.ActionRequest) (a api.Action, err error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) bulkAction(ctx context.Context, req api.ActionRequest) (a api.Action, err error) {
+	if s.browser == nil {
 		return a, errNoBrowser
 	}
 	if (req.Filter == nil) == (len(req.IDs) == 0) {
@@ -145,9 +152,9 @@ func (s *Server) bulkAction(ctx context.Context, req api.ActionRequest) (a api.A
 		}
 		q = jobs.ListQuery{State: jobs.State(req.Filter.State), Filter: &f}
 	}
-	a, err = s.cfg.Browser.Act(ctx, req, ids, q)
+	a, err = s.browser.Act(ctx, req, ids, q)
 	if c, known := auth.CallerOf(ctx); known && c.Role == auth.Operator && !req.DryRun {
-		s.auditLog.action(ctx, req.Do, fmt.Sprint(a.Jobs, " jobs"), err)
+		s.audit.action(ctx, req.Do, fmt.Sprint(a.Jobs, " jobs"), err)
 	}
 	return a, err
 }
@@ -160,24 +167,24 @@ func (q *actionRequest) read(p *params) error {
 }
 
 // getAction serves GET /v1/actions/{action}.
-func (s *Server) getAction(ctx context.Context, req actionRequest) (api.Action, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) getAction(ctx context.Context, req actionRequest) (api.Action, error) {
+	if s.browser == nil {
 		return api.Action{}, errNoBrowser
 	}
-	return s.cfg.Browser.Action(ctx, req.id)
+	return s.browser.Action(ctx, req.id)
 }
 
 // pauseQueue serves POST /v1/queue, which pauses or resumes.
-func (s *Server) pauseQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) pauseQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
+	if s.browser == nil {
 		return api.PauseList{}, errNoBrowser
 	}
-	id, err := s.cfg.NewID(ctx, "")
+	id, err := s.newID(ctx, "")
 	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), jobs.CheckReason("body", req.Reason)); err != nil {
 		return api.PauseList{}, err
 	}
 	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
-	all, err := s.cfg.Browser.SetPause(ctx, jobs.Pause{ID: id, Kind: req.Kind, By: caller.Name, Reason: req.Reason}, *req.Pause)
-	s.auditLog.action(ctx, map[bool]string{true: "pause", false: "resume"}[*req.Pause], strings.TrimSpace("queue "+req.Kind), err)
+	all, err := s.browser.SetPause(ctx, jobs.Pause{ID: id, Kind: req.Kind, By: caller.Name, Reason: req.Reason}, *req.Pause)
+	s.audit.action(ctx, map[bool]string{true: "pause", false: "resume"}[*req.Pause], strings.TrimSpace("queue "+req.Kind), err)
 	return api.PauseList{Pauses: wire.PausesOf(all)}, err
 }

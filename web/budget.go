@@ -215,7 +215,7 @@ func (c *claim) resize(bytes int64) {
 	if c == nil {
 		return
 	}
-	b := &c.owner.server.budget
+	b := &c.owner.transport.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := &b.pools[c.pool]

@@ -80,9 +80,9 @@ func postBlanks(s *Server, worker string, length int) *httptest.ResponseRecorder
 
 // BudgetInUse returns the bytes and claims that requests hold or wait for.
 func (s *Server) BudgetInUse() (n int64) {
-	s.budget.mu.Lock()
-	defer s.budget.mu.Unlock()
-	for _, p := range s.budget.pools {
+	s.transport.budget.mu.Lock()
+	defer s.transport.budget.mu.Unlock()
+	for _, p := range s.transport.budget.pools {
 		n += p.total + int64(len(p.granted)+len(p.waiting)+len(p.byCaller))
 	}
 	return n
@@ -154,12 +154,12 @@ func TestBudget_stalledReaderIsAborted(t *testing.T) {
 		s := guarded(nil, io.Discard)
 		const size = 20 << 20
 		s.mux.Handle("GET /large", s.serve(func(w http.ResponseWriter, r *http.Request) error {
-			if err := s.allowanceOf(w, r).reserve(r.Context(), size); err != nil {
+			if err := s.transport.allowanceOf(w, r).reserve(r.Context(), size); err != nil {
 				return err
 			}
 			body := make([]byte, size)
-			err := s.holdResponse(w, r, body)
-			s.send(w, r, body)
+			err := s.transport.holdResponse(w, r, body)
+			s.transport.send(w, r, body)
 			return err
 		}))
 		go s.ServeHTTP(newSlowClient(), httptest.NewRequest("GET", "/large", nil))

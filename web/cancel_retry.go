@@ -41,20 +41,20 @@ type jobReply struct {
 func (c *jobReply) setHeader(h http.Header) { setDurability(h, c.d) }
 
 // cancelJob serves DELETE /v1/jobs/{id}. Without purge, a finished job is returned unchanged, with 200.
-func (s *Server) cancelJob(ctx context.Context, req cancelRequest) (jobReply, error) {
-	if s.stopping() {
+func (s *jobServer) cancelJob(ctx context.Context, req cancelRequest) (jobReply, error) {
+	if s.gate.stopping() {
 		return jobReply{}, errStopping()
 	}
 	action := "cancel"
 	if req.purge {
 		action = "purge"
 	}
-	out, err := s.cfg.Queue.Cancel(ctx, []jobs.ID{req.id}, req.purge, req.ack)
+	out, err := s.queue.Cancel(ctx, []jobs.ID{req.id}, req.purge, req.ack)
 	return s.changedJob(ctx, action, req.id, out, err)
 }
 
 // changedJob builds the response to a cancel or retry, and audits an operator's request.
-func (s *Server) changedJob(ctx context.Context, action string, id jobs.ID, out []jobs.Outcome, err error) (jobReply, error) {
+func (s *jobServer) changedJob(ctx context.Context, action string, id jobs.ID, out []jobs.Outcome, err error) (jobReply, error) {
 	if err == nil {
 		err = out[0].Err
 	}
@@ -63,7 +63,7 @@ func (s *Server) changedJob(ctx context.Context, action string, id jobs.ID, out 
 		if err == nil {
 			kind = out[0].Job.Kind
 		}
-		s.auditLog.jobAction(ctx, action, id.String(), kind, err)
+		s.audit.jobAction(ctx, action, id.String(), kind, err)
 	}
 	if err != nil {
 		return jobReply{}, err
@@ -72,10 +72,10 @@ func (s *Server) changedJob(ctx context.Context, action string, id jobs.ID, out 
 }
 
 // retryJob serves POST /v1/jobs/{id}/retry.
-func (s *Server) retryJob(ctx context.Context, req changeRequest) (jobReply, error) {
-	if s.stopping() {
+func (s *jobServer) retryJob(ctx context.Context, req changeRequest) (jobReply, error) {
+	if s.gate.stopping() {
 		return jobReply{}, errStopping()
 	}
-	out, err := s.cfg.Queue.Retry(ctx, []jobs.ID{req.id}, req.ack)
+	out, err := s.queue.Retry(ctx, []jobs.ID{req.id}, req.ack)
 	return s.changedJob(ctx, "retry", req.id, out, err)
 }

@@ -17,8 +17,8 @@ func (q *oneJob) read(p *params) (err error) {
 }
 
 // checkpoints answers GET /v1/jobs/{id}/checkpoints.
-func (s *Server) checkpoints(ctx context.Context, req oneJob) (api.Checkpoints, error) {
-	v, err := s.cfg.Reader.Job(ctx, req.id, 0)
+func (s *jobServer) checkpoints(ctx context.Context, req oneJob) (api.Checkpoints, error) {
+	v, err := s.reader.Job(ctx, req.id, 0)
 	if err != nil {
 		return api.Checkpoints{}, err
 	}
@@ -31,10 +31,10 @@ func (s *Server) checkpoints(ctx context.Context, req oneJob) (api.Checkpoints, 
 }
 
 // receipt answers GET /v1/jobs/{id}/receipt.
-func (s *Server) receipt(ctx context.Context, req oneJob) (receipt.Signed, error) {
-	v, err := s.cfg.Reader.Job(ctx, req.id, 0)
+func (s *jobServer) receipt(ctx context.Context, req oneJob) (receipt.Signed, error) {
+	v, err := s.reader.Job(ctx, req.id, 0)
 	if err != nil {
 		return receipt.Signed{}, err
 	}
-	return s.cfg.Sign(v.Job)
+	return s.sign(v.Job)
 }

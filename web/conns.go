@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -21,7 +22,8 @@ import (
 // an idle one, so a client that opens many connections and sends nothing does not block
 // others.
 type conns struct {
-	s     *Server
+	gate  *gate
+	log   *slog.Logger
 	max   int // 0: no bound
 	began time.Time
 
@@ -36,9 +38,8 @@ type conns struct {
 // connections.
 const refusalLogInterval = 10 * time.Second
 
-func (t *conns) init(s *Server) {
-	t.s, t.max, t.began = s, s.cfg.Limits.Conns, time.Now()
-	t.open, t.from = map[*conn]struct{}{}, map[netip.Addr]int{}
+func newConns(limit int, g *gate, log *slog.Logger) *conns {
+	return &conns{gate: g, log: log, max: limit, began: time.Now(), open: map[*conn]struct{}{}, from: map[netip.Addr]int{}}
 }
 
 func (t *conns) len() int {
@@ -50,7 +51,7 @@ func (t *conns) len() int {
 // Listener wraps l to count and bound connections. With secure, connections use TLS, and are closed
 // without a response when rejected.
 func (s *Server) Listener(l net.Listener, secure bool) net.Listener {
-	return &listener{l, &s.conns, secure}
+	return &listener{l, s.conns, secure}
 }
 
 type listener struct {
@@ -90,7 +91,7 @@ func (t *conns) take(c *conn) (victim *conn, err error) {
 	share := max(t.max/jobs.CallerShare, 1)
 	switch {
 	case t.max <= 0:
-	case t.from[c.addr] >= share && !t.s.unlimited(c.addr):
+	case t.from[c.addr] >= share && !t.gate.unlimited(c.addr):
 		err = jobs.Errorf(jobs.CodeLimited, "address %s: more than %d connections, the limit per address (--max-connections is %d)", c.addr, share, t.max)
 		t.logRefusal(refusedAddr, err)
 		return nil, err
@@ -100,7 +101,7 @@ func (t *conns) take(c *conn) (victim *conn, err error) {
 			t.logRefusal(refusedConns, err)
 			return nil, err
 		}
-		t.s.refused.count(closedIdle)
+		t.gate.refused.count(closedIdle)
 		t.drop(victim)
 	}
 	t.open[c] = struct{}{}
@@ -111,10 +112,10 @@ func (t *conns) take(c *conn) (victim *conn, err error) {
 // logRefusal counts a rejected connection, and logs them every refusalLogInterval. mu
 // is held.
 func (t *conns) logRefusal(why refusal, err error) {
-	t.s.refused.count(why)
+	t.gate.refused.count(why)
 	t.unlogged++
 	if now := time.Now(); now.Sub(t.logged) > refusalLogInterval {
-		t.s.log.Warn("connections refused", "refused", t.unlogged, "last", err.Error())
+		t.log.Warn("connections refused", "refused", t.unlogged, "last", err.Error())
 		t.logged, t.unlogged = now, 0
 	}
 }

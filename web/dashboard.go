@@ -127,7 +127,7 @@ func page(name string, w http.ResponseWriter, r *http.Request) error {
 
 // asset serves one file of the pages. The pages themselves have routes of
 // their own.
-func (s *Server) asset(w http.ResponseWriter, r *http.Request) error {
+func asset(w http.ResponseWriter, r *http.Request) error {
 	return sendAsset(strings.TrimPrefix(r.URL.Path, "/assets/"), w, r)
 }
 

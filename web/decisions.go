@@ -18,11 +18,11 @@ type decisions struct {
 
 // decisionsOf returns those of a stream, nil where there is no fleet or it is not
 // for the caller: decisions are an operator's, as GET /v1/fleet is.
-func decisionsOf(s *Server, r *http.Request) *decisions {
-	if c, asked := auth.CallerOf(r.Context()); s.cfg.Fleet == nil || asked && c.Role != auth.Operator {
+func decisionsOf(fleet Fleet, r *http.Request) *decisions {
+	if c, asked := auth.CallerOf(r.Context()); fleet == nil || asked && c.Role != auth.Operator {
 		return nil
 	}
-	return &decisions{fleet: s.cfg.Fleet}
+	return &decisions{fleet: fleet}
 }
 
 // wait returns a channel that is closed with the next decision.

@@ -110,53 +110,51 @@ func sendFile(w http.ResponseWriter, r *http.Request, f *jobs.File) bool {
 
 // jobFile returns a handler that downloads a job's input, output or stderr. Errors refer to the
 // file as name.
-func (s *Server) jobFile(name string, open func(Tasks, context.Context, jobs.ID) (jobs.File, error)) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
-		p := params{r: r, limits: &s.cfg.Limits}
+func (s *blobServer) jobFile(name string, open func(Tasks, context.Context, jobs.ID) (jobs.File, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		p := params{r: r}
 		id, err := p.id()
 		if err != nil {
 			return err
 		}
-		v, err := s.cfg.Reader.Job(r.Context(), id, 0)
+		v, err := s.reader.Job(r.Context(), id, 0)
 		if err != nil {
 			return err
 		}
 		if v.Kind == "" {
 			return jobs.Errorf(jobs.CodeNoRoute, "job %s is a hash job and has no %s; GET /v1/jobs/%s returns its value", id, name, id)
 		}
-		tasks, err := s.tasks()
-		if err != nil {
-			return err
+		if s.tasks == nil {
+			return errNoTasks
 		}
-		f, err := open(tasks, r.Context(), id)
+		f, err := open(s.tasks, r.Context(), id)
 		if err != nil {
 			return err
 		}
 		defer f.Body.Close() //nolint:errcheck // read-only
-		return s.serveFile(w, r, &f)
-	})
+		return s.transport.serveFile(w, r, &f)
+	}
 }
 
 // dropOutput serves DELETE /v1/jobs/{id}/output and returns the updated job.
-func (s *Server) dropOutput(ctx context.Context, req oneJob) (api.Job, error) {
-	tasks, err := s.tasks()
-	if err != nil {
-		return api.Job{}, err
+func (s *blobServer) dropOutput(ctx context.Context, req oneJob) (api.Job, error) {
+	if s.tasks == nil {
+		return api.Job{}, errNoTasks
 	}
-	if s.stopping() {
+	if s.gate.stopping() {
 		return api.Job{}, errStopping()
 	}
-	v, err := s.cfg.Reader.Job(ctx, req.id, 0)
+	v, err := s.reader.Job(ctx, req.id, 0)
 	if err != nil {
 		return api.Job{}, err
 	}
 	if v.Rank != jobs.Completed || v.Task == nil {
 		return api.Job{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no output: it is not a completed program job", v.ID)
 	}
-	if _, err := tasks.DropOutputs(ctx, []jobs.ID{req.id}); err != nil {
+	if _, err := s.tasks.DropOutputs(ctx, []jobs.ID{req.id}); err != nil {
 		return api.Job{}, err
 	}
-	if v, err = s.cfg.Reader.Job(ctx, req.id, 0); err != nil {
+	if v, err = s.reader.Job(ctx, req.id, 0); err != nil {
 		return api.Job{}, err
 	}
 	return wire.JobOf(v), nil
@@ -169,23 +167,24 @@ const (
 )
 
 // dropOutputs serves POST /v1/outputs/drop.
-func (s *Server) dropOutputs(ctx context.Context, req api.Drop) (api.Dropped, error) {
-	tasks, err := s.tasks()
-	if err != nil {
-		return api.Dropped{}, err
+func (s *blobServer) dropOutputs(ctx context.Context, req api.Drop) (api.Dropped, error) {
+	if s.tasks == nil {
+		return api.Dropped{}, errNoTasks
 	}
-	if s.stopping() {
+	if s.gate.stopping() {
 		return api.Dropped{}, errStopping()
 	}
 	if len(req.IDs) > maxDrops {
 		return api.Dropped{}, jobs.Invalid("body", "ids", "value_error.list.max_items", "has %d items, at most %d are allowed", len(req.IDs), maxDrops)
 	}
 	ids := make([]jobs.ID, len(req.IDs))
-	for i, id := range req.IDs {
-		if ids[i], err = jobs.ParseID(id); err != nil {
+	for i, text := range req.IDs {
+		id, err := jobs.ParseID(text)
+		if err != nil {
 			return api.Dropped{}, err
 		}
+		ids[i] = id
 	}
-	n, err := tasks.DropOutputs(ctx, ids)
+	n, err := s.tasks.DropOutputs(ctx, ids)
 	return api.Dropped{Dropped: n}, err
 }

@@ -17,8 +17,8 @@ func (q *endedRequest) read(p *params) error {
 }
 
 // ended serves GET /v1/ended.
-func (s *Server) ended(ctx context.Context, req endedRequest) (api.EndedPage, error) {
-	page, err := pollFeed(ctx, s, req.resultsRequest, jobItemBytes, s.cfg.Reader.Ended, func(p jobs.EndedPage) bool { return p.More })
+func (s *resultServer) ended(ctx context.Context, req endedRequest) (api.EndedPage, error) {
+	page, err := pollFeed(ctx, s.gate, req.resultsRequest, jobItemBytes, s.reader.Ended, func(p jobs.EndedPage) bool { return p.More })
 	out := api.EndedPage{Jobs: make([]api.Job, len(page.Jobs)), Cursor: page.Cursor, More: page.More, Restarted: page.Restarted}
 	for i, v := range page.Jobs {
 		out.Jobs[i] = wire.JobOf(v)

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strconv"
 	"strings"
@@ -89,12 +90,12 @@ func problem(err error) (api.Problem, time.Duration) {
 // fail answers err. It is the only place that writes an error.
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h := w.Header()
-	err = s.excuseDisconnect(r.Context(), err)
+	err = excuseDisconnect(r.Context(), s.log, err)
 	h.Del(api.HeaderWarning) // the warning describes an accepted job
 	p, retry := problem(err)
 	s.failed.count(jobs.Code(p.Code))
 	if why := codeRefusals[jobs.Code(p.Code)]; why != 0 {
-		s.refused.count(why)
+		s.gate.refused.count(why)
 	}
 	if p.Status == http.StatusInternalServerError && h.Get(api.HeaderRequestID) == "" {
 		id := requestID()
@@ -133,14 +134,14 @@ var errDisconnected = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected
 
 // excuseDisconnect replaces an internal error if the client has disconnected. The database driver and the
 // file system report a cancelled context in many ways, which need not wrap context.Canceled.
-func (s *Server) excuseDisconnect(ctx context.Context, err error) error {
+func excuseDisconnect(ctx context.Context, log *slog.Logger, err error) error {
 	if err == nil || ctx.Err() == nil {
 		return err
 	}
 	if jobs.CodeOf(err) != jobs.CodeInternal && !errors.Is(err, context.Canceled) {
 		return err
 	}
-	s.log.Debug("request abandoned by the client", "err", err)
+	log.Debug("request abandoned by the client", "err", err)
 	return errDisconnected
 }
 
@@ -239,4 +240,13 @@ func (p *problems) err() error {
 		msg = append(msg, x.Msg...)
 	}
 	return &jobs.Error{Code: jobs.CodeInvalid, Msg: string(msg), Problems: p.list}
+}
+
+// serve returns an http.Handler that calls h and writes its error, if any.
+func (s *Server) serve(h handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := h(w, r); err != nil {
+			s.fail(w, r, err)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"runtime/debug"
 	"sync"
@@ -24,10 +25,14 @@ const (
 	maxProgress     = 64 // leased jobs of one progress event
 )
 
-// hub takes a single status snapshot for all event streams, encoded once for each group of viewers
-// with the same rights. The loop runs only while viewers are connected.
-type hub struct {
-	s *Server
+// eventServer serves event streams. It takes a single status snapshot for all, encoded once for each group
+// of viewers with the same rights. The loop runs only while viewers are connected.
+type eventServer struct {
+	gate   *gate
+	log    *slog.Logger
+	status *statusServer
+	reader Reader
+	fleet  Fleet // may be nil
 
 	mu      sync.Mutex // guards what follows
 	viewers map[chan []byte]viewer
@@ -35,57 +40,55 @@ type hub struct {
 	last    map[viewer][]byte // the newest snapshots while running, by whom they are for
 }
 
-func (h *hub) init(s *Server) { h.s, h.viewers = s, map[chan []byte]viewer{} }
-
 // join adds a viewer. Its channel holds one snapshot, the newest: a slow viewer
 // misses some and delays nobody.
-func (h *hub) join(view viewer) chan []byte {
+func (s *eventServer) join(view viewer) chan []byte {
 	c := make(chan []byte, 1)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.viewers[c] = view
-	if last := h.last[view]; last != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.viewers[c] = view
+	if last := s.last[view]; last != nil {
 		c <- last
 	}
-	if !h.running {
-		h.running = true
-		go h.run()
+	if !s.running {
+		s.running = true
+		go s.run()
 	}
 	return c
 }
 
-func (h *hub) leave(c chan []byte) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	delete(h.viewers, c)
+func (s *eventServer) leave(c chan []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.viewers, c)
 }
 
 // views returns for whom snapshots are made.
-func (h *hub) views() map[viewer][]byte {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (s *eventServer) views() map[viewer][]byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	views := map[viewer][]byte{}
-	for _, view := range h.viewers {
+	for _, view := range s.viewers {
 		views[view] = nil
 	}
 	return views
 }
 
 // run polls until nobody looks any more.
-func (h *hub) run() {
+func (s *eventServer) run() {
 	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
 	for {
-		events := h.poll(h.views())
-		h.mu.Lock()
-		if len(h.viewers) == 0 {
-			h.running, h.last = false, nil
-			h.mu.Unlock()
+		events := s.poll(s.views())
+		s.mu.Lock()
+		if len(s.viewers) == 0 {
+			s.running, s.last = false, nil
+			s.mu.Unlock()
 			return
 		}
 		if events != nil {
-			h.last = events
-			for c, view := range h.viewers {
+			s.last = events
+			for c, view := range s.viewers {
 				event := events[view]
 				if event == nil {
 					continue // it came while this was made
@@ -97,13 +100,13 @@ func (h *hub) run() {
 				c <- event
 			}
 		}
-		h.mu.Unlock()
+		s.mu.Unlock()
 		select {
 		case <-tick.C:
-		case <-h.s.ending.Done(): // the viewers end as well
-			h.mu.Lock()
-			h.running, h.last = false, nil
-			h.mu.Unlock()
+		case <-s.gate.ending.Done(): // the viewers end as well
+			s.mu.Lock()
+			s.running, s.last = false, nil
+			s.mu.Unlock()
 			return
 		}
 	}
@@ -111,23 +114,23 @@ func (h *hub) run() {
 
 // poll fills in the events of each view, and returns nil if there is no status
 // to be had.
-func (h *hub) poll(views map[viewer][]byte) (events map[viewer][]byte) {
+func (s *eventServer) poll(views map[viewer][]byte) (events map[viewer][]byte) {
 	defer func() {
 		if p := recover(); p != nil {
-			h.s.log.Error("panic while reading the status", "panic", p, "stack", string(debug.Stack()))
+			s.log.Error("panic while reading the status", "panic", p, "stack", string(debug.Stack()))
 			events = nil
 		}
 	}()
 	ctx, cancel := context.WithTimeout(context.Background(), streamTimeout)
 	defer cancel()
-	st, err := h.s.snapshot(ctx)
+	st, err := s.status.snapshot(ctx)
 	if err != nil {
-		h.s.log.Warn("cannot read the status for event streams", "err", err)
+		s.log.Warn("cannot read the status for event streams", "err", err)
 		return nil
 	}
-	progress := h.progress(ctx, views)
+	progress := s.progress(ctx, views)
 	for view := range views {
-		views[view] = append(event(api.EventStatus, h.s.shown(view, st)), progress[view]...)
+		views[view] = append(event(api.EventStatus, s.status.shown(view, st)), progress[view]...)
 	}
 	return views
 }
@@ -137,16 +140,16 @@ const maxLooked = 1024
 
 // progress returns for each view the event with how far the leased jobs of this
 // node are, up to maxProgress of them, nothing if that is not to be had.
-func (h *hub) progress(ctx context.Context, views map[viewer][]byte) map[viewer][]byte {
+func (s *eventServer) progress(ctx context.Context, views map[viewer][]byte) map[viewer][]byte {
 	limit := maxProgress
 	for view := range views {
 		if view.view != "" {
 			limit = maxLooked
 		}
 	}
-	page, err := h.s.cfg.Reader.Jobs(ctx, jobs.ListQuery{State: jobs.StateLeased, Limit: limit})
+	page, err := s.reader.Jobs(ctx, jobs.ListQuery{State: jobs.StateLeased, Limit: limit})
 	if err != nil {
-		h.s.log.Warn("cannot read job progress for event streams", "err", err)
+		s.log.Warn("cannot read job progress for event streams", "err", err)
 		return nil
 	}
 	events := map[viewer][]byte{}
@@ -190,15 +193,15 @@ type watched struct {
 // each second, with ?job= a job whenever it has changed, and to operators each
 // decision of the scheduler. Every event is whole, so a viewer that comes back has
 // missed nothing that counts.
-func (s *Server) eventStream(w http.ResponseWriter, r *http.Request) error {
-	if s.stopping() {
+func (s *eventServer) eventStream(w http.ResponseWriter, r *http.Request) error {
+	if s.gate.stopping() {
 		return errStopping()
 	}
 	jobsWatched, err := watchedJobs(r)
 	if err != nil {
 		return err
 	}
-	release, err := s.acquire(r.Context(), placeWait, 1+len(jobsWatched))
+	release, err := s.gate.acquire(r.Context(), placeWait, 1+len(jobsWatched))
 	if err != nil {
 		return err
 	}
@@ -221,15 +224,15 @@ func (s *Server) eventStream(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodHead {
 		return nil
 	}
-	if !send(append([]byte(": workmanager events\n\n"), event(api.EventYou, s.you(r))...)) {
+	if !send(append([]byte(": workmanager events\n\n"), event(api.EventYou, you(r))...)) {
 		return nil
 	}
 
-	snapshots := s.events.join(viewerOf(r.Context()))
-	defer s.events.leave(snapshots)
+	snapshots := s.join(viewerOf(r.Context()))
+	defer s.leave(snapshots)
 	comment := time.NewTicker(commentInterval)
 	defer comment.Stop()
-	decisions, decided := decisionsOf(s, r), (<-chan struct{})(nil)
+	decisions, decided := decisionsOf(s.fleet, r), (<-chan struct{})(nil)
 	if decisions != nil {
 		decided = decisions.wait()
 		if b := decisions.events(r.Context()); len(b) > 0 && !send(b) {
@@ -250,7 +253,7 @@ func (s *Server) eventStream(w http.ResponseWriter, r *http.Request) error {
 		select {
 		case <-r.Context().Done():
 			return nil
-		case <-s.ending.Done():
+		case <-s.gate.ending.Done():
 			return nil
 		case b = <-snapshots:
 		case <-jobTick:
@@ -261,7 +264,7 @@ func (s *Server) eventStream(w http.ResponseWriter, r *http.Request) error {
 		case <-comment.C:
 			b = []byte(": still here\n\n")
 		}
-		if len(b) > 0 && (!s.stillAuthorized(r) || !send(b)) {
+		if len(b) > 0 && (!s.gate.stillAuthorized(r) || !send(b)) {
 			return nil
 		}
 	}
@@ -269,7 +272,7 @@ func (s *Server) eventStream(w http.ResponseWriter, r *http.Request) error {
 
 // you returns the caller, so that a page can hide the actions that its role may not
 // take.
-func (s *Server) you(r *http.Request) api.You {
+func you(r *http.Request) api.You {
 	c, asked := auth.CallerOf(r.Context())
 	if !asked {
 		return api.You{Role: auth.Operator.APIName()}
@@ -278,12 +281,12 @@ func (s *Server) you(r *http.Request) api.You {
 }
 
 // changed returns the events of the jobs that differ from what was sent last.
-func (s *Server) changed(ctx context.Context, list []watched) []byte {
+func (s *eventServer) changed(ctx context.Context, list []watched) []byte {
 	var out []byte
 	for i := range list {
 		j := &list[i]
 		var e []byte
-		switch v, err := s.cfg.Reader.Job(ctx, j.id, 0); {
+		switch v, err := s.reader.Job(ctx, j.id, 0); {
 		case err == nil:
 			e = event(api.EventJob, wire.JobOf(v))
 		case jobs.CodeOf(err) == jobs.CodeNotFound:

@@ -59,4 +59,4 @@ func LineReader() func(b []byte) bool {
 const MaxPrograms = maxPrograms
 
 // Sending returns how many programs are being sent.
-func (s *Server) Sending() int64 { return s.sending.Load() }
+func (s *Server) Sending() int64 { return s.binaries.sending.Load() }

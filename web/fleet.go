@@ -7,13 +7,21 @@ import (
 	"workmanager/web/api"
 )
 
-// fleet answers GET /v1/fleet.
-func (s *Server) fleet(ctx context.Context, _ none) (api.FleetStatus, error) {
-	if s.cfg.Fleet == nil {
+// fleetServer serves the operators' routes for instances and quarantined workers.
+type fleetServer struct {
+	audit      *auditLog
+	fleet      Fleet       // may be nil
+	quarantine Quarantiner // may be nil
+	snapshot   func(context.Context) (api.Status, error)
+}
+
+// getFleet answers GET /v1/fleet.
+func (s *fleetServer) getFleet(ctx context.Context, _ none) (api.FleetStatus, error) {
+	if s.fleet == nil {
 		st, err := s.snapshot(ctx)
 		return st.Fleet, err
 	}
-	f, err := s.cfg.Fleet.Fleet(ctx)
+	f, err := s.fleet.Fleet(ctx)
 	if f.Instances == nil {
 		f.Instances = []api.Instance{}
 	}
@@ -51,14 +59,14 @@ func (q *fleetOrder) read(p *params) error {
 }
 
 // orderFleet answers POST /v1/fleet, with the fleet as it is then.
-func (s *Server) orderFleet(ctx context.Context, req fleetOrder) (api.FleetStatus, error) {
-	if s.cfg.Fleet == nil {
+func (s *fleetServer) orderFleet(ctx context.Context, req fleetOrder) (api.FleetStatus, error) {
+	if s.fleet == nil {
 		return api.FleetStatus{}, jobs.Errorf(jobs.CodeNotFound, "this node has no fleet")
 	}
-	err := s.cfg.Fleet.Order(ctx, req.do, req.instance)
-	s.auditLog.action(ctx, req.do, req.instance, err)
+	err := s.fleet.Order(ctx, req.do, req.instance)
+	s.audit.action(ctx, req.do, req.instance, err)
 	if err != nil {
 		return api.FleetStatus{}, err
 	}
-	return s.fleet(ctx, none{})
+	return s.getFleet(ctx, none{})
 }

@@ -1,74 +1,89 @@
 package web
 
 import (
+	"context"
+	"log/slog"
 	"net/http"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/web/auth"
+	"workmanager/web/upload"
 )
 
-// This file authenticates requests and applies rate limits. An open node requires no tokens. An
-// admission is a request's context, with the request's rate limit accounts: [0] by address and [1] by token.
+// gate admits requests. It authenticates callers, applies their limits, and ends long requests when the
+// server stops or credentials are revoked. It is safe for concurrent use.
+type gate struct {
+	keeper auth.Keeper // nil allows every caller
+	open   bool        // no token is required
+	shared bool        // see Config.Shared
+	hosts  *auth.Hosts
+	log    *slog.Logger
+	audit  *auditLog
+	ending context.Context // done once Server.Stop was called
+
+	accounts   *accounts
+	taken      [placeKinds]atomic.Int64 // open long polls, streams and batches
+	refused    refusalCounts
+	hostWarned atomic.Int64 // when a rejected Host was last logged
+}
 
 const hostWarnEvery = time.Minute
 
 // checkHost validates the Host header of an open node, against DNS rebinding. Over TLS the browser
 // has already checked the name against the certificate.
-func (s *Server) checkHost(r *http.Request) error {
-	if !s.open || s.cfg.Hosts == nil || r.TLS != nil {
+func (g *gate) checkHost(r *http.Request) error {
+	if !g.open || g.hosts == nil || r.TLS != nil {
 		return nil
 	}
-	err := s.cfg.Hosts.Check(r.Host)
+	err := g.hosts.Check(r.Host)
 	if err == nil {
 		return nil
 	}
-	if last, now := s.hostWarned.Load(), time.Now().UnixNano(); now-last >= int64(hostWarnEvery) && s.hostWarned.CompareAndSwap(last, now) {
-		s.log.Warn("request rejected: unknown Host header; add the name with --allow-host", "host", jobs.Clip(r.Host), "from", r.RemoteAddr)
+	if last, now := g.hostWarned.Load(), time.Now().UnixNano(); now-last >= int64(hostWarnEvery) && g.hostWarned.CompareAndSwap(last, now) {
+		g.log.Warn("request rejected: unknown Host header; add the name with --allow-host", "host", jobs.Clip(r.Host), "from", r.RemoteAddr)
 	}
 	return err
 }
 
 // unlimited reports whether requests from addr have no limits.
-func (s *Server) unlimited(addr netip.Addr) bool { return s.open && addr.IsLoopback() }
+func (g *gate) unlimited(addr netip.Addr) bool { return g.open && addr.IsLoopback() }
 
 // guard wraps h so that only the roles in may can call it, within each caller's rate limits.
-func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
-	keeper := s.cfg.Keeper // authenticates callers; nil allows every caller
+func (g *gate) guard(may auth.Role, h handler) handler {
 	// The role Peer is the other node, which must show a certificate even if no tokens are required.
-	needsAuth := keeper != nil && may != anyone && (may&^auth.Peer == 0 || keeper.Tokens())
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+	needsAuth := g.keeper != nil && may != anyone && (may&^auth.Peer == 0 || g.keeper.Tokens())
+	return func(w http.ResponseWriter, r *http.Request) error {
 		addr := addrOf(r)
-		if !needsAuth && s.unlimited(addr) {
-			h.ServeHTTP(w, r)
-			return nil
+		if !needsAuth && g.unlimited(addr) {
+			return h(w, r)
 		}
 		now := time.Now()
 		a := &admission{Context: r.Context(), addr: addr}
 		if !needsAuth {
 			if may != peers {
-				a.accounts[0] = s.account(addr, now)
+				a.accounts[0] = g.account(addr, now)
 			}
-			if err := s.admit(a, now); err != nil {
+			if err := g.admit(a, now); err != nil {
 				return err
 			}
-			h.ServeHTTP(w, r.WithContext(a))
-			return nil
+			return h(w, r.WithContext(a))
 		}
-		c, why := auth.Authenticate(s.cfg.Keeper, r)
+		c, why := auth.Authenticate(g.keeper, r)
 		a.caller, a.known = c, c.Role != auth.Anonymous
 		if c.Role != auth.Peer {
-			a.accounts[0] = s.account(addr, now)
+			a.accounts[0] = g.account(addr, now)
 			if a.known {
-				a.accounts[1] = s.accounts.get(accountKey{role: c.Role, name: c.Name}, now)
+				a.accounts[1] = g.accounts.get(accountKey{role: c.Role, name: c.Name}, now)
 			}
 		}
-		if err := s.admit(a, now); err != nil {
+		if err := g.admit(a, now); err != nil {
 			return err
 		}
 		if c.Role&may == 0 {
-			if err := s.recordFailedAuth(a, r.Pattern, why, now); err != nil {
+			if err := g.recordFailedAuth(a, r.Pattern, why, now); err != nil {
 				return err
 			}
 			if c.Role == auth.Anonymous {
@@ -83,19 +98,18 @@ func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
 			}
 			return jobs.Errorf(jobs.CodeForbidden, "%s may not call this route; it requires %s", c.Role, may)
 		}
-		ctx := auth.WithCaller(a, c, s.cfg.Shared)
+		ctx := auth.WithCaller(a, c, g.shared)
 		if c.Role == auth.Client && may == leaseHolders {
-			ctx = auth.WithServedKinds(ctx, keeper, r)
+			ctx = auth.WithServedKinds(ctx, g.keeper, r)
 		}
-		h.ServeHTTP(w, r.WithContext(ctx))
-		return nil
-	})
+		return h(w, r.WithContext(ctx))
+	}
 }
 
 // recordFailedAuth audits a rejected caller; why is empty if no credentials were sent. The result is a
 // rate limit error if the address has sent too many unknown tokens. Valid tokens still work from the
 // address, so an attacker cannot lock out other users.
-func (s *Server) recordFailedAuth(a *admission, route, why string, now time.Time) error {
+func (g *gate) recordFailedAuth(a *admission, route, why string, now time.Time) error {
 	switch {
 	case !a.known && why == "": // no credentials were sent
 		return nil
@@ -103,17 +117,28 @@ func (s *Server) recordFailedAuth(a *admission, route, why string, now time.Time
 		return nil
 	}
 	if a.known { // the token is valid, so the limit on unknown tokens does not apply
-		s.auditLog.refused(a, route, string(jobs.CodeForbidden), why)
+		g.audit.refused(a, route, string(jobs.CodeForbidden), why)
 		return nil
 	}
-	if over := s.account(a.addr, now).chargeUnknownToken(now); over != nil {
-		s.refused.count(refusedTries)
+	if over := g.account(a.addr, now).chargeUnknownToken(now); over != nil {
+		g.refused.count(refusedTries)
 		return over
 	}
-	s.auditLog.refused(a, route, string(jobs.CodeAuth), why)
+	g.audit.refused(a, route, string(jobs.CodeAuth), why)
 	return nil
 }
 
-func (s *Server) account(addr netip.Addr, now time.Time) *account {
-	return s.accounts.get(accountKey{addr: addr}, now)
+func (g *gate) account(addr netip.Addr, now time.Time) *account {
+	return g.accounts.get(accountKey{addr: addr}, now)
+}
+
+// stopping reports whether Server.Stop was called.
+func (g *gate) stopping() bool { return g.ending.Err() != nil }
+
+// acceptsUpload returns the error of a request whose body need not be read.
+func (g *gate) acceptsUpload(r *http.Request) error {
+	if g.stopping() {
+		return errStopping()
+	}
+	return upload.CheckEncoding(r)
 }

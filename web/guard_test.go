@@ -30,7 +30,7 @@ func as(role auth.Role, name string) context.Context {
 func TestMayReport(t *testing.T) {
 	one, two := jobs.ID{1}, jobs.ID{2}
 	ticket := tickets{}.Ticket("w1", one)
-	s := &Server{cfg: Config{Keeper: tickets{}}}
+	s := &hashServer{keeper: tickets{}}
 	if got := s.ticket(as(auth.Worker, "w1"), one); got != ticket {
 		t.Errorf("the ticket of a lease is %q, want %q", got, ticket)
 	}

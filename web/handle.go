@@ -17,26 +17,31 @@ import (
 // handler answers one request itself, or returns the error to answer.
 type handler func(w http.ResponseWriter, r *http.Request) error
 
-// serve turns a handler that writes its own answer, because it streams or is
-// hot, into an http.Handler.
-func (s *Server) serve(h handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := h(w, r); err != nil {
-			s.fail(w, r, err)
-		}
-	})
+// fromHTTP turns an http.Handler into a handler.
+func fromHTTP(h http.Handler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		h.ServeHTTP(w, r)
+		return nil
+	}
 }
 
-// handle turns a function from request to response into an http.Handler: it
+// adapter has what handle and handleJSON need to call a function for a request.
+type adapter struct {
+	gate      *gate
+	transport *transport
+	limits    *jobs.Limits
+}
+
+// handle turns a function from request to response into a handler: it
 // reads the request from the parameters, checks its shape, calls f, and writes
 // the response as JSON. A response may also set headers, choose its status and
 // encode itself.
 func handle[Req, Resp any, P interface {
 	*Req
 	read(p *params) error
-}](s *Server, f func(context.Context, Req) (Resp, error)) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
-		p := params{r: r, limits: &s.cfg.Limits}
+}](a adapter, f func(context.Context, Req) (Resp, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		p := params{r: r, limits: a.limits}
 		var req Req
 		if err := P(&req).read(&p); err != nil {
 			return err
@@ -47,36 +52,36 @@ func handle[Req, Resp any, P interface {
 		if err := p.wrong.err(); err != nil {
 			return err
 		}
-		resp, err := call(s, w, r, f, req)
+		resp, err := call(a.gate, a.transport, w, r, f, req)
 		if err != nil {
 			return err
 		}
-		return s.reply(w, r, &resp)
-	})
+		return a.transport.reply(w, r, &resp)
+	}
 }
 
 // handleJSON is handle for a request that is one JSON object of at most max
 // bytes, in the body.
-func handleJSON[Req, Resp any](s *Server, max int64, f func(context.Context, Req) (Resp, error)) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+func handleJSON[Req, Resp any](a adapter, max int64, f func(context.Context, Req) (Resp, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		var req Req
-		if err := s.decode(w, r, max, &req); err != nil {
+		if err := a.transport.decode(w, r, max, &req); err != nil {
 			return err
 		}
 		if err := check("body", &req); err != nil {
 			return err
 		}
-		resp, err := call(s, w, r, f, req)
+		resp, err := call(a.gate, a.transport, w, r, f, req)
 		if err != nil {
 			return err
 		}
-		return s.reply(w, r, &resp)
-	})
+		return a.transport.reply(w, r, &resp)
+	}
 }
 
 // decode reads a body of one JSON object, and nothing else, into v.
-func (s *Server) decode(w http.ResponseWriter, r *http.Request, max int64, v any) error {
-	text, err := s.text(w, r, max)
+func (t *transport) decode(w http.ResponseWriter, r *http.Request, max int64, v any) error {
+	text, err := t.text(w, r, max)
 	if err != nil {
 		return err
 	}
@@ -84,7 +89,7 @@ func (s *Server) decode(w http.ResponseWriter, r *http.Request, max int64, v any
 }
 
 // text reads a body of type application/json.
-func (s *Server) text(w http.ResponseWriter, r *http.Request, max int64) ([]byte, error) {
+func (t *transport) text(w http.ResponseWriter, r *http.Request, max int64) ([]byte, error) {
 	if err := upload.CheckEncoding(r); err != nil {
 		return nil, err
 	}
@@ -93,7 +98,7 @@ func (s *Server) text(w http.ResponseWriter, r *http.Request, max int64) ([]byte
 	} else if !f.JSON() {
 		return nil, jobs.Errorf(jobs.CodeUnsupported, "the body must be JSON, with Content-Type: application/json")
 	}
-	return s.readBody(w, r, max)
+	return t.readBody(w, r, max)
 }
 
 // unmarshal reads text that is one JSON object, and nothing else, into v.
@@ -148,7 +153,7 @@ type (
 )
 
 // reply writes a response.
-func (s *Server) reply(w http.ResponseWriter, r *http.Request, resp any) error {
+func (t *transport) reply(w http.ResponseWriter, r *http.Request, resp any) error {
 	var body []byte
 	if a, ok := resp.(appender); ok {
 		body = a.appendJSON(nil)
@@ -158,7 +163,7 @@ func (s *Server) reply(w http.ResponseWriter, r *http.Request, resp any) error {
 			return err
 		}
 	}
-	if err := s.holdResponse(w, r, body); err != nil {
+	if err := t.holdResponse(w, r, body); err != nil {
 		return err
 	}
 	h := w.Header()
@@ -174,7 +179,7 @@ func (s *Server) reply(w http.ResponseWriter, r *http.Request, resp any) error {
 	}
 	shorten(w, r)
 	w.WriteHeader(status)
-	s.send(w, r, body) // a client that has gone is no error
+	t.send(w, r, body) // a client that has gone is no error
 	return nil
 }
 

@@ -12,8 +12,8 @@ import (
 const maxHeartbeatBody = 4 << 20
 
 // heartbeat serves POST /v1/runs/heartbeat, the progress report of the caller's "workmanager run".
-func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
+	if s.browser == nil {
 		return api.RunControl{}, errNoBrowser
 	}
 	if err := jobs.CheckKind("body", h.Kind); err != nil {
@@ -34,15 +34,15 @@ func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunCont
 		}
 		v.Running = append(v.Running, jobs.StartedJob{ID: id, For: max(durationOf(r.Seconds), 0).Round(time.Millisecond), Host: jobs.CleanHost(r.Host), Slot: max(r.Slot, 0)})
 	}
-	return s.cfg.Browser.Heartbeat(ctx, v)
+	return s.browser.Heartbeat(ctx, v)
 }
 
 // endedPageBytes is the memory of a full api.EndedJobs, whose outputs and stderr take up to 6 MiB.
 const endedPageBytes = 16 << 20
 
 // endedJobs serves POST /v1/runs/ended, with which "workmanager run" follows many jobs at once.
-func (s *Server) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJobs, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJobs, error) {
+	if s.browser == nil {
 		return api.EndedJobs{}, errNoBrowser
 	}
 	ids := make([]jobs.ID, len(req.IDs))
@@ -59,5 +59,5 @@ func (s *Server) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJo
 	if err := reserve(ctx, 1, size); err != nil {
 		return api.EndedJobs{}, err
 	}
-	return s.cfg.Browser.Ended(ctx, req, ids)
+	return s.browser.Ended(ctx, req, ids)
 }

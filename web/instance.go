@@ -21,12 +21,12 @@ type Instances interface {
 
 // enrolInstance serves POST /worker/enrol/instance. It uses the connection's address, since a
 // client can forge a header.
-func (s *Server) enrolInstance(w http.ResponseWriter, r *http.Request) error {
-	if s.cfg.Instances == nil || s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
+func (s *loginServer) enrolInstance(w http.ResponseWriter, r *http.Request) error {
+	if s.instances == nil || s.keeper == nil || !s.keeper.Tokens() {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: this node has no EC2 fleet, or requires no credentials from workers", r.URL.Path)
 	}
 	var req api.EnrolInstanceRequest
-	if err := s.decode(w, r, maxForm, &req); err != nil {
+	if err := s.transport.decode(w, r, maxForm, &req); err != nil {
 		return err
 	}
 	if err := check("body", &req); err != nil {
@@ -40,7 +40,7 @@ func (s *Server) enrolInstance(w http.ResponseWriter, r *http.Request) error {
 	if req.Slot != nil {
 		slot = *req.Slot
 	}
-	credential, ends, err := s.cfg.Instances.Admit(r.Context(), req.Instance, slot, from.Addr().Unmap())
+	credential, ends, err := s.instances.Admit(r.Context(), req.Instance, slot, from.Addr().Unmap())
 	if err != nil {
 		return err
 	}

@@ -5,12 +5,26 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/receipt"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
 
 // defaultPage is the default number of jobs of a page.
 const defaultPage = 100
+
+// jobServer reads, lists, cancels and retries jobs.
+type jobServer struct {
+	gate    *gate
+	audit   *auditLog
+	limits  *jobs.Limits
+	queue   Queue
+	reader  Reader
+	browser Browser // may be nil
+	sign    func(jobs.Job) (receipt.Signed, error)
+	pair    Pair // may be nil
+	node    string
+}
 
 // jobRequest asks for one job.
 type jobRequest struct {
@@ -36,27 +50,27 @@ func (q *jobRequest) read(p *params) (err error) {
 
 // getJob answers GET /v1/jobs/{id}, with a wait when the job has ended, or is on
 // both disks, or the wait is over. A node that stops answers at once, with the job as it is.
-func (s *Server) getJob(ctx context.Context, req jobRequest) (api.Job, error) {
+func (s *jobServer) getJob(ctx context.Context, req jobRequest) (api.Job, error) {
 	v, err := s.awaitJob(ctx, req)
 	j := wire.JobOf(v)
-	if err == nil && req.details && s.cfg.Browser != nil {
-		j.JobDetails, err = s.cfg.Browser.Details(ctx, &v)
+	if err == nil && req.details && s.browser != nil {
+		j.JobDetails, err = s.browser.Details(ctx, &v)
 	}
 	return j, err
 }
 
-func (s *Server) awaitJob(ctx context.Context, req jobRequest) (jobs.View, error) {
-	if req.wait > 0 && !s.stopping() {
-		ask := s.cfg.Reader.Job
+func (s *jobServer) awaitJob(ctx context.Context, req jobRequest) (jobs.View, error) {
+	if req.wait > 0 && !s.gate.stopping() {
+		ask := s.reader.Job
 		if req.replicated {
-			ask = s.cfg.Reader.JobReplicated
+			ask = s.reader.JobReplicated
 		}
-		v, err := longPoll(ctx, s, func(ctx context.Context) (jobs.View, error) { return ask(ctx, req.id, req.wait) })
-		if err == nil || !s.stopping() {
+		v, err := longPoll(ctx, s.gate, func(ctx context.Context) (jobs.View, error) { return ask(ctx, req.id, req.wait) })
+		if err == nil || !s.gate.stopping() {
 			return v, err
 		}
 	}
-	return s.cfg.Reader.Job(ctx, req.id, 0)
+	return s.reader.Job(ctx, req.id, 0)
 }
 
 // listRequest asks for a page of jobs.
@@ -89,8 +103,8 @@ func (q *listRequest) read(p *params) error {
 }
 
 // readPage returns a page of jobs, and with the first page of a filter its totals.
-func (s *Server) readPage(ctx context.Context, req listRequest) (api.JobList, error) {
-	page, err := s.cfg.Reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after, Filter: req.filter})
+func (s *jobServer) readPage(ctx context.Context, req listRequest) (api.JobList, error) {
+	page, err := s.reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after, Filter: req.filter})
 	if err != nil {
 		return api.JobList{}, err
 	}
@@ -101,10 +115,10 @@ func (s *Server) readPage(ctx context.Context, req listRequest) (api.JobList, er
 	if req.filter != nil {
 		list.Sort = string(req.filter.Sort)
 	}
-	if req.filter == nil || req.after != "" || s.cfg.Browser == nil {
+	if req.filter == nil || req.after != "" || s.browser == nil {
 		return list, nil
 	}
-	totals, err := s.cfg.Browser.Totals(ctx, *req.filter)
+	totals, err := s.browser.Totals(ctx, *req.filter)
 	list.Totals = (*api.Totals)(&totals)
 	return list, err
 }

@@ -12,8 +12,8 @@ import (
 // This file has the routes whose body is a job's input, whatever its media type.
 
 // submitToKind serves POST /v1/kinds/{kind}/jobs.
-func (s *Server) submitToKind(w http.ResponseWriter, r *http.Request) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *submitServer) submitToKind(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
 	sub, err := s.readKindJob(w, r, r.PathValue("kind"))
@@ -24,8 +24,8 @@ func (s *Server) submitToKind(w http.ResponseWriter, r *http.Request) error {
 }
 
 // readKindJob is like readProgramJob, but never parses the body, and also reads the job's schedule.
-func (s *Server) readKindJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *submitServer) readKindJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
+	p := params{r: r}
 	p.wrong.add(jobs.CheckKind("path", kind))
 	readSchedule(&sub.Order, "query", p.get, &p.wrong)
 	if err := s.readProgramQuery(&p, &sub, kind); err != nil {

@@ -21,10 +21,18 @@ type Limiter interface {
 
 const maxLimitBody = 4 << 10
 
-// serveLimit is serve for a handler of /v1/kinds/{kind}/limit. The handler returns the kind's limit.
-func (s *Server) serveLimit(h func(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error)) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
-		if s.cfg.Limiter == nil {
+// limitServer serves the limits on kinds.
+type limitServer struct {
+	transport *transport
+	audit     *auditLog
+	limiter   Limiter // may be nil
+	newID     idFunc
+}
+
+// serveLimit returns a handler of /v1/kinds/{kind}/limit that calls h, which returns the kind's limit.
+func (s *limitServer) serveLimit(h func(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if s.limiter == nil {
 			return jobs.Errorf(jobs.CodeNoRoute, "this node does not support limits on kinds")
 		}
 		kind := r.PathValue("kind")
@@ -35,22 +43,22 @@ func (s *Server) serveLimit(h func(w http.ResponseWriter, r *http.Request, kind 
 		if err != nil {
 			return err
 		}
-		return s.reply(w, r, wire.LimitStatusOf(&l))
-	})
+		return s.transport.reply(w, r, wire.LimitStatusOf(&l))
+	}
 }
 
 // getLimit returns the limit that was set for exactly this kind.
-func (s *Server) getLimit(_ http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
-	all, err := s.cfg.Limiter.Limits(r.Context())
+func (s *limitServer) getLimit(_ http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+	all, err := s.limiter.Limits(r.Context())
 	if i := slices.IndexFunc(all, func(l jobs.KindLimit) bool { return l.Kind == kind }); i >= 0 {
 		return all[i], err
 	}
 	return jobs.KindLimit{}, err
 }
 
-func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+func (s *limitServer) putLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
 	l := jobs.KindLimit{Kind: kind}
-	text, err := s.readBody(w, r, maxLimitBody)
+	text, err := s.transport.readBody(w, r, maxLimitBody)
 	if err != nil {
 		return l, err
 	}
@@ -67,28 +75,28 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, kind string) (
 	return l, s.setLimit(w, r, l)
 }
 
-func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+func (s *limitServer) deleteLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
 	l := jobs.KindLimit{Kind: kind}
 	return l, s.setLimit(w, r, l)
 }
 
 // setLimit stores and audits a limit, and sets the response's durability.
-func (s *Server) setLimit(w http.ResponseWriter, r *http.Request, l jobs.KindLimit) (err error) {
+func (s *limitServer) setLimit(w http.ResponseWriter, r *http.Request, l jobs.KindLimit) (err error) {
 	ctx := r.Context()
 	if err := l.Check("body"); err != nil {
 		return err
 	}
 	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
 	l.By = caller.Name
-	if l.ID, err = s.cfg.NewID(ctx, ""); err != nil {
+	if l.ID, err = s.newID(ctx, ""); err != nil {
 		return err
 	}
-	d, err := s.cfg.Limiter.SetLimit(ctx, l)
+	d, err := s.limiter.SetLimit(ctx, l)
 	action := "limit"
 	if l.IsZero() {
 		action = "unlimit"
 	}
-	s.auditLog.action(ctx, action, "queue "+l.Kind, err)
+	s.audit.action(ctx, action, "queue "+l.Kind, err)
 	if err == nil {
 		setDurability(w.Header(), d)
 	}

@@ -14,8 +14,8 @@ import (
 // This file has the calls by which a worker leases and renews many program jobs at once.
 
 // leaseBatch serves POST /v1/work with the parameter jobs.
-func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks, q jobs.LeaseQuery) error {
-	leases, err := pollLeases(s, r, q, tasks.LeaseBatch)
+func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.LeaseQuery) error {
+	leases, err := pollLeases(s.gate, r, q, s.tasks.LeaseBatch)
 	if len(leases) == 0 {
 		return s.replyNoJob(w, err)
 	}
@@ -28,7 +28,7 @@ func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks,
 	if err != nil {
 		return err
 	}
-	n, err := reserveLeases(s.allowanceOf(w, r), leases)
+	n, err := reserveLeases(s.transport.allowanceOf(w, r), leases)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks,
 		l, t := &leases[i], &leases[i].Task
 		batch.Jobs[i] = api.BatchJob{
 			ID: l.Job.ID.String(), Lease: l.Ticket, Name: t.Name, Attempt: t.Attempt, WasLost: len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Lost,
-			Action: t.Action, Needs: needsOf(t.Needs), Input: inlineInput(r.Context(), tasks, l), InputBytes: t.Input.Size,
+			Action: t.Action, Needs: needsOf(t.Needs), Input: s.inlineInput(r.Context(), l), InputBytes: t.Input.Size,
 		}
 	}
 	body, err := encode(batch)
@@ -55,7 +55,7 @@ func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks,
 	for i := range leases {
 		leases[i].Task = jobs.Task{} // only the tickets are needed while the worker reads
 	}
-	if err := s.holdResponse(w, r, body); err != nil {
+	if err := s.transport.holdResponse(w, r, body); err != nil {
 		return err
 	}
 	h := w.Header()
@@ -64,7 +64,7 @@ func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks,
 	rc := controller(w)
 	_ = rc.SetWriteDeadline(time.Now().Add(replyTimeout)) // not supported in tests without a connection
 	w.WriteHeader(http.StatusCreated)
-	delivered = s.send(w, r, body) && flushed(rc)
+	delivered = s.transport.send(w, r, body) && flushed(rc)
 	return nil
 }
 
@@ -85,11 +85,11 @@ func reserveLeases(a *allowance, leases []jobs.TaskLease) (int, error) {
 }
 
 // inlineInput returns a small input, or else nil. The worker learns of an error when it downloads the input.
-func inlineInput(ctx context.Context, tasks Tasks, l *jobs.TaskLease) []byte {
+func (s *leaseServer) inlineInput(ctx context.Context, l *jobs.TaskLease) []byte {
 	if l.Task.Input.Size == 0 || l.Task.Input.Size > api.MaxInlineBytes {
 		return nil
 	}
-	f, err := tasks.Input(ctx, l.Job.ID)
+	f, err := s.tasks.Input(ctx, l.Job.ID)
 	if err != nil {
 		return nil
 	}
@@ -102,8 +102,8 @@ func inlineInput(ctx context.Context, tasks Tasks, l *jobs.TaskLease) []byte {
 }
 
 // leasedInput serves GET /v1/leases/{lease}/input.
-func (s *Server) leasedInput(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	l, err := tasks.Leased(r.Context(), r.PathValue("lease"))
+func (s *leaseServer) leasedInput(w http.ResponseWriter, r *http.Request) error {
+	l, err := s.tasks.Leased(r.Context(), r.PathValue("lease"))
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (s *Server) leasedInput(w http.ResponseWriter, r *http.Request, tasks Tasks
 	if jobs.Serves(ctx, l.Job.Kind) { // the job may be another client's
 		ctx = jobs.WithView(ctx, "")
 	}
-	f, err := tasks.Input(ctx, l.Job.ID)
+	f, err := s.tasks.Input(ctx, l.Job.ID)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // the job has just ended
 		err = jobs.Errorf(jobs.CodeLeaseEnded, "%v; stop working on it", err)
 	}
@@ -119,25 +119,40 @@ func (s *Server) leasedInput(w http.ResponseWriter, r *http.Request, tasks Tasks
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
-	return s.serveFile(w, r, &f)
+	return s.transport.serveFile(w, r, &f)
 }
 
 const maxRenewalsBody = 128 << 10
 
 // renewBatch serves POST /v1/renewals.
-func (s *Server) renewBatch(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *leaseServer) renewBatch(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
 	ttl := p.lease()
 	var req api.Renewals
-	if err := s.decode(w, r, maxRenewalsBody, &req); err != nil {
+	if err := s.transport.decode(w, r, maxRenewalsBody, &req); err != nil {
 		return err
 	}
 	if p.wrong.add(check("body", &req)); p.wrong.err() != nil {
 		return p.wrong.err()
 	}
-	refused, err := tasks.RenewBatch(r.Context(), req.Leases, ttl)
+	refused, err := s.tasks.RenewBatch(r.Context(), req.Leases, ttl)
 	if err != nil {
 		return err
 	}
-	return s.reply(w, r, &api.Renewed{Refused: append([]string{}, refused...)})
+	return s.transport.reply(w, r, &api.Renewed{Refused: append([]string{}, refused...)})
+}
+
+// leasedFile serves GET /v1/leases/{lease}/files/{sha512}: a worker downloads a job's attached file.
+func (s *leaseServer) leasedFile(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
+	sum := p.blobHash()
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	f, err := s.tasks.File(r.Context(), r.PathValue("lease"), sum)
+	if err != nil {
+		return err
+	}
+	defer f.Body.Close() //nolint:errcheck // read-only
+	return s.transport.serveFile(w, r, &f)
 }

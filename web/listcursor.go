@@ -27,15 +27,15 @@ type Pair interface {
 const pageTopic = "jobs"
 
 // listJobs serves GET /v1/jobs.
-func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
+func (s *jobServer) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
 	if err := reserve(ctx, req.limit, jobItemBytes); err != nil {
 		return list, err
 	}
 	_, node, _ := strings.Cut(req.after, ".")
-	if node == "" || node == s.cfg.Node || s.cfg.Pair == nil || !s.cfg.Pair.Paired() {
+	if node == "" || node == s.node || s.pair == nil || !s.pair.Paired() {
 		return s.localPage(ctx, req)
 	}
-	body, err := s.cfg.Pair.Query(ctx, pageTopic, req.query)
+	body, err := s.pair.Query(ctx, pageTopic, req.query)
 	if jobs.CodeOf(err) == jobs.CodeInvalid {
 		return list, err
 	}
@@ -50,19 +50,19 @@ func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobLis
 }
 
 // localPage returns a page from this node's database.
-func (s *Server) localPage(ctx context.Context, req listRequest) (api.JobList, error) {
-	suffix := "." + s.cfg.Node
+func (s *jobServer) localPage(ctx context.Context, req listRequest) (api.JobList, error) {
+	suffix := "." + s.node
 	req.after = strings.TrimSuffix(req.after, suffix) // the store rejects any other suffix
 	list, err := s.readPage(ctx, req)
-	if list.Cursor != "" && s.cfg.Pair != nil && s.cfg.Pair.Paired() {
+	if list.Cursor != "" && s.pair != nil && s.pair.Paired() {
 		list.Cursor += suffix
 	}
 	return list, err
 }
 
 // servePage serves pageTopic.
-func (s *Server) servePage(ctx context.Context, query string) (io.ReadCloser, error) {
-	p := params{r: &http.Request{URL: &url.URL{RawQuery: query}}, limits: &s.cfg.Limits}
+func (s *jobServer) servePage(ctx context.Context, query string) (io.ReadCloser, error) {
+	p := params{r: &http.Request{URL: &url.URL{RawQuery: query}}, limits: s.limits}
 	var req listRequest
 	p.wrong.add(req.read(&p))
 	if err := p.wrong.err(); err != nil {

@@ -17,9 +17,18 @@ import (
 // maxForm bounds the body of a login, or of an enrolment, in which a worker gets a credential.
 const maxForm = 4 << 10
 
+// loginServer issues sessions and worker credentials.
+type loginServer struct {
+	gate      *gate
+	transport *transport
+	audit     *auditLog
+	keeper    auth.Keeper // may be nil
+	instances Instances   // may be nil
+}
+
 // login serves POST /login, whose form contains a token.
-func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
-	if s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
+func (s *loginServer) login(w http.ResponseWriter, r *http.Request) error {
+	if s.keeper == nil || !s.keeper.Tokens() {
 		return seeOther(w, r, "/")
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
@@ -27,24 +36,24 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 		return jobs.Errorf(jobs.CodeMalformed, "the form cannot be read")
 	}
 	token := strings.TrimSpace(r.PostForm.Get("token"))
-	role, name, _ := s.cfg.Keeper.Identify(token)
+	role, name, _ := s.keeper.Identify(token)
 	a := &admission{addr: addrOf(r), caller: auth.Caller{Role: auth.ParseRole(role), Name: name}}
-	session, ends, ok := s.cfg.Keeper.Login(token)
+	session, ends, ok := s.keeper.Login(token)
 	if !ok {
-		if err := s.recordFailedAuth(a, "login", "the token cannot log in", time.Now()); err != nil {
+		if err := s.gate.recordFailedAuth(a, "login", "the token cannot log in", time.Now()); err != nil {
 			return err
 		}
 		return seeOther(w, r, "/login?refused")
 	}
-	s.auditLog.event(a, "login", "dashboard", nil)
+	s.audit.event(a, "login", "dashboard", nil)
 	auth.SetSession(w, r, session, time.Until(ends))
 	return seeOther(w, r, "/")
 }
 
 // logout serves POST /logout.
-func (s *Server) logout(w http.ResponseWriter, r *http.Request) error {
-	if text := auth.Session(r); s.cfg.Keeper != nil && text != "" {
-		s.cfg.Keeper.Logout(text)
+func (s *loginServer) logout(w http.ResponseWriter, r *http.Request) error {
+	if text := auth.Session(r); s.keeper != nil && text != "" {
+		s.keeper.Logout(text)
 	}
 	auth.SetSession(w, r, "", -time.Second)
 	return seeOther(w, r, "/login")
@@ -59,8 +68,8 @@ func seeOther(w http.ResponseWriter, r *http.Request, to string) error {
 }
 
 // enrol serves POST /worker/enrol.
-func (s *Server) enrol(w http.ResponseWriter, r *http.Request) error {
-	if s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
+func (s *loginServer) enrol(w http.ResponseWriter, r *http.Request) error {
+	if s.keeper == nil || !s.keeper.Tokens() {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: this node requires no credentials from workers", r.URL.Path)
 	}
 	var req api.EnrolRequest
@@ -70,27 +79,27 @@ func (s *Server) enrol(w http.ResponseWriter, r *http.Request) error {
 		return jobs.Errorf(jobs.CodeMalformed, `the body must be {"name": "<worker>"}`)
 	}
 	_, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	credential, ends, ok := s.cfg.Keeper.Enrol(strings.TrimSpace(token), req.Name)
-	defer func() { s.auditLog.enrolled(admissionOf(r.Context()), req.Name, ok) }()
+	credential, ends, ok := s.keeper.Enrol(strings.TrimSpace(token), req.Name)
+	defer func() { s.audit.enrolled(admissionOf(r.Context()), req.Name, ok) }()
 	if !ok {
 		return jobs.Invalid("body", "name", "value_error.name", "invalid worker name %q: use 1 to 63 letters, digits, '.', '-' or '_'; the name must not be a node's, and must match the token if the token names a worker", jobs.Clip(req.Name))
 	}
 	return s.replyCredential(w, r, req.Name, credential, ends)
 }
 
-func (s *Server) replyCredential(w http.ResponseWriter, r *http.Request, worker, credential string, ends time.Time) error {
-	return s.reply(w, r, &api.EnrolResponse{Name: worker, Credential: credential, ExpiresAt: ends, TTLSeconds: time.Until(ends).Seconds()})
+func (s *loginServer) replyCredential(w http.ResponseWriter, r *http.Request, worker, credential string, ends time.Time) error {
+	return s.transport.reply(w, r, &api.EnrolResponse{Name: worker, Credential: credential, ExpiresAt: ends, TTLSeconds: time.Until(ends).Seconds()})
 }
 
 // home serves GET /: the dashboard, or the login page. Both use this path because no other path is
 // known to work behind a proxy.
-func (s *Server) home(w http.ResponseWriter, r *http.Request) error {
+func (s *loginServer) home(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
 	if query.Has("login") {
 		return page("login.html", w, r)
 	}
-	if k := s.cfg.Keeper; k != nil && k.Tokens() && !query.Has("asset") {
-		c, why := auth.Authenticate(s.cfg.Keeper, r)
+	if k := s.keeper; k != nil && k.Tokens() && !query.Has("asset") {
+		c, why := auth.Authenticate(s.keeper, r)
 		if c.Role&users == 0 && why != "" {
 			return seeOther(w, r, "?login&revoked")
 		} else if c.Role&users == 0 {
@@ -101,6 +110,6 @@ func (s *Server) home(w http.ResponseWriter, r *http.Request) error {
 }
 
 // loginPage serves GET /login.
-func (s *Server) loginPage(w http.ResponseWriter, r *http.Request) error {
+func loginPage(w http.ResponseWriter, r *http.Request) error {
 	return page("login.html", w, r)
 }

@@ -22,11 +22,11 @@ func (q *logsRequest) read(p *params) (err error) {
 }
 
 // jobLogs serves GET /v1/jobs/{id}/logs.
-func (s *Server) jobLogs(ctx context.Context, req logsRequest) (api.JobLogs, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) jobLogs(ctx context.Context, req logsRequest) (api.JobLogs, error) {
+	if s.browser == nil {
 		return api.JobLogs{}, errNoBrowser
 	}
-	logs, err := s.cfg.Browser.Logs(ctx, req.id, req.after) // may wait for the log, so nothing is reserved yet
+	logs, err := s.browser.Logs(ctx, req.id, req.after) // may wait for the log, so nothing is reserved yet
 	if err != nil {
 		return logs, err
 	}
@@ -34,13 +34,13 @@ func (s *Server) jobLogs(ctx context.Context, req logsRequest) (api.JobLogs, err
 }
 
 // uploadLog serves POST /v1/runs/logs, with which "workmanager run" sends the live log of a watched job.
-func (s *Server) uploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) uploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
+	if s.browser == nil {
 		return api.LogReceipt{}, errNoBrowser
 	}
 	id, err := jobs.ParseID(up.ID)
 	if err != nil {
 		return api.LogReceipt{}, jobs.Invalid("body", "id", "value_error.uuid", "invalid job ID %q", jobs.Clip(up.ID))
 	}
-	return s.cfg.Browser.UploadLog(ctx, id, up)
+	return s.browser.UploadLog(ctx, id, up)
 }

@@ -49,7 +49,7 @@ const manualLayout = `<!doctype html>
 `
 
 // manualPage serves a page or image of the manual.
-func (s *Server) manualPage(w http.ResponseWriter, r *http.Request) error {
+func manualPage(w http.ResponseWriter, r *http.Request) error {
 	all, err := manual()
 	if err != nil {
 		return fmt.Errorf("render the manual: %w", err)

@@ -54,12 +54,12 @@ const (
 )
 
 // reserveMembers waits for the memory of a job's decoded members.
-func (s *Server) reserveMembers(w http.ResponseWriter, r *http.Request) error {
+func (t *transport) reserveMembers(w http.ResponseWriter, r *http.Request) error {
 	size := int64(maxMembersBytes)
 	if r.ContentLength >= 0 {
 		size = min(size, memberFactor*r.ContentLength)
 	}
-	return s.allowanceOf(w, r).reserveBody(r.Context(), size)
+	return t.allowanceOf(w, r).reserveBody(r.Context(), size)
 }
 
 func newMembers(data *upload.Data) *members {

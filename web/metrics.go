@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"errors"
 	"net/http"
 	"runtime"
 	"slices"
@@ -336,12 +335,13 @@ func (c snapshot) Collect(ch chan<- prometheus.Metric) {
 	ch <- commits(c.status.SinceStart.Commits)
 }
 
-// metrics serves the snapshot to Prometheus, with the standard Go runtime and process metrics. Private
-// registries keep out the metrics that libraries register globally.
-func (s *Server) metrics() http.Handler {
+// metrics serves the snapshot to Prometheus, with others and the standard Go runtime and process metrics.
+// Private registries keep out the metrics that libraries register globally.
+func (s *statusServer) metrics(others ...prometheus.Collector) handler {
 	process := prometheus.NewRegistry()
-	process.MustRegister(s.sent.requests, s.sent.bytes, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+	process.MustRegister(others...)
+	process.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return func(w http.ResponseWriter, r *http.Request) error {
 		status, err := s.snapshot(r.Context())
 		if err != nil {
 			return err
@@ -350,12 +350,12 @@ func (s *Server) metrics() http.Handler {
 			status.Kinds = nil // the names would reveal other clients' work
 		}
 		node := prometheus.NewRegistry()
-		if err := errors.Join(node.Register(snapshot{status}), node.Register(pressure{s})); err != nil {
+		if err := node.Register(snapshot{status}); err != nil {
 			return err
 		}
 		h := w.Header()
 		h["Cache-Control"] = headerNoStore
 		promhttp.HandlerFor(prometheus.Gatherers{node, process}, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 		return nil
-	})
+	}
 }

@@ -15,14 +15,14 @@ import (
 // pull answers POST /pullCompleted: the newest results, newest first, or, with
 // consume, the oldest, each once. The body is not looked at. The answer is
 // streamed, since it may be some twenty megabytes.
-func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *resultServer) pull(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
 	var top int64
 	if v, ok := p.get("top"); !ok {
-		p.wrong.add(missing("query", "top", fmt.Sprintf("give the number of results to return, as in ?top=10; at most %d are returned", s.cfg.Limits.Top)))
+		p.wrong.add(missing("query", "top", fmt.Sprintf("give the number of results to return, as in ?top=10; at most %d are returned", s.maxTop)))
 	} else if top, ok = parseWhole(v); !ok {
 		p.wrong.add(jobs.Invalid("query", "top", "type_error.integer",
-			"value is not a valid integer: %q; give the number of results to return; at most %d are returned", jobs.Clip(v), s.cfg.Limits.Top))
+			"value is not a valid integer: %q; give the number of results to return; at most %d are returned", jobs.Clip(v), s.maxTop))
 	}
 	consume := p.flag("consume")
 	if _, given := p.get("kind"); given {
@@ -34,11 +34,11 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	h := w.Header()
-	if most := int64(s.cfg.Limits.Top); top > most {
+	if most := int64(s.maxTop); top > most {
 		top = most
 		h.Set(api.HeaderTopLimit, strconv.FormatInt(most, 10))
 	}
-	memory := s.allowanceOf(w, r)
+	memory := s.transport.allowanceOf(w, r)
 	if top > 0 {
 		if err := memory.reserve(r.Context(), top*pulledItemBytes); err != nil {
 			return err
@@ -48,10 +48,10 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 	var err error
 	switch {
 	case top <= 0:
-	case consume && s.stopping():
+	case consume && s.gate.stopping():
 		return errStopping()
 	case consume:
-		if out, err = s.cfg.Queue.HandOut(r.Context(), int(top), key); err == nil {
+		if out, err = s.queue.HandOut(r.Context(), int(top), key); err == nil {
 			setDurability(h, out.Durability)
 			written := false
 			defer func() { out.Settle(written) }() // after a panic too
@@ -59,7 +59,7 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 			return nil
 		}
 	default:
-		out.Results, err = s.cfg.Reader.Pull(r.Context(), int(top))
+		out.Results, err = s.reader.Pull(r.Context(), int(top))
 	}
 	if err != nil {
 		return err

@@ -8,12 +8,12 @@ import (
 	"workmanager/web/auth"
 )
 
-// quarantine answers GET /v1/quarantine.
-func (s *Server) quarantine(ctx context.Context, _ none) (api.QuarantineList, error) {
-	if s.cfg.Quarantine == nil {
+// listQuarantines answers GET /v1/quarantine.
+func (s *fleetServer) listQuarantines(ctx context.Context, _ none) (api.QuarantineList, error) {
+	if s.quarantine == nil {
 		return api.QuarantineList{Quarantines: []api.Quarantine{}, Replicated: true}, nil
 	}
-	return s.cfg.Quarantine.QuarantineList(ctx)
+	return s.quarantine.QuarantineList(ctx)
 }
 
 // quarantineOrder is an operator's order.
@@ -38,8 +38,8 @@ func (q *quarantineOrder) read(p *params) error {
 }
 
 // orderQuarantine answers POST /v1/quarantine, with the list as it is then.
-func (s *Server) orderQuarantine(ctx context.Context, req quarantineOrder) (api.QuarantineList, error) {
-	if s.cfg.Quarantine == nil {
+func (s *fleetServer) orderQuarantine(ctx context.Context, req quarantineOrder) (api.QuarantineList, error) {
+	if s.quarantine == nil {
 		return api.QuarantineList{}, jobs.Errorf(jobs.CodeNotFound, "this node does not support quarantines")
 	}
 	by := ""
@@ -50,10 +50,10 @@ func (s *Server) orderQuarantine(ctx context.Context, req quarantineOrder) (api.
 	if req.do == api.QuarantineLift {
 		what = "lift"
 	}
-	err := s.cfg.Quarantine.OrderQuarantine(ctx, req.do, req.worker, by, req.reason)
-	s.auditLog.action(ctx, what, req.worker, err)
+	err := s.quarantine.OrderQuarantine(ctx, req.do, req.worker, by, req.reason)
+	s.audit.action(ctx, what, req.worker, err)
 	if err != nil {
 		return api.QuarantineList{}, err
 	}
-	return s.quarantine(ctx, none{})
+	return s.listQuarantines(ctx, none{})
 }

@@ -16,7 +16,7 @@ import (
 // are case-sensitive, and the last value of a repeated parameter wins.
 type params struct {
 	r      *http.Request
-	limits *jobs.Limits
+	limits *jobs.Limits // set only for the read method of a request
 	wrong  problems
 }
 

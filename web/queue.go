@@ -52,6 +52,14 @@ type Reader interface {
 	Ended(ctx context.Context, q jobs.ResultsQuery) (jobs.EndedPage, error)
 }
 
+// jobFinder is the part of a Reader that returns one job.
+type jobFinder interface {
+	Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error)
+}
+
+// idFunc is the type of Config.NewID.
+type idFunc func(ctx context.Context, key string) (jobs.ID, error)
+
 // Leaser serves hash workers in other processes. Lease and Report implement worker.Source. All
 // methods are safe for concurrent use.
 type Leaser interface {

@@ -14,19 +14,19 @@ import (
 const maxJobLine = 2 * maxMember
 
 // submitRaw serves POST /v1/jobs/raw. The body is a program job as one line of JSON, and then the input.
-func (s *Server) submitRaw(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *submitServer) submitRaw(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
-	p := params{r: r, limits: &s.cfg.Limits}
+	p := params{r: r}
 	ack, key := p.ack(), p.key()
-	b, err := s.openBody(w, r, maxJobLine+s.cfg.Limits.InputBytes)
+	b, err := s.transport.openBody(w, r, maxJobLine+s.limits.InputBytes)
 	if err != nil {
-		return s.overInput(err)
+		return overInput(err, s.limits.InputBytes)
 	}
 	defer b.Close()
 	body := bufio.NewReader(b)
-	sub, err := readJobLine(body, &p.wrong, func() error { return s.reserveMembers(w, r) })
+	sub, err := readJobLine(body, &p.wrong, func() error { return s.transport.reserveMembers(w, r) })
 	if err != nil {
 		return err
 	}
@@ -37,8 +37,8 @@ func (s *Server) submitRaw(w http.ResponseWriter, r *http.Request, tasks Tasks) 
 	if _, err := sub.Action.Encode(); err != nil { // before the input is stored
 		return err
 	}
-	if sub.Input, err = tasks.Receive(r.Context(), body); err != nil {
-		return s.overInput(err)
+	if sub.Input, err = s.tasks.Receive(r.Context(), body); err != nil {
+		return overInput(err, s.limits.InputBytes)
 	}
 	return s.commitSubmission(w, r, &sub)
 }

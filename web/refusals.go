@@ -61,7 +61,10 @@ var (
 var placeLabels = [placeKinds]string{placeWait: "wait", placeBatch: "batch"}
 
 // pressure collects the metrics of connections, limits and rejected requests.
-type pressure struct{ s *Server }
+type pressure struct {
+	gate  *gate
+	conns *conns
+}
 
 // Describe lists the figures.
 func (pressure) Describe(ch chan<- *prometheus.Desc) {
@@ -73,14 +76,14 @@ func (pressure) Describe(ch chan<- *prometheus.Desc) {
 // Collect gives their values.
 func (p pressure) Collect(ch chan<- prometheus.Metric) {
 	for why := refusal(1); why < refusals; why++ {
-		ch <- prometheus.MustNewConstMetric(refusedDesc, prometheus.CounterValue, float64(p.s.refused.n[why].Load()), refusalWords[why])
+		ch <- prometheus.MustNewConstMetric(refusedDesc, prometheus.CounterValue, float64(p.gate.refused.n[why].Load()), refusalWords[why])
 	}
-	ch <- prometheus.MustNewConstMetric(connsDesc, prometheus.GaugeValue, float64(p.s.conns.len()))
+	ch <- prometheus.MustNewConstMetric(connsDesc, prometheus.GaugeValue, float64(p.conns.len()))
 	for kind, label := range placeLabels {
 		if label == "" {
 			continue
 		}
-		ch <- prometheus.MustNewConstMetric(placesDesc, prometheus.GaugeValue, float64(p.s.taken[kind].Load()), label)
+		ch <- prometheus.MustNewConstMetric(placesDesc, prometheus.GaugeValue, float64(p.gate.taken[kind].Load()), label)
 	}
-	ch <- prometheus.MustNewConstMetric(callersDesc, prometheus.GaugeValue, float64(p.s.accounts.len()))
+	ch <- prometheus.MustNewConstMetric(callersDesc, prometheus.GaugeValue, float64(p.gate.accounts.len()))
 }

@@ -22,12 +22,22 @@ type Registry interface {
 	Allows(ctx context.Context, o *jobs.Order) error
 }
 
+// registryServer serves the registered programs.
+type registryServer struct {
+	transport *transport
+	audit     *auditLog
+	registry  Registry // may be nil
+	tasks     Tasks    // may be nil
+	newID     idFunc
+	noRoute   handler // responds if registry is nil
+}
+
 // listPrograms serves GET /v1/programs.
-func (s *Server) listPrograms(ctx context.Context, _ none) (api.ProgramList, error) {
-	if s.cfg.Registry == nil {
+func (s *registryServer) listPrograms(ctx context.Context, _ none) (api.ProgramList, error) {
+	if s.registry == nil {
 		return programsOf(ctx, nil, nil), nil
 	}
-	all, err := s.cfg.Registry.Programs(ctx)
+	all, err := s.registry.Programs(ctx)
 	return programsOf(ctx, all, all), err
 }
 
@@ -53,11 +63,11 @@ func programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramLis
 
 // changePrograms returns a handler that applies change to the registry, audits the result, and
 // responds with the affected versions.
-func (s *Server) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p jobs.Program) (jobs.Programs, jobs.Durability, error)) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+func (s *registryServer) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p jobs.Program) (jobs.Programs, jobs.Durability, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		ctx, kind := r.Context(), r.PathValue("kind")
 		caller, known := auth.CallerOf(ctx)
-		if s.cfg.Registry == nil {
+		if s.registry == nil {
 			return s.noRoute(w, r)
 		}
 		if !known {
@@ -69,26 +79,26 @@ func (s *Server) changePrograms(action string, change func(w http.ResponseWriter
 		}
 		changed, d, err := change(w, r, jobs.Program{Name: name, Version: version, By: caller.Name})
 		if err != nil {
-			s.auditLog.action(ctx, action, kind, err)
+			s.audit.action(ctx, action, kind, err)
 			return err
 		}
 		for _, p := range changed {
-			s.auditLog.action(ctx, action, p.Kind(), nil)
+			s.audit.action(ctx, action, p.Kind(), nil)
 		}
-		all, err := s.cfg.Registry.Programs(ctx)
+		all, err := s.registry.Programs(ctx)
 		if err != nil {
 			return err
 		}
 		setDurability(w.Header(), d)
 		l := programsOf(ctx, changed, all)
-		return s.reply(w, r, &l)
-	})
+		return s.transport.reply(w, r, &l)
+	}
 }
 
 // addProgram implements PUT /v1/programs/{kind}.
-func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Program) (_ jobs.Programs, d jobs.Durability, err error) {
+func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Program) (_ jobs.Programs, d jobs.Durability, err error) {
 	var in api.Registration
-	text, err := s.readBody(w, r, jobs.MaxActionBytes)
+	text, err := s.transport.readBody(w, r, jobs.MaxActionBytes)
 	if err == nil {
 		err = unmarshal(text, &in)
 	}
@@ -97,19 +107,19 @@ func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Progr
 	}
 	o := &submission{fileRefs: in.Files}
 	defer releaseUploads(&o.Order)
-	if err := s.holdFiles(r.Context(), o); err != nil {
+	if err := holdFiles(r.Context(), s.tasks, o); err != nil {
 		return nil, d, err
 	}
-	if p.ID, err = s.cfg.NewID(r.Context(), ""); err != nil {
+	if p.ID, err = s.newID(r.Context(), ""); err != nil {
 		return nil, d, err
 	}
 	p.Command, p.Expect = in.Command, durationOf(in.Expect)
 	p.Needs = jobs.Needs{Cores: in.Cores, Memory: in.Memory, Timeout: durationOf(in.Timeout), Arch: in.Arch}
-	p, d, err = s.cfg.Registry.AddProgram(r.Context(), p, o.Files)
+	p, d, err = s.registry.AddProgram(r.Context(), p, o.Files)
 	return jobs.Programs{p}, d, err
 }
 
 // removeProgram implements DELETE /v1/programs/{kind}.
-func (s *Server) removeProgram(_ http.ResponseWriter, r *http.Request, _ jobs.Program) (jobs.Programs, jobs.Durability, error) {
-	return s.cfg.Registry.RemoveProgram(r.Context(), r.PathValue("kind"))
+func (s *registryServer) removeProgram(_ http.ResponseWriter, r *http.Request, _ jobs.Program) (jobs.Programs, jobs.Durability, error) {
+	return s.registry.RemoveProgram(r.Context(), r.PathValue("kind"))
 }

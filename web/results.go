@@ -11,6 +11,15 @@ import (
 // defaultResults is the default number of results of a page.
 const defaultResults = 1000
 
+// resultServer serves the feeds of results and of ended jobs.
+type resultServer struct {
+	gate      *gate
+	transport *transport
+	queue     Queue
+	reader    Reader
+	maxTop    int
+}
+
 // resultsRequest asks for the results behind a cursor.
 type resultsRequest struct {
 	after string
@@ -62,8 +71,8 @@ func (r *resultsReply) appendJSON(b []byte) []byte {
 }
 
 // results serves GET /v1/results.
-func (s *Server) results(ctx context.Context, req resultsRequest) (resultsReply, error) {
-	page, err := pollFeed(ctx, s, req, resultItemBytes, s.cfg.Reader.Results, func(p jobs.Results) bool { return p.More })
+func (s *resultServer) results(ctx context.Context, req resultsRequest) (resultsReply, error) {
+	page, err := pollFeed(ctx, s.gate, req, resultItemBytes, s.reader.Results, func(p jobs.Results) bool { return p.More })
 	return resultsReply{page}, err
 }
 
@@ -73,15 +82,15 @@ const minShortPage = 4
 // pollFeed reads a page of a feed, as a long poll if the request may wait. A node that stops responds at once.
 //
 // A long poll reserves no memory, so it waits for a short page. If there is more, the page is read again in full.
-func pollFeed[Page any](ctx context.Context, s *Server, req resultsRequest, itemBytes int64,
+func pollFeed[Page any](ctx context.Context, g *gate, req resultsRequest, itemBytes int64,
 	read func(context.Context, jobs.ResultsQuery) (Page, error), hasMore func(Page) bool,
 ) (Page, error) {
 	q := jobs.ResultsQuery{Kind: req.kind, After: req.after, Limit: req.limit, Wait: req.wait}
-	if q.Wait > 0 && !s.stopping() {
+	if q.Wait > 0 && !g.stopping() {
 		short := q
 		short.Limit = min(q.Limit, int(max(freeBytes/itemBytes, minShortPage)))
-		page, err := longPoll(ctx, s, func(ctx context.Context) (Page, error) { return read(ctx, short) })
-		if err != nil && !s.stopping() {
+		page, err := longPoll(ctx, g, func(ctx context.Context) (Page, error) { return read(ctx, short) })
+		if err != nil && !g.stopping() {
 			return page, err
 		}
 		if err == nil && (short.Limit == q.Limit || !hasMore(page)) {

@@ -18,18 +18,18 @@ import (
 const recheckInterval = time.Second
 
 // stillAuthorized reports whether the credentials of a long request are still valid.
-func (s *Server) stillAuthorized(r *http.Request) bool {
+func (g *gate) stillAuthorized(r *http.Request) bool {
 	was, asked := auth.CallerOf(r.Context())
 	if !asked {
 		return true
 	}
-	now, _ := auth.Authenticate(s.cfg.Keeper, r)
+	now, _ := auth.Authenticate(g.keeper, r)
 	return now == was
 }
 
 // recheck returns an error if the credentials were revoked while a large body arrived.
-func (s *Server) recheck(r *http.Request) error {
-	if (r.ContentLength < 0 || r.ContentLength > upload.Small) && !s.stillAuthorized(r) {
+func (g *gate) recheck(r *http.Request) error {
+	if (r.ContentLength < 0 || r.ContentLength > upload.Small) && !g.stillAuthorized(r) {
 		return errRevoked()
 	}
 	return nil
@@ -43,14 +43,14 @@ type authorizedKey struct{}
 
 // call calls f for a request. With authentication, the response of a long call is withheld if the
 // credentials are no longer valid; cancelWhenRevoked checks during the call.
-func call[Req, Resp any](s *Server, w http.ResponseWriter, r *http.Request, f func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
-	ctx := context.WithValue(r.Context(), allowanceKey{}, s.allowanceOf(w, r))
+func call[Req, Resp any](g *gate, t *transport, w http.ResponseWriter, r *http.Request, f func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
+	ctx := context.WithValue(r.Context(), allowanceKey{}, t.allowanceOf(w, r))
 	if _, asked := auth.CallerOf(ctx); !asked {
 		return f(ctx, req)
 	}
 	began := time.Now()
-	resp, err := f(context.WithValue(ctx, authorizedKey{}, func() bool { return s.stillAuthorized(r) }), req)
-	if time.Since(began) >= recheckInterval && !s.stillAuthorized(r) {
+	resp, err := f(context.WithValue(ctx, authorizedKey{}, func() bool { return g.stillAuthorized(r) }), req)
+	if time.Since(began) >= recheckInterval && !g.stillAuthorized(r) {
 		w.Header().Set("WWW-Authenticate", auth.Challenge)
 		var none Resp
 		return none, errRevoked()
@@ -80,4 +80,36 @@ func cancelWhenRevoked(ctx context.Context, cancel context.CancelFunc) {
 			}
 		}
 	}()
+}
+
+// longPoll calls ask in one of the places for long polls. The context of ask is done
+// when the server stops or the caller's credentials are revoked.
+func longPoll[T any](ctx context.Context, g *gate, ask func(context.Context) (T, error)) (T, error) {
+	release, err := g.acquire(ctx, placeWait, 1)
+	if err != nil {
+		var none T
+		return none, err
+	}
+	defer release()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(g.ending, cancel)()
+	cancelWhenRevoked(ctx, cancel)
+	return ask(ctx)
+}
+
+// authorizedPoll runs a long poll for a handler that writes its own response. If the caller's credentials
+// were revoked meanwhile, an error is returned along with any result, so that the handler can release
+// the result.
+func authorizedPoll[T any](g *gate, r *http.Request, ask func(context.Context) (T, error)) (T, error) {
+	ctx := r.Context()
+	if _, asked := auth.CallerOf(ctx); asked {
+		ctx = context.WithValue(ctx, authorizedKey{}, func() bool { return g.stillAuthorized(r) })
+	}
+	began := time.Now()
+	v, err := longPoll(ctx, g, ask)
+	if time.Since(began) >= recheckInterval && !g.stillAuthorized(r) {
+		err = errRevoked()
+	}
+	return v, err
 }

@@ -14,7 +14,7 @@ import (
 type route struct {
 	pattern string
 	may     auth.Role
-	handler http.Handler
+	handler handler
 }
 
 // The roles that may call a route. A route without any rejects every caller.
@@ -29,103 +29,142 @@ const (
 	peers             = auth.Peer
 )
 
-// table lists every route.
-func (s *Server) table() []route {
+// newRoutes gives the server of each resource its dependencies, and returns the table of all routes.
+func (s *Server) newRoutes(cfg Config) []route {
+	g, t, audit := s.gate, s.transport, s.gate.audit
+	a := adapter{gate: g, transport: t, limits: &cfg.Limits}
+	submit := &submitServer{
+		gate: g, transport: t, log: cfg.Log, limits: &cfg.Limits, newID: cfg.NewID,
+		queue: cfg.Queue, reader: cfg.Reader, tasks: cfg.Tasks, registry: cfg.Registry, spillDir: cfg.SpillDir,
+	}
+	job := &jobServer{
+		gate: g, audit: audit, limits: &cfg.Limits, queue: cfg.Queue, reader: cfg.Reader,
+		browser: cfg.Browser, sign: cfg.Sign, pair: cfg.Pair, node: cfg.Node,
+	}
+	results := &resultServer{gate: g, transport: t, queue: cfg.Queue, reader: cfg.Reader, maxTop: cfg.Limits.Top}
+	blobs := &blobServer{gate: g, transport: t, reader: cfg.Reader, tasks: cfg.Tasks, maxInput: cfg.Limits.InputBytes}
+	leases := &leaseServer{gate: g, transport: t, log: cfg.Log, reader: cfg.Reader, tasks: cfg.Tasks, maxInput: cfg.Limits.InputBytes}
+	hash := &hashServer{gate: g, transport: t, log: cfg.Log, leaser: cfg.Leaser, keeper: cfg.Keeper}
+	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
+	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}
+	registry := &registryServer{transport: t, audit: audit, registry: cfg.Registry, tasks: cfg.Tasks, newID: cfg.NewID, noRoute: s.noRoute}
+	status := &statusServer{
+		gate: g, reporter: cfg.Status, insight: cfg.Insight, openOf: cfg.OpenOf, alive: cfg.Alive,
+		failed: &s.failed, maxInput: cfg.Limits.InputBytes,
+	}
+	fleet := &fleetServer{audit: audit, fleet: cfg.Fleet, quarantine: cfg.Quarantine, snapshot: status.snapshot}
+	login := &loginServer{gate: g, transport: t, audit: audit, keeper: cfg.Keeper, instances: cfg.Instances}
+	events := &eventServer{gate: g, log: cfg.Log, status: status, reader: cfg.Reader, fleet: cfg.Fleet, viewers: map[chan []byte]viewer{}}
+
+	if cfg.Pair != nil {
+		cfg.Pair.HandleQuery(pageTopic, job.servePage)
+	}
+	peer := s.noRoute
+	if cfg.Peer != nil {
+		peer = fromHTTP(cfg.Peer)
+	}
+	needsTasks := func(h handler) handler {
+		if cfg.Tasks == nil {
+			return func(http.ResponseWriter, *http.Request) error { return errNoTasks }
+		}
+		return h
+	}
+
 	return []route{
 		// The basic API.
-		{"PUT /enqueue", users, s.serve(s.enqueue)},
-		{"POST /pullCompleted", users, s.serve(s.pull)},
-		{"GET /status", users, handle(s, s.status)},
+		{"PUT /enqueue", users, submit.enqueue},
+		{"POST /pullCompleted", users, results.pull},
+		{"GET /status", users, handle(a, status.status)},
 
-		{"POST /v1/jobs", users, s.serve(s.submit)},
-		{"POST /v1/jobs/batch", users, s.serve(s.batch)},
-		{"GET /v1/jobs", users, handle(s, s.listJobs)},
-		{"GET /v1/jobs/{id}", users, handle(s, s.getJob)},
-		{"DELETE /v1/jobs/{id}", users, handle(s, s.cancelJob)},
-		{"POST /v1/jobs/{id}/retry", users, handle(s, s.retryJob)},
-		{"POST /v1/jobs/{id}/lease", users, s.serveTasks(s.leaseJob)},
-		{"GET /v1/jobs/{id}/checkpoints", users, handle(s, s.checkpoints)},
-		{"GET /v1/jobs/{id}/receipt", users, handle(s, s.receipt)},
-		{"GET /v1/jobs/{id}/explain", users, handle(s, s.explain)},
-		{"GET /v1/jobs/{id}/input", users, s.jobFile("input", Tasks.Input)},
-		{"GET /v1/jobs/{id}/output", users, s.jobFile("output", Tasks.Output)},
-		{"DELETE /v1/jobs/{id}/output", users, handle(s, s.dropOutput)},
-		{"GET /v1/jobs/{id}/stderr", users, s.jobFile("stderr", Tasks.Messages)},
-		{"GET /v1/jobs/{id}/logs", users, handle(s, s.jobLogs)},
-		{"POST /v1/jobs/actions", users, handleJSON(s, maxActionBody, s.bulkAction)},
-		{"GET /v1/actions/{action}", users, handle(s, s.getAction)},
-		{"GET /v1/runs", users, handle(s, groupHandler(s, Browser.Runs))},
-		{"POST /v1/runs/heartbeat", users, handleJSON(s, maxHeartbeatBody, s.heartbeat)},
-		{"POST /v1/runs/logs", users, handleJSON(s, maxLogUploadBody, s.uploadLog)},
-		{"POST /v1/runs/ended", users, handleJSON(s, maxDropBody, s.endedJobs)},
-		{"GET /v1/timeline", users, handle(s, s.timeline)},
-		{"GET /v1/failures", users, handle(s, groupHandler(s, Browser.Failures))},
-		{"GET /v1/kinds", users, handle(s, groupHandler(s, Browser.Kinds))},
-		{"GET /v1/kinds/{kind}/activity", users, handle(s, s.kindActivity)},
-		{"POST /v1/queue", operators, handleJSON(s, maxRenewal, s.pauseQueue)},
-		{"GET /v1/kinds/{kind}/limit", users, s.serveLimit(s.getLimit)},
-		{"PUT /v1/kinds/{kind}/limit", operators, s.serveLimit(s.putLimit)},
-		{"DELETE /v1/kinds/{kind}/limit", operators, s.serveLimit(s.deleteLimit)},
-		{"GET /v1/results", users, handle(s, s.results)},
-		{"GET /v1/status", users, handle(s, s.status)},
-		{"GET /v1/history", users, handle(s, s.history)},
-		{"GET /v1/fleet", operators, handle(s, s.fleet)},
-		{"POST /v1/fleet", operators, handle(s, s.orderFleet)},
-		{"GET /v1/quarantine", operators, handle(s, s.quarantine)},
-		{"POST /v1/quarantine", operators, handle(s, s.orderQuarantine)},
-		{"GET /v1/audit", operators, handle(s, s.readAuditLog)},
-		{"GET /v1/events", users, s.serve(s.eventStream)},
+		{"POST /v1/jobs", users, submit.submit},
+		{"POST /v1/jobs/batch", users, submit.batch},
+		{"GET /v1/jobs", users, handle(a, job.listJobs)},
+		{"GET /v1/jobs/{id}", users, handle(a, job.getJob)},
+		{"DELETE /v1/jobs/{id}", users, handle(a, job.cancelJob)},
+		{"POST /v1/jobs/{id}/retry", users, handle(a, job.retryJob)},
+		{"POST /v1/jobs/{id}/lease", users, needsTasks(leases.leaseJob)},
+		{"GET /v1/jobs/{id}/checkpoints", users, handle(a, job.checkpoints)},
+		{"GET /v1/jobs/{id}/receipt", users, handle(a, job.receipt)},
+		{"GET /v1/jobs/{id}/explain", users, handle(a, status.explain)},
+		{"GET /v1/jobs/{id}/input", users, blobs.jobFile("input", Tasks.Input)},
+		{"GET /v1/jobs/{id}/output", users, blobs.jobFile("output", Tasks.Output)},
+		{"DELETE /v1/jobs/{id}/output", users, handle(a, blobs.dropOutput)},
+		{"GET /v1/jobs/{id}/stderr", users, blobs.jobFile("stderr", Tasks.Messages)},
+		{"GET /v1/jobs/{id}/logs", users, handle(a, browse.jobLogs)},
+		{"POST /v1/jobs/actions", users, handleJSON(a, maxActionBody, browse.bulkAction)},
+		{"GET /v1/actions/{action}", users, handle(a, browse.getAction)},
+		{"GET /v1/runs", users, handle(a, groupHandler(cfg.Browser, Browser.Runs))},
+		{"POST /v1/runs/heartbeat", users, handleJSON(a, maxHeartbeatBody, browse.heartbeat)},
+		{"POST /v1/runs/logs", users, handleJSON(a, maxLogUploadBody, browse.uploadLog)},
+		{"POST /v1/runs/ended", users, handleJSON(a, maxDropBody, browse.endedJobs)},
+		{"GET /v1/timeline", users, handle(a, browse.timeline)},
+		{"GET /v1/failures", users, handle(a, groupHandler(cfg.Browser, Browser.Failures))},
+		{"GET /v1/kinds", users, handle(a, groupHandler(cfg.Browser, Browser.Kinds))},
+		{"GET /v1/kinds/{kind}/activity", users, handle(a, browse.kindActivity)},
+		{"POST /v1/queue", operators, handleJSON(a, maxRenewal, browse.pauseQueue)},
+		{"GET /v1/kinds/{kind}/limit", users, limits.serveLimit(limits.getLimit)},
+		{"PUT /v1/kinds/{kind}/limit", operators, limits.serveLimit(limits.putLimit)},
+		{"DELETE /v1/kinds/{kind}/limit", operators, limits.serveLimit(limits.deleteLimit)},
+		{"GET /v1/results", users, handle(a, results.results)},
+		{"GET /v1/status", users, handle(a, status.status)},
+		{"GET /v1/history", users, handle(a, status.history)},
+		{"GET /v1/fleet", operators, handle(a, fleet.getFleet)},
+		{"POST /v1/fleet", operators, handle(a, fleet.orderFleet)},
+		{"GET /v1/quarantine", operators, handle(a, fleet.listQuarantines)},
+		{"POST /v1/quarantine", operators, handle(a, fleet.orderQuarantine)},
+		{"GET /v1/audit", operators, handle(a, audit.list)},
+		{"GET /v1/events", users, events.eventStream},
 
 		// Program jobs and their workers.
-		{"POST /v1/kinds/{kind}/jobs", users, s.serve(s.submitToKind)},
-		{"POST /v1/kinds/{kind}/run", users, s.run(s.readKindJob)},
-		{"GET /v1/ended", users, handle(s, s.ended)},
-		{"PUT /v1/run/{kind}", users, s.run(s.readProgramJob)},
-		{"POST /v1/jobs/raw", users, s.serveTasks(s.submitRaw)},
-		{"POST /v1/work/{kind}", leaseHolders, s.serve(s.leaseTask)},
-		{anyWork, auth.Client | workers, s.serve(s.leaseAny)},
-		{"POST /v1/outputs/drop", users, handleJSON(s, maxDropBody, s.dropOutputs)},
-		{"POST /v1/leases", leaseHolders, s.serveTasks(s.reportTasks)},
-		{"POST /v1/renewals", leaseHolders, s.serveTasks(s.renewBatch)},
-		{"GET /v1/leases/{lease}/input", leaseHolders, s.serveTasks(s.leasedInput)},
-		{"GET /v1/leases/{lease}", leaseHolders, handle(s, s.getLease)},
-		{"PUT /v1/leases/{lease}", leaseHolders, s.serveTasks(s.completeTask)},
-		{"POST /v1/leases/{lease}", leaseHolders, s.serveTasks(s.renewTask)},
-		{"DELETE /v1/leases/{lease}", leaseHolders, s.serveTasks(s.endTask)},
-		{"PUT /v1/leases/{lease}/stderr", leaseHolders, s.serveTasks(s.putStderr)},
-		{"GET /v1/leases/{lease}/files/{sha512}", leaseHolders, s.serveTasks(s.leasedFile)},
-		{"GET /v1/programs", users, handle(s, s.listPrograms)},
-		{"PUT /v1/programs/{kind}", operators, s.changePrograms("register", s.addProgram)},
-		{"DELETE /v1/programs/{kind}", operators, s.changePrograms("unregister", s.removeProgram)},
-		{"PUT /v1/contents/{sha512}", users, s.serveTasks(s.putContent)},
-		{"HEAD /v1/contents/{sha512}", users, s.serveTasks(s.hasContent)},
+		{"POST /v1/kinds/{kind}/jobs", users, submit.submitToKind},
+		{"POST /v1/kinds/{kind}/run", users, submit.run(submit.readKindJob)},
+		{"GET /v1/ended", users, handle(a, results.ended)},
+		{"PUT /v1/run/{kind}", users, submit.run(submit.readProgramJob)},
+		{"POST /v1/jobs/raw", users, needsTasks(submit.submitRaw)},
+		{"POST /v1/work/{kind}", leaseHolders, leases.leaseTask},
+		{anyWork, auth.Client | workers, leases.leaseAny},
+		{"POST /v1/outputs/drop", users, handleJSON(a, maxDropBody, blobs.dropOutputs)},
+		{"POST /v1/leases", leaseHolders, needsTasks(leases.reportTasks)},
+		{"POST /v1/renewals", leaseHolders, needsTasks(leases.renewBatch)},
+		{"GET /v1/leases/{lease}/input", leaseHolders, needsTasks(leases.leasedInput)},
+		{"GET /v1/leases/{lease}", leaseHolders, handle(a, leases.getLease)},
+		{"PUT /v1/leases/{lease}", leaseHolders, needsTasks(leases.completeTask)},
+		{"POST /v1/leases/{lease}", leaseHolders, needsTasks(leases.renewTask)},
+		{"DELETE /v1/leases/{lease}", leaseHolders, needsTasks(leases.endTask)},
+		{"PUT /v1/leases/{lease}/stderr", leaseHolders, needsTasks(leases.putStderr)},
+		{"GET /v1/leases/{lease}/files/{sha512}", leaseHolders, needsTasks(leases.leasedFile)},
+		{"GET /v1/programs", users, handle(a, registry.listPrograms)},
+		{"PUT /v1/programs/{kind}", operators, registry.changePrograms("register", registry.addProgram)},
+		{"DELETE /v1/programs/{kind}", operators, registry.changePrograms("unregister", registry.removeProgram)},
+		{"PUT /v1/contents/{sha512}", users, needsTasks(blobs.putContent)},
+		{"HEAD /v1/contents/{sha512}", users, needsTasks(blobs.hasContent)},
 
-		{"GET /healthz", anyone, handle(s, s.healthz)},
-		{"GET /readyz", anyone, handle(s, s.readyz)},
-		{"GET /metrics", users, s.metrics()},
+		{"GET /healthz", anyone, handle(a, status.healthz)},
+		{"GET /readyz", anyone, handle(a, status.readyz)},
+		{"GET /metrics", users, status.metrics(pressure{g, s.conns}, s.binaries.sent.requests, s.binaries.sent.bytes)},
 
 		// Documents and pages, all in the binary.
-		{"GET /v1/openapi.yaml", anyone, s.openapiYAML()},
-		{"GET /openapi.json", anyone, s.openapiJSON()},
-		{"GET /docs", anyone, s.docs()},
-		{"GET /docs/{name}", anyone, s.serve(s.manualPage)},
-		{"GET /clients/workmanager.py", anyone, pythonClient},
-		{"GET /clients/workmanager.mjs", anyone, javaScriptClient},
-		{"GET /redoc", anyone, s.redoc()},
-		{"GET /{$}", anyone, s.serve(s.home)},
-		{"GET /assets/{name}", anyone, s.serve(s.asset)},
-		{"GET /assets/lib/{name}", anyone, s.serve(s.asset)},
-		{"GET /login", anyone, s.serve(s.loginPage)},
-		{"POST /login", anyone, s.serve(s.login)},
-		{"POST /logout", anyone, s.serve(s.logout)},
+		{"GET /v1/openapi.yaml", anyone, fromHTTP(openapiYAMLDoc)},
+		{"GET /openapi.json", anyone, fromHTTP(openapiJSONDoc)},
+		{"GET /docs", anyone, fromHTTP(pages()["docs.html"])},
+		{"GET /docs/{name}", anyone, manualPage},
+		{"GET /clients/workmanager.py", anyone, fromHTTP(pythonClient)},
+		{"GET /clients/workmanager.mjs", anyone, fromHTTP(javaScriptClient)},
+		{"GET /redoc", anyone, fromHTTP(http.RedirectHandler("/docs", http.StatusTemporaryRedirect))},
+		{"GET /{$}", anyone, login.home},
+		{"GET /assets/{name}", anyone, asset},
+		{"GET /assets/lib/{name}", anyone, asset},
+		{"GET /login", anyone, loginPage},
+		{"POST /login", anyone, login.login},
+		{"POST /logout", anyone, login.logout},
 
 		// Between our own processes.
-		{"GET /worker/binary/{arch}", anyone, s.serve(s.program)},
-		{"POST /worker/enrol", enrolling, s.serve(s.enrol)},
-		{"POST /worker/enrol/instance", selfAuthenticated, s.serve(s.enrolInstance)},
-		{"POST /worker/lease", workers, handleJSON(s, maxLeaseBody, s.lease)},
-		{"POST /worker/report", workers, s.serve(s.reports)},
-		{"/peer/", peers, s.peer()},
+		{"GET /worker/binary/{arch}", anyone, s.binaries.program},
+		{"POST /worker/enrol", enrolling, login.enrol},
+		{"POST /worker/enrol/instance", selfAuthenticated, login.enrolInstance},
+		{"POST /worker/lease", workers, handleJSON(a, maxLeaseBody, hash.lease)},
+		{"POST /worker/report", workers, hash.reports},
+		{"/peer/", peers, peer},
 	}
 }
 
@@ -165,12 +204,4 @@ func (s *Server) methods(r *http.Request, path string) []string {
 	}
 	slices.Sort(found)
 	return found
-}
-
-// peer serves the routes of the other node.
-func (s *Server) peer() http.Handler {
-	if s.cfg.Peer != nil {
-		return s.cfg.Peer
-	}
-	return s.serve(s.noRoute)
 }

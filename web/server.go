@@ -8,7 +8,6 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -75,32 +74,17 @@ type Config struct {
 
 // Server is the public HTTP API. It is safe for concurrent use.
 type Server struct {
-	cfg    Config
 	log    *slog.Logger
 	mux    *http.ServeMux
 	routes []route
 	origin *http.CrossOriginProtection
+	end    context.CancelCauseFunc // cancels gate.ending
+	failed errorCounts
 
-	// ending is done once Stop was called: the one switch that long polls,
-	// streams and body readers watch.
-	ending context.Context
-	end    context.CancelCauseFunc
-
-	open       bool                     // no token is required
-	taken      [placeKinds]atomic.Int64 // places of long polls, streams and batches
-	budget     budget
-	garbage    garbageLimiter
-	uploads    *upload.Pool
-	spooled    atomic.Int64 // bytes of replies in files
-	accounts   *accounts
-	conns      conns
-	refused    refusalCounts
-	hostWarned atomic.Int64 // when a rejected Host was last logged
-	auditLog   auditLog
-	sending    atomic.Int64 // programs that are being sent
-	sent       programFigures
-	events     hub
-	failed     errorCounts
+	conns     *conns
+	gate      *gate
+	transport *transport
+	binaries  *binaryServer
 }
 
 // New returns a Server of cfg. It starts nothing.
@@ -108,22 +92,20 @@ func New(cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{cfg: cfg, log: cfg.Log, mux: http.NewServeMux(), origin: http.NewCrossOriginProtection(), sent: newProgramFigures()}
-	s.ending, s.end = context.WithCancelCause(context.Background())
-	s.uploads = upload.NewPool(s.ending)
-	s.open = cfg.Keeper == nil || !cfg.Keeper.Tokens()
-	s.accounts = newAccounts(cfg.Limits)
-	s.conns.init(s)
-	s.auditLog.init(s.log)
-	s.events.init(s)
-	s.routes = s.table()
+	ending, end := context.WithCancelCause(context.Background())
+	s := &Server{log: cfg.Log, mux: http.NewServeMux(), origin: http.NewCrossOriginProtection(), end: end}
+	s.gate = &gate{
+		keeper: cfg.Keeper, open: cfg.Keeper == nil || !cfg.Keeper.Tokens(), shared: cfg.Shared, hosts: cfg.Hosts,
+		log: cfg.Log, audit: newAuditLog(cfg.Log), ending: ending, accounts: newAccounts(cfg.Limits),
+	}
+	s.conns = newConns(cfg.Limits.Conns, s.gate, cfg.Log)
+	s.transport = &transport{uploads: upload.NewPool(ending), refused: &s.gate.refused}
+	s.binaries = &binaryServer{programs: cfg.Programs, sent: newProgramFigures()}
+	s.routes = s.newRoutes(cfg)
 	for _, r := range s.routes {
-		s.mux.Handle(r.pattern, s.guard(r.may, s.checkQuery(r)))
+		s.mux.Handle(r.pattern, s.serve(s.gate.guard(r.may, checkQuery(r))))
 	}
-	s.mux.Handle("/", s.guard(anyone, s.serve(s.noRoute)))
-	if cfg.Pair != nil {
-		cfg.Pair.HandleQuery(pageTopic, s.servePage)
-	}
+	s.mux.Handle("/", s.serve(s.gate.guard(anyone, s.noRoute)))
 	return s
 }
 
@@ -131,9 +113,6 @@ func New(cfg Config) *Server {
 // answer, new submissions get 503, and a batch ends after the lines it has accepted.
 // Reads still work. Stop returns at once and may be called more than once.
 func (s *Server) Stop() { s.end(errStopping()) }
-
-// stopping reports whether Stop was called.
-func (s *Server) stopping() bool { return s.ending.Err() != nil }
 
 func errStopping() error {
 	return jobs.Errorf(jobs.CodeStopping, "this node is shutting down; retry later or at its peer").Retry(stoppingRetry)
@@ -235,7 +214,7 @@ func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(rw).SetWriteDeadline(time.Now().Add(upload.AnswerTimeout)) // not supported in tests without a connection
 	}
 	rw.Header()["X-Content-Type-Options"] = headerNoSniff
-	if err := s.checkHost(r); err != nil {
+	if err := s.gate.checkHost(r); err != nil {
 		s.fail(w, r, err)
 		return
 	}
@@ -288,22 +267,6 @@ func logged(path string) string {
 		return path[:i] + "wmc_…"
 	}
 	return path
-}
-
-// longPoll calls ask in one of the places for long polls. The context of ask is done
-// when the server stops or the caller's credentials are revoked.
-func longPoll[T any](ctx context.Context, s *Server, ask func(context.Context) (T, error)) (T, error) {
-	release, err := s.acquire(ctx, placeWait, 1)
-	if err != nil {
-		var none T
-		return none, err
-	}
-	defer release()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.ending, cancel)()
-	cancelWhenRevoked(ctx, cancel)
-	return ask(ctx)
 }
 
 // controller returns the controller of the connection under w, without the

@@ -7,23 +7,34 @@ import (
 	"workmanager/web/api"
 )
 
+// statusServer serves the status, its history, metrics, health checks and explanations.
+type statusServer struct {
+	gate     *gate
+	reporter StatusReporter
+	insight  Insight                  // may be nil
+	openOf   func(owner string) int64 // may be nil
+	alive    func() error             // may be nil
+	failed   *errorCounts
+	maxInput int64
+}
+
 // status answers GET /status and GET /v1/status: one body, whose two old keys
 // are Jobs and Workers.
-func (s *Server) status(ctx context.Context, _ none) (api.Status, error) {
+func (s *statusServer) status(ctx context.Context, _ none) (api.Status, error) {
 	st, err := s.snapshot(ctx)
 	return s.shown(viewerOf(ctx), st), err
 }
 
 // snapshot is the status with lists that are never null.
-func (s *Server) snapshot(ctx context.Context) (api.Status, error) {
-	st, err := s.cfg.Status.Status(ctx)
+func (s *statusServer) snapshot(ctx context.Context) (api.Status, error) {
+	st, err := s.reporter.Status(ctx)
 	if err != nil {
 		return api.Status{}, err
 	}
 	if st.WorkerList == nil {
 		st.WorkerList = []api.WorkerStatus{}
 	}
-	st.SinceStart.Refused, st.MaxInputBytes = s.failed.all(), s.cfg.Limits.InputBytes
+	st.SinceStart.Refused, st.MaxInputBytes = s.failed.all(), s.maxInput
 	if st.SinceStart.Commits.Buckets == nil {
 		st.SinceStart.Commits.Buckets = []api.CommitBucket{}
 	}
@@ -38,9 +49,9 @@ func (s *Server) snapshot(ctx context.Context) (api.Status, error) {
 
 // healthz answers 200 while all parts of the node run, and 503 with the name of one
 // that has stopped: then only a restart helps.
-func (s *Server) healthz(context.Context, none) (api.Health, error) {
-	if s.cfg.Alive != nil {
-		if err := s.cfg.Alive(); err != nil {
+func (s *statusServer) healthz(context.Context, none) (api.Health, error) {
+	if s.alive != nil {
+		if err := s.alive(); err != nil {
 			return api.Health{}, jobs.Errorf(jobs.CodeUnavailable, "a component of this node has stopped: %v", err)
 		}
 	}
@@ -49,15 +60,15 @@ func (s *Server) healthz(context.Context, none) (api.Health, error) {
 
 // readyz responds with 200 while the API serves, with or without the peer. Problems are listed by code
 // only, since the route needs no authentication.
-func (s *Server) readyz(ctx context.Context, _ none) (api.Health, error) {
-	if s.stopping() {
+func (s *statusServer) readyz(ctx context.Context, _ none) (api.Health, error) {
+	if s.gate.stopping() {
 		return api.Health{}, errStopping()
 	}
 	h := api.Health{Status: "ok"}
-	if s.cfg.Status == nil {
+	if s.reporter == nil {
 		return h, nil
 	}
-	st, err := s.cfg.Status.Status(ctx)
+	st, err := s.reporter.Status(ctx)
 	if err != nil {
 		return api.Health{}, err
 	}

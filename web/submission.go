@@ -39,18 +39,10 @@ func releaseUploads(o *jobs.Order) {
 	o.Input, o.Files = nil, nil
 }
 
-// acceptsUpload returns the error of a request whose body need not be read.
-func (s *Server) acceptsUpload(r *http.Request) error {
-	if s.stopping() {
-		return errStopping()
-	}
-	return upload.CheckEncoding(r)
-}
-
 // readData reads the body of r, in form f, and gives its data to d. The error ends
 // the request; d.Check returns the errors of the data alone.
-func (s *Server) readData(w http.ResponseWriter, r *http.Request, f upload.Form, d *upload.Data, idle time.Duration) error {
-	b, err := s.openStream(w, r, f.MaxBody(s.cfg.Limits.DataBytes), hashedUploadBytes)
+func (s *submitServer) readData(w http.ResponseWriter, r *http.Request, f upload.Form, d *upload.Data, idle time.Duration) error {
+	b, err := s.transport.openStream(w, r, f.MaxBody(s.limits.DataBytes), hashedUploadBytes)
 	if err != nil {
 		return err
 	}
@@ -120,8 +112,8 @@ func warnProgramOnly(w http.ResponseWriter, r *http.Request) {
 // from the body in any encoding. A form may supply iterations if the query does not. A wrong parameter
 // is rejected without waiting for a large body; for a small body the response includes errors of the
 // data. The caller must release the uploads.
-func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (sub submission, err error) {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *submitServer) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (sub submission, err error) {
+	p := params{r: r}
 	if kind, given := p.get("kind"); given {
 		return s.readProgramJob(w, r, kind)
 	}
@@ -140,7 +132,7 @@ func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (
 	if wrong && (r.ContentLength < 0 || r.ContentLength > upload.Small) {
 		return sub, p.wrong.err()
 	}
-	data := upload.NewData(s.cfg.Limits.DataBytes)
+	data := upload.NewData(s.limits.DataBytes)
 	defer data.Release()
 	idle := upload.Idle
 	if wrong {
@@ -180,11 +172,11 @@ func (p *params) formIterations(fields []upload.Field, hint string) uint64 {
 }
 
 // enqueueOne commits a single job.
-func (s *Server) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, error) {
-	if s.stopping() {
+func (s *submitServer) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, error) {
+	if s.gate.stopping() {
 		return jobs.Outcome{}, errStopping()
 	}
-	err := s.recheck(r)
+	err := s.gate.recheck(r)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -192,10 +184,10 @@ func (s *Server) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, err
 	var j jobs.Job
 	if ctx := r.Context(); sub.isProgram {
 		if err = s.prepareProgramJob(ctx, sub); err == nil {
-			out, err = s.cfg.Tasks.Submit(ctx, []jobs.Order{sub.Order}, sub.ack)
+			out, err = s.tasks.Submit(ctx, []jobs.Order{sub.Order}, sub.ack)
 		}
 	} else if j, err = s.newJob(ctx, sub, jobs.OwnerOf(ctx)); err == nil {
-		out, err = s.cfg.Queue.Enqueue(ctx, []jobs.Job{j}, sub.ack)
+		out, err = s.queue.Enqueue(ctx, []jobs.Job{j}, sub.ack)
 	}
 	if err != nil {
 		return jobs.Outcome{}, err
@@ -203,8 +195,8 @@ func (s *Server) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, err
 	return out[0], out[0].Err
 }
 
-func (s *Server) newJob(ctx context.Context, sub *submission, owner string) (jobs.Job, error) {
-	id, err := s.cfg.NewID(ctx, sub.key)
+func (s *submitServer) newJob(ctx context.Context, sub *submission, owner string) (jobs.Job, error) {
+	id, err := s.newID(ctx, sub.key)
 	if err != nil {
 		return jobs.Job{}, err
 	}

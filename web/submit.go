@@ -3,8 +3,10 @@ package web
 import (
 	"cmp"
 	"encoding/json"
+	"log/slog"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -12,10 +14,25 @@ import (
 	"workmanager/web/wire"
 )
 
+// submitServer serves the routes that create jobs.
+type submitServer struct {
+	gate      *gate
+	transport *transport
+	log       *slog.Logger
+	limits    *jobs.Limits
+	newID     idFunc
+	queue     Queue
+	reader    jobFinder
+	tasks     Tasks    // may be nil
+	registry  Registry // may be nil
+	spillDir  string
+	spooled   atomic.Int64 // bytes of batch replies in files
+}
+
 // submit answers POST /v1/jobs: one job, as JSON or in any form that
 // PUT /enqueue takes.
-func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *submitServer) submit(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
 	f, err := upload.FormOf(r)
@@ -35,10 +52,10 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 }
 
 // commitSubmission commits one job, releases its uploads and writes the response.
-func (s *Server) commitSubmission(w http.ResponseWriter, r *http.Request, sub *submission) error {
+func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, sub *submission) error {
 	defer releaseUploads(&sub.Order)
 	if sub.isProgram {
-		p := params{r: r, limits: &s.cfg.Limits}
+		p := params{r: r}
 		if sub.Worker, sub.TTL = p.leaseTo(); len(p.wrong.list) > 0 {
 			return p.wrong.err()
 		}
@@ -78,20 +95,20 @@ func (s *Server) commitSubmission(w http.ResponseWriter, r *http.Request, sub *s
 // jsonJob reads an api.SubmitJob, however large its data is, with the other members
 // before or after the data. The query and the header replace members that the body does not
 // have. The caller must release the uploads.
-func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) (sub submission, err error) {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *submitServer) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) (sub submission, err error) {
+	p := params{r: r}
 	ack, key := p.ack(), p.key()
-	data := upload.NewData(s.cfg.Limits.DataBytes)
+	data := upload.NewData(s.limits.DataBytes)
 	defer data.Release()
 	m := newMembers(data)
-	m.reserve = func() error { return s.reserveMembers(w, r) }
+	m.reserve = func() error { return s.transport.reserveMembers(w, r) }
 	kind, given := p.get("kind")
-	if s.cfg.Tasks != nil {
-		in := &inputWriter{ctx: r.Context(), tasks: s.cfg.Tasks}
-		m.store = func() (bool, error) { return data.StoreIn(in, s.cfg.Limits.InputBytes) }
+	if s.tasks != nil {
+		in := &inputWriter{ctx: r.Context(), tasks: s.tasks}
+		m.store = func() (bool, error) { return data.StoreIn(in, s.limits.InputBytes) }
 		defer func() {
 			if sub.Input, err = in.finish(err); m.sub.isProgram {
-				err = s.overInput(err)
+				err = overInput(err, s.limits.InputBytes)
 			}
 		}()
 	}
@@ -101,7 +118,7 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	} else {
 		data.Hold(upload.HeldBytes)
 	}
-	b, err := s.openBody(w, r, f.MaxBody(max(s.cfg.Limits.DataBytes, s.cfg.Limits.InputBytes)))
+	b, err := s.transport.openBody(w, r, f.MaxBody(max(s.limits.DataBytes, s.limits.InputBytes)))
 	if err != nil {
 		return sub, err
 	}
@@ -121,8 +138,10 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	if sub.isProgram {
 		sub.Action.Kind = cmp.Or(sub.Action.Kind, kind)
 		p.programJob(&sub.Order, m.found)
-		_, err := s.tasks()
-		err = cmp.Or(err, m.storeErr, p.wrong.err())
+		err := cmp.Or(m.storeErr, p.wrong.err())
+		if s.tasks == nil {
+			err = errNoTasks
+		}
 		isEnvelope := m.found["kind"] // otherwise the body may be meant as the input
 		if !isEnvelope && !data.IsPresent() {
 			warn(w, "the input is empty, because the body was read as a job and has no member data; "+rawInputHint(kind))

@@ -12,24 +12,7 @@ import (
 	"workmanager/web/upload"
 )
 
-// tasks returns Config.Tasks, the service for program jobs, or an error if unset.
-func (s *Server) tasks() (Tasks, error) {
-	if s.cfg.Tasks == nil {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node does not support program jobs")
-	}
-	return s.cfg.Tasks, nil
-}
-
-// serveTasks is serve for a handler that needs Config.Tasks.
-func (s *Server) serveTasks(h func(http.ResponseWriter, *http.Request, Tasks) error) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
-		tasks, err := s.tasks()
-		if err != nil {
-			return err
-		}
-		return h(w, r, tasks)
-	})
-}
+var errNoTasks = jobs.Errorf(jobs.CodeUnavailable, "this node does not support program jobs")
 
 // inputWriter implements upload.Store by passing decoded data to Tasks.Receive: small data at the end,
 // and larger data through a pipe. An inputWriter is not safe for concurrent use, and the caller must
@@ -106,22 +89,22 @@ func (in *inputWriter) finish(readErr error) (jobs.Upload, error) {
 
 // receive decodes and stores r's body as a job's input, and also returns the file name from a
 // multipart form. The upload is nil if there was no data.
-func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) (jobs.Upload, string, error) {
-	limit := s.cfg.Limits.InputBytes
-	b, err := s.openBody(w, r, f.MaxBody(limit))
+func (s *submitServer) receive(w http.ResponseWriter, r *http.Request, f upload.Form) (jobs.Upload, string, error) {
+	limit := s.limits.InputBytes
+	b, err := s.transport.openBody(w, r, f.MaxBody(limit))
 	if err != nil {
-		return nil, "", s.overInput(err)
+		return nil, "", overInput(err, limit)
 	}
 	defer b.Close()
 	if r.ContentLength == 0 {
 		return nil, "", nil
 	}
 	if f.Raw() {
-		held, err := s.cfg.Tasks.Receive(r.Context(), b)
+		held, err := s.tasks.Receive(r.Context(), b)
 		warn(w, b.Warning(f))
-		return held, "", s.overInput(err)
+		return held, "", overInput(err, limit)
 	}
-	in := &inputWriter{ctx: r.Context(), tasks: s.cfg.Tasks}
+	in := &inputWriter{ctx: r.Context(), tasks: s.tasks}
 	data := upload.NewData(limit)
 	defer data.Release()
 	_, _ = data.StoreIn(in, limit) // cannot fail before any data is read
@@ -131,24 +114,24 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	held, err := in.finish(err)
 	warn(w, b.Warning(f))
 	warnIgnored(w, r, data.Fields(), "")
-	return held, data.FileName(), s.overInput(err)
+	return held, data.FileName(), overInput(err, limit)
 }
 
 // receiveBytes stores an input from memory. The upload is nil if b is empty.
-func (s *Server) receiveBytes(ctx context.Context, b []byte) (jobs.Upload, error) {
+func (s *submitServer) receiveBytes(ctx context.Context, b []byte) (jobs.Upload, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	if limit := s.cfg.Limits.InputBytes; int64(len(b)) > limit {
-		return nil, s.overInput(upload.TooLarge(""))
+	if limit := s.limits.InputBytes; int64(len(b)) > limit {
+		return nil, overInput(upload.TooLarge(""), limit)
 	}
-	return s.cfg.Tasks.Receive(ctx, bytes.NewReader(b))
+	return s.tasks.Receive(ctx, bytes.NewReader(b))
 }
 
 // overInput replaces a too-large error with a message that names --max-input-bytes.
-func (s *Server) overInput(err error) error {
+func overInput(err error, limit int64) error {
 	if jobs.CodeOf(err) != jobs.CodeTooLarge {
 		return err
 	}
-	return upload.TooLarge("has more than %d bytes, this node's limit per input or output (--max-input-bytes)", s.cfg.Limits.InputBytes)
+	return upload.TooLarge("has more than %d bytes, this node's limit per input or output (--max-input-bytes)", limit)
 }

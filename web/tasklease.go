@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"log/slog"
 	"math"
 	"mime"
 	"net/http"
@@ -31,6 +32,16 @@ const anyWork = "POST /v1/work"
 
 // leasePath is the prefix of URLs that contain a ticket, the signed token of a lease.
 const leasePath = "/v1/leases/"
+
+// leaseServer serves the workers of program jobs.
+type leaseServer struct {
+	gate      *gate
+	transport *transport
+	log       *slog.Logger
+	reader    jobFinder
+	tasks     Tasks // may be nil
+	maxInput  int64
+}
 
 // lease reads the lease duration: a Go duration or seconds.
 func (p *params) lease() time.Duration {
@@ -100,20 +111,19 @@ func (p *params) unconfined() string {
 // leaseAny serves POST /v1/work, where the kind is optional. Such a worker executes programs
 // chosen by the submitter, so the route requires tokens: a client gets only its own jobs, and an
 // enrolled worker only jobs of registered programs.
-func (s *Server) leaseAny(w http.ResponseWriter, r *http.Request) error {
-	if s.open {
+func (s *leaseServer) leaseAny(w http.ResponseWriter, r *http.Request) error {
+	if s.gate.open {
 		return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so any caller could make a worker execute any program; start the node with --keys, or lease a single kind (POST /v1/work/KIND) and execute a fixed command")
 	}
 	return s.leaseTask(w, r)
 }
 
 // leaseTask serves POST /v1/work/{kind}. The response body is the job's input.
-func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
+func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
+	if s.tasks == nil {
+		return errNoTasks
 	}
-	p := params{r: r, limits: &s.cfg.Limits}
+	p := params{r: r}
 	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
 	// reach the client's programs. The exception is a kind that its token serves.
 	owner := jobs.OwnerOf(r.Context())
@@ -139,13 +149,13 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
-	if s.stopping() {
+	if s.gate.stopping() {
 		return errStopping()
 	}
 	if q.Max > 0 {
-		return s.leaseBatch(w, r, tasks, q)
+		return s.leaseBatch(w, r, q)
 	}
-	l, err := pollLeases(s, r, q, tasks.Lease)
+	l, err := pollLeases(s.gate, r, q, s.tasks.Lease)
 	if l == nil {
 		return s.replyNoJob(w, err)
 	}
@@ -158,7 +168,7 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	f, err := tasks.Input(r.Context(), l.Job.ID)
+	f, err := s.tasks.Input(r.Context(), l.Job.ID)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // just cancelled, or completed by a previous worker's late report
 		delivered = true
 		return s.leaseTask(w, r)
@@ -167,7 +177,7 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
-	if err := s.reserveDownload(w, r, f.Size); err != nil {
+	if err := s.transport.reserveDownload(w, r, f.Size); err != nil {
 		return err
 	}
 	h := w.Header()
@@ -221,16 +231,16 @@ func setArgsHeader(h http.Header, action []byte) error {
 func seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) }
 
 // pollLeases calls lease, as a long poll if the query may wait.
-func pollLeases[T any](s *Server, r *http.Request, q jobs.LeaseQuery, lease func(context.Context, jobs.LeaseQuery) (T, error)) (T, error) {
+func pollLeases[T any](g *gate, r *http.Request, q jobs.LeaseQuery, lease func(context.Context, jobs.LeaseQuery) (T, error)) (T, error) {
 	if q.Wait <= 0 {
 		return lease(r.Context(), q)
 	}
-	return authorizedPoll(s, r, func(ctx context.Context) (T, error) { return lease(ctx, q) })
+	return authorizedPoll(g, r, func(ctx context.Context) (T, error) { return lease(ctx, q) })
 }
 
 // replyNoJob responds to a worker that gets no job, because of err if that is not nil.
-func (s *Server) replyNoJob(w http.ResponseWriter, err error) error {
-	if s.stopping() {
+func (s *leaseServer) replyNoJob(w http.ResponseWriter, err error) error {
+	if s.gate.stopping() {
 		return errStopping()
 	}
 	if err == nil {
@@ -243,14 +253,14 @@ func (s *Server) replyNoJob(w http.ResponseWriter, err error) error {
 const releaseTimeout = 5 * time.Second
 
 // releaseLeases requeues the jobs of a worker that did not receive the whole response.
-func (s *Server) releaseLeases(ctx context.Context, leases ...jobs.TaskLease) {
+func (s *leaseServer) releaseLeases(ctx context.Context, leases ...jobs.TaskLease) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	reports := make([]jobs.TaskReport, len(leases))
 	for i := range leases {
 		reports[i] = jobs.TaskReport{Ticket: leases[i].Ticket, Back: true, ByNode: true}
 	}
-	if _, err := s.cfg.Tasks.Report(ctx, reports); err != nil {
+	if _, err := s.tasks.Report(ctx, reports); err != nil {
 		s.log.Debug("cannot release leases; they will expire", "jobs", len(leases), "err", err)
 	}
 }
@@ -264,12 +274,11 @@ func (q *leaseRequest) read(p *params) error {
 }
 
 // getLease serves GET /v1/leases/{lease}.
-func (s *Server) getLease(ctx context.Context, req leaseRequest) (api.LeasedJob, error) {
-	tasks, err := s.tasks()
-	if err != nil {
-		return api.LeasedJob{}, err
+func (s *leaseServer) getLease(ctx context.Context, req leaseRequest) (api.LeasedJob, error) {
+	if s.tasks == nil {
+		return api.LeasedJob{}, errNoTasks
 	}
-	l, err := tasks.Leased(ctx, req.ticket)
+	l, err := s.tasks.Leased(ctx, req.ticket)
 	if err != nil {
 		return api.LeasedJob{}, err
 	}
@@ -282,8 +291,8 @@ func leasedJob(l *jobs.TaskLease) api.Job {
 }
 
 // completeTask serves PUT /v1/leases/{lease}. The request body is the output.
-func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *leaseServer) completeTask(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
 	timings, usages, err := readMeasurements(r)
@@ -291,19 +300,19 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Task
 		return err
 	}
 	refuse := func(err error) error {
-		return tasks.RefuseOutput(r.Context(), r.PathValue("lease"), r.ContentLength, s.overInput(err))
+		return s.tasks.RefuseOutput(r.Context(), r.PathValue("lease"), r.ContentLength, overInput(err, s.maxInput))
 	}
-	b, err := s.openBody(w, r, s.cfg.Limits.InputBytes)
+	b, err := s.transport.openBody(w, r, s.maxInput)
 	if err != nil {
 		return refuse(err)
 	}
 	defer b.Close()
-	blob, err := tasks.ReceiveOutput(r.Context(), r.PathValue("lease"), b)
+	blob, err := s.tasks.ReceiveOutput(r.Context(), r.PathValue("lease"), b)
 	if err != nil {
 		return refuse(err)
 	}
 	defer blob.Release()
-	if err := s.recheck(r); err != nil {
+	if err := s.gate.recheck(r); err != nil {
 		return err
 	}
 	out, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: blob, Type: outputType(r), Timing: timings.At(0), Usage: usages.At(0)})
@@ -339,8 +348,8 @@ func outputType(r *http.Request) string {
 	return v
 }
 
-func (s *Server) reportTask(ctx context.Context, report jobs.TaskReport) (jobs.Outcome, error) {
-	out, err := s.cfg.Tasks.Report(ctx, []jobs.TaskReport{report})
+func (s *leaseServer) reportTask(ctx context.Context, report jobs.TaskReport) (jobs.Outcome, error) {
+	out, err := s.tasks.Report(ctx, []jobs.TaskReport{report})
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -348,22 +357,22 @@ func (s *Server) reportTask(ctx context.Context, report jobs.TaskReport) (jobs.O
 }
 
 // replyTask responds to a report with the updated job.
-func (s *Server) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outcome, err error) error {
+func (s *leaseServer) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outcome, err error) error {
 	if err != nil {
 		return err
 	}
 	setDurability(w.Header(), out.Durability)
-	job := s.taskOf(r.Context(), out)
-	return s.reply(w, r, &job)
+	job := taskOf(r.Context(), s.reader, out)
+	return s.transport.reply(w, r, &job)
 }
 
 const maxRenewal = 4 << 10
 
 // renewTask serves POST /v1/leases/{lease}. The body is empty or an api.Renewal.
-func (s *Server) renewTask(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *leaseServer) renewTask(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
 	ttl := p.lease()
-	text, err := s.readBody(w, r, maxRenewal)
+	text, err := s.transport.readBody(w, r, maxRenewal)
 	if err != nil {
 		return err
 	}
@@ -381,19 +390,19 @@ func (s *Server) renewTask(w http.ResponseWriter, r *http.Request, tasks Tasks) 
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
-	l, err := tasks.Renew(r.Context(), r.PathValue("lease"), ttl, done)
+	l, err := s.tasks.Renew(r.Context(), r.PathValue("lease"), ttl, done)
 	if err != nil {
 		return err
 	}
 	w.Header().Set(api.HeaderLeaseSeconds, seconds(ttl))
 	job := leasedJob(&l)
-	return s.reply(w, r, &job)
+	return s.transport.reply(w, r, &job)
 }
 
 // endTask serves DELETE /v1/leases/{lease}, which reports a failed attempt or releases the
 // lease. The request body is the program's stderr.
-func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
 	reason, _ := p.get("reason")
 	final, back := p.flag("final"), p.flag("back")
 	if final && back {
@@ -423,7 +432,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error 
 }
 
 // putStderr serves PUT /v1/leases/{lease}/stderr.
-func (s *Server) putStderr(w http.ResponseWriter, r *http.Request, _ Tasks) error {
+func (s *leaseServer) putStderr(w http.ResponseWriter, r *http.Request) error {
 	tail, err := s.readStderr(w, r)
 	if err != nil {
 		return err
@@ -436,13 +445,13 @@ func (s *Server) putStderr(w http.ResponseWriter, r *http.Request, _ Tasks) erro
 }
 
 // readStderr returns the last jobs.MaxStderrBytes of the request body.
-func (s *Server) readStderr(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+func (s *leaseServer) readStderr(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	if err := upload.CheckEncoding(r); err != nil {
 		return nil, err
 	}
-	b, err := s.openBody(w, r, max(s.cfg.Limits.InputBytes, jobs.MaxStderrBytes)) // a low limit must not block the report
+	b, err := s.transport.openBody(w, r, max(s.maxInput, jobs.MaxStderrBytes)) // a low limit must not block the report
 	if err != nil {
-		return nil, s.overInput(err)
+		return nil, overInput(err, s.maxInput)
 	}
 	defer b.Close()
 	var tail []byte
@@ -456,7 +465,7 @@ func (s *Server) readStderr(w http.ResponseWriter, r *http.Request) ([]byte, err
 			return tail[max(0, len(tail)-jobs.MaxStderrBytes):], nil
 		}
 		if err != nil {
-			return nil, s.overInput(err)
+			return nil, overInput(err, s.maxInput)
 		}
 	}
 }

@@ -118,8 +118,8 @@ func checkEnv(env map[string]string) error {
 
 // readProgramJob reads a program job whose fields are in the query and the header, and whose input
 // is the body, in any form. The caller must release the uploads.
-func (s *Server) readProgramJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *submitServer) readProgramJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
+	p := params{r: r}
 	p.wrong.add(jobs.CheckKind("query", kind))
 	if err := s.readProgramQuery(&p, &sub, kind); err != nil {
 		return sub, err
@@ -138,9 +138,9 @@ func (s *Server) readProgramJob(w http.ResponseWriter, r *http.Request, kind str
 
 // readProgramQuery reads the fields of a program job from the query and the header. It returns all
 // errors of p, so that an invalid job is rejected before its input is stored.
-func (s *Server) readProgramQuery(p *params, sub *submission, kind string) error {
-	if _, err := s.tasks(); err != nil {
-		return err
+func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string) error {
+	if s.tasks == nil {
+		return errNoTasks
 	}
 	sub.isProgram = true
 	sub.Action.Kind = kind
@@ -155,27 +155,27 @@ func (s *Server) readProgramQuery(p *params, sub *submission, kind string) error
 }
 
 // prepareProgramJob sets the ID, the owner and the files of a program job, and validates the job.
-func (s *Server) prepareProgramJob(ctx context.Context, sub *submission) (err error) {
+func (s *submitServer) prepareProgramJob(ctx context.Context, sub *submission) (err error) {
 	if err := checkLeasable(&sub.Order); err != nil {
 		return err
 	}
 	sub.Owner = jobs.OwnerOf(ctx)
-	if sub.ID, err = s.cfg.NewID(ctx, sub.key); err == nil {
-		err = s.holdFiles(ctx, sub)
+	if sub.ID, err = s.newID(ctx, sub.key); err == nil {
+		err = holdFiles(ctx, s.tasks, sub)
 	}
 	if err == nil {
 		_, _, err = sub.Job()
 	}
-	if err == nil && s.cfg.Registry != nil {
-		err = s.cfg.Registry.Allows(ctx, new(sub.Order)) // a copy, so that hash jobs stay on the stack
+	if err == nil && s.registry != nil {
+		err = s.registry.Allows(ctx, new(sub.Order)) // a copy, so that hash jobs stay on the stack
 	}
 	return err
 }
 
 // submittedTask returns the response for a program job that was just submitted.
-func (s *Server) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outcome) api.Job {
+func (s *submitServer) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outcome) api.Job {
 	if out.Existed { // the job may have ended
-		return s.taskOf(ctx, out)
+		return taskOf(ctx, s.reader, out)
 	}
 	v := viewOf(out.Job, out.Durability)
 	task := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, RunAt: o.StartAfter(out.Job.CreatedAt)}
@@ -187,13 +187,13 @@ func (s *Server) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outc
 }
 
 // taskOf returns the response for a program job after a write, with the durability of the write.
-func (s *Server) taskOf(ctx context.Context, out jobs.Outcome) api.Job {
+func taskOf(ctx context.Context, reader jobFinder, out jobs.Outcome) api.Job {
 	if out.Task != nil {
 		v := viewOf(out.Job, out.Durability)
 		v.Task, v.Leased, v.Worker = out.Task, out.Task.Phase == jobs.Leased, out.Task.Worker
 		return wire.JobOf(v)
 	}
-	v, err := s.cfg.Reader.Job(ctx, out.Job.ID, 0)
+	v, err := reader.Job(ctx, out.Job.ID, 0)
 	if err != nil { // the write is committed anyway
 		return wire.JobOf(viewOf(out.Job, out.Durability))
 	}

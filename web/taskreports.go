@@ -19,8 +19,8 @@ const (
 )
 
 // leaseJob serves POST /v1/jobs/{id}/lease, by which "workmanager run" leases a job that it submitted.
-func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	p := params{r: r, limits: &s.cfg.Limits}
+func (s *leaseServer) leaseJob(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
 	id, err := jobs.ParseID(r.PathValue("id"))
 	if err != nil {
 		p.wrong.add(err)
@@ -29,20 +29,20 @@ func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request, tasks Tasks) e
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
-	out, err := tasks.LeaseJob(r.Context(), id, worker, ttl)
+	out, err := s.tasks.LeaseJob(r.Context(), id, worker, ttl)
 	if err != nil {
 		return err
 	}
 	if out.Ticket != "" {
 		w.Header().Set(api.HeaderLease, out.Ticket)
 	}
-	job := s.taskOf(r.Context(), out)
-	return s.reply(w, r, &job)
+	job := taskOf(r.Context(), s.reader, out)
+	return s.transport.reply(w, r, &job)
 }
 
 // reportTasks serves POST /v1/leases, a worker's results for many program jobs, in NDJSON.
-func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
 	if err := checkLinesBody(r); err != nil {
@@ -52,13 +52,13 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 	if err != nil {
 		return err
 	}
-	body, err := s.readBody(w, r, maxReportsBytes)
+	body, err := s.transport.readBody(w, r, maxReportsBytes)
 	if err != nil {
 		return err
 	}
 	lineCount := min(bytes.Count(body, []byte("\n")), maxReports)
 	if need := decodedFactor*int64(len(body)) + int64(lineCount)*lineItemBytes; need > freeBytes {
-		if err := s.allowanceOf(w, r).reserve(r.Context(), need); err != nil {
+		if err := s.transport.allowanceOf(w, r).reserve(r.Context(), need); err != nil {
 			return err
 		}
 	}
@@ -92,12 +92,12 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 			reports = append(reports, l.TaskReport)
 		}
 	}
-	if err := s.recheck(r); err != nil { // the credentials may have been revoked during the upload
+	if err := s.gate.recheck(r); err != nil { // the credentials may have been revoked during the upload
 		return err
 	}
 	var done []jobs.Outcome
 	if len(reports) > 0 {
-		if done, err = tasks.Report(r.Context(), reports); err != nil {
+		if done, err = s.tasks.Report(r.Context(), reports); err != nil {
 			return err
 		}
 	}
@@ -105,23 +105,23 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 	var out []byte
 	for _, l := range parsed {
 		if l.err != nil {
-			out = s.appendError(r.Context(), out, l.line, l.err)
+			out = appendError(r.Context(), s.log, out, l.line, l.err)
 			continue
 		}
 		if o := &done[0]; o.Err != nil {
 			if l.Output != nil {
-				o.Err = tasks.RefuseOutput(r.Context(), l.Ticket, l.Output.Content().Size, o.Err)
+				o.Err = s.tasks.RefuseOutput(r.Context(), l.Ticket, l.Output.Content().Size, o.Err)
 			}
-			out = s.appendError(r.Context(), out, l.line, o.Err)
+			out = appendError(r.Context(), s.log, out, l.line, o.Err)
 		} else {
 			out = appendReply(out, l.line, o)
 		}
 		done = done[1:]
 	}
-	if err := s.holdResponse(w, r, out); err != nil {
+	if err := s.transport.holdResponse(w, r, out); err != nil {
 		return err
 	}
-	s.send(w, r, out) // a disconnected client resends its reports
+	s.transport.send(w, r, out) // a disconnected client resends its reports
 	return nil
 }
 
@@ -134,7 +134,7 @@ type reportLine struct {
 
 // adoptFiles takes over the output files that a local run has put in the node's inbox directory. A
 // single call lets the store hash the files in parallel.
-func (s *Server) adoptFiles(ctx context.Context, lines []reportLine) {
+func (s *leaseServer) adoptFiles(ctx context.Context, lines []reportLine) {
 	var named []*reportLine
 	var names []string
 	for i, l := range lines {
@@ -145,14 +145,14 @@ func (s *Server) adoptFiles(ctx context.Context, lines []reportLine) {
 	if len(names) == 0 {
 		return
 	}
-	outputs, errs := s.cfg.Tasks.Adopt(ctx, names)
+	outputs, errs := s.tasks.Adopt(ctx, names)
 	for i, l := range named {
 		l.Output, l.err = outputs[i], errs[i]
 	}
 }
 
 // readReport parses a line into t and stores its inline output, if any.
-func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
+func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) error {
 	var in api.WorkReport
 	if err := unmarshal(quoteRetryAfter(line), &in); err != nil {
 		return explainLine(line, err)
@@ -180,8 +180,8 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 		t.Output, err = deliveredOf(in.Delivered)
 	}
 	if t.file = in.File; in.Output != nil {
-		if t.Output, err = s.cfg.Tasks.ReceiveOutput(r.Context(), in.Lease, bytes.NewReader(*in.Output)); err != nil {
-			err = s.cfg.Tasks.RefuseOutput(r.Context(), in.Lease, int64(len(*in.Output)), err)
+		if t.Output, err = s.tasks.ReceiveOutput(r.Context(), in.Lease, bytes.NewReader(*in.Output)); err != nil {
+			err = s.tasks.RefuseOutput(r.Context(), in.Lease, int64(len(*in.Output)), err)
 		}
 	}
 	return err

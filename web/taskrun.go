@@ -10,7 +10,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
-	"workmanager/web/auth"
 )
 
 // stderrTailBytes is how much stderr the error of a failed job includes.
@@ -20,15 +19,15 @@ const stderrTailBytes = 2 << 10
 type jobReader func(w http.ResponseWriter, r *http.Request, kind string) (submission, error)
 
 // run returns the handler of a route that submits a job of the kind in the path and returns the output.
-func (s *Server) run(read jobReader) http.Handler {
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error { return s.runJob(w, r, read) })
+func (s *submitServer) run(read jobReader) handler {
+	return func(w http.ResponseWriter, r *http.Request) error { return s.runJob(w, r, read) }
 }
 
-func (s *Server) runJob(w http.ResponseWriter, r *http.Request, read jobReader) error {
-	if err := s.acceptsUpload(r); err != nil {
+func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobReader) error {
+	if err := s.gate.acceptsUpload(r); err != nil {
 		return err
 	}
-	p := params{r: r, limits: &s.cfg.Limits}
+	p := params{r: r}
 	wait := jobs.MaxWait
 	if _, given := p.get("wait"); given {
 		wait = p.wait()
@@ -60,12 +59,12 @@ func (s *Server) runJob(w http.ResponseWriter, r *http.Request, read jobReader) 
 	case v.Rank != jobs.Completed:
 		return s.jobError(r.Context(), &v)
 	}
-	f, err := s.cfg.Tasks.Output(r.Context(), id)
+	f, err := s.tasks.Output(r.Context(), id)
 	if err != nil {
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
-	if err := s.reserveDownload(w, r, f.Size); err != nil {
+	if err := s.transport.reserveDownload(w, r, f.Size); err != nil {
 		return err
 	}
 	sendFile(w, r, &f)
@@ -73,34 +72,18 @@ func (s *Server) runJob(w http.ResponseWriter, r *http.Request, read jobReader) 
 }
 
 // await returns the job when it finishes, the wait expires or the node stops.
-func (s *Server) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.View, error) {
-	if wait > 0 && !s.stopping() {
-		v, err := authorizedPoll(s, r, func(ctx context.Context) (jobs.View, error) { return s.cfg.Reader.Job(ctx, id, wait) })
-		if err == nil || !s.stopping() || jobs.CodeOf(err) == jobs.CodeAuth {
+func (s *submitServer) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.View, error) {
+	if wait > 0 && !s.gate.stopping() {
+		v, err := authorizedPoll(s.gate, r, func(ctx context.Context) (jobs.View, error) { return s.reader.Job(ctx, id, wait) })
+		if err == nil || !s.gate.stopping() || jobs.CodeOf(err) == jobs.CodeAuth {
 			return v, err
 		}
 	}
-	return s.cfg.Reader.Job(r.Context(), id, 0)
-}
-
-// authorizedPoll runs a long poll for a handler that writes its own response. If the caller's credentials
-// were revoked meanwhile, an error is returned along with any result, so that the handler can release
-// the result.
-func authorizedPoll[T any](s *Server, r *http.Request, ask func(context.Context) (T, error)) (T, error) {
-	ctx := r.Context()
-	if _, asked := auth.CallerOf(ctx); asked {
-		ctx = context.WithValue(ctx, authorizedKey{}, func() bool { return s.stillAuthorized(r) })
-	}
-	began := time.Now()
-	v, err := longPoll(ctx, s, ask)
-	if time.Since(began) >= recheckInterval && !s.stillAuthorized(r) {
-		err = errRevoked()
-	}
-	return v, err
+	return s.reader.Job(r.Context(), id, 0)
 }
 
 // jobError returns the error for a failed or cancelled job.
-func (s *Server) jobError(ctx context.Context, v *jobs.View) error {
+func (s *submitServer) jobError(ctx context.Context, v *jobs.View) error {
 	if v.Rank == jobs.Cancelled {
 		return jobs.Errorf(jobs.CodeFailed, "job %s was cancelled", v.ID)
 	}
@@ -113,8 +96,8 @@ func (s *Server) jobError(ctx context.Context, v *jobs.View) error {
 
 // stderrTail returns the end of a job's stderr, starting at a line boundary if possible, or ""
 // if stderr is unavailable.
-func (s *Server) stderrTail(ctx context.Context, id jobs.ID) string {
-	f, err := s.cfg.Tasks.Messages(ctx, id)
+func (s *submitServer) stderrTail(ctx context.Context, id jobs.ID) string {
+	f, err := s.tasks.Messages(ctx, id)
 	if err != nil {
 		return ""
 	}

@@ -44,12 +44,12 @@ func (p *params) axisSeconds(name string) float64 {
 }
 
 // timeline serves GET /v1/timeline.
-func (s *Server) timeline(ctx context.Context, req timelineRequest) (api.Timeline, error) {
-	if s.cfg.Browser == nil {
+func (s *browseServer) timeline(ctx context.Context, req timelineRequest) (api.Timeline, error) {
+	if s.browser == nil {
 		return api.Timeline{}, errNoBrowser
 	}
 	if err := reserve(ctx, req.query.Limit+req.query.Failures, barItemBytes); err != nil {
 		return api.Timeline{}, err
 	}
-	return s.cfg.Browser.Timeline(ctx, req.query)
+	return s.browser.Timeline(ctx, req.query)
 }

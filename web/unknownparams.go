@@ -78,12 +78,12 @@ const maxUnknownParams = 8
 
 // checkQuery returns the handler of a route, preceded by the route's queryRule. Pages, documents and
 // health checks take any query, and the peer's routes have their own.
-func (s *Server) checkQuery(rt route) http.Handler {
+func checkQuery(rt route) handler {
 	if rt.may == anyone || rt.may == peers {
 		return rt.handler
 	}
 	rule := queryRules[rt.pattern]
-	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		if rule.isStrict {
 			if err := rule.check(r.URL.RawQuery); err != nil {
 				return err
@@ -91,9 +91,8 @@ func (s *Server) checkQuery(rt route) http.Handler {
 		} else if unknown := rule.unknown(r.URL.RawQuery); len(unknown) > 0 {
 			warn(w, "ignored in the query: "+headerList(unknown)+"; "+rule.advice(unknown))
 		}
-		rt.handler.ServeHTTP(w, r)
-		return nil
-	})
+		return rt.handler(w, r)
+	}
 }
 
 // unknown returns the first parameters of a query that the route does not have.

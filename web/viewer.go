@@ -22,9 +22,9 @@ func viewerOf(ctx context.Context) viewer {
 }
 
 // shown returns a status as v may see it.
-func (s *Server) shown(v viewer, st api.Status) api.Status {
-	if v.owner != "" && s.cfg.OpenOf != nil {
-		own := s.cfg.OpenOf(v.owner)
+func (s *statusServer) shown(v viewer, st api.Status) api.Status {
+	if v.owner != "" && s.openOf != nil {
+		own := s.openOf(v.owner)
 		st.Clients.OwnOpenJobs = &own
 	}
 	if v.client { // whose machines they are concerns operators: see GET /v1/fleet, /v1/quarantine

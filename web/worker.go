@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
@@ -23,9 +24,18 @@ const (
 	maxReportErrors = 16
 )
 
+// hashServer serves the workers of hash jobs.
+type hashServer struct {
+	gate      *gate
+	transport *transport
+	log       *slog.Logger
+	leaser    Leaser
+	keeper    auth.Keeper // may be nil
+}
+
 // lease answers POST /worker/lease: leases, with a wait for the first. A node
 // that stops gives none.
-func (s *Server) lease(ctx context.Context, req api.LeaseRequest) (leaseReply, error) {
+func (s *hashServer) lease(ctx context.Context, req api.LeaseRequest) (leaseReply, error) {
 	who, err := workerOf(&req.Worker)
 	if err == nil {
 		err = auth.CheckWorker(ctx, who.Name)
@@ -33,11 +43,11 @@ func (s *Server) lease(ctx context.Context, req api.LeaseRequest) (leaseReply, e
 	if err != nil {
 		return leaseReply{}, err
 	}
-	if s.stopping() {
+	if s.gate.stopping() {
 		return leaseReply{}, errStopping()
 	}
 	capacity := jobs.Capacity{Jobs: req.Jobs, Iterations: req.Iterations, Wait: min(time.Duration(req.Wait*float64(time.Second)), jobs.MaxWait)}
-	leases, err := longPoll(ctx, s, func(ctx context.Context) ([]jobs.Lease, error) { return s.cfg.Leaser.Lease(ctx, who, capacity) })
+	leases, err := longPoll(ctx, s.gate, func(ctx context.Context) ([]jobs.Lease, error) { return s.leaser.Lease(ctx, who, capacity) })
 	if err != nil {
 		return leaseReply{}, err
 	}
@@ -62,8 +72,8 @@ func (r *leaseReply) appendJSON(b []byte) []byte {
 }
 
 // reports answers POST /worker/report.
-func (s *Server) reports(w http.ResponseWriter, r *http.Request) error {
-	text, err := s.text(w, r, maxReportBody)
+func (s *hashServer) reports(w http.ResponseWriter, r *http.Request) error {
+	text, err := s.transport.text(w, r, maxReportBody)
 	if err != nil {
 		return err
 	}
@@ -78,11 +88,11 @@ func (s *Server) reports(w http.ResponseWriter, r *http.Request) error {
 	if err := check("body", &req.ReportRequest); err != nil {
 		return err
 	}
-	resp, err := call(s, w, r, s.report, req)
+	resp, err := call(s.gate, s.transport, w, r, s.report, req)
 	if err != nil {
 		return err
 	}
-	return s.reply(w, r, &resp)
+	return s.transport.reply(w, r, &resp)
 }
 
 // reportRequest is an api.ReportRequest, or one whose reports are ours already.
@@ -92,7 +102,7 @@ type reportRequest struct {
 }
 
 // report accepts a batch, also while the node stops, so that no result is lost.
-func (s *Server) report(ctx context.Context, req reportRequest) (reportReply, error) {
+func (s *hashServer) report(ctx context.Context, req reportRequest) (reportReply, error) {
 	who, err := workerOf(&req.Worker)
 	if err == nil {
 		err = auth.CheckWorker(ctx, who.Name)
@@ -117,7 +127,7 @@ func (s *Server) report(ctx context.Context, req reportRequest) (reportReply, er
 	if n := len(batch) - len(mine); n > 0 {
 		s.log.Warn("worker reported on jobs it never leased", "worker", who.Key(), "reports", n)
 	}
-	verdicts, err := s.cfg.Leaser.Report(ctx, who, mine)
+	verdicts, err := s.leaser.Report(ctx, who, mine)
 	if err != nil {
 		return reportReply{}, err
 	}
@@ -138,8 +148,8 @@ func (r *reportReply) appendJSON(b []byte) []byte {
 	return wire.AppendReportReply(b, r.verdicts, r.ReportReply)
 }
 
-func (s *Server) orders(who jobs.Worker) api.Orders {
-	o := s.cfg.Leaser.Orders(who)
+func (s *hashServer) orders(who jobs.Worker) api.Orders {
+	o := s.leaser.Orders(who)
 	out := api.Orders{Drain: o.Drain, Idle: o.Idle.Seconds(), Quarantined: o.Quarantined}
 	if o.Idle < 0 {
 		out.Idle = -1
@@ -148,9 +158,9 @@ func (s *Server) orders(who jobs.Worker) api.Orders {
 }
 
 // ticket returns the ticket for a lease of the caller, "" without authentication.
-func (s *Server) ticket(ctx context.Context, id jobs.ID) string {
+func (s *hashServer) ticket(ctx context.Context, id jobs.ID) string {
 	c, known := auth.CallerOf(ctx)
-	t, ok := s.cfg.Keeper.(auth.Tickets)
+	t, ok := s.keeper.(auth.Tickets)
 	if !known || !ok {
 		return ""
 	}
@@ -160,18 +170,18 @@ func (s *Server) ticket(ctx context.Context, id jobs.ID) string {
 // mayReport reports whether the caller once leased the job of r. Reports on other jobs
 // get the verdict lost rather than an error, since a ticket may be signed by a replaced
 // key while the rest of the batch is valid.
-func (s *Server) mayReport(ctx context.Context, r *jobs.Report) bool {
+func (s *hashServer) mayReport(ctx context.Context, r *jobs.Report) bool {
 	c, known := auth.CallerOf(ctx)
 	if !known {
 		return true // on loopback workers have no credentials
 	}
-	t, ok := s.cfg.Keeper.(auth.Tickets)
+	t, ok := s.keeper.(auth.Tickets)
 	return ok && c.Role == auth.Worker && t.Leased(c.Name, r.ID, r.Ticket)
 }
 
 // nodes returns the nodes of the Leaser, with a list that is never null.
-func (s *Server) nodes() ([]string, bool) {
-	urls, apart := s.cfg.Leaser.Nodes()
+func (s *hashServer) nodes() ([]string, bool) {
+	urls, apart := s.leaser.Nodes()
 	if urls == nil {
 		urls = []string{}
 	}
