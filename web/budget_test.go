@@ -173,28 +173,29 @@ func TestBudget_stalledReaderIsAborted(t *testing.T) {
 	})
 }
 
+// The bodies exceed the caller's share, so some wait. On the fake clock, only a deadlock lets memoryWait expire.
 func TestBudget_concurrentBodiesOfAnySizeAreServed(t *testing.T) {
-	s := guarded(nil, io.Discard)
-	blanks := strings.Repeat(" ", 3<<20)
-	var wg sync.WaitGroup
-	for i := range 64 {
-		wg.Go(func() {
-			size := []int{100, 4 << 10, 4<<10 + 1, smallBodyBytes, smallBodyBytes + 1, len(blanks)}[i%6]
-			length := int64(size)
-			if i/6%2 == 0 {
-				length = -1
-			}
-			w := httptest.NewRecorder()
-			postReport(s, w, "w1", strings.NewReader(blanks[:size-2]+"[]"), length)
-			if !strings.Contains(w.Body.String(), "but a JSON array") {
-				t.Errorf("%d bytes with length %d: %d %s", size, length, w.Code, w.Body)
-			}
-		})
-	}
-	wg.Wait()
-	if n := s.BudgetInUse(); n != 0 {
-		t.Errorf("%d bytes were not released", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := guarded(nil, io.Discard)
+		blanks := strings.Repeat(" ", 3<<20)
+		var wg sync.WaitGroup
+		for i := range 64 {
+			wg.Go(func() {
+				size := []int{100, 4 << 10, 4<<10 + 1, smallBodyBytes, smallBodyBytes + 1, len(blanks)}[i%6]
+				length := int64(size)
+				if i/6%2 == 0 {
+					length = -1
+				}
+				w := httptest.NewRecorder()
+				postReport(s, w, "w1", strings.NewReader(blanks[:size-2]+"[]"), length)
+				if !strings.Contains(w.Body.String(), "but a JSON array") {
+					t.Errorf("%d bytes with length %d: %d %s", size, length, w.Code, w.Body)
+				}
+			})
+		}
+		wg.Wait()
+		checkReleased(t, s)
+	})
 }
 
 func TestUnmarshal_countsItemsFirst(t *testing.T) {
