@@ -117,7 +117,11 @@ func (t *accounts) get(key accountKey, now time.Time) *account {
 // makeRoom drops, now and then, accounts that have nothing to remember; and
 // where there are too many one that was not used for long. mu is held.
 func (t *accounts) makeRoom(now time.Time) {
-	if full := len(t.of) >= t.max; full && now.Sub(t.swept) > time.Second || now.Sub(t.swept) > accountAge {
+	sweepInterval := accountAge
+	if len(t.of) >= t.max {
+		sweepInterval = time.Second
+	}
+	if now.Sub(t.swept) > sweepInterval {
 		t.swept = now
 		for k, a := range t.of {
 			if now.Sub(a.used) > accountAge && a.idle(now) {
@@ -133,7 +137,8 @@ func (t *accounts) makeRoom(now time.Time) {
 			if seen == 0 || a.used.Before(since) {
 				oldest, since = k, a.used
 			}
-			if seen++; seen == evictionSample {
+			seen++
+			if seen == evictionSample {
 				break
 			}
 		}
@@ -148,7 +153,10 @@ func (a *account) idle(now time.Time) bool {
 			return false
 		}
 	}
-	return (a.bytes == nil || a.bytes.TokensAt(now) >= 0) && (a.unknownTokens == nil || a.unknownTokens.TokensAt(now) >= float64(a.unknownTokens.Burst())-1)
+	if a.bytes != nil && a.bytes.TokensAt(now) < 0 {
+		return false
+	}
+	return a.unknownTokens == nil || a.unknownTokens.TokensAt(now) >= float64(a.unknownTokens.Burst())-1
 }
 
 func (t *accounts) len() int {

@@ -96,7 +96,8 @@ func (t *conns) take(c *conn) (victim *conn, err error) {
 		t.logRefusal(refusedAddr, err)
 		return nil, err
 	case len(t.open) >= t.max:
-		if victim = t.idlest(); victim == nil {
+		victim = t.idlest()
+		if victim == nil {
 			err = jobs.Errorf(jobs.CodeBusy, "all %d connections are in use (--max-connections)", t.max)
 			t.logRefusal(refusedConns, err)
 			return nil, err
@@ -133,7 +134,8 @@ func (t *conns) idlest() (found *conn) {
 		if found == nil || idle < least {
 			found, least = c, idle
 		}
-		if seen++; seen == evictionSample {
+		seen++
+		if seen == evictionSample {
 			break
 		}
 	}
@@ -146,7 +148,8 @@ func (t *conns) drop(c *conn) {
 		return
 	}
 	delete(t.open, c)
-	if t.from[c.addr]--; t.from[c.addr] == 0 {
+	t.from[c.addr]--
+	if t.from[c.addr] == 0 {
 		delete(t.from, c.addr)
 	}
 }

@@ -54,7 +54,8 @@ func (g *gate) unlimited(addr netip.Addr) bool { return g.open && addr.IsLoopbac
 // guard wraps h so that only the roles in may can call it, within each caller's rate limits.
 func (g *gate) guard(may auth.Role, h handler) handler {
 	// The role Peer is the other node, which must show a certificate even if no tokens are required.
-	needsAuth := g.keeper != nil && may != anyone && (may&^auth.Peer == 0 || g.keeper.Tokens())
+	isProtected := may&^auth.Peer == 0 || !g.open
+	needsAuth := g.keeper != nil && may != anyone && isProtected
 	return func(w http.ResponseWriter, r *http.Request) error {
 		addr := addrOf(r)
 		if !needsAuth && g.unlimited(addr) {

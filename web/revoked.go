@@ -7,7 +7,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/auth"
-	"workmanager/web/upload"
 )
 
 // Credentials may be revoked or expire during a long request. Then a stream ends before
@@ -29,7 +28,7 @@ func (g *gate) stillAuthorized(r *http.Request) bool {
 
 // recheck returns an error if the credentials were revoked while a large body arrived.
 func (g *gate) recheck(r *http.Request) error {
-	if (r.ContentLength < 0 || r.ContentLength > upload.Small) && !g.stillAuthorized(r) {
+	if !hasTinyBody(r) && !g.stillAuthorized(r) {
 		return errRevoked()
 	}
 	return nil

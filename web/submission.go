@@ -68,12 +68,12 @@ func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, 
 	var parameters, others []string
 	for _, f := range fields {
 		v, inQuery := queryLast(r.URL.RawQuery, f.Name)
-		repeatsQuery := inQuery && (f.Value == "" || f.Value == v)
+		differs := f.Value != "" && f.Value != v
 		switch {
 		case f.Name == used:
 		case !upload.IsParameter(f.Name):
 			others = append(others, f.Name)
-		case !repeatsQuery:
+		case !inQuery || differs:
 			parameters = append(parameters, f.Name)
 		}
 	}
@@ -129,7 +129,7 @@ func (s *submitServer) dataOnly(w http.ResponseWriter, r *http.Request, hint str
 	sub.ack = p.ack()
 	sub.key = p.key()
 	wrong := len(p.wrong.list) > 0
-	if wrong && (r.ContentLength < 0 || r.ContentLength > upload.Small) {
+	if wrong && !hasTinyBody(r) {
 		return sub, p.wrong.err()
 	}
 	data := upload.NewData(s.limits.DataBytes)
