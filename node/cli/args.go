@@ -8,6 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/units"
 )
 
@@ -67,7 +69,7 @@ func (l *level) kind(name string) kind {
 // unknown flag is assigned to the innermost command, which reports the error. Arguments after
 // "--" keep their order.
 func arrange(app *cli.App, args []string) ([]string, error) {
-	if len(args) < 2 || args[1] == parallelName && !completing(args) {
+	if len(args) < 2 || args[1] == run.ParallelName && !completing(args) {
 		return args, nil
 	}
 	if completing(args) {
@@ -86,7 +88,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			return nil, err
 		}
 		hasTail = arg == "--" && i+1 < len(args)
-		if arg == "--" && inner().name == runName { // separates the input files from the command
+		if arg == "--" && inner().name == run.Name { // separates the input files from the command
 			rest = append(append([]string{"--"}, rest...), args[i:]...)
 			break
 		}
@@ -95,7 +97,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			break
 		}
 		if name, _, _ := strings.Cut(strings.TrimLeft(arg, longDashes), "="); !strings.HasPrefix(arg, name) && inner().kind(name) != unknownFlag {
-			return nil, usagef("%s begins with a long dash instead of hyphens; use %s", arg, dashed(strings.TrimLeft(arg, longDashes)))
+			return nil, term.Usagef("%s begins with a long dash instead of hyphens; use %s", arg, dashed(strings.TrimLeft(arg, longDashes)))
 		}
 		if arg == "-" || !strings.HasPrefix(arg, "-") {
 			c, below := find(inner().commands, arg), (*cli.Command)(nil)
@@ -113,7 +115,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			continue
 		}
 		arg = inner().splitAttached(arg)
-		name, _, hasValue := strings.Cut(undashed(arg), "=")
+		name, _, hasValue := strings.Cut(term.Undashed(arg), "=")
 		k := unknownFlag
 		for j := len(path) - 1; j >= 0 && k == unknownFlag; j-- {
 			k = path[j].kind(name)
@@ -131,7 +133,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 				for _, l := range path[1:] {
 					help = append(help, l.name)
 				}
-				return nil, &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("flag %s needs a value", arg), hint: strings.Join(help, " ") + " --help"}
+				return nil, &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: fmt.Errorf("flag %s needs a value", arg), Hint: strings.Join(help, " ") + " --help"}
 			}
 			flag = append(flag, args[i])
 		case k == optionalFlag && i+1 < len(args) && !strings.HasPrefix(args[i+1], "-"):
@@ -152,7 +154,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 	}
 
 	for _, flag := range flags {
-		name, _, _ := strings.Cut(undashed(flag[0]), "=")
+		name, _, _ := strings.Cut(term.Undashed(flag[0]), "=")
 		to := inner()
 		for _, l := range slices.Backward(path) {
 			if l.kind(name) != unknownFlag {
@@ -212,15 +214,15 @@ func (l *level) checkAmbiguous(args []string, i int) error {
 	if _, err := os.Lstat(arg); err != nil {
 		return nil
 	}
-	hint := "for the file write " + shellLine("./"+arg) + ", or ./* instead of *"
-	switch name := undashed(arg); {
+	hint := "for the file write " + term.ShellLine("./"+arg) + ", or ./* instead of *"
+	switch name := term.Undashed(arg); {
 	case name == "help" || name == "h":
 	case l.kind(name) == switchFlag:
 		hint += "; for the flag write " + arg + "=true"
 	case l.kind(name) == valueFlag:
 		hint += "; for the flag write " + arg + "=VALUE"
 	}
-	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s is ambiguous: it looks like a flag but is also a file name", arg), hint: hint}
+	return &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: fmt.Errorf("%s is ambiguous: it looks like a flag but is also a file name", arg), Hint: hint}
 }
 
 // refuseInfoFlag is the error for --version or --help on a line that asks for work. Obeying the
@@ -234,7 +236,7 @@ func (l *level) refuseInfoFlag(flag string, isVersion bool) error {
 	if l.takesFiles() {
 		hint += "; for a file of that name write ./" + flag
 	}
-	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s would only print the %s, and %s would do nothing", flag, prints, l.name), hint: hint}
+	return &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: fmt.Errorf("%s would only print the %s, and %s would do nothing", flag, prints, l.name), Hint: hint}
 }
 
 // longDashes are the characters that word processors substitute for hyphens.
@@ -253,15 +255,10 @@ func arrangeCompletion(app *cli.App, args []string) ([]string, error) {
 		line = line[:len(line)-1] // urfave/cli reads the partial flag from os.Args
 	}
 	if slices.Contains(line, "--") {
-		return nil, usagef("no completions after --")
+		return nil, term.Usagef("no completions after --")
 	}
 	line, err := arrange(app, line)
 	return append(slices.Clip(line), ask), err
-}
-
-// undashed removes the leading one or two dashes of a flag.
-func undashed(arg string) string {
-	return strings.TrimPrefix(strings.TrimPrefix(arg, "-"), "-")
 }
 
 func find(commands []*cli.Command, name string) *cli.Command {

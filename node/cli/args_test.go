@@ -7,12 +7,15 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/term"
 )
 
 func testApp() *cli.App {
 	var none bytes.Buffer
-	p := &program{stdin: &none, stdout: &none, stderr: &none}
-	return p.app()
+	ui := &term.Terminal{Stdin: &none, Stdout: &none, Stderr: &none}
+	return fullApp(ui, nil, nil)
 }
 
 func TestArrange(t *testing.T) {
@@ -123,10 +126,10 @@ func walk(commands []*cli.Command, path string, f func(name string, c *cli.Comma
 // formatsOf are the formats that an -o knows.
 func formatsOf(f cli.Flag) []string {
 	switch v := f.(*cli.GenericFlag).Value.(type) {
-	case *choice:
-		return v.of
-	case *terminalFormat:
-		return v.of
+	case *term.Choice:
+		return v.Of
+	case *term.TerminalFormat:
+		return v.Of
 	}
 	return nil
 }
@@ -145,7 +148,7 @@ func TestFlags(t *testing.T) {
 				want = "WORKMANAGER_INIT_NODE" // WORKMANAGER_NODE has URLs
 			}
 			variables := []string{want}
-			if hasNoVariable(f) || (name == runName || name == dashboardName) && !slices.Contains([]string{"node", "token", "ca"}, long) {
+			if hasNoVariable(f) || (name == run.Name || name == run.DashboardName) && !slices.Contains([]string{"node", "token", "ca"}, long) {
 				variables = nil // run and dashboard ignore the variables of nodes
 			}
 			if got := f.(cli.DocGenerationFlag).GetEnvVars(); !slices.Equal(got, variables) {
@@ -163,7 +166,7 @@ func TestFlags(t *testing.T) {
 			if long == "output" {
 				hasOutput = true
 				of := formatsOf(f)
-				if !slices.Contains(of, formatJSON) || !slices.Contains(of, formatJSONL) || !slices.Contains(of, formatTable) {
+				if !slices.Contains(of, term.FormatJSON) || !slices.Contains(of, term.FormatJSONL) || !slices.Contains(of, term.FormatTable) {
 					t.Errorf("%s -o knows only %q", name, of)
 				}
 			}

@@ -6,27 +6,17 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/command"
 	"workmanager/node"
-	"workmanager/node/cli/internal/screen"
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/service"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/cli/internal/tools"
 	"workmanager/node/run/hosts/link"
-	"workmanager/node/run/own/private"
 )
-
-// program holds the state of one invocation.
-type program struct {
-	stdin          io.Reader
-	stdout, stderr io.Writer
-	activeMeter    *screen.Meter // nil unless a meter is shown
-	hangup         *hangup
-	jobControl     jobControl
-	private        *private.Node              // nil until a command uses it
-	screen         atomic.Pointer[screen.Run] // nil unless a run is shown
-}
 
 // Main runs the command in args, where args[0] is the program's name, and returns the exit code:
 //
@@ -45,77 +35,76 @@ type program struct {
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	command.Supervise()        // if this process is the supervisor of a worker's programs
 	link.Serve(node.Version()) // if it is the far end of a link
-	p := &program{stdin: stdin, stdout: stdout, stderr: withoutSIGPIPE(stderr), hangup: newHangup()}
-	ctx, done := p.hangup.watch(ctx)
+	ui := &term.Terminal{Stdin: stdin, Stdout: stdout, Stderr: term.WithoutSIGPIPE(stderr)}
+	own := run.NewPrivateNode(ui)
+	hangup := term.NewHangup()
+	ctx, done := hangup.Watch(ctx)
 	defer done()
 	normalizeEnvironment()
-	args = withLinkName(args)
-	app := p.appFor(args)
-	if unknown := unknownVariables(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
-		p.say("%s; see 'workmanager help environment'", describeUnknownVariables(unknown))
+	args = run.WithLinkName(args)
+	app := appFor(ui, own, hangup, args)
+	if problem := checkEnvironment(app.Commands); problem != "" && !term.WantsJSON(args) && !completing(args) {
+		ui.Say("%s; see 'workmanager help environment'", problem)
 	}
 	arranged, err := arrange(app, args)
 	if err == nil {
 		err = app.RunContext(ctx, arranged)
 	}
-	p.jobControl.close()
-	if p.private != nil {
-		p.private.Close()
-	}
-	return p.report(ctx, err, wantsJSON(args))
+	own.Close()
+	return ui.Report(ctx, err, term.WantsJSON(args))
 }
 
 // appFor returns the app for a command line. Building all commands would add a tenth to a short run,
 // so those that scripts call in a loop are built alone, unless variables must be checked against all flags.
-func (p *program) appFor(args []string) *cli.App {
+func appFor(ui *term.Terminal, own *run.PrivateNode, hangup *term.Hangup, args []string) *cli.App {
 	if len(args) < 2 || len(unknownVariables(os.Environ(), nil)) > 0 {
-		return p.app()
+		return fullApp(ui, own, hangup)
 	}
 	switch args[1] {
-	case runName:
-		return p.newApp(p.runCommand())
-	case parallelName:
-		return p.newApp(p.parallelCommand())
+	case run.Name:
+		return newApp(ui, run.Command(ui))
+	case run.ParallelName:
+		return newApp(ui, run.ParallelCommand(ui, hangup))
 	case "version":
-		return p.newApp(p.versionCommand())
+		return newApp(ui, versionCommand(ui))
 	}
-	return p.app()
+	return fullApp(ui, own, hangup)
 }
 
-// app returns the app with all commands.
-func (p *program) app() *cli.App {
-	return p.newApp(
-		p.nodeCommand(),
-		p.workerCommand(),
-		p.initCommand(),
-		p.tokenCommand(),
-		p.runCommand(),
-		p.runsCommand(),
-		p.dashboardCommand(),
-		p.parallelCommand(),
-		p.enqueueCommand(),
-		p.pullCommand(),
-		p.resultsCommand(),
-		p.jobCommand(),
-		p.statusCommand(),
-		p.queueCommand(),
-		p.fleetCommand(),
-		p.programCommand(),
-		p.quarantineCommand(),
-		p.verifyCommand(),
-		p.backupCommand(),
-		p.restoreCommand(),
-		p.benchCommand(),
-		p.demoCommand(),
-		p.simulateCommand(),
-		p.doctorCommand(),
-		p.helpCommand(),
-		p.versionCommand(),
-		p.completionCommand(),
+// fullApp returns the app with all commands. own and hangup may be nil if it is used only for help.
+func fullApp(ui *term.Terminal, own *run.PrivateNode, hangup *term.Hangup) *cli.App {
+	return newApp(ui,
+		service.NodeCommand(ui, hangup),
+		service.WorkerCommand(ui, own),
+		service.InitCommand(ui),
+		service.TokenCommand(ui),
+		run.Command(ui),
+		run.RunsCommand(ui, own),
+		run.DashboardCommand(ui, own),
+		run.ParallelCommand(ui, hangup),
+		service.EnqueueCommand(ui, own),
+		service.PullCommand(ui, own),
+		service.ResultsCommand(ui, own),
+		service.JobCommand(ui, own),
+		service.StatusCommand(ui, own),
+		service.QueueCommand(ui, own),
+		service.FleetCommand(ui, own),
+		service.ProgramCommand(ui, own),
+		service.QuarantineCommand(ui, own),
+		service.VerifyCommand(ui, own),
+		service.BackupCommand(ui),
+		service.RestoreCommand(ui),
+		tools.BenchCommand(ui),
+		tools.DemoCommand(ui),
+		tools.SimulateCommand(ui),
+		tools.DoctorCommand(ui, tools.DoctorDeps{PrivateClient: own.Client, CheckEnvironment: checkEnvironment}),
+		helpCommand(ui),
+		versionCommand(ui),
+		completionCommand(ui),
 	)
 }
 
-func (p *program) newApp(commands ...*cli.Command) *cli.App {
+func newApp(ui *term.Terminal, commands ...*cli.Command) *cli.App {
 	app := &cli.App{
 		Name:     "workmanager",
 		HelpName: "workmanager",
@@ -135,9 +124,9 @@ func (p *program) newApp(commands ...*cli.Command) *cli.App {
 		Version:              node.Version(),
 		Commands:             commands,
 		Flags:                []cli.Flag{cli.HelpFlag}, // urfave/cli omits this flag if there is a help command
-		Reader:               p.stdin,
-		Writer:               p.stdout,
-		ErrWriter:            p.stderr,
+		Reader:               ui.Stdin,
+		Writer:               ui.Stdout,
+		ErrWriter:            ui.Stderr,
 		EnableBashCompletion: true,
 		BashComplete:         completeCommands,
 		Suggest:              true,
@@ -158,23 +147,23 @@ func configureCommands(commands []*cli.Command) {
 			c.Aliases = append(c.Aliases, "list")
 		}
 		c.OnUsageError = onUsageError
-		if isClientCommand(c) {
-			c.Flags = append(c.Flags, credentialFlags()...)
+		if term.IsClientCommand(c) {
+			c.Flags = append(c.Flags, term.CredentialFlags()...)
 		}
 		for i := range c.Flags {
-			c.Flags[i] = withStrictValue(c.Flags[i])
+			c.Flags[i] = term.WithStrictValue(c.Flags[i])
 			if hasNoVariable(c.Flags[i]) {
 				continue
 			}
 			// A variable meant for a node must not affect run or dashboard.
-			if c.Name != runName && c.Name != dashboardName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
-				setEnvVariable(c.Flags[i])
+			if c.Name != run.Name && c.Name != run.DashboardName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
+				term.SetEnvVariable(c.Flags[i])
 			}
 		}
 		if len(c.Subcommands) > 0 && c.Action == nil { // arrange has rejected unknown subcommands
 			c.UsageText = "workmanager " + c.Name + " COMMAND [command options]"
 			c.Action = func(*cli.Context) error {
-				return usagef("%s needs a command: %s", c.Name, strings.Join(namesOf(c.Subcommands), ", "))
+				return term.Usagef("%s needs a command: %s", c.Name, strings.Join(namesOf(c.Subcommands), ", "))
 			}
 		}
 		configureCommands(c.Subcommands)

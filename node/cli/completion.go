@@ -3,15 +3,18 @@ package cli
 import (
 	"embed"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/term"
 )
 
 //go:embed completion
 var completionScripts embed.FS
 
-func (p *program) completionCommand() *cli.Command {
+func completionCommand(ui *term.Terminal) *cli.Command {
 	c := &cli.Command{
 		Name:  "completion",
 		Usage: "print a shell completion script",
@@ -23,22 +26,22 @@ func (p *program) completionCommand() *cli.Command {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		c.Subcommands = append(c.Subcommands, &cli.Command{
 			Name: shell, Usage: "print the completion script for " + shell,
-			Flags:  []cli.Flag{reportFlag()},
-			Action: withoutArgs(func(c *cli.Context) error { return p.completion(c, shell) }),
+			Flags:  []cli.Flag{term.ReportFlag()},
+			Action: term.WithoutArgs(func(c *cli.Context) error { return printCompletion(c, ui, shell) }),
 		})
 	}
 	return c
 }
 
-func (p *program) completion(c *cli.Context, shell string) error {
+func printCompletion(c *cli.Context, ui *term.Terminal, shell string) error {
 	text, err := completionScript(c.App, shell)
 	if err != nil {
 		return err
 	}
-	if f := format(c); f != formatTable {
-		return p.printJSON(f, map[string]string{"shell": shell, "script": text})
+	if f := term.Format(c); f != term.FormatTable {
+		return term.PrintJSON(ui.Stdout, f, map[string]string{"shell": shell, "script": text})
 	}
-	_, err = fmt.Fprint(p.stdout, text)
+	_, err = fmt.Fprint(ui.Stdout, text)
 	return err
 }
 
@@ -59,4 +62,15 @@ func completionScript(app *cli.App, shell string) (string, error) {
 	}
 	text, err := completionScripts.ReadFile("completion/workmanager." + shell)
 	return string(text), err
+}
+
+// completeCommands lists the top-level commands, including the subcommands of 'job'.
+func completeCommands(c *cli.Context) {
+	cli.DefaultAppComplete(c)
+	if args := os.Args; len(args) > 2 && strings.HasPrefix(args[len(args)-2], "-") {
+		return // a flag is being completed
+	}
+	for _, sub := range find(c.App.Commands, "job").Subcommands {
+		fmt.Fprintln(c.App.Writer, strings.Join(sub.Names(), "\n"))
+	}
 }

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/node/cli/internal/term"
 )
 
 func TestConnectionErrors_nameCauseAndFix(t *testing.T) {
@@ -50,17 +52,17 @@ func TestConnectionErrors_nameCauseAndFix(t *testing.T) {
 		code      int
 		want      []string
 	}{
-		"no_authority":      {"status --node " + secure.URL, "", exitUnreachable, []string{"no node reachable", "unknown authority", "hint: pass --ca with the ca.crt"}},
-		"another_name":      {"status --ca " + ca + " --node https://localhost:" + port, "", exitUnreachable, []string{"not localhost", "hint: use a host name from the node", "NAME=localhost"}},
-		"TLS_to_plain":      {"status --node " + strings.Replace(plain.URL, "http", "https", 1), "", exitUnreachable, []string{"the server does not use TLS", "hint: use http://"}},
-		"a_page":            {"status --node " + login.URL, "", exitUnreachable, []string{"answered with an HTML page instead of a workmanager node", "hint: check that the URL points to a node"}},
-		"a_limit_between":   {"enqueue -n 5 --node " + nginx.URL + " " + data, "", exitFailed, []string{"nginx/1.22.1 answered 413", "client_max_body_size"}},
-		"a_login_between":   {"status --node " + basic.URL, "", exitAuth, []string{"nginx/1.22.1 answered 401", "hint: check that server"}},
-		"another_port":      {"status --node " + gossip.URL, "", exitUnreachable, []string{"EOF", "hint: check that a node is running there and that this is its --listen port"}},
-		"a_proxy_is_lost":   {"status --node " + strings.Replace(lost.URL, "127.0.0.1", "0.0.0.0", 1), "http_proxy=" + lost.URL, exitUnreachable, []string{"the proxy " + lost.URL + " of http_proxy answered 503 Service Unavailable instead of the node", "hint: set no_proxy=0.0.0.0"}},
-		"a_worker_ends":     {"worker --name w --cores 1 --cutoff-timeout 1ms --node " + secure.URL, "", exitUnreachable, []string{"giving up after 1ms: no node reachable: " + secure.URL, "unknown authority", "hint: pass --ca with the ca.crt"}},
-		"a_proxy_refuses":   {"status --node http://queue.example:5000", through, exitUnreachable, []string{"the proxy " + proxy.URL + " of http_proxy answered 403 Forbidden instead of the node", "hint: set no_proxy=queue.example"}},
-		"a_proxy_for_HTTPS": {"status --node https://queue.example:5000", strings.Replace(through, "http_proxy", "HTTPS_PROXY", 1), exitUnreachable, []string{"the proxy " + proxy.URL + " of HTTPS_PROXY: Forbidden", "hint: set no_proxy=queue.example"}},
+		"no_authority":      {"status --node " + secure.URL, "", term.ExitUnreachable, []string{"no node reachable", "unknown authority", "hint: pass --ca with the ca.crt"}},
+		"another_name":      {"status --ca " + ca + " --node https://localhost:" + port, "", term.ExitUnreachable, []string{"not localhost", "hint: use a host name from the node", "NAME=localhost"}},
+		"TLS_to_plain":      {"status --node " + strings.Replace(plain.URL, "http", "https", 1), "", term.ExitUnreachable, []string{"the server does not use TLS", "hint: use http://"}},
+		"a_page":            {"status --node " + login.URL, "", term.ExitUnreachable, []string{"answered with an HTML page instead of a workmanager node", "hint: check that the URL points to a node"}},
+		"a_limit_between":   {"enqueue -n 5 --node " + nginx.URL + " " + data, "", term.ExitFailed, []string{"nginx/1.22.1 answered 413", "client_max_body_size"}},
+		"a_login_between":   {"status --node " + basic.URL, "", term.ExitAuth, []string{"nginx/1.22.1 answered 401", "hint: check that server"}},
+		"another_port":      {"status --node " + gossip.URL, "", term.ExitUnreachable, []string{"EOF", "hint: check that a node is running there and that this is its --listen port"}},
+		"a_proxy_is_lost":   {"status --node " + strings.Replace(lost.URL, "127.0.0.1", "0.0.0.0", 1), "http_proxy=" + lost.URL, term.ExitUnreachable, []string{"the proxy " + lost.URL + " of http_proxy answered 503 Service Unavailable instead of the node", "hint: set no_proxy=0.0.0.0"}},
+		"a_worker_ends":     {"worker --name w --cores 1 --cutoff-timeout 1ms --node " + secure.URL, "", term.ExitUnreachable, []string{"giving up after 1ms: no node reachable: " + secure.URL, "unknown authority", "hint: pass --ca with the ca.crt"}},
+		"a_proxy_refuses":   {"status --node http://queue.example:5000", through, term.ExitUnreachable, []string{"the proxy " + proxy.URL + " of http_proxy answered 403 Forbidden instead of the node", "hint: set no_proxy=queue.example"}},
+		"a_proxy_for_HTTPS": {"status --node https://queue.example:5000", strings.Replace(through, "http_proxy", "HTTPS_PROXY", 1), term.ExitUnreachable, []string{"the proxy " + proxy.URL + " of HTTPS_PROXY: Forbidden", "hint: set no_proxy=queue.example"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

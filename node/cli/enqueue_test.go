@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,11 +14,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"workmanager/jobs"
-	"workmanager/web/client"
+	"workmanager/node/cli/internal/term"
 )
 
 func TestEnqueue_printedKeySubmitsOnlyMissingJobs(t *testing.T) {
@@ -59,7 +56,7 @@ func TestEnqueue_printedKeySubmitsOnlyMissingJobs(t *testing.T) {
 	}
 	code, first, log := run()
 	hint := regexp.MustCompile(`hint: (\d) of 10 files submitted\. Repeat the command with --key (\S+) to submit`).FindStringSubmatch(log)
-	if code != exitFailed || hint == nil || hint[1] > "5" || len(first) > 5 {
+	if code != term.ExitFailed || hint == nil || hint[1] > "5" || len(first) > 5 {
 		t.Fatalf("exit code %d, %d jobs printed, stderr\n%s", code, len(first), log)
 	}
 	count := func() int {
@@ -70,7 +67,7 @@ func TestEnqueue_printedKeySubmitsOnlyMissingJobs(t *testing.T) {
 	}
 	count()
 	code, all, log := run("--key", hint[2])
-	if made := count(); code != exitDone || len(all) != 10 || made != 10 {
+	if made := count(); code != term.ExitDone || len(all) != 10 || made != 10 {
 		t.Fatalf("with the key: exit code %d, %d jobs printed and %d created, stderr\n%s", code, len(all), made, log)
 	}
 	for i, id := range first {
@@ -100,40 +97,7 @@ func TestEnqueue_printsKeyWhenStdoutIsClosed(t *testing.T) {
 	var stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = w, &stderr
 	_ = cmd.Run() // the exit code is checked below
-	if code := cmd.ProcessState.ExitCode(); code != exitFailed || !strings.Contains(stderr.String(), "Repeat the command with --key ") {
-		t.Errorf("exit code %d, want %d and the key: %s", code, exitFailed, &stderr)
-	}
-}
-
-func TestReconnector_waitsOnlyForNodeThatHasResponded(t *testing.T) {
-	for name, tc := range map[string]struct {
-		hasResponded bool
-		err          error
-		retryFor     time.Duration // minimum retry time; 0 means no retry
-	}{
-		"restart":     {true, fmt.Errorf("%w: x", client.ErrUnreachable), reconnectTimeout},
-		"stopping":    {true, jobs.Errorf(jobs.CodeStopping, "x"), reconnectTimeout},
-		"never_up":    {false, client.ErrUnreachable, 0},
-		"other_error": {true, errors.New("x"), 0},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			var log bytes.Buffer
-			a := &reconnector{p: &program{stderr: &log}}
-			if tc.hasResponded {
-				a.shouldRetry(t.Context(), nil)
-			}
-			begin, n := time.Now(), 0
-			for a.shouldRetry(t.Context(), tc.err) {
-				n++
-			}
-			if took := time.Since(begin); took < tc.retryFor || took > tc.retryFor+time.Second || (n > 0) != (tc.retryFor > 0) || strings.Count(log.String(), "\n") != min(n, 1) {
-				t.Errorf("%s: retried %d times in %s, want %s: %s", name, n, took, tc.retryFor, &log)
-			}
-			ctx, cancel := context.WithCancel(t.Context())
-			cancel()
-			if a.shouldRetry(ctx, tc.err) {
-				t.Errorf("%s: retried after cancellation", name)
-			}
-		})
+	if code := cmd.ProcessState.ExitCode(); code != term.ExitFailed || !strings.Contains(stderr.String(), "Repeat the command with --key ") {
+		t.Errorf("exit code %d, want %d and the key: %s", code, term.ExitFailed, &stderr)
 	}
 }

@@ -2,32 +2,28 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node/run"
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
 )
 
-const (
-	envPrefix = "WORKMANAGER_"
-	// testPrefix is the prefix of variables that only the end-to-end tests read.
-	testPrefix = envPrefix + "E2E_"
-	// caDataVariable has no flag. It holds the certificate of WORKMANAGER_CA, as DER in base64,
-	// so that client.env works where that path does not exist.
-	caDataVariable = envPrefix + "CA_DATA"
-)
+// testPrefix is the prefix of variables that only the end-to-end tests read.
+const testPrefix = term.EnvPrefix + "E2E_"
 
 // flaglessVariables belong to no flag, but are no mistake.
-var flaglessVariables = []string{caDataVariable, historyVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable}
+var flaglessVariables = []string{term.CADataVariable, run.HistoryVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable}
 
 // hasNoVariable reports whether a flag selects or describes jobs. Such a flag must not read a variable
 // like WORKMANAGER_KIND, which is meant for a node or a worker.
 func hasNoVariable(f cli.Flag) bool {
 	c, ok := f.(cli.CategorizableFlag)
-	return ok && slices.Contains([]string{groupFilter, groupProgramJob, groupKindLimit}, c.GetCategory())
+	return ok && slices.Contains([]string{term.GroupFilter, term.GroupProgramJob, term.GroupKindLimit}, c.GetCategory())
 }
 
 // envVariables returns the sorted names of all flags' variables and, by name, the help text and
@@ -68,7 +64,7 @@ func unknownVariables(env []string, commands []*cli.Command) []unknownVariable {
 	var names []string
 	for _, v := range env {
 		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, testPrefix) || slices.Contains(flaglessVariables, name) {
+		if !strings.HasPrefix(name, term.EnvPrefix) || strings.HasPrefix(name, testPrefix) || slices.Contains(flaglessVariables, name) {
 			continue
 		}
 		if names == nil {
@@ -79,6 +75,14 @@ func unknownVariables(env []string, commands []*cli.Command) []unknownVariable {
 		}
 	}
 	return out
+}
+
+// checkEnvironment describes the unknown variables of this process, or returns "".
+func checkEnvironment(commands []*cli.Command) (problem string) {
+	if unknown := unknownVariables(os.Environ(), commands); len(unknown) > 0 {
+		return describeUnknownVariables(unknown)
+	}
+	return ""
 }
 
 func describeUnknownVariables(list []unknownVariable) string {
@@ -113,10 +117,25 @@ func environmentHelp(commands []*cli.Command) string {
 		}
 		fmt.Fprintf(&b, "%s\n    %s (%s)\n", n, usage[n], cmds)
 	}
-	b.WriteString("\n" + caDataVariable + ", set by client.env, is a copy of the CA certificate. It is\n" +
+	b.WriteString("\n" + term.CADataVariable + ", set by client.env, is a copy of the CA certificate. It is\n" +
 		"used if the file in WORKMANAGER_CA cannot be read.\n")
-	b.WriteString("\n" + historyVariable + "=0 keeps nothing of a finished local run without --key.\n")
+	b.WriteString("\n" + run.HistoryVariable + "=0 keeps nothing of a finished local run without --key.\n")
 	b.WriteString("\nA node with --fleet ec2 reads AWS_REGION, AWS_PROFILE and the other AWS SDK variables.\n" +
 		"NOTIFY_SOCKET and WATCHDOG_USEC (systemd) and GOGC and GOMAXPROCS (Go) also apply.\n")
 	return b.String()
+}
+
+// normalizeEnvironment strips quotes, white space and byte order marks from WORKMANAGER_
+// variables. Docker's --env-file keeps quotes, and a file saved on Windows ends each value in CR.
+func normalizeEnvironment() {
+	for _, v := range os.Environ() {
+		name, value, _ := strings.Cut(v, "=")
+		key, hasBOM := strings.CutPrefix(name, "\uFEFF")
+		if !strings.HasPrefix(key, term.EnvPrefix) {
+			continue
+		}
+		if clean := term.Unquote(value); clean != value || hasBOM {
+			_ = os.Setenv(key, clean) // cannot fail: the name and value came from the environment
+		}
+	}
 }

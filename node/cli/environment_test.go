@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"os"
 	"testing"
 )
 
@@ -20,5 +21,23 @@ func TestUnknownVariables(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: %q, want %q", env, got, want)
 		}
+	}
+}
+
+func TestNormalizeEnvironment(t *testing.T) {
+	for in, want := range map[string]string{
+		"x2": "x2", "x2\r": "x2", ` "x 2" `: "x 2", "'x2'": "x2", `it's`: `it's`, `"`: `"`, `'x"`: `'x"`, "": "",
+	} {
+		t.Setenv("WORKMANAGER_DATA_DIR", in)
+		normalizeEnvironment()
+		if got := os.Getenv("WORKMANAGER_DATA_DIR"); got != want {
+			t.Errorf("%q became %q, want %q", in, got, want)
+		}
+	}
+	t.Setenv("\uFEFFWORKMANAGER_NODE", "'http://a'\r") // the first line of a file with a byte order mark
+	t.Setenv("WORKMANAGER_NODE", "")
+	normalizeEnvironment()
+	if got := os.Getenv("WORKMANAGER_NODE"); got != "http://a" {
+		t.Errorf("after a byte order mark, WORKMANAGER_NODE is %q", got)
 	}
 }

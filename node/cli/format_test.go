@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/term"
 )
 
 // TestFormats: what each command prints where -o says nothing. A table is for a
@@ -12,14 +14,14 @@ import (
 func TestFormats(t *testing.T) {
 	const words = "the same words"
 	want := map[string]string{ // on a pipe
-		"job ls": formatID, "fleet ls": formatID, "token ls": formatID, "token revoke": formatID,
-		"pull": formatJSONL, "results": formatJSONL, "fleet explain": formatJSONL,
-		"status": formatJSON, "job get": formatJSON, "job wait": formatJSON, "job cancel": formatJSON, "job explain": formatJSON, "job retry": formatJSON,
-		"fleet drain": formatJSON, "fleet terminate": formatJSON, "fleet pause": formatJSON, "fleet resume": formatJSON,
-		"quarantine ls": formatID, "quarantine add": formatJSON, "quarantine lift": formatJSON,
-		"queue pause": formatJSON, "queue resume": formatJSON, "queue limit": formatJSON,
-		"program ls": formatID, "program add": formatJSON, "program rm": formatJSON,
-		"enqueue": formatID, "token create": formatID, "job receipt": formatJSON, // on a terminal too
+		"job ls": term.FormatID, "fleet ls": term.FormatID, "token ls": term.FormatID, "token revoke": term.FormatID,
+		"pull": term.FormatJSONL, "results": term.FormatJSONL, "fleet explain": term.FormatJSONL,
+		"status": term.FormatJSON, "job get": term.FormatJSON, "job wait": term.FormatJSON, "job cancel": term.FormatJSON, "job explain": term.FormatJSON, "job retry": term.FormatJSON,
+		"fleet drain": term.FormatJSON, "fleet terminate": term.FormatJSON, "fleet pause": term.FormatJSON, "fleet resume": term.FormatJSON,
+		"quarantine ls": term.FormatID, "quarantine add": term.FormatJSON, "quarantine lift": term.FormatJSON,
+		"queue pause": term.FormatJSON, "queue resume": term.FormatJSON, "queue limit": term.FormatJSON,
+		"program ls": term.FormatID, "program add": term.FormatJSON, "program rm": term.FormatJSON,
+		"enqueue": term.FormatID, "token create": term.FormatID, "job receipt": term.FormatJSON, // on a terminal too
 		"node": words, "worker": words, "dashboard": words, "init": words, "verify": words, "backup": words, "backup verify": words, "restore": words,
 		"bench hash": words, "bench queue": words, "bench programs": words, "bench small": words, "demo": words, "simulate": words, "simulate fleet": words, "doctor": words,
 		"run": words, "runs ls": words, "runs rm": words, "help": words, "version": words, "job output": words, "job input": words, "job stderr": words, "job logs": words, // the bytes themselves
@@ -33,10 +35,10 @@ func TestFormats(t *testing.T) {
 		for _, f := range c.Flags {
 			if g, ok := f.(*cli.GenericFlag); ok && g.Name == "output" {
 				switch v := g.Value.(type) {
-				case *terminalFormat:
-					got = v.pipe
-				case *choice:
-					if got = v.value; got == formatTable {
+				case *term.TerminalFormat:
+					got = v.Pipe
+				case *term.Choice:
+					if got = v.Value; got == term.FormatTable {
 						got = words
 					}
 				}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"workmanager/node/cli/internal/term"
 )
 
 func TestHangup_stopsCommandUnlessIgnored(t *testing.T) {
@@ -24,9 +26,9 @@ func TestHangup_stopsCommandUnlessIgnored(t *testing.T) {
 		survives bool // keeps running after SIGHUP
 		code     int
 	}{
-		{"worker", []string{"workmanager", "worker", "--name", "w1", "--cores", "1"}, false, exitDone},
-		{"results", []string{"workmanager", "results", "--follow"}, false, exitInterrupted},
-		{"nohup", []string{"sh", "-c", `trap "" HUP; exec workmanager worker --name w2 --cores 1 "$@"`, "sh"}, true, exitDone},
+		{"worker", []string{"workmanager", "worker", "--name", "w1", "--cores", "1"}, false, term.ExitDone},
+		{"results", []string{"workmanager", "results", "--follow"}, false, term.ExitInterrupted},
+		{"nohup", []string{"sh", "-c", `trap "" HUP; exec workmanager worker --name w2 --cores 1 "$@"`, "sh"}, true, term.ExitDone},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			requests := make(chan struct{}) // receives for each lease request or long poll

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/term"
 )
 
 const exitCodesHelp = `Exit codes:
@@ -82,14 +84,14 @@ Monitor and diagnose a node:
 // helpTopics are the help pages that do not belong to a command.
 var helpTopics = []string{"exit-codes", "environment", "examples"}
 
-func (p *program) helpCommand() *cli.Command {
+func helpCommand(ui *term.Terminal) *cli.Command {
 	return &cli.Command{
 		Name:      "help",
 		Aliases:   []string{"h"},
 		Usage:     "show help for a command or topic (exit-codes, environment, examples)",
 		ArgsUsage: "[COMMAND... | exit-codes | environment | examples]",
-		Flags:     []cli.Flag{reportFlag()},
-		Action:    p.help,
+		Flags:     []cli.Flag{term.ReportFlag()},
+		Action:    ui.Action(showHelp),
 		BashComplete: func(c *cli.Context) {
 			for _, w := range slices.Concat(helpTopics, namesOf(c.App.Commands)) {
 				fmt.Fprintln(c.App.Writer, w)
@@ -108,7 +110,7 @@ func namesOf(commands []*cli.Command) []string {
 	return names
 }
 
-func (p *program) help(c *cli.Context) error {
+func showHelp(c *cli.Context, ui *term.Terminal) error {
 	var text string
 	switch topic := strings.Join(c.Args().Slice(), " "); topic {
 	case "exit-codes":
@@ -120,8 +122,7 @@ func (p *program) help(c *cli.Context) error {
 	default:
 		// Capture the command's help by running the command with --help.
 		var b strings.Builder
-		other := &program{stdin: p.stdin, stdout: &b, stderr: p.stderr}
-		app := other.app()
+		app := fullApp(&term.Terminal{Stdin: ui.Stdin, Stdout: &b, Stderr: ui.Stderr}, nil, nil)
 		commands := app.Commands
 		args := []string{"workmanager"}
 		for i, name := range c.Args().Slice() {
@@ -141,7 +142,7 @@ func (p *program) help(c *cli.Context) error {
 				if like != "" {
 					hint = fmt.Sprintf("did you mean %s? See '%s'", strings.Join(append(args[1:], like), " "), hint)
 				}
-				return &failure{exit: exitUsage, code: "usage", hint: hint, err: fmt.Errorf("unknown help topic %q", topic)}
+				return &term.Failure{Exit: term.ExitUsage, Code: "usage", Hint: hint, Err: fmt.Errorf("unknown help topic %q", topic)}
 			}
 			commands, args = sub.Subcommands, append(args, name)
 		}
@@ -150,9 +151,9 @@ func (p *program) help(c *cli.Context) error {
 		}
 		text = b.String()
 	}
-	if f := format(c); f != formatTable {
-		return p.printJSON(f, map[string]string{"help": text})
+	if f := term.Format(c); f != term.FormatTable {
+		return term.PrintJSON(ui.Stdout, f, map[string]string{"help": text})
 	}
-	_, err := fmt.Fprint(p.stdout, text)
+	_, err := fmt.Fprint(ui.Stdout, text)
 	return err
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/term"
 )
 
 // TestEveryCommandAsJSON runs every command there is with -o json and reads what
@@ -112,26 +114,26 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		rest string
 		code int
 	}{
-		"node": {"--listen nowhere", exitUsage}, "worker": {"--cores -1", exitUsage}, // and above
+		"node": {"--listen nowhere", term.ExitUsage}, "worker": {"--cores -1", term.ExitUsage}, // and above
 		"init": {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
-		"run":  {"", exitUsage},                                                                                                 // what follows "--" is the command
-		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", exitNotFound}, "dashboard": {"--listen " + addr, exitFailed}, // a busy port
+		"run":  {"", term.ExitUsage},                                                                                                      // what follows "--" is the command
+		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", term.ExitNotFound}, "dashboard": {"--listen " + addr, term.ExitFailed}, // a busy port
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
-		"queue": {"nothing", exitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
-		"job": {"nothing", exitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, exitFailed}, "job input": {id, exitFailed}, "job stderr": {id, exitFailed}, "job logs": {id, exitFailed}, // it is a chain
+		"queue": {"nothing", term.ExitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
+		"job": {"nothing", term.ExitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, term.ExitFailed}, "job input": {id, term.ExitFailed}, "job stderr": {id, term.ExitFailed}, "job logs": {id, term.ExitFailed}, // it is a chain
 
 		"status": {"", 0}, "verify": {id + " file", 0},
-		"fleet": {"nothing", exitUsage}, "fleet ls": {"", 0}, "fleet explain": {"", 0}, "fleet drain": {"i-1", exitNotFound}, "fleet terminate": {"i-1", exitNotFound},
-		"fleet pause": {"", exitNotFound}, "fleet resume": {"", exitNotFound},
-		"quarantine": {"nothing", exitUsage}, "quarantine ls": {"", 0}, "quarantine add": {"w9 --reason test", 0}, "quarantine lift": {"w9", 0},
-		"program": {"nothing", exitUsage}, "program ls": {"", 0}, "program add": {"x ./nosuch", exitUsage}, "program rm": {"", exitUsage},
-		"token": {"nothing", exitUsage}, "token create": {"--keys keys --name x", 0}, "token ls": {"--keys keys", 0}, "token revoke": {"--keys keys nosuch", exitNotFound},
-		"bench": {"nothing", exitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0}, "bench programs": {"--only backlog --scale 0.001", 0},
+		"fleet": {"nothing", term.ExitUsage}, "fleet ls": {"", 0}, "fleet explain": {"", 0}, "fleet drain": {"i-1", term.ExitNotFound}, "fleet terminate": {"i-1", term.ExitNotFound},
+		"fleet pause": {"", term.ExitNotFound}, "fleet resume": {"", term.ExitNotFound},
+		"quarantine": {"nothing", term.ExitUsage}, "quarantine ls": {"", 0}, "quarantine add": {"w9 --reason test", 0}, "quarantine lift": {"w9", 0},
+		"program": {"nothing", term.ExitUsage}, "program ls": {"", 0}, "program add": {"x ./nosuch", term.ExitUsage}, "program rm": {"", term.ExitUsage},
+		"token": {"nothing", term.ExitUsage}, "token create": {"--keys keys --name x", 0}, "token ls": {"--keys keys", 0}, "token revoke": {"--keys keys nosuch", term.ExitNotFound},
+		"bench": {"nothing", term.ExitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0}, "bench programs": {"--only backlog --scale 0.001", 0},
 		"bench small": {"--only batch --scale 0.001", 0},
-		"demo":        {"--jobs 19", exitUsage}, "simulate": {"--runs 2 --steps 50", 0}, "simulate fleet": {"--drain-time 0s", exitUsage},
+		"demo":        {"--jobs 19", term.ExitUsage}, "simulate": {"--runs 2 --steps 50", 0}, "simulate fleet": {"--drain-time 0s", term.ExitUsage},
 		"backup": {"--data-dir data --out copy", 0}, "backup verify": {"copy", 0}, "restore": {"copy --data-dir restored", 0},
 		"doctor": {"", 0}, "help": {"examples", 0}, "version": {"", 0},
-		"completion": {"nothing", exitUsage}, "completion bash": {"", 0}, "completion zsh": {"", 0}, "completion fish": {"", 0}, "completion powershell": {"", 0},
+		"completion": {"nothing", term.ExitUsage}, "completion bash": {"", 0}, "completion zsh": {"", 0}, "completion fish": {"", 0}, "completion powershell": {"", 0},
 	}
 	order := []string{"init"} // makes what others need
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/web/api"
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/term"
 )
 
 // TestUnreachable runs every command that talks to a node, with nobody there.
@@ -47,7 +47,7 @@ func TestUnreachable(t *testing.T) {
 		"job stderr":  id,
 		"job logs":    id + " -f",
 		"job ls":      "",
-		runName:       "",
+		run.Name:      "",
 		"status":      "--watch",
 		"fleet ls":    "", "fleet explain": "", "fleet drain": "i-1", "fleet terminate": "i-1", "fleet pause": "", "fleet resume": "",
 		"quarantine ls": "", "quarantine add": "w1", "quarantine lift": "w1",
@@ -58,7 +58,7 @@ func TestUnreachable(t *testing.T) {
 	}
 	var started []func()
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
-		if !isClientCommand(c) {
+		if !term.IsClientCommand(c) {
 			return
 		}
 		if name == "doctor" { // that there is nobody is what it finds
@@ -70,7 +70,7 @@ func TestUnreachable(t *testing.T) {
 		}
 		// All at once: each takes as long as the client tries.
 		words := strings.Fields(name + " " + line + " --node " + dead)
-		if name == runName { // what follows "--" is its command
+		if name == run.Name { // what follows "--" is its command
 			words = append(words, file, "--", "cat")
 		}
 		cmd := exec.CommandContext(t.Context(), "workmanager", words...)
@@ -82,8 +82,8 @@ func TestUnreachable(t *testing.T) {
 		started = append(started, func() {
 			err := cmd.Wait()
 			exit, ok := errors.AsType[*exec.ExitError](err)
-			if !ok || exit.ExitCode() != exitUnreachable || !strings.Contains(stderr.String(), "no node reachable") {
-				t.Errorf("%v: %v, %s, want exit code %d", cmd.Args, err, stderr, exitUnreachable)
+			if !ok || exit.ExitCode() != term.ExitUnreachable || !strings.Contains(stderr.String(), "no node reachable") {
+				t.Errorf("%v: %v, %s, want exit code %d", cmd.Args, err, stderr, term.ExitUnreachable)
 			}
 		})
 	})
@@ -116,8 +116,8 @@ func TestSignals(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := cmd.Wait()
-		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitInterrupted {
-			t.Errorf("%v, %s, want exit code %d", err, &stderr, exitInterrupted)
+		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != term.ExitInterrupted {
+			t.Errorf("%v, %s, want exit code %d", err, &stderr, term.ExitInterrupted)
 		}
 	})
 	t.Run("SIGTERM_ends_a_node_with_0", func(t *testing.T) {
@@ -142,55 +142,4 @@ func TestSignals(t *testing.T) {
 			t.Errorf("the node ended with %v: %s", err, rest)
 		}
 	})
-}
-
-func TestSpool(t *testing.T) {
-	for _, n := range []int{0, 1, memoryBytes, memoryBytes + 7} {
-		want := bytes.Repeat([]byte("workmanager"), n/11+1)[:n]
-		data, free, err := spool(bytes.NewReader(want))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for range 2 { // it can be read again
-			body, size, err := data()
-			if err != nil {
-				t.Fatal(err)
-			}
-			got, err := io.ReadAll(body)
-			if err != nil || size != int64(n) || !bytes.Equal(got, want) {
-				t.Errorf("spool of %d bytes: size %d, read %d, %v", n, size, len(got), err)
-			}
-			body.Close()
-		}
-		free()
-	}
-}
-
-func TestForecast(t *testing.T) {
-	now := time.Date(2026, 11, 25, 14, 0, 0, 0, time.Local)
-	at := func(d time.Duration) *time.Time { x := now.Add(d).UTC(); return &x }
-	for want, s := range map[string]api.Status{
-		"Nothing queued.": {Writable: true, Forecast: api.Forecast{Text: "Nothing queued"}},
-		"b unreachable for 9 s. 5 jobs clear in about 35 min.":                                {Writable: true, Forecast: api.Forecast{State: "split", Text: "b unreachable for 9 s", Reason: "5 jobs clear in about 35 min.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
-		"3 jobs queued, measuring. No rate is known yet.":                                     {Writable: true, Forecast: api.Forecast{Text: "3 jobs queued, measuring", Reason: "No rate is known yet."}},
-		"12,480 jobs clear in about 35 min (14:35). 6.3/s done.":                              {Writable: true, Forecast: api.Forecast{State: "draining", Text: "12,480 jobs clear in about 35 min", Reason: "6.3/s done.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
-		"2 jobs clear in about 5 s. 1/s done.":                                                {Writable: true, Forecast: api.Forecast{State: "draining", Text: "2 jobs clear in about 5 s", Reason: "1/s done.", LeftSeconds: 5, DoneAt: at(5 * time.Second)}},
-		"1 job clears in about 30 days (2026-12-25).":                                         {Writable: true, Forecast: api.Forecast{State: "draining", Text: "1 job clears in about 30 days", LeftSeconds: 2592000, DoneAt: at(720 * time.Hour)}},
-		"New jobs are refused: 1 MiB left on the disk, 64 MiB are kept free. Nothing queued.": {WriteProblem: "1 MiB left on the disk, 64 MiB are kept free", Forecast: api.Forecast{Text: "Nothing queued"}},
-	} {
-		if got := forecast(s, now); got != want {
-			t.Errorf("forecast = %q, want %q", got, want)
-		}
-	}
-}
-
-func TestShare(t *testing.T) {
-	for _, tc := range []struct {
-		done, all uint64
-		want      string
-	}{{0, 0, "0%"}, {0, 5, "0%"}, {4999, 5000, "99%"}, {5, 5, "100%"}} {
-		if got := percent(tc.done, tc.all); got != tc.want {
-			t.Errorf("share(%d, %d) = %s, want %s", tc.done, tc.all, got, tc.want)
-		}
-	}
 }

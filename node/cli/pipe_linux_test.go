@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"workmanager/node/cli/internal/term"
 )
 
 func TestLossyLog_signalDuringTheWaitDoesNotBlock(t *testing.T) {
@@ -25,7 +27,7 @@ func TestLossyLog_signalDuringTheWaitDoesNotBlock(t *testing.T) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		thread <- unix.Gettid()
-		_, _ = newLossyLog(w).Write([]byte("line\n")) // dropped
+		_, _ = term.NewLossyLog(w).Write([]byte("line\n")) // dropped
 	}()
 	for tid, timeout := <-thread, time.After(10*time.Second); ; {
 		_ = unix.Tgkill(os.Getpid(), tid, unix.SIGURG) // the runtime ignores a spurious SIGURG

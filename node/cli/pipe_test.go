@@ -45,7 +45,7 @@ func TestLog_closedOrBlockedReaderDoesNotStopProcess(t *testing.T) {
 		works func(t *testing.T, stdout io.Reader)
 	}{
 		"node": {[]string{"node", "--listen", "127.0.0.1:0", "--gossip", "", "--data-dir", t.TempDir(), "--workers", "0", "-o", "json"}, func(t *testing.T, stdout io.Reader) {
-			var at started
+			var at struct{ URL string }
 			if err := json.NewDecoder(stdout).Decode(&at); err != nil {
 				t.Fatal(err)
 			}

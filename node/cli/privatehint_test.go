@@ -9,12 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/term"
 	"workmanager/node/run/own/private"
 )
 
 func TestPrivateHint_repeatsTheCommandIfThereArePrivateRuns(t *testing.T) {
-	defer func(d time.Duration) { privateHintTimeout = d }(privateHintTimeout)
-	privateHintTimeout = time.Minute // a slow node counts as a node with runs
+	defer func(d time.Duration) { run.PrivateHintTimeout = d }(run.PrivateHintTimeout)
+	run.PrivateHintTimeout = time.Minute // a slow node counts as a node with runs
 	t.Chdir(t.TempDir())
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	// The other node is an empty private node on a port.
@@ -27,7 +29,7 @@ func TestPrivateHint_repeatsTheCommandIfThereArePrivateRuns(t *testing.T) {
 	t.Setenv("WORKMANAGER_NODE", other.URL)
 	wantNoHint := func(line string) {
 		t.Helper()
-		if _, _, stderr := runLine(t, line); strings.Contains(stderr, privateAddress) {
+		if _, _, stderr := runLine(t, line); strings.Contains(stderr, term.PrivateAddress) {
 			t.Errorf("%s: %s", line, stderr)
 		}
 	}
@@ -49,11 +51,11 @@ func TestPrivateHint_repeatsTheCommandIfThereArePrivateRuns(t *testing.T) {
 		{"ls --token secret", "job ls --node @own", 0},
 		{"job ls --by error --run cat", "job ls --run cat --by error --node @own", 0},
 		{"job retry --failed -o table", "job retry --failed --output table --node @own", 0},
-		{"job output it's", `job output --node @own 'it'\''s'`, exitUsage},
-		{"job get -o table " + unknownID, "job get --output table --node @own " + unknownID, exitNotFound},
+		{"job output it's", `job output --node @own 'it'\''s'`, term.ExitUsage},
+		{"job get -o table " + unknownID, "job get --output table --node @own " + unknownID, term.ExitNotFound},
 	} {
 		code, stdout, stderr := runLine(t, tc.line)
-		if code != tc.code || !strings.HasSuffix(stderr, ": workmanager "+tc.hint+"\n") || strings.Contains(stdout, privateAddress) {
+		if code != tc.code || !strings.HasSuffix(stderr, ": workmanager "+tc.hint+"\n") || strings.Contains(stdout, term.PrivateAddress) {
 			t.Errorf("%s: exit code %d, want %d and the hint %q:\n%s%s", tc.line, code, tc.code, tc.hint, stdout, stderr)
 		}
 	}

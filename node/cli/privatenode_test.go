@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/cli/internal/term"
 )
 
 func TestPrivateNode_worksInEveryCommand(t *testing.T) {
@@ -42,18 +43,18 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 		"job wait":    {id, 0, ""},
 		"job explain": {id, 0, ""},
 		"job receipt": {id, 0, ""},
-		"job cancel":  {unknownID, exitNotFound, ""},
-		"job retry":   {unknownID, exitNotFound, ""},
-		"job output":  {unknownID, exitNotFound, ""},
-		"job input":   {unknownID, exitNotFound, ""},
-		"job stderr":  {unknownID, exitNotFound, ""},
-		"job logs":    {unknownID, exitNotFound, ""},
+		"job cancel":  {unknownID, term.ExitNotFound, ""},
+		"job retry":   {unknownID, term.ExitNotFound, ""},
+		"job output":  {unknownID, term.ExitNotFound, ""},
+		"job input":   {unknownID, term.ExitNotFound, ""},
+		"job stderr":  {unknownID, term.ExitNotFound, ""},
+		"job logs":    {unknownID, term.ExitNotFound, ""},
 		"queue pause": {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
 		"queue limit":   {"--kind k --concurrency 3 -o json", 0, "3"},
 		"quarantine ls": {}, "quarantine add": {"w1", 0, ""}, "quarantine lift": {"w1", 0, ""},
-		"program ls": {}, "program add": {"x /bin/sh", exitUsage, "private node"}, "program rm": {"x", exitUsage, "private node"},
-		"fleet ls": {}, "fleet explain": {}, "fleet drain": {"i-1", exitNotFound, "no fleet"}, "fleet terminate": {"i-1", exitNotFound, "no fleet"},
-		"fleet pause": {"", exitNotFound, "no fleet"}, "fleet resume": {"", exitNotFound, "no fleet"},
+		"program ls": {}, "program add": {"x /bin/sh", term.ExitUsage, "private node"}, "program rm": {"x", term.ExitUsage, "private node"},
+		"fleet ls": {}, "fleet explain": {}, "fleet drain": {"i-1", term.ExitNotFound, "no fleet"}, "fleet terminate": {"i-1", term.ExitNotFound, "no fleet"},
+		"fleet pause": {"", term.ExitNotFound, "no fleet"}, "fleet resume": {"", term.ExitNotFound, "no fleet"},
 	}
 	check := func(line string, o outcome) {
 		if code, stdout, stderr := runLine(t, line+" "+o.args); code != o.code || !strings.Contains(stdout+stderr, o.want) {
@@ -63,14 +64,14 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
 		if o, ok := outcomes[name]; ok {
 			check(name+" --node @own", o)
-		} else if isClientCommand(c) {
+		} else if term.IsClientCommand(c) {
 			t.Errorf("%s takes --node but has no case in this test", name)
 		}
 	})
 	t.Setenv("WORKMANAGER_NODE", "@own")
 	check("worker --cores 1 --idle-timeout 1s", outcome{}) // computes the job of enqueue
 	check("status --check", outcome{"", 0, "node own"})
-	check("worker --programs", outcome{"", exitUsage, "the private node has none"})
-	check("status --node @mine", outcome{"", exitUsage, "@own alone"})
-	check("status --node @own --node 127.0.0.1:1", outcome{"", exitUsage, "@own alone"})
+	check("worker --programs", outcome{"", term.ExitUsage, "the private node has none"})
+	check("status --node @mine", outcome{"", term.ExitUsage, "@own alone"})
+	check("status --node @own --node 127.0.0.1:1", outcome{"", term.ExitUsage, "@own alone"})
 }

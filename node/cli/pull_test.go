@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 
+	"workmanager/node/cli/internal/service"
+	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 )
 
@@ -66,21 +68,21 @@ func TestPull_closedStdoutLosesNoResults(t *testing.T) {
 
 	code, log := run(&head{lines: 1})
 	key := regexp.MustCompile(`--key (\S+) `).FindStringSubmatch(log)
-	if code != exitFailed || key == nil {
-		t.Fatalf("a closed output: exit code %d, %q, want %d and the key", code, log, exitFailed)
+	if code != term.ExitFailed || key == nil {
+		t.Fatalf("a closed output: exit code %d, %q, want %d and the key", code, log, term.ExitFailed)
 	}
-	if next > 2*pullPage {
+	if next > 2*service.PullPage {
 		t.Errorf("%d results were consumed to print one line", next)
 	}
 	again := &head{lines: all}
-	if code, log := run(again, "--key", key[1]); code != exitDone {
+	if code, log := run(again, "--key", key[1]); code != term.ExitDone {
 		t.Fatalf("with the key: exit code %d, %s", code, log)
 	}
 	got := strings.Fields(again.String())
 	if len(got) != 2400 || !slices.IsSorted(got) || len(slices.Compact(got)) != 2400 || !strings.HasSuffix(got[0], "-000000000000") {
 		t.Errorf("with the key: got %d results, want the first 2400", len(got))
 	}
-	if code, log := run(&head{}, "--consume=false", "--key", "x"); code != exitUsage {
+	if code, log := run(&head{}, "--consume=false", "--key", "x"); code != term.ExitUsage {
 		t.Errorf("--key without --consume: exit code %d, %s", code, log)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 )
 
@@ -19,9 +20,9 @@ func TestPurgeByFilter_asksOnTerminal(t *testing.T) {
 		exit        int
 		purged      string
 	}{
-		{"y\n", "--purge", exitDone, "at most 3"}, {" YES\n", "--purge", exitDone, "at most 3"},
-		{"\n", "--purge", exitFailed, ""}, {"no\n", "--purge", exitFailed, ""}, {"\x04", "--purge", exitFailed, ""},
-		{"n\n", "--purge --yes", exitDone, "all"}, {"n\n", "--purge --dry-run", exitDone, ""},
+		{"y\n", "--purge", term.ExitDone, "at most 3"}, {" YES\n", "--purge", term.ExitDone, "at most 3"},
+		{"\n", "--purge", term.ExitFailed, ""}, {"no\n", "--purge", term.ExitFailed, ""}, {"\x04", "--purge", term.ExitFailed, ""},
+		{"n\n", "--purge --yes", term.ExitDone, "all"}, {"n\n", "--purge --dry-run", term.ExitDone, ""},
 	} {
 		var purged atomic.Value
 		purged.Store("")

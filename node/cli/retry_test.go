@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 )
 
@@ -43,13 +44,13 @@ func TestJobRetry_byID(t *testing.T) {
 		out, errs string
 		calls     int
 	}{
-		{id(1) + " --kind mp3", exitUsage, "", "not both", 0},
-		{id(1) + " " + id(2) + " -o id", exitDone, id(1) + "\n" + id(2) + "\n", "2 jobs queued again", 2},
-		{id(3) + " " + id(4) + " -o id", exitFailed, id(4) + "\n", "is completed", 2},
-		{id(5) + " -o id", exitDone, id(5) + "\n", "workmanager: 1 job already retried and completed\n", 1},
-		{id(4) + " " + id(5) + " -o id", exitDone, id(4) + "\n" + id(5) + "\n", "workmanager: 1 job queued again\n", 2},
-		{id(1) + " --failed", exitUsage, "", "not both", 0},
-		{"", exitUsage, "", "needs a job ID", 0},
+		{id(1) + " --kind mp3", term.ExitUsage, "", "not both", 0},
+		{id(1) + " " + id(2) + " -o id", term.ExitDone, id(1) + "\n" + id(2) + "\n", "2 jobs queued again", 2},
+		{id(3) + " " + id(4) + " -o id", term.ExitFailed, id(4) + "\n", "is completed", 2},
+		{id(5) + " -o id", term.ExitDone, id(5) + "\n", "workmanager: 1 job already retried and completed\n", 1},
+		{id(4) + " " + id(5) + " -o id", term.ExitDone, id(4) + "\n" + id(5) + "\n", "workmanager: 1 job queued again\n", 2},
+		{id(1) + " --failed", term.ExitUsage, "", "not both", 0},
+		{"", term.ExitUsage, "", "needs a job ID", 0},
 	} {
 		clear(retried)
 		var out, errs bytes.Buffer

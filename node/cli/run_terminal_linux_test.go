@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"workmanager/node/cli/internal/term"
 )
 
 // With stdout and stderr on one terminal, only the outputs and the summary remain after a run.
@@ -24,8 +26,8 @@ func TestRun_terminalKeepsNoBar(t *testing.T) {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+t.TempDir(), "WORKMANAGER_NODE=", "CI=", "TERM=xterm")
 	out, err := cmd.Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitJobFailed {
-		t.Fatalf("%v, want exit code %d\n%s", err, exitJobFailed, out)
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != term.ExitJobFailed {
+		t.Fatalf("%v, want exit code %d\n%s", err, term.ExitJobFailed, out)
 	}
 	if !regexp.MustCompile(`\[\S{24}\]  \d/4  [12] running`).Match(out) {
 		t.Errorf("no progress bar in %q", out)

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"workmanager/node/cli/internal/run"
 )
 
 // runLine runs a command line in this process.
@@ -75,7 +77,7 @@ func TestArguments_neverExitZeroWithoutRunning(t *testing.T) {
 }
 
 func TestParallelFlagHints_nameNoFlagOfRun(t *testing.T) {
-	flags := find(testApp().Commands, runName).Flags
+	flags := find(testApp().Commands, run.Name).Flags
 	for _, c := range parallelFlagHints {
 		for name := range strings.FieldsSeq(c.flags) {
 			if name != "j" && lookup(flags, name) != unknownFlag {

@@ -24,6 +24,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/cli/internal/term"
 )
 
 var update = flag.Bool("update", false, "write what came out into the golden files of the scripts")
@@ -31,7 +32,7 @@ var update = flag.Bool("update", false, "write what came out into the golden fil
 func TestMain(m *testing.M) {
 	if name := filepath.Base(os.Args[0]); name != "workmanager" && name != "terminal" { // else this is a program that a test runs
 		for _, v := range os.Environ() { // of whoever runs the tests
-			if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, envPrefix) && !strings.HasPrefix(name, testPrefix) {
+			if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, term.EnvPrefix) && !strings.HasPrefix(name, testPrefix) {
 				os.Unsetenv(name)
 			}
 		}
@@ -109,7 +110,7 @@ func runScripts(t *testing.T, dir string) {
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"help": func(ts *testscript.TestScript, _ bool, args []string) {
-				if code := Main(context.Background(), slices.Concat([]string{"workmanager"}, args, []string{"--help"}), nil, ts.Stdout(), ts.Stderr()); code != exitDone {
+				if code := Main(context.Background(), slices.Concat([]string{"workmanager"}, args, []string{"--help"}), nil, ts.Stdout(), ts.Stderr()); code != term.ExitDone {
 					ts.Fatalf("exit code %d", code)
 				}
 			},

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/run"
 )
 
 // stopCommands are suggested for words such as "delete" and "kill".
@@ -76,7 +78,7 @@ func parallelFlagHint(name string) string {
 // argumentListHint returns a hint if the arguments of run contain GNU parallel's ::: or ::::, or "".
 func argumentListHint(c *cli.Context) string {
 	switch args := c.Args().Slice(); {
-	case c.Command.Name != runName:
+	case c.Command.Name != run.Name:
 	case slices.Contains(args, ":::"):
 		return `run has no ':::'. Put files before the command, as in: workmanager run a b -- COMMAND {}; or pipe other values: printf '%s\n' a b | workmanager run --lines -- COMMAND {}; 'workmanager parallel' accepts :::`
 	case slices.Contains(args, "::::"):

@@ -4,19 +4,19 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs/lazyregexp"
-
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
+	"workmanager/node/cli/internal/run"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/run/own/private"
 )
-
-func usagef(format string, args ...any) error {
-	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf(format, args...)}
-}
 
 // withUsageHint wraps an action to check the flags first, and to add "--help" as the hint of usage errors
 // that have no hint.
@@ -27,12 +27,12 @@ func withUsageHint(action cli.ActionFunc) cli.ActionFunc {
 			err = action(c)
 		}
 		help := c.Command.HelpName + " --help"
-		if f, ok := errors.AsType[*failure](err); ok {
-			if f.exit == exitUsage && f.hint == "" {
-				f.hint = cmp.Or(argumentListHint(c), help)
+		if f, ok := errors.AsType[*term.Failure](err); ok {
+			if f.Exit == term.ExitUsage && f.Hint == "" {
+				f.Hint = cmp.Or(argumentListHint(c), help)
 			}
 		} else if jobs.CodeOf(err) == jobs.CodeInvalid {
-			return &failure{exit: exitUsage, code: string(jobs.CodeInvalid), err: err, hint: help}
+			return &term.Failure{Exit: term.ExitUsage, Code: string(jobs.CodeInvalid), Err: err, Hint: help}
 		}
 		return err
 	}
@@ -40,18 +40,18 @@ func withUsageHint(action cli.ActionFunc) cli.ActionFunc {
 
 // onUsageError implements OnUsageError of urfave/cli, for unknown flags and invalid values.
 func onUsageError(c *cli.Context, err error, _ bool) error {
-	f := &failure{exit: exitUsage, code: "usage", err: err, hint: c.Command.HelpName + " --help"}
+	f := &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: err, Hint: c.Command.HelpName + " --help"}
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
 		name = strings.TrimPrefix(name, "-")
-		f.err = fmt.Errorf("unknown flag %s", dashed(name))
+		f.Err = fmt.Errorf("unknown flag %s", dashed(name))
 		name, _, _ = strings.Cut(name, "=")
 		if like := likelyFlag(c, name); like != "" {
-			f.hint = like + " See '" + f.hint + "'"
+			f.Hint = like + " See '" + f.Hint + "'"
 		}
 		return f
 	}
 	if text := rewriteValueError(err.Error()); text != "" {
-		f.err = errors.New(text)
+		f.Err = errors.New(text)
 	}
 	return f
 }
@@ -59,7 +59,7 @@ func onUsageError(c *cli.Context, err error, _ bool) error {
 // likelyFlag returns a hint for an unknown flag: a similar flag, or the commands that have
 // this flag. It returns "" if there is neither.
 func likelyFlag(c *cli.Context, name string) string {
-	if hint := parallelFlagHint(name); hint != "" && c.Command.Name == runName {
+	if hint := parallelFlagHint(name); hint != "" && c.Command.Name == run.Name {
 		return hint
 	}
 	names := []string{"help", "h"}
@@ -67,7 +67,7 @@ func likelyFlag(c *cli.Context, name string) string {
 		names = append(names, known.Names()...)
 	}
 	like := findSynonym(name, names)
-	all := new(program).app().Commands // c.App may have only the current command
+	all := fullApp(new(term.Terminal), nil, nil).Commands // c.App may have only the current command
 	if having := commandsWithFlag(name, all, ""); like == "" && len(having) > 0 {
 		if len(having) > 4 {
 			having = append(having[:3], "others")
@@ -81,7 +81,7 @@ func likelyFlag(c *cli.Context, name string) string {
 	if like == "" {
 		return ""
 	}
-	if like == "output" && slices.Contains([]string{formatJSON, formatJSONL, formatTable}, name) {
+	if like == "output" && slices.Contains([]string{term.FormatJSON, term.FormatJSONL, term.FormatTable}, name) {
 		like += " " + name
 	}
 	return "did you mean " + dashed(like) + "?"
@@ -134,13 +134,66 @@ func dashed(name string) string {
 // unknownCommand returns the error for words[0], which is not a subcommand of group. An empty
 // group means the top level.
 func unknownCommand(group string, words []string, commands []*cli.Command) error {
-	f := &failure{exit: exitUsage, code: "usage", hint: "workmanager --help", err: fmt.Errorf("unknown command %q", words[0])}
+	f := &term.Failure{Exit: term.ExitUsage, Code: "usage", Hint: "workmanager --help", Err: fmt.Errorf("unknown command %q", words[0])}
 	if group != "" {
-		f.hint = "workmanager " + group + " --help"
-		f.err = fmt.Errorf("unknown %s command %q", group, words[0])
+		f.Hint = "workmanager " + group + " --help"
+		f.Err = fmt.Errorf("unknown %s command %q", group, words[0])
 	}
 	if like := suggestCommand(words, commands); like != "" {
-		f.hint = fmt.Sprintf("did you mean %s? See '%s'", like, f.hint)
+		f.Hint = fmt.Sprintf("did you mean %s? See '%s'", like, f.Hint)
 	}
 	return f
+}
+
+// isInvisible reports whether r is a control, zero-width or text direction character. Text
+// copied from a web page or a dialog box may contain them.
+func isInvisible(r rune) bool {
+	return unicode.IsControl(r) || strings.ContainsRune("\u200B\u200E\u200F\u202A\u202B\u202C\u202D\u202E\u2060\uFEFF", r)
+}
+
+// checkStringFlags rejects values that would create a misleadingly named file or directory:
+// those with invisible characters, and paths with an unexpanded ~.
+func checkStringFlags(c *cli.Context) error {
+	for _, f := range c.Command.Flags {
+		var values []string
+		path := false
+		switch f := f.(type) {
+		case *cli.StringFlag:
+			values = []string{c.String(f.Name)}
+			path = strings.Contains(f.Usage, "`DIR`") || strings.Contains(f.Usage, "`FILE`")
+			if c.Command.Name == run.Name && f.Name == "work-dir" { // the host expands it
+				path = false
+			}
+		case *cli.StringSliceFlag:
+			values = c.StringSlice(f.Name)
+		}
+		for _, v := range values {
+			if strings.ContainsFunc(v, isInvisible) {
+				return term.Usagef("--%s: %q contains a control character", f.Names()[0], v)
+			}
+			if path && strings.HasPrefix(v, "~/") {
+				if _, err := os.Stat("~"); err != nil { // allowed if a directory is really named ~
+					return term.Usagef("--%s: %q was not expanded by a shell; use the full path or $HOME%s", f.Names()[0], v, v[1:])
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// checkNodeFlag rejects a --node that begins with @ unless the command can use the private node.
+func checkNodeFlag(c *cli.Context) error {
+	nodes := c.StringSlice("node")
+	switch {
+	case !term.IsClientCommand(c.Command) || !slices.ContainsFunc(nodes, func(s string) bool { return strings.HasPrefix(s, "@") }):
+		return nil
+	case !term.IsPrivateNodeSelected(c):
+		return term.Usagef("invalid --node %s: give either %s alone, for the private node, or URLs", strings.Join(nodes, ","), term.PrivateAddress)
+	case c.Command.Name == "worker" && (c.Bool("programs") || c.Bool("registered") || c.Bool("ec2")):
+		return term.Usagef("--programs, --registered and --ec2 need a node with tokens, and the private node has none: give --node URL")
+	case strings.HasSuffix(c.Command.HelpName, " program add") || strings.HasSuffix(c.Command.HelpName, " program rm"):
+		return term.Usagef("registered programs need a node with tokens, and the private node has none: give --node URL")
+	}
+	_, err := private.StateDir()
+	return err
 }

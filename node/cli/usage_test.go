@@ -2,10 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/node/cli/internal/term"
 )
 
 // TestUsage: what people get wrong, word for word: what was wrong, what is wanted,
@@ -128,5 +131,18 @@ func TestUsage(t *testing.T) {
 				t.Errorf("exit code %d, want %d; stdout %q; stderr\n%swant\n%s", code, tc.code, &stdout, &stderr, want)
 			}
 		})
+	}
+}
+
+func TestCheckStringFlags_rejectsMisleadingPaths(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for dir, want := range map[string]string{
+		"x\r2": `--data-dir: "x\r2" contains a control character`, "x\u200B": `--data-dir: "x\u200b" contains a control character`,
+		"~/x": `--data-dir: "~/x" was not expanded by a shell; use the full path or $HOME/x`, "x~": "there is no database in x~",
+	} {
+		var stderr strings.Builder
+		if code := Main(t.Context(), []string{"workmanager", "backup", "--data-dir", dir, "--out", "b"}, nil, io.Discard, &stderr); code == term.ExitDone || !strings.Contains(stderr.String(), want) {
+			t.Errorf("%q: exit code %d, %s, want %s", dir, code, &stderr, want)
+		}
 	}
 }

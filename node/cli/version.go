@@ -6,28 +6,29 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
+	"workmanager/node/cli/internal/term"
 )
 
-func init() { // urfave/cli has no other hook for --version
+func runInit() { // urfave/cli has no other hook for --version
 	cli.VersionPrinter = func(c *cli.Context) {
 		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, node.FindVersion())
 	}
 }
 
-func (p *program) versionCommand() *cli.Command {
+func versionCommand(ui *term.Terminal) *cli.Command {
 	return &cli.Command{
 		Name:   "version",
 		Usage:  "print the version of this program",
-		Flags:  []cli.Flag{reportFlag()},
-		Action: withoutArgs(p.version),
+		Flags:  []cli.Flag{term.ReportFlag()},
+		Action: term.WithoutArgs(ui.Action(showVersion)),
 	}
 }
 
-func (p *program) version(c *cli.Context) error {
+func showVersion(c *cli.Context, ui *term.Terminal) error {
 	b := node.ReadBuild()
-	if f := format(c); f != formatTable {
-		return p.printJSON(f, b)
+	if f := term.Format(c); f != term.FormatTable {
+		return term.PrintJSON(ui.Stdout, f, b)
 	}
-	_, err := fmt.Fprintf(p.stdout, "workmanager %s, %s %s/%s, database schema %d\n", b.Version, b.Go, b.OS, b.Arch, b.Schema)
+	_, err := fmt.Fprintf(ui.Stdout, "workmanager %s, %s %s/%s, database schema %d\n", b.Version, b.Go, b.OS, b.Arch, b.Schema)
 	return err
 }

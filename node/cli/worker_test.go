@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"workmanager/ec2/awscloud"
+	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 )
 
@@ -33,8 +34,8 @@ func TestWorker_queriesMetadataOnlyOnEC2OrOnRequest(t *testing.T) {
 		code        int
 		asks        bool
 	}{
-		{"--cutoff-timeout", "100ms", exitUnreachable, false},
-		{"--spot-notice", "", exitDone, true}, // it ends by what it is told there
+		{"--cutoff-timeout", "100ms", term.ExitUnreachable, false},
+		{"--spot-notice", "", term.ExitDone, true}, // it ends by what it is told there
 	} {
 		cmd := exec.CommandContext(t.Context(), "workmanager", "worker", "--node", "127.0.0.1:1", "--cores", "1", "--name", "w1", row.flag)
 		if row.value != "" {
@@ -91,13 +92,13 @@ func TestWorker_rejectedTokenExitsWithAuthCode(t *testing.T) {
 		}
 		return string(out)
 	}
-	if out := run(exitAuth); !strings.Contains(out, "workmanager: the nodes refuse this worker: the token was revoked") {
+	if out := run(term.ExitAuth); !strings.Contains(out, "workmanager: the nodes refuse this worker: the token was revoked") {
 		t.Errorf("it does not say why: %s", out)
 	}
 	mu.Lock()
 	replace = true
 	mu.Unlock()
-	run(exitDone) // as the node tells it to
+	run(term.ExitDone) // as the node tells it to
 }
 
 // GOMAXPROCS stands in for a container's CPU quota.
@@ -107,28 +108,5 @@ func TestWorker_defaultCoresFollowGOMAXPROCS(t *testing.T) {
 	out, _ := cmd.Output() // it ends with 5: there is no node
 	if !strings.Contains(string(out), `"cores":3`) && !strings.Contains(string(out), `"cores": 3`) {
 		t.Errorf("it says %s, want 3 cores", out)
-	}
-}
-
-func TestNameOf_anyHostnameGivesValidUniqueName(t *testing.T) {
-	seen := map[string]string{}
-	for _, host := range []string{
-		"pc", "my-host.example.org", "my_host", "my-host", "büro-pc", "baro-pc", "_", "...", "日本", "日木", "a b", "x\n",
-		strings.Repeat("a", 63), strings.Repeat("a", 64), strings.Repeat("a", 65), strings.Repeat("ü", 64), "",
-	} {
-		name := nameOf(host)
-		if err := checkWorkerName(name); err != nil || name == "" || strings.HasPrefix(name, "-") {
-			t.Errorf("the worker of host %q is called %q: %v", host, name, err)
-		}
-		if other, ok := seen[name]; ok {
-			t.Errorf("the workers of hosts %q and %q are both called %q", host, other, name)
-		}
-		seen[name] = host
-	}
-	if got := nameOf("my-host.example.org"); got != "my-host.example.org" {
-		t.Errorf("a name that needs no change became %q", got)
-	}
-	if got := nameOf("my_host"); !strings.HasPrefix(got, "my-host-") {
-		t.Errorf("my_host became %q", got)
 	}
 }

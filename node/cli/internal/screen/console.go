@@ -1,6 +1,6 @@
 // Package screen shows the progress of commands on stderr: bars on a terminal, periodic lines
-// elsewhere. Run shows 'workmanager run' and its summary; Meter shows uploads, waits and
-// verification. Both draw through one console.
+// elsewhere. Meter shows uploads, waits and verification. It draws through a Console, as the
+// screens of the runner do. The package also describes the likely cause of a job's failure.
 package screen
 
 import (
@@ -31,9 +31,9 @@ const (
 	eraseBar = "\r\x1b[C\x1b[J\r\x1b[K"
 )
 
-// console writes permanent lines to stderr and keeps a bar of one or more lines below them.
+// Console writes permanent lines to stderr and keeps a bar of one or more lines below them.
 // Write errors are ignored: a command continues if stderr is closed.
-type console struct {
+type Console struct {
 	Config
 	isLive bool // stderr is a terminal on which a bar may be drawn
 	done   chan struct{}
@@ -50,13 +50,13 @@ type console struct {
 	heldLines   []string   // printed when the console is no longer suspended
 }
 
-func newConsole(cfg Config) *console {
+func NewConsole(cfg Config) *Console {
 	isLive := !cfg.NoBar && IsTerminal(cfg.Stderr) && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
-	return &console{Config: cfg, isLive: isLive, done: make(chan struct{})}
+	return &Console{Config: cfg, isLive: isLive, done: make(chan struct{})}
 }
 
-// start calls redraw periodically until stop. isLineDue asks for a progress line.
-func (c *console) start(redraw func(now time.Time, isLineDue bool)) {
+// Start calls redraw periodically until Stop. isLineDue asks for a progress line.
+func (c *Console) Start(redraw func(now time.Time, isLineDue bool)) {
 	c.loop.Go(func() {
 		frames, lines := time.Tick(redrawInterval), time.Tick(c.Interval) // nil for 0
 		for {
@@ -66,46 +66,56 @@ func (c *console) start(redraw func(now time.Time, isLineDue bool)) {
 			case now := <-frames:
 				redraw(now, false)
 			case now := <-lines:
-				redraw(now, !c.hasBar())
+				redraw(now, !c.HasBar())
 			}
 		}
 	})
 }
 
-// stop ends the redrawing and erases the bar.
-func (c *console) stop() {
+// Stop ends the redrawing and erases the bar.
+func (c *Console) Stop() {
 	close(c.done)
 	c.loop.Wait()
-	c.setSuspended(false)
-	c.print(nil, nil)
+	c.SetSuspended(false)
+	c.Print(nil, nil)
 }
 
-func (c *console) hasBar() bool { return c.isLive && !c.hasPiped.Load() }
+// Lock locks the console for the methods whose names end in Locked.
+func (c *Console) Lock()   { c.mu.Lock() }
+func (c *Console) Unlock() { c.mu.Unlock() }
 
-// setSuspended erases the bar for Ctrl-Z or a prompt, and holds back bar and lines until that has ended.
-func (c *console) setSuspended(isSuspended bool) {
+// IsLive reports whether stderr is a terminal on which a bar may be drawn.
+func (c *Console) IsLive() bool { return c.isLive }
+
+// IsMidLineLocked reports whether stdout has left the cursor in an unfinished line.
+func (c *Console) IsMidLineLocked() bool { return c.isMidLine }
+
+func (c *Console) HasBar() bool { return c.isLive && !c.hasPiped.Load() }
+
+// SetSuspended erases the bar for Ctrl-Z or a prompt, and holds back bar and lines until that has ended.
+func (c *Console) SetSuspended(isSuspended bool) {
 	if !c.isLive { // c.mu may be held by a write to a pipe whose reader is already stopped
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.isSuspended = isSuspended
-	c.printLocked(nil, nil)
+	c.PrintLocked(nil, nil)
 }
 
-// print erases the previous bar, writes lines, and draws bar below them.
-func (c *console) print(lines, bar []string) {
+// Print erases the previous bar, writes lines, and draws bar below them.
+func (c *Console) Print(lines, bar []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.printLocked(lines, bar)
+	c.PrintLocked(lines, bar)
 }
 
-// canDrawLocked reports whether a bar may be drawn now.
-func (c *console) canDrawLocked() bool {
-	return c.hasBar() && !c.isSuspended && isForeground(c.Stderr)
+// CanDrawLocked reports whether a bar may be drawn now.
+func (c *Console) CanDrawLocked() bool {
+	return c.HasBar() && !c.isSuspended && isForeground(c.Stderr)
 }
 
-func (c *console) printLocked(lines, bar []string) {
+func (c *Console) PrintLocked(lines, bar []string) {
 	if c.heldLines = append(c.heldLines, lines...); c.isSuspended {
 		c.drawLocked(nil, nil)
 	} else {
@@ -113,12 +123,12 @@ func (c *console) printLocked(lines, bar []string) {
 	}
 }
 
-func (c *console) takeHeldLocked() (lines []string) {
+func (c *Console) takeHeldLocked() (lines []string) {
 	lines, c.heldLines = c.heldLines, nil
 	return lines
 }
 
-func (c *console) drawLocked(lines, bar []string) {
+func (c *Console) drawLocked(lines, bar []string) {
 	var b strings.Builder
 	if c.isDrawn && isForeground(c.Stderr) {
 		b.WriteString(eraseBar)
@@ -130,7 +140,7 @@ func (c *console) drawLocked(lines, bar []string) {
 	for _, line := range lines {
 		b.WriteString(line + "\n")
 	}
-	if c.isDrawn = len(bar) > 0 && !c.isMidLine && c.canDrawLocked(); c.isDrawn {
+	if c.isDrawn = len(bar) > 0 && !c.isMidLine && c.CanDrawLocked(); c.isDrawn {
 		// Wrapping is off, because a terminal may draw a character wider than expected.
 		b.WriteString("\x1b[?7l" + strings.Join(bar, "\n") + "\r" + strings.Repeat("\x1b[A", len(bar)-1) + "\x1b[?7h")
 	}
@@ -139,8 +149,8 @@ func (c *console) drawLocked(lines, bar []string) {
 	}
 }
 
-// copyLocked copies r to stderr on lines of its own. The bar must be erased.
-func (c *console) copyLocked(r io.Reader) {
+// CopyLocked copies r to stderr on lines of its own. The bar must be erased.
+func (c *Console) CopyLocked(r io.Reader) {
 	c.drawLocked(c.takeHeldLocked(), nil)
 	if c.isMidLine {
 		_, _ = io.WriteString(c.Stderr, "\n")
@@ -165,8 +175,8 @@ func (l *lastByteWriter) Write(b []byte) (int, error) {
 	return l.w.Write(b)
 }
 
-// stdout returns a writer to Stdout that does not collide with the bar.
-func (c *console) stdout() io.Writer {
+// SafeStdout returns a writer to Stdout that does not collide with the bar.
+func (c *Console) SafeStdout() io.Writer {
 	switch {
 	case IsTerminal(c.Stdout) && IsTerminal(c.Stderr):
 		return terminalWriter{c, c.Stdout}
@@ -176,16 +186,19 @@ func (c *console) stdout() io.Writer {
 	return c.Stdout
 }
 
+// SafeStderr is like SafeStdout, for the Stderr of a live console.
+func (c *Console) SafeStderr() io.Writer { return terminalWriter{c, c.Stderr} }
+
 // terminalWriter writes to the terminal that shows the bar. Each write erases the bar.
 type terminalWriter struct {
-	*console
+	*Console
 	to io.Writer
 }
 
 func (w terminalWriter) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.printLocked(nil, nil)
+	w.PrintLocked(nil, nil)
 	if len(b) > 0 {
 		w.isMidLine = b[len(b)-1] != '\n'
 	}
@@ -193,17 +206,17 @@ func (w terminalWriter) Write(b []byte) (int, error) {
 }
 
 // pipedStdout is stdout as a pipe. The first write removes the bar permanently.
-type pipedStdout struct{ *console }
+type pipedStdout struct{ *Console }
 
 func (w pipedStdout) Write(b []byte) (int, error) {
 	if len(b) > 0 && !w.hasPiped.Swap(true) {
-		w.print(nil, nil)
+		w.Print(nil, nil)
 	}
 	return w.Stdout.Write(b)
 }
 
-// withBar puts a bar for done of total before text, if both fit in width columns.
-func withBar(text string, done, total float64, width int) string {
+// WithBar puts a bar for done of total before text, if both fit in width columns.
+func WithBar(text string, done, total float64, width int) string {
 	size := min(24, width-len(text)-4)
 	if total == 0 || size < 5 {
 		return text

@@ -15,7 +15,7 @@ const maxBars = 8
 // Meter shows the progress of a known number of items, such as uploads or hash jobs.
 // A Meter is safe for concurrent use.
 type Meter struct {
-	console *console
+	console *Console
 	noun    string // what the items are, in the plural
 	count   int
 	began   time.Time
@@ -34,24 +34,24 @@ type Item struct {
 
 // StartMeter starts showing count items. Until Stop, write only through Stdout and Println.
 func StartMeter(cfg Config, noun string, count int) *Meter {
-	m := &Meter{console: newConsole(cfg), noun: noun, count: count, began: time.Now()}
-	m.console.start(func(now time.Time, isLineDue bool) {
+	m := &Meter{console: NewConsole(cfg), noun: noun, count: count, began: time.Now()}
+	m.console.Start(func(now time.Time, isLineDue bool) {
 		if isLineDue {
 			m.Println(m.logLine(now))
-		} else if m.console.hasBar() {
-			m.console.print(nil, m.bars(now, Width(cfg.Stderr)))
+		} else if m.console.HasBar() {
+			m.console.Print(nil, m.bars(now, Width(cfg.Stderr)))
 		}
 	})
 	return m
 }
 
 // Stop erases the bars.
-func (m *Meter) Stop() { m.console.stop() }
+func (m *Meter) Stop() { m.console.Stop() }
 
 // Stdout returns a writer to Config.Stdout that does not collide with the bars.
-func (m *Meter) Stdout() io.Writer { return m.console.stdout() }
+func (m *Meter) Stdout() io.Writer { return m.console.SafeStdout() }
 
-func (m *Meter) Println(line string) { m.console.print([]string{line}, nil) }
+func (m *Meter) Println(line string) { m.console.Print([]string{line}, nil) }
 
 // Add adds an item. total is 0 if not known yet.
 func (m *Meter) Add(label string, total uint64) *Item {
@@ -63,7 +63,7 @@ func (m *Meter) Add(label string, total uint64) *Item {
 }
 
 // HasBar reports whether the item is drawn as a bar of its own.
-func (t *Item) HasBar() bool { return t.m.console.hasBar() && t.m.count <= maxBars }
+func (t *Item) HasBar() bool { return t.m.console.HasBar() && t.m.count <= maxBars }
 
 // Set sets the amount of finished work and the note shown after the label.
 func (t *Item) Set(done uint64, note string) {
@@ -119,7 +119,7 @@ func (m *Meter) logLine(now time.Time) string {
 func (m *Meter) bars(now time.Time, width int) (lines []string) {
 	width-- // some terminals wrap a full line
 	add := func(part float64, text string) {
-		bar := withBar(fmt.Sprintf("%3d%%  ", int(100*part)), part, 1, width/3)
+		bar := WithBar(fmt.Sprintf("%3d%%  ", int(100*part)), part, 1, width/3)
 		lines = append(lines, bar+display.Fit(text, width-len(bar)))
 	}
 	if m.count > maxBars {

@@ -26,11 +26,11 @@ func TestMeter_barsAndLogLine(t *testing.T) {
 
 func TestConsole_erasesBarBeforeOtherOutput(t *testing.T) {
 	var out strings.Builder
-	c := &console{Config: Config{Stdout: &out, Stderr: &out}, isLive: true}
-	c.print(nil, []string{"bar"})
+	c := &Console{Config: Config{Stdout: &out, Stderr: &out}, isLive: true}
+	c.Print(nil, []string{"bar"})
 	_, _ = terminalWriter{c, c.Stdout}.Write([]byte("half a line"))
-	c.print(nil, []string{"would overwrite the line"})
-	c.print([]string{"notice"}, nil)
+	c.Print(nil, []string{"would overwrite the line"})
+	c.Print([]string{"notice"}, nil)
 	if want := "\x1b[?7lbar\r\x1b[?7h" + eraseBar + "half a line\nnotice\n"; out.String() != want {
 		t.Errorf("got %q, want %q", &out, want)
 	}

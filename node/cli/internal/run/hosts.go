@@ -1,0 +1,101 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/run"
+	"workmanager/node/run/hosts/link"
+)
+
+// maxAllocations bounds --slurm.
+const maxAllocations = 1000
+
+func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || c.IsSet("slurm") }
+
+// configureHosts validates the flags about hosts and applies them to cfg. A host is a machine reached by ssh or Slurm, and a slot
+// is room for one program. onLogin is told whether a login that may prompt is in progress.
+func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
+	cfg.Return = c.Generic("return").(*term.FileNames).List
+	cfg.HostDir = c.String("work-dir")
+	specs, err := hostSpecs(c)
+	hosts := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin, GPUs: c.Int("gpus")}
+	if c.IsSet("slurm") {
+		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), Memory: cfg.Memory, IsNew: c.Bool("slurm-new")}
+	}
+	switch {
+	case err != nil:
+	case len(cfg.Return) > 0 && cfg.Elsewhere: // only the workers of a node run the jobs
+		err = errors.New("--return needs --ssh, --via or --slurm: the workers of a node return only stdout")
+	case c.IsSet("slurm-args") && hosts.Slurm == nil:
+		err = errors.New("--slurm-args needs --slurm N, the number of allocations")
+	case c.Bool("slurm-new") && hosts.Slurm == nil:
+		err = errors.New("--slurm-new needs --slurm N, the number of allocations")
+	case c.IsSet("work-dir") && !hasHosts(c):
+		err = errors.New("--work-dir needs --ssh, --via or --slurm: on this machine, jobs run in the current directory")
+	case c.IsSet("work-dir") && cfg.HostDir == "":
+		err = errors.New("--work-dir is empty: without it, jobs run below the host's $TMPDIR")
+	case c.IsSet("work-dir") && c.Bool("shared-fs"):
+		err = errors.New("--work-dir conflicts with --shared-fs, with which jobs run in the current directory")
+	case c.Bool("shared-fs") && !hasHosts(c):
+		err = errors.New("--shared-fs needs --ssh, --via or --slurm")
+	case !hasHosts(c):
+		return nil
+	case cfg.Detach:
+		err = errors.New("--detach is for the workers of a node: jobs on hosts end with this command, so run it in tmux or with nohup")
+	case hosts.Slurm == nil:
+	case hosts.Slurm.Allocations < 1 || hosts.Slurm.Allocations > maxAllocations:
+		err = fmt.Errorf("--slurm must be from 1 to %d: %d given", maxAllocations, hosts.Slurm.Allocations)
+	case len(specs) > 1 || len(specs) == 1 && specs[0].Count > 0: // Count is the 4 of 4/h2
+		err = errors.New("with --slurm, --ssh or --via names one login node, without a number of slots")
+	default:
+		err = hosts.Slurm.Validate()
+	}
+	if err != nil {
+		return term.Usagef("%v", err)
+	}
+	switch {
+	case c.Bool("shared-fs"):
+		cfg.Sharing = link.Shared
+	case len(specs) == 0 && cfg.HostDir == "":
+		cfg.Sharing = link.MaybeShared // copy files only to a host that does not see this directory
+	}
+	cores, need := cfg.Cores, cfg.Memory
+	hosts.Slots = func(count, cpus int, memory int64) (int, error) {
+		if count > 0 {
+			return count, nil
+		}
+		return fitSlots("the host", cores, need, cpus, memory)
+	}
+	cfg.Hosts = link.NewGroup(hosts)
+	return nil
+}
+
+func hostSpecs(c *cli.Context) (specs []link.Spec, _ error) {
+	for _, list := range c.Generic("ssh").(*term.FileNames).List {
+		names := strings.FieldsFunc(list, func(c rune) bool { return c == ',' || c == '\n' || c == '\r' })
+		if len(names) == 0 {
+			return nil, errors.New("--ssh is empty: give host names separated by commas")
+		}
+		for _, name := range names {
+			spec, err := link.ParseSSH(name, nil)
+			if err != nil {
+				return nil, err
+			}
+			specs = append(specs, spec)
+		}
+	}
+	for _, line := range c.Generic("via").(*term.FileNames).List {
+		spec, err := link.ParseVia(line)
+		if err != nil {
+			return nil, err
+		}
+		specs = append(specs, spec)
+	}
+	return specs, nil
+}

@@ -1,0 +1,130 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/node/internal/exec"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/own/private"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// PrivateNode is a command's access to the node of --node @own, which is opened on first use.
+type PrivateNode struct {
+	ui         *term.Terminal
+	node       *private.Node // nil until a command uses it
+	jobControl jobControl
+}
+
+// NewPrivateNode returns a PrivateNode that prints its notices on ui. The caller must close it.
+func NewPrivateNode(ui *term.Terminal) *PrivateNode { return &PrivateNode{ui: ui} }
+
+// Close closes the node if it was used.
+func (p *PrivateNode) Close() {
+	p.jobControl.close()
+	if p.node != nil {
+		p.node.Close()
+	}
+}
+
+// Exists reports whether this user has a private node.
+func (*PrivateNode) Exists() bool {
+	dir, err := private.StateDir()
+	return err == nil && private.Exists(dir)
+}
+
+// Client returns a client for the node.
+func (p *PrivateNode) Client(c *cli.Context) *client.Client {
+	dir, _ := private.StateDir() // Exists or the check of --node has ruled out an error
+	return p.open(c, dir).Client()
+}
+
+// open returns this process's handle to the private node in dir.
+func (p *PrivateNode) open(c *cli.Context, dir string) *private.Node {
+	if p.node != nil {
+		return p.node
+	}
+	p.node = private.New(private.Config{
+		Dir: dir, MaxOutput: exec.MaxOutput,
+		Log:    slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
+		Notice: func(text string) { p.ui.Say("%s", display.Printable(text)) },
+		// Another machine took over the directory (on NFS); an orderly shutdown would damage the files.
+		Lost: func(err error) {
+			lost := &term.Failure{Exit: term.ExitFailed, Code: "failed", Err: err, Hint: "repeat the command to resume, or " + private.Hint}
+			os.Exit(p.ui.Report(c.Context, lost, term.WantsJSON(os.Args)))
+		},
+	})
+	p.jobControl.add(c.Context, func() (resume func(context.Context)) {
+		p.node.Suspend()
+		return func(ctx context.Context) { _ = p.node.Resume(ctx) } // the next request reports the error
+	})
+	return p.node
+}
+
+// start waits until the private node in dir is ready and returns a client for it.
+func (p *PrivateNode) start(c *cli.Context, dir string) (*client.Client, error) {
+	own := p.open(c, dir)
+	if err := own.Start(c.Context); err != nil {
+		return nil, &client.Trouble{Err: err, Next: private.Hint}
+	}
+	return own.Client(), nil
+}
+
+// PrivateHintTimeout bounds the wait for the private node. It ends before that node's first notice.
+// A test raises the bound.
+var PrivateHintTimeout = 900 * time.Millisecond
+
+// HasOtherRuns reports whether the private node has a run, or is too busy to respond. It reports
+// false if the command has already used that node.
+func (p *PrivateNode) HasOtherRuns(c *cli.Context) bool {
+	if p.node != nil {
+		return false
+	}
+	dir, err := private.StateDir()
+	if err != nil || !private.Exists(dir) {
+		return false
+	}
+	if private.HasLocalRuns(dir) { // saves the start of the node, and the import
+		return true
+	}
+	own := p.open(c, dir)
+	ctx, cancel := context.WithTimeout(c.Context, PrivateHintTimeout)
+	defer cancel()
+	if err := own.Start(ctx); err != nil {
+		return errors.Is(err, context.DeadlineExceeded)
+	}
+	cl := own.Client()
+	defer cl.Close()
+	ctx, cancel = context.WithTimeout(c.Context, PrivateHintTimeout)
+	defer cancel()
+	list, err := cl.Runs(ctx, api.JobFilter{}, 1)
+	return err != nil || len(list.Runs) > 0
+}
+
+// ResolveRunID returns the unique name of the run that "runs" lists with this ID. It returns any other
+// text unchanged.
+func (*PrivateNode) ResolveRunID(text string) string {
+	dir, err := private.StateDir()
+	if err != nil || len(text) != shortRunID || strings.Trim(text, "0123456789abcdef") != "" {
+		return text
+	}
+	for _, list := range []func(string) ([]journal.Info, error){journal.List, journal.ListHistory} {
+		infos, _ := list(dir) // "runs" reports an unreadable directory
+		for _, info := range infos {
+			if strings.HasPrefix(info.ID, text) && info.Invocation.Tag != "" {
+				return info.Invocation.Tag
+			}
+		}
+	}
+	return text
+}

@@ -1,0 +1,183 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/run/progress"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/node/run"
+	"workmanager/node/run/own/index"
+	"workmanager/node/run/template"
+	"workmanager/web"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// timelineTimeout bounds the wait for the timeline of a report. The node reads 100,000 jobs in a few seconds.
+const timelineTimeout = time.Minute
+
+// runReport collects and writes the page of "run --report".
+type runReport struct {
+	file  *reportFile
+	cfg   *run.Config
+	began time.Time
+
+	isFetched bool
+	timeline  api.Timeline
+	fetchErr  error
+}
+
+// newRunReport checks --report. The result is nil without the flag.
+func newRunReport(c *cli.Context, cfg *run.Config) (*runReport, error) {
+	switch {
+	case !c.IsSet("report"):
+		return nil, nil
+	case cfg.Detach:
+		return nil, term.Usagef("--report conflicts with --detach, which exits before the jobs run: add --report to the command that collects the outputs")
+	}
+	files, _ := splitRun(c.Args().Slice())
+	file, err := newReportFile(c.String("report"), slices.Concat(files, cfg.Lists, []string{c.String("joblog")}), cfg.With)
+	if err != nil {
+		return nil, term.Usagef("invalid --report %s: %v", template.Quote(c.String("report")), err)
+	}
+	return &runReport{file: file, cfg: cfg, began: time.Now()}, nil
+}
+
+// attach makes the run fetch its timeline, after checking that a shared node has timelines.
+func (r *runReport) attach(ctx context.Context) error {
+	if r.cfg.Client != nil {
+		_, err := r.cfg.Client.Timeline(ctx, api.TimelineQuery{Run: "~"})
+		if errors.Is(err, client.ErrOldNode) {
+			return errors.New("--report needs the timeline of the run, and the node is too old to have one; upgrade the node, or leave out --report")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	r.cfg.BeforeCleanup = func(sum run.Summary) {
+		notice := time.AfterFunc(time.Second, func() { r.cfg.Observer.Notice("reading the timeline for --report") })
+		defer notice.Stop()
+		r.timeline, r.fetchErr = r.fetchTimeline(ctx, sum.Run)
+		r.isFetched = true
+	}
+	return nil
+}
+
+// fetchTimeline reads the timeline of a local run from its journal, and of any other run from its node.
+func (r *runReport) fetchTimeline(ctx context.Context, tag string) (api.Timeline, error) {
+	q := api.TimelineQuery{Run: tag, Limit: api.MaxTimelineBars, Failures: api.MaxTimelineFailures}
+	if r.cfg.Client == nil {
+		return index.Timeline(r.cfg.State, q)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timelineTimeout)
+	defer cancel()
+	return r.cfg.Client.Timeline(ctx, q)
+}
+
+// write writes the report of a run that has ended with runErr. It does nothing if r is nil, or if the run was
+// refused before its first job.
+func (r *runReport) write(view *progress.Run, sum run.Summary, runErr error) error {
+	if r == nil || !r.isFetched {
+		return nil
+	}
+	var failures []api.TimelineBar
+	view.EachFailure(func(id, input, reason string) {
+		failures = append(failures, api.TimelineBar{Host: -1, State: api.AttemptFailed, ID: id, Name: input, Error: reason})
+	})
+	page := r.page(sum, failures, view.Dashboard(), runErr)
+	if err := r.file.write(page.WriteHTML); err != nil {
+		return fmt.Errorf("write the report: %w", err)
+	}
+	if r.fetchErr != nil {
+		return fmt.Errorf("the report %s has no timeline: %w", r.file.path, r.fetchErr)
+	}
+	return nil
+}
+
+// page returns the content of the report. failures are the jobs that the run itself counts as failed.
+func (r *runReport) page(sum run.Summary, failures []api.TimelineBar, dashboard string, runErr error) *web.Report {
+	t := r.timeline
+	for _, list := range []*[]api.TimelineBar{&t.Bars, &t.Slowest, &t.Failures} {
+		*list = append([]api.TimelineBar{}, *list...) // the page needs arrays
+	}
+	t.Hosts, t.Periods = append([]api.TimelineHost{}, t.Hosts...), append([]api.TimelinePeriod{}, t.Periods...)
+	addFailures(&t, failures)
+
+	name := sum.Run[:max(strings.LastIndexByte(sum.Run, '~'), 0)]
+	dir, _ := os.Getwd() // the run has found it
+	page := &web.Report{Timeline: t}
+	secrets := newRedactor(r.cfg.Env)
+	add := func(name, value string) {
+		if value != "" {
+			page.Facts = append(page.Facts, web.Fact{Name: name, Value: display.Printable(value)})
+		}
+	}
+	command := slices.Clone(r.cfg.Command)
+	for i := range command {
+		command[i] = secrets.redact(command[i]) // before quoting changes the text
+	}
+	page.Title = "Run " + display.Printable(secrets.redact(name))
+	add("Command", template.Join(command))
+	add("Directory", secrets.redact(dir))
+	add("Jobs", describeTotals(sum))
+	add("Time", fmt.Sprintf("%s, from %s", display.Duration(time.Since(r.began)), r.began.Format("2006-01-02 15:04:05 MST")))
+	switch {
+	case runErr != nil:
+		add("Stopped", secrets.redact(runErr.Error()))
+	case sum.IsHalted:
+		add("Stopped", "by --halt")
+	}
+	add("Cut off", secrets.redact(run.ListText(sum.CutOff)))
+	if r.fetchErr != nil {
+		add("No timeline", secrets.redact(r.fetchErr.Error()))
+	}
+
+	if dashboard != "" && len(r.cfg.Env) == 0 { // jobs with --env are purged
+		page.JobURL = dashboard + "#/job/"
+	}
+	for _, list := range [][]api.TimelineBar{t.Bars, t.Slowest, t.Failures} {
+		for i := range list {
+			b := &list[i]
+			if b.Name, b.Error = secrets.redact(b.Name), secrets.redact(b.Error); page.JobURL == "" && b.Name != "" {
+				b.ID = "" // random, and so the largest part of the file
+			}
+		}
+	}
+	return page
+}
+
+func describeTotals(sum run.Summary) string {
+	text := jobs.Commas(int64(sum.Done)) + " done"
+	if sum.Before > 0 {
+		text += fmt.Sprintf(" (%s by an earlier invocation)", jobs.Commas(int64(sum.Before)))
+	}
+	text += ", " + jobs.Commas(int64(sum.Failed)) + " failed"
+	if sum.Elsewhere > 0 {
+		text += ", " + jobs.Commas(int64(sum.Elsewhere)) + " left to workers"
+	}
+	return text
+}
+
+// addFailures lists the failed jobs that have no failed attempt, such as cancelled jobs and invalid inputs.
+func addFailures(t *api.Timeline, failures []api.TimelineBar) {
+	if t.MoreFailures > 0 { // the omitted jobs are unknown
+		return
+	}
+	isListed := map[string]bool{}
+	for _, b := range t.Failures {
+		isListed[b.ID] = !b.Retried
+	}
+	failures = slices.DeleteFunc(failures, func(b api.TimelineBar) bool { return isListed[b.ID] })
+	listed := min(len(failures), api.MaxTimelineFailures)
+	t.Failures, t.MoreFailures = slices.Insert(t.Failures, 0, failures[:listed]...), len(failures)-listed
+}

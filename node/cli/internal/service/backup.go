@@ -1,0 +1,225 @@
+package service
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+)
+
+func dataDirFlag(usage string) cli.Flag {
+	return &cli.StringFlag{Name: "data-dir", Usage: usage, Value: node.Default().DataDir}
+}
+
+func BackupCommand(ui *term.Terminal) *cli.Command {
+	return &cli.Command{
+		Name:  "backup",
+		Usage: "back up a node's database to a file, even while the node is running",
+		Description: "Run this command on the node's machine. The backup is a consistent snapshot of the\n" +
+			"database, with the inputs and outputs of its jobs and a checksum. It contains no keys\n" +
+			"or tokens, so also back up the directory created by 'workmanager init'. Jobs that are\n" +
+			"purged later remain in the backup.\n\n" +
+			"If inputs, outputs or jobs are damaged or missing on the disk, the command lists them, writes\n" +
+			"the backup and exits with 1. Complete backups are then deleted only to free space.",
+		Flags: []cli.Flag{
+			dataDirFlag("the node's data directory `DIR`"),
+			&cli.StringFlag{Name: "out", Usage: "write the backup to `FILE`; in an existing directory, the file is named after the node and the time"},
+			&cli.IntFlag{Name: "keep", Usage: "if --out is a directory, keep the newest `N` backups of this database; 0 keeps all"},
+			&cli.GenericFlag{Name: "max-bytes", Usage: "if --out is a directory, delete the oldest backups of this database until the rest fit in `SIZE`", Value: &term.Size{}, DefaultText: "with --keep, half of the node's free space"},
+			term.ReportFlag(),
+		},
+		Action: ui.Action(backup),
+		Subcommands: []*cli.Command{{
+			Name: "verify", Usage: "verify a backup's checksums and database integrity", ArgsUsage: "FILE",
+			Flags: []cli.Flag{term.ReportFlag()}, Action: ui.Action(backupVerify),
+		}},
+	}
+}
+
+func RestoreCommand(ui *term.Terminal) *cli.Command {
+	return &cli.Command{
+		Name:  "restore",
+		Usage: "restore a data directory from a backup",
+		Description: "The directory must be empty or not exist. Start the node on it under its original name;\n" +
+			"the node then copies all changes since the backup from its peer.\n\n" +
+			"A damaged backup is refused. If only inputs, outputs or attached files are damaged,\n" +
+			"--skip-damaged restores the rest, lists the affected jobs and exits with 3.",
+		ArgsUsage: "FILE",
+		Flags: []cli.Flag{
+			dataDirFlag("create the data directory `DIR`"),
+			&cli.BoolFlag{Name: "skip-damaged", Usage: "restore a backup without its damaged inputs, outputs and attached files"},
+			term.ReportFlag(),
+		},
+		Action: ui.Action(restore),
+	}
+}
+
+// backupReport describes a backup in the output.
+type backupReport struct {
+	File    string    `json:"file"`
+	DataDir string    `json:"data_dir,omitempty"`
+	Node    string    `json:"node"`
+	MadeAt  time.Time `json:"made_at"`
+	Schema  int       `json:"schema"`
+	Jobs    int64     `json:"jobs"`
+	Open    int64     `json:"open"`
+	Results int64     `json:"results"`
+	Bytes   int64     `json:"bytes"`
+	SHA256  string    `json:"sha256"`
+	// The number and size of the blobs in the backup, and the number of missing blobs.
+	Contents     int64 `json:"contents"`
+	ContentBytes int64 `json:"content_bytes"`
+	Lacking      int64 `json:"lacking"`
+	DamagedJobs  int64 `json:"damaged_jobs,omitempty"`
+	// Lost is set only by restore --skip-damaged.
+	Lost []lossReport `json:"lost,omitzero"`
+}
+
+// lossReport describes a part of a job that was not restored.
+type lossReport struct {
+	ID     string `json:"id"`
+	Name   string `json:"name"`
+	Part   string `json:"part"`
+	Reason string `json:"reason"` // damaged or missing
+}
+
+func newBackupReport(file, dir string, b node.BackupInfo) backupReport {
+	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking, b.DamagedJobs, nil}
+}
+
+func (k backupReport) String() string {
+	s := fmt.Sprintf("node %s at %s: %s (%s open), %s, %s", k.Node, k.MadeAt.Format(time.RFC3339),
+		jobs.Plural(k.Jobs, "job"), jobs.Commas(k.Open), jobs.Plural(k.Results, "result"), humanize.IBytes(uint64(k.Bytes)))
+	if k.Contents > 0 {
+		s += fmt.Sprintf(", including %s", jobs.Plural(k.Contents, "blob"))
+	}
+	if k.Lacking > 0 {
+		s += fmt.Sprintf(", without %s missing from the disk", jobs.Plural(k.Lacking, "blob"))
+	}
+	if k.DamagedJobs > 0 {
+		s += fmt.Sprintf(", with %s", jobs.Plural(k.DamagedJobs, "damaged job"))
+	}
+	return s
+}
+
+func backup(c *cli.Context, ui *term.Terminal) error {
+	if c.String("out") == "" {
+		return term.Usagef("--out FILE is required")
+	}
+	rotation := node.Rotation{Keep: c.Int("keep"), MaxBytes: c.Generic("max-bytes").(*term.Size).Bytes}
+	file, info, err := node.BackupAndRotate(c.Context, c.String("data-dir"), c.String("out"), rotation, time.Now())
+	if file == "" {
+		return err
+	}
+	return errors.Join(printBackup(c, ui.Stdout, "", newBackupReport(file, "", info)), err)
+}
+
+func backupVerify(c *cli.Context, ui *term.Terminal) error {
+	file, err := oneFile(c)
+	if err != nil {
+		return err
+	}
+	info, err := node.CheckBackup(c.Context, file)
+	if err != nil {
+		return withSalvageHint(err, "'workmanager restore --skip-damaged' restores everything that is intact")
+	}
+	return printBackup(c, ui.Stdout, "ok: ", newBackupReport(file, "", info))
+}
+
+func restore(c *cli.Context, ui *term.Terminal) error {
+	file, err := oneFile(c)
+	if err != nil {
+		return err
+	}
+	dir := c.String("data-dir")
+	if c.Bool("skip-damaged") {
+		return salvage(c, ui, file, dir)
+	}
+	info, err := node.Restore(c.Context, file, dir)
+	if err != nil {
+		return withSalvageHint(err, "nothing was restored; add --skip-damaged to restore everything that is intact")
+	}
+	return printRestored(c, ui, newBackupReport(file, dir, info))
+}
+
+// salvage is restore --skip-damaged.
+func salvage(c *cli.Context, ui *term.Terminal, file, dir string) error {
+	r, err := node.SalvageBackup(c.Context, file, dir)
+	if err != nil {
+		return err
+	}
+	report := newBackupReport(file, dir, r.Info)
+	report.Lost = []lossReport{}
+	affected := map[jobs.ID]bool{}
+	for _, l := range r.Lost {
+		report.Lost = append(report.Lost, lossReport{l.Job.String(), l.Name, l.Role, strings.TrimPrefix(l.Reason, "is ")})
+		affected[l.Job] = true
+	}
+	if r.IsUnproven {
+		ui.Say("this backup has no separate checksum of its database; the database passed the integrity check, and all jobs match their hashes")
+	}
+	if err := printRestored(c, ui, report); err != nil {
+		return err
+	}
+	if len(affected) == 0 {
+		if r.IsDamaged {
+			ui.Say("the backup is damaged, but all jobs and blobs were recovered")
+		}
+		return nil
+	}
+	return &term.Failure{
+		Exit: term.ExitJobFailed, Code: "incomplete",
+		Err:  fmt.Errorf("the backup was restored, but with %s", jobs.Plural(len(affected), "incomplete job")),
+		Hint: "the node fetches lost blobs from its peer; if the peer has no copy, submit these jobs again",
+	}
+}
+
+// withSalvageHint adds a hint to the error for a backup that --skip-damaged can restore.
+func withSalvageHint(err error, hint string) error {
+	if _, ok := errors.AsType[*node.DamagedBlobsError](err); !ok {
+		return err
+	}
+	return &term.Failure{Exit: term.ExitFailed, Code: "failed", Err: err, Hint: hint}
+}
+
+func printRestored(c *cli.Context, ui *term.Terminal, k backupReport) error {
+	if err := printBackup(c, ui.Stdout, "restored to "+k.DataDir+": ", k); err != nil {
+		return err
+	}
+	if len(k.Lost) > 0 && term.Format(c) == term.FormatTable {
+		var rows [][]any
+		for _, l := range k.Lost {
+			rows = append(rows, []any{l.ID, display.Printable(cmp.Or(l.Name, "-")), l.Part, l.Reason})
+		}
+		if err := term.PrintTable(ui.Stdout, []string{"ID", "NAME", "LOST", "REASON"}, rows); err != nil {
+			return err
+		}
+	}
+	ui.Say("start the node with --name %s --data-dir %s", k.Node, k.DataDir)
+	return nil
+}
+
+func oneFile(c *cli.Context) (string, error) {
+	if c.NArg() != 1 {
+		return "", term.Usagef("%s needs one backup FILE, got %d arguments", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "), c.NArg())
+	}
+	return c.Args().First(), nil
+}
+
+func printBackup(c *cli.Context, stdout io.Writer, prefix string, k backupReport) error {
+	if f := term.Format(c); f != term.FormatTable {
+		return term.PrintJSON(stdout, f, k)
+	}
+	_, err := fmt.Fprintf(stdout, "%s%v\n", cmp.Or(prefix, k.File+": "), k)
+	return err
+}

@@ -1,0 +1,89 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs/worker"
+	"workmanager/node"
+	"workmanager/node/cli/internal/term"
+	"workmanager/web/client"
+)
+
+// PrivateNode is the node of --node @own, which lists the user's local runs. The runner implements it.
+type PrivateNode interface {
+	Exists() bool
+	Client(*cli.Context) *client.Client
+	// HasOtherRuns reports whether the node may have runs, and the command has not used it.
+	HasOtherRuns(*cli.Context) bool
+	// ResolveRunID returns the name of the local run with this ID, or else text.
+	ResolveRunID(text string) string
+}
+
+// clientAction returns the action of a command that takes --node.
+func clientAction(ui *term.Terminal, own PrivateNode, f func(*cli.Context, *term.Terminal, PrivateNode) error) cli.ActionFunc {
+	return func(c *cli.Context) error { return f(c, ui, own) }
+}
+
+// newClient returns the client for the nodes that --node names.
+func newClient(c *cli.Context, own PrivateNode) *client.Client {
+	if term.IsPrivateNodeSelected(c) {
+		return own.Client(c)
+	}
+	return term.NewClient(c, c.StringSlice("node"))
+}
+
+const defaultNodeDialTimeout = time.Second
+
+// clientOrPrivate returns a client and a function that closes it. If --node is not set and nothing
+// listens at the default address, the client connects to the private node.
+func clientOrPrivate(c *cli.Context, own PrivateNode) (*client.Client, func()) {
+	cl := newClient(c, own)
+	if !c.IsSet("node") && own.Exists() && isDefaultNodeAbsent() {
+		cl = own.Client(c)
+	}
+	return cl, cl.Close
+}
+
+func isDefaultNodeAbsent() bool {
+	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(term.DefaultNode, "http://"), defaultNodeDialTimeout)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// startPrivateWorker computes hash jobs until stop is called, if --node selects the private node.
+// That node has no worker, so waiting for a hash job would otherwise never end.
+func startPrivateWorker(c *cli.Context, ui *term.Terminal, own PrivateNode) (stop func()) {
+	if !term.IsPrivateNodeSelected(c) {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(c.Context)
+	cl := newClient(c, own)
+	cfg := worker.Config{
+		Name: "own-" + strconv.Itoa(os.Getpid()), Instance: strconv.FormatInt(time.Now().UnixNano(), 16), Version: node.Version(), Cores: worker.CPUs(),
+		HeartbeatInterval: workerHeartbeat, Nice: true, Log: slog.New(slog.DiscardHandler),
+	}
+	var computing sync.WaitGroup
+	computing.Go(func() {
+		defer cl.Close()
+		if err := worker.Run(ctx, cfg, cl); err != nil && ctx.Err() == nil {
+			ui.Say("cannot compute hash jobs: %v", err)
+		}
+	})
+	return func() {
+		cancel()
+		computing.Wait()
+	}
+}

@@ -1,0 +1,96 @@
+package service
+
+import (
+	"context"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/web/client"
+)
+
+// programJobFlags are the flags of "enqueue --kind". They have no environment variables.
+func programJobFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "kind", Usage: "submit program jobs of the kind `NAME`, each with a file as its input", DefaultText: "hash jobs", Category: term.GroupProgramJob},
+		&cli.DurationFlag{Name: "delay", Usage: "start no earlier than `DURATION` from now, at most 366d", DefaultText: "none", Category: term.GroupProgramJob},
+		&cli.StringFlag{Name: "run-at", Usage: "start no earlier than `TIME`, such as 2030-01-31T09:00:00Z", Category: term.GroupProgramJob},
+		&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times", Value: jobs.DefaultRetries, Category: term.GroupProgramJob},
+		&cli.DurationFlag{Name: "max-backoff", Usage: "wait at most `DURATION` before a retry, up to 24h", DefaultText: "1m", Category: term.GroupProgramJob},
+		&cli.DurationFlag{Name: "job-timeout", Usage: "fail an attempt after `DURATION`", DefaultText: "never", Category: term.GroupProgramJob},
+		&cli.StringFlag{Name: "name", Usage: "`NAME` of the job in lists", DefaultText: "the file's name", Category: term.GroupProgramJob},
+		&cli.StringFlag{Name: "label", Usage: "label the jobs with `TEXT`, for filters", Category: term.GroupProgramJob},
+		&cli.GenericFlag{Name: "arg", Usage: "pass `ARGUMENT` to the job; may be repeated", Value: &term.FileNames{}, Category: term.GroupProgramJob},
+	}
+}
+
+// submitFunc submits one input under an idempotency key.
+type submitFunc func(ctx context.Context, cl *client.Client, in hashInput, key string) (jobs.View, error)
+
+// hashSubmitter returns the function that submits the hash jobs of enqueue. Its result has only an ID
+// and a durability.
+func hashSubmitter(c *cli.Context, o client.EnqueueOptions) (submitFunc, error) {
+	for _, f := range programJobFlags() {
+		if name := f.Names()[0]; c.IsSet(name) {
+			return nil, term.Usagef("--%s needs --kind NAME: it does not apply to hash jobs", name)
+		}
+	}
+	iterations, err := iterationsOf(c)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, cl *client.Client, in hashInput, key string) (jobs.View, error) {
+		o := o
+		o.Key = key
+		id, d, err := cl.Enqueue(ctx, in.data, iterations, o)
+		return jobs.View{Job: jobs.Job{ID: id}, Durability: d}, err
+	}, nil
+}
+
+// programSubmitter returns the function that submits the jobs of "enqueue --kind".
+func programSubmitter(c *cli.Context) (submitFunc, error) {
+	for _, name := range []string{"iterations", "checkpoints", "verify"} {
+		// A variable that is meant for hash jobs is ignored.
+		if c.IsSet(name) && os.Getenv(term.EnvPrefix+strings.ToUpper(name)) == "" {
+			return nil, term.Usagef("--%s cannot be used with --kind: it applies only to hash jobs", name)
+		}
+	}
+	task := client.Task{
+		Kind: c.String("kind"), Name: c.String("name"), Label: c.String("label"), Args: c.Generic("arg").(*term.FileNames).List,
+		Priority: c.Int("priority"), Retries: c.Int("retries"), Needs: client.Needs{Timeout: c.Duration("job-timeout")},
+		Delay: c.Duration("delay"), MaxBackoff: c.Duration("max-backoff"),
+	}
+	if err := jobs.CheckKind("flag", task.Kind); err != nil {
+		return nil, term.Usagef("%w", err)
+	}
+	if task.Retries == 0 {
+		task.Retries = -1 // 0 would mean the default
+	}
+	if c.IsSet("run-at") {
+		if c.IsSet("delay") {
+			return nil, term.Usagef("--delay cannot be used with --run-at; give one of them")
+		}
+		var err error
+		if task.RunAt, err = time.Parse(time.RFC3339, strings.ToUpper(strings.Replace(term.Unquote(c.String("run-at")), " ", "T", 1))); err != nil {
+			return nil, term.Usagef("--run-at must be an RFC 3339 time with a zone, such as 2030-01-31T09:00:00Z: %q given", c.String("run-at"))
+		}
+	}
+	return func(ctx context.Context, cl *client.Client, in hashInput, key string) (jobs.View, error) {
+		t := task
+		t.Input, t.Key = in.data, key
+		if t.Name == "" && in.name != "-" {
+			t.Name = jobNameOf(in.name)
+		}
+		return cl.Submit(ctx, t)
+	}, nil
+}
+
+// jobNameOf returns the end of a file's name, in a form that nodes accept as a job's name.
+func jobNameOf(file string) string {
+	return clipName(display.Printable(file))
+}

@@ -1,0 +1,239 @@
+package service
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/web/api"
+)
+
+func FleetCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	order := func(do, usage string, each bool) *cli.Command {
+		c := &cli.Command{Name: do, Usage: usage, Flags: []cli.Flag{term.NodeFlag(), term.DocumentFlag()}, Action: func(c *cli.Context) error { return fleetOrder(c, ui, own, do, each) }}
+		if each {
+			c.ArgsUsage = "INSTANCE..."
+		}
+		return c
+	}
+	return &cli.Command{
+		Name:  "fleet",
+		Usage: "inspect and control the instances of the fleet",
+		Subcommands: []*cli.Command{
+			{Name: "ls", Usage: "list the instances with their load and price", Flags: []cli.Flag{term.NodeFlag(), term.ListFlag()}, Action: term.WithoutArgs(clientAction(ui, own, fleetList))},
+			{
+				Name: "explain", Usage: "show the latest scaling decisions, newest first",
+				Flags:  []cli.Flag{&cli.IntFlag{Name: "limit", Usage: "show the last `N` decisions", Value: 10}, term.NodeFlag(), term.LinesFlag()},
+				Action: term.WithoutArgs(clientAction(ui, own, fleetExplain)),
+			},
+			order(api.FleetDrain, "stop leasing jobs to instances; they release their jobs and terminate", true),
+			order(api.FleetTerminate, "terminate instances now; their jobs resume on other workers from the last checkpoint", true),
+			order(api.FleetPause, "stop launching instances; unneeded instances are still terminated", false),
+			order(api.FleetResume, "resume launching instances", false),
+		},
+	}
+}
+
+func fleetList(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	cl := newClient(c, own)
+	defer cl.Close()
+	f, err := cl.Fleet(c.Context)
+	if err != nil {
+		return err
+	}
+	f.Decisions = nil
+	return printFleet(ui, term.Format(c), f)
+}
+
+func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
+	switch {
+	case f == term.FormatID:
+		if fleet.Kind == "none" { // the output would otherwise be empty
+			ui.Say("this node has no fleet")
+		}
+		return term.PrintLines(ui.Stdout, f, fleet.Instances, func(i api.Instance) string { return i.ID })
+	case f != term.FormatTable:
+		return term.PrintJSON(ui.Stdout, f, fleet)
+	case fleet.Kind == "none":
+		_, err := fmt.Fprintln(ui.Stdout, "This node has no fleet.")
+		return err
+	}
+	fmt.Fprintln(ui.Stdout, fleetLine(fleet))
+	if fleet.Held != "" && fleet.Paused == "" {
+		fmt.Fprintf(ui.Stdout, "Limited by %s.\n", fleet.Held)
+	}
+	if fleet.Paused != "" {
+		fmt.Fprintf(ui.Stdout, "Launches are paused: %s.\n", fleet.Paused)
+	}
+	now := time.Now()
+	rows := make([][]any, len(fleet.Instances))
+	for n, i := range fleet.Instances {
+		market := "on demand"
+		if i.Spot {
+			market = "Spot"
+		}
+		age, seen := "", ""
+		if i.LaunchedAt != nil {
+			age = display.Duration(now.Sub(*i.LaunchedAt))
+		}
+		if i.SeenAt != nil {
+			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
+		}
+		rows[n] = []any{i.ID, i.State, i.Slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, perHour(i.PricePerHour)}
+	}
+	return term.PrintTable(ui.Stdout, []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "LEASES/LANES", "RATE", "AGE", "SEEN", "PRICE"}, rows)
+}
+
+// fleetLine summarises the workers and their cost in one line. An unknown value is
+// never shown as 0.
+func fleetLine(f api.FleetStatus) string {
+	line := fmt.Sprintf("%d running, ", f.Running)
+	if f.Booting > 0 {
+		line = fmt.Sprintf("%d booting, ", f.Booting) + line
+	}
+	line += fmt.Sprintf("%d wanted, limit %s.", f.Want, jobs.Plural(f.Max, "worker"))
+	if f.Kind == node.FleetProcess {
+		return line + " The workers are local processes."
+	}
+	price, spent := "Price unknown", fmt.Sprintf("$%.2f today", f.SpentToday)
+	if f.PricePerHour != nil {
+		price = perHour(f.PricePerHour) + " now, list price without volumes"
+	}
+	switch {
+	case f.SpentUnknown && f.SpentToday > 0:
+		spent = "more than " + spent
+	case f.SpentUnknown && f.PricePerHour == nil:
+		return line + " Price unknown: give --prices TYPE=DOLLARS to both nodes."
+	case f.SpentUnknown:
+		spent = "today's cost is unknown"
+	}
+	return line + " " + price + "; " + spent + "."
+}
+
+// perHour formats an hourly price. An unknown price is never shown as 0.
+func perHour(price *float64) string {
+	if price == nil {
+		return "n/a"
+	}
+	return fmt.Sprintf("$%.4g/h", *price)
+}
+
+func fleetExplain(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	limit := c.Int("limit")
+	if limit < 1 {
+		return term.Usagef("--limit must be at least 1: %d given", limit)
+	}
+	cl := newClient(c, own)
+	defer cl.Close()
+	f, err := cl.Fleet(c.Context)
+	if err != nil {
+		return err
+	}
+	f.Decisions = f.Decisions[:min(limit, len(f.Decisions))]
+	switch term.Format(c) {
+	case term.FormatJSON:
+		out := map[string]any{"decisions": append([]api.FleetDecision{}, f.Decisions...)}
+		if f.Programs != nil {
+			out["programs"] = f.Programs
+		}
+		return term.PrintJSON(ui.Stdout, term.FormatJSON, out)
+	case term.FormatJSONL:
+		if f.Kind == "none" { // the output would otherwise be empty
+			ui.Say("this node has no fleet")
+		}
+		return term.PrintLines(ui.Stdout, term.FormatJSONL, f.Decisions, nil)
+	}
+	switch {
+	case f.Kind == "none":
+		fmt.Fprintln(ui.Stdout, "This node has no fleet.")
+	case len(f.Decisions) == 0:
+		fmt.Fprintln(ui.Stdout, "No scaling decisions yet.")
+	case f.Programs != nil:
+		if err := explainPrograms(ui.Stdout, f); err != nil {
+			return err
+		}
+	}
+	for _, d := range f.Decisions {
+		printExplanation(ui.Stdout, d)
+	}
+	return nil
+}
+
+// explainPrograms prints the backlog of each kind and its estimated cost.
+func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
+	span := func(seconds float64) string { return display.Duration(display.Seconds(min(seconds, 9e9))) }
+	var rows [][]any
+	for _, k := range f.Programs.Kinds {
+		run := fmt.Sprintf("%.3g s", k.RunSeconds)
+		if k.RunSeconds >= 100 {
+			run = span(k.RunSeconds)
+		}
+		if !k.Measured {
+			run += " (estimate; no job has finished)"
+		}
+		rows = append(rows, []any{k.Kind, jobs.Commas(k.Queued), jobs.Commas(k.Running), run})
+	}
+	if err := term.PrintTable(stdout, []string{"KIND", "QUEUED", "LEASED", "DURATION"}, rows); err != nil {
+		return err
+	}
+	for _, k := range f.Programs.Kinds {
+		if k.Unfit > 0 {
+			fmt.Fprintf(stdout, "The fleet cannot run %s: %s.\n", jobs.Plural(k.Unfit, k.Kind+" job"), k.Why)
+		}
+	}
+	cost := ""
+	if d := f.Programs.Dollars; d != nil {
+		cost = fmt.Sprintf(": about $%.4f on top of today's $%.4f", *d, f.SpentToday)
+	} else if f.Kind == node.FleetEC2 {
+		cost = "; give --prices TYPE=DOLLARS to both nodes to see the cost"
+	}
+	if s := f.Programs.MachineSeconds; s > 0 {
+		fmt.Fprintf(stdout, "These jobs need %s of machine time, including boot and idle time%s.\n", span(s), cost)
+	}
+	_, err := fmt.Fprintln(stdout)
+	return err
+}
+
+func printExplanation(stdout io.Writer, d api.FleetDecision) {
+	at := d.At.Local().Format(time.DateTime)
+	if d.Times > 1 {
+		at += fmt.Sprintf(" to %s, %d times", d.LastAt.Local().Format(time.TimeOnly), d.Times)
+	}
+	fmt.Fprintf(stdout, "%s  %s\n", at, d.Why)
+	for _, a := range d.Actions {
+		if a.Do != "launch" { // launches are described by d.Outcome
+			fmt.Fprintf(stdout, "    %s %s: %s\n", a.Do, a.Instance, a.Why)
+		}
+	}
+	for _, o := range d.Outcome {
+		fmt.Fprintf(stdout, "    %s\n", o)
+	}
+}
+
+func fleetOrder(c *cli.Context, ui *term.Terminal, own PrivateNode, do string, each bool) error {
+	instances := []string{""}
+	if each {
+		if instances = listArgs(c); len(instances) == 0 {
+			return term.Usagef("%s needs instance IDs; 'workmanager fleet ls' lists them", do)
+		}
+	} else if err := term.NoArgs(c); err != nil {
+		return err
+	}
+	cl := newClient(c, own)
+	defer cl.Close()
+	var f api.FleetStatus
+	for _, id := range instances {
+		var err error
+		if f, err = cl.OrderFleet(c.Context, do, id); err != nil {
+			return term.WithNotFoundHint(err, "'workmanager fleet ls' lists the instances")
+		}
+	}
+	f.Decisions = nil
+	return printFleet(ui, term.Format(c), f)
+}

@@ -1,0 +1,228 @@
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+func JobCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	formats := func() []cli.Flag { return []cli.Flag{term.NodeFlag(), term.DocumentFlag(term.FormatID)} }
+	return &cli.Command{
+		Name:  "job",
+		Usage: "inspect, wait for, cancel, retry and list jobs",
+		Description: "--node @own selects the private node, which has the jobs of your local runs. It is the\n" +
+			"default when no node listens at " + term.DefaultNode + ".",
+		Subcommands: withPrivateHint(own, append([]*cli.Command{
+			{
+				Name: "get", Usage: "show the current state of jobs", ArgsUsage: "ID|NAME...|-",
+				Flags:        formats(),
+				BashComplete: completeIDs(ui, own),
+				Action:       clientAction(ui, own, jobGet),
+			},
+			{
+				Name: "wait", Usage: "wait for jobs to finish; exit 3 if any failed, was cancelled or was purged", ArgsUsage: "ID...|-",
+				Flags:        append(append([]cli.Flag{timeoutFlag()}, formats()...), term.ProgressFlags()...),
+				BashComplete: completeIDs(ui, own),
+				Action:       clientAction(ui, own, jobWait),
+			},
+			{
+				Name: "cancel", Usage: "cancel jobs, or erase them with --purge", ArgsUsage: "ID...|-",
+				Description: "A finished job keeps its state. --purge erases a job's stored data, including its\n" +
+					"result, and cannot be undone.\n\n" +
+					"With a filter instead of IDs, cancels all matching unfinished jobs, or with --purge\n" +
+					"erases all matching jobs:\n\n" +
+					"   workmanager job cancel --run episode-12",
+				Flags: slices.Concat([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "also erase the stored data, checkpoints and result", DisableDefaultText: true}}, actionFlags(),
+					[]cli.Flag{&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "purge the selected jobs without the confirmation prompt on a terminal", Category: term.GroupFilter, DisableDefaultText: true}}, formats()),
+				BashComplete: completeIDs(ui, own),
+				Action:       clientAction(ui, own, jobCancel),
+			},
+			retryCommand(ui, own, formats()),
+			explainCommand(ui, own),
+			logsCommand(ui, own),
+			{
+				Name: "receipt", Usage: "print a signed receipt for a completed hash job", ArgsUsage: "ID",
+				Description:  "The responding node signs the receipt. 'workmanager verify --receipt FILE' checks it offline.",
+				Flags:        []cli.Flag{term.NodeFlag(), term.OutputFlag(term.FormatJSON, term.FormatJSONL, term.FormatTable)},
+				BashComplete: completeIDs(ui, own),
+				Action:       clientAction(ui, own, jobReceipt),
+			},
+			listCommand(ui, own),
+		}, blobCommands(ui, own)...)),
+	}
+}
+
+func jobGet(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	cl, done := clientOrPrivate(c, own)
+	defer done()
+	ids, err := readJobs(c, ui, cl)
+	if err != nil {
+		return err
+	}
+	if len(ids) != 1 || term.Format(c) != term.FormatTable {
+		return eachJob(c, ui, ids, func(id jobs.ID) (jobs.View, error) { return cl.Job(c.Context, id, 0) })
+	}
+	v, details, err := cl.Details(c.Context, ids[0])
+	if err != nil {
+		return err
+	}
+	return printJob(ui.Stdout, v, details, term.NodeArg(c))
+}
+
+func jobCancel(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	do := api.DoCancel
+	if c.Bool("purge") {
+		do = api.DoPurge
+	}
+	return applyAction(c, ui, own, do, func(c *cli.Context) error {
+		ids, err := readIDs(c, ui)
+		if err != nil {
+			return err
+		}
+		cl, done := clientOrPrivate(c, own)
+		defer done()
+		return eachJob(c, ui, ids, func(id jobs.ID) (jobs.View, error) {
+			return cl.Cancel(c.Context, id, do == api.DoPurge, jobs.AckDefault)
+		})
+	})
+}
+
+func jobReceipt(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	if c.NArg() != 1 {
+		return term.Usagef("job receipt needs one ID, got %d arguments", c.NArg())
+	}
+	id, err := jobs.ParseID(c.Args().First())
+	if err != nil {
+		return term.Usagef("%w", err)
+	}
+	cl, done := clientOrPrivate(c, own)
+	defer done()
+	r, err := cl.Receipt(c.Context, id)
+	if err != nil {
+		return err
+	}
+	if term.Format(c) == term.FormatTable { // the signed lines themselves
+		_, err = fmt.Fprintf(ui.Stdout, "%spublic_key %x\nsignature %x\n", r.Canonical(), r.PublicKey, r.Signature)
+		return err
+	}
+	return term.PrintJSON(ui.Stdout, term.Format(c), r)
+}
+
+// eachJob calls call for each ID, prints the returned jobs, and returns the first error. Any error
+// other than "not found" ends the loop.
+func eachJob(c *cli.Context, ui *term.Terminal, ids []jobs.ID, call func(jobs.ID) (jobs.View, error)) (err error) {
+	var list jobs.List
+	var first error
+	for _, id := range ids {
+		v, err := call(id)
+		if err == nil {
+			list.Jobs = append(list.Jobs, v)
+			continue
+		}
+		if first == nil {
+			first = err
+		} else {
+			ui.Say("%v", err)
+		}
+		if jobs.CodeOf(err) != jobs.CodeNotFound {
+			break
+		}
+	}
+	if len(list.Jobs) > 0 || first == nil {
+		if len(ids) == 1 && term.Format(c) == term.FormatTable {
+			err = printJob(ui.Stdout, list.Jobs[0], api.JobDetails{}, "")
+		} else {
+			err = printJobs(ui.Stdout, term.Format(c), list)
+		}
+	}
+	return cmp.Or(first, err)
+}
+
+// printJob prints one job in full. node is appended to suggested commands.
+func printJob(stdout io.Writer, v jobs.View, d api.JobDetails, node string) error {
+	if v.Task != nil {
+		return printProgramJob(stdout, v, d, node)
+	}
+	line := func(name string, value any) {
+		if s := fmt.Sprint(value); s != "" {
+			fmt.Fprintf(stdout, "%-12s%s\n", name, display.Printable(s))
+		}
+	}
+	j := wire.JobOf(v)
+	line("id", j.ID)
+	line("state", j.State)
+	line("iterations", j.Iterations)
+	line("done", fmt.Sprintf("%d (%s)", j.Done, percent(j.Done, j.Iterations)))
+	if v.Rate > 0 {
+		line("rate", display.Number(v.Rate)+" it/s, ETA "+display.Duration(v.ETA()))
+	}
+	line("owner", j.Owner)
+	line("priority", j.Priority)
+	if j.ResumedFrom > 0 {
+		line("resumed", fmt.Sprintf("from iteration %d, the result of another job with the same data", j.ResumedFrom))
+	}
+	if j.Checkpoints > 0 {
+		line("checkpoints", j.Checkpoints)
+	}
+	line("value", j.Value)
+	line("error", j.Error)
+	line("durability", j.Durability+reason(j.DurabilityReason))
+	line("attempts", j.Attempts)
+	line("worker", j.Worker)
+	line("node", j.Node)
+	if j.Pulled {
+		line("pulled", "yes")
+	}
+	if j.Purged {
+		line("purged", "yes")
+	}
+	line("created", j.CreatedAt.Local().Format(timeLayout))
+	if j.FinishedAt != nil {
+		line("finished", fmt.Sprintf("%s, after %s", j.FinishedAt.Local().Format(timeLayout), display.Duration(j.FinishedAt.Sub(j.CreatedAt))))
+	}
+	return nil
+}
+
+const timeLayout = "2006-01-02 15:04:05.000 MST"
+
+func reason(s string) string {
+	if s == "" {
+		return ""
+	}
+	return ": " + s
+}
+
+func jobWait(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	ids, err := readIDs(c, ui)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs keep running; repeat the command to wait again")
+	defer cancel()
+	cl, done := clientOrPrivate(c, own)
+	defer done()
+	m, stopMeter := ui.StartMeter(c, "jobs", len(ids))
+	var list jobs.List
+	err = awaitAll(ctx, ui, cl, ids, m, func(_ int, v jobs.View) error {
+		list.Jobs = append(list.Jobs, v)
+		return nil
+	})
+	stopMeter()
+	if len(list.Jobs) > 0 || err == nil {
+		err = cmp.Or(err, printJobs(ui.Stdout, term.Format(c), list))
+	}
+	if err == nil {
+		err = jobFailure(list.Jobs)
+	}
+	return err
+}

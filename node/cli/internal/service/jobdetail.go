@@ -1,0 +1,125 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs"
+	"workmanager/node/internal/display"
+	"workmanager/web/api"
+	"workmanager/web/client"
+	"workmanager/web/wire"
+)
+
+const (
+	// A list fetches the queue positions of at most maxPositions jobs, positionFetchers at a time.
+	maxPositions, positionFetchers = 50, 4
+	// detailTimeout bounds the total time spent fetching details.
+	detailTimeout = 5 * time.Second
+)
+
+// openJobDetails returns the DETAIL column of "job ls" for each unfinished job: why the job waits, or for
+// how long the job has run. An entry is "" if jobDetail is more informative or a request failed.
+// A job's kind is the name by which workers request the job. View.Kind and View.Task are empty for a hash job;
+// Task.Done is the reported progress from 0 to 1, and Task.Tries lists earlier attempts.
+func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []string {
+	out := make([]string, len(list))
+	if !slices.ContainsFunc(list, func(v jobs.View) bool { return !v.Ended() }) {
+		return out
+	}
+	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
+	defer cancel()
+	l, err := cl.Kinds(ctx, api.JobFilter{}, 0)
+	if err != nil {
+		return out
+	}
+	kinds := map[string]api.Kind{}
+	for _, k := range l.Kinds {
+		kinds[k.Kind] = k
+	}
+	var queued []int
+	for i, v := range list {
+		switch k, known := kinds[cmp.Or(v.Kind, jobs.ChainKind)]; {
+		case v.Ended() || !known:
+		case v.Leased:
+			if durations := k.RunSeconds; len(durations) > 0 && v.Task != nil && v.Task.Done == 0 {
+				out[i] = display.Duration(display.Seconds(wire.JobOf(v).RunSeconds)) + " of about " + display.Duration(display.Seconds(durations[len(durations)/2]))
+			}
+		case v.Task != nil && v.Task.IsDelayed():
+		case k.Paused:
+			out[i] = "paused"
+		case v.Task != nil && v.Task.IsLocalOnly(): // only its "workmanager run" can execute it
+			if len(v.Task.Tries) == 0 {
+				out[i] = "waiting for its run"
+			}
+		case len(k.Workers) == 0 && k.Totals.Leased == 0 && v.Kind != "":
+			out[i] = "no worker for " + k.Kind
+		case len(queued) < maxPositions && (v.Task == nil || len(v.Task.Tries) == 0):
+			queued = append(queued, i)
+		}
+	}
+	forEach(ctx, len(queued), positionFetchers, func(i int) {
+		if e, err := cl.Explain(ctx, list[queued[i]].ID); err == nil {
+			out[queued[i]] = describePosition(e)
+		}
+	})
+	return out
+}
+
+func describePosition(e api.Explanation) string {
+	switch {
+	case e.Position == nil:
+		return ""
+	case e.AtLeast:
+		return jobs.Commas(*e.Position) + " or more ahead"
+	}
+	text := "position " + jobs.Commas(*e.Position+1)
+	if e.WaitSeconds > 0 {
+		text += ", about " + clockTime(time.Now().Add(display.Seconds(e.WaitSeconds)), "15:04")
+	}
+	return text
+}
+
+// jobDetail returns a job's progress, output size or error for the DETAIL column.
+func jobDetail(v jobs.View) string {
+	t := v.Task
+	switch {
+	case t == nil || v.Purged:
+		return strings.TrimSpace(percent(v.Done, v.Iterations) + " " + display.Printable(note(v)))
+	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
+		return "output expired"
+	case v.Rank == jobs.Completed:
+		return humanize.IBytes(uint64(max(t.Output.Size, 0)))
+	case v.Leased && t.Done > 0:
+		return fmt.Sprintf("%.0f%%, on %s", 100*t.Done, v.Worker)
+	case v.Leased && t.IsLocalOnly(): // the lease names the run, which may use a host
+		return "running"
+	case v.Leased:
+		return "on " + v.Worker
+	case v.Rank == jobs.Open && t.IsDelayed():
+		return describeDelay(t)
+	case v.Rank == jobs.Open && len(t.Tries) > 0:
+		return "retrying after " + display.Printable(t.Tries[len(t.Tries)-1].Error)
+	}
+	return display.Printable(v.Err)
+}
+
+// describeDelay returns why a delayed job waits, and until when.
+func describeDelay(t *jobs.Task) string {
+	due := clockTime(t.Due, time.TimeOnly)
+	switch {
+	case t.Phase == jobs.Scheduled:
+		return "scheduled for " + due
+	case t.Snoozed:
+		return "snoozed until " + due
+	case len(t.Tries) > 0:
+		return "retrying at " + due + " after " + display.Printable(t.Tries[len(t.Tries)-1].Error)
+	}
+	return "retrying at " + due
+}

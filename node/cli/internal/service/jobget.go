@@ -1,0 +1,152 @@
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+const stderrTailLines = 3
+
+// printProgramJob prints a program job for "job get". node is the --node argument for suggested commands.
+func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node string) error {
+	var b strings.Builder
+	field := func(name string, lines ...string) {
+		for _, line := range lines {
+			if line != "" {
+				fmt.Fprintf(&b, "%-10s%s\n", name, display.Printable(line))
+				name = ""
+			}
+		}
+	}
+	j, t := wire.JobOf(v), v.Task
+	state := string(v.State())
+	switch {
+	case v.Purged:
+		state += ", purged"
+	case v.Rank == jobs.Open || v.Rank == jobs.Failed:
+		state = joinNonEmpty(", ", state, jobDetail(v))
+	}
+	if j.FinishedAt != nil {
+		state += ", " + clockTime(*j.FinishedAt, time.TimeOnly)
+	}
+	field("name", j.Name)
+	field("state", state)
+	if !t.RunAt.IsZero() {
+		field("run at", t.RunAt.Local().Format(time.RFC3339))
+	}
+	if v.Rank == jobs.Failed {
+		field("cause", failureCause(t, d))
+	}
+	field("command", term.ShellLine(d.Command...))
+	if len(d.Command) == 0 || d.Command[0] != j.Kind {
+		field("kind", j.Kind) // the name under which workers ask for the job
+	}
+	field("files", term.ShellLine(d.Files...))
+	field("env", term.ShellLine(d.Env...))
+	if j.Run != "" {
+		field("run", joinNonEmpty(", by ", runTitle(j.Run), j.Owner))
+	} else {
+		field("owner", j.Owner)
+	}
+	if t.Tags.Label != runTitle(j.Run) {
+		field("label", t.Tags.Label)
+	}
+	if j.Priority > 0 {
+		field("priority", fmt.Sprint(j.Priority))
+	}
+	in, out := cmp.Or(d.Input, &api.JobContent{}), cmp.Or(d.Output, &api.JobContent{})
+	input, output := "none", "none"
+	if t.Input.Size > 0 {
+		input = joinNonEmpty(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
+	} else if t.Needs.Arch == jobs.NoArch { // matches no worker: only the submitter can run the job
+		input = "not uploaded; it is on the machine of the run"
+	}
+	if v.Rank == jobs.Completed {
+		if output = joinNonEmpty(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Delivered {
+			output += ", stored only in that file"
+		} else if t.Expired {
+			output += ", expired"
+		}
+	}
+	field("input", input)
+	field("output", output)
+	field("attempts", attemptLines(t.Tries)...)
+	stderr := strings.FieldsFunc(d.StderrTail, func(r rune) bool { return r == '\n' || r == '\r' })
+	if len(stderr) > stderrTailLines {
+		stderr = append(stderr[len(stderr)-stderrTailLines:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", stderrTailLines, j.ID+node))
+	}
+	field("stderr", stderr...)
+	if in.Type != "" || j.Run != "" && len(d.Command) > 0 {
+		field("reproduce", reproduceCommand(&j, &d, node)...)
+		if len(d.Command) == 1 && d.Command[0] == j.Kind && d.Dir == "" && !j.LocalOnly {
+			field("", "(or the command that your workers run for this kind)")
+		}
+		field("directory", d.Dir)
+	}
+	if v.Rank == jobs.Failed && j.LocalOnly {
+		field("retry", "run the same 'workmanager run' command again; no worker can take this job")
+	}
+	field("stored", j.Durability+reason(j.DurabilityReason)) // on both nodes' disks, or on one
+	field("id", j.ID)
+	_, err := io.WriteString(stdout, b.String())
+	return err
+}
+
+// reproduceCommand returns the lines of a shell command that reproduces a job. The output file is
+// named after the job ID, so no existing file is overwritten.
+func reproduceCommand(j *api.Job, d *api.JobDetails, node string) []string {
+	command, out := term.ShellLine(d.Command...), " > "+j.ID+".out"
+	switch {
+	case d.Input != nil && d.Input.Type != "": // the node still has the input
+		return []string{"workmanager job input " + j.ID + node + ` \`, "| " + command + out}
+	case d.Stdin == api.StdinLine:
+		return []string{`printf '%s\n' ` + term.ShellLine(j.Name) + " | " + command + out}
+	case d.Stdin == api.StdinFile:
+		return []string{command + " < " + term.ShellLine(j.Name) + out}
+	case d.Stdin == api.StdinUnknown:
+		return []string{command + " < INPUT" + out, "(replace INPUT with the job's input file; the node has no copy)"}
+	}
+	return []string{command + " < /dev/null" + out}
+}
+
+func attemptLines(tries []jobs.Try) (lines []string) {
+	for i, try := range tries {
+		lines = append(lines, fmt.Sprintf("%d  %s  %s  %s  %s", i+1, clockTime(try.At, time.TimeOnly), display.Duration(display.Seconds(try.Secs)), cmp.Or(try.Worker, "?"), display.Fit(cmp.Or(try.Error, "ok"), 60)))
+		if usage := describeUsage(try.Usage); usage != "" {
+			lines = append(lines, "   "+usage)
+		}
+	}
+	return lines
+}
+
+// failureCause returns a diagnosis of a failed job from its input type and attempts, or "".
+func failureCause(t *jobs.Task, d api.JobDetails) string {
+	typeNote := ""
+	if d.Input != nil {
+		if actual := screen.TypeMismatch(t.Name, d.Input.Type); actual != "" {
+			typeNote = "the input looks like " + actual
+		}
+	}
+	if t.IsLocalOnly() { // the run is the only worker, whichever hosts it used
+		return typeNote
+	}
+	where, _ := screen.FailedWhere(t.Tries, t.Name, "")
+	return joinNonEmpty("; ", typeNote, where)
+}
+
+func joinNonEmpty(sep string, parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), sep)
+}

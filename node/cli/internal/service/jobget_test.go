@@ -1,0 +1,30 @@
+package service
+
+import (
+	"testing"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+func TestFailureCause_doesNotBlameTheOnlyPossibleWorker(t *testing.T) {
+	t.Parallel()
+	for arch, want := range map[string]string{"": "tried only on run-laptop", jobs.NoArch: ""} {
+		task := jobs.Task{Tries: []jobs.Try{{Worker: "run-laptop", Error: "exit 4"}}}
+		task.Needs.Arch = arch
+		if got := failureCause(&task, api.JobDetails{}); got != want {
+			t.Errorf("arch %q: got %q, want %q", arch, got, want)
+		}
+	}
+}
+
+func TestShare(t *testing.T) {
+	for _, tc := range []struct {
+		done, all uint64
+		want      string
+	}{{0, 0, "0%"}, {0, 5, "0%"}, {4999, 5000, "99%"}, {5, 5, "100%"}} {
+		if got := percent(tc.done, tc.all); got != tc.want {
+			t.Errorf("share(%d, %d) = %s, want %s", tc.done, tc.all, got, tc.want)
+		}
+	}
+}

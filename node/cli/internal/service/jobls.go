@@ -1,0 +1,278 @@
+package service
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/web/api"
+	"workmanager/web/client"
+	"workmanager/web/wire"
+)
+
+const (
+	listPageSize   = 1000 // jobs per request
+	maxErrorGroups = 200  // the node's limit for --by error
+	formatWide     = "wide"
+	minColumnWidth = 16 // columns are never truncated below this width
+)
+
+func listCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	return &cli.Command{
+		Name: "ls", Usage: "list jobs, newest first on a terminal and oldest first otherwise",
+		Description: "-o wide adds the ID, owner and worker, and does not truncate columns.\n\n" +
+			"--sort shows the wall time, CPU time, peak memory and host of each job's last finished attempt.\n" +
+			"CPU time includes the child processes that the program waited for. Peak memory is measured for the\n" +
+			"largest process; on Linux, a program smaller than about 20 MiB shows that much.\n\n" +
+			"  workmanager job ls --sort memory --limit 5",
+		Flags: append(filterFlags(),
+			filterFlag("by", "group failed jobs by `error`"),
+			&cli.StringFlag{Name: "state", Usage: "list only jobs in `STATE`: queued, leased, completed, failed, cancelled", DefaultText: "any"},
+			sortFlag(),
+			&cli.IntFlag{Name: "limit", Usage: "list at most `N` jobs", Value: 50},
+			&cli.StringFlag{Name: "after", Usage: "start after `CURSOR`, as printed by -o json"},
+			term.NodeFlag(), term.ListFlag(formatWide)),
+		Action: clientAction(ui, own, jobList),
+	}
+}
+
+func jobList(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	filter, given, err := parseFilter(c, own)
+	if err = cmp.Or(term.NoArgs(c), err); err != nil {
+		return err
+	}
+	f := term.Format(c)
+	s := client.Search{JobFilter: filter, Limit: c.Int("limit"), After: c.String("after")}
+	if s.Limit < 1 {
+		return term.Usagef("--limit must be at least 1: %d given", s.Limit)
+	}
+	if s.Sort, err = parseSort(c); err != nil {
+		return err
+	}
+	given = given || s.Sort != ""
+	cl, done := clientOrPrivate(c, own) // may fall back to the local node that "run" starts
+	defer done()
+	if c.IsSet("by") {
+		return listByError(c, ui, own, cl, s)
+	}
+	s.Newest = screen.IsTerminal(ui.Stdout) && (f == term.FormatTable || f == formatWide) && s.After == "" && s.Sort == ""
+	all, totals, err := collectJobs(c, cl, s, given || s.Newest)
+	if errors.Is(err, client.ErrOldNode) && !given {
+		ui.Say("listing oldest first: the node runs an earlier release")
+		s.Newest = false
+		all, totals, err = collectJobs(c, cl, s, false)
+	}
+	switch {
+	case err != nil:
+	case s.Sort != "" && (f == term.FormatTable || f == formatWide):
+		err = printUsageTable(ui.Stdout, all.Jobs, f == formatWide)
+	case f == formatWide || s.Newest && slices.ContainsFunc(all.Jobs, func(v jobs.View) bool { return v.Kind != "" }):
+		// Only program jobs have a Kind, the name by which workers ask for jobs.
+		err = printJobsByName(ui.Stdout, all.Jobs, openJobDetails(c.Context, cl, all.Jobs), f == formatWide)
+	default:
+		err = printJobs(ui.Stdout, f, all)
+	}
+	switch {
+	case err != nil:
+		return err
+	case s.Newest:
+		fmt.Fprintln(ui.Stderr, totalsLine(all, totals, jobs.State(s.State)))
+	case all.More && f != term.FormatJSON: // JSON output includes the cursor
+		ui.Say("more jobs match; raise --limit or continue with --after %s", all.Cursor)
+	}
+	if all.Apart != "" { // why jobs of the other node may be missing
+		ui.Say("%s", all.Apart)
+	}
+	if len(all.Jobs) == 0 && s.After == "" {
+		sayPrivateHint(c, ui, own)
+	}
+	return nil
+}
+
+// collectJobs reads up to s.Limit jobs, page by page. If find is false, it uses the plain list
+// request that every release supports.
+func collectJobs(c *cli.Context, cl *client.Client, s client.Search, find bool) (all jobs.List, totals jobs.Totals, err error) {
+	if find && s.After != "" { // only a first page reveals whether the node supports filters
+		_, _, err = cl.Find(c.Context, client.Search{JobFilter: s.JobFilter, Limit: 1})
+	}
+	all.More = true
+	for limit := s.Limit; err == nil && all.More && len(all.Jobs) < limit; s.After = all.Cursor {
+		before := all.Jobs
+		var t jobs.Totals
+		if s.Limit = min(limit-len(before), listPageSize); find {
+			all, t, err = cl.Find(c.Context, s)
+		} else {
+			all, err = cl.Jobs(c.Context, jobs.ListQuery{State: jobs.State(s.State), Limit: s.Limit, After: s.After})
+		}
+		all.Jobs, totals = append(before, all.Jobs...), cmp.Or(totals, t)
+	}
+	return all, totals, err
+}
+
+func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
+	shown := int64(len(l.Jobs))
+	if !l.More && t.Unsubmitted > 0 && (state == "" || state == jobs.StateQueued) {
+		return fmt.Sprintf("%s of %s; active runs have yet to submit the rest.", jobs.Commas(shown), jobs.Plural(shown+t.Unsubmitted, "job"))
+	}
+	if !l.More {
+		return jobs.Plural(shown, "job") + "."
+	}
+	all := jobs.Commas(max(t.Of(state), shown))
+	if t.AtLeast || t.Growing { // counting stopped early, or a run is still reading its inputs
+		all = "at least " + all
+	}
+	return fmt.Sprintf("%s of %s. Filter with --state, --kind, --run, --owner or --search, or raise --limit.", jobs.Commas(shown), all)
+}
+
+// printJobsByName prints a table of jobs, identified by name or else by ID. A non-empty entry
+// of details replaces the default DETAIL text of the job at the same index.
+func printJobsByName(stdout io.Writer, list []jobs.View, details []string, wide bool) error {
+	head := []string{"NAME", "KIND", "STATE", "DETAIL", "DURATION", "RUN"}
+	rows := make([][]any, len(list))
+	for i, v := range list {
+		j := wire.JobOf(v)
+		kind, detail, duration := cmp.Or(j.Kind, jobs.ChainKind), cmp.Or(details[i], jobDetail(v)), "-"
+		if j.RunSeconds > 0 {
+			duration = display.Duration(display.Seconds(j.RunSeconds))
+		}
+		rows[i] = []any{cell(j.Name), kind, v.State(), cell(detail), duration}
+		if wide {
+			rows[i] = append(rows[i], cell(j.Run), j.ID, cell(j.Owner), cell(j.Worker))
+		} else if rows[i] = append(rows[i], cell(runTitle(j.Run))); j.Name == "" {
+			rows[i][0] = v.ID
+		}
+	}
+	if wide {
+		return term.PrintTable(stdout, append(head, "ID", "OWNER", "WORKER"), rows)
+	}
+	return printFitted(stdout, head, rows)
+}
+
+func listByError(c *cli.Context, ui *term.Terminal, own PrivateNode, cl *client.Client, s client.Search) error {
+	f := term.Format(c)
+	switch {
+	case c.String("by") != "error":
+		return term.Usagef("--by must be error: %q given", c.String("by"))
+	case s.Search != "" || s.Since != "" || s.After != "" || s.State != "" && s.State != string(jobs.StateFailed):
+		return term.Usagef("--by error lists failed jobs and can be combined only with --kind, --run, --owner, --label and --error")
+	case f == term.FormatID && c.IsSet("output"):
+		return term.Usagef("-o id cannot be used with --by error; use -o table, json or jsonl")
+	}
+	s.State = ""
+	l, err := cl.Failures(c.Context, s.JobFilter, min(s.Limit, maxErrorGroups))
+	if err != nil {
+		return err
+	}
+	if f == term.FormatJSON {
+		return term.PrintJSON(ui.Stdout, f, l)
+	}
+	head := []string{"JOBS", "KIND", "ERROR", "LAST", "LIKELY CAUSE"}
+	hasExamples := slices.ContainsFunc(l.Failures, func(g api.Failure) bool { return g.Example != "" })
+	if hasExamples {
+		head = slices.Insert(head, 3, "EXAMPLE")
+	}
+	var rows [][]any
+	for _, g := range l.Failures {
+		cause := map[string]string{api.VerdictFiles: "input or dependency", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
+		if f == term.FormatTable || f == formatWide {
+			row := []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(cause)}
+			if hasExamples {
+				row = slices.Insert(row, 3, any(cell(g.Example)))
+			}
+			rows = append(rows, row)
+		} else if err := term.PrintJSON(ui.Stdout, term.FormatJSONL, g); err != nil {
+			return err
+		}
+	}
+	show := printFitted
+	if f == formatWide {
+		show = term.PrintTable
+	}
+	if err = show(ui.Stdout, head, rows); l.More {
+		ui.Say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxErrorGroups)
+	} else if len(rows) == 0 && f == term.FormatTable {
+		fmt.Fprintln(ui.Stderr, "No failed jobs.")
+	}
+	if len(l.Failures) == 0 {
+		sayPrivateHint(c, ui, own)
+	}
+	return err
+}
+
+// printFitted prints a table, truncating the widest string columns until it fits the terminal.
+func printFitted(stdout io.Writer, head []string, rows [][]any) error {
+	widths, minWidths := make([]int, len(head)), make([]int, len(head))
+	excess := -2 - screen.Width(stdout)
+	for i := range head {
+		widths[i], minWidths[i] = len(head[i]), minColumnWidth
+		for _, row := range rows {
+			n := display.Columns(fmt.Sprint(row[i]))
+			if _, isString := row[i].(string); !isString {
+				minWidths[i] = max(minWidths[i], n)
+			}
+			widths[i] = max(widths[i], n)
+		}
+		excess += widths[i] + 2
+	}
+	for ; excess > 0; excess-- {
+		widest := -1
+		for i, w := range widths {
+			if w > minWidths[i] && (widest < 0 || w >= widths[widest]) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			break
+		}
+		widths[widest]--
+	}
+	for _, row := range rows {
+		for i := range row {
+			if s, isString := row[i].(string); isString {
+				row[i] = display.Fit(s, widths[i])
+			}
+		}
+	}
+	return term.PrintTable(stdout, head, rows)
+}
+
+func cell(s string) string { return cmp.Or(display.Printable(s), "-") }
+
+// runTitle strips the unique "~" suffix from a run's name.
+func runTitle(run string) string {
+	if at := strings.LastIndexByte(run, '~'); at > 0 {
+		return run[:at]
+	}
+	return run
+}
+
+// clockTime formats a local time with layout, preceded by the date unless that is today.
+func clockTime(at time.Time, layout string) string {
+	if at = at.Local(); at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
+		layout = time.DateOnly + " " + layout
+	}
+	return at.Format(layout)
+}
+
+// printProgramJobs prints a table for a list that includes program jobs.
+func printProgramJobs(stdout io.Writer, list []jobs.View) error {
+	rows := make([][]any, len(list))
+	for i, v := range list {
+		name := ""
+		if v.Task != nil {
+			name = display.Printable(v.Task.Name)
+		}
+		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), jobDetail(v), v.CreatedAt.Local().Format(time.DateTime)}
+	}
+	return term.PrintTable(stdout, []string{"ID", "NAME", "KIND", "STATE", "DETAIL", "CREATED"}, rows)
+}

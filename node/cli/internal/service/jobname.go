@@ -1,0 +1,132 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
+	"workmanager/node/cli/internal/term"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// idPattern matches a job ID, including a truncated ID or one with a typo near the end.
+var idPattern = lazyregexp.New(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
+
+var errUnknownName = errors.New("no job has that name")
+
+// isJobName reports whether arg should be treated as a job name rather than as IDs.
+func isJobName(arg string) bool {
+	all := splitList(arg)
+	return arg != "-" && len(all) > 0 && !slices.ContainsFunc(all, idPattern.MatchString)
+}
+
+// jobArg resolves the command's only argument, an ID or a name, to a job ID.
+func jobArg(c *cli.Context, ui *term.Terminal, cl *client.Client) (jobs.ID, error) {
+	if c.NArg() != 1 {
+		return jobs.ID{}, term.Usagef("job %s needs one ID or name, got %d arguments", c.Command.Name, c.NArg())
+	}
+	if isJobName(c.Args().First()) {
+		return findJobByName(c, ui, cl, c.Args().First())
+	}
+	id, err := jobs.ParseID(c.Args().First())
+	if err != nil {
+		return id, term.Usagef("%w", err)
+	}
+	return id, nil
+}
+
+// findJobByName returns the newest job with the given name, preferring a case-sensitive match.
+// An unknown name may be a mistyped ID, so it is a usage error.
+func findJobByName(c *cli.Context, ui *term.Terminal, cl *client.Client, name string) (jobs.ID, error) {
+	name = clipName(name)
+	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
+	_, parseErr := jobs.ParseID(name)
+	switch {
+	case errors.Is(err, client.ErrOldNode):
+		return jobs.ID{}, term.Usagef("%w; the node runs an earlier release that cannot find jobs by name", parseErr)
+	case err != nil && c.Context.Err() == nil && strings.Trim(strings.ToLower(name), "0123456789abcdef-") == "":
+		return jobs.ID{}, term.Usagef("%w; lookup by name failed: %v", parseErr, err)
+	case err != nil:
+		return jobs.ID{}, err
+	case len(l.Jobs) == 0:
+		return jobs.ID{}, term.Usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reason(l.Apart))
+	}
+	n := totals.Of("")
+	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {
+		n, l.Jobs = n-int64(len(l.Jobs)-len(exact)), exact
+	}
+	if n > 1 {
+		ui.Say("%s have this name; using the newest", jobs.Plural(n, "job"))
+	}
+	return l.Jobs[0].ID, nil
+}
+
+// readIDs parses the job IDs in the arguments; "-" reads IDs from stdin. White space and commas
+// separate IDs. Invalid IDs are reported before any request is sent.
+func readIDs(c *cli.Context, ui *term.Terminal) ([]jobs.ID, error) { return readJobs(c, ui, nil) }
+
+// readJobs is like readIDs, but also resolves job names if cl is not nil.
+func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client) ([]jobs.ID, error) {
+	var ids []jobs.ID
+	var invalid []error
+	for _, arg := range c.Args().Slice() {
+		if cl != nil && isJobName(arg) {
+			id, err := findJobByName(c, ui, cl, arg)
+			if err != nil {
+				return nil, err
+			}
+			ids = append(ids, id)
+			continue
+		}
+		if arg == "-" {
+			b, err := io.ReadAll(ui.Stdin)
+			if err != nil {
+				return nil, fmt.Errorf("read job IDs from stdin: %w", err)
+			}
+			arg = string(jobs.Text(b))
+		} else if strings.TrimSpace(arg) == "" {
+			return nil, term.Usagef("a job ID is empty")
+		}
+		for _, word := range splitList(arg) {
+			id, err := jobs.ParseID(word)
+			if err != nil {
+				invalid = append(invalid, err)
+				continue
+			}
+			ids = append(ids, id)
+		}
+	}
+	switch {
+	case len(invalid) == 1:
+		return nil, term.Usagef("%w", invalid[0])
+	case len(invalid) > 1:
+		return nil, term.Usagef("%w; %d of the %d given are invalid", invalid[0], len(invalid), len(ids)+len(invalid))
+	case len(ids) == 0 && !c.Args().Present():
+		return nil, term.Usagef("%s needs a job ID, or - to read them from stdin", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "))
+	}
+	return ids, nil
+}
+
+// listArgs returns the IDs or names in the arguments. One argument may hold several, as in
+// "$(workmanager fleet ls)".
+func listArgs(c *cli.Context) []string { return splitList(strings.Join(c.Args().Slice(), "\n")) }
+
+func splitList(s string) []string {
+	return strings.FieldsFunc(s, func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\uFEFF", r)
+	})
+}
+
+// clipName shortens a name as run does when it submits a job: to the node's limit, keeping the end.
+func clipName(name string) string {
+	name = strings.ToValidUTF8(name, "\uFFFD")
+	return strings.ToValidUTF8(name[max(len(name)-jobs.MaxNameBytes, 0):], "")
+}

@@ -1,0 +1,238 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/tools/doctor"
+	"workmanager/node/keys"
+)
+
+// defaultGossip is the default gossip address, used only if the port is free.
+const defaultGossip = "127.0.0.1:7946"
+
+func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
+	def := node.Default()
+	return &cli.Command{
+		Name:  "node",
+		Usage: "run a node: the queue, its API and dashboard, and built-in workers",
+		Description: "Only one process can use a data directory at a time. SIGTERM and Ctrl-C shut the node\n" +
+			"down cleanly. Acknowledged jobs survive a crash.",
+		Flags: append([]cli.Flag{
+			&cli.StringFlag{Name: "name", Usage: "`NAME` of the node; it cannot be changed later", Value: def.Name},
+			&cli.StringFlag{Name: "listen", Usage: "serve the API at `HOST:PORT`", Value: def.Listen},
+			&cli.StringFlag{Name: "data-dir", Usage: "store the database in `DIR`, which is created if needed", Value: def.DataDir},
+			&cli.IntFlag{Name: "workers", Usage: "compute hash jobs on `N` cores; 0 disables the built-in workers", Value: def.Workers, DefaultText: "one per CPU, 0 with a fleet"},
+			&cli.StringFlag{Name: "binaries", Usage: "`DIR` with workmanager-linux-arm64 and -amd64, for instances whose architecture differs from this machine's"},
+			&cli.DurationFlag{Name: "retention", Usage: "keep finished jobs and their values for `DURATION`", Value: def.Retention},
+			&cli.DurationFlag{Name: "keep-outputs", Usage: "keep the outputs of program jobs, and the inputs of failed jobs, for `DURATION`", Value: def.KeepOutputs},
+			&cli.StringFlag{Name: "gossip", Usage: "listen for gossip at `HOST:PORT`, on UDP and TCP", Value: defaultGossip, Category: term.GroupPair},
+			&cli.BoolFlag{Name: "gossip-muted", Usage: "for tests: mute gossip once the peer is found", Hidden: true, Category: term.GroupPair},
+			&cli.StringSliceFlag{Name: "join", Usage: "join the peer at its gossip address `HOST:PORT`; may be repeated", Category: term.GroupPair},
+			&cli.StringFlag{Name: "advertise", Usage: "`HOST:PORT` at which the peer reaches this node's API", DefaultText: "the --listen address", Category: term.GroupPair},
+			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair; nodes of other pairs are rejected", Category: term.GroupPair},
+			&cli.DurationFlag{Name: "compare-interval", Usage: "compare data with the peer and verify stored blobs every `DURATION`", Value: def.CompareInterval, Category: term.GroupPair},
+			&cli.StringFlag{Name: "keys", Usage: "enable TLS, tokens and encrypted gossip with this node's `DIR` from 'workmanager init'", Category: term.GroupKeys},
+			&cli.StringFlag{Name: "tls-cert", Usage: "read the node's certificate from `FILE` instead of node.crt in --keys", Category: term.GroupKeys},
+			&cli.StringFlag{Name: "tls-key", Usage: "read the node's private key from `FILE` instead of node.key in --keys", Category: term.GroupKeys},
+			&cli.StringFlag{Name: "tls-ca", Usage: "read the CA certificate from `FILE` instead of ca.crt in --keys", Category: term.GroupKeys},
+			&cli.BoolFlag{Name: "insecure", Usage: "accept connections from other machines without TLS or tokens; every caller has full access", Category: term.GroupKeys, DisableDefaultText: true},
+			&cli.StringSliceFlag{Name: "allow-host", Usage: "without --keys, also accept requests for the host `NAME`; may be repeated", DefaultText: "localhost and the --listen address", Category: term.GroupKeys},
+			&cli.GenericFlag{Name: "clients", Usage: "`SCOPE` of the jobs that a client can see and cancel: own (submitted with a token of the same name) or all", Value: &term.Choice{Value: def.Clients, Of: []string{node.ClientsOwn, node.ClientsAll}}, Category: term.GroupKeys},
+			&cli.IntFlag{Name: "cache", Usage: "cache `N` results to complete repeated hash jobs immediately; 0 disables the cache", Value: def.CacheEntries},
+			&cli.DurationFlag{Name: "checkpoint-interval", Usage: "store a job's progress at most every `DURATION`", Value: def.CheckpointInterval},
+			&cli.Float64Flag{Name: "audit-rate", Usage: "recompute this `FRACTION` of the work to verify workers; 0 disables audits", Value: def.AuditRate},
+			&cli.GenericFlag{Name: "max-data-bytes", Usage: "maximum `SIZE` of a hash job's data", Value: &term.Size{Bytes: def.Limits.DataBytes}, Category: term.GroupLimits},
+			&cli.GenericFlag{Name: "max-input-bytes", Usage: "maximum `SIZE` of a program job's input or output", Value: &term.Size{Bytes: def.Limits.InputBytes}, Category: term.GroupLimits},
+			&cli.GenericFlag{Name: "max-content-bytes", Usage: "maximum total `SIZE` of inputs and outputs; one client may use a quarter; 0 means half of the available disk space", Value: &term.Size{Bytes: def.Limits.ContentBytes}, Category: term.GroupLimits},
+			&cli.IntFlag{Name: "max-top", Usage: "return at most `N` results per pull", Value: def.Limits.Top, Category: term.GroupLimits},
+			&cli.IntFlag{Name: "max-batch-jobs", Usage: "accept at most `N` jobs per batch", Value: def.Limits.BatchJobs, Category: term.GroupLimits},
+			&cli.GenericFlag{Name: "max-line-bytes", Usage: "maximum `SIZE` of a line in a batch", Value: &term.Size{Bytes: int64(def.Limits.BatchLineBytes)}, Category: term.GroupLimits},
+			&cli.Int64Flag{Name: "max-open-jobs", Usage: "reject new jobs while `N` jobs are unfinished", Value: def.Limits.OpenJobs, Category: term.GroupLimits},
+			&cli.Int64Flag{Name: "max-client-jobs", Usage: "allow `N` unfinished jobs per client (token name) across both nodes; 0 means no limit", Value: def.Limits.ClientJobs, DefaultText: "a quarter of --max-open-jobs", Category: term.GroupLimits},
+			&cli.GenericFlag{Name: "max-store-bytes", Usage: "maximum `SIZE` of the database; 0 means no limit", Value: &term.Size{Bytes: def.Limits.StoreBytes}, Category: term.GroupLimits},
+			&cli.Int64Flag{Name: "rate", Usage: "allow `N` requests per second per token and per address; 0 means no limit; loopback is exempt without --keys", Value: def.Limits.Rate, Category: term.GroupLimits},
+			&cli.GenericFlag{Name: "rate-bytes", Usage: "throttle request bodies to `SIZE` per second per token and per address; 0 means no limit", Value: &term.Size{Bytes: def.Limits.RateBytes}, Category: term.GroupLimits},
+			&cli.IntFlag{Name: "max-tries", Usage: "allow `N` invalid tokens per minute per address; 0 means no limit", Value: def.Limits.Tries, Category: term.GroupLimits},
+			&cli.IntFlag{Name: "max-waiters", Usage: "allow `N` concurrent long polls and streams; one token or address may use a quarter", Value: def.Limits.Waiters, Category: term.GroupLimits},
+			&cli.IntFlag{Name: "max-connections", Usage: "allow `N` concurrent connections; one address may use a quarter; 0 means no limit", Value: def.Limits.Conns, Category: term.GroupLimits},
+			&cli.StringFlag{Name: "debug-listen", Usage: "serve pprof profiles at the loopback address `HOST:PORT`", DefaultText: "disabled", Category: term.GroupLog},
+			logFormatFlag(),
+			logLevelFlag(),
+			term.ReportFlag(),
+		}, fleetFlags()...),
+		Action: term.WithoutArgs(func(c *cli.Context) error { return runNode(c, ui, hangup) }),
+	}
+}
+
+func nodeConfig(c *cli.Context) node.Config {
+	cfg := node.Default()
+	cfg.Name, cfg.Listen, cfg.DataDir = c.String("name"), c.String("listen"), c.String("data-dir")
+	cfg.Workers, cfg.Retention, cfg.CacheEntries = c.Int("workers"), c.Duration("retention"), c.Int("cache")
+	cfg.CheckpointInterval, cfg.AuditRate = c.Duration("checkpoint-interval"), c.Float64("audit-rate")
+	cfg.Gossip, cfg.GossipOptional, cfg.Join = c.String("gossip"), !c.IsSet("gossip") && !c.IsSet("join"), c.StringSlice("join")
+	cfg.Binaries = c.String("binaries")
+	cfg.Advertise, cfg.GossipMuted = c.String("advertise"), c.Bool("gossip-muted")
+	cfg.Keys = keys.Files{Dir: c.String("keys"), Cert: c.String("tls-cert"), Key: c.String("tls-key"), CA: c.String("tls-ca")}
+	cfg.Insecure, cfg.DebugListen = c.Bool("insecure"), c.String("debug-listen")
+	cfg.AllowHosts = c.StringSlice("allow-host")
+	cfg.Clients = c.Generic("clients").(*term.Choice).Value
+	if cfg.Keys.Given() && !c.IsSet("name") {
+		if name, err := keys.NodeName(cfg.Keys); err == nil { // otherwise node.New reports the error
+			cfg.Name = name
+		}
+	}
+	cfg.Cluster, cfg.CompareInterval = c.String("cluster"), c.Duration("compare-interval")
+	cfg.Fleet = fleetConfig(c)
+	cfg.Limits.DataBytes = c.Generic("max-data-bytes").(*term.Size).Bytes
+	cfg.Limits.InputBytes, cfg.Limits.ContentBytes = c.Generic("max-input-bytes").(*term.Size).Bytes, c.Generic("max-content-bytes").(*term.Size).Bytes
+	cfg.KeepOutputs = c.Duration("keep-outputs")
+	cfg.Limits.Top = c.Int("max-top")
+	cfg.Limits.BatchJobs = c.Int("max-batch-jobs")
+	cfg.Limits.BatchLineBytes = int(c.Generic("max-line-bytes").(*term.Size).Bytes)
+	cfg.Limits.OpenJobs, cfg.Limits.ClientJobs = c.Int64("max-open-jobs"), c.Int64("max-client-jobs")
+	cfg.Limits.StoreBytes = c.Generic("max-store-bytes").(*term.Size).Bytes
+	cfg.Limits.Rate, cfg.Limits.RateBytes = c.Int64("rate"), c.Generic("rate-bytes").(*term.Size).Bytes
+	cfg.Limits.Tries, cfg.Limits.Waiters, cfg.Limits.Conns = c.Int("max-tries"), c.Int("max-waiters"), c.Int("max-connections")
+	return cfg
+}
+
+func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
+	if c.IsSet("drain-seconds") && c.Float64("drain-seconds") == 0 {
+		return term.Usagef("--drain-seconds must be from 1 to 86400: 0 given")
+	}
+	cfg := nodeConfig(c)
+	if err := cfg.Validate(); err != nil {
+		return &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: errors.New(strings.ReplaceAll(err.Error(), "\n", "; ")), Hint: "workmanager node --help"}
+	}
+	if cfg.Keys.Dir != "" {
+		if err := checkKeysDir(cfg.Keys.Dir); err != nil {
+			return err
+		}
+	}
+	log, text := newLogger(c, ui)
+	defer flushRepeats(log)
+	node.Tune(cfg)
+	parts := node.Parts{Log: log, FleetUnconfined: checkFleetSandbox(c.Context, cfg, log)}
+	if os.Getenv("NOTIFY_SOCKET") != "" { // running under systemd
+		parts.Notify = func(state string) error {
+			_, err := daemon.SdNotify(false, state)
+			return err
+		}
+		var err error
+		if parts.Watchdog, err = daemon.SdWatchdogEnabled(false); err != nil {
+			log.Warn("cannot enable the systemd watchdog", "err", err)
+		}
+	}
+	if cfg.Keys.Given() || parts.Notify != nil { // systemctl reload must not stop a node without keys
+		parts.Reload = hangup.EnableReload()
+	}
+	n, err := node.New(cfg, parts)
+	if err != nil {
+		return err
+	}
+	if host, _, err := net.SplitHostPort(cfg.Listen); err == nil && doctor.IsLoopbackName(host, n.Addr()) {
+		log.Warn("the --listen host resolves to loopback; other machines cannot reach this node", "listen", cfg.Listen, "address", n.Addr())
+	}
+	switch f := term.Format(c); {
+	case f != term.FormatTable: // for scripts, which may have requested port 0
+		if err := term.PrintJSON(ui.Stdout, f, started{cfg.Name, scheme(cfg) + reachable(n.Addr()), n.GossipAddr(), cfg.DataDir, node.Version(), os.Getpid()}); err != nil {
+			return err
+		}
+	case text:
+		greet(ui, cfg, n.Addr())
+	}
+	return n.Run(c.Context)
+}
+
+// started is the JSON output of a node at startup.
+type started struct {
+	Node    string `json:"node"`
+	URL     string `json:"url"`
+	Gossip  string `json:"gossip,omitempty"`
+	DataDir string `json:"data_dir"`
+	Version string `json:"version"`
+	PID     int    `json:"pid"`
+}
+
+func scheme(cfg node.Config) string {
+	if cfg.Keys.Given() {
+		return "https://"
+	}
+	return "http://"
+}
+
+func logFormatFlag() cli.Flag {
+	return &cli.GenericFlag{Name: "log-format", Usage: "log `FORMAT`: auto, text, json; auto is text on a terminal", Value: &term.Choice{Value: "auto", Of: []string{"auto", "text", "json"}}, Category: term.GroupLog}
+}
+
+func logLevelFlag() cli.Flag {
+	return &cli.GenericFlag{Name: "log-level", Usage: "log `LEVEL`: debug, info, warn, error", Value: &term.Choice{Value: "info", Of: []string{"debug", "info", "warn", "error"}}, Category: term.GroupLog}
+}
+
+// newLogger returns the logger selected by the flags, and whether its format is text.
+func newLogger(c *cli.Context, ui *term.Terminal) (log *slog.Logger, text bool) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(c.Generic("log-level").(*term.Choice).Value)); err != nil {
+		panic("cli: slog rejects a --log-level choice: " + err.Error())
+	}
+	o := logOptions(level)
+	switch format := c.Generic("log-format").(*term.Choice).Value; {
+	case format == "text", format == "auto" && screen.IsTerminal(ui.Stderr):
+		return slog.New(newRepeatLimiter(slog.NewTextHandler(term.NewLossyLog(ui.Stderr), o))), true
+	}
+	return slog.New(newRepeatLimiter(slog.NewJSONHandler(term.NewLossyLog(ui.Stderr), o))), false
+}
+
+// logOptions formats durations as strings such as 2s; JSON logs would otherwise use nanoseconds.
+func logOptions(level slog.Level) *slog.HandlerOptions {
+	return &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if a.Value.Kind() == slog.KindDuration {
+			a.Value = slog.StringValue(a.Value.Duration().String())
+		}
+		return a
+	}}
+}
+
+// greet prints the node's address and example commands.
+func greet(ui *term.Terminal, cfg node.Config, addr string) {
+	dir, err := filepath.Abs(cfg.DataDir)
+	if err != nil {
+		dir = cfg.DataDir
+	}
+	if cfg.Keys.Given() { // the examples would need a token and a CA
+		fmt.Fprintf(ui.Stderr, "node %s: dashboard and API at https://%s, data in %s\n", cfg.Name, reachable(addr), dir)
+		return
+	}
+	url, other := "http://"+reachable(addr), ""
+	if url != term.DefaultNode {
+		other = " --node " + url
+	}
+	fmt.Fprintf(ui.Stderr, "node %s: dashboard and API at %s, data in %s\n", cfg.Name, url, dir)
+	fmt.Fprintf(ui.Stderr, "  curl -X PUT -d data=hello '%s/enqueue?iterations=5'\n", url)
+	self := os.Args[0]
+	if strings.Contains(self, "go-build") { // go run builds in a directory with this name
+		self = "go run ."
+	}
+	fmt.Fprintf(ui.Stderr, "  printf hello | %s enqueue - -n 5 --wait%s\n", self, other)
+}
+
+// reachable converts a listen address to an address for clients.
+func reachable(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
+	if ip := net.ParseIP(host); err == nil && ip != nil && ip.IsUnspecified() {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return addr
+}

@@ -1,0 +1,63 @@
+package service
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
+)
+
+// privateHint returns a hint to repeat a command that found no job, with the private node. The hint is
+// empty if the command has used that node, or if there are no private runs.
+func privateHint(c *cli.Context, own PrivateNode) string {
+	if !own.HasOtherRuns(c) {
+		return ""
+	}
+	var flags []string
+	for _, f := range c.Command.Flags {
+		name := f.Names()[0]
+		switch {
+		case !c.IsSet(name) || slices.Contains([]string{"node", "token", "ca", "after", "yes"}, name):
+		case f.(cli.DocGenerationFlag).TakesValue():
+			flags = append(flags, "--"+name, c.String(name))
+		case c.Bool(name):
+			flags = append(flags, "--"+name)
+		}
+	}
+	args := c.Args().Slice()
+	if slices.ContainsFunc(args, func(arg string) bool { return len(arg) > 1 && arg[0] == '-' }) {
+		args = append([]string{"--"}, args...)
+	}
+	return "your local runs are at the private node: " + c.Command.HelpName + " " + term.ShellLine(slices.Concat(flags, []string{"--node", term.PrivateAddress}, args)...)
+}
+
+// sayPrivateHint prints the privateHint, if any, of a command that succeeded without finding a job.
+func sayPrivateHint(c *cli.Context, ui *term.Terminal, own PrivateNode) {
+	if hint := privateHint(c, own); hint != "" {
+		ui.Say("hint: %s", hint)
+	}
+}
+
+// withPrivateHint makes the commands report an unknown job with the privateHint, if any.
+func withPrivateHint(own PrivateNode, commands []*cli.Command) []*cli.Command {
+	for _, command := range commands {
+		action := command.Action
+		command.Action = func(c *cli.Context) error {
+			err := action(c)
+			if jobs.CodeOf(err) != jobs.CodeNotFound && !errors.Is(err, errUnknownName) {
+				return err
+			}
+			hint := privateHint(c, own)
+			if hint == "" {
+				return err
+			}
+			f := term.Classify(c.Context, err)
+			f.Hint = hint
+			return f
+		}
+	}
+	return commands
+}

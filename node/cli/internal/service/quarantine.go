@@ -1,0 +1,95 @@
+package service
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/term"
+	"workmanager/web/api"
+)
+
+func QuarantineCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	reason := func() cli.Flag {
+		return &cli.StringFlag{Name: "reason", Usage: "record `TEXT` as the reason"}
+	}
+	return &cli.Command{
+		Name:  "quarantine",
+		Usage: "list quarantined workers, quarantine a worker, or lift its quarantine",
+		Subcommands: []*cli.Command{
+			{Name: "ls", Usage: "list quarantined workers and the reasons", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, term.NodeFlag(), term.ListFlag()}, Action: term.WithoutArgs(clientAction(ui, own, quarantineList))},
+			{
+				Name: "add", Usage: "quarantine workers at both nodes: revoke their leases and recompute their recent values", ArgsUsage: "WORKER...",
+				Flags: []cli.Flag{reason(), term.NodeFlag(), term.DocumentFlag()}, Action: func(c *cli.Context) error { return quarantineOrder(c, ui, own, api.QuarantineAdd) },
+			},
+			{
+				Name: "lift", Usage: "lift the quarantine of workers at both nodes; their first values are verified", ArgsUsage: "WORKER...",
+				Flags: []cli.Flag{reason(), term.NodeFlag(), term.DocumentFlag()}, Action: func(c *cli.Context) error { return quarantineOrder(c, ui, own, api.QuarantineLift) },
+			},
+		},
+	}
+}
+
+func quarantineList(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	cl := newClient(c, own)
+	defer cl.Close()
+	l, err := cl.Quarantines(c.Context)
+	if err != nil {
+		return err
+	}
+	return printQuarantines(c, ui, l, c.Bool("all"))
+}
+
+// printQuarantines prints the quarantined workers. If all is set, lifted quarantines are included.
+func printQuarantines(c *cli.Context, ui *term.Terminal, l api.QuarantineList, all bool) error {
+	shown := []api.Quarantine{}
+	for _, q := range l.Quarantines {
+		if all || q.State == api.StateQuarantined {
+			shown = append(shown, q)
+		}
+	}
+	l.Quarantines = shown
+	if !l.Replicated {
+		ui.Say("not yet replicated; the peer is updated when the nodes reconnect")
+	}
+	switch f := term.Format(c); {
+	case f == term.FormatID || f == term.FormatJSONL && c.Command.Name == "ls":
+		return term.PrintLines(ui.Stdout, f, shown, func(q api.Quarantine) string { return q.Worker })
+	case f != term.FormatTable:
+		return term.PrintJSON(ui.Stdout, f, l)
+	}
+	if len(shown) == 0 {
+		_, err := fmt.Fprintln(ui.Stdout, "No worker is quarantined.")
+		return err
+	}
+	rows := make([][]any, len(shown))
+	for i, q := range shown {
+		name, by := q.Worker, "node "+q.Node
+		if q.Inside {
+			name += " (built-in)"
+		}
+		if q.By != "" {
+			by = q.By + " at " + by
+		}
+		rows[i] = []any{name, q.State, q.At.Local().Format(time.DateTime), by, q.Reason}
+	}
+	return term.PrintTable(ui.Stdout, []string{"WORKER", "STATE", "SINCE", "BY", "REASON"}, rows)
+}
+
+func quarantineOrder(c *cli.Context, ui *term.Terminal, own PrivateNode, do string) error {
+	workers := listArgs(c)
+	if len(workers) == 0 {
+		return term.Usagef("%s needs worker names; 'workmanager status' lists them", do)
+	}
+	cl := newClient(c, own)
+	defer cl.Close()
+	var l api.QuarantineList
+	for _, w := range workers {
+		var err error
+		if l, err = cl.OrderQuarantine(c.Context, do, w, c.String("reason")); err != nil {
+			return term.WithNotFoundHint(err, "'workmanager quarantine ls' lists the quarantined workers")
+		}
+	}
+	return printQuarantines(c, ui, l, do == api.QuarantineLift)
+}

@@ -1,0 +1,89 @@
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+func limitCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	return &cli.Command{
+		Name: "limit", Usage: "show or change how many jobs of a kind run at once, and how fast they start",
+		Description: "A limit applies over all workers and both nodes, and survives restarts. In a partition\n" +
+			"each node applies the whole limit, so up to twice as many jobs may run: a concurrency\n" +
+			"of 1 is not a lock.\n\n" +
+			"A flag that is not given keeps its value, and with only --kind the limit is shown.\n" +
+			"Changing a limit requires the operator role.\n\n" +
+			"  workmanager queue limit --kind mail --concurrency 4 --rate 100/1m",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "kind", Usage: "the kind `NAME`; required", Category: term.GroupKindLimit},
+			&cli.IntFlag{Name: "concurrency", Usage: "run at most `N` jobs at once; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
+			&cli.StringFlag{Name: "rate", Usage: "start at most `COUNT/PERIOD` attempts, such as 100/1m; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
+			&cli.BoolFlag{Name: "clear", Usage: "remove both limits", DisableDefaultText: true, Category: term.GroupKindLimit},
+			term.NodeFlag(), term.DocumentFlag(),
+		},
+		Action: term.WithoutArgs(clientAction(ui, own, queueLimit)),
+	}
+}
+
+func queueLimit(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	kind := c.String("kind")
+	setsLimit := c.IsSet("concurrency") || c.IsSet("rate")
+	switch {
+	case kind == "":
+		return term.Usagef("--kind NAME is required: the kind of the jobs to limit")
+	case c.Bool("clear") && setsLimit:
+		return term.Usagef("--clear cannot be used with --concurrency or --rate; to remove one limit, set it to 0")
+	case c.IsSet("rate") && strings.TrimSpace(c.String("rate")) == "":
+		return term.Usagef("--rate is empty; give a rate such as 100/1m, or 0 to remove it")
+	}
+	if err := jobs.CheckKind("flag", kind); err != nil {
+		return term.Usagef("%w", err)
+	}
+	cl := newClient(c, own)
+	defer cl.Close()
+	limit, err := applyLimitFlags(c, cl, kind)
+	if err != nil {
+		return err
+	}
+	if setsLimit && term.IsPrivateNodeSelected(c) {
+		ui.Say("warning: the limit does not apply to local runs; use --jobs and --delay")
+	}
+	if term.Format(c) != term.FormatTable {
+		return term.PrintJSON(ui.Stdout, term.Format(c), limit)
+	}
+	concurrency := "unlimited"
+	if limit.Concurrency > 0 {
+		concurrency = fmt.Sprint(limit.Concurrency)
+	}
+	return term.PrintTable(ui.Stdout, []string{"KIND", "CONCURRENCY", "RATE"}, [][]any{{kind, concurrency, cmp.Or(limit.Rate, "unlimited")}})
+}
+
+// applyLimitFlags changes the limit of a kind as the flags say, and returns the limit in effect.
+func applyLimitFlags(c *cli.Context, cl *client.Client, kind string) (api.KindLimit, error) {
+	if c.Bool("clear") {
+		return cl.SetLimit(c.Context, kind, api.KindLimit{})
+	}
+	limit, err := cl.Limit(c.Context, kind)
+	isChange := c.IsSet("concurrency") || c.IsSet("rate")
+	if err != nil || !isChange {
+		return limit, err
+	}
+	if c.IsSet("concurrency") {
+		limit.Concurrency = c.Int("concurrency")
+	}
+	if c.IsSet("rate") {
+		limit.Rate = strings.TrimSpace(c.String("rate"))
+	}
+	if limit.Rate == "0" {
+		limit.Rate = ""
+	}
+	return cl.SetLimit(c.Context, kind, limit)
+}

@@ -1,0 +1,150 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	retryConcurrency = 32 // concurrent requests, which share group commits
+	maxSkipMessages  = 10 // skipped jobs that are reported individually
+	failedFlag       = "failed"
+)
+
+func retryCommand(ui *term.Terminal, own PrivateNode, formats []cli.Flag) *cli.Command {
+	return &cli.Command{
+		Name: "retry", Usage: "retry failed jobs", ArgsUsage: "ID|NAME...|-",
+		Description: "The job is queued again under the same ID, so clients that wait for it keep waiting. A\n" +
+			"hash job resumes from its last kept checkpoint. Cancelled jobs cannot be retried; submit\n" +
+			"them again.\n\n" +
+			"   workmanager job retry --failed\n" +
+			"   workmanager job retry --error 'workers lost'\n\n" +
+			"With a filter, retries all matching failed jobs and prints their number.",
+		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "select all failed jobs", Category: term.GroupFilter, DisableDefaultText: true}}, actionFlags(), formats),
+		BashComplete: completeIDs(ui, own),
+		Action: func(c *cli.Context) error {
+			return applyAction(c, ui, own, api.DoRetry, clientAction(ui, own, retryByID))
+		},
+	}
+}
+
+func retryByID(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	cl, done := clientOrPrivate(c, own)
+	defer done()
+	ids, err := readJobs(c, ui, cl)
+	if err != nil {
+		return err
+	}
+	r := &retrier{ui: ui, cl: cl, views: map[int]jobs.View{}}
+	err = r.run(c.Context, ids)
+	return cmp.Or(err, r.firstSkip, r.print(term.Format(c)))
+}
+
+// retrier retries many jobs concurrently and collects the results.
+type retrier struct {
+	ui *term.Terminal
+	cl *client.Client
+
+	mu        sync.Mutex        // guards the rest
+	views     map[int]jobs.View // the retried jobs, by argument index
+	done      int64
+	skipped   int64
+	firstSkip error // why the first job was skipped
+}
+
+// run retries the jobs. It stops at the first error that is not specific to one job.
+func (r *retrier) run(ctx context.Context, ids []jobs.ID) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	forEach(ctx, len(ids), retryConcurrency, func(i int) {
+		v, err := r.retry(ctx, ids[i])
+		if err = r.record(i, v, err); err != nil {
+			cancel(err)
+		}
+	})
+	err := context.Cause(ctx)
+	if err != nil && r.done > 0 {
+		return fmt.Errorf("%w; %s queued again before the error; run the command again for the rest", err, jobs.Plural(r.done, "job"))
+	}
+	return err
+}
+
+// retry reopens a job, unless the job's files are only on the machine of a "workmanager run". No worker
+// could take such a job, but the node would accept the retry, because the run retries in the same way.
+func (r *retrier) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
+	v, err := r.cl.Job(ctx, id, 0)
+	if errors.Is(err, client.ErrUnreachable) { // Retry reports other errors
+		return v, err
+	}
+	if v.Rank == jobs.Failed && v.Task != nil && v.Task.IsLocalOnly() {
+		return v, jobs.ErrLocalOnly(id)
+	}
+	return r.cl.Retry(ctx, id, jobs.AckDefault)
+}
+
+// record stores the outcome for one job. It returns err if all retries should stop.
+func (r *retrier) record(i int, v jobs.View, err error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch code := jobs.CodeOf(err); {
+	case err == nil:
+		r.done++
+		r.views[i] = v
+	case code == jobs.CodeNotFailed || code == jobs.CodeNotFound:
+		r.skipped++
+		switch {
+		case r.firstSkip == nil: // reported as the command's error
+			r.firstSkip = err
+		case r.skipped <= maxSkipMessages:
+			r.ui.Say("skipped: %v", err)
+		}
+	default:
+		return err
+	}
+	return nil
+}
+
+func (r *retrier) print(f string) error {
+	if r.skipped > maxSkipMessages {
+		r.ui.Say("skipped: %s more", jobs.Plural(r.skipped-maxSkipMessages, "job"))
+	}
+	list := jobs.List{}
+	for i := 0; len(list.Jobs) < len(r.views); i++ {
+		if v, ok := r.views[i]; ok {
+			list.Jobs = append(list.Jobs, v)
+		}
+	}
+	switch {
+	case len(list.Jobs) == 1 && f == term.FormatTable:
+		return printJob(r.ui.Stdout, list.Jobs[0], api.JobDetails{}, "")
+	case len(list.Jobs) == 0:
+		return nil
+	}
+	if err := printJobs(r.ui.Stdout, f, list); err != nil {
+		return err
+	}
+	ended := int64(0)
+	for i := range list.Jobs {
+		if list.Jobs[i].Ended() {
+			ended++
+		}
+	}
+	if ended > 0 {
+		r.ui.Say("%s already retried and completed", jobs.Plural(ended, "job"))
+	}
+	if ended == 0 || r.done > ended {
+		r.ui.Say("%s queued again", jobs.Plural(r.done-ended, "job"))
+	}
+	return nil
+}

@@ -1,0 +1,26 @@
+package service
+
+import (
+	"context"
+	"log/slog"
+
+	"workmanager/jobs/command"
+	"workmanager/node"
+	"workmanager/node/worker"
+)
+
+// checkFleetSandbox returns why the workers that a node starts on its own machine (--fleet process) would
+// run programs without a sandbox, or "". The workers inherit the node's restrictions, so the node can
+// check. A registered program is a command that an operator has stored on the node for workers to run.
+func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) string {
+	if cfg.Fleet.Kind != "process" || !cfg.Keys.Given() { // without --keys (authentication) the workers run only hash jobs
+		return ""
+	}
+	err := command.CheckSandbox(ctx)
+	if err == nil || ctx.Err() != nil {
+		return ""
+	}
+	cause := worker.UnconfinedCause()
+	log.Warn("the fleet will run registered programs without a sandbox, as this node's user", "err", err, "hint", worker.SandboxHint(cause))
+	return cause
+}

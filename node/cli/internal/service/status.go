@@ -1,0 +1,334 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/screen"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/node/internal/tools/doctor"
+	"workmanager/node/status"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	watchInterval = 2 * time.Second
+	maxStatusRuns = 20
+)
+
+func StatusCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	return &cli.Command{
+		Name:  "status",
+		Usage: "print the state of the queue and the nodes",
+		Flags: append([]cli.Flag{
+			&cli.GenericFlag{Name: "watch", Usage: "refresh every `INTERVAL` (2s if omitted) until interrupted", Value: &term.OptionalInterval{}},
+			term.NodeFlag(),
+			term.DocumentFlag(),
+		}, checkFlags()...),
+		Action: clientAction(ui, own, showStatus),
+	}
+}
+
+func showStatus(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	if c.Generic("watch").(*term.OptionalInterval).On && c.Args().Present() {
+		return term.Usagef("--watch takes an interval such as 5s: %q given", c.Args().First())
+	}
+	if err := term.NoArgs(c); err != nil {
+		return err
+	}
+	if c.Bool("check") {
+		return statusCheck(c, ui, own)
+	}
+	cl, done := clientOrPrivate(c, own)
+	defer done()
+	watch, f := c.Generic("watch").(*term.OptionalInterval), term.Format(c)
+	if !watch.On {
+		s, err := cl.Status(c.Context)
+		if err != nil {
+			return err
+		}
+		return printStatus(ui.Stdout, f, s, activeRuns(c.Context, cl, f, &s)...)
+	}
+	if f == term.FormatJSON {
+		f = term.FormatJSONL // a stream has one document per line
+	}
+	interval := watch.Interval
+	if interval <= 0 {
+		interval = watchInterval
+	}
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for hasResponded := false; ; hasResponded = true {
+		s, err := cl.Status(c.Context)
+		switch {
+		case err == nil:
+			if f == term.FormatTable && screen.IsTerminal(ui.Stdout) {
+				fmt.Fprint(ui.Stdout, "\x1b[H\x1b[2J")
+			}
+			if err := printStatus(ui.Stdout, f, s, activeRuns(c.Context, cl, f, &s)...); err != nil {
+				return err
+			}
+		case c.Context.Err() != nil || !hasResponded || !isTransient(err):
+			return err
+		default:
+			ui.Say("%s: request failed, retrying: %v", time.Now().Format(time.TimeOnly), err)
+		}
+		select {
+		case <-c.Context.Done():
+			return context.Cause(c.Context)
+		case <-tick.C:
+		}
+	}
+}
+
+// activeRuns returns the runs whose machines a status table lists.
+func activeRuns(ctx context.Context, cl *client.Client, f string, s *api.Status) []api.Run {
+	if f != term.FormatTable || s.AllKinds.Workers == 0 { // a run with slots counts as a worker
+		return nil
+	}
+	l, _ := cl.Runs(ctx, api.JobFilter{}, maxStatusRuns) // the status is useful without the machines
+	return l.Runs
+}
+
+func hostRows(runs []api.Run) (rows [][]any) {
+	for _, r := range runs {
+		if r.Active == nil {
+			continue
+		}
+		for _, h := range r.Active.Hosts {
+			rows = append(rows, []any{cell(h.Host), h.Slots, cell(r.Name)})
+		}
+	}
+	return rows
+}
+
+func printStatus(stdout io.Writer, f string, s api.Status, runs ...api.Run) error {
+	if f != term.FormatTable {
+		return term.PrintJSON(stdout, f, s)
+	}
+	for line := range strings.SplitSeq(forecast(s, time.Now()), "\n") {
+		fmt.Fprintln(stdout, display.Printable(line)) // the line may quote an error or the reason for a pause
+	}
+	printPauses(stdout, s.Pauses)
+	for _, kind := range s.ProgramConflicts {
+		fmt.Fprintf(stdout, "ALARM: %s.\n", jobs.DescribeConflict(kind))
+	}
+	if s.ValueAlarms() > 0 {
+		fmt.Fprintf(stdout, "ALARM: %s detected between workers or on recomputation; see the node's log.\n", jobs.Plural(s.ValueAlarms(), "conflicting value"))
+	}
+	if alarm := status.BlobAlarm(&s); alarm != "" {
+		fmt.Fprintf(stdout, "ALARM: %s; see the node's log.\n", display.Printable(alarm))
+	}
+	for _, b := range s.Audit.Quarantined[:min(len(s.Audit.Quarantined), 5)] {
+		fmt.Fprintf(stdout, "QUARANTINED: worker %s, since %s: %s\n", b.Worker, b.At.Local().Format(time.DateTime), b.Reason)
+	}
+	if n := s.Audit.Disputed + s.Audit.Doubted; n > 0 {
+		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(n, "value"))
+	}
+	for _, line := range append(append(describeClientLimit(s), doctor.PeerProblems(s)...), doctor.CertificateProblems(s)...) {
+		fmt.Fprintln(stdout, line)
+	}
+	state := "healthy"
+	if !s.Writable {
+		state = "read only"
+	}
+	cache := "off"
+	if s.Cache.Enabled {
+		cache = fmt.Sprintf("%s/%s", display.Number(float64(s.Cache.Entries)), display.Number(float64(s.Cache.Max)))
+	}
+	peer := s.Peer
+	here := s.Workers - peer.Workers
+	all := s.AllJobs() // program jobs belong to neither node, so this node's row counts them
+	nodes := [][]any{{s.Node, state, all.Queued - peer.Waiting, all.Leased - peer.Leased, s.AllWorkers() - peer.Workers, all.Completed, all.Failed, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
+		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, display.Duration(s.Now.Sub(s.StartedAt)), s.Version}}
+	if peer.Session != api.SessionNone {
+		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), peer.Waiting, peer.Leased, peer.Workers})
+	}
+	err := term.PrintTable(stdout,
+		[]string{"NODE", "STATE", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "STORE", "DISK FREE", "CACHE", "UP", "VERSION"}, nodes)
+	if err != nil {
+		return err
+	}
+	if s.Workers > 0 && s.AllKinds.Workers > 0 {
+		fmt.Fprintf(stdout, "%s: %s (one per core) and %s more for program jobs.\n",
+			jobs.Plural(s.AllWorkers(), "worker"), jobs.Plural(s.Workers, "hash worker"), jobs.Commas(int64(s.AllKinds.Workers)))
+	}
+	if peer.Session != api.SessionNone {
+		if err := printPeer(stdout, s); err != nil {
+			return err
+		}
+	}
+	head, kinds := kindTable(s.Kinds)
+	if err := term.PrintTable(stdout, head, kinds); err != nil {
+		return err
+	}
+	if err := term.PrintTable(stdout, []string{"PROGRAM WORKER", "KINDS"}, programWorkerRows(s.Kinds)); err != nil {
+		return err
+	}
+	if err := term.PrintTable(stdout, []string{"MACHINE", "SLOTS", "RUN"}, hostRows(runs)); err != nil {
+		return err
+	}
+	if len(s.WorkerList) == 0 && here > 0 { // only operators see the list of workers
+		return nil
+	}
+	rows := make([][]any, len(s.WorkerList))
+	for i, w := range s.WorkerList {
+		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, display.Number(w.Rate) + " it/s", w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
+	}
+	return term.PrintTable(stdout, []string{"WORKER", "INSTANCE", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
+}
+
+// describeClientLimit describes the calling client's open jobs and their limit.
+func describeClientLimit(s api.Status) []string {
+	own, most := s.Clients.OwnOpenJobs, s.Clients.MaxOpenJobs
+	switch {
+	case own == nil:
+		return nil
+	case most == 0:
+		return []string{fmt.Sprintf("You have %s.", jobs.Plural(*own, "open job"))}
+	case *own >= most:
+		return []string{fmt.Sprintf("You have %s, the limit per client; new jobs are rejected until some finish.", jobs.Plural(*own, "open job"))}
+	}
+	return []string{fmt.Sprintf("You have %s; the limit per client is %s.", jobs.Plural(*own, "open job"), jobs.Commas(most))}
+}
+
+// printPeer prints the state of replication.
+func printPeer(stdout io.Writer, s api.Status) error {
+	peer := s.Peer
+	since := ""
+	if peer.Since != nil {
+		since = display.Duration(s.Now.Sub(*peer.Since))
+	}
+	copied := "complete"
+	switch {
+	case peer.Refilling:
+		copied = "refilling"
+	case !peer.Complete:
+		copied = "incomplete"
+	}
+	compared, clock := "not yet", doctor.DescribeSkew(peer.SkewSeconds)
+	if peer.Session == "down" {
+		clock = "unknown"
+	}
+	switch c := peer.Compare; {
+	case c.Error != "":
+		compared = "failed"
+	case c.At != nil:
+		compared = display.Duration(s.Now.Sub(*c.At)) + " ago"
+	case c.Running:
+		compared = "running"
+	}
+	return term.PrintTable(stdout,
+		[]string{"PEER", "SESSION", "FOR", "UNREPLICATED", "LAG", "BEHIND", "LOCAL COPY", "COMPARED", "CLOCK"},
+		[][]any{{cmp.Or(peer.Node, "?"), peer.Session, since, peer.UnderReplicated, lag(peer), peer.Behind, copied, compared, clock}})
+}
+
+// maxLag is the largest lag that a node measures, in seconds.
+const maxLag = 20
+
+// lag formats the age of the oldest row that the peer may lack.
+func lag(peer api.PeerStatus) string {
+	if peer.LagSeconds >= maxLag {
+		return "over 20s"
+	}
+	return display.Duration(display.Seconds(peer.LagSeconds))
+}
+
+// peerState returns the peer's state as seen from this node.
+func peerState(peer api.PeerStatus) string {
+	switch {
+	case peer.Refused != "":
+		return "refused"
+	case peer.Gone:
+		return "gone"
+	case peer.Session == "down":
+		return "down"
+	case !peer.Heard:
+		return "no gossip"
+	}
+	return "healthy"
+}
+
+// forecast returns the node's forecast, as on the dashboard, with the end time in the local zone.
+func forecast(s api.Status, now time.Time) string {
+	prefix := ""
+	if !s.Writable {
+		prefix = "New jobs are refused"
+		if s.WriteProblem != "" {
+			prefix += ": " + s.WriteProblem
+		}
+		prefix += ". "
+	}
+	if s.Peer.Stale != "" {
+		prefix += fmt.Sprintf("Only node %s leases jobs until this node has caught up. ", s.Peer.Node)
+	}
+	f := s.Forecast
+	at := ""
+	if f.State == api.ForecastDraining && f.DoneAt != nil && f.LeftSeconds >= 60 {
+		at = " (" + clock(now, f.DoneAt.In(now.Location())) + ")"
+	}
+	return prefix + strings.TrimSpace(f.Text+at+". "+f.Reason)
+}
+
+// clock formats at as a time of day if it is within 20 hours of now, and otherwise as a date.
+func clock(now, at time.Time) string {
+	if at.Sub(now) < 20*time.Hour {
+		return at.Format("15:04")
+	}
+	return at.Format(time.DateOnly)
+}
+
+// kindTable returns the KIND table of status. It has the columns DELAYED, which is part of QUEUED, and LIMIT
+// only if a kind needs them.
+func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
+	head = []string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
+	hasDelayed := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Delayed > 0 })
+	if hasDelayed {
+		head = append(head, "DELAYED")
+	}
+	hasLimit := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Limit != nil })
+	if hasLimit {
+		head = append(head, "LIMIT")
+	}
+	for _, k := range kinds {
+		duration := "-"
+		if k.RunSeconds > 0 {
+			duration = display.Duration(display.Seconds(k.RunSeconds))
+		}
+		row := []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
+		if hasDelayed {
+			row = append(row, k.Delayed)
+		}
+		if hasLimit {
+			row = append(row, cmp.Or(status.DescribeLimit(k.Limit), "-"))
+		}
+		rows = append(rows, row)
+	}
+	return head, rows
+}
+
+// programWorkerRows lists the program workers with their kinds.
+func programWorkerRows(kinds []api.KindStatus) (rows [][]any) {
+	kindsOf := map[string][]string{}
+	for _, k := range kinds {
+		for _, name := range k.WorkerNames {
+			kindsOf[name] = append(kindsOf[name], k.Kind)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(kindsOf)) {
+		rows = append(rows, []any{cell(name), cell(strings.Join(kindsOf[name], ", "))})
+	}
+	return rows
+}

@@ -1,0 +1,177 @@
+package service
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/tools/doctor"
+	"workmanager/web/api"
+)
+
+func pairStatus(change func(*api.Status)) api.Status {
+	now := time.Date(2026, 11, 25, 14, 22, 1, 0, time.UTC)
+	since, heard := now.Add(-12*time.Second), now.Add(-13*time.Second)
+	s := api.Status{
+		Node: "a", Version: "1.2.3", Now: now, StartedAt: now.Add(-time.Hour), Writable: true, Retention: "720h0m0s",
+		Jobs: 30, Queued: 30, Leased: 5, Workers: 3, Completed: 9,
+		WorkerList: []api.WorkerStatus{{Name: "a", Cores: 2, Leases: 4, SeenAt: now}},
+		Peer: api.PeerStatus{
+			Node: "b", Session: "sync", Since: &since, HeardAt: &heard, Alive: true, Heard: true, Complete: true, PeerComplete: true,
+			Waiting: 10, Leased: 1, Workers: 1,
+		},
+	}
+	if change != nil {
+		change(&s)
+	}
+	return s
+}
+
+func TestPeerTrouble(t *testing.T) {
+	for name, row := range map[string]struct {
+		change func(*api.Status)
+		want   string
+	}{
+		"sync":  {nil, ""},
+		"alone": {func(s *api.Status) { s.Peer = api.PeerStatus{Session: api.SessionNone} }, ""},
+		"down": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "down", 34 },
+			"Node b has been down for 12 s; up to 34 jobs may be on this node's disk only."},
+		"down, all is there": {func(s *api.Status) { s.Peer.Session = "down" },
+			"Node b has been down for 12 s; all jobs of this node are on both disks."},
+		"never met": {func(s *api.Status) {
+			s.Peer = api.PeerStatus{Session: "down", Complete: true, UnderReplicated: 1}
+		}, "No peer has ever connected: every job is on this node's disk only."},
+		"connected": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "connected", 2 },
+			"Replication with node b works in one direction only; up to 2 jobs may be on this node's disk only."},
+		"catchup": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "catchup", 1234 },
+			"Node b is catching up; up to 1,234 jobs may be on this node's disk only."},
+		"refused": {func(s *api.Status) { s.Peer.Session, s.Peer.Refused = "down", `node b is of cluster "x"` },
+			`Replication with node b is refused: node b is of cluster "x"; all jobs of this node are on both disks.`},
+		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 70000 },
+			"This node is still copying jobs from node b: up to 70,000 rows left."},
+		"the other refills": {func(s *api.Status) { s.Peer.PeerComplete, s.Peer.UnderReplicated = false, 98_000 },
+			"Node b is still reading the jobs of this node; up to 98,000 jobs may be on this node's disk only."},
+		"incomplete": {func(s *api.Status) { s.Peer.Complete = false },
+			"This node has not caught up with node b since starting, so some jobs may be missing here."},
+		"behind after a start": {func(s *api.Status) { s.Peer.Complete, s.Peer.Behind = false, 1 },
+			"This node is still copying jobs from node b: up to 1 row left."},
+		"alarm": {func(s *api.Status) { s.Peer.Compare.Alarms = 2 },
+			"ALARM: 2 jobs damaged, or different at the two nodes again after a repair; see the node's log."},
+		"compare failed": {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" },
+			"The last comparison of the two nodes failed: b stopped."},
+		"ahead":  {func(s *api.Status) { s.Peer.SkewSeconds = 1.25 }, "The clock of b is 1.3s ahead."},
+		"behind": {func(s *api.Status) { s.Peer.SkewSeconds = -0.5 }, "The clock of b is 500ms behind."},
+		"ahead, when last heard": {func(s *api.Status) { s.Peer.Session, s.Peer.SkewSeconds = "down", 9 },
+			"Node b has been down for 12 s; all jobs of this node are on both disks."},
+		"in step": {func(s *api.Status) { s.Peer.SkewSeconds = -0.4 }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := strings.Join(doctor.PeerProblems(pairStatus(row.change)), "\n"); got != row.want {
+				t.Errorf("got  %q\nwant %q", got, row.want)
+			}
+		})
+	}
+}
+
+func TestStatus_table_has_both_nodes(t *testing.T) {
+	show := func(s api.Status) string {
+		t.Helper()
+		var out bytes.Buffer
+		if err := printStatus(&out, term.FormatTable, s); err != nil {
+			t.Fatal(err)
+		}
+		return strings.Join(strings.Fields(out.String()), " ")
+	}
+	for name, row := range map[string]struct {
+		change func(*api.Status)
+		want   []string
+		not    string
+	}{
+		"sync": {nil, []string{"a healthy 20 4 2 9", "b healthy 10 1 1", "b sync 12s 0 0s 0 complete not yet in step"}, "down"},
+		"gone": {func(s *api.Status) {
+			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
+			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
+		}, []string{"Node b has been down for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet unknown"}, "healthy 10"},
+		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
+		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
+		"compared": {func(s *api.Status) {
+			at := s.Now.Add(-3 * time.Minute)
+			s.Peer.Compare = api.CompareStatus{At: &at, Running: true}
+		}, []string{"complete 3m00s ago in step"}, "not yet"},
+		"comparing": {func(s *api.Status) { s.Peer.Compare.Running = true }, []string{"complete running in step"}, "not yet"},
+		"alone":     {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"a healthy 30 5 2 9"}, "PEER"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := show(pairStatus(row.change))
+			for _, want := range row.want {
+				if !strings.Contains(got, want) {
+					t.Errorf("no %q in %q", want, got)
+				}
+			}
+			if row.not != "" && strings.Contains(got, row.not) {
+				t.Errorf("%q in %q", row.not, got)
+			}
+		})
+	}
+}
+
+func TestDescribeClientLimit(t *testing.T) {
+	n := func(n int64) *int64 { return &n }
+	for want, c := range map[string]api.ClientsStatus{
+		"":                     {MaxOpenJobs: 5, MostOpenJobs: 5, WithOpenJobs: 1}, // an operator
+		"You have 1 open job.": {OwnOpenJobs: n(1)},
+		"You have 1,200 open jobs; the limit per client is 5,000,000.":                         {OwnOpenJobs: n(1200), MaxOpenJobs: 5_000_000},
+		"You have 5 open jobs, the limit per client; new jobs are rejected until some finish.": {OwnOpenJobs: n(5), MaxOpenJobs: 5},
+	} {
+		if got := strings.Join(describeClientLimit(api.Status{Clients: c}), "\n"); got != want {
+			t.Errorf("shareOf(%+v) = %q, want %q", c, got, want)
+		}
+	}
+}
+
+func TestStatus_nodeRowIncludesPrograms(t *testing.T) {
+	t.Parallel()
+	s := api.Status{Node: "a", Writable: true, Queued: 1, Leased: 2, Workers: 3, Completed: 4, Failed: 5, Peer: api.PeerStatus{Session: api.SessionNone},
+		AllKinds: api.KindTotals{Jobs: api.Totals{Queued: 10, Leased: 20, Completed: 40, Failed: 50}, Workers: 30}}
+	var out strings.Builder
+	if err := printStatus(&out, term.FormatTable, s); err != nil {
+		t.Fatal(err)
+	}
+	if want := "a healthy 11 22 33 44 55 "; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("no row %q in\n%s", want, out.String())
+	}
+}
+
+func TestPrintStatus_explainsTheWorkerCountAndListsMachines(t *testing.T) {
+	var out bytes.Buffer
+	s := pairStatus(func(s *api.Status) { s.AllKinds.Workers = 1 })
+	if err := printStatus(&out, term.FormatTable, s, api.Run{Name: "nap", Active: &api.ActiveRun{Hosts: []api.HostSlots{{Host: "big\x1b[2J", Slots: 8}}}}); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(strings.Fields(out.String()), " ")
+	for _, want := range []string{"4 workers: 3 hash workers (one per core) and 1 more for program jobs.", "MACHINE SLOTS RUN big", "8 nap"} {
+		if !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
+			t.Errorf("the status lacks %q or has an escape:\n%s", want, &out)
+		}
+	}
+}
+
+func TestForecast(t *testing.T) {
+	now := time.Date(2026, 11, 25, 14, 0, 0, 0, time.Local)
+	at := func(d time.Duration) *time.Time { x := now.Add(d).UTC(); return &x }
+	for want, s := range map[string]api.Status{
+		"Nothing queued.": {Writable: true, Forecast: api.Forecast{Text: "Nothing queued"}},
+		"b unreachable for 9 s. 5 jobs clear in about 35 min.":                                {Writable: true, Forecast: api.Forecast{State: "split", Text: "b unreachable for 9 s", Reason: "5 jobs clear in about 35 min.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
+		"3 jobs queued, measuring. No rate is known yet.":                                     {Writable: true, Forecast: api.Forecast{Text: "3 jobs queued, measuring", Reason: "No rate is known yet."}},
+		"12,480 jobs clear in about 35 min (14:35). 6.3/s done.":                              {Writable: true, Forecast: api.Forecast{State: "draining", Text: "12,480 jobs clear in about 35 min", Reason: "6.3/s done.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
+		"2 jobs clear in about 5 s. 1/s done.":                                                {Writable: true, Forecast: api.Forecast{State: "draining", Text: "2 jobs clear in about 5 s", Reason: "1/s done.", LeftSeconds: 5, DoneAt: at(5 * time.Second)}},
+		"1 job clears in about 30 days (2026-12-25).":                                         {Writable: true, Forecast: api.Forecast{State: "draining", Text: "1 job clears in about 30 days", LeftSeconds: 2592000, DoneAt: at(720 * time.Hour)}},
+		"New jobs are refused: 1 MiB left on the disk, 64 MiB are kept free. Nothing queued.": {WriteProblem: "1 MiB left on the disk, 64 MiB are kept free", Forecast: api.Forecast{Text: "Nothing queued"}},
+	} {
+		if got := forecast(s, now); got != want {
+			t.Errorf("forecast = %q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package service
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"os"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs/hashchain"
+	hashworker "workmanager/jobs/worker"
+	"workmanager/node"
+	"workmanager/node/cli/internal/term"
+	"workmanager/node/worker"
+)
+
+const (
+	// workerHeartbeat is how often a remote worker renews its leases, which last for 7 s.
+	workerHeartbeat = 2 * time.Second
+	// ioThreads is the number of threads added to the computing threads, for requests to the nodes.
+	ioThreads = 2
+)
+
+func WorkerCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
+	return &cli.Command{
+		Name:  "worker",
+		Usage: "run a worker that leases jobs from a node or a pair",
+		Description: "Give one node of a pair or both; the worker discovers the peer. On SIGTERM, Ctrl-C or a\n" +
+			"closed terminal, the worker releases its jobs with their progress within 2 s. A second\n" +
+			"signal exits immediately. Up to 16384 unreported values are buffered in memory; beyond\n" +
+			"that the worker stops leasing jobs.\n\n" +
+			"By default the worker computes hash jobs. With --programs it runs the jobs of 'workmanager\n" +
+			"run' instead, and with --kind only the named kinds. With --registered it runs hash jobs\n" +
+			"and the programs registered with 'workmanager program add'.\n\n" +
+			"With --shutdown-timeout, a signal first lets running programs finish. The programs of\n" +
+			"--kind and --programs get $" + worker.JobIDVariable + " and $" + worker.JobAttemptVariable + ".\n\n" +
+			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
+			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
+		Flags: []cli.Flag{
+			term.NodeFlag(),
+			&cli.StringFlag{Name: "name", Usage: "`NAME` of the worker; it need not be unique", DefaultText: "the hostname"},
+			&cli.BoolFlag{Name: "ec2", Usage: "run as a fleet instance, named by its instance ID and authenticated by its AWS identity", DisableDefaultText: true},
+			kindFlag(),
+			&cli.BoolFlag{Name: "programs", Usage: "run your own program jobs, whatever their kind, with uploaded or locally installed programs; the node must require tokens", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "registered", Usage: "also run registered programs for all clients, each in a sandbox; needs a worker token; implied by --ec2", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "allow-args", Usage: "pass a job's arguments to the COMMAND of --kind as \"$@\"; without this, a job with arguments fails", DisableDefaultText: true},
+			&cli.IntFlag{Name: "snooze-exit", Usage: "if a program exits with `CODE`, run its job again later without using a retry: after 60 s, or N seconds if its stderr ends with the line 'Retry-After: N'", DefaultText: "none"},
+			&cli.DurationFlag{Name: "shutdown-timeout", Usage: "on a signal, let the programs of --kind or --programs finish for up to `DURATION`", DefaultText: "0, stop them at once"},
+			&cli.IntFlag{Name: "cores", Usage: "compute on `N` cores", DefaultText: "one per CPU"},
+			&cli.IntFlag{Name: "lanes", Usage: "compute `N` chains at once on each core", DefaultText: "chosen by the hash kernel"},
+			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 disables the timeout", DefaultText: "none"},
+			&cli.DurationFlag{Name: "cutoff-timeout", Usage: "exit after `DURATION` in which no node responds (exit code 5) or all reject the worker (4); 0 disables the timeout", Value: 10 * time.Minute},
+			&cli.BoolFlag{Name: "spot-notice", Usage: "release jobs before AWS reclaims this Spot instance; enabled by default on EC2", DisableDefaultText: true},
+			logFormatFlag(),
+			logLevelFlag(),
+			term.ReportFlag(),
+		},
+		Action: term.WithoutArgs(clientAction(ui, own, runWorker)),
+	}
+}
+
+func runWorker(c *cli.Context, ui *term.Terminal, own PrivateNode) (err error) {
+	cfg := worker.Config{Programs: c.Bool("programs"), Registered: c.Bool("registered") || c.Bool("ec2"), EC2: c.Bool("ec2"), SpotNotice: c.Bool("spot-notice")}
+	if cfg.Config, err = workerConfig(c); err != nil {
+		return err
+	}
+	cfg.Log, _ = newLogger(c, ui)
+	defer flushRepeats(cfg.Log)
+	if cfg.Kinds, err = workerKinds(c); err != nil {
+		return err
+	}
+	if cfg.Options, err = workerOptions(c, cfg.Kinds); err != nil {
+		return err
+	}
+	cl := newClient(c, own)
+	defer cl.Close()
+	if cfg.Client = cl; len(cfg.Kinds) == 0 { // program workers authenticate as clients
+		cl.Worker = cfg.Name
+	}
+	if cfg.EC2 {
+		if cl.Token != "" || c.IsSet("name") {
+			return term.Usagef("--ec2 cannot be used with --name or --token: the nodes authenticate the instance itself")
+		}
+		if err := cfg.UseInstanceIdentity(c.Context); err != nil {
+			return err
+		}
+	}
+	if err := cl.Check(); err != nil {
+		return err
+	}
+	if cfg.Registered && cl.Token == "" && cl.Instance == nil {
+		return term.Usagef("--registered needs a worker token (--token) and nodes with --keys; otherwise any caller could run code on this machine")
+	}
+	cfg.Cores = cmp.Or(cfg.Cores, hashworker.CPUs())
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + ioThreads) // a computing thread does not yield within a chunk
+	cfg.Log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
+	if f := term.Format(c); f != term.FormatTable {
+		if err := term.PrintJSON(ui.Stdout, f, workerStarted{cfg.Name, cfg.Instance, cfg.Cores, cl.URLs, cfg.Version, os.Getpid()}); err != nil {
+			return err
+		}
+	}
+	if err = worker.Run(c.Context, cfg); errors.Is(err, worker.ErrNoTokens) {
+		return &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: err, Hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'"}
+	}
+	return err
+}
+
+// workerStarted is the JSON output of a worker at its start.
+type workerStarted struct {
+	Worker   string   `json:"worker"`
+	Instance string   `json:"instance"`
+	Cores    int      `json:"cores"`
+	Nodes    []string `json:"nodes"`
+	Version  string   `json:"version"`
+	PID      int      `json:"pid"`
+}
+
+func workerConfig(c *cli.Context) (hashworker.Config, error) {
+	cfg := hashworker.Config{
+		Name: c.String("name"), Version: node.Version(), Cores: c.Int("cores"), Lanes: c.Int("lanes"),
+		IdleTimeout: c.Duration("idle-timeout"), CutoffTimeout: c.Duration("cutoff-timeout"),
+		HeartbeatInterval: workerHeartbeat, Nice: true, Measure: true,
+	}
+	if cfg.Name == "" {
+		cfg.Name = term.WorkerName(term.Hostname())
+	}
+	if err := term.CheckWorkerName(cfg.Name); err != nil {
+		return cfg, err
+	}
+	for _, f := range []struct {
+		name    string
+		n, most int
+	}{{"cores", cfg.Cores, term.MaxCores}, {"lanes", cfg.Lanes, hashchain.MaxLanes}} {
+		if f.n > f.most || f.n == 0 && c.IsSet(f.name) {
+			return cfg, term.Usagef("--%s must be from 1 to %d: %d given", f.name, f.most, f.n)
+		}
+	}
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	cfg.Instance = hex.EncodeToString(random[:])
+	return cfg, nil
+}

@@ -1,0 +1,86 @@
+package term
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+)
+
+// SetEnvVariable assigns a flag's environment variable. A list flag keeps a variable that is already set.
+func SetEnvVariable(f cli.Flag) {
+	variable := []string{"WORKMANAGER_" + strings.ToUpper(strings.ReplaceAll(f.Names()[0], "-", "_"))}
+	switch f := f.(type) {
+	case *cli.BoolFlag:
+		f.EnvVars = variable
+	case *cli.StringFlag:
+		f.EnvVars = variable
+	case *cli.StringSliceFlag:
+		if f.EnvVars == nil {
+			f.EnvVars = variable
+		}
+	case *cli.GenericFlag:
+		f.EnvVars = variable
+	default:
+		panic(fmt.Sprintf("cli: flag %s has unsupported type %T", f.Names()[0], f))
+	}
+}
+
+// Groups of flags in the help.
+const (
+	GroupClient     = "NODE AND OUTPUT"
+	GroupProgress   = "PROGRESS"
+	GroupLimits     = "LIMITS"
+	GroupPair       = "PAIR"
+	GroupKeys       = "KEYS"
+	GroupProgramJob = "PROGRAM JOBS"
+	GroupKindLimit  = "LIMIT OF A KIND"
+	GroupLog        = "LOG"
+)
+
+func ProgressFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "no-progress", Usage: "disable progress bars; implied if CI is set", Category: GroupProgress, DisableDefaultText: true},
+		&cli.DurationFlag{Name: "progress", Usage: "without progress bars, print a progress line every `INTERVAL`", Value: 30 * time.Second, Category: GroupProgress},
+	}
+}
+
+// WithoutArgs returns an action that rejects arguments and otherwise calls action.
+func WithoutArgs(action cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if err := NoArgs(c); err != nil {
+			return err
+		}
+		return action(c)
+	}
+}
+
+// NoArgs rejects arguments of commands that take none.
+func NoArgs(c *cli.Context) error {
+	if c.Args().Present() {
+		return Usagef("%s takes no arguments, got %q", c.Command.FullName(), c.Args().First())
+	}
+	return nil
+}
+
+// Undashed removes the leading one or two dashes of a flag.
+func Undashed(arg string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(arg, "-"), "-")
+}
+
+const (
+	EnvPrefix = "WORKMANAGER_"
+	// CADataVariable has no flag. It holds the certificate of WORKMANAGER_CA, as DER in base64,
+	// so that client.env works where that path does not exist.
+	CADataVariable = EnvPrefix + "CA_DATA"
+)
+
+// GroupFilter has the flags that select jobs. They have no environment variables, because a
+// WORKMANAGER_KIND set for a worker would otherwise narrow a list or cancel jobs.
+const GroupFilter = "JOB FILTERS (not read from the environment)"
+
+func IsFilterFlag(f cli.Flag) bool {
+	c, ok := f.(cli.CategorizableFlag)
+	return ok && c.GetCategory() == GroupFilter
+}

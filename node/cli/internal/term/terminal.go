@@ -1,0 +1,50 @@
+// Package term has what all commands share: the standard streams, common flags and their value types,
+// output formats, and errors with exit codes.
+package term
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/internal/screen"
+)
+
+// Terminal holds the standard streams of a command, which may also be files or pipes.
+type Terminal struct {
+	Stdin  io.Reader
+	Stdout io.Writer // replaced while a meter is shown
+	Stderr io.Writer
+	meter  *screen.Meter // nil unless a meter is shown
+}
+
+// Action returns an action that calls f with t.
+func (t *Terminal) Action(f func(*cli.Context, *Terminal) error) cli.ActionFunc {
+	return func(c *cli.Context) error { return f(c, t) }
+}
+
+// Say prints one line on stderr, above any progress bars.
+func (t *Terminal) Say(format string, args ...any) {
+	line := "workmanager: " + escapeFor(t.Stderr, fmt.Sprintf(format, args...))
+	if t.meter != nil {
+		t.meter.Println(line)
+		return
+	}
+	fmt.Fprintln(t.Stderr, line)
+}
+
+func (t *Terminal) ScreenConfig(c *cli.Context) screen.Config {
+	return screen.Config{Stdout: t.Stdout, Stderr: t.Stderr, NoBar: c.Bool("no-progress"), Interval: c.Duration("progress")}
+}
+
+// StartMeter starts showing the progress of count items. Call stopMeter before starting another.
+func (t *Terminal) StartMeter(c *cli.Context, noun string, count int) (m *screen.Meter, stopMeter func()) {
+	m = screen.StartMeter(t.ScreenConfig(c), noun, count)
+	stdout := t.Stdout
+	t.meter, t.Stdout = m, m.Stdout()
+	return m, func() {
+		m.Stop()
+		t.meter, t.Stdout = nil, stdout
+	}
+}

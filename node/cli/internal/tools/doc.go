@@ -1,0 +1,2 @@
+// Package tools implements the commands bench, demo, doctor and simulate.
+package tools
