@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"slices"
 	"sync"
 	"syscall"
 
@@ -18,18 +17,12 @@ type suspendFunc func() (resume func(context.Context))
 // process groups, or other processes use a node inside this process. The zero value is ready.
 type jobControl struct {
 	watching sync.WaitGroup
-
-	mu     sync.Mutex // guards the rest
-	parts  []suspendFunc
-	cancel context.CancelFunc
+	cancel   context.CancelFunc
 }
 
-// add registers a part. Parts are suspended from the last to the first, and resumed in reverse.
-func (j *jobControl) add(ctx context.Context, part suspendFunc) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.parts = append(j.parts, part)
-	if j.cancel != nil || signal.Ignored(syscall.SIGTSTP) {
+// start makes Ctrl-Z call suspend until close. It may be called only once.
+func (j *jobControl) start(ctx context.Context, suspend suspendFunc) {
+	if signal.Ignored(syscall.SIGTSTP) {
 		return
 	}
 	ctx, j.cancel = context.WithCancel(ctx)
@@ -37,21 +30,17 @@ func (j *jobControl) add(ctx context.Context, part suspendFunc) {
 	signal.Notify(signals, syscall.SIGTSTP, syscall.SIGCONT)
 	j.watching.Go(func() {
 		defer signal.Stop(signals)
-		j.watch(ctx, signals)
+		suspendOnSignal(ctx, signals, suspend)
 	})
 }
 
-func (j *jobControl) watch(ctx context.Context, signals <-chan os.Signal) {
-	var pending []func(context.Context) // resumes the parts; in the order of suspension
+func suspendOnSignal(ctx context.Context, signals <-chan os.Signal, suspend suspendFunc) {
+	resume := func(context.Context) {}
 	for {
 		// Resuming may wait for another host, and a second Ctrl-Z interrupts that wait.
 		resumeCtx, interrupt := context.WithCancel(ctx)
 		var resuming sync.WaitGroup
-		resuming.Go(func() {
-			for _, resume := range slices.Backward(pending) {
-				resume(resumeCtx)
-			}
-		})
+		resuming.Go(func() { resume(resumeCtx) })
 		for awaitSignal(ctx, signals, syscall.SIGTSTP) && !canBeContinued() {
 		}
 		interrupt()
@@ -59,13 +48,7 @@ func (j *jobControl) watch(ctx context.Context, signals <-chan os.Signal) {
 		if ctx.Err() != nil {
 			return
 		}
-		j.mu.Lock()
-		parts := j.parts
-		j.mu.Unlock()
-		pending = nil
-		for _, suspend := range slices.Backward(parts) {
-			pending = append(pending, suspend())
-		}
+		resume = suspend()
 		stopUntilContinued(ctx, signals)
 	}
 }
@@ -119,10 +102,8 @@ func hasTerminal() bool {
 }
 
 func (j *jobControl) close() {
-	j.mu.Lock()
 	if j.cancel != nil {
 		j.cancel()
 	}
-	j.mu.Unlock()
 	j.watching.Wait()
 }

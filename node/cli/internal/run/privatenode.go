@@ -64,7 +64,7 @@ func (p *PrivateNode) open(c *cli.Context, dir string) *private.Node {
 			os.Exit(p.ui.Report(c.Context, lost, term.WantsJSON(os.Args)))
 		},
 	})
-	p.jobControl.add(c.Context, func() (resume func(context.Context)) {
+	p.jobControl.start(c.Context, func() (resume func(context.Context)) {
 		p.node.Suspend()
 		return func(ctx context.Context) { _ = p.node.Resume(ctx) } // the next request reports the error
 	})

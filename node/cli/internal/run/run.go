@@ -207,7 +207,7 @@ func prepareRun(ctx context.Context, control *jobControl, cfg *run.Config, setSu
 	if cfg.Out != "" || cfg.Hosts != nil { // otherwise idle processors only cost time
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	}
-	control.add(ctx, func() (resume func(context.Context)) {
+	control.start(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
 		hosts.SetSuspended(true)
 		setSuspended(true)
@@ -384,7 +384,8 @@ func programClient(c *cli.Context) (*client.Client, error) {
 func isRegisteredProgram(c *cli.Context, cfg *run.Config) (bool, error) {
 	kind := cfg.Kind
 	if len(cfg.Command) > 0 {
-		if kind = cmp.Or(kind, cfg.Command[0]); kind != cfg.Command[0] {
+		kind = cmp.Or(kind, cfg.Command[0])
+		if kind != cfg.Command[0] {
 			return false, nil
 		}
 	}
