@@ -54,11 +54,14 @@ type level struct {
 	given    []string
 }
 
+func isHelpFlag(name string) bool    { return name == "help" || name == "h" }
+func isVersionFlag(name string) bool { return name == "version" || name == "v" }
+
 func (l *level) kind(name string) kind {
 	switch {
-	case name == "help" || name == "h":
+	case isHelpFlag(name):
 		return switchFlag
-	case l.command == nil && (name == "version" || name == "v"):
+	case l.command == nil && isVersionFlag(name):
 		return switchFlag
 	}
 	return lookup(l.flags, name)
@@ -69,11 +72,14 @@ func (l *level) kind(name string) kind {
 // unknown flag is assigned to the innermost command, which reports the error. Arguments after
 // "--" keep their order.
 func arrange(app *cli.App, args []string) ([]string, error) {
-	if len(args) < 2 || args[1] == run.ParallelName && !completing(args) {
+	if len(args) < 2 {
 		return args, nil
 	}
 	if completing(args) {
 		return arrangeCompletion(app, args)
+	}
+	if args[1] == run.ParallelName {
+		return args, nil
 	}
 	path := []*level{{flags: app.Flags, commands: app.Commands}}
 	inner := func() *level { return path[len(path)-1] }
@@ -122,13 +128,16 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 		}
 		if k == unknownFlag { // the flag may belong to a later subcommand
 			k = kindBelow(inner().commands, name)
-			hasUnknownFlag = hasUnknownFlag || k == unknownFlag && len(rest) == 0
+			if k == unknownFlag && len(rest) == 0 {
+				hasUnknownFlag = true
+			}
 		}
 		flag := []string{arg}
 		switch {
 		case hasValue:
 		case k == valueFlag:
-			if i++; i == len(args) {
+			i++
+			if i == len(args) {
 				help := []string{app.HelpName}
 				for _, l := range path[1:] {
 					help = append(help, l.name)
@@ -162,9 +171,14 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 				break
 			}
 		}
-		isVersion := to.command == nil && (name == "v" || name == "version")
-		isBare := len(rest) == 0 && len(flags) == 1 && (name == "version" || args[1] == flag[0])
-		if len(path) > 1 && (isVersion && !isBare || hasTail && (name == "h" || name == "help")) {
+		isVersion := to.command == nil && isVersionFlag(name)
+		isUnambiguous := name == "version" || args[1] == flag[0]
+		isBare := len(rest) == 0 && len(flags) == 1 && isUnambiguous
+		skipsWork := hasTail && isHelpFlag(name)
+		if isVersion {
+			skipsWork = !isBare
+		}
+		if len(path) > 1 && skipsWork {
 			return nil, inner().refuseInfoFlag(flag[0], isVersion)
 		}
 		if to.kind(name) == unknownFlag {
@@ -203,12 +217,13 @@ func (l *level) takesFiles() bool {
 // a pattern such as *, and the file would then be skipped or change the command's behaviour.
 func (l *level) checkAmbiguous(args []string, i int) error {
 	arg := args[i]
+	isHelp := arg == "--help" || arg == "-h"
 	switch {
 	case !l.takesFiles() || arg == "-" || !strings.HasPrefix(arg, "-"):
 		return nil
 	case arg == "--" && !slices.Contains(args[i+1:], "--"):
 		return nil
-	case (arg == "--help" || arg == "-h") && i == len(args)-1 && args[i-1] == l.name:
+	case isHelp && i == len(args)-1 && args[i-1] == l.name:
 		return nil
 	}
 	if _, err := os.Lstat(arg); err != nil {
@@ -216,7 +231,7 @@ func (l *level) checkAmbiguous(args []string, i int) error {
 	}
 	hint := "for the file write " + term.ShellLine("./"+arg) + ", or ./* instead of *"
 	switch name := term.Undashed(arg); {
-	case name == "help" || name == "h":
+	case isHelpFlag(name):
 	case l.kind(name) == switchFlag:
 		hint += "; for the flag write " + arg + "=true"
 	case l.kind(name) == valueFlag:

@@ -156,7 +156,8 @@ func configureCommands(commands []*cli.Command) {
 				continue
 			}
 			// A variable meant for a node must not affect run or dashboard.
-			if c.Name != run.Name && c.Name != run.DashboardName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
+			readsAllVariables := c.Name != run.Name && c.Name != run.DashboardName
+			if readsAllVariables || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
 				term.SetEnvVariable(c.Flags[i])
 			}
 		}

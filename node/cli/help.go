@@ -129,7 +129,8 @@ func showHelp(c *cli.Context, ui *term.Terminal) error {
 			sub := find(commands, name)
 			if i == 0 {
 				var below *cli.Command
-				if sub, below = findTopLevel(commands, name); below != nil {
+				sub, below = findTopLevel(commands, name)
+				if below != nil {
 					args = append(args, below.Name)
 				}
 			}

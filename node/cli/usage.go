@@ -189,7 +189,7 @@ func checkNodeFlag(c *cli.Context) error {
 		return nil
 	case !term.IsPrivateNodeSelected(c):
 		return term.Usagef("invalid --node %s: give either %s alone, for the private node, or URLs", strings.Join(nodes, ","), term.PrivateAddress)
-	case c.Command.Name == "worker" && (c.Bool("programs") || c.Bool("registered") || c.Bool("ec2")):
+	case c.Command.Name == "worker" && slices.ContainsFunc([]string{"programs", "registered", "ec2"}, c.Bool):
 		return term.Usagef("--programs, --registered and --ec2 need a node with tokens, and the private node has none: give --node URL")
 	case strings.HasSuffix(c.Command.HelpName, " program add") || strings.HasSuffix(c.Command.HelpName, " program rm"):
 		return term.Usagef("registered programs need a node with tokens, and the private node has none: give --node URL")

@@ -174,7 +174,8 @@ func parallelStateDir() (string, error) {
 	if err == nil {
 		return dir, nil
 	}
-	if dir, _ = private.TempDir(); dir == "" { // the first error is more specific
+	dir, _ = private.TempDir()
+	if dir == "" { // the first error is more specific
 		return "", err
 	}
 	return dir, nil

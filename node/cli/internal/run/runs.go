@@ -193,7 +193,8 @@ func removeRuns(c *cli.Context, ui *term.Terminal, own *PrivateNode) error {
 	var removed []runRow
 	for _, id := range c.Args().Slice() {
 		matches := slices.DeleteFunc(slices.Clone(runs), func(r runRow) bool {
-			return id == "" || !strings.HasPrefix(r.info.ID, strings.ToLower(id)) && r.Run != id && !strings.HasPrefix(r.Run, id+"~")
+			isMatch := strings.HasPrefix(r.info.ID, strings.ToLower(id)) || r.Run == id || strings.HasPrefix(r.Run, id+"~")
+			return id == "" || !isMatch
 		})
 		if len(matches) > 1 {
 			return term.Usagef("%q matches %d runs; give an ID from 'workmanager runs'", id, len(matches))

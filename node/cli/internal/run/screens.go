@@ -27,7 +27,7 @@ func runScreen(c *cli.Context, ui *term.Terminal, cfg *run.Config) *progress.Run
 	}
 	if nodes := c.StringSlice("node"); cfg.Node == "" { // "run" starts a private node for this user
 		opts.NodeFlag = " --node " + term.PrivateAddress
-	} else if u, err := url.Parse(nodes[0]); err == nil && u.User == nil && (u.Scheme == "http" || u.Scheme == "https") {
+	} else if u, err := url.Parse(nodes[0]); err == nil && u.User == nil && slices.Contains([]string{"http", "https"}, u.Scheme) {
 		opts.Dashboard, opts.NodeFlag = strings.TrimRight(nodes[0], "/")+"/", term.NodeArg(c)
 	}
 	return progress.StartRun(opts, cfg)

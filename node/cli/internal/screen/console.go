@@ -116,7 +116,8 @@ func (c *Console) CanDrawLocked() bool {
 }
 
 func (c *Console) PrintLocked(lines, bar []string) {
-	if c.heldLines = append(c.heldLines, lines...); c.isSuspended {
+	c.heldLines = append(c.heldLines, lines...)
+	if c.isSuspended {
 		c.drawLocked(nil, nil)
 	} else {
 		c.drawLocked(c.takeHeldLocked(), bar)
@@ -140,7 +141,8 @@ func (c *Console) drawLocked(lines, bar []string) {
 	for _, line := range lines {
 		b.WriteString(line + "\n")
 	}
-	if c.isDrawn = len(bar) > 0 && !c.isMidLine && c.CanDrawLocked(); c.isDrawn {
+	c.isDrawn = len(bar) > 0 && !c.isMidLine && c.CanDrawLocked()
+	if c.isDrawn {
 		// Wrapping is off, because a terminal may draw a character wider than expected.
 		b.WriteString("\x1b[?7l" + strings.Join(bar, "\n") + "\r" + strings.Repeat("\x1b[A", len(bar)-1) + "\x1b[?7h")
 	}

@@ -96,5 +96,5 @@ func withoutWord(text, word string) string {
 }
 
 func isWordChar(c rune) bool {
-	return c != utf8.RuneError && (unicode.IsLetter(c) || unicode.IsDigit(c))
+	return unicode.IsLetter(c) || unicode.IsDigit(c)
 }

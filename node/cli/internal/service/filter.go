@@ -48,7 +48,8 @@ func actionFlags() []cli.Flag {
 func parseFilter(c *cli.Context, own PrivateNode) (f api.JobFilter, given bool, err error) {
 	for _, flag := range c.Command.Flags {
 		if s, ok := flag.(*cli.StringFlag); ok && term.IsFilterFlag(s) && c.IsSet(s.Name) {
-			if given = true; c.String(s.Name) == "" { // an unset shell variable must not select all jobs
+			given = true
+			if c.String(s.Name) == "" { // an unset shell variable must not select all jobs
 				return f, true, term.Usagef("--%s is empty; give a value or omit the flag", s.Name)
 			}
 		}
@@ -131,7 +132,8 @@ func applyAction(c *cli.Context, ui *term.Terminal, own PrivateNode, do string, 
 // confirmPurge prompts before a purge by filter and returns the number of jobs confirmed.
 func confirmPurge(ctx context.Context, ui *term.Terminal, cl *client.Client, f *api.JobFilter) (*int64, error) {
 	a, err := cl.Act(ctx, api.ActionRequest{Do: api.DoPurge, Filter: f, DryRun: true}, nil)
-	if err != nil || a.Jobs == 0 && a.Runs == 0 {
+	isEmpty := a.Jobs == 0 && a.Runs == 0
+	if err != nil || isEmpty {
 		return &a.Jobs, err
 	}
 	runs := ""

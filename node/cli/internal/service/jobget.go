@@ -75,7 +75,8 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 		input = "not uploaded; it is on the machine of the run"
 	}
 	if v.Rank == jobs.Completed {
-		if output = joinNonEmpty(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Delivered {
+		output = joinNonEmpty(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name)
+		if t.Delivered {
 			output += ", stored only in that file"
 		} else if t.Expired {
 			output += ", expired"
@@ -89,7 +90,8 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 		stderr = append(stderr[len(stderr)-stderrTailLines:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", stderrTailLines, j.ID+node))
 	}
 	field("stderr", stderr...)
-	if in.Type != "" || j.Run != "" && len(d.Command) > 0 {
+	hasRunCommand := j.Run != "" && len(d.Command) > 0
+	if in.Type != "" || hasRunCommand {
 		field("reproduce", reproduceCommand(&j, &d, node)...)
 		if len(d.Command) == 1 && d.Command[0] == j.Kind && d.Dir == "" && !j.LocalOnly {
 			field("", "(or the command that your workers run for this kind)")

@@ -78,10 +78,16 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 
 func nodeConfig(c *cli.Context) node.Config {
 	cfg := node.Default()
-	cfg.Name, cfg.Listen, cfg.DataDir = c.String("name"), c.String("listen"), c.String("data-dir")
-	cfg.Workers, cfg.Retention, cfg.CacheEntries = c.Int("workers"), c.Duration("retention"), c.Int("cache")
+	cfg.Name = c.String("name")
+	cfg.Listen = c.String("listen")
+	cfg.DataDir = c.String("data-dir")
+	cfg.Workers = c.Int("workers")
+	cfg.Retention = c.Duration("retention")
+	cfg.CacheEntries = c.Int("cache")
 	cfg.CheckpointInterval, cfg.AuditRate = c.Duration("checkpoint-interval"), c.Float64("audit-rate")
-	cfg.Gossip, cfg.GossipOptional, cfg.Join = c.String("gossip"), !c.IsSet("gossip") && !c.IsSet("join"), c.StringSlice("join")
+	cfg.Gossip = c.String("gossip")
+	cfg.GossipOptional = !c.IsSet("gossip") && !c.IsSet("join")
+	cfg.Join = c.StringSlice("join")
 	cfg.Binaries = c.String("binaries")
 	cfg.Advertise, cfg.GossipMuted = c.String("advertise"), c.Bool("gossip-muted")
 	cfg.Keys = keys.Files{Dir: c.String("keys"), Cert: c.String("tls-cert"), Key: c.String("tls-key"), CA: c.String("tls-ca")}
@@ -104,7 +110,9 @@ func nodeConfig(c *cli.Context) node.Config {
 	cfg.Limits.OpenJobs, cfg.Limits.ClientJobs = c.Int64("max-open-jobs"), c.Int64("max-client-jobs")
 	cfg.Limits.StoreBytes = c.Generic("max-store-bytes").(*term.Size).Bytes
 	cfg.Limits.Rate, cfg.Limits.RateBytes = c.Int64("rate"), c.Generic("rate-bytes").(*term.Size).Bytes
-	cfg.Limits.Tries, cfg.Limits.Waiters, cfg.Limits.Conns = c.Int("max-tries"), c.Int("max-waiters"), c.Int("max-connections")
+	cfg.Limits.Tries = c.Int("max-tries")
+	cfg.Limits.Waiters = c.Int("max-waiters")
+	cfg.Limits.Conns = c.Int("max-connections")
 	return cfg
 }
 

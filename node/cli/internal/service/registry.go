@@ -76,7 +76,8 @@ func programAdd(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 		if err := checkRunnable(name); err != nil {
 			return err
 		}
-		if in.Command[0], in.Arch = filepath.Clean(name), exec.Architecture(name); !filepath.IsLocal(name) {
+		in.Command[0], in.Arch = filepath.Clean(name), exec.Architecture(name)
+		if !filepath.IsLocal(name) {
 			in.Command[0] = filepath.Base(name)
 		}
 		if err := upload(name, in.Command[0], true); err != nil {

@@ -79,7 +79,8 @@ func runWorker(c *cli.Context, ui *term.Terminal, own PrivateNode) (err error) {
 	}
 	cl := newClient(c, own)
 	defer cl.Close()
-	if cfg.Client = cl; len(cfg.Kinds) == 0 { // program workers authenticate as clients
+	cfg.Client = cl
+	if len(cfg.Kinds) == 0 { // program workers authenticate as clients
 		cl.Worker = cfg.Name
 	}
 	if cfg.EC2 {
@@ -136,7 +137,8 @@ func workerConfig(c *cli.Context) (hashworker.Config, error) {
 		name    string
 		n, most int
 	}{{"cores", cfg.Cores, term.MaxCores}, {"lanes", cfg.Lanes, hashchain.MaxLanes}} {
-		if f.n > f.most || f.n == 0 && c.IsSet(f.name) {
+		isExplicitZero := f.n == 0 && c.IsSet(f.name)
+		if f.n > f.most || isExplicitZero {
 			return cfg, term.Usagef("--%s must be from 1 to %d: %d given", f.name, f.most, f.n)
 		}
 	}

@@ -70,12 +70,10 @@ func classifyByType(ctx context.Context, err error) *Failure {
 		f.Hint = "is a node running there? Start one with 'workmanager node', or choose another with --node URL"
 		return f
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		f.Exit, f.Code, f.Err = ExitInterrupted, "interrupted", errors.New("interrupted")
-		return f
+		return &Failure{Exit: ExitInterrupted, Code: "interrupted", Err: errors.New("interrupted")}
 	}
 	if e, ok := errors.AsType[cli.ExitCoder](err); ok { // from urfave/cli: unknown help topic
-		f.Exit, f.Code, f.Err, f.Hint = ExitUsage, "usage", e, "workmanager --help"
-		return f
+		return &Failure{Exit: ExitUsage, Code: "usage", Err: e, Hint: "workmanager --help"}
 	}
 	e, ok := errors.AsType[*jobs.Error](err)
 	if !ok {
@@ -150,7 +148,8 @@ func WantsJSON(args []string) bool {
 			break
 		}
 		name, value, hasValue := strings.Cut(Undashed(arg), "=")
-		if !strings.HasPrefix(arg, "-") || name != "o" && name != "output" {
+		isOutput := name == "o" || name == "output"
+		if !strings.HasPrefix(arg, "-") || !isOutput {
 			continue
 		}
 		switch {

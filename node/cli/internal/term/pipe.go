@@ -63,7 +63,8 @@ func (p *lossyLog) Write(line []byte) (int, error) {
 		p.isBlocked = true
 		return p.Write(line)
 	}
-	if p.isBlocked = n == 0 && err == nil; p.isBlocked {
+	p.isBlocked = n == 0 && err == nil
+	if p.isBlocked {
 		return len(line), nil
 	}
 	return p.f.Write(line)

@@ -216,7 +216,7 @@ func (v *FileNames) String() string { return strings.Join(v.List, " ") }
 // Unquote removes surrounding white space and one pair of quotes.
 func Unquote(s string) string {
 	s = strings.TrimSpace(s)
-	if n := len(s); n > 1 && s[0] == s[n-1] && (s[0] == '"' || s[0] == '\'') {
+	if n := len(s); n > 1 && s[0] == s[n-1] && strings.ContainsAny(s[:1], `"'`) {
 		return s[1 : n-1]
 	}
 	return s

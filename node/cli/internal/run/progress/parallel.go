@@ -54,7 +54,8 @@ func (s *Parallel) draw(now time.Time, isLineDue bool) {
 
 // Stop erases the bar, and prints the final counts if progress was requested.
 func (s *Parallel) Stop() {
-	if s.console.Stop(); s.showProgress {
+	s.console.Stop()
+	if s.showProgress {
 		s.draw(time.Now(), true)
 	}
 }

@@ -69,7 +69,10 @@ const (
 // StartRun starts showing a run and sets cfg.Observer and cfg.Stdout.
 func StartRun(opts RunConfig, cfg *run.Config) *Run {
 	s := &Run{opts: opts, cfg: cfg, began: time.Now(), isVerbose: !opts.JSON && !opts.Quiet}
-	s.printsNames = !opts.JSON && (cfg.Out != "" && !screen.IsTerminal(opts.Stdout) || cfg.Detach) // Detach only submits
+	if !opts.JSON {
+		pipesNames := cfg.Out != "" && !screen.IsTerminal(opts.Stdout)
+		s.printsNames = pipesNames || cfg.Detach // Detach only submits
+	}
 	s.count = runProgress{running: map[int]runningJob{}}
 	if cfg.Elsewhere { // only workers execute the jobs
 		s.count.began = s.began
@@ -90,7 +93,9 @@ func (s *Run) SetSuspended(isSuspended bool) { s.console.SetSuspended(isSuspende
 func (s *Run) Planned(slots, total int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.slots, s.count.all, s.isPlanned = slots, max(total, 0), true
+	s.slots = slots
+	s.count.all = max(total, 0)
+	s.isPlanned = true
 }
 
 func (s *Run) Started(in input.Record) {
@@ -145,7 +150,8 @@ func (s *Run) Waiting(why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := screen.ErrorPattern(s.count.waitReason, "")
-	if s.count.waitReason = why; why == "" {
+	s.count.waitReason = why
+	if why == "" {
 		return
 	}
 	if !s.console.HasBar() && screen.ErrorPattern(why, "") != before { // otherwise only a number has changed
@@ -232,7 +238,9 @@ func (s *Run) takeLines() []string {
 
 // printLocked prints lines and bar, preceded by the header the first time. The console is locked.
 func (s *Run) printLocked(lines, bar []string) {
-	if s.isVerbose && !s.hasHeader && (len(lines) > 0 || len(bar) > 0 && !s.console.IsMidLineLocked()) {
+	drawsBar := len(bar) > 0 && !s.console.IsMidLineLocked()
+	hasOutput := len(lines) > 0 || drawsBar
+	if s.isVerbose && !s.hasHeader && hasOutput {
 		if header := s.header(); header != "" {
 			s.hasHeader = true
 			if !s.console.IsLive() {
@@ -340,7 +348,9 @@ func (s *Run) PrintInterrupted(sum run.Summary) {
 // not a terminal has none.
 func (s *Run) PrintSummary(ctx context.Context, sum run.Summary) {
 	hasProblems := sum.Failed > 0 || len(sum.LostFiles)+len(sum.Warnings) > 0
-	if hasProblems || s.isVerbose && (sum.Before > 0 || s.hasHeader || screen.IsTerminal(s.opts.Stderr)) {
+	isOfInterest := sum.Before > 0 || s.hasHeader || screen.IsTerminal(s.opts.Stderr)
+	reportsSuccess := s.isVerbose && isOfInterest
+	if hasProblems || reportsSuccess {
 		s.console.Print([]string{s.summary(ctx, sum)}, nil)
 	}
 }

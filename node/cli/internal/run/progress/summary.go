@@ -58,7 +58,8 @@ func (f *failure) setStderr(stderr []byte) {
 	stderr = stderr[max(0, len(stderr)-4096):]
 	f.stderr = nil
 	for line := range strings.FieldsFuncSeq(string(stderr), func(c rune) bool { return c == '\n' || c == '\r' }) {
-		if line = strings.TrimSpace(line); line != "" {
+		line = strings.TrimSpace(line)
+		if line != "" {
 			f.stderr = append(f.stderr, line)
 		}
 	}
