@@ -31,8 +31,8 @@ func copyResult(r, owner *journal.Record) {
 
 // findOwner returns the record of another run that has the key of r, or nil.
 func (p *planner) findOwner(r *journal.Record) *journal.Record {
-	if p.Node != "" && p.Key != "" {
-		return p.siblings()[r.Key]
+	if p.cfg.Node != "" && p.cfg.Key != "" {
+		return p.ledger.siblings()[r.Key]
 	}
 	return p.ledger.result(r.ID)
 }
@@ -109,7 +109,7 @@ func (p *planner) adopt(ctx context.Context, j *job, f rules.Facts, r, owner *jo
 	if j.target != nil { // whatever is there now is not this result, and not a user's change of it
 		r.Target = journal.Stat(j.target.Name)
 	}
-	if p.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
+	if p.cfg.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
 		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
 	}
 	r.WroteTarget = false // a failed attempt in this directory has not written that result
@@ -179,7 +179,7 @@ func wasWrittenDuring(file journal.Stamp, r *journal.Record) bool {
 // survey sees only the versions of this run's latest records.
 func (p *planner) checkAdoptedVersion(r *journal.Record) {
 	source := r.Source
-	if p.Node != "" && p.Key != "" {
+	if p.cfg.Node != "" && p.cfg.Key != "" {
 		owner := p.findOwner(r)
 		if owner == nil || owner.Time.After(r.Time) {
 			return
@@ -194,9 +194,9 @@ func (p *planner) checkAdoptedVersion(r *journal.Record) {
 	if _, isChecked := p.checkedSources.LoadOrStore(source, true); isChecked {
 		return
 	}
-	changed := p.withoutWritten(p.changesFrom(source.Invocation.Programs), source.Invocation.Family)
+	changed := p.changes.withoutWritten(p.changes.from(source.Invocation.Programs), source.Invocation.Family)
 	if len(changed) > 0 {
-		p.doubts.warn(display.List(changed) + " changed; results from the old version kept; " + p.restartHint())
+		p.doubts.warn(display.List(changed) + " changed; results from the old version kept; " + p.cfg.restartHint())
 	}
 }
 

@@ -21,29 +21,29 @@ const maxLinesChecked = 100
 
 // checkCommand warns of text that looks like a placeholder, of rows that are no data, and of too many jobs for the memory.
 func (f *commandFrontend) checkCommand() {
-	if f.Memory > 0 && !f.Elsewhere && !f.Detach {
-		if text := memoryWarning(f.Jobs, f.Memory, exec.MachineMemory()); text != "" {
-			f.Observer.Notice(text)
+	if f.cfg.Memory > 0 && !f.cfg.Elsewhere && !f.cfg.Detach {
+		if text := memoryWarning(f.cfg.Jobs, f.cfg.Memory, exec.MachineMemory()); text != "" {
+			f.cfg.Observer.Notice(text)
 		}
 	}
-	if table, ok := f.Inputs.(*input.Table); ok {
+	if table, ok := f.cfg.Inputs.(*input.Table); ok {
 		table.Warn = f.doubts.warn
 		if table.HeaderLine != "" {
-			f.Observer.Notice(fmt.Sprintf("skipping %s above the header %.200q", jobs.Plural(f.Columns.TitleLines, "line"), table.HeaderLine))
+			f.cfg.Observer.Notice(fmt.Sprintf("skipping %s above the header %.200q", jobs.Plural(f.cfg.Columns.TitleLines, "line"), table.HeaderLine))
 		}
 	}
-	if text := f.Columns.Ambiguous(f.Templates()); text != "" {
-		f.Observer.Notice(fmt.Sprintf("warning: several columns are named %s, and the first is used; a number such as {2} selects another", text))
+	if text := f.cfg.Columns.Ambiguous(f.cfg.Templates()); text != "" {
+		f.cfg.Observer.Notice(fmt.Sprintf("warning: several columns are named %s, and the first is used; a number such as {2} selects another", text))
 	}
-	if text := f.Columns.Unknown(f.Templates()); text != "" {
-		f.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, display.List(f.Columns.FirstRow)))
+	if text := f.cfg.Columns.Unknown(f.cfg.Templates()); text != "" {
+		f.cfg.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, display.List(f.cfg.Columns.FirstRow)))
 	}
-	switch text := f.command.Unsupported(); text {
+	switch text := f.command.parsed.Unsupported(); text {
 	case "":
 	case ":::", "::::":
-		f.Observer.Notice(fmt.Sprintf("warning: %s is passed to the program as text; inputs go before the --", text))
+		f.cfg.Observer.Notice(fmt.Sprintf("warning: %s is passed to the program as text; inputs go before the --", text))
 	default:
-		f.Observer.Notice(fmt.Sprintf("warning: %s is not a placeholder and is passed to the program as text; the placeholders are {} {.} {/} {//} {/.} {#}", text))
+		f.cfg.Observer.Notice(fmt.Sprintf("warning: %s is not a placeholder and is passed to the program as text; the placeholders are {} {.} {/} {//} {/.} {#}", text))
 	}
 }
 
@@ -72,16 +72,16 @@ func (f *commandFrontend) checkJob(j *jobSpec) {
 	f.checkPadding(j)
 	if !j.isQuoted && f.quotesInput && template.HasShellSyntax(j.name) {
 		f.syntaxNotice.Do(func() {
-			f.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.name))
+			f.cfg.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.name))
 		})
 	}
 	isTarget := j.target != nil && j.target.Name == j.name
-	if j.N > maxLinesChecked || f.isInputInArgs || isTarget {
+	if j.N > maxLinesChecked || f.command.isInputInArgs || isTarget {
 		return
 	}
 	if info, err := os.Stat(j.name); err == nil && info.Mode().IsRegular() {
 		f.fileNotice.Do(func() {
-			f.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.name))
+			f.cfg.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.name))
 		})
 	}
 }
@@ -91,10 +91,10 @@ func (f *commandFrontend) checkPadding(j *jobSpec) {
 	if !slices.ContainsFunc(j.Fields, isPadded) {
 		return
 	}
-	values := f.command.Values(j.Record)
+	values := f.command.parsed.Values(j.Record)
 	if i := slices.IndexFunc(values, isPadded); i >= 0 && !exists(values[i]) {
 		f.paddingNotice.Do(func() {
-			f.Observer.Notice(fmt.Sprintf("warning: %.200q has trailing white space or a byte order mark, which the program gets too", values[i]))
+			f.cfg.Observer.Notice(fmt.Sprintf("warning: %.200q has trailing white space or a byte order mark, which the program gets too", values[i]))
 		})
 	}
 }

@@ -23,9 +23,9 @@ type attachments struct {
 }
 
 // newAttachments describes files, among which are those of with.
-func (s *setup) newAttachments(files []shared.File, with []string, env map[string]string) attachments {
+func (v *commandVersion) newAttachments(files []shared.File, with []string, env map[string]string) attachments {
 	a := attachments{files: files}
-	scripts := slices.Collect(maps.Keys(s.programs))
+	scripts := slices.Collect(maps.Keys(v.programs))
 	for _, f := range files {
 		a.keyParts = append(a.keyParts, f.Path, f.Sum.String())
 		isFile := func(name string) bool { return shared.PathOf(name) == f.Path }
@@ -40,18 +40,8 @@ func (s *setup) newAttachments(files []shared.File, with []string, env map[strin
 	return a
 }
 
-// findReleasedParts implements attachments.releasedParts. all has every file of --with.
-func findReleasedParts(s *setup, a attachments, all []string) []string {
-	files, _ := hashFiles(all) // then no record matches
-	var env map[string]string
-	if s.Shared {
-		env, _ = lookUpEnv(s.Env) // likewise
-	}
-	return s.newAttachments(shared.Distinct(append(files, a.files...)), all, env).recipeParts
-}
-
-func (a *attachments) paths() (paths []string) {
-	for _, f := range a.files {
+func pathsOf(files []shared.File) (paths []string) {
+	for _, f := range files {
 		paths = append(paths, f.Path)
 	}
 	return paths

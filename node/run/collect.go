@@ -46,7 +46,7 @@ func (b *nodeBackend) collect(ctx context.Context, j *job, remote *shared.Job) e
 		return err
 	}
 	if j.target != nil && !j.record.WroteTarget {
-		if err := b.book.noteDelivered(j); err != nil {
+		if err := b.recorder.book.noteDelivered(j); err != nil {
 			return err
 		}
 	}
@@ -89,14 +89,14 @@ var errNoOutput = &rules.LostResult{Cause: rules.Removed, Text: "the stored outp
 // fetch writes the output to the job's target. A small output for stdout is downloaded early, to overlap the downloads.
 func (b *nodeBackend) fetch(ctx context.Context, j *job, remote *shared.Job, content jobs.Content) error {
 	hasTarget := j.target != nil
-	isLimited := !hasTarget || !b.LiftOutLimit
+	isLimited := !hasTarget || !b.cfg.LiftOutLimit
 	switch {
 	case hasTarget && j.record.WroteTarget, hasTarget && j.target.Has(content):
 		return nil
 	case remote.IsOutputLost():
 		return errNoOutput
-	case isLimited && content.Size > b.MaxOutput: // a worker accepts any size up to the node's limit
-		return b.tooLarge()
+	case isLimited && content.Size > b.cfg.MaxOutput: // a worker accepts any size up to the node's limit
+		return rules.OutputTooLarge(b.cfg.MaxOutput)
 	case hasTarget:
 		return b.run.Download(ctx, func() error {
 			if err := j.target.Fill(func(w io.Writer) error { return b.copyOutput(ctx, j, remote, w) }); err != nil {
@@ -141,12 +141,12 @@ func (b *nodeBackend) review(ctx context.Context, j *job, remote *shared.Job) (e
 			return err
 		}
 		record.IsFile = j.IsFile || record.Input.Exists()
-		if b.Key == "" && record.Input.Ctime > status.DoneAt.UnixNano() {
+		if b.cfg.Key == "" && record.Input.Ctime > status.DoneAt.UnixNano() {
 			return &rules.LostResult{Cause: rules.Rejected, Text: "the input has changed"}
 		}
 	}
 	record.WroteTarget = j.target != nil && j.bytes == 0 && hasOwnTarget(j, status.CreatedAt) // a worker may share this file system
-	if !b.Shared && !remote.MayHaveRunOnWorker() {
+	if !b.cfg.Shared && !remote.MayHaveRunOnWorker() {
 		return nil
 	}
 	stored, err := b.run.Stderr(ctx, remote)
@@ -165,15 +165,15 @@ func (b *nodeBackend) review(ctx context.Context, j *job, remote *shared.Job) (e
 
 // reviewLostFiles handles a job that has left files on a worker. Without stdout, the files were its result.
 func (b *nodeBackend) reviewLostFiles(j *job, stderr []byte, lost []string) error {
-	if !b.Elsewhere && j.bytes == 0 {
+	if !b.cfg.Elsewhere && j.bytes == 0 {
 		if b.run.KeepFromWorkers() {
-			b.Observer.Notice(fmt.Sprintf("%s: the program wrote files on a worker (%s), and only stdout comes back; the remaining jobs run on this machine",
+			b.cfg.Observer.Notice(fmt.Sprintf("%s: the program wrote files on a worker (%s), and only stdout comes back; the remaining jobs run on this machine",
 				j.name, strings.Join(lost, ", ")))
 			if err := b.ledger.appendEvent(journal.Event{Type: journal.EventLocalOnly}); err != nil {
 				return err
 			}
 		}
-		if b.Key == "" {
+		if b.cfg.Key == "" {
 			return &rules.LostResult{Cause: rules.Rejected, Text: "the files are on a worker"}
 		}
 	}
@@ -187,7 +187,7 @@ func (b *nodeBackend) reviewLostFiles(j *job, stderr []byte, lost []string) erro
 
 func (b *nodeBackend) openOutput(ctx context.Context, j *job) (io.ReadCloser, error) {
 	for remote := j.remote.Load(); j.held == nil; {
-		spool := &output.Spool{Dir: b.TempDir}
+		spool := &output.Spool{Dir: b.cfg.TempDir}
 		err := b.copyOutput(ctx, j, remote, spool)
 		if err == nil {
 			return readCloser{spool.Reader(), spool}, nil

@@ -26,7 +26,13 @@ const SlotVariable = "WORKMANAGER_SLOT"
 
 // commandFrontend is the frontend of "workmanager run": a command with placeholders.
 type commandFrontend struct {
-	*setup
+	cfg     *Config
+	dir     currentDir
+	command *commandLine
+	doubts  *doubts
+	version *commandVersion
+	leftOut map[string]bool
+
 	path        string             // of the program; "" if nothing runs on this machine
 	quotesInput bool               // the input becomes part of a shell script
 	returns     []template.Pattern // of Config.Return
@@ -37,15 +43,15 @@ type commandFrontend struct {
 	syntaxNotice, paddingNotice, fileNotice, renameNotice sync.Once
 }
 
-func newCommandFrontend(s *setup) (*commandFrontend, error) {
-	f := &commandFrontend{setup: s, quotesInput: s.command.HasInputInScript(), paths: s.command.Paths()}
-	f.expanded = expandPaths(s.command)
-	syntax := s.syntax
+func newCommandFrontend(cfg *Config, dir currentDir, c *commandLine, d *doubts) (*commandFrontend, error) {
+	f := &commandFrontend{cfg: cfg, dir: dir, command: c, doubts: d, quotesInput: c.parsed.HasInputInScript(), paths: c.parsed.Paths()}
+	f.expanded = expandPaths(c.parsed)
+	syntax := c.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
-	for _, text := range s.Return {
+	for _, text := range cfg.Return {
 		f.returns = append(f.returns, syntax.ParsePattern(text))
 	}
-	for _, text := range s.Needs {
+	for _, text := range cfg.Needs {
 		f.needs = append(f.needs, syntax.ParsePattern(text))
 	}
 	return f, f.findProgram()
@@ -53,13 +59,13 @@ func newCommandFrontend(s *setup) (*commandFrontend, error) {
 
 // findProgram sets the program's path and the default kind, the name by which workers ask for jobs.
 func (f *commandFrontend) findProgram() error {
-	if len(f.Command) == 0 {
-		if f.Elsewhere && f.Kind != "" {
+	if len(f.cfg.Command) == 0 {
+		if f.cfg.Elsewhere && f.cfg.Kind != "" {
 			return nil // the workers of the kind have the command
 		}
 		return errors.New("no command given")
 	}
-	name := f.Command[0]
+	name := f.cfg.Command[0]
 	path, err := exec.LookPath(name)
 	if errors.Is(err, exec.ErrDot) {
 		err = nil
@@ -67,18 +73,18 @@ func (f *commandFrontend) findProgram() error {
 	switch {
 	case err != nil && strings.ContainsAny(name, " |;<>"):
 		return fmt.Errorf(`program %q not found; do not quote the command as a whole, or name a shell: -- sh -c 'LINE with "$1"' sh {}`, name)
-	case f.command.HasPlaceholder(0):
+	case f.command.parsed.HasPlaceholder(0):
 		return fmt.Errorf("the program %q has a placeholder; it must be the same for every input", name)
 	}
-	f.Kind = cmp.Or(f.Kind, kindOf(name))
-	usesOnlyHosts := f.Hosts != nil && f.Jobs == 0
-	if f.Elsewhere || usesOnlyHosts {
+	f.cfg.Kind = cmp.Or(f.cfg.Kind, kindOf(name))
+	usesOnlyHosts := f.cfg.Hosts != nil && f.cfg.Jobs == 0
+	if f.cfg.Elsewhere || usesOnlyHosts {
 		return nil
 	}
 	if _, isFunction := os.LookupEnv("BASH_FUNC_" + name + "%%"); err != nil && isFunction {
 		return fmt.Errorf(`%s is an exported shell function, not a program; call it through bash: -- bash -c '%s "$1"' bash {}`, name, name)
 	}
-	if err != nil && f.Hosts != nil {
+	if err != nil && f.cfg.Hosts != nil {
 		return fmt.Errorf("cannot run the program %q on this machine: %w; --elsewhere uses only the hosts", name, errors.Unwrap(err))
 	}
 	if err != nil {
@@ -106,10 +112,10 @@ func kindOf(program string) string {
 }
 
 func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error) {
-	if err := f.command.Check(j.Record); err != nil {
+	if err := f.command.parsed.Check(j.Record); err != nil {
 		return err
 	}
-	j.words = f.command.Words(j.Record)
+	j.words = f.command.parsed.Words(j.Record)
 	j.args = j.words
 	if targets != nil {
 		if j.target, err = targets.Assign(j.Record); err != nil {
@@ -125,7 +131,7 @@ func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error
 	if !f.quotesInput {
 		return nil
 	}
-	if j.IsFile || f.Columns != nil || exists(j.name) {
+	if j.IsFile || f.cfg.Columns != nil || exists(j.name) {
 		return f.quote(j)
 	}
 	return nil
@@ -133,7 +139,7 @@ func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error
 
 func (f *commandFrontend) quote(j *jobSpec) (err error) {
 	j.isQuoted = true
-	j.args, err = f.command.QuotedWords(j.Record)
+	j.args, err = f.command.parsed.QuotedWords(j.Record)
 	return err
 }
 
@@ -148,10 +154,10 @@ func (f *commandFrontend) asFile(j *jobSpec) (*jobSpec, error) {
 
 func (f *commandFrontend) launch(j *jobSpec, s *slot) (l Launch, err error) {
 	l = Launch{Path: f.path, Args: j.args, Env: []string{SlotVariable + "=" + strconv.Itoa(s.index+1)}}
-	if f.JobLog != nil {
-		l.Line = f.shellLine(j)
+	if f.cfg.JobLog != nil {
+		l.Line = f.command.shellLine(j)
 	}
-	gpus := f.GPUs
+	gpus := f.cfg.GPUs
 	if s.host != nil {
 		gpus = s.host.GPUs
 		err = f.describeRemote(j, s.host, &l)
@@ -174,36 +180,20 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 		return err
 	}
 	s.front.checkCommand()
-	for j, err := range s.jobs(ctx, s.newTargets()) {
+	for j, err := range s.source.jobs(ctx, s.source.newTargets()) {
 		if err == nil {
 			err = j.invalid
 		}
 		if err == nil && j.IsFile {
-			_, err = s.checkInput(j)
+			_, err = s.command.checkInput(j)
 		}
 		if err != nil {
 			return err
 		}
 		s.front.checkJob(j)
-		if _, err := fmt.Fprintln(w, s.shellLine(j)); err != nil {
+		if _, err := fmt.Fprintln(w, s.command.shellLine(j)); err != nil {
 			return fmt.Errorf("print the commands: %w", err)
 		}
 	}
 	return nil
-}
-
-// shellLine returns the equivalent of a job as a line for a POSIX shell.
-func (s *setup) shellLine(j *jobSpec) string {
-	line := cmp.Or(template.Join(j.args), template.Quote(s.Kind))
-	switch {
-	case s.isInputInArgs:
-	case j.IsFile:
-		line += " < " + template.Quote(j.name)
-	default:
-		line = `printf '%s\n' ` + template.Quote(j.name) + " | " + line
-	}
-	if j.target != nil && !j.namesTarget() {
-		line += " > " + template.Quote(j.target.Name)
-	}
-	return line
 }

@@ -186,10 +186,10 @@ type watchedFiles struct {
 
 // recordChangedFiles notes the files of the command that have changed since the last call. The jobs are assumed
 // to write them. The note precedes the record of the job, so that it survives a kill.
-func (inv *invocation) recordChangedFiles() {
-	inv.watched.mu.Lock()
-	files := inv.watched.files
-	inv.watched.mu.Unlock()
+func (b *resultBook) recordChangedFiles() {
+	b.version.watched.mu.Lock()
+	files := b.version.watched.files
+	b.version.watched.mu.Unlock()
 	var names []string
 	for _, f := range files {
 		if !slices.Equal(f.stat(), f.found) {
@@ -199,10 +199,10 @@ func (inv *invocation) recordChangedFiles() {
 	if len(names) == 0 {
 		return
 	}
-	_ = inv.ledger.appendEvent(journal.Event{Type: journal.EventFilesChanged, Files: names}) // an error stops the run
-	inv.book.noteChangedFiles(names)
-	inv.watched.mu.Lock()
-	defer inv.watched.mu.Unlock()
+	_ = b.ledger.appendEvent(journal.Event{Type: journal.EventFilesChanged, Files: names}) // an error stops the run
+	b.noteChangedFiles(names)
+	b.version.watched.mu.Lock()
+	defer b.version.watched.mu.Unlock()
 	isChanged := func(f commandFile) bool { return slices.Contains(names, f.name) }
-	inv.watched.files = slices.DeleteFunc(slices.Clone(inv.watched.files), isChanged)
+	b.version.watched.files = slices.DeleteFunc(slices.Clone(b.version.watched.files), isChanged)
 }

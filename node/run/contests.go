@@ -40,7 +40,7 @@ func (b *resultBook) hasOwnPattern(j *jobSpec, other *journal.Attempt, name stri
 
 // isConstant reports whether a pattern of --return has no placeholder.
 func (b *resultBook) isConstant(p fileglob.Pattern) bool {
-	return slices.ContainsFunc(b.Return, func(text string) bool { return b.relative(text) == p.Glob })
+	return slices.ContainsFunc(b.cfg.Return, func(text string) bool { return b.dir.relative(text) == p.Glob })
 }
 
 func (b *resultBook) warnOfCollision(name string) {
@@ -49,7 +49,7 @@ func (b *resultBook) warnOfCollision(name string) {
 
 // checkReused returns the loss of a result that the program of a reused job has written, or nil.
 func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *rules.LostResult {
-	f := journal.File{Name: resultName(b.workDir, name), Stamp: now}
+	f := journal.File{Name: b.dir.resultName(name), Stamp: now}
 	other := b.findWriter(f.Name, now)
 	if other == nil { // a user has changed the file
 		return nil

@@ -37,7 +37,7 @@ func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
 // deliver prints the stored output of a job, after the outputs of all earlier jobs.
 func (e *engine) deliver(ctx context.Context, j *job) {
 	defer e.printer.backlog.drop(j)
-	if e.Detach {
+	if e.cfg.Detach {
 		e.report(ctx, j, nil)
 		return
 	}

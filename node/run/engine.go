@@ -3,7 +3,6 @@ package run
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/node/run/rules"
+	"workmanager/node/run/shared"
 )
 
 const (
@@ -24,8 +24,8 @@ const (
 // backend gets the results of jobs: from this machine and its hosts, or through a node.
 type backend interface {
 	controller
-	// prepare reads the attachments, before the first job. with has the files of --with.
-	prepare(ctx context.Context, with []string) (attachments, error)
+	// prepare returns the files that are part of every job. with has those of --with, and env the variables for workers.
+	prepare(ctx context.Context, with []string, env map[string]string) ([]shared.File, error)
 	// execute runs a claimed job until it has succeeded or failed permanently.
 	execute(ctx context.Context, j *job) error
 	// restore puts the result of j.record in place. The error may be a *LostResult, here and in the
@@ -44,7 +44,15 @@ type backend interface {
 
 // engine moves the jobs of an invocation from the inputs to the printer.
 type engine struct {
-	*invocation
+	cfg      *Config
+	abort    abortFunc
+	front    frontend
+	source   *jobSource
+	version  *commandVersion
+	changes  *changeFinder
+	ledger   *ledger
+	book     *resultBook
+	surveyor *surveyor
 	planner  *planner
 	backend  backend
 	slots    *slots
@@ -61,50 +69,30 @@ type engine struct {
 	first   atomic.Pointer[job] // the job for which delivery waits
 }
 
-func newEngine(ctx context.Context, inv *invocation) *engine {
-	count, ahead, limit := fitOpenFiles(inv.Jobs)
-	if count < inv.Jobs && !inv.Elsewhere && !inv.policy.FitsJobs {
-		inv.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, inv.Jobs, count))
-	}
-	inv.book = newResultBook(ctx, inv)
-	e := &engine{invocation: inv, targets: inv.newTargets(), tally: newTally(inv), gate: newGate(inv.setup), logs: newLogWatcher()}
-	e.reused = make(chan struct{}, maxReused)
-	e.window = newWindow(count, ahead, inv.windowSize())
-	e.printer = &printer{setup: inv.setup, tally: e.tally, gate: e.gate, backlog: backlog{maxFiles: min(maxHeldFiles, ahead)}}
-	e.recorder = newRecorder(inv, e.window)
-	e.slots = newSlots(e, count)
-	e.planner = &planner{invocation: inv, turns: &e.slots.turns, window: e.window, gate: e.gate, hashers: make(chan struct{}, maxHashers)}
-	if inv.node != nil {
-		e.backend = newNodeBackend(ctx, e)
-	} else {
-		e.backend = newLocalBackend(e)
-	}
-	e.gate.controller, e.logs.controller = e.backend, e.backend
-	return e
-}
-
 // prepare checks the inputs and reports earlier progress, before the first job.
 func (e *engine) prepare(ctx context.Context) error {
 	if err := checkOpenFiles(); err != nil {
 		return err
 	}
 	e.front.checkCommand()
-	s, err := e.survey(ctx)
+	s, err := e.surveyor.survey(ctx)
 	if err != nil {
 		return err
 	}
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
-	if err := e.slots.prepare(); err != nil {
-		return err
+	if hosts := e.slots.hosts; hosts != nil {
+		if err := hosts.prepare(); err != nil {
+			return err
+		}
 	}
-	e.makeResultDirs()
+	e.source.makeResultDirs()
 	e.total = s.total
-	e.gate.threshold = e.Halt.Threshold(s.total)
+	e.gate.threshold = e.cfg.Halt.Threshold(s.total)
 	e.tally.setPlan(e.slots.describe(), s.total)
-	if e.policy.AnnouncesResume {
-		e.announceResume(s)
+	if e.surveyor.announcesResume {
+		e.surveyor.announceResume(s)
 	}
 	return nil
 }
@@ -115,9 +103,19 @@ func (e *engine) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a, err := e.backend.prepare(ctx, with)
+	var env map[string]string
+	if e.cfg.Shared {
+		if env, err = lookUpEnv(e.cfg.Env); err != nil {
+			return err
+		}
+	}
+	files, err := e.backend.prepare(ctx, with, env)
+	a := e.version.newAttachments(files, with, env)
 	if len(with) < len(all) {
-		a.releasedParts = sync.OnceValue(func() []string { return findReleasedParts(e.setup, a, all) })
+		a.releasedParts = sync.OnceValue(func() []string {
+			allFiles, _ := hashFiles(all) // then no record matches
+			return e.version.newAttachments(shared.Distinct(append(allFiles, files...)), all, env).recipeParts
+		})
 	}
 	e.planner.attachments = a
 	return err
@@ -129,7 +127,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	var watchers sync.WaitGroup
 	watchers.Go(e.backend.watch(background))
 	watchers.Go(func() { e.maintainJournal(background) })
-	if !e.Detach {
+	if !e.cfg.Detach {
 		watchers.Go(func() { e.logs.run(background) })
 		watchers.Go(func() { e.explainWaits(background) })
 	}
@@ -151,7 +149,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	watchers.Wait()
 	e.slots.fence.close()
 	e.book.endAbandoned()
-	e.recordChangedFiles()
+	e.book.recordChangedFiles()
 	e.tally.update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
 	e.backend.end(ctx)
 	return context.Cause(ctx)
@@ -213,7 +211,7 @@ func (e *engine) end(ctx context.Context, j *job, err error) {
 	defer close(j.ended)
 	e.slots.turns.pass(j.N)
 	j.err = err
-	if !e.Detach { // deliver reports the IDs in the order of the inputs
+	if !e.cfg.Detach { // deliver reports the IDs in the order of the inputs
 		e.report(ctx, j, nil)
 	}
 }
@@ -237,13 +235,13 @@ func (e *engine) report(ctx context.Context, j *job, retracted *contribution) {
 
 // finish ends an invocation whose outputs are all delivered. The outputs become durable, then the
 // journal forgets the jobs, and only then may a node delete its copies.
-func (e *engine) finish(ctx context.Context) error {
+func (e *engine) finish(ctx context.Context, inv *invocation) error {
 	if e.targets != nil {
 		if err := e.targets.Sync(); err != nil {
 			return err
 		}
 	}
-	isOver, err := e.invocation.finish()
+	isOver, err := inv.finish()
 	if err == nil {
 		e.backend.cleanUp(ctx, isOver)
 	}
@@ -256,9 +254,9 @@ func (e *engine) maintainJournal(ctx context.Context) {
 	defer syncer.Wait()
 	syncer.Go(func() { // a slow disk must not delay the heartbeat
 		for ctxtime.Sleep(ctx, journal.HeartbeatInterval) == nil && e.ledger.sync() == nil {
-			e.recordChangedFiles()
-			if e.results != nil {
-				e.results.Sync()
+			e.book.recordChangedFiles()
+			if e.book.results != nil {
+				e.book.results.Sync()
 			}
 		}
 	})

@@ -51,16 +51,16 @@ func findGrown(e *rules.Evidence, inodes map[string]uint64) (names []string) {
 // gatherEvidence looks at the files of an attempt that has ended.
 func (r *recorder) gatherEvidence(j *job, x *execution) rules.Evidence {
 	record := j.record
-	e := rules.Evidence{Name: j.name, Result: x.Result, Err: x.Err, MaxOutput: r.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
-	isStdin := j.IsFile && !r.isInputInArgs // the slot has verified that the file did not change
+	e := rules.Evidence{Name: j.name, Result: x.Result, Err: x.Err, MaxOutput: r.cfg.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
+	isStdin := j.IsFile && !r.command.isInputInArgs // the slot has verified that the file did not change
 	if e.Err == nil && !isStdin {
-		e.InputAfter, e.Err = r.stampInput(j.jobSpec, record.Input)
+		e.InputAfter, e.Err = r.stamper.stampInput(j.jobSpec, record.Input)
 	}
 	if e.Err != nil {
 		return e
 	}
-	e.HadGrown, e.HasOtherResult = record.HasGrown, r.hasOtherResult(j.jobSpec)
-	e.FilesBefore, e.FilesAfter = record.Files, r.statFiles(j.jobSpec, e.InputAfter)
+	e.HadGrown, e.HasOtherResult = record.HasGrown, r.dir.hasOtherResult(j.jobSpec)
+	e.FilesBefore, e.FilesAfter = record.Files, r.stamper.statFiles(j.jobSpec, e.InputAfter)
 	e.Grown = findGrown(&e, j.attempts.inodes)
 	r.gatherReturns(j, &e)
 	if j.target != nil {
@@ -86,7 +86,7 @@ func (b *resultBook) findOutdated(j *job) map[string]bool {
 		if !f.Stamp.Exists() || journal.Stat(f.Name) != f.Stamp {
 			continue
 		}
-		r := rules.ResultFacts{File: journal.File{Name: resultName(b.workDir, f.Name), Stamp: f.Stamp}}
+		r := rules.ResultFacts{File: journal.File{Name: b.dir.resultName(f.Name), Stamp: f.Stamp}}
 		r.Writer = b.results.LastOfFile(r.Name, true)
 		if r.Writer != nil && !r.IsUnfinished() && b.isEarlierResult(j, job(), r) {
 			outdated[f.Name] = rules.ExplainStale(&rules.UpdateFacts{Job: job()}, r) != ""
@@ -110,7 +110,7 @@ func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r rules.Resul
 }
 
 func (r *recorder) gatherTarget(j *job, e *rules.Evidence) {
-	e.Target, e.HasPlaceholder = j.target.Name, r.isInputInArgs
+	e.Target, e.HasPlaceholder = j.target.Name, r.command.isInputInArgs
 	e.TargetBefore, e.TargetAfter = j.record.Target, journal.Stat(j.target.Name)
 	if e.TargetAfter.Exists() && e.TargetAfter == e.TargetBefore {
 		e.TargetAuthor = r.findAuthor(j)
@@ -127,7 +127,7 @@ func (r *recorder) gatherReturns(j *job, e *rules.Evidence) {
 		e.HasArrivals = len(j.receiver.delivered) > 0
 	}
 	if slices.ContainsFunc(e.ReturnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
-		e.Written = r.traces()[j.hash].Written
+		e.Written = r.ledger.traces()[j.hash].Written
 	}
 	if r.policy.TracksFiles {
 		e.LeftOnHost = e.Result.Changed
@@ -149,13 +149,13 @@ func matchDelivered(patterns []fileglob.Pattern, delivered []journal.File, befor
 // findAuthor returns who has written a target that the job has left alone.
 func (r *recorder) findAuthor(j *job) rules.Author {
 	isRecordedStdout := func() bool {
-		name := resultName(r.workDir, j.target.Name)
+		name := r.dir.resultName(j.target.Name)
 		return isStdout(r.book.findWriter(name, j.record.Target), name)
 	}
-	if r.Update && isRecordedStdout() {
+	if r.cfg.Update && isRecordedStdout() {
 		return rules.ByStdout
 	}
-	trace := r.traces()[j.hash]
+	trace := r.ledger.traces()[j.hash]
 	switch {
 	case trace.WroteTarget:
 		return rules.ByProgram
@@ -174,7 +174,7 @@ func (r *recorder) findAuthor(j *job) rules.Author {
 func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	record := j.record
 	j.bytes = record.Output.Size
-	if loss := r.findMissingReturn(j); loss != nil && r.Key == "" {
+	if loss := r.findMissingReturn(j); loss != nil && r.cfg.Key == "" {
 		return false, loss
 	}
 	if loss := r.findReplacedResult(j); loss != nil {
@@ -183,10 +183,10 @@ func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
 	if j.target == nil {
 		return false, nil
 	}
-	r.removeLeftovers(j, record.Key)
+	r.ledger.removeLeftovers(j, record.Key)
 	now := journal.Stat(j.target.Name)
 	switch {
-	case record.WroteTarget && !now.Exists() && r.Key == "":
+	case record.WroteTarget && !now.Exists() && r.cfg.Key == "":
 		return false, &rules.LostResult{Cause: rules.Removed, Text: "the program wrote " + j.target.Name + ", and that file is gone"}
 	case record.WroteTarget:
 	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
@@ -221,7 +221,7 @@ func (r *recorder) findReplacedResult(j *job) *rules.LostResult {
 		files = append(slices.Clip(files), journal.File{Name: j.target.Name, Role: journal.Returned})
 	}
 	for _, f := range files {
-		if f.Role != journal.Returned || r.results == nil {
+		if f.Role != journal.Returned || r.book.results == nil {
 			continue
 		}
 		now := journal.Stat(f.Name)
@@ -237,7 +237,7 @@ func (r *recorder) findReplacedResult(j *job) *rules.LostResult {
 
 // hasOtherStdout reports whether the target of a reused job is the unchanged stdout of another attempt.
 func (r *recorder) hasOtherStdout(j *job, now journal.Stamp) bool {
-	name := resultName(r.workDir, j.target.Name)
+	name := r.dir.resultName(j.target.Name)
 	a := r.book.findWriter(name, now)
 	return isStdout(a, name) && a.Left(name, now)
 }

@@ -19,22 +19,23 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	ctx, s.abort = context.WithCancelCause(ctx)
-	defer s.abort(nil)
-	inv := newInvocation(s)
-	if err := inv.read(s.runID("", 0)); err != nil {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	s.abort = abortFunc(abort)
+	inv := s.newInvocation()
+	if err := inv.read(inv.runID("", 0)); err != nil {
 		return err
 	}
 	inv.ledger.isOff.Store(true)
-	if s.Fresh {
+	if s.cfg.Fresh {
 		inv.ledger.journal = nil
 	}
-	e := newEngine(ctx, inv)
+	e := s.newEngine(ctx, inv)
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
 	out := bufio.NewWriter(w)
-	for spec, err := range s.jobs(ctx, e.targets) {
+	for spec, err := range s.source.jobs(ctx, e.targets) {
 		if err != nil {
 			return errors.Join(err, out.Flush())
 		}
@@ -71,7 +72,7 @@ func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
 	case j.reason != rules.Reuse:
 		return "run", j.explanation
 	}
-	if changed := e.changesSince(j.contribution().version); len(changed) > 0 && j.record.Origin == journal.Own {
+	if changed := e.changes.since(j.contribution().version); len(changed) > 0 && j.record.Origin == journal.Own {
 		return "skip", "done, but " + display.List(changed) + " changed since"
 	}
 	return "skip", "done"

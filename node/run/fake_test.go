@@ -292,16 +292,16 @@ func (f *fixture) run(cfg Config) (Summary, error) {
 	}
 	ctx, stop := context.WithCancelCause(f.t.Context())
 	defer stop(nil)
-	s.localSlot, s.queue, s.abort, f.stop = f, f.queue, stop, stop
-	inv := newInvocation(s)
+	s.localSlot, s.queue, s.abort, f.stop = f, f.queue, abortFunc(stop), stop
+	inv := s.newInvocation()
 	defer inv.close()
 	if err := inv.open(ctx); err != nil {
 		return Summary{}, err
 	}
 	if f.runName != "" {
-		inv.name = s.runName(f.runName)
+		inv.name = inv.runName(f.runName)
 	}
-	e := newEngine(ctx, inv)
+	e := s.newEngine(ctx, inv)
 	defer e.backend.close()
 	if err = e.prepare(ctx); err == nil {
 		err = e.runJobs(ctx)

@@ -13,7 +13,7 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 	defer endFeeding()
 	defer context.AfterFunc(e.gate.halted, endFeeding)()
 	if e.total < 0 {
-		e.Inputs = input.ReadAhead(e.Inputs, e.tally.setTotal)
+		e.cfg.Inputs = input.ReadAhead(e.cfg.Inputs, e.tally.setTotal)
 	}
 	starter := &workers{work: func(j *job) { e.work(ctx, j) }, idle: make(chan *job)}
 	defer close(starter.idle)
@@ -21,12 +21,12 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 	defer restorer.close()
 
 	count := 0
-	for spec, err := range e.jobs(feeding, e.targets) {
+	for spec, err := range e.source.jobs(feeding, e.targets) {
 		if feeding.Err() != nil {
 			return nil
 		}
 		if err == nil && count == 0 && e.total < 0 {
-			err = e.lockInputs(inputSet{spec.hash, 1})
+			err = e.ledger.lockInputs(inputSet{spec.hash, 1})
 		}
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 )
@@ -21,8 +22,10 @@ const (
 // fence keeps two attempts of a job from writing to a shared disk at once. An attempt can outlive its
 // invocation or its link, but not by more than link.StopDelay. fence is safe for concurrent use.
 type fence struct {
-	setup  *setup
-	ledger *ledger
+	isOn     bool
+	executor *exec.Executor // nil if no program runs on this machine
+	observer Observer
+	ledger   *ledger
 
 	mu        sync.Mutex // guards the rest
 	file      *journal.Fence
@@ -35,7 +38,7 @@ type fence struct {
 // enter precedes an attempt. It waits for the programs of dead invocations, and makes later invocations wait for
 // this attempt. host is nil for this machine.
 func (f *fence) enter(ctx context.Context, host *link.Host) error {
-	if f.ledger.isOff.Load() || !f.setup.policy.TracksFiles {
+	if f.ledger.isOff.Load() || !f.isOn {
 		return nil
 	}
 	err := f.await(ctx, func() string {
@@ -53,8 +56,8 @@ func (f *fence) enter(ctx context.Context, host *link.Host) error {
 		if f.file, err = f.ledger.journal.Writer.CreateFence(); err != nil {
 			return f.ledger.check(err)
 		}
-		if f.setup.Executor != nil && f.setup.Jobs > 0 {
-			f.setup.Executor.Hold(f.file.File)
+		if f.executor != nil {
+			f.executor.Hold(f.file.File)
 		}
 	}
 	if !f.covers(host) {
@@ -123,7 +126,7 @@ func (f *fence) announce(text string) {
 	defer f.mu.Unlock()
 	if text != f.notice {
 		f.notice = text
-		f.setup.Observer.Notice(text)
+		f.observer.Notice(text)
 	}
 }
 

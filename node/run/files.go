@@ -2,10 +2,8 @@ package run
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
@@ -37,7 +35,7 @@ func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 		if file.name == "" || file.name == j.name || isListed {
 			return
 		}
-		file.touchesResult = f.touchesResult(j, file.name)
+		file.touchesResult = f.dir.touchesResult(j, file.name)
 		files = append(files, file)
 	}
 	for _, cell := range j.Fields {
@@ -57,7 +55,7 @@ func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
 	}
 	for _, p := range f.expanded {
 		for _, name := range matchPath(p, j.Record) {
-			if !f.touchesResult(j, trimSetAside(name)) {
+			if !f.dir.touchesResult(j, trimSetAside(name)) {
 				add(namedFile{name: name, isRedirection: p.IsRedirection, pattern: p.Pattern, isExpanded: true})
 			}
 		}
@@ -101,111 +99,25 @@ func (f *commandFrontend) checkNeeds(j *jobSpec) error {
 			_, err = filepath.Match(p.Expand(escapeGlobs(j.Record)), "")
 		}
 		if err != nil {
-			return fmt.Errorf("--needs %s: %w", f.Needs[i], err)
+			return fmt.Errorf("--needs %s: %w", f.cfg.Needs[i], err)
 		}
 	}
 	return nil
 }
 
 // touchesResult reports whether a name is a declared result of a job, or a directory that contains one.
-func (s *setup) touchesResult(j *jobSpec, name string) bool {
+func (d currentDir) touchesResult(j *jobSpec, name string) bool {
 	if j.target == nil && len(j.returns) == 0 {
 		return false
 	}
-	name = s.relative(name)
-	if j.target != nil && output.IsInside(name, s.relative(j.target.Name)) {
+	name = d.relative(name)
+	if j.target != nil && output.IsInside(name, d.relative(j.target.Name)) {
 		return true
 	}
 	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool {
 		prefix, _ := fileglob.LiteralPrefix(p.Glob)
 		return p.Matches(name) || output.IsInside(name, filepath.Dir(prefix))
 	})
-}
-
-// statFiles returns the further inputs of a job that exist. input is the state of the input itself.
-func (s *setup) statFiles(j *jobSpec, input journal.Stamp) (files []journal.File) {
-	files = s.statLinks(j, j.name, input)
-	for _, f := range s.front.namedFiles(j) {
-		if f.name == "" {
-			files = append(files, journal.File{Role: journal.Expansions})
-			continue
-		}
-		if f.touchesResult {
-			continue
-		}
-		stamp := journal.Stat(f.name)
-		if stamp.IsDir && f.mayBeDir {
-			stamp = s.statDirectory(f.name)
-		}
-		isIgnoredDir := stamp.IsDir && !f.mayBeDir
-		if !stamp.Exists() || stamp.Size < 0 || isIgnoredDir {
-			continue
-		}
-		file := journal.File{Name: f.name, Stamp: stamp}
-		if f.isRedirection {
-			file.Role = journal.Written
-		}
-		files = append(files, file)
-		files = append(files, s.statLinks(j, f.name, stamp)...)
-	}
-	return files
-}
-
-// statLinks returns the targets of the symbolic links below a directory, whose own stamp covers only the links.
-func (s *setup) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links []journal.File) {
-	if !stamp.IsDir || stamp.Size < 0 {
-		return nil
-	}
-	seen := 0
-	_ = filepath.WalkDir(dir+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
-		seen++
-		if seen > journal.MaxTreeEntries {
-			return filepath.SkipAll
-		}
-		if err != nil || d.Type() != os.ModeSymlink || s.touchesResult(j, name) {
-			return nil
-		}
-		target := journal.Stat(name)
-		if target.IsDir {
-			target = s.statDirectory(name)
-		}
-		if target.Exists() && target.Size >= 0 {
-			links = append(links, journal.File{Name: name, Stamp: target})
-		}
-		return nil
-	})
-	return links
-}
-
-// stampFiles is statFiles with what an earlier record knows about the unchanged files: their role and their
-// hash. Under --key, the other inputs are hashed.
-func (s *setup) stampFiles(j *jobSpec, input journal.Stamp, known []journal.File) []journal.File {
-	files := s.statFiles(j, input)
-	for i, f := range files {
-		was := journal.FindFile(known, f.Name)
-		switch {
-		case was != nil && was.Stamp.HasSameMetadata(f.Stamp):
-			files[i] = *was
-		case s.Key != "" && f.Role == journal.Read:
-			files[i].Stamp.Sum = s.sums.get(f)
-		}
-	}
-	return files
-}
-
-// sumCache hashes each version of a file once, since many jobs may name the same file.
-type sumCache struct{ sums sync.Map }
-
-// get returns the hash of a file, or "" if the file is unreadable.
-func (c *sumCache) get(f journal.File) string {
-	sum, _ := c.sums.LoadOrStore(f, sync.OnceValue(func() string {
-		sum, err := journal.Sum(f.Name)
-		if err != nil {
-			return ""
-		}
-		return sum
-	}))
-	return sum.(func() string)()
 }
 
 // statReturns returns the files that match each pattern of --return.
@@ -220,9 +132,9 @@ func statReturns(j *jobSpec) [][]journal.File {
 }
 
 // HasOtherResult reports whether a job declares a result in addition to its input.
-func (s *setup) hasOtherResult(j *jobSpec) bool {
-	input := s.relative(j.name)
-	if j.target != nil && s.relative(j.target.Name) != input {
+func (d currentDir) hasOtherResult(j *jobSpec) bool {
+	input := d.relative(j.name)
+	if j.target != nil && d.relative(j.target.Name) != input {
 		return true
 	}
 	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return !p.Matches(input) })

@@ -58,9 +58,9 @@ type runningJob struct {
 	stop  context.CancelCauseFunc
 }
 
-func newGate(s *setup) *gate {
-	g := &gate{delay: s.Delay, halt: s.Halt, conditions: s.Conditions, entry: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{}}
-	g.halted, g.setHalted = context.WithCancel(cmp.Or(s.Drain, context.Background()))
+func newGate(cfg *Config) *gate {
+	g := &gate{delay: cfg.Delay, halt: cfg.Halt, conditions: cfg.Conditions, entry: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{}}
+	g.halted, g.setHalted = context.WithCancel(cmp.Or(cfg.Drain, context.Background()))
 	return g
 }
 

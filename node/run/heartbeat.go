@@ -18,7 +18,10 @@ const maxFinalUploads = 4
 
 // nodeController is the controller of a run at a node. It implements shared.Invocation.
 type nodeController struct {
-	*invocation
+	cfg     *Config
+	dir     currentDir
+	command *commandLine
+	abort   abortFunc
 	run     *shared.Run
 	monitor *shared.Monitor
 	gate    *gate
@@ -26,16 +29,10 @@ type nodeController struct {
 	logs    *logWatcher
 }
 
-func newNodeController(e *engine, run *shared.Run) *nodeController {
-	c := &nodeController{invocation: e.invocation, run: run, gate: e.gate, tally: e.tally, logs: e.logs}
-	c.monitor = run.NewMonitor(c)
-	return c
-}
-
 func (c *nodeController) beforeStart(ctx context.Context) { c.monitor.BeforeStart(ctx) }
 
 func (c *nodeController) watch(ctx context.Context) func() {
-	if c.Detach {
+	if c.cfg.Detach {
 		return func() {}
 	}
 	follow := c.run.Follow(ctx)
@@ -49,7 +46,7 @@ func (c *nodeController) watch(ctx context.Context) func() {
 
 func (c *nodeController) end(ctx context.Context) {
 	c.tally.update(func(sum *Summary) { sum.Elsewhere = c.run.LeftToWorkers() })
-	if !c.Detach {
+	if !c.cfg.Detach {
 		c.monitor.End(ctx)
 	}
 }
@@ -69,12 +66,12 @@ func (c *nodeController) Describe(beat *api.RunHeartbeat) {
 	}
 
 	// These complete the command for the dashboard's "Reproduce locally".
-	beat.Dir = c.workDir
-	if len(c.Command) > 0 {
-		beat.Program = c.Command[0]
+	beat.Dir = c.dir.path
+	if len(c.cfg.Command) > 0 {
+		beat.Program = c.cfg.Command[0]
 	}
 	switch {
-	case c.isInputInArgs:
+	case c.command.isInputInArgs:
 	case c.tally.inputsAreFiles():
 		beat.Stdin = api.StdinFile
 	default:

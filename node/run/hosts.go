@@ -31,12 +31,18 @@ const (
 
 // hostPool connects a link.Group with the pool of a run. It implements link.Pool.
 type hostPool struct {
-	*setup
+	cfg       *Config
+	policy    *Policy
+	dir       currentDir
+	doubts    *doubts
+	gaps      gaps
+	abort     abortFunc
 	pool      *pool
 	window    *window
 	tally     *tally
 	suggester *suggester
 	transfers *transfers
+	prepare   func() error // finds what the hosts need, before the first job
 	resizing  sync.Mutex   // held while the number of slots is passed on
 	runErr    func() error // the Err method of the run's context
 	// pool.mu guards these.
@@ -47,23 +53,15 @@ type hostPool struct {
 	notices []string
 }
 
-func newHostPool(s *slots) *hostPool {
-	s.pool.isGrowing = true
-	return &hostPool{
-		setup: s.setup, pool: &s.pool, window: s.window, tally: s.tally, suggester: &s.suggester,
-		blame: map[string]int{}, lacking: map[string]bool{},
-	}
-}
-
 // run keeps the hosts of the run until ctx is done, and ends the run if jobs wait in vain.
 func (h *hostPool) run(ctx context.Context) {
 	disconnected := make(chan struct{})
 	go func() {
 		defer close(disconnected)
-		h.Hosts.Run(ctx, h.transfers.plan, h)
+		h.cfg.Hosts.Run(ctx, h.transfers.plan, h)
 	}()
 	for began := time.Now(); ctxtime.Sleep(ctx, hostTick) == nil; {
-		state := h.Hosts.State()
+		state := h.cfg.Hosts.State()
 		isStuck, before := false, h.pool.size()
 		h.pool.update(func() {
 			h.pool.isGrowing = state.IsExpected
@@ -102,7 +100,7 @@ func (h *hostPool) Notice(text string) {
 func (h *hostPool) flushNotices() {
 	h.pool.update(func() {
 		for _, text := range h.notices {
-			h.Observer.Notice(text)
+			h.cfg.Observer.Notice(text)
 		}
 		h.notices = nil
 	})
@@ -127,10 +125,10 @@ func (h *hostPool) releaseIdle() {
 }
 
 func (h *hostPool) Add(host *link.Host) {
-	if h.Sharing == link.MaybeShared && !host.IsShared {
-		h.gaps.warn(&h.doubts, link.NotShared)
+	if h.cfg.Sharing == link.MaybeShared && !host.IsShared {
+		h.gaps.warn(h.doubts, link.NotShared)
 	}
-	h.pool.add(&machine{Slot: &hostSlot{h.setup, h.transfers, host}, name: host.Name, host: host}, host.Slots)
+	h.pool.add(&machine{Slot: &hostSlot{h.cfg, h.policy, h.dir, h.transfers, host}, name: host.Name, host: host}, host.Slots)
 	h.resize()
 }
 
@@ -173,7 +171,7 @@ var errMoved = errors.New("the job moves to another slot")
 func (h *hostPool) review(ctx context.Context, j *job, x *execution) {
 	g, cause := j.slot, x.Err
 	if cause == nil {
-		h.pool.observe(g, g.runTime(x.Duration), x.elapsed-x.Duration, !h.ControlsStarts())
+		h.pool.observe(g, g.runTime(x.Duration), x.elapsed-x.Duration, !h.cfg.ControlsStarts())
 		h.countSuccess(j, g.name, time.Now().Add(-x.elapsed))
 		return
 	}

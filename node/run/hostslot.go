@@ -11,20 +11,22 @@ import (
 
 // hostSlot executes programs on a host.
 type hostSlot struct {
-	*setup
+	cfg       *Config
+	policy    *Policy
+	dir       currentDir
 	transfers *transfers
 	host      *link.Host
 }
 
 func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*exec.Result, error) {
 	req := link.Request{
-		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.TempDir, Log: a.Log,
+		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.cfg.TempDir, Log: a.Log,
 	}
 	req.Path = a.Path
 	req.Args = a.Args
 	req.Env = a.Env
-	req.Timeout = s.Timeout
-	req.WaitChildren = s.WaitChildren
+	req.Timeout = s.cfg.Timeout
+	req.WaitChildren = s.cfg.WaitChildren
 	req.KeepChildren = s.policy.KeepsChildren
 	req.KeepFailedOutput = s.policy.PrintsFailedOutput
 	req.Grace = s.policy.Grace
@@ -46,7 +48,7 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*exec.Result, error)
 	}
 	r, ok := req.Receiver.(*receiver)
 	if !ok {
-		r = &receiver{setup: s.setup}
+		r = &receiver{cfg: s.cfg, policy: s.policy, dir: s.dir}
 	}
 	r.transfers = s.transfers
 	r.attempt = &a

@@ -3,7 +3,6 @@ package run
 import (
 	"context"
 	"crypto/rand"
-	"crypto/subtle"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,41 +23,29 @@ const largeJournalBytes = 128 << 20
 
 // invocation is this process's place in a run: its journal and its names.
 type invocation struct {
-	*setup
-	ledger *ledger
-	book   *resultBook
-	node   *shared.Node // nil in a local run
-	past   journal.Past
-	// traces reads what earlier attempts have left, also in finished runs. Few runs need that.
-	traces func() map[journal.Hash]journal.Trace
-	// siblings reads the records of the other runs with the same --key at a node.
-	siblings func() map[string]*journal.Record
-	// history is nil without Policy.UsesHistory.
-	history *journal.History
+	cfg     *Config
+	policy  *Policy
+	dir     currentDir
+	command *commandLine
+	version *commandVersion
+	source  *jobSource
+	results *journal.Results // nil unless the run declares results and is recorded
+	ledger  *ledger
+	node    *shared.Node // nil in a local run
 
-	scope    string
 	name     string // the seed of the jobs' keys
 	tag      string // the run's name in lists
 	isClosed bool
 }
 
-func newInvocation(s *setup) *invocation {
-	inv := &invocation{setup: s, ledger: &ledger{setup: s}}
-	if s.Node != "" {
-		inv.node = shared.NewNode(s.Client, s.Observer.Notice)
-		s.Worker = shared.WorkerName(s.Worker, s.mode(), s.Key != "")
-	}
-	return inv
-}
-
 // mode returns who executes the jobs of a run at a node.
-func (s *setup) mode() shared.Mode {
+func (c *Config) mode() shared.Mode {
 	switch {
-	case s.Detach:
+	case c.Detach:
 		return shared.Detached
-	case s.Elsewhere:
+	case c.Elsewhere:
 		return shared.Elsewhere
-	case s.Shared:
+	case c.Shared:
 		return shared.Anywhere
 	}
 	return shared.Here
@@ -72,12 +59,12 @@ func (inv *invocation) open(ctx context.Context) error {
 	if err := inv.read(inv.findRun(ctx)); err != nil {
 		return err
 	}
-	if inv.past.IsUnlisted && inv.node != nil && inv.Key == "" {
+	if inv.ledger.past.IsUnlisted && inv.node != nil && inv.cfg.Key == "" {
 		if err := inv.listJobsAtNode(ctx); err != nil {
 			return err
 		}
 	}
-	if inv.Fresh && !inv.past.Began.IsZero() {
+	if inv.cfg.Fresh && !inv.ledger.past.Began.IsZero() {
 		return inv.startOver(ctx)
 	}
 	return inv.begin()
@@ -87,7 +74,7 @@ func (inv *invocation) open(ctx context.Context) error {
 func (inv *invocation) openAlone() error {
 	for instance := 0; ; instance++ {
 		err := inv.read(inv.runID("", instance))
-		if err == nil && inv.past.IsActive {
+		if err == nil && inv.ledger.past.IsActive {
 			continue
 		}
 		if err == nil {
@@ -112,23 +99,25 @@ func (inv *invocation) beginAlone() error {
 
 // read opens the journal of a run.
 func (inv *invocation) read(run string) (err error) {
-	if inv.CheckInactive != nil {
-		if err := inv.CheckInactive(inv.State, run); err != nil {
+	if inv.cfg.CheckInactive != nil {
+		if err := inv.cfg.CheckInactive(inv.cfg.State, run); err != nil {
 			return err
 		}
 	}
-	inv.scope = run
-	if inv.Key != "" && inv.node == nil {
-		inv.scope = journal.KeyScope(tagHash(inv.runName("")))
+	inv.ledger.scope = run
+	if inv.cfg.Key != "" && inv.node == nil {
+		inv.ledger.scope = journal.KeyScope(tagHash(inv.runName("")))
 	}
-	if size := journal.Size(inv.State, inv.scope); size > largeJournalBytes && inv.policy.AnnouncesResume {
-		inv.Observer.Notice(fmt.Sprintf("reading the saved progress of the run (%s)", humanize.IBytes(uint64(size))))
+	if size := journal.Size(inv.cfg.State, inv.ledger.scope); size > largeJournalBytes && inv.policy.AnnouncesResume {
+		inv.cfg.Observer.Notice(fmt.Sprintf("reading the saved progress of the run (%s)", humanize.IBytes(uint64(size))))
 	}
-	inv.ledger.journal, err = journal.Open(inv.State, inv.scope, run)
-	inv.traces = sync.OnceValue(func() map[journal.Hash]journal.Trace { return journal.Earlier(inv.State, inv.scope, run) })
-	inv.siblings = sync.OnceValue(func() map[string]*journal.Record { return journal.Siblings(inv.State, inv.scope, inv.Key) })
+	inv.ledger.journal, err = journal.Open(inv.cfg.State, inv.ledger.scope, run)
+	inv.ledger.traces = sync.OnceValue(func() map[journal.Hash]journal.Trace { return journal.Earlier(inv.cfg.State, inv.ledger.scope, run) })
+	inv.ledger.siblings = sync.OnceValue(func() map[string]*journal.Record {
+		return journal.Siblings(inv.cfg.State, inv.ledger.scope, inv.cfg.Key)
+	})
 	if inv.policy.UsesHistory && err == nil {
-		inv.history = journal.OpenHistory(inv.State, inv.scope, inv.runID("", 0))
+		inv.ledger.history = journal.OpenHistory(inv.cfg.State, inv.ledger.scope, inv.runID("", 0))
 	}
 	inv.loadPast()
 	return inv.ledger.check(err)
@@ -137,9 +126,9 @@ func (inv *invocation) read(run string) (err error) {
 // loadPast takes the run's name and history from the journal.
 func (inv *invocation) loadPast() {
 	random := rand.Text()
-	inv.past = journal.Past{}
+	inv.ledger.past = journal.Past{}
 	if j := inv.ledger.journal; j != nil {
-		random, inv.past = j.Name, j.Past()
+		random, inv.ledger.past = j.Name, j.Past()
 	}
 	inv.name = inv.runName(random)
 	inv.tag = inv.runTag(inv.name)
@@ -148,23 +137,23 @@ func (inv *invocation) loadPast() {
 // findRun returns the identity under which the run is stored. A run at a node belongs to a pair, which has
 // several URLs. A run of the same command under another URL is therefore this run if the node has its jobs.
 func (inv *invocation) findRun(ctx context.Context) string {
-	id := inv.runID(inv.Node, 0)
+	id := inv.runID(inv.cfg.Node, 0)
 	if inv.node == nil {
 		return id
 	}
-	scopes, _ := journal.Scopes(inv.State) // Open reports an unreadable state directory
+	scopes, _ := journal.Scopes(inv.cfg.State) // Open reports an unreadable state directory
 	if slices.Contains(scopes, id) {
 		return id
 	}
 	family := inv.runID("", 0)
 	for _, scope := range scopes {
-		segments, _ := journal.ScopeSegments(inv.State, scope) // the run may have finished meanwhile
+		segments, _ := journal.ScopeSegments(inv.cfg.State, scope) // the run may have finished meanwhile
 		if len(segments) == 0 || segments[0].ReadInvocation() != nil || segments[0].Invocation == nil {
 			continue
 		}
 		first := segments[0].Invocation
 		isRelative := first.Node != "" && first.Family == family
-		isAlias := slices.ContainsFunc(inv.NodeAliases, func(node string) bool { return scope == inv.runID(node, 0) })
+		isAlias := slices.ContainsFunc(inv.cfg.NodeAliases, func(node string) bool { return scope == inv.runID(node, 0) })
 		if !isRelative && !isAlias {
 			continue
 		}
@@ -178,11 +167,11 @@ func (inv *invocation) findRun(ctx context.Context) string {
 // describe returns the first entry of the invocation's segment.
 func (inv *invocation) describe() journal.Invocation {
 	d := journal.Invocation{
-		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.Node, Key: inv.Key, Dir: jobs.Arg(inv.workDir),
-		Kind: inv.Kind, Label: ClipName(inv.Label), Worker: inv.Worker, Priority: inv.Priority, Retries: inv.policy.Retry.Retries,
-		HasStdin: !inv.isInputInArgs, Programs: inv.fingerprints, Version: inv.version, UsesHistory: inv.policy.UsesHistory,
+		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.cfg.Node, Key: inv.cfg.Key, Dir: jobs.Arg(inv.dir.path),
+		Kind: inv.cfg.Kind, Label: ClipName(inv.cfg.Label), Worker: inv.cfg.Worker, Priority: inv.cfg.Priority, Retries: inv.policy.Retry.Retries,
+		HasStdin: !inv.command.isInputInArgs, Programs: inv.version.fingerprints, Version: inv.version.hash, UsesHistory: inv.policy.UsesHistory,
 	}
-	for _, word := range inv.Command {
+	for _, word := range inv.cfg.Command {
 		d.Command = append(d.Command, jobs.Arg(word))
 	}
 	return d
@@ -221,7 +210,7 @@ func (inv *invocation) listJobsAtNode(ctx context.Context) error {
 	if err := errors.Join(inv.ledger.append(records...), inv.ledger.journal.Close(journal.KeepNothing)); err != nil {
 		return err
 	}
-	return inv.read(inv.scope)
+	return inv.read(inv.ledger.scope)
 }
 
 // startOver begins without earlier progress: only for the present inputs if the run has other inputs too,
@@ -230,8 +219,8 @@ func (inv *invocation) startOver(ctx context.Context) error {
 	book := inv.ledger.journal
 	own := map[journal.Hash]bool{}
 	isPart := false
-	if inv.Inputs.IsRepeatable() {
-		for j, err := range inv.jobs(ctx, nil) {
+	if inv.cfg.Inputs.IsRepeatable() {
+		for j, err := range inv.source.jobs(ctx, nil) {
 			if err != nil {
 				return err
 			}
@@ -252,7 +241,7 @@ func (inv *invocation) startOver(ctx context.Context) error {
 			inv.discardAtNode(ctx)
 			inv.loadPast()
 			return inv.begin()
-		case !inv.Inputs.IsRepeatable():
+		case !inv.cfg.Inputs.IsRepeatable():
 			return errors.New("cannot start over while the same command is running in another process; wait for it, or use another --label")
 		}
 	}
@@ -263,7 +252,7 @@ func (inv *invocation) startOver(ctx context.Context) error {
 	for job := range own {
 		set.add(job)
 	}
-	if err := inv.lockInputs(set); err != nil {
+	if err := inv.ledger.lockInputs(set); err != nil {
 		return err
 	}
 	return book.Forget(slices.Collect(maps.Keys(own)))
@@ -274,43 +263,23 @@ func (inv *invocation) discardAtNode(ctx context.Context) {
 	if inv.node == nil {
 		return
 	}
-	_ = DropJobs(ctx, inv.Client, inv.tag) // the new run is not affected
-	if !inv.hasSecrets() {
+	_ = DropJobs(ctx, inv.cfg.Client, inv.tag) // the new run is not affected
+	if !inv.cfg.hasSecrets() {
 		return
 	}
 	if err := inv.node.PurgeRun(ctx, inv.tag); err != nil {
-		inv.Observer.Notice("warning: " + inv.describeLeftSecrets(err))
+		inv.cfg.Observer.Notice("warning: " + describeLeftSecrets(inv.tag, err))
 	}
 }
 
 // hasSecrets reports whether the jobs must be purged at the end of the run. A job's description at the node
 // has the values of --env, and is immutable.
-func (inv *invocation) hasSecrets() bool {
-	return len(inv.Env) > 0 && inv.Key == "" && inv.Hosts == nil
+func (c *Config) hasSecrets() bool {
+	return len(c.Env) > 0 && c.Key == "" && c.Hosts == nil
 }
 
-func (inv *invocation) describeLeftSecrets(err error) string {
-	return fmt.Sprintf("the values of --env are still at the node (%v); erase them with: workmanager job cancel --purge --run %s", err, template.Quote(inv.tag))
-}
-
-// inputSet identifies a set of jobs, in any order.
-type inputSet struct {
-	sum   journal.Hash
-	count int
-}
-
-func (s *inputSet) add(job journal.Hash) {
-	subtle.XORBytes(s.sum[:], s.sum[:], job[:])
-	s.count++
-}
-
-// lockInputs fails if another process runs the command over the same inputs. A stream is identified
-// by its first input.
-func (inv *invocation) lockInputs(set inputSet) error {
-	if inv.Key != "" || inv.policy.RunsAlone || set.count == 0 {
-		return nil
-	}
-	return inv.ledger.lock(fmt.Sprintf("inputs %x %d", set.sum, set.count))
+func describeLeftSecrets(tag string, err error) string {
+	return fmt.Sprintf("the values of --env are still at the node (%v); erase them with: workmanager job cancel --purge --run %s", err, template.Quote(tag))
 }
 
 func (inv *invocation) markCancelled() error {
@@ -319,7 +288,7 @@ func (inv *invocation) markCancelled() error {
 
 // disposal returns what remains of the run once nothing will resume it.
 func (inv *invocation) disposal() journal.Disposal {
-	if inv.DropsHistory || inv.node != nil {
+	if inv.cfg.DropsHistory || inv.node != nil {
 		return journal.KeepNothing
 	}
 	return journal.KeepSmallOutputs
@@ -335,16 +304,30 @@ func (inv *invocation) finish() (isOver bool, err error) {
 	inv.isClosed = true
 	size, _ := book.Writer.Size()
 	isOver, err = book.Finish(journal.FinishOptions{Disposal: inv.disposal(), ForgetsAll: inv.policy.ForgetsAllJobs})
-	journal.Sweep(inv.State, time.Now(), size)
+	journal.Sweep(inv.cfg.State, time.Now(), size)
 	return isOver, inv.ledger.check(err)
 }
 
 // close leaves an unfinished run for a later invocation.
 func (inv *invocation) close() {
-	defer closeResults(inv)
+	defer inv.closeResults()
 	if inv.ledger.journal == nil || inv.isClosed {
 		return
 	}
 	_ = inv.ledger.journal.Close(inv.disposal()) // at worst a power cut makes a few jobs run again
-	journal.Sweep(inv.State, time.Now(), 0)
+	journal.Sweep(inv.cfg.State, time.Now(), 0)
+}
+
+// closeResults ends the log of results. It follows the end of the run's own journal.
+func (inv *invocation) closeResults() {
+	if inv.results == nil {
+		return
+	}
+	inv.results.Close()
+	if !inv.cfg.DropsHistory || inv.cfg.Key != "" {
+		return
+	}
+	if err := inv.results.Erase(journal.RetiredFrom(inv.cfg.State, inv.ledger.scope)); err != nil {
+		inv.cfg.Observer.Notice("warning: erase the records of results: " + err.Error())
+	}
 }

@@ -19,33 +19,33 @@ func jobHash(name string, occurrence int) journal.Hash {
 
 // runID identifies a run at a node, which is "" for a local run. The ID excludes the inputs, so the same command
 // over more or fewer files is the same run. instance numbers the concurrent invocations under Policy.RunsAlone.
-func (s *setup) runID(node string, instance int) string {
-	parts := append([]string{node, s.workDir, s.Out, s.Label, s.Kind}, s.Command...)
-	if s.Placeholder != "" && s.Placeholder != "{}" {
-		parts = append(parts, "\x00placeholder", s.Placeholder)
+func (inv *invocation) runID(node string, instance int) string {
+	parts := append([]string{node, inv.dir.path, inv.cfg.Out, inv.cfg.Label, inv.cfg.Kind}, inv.cfg.Command...)
+	if inv.cfg.Placeholder != "" && inv.cfg.Placeholder != "{}" {
+		parts = append(parts, "\x00placeholder", inv.cfg.Placeholder)
 	}
-	if s.policy.RunsAlone {
-		parts = append(parts, "\x00frontend", s.policy.Variant, strconv.Itoa(instance))
+	if inv.policy.RunsAlone {
+		parts = append(parts, "\x00frontend", inv.policy.Variant, strconv.Itoa(instance))
 	}
-	if s.Key != "" {
+	if inv.cfg.Key != "" {
 		host, _ := os.Hostname() // the stamps of one host mean nothing on another
-		parts = append(parts, "\x00key", s.Key, host)
+		parts = append(parts, "\x00key", inv.cfg.Key, host)
 	}
 	return journal.Identity(parts...)
 }
 
 // runName returns the name from which the keys of a run derive. A run without --key has a random
 // name, which the journal keeps until the run has finished.
-func (s *setup) runName(random string) string {
-	if s.Key != "" {
-		return "key " + s.Key
+func (inv *invocation) runName(random string) string {
+	if inv.cfg.Key != "" {
+		return "key " + inv.cfg.Key
 	}
 	return random
 }
 
 // runTag returns the name of a run in lists: its label or else its kind, and a hash.
-func (s *setup) runTag(name string) string {
-	return shared.ClipName(cmp.Or(s.Label, s.Kind) + "~" + tagHash(name))
+func (inv *invocation) runTag(name string) string {
+	return shared.ClipName(cmp.Or(inv.cfg.Label, inv.cfg.Kind) + "~" + tagHash(name))
 }
 
 func tagHash(name string) string { return journal.Identity(name)[:8] }

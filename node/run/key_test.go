@@ -13,12 +13,12 @@ import (
 // resumes only while they hold.
 func TestKeys_matchReleasedFormat(t *testing.T) {
 	const name = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-	plain := &setup{Config: Config{Kind: "gzip", Command: []string{"gzip", "-9"}}, currentDir: currentDir{"/data"}}
-	full := &setup{Config: Config{Node: "https://a:5000 https://b:5000", Out: "{.}.out", Label: "nightly", Kind: "sh", Command: []string{"sh", "-c", "wc {}"}}, currentDir: currentDir{"/data"}}
+	plain := &invocation{policy: new(Policy), cfg: &Config{Kind: "gzip", Command: []string{"gzip", "-9"}}, dir: currentDir{"/data"}}
+	full := &invocation{policy: new(Policy), cfg: &Config{Node: "https://a:5000 https://b:5000", Out: "{.}.out", Label: "nightly", Kind: "sh", Command: []string{"sh", "-c", "wc {}"}}, dir: currentDir{"/data"}}
 	for got, want := range map[string]string{
-		plain.runID("", 0):       "68829037bfd71e4452da03e740768218",
-		full.runID(full.Node, 0): "854e8a48ccdc985836802d4979d6a24e",
-		full.runTag(name):        "nightly~76205477",
+		plain.runID("", 0):           "68829037bfd71e4452da03e740768218",
+		full.runID(full.cfg.Node, 0): "854e8a48ccdc985836802d4979d6a24e",
+		full.runTag(name):            "nightly~76205477",
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -1,7 +1,9 @@
 package run
 
 import (
+	"crypto/subtle"
 	"errors"
+	"fmt"
 	"sync/atomic"
 
 	"workmanager/jobs"
@@ -11,9 +13,21 @@ import (
 // ledger is the run's journal under its Policy: after an error, the run either stops or continues without
 // a record. It is safe for concurrent use.
 type ledger struct {
-	setup   *setup
+	needsRecord bool // see Policy
+	locksInputs bool // see lockInputs
+	observer    Observer
+	abort       abortFunc
+
+	scope   string
 	journal *journal.Journal // nil if it could not be opened
 	isOff   atomic.Bool      // nothing more is written
+	past    journal.Past
+	// traces reads what earlier attempts have left, also in finished runs. Few runs need that.
+	traces func() map[journal.Hash]journal.Trace
+	// siblings reads the records of the other runs with the same --key at a node.
+	siblings func() map[string]*journal.Record
+	// history is nil without Policy.UsesHistory.
+	history *journal.History
 }
 
 // check handles an error of the journal, and returns it if the run stops.
@@ -21,11 +35,11 @@ func (l *ledger) check(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case l.setup.policy.NeedsRecord:
-		return l.setup.fail(err)
+	case l.needsRecord:
+		return l.abort.fail(err)
 	}
 	if !l.isOff.Swap(true) {
-		l.setup.Observer.Notice("warning: continuing without a record, so --resume will repeat jobs: " + err.Error())
+		l.observer.Notice("warning: continuing without a record, so --resume will repeat jobs: " + err.Error())
 	}
 	return nil
 }
@@ -78,4 +92,31 @@ func (l *ledger) reserve(f func(*journal.Journal) error) error {
 
 func (l *ledger) lock(name string) error {
 	return l.reserve(func(j *journal.Journal) error { return j.Lock(name) })
+}
+
+// inputSet identifies a set of jobs, in any order.
+type inputSet struct {
+	sum   journal.Hash
+	count int
+}
+
+func (s *inputSet) add(job journal.Hash) {
+	subtle.XORBytes(s.sum[:], s.sum[:], job[:])
+	s.count++
+}
+
+// lockInputs fails if another process runs the command over the same inputs. A stream is identified
+// by its first input.
+func (l *ledger) lockInputs(set inputSet) error {
+	if !l.locksInputs || set.count == 0 {
+		return nil
+	}
+	return l.lock(fmt.Sprintf("inputs %x %d", set.sum, set.count))
+}
+
+// removeLeftovers removes the temporary file of a job's target, unless the run only explains.
+func (l *ledger) removeLeftovers(j *job, key string) {
+	if !l.isOff.Load() {
+		j.target.RemoveLeftovers(key)
+	}
 }

@@ -13,37 +13,35 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/rules"
+	"workmanager/node/run/shared"
 )
 
 // localBackend executes the jobs of a run without a node. The journal is their only record.
 type localBackend struct {
 	*fileController
+	stateDir string
+	retry    rules.Retry
 	slots    *slots
 	recorder *recorder
 	planner  *planner
 	backlog  *backlog
 }
 
-func newLocalBackend(e *engine) *localBackend {
-	return &localBackend{fileController: newFileController(e), slots: e.slots, recorder: e.recorder, planner: e.planner, backlog: &e.printer.backlog}
-}
-
-func (b *localBackend) prepare(_ context.Context, with []string) (attachments, error) {
-	control, _ := journal.WatchControl(b.State, b.scope).Read()
+func (b *localBackend) prepare(_ context.Context, with []string, _ map[string]string) ([]shared.File, error) {
+	control, _ := journal.WatchControl(b.stateDir, b.ledger.scope).Read()
 	b.planner.cancelled = map[jobs.ID]bool{}
 	for _, id := range control.CancelledJobs {
 		b.planner.cancelled[id] = true
 	}
-	files, err := hashFiles(with)
-	return b.newAttachments(files, with, nil), err
+	return hashFiles(with)
 }
 
 func (b *localBackend) execute(ctx context.Context, j *job) error {
 	defer b.slots.release(j)
-	result, err := b.slots.attempt(ctx, j, b.policy.Retry)
+	result, err := b.slots.attempt(ctx, j, b.retry)
 	for isRetried(ctx, err) {
 		b.slots.awaitRetry(ctx, j, err)
-		result, err = b.slots.attempt(ctx, j, b.policy.Retry)
+		result, err = b.slots.attempt(ctx, j, b.retry)
 	}
 	if err != nil {
 		return err
@@ -91,7 +89,7 @@ func (b *localBackend) restore(_ context.Context, j *job) error {
 	if err != nil {
 		return err
 	}
-	return b.book.noteDelivered(j)
+	return b.recorder.book.noteDelivered(j)
 }
 
 // verify is restore without any change to the files.
@@ -152,10 +150,12 @@ func (*localBackend) close()                               {}
 // fileController is the controller of a local run. The private node, which need not be running, reads the
 // journal and leaves its requests in files.
 type fileController struct {
-	*invocation
-	gate  *gate
-	tally *tally
-	logs  *logWatcher
+	kind   string
+	abort  abortFunc
+	ledger *ledger
+	gate   *gate
+	tally  *tally
+	logs   *logWatcher
 
 	mu      sync.Mutex // guards the rest
 	pause   *journal.Watcher[journal.Pause]
@@ -163,19 +163,12 @@ type fileController struct {
 	version int64 // of the last recorded progress
 }
 
-func newFileController(e *engine) *fileController {
-	return &fileController{
-		invocation: e.invocation, gate: e.gate, tally: e.tally, logs: e.logs,
-		pause: journal.WatchPause(e.State), control: journal.WatchControl(e.State, e.scope),
-	}
-}
-
 // poll applies new requests.
 func (c *fileController) poll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if pause, isChanged := c.pause.Read(); isChanged {
-		c.gate.setPaused(pause.Holds(c.Kind))
+		c.gate.setPaused(pause.Holds(c.kind))
 	}
 	control, isChanged := c.control.Read()
 	if !isChanged || c.ledger.isOff.Load() {

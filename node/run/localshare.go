@@ -38,7 +38,7 @@ func (l *localShare) AwaitRetry(ctx context.Context, failure error) {
 
 func (l *localShare) InspectFailure(try jobs.Try, stderr []byte) {
 	l.slots.suggester.suggest(l.job.jobSpec, failureElsewhere{
-		machine: try.Worker, machines: "workers", reason: try.Error, stderr: stderr, sent: l.planner.attachments.paths(),
+		machine: try.Worker, machines: "workers", reason: try.Error, stderr: stderr, sent: pathsOf(l.planner.attachments.files),
 	})
 }
 
@@ -50,13 +50,13 @@ func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (
 			l.slots.release(j)
 			return result, nil
 		}
-		if _, err := l.checkInput(j.jobSpec); err != nil && j.IsFile {
+		if _, err := l.command.checkInput(j.jobSpec); err != nil && j.IsFile {
 			return nil, joberr.Final(fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err))
 		}
 		l.planner.noteLoss(j, "the node no longer has the output")
 		j.reason = rules.ResultLost
 	}
-	rule := l.policy.Retry
+	rule := l.slots.policy.Retry
 	rule.IsCountedByNode = nodeCounts
 	return l.slots.attempt(ctx, j, rule)
 }

@@ -20,6 +20,12 @@ import (
 // that only this machine knows, such as the state of each input after its job.
 type nodeBackend struct {
 	*nodeController
+	node     *shared.Node
+	tag      string
+	version  *commandVersion
+	doubts   *doubts
+	gaps     gaps
+	ledger   *ledger
 	slots    *slots
 	recorder *recorder
 	planner  *planner
@@ -30,50 +36,53 @@ type nodeBackend struct {
 	disposable []jobs.ID
 }
 
-func newNodeBackend(ctx context.Context, e *engine) *nodeBackend {
-	run := e.node.NewRun(ctx, shared.Config{
-		Mode: e.mode(), Tag: e.tag, Kind: e.Kind, Label: e.Label, Worker: e.Worker,
-		Priority: e.Priority, Retries: e.Retries, Cores: e.Cores, Memory: e.Memory, Timeout: e.Timeout,
-		HasKey: e.Key != "", HasTargets: e.Out != "", IsInputInArgs: e.isInputInArgs, SizeLimit: e.NodeLimit,
-		Load: e.window, Abort: e.abort, Queue: e.queue,
+func (s *setup) newNodeBackend(ctx context.Context, inv *invocation, e *engine) *nodeBackend {
+	run := inv.node.NewRun(ctx, shared.Config{
+		Mode: e.cfg.mode(), Tag: inv.tag, Kind: e.cfg.Kind, Label: e.cfg.Label, Worker: e.cfg.Worker,
+		Priority: e.cfg.Priority, Retries: e.cfg.Retries, Cores: e.cfg.Cores, Memory: e.cfg.Memory, Timeout: e.cfg.Timeout,
+		HasKey: e.cfg.Key != "", HasTargets: e.cfg.Out != "", IsInputInArgs: s.command.isInputInArgs, SizeLimit: e.cfg.NodeLimit,
+		Load: e.window, Abort: e.abort, Queue: s.queue,
 	})
-	if e.past.IsLocalOnly && !e.Elsewhere {
+	if e.ledger.past.IsLocalOnly && !e.cfg.Elsewhere {
 		run.KeepFromWorkers()
 	}
-	return &nodeBackend{nodeController: newNodeController(e, run), slots: e.slots, recorder: e.recorder, planner: e.planner, printer: e.printer}
+	c := &nodeController{cfg: s.cfg, dir: s.dir, command: s.command, abort: s.abort, run: run, gate: e.gate, tally: e.tally, logs: e.logs}
+	c.monitor = run.NewMonitor(c)
+	return &nodeBackend{nodeController: c, node: inv.node, tag: inv.tag, version: s.version, doubts: s.doubts, gaps: s.gaps, ledger: e.ledger,
+		slots: e.slots, recorder: e.recorder, planner: e.planner, printer: e.printer}
 }
 
-func (b *nodeBackend) prepare(ctx context.Context, with []string) (attachments, error) {
-	var env map[string]string
-	if b.Shared {
-		var err error
-		if env, err = lookUpEnv(b.Env); err != nil {
-			return attachments{}, err
-		}
+func (b *nodeBackend) prepare(ctx context.Context, with []string, env map[string]string) ([]shared.File, error) {
+	if b.cfg.Shared {
 		files, isPortable, err := b.run.Attach(ctx, b.needs(with, env))
 		if err != nil {
-			return attachments{}, err
+			return nil, err
 		}
-		if a := b.newAttachments(files, with, env); isPortable {
-			b.exemptUploads(files)
-			b.gaps.warn(&b.doubts, link.NotShared)
-			if len(files) > 0 {
-				b.Observer.Notice("uploaded for workers: " + display.List(a.paths()))
-			}
-			return a, nil
+		if isPortable {
+			b.noteUploads(files)
+			return files, nil
 		}
 	}
 	files, err := hashFiles(with)
 	b.run.SetFiles(files)
-	return b.newAttachments(files, with, env), err
+	return files, err
+}
+
+// noteUploads reports what the workers have got, and what they lack.
+func (b *nodeBackend) noteUploads(files []shared.File) {
+	b.exemptUploads(files)
+	b.gaps.warn(b.doubts, link.NotShared)
+	if len(files) > 0 {
+		b.cfg.Observer.Notice("uploaded for workers: " + display.List(pathsOf(files)))
+	}
 }
 
 // exemptUploads omits the uploaded data files from the command's version, since a change makes the jobs run again.
 func (b *nodeBackend) exemptUploads(files []shared.File) {
-	for name := range b.fingerprints {
-		_, isProgram := b.programs[name]
+	for name := range b.version.fingerprints {
+		_, isProgram := b.version.programs[name]
 		if !isProgram && slices.ContainsFunc(files, func(f shared.File) bool { return f.Path == shared.PathOf(name) }) {
-			b.fingerprints[name] = exempt
+			b.version.fingerprints[name] = exempt
 		}
 	}
 }
@@ -81,9 +90,9 @@ func (b *nodeBackend) exemptUploads(files []shared.File) {
 // needs returns what the workers need for every job.
 func (b *nodeBackend) needs(with []string, env map[string]string) shared.Needs {
 	needs := shared.Needs{With: with, Env: env}
-	for i, word := range b.Command {
+	for i, word := range b.cfg.Command {
 		switch {
-		case b.command.HasPlaceholder(i):
+		case b.command.parsed.HasPlaceholder(i):
 		case i > 0:
 			needs.Words = append(needs.Words, word)
 		case strings.Contains(word, "/"): // any other program is on the worker's PATH
@@ -95,7 +104,7 @@ func (b *nodeBackend) needs(with []string, env map[string]string) shared.Needs {
 
 func (b *nodeBackend) execute(ctx context.Context, j *job) error {
 	hasNewKey := j.record.Generation > 0 && !j.reason.ContinuesRecord()
-	if b.Shared || hasNewKey { // the next invocation must find the job
+	if b.cfg.Shared || hasNewKey { // the next invocation must find the job
 		if err := b.recorder.write(j, journal.Queued); err != nil {
 			return err
 		}
@@ -125,7 +134,7 @@ func (b *nodeBackend) submit(ctx context.Context, j *job, doneID jobs.ID) error 
 		j.remote.Store(nil)
 	}
 	isLarge := j.record.Output.Location == journal.AtNode && j.record.Output.Size > journal.MaxSmallOutput
-	if isLarge || b.hasSecrets() {
+	if isLarge || b.cfg.hasSecrets() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.disposable = append(b.disposable, j.id)
@@ -166,7 +175,7 @@ func (b *nodeBackend) explainEnd(j *job, err error) error {
 		b.recorder.failWithoutAttempt(j, err)
 	}
 	switch {
-	case errors.Is(err, shared.ErrCancelledEarlier) && b.past.WasCancelled && b.Key == "":
+	case errors.Is(err, shared.ErrCancelledEarlier) && b.ledger.past.WasCancelled && b.cfg.Key == "":
 		return &rules.LostResult{Cause: rules.Rejected, Text: "the run was cancelled"} // and the user now resumes it
 	case errors.Is(err, shared.ErrCancelled):
 		return ErrJobCancelled
@@ -212,10 +221,10 @@ func (b *nodeBackend) explain(ctx context.Context, j *job) string {
 func (b *nodeBackend) cleanUp(ctx context.Context, isOver bool) {
 	var err error
 	switch {
-	case b.Key != "":
-	case b.hasSecrets() && isOver:
+	case b.cfg.Key != "":
+	case b.cfg.hasSecrets() && isOver:
 		err = b.node.PurgeRun(ctx, b.tag)
-	case b.hasSecrets():
+	case b.cfg.hasSecrets():
 		err = b.node.PurgeJobs(ctx, b.disposable)
 	default:
 		_ = b.node.DropOutputs(ctx, b.disposable) // otherwise the outputs expire
@@ -224,7 +233,7 @@ func (b *nodeBackend) cleanUp(ctx context.Context, isOver bool) {
 		}
 	}
 	if err != nil {
-		b.tally.update(func(sum *Summary) { sum.Warnings = append(sum.Warnings, b.describeLeftSecrets(err)) })
+		b.tally.update(func(sum *Summary) { sum.Warnings = append(sum.Warnings, describeLeftSecrets(b.tag, err)) })
 	}
 }
 

@@ -64,7 +64,7 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 	if !isCopied {
 		x.Delivered = &jobs.Content{Sum: j.record.Sum, Size: size}
 	}
-	if wasSpilled && r.Node != "" { // the node reads the output from its file
+	if wasSpilled && r.cfg.Node != "" { // the node reads the output from its file
 		x.Result.Close()
 		x.Output, err = openTarget(j)
 	}
@@ -146,7 +146,7 @@ func (r *recorder) restampDirectory(j *job) (err error) {
 	if !j.record.Input.IsDir {
 		return nil
 	}
-	if j.record.Input, err = r.stampInput(j.jobSpec, journal.Stamp{}); err != nil {
+	if j.record.Input, err = r.stamper.stampInput(j.jobSpec, journal.Stamp{}); err != nil {
 		return err
 	}
 	return r.write(j, journal.Done)

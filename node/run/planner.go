@@ -28,7 +28,17 @@ const (
 
 // planner gathers the facts for rules.Plan, and claims the jobs that must run.
 type planner struct {
-	*invocation
+	cfg         *Config
+	policy      *Policy
+	runName     string // the seed of the jobs' keys
+	command     *commandLine
+	front       frontend
+	source      *jobSource
+	stamper     *stamper
+	changes     *changeFinder
+	ledger      *ledger
+	update      updateChecker
+	doubts      *doubts
 	turns       *turns
 	window      *window
 	gate        *gate
@@ -52,11 +62,11 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	if j.invalid != nil || last.Input.IsDir || slices.ContainsFunc(last.Files, isDir) {
 		return false, true
 	}
-	if last.IsFile && !last.Input.HasSameMetadata(p.statInput(j.jobSpec)) { // for other jobs, see namesNewFile
+	if last.IsFile && !last.Input.HasSameMetadata(p.stamper.statInput(j.jobSpec)) { // for other jobs, see namesNewFile
 		return false, true
 	}
 	f := p.gatherFacts(j, last, last.Input)
-	f.Files = p.statFiles(j.jobSpec, last.Input)
+	f.Files = p.stamper.statFiles(j.jobSpec, last.Input)
 	for i, now := range f.Files {
 		was := journal.FindFile(last.Files, now.Name)
 		if was != nil && was.Stamp.HasSameMetadata(now.Stamp) {
@@ -76,7 +86,7 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 // namesNewFile reports whether the line of a quickly reused job has become the name of a file, or names
 // another one. That is rare, so the goroutine that reads the inputs leaves the system call to others.
 func (p *planner) namesNewFile(j *job) bool {
-	return !j.record.IsFile && !j.record.Input.HasSameMetadata(p.statInput(j.jobSpec))
+	return !j.record.IsFile && !j.record.Input.HasSameMetadata(p.stamper.statInput(j.jobSpec))
 }
 
 func (j *job) reuseRecord(r *journal.Record) {
@@ -94,7 +104,7 @@ func (p *planner) skip(j *job, d rules.Decision) {
 	j.bytes = target.Size
 	if len(d.Changes) > 0 {
 		hint := "--fresh starts over"
-		if p.Key != "" {
+		if p.cfg.Key != "" {
 			hint = "--fresh without --key starts over"
 		}
 		p.doubts.warn(display.List(d.Changes) + " changed; results from the old version kept; " + hint)
@@ -140,10 +150,10 @@ func (p *planner) latestRecord(j *job) *journal.Record {
 func (p *planner) takeRecord(job journal.Hash) *journal.Record {
 	own := p.ledger.take(job)
 	isUnfinished := own != nil && own.State != journal.Forgotten
-	if isUnfinished || p.history == nil {
+	if isUnfinished || p.ledger.history == nil {
 		return own
 	}
-	result := p.history.Result(job)
+	result := p.ledger.history.Result(job)
 	if result == nil {
 		return own
 	}
@@ -157,12 +167,12 @@ func (p *planner) takeRecord(job journal.Hash) *journal.Record {
 func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) rules.Facts {
 	f := rules.Facts{
 		Last: last, Recipe: hashRecipe(j.jobSpec, p.attachments.recipeParts), Input: input, IsFile: j.IsFile, Name: j.name,
-		HasKey: p.Key != "", RepeatsJobs: p.policy.RepeatsJobs, Nonce: 1 + rand.IntN(1<<30),
+		HasKey: p.cfg.Key != "", RepeatsJobs: p.policy.RepeatsJobs, Nonce: 1 + rand.IntN(1<<30),
 	}
 	if parts := p.attachments.releasedParts; parts != nil && last != nil && last.State == journal.Done && last.Recipe != f.Recipe {
 		f.HasReleasedRecipe = last.Recipe == hashRecipe(j.jobSpec, parts())
 	}
-	if last != nil && p.Node == "" { // a node has its own retention
+	if last != nil && p.cfg.Node == "" { // a node has its own retention
 		f.Age = time.Since(last.Time)
 	}
 	return f
@@ -175,17 +185,17 @@ func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (
 		known = *last
 	}
 	var input journal.Stamp
-	if last != nil || j.IsFile || p.Shared || p.Key != "" {
+	if last != nil || j.IsFile || p.cfg.Shared || p.cfg.Key != "" {
 		if input, err = p.stamp(ctx, j, known.Input); err != nil {
 			return f, err
 		}
 	}
 	f = p.gatherFacts(j, last, input)
-	f.Files = p.stampFiles(j.jobSpec, input, known.Files)
-	if p.Update && !p.Fresh {
-		f.Update = p.book.update.readUpdateFacts(j.jobSpec, f.Files)
+	f.Files = p.stamper.stampFiles(j.jobSpec, input, known.Files)
+	if p.cfg.Update && !p.cfg.Fresh {
+		f.Update = p.update.readUpdateFacts(j.jobSpec, f.Files)
 	}
-	if j.target != nil && j.target.LinkErr != nil && !hasMadeLink(p.setup, j.target.Name) {
+	if j.target != nil && j.target.LinkErr != nil && !p.source.hasMadeLink(j.target.Name) {
 		f.LinkErr = j.target.LinkErr
 	}
 	return f, nil
@@ -249,7 +259,7 @@ func (p *planner) restoreQuoting(j *job, last *journal.Record) (err error) {
 
 // stamp returns the state of a job's input. known is an earlier state.
 func (p *planner) stamp(ctx context.Context, j *job, known journal.Stamp) (journal.Stamp, error) {
-	if p.Key != "" {
+	if p.cfg.Key != "" {
 		select {
 		case p.hashers <- struct{}{}:
 			defer func() { <-p.hashers }()
@@ -257,7 +267,7 @@ func (p *planner) stamp(ctx context.Context, j *job, known journal.Stamp) (journ
 			return known, context.Cause(ctx)
 		}
 	}
-	return p.stampInput(j.jobSpec, known)
+	return p.stamper.stampInput(j.jobSpec, known)
 }
 
 // hashRecipe returns a hash of everything but the input that determines a job's result. A new version
@@ -286,9 +296,9 @@ func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.R
 	}
 	p.assignKey(j, r, version)
 	hasChanged := d.Reason == rules.InputChanged || d.Reason == rules.CommandChanged
-	if p.Key != "" && hasChanged {
+	if p.cfg.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
-	} else if p.Key != "" {
+	} else if p.cfg.Key != "" {
 		switch owner := p.findOwner(r); {
 		case owner == nil && last == nil:
 			p.findChangedVersion(j, r, f, version)
@@ -296,7 +306,7 @@ func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.R
 			p.avoidOtherContent(j, r, f, version)
 		}
 	}
-	for p.cancelled[r.ID] && p.past.WasCancelled && p.Key == "" { // the user has cancelled the run, and now resumes it
+	for p.cancelled[r.ID] && p.ledger.past.WasCancelled && p.cfg.Key == "" { // the user has cancelled the run, and now resumes it
 		r.Generation++
 		p.assignKey(j, r, version)
 	}
@@ -306,17 +316,10 @@ func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.R
 	}
 	r.Revision, r.HasGrown = last.Revision+1, r.HasGrown || last.HasGrown
 	if j.target != nil && last.State != journal.Forgotten {
-		p.removeLeftovers(j, cmp.Or(last.Key, r.Key))
+		p.ledger.removeLeftovers(j, cmp.Or(last.Key, r.Key))
 		r.WroteTarget = last.WroteTarget || hasChangedTarget(j, last)
 	}
 	return r, nil
-}
-
-// removeLeftovers removes the temporary file of a job's target, unless the run only explains.
-func (inv *invocation) removeLeftovers(j *job, key string) {
-	if !inv.ledger.isOff.Load() {
-		j.target.RemoveLeftovers(key)
-	}
 }
 
 // hasChangedTarget reports whether the target has changed since an attempt that did not succeed began.
@@ -326,8 +329,8 @@ func hasChangedTarget(j *job, last *journal.Record) bool {
 
 // assignKey sets the idempotency key of a record, and in a local run the ID.
 func (p *planner) assignKey(j *job, r *journal.Record, version []string) {
-	r.Key = jobKey(p.name, j.jobSpec, p.attachments.keyParts, version, r.Generation)
-	if p.Node == "" {
+	r.Key = jobKey(p.runName, j.jobSpec, p.attachments.keyParts, version, r.Generation)
+	if p.cfg.Node == "" {
 		r.ID = journal.JobID(r.Key)
 	}
 }
@@ -337,7 +340,7 @@ func (p *planner) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 	if !j.IsFile {
 		return nil, nil
 	}
-	info, err := p.checkInput(j.jobSpec)
+	info, err := p.command.checkInput(j.jobSpec)
 	if err != nil {
 		return nil, err
 	}
@@ -355,11 +358,11 @@ func (p *planner) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 // claim reserves a job for this invocation. Runs with --key at a node rely on its leases instead, since
 // their state directories may differ.
 func (p *planner) claim(ctx context.Context, j *job, r *journal.Record) error {
-	if p.Node != "" && p.Key != "" {
+	if p.cfg.Node != "" && p.cfg.Key != "" {
 		return nil
 	}
 	claim := journal.Record{Job: r.Job, ID: r.ID, State: journal.Claimed, Revision: r.Revision}
-	if p.Node == "" {
+	if p.cfg.Node == "" {
 		claim.Name = j.name
 		claim.IsFile = j.IsFile
 		claim.OutputName = j.outputName()
@@ -396,9 +399,9 @@ func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *
 func (p *planner) announce(j *job, why rules.Reason, f rules.Facts) {
 	switch {
 	case why == rules.Repeated && p.policy.RepeatNotice != "":
-		p.repeatNotice.Do(func() { p.Observer.Notice(p.policy.RepeatNotice) })
-	case why == rules.New && p.history != nil && p.history.Lacks(j.hash):
-		p.noRecordNotice.Do(func() { p.Observer.Notice(p.policy.NoRecordNotice) })
+		p.repeatNotice.Do(func() { p.cfg.Observer.Notice(p.policy.RepeatNotice) })
+	case why == rules.New && p.ledger.history != nil && p.ledger.history.Lacks(j.hash):
+		p.noRecordNotice.Do(func() { p.cfg.Observer.Notice(p.policy.NoRecordNotice) })
 	case why == rules.ResultLost && f.Loss == nil:
 		p.noteLoss(j, "the job was purged")
 	case why == rules.ResultLost && f.Loss.Cause != rules.Rejected:
@@ -407,5 +410,5 @@ func (p *planner) announce(j *job, why rules.Reason, f rules.Facts) {
 }
 
 func (p *planner) noteLoss(j *job, text string) {
-	p.lossNotice.Do(func() { p.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, text)) })
+	p.lossNotice.Do(func() { p.cfg.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, text)) })
 }

@@ -103,7 +103,7 @@ func TestPool_prefersMachinesOnWhichAJobHasNotFailed(t *testing.T) {
 // Two long jobs share a host that one of them kills after a second.
 func TestLosses_failOnlyTheJobThatKillsItsHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hostPool{setup: new(setup), pool: new(pool)}
+		h := &hostPool{policy: new(Policy), pool: new(pool)}
 		addHost(h.pool, "h", 2, 0)
 		bystander, killer := new(job), new(job)
 		lose := func(j *job, x *execution) error {

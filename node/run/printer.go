@@ -28,7 +28,12 @@ type Sink interface {
 
 // printer passes the ends of attempts and jobs to the Sink, the job log and the halt condition.
 type printer struct {
-	*setup
+	cfg     *Config
+	policy  *Policy
+	command *commandLine
+	sink    Sink
+	doubts  *doubts
+	abort   abortFunc
 	tally   *tally
 	gate    *gate
 	backlog backlog
@@ -56,10 +61,10 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 		}
 		p.doubts.warn(j.name + ": " + warning)
 	}
-	if p.JobLog != nil && isLast {
-		err = errors.Join(err, p.JobLog.Write(x.LogEntry()))
+	if p.cfg.JobLog != nil && isLast {
+		err = errors.Join(err, p.cfg.JobLog.Write(x.LogEntry()))
 	}
-	return p.fail(err)
+	return p.abort.fail(err)
 }
 
 // describe returns what the user does not know of a failure yet, and remembers it. The Sink has printed the
@@ -89,7 +94,7 @@ func (p *printer) markReported(j *job, hasSucceeded bool) {
 func (p *printer) cutOff(j *job, x *execution) {
 	p.tally.update(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
 	if p.policy.PrintsCutOff {
-		_ = p.fail(p.sink.End(&x.Execution)) // the job has failed anyway
+		_ = p.abort.fail(p.sink.End(&x.Execution)) // the job has failed anyway
 	}
 }
 
@@ -104,7 +109,7 @@ func (p *printer) endJob(j *job) {
 		p.tally.notePeaks(j, try.Secs, try.Usage)
 	}
 	wasDone := j.origin == fromEarlier && j.err == nil
-	if wasDone || p.Detach {
+	if wasDone || p.cfg.Detach {
 		return
 	}
 	x := Execution{Input: j.Record, Result: &exec.Result{Start: time.Now()}, Err: j.err}
@@ -112,18 +117,18 @@ func (p *printer) endJob(j *job) {
 	if j.err != nil {
 		err = p.sink.End(&x)
 	}
-	if p.JobLog != nil {
+	if p.cfg.JobLog != nil {
 		entry := x.LogEntry()
-		entry.Command, entry.Received = p.shellLine(j.jobSpec), j.bytes
+		entry.Command, entry.Received = p.command.shellLine(j.jobSpec), j.bytes
 		if !try.At.IsZero() {
 			entry.Host = try.Worker
 			entry.Start = try.At
 			entry.Duration = try.End().Sub(try.At)
 			_, _ = fmt.Sscanf(try.Error, "exit %d", &entry.Code) // other reasons have no code
 		}
-		err = errors.Join(err, p.JobLog.Write(entry))
+		err = errors.Join(err, p.cfg.JobLog.Write(entry))
 	}
-	_ = p.fail(err) // the run stops
+	_ = p.abort.fail(err) // the run stops
 }
 
 // noResult stands for the attempt of a stored output.
@@ -132,20 +137,20 @@ var noResult exec.Result
 // printStored prints the stored output of a job. An error ends the run, since no later output could be written either.
 func (p *printer) printStored(j *job, stdout io.Reader) error {
 	j.stage = printed
-	return p.fail(p.sink.End(&Execution{Input: j.Record, Result: &noResult, IsStored: true, Stdout: stdout}))
+	return p.abort.fail(p.sink.End(&Execution{Input: j.Record, Result: &noResult, IsStored: true, Stdout: stdout}))
 }
 
 // flush writes the stored outputs that the Sink has buffered.
 func (p *printer) flush() {
 	if sink, ok := p.sink.(interface{ flush() error }); ok {
-		_ = p.fail(sink.flush()) // the run stops
+		_ = p.abort.fail(sink.flush()) // the run stops
 	}
 }
 
 // logRemote shows the user the stderr of a worker's attempt.
 func (p *printer) logRemote(j *job, stderr []byte) {
 	if len(stderr) > 0 {
-		p.Observer.Log(output.TagLines(bytes.NewReader(stderr), p.tagOf(j.Record)))
+		p.cfg.Observer.Log(output.TagLines(bytes.NewReader(stderr), p.cfg.tagOf(j.Record)))
 	}
 }
 

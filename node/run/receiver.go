@@ -36,7 +36,9 @@ type receiver struct {
 	recorder *recorder
 	job      *job
 
-	*setup
+	cfg       *Config
+	policy    *Policy
+	dir       currentDir
 	transfers *transfers
 	attempt   *Attempt
 	stage     output.Stage
@@ -74,7 +76,7 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 		name += failedSuffix
 	}
 	// The job's Target is open if stdout was too large for memory.
-	if t := r.attempt.Target; t != nil && t.IsOpen() && r.relative(t.Name) == name {
+	if t := r.attempt.Target; t != nil && t.IsOpen() && r.dir.relative(t.Name) == name {
 		return joberr.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
 	}
 	if r.isSaved[name] {
@@ -83,9 +85,9 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 	r.isSaved[name] = true
 	// LiftOutLimit exempts output files from MaxOutput.
 	r.size += f.Info.Size()
-	isTooLarge := r.size > r.MaxOutput || r.size < 0
-	if isTooLarge && !r.LiftOutLimit {
-		return joberr.Final(fmt.Errorf("return %s: %w", name, r.tooLarge()))
+	isTooLarge := r.size > r.cfg.MaxOutput || r.size < 0
+	if isTooLarge && !r.cfg.LiftOutLimit {
+		return joberr.Final(fmt.Errorf("return %s: %w", name, rules.OutputTooLarge(r.cfg.MaxOutput)))
 	}
 	if r.stage.Owner == "" {
 		r.stage.Owner = name
@@ -197,7 +199,7 @@ func (r *receiver) findStale(hasFailed bool) map[string]bool {
 	}
 	stale := r.recorder.receipts.unchanged(r.job.hash, roles...)
 	maps.DeleteFunc(stale, func(name string, _ bool) bool { return r.isSaved[name] || r.isSent(name) })
-	delete(stale, r.relative(r.job.outputName())) // JudgeTarget decides about that file
+	delete(stale, r.dir.relative(r.job.outputName())) // JudgeTarget decides about that file
 	return stale
 }
 
@@ -217,13 +219,13 @@ func (r *receiver) locate(f *arrival, stale map[string]bool) error {
 	if r.transfers.isProtected(f.Name, existing) {
 		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", f.Name)
 	}
-	f.path = output.Resolve(r.workDir, f.Name)
+	f.path = output.Resolve(r.dir.path, f.Name)
 	if f.isDir && existing != nil && existing.IsDir() {
 		return nil
 	}
-	isConfined := output.IsInside(r.workDir, f.path)
+	isConfined := output.IsInside(r.dir.path, f.path)
 	if !isConfined && f.pattern.FollowsLinks {
-		isConfined = output.IsInside(output.Resolve(r.workDir, f.pattern.LiteralPath()), f.path)
+		isConfined = output.IsInside(output.Resolve(r.dir.path, f.pattern.LiteralPath()), f.path)
 	}
 	if !isConfined {
 		return fmt.Errorf("write %s: a symbolic link leads outside the current directory; name the link in --return, without a wildcard", f.Name)
@@ -299,7 +301,7 @@ func hasSameContent(a, b string) bool {
 // IsOwnName reports whether the name of a file seems to derive from the job's input, and not to be common to all jobs.
 func (r *receiver) isOwnName(name string) bool {
 	name = strings.TrimSuffix(name, failedSuffix)
-	if slices.ContainsFunc(r.Return, func(text string) bool { return r.relative(text) == name }) {
+	if slices.ContainsFunc(r.cfg.Return, func(text string) bool { return r.dir.relative(text) == name }) {
 		return false
 	}
 	values := append([]string{strconv.Itoa(r.job.Number())}, r.job.Fields...)
@@ -340,7 +342,7 @@ func (r *receiver) replace(f *arrival) error {
 		if err != nil {
 			return err
 		}
-		r.doubts.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
+		r.recorder.doubts.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
 			r.job.name, f.Name, f.verdict.KeepsOld, backup))
 	}
 	return r.stage.Move(f.staged, f.path)
@@ -379,10 +381,10 @@ func (r *receiver) finish(result *exec.Result, err error) error {
 	case r.job == nil:
 		return cmp.Or(commitErr, err)
 	case commitErr != nil:
-		r.Observer.Notice(fmt.Sprintf("%s: the files of the failed job are lost: %v", r.job.name, commitErr))
+		r.cfg.Observer.Notice(fmt.Sprintf("%s: the files of the failed job are lost: %v", r.job.name, commitErr))
 	default:
 		r.recorder.failedNotice.Do(func() {
-			r.Observer.Notice(fmt.Sprintf("%s failed; its files are kept as NAME%s, such as %s", r.job.name, failedSuffix, r.files[0].Name))
+			r.cfg.Observer.Notice(fmt.Sprintf("%s failed; its files are kept as NAME%s, such as %s", r.job.name, failedSuffix, r.files[0].Name))
 		})
 	}
 	return err

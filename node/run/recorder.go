@@ -26,7 +26,14 @@ const (
 
 // recorder writes the attempts of jobs to the journal, and their outputs to their targets.
 type recorder struct {
-	*invocation
+	cfg     *Config
+	policy  *Policy
+	dir     currentDir
+	command *commandLine
+	stamper *stamper
+	ledger  *ledger
+	book    *resultBook
+	doubts  *doubts
 	// maxCopy is the size of the largest output that is stored although it also goes to a target.
 	maxCopy  int64
 	digester *digester
@@ -38,19 +45,17 @@ type recorder struct {
 	inputNotice, failedNotice sync.Once
 }
 
-func newRecorder(inv *invocation, w *window) *recorder {
-	r := &recorder{invocation: inv, digester: newDigester(w.SlotsHaveWork), returned: fileglob.Finder{IsCached: true}, receipts: receipts{ledger: inv.ledger}}
+// maxCopy returns the value of recorder.maxCopy.
+func (c *Config) maxCopy() int64 {
 	switch {
-	case inv.Node == "" && inv.Key == "":
-		r.maxCopy = journal.MaxSmallOutput
-	case inv.Node == "": // a run in another directory needs the copy
-		r.maxCopy = inv.MaxOutput
-	case inv.Key == "":
-		r.maxCopy = cmp.Or(inv.NodeLimit, unlimited)
-	default: // other machines need the copy
-		r.maxCopy = unlimited
+	case c.Node == "" && c.Key == "":
+		return journal.MaxSmallOutput
+	case c.Node == "": // a run in another directory needs the copy
+		return c.MaxOutput
+	case c.Key == "":
+		return cmp.Or(c.NodeLimit, unlimited)
 	}
-	return r
+	return unlimited // other machines need the copy
 }
 
 // write appends j.record in a new state.
@@ -62,7 +67,7 @@ func (r *recorder) write(j *job, state journal.State) error {
 		j.record.Revision = max(j.record.Revision, j.attempts.revision)
 	}
 	stored := *j.record
-	if r.Node == "" {
+	if r.cfg.Node == "" {
 		stored.Key = "" // the ID says as much
 	}
 	return r.ledger.append(stored)
@@ -74,7 +79,7 @@ func (r *recorder) start(j *job) error {
 		return joberr.Final(err)
 	}
 	last := j.record
-	input := r.statInput(j.jobSpec)
+	input := r.stamper.statInput(j.jobSpec)
 	if input.HasSameMetadata(last.Input) {
 		input = last.Input // may have a hash
 	}
@@ -82,8 +87,8 @@ func (r *recorder) start(j *job) error {
 	j.record = &journal.Record{
 		Job: last.Job, Revision: last.Revision, Name: j.name, IsFile: j.IsFile || input.Exists(),
 		Key: last.Key, Generation: last.Generation, Recipe: last.Recipe, Input: input, WroteTarget: last.WroteTarget,
-		Files: r.stampFiles(j.jobSpec, input, last.Files), HasFiles: r.policy.TracksFiles, HasGrown: last.HasGrown,
-		Attempt: jobs.Try{Worker: r.Worker, At: time.Now(), Usage: jobs.Usage{Host: j.slot.hostname(), Slot: j.slot.index + 1}},
+		Files: r.stamper.stampFiles(j.jobSpec, input, last.Files), HasFiles: r.policy.TracksFiles, HasGrown: last.HasGrown,
+		Attempt: jobs.Try{Worker: r.cfg.Worker, At: time.Now(), Usage: jobs.Usage{Host: j.slot.hostname(), Slot: j.slot.index + 1}},
 	}
 	if j.target != nil {
 		if j.attempts.targetBefore == nil {
@@ -94,7 +99,7 @@ func (r *recorder) start(j *job) error {
 	if j.attempts.returnsBefore == nil {
 		j.attempts.returnsBefore = statReturns(j.jobSpec)
 	}
-	if r.hasOtherResult(j.jobSpec) {
+	if r.dir.hasOtherResult(j.jobSpec) {
 		j.attempts.inodes = inodesOf(j.jobSpec)
 	}
 	r.prepareReceiver(j)
@@ -110,14 +115,14 @@ func (r *recorder) prepareReceiver(j *job) {
 	if !r.policy.TracksFiles {
 		return
 	}
-	owner := r.scope + string(j.hash[:])
+	owner := r.ledger.scope + string(j.hash[:])
 	if j.reason != rules.New {
-		for _, p := range r.hostReturns(j.jobSpec) {
+		for _, p := range r.dir.hostReturns(j.jobSpec) {
 			(&output.Stage{Owner: owner}).RemoveLeftovers(p.LiteralPath())
 		}
 	}
 	if host := j.slot.host; host != nil && !host.IsShared {
-		j.receiver = &receiver{setup: r.setup, recorder: r, job: j, stage: output.Stage{Owner: owner}}
+		j.receiver = &receiver{cfg: r.cfg, policy: r.policy, dir: r.dir, recorder: r, job: j, stage: output.Stage{Owner: owner}}
 	}
 }
 
@@ -132,11 +137,11 @@ func (r *recorder) returnedEarlier(j *jobSpec, roles ...journal.Role) map[string
 
 // examine judges an attempt that has ended, and sets its verdict and its error.
 func (r *recorder) examine(j *job, x *execution) {
-	r.recordChangedFiles()
+	r.book.recordChangedFiles()
 	e, record := r.gatherEvidence(j, x), j.record
 	v := rules.Judge(e)
 	x.verdict, x.Err = v, v.Err
-	record.Attempt = x.describe(r.Worker)
+	record.Attempt = x.describe(r.cfg.Worker)
 	if x.Err != nil {
 		return
 	}
@@ -217,7 +222,7 @@ func (r *recorder) succeed(j *job, x *execution) (err error) {
 	if x.verdict.Placement == rules.InTarget {
 		j.bytes = journal.Stat(j.target.Name).Size
 	}
-	if r.Key != "" && r.Node == "" { // another run may compare the output with its target
+	if r.cfg.Key != "" && r.cfg.Node == "" { // another run may compare the output with its target
 		if j.record.Sum, err = r.digester.sum(x); err != nil {
 			return err
 		}
@@ -239,7 +244,7 @@ func (r *recorder) succeedWithoutOutput(j *job, x *execution) error {
 
 // storeOutput keeps a copy of an output. A node gets its copy later.
 func (r *recorder) storeOutput(j *job, out *command.Output) error {
-	if r.Node != "" {
+	if r.cfg.Node != "" {
 		j.record.Output = journal.Blob{Location: journal.AtNode, Size: out.Size()}
 		return nil
 	}
@@ -251,7 +256,7 @@ func (r *recorder) storeOutput(j *job, out *command.Output) error {
 }
 
 func (r *recorder) storeLog(j *job, log []byte) error {
-	if r.Node != "" {
+	if r.cfg.Node != "" {
 		return nil
 	}
 	return r.ledger.write(func(w *journal.Writer) (err error) {

@@ -11,16 +11,16 @@ import (
 
 // makeResultDirs creates the directories that Out and Return name before their first placeholder or
 // wildcard, so that a program can write its results itself.
-func (s *setup) makeResultDirs() {
-	syntax := s.syntax
+func (s *jobSource) makeResultDirs() {
+	syntax := s.command.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	prefix := func(pattern string) string { return syntax.ParsePattern(strings.TrimRight(pattern, "/")).Prefix() }
-	if s.Out != "" {
-		makeParent(prefix(s.Out))
+	if s.cfg.Out != "" {
+		makeParent(prefix(s.cfg.Out))
 	}
-	for _, pattern := range s.Return {
+	for _, pattern := range s.cfg.Return {
 		literal, _ := fileglob.LiteralPrefix(prefix(pattern))
-		if filepath.IsLocal(s.relative(literal)) { // otherwise returnPatterns reports the error
+		if filepath.IsLocal(s.dir.relative(literal)) { // otherwise returnPatterns reports the error
 			makeParent(literal)
 		}
 	}

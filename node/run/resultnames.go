@@ -12,35 +12,35 @@ import (
 // This file gives files and patterns the names that they have in the journal of results, however they are spelled.
 
 // resolveName returns the name of a file without symbolic links, relative to the current directory if it is inside.
-func resolveName(workDir, name string) string {
-	path := output.Resolve(workDir, name)
-	if rel, err := filepath.Rel(workDir, path); err == nil && filepath.IsLocal(rel) {
+func (d currentDir) resolveName(name string) string {
+	path := output.Resolve(d.path, name)
+	if rel, err := filepath.Rel(d.path, path); err == nil && filepath.IsLocal(rel) {
 		return rel
 	}
 	return path
 }
 
 // resultName is like resolveName, but a result may itself be a link.
-func resultName(workDir, name string) string {
+func (d currentDir) resultName(name string) string {
 	dir, base := filepath.Split(name)
 	if dir == "" {
 		return base
 	}
-	return filepath.Join(resolveName(workDir, dir), base)
+	return filepath.Join(d.resolveName(dir), base)
 }
 
 // resolvePattern returns a pattern that selects the resultName of each match of p.
-func resolvePattern(workDir string, p fileglob.Pattern) string {
+func (d currentDir) resolvePattern(p fileglob.Pattern) string {
 	literal := p.LiteralPath()
 	_, isComplete := fileglob.LiteralPrefix(p.Glob)
 	switch {
 	case literal == ".":
 		return p.Glob
 	case isComplete && !journal.Stat(literal).IsDir:
-		return fileglob.Escape(resultName(workDir, literal))
+		return fileglob.Escape(d.resultName(literal))
 	}
 	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
-	return filepath.Join(fileglob.Escape(resolveName(workDir, literal)), filepath.Join(rest...))
+	return filepath.Join(fileglob.Escape(d.resolveName(literal)), filepath.Join(rest...))
 }
 
 // mayOverlap reports whether two patterns may select the same file.

@@ -1,7 +1,6 @@
 package run
 
 import (
-	"context"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,12 +17,22 @@ import (
 
 // resultBook is an invocation's access to the journal of results. It is safe for concurrent use.
 type resultBook struct {
-	*invocation
+	cfg     *Config
+	dir     currentDir
+	command *commandLine
+	version *commandVersion
+	front   frontend
+	source  *jobSource
+	stamper *stamper
+	ledger  *ledger
+	doubts  *doubts
+	results *journal.Results // nil unless the run declares results and is recorded
+
+	leftOut map[string]bool // the files below a directory of --with that the run itself writes
 	// with has one entry for each name of --with. It is set before the first job.
 	with []journal.File
 	// listedJobs returns the jobs of the inputs, or nil for a stream.
 	listedJobs func() map[journal.Hash]bool
-	update     updateChecker
 
 	mu        sync.Mutex // guards the rest, and orders the ends of attempts
 	author    *journal.Author
@@ -36,44 +45,6 @@ type abandonedAttempt struct {
 	job     *job
 	attempt *journal.Attempt
 	host    *link.Host
-}
-
-func newResultBook(ctx context.Context, inv *invocation) *resultBook {
-	b := &resultBook{invocation: inv, running: map[*job]*journal.Attempt{}}
-	b.update.book = b
-	declared := journal.Identity(append([]string{inv.Out}, inv.Return...)...)
-	b.author = &journal.Author{Scope: inv.scope, Command: hashCommand(inv.setup), Declared: declared, Programs: inv.fingerprints}
-	if book := inv.ledger.journal; book != nil && book.Writer != nil {
-		b.author.Segment = book.Writer.Name
-	}
-	isRepeatable := inv.Inputs.IsRepeatable()
-	b.listedJobs = sync.OnceValue(func() map[journal.Hash]bool {
-		if !isRepeatable {
-			return nil
-		}
-		listed := map[journal.Hash]bool{}
-		for j, err := range inv.jobs(ctx, nil) {
-			if err == nil { // the run reports an error
-				listed[j.hash] = true
-			}
-		}
-		return listed
-	})
-	return b
-}
-
-// closeResults ends the log of results. It follows the end of the run's own journal.
-func closeResults(inv *invocation) {
-	if inv.results == nil {
-		return
-	}
-	inv.results.Close()
-	if !inv.DropsHistory || inv.Key != "" {
-		return
-	}
-	if err := inv.results.Erase(journal.RetiredFrom(inv.State, inv.scope)); err != nil {
-		inv.Observer.Notice("warning: erase the records of results: " + err.Error())
-	}
 }
 
 // noteChangedFiles adds to the records of further attempts that files of the command have changed while jobs ran.
@@ -91,37 +62,29 @@ func (b *resultBook) currentAuthor() *journal.Author {
 	return b.author
 }
 
-// hashCommand identifies the words of the command, whatever the inputs and the directory are.
-func hashCommand(s *setup) string {
-	if len(s.Command) == 0 { // the workers of the kind have it
-		return journal.Identity(s.Kind)
-	}
-	return journal.Identity(slices.Concat(s.syntax.Markers, s.Command)...)
-}
-
 // describeJob returns the fields of an attempt that follow from its job.
 func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
 	record := j.Record
 	record.Fields = slices.Clone(j.Fields)
 	for i, field := range record.Fields {
 		if j.IsFile || exists(field) {
-			record.Fields[i] = resolveName(b.workDir, field)
+			record.Fields[i] = b.dir.resolveName(field)
 		}
 	}
 	if len(record.Fields) == 1 {
 		record.Text = ""
 	}
-	words := b.command.Words(record)
-	if !b.isInputInArgs && !j.IsFile { // the program reads the text itself
+	words := b.command.parsed.Words(record)
+	if !b.command.isInputInArgs && !j.IsFile { // the program reads the text itself
 		words = append(words, j.name)
 	}
 	line, expanded := journal.Digest(record.Fields...), journal.Digest(words...)
 	a := &journal.Attempt{Author: b.currentAuthor(), Job: j.hash, Line: journal.Hash(line[:]), Words: journal.Hash(expanded[:]), IsFile: j.IsFile}
 	for _, p := range j.returns {
-		a.Patterns = append(a.Patterns, resolvePattern(b.workDir, p))
+		a.Patterns = append(a.Patterns, b.dir.resolvePattern(p))
 	}
 	if j.target != nil {
-		a.Patterns = append(a.Patterns, fileglob.Escape(resultName(b.workDir, j.target.Name)))
+		a.Patterns = append(a.Patterns, fileglob.Escape(b.dir.resultName(j.target.Name)))
 	}
 	return a
 }
@@ -138,7 +101,7 @@ func (b *resultBook) newAttempt(j *job, state journal.State) *journal.Attempt {
 // listInputs returns the inputs of a job as an Attempt has them, given the input itself and the further inputs.
 func (b *resultBook) listInputs(j *jobSpec, input journal.Stamp, files []journal.File) []journal.File {
 	inputs := slices.Clone(b.with)
-	matched := slices.DeleteFunc(b.findMatchedInputs(j), func(f journal.File) bool { return f.Name == b.relative(j.name) })
+	matched := slices.DeleteFunc(b.findMatchedInputs(j), func(f journal.File) bool { return f.Name == b.dir.relative(j.name) })
 	for i, f := range matched {
 		if journal.FindFile(files, f.Name) != nil { // as a result
 			matched[i].Role = journal.Written
@@ -152,14 +115,14 @@ func (b *resultBook) listInputs(j *jobSpec, input journal.Stamp, files []journal
 		if f.Stamp.IsDir {
 			stamp = journal.Stamp{Sum: b.hashTree(j, f.Name)}
 		}
-		inputs = append(inputs, journal.File{Name: resolveName(b.workDir, f.Name), Stamp: stamp, Role: f.Role})
+		inputs = append(inputs, journal.File{Name: b.dir.resolveName(f.Name), Stamp: stamp, Role: f.Role})
 	}
 	return inputs
 }
 
 func (b *resultBook) append(a *journal.Attempt) error {
 	a.Time = time.Now()
-	isIndexed := len(b.Return) > 0 // two jobs never have one target
+	isIndexed := len(b.cfg.Return) > 0 // two jobs never have one target
 	return b.ledger.write(func(w *journal.Writer) error { return b.results.Append(w, a, isIndexed) })
 }
 
@@ -266,7 +229,7 @@ func (b *resultBook) appendUnfinished(j *job, a *journal.Attempt) {
 	before := stampsByName(listBefore(j))
 	for _, f := range files {
 		if f.Stamp.Exists() && f.Stamp != before[f.Name] && len(a.Files) < rules.MaxRecordedResults {
-			f.Name = resultName(b.workDir, f.Name)
+			f.Name = b.dir.resultName(f.Name)
 			a.Files = append(a.Files, f)
 		}
 	}
@@ -293,7 +256,7 @@ func (b *resultBook) endDone(j *job) error {
 	a.IsShared = started.IsShared
 	a.Inputs = b.listInputs(j.jobSpec, record.Input, record.Files)
 	if j.target != nil {
-		target := journal.File{Name: resultName(b.workDir, j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Returned}
+		target := journal.File{Name: b.dir.resultName(j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Returned}
 		if !record.WroteTarget {
 			a.Ctime = target.Stamp.Ctime
 			target.Stamp.Size, target.Stamp.Mtime = j.target.StatTemporary()
@@ -310,7 +273,7 @@ func (b *resultBook) endDone(j *job) error {
 			continue
 		}
 		was := before[f.Name]
-		f.Name = resultName(b.workDir, f.Name)
+		f.Name = b.dir.resultName(f.Name)
 		if j.receiver != nil {
 			f.Role = journal.Received
 		}
@@ -328,18 +291,18 @@ func (b *resultBook) noteDelivered(j *job) error {
 	a := b.newAttempt(j, journal.Done)
 	input, files := record.Input, record.Files
 	if j.origin == fromEarlier { // under --key, the files may have been touched since
-		input = b.statInput(j.jobSpec)
-		files = b.stampFiles(j.jobSpec, input, record.Files)
+		input = b.stamper.statInput(j.jobSpec)
+		files = b.stamper.stampFiles(j.jobSpec, input, record.Files)
 	}
 	a.Inputs = b.listInputs(j.jobSpec, input, files)
-	a.Files = []journal.File{{Name: resultName(b.workDir, j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Written}}
+	a.Files = []journal.File{{Name: b.dir.resultName(j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Written}}
 	for _, f := range record.Files {
 		if f.Role == journal.Returned {
-			f.Name = resultName(b.workDir, f.Name)
+			f.Name = b.dir.resultName(f.Name)
 			a.Files = append(a.Files, f)
 		}
 	}
-	if source := record.Source; source != nil && source.Invocation != nil && source.Invocation.Version != b.version {
+	if source := record.Source; source != nil && source.Invocation != nil && source.Invocation.Version != b.version.hash {
 		author := *a.Author
 		author.Programs = source.Invocation.Programs
 		a.Author = &author
@@ -350,16 +313,6 @@ func (b *resultBook) noteDelivered(j *job) error {
 // findWriter returns the attempt that has left a result as it is now, or that may have done so, or nil.
 func (b *resultBook) findWriter(name string, now journal.Stamp) *journal.Attempt {
 	return b.results.FindWriter(name, now)
-}
-
-// hasMadeLink reports whether a record shows that the program has made a target, which is a link to its input.
-func hasMadeLink(s *setup, name string) bool {
-	if s.results == nil {
-		return false
-	}
-	name = resultName(s.workDir, name)
-	a := s.results.LastOfFile(name, true)
-	return a != nil && a.Author.Command == hashCommand(s) && !isStdout(a, name)
 }
 
 // isStdout reports whether an attempt, which may be nil, has left its stdout under a name.
@@ -376,7 +329,7 @@ func (b *resultBook) hashTree(j *jobSpec, dir string) string {
 	var parts []string
 	for name, stamp := range journal.Tree(dir) {
 		path := filepath.Join(dir, name)
-		if strings.Contains(name, ".workmanager-") || b.touchesResult(j, trimSetAside(path)) {
+		if strings.Contains(name, ".workmanager-") || b.dir.touchesResult(j, trimSetAside(path)) {
 			continue
 		}
 		if stamp.IsDir { // its times change with its entries

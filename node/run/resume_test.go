@@ -44,14 +44,14 @@ func TestRun_announcesASlowStart(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var o observer
 			s := must(newSetup(Config{Command: []string{"true"}, Inputs: slowSource{numbers(2 * manyInputs), tc.delay}, State: t.TempDir(), Observer: &o}))
-			segment := filepath.Join(s.State, "runs", s.runID("", 0), "earlier")
+			inv := s.newInvocation()
+			segment := filepath.Join(s.cfg.State, "runs", inv.runID("", 0), "earlier")
 			writeFile(t, filepath.Join(segment, "journal"), "")
-			inv := newInvocation(s)
 			if err := errors.Join(os.Truncate(filepath.Join(segment, "journal"), tc.journalBytes), inv.open(t.Context())); err != nil {
 				t.Fatal(err)
 			}
 			defer inv.close()
-			must(inv.survey(t.Context()))
+			must(s.newEngine(t.Context(), inv).surveyor.survey(t.Context()))
 			if o.messages.String() != tc.want {
 				t.Errorf("%+v: got %q", tc, &o.messages)
 			}

@@ -25,9 +25,10 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 }
 
 func (s *setup) run(ctx context.Context) (Summary, error) {
-	ctx, s.abort = context.WithCancelCause(ctx)
-	defer s.abort(nil)
-	inv := newInvocation(s)
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	s.abort = abortFunc(abort)
+	inv := s.newInvocation()
 	if inv.node != nil {
 		ctx = inv.node.WithNotices(ctx)
 	}
@@ -36,7 +37,7 @@ func (s *setup) run(ctx context.Context) (Summary, error) {
 		return Summary{}, err
 	}
 
-	e := newEngine(ctx, inv)
+	e := s.newEngine(ctx, inv)
 	defer e.backend.close()
 	if err := e.prepare(ctx); err != nil {
 		return e.tally.result(), err
@@ -45,14 +46,14 @@ func (s *setup) run(ctx context.Context) (Summary, error) {
 	if errors.Is(err, ErrCancelled) {
 		err = errors.Join(err, inv.markCancelled())
 	}
-	if s.BeforeCleanup != nil {
-		s.BeforeCleanup(e.tally.result())
+	if s.cfg.BeforeCleanup != nil {
+		s.cfg.BeforeCleanup(e.tally.result())
 	}
 	switch {
 	case errors.Is(err, syscall.EPIPE) && s.policy.EndsWithReader:
-		err = errors.Join(err, e.finish(context.WithoutCancel(ctx)))
+		err = errors.Join(err, e.finish(context.WithoutCancel(ctx), inv))
 	case err == nil && s.isFinished(e.tally.result()):
-		err = e.finish(ctx)
+		err = e.finish(ctx, inv)
 	}
 	return e.tally.result(), err
 }
@@ -60,10 +61,10 @@ func (s *setup) run(ctx context.Context) (Summary, error) {
 // isFinished reports whether an invocation without an error leaves nothing to resume.
 func (s *setup) isFinished(sum Summary) bool {
 	switch {
-	case s.Detach:
+	case s.cfg.Detach:
 		return false
-	case sum.IsHalted && s.Halt.On != OnDone:
-		return s.Halt.On == OnSuccess
+	case sum.IsHalted && s.cfg.Halt.On != OnDone:
+		return s.cfg.Halt.On == OnSuccess
 	}
 	return sum.Failed == 0 || s.policy.EndsDespiteFailures
 }

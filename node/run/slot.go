@@ -40,9 +40,13 @@ type Attempt struct {
 }
 
 // localSlot executes programs on this machine.
-type localSlot struct{ *setup }
+type localSlot struct {
+	cfg     *Config
+	policy  *Policy
+	environ []string
+}
 
-func (s localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result, err error) {
+func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result, err error) {
 	stdin, closeStdin, err := openStdin(a)
 	if err != nil {
 		return nil, explainOpenFiles(fmt.Errorf("read the input: %w", err))
@@ -61,13 +65,13 @@ func (s localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result,
 	}
 	spec := exec.Spec{
 		Command: command.Command{
-			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.WaitChildren,
+			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.cfg.WaitChildren,
 			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Log: a.Log,
 			KeepChildren: s.policy.KeepsChildren, Grace: s.policy.Grace, GroupWait: command.DefaultGroupWait,
 		},
-		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
+		Timeout: s.cfg.Timeout, MaxOutput: a.MaxOutput, TempDir: s.cfg.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}
-	result, err = s.Executor.Execute(ctx, spec)
+	result, err = s.cfg.Executor.Execute(ctx, spec)
 	if err == nil && before != nil {
 		if after, err := stdin.Stat(); err != nil || wasModified(before, after) {
 			result.Close()

@@ -18,7 +18,11 @@ import (
 
 // slots executes attempts on this machine and on hosts.
 type slots struct {
-	*setup
+	cfg       *Config
+	policy    *Policy
+	command   *commandLine
+	front     frontend
+	abort     abortFunc
 	pool      pool
 	turns     turns
 	hosts     *hostPool // nil without Config.Hosts
@@ -29,33 +33,7 @@ type slots struct {
 	window   *window
 	recorder *recorder
 	printer  *printer
-	tally    *tally
 	logs     *logWatcher
-}
-
-// newSlots returns the slots of a run, of which count are on this machine.
-func newSlots(e *engine, count int) *slots {
-	s := &slots{
-		setup: e.setup, suggester: suggester{observer: e.Observer}, fence: fence{setup: e.setup, ledger: e.ledger},
-		gate: e.gate, window: e.window, recorder: e.recorder, printer: e.printer, tally: e.tally, logs: e.logs,
-	}
-	if count > 0 && !e.Elsewhere {
-		s.pool.add(&machine{Slot: e.localSlot, name: localName}, count)
-	}
-	if e.Hosts != nil {
-		s.hosts = newHostPool(s)
-		s.window.setSlots(count + 1)
-	}
-	return s
-}
-
-// prepare finds what the hosts need, before the first job.
-func (s *slots) prepare() (err error) {
-	if s.hosts != nil {
-		s.gaps.warn(&s.doubts, s.Sharing)
-		s.hosts.transfers, err = newTransfers(s.setup)
-	}
-	return err
 }
 
 func (s *slots) describe() []journal.Slots { return s.pool.describe() }
@@ -69,7 +47,7 @@ var errRepeat = errors.New("the attempt is repeated")
 func (s *slots) attempt(ctx context.Context, j *job, rule rules.Retry) (_ *exec.Result, err error) {
 	defer func() {
 		// Otherwise later jobs would run while the one that may halt the run waits for its retry.
-		keepsSlot := s.Halt != Halt{} && isRetried(ctx, err)
+		keepsSlot := s.cfg.Halt != Halt{} && isRetried(ctx, err)
 		if !keepsSlot {
 			s.release(j)
 		}
@@ -137,7 +115,7 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule rules.Retry) (*exe
 		return nil, s.move(ctx, j, x)
 	}
 	if j.target == nil && s.policy.NeedsRecord && isDiskFull(x.Err) { // every other job would fail too
-		return x, s.setup.fail(fmt.Errorf("store the output of %s in %s: the disk is full: %w", j.name, s.TempDir, x.Err))
+		return x, s.abort.fail(fmt.Errorf("store the output of %s in %s: the disk is full: %w", j.name, s.cfg.TempDir, x.Err))
 	}
 	s.window.observe(x.Duration)
 	s.recorder.examine(j, x)
@@ -187,10 +165,10 @@ func (s *slots) release(j *job) {
 
 // launch runs the program in the job's slot.
 func (s *slots) launch(ctx context.Context, j *job) *execution {
-	s.Observer.Started(j.Record)
-	defer s.Observer.Stopped(j.Record)
+	s.cfg.Observer.Started(j.Record)
+	defer s.cfg.Observer.Stopped(j.Record)
 	began := time.Now()
-	x := &execution{Execution: Execution{Input: j.Record, Slot: j.slot.number}, stderr: logSpool{spool: output.Spool{Dir: s.TempDir}}}
+	x := &execution{Execution: Execution{Input: j.Record, Slot: j.slot.number}, stderr: logSpool{spool: output.Spool{Dir: s.cfg.TempDir}}}
 	if s.hosts != nil {
 		defer s.hosts.startProbation(j, x)()
 	}
@@ -236,14 +214,14 @@ func (s *slots) executeInSlot(ctx context.Context, j *job, x *execution) {
 
 // connectStreams connects the program's stdin, stdout and stderr, and sets the limit on the output.
 func (s *slots) connectStreams(j *job, x *execution) Attempt {
-	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, Log: &x.log.Log, MaxOutput: s.MaxOutput}
-	stdout, stderr := s.sink.Start(&x.Execution)
+	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, Log: &x.log.Log, MaxOutput: s.cfg.MaxOutput}
+	stdout, stderr := s.printer.sink.Start(&x.Execution)
 	a.Stdout, a.IsStreamed = stdout, stdout != nil && s.policy.Storage == StoreNone
 	if stderr != nil {
 		a.Stderr = stderr
 	}
 	switch {
-	case s.isInputInArgs:
+	case s.command.isInputInArgs:
 	case j.IsFile:
 		a.StdinFile = j.name
 	default:
@@ -252,10 +230,10 @@ func (s *slots) connectStreams(j *job, x *execution) Attempt {
 	if j.target == nil || s.recorder.maxCopy == unlimited {
 		return a
 	}
-	if s.LiftOutLimit {
+	if s.cfg.LiftOutLimit {
 		a.MaxOutput = unlimited
 	}
-	if s.Key == "" {
+	if s.cfg.Key == "" {
 		a.Spill, a.Target = j.target.Create, j.target
 	}
 	return a
@@ -329,7 +307,7 @@ func (s *slots) succeed(j *job, x *execution) error {
 func (s *slots) awaitRetry(ctx context.Context, j *job, failure error) {
 	failures := j.attempts.failures
 	delay := rules.RetryDelay(failures)
-	s.Observer.Notice(fmt.Sprintf("%s: %s; retry %d of %d in %s", j.name, j.attempts.describe(failure), failures, s.policy.Retry.Retries, delay))
+	s.cfg.Observer.Notice(fmt.Sprintf("%s: %s; retry %d of %d in %s", j.name, j.attempts.describe(failure), failures, s.policy.Retry.Retries, delay))
 	defer s.window.lend()()
 	s.gate.sleep(ctx, delay)
 }

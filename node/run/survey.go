@@ -40,19 +40,31 @@ func (s *survey) add(o journal.Outline) {
 	}
 }
 
+// surveyor checks the inputs before the first job, and describes the earlier progress.
+type surveyor struct {
+	cfg             *Config
+	announcesResume bool // see Policy
+	command         *commandLine
+	source          *jobSource
+	stamper         *stamper
+	changes         *changeFinder
+	ledger          *ledger
+	doubts          *doubts
+}
+
 // survey counts repeatable inputs, and refuses the run if an input file or a target is invalid.
-func (inv *invocation) survey(ctx context.Context) (*survey, error) {
+func (v *surveyor) survey(ctx context.Context) (*survey, error) {
 	s := &survey{total: -1, versions: map[string]int{}}
-	isRepeatable := inv.Inputs.IsRepeatable()
+	isRepeatable := v.cfg.Inputs.IsRepeatable()
 	if isRepeatable {
-		if err := inv.surveyInputs(ctx, s); err != nil {
+		if err := v.surveyInputs(ctx, s); err != nil {
 			return nil, err
 		}
 	}
-	if inv.ledger.journal == nil {
+	if v.ledger.journal == nil {
 		return s, nil
 	}
-	for o := range inv.ledger.journal.Outlines() {
+	for o := range v.ledger.journal.Outlines() {
 		// A glob no longer matches an input that a cut-off job has removed.
 		isCounted := !isRepeatable || o.State == journal.Started
 		if isCounted && !o.IsActive {
@@ -62,87 +74,87 @@ func (inv *invocation) survey(ctx context.Context) (*survey, error) {
 	return s, nil
 }
 
-func (inv *invocation) surveyInputs(ctx context.Context, s *survey) error {
+func (v *surveyor) surveyInputs(ctx context.Context, s *survey) error {
 	var set inputSet
 	began := time.Now()
-	announce := sync.OnceFunc(func() { inv.Observer.Notice("checking the inputs") })
-	for j, err := range inv.jobs(ctx, inv.newTargets()) {
+	announce := sync.OnceFunc(func() { v.cfg.Observer.Notice("checking the inputs") })
+	for j, err := range v.source.jobs(ctx, v.source.newTargets()) {
 		if err == nil {
-			err = inv.surveyJob(j, s)
+			err = v.surveyJob(j, s)
 		}
 		if err != nil {
 			return err
 		}
 		set.add(j.hash)
-		if set.count%manyInputs == 0 && inv.policy.AnnouncesResume && time.Since(began) > slowCheckTime {
+		if set.count%manyInputs == 0 && v.announcesResume && time.Since(began) > slowCheckTime {
 			announce()
 		}
 	}
 	s.total = set.count
-	return inv.lockInputs(set)
+	return v.ledger.lockInputs(set)
 }
 
-func (inv *invocation) surveyJob(j *jobSpec, s *survey) error {
+func (v *surveyor) surveyJob(j *jobSpec, s *survey) error {
 	if j.IsFile && j.invalid != nil && !j.isQuoted { // an unsafe name fails only a single job
 		return j.invalid
 	}
 	var o journal.Outline
 	isKnown := false
-	if inv.ledger.journal != nil {
-		o, isKnown = inv.ledger.journal.Outline(j.hash)
+	if v.ledger.journal != nil {
+		o, isKnown = v.ledger.journal.Outline(j.hash)
 	}
 	hasRemovedInput := o.State == journal.Done && !o.HasInput
 	if j.IsFile && !hasRemovedInput && o.State != journal.Started {
-		if _, err := inv.checkInput(j); err != nil {
+		if _, err := v.command.checkInput(j); err != nil {
 			return err
 		}
 	}
 	if !isKnown || o.IsActive || o.State == journal.Forgotten || o.State == journal.Started {
 		return nil
 	}
-	mayBeStale := o.State == journal.Done && o.HasInput && inv.Key == ""
-	if !mayBeStale || inv.ledger.journal.Peek(j.hash).Input == inv.statInput(j) {
+	mayBeStale := o.State == journal.Done && o.HasInput && v.cfg.Key == ""
+	if !mayBeStale || v.ledger.journal.Peek(j.hash).Input == v.stamper.statInput(j) {
 		s.add(o)
 	}
 	return nil
 }
 
-func (inv *invocation) restartHint() string {
-	if inv.Key != "" {
+func (c *Config) restartHint() string {
+	if c.Key != "" {
 		return "another --key starts over"
 	}
 	return "--fresh starts over"
 }
 
 // announceResume tells the user what earlier invocations have left.
-func (inv *invocation) announceResume(s *survey) {
-	restart := inv.restartHint()
-	if s.resumed > 0 && inv.past.IsUnfinished {
+func (v *surveyor) announceResume(s *survey) {
+	restart := v.cfg.restartHint()
+	if s.resumed > 0 && v.ledger.past.IsUnfinished {
 		count := jobs.Plural(s.done, "job")
 		if s.total >= 0 {
 			count = jobs.Commas(int64(s.done)) + " of " + jobs.Plural(s.total, "job")
 		}
-		began := inv.past.Began.Local().Format(time.DateTime)
-		inv.Observer.Notice(fmt.Sprintf("resuming the run that began at %s: %s already done; %s", began, count, restart))
+		began := v.ledger.past.Began.Local().Format(time.DateTime)
+		v.cfg.Observer.Notice(fmt.Sprintf("resuming the run that began at %s: %s already done; %s", began, count, restart))
 	}
 	var outdated int
 	var changed []string
 	for version, n := range s.versions {
-		if names := inv.changesSince(version); len(names) > 0 {
+		if names := v.changes.since(version); len(names) > 0 {
 			outdated += n
 			changed = rules.MergeNames(changed, names)
 		}
 	}
 	if outdated > 0 {
-		inv.doubts.warn(OutdatedText(outdated, changed) + "; " + restart)
+		v.doubts.warn(OutdatedText(outdated, changed) + "; " + restart)
 	}
-	inv.announceCutOff(s.cutOff)
+	v.announceCutOff(s.cutOff)
 }
 
-func (inv *invocation) announceCutOff(hashes []journal.Hash) {
+func (v *surveyor) announceCutOff(hashes []journal.Hash) {
 	var names, touched []string
 	for _, hash := range hashes {
-		r := inv.ledger.journal.Peek(hash)
+		r := v.ledger.journal.Peek(hash)
 		names = append(names, r.Name)
 		now := journal.Stat(r.Name)
 		if r.Input.Exists() && now.Exists() && !now.IsDir && !now.HasSameMetadata(r.Input) {
@@ -151,11 +163,11 @@ func (inv *invocation) announceCutOff(hashes []journal.Hash) {
 	}
 	if len(names) > 0 {
 		slices.Sort(names)
-		inv.Observer.Notice(CutOffText(names))
+		v.cfg.Observer.Notice(CutOffText(names))
 	}
 	if len(touched) > 0 {
 		slices.Sort(touched)
-		inv.doubts.warn("changed since the job was started, so a program that edits in place may be applied twice: " + display.List(touched))
+		v.doubts.warn("changed since the job was started, so a program that edits in place may be applied twice: " + display.List(touched))
 	}
 }
 

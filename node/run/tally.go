@@ -12,7 +12,9 @@ import (
 
 // tally has the totals of an invocation, and passes them to the Observer. It is safe for concurrent use.
 type tally struct {
-	inv *invocation
+	observer Observer
+	doubts   *doubts
+	changes  *changeFinder
 
 	mu        sync.Mutex // guards the rest
 	summary   Summary
@@ -24,10 +26,6 @@ type tally struct {
 	version   int64           // counts the changes of the progress
 }
 
-func newTally(inv *invocation) *tally {
-	return &tally{inv: inv, outdated: map[string]bool{}, summary: Summary{Run: inv.tag, Worker: inv.Worker}}
-}
-
 func (t *tally) update(change func(*Summary)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -37,7 +35,7 @@ func (t *tally) update(change func(*Summary)) {
 func (t *tally) result() Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.summary.Doubts = t.inv.doubts.all()
+	t.summary.Doubts = t.doubts.all()
 	return t.summary
 }
 
@@ -58,7 +56,7 @@ func (t *tally) replan(change func()) {
 	if t.isGrowing {
 		total = -1
 	}
-	t.inv.Observer.Planned(countSlots(t.slots), total)
+	t.observer.Planned(countSlots(t.slots), total)
 }
 
 func countSlots(machines []journal.Slots) (n int) {
@@ -118,7 +116,7 @@ func (t *tally) add(c contribution, sign int) {
 	sum.Before += sign
 	isOutdated, isKnown := t.outdated[c.version]
 	if !isKnown {
-		changed := t.inv.changesSince(c.version)
+		changed := t.changes.since(c.version)
 		isOutdated = len(changed) > 0
 		t.outdated[c.version] = isOutdated
 		sum.Changed = rules.MergeNames(sum.Changed, changed)
@@ -145,11 +143,11 @@ func (t *tally) count(j *job, retracted *contribution) {
 	}
 	if j.record != nil && len(j.record.LostFiles) > 0 {
 		if len(t.summary.LostFiles) == 0 { // the summary has all of them
-			t.inv.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.name, display.List(j.record.LostFiles)))
+			t.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.name, display.List(j.record.LostFiles)))
 		}
 		t.summary.LostFiles = append(t.summary.LostFiles, j.record.LostFiles...)
 	}
-	t.inv.Observer.Ended(Result{
+	t.observer.Ended(Result{
 		Input: j.Record, ID: j.id, Target: j.outputName(), Bytes: j.bytes, Before: j.origin == fromEarlier && j.err == nil,
 		Err: j.err, Brief: brief, Retracts: retracted != nil,
 	})

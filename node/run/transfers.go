@@ -59,15 +59,15 @@ func newTransfers(s *setup) (*transfers, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan.WorkDir = s.workDir
+	plan.WorkDir = s.dir.path
 	t := &transfers{plan: plan, names: map[string]bool{}, inodes: map[inode]bool{}}
 	for _, f := range plan.Files {
 		t.protect(f.Source, f.Except)
 	}
-	for _, name := range s.With {
-		t.protect(s.relative(name), s.leftOut)
+	for _, name := range s.cfg.With {
+		t.protect(s.dir.relative(name), s.leftOut)
 	}
-	for _, name := range slices.Concat(s.Lists, s.protected, slices.Collect(maps.Keys(s.programs))) {
+	for _, name := range slices.Concat(s.cfg.Lists, s.protected, slices.Collect(maps.Keys(s.version.programs))) {
 		t.protect(name, nil)
 	}
 	return t, nil
@@ -84,35 +84,35 @@ func (t *transfers) sentNames() (names []string) {
 // hostPlan selects the files of --with, the scripts, and the files that the command names.
 // Hosts must have everything that the command names by an absolute path.
 func (f *commandFrontend) hostPlan() (link.Plan, error) {
-	plan := link.Plan{Setup: link.Setup{Threads: f.Threads, WorkRoot: f.HostDir}, Sharing: f.Sharing}
-	env, err := lookUpEnv(f.Env)
+	plan := link.Plan{Setup: link.Setup{Threads: f.cfg.Threads, WorkRoot: f.cfg.HostDir}, Sharing: f.cfg.Sharing}
+	env, err := lookUpEnv(f.cfg.Env)
 	if err != nil {
 		return plan, err
 	}
-	for _, name := range f.Env {
+	for _, name := range f.cfg.Env {
 		plan.Env = append(plan.Env, name+"="+env[name])
 	}
 	add := func(name string) {
-		name = f.relative(name)
+		name = f.dir.relative(name)
 		if !slices.ContainsFunc(plan.Files, func(sent link.File) bool { return output.IsInside(sent.Name, name) }) {
 			plan.Files = append(plan.Files, link.File{Source: name, Name: name, Except: f.leftOut, OnOmit: f.warnOmitted})
 		}
 	}
-	for _, name := range f.With {
-		if err := checkLocal(f.relative(name)); err != nil && f.Sharing == link.NotShared {
+	for _, name := range f.cfg.With {
+		if err := checkLocal(f.dir.relative(name)); err != nil && f.cfg.Sharing == link.NotShared {
 			return plan, fmt.Errorf("--with: %w, so hosts cannot have it under that name; link it into this directory, or use --shared-fs", err)
 		}
 		add(name)
 	}
-	if err := f.checkSendable(f.Command[0]); err != nil {
+	if err := f.checkSendable(f.cfg.Command[0]); err != nil {
 		return plan, err
 	}
-	for i, word := range f.Command {
-		if !f.command.HasPlaceholder(i) && f.isSent(word) {
+	for i, word := range f.cfg.Command {
+		if !f.command.parsed.HasPlaceholder(i) && f.isSent(word) {
 			add(word)
 		}
 	}
-	for _, script := range slices.Sorted(maps.Keys(f.programs)) {
+	for _, script := range slices.Sorted(maps.Keys(f.version.programs)) {
 		if f.isSent(script) {
 			add(script)
 		}
@@ -122,7 +122,7 @@ func (f *commandFrontend) hostPlan() (link.Plan, error) {
 
 // checkSendable returns an error if hosts need a copy of the program, and cannot get one.
 func (f *commandFrontend) checkSendable(program string) error {
-	if f.Sharing != link.NotShared || filepath.IsAbs(program) || !strings.Contains(program, "/") {
+	if f.cfg.Sharing != link.NotShared || filepath.IsAbs(program) || !strings.Contains(program, "/") {
 		return nil
 	}
 	_, err := os.Stat(program)
@@ -134,12 +134,12 @@ func (f *commandFrontend) checkSendable(program string) error {
 
 // isSent reports whether a word of the command names a file that hosts get a copy of.
 func (f *commandFrontend) isSent(word string) bool {
-	isOnPath := word == f.Command[0] && !strings.Contains(word, "/")
+	isOnPath := word == f.cfg.Command[0] && !strings.Contains(word, "/")
 	if info, err := os.Stat(word); err != nil || !info.Mode().IsRegular() || !filepath.IsLocal(word) || isOnPath {
 		return false
 	}
-	_, isScript := f.programs[word]
-	isResult := slices.Contains(f.Return, word) || word == f.Out
+	_, isScript := f.version.programs[word]
+	isResult := slices.Contains(f.cfg.Return, word) || word == f.cfg.Out
 	return isScript || !isResult
 }
 
@@ -159,14 +159,14 @@ func (f *commandFrontend) returnPatterns(r input.Record) (patterns []fileglob.Pa
 	r = escapeGlobs(r)
 	for i, pattern := range f.returns {
 		if err := pattern.Check(r); err != nil {
-			return nil, fmt.Errorf("--return %s: %w", f.Return[i], err)
+			return nil, fmt.Errorf("--return %s: %w", f.cfg.Return[i], err)
 		}
-		glob := f.relative(pattern.Expand(r))
+		glob := f.dir.relative(pattern.Expand(r))
 		if _, err := path.Match(glob, ""); err != nil {
-			return nil, fmt.Errorf("--return %s: %w; write a literal [ as \\[", f.Return[i], err)
+			return nil, fmt.Errorf("--return %s: %w; write a literal [ as \\[", f.cfg.Return[i], err)
 		}
 		if !filepath.IsLocal(glob) || glob == "." {
-			return nil, fmt.Errorf("--return %s gives %q for %q, which is not below the current directory; {/} and {/.} leave out the input's directory", f.Return[i], glob, name)
+			return nil, fmt.Errorf("--return %s gives %q for %q, which is not below the current directory; {/} and {/.} leave out the input's directory", f.cfg.Return[i], glob, name)
 		}
 		patterns = append(patterns, fileglob.Pattern{Glob: glob, FollowsLinks: true})
 	}
@@ -183,11 +183,11 @@ func escapeGlobs(r input.Record) input.Record {
 }
 
 // hostReturns returns the patterns of a job on a host that has its own files.
-func (s *setup) hostReturns(j *jobSpec) []fileglob.Pattern {
+func (d currentDir) hostReturns(j *jobSpec) []fileglob.Pattern {
 	if j.target == nil {
 		return j.returns
 	}
-	name := s.relative(j.target.Name) // the program may write that file itself
+	name := d.relative(j.target.Name) // the program may write that file itself
 	if !filepath.IsLocal(name) {
 		return j.returns
 	}
@@ -196,10 +196,10 @@ func (s *setup) hostReturns(j *jobSpec) []fileglob.Pattern {
 
 // describeRemote completes the launch of a job on a host.
 func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch) error {
-	l.Path, l.Remote.Return = f.Command[0], j.returns
+	l.Path, l.Remote.Return = f.cfg.Command[0], j.returns
 	inputs := f.existingInputs(j)
 	if host.IsShared { // the host sees the run's directory under the same path
-		l.Remote.Dir, l.Remote.ReturnsInPlace = f.workDir, true
+		l.Remote.Dir, l.Remote.ReturnsInPlace = f.dir.path, true
 		for _, in := range inputs {
 			if filepath.IsAbs(in.name) && !in.isExpanded {
 				l.Remote.Require = append(l.Remote.Require, in.name)
@@ -207,7 +207,7 @@ func (f *commandFrontend) describeRemote(j *jobSpec, host *link.Host, l *Launch)
 		}
 		return nil
 	}
-	l.Remote.Return, l.Remote.Receiver = f.hostReturns(j), j.receiver
+	l.Remote.Return, l.Remote.Receiver = f.dir.hostReturns(j), j.receiver
 	l.Remote.ReturnsOnFailure = len(j.returns) > 0
 	for _, p := range l.Remote.Return {
 		if dir := resultDir(p); dir != "." {
@@ -228,7 +228,7 @@ func resultDir(p fileglob.Pattern) string {
 
 // existingInputs returns the files and directories that a job reads by their names.
 func (f *commandFrontend) existingInputs(j *jobSpec) (inputs []namedFile) {
-	if j.IsFile && f.isInputInArgs {
+	if j.IsFile && f.command.isInputInArgs {
 		inputs = append(inputs, namedFile{name: j.name})
 	}
 	named := slices.DeleteFunc(f.namedFiles(j), func(file namedFile) bool { return file.touchesResult && file.pattern != nil })
@@ -240,7 +240,7 @@ func (f *commandFrontend) existingInputs(j *jobSpec) (inputs []namedFile) {
 		switch {
 		case !stamp.Exists() || stamp.Size < 0 || file.isRedirection:
 		case stamp.IsDir && !file.mayBeDir:
-		case stamp.IsDir && output.IsInside(f.absolute(file.name), f.workDir):
+		case stamp.IsDir && output.IsInside(f.dir.absolute(file.name), f.dir.path):
 			if file.name == j.name { // in a table, "." usually means a missing value
 				f.warnOmitted(file.name, "contains the current directory")
 			}
@@ -254,7 +254,7 @@ func (f *commandFrontend) existingInputs(j *jobSpec) (inputs []namedFile) {
 // addInputs decides how a host gets each input of a job.
 func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (err error) {
 	record := j.Record
-	isRenamed := j.IsFile && f.isInputInArgs && !filepath.IsLocal(j.name)
+	isRenamed := j.IsFile && f.command.isInputInArgs && !filepath.IsLocal(j.name)
 	if isRenamed {
 		if record, err = f.renameInput(j, l); err != nil {
 			return err
@@ -262,16 +262,16 @@ func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (
 	}
 	// A directory is sent without the results of earlier attempts, which would otherwise mix with the new ones.
 	var results map[string]bool
-	if slices.ContainsFunc(inputs, func(in namedFile) bool { return f.touchesResult(j, in.name) }) {
+	if slices.ContainsFunc(inputs, func(in namedFile) bool { return f.dir.touchesResult(j, in.name) }) {
 		results = j.receiver.recorder.returnedEarlier(j, journal.Received, journal.Salvaged)
 	}
 	for _, in := range inputs {
 		name := filepath.Clean(in.name)
 		followsInput := in.name == j.name || in.pattern.Expand(record) != in.pattern.Expand(j.Record)
 		if isRenamed && followsInput {
-			name = f.nameOnHost(name)
+			name = f.dir.nameOnHost(name)
 		}
-		isInSetup := slices.ContainsFunc(f.With, func(with string) bool { return output.IsInside(f.relative(with), name) })
+		isInSetup := slices.ContainsFunc(f.cfg.With, func(with string) bool { return output.IsInside(f.dir.relative(with), name) })
 		switch {
 		case filepath.IsAbs(name) && in.isExpanded: // the host may expand the word to another path
 		case filepath.IsAbs(name):
@@ -287,27 +287,27 @@ func (f *commandFrontend) addInputs(j *jobSpec, inputs []namedFile, l *Launch) (
 }
 
 // nameOnHost returns a name below the current directory for any file.
-func (s *setup) nameOnHost(name string) string {
-	name = s.relative(name)
+func (d currentDir) nameOnHost(name string) string {
+	name = d.relative(name)
 	if filepath.IsLocal(name) {
 		return name
 	}
-	return strings.TrimPrefix(s.absolute(name), "/")
+	return strings.TrimPrefix(d.absolute(name), "/")
 }
 
 // renameInput puts the name that an input has on hosts into the arguments, and returns the record with that name.
 func (f *commandFrontend) renameInput(j *jobSpec, l *Launch) (_ input.Record, err error) {
-	name := f.nameOnHost(j.name)
+	name := f.dir.nameOnHost(j.name)
 	f.renameNotice.Do(func() {
-		f.Observer.Notice(fmt.Sprintf("on hosts, inputs have relative names: %s is %s", j.name, name))
+		f.cfg.Observer.Notice(fmt.Sprintf("on hosts, inputs have relative names: %s is %s", j.name, name))
 	})
 	if strings.HasPrefix(name, "-") {
 		name = "./" + name
 	}
 	renamed := input.Record{N: j.N, Seq: j.Seq, Fields: []string{name}, IsFile: true}
-	l.Args = f.command.Words(renamed)
+	l.Args = f.command.parsed.Words(renamed)
 	if j.isQuoted {
-		l.Args, err = f.command.QuotedWords(renamed)
+		l.Args, err = f.command.parsed.QuotedWords(renamed)
 	}
 	return renamed, err
 }

@@ -18,23 +18,24 @@ import (
 // updateChecker reads the facts of --update from a resultBook. It is safe for concurrent use.
 type updateChecker struct {
 	book    *resultBook
+	finder  *changeFinder
 	changes sync.Map // the result of findChanges by author
 }
 
 // readUpdateFacts looks at the declared results of a job, and at their records.
 func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *rules.UpdateFacts {
 	job := c.book.describeJob(j)
-	job.Inputs = c.book.listInputs(j, c.book.statInput(j), files)
+	job.Inputs = c.book.listInputs(j, c.book.stamper.statInput(j), files)
 	u := &rules.UpdateFacts{Job: job, Last: c.book.results.LastOfJob(job.Line, job.Patterns)}
 	var written []string
 	if u.Last == nil { // an earlier release may have run the job
-		trace := c.book.traces()[j.hash]
+		trace := c.book.ledger.traces()[j.hash]
 		u.HasFailed, written = trace.IsIncomplete, trace.Written
 	}
 	groups := statReturns(j)
 	for i, p := range j.returns {
 		groups[i] = slices.DeleteFunc(groups[i], func(f journal.File) bool {
-			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.IsOfLastSuccess(resultName(c.book.workDir, f.Name), f.Stamp)
+			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.IsOfLastSuccess(c.book.dir.resultName(f.Name), f.Stamp)
 		})
 	}
 	if j.target != nil {
@@ -69,9 +70,9 @@ func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
 		return nil
 	}
 	for _, f := range append(b.front.namedFiles(j), namedFile{name: j.name, mayBeDir: true}) {
-		name := b.relative(f.name)
+		name := b.dir.relative(f.name)
 		isMatch := slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
-		if !isMatch || f.isRedirection || rules.NamesExactly(b.describeJob(j), resultName(b.workDir, name)) {
+		if !isMatch || f.isRedirection || rules.NamesExactly(b.describeJob(j), b.dir.resultName(name)) {
 			continue
 		}
 		names := []string{name}
@@ -97,7 +98,7 @@ func (c *updateChecker) isJobResult(u *rules.UpdateFacts, name string) bool {
 }
 
 func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
-	r := rules.ResultFacts{File: journal.File{Name: resultName(c.book.workDir, f.Name), Stamp: f.Stamp}}
+	r := rules.ResultFacts{File: journal.File{Name: c.book.dir.resultName(f.Name), Stamp: f.Stamp}}
 	mayBeShared := !rules.NamesExactly(u.Job, r.Name) && !c.book.hasOwnPattern(j, u.Job, r.Name)
 	if mayBeShared && u.IsOfLastSuccess(r.Name, r.Stamp) {
 		r.Writer = u.Last // a concurrent attempt may have listed the file too
@@ -109,7 +110,7 @@ func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *rules.UpdateFa
 	case r.Writer.State == journal.Done:
 		r.Changes = c.findChanges(r.Writer.Author)
 	case r.Writer.State == journal.Started:
-		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return resultName(c.book.workDir, field) == r.Name })
+		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return c.book.dir.resultName(field) == r.Name })
 		r.IsInUse = isInput || c.book.results.IsRunning(r.Writer)
 	}
 	return r
@@ -119,7 +120,7 @@ func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *rules.UpdateFa
 func (c *updateChecker) findChanges(author *journal.Author) []string {
 	names, ok := c.changes.Load(author)
 	if !ok {
-		names = slices.DeleteFunc(c.book.changesFrom(author.Programs), func(name string) bool { return c.book.results.HasChangedInRun(author, name) })
+		names = slices.DeleteFunc(c.finder.from(author.Programs), func(name string) bool { return c.book.results.HasChangedInRun(author, name) })
 		c.changes.Store(author, names)
 	}
 	return names.([]string)
@@ -153,15 +154,15 @@ func (c *updateChecker) findNewestInput(j *jobSpec, files []journal.File, writte
 			newest = journal.File{Name: name, Stamp: stamp}
 		}
 	}
-	if !c.book.touchesResult(j, j.name) {
-		add(j.name, c.book.statInput(j))
+	if !c.book.dir.touchesResult(j, j.name) {
+		add(j.name, c.book.stamper.statInput(j))
 	} else if stamp := journal.Stat(j.name); stamp.IsDir { // the results themselves change the directory
 		add(j.name, c.newestBelow(j))
 	}
 	for _, f := range files {
 		isWritten := slices.Contains(written, f.Name)
 		if last != nil {
-			was := journal.FindFile(last.Inputs, resolveName(c.book.workDir, f.Name))
+			was := journal.FindFile(last.Inputs, c.book.dir.resolveName(f.Name))
 			isWritten = was != nil && was.Role != journal.Read
 		}
 		if f.Role == journal.Read && !isWritten {
@@ -177,7 +178,7 @@ func (c *updateChecker) findNewestInput(j *jobSpec, files []journal.File, writte
 // newestBelow returns the newest file below a job's input directory that is not one of its results.
 func (c *updateChecker) newestBelow(j *jobSpec) (newest journal.Stamp) {
 	_ = filepath.WalkDir(j.name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
-		if err == nil && !d.IsDir() && !c.book.touchesResult(j, name) {
+		if err == nil && !d.IsDir() && !c.book.dir.touchesResult(j, name) {
 			newest.Mtime = max(newest.Mtime, journal.Stat(name).Mtime)
 		}
 		return nil

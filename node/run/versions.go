@@ -51,9 +51,9 @@ func isScript(previous, word string) bool {
 type commandVersion struct {
 	programs map[string]string // a fingerprint of the program and of each script
 	// fingerprints has an entry for each program, each other file that the command names, and each variable.
-	// Only changesFrom can compare them, and it does so across commands and directories.
+	// Only a changeFinder can compare them, and it does so across commands and directories.
 	fingerprints map[string]string
-	version      string // a hash of fingerprints
+	hash         string // a hash of fingerprints
 	watched      watchedFiles
 	owner        string // the key or else the directory of the run, from which the salt derives
 }
@@ -77,30 +77,30 @@ func fileEntry(word string) string {
 	return strings.ToValidUTF8(word, "\uFFFD") // the entries are stored as JSON
 }
 
-// fingerprintCommand sets s.commandVersion and s.gaps.
+// fingerprintCommand sets s.version and s.gaps.
 func (s *setup) fingerprintCommand() {
-	programs, paths := fingerprintPrograms(s.Command, s.command)
-	s.commandVersion = commandVersion{programs: programs, fingerprints: maps.Clone(programs), owner: cmp.Or(s.Key, s.workDir)}
-	s.addVariables(&s.Config, paths)
+	programs, paths := fingerprintPrograms(s.cfg.Command, s.command.parsed)
+	*s.version = commandVersion{programs: programs, fingerprints: maps.Clone(programs), owner: cmp.Or(s.cfg.Key, s.dir.path)}
+	s.version.addVariables(s.cfg, paths)
 	if s.policy.TracksFiles {
-		s.addFiles(&s.Config, s.currentDir, s.command)
-		s.addWrapped(s.command)
+		s.version.addFiles(s.cfg, s.dir, s.command.parsed)
+		s.version.addWrapped(s.command.parsed)
 	}
-	usesOtherMachines := s.Hosts != nil || s.Shared
+	usesOtherMachines := s.cfg.Hosts != nil || s.cfg.Shared
 	if s.policy.TracksFiles && usesOtherMachines {
 		isOnPath := func(path string) bool { return programs[path] == "" } // a host has its own
-		s.gaps = findGaps(&s.Config, s.currentDir, s.command, slices.DeleteFunc(paths, isOnPath))
+		s.gaps = findGaps(s.cfg, s.dir, s.command.parsed, slices.DeleteFunc(paths, isOnPath))
 	}
-	if s.Hosts != nil { // at a node, --env makes the jobs run again
+	if s.cfg.Hosts != nil { // at a node, --env makes the jobs run again
 		for _, name := range s.gaps.entries() {
-			s.fingerprints[name] = gapSuffix
+			s.version.fingerprints[name] = gapSuffix
 		}
 	}
 	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(s.fingerprints)) {
-		parts = append(parts, name, s.fingerprints[name])
+	for _, name := range slices.Sorted(maps.Keys(s.version.fingerprints)) {
+		parts = append(parts, name, s.version.fingerprints[name])
 	}
-	s.version = journal.Identity(parts...)[:12]
+	s.version.hash = journal.Identity(parts...)[:12]
 }
 
 // fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
@@ -195,25 +195,32 @@ func sizeAndMtime(info os.FileInfo) journal.Stamp {
 
 func describeStamp(s journal.Stamp) string { return fmt.Sprintf("%d %d", s.Size, s.Mtime) }
 
-// changesSince returns the files and variables that have changed since an earlier version, if that is known.
-func (inv *invocation) changesSince(version string) []string {
-	if version == inv.version {
-		return nil
-	}
-	return inv.changesFrom(inv.past.Programs[version])
+// changeFinder compares the version of the command with earlier ones.
+type changeFinder struct {
+	version *commandVersion
+	ledger  *ledger
+	family  string // see journal.Invocation
 }
 
-// changesFrom is like changesSince, given the fingerprints of the earlier version.
-func (inv *invocation) changesFrom(was map[string]string) (names []string) {
+// since returns the files and variables that have changed since an earlier version, if that is known.
+func (c *changeFinder) since(version string) []string {
+	if version == c.version.hash {
+		return nil
+	}
+	return c.from(c.ledger.past.Programs[version])
+}
+
+// from is like since, given the fingerprints of the earlier version.
+func (c *changeFinder) from(was map[string]string) (names []string) {
 	if was == nil {
 		return nil
 	}
-	for _, name := range rules.MergeNames(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(inv.fingerprints))) {
-		if inv.hasChanged(name, was) {
+	for _, name := range rules.MergeNames(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(c.version.fingerprints))) {
+		if c.version.hasChanged(name, was) {
 			names = append(names, name)
 		}
 	}
-	return inv.withoutWritten(names, inv.runID("", 0))
+	return c.withoutWritten(names, c.family)
 }
 
 // hasChanged reports whether an entry of the fingerprints differs. What an earlier release did not compare is trusted.
@@ -236,10 +243,10 @@ func (v *commandVersion) hasChanged(name string, was map[string]string) bool {
 }
 
 // withoutWritten removes the files that have changed while the jobs of a run were running.
-func (inv *invocation) withoutWritten(names []string, family string) []string {
-	if len(names) == 0 || inv.ledger.journal == nil {
+func (c *changeFinder) withoutWritten(names []string, family string) []string {
+	if len(names) == 0 || c.ledger.journal == nil {
 		return names
 	}
-	written := inv.ledger.journal.ChangedFiles(family)
+	written := c.ledger.journal.ChangedFiles(family)
 	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(written, name) })
 }

@@ -13,14 +13,18 @@ import (
 	"workmanager/node/run/journal"
 )
 
-func mustSetUp(t *testing.T, cfg Config, command ...string) *invocation {
+func mustSetUp(t *testing.T, cfg Config, command ...string) *setup {
 	t.Helper()
 	cfg.Command, cfg.Inputs = command, abc
 	s, err := newSetup(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newInvocation(s)
+	return s
+}
+
+func (s *setup) changesFrom(was map[string]string) []string {
+	return (&changeFinder{version: s.version, ledger: new(ledger)}).from(was)
 }
 
 func sh(script string) []string { return []string{"sh", "-c", script} }
@@ -59,7 +63,7 @@ func TestChangesFrom_namedFiles(t *testing.T) {
 		for _, name := range []string{"ref", "my ref", "d/x.fa"} {
 			writeFile(t, name, "old")
 		}
-		was := mustSetUp(t, tc.cfg, tc.command...).fingerprints
+		was := mustSetUp(t, tc.cfg, tc.command...).version.fingerprints
 		writeFile(t, tc.file, "new")
 		if got := mustSetUp(t, tc.cfg, tc.command...).changesFrom(was); strings.Join(got, ",") != tc.want {
 			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
@@ -88,10 +92,10 @@ func TestChangesFrom_wrappedProgram(t *testing.T) {
 		old := mustSetUp(t, Config{}, tc.command...)
 		writeFile(t, bin+"/tool", "new")
 		inv := mustSetUp(t, Config{}, tc.command...)
-		if got := inv.changesFrom(old.fingerprints); strings.Join(got, ",") != tc.want {
+		if got := inv.changesFrom(old.version.fingerprints); strings.Join(got, ",") != tc.want {
 			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)
 		}
-		if got := inv.changesFrom(old.programs); len(got) > 0 {
+		if got := inv.changesFrom(old.version.programs); len(got) > 0 {
 			t.Errorf("%q: got %q after an upgrade, want no change", tc.command, got)
 		}
 	}
@@ -99,14 +103,14 @@ func TestChangesFrom_wrappedProgram(t *testing.T) {
 
 func TestChangesFrom_otherDirectoryAndRelease(t *testing.T) {
 	t.Setenv("SEED", "1")
-	setUp := func(cfg Config) *invocation {
+	setUp := func(cfg Config) *setup {
 		t.Chdir(t.TempDir())
 		writeFile(t, "ref", "same")
 		return mustSetUp(t, cfg, sh("cat ref $SEED")...)
 	}
 	first, second := setUp(Config{Key: "k"}), setUp(Config{})
-	released := map[string]string{"sh": second.programs["sh"], "cat": second.programs["cat"], "$": "$", "$SEED": journal.Identity(second.workDir, "SEED", "1")[:16]}
-	for _, was := range []map[string]string{first.fingerprints, released} {
+	released := map[string]string{"sh": second.version.programs["sh"], "cat": second.version.programs["cat"], "$": "$", "$SEED": journal.Identity(second.dir.path, "SEED", "1")[:16]}
+	for _, was := range []map[string]string{first.version.fingerprints, released} {
 		t.Setenv("SEED", "1")
 		if got := second.changesFrom(was); len(got) > 0 {
 			t.Errorf("%v: got %q", was, got)
@@ -262,7 +266,7 @@ func TestGaps_warn(t *testing.T) {
 			cfg.Hosts = link.NewGroup(link.Config{})
 		}
 		s := mustSetUp(t, cfg, tc.command...)
-		s.gaps.warn(&s.doubts, cfg.Sharing)
+		s.gaps.warn(s.doubts, cfg.Sharing)
 		got := s.doubts.all()
 		if len(got) != min(len(tc.want), 1) || !strings.Contains(display.List(got), tc.want) {
 			t.Errorf("%q: got %q, want %q", tc.command, got, tc.want)

@@ -30,7 +30,7 @@ func (e *engine) explainWaits(ctx context.Context) {
 		}
 		if reason != reported && ctx.Err() == nil {
 			reported = reason
-			e.Observer.Waiting(reason)
+			e.cfg.Observer.Waiting(reason)
 		}
 	}
 }
@@ -40,14 +40,14 @@ func (e *engine) explainWait(ctx context.Context, j *job) string {
 	if reason := j.waitReason.Load(); reason != nil {
 		return *reason
 	}
-	if e.gate.isPaused() && e.Node == "" {
+	if e.gate.isPaused() && e.cfg.Node == "" {
 		return "The queue is paused; 'workmanager queue resume --node @own' continues the run."
 	}
 	if e.gate.isPaused() {
 		return "The queue is paused; 'workmanager queue resume' continues the run."
 	}
-	if e.Hosts != nil {
-		if reason := e.Hosts.State().Reason; reason != "" {
+	if e.cfg.Hosts != nil {
+		if reason := e.cfg.Hosts.State().Reason; reason != "" {
 			return "Waiting for a slot (" + reason + ")."
 		}
 	}

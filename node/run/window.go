@@ -32,11 +32,11 @@ const (
 	forWorkers
 )
 
-func (s *setup) windowSize() windowSize {
+func (c *Config) windowSize() windowSize {
 	switch {
-	case s.Shared:
+	case c.Shared:
 		return forWorkers
-	case s.Node != "" || s.Hosts != nil:
+	case c.Node != "" || c.Hosts != nil:
 		return forNetwork
 	}
 	return forDisk

@@ -19,8 +19,7 @@ import (
 // run itself writes there. It sets b.with and b.leftOut.
 func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ error) {
 	var isOwn func(name string) bool
-	b.leftOut = map[string]bool{}
-	for _, root := range b.With {
+	for _, root := range b.cfg.With {
 		var newest int64
 		var parts []string
 		err := link.Walk(root, func(name string, info fs.FileInfo) error {
@@ -32,7 +31,7 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 				isOwn = b.findOwnFiles(ctx)
 			}
 			if name != root && isOwn(name) {
-				b.leftOut[b.relative(name)] = true
+				b.leftOut[b.dir.relative(name)] = true
 				return nil
 			}
 			inputs = append(inputs, name)
@@ -45,7 +44,7 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			return nil, nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
 		}
-		b.with = append(b.with, journal.File{Name: resolveName(b.workDir, root), Stamp: journal.Stamp{Mtime: newest, Sum: journal.Identity(parts...)}})
+		b.with = append(b.with, journal.File{Name: b.dir.resolveName(root), Stamp: journal.Stamp{Mtime: newest, Sum: journal.Identity(parts...)}})
 	}
 	return inputs, all, nil
 }
@@ -53,26 +52,26 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 // findOwnFiles returns a function that reports whether the run itself writes a file.
 func (b *resultBook) findOwnFiles(ctx context.Context) func(name string) bool {
 	own := map[string]bool{}
-	if name := b.JobLog.Name(); name != "" {
-		own[resultName(b.workDir, name)] = true
+	if name := b.cfg.JobLog.Name(); name != "" {
+		own[b.dir.resultName(name)] = true
 	}
-	if b.Out != "" && b.Inputs.IsRepeatable() {
-		for j, err := range b.jobs(ctx, b.newTargets()) {
+	if b.cfg.Out != "" && b.cfg.Inputs.IsRepeatable() {
+		for j, err := range b.source.jobs(ctx, b.source.newTargets()) {
 			if err == nil && j.target != nil { // the run reports an error
-				own[resultName(b.workDir, j.target.Name)] = true
+				own[b.dir.resultName(j.target.Name)] = true
 			}
 		}
 	}
-	for _, trace := range b.traces() {
+	for _, trace := range b.ledger.traces() {
 		for _, name := range trace.Written {
-			own[resultName(b.workDir, name)] = true
+			own[b.dir.resultName(name)] = true
 		}
 	}
-	state := output.Resolve(b.workDir, b.State)
+	state := output.Resolve(b.dir.path, b.cfg.State)
 	return func(name string) bool {
-		name = resultName(b.workDir, name)
+		name = b.dir.resultName(name)
 		isOwn := func(name string) bool { return own[name] || b.hasWritten(name) }
-		return slices.ContainsFunc([]string{name, trimSetAside(name)}, isOwn) || output.IsInside(state, b.absolute(name))
+		return slices.ContainsFunc([]string{name, trimSetAside(name)}, isOwn) || output.IsInside(state, b.dir.absolute(name))
 	}
 }
 
@@ -89,7 +88,7 @@ func (b *resultBook) hasWritten(name string) bool {
 		if a.Author.Command == b.author.Command {
 			return true
 		}
-		isReplaceable := b.Update || isStdout(a, name)
+		isReplaceable := b.cfg.Update || isStdout(a, name)
 		return isReplaceable && a.Author.Declared == b.author.Declared
 	}
 	return isOwn(b.results.LastOfFile(name, true)) || isOwn(b.findWriter(name, journal.Stat(name)))

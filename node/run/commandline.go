@@ -1,0 +1,58 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+
+	"workmanager/node/run/journal"
+	"workmanager/node/run/template"
+)
+
+// commandLine is the parsed command of a run.
+type commandLine struct {
+	syntax        template.Syntax
+	parsed        *template.Command
+	kind          string // stands for a command that only workers have
+	hash          string // see hashCommand
+	isInputInArgs bool   // otherwise the input is the program's stdin
+}
+
+// hashCommand identifies the words of the command, whatever the inputs and the directory are.
+func hashCommand(cfg *Config, syntax template.Syntax) string {
+	if len(cfg.Command) == 0 { // the workers of the kind have it
+		return journal.Identity(cfg.Kind)
+	}
+	return journal.Identity(slices.Concat(syntax.Markers, cfg.Command)...)
+}
+
+// checkInput returns the description of a job's input file, or why the file cannot be an input.
+func (c *commandLine) checkInput(j *jobSpec) (os.FileInfo, error) {
+	info, err := os.Stat(j.name)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read the input: %w", err)
+	case info.IsDir() && !c.isInputInArgs:
+		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.name)
+	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and may never have a writer
+		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.name)
+	}
+	return info, nil
+}
+
+// shellLine returns the equivalent of a job as a line for a POSIX shell.
+func (c *commandLine) shellLine(j *jobSpec) string {
+	line := cmp.Or(template.Join(j.args), template.Quote(c.kind))
+	switch {
+	case c.isInputInArgs:
+	case j.IsFile:
+		line += " < " + template.Quote(j.name)
+	default:
+		line = `printf '%s\n' ` + template.Quote(j.name) + " | " + line
+	}
+	if j.target != nil && !j.namesTarget() {
+		line += " > " + template.Quote(j.target.Name)
+	}
+	return line
+}

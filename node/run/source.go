@@ -1,0 +1,90 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"iter"
+	"slices"
+	"sync"
+
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// jobSource turns the inputs of a run into jobs.
+type jobSource struct {
+	cfg     *Config
+	dir     currentDir
+	command *commandLine
+	front   frontend
+	results *journal.Results // may be nil
+}
+
+// jobs yields a job for each input. An error concerns the whole run, and ends the sequence.
+func (s *jobSource) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*jobSpec, error] {
+	return func(yield func(*jobSpec, error) bool) {
+		seed, occurrences := maphash.MakeSeed(), map[uint64]int32{} // the names themselves would cost far more memory
+		var only *jobSpec                                           // with a constant --out, held back until the inputs have ended
+		for r, err := range s.cfg.Inputs.Records(ctx) {
+			if err == nil && only != nil {
+				err = fmt.Errorf("--out %s names the same file for both %q and %q; add a placeholder, as in --out '{.}.out'", s.cfg.Out, only.name, r.Name())
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			j := &jobSpec{Record: r, name: r.Name()}
+			nameHash := maphash.String(seed, j.name)
+			occurrences[nameHash]++
+			j.occurrence = int(occurrences[nameHash])
+			j.hash = jobHash(j.name, j.occurrence)
+			j.invalid = s.front.expand(j, targets)
+			if targets != nil && !targets.HasPlaceholder() {
+				only = j
+			} else if !yield(j, nil) {
+				return
+			}
+		}
+		if only != nil {
+			yield(only, nil)
+		}
+	}
+}
+
+// newTargets returns the output files of one pass over the inputs, or nil without Out.
+func (s *jobSource) newTargets() *output.Targets {
+	if s.cfg.Out == "" {
+		return nil
+	}
+	targets := output.NewTargets(s.cfg.Out, s.command.syntax, s.dir.path, slices.Concat(s.cfg.Lists, s.cfg.With))
+	targets.AcceptsLink = func(name string) bool { return s.cfg.Update || s.hasMadeLink(name) }
+	return targets
+}
+
+// hasMadeLink reports whether a record shows that the program has made a target, which is a link to its input.
+func (s *jobSource) hasMadeLink(name string) bool {
+	if s.results == nil {
+		return false
+	}
+	name = s.dir.resultName(name)
+	a := s.results.LastOfFile(name, true)
+	return a != nil && a.Author.Command == s.command.hash && !isStdout(a, name)
+}
+
+// listJobs returns a function that returns the jobs of the inputs, or nil for a stream. It reads them once.
+func (s *jobSource) listJobs(ctx context.Context) func() map[journal.Hash]bool {
+	isRepeatable := s.cfg.Inputs.IsRepeatable()
+	return sync.OnceValue(func() map[journal.Hash]bool {
+		if !isRepeatable {
+			return nil
+		}
+		listed := map[journal.Hash]bool{}
+		for j, err := range s.jobs(ctx, nil) {
+			if err == nil { // the run reports an error
+				listed[j.hash] = true
+			}
+		}
+		return listed
+	})
+}

@@ -1,0 +1,152 @@
+package run
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// stamper reads the state of the inputs of jobs. It is safe for concurrent use.
+type stamper struct {
+	dir         currentDir
+	front       frontend
+	stateDir    string
+	hasKey      bool // files are compared by their content
+	tracksFiles bool // see Policy
+	sums        sumCache
+}
+
+// statInput returns the state of the file that a job's input names. It ignores the files that the run
+// itself changes: the job's target, and directories that contain the working or state directory.
+func (s *stamper) statInput(j *jobSpec) journal.Stamp {
+	if j.target != nil && j.target.Name == j.name {
+		return journal.Stamp{}
+	}
+	stamp := journal.Stat(j.name)
+	if !stamp.IsDir {
+		return stamp
+	}
+	return s.statDirectory(j.name)
+}
+
+func (s *stamper) statDirectory(name string) journal.Stamp {
+	dir, err := filepath.Abs(name)
+	if err != nil || !s.tracksFiles || output.IsInside(dir, s.dir.path) || output.IsInside(dir, s.stateDir) {
+		return journal.Stamp{Size: -1, IsDir: true}
+	}
+	return journal.StatTree(name)
+}
+
+// stampInput is statInput, with the hash of the content under --key. known is an earlier stamp, whose hash
+// is used if the file is unchanged.
+func (s *stamper) stampInput(j *jobSpec, known journal.Stamp) (journal.Stamp, error) {
+	now := s.statInput(j)
+	hasContent := now.Exists() && now.Size >= 0
+	if !s.hasKey || !hasContent {
+		return now, nil
+	}
+	// The stamp of a large directory covers only a part of it. That will do for a line, which may name it by chance.
+	isCovered := !now.IsDir || !j.IsFile
+	if known.Sum != "" && known.HasSameMetadata(now) && isCovered {
+		return known, nil
+	}
+	var err error
+	now.Sum, err = journal.Sum(j.name)
+	switch {
+	case err == nil:
+		return now, nil
+	case j.IsFile:
+		return now, fmt.Errorf("read the input: %w", err)
+	}
+	return journal.Stamp{}, nil // a line may name an unreadable file by chance
+}
+
+// statFiles returns the further inputs of a job that exist. input is the state of the input itself.
+func (s *stamper) statFiles(j *jobSpec, input journal.Stamp) (files []journal.File) {
+	files = s.statLinks(j, j.name, input)
+	for _, f := range s.front.namedFiles(j) {
+		if f.name == "" {
+			files = append(files, journal.File{Role: journal.Expansions})
+			continue
+		}
+		if f.touchesResult {
+			continue
+		}
+		stamp := journal.Stat(f.name)
+		if stamp.IsDir && f.mayBeDir {
+			stamp = s.statDirectory(f.name)
+		}
+		isIgnoredDir := stamp.IsDir && !f.mayBeDir
+		if !stamp.Exists() || stamp.Size < 0 || isIgnoredDir {
+			continue
+		}
+		file := journal.File{Name: f.name, Stamp: stamp}
+		if f.isRedirection {
+			file.Role = journal.Written
+		}
+		files = append(files, file)
+		files = append(files, s.statLinks(j, f.name, stamp)...)
+	}
+	return files
+}
+
+// statLinks returns the targets of the symbolic links below a directory, whose own stamp covers only the links.
+func (s *stamper) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links []journal.File) {
+	if !stamp.IsDir || stamp.Size < 0 {
+		return nil
+	}
+	seen := 0
+	_ = filepath.WalkDir(dir+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
+		seen++
+		if seen > journal.MaxTreeEntries {
+			return filepath.SkipAll
+		}
+		if err != nil || d.Type() != os.ModeSymlink || s.dir.touchesResult(j, name) {
+			return nil
+		}
+		target := journal.Stat(name)
+		if target.IsDir {
+			target = s.statDirectory(name)
+		}
+		if target.Exists() && target.Size >= 0 {
+			links = append(links, journal.File{Name: name, Stamp: target})
+		}
+		return nil
+	})
+	return links
+}
+
+// stampFiles is statFiles with what an earlier record knows about the unchanged files: their role and their
+// hash. Under --key, the other inputs are hashed.
+func (s *stamper) stampFiles(j *jobSpec, input journal.Stamp, known []journal.File) []journal.File {
+	files := s.statFiles(j, input)
+	for i, f := range files {
+		was := journal.FindFile(known, f.Name)
+		switch {
+		case was != nil && was.Stamp.HasSameMetadata(f.Stamp):
+			files[i] = *was
+		case s.hasKey && f.Role == journal.Read:
+			files[i].Stamp.Sum = s.sums.get(f)
+		}
+	}
+	return files
+}
+
+// sumCache hashes each version of a file once, since many jobs may name the same file.
+type sumCache struct{ sums sync.Map }
+
+// get returns the hash of a file, or "" if the file is unreadable.
+func (c *sumCache) get(f journal.File) string {
+	sum, _ := c.sums.LoadOrStore(f, sync.OnceValue(func() string {
+		sum, err := journal.Sum(f.Name)
+		if err != nil {
+			return ""
+		}
+		return sum
+	}))
+	return sum.(func() string)()
+}
