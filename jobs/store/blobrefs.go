@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
@@ -49,7 +48,7 @@ func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 		return nil, err
 	}
 	if len(s.parked.waitingFor(h.Sum)) > 0 {
-		if err := s.write(ctx, 1, func(w *writer) error { return w.blobArrived(h) }); err != nil {
+		if err := s.write(ctx, 1, func(w *writer) error { return w.parked.blobArrived(h) }); err != nil {
 			h.Release()
 			return nil, err
 		}
@@ -94,12 +93,40 @@ SELECT owner, sum(size) FROM (
 	fileSumsSQL = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
-// addUploadRef calls addRef for an upload.
-func (w *writer) addUploadRef(n int64, as role, u jobs.Upload) error {
+// refWriter adds and drops blob references, and accounts for each client's blobs.
+type refWriter struct {
+	db      *writeConn
+	peer    *peerWriter
+	rows    *rowWriter
+	tasks   *taskWriter
+	opt     *Options
+	uploads *uploads
+	blobs   *Blobs
+
+	usage map[string]int64 // bytes per client as of the last commit
+
+	// The rest covers the open transaction.
+	used             map[string]int64 // the change in usage
+	unreferenced     []jobs.Content   // blobs that lost a reference
+	erased           []ownedBlob      // blobs of purged jobs
+	uploadRefChanges []uploadRefChange
+	held             []*content.Held       // files that must not be deleted meanwhile
+	arrived          map[jobs.Value][]byte // the small blobs of the version being applied
+	uncached         []jobs.ID             // failed jobs whose inputs must be fetched
+}
+
+func (w *refWriter) load(ctx context.Context) (err error) {
+	w.used, w.arrived = map[string]int64{}, map[jobs.Value][]byte{}
+	w.usage, err = countsByKey(ctx, w.db.conn.QueryContext, blobUsageSQL)
+	return wrap("read the blob usage of clients", err)
+}
+
+// addUpload calls add for an upload.
+func (w *refWriter) addUpload(n int64, as role, u jobs.Upload) error {
 	if u == nil || u.Content().Size == 0 {
 		return nil
 	}
-	return w.addRef(n, as, u.Content(), smallBytes(u))
+	return w.add(n, as, u.Content(), smallBytes(u))
 }
 
 // smallBytes returns the bytes of a small upload, or else nil.
@@ -110,10 +137,10 @@ func smallBytes(u jobs.Upload) []byte {
 	return nil
 }
 
-// addRef gives a blob to the saved task of row n. small has the bytes of a small blob; a larger one is
+// add gives a blob to the saved task of row n. small has the bytes of a small blob; a larger one is
 // stored already.
-func (w *writer) addRef(n int64, as role, c jobs.Content, small []byte) error {
-	t, err := w.loadTask(n)
+func (w *refWriter) add(n int64, as role, c jobs.Content, small []byte) error {
+	t, err := w.tasks.edit(n)
 	if t == nil {
 		return err
 	}
@@ -122,7 +149,7 @@ func (w *writer) addRef(n int64, as role, c jobs.Content, small []byte) error {
 		return nil
 	}
 	if small != nil {
-		if err := w.once.exec(saveInlineSQL, c.Sum[:], small); err != nil {
+		if err := w.db.exec(saveInlineSQL, c.Sum[:], small); err != nil {
 			return err
 		}
 	}
@@ -131,7 +158,7 @@ func (w *writer) addRef(n int64, as role, c jobs.Content, small []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := w.once.exec(addRefSQL, c.Sum[:], owner, n, int(as), c.Size); err != nil {
+	if err := w.db.exec(addRefSQL, c.Sum[:], owner, n, int(as), c.Size); err != nil {
 		return err
 	}
 	if !had {
@@ -141,9 +168,9 @@ func (w *writer) addRef(n int64, as role, c jobs.Content, small []byte) error {
 }
 
 // owns reports whether any job of the owner references a blob.
-func (w *writer) owns(owner string, sum []byte) (bool, error) {
+func (w *refWriter) owns(owner string, sum []byte) (bool, error) {
 	var size int64
-	err := w.stmts.owns.QueryRowContext(context.Background(), sum, owner).Scan(&size)
+	err := w.db.stmts.owns.QueryRowContext(context.Background(), sum, owner).Scan(&size)
 	if err == sql.ErrNoRows {
 		return false, nil
 	}
@@ -152,24 +179,24 @@ func (w *writer) owns(owner string, sum []byte) (bool, error) {
 
 // chargeOwner updates an owner's usage when the first reference to a blob is added or the last is
 // dropped.
-func (w *writer) chargeOwner(owner string, c jobs.Content, needed bool) {
+func (w *refWriter) chargeOwner(owner string, c jobs.Content, needed bool) {
 	if needed {
 		w.used[owner] += c.Size
 	} else {
 		w.used[owner] -= c.Size
 	}
-	if w.s.uploads.setReferenced(owner, c.Sum, needed) {
+	if w.uploads.setReferenced(owner, c.Sum, needed) {
 		w.uploadRefChanges = append(w.uploadRefChanges, uploadRefChange{ownedBlob{owner, c.Sum}, needed})
 	}
 }
 
-// dropRef removes a reference. A blob without references is deleted: an inline blob at the end of
+// drop removes a reference. A blob without references is deleted: an inline blob at the end of
 // the transaction, a file after the commit.
-func (w *writer) dropRef(t *taskRow, sum []byte, as role) error {
+func (w *refWriter) drop(t *taskRow, sum []byte, as role) error {
 	if sum == nil {
 		return nil
 	}
-	cached, err := w.loadTask(t.n)
+	cached, err := w.tasks.edit(t.n)
 	if cached == nil {
 		return err
 	}
@@ -178,34 +205,79 @@ func (w *writer) dropRef(t *taskRow, sum []byte, as role) error {
 		return nil
 	}
 	var size int64
-	err = w.once.scan(&size, refSizeSQL, sum, t.owner, t.n, int(as))
+	err = w.db.scan(&size, refSizeSQL, sum, t.owner, t.n, int(as))
 	if err == sql.ErrNoRows {
 		return nil
 	}
 	if err == nil {
-		err = w.once.exec(dropRefSQL, sum, t.owner, t.n, int(as))
+		err = w.db.exec(dropRefSQL, sum, t.owner, t.n, int(as))
 	}
 	if err != nil {
 		return err
 	}
-	if jobs.Broken(jobs.RuleRowThenUnlink) || jobs.Broken(jobs.RuleSharedStays) && w.purging {
+	if jobs.Broken(jobs.RuleRowThenUnlink) || jobs.Broken(jobs.RuleSharedStays) && w.rows.purging {
 		w.unlinkEarly(jobs.Content{Sum: jobs.Value(sum)})
 	}
 	if has, err := w.owns(t.owner, sum); err != nil || has {
 		return err
 	}
 	w.chargeOwner(t.owner, jobs.Content{Sum: jobs.Value(sum), Size: size}, false)
-	w.unreferenced = append(w.unreferenced, jobs.Content{Sum: jobs.Value(sum), Size: size})
+	w.deleteIfUnused(jobs.Content{Sum: jobs.Value(sum), Size: size})
 	return nil
 }
 
+func (w *refWriter) dropAll(t *taskRow) error {
+	if err := w.dropInputs(t); err != nil {
+		return err
+	}
+	return w.drop(t, t.output, asOutput)
+}
+
+func (w *refWriter) dropInputs(t *taskRow) error {
+	for _, sum := range t.inputSums() {
+		for _, r := range []role{asInput, asRetryInput} {
+			if err := w.drop(t, sum, r); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// changeRole changes the role of the references to a job's input and attached files.
+func (w *refWriter) changeRole(t *taskRow, from, to role) error {
+	for _, sum := range t.inputSums() {
+		if !t.isByHash(sum, from) {
+			continue
+		}
+		if err := w.db.exec(changeRoleSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteIfUnused has the commit delete those of the blobs that have no reference left.
+func (w *refWriter) deleteIfUnused(blobs ...jobs.Content) {
+	w.unreferenced = append(w.unreferenced, blobs...)
+}
+
+// eraseUploads has the commit drop the client's pending uploads of a task's blobs.
+func (w *refWriter) eraseUploads(t *taskRow) {
+	for _, sum := range append(t.inputSums(), t.output) {
+		if sum != nil {
+			w.erased = append(w.erased, ownedBlob{t.owner, jobs.Value(sum)})
+		}
+	}
+}
+
 // deleteInlineBlobs deletes the inline blobs that lost their last reference in this transaction.
-func (w *writer) deleteInlineBlobs() error {
+func (w *refWriter) deleteInlineBlobs() error {
 	for _, c := range w.unreferenced {
 		if c.Size > content.SmallBytes {
 			continue
 		}
-		if err := w.once.exec("DELETE FROM contents WHERE sum = ?1 AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1)", c.Sum[:]); err != nil {
+		if err := w.db.exec("DELETE FROM contents WHERE sum = ?1 AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1)", c.Sum[:]); err != nil {
 			return err
 		}
 	}
@@ -228,8 +300,8 @@ func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 // One client may use 1/shareDivisor of the space for blobs.
 const shareDivisor = jobs.CallerShare
 
-// checkBlobQuota returns an error if more blobs would take a client over its share.
-func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
+// checkQuota returns an error if more blobs would take a client over its share.
+func (w *refWriter) checkQuota(owner string, more ...jobs.Upload) error {
 	if owner == "" {
 		return nil
 	}
@@ -247,14 +319,14 @@ func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
 		if err != nil {
 			return err
 		}
-		if _, held := w.s.uploads.get(owner, sum); !had && !held {
+		if _, held := w.uploads.get(owner, sum); !had && !held {
 			size += u.Content().Size
 		}
 	}
 	if size == 0 {
 		return nil
 	}
-	_, maxBytes, err := w.s.files.Room()
+	_, maxBytes, err := w.blobs.files.Room()
 	if err != nil {
 		return nil // the write will report the disk error
 	}
@@ -265,45 +337,53 @@ func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
 	return nil
 }
 
-// commitBlobs applies a committed transaction to the state in memory. Unreferenced files are deleted
+// commit applies a committed transaction to the state in memory. Unreferenced files are deleted
 // before any write returns.
-func (w *writer) commitBlobs() {
+func (w *refWriter) commit() {
 	delete(w.used, "") // no quota applies
 	for owner, by := range w.used {
-		if w.s.blobUsage[owner] += by; w.s.blobUsage[owner] == 0 {
-			delete(w.s.blobUsage, owner)
+		w.usage[owner] += by
+		if w.usage[owner] == 0 {
+			delete(w.usage, owner)
 		}
 	}
-	clear(w.used)
-	w.endParking(true)
+	w.blobs.uncached.add(w.uncached...)
+	w.releaseHeld()
 	for _, c := range w.erased {
-		w.s.uploads.drop(c.owner, c.sum)
+		w.uploads.drop(c.owner, c.sum)
 	}
-	w.erased, w.uploadRefChanges = w.erased[:0], w.uploadRefChanges[:0]
 	var files []jobs.Value
 	for _, c := range w.unreferenced {
-		if c.Size > content.SmallBytes && !(jobs.Broken(jobs.RuleUnlinkThenConfirm) && w.purging) {
+		if c.Size > content.SmallBytes && !(jobs.Broken(jobs.RuleUnlinkThenConfirm) && w.rows.purging) {
 			files = append(files, c.Sum)
 		}
 	}
-	w.s.files.Dropped(files...)
-	w.unreferenced = w.unreferenced[:0]
-	if f := w.s.opt.OnReady; f != nil {
-		for r := range w.readyKinds {
-			f(r.kind, r.owner)
-		}
-	}
-	clear(w.readyKinds)
+	w.blobs.files.Dropped(files...)
+	w.reset()
 }
 
-func (w *writer) rollbackBlobs() {
-	w.endParking(false)
-	clear(w.used)
-	clear(w.readyKinds)
+func (w *refWriter) rollback() {
+	w.releaseHeld()
 	for _, c := range slices.Backward(w.uploadRefChanges) {
-		w.s.uploads.setReferenced(c.owner, c.sum, !c.referenced)
+		w.uploads.setReferenced(c.owner, c.sum, !c.referenced)
 	}
-	w.unreferenced, w.erased, w.uploadRefChanges = w.unreferenced[:0], w.erased[:0], w.uploadRefChanges[:0]
+	w.reset()
+}
+
+func (w *refWriter) releaseHeld() {
+	for _, h := range w.held {
+		h.Release()
+	}
+	w.held = w.held[:0]
+}
+
+func (w *refWriter) reset() {
+	clear(w.used)
+	clear(w.arrived)
+	w.unreferenced = w.unreferenced[:0]
+	w.erased = w.erased[:0]
+	w.uploadRefChanges = w.uploadRefChanges[:0]
+	w.uncached = w.uncached[:0]
 }
 
 // openBlobs opens the blob directory, deletes unreferenced files, and handles blobs that are
@@ -313,9 +393,6 @@ func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
 	if err != nil {
 		return err
-	}
-	if s.blobUsage, err = countsByKey(ctx, s.w.conn.QueryContext, blobUsageSQL); err != nil {
-		return fmt.Errorf("read the blob usage of clients: %w", err)
 	}
 	if _, err := s.files.Sweep(); err != nil {
 		return err

@@ -118,33 +118,33 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 		}
 	}
 	err = s.write(ctx, 2, func(w *writer) error {
-		from := len(w.changed)
+		from := len(w.rows.changed)
 		if held == nil {
-			err = w.applyOfferedRow(want, o.Row)
+			err = w.merge.applyOfferedRow(want, o.Row)
 		} else {
-			err = w.blobArrived(held)
+			err = w.parked.blobArrived(held)
 		}
 		if err != nil {
 			return err
 		}
-		if err := w.recheckParked(); err != nil {
+		if err := w.merge.recheckParked(); err != nil {
 			return err
 		}
-		changed = slices.Clone(w.changed[from:])
+		changed = slices.Clone(w.rows.changed[from:])
 		return nil
 	})
 	return changed, err
 }
 
 // blobArrived schedules a recheck of the parked versions waiting for a blob.
-func (w *writer) blobArrived(h *content.Held) error {
-	if w.s.parked.isReferenced(h.Sum) && h.Small != nil {
-		if err := w.once.exec(saveInlineSQL, h.Sum[:], h.Small); err != nil {
+func (w *parkedWriter) blobArrived(h *content.Held) error {
+	if w.committed.isReferenced(h.Sum) && h.Small != nil {
+		if err := w.db.exec(saveInlineSQL, h.Sum[:], h.Small); err != nil {
 			return err
 		}
 	}
-	w.s.damage.replaced(h.Sum)
-	for _, id := range w.s.parked.waitingFor(h.Sum) {
+	w.damage.replaced(h.Sum)
+	for _, id := range w.committed.waitingFor(h.Sum) {
 		w.markForRecheck(id)
 	}
 	return nil
@@ -152,16 +152,16 @@ func (w *writer) blobArrived(h *content.Held) error {
 
 // applyOfferedRow handles a response to a blob request that carries the peer's row, or nil, instead of
 // the blob.
-func (w *writer) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
-	if !w.isParked(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
+func (w *mergeWriter) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
+	if !w.parked.has(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
 		return nil
 	}
-	p, boot, err := w.parkedVersion(want.ID)
+	p, boot, err := w.parked.version(want.ID)
 	if err != nil || (boot != want.Boot || p.LSeq != want.LSeq) && !jobs.Broken(jobs.RuleLateAnswer) { // the request was for another version
 		return err
 	}
 	if in != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
-		floor, _ := w.s.Floor()
+		floor, _ := w.retention.Floor()
 		return w.receiveTask(*in, boot, floor)
 	}
 	return w.abandonVersion(&p, boot)
@@ -169,17 +169,17 @@ func (w *writer) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
 
 // abandonVersion drops a parked version whose blob neither node has. A job with a current row is
 // executed again. Any other job is stored as Missing (input lost) until resubmitted.
-func (w *writer) abandonVersion(p *jobs.Row, boot jobs.ID) error {
-	if err := w.unpark(p.Job.ID); err != nil {
+func (w *mergeWriter) abandonVersion(p *jobs.Row, boot jobs.ID) error {
+	if err := w.parked.remove(p.Job.ID); err != nil {
 		return err
 	}
 	_, current, err := w.currentRow(p.Job.ID)
-	floor, _ := w.s.Floor()
+	floor, _ := w.retention.Floor()
 	if err != nil || current != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
 		return err
 	}
-	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}
-	missing.Job.Err = w.reportLoss(p, boot) + ": submit it again"
+	missing := jobs.Row{Job: p.Job.Miss(w.rows.stamp()), Brief: p.Brief.With(0, "")}
+	missing.Job.Err = w.blobs.reportLoss(p, boot) + ": submit it again"
 	if p.Job.IsObsolete(floor) {
 		missing.Job.Err = jobs.ObsoleteReason + ", and " + missing.Job.Err
 	}
@@ -187,12 +187,12 @@ func (w *writer) abandonVersion(p *jobs.Row, boot jobs.ID) error {
 }
 
 // abandonParked abandons all parked versions, because the peer was replaced.
-func (w *writer) abandonParked() error {
-	for _, id := range w.s.parked.ids() {
-		if !w.isParked(id) {
+func (w *mergeWriter) abandonParked() error {
+	for _, id := range w.parked.committed.ids() {
+		if !w.parked.has(id) {
 			continue
 		}
-		p, boot, err := w.parkedVersion(id)
+		p, boot, err := w.parked.version(id)
 		if err == nil {
 			err = w.abandonVersion(&p, boot)
 		}

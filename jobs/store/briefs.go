@@ -5,8 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -36,14 +34,14 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 		return wrap(readingBrief, err)
 	}
 	t.Action = t.actionFrom(action)
-	return s.setBrief(r, &t, stderr, query)
+	return setBrief(r, &t, stderr, s.LeaseTime(), query)
 }
 
 const readingBrief = "read a program job for replication"
 
-// setBrief is addBrief for a task that was read with its action.
-func (s *core) setBrief(r *jobs.Row, t *taskRow, stderr []byte, query func(string, ...any) scanner) (err error) {
-	r.Brief = t.Brief(s.LeaseTime())
+// setBrief is addBrief for a task that was read with its action. now is a LeaseTime.
+func setBrief(r *jobs.Row, t *taskRow, stderr []byte, now time.Time, query func(string, ...any) scanner) (err error) {
+	r.Brief = t.Brief(now)
 	r.Brief.Stderr = stderr
 	if t.input != nil || t.files != nil { // otherwise there are no blobs to find in the action
 		err = r.Brief.Read()
@@ -66,34 +64,30 @@ func (s *core) setBrief(r *jobs.Row, t *taskRow, stderr []byte, query func(strin
 	return wrap(readingBrief, err)
 }
 
-// paired reports whether the node has a peer. Only then are briefs prepared; a new peer reads from the
-// disk.
-func (w *writer) paired() bool { return w.reading.Peer != "" }
-
 // withBrief returns a row with the brief attached.
-func (w *writer) withBrief(r *row) (jobs.Row, error) {
+func (w *taskWriter) withBrief(r *row) (jobs.Row, error) {
 	out := r.wire()
-	if r.job.Kind == "" || r.job.Purged || !w.paired() {
+	if r.job.Kind == "" || r.job.Purged || !w.peer.paired() {
 		return out, nil
 	}
-	c, err := w.loadTask(r.n)
+	c, err := w.edit(r.n)
 	if c == nil {
 		return out, wrap(readingBrief, err)
 	}
 	t := c.taskRow
 	var stderr []byte
 	if t.Action, err = w.actionOf(c); err == nil && c.hasStderr && c.Phase != jobs.Leased {
-		err = w.once.scan(&stderr, stderrSQL, r.n)
+		err = w.db.scan(&stderr, stderrSQL, r.n)
 	}
 	if err != nil {
 		return out, wrap(readingBrief, err)
 	}
-	err = w.s.setBrief(&out, &t, stderr, w.once.row)
+	err = setBrief(&out, &t, stderr, w.clock.now(), w.db.row)
 	return out, err
 }
 
-func (w *writer) briefLastInsert(r *row) (err error) {
-	w.changed[len(w.changed)-1].Row, err = w.withBrief(r)
+func (w *taskWriter) briefLastInsert(r *row) (err error) {
+	w.rows.changed[len(w.rows.changed)-1].Row, err = w.withBrief(r)
 	return err
 }
 
@@ -108,7 +102,8 @@ func (s *Replica) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns
 		if err := s.addBrief(&rows[i], ns[i], query); err != nil {
 			return 0, err
 		}
-		if *bytes -= rows[i].ExtraBytes(); *bytes <= 0 {
+		*bytes -= rows[i].ExtraBytes()
+		if *bytes <= 0 {
 			return i + 1, nil
 		}
 	}
@@ -153,45 +148,19 @@ func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 }
 
 // saveAndReplicate saves a task, and has the commit send the job's row to the peer.
-func (w *writer) saveAndReplicate(t *taskRow) error {
+func (w *taskWriter) saveAndReplicate(t *taskRow) error {
 	w.revise(t)
-	if w.paired() {
-		if w.unreplicated == nil {
-			w.unreplicated = map[int64]bool{}
-		}
+	if w.peer.paired() {
 		w.unreplicated[t.n] = true
 	}
-	return w.saveTask(t)
+	return w.save(t)
 }
 
-func (w *writer) revise(t *taskRow) { t.Revision, t.By = t.Revision+1, w.s.opt.Node }
-
-// replicateTasks assigns new feed positions (lseqs) to the rows whose task changed while the row did
-// not.
-func (w *writer) replicateTasks() error {
-	if len(w.unreplicated) == 0 {
-		return nil
-	}
-	for _, n := range slices.Sorted(maps.Keys(w.unreplicated)) {
-		t := w.tasks.byN[n]
-		r, found, err := w.get(t.id)
-		if found && r.n == n {
-			if t.OpenedAt == 0 && !t.isDeleted {
-				t.OpenedAt = r.lseq
-				t.unsaved |= leaseChanged
-			}
-			err = w.put(r, &row{job: r.job, n: r.n, ext: r.ext}, false)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (w *taskWriter) revise(t *taskRow) { t.Revision, t.By = t.Revision+1, w.opt.Node }
 
 // applyVersion stores the merge of the local row and a row from the peer. All its blobs must be on
 // this node.
-func (w *writer) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Arrival, via jobs.ID) error {
+func (w *mergeWriter) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Arrival, via jobs.ID) error {
 	if current != nil && jobs.Conflict(current.Job, in.Job) {
 		if err := w.conflict(current.Job, in.Job, a.Row.Job); err != nil {
 			return err
@@ -205,9 +174,9 @@ func (w *writer) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Ar
 		return w.insertProgramJob(r, &a.Row)
 	}
 	if r.job.Purged || r.job.Kind == "" { // put deletes the task
-		return w.put(old, &r, false)
+		return w.jobs.put(old, &r, false)
 	}
-	t, found, err := w.taskOf(old.n)
+	t, found, err := w.tasks.get(old.n)
 	if err != nil {
 		return err
 	}
@@ -215,33 +184,32 @@ func (w *writer) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Ar
 		if err := w.updateBrief(&t, &old.job, &a.Row); err != nil {
 			return err
 		}
-		return w.put(old, &r, false)
+		return w.jobs.put(old, &r, false)
 	}
-	if err := w.deleteTask(old.n); err != nil {
+	if err := w.jobs.deleteTask(old.n); err != nil {
 		return err
 	}
 	if old.job.V1 != r.job.V1 { // nothing that is known about the dropped action holds for the kept one
-		t.Task = w.voidShortTickets(old.job.ID, &t.Task)
-		w.s.refusals.remove(old.job.ID)
+		t.Task = w.tickets.voidShortTickets(old.job.ID, &t.Task)
+		w.tickets.refusals.remove(old.job.ID)
 	}
 	if err := w.insertBrief(old.n, &a.Row, t.Task); err != nil {
 		return err
 	}
-	w.taskSynced = true
-	defer func() { w.taskSynced = false }()
-	return w.put(old, &r, false)
+	return w.jobs.putSynced(old, &r)
 }
 
 // isSuccessor reports whether local changes could turn was into now. If not, the task is rebuilt
 // from the brief instead of updated.
 func isSuccessor(was, now *jobs.Job) bool {
+	keepsResult := was.Rank != jobs.Completed || was.Result == now.Result
 	return was.V1 == now.V1 && was.Missing == now.Missing && was.Owner == now.Owner && was.Priority == now.Priority &&
-		was.Rank <= now.Rank && (was.Rank != jobs.Completed || was.Result == now.Result)
+		was.Rank <= now.Rank && keepsResult
 }
 
 // updateBrief copies the attempts and the output of a replicated row. syncTask does the rest.
-func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
-	t.Task = t.Follow(r, w.s.LeaseTime())
+func (w *mergeWriter) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
+	t.Task = t.Follow(r, w.clock.now())
 	var outputs []jobs.Content
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
 		w.recordPeerDuration(r)
@@ -250,43 +218,35 @@ func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
 		}
 		outputs = r.Contents()
 	}
-	if err := w.saveTask(t); err != nil {
+	if err := w.tasks.save(t); err != nil {
 		return err
 	}
 	for _, c := range outputs {
-		if err := w.addRef(t.n, asOutput, c, w.arrived[c.Sum]); err != nil {
+		if err := w.refs.add(t.n, asOutput, c, w.refs.arrived[c.Sum]); err != nil {
 			return err
 		}
 	}
 	return w.receiveStderr(t.n, r.Brief)
 }
 
-func (w *writer) receiveStderr(n int64, b *jobs.Brief) error {
+func (w *mergeWriter) receiveStderr(n int64, b *jobs.Brief) error {
 	if len(b.Stderr) == 0 {
 		return nil
 	}
-	return w.saveStderr(n, b.Stderr)
+	return w.tasks.saveStderr(n, b.Stderr)
 }
 
 // recordPeerDuration records the duration of a replicated job's last attempt, if it succeeded.
-func (w *writer) recordPeerDuration(r *jobs.Row) {
+func (w *mergeWriter) recordPeerDuration(r *jobs.Row) {
 	if tries := r.Brief.Run.Tries; len(tries) > 0 && tries[len(tries)-1].Error == "" {
-		w.recordDuration(r.Job.Kind, tries[len(tries)-1].Secs)
+		w.kinds.recordDuration(r.Job.Kind, tries[len(tries)-1].Secs)
 	}
 }
 
-// deleteTask is eraseTask for a job that was not purged: the client's pending uploads are kept.
-func (w *writer) deleteTask(n int64) error {
-	erased := len(w.erased)
-	err := w.eraseTask(n)
-	w.erased = w.erased[:erased]
-	return err
-}
-
 // insertProgramJob inserts the row and the task of a replicated program job that is known to be new.
-func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
+func (w *mergeWriter) insertProgramJob(r row, full *jobs.Row) error {
 	rows := []row{r}
-	isNew, err := w.insertProgramRows(rows)
+	isNew, err := w.rows.insertProgramRows(rows)
 	if err != nil {
 		return err
 	}
@@ -296,36 +256,37 @@ func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 	if err := w.addReplicatedTask(&rows[0], full); err != nil {
 		return err
 	}
-	return w.briefLastInsert(&rows[0])
+	return w.tasks.briefLastInsert(&rows[0])
 }
 
 // addReplicatedTask is addTask for a row from the peer. The caller attaches the brief to the change.
-func (w *writer) addReplicatedTask(r *row, full *jobs.Row) error {
-	if err := w.keepRow(r); err != nil {
+func (w *mergeWriter) addReplicatedTask(r *row, full *jobs.Row) error {
+	if err := w.jobs.keepRow(r); err != nil {
 		return err
 	}
 	if r.job.Purged {
-		w.purging = true // a parked version may have contained the job's data
+		w.rows.purging = true // a parked version may have contained the job's data
 	} else if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {
 		return err
 	}
-	return w.retally(jobs.Open, &r.job, r.n)
+	return w.tasks.retally(jobs.Open, &r.job, r.n)
 }
 
 // insertBrief inserts the task and blob references of a replicated row. t holds the locally known
 // attempts.
-func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
+func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	b, j := r.Brief, &r.Job
 	if b == nil {
 		return fmt.Errorf("job %s of kind %s was replicated without its action", j.ID, j.Kind)
 	}
 	completed := j.Rank == jobs.Completed && b.Output > 0
-	if t = t.Follow(r, w.s.LeaseTime()); j.Ended() {
+	t = t.Follow(r, w.clock.now())
+	if j.Ended() {
 		t.Due = time.Time{}
 		w.recordPeerDuration(r)
 	}
 	if completed && !j.Expired {
-		t.Due = w.keepUntil(j.DoneAt)
+		t.Due = w.peer.keepUntil(j.DoneAt)
 	}
 	input, files, err := b.Sums()
 	if err != nil {
@@ -336,18 +297,18 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	if completed {
 		c.output, c.Output.Size = bytes.Clone(j.Result[:]), b.Output
 	}
-	if err := w.insertTask(c, b.Action); err != nil {
+	if err := w.tasks.insert(c, b.Action); err != nil {
 		return err
 	}
 	if input != nil || files != nil {
-		w.noteUncached(j)
+		w.refs.noteUncached(j)
 	}
 	as := asInput
 	if completed {
 		as = asOutput
 	}
 	for _, c := range r.Contents() {
-		if err := w.addRef(n, as, c, w.arrived[c.Sum]); err != nil {
+		if err := w.refs.add(n, as, c, w.refs.arrived[c.Sum]); err != nil {
 			return err
 		}
 	}

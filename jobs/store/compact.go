@@ -22,9 +22,9 @@ func (s *Store) Compact(ctx context.Context) error {
 	if free < max(minCompactGain, used/2) || used > maxCompactBytes || !s.isWritable() {
 		return s.Err()
 	}
-	if _, err := s.w.conn.ExecContext(ctx, "VACUUM"); err != nil {
+	if _, err := s.w.db.conn.ExecContext(ctx, "VACUUM"); err != nil {
 		return explain("compact the database", err)
 	}
-	s.w.truncateWAL(ctx)
+	s.w.wal.truncate(ctx)
 	return s.Err()
 }

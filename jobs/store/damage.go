@@ -91,20 +91,20 @@ const noOtherCopy = ", and the other node has no intact copy"
 // reportLoss returns why neither node has the blobs of a row that is waiting for blobs, and raises the
 // alarm if this disk lost a blob. boot identifies the peer process that sent the row, and is zero for
 // a local row.
-func (w *writer) reportLoss(p *jobs.Row, boot jobs.ID) string {
+func (s *Blobs) reportLoss(p *jobs.Row, boot jobs.ID) string {
 	what := "its input "
 	if p.Job.Rank == jobs.Completed {
 		what = "its output "
 	} else if len(p.Contents()) > 1 || p.Brief.Input == 0 {
 		what = "its input or an attached file "
 	}
-	damage := w.s.describeDamage(p.Contents()...)
+	damage := s.describeDamage(p.Contents()...)
 	if damage == "" && boot == (jobs.ID{}) { // found before this start
-		damage = "was damaged or missing on the disk of node " + w.s.opt.Node
+		damage = "was damaged or missing on the disk of node " + s.opt.Node
 	}
 	if damage == "" {
 		return what + "was only on a disk that is gone or damaged"
 	}
-	w.s.raiseAlarm(p.Job.ID, what+damage+noOtherCopy)
+	s.raiseAlarm(p.Job.ID, what+damage+noOtherCopy)
 	return what + damage + noOtherCopy
 }

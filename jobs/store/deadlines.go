@@ -31,51 +31,53 @@ const (
 // ExpireLeases ends the leases, and a bounded number of the delays, that are due by now, a LeaseTime.
 // An idle call only reads.
 func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
-	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, new(expiry).endLease); err != nil {
+	var pass expiry
+	expire := func(t *taskRow) error { return s.w.leases.expire(&pass, t) }
+	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, expire); err != nil {
 		s.outages.observe(err)
 		return err
 	}
-	if err := s.changeDue(ctx, jobs.Paused, now, maxDelaySlices, (*writer).endDelay); err != nil {
+	if err := s.changeDue(ctx, jobs.Paused, now, maxDelaySlices, s.w.tasks.endDelay); err != nil {
 		return err
 	}
-	return s.changeDue(ctx, jobs.Scheduled, now, maxDelaySlices, (*writer).endDelay)
+	return s.changeDue(ctx, jobs.Scheduled, now, maxDelaySlices, s.w.tasks.endDelay)
 }
 
 // endDelay makes a job ready. The change is not replicated: the peer has the same deadline.
-func (w *writer) endDelay(t *taskRow) error {
+func (w *taskWriter) endDelay(t *taskRow) error {
 	t.Task = t.EndDelay()
-	return w.saveTask(t)
+	return w.save(t)
 }
 
-func (e *expiry) endLease(w *writer, t *taskRow) error {
-	r, err := scanRow(w.once.row(rowByNSQL, t.n))
+func (w *leaseWriter) expire(e *expiry, t *taskRow) error {
+	r, err := scanRow(w.db.row(rowByNSQL, t.n))
 	if err != nil {
 		return err
 	}
-	isShared, err := e.isShared(w, t)
+	isShared, err := w.isShared(e, t)
 	if err != nil {
 		return err
 	}
-	refusal, wasRefused := w.s.Refusal(r.job.ID)
+	refusal, wasRefused := w.tickets.Refusal(r.job.ID)
 	switch {
 	case wasRefused && refusal.Attempt == t.Attempt: // the worker gave up after a refused output, and did not crash
 		t.Task = t.HandBack()
 	case t.IsTimedOut(t.Due):
-		t.Task = t.TimeOut(r.job.ID, w.s.LeaseTime())
+		t.Task = t.TimeOut(r.job.ID, w.clock.now())
 		t.Tries[len(t.Tries)-1].Shared = isShared // a crash looks the same
 	case isShared:
-		t.Task = t.LoseShared(w.s.LeaseTime())
+		t.Task = t.LoseShared(w.clock.now())
 	default:
-		t.Task = t.Lose(w.s.LeaseTime())
+		t.Task = t.Lose(w.clock.now())
 	}
-	_, err = w.endAttempt(t, r, w.stamp())
+	_, err = w.endAttempt(t, r, w.rows.stamp())
 	return err
 }
 
 // ExpireBlobs deletes the outputs, and the inputs of failed jobs, that are older than
 // Options.KeepContents at now. An idle call only reads.
 func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
-	return s.changeDue(ctx, jobs.Over, now, math.MaxInt, (*writer).expireBlobs)
+	return s.changeDue(ctx, jobs.Over, now, math.MaxInt, s.w.jobs.expireBlobs)
 }
 
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
@@ -83,33 +85,33 @@ func (s *Leases) SetPeerClock(t time.Time) { s.peerClock.Store(micros(t)) }
 
 // keepUntil returns the expiry of the blobs of a job that ended at doneAt. In a pair the age counts
 // from the later clock, since the clock that set doneAt may have been behind.
-func (w *writer) keepUntil(doneAt time.Time) time.Time {
+func (w *peerWriter) keepUntil(doneAt time.Time) time.Time {
 	if w.paired() {
-		doneAt = instant(max(micros(doneAt), micros(w.s.opt.Now()), w.s.peerClock.Load()))
+		doneAt = instant(max(micros(doneAt), micros(w.opt.Now()), w.peerClock.Load()))
 	}
-	return doneAt.Add(w.s.opt.KeepContents)
+	return doneAt.Add(w.opt.KeepContents)
 }
 
-func (w *writer) expireBlobs(t *taskRow) error {
+func (w *jobWriter) expireBlobs(t *taskRow) error {
 	if t.output != nil && !t.Expired { // change the row, so that the expiry is replicated
-		r, err := scanRow(w.once.row(rowByNSQL, t.n))
+		r, err := scanRow(w.db.row(rowByNSQL, t.n))
 		if err != nil {
 			return err
 		}
 		_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}
-	if err := w.dropAllRefs(t); err != nil {
+	if err := w.refs.dropAll(t); err != nil {
 		return err
 	}
 	t.Expired = t.output != nil
 	t.Due = time.Time{}
-	return w.saveTask(t)
+	return w.tasks.save(t)
 }
 
 // changeDue applies change to the tasks of a phase that are due by now, in at most maxSlices
 // transactions. If none is due, changeDue only reads.
-func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time, maxSlices int, change func(*writer, *taskRow) error) error {
+func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time, maxSlices int, change func(*taskRow) error) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -126,9 +128,9 @@ func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time,
 			if phase == jobs.Leased { // this write may have waited through an outage
 				cutoff = now.Add(-s.outages.pending())
 			}
-			due, err := w.queryTasks(dueSQL, int64(phase), micros(cutoff), dueSlice)
+			due, err := w.tasks.query(dueSQL, int64(phase), micros(cutoff), dueSlice)
 			for i := 0; i < len(due) && err == nil; i++ {
-				err = change(w, &due[i])
+				err = change(&due[i])
 			}
 			more = len(due) == dueSlice
 			return err
@@ -140,11 +142,11 @@ func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time,
 	return nil
 }
 
-func (w *writer) queryTasks(query string, args ...any) (tasks []taskRow, _ error) {
-	if err := w.flushTasks(); err != nil {
+func (w *taskWriter) query(query string, args ...any) (tasks []taskRow, _ error) {
+	if err := w.flush(); err != nil {
 		return nil, err
 	}
-	return sqlrows.Collect(context.Background(), w.conn.QueryContext, query, func(r scanner) (taskRow, error) { return scanTask(r) }, args...)
+	return sqlrows.Collect(context.Background(), w.db.conn.QueryContext, query, func(r scanner) (taskRow, error) { return scanTask(r) }, args...)
 }
 
 // AlignLeases moves LeaseTime and all deadlines by as much as the wall clock has jumped, and returns
@@ -155,7 +157,7 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 		return 0, nil
 	}
 	return jump, s.write(ctx, dueSlice, func(w *writer) error {
-		tasks, err := w.queryTasks(timedTasksSQL)
+		tasks, err := w.tasks.query(timedTasksSQL)
 		s.clock.offset.Add(int64(jump))
 		for i := 0; i < len(tasks) && err == nil; i++ {
 			t := &tasks[i]
@@ -166,7 +168,7 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 			if t.By == s.opt.Node && !t.Since.IsZero() {
 				t.Since = t.Since.Add(jump)
 			}
-			err = w.saveTask(t)
+			err = w.tasks.save(t)
 		}
 		return err
 	})
@@ -201,10 +203,10 @@ func (s *Leases) ResumeLeases(ctx context.Context, outage time.Duration) error {
 	for some := range slices.Chunk(changed, dueSlice) {
 		err := s.write(ctx, len(some), func(w *writer) error {
 			for _, n := range some {
-				t, found, err := w.taskOf(n)
+				t, found, err := w.tasks.get(n)
 				if found {
 					t.Task = resumeTask(t.Task, s.LeaseTime(), outage)
-					err = w.saveTask(&t)
+					err = w.tasks.save(&t)
 				}
 				if err != nil {
 					return err

@@ -50,16 +50,16 @@ func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 		return nil
 	}
 	return s.write(ctx, len(d.Quarantines)+len(d.Doubts)+len(d.Cleared), func(w *writer) error {
-		if err := w.quarantine(d.Quarantines); err != nil {
+		if err := w.merge.quarantine(d.Quarantines); err != nil {
 			return err
 		}
 		for _, id := range d.Cleared {
-			if _, err := w.conn.ExecContext(context.Background(), dropDoubtSQL, id[:]); err != nil {
+			if _, err := w.db.conn.ExecContext(context.Background(), dropDoubtSQL, id[:]); err != nil {
 				return err
 			}
 		}
 		for _, doubt := range d.Doubts {
-			if err := w.doubt(doubt); err != nil {
+			if err := w.merge.doubt(doubt); err != nil {
 				return err
 			}
 		}
@@ -68,18 +68,18 @@ func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 }
 
 // doubt records a job whose value is to be recomputed.
-func (w *writer) doubt(d Doubt) error {
-	_, err := w.conn.ExecContext(context.Background(), saveDoubtSQL, d.ID[:], d.Disputed, micros(w.s.opt.Now()))
+func (w *mergeWriter) doubt(d Doubt) error {
+	_, err := w.db.conn.ExecContext(context.Background(), saveDoubtSQL, d.ID[:], d.Disputed, micros(w.opt.Now()))
 	return err
 }
 
 // quarantine merges rows with the stored ones.
-func (w *writer) quarantine(rows []jobs.Quarantine) error {
+func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 	if len(rows) == 0 {
 		return nil
 	}
 	ctx := context.Background()
-	was, err := readQuarantines(ctx, w.conn.QueryContext)
+	was, err := readQuarantines(ctx, w.db.conn.QueryContext)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (w *writer) quarantine(rows []jobs.Quarantine) error {
 	}
 	kept, dropped := jobs.BoundQuarantines(all)
 	for _, s := range dropped {
-		if _, err := w.conn.ExecContext(ctx, dropQuarantineSQL, s.Worker, s.Inside); err != nil {
+		if _, err := w.db.conn.ExecContext(ctx, dropQuarantineSQL, s.Worker, s.Inside); err != nil {
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func (w *writer) quarantine(rows []jobs.Quarantine) error {
 		if !changed[q.Subject] {
 			continue
 		}
-		if _, err := w.conn.ExecContext(ctx, saveQuarantineSQL, q.Worker, q.Inside, int64(q.Turn), q.Barred, micros(q.Since), q.Node, q.By, q.Reason,
+		if _, err := w.db.conn.ExecContext(ctx, saveQuarantineSQL, q.Worker, q.Inside, int64(q.Turn), q.Barred, micros(q.Since), q.Node, q.By, q.Reason,
 			blobIf(q.ID != jobs.ID{}, q.ID[:]), int64(q.Done), blobIf(q.Said != jobs.Print{}, q.Said[:]), blobIf(q.Right != jobs.Print{}, q.Right[:])); err != nil {
 			return err
 		}

@@ -29,5 +29,6 @@
 //     job once and retention deletes one row.
 //
 // The leases of program jobs are stored here; hash jobs keep theirs in memory, in
-// package lease. The store knows nothing of HTTP. See [Store] for its parts.
+// package lease. The store knows nothing of HTTP. See [Store] for its parts, and writer for
+// the parts of a transaction.
 package store

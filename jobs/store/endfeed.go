@@ -71,12 +71,12 @@ WHERE e.n = jobs.n`
 
 // numberOldEnds gives an rseq to the program jobs that failed or were cancelled before schema 8. It
 // runs after newBoot: an earlier boot may have used the same numbers, if the file is a backup.
-func (w *writer) numberOldEnds(ctx context.Context) error {
-	isDue, err := w.flag(ctx, "unnumbered_ends")
+func (w *rowWriter) numberOldEnds(ctx context.Context) error {
+	isDue, err := w.db.flag(ctx, "unnumbered_ends")
 	if err != nil || !isDue {
 		return err
 	}
-	tx, err := w.conn.BeginTx(ctx, nil)
+	tx, err := w.db.conn.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -49,17 +49,18 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	share := s.opt.Limits.ClientShare()
 	err := s.do(ctx, &op{rows: len(batch), kind: opEnqueue, apply: func(w *writer) error {
 		refused, over = nil, over[:0]
-		if open := s.opt.Limits.OpenJobs; w.open()+int64(len(batch)) > open {
+		open := w.counts.open() + int64(len(w.intake.newJobs))
+		if limit := s.opt.Limits.OpenJobs; open+int64(len(batch)) > limit {
 			refused = jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open and %d new: try again when some have ended, or raise --max-open-jobs",
-				open, w.open(), len(batch)).Retry(retryFull)
+				limit, open, len(batch)).Retry(retryFull)
 			return nil
 		}
 		for i := range batch {
-			if why := w.overShare(&batch[i], share); why != nil {
+			if why := w.counts.overShare(&batch[i], share); why != nil {
 				out[i], over = jobs.Outcome{Job: batch[i], Err: why}, append(over, i)
 				continue
 			}
-			w.newJobs = append(w.newJobs, insertion{sub: &batch[i], out: &out[i]})
+			w.intake.newJobs = append(w.intake.newJobs, insertion{sub: &batch[i], out: &out[i]})
 		}
 		return nil
 	}})
@@ -107,7 +108,8 @@ func knownOutcome(r row, sub *jobs.Job) jobs.Outcome {
 	if there.Owner != sub.Owner { // keys include their owner, so this reveals nothing of another client's jobs
 		return jobs.Outcome{Job: *sub, Err: jobs.Errorf(jobs.CodeConflict, "job %s cannot be created: its ID is taken; use a new Idempotency-Key", sub.ID)}
 	}
-	if there.Iterations != sub.Iterations || there.Kind != sub.Kind || !there.Purged && there.V1 != sub.V1 {
+	hasOtherData := !there.Purged && there.V1 != sub.V1
+	if there.Iterations != sub.Iterations || there.Kind != sub.Kind || hasOtherData {
 		return jobs.Outcome{Job: there, LSeq: r.lseq, Err: jobs.Errorf(jobs.CodeConflict,
 			"this Idempotency-Key was already used for job %s, with other data or iterations; use a new key for new work", there.ID)}
 	}
@@ -120,23 +122,46 @@ type insertion struct {
 	out *jobs.Outcome
 }
 
-// open returns the number of open jobs, including the current transaction.
-func (w *writer) open() int64 {
-	n := int64(len(w.newJobs))
-	for _, c := range w.counts {
-		n += c.Open
+// intakeWriter stores the jobs that clients submit.
+type intakeWriter struct {
+	tallies *tallyWriter
+	kinds   *kindWriter
+	counts  *countWriter
+	rows    *rowWriter
+	tasks   *taskWriter
+	refs    *refWriter
+	parked  *parkedWriter
+	jobs    *jobWriter
+	merge   *mergeWriter
+	leases  *leaseWriter
+	opt     *Options
+	clock   *leaseClock
+	owned   *ownerCounts
+
+	newJobs     []insertion  // hash jobs gathered in the open transaction, not yet inserted
+	submissions []submission // likewise, program jobs
+}
+
+func (w *intakeWriter) commit()   {}
+func (w *intakeWriter) rollback() { w.newJobs, w.submissions = nil, nil }
+
+// insertGathered stores the new jobs gathered from the ops so far. The hash jobs come first: they have
+// passed the limits already.
+func (w *intakeWriter) insertGathered() error {
+	if err := w.insertNew(); err != nil {
+		return err
 	}
-	return n + w.openProgramJobs()
+	return w.submitGathered()
 }
 
 // insertNew inserts the jobs gathered from the ops so far. Jobs of different
 // requests share an INSERT statement.
-func (w *writer) insertNew() error {
+func (w *intakeWriter) insertNew() error {
 	todo := w.newJobs
 	defer func() {
 		clear(w.newJobs)
 		w.newJobs = w.newJobs[:0]
-		clear(w.s.owned.pending)
+		clear(w.owned.pending)
 	}()
 	for len(todo) > 0 {
 		n := min(len(todo), insertRows)
@@ -152,7 +177,7 @@ func (w *writer) insertNew() error {
 		if kind == birthOther {
 			n = 1
 		}
-		if err := w.insert(todo[:n], kind); err != nil {
+		if err := w.rows.insert(todo[:n], kind); err != nil {
 			return err
 		}
 		todo = todo[n:]
@@ -181,13 +206,13 @@ func kindOf(j *jobs.Job) birth {
 
 // insert inserts 1 or insertRows jobs of one kind with one statement, and only
 // 1 of birthOther.
-func (w *writer) insert(batch []insertion, kind birth) error {
+func (w *rowWriter) insert(batch []insertion, kind birth) error {
 	done := kind == birthDone
 	var space [30 + insertRows*12]any
 	args := space[:0]
 	first, firstR := w.lseq, w.rseq
 	for i := range batch {
-		j := batch[i].sub.Born(w.s.opt.Node, w.stamp(), nil)
+		j := batch[i].sub.Born(w.opt.Node, w.stamp(), nil)
 		w.lseq++
 		args = append(args, j.ID[:], j.V1[:], int64(j.Iterations), int64(j.Priority), micros(j.CreatedAt), textIf(j.Owner != "", j.Owner), int64(w.lseq), j.Hash())
 		if done {
@@ -197,23 +222,24 @@ func (w *writer) insert(batch []insertion, kind birth) error {
 		*batch[i].out = jobs.Outcome{Job: j, LSeq: w.lseq}
 		if kind == birthOther {
 			r := row{job: j, lseq: w.lseq}
-			if done = j.Rank == jobs.Completed; done {
+			done = j.Rank == jobs.Completed
+			if done {
 				w.rseq++
 				r.rseq = w.rseq
 			}
 			args = receiveArgs(args[:0], &r)
 		}
 	}
-	stmt := w.stmts.insertOpen
+	stmt := w.db.stmts.insertOpen
 	switch {
 	case kind == birthOther:
-		stmt = w.stmts.receive
+		stmt = w.db.stmts.receive
 	case done && len(batch) == 1:
-		stmt = w.stmts.insertDone
+		stmt = w.db.stmts.insertDone
 	case done:
-		stmt = w.stmts.insertDone8
+		stmt = w.db.stmts.insertDone8
 	case len(batch) > 1:
-		stmt = w.stmts.insertOpen8
+		stmt = w.db.stmts.insertOpen8
 	}
 	res, err := stmt.ExecContext(context.Background(), args...)
 	if err != nil {
@@ -243,27 +269,32 @@ func rseqIf(done bool, n jobs.RSeq) jobs.RSeq {
 	return n
 }
 
-func (w *writer) inserted(r row) {
-	w.count(jobs.Job{}, r.job)
+func (w *rowWriter) inserted(r row) {
+	w.counts.count(jobs.Job{}, r.job)
 	if r.job.Kind == "" { // a program job is read with its task when it is leased
 		w.remember(r)
 	}
 	w.changed = append(w.changed, jobs.Changed{Row: r.wire(), RSeq: r.rseq, Via: r.via})
 }
 
+// keep is inserted for a row whose numbers are beyond the heads.
+func (w *rowWriter) keep(r *row) {
+	w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
+	w.inserted(*r)
+}
+
 // settleInserted determines, after an INSERT that found existing IDs, which rows are
 // new, and the outcomes of the others.
-func (w *writer) settleInserted(batch []insertion, first jobs.LSeq, firstR jobs.RSeq) error {
+func (w *rowWriter) settleInserted(batch []insertion, first jobs.LSeq, firstR jobs.RSeq) error {
 	w.lseq, w.rseq = first, firstR // the numbers assigned after the last new row are reused
 	for i := range batch {
-		r, err := scanRow(w.stmts.get.QueryRowContext(context.Background(), batch[i].sub.ID[:]))
+		r, err := scanRow(w.db.stmts.get.QueryRowContext(context.Background(), batch[i].sub.ID[:]))
 		if err != nil {
 			return err
 		}
-		mine := r.lseq == first+1+jobs.LSeq(i) && (r.rseq == 0 || r.rseq == firstR+1+jobs.RSeq(i))
-		if mine {
-			w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
-			w.inserted(r)
+		hasOwnRSeq := r.rseq == 0 || r.rseq == firstR+1+jobs.RSeq(i)
+		if r.lseq == first+1+jobs.LSeq(i) && hasOwnRSeq {
+			w.keep(&r)
 			*batch[i].out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 		} else {
 			*batch[i].out = knownOutcome(r, batch[i].sub)

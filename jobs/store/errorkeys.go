@@ -123,19 +123,19 @@ var regroupSQL = func() []string {
 
 // regroupFailures moves the failed jobs that an earlier release has counted to the tallies of their
 // current keys. The schema is unchanged, so that release can still open the database.
-func (w *writer) regroupFailures(ctx context.Context) error {
+func (w *tallyWriter) regroupFailures(ctx context.Context) error {
 	var stale [][]any
-	err := sqlrows.Each(ctx, w.conn.QueryContext, staleTalliesSQL, func(r scanner) error {
+	err := sqlrows.Each(ctx, w.db.conn.QueryContext, staleTalliesSQL, func(r scanner) error {
 		var k tallyKey
 		err := r.Scan(&k.owner, &k.run, &k.label, &k.kind)
 		stale = append(stale, []any{k.owner, k.run, k.label, k.kind})
 		return err
 	})
 	if err == nil && len(stale) > 0 {
-		err = regroup(ctx, w.conn, stale)
+		err = regroup(ctx, w.db.conn, stale)
 	}
 	if err != nil && full(err) { // the old tallies remain valid
-		w.s.opt.Log.Warn("the disk is full; older failures are regrouped at the next start", "err", err)
+		w.opt.Log.Warn("the disk is full; older failures are regrouped at the next start", "err", err)
 		return nil
 	}
 	return wrap("regroup failed jobs", err)

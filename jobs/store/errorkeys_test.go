@@ -98,7 +98,7 @@ func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
 
 	// Earlier releases stored a tally for each of the first maxErrors literal keys.
 	const literalKey = "literal_error_key(" + errorAndName + ")"
-	_, err = s.w.conn.ExecContext(ctx, fmt.Sprint(`DELETE FROM tallies;
+	_, err = s.w.db.conn.ExecContext(ctx, fmt.Sprint(`DELETE FROM tallies;
 INSERT INTO tallies SELECT n, '', 'r', '', 'k', 1, iif(n <= `, maxErrors, `, `, literalKey, `, 'other errors'), 1, 0, 1, 1, 1 FROM tasks AS t WHERE n <= `, maxErrors+1, `;
 UPDATE tasks SET tally = min(n, `, maxErrors+1, `)`))
 	check(err)

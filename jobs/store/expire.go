@@ -37,17 +37,17 @@ func (s *JobTable) Expire(ctx context.Context) (int, error) {
 	}
 	var dropped int
 	err := s.write(ctx, expireSlice, func(w *writer) (err error) {
-		dropped, err = w.expire(floor)
+		dropped, err = w.jobs.expire(floor)
 		return err
 	})
 	return dropped, err
 }
 
-func (w *writer) expire(before time.Time) (int, error) {
+func (w *jobWriter) expire(before time.Time) (int, error) {
 	ctx := context.Background()
 	var gone, ofKinds []int64
 	var highest int64
-	err := w.eachRow(expiredSQL, func(from scanner) error {
+	err := w.db.eachRow(expiredSQL, func(from scanner) error {
 		var r row
 		var rseq *int64
 		var kind sql.NullString
@@ -60,10 +60,10 @@ func (w *writer) expire(before time.Time) (int, error) {
 		gone = append(gone, r.n)
 		if r.job.Kind = kind.String; r.job.Kind != "" {
 			ofKinds = append(ofKinds, r.n)
-			w.countKind(&r.job, &jobs.Job{})
+			w.kinds.count(&r.job, &jobs.Job{})
 			return nil
 		}
-		c := w.countsOf(r.job.Home)
+		c := w.counts.edit(r.job.Home)
 		*c.of(r.job.Rank)--
 		if r.job.Pulled {
 			c.Pulled--
@@ -73,26 +73,25 @@ func (w *writer) expire(before time.Time) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, err := w.conn.ExecContext(ctx, "DELETE FROM pulls WHERE at < ?", micros(before)); err != nil || len(gone) == 0 {
+	if _, err := w.db.conn.ExecContext(ctx, "DELETE FROM pulls WHERE at < ?", micros(before)); err != nil || len(gone) == 0 {
 		return 0, err
 	}
 	for _, n := range ofKinds {
-		r, err := scanRow(w.once.row(rowByNSQL, n))
+		r, err := scanRow(w.db.row(rowByNSQL, n))
 		if err != nil {
 			return 0, err
 		}
-		w.markForRecheck(r.job.ID) // a parked version is dropped with the row
+		w.parked.markForRecheck(r.job.ID) // a parked version is dropped with the row
 		if err := w.eraseTask(n); err != nil {
 			return 0, err
 		}
 	}
 	for _, n := range gone {
-		if err := w.once.exec(dropSQL, n); err != nil {
+		if err := w.db.exec(dropSQL, n); err != nil {
 			return 0, err
 		}
 	}
-	_, err = w.conn.ExecContext(ctx, highsSQL, int64(w.lseq), int64(w.rseq), highest)
-	return len(gone), err
+	return len(gone), w.rows.saveHighs(highest)
 }
 
 // Tidy does the work for a quiet moment: it erases the remains of purges that a
@@ -102,7 +101,7 @@ func (s *JobTable) Tidy(ctx context.Context) error {
 		return err
 	}
 	return s.write(ctx, 1, func(w *writer) error {
-		w.truncateAfter = time.Time{}
+		w.wal.truncateAfter = time.Time{}
 		return nil
 	})
 }

@@ -34,7 +34,7 @@ type Effect struct {
 func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 	out := make([]Effect, len(facts))
 	err := s.write(ctx, len(facts), func(w *writer) error {
-		return w.deferEnds(func() error { return w.record(facts, out) })
+		return w.rows.deferEnds(func() error { return w.record(facts, out) })
 	})
 	if err != nil {
 		return nil, err
@@ -47,18 +47,18 @@ func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 
 // record applies the facts and sets their effects.
 func (w *writer) record(facts []Fact, out []Effect) error {
-	defer clear(w.prefetched)
-	if err := w.lookAhead(facts); err != nil {
+	defer clear(w.rows.prefetched)
+	if err := w.rows.lookAhead(facts); err != nil {
 		return err
 	}
 	for i, f := range facts {
 		var full error
-		r, found, changed, err := w.change(f.ID, func(j jobs.Job) (jobs.Job, bool) {
-			now, changed := f.Apply(j, w.stamp)
+		r, found, changed, err := w.jobs.change(f.ID, func(j jobs.Job) (jobs.Job, bool) {
+			now, changed := f.Apply(j, w.rows.stamp)
 			if changed && j.Ended() && !now.Ended() {
-				full = w.full(now.Owner)
+				full = w.counts.full(now.Owner)
 				if full == nil {
-					full = w.checkRetryInputs(&j)
+					full = w.refs.checkRetryInputs(&j)
 				}
 				if full != nil {
 					return j, false
@@ -66,31 +66,20 @@ func (w *writer) record(facts []Fact, out []Effect) error {
 			}
 			return now, changed
 		})
-		if err == nil && !found && w.isParked(f.ID) {
-			out[i], err = w.changeParked(f)
+		if err == nil && !found && w.parked.has(f.ID) {
+			out[i], err = w.merge.changeParked(f)
 			if err != nil {
 				return err
 			}
 			continue
 		}
 		if err == nil && found && !changed {
-			r, err = w.renumber(r)
+			r, err = w.jobs.renumber(r)
 		}
 		if err != nil {
 			return err
 		}
 		out[i] = Effect{Job: r.job, LSeq: r.lseq, Found: found, Changed: changed, Err: full}
-	}
-	return nil
-}
-
-// full returns why no job of an owner may be reopened, nil if one may.
-func (w *writer) full(owner string) error {
-	if open := w.s.opt.Limits.OpenJobs; w.open() >= open {
-		return jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open: try again when some have ended, or raise --max-open-jobs", open, w.open()).Retry(retryFull)
-	}
-	if share := w.s.opt.Limits.ClientShare(); share > 0 && owner != "" {
-		return w.shareSpent(owner, share)
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func (s *Replica) ID() jobs.ID { return s.id }
 func (s *Replica) Schema() int { return len(migrations()) }
 
 // readChain reads the boots.
-func (w *writer) readChain(ctx context.Context) (jobs.BootChain, error) {
+func (w *writeConn) readChain(ctx context.Context) (jobs.BootChain, error) {
 	chain, err := sqlrows.Collect(ctx, w.conn.QueryContext, "SELECT boot, start_lseq, start_rseq FROM boots ORDER BY n", func(r scanner) (b jobs.Boot, err error) {
 		var id []byte
 		err = r.Scan(&id, &b.StartLSeq, &b.StartRSeq)

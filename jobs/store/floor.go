@@ -2,7 +2,8 @@ package store
 
 import (
 	"context"
-	"slices"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -14,10 +15,16 @@ import (
 // that its peer has dropped from a row that the peer never had. A promise to create no
 // more rows below an instant precedes each rise. See package sync.
 
+// retention is the floor as readers see it. The writer raises it before the commit.
+type retention struct {
+	floor, promise  atomic.Int64 // in microseconds
+	hasObsoleteRows atomic.Bool  // set before a commit, and cleared after it
+}
+
 // Floor returns the floor and the promise. The key of a row created on this
 // node is never below either.
-func (s *core) Floor() (floor, promise time.Time) {
-	return instant(s.floor.Load()), instant(s.promise.Load())
+func (r *retention) Floor() (floor, promise time.Time) {
+	return instant(r.floor.Load()), instant(r.promise.Load())
 }
 
 const (
@@ -40,8 +47,8 @@ func (s *Replica) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.
 	var t int64
 	var head jobs.LSeq
 	err := s.write(ctx, 1, func(w *writer) error {
-		t, head = micros(upTo), w.lseq
-		oldest, err := w.oldestOpen()
+		t, head = micros(upTo), w.rows.lseq
+		oldest, err := w.floor.oldestOpen()
 		if err != nil {
 			return err
 		}
@@ -51,36 +58,55 @@ func (s *Replica) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.
 		if t <= s.floor.Load() || t <= s.promise.Load() {
 			return nil
 		}
-		if _, err := w.conn.ExecContext(context.Background(), setMetaSQL, "gc_promise", t); err != nil {
+		if _, err := w.db.conn.ExecContext(context.Background(), setMetaSQL, "gc_promise", t); err != nil {
 			return err
 		}
 		s.promise.Store(t) // before the commit: a promise that is then rolled back costs nothing
-		w.last = max(w.last, t)
+		w.rows.stampAfter(t)
 		return nil
 	})
 	return instant(t), head, err
 }
 
-// openHomes returns the homes that may have open rows; program jobs have the home "". They are
-// sorted, so that a simulator seed is reproducible.
-func (w *writer) openHomes() (homes []string) {
-	if len(w.kinds) > 0 {
-		homes = append(homes, "")
+// floorWriter raises the floor, and handles the open rows below it.
+type floorWriter struct {
+	db        *writeConn
+	counts    *countWriter
+	rows      *rowWriter
+	jobs      *jobWriter
+	opt       *Options
+	retention *retention
+
+	oldFloor, oldPromise int64 // as of the last commit
+	hasObsoleteRows      bool  // including the open transaction
+}
+
+func (w *floorWriter) load(ctx context.Context) error {
+	var floor, promise int64
+	if err := w.db.conn.QueryRowContext(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'gc_floor'), 0), coalesce((SELECT v FROM meta WHERE k = 'gc_promise'), 0)").Scan(&floor, &promise); err != nil {
+		return fmt.Errorf("read the floor: %w", err)
 	}
-	for home, c := range w.counts {
-		if c.Open != 0 {
-			homes = append(homes, home)
-		}
-	}
-	slices.Sort(homes)
-	return homes
+	w.retention.floor.Store(floor)
+	w.retention.promise.Store(promise)
+	w.rows.stampAfter(max(floor, promise))
+	return w.findObsoleteRows()
+}
+
+func (w *floorWriter) commit() {
+	w.oldFloor, w.oldPromise = w.retention.floor.Load(), w.retention.promise.Load()
+}
+
+func (w *floorWriter) rollback() {
+	w.retention.floor.Store(w.oldFloor)
+	w.retention.promise.Store(w.oldPromise)
+	w.hasObsoleteRows = w.retention.hasObsoleteRows.Load()
 }
 
 // oldestOpen returns the key of the oldest open row, 0 if none is open.
-func (w *writer) oldestOpen() (int64, error) {
+func (w *floorWriter) oldestOpen() (int64, error) {
 	var oldest int64
 	note := func(query string, args ...any) error {
-		return w.eachRow(query, func(r scanner) error {
+		return w.db.eachRow(query, func(r scanner) error {
 			at, err := sqlrows.Column[int64](r)
 			if oldest == 0 || at < oldest {
 				oldest = at
@@ -88,7 +114,7 @@ func (w *writer) oldestOpen() (int64, error) {
 			return err
 		}, args...)
 	}
-	for _, home := range w.openHomes() {
+	for _, home := range w.counts.openHomes() {
 		for p := range jobs.MaxPriority + 1 {
 			if err := note(oldestFreshSQL, home, p); err != nil {
 				return 0, err
@@ -101,11 +127,11 @@ func (w *writer) oldestOpen() (int64, error) {
 // Raise commits a higher floor that this node has promised, and restarts the retention of older open
 // rows at the floor: an open row is never dropped.
 func (s *Replica) Raise(ctx context.Context, floor time.Time) error {
-	return s.write(ctx, 1, func(w *writer) error { return w.raise(floor) })
+	return s.write(ctx, 1, func(w *writer) error { return w.floor.raise(floor) })
 }
 
-func (w *writer) raise(floor time.Time) error {
-	if hasRisen, err := w.setFloor(floor); !hasRisen {
+func (w *floorWriter) raise(floor time.Time) error {
+	if hasRisen, err := w.set(floor); !hasRisen {
 		return err
 	}
 	return w.changeBelowFloor(func(j jobs.Job) jobs.Job {
@@ -114,23 +140,23 @@ func (w *writer) raise(floor time.Time) error {
 	})
 }
 
-// setFloor stores a floor that is higher than the present one.
-func (w *writer) setFloor(floor time.Time) (hasRisen bool, err error) {
+// set stores a floor that is higher than the present one.
+func (w *floorWriter) set(floor time.Time) (hasRisen bool, err error) {
 	t := micros(floor)
-	if t <= w.s.floor.Load() {
+	if t <= w.retention.floor.Load() {
 		return false, nil
 	}
-	if _, err := w.conn.ExecContext(context.Background(), setMetaSQL, "gc_floor", t); err != nil {
+	if _, err := w.db.conn.ExecContext(context.Background(), setMetaSQL, "gc_floor", t); err != nil {
 		return false, err
 	}
-	w.s.floor.Store(t)
-	w.last = max(w.last, t)
+	w.retention.floor.Store(t)
+	w.rows.stampAfter(t)
 	return true, nil
 }
 
 // changeBelowFloor changes all open rows below the floor. change must end the job or raise its key.
-func (w *writer) changeBelowFloor(change func(jobs.Job) jobs.Job) error {
-	for _, home := range w.openHomes() {
+func (w *floorWriter) changeBelowFloor(change func(jobs.Job) jobs.Job) error {
+	for _, home := range w.counts.openHomes() {
 		for p := range jobs.MaxPriority + 1 {
 			if err := w.changeOpen(home, p, change); err != nil {
 				return err
@@ -141,14 +167,14 @@ func (w *writer) changeBelowFloor(change func(jobs.Job) jobs.Job) error {
 }
 
 // changeOpen is changeBelowFloor for one home and priority.
-func (w *writer) changeOpen(home string, priority int, change func(jobs.Job) jobs.Job) error {
+func (w *floorWriter) changeOpen(home string, priority int, change func(jobs.Job) jobs.Job) error {
 	for {
-		found, err := w.openBelow(home, priority, w.s.floor.Load(), expireSlice)
+		found, err := w.rows.openBelow(home, priority, w.retention.floor.Load(), expireSlice)
 		if err != nil {
 			return err
 		}
 		for _, old := range found {
-			if err := w.put(old, &row{job: change(old.job), n: old.n, ext: old.ext}, false); err != nil {
+			if err := w.jobs.put(old, &row{job: change(old.job), n: old.n, ext: old.ext}, false); err != nil {
 				return err
 			}
 		}
@@ -158,11 +184,11 @@ func (w *writer) changeOpen(home string, priority int, change func(jobs.Job) job
 	}
 }
 
-func (w *writer) openBelow(home string, priority int, below int64, limit int) ([]row, error) {
+func (w *rowWriter) openBelow(home string, priority int, below int64, limit int) ([]row, error) {
 	if limit <= 0 {
 		return nil, nil
 	}
-	return sqlrows.Collect(context.Background(), w.conn.QueryContext, belowSQL, scanRow, home, priority, below, limit)
+	return sqlrows.Collect(context.Background(), w.db.conn.QueryContext, belowSQL, scanRow, home, priority, below, limit)
 }
 
 // Refresh restarts the retention of at most limit open jobs created before an instant, among this
@@ -173,18 +199,18 @@ func (s *Replica) Refresh(ctx context.Context, before time.Time, limit int) (int
 	err := s.write(ctx, limit, func(w *writer) error {
 		n = 0
 		for p := range jobs.MaxPriority + 1 {
-			found, err := w.openBelow(s.opt.Node, p, micros(before), limit-n)
+			found, err := w.rows.openBelow(s.opt.Node, p, micros(before), limit-n)
 			if err != nil {
 				return err
 			}
-			ofKinds, err := w.openBelow("", p, micros(before), limit-n-len(found))
+			ofKinds, err := w.rows.openBelow("", p, micros(before), limit-n-len(found))
 			if err != nil {
 				return err
 			}
 			for _, old := range append(found, ofKinds...) {
 				r := row{job: old.job, n: old.n, ext: old.ext}
-				r.job.GCAfter = w.stamp()
-				if err := w.put(old, &r, false); err != nil {
+				r.job.GCAfter = w.rows.stamp()
+				if err := w.jobs.put(old, &r, false); err != nil {
 					return err
 				}
 				n++

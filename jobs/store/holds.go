@@ -146,8 +146,10 @@ func (h *Holds) resetPositions() {
 	h.generation++
 }
 
-// resetScans calls resetPositions after a rollback.
-func (h *Holds) resetScans() {
+func (h *Holds) commit() {}
+
+// rollback resets the positions, which may have passed results that are no longer marked as pulled.
+func (h *Holds) rollback() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.resetPositions()

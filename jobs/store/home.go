@@ -13,7 +13,7 @@ func (s *JobTable) TakeOver(ctx context.Context, from string, c jobs.Capacity) (
 	var taken []jobs.Job
 	err := s.write(ctx, min(max(c.Jobs, 1), maxBatchRows), func(w *writer) error {
 		taken = nil
-		found, err := w.openOf(from, min(c.Jobs, maxBatchRows))
+		found, err := w.rows.openOf(from, min(c.Jobs, maxBatchRows))
 		if err != nil {
 			return err
 		}
@@ -24,9 +24,9 @@ func (s *JobTable) TakeOver(ctx context.Context, from string, c jobs.Capacity) (
 				break
 			}
 			sum += need
-			now, _ := old.job.Rehome(w.s.opt.Node)
+			now, _ := old.job.Rehome(s.opt.Node)
 			r := row{job: now, n: old.n, ext: old.ext}
-			if err := w.put(old, &r, false); err != nil {
+			if err := w.jobs.put(old, &r, false); err != nil {
 				return err
 			}
 			taken = append(taken, now)
@@ -46,11 +46,11 @@ func (s *JobTable) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string)
 	err := s.write(ctx, len(ids), func(w *writer) error {
 		taken = nil
 		for _, id := range ids {
-			r, _, changed, err := w.change(id, func(j jobs.Job) (jobs.Job, bool) {
+			r, _, changed, err := w.jobs.change(id, func(j jobs.Job) (jobs.Job, bool) {
 				if j.Ended() || j.Home != from {
 					return j, false
 				}
-				return j.Rehome(w.s.opt.Node)
+				return j.Rehome(s.opt.Node)
 			})
 			if err != nil {
 				return err
@@ -72,7 +72,7 @@ func (s *JobTable) TakeOverExcept(ctx context.Context, from string, n int, excep
 	var ids []jobs.ID
 	err := s.write(ctx, 1, func(w *writer) error {
 		ids = nil
-		found, err := w.openOf(from, n+len(except))
+		found, err := w.rows.openOf(from, n+len(except))
 		for i := range found {
 			if id := found[i].job.ID; !except[id] && len(ids) < n {
 				ids = append(ids, id)
@@ -87,10 +87,10 @@ func (s *JobTable) TakeOverExcept(ctx context.Context, from string, n int, excep
 }
 
 // openOf returns up to limit open rows of a home in the order in which they are leased.
-func (w *writer) openOf(home string, limit int) ([]row, error) {
+func (w *rowWriter) openOf(home string, limit int) ([]row, error) {
 	var found []row
 	for p := jobs.MaxPriority; p >= 0 && len(found) < limit; p-- {
-		rows, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, openSQL, scanRow, home, p, 0, 0, limit-len(found))
+		rows, err := sqlrows.Collect(context.Background(), w.db.conn.QueryContext, openSQL, scanRow, home, p, 0, 0, limit-len(found))
 		if err != nil {
 			return nil, err
 		}
@@ -105,8 +105,8 @@ func (s *JobTable) GiveAway(ctx context.Context, ids []jobs.ID, to string) ([]jo
 	err := s.write(ctx, len(ids), func(w *writer) error {
 		moved = nil
 		for _, id := range ids {
-			_, _, changed, err := w.change(id, func(j jobs.Job) (jobs.Job, bool) {
-				if j.Ended() || j.Home != w.s.opt.Node {
+			_, _, changed, err := w.jobs.change(id, func(j jobs.Job) (jobs.Job, bool) {
+				if j.Ended() || j.Home != s.opt.Node {
 					return j, false
 				}
 				return j.Rehome(to)

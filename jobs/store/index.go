@@ -61,17 +61,17 @@ func (s *TaskTable) IndexCursors(ctx context.Context) (map[string][]byte, error)
 // UpdateIndex commits u. No limit on jobs applies, since the jobs exist already.
 func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 	err := s.write(ctx, len(u.IDs)+1, func(w *writer) error {
-		if err := w.indexJobs(&u); err != nil {
+		if err := w.index.indexJobs(&u); err != nil {
 			return err
 		}
 		for run, launch := range u.Launches {
 			text, _ := json.Marshal(launch) // strings never fail
-			if err := w.once.exec(saveLaunchSQL, "", run, text); err != nil {
+			if err := w.db.exec(saveLaunchSQL, "", run, text); err != nil {
 				return err
 			}
 		}
 		for segment, cursor := range u.Cursors {
-			if err := w.saveCursor(segment, cursor); err != nil {
+			if err := w.index.saveCursor(segment, cursor); err != nil {
 				return err
 			}
 		}
@@ -83,11 +83,21 @@ func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 	return err
 }
 
-func (w *writer) saveCursor(segment string, cursor []byte) error {
+// indexWriter writes and deletes the jobs of local runs.
+type indexWriter struct {
+	db      *writeConn
+	tallies *tallyWriter
+	kinds   *kindWriter
+	rows    *rowWriter
+	tasks   *taskWriter
+	jobs    *jobWriter
+}
+
+func (w *indexWriter) saveCursor(segment string, cursor []byte) error {
 	if cursor == nil {
-		return w.once.exec(dropCursorSQL, segment)
+		return w.db.exec(dropCursorSQL, segment)
 	}
-	return w.once.exec(saveCursorSQL, segment, cursor)
+	return w.db.exec(saveCursorSQL, segment, cursor)
 }
 
 // indexRows is the number of jobs that one statement looks up or inserts.
@@ -96,13 +106,13 @@ const indexRows = 64
 var rowsByIDSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE id IN (` + repeat(indexRows, "?") + `)`
 
 // lookUp returns the rows that exist among at most indexRows IDs.
-func (w *writer) lookUp(ids []jobs.ID) (map[jobs.ID]row, error) {
+func (w *rowWriter) lookUp(ids []jobs.ID) (map[jobs.ID]row, error) {
 	args := make([]any, indexRows) // NULL matches no job
 	for i := range ids {
 		args[i] = ids[i][:]
 	}
 	rows := map[jobs.ID]row{}
-	err := sqlrows.Each(context.Background(), w.once.query, rowsByIDSQL, func(from scanner) error {
+	err := sqlrows.Each(context.Background(), w.db.query, rowsByIDSQL, func(from scanner) error {
 		r, err := scanRow(from)
 		rows[r.job.ID] = r
 		return err
@@ -111,12 +121,12 @@ func (w *writer) lookUp(ids []jobs.ID) (map[jobs.ID]row, error) {
 }
 
 // indexJobs applies u to its jobs, and inserts the new ones in groups.
-func (w *writer) indexJobs(u *IndexUpdate) (err error) {
+func (w *indexWriter) indexJobs(u *IndexUpdate) (err error) {
 	var known map[jobs.ID]row
 	added := make([]IndexedJob, 0, min(len(u.IDs), indexRows))
 	for i, id := range u.IDs {
 		if i%indexRows == 0 {
-			if known, err = w.lookUp(u.IDs[i:min(i+indexRows, len(u.IDs))]); err != nil {
+			if known, err = w.rows.lookUp(u.IDs[i:min(i+indexRows, len(u.IDs))]); err != nil {
 				return err
 			}
 		}
@@ -146,34 +156,32 @@ func (w *writer) indexJobs(u *IndexUpdate) (err error) {
 }
 
 // updateIndexed changes an existing job, and replaces its task.
-func (w *writer) updateIndexed(old row, apply func(*IndexedJob) bool) error {
+func (w *indexWriter) updateIndexed(old row, apply func(*IndexedJob) bool) error {
 	j := IndexedJob{Job: old.job}
-	t, err := w.loadTask(old.n)
+	t, err := w.tasks.edit(old.n)
 	if t != nil {
 		j.Task = t.Task
-		j.Task.Action, err = w.actionOf(t)
+		j.Task.Action, err = w.tasks.actionOf(t)
 	}
 	if err != nil || !apply(&j) {
 		return err
 	}
 	r := row{job: j.Job, n: old.n}
 	if j.Job.Purged { // put erases the task
-		return w.put(old, &r, false)
+		return w.jobs.put(old, &r, false)
 	}
-	if err := w.deleteTask(old.n); err != nil {
+	if err := w.jobs.deleteTask(old.n); err != nil {
 		return err
 	}
 	w.addIndexedTask(old.n, &j)
-	if err := w.once.exec(insertActionSQL, old.n, j.Task.Action); err != nil {
+	if err := w.db.exec(insertActionSQL, old.n, j.Task.Action); err != nil {
 		return err
 	}
-	w.taskSynced = true
-	defer func() { w.taskSynced = false }()
-	return w.put(old, &r, false)
+	return w.jobs.putSynced(old, &r)
 }
 
 // addIndexedTask adds the task of row n to the transaction, without a tally.
-func (w *writer) addIndexedTask(n int64, j *IndexedJob) *cachedTask {
+func (w *indexWriter) addIndexedTask(n int64, j *IndexedJob) *cachedTask {
 	t := &cachedTask{
 		taskRow: taskRow{Task: j.Task, n: n, kind: j.Job.Kind, priority: int(j.Job.Priority)},
 		id:      j.Job.ID, created: micros(j.Job.CreatedAt), name: asStored(j.Task.Name), unsaved: taskIsNew,
@@ -181,7 +189,7 @@ func (w *writer) addIndexedTask(n int64, j *IndexedJob) *cachedTask {
 	t.normalize()
 	w.tasks.add(t)
 	if j.Job.Rank == jobs.Completed {
-		w.recordDuration(j.Job.Kind, j.Task.LastTry().Secs)
+		w.kinds.recordDuration(j.Job.Kind, j.Task.LastTry().Secs)
 	}
 	return t
 }
@@ -196,13 +204,30 @@ func insertActionsSQL(rows int) string {
 }
 
 // insertIndexed inserts new jobs with one statement per table.
-func (w *writer) insertIndexed(added []IndexedJob) error {
+func (w *indexWriter) insertIndexed(added []IndexedJob) error {
+	first, err := w.rows.insertIndexed(added)
+	if err != nil {
+		return err
+	}
+	args := make([]any, 0, 2*len(added))
+	for i := range added {
+		t := w.addIndexedTask(first+int64(i), &added[i])
+		if t.tally, err = w.tallies.enter(&added[i].Job, &t.Task); err != nil {
+			return err
+		}
+		args = append(args, t.n, added[i].Task.Action)
+	}
+	return w.db.exec(insertActionsSQL(len(added)), args...)
+}
+
+// insertIndexed inserts the rows of new jobs, and returns the number of the first.
+func (w *rowWriter) insertIndexed(added []IndexedJob) (int64, error) {
 	firstLSeq := w.lseq + 1
 	rseqs := make([]jobs.RSeq, len(added))
 	args := make([]any, 0, 15*len(added))
 	for i := range added {
 		j := &added[i].Job
-		j.Origin = w.s.opt.Node
+		j.Origin = w.opt.Node
 		w.lseq++
 		if hasRSeq(j) {
 			w.rseq++
@@ -212,29 +237,24 @@ func (w *writer) insertIndexed(added []IndexedJob) error {
 			blobIf(j.Rank == jobs.Completed, j.Result[:]), textIf(j.Rank == jobs.Failed, j.Err), intIf(j.Ended(), micros(j.DoneAt)),
 			int64(w.lseq), intIf(rseqs[i] > 0, int64(rseqs[i])), j.Hash(), j.Kind, markOf(j))
 	}
-	stmt, err := w.once.stmt(context.Background(), insertIndexedSQL(len(added)))
+	stmt, err := w.db.stmt(context.Background(), insertIndexedSQL(len(added)))
 	if err != nil {
-		return err
+		return 0, err
 	}
 	res, err := stmt.ExecContext(context.Background(), args...)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	last, err := res.LastInsertId()
 	if err != nil {
-		return err
+		return 0, err
 	}
-	args = args[:0]
+	first := last - int64(len(added)-1)
 	for i := range added { // the rows of one statement get consecutive numbers
-		r := row{job: added[i].Job, n: last - int64(len(added)-1-i), lseq: firstLSeq + jobs.LSeq(i), rseq: rseqs[i]}
+		r := row{job: added[i].Job, n: first + int64(i), lseq: firstLSeq + jobs.LSeq(i), rseq: rseqs[i]}
 		w.inserted(r)
-		t := w.addIndexedTask(r.n, &added[i])
-		if t.tally, err = w.enterTally(&added[i].Job, &t.Task); err != nil {
-			return err
-		}
-		args = append(args, r.n, added[i].Task.Action)
 	}
-	return w.once.exec(insertActionsSQL(len(added)), args...)
+	return first, nil
 }
 
 // inSegment selects the tasks t of the run ?1 whose Source names the segment ?2. The segment "" selects
@@ -260,7 +280,7 @@ func (s *TaskTable) DeleteJobsOf(ctx context.Context, run, segment string) error
 		return s.readError("list the jobs of a run", err)
 	}
 	for page := range slices.Chunk(rows, 8*maxBatchRows) {
-		if err := s.write(ctx, len(page), func(w *writer) error { return w.deleteRows(jsonArray(page), segment == "") }); err != nil {
+		if err := s.write(ctx, len(page), func(w *writer) error { return w.index.deleteRows(jsonArray(page), segment == "") }); err != nil {
 			return err
 		}
 	}
@@ -273,33 +293,33 @@ const (
 )
 
 // deleteRows deletes the program jobs whose numbers are in a JSON array.
-func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
-	if err := w.flushTasks(); err != nil {
+func (w *indexWriter) deleteRows(numbers string, hasBlobs bool) error {
+	if err := w.tasks.flush(); err != nil {
 		return err
 	}
-	w.lseq++ // a scrub is due if the position of the last purge has moved
-	w.purging = true
+	w.rows.lseq++ // a scrub is due if the position of the last purge has moved
+	w.rows.purging = true
 	var lastEnd int64
 	var erased []int64 // have blobs, or may be cached
 	var t taskRow
 	var j jobs.Job
-	err := w.eachRow(deletedRowsSQL, func(r scanner) error {
+	err := w.db.eachRow(deletedRowsSQL, func(r scanner) error {
 		var id []byte
 		var rseq int64
 		if err := r.Scan(&t.n, &id, &j.Kind, &j.Rank, &rseq, &t.tally, &t.Output.Size); err != nil {
 			return err
 		}
 		lastEnd = max(lastEnd, rseq)
-		w.countKind(&j, &jobs.Job{})
-		delete(w.cache, jobs.ID(id))
+		w.kinds.count(&j, &jobs.Job{})
+		w.rows.forget(jobs.ID(id))
 		if j.Rank == jobs.Open { // ends the long polls for the job
 			gone := jobs.Job{ID: jobs.ID(id), Kind: j.Kind, Rank: jobs.Cancelled, Purged: true}
-			w.changed = append(w.changed, jobs.Changed{Row: jobs.Row{Job: gone, LSeq: w.lseq}})
+			w.rows.changed = append(w.rows.changed, jobs.Changed{Row: jobs.Row{Job: gone, LSeq: w.rows.lseq}})
 		}
 		if hasBlobs || j.Rank == jobs.Open {
 			erased = append(erased, t.n)
 		} else {
-			w.leaveTally(&t, t.Output.Size)
+			w.tallies.leave(&t, t.Output.Size)
 		}
 		return nil
 	}, numbers)
@@ -307,16 +327,16 @@ func (w *writer) deleteRows(numbers string, hasBlobs bool) error {
 		return err
 	}
 	for _, n := range erased {
-		if err := w.eraseTask(n); err != nil {
+		if err := w.jobs.eraseTask(n); err != nil {
 			return err
 		}
 	}
 	for _, table := range []string{"tasks", "actions", "jobs"} {
-		if err := w.once.exec("DELETE FROM "+table+" WHERE n"+amongRows, numbers); err != nil {
+		if err := w.db.exec("DELETE FROM "+table+" WHERE n"+amongRows, numbers); err != nil {
 			return err
 		}
 	}
-	return w.once.exec(highsSQL, int64(w.lseq), int64(w.rseq), lastEnd)
+	return w.rows.saveHighs(lastEnd)
 }
 
 // readIndexedLog returns the stored log of an indexed job, which is empty once it was deleted.
@@ -333,11 +353,11 @@ func (s *core) readIndexedLog(src *jobs.Source) ([]byte, error) {
 }
 
 // dropIndexedOutput is dropOutput for an indexed job.
-func (w *writer) dropIndexedOutput(r row, t *taskRow) ([]byte, error) {
-	if t.Expired || t.Output.Size == 0 || w.s.opt.Journals == nil {
+func (w *jobWriter) dropIndexedOutput(r row, t *taskRow) ([]byte, error) {
+	if t.Expired || t.Output.Size == 0 || w.opt.Journals == nil {
 		return nil, nil
 	}
-	if err := w.s.opt.Journals.Erase(t.Source, t.Source.Output); err != nil {
+	if err := w.opt.Journals.Erase(t.Source, t.Source.Output); err != nil {
 		return nil, err
 	}
 	_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)

@@ -67,8 +67,8 @@ func (s *Blobs) isRetained(j *jobs.Job) bool {
 }
 
 // noteUncached schedules a fetch of a failed job's inputs after the commit.
-func (w *writer) noteUncached(j *jobs.Job) {
-	if w.paired() && j.Rank == jobs.Failed && !j.Missing && w.s.isRetained(j) {
+func (w *refWriter) noteUncached(j *jobs.Job) {
+	if w.peer.paired() && j.Rank == jobs.Failed && !j.Missing && w.blobs.isRetained(j) {
 		w.uncached = append(w.uncached, j.ID)
 	}
 }
@@ -147,31 +147,31 @@ func (s *Blobs) holdOrFetch(ctx context.Context, t *taskRow, c jobs.Content, fet
 // before.
 func (s *Blobs) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
 	return s.write(ctx, 1, func(w *writer) error {
-		r, found, err := w.get(id)
+		r, found, err := w.rows.get(id)
 		if err != nil || !found {
 			return err
 		}
-		return w.keepInputs(r, inputs, true)
+		return w.refs.keepInputs(r, inputs, true)
 	})
 }
 
 // keepInputs adds references to the inputs of a failed job that has none. The client's quota applies,
 // except to copies from the peer.
-func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
+func (w *refWriter) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 	if r.job.Rank != jobs.Failed || r.job.Missing {
 		return nil
 	}
-	t, found, err := w.taskOf(r.n)
-	if err != nil || !found || len(t.inputSums()) == 0 || !t.Due.IsZero() || !isCopy && w.checkBlobQuota(t.owner, inputs...) != nil {
+	t, found, err := w.tasks.get(r.n)
+	if err != nil || !found || len(t.inputSums()) == 0 || !t.Due.IsZero() || !isCopy && w.checkQuota(t.owner, inputs...) != nil {
 		return err
 	}
 	for _, u := range inputs {
-		if err := w.addUploadRef(r.n, asRetryInput, u); err != nil {
+		if err := w.addUpload(r.n, asRetryInput, u); err != nil {
 			return err
 		}
 	}
-	t.Due = w.keepUntil(w.s.opt.Now())
-	return w.saveTask(&t)
+	t.Due = w.peer.keepUntil(w.opt.Now())
+	return w.tasks.save(&t)
 }
 
 // whyNoInput returns why a failed job has no input here, once the peer was asked.

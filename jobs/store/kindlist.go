@@ -49,43 +49,51 @@ func (l *kindList) isEmpty() bool {
 	return len(l.sorted) == 0
 }
 
-// publishKinds makes the committed counts visible to readers, and forgets the kinds without jobs.
-func (w *writer) publishKinds() {
-	w.tallies.commit()
-	l := &w.s.kindList
+// commit makes the committed counts visible to readers, and forgets the kinds without jobs.
+func (w *kindWriter) commit() {
+	defer clear(w.old)
+	l := w.list
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.isLoaded {
-		for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
+		for _, kind := range slices.Sorted(maps.Keys(w.byKind)) {
 			w.publishKind(kind, 0)
 		}
 		l.isLoaded = true
 		return
 	}
-	for kind, old := range w.kindsOld {
+	for kind, old := range w.old {
 		w.publishKind(kind, old.Open)
 	}
 }
 
+func (w *kindWriter) rollback() {
+	for kind, c := range w.old {
+		*w.byKind[kind] = c
+	}
+	clear(w.old)
+	clear(w.ready)
+}
+
 // publishKind is called with the mutex of the kindList held.
-func (w *writer) publishKind(kind string, wasOpen int64) {
-	c := w.kinds[kind]
-	w.s.kindList.open += c.Open - wasOpen
+func (w *kindWriter) publishKind(kind string, wasOpen int64) {
+	c := w.byKind[kind]
+	w.list.open += c.Open - wasOpen
 	if isRegistryKind(kind) {
 		w.publishRegistry(kind)
 		return
 	}
-	w.s.kindList.set(kind, c)
+	w.list.set(kind, c)
 	if c.isEmpty() {
-		delete(w.kinds, kind)
+		delete(w.byKind, kind)
 	}
 }
 
-// openProgramJobs returns the number of open program jobs, including the current transaction.
-func (w *writer) openProgramJobs() int64 {
-	n := w.s.kindList.open
-	for kind, old := range w.kindsOld {
-		n += w.kinds[kind].Open - old.Open
+// open returns the number of open program jobs, including the current transaction.
+func (w *kindWriter) open() int64 {
+	n := w.list.open
+	for kind, old := range w.old {
+		n += w.byKind[kind].Open - old.Open
 	}
 	return n
 }

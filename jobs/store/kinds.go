@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -44,13 +45,37 @@ const saveKindSQL = `
 INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
 ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7, paused = ?8, scheduled = ?9, owner = ?10`
 
-func (w *writer) countKind(old, now *jobs.Job) {
+// kindWriter counts the program jobs of each kind.
+type kindWriter struct {
+	db              *writeConn
+	opt             *Options
+	list            *kindList
+	registryVersion *atomic.Int64
+
+	byKind map[string]*kindCounts
+	old    map[string]kindCounts // the committed values of the changed entries
+	ready  map[readyKind]bool    // to be announced
+}
+
+func (w *kindWriter) markReady(kind, owner string) { w.ready[readyKind{kind, owner}] = true }
+
+// announceReady calls Options.OnReady for the marked kinds.
+func (w *kindWriter) announceReady() {
+	if f := w.opt.OnReady; f != nil {
+		for r := range w.ready {
+			f(r.kind, r.owner)
+		}
+	}
+	clear(w.ready)
+}
+
+func (w *kindWriter) count(old, now *jobs.Job) {
 	if old.Kind != "" {
-		c := w.kindOf(old.Kind)
+		c := w.edit(old.Kind)
 		*c.of(old.Rank)--
 	}
 	if now.Kind != "" {
-		c := w.kindOf(now.Kind)
+		c := w.edit(now.Kind)
 		if old.Kind != now.Kind && c.isEmpty() {
 			c.owner = now.Owner
 		}
@@ -58,20 +83,20 @@ func (w *writer) countKind(old, now *jobs.Job) {
 	}
 }
 
-// checkKindQuota returns an error if a kind is new, and the owner has used up its share of maxKinds.
-func (w *writer) checkKindQuota(owner, kind string) error {
+// checkQuota returns an error if a kind is new, and the owner has used up its share of maxKinds.
+func (w *kindWriter) checkQuota(owner, kind string) error {
 	share := maxKinds.Share(owner)
-	if len(w.kinds) < share || isRegistryKind(kind) {
+	if len(w.byKind) < share || isRegistryKind(kind) {
 		return nil
 	}
-	if c := w.kinds[kind]; c != nil && !c.isEmpty() {
+	if c := w.byKind[kind]; c != nil && !c.isEmpty() {
 		return nil
 	}
 	own := 0
-	for name, c := range w.kinds {
+	for name, c := range w.byKind {
 		switch {
 		case c.isEmpty() && !c.dirty: // left by a rollback
-			delete(w.kinds, name)
+			delete(w.byKind, name)
 		case c.owner == owner:
 			own++
 		}
@@ -84,13 +109,13 @@ func (w *writer) checkKindQuota(owner, kind string) error {
 }
 
 // countPhase counts a task's move between two phases. Over also stands for a task that does not exist.
-func (w *writer) countPhase(kind string, from, to jobs.Phase) {
+func (w *kindWriter) countPhase(kind string, from, to jobs.Phase) {
 	add := func(phase jobs.Phase, n int64) {
 		switch phase {
 		case jobs.Paused:
-			w.kindOf(kind).paused += n
+			w.edit(kind).paused += n
 		case jobs.Scheduled:
-			w.kindOf(kind).scheduled += n
+			w.edit(kind).scheduled += n
 		}
 	}
 	add(from, -1)
@@ -98,8 +123,8 @@ func (w *writer) countPhase(kind string, from, to jobs.Phase) {
 }
 
 // recordDuration adds a successful attempt to the average duration of its kind.
-func (w *writer) recordDuration(kind string, seconds float64) {
-	c := w.kindOf(kind)
+func (w *kindWriter) recordDuration(kind string, seconds float64) {
+	c := w.edit(kind)
 	if c.attempts >= recentAttempts { // halve the weight of older attempts
 		c.attempts, c.seconds = c.attempts/2, c.seconds/2
 	}
@@ -107,29 +132,29 @@ func (w *writer) recordDuration(kind string, seconds float64) {
 	c.seconds += max(seconds, 0)
 }
 
-// kindOf returns a kind's counts for modification, and saves the old values for a rollback.
-func (w *writer) kindOf(kind string) *kindCounts {
-	c := w.kinds[kind]
+// edit returns a kind's counts for modification, and saves the old values for a rollback.
+func (w *kindWriter) edit(kind string) *kindCounts {
+	c := w.byKind[kind]
 	if c == nil {
 		c = &kindCounts{}
-		w.kinds[kind] = c
+		w.byKind[kind] = c
 	}
 	if !c.dirty {
-		w.kindsOld[kind] = *c
+		w.old[kind] = *c
 		c.dirty = true
 	}
 	return c
 }
 
-// saveKinds writes the counters, and deletes the kinds without jobs.
-func (w *writer) saveKinds() (err error) {
-	for kind := range w.kindsOld {
-		c := w.kinds[kind]
+// save writes the counters, and deletes the kinds without jobs.
+func (w *kindWriter) save() (err error) {
+	for kind := range w.old {
+		c := w.byKind[kind]
 		c.dirty = false
 		if c.isEmpty() {
-			err = w.once.exec(dropKindSQL, kind)
+			err = w.db.exec(dropKindSQL, kind)
 		} else {
-			err = w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled, c.owner)
+			err = w.db.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled, c.owner)
 		}
 		if err != nil {
 			return err
@@ -138,17 +163,14 @@ func (w *writer) saveKinds() (err error) {
 	return nil
 }
 
-func (w *writer) loadKinds(ctx context.Context) error {
-	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
-	if err := w.loadTallies(ctx); err != nil {
-		return err
-	}
-	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
-	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner FROM kinds", func(r scanner) error {
+func (w *kindWriter) load(ctx context.Context) error {
+	w.byKind, w.old = map[string]*kindCounts{}, map[string]kindCounts{}
+	w.ready = map[readyKind]bool{}
+	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.db.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
 		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled, &c.owner)
-		w.kinds[kind] = &c
+		w.byKind[kind] = &c
 		return err
 	}))
 }
@@ -289,13 +311,13 @@ func (s *Store) recountKinds(ctx context.Context) error {
 	}
 	return s.write(ctx, 1+len(orphans), func(w *writer) error {
 		for _, by := range diffs {
-			c := w.kindOf(by.Kind)
+			c := w.kinds.edit(by.Kind)
 			c.Open, c.Failed, c.Cancelled, c.Completed = c.Open+by.Queued, c.Failed+by.Failed, c.Cancelled+by.Cancelled, c.Completed+by.Completed
 		}
 		for _, n := range orphans {
-			_, err := scanRow(w.once.row(rowByNSQL, n))
+			_, err := scanRow(w.db.row(rowByNSQL, n))
 			if err == sql.ErrNoRows { // otherwise a new job has reused the row number
-				err = w.deleteTask(n)
+				err = w.jobs.deleteTask(n)
 			}
 			if err != nil {
 				return err

@@ -10,8 +10,9 @@ import (
 // not jump with the wall clock. Leases.AlignLeases moves the clock and all deadlines to the wall time.
 // leaseClock is safe for concurrent use.
 type leaseClock struct {
-	source func() time.Time
-	offset atomic.Int64 // the sum of all alignments; changed by the writer, and restored in a rollback
+	source    func() time.Time
+	offset    atomic.Int64 // the sum of all alignments; changed by the writer
+	committed int64        // offset as of the last commit; used by the writer only
 
 	mu     sync.Mutex // guards the rest
 	last   time.Time  // the latest reading of source
@@ -31,12 +32,17 @@ func (c *leaseClock) read() (now time.Time, drift time.Duration) {
 	return now, wall.Sub(now) // now has no monotonic reading
 }
 
-// LeaseTime returns the time by which leases and retry delays expire. LeaseTime equals the wall time,
-// except between a jump of the wall clock and the next AlignLeases.
-func (s *core) LeaseTime() time.Time {
-	now, _ := s.clock.read()
+func (c *leaseClock) now() time.Time {
+	now, _ := c.read()
 	return now
 }
+
+func (c *leaseClock) commit()   { c.committed = c.offset.Load() }
+func (c *leaseClock) rollback() { c.offset.Store(c.committed) }
+
+// LeaseTime returns the time by which leases and retry delays expire. LeaseTime equals the wall time,
+// except between a jump of the wall clock and the next AlignLeases.
+func (s *core) LeaseTime() time.Time { return s.clock.now() }
 
 // Now returns the time of the clock that dates jobs.
 func (s *core) Now() time.Time { return s.opt.Now() }

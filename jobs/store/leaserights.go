@@ -29,10 +29,10 @@ func (l *leasedJob) isCurrent() bool { return l.late == nil }
 
 // jobOfTicket returns the job of a ticket, and adopts the lease of a current ticket. The error tells why
 // a ticket is invalid or void.
-func (w *writer) jobOfTicket(text string) (leasedJob, error) {
-	l, err := w.s.resolveTicket(text, w.get, func(r *row) (taskRow, bool, error) { return w.taskOf(r.n) })
+func (w *leaseWriter) jobOfTicket(text string) (leasedJob, error) {
+	l, err := w.tickets.resolveTicket(text, w.rows.get, func(r *row) (taskRow, bool, error) { return w.tasks.get(r.n) })
 	if err == nil && l.isCurrent() {
-		l.task.Task = w.s.adopt(&l.ticket, l.task.Task)
+		l.task.Task = w.tickets.adopt(&l.ticket, l.task.Task)
 	}
 	return l, err
 }
@@ -149,7 +149,7 @@ func (s *Leases) adopt(t *ticket, task jobs.Task) jobs.Task {
 // EndLease makes a current ticket late, and the job ready. No attempt is counted.
 func (s *Leases) EndLease(ctx context.Context, ticket string) error {
 	return s.write(ctx, 2, func(w *writer) error {
-		l, err := w.jobOfTicket(ticket)
+		l, err := w.leases.jobOfTicket(ticket)
 		if err != nil && jobs.CodeOf(err) != jobs.CodeInternal {
 			return nil // the ticket is void
 		}
@@ -157,7 +157,7 @@ func (s *Leases) EndLease(ctx context.Context, ticket string) error {
 			return err
 		}
 		l.task.Task = l.task.HandBack()
-		return w.saveAndReplicate(&l.task)
+		return w.tasks.saveAndReplicate(&l.task)
 	})
 }
 

@@ -25,13 +25,13 @@ type TaskState struct {
 // changed. f must not block or call the store.
 func (s *Leases) WatchTasks(f func(iter.Seq[TaskState])) { s.taskWatcher.Store(&f) }
 
-func (w *writer) publishTasks() {
-	f := w.s.taskWatcher.Load()
-	if f == nil || len(w.tasks.order) == 0 {
+func (w *taskWriter) notifyWatcher() {
+	f := w.watcher.Load()
+	if f == nil || len(w.order) == 0 {
 		return
 	}
 	(*f)(func(yield func(TaskState) bool) {
-		for _, t := range w.tasks.order {
+		for _, t := range w.order {
 			if !yield(TaskState{t.id, t.kind, t.Attempt, t.Revision, t.Phase == jobs.Leased && !t.isDeleted}) {
 				return
 			}
@@ -94,13 +94,13 @@ func (s *Leases) SaveStarts(ctx context.Context, kind string, current func() Sav
 	return s.write(ctx, 1, func(w *writer) error {
 		saved := current()
 		if len(saved.Starts) == 0 {
-			return w.once.exec(dropStartsSQL, startsKeyPrefix+kind)
+			return w.db.exec(dropStartsSQL, startsKeyPrefix+kind)
 		}
 		text, err := json.Marshal(saved)
 		if err != nil {
 			return err
 		}
-		return w.once.exec(saveStartsSQL, startsKeyPrefix+kind, string(text))
+		return w.db.exec(saveStartsSQL, startsKeyPrefix+kind, string(text))
 	})
 }
 

@@ -139,7 +139,7 @@ func (s *Browser) SaveLaunches(ctx context.Context) error {
 			continue
 		}
 		text, _ := json.Marshal(v.Launch) // strings never fail
-		if err := s.write(ctx, 1, func(w *writer) error { return w.once.exec(saveLaunchSQL, v.Owner, v.Run, text) }); err != nil {
+		if err := s.write(ctx, 1, func(w *writer) error { return w.db.exec(saveLaunchSQL, v.Owner, v.Run, text) }); err != nil {
 			return err
 		}
 		s.heartbeats.markSaved(&v)

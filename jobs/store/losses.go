@@ -26,9 +26,9 @@ type expiry struct {
 
 // isShared reports whether the worker of a lease that expires holds other leases, or has lost others since
 // this one began. The leases of a crashed worker expire at different times.
-func (e *expiry) isShared(w *writer, t *taskRow) (bool, error) {
+func (w *leaseWriter) isShared(e *expiry, t *taskRow) (bool, error) {
 	if e.leases == nil {
-		leases, err := countsByKey(context.Background(), w.conn.QueryContext, leasesByWorkerSQL)
+		leases, err := countsByKey(context.Background(), w.db.conn.QueryContext, leasesByWorkerSQL)
 		if err != nil {
 			return false, err
 		}
@@ -41,7 +41,7 @@ func (e *expiry) isShared(w *writer, t *taskRow) (bool, error) {
 	if w.sharedLosses == nil {
 		w.sharedLosses = map[string]time.Time{}
 	}
-	w.sharedLosses[t.Worker] = w.s.LeaseTime()
+	w.sharedLosses[t.Worker] = w.clock.now()
 	return true, nil
 }
 

@@ -16,14 +16,14 @@ import (
 
 // This file handles a blob (a job's input or output) that the disk has lost. The table names lists the
 // references from jobs, by row number n, to blobs. A small blob is inline, in the table contents.
-// A task is a program job's attempts and blob hashes. w.paired reports whether this node has a peer.
+// A task is a program job's attempts and blob hashes.
 
 func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	onDisk := map[jobs.Value]bool{}
 	for sum := range s.files.All() {
 		onDisk[sum] = true
 	}
-	sums, err := sqlrows.Collect(ctx, s.w.conn.QueryContext, fileSumsSQL, sqlrows.Column[[]byte], content.SmallBytes)
+	sums, err := sqlrows.Collect(ctx, s.w.db.conn.QueryContext, fileSumsSQL, sqlrows.Column[[]byte], content.SmallBytes)
 	if err != nil {
 		return fmt.Errorf("list referenced blobs: %w", err)
 	}
@@ -56,7 +56,7 @@ func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, inRow int64, isD
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0
-		rows, err := w.rowsThatLost(jobs.Value(sum), inRow)
+		rows, err := w.refs.rowsThatLost(jobs.Value(sum), inRow)
 		if err != nil {
 			return err
 		}
@@ -65,15 +65,15 @@ func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, inRow int64, isD
 		}
 		for _, rowN := range rows {
 			n++
-			if w.paired() {
-				if parked, err := w.parkOwn(rowN, jobs.Value(sum)); parked || err != nil {
+			if w.peer.paired() {
+				if parked, err := w.merge.parkOwn(rowN, jobs.Value(sum)); parked || err != nil {
 					if err != nil {
 						return err
 					}
 					continue
 				}
 			}
-			if err := w.recordBlobLoss(rowN, sum); err != nil {
+			if err := w.jobs.recordBlobLoss(rowN, sum); err != nil {
 				return err
 			}
 		}
@@ -83,15 +83,15 @@ func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, inRow int64, isD
 }
 
 // rowsThatLost returns the rows whose blob is still lost: it may have been uploaded or fetched meanwhile.
-func (w *writer) rowsThatLost(sum jobs.Value, inRow int64) (rows []int64, _ error) {
+func (w *refWriter) rowsThatLost(sum jobs.Value, inRow int64) (rows []int64, _ error) {
 	isIntact, err := w.isIntact(sum)
 	if err == nil && !isIntact {
-		rows, err = sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum[:])
+		rows, err = sqlrows.Collect(context.Background(), w.db.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum[:])
 	}
 	if err != nil {
 		return nil, err
 	}
-	t, _, err := w.taskOf(inRow)
+	t, _, err := w.tasks.get(inRow)
 	if t.hasLost(sum) && !slices.Contains(rows, inRow) {
 		rows = append(rows, inRow)
 	}
@@ -99,28 +99,28 @@ func (w *writer) rowsThatLost(sum jobs.Value, inRow int64) (rows []int64, _ erro
 }
 
 // isIntact reports whether a blob is on this node, and deletes a damaged inline blob.
-func (w *writer) isIntact(sum jobs.Value) (bool, error) {
-	if h, exists := w.s.files.Hold(sum); exists {
-		w.holds = append(w.holds, h)
+func (w *refWriter) isIntact(sum jobs.Value) (bool, error) {
+	if h, exists := w.blobs.files.Hold(sum); exists {
+		w.held = append(w.held, h)
 		return true, nil
 	}
 	var b []byte
-	switch err := w.once.scan(&b, inlineBlobSQL, sum[:]); {
+	switch err := w.db.scan(&b, inlineBlobSQL, sum[:]); {
 	case err == sql.ErrNoRows:
 		return false, nil
 	case err != nil || sha512.Sum512(b) == sum:
 		return true, err
 	}
-	return false, w.once.exec("DELETE FROM contents WHERE sum = ?", sum[:])
+	return false, w.db.exec("DELETE FROM contents WHERE sum = ?", sum[:])
 }
 
 // recordBlobLoss handles a lost blob of row n: an open job fails, a completed job loses its output.
-func (w *writer) recordBlobLoss(n int64, sum []byte) error {
-	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
+func (w *jobWriter) recordBlobLoss(n int64, sum []byte) error {
+	r, err := scanRow(w.db.conn.QueryRowContext(context.Background(), rowByNSQL, n))
 	if err != nil {
 		return err
 	}
-	t, found, err := w.taskOf(n)
+	t, found, err := w.tasks.get(n)
 	if err != nil || !found {
 		return err
 	}
@@ -130,32 +130,32 @@ func (w *writer) recordBlobLoss(n int64, sum []byte) error {
 	} else if bytes.Equal(t.input, sum) {
 		what = "its input "
 	}
-	reason := what + w.s.describeDamage(jobs.Content{Sum: jobs.Value(sum)})
-	if !w.paired() { // otherwise the job has failed, and CacheInputs may yet fetch the blob from the peer
-		w.s.raiseAlarm(r.job.ID, reason)
+	reason := what + w.blobs.describeDamage(jobs.Content{Sum: jobs.Value(sum)})
+	if !w.peer.paired() { // otherwise the job has failed, and CacheInputs may yet fetch the blob from the peer
+		w.blobs.raiseAlarm(r.job.ID, reason)
 	}
 	if !r.job.Ended() {
 		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
-			return j.Fail(reason+": submit it again", w.stamp())
+			return j.Fail(reason+": submit it again", w.rows.stamp())
 		}); err != nil {
 			return err
 		}
-		if t, _, err = w.taskOf(n); err != nil {
+		if t, _, err = w.tasks.get(n); err != nil {
 			return err
 		}
 	}
 	if bytes.Equal(t.output, sum) {
 		t.OutputLoss = reason
-		if err := w.saveTask(&t); err != nil {
+		if err := w.tasks.save(&t); err != nil {
 			return err
 		}
 		_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}
 	t.Due = time.Time{} // no blobs are left to expire
-	w.noteUncached(&r.job)
-	if err := w.dropAllRefs(&t); err != nil {
+	w.refs.noteUncached(&r.job)
+	if err := w.refs.dropAll(&t); err != nil {
 		return err
 	}
-	return w.saveTask(&t)
+	return w.tasks.save(&t)
 }

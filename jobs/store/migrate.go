@@ -31,7 +31,7 @@ var migrations = sync.OnceValue(func() []string {
 })
 
 // migrate brings the schema from version to the newest, one transaction a step.
-func (w *writer) migrate(ctx context.Context, version int) error {
+func (w *writeConn) migrate(ctx context.Context, version int) error {
 	for i := version; i < len(migrations()); i++ {
 		tx, err := w.conn.BeginTx(ctx, nil)
 		if err != nil {

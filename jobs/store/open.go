@@ -146,9 +146,7 @@ func (s *Store) open(ctx context.Context) error {
 		_ = db.Close() // the error that matters is err
 		return damaged(path, err)
 	}
-	s.w = writer{s: s, db: db, conn: conn, cache: make(map[jobs.ID]row), prefetched: make(map[jobs.ID]row)}
-	s.w.once.w = &s.w
-	s.w.arrived = make(map[jobs.Value][]byte)
+	s.w.db.pool, s.w.db.conn = db, conn
 	if err := s.w.start(ctx, path, version); err != nil {
 		return err
 	}
@@ -160,8 +158,7 @@ func (s *Store) open(ctx context.Context) error {
 	if _, err := s.prepared(getSQL); err != nil {
 		return damaged(path, err)
 	}
-	s.publish()
-	if err := errors.Join(s.loadTicketKeys(ctx), s.w.loadParked(ctx), s.openBlobs(ctx), s.recheckAllParked(ctx), s.findUncached(ctx)); err != nil {
+	if err := errors.Join(s.loadTicketKeys(ctx), s.w.parked.load(ctx), s.openBlobs(ctx), s.recheckAllParked(ctx), s.findUncached(ctx)); err != nil {
 		return damaged(path, err)
 	}
 	return damaged(path, s.startScrub(ctx))
@@ -245,28 +242,35 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 
 // start migrates the file, reads the heads and commits the boot.
 func (w *writer) start(ctx context.Context, path string, version int) error {
-	if sync, err := w.int(ctx, "PRAGMA synchronous"); err != nil {
+	if sync, err := w.db.int(ctx, "PRAGMA synchronous"); err != nil {
 		return damaged(path, err)
 	} else if sync != 2 && w.s.opt.DSN == "" {
 		return fmt.Errorf("open database %s: synchronous is %d, must be 2 (FULL): an acknowledged job would not be on the disk", path, sync)
 	}
 	var err error
-	if w.checkpointAt, err = w.int(ctx, "PRAGMA wal_autocheckpoint"); err != nil {
+	if w.wal.checkpointAt, err = w.db.int(ctx, "PRAGMA wal_autocheckpoint"); err != nil {
 		return damaged(path, err)
 	}
-	if _, err := w.conn.ExecContext(ctx, "PRAGMA wal_autocheckpoint = 0"); err != nil { // see checkpoint
+	if _, err := w.db.conn.ExecContext(ctx, "PRAGMA wal_autocheckpoint = 0"); err != nil { // see checkpoint
 		return damaged(path, err)
 	}
 	for _, step := range []func(context.Context) error{
-		func(ctx context.Context) error { return w.migrate(ctx, version) }, w.prepare, w.load, w.loadKinds, w.findObsoleteRows, w.newBoot, w.numberOldEnds, w.regroupFailures,
+		func(ctx context.Context) error { return w.db.migrate(ctx, version) },
+		func(ctx context.Context) error { return w.db.prepare(ctx, w.s.opt.Node) },
+		func(ctx context.Context) error { return w.s.release.load(ctx, w.db) },
+		w.peer.load, w.tallies.load, w.kinds.load, w.counts.load, w.rows.load, w.tasks.load, w.refs.load, w.floor.load,
+		w.newBoot, w.rows.numberOldEnds, w.tallies.regroupFailures,
 	} {
 		if err := step(ctx); err != nil {
 			return damaged(path, err)
 		}
 	}
+	for _, c := range []txCache{w.floor, w.kinds, w.counts, w.rows, w.peer} {
+		c.commit() // publishes what was loaded
+	}
 	// After an unclean stop the WAL may still hold data that a purge overwrote.
-	w.truncate = true
-	w.truncateWAL(ctx)
+	w.wal.hasPurged = true
+	w.wal.truncate(ctx)
 	return w.s.Err()
 }
 
@@ -285,7 +289,7 @@ func (w *writer) newBoot(ctx context.Context) error {
 	if _, err := rand.Read(ticketKey[:]); err != nil {
 		return fmt.Errorf("generate the ticket key: %w", err)
 	}
-	tx, err := w.conn.BeginTx(ctx, nil)
+	tx, err := w.db.conn.BeginTx(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("commit boot: %w", err)
 	}
@@ -310,7 +314,7 @@ func (w *writer) newBoot(ctx context.Context) error {
 		{"INSERT INTO meta (k, v) VALUES ('ticket_key', ?) ON CONFLICT DO NOTHING", []any{ticketKey[:]}},
 		{"INSERT INTO meta (k, v) VALUES ('clean', 0) ON CONFLICT (k) DO UPDATE SET v = 0", nil},
 		{"INSERT INTO boots (boot, start_lseq, start_rseq, started_at) VALUES (?, ?, ?, ?)",
-			[]any{s.boot[:], w.lseq + 1, w.rseq + 1, micros(s.opt.Now())}},
+			[]any{s.boot[:], w.rows.lseq + 1, w.rows.rseq + 1, micros(s.opt.Now())}},
 		{"DELETE FROM boots WHERE n <= (SELECT max(n) FROM boots) - ?", []any{bootsKept}},
 	} {
 		if _, err := tx.ExecContext(ctx, q.sql, q.args...); err != nil {
@@ -321,11 +325,11 @@ func (w *writer) newBoot(ctx context.Context) error {
 		return fmt.Errorf("commit boot: %w", err)
 	}
 	var id []byte
-	if err := w.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'store_id'").Scan(&id); err != nil {
+	if err := w.db.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'store_id'").Scan(&id); err != nil {
 		return fmt.Errorf("read store id: %w", err)
 	}
 	copy(s.id[:], id)
-	s.chain, err = w.readChain(ctx)
+	s.chain, err = w.db.readChain(ctx)
 	return err
 }
 
@@ -341,12 +345,12 @@ func (s *Store) Close() error {
 		return errors.Join(err, s.lock.Close())
 	}
 	var err error
-	if s.w.conn != nil && s.Err() == nil {
-		s.w.truncateWAL(context.Background()) // SQLite's own, at the end, does not report a failed fsync
+	if s.w.db.conn != nil && s.Err() == nil {
+		s.w.wal.truncate(context.Background()) // SQLite's own, at the end, does not report a failed fsync
 		err = s.Err()
 	}
-	if s.w.conn != nil && s.Err() == nil && !s.unchecked.Load() {
-		_, err = s.w.conn.ExecContext(context.Background(), "UPDATE meta SET v = 1 WHERE k = 'clean'")
+	if s.w.db.conn != nil && s.Err() == nil && !s.unchecked.Load() {
+		_, err = s.w.db.conn.ExecContext(context.Background(), "UPDATE meta SET v = 1 WHERE k = 'clean'")
 		err = explain("mark the store closed", err)
 	}
 	return errors.Join(err, s.closeFiles())
@@ -360,14 +364,14 @@ func (s *Store) closeFiles() error {
 	if s.read != nil {
 		errs = append(errs, s.read.Close())
 	}
-	for _, stmt := range s.w.prepared {
+	for _, stmt := range s.w.db.prepared {
 		errs = append(errs, stmt.Close())
 	}
-	if s.w.conn != nil {
-		errs = append(errs, s.w.conn.Close())
+	if s.w.db.conn != nil {
+		errs = append(errs, s.w.db.conn.Close())
 	}
-	if s.w.db != nil {
-		errs = append(errs, s.w.db.Close())
+	if s.w.db.pool != nil {
+		errs = append(errs, s.w.db.pool.Close())
 	}
 	return errors.Join(append(errs, s.lock.Close())...)
 }

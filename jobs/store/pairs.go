@@ -23,30 +23,30 @@ const (
 )
 
 // recordPair records that every result which the peer numbers up to rcov under boot
-// is among the results that this node has numbered so far.
-func (w *writer) recordPair(boot jobs.ID, rcov jobs.RSeq) error {
+// is among the results that this node has numbered up to head.
+func (w *peerWriter) recordPair(boot jobs.ID, rcov, head jobs.RSeq) error {
 	ctx := context.Background()
 	var own, was int64
 	var lastBoot []byte
-	switch err := w.stmts.lastPair.QueryRowContext(ctx).Scan(&own, &lastBoot, &was); {
+	switch err := w.db.stmts.lastPair.QueryRowContext(ctx).Scan(&own, &lastBoot, &was); {
 	case err == sql.ErrNoRows:
 	case err != nil:
 		return err
 	case string(lastBoot) == string(boot[:]) && was >= int64(rcov):
 		return nil
 	}
-	if _, err := w.stmts.savePair.ExecContext(ctx, int64(w.rseq), boot[:], int64(rcov)); err != nil {
+	if _, err := w.db.stmts.savePair.ExecContext(ctx, int64(head), boot[:], int64(rcov)); err != nil {
 		return err
 	}
 	if w.pairs++; w.pairs%newestPairs != 0 {
 		return nil
 	}
-	n, err := w.int(ctx, "SELECT count(*) FROM rcovs")
+	n, err := w.db.int(ctx, "SELECT count(*) FROM rcovs")
 	if err != nil || n <= maxPairs {
 		return err
 	}
 	// Every second one except the newest is deleted, so old ones become ever sparser.
-	_, err = w.conn.ExecContext(ctx, `
+	_, err = w.db.conn.ExecContext(ctx, `
 DELETE FROM rcovs WHERE own_rseq IN (
   SELECT own_rseq FROM (SELECT own_rseq, row_number() OVER (ORDER BY own_rseq DESC) AS age FROM rcovs) WHERE age > ?1 AND age % 2 = 0)`, newestPairs)
 	return err

@@ -48,7 +48,7 @@ const prefetchSQL = `SELECT ` + plainColumns + ` FROM jobs WHERE id IN (?, ?, ?,
 
 // lookAhead reads the uncached plain rows that the open transaction is about to change. The rows are
 // valid until changed, or until the op ends.
-func (w *writer) lookAhead(facts []Fact) error {
+func (w *rowWriter) lookAhead(facts []Fact) error {
 	var args [prefetchRows]any
 	n := 0
 	for i := range facts {
@@ -68,9 +68,9 @@ func (w *writer) lookAhead(facts []Fact) error {
 	return nil
 }
 
-func (w *writer) prefetch(ids []any) error {
+func (w *rowWriter) prefetch(ids []any) error {
 	query := func(ctx context.Context, _ string, args ...any) (*sql.Rows, error) {
-		return w.stmts.near.QueryContext(ctx, args...)
+		return w.db.stmts.near.QueryContext(ctx, args...)
 	}
 	return sqlrows.Each(context.Background(), query, prefetchSQL, func(from scanner) error {
 		r, plain, err := scanPlain(from)
@@ -122,7 +122,7 @@ func isCompletion(old, r *row) bool {
 
 // deferEnds calls f, and writes the completions that f makes in groups. A statement of f that reads the
 // table jobs must call flush first, as get does.
-func (w *writer) deferEnds(f func() error) error {
+func (w *rowWriter) deferEnds(f func() error) error {
 	w.defersEnds = true
 	err := f()
 	w.defersEnds = false
@@ -134,16 +134,16 @@ func (w *writer) deferEnds(f func() error) error {
 }
 
 // endOne writes a single completion.
-func (w *writer) endOne(c *completion) error {
+func (w *rowWriter) endOne(c *completion) error {
 	var space [endArgs]any
-	if err := w.exec(w.stmts.endOne, 1, c.appendArgs(space[:0])...); err != nil {
+	if err := w.db.update(w.db.stmts.endOne, 1, c.appendArgs(space[:0])...); err != nil {
 		return fmt.Errorf("job %s at lseq %d: %w", c.r.job.ID, c.was, err)
 	}
 	return nil
 }
 
 // flush writes the deferred completions.
-func (w *writer) flush() error {
+func (w *rowWriter) flush() error {
 	put := w.deferredEnds
 	w.deferredEnds = w.deferredEnds[:0]
 	for len(put) >= endRows {
@@ -151,7 +151,7 @@ func (w *writer) flush() error {
 		for i := range put[:endRows] {
 			args = put[i].appendArgs(args)
 		}
-		if err := w.exec(w.stmts.end, endRows, args...); err != nil {
+		if err := w.db.update(w.db.stmts.end, endRows, args...); err != nil {
 			return err
 		}
 		put = put[endRows:]

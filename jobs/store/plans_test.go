@@ -107,7 +107,7 @@ func TestPlans(t *testing.T) {
 // plan returns the lines of EXPLAIN QUERY PLAN.
 func plan(t *testing.T, s *Store, query string) string {
 	t.Helper()
-	rows, err := s.w.conn.QueryContext(context.Background(), "EXPLAIN QUERY PLAN "+query, make([]any, params(query))...)
+	rows, err := s.w.db.conn.QueryContext(context.Background(), "EXPLAIN QUERY PLAN "+query, make([]any, params(query))...)
 	if err != nil {
 		t.Fatalf("%s: %v", query, err)
 	}
@@ -166,12 +166,12 @@ func TestPragmas(t *testing.T) {
 		"cache_spill": "4000", // SQLite would read a multiple of 256 as "off"
 	} {
 		var got string
-		if err := s.w.conn.QueryRowContext(t.Context(), "PRAGMA "+pragma).Scan(&got); err != nil || got != want {
+		if err := s.w.db.conn.QueryRowContext(t.Context(), "PRAGMA "+pragma).Scan(&got); err != nil || got != want {
 			t.Errorf("writer: %s is %s (%v), want %s", pragma, got, err, want)
 		}
 	}
-	if s.w.checkpointAt != 1000 {
-		t.Errorf("the log is moved at %d pages, want 1000", s.w.checkpointAt)
+	if s.w.wal.checkpointAt != 1000 {
+		t.Errorf("the log is moved at %d pages, want 1000", s.w.wal.checkpointAt)
 	}
 	var conns []*sql.Conn
 	for range readers {

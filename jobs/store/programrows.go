@@ -39,14 +39,14 @@ func (r *row) isAsSubmitted() bool {
 }
 
 // execInsert numbers rows and inserts them. Unless there is only one, all must be as submitted.
-func (w *writer) execInsert(rows []row) (sql.Result, error) {
+func (w *rowWriter) execInsert(rows []row) (sql.Result, error) {
 	ctx := context.Background()
 	if r := &rows[0]; !r.isAsSubmitted() {
 		r.lseq = w.lseq + 1
 		if hasRSeq(&r.job) {
 			r.rseq = w.rseq + 1
 		}
-		return w.stmts.receive.ExecContext(ctx, receiveArgs(nil, r)...)
+		return w.db.stmts.receive.ExecContext(ctx, receiveArgs(nil, r)...)
 	}
 	args := make([]any, 0, 10*len(rows))
 	for i := range rows {
@@ -55,7 +55,7 @@ func (w *writer) execInsert(rows []row) (sql.Result, error) {
 		args = append(args, j.ID[:], j.V1[:], int64(j.Priority), j.Origin, micros(j.CreatedAt), textIf(j.Owner != "", j.Owner),
 			j.Kind, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash())
 	}
-	stmt, err := w.once.stmt(ctx, insertSubmittedSQL(len(rows)))
+	stmt, err := w.db.stmt(ctx, insertSubmittedSQL(len(rows)))
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (w *writer) execInsert(rows []row) (sql.Result, error) {
 
 // insertProgramRows inserts up to maxGroup rows with one statement, and sets their numbers. If an ID
 // exists already, it inserts none. The caller must pass the rows to keepRow in order, or call dropRows.
-func (w *writer) insertProgramRows(rows []row) (areNew bool, err error) {
+func (w *rowWriter) insertProgramRows(rows []row) (areNew bool, err error) {
 	res, err := w.execInsert(rows)
 	if err != nil {
 		return false, err
@@ -84,16 +84,15 @@ func (w *writer) insertProgramRows(rows []row) (areNew bool, err error) {
 }
 
 // keepRow makes a row of insertProgramRows part of the transaction. The caller must add its task.
-func (w *writer) keepRow(r *row) error {
-	w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
-	w.inserted(*r)
-	if r.n > w.lastTask {
+func (w *jobWriter) keepRow(r *row) error {
+	w.rows.keep(r)
+	if r.n > w.tasks.lastTask {
 		return nil
 	}
 	return w.deleteTask(r.n) // an external tool may have deleted the row with this number, and left its task
 }
 
 // dropRows deletes the rows of insertProgramRows that were not passed to keepRow.
-func (w *writer) dropRows() error {
-	return w.once.exec("DELETE FROM jobs WHERE lseq > ?", int64(w.lseq))
+func (w *rowWriter) dropRows() error {
+	return w.db.exec("DELETE FROM jobs WHERE lseq > ?", int64(w.lseq))
 }

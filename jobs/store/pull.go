@@ -72,12 +72,20 @@ const oldestSQL = `
 SELECT id, result, iterations, done_at, lseq FROM jobs
 WHERE ` + isPullable + ` AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
 
+// pullWriter finds the oldest results and marks them as pulled.
+type pullWriter struct {
+	db    *writeConn
+	jobs  *jobWriter
+	opt   *Options
+	holds *Holds
+}
+
 // oldest returns up to want results of the homes that take accepts, each home's oldest first, and the
 // newest lseq. The caller must hold or mark the results, which later scans skip.
-func (w *writer) oldest(owner string, want int, homes []string, take func(jobs.ID) bool) (got []jobs.Result, last jobs.LSeq, err error) {
+func (w *pullWriter) oldest(owner string, want int, homes []string, take func(jobs.ID) bool) (got []jobs.Result, last jobs.LSeq, err error) {
 	for _, home := range homes {
 		of := homeOf{home, owner}
-		at, generation := w.s.holds.position(of)
+		at, generation := w.holds.position(of)
 		for limit, more := want-len(got)+1, true; more && len(got) < want; limit *= 2 {
 			var seen int
 			if seen, at, err = w.oldestOf(of, at, limit, func(r jobs.Result, l jobs.LSeq) bool {
@@ -93,19 +101,19 @@ func (w *writer) oldest(owner string, want int, homes []string, take func(jobs.I
 			}
 			more = seen == limit
 		}
-		w.s.holds.moveTo(of, at, generation)
+		w.holds.moveTo(of, at, generation)
 	}
 	return got, last, nil
 }
 
 // oldestOf calls f with a home's results from an instant on, until f returns false, and returns the
 // number accepted and the instant of the last.
-func (w *writer) oldestOf(of homeOf, from int64, limit int, f func(jobs.Result, jobs.LSeq) bool) (seen int, at int64, err error) {
+func (w *pullWriter) oldestOf(of homeOf, from int64, limit int, f func(jobs.Result, jobs.LSeq) bool) (seen int, at int64, err error) {
 	query, args := byOwner(of.owner, oldestSQL, ownedOldestSQL, of.home, from, limit)
 	var scan resultScanner
 	var lseq jobs.LSeq
 	at = from
-	err = w.eachRow(query, func(row scanner) error {
+	err = w.db.eachRow(query, func(row scanner) error {
 		r, err := scan.withSeq(row, &lseq)
 		if err != nil || !f(r, lseq) {
 			return cmp.Or(err, sqlrows.ErrStop)
@@ -128,7 +136,7 @@ func (s *ResultQueue) Consume(ctx context.Context, owner string, top int, key st
 		var got []jobs.Result
 		left := top - len(out)
 		err := s.write(ctx, max(min(left, consumeSlice), 1), func(w *writer) (err error) {
-			got, whole, err = w.consume(owner, left, hash, homes)
+			got, whole, err = w.pulls.consume(owner, left, hash, homes)
 			return err
 		})
 		if err != nil {
@@ -148,10 +156,10 @@ func (s *ResultQueue) Consume(ctx context.Context, owner string, top int, key st
 }
 
 // pull marks a row as handed out by this node.
-func (w *writer) pull(j jobs.Job) (jobs.Job, bool) {
+func (w *pullWriter) pull(j jobs.Job) (jobs.Job, bool) {
 	j, changed := j.Pull()
 	if changed {
-		j, _ = j.Rehome(w.s.opt.Node)
+		j, _ = j.Rehome(w.opt.Node)
 	}
 	return j, changed
 }
@@ -187,11 +195,11 @@ ON CONFLICT (key) DO UPDATE SET whole = ?3, ids = CAST(ids || ?4 AS BLOB)`
 
 // consume marks a slice of at most left results as pulled, and reports whether the slice was the last.
 // Results delivered under hash before, by any call, count towards left.
-func (w *writer) consume(owner string, left int, hash []byte, homes []string) (got []jobs.Result, whole bool, err error) {
+func (w *pullWriter) consume(owner string, left int, hash []byte, homes []string) (got []jobs.Result, whole bool, err error) {
 	ctx := context.Background()
 	if hash != nil {
 		var before int
-		switch err := w.conn.QueryRowContext(ctx, pullSQL, hash).Scan(&whole, &before); {
+		switch err := w.db.conn.QueryRowContext(ctx, pullSQL, hash).Scan(&whole, &before); {
 		case err != nil && err != sql.ErrNoRows:
 			return nil, false, err
 		case whole:
@@ -200,19 +208,19 @@ func (w *writer) consume(owner string, left int, hash []byte, homes []string) (g
 		left -= before
 	}
 	want := min(left, consumeSlice)
-	if got, _, err = w.oldest(owner, want, homes, func(id jobs.ID) bool { return !w.s.holds.Held(id) }); err != nil {
+	if got, _, err = w.oldest(owner, want, homes, func(id jobs.ID) bool { return !w.holds.Held(id) }); err != nil {
 		return nil, false, err
 	}
 	ids := make([]byte, 0, 16*len(got))
 	for _, r := range got {
-		if _, _, _, err := w.change(r.ID, w.pull); err != nil {
+		if _, _, _, err := w.jobs.change(r.ID, w.pull); err != nil {
 			return nil, false, err
 		}
 		ids = append(ids, r.ID[:]...)
 	}
 	whole = len(got) < want || want == left
 	if hash != nil {
-		if _, err := w.conn.ExecContext(ctx, noteSQL, hash, micros(w.s.opt.Now()), whole, ids); err != nil {
+		if _, err := w.db.conn.ExecContext(ctx, noteSQL, hash, micros(w.opt.Now()), whole, ids); err != nil {
 			return nil, false, err
 		}
 	}

@@ -45,7 +45,7 @@ func (s *ResultQueue) Hold(ctx context.Context, owner string, top int, others ..
 			if s.Renew(h.N) {
 				allowed = min(want, s.holds.room(s.opt.Now())) // asking for more than can be held would scan all results
 			}
-			got, last, err = w.oldest(owner, allowed, homes, func(id jobs.ID) bool { return s.holds.Take(h.N, id) })
+			got, last, err = w.pulls.oldest(owner, allowed, homes, func(id jobs.ID) bool { return s.holds.Take(h.N, id) })
 			return err
 		})
 		if err != nil {
@@ -71,7 +71,7 @@ func (s *ResultQueue) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []
 		if err := s.write(ctx, len(slice), func(w *writer) error {
 			absent = absent[:0]
 			for _, id := range slice {
-				r, found, _, err := w.change(id, jobs.Job.Pull)
+				r, found, _, err := w.jobs.change(id, jobs.Job.Pull)
 				if err != nil {
 					return err
 				}
@@ -121,10 +121,10 @@ func (s *ResultQueue) NotePull(ctx context.Context, owner, key string, ids []job
 	}
 	hash := pullHash(owner, key)
 	err = s.write(ctx, 1, func(w *writer) (err error) {
-		if _, err := w.conn.ExecContext(context.Background(), noteListSQL, hash, micros(s.opt.Now()), raw, replace); err != nil {
+		if _, err := w.db.conn.ExecContext(context.Background(), noteListSQL, hash, micros(s.opt.Now()), raw, replace); err != nil {
 			return err
 		}
-		l, err = scanList(w.conn.QueryRowContext(context.Background(), listSQL, hash))
+		l, err = scanList(w.db.conn.QueryRowContext(context.Background(), listSQL, hash))
 		return err
 	})
 	return l, err

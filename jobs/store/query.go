@@ -60,11 +60,6 @@ func (s *core) eachRow(ctx context.Context, query string, f func(scanner) error,
 	return sqlrows.Each(ctx, s.query, query, f, args...)
 }
 
-// eachRow calls f for each row of a query in the open transaction.
-func (w *writer) eachRow(query string, f func(scanner) error, args ...any) error {
-	return sqlrows.Each(context.Background(), w.conn.QueryContext, query, f, args...)
-}
-
 // readError explains an error of a read, and stops the store if the file is damaged.
 func (s *core) readError(doing string, err error) error {
 	if err == nil || err == sql.ErrNoRows {

@@ -61,7 +61,7 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 	_, err := s.Record(s.t.Context(), facts)
 	s.must(err)
 	s.must(s.write(s.t.Context(), 1, func(w *writer) error {
-		_, err := w.expire(time.Now().Add(time.Hour))
+		_, err := w.jobs.expire(time.Now().Add(time.Hour))
 		return err
 	}))
 }
@@ -83,8 +83,8 @@ func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
 	s.expire(batch[:3]...) // k0 has another job
 	var stored int
 	s.must(s.read.QueryRowContext(t.Context(), "SELECT count(*) FROM kinds").Scan(&stored))
-	if want := share - 2; stored != want || len(s.w.kinds) != want || len(s.Kinds()) != want {
-		t.Errorf("%d kinds are stored, %d cached and %d listed, want %d", stored, len(s.w.kinds), len(s.Kinds()), want)
+	if want := share - 2; stored != want || len(s.w.kinds.byKind) != want || len(s.Kinds()) != want {
+		t.Errorf("%d kinds are stored, %d cached and %d listed, want %d", stored, len(s.w.kinds.byKind), len(s.Kinds()), want)
 	}
 	s.want("", s.order("ann", "new", ""))
 }

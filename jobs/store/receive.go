@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -35,13 +36,13 @@ func (s *core) Reading() jobs.Reading { return *s.reading.Load() }
 // SetPeer stores the peer's name and non-empty addresses. The cursor stays.
 func (s *Replica) SetPeer(ctx context.Context, node, api, gossip string) error {
 	return s.write(ctx, 1, func(w *writer) error {
-		r := w.reading
+		r := w.peer.reading
 		if r.Peer != node {
 			r = jobs.Reading{Peer: node, Amnesia: true}
-			if _, err := w.conn.ExecContext(context.Background(), "DELETE FROM peers"); err != nil { // only one peer is stored, or the next start might read the other
+			if _, err := w.db.conn.ExecContext(context.Background(), "DELETE FROM peers"); err != nil { // only one peer is stored, or the next start might read the other
 				return err
 			}
-			if err := w.abandonParked(); err != nil {
+			if err := w.merge.abandonParked(); err != nil {
 				return err
 			}
 		}
@@ -51,30 +52,54 @@ func (s *Replica) SetPeer(ctx context.Context, node, api, gossip string) error {
 		if gossip != "" {
 			r.Gossip = gossip
 		}
-		if r == w.reading {
+		if r == w.peer.reading {
 			return nil
 		}
-		return w.saveReading(r)
+		return w.peer.save(r)
 	})
 }
+
+// peerWriter stores who the peer is, and how far this node has read its feed and its results.
+type peerWriter struct {
+	db        *writeConn
+	opt       *Options
+	peerClock *atomic.Int64
+	published *atomic.Pointer[jobs.Reading]
+
+	reading jobs.Reading // including the open transaction
+	savedAt time.Time    // when reading was last written
+	pairs   int          // written since the start
+}
+
+func (w *peerWriter) commit() {
+	if r := w.published.Load(); r == nil || *r != w.reading {
+		w.published.Store(new(w.reading))
+	}
+}
+
+func (w *peerWriter) rollback() { w.reading, w.savedAt = *w.published.Load(), time.Time{} }
+
+// paired reports whether the node has a peer. Only then are briefs prepared; a new peer reads from the
+// disk.
+func (w *peerWriter) paired() bool { return w.reading.Peer != "" }
 
 const saveReadingSQL = `
 INSERT INTO peers (node, boot, at, seen_head, back_at, back_to, amnesia, api, gossip) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 ON CONFLICT (node) DO UPDATE SET boot = ?2, at = ?3, seen_head = ?4, back_at = ?5, back_to = ?6, amnesia = ?7, api = ?8, gossip = ?9`
 
-func (w *writer) saveReading(r jobs.Reading) error {
+func (w *peerWriter) save(r jobs.Reading) error {
 	c := r.Cursor
-	_, err := w.stmts.saveReading.ExecContext(context.Background(), r.Peer, blobIf(c.Boot != jobs.ID{}, c.Boot[:]), int64(c.At),
+	_, err := w.db.stmts.saveReading.ExecContext(context.Background(), r.Peer, blobIf(c.Boot != jobs.ID{}, c.Boot[:]), int64(c.At),
 		int64(c.SeenHead), int64(c.BackAt), int64(c.BackTo), r.Amnesia, r.API, r.Gossip)
-	w.reading, w.readingSaved = r, w.s.opt.Now()
+	w.reading, w.savedAt = r, w.opt.Now()
 	return err
 }
 
-// loadReading reads the peer that the last start stored.
-func (w *writer) loadReading(ctx context.Context) error {
+// load reads the peer that the last start stored.
+func (w *peerWriter) load(ctx context.Context) error {
 	r := &w.reading
 	var boot []byte
-	err := w.conn.QueryRowContext(ctx, "SELECT node, boot, at, seen_head, back_at, back_to, amnesia, api, gossip FROM peers").Scan(
+	err := w.db.conn.QueryRowContext(ctx, "SELECT node, boot, at, seen_head, back_at, back_to, amnesia, api, gossip FROM peers").Scan(
 		&r.Peer, &boot, &r.Cursor.At, &r.Cursor.SeenHead, &r.Cursor.BackAt, &r.Cursor.BackTo, &r.Amnesia, &r.API, &r.Gossip)
 	if err == sql.ErrNoRows {
 		return nil
@@ -95,24 +120,24 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 	var changed []jobs.Changed
 	err := s.write(ctx, len(c.Rows)+1, func(w *writer) error {
 		changed = nil
-		_, w.isCurrentChunk = w.reading.Take(c)
-		if c.Peer != w.reading.Peer {
-			return fmt.Errorf("received a chunk from node %q, but the peer is %q", c.Peer, w.reading.Peer)
+		_, w.merge.isCurrentChunk = w.peer.reading.Take(c)
+		if c.Peer != w.peer.reading.Peer {
+			return fmt.Errorf("received a chunk from node %q, but the peer is %q", c.Peer, w.peer.reading.Peer)
 		}
-		if err := w.learnFloor(c.Floor); err != nil {
+		if err := w.floor.learn(c.Floor); err != nil {
 			return err
 		}
-		from := len(w.changed)
-		if err := w.deferEnds(func() error { return w.receive(c.Rows, c.Boot) }); err != nil {
+		from := len(w.rows.changed)
+		if err := w.rows.deferEnds(func() error { return w.merge.receive(c.Rows, c.Boot) }); err != nil {
 			return err
 		}
-		if w.isCurrentChunk && !c.More {
-			if err := w.failObsoleteRows(); err != nil {
+		if w.merge.isCurrentChunk && !c.More {
+			if err := w.floor.failObsoleteRows(); err != nil {
 				return err
 			}
 		}
-		changed = append(changed, w.changed[from:]...)
-		return w.advance(c)
+		changed = append(changed, w.rows.changed[from:]...)
+		return w.merge.advance(c)
 	})
 	if err != nil {
 		return nil, err
@@ -126,33 +151,59 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 	return changed, nil
 }
 
+// mergeWriter merges the peer's rows with the local ones, and parks those that lack a blob.
+type mergeWriter struct {
+	db            *writeConn
+	peer          *peerWriter
+	kinds         *kindWriter
+	rows          *rowWriter
+	tasks         *taskWriter
+	refs          *refWriter
+	parked        *parkedWriter
+	jobs          *jobWriter
+	floor         *floorWriter
+	opt           *Options
+	clock         *leaseClock
+	conflicts     *atomic.Int64
+	disagreements *atomic.Int64
+	blobs         *Blobs
+	tickets       *Leases
+	retention     *retention
+
+	isCurrentChunk bool // the chunk being applied is not a late duplicate
+
+	// lostRow is set once this boot has parked a local row. The peer does not send back rows received
+	// from this boot, so from then on every version applied here is sent to the peer.
+	lostRow bool
+}
+
 // advance moves the cursor over the peer's feed, and records up to where this
 // node has its results.
-func (w *writer) advance(c jobs.Chunk) error {
-	r, moved := w.reading.Take(c)
+func (w *mergeWriter) advance(c jobs.Chunk) error {
+	r, moved := w.peer.reading.Take(c)
 	if !moved {
 		return nil
 	}
-	if len(c.Rows) == 0 && r.Amnesia == w.reading.Amnesia && w.s.opt.Now().Sub(w.readingSaved).Abs() < idleCursor {
-		w.reading = r
+	if len(c.Rows) == 0 && r.Amnesia == w.peer.reading.Amnesia && w.opt.Now().Sub(w.peer.savedAt).Abs() < idleCursor {
+		w.peer.reading = r
 		return nil
 	}
-	if err := w.saveReading(r); err != nil || !c.HasRCov || w.hasParkedResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that switches nodes would skip parked results
+	if err := w.peer.save(r); err != nil || !c.HasRCov || w.parked.hasResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that switches nodes would skip parked results
 		return err
 	}
-	return w.recordPair(c.Boot, c.RCov)
+	return w.peer.recordPair(c.Boot, c.RCov, w.rows.rseq)
 }
 
 // receive merges rows from the peer's boot with the local ones.
-func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
-	floor, _ := w.s.Floor()
+func (w *mergeWriter) receive(rows []jobs.Row, boot jobs.ID) error {
+	floor, _ := w.retention.Floor()
 	var started []jobs.ID // program jobs that this node probably has
 	for i := range rows {
 		if b := rows[i].Brief; b != nil && !b.Run.IsZero() {
 			started = append(started, rows[i].Job.ID)
 		}
 	}
-	if err := w.prefetchTasks(started); err != nil {
+	if err := w.tasks.prefetch(started); err != nil {
 		return err
 	}
 	for len(rows) > 0 {
@@ -174,7 +225,7 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 }
 
 // receiveHashJobs merges consecutive rows of hash jobs. New rows are inserted in groups of eight.
-func (w *writer) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.Time) error {
+func (w *mergeWriter) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.Time) error {
 	fresh := make([]row, 0, insertRows)
 	for i := range rows {
 		in := &rows[i]
@@ -184,17 +235,17 @@ func (w *writer) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.Time)
 			}
 			fresh = fresh[:0]
 		}
-		old, known := w.cache[in.Job.ID]
+		old, known := w.rows.cache[in.Job.ID]
 		if known {
 			if err := w.mergeRow(old, *in, boot, floor); err != nil {
 				return err
 			}
 			continue
 		}
-		a := jobs.ReceiveAt(nil, *in, floor, w.stamp)
+		a := jobs.ReceiveAt(nil, *in, floor, w.rows.stamp)
 		if a.Ignored {
 			// It may exist all the same, ended and not yet dropped, or open.
-			old, found, err := w.get(in.Job.ID)
+			old, found, err := w.rows.get(in.Job.ID)
 			if err != nil {
 				return err
 			}
@@ -223,80 +274,17 @@ func (w *writer) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.Time)
 
 // insertReceived inserts rows that are probably new, and merges any that already
 // exist. came contains the same rows as received.
-func (w *writer) insertReceived(fresh []row, came []jobs.Row, boot jobs.ID, floor time.Time) error {
+func (w *mergeWriter) insertReceived(fresh []row, came []jobs.Row, boot jobs.ID, floor time.Time) error {
 	for len(fresh) > 0 {
 		n := 1
 		if len(fresh) >= insertRows {
 			n = insertRows
 		}
-		some := fresh[:n]
+		known, err := w.rows.insertUnknown(fresh[:n])
+		if err != nil {
+			return err
+		}
 		fresh = fresh[n:]
-		plain := !slices.ContainsFunc(some, func(r row) bool { return !r.plain() })
-		stmt := w.stmts.receive
-		switch {
-		case plain && n > 1:
-			stmt = w.stmts.receivePlain8
-		case plain:
-			stmt = w.stmts.receivePlain
-		case n > 1:
-			stmt = w.stmts.receive8
-		}
-		first, firstR := w.lseq, w.rseq
-		var space [insertRows * 31]any
-		args := space[:0]
-		for i := range some {
-			r := &some[i]
-			j := &r.job
-			w.lseq++
-			r.lseq = w.lseq
-			if j.Rank == jobs.Completed {
-				w.rseq++
-				r.rseq = w.rseq
-			}
-			if plain {
-				args = append(args, j.ID[:], j.V1[:], int64(j.Iterations), int64(j.Priority), j.Origin, micros(j.CreatedAt), j.Home,
-					int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash(), textIf(j.Owner != "", j.Owner))
-				continue
-			}
-			args = receiveArgs(args, r)
-		}
-		res, err := stmt.ExecContext(context.Background(), args...)
-		if err != nil {
-			return err
-		}
-		inserted, err := res.RowsAffected()
-		if err != nil {
-			return err
-		}
-		last, err := res.LastInsertId()
-		if err != nil {
-			return err
-		}
-		if int(inserted) == len(some) { // the rows of one statement get consecutive numbers
-			for i, r := range some {
-				r.n = last - int64(len(some)-1-i)
-				w.inserted(r)
-			}
-			continue
-		}
-		w.lseq, w.rseq = first, firstR // the numbers assigned after the last new row are reused
-		if err := w.flush(); err != nil {
-			return err
-		}
-		var known []row
-		for _, r := range some {
-			there, err := scanRow(w.stmts.get.QueryRowContext(context.Background(), r.job.ID[:]))
-			if err != nil {
-				return err
-			}
-			if there.lseq != r.lseq {
-				known = append(known, there)
-				continue
-			}
-			r.n = there.n
-			w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
-			w.inserted(r)
-		}
 		for _, there := range known {
 			for k := len(came) - 1; k >= 0; k-- {
 				if came[k].Job.ID == there.job.ID {
@@ -309,6 +297,77 @@ func (w *writer) insertReceived(fresh []row, came []jobs.Row, boot jobs.ID, floo
 		}
 	}
 	return nil
+}
+
+// insertUnknown inserts 1 or insertRows rows from the peer, and returns the stored rows of the IDs
+// that exist already.
+func (w *rowWriter) insertUnknown(some []row) ([]row, error) {
+	plain := !slices.ContainsFunc(some, func(r row) bool { return !r.plain() })
+	stmt := w.db.stmts.receive
+	switch {
+	case plain && len(some) > 1:
+		stmt = w.db.stmts.receivePlain8
+	case plain:
+		stmt = w.db.stmts.receivePlain
+	case len(some) > 1:
+		stmt = w.db.stmts.receive8
+	}
+	first, firstR := w.lseq, w.rseq
+	var space [insertRows * 31]any
+	args := space[:0]
+	for i := range some {
+		r := &some[i]
+		j := &r.job
+		w.lseq++
+		r.lseq = w.lseq
+		if j.Rank == jobs.Completed {
+			w.rseq++
+			r.rseq = w.rseq
+		}
+		if plain {
+			args = append(args, j.ID[:], j.V1[:], int64(j.Iterations), int64(j.Priority), j.Origin, micros(j.CreatedAt), j.Home,
+				int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash(), textIf(j.Owner != "", j.Owner))
+			continue
+		}
+		args = receiveArgs(args, r)
+	}
+	res, err := stmt.ExecContext(context.Background(), args...)
+	if err != nil {
+		return nil, err
+	}
+	inserted, err := res.RowsAffected()
+	if err != nil {
+		return nil, err
+	}
+	last, err := res.LastInsertId()
+	if err != nil {
+		return nil, err
+	}
+	if int(inserted) == len(some) { // the rows of one statement get consecutive numbers
+		for i, r := range some {
+			r.n = last - int64(len(some)-1-i)
+			w.inserted(r)
+		}
+		return nil, nil
+	}
+	w.lseq, w.rseq = first, firstR // the numbers assigned after the last new row are reused
+	if err := w.flush(); err != nil {
+		return nil, err
+	}
+	var known []row
+	for _, r := range some {
+		there, err := scanRow(w.db.stmts.get.QueryRowContext(context.Background(), r.job.ID[:]))
+		if err != nil {
+			return nil, err
+		}
+		if there.lseq != r.lseq {
+			known = append(known, there)
+			continue
+		}
+		r.n = there.n
+		w.keep(&r)
+	}
+	return known, nil
 }
 
 // receiveArgs appends the arguments of receiveSQL for one row.
@@ -334,7 +393,7 @@ func markOf(j *jobs.Job) int64 {
 }
 
 // mergeRow merges a row from the peer into the local one.
-func (w *writer) mergeRow(old row, in jobs.Row, boot jobs.ID, floor time.Time) error {
+func (w *mergeWriter) mergeRow(old row, in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if old.job.Kind != "" { // a hash job and a program job share a key
 		return w.receiveTask(in, boot, floor)
 	}
@@ -343,17 +402,17 @@ func (w *writer) mergeRow(old row, in jobs.Row, boot jobs.ID, floor time.Time) e
 	return w.applyArrival(old, in, a, boot, false)
 }
 
-func (w *writer) applyArrival(old row, in jobs.Row, a jobs.Arrival, boot jobs.ID, copied bool) error {
+func (w *mergeWriter) applyArrival(old row, in jobs.Row, a jobs.Arrival, boot jobs.ID, copied bool) error {
 	if jobs.Conflict(old.job, in.Job) {
 		if err := w.conflict(old.job, in.Job, a.Row.Job); err != nil {
 			return err
 		}
 	}
 	if jobs.Disagree(old.job, in.Job) || jobs.Diverge(old.job, in.Job) {
-		w.s.disagreements.Add(1)
-		w.s.opt.Log.Error("two different values for one job: one worker of the pair is broken", "job", in.Job.ID, "ended", in.Job.Ended())
-		if w.s.opt.OnDisagree != nil {
-			w.s.opt.OnDisagree(old.job, in.Job, a.Row.Job)
+		w.disagreements.Add(1)
+		w.opt.Log.Error("two different values for one job: one worker of the pair is broken", "job", in.Job.ID, "ended", in.Job.Ended())
+		if w.opt.OnDisagree != nil {
+			w.opt.OnDisagree(old.job, in.Job, a.Row.Job)
 		}
 		if a.Row.Job.Ended() { // in the same commit, or a crash would leave one value and no doubt about it
 			if err := w.doubt(Doubt{ID: in.Job.ID, Disputed: true}); err != nil {
@@ -368,11 +427,11 @@ func (w *writer) applyArrival(old row, in jobs.Row, a jobs.Arrival, boot jobs.ID
 	if a.Echo {
 		r.via = boot
 	}
-	return w.put(old, &r, copied)
+	return w.jobs.put(old, &r, copied)
 }
 
 // conflict stores the row that lost the merge of two different works.
-func (w *writer) conflict(a, b, kept jobs.Job) error {
+func (w *mergeWriter) conflict(a, b, kept jobs.Job) error {
 	loser := a
 	if a.V1 == kept.V1 && a.Iterations == kept.Iterations {
 		loser = b
@@ -381,14 +440,14 @@ func (w *writer) conflict(a, b, kept jobs.Job) error {
 	if err != nil {
 		return fmt.Errorf("keep the row that lost a conflict: %w", err)
 	}
-	res, err := w.conn.ExecContext(context.Background(), "INSERT INTO conflicts (id, v1, iterations, seen_at, row) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING",
-		loser.ID[:], loser.V1[:], int64(loser.Iterations), micros(w.s.opt.Now()), string(text))
+	res, err := w.db.conn.ExecContext(context.Background(), "INSERT INTO conflicts (id, v1, iterations, seen_at, row) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING",
+		loser.ID[:], loser.V1[:], int64(loser.Iterations), micros(w.opt.Now()), string(text))
 	if err != nil {
 		return err
 	}
 	if n, err := res.RowsAffected(); err == nil && n > 0 {
-		w.s.conflicts.Add(1)
-		w.s.opt.Log.Warn("one Idempotency-Key was used for different work on the two nodes: the smaller is kept", "job", loser.ID)
+		w.conflicts.Add(1)
+		w.opt.Log.Warn("one Idempotency-Key was used for different work on the two nodes: the smaller is kept", "job", loser.ID)
 	}
 	return nil
 }
@@ -402,21 +461,21 @@ func (s *Replica) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.R
 	}
 	err = s.write(ctx, len(rows), func(w *writer) error {
 		changed, ignored = nil, 0
-		if boot != w.reading.Cursor.Boot {
+		if boot != w.peer.reading.Cursor.Boot {
 			ignored = len(rows)
 			return nil
 		}
-		floor, promise := w.s.Floor()
-		from := len(w.changed)
+		floor, promise := s.Floor()
+		from := len(w.rows.changed)
 		for _, in := range rows {
 			if jobs.Broken(jobs.RuleCopyParksNothing) && in.Job.Kind != "" {
-				return w.receiveTask(in, boot, floor)
+				return w.merge.receiveTask(in, boot, floor)
 			}
 			if in.Job.Kind != "" { // gossip does not carry blobs
 				ignored++
 				continue
 			}
-			old, found, err := w.get(in.Job.ID)
+			old, found, err := w.rows.get(in.Job.ID)
 			if err != nil {
 				return err
 			}
@@ -430,21 +489,21 @@ func (s *Replica) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.R
 			case a.Ignored:
 				ignored++
 			case found:
-				err = w.applyArrival(old, in, a, boot, true)
+				err = w.merge.applyArrival(old, in, a, boot, true)
 			default:
 				r := row{job: a.Row.Job, ext: a.Row.Ext}
 				if a.Echo {
 					r.via = boot
 				}
-				if err = w.insertReceived([]row{r}, rows, boot, floor); err == nil {
-					w.changed[len(w.changed)-1].Copy = true
+				if err = w.merge.insertReceived([]row{r}, rows, boot, floor); err == nil {
+					w.rows.changed[len(w.rows.changed)-1].Copy = true
 				}
 			}
 			if err != nil {
 				return err
 			}
 		}
-		changed = append(changed, w.changed[from:]...)
+		changed = append(changed, w.rows.changed[from:]...)
 		return nil
 	})
 	return changed, ignored, err

@@ -128,20 +128,20 @@ func (s *Leases) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error
 	hasFailed := false
 	err := s.write(ctx, 2, func(w *writer) error {
 		hasFailed = false
-		row, found, err := w.get(id)
+		row, found, err := w.rows.get(id)
 		if err != nil || !found || row.job.Ended() {
 			return err
 		}
-		t, found, err := w.taskOf(row.n)
+		t, found, err := w.tasks.get(row.n)
 		if err != nil || !found || t.Phase == jobs.Leased && t.Attempt != r.Attempt {
 			return err
 		}
-		now, reason := w.stamp(), fmt.Sprintf("%v: %s", jobs.ErrOutputWait, r.Reason)
+		now, reason := w.rows.stamp(), fmt.Sprintf("%v: %s", jobs.ErrOutputWait, r.Reason)
 		if t.Phase == jobs.Leased {
 			t.Task = t.Fail(now, reason, true)
 		}
 		t.Phase, hasFailed = jobs.Over, true
-		_, err = w.failTask(&t, row, reason, now)
+		_, err = w.leases.failTask(&t, row, reason, now)
 		return err
 	})
 	if err == nil && hasFailed {

@@ -119,12 +119,12 @@ func (r *registrySnapshot) add(row scanner) error {
 	return err
 }
 
-// publishRegistry invalidates the cache if the commit changed rows of the reserved kind (kindsOld), or if
+// publishRegistry invalidates the cache if the commit changed rows of the reserved kind, or if
 // the store has just opened with such rows. Any job may now be leasable, so the empty readyKind announces all.
-func (w *writer) publishRegistry(kind string) {
-	if _, changed := w.kindsOld[kind]; changed || !w.s.kindList.isLoaded && w.kinds[kind].Total() > 0 {
-		w.s.registryVersion.Add(1)
-		w.readyKinds[readyKind{}] = true
+func (w *kindWriter) publishRegistry(kind string) {
+	if _, changed := w.old[kind]; changed || !w.list.isLoaded && w.byKind[kind].Total() > 0 {
+		w.registryVersion.Add(1)
+		w.ready[readyKind{}] = true
 	}
 }
 

@@ -17,19 +17,12 @@ type releaseFlags struct {
 
 const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
 
-// flag reads a boolean from the table meta. An absent key is false.
-func (w *writer) flag(ctx context.Context, key string) (isSet bool, err error) {
-	err = w.conn.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM meta WHERE k = ? AND v)", key).Scan(&isSet)
-	return isSet, wrap("read "+key, err)
-}
-
-func (w *writer) loadReleaseFlags(ctx context.Context) error {
-	f := &w.s.release
+func (f *releaseFlags) load(ctx context.Context, db *writeConn) error {
 	for key, to := range map[string]*atomic.Bool{
 		"older_peer": &f.olderPeer, "peer_contents": &f.peerContents, "peer_schedules": &f.peerSchedules, "has_schedules": &f.hasSchedules,
 		"peer_ticket_terms": &f.peerTicketTerms,
 	} {
-		isSet, err := w.flag(ctx, key)
+		isSet, err := db.flag(ctx, key)
 		if err != nil {
 			return err
 		}
@@ -39,7 +32,7 @@ func (w *writer) loadReleaseFlags(ctx context.Context) error {
 }
 
 func (s *Replica) saveFlag(ctx context.Context, key string, to *atomic.Bool, value bool) error {
-	err := s.write(ctx, 1, func(w *writer) error { return w.once.exec(replaceMetaSQL, key, value) })
+	err := s.write(ctx, 1, func(w *writer) error { return w.db.exec(replaceMetaSQL, key, value) })
 	if err == nil {
 		to.Store(value)
 	}
@@ -83,10 +76,10 @@ func (s *Replica) NotePeerTicketTerms(ctx context.Context, reads bool) error {
 func (s *Replica) HasSchedules() bool { return s.release.hasSchedules.Load() }
 
 // noteSchedules records a new task for HasSchedules.
-func (w *writer) noteSchedules(t *taskRow) error {
-	if w.addsSchedules || w.s.HasSchedules() || !jobs.NeedsSchedules(t.kind, t.RunAt, t.MaxBackoff) {
+func (w *taskWriter) noteSchedules(t *taskRow) error {
+	if w.addsSchedules || w.release.hasSchedules.Load() || !jobs.NeedsSchedules(t.kind, t.RunAt, t.MaxBackoff) {
 		return nil
 	}
 	w.addsSchedules = true
-	return w.once.exec(replaceMetaSQL, "has_schedules", true)
+	return w.db.exec(replaceMetaSQL, "has_schedules", true)
 }

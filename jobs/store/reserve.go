@@ -20,8 +20,8 @@ func (s *Blobs) isInReserve() (share int64, ok bool) {
 }
 
 // bytesOf returns the size of the blobs that count against the share of a client.
-func (w *writer) bytesOf(owner string) int64 {
-	return w.s.blobUsage[owner] + w.used[owner] + w.s.uploads.bytes(owner)
+func (w *refWriter) bytesOf(owner string) int64 {
+	return w.usage[owner] + w.used[owner] + w.uploads.bytes(owner)
 }
 
 func errReserve(owner string, have, share int64) error {
@@ -30,11 +30,11 @@ func errReserve(owner string, have, share int64) error {
 }
 
 // checkReserve returns an error if a job of owner may not keep an output that has been received.
-func (w *writer) checkReserve(owner string, output jobs.Content) error {
+func (w *refWriter) checkReserve(owner string, output jobs.Content) error {
 	if owner == "" || output.Size <= content.SmallBytes { // small blobs are in the database
 		return nil
 	}
-	share, ok := w.s.isInReserve()
+	share, ok := w.blobs.isInReserve()
 	have := w.bytesOf(owner)
 	if !ok || have+output.Size <= share {
 		return nil
@@ -63,8 +63,8 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 			job = new(jobs.Job)
 			id, _ := s.TicketJob(ticket) // Report refuses an invalid ticket
 			if err := s.write(ctx, 1, func(w *writer) error {
-				row, _, err := w.get(id)
-				*job, have = row.job, w.bytesOf(row.job.Owner)
+				row, _, err := w.rows.get(id)
+				*job, have = row.job, w.refs.bytesOf(row.job.Owner)
 				return err
 			}); err != nil {
 				return 0, err

@@ -12,30 +12,32 @@ import (
 // or fail while the peer's feed is read to its end.
 func (s *Replica) HasObsoleteRows() bool { return s.hasObsoleteRows.Load() }
 
-// learnFloor stores the peer's floor. Open rows below it become obsolete.
-func (w *writer) learnFloor(floor time.Time) error {
-	if hasRisen, err := w.setFloor(floor); !hasRisen {
+// learn stores the peer's floor. Open rows below it become obsolete.
+func (w *floorWriter) learn(floor time.Time) error {
+	if hasRisen, err := w.set(floor); !hasRisen {
 		return err
 	}
-	return w.findObsoleteRows(context.Background())
+	return w.findObsoleteRows()
 }
 
-func (w *writer) findObsoleteRows(context.Context) error {
+func (w *floorWriter) findObsoleteRows() error {
 	oldest, err := w.oldestOpen()
-	if oldest > 0 && oldest < w.s.floor.Load() {
+	if oldest > 0 && oldest < w.retention.floor.Load() {
 		w.noteObsoleteRows()
 	}
 	return err
 }
 
 // noteObsoleteRows takes effect before the commit, so that no obsolete row is leased.
-func (w *writer) noteObsoleteRows() {
+func (w *floorWriter) noteObsoleteRows() {
 	w.hasObsoleteRows = true
-	w.s.hasObsoleteRows.Store(true)
+	w.retention.hasObsoleteRows.Store(true)
 }
 
+func (w *floorWriter) publishObsoleteRows() { w.retention.hasObsoleteRows.Store(w.hasObsoleteRows) }
+
 // failObsoleteRows fails the rows that are still obsolete at the end of the peer's feed: the peer lacks them.
-func (w *writer) failObsoleteRows() error {
+func (w *floorWriter) failObsoleteRows() error {
 	if !w.hasObsoleteRows {
 		return nil
 	}
@@ -43,10 +45,10 @@ func (w *writer) failObsoleteRows() error {
 	failed := 0
 	err := w.changeBelowFloor(func(j jobs.Job) jobs.Job {
 		failed++
-		return j.FailObsolete(w.stamp())
+		return j.FailObsolete(w.rows.stamp())
 	})
 	if failed > 0 && err == nil {
-		w.s.opt.Log.Warn("this node was restored from an old backup; open jobs that the peer no longer has are marked as failed", "jobs", failed)
+		w.opt.Log.Warn("this node was restored from an old backup; open jobs that the peer no longer has are marked as failed", "jobs", failed)
 	}
 	return err
 }
@@ -57,7 +59,7 @@ const MarkRestoredLossesSQL = `INSERT OR IGNORE INTO meta (k, v) VALUES ('restor
 
 // findRestoredLosses handles the small blobs that a restored backup lacks.
 func (s *Blobs) findRestoredLosses(ctx context.Context) error {
-	marks, err := s.w.int(ctx, "SELECT count(*) FROM meta WHERE k = 'restored_losses'")
+	marks, err := s.w.db.int(ctx, "SELECT count(*) FROM meta WHERE k = 'restored_losses'")
 	if err != nil || marks == 0 {
 		return err
 	}
@@ -78,6 +80,6 @@ func (s *Blobs) findRestoredLosses(ctx context.Context) error {
 		}
 	}
 	return s.write(ctx, 1, func(w *writer) error {
-		return w.once.exec("DELETE FROM meta WHERE k = 'restored_losses'")
+		return w.db.exec("DELETE FROM meta WHERE k = 'restored_losses'")
 	})
 }

@@ -24,10 +24,10 @@ func (s *Leases) RevokeLeases(ctx context.Context, isQuarantined func(worker str
 	for some := range slices.Chunk(leased, dueSlice) {
 		err := s.write(ctx, len(some), func(w *writer) error {
 			for _, n := range some {
-				t, found, err := w.taskOf(n)
+				t, found, err := w.tasks.get(n)
 				if err == nil && found && t.Phase == jobs.Leased && isQuarantined(t.Worker) {
 					t.Task = t.Revoke(s.LeaseTime())
-					err = w.saveAndReplicate(&t)
+					err = w.tasks.saveAndReplicate(&t)
 				}
 				if err != nil {
 					return err

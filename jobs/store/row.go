@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -59,11 +60,10 @@ func scanRow(r scanner) (row, error) {
 		created, gcAfter         int64
 		done, rseq               sql.NullInt64
 		failure, owner, kind     sql.NullString
-		verified, pulled, purged bool
 		rank, priority, mark     uint8
 	)
 	err := r.Scan(&w.n, &id, &v1, &j.Iterations, &priority, &j.Origin, &created, &gcAfter, &rank, &result, &failure,
-		&verified, &done, &pulled, &purged, &j.Checkpoint.Done, &ck, &j.Attempts, &j.Lost, &j.OwnEpoch, &j.Home, &w.lseq, &rseq, &w.ext,
+		&j.Verified, &done, &j.Pulled, &j.Purged, &j.Checkpoint.Done, &ck, &j.Attempts, &j.Lost, &j.OwnEpoch, &j.Home, &w.lseq, &rseq, &w.ext,
 		&owner, &j.Restarts, &j.Retries, &kind, &mark, &kept)
 	if err != nil {
 		return row{}, err
@@ -72,9 +72,12 @@ func scanRow(r scanner) (row, error) {
 	copy(j.V1[:], v1)
 	copy(j.Result[:], result)
 	copy(j.Checkpoint.Value[:], ck)
-	j.Priority, j.Rank, j.Err = priority, jobs.Rank(rank), failure.String
-	j.CreatedAt, j.GCAfter, j.DoneAt = instant(created), instant(gcAfter), instant(done.Int64)
-	j.Verified, j.Pulled, j.Purged = verified, pulled, purged
+	j.Priority = priority
+	j.Rank = jobs.Rank(rank)
+	j.Err = failure.String
+	j.CreatedAt = instant(created)
+	j.GCAfter = instant(gcAfter)
+	j.DoneAt = instant(done.Int64)
 	j.Owner, j.Kind = owner.String, kind.String
 	j.Missing, j.Expired = mark == 1, mark == 2
 	w.rseq = jobs.RSeq(rseq.Int64)
@@ -110,59 +113,86 @@ func sameKept(a, b *jobs.Job) bool {
 	return a.Keep == b.Keep && a.ResumedFrom == b.ResumedFrom && a.Rungs == b.Rungs
 }
 
-// statements are the writer's prepared statements.
-type statements struct {
-	insertOpen, insertOpen8 *sql.Stmt
-	insertDone, insertDone8 *sql.Stmt
-	get, near               *sql.Stmt
-	update, replace         *sql.Stmt
-	end, endOne             *sql.Stmt
-	saveCounts              *sql.Stmt
-	saveOwner, dropOwner    *sql.Stmt
-	receive, receive8       *sql.Stmt
-	receivePlain            *sql.Stmt
-	receivePlain8           *sql.Stmt
-	saveReading             *sql.Stmt
-	lastPair, savePair      *sql.Stmt
-	updateLease, updateTask *sql.Stmt
-	owns, renumber          *sql.Stmt
+// heads are positions as of the last commit.
+type heads struct {
+	committed atomic.Int64 // latest position in the replication feed (lseq)
+	results   atomic.Int64 // latest position in the completion order of results (rseq)
+	purged    atomic.Int64 // lseq of the newest commit with a purge
 }
 
-// prepare prepares every statement once.
-func (w *writer) prepare(ctx context.Context) error {
-	node := w.s.opt.Node
-	for _, p := range []struct {
-		to  **sql.Stmt
-		sql string
-	}{
-		{&w.begin, "BEGIN IMMEDIATE"}, {&w.commit, "COMMIT"}, {&w.rollback, "ROLLBACK"},
-		{&w.walSize, "PRAGMA wal_checkpoint(NOOP)"}, {&w.checkpointWAL, "PRAGMA wal_checkpoint(PASSIVE)"},
-		{&w.stmts.insertOpen, insertOpenSQL(node, 1)}, {&w.stmts.insertOpen8, insertOpenSQL(node, insertRows)},
-		{&w.stmts.insertDone, insertDoneSQL(node, 1)}, {&w.stmts.insertDone8, insertDoneSQL(node, insertRows)},
-		{&w.stmts.get, getSQL}, {&w.stmts.near, prefetchSQL}, {&w.stmts.update, updateSQL}, {&w.stmts.replace, replaceSQL},
-		{&w.stmts.end, endSQL}, {&w.stmts.endOne, endOneSQL},
-		{&w.stmts.saveCounts, saveCountsSQL}, {&w.stmts.saveOwner, saveOwnerSQL}, {&w.stmts.dropOwner, dropOwnerSQL},
-		{&w.stmts.receive, receiveSQL(1)}, {&w.stmts.receive8, receiveSQL(insertRows)},
-		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
-		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
-		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL},
-		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL},
-	} {
-		stmt, err := w.conn.PrepareContext(ctx, p.sql)
-		if err != nil {
-			return fmt.Errorf("%s: %w", p.sql, err)
-		}
-		*p.to = stmt
-		w.prepared = append(w.prepared, stmt)
+// Head returns the newest lseq committed.
+func (s *core) Head() jobs.LSeq { return jobs.LSeq(s.committed.Load()) }
+
+// ResultsHead returns the newest rseq committed.
+func (s *core) ResultsHead() jobs.RSeq { return jobs.RSeq(s.results.Load()) }
+
+// rowWriter numbers, caches and writes the rows of the table jobs. It knows nothing of tasks.
+type rowWriter struct {
+	db     *writeConn
+	counts *countWriter
+	opt    *Options
+	heads  *heads
+
+	lseq          jobs.LSeq
+	rseq          jobs.RSeq
+	last          int64           // microseconds of the newest stamp issued
+	lastCommitted int64           // last as of the last commit
+	cache         map[jobs.ID]row // rows not ended, coherent with the database
+	prefetched    map[jobs.ID]row // rows of the open transaction, read by lookAhead
+	defersEnds    bool            // completions may be deferred until flush
+	deferredEnds  []completion
+	changed       []jobs.Changed // by the latest transaction
+	purging       bool           // the latest transaction has a purge
+}
+
+func (w *rowWriter) load(ctx context.Context) error {
+	w.cache, w.prefetched = map[jobs.ID]row{}, map[jobs.ID]row{}
+	err := w.db.conn.QueryRowContext(ctx, `
+SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM meta WHERE k = 'lseq_high'), 0), coalesce((SELECT max(start_lseq) - 1 FROM boots), 0)),
+       max(coalesce((SELECT max(rseq) FROM jobs WHERE rseq IS NOT NULL), 0), coalesce((SELECT v FROM meta WHERE k = 'rseq_high'), 0), coalesce((SELECT max(start_rseq) - 1 FROM boots), 0)),
+       max(coalesce((SELECT max(created_at) FROM jobs), 0), coalesce((SELECT done_at FROM jobs WHERE rseq IS NOT NULL ORDER BY rseq DESC LIMIT 1), 0))`).Scan(&w.lseq, &w.rseq, &w.last)
+	return wrap("read heads", err)
+}
+
+func (w *rowWriter) begin() { w.changed, w.purging = w.changed[:0], false }
+
+func (w *rowWriter) commit() {
+	if w.purging {
+		w.heads.purged.Store(int64(w.lseq))
 	}
-	return nil
+	w.heads.committed.Store(int64(w.lseq))
+	w.heads.results.Store(int64(w.rseq))
+	w.lastCommitted = w.last
+}
+
+func (w *rowWriter) rollback() {
+	w.lseq = jobs.LSeq(w.heads.committed.Load())
+	w.rseq = jobs.RSeq(w.heads.results.Load())
+	w.last = w.lastCommitted
+	clear(w.cache)
+}
+
+// stamp returns an instant at which no job of this node was enqueued or
+// completed: the clock's, or the next microsecond if the clock has not advanced
+// or has gone back.
+func (w *rowWriter) stamp() time.Time {
+	w.last = max(w.last+1, micros(w.opt.Now()))
+	return instant(w.last)
+}
+
+// stampAfter makes all further stamps later than t, in microseconds.
+func (w *rowWriter) stampAfter(t int64) { w.last = max(w.last, t) }
+
+// saveHighs stores the heads and the highest deleted rseq, so that no number is assigned again.
+func (w *rowWriter) saveHighs(deleted int64) error {
+	return w.db.exec(highsSQL, int64(w.lseq), int64(w.rseq), deleted)
 }
 
 const getSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE id = ?`
 
 // get returns the row of id as the open transaction sees it. The second result
 // is false if there is none.
-func (w *writer) get(id jobs.ID) (row, bool, error) {
+func (w *rowWriter) get(id jobs.ID) (row, bool, error) {
 	if r, ok := w.cache[id]; ok {
 		return r, true, nil
 	}
@@ -174,7 +204,7 @@ func (w *writer) get(id jobs.ID) (row, bool, error) {
 			return row{}, false, err
 		}
 	}
-	r, err := scanRow(w.stmts.get.QueryRowContext(context.Background(), id[:]))
+	r, err := scanRow(w.db.stmts.get.QueryRowContext(context.Background(), id[:]))
 	if err == sql.ErrNoRows {
 		return row{}, false, nil
 	}
@@ -199,24 +229,8 @@ WHERE n = ? AND lseq = ?`
 // renumberSQL moves an unchanged row to the end of the feed, and rewrites no other index.
 const renumberSQL = `UPDATE OR ROLLBACK jobs SET lseq = ?, via = ?, rhash = ? WHERE n = ? AND lseq = ?`
 
-// change applies a fact to the row of id. It returns the row after it, whether
-// there is one, and whether the fact changed it.
-func (w *writer) change(id jobs.ID, fact func(jobs.Job) (jobs.Job, bool)) (r row, found, changed bool, err error) {
-	old, found, err := w.get(id)
-	if err != nil || !found {
-		return row{}, false, false, err
-	}
-	now, changed := fact(old.job)
-	if !changed {
-		return old, true, false, nil
-	}
-	r = row{job: now, n: old.n, ext: old.ext}
-	err = w.put(old, &r, false)
-	return r, true, err == nil, err
-}
-
-// put replaces old by r, with the next sequence numbers.
-func (w *writer) put(old row, r *row, copied bool) error {
+// replace writes r over old, with the next sequence numbers. Only jobWriter calls it.
+func (w *rowWriter) replace(old, r *row) error {
 	w.lseq++
 	r.lseq, r.rseq = w.lseq, old.rseq
 	now, was := &r.job, &old.job
@@ -230,63 +244,37 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	if now.Purged {
 		r.ext = nil
 	}
-	ctx := context.Background()
 	if old.rseq > 0 && r.rseq != old.rseq { // its number is never assigned again
-		if _, err := w.conn.ExecContext(ctx, highsSQL, int64(w.lseq), int64(w.rseq), 0); err != nil {
+		if err := w.saveHighs(0); err != nil {
 			return err
 		}
 	}
 	if now.Purged && !was.Purged {
 		w.purging = true
-		if _, err := w.conn.ExecContext(ctx, "DELETE FROM conflicts WHERE id = ?", now.ID[:]); err != nil {
+		if _, err := w.db.conn.ExecContext(context.Background(), "DELETE FROM conflicts WHERE id = ?", now.ID[:]); err != nil {
 			return err
 		}
 	}
 	var err error
 	switch {
 	case now.Kind != "" && now.Rank == jobs.Open && *now == *was && bytes.Equal(old.ext, r.ext): // only the task has changed
-		err = w.exec(w.stmts.renumber, 1, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), now.Hash(), r.n, int64(old.lseq))
-	case !isCompletion(&old, r):
-		err = w.update(old.lseq, *r, sameCreation(&old, r))
+		err = w.db.update(w.db.stmts.renumber, 1, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), now.Hash(), r.n, int64(old.lseq))
+	case !isCompletion(old, r):
+		err = w.update(old.lseq, *r, sameCreation(old, r))
 	case w.defersEnds:
-		if w.deferredEnds = append(w.deferredEnds, completion{*r, old.lseq}); len(w.deferredEnds) == endRows {
+		w.deferredEnds = append(w.deferredEnds, completion{*r, old.lseq})
+		if len(w.deferredEnds) == endRows {
 			err = w.flush()
 		}
 	default:
 		err = w.endOne(&completion{*r, old.lseq})
 	}
-	if err != nil {
-		return err
-	}
-	if (now.Kind != "" || was.Kind != "") && !w.taskSynced {
-		if err := w.syncTask(was, now, r.n); err != nil {
-			return err
-		}
-	}
-	if now.Kind != "" {
-		if err := w.retally(was.Rank, now, r.n); err != nil {
-			return err
-		}
-	}
-	w.count(*was, *now)
-	w.remember(*r)
-	full, err := w.withBrief(r)
-	if err != nil {
-		return err
-	}
-	w.changed = append(w.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
-	if r.via == (jobs.ID{}) {
-		delete(w.unreplicated, r.n)
-		if !jobs.Broken(jobs.RuleLookAgain) {
-			w.markForRecheck(now.ID)
-		}
-	}
-	return nil
+	return err
 }
 
 // update writes the mutable columns of a row, on the condition that the lseq still equals was. born
 // means that the columns set at creation are unchanged, as in most updates.
-func (w *writer) update(was jobs.LSeq, r row, born bool) error {
+func (w *rowWriter) update(was jobs.LSeq, r row, born bool) error {
 	j := &r.job
 	var space [32]any
 	args := append(space[:0], int64(j.Rank),
@@ -294,27 +282,14 @@ func (w *writer) update(was jobs.LSeq, r row, born bool) error {
 		intIf(j.Rank != jobs.Open, micros(j.DoneAt)), micros(j.GCAfter), j.Pulled,
 		int64(j.Checkpoint.Done), blobIf(j.Checkpoint.Done > 0, j.Checkpoint.Value[:]), int64(j.Attempts), int64(j.Lost),
 		int64(r.lseq), intIf(r.rseq > 0, int64(r.rseq)), j.Hash(), blobIf(r.via != jobs.ID{}, r.via[:]))
-	stmt := w.stmts.update
+	stmt := w.db.stmts.update
 	if !born {
-		stmt = w.stmts.replace
+		stmt = w.db.stmts.replace
 		args = append(args, blobIf(!j.Purged, j.V1[:]), int64(j.Iterations), int64(j.Priority), j.Origin, micros(j.CreatedAt),
 			j.Purged, int64(j.OwnEpoch), j.Home, blobIf(len(r.ext) > 0, r.ext), keptOf(j), textIf(j.Owner != "", j.Owner), int64(j.Restarts), int64(j.Retries), textIf(j.Kind != "", j.Kind), markOf(j))
 	}
-	if err := w.exec(stmt, 1, append(args, r.n, int64(was))...); err != nil {
+	if err := w.db.update(stmt, 1, append(args, r.n, int64(was))...); err != nil {
 		return fmt.Errorf("job %s at lseq %d: %w", j.ID, was, err)
-	}
-	return nil
-}
-
-// exec runs an UPDATE that must change want rows. There is no other writer, so
-// another number means that the writer's cache is wrong.
-func (w *writer) exec(stmt *sql.Stmt, want int64, args ...any) error {
-	res, err := stmt.ExecContext(context.Background(), args...)
-	if err != nil {
-		return err
-	}
-	if n, err := res.RowsAffected(); err != nil || n != want {
-		return fmt.Errorf("%d rows changed, want %d (%v)", n, want, err)
 	}
 	return nil
 }
@@ -328,7 +303,7 @@ func sameCreation(a, b *row) bool {
 }
 
 // remember caches a row that will change again, so that it need not be read.
-func (w *writer) remember(r row) {
+func (w *rowWriter) remember(r row) {
 	delete(w.prefetched, r.job.ID)
 	if r.job.Ended() || len(r.job.Rungs) > maxCachedRungs {
 		delete(w.cache, r.job.ID)
@@ -338,6 +313,8 @@ func (w *writer) remember(r row) {
 		w.cache[r.job.ID] = r
 	}
 }
+
+func (w *rowWriter) forget(id jobs.ID) { delete(w.cache, id) }
 
 func blobIf(ok bool, b []byte) any {
 	if !ok {

@@ -61,18 +61,18 @@ func (s *core) scrub() error {
 		}
 		for len(stale) > 0 {
 			n := min(len(stale), wipePages)
-			if err := s.write(ctx, n, func(w *writer) error { return w.wipe(stale[:n]) }); err != nil {
+			if err := s.write(ctx, n, func(w *writer) error { return w.db.wipe(stale[:n]) }); err != nil {
 				return err
 			}
 			stale = stale[n:]
 		}
 	}
 	err := s.write(ctx, 1, func(w *writer) error {
-		w.truncate, w.truncateAfter = true, time.Time{}
+		w.wal.hasPurged, w.wal.truncateAfter = true, time.Time{}
 		if s.purged.Load() != upto {
 			return nil // the next scan covers that purge too
 		}
-		_, err := w.conn.ExecContext(ctx, clearPurgeSQL)
+		_, err := w.db.conn.ExecContext(ctx, clearPurgeSQL)
 		return err
 	})
 	if err == nil {
@@ -99,7 +99,7 @@ func (s *core) stale(ctx context.Context, first, last int64) ([]int64, error) {
 }
 
 // wipe zeroes the currently unused space of pages.
-func (w *writer) wipe(pages []int64) error {
+func (w *writeConn) wipe(pages []int64) error {
 	ctx := context.Background()
 	for _, n := range pages {
 		var page []byte
@@ -147,11 +147,11 @@ func purgedAny(effects []Effect) bool {
 
 // startScrub resumes a scan that the last start did not finish.
 func (s *core) startScrub(ctx context.Context) error {
-	marked, err := s.w.int(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'scrub'), 0)")
+	marked, err := s.w.db.int(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'scrub'), 0)")
 	if err != nil || marked == 0 {
 		return err
 	}
-	s.purged.Store(max(int64(s.w.lseq), 1))
+	s.purged.Store(max(int64(s.w.rows.lseq), 1))
 	if datadir.FileSize(s.dir, datadir.Database) > maxBlockingCheck {
 		s.unscrubbed = true // Run finishes the scrub
 		return nil

@@ -109,6 +109,11 @@ func (o *ownerCounts) commit() {
 	clear(o.changes)
 }
 
+func (o *ownerCounts) rollback() {
+	clear(o.changes)
+	clear(o.pending)
+}
+
 // OpenOf returns how many open jobs an owner has, of both homes, as of the last
 // commit.
 func (s *JobTable) OpenOf(owner string) int64 {
@@ -130,8 +135,8 @@ func (s *JobTable) Shares() (owners int, most, refused int64) {
 
 // overShare returns an error if a new job exceeds the owner's share, and otherwise reserves room for
 // the job until the insert. A job that is completed at once does not count.
-func (w *writer) overShare(sub *jobs.Job, share int64) error {
-	owner, o := sub.Owner, &w.s.owned
+func (w *countWriter) overShare(sub *jobs.Job, share int64) error {
+	owner, o := sub.Owner, w.owned
 	if share <= 0 || owner == "" || sub.Ended() || sub.Iterations == 1 {
 		return nil
 	}
@@ -143,8 +148,8 @@ func (w *writer) overShare(sub *jobs.Job, share int64) error {
 }
 
 // shareSpent returns why an owner may have no more open jobs, nil if it may.
-func (w *writer) shareSpent(owner string, share int64) error {
-	o := &w.s.owned
+func (w *countWriter) shareSpent(owner string, share int64) error {
+	o := w.owned
 	n := o.now(owner)
 	if n < share {
 		return nil

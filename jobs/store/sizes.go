@@ -14,7 +14,8 @@ import (
 // the total ever enqueued, for callers that need the amount of work. It starts
 // with the first call of Size.
 type sizing struct {
-	on atomic.Bool // changes are tracked; set with core.mu held
+	on    atomic.Bool // changes are tracked; set with core.mu held
+	moves []move      // of the open transaction; used by the writer only
 
 	reading sync.Mutex // one scan at a time
 
@@ -30,9 +31,9 @@ type move struct {
 	fresh    bool   // the row is new
 }
 
-// moved records the effect of a change in the open transaction on the sizes.
-func (w *writer) moved(old, now *jobs.Job) {
-	if !w.s.sizing.on.Load() {
+// count records the effect of a change in the open transaction on the sizes.
+func (z *sizing) count(old, now *jobs.Job) {
+	if !z.on.Load() {
 		return
 	}
 	m := move{from: old.Remaining(), to: now.Remaining(), fresh: old.Home == ""}
@@ -43,18 +44,18 @@ func (w *writer) moved(old, now *jobs.Job) {
 		m.to = 0
 	}
 	if m.from != m.to {
-		w.moves = append(w.moves, m)
+		z.moves = append(z.moves, m)
 	}
 }
 
 // commit applies the changes of a transaction.
-func (z *sizing) commit(moves []move) {
-	if len(moves) == 0 {
+func (z *sizing) commit() {
+	if len(z.moves) == 0 {
 		return
 	}
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	for _, m := range moves {
+	for _, m := range z.moves {
 		for _, s := range []*jobs.Sizes{z.open, z.next} {
 			if s == nil {
 				continue
@@ -70,7 +71,10 @@ func (z *sizing) commit(moves []move) {
 			z.arrived = z.arrived.Add(m.to)
 		}
 	}
+	z.moves = z.moves[:0]
 }
+
+func (z *sizing) rollback() { z.moves = z.moves[:0] }
 
 const sizesSQL = "SELECT iterations - max(ck_done, 1) FROM jobs WHERE rank = 0 AND kind IS NULL"
 

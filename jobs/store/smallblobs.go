@@ -57,7 +57,7 @@ func (t *taskRow) isByHash(sum []byte, as role) bool {
 }
 
 // setSmallBlob stores b in the row, if the blob belongs there. A nil b deletes the blob.
-func (w *writer) setSmallBlob(t *cachedTask, sum []byte, as role, b []byte) {
+func (w *refWriter) setSmallBlob(t *cachedTask, sum []byte, as role, b []byte) {
 	column := t.smallColumn(sum, as)
 	if column == nil {
 		return
@@ -72,17 +72,17 @@ func (w *writer) setSmallBlob(t *cachedTask, sum []byte, as role, b []byte) {
 
 // findSmallBlob returns the intact bytes of a small blob of a row from the peer, or nil. They come from
 // that row, from the job's current row n, or from the blobs stored by hash.
-func (w *writer) findSmallBlob(r *jobs.Row, n int64, c jobs.Content) ([]byte, error) {
+func (w *refWriter) findSmallBlob(r *jobs.Row, n int64, c jobs.Content) ([]byte, error) {
 	isIntact := func(b []byte) bool { return int64(len(b)) == c.Size && sha512.Sum512(b) == c.Sum }
 	if i := slices.IndexFunc(r.Small, isIntact); i >= 0 {
 		return r.Small[i], nil
 	}
-	t, _, err := w.taskOf(n)
+	t, _, err := w.tasks.get(n)
 	if b := t.smallBlob(c.Sum); err != nil || isIntact(b) {
 		return b, err
 	}
 	var b []byte
-	switch err := w.once.scan(&b, inlineBlobSQL, c.Sum[:]); {
+	switch err := w.db.scan(&b, inlineBlobSQL, c.Sum[:]); {
 	case err == sql.ErrNoRows, err == nil && !isIntact(b):
 		return nil, nil
 	default:
@@ -108,7 +108,7 @@ SELECT small_output FROM tasks WHERE small_output IS NOT NULL AND substr(output,
 func (s *Blobs) ownedSmallBlob(ctx context.Context, owner string, sum jobs.Value) (b []byte, err error) {
 	if !s.hasSmallIndexes.Load() {
 		err := s.write(ctx, maxBatchRows, func(w *writer) error {
-			_, err := w.conn.ExecContext(context.Background(), indexSmallBlobsSQL)
+			_, err := w.db.conn.ExecContext(context.Background(), indexSmallBlobsSQL)
 			return err
 		})
 		s.hasSmallIndexes.Store(err == nil) // on a full disk the search works without them

@@ -49,6 +49,7 @@ func newStore(dir string, lock *os.File, opt Options) *Store {
 	s.Leases = Leases{core: c, tasks: &s.TaskTable, blobs: &s.Blobs}
 	s.Replica = Replica{core: c, blobs: &s.Blobs}
 	s.Registry = Registry{core: c, blobs: &s.Blobs}
+	c.w = newWriter(s)
 	return s
 }
 
@@ -75,23 +76,18 @@ type core struct {
 	failure  error         // set before failed is closed
 
 	mu sync.Mutex // guards w: held for the whole of a commit
-	w  writer
+	w  *writer
 
-	purged     atomic.Int64 // feed position (lseq) of the newest commit with a purge
-	scrubbing  sync.Mutex   // guards scrubbed: held for the whole of a scan
-	scrubbed   int64        // purges up to this lseq have left no data in the files
-	unscrubbed bool         // the start has left a purge for Run to finish
+	scrubbing  sync.Mutex // guards scrubbed: held for the whole of a scan
+	scrubbed   int64      // purges up to this lseq have left no data in the files
+	unscrubbed bool       // the start has left a purge for Run to finish
 
 	// As of the last commit. Only the writer changes these.
-	counts          atomic.Pointer[jobs.Counts]
-	byHome          atomic.Pointer[map[string]jobs.Counts]
+	heads
+	totals
+	retention
 	kindList        kindList
-	homes           atomic.Pointer[[]string] // the nodes responsible for any row, sorted
-	committed       atomic.Int64             // latest position in the replication feed (lseq)
-	results         atomic.Int64             // latest position in the completion order of results (rseq)
 	reading         atomic.Pointer[jobs.Reading]
-	floor, promise  atomic.Int64 // the agreed retention limit and this node's offer, in microseconds
-	hasObsoleteRows atomic.Bool  // set before a commit, and cleared after it
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
 	parked          parkedIndex
 	leased          leaseCache
@@ -137,11 +133,10 @@ type Leases struct {
 // Blobs stores, opens and verifies the inputs, attached files and outputs of program jobs.
 type Blobs struct {
 	*core
-	files     *content.Files
-	blobUsage map[string]int64 // bytes per client; only the writer uses it
-	uploads   uploads
-	uncached  uncachedJobs
-	damage    damageLog
+	files    *content.Files
+	uploads  uploads
+	uncached uncachedJobs
+	damage   damageLog
 
 	hasSmallIndexes atomic.Bool  // see indexSmallBlobsSQL
 	verifiedTo      atomic.Int64 // the last row that verifySmallBlobs has read

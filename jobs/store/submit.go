@@ -30,7 +30,7 @@ func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outc
 		}
 	}
 	err := s.do(ctx, &op{rows: 3 * len(batch), kind: opSubmit, apply: func(w *writer) error {
-		w.submissions = append(w.submissions, valid...)
+		w.intake.submissions = append(w.intake.submissions, valid...)
 		return nil
 	}})
 	if err != nil {
@@ -71,7 +71,7 @@ type submission struct {
 }
 
 // submitGathered stores the program jobs gathered from the ops so far.
-func (w *writer) submitGathered() error {
+func (w *intakeWriter) submitGathered() error {
 	todo := w.submissions
 	w.submissions = todo[:0]
 	defer clear(todo)
@@ -92,15 +92,15 @@ func (w *writer) submitGathered() error {
 
 // submitNew is submit for the usual group, whose jobs are all new and within the limits. It returns how
 // many jobs it has stored, from the start of the group.
-func (w *writer) submitNew(group []submission) (stored int, err error) {
+func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 	rows := make([]row, len(group))
 	for i, s := range group {
-		if w.isParked(s.job.ID) || w.full(s.job.Owner) != nil {
+		if w.parked.has(s.job.ID) || w.counts.full(s.job.Owner) != nil {
 			return 0, nil
 		}
-		rows[i].job = s.job.Born(w.s.opt.Node, w.stamp(), nil)
+		rows[i].job = s.job.Born(w.opt.Node, w.rows.stamp(), nil)
 	}
-	if areNew, err := w.insertProgramRows(rows); !areNew || err != nil {
+	if areNew, err := w.rows.insertProgramRows(rows); !areNew || err != nil {
 		return 0, err
 	}
 	for i, s := range group {
@@ -109,7 +109,7 @@ func (w *writer) submitNew(group []submission) (stored int, err error) {
 			return i, err
 		}
 		if refusal != nil {
-			return i, w.dropRows()
+			return i, w.rows.dropRows()
 		}
 		*s.out, err = w.addTask(s.order, &rows[i], s.action)
 		if err != nil {
@@ -120,8 +120,8 @@ func (w *writer) submitNew(group []submission) (stored int, err error) {
 }
 
 // submit stores a program job.
-func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
-	if w.isParked(j.ID) {
+func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
+	if w.parked.has(j.ID) {
 		if out, done, err := w.submitKnown(o, j, action); done || err != nil {
 			return out, err
 		}
@@ -131,8 +131,8 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	if refusal == nil {
-		rows := []row{{job: j.Born(w.s.opt.Node, w.stamp(), nil)}}
-		isNew, err := w.insertProgramRows(rows)
+		rows := []row{{job: j.Born(w.opt.Node, w.rows.stamp(), nil)}}
+		isNew, err := w.rows.insertProgramRows(rows)
 		if err != nil {
 			return jobs.Outcome{}, err
 		}
@@ -147,45 +147,82 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 }
 
 // checkLimits returns why there is no room for a new job, or nil.
-func (w *writer) checkLimits(o *jobs.Order, j *jobs.Job) (refusal, err error) {
-	refusal = w.full(j.Owner)
+func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job) (refusal, err error) {
+	refusal = w.counts.full(j.Owner)
 	if refusal == nil {
-		refusal = w.checkBlobQuota(j.Owner, uploadsOf(o)...)
+		refusal = w.refs.checkQuota(j.Owner, uploadsOf(o)...)
 	}
 	if refusal == nil {
-		refusal = w.checkKindQuota(j.Owner, j.Kind)
+		refusal = w.kinds.checkQuota(j.Owner, j.Kind)
 	}
 	if refusal != nil {
 		return refusal, nil
 	}
-	return w.checkTallyQuota(j, o.Tags)
+	return w.tallies.checkQuota(j, o.Tags)
 }
 
 // submitKnown answers the submission of a job that exists. If done is false, the job is new.
-func (w *writer) submitKnown(o *jobs.Order, j jobs.Job, action []byte) (out jobs.Outcome, done bool, err error) {
-	old, found, err := w.get(j.ID)
+func (w *intakeWriter) submitKnown(o *jobs.Order, j jobs.Job, action []byte) (out jobs.Outcome, done bool, err error) {
+	old, found, err := w.rows.get(j.ID)
 	if err != nil {
 		return out, false, err
 	}
 	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil || !found {
 		return out, done, err
 	}
-	if old, err = w.renumber(old); err != nil {
+	if old, err = w.jobs.renumber(old); err != nil {
 		return out, false, err
 	}
 	out = knownOutcome(old, &j)
 	if out.Err == nil {
-		err = errors.Join(w.updateNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
+		err = errors.Join(w.updateNeeds(o, old), w.refs.keepInputs(old, uploadsOf(o), false))
 	}
 	if out.Err == nil && err == nil {
-		out.Ticket, err = w.leaseTo(o, old)
+		out.Ticket, err = w.leases.leaseTo(o, old)
+	}
+	return out, true, err
+}
+
+// submitParked is submit for a job that has a parked version or has lost its input. If done is
+// false, the caller continues with a normal submission.
+func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row, found bool) (out jobs.Outcome, done bool, err error) {
+	if !found {
+		if !w.parked.has(j.ID) {
+			return out, false, nil
+		}
+		p, _, err := w.parked.version(j.ID)
+		if err == nil && !p.Job.Purged && p.Job.V1 != j.V1 {
+			return knownOutcome(row{job: p.Job}, &j), true, nil
+		}
+		return out, false, err
+	}
+	if !old.job.Missing || old.job.V1 != j.V1 {
+		return out, false, nil
+	}
+	brief := jobs.NewBrief(o, action)
+	if err := brief.Read(); err != nil {
+		return out, false, err
+	}
+	resent, _ := old.job.Resend(w.rows.stamp())
+	full := jobs.Row{Job: resent, Ext: old.ext, Brief: brief}
+	for _, u := range uploadsOf(o) { // applyVersion adds the references
+		if b := smallBytes(u); b != nil {
+			w.refs.arrived[u.Content().Sum] = b
+		}
+	}
+	if err := w.merge.applyVersion(old, &jobs.Row{Job: old.job}, full, jobs.Arrival{Row: full, Changed: true}, jobs.ID{}); err != nil {
+		return out, false, err
+	}
+	r, _, err := w.rows.get(j.ID)
+	if out = (jobs.Outcome{Job: r.job, LSeq: r.lseq}); err == nil {
+		out.Ticket, err = w.leases.leaseTo(o, r)
 	}
 	return out, true, err
 }
 
 // addTask keeps a row of insertProgramRows, and adds the job's task and blobs.
-func (w *writer) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, err error) {
-	if err := w.keepRow(r); err != nil {
+func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, err error) {
+	if err := w.jobs.keepRow(r); err != nil {
 		return jobs.Outcome{}, err
 	}
 	j, input := &r.job, jobs.EmptyContent
@@ -200,28 +237,28 @@ func (w *writer) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, 
 		t.input = input.Sum[:]
 	}
 	ticket := ""
-	now := w.s.LeaseTime()
+	now := w.clock.now()
 	t.RunAt, t.MaxBackoff = o.StartAfter(now), o.MaxBackoff
 	t.Task = t.Schedule(now)
 	if o.TTL > 0 && t.Phase == jobs.Ready {
 		t.Task = t.Lease(o.Worker, now, o.TTL)
-		t.By = w.s.opt.Node
-		w.remember(*r)
-		ticket = w.issueTicket(j, &t.Task)
+		t.By = w.opt.Node
+		w.rows.remember(*r)
+		ticket = w.leases.issueTicket(j, &t.Task)
 	}
-	if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
+	if t.tally, err = w.tallies.enter(&r.job, &t.Task); err != nil {
 		return jobs.Outcome{}, err
 	}
-	if err := w.insertTask(t, action); err != nil {
+	if err := w.tasks.insert(t, action); err != nil {
 		return jobs.Outcome{}, err
 	}
 	for _, u := range uploadsOf(o) {
-		if err := w.addUploadRef(r.n, asInput, u); err != nil {
+		if err := w.refs.addUpload(r.n, asInput, u); err != nil {
 			return jobs.Outcome{}, err
 		}
 	}
-	w.markForRecheck(j.ID)
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefLastInsert(r)
+	w.parked.markForRecheck(j.ID)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.briefLastInsert(r)
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
@@ -238,25 +275,25 @@ func fileSums(o *jobs.Order) (sums []byte) {
 
 // updateNeeds applies the resource needs of a resubmitted job, since the old needs may have fitted no
 // worker.
-func (w *writer) updateNeeds(o *jobs.Order, r row) error {
+func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
 	if r.job.Rank > jobs.Failed {
 		return nil
 	}
-	t, found, err := w.taskOf(r.n)
+	t, found, err := w.tasks.get(r.n)
 	if err != nil || !found || t.Needs == o.Needs {
 		return err
 	}
 	t.Needs = o.Needs
-	return w.saveAndReplicate(&t)
+	return w.tasks.saveAndReplicate(&t)
 }
 
 // leaseTo leases a job to the submitter, if the submission has a TTL, no other worker holds the job
 // and its scheduled start has come.
-func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
+func (w *leaseWriter) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if o.TTL <= 0 || r.job.Ended() {
 		return "", nil
 	}
-	t, found, err := w.taskOf(r.n)
+	t, found, err := w.tasks.get(r.n)
 	if err != nil || !found {
 		return "", err
 	}
@@ -264,6 +301,6 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if isHeldByOther || t.Phase == jobs.Scheduled {
 		return "", nil
 	}
-	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
-	return w.issueTicket(&r.job, &t.Task), w.saveAndReplicate(&t)
+	t.Task = t.Task.Lease(o.Worker, w.clock.now(), o.TTL)
+	return w.issueTicket(&r.job, &t.Task), w.tasks.saveAndReplicate(&t)
 }

@@ -202,8 +202,8 @@ func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled)
 }
 
 // readChecked reads a row from the database, not from the cache.
-func (w *writer) readChecked(id jobs.ID) (checkedRow, bool, error) {
-	r, err := scanChecked(w.conn.QueryRowContext(context.Background(), checkedSQL, id[:]))
+func (w *rowWriter) readChecked(id jobs.ID) (checkedRow, bool, error) {
+	r, err := scanChecked(w.db.conn.QueryRowContext(context.Background(), checkedSQL, id[:]))
 	if err == sql.ErrNoRows {
 		return checkedRow{}, false, nil
 	}
@@ -221,7 +221,7 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 		err := s.write(ctx, len(some), func(w *writer) error {
 			sent = 0
 			for _, id := range some {
-				old, found, err := w.readChecked(id)
+				old, found, err := w.rows.readChecked(id)
 				if err != nil {
 					return err
 				}
@@ -229,7 +229,7 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 					continue
 				}
 				r := row{job: old.job, n: old.n, ext: old.ext}
-				if err := w.put(old.row, &r, false); err != nil {
+				if err := w.jobs.put(old.row, &r, false); err != nil {
 					return err
 				}
 				sent++
@@ -253,13 +253,13 @@ func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]j
 		rows = rows[len(some):]
 		var now []jobs.Changed
 		err := s.write(ctx, len(some), func(w *writer) error {
-			from := len(w.changed)
+			from := len(w.rows.changed)
 			for _, in := range some {
-				if err := w.adopt(boot, in); err != nil {
+				if err := w.merge.adopt(boot, in); err != nil {
 					return err
 				}
 			}
-			now = append(now[:0], w.changed[from:]...)
+			now = append(now[:0], w.rows.changed[from:]...)
 			return nil
 		})
 		if err != nil {
@@ -276,17 +276,17 @@ func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]j
 	return changed, nil
 }
 
-func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
-	old, found, err := w.readChecked(in.Job.ID)
+func (w *mergeWriter) adopt(boot jobs.ID, in jobs.Row) error {
+	old, found, err := w.rows.readChecked(in.Job.ID)
 	if err != nil || !found || !old.damaged {
 		return err
 	}
-	floor, _ := w.s.Floor()
+	floor, _ := w.retention.Floor()
 	if in.Job.Ended() && in.Job.Key().Before(floor) {
 		return nil
 	}
 	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // the row is applied when the blobs have arrived
-		if err := w.remove(old.row); err != nil {
+		if err := w.jobs.remove(old.row); err != nil {
 			return err
 		}
 		return w.receiveTask(in, boot, floor)
@@ -298,8 +298,8 @@ func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
 	if raised, was := r.job.Raised(floor); was {
 		r.job, r.via = raised, jobs.ID{}
 	}
-	delete(w.cache, in.Job.ID)
-	return w.put(old.row, &r, false)
+	w.rows.forget(in.Job.ID)
+	return w.jobs.put(old.row, &r, false)
 }
 
 // Recount corrects the counters by counting the rows. The transactions that
@@ -316,7 +316,7 @@ func (s *Store) Recount(ctx context.Context) error {
 	}
 	err = s.write(ctx, 1, func(w *writer) error {
 		for home, by := range wrong {
-			c := w.countsOf(home)
+			c := w.counts.edit(home)
 			c.Open += by.Open
 			c.Failed += by.Failed
 			c.Cancelled += by.Cancelled

@@ -43,65 +43,68 @@ type tallyChange struct {
 // maxCachedTallies bounds the tally IDs that are kept for the next transaction.
 const maxCachedTallies = 1024
 
-// txTallies holds the counter changes of the open transaction.
-type txTallies struct {
+// tallyWriter holds the changes of the open transaction to the tallies, and writes them.
+type tallyWriter struct {
+	db  *writeConn
+	opt *Options
+
 	ids     map[tallyKey]int64 // a cache, cleared by a rollback and by the deletion of a tally
 	changes map[int64]tallyChange
 	byOwner map[string]int64 // the number of tallies as of the last commit
 }
 
-func (w *writer) loadTallies(ctx context.Context) error {
-	byOwner, err := countsByKey(ctx, w.conn.QueryContext, "SELECT owner, count(*) FROM tallies GROUP BY owner")
-	w.tallies = txTallies{ids: map[tallyKey]int64{}, changes: map[int64]tallyChange{}, byOwner: byOwner}
+func (w *tallyWriter) load(ctx context.Context) (err error) {
+	w.ids, w.changes = map[tallyKey]int64{}, map[int64]tallyChange{}
+	w.byOwner, err = countsByKey(ctx, w.db.conn.QueryContext, "SELECT owner, count(*) FROM tallies GROUP BY owner")
 	return wrap("count the runs of owners", err)
 }
 
-// begin prepares t for a new transaction.
-func (t *txTallies) begin() {
-	clear(t.changes)
-	if len(t.ids) > maxCachedTallies {
-		clear(t.ids)
-	}
-}
-
 // countRow records that the open transaction has inserted or deleted a tally.
-func (t *txTallies) countRow(id int64, owner string, by int64) {
-	c := t.changes[id]
+func (w *tallyWriter) countRow(id int64, owner string, by int64) {
+	c := w.changes[id]
 	c.owner = owner
 	c.rows += by
-	t.changes[id] = c
+	w.changes[id] = c
 }
 
-// commit updates byOwner after a commit.
-func (t *txTallies) commit() {
-	for _, c := range t.changes {
+func (w *tallyWriter) commit() {
+	for _, c := range w.changes {
 		if c.rows == 0 {
 			continue
 		}
-		t.byOwner[c.owner] += c.rows
-		if t.byOwner[c.owner] <= 0 {
-			delete(t.byOwner, c.owner)
+		w.byOwner[c.owner] += c.rows
+		if w.byOwner[c.owner] <= 0 {
+			delete(w.byOwner, c.owner)
 		}
 	}
+	clear(w.changes)
+	if len(w.ids) > maxCachedTallies {
+		clear(w.ids)
+	}
+}
+
+func (w *tallyWriter) rollback() {
+	clear(w.changes)
+	clear(w.ids)
 }
 
 const hasTallySQL = `SELECT EXISTS (SELECT 1 FROM tallies WHERE owner = ? AND run = ? AND label = ? AND kind = ?)`
 
-// checkTallyQuota returns a refusal if a client has maxTallies, and j's run, label and kind have none yet.
-func (w *writer) checkTallyQuota(j *jobs.Job, tags jobs.Tags) (refusal, err error) {
-	if j.Owner == "" || w.tallies.byOwner[j.Owner] < maxTallies {
+// checkQuota returns a refusal if a client has maxTallies, and j's run, label and kind have none yet.
+func (w *tallyWriter) checkQuota(j *jobs.Job, tags jobs.Tags) (refusal, err error) {
+	if j.Owner == "" || w.byOwner[j.Owner] < maxTallies {
 		return nil, nil
 	}
 	var exists bool
-	if err := w.once.scan(&exists, hasTallySQL, j.Owner, asStored(tags.Run), asStored(tags.Label), j.Kind); err != nil || exists {
+	if err := w.db.scan(&exists, hasTallySQL, j.Owner, asStored(tags.Run), asStored(tags.Label), j.Kind); err != nil || exists {
 		return nil, err
 	}
 	return jobs.Errorf(jobs.CodeLimited, "the jobs of client %q have %s combinations of run, label, kind and outcome, the limit per client: use an existing run and label, or purge some jobs",
 		j.Owner, jobs.Commas(maxTallies)).Retry(retryFull), nil
 }
 
-// enterTally counts a job and returns its tally ID, or 0 for a hidden row (a program or pause).
-func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
+// enter counts a job and returns its tally ID, or 0 for a hidden row (a program or pause).
+func (w *tallyWriter) enter(j *jobs.Job, t *jobs.Task) (int64, error) {
 	if isRegistryKind(j.Kind) {
 		return 0, nil
 	}
@@ -115,12 +118,12 @@ func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	c := w.tallies.changes[id]
+	c := w.changes[id]
 	if c.began == 0 || began < c.began {
 		c.began = began
 	}
 	c.jobs, c.bytes, c.last = c.jobs+1, c.bytes+t.Output.Size, max(c.last, at)
-	w.tallies.changes[id] = c
+	w.changes[id] = c
 	return id, nil
 }
 
@@ -132,39 +135,39 @@ func asStored(s string) string {
 	return string([]rune(s))
 }
 
-func (w *writer) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
-	if id, known := w.tallies.ids[k]; known {
+func (w *tallyWriter) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
+	if id, known := w.ids[k]; known {
 		return id, nil
 	}
 	args := []any{k.owner, k.run, k.label, k.kind, int64(k.rank), k.error, began, at}
-	if err = w.once.scan(&id, tallySQL, args[:6]...); err == sql.ErrNoRows {
+	if err = w.db.scan(&id, tallySQL, args[:6]...); err == sql.ErrNoRows {
 		var errors int
-		if err := w.once.scan(&errors, errorsSQL, args[:5]...); err != nil {
+		if err := w.db.scan(&errors, errorsSQL, args[:5]...); err != nil {
 			return 0, err
 		}
 		if errors >= maxErrors && k.error != otherErrors {
 			k.error = otherErrors
 			return w.tallyOf(k, began, at)
 		}
-		err = w.once.scan(&id, newTallySQL, args...)
-		w.tallies.countRow(id, k.owner, 1)
+		err = w.db.scan(&id, newTallySQL, args...)
+		w.countRow(id, k.owner, 1)
 	}
-	w.tallies.ids[k] = id
+	w.ids[k] = id
 	return id, err
 }
 
-// leaveTally removes a job and the given output bytes from its tally.
-func (w *writer) leaveTally(t *taskRow, bytes int64) {
+// leave removes a job and the given output bytes from its tally.
+func (w *tallyWriter) leave(t *taskRow, bytes int64) {
 	if t.tally != 0 {
-		c := w.tallies.changes[t.tally]
+		c := w.changes[t.tally]
 		c.jobs, c.bytes = c.jobs-1, c.bytes-bytes
-		w.tallies.changes[t.tally] = c
+		w.changes[t.tally] = c
 	}
 }
 
 // retally moves row n to the tally for the job's new state.
-func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
-	t, err := w.loadTask(n)
+func (w *taskWriter) retally(was jobs.Rank, now *jobs.Job, n int64) error {
+	t, err := w.edit(n)
 	if t == nil {
 		return err
 	}
@@ -172,8 +175,8 @@ func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	if was == jobs.Completed {
 		counted = t.Output.Size
 	}
-	w.leaveTally(&t.taskRow, counted)
-	id, err := w.enterTally(now, &t.Task)
+	w.tallies.leave(&t.taskRow, counted)
+	id, err := w.tallies.enter(now, &t.Task)
 	if err != nil || id == t.tally {
 		return err
 	}
@@ -184,16 +187,16 @@ func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	return nil
 }
 
-// saveTallies writes the counters, and drops tallies without jobs.
-func (w *writer) saveTallies() error {
-	for id, c := range w.tallies.changes {
+// save writes the counters, and drops tallies without jobs.
+func (w *tallyWriter) save() error {
+	for id, c := range w.changes {
 		left := c.jobs
-		err := w.once.exec(addTallySQL, id, c.jobs, c.bytes, intIf(c.began != 0, c.began), c.last)
+		err := w.db.exec(addTallySQL, id, c.jobs, c.bytes, intIf(c.began != 0, c.began), c.last)
 		if err == nil && left <= 0 { // RETURNING would cost more: SQLite builds a temporary table for it
-			err = w.once.scan(&left, tallyJobsSQL, id)
+			err = w.db.scan(&left, tallyJobsSQL, id)
 		}
 		if err == nil && left <= 0 {
-			err = w.dropTally(id)
+			err = w.drop(id)
 		}
 		if err != nil && err != sql.ErrNoRows {
 			return err
@@ -202,15 +205,15 @@ func (w *writer) saveTallies() error {
 	return nil
 }
 
-func (w *writer) dropTally(id int64) error {
+func (w *tallyWriter) drop(id int64) error {
 	var owner, run string
-	if err := w.once.row("DELETE FROM tallies WHERE id = ? RETURNING owner, run", id).Scan(&owner, &run); err != nil {
+	if err := w.db.row("DELETE FROM tallies WHERE id = ? RETURNING owner, run", id).Scan(&owner, &run); err != nil {
 		return err
 	}
-	w.tallies.countRow(id, owner, -1)
-	clear(w.tallies.ids)
+	w.countRow(id, owner, -1)
+	clear(w.ids)
 	if run == "" {
 		return nil
 	}
-	return w.once.exec(dropLaunchSQL, owner, run)
+	return w.db.exec(dropLaunchSQL, owner, run)
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"workmanager/jobs"
 )
@@ -94,68 +92,16 @@ func (s *core) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 	return t, err == nil, s.readError("read a program job", err)
 }
 
-// syncTask updates the task after row n has changed, and drops the blob references no longer needed.
-func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
-	if now.Purged || now.Kind == "" { // a hash job can replace a program job that has the same key
-		return w.eraseTask(n)
-	}
-	if was.Rank == now.Rank && was.Expired == now.Expired {
-		return nil
-	}
-	t, found, err := w.taskOf(n)
-	if err != nil || !found {
-		return err
-	}
-	if now.Expired {
-		t.Expired, t.Due = true, time.Time{}
-		return errors.Join(w.dropAllRefs(&t), w.saveTask(&t))
-	}
-	switch now.Rank {
-	case jobs.Open: // a retry; checkRetryInputs has found the inputs
-		if err := w.changeRole(&t, asRetryInput, asInput); err != nil {
-			return err
-		}
-		t.Task = t.Reopen().Schedule(w.s.LeaseTime())
-		t.OpenedAt = 0
-		return w.saveTask(&t)
-	case jobs.Failed:
-		err = w.changeRole(&t, asInput, asRetryInput)
-	default:
-		err = w.dropInputRefs(&t)
-	}
-	if err != nil {
-		return err
-	}
-	t.Phase, t.Due, t.Worker, t.Since, t.Done = jobs.Over, time.Time{}, "", time.Time{}, 0
-	if now.Rank == jobs.Failed && len(t.inputSums()) > 0 || now.Rank == jobs.Completed && t.output != nil {
-		t.Due = w.keepUntil(now.DoneAt)
-	}
-	return w.saveTask(&t)
-}
-
-// changeRole changes the role of the references to a job's input and attached files.
-func (w *writer) changeRole(t *taskRow, from, to role) error {
-	for _, sum := range t.inputSums() {
-		if !t.isByHash(sum, from) {
-			continue
-		}
-		if err := w.once.exec(changeRoleSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // checkRetryInputs returns an error if a failed program job no longer has its input and files.
-func (w *writer) checkRetryInputs(j *jobs.Job) error {
+func (w *refWriter) checkRetryInputs(j *jobs.Job) error {
 	if j.Kind == "" {
 		return nil
 	}
-	r, _, err := w.get(j.ID)
+	r, _, err := w.rows.get(j.ID)
 	if err != nil {
 		return err
 	}
-	t, found, err := w.taskOf(r.n)
+	t, found, err := w.tasks.get(r.n)
 	if err != nil {
 		return err
 	}
@@ -163,45 +109,9 @@ func (w *writer) checkRetryInputs(j *jobs.Job) error {
 		return nil
 	}
 	var size int64 // the references are dropped together, so checking the first is enough
-	err = w.once.scan(&size, refSizeSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput))
+	err = w.db.scan(&size, refSizeSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput))
 	if err == sql.ErrNoRows {
-		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be retried: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
+		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be retried: %s; submit it again with its input", j.ID, w.blobs.whyNoInput(j))
 	}
 	return err
-}
-
-// eraseTask deletes the task of row n, and the client's pending uploads of its blobs.
-func (w *writer) eraseTask(n int64) error {
-	t, err := w.loadTask(n)
-	if t == nil {
-		return err
-	}
-	if err := w.dropAllRefs(&t.taskRow); err != nil {
-		return err
-	}
-	w.leaveTally(&t.taskRow, t.Output.Size)
-	for _, sum := range append(t.inputSums(), t.output) {
-		if sum != nil {
-			w.erased = append(w.erased, ownedBlob{t.owner, jobs.Value(sum)})
-		}
-	}
-	return w.dropTask(t)
-}
-
-func (w *writer) dropAllRefs(t *taskRow) error {
-	if err := w.dropInputRefs(t); err != nil {
-		return err
-	}
-	return w.dropRef(t, t.output, asOutput)
-}
-
-func (w *writer) dropInputRefs(t *taskRow) error {
-	for _, sum := range t.inputSums() {
-		for _, r := range []role{asInput, asRetryInput} {
-			if err := w.dropRef(t, sum, r); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

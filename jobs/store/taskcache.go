@@ -2,11 +2,14 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"workmanager/jobs"
 )
@@ -70,50 +73,88 @@ INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size
   kind, owner, priority, input, input_size, files, created_at, name) VALUES ` + repeat(rows, "("+repeat(20, "?")+")")
 })
 
-// txTasks holds the tasks that the open transaction has used.
-type txTasks struct {
-	byN    map[int64]*cachedTask
-	order  []*cachedTask
-	leased []*cachedLease // to be cached after the commit
+// taskWriter holds the tasks that the open transaction has used, and writes them.
+type taskWriter struct {
+	db       *writeConn
+	peer     *peerWriter
+	tallies  *tallyWriter
+	kinds    *kindWriter
+	rows     *rowWriter
+	opt      *Options
+	clock    *leaseClock
+	leased   *leaseCache
+	versions *taskVersions
+	release  *releaseFlags
+	watcher  *atomic.Pointer[func(iter.Seq[TaskState])]
+
+	lastTask int64 // no task has a higher row number
+
+	// The rest covers the open transaction.
+	byN           map[int64]*cachedTask
+	order         []*cachedTask
+	toCache       []*cachedLease // added to leased by the commit
+	unreplicated  map[int64]bool // rows whose task changed and that still need a new lseq
+	addsSchedules bool           // see noteSchedules
 }
 
-func (tx *txTasks) add(t *cachedTask) {
-	if tx.byN == nil {
-		tx.byN = map[int64]*cachedTask{}
+func (w *taskWriter) load(context.Context) error {
+	w.byN, w.unreplicated = map[int64]*cachedTask{}, map[int64]bool{}
+	return wrap("read the last task", w.db.scan(&w.lastTask, "SELECT coalesce(max(n), 0) FROM tasks"))
+}
+
+func (w *taskWriter) commit() {
+	w.versions.advance(w.order)
+	w.leased.add(w.toCache)
+	w.notifyWatcher()
+	w.reset()
+}
+
+func (w *taskWriter) rollback() {
+	w.versions.advance(w.order)
+	w.leased.clear()
+	if w.addsSchedules {
+		w.release.hasSchedules.Store(false)
 	}
-	tx.byN[t.n], tx.order = t, append(tx.order, t)
+	w.reset()
 }
 
-func (tx *txTasks) reset() {
-	for _, t := range tx.order {
-		delete(tx.byN, t.n)
+func (w *taskWriter) reset() {
+	for _, t := range w.order {
+		delete(w.byN, t.n)
 	}
-	clear(tx.order)
-	clear(tx.leased)
-	tx.order, tx.leased = tx.order[:0], tx.leased[:0]
+	clear(w.order)
+	clear(w.toCache)
+	clear(w.unreplicated)
+	w.order, w.toCache = w.order[:0], w.toCache[:0]
+	w.addsSchedules = false
 }
 
-// loadTask returns the transaction's copy of the task of row n, or nil if there is none.
-func (w *writer) loadTask(n int64) (*cachedTask, error) {
-	if t := w.tasks.byN[n]; t != nil {
+func (w *taskWriter) add(t *cachedTask) {
+	w.byN[t.n] = t
+	w.order = append(w.order, t)
+}
+
+// edit returns the transaction's copy of the task of row n, or nil if there is none.
+func (w *taskWriter) edit(n int64) (*cachedTask, error) {
+	if t := w.byN[n]; t != nil {
 		if t.isDeleted {
 			return nil, nil
 		}
 		return t, nil
 	}
-	if l := w.s.leased.getByN(n); l != nil {
+	if l := w.leased.getByN(n); l != nil {
 		t := l.task
-		w.tasks.add(&t)
+		w.add(&t)
 		return &t, nil
 	}
-	t, err := scanCachedTask(w.once.row(taskSQL, n))
+	t, err := scanCachedTask(w.db.row(taskSQL, n))
 	if err == sql.ErrNoRows {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	w.tasks.add(t)
+	w.add(t)
 	return t, nil
 }
 
@@ -133,9 +174,9 @@ func scanCachedTask(r scanner, first ...any) (t *cachedTask, err error) {
 	return t, nil
 }
 
-// taskOf returns the task of row n in the open transaction.
-func (w *writer) taskOf(n int64) (taskRow, bool, error) {
-	t, err := w.loadTask(n)
+// get returns the task of row n in the open transaction.
+func (w *taskWriter) get(n int64) (taskRow, bool, error) {
+	t, err := w.edit(n)
 	if t == nil {
 		return taskRow{}, false, err
 	}
@@ -154,54 +195,56 @@ func (t *taskRow) actionFrom(stored []byte) []byte {
 }
 
 // actionOf returns the action of a task in the open transaction.
-func (w *writer) actionOf(t *cachedTask) (action []byte, err error) {
+func (w *taskWriter) actionOf(t *cachedTask) (action []byte, err error) {
 	if t.action != nil {
 		return t.action, nil
 	}
-	err = w.once.scan(&action, actionSQL, t.n)
+	err = w.db.scan(&action, actionSQL, t.n)
 	return action, err
 }
 
-// insertTask adds a task and its action.
-func (w *writer) insertTask(t *cachedTask, action []byte) error {
+// insert adds a task and its action.
+func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 	t.normalize()
-	if t.unsaved = taskIsNew; len(action) <= maxCachedAction {
+	t.unsaved = taskIsNew
+	if len(action) <= maxCachedAction {
 		t.action = bytes.Clone(action) // the caller's bytes may be part of a large buffer
 	}
 	if t.Phase == jobs.Ready {
-		w.readyKinds[readyKind{t.kind, t.owner}] = true
+		w.kinds.markReady(t.kind, t.owner)
 	}
-	w.tasks.add(t)
+	w.add(t)
 	w.lastTask = max(w.lastTask, t.n)
-	w.countPhase(t.kind, jobs.Over, t.Phase)
+	w.kinds.countPhase(t.kind, jobs.Over, t.Phase)
 	if err := w.noteSchedules(&t.taskRow); err != nil {
 		return err
 	}
 	if bytes.Equal(action, t.plainAction()) {
 		return nil
 	}
-	return w.once.exec(insertActionSQL, t.n, action)
+	return w.db.exec(insertActionSQL, t.n, action)
 }
 
-// saveTask stores the attempts, needs and output of an existing task.
-func (w *writer) saveTask(t *taskRow) error {
-	c, err := w.loadTask(t.n)
+// save stores the attempts, needs and output of an existing task.
+func (w *taskWriter) save(t *taskRow) error {
+	c, err := w.edit(t.n)
 	if err != nil {
 		return err
 	}
 	if c == nil {
 		return fmt.Errorf("save a program job: row %d has no task", t.n)
 	}
-	if c.unsaved |= leaseChanged; c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
+	c.unsaved |= leaseChanged
+	if c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
 		c.unsaved |= taskChanged
 	}
-	w.countPhase(c.kind, c.Phase, t.Phase)
+	w.kinds.countPhase(c.kind, c.Phase, t.Phase)
 	input := c.Input
 	c.Task, c.output = t.Task, t.output
 	c.Input = input
 	c.normalize()
 	if t.Phase == jobs.Ready {
-		w.readyKinds[readyKind{t.kind, t.owner}] = true
+		w.kinds.markReady(t.kind, t.owner)
 	}
 	return nil
 }
@@ -218,29 +261,29 @@ func (t *taskRow) normalize() {
 }
 
 // saveStderr replaces the stored end of stderr of row n.
-func (w *writer) saveStderr(n int64, tail []byte) error {
-	t, err := w.loadTask(n)
+func (w *taskWriter) saveStderr(n int64, tail []byte) error {
+	t, err := w.edit(n)
 	if t == nil {
 		return err
 	}
 	t.hasStderr = true
-	return w.once.exec(saveStderrSQL, tail, n)
+	return w.db.exec(saveStderrSQL, tail, n)
 }
 
-// dropTask deletes a task and its action.
-func (w *writer) dropTask(t *cachedTask) error {
+// drop deletes a task and its action.
+func (w *taskWriter) drop(t *cachedTask) error {
 	t.isDeleted, t.unsaved = true, 0
-	w.countPhase(t.kind, t.Phase, jobs.Over)
-	if err := w.once.exec("DELETE FROM tasks WHERE n = ?", t.n); err != nil {
+	w.kinds.countPhase(t.kind, t.Phase, jobs.Over)
+	if err := w.db.exec("DELETE FROM tasks WHERE n = ?", t.n); err != nil {
 		return err
 	}
-	return w.once.exec("DELETE FROM actions WHERE n = ?", t.n)
+	return w.db.exec("DELETE FROM actions WHERE n = ?", t.n)
 }
 
-// flushTasks writes the changed tasks. A transaction must flush before searching the table tasks.
-func (w *writer) flushTasks() error {
+// flush writes the changed tasks. A transaction must flush before searching the table tasks.
+func (w *taskWriter) flush() error {
 	var added []*cachedTask
-	for _, t := range w.tasks.order {
+	for _, t := range w.order {
 		switch {
 		case t.unsaved&taskIsNew != 0:
 			added = append(added, t)
@@ -254,7 +297,7 @@ func (w *writer) flushTasks() error {
 	return wrap("write new program jobs", w.insertTasks(added))
 }
 
-func (w *writer) insertTasks(tasks []*cachedTask) (err error) {
+func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
 	args := make([]any, 0, 20*min(len(tasks), maxGroup))
 	for group := range slices.Chunk(tasks, maxGroup) {
 		args = args[:0]
@@ -265,26 +308,26 @@ func (w *writer) insertTasks(tasks []*cachedTask) (err error) {
 			args = append(t.appendTaskArgs(args), t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
 				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)
 		}
-		if err := w.once.exec(insertTasksSQL(len(group)), args...); err != nil {
+		if err := w.db.exec(insertTasksSQL(len(group)), args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *writer) updateTask(t *cachedTask) error {
+func (w *taskWriter) updateTask(t *cachedTask) error {
 	var space [12]any
 	args, err := t.appendLeaseArgs(space[:0])
 	if err != nil {
 		return err
 	}
 	if t.unsaved == leaseChanged {
-		return w.exec(w.stmts.updateLease, 1, args...)
+		return w.db.update(w.db.stmts.updateLease, 1, args...)
 	}
-	if err := w.exec(w.stmts.updateTask, 1, t.appendTaskArgs(args)...); err != nil || t.unsaved&nameChanged == 0 {
+	if err := w.db.update(w.db.stmts.updateTask, 1, t.appendTaskArgs(args)...); err != nil || t.unsaved&nameChanged == 0 {
 		return err
 	}
-	return w.once.exec(renameTaskSQL, t.n, t.created, t.name)
+	return w.db.exec(renameTaskSQL, t.n, t.created, t.name)
 }
 
 // appendLeaseArgs appends the arguments of updateLeaseSQL.
@@ -299,28 +342,31 @@ func (t *cachedTask) appendTaskArgs(args []any) []any {
 		blobIf(t.smallInput != nil, t.smallInput), blobIf(t.smallOutput != nil, t.smallOutput))
 }
 
-// prepareTasks is the last step of a transaction for its tasks. The jobs leave the cache before the
+// prepare is the last step of a transaction for its tasks. The jobs leave the cache before the
 // commit and return after the commit, so that the cache is never older than the database.
-func (w *writer) prepareTasks() error {
-	if len(w.tasks.order) == 0 {
+func (w *taskWriter) prepare() error {
+	if len(w.order) == 0 {
 		return nil
 	}
-	if err := w.flushTasks(); err != nil {
+	if err := w.flush(); err != nil {
 		return err
 	}
-	for _, t := range w.tasks.order {
+	for _, t := range w.order {
 		if t.isDeleted || t.Phase != jobs.Leased {
 			continue
 		}
-		r, found, err := w.get(t.id)
+		r, found, err := w.rows.get(t.id)
 		if err != nil {
 			return err
 		}
 		if found && r.n == t.n {
-			w.tasks.leased = append(w.tasks.leased, &cachedLease{r, *t})
+			w.toCache = append(w.toCache, &cachedLease{r, *t})
 		}
 	}
-	w.s.leased.remove(w.tasks.order)
+	w.leased.remove(w.order)
+	if w.addsSchedules { // before the commit, so that no earlier release reads such a row
+		w.release.hasSchedules.Store(true)
+	}
 	return nil
 }
 

@@ -95,9 +95,9 @@ func TestLeaseCache_equalsTheDatabaseAfterEachChange(t *testing.T) {
 func TestLeaseCache_ignoresARolledBackChange(t *testing.T) {
 	f := newCacheFixture(t, false, jobs.Order{})
 	err := f.write(t.Context(), 1, func(w *writer) error {
-		r, _, err := w.get(f.id)
+		r, _, err := w.rows.get(f.id)
 		f.check(nil, err)
-		f.check(w.leaseTo(&jobs.Order{Worker: "w", TTL: time.Minute}, r))
+		f.check(w.leases.leaseTo(&jobs.Order{Worker: "w", TTL: time.Minute}, r))
 		return fmt.Errorf("a later write fails")
 	})
 	if task, _, _ := f.Task(t.Context(), f.id); err == nil || task.Phase != jobs.Ready {
@@ -126,11 +126,11 @@ func TestLeasedTask_readsOnlyALargeActionFromTheDatabase(t *testing.T) {
 func TestReport_completionWritesTheTaskOnce(t *testing.T) {
 	f := newCacheFixture(t, true, jobs.Order{Name: "a"})
 	ticket := f.lease()
-	f.check(f.w.conn.ExecContext(t.Context(), `
+	f.check(f.w.db.conn.ExecContext(t.Context(), `
 CREATE TEMP TABLE updates (n);
 CREATE TEMP TRIGGER count_updates AFTER UPDATE ON tasks BEGIN INSERT INTO updates VALUES (new.n); END`))
 	f.report(jobs.TaskReport{Ticket: ticket, Output: jobs.Delivered(jobs.EmptyContent)})
-	if n, err := f.w.int(t.Context(), "SELECT count(*) FROM updates"); n != 1 || err != nil {
+	if n, err := f.w.db.int(t.Context(), "SELECT count(*) FROM updates"); n != 1 || err != nil {
 		t.Errorf("%d updates of the task (%v), want 1", n, err)
 	}
 }
@@ -142,7 +142,7 @@ func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
 			j, action, err := order.Job()
 			f.check(nil, err)
 			_ = f.write(t.Context(), 1, func(w *writer) error { // fails on purpose
-				f.check(w.submit(&order, j, action))
+				f.check(w.intake.submit(&order, j, action))
 				return fmt.Errorf("a later write fails")
 			})
 		},
@@ -187,7 +187,7 @@ func TestCommitBatch_aChangeSeesTheJobsGatheredBeforeIt(t *testing.T) {
 		}
 		queue(func() error {
 			return f.write(t.Context(), 1, func(w *writer) error {
-				n, err := w.int(t.Context(), "SELECT count(*) FROM jobs")
+				n, err := w.db.int(t.Context(), "SELECT count(*) FROM jobs")
 				seen = append(seen, n)
 				return err
 			})
@@ -200,7 +200,7 @@ func TestCommitBatch_aChangeSeesTheJobsGatheredBeforeIt(t *testing.T) {
 	if want := []int{3, 5}; !slices.Equal(seen, want) {
 		t.Errorf("the changes saw %v jobs, want %v", seen, want)
 	}
-	if n, err := f.w.int(t.Context(), "SELECT count(*) FROM jobs JOIN tasks USING (n)"); n != 6 || err != nil {
+	if n, err := f.w.db.int(t.Context(), "SELECT count(*) FROM jobs JOIN tasks USING (n)"); n != 6 || err != nil {
 		t.Errorf("%d jobs are stored (%v), want 6", n, err)
 	}
 }

@@ -18,8 +18,8 @@ import (
 // has ended or is leased to another worker.
 func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
-		r, found, err := w.get(id)
-		if err == nil && !found && w.paired() { // the row may not have been replicated yet
+		r, found, err := w.rows.get(id)
+		if err == nil && !found && w.peer.paired() { // the row may not have been replicated yet
 			out = jobs.Outcome{Job: jobs.Job{ID: id}}
 			return nil
 		}
@@ -28,7 +28,7 @@ func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl ti
 			return err
 		}
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
-		out.Ticket, err = w.leaseTo(&jobs.Order{Worker: worker, TTL: ttl}, r)
+		out.Ticket, err = w.leases.leaseTo(&jobs.Order{Worker: worker, TTL: ttl}, r)
 		return err
 	})
 	return out, cmp.Or(err, out.Err)
@@ -101,7 +101,7 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
-		return w.deferEnds(func() error { return w.reportAll(reports, out) })
+		return w.rows.deferEnds(func() error { return w.leases.reportAll(reports, out) })
 	})
 	if err != nil {
 		return nil, err
@@ -117,8 +117,24 @@ func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.
 	return out, nil
 }
 
+// leaseWriter grants, renews and ends the leases of program jobs.
+type leaseWriter struct {
+	db      *writeConn
+	peer    *peerWriter
+	kinds   *kindWriter
+	rows    *rowWriter
+	tasks   *taskWriter
+	refs    *refWriter
+	jobs    *jobWriter
+	clock   *leaseClock
+	release *releaseFlags
+	tickets *Leases
+
+	sharedLosses map[string]time.Time // when each worker last lost one of several leases
+}
+
 // reportAll applies the reports and sets their outcomes.
-func (w *writer) reportAll(reports []jobs.TaskReport, out []jobs.Outcome) error {
+func (w *leaseWriter) reportAll(reports []jobs.TaskReport, out []jobs.Outcome) error {
 	for i := range reports {
 		outcome, err := w.report(&reports[i])
 		if err != nil && jobs.CodeOf(err) == jobs.CodeInternal {
@@ -130,7 +146,7 @@ func (w *writer) reportAll(reports []jobs.TaskReport, out []jobs.Outcome) error 
 	return nil
 }
 
-func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
+func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	l, err := w.jobOfTicket(r.Ticket)
 	if err != nil {
 		return jobs.Outcome{}, err
@@ -145,26 +161,26 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		return jobs.Outcome{}, err
 	}
 	if r.Back || r.Error != "" {
-		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.s.LeaseTime())
+		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.clock.now())
 		if !r.ByNode {
 			l.task.Task = l.task.VoidTicket(l.ticket.tag)
 		}
-		return w.endAttempt(&l.task, l.row, w.stamp())
+		return w.endAttempt(&l.task, l.row, w.rows.stamp())
 	}
-	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveAndReplicate(&l.task)
+	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.tasks.saveAndReplicate(&l.task)
 }
 
-func (w *writer) saveReportedStderr(n int64, r *jobs.TaskReport) error {
+func (w *leaseWriter) saveReportedStderr(n int64, r *jobs.TaskReport) error {
 	if r.Stderr == nil {
 		return nil
 	}
-	return w.saveStderr(n, r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):])
+	return w.tasks.saveStderr(n, r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):])
 }
 
-func (w *writer) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, error) {
+func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, error) {
 	if l.job.Rank == jobs.Completed {
 		var err error
-		if l.row, err = w.renumber(l.row); err != nil {
+		if l.row, err = w.jobs.renumber(l.row); err != nil {
 			return jobs.Outcome{}, err
 		}
 		return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task, Existed: true}, nil
@@ -173,61 +189,61 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, error
 		return jobs.Outcome{}, errLeaseEnded(l.job.ID, "a worker of the job was quarantined, so only the current lease counts")
 	}
 	c := r.Output.Content()
-	if err := w.checkReserve(l.job.Owner, c); err != nil {
+	if err := w.refs.checkReserve(l.job.Owner, c); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if err := w.saveReportedStderr(l.n, r); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if l.isCurrent() {
-		timed, end := l.task.Revive().Timed(r.Timing, w.s.LeaseTime())
+		timed, end := l.task.Revive().Timed(r.Timing, w.clock.now())
 		l.task.Task = timed.Complete(end, c, r.Type).WithUsage(r.Usage)
-		w.recordDuration(l.job.Kind, end.Sub(timed.Since).Seconds())
+		w.kinds.recordDuration(l.job.Kind, end.Sub(timed.Since).Seconds())
 	} else { // the lease has ended, but the output still counts
 		l.task.Task = l.task.CompleteLate(c, r.Type)
 	}
-	w.revise(&l.task)
+	w.tasks.revise(&l.task)
 	if c.Size > 0 {
 		l.task.output = c.Sum[:]
 	}
 	if _, ok := r.Output.(jobs.Delivered); ok && c.Size > 0 {
 		l.task.Delivered, l.task.Worker, l.task.Since = true, "", time.Time{}
 	}
-	err := w.saveTask(&l.task)
+	err := w.tasks.save(&l.task)
 	if err == nil && !l.task.Delivered {
-		err = w.addUploadRef(l.n, asOutput, r.Output)
+		err = w.refs.addUpload(l.n, asOutput, r.Output)
 	}
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
-	if j, _ = j.Complete(c.Sum, w.stamp()); l.task.Delivered {
+	if j, _ = j.Complete(c.Sum, w.rows.stamp()); l.task.Delivered {
 		j, _ = j.Expire()
 	}
 	next := row{job: j, n: l.n, ext: l.ext}
-	if err := w.put(l.row, &next, false); err != nil {
+	if err := w.jobs.put(l.row, &next, false); err != nil {
 		return jobs.Outcome{}, err
 	}
-	t, _, err := w.taskOf(l.n) // as changed by syncTask
+	t, _, err := w.tasks.get(l.n) // as changed by syncTask
 	return jobs.Outcome{Job: next.job, LSeq: next.lseq, Task: &t.Task}, err
 }
 
 // endAttempt saves a task after an attempt without output, and fails the job if no retry is left.
-func (w *writer) endAttempt(t *taskRow, r row, now time.Time) (jobs.Outcome, error) {
+func (w *leaseWriter) endAttempt(t *taskRow, r row, now time.Time) (jobs.Outcome, error) {
 	if t.Phase == jobs.Over {
 		return w.failTask(t, r, t.Tries[len(t.Tries)-1].Error, now)
 	}
-	err := w.saveAndReplicate(t)
+	err := w.tasks.saveAndReplicate(t)
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 }
 
 // failTask saves a task whose phase is Over, and fails its job.
-func (w *writer) failTask(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
-	if err := w.saveAndReplicate(t); err != nil {
+func (w *leaseWriter) failTask(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
+	if err := w.tasks.saveAndReplicate(t); err != nil {
 		return jobs.Outcome{}, err
 	}
-	r, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
+	r, _, _, err := w.jobs.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
 		j.Attempts = uint32(t.Attempt)
 		return j.Fail(reason, now)
 	})
@@ -246,7 +262,7 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 		err := s.write(ctx, len(some), func(w *writer) error {
 			dropped = 0
 			for _, id := range some {
-				output, err := w.dropOutput(id)
+				output, err := w.jobs.dropOutput(id)
 				if err != nil {
 					return err
 				}
@@ -276,12 +292,12 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 const dropSlice = 64
 
 // dropOutput expires the output of a job and returns the hash, or nil for a job without output.
-func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
-	r, found, err := w.get(id)
+func (w *jobWriter) dropOutput(id jobs.ID) ([]byte, error) {
+	r, found, err := w.rows.get(id)
 	if err != nil || !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {
 		return nil, err
 	}
-	t, found, err := w.taskOf(r.n)
+	t, found, err := w.tasks.get(r.n)
 	if found && t.Source != nil {
 		return w.dropIndexedOutput(r, &t)
 	}

@@ -46,18 +46,18 @@ func scanStoredJob(from scanner) (storedJob, error) {
 	return storedJob{t, r}, nil
 }
 
-// prefetchTasks reads the program jobs among ids, so that get and loadTask need no query.
-func (w *writer) prefetchTasks(ids []jobs.ID) error {
+// prefetch reads the program jobs among ids, so that edit and rowWriter.get need no query.
+func (w *taskWriter) prefetch(ids []jobs.ID) error {
 	var uncached []any
 	for i := range ids {
-		if w.s.leased.get(ids[i]) == nil {
+		if w.leased.get(ids[i]) == nil {
 			uncached = append(uncached, ids[i][:])
 		}
 	}
 	for some := range slices.Chunk(uncached, prefetchRows) {
 		args := make([]any, prefetchRows) // NULL matches no job
 		copy(args, some)
-		if err := sqlrows.Each(context.Background(), w.once.query, prefetchTasksSQL, w.addPrefetched, args...); err != nil {
+		if err := sqlrows.Each(context.Background(), w.db.query, prefetchTasksSQL, w.addPrefetched, args...); err != nil {
 			return err
 		}
 	}
@@ -65,7 +65,7 @@ func (w *writer) prefetchTasks(ids []jobs.ID) error {
 }
 
 // addPrefetched caches a row of prefetchTasksSQL.
-func (w *writer) addPrefetched(from scanner) error {
+func (w *taskWriter) addPrefetched(from scanner) error {
 	j, err := scanStoredJob(from)
 	if err != nil {
 		return err
@@ -75,34 +75,34 @@ func (w *writer) addPrefetched(from scanner) error {
 }
 
 // addStored caches a job, unless the transaction has a newer copy. The transaction may change j.task.
-func (w *writer) addStored(j storedJob) {
-	if w.tasks.byN[j.task.n] != nil {
+func (w *taskWriter) addStored(j storedJob) {
+	if w.byN[j.task.n] != nil {
 		return
 	}
-	w.tasks.add(j.task)
+	w.add(j.task)
 	if j.row != nil {
-		w.remember(*j.row)
+		w.rows.remember(*j.row)
 	}
 }
 
-// prefetchGranted is prefetchTasks for the jobs of grants. It reads only those that may have changed
+// prefetchGranted is prefetch for the jobs of grants. It reads only those that may have changed
 // since the search read them.
-func (w *writer) prefetchGranted(grants []Grant) error {
+func (w *taskWriter) prefetchGranted(grants []Grant) error {
 	var stale []jobs.ID
 	for i := range grants {
 		j := grants[i].Job
-		if w.s.versions.mayHaveChanged(j.n, j.version) {
+		if w.versions.mayHaveChanged(j.n, j.version) {
 			stale = append(stale, j.ID)
 			continue
 		}
 		task := *j.stored.task // a retried transaction needs the original
 		w.addStored(storedJob{&task, j.stored.row})
 	}
-	return w.prefetchTasks(stale)
+	return w.prefetch(stale)
 }
 
 // taskVersions tells the writer whether a program job is still as a reader has read it. A version is a
-// number of transactions. Every change of a program job loads its task, so txTasks lists all changes.
+// number of transactions. Every change of a program job loads its task, so taskWriter lists all changes.
 type taskVersions struct {
 	current atomic.Uint64 // to be loaded before the read
 

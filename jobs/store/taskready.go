@@ -252,9 +252,9 @@ type Grant struct {
 func (s *Leases) LeaseReady(ctx context.Context, grants []Grant) ([]*jobs.TaskLease, error) {
 	out := make([]*jobs.TaskLease, len(grants))
 	err := s.write(ctx, len(grants), func(w *writer) error {
-		err := w.prefetchGranted(grants)
+		err := w.tasks.prefetchGranted(grants)
 		for i := 0; i < len(grants) && err == nil; i++ {
-			out[i], err = w.leaseReady(&grants[i])
+			out[i], err = w.leases.leaseReady(&grants[i])
 		}
 		return err
 	})
@@ -264,25 +264,25 @@ func (s *Leases) LeaseReady(ctx context.Context, grants []Grant) ([]*jobs.TaskLe
 	return out, nil
 }
 
-func (w *writer) leaseReady(g *Grant) (*jobs.TaskLease, error) {
-	r, found, err := w.get(g.Job.ID)
+func (w *leaseWriter) leaseReady(g *Grant) (*jobs.TaskLease, error) {
+	r, found, err := w.rows.get(g.Job.ID)
 	if err != nil || !found {
 		return nil, err
 	}
-	c, err := w.loadTask(r.n)
+	c, err := w.tasks.edit(r.n)
 	if c == nil || c.Phase != jobs.Ready || c.Attempt != g.Job.Task.Attempt || c.kind != g.Job.Kind {
 		return nil, err
 	}
 	t := c.taskRow
-	if t.Action, err = w.actionOf(c); err != nil {
+	if t.Action, err = w.tasks.actionOf(c); err != nil {
 		return nil, err
 	}
-	w.remember(r)
-	t.Task = t.Lease(g.Worker, w.s.LeaseTime(), g.TTL)
+	w.rows.remember(r)
+	t.Task = t.Lease(g.Worker, w.clock.now(), g.TTL)
 	if g.EnforceTimeout {
 		t.Task = t.EnforceTimeout()
 	}
-	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.issueTicket(&r.job, &t.Task)}, w.saveAndReplicate(&t)
+	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.issueTicket(&r.job, &t.Task)}, w.tasks.saveAndReplicate(&t)
 }
 
 // LeaseTask is Take and LeaseReady for a single job. The lease is nil if no job matches.

@@ -38,7 +38,7 @@ func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, ticket
 	leases, refusals = make([]jobs.TaskLease, len(tickets)), make([]error, len(tickets))
 	err = s.write(ctx, 2*len(tickets), func(w *writer) error {
 		for i, ticket := range tickets {
-			leases[i], refusals[i] = w.renew(limits, ticket, jobs.WorkerOf(ctx), ttl, done)
+			leases[i], refusals[i] = w.leases.renew(limits, ticket, jobs.WorkerOf(ctx), ttl, done)
 			if refusals[i] != nil && jobs.CodeOf(refusals[i]) == jobs.CodeInternal {
 				return refusals[i]
 			}
@@ -49,16 +49,16 @@ func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, ticket
 	return leases, refusals, err
 }
 
-func (w *writer) renew(limits jobs.KindLimits, ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	l, err := w.jobOfTicket(ticket)
 	if err := cmp.Or(err, l.late); err != nil {
 		return jobs.TaskLease{}, err
 	}
 	id := l.job.ID
-	now := w.s.LeaseTime()
+	now := w.clock.now()
 	if l.task.IsTimedOut(now) {
 		l.task.Task = l.task.TimeOut(id, now)
-		if _, err := w.endAttempt(&l.task, l.row, w.stamp()); err != nil {
+		if _, err := w.endAttempt(&l.task, l.row, w.rows.stamp()); err != nil {
 			return jobs.TaskLease{}, err
 		}
 		return jobs.TaskLease{}, errLeaseEnded(id, fmt.Sprintf("the attempt exceeded the job's timeout of %v", l.task.Needs.Timeout))
@@ -72,5 +72,5 @@ func (w *writer) renew(limits jobs.KindLimits, ticket, worker string, ttl time.D
 		l.task.Done = min(done, 1)
 	}
 	lease := jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
-	return lease, w.saveAndReplicate(&l.task)
+	return lease, w.tasks.saveAndReplicate(&l.task)
 }

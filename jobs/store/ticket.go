@@ -49,7 +49,7 @@ const (
 // loadTicketKeys reads the signing key, which the first boot created, and the other trusted keys.
 func (s *Leases) loadTicketKeys(ctx context.Context) error {
 	var all []byte
-	if err := s.w.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'ticket_key'").Scan(&all); err != nil {
+	if err := s.w.db.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'ticket_key'").Scan(&all); err != nil {
 		return err
 	}
 	keys := slices.Collect(slices.Chunk(all, ticketKeyBytes))
@@ -74,7 +74,7 @@ func (s *Leases) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 	}
 	s.ticketKeys.Store(&keys) // even if the write fails on a full disk
 	return s.write(ctx, 1, func(w *writer) error {
-		return w.once.exec(replaceMetaSQL, "ticket_key", bytes.Join(s.TicketKeys(), nil))
+		return w.db.exec(replaceMetaSQL, "ticket_key", bytes.Join(s.TicketKeys(), nil))
 	})
 }
 
@@ -91,13 +91,13 @@ type TicketPeer interface {
 func (s *Leases) SetTicketPeer(p TicketPeer) { s.ticketPeer.Store(&p) }
 
 // needsShortTickets reports whether there is a peer that may know only short tickets.
-func (w *writer) needsShortTickets() bool {
-	if p := w.s.ticketPeer.Load(); p != nil {
+func (w *leaseWriter) needsShortTickets() bool {
+	if p := w.tickets.ticketPeer.Load(); p != nil {
 		if reads, known := (*p).ReadsTicketTerms(); known {
 			return !reads
 		}
 	}
-	return w.paired() && !w.s.PeerReadsTicketTerms()
+	return w.peer.paired() && !w.release.peerTicketTerms.Load()
 }
 
 // startOf returns when the lease of a ticket with terms began, by this node's clock.
@@ -109,9 +109,9 @@ func (s *Leases) startOf(t *ticket) time.Time {
 }
 
 // issueTicket returns the ticket of the lease that t has just been given.
-func (w *writer) issueTicket(j *jobs.Job, t *jobs.Task) string {
+func (w *leaseWriter) issueTicket(j *jobs.Job, t *jobs.Task) string {
 	b := appendTicketName(make([]byte, 0, ticketNameBytes+ticketTermsBytes+ticketSumBytes), j.ID, t.Attempt)
-	key := w.s.TicketKeys()[0]
+	key := w.tickets.TicketKeys()[0]
 	// The short ticket is void if this node has issued it before, for an action that was dropped.
 	if !w.needsShortTickets() || slices.Contains(t.VoidTickets, tagOf(ticketSum(key, b))) {
 		b = append(b, j.V1[:8]...)
@@ -141,9 +141,9 @@ func tagOf(sum []byte) uint32 { return binary.BigEndian.Uint32(sum) }
 
 // voidShortTickets returns the task from which a job starts when a merge has replaced the action of the
 // task dropped. A short ticket does not show its action, so those that this node issued become void.
-func (w *writer) voidShortTickets(id jobs.ID, dropped *jobs.Task) (t jobs.Task) {
+func (s *Leases) voidShortTickets(id jobs.ID, dropped *jobs.Task) (t jobs.Task) {
 	for attempt := max(dropped.Attempt-jobs.MaxTries, 0) + 1; attempt <= dropped.Attempt; attempt++ {
-		t = t.VoidTicket(tagOf(ticketSum(w.s.TicketKeys()[0], appendTicketName(nil, id, attempt))))
+		t = t.VoidTicket(tagOf(ticketSum(s.TicketKeys()[0], appendTicketName(nil, id, attempt))))
 	}
 	return t
 }

@@ -36,7 +36,7 @@ type uploads struct {
 
 type clientUploads struct {
 	by    map[jobs.Value]*keptUpload
-	bytes int64 // of unreferenced uploads; referenced blobs count in blobUsage
+	bytes int64 // of unreferenced uploads; referenced blobs count in refWriter.usage
 }
 
 type keptUpload struct {
@@ -199,10 +199,10 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	var toRelease []*content.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
 		s.uploads.forget(owner, own) // the transaction may be a retry
-		if refused = w.checkBlobQuota(owner, u); refused != nil {
+		if refused = w.refs.checkQuota(owner, u); refused != nil {
 			return nil
 		}
-		referenced, err := w.owns(owner, own.Sum[:])
+		referenced, err := w.refs.owns(owner, own.Sum[:])
 		if err != nil {
 			return err
 		}

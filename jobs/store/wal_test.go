@@ -9,11 +9,11 @@ import (
 func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
 	f := newCacheFixture(t, false, jobs.Order{})
 	const checkpointAt = 100
-	f.w.checkpointAt, f.w.walRoom = checkpointAt, 0
+	f.w.wal.checkpointAt, f.w.wal.room = checkpointAt, 0
 	for id := range byte(100) {
 		f.check(f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2, id}, Action: jobs.Action{Kind: "k"}}}))
 		var busy, pages, moved int
-		f.check(nil, f.w.walSize.QueryRowContext(t.Context()).Scan(&busy, &pages, &moved))
+		f.check(nil, f.w.db.stmts.walSize.QueryRowContext(t.Context()).Scan(&busy, &pages, &moved))
 		if pages >= checkpointAt && moved < pages {
 			t.Fatalf("after %d commits the WAL has %d pages, of which %d are in the database", id+1, pages, moved)
 		}

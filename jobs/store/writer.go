@@ -3,10 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
-	"fmt"
-	"maps"
 	"runtime"
-	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -52,123 +49,83 @@ const (
 	opSubmit                // gathers program jobs
 )
 
-// writer is the state of the only writing connection, guarded by core.mu.
+// writer runs the transactions. It and its parts are guarded by core.mu. A part uses only parts that
+// are listed before it.
 type writer struct {
-	s    *Store
-	db   *sql.DB
-	conn *sql.Conn
+	s *Store
 
-	lseq          jobs.LSeq
-	rseq          jobs.RSeq
-	last          int64 // microseconds of the newest stamp issued
-	counts        map[string]*counts
-	cache         map[jobs.ID]row // rows not ended, coherent with the database
-	prefetched    map[jobs.ID]row // rows of the open transaction, read by lookAhead
-	defersEnds    bool            // completions may be deferred until flush
-	deferredEnds  []completion    // the deferred completions
-	reading       jobs.Reading    // the position in the peer's feed, including the open transaction
-	readingSaved  time.Time       // when that was last written
-	pairs         int             // written since the start
-	changed       []jobs.Changed  // of the open transaction
-	newJobs       []insertion     // gathered in the transaction, not yet inserted
-	submissions   []submission    // likewise, of program jobs
-	purging       bool            // a purge is in the open transaction
-	truncate      bool            // purged bytes may still be in the WAL
-	truncateAfter time.Time       // a reader holds the WAL, so no truncation before this time
-	countsOld     map[string]counts
-	sharedLosses  map[string]time.Time // when each worker last lost one of several leases
-	moves         []move               // of the open transaction
+	db      *writeConn
+	wal     *walWriter
+	peer    *peerWriter
+	tallies *tallyWriter
+	kinds   *kindWriter
+	counts  *countWriter
+	rows    *rowWriter
+	tasks   *taskWriter
+	refs    *refWriter
+	parked  *parkedWriter
+	jobs    *jobWriter
+	floor   *floorWriter
+	merge   *mergeWriter
+	leases  *leaseWriter
+	intake  *intakeWriter
+	index   *indexWriter
+	pulls   *pullWriter
 
-	hasObsoleteRows bool // core.hasObsoleteRows, including the open transaction
-
-	// The state of the open transaction for program jobs: see blobrefs.go and kinds.go.
-	kinds            map[string]*kindCounts
-	kindsOld         map[string]kindCounts
-	used             map[string]int64 // change in each client's blob usage, in bytes
-	unreferenced     []jobs.Content   // blobs that lost a reference
-	erased           []ownedBlob      // blobs of purged jobs
-	uploadRefChanges []uploadRefChange
-	readyKinds       map[readyKind]bool
-	tallies          txTallies
-	tasks            txTasks
-	lastTask         int64 // no task has a higher row number
-	parking
-	addsSchedules bool // see noteSchedules
-	taskSynced    bool // the task already matches the new row, so put skips syncTask
-
-	checkpointAt int // WAL size in pages that triggers a checkpoint
-	walRoom      int // pages that can be written before the WAL may have that size
-	restartNext  time.Time
-
-	begin, commit, rollback *sql.Stmt
-	walSize, checkpointWAL  *sql.Stmt
-	stmts                   statements
-	prepared                []*sql.Stmt // all of them
-	once                    preparedOnce
+	caches []txCache // in the order in which readers see a commit
 }
 
-// preparedOnce runs statements on the writer's connection, and prepares each when it is
-// first needed.
-type preparedOnce struct {
-	w     *writer
-	stmts map[string]*sql.Stmt
+// A txCache is state in memory that follows the database. One of its methods is called after each
+// transaction.
+type txCache interface {
+	commit()
+	rollback()
 }
 
-func (p *preparedOnce) stmt(ctx context.Context, query string) (*sql.Stmt, error) {
-	if s := p.stmts[query]; s != nil {
-		return s, nil
+func newWriter(s *Store) *writer {
+	w := &writer{s: s, db: &writeConn{byQuery: map[string]*sql.Stmt{}}}
+	w.wal = &walWriter{db: w.db, opt: &s.opt, isWritable: s.isWritable, fail: s.fail}
+	w.peer = &peerWriter{db: w.db, opt: &s.opt, peerClock: &s.peerClock, published: &s.reading}
+	w.tallies = &tallyWriter{db: w.db, opt: &s.opt}
+	w.kinds = &kindWriter{db: w.db, opt: &s.opt, list: &s.kindList, registryVersion: &s.registryVersion}
+	w.counts = &countWriter{
+		db: w.db, kinds: w.kinds,
+		opt: &s.opt, owned: &s.owned, sizing: &s.sizing, holds: &s.holds, totals: &s.totals,
 	}
-	s, err := p.w.conn.PrepareContext(ctx, query)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", query, err)
+	w.rows = &rowWriter{db: w.db, counts: w.counts, opt: &s.opt, heads: &s.heads}
+	w.tasks = &taskWriter{
+		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, rows: w.rows,
+		opt: &s.opt, clock: &s.clock, leased: &s.leased, versions: &s.versions, release: &s.release, watcher: &s.taskWatcher,
 	}
-	if p.stmts == nil {
-		p.stmts = map[string]*sql.Stmt{}
+	w.refs = &refWriter{
+		db: w.db, peer: w.peer, rows: w.rows, tasks: w.tasks,
+		opt: &s.opt, uploads: &s.uploads, blobs: &s.Blobs,
 	}
-	p.stmts[query] = s
-	p.w.prepared = append(p.w.prepared, s)
-	return s, nil
-}
-
-func (p *preparedOnce) exec(query string, args ...any) error {
-	ctx := context.Background()
-	s, err := p.stmt(ctx, query)
-	if err == nil {
-		_, err = s.ExecContext(ctx, args...)
+	w.parked = &parkedWriter{db: w.db, refs: w.refs, opt: &s.opt, committed: &s.parked, damage: &s.damage}
+	w.jobs = &jobWriter{
+		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, counts: w.counts, rows: w.rows, tasks: w.tasks, refs: w.refs, parked: w.parked,
+		opt: &s.opt, clock: &s.clock, blobs: &s.Blobs,
 	}
-	return err
-}
-
-func (p *preparedOnce) query(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	s, err := p.stmt(ctx, query)
-	if err != nil {
-		return nil, err
+	w.floor = &floorWriter{db: w.db, counts: w.counts, rows: w.rows, jobs: w.jobs, opt: &s.opt, retention: &s.retention}
+	w.merge = &mergeWriter{
+		db: w.db, peer: w.peer, kinds: w.kinds, rows: w.rows, tasks: w.tasks, refs: w.refs, parked: w.parked, jobs: w.jobs, floor: w.floor,
+		opt: &s.opt, clock: &s.clock, conflicts: &s.conflicts, disagreements: &s.disagreements, blobs: &s.Blobs, tickets: &s.Leases, retention: &s.retention,
 	}
-	return s.QueryContext(ctx, args...) //nolint:sqlclosecheck // sqlrows closes it
-}
-
-// scan reads a single value, or returns sql.ErrNoRows.
-func (p *preparedOnce) scan(to any, query string, args ...any) error {
-	return p.row(query, args...).Scan(to)
-}
-
-func (p *preparedOnce) row(query string, args ...any) scanner {
-	ctx := context.Background()
-	s, err := p.stmt(ctx, query)
-	if err != nil {
-		return failedRow{err}
+	w.leases = &leaseWriter{
+		db: w.db, peer: w.peer, kinds: w.kinds, rows: w.rows, tasks: w.tasks, refs: w.refs, jobs: w.jobs,
+		clock: &s.clock, release: &s.release, tickets: &s.Leases,
 	}
-	return s.QueryRowContext(ctx, args...)
-}
-
-type failedRow struct{ err error }
-
-func (f failedRow) Scan(...any) error { return f.err }
-
-// counts is one row of the counts table.
-type counts struct {
-	jobs.Counts
-	dirty bool
+	w.intake = &intakeWriter{
+		tallies: w.tallies, kinds: w.kinds, counts: w.counts, rows: w.rows, tasks: w.tasks, refs: w.refs, parked: w.parked, jobs: w.jobs, merge: w.merge, leases: w.leases,
+		opt: &s.opt, clock: &s.clock, owned: &s.owned,
+	}
+	w.index = &indexWriter{db: w.db, tallies: w.tallies, kinds: w.kinds, rows: w.rows, tasks: w.tasks, jobs: w.jobs}
+	w.pulls = &pullWriter{db: w.db, jobs: w.jobs, opt: &s.opt, holds: &s.holds}
+	w.caches = []txCache{
+		&s.clock, &s.holds, &s.owned, &s.sizing, w.intake, w.floor, w.tallies, w.kinds, w.counts, w.rows, w.peer, w.tasks,
+		w.parked, w.refs, // in this order: refs deletes no file that the index of parked versions references
+	}
+	return w
 }
 
 // Run commits writes until ctx is done, then commits the waiting writes and returns nil. An error
@@ -302,7 +259,7 @@ func (s *core) commitBatch(batch []*op) {
 		err = s.w.transact(batch)
 	}
 	if err != nil && len(batch) > 1 && s.Err() == nil && jobs.CodeOf(err) != jobs.CodeDiskFull {
-		defer s.w.checkpoint(context.Background())
+		defer s.w.wal.checkpoint(context.Background())
 		for _, o := range batch {
 			if err = s.Err(); err == nil { // an op may hit the failing disk
 				err = s.w.transact([]*op{o})
@@ -315,7 +272,7 @@ func (s *core) commitBatch(batch []*op) {
 		o.done <- err
 	}
 	if err == nil {
-		s.w.checkpoint(context.Background())
+		s.w.wal.checkpoint(context.Background())
 	}
 }
 
@@ -327,78 +284,45 @@ func (w *writer) transact(batch []*op) error {
 	}
 	ctx := context.Background()
 	w.s.timing.begin()
-	defer func() { w.s.timing.end(len(w.changed)) }()
-	lseq, rseq, last, reading := w.lseq, w.rseq, w.last, w.reading
-	floor, promise, offset := w.s.floor.Load(), w.s.promise.Load(), w.s.clock.offset.Load()
-	w.changed, w.purging, w.moves = w.changed[:0], false, w.moves[:0]
-	w.addsSchedules = false
-	defer w.tasks.reset()
-	err := w.run(ctx, batch)
-	w.s.versions.advance(w.tasks.order)
-	if err != nil {
-		if _, rerr := w.rollback.ExecContext(ctx); rerr != nil && fatal(rerr) {
-			err = rerr
-		}
-		w.lseq, w.rseq, w.last, w.reading, w.readingSaved = lseq, rseq, last, reading, time.Time{}
-		w.s.floor.Store(floor)
-		w.s.promise.Store(promise)
-		w.s.clock.offset.Store(offset)
-		w.hasObsoleteRows = w.s.hasObsoleteRows.Load()
-		if w.addsSchedules {
-			w.s.release.hasSchedules.Store(false)
-		}
-		clear(w.cache)
-		clear(w.tallies.ids)
-		w.s.leased.clear()
-		for home, c := range w.countsOld {
-			*w.counts[home] = c
-		}
-		clear(w.countsOld)
-		for kind, c := range w.kindsOld {
-			*w.kinds[kind] = c
-		}
-		clear(w.kindsOld)
-		w.rollbackBlobs()
-		clear(w.s.owned.changes)
-		w.s.holds.resetScans()
-		if fatal(err) {
-			err = explain("commit", err)
-			w.s.fail(err)
-			return err
-		}
-		return explain("commit", err)
+	defer func() { w.s.timing.end(len(w.rows.changed)) }()
+	if err := w.run(ctx, batch); err != nil {
+		return w.rollback(ctx, err)
 	}
-	w.s.leased.add(w.tasks.leased)
-	clear(w.countsOld)
-	w.s.owned.commit()
-	w.s.sizing.commit(w.moves)
-	if w.purging {
-		w.s.purged.Store(int64(w.lseq))
+	w.wal.truncateIfDue(ctx)
+	for _, c := range w.caches {
+		c.commit()
 	}
-	if w.truncate && !time.Now().Before(w.truncateAfter) && w.s.isWritable() {
-		w.truncateWAL(ctx)
+	w.kinds.announceReady()
+	if f := w.s.opt.OnCommit; f != nil && len(w.rows.changed) > 0 {
+		f(w.rows.changed)
 	}
-	w.s.publish()
-	w.publishTasks()
-	clear(w.kindsOld)
-	w.commitBlobs()
-	if f := w.s.opt.OnCommit; f != nil && len(w.changed) > 0 {
-		f(w.changed)
-	}
-	w.s.hasObsoleteRows.Store(w.hasObsoleteRows) // after OnCommit, which takes failed jobs out of the lease table
+	w.floor.publishObsoleteRows() // after OnCommit, which takes failed jobs out of the lease table
 	return nil
 }
 
+// rollback ends a transaction that has failed, and returns the error for its ops.
+func (w *writer) rollback(ctx context.Context, cause error) error {
+	if _, err := w.db.stmts.rollback.ExecContext(ctx); err != nil && fatal(err) {
+		cause = err
+	}
+	for _, c := range w.caches {
+		c.rollback()
+	}
+	err := explain("commit", cause)
+	if fatal(cause) {
+		w.s.fail(err)
+	}
+	return err
+}
+
 func (w *writer) run(ctx context.Context, batch []*op) error {
-	if _, err := w.begin.ExecContext(ctx); err != nil {
+	w.rows.begin()
+	if _, err := w.db.stmts.begin.ExecContext(ctx); err != nil {
 		return err
 	}
-	w.newJobs, w.submissions = w.newJobs[:0], w.submissions[:0]
-	clear(w.s.owned.pending)
-	w.tallies.begin()
 	for _, o := range batch {
 		if o.kind == opChange {
-			if err := w.insertGathered(); err != nil {
+			if err := w.intake.insertGathered(); err != nil {
 				return err
 			}
 		}
@@ -406,226 +330,25 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 			return err
 		}
 	}
-	if err := w.insertGathered(); err != nil {
-		return err
-	}
-	if err := w.replicateTasks(); err != nil {
-		return err
-	}
-	if err := w.recheckParked(); err != nil {
-		return err
-	}
-	if err := w.prepareTasks(); err != nil {
-		return err
-	}
-	if err := w.deleteInlineBlobs(); err != nil {
-		return err
-	}
-	if err := w.saveCounts(ctx); err != nil {
-		return err
-	}
-	if err := w.s.owned.save(ctx, &w.stmts); err != nil {
-		return err
-	}
-	if err := w.saveTallies(); err != nil {
-		return err
-	}
-	if err := w.saveKinds(); err != nil {
-		return err
-	}
-	if w.purging {
-		if _, err := w.conn.ExecContext(ctx, markPurgeSQL); err != nil {
+	for _, finish := range []func() error{
+		w.intake.insertGathered, w.jobs.replicateTasks, w.merge.recheckParked, w.tasks.prepare,
+		w.refs.deleteInlineBlobs, w.counts.save, w.tallies.save, w.kinds.save,
+	} {
+		if err := finish(); err != nil {
 			return err
 		}
 	}
-	if w.addsSchedules { // before the commit, so that no earlier release reads such a row
-		w.s.release.hasSchedules.Store(true)
+	if w.rows.purging {
+		if _, err := w.db.conn.ExecContext(ctx, markPurgeSQL); err != nil {
+			return err
+		}
 	}
-	if f := w.s.opt.OnStamp; f != nil && len(w.changed) > 0 {
-		f(w.changed)
+	if f := w.s.opt.OnStamp; f != nil && len(w.rows.changed) > 0 {
+		f(w.rows.changed)
 	}
 	if err := w.s.checkOwner(); err != nil { // the process may have been stopped meanwhile
 		return err
 	}
-	_, err := w.commit.ExecContext(ctx)
+	_, err := w.db.stmts.commit.ExecContext(ctx)
 	return err
-}
-
-// insertGathered stores the new jobs gathered from the ops so far. The hash jobs come first: they have
-// passed the limits already.
-func (w *writer) insertGathered() error {
-	if err := w.insertNew(); err != nil {
-		return err
-	}
-	return w.submitGathered()
-}
-
-// publish makes the committed heads and counts visible to readers.
-func (s *core) publish() {
-	var sum jobs.Counts
-	if homes := s.homes.Load(); homes == nil || len(*homes) != len(s.w.counts) {
-		fresh := slices.Sorted(maps.Keys(s.w.counts))
-		s.homes.Store(&fresh)
-	}
-	each := make(map[string]jobs.Counts, len(s.w.counts))
-	for home, c := range s.w.counts {
-		each[home] = c.Counts
-		sum.Open += c.Open
-		sum.Failed += c.Failed
-		sum.Cancelled += c.Cancelled
-		sum.Completed += c.Completed
-		sum.Pulled += c.Pulled
-		sum.Remaining = sum.Remaining.Plus(c.Remaining)
-	}
-	s.w.publishKinds()
-	s.counts.Store(&sum)
-	s.byHome.Store(&each)
-	s.committed.Store(int64(s.w.lseq))
-	s.results.Store(int64(s.w.rseq))
-	if r := s.reading.Load(); r == nil || *r != s.w.reading {
-		fresh := s.w.reading
-		s.reading.Store(&fresh)
-	}
-}
-
-// Counts returns how many jobs there are as of the last commit. It costs the
-// same however many there are; OldestOpen is left to Oldest.
-func (s *core) Counts() jobs.Counts { return *s.counts.Load() }
-
-// CountsOf is Counts for the jobs of one home.
-func (s *core) CountsOf(home string) jobs.Counts { return (*s.byHome.Load())[home] }
-
-// Head returns the newest lseq committed.
-func (s *core) Head() jobs.LSeq { return jobs.LSeq(s.committed.Load()) }
-
-// ResultsHead returns the newest rseq committed.
-func (s *core) ResultsHead() jobs.RSeq { return jobs.RSeq(s.results.Load()) }
-
-// stamp returns an instant at which no job of this node was enqueued or
-// completed: the clock's, or the next microsecond if the clock has not advanced
-// or has gone back.
-func (w *writer) stamp() time.Time {
-	w.last = max(w.last+1, micros(w.s.opt.Now()))
-	return instant(w.last)
-}
-
-// count updates the counters for a change of a row. An empty job represents a
-// missing row.
-func (w *writer) count(old, now jobs.Job) {
-	w.s.owned.count(&old, &now)
-	if old.Kind != "" || now.Kind != "" {
-		w.countKind(&old, &now)
-	}
-	w.moved(&old, &now)
-	if old.Home != "" {
-		c := w.countsOf(old.Home)
-		*c.of(old.Rank)--
-		c.Remaining = c.Remaining.Sub(old.Remaining())
-		if old.Pulled {
-			c.Pulled--
-		}
-	}
-	if now.Rank == jobs.Completed && !now.Pulled && !now.Purged {
-		w.s.holds.completed(now.Home, micros(now.DoneAt))
-	}
-	if now.Home != "" {
-		c := w.countsOf(now.Home)
-		*c.of(now.Rank)++
-		c.Remaining = c.Remaining.Add(now.Remaining())
-		if now.Pulled {
-			c.Pulled++
-		}
-	}
-}
-
-// countsOf returns the counters of home for a change, and saves their old values.
-func (w *writer) countsOf(home string) *counts {
-	c, ok := w.counts[home]
-	if !ok {
-		c = &counts{}
-		w.counts[home] = c
-	}
-	if !c.dirty {
-		w.countsOld[home] = *c
-		c.dirty = true
-	}
-	return c
-}
-
-func (c *counts) of(r jobs.Rank) *int64 {
-	switch r {
-	case jobs.Failed:
-		return &c.Failed
-	case jobs.Cancelled:
-		return &c.Cancelled
-	case jobs.Completed:
-		return &c.Completed
-	}
-	return &c.Open
-}
-
-const saveCountsSQL = `
-INSERT INTO counts (home, open, failed, cancelled, completed, pulled, hi, lo) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
-ON CONFLICT (home) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, pulled = ?6, hi = ?7, lo = ?8`
-
-func (w *writer) saveCounts(ctx context.Context) error {
-	for home, c := range w.counts {
-		if !c.dirty {
-			continue
-		}
-		c.dirty = false
-		if _, err := w.stmts.saveCounts.ExecContext(ctx, home, c.Open, c.Failed, c.Cancelled, c.Completed, c.Pulled,
-			int64(c.Remaining.Hi), int64(c.Remaining.Lo)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// load reads the heads and the counters that the last start stored.
-func (w *writer) load(ctx context.Context) error {
-	var lseq, rseq, newest int64
-	err := w.conn.QueryRowContext(ctx, `
-SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM meta WHERE k = 'lseq_high'), 0), coalesce((SELECT max(start_lseq) - 1 FROM boots), 0)),
-       max(coalesce((SELECT max(rseq) FROM jobs WHERE rseq IS NOT NULL), 0), coalesce((SELECT v FROM meta WHERE k = 'rseq_high'), 0), coalesce((SELECT max(start_rseq) - 1 FROM boots), 0)),
-       max(coalesce((SELECT max(created_at) FROM jobs), 0), coalesce((SELECT done_at FROM jobs WHERE rseq IS NOT NULL ORDER BY rseq DESC LIMIT 1), 0)),
-       coalesce((SELECT max(n) FROM tasks), 0)`).Scan(&lseq, &rseq, &newest, &w.lastTask)
-	if err != nil {
-		return fmt.Errorf("read heads: %w", err)
-	}
-	w.lseq, w.rseq, w.last = jobs.LSeq(lseq), jobs.RSeq(rseq), newest
-	w.counts, w.countsOld = map[string]*counts{}, map[string]counts{}
-	err = w.eachRow("SELECT home, open, failed, cancelled, completed, pulled, hi, lo FROM counts", func(r scanner) error {
-		var home string
-		var c counts
-		var hi, lo int64
-		err := r.Scan(&home, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.Pulled, &hi, &lo)
-		c.Remaining = jobs.Work{Hi: uint64(hi), Lo: uint64(lo)}
-		w.counts[home] = &c
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("read counts: %w", err)
-	}
-	var floor, promise int64
-	if err := w.conn.QueryRowContext(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'gc_floor'), 0), coalesce((SELECT v FROM meta WHERE k = 'gc_promise'), 0)").Scan(&floor, &promise); err != nil {
-		return fmt.Errorf("read the floor: %w", err)
-	}
-	w.s.floor.Store(floor)
-	w.s.promise.Store(promise)
-	w.last = max(w.last, floor, promise)
-	if err := w.loadReleaseFlags(ctx); err != nil {
-		return err
-	}
-	if err := w.s.owned.load(ctx, w.conn); err != nil {
-		return err
-	}
-	return w.loadReading(ctx)
-}
-
-// int returns the single integer that a query returns.
-func (w *writer) int(ctx context.Context, query string) (int, error) {
-	var n int
-	err := w.conn.QueryRowContext(ctx, query).Scan(&n)
-	return n, err
 }

@@ -17,7 +17,7 @@ func TestRunEndsThoughWritesGoOn(t *testing.T) {
 	id := jobs.ID{1}
 	next := func() {
 		s.ops <- &op{rows: 1, done: make(chan error, 1), apply: func(w *writer) error {
-			_, _, _, err := w.change(id, func(j jobs.Job) (jobs.Job, bool) { j.Attempts++; return j, true })
+			_, _, _, err := w.jobs.change(id, func(j jobs.Job) (jobs.Job, bool) { j.Attempts++; return j, true })
 			return err
 		}}
 	}

@@ -1,0 +1,207 @@
+package store
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// jobWriter changes and deletes whole jobs: it keeps the row, task, blob references and counters in
+// step.
+type jobWriter struct {
+	db      *writeConn
+	peer    *peerWriter
+	tallies *tallyWriter
+	kinds   *kindWriter
+	counts  *countWriter
+	rows    *rowWriter
+	tasks   *taskWriter
+	refs    *refWriter
+	parked  *parkedWriter
+	opt     *Options
+	clock   *leaseClock
+	blobs   *Blobs
+}
+
+// change applies a fact to the row of id. It returns the row after it, whether
+// there is one, and whether the fact changed it.
+func (w *jobWriter) change(id jobs.ID, fact func(jobs.Job) (jobs.Job, bool)) (r row, found, changed bool, err error) {
+	old, found, err := w.rows.get(id)
+	if err != nil || !found {
+		return row{}, false, false, err
+	}
+	now, changed := fact(old.job)
+	if !changed {
+		return old, true, false, nil
+	}
+	r = row{job: now, n: old.n, ext: old.ext}
+	err = w.put(old, &r, false)
+	return r, true, err == nil, err
+}
+
+// put replaces old by r, and updates the task of a program job to match.
+func (w *jobWriter) put(old row, r *row, copied bool) error {
+	if err := w.rows.replace(&old, r); err != nil {
+		return err
+	}
+	if r.job.Kind != "" || old.job.Kind != "" {
+		if err := w.syncTask(&old.job, &r.job, r.n); err != nil {
+			return err
+		}
+	}
+	return w.replaced(&old.job, r, copied)
+}
+
+// putSynced is put for a job whose task already matches r.
+func (w *jobWriter) putSynced(old row, r *row) error {
+	if err := w.rows.replace(&old, r); err != nil {
+		return err
+	}
+	return w.replaced(&old.job, r, false)
+}
+
+// replaced counts, caches and lists a changed row.
+func (w *jobWriter) replaced(was *jobs.Job, r *row, copied bool) error {
+	now := &r.job
+	if now.Kind != "" {
+		if err := w.tasks.retally(was.Rank, now, r.n); err != nil {
+			return err
+		}
+	}
+	w.counts.count(*was, *now)
+	w.rows.remember(*r)
+	full, err := w.tasks.withBrief(r)
+	if err != nil {
+		return err
+	}
+	w.rows.changed = append(w.rows.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
+	if r.via == (jobs.ID{}) {
+		delete(w.tasks.unreplicated, r.n)
+		if !jobs.Broken(jobs.RuleLookAgain) {
+			w.parked.markForRecheck(now.ID)
+		}
+	}
+	return nil
+}
+
+// renumber assigns a new lseq to an unchanged row that references blobs. The peer then receives the
+// row again, and acknowledges the row after fetching the blobs.
+func (w *jobWriter) renumber(r row) (row, error) {
+	if r.job.Kind == "" || !w.peer.paired() {
+		return r, nil
+	}
+	full, err := w.tasks.withBrief(&r)
+	if err != nil || len(full.Contents()) == 0 {
+		return r, err
+	}
+	next := row{job: r.job, n: r.n, ext: r.ext}
+	err = w.put(r, &next, false)
+	return next, err
+}
+
+// remove deletes a row and its task without replicating the deletion.
+func (w *jobWriter) remove(r row) error {
+	if err := w.deleteTask(r.n); err != nil {
+		return err
+	}
+	w.counts.count(r.job, jobs.Job{})
+	w.rows.forget(r.job.ID)
+	if err := w.db.exec(dropSQL, r.n); err != nil {
+		return err
+	}
+	return w.rows.saveHighs(int64(r.rseq))
+}
+
+// replicateTasks assigns new feed positions (lseqs) to the rows whose task changed while the row did
+// not.
+func (w *jobWriter) replicateTasks() error {
+	if len(w.tasks.unreplicated) == 0 {
+		return nil
+	}
+	for _, n := range slices.Sorted(maps.Keys(w.tasks.unreplicated)) {
+		t := w.tasks.byN[n]
+		r, found, err := w.rows.get(t.id)
+		if found && r.n == n {
+			if t.OpenedAt == 0 && !t.isDeleted {
+				t.OpenedAt = r.lseq
+				t.unsaved |= leaseChanged
+			}
+			err = w.put(r, &row{job: r.job, n: r.n, ext: r.ext}, false)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// syncTask updates the task after row n has changed, and drops the blob references no longer needed.
+func (w *jobWriter) syncTask(was, now *jobs.Job, n int64) error {
+	if now.Purged || now.Kind == "" { // a hash job can replace a program job that has the same key
+		return w.eraseTask(n)
+	}
+	if was.Rank == now.Rank && was.Expired == now.Expired {
+		return nil
+	}
+	t, found, err := w.tasks.get(n)
+	if err != nil || !found {
+		return err
+	}
+	if now.Expired {
+		t.Expired, t.Due = true, time.Time{}
+		return errors.Join(w.refs.dropAll(&t), w.tasks.save(&t))
+	}
+	switch now.Rank {
+	case jobs.Open: // a retry; checkRetryInputs has found the inputs
+		if err := w.refs.changeRole(&t, asRetryInput, asInput); err != nil {
+			return err
+		}
+		t.Task = t.Reopen().Schedule(w.clock.now())
+		t.OpenedAt = 0
+		return w.tasks.save(&t)
+	case jobs.Failed:
+		err = w.refs.changeRole(&t, asInput, asRetryInput)
+	default:
+		err = w.refs.dropInputs(&t)
+	}
+	if err != nil {
+		return err
+	}
+	t.Phase = jobs.Over
+	t.Due = time.Time{}
+	t.Worker = ""
+	t.Since = time.Time{}
+	t.Done = 0
+	keepsInputs := now.Rank == jobs.Failed && len(t.inputSums()) > 0
+	keepsOutput := now.Rank == jobs.Completed && t.output != nil
+	if keepsInputs || keepsOutput {
+		t.Due = w.peer.keepUntil(now.DoneAt)
+	}
+	return w.tasks.save(&t)
+}
+
+// eraseTask is deleteTask for a purged job: the client's pending uploads of its blobs are dropped too.
+func (w *jobWriter) eraseTask(n int64) error {
+	t, err := w.tasks.edit(n)
+	if t == nil {
+		return err
+	}
+	w.refs.eraseUploads(&t.taskRow)
+	return w.deleteTask(n)
+}
+
+// deleteTask deletes the task of row n and its blob references.
+func (w *jobWriter) deleteTask(n int64) error {
+	t, err := w.tasks.edit(n)
+	if t == nil {
+		return err
+	}
+	if err := w.refs.dropAll(&t.taskRow); err != nil {
+		return err
+	}
+	w.tallies.leave(&t.taskRow, t.Output.Size)
+	return w.tasks.drop(t)
+}

@@ -1,0 +1,146 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+// writeConn is the only writing connection, and its prepared statements.
+type writeConn struct {
+	pool     *sql.DB
+	conn     *sql.Conn
+	stmts    statements           // prepared at the start
+	byQuery  map[string]*sql.Stmt // prepared when first needed
+	prepared []*sql.Stmt          // all of them
+}
+
+// statements are the writer's prepared statements.
+type statements struct {
+	begin, commit, rollback *sql.Stmt
+	walSize, checkpointWAL  *sql.Stmt
+	insertOpen, insertOpen8 *sql.Stmt
+	insertDone, insertDone8 *sql.Stmt
+	get, near               *sql.Stmt
+	update, replace         *sql.Stmt
+	end, endOne             *sql.Stmt
+	saveCounts              *sql.Stmt
+	saveOwner, dropOwner    *sql.Stmt
+	receive, receive8       *sql.Stmt
+	receivePlain            *sql.Stmt
+	receivePlain8           *sql.Stmt
+	saveReading             *sql.Stmt
+	lastPair, savePair      *sql.Stmt
+	updateLease, updateTask *sql.Stmt
+	owns, renumber          *sql.Stmt
+}
+
+// prepare prepares every statement once.
+func (w *writeConn) prepare(ctx context.Context, node string) error {
+	for _, p := range []struct {
+		to  **sql.Stmt
+		sql string
+	}{
+		{&w.stmts.begin, "BEGIN IMMEDIATE"}, {&w.stmts.commit, "COMMIT"}, {&w.stmts.rollback, "ROLLBACK"},
+		{&w.stmts.walSize, "PRAGMA wal_checkpoint(NOOP)"}, {&w.stmts.checkpointWAL, "PRAGMA wal_checkpoint(PASSIVE)"},
+		{&w.stmts.insertOpen, insertOpenSQL(node, 1)}, {&w.stmts.insertOpen8, insertOpenSQL(node, insertRows)},
+		{&w.stmts.insertDone, insertDoneSQL(node, 1)}, {&w.stmts.insertDone8, insertDoneSQL(node, insertRows)},
+		{&w.stmts.get, getSQL}, {&w.stmts.near, prefetchSQL}, {&w.stmts.update, updateSQL}, {&w.stmts.replace, replaceSQL},
+		{&w.stmts.end, endSQL}, {&w.stmts.endOne, endOneSQL},
+		{&w.stmts.saveCounts, saveCountsSQL}, {&w.stmts.saveOwner, saveOwnerSQL}, {&w.stmts.dropOwner, dropOwnerSQL},
+		{&w.stmts.receive, receiveSQL(1)}, {&w.stmts.receive8, receiveSQL(insertRows)},
+		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
+		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
+		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL},
+		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL},
+	} {
+		stmt, err := w.conn.PrepareContext(ctx, p.sql)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.sql, err)
+		}
+		*p.to = stmt
+		w.prepared = append(w.prepared, stmt)
+	}
+	return nil
+}
+
+func (w *writeConn) stmt(ctx context.Context, query string) (*sql.Stmt, error) {
+	if s := w.byQuery[query]; s != nil {
+		return s, nil
+	}
+	s, err := w.conn.PrepareContext(ctx, query)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", query, err)
+	}
+	w.byQuery[query] = s
+	w.prepared = append(w.prepared, s)
+	return s, nil
+}
+
+func (w *writeConn) exec(query string, args ...any) error {
+	ctx := context.Background()
+	s, err := w.stmt(ctx, query)
+	if err == nil {
+		_, err = s.ExecContext(ctx, args...)
+	}
+	return err
+}
+
+func (w *writeConn) query(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	s, err := w.stmt(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	return s.QueryContext(ctx, args...) //nolint:sqlclosecheck // sqlrows closes it
+}
+
+// scan reads a single value, or returns sql.ErrNoRows.
+func (w *writeConn) scan(to any, query string, args ...any) error {
+	return w.row(query, args...).Scan(to)
+}
+
+func (w *writeConn) row(query string, args ...any) scanner {
+	ctx := context.Background()
+	s, err := w.stmt(ctx, query)
+	if err != nil {
+		return failedRow{err}
+	}
+	return s.QueryRowContext(ctx, args...)
+}
+
+type failedRow struct{ err error }
+
+func (f failedRow) Scan(...any) error { return f.err }
+
+// update runs an UPDATE that must change want rows. There is no other writer, so
+// another number means that the writer's cache is wrong.
+func (w *writeConn) update(stmt *sql.Stmt, want int64, args ...any) error {
+	res, err := stmt.ExecContext(context.Background(), args...)
+	if err != nil {
+		return err
+	}
+	if n, err := res.RowsAffected(); err != nil || n != want {
+		return fmt.Errorf("%d rows changed, want %d (%v)", n, want, err)
+	}
+	return nil
+}
+
+// eachRow calls f for each row of a query in the open transaction.
+func (w *writeConn) eachRow(query string, f func(scanner) error, args ...any) error {
+	return sqlrows.Each(context.Background(), w.conn.QueryContext, query, f, args...)
+}
+
+// int returns the single integer that a query returns.
+func (w *writeConn) int(ctx context.Context, query string) (int, error) {
+	var n int
+	err := w.conn.QueryRowContext(ctx, query).Scan(&n)
+	return n, err
+}
+
+// flag reads a boolean from the table meta. An absent key is false.
+func (w *writeConn) flag(ctx context.Context, key string) (isSet bool, err error) {
+	err = w.conn.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM meta WHERE k = ? AND v)", key).Scan(&isSet)
+	return isSet, wrap("read "+key, err)
+}
