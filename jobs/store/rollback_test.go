@@ -1,0 +1,136 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+	"workmanager/jobs/jobstest/tier"
+)
+
+// order returns a program job with a small or a large input, which it uploads to f.
+func (w *writes) order(f *cacheFixture) jobs.Order {
+	input := strings.Repeat(fmt.Sprint(w.IntN(9)), 1+w.IntN(2)*content.SmallBytes)
+	u, err := f.Upload(f.t.Context(), strings.NewReader(input), 1<<20)
+	f.check(nil, err)
+	f.t.Cleanup(u.Release)
+	o := jobs.Order{ID: w.id(), Owner: "ann", Input: u, MaxBackoff: time.Minute}
+	o.Action.Kind = fmt.Sprint("k", w.IntN(3))
+	o.Tags.Run = fmt.Sprint("r", w.IntN(3))
+	return o
+}
+
+// anyCall extends call to program jobs and retention.
+func (w *writes) anyCall(f, peer *cacheFixture) write {
+	ctx := f.t.Context()
+	switch w.IntN(9) {
+	case 0, 1:
+		o := w.order(f)
+		return func(s *Store) string { return fmt.Sprint(s.Submit(ctx, []jobs.Order{o})) }
+	case 2:
+		o := w.order(f)
+		o.Worker, o.TTL = "w", time.Minute
+		out, err := f.Submit(ctx, []jobs.Order{o, w.order(f)})
+		f.check(nil, err)
+		report := jobs.TaskReport{Ticket: out[0].Ticket, Output: w.order(f).Input}
+		return func(s *Store) string { return fmt.Sprint(s.Report(ctx, []jobs.TaskReport{report})) }
+	case 3: // a job with a large input is parked
+		o := w.order(peer)
+		o.ID[1] = byte(peer.Head() + 1) // a new ID: a start would merge the job with a local one
+		f.check(peer.Submit(ctx, []jobs.Order{o}))
+		c, err := peer.Feed(ctx, jobs.FeedQuery{Cursor: f.Reading().Cursor, Me: f.boot, Rows: 100, Bytes: 1 << 20})
+		f.check(nil, err)
+		return func(s *Store) string { return fmt.Sprint(s.Receive(ctx, c)) }
+	case 4:
+		return func(s *Store) string { return fmt.Sprint(s.Raise(ctx, w.at.Add(-time.Minute))) }
+	case 5:
+		return func(s *Store) string { return fmt.Sprint(s.Expire(ctx)) }
+	}
+	return w.call()
+}
+
+// failWrites makes a call whose transactions fail, either at the commit or right after the op.
+func failWrites(s *Store, call write, atCommit bool) {
+	stmts := &s.w.db.stmts
+	commit := stmts.commit
+	stmts.commit = stmts.begin // fails inside a transaction
+	defer func() { stmts.commit = commit }()
+	s.running.Store(true) // the test takes the place of Run
+	defer s.running.Store(false)
+	done := make(chan string)
+	go func() { done <- call(s) }()
+	for {
+		select {
+		case o := <-s.ops:
+			if apply := o.apply; !atCommit {
+				o.apply = func(w *writer) error { return errors.Join(apply(w), errors.New("injected")) }
+			}
+			s.commitBatch([]*op{o})
+		case <-done:
+			return
+		}
+	}
+}
+
+// caches describes the state that the writer keeps in memory, and the given jobs as the writer sees them.
+func (f *cacheFixture) caches(ids []jobs.ID) string {
+	var b strings.Builder
+	// This commit also publishes whatever a rollback has left behind.
+	f.check(nil, f.write(f.t.Context(), 1, func(w *writer) error {
+		for _, id := range ids {
+			r, _, err := w.rows.get(id)
+			f.check(nil, err)
+			task, _, err := w.tasks.get(r.n)
+			f.check(nil, err)
+			fmt.Fprintln(&b, id, r.lseq, r.job.Hash(), task.Phase, task.Attempt, task.tally)
+		}
+		return nil
+	}))
+	homes := maps.Clone(*f.byHome.Load())
+	maps.DeleteFunc(homes, func(_ string, c jobs.Counts) bool { return c == jobs.Counts{} })
+	sizes, _, _ := f.Sizes()
+	fmt.Fprintln(&b, "counts:", homes, f.Kinds(), f.w.counts.open(), f.w.tallies.byOwner, f.Parking().Jobs, *sizes)
+	fmt.Fprintln(&b, "owners:", f.owned.open, f.owned.pending, f.w.refs.usage)
+	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load(), f.HasSchedules())
+	return b.String()
+}
+
+func TestRollback_cachesEqualThoseOfAFreshStore(t *testing.T) {
+	for seed := range uint64(tier.Of(1, 4)) {
+		w := newWrites(seed)
+		open := func(dir, node string) *cacheFixture {
+			s, err := Open(t.Context(), dir, Options{Node: node, Now: func() time.Time { return w.at }, DSN: "&_pragma=synchronous(OFF)"})
+			f := &cacheFixture{Store: s, t: t}
+			f.check(nil, err)
+			f.check(nil, s.Size(t.Context()))
+			return f
+		}
+		f, peer := open(t.TempDir(), "a"), open(t.TempDir(), "b")
+		t.Cleanup(func() { f.check(nil, errors.Join(f.Close(), peer.Close())) })
+		f.check(nil, f.SetPeer(t.Context(), "b", "", ""))
+		for step := range 40 {
+			w.at = w.at.Add(10 * time.Second)
+			call := w.anyCall(f, peer)
+			dir := t.TempDir()
+			f.w.wal.truncate(t.Context()) // less to copy
+			f.check(nil, os.CopyFS(dir, os.DirFS(f.dir)))
+			fresh := open(dir, "a")
+			want := fresh.caches(w.ids)
+			f.check(nil, fresh.Close())
+			for _, atCommit := range []bool{false, true} {
+				failWrites(f.Store, call, atCommit)
+				if got := f.caches(w.ids); got != want {
+					got, want := parting(got, want)
+					t.Fatalf("seed %d, step %d: after a rollback the store has\n%s\nand a fresh one\n%s", seed, step, got, want)
+				}
+			}
+			call(f.Store)
+		}
+	}
+}
