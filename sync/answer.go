@@ -10,23 +10,23 @@ import (
 )
 
 // checkIdentity returns why a node with this identity cannot be the peer, or nil.
-func (e *Engine) checkIdentity(id wire.Identity) *wire.Refusal {
-	known := e.store.Reading().Peer
+func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
+	known := p.store.Reading().Peer
 	switch {
-	case id.Cluster != e.cfg.Cluster:
-		return wire.Refusef(wire.RefusedCluster, "node %s is in cluster %q, but this node is in %q; give both the same --cluster", id.Node, id.Cluster, e.cfg.Cluster)
+	case id.Cluster != p.me.Cluster:
+		return wire.Refusef(wire.RefusedCluster, "node %s is in cluster %q, but this node is in %q; give both the same --cluster", id.Node, id.Cluster, p.me.Cluster)
 	case id.ProtoMin > wire.ProtoMax || id.ProtoMax < wire.ProtoMin:
 		return wire.Refusef(wire.RefusedProto, "node %s supports protocol versions %d to %d, this node %d to %d; upgrade the older node", id.Node, id.ProtoMin, id.ProtoMax, wire.ProtoMin, wire.ProtoMax)
-	case id.Store == e.me.Store:
-		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s; empty one of the two directories", id.Node, e.cfg.Node)
-	case id.Node == e.cfg.Node:
+	case id.Store == p.me.Store:
+		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s; empty one of the two directories", id.Node, p.me.Node)
+	case id.Node == p.me.Node:
 		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
-	case lacksPrograms(id) && e.blobs != nil && e.blobs.HasProgramJobs():
-		return e.tooOld(id)
-	case id.ProtoMax < wire.ProtoSchedules && e.blobs != nil && e.blobs.HasSchedules():
-		return e.lacksSchedules(id)
+	case lacksPrograms(id) && p.blobs != nil && p.blobs.HasProgramJobs():
+		return p.tooOld(id)
+	case id.ProtoMax < wire.ProtoSchedules && p.blobs != nil && p.blobs.HasSchedules():
+		return p.lacksSchedules(id)
 	case known != "" && id.Node != known:
-		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", e.cfg.Node, known, id.Node)
+		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", p.me.Node, known, id.Node)
 	}
 	return nil
 }
@@ -37,103 +37,94 @@ func lacksPrograms(id wire.Identity) bool {
 }
 
 // tooOld refuses a node that would mistake program jobs for hash jobs.
-func (e *Engine) tooOld(id wire.Identity) *wire.Refusal {
-	return wire.Refusef(wire.RefusedKinds, "node %s has program jobs, which the release of node %s does not support; upgrade %[2]s", e.cfg.Node, id.Node)
+func (p *pairing) tooOld(id wire.Identity) *wire.Refusal {
+	return wire.Refusef(wire.RefusedKinds, "node %s has program jobs, which the release of node %s does not support; upgrade %[2]s", p.me.Node, id.Node)
 }
 
 // lacksSchedules refuses a node that would run delayed jobs at once, and ignore limits.
-func (e *Engine) lacksSchedules(id wire.Identity) *wire.Refusal {
-	return wire.Refusef(wire.RefusedKinds, "node %s uses delayed jobs, max_backoff or limits, which the release of node %s does not support; upgrade %[2]s", e.cfg.Node, id.Node)
+func (p *pairing) lacksSchedules(id wire.Identity) *wire.Refusal {
+	return wire.Refusef(wire.RefusedKinds, "node %s uses delayed jobs, max_backoff or limits, which the release of node %s does not support; upgrade %[2]s", p.me.Node, id.Node)
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.
-func (e *Engine) storePeer(ctx context.Context, node string) error {
-	if e.store.Reading().Peer == node {
+func (p *pairing) storePeer(ctx context.Context, node string) error {
+	if p.store.Reading().Peer == node {
 		return nil
 	}
-	if err := e.store.SetPeer(ctx, node, "", ""); err != nil {
+	if err := p.store.SetPeer(ctx, node, "", ""); err != nil {
 		return fmt.Errorf("record the peer: %w", err)
 	}
-	e.log.Info("peer found", "peer", node)
+	p.log.Info("peer found", "peer", node)
 	return nil
 }
 
 // Answer returns one whole reply to the peer, without waiting for news. The
 // error is a *Refusal if the caller is not our peer.
-func (e *Engine) Answer(ctx context.Context, req wire.Request) (wire.Reply, error) {
-	if err := e.recordRequest(ctx, req); err != nil {
+func (co *core) Answer(ctx context.Context, req wire.Request) (wire.Reply, error) {
+	if err := co.recordRequest(ctx, req); err != nil {
 		return wire.Reply{}, err
 	}
-	return e.read(ctx, req)
+	return co.read(ctx, req)
 }
 
 // recordRequest records a request of the peer, and the rows that it confirms.
-func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
-	if r := e.checkIdentity(req.Identity); r != nil {
-		return e.refuse(r)
+func (co *core) recordRequest(ctx context.Context, req wire.Request) error {
+	if r := co.pair.checkIdentity(req.Identity); r != nil {
+		return co.mon.refuse(r)
 	}
-	if e.stranger(req.Node) {
-		return wire.Refusef(wire.RefusedStranger, "node %s has not joined the gossip of node %s yet", req.Node, e.cfg.Node)
+	if co.stranger(req.Node) {
+		return wire.Refusef(wire.RefusedStranger, "node %s has not joined the gossip of node %s yet", req.Node, co.pair.me.Node)
 	}
-	if err := e.storePeer(ctx, req.Node); err != nil {
+	if err := co.pair.storePeer(ctx, req.Node); err != nil {
 		return err
 	}
-	good, reset := e.store.Chain().Resume(req.Confirmed(), e.store.Head())
+	good, reset := co.store.Chain().Resume(req.Confirmed(), co.store.Head())
 	if reset {
 		good = jobs.Cursor{}
 	}
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	was := e.state.session
-	e.peer.skew, e.peer.parkedFrom = req.Now.Sub(now), req.ParkedFrom
-	if e.newsFor != req.Boot { // a restarted peer may lack the rows that came from its previous boot
-		e.newsFor, e.news, e.urgent = req.Boot, e.tail.last, e.tail.last
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	was := co.state.session
+	co.peer.skew = req.Now.Sub(now)
+	co.out.confirm(now, &req, good)
+	if was == SessionSync && co.state.session != SessionSync {
+		co.out.leaveSync()
 	}
-	if req.AckTokenBoot == e.me.Boot {
-		e.ackedToken = req.AckToken
-	}
-	e.state.asked(now, good, e.tail.last, req.Complete)
-	e.tail.trim(good.At)
-	e.release(good)
-	e.releaseEffects(req.Effects, good)
-	if was == SessionSync && e.state.session != SessionSync {
-		e.leaveSync()
-	}
-	e.logSession(was)
-	if req.Unlisted && e.gossip != nil {
-		e.gossip.Rejoin()
+	co.logSession(was)
+	if req.Unlisted && co.gossip != nil {
+		co.gossip.Rejoin()
 	}
 	return nil
 }
 
 // stranger reports whether a would-be peer is unknown to gossip, since any host can send a request.
-func (e *Engine) stranger(node string) bool {
-	if e.gossip == nil || e.store.Reading().Peer != "" {
+func (co *core) stranger(node string) bool {
+	if co.gossip == nil || co.store.Reading().Peer != "" {
 		return false
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.name != node
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.peer.name != node
 }
 
 // logSession logs a change of the session; mu is held.
-func (e *Engine) logSession(was Session) {
-	if e.state.session == SessionCatchup && was < SessionCatchup {
-		e.issueToken() // the peer's next request may find both in sync, and it would come only when there is news
+func (co *core) logSession(was Session) {
+	if co.state.session == SessionCatchup && was < SessionCatchup {
+		co.out.issueToken() // the peer's next request may find both in sync, and it would come only when there is news
 	}
-	if e.state.session != was {
-		e.log.Info("session", "peer", e.store.Reading().Peer, "is", e.state.session.String(), "was", was.String())
+	if co.state.session != was {
+		co.mon.log.Info("session", "peer", co.store.Reading().Peer, "is", co.state.session.String(), "was", was.String())
 	}
 }
 
 // read builds the reply to a request from one snapshot of the store.
-func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error) {
+func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) {
 	q := jobs.FeedQuery{Cursor: req.Cursor, Me: suppress(req.Identity), Rows: req.Rows, Bytes: req.Bytes}
-	c, ok := e.readTail(q)
+	c, ok := co.readTail(q)
 	if !ok {
 		var err error
-		if c, err = e.store.Feed(ctx, q); err != nil {
+		if c, err = co.store.Feed(ctx, q); err != nil {
 			return wire.Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
 		}
 	}
@@ -142,12 +133,12 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 		c.Rows = slices.DeleteFunc(c.Rows, isProgramJob)
 	}
 	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first program job arrived during the wait
-		return wire.Reply{}, e.refuse(e.tooOld(req.Identity))
+		return wire.Reply{}, co.mon.refuse(co.pair.tooOld(req.Identity))
 	}
-	if req.ProtoMax < wire.ProtoSchedules && e.blobs != nil && e.blobs.HasSchedules() { // likewise
-		return wire.Reply{}, e.refuse(e.lacksSchedules(req.Identity))
+	if req.ProtoMax < wire.ProtoSchedules && co.blobs != nil && co.blobs.HasSchedules() { // likewise
+		return wire.Reply{}, co.mon.refuse(co.pair.lacksSchedules(req.Identity))
 	}
-	r := wire.Reply{Hello: e.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
+	r := wire.Reply{Hello: co.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
 		More: c.More, RCov: c.RCov, HasRCov: c.HasRCov}}
 	r.Hello.Reset = c.Reset
 	if c.Reset {
@@ -158,28 +149,27 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 	} else if req.Cursor.Refilling() && !c.Next.Refilling() {
 		r.End.BackAt = req.Cursor.BackTo
 	}
-	e.mu.Lock()
-	e.count.chunksOut++
-	e.count.rowsOut += int64(len(c.Rows))
+	co.mu.Lock()
+	co.mon.count.rowsOut.Add(int64(len(c.Rows)))
 	if c.Reset {
-		e.count.resets++
+		co.mon.count.resets.Add(1)
 	}
-	r.End.AckToken = e.ackToken
+	r.End.AckToken = co.out.ackToken
 	if jobs.Broken(jobs.RuleConfirmedWhenAsked) {
-		e.release(c.Next)
+		co.out.release(c.Next)
 	}
-	e.mu.Unlock()
+	co.mu.Unlock()
 	return r, nil
 }
 
 // readTail answers a reader in sync from memory.
-func (e *Engine) readTail(q jobs.FeedQuery) (jobs.Chunk, bool) {
-	if !e.store.Chain().Covers(q.Cursor) {
+func (co *core) readTail(q jobs.FeedQuery) (jobs.Chunk, bool) {
+	if !co.store.Chain().Covers(q.Cursor) {
 		return jobs.Chunk{}, false
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.tail.chunk(q, e.me.Boot)
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.out.tail.chunk(q, co.pair.me.Boot)
 }
 
 // suppress returns the mark of the rows that came from a node and are not sent back. The mark is the
@@ -192,11 +182,11 @@ func suppress(id wire.Identity) jobs.ID {
 }
 
 // hello returns the beginning of a reply.
-func (e *Engine) hello() wire.Hello {
-	floor, promise := e.store.Floor()
-	h := wire.Hello{Identity: e.me, Head: e.store.Head(), Floor: floor, Promise: promise, Now: e.now(), Load: e.loadOf()}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h.Complete = e.isComplete()
+func (co *core) hello() wire.Hello {
+	floor, promise := co.store.Floor()
+	h := wire.Hello{Identity: co.pair.me, Head: co.store.Head(), Floor: floor, Promise: promise, Now: co.now(), Load: co.loadOf()}
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	h.Complete = co.isComplete()
 	return h
 }

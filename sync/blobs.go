@@ -47,23 +47,23 @@ type blobCall struct {
 
 // serveBlob serves POST /peer/content with the blob, or else with the job's current row, or with 204
 // if this node has neither.
-func (e *Engine) serveBlob(w http.ResponseWriter, r *http.Request) {
-	in, ok := readCall[blobCall](e, w, r)
+func (s *server) serveBlob(w http.ResponseWriter, r *http.Request) {
+	in, ok := readCall[blobCall](s, w, r)
 	if !ok {
 		return
 	}
 	if len(in.Sum) != len(jobs.Value{}) {
-		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "sha512: has %d bytes", len(in.Sum))))
+		s.writeError(w, s.mon.refuse(wire.Refusef(wire.RefusedMalformed, "sha512: has %d bytes", len(in.Sum))))
 		return
 	}
-	if e.blobs == nil {
-		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "this node stores no blobs")))
+	if s.blobs == nil {
+		s.writeError(w, s.mon.refuse(wire.Refusef(wire.RefusedMalformed, "this node stores no blobs")))
 		return
 	}
-	offer, err := e.blobs.Offer(r.Context(), jobs.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
+	offer, err := s.blobs.Offer(r.Context(), jobs.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
 	switch {
 	case err != nil:
-		e.writeError(w, err)
+		s.writeError(w, err)
 	case offer.Body != nil:
 		defer offer.Body.Close() //nolint:errcheck // read-only
 		w.Header().Set("Content-Type", mediaBlob)
@@ -93,9 +93,21 @@ func (p deadlineWriter) Write(b []byte) (int, error) {
 	return p.w.Write(b)
 }
 
+// blobFetcher copies blobs from the peer: for parked rows, for failed jobs and for clients.
+type blobFetcher struct {
+	net       *transport
+	peer      *peerView
+	blobs     Contents   // nil if the store keeps no blobs
+	inputs    InputCache // likewise
+	mon       *monitor
+	onApplied func([]jobs.Changed) // called with the rows whose last missing blob has arrived
+	wanted    <-chan struct{}      // there may be a blob to fetch
+	fetched   chan struct{}        // capacity 1: a blob has arrived; notify the peer
+}
+
 // fetchBlobs fetches the missing blobs of parked rows until ctx ends.
-func (e *Engine) fetchBlobs(ctx context.Context) {
-	if e.blobs == nil {
+func (b *blobFetcher) fetchBlobs(ctx context.Context) {
+	if b.blobs == nil {
 		return
 	}
 	var all sync.WaitGroup
@@ -111,11 +123,11 @@ func (e *Engine) fetchBlobs(ctx context.Context) {
 		case want := <-ended:
 			busy[want.SizeClass()]--
 			delete(inFlight, want.Sum)
-		case <-e.net.wanted:
+		case <-b.wanted:
 		case <-t.C:
 		}
-		wants, err := e.blobs.Wants(ctx, 2*maxBlobFetches[0])
-		if err != nil || len(wants) == 0 || !e.Connected() { // the store reports its own errors
+		wants, err := b.blobs.Wants(ctx, 2*maxBlobFetches[0])
+		if err != nil || len(wants) == 0 || !b.peer.Connected() { // the store reports its own errors
 			continue
 		}
 		for _, want := range wants {
@@ -126,8 +138,8 @@ func (e *Engine) fetchBlobs(ctx context.Context) {
 			inFlight[want.Sum] = true
 			busy[class]++
 			all.Go(func() {
-				if err := e.fetchBlob(ctx, want); err != nil && ctx.Err() == nil {
-					e.warn("content", "cannot fetch an input or output from the peer; will retry", "job", want.ID, "bytes", want.Size, "err", err)
+				if err := b.fetchBlob(ctx, want); err != nil && ctx.Err() == nil {
+					b.mon.warn("content", "cannot fetch an input or output from the peer; will retry", "job", want.ID, "bytes", want.Size, "err", err)
 					_ = ctxtime.Sleep(ctx, backoffMax)
 				}
 				select {
@@ -140,29 +152,25 @@ func (e *Engine) fetchBlobs(ctx context.Context) {
 }
 
 // fetchBlob requests one blob from the peer and stores the response.
-func (e *Engine) fetchBlob(ctx context.Context, want jobs.Want) error {
-	offer, err := e.openBlob(ctx, want)
+func (b *blobFetcher) fetchBlob(ctx context.Context, want jobs.Want) error {
+	offer, err := b.openBlob(ctx, want)
 	if err == nil {
 		var changed []jobs.Changed
-		if changed, err = e.blobs.Got(ctx, want, offer); err == nil {
-			e.AcknowledgeApplied(changed)
-			signal(e.net.fetched)
+		if changed, err = b.blobs.Got(ctx, want, offer); err == nil {
+			b.onApplied(changed)
+			signal(b.fetched)
 		}
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.peer.fetchErr = ""; err != nil {
-		e.peer.fetchErr = clipText(err.Error())
-	}
+	b.peer.recordFetch(err)
 	return err
 }
 
 // Content opens a job's blob at the peer. The error is fs.ErrNotExist if the peer lacks the blob.
-func (e *Engine) Content(ctx context.Context, id jobs.ID, c jobs.Content) (io.ReadCloser, error) {
-	if !e.Connected() {
+func (b *blobFetcher) Content(ctx context.Context, id jobs.ID, c jobs.Content) (io.ReadCloser, error) {
+	if !b.peer.Connected() {
 		return nil, ErrNoPeer
 	}
-	offer, err := e.openBlob(ctx, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size})
+	offer, err := b.openBlob(ctx, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size})
 	if err == nil && offer.Body == nil {
 		err = fs.ErrNotExist
 	}
@@ -170,10 +178,10 @@ func (e *Engine) Content(ctx context.Context, id jobs.ID, c jobs.Content) (io.Re
 }
 
 // openBlob is requestBlob with a timeout, which also applies to each read of the body.
-func (e *Engine) openBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+func (b *blobFetcher) openBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watchdog := time.AfterFunc(blobTimeout+transferTime(want.Size), func() { cancel(errSilent) })
-	offer, err := e.requestBlob(ctx, want)
+	offer, err := b.requestBlob(ctx, want)
 	watchdog.Stop()
 	if err != nil || offer.Body == nil {
 		cancel(nil)
@@ -182,12 +190,12 @@ func (e *Engine) openBlob(ctx context.Context, want jobs.Want) (jobs.Offer, erro
 	return jobs.Offer{Body: timeoutBody{offer.Body, watchdog, cancel}}, nil
 }
 
-func (e *Engine) requestBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
-	addr := e.target()
+func (b *blobFetcher) requestBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+	addr := b.peer.target()
 	if addr == "" {
 		return jobs.Offer{}, ErrNoPeer
 	}
-	resp, err := e.send(ctx, http.MethodPost, e.url(addr, "/peer/content"), blobCall{caller: e.caller(), Job: want.ID, Sum: want.Sum[:], Size: want.Size})
+	resp, err := b.net.send(ctx, http.MethodPost, b.net.url(addr, "/peer/content"), blobCall{caller: b.net.caller, Job: want.ID, Sum: want.Sum[:], Size: want.Size})
 	if err != nil {
 		return jobs.Offer{}, err
 	}

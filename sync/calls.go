@@ -15,7 +15,16 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Calls to the live peer: one hop, never forwarded.
+// client calls the live peer on behalf of the node. A call takes one hop, and is never forwarded.
+type client struct {
+	net  *transport
+	pair *pairing
+	peer *peerView
+	mon  *monitor
+	now  func() time.Time
+
+	isPeerSilentlyStale func() bool
+}
 
 const (
 	findTimeout  = 500 * time.Millisecond
@@ -31,17 +40,14 @@ var ErrNoPeer = errors.New("the peer is unreachable")
 
 // call sends JSON to the peer and decodes the response. The error wraps ErrNoPeer if the peer is
 // unreachable.
-func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path string, in, out any) error {
-	addr := e.target()
-	e.mu.Lock()
-	up := e.state.session != SessionDown && e.state.lost.IsZero()
-	e.mu.Unlock()
-	if addr == "" || !up {
+func (t *transport) call(ctx context.Context, timeout time.Duration, method, path string, in, out any) error {
+	addr := t.peer.target()
+	if addr == "" || !t.peer.isUp() {
 		return ErrNoPeer
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := e.send(ctx, method, e.url(addr, path), in)
+	resp, err := t.send(ctx, method, t.url(addr, path), in)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoPeer, err)
 	}
@@ -63,7 +69,7 @@ func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path s
 }
 
 // send makes a request to the peer, with in as its JSON body unless in is nil.
-func (e *Engine) send(ctx context.Context, method, url string, in any) (*http.Response, error) {
+func (t *transport) send(ctx context.Context, method, url string, in any) (*http.Response, error) {
 	var body []byte
 	if in != nil {
 		body = wire.EncodeBody(in)
@@ -73,7 +79,7 @@ func (e *Engine) send(ctx context.Context, method, url string, in any) (*http.Re
 		return nil, fmt.Errorf("call the peer: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	return e.net.client.Do(req)
+	return t.client.Do(req)
 }
 
 var errNotThere = errors.New("not found at the peer")
@@ -87,10 +93,6 @@ type caller struct {
 	Proto   [2]int  `json:"proto"`
 }
 
-func (e *Engine) caller() caller {
-	return caller{e.me.Node, e.me.Cluster, e.me.Store, e.me.Boot, [2]int{wire.ProtoMin, wire.ProtoMax}}
-}
-
 func (c caller) identity() wire.Identity {
 	return wire.Identity{Node: c.Node, Cluster: c.Cluster, Store: c.Store, Boot: c.Boot, ProtoMin: c.Proto[0], ProtoMax: c.Proto[1]}
 }
@@ -99,49 +101,49 @@ func (c caller) identity() wire.Identity {
 type peerCall interface{ identity() wire.Identity }
 
 // readCall decodes a call and checks the caller, or writes an error response and returns false.
-func readCall[In peerCall](e *Engine, w http.ResponseWriter, r *http.Request) (in In, ok bool) {
+func readCall[In peerCall](s *server, w http.ResponseWriter, r *http.Request) (in In, ok bool) {
 	var refusal *wire.Refusal
 	if err := wire.DecodeBody(r.Body, &in); err != nil {
 		refusal = wire.Refusef(wire.RefusedMalformed, "%v", err)
 	} else {
-		refusal = e.checkCaller(r, in.identity())
+		refusal = s.checkCaller(r, in.identity())
 	}
 	if refusal != nil {
-		e.writeError(w, e.refuse(refusal))
+		s.writeError(w, s.mon.refuse(refusal))
 	}
 	return in, refusal == nil
 }
 
 // serveCall reads a call and responds with the result of f.
-func serveCall[In peerCall](e *Engine, w http.ResponseWriter, r *http.Request, f func(context.Context, *In) (any, error)) {
-	in, ok := readCall[In](e, w, r)
+func serveCall[In peerCall](s *server, w http.ResponseWriter, r *http.Request, f func(context.Context, *In) (any, error)) {
+	in, ok := readCall[In](s, w, r)
 	if !ok {
 		return
 	}
 	out, err := f(r.Context(), &in)
 	if err != nil {
-		e.writeError(w, err)
+		s.writeError(w, err)
 		return
 	}
 	body, err := json.Marshal(out)
 	if err != nil {
-		e.writeError(w, err)
+		s.writeError(w, err)
 		return
 	}
 	writeBody(w, body)
 }
 
 // checkCaller refuses a call that is not the peer's.
-func (e *Engine) checkCaller(r *http.Request, id wire.Identity) *wire.Refusal {
+func (s *server) checkCaller(r *http.Request, id wire.Identity) *wire.Refusal {
 	no := checkCertificate(r, id.Node)
 	if no == nil {
-		no = e.checkIdentity(id)
+		no = s.pair.checkIdentity(id)
 	}
 	if no == nil {
-		no = e.rejectTwin(id)
+		no = s.peer.rejectTwin(id)
 	}
-	if no == nil && e.store.Reading().Peer != id.Node { // only a request for the feed introduces a peer
-		no = wire.Refusef(wire.RefusedStranger, "node %s is not the peer of %s", id.Node, e.cfg.Node)
+	if no == nil && s.store.Reading().Peer != id.Node { // only a request for the feed introduces a peer
+		no = wire.Refusef(wire.RefusedStranger, "node %s is not the peer of %s", id.Node, s.pair.me.Node)
 	}
 	return no
 }
@@ -157,16 +159,16 @@ type foundJob struct {
 
 // Find looks up a job at the peer. The second result is false if the peer lacks the job. The error
 // wraps ErrNoPeer if the peer is unreachable.
-func (e *Engine) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
+func (cl *client) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
 	var f foundJob
-	err := e.call(ctx, findTimeout, http.MethodGet, "/peer/jobs/"+id.String(), nil, &f)
+	err := cl.net.call(ctx, findTimeout, http.MethodGet, "/peer/jobs/"+id.String(), nil, &f)
 	if errors.Is(err, errNotThere) {
 		return jobs.View{}, false, nil
 	}
 	if err != nil {
 		return jobs.View{}, false, err
 	}
-	v, err := f.view(e.now())
+	v, err := f.view(cl.now())
 	if err != nil || v.ID != id {
 		return jobs.View{}, false, fmt.Errorf("%w: %w", ErrNoPeer, errGarbage)
 	}
@@ -190,26 +192,26 @@ func (f foundJob) view(now time.Time) (jobs.View, error) {
 	return v, err
 }
 
-func (e *Engine) serveFind(w http.ResponseWriter, r *http.Request) {
+func (s *server) serveFind(w http.ResponseWriter, r *http.Request) {
 	id, err := jobs.ParseID(r.PathValue("id"))
 	if err != nil {
-		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
+		s.writeError(w, s.mon.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
 		return
 	}
-	if no := checkCertificate(r, e.store.Reading().Peer); no != nil {
-		e.writeError(w, e.refuse(no))
+	if no := checkCertificate(r, s.store.Reading().Peer); no != nil {
+		s.writeError(w, s.mon.refuse(no))
 		return
 	}
-	v, found, err := e.host.Find(r.Context(), id)
+	v, found, err := s.host.Find(r.Context(), id)
 	switch {
 	case err != nil:
-		e.writeError(w, err)
+		s.writeError(w, err)
 		return
 	case !found:
 		http.Error(w, "not here", http.StatusNotFound)
 		return
 	}
-	body, _ := json.Marshal(onWire(v, e.now())) // plain fields never fail
+	body, _ := json.Marshal(onWire(v, s.now())) // plain fields never fail
 	writeBody(w, body)
 }
 
@@ -224,20 +226,18 @@ type stolen struct {
 
 // Steal asks the peer to move up to max waiting jobs to this node, and returns the number. The rows
 // come by the feed.
-func (e *Engine) Steal(ctx context.Context, max int) (int, error) {
+func (cl *client) Steal(ctx context.Context, max int) (int, error) {
 	var out stolen
-	if err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/steal", stealCall{e.caller(), max}, &out); err != nil {
+	if err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/steal", stealCall{cl.net.caller, max}, &out); err != nil {
 		return 0, err
 	}
-	e.mu.Lock()
-	e.count.stolen += int64(len(out.IDs))
-	e.mu.Unlock()
+	cl.mon.count.stolen.Add(int64(len(out.IDs)))
 	return len(out.IDs), nil
 }
 
-func (e *Engine) serveSteal(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *stealCall) (any, error) {
-		ids, err := e.host.GiveAway(ctx, c.Node, min(max(c.Max, 0), maxSteal))
+func (s *server) serveSteal(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *stealCall) (any, error) {
+		ids, err := s.host.GiveAway(ctx, c.Node, min(max(c.Max, 0), maxSteal))
 		if err != nil {
 			return nil, err
 		}
@@ -246,19 +246,19 @@ func (e *Engine) serveSteal(w http.ResponseWriter, r *http.Request) {
 }
 
 // proposeFloor runs one round of the floor, if one is due.
-func (e *Engine) proposeFloor(ctx context.Context) error {
-	req, ok, err := e.ProposeFloor(ctx)
+func (f *follower) proposeFloor(ctx context.Context) error {
+	req, ok, err := f.core.ProposeFloor(ctx)
 	if err != nil || !ok {
 		return err
 	}
-	addr := e.target()
+	addr := f.peer.target()
 	ctx, cancel := context.WithTimeout(ctx, floorTimeout)
 	defer cancel()
-	hr, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/gc"), bytes.NewReader(wire.EncodeFloorRequest(req)))
+	hr, err := http.NewRequestWithContext(ctx, http.MethodPost, f.net.url(addr, "/peer/gc"), bytes.NewReader(wire.EncodeFloorRequest(req)))
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
-	resp, err := e.net.client.Do(hr)
+	resp, err := f.net.client.Do(hr)
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
@@ -271,7 +271,7 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
 	for {
-		done, err := e.FinishFloor(ctx, reply)
+		done, err := f.core.FinishFloor(ctx, reply)
 		if done || err != nil {
 			return err
 		}

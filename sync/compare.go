@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
@@ -43,8 +44,19 @@ type CompareStatus struct {
 	Err      string        `json:"-"` // why the comparison failed
 }
 
-// compareState is the comparisons of a node; Engine.mu guards it.
-type compareState struct {
+// repairer compares this node's rows with the peer's, and repairs those that differ.
+type repairer struct {
+	interval time.Duration
+	me       wire.Identity
+	core     *core
+	net      *transport
+	store    Store
+	host     Host
+	mon      *monitor
+	now      func() time.Time
+
+	mu      sync.Mutex    // guards the rest
+	total   CompareStatus // the counts of all comparisons since the start
 	last    CompareStatus
 	key     compareKey
 	due     time.Time
@@ -59,23 +71,31 @@ type compareKey struct {
 	resets int64
 }
 
-func (c *compareState) status() CompareStatus {
-	s := c.last
-	s.Running = c.walk != nil
-	return s
+// addStatus adds the state and the counters of the comparisons to p.
+func (rp *repairer) addStatus(p *Peer) {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	p.Compare = rp.last
+	p.Compare.Running = rp.walk != nil
+	p.Counters.Compared = rp.total.Ranges
+	p.Counters.Differed = rp.total.Differed
+	p.Counters.Repaired = rp.total.Repaired
+	p.Counters.Alarms = rp.total.Alarms
 }
 
-// incomparable returns why the two nodes cannot be compared now, "" if they
-// can; mu is held.
-func (e *Engine) incomparable(r jobs.Reading) string {
-	s := &e.state
+// incomparable returns why the two nodes cannot be compared now, "" if they can, and the peer's identity
+// at that moment.
+func (co *core) incomparable(r jobs.Reading) (why string, peer wire.Identity) {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	s := &co.state
 	switch {
 	case s.session < SessionCatchup:
-		return notConnected
+		why = notConnected
 	case !s.complete || !s.peerComplete || r.Amnesia || r.Cursor.Refilling() || s.theirs.Refilling() || s.theirs.Boot == (jobs.ID{}):
-		return "some jobs are not replicated yet"
+		why = "some jobs are not replicated yet"
 	}
-	return ""
+	return why, co.peer.hello.Identity
 }
 
 // notConnected is why two nodes that are not connected are not compared: it may last
@@ -84,16 +104,16 @@ const notConnected = "the nodes are not connected"
 
 // settled selects the rows to compare: confirmed by the peer, and unchanged for age. The result is
 // false if this node has run for less than age.
-func (e *Engine) settled(now time.Time, age time.Duration, floor int64) (jobs.Settled, bool) {
-	mine, _ := e.store.Floor()
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (co *core) settled(now time.Time, age time.Duration, floor int64) (jobs.Settled, bool) {
+	mine, _ := co.store.Floor()
+	co.mu.Lock()
+	defer co.mu.Unlock()
 	old := now.Add(-age)
-	if len(e.minute.list) == 0 || e.minute.list[0].at.After(old) {
+	if len(co.minute.list) == 0 || co.minute.list[0].at.After(old) {
 		return jobs.Settled{}, false
 	}
-	of := jobs.Settled{Upto: min(e.minute.before(old), e.state.theirs.At), Floor: mine}
-	if from := e.peer.parkedFrom; from > 0 { // later ones may differ until their blobs arrive
+	of := jobs.Settled{Upto: min(co.minute.before(old), co.state.theirs.At), Floor: mine}
+	if from := co.out.peerParkedFrom; from > 0 { // later ones may differ until their blobs arrive
 		of.Upto = min(of.Upto, from-1)
 	}
 	if asked := time.UnixMicro(floor).UTC(); floor > 0 && asked.After(mine) {
@@ -103,124 +123,122 @@ func (e *Engine) settled(now time.Time, age time.Duration, floor int64) (jobs.Se
 }
 
 // compareRound runs a slice of a comparison over HTTP, if one is due.
-func (e *Engine) compareRound(ctx context.Context) error {
-	return e.Compare(ctx, func(ctx context.Context, call SummaryCall) (SummaryReply, error) {
+func (rp *repairer) compareRound(ctx context.Context) error {
+	return rp.Compare(ctx, func(ctx context.Context, call SummaryCall) (SummaryReply, error) {
 		var reply SummaryReply
-		err := e.call(ctx, summaryTimeout, http.MethodPost, "/peer/summary", call, &reply)
+		err := rp.net.call(ctx, summaryTimeout, http.MethodPost, "/peer/summary", call, &reply)
 		return reply, err
 	})
 }
 
 // Compare runs a slice of a due or running comparison, if this node is the initiator. ask sends a call
 // to the peer. An error ends the comparison; the next is due after a while.
-func (e *Engine) Compare(ctx context.Context, ask func(context.Context, SummaryCall) (SummaryReply, error)) error {
-	rows, ok := e.store.(Comparer)
-	r := e.store.Reading()
-	if !ok || e.cfg.CompareInterval <= 0 || r.Peer <= e.cfg.Node {
+func (rp *repairer) Compare(ctx context.Context, ask func(context.Context, SummaryCall) (SummaryReply, error)) error {
+	rows, ok := rp.store.(Comparer)
+	r := rp.store.Reading()
+	if !ok || rp.interval <= 0 || r.Peer <= rp.me.Node {
 		return nil
 	}
-	now := e.now()
-	age := min(settledAge, e.cfg.CompareInterval)
-	walk := e.compareDue(now, age, r)
+	now := rp.now()
+	age := min(settledAge, rp.interval)
+	walk := rp.compareDue(now, age, r)
 	if walk == nil {
 		return nil
 	}
 	walk.rows, walk.send = rows, ask
 	ended, err := walk.slice(ctx)
-	return e.compared(ctx, walk, ended, err)
+	return rp.compared(ctx, walk, ended, err)
 }
 
 // compareDue returns the comparison to continue, nil if there is none. A caller
 // that gets one must call compared.
-func (e *Engine) compareDue(now time.Time, age time.Duration, r jobs.Reading) *comparison {
-	_, old := e.settled(now, age, 0)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	c := &e.compare
-	if c.busy {
+func (rp *repairer) compareDue(now time.Time, age time.Duration, r jobs.Reading) *comparison {
+	_, old := rp.core.settled(now, age, 0)
+	why, peer := rp.core.incomparable(r)
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	if rp.busy {
 		return nil
 	}
-	why := e.incomparable(r)
-	if why == "" && e.peer.hello.Schema != e.me.Schema {
+	if why == "" && peer.Schema != rp.me.Schema {
 		why = "the nodes run different releases"
 	}
 	switch {
 	case why == notConnected:
 		return nil
 	case why != "":
-		c.abandon(why)
-		c.key = compareKey{} // perhaps because of a reset
+		rp.abandon(why)
+		rp.key = compareKey{} // perhaps because of a reset
 		return nil
 	}
-	if key := (compareKey{e.peer.hello.Boot, e.count.resets}); key != c.key {
-		c.abandon("the peer has restarted")
-		c.key, c.due = key, now.Add(age) // the rows of the reset have to settle
+	if key := (compareKey{peer.Boot, rp.mon.count.resets.Load()}); key != rp.key {
+		rp.abandon("the peer has restarted")
+		rp.key, rp.due = key, now.Add(age) // the rows of the reset have to settle
 	}
-	if c.due.Sub(now) > max(e.cfg.CompareInterval, age, compareRetry) { // the clock was set back
-		c.due = now
+	if rp.due.Sub(now) > max(rp.interval, age, compareRetry) { // the clock was set back
+		rp.due = now
 	}
-	if (c.walk == nil || c.walk.began.IsZero()) && (now.Before(c.due) || !old) { // none, or one that is paused
+	if (rp.walk == nil || rp.walk.began.IsZero()) && (now.Before(rp.due) || !old) { // none, or one that is paused
 		return nil
 	}
-	if c.walk == nil {
-		c.walk = &comparison{e: e, age: age, boot: e.peer.hello.Boot, bounds: []int64{math.MinInt64}, differs: map[jobs.ID]bool{}}
+	if rp.walk == nil {
+		rp.walk = &comparison{rp: rp, age: age, boot: peer.Boot, bounds: []int64{math.MinInt64}, differs: map[jobs.ID]bool{}}
 	}
-	if c.walk.began.IsZero() {
-		c.walk.began = now
+	if rp.walk.began.IsZero() {
+		rp.walk.began = now
 	}
-	c.busy = true
-	return c.walk
+	rp.busy = true
+	return rp.walk
 }
 
-// abandon ends a comparison that cannot continue.
-func (c *compareState) abandon(why string) {
-	if c.walk != nil {
-		c.walk, c.last.Err = nil, why
+// abandon ends a comparison that cannot continue; mu is held.
+func (rp *repairer) abandon(why string) {
+	if rp.walk != nil {
+		rp.walk, rp.last.Err = nil, why
 	}
 }
 
 // compared records the outcome of a slice.
-func (e *Engine) compared(ctx context.Context, w *comparison, ended bool, err error) error {
-	now := e.now()
+func (rp *repairer) compared(ctx context.Context, w *comparison, ended bool, err error) error {
+	now := rp.now()
 	if err == nil && ended {
 		w.status.At, w.status.Took = now, w.status.Took+now.Sub(w.began)
 		// At the peer this changes only the status.
 		if _, err := w.ask(ctx, SummaryCall{Ended: &w.status}); err != nil {
-			e.log.Debug("result of a comparison not sent to the peer", "err", err)
+			rp.mon.log.Debug("result of a comparison not sent to the peer", "err", err)
 		}
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	c := &e.compare
-	c.busy = false
-	e.countCompared(w.status, w.counted)
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.busy = false
+	rp.countCompared(w.status, w.counted)
 	w.counted = w.status
 	refused, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
 	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != wire.RefusedMalformed: // the comparison resumes later
 		w.pause(now)
-		c.last.Err, c.due = err.Error(), now.Add(min(e.cfg.CompareInterval, compareRetry))
+		rp.last.Err, rp.due = err.Error(), now.Add(min(rp.interval, compareRetry))
 	case err != nil:
-		c.abandon(err.Error())
-		c.due = now.Add(min(e.cfg.CompareInterval, compareRetry))
+		rp.abandon(err.Error())
+		rp.due = now.Add(min(rp.interval, compareRetry))
 		return fmt.Errorf("compare rows: %w", err)
 	case ended:
-		c.last, c.walk, c.differs = w.status, nil, w.differs
-		c.due = now.Add(e.cfg.CompareInterval)
+		rp.last, rp.walk, rp.differs = w.status, nil, w.differs
+		rp.due = now.Add(rp.interval)
 		if s := w.status; s.Differed > 0 {
-			e.log.Warn("the two nodes held different rows", "ranges", s.Differed, "rows", s.Repaired, "alarms", s.Alarms)
+			rp.mon.log.Warn("the two nodes held different rows", "ranges", s.Differed, "rows", s.Repaired, "alarms", s.Alarms)
 		}
 	case w.full():
 		w.pause(now)
-		w.repairs, c.due = 0, now.Add(w.age)
+		w.repairs, rp.due = 0, now.Add(w.age)
 	}
 	return nil
 }
 
 // countCompared adds the progress from was to s to the counters; mu is held.
-func (e *Engine) countCompared(s, was CompareStatus) {
-	e.count.compared += s.Ranges - was.Ranges
-	e.count.differed += s.Differed - was.Differed
-	e.count.repaired += s.Repaired - was.Repaired
-	e.count.pairAlarm += s.Alarms - was.Alarms
+func (rp *repairer) countCompared(s, was CompareStatus) {
+	rp.total.Ranges += s.Ranges - was.Ranges
+	rp.total.Differed += s.Differed - was.Differed
+	rp.total.Repaired += s.Repaired - was.Repaired
+	rp.total.Alarms += s.Alarms - was.Alarms
 }

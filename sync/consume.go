@@ -75,19 +75,19 @@ type pullReplyBody struct {
 // Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer if the peer is
 // unreachable or times out; the reservations then expire shortly. A peer without support for
 // reservations marks results as delivered immediately, and accepts only PullHold.
-func (e *Engine) Pull(ctx context.Context, c PullCall) (PullReply, error) {
-	if !e.Holds() {
+func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
+	if !cl.peer.Holds() {
 		if c.Do != PullHold {
 			return PullReply{}, ErrNoPeer
 		}
-		results, err := e.Consume(ctx, c.Top, "", false)
+		results, err := cl.Consume(ctx, c.Top, "", false)
 		return PullReply{Results: results}, err
 	}
-	in := pullBody{e.caller(), c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want}
+	in := pullBody{cl.net.caller, c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want}
 	var out pullReplyBody
-	if err := e.call(ctx, consumeTimeout, http.MethodPost, "/peer/pull", in, &out); err != nil {
+	if err := cl.net.call(ctx, consumeTimeout, http.MethodPost, "/peer/pull", in, &out); err != nil {
 		if !errors.Is(err, ErrNoPeer) {
-			e.warn("pull", "pull failed at the peer; returning this node's results only", "do", c.Do, "err", err)
+			cl.mon.warn("pull", "pull failed at the peer; returning this node's results only", "do", c.Do, "err", err)
 		}
 		return PullReply{}, err
 	}
@@ -95,10 +95,10 @@ func (e *Engine) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 	return PullReply{out.Hold, results, out.Last, out.Other, out.Split, unpackIDs(out.IDs)}, err
 }
 
-func (e *Engine) servePull(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *pullBody) (any, error) {
+func (s *server) servePull(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *pullBody) (any, error) {
 		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs)}
-		out, err := e.host.PullHere(ctx, in)
+		out, err := s.host.PullHere(ctx, in)
 		if err != nil {
 			return nil, err
 		}
@@ -124,24 +124,22 @@ func unpackIDs(raw []byte) []jobs.ID {
 
 // Holds reports whether the peer can reserve results for a response of this node.
 // Earlier releases mark results as delivered immediately.
-func (e *Engine) Holds() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.hello.Schema >= wire.SchemaHold
+func (v *peerView) Holds() bool {
+	return v.identity().Schema >= wire.SchemaHold
 }
 
 // HasRow waits, like a write, until the peer has the row at position l of this node's feed.
-func (e *Engine) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
-	w := e.Expect([]jobs.ID{id})
-	e.SetLSeq(w, 0, l)
-	return e.Await(ctx, w, jobs.AckDefault)[0]
+func (o *outbound) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
+	w := o.Expect([]jobs.ID{id})
+	o.SetLSeq(w, 0, l)
+	return o.Await(ctx, w, jobs.AckDefault)[0]
 }
 
 // ReadTo reports whether this node reads the peer's feed up to l within AckTimeout.
 func (e *Engine) ReadTo(ctx context.Context, l jobs.LSeq) bool {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(e.cfg.AckTimeout); ; {
+	for deadline := time.Now().Add(e.ackTimeout); ; {
 		if e.hasRead(l) {
 			return true
 		}
@@ -156,16 +154,16 @@ func (e *Engine) ReadTo(ctx context.Context, l jobs.LSeq) bool {
 	}
 }
 
-func (e *Engine) hasRead(l jobs.LSeq) bool {
-	c := e.store.Reading().Cursor
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return c.Boot == e.peer.hello.Boot && c.Covers(l)
+func (v *peerView) hasRead(l jobs.LSeq) bool {
+	c := v.store.Reading().Cursor
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return c.Boot == v.hello.Boot && c.Covers(l)
 }
 
 // First reports whether this node wins when both nodes decide concurrently. The
 // node with the smaller name wins.
-func (e *Engine) First() bool { return e.cfg.Node < e.store.Reading().Peer }
+func (p *pairing) First() bool { return p.me.Node < p.store.Reading().Peer }
 
 // consumeCall fetches the peer's results, which are marked as delivered in the same step, as in
 // releases before wire.SchemaHold: a lost response loses the results. With Again, only results already
@@ -193,29 +191,24 @@ type resultBody struct {
 // delivered at once. The error wraps ErrNoPeer if the peer is unreachable; any marked results are then
 // available only under the same key. If ctx is restricted to an owner, so are the results, and a peer
 // without support for owners is not called.
-func (e *Engine) Consume(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error) {
+func (cl *client) Consume(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error) {
 	var out consumeReply
 	owner := jobs.ViewOf(ctx)
-	if owner != "" {
-		e.mu.Lock()
-		knows := e.peer.hello.Schema >= wire.SchemaOwner
-		e.mu.Unlock()
-		if !knows {
-			return nil, ErrNoPeer
-		}
+	if owner != "" && cl.peer.identity().Schema < wire.SchemaOwner {
+		return nil, ErrNoPeer
 	}
-	if err := e.call(ctx, consumeTimeout, http.MethodPost, "/peer/consume", consumeCall{e.caller(), top, key, again, owner}, &out); err != nil {
+	if err := cl.net.call(ctx, consumeTimeout, http.MethodPost, "/peer/consume", consumeCall{cl.net.caller, top, key, again, owner}, &out); err != nil {
 		return nil, err
 	}
 	return decodeResults(out.Results)
 }
 
-func (e *Engine) serveConsume(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *consumeCall) (any, error) {
+func (s *server) serveConsume(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *consumeCall) (any, error) {
 		if c.Owner != "" {
 			ctx = jobs.WithView(ctx, c.Owner)
 		}
-		found, err := e.host.ConsumeHere(ctx, max(c.Top, 0), c.Key, c.Again)
+		found, err := s.host.ConsumeHere(ctx, max(c.Top, 0), c.Key, c.Again)
 		if err != nil {
 			return nil, err
 		}

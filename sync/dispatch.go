@@ -42,7 +42,7 @@ type Dispatch struct {
 }
 
 // SetDispatcher sets the optional Dispatcher, before the engine serves.
-func (e *Engine) SetDispatcher(d Dispatcher) { e.dispatcher = d }
+func (e *Engine) SetDispatcher(d Dispatcher) { e.server.dispatcher = d }
 
 type claimCall struct {
 	caller
@@ -65,14 +65,14 @@ type dispatchCall struct {
 func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
 // IsArbiter reports whether this node's name sorts before the peer's.
-func (e *Engine) IsArbiter() bool { return e.cfg.Node < e.store.Reading().Peer }
+func (p *pairing) IsArbiter() bool { return p.me.Node < p.store.Reading().Peer }
 
 // Admit returns the released permits to the peer, and asks it for the wanted ones. If the peer does not
 // respond, or would decide from a stale copy, all are admitted.
-func (e *Engine) Admit(ctx context.Context, wanted, released []jobs.Permit) []jobs.Admission {
-	if len(wanted)+len(released) > 0 && e.Connected() && !e.isPeerSilentlyStale() && !jobs.Broken(jobs.RulePermitAtPeer) {
+func (cl *client) Admit(ctx context.Context, wanted, released []jobs.Permit) []jobs.Admission {
+	if len(wanted)+len(released) > 0 && cl.peer.Connected() && !cl.isPeerSilentlyStale() && !jobs.Broken(jobs.RulePermitAtPeer) {
 		var admissions []jobs.Admission
-		err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{e.caller(), wanted, released}, &admissions)
+		err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{cl.net.caller, wanted, released}, &admissions)
 		if err == nil && len(admissions) == len(wanted) {
 			return admissions
 		}
@@ -82,57 +82,57 @@ func (e *Engine) Admit(ctx context.Context, wanted, released []jobs.Permit) []jo
 
 // Claim reports which claims the peer grants, or nil if this node is the arbiter or the peer does not
 // respond.
-func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
-	if len(claims) == 0 || !e.Connected() || e.IsArbiter() || jobs.Broken(jobs.RuleClaimAtPeer) { // Broken is true only in mutation tests
+func (cl *client) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
+	if len(claims) == 0 || !cl.peer.Connected() || cl.pair.IsArbiter() || jobs.Broken(jobs.RuleClaimAtPeer) { // Broken is true only in mutation tests
 		return nil
 	}
-	if err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{e.caller(), claims}, &first); err != nil || len(first) != len(claims) {
+	if err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{cl.net.caller, claims}, &first); err != nil || len(first) != len(claims) {
 		return nil
 	}
 	return first
 }
 
 // Exchange sends this node's Dispatch and returns the peer's.
-func (e *Engine) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, err error) {
-	err = e.call(ctx, stealTimeout, http.MethodPost, "/peer/dispatch", dispatchCall{e.caller(), ours}, &theirs)
+func (cl *client) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, err error) {
+	err = cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/dispatch", dispatchCall{cl.net.caller, ours}, &theirs)
 	if err == nil {
-		e.recordRoom(theirs.Room)
+		cl.peer.recordRoom(theirs.Room)
 	}
 	return theirs, err
 }
 
-func (e *Engine) recordRoom(room int64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.peer.hasNoRoom = room == 0
+func (v *peerView) recordRoom(room int64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.hasNoRoom = room == 0
 }
 
 var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node does not lease program jobs")
 
-func (e *Engine) serveClaim(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(_ context.Context, c *claimCall) (any, error) {
-		if e.dispatcher == nil {
+func (s *server) serveClaim(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(_ context.Context, c *claimCall) (any, error) {
+		if s.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
-		return e.dispatcher.Claim(c.Claims), nil
+		return s.dispatcher.Claim(c.Claims), nil
 	})
 }
 
-func (e *Engine) serveAdmit(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *admitCall) (any, error) {
-		if e.dispatcher == nil {
+func (s *server) serveAdmit(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *admitCall) (any, error) {
+		if s.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
-		return e.dispatcher.Admit(ctx, c.Wanted, c.Released)
+		return s.dispatcher.Admit(ctx, c.Wanted, c.Released)
 	})
 }
 
-func (e *Engine) serveDispatch(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *dispatchCall) (any, error) {
-		if e.dispatcher == nil {
+func (s *server) serveDispatch(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *dispatchCall) (any, error) {
+		if s.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
-		e.recordRoom(c.Room)
-		return e.dispatcher.Exchange(ctx, c.Dispatch)
+		s.peer.recordRoom(c.Room)
+		return s.dispatcher.Exchange(ctx, c.Dispatch)
 	})
 }

@@ -18,7 +18,7 @@ import (
 // An ack token is a counter that the peer echoes, proving that the peer's request is newer than a write.
 // Rank orders a job's states: open, failed, cancelled, completed.
 
-// effectQueue holds the effects to send to the peer, numbered from first. Engine.mu guards it.
+// effectQueue holds the effects to send to the peer, numbered from first. core.mu guards it.
 type effectQueue struct {
 	list  []jobs.Effect
 	first uint64
@@ -39,97 +39,97 @@ func (f *effectQueue) ack(to uint64) {
 }
 
 // effectsDelivered removes the effects of a request that the peer has answered.
-func (e *Engine) effectsDelivered(req wire.Request) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.effects.ack(req.EffectsTo)
+func (co *core) effectsDelivered(req wire.Request) {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	co.effects.ack(req.EffectsTo)
 }
 
 // queueEffects queues an effect for each applied row with blobs; mu is held.
-func (e *Engine) queueEffects(rows []jobs.Row) {
-	if e.blobs == nil {
+func (co *core) queueEffects(rows []jobs.Row) {
+	if co.blobs == nil {
 		return
 	}
 	for i := range rows {
 		r := &rows[i]
-		if len(r.Contents()) > 0 && (!e.blobs.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold)) {
-			e.effects.list = append(e.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
+		if len(r.Contents()) > 0 && (!co.blobs.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold)) {
+			co.effects.list = append(co.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
 		}
 	}
 }
 
 // withoutParked omits the jobs for which a later version has been parked since. The peer would
 // mistake the effect for a confirmation of the later version.
-func (e *Engine) withoutParked(list []jobs.Effect) []jobs.Effect {
-	if !e.parking().Any() || jobs.Broken(jobs.RuleEffectStillTrue) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
+func (co *core) withoutParked(list []jobs.Effect) []jobs.Effect {
+	if !co.parking().Any() || jobs.Broken(jobs.RuleEffectStillTrue) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
 		return list
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return e.blobs.Parked(f.ID) })
+	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return co.blobs.Parked(f.ID) })
 }
 
 // AcknowledgeApplied queues the effects of rows whose last missing blob has arrived.
-func (e *Engine) AcknowledgeApplied(changed []jobs.Changed) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (co *core) AcknowledgeApplied(changed []jobs.Changed) {
+	co.mu.Lock()
+	defer co.mu.Unlock()
 	for i := range changed {
-		e.queueEffects([]jobs.Row{changed[i].Row})
+		co.queueEffects([]jobs.Row{changed[i].Row})
 	}
 }
 
 // HasCaughtUp reports whether this node has read the peer's feed to the end since starting, and has the
 // blobs of all jobs read. A job on both disks then survives the loss of either.
-func (e *Engine) HasCaughtUp() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.hasCaughtUp()
+func (co *core) HasCaughtUp() bool {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.hasCaughtUp()
 }
 
-func (e *Engine) hasCaughtUp() bool {
-	p := e.parking()
+func (co *core) hasCaughtUp() bool {
+	p := co.parking()
 	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
-		return e.state.complete
+		return co.state.complete
 	}
-	lostFile := e.store.Reading().Cursor == jobs.Cursor{}           // a lost blob file has reset the cursor
-	return e.state.complete && !lostFile && p.Oldest >= e.refillEnd // no parked row predates the end of that read
+	lostFile := co.store.Reading().Cursor == jobs.Cursor{}            // a lost blob file has reset the cursor
+	return co.state.complete && !lostFile && p.Oldest >= co.refillEnd // no parked row predates the end of that read
 }
 
-func (e *Engine) parking() jobs.Parking {
-	if e.blobs == nil {
+func (co *core) parking() jobs.Parking {
+	if co.blobs == nil {
 		return jobs.Parking{}
 	}
-	return e.blobs.Parking()
+	return co.blobs.Parking()
 }
 
 // parkedFor returns how many jobs are waiting for blobs from the peer, and the age of the oldest
 // parked job.
-func (e *Engine) parkedFor() (int64, time.Duration) {
-	p, uncached := e.parking(), 0
-	if e.inputs != nil {
-		_, uncached = e.inputs.UncachedJobs(0)
+func (co *core) parkedFor() (int64, time.Duration) {
+	p, uncached := co.parking(), 0
+	if co.inputs != nil {
+		_, uncached = co.inputs.UncachedJobs(0)
 	}
 	if !p.Any() {
 		return int64(uncached), 0
 	}
-	return int64(p.Jobs + uncached), max(e.now().Sub(p.Since), 0)
+	return int64(p.Jobs + uncached), max(co.now().Sub(p.Since), 0)
 }
 
 // parkedFrom returns a lower bound of the feed positions of parked rows, or 0 for none; mu is held.
-func (e *Engine) parkedFrom(c jobs.Cursor) jobs.LSeq {
-	switch p := e.parking(); {
+func (co *core) parkedFrom(c jobs.Cursor) jobs.LSeq {
+	switch p := co.parking(); {
 	case !p.Any():
 		return 0
-	case e.hasCaughtUp() && p.Boot == c.Boot: // the rows were parked in feed order
+	case co.hasCaughtUp() && p.Boot == c.Boot: // the rows were parked in feed order
 		return max(p.From, 1)
 	}
 	return 1
 }
 
 // ReplicatedWithBlobs is like Replicated, but also requires the peer to have the row's blobs.
-func (e *Engine) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
-	d := e.Replicated(l)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if from := e.peer.parkedFrom; d.Both && from > 0 && l >= from && !jobs.Broken(jobs.RuleParkedIsNotBoth) {
+func (o *outbound) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
+	d := o.Replicated(l)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if from := o.peerParkedFrom; d.Both && from > 0 && l >= from && !jobs.Broken(jobs.RuleParkedIsNotBoth) {
 		return jobs.Durability{Reason: reasonContent}
 	}
 	return d
@@ -137,22 +137,20 @@ func (e *Engine) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
 
 // announceEffects asks the peer to end this node's long poll after each fetched blob, so that the next
 // request delivers the effect without delay. The loop ends with ctx.
-func (e *Engine) announceEffects(ctx context.Context) {
+func (b *blobFetcher) announceEffects(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.net.fetched:
-			_ = e.call(ctx, findTimeout, http.MethodPost, "/peer/wake", e.caller(), &struct{}{}) // on failure the long poll times out
+		case <-b.fetched:
+			_ = b.net.call(ctx, findTimeout, http.MethodPost, "/peer/wake", b.net.caller, &struct{}{}) // on failure the long poll times out
 		}
 	}
 }
 
-func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(context.Context, *caller) (any, error) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.issueToken()
+func (s *server) serveWake(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(context.Context, *caller) (any, error) {
+		s.out.endLongPoll()
 		return struct{}{}, nil
 	})
 }
@@ -160,14 +158,14 @@ func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
 // releaseEffects confirms the writes whose rows the peer has applied. The peer has read up to c. An
 // effect that precedes the peer's read of a version belongs to an earlier version: a job has the same
 // state before a failure and after the retry. mu is held.
-func (e *Engine) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
+func (o *outbound) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
 	for _, f := range list {
-		for it := e.waiters.byID[f.ID]; it != nil; {
+		for it := o.waiters.byID[f.ID]; it != nil; {
 			next := it.next
 			read := c.Covers(it.lseq) || jobs.Broken(jobs.RuleEffectAfterRow)
-			if it.hasBlobs && read && it.rank <= f.Rank && it.ackToken <= e.ackedToken {
-				e.state.timeouts = 0
-				e.waiters.end(it, true)
+			if it.hasBlobs && read && it.rank <= f.Rank && it.ackToken <= o.ackedToken {
+				o.state.timeouts = 0
+				o.waiters.end(it, true)
 			}
 			it = next
 		}

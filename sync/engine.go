@@ -5,11 +5,9 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"sync"
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/sync/gossip"
 	"workmanager/sync/wire"
 )
 
@@ -60,84 +58,27 @@ type Host interface {
 	GiveAway(ctx context.Context, to string, max int) ([]jobs.ID, error)
 }
 
-// Engine replicates between two nodes. The core is synchronous: Ask, Answer, Take, Step and the rounds
-// each do a single step and return. The simulator drives these methods directly; Run and Handler drive
-// the same methods over HTTP. Engine is safe for concurrent use, except that only one caller may use
-// Ask and Take.
+// Engine replicates between two nodes. It connects the parts that the package comment lists, and exports
+// their methods. It has no state of its own, and no part refers to it.
+//
+// Ask, Answer, Take, Step and the rounds each do a single step and return. The simulator drives these
+// methods directly; Run and Handler drive the same methods over HTTP. Engine is safe for concurrent use,
+// except that only one caller may use Ask and Take.
 type Engine struct {
-	cfg        Config
-	store      Store
-	blobs      Contents   // nil if the store keeps no blobs
-	inputs     InputCache // likewise
-	host       Host
-	dispatcher Dispatcher              // nil until SetDispatcher
-	queries    map[string]QueryHandler // by topic
-	now        func() time.Time
-	log        *slog.Logger
-	me         wire.Identity
+	*pairing
+	*core
+	*outbound
+	*peerView
+	*client
+	*blobFetcher
+	*gossiper
+	*repairer
+	*quarantineSharer
 
-	gossip *gossip.Agent // nil without one
-	net    network
-
-	mu         sync.Mutex // guards the rest; never held across a call to the store
-	state      state
-	intake     intake
-	waiters    waiters
-	peer       peerView
-	tail       tail
-	news       jobs.LSeq // newest committed that did not come from newsFor
-	urgent     jobs.LSeq // likewise, without the rows that only report a lease
-	newsFor    jobs.ID   // the peer's boot in its last request
-	ackToken   uint64    // the newest token issued: a write waits until the peer returns the token
-	ackedToken uint64    // the newest that the peer has returned
-	wake       chan struct{}
-	minute     marks // past heads, to find the settled rows
-	round      round
-	count      counters
-	compare    compareState
-	shared     shared // state of sharing quarantines
-	effects    effectQueue
-	refillEnd  uint64 // jobs parked under a lower number arrived before the peer's feed was read to the end
-	twins      twins
-
-	isCaching     bool // Run fetches the inputs of failed jobs
-	isCacheFilled bool // the inputs found missing at this start have been fetched
-
-	fleetLast []byte    // the scheduler's data, as last sent
-	fleetTold time.Time // when that was sent
-
-	lastWarned map[string]time.Time // when a warning was last logged, by its subject
-}
-
-// peerView is the state that the peer has reported.
-type peerView struct {
-	hello        wire.Hello
-	load         Load
-	loadAt       time.Time
-	fleetAt      time.Time // when the peer last sent scheduler data
-	head         jobs.LSeq
-	parkedFrom   jobs.LSeq     // see Request
-	heads        marks         // past values of head
-	ackToken     uint64        // the newest ack token that the peer issued
-	ackTokenBoot jobs.ID       // its boot then
-	skew         time.Duration // its clock minus ours, as last seen
-	clock        time.Time     // its clock, as last seen
-	api          string        // address of its API, host:port
-	gossip       string        // address of its gossip
-	name         string        // name of the node at these addresses
-	addrStored   bool          // these are on the disk
-	fetchErr     string        // error of the last blob fetch, "" on success
-	refused      string        // why the peer rejects this node, or ""
-	hasNoRoom    bool          // its last Dispatch reported no free space
-}
-
-// counters count since the start.
-type counters struct {
-	rowsIn, rowsOut, chunksIn, chunksOut    int64
-	timeouts, refusals, badFrames, strays   int64
-	copiesIn, copiesOut, copiesDropped      int64
-	floorRounds, stolen, resets             int64
-	compared, differed, repaired, pairAlarm int64
+	follower *follower
+	server   *server
+	net      *transport
+	mon      *monitor
 }
 
 // New returns an engine over a store. It starts nothing.
@@ -151,110 +92,114 @@ func New(cfg Config, store Store, host Host) *Engine {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	e := &Engine{
-		cfg: cfg, store: store, host: host, now: cfg.Now, log: cfg.Log,
-		me: wire.Identity{Node: cfg.Node, Cluster: cfg.Cluster, Store: store.ID(), Boot: store.Boot(),
-			ProtoMin: wire.ProtoMin, ProtoMax: wire.ProtoMax, Schema: store.Schema()},
-		state:      newState(cfg.Now()),
-		waiters:    waiters{byID: map[jobs.ID]*waiter{}},
-		minute:     marks{step: time.Second, keep: 2 * int(settledAge/time.Second)},
-		lastWarned: map[string]time.Time{},
-		news:       store.Head(),
+	mon := &monitor{now: cfg.Now, log: cfg.Log, lastWarned: map[string]time.Time{}}
+	co := newCore(cfg, store, host, mon)
+	pair, peer := co.pair, co.peer
+	tr := newTransport(cfg, pair.me, peer)
+	e := &Engine{pairing: pair, core: co, outbound: co.out, peerView: peer, net: tr, mon: mon}
+	e.client = &client{net: tr, pair: pair, peer: peer, mon: mon, now: cfg.Now, isPeerSilentlyStale: co.isPeerSilentlyStale}
+	e.follower = &follower{core: co, net: tr, peer: peer, store: store, mon: mon, now: cfg.Now, kick: make(chan struct{}, 1)}
+	e.blobFetcher = &blobFetcher{
+		net: tr, peer: peer, blobs: co.blobs, inputs: co.inputs, mon: mon,
+		onApplied: co.AcknowledgeApplied, wanted: co.wanted, fetched: make(chan struct{}, 1),
 	}
-	e.tail.from, e.tail.last, e.urgent = e.news, e.news, e.news
-	e.blobs, _ = store.(Contents)
-	e.inputs, _ = store.(InputCache)
-	e.net.init(e)
-	e.state.barrier = e.paired()
-	e.peer.api = store.Reading().API
-	e.twins.init(e.peer.api != "")
+	e.gossiper = &gossiper{
+		cfg: cfg, me: pair.me, core: co, peer: peer, store: store, host: host, mon: mon,
+		followNow: e.follower.followNow, copies: make(chan packet, 256), outbox: newOutbox(),
+	}
+	e.repairer = &repairer{interval: cfg.CompareInterval, me: pair.me, core: co, net: tr, store: store, host: host, mon: mon, now: cfg.Now}
+	e.quarantineSharer = &quarantineSharer{net: tr, peer: peer, host: host, mon: mon, now: cfg.Now}
+	e.server = &server{
+		core: co, out: co.out, pair: pair, peer: peer, repairer: e.repairer, quarantines: e.quarantineSharer,
+		store: store, blobs: co.blobs, host: host, mon: mon, now: cfg.Now,
+		queries: map[string]QueryHandler{}, stop: make(chan struct{}),
+	}
 	return e
 }
 
-// paired reports whether there is a peer, or one is configured.
-func (e *Engine) paired() bool {
-	return len(e.cfg.Join) > 0 || e.store.Reading().Peer != ""
+// Paired reports whether there is a peer, or one is configured.
+func (p *pairing) Paired() bool {
+	return p.isJoining || p.store.Reading().Peer != ""
 }
 
 // head returns the newest lseq committed; mu is held.
-func (e *Engine) head() jobs.LSeq { return e.tail.last }
+func (o *outbound) head() jobs.LSeq { return o.tail.last }
 
 // Committed is called with the rows of a committed transaction, and wakes the peer's long poll if
 // necessary.
 func (e *Engine) Committed(changed []jobs.Changed) {
-	if len(changed) == 0 {
-		return
-	}
-	paired := e.paired()
-	e.mu.Lock()
-	if paired {
-		e.tail.add(changed)
-	} else {
-		e.tail.skip(changed)
-	}
-	news := false
-	for i := range changed {
-		c := &changed[i]
-		if c.Via != (jobs.ID{}) && c.Via == e.newsFor {
-			continue
-		}
-		e.news, news = c.LSeq, true
-		if !e.isUnawaitedLease(c) {
-			e.urgent = c.LSeq
-		}
-	}
-	if news {
-		e.wakeRequests()
-	}
-	synced := e.state.session == SessionSync
-	e.mu.Unlock()
-	if news && !synced {
+	if len(changed) > 0 && e.publish(changed) {
 		e.gossipNews(changed)
 	}
 }
 
+// publish adds committed rows to the tail. It reports whether they are news to a peer that is out of sync.
+func (o *outbound) publish(changed []jobs.Changed) bool {
+	paired := o.pair.Paired()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if paired {
+		o.tail.add(changed)
+	} else {
+		o.tail.skip(changed)
+	}
+	news := false
+	for i := range changed {
+		c := &changed[i]
+		if c.Via != (jobs.ID{}) && c.Via == o.newsFor {
+			continue
+		}
+		o.news, news = c.LSeq, true
+		if !o.isUnawaitedLease(c) {
+			o.urgent = c.LSeq
+		}
+	}
+	if news {
+		o.wakeRequests()
+	}
+	return news && o.state.session != SessionSync
+}
+
 // isUnawaitedLease reports whether c is a leased program job for which no write waits; mu is held.
-func (e *Engine) isUnawaitedLease(c *jobs.Changed) bool {
-	return c.Brief != nil && c.Brief.Run.Phase == jobs.Leased && e.waiters.byID[c.Job.ID] == nil
+func (o *outbound) isUnawaitedLease(c *jobs.Changed) bool {
+	return c.Brief != nil && c.Brief.Run.Phase == jobs.Leased && o.waiters.byID[c.Job.ID] == nil
 }
 
 // issueToken issues a new ack token, and ends the peer's long poll, so that the next request returns
 // the token; mu is held.
-func (e *Engine) issueToken() uint64 {
-	e.ackToken++
-	e.wakeRequests()
-	return e.ackToken
+func (o *outbound) issueToken() uint64 {
+	o.ackToken++
+	o.wakeRequests()
+	return o.ackToken
 }
 
 // wakeRequests wakes the requests that wait for news; mu is held.
-func (e *Engine) wakeRequests() {
-	if e.wake != nil {
-		close(e.wake)
-		e.wake = nil
+func (o *outbound) wakeRequests() {
+	if o.wake != nil {
+		close(o.wake)
+		o.wake = nil
 	}
 }
 
 // refuse counts a rejection and logs it, at most once a minute for each code.
-func (e *Engine) refuse(r *wire.Refusal) *wire.Refusal {
-	e.mu.Lock()
-	e.count.refusals++
-	e.mu.Unlock()
-	e.warn(r.Code, "node rejected", "reason", r.Error())
+func (m *monitor) refuse(r *wire.Refusal) *wire.Refusal {
+	m.count.refusals.Add(1)
+	m.warn(r.Code, "node rejected", "reason", r.Error())
 	return r
 }
 
 // warn logs a warning, at most once a minute for each subject.
-func (e *Engine) warn(about, msg string, args ...any) {
-	now := e.now()
-	e.mu.Lock()
-	at, ok := e.lastWarned[about]
+func (m *monitor) warn(about, msg string, args ...any) {
+	now := m.now()
+	m.mu.Lock()
+	at, ok := m.lastWarned[about]
 	quiet := ok && now.Sub(at) < time.Minute
 	if !quiet {
-		e.lastWarned[about] = now
+		m.lastWarned[about] = now
 	}
-	e.mu.Unlock()
+	m.mu.Unlock()
 	if !quiet {
-		e.log.Warn(msg, args...)
+		m.log.Warn(msg, args...)
 	}
 }
 
@@ -263,47 +208,49 @@ func (e *Engine) warn(about, msg string, args ...any) {
 const fleetInterval = time.Second
 
 // loadOf returns how busy this node is.
-func (e *Engine) loadOf() Load {
-	l := e.host.Load()
-	l.Parked, l.ParkedFor = e.parkedFor()
-	e.addStorage(&l)
+func (co *core) loadOf() Load {
+	l := co.host.Load()
+	l.Parked, l.ParkedFor = co.parkedFor()
+	co.addStorage(&l)
 	if l.Fleet == nil {
 		return l
 	}
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if age := now.Sub(e.fleetTold); bytes.Equal(l.Fleet, e.fleetLast) && age >= 0 && age < fleetInterval {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if age := now.Sub(co.fleetTold); bytes.Equal(l.Fleet, co.fleetLast) && age >= 0 && age < fleetInterval {
 		l.Fleet = nil
 		return l
 	}
-	e.fleetLast, e.fleetTold = l.Fleet, now
+	co.fleetLast, co.fleetTold = l.Fleet, now
 	return l
 }
 
-// Lost records that the connection to the peer ended early, Refused that the
-// peer refused a request.
-func (e *Engine) Lost() { e.updateState(func(now time.Time) { e.state.Lost(now) }) }
+// Lost records that the connection to the peer ended early.
+func (co *core) Lost() { co.updateState(func(now time.Time) { co.state.Lost(now) }) }
 
 // Refused records that nothing responds at the peer's address.
-func (e *Engine) Refused() { e.updateState(func(now time.Time) { e.state.Refused(now) }) }
+func (co *core) Refused() { co.updateState(func(now time.Time) { co.state.Refused(now) }) }
+
+// recordDead records that gossip reports the peer as dead.
+func (co *core) recordDead() { co.updateState(func(time.Time) { co.state.Gossip(false) }) }
 
 // Step applies the timeouts of sessions and waits, and must be called every 50 ms.
-func (e *Engine) Step() { e.updateState(func(now time.Time) { e.state.Tick(now) }) }
+func (co *core) Step() { co.updateState(func(now time.Time) { co.state.Tick(now) }) }
 
-func (e *Engine) updateState(f func(now time.Time)) {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	was, gone := e.state.session, e.state.gone
+func (co *core) updateState(f func(now time.Time)) {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	was, gone := co.state.session, co.state.gone
 	f(now)
-	e.minute.note(now, e.tail.last)
-	if e.state.update(now, e.tail.last) {
-		e.leaveSync()
+	co.minute.note(now, co.out.head())
+	if co.state.update(now, co.out.head()) {
+		co.out.leaveSync()
 	}
-	e.logSession(was)
-	if peer := e.store.Reading().Peer; e.state.gone && !gone && peer != "" {
-		e.log.Warn("peer is gone; taking over its jobs as workers need them", "peer", peer)
+	co.logSession(was)
+	if peer := co.store.Reading().Peer; co.state.gone && !gone && peer != "" {
+		co.mon.log.Warn("peer is gone; taking over its jobs as workers need them", "peer", peer)
 	}
 }
 
@@ -312,22 +259,22 @@ func (e *Engine) updateState(f func(now time.Time)) {
 // node does not repeat jobs that the peer has finished meanwhile. For the same
 // reason MayLease is false while the node is Stale, or checks an old backup
 // against the peer's feed.
-func (e *Engine) MayLease() bool {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.state.barrier || e.twins.excludedFor != "" {
+func (co *core) MayLease() bool {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if co.state.barrier || co.peer.twins.excludedFor != "" {
 		return false
 	}
-	return !e.isStale(now) && !e.isCheckingObsoleteRows()
+	return !co.isStale(now) && !co.isCheckingObsoleteRows()
 }
 
 // MayTakeOver returns the node whose jobs may be taken over now, "" if none.
-func (e *Engine) MayTakeOver() string {
-	peer := e.store.Reading().Peer
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if peer == "" || !e.state.gone || e.state.barrier || e.twins.excludedFor != "" {
+func (co *core) MayTakeOver() string {
+	peer := co.store.Reading().Peer
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if peer == "" || !co.state.gone || co.state.barrier || co.peer.twins.excludedFor != "" {
 		return ""
 	}
 	return peer

@@ -273,7 +273,7 @@ func newJob(n int, home string) jobs.Job {
 // up brings an engine into sync with a peer that has read all.
 func (x *shelved) up(t testing.TB) {
 	t.Helper()
-	if err := x.recordHello(context.Background(), &wire.Hello{Identity: peerIdentity(), Now: x.now()}); err != nil {
+	if err := x.recordHello(context.Background(), &wire.Hello{Identity: peerIdentity(), Now: x.core.now()}); err != nil {
 		t.Fatal(err)
 	}
 	head := x.s.Head()
@@ -286,10 +286,10 @@ func (x *shelved) up(t testing.TB) {
 // ask is a request of the peer, which returns the newest ack token.
 func (x *shelved) ask(t testing.TB, c jobs.Cursor) {
 	t.Helper()
-	x.mu.Lock()
-	word := x.ackToken
-	x.mu.Unlock()
-	if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: c, Now: x.now(), AckTokenBoot: x.s.boot, AckToken: word}); err != nil {
+	x.core.mu.Lock()
+	word := x.outbound.ackToken
+	x.core.mu.Unlock()
+	if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: c, Now: x.core.now(), AckTokenBoot: x.s.boot, AckToken: word}); err != nil {
 		t.Fatal(err)
 	}
 }

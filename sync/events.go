@@ -11,7 +11,7 @@ import (
 	"workmanager/sync/wire"
 )
 
-// The events between gossip and the engine. All of it is best effort: a hint
+// The events between gossip and the core. All of it is best effort: a hint
 // only wakes the follower, and copies of rows go through the same merge as the
 // feed's, advance no cursor and confirm nothing.
 
@@ -21,128 +21,135 @@ const (
 	copyInterval = 5 * time.Millisecond
 )
 
+// gossiper passes the events of gossip to the core, and gossips this node's news.
+type gossiper struct {
+	cfg       Config
+	me        wire.Identity
+	core      *core
+	peer      *peerView
+	store     Store
+	host      Host
+	mon       *monitor
+	followNow func()
+
+	agent  *gossip.Agent // nil until Gossip
+	copies chan packet   // received, and not yet stored
+	outbox *outbox
+}
+
+// packet is one datagram of gossip.
+type packet struct {
+	node string
+	data []byte
+}
+
 // Gossip starts membership, at an address at which the peer may join. Without gossip a node has no
 // peer. Call Gossip before Run, which stops gossip at the end.
-func (e *Engine) Gossip(bind string) error {
-	g, err := gossip.New(gossip.Config{
-		Node: e.cfg.Node, Cluster: e.cfg.Cluster, Boot: e.me.Boot, Store: e.me.Store, Schema: e.me.Schema,
-		Bind: bind, API: e.cfg.API, Join: e.cfg.Join, Head: e.store.Head, Keys: e.cfg.GossipKeys, Log: e.log,
-	}, e)
+func (g *gossiper) Gossip(bind string) error {
+	agent, err := gossip.New(gossip.Config{
+		Node: g.me.Node, Cluster: g.me.Cluster, Boot: g.me.Boot, Store: g.me.Store, Schema: g.me.Schema,
+		Bind: bind, API: g.cfg.API, Join: g.cfg.Join, Head: g.store.Head, Keys: g.cfg.GossipKeys, Log: g.mon.log,
+	}, g)
 	if err != nil {
 		return fmt.Errorf("gossip at %s: %w", bind, err)
 	}
-	if r := e.store.Reading(); r.Gossip != "" {
-		g.SetPeerAddr(r.Gossip)
+	if r := g.store.Reading(); r.Gossip != "" {
+		agent.SetPeerAddr(r.Gossip)
 	}
-	e.gossip = g
+	g.agent = agent
+	g.core.gossip = agent
 	return nil
 }
 
 // SetGossipKeys replaces the keys of encrypted gossip; the first key is for sending. Unencrypted
 // gossip is unaffected.
-func (e *Engine) SetGossipKeys(ring [][]byte) error {
-	if e.gossip == nil {
+func (g *gossiper) SetGossipKeys(ring [][]byte) error {
+	if g.agent == nil {
 		return nil
 	}
-	return e.gossip.SetKeys(ring)
+	return g.agent.SetKeys(ring)
 }
 
 // GossipAddr returns the address that the peer joins, "" if there is none.
-func (e *Engine) GossipAddr() string {
-	if e.gossip == nil {
+func (g *gossiper) GossipAddr() string {
+	if g.agent == nil {
 		return ""
 	}
-	return e.gossip.Addr()
+	return g.agent.Addr()
 }
 
 // Allowed reports whether a node of this name may be in our gossip, and why not.
-func (e *Engine) Allowed(node string) (bool, string) {
-	known := e.store.Reading().Peer
+func (g *gossiper) Allowed(node string) (bool, string) {
+	known := g.store.Reading().Peer
 	switch {
-	case node == e.cfg.Node, known == "", node == known:
+	case node == g.me.Node, known == "", node == known:
 		return true, ""
 	}
 	return false, fmt.Sprintf("the peer is %s", known)
 }
 
 // Alive records a member that joined or restarted.
-func (e *Engine) Alive(m gossip.Member) {
-	if m.Node == e.cfg.Node {
+func (g *gossiper) Alive(m gossip.Member) {
+	if m.Node == g.me.Node {
 		return
 	}
-	now := e.now()
-	e.mu.Lock()
-	e.state.Gossip(true)
-	switch {
-	case e.twins.confirmed[m.Boot]:
-	case e.isOtherBootActive(m.Boot, now), !e.twins.peerResponded && e.peer.api != "" && e.peer.api != m.API: // the known address is tried first
-		e.twins.movedTo = &m
-	default:
-		e.setPeerAddr(&m)
-	}
-	e.mu.Unlock()
-	e.followNow()
+	g.peer.recordMember(m)
+	g.followNow()
 }
 
 // setPeerAddr records the peer's new addresses; mu is held.
-func (e *Engine) setPeerAddr(m *gossip.Member) {
-	e.peer.api, e.peer.gossip, e.peer.name, e.peer.addrStored = m.API, m.Gossip, m.Node, false
-	e.twins.movedTo = nil
+func (v *peerView) setPeerAddr(m *gossip.Member) {
+	v.api, v.gossip, v.name, v.addrStored = m.API, m.Gossip, m.Node, false
+	v.twins.movedTo = nil
 }
 
 // Dead records a member that left or failed.
-func (e *Engine) Dead(node string) {
-	if node == e.cfg.Node {
+func (g *gossiper) Dead(node string) {
+	if node == g.me.Node {
 		return
 	}
-	e.updateState(func(time.Time) { e.state.Gossip(false) })
+	g.core.recordDead()
 }
 
 // Hinted wakes the follower if the peer has something new.
-func (e *Engine) Hinted(_ string, boot8 [8]byte, head jobs.LSeq) {
-	c := e.store.Reading().Cursor
+func (g *gossiper) Hinted(_ string, boot8 [8]byte, head jobs.LSeq) {
+	c := g.store.Reading().Cursor
 	if [8]byte(c.Boot[:8]) != boot8 || head > c.At {
-		e.followNow()
+		g.followNow()
 	}
 }
 
 // Copies queues a packet of rows; it is dropped if there is no room.
-func (e *Engine) Copies(node string, data []byte) {
+func (g *gossiper) Copies(node string, data []byte) {
 	select {
-	case e.net.copies <- packet{node, data}:
+	case g.copies <- packet{node, data}:
 	default:
-		e.mu.Lock()
-		e.count.copiesDropped++
-		e.mu.Unlock()
+		g.mon.count.copiesDropped.Add(1)
 	}
 }
 
 // Stranger records a node that gossip has rejected.
-func (e *Engine) Stranger(node, addr, why string) {
-	e.mu.Lock()
-	e.count.strays++
-	e.mu.Unlock()
-	e.warn("stranger-"+node, "node rejected from gossip", "node", node, "at", addr, "reason", why)
+func (g *gossiper) Stranger(node, addr, why string) {
+	g.mon.count.strays.Add(1)
+	g.mon.warn("stranger-"+node, "node rejected from gossip", "node", node, "at", addr, "reason", why)
 }
 
 // takeCopies commits rows that came by gossip.
-func (e *Engine) takeCopies(ctx context.Context) {
+func (g *gossiper) takeCopies(ctx context.Context) {
 	for {
 		var p packet
 		select {
 		case <-ctx.Done():
 			return
-		case p = <-e.net.copies:
+		case p = <-g.copies:
 		}
 		boot, rows, err := wire.DecodeCopies(p.data)
-		if err != nil || p.node != e.store.Reading().Peer {
-			e.mu.Lock()
-			e.count.badFrames++
-			e.mu.Unlock()
+		if err != nil || p.node != g.store.Reading().Peer {
+			g.mon.count.badFrames.Add(1)
 			continue
 		}
-		if err := e.TakeCopies(ctx, boot, rows); err != nil {
-			e.log.Debug("copies not stored", "err", err)
+		if err := g.core.TakeCopies(ctx, boot, rows); err != nil {
+			g.mon.log.Debug("copies not stored", "err", err)
 		}
 	}
 }
@@ -155,8 +162,8 @@ type outbox struct {
 	wake  chan struct{} // capacity 1
 }
 
-func (o *outbox) init() {
-	o.rows, o.wake = map[jobs.ID]jobs.Row{}, make(chan struct{}, 1)
+func newOutbox() *outbox {
+	return &outbox{rows: map[jobs.ID]jobs.Row{}, wake: make(chan struct{}, 1)}
 }
 
 // put adds rows, and returns how many were dropped for lack of room.
@@ -177,10 +184,7 @@ func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 		}
 		o.rows[c.Job.ID] = c.Row
 	}
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	signal(o.wake)
 	return dropped
 }
 
@@ -199,22 +203,20 @@ func (o *outbox) take(n int) []jobs.Row {
 }
 
 // gossipNews sends news to the peer by gossip, while it does not read the feed.
-func (e *Engine) gossipNews(changed []jobs.Changed) {
-	if e.gossip == nil || jobs.Broken("gossip") {
+func (g *gossiper) gossipNews(changed []jobs.Changed) {
+	if g.agent == nil || jobs.Broken("gossip") {
 		return
 	}
-	load := e.host.Load()
-	e.gossip.Hint(e.store.Head(), load.Waiting, load.FreeLanes)
-	dropped := e.net.out.put(changed, e.store.Reading().Cursor.Boot)
+	load := g.host.Load()
+	g.agent.Hint(g.store.Head(), load.Waiting, load.FreeLanes)
+	dropped := g.outbox.put(changed, g.store.Reading().Cursor.Boot)
 	if dropped > 0 {
-		e.mu.Lock()
-		e.count.copiesDropped += int64(dropped)
-		e.mu.Unlock()
+		g.mon.count.copiesDropped.Add(int64(dropped))
 	}
 }
 
 // sendCopies sends the outbox, limited to copyRate, until ctx is done.
-func (e *Engine) sendCopies(ctx context.Context) {
+func (g *gossiper) sendCopies(ctx context.Context) {
 	t := time.NewTicker(copyInterval)
 	defer t.Stop()
 	budget := 0
@@ -222,15 +224,15 @@ func (e *Engine) sendCopies(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.net.out.wake:
+		case <-g.outbox.wake:
 		}
 		for {
-			rows := e.net.out.take(wire.MaxPacket / 200)
+			rows := g.outbox.take(wire.MaxPacket / 200)
 			if len(rows) == 0 {
 				break
 			}
 			for len(rows) > 0 {
-				data, n := wire.AppendCopies(nil, e.me.Boot, rows, wire.MaxPacket)
+				data, n := wire.AppendCopies(nil, g.me.Boot, rows, wire.MaxPacket)
 				if n == 0 { // too large for a packet
 					rows = rows[1:]
 					continue
@@ -245,10 +247,8 @@ func (e *Engine) sendCopies(ctx context.Context) {
 					}
 				}
 				budget -= len(data)
-				if e.gossip.SendCopies(data) {
-					e.mu.Lock()
-					e.count.copiesOut += int64(n)
-					e.mu.Unlock()
+				if g.agent.SendCopies(data) {
+					g.mon.count.copiesOut.Add(int64(n))
 				}
 			}
 		}
@@ -257,21 +257,20 @@ func (e *Engine) sendCopies(ctx context.Context) {
 
 // notePeer stores the peer's addresses, once gossip and feed agree on the name, so that a restart
 // finds the peer without gossip.
-func (e *Engine) notePeer(ctx context.Context) error {
-	peer := e.store.Reading().Peer
-	e.mu.Lock()
-	p := &e.peer
-	due := !p.addrStored && p.api != "" && p.name == peer
-	api, gossip := p.api, p.gossip
-	e.mu.Unlock()
+func (v *peerView) notePeer(ctx context.Context) error {
+	peer := v.store.Reading().Peer
+	v.mu.Lock()
+	due := !v.addrStored && v.api != "" && v.name == peer
+	api, gossip := v.api, v.gossip
+	v.mu.Unlock()
 	if !due {
 		return nil
 	}
-	if err := e.store.SetPeer(ctx, peer, api, gossip); err != nil {
+	if err := v.store.SetPeer(ctx, peer, api, gossip); err != nil {
 		return fmt.Errorf("record the peer's address: %w", err)
 	}
-	e.mu.Lock()
-	p.addrStored = p.api == api
-	e.mu.Unlock()
+	v.mu.Lock()
+	v.addrStored = v.api == api
+	v.mu.Unlock()
 	return nil
 }

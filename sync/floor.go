@@ -19,7 +19,7 @@ const (
 	floorTimeout = 5 * time.Second
 )
 
-// round is the proposer's state of a floor round; Engine.mu guards it.
+// round is the proposer's state of a floor round; core.mu guards it.
 type round struct {
 	last time.Time
 	boot jobs.ID   // of the peer, in the present round
@@ -28,71 +28,71 @@ type round struct {
 
 // ProposeFloor starts a due round, if this node is the proposer and both nodes are in sync, or returns
 // false.
-func (e *Engine) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, error) {
-	r := e.store.Reading()
-	now := e.now()
-	every := min(floorInterval, max(e.cfg.Retention/8, time.Second/4))
-	e.mu.Lock()
-	ok := r.Peer > e.cfg.Node && e.state.session >= SessionCatchup && e.state.complete && e.state.peerComplete &&
-		!r.Amnesia && !r.Cursor.Refilling() && e.peer.skew.Abs() < e.cfg.Retention/4 &&
-		(e.round.last.IsZero() || now.Sub(e.round.last) >= every)
-	boot := e.peer.hello.Boot
+func (co *core) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, error) {
+	r := co.store.Reading()
+	now := co.now()
+	every := min(floorInterval, max(co.retention/8, time.Second/4))
+	co.mu.Lock()
+	ok := r.Peer > co.pair.me.Node && co.state.session >= SessionCatchup && co.state.complete && co.state.peerComplete &&
+		!r.Amnesia && !r.Cursor.Refilling() && co.peer.skew.Abs() < co.retention/4 &&
+		(co.round.last.IsZero() || now.Sub(co.round.last) >= every)
+	boot := co.peer.hello.Boot
 	if ok {
-		e.round = round{last: now, boot: boot}
+		co.round = round{last: now, boot: boot}
 	}
-	e.mu.Unlock()
+	co.mu.Unlock()
 	if !ok {
 		return wire.FloorRequest{}, false, nil
 	}
-	floor, _ := e.store.Floor()
-	t, head, err := e.store.Promise(ctx, now.Add(-e.cfg.Retention))
+	floor, _ := co.store.Floor()
+	t, head, err := co.store.Promise(ctx, now.Add(-co.retention))
 	if err != nil {
 		return wire.FloorRequest{}, false, fmt.Errorf("promise a floor: %w", err)
 	}
-	e.mu.Lock()
-	e.round.most = t
-	e.mu.Unlock()
-	return wire.FloorRequest{Identity: e.me, Floor: t, Head: head}, t.After(floor), nil
+	co.mu.Lock()
+	co.round.most = t
+	co.mu.Unlock()
+	return wire.FloorRequest{Identity: co.pair.me, Floor: t, Head: head}, t.After(floor), nil
 }
 
 // AcceptFloor answers the peer's proposal with a promise of this node, at or below
 // the proposed floor. The error is a *Refusal if no floor can be agreed now.
-func (e *Engine) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.FloorReply, error) {
-	if r := e.checkIdentity(req.Identity); r != nil {
-		return wire.FloorReply{}, e.refuse(r)
+func (co *core) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.FloorReply, error) {
+	if r := co.pair.checkIdentity(req.Identity); r != nil {
+		return wire.FloorReply{}, co.mon.refuse(r)
 	}
-	r := e.store.Reading()
-	e.mu.Lock()
-	complete := e.state.complete
-	e.mu.Unlock()
+	r := co.store.Reading()
+	co.mu.Lock()
+	complete := co.state.complete
+	co.mu.Unlock()
 	if !complete || r.Amnesia || r.Cursor.Refilling() {
 		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "this node is still catching up")
 	}
 	if r.Cursor.Boot != req.Boot || r.Cursor.At < req.Head {
 		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "the proposer's newest jobs are not replicated yet")
 	}
-	floor, _ := e.store.Floor()
+	floor, _ := co.store.Floor()
 	upTo := req.Floor
-	if most := e.now().Add(e.cfg.Retention/4 - e.cfg.Retention); upTo.After(most) {
+	if most := co.now().Add(co.retention/4 - co.retention); upTo.After(most) {
 		upTo = most // the longer retention applies to both, and so does the slower clock
 	}
-	t, head, err := e.store.Promise(ctx, upTo)
+	t, head, err := co.store.Promise(ctx, upTo)
 	if err != nil {
 		return wire.FloorReply{}, fmt.Errorf("promise a floor: %w", err)
 	}
 	if !t.After(floor) {
 		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "an open job here is as old as the floor")
 	}
-	return wire.FloorReply{Identity: e.me, Floor: t, Head: head}, nil
+	return wire.FloorReply{Identity: co.pair.me, Floor: t, Head: head}, nil
 }
 
 // FinishFloor ends a round by raising the floor, once this node has read the peer's feed up to the
 // peer's promise. The result is false until then, and an error if the round is void.
-func (e *Engine) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, error) {
-	e.mu.Lock()
-	boot, most := e.round.boot, e.round.most
-	e.mu.Unlock()
-	r := e.store.Reading()
+func (co *core) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, error) {
+	co.mu.Lock()
+	boot, most := co.round.boot, co.round.most
+	co.mu.Unlock()
+	r := co.store.Reading()
 	switch {
 	case reply.Floor.After(most):
 		return false, wire.Refusef(wire.RefusedRound, "the peer's floor is above the proposed floor")
@@ -101,45 +101,43 @@ func (e *Engine) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, 
 	case r.Cursor.At < reply.Head:
 		return false, nil
 	}
-	if err := e.store.Raise(ctx, reply.Floor); err != nil {
+	if err := co.store.Raise(ctx, reply.Floor); err != nil {
 		return false, fmt.Errorf("raise the floor: %w", err)
 	}
-	e.mu.Lock()
-	e.count.floorRounds++
-	e.mu.Unlock()
+	co.mon.count.floorRounds.Add(1)
 	return true, nil
 }
 
 // MayRefresh reports whether the retention of old open jobs may be restarted. After a restore their age
 // is the only sign that they may have ended, so the peer's feed must be read first. Waiting costs
 // nothing, because the floor does not rise until then.
-func (e *Engine) MayRefresh() bool {
-	if !e.paired() {
+func (co *core) MayRefresh() bool {
+	if !co.pair.Paired() {
 		return true
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.state.complete && !e.store.HasObsoleteRows()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.state.complete && !co.store.HasObsoleteRows()
 }
 
 // isCheckingObsoleteRows reports whether the peer's feed is about to show which obsolete rows may run; mu is
 // held.
-func (e *Engine) isCheckingObsoleteRows() bool {
-	return e.state.session != SessionDown && e.store.HasObsoleteRows()
+func (co *core) isCheckingObsoleteRows() bool {
+	return co.state.session != SessionDown && co.store.HasObsoleteRows()
 }
 
 // RaiseAlone raises the floor of a node that has no peer. With one, the floor
 // does not rise while the two are out of sync.
-func (e *Engine) RaiseAlone(ctx context.Context) error {
-	if e.paired() && !jobs.Broken(jobs.RuleFloor) && !jobs.Broken(jobs.RuleFloorAgreed) {
+func (co *core) RaiseAlone(ctx context.Context) error {
+	if co.pair.Paired() && !jobs.Broken(jobs.RuleFloor) && !jobs.Broken(jobs.RuleFloorAgreed) {
 		return nil
 	}
-	t, _, err := e.store.Promise(ctx, e.now().Add(-e.cfg.Retention))
+	t, _, err := co.store.Promise(ctx, co.now().Add(-co.retention))
 	if jobs.Broken(jobs.RuleFloor) || jobs.Broken(jobs.RuleFloorAgreed) {
-		t = e.now().Add(-e.cfg.Retention)
+		t = co.now().Add(-co.retention)
 	}
 	if err == nil {
-		err = e.store.Raise(ctx, t)
+		err = co.store.Raise(ctx, t)
 	}
 	if err != nil {
 		return fmt.Errorf("raise the floor: %w", err)

@@ -16,7 +16,7 @@ func TestObsoleteRows_areNeitherLeasedNorRefreshed(t *testing.T) {
 		{"all rows are checked", SessionSync, true, false, true, true},
 	} {
 		x := newShelved("a", 1, new(clock).now)
-		x.state.barrier, x.state.session, x.state.complete = false, c.session, c.complete
+		x.core.state.barrier, x.core.state.session, x.core.state.complete = false, c.session, c.complete
 		x.s.obsolete.Store(c.obsolete)
 		if x.MayLease() != c.mayLease || x.MayRefresh() != c.mayRefresh {
 			t.Errorf("%s: MayLease = %v, MayRefresh = %v, want %v, %v", c.name, x.MayLease(), x.MayRefresh(), c.mayLease, c.mayRefresh)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -32,39 +31,19 @@ const (
 	emptyReplies = 20
 )
 
-// network is the network state of Run and Handler.
-type network struct {
-	client  *http.Client
-	kick    chan struct{} // capacity 1: the peer is reachable, send a request now
-	wanted  chan struct{} // capacity 1: there may be a blob to fetch
-	fetched chan struct{} // capacity 1: a blob has arrived; notify the peer
-	stop    chan struct{} // closed when Run ends
-	copies  chan packet
-	out     outbox
-}
-
-// packet is one datagram of gossip.
-type packet struct {
-	node string
-	data []byte
-}
-
-func (w *network) init(e *Engine) {
-	dial := &net.Dialer{Timeout: dialTimeout, KeepAlive: 5 * time.Second}
-	w.client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, Transport: &http.Transport{
-		DialContext: dial.DialContext, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, DisableCompression: true,
-		DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return e.cfg.Dial(ctx, addr, e.peerName())
-		},
-	}}
-	w.kick, w.stop = make(chan struct{}, 1), make(chan struct{})
-	w.wanted, w.fetched = make(chan struct{}, 1), make(chan struct{}, 1)
-	w.copies = make(chan packet, 256)
-	w.out.init()
+// follower sends the core's requests over HTTP: for the peer's feed, and for a new floor.
+type follower struct {
+	core  *core
+	net   *transport
+	peer  *peerView
+	store Store
+	mon   *monitor
+	now   func() time.Time
+	kick  chan struct{} // capacity 1: the peer is reachable, send a request now
 }
 
 // followNow makes the follower send a request at once.
-func (e *Engine) followNow() { signal(e.net.kick) }
+func (f *follower) followNow() { signal(f.kick) }
 
 // signal wakes the loop that reads a channel of capacity 1.
 func signal(ch chan<- struct{}) {
@@ -75,19 +54,19 @@ func signal(ch chan<- struct{}) {
 }
 
 // target returns the address of the peer's API, "" if it is not known yet.
-func (e *Engine) target() string {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if m := e.twins.movedTo; m != nil && e.twins.peerResponded && !e.twins.confirmed[m.Boot] && !e.isOtherBootActive(m.Boot, now) {
-		e.setPeerAddr(m)
+func (v *peerView) target() string {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if m := v.twins.movedTo; m != nil && v.twins.peerResponded && !v.twins.confirmed[m.Boot] && !v.isOtherBootActive(m.Boot, now) {
+		v.setPeerAddr(m)
 	}
-	return e.peer.api
+	return v.api
 }
 
 // url returns the URL of a route of the peer.
-func (e *Engine) url(addr, path string) string {
-	if e.cfg.Dial != nil {
+func (t *transport) url(addr, path string) string {
+	if t.isTLS {
 		return "https://" + addr + path
 	}
 	return "http://" + addr + path
@@ -95,26 +74,26 @@ func (e *Engine) url(addr, path string) string {
 
 // peerName returns the name of the present or last peer, "" if there never was
 // one.
-func (e *Engine) peerName() string {
-	if known := e.store.Reading().Peer; known != "" {
+func (v *peerView) peerName() string {
+	if known := v.store.Reading().Peer; known != "" {
 		return known
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.name
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.name
 }
 
 // follow reads the peer's feed until ctx ends.
-func (e *Engine) follow(ctx context.Context) {
+func (f *follower) follow(ctx context.Context) {
 	backoff := backoffMin
 	empty := 0
 	for ctx.Err() == nil {
-		if addr := e.target(); addr != "" {
-			asked, before, head := e.now(), e.store.Reading().Cursor, e.store.Head()
-			err := e.followOnce(ctx, addr)
+		if addr := f.peer.target(); addr != "" {
+			asked, before, head := f.now(), f.store.Reading().Cursor, f.store.Head()
+			err := f.followOnce(ctx, addr)
 			if err == nil {
 				backoff = backoffMin
-				if e.store.Reading().Cursor != before || e.store.Head() != head || e.now().Sub(asked) >= stepInterval {
+				if f.store.Reading().Cursor != before || f.store.Head() != head || f.now().Sub(asked) >= stepInterval {
 					empty = 0
 				} else if empty++; empty > emptyReplies {
 					_ = ctxtime.Sleep(ctx, backoffMin)
@@ -124,8 +103,8 @@ func (e *Engine) follow(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			e.requestFailed(addr, err)
-			if e.ExclusionReason() != "" {
+			f.requestFailed(addr, err)
+			if f.peer.ExclusionReason() != "" {
 				return
 			}
 			if errors.Is(err, errNotStored) { // after a longer pause the peer would seem to be down
@@ -136,7 +115,7 @@ func (e *Engine) follow(ctx context.Context) {
 		select {
 		case <-t.C:
 			backoff = min(2*backoff, backoffMax)
-		case <-e.net.kick:
+		case <-f.kick:
 			backoff = backoffMin
 		case <-ctx.Done():
 		}
@@ -153,8 +132,8 @@ type fetched struct {
 
 // followOnce sends a request and commits the reply. While more follows, the next chunk is requested
 // during the commit.
-func (e *Engine) followOnce(ctx context.Context, addr string) error {
-	got := e.fetch(ctx, addr, e.Ask())
+func (f *follower) followOnce(ctx context.Context, addr string) error {
+	got := f.fetch(ctx, addr, f.core.Ask())
 	for {
 		if got.err != nil {
 			return got.err
@@ -162,20 +141,20 @@ func (e *Engine) followOnce(ctx context.Context, addr string) error {
 		var next chan fetched
 		if got.reply.End.More {
 			next = make(chan fetched, 1)
-			e.effectsDelivered(got.req) // or the next request would repeat them, and the newer ones would wait
-			ahead := e.Ask()
+			f.core.effectsDelivered(got.req) // or the next request would repeat them, and the newer ones would wait
+			ahead := f.core.Ask()
 			ahead.Ahead, ahead.Durable = true, ahead.Cursor
 			if ahead.Cursor != got.req.Cursor {
 				return fmt.Errorf("%w: the cursor has moved", errGarbage)
 			}
 			c, err := chunkOf(got.req, &got.reply)
 			if err != nil {
-				return e.Take(context.WithoutCancel(ctx), got.req, got.reply) // Take returns the error
+				return f.core.Take(context.WithoutCancel(ctx), got.req, got.reply) // Take returns the error
 			}
 			ahead.Cursor = c.Next
-			go func() { next <- e.fetch(ctx, addr, ahead) }()
+			go func() { next <- f.fetch(ctx, addr, ahead) }()
 		}
-		err := e.Take(context.WithoutCancel(ctx), got.req, got.reply)
+		err := f.core.Take(context.WithoutCancel(ctx), got.req, got.reply)
 		if next == nil {
 			return err
 		}
@@ -188,60 +167,56 @@ func (e *Engine) followOnce(ctx context.Context, addr string) error {
 }
 
 // requestFailed updates the state of the peer after a failed request.
-func (e *Engine) requestFailed(addr string, err error) {
+func (f *follower) requestFailed(addr string, err error) {
 	r, refused := errors.AsType[*wire.Refusal](err)
 	if !refused || r.Code != wire.RefusedSameNode && r.Code != wire.RefusedTwin { // no objection to the name of this node
-		e.mu.Lock()
-		e.endTwinCheck("")
-		e.mu.Unlock()
+		f.peer.passTwinCheck()
 	}
 	switch {
 	case refused && r.Code == wire.RefusedStopping, errors.Is(err, syscall.ECONNREFUSED):
-		e.Refused()
+		f.core.Refused()
 	case refused && r.Code == wire.RefusedTwin:
-		e.exclude(r)
+		f.peer.exclude(r)
 		return
 	case refused && r.Code == wire.RefusedSameNode:
-		e.startTwinCheck()
+		f.peer.startTwinCheck()
 		return
-	case refused && r.Code == wire.RefusedStranger && !e.isDiscoveryOverdue(): // a pair that is just forming
+	case refused && r.Code == wire.RefusedStranger && !f.peer.isDiscoveryOverdue(): // a pair that is just forming
 		return
 	case refused:
-		e.mu.Lock()
-		e.peer.refused = r.Error()
-		e.mu.Unlock()
-		e.warn("refused-"+r.Code, "the peer rejects this node", "at", addr, "reason", r.Error())
+		f.peer.recordRefusal(r)
+		f.mon.warn("refused-"+r.Code, "the peer rejects this node", "at", addr, "reason", r.Error())
 		return
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		e.Lost()
+		f.core.Lost()
 	}
-	e.log.Debug("request to the peer failed", "at", addr, "err", err)
+	f.mon.log.Debug("request to the peer failed", "at", addr, "err", err)
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, io.EOF) {
-		e.warn("follow", "cannot read the peer's feed; will retry", "at", addr, "err", err)
+		f.mon.warn("follow", "cannot read the peer's feed; will retry", "at", addr, "err", err)
 	}
 }
 
 // fetch requests one chunk and reads the reply.
-func (e *Engine) fetch(ctx context.Context, addr string, asked wire.Request) (f fetched) {
+func (f *follower) fetch(ctx context.Context, addr string, asked wire.Request) (got fetched) {
 	ctx, cancel := context.WithTimeout(ctx, longestReply)
 	defer cancel()
 	var silent atomic.Bool
-	watchdog := time.AfterFunc(e.silence(), func() { silent.Store(true); cancel() })
+	watchdog := time.AfterFunc(f.peer.silence(), func() { silent.Store(true); cancel() })
 	defer watchdog.Stop()
-	f.req = asked
-	f.reply, f.err = e.get(ctx, addr, asked, func() { watchdog.Reset(e.silence()) })
-	if f.err != nil && silent.Load() {
-		f.err = errSilent
+	got.req = asked
+	got.reply, got.err = f.get(ctx, addr, asked, func() { watchdog.Reset(f.peer.silence()) })
+	if got.err != nil && silent.Load() {
+		got.err = errSilent
 	}
-	return f
+	return got
 }
 
-func (e *Engine) get(ctx context.Context, addr string, asked wire.Request, heard func()) (wire.Reply, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.url(addr, "/peer/changes?"+wire.EncodeRequest(asked).Encode()), nil)
+func (f *follower) get(ctx context.Context, addr string, asked wire.Request, heard func()) (wire.Reply, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, f.net.url(addr, "/peer/changes?"+wire.EncodeRequest(asked).Encode()), nil)
 	if err != nil {
 		return wire.Reply{}, fmt.Errorf("request changes: %w", err)
 	}
-	resp, err := e.net.client.Do(req)
+	resp, err := f.net.client.Do(req)
 	if err != nil {
 		return wire.Reply{}, err
 	}
@@ -249,16 +224,16 @@ func (e *Engine) get(ctx context.Context, addr string, asked wire.Request, heard
 	if resp.StatusCode != http.StatusOK {
 		return wire.Reply{}, readRefusal(resp)
 	}
-	return e.readReply(ctx, resp.Body, heard)
+	return f.readReply(ctx, resp.Body, heard)
 }
 
 var errSilent = errors.New("the peer timed out")
 
 // silence is how long a request may receive nothing before it is cancelled.
-func (e *Engine) silence() time.Duration {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return silentGone * time.Duration(e.state.patience)
+func (v *peerView) silence() time.Duration {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return silentGone * time.Duration(v.state.patience)
 }
 
 // readRefusal reads why a request was rejected.
@@ -279,7 +254,7 @@ const maxReplyRows = 4 * wire.MaxChunkRows
 var frameReaders = sync.Pool{New: func() any { return wire.NewFrameReader(nil) }}
 
 // readReply reads a reply to its end.
-func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (wire.Reply, error) {
+func (f *follower) readReply(ctx context.Context, body io.Reader, heard func()) (wire.Reply, error) {
 	var reply wire.Reply
 	var rows wire.RowDecoder
 	frames := frameReaders.Get().(*wire.FrameReader)
@@ -288,9 +263,7 @@ func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (w
 	greeted := false
 	bad := func(err error) (wire.Reply, error) {
 		if ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
-			e.mu.Lock()
-			e.count.badFrames++
-			e.mu.Unlock()
+			f.mon.count.badFrames.Add(1)
 		}
 		return wire.Reply{}, err
 	}
@@ -306,7 +279,7 @@ func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (w
 		switch kind {
 		case wire.KindHello:
 			if reply.Hello, err = wire.DecodeHello(payload); err == nil {
-				greeted, err = true, e.recordHello(ctx, &reply.Hello)
+				greeted, err = true, f.core.recordHello(ctx, &reply.Hello)
 				if err != nil {
 					return wire.Reply{}, err
 				}
@@ -324,7 +297,7 @@ func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (w
 		case wire.KindHeartbeat:
 			var h wire.Heartbeat
 			if h, err = wire.DecodeHeartbeat(payload); err == nil {
-				e.recordHeartbeat(h)
+				f.peer.recordHeartbeat(h)
 			}
 		case wire.KindEnd:
 			if reply.End, err = wire.DecodeEnd(payload); err == nil {

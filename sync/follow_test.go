@@ -77,13 +77,13 @@ func newFollowed(t *testing.T, answer http.HandlerFunc) *followed {
 		(*f.answer.Load())(w, r)
 	})}
 	f.net.client.Transport = &http.Transport{DialContext: p.dial, DisableCompression: true}
-	f.mu.Lock()
-	f.peer.api = "peer:1"
-	f.mu.Unlock()
+	f.core.mu.Lock()
+	f.core.peer.api = "peer:1"
+	f.core.mu.Unlock()
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	all.Go(func() { _ = srv.Serve(p) })
-	all.Go(func() { f.Engine.follow(ctx) })
+	all.Go(func() { f.follower.follow(ctx) })
 	all.Go(func() { f.tick(ctx) })
 	f.stop = func() {
 		cancel()
@@ -306,11 +306,11 @@ func TestFollow_hostile(t *testing.T) {
 				if lines := strings.Count(f.log.String(), "level=WARN") - strings.Count(f.log.String(), "peer is gone"); lines > 3 {
 					t.Errorf("%d warnings in 10 s:\n%s", lines, f.log.String())
 				}
-				f.mu.Lock()
-				if lost := !f.state.lost.IsZero(); lost != tc.lost {
+				f.core.mu.Lock()
+				if lost := !f.core.state.lost.IsZero(); lost != tc.lost {
 					t.Errorf("connection lost %v, want %v", lost, tc.lost)
 				}
-				f.mu.Unlock()
+				f.core.mu.Unlock()
 
 				f.answer.Store(new(http.HandlerFunc(honest)))
 				time.Sleep(3 * time.Second)
@@ -410,13 +410,13 @@ func TestFollow_two_engines(t *testing.T) {
 		p := newPipes()
 		srv := &http.Server{Handler: a.Handler(), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)}
 		b.net.client.Transport = &http.Transport{DialContext: p.dial, DisableCompression: true}
-		b.mu.Lock()
-		b.peer.api = "peer:1"
-		b.mu.Unlock()
+		b.core.mu.Lock()
+		b.core.peer.api = "peer:1"
+		b.core.mu.Unlock()
 		ctx, cancel := context.WithCancel(context.Background())
 		var all sync.WaitGroup
 		all.Go(func() { _ = srv.Serve(p) })
-		all.Go(func() { b.follow(ctx) })
+		all.Go(func() { b.follower.follow(ctx) })
 		all.Go(func() { b.tick(ctx) })
 		defer all.Wait()
 		defer srv.Close()
@@ -462,19 +462,19 @@ func TestFailed(t *testing.T) {
 	c := &clock{}
 	x := newShelved("a", 1, c.now)
 	x.up(t)
-	x.requestFailed("peer", wire.Refusef(wire.RefusedStopping, "bye"))
-	x.mu.Lock()
-	if x.state.refused != 1 || x.state.lost.IsZero() {
-		t.Errorf("stopping: refused %d, lost %v", x.state.refused, x.state.lost)
+	x.follower.requestFailed("peer", wire.Refusef(wire.RefusedStopping, "bye"))
+	x.core.mu.Lock()
+	if x.core.state.refused != 1 || x.core.state.lost.IsZero() {
+		t.Errorf("stopping: refused %d, lost %v", x.core.state.refused, x.core.state.lost)
 	}
-	x.mu.Unlock()
+	x.core.mu.Unlock()
 	x.up(t)
-	x.requestFailed("peer", &wire.Refusal{Code: wire.RefusedCluster, Detail: strings.Repeat("x", 100)})
-	x.mu.Lock()
-	if x.state.refused != 0 || !x.state.lost.IsZero() {
-		t.Errorf("cluster: refused %d, lost %v: one that answers is not dead", x.state.refused, x.state.lost)
+	x.follower.requestFailed("peer", &wire.Refusal{Code: wire.RefusedCluster, Detail: strings.Repeat("x", 100)})
+	x.core.mu.Lock()
+	if x.core.state.refused != 0 || !x.core.state.lost.IsZero() {
+		t.Errorf("cluster: refused %d, lost %v: one that answers is not dead", x.core.state.refused, x.core.state.lost)
 	}
-	x.mu.Unlock()
+	x.core.mu.Unlock()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -484,12 +484,12 @@ func TestFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want := 1; want <= 2; want++ {
-		x.requestFailed(addr, x.followOnce(t.Context(), addr))
-		x.mu.Lock()
-		if x.state.refused != want {
-			t.Errorf("%d refusals after %d requests where nobody listens", x.state.refused, want)
+		x.follower.requestFailed(addr, x.follower.followOnce(t.Context(), addr))
+		x.core.mu.Lock()
+		if x.core.state.refused != want {
+			t.Errorf("%d refusals after %d requests where nobody listens", x.core.state.refused, want)
 		}
-		x.mu.Unlock()
+		x.core.mu.Unlock()
 	}
 	c.ms.Add(290)
 	x.Step()

@@ -27,32 +27,32 @@ const maxInputFetches = 8
 
 // FetchInputs copies the missing input and files of a failed job from the peer. Blobs that the peer
 // lacks too cause no error.
-func (e *Engine) FetchInputs(ctx context.Context, id jobs.ID) error {
-	if e.inputs == nil {
+func (b *blobFetcher) FetchInputs(ctx context.Context, id jobs.ID) error {
+	if b.inputs == nil {
 		return nil
 	}
-	return e.inputs.CacheInputs(ctx, id, func(c jobs.Content) (io.ReadCloser, error) {
-		body, err := e.Content(ctx, id, c)
+	return b.inputs.CacheInputs(ctx, id, func(c jobs.Content) (io.ReadCloser, error) {
+		body, err := b.Content(ctx, id, c)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			err = jobs.Errorf(jobs.CodeUnavailable, "the input of job %s is not on this node and may be on the other one: %s", id, e.Unasked()).Retry(time.Second)
+			err = jobs.Errorf(jobs.CodeUnavailable, "the input of job %s is not on this node and may be on the other one: %s", id, b.peer.Unasked()).Retry(time.Second)
 		}
 		return body, err
 	})
 }
 
 // cacheInputs fetches the inputs of failed jobs until ctx ends.
-func (e *Engine) cacheInputs(ctx context.Context) {
-	for e.inputs != nil && ctx.Err() == nil {
-		ids, _ := e.inputs.UncachedJobs(maxInputFetches)
-		if len(ids) == 0 || !e.Connected() {
+func (b *blobFetcher) cacheInputs(ctx context.Context) {
+	for b.inputs != nil && ctx.Err() == nil {
+		ids, _ := b.inputs.UncachedJobs(maxInputFetches)
+		if len(ids) == 0 || !b.peer.Connected() {
 			_ = ctxtime.Sleep(ctx, roundsInterval)
 			continue
 		}
 		var all sync.WaitGroup
 		for _, id := range ids {
 			all.Go(func() {
-				if err := e.FetchInputs(ctx, id); err != nil && ctx.Err() == nil {
-					e.warn("input", "cannot copy the input of a failed job from the peer; will retry", "job", id, "err", err)
+				if err := b.FetchInputs(ctx, id); err != nil && ctx.Err() == nil {
+					b.mon.warn("input", "cannot copy the input of a failed job from the peer; will retry", "job", id, "err", err)
 					_ = ctxtime.Sleep(ctx, roundsInterval)
 				}
 			})
@@ -61,19 +61,26 @@ func (e *Engine) cacheInputs(ctx context.Context) {
 	}
 }
 
+// startCaching records that the inputs of failed jobs are fetched from now on.
+func (co *core) startCaching() {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	co.isCaching = co.inputs != nil
+}
+
 // uncachedJobs returns the number of failed jobs whose inputs Run has yet to fetch; mu is held.
-func (e *Engine) uncachedJobs() int {
-	if !e.isCaching {
+func (co *core) uncachedJobs() int {
+	if !co.isCaching {
 		return 0
 	}
-	_, n := e.inputs.UncachedJobs(0)
+	_, n := co.inputs.UncachedJobs(0)
 	return n
 }
 
 // isComplete reports whether this node has caught up with the peer, including the inputs of failed jobs
 // after a start, so that an operator does not replace the disk with the only copy; mu is held.
-func (e *Engine) isComplete() bool {
-	hasCaughtUp := e.hasCaughtUp()
-	e.isCacheFilled = e.isCacheFilled || hasCaughtUp && e.uncachedJobs() == 0
-	return hasCaughtUp && e.isCacheFilled
+func (co *core) isComplete() bool {
+	hasCaughtUp := co.hasCaughtUp()
+	co.isCacheFilled = co.isCacheFilled || hasCaughtUp && co.uncachedJobs() == 0
+	return hasCaughtUp && co.isCacheFilled
 }

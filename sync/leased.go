@@ -43,9 +43,9 @@ type leasedReply struct {
 
 // Leased lists the jobs that the peer has leased; see Leaser. The page is empty if the
 // peer's release lacks the route.
-func (e *Engine) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error) {
+func (cl *client) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error) {
 	var r leasedReply
-	err := e.call(ctx, findTimeout, http.MethodPost, "/peer/leased", leasedCall{e.caller(), ids, after, limit}, &r)
+	err := cl.net.call(ctx, findTimeout, http.MethodPost, "/peer/leased", leasedCall{cl.net.caller, ids, after, limit}, &r)
 	if errors.Is(err, errNotThere) {
 		return LeasedPage{}, nil
 	}
@@ -54,16 +54,16 @@ func (e *Engine) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit
 	}
 	p := LeasedPage{Jobs: make([]jobs.View, len(r.Jobs)), Until: r.Until, More: r.More}
 	for i, f := range r.Jobs {
-		if p.Jobs[i], err = f.view(e.now()); err != nil {
+		if p.Jobs[i], err = f.view(cl.now()); err != nil {
 			return LeasedPage{}, fmt.Errorf("%w: %w", ErrNoPeer, err)
 		}
 	}
 	return p, nil
 }
 
-func (e *Engine) serveLeased(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *leasedCall) (any, error) {
-		host, ok := e.host.(Leaser)
+func (s *server) serveLeased(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *leasedCall) (any, error) {
+		host, ok := s.host.(Leaser)
 		if !ok {
 			return leasedReply{}, nil
 		}
@@ -74,7 +74,7 @@ func (e *Engine) serveLeased(w http.ResponseWriter, r *http.Request) {
 		p.Jobs = slices.DeleteFunc(p.Jobs, func(v jobs.View) bool { return v.Kind != "" }) // a program job's lease is in its row
 		out := leasedReply{Jobs: make([]foundJob, len(p.Jobs)), Until: p.Until, More: p.More}
 		for i, v := range p.Jobs {
-			out.Jobs[i] = onWire(v, e.now())
+			out.Jobs[i] = onWire(v, s.now())
 		}
 		return out, nil
 	})

@@ -58,29 +58,35 @@ type Counters struct {
 
 // Peer returns the snapshot. It costs the same however many jobs there are.
 func (e *Engine) Peer() Peer {
-	r := e.store.Reading()
-	floor, promise := e.store.Floor()
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	s, c := &e.state, &e.count
+	p := e.snapshot()
+	e.addStatus(&p)
+	return p
+}
+
+// snapshot returns all of Peer but the comparisons.
+func (co *core) snapshot() Peer {
+	r := co.store.Reading()
+	floor, promise := co.store.Floor()
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	s, c := &co.state, &co.mon.count
 	p := Peer{
-		Node: r.Peer, Session: s.session, Since: s.since, Reason: e.reason(), Refused: e.peer.refused,
-		Boot: e.peer.hello.Boot, API: e.peer.api, Gossip: e.peer.gossip, Alive: s.gossip, Gone: s.gone,
-		Load: e.peer.load, LoadFresh: s.Fresh(now) && now.Sub(e.peer.loadAt) < 5*silentGone, HeardAt: s.heard, FleetAt: e.peer.fleetAt,
-		UnderReplicated: int64(e.tail.last - s.theirs.At), Lag: s.recent.age(now, s.theirs.At),
-		Behind: int64(max(e.peer.head-r.Cursor.At, 0)), BehindFor: e.peer.heads.age(now, r.Cursor.At),
-		Refilling: r.Cursor.Refilling(), Complete: e.isComplete(), PeerComplete: s.peerComplete && !s.theirs.Refilling(),
-		Skew: e.peer.skew, Floor: floor, Promise: promise, Compare: e.compare.status(),
-		Counters: Counters{RowsIn: c.rowsIn, RowsOut: c.rowsOut, AckTimeouts: c.timeouts, Refusals: c.refusals, BadFrames: c.badFrames,
-			Strangers: c.strays, CopiesIn: c.copiesIn, CopiesOut: c.copiesOut, CopiesDropped: c.copiesDropped,
-			FloorRounds: c.floorRounds, Stolen: c.stolen, Resets: c.resets,
-			Compared: c.compared, Differed: c.differed, Repaired: c.repaired, Alarms: c.pairAlarm},
+		Node: r.Peer, Session: s.session, Since: s.since, Reason: co.out.reason(), Refused: co.peer.refused,
+		Boot: co.peer.hello.Boot, API: co.peer.api, Gossip: co.peer.gossip, Alive: s.gossip, Gone: s.gone,
+		Load: co.peer.load, LoadFresh: s.Fresh(now) && now.Sub(co.peer.loadAt) < 5*silentGone, HeardAt: s.heard, FleetAt: co.peer.fleetAt,
+		UnderReplicated: int64(co.out.head() - s.theirs.At), Lag: s.recent.age(now, s.theirs.At),
+		Behind: int64(max(co.peer.head-r.Cursor.At, 0)), BehindFor: co.peer.heads.age(now, r.Cursor.At),
+		Refilling: r.Cursor.Refilling(), Complete: co.isComplete(), PeerComplete: s.peerComplete && !s.theirs.Refilling(),
+		Skew: co.peer.skew, Floor: floor, Promise: promise,
+		Counters: Counters{RowsIn: c.rowsIn.Load(), RowsOut: c.rowsOut.Load(), AckTimeouts: c.timeouts.Load(), Refusals: c.refusals.Load(), BadFrames: c.badFrames.Load(),
+			Strangers: c.strays.Load(), CopiesIn: c.copiesIn.Load(), CopiesOut: c.copiesOut.Load(), CopiesDropped: c.copiesDropped.Load(),
+			FloorRounds: c.floorRounds.Load(), Stolen: c.stolen.Load(), Resets: c.resets.Load()},
 	}
-	if p.Parked, p.ParkedFor = e.parkedFor(); p.Parked > 0 {
-		p.ParkedWhy = e.peer.fetchErr
+	if p.Parked, p.ParkedFor = co.parkedFor(); p.Parked > 0 {
+		p.ParkedWhy = co.peer.fetchErr
 	}
-	if e.newsFor == e.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= e.news { // the peer's unread rows came from the peer
+	if co.out.newsFor == co.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= co.out.news { // the peer's unread rows came from the peer
 		p.UnderReplicated, p.Lag = 0, 0
 	}
 	if s.theirs.Refilling() {
@@ -89,7 +95,7 @@ func (e *Engine) Peer() Peer {
 	if r.Cursor.Refilling() {
 		p.Behind += int64(r.Cursor.BackTo - r.Cursor.BackAt)
 	}
-	if !e.paired() {
+	if !co.pair.Paired() {
 		p.UnderReplicated, p.Lag = 0, 0
 	}
 	return p
@@ -98,85 +104,78 @@ func (e *Engine) Peer() Peer {
 // KeepsRetries reports whether the peer's release supports retries of failed jobs, and whether the
 // peer has reported its release since this node started. An older peer would revert a retried job to
 // failed, on both nodes.
-func (e *Engine) KeepsRetries() (keeps, said bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.hello.Schema >= wire.SchemaRetries, e.peer.hello.Schema > 0
+func (v *peerView) KeepsRetries() (keeps, said bool) {
+	id := v.identity()
+	return id.Schema >= wire.SchemaRetries, id.Schema > 0
 }
 
 // KeepsContents is like KeepsRetries for program jobs.
-func (e *Engine) KeepsContents() (keeps, said bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.hello.ProtoMax >= wire.ProtoPrograms, e.peer.hello.ProtoMax > 0
+func (v *peerView) KeepsContents() (keeps, said bool) {
+	id := v.identity()
+	return id.ProtoMax >= wire.ProtoPrograms, id.ProtoMax > 0
 }
 
 // KeepsSchedules is like KeepsRetries for what jobs.NeedsSchedules describes.
-func (e *Engine) KeepsSchedules() (keeps, said bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.hello.ProtoMax >= wire.ProtoSchedules, e.peer.hello.ProtoMax > 0
+func (v *peerView) KeepsSchedules() (keeps, said bool) {
+	id := v.identity()
+	return id.ProtoMax >= wire.ProtoSchedules, id.ProtoMax > 0
 }
 
 // ReadsTicketTerms is like KeepsRetries for tickets that carry the terms of their lease.
-func (e *Engine) ReadsTicketTerms() (reads, said bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.hello.ProtoMax >= wire.ProtoTicketTerms, e.peer.hello.ProtoMax > 0
+func (v *peerView) ReadsTicketTerms() (reads, said bool) {
+	id := v.identity()
+	return id.ProtoMax >= wire.ProtoTicketTerms, id.ProtoMax > 0
 }
 
 // Skew returns the peer's clock minus this node's, as last seen.
-func (e *Engine) Skew() time.Duration {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.skew
+func (v *peerView) Skew() time.Duration {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.skew
 }
 
-// Paired reports whether there is a peer, or one is configured.
-func (e *Engine) Paired() bool { return e.paired() }
-
 // Connected reports whether the peer can be reached.
-func (e *Engine) Connected() bool {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.api != "" && (e.state.Fresh(now) || e.state.committing)
+func (v *peerView) Connected() bool {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.api != "" && (v.state.Fresh(now) || v.state.committing)
 }
 
 // PeerClock returns the time that the peer has just reported. It returns false while the peer is away.
-func (e *Engine) PeerClock() (_ time.Time, ok bool) {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.peer.clock, e.state.Fresh(now)
+func (v *peerView) PeerClock() (_ time.Time, ok bool) {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.clock, v.state.Fresh(now)
 }
 
 // Denies reports whether a job that this node does not have exists nowhere,
 // given the error of asking the peer: nil if the peer does not have it either.
 // Jobs submitted to the peer while the two are disconnected exist only there,
 // however complete this node's copy was before.
-func (e *Engine) Denies(asked error) bool {
-	if !e.paired() || asked == nil {
+func (v *peerView) Denies(asked error) bool {
+	if !v.pair.Paired() || asked == nil {
 		return true
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return jobs.Broken(jobs.RuleAskBeforeDenying) && e.state.complete
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return jobs.Broken(jobs.RuleAskBeforeDenying) && v.state.complete
 }
 
 // Unasked explains why the peer is unreachable, with a hint.
-func (e *Engine) Unasked() string {
-	name := e.store.Reading().Peer
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	away := now.Sub(e.state.since)
+func (v *peerView) Unasked() string {
+	name := v.store.Reading().Peer
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	away := now.Sub(v.state.since)
 	switch {
-	case name == "" && e.peer.refused == "":
+	case name == "" && v.refused == "":
 		return "the peer has never answered. Start it, or start this node without --join if there is no peer"
-	case e.peer.refused != "":
-		return "the peer rejects this node: " + e.peer.refused
-	case e.state.session >= SessionCatchup || away < longAway:
+	case v.refused != "":
+		return "the peer rejects this node: " + v.refused
+	case v.state.session >= SessionCatchup || away < longAway:
 		return fmt.Sprintf("node %s is not responding. Try again, or send the request to that node", name)
 	}
 	return fmt.Sprintf("node %s has not answered for %s. Send the request to that node, or restart it; if it is lost permanently, start an empty node with the same name", name, away.Round(time.Second))
@@ -184,20 +183,20 @@ func (e *Engine) Unasked() string {
 
 // Missing explains why the peer may have jobs that this node lacks, apart from
 // ordinary replication lag. It returns "" if there are no such jobs.
-func (e *Engine) Missing() string {
-	if !e.paired() {
+func (v *peerView) Missing() string {
+	if !v.pair.Paired() {
 		return ""
 	}
-	r := e.store.Reading()
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	r := v.store.Reading()
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
 	switch {
 	case r.Peer == "":
 		return "the peer has never answered; its jobs are not listed"
 	case r.Amnesia || r.Cursor.Refilling():
 		return fmt.Sprintf("still catching up with node %s; some of its jobs are not listed yet", r.Peer)
-	case !e.state.Fresh(now) && !e.state.committing:
+	case !v.state.Fresh(now) && !v.state.committing:
 		return fmt.Sprintf("node %s is down; jobs submitted to it since then are not listed", r.Peer)
 	}
 	return ""
@@ -207,23 +206,23 @@ func (e *Engine) Missing() string {
 const longAway = 30 * time.Second
 
 // Unsynced returns why a write would not wait for the peer, "" if it would.
-func (e *Engine) Unsynced() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.reason()
+func (o *outbound) Unsynced() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.reason()
 }
 
 // Replicated returns whether the peer has the row with lseq l, and why not.
-func (e *Engine) Replicated(l jobs.LSeq) jobs.Durability {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (o *outbound) Replicated(l jobs.LSeq) jobs.Durability {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	switch {
-	case !e.paired():
+	case !o.pair.Paired():
 		return jobs.Durability{Reason: reasonNone}
-	case e.state.theirs.Boot != (jobs.ID{}) && e.state.theirs.Covers(l):
+	case o.state.theirs.Boot != (jobs.ID{}) && o.state.theirs.Covers(l):
 		return jobs.Durability{Both: true}
 	}
-	d := jobs.Durability{Reason: e.state.reason()}
+	d := jobs.Durability{Reason: o.state.reason()}
 	if d.Reason == "" {
 		d.Reason = reasonTimeout
 	}

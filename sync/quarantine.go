@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
@@ -34,7 +35,19 @@ const (
 	quarantinesAtOnce = 256
 )
 
-// shared is the state of sharing with the peer; Engine.mu guards it.
+// quarantineSharer keeps the quarantines of both nodes equal.
+type quarantineSharer struct {
+	net  *transport
+	peer *peerView
+	host Host
+	mon  *monitor
+	now  func() time.Time
+
+	mu     sync.Mutex // guards shared
+	shared shared
+}
+
+// shared is the outcome of the last round of sharing.
 type shared struct {
 	boot  jobs.ID // the peer's
 	sum   jobs.QuarantineSum
@@ -101,12 +114,12 @@ func (w wireQuarantine) row() (jobs.Quarantine, error) {
 
 // readQuarantines decodes the valid rows: an invalid one must not block the
 // others.
-func (e *Engine) readQuarantines(rows []wireQuarantine) []jobs.Quarantine {
+func (qs *quarantineSharer) readQuarantines(rows []wireQuarantine) []jobs.Quarantine {
 	out := make([]jobs.Quarantine, 0, len(rows))
 	for _, w := range rows {
 		q, err := w.row()
 		if err != nil {
-			e.warn("quarantine", "invalid quarantine from the peer ignored", "err", err)
+			qs.mon.warn("quarantine", "invalid quarantine from the peer ignored", "err", err)
 			continue
 		}
 		out = append(out, q)
@@ -115,21 +128,22 @@ func (e *Engine) readQuarantines(rows []wireQuarantine) []jobs.Quarantine {
 }
 
 // shareRound shares quarantines over HTTP, if that is due.
-func (e *Engine) shareRound(ctx context.Context) error {
-	host, ok := e.host.(Quarantiner)
+func (qs *quarantineSharer) shareRound(ctx context.Context) error {
+	host, ok := qs.host.(Quarantiner)
 	if !ok {
 		return nil
 	}
 	_, sum := host.Quarantines()
-	now := e.now()
-	e.mu.Lock()
-	s := &e.shared
-	due := now.After(s.next) || s.next.Sub(now) > quarantineInterval || sum != s.tried || s.boot != e.peer.hello.Boot
-	e.mu.Unlock()
+	now := qs.now()
+	boot := qs.peer.identity().Boot
+	qs.mu.Lock()
+	s := &qs.shared
+	due := now.After(s.next) || s.next.Sub(now) > quarantineInterval || sum != s.tried || s.boot != boot
+	qs.mu.Unlock()
 	if !due {
 		return nil
 	}
-	_, err := e.ShareQuarantines(ctx)
+	_, err := qs.ShareQuarantines(ctx)
 	if errors.Is(err, ErrNoPeer) || errors.Is(err, errNotThere) { // not now, or an older release
 		return nil
 	}
@@ -138,28 +152,28 @@ func (e *Engine) shareRound(ctx context.Context) error {
 
 // ShareQuarantines exchanges quarantines, and reports whether both nodes now agree. The error wraps
 // ErrNoPeer if the peer is unreachable.
-func (e *Engine) ShareQuarantines(ctx context.Context) (bool, error) {
-	return e.Quarantine(ctx, func(ctx context.Context, call QuarantineCall) (QuarantineReply, error) {
+func (qs *quarantineSharer) ShareQuarantines(ctx context.Context) (bool, error) {
+	return qs.Quarantine(ctx, func(ctx context.Context, call QuarantineCall) (QuarantineReply, error) {
 		var reply QuarantineReply
-		err := e.call(ctx, quarantineTimeout, http.MethodPost, "/peer/quarantine", call, &reply)
+		err := qs.net.call(ctx, quarantineTimeout, http.MethodPost, "/peer/quarantine", call, &reply)
 		return reply, err
 	})
 }
 
 // Quarantine is ShareQuarantines with ask as the call to the peer.
-func (e *Engine) Quarantine(ctx context.Context, ask func(context.Context, QuarantineCall) (QuarantineReply, error)) (bool, error) {
-	host, ok := e.host.(Quarantiner)
+func (qs *quarantineSharer) Quarantine(ctx context.Context, ask func(context.Context, QuarantineCall) (QuarantineReply, error)) (bool, error) {
+	host, ok := qs.host.(Quarantiner)
 	if !ok {
 		return false, nil
 	}
 	rows, sum := host.Quarantines()
-	e.mu.Lock()
-	boot := e.peer.hello.Boot
-	tell := sum != e.shared.sum || boot != e.shared.boot
-	e.mu.Unlock()
+	boot := qs.peer.identity().Boot
+	qs.mu.Lock()
+	tell := sum != qs.shared.sum || boot != qs.shared.boot
+	qs.mu.Unlock()
 	var reply QuarantineReply
 	for range 2 { // the second time with the rows that the peer has sent
-		call := QuarantineCall{caller: e.caller(), Sum: hex.EncodeToString(sum[:])}
+		call := QuarantineCall{caller: qs.net.caller, Sum: hex.EncodeToString(sum[:])}
 		if !tell {
 			rows = nil
 		}
@@ -176,43 +190,43 @@ func (e *Engine) Quarantine(ctx context.Context, ask func(context.Context, Quara
 				if errors.Is(err, ErrNoPeer) {
 					wait = quarantineRetry
 				}
-				e.recordSharing(boot, sum, jobs.QuarantineSum{}, wait)
+				qs.recordSharing(boot, sum, jobs.QuarantineSum{}, wait)
 				return false, err
 			}
 		}
 		if reply.Sum != call.Sum {
-			if err := host.TakeQuarantines(ctx, e.readQuarantines(reply.Rows)); err != nil {
+			if err := host.TakeQuarantines(ctx, qs.readQuarantines(reply.Rows)); err != nil {
 				return false, err
 			}
 			rows, sum = host.Quarantines()
 		}
 		if reply.Sum == hex.EncodeToString(sum[:]) {
-			e.recordSharing(boot, sum, sum, quarantineInterval)
+			qs.recordSharing(boot, sum, sum, quarantineInterval)
 			return true, nil
 		}
 		tell = true
 	}
-	e.recordSharing(boot, sum, jobs.QuarantineSum{}, quarantineInterval)
+	qs.recordSharing(boot, sum, jobs.QuarantineSum{}, quarantineInterval)
 	return false, nil
 }
 
 // recordSharing records the outcome of a round: the sum that it tried to send, the sum
 // that both hold, and when to compare again.
-func (e *Engine) recordSharing(boot jobs.ID, tried, both jobs.QuarantineSum, wait time.Duration) {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.shared = shared{boot: boot, sum: both, tried: tried, next: now.Add(wait)}
+func (qs *quarantineSharer) recordSharing(boot jobs.ID, tried, both jobs.QuarantineSum, wait time.Duration) {
+	now := qs.now()
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	qs.shared = shared{boot: boot, sum: both, tried: tried, next: now.Add(wait)}
 }
 
 // Quarantined answers a call of the peer.
-func (e *Engine) Quarantined(ctx context.Context, call *QuarantineCall) (QuarantineReply, error) {
-	host, ok := e.host.(Quarantiner)
+func (qs *quarantineSharer) Quarantined(ctx context.Context, call *QuarantineCall) (QuarantineReply, error) {
+	host, ok := qs.host.(Quarantiner)
 	if !ok {
 		return QuarantineReply{}, wire.Refusef(wire.RefusedRound, "this node does not store quarantines")
 	}
 	if len(call.Rows) > 0 {
-		if err := host.TakeQuarantines(ctx, e.readQuarantines(call.Rows)); err != nil {
+		if err := host.TakeQuarantines(ctx, qs.readQuarantines(call.Rows)); err != nil {
 			return QuarantineReply{}, err
 		}
 	}
@@ -227,8 +241,8 @@ func (e *Engine) Quarantined(ctx context.Context, call *QuarantineCall) (Quarant
 	return reply, nil
 }
 
-func (e *Engine) serveQuarantine(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *QuarantineCall) (any, error) {
-		return e.Quarantined(ctx, c)
+func (s *server) serveQuarantine(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *QuarantineCall) (any, error) {
+		return s.quarantines.Quarantined(ctx, c)
 	})
 }

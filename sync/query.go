@@ -24,10 +24,7 @@ type QueryHandler = func(ctx context.Context, arg string) (io.ReadCloser, error)
 
 // HandleQuery sets the handler of a topic, before the engine serves.
 func (e *Engine) HandleQuery(topic string, h QueryHandler) {
-	if e.queries == nil {
-		e.queries = map[string]QueryHandler{}
-	}
-	e.queries[topic] = h
+	e.server.queries[topic] = h
 }
 
 type queryCall struct {
@@ -41,31 +38,31 @@ type queryCall struct {
 // Query calls the peer's handler of a topic for the client of ctx. The caller must close the response.
 // The error is the handler's *jobs.Error, or has jobs.CodeNotFound if the node has no peer or the
 // peer's release lacks the topic, or has jobs.CodeUnavailable.
-func (e *Engine) Query(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
-	if !e.paired() {
+func (cl *client) Query(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
+	if !cl.pair.Paired() {
 		return nil, jobs.Errorf(jobs.CodeNotFound, "this node has no peer")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	watchdog := time.AfterFunc(queryTimeout, func() { cancel(errSilent) })
-	body, err := e.sendQuery(ctx, queryCall{e.caller(), topic, arg, jobs.OwnerOf(ctx), jobs.ViewOf(ctx)})
+	body, err := cl.sendQuery(ctx, queryCall{cl.net.caller, topic, arg, jobs.OwnerOf(ctx), jobs.ViewOf(ctx)})
 	watchdog.Stop()
 	if err == nil {
 		return timeoutBody{body, watchdog, cancel}, nil
 	}
 	cancel(nil)
 	if _, ok := errors.AsType[*jobs.Error](err); !ok {
-		e.log.Debug("query of the peer failed", "topic", topic, "err", err)
-		err = jobs.Errorf(jobs.CodeUnavailable, "%s", e.Unasked()).Retry(time.Second)
+		cl.mon.log.Debug("query of the peer failed", "topic", topic, "err", err)
+		err = jobs.Errorf(jobs.CodeUnavailable, "%s", cl.peer.Unasked()).Retry(time.Second)
 	}
 	return nil, err
 }
 
-func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, error) {
-	addr := e.target()
-	if addr == "" || !e.Connected() {
+func (cl *client) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, error) {
+	addr := cl.peer.target()
+	if addr == "" || !cl.peer.Connected() {
 		return nil, ErrNoPeer
 	}
-	resp, err := e.send(ctx, http.MethodPost, e.url(addr, "/peer/query"), call)
+	resp, err := cl.net.send(ctx, http.MethodPost, cl.net.url(addr, "/peer/query"), call)
 	if err != nil {
 		return nil, err
 	}
@@ -86,12 +83,12 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 	return nil, readRefusal(resp)
 }
 
-func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
-	in, ok := readCall[queryCall](e, w, r)
+func (s *server) serveQuery(w http.ResponseWriter, r *http.Request) {
+	in, ok := readCall[queryCall](s, w, r)
 	if !ok {
 		return
 	}
-	handler := e.queries[in.Topic]
+	handler := s.queries[in.Topic]
 	if handler == nil {
 		http.NotFound(w, r)
 		return
@@ -104,7 +101,7 @@ func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err != nil {
-		e.writeError(w, err)
+		s.writeError(w, err)
 		return
 	}
 	defer body.Close() //nolint:errcheck // read-only

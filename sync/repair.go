@@ -56,7 +56,7 @@ const (
 
 // comparison is a walk through all rows, not safe for concurrent use.
 type comparison struct {
-	e    *Engine
+	rp   *repairer
 	rows Comparer
 	send func(context.Context, SummaryCall) (SummaryReply, error)
 	age  time.Duration
@@ -66,7 +66,7 @@ type comparison struct {
 	bounds    []int64   // of the next ranges; the rows after the last are not split yet
 	floor     int64     // the highest seen
 	status    CompareStatus
-	counted   CompareStatus // the part that the engine's counters have
+	counted   CompareStatus // the part that repairer.total has
 	repairs   int           // rows, of this round
 	differs   map[jobs.ID]bool
 	suspects  []suspect
@@ -88,8 +88,8 @@ func (w *comparison) full() bool { return w.repairs >= maxRepairs }
 
 // ask sends a call to the peer.
 func (w *comparison) ask(ctx context.Context, call SummaryCall) (SummaryReply, error) {
-	call.caller, call.Schema, call.Age = w.e.caller(), w.e.me.Schema, w.age.Microseconds()
-	mine, _ := w.e.store.Floor()
+	call.caller, call.Schema, call.Age = w.rp.net.caller, w.rp.me.Schema, w.age.Microseconds()
+	mine, _ := w.rp.store.Floor()
 	w.floor = max(w.floor, wire.Micros(mine))
 	call.Floor = w.floor
 	reply, err := w.send(ctx, call)
@@ -102,7 +102,7 @@ func (w *comparison) ask(ctx context.Context, call SummaryCall) (SummaryReply, e
 
 // here selects the rows to compare on this node.
 func (w *comparison) here() (jobs.Settled, error) {
-	of, ok := w.e.settled(w.e.now(), w.age, w.floor)
+	of, ok := w.rp.core.settled(w.rp.now(), w.age, w.floor)
 	if !ok {
 		return of, wire.Refusef(wire.RefusedRound, "the clock was set back")
 	}
@@ -111,7 +111,7 @@ func (w *comparison) here() (jobs.Settled, error) {
 
 // slice continues the walk for compareSlice. It returns true at the end of the walk.
 func (w *comparison) slice(ctx context.Context) (bool, error) {
-	for began := w.e.now(); ; {
+	for began := w.rp.now(); ; {
 		if err := w.cut(ctx); err != nil {
 			return false, err
 		}
@@ -124,7 +124,7 @@ func (w *comparison) slice(ctx context.Context) (bool, error) {
 		if w.bounds[0] == math.MaxInt64 {
 			return true, nil
 		}
-		if spent := w.e.now().Sub(began); spent >= compareSlice || spent < 0 || w.full() {
+		if spent := w.rp.now().Sub(began); spent >= compareSlice || spent < 0 || w.full() {
 			return false, nil
 		}
 	}
@@ -333,7 +333,7 @@ func (w *comparison) judge(m *pendingRepairs, id jobs.ID, mine, theirs *jobs.Sta
 	if !mine.Found && !theirs.Found || whole && mine.Row.Job.Equal(theirs.Row.Job) {
 		return false
 	}
-	e := w.e
+	rp := w.rp
 	w.repairs++
 	damage := 0
 	for i, s := range []*jobs.Standing{mine, theirs} {
@@ -342,12 +342,12 @@ func (w *comparison) judge(m *pendingRepairs, id jobs.ID, mine, theirs *jobs.Sta
 		}
 		if s.Damaged {
 			damage++
-			e.log.Error("row damaged on the disk of a node", "job", id, "node", []string{e.cfg.Node, e.store.Reading().Peer}[i])
+			rp.mon.log.Error("row damaged on the disk of a node", "job", id, "node", []string{rp.me.Node, rp.store.Reading().Peer}[i])
 		}
 	}
-	again := w.differs[id] || e.differedBefore(id)
+	again := w.differs[id] || rp.differedBefore(id)
 	if again && damage == 0 {
-		e.log.Error("row differs between the nodes again, after it was repaired", "job", id)
+		rp.mon.log.Error("row differs between the nodes again, after it was repaired", "job", id)
 	}
 	if again || damage > 0 {
 		w.status.Alarms++
@@ -372,18 +372,18 @@ func (w *comparison) judge(m *pendingRepairs, id jobs.ID, mine, theirs *jobs.Sta
 	return true
 }
 
-func (e *Engine) differedBefore(id jobs.ID) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.compare.differs[id]
+func (rp *repairer) differedBefore(id jobs.ID) bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.differs[id]
 }
 
 // adopt replaces damaged rows by the peer's, notifies the host, and returns how
 // many there were.
-func (e *Engine) adopt(ctx context.Context, rows Comparer, boot jobs.ID, theirs []jobs.Row) (int, error) {
+func (rp *repairer) adopt(ctx context.Context, rows Comparer, boot jobs.ID, theirs []jobs.Row) (int, error) {
 	adopted, err := rows.Adopt(ctx, boot, theirs)
 	if len(adopted) > 0 {
-		e.host.Arrived(adopted)
+		rp.host.Arrived(adopted)
 	}
 	return len(adopted), err
 }
@@ -396,7 +396,7 @@ func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, of job
 		}
 		w.recounted[0] = true
 	}
-	adopted, err := w.e.adopt(ctx, w.rows, w.boot, m.adoptHere)
+	adopted, err := w.rp.adopt(ctx, w.rows, w.boot, m.adoptHere)
 	if err != nil {
 		return err
 	}

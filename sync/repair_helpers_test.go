@@ -113,9 +113,9 @@ func (n *comparedNode) close() {
 // meet gives each node the other's address.
 func (p *comparedPair) meet() {
 	for _, n := range []*comparedNode{p.a, p.b} {
-		n.e.mu.Lock()
-		n.e.peer.api = strings.TrimPrefix(p.other(n).srv.URL, "http://")
-		n.e.mu.Unlock()
+		n.e.core.mu.Lock()
+		n.e.core.peer.api = strings.TrimPrefix(p.other(n).srv.URL, "http://")
+		n.e.core.mu.Unlock()
 	}
 }
 

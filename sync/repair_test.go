@@ -160,9 +160,9 @@ func TestCompareMoving(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i%5 == 0 { // the feed lags behind the comparison
-			p.a.e.mu.Lock()
-			p.a.e.compare.due = p.now
-			p.a.e.mu.Unlock()
+			p.a.e.repairer.mu.Lock()
+			p.a.e.repairer.due = p.now
+			p.a.e.repairer.mu.Unlock()
 			if err := p.a.e.compareRound(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -200,7 +200,7 @@ func TestCompareFloors(t *testing.T) {
 			if dropped, err := n.Expire(t.Context()); err != nil || dropped < len(ids)/2 {
 				t.Fatalf("Expire() = %d, %v", dropped, err)
 			}
-			p.a.e.compare.due = time.Time{}
+			p.a.e.repairer.due = time.Time{}
 			for range 20 {
 				p.now = p.now.Add(time.Millisecond)
 				if err := p.a.e.compareRound(t.Context()); err != nil {
@@ -314,7 +314,7 @@ func TestSummaryRefuses(t *testing.T) {
 	p := newComparedPair(t)
 	p.fill(100)
 	ask := func(change func(*SummaryCall)) (int, string) {
-		c := SummaryCall{caller: p.a.e.caller(), Schema: p.a.Schema(), Age: 1e6, Bounds: []int64{0, 1 << 60}}
+		c := SummaryCall{caller: p.a.e.net.caller, Schema: p.a.Schema(), Age: 1e6, Bounds: []int64{0, 1 << 60}}
 		change(&c)
 		resp, err := http.Post(p.b.srv.URL+"/peer/summary", "application/json", bytes.NewReader(wire.EncodeBody(c)))
 		if err != nil {
@@ -344,9 +344,9 @@ func TestSummaryRefuses(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d", name, got, body, c.status)
 		}
 	}
-	p.b.e.mu.Lock()
-	p.b.e.state.peerComplete = false
-	p.b.e.mu.Unlock()
+	p.b.e.core.mu.Lock()
+	p.b.e.core.state.peerComplete = false
+	p.b.e.core.mu.Unlock()
 	if got, body := ask(func(*SummaryCall) {}); got != 409 || !strings.Contains(body, wire.RefusedRound) {
 		t.Errorf("with a peer that has not read all: %d %s", got, body)
 	}

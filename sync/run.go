@@ -21,26 +21,24 @@ const (
 func (e *Engine) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	var gossipErr error
-	e.mu.Lock()
-	e.isCaching = e.inputs != nil
-	e.mu.Unlock()
+	e.startCaching()
 	all.Go(func() { e.cacheInputs(ctx) })
 	all.Go(func() { e.tick(ctx) })
-	all.Go(func() { e.follow(ctx) })
+	all.Go(func() { e.follower.follow(ctx) })
 	all.Go(func() { e.fetchBlobs(ctx) })
 	all.Go(func() { e.announceEffects(ctx) })
 	all.Go(func() { e.rounds(ctx) })
 	all.Go(func() { e.takeCopies(ctx) })
-	if e.gossip != nil {
+	if e.agent != nil {
 		member, leave := context.WithCancel(ctx)
 		defer leave()
-		all.Go(func() { gossipErr = e.gossip.Run(member) })
+		all.Go(func() { gossipErr = e.agent.Run(member) })
 		all.Go(func() { e.sendCopies(member) })
 		all.Go(func() {
 			select {
 			case <-member.Done():
 			case <-e.twins.excluded: // another node has its name
-				e.gossip.SkipLeave()
+				e.agent.SkipLeave()
 				leave()
 			}
 		})
@@ -54,7 +52,7 @@ func (e *Engine) Run(ctx context.Context) error {
 // Stop answers the peer's open long polls at once, and rejects later requests. Stop may be called
 // once, before Run's context ends, so that the peer gets a response instead of a timeout.
 func (e *Engine) Stop() {
-	close(e.net.stop)
+	close(e.server.stop)
 }
 
 func (e *Engine) tick(ctx context.Context) {
@@ -81,29 +79,29 @@ func (e *Engine) rounds(ctx context.Context) {
 		case <-t.C:
 		}
 		e.mute()
-		if err := e.proposeFloor(ctx); err != nil && ctx.Err() == nil {
+		if err := e.follower.proposeFloor(ctx); err != nil && ctx.Err() == nil {
 			if r, ok := errors.AsType[*wire.Refusal](err); ok {
-				e.log.Debug("no floor agreed", "reason", r.Error())
+				e.mon.log.Debug("no floor agreed", "reason", r.Error())
 			} else {
-				e.warn("floor", "cannot agree on a retention floor; will retry", "err", err)
+				e.mon.warn("floor", "cannot agree on a retention floor; will retry", "err", err)
 			}
 		}
 		if err := e.notePeer(ctx); err != nil && ctx.Err() == nil {
-			e.warn("peer", "cannot store the peer's address; will retry", "err", err)
+			e.mon.warn("peer", "cannot store the peer's address; will retry", "err", err)
 		}
 		if err := e.compareRound(ctx); err != nil && ctx.Err() == nil {
-			e.warn("compare", "cannot compare rows; will retry", "err", err)
+			e.mon.warn("compare", "cannot compare rows; will retry", "err", err)
 		}
 		if err := e.shareRound(ctx); err != nil && ctx.Err() == nil {
-			e.warn("quarantines", "cannot share quarantines; will retry", "err", err)
+			e.mon.warn("quarantines", "cannot share quarantines; will retry", "err", err)
 		}
 	}
 }
 
 // mute silences gossip once the peer was found, if that is configured.
-func (e *Engine) mute() {
-	if !e.cfg.Muted || e.gossip == nil || e.store.Reading().API == "" {
+func (g *gossiper) mute() {
+	if !g.cfg.Muted || g.agent == nil || g.store.Reading().API == "" {
 		return
 	}
-	e.gossip.Mute(true)
+	g.agent.Mute(true)
 }

@@ -25,16 +25,16 @@ type runsCall struct {
 }
 
 // ExchangeRuns sends this node's Runs and returns the peer's. Earlier releases lack the route.
-func (e *Engine) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
-	err = e.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{e.caller(), ours}, &theirs)
+func (cl *client) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
+	err = cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{cl.net.caller, ours}, &theirs)
 	return theirs, err
 }
 
-func (e *Engine) serveRuns(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(_ context.Context, c *runsCall) (any, error) {
-		if e.dispatcher == nil {
+func (s *server) serveRuns(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(_ context.Context, c *runsCall) (any, error) {
+		if s.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
-		return e.dispatcher.ExchangeRuns(c.Runs), nil
+		return s.dispatcher.ExchangeRuns(c.Runs), nil
 	})
 }

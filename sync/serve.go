@@ -30,38 +30,58 @@ const (
 
 var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
+// server checks the peer's HTTP requests and passes each to the part that answers it. The handler of a
+// call is next to the method that sends the call.
+type server struct {
+	core        *core
+	out         *outbound
+	pair        *pairing
+	peer        *peerView
+	repairer    *repairer
+	quarantines *quarantineSharer
+	store       Store
+	blobs       Contents // nil if the store keeps no blobs
+	host        Host
+	mon         *monitor
+	now         func() time.Time
+
+	dispatcher Dispatcher              // nil until SetDispatcher
+	queries    map[string]QueryHandler // by topic
+	stop       chan struct{}           // closed by Stop
+}
+
 // Handler returns the routes between nodes, all below /peer/.
 func (e *Engine) Handler() http.Handler {
 	mux := http.NewServeMux()
-	for pattern, serve := range e.routes() {
+	for pattern, serve := range e.server.routes() {
 		mux.HandleFunc(pattern, serve)
 	}
 	return mux
 }
 
-func (e *Engine) routes() map[string]http.HandlerFunc {
+func (s *server) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
-		"GET /peer/changes":     e.serveChanges,
-		"POST /peer/content":    e.serveBlob,
-		"POST /peer/wake":       e.serveWake,
-		"POST /peer/admit":      e.serveAdmit,
-		"POST /peer/claim":      e.serveClaim,
-		"POST /peer/dispatch":   e.serveDispatch,
-		"POST /peer/runs":       e.serveRuns,
-		"POST /peer/query":      e.serveQuery,
-		"POST /peer/gc":         e.serveFloor,
-		"POST /peer/steal":      e.serveSteal,
-		"POST /peer/leased":     e.serveLeased,
-		"POST /peer/consume":    e.serveConsume,
-		"POST /peer/pull":       e.servePull,
-		"POST /peer/summary":    e.serveSummary,
-		"POST /peer/quarantine": e.serveQuarantine,
-		"GET /peer/jobs/{id}":   e.serveFind,
+		"GET /peer/changes":     s.serveChanges,
+		"POST /peer/content":    s.serveBlob,
+		"POST /peer/wake":       s.serveWake,
+		"POST /peer/admit":      s.serveAdmit,
+		"POST /peer/claim":      s.serveClaim,
+		"POST /peer/dispatch":   s.serveDispatch,
+		"POST /peer/runs":       s.serveRuns,
+		"POST /peer/query":      s.serveQuery,
+		"POST /peer/gc":         s.serveFloor,
+		"POST /peer/steal":      s.serveSteal,
+		"POST /peer/leased":     s.serveLeased,
+		"POST /peer/consume":    s.serveConsume,
+		"POST /peer/pull":       s.servePull,
+		"POST /peer/summary":    s.serveSummary,
+		"POST /peer/quarantine": s.serveQuarantine,
+		"GET /peer/jobs/{id}":   s.serveFind,
 	}
 }
 
 // Patterns returns the patterns of the routes between nodes.
-func Patterns() []string { return slices.Sorted(maps.Keys((*Engine)(nil).routes())) }
+func Patterns() []string { return slices.Sorted(maps.Keys((*server)(nil).routes())) }
 
 // checkCertificate rejects a request over TLS whose certificate does not belong to the claimed node.
 // The server that mounts Handler must have verified that the certificate belongs to this pair.
@@ -93,7 +113,7 @@ func refusalStatus(code string) int {
 }
 
 // writeError responds with a refusal, or with 500 for an internal error.
-func (e *Engine) writeError(w http.ResponseWriter, err error) {
+func (s *server) writeError(w http.ResponseWriter, err error) {
 	r, ok := errors.AsType[*wire.Refusal](err)
 	status := http.StatusInternalServerError
 	switch {
@@ -102,7 +122,7 @@ func (e *Engine) writeError(w http.ResponseWriter, err error) {
 	case jobs.CodeOf(err) == jobs.CodeStopping:
 		r, status = wire.Refusef(wire.RefusedStopping, "this node is stopping"), http.StatusServiceUnavailable
 	default:
-		e.warn("peer-error", "request from the peer failed", "err", err)
+		s.mon.warn("peer-error", "request from the peer failed", "err", err)
 		r = wire.Refusef("internal", "internal error")
 	}
 	body := wire.EncodeRefusal(r)
@@ -112,14 +132,14 @@ func (e *Engine) writeError(w http.ResponseWriter, err error) {
 }
 
 // admit refuses a request that is malformed or does not come from the peer.
-func (e *Engine) admit(r *http.Request, id wire.Identity, malformed error) error {
+func (s *server) admit(r *http.Request, id wire.Identity, malformed error) error {
 	if malformed != nil {
-		return e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", malformed))
+		return s.mon.refuse(wire.Refusef(wire.RefusedMalformed, "%v", malformed))
 	}
 	if no := checkCertificate(r, id.Node); no != nil {
-		return e.refuse(no)
+		return s.mon.refuse(no)
 	}
-	if no := e.rejectTwin(id); no != nil {
+	if no := s.peer.rejectTwin(id); no != nil {
 		return no
 	}
 	return nil
@@ -127,30 +147,30 @@ func (e *Engine) admit(r *http.Request, id wire.Identity, malformed error) error
 
 // serveChanges serves GET /peer/changes: at once if there is news for the
 // requester, otherwise when there is, with heartbeats meanwhile.
-func (e *Engine) serveChanges(w http.ResponseWriter, r *http.Request) {
+func (s *server) serveChanges(w http.ResponseWriter, r *http.Request) {
 	req, err := wire.DecodeRequest(r.URL.Query())
-	if err = e.admit(r, req.Identity, err); err != nil {
-		e.writeError(w, err)
+	if err = s.admit(r, req.Identity, err); err != nil {
+		s.writeError(w, err)
 		return
 	}
-	if err := e.recordRequest(r.Context(), req); err != nil { // even if this node is stopping: the request confirms rows
-		e.writeError(w, err)
+	if err := s.core.recordRequest(r.Context(), req); err != nil { // even if this node is stopping: the request confirms rows
+		s.writeError(w, err)
 		return
 	}
-	if e.stopping() {
-		e.writeError(w, wire.Refusef(wire.RefusedStopping, "this node is stopping"))
+	if s.stopping() {
+		s.writeError(w, wire.Refusef(wire.RefusedStopping, "this node is stopping"))
 		return
 	}
-	e.countRequest(1)
-	defer e.countRequest(-1)
-	a := answer{e: e, w: w, rc: http.NewResponseController(w), buf: frameBuffers.Get().(*[]byte)}
+	s.out.countRequest(1)
+	defer s.out.countRequest(-1)
+	a := answer{s: s, w: w, rc: http.NewResponseController(w), buf: frameBuffers.Get().(*[]byte)}
 	defer frameBuffers.Put(a.buf)
 	w.Header().Set("Content-Type", mediaFrames)
 	if err := a.run(r.Context(), req); err != nil {
 		if r.Context().Err() != nil {
-			e.connectionLost()
+			s.core.connectionLost()
 		} else {
-			e.warn("peer-answer", "response to the peer interrupted", "err", err)
+			s.mon.warn("peer-answer", "response to the peer interrupted", "err", err)
 		}
 		panic(http.ErrAbortHandler) // the reply is incomplete, and its end must not look complete
 	}
@@ -158,7 +178,7 @@ func (e *Engine) serveChanges(w http.ResponseWriter, r *http.Request) {
 
 // answer is one response to a request for changes.
 type answer struct {
-	e     *Engine
+	s     *server
 	w     http.ResponseWriter
 	rc    *http.ResponseController
 	buf   *[]byte
@@ -166,7 +186,7 @@ type answer struct {
 }
 
 func (a *answer) run(ctx context.Context, req wire.Request) error {
-	e := a.e
+	s := a.s
 	parked := time.Now()
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
@@ -174,16 +194,16 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 	defer leasesDue.Stop()
 	for {
 		age := time.Since(parked)
-		news, wake := e.hasNews(req, age)
-		if last := age >= req.Wait || age >= echoAge && e.canAdvance(req); news || last || e.stopping() {
-			reply, err := e.read(ctx, req)
+		news, wake := s.out.hasNews(req, age)
+		if last := age >= req.Wait || age >= echoAge && s.out.canAdvance(req); news || last || s.stopping() {
+			reply, err := s.core.read(ctx, req)
 			if err != nil {
 				return err
 			}
 			return a.finish(&reply, req.Schema)
 		}
 		if !a.hello && age >= leaseAge { // a busy node has news sooner, and then needs only one write
-			h := e.hello()
+			h := s.core.hello()
 			if err := a.send(wire.AppendHello((*a.buf)[:0], &h)); err != nil {
 				return err
 			}
@@ -193,13 +213,13 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 		case <-wake:
 		case <-leasesDue.C:
 		case <-tick.C:
-			h := wire.Heartbeat{Head: e.store.Head(), Now: e.now(), Load: e.loadOf()}
+			h := wire.Heartbeat{Head: s.store.Head(), Now: s.now(), Load: s.core.loadOf()}
 			if err := a.send(wire.AppendHeartbeat((*a.buf)[:0], &h)); err != nil {
 				return err
 			}
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-e.net.stop:
+		case <-s.stop:
 		}
 	}
 }
@@ -237,65 +257,65 @@ func (a *answer) send(b []byte) error {
 
 // hasNews reports whether there is something for a request of the given age, and returns the
 // channel that is closed at the next news.
-func (e *Engine) hasNews(req wire.Request, age time.Duration) (bool, <-chan struct{}) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.wake == nil {
-		e.wake = make(chan struct{})
+func (o *outbound) hasNews(req wire.Request, age time.Duration) (bool, <-chan struct{}) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.wake == nil {
+		o.wake = make(chan struct{})
 	}
-	news := e.news
+	news := o.news
 	if age < leaseAge {
-		news = e.urgent
+		news = o.urgent
 	}
-	good := e.state.theirs == req.Cursor && req.Cursor.Boot != (jobs.ID{})
-	return !good || e.ackToken > e.ackedToken || req.Cursor.Refilling() || e.newsFor != req.Boot || news > req.Cursor.At, e.wake
+	good := o.state.theirs == req.Cursor && req.Cursor.Boot != (jobs.ID{})
+	return !good || o.ackToken > o.ackedToken || req.Cursor.Refilling() || o.newsFor != req.Boot || news > req.Cursor.At, o.wake
 }
 
 // canAdvance reports whether the requester's cursor could advance, over its own rows.
-func (e *Engine) canAdvance(req wire.Request) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.tail.last > req.Cursor.At
+func (o *outbound) canAdvance(req wire.Request) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.tail.last > req.Cursor.At
 }
 
 // countRequest counts the peer's open requests.
-func (e *Engine) countRequest(n int) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.state.openRequests += n
+func (o *outbound) countRequest(n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.state.openRequests += n
 	if n < 0 {
-		e.state.theirsAt = e.now()
+		o.state.theirsAt = o.now()
 	}
 }
 
 // connectionLost records that the peer's connection ended during a reply.
-func (e *Engine) connectionLost() {
-	e.updateState(func(time.Time) {
-		if e.state.openRequests <= 1 { // otherwise the peer has sent another request
-			e.state.hasRequested = false
+func (co *core) connectionLost() {
+	co.updateState(func(time.Time) {
+		if co.state.openRequests <= 1 { // otherwise the peer has sent another request
+			co.state.hasRequested = false
 		}
 	})
 }
 
-// stopping reports whether Run is ending.
-func (e *Engine) stopping() bool {
+// stopping reports whether Stop was called.
+func (s *server) stopping() bool {
 	select {
-	case <-e.net.stop:
+	case <-s.stop:
 		return true
 	default:
 		return false
 	}
 }
 
-func (e *Engine) serveFloor(w http.ResponseWriter, r *http.Request) {
+func (s *server) serveFloor(w http.ResponseWriter, r *http.Request) {
 	req, err := wire.DecodeFloorRequest(r.Body)
-	if err = e.admit(r, req.Identity, err); err != nil {
-		e.writeError(w, err)
+	if err = s.admit(r, req.Identity, err); err != nil {
+		s.writeError(w, err)
 		return
 	}
-	reply, err := e.AcceptFloor(r.Context(), req)
+	reply, err := s.core.AcceptFloor(r.Context(), req)
 	if err != nil {
-		e.writeError(w, err)
+		s.writeError(w, err)
 		return
 	}
 	writeBody(w, wire.EncodeFloorReply(reply))

@@ -193,7 +193,7 @@ func TestServe_peer(t *testing.T) {
 			return wire.Reply{}, res
 		}
 		y := newShelved("b", 2, c.now) // reads as the peer does
-		reply, err := y.readReply(t.Context(), bufio.NewReader(res.Body), func() {})
+		reply, err := y.follower.readReply(t.Context(), bufio.NewReader(res.Body), func() {})
 		if err != nil {
 			t.Fatalf("%s: %v", target, err)
 		}
@@ -277,9 +277,9 @@ func TestServe_parks(t *testing.T) {
 			x.Committed([]jobs.Changed{{Row: jobs.Row{Job: newJob(1, "b"), LSeq: 1}, Via: jobs.ID{2, 2}}})
 		}, 500 * time.Millisecond, "hbbbbbe", false},
 		{"a_word", time.Second, func(x *shelved) {
-			x.mu.Lock()
+			x.core.mu.Lock()
 			x.issueToken()
-			x.mu.Unlock()
+			x.core.mu.Unlock()
 		}, 450 * time.Millisecond, "hbbbbe", false},
 		{"stops", time.Second, func(x *shelved) { x.Stop() }, 450 * time.Millisecond, "hbbbbe", false},
 	} {
@@ -340,7 +340,7 @@ func TestServe_onlyUnawaitedLeasesAreDelayed(t *testing.T) {
 				time.AfterFunc(tc.commit, func() { x.Committed([]jobs.Changed{{Row: row}}) })
 				began := time.Now()
 				v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: began, Wait: time.Second,
-					AckTokenBoot: x.s.boot, AckToken: x.ackToken})
+					AckTokenBoot: x.s.boot, AckToken: x.outbound.ackToken})
 				x.Handler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/peer/changes?"+v.Encode(), nil))
 				if took := time.Since(began); took != tc.end {
 					t.Errorf("the reply ended after %v, want %v", took, tc.end)
@@ -397,11 +397,11 @@ func TestServe_asker_goes(t *testing.T) {
 		if both, decided := x.Confirmed(w); both || !decided {
 			t.Errorf("a write that waited: both %v, decided %v, want local", both, decided)
 		}
-		x.mu.Lock()
-		if x.state.openRequests != 0 {
-			t.Errorf("%d requests counted as open", x.state.openRequests)
+		x.core.mu.Lock()
+		if x.core.state.openRequests != 0 {
+			t.Errorf("%d requests counted as open", x.core.state.openRequests)
 		}
-		x.mu.Unlock()
+		x.core.mu.Unlock()
 	})
 }
 
@@ -425,11 +425,11 @@ func TestServe_reader_stands_still(t *testing.T) {
 		}
 		time.Sleep(writeTimeout + 10*time.Millisecond)
 		synctest.Wait()
-		x.mu.Lock()
-		if x.state.openRequests != 0 {
-			t.Errorf("%d requests are open after %v", x.state.openRequests, writeTimeout)
+		x.core.mu.Lock()
+		if x.core.state.openRequests != 0 {
+			t.Errorf("%d requests are open after %v", x.core.state.openRequests, writeTimeout)
 		}
-		x.mu.Unlock()
+		x.core.mu.Unlock()
 		if _, err := io.ReadAll(conn); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, io.ErrClosedPipe) {
 			t.Error(err)
 		}

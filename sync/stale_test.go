@@ -11,15 +11,15 @@ import (
 
 func TestIsStale(t *testing.T) {
 	now, errFull := time.Now(), errors.New("the disk is full")
-	refuse := func(e *Engine) { e.intake.record(&jobs.Chunk{}, errFull) }
-	store := func(e *Engine) { e.intake.record(&jobs.Chunk{}, nil) }
-	storePart := func(e *Engine) { e.intake.record(&jobs.Chunk{More: true}, nil) }
-	stall := func(e *Engine) { e.state.committing, e.intake.startedAt = true, now.Add(-stallTimeout) }
-	peerSilent := func(e *Engine) { e.state.heard = now.Add(-silentGone) }
-	peerFull := func(e *Engine) { e.peer.load.Storage = wire.StorageFails }
-	peerOlder := func(e *Engine) { e.peer.load.Storage = wire.StorageUnknown }
-	noBlobRoom := func(e *Engine) { e.recordRoom(0) }
-	type events []func(*Engine)
+	refuse := func(e *core) { e.intake.record(&jobs.Chunk{}, errFull) }
+	store := func(e *core) { e.intake.record(&jobs.Chunk{}, nil) }
+	storePart := func(e *core) { e.intake.record(&jobs.Chunk{More: true}, nil) }
+	stall := func(e *core) { e.state.committing, e.intake.startedAt = true, now.Add(-stallTimeout) }
+	peerSilent := func(e *core) { e.state.heard = now.Add(-silentGone) }
+	peerFull := func(e *core) { e.peer.load.Storage = wire.StorageFails }
+	peerOlder := func(e *core) { e.peer.load.Storage = wire.StorageUnknown }
+	noBlobRoom := func(e *core) { e.peer.recordRoom(0) }
+	type events []func(*core)
 	for _, c := range []struct {
 		name   string
 		events events
@@ -36,7 +36,8 @@ func TestIsStale(t *testing.T) {
 		{"an older peer with room", events{refuse, peerOlder}, true},
 		{"an older peer without room", events{refuse, peerOlder, noBlobRoom}, false},
 	} {
-		e := &Engine{state: newState(now)}
+		e := &core{state: newState(now)}
+		e.peer = &peerView{mu: &e.mu}
 		e.peer.load.Storage = wire.StorageWorks
 		for _, event := range c.events {
 			event(e)

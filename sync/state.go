@@ -185,7 +185,7 @@ func (m *marks) before(t time.Time) jobs.LSeq {
 	return head
 }
 
-// state is a node's view of the session, guarded by Engine.mu. Time is an argument.
+// state is a node's view of the session, guarded by core.mu. Time is an argument.
 type state struct {
 	detector
 	session Session

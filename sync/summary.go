@@ -75,29 +75,27 @@ func (s wireStand) standing(id jobs.ID) (jobs.Standing, error) {
 	return out, nil
 }
 
-func (e *Engine) serveSummary(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(ctx context.Context, c *SummaryCall) (any, error) {
-		return e.Summary(ctx, c)
+func (s *server) serveSummary(w http.ResponseWriter, r *http.Request) {
+	serveCall(s, w, r, func(ctx context.Context, c *SummaryCall) (any, error) {
+		return s.repairer.Summary(ctx, c)
 	})
 }
 
 // Summary answers a call of the comparing peer. The error is a *Refusal if this
 // node cannot be compared now, or the call is malformed.
-func (e *Engine) Summary(ctx context.Context, call *SummaryCall) (SummaryReply, error) {
-	rows, ok := e.store.(Comparer)
-	r := e.store.Reading()
-	e.mu.Lock()
-	why := e.incomparable(r)
-	e.mu.Unlock()
+func (rp *repairer) Summary(ctx context.Context, call *SummaryCall) (SummaryReply, error) {
+	rows, ok := rp.store.(Comparer)
+	r := rp.store.Reading()
+	why, _ := rp.core.incomparable(r)
 	switch {
 	case !ok:
 		why = "this node's store cannot be compared"
-	case call.Schema != e.me.Schema:
+	case call.Schema != rp.me.Schema:
 		why = "the nodes run different releases"
 	case call.Age < 0 || call.Age > settledAge.Microseconds() || call.Floor < 0:
-		return SummaryReply{}, e.refuse(wire.Refusef(wire.RefusedMalformed, "invalid age %d or floor %d", call.Age, call.Floor))
+		return SummaryReply{}, rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "invalid age %d or floor %d", call.Age, call.Floor))
 	}
-	of, old := e.settled(e.now(), time.Duration(call.Age)*time.Microsecond, call.Floor)
+	of, old := rp.core.settled(rp.now(), time.Duration(call.Age)*time.Microsecond, call.Floor)
 	if why == "" && !old {
 		why = "this node has just started"
 	}
@@ -105,15 +103,15 @@ func (e *Engine) Summary(ctx context.Context, call *SummaryCall) (SummaryReply, 
 		return SummaryReply{}, wire.Refusef(wire.RefusedRound, "%s", why)
 	}
 	reply := SummaryReply{Floor: wire.Micros(of.Floor)}
-	err := e.summarize(ctx, rows, call, of, &reply)
+	err := rp.summarize(ctx, rows, call, of, &reply)
 	return reply, err
 }
 
-func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall, of jobs.Settled, reply *SummaryReply) error {
+func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryCall, of jobs.Settled, reply *SummaryReply) error {
 	switch {
 	case len(call.Bounds) > 0:
 		if n := len(call.Bounds); n < 2 || n > rangesAtOnce+1 || !slices.IsSorted(call.Bounds) {
-			return e.refuse(wire.Refusef(wire.RefusedMalformed, "invalid number of bounds: %d", n))
+			return rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "invalid number of bounds: %d", n))
 		}
 		return digests(ctx, rows, call.Bounds, of, reply)
 	case call.Cut != nil:
@@ -129,15 +127,15 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 	case len(call.IDs) > 0:
 		return readStandings(ctx, rows, call.IDs[:min(len(call.IDs), lookRows)], of, reply)
 	case call.Ended != nil:
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		call.Ended.At = e.now() // by this node's clock
-		e.compare.last = *call.Ended
-		e.countCompared(*call.Ended, CompareStatus{})
+		rp.mu.Lock()
+		defer rp.mu.Unlock()
+		call.Ended.At = rp.now() // by this node's clock
+		rp.last = *call.Ended
+		rp.countCompared(*call.Ended, CompareStatus{})
 		return nil
 	}
 	if len(call.Resend)+len(call.Adopt) > maxRepairs {
-		return e.refuse(wire.Refusef(wire.RefusedMalformed, "too many rows to repair: %d", len(call.Resend)+len(call.Adopt)))
+		return rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "too many rows to repair: %d", len(call.Resend)+len(call.Adopt)))
 	}
 	if call.Recount {
 		if err := rows.Recount(ctx); err != nil {
@@ -148,10 +146,10 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 	for i, payload := range call.Adopt {
 		var err error
 		if adopt[i], err = wire.DecodeRow(payload); err != nil {
-			return e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err))
+			return rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err))
 		}
 	}
-	adopted, err := e.adopt(ctx, rows, call.Boot, adopt)
+	adopted, err := rp.adopt(ctx, rows, call.Boot, adopt)
 	if err != nil {
 		return err
 	}

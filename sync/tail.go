@@ -17,7 +17,7 @@ const maxTail = 4096
 const maxTailRungs = 8 << 20
 
 // tail caches the newest committed rows in lseq order: all of (from, last]. A row that changed twice
-// appears twice. Engine.mu guards the tail.
+// appears twice. core.mu guards the tail.
 type tail struct {
 	from, last jobs.LSeq
 	results    jobs.RSeq // newest rseq committed, 0 while it is not known

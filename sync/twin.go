@@ -25,7 +25,7 @@ const (
 	discoveryTimeout = 5 * time.Second
 )
 
-// twins tracks twins of the peer and of this node, guarded by Engine.mu.
+// twins tracks twins of the peer and of this node, guarded by core.mu.
 type twins struct {
 	// Twins of the peer.
 	lastActive    time.Time             // of the last message from the followed boot
@@ -50,22 +50,22 @@ func (t *twins) init(hasPeer bool) {
 
 // isOtherBootActive reports whether this node follows a boot of the peer other than boot, with an open
 // connection (state.lost is zero) and a message within the duration silentSync; mu is held.
-func (e *Engine) isOtherBootActive(boot jobs.ID, now time.Time) bool {
-	known := e.peer.hello.Boot
-	return known != (jobs.ID{}) && known != boot && e.state.lost.IsZero() && now.Sub(e.twins.lastActive) < silentSync
+func (v *peerView) isOtherBootActive(boot jobs.ID, now time.Time) bool {
+	known := v.hello.Boot
+	return known != (jobs.ID{}) && known != boot && v.state.lost.IsZero() && now.Sub(v.twins.lastActive) < silentSync
 }
 
 // rejectTwin rejects a node that has the peer's name while the peer is active.
-func (e *Engine) rejectTwin(id wire.Identity) *wire.Refusal {
-	now := e.now()
-	e.mu.Lock()
-	t := &e.twins
+func (v *peerView) rejectTwin(id wire.Identity) *wire.Refusal {
+	now := v.now()
+	v.mu.Lock()
+	t := &v.twins
 	first, refused := t.rejectedSince[id.Boot]
-	isActive := id.Node == e.peer.hello.Node && e.isOtherBootActive(id.Boot, now)
+	isActive := id.Node == v.hello.Node && v.isOtherBootActive(id.Boot, now)
 	switch {
 	case !isActive && !t.confirmed[id.Boot]:
 		delete(t.rejectedSince, id.Boot)
-		e.mu.Unlock()
+		v.mu.Unlock()
 		return nil
 	case !refused:
 		if len(t.rejectedSince) >= maxTwins { // the nodes rejected so far stop by themselves
@@ -76,37 +76,37 @@ func (e *Engine) rejectTwin(id wire.Identity) *wire.Refusal {
 	case isActive && now.Sub(first) >= twinConfirmTime:
 		t.confirmed[id.Boot] = true
 	}
-	isConfirmed, api := t.confirmed[id.Boot], e.peer.api
-	e.mu.Unlock()
+	isConfirmed, api := t.confirmed[id.Boot], v.api
+	v.mu.Unlock()
 	if !isConfirmed {
 		return wire.Refusef(wire.RefusedSameNode, "a node named %s was active a moment ago at %s", id.Node, api)
 	}
-	return e.refuse(wire.Refusef(wire.RefusedTwin, "another node named %s runs at %s and is the peer of node %s; "+
-		"give each node its own name, and never run a copy of a data directory alongside the original", id.Node, api, e.cfg.Node))
+	return v.mon.refuse(wire.Refusef(wire.RefusedTwin, "another node named %s runs at %s and is the peer of node %s; "+
+		"give each node its own name, and never run a copy of a data directory alongside the original", id.Node, api, v.pair.me.Node))
 }
 
 // markPeerActive records a message from the followed boot; mu is held.
-func (e *Engine) markPeerActive(now time.Time) {
-	e.twins.lastActive, e.twins.unknownSince = now, time.Time{}
-	e.endTwinCheck("")
+func (v *peerView) markPeerActive(now time.Time) {
+	v.twins.lastActive, v.twins.unknownSince = now, time.Time{}
+	v.endTwinCheck("")
 }
 
 // isDiscoveryOverdue reports whether the peer has rejected this node as unknown for longer
 // than gossip needs to discover a node.
-func (e *Engine) isDiscoveryOverdue() bool {
-	now := e.now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.twins.unknownSince.IsZero() {
-		e.twins.unknownSince = now
+func (v *peerView) isDiscoveryOverdue() bool {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.twins.unknownSince.IsZero() {
+		v.twins.unknownSince = now
 	}
-	return now.Sub(e.twins.unknownSince) >= discoveryTimeout
+	return now.Sub(v.twins.unknownSince) >= discoveryTimeout
 }
 
 // endTwinCheck ends the twin check. A non-empty reason excludes this node from the pair until a
 // restart; mu is held.
-func (e *Engine) endTwinCheck(reason string) {
-	t := &e.twins
+func (v *peerView) endTwinCheck(reason string) {
+	t := &v.twins
 	t.peerResponded = true
 	if reason != "" && t.excludedFor == "" {
 		t.excludedFor = reason
@@ -118,54 +118,59 @@ func (e *Engine) endTwinCheck(reason string) {
 	}
 }
 
+// passTwinCheck ends the twin check without excluding this node.
+func (v *peerView) passTwinCheck() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.endTwinCheck("")
+}
+
 // startTwinCheck records that the peer currently sees another node with this node's name.
-func (e *Engine) startTwinCheck() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.twins.peerResponded = true
-	if e.twins.undecided == nil && e.twins.excludedFor == "" {
-		e.twins.undecided = make(chan struct{})
+func (v *peerView) startTwinCheck() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.twins.peerResponded = true
+	if v.twins.undecided == nil && v.twins.excludedFor == "" {
+		v.twins.undecided = make(chan struct{})
 	}
 }
 
-func (e *Engine) exclude(r *wire.Refusal) {
-	e.mu.Lock()
-	first := e.twins.excludedFor == ""
-	e.peer.refused = r.Error()
-	e.endTwinCheck(r.Detail)
-	e.mu.Unlock()
+func (v *peerView) exclude(r *wire.Refusal) {
+	v.mu.Lock()
+	first := v.twins.excludedFor == ""
+	v.refused = r.Error()
+	v.endTwinCheck(r.Detail)
+	v.mu.Unlock()
 	if first {
-		e.log.Warn("this node is excluded from the pair and rejects new jobs; stop one of the two nodes with this name, and restart this node if you keep it", "reason", r.Error())
+		v.mon.log.Warn("this node is excluded from the pair and rejects new jobs; stop one of the two nodes with this name, and restart this node if you keep it", "reason", r.Error())
 	}
 }
 
 // ExclusionReason returns why this node is excluded from the pair, or "". A node is excluded when the peer
 // replicates with another node of the same name.
-func (e *Engine) ExclusionReason() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.twins.excludedFor
+func (v *peerView) ExclusionReason() string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.twins.excludedFor
 }
 
 // CheckWritable returns an error if this node must reject writes, which would never be replicated. Just after
 // a start the call may wait for the peer's first response.
-func (e *Engine) CheckWritable(ctx context.Context) error {
-	e.mu.Lock()
-	undecided, reason := e.twins.undecided, e.twins.excludedFor
-	e.mu.Unlock()
+func (v *peerView) CheckWritable(ctx context.Context) error {
+	v.mu.Lock()
+	undecided, reason := v.twins.undecided, v.twins.excludedFor
+	v.mu.Unlock()
 	if undecided != nil {
 		timer := time.NewTimer(twinCheckTimeout)
 		defer timer.Stop()
 		select {
 		case <-undecided:
 		case <-timer.C:
-			e.mu.Lock()
-			e.endTwinCheck("")
-			e.mu.Unlock()
+			v.passTwinCheck()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		reason = e.ExclusionReason()
+		reason = v.ExclusionReason()
 	}
 	if reason == "" {
 		return nil

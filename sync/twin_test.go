@@ -23,7 +23,7 @@ func TestTwin_secondNodeWithPeersNameIsRejected(t *testing.T) {
 	other.Boot = jobs.ID{2, 3}
 	code := func(id wire.Identity) string {
 		var r *wire.Refusal
-		if errors.As(x.admit(httptest.NewRequest(http.MethodGet, "/peer/changes", nil), id, nil), &r) {
+		if errors.As(x.server.admit(httptest.NewRequest(http.MethodGet, "/peer/changes", nil), id, nil), &r) {
 			return r.Code
 		}
 		return ""
@@ -75,7 +75,7 @@ func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 	if got := takes(); got != "" {
 		t.Fatalf("node without a twin: %s", got)
 	}
-	x.requestFailed("a", wire.Refusef(wire.RefusedSameNode, "wait"))
+	x.follower.requestFailed("a", wire.Refusef(wire.RefusedSameNode, "wait"))
 	waits := func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		cancel()
@@ -84,13 +84,13 @@ func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 	if waits(t.Context()) == nil {
 		t.Error("accepts jobs during the twin check")
 	}
-	x.mu.Lock()
-	x.markPeerActive(x.now())
-	x.mu.Unlock()
+	x.core.mu.Lock()
+	x.markPeerActive(x.core.now())
+	x.core.mu.Unlock()
 	if got := takes(); got != "" {
 		t.Errorf("after an answer of the peer: %s", got)
 	}
-	x.requestFailed("a", wire.Refusef(wire.RefusedTwin, "another"))
+	x.follower.requestFailed("a", wire.Refusef(wire.RefusedTwin, "another"))
 	if got := takes(); got != string(jobs.CodeUnavailable) || x.MayLease() || x.MayTakeOver() != "" || !strings.Contains(x.ExclusionReason(), "another") {
 		t.Errorf("excluded node: accepts jobs %q, leases %v", got, x.MayLease())
 	}
@@ -101,14 +101,14 @@ func TestRequestFailed_discoveryDelayIsTolerated(t *testing.T) {
 	c := &clock{}
 	x := newShelved("b", 1, c.now)
 	for range 2 {
-		x.requestFailed("a", wire.Refusef(wire.RefusedStranger, "not in the gossip yet"))
+		x.follower.requestFailed("a", wire.Refusef(wire.RefusedStranger, "not in the gossip yet"))
 		if r := x.Peer().Refused; r != "" || x.log.String() != "" {
 			t.Errorf("refused %q, logged %q", r, x.log.String())
 		}
 		c.ms.Add(4900)
 	}
 	c.ms.Add(200)
-	x.requestFailed("a", wire.Refusef(wire.RefusedStranger, "a third"))
+	x.follower.requestFailed("a", wire.Refusef(wire.RefusedStranger, "a third"))
 	if r := x.Peer().Refused; r == "" || x.log.String() == "" {
 		t.Errorf("after 10 s: refused %q, logged %q", r, x.log.String())
 	}

@@ -35,7 +35,7 @@ type waiter struct {
 	next     *waiter // of the same row
 }
 
-// waiters is all rows that wait, by ID and by lseq. Engine.mu guards it.
+// waiters is all rows that wait, by ID and by lseq. core.mu guards it.
 type waiters struct {
 	byID map[jobs.ID]*waiter
 	heap waiterHeap
@@ -43,18 +43,18 @@ type waiters struct {
 
 // Expect registers rows that are about to be written. If the peer is out of
 // sync there is nothing to wait for: the Wait then only holds the reason.
-func (e *Engine) Expect(ids []jobs.ID) *Wait {
+func (o *outbound) Expect(ids []jobs.ID) *Wait {
 	w := &Wait{}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if w.reason = e.reason(); w.reason != "" {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if w.reason = o.reason(); w.reason != "" {
 		return w
 	}
 	w.done, w.left, w.items = make(chan struct{}), len(ids), make([]waiter, len(ids))
 	for i, id := range ids {
 		it := &w.items[i]
-		*it = waiter{w: w, id: id, at: -1, next: e.waiters.byID[id]}
-		e.waiters.byID[id] = it
+		*it = waiter{w: w, id: id, at: -1, next: o.waiters.byID[id]}
+		o.waiters.byID[id] = it
 	}
 	if len(ids) == 0 {
 		close(w.done)
@@ -63,27 +63,27 @@ func (e *Engine) Expect(ids []jobs.ID) *Wait {
 }
 
 // reason returns why writes do not wait; mu is held.
-func (e *Engine) reason() string {
-	if !e.paired() {
+func (o *outbound) reason() string {
+	if !o.pair.Paired() {
 		return reasonNone
 	}
-	return e.state.reason()
+	return o.state.reason()
 }
 
 // Stamped is called with the rows of a transaction before its commit.
-func (e *Engine) Stamped(changed []jobs.Changed) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if len(e.waiters.byID) == 0 {
+func (o *outbound) Stamped(changed []jobs.Changed) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.waiters.byID) == 0 {
 		return
 	}
 	for i := range changed {
-		for it := e.waiters.byID[changed[i].Job.ID]; it != nil; it = it.next {
+		for it := o.waiters.byID[changed[i].Job.ID]; it != nil; it = it.next {
 			if it.lseq > 0 && jobs.Broken(jobs.RuleWaitFollowsRow) {
 				continue
 			}
-			e.setRequired(it, &changed[i])
-			e.waiters.move(it, changed[i].LSeq)
+			o.setRequired(it, &changed[i])
+			o.waiters.move(it, changed[i].LSeq)
 		}
 	}
 }
@@ -91,89 +91,89 @@ func (e *Engine) Stamped(changed []jobs.Changed) {
 // setRequired records whether the peer must confirm the row alone, or the blobs too. An effect (see
 // effects.go) does not identify the version, so an effect that precedes the sending of this version
 // does not count; mu is held.
-func (e *Engine) setRequired(it *waiter, c *jobs.Changed) {
+func (o *outbound) setRequired(it *waiter, c *jobs.Changed) {
 	it.rank, it.bytes = c.Job.Rank, 0
 	for _, content := range c.Contents() {
 		it.bytes += content.Size
 	}
-	theirs := c.Via != (jobs.ID{}) && c.Via == e.newsFor // already applied at the peer, so not sent back
+	theirs := c.Via != (jobs.ID{}) && c.Via == o.newsFor // already applied at the peer, so not sent back
 	it.hasBlobs = it.bytes > 0 && !theirs && !jobs.Broken(jobs.RuleEffectIsTold)
 	if it.bytes > 0 {
-		it.ackToken = e.issueToken()
+		it.ackToken = o.issueToken()
 	}
 }
 
 // isAwaitingBlobs reports whether the peer has the row but not yet its blobs; mu
 // is held.
-func (e *Engine) isAwaitingBlobs(it *waiter) bool {
-	return it.hasBlobs && !it.both && e.state.theirs.Covers(it.lseq)
+func (o *outbound) isAwaitingBlobs(it *waiter) bool {
+	return it.hasBlobs && !it.both && o.state.theirs.Covers(it.lseq)
 }
 
 // SetLSeq sets the lseq of the i-th row of a wait, for a row that the write left unchanged. Call SetLSeq
 // before Await for each row that existed already.
-func (e *Engine) SetLSeq(w *Wait, i int, at jobs.LSeq) {
+func (o *outbound) SetLSeq(w *Wait, i int, at jobs.LSeq) {
 	if w.items == nil {
 		return
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	it := &w.items[i]
 	if it.ended || it.lseq >= at {
 		it.both = it.both && (it.lseq >= at || it.bytes == 0) // else a renewal was confirmed, before this write
 		return
 	}
 	if jobs.Broken(jobs.RuleCoveredRow) {
-		e.waiters.end(it, true)
+		o.waiters.end(it, true)
 		return
 	}
-	e.waiters.move(it, at)
-	it.ackToken = e.issueToken() // an earlier request may be late, and the peer's disk replaced since
+	o.waiters.move(it, at)
+	it.ackToken = o.issueToken() // an earlier request may be late, and the peer's disk replaced since
 }
 
 // Drop removes the i-th row from a wait: nothing was written.
-func (e *Engine) Drop(w *Wait, i int) {
+func (o *outbound) Drop(w *Wait, i int) {
 	if w.items == nil {
 		return
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.waiters.end(&w.items[i], false)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.waiters.end(&w.items[i], false)
 }
 
 // Cancel ends a wait whose write failed.
-func (e *Engine) Cancel(w *Wait) {
+func (o *outbound) Cancel(w *Wait) {
 	if w.items == nil {
 		return
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	for i := range w.items {
-		e.waiters.end(&w.items[i], false)
+		o.waiters.end(&w.items[i], false)
 	}
 }
 
 // timedOut records that a wait has timed out.
-func (e *Engine) timedOut(w *Wait) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (o *outbound) timedOut(w *Wait) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	// Slow blobs must not make hash jobs local.
-	if w.reason == "" && slices.ContainsFunc(w.items, func(it waiter) bool { return !it.ended && !e.isAwaitingBlobs(&it) }) {
-		e.count.timeouts++
-		e.state.timeouts++
-		if e.state.update(e.now(), e.head()) {
-			e.leaveSync()
+	if w.reason == "" && slices.ContainsFunc(w.items, func(it waiter) bool { return !it.ended && !o.isAwaitingBlobs(&it) }) {
+		o.mon.count.timeouts.Add(1)
+		o.state.timeouts++
+		if o.state.update(o.now(), o.head()) {
+			o.leaveSync()
 		}
 	}
 }
 
 // Confirmed reports, without waiting, whether a wait is decided, and whether
 // the peer has confirmed all of it.
-func (e *Engine) Confirmed(w *Wait) (both, decided bool) {
+func (o *outbound) Confirmed(w *Wait) (both, decided bool) {
 	if w.items == nil {
 		return false, true
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	for i := range w.items {
 		if !w.items[i].both {
 			return false, w.left == 0
@@ -183,20 +183,20 @@ func (e *Engine) Confirmed(w *Wait) (both, decided bool) {
 }
 
 // TimeOut is Await with an expired timeout.
-func (e *Engine) TimeOut(w *Wait, ack jobs.Ack) []jobs.Durability {
+func (o *outbound) TimeOut(w *Wait, ack jobs.Ack) []jobs.Durability {
 	if w.items != nil {
-		e.timedOut(w)
+		o.timedOut(w)
 	}
-	return e.settle(w, ack)
+	return o.settle(w, ack)
 }
 
 // settle removes a wait and returns its outcome.
-func (e *Engine) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
+func (o *outbound) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
 	if w.items == nil {
 		return []jobs.Durability{{Reason: w.reason}}
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	reason := w.reason
 	switch {
 	case reason != "":
@@ -208,11 +208,11 @@ func (e *Engine) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
 	out := make([]jobs.Durability, len(w.items))
 	for i := range w.items {
 		it := &w.items[i]
-		e.waiters.end(it, it.both)
+		o.waiters.end(it, it.both)
 		out[i] = jobs.Durability{Both: it.both}
 		if !it.both {
 			out[i].Reason = reason
-			if reason == reasonTimeout && e.isAwaitingBlobs(it) {
+			if reason == reasonTimeout && o.isAwaitingBlobs(it) {
 				out[i].Reason = reasonContent
 			}
 			if reason == reasonTimeout && jobs.Broken(jobs.RuleTimeoutIsLocal) {
@@ -224,13 +224,13 @@ func (e *Engine) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
 }
 
 // release confirms all rows that the peer's cursor covers; mu is held.
-func (e *Engine) release(c jobs.Cursor) {
-	ws := &e.waiters
+func (o *outbound) release(c jobs.Cursor) {
+	ws := &o.waiters
 	var later []*waiter // in the range of a backfill that is not read yet
 	for len(ws.heap) > 0 && ws.heap[0].lseq <= max(c.At, c.BackAt) {
 		it := ws.heap[0]
-		if !it.hasBlobs && c.Covers(it.lseq) && it.ackToken <= e.ackedToken {
-			e.state.timeouts = 0
+		if !it.hasBlobs && c.Covers(it.lseq) && it.ackToken <= o.ackedToken {
+			o.state.timeouts = 0
 			ws.end(it, true)
 			continue
 		}
@@ -243,13 +243,13 @@ func (e *Engine) release(c jobs.Cursor) {
 }
 
 // leaveSync ends all waits as local: the session has left sync; mu is held.
-func (e *Engine) leaveSync() {
-	reason := e.state.reason()
-	for _, first := range e.waiters.byID {
+func (o *outbound) leaveSync() {
+	reason := o.state.reason()
+	for _, first := range o.waiters.byID {
 		for it := first; it != nil; {
 			next := it.next
 			it.w.reason = reason
-			e.waiters.end(it, false)
+			o.waiters.end(it, false)
 			it = next
 		}
 	}

@@ -29,8 +29,8 @@ func (x *shelved) read1(t testing.TB, l jobs.LSeq) {
 // idle fails if anything is still waited for.
 func (x *shelved) idle(t testing.TB) {
 	t.Helper()
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.core.mu.Lock()
+	defer x.core.mu.Unlock()
 	if len(x.waiters.byID) != 0 || len(x.waiters.heap) != 0 {
 		t.Errorf("%d rows and %d places are still waited for", len(x.waiters.byID), len(x.waiters.heap))
 	}
@@ -86,7 +86,7 @@ func TestWait(t *testing.T) {
 		{"was_there_and_an_older_request_comes_late", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
 			x.SetLSeq(w, 0, 5)
-			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(),
+			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.core.now(),
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil { // without an ack token
 				t.Fatal(err)
 			}
@@ -94,7 +94,7 @@ func TestWait(t *testing.T) {
 		{"a_word_of_another_boot_counts_for_nothing", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
 			x.SetLSeq(w, 0, 5)
-			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(), AckTokenBoot: jobs.ID{0x99}, AckToken: 99,
+			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.core.now(), AckTokenBoot: jobs.ID{0x99}, AckToken: 99,
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil {
 				t.Fatal(err)
 			}
@@ -458,7 +458,7 @@ func FuzzWait(f *testing.F) {
 					i, l := rng.IntN(len(m.items)), 1+jobs.LSeq(rng.Int64N(int64(head)))
 					x.SetLSeq(m.w, i, l)
 					if it := &m.items[i]; !it.ended && it.at < l {
-						it.at, it.word = l, x.ackToken
+						it.at, it.word = l, x.outbound.ackToken
 					}
 				}
 			case 11:
@@ -501,7 +501,7 @@ func FuzzWait(f *testing.F) {
 						cur.BackAt = jobs.LSeq(rng.Int64N(int64(cur.BackTo)))
 					}
 				}
-				said := x.ackToken - min(x.ackToken, rng.Uint64N(2))
+				said := x.outbound.ackToken - min(x.outbound.ackToken, rng.Uint64N(2))
 				c.ms.Add(1)
 				if err := x.recordHello(context.Background(), &wire.Hello{Identity: peerIdentity(), Now: c.now()}); err != nil {
 					t.Fatal(err)
@@ -554,7 +554,7 @@ func FuzzWait(f *testing.F) {
 // the race detector; a write that nothing is lost of is both in the end.
 func TestWait_concurrent(t *testing.T) {
 	x := newShelved("a", 1, func() time.Time { return stateEpoch })
-	x.cfg.AckTimeout, x.cfg.StrictTimeout = 10*time.Second, 10*time.Second
+	x.ackTimeout, x.strictTimeout = 10*time.Second, 10*time.Second
 	x.up(t)
 	var mu sync.Mutex // the store's one writer; guards head
 	var head jobs.LSeq
