@@ -75,3 +75,10 @@ func (o *outbound) blobWait(w *Wait) time.Duration {
 	}
 	return min(o.ackTimeout+transferTime(bytes), maxBlobWait)
 }
+
+// HasRow waits, like a write, until the peer has the row at position l of this node's feed.
+func (o *outbound) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
+	w := o.Expect([]jobs.ID{id})
+	o.SetLSeq(w, 0, l)
+	return o.Await(ctx, w, jobs.AckDefault)[0]
+}

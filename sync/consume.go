@@ -122,19 +122,6 @@ func unpackIDs(raw []byte) []jobs.ID {
 	return ids
 }
 
-// Holds reports whether the peer can reserve results for a response of this node.
-// Earlier releases mark results as delivered immediately.
-func (v *peerView) Holds() bool {
-	return v.identity().Schema >= wire.SchemaHold
-}
-
-// HasRow waits, like a write, until the peer has the row at position l of this node's feed.
-func (o *outbound) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
-	w := o.Expect([]jobs.ID{id})
-	o.SetLSeq(w, 0, l)
-	return o.Await(ctx, w, jobs.AckDefault)[0]
-}
-
 // ReadTo reports whether this node reads the peer's feed up to l within AckTimeout.
 func (e *Engine) ReadTo(ctx context.Context, l jobs.LSeq) bool {
 	tick := time.NewTicker(2 * time.Millisecond)
@@ -153,17 +140,6 @@ func (e *Engine) ReadTo(ctx context.Context, l jobs.LSeq) bool {
 		}
 	}
 }
-
-func (v *peerView) hasRead(l jobs.LSeq) bool {
-	c := v.store.Reading().Cursor
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return c.Boot == v.hello.Boot && c.Covers(l)
-}
-
-// First reports whether this node wins when both nodes decide concurrently. The
-// node with the smaller name wins.
-func (p *pairing) First() bool { return p.me.Node < p.store.Reading().Peer }
 
 // consumeCall fetches the peer's results, which are marked as delivered in the same step, as in
 // releases before wire.SchemaHold: a lost response loses the results. With Again, only results already

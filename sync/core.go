@@ -1,6 +1,7 @@
 package sync
 
 import (
+	"bytes"
 	"sync"
 	"time"
 
@@ -64,4 +65,100 @@ func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 	co.peer = &peerView{pair: co.pair, store: store, mon: mon, now: cfg.Now, mu: &co.mu, state: &co.state, api: store.Reading().API}
 	co.peer.twins.init(co.peer.api != "")
 	return co
+}
+
+// fleetInterval is how often unchanged data of the scheduler is sent again: the
+// response that contained it may have been lost.
+const fleetInterval = time.Second
+
+// loadOf returns how busy this node is.
+func (co *core) loadOf() Load {
+	l := co.host.Load()
+	l.Parked, l.ParkedFor = co.parkedFor()
+	co.addStorage(&l)
+	if l.Fleet == nil {
+		return l
+	}
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if age := now.Sub(co.fleetTold); bytes.Equal(l.Fleet, co.fleetLast) && age >= 0 && age < fleetInterval {
+		l.Fleet = nil
+		return l
+	}
+	co.fleetLast, co.fleetTold = l.Fleet, now
+	return l
+}
+
+// Lost records that the connection to the peer ended early.
+func (co *core) Lost() { co.updateState(func(now time.Time) { co.state.Lost(now) }) }
+
+// Refused records that nothing responds at the peer's address.
+func (co *core) Refused() { co.updateState(func(now time.Time) { co.state.Refused(now) }) }
+
+// recordDead records that gossip reports the peer as dead.
+func (co *core) recordDead() { co.updateState(func(time.Time) { co.state.Gossip(false) }) }
+
+// connectionLost records that the peer's connection ended during a reply.
+func (co *core) connectionLost() {
+	co.updateState(func(time.Time) {
+		if co.state.openRequests <= 1 { // otherwise the peer has sent another request
+			co.state.hasRequested = false
+		}
+	})
+}
+
+// Step applies the timeouts of sessions and waits, and must be called every 50 ms.
+func (co *core) Step() { co.updateState(func(now time.Time) { co.state.Tick(now) }) }
+
+func (co *core) updateState(f func(now time.Time)) {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	was, gone := co.state.session, co.state.gone
+	f(now)
+	co.minute.note(now, co.out.head())
+	if co.state.update(now, co.out.head()) {
+		co.out.leaveSync()
+	}
+	co.logSession(was)
+	if peer := co.store.Reading().Peer; co.state.gone && !gone && peer != "" {
+		co.mon.log.Warn("peer is gone; taking over its jobs as workers need them", "peer", peer)
+	}
+}
+
+// logSession logs a change of the session; mu is held.
+func (co *core) logSession(was Session) {
+	if co.state.session == SessionCatchup && was < SessionCatchup {
+		co.out.issueToken() // the peer's next request may find both in sync, and it would come only when there is news
+	}
+	if co.state.session != was {
+		co.mon.log.Info("session", "peer", co.store.Reading().Peer, "is", co.state.session.String(), "was", was.String())
+	}
+}
+
+// MayLease reports whether leases may be granted: only after the peer's feed
+// was read once since the start, or was out of reach for two seconds. So the
+// node does not repeat jobs that the peer has finished meanwhile. For the same
+// reason MayLease is false while the node is Stale, or checks an old backup
+// against the peer's feed.
+func (co *core) MayLease() bool {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if co.state.barrier || co.peer.twins.excludedFor != "" {
+		return false
+	}
+	return !co.isStale(now) && !co.isCheckingObsoleteRows()
+}
+
+// MayTakeOver returns the node whose jobs may be taken over now, "" if none.
+func (co *core) MayTakeOver() string {
+	peer := co.store.Reading().Peer
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if peer == "" || !co.state.gone || co.state.barrier || co.peer.twins.excludedFor != "" {
+		return ""
+	}
+	return peer
 }

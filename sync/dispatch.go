@@ -64,9 +64,6 @@ type dispatchCall struct {
 
 func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
-// IsArbiter reports whether this node's name sorts before the peer's.
-func (p *pairing) IsArbiter() bool { return p.me.Node < p.store.Reading().Peer }
-
 // Admit returns the released permits to the peer, and asks it for the wanted ones. If the peer does not
 // respond, or would decide from a stale copy, all are admitted.
 func (cl *client) Admit(ctx context.Context, wanted, released []jobs.Permit) []jobs.Admission {
@@ -99,12 +96,6 @@ func (cl *client) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch,
 		cl.peer.recordRoom(theirs.Room)
 	}
 	return theirs, err
-}
-
-func (v *peerView) recordRoom(room int64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.hasNoRoom = room == 0
 }
 
 var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node does not lease program jobs")

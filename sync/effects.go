@@ -124,17 +124,6 @@ func (co *core) parkedFrom(c jobs.Cursor) jobs.LSeq {
 	return 1
 }
 
-// ReplicatedWithBlobs is like Replicated, but also requires the peer to have the row's blobs.
-func (o *outbound) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
-	d := o.Replicated(l)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if from := o.peerParkedFrom; d.Both && from > 0 && l >= from && !jobs.Broken(jobs.RuleParkedIsNotBoth) {
-		return jobs.Durability{Reason: reasonContent}
-	}
-	return d
-}
-
 // announceEffects asks the peer to end this node's long poll after each fetched blob, so that the next
 // request delivers the effect without delay. The loop ends with ctx.
 func (b *blobFetcher) announceEffects(ctx context.Context) {

@@ -97,12 +97,6 @@ func (g *gossiper) Alive(m gossip.Member) {
 	g.followNow()
 }
 
-// setPeerAddr records the peer's new addresses; mu is held.
-func (v *peerView) setPeerAddr(m *gossip.Member) {
-	v.api, v.gossip, v.name, v.addrStored = m.API, m.Gossip, m.Node, false
-	v.twins.movedTo = nil
-}
-
 // Dead records a member that left or failed.
 func (g *gossiper) Dead(node string) {
 	if node == g.me.Node {
@@ -253,24 +247,4 @@ func (g *gossiper) sendCopies(ctx context.Context) {
 			}
 		}
 	}
-}
-
-// notePeer stores the peer's addresses, once gossip and feed agree on the name, so that a restart
-// finds the peer without gossip.
-func (v *peerView) notePeer(ctx context.Context) error {
-	peer := v.store.Reading().Peer
-	v.mu.Lock()
-	due := !v.addrStored && v.api != "" && v.name == peer
-	api, gossip := v.api, v.gossip
-	v.mu.Unlock()
-	if !due {
-		return nil
-	}
-	if err := v.store.SetPeer(ctx, peer, api, gossip); err != nil {
-		return fmt.Errorf("record the peer's address: %w", err)
-	}
-	v.mu.Lock()
-	v.addrStored = v.api == api
-	v.mu.Unlock()
-	return nil
 }

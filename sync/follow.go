@@ -1,6 +1,7 @@
 package sync
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -51,36 +52,6 @@ func signal(ch chan<- struct{}) {
 	case ch <- struct{}{}:
 	default: // it is about to
 	}
-}
-
-// target returns the address of the peer's API, "" if it is not known yet.
-func (v *peerView) target() string {
-	now := v.now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if m := v.twins.movedTo; m != nil && v.twins.peerResponded && !v.twins.confirmed[m.Boot] && !v.isOtherBootActive(m.Boot, now) {
-		v.setPeerAddr(m)
-	}
-	return v.api
-}
-
-// url returns the URL of a route of the peer.
-func (t *transport) url(addr, path string) string {
-	if t.isTLS {
-		return "https://" + addr + path
-	}
-	return "http://" + addr + path
-}
-
-// peerName returns the name of the present or last peer, "" if there never was
-// one.
-func (v *peerView) peerName() string {
-	if known := v.store.Reading().Peer; known != "" {
-		return known
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.name
 }
 
 // follow reads the peer's feed until ctx ends.
@@ -229,25 +200,6 @@ func (f *follower) get(ctx context.Context, addr string, asked wire.Request, hea
 
 var errSilent = errors.New("the peer timed out")
 
-// silence is how long a request may receive nothing before it is cancelled.
-func (v *peerView) silence() time.Duration {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return silentGone * time.Duration(v.state.patience)
-}
-
-// readRefusal reads why a request was rejected.
-func readRefusal(resp *http.Response) error {
-	r, err := wire.DecodeRefusal(resp.Body)
-	if err != nil {
-		return fmt.Errorf("the peer responded with %s", resp.Status)
-	}
-	return &wire.Refusal{Code: clipText(r.Code), Detail: clipText(r.Detail)}
-}
-
-// clipText bounds how much a peer can write into our log.
-func clipText(s string) string { return s[:min(len(s), 300)] }
-
 // maxReplyRows bounds the rows accepted from one reply, whatever was requested.
 const maxReplyRows = 4 * wire.MaxChunkRows
 
@@ -309,6 +261,42 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, heard func()) 
 		}
 		if err != nil {
 			return bad(err)
+		}
+	}
+}
+
+// proposeFloor runs one round of the floor, if one is due.
+func (f *follower) proposeFloor(ctx context.Context) error {
+	req, ok, err := f.core.ProposeFloor(ctx)
+	if err != nil || !ok {
+		return err
+	}
+	addr := f.peer.target()
+	ctx, cancel := context.WithTimeout(ctx, floorTimeout)
+	defer cancel()
+	hr, err := http.NewRequestWithContext(ctx, http.MethodPost, f.net.url(addr, "/peer/gc"), bytes.NewReader(wire.EncodeFloorRequest(req)))
+	if err != nil {
+		return fmt.Errorf("propose a floor: %w", err)
+	}
+	resp, err := f.net.client.Do(hr)
+	if err != nil {
+		return fmt.Errorf("propose a floor: %w", err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return readRefusal(resp)
+	}
+	reply, err := wire.DecodeFloorReply(resp.Body)
+	if err != nil {
+		return fmt.Errorf("propose a floor: %w", err)
+	}
+	for {
+		done, err := f.core.FinishFloor(ctx, reply)
+		if done || err != nil {
+			return err
+		}
+		if ctxtime.Sleep(ctx, stepInterval) != nil {
+			return wire.Refusef(wire.RefusedRound, "the peer's newest jobs did not arrive in time")
 		}
 	}
 }

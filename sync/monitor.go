@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"workmanager/sync/wire"
 )
 
 // monitor counts events and logs them.
@@ -23,4 +25,26 @@ type counters struct {
 	timeouts, refusals, badFrames, strays atomic.Int64
 	copiesIn, copiesOut, copiesDropped    atomic.Int64
 	floorRounds, stolen, resets           atomic.Int64
+}
+
+// refuse counts a rejection and logs it, at most once a minute for each code.
+func (m *monitor) refuse(r *wire.Refusal) *wire.Refusal {
+	m.count.refusals.Add(1)
+	m.warn(r.Code, "node rejected", "reason", r.Error())
+	return r
+}
+
+// warn logs a warning, at most once a minute for each subject.
+func (m *monitor) warn(about, msg string, args ...any) {
+	now := m.now()
+	m.mu.Lock()
+	at, ok := m.lastWarned[about]
+	quiet := ok && now.Sub(at) < time.Minute
+	if !quiet {
+		m.lastWarned[about] = now
+	}
+	m.mu.Unlock()
+	if !quiet {
+		m.log.Warn(msg, args...)
+	}
 }

@@ -52,3 +52,129 @@ func (o *outbound) endLongPoll() {
 	defer o.mu.Unlock()
 	o.issueToken()
 }
+
+// head returns the newest lseq committed; mu is held.
+func (o *outbound) head() jobs.LSeq { return o.tail.last }
+
+// publish adds committed rows to the tail. It reports whether they are news to a peer that is out of sync.
+func (o *outbound) publish(changed []jobs.Changed) bool {
+	paired := o.pair.Paired()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if paired {
+		o.tail.add(changed)
+	} else {
+		o.tail.skip(changed)
+	}
+	news := false
+	for i := range changed {
+		c := &changed[i]
+		if c.Via != (jobs.ID{}) && c.Via == o.newsFor {
+			continue
+		}
+		o.news, news = c.LSeq, true
+		if !o.isUnawaitedLease(c) {
+			o.urgent = c.LSeq
+		}
+	}
+	if news {
+		o.wakeRequests()
+	}
+	return news && o.state.session != SessionSync
+}
+
+// isUnawaitedLease reports whether c is a leased program job for which no write waits; mu is held.
+func (o *outbound) isUnawaitedLease(c *jobs.Changed) bool {
+	return c.Brief != nil && c.Brief.Run.Phase == jobs.Leased && o.waiters.byID[c.Job.ID] == nil
+}
+
+// issueToken issues a new ack token, and ends the peer's long poll, so that the next request returns
+// the token; mu is held.
+func (o *outbound) issueToken() uint64 {
+	o.ackToken++
+	o.wakeRequests()
+	return o.ackToken
+}
+
+// wakeRequests wakes the requests that wait for news; mu is held.
+func (o *outbound) wakeRequests() {
+	if o.wake != nil {
+		close(o.wake)
+		o.wake = nil
+	}
+}
+
+// hasNews reports whether there is something for a request of the given age, and returns the
+// channel that is closed at the next news.
+func (o *outbound) hasNews(req wire.Request, age time.Duration) (bool, <-chan struct{}) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.wake == nil {
+		o.wake = make(chan struct{})
+	}
+	news := o.news
+	if age < leaseAge {
+		news = o.urgent
+	}
+	good := o.state.theirs == req.Cursor && req.Cursor.Boot != (jobs.ID{})
+	return !good || o.ackToken > o.ackedToken || req.Cursor.Refilling() || o.newsFor != req.Boot || news > req.Cursor.At, o.wake
+}
+
+// canAdvance reports whether the requester's cursor could advance, over its own rows.
+func (o *outbound) canAdvance(req wire.Request) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.tail.last > req.Cursor.At
+}
+
+// countRequest counts the peer's open requests.
+func (o *outbound) countRequest(n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.state.openRequests += n
+	if n < 0 {
+		o.state.theirsAt = o.now()
+	}
+}
+
+// PeerCursor returns how far the peer is known to have read this node's feed.
+func (o *outbound) PeerCursor() jobs.Cursor {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.state.theirs
+}
+
+// Unsynced returns why a write would not wait for the peer, "" if it would.
+func (o *outbound) Unsynced() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.reason()
+}
+
+// Replicated returns whether the peer has the row with lseq l, and why not.
+func (o *outbound) Replicated(l jobs.LSeq) jobs.Durability {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case !o.pair.Paired():
+		return jobs.Durability{Reason: reasonNone}
+	case o.state.theirs.Boot != (jobs.ID{}) && o.state.theirs.Covers(l):
+		return jobs.Durability{Both: true}
+	}
+	d := jobs.Durability{Reason: o.state.reason()}
+	if d.Reason == "" {
+		d.Reason = reasonTimeout
+	}
+	return d
+}
+
+// ReplicatedWithBlobs is like Replicated, but also requires the peer to have the row's blobs.
+func (o *outbound) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
+	d := o.Replicated(l)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if from := o.peerParkedFrom; d.Both && from > 0 && l >= from && !jobs.Broken(jobs.RuleParkedIsNotBoth) {
+		return jobs.Durability{Reason: reasonContent}
+	}
+	return d
+}

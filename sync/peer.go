@@ -1,11 +1,9 @@
 package sync
 
 import (
-	"fmt"
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/sync/wire"
 )
 
 // Peer is this node's view of its peer.
@@ -99,132 +97,4 @@ func (co *core) snapshot() Peer {
 		p.UnderReplicated, p.Lag = 0, 0
 	}
 	return p
-}
-
-// KeepsRetries reports whether the peer's release supports retries of failed jobs, and whether the
-// peer has reported its release since this node started. An older peer would revert a retried job to
-// failed, on both nodes.
-func (v *peerView) KeepsRetries() (keeps, said bool) {
-	id := v.identity()
-	return id.Schema >= wire.SchemaRetries, id.Schema > 0
-}
-
-// KeepsContents is like KeepsRetries for program jobs.
-func (v *peerView) KeepsContents() (keeps, said bool) {
-	id := v.identity()
-	return id.ProtoMax >= wire.ProtoPrograms, id.ProtoMax > 0
-}
-
-// KeepsSchedules is like KeepsRetries for what jobs.NeedsSchedules describes.
-func (v *peerView) KeepsSchedules() (keeps, said bool) {
-	id := v.identity()
-	return id.ProtoMax >= wire.ProtoSchedules, id.ProtoMax > 0
-}
-
-// ReadsTicketTerms is like KeepsRetries for tickets that carry the terms of their lease.
-func (v *peerView) ReadsTicketTerms() (reads, said bool) {
-	id := v.identity()
-	return id.ProtoMax >= wire.ProtoTicketTerms, id.ProtoMax > 0
-}
-
-// Skew returns the peer's clock minus this node's, as last seen.
-func (v *peerView) Skew() time.Duration {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.skew
-}
-
-// Connected reports whether the peer can be reached.
-func (v *peerView) Connected() bool {
-	now := v.now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.api != "" && (v.state.Fresh(now) || v.state.committing)
-}
-
-// PeerClock returns the time that the peer has just reported. It returns false while the peer is away.
-func (v *peerView) PeerClock() (_ time.Time, ok bool) {
-	now := v.now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.clock, v.state.Fresh(now)
-}
-
-// Denies reports whether a job that this node does not have exists nowhere,
-// given the error of asking the peer: nil if the peer does not have it either.
-// Jobs submitted to the peer while the two are disconnected exist only there,
-// however complete this node's copy was before.
-func (v *peerView) Denies(asked error) bool {
-	if !v.pair.Paired() || asked == nil {
-		return true
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return jobs.Broken(jobs.RuleAskBeforeDenying) && v.state.complete
-}
-
-// Unasked explains why the peer is unreachable, with a hint.
-func (v *peerView) Unasked() string {
-	name := v.store.Reading().Peer
-	now := v.now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	away := now.Sub(v.state.since)
-	switch {
-	case name == "" && v.refused == "":
-		return "the peer has never answered. Start it, or start this node without --join if there is no peer"
-	case v.refused != "":
-		return "the peer rejects this node: " + v.refused
-	case v.state.session >= SessionCatchup || away < longAway:
-		return fmt.Sprintf("node %s is not responding. Try again, or send the request to that node", name)
-	}
-	return fmt.Sprintf("node %s has not answered for %s. Send the request to that node, or restart it; if it is lost permanently, start an empty node with the same name", name, away.Round(time.Second))
-}
-
-// Missing explains why the peer may have jobs that this node lacks, apart from
-// ordinary replication lag. It returns "" if there are no such jobs.
-func (v *peerView) Missing() string {
-	if !v.pair.Paired() {
-		return ""
-	}
-	r := v.store.Reading()
-	now := v.now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	switch {
-	case r.Peer == "":
-		return "the peer has never answered; its jobs are not listed"
-	case r.Amnesia || r.Cursor.Refilling():
-		return fmt.Sprintf("still catching up with node %s; some of its jobs are not listed yet", r.Peer)
-	case !v.state.Fresh(now) && !v.state.committing:
-		return fmt.Sprintf("node %s is down; jobs submitted to it since then are not listed", r.Peer)
-	}
-	return ""
-}
-
-// longAway is how long a peer is silent before only an operator can bring it back.
-const longAway = 30 * time.Second
-
-// Unsynced returns why a write would not wait for the peer, "" if it would.
-func (o *outbound) Unsynced() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.reason()
-}
-
-// Replicated returns whether the peer has the row with lseq l, and why not.
-func (o *outbound) Replicated(l jobs.LSeq) jobs.Durability {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	switch {
-	case !o.pair.Paired():
-		return jobs.Durability{Reason: reasonNone}
-	case o.state.theirs.Boot != (jobs.ID{}) && o.state.theirs.Covers(l):
-		return jobs.Durability{Both: true}
-	}
-	d := jobs.Durability{Reason: o.state.reason()}
-	if d.Reason == "" {
-		d.Reason = reasonTimeout
-	}
-	return d
 }

@@ -1,6 +1,8 @@
 package sync
 
 import (
+	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -81,4 +83,208 @@ func (v *peerView) recordMember(m gossip.Member) {
 	default:
 		v.setPeerAddr(&m)
 	}
+}
+
+// setPeerAddr records the peer's new addresses; mu is held.
+func (v *peerView) setPeerAddr(m *gossip.Member) {
+	v.api, v.gossip, v.name, v.addrStored = m.API, m.Gossip, m.Node, false
+	v.twins.movedTo = nil
+}
+
+// notePeer stores the peer's addresses, once gossip and feed agree on the name, so that a restart
+// finds the peer without gossip.
+func (v *peerView) notePeer(ctx context.Context) error {
+	peer := v.store.Reading().Peer
+	v.mu.Lock()
+	due := !v.addrStored && v.api != "" && v.name == peer
+	api, gossip := v.api, v.gossip
+	v.mu.Unlock()
+	if !due {
+		return nil
+	}
+	if err := v.store.SetPeer(ctx, peer, api, gossip); err != nil {
+		return fmt.Errorf("record the peer's address: %w", err)
+	}
+	v.mu.Lock()
+	v.addrStored = v.api == api
+	v.mu.Unlock()
+	return nil
+}
+
+// target returns the address of the peer's API, "" if it is not known yet.
+func (v *peerView) target() string {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if m := v.twins.movedTo; m != nil && v.twins.peerResponded && !v.twins.confirmed[m.Boot] && !v.isOtherBootActive(m.Boot, now) {
+		v.setPeerAddr(m)
+	}
+	return v.api
+}
+
+// peerName returns the name of the present or last peer, "" if there never was
+// one.
+func (v *peerView) peerName() string {
+	if known := v.store.Reading().Peer; known != "" {
+		return known
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.name
+}
+
+// silence is how long a request may receive nothing before it is cancelled.
+func (v *peerView) silence() time.Duration {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return silentGone * time.Duration(v.state.patience)
+}
+
+// recordHeartbeat records a heartbeat of the peer.
+func (v *peerView) recordHeartbeat(h wire.Heartbeat) {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.state.Heard(now, true)
+	v.markPeerActive(now)
+	v.head, v.skew, v.clock = h.Head, h.Now.Sub(now), h.Now
+	v.heads.note(now, h.Head)
+	v.recordLoad(now, h.Load, true)
+}
+
+// recordLoad records how busy the peer is. The peer's scheduler data stays until replaced, or until
+// the peer restarts.
+func (v *peerView) recordLoad(now time.Time, l Load, same bool) {
+	switch {
+	case l.Fleet != nil:
+		v.fleetAt = now
+	case same:
+		l.Fleet = v.load.Fleet
+	default:
+		v.fleetAt = time.Time{}
+	}
+	v.load, v.loadAt = l, now
+}
+
+func (v *peerView) recordRoom(room int64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.hasNoRoom = room == 0
+}
+
+func (v *peerView) hasRead(l jobs.LSeq) bool {
+	c := v.store.Reading().Cursor
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return c.Boot == v.hello.Boot && c.Covers(l)
+}
+
+// Holds reports whether the peer can reserve results for a response of this node.
+// Earlier releases mark results as delivered immediately.
+func (v *peerView) Holds() bool {
+	return v.identity().Schema >= wire.SchemaHold
+}
+
+// KeepsRetries reports whether the peer's release supports retries of failed jobs, and whether the
+// peer has reported its release since this node started. An older peer would revert a retried job to
+// failed, on both nodes.
+func (v *peerView) KeepsRetries() (keeps, said bool) {
+	id := v.identity()
+	return id.Schema >= wire.SchemaRetries, id.Schema > 0
+}
+
+// KeepsContents is like KeepsRetries for program jobs.
+func (v *peerView) KeepsContents() (keeps, said bool) {
+	id := v.identity()
+	return id.ProtoMax >= wire.ProtoPrograms, id.ProtoMax > 0
+}
+
+// KeepsSchedules is like KeepsRetries for what jobs.NeedsSchedules describes.
+func (v *peerView) KeepsSchedules() (keeps, said bool) {
+	id := v.identity()
+	return id.ProtoMax >= wire.ProtoSchedules, id.ProtoMax > 0
+}
+
+// ReadsTicketTerms is like KeepsRetries for tickets that carry the terms of their lease.
+func (v *peerView) ReadsTicketTerms() (reads, said bool) {
+	id := v.identity()
+	return id.ProtoMax >= wire.ProtoTicketTerms, id.ProtoMax > 0
+}
+
+// Skew returns the peer's clock minus this node's, as last seen.
+func (v *peerView) Skew() time.Duration {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.skew
+}
+
+// Connected reports whether the peer can be reached.
+func (v *peerView) Connected() bool {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.api != "" && (v.state.Fresh(now) || v.state.committing)
+}
+
+// PeerClock returns the time that the peer has just reported. It returns false while the peer is away.
+func (v *peerView) PeerClock() (_ time.Time, ok bool) {
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.clock, v.state.Fresh(now)
+}
+
+// Denies reports whether a job that this node does not have exists nowhere,
+// given the error of asking the peer: nil if the peer does not have it either.
+// Jobs submitted to the peer while the two are disconnected exist only there,
+// however complete this node's copy was before.
+func (v *peerView) Denies(asked error) bool {
+	if !v.pair.Paired() || asked == nil {
+		return true
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return jobs.Broken(jobs.RuleAskBeforeDenying) && v.state.complete
+}
+
+// Unasked explains why the peer is unreachable, with a hint.
+func (v *peerView) Unasked() string {
+	name := v.store.Reading().Peer
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	away := now.Sub(v.state.since)
+	switch {
+	case name == "" && v.refused == "":
+		return "the peer has never answered. Start it, or start this node without --join if there is no peer"
+	case v.refused != "":
+		return "the peer rejects this node: " + v.refused
+	case v.state.session >= SessionCatchup || away < longAway:
+		return fmt.Sprintf("node %s is not responding. Try again, or send the request to that node", name)
+	}
+	return fmt.Sprintf("node %s has not answered for %s. Send the request to that node, or restart it; if it is lost permanently, start an empty node with the same name", name, away.Round(time.Second))
+}
+
+// longAway is how long a peer is silent before only an operator can bring it back.
+const longAway = 30 * time.Second
+
+// Missing explains why the peer may have jobs that this node lacks, apart from
+// ordinary replication lag. It returns "" if there are no such jobs.
+func (v *peerView) Missing() string {
+	if !v.pair.Paired() {
+		return ""
+	}
+	r := v.store.Reading()
+	now := v.now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch {
+	case r.Peer == "":
+		return "the peer has never answered; its jobs are not listed"
+	case r.Amnesia || r.Cursor.Refilling():
+		return fmt.Sprintf("still catching up with node %s; some of its jobs are not listed yet", r.Peer)
+	case !v.state.Fresh(now) && !v.state.committing:
+		return fmt.Sprintf("node %s is down; jobs submitted to it since then are not listed", r.Peer)
+	}
+	return ""
 }

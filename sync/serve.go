@@ -2,6 +2,7 @@ package sync
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
@@ -255,48 +256,6 @@ func (a *answer) send(b []byte) error {
 	return a.rc.Flush()
 }
 
-// hasNews reports whether there is something for a request of the given age, and returns the
-// channel that is closed at the next news.
-func (o *outbound) hasNews(req wire.Request, age time.Duration) (bool, <-chan struct{}) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.wake == nil {
-		o.wake = make(chan struct{})
-	}
-	news := o.news
-	if age < leaseAge {
-		news = o.urgent
-	}
-	good := o.state.theirs == req.Cursor && req.Cursor.Boot != (jobs.ID{})
-	return !good || o.ackToken > o.ackedToken || req.Cursor.Refilling() || o.newsFor != req.Boot || news > req.Cursor.At, o.wake
-}
-
-// canAdvance reports whether the requester's cursor could advance, over its own rows.
-func (o *outbound) canAdvance(req wire.Request) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.tail.last > req.Cursor.At
-}
-
-// countRequest counts the peer's open requests.
-func (o *outbound) countRequest(n int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.state.openRequests += n
-	if n < 0 {
-		o.state.theirsAt = o.now()
-	}
-}
-
-// connectionLost records that the peer's connection ended during a reply.
-func (co *core) connectionLost() {
-	co.updateState(func(time.Time) {
-		if co.state.openRequests <= 1 { // otherwise the peer has sent another request
-			co.state.hasRequested = false
-		}
-	})
-}
-
 // stopping reports whether Stop was called.
 func (s *server) stopping() bool {
 	select {
@@ -324,4 +283,55 @@ func (s *server) serveFloor(w http.ResponseWriter, r *http.Request) {
 func writeBody(w http.ResponseWriter, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(body) // the peer may have disconnected
+}
+
+// peerCall is the body of a call, which embeds a caller.
+type peerCall interface{ identity() wire.Identity }
+
+// readCall decodes a call and checks the caller, or writes an error response and returns false.
+func readCall[In peerCall](s *server, w http.ResponseWriter, r *http.Request) (in In, ok bool) {
+	var refusal *wire.Refusal
+	if err := wire.DecodeBody(r.Body, &in); err != nil {
+		refusal = wire.Refusef(wire.RefusedMalformed, "%v", err)
+	} else {
+		refusal = s.checkCaller(r, in.identity())
+	}
+	if refusal != nil {
+		s.writeError(w, s.mon.refuse(refusal))
+	}
+	return in, refusal == nil
+}
+
+// serveCall reads a call and responds with the result of f.
+func serveCall[In peerCall](s *server, w http.ResponseWriter, r *http.Request, f func(context.Context, *In) (any, error)) {
+	in, ok := readCall[In](s, w, r)
+	if !ok {
+		return
+	}
+	out, err := f(r.Context(), &in)
+	if err != nil {
+		s.writeError(w, err)
+		return
+	}
+	body, err := json.Marshal(out)
+	if err != nil {
+		s.writeError(w, err)
+		return
+	}
+	writeBody(w, body)
+}
+
+// checkCaller refuses a call that is not the peer's.
+func (s *server) checkCaller(r *http.Request, id wire.Identity) *wire.Refusal {
+	no := checkCertificate(r, id.Node)
+	if no == nil {
+		no = s.pair.checkIdentity(id)
+	}
+	if no == nil {
+		no = s.peer.rejectTwin(id)
+	}
+	if no == nil && s.store.Reading().Peer != id.Node { // only a request for the feed introduces a peer
+		no = wire.Refusef(wire.RefusedStranger, "node %s is not the peer of %s", id.Node, s.pair.me.Node)
+	}
+	return no
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/sync/wire"
@@ -179,30 +178,4 @@ func (co *core) recordHello(ctx context.Context, h *wire.Hello) error {
 	co.state.update(now, co.out.head())
 	co.logSession(was)
 	return nil
-}
-
-// recordHeartbeat records a heartbeat of the peer.
-func (v *peerView) recordHeartbeat(h wire.Heartbeat) {
-	now := v.now()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.state.Heard(now, true)
-	v.markPeerActive(now)
-	v.head, v.skew, v.clock = h.Head, h.Now.Sub(now), h.Now
-	v.heads.note(now, h.Head)
-	v.recordLoad(now, h.Load, true)
-}
-
-// recordLoad records how busy the peer is. The peer's scheduler data stays until replaced, or until
-// the peer restarts.
-func (v *peerView) recordLoad(now time.Time, l Load, same bool) {
-	switch {
-	case l.Fleet != nil:
-		v.fleetAt = now
-	case same:
-		l.Fleet = v.load.Fleet
-	default:
-		v.fleetAt = time.Time{}
-	}
-	v.load, v.loadAt = l, now
 }
