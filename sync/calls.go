@@ -85,7 +85,10 @@ func onWire(v jobs.View, now time.Time) foundJob {
 func (f foundJob) view(now time.Time) (jobs.View, error) {
 	row, err := wire.DecodeRow(f.Row)
 	v := row.View(now)
-	v.Leased, v.Done, v.Rate, v.Worker = f.Leased, f.Done, f.Rate, f.Worker
+	v.Leased = f.Leased
+	v.Done = f.Done
+	v.Rate = f.Rate
+	v.Worker = f.Worker
 	return v, err
 }
 

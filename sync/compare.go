@@ -178,7 +178,9 @@ func (rp *repairer) compareDue(now time.Time, age time.Duration, r jobs.Reading)
 	if rp.due.Sub(now) > max(rp.interval, age, compareRetry) { // the clock was set back
 		rp.due = now
 	}
-	if (rp.walk == nil || rp.walk.began.IsZero()) && (now.Before(rp.due) || !old) { // none, or one that is paused
+	isRunning := rp.walk != nil && !rp.walk.began.IsZero() // and not paused
+	isDue := old && !now.Before(rp.due)
+	if !isRunning && !isDue {
 		return nil
 	}
 	if rp.walk == nil {
@@ -223,7 +225,9 @@ func (rp *repairer) compared(ctx context.Context, w *comparison, ended bool, err
 		rp.due = now.Add(min(rp.interval, compareRetry))
 		return fmt.Errorf("compare rows: %w", err)
 	case ended:
-		rp.last, rp.walk, rp.differs = w.status, nil, w.differs
+		rp.last = w.status
+		rp.walk = nil
+		rp.differs = w.differs
 		rp.due = now.Add(rp.interval)
 		if s := w.status; s.Differed > 0 {
 			rp.mon.log.Warn("the two nodes held different rows", "ranges", s.Differed, "rows", s.Repaired, "alarms", s.Alarms)

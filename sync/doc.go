@@ -58,13 +58,27 @@
 //     runs lost a row permanently; without the boot in the echo rule 3,839 of 4,000 failed.
 //   - Gossip for acknowledgments: a datagram may arrive late, twice or never.
 //
-// # Files
+// # Parts
 //
-// The core is synchronous, takes time as an argument and has no goroutine: state.go,
-// wait.go, floor.go, and the engine: engine.go, answer.go (requests of the peer), take.go
-// (its replies), stale.go (replies that cannot be stored), twin.go (two nodes with one name).
-// The simulator (node/internal/tools/sim) drives it.
-// Around it are follow.go and serve.go (HTTP), events.go (gossip and the engine), calls.go
-// and consume.go (calls to the peer), repair.go (comparing) and run.go (the loops).
+// Engine connects the parts and runs their loops (run.go). Three parts share one mutex and the state of
+// the session (state.go). They start no goroutine, so the simulator (node/internal/tools/sim) can drive them:
+//
+//	core      the protocol: answer.go, take.go, effects.go, floor.go, stale.go
+//	outbound  this node's rows until the peer confirms them: tail.go, wait.go, ack.go
+//	peerView  what is known about the peer; twin.go handles two nodes with one name
+//
+// The others never take that mutex themselves:
+//
+//	pairing           which node may be the peer
+//	monitor           counters and rate-limited warnings
+//	transport         HTTP requests to the peer
+//	follower          the core's requests: follow.go
+//	server            the routes below /peer/: serve.go
+//	client            the node's calls to the peer: calls.go, consume.go, dispatch.go, query.go
+//	gossiper          membership, hints and copies of rows: events.go
+//	blobFetcher       inputs and outputs: blobs.go, inputcache.go
+//	repairer          comparing and repairing rows: compare.go, repair.go, summary.go
+//	quarantineSharer  quarantined workers: quarantine.go
+//
 // Package wire has the messages and their encoding; package gossip runs memberlist.
 package sync

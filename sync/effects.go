@@ -52,7 +52,10 @@ func (co *core) queueEffects(rows []jobs.Row) {
 	}
 	for i := range rows {
 		r := &rows[i]
-		if len(r.Contents()) > 0 && (!co.blobs.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold)) {
+		if len(r.Contents()) == 0 {
+			continue
+		}
+		if !co.blobs.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
 			co.effects.list = append(co.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
 		}
 	}

@@ -166,7 +166,8 @@ func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 	defer o.mu.Unlock()
 	for i := range changed {
 		c := &changed[i]
-		if c.Via != (jobs.ID{}) && c.Via == peer || len(c.Job.Rungs) > wire.MaxPacket || c.Job.Kind != "" {
+		isEcho := c.Via != (jobs.ID{}) && c.Via == peer
+		if isEcho || len(c.Job.Rungs) > wire.MaxPacket || c.Job.Kind != "" {
 			continue
 		}
 		if _, ok := o.rows[c.Job.ID]; !ok {

@@ -64,9 +64,10 @@ func (f *follower) follow(ctx context.Context) {
 			err := f.followOnce(ctx, addr)
 			if err == nil {
 				backoff = backoffMin
+				empty++
 				if f.store.Reading().Cursor != before || f.store.Head() != head || f.now().Sub(asked) >= stepInterval {
 					empty = 0
-				} else if empty++; empty > emptyReplies {
+				} else if empty > emptyReplies {
 					_ = ctxtime.Sleep(ctx, backoffMin)
 				}
 				continue
@@ -140,7 +141,7 @@ func (f *follower) followOnce(ctx context.Context, addr string) error {
 // requestFailed updates the state of the peer after a failed request.
 func (f *follower) requestFailed(addr string, err error) {
 	r, refused := errors.AsType[*wire.Refusal](err)
-	if !refused || r.Code != wire.RefusedSameNode && r.Code != wire.RefusedTwin { // no objection to the name of this node
+	if !refused || !slices.Contains([]string{wire.RefusedSameNode, wire.RefusedTwin}, r.Code) { // no objection to the name of this node
 		f.peer.passTwinCheck()
 	}
 	switch {
@@ -242,7 +243,8 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, heard func()) 
 				if len(reply.Rows) == cap(reply.Rows) { // append would grow it in many small steps
 					reply.Rows = slices.Grow(reply.Rows, max(3*len(reply.Rows), 16))
 				}
-				if reply.Rows = append(reply.Rows, row); len(reply.Rows) > maxReplyRows {
+				reply.Rows = append(reply.Rows, row)
+				if len(reply.Rows) > maxReplyRows {
 					err = fmt.Errorf("%w: more than %d rows", errGarbage, maxReplyRows)
 				}
 			}

@@ -80,7 +80,9 @@ func (co *core) uncachedJobs() int {
 // isComplete reports whether this node has caught up with the peer, including the inputs of failed jobs
 // after a start, so that an operator does not replace the disk with the only copy; mu is held.
 func (co *core) isComplete() bool {
-	hasCaughtUp := co.hasCaughtUp()
-	co.isCacheFilled = co.isCacheFilled || hasCaughtUp && co.uncachedJobs() == 0
-	return hasCaughtUp && co.isCacheFilled
+	if !co.hasCaughtUp() {
+		return false
+	}
+	co.isCacheFilled = co.isCacheFilled || co.uncachedJobs() == 0
+	return co.isCacheFilled
 }

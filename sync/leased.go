@@ -54,7 +54,8 @@ func (cl *client) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limi
 	}
 	p := LeasedPage{Jobs: make([]jobs.View, len(r.Jobs)), Until: r.Until, More: r.More}
 	for i, f := range r.Jobs {
-		if p.Jobs[i], err = f.view(cl.now()); err != nil {
+		p.Jobs[i], err = f.view(cl.now())
+		if err != nil {
 			return LeasedPage{}, fmt.Errorf("%w: %w", ErrNoPeer, err)
 		}
 	}

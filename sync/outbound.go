@@ -35,7 +35,9 @@ type outbound struct {
 func (o *outbound) confirm(now time.Time, req *wire.Request, good jobs.Cursor) {
 	o.peerParkedFrom = req.ParkedFrom
 	if o.newsFor != req.Boot { // a restarted peer may lack the rows that came from its previous boot
-		o.newsFor, o.news, o.urgent = req.Boot, o.tail.last, o.tail.last
+		o.newsFor = req.Boot
+		o.news = o.tail.last
+		o.urgent = o.tail.last
 	}
 	if req.AckTokenBoot == o.pair.me.Boot {
 		o.ackedToken = req.AckToken

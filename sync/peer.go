@@ -81,7 +81,8 @@ func (co *core) snapshot() Peer {
 			Strangers: c.strays.Load(), CopiesIn: c.copiesIn.Load(), CopiesOut: c.copiesOut.Load(), CopiesDropped: c.copiesDropped.Load(),
 			FloorRounds: c.floorRounds.Load(), Stolen: c.stolen.Load(), Resets: c.resets.Load()},
 	}
-	if p.Parked, p.ParkedFor = co.parkedFor(); p.Parked > 0 {
+	p.Parked, p.ParkedFor = co.parkedFor()
+	if p.Parked > 0 {
 		p.ParkedWhy = co.peer.fetchErr
 	}
 	if co.out.newsFor == co.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= co.out.news { // the peer's unread rows came from the peer

@@ -65,7 +65,8 @@ func (v *peerView) recordRefusal(r *wire.Refusal) {
 func (v *peerView) recordFetch(err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.fetchErr = ""; err != nil {
+	v.fetchErr = ""
+	if err != nil {
 		v.fetchErr = clipText(err.Error())
 	}
 }
@@ -87,7 +88,10 @@ func (v *peerView) recordMember(m gossip.Member) {
 
 // setPeerAddr records the peer's new addresses; mu is held.
 func (v *peerView) setPeerAddr(m *gossip.Member) {
-	v.api, v.gossip, v.name, v.addrStored = m.API, m.Gossip, m.Node, false
+	v.api = m.API
+	v.gossip = m.Gossip
+	v.name = m.Node
+	v.addrStored = false
 	v.twins.movedTo = nil
 }
 
@@ -147,13 +151,15 @@ func (v *peerView) recordHeartbeat(h wire.Heartbeat) {
 	defer v.mu.Unlock()
 	v.state.Heard(now, true)
 	v.markPeerActive(now)
-	v.head, v.skew, v.clock = h.Head, h.Now.Sub(now), h.Now
+	v.head = h.Head
+	v.skew = h.Now.Sub(now)
+	v.clock = h.Now
 	v.heads.note(now, h.Head)
 	v.recordLoad(now, h.Load, true)
 }
 
 // recordLoad records how busy the peer is. The peer's scheduler data stays until replaced, or until
-// the peer restarts.
+// the peer restarts; mu is held.
 func (v *peerView) recordLoad(now time.Time, l Load, same bool) {
 	switch {
 	case l.Fleet != nil:
@@ -223,7 +229,8 @@ func (v *peerView) Connected() bool {
 	now := v.now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.api != "" && (v.state.Fresh(now) || v.state.committing)
+	isAlive := v.state.Fresh(now) || v.state.committing
+	return v.api != "" && isAlive
 }
 
 // PeerClock returns the time that the peer has just reported. It returns false while the peer is away.

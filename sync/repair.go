@@ -88,7 +88,9 @@ func (w *comparison) full() bool { return w.repairs >= maxRepairs }
 
 // ask sends a call to the peer.
 func (w *comparison) ask(ctx context.Context, call SummaryCall) (SummaryReply, error) {
-	call.caller, call.Schema, call.Age = w.rp.net.caller, w.rp.me.Schema, w.age.Microseconds()
+	call.caller = w.rp.net.caller
+	call.Schema = w.rp.me.Schema
+	call.Age = w.age.Microseconds()
 	mine, _ := w.rp.store.Floor()
 	w.floor = max(w.floor, wire.Micros(mine))
 	call.Floor = w.floor

@@ -196,7 +196,8 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 	for {
 		age := time.Since(parked)
 		news, wake := s.out.hasNews(req, age)
-		if last := age >= req.Wait || age >= echoAge && s.out.canAdvance(req); news || last || s.stopping() {
+		isEchoDue := age >= echoAge && s.out.canAdvance(req)
+		if news || isEchoDue || age >= req.Wait || s.stopping() {
 			reply, err := s.core.read(ctx, req)
 			if err != nil {
 				return err

@@ -145,7 +145,8 @@ func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryC
 	adopt := make([]jobs.Row, len(call.Adopt))
 	for i, payload := range call.Adopt {
 		var err error
-		if adopt[i], err = wire.DecodeRow(payload); err != nil {
+		adopt[i], err = wire.DecodeRow(payload)
+		if err != nil {
 			return rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err))
 		}
 	}
@@ -178,7 +179,8 @@ func digests(ctx context.Context, rows Comparer, bounds []int64, of jobs.Settled
 			return nil
 		}
 		reply.Digests = append(reply.Digests, wireDigest{d.Rows, uint32(d.Sum), uint32(d.Sum >> 32)})
-		if left -= int(d.Rows); left <= 0 {
+		left -= int(d.Rows)
+		if left <= 0 {
 			return nil
 		}
 	}
@@ -201,7 +203,8 @@ func readStandings(ctx context.Context, rows Comparer, ids []jobs.ID, of jobs.Se
 			s.Row.Ext = nil
 			out.Row = wire.AppendRowFields(nil, &s.Row)
 		}
-		if size += cmp.Or(len(out.Row), 64); size > lookBytes && i > 0 {
+		size += cmp.Or(len(out.Row), 64)
+		if size > lookBytes && i > 0 {
 			return nil
 		}
 		reply.Standing = append(reply.Standing, out)

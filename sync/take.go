@@ -44,7 +44,8 @@ func chunkOf(req wire.Request, reply *wire.Reply) (jobs.Chunk, error) {
 	if c.Reset {
 		base = jobs.Begin(h.Boot, h.LiveFrom, req.Cursor)
 	}
-	if end.At < base.At || end.At > end.SeenHead || end.BackAt < base.BackAt || base.Refilling() && end.BackAt > base.BackTo {
+	isPastBackfill := base.Refilling() && end.BackAt > base.BackTo
+	if end.At < base.At || end.At > end.SeenHead || end.BackAt < base.BackAt || isPastBackfill {
 		return jobs.Chunk{}, fmt.Errorf("%w: its cursor goes from %+v to %+v", errGarbage, base, end)
 	}
 	if !base.Refilling() {
@@ -171,7 +172,10 @@ func (co *core) recordHello(ctx context.Context, h *wire.Hello) error {
 	if !same {
 		co.peer.heads = newMarks()
 	}
-	co.peer.hello, co.peer.head, co.peer.clock, co.peer.refused = *h, h.Head, h.Now, ""
+	co.peer.hello = *h
+	co.peer.head = h.Head
+	co.peer.clock = h.Now
+	co.peer.refused = ""
 	co.peer.heads.note(now, h.Head)
 	co.peer.recordLoad(now, h.Load, same)
 	co.state.peerComplete = h.Complete

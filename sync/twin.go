@@ -42,7 +42,9 @@ type twins struct {
 }
 
 func (t *twins) init(hasPeer bool) {
-	t.rejectedSince, t.confirmed, t.excluded = map[jobs.ID]time.Time{}, map[jobs.ID]bool{}, make(chan struct{})
+	t.rejectedSince = map[jobs.ID]time.Time{}
+	t.confirmed = map[jobs.ID]bool{}
+	t.excluded = make(chan struct{})
 	if hasPeer {
 		t.undecided = make(chan struct{})
 	}

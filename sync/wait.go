@@ -47,10 +47,13 @@ func (o *outbound) Expect(ids []jobs.ID) *Wait {
 	w := &Wait{}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if w.reason = o.reason(); w.reason != "" {
+	w.reason = o.reason()
+	if w.reason != "" {
 		return w
 	}
-	w.done, w.left, w.items = make(chan struct{}), len(ids), make([]waiter, len(ids))
+	w.done = make(chan struct{})
+	w.left = len(ids)
+	w.items = make([]waiter, len(ids))
 	for i, id := range ids {
 		it := &w.items[i]
 		*it = waiter{w: w, id: id, at: -1, next: o.waiters.byID[id]}
@@ -119,7 +122,9 @@ func (o *outbound) SetLSeq(w *Wait, i int, at jobs.LSeq) {
 	defer o.mu.Unlock()
 	it := &w.items[i]
 	if it.ended || it.lseq >= at {
-		it.both = it.both && (it.lseq >= at || it.bytes == 0) // else a renewal was confirmed, before this write
+		if it.lseq < at && it.bytes != 0 { // a renewal was confirmed, before this write
+			it.both = false
+		}
 		return
 	}
 	if jobs.Broken(jobs.RuleCoveredRow) {
@@ -291,7 +296,8 @@ func (ws *waiters) end(it *waiter, both bool) {
 			}
 		}
 	}
-	if it.w.left--; it.w.left == 0 {
+	it.w.left--
+	if it.w.left == 0 {
 		close(it.w.done)
 	}
 }
