@@ -70,9 +70,6 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 		}
 	}
 	isProgramJob := func(r jobs.Row) bool { return r.Job.Kind != "" }
-	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < wire.ProtoPrograms {
-		c.Rows = slices.DeleteFunc(c.Rows, isProgramJob)
-	}
 	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first program job arrived during the wait
 		return wire.Reply{}, co.mon.refuse(co.pair.tooOld(req.Identity))
 	}
@@ -96,9 +93,6 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 		co.mon.count.resets.Add(1)
 	}
 	r.End.AckToken = co.out.ackToken
-	if jobs.Broken(jobs.RuleConfirmedWhenAsked) {
-		co.out.release(c.Next)
-	}
 	co.mu.Unlock()
 	return r, nil
 }
@@ -116,9 +110,6 @@ func (co *core) readTail(q jobs.FeedQuery) (jobs.Chunk, bool) {
 // suppress returns the mark of the rows that came from a node and are not sent back. The mark is the
 // node's boot, since a restarted node may have lost the rows.
 func suppress(id wire.Identity) jobs.ID {
-	if jobs.Broken(jobs.RuleViaBoot) {
-		return jobs.KeyID("", "", id.Node)
-	}
 	return id.Boot
 }
 

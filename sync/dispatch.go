@@ -67,7 +67,7 @@ func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 // Admit returns the released permits to the peer, and asks it for the wanted ones. If the peer does not
 // respond, or would decide from a stale copy, all are admitted.
 func (cl *client) Admit(ctx context.Context, wanted, released []jobs.Permit) []jobs.Admission {
-	if len(wanted)+len(released) > 0 && cl.peer.Connected() && !cl.isPeerSilentlyStale() && !jobs.Broken(jobs.RulePermitAtPeer) {
+	if len(wanted)+len(released) > 0 && cl.peer.Connected() && !cl.isPeerSilentlyStale() {
 		var admissions []jobs.Admission
 		err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{cl.net.caller, wanted, released}, &admissions)
 		if err == nil && len(admissions) == len(wanted) {
@@ -80,7 +80,7 @@ func (cl *client) Admit(ctx context.Context, wanted, released []jobs.Permit) []j
 // Claim reports which claims the peer grants, or nil if this node is the arbiter or the peer does not
 // respond.
 func (cl *client) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
-	if len(claims) == 0 || !cl.peer.Connected() || cl.pair.IsArbiter() || jobs.Broken(jobs.RuleClaimAtPeer) { // Broken is true only in mutation tests
+	if len(claims) == 0 || !cl.peer.Connected() || cl.pair.IsArbiter() {
 		return nil
 	}
 	if err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{cl.net.caller, claims}, &first); err != nil || len(first) != len(claims) {

@@ -14,7 +14,7 @@ import (
 // blobs, have arrived. The feed cursor confirms only that rows were read, so each request for the feed
 // also lists "effects": acknowledgements of the rows with blobs that the sender has applied. A lost
 // list is sent again. If a crash loses the list, the waiting write is acknowledged as stored on one
-// disk. A feed is a node's stream of changed rows. jobs.Broken is true only in mutation tests.
+// disk. A feed is a node's stream of changed rows.
 // An ack token is a counter that the peer echoes, proving that the peer's request is newer than a write.
 // Rank orders a job's states: open, failed, cancelled, completed.
 
@@ -55,7 +55,7 @@ func (co *core) queueEffects(rows []jobs.Row) {
 		if len(r.Contents()) == 0 {
 			continue
 		}
-		if !co.blobs.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
+		if !co.blobs.Parked(r.Job.ID) {
 			co.effects.list = append(co.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
 		}
 	}
@@ -64,7 +64,7 @@ func (co *core) queueEffects(rows []jobs.Row) {
 // withoutParked omits the jobs for which a later version has been parked since. The peer would
 // mistake the effect for a confirmation of the later version.
 func (co *core) withoutParked(list []jobs.Effect) []jobs.Effect {
-	if !co.parking().Any() || jobs.Broken(jobs.RuleEffectStillTrue) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
+	if !co.parking().Any() {
 		return list
 	}
 	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return co.blobs.Parked(f.ID) })
@@ -89,7 +89,7 @@ func (co *core) HasCaughtUp() bool {
 
 func (co *core) hasCaughtUp() bool {
 	p := co.parking()
-	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
+	if !p.Any() {
 		return co.state.complete
 	}
 	lostFile := co.store.Reading().Cursor == jobs.Cursor{}            // a lost blob file has reset the cursor
@@ -154,7 +154,7 @@ func (o *outbound) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
 	for _, f := range list {
 		for it := o.waiters.byID[f.ID]; it != nil; {
 			next := it.next
-			read := c.Covers(it.lseq) || jobs.Broken(jobs.RuleEffectAfterRow)
+			read := c.Covers(it.lseq)
 			if it.hasBlobs && read && it.rank <= f.Rank && it.ackToken <= o.ackedToken {
 				o.state.timeouts = 0
 				o.waiters.end(it, true)

@@ -199,7 +199,7 @@ func (o *outbox) take(n int) []jobs.Row {
 
 // gossipNews sends news to the peer by gossip, while it does not read the feed.
 func (g *gossiper) gossipNews(changed []jobs.Changed) {
-	if g.agent == nil || jobs.Broken("gossip") {
+	if g.agent == nil {
 		return
 	}
 	load := g.host.Load()

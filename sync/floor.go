@@ -129,13 +129,10 @@ func (co *core) isCheckingObsoleteRows() bool {
 // RaiseAlone raises the floor of a node that has no peer. With one, the floor
 // does not rise while the two are out of sync.
 func (co *core) RaiseAlone(ctx context.Context) error {
-	if co.pair.Paired() && !jobs.Broken(jobs.RuleFloor) && !jobs.Broken(jobs.RuleFloorAgreed) {
+	if co.pair.Paired() {
 		return nil
 	}
 	t, _, err := co.store.Promise(ctx, co.now().Add(-co.retention))
-	if jobs.Broken(jobs.RuleFloor) || jobs.Broken(jobs.RuleFloorAgreed) {
-		t = co.now().Add(-co.retention)
-	}
 	if err == nil {
 		err = co.store.Raise(ctx, t)
 	}

@@ -175,7 +175,7 @@ func (o *outbound) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
 	d := o.Replicated(l)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if from := o.peerParkedFrom; d.Both && from > 0 && l >= from && !jobs.Broken(jobs.RuleParkedIsNotBoth) {
+	if from := o.peerParkedFrom; d.Both && from > 0 && l >= from {
 		return jobs.Durability{Reason: reasonContent}
 	}
 	return d

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 
-	"workmanager/jobs"
 	"workmanager/sync/wire"
 )
 
@@ -54,7 +53,7 @@ func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
 
 // lacksPrograms reports whether a node's release predates program jobs.
 func lacksPrograms(id wire.Identity) bool {
-	return id.ProtoMax < wire.ProtoPrograms && !jobs.Broken(jobs.RuleOlderGetsNone) && !jobs.Broken(jobs.RuleOlderIsRefused)
+	return id.ProtoMax < wire.ProtoPrograms
 }
 
 // tooOld refuses a node that would mistake program jobs for hash jobs.

@@ -246,12 +246,7 @@ func (v *peerView) PeerClock() (_ time.Time, ok bool) {
 // Jobs submitted to the peer while the two are disconnected exist only there,
 // however complete this node's copy was before.
 func (v *peerView) Denies(asked error) bool {
-	if !v.pair.Paired() || asked == nil {
-		return true
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return jobs.Broken(jobs.RuleAskBeforeDenying) && v.state.complete
+	return !v.pair.Paired() || asked == nil
 }
 
 // Unasked explains why the peer is unreachable, with a hint.

@@ -72,13 +72,6 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 	co.state.committing = true
 	co.intake.startedAt = startedAt
 	co.mu.Unlock()
-	if jobs.Broken(jobs.RuleRowsBeforeCursor) && len(c.Rows) > 1 {
-		first := c
-		first.Rows, c.Rows = c.Rows[:1], c.Rows[1:]
-		if _, err := co.store.Receive(ctx, first); err != nil {
-			return err
-		}
-	}
 	_, current := co.store.Reading().Take(c) // a late chunk may be outdated
 	changed, err := co.store.Receive(ctx, c)
 	now := co.now()
@@ -125,27 +118,10 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 // and advance no cursor.
 func (co *core) TakeCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) error {
 	changed, ignored, err := co.store.ReceiveCopies(ctx, boot, rows)
-	co.mu.Lock()
 	co.mon.count.copiesIn.Add(int64(len(rows) - ignored))
 	co.mon.count.copiesDropped.Add(int64(ignored))
-	if jobs.Broken(jobs.RuleCopyConfirmsNothing) {
-		for i := range rows {
-			for it := co.out.waiters.byID[rows[i].Job.ID]; it != nil; it = co.out.waiters.byID[rows[i].Job.ID] {
-				co.out.waiters.end(it, true)
-			}
-		}
-	}
-	co.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("store copies: %w", err)
-	}
-	if r := co.store.Reading(); jobs.Broken(jobs.RuleCopyMovesNothing) && ignored == 0 {
-		c := jobs.Chunk{Peer: r.Peer, From: r.Cursor, Boot: boot, Next: r.Cursor, Rows: rows[:1]}
-		c.Next.At = max(c.Next.At, rows[len(rows)-1].LSeq)
-		c.Next.SeenHead = max(c.Next.SeenHead, c.Next.At)
-		if _, err := co.store.Receive(ctx, c); err != nil {
-			return err
-		}
 	}
 	if len(changed) > 0 {
 		co.host.Arrived(changed)

@@ -10,7 +10,7 @@ import (
 // A write waits for the peer to confirm its rows, by job ID. The wait is registered before the commit,
 // since the peer may confirm before COMMIT returns. When a row gets a new lseq (position in the
 // replication feed) the wait follows: otherwise the peer's cursor would pass a number that the row no
-// longer has. jobs.Broken is true only in mutation tests.
+// longer has.
 
 // Wait is a write's pending confirmation from the peer. See Engine.Expect.
 type Wait struct {
@@ -82,9 +82,6 @@ func (o *outbound) Stamped(changed []jobs.Changed) {
 	}
 	for i := range changed {
 		for it := o.waiters.byID[changed[i].Job.ID]; it != nil; it = it.next {
-			if it.lseq > 0 && jobs.Broken(jobs.RuleWaitFollowsRow) {
-				continue
-			}
 			o.setRequired(it, &changed[i])
 			o.waiters.move(it, changed[i].LSeq)
 		}
@@ -100,7 +97,7 @@ func (o *outbound) setRequired(it *waiter, c *jobs.Changed) {
 		it.bytes += content.Size
 	}
 	theirs := c.Via != (jobs.ID{}) && c.Via == o.newsFor // already applied at the peer, so not sent back
-	it.hasBlobs = it.bytes > 0 && !theirs && !jobs.Broken(jobs.RuleEffectIsTold)
+	it.hasBlobs = it.bytes > 0 && !theirs
 	if it.bytes > 0 {
 		it.ackToken = o.issueToken()
 	}
@@ -125,10 +122,6 @@ func (o *outbound) SetLSeq(w *Wait, i int, at jobs.LSeq) {
 		if it.lseq < at && it.bytes != 0 { // a renewal was confirmed, before this write
 			it.both = false
 		}
-		return
-	}
-	if jobs.Broken(jobs.RuleCoveredRow) {
-		o.waiters.end(it, true)
 		return
 	}
 	o.waiters.move(it, at)
@@ -219,9 +212,6 @@ func (o *outbound) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
 			out[i].Reason = reason
 			if reason == reasonTimeout && o.isAwaitingBlobs(it) {
 				out[i].Reason = reasonContent
-			}
-			if reason == reasonTimeout && jobs.Broken(jobs.RuleTimeoutIsLocal) {
-				out[i].Reason = "" // an error
 			}
 		}
 	}

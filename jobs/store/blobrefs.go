@@ -15,7 +15,6 @@ import (
 // Blobs (inputs, attached files and outputs) are reference-counted. Each row of the SQL table "names"
 // is a reference from a job to a blob. Attached files up to content.SmallBytes are stored inline in the
 // table "contents"; larger blobs are files. Small inputs and outputs have no reference: see smallblobs.go.
-// jobs.Broken is true only in mutation tests.
 
 // role is the reason why a job references a blob. The values are stored in names.role.
 type role int
@@ -215,9 +214,6 @@ func (w *refWriter) drop(t *taskRow, sum []byte, as role) error {
 	if err != nil {
 		return err
 	}
-	if jobs.Broken(jobs.RuleRowThenUnlink) || jobs.Broken(jobs.RuleSharedStays) && w.rows.purging {
-		w.unlinkEarly(jobs.Content{Sum: jobs.Value(sum)})
-	}
 	if has, err := w.owns(t.owner, sum); err != nil || has {
 		return err
 	}
@@ -354,7 +350,7 @@ func (w *refWriter) commit() {
 	}
 	var files []jobs.Value
 	for _, c := range w.unreferenced {
-		if c.Size > content.SmallBytes && !(jobs.Broken(jobs.RuleUnlinkThenConfirm) && w.rows.purging) {
+		if c.Size > content.SmallBytes {
 			files = append(files, c.Sum)
 		}
 	}

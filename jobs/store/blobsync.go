@@ -15,7 +15,7 @@ import (
 
 // This file fetches and serves blobs (job inputs and outputs). A version of a job from the peer is
 // parked (stored, but not applied) until all its blobs are on this node. Rows older than the floor, the
-// retention limit, are dropped. jobs.Broken is true only in mutation tests.
+// retention limit, are dropped.
 
 // Parked reports whether a job has a parked version.
 func (s *Replica) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
@@ -102,18 +102,15 @@ func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, er
 func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var held *content.Held
 	if o.Body != nil {
-		defer o.Body.Close()                                                       //nolint:errcheck // read-only
-		if !s.parked.isReferenced(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // no longer needed
+		defer o.Body.Close()                  //nolint:errcheck // read-only
+		if !s.parked.isReferenced(want.Sum) { // no longer needed
 			return nil, nil
 		}
 		if held, err = s.blobs.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
 			return nil, err
 		}
 		defer held.Release()
-		if jobs.Broken(jobs.RuleOnlyWanted) {
-			held.Named()
-		}
-		if held.Sum != want.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
+		if held.Sum != want.Sum {
 			return nil, fmt.Errorf("copy a blob from the peer: %w", content.ErrDamaged)
 		}
 	}
@@ -153,14 +150,14 @@ func (w *parkedWriter) blobArrived(h *content.Held) error {
 // applyOfferedRow handles a response to a blob request that carries the peer's row, or nil, instead of
 // the blob.
 func (w *mergeWriter) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
-	if !w.parked.has(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
+	if !w.parked.has(want.ID) {
 		return nil
 	}
 	p, boot, err := w.parked.version(want.ID)
-	if err != nil || (boot != want.Boot || p.LSeq != want.LSeq) && !jobs.Broken(jobs.RuleLateAnswer) { // the request was for another version
+	if err != nil || boot != want.Boot || p.LSeq != want.LSeq { // the request was for another version
 		return err
 	}
-	if in != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
+	if in != nil {
 		floor, _ := w.retention.Floor()
 		return w.receiveTask(*in, boot, floor)
 	}
@@ -175,7 +172,7 @@ func (w *mergeWriter) abandonVersion(p *jobs.Row, boot jobs.ID) error {
 	}
 	_, current, err := w.currentRow(p.Job.ID)
 	floor, _ := w.retention.Floor()
-	if err != nil || current != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
+	if err != nil || current != nil || p.Job.Ended() && p.Job.Key().Before(floor) {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.rows.stamp()), Brief: p.Brief.With(0, "")}

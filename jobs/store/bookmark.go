@@ -66,7 +66,7 @@ func (b Bookmark) peerPlace(last jobs.RSeq, pairAt PairFunc) (place, error) {
 		return place{}, err
 	case pair.boot == b.peer.boot:
 		return place{boot, max(pair.n, b.peer.n)}, nil
-	case b.peer == place{} || jobs.Broken(jobs.RulePeerPlaceKept):
+	case b.peer == place{}:
 		return pair, nil
 	case pair == place{}:
 		return b.peer, nil

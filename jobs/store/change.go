@@ -80,9 +80,7 @@ func (w *jobWriter) replaced(was *jobs.Job, r *row, copied bool) error {
 	w.rows.changed = append(w.rows.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
 	if r.via == (jobs.ID{}) {
 		delete(w.tasks.unreplicated, r.n)
-		if !jobs.Broken(jobs.RuleLookAgain) {
-			w.parked.markForRecheck(now.ID)
-		}
+		w.parked.markForRecheck(now.ID)
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	}
 	c.More = c.More || back < at.BackTo
 	c.Next = at.Advance(s.boot, head, to, back)
-	c.RCov, c.HasRCov = rhead, !c.More || jobs.Broken(jobs.RuleResultsCovered)
+	c.RCov, c.HasRCov = rhead, !c.More
 	return c, nil
 }
 

@@ -28,7 +28,7 @@ func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 		return fmt.Errorf("list referenced blobs: %w", err)
 	}
 	for _, sum := range sums {
-		if onDisk[jobs.Value(sum)] || jobs.Broken(jobs.RuleCompareAtStart) { // Broken is true only in mutation tests
+		if onDisk[jobs.Value(sum)] {
 			continue
 		}
 		if err := s.handleLostBlob(ctx, jobs.Value(sum), 0, false); err != nil {

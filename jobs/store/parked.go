@@ -21,13 +21,12 @@ import (
 // the floor. jobs.Receive merges two rows: Ignored means dropped by retention, Changed that the merge adds something,
 // and Echo that the result equals the peer's row. A task is a program job's attempts and blob hashes, stored under
 // the row number n. Job.Missing means that the input is lost; V1 is the hash of the command and inputs.
-// jobs.Broken is true only in mutation tests, where node/internal/tools/sim shows why each rule is needed.
 
 // receiveTask merges a version from the peer's feed. If a blob of the merged row is missing, the
 // version is parked and the current row stays.
 func (w *mergeWriter) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	old, current, err := w.currentRow(in.Job.ID)
-	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.parked.has(in.Job.ID) {
+	if err != nil {
 		return err
 	}
 	a := jobs.ReceiveAt(current, in, floor, w.rows.stamp)
@@ -36,7 +35,7 @@ func (w *mergeWriter) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) er
 		if err != nil {
 			return err
 		}
-		if missing != nil && !jobs.Broken(jobs.RuleContentFirst) {
+		if missing != nil {
 			return w.park(old, current, in, boot, *missing)
 		}
 	}
@@ -58,7 +57,7 @@ func (w *mergeWriter) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) er
 
 // receiveTasks is receiveTask for consecutive versions of program jobs.
 func (w *mergeWriter) receiveTasks(versions []jobs.Row, boot jobs.ID, floor time.Time) error {
-	if !w.isCurrentChunk && !jobs.Broken(jobs.RuleLateParksNothing) { // a late chunk must not replace a newer parked version
+	if !w.isCurrentChunk { // a late chunk must not replace a newer parked version
 		return nil
 	}
 	for len(versions) > 0 {
@@ -179,10 +178,7 @@ func (w *mergeWriter) park(old row, current *jobs.Row, in jobs.Row, boot jobs.ID
 		return err
 	}
 	w.parked.set(&in, boot, missing)
-	if jobs.Broken(jobs.RuleParkedFreesNone) && current != nil {
-		w.refs.unlinkEarly(current.Contents()...)
-	}
-	if current == nil || !old.job.GCAfter.Before(in.Job.Key()) || jobs.Broken(jobs.RuleDroppedTogether) {
+	if current == nil || !old.job.GCAfter.Before(in.Job.Key()) {
 		return nil
 	}
 	now := row{job: old.job, n: old.n, ext: old.ext} // retention must drop the row and the version together
@@ -373,9 +369,7 @@ func (w *mergeWriter) parkOwn(n int64, sum jobs.Value) (bool, error) {
 		return false, err
 	}
 	reading := w.peer.reading // reread the peer's feed, which may have a newer version
-	if !jobs.Broken(jobs.RuleReadAnew) {
-		reading.Cursor = jobs.Cursor{}
-	}
+	reading.Cursor = jobs.Cursor{}
 	return true, w.peer.save(reading)
 }
 
@@ -396,7 +390,7 @@ func (w *parkedWriter) load(ctx context.Context) error {
 	w.changes, w.recheck = map[jobs.ID]*parkedInfo{}, map[jobs.ID]bool{}
 	err := sqlrows.Each(ctx, w.db.conn.QueryContext, "SELECT boot, row FROM parked", func(from scanner) error {
 		r, boot, err := scanParked(from)
-		if err == nil && !jobs.Broken(jobs.RuleParkedIsDurable) {
+		if err == nil {
 			w.set(&r, boot, jobs.Content{})
 		}
 		return err

@@ -79,9 +79,6 @@ func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 	slices.SortFunc(fresh, func(a, b *parkedInfo) int { return cmp.Or(cmp.Compare(a.LSeq, b.LSeq), compareIDs(a.ID, b.ID)) })
 	for _, l := range fresh {
 		j := p.of[l.ID]
-		if j != nil && jobs.Broken(jobs.RuleParkedSince) { // Broken is true only in mutation tests
-			j.first.Oldest = p.next
-		}
 		if j == nil {
 			j = &parkedJob{first: jobs.Parking{Oldest: p.next, Since: now, Boot: l.Boot, From: l.LSeq}}
 			p.next++

@@ -188,7 +188,7 @@ func (w *mergeWriter) advance(c jobs.Chunk) error {
 		w.peer.reading = r
 		return nil
 	}
-	if err := w.peer.save(r); err != nil || !c.HasRCov || w.parked.hasResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that switches nodes would skip parked results
+	if err := w.peer.save(r); err != nil || !c.HasRCov || w.parked.hasResults() { // a client that switches nodes would skip parked results
 		return err
 	}
 	return w.peer.recordPair(c.Boot, c.RCov, w.rows.rseq)
@@ -468,9 +468,6 @@ func (s *Replica) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.R
 		floor, promise := s.Floor()
 		from := len(w.rows.changed)
 		for _, in := range rows {
-			if jobs.Broken(jobs.RuleCopyParksNothing) && in.Job.Kind != "" {
-				return w.merge.receiveTask(in, boot, floor)
-			}
 			if in.Job.Kind != "" { // gossip does not carry blobs
 				ignored++
 				continue

@@ -14,8 +14,6 @@
 // stored at the node with the smaller name wins.
 //
 // The package has no clock and starts no goroutines, so the simulator can run the same code.
-// jobs.Broken is always false, except in mutation tests, which disable a rule to prove that a test
-// fails.
 package pull
 
 import (
@@ -124,9 +122,6 @@ func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) 
 	a.Results, a.localHold, a.peerStart = held.Results, held.N, len(held.Results)
 	a.degrade(n.Peer.Unsynced())
 	a.fetchFromPeer(ctx, owner, top)
-	if jobs.Broken(jobs.RulePulledWhenWritten) {
-		_, _ = n.Store.MarkPulled(ctx, idsOf(a.Results))
-	}
 	if key != "" {
 		if err := a.commitKey(ctx, owner, key, held.Last); err != nil {
 			a.release(ctx)
@@ -225,9 +220,6 @@ func (a *Answer) storeKey(ctx context.Context, owner, key string, ids []jobs.ID,
 
 // sendKey sends the key's list to the peer. want requests the results as well.
 func (a *Answer) sendKey(ctx context.Context, owner, key string, ids []jobs.ID, want bool) peersync.PullReply {
-	if jobs.Broken(jobs.RuleKeyAtBoth) {
-		return peersync.PullReply{}
-	}
 	r, _ := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullNote, Owner: owner, Key: key, IDs: ids, Want: want})
 	return r
 }
