@@ -30,7 +30,7 @@ func copyResult(r, owner *journal.Record) {
 }
 
 // findOwner returns the record of another run that has the key of r, or nil.
-func (p *planner) findOwner(r *journal.Record) *journal.Record {
+func (p *Planner) findOwner(r *journal.Record) *journal.Record {
 	if p.cfg.Node != "" && p.cfg.Key != "" {
 		return p.ledger.siblings()[r.Key]
 	}
@@ -38,7 +38,7 @@ func (p *planner) findOwner(r *journal.Record) *journal.Record {
 }
 
 // avoidOtherContent gives a job under --key a new key if its own belongs to a record with other inputs.
-func (p *planner) avoidOtherContent(j *job, r *journal.Record, f rules.Facts, version []string) {
+func (p *Planner) avoidOtherContent(j *Job, r *journal.Record, f rules.Facts, version []string) {
 	owner := p.findOwner(r)
 	if owner == nil || !rules.HasOtherContent(f, owner) {
 		return
@@ -51,7 +51,7 @@ func (p *planner) avoidOtherContent(j *job, r *journal.Record, f rules.Facts, ve
 
 // findChangedVersion gives a new job under --key the key that another run chose for the same inputs after they
 // had changed there, if that key has a record.
-func (p *planner) findChangedVersion(j *job, r *journal.Record, f rules.Facts, version []string) {
+func (p *Planner) findChangedVersion(j *Job, r *journal.Record, f rules.Facts, version []string) {
 	f.Last = new(journal.Record)
 	changed := journal.Record{Generation: rules.NextGeneration(f)}
 	p.assignKey(j, &changed, version)
@@ -63,7 +63,7 @@ func (p *planner) findChangedVersion(j *job, r *journal.Record, f rules.Facts, v
 
 // findEarlierVersion chooses the key of a job whose inputs have changed under --key. They may have returned to
 // a content that has a result, unless the program writes its results itself: a later attempt has replaced those.
-func (p *planner) findEarlierVersion(j *job, r *journal.Record, f rules.Facts, version []string) {
+func (p *Planner) findEarlierVersion(j *Job, r *journal.Record, f rules.Facts, version []string) {
 	differs := func(owner *journal.Record) bool {
 		return rules.ChangedInput(f, owner) != "" || rules.HasOtherContent(f, owner)
 	}
@@ -77,7 +77,7 @@ func (p *planner) findEarlierVersion(j *job, r *journal.Record, f rules.Facts, v
 		if owner == nil || owner.State == journal.Purged {
 			return false
 		}
-		writesResults := owner.WroteTarget || len(j.returns) > 0
+		writesResults := owner.WroteTarget || len(j.Returns) > 0
 		return writesResults || differs(owner)
 	}
 	for isTaken(p.findOwner(r)) {
@@ -88,14 +88,14 @@ func (p *planner) findEarlierVersion(j *job, r *journal.Record, f rules.Facts, v
 
 // adopt gives a job the result that another run with the same --key, or an earlier release, has under the
 // job's ID. It returns errPlanAgain.
-func (p *planner) adopt(ctx context.Context, j *job, f rules.Facts, r, owner *journal.Record) (err error) {
+func (p *Planner) adopt(ctx context.Context, j *Job, f rules.Facts, r, owner *journal.Record) (err error) {
 	if rules.HasOtherContent(f, owner) { // the owner has finished since the key was chosen
 		return errPlanAgain
 	}
-	if r.Input, err = p.stamp(ctx, j, r.Input); err != nil {
+	if r.Input, err = p.Stamp(ctx, j, r.Input); err != nil {
 		return err
 	}
-	r.IsFile, r.Origin = j.IsFile || r.Input.Exists(), journal.Adopted
+	r.IsFile, r.Origin = j.Input.IsFile || r.Input.Exists(), journal.Adopted
 	copyResult(r, owner)
 	r.Files, r.HasFiles = slices.Clone(owner.Files), owner.HasFiles
 	for i, file := range r.Files {
@@ -106,30 +106,30 @@ func (p *planner) adopt(ctx context.Context, j *job, f rules.Facts, r, owner *jo
 			r.Files[i].Stamp = journal.Stamp{} // see checkAdoptedResults
 		}
 	}
-	if j.target != nil { // whatever is there now is not this result, and not a user's change of it
-		r.Target = journal.Stat(j.target.Name)
+	if j.Target != nil { // whatever is there now is not this result, and not a user's change of it
+		r.Target = journal.Stat(j.Target.Name)
 	}
 	if p.cfg.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
 		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
 	}
 	r.WroteTarget = false // a failed attempt in this directory has not written that result
-	if j.target != nil && r.Output.Size == 0 {
+	if j.Target != nil && r.Output.Size == 0 {
 		// After an earlier record of this run, the target is that attempt's result.
 		mayBeProgram := r.Revision == 1 || owner.Origin == journal.Imported
 		r.WroteTarget = owner.WroteTarget
 		if !r.WroteTarget && mayBeProgram {
-			r.WroteTarget = hasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
+			r.WroteTarget = HasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
 		}
 	}
-	j.record = r
+	j.Record = r
 	stored := *r
 	stored.Output, stored.Inline = journal.Blob{}, nil // the owner's segment has them
 	return cmp.Or(p.ledger.append(stored), errPlanAgain)
 }
 
 // checkAdopted warns of the doubts about a reused result that another run has made.
-func (p *planner) checkAdopted(j *job, r *journal.Record) {
-	p.checkAdoptedVersion(r)
+func (p *Planner) checkAdopted(j *Job, r *journal.Record) {
+	p.CheckAdoptedVersion(r)
 	if r.Origin != journal.Adopted {
 		return
 	}
@@ -140,7 +140,7 @@ func (p *planner) checkAdopted(j *job, r *journal.Record) {
 
 // checkAdoptedResults warns of the results that the program wrote in the owner's run, unless they were here
 // when the record was adopted, or are now. The user may change or remove those that were.
-func (p *planner) checkAdoptedResults(j *job, r, owner *journal.Record) {
+func (p *Planner) checkAdoptedResults(j *Job, r, owner *journal.Record) {
 	check := func(name string, isOwners func(now journal.Stamp) bool) {
 		const reason = "the job did not write it here, but has written its file in another run with this --key; move it here, or use another --key"
 		switch now := journal.Stat(name); {
@@ -155,7 +155,7 @@ func (p *planner) checkAdoptedResults(j *job, r, owner *journal.Record) {
 		return s.Exists() && mayBeOwners
 	}
 	if r.WroteTarget && !isOwnersTarget(r.Target) {
-		check(j.target.Name, isOwnersTarget)
+		check(j.Target.Name, isOwnersTarget)
 	}
 	for _, file := range r.Files {
 		if file.Role != journal.Returned || file.Stamp.Exists() {
@@ -175,9 +175,9 @@ func wasWrittenDuring(file journal.Stamp, r *journal.Record) bool {
 	return isDuring(file.Mtime) || isDuring(file.Ctime)
 }
 
-// checkAdoptedVersion warns if a reused result is from another run, with another version of the command. The
+// CheckAdoptedVersion warns if a reused result is from another run, with another version of the command. The
 // survey sees only the versions of this run's latest records.
-func (p *planner) checkAdoptedVersion(r *journal.Record) {
+func (p *Planner) CheckAdoptedVersion(r *journal.Record) {
 	source := r.Source
 	if p.cfg.Node != "" && p.cfg.Key != "" {
 		owner := p.findOwner(r)
@@ -200,10 +200,10 @@ func (p *planner) checkAdoptedVersion(r *journal.Record) {
 	}
 }
 
-// hasOwnTarget reports whether a job that was created at the given time, ran elsewhere and printed nothing
+// HasOwnTarget reports whether a job that was created at the given time, ran elsewhere and printed nothing
 // seems to have written its target itself.
-func hasOwnTarget(j *job, created time.Time) bool {
-	now := journal.Stat(j.target.Name)
+func HasOwnTarget(j *Job, created time.Time) bool {
+	now := journal.Stat(j.Target.Name)
 	if now.Size == 0 {
 		return false
 	}

@@ -38,7 +38,7 @@ func (f *commandFrontend) checkCommand() {
 	if text := f.cfg.Columns.Unknown(f.cfg.Templates()); text != "" {
 		f.cfg.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, display.List(f.cfg.Columns.FirstRow)))
 	}
-	switch text := f.command.parsed.Unsupported(); text {
+	switch text := f.command.Parsed.Unsupported(); text {
 	case "":
 	case ":::", "::::":
 		f.cfg.Observer.Notice(fmt.Sprintf("warning: %s is passed to the program as text; inputs go before the --", text))
@@ -65,34 +65,34 @@ func memoryWarning(slots int, need, total int64) string {
 
 // checkJob warns, once each, of a value with invisible padding, of a line that becomes shell code, and of a
 // line that was meant as a file.
-func (f *commandFrontend) checkJob(j *jobSpec) {
-	if j.IsFile {
+func (f *commandFrontend) checkJob(j *JobSpec) {
+	if j.Input.IsFile {
 		return
 	}
 	f.checkPadding(j)
-	if !j.isQuoted && f.quotesInput && template.HasShellSyntax(j.name) {
+	if !j.IsQuoted && f.quotesInput && template.HasShellSyntax(j.Name) {
 		f.syntaxNotice.Do(func() {
-			f.cfg.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.name))
+			f.cfg.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.Name))
 		})
 	}
-	isTarget := j.target != nil && j.target.Name == j.name
-	if j.N > maxLinesChecked || f.command.isInputInArgs || isTarget {
+	isTarget := j.Target != nil && j.Target.Name == j.Name
+	if j.Input.N > maxLinesChecked || f.command.IsInputInArgs || isTarget {
 		return
 	}
-	if info, err := os.Stat(j.name); err == nil && info.Mode().IsRegular() {
+	if info, err := os.Stat(j.Name); err == nil && info.Mode().IsRegular() {
 		f.fileNotice.Do(func() {
-			f.cfg.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.name))
+			f.cfg.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.Name))
 		})
 	}
 }
 
 // checkPadding warns of a padded value in the command. The value is not trimmed, since the padding may be data.
-func (f *commandFrontend) checkPadding(j *jobSpec) {
-	if !slices.ContainsFunc(j.Fields, isPadded) {
+func (f *commandFrontend) checkPadding(j *JobSpec) {
+	if !slices.ContainsFunc(j.Input.Fields, isPadded) {
 		return
 	}
-	values := f.command.parsed.Values(j.Record)
-	if i := slices.IndexFunc(values, isPadded); i >= 0 && !exists(values[i]) {
+	values := f.command.Parsed.Values(j.Input)
+	if i := slices.IndexFunc(values, isPadded); i >= 0 && !Exists(values[i]) {
 		f.paddingNotice.Do(func() {
 			f.cfg.Observer.Notice(fmt.Sprintf("warning: %.200q has trailing white space or a byte order mark, which the program gets too", values[i]))
 		})

@@ -1,9 +1,10 @@
-package run
+package run_test
 
 import (
 	"testing"
 
 	"workmanager/node/internal/exec"
+	. "workmanager/node/run"
 )
 
 func TestMemoryWarning_onlyIfTheJobsDoNotFit(t *testing.T) {
@@ -17,7 +18,7 @@ func TestMemoryWarning_onlyIfTheJobsDoNotFit(t *testing.T) {
 		{0, 48 << 30, 24 << 30, ""},
 		{4, 15 << 30, 0, ""},
 	} {
-		if got := memoryWarning(tc.slots, tc.need, tc.total); got != tc.want {
+		if got := MemoryWarning(tc.slots, tc.need, tc.total); got != tc.want {
 			t.Errorf("%+v: got %q", tc, got)
 		}
 	}

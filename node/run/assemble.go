@@ -3,10 +3,12 @@ package run
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/shared"
+	"workmanager/node/run/pool"
 )
 
 // This file gives each part of a run the others that it needs.
@@ -18,8 +20,7 @@ func (s *setup) newInvocation() *invocation {
 		observer: s.cfg.Observer, abort: s.abort,
 	}
 	if s.cfg.Node != "" {
-		inv.node = shared.NewNode(s.cfg.Client, s.cfg.Observer.Notice)
-		s.cfg.Worker = shared.WorkerName(s.cfg.Worker, s.cfg.mode(), s.cfg.Key != "")
+		inv.node = s.cfg.Client
 	}
 	return inv
 }
@@ -34,7 +35,7 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 	stamper := &stamper{dir: s.dir, front: s.front, stateDir: cfg.State, hasKey: cfg.Key != "", tracksFiles: s.policy.TracksFiles}
 	changes := &changeFinder{version: s.version, ledger: ledger, family: inv.runID("", 0)}
 	e := &engine{
-		cfg: cfg, abort: s.abort, front: s.front, source: s.source, version: s.version, changes: changes, ledger: ledger,
+		cfg: cfg, abort: s.abort, front: s.front, source: s.source, version: s.version, changes: changes, ledger: ledger, gaps: s.gaps,
 		book:    s.newResultBook(ctx, ledger, stamper),
 		gate:    newGate(cfg),
 		window:  newWindow(count, ahead, cfg.windowSize()),
@@ -46,27 +47,32 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 		cfg: cfg, announcesResume: s.policy.AnnouncesResume, command: s.command, source: s.source,
 		stamper: stamper, changes: changes, ledger: ledger, doubts: s.doubts,
 	}
-	e.tally = &tally{
+	e.tally = &Tally{
 		observer: cfg.Observer, doubts: s.doubts, changes: changes,
 		outdated: map[string]bool{}, summary: Summary{Run: inv.tag, Worker: cfg.Worker},
 	}
-	e.printer = &printer{
+	e.printer = &Printer{
 		cfg: cfg, policy: s.policy, command: s.command, sink: s.sink, doubts: s.doubts, abort: s.abort,
-		tally: e.tally, gate: e.gate, backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
+		tally: e.tally, gate: e.gate, backlog: Backlog{maxFiles: min(maxHeldFiles, ahead)},
 	}
-	e.recorder = &recorder{
+	e.recorder = &Recorder{
 		cfg: cfg, policy: s.policy, dir: s.dir, command: s.command, stamper: stamper, ledger: ledger, book: e.book, doubts: s.doubts,
 		maxCopy: cfg.maxCopy(), digester: newDigester(e.window.SlotsHaveWork),
-		returned: fileglob.Finder{IsCached: true}, receipts: receipts{ledger: ledger},
+		returned: fileglob.Finder{IsCached: true}, receipts: Receipts{ledger: ledger},
 	}
 	e.slots = s.newSlots(e, count)
-	e.planner = &planner{
+	e.planner = &Planner{
 		cfg: cfg, policy: s.policy, runName: inv.name, command: s.command, front: s.front, source: s.source,
 		stamper: stamper, changes: changes, ledger: ledger, doubts: s.doubts, update: updateChecker{book: e.book, finder: changes},
 		turns: &e.slots.turns, window: e.window, gate: e.gate, hashers: make(chan struct{}, maxHashers),
 	}
 	if inv.node != nil {
-		e.backend = s.newNodeBackend(ctx, inv, e)
+		e.backend = inv.node.NewBackend(ctx, NodeRun{
+			Config: cfg, Tag: inv.tag, Dir: s.dir, Command: s.command, Past: ledger.past,
+			NewShare: func(j *Job) *LocalShare { return &LocalShare{j, e.slots, e.recorder, e.planner} },
+			Planner:  e.planner, Recorder: e.recorder, Printer: e.printer, Backlog: &e.printer.backlog,
+			Window: e.window, Gate: e.gate, Tally: e.tally, Logs: e.logs, Abort: s.abort,
+		})
 	} else {
 		e.backend = s.newLocalBackend(e)
 	}
@@ -82,38 +88,34 @@ func (s *setup) newResultBook(ctx context.Context, l *ledger, stamper *stamper) 
 	}
 	return &resultBook{
 		cfg: s.cfg, dir: s.dir, command: s.command, version: s.version, front: s.front, source: s.source,
-		stamper: stamper, ledger: l, doubts: s.doubts, results: s.results, leftOut: s.leftOut,
-		listedJobs: s.source.listJobs(ctx), author: author, running: map[*job]*journal.Attempt{},
+		stamper: stamper, ledger: l, doubts: s.doubts, results: s.results, leftOut: map[string]bool{},
+		listedJobs: s.source.listJobs(ctx), author: author, running: map[*Job]*journal.Attempt{},
 	}
 }
 
 // newSlots returns the slots of a run, of which count are on this machine.
 func (s *setup) newSlots(e *engine, count int) *slots {
 	all := &slots{
-		cfg: s.cfg, policy: s.policy, command: s.command, front: s.front, abort: s.abort,
+		cfg: s.cfg, policy: s.policy, command: s.command, front: s.front, abort: s.abort, local: s.localSlot,
 		gate: e.gate, window: e.window, recorder: e.recorder, printer: e.printer, logs: e.logs,
-		suggester: suggester{observer: s.cfg.Observer},
+		suggester: Suggester{observer: s.cfg.Observer},
 		fence:     fence{isOn: s.policy.TracksFiles, observer: s.cfg.Observer, ledger: e.ledger},
 	}
 	if s.cfg.Jobs > 0 {
 		all.fence.executor = s.cfg.Executor
 	}
 	if count > 0 && !s.cfg.Elsewhere {
-		all.pool.add(&machine{Slot: s.localSlot, name: localName}, count)
+		all.pool.Add(&pool.Machine{Name: pool.LocalName}, count)
 	}
 	if s.cfg.Hosts != nil {
-		all.pool.isGrowing = true
-		all.hosts = &hostPool{
-			cfg: s.cfg, policy: s.policy, dir: s.dir, doubts: s.doubts, gaps: s.gaps, abort: s.abort,
-			pool: &all.pool, window: e.window, tally: e.tally, suggester: &all.suggester,
-			blame: map[string]int{}, lacking: map[string]bool{},
+		e.hostRun = HostRun{
+			Config: s.cfg, Policy: s.policy, Dir: s.dir, Command: s.command,
+			Programs: slices.Sorted(maps.Keys(s.version.programs)), Protected: s.protected, LeftOut: e.book.leftOut,
+			NamedFiles: s.front.namedFiles, Receipts: &e.recorder.receipts,
+			Pool: &all.pool, Window: e.window, Tally: e.tally, Suggester: &all.suggester,
+			Warn: s.doubts.warn, WarnOfGaps: s.gaps.warn, Abort: s.abort,
 		}
-		all.hosts.prepare = func() (err error) {
-			s.gaps.warn(s.doubts, s.cfg.Sharing)
-			all.hosts.transfers, err = newTransfers(s)
-			return err
-		}
-		e.window.setSlots(count + 1)
+		e.window.SetSlots(count + 1)
 	}
 	return all
 }

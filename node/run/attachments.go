@@ -1,21 +1,35 @@
 package run
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
+	"sync"
+	"unicode/utf8"
 
+	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/output"
-	"workmanager/node/run/shared"
+	"workmanager/node/run/pool"
 )
+
+// File is a file that is part of every job. It has the fields of client.TaskFile.
+type File struct {
+	Path       string
+	Sum        jobs.Value
+	Size       int64
+	Executable bool
+}
 
 // attachments describes the files and variables that are part of every job of a run: the files of --with, and
 // for workers also the files that the command names and the variables of --env.
 type attachments struct {
-	files []shared.File
+	files []File
 	// keyParts is their part of a job's key. recipeParts omits the scripts, whose change only causes a warning.
 	keyParts, recipeParts []string
 	// releasedParts, unless nil, returns recipeParts with the run's own files below --with, which earlier releases counted.
@@ -23,12 +37,12 @@ type attachments struct {
 }
 
 // newAttachments describes files, among which are those of with.
-func (v *commandVersion) newAttachments(files []shared.File, with []string, env map[string]string) attachments {
+func (v *commandVersion) newAttachments(files []File, with []string, env map[string]string) attachments {
 	a := attachments{files: files}
 	scripts := slices.Collect(maps.Keys(v.programs))
 	for _, f := range files {
 		a.keyParts = append(a.keyParts, f.Path, f.Sum.String())
-		isFile := func(name string) bool { return shared.PathOf(name) == f.Path }
+		isFile := func(name string) bool { return PathOf(name) == f.Path }
 		if !slices.ContainsFunc(scripts, isFile) || slices.ContainsFunc(with, isFile) {
 			a.recipeParts = append(a.recipeParts, f.Path, f.Sum.String())
 		}
@@ -40,15 +54,15 @@ func (v *commandVersion) newAttachments(files []shared.File, with []string, env 
 	return a
 }
 
-func pathsOf(files []shared.File) (paths []string) {
+func pathsOf(files []File) (paths []string) {
 	for _, f := range files {
 		paths = append(paths, f.Path)
 	}
 	return paths
 }
 
-// hashFiles describes the files of --with.
-func hashFiles(with []string) (files []shared.File, _ error) {
+// HashFiles describes the files of --with.
+func HashFiles(with []string) (files []File, _ error) {
 	for _, name := range with {
 		f, err := hashFile(name)
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
@@ -59,11 +73,11 @@ func hashFiles(with []string) (files []shared.File, _ error) {
 		}
 		files = append(files, f)
 	}
-	return shared.Distinct(files), nil
+	return Distinct(files), nil
 }
 
-func hashFile(name string) (shared.File, error) {
-	f, err := shared.StatFile(name)
+func hashFile(name string) (File, error) {
+	f, err := StatFile(name)
 	if err != nil {
 		return f, err
 	}
@@ -77,8 +91,8 @@ func hashFile(name string) (shared.File, error) {
 	return f, err
 }
 
-// lookUpEnv returns the variables of --env.
-func lookUpEnv(names []string) (map[string]string, error) {
+// LookUpEnv returns the variables of --env.
+func LookUpEnv(names []string) (map[string]string, error) {
 	env := map[string]string{}
 	for _, name := range names {
 		value, ok := os.LookupEnv(name)
@@ -88,4 +102,86 @@ func lookUpEnv(names []string) (map[string]string, error) {
 		env[name] = value
 	}
 	return env, nil
+}
+
+// attach reads the files and variables that are part of every job.
+func (e *engine) attach(ctx context.Context) error {
+	with, all, err := e.book.listWith(ctx)
+	if err != nil {
+		return err
+	}
+	var env map[string]string
+	if e.cfg.Shared {
+		if env, err = LookUpEnv(e.cfg.Env); err != nil {
+			return err
+		}
+	}
+	files, isUploaded, err := e.backend.Prepare(ctx, with, env)
+	if isUploaded {
+		e.noteUploads(files)
+	}
+	a := e.version.newAttachments(files, with, env)
+	if len(with) < len(all) {
+		a.releasedParts = sync.OnceValue(func() []string {
+			allFiles, _ := HashFiles(all) // then no record matches
+			return e.version.newAttachments(Distinct(append(allFiles, files...)), all, env).recipeParts
+		})
+	}
+	e.planner.attachments = a
+	return err
+}
+
+// noteUploads reports what the workers have got, and what they lack.
+func (e *engine) noteUploads(files []File) {
+	e.version.exemptUploads(files)
+	e.gaps.warn(pool.NotShared)
+	if len(files) > 0 {
+		e.cfg.Observer.Notice("uploaded for workers: " + display.List(pathsOf(files)))
+	}
+}
+
+// exemptUploads omits the uploaded data files from the command's version, since a change makes the jobs run again.
+func (v *commandVersion) exemptUploads(files []File) {
+	for name := range v.fingerprints {
+		_, isProgram := v.programs[name]
+		if !isProgram && slices.ContainsFunc(files, func(f File) bool { return f.Path == PathOf(name) }) {
+			v.fingerprints[name] = exempt
+		}
+	}
+}
+
+// Distinct removes the files whose path occurs earlier.
+func Distinct(files []File) []File {
+	isSeen := map[string]bool{}
+	return slices.DeleteFunc(files, func(f File) bool {
+		wasSeen := isSeen[f.Path]
+		isSeen[f.Path] = true
+		return wasSeen
+	})
+}
+
+// CheckPortable returns an error if a file cannot have the same name on a worker.
+func CheckPortable(name string) error {
+	switch {
+	case !filepath.IsLocal(name):
+		return fmt.Errorf("%q is not a relative path inside the current directory", name)
+	case !utf8.ValidString(name):
+		return fmt.Errorf("the name %q is not UTF-8", name)
+	}
+	return nil
+}
+
+// PathOf returns the Path of the File with the given name.
+func PathOf(name string) string { return filepath.ToSlash(filepath.Clean(name)) }
+
+// StatFile describes a regular file without its size and hash.
+func StatFile(name string) (File, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return File{}, err
+	}
+	if !info.Mode().IsRegular() {
+		return File{}, errors.New("not a regular file")
+	}
+	return File{Path: PathOf(name), Executable: info.Mode()&0o111 != 0}, nil
 }

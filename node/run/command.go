@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/run/output"
+	"workmanager/node/run/pool"
 	"workmanager/node/run/template"
 )
 
@@ -27,11 +28,9 @@ const SlotVariable = "WORKMANAGER_SLOT"
 // commandFrontend is the frontend of "workmanager run": a command with placeholders.
 type commandFrontend struct {
 	cfg     *Config
-	dir     currentDir
-	command *commandLine
+	dir     Dir
+	command *CommandLine
 	doubts  *doubts
-	version *commandVersion
-	leftOut map[string]bool
 
 	path        string             // of the program; "" if nothing runs on this machine
 	quotesInput bool               // the input becomes part of a shell script
@@ -40,12 +39,12 @@ type commandFrontend struct {
 	paths       []template.Path    // of the command
 	expanded    []template.Path    // see expandPaths
 
-	syntaxNotice, paddingNotice, fileNotice, renameNotice sync.Once
+	syntaxNotice, paddingNotice, fileNotice sync.Once
 }
 
-func newCommandFrontend(cfg *Config, dir currentDir, c *commandLine, d *doubts) (*commandFrontend, error) {
-	f := &commandFrontend{cfg: cfg, dir: dir, command: c, doubts: d, quotesInput: c.parsed.HasInputInScript(), paths: c.parsed.Paths()}
-	f.expanded = expandPaths(c.parsed)
+func newCommandFrontend(cfg *Config, dir Dir, c *CommandLine, d *doubts) (*commandFrontend, error) {
+	f := &commandFrontend{cfg: cfg, dir: dir, command: c, doubts: d, quotesInput: c.Parsed.HasInputInScript(), paths: c.Parsed.Paths()}
+	f.expanded = expandPaths(c.Parsed)
 	syntax := c.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	for _, text := range cfg.Return {
@@ -73,7 +72,7 @@ func (f *commandFrontend) findProgram() error {
 	switch {
 	case err != nil && strings.ContainsAny(name, " |;<>"):
 		return fmt.Errorf(`program %q not found; do not quote the command as a whole, or name a shell: -- sh -c 'LINE with "$1"' sh {}`, name)
-	case f.command.parsed.HasPlaceholder(0):
+	case f.command.Parsed.HasPlaceholder(0):
 		return fmt.Errorf("the program %q has a placeholder; it must be the same for every input", name)
 	}
 	f.cfg.Kind = cmp.Or(f.cfg.Kind, kindOf(name))
@@ -111,18 +110,18 @@ func kindOf(program string) string {
 	return kind[:min(len(kind), jobs.MaxKindBytes)]
 }
 
-func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error) {
-	if err := f.command.parsed.Check(j.Record); err != nil {
+func (f *commandFrontend) expand(j *JobSpec, targets *output.Targets) (err error) {
+	if err := f.command.Parsed.Check(j.Input); err != nil {
 		return err
 	}
-	j.words = f.command.parsed.Words(j.Record)
-	j.args = j.words
+	j.Words = f.command.Parsed.Words(j.Input)
+	j.Args = j.Words
 	if targets != nil {
-		if j.target, err = targets.Assign(j.Record); err != nil {
+		if j.Target, err = targets.Assign(j.Input); err != nil {
 			return err
 		}
 	}
-	if j.returns, err = f.returnPatterns(j.Record); err != nil {
+	if j.Returns, err = f.returnPatterns(j.Input); err != nil {
 		return err
 	}
 	if err := f.checkNeeds(j); err != nil {
@@ -131,20 +130,20 @@ func (f *commandFrontend) expand(j *jobSpec, targets *output.Targets) (err error
 	if !f.quotesInput {
 		return nil
 	}
-	if j.IsFile || f.cfg.Columns != nil || exists(j.name) {
+	if j.Input.IsFile || f.cfg.Columns != nil || Exists(j.Name) {
 		return f.quote(j)
 	}
 	return nil
 }
 
-func (f *commandFrontend) quote(j *jobSpec) (err error) {
-	j.isQuoted = true
-	j.args, err = f.command.parsed.QuotedWords(j.Record)
+func (f *commandFrontend) quote(j *JobSpec) (err error) {
+	j.IsQuoted = true
+	j.Args, err = f.command.Parsed.QuotedWords(j.Input)
 	return err
 }
 
-func (f *commandFrontend) asFile(j *jobSpec) (*jobSpec, error) {
-	if j.isQuoted || !f.quotesInput {
+func (f *commandFrontend) asFile(j *JobSpec) (*JobSpec, error) {
+	if j.IsQuoted || !f.quotesInput {
 		return j, nil
 	}
 	quoted := *j
@@ -152,23 +151,19 @@ func (f *commandFrontend) asFile(j *jobSpec) (*jobSpec, error) {
 	return &quoted, err
 }
 
-func (f *commandFrontend) launch(j *jobSpec, s *slot) (l Launch, err error) {
-	l = Launch{Path: f.path, Args: j.args, Env: []string{SlotVariable + "=" + strconv.Itoa(s.index+1)}}
+func (f *commandFrontend) launch(j *JobSpec, s *pool.Slot, host string) (Launch, error) {
+	l := Launch{Path: f.path, Args: j.Args, Env: []string{SlotVariable + "=" + strconv.Itoa(s.Index+1)}}
 	if f.cfg.JobLog != nil {
 		l.Line = f.command.shellLine(j)
 	}
-	gpus := f.cfg.GPUs
-	if s.host != nil {
-		gpus = s.host.GPUs
-		err = f.describeRemote(j, s.host, &l)
+	if gpus := f.cfg.GPUs; len(gpus) > 0 && host == "" {
+		l.Env = append(l.Env, gpu.Variable+"="+gpus[s.Index])
 	}
-	if len(gpus) > 0 {
-		l.Env = append(l.Env, gpu.Variable+"="+gpus[s.index])
-	}
-	return l, err
+	return l, nil
 }
 
-func exists(name string) bool {
+// Exists reports whether a name exists, perhaps as a dangling link.
+func Exists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil
 }
@@ -184,7 +179,7 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 		if err == nil {
 			err = j.invalid
 		}
-		if err == nil && j.IsFile {
+		if err == nil && j.Input.IsFile {
 			_, err = s.command.checkInput(j)
 		}
 		if err != nil {

@@ -90,12 +90,12 @@ func findCommandFiles(c *template.Command) (files []commandFile, redirected []st
 // possibleNames returns a word and, unless it names a file, its parts, as in --db=ref.fa, -xref.fa and open("ref.fa").
 func possibleNames(word string) []string {
 	names := []string{word}
-	if exists(word) {
+	if Exists(word) {
 		return names
 	}
 	if _, value, ok := strings.Cut(word, "="); ok {
 		names = append(names, value)
-		if exists(value) {
+		if Exists(value) {
 			return names
 		}
 	}
@@ -142,14 +142,14 @@ func globsIn(dirs []string, glob string) (globs []string) {
 }
 
 // isInsideAny reports whether a path is one of roots, or is below one.
-func isInsideAny(dir currentDir, roots []string, path string) bool {
+func isInsideAny(dir Dir, roots []string, path string) bool {
 	return slices.ContainsFunc(roots, func(root string) bool {
-		return root != "" && output.IsInside(dir.absolute(root), dir.absolute(path))
+		return root != "" && output.IsInside(dir.Absolute(root), dir.Absolute(path))
 	})
 }
 
 // addFiles adds the files that the command names to v.fingerprints.
-func (v *commandVersion) addFiles(cfg *Config, dir currentDir, c *template.Command) {
+func (v *commandVersion) addFiles(cfg *Config, dir Dir, c *template.Command) {
 	files, redirected := findCommandFiles(c)
 	// A change of the files of --with and --needs makes the jobs run again, so no old result is kept.
 	others := slices.Concat(redirected, cfg.With)
@@ -159,7 +159,7 @@ func (v *commandVersion) addFiles(cfg *Config, dir currentDir, c *template.Comma
 	}
 	isExempt := func(path string) bool { return isInsideAny(dir, others, path) }
 	for name := range v.programs {
-		if exists(name) && isExempt(name) {
+		if Exists(name) && isExempt(name) {
 			v.fingerprints[name] = exempt
 		}
 	}

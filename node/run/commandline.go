@@ -10,13 +10,13 @@ import (
 	"workmanager/node/run/template"
 )
 
-// commandLine is the parsed command of a run.
-type commandLine struct {
+// CommandLine is the parsed command of a run.
+type CommandLine struct {
 	syntax        template.Syntax
-	parsed        *template.Command
+	Parsed        *template.Command
 	kind          string // stands for a command that only workers have
 	hash          string // see hashCommand
-	isInputInArgs bool   // otherwise the input is the program's stdin
+	IsInputInArgs bool   // otherwise the input is the program's stdin
 }
 
 // hashCommand identifies the words of the command, whatever the inputs and the directory are.
@@ -28,31 +28,31 @@ func hashCommand(cfg *Config, syntax template.Syntax) string {
 }
 
 // checkInput returns the description of a job's input file, or why the file cannot be an input.
-func (c *commandLine) checkInput(j *jobSpec) (os.FileInfo, error) {
-	info, err := os.Stat(j.name)
+func (c *CommandLine) checkInput(j *JobSpec) (os.FileInfo, error) {
+	info, err := os.Stat(j.Name)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read the input: %w", err)
-	case info.IsDir() && !c.isInputInArgs:
-		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.name)
+	case info.IsDir() && !c.IsInputInArgs:
+		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.Name)
 	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and may never have a writer
-		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.name)
+		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.Name)
 	}
 	return info, nil
 }
 
 // shellLine returns the equivalent of a job as a line for a POSIX shell.
-func (c *commandLine) shellLine(j *jobSpec) string {
-	line := cmp.Or(template.Join(j.args), template.Quote(c.kind))
+func (c *CommandLine) shellLine(j *JobSpec) string {
+	line := cmp.Or(template.Join(j.Args), template.Quote(c.kind))
 	switch {
-	case c.isInputInArgs:
-	case j.IsFile:
-		line += " < " + template.Quote(j.name)
+	case c.IsInputInArgs:
+	case j.Input.IsFile:
+		line += " < " + template.Quote(j.Name)
 	default:
-		line = `printf '%s\n' ` + template.Quote(j.name) + " | " + line
+		line = `printf '%s\n' ` + template.Quote(j.Name) + " | " + line
 	}
-	if j.target != nil && !j.namesTarget() {
-		line += " > " + template.Quote(j.target.Name)
+	if j.Target != nil && !j.namesTarget() {
+		line += " > " + template.Quote(j.Target.Name)
 	}
 	return line
 }

@@ -7,10 +7,9 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
-	"workmanager/node/run/shared"
+	"workmanager/node/run/pool"
 	"workmanager/node/run/template"
 )
 
@@ -66,7 +65,7 @@ type Config struct {
 
 	// Node has the URLs of a shared node, and is part of the run's identity. "" is a local run, which needs no Client.
 	Node   string
-	Client *shared.Client
+	Client Node
 	// NodeAliases has other values of Node that may name the same pair.
 	NodeAliases []string
 	// NodeLimit is the node's size limit for an input or output; 0 is unknown.
@@ -83,8 +82,8 @@ type Config struct {
 
 	// Hosts, unless nil, adds the slots of other machines, and Jobs may then be 0. Hosts get the
 	// files of With and the variables of Env. Shared must be false.
-	Hosts   *link.Group
-	Sharing link.Sharing // whether the hosts share this machine's file system
+	Hosts   Hosts
+	Sharing pool.Sharing // whether the hosts share this machine's file system
 	HostDir string       // see link.Setup.WorkRoot
 	// Return has patterns, with placeholders, for the files that each job must write. The files are
 	// copied from hosts. Shared must be false.

@@ -14,15 +14,15 @@ import (
 // This file gathers the evidence about a result that two attempts have written.
 
 // hasCollided reports whether an attempt has written the result of another job. was is the file before.
-func (b *resultBook) hasCollided(j *job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
+func (b *resultBook) hasCollided(j *Job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
 	other := b.results.LastOfFile(f.Name, was.Exists())
 	if other == nil {
 		return false
 	}
-	return rules.JudgeCollision(rules.Contest{File: f, Own: a, Other: other, IsListed: b.isListed(a, other), IsOwnPattern: b.hasOwnPattern(j.jobSpec, other, f.Name)}, was)
+	return rules.JudgeCollision(rules.Contest{File: f, Own: a, Other: other, IsListed: b.isListed(a, other), IsOwnPattern: b.hasOwnPattern(j.JobSpec, other, f.Name)}, was)
 }
 
-// IsListed reports whether another attempt belongs to a further job among the present inputs.
+// isListed reports whether another attempt belongs to a further job among the present inputs.
 func (b *resultBook) isListed(own, other *journal.Attempt) bool {
 	if !rules.IsOfOtherJob(own, other) {
 		return false
@@ -31,16 +31,16 @@ func (b *resultBook) isListed(own, other *journal.Attempt) bool {
 }
 
 // hasOwnPattern reports whether another attempt has selected a file by a pattern that derives from the name of j's input.
-func (b *resultBook) hasOwnPattern(j *jobSpec, other *journal.Attempt, name string) bool {
-	stem, _, _ := strings.Cut(filepath.Base(j.name), ".")
-	return stem != "" && slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool {
-		return !b.isConstant(p) && p.Matches(name) && containsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
+func (b *resultBook) hasOwnPattern(j *JobSpec, other *journal.Attempt, name string) bool {
+	stem, _, _ := strings.Cut(filepath.Base(j.Name), ".")
+	return stem != "" && slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
+		return !b.isConstant(p) && p.Matches(name) && ContainsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
 	})
 }
 
 // isConstant reports whether a pattern of --return has no placeholder.
 func (b *resultBook) isConstant(p fileglob.Pattern) bool {
-	return slices.ContainsFunc(b.cfg.Return, func(text string) bool { return b.dir.relative(text) == p.Glob })
+	return slices.ContainsFunc(b.cfg.Return, func(text string) bool { return b.dir.Relative(text) == p.Glob })
 }
 
 func (b *resultBook) warnOfCollision(name string) {
@@ -48,17 +48,17 @@ func (b *resultBook) warnOfCollision(name string) {
 }
 
 // checkReused returns the loss of a result that the program of a reused job has written, or nil.
-func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *rules.LostResult {
+func (b *resultBook) checkReused(j *Job, name string, now journal.Stamp) *rules.LostResult {
 	f := journal.File{Name: b.dir.resultName(name), Stamp: now}
 	other := b.findWriter(f.Name, now)
 	if other == nil { // a user has changed the file
 		return nil
 	}
-	if other.State == journal.Done && other.ID == j.record.ID {
+	if other.State == journal.Done && other.ID == j.Record.ID {
 		return nil
 	}
-	own := b.describeJob(j.jobSpec)
-	isLaterJob := rules.IsOfOtherJob(own, other) && other.Time.After(j.record.Time)
+	own := b.describeJob(j.JobSpec)
+	isLaterJob := rules.IsOfOtherJob(own, other) && other.Time.After(j.Record.Time)
 	mayFollow := isLaterJob && b.listedJobs() == nil // in a stream
 	switch rules.JudgeReuse(rules.Contest{File: f, Own: own, Other: other, IsListed: mayFollow || b.isListed(own, other)}) {
 	case rules.RunAgain:
@@ -67,4 +67,22 @@ func (b *resultBook) checkReused(j *job, name string, now journal.Stamp) *rules.
 		b.warnOfCollision(f.Name)
 	}
 	return nil
+}
+
+// ContainsToken reports whether text has token, other than within a longer word or number.
+func ContainsToken(text, token string) bool {
+	for i := range len(text) - len(token) + 1 {
+		if strings.HasPrefix(text[i:], token) && isBoundary(text, i) && isBoundary(text, i+len(token)) {
+			return true
+		}
+	}
+	return false
+}
+
+func isBoundary(text string, i int) bool {
+	if i == 0 || i == len(text) {
+		return true
+	}
+	pair := strings.ToLower(text[i-1 : i+1])
+	return strings.Trim(pair, "0123456789") != "" && strings.Trim(pair, "abcdefghijklmnopqrstuvwxyz") != ""
 }

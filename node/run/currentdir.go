@@ -5,36 +5,36 @@ import (
 	"path/filepath"
 )
 
-// currentDir converts between the relative and absolute names of files.
-type currentDir struct {
-	path string // the current directory without symbolic links
+// Dir converts between the relative and absolute names of files.
+type Dir struct {
+	Path string // the current directory without symbolic links
 }
 
-func findCurrentDir() (currentDir, error) {
+func findCurrentDir() (Dir, error) {
 	path, err := os.Getwd()
 	if err == nil {
 		path, err = filepath.EvalSymlinks(path)
 	}
-	return currentDir{path}, err
+	return Dir{path}, err
 }
 
-// relative returns a name relative to the current directory if it is inside, and otherwise the clean name.
-func (d currentDir) relative(name string) string {
+// Relative returns a name relative to the current directory if it is inside, and otherwise the clean name.
+func (d Dir) Relative(name string) string {
 	if filepath.IsLocal(name) {
 		return filepath.Clean(name)
 	}
 	logical, _ := os.Getwd() // may have symbolic links, unlike d.path
-	for _, dir := range []string{d.path, logical} {
-		if rel, err := filepath.Rel(dir, d.absolute(name)); err == nil && filepath.IsLocal(rel) {
+	for _, dir := range []string{d.Path, logical} {
+		if rel, err := filepath.Rel(dir, d.Absolute(name)); err == nil && filepath.IsLocal(rel) {
 			return rel
 		}
 	}
 	return filepath.Clean(name)
 }
 
-func (d currentDir) absolute(name string) string {
+func (d Dir) Absolute(name string) string {
 	if filepath.IsAbs(name) {
 		return filepath.Clean(name)
 	}
-	return filepath.Join(d.path, name)
+	return filepath.Join(d.Path, name)
 }

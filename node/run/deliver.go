@@ -8,7 +8,7 @@ import (
 )
 
 // deliverAll delivers the jobs in order, each when it has ended.
-func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
+func (e *engine) deliverAll(ctx context.Context, order <-chan *Job) {
 	defer e.printer.flush()
 	for {
 		if len(order) == 0 {
@@ -23,7 +23,7 @@ func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
 		default:
 			e.printer.flush()
 			e.first.Store(j)
-			close(j.isFirst)
+			close(j.IsFirst)
 			<-j.ended
 			e.first.Store(nil)
 		}
@@ -35,13 +35,13 @@ func (e *engine) deliverAll(ctx context.Context, order <-chan *job) {
 }
 
 // deliver prints the stored output of a job, after the outputs of all earlier jobs.
-func (e *engine) deliver(ctx context.Context, j *job) {
+func (e *engine) deliver(ctx context.Context, j *Job) {
 	defer e.printer.backlog.drop(j)
 	if e.cfg.Detach {
 		e.report(ctx, j, nil)
 		return
 	}
-	if ctx.Err() != nil || j.err != nil || j.target != nil {
+	if ctx.Err() != nil || j.err != nil || j.Target != nil {
 		return // the next invocation prints the output of a finished job
 	}
 	counted := j.contribution()
@@ -55,12 +55,12 @@ func (e *engine) deliver(ctx context.Context, j *job) {
 }
 
 // print writes a job's output, but nothing unless the whole output is available.
-func (e *engine) print(ctx context.Context, j *job) error {
+func (e *engine) print(ctx context.Context, j *Job) error {
 	for j.stage != printed {
-		if j.held != nil {
-			return e.printer.printStored(j, j.held)
+		if j.Held != nil {
+			return e.printer.printStored(j, j.Held)
 		}
-		stored, err := e.backend.openOutput(ctx, j)
+		stored, err := e.backend.OpenOutput(ctx, j)
 		if err == nil {
 			defer stored.Close()
 			return e.printer.printStored(j, stored)

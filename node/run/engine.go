@@ -11,7 +11,6 @@ import (
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 	"workmanager/node/run/rules"
-	"workmanager/node/run/shared"
 )
 
 const (
@@ -21,25 +20,25 @@ const (
 	maxReused      = 20_000
 )
 
-// backend gets the results of jobs: from this machine and its hosts, or through a node.
-type backend interface {
-	controller
-	// prepare returns the files that are part of every job. with has those of --with, and env the variables for workers.
-	prepare(ctx context.Context, with []string, env map[string]string) ([]shared.File, error)
-	// execute runs a claimed job until it has succeeded or failed permanently.
-	execute(ctx context.Context, j *job) error
-	// restore puts the result of j.record in place. The error may be a *LostResult, here and in the
+// Backend gets the results of jobs: from this machine and its hosts, or through a node.
+type Backend interface {
+	Controller
+	// Prepare returns the files that are part of every job. with has those of --with, and env the variables for workers.
+	Prepare(ctx context.Context, with []string, env map[string]string) (files []File, isUploaded bool, _ error)
+	// Execute runs a claimed job until it has succeeded or failed permanently.
+	Execute(ctx context.Context, j *Job) error
+	// Restore puts the result of j.Record in place. The error may be a *rules.LostResult, here and in the
 	// other methods for a job.
-	restore(ctx context.Context, j *job) error
-	// openOutput returns the stored stdout of a finished job.
-	openOutput(ctx context.Context, j *job) (io.ReadCloser, error)
-	// restorers returns how many jobs are best restored at once.
-	restorers() int
-	// explain returns why a job waits, or "".
-	explain(ctx context.Context, j *job) string
-	// cleanUp removes what a finished invocation no longer needs. isOver is set if no job of the run remains.
-	cleanUp(ctx context.Context, isOver bool)
-	close()
+	Restore(ctx context.Context, j *Job) error
+	// OpenOutput returns the stored stdout of a finished job.
+	OpenOutput(ctx context.Context, j *Job) (io.ReadCloser, error)
+	// Restorers returns how many jobs are best restored at once.
+	Restorers() int
+	// Explain returns why a job waits, or "".
+	Explain(ctx context.Context, j *Job) string
+	// CleanUp removes what a finished invocation no longer needs. isOver is set if no job of the run remains.
+	CleanUp(ctx context.Context, isOver bool)
+	Close()
 }
 
 // engine moves the jobs of an invocation from the inputs to the printer.
@@ -53,20 +52,22 @@ type engine struct {
 	ledger   *ledger
 	book     *resultBook
 	surveyor *surveyor
-	planner  *planner
-	backend  backend
+	planner  *Planner
+	backend  Backend
 	slots    *slots
-	recorder *recorder
-	printer  *printer
-	gate     *gate
-	window   *window
-	tally    *tally
-	logs     *logWatcher
+	recorder *Recorder
+	printer  *Printer
+	gate     *Gate
+	window   *Window
+	tally    *Tally
+	logs     *LogWatcher
 
+	gaps    gaps
+	hostRun HostRun // for Config.Hosts
 	targets *output.Targets
 	total   int                 // of the inputs; -1 for a stream
 	reused  chan struct{}       // a semaphore for maxReused
-	first   atomic.Pointer[job] // the job for which delivery waits
+	first   atomic.Pointer[Job] // the job for which delivery waits
 }
 
 // prepare checks the inputs and reports earlier progress, before the first job.
@@ -82,8 +83,8 @@ func (e *engine) prepare(ctx context.Context) error {
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
-	if hosts := e.slots.hosts; hosts != nil {
-		if err := hosts.prepare(); err != nil {
+	if hosts := e.cfg.Hosts; hosts != nil {
+		if err := hosts.Prepare(e.hostRun); err != nil {
 			return err
 		}
 	}
@@ -97,46 +98,22 @@ func (e *engine) prepare(ctx context.Context) error {
 	return nil
 }
 
-// attach reads the files and variables that are part of every job.
-func (e *engine) attach(ctx context.Context) error {
-	with, all, err := e.book.listWith(ctx)
-	if err != nil {
-		return err
-	}
-	var env map[string]string
-	if e.cfg.Shared {
-		if env, err = lookUpEnv(e.cfg.Env); err != nil {
-			return err
-		}
-	}
-	files, err := e.backend.prepare(ctx, with, env)
-	a := e.version.newAttachments(files, with, env)
-	if len(with) < len(all) {
-		a.releasedParts = sync.OnceValue(func() []string {
-			allFiles, _ := hashFiles(all) // then no record matches
-			return e.version.newAttachments(shared.Distinct(append(allFiles, files...)), all, env).recipeParts
-		})
-	}
-	e.planner.attachments = a
-	return err
-}
-
 // runJobs works on all jobs, and delivers their outputs in the order of the inputs.
 func (e *engine) runJobs(ctx context.Context) error {
 	background, endBackground := context.WithCancel(ctx)
 	var watchers sync.WaitGroup
-	watchers.Go(e.backend.watch(background))
+	watchers.Go(e.backend.Watch(background))
 	watchers.Go(func() { e.maintainJournal(background) })
 	if !e.cfg.Detach {
 		watchers.Go(func() { e.logs.run(background) })
 		watchers.Go(func() { e.explainWaits(background) })
 	}
-	if hosts := e.slots.hosts; hosts != nil {
-		hosts.runErr = ctx.Err
-		watchers.Go(func() { hosts.run(background) })
+	if hosts := e.cfg.Hosts; hosts != nil {
+		e.slots.runErr = ctx.Err
+		watchers.Go(func() { hosts.Run(background) })
 	}
 
-	order := make(chan *job, maxUndelivered)
+	order := make(chan *Job, maxUndelivered)
 	go func() { // ends before order is closed
 		defer close(order)
 		if err := e.feed(ctx, order); err != nil {
@@ -150,13 +127,13 @@ func (e *engine) runJobs(ctx context.Context) error {
 	e.slots.fence.close()
 	e.book.endAbandoned()
 	e.book.recordChangedFiles()
-	e.tally.update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
-	e.backend.end(ctx)
+	e.tally.Update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
+	e.backend.End(ctx)
 	return context.Cause(ctx)
 }
 
 // work gets the result of a job that has entered the window.
-func (e *engine) work(ctx context.Context, j *job) {
+func (e *engine) work(ctx context.Context, j *Job) {
 	defer e.window.leave()
 	if j.invalid != nil {
 		e.end(ctx, j, j.invalid)
@@ -166,14 +143,14 @@ func (e *engine) work(ctx context.Context, j *job) {
 }
 
 // check restores the result of a job that seems to have a valid record. Otherwise the job enters the window.
-func (e *engine) check(ctx context.Context, j *job) {
+func (e *engine) check(ctx context.Context, j *Job) {
 	if ctx.Err() != nil {
 		e.end(ctx, j, context.Cause(ctx))
 		return
 	}
 	var loss *rules.LostResult
 	if !e.planner.namesNewFile(j) {
-		if err := e.backend.restore(ctx, j); !errors.As(err, &loss) {
+		if err := e.backend.Restore(ctx, j); !errors.As(err, &loss) {
 			e.end(ctx, j, err)
 			return
 		}
@@ -188,17 +165,17 @@ func (e *engine) check(ctx context.Context, j *job) {
 	}()
 }
 
-// resolve plans a job and gets its result. loss is why the result of j.record is unusable, or nil.
-func (e *engine) resolve(ctx context.Context, j *job, loss *rules.LostResult) error {
+// resolve plans a job and gets its result. loss is why the result of j.Record is unusable, or nil.
+func (e *engine) resolve(ctx context.Context, j *Job, loss *rules.LostResult) error {
 	for {
 		err := e.planner.admit(ctx, j, loss)
 		switch {
-		case err != nil || j.reason.IsSkipped():
-		case j.reason == rules.Reuse:
-			e.slots.turns.pass(j.N)
-			err = e.backend.restore(ctx, j)
+		case err != nil || j.Reason.IsSkipped():
+		case j.Reason == rules.Reuse:
+			e.slots.turns.pass(j.Input.N)
+			err = e.backend.Restore(ctx, j)
 		default:
-			err = e.backend.execute(ctx, j)
+			err = e.backend.Execute(ctx, j)
 		}
 		if !errors.As(err, &loss) {
 			return err
@@ -207,9 +184,9 @@ func (e *engine) resolve(ctx context.Context, j *job, loss *rules.LostResult) er
 }
 
 // end makes a job ready for delivery.
-func (e *engine) end(ctx context.Context, j *job, err error) {
+func (e *engine) end(ctx context.Context, j *Job, err error) {
 	defer close(j.ended)
-	e.slots.turns.pass(j.N)
+	e.slots.turns.pass(j.Input.N)
 	j.err = err
 	if !e.cfg.Detach { // deliver reports the IDs in the order of the inputs
 		e.report(ctx, j, nil)
@@ -218,7 +195,7 @@ func (e *engine) end(ctx context.Context, j *job, err error) {
 
 // report records and announces how a job has ended. retracted is what was counted for the job before, or nil.
 // A job that the end of the run has interrupted is not reported, and is left to the next invocation.
-func (e *engine) report(ctx context.Context, j *job, retracted *contribution) {
+func (e *engine) report(ctx context.Context, j *Job, retracted *contribution) {
 	isInterrupted := j.err != nil && ctx.Err() != nil
 	if isInterrupted || errors.Is(j.err, errHalted) {
 		return
@@ -243,7 +220,7 @@ func (e *engine) finish(ctx context.Context, inv *invocation) error {
 	}
 	isOver, err := inv.finish()
 	if err == nil {
-		e.backend.cleanUp(ctx, isOver)
+		e.backend.CleanUp(ctx, isOver)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
+	. "workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
@@ -341,23 +342,6 @@ func TestResume_startsNewJobsWhileFinishedOnesAreChecked(t *testing.T) {
 	})
 }
 
-func TestWindow_followsTheWorkers(t *testing.T) {
-	w := newWindow(1, maxAhead, forWorkers)
-	for _, step := range []struct{ queued, submitted, times, want int }{
-		{queued: 0, submitted: 10, times: 5, want: minShared}, // the uploads are slow, not the window small
-		{queued: 0, submitted: maxShared, times: 4, want: minShared + 4*fewQueued},
-		{queued: 0, submitted: maxShared, times: 100, want: maxShared},
-		{queued: 1000, submitted: maxShared, times: 1000, want: minShared},
-	} {
-		for range step.times {
-			w.Adapt(step.queued, step.submitted)
-		}
-		if got := w.limit(); got != step.want {
-			t.Errorf("after %+v the limit is %d", step, got)
-		}
-	}
-}
-
 func TestPause_holdsJobsThatAreAlreadyLeased(t *testing.T) {
 	f := newFixture(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -425,26 +409,6 @@ func TestHeartbeat_hasTheTotalAndOnlyRunningPrograms(t *testing.T) {
 			t.Errorf("at most %d jobs were running, and the last heartbeat is %+v", most, last)
 		}
 	})
-}
-
-func TestWindow_growsOnlyAfterManyQuickPrograms(t *testing.T) {
-	for quick, want := range map[int]int{0: 10, 1: 14, 500: 802} {
-		w := newWindow(2, maxAhead, forNetwork)
-		for range quick {
-			w.observe(time.Millisecond)
-		}
-		if got := w.limit(); got != want {
-			t.Errorf("after %d programs of 1 ms the limit is %d, want %d", quick, got, want)
-		}
-	}
-}
-
-func TestDivideOpenFiles_lowersSlots(t *testing.T) {
-	for _, tc := range []struct{ wanted, limit, want int }{{8, 1024, 8}, {1000, 1024, 98}, {50, 64, 2}, {4, 20, 1}} {
-		if got, _ := divideOpenFiles(tc.wanted, tc.limit); got != tc.want {
-			t.Errorf("%d slots with %d files: got %d, want %d", tc.wanted, tc.limit, got, tc.want)
-		}
-	}
 }
 
 // cancelLocalJob cancels the jobs of the latest invocation that have the given name, as the private node does.

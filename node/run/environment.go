@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"workmanager/node/internal/exec"
-	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/pool"
 	"workmanager/node/run/rules"
 	"workmanager/node/run/template"
 )
@@ -25,7 +25,8 @@ var wrappers = strings.Fields("! { . source if elif while until then else do com
 // gaps is what other machines lack of this one's environment.
 type gaps struct {
 	cfg       *Config
-	dir       currentDir
+	doubts    *doubts
+	dir       Dir
 	machines  string // "hosts" or "workers"
 	variables []string
 	venvs     []venv
@@ -41,8 +42,8 @@ type venv struct {
 func (v venv) isOnPath() bool { return !strings.Contains(v.program, "/") }
 
 // findGaps inspects a command, and the programs and scripts that are sent with it.
-func findGaps(cfg *Config, dir currentDir, c *template.Command, scripts []string) gaps {
-	g := gaps{cfg: cfg, dir: dir, machines: "hosts", venvs: findVenvs(c, scripts)}
+func findGaps(cfg *Config, d *doubts, dir Dir, c *template.Command, scripts []string) gaps {
+	g := gaps{cfg: cfg, doubts: d, dir: dir, machines: "hosts", venvs: findVenvs(c, scripts)}
 	if cfg.Shared {
 		g.machines = "workers"
 	}
@@ -172,36 +173,36 @@ func venvOf(program string) string {
 	}
 	bin := filepath.Dir(path)
 	dir := filepath.Dir(bin)
-	isVenv := exists(filepath.Join(dir, "pyvenv.cfg")) || exists(filepath.Join(dir, "conda-meta"))
-	if filepath.Base(bin) != "bin" || !exists(path) || !isVenv {
+	isVenv := Exists(filepath.Join(dir, "pyvenv.cfg")) || Exists(filepath.Join(dir, "conda-meta"))
+	if filepath.Base(bin) != "bin" || !Exists(path) || !isVenv {
 		return ""
 	}
 	return dir
 }
 
 // lacks reports whether another machine will not use a virtual environment.
-func (g gaps) lacks(v venv, sharing link.Sharing) bool {
-	isShared := sharing != link.NotShared
+func (g gaps) lacks(v venv, sharing pool.Sharing) bool {
+	isShared := sharing != pool.NotShared
 	switch {
 	case v.isOnPath():
 		return !isShared || !g.passes("PATH")
 	case isShared:
 		return false
-	case filepath.IsAbs(v.dir) && !filepath.IsLocal(g.dir.relative(v.dir)):
+	case filepath.IsAbs(v.dir) && !filepath.IsLocal(g.dir.Relative(v.dir)):
 		return false // like any absolute path, the host has it or fails the job
 	}
-	isSent := slices.ContainsFunc(g.cfg.With, func(with string) bool { return output.IsInside(g.dir.relative(with), v.dir) })
+	isSent := slices.ContainsFunc(g.cfg.With, func(with string) bool { return output.IsInside(g.dir.Relative(with), v.dir) })
 	return !isSent || filepath.Base(v.program) == "activate" // that script has the absolute path
 }
 
 // warn warns of what the other machines lack, if they have the given view of this directory.
-func (g gaps) warn(d *doubts, sharing link.Sharing) {
+func (g gaps) warn(sharing pool.Sharing) {
 	for _, name := range g.variables {
-		d.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, g.machines, name))
+		g.doubts.warn(fmt.Sprintf("$%s is set here and is not passed to %s, although the command mentions it; add --env %s", name, g.machines, name))
 	}
-	if sharing == link.NotShared {
+	if sharing == pool.NotShared {
 		for _, name := range g.files {
-			d.warn(fmt.Sprintf("%s is not sent to %s, although the script names it; add --with %s", name, g.machines, template.Quote(name)))
+			g.doubts.warn(fmt.Sprintf("%s is not sent to %s, although the script names it; add --with %s", name, g.machines, template.Quote(name)))
 		}
 	}
 	for _, v := range g.venvs {
@@ -209,16 +210,16 @@ func (g gaps) warn(d *doubts, sharing link.Sharing) {
 			continue
 		}
 		var remedy string
-		path := g.dir.relative(filepath.Join(v.dir, "bin", filepath.Base(v.program)))
+		path := g.dir.Relative(filepath.Join(v.dir, "bin", filepath.Base(v.program)))
 		switch {
 		case g.cfg.Shared:
 			remedy = "start each worker in its own, deactivate this one, and name the program without a path"
-		case sharing == link.NotShared:
+		case sharing == pool.NotShared:
 			remedy = "create one there and name its program by the absolute path, or use --shared-fs and " + path
 		default:
 			remedy = "add --env PATH, or name the program as " + path
 		}
-		d.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, g.machines, remedy))
+		g.doubts.warn(fmt.Sprintf("%s belongs to the virtual environment %s, which %s will not use; %s", v.program, v.dir, g.machines, remedy))
 	}
 }
 

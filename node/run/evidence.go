@@ -21,9 +21,9 @@ func inodeAt(name string) uint64 {
 }
 
 // inodesOf returns the inode numbers of the files that a job's input or its cells name.
-func inodesOf(j *jobSpec) map[string]uint64 {
+func inodesOf(j *JobSpec) map[string]uint64 {
 	inodes := map[string]uint64{}
-	for _, name := range j.Fields {
+	for _, name := range j.Input.Fields {
 		if inode := inodeAt(name); inode != 0 {
 			inodes[name] = inode
 		}
@@ -49,21 +49,21 @@ func findGrown(e *rules.Evidence, inodes map[string]uint64) (names []string) {
 }
 
 // gatherEvidence looks at the files of an attempt that has ended.
-func (r *recorder) gatherEvidence(j *job, x *execution) rules.Evidence {
-	record := j.record
-	e := rules.Evidence{Name: j.name, Result: x.Result, Err: x.Err, MaxOutput: r.cfg.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
-	isStdin := j.IsFile && !r.command.isInputInArgs // the slot has verified that the file did not change
+func (r *Recorder) gatherEvidence(j *Job, x *execution) rules.Evidence {
+	record := j.Record
+	e := rules.Evidence{Name: j.Name, Result: x.Result, Err: x.Err, MaxOutput: r.cfg.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
+	isStdin := j.Input.IsFile && !r.command.IsInputInArgs // the slot has verified that the file did not change
 	if e.Err == nil && !isStdin {
-		e.InputAfter, e.Err = r.stamper.stampInput(j.jobSpec, record.Input)
+		e.InputAfter, e.Err = r.stamper.stampInput(j.JobSpec, record.Input)
 	}
 	if e.Err != nil {
 		return e
 	}
-	e.HadGrown, e.HasOtherResult = record.HasGrown, r.dir.hasOtherResult(j.jobSpec)
-	e.FilesBefore, e.FilesAfter = record.Files, r.stamper.statFiles(j.jobSpec, e.InputAfter)
+	e.HadGrown, e.HasOtherResult = record.HasGrown, r.dir.hasOtherResult(j.JobSpec)
+	e.FilesBefore, e.FilesAfter = record.Files, r.stamper.statFiles(j.JobSpec, e.InputAfter)
 	e.Grown = findGrown(&e, j.attempts.inodes)
 	r.gatherReturns(j, &e)
-	if j.target != nil {
+	if j.Target != nil {
 		r.gatherTarget(j, &e)
 	}
 	e.Outdated = r.book.findOutdated(j)
@@ -71,14 +71,14 @@ func (r *recorder) gatherEvidence(j *job, x *execution) rules.Evidence {
 }
 
 // findOutdated returns the declared results that are as a success of the job has left them with other inputs.
-func (b *resultBook) findOutdated(j *job) map[string]bool {
+func (b *resultBook) findOutdated(j *Job) map[string]bool {
 	before := listBefore(j)
 	if b.results == nil || len(before) == 0 {
 		return nil
 	}
 	job := sync.OnceValue(func() *journal.Attempt {
-		a := b.describeJob(j.jobSpec)
-		a.Inputs = b.listInputs(j.jobSpec, j.record.Input, j.record.Files)
+		a := b.describeJob(j.JobSpec)
+		a.Inputs = b.listInputs(j.JobSpec, j.Record.Input, j.Record.Files)
 		return a
 	})
 	outdated := map[string]bool{}
@@ -96,7 +96,7 @@ func (b *resultBook) findOutdated(j *job) map[string]bool {
 }
 
 // isEarlierResult reports whether the writer of a result is an attempt of the same job, perhaps with an edited line.
-func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r rules.ResultFacts) bool {
+func (b *resultBook) isEarlierResult(j *Job, own *journal.Attempt, r rules.ResultFacts) bool {
 	mayBeOfOthers := r.Writer.IsShared && !rules.NamesExactly(own, r.Name)
 	switch {
 	case r.Writer.Author.Command != own.Author.Command, mayBeOfOthers:
@@ -106,28 +106,28 @@ func (b *resultBook) isEarlierResult(j *job, own *journal.Attempt, r rules.Resul
 	case own.IsFile || !slices.Equal(r.Writer.Patterns, own.Patterns) || b.isListed(own, r.Writer):
 		return false
 	}
-	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(r.Name) && !b.isConstant(p) })
+	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(r.Name) && !b.isConstant(p) })
 }
 
-func (r *recorder) gatherTarget(j *job, e *rules.Evidence) {
-	e.Target, e.HasPlaceholder = j.target.Name, r.command.isInputInArgs
-	e.TargetBefore, e.TargetAfter = j.record.Target, journal.Stat(j.target.Name)
+func (r *Recorder) gatherTarget(j *Job, e *rules.Evidence) {
+	e.Target, e.HasPlaceholder = j.Target.Name, r.command.IsInputInArgs
+	e.TargetBefore, e.TargetAfter = j.Record.Target, journal.Stat(j.Target.Name)
 	if e.TargetAfter.Exists() && e.TargetAfter == e.TargetBefore {
 		e.TargetAuthor = r.findAuthor(j)
 	}
 }
 
 // gatherReturns looks at the declared results. A host has reported them itself.
-func (r *recorder) gatherReturns(j *job, e *rules.Evidence) {
-	e.Patterns, e.ReturnsBefore = j.returns, j.attempts.returnsBefore
-	if j.receiver == nil {
-		e.ReturnsAfter, e.Salvaged = statReturns(j.jobSpec), r.returnedEarlier(j.jobSpec, journal.Salvaged)
+func (r *Recorder) gatherReturns(j *Job, e *rules.Evidence) {
+	e.Patterns, e.ReturnsBefore = j.Returns, j.attempts.returnsBefore
+	if j.Arrivals == nil {
+		e.ReturnsAfter, e.Salvaged = statReturns(j.JobSpec), r.receipts.ReturnedEarlier(j.JobSpec, journal.Salvaged)
 	} else {
-		e.ReturnsAfter = matchDelivered(j.returns, j.receiver.delivered, e.ReturnsBefore)
-		e.HasArrivals = len(j.receiver.delivered) > 0
+		e.ReturnsAfter = matchDelivered(j.Returns, j.Arrivals.Delivered, e.ReturnsBefore)
+		e.HasArrivals = len(j.Arrivals.Delivered) > 0
 	}
 	if slices.ContainsFunc(e.ReturnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
-		e.Written = r.ledger.traces()[j.hash].Written
+		e.Written = r.ledger.traces()[j.Hash].Written
 	}
 	if r.policy.TracksFiles {
 		e.LeftOnHost = e.Result.Changed
@@ -147,19 +147,19 @@ func matchDelivered(patterns []fileglob.Pattern, delivered []journal.File, befor
 }
 
 // findAuthor returns who has written a target that the job has left alone.
-func (r *recorder) findAuthor(j *job) rules.Author {
+func (r *Recorder) findAuthor(j *Job) rules.Author {
 	isRecordedStdout := func() bool {
-		name := r.dir.resultName(j.target.Name)
-		return isStdout(r.book.findWriter(name, j.record.Target), name)
+		name := r.dir.resultName(j.Target.Name)
+		return isStdout(r.book.findWriter(name, j.Record.Target), name)
 	}
 	if r.cfg.Update && isRecordedStdout() {
 		return rules.ByStdout
 	}
-	trace := r.ledger.traces()[j.hash]
+	trace := r.ledger.traces()[j.Hash]
 	switch {
 	case trace.WroteTarget:
 		return rules.ByProgram
-	case j.record.WroteTarget && !isRecordedStdout():
+	case j.Record.WroteTarget && !isRecordedStdout():
 		return rules.ByFailure
 	case trace.HasSucceeded:
 		return rules.ByStdout
@@ -169,45 +169,45 @@ func (r *recorder) findAuthor(j *job) rules.Author {
 	return rules.UnknownAuthor
 }
 
-// checkFiles looks at the declared results of a job with a valid record. isComplete means that the stored
-// output is not needed. The error is a *LostResult. Under --key, a user may remove what the program has delivered.
-func (r *recorder) checkFiles(j *job) (isComplete bool, _ error) {
-	record := j.record
-	j.bytes = record.Output.Size
+// CheckFiles looks at the declared results of a job with a valid record. isComplete means that the stored
+// output is not needed. The error is a *rules.LostResult. Under --key, a user may remove what the program has delivered.
+func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
+	record := j.Record
+	j.Bytes = record.Output.Size
 	if loss := r.findMissingReturn(j); loss != nil && r.cfg.Key == "" {
 		return false, loss
 	}
 	if loss := r.findReplacedResult(j); loss != nil {
 		return false, loss
 	}
-	if j.target == nil {
+	if j.Target == nil {
 		return false, nil
 	}
 	r.ledger.removeLeftovers(j, record.Key)
-	now := journal.Stat(j.target.Name)
+	now := journal.Stat(j.Target.Name)
 	switch {
 	case record.WroteTarget && !now.Exists() && r.cfg.Key == "":
-		return false, &rules.LostResult{Cause: rules.Removed, Text: "the program wrote " + j.target.Name + ", and that file is gone"}
+		return false, &rules.LostResult{Cause: rules.Removed, Text: "the program wrote " + j.Target.Name + ", and that file is gone"}
 	case record.WroteTarget:
-	case j.target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
+	case j.Target.Has(jobs.Content{Sum: record.Sum, Size: record.Output.Size}):
 	case !now.Exists() || now == record.Target || !record.HasFiles: // a crash may have preceded the rename
 		return false, nil
 	case r.hasOtherStdout(j, now):
 		return false, nil
 	default:
-		r.doubts.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.target.Name))
+		r.doubts.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.Target.Name))
 	}
-	j.bytes = now.Size
+	j.Bytes = now.Size
 	return true, nil
 }
 
 // findMissingReturn returns the loss of a file of --return, or nil.
-func (r *recorder) findMissingReturn(j *job) *rules.LostResult {
-	if p := r.returned.Unmatched(".", j.returns); p != nil {
+func (r *Recorder) findMissingReturn(j *Job) *rules.LostResult {
+	if p := r.returned.Unmatched(".", j.Returns); p != nil {
 		return &rules.LostResult{Cause: rules.Removed, Text: "no file matches --return " + p.Glob}
 	}
-	for _, f := range j.record.Files {
-		if f.Role == journal.Returned && !exists(f.Name) {
+	for _, f := range j.Record.Files {
+		if f.Role == journal.Returned && !Exists(f.Name) {
 			return &rules.LostResult{Cause: rules.Removed, Text: "the program wrote " + f.Name + ", and that file is gone"}
 		}
 	}
@@ -215,10 +215,10 @@ func (r *recorder) findMissingReturn(j *job) *rules.LostResult {
 }
 
 // findReplacedResult returns the loss of a result of the program that another attempt has written since, or nil.
-func (r *recorder) findReplacedResult(j *job) *rules.LostResult {
-	files := j.record.Files
-	if j.target != nil && j.record.WroteTarget {
-		files = append(slices.Clip(files), journal.File{Name: j.target.Name, Role: journal.Returned})
+func (r *Recorder) findReplacedResult(j *Job) *rules.LostResult {
+	files := j.Record.Files
+	if j.Target != nil && j.Record.WroteTarget {
+		files = append(slices.Clip(files), journal.File{Name: j.Target.Name, Role: journal.Returned})
 	}
 	for _, f := range files {
 		if f.Role != journal.Returned || r.book.results == nil {
@@ -236,8 +236,8 @@ func (r *recorder) findReplacedResult(j *job) *rules.LostResult {
 }
 
 // hasOtherStdout reports whether the target of a reused job is the unchanged stdout of another attempt.
-func (r *recorder) hasOtherStdout(j *job, now journal.Stamp) bool {
-	name := r.dir.resultName(j.target.Name)
+func (r *Recorder) hasOtherStdout(j *Job, now journal.Stamp) bool {
+	name := r.dir.resultName(j.Target.Name)
 	a := r.book.findWriter(name, now)
 	return isStdout(a, name) && a.Left(name, now)
 }

@@ -2,8 +2,6 @@ package run
 
 import (
 	"io"
-	"sync/atomic"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
@@ -53,11 +51,8 @@ func (x *Execution) LogEntry() joblog.Entry {
 type execution struct {
 	Execution
 	stderr  logSpool
-	log     liveLog
+	log     LiveLog
 	verdict rules.Verdict
-
-	elapsed            time.Duration // includes transfers
-	hasPassedProbation atomic.Bool   // ran too long to have caused the earlier losses of hosts
 }
 
 // openStreams sets Stdout and Stderr from the result.

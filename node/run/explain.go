@@ -40,7 +40,7 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 			return errors.Join(err, out.Flush())
 		}
 		action, why := e.explainJob(ctx, newJob(spec))
-		fmt.Fprintf(out, "%s\t%s\t%s\n", action, display.Printable(spec.name), display.Printable(why))
+		fmt.Fprintf(out, "%s\t%s\t%s\n", action, display.Printable(spec.Name), display.Printable(why))
 	}
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("print the reasons: %w", err)
@@ -49,15 +49,15 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 }
 
 // explainJob returns "run", "skip" or "fail", and the reason.
-func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
-	if book := e.ledger.journal; book != nil && book.IsHeld(j.hash, jobs.ID{}) {
+func (e *engine) explainJob(ctx context.Context, j *Job) (action, why string) {
+	if book := e.ledger.journal; book != nil && book.IsHeld(j.Hash, jobs.ID{}) {
 		return "skip", "another process has it"
 	}
 	err := j.invalid
 	var loss *rules.LostResult
 	for err == nil {
 		err = e.planner.admit(ctx, j, loss)
-		if err != nil || j.reason != rules.Reuse {
+		if err != nil || j.Reason != rules.Reuse {
 			break
 		}
 		if !errors.As(e.backend.(*localBackend).verify(j), &loss) {
@@ -67,12 +67,12 @@ func (e *engine) explainJob(ctx context.Context, j *job) (action, why string) {
 	switch {
 	case err != nil:
 		return "fail", err.Error()
-	case j.reason.IsSkipped():
+	case j.Reason.IsSkipped():
 		return "skip", j.explanation
-	case j.reason != rules.Reuse:
+	case j.Reason != rules.Reuse:
 		return "run", j.explanation
 	}
-	if changed := e.changes.since(j.contribution().version); len(changed) > 0 && j.record.Origin == journal.Own {
+	if changed := e.changes.since(j.contribution().version); len(changed) > 0 && j.Record.Origin == journal.Own {
 		return "skip", "done, but " + display.List(changed) + " changed since"
 	}
 	return "skip", "done"

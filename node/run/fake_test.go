@@ -1,15 +1,13 @@
-package run
+package run_test
 
 import (
 	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha512"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +18,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/internal/exec"
+	. "workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/shared"
@@ -119,7 +118,7 @@ func (q *fakeQueue) Retry(_ context.Context, id jobs.ID) error {
 }
 
 func (q *fakeQueue) Upload(_ context.Context, file string) (jobs.Content, error) {
-	f, err := hashFile(file)
+	f, err := HashFile(file)
 	return jobs.Content{Sum: f.Sum, Size: f.Size}, err
 }
 
@@ -284,32 +283,15 @@ func (f *fixture) run(cfg Config) (Summary, error) {
 		cfg.Command = []string{"echo", "{}"}
 	}
 	if !f.isLocal {
+		node := shared.NewNode(nil)
+		node.Queue = f.queue
+		cfg.Client = node
 		cfg.Node = cmp.Or(cfg.Node, "http://node")
-	}
-	s, err := newSetup(cfg)
-	if err != nil {
-		return Summary{}, err
 	}
 	ctx, stop := context.WithCancelCause(f.t.Context())
 	defer stop(nil)
-	s.localSlot, s.queue, s.abort, f.stop = f, f.queue, abortFunc(stop), stop
-	inv := s.newInvocation()
-	defer inv.close()
-	if err := inv.open(ctx); err != nil {
-		return Summary{}, err
-	}
-	if f.runName != "" {
-		inv.name = inv.runName(f.runName)
-	}
-	e := s.newEngine(ctx, inv)
-	defer e.backend.close()
-	if err = e.prepare(ctx); err == nil {
-		err = e.runJobs(ctx)
-	}
-	if errors.Is(err, ErrCancelled) {
-		err = errors.Join(err, inv.markCancelled())
-	}
-	return e.tally.result(), err
+	f.stop = stop
+	return RunUnfinished(ctx, stop, cfg, f, f.runName)
 }
 
 func (f *fixture) mustRun(cfg Config) Summary {
@@ -372,22 +354,7 @@ func lines(entries ...string) input.Source {
 	return &input.List{Paths: []string{input.Stdin}, Stdin: strings.NewReader(strings.Join(entries, "\n"))}
 }
 
-// writeFile writes a file whose ctime is later than that of all earlier writes. Linux takes the
-// time from a coarse clock.
-func writeFile(t *testing.T, name, content string) {
-	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(name), 0o777); err != nil {
-		t.Fatal(err)
-	}
-	for was := journal.Stat(name); ; {
-		if err := os.WriteFile(name, []byte(content), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if journal.Stat(name).Ctime > was.Ctime {
-			return
-		}
-	}
-}
+var writeFile = WriteFile
 
 // overwrite replaces the content of a file, and keeps its modification time.
 func overwrite(t *testing.T, name, content string) {

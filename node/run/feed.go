@@ -8,16 +8,16 @@ import (
 
 // feed starts each job as the window allows, and sends all jobs to order. A job with a valid record needs only
 // a check of its result, which takes place outside the window so that no new job waits for it.
-func (e *engine) feed(ctx context.Context, order chan<- *job) error {
+func (e *engine) feed(ctx context.Context, order chan<- *Job) error {
 	feeding, endFeeding := context.WithCancel(ctx)
 	defer endFeeding()
 	defer context.AfterFunc(e.gate.halted, endFeeding)()
 	if e.total < 0 {
 		e.cfg.Inputs = input.ReadAhead(e.cfg.Inputs, e.tally.setTotal)
 	}
-	starter := &workers{work: func(j *job) { e.work(ctx, j) }, idle: make(chan *job)}
+	starter := &workers{work: func(j *Job) { e.work(ctx, j) }, idle: make(chan *Job)}
 	defer close(starter.idle)
-	restorer := &restorers{work: func(j *job) { e.check(ctx, j) }, limit: e.backend.restorers()}
+	restorer := &restorers{work: func(j *Job) { e.check(ctx, j) }, limit: e.backend.Restorers()}
 	defer restorer.close()
 
 	count := 0
@@ -26,7 +26,7 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 			return nil
 		}
 		if err == nil && count == 0 && e.total < 0 {
-			err = e.ledger.lockInputs(inputSet{spec.hash, 1})
+			err = e.ledger.lockInputs(inputSet{spec.Hash, 1})
 		}
 		if err != nil {
 			return err
@@ -40,7 +40,7 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 		}
 		switch {
 		case isReused:
-			e.slots.turns.pass(j.N)
+			e.slots.turns.pass(j.Input.N)
 			e.reused <- struct{}{}
 			j.isAhead = true
 			restorer.add(j)
@@ -59,11 +59,11 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 
 // workers runs each job in a goroutine of its own. Reusing a goroutine saves growing a stack.
 type workers struct {
-	work func(*job)
-	idle chan *job
+	work func(*Job)
+	idle chan *Job
 }
 
-func (w *workers) start(j *job) {
+func (w *workers) start(j *Job) {
 	select {
 	case w.idle <- j:
 	default:
@@ -77,14 +77,14 @@ func (w *workers) start(j *job) {
 
 // restorers works on a queue of jobs with a bounded number of goroutines.
 type restorers struct {
-	work         func(*job)
+	work         func(*Job)
 	limit, count int
-	queue        chan *job
+	queue        chan *Job
 }
 
-func (r *restorers) add(j *job) {
+func (r *restorers) add(j *Job) {
 	if r.queue == nil {
-		r.queue = make(chan *job, maxReused)
+		r.queue = make(chan *Job, maxReused)
 	}
 	if r.count < r.limit {
 		r.count++

@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	. "workmanager/node/run"
 )
 
 // awaitingWriter blocks until a file exists.
@@ -18,7 +19,7 @@ type awaitingWriter struct {
 }
 
 func (w *awaitingWriter) Write(p []byte) (int, error) {
-	for !exists(w.file) {
+	for !Exists(w.file) {
 		if err := ctxtime.Sleep(w.ctx, time.Millisecond); err != nil {
 			return 0, err
 		}

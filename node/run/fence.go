@@ -8,8 +8,8 @@ import (
 
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/pool"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 )
 
 // fence keeps two attempts of a job from writing to a shared disk at once. An attempt can outlive its
-// invocation or its link, but not by more than link.StopDelay. fence is safe for concurrent use.
+// invocation or its link, but not by more than StopDelay. fence is safe for concurrent use.
 type fence struct {
 	isOn     bool
 	executor *exec.Executor // nil if no program runs on this machine
@@ -29,20 +29,20 @@ type fence struct {
 
 	mu        sync.Mutex // guards the rest
 	file      *journal.Fence
-	running   int                      // attempts on hosts that share the disk
-	abandoned map[*link.Host]time.Time // the hosts that may still run an attempt, and when they were given up
+	running   int                         // attempts on hosts that share the disk
+	abandoned map[*pool.Machine]time.Time // the hosts that may still run an attempt, and when they were given up
 	renewed   time.Time
 	notice    string // the last one
 }
 
 // enter precedes an attempt. It waits for the programs of dead invocations, and makes later invocations wait for
-// this attempt. host is nil for this machine.
-func (f *fence) enter(ctx context.Context, host *link.Host) error {
+// this attempt.
+func (f *fence) enter(ctx context.Context, m *pool.Machine) error {
 	if f.ledger.isOff.Load() || !f.isOn {
 		return nil
 	}
 	err := f.await(ctx, func() string {
-		if dead := f.ledger.journal.FencedBy(journal.HeartbeatInterval + link.StopDelay); dead != nil {
+		if dead := f.ledger.journal.FencedBy(journal.HeartbeatInterval + pool.StopDelay); dead != nil {
 			return "the programs of " + dead.Process()
 		}
 		return ""
@@ -60,7 +60,7 @@ func (f *fence) enter(ctx context.Context, host *link.Host) error {
 			f.executor.Hold(f.file.File)
 		}
 	}
-	if !f.covers(host) {
+	if !f.covers(m) {
 		return nil
 	}
 	f.running++
@@ -70,39 +70,39 @@ func (f *fence) enter(ctx context.Context, host *link.Host) error {
 	return f.renewLocked()
 }
 
-func (f *fence) covers(host *link.Host) bool { return host != nil && host.IsShared && f.file != nil }
+func (f *fence) covers(m *pool.Machine) bool { return m.IsShared && f.file != nil }
 
 // leave follows an attempt. isAbandoned means that the run has stopped waiting for its outcome.
-func (f *fence) leave(host *link.Host, isAbandoned bool) {
+func (f *fence) leave(m *pool.Machine, isAbandoned bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.covers(host) {
+	if !f.covers(m) {
 		return
 	}
 	f.running--
 	if isAbandoned {
 		if f.abandoned == nil {
-			f.abandoned = map[*link.Host]time.Time{}
+			f.abandoned = map[*pool.Machine]time.Time{}
 		}
-		f.abandoned[host] = time.Now()
+		f.abandoned[m] = time.Now()
 	}
 }
 
 // awaitHost waits until the attempts that were abandoned on a host are dead.
-func (f *fence) awaitHost(ctx context.Context, host *link.Host) error {
+func (f *fence) awaitHost(ctx context.Context, m *pool.Machine) error {
 	return f.await(ctx, func() string {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if f.mayStillRun(host) {
-			return "the programs on " + host.Name
+		if f.mayStillRun(m) {
+			return "the programs on " + m.Name
 		}
 		return ""
 	})
 }
 
 // mayStillRun reports whether an attempt that was abandoned on a host may be alive. f.mu is held.
-func (f *fence) mayStillRun(host *link.Host) bool {
-	return time.Since(f.abandoned[host]) < link.StopDelay && !host.HasStopped()
+func (f *fence) mayStillRun(m *pool.Machine) bool {
+	return time.Since(f.abandoned[m]) < pool.StopDelay && !m.Host.HasStopped()
 }
 
 // await waits until blocker returns "".
@@ -113,7 +113,7 @@ func (f *fence) await(ctx context.Context, blocker func() string) error {
 			return nil
 		}
 		if time.Since(began) > fenceNoticeDelay {
-			f.announce(fmt.Sprintf("waiting for %s to end, so that no job runs twice at once; this takes up to %s", what, link.StopDelay))
+			f.announce(fmt.Sprintf("waiting for %s to end, so that no job runs twice at once; this takes up to %s", what, pool.StopDelay))
 		}
 		if ctxtime.Sleep(ctx, fencePollInterval) != nil {
 			return context.Cause(ctx)
@@ -156,8 +156,8 @@ func (f *fence) close() {
 		return
 	}
 	defer f.file.File.Close()
-	for host := range f.abandoned {
-		if f.mayStillRun(host) {
+	for m := range f.abandoned {
+		if f.mayStillRun(m) {
 			return
 		}
 	}

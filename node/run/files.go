@@ -2,6 +2,7 @@ package run
 
 import (
 	"fmt"
+	"path"
 	"path/filepath"
 	"slices"
 
@@ -15,48 +16,48 @@ import (
 // This file finds the files of a job in addition to its input: further inputs, and the results that it declares with
 // --out and --return.
 
-// namedFile is a name that a job may read.
-type namedFile struct {
-	name          string
-	mayBeDir      bool // a directory of that name counts too
-	isRedirection bool // the job's script writes it
-	// touchesResult is set for a name that is or contains a declared result. Hosts get it only if it is a cell.
-	touchesResult bool
-	pattern       template.Pattern // from which the name derives; nil for a cell
-	isExpanded    bool             // the name is not a literal word of the command
+// NamedFile is a name that a job may read.
+type NamedFile struct {
+	Name          string
+	MayBeDir      bool // a directory of that name counts too
+	IsRedirection bool // the job's script writes it
+	// TouchesResult is set for a name that is or contains a declared result. Hosts get it only if it is a cell.
+	TouchesResult bool
+	Pattern       template.Pattern // from which the name derives; nil for a cell
+	IsExpanded    bool             // the name is not a literal word of the command
 }
 
 // namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
 // placeholder, and the matches of --needs. The files need not exist. If a shell expands such words, an entry
 // without a name and then their expansions come last.
-func (f *commandFrontend) namedFiles(j *jobSpec) (files []namedFile) {
-	add := func(file namedFile) {
-		isListed := slices.ContainsFunc(files, func(other namedFile) bool { return other.name == file.name })
-		if file.name == "" || file.name == j.name || isListed {
+func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
+	add := func(file NamedFile) {
+		isListed := slices.ContainsFunc(files, func(other NamedFile) bool { return other.Name == file.Name })
+		if file.Name == "" || file.Name == j.Name || isListed {
 			return
 		}
-		file.touchesResult = f.dir.touchesResult(j, file.name)
+		file.TouchesResult = f.dir.TouchesResult(j, file.Name)
 		files = append(files, file)
 	}
-	for _, cell := range j.Fields {
-		add(namedFile{name: cell, mayBeDir: true})
+	for _, cell := range j.Input.Fields {
+		add(NamedFile{Name: cell, MayBeDir: true})
 	}
 	for _, p := range f.paths {
-		add(namedFile{name: p.Expand(j.Record), isRedirection: p.IsRedirection, pattern: p.Pattern})
+		add(NamedFile{Name: p.Expand(j.Input), IsRedirection: p.IsRedirection, Pattern: p.Pattern})
 	}
 	for _, p := range f.needs {
-		matches, _ := filepath.Glob(p.Expand(escapeGlobs(j.Record))) // expand has checked the pattern
+		matches, _ := filepath.Glob(p.Expand(escapeGlobs(j.Input))) // expand has checked the pattern
 		for _, name := range matches {
-			add(namedFile{name: name, mayBeDir: true, pattern: p})
+			add(NamedFile{Name: name, MayBeDir: true, Pattern: p})
 		}
 	}
 	if len(f.expanded) > 0 {
-		files = append(files, namedFile{})
+		files = append(files, NamedFile{})
 	}
 	for _, p := range f.expanded {
-		for _, name := range matchPath(p, j.Record) {
-			if !f.dir.touchesResult(j, trimSetAside(name)) {
-				add(namedFile{name: name, isRedirection: p.IsRedirection, pattern: p.Pattern, isExpanded: true})
+		for _, name := range matchPath(p, j.Input) {
+			if !f.dir.TouchesResult(j, trimSetAside(name)) {
+				add(NamedFile{Name: name, IsRedirection: p.IsRedirection, Pattern: p.Pattern, IsExpanded: true})
 			}
 		}
 	}
@@ -92,11 +93,11 @@ func matchPath(p template.Path, r input.Record) []string {
 }
 
 // checkNeeds returns an error if a pattern of --needs is invalid for a job.
-func (f *commandFrontend) checkNeeds(j *jobSpec) error {
+func (f *commandFrontend) checkNeeds(j *JobSpec) error {
 	for i, p := range f.needs {
-		err := p.Check(j.Record)
+		err := p.Check(j.Input)
 		if err == nil {
-			_, err = filepath.Match(p.Expand(escapeGlobs(j.Record)), "")
+			_, err = filepath.Match(p.Expand(escapeGlobs(j.Input)), "")
 		}
 		if err != nil {
 			return fmt.Errorf("--needs %s: %w", f.cfg.Needs[i], err)
@@ -105,25 +106,25 @@ func (f *commandFrontend) checkNeeds(j *jobSpec) error {
 	return nil
 }
 
-// touchesResult reports whether a name is a declared result of a job, or a directory that contains one.
-func (d currentDir) touchesResult(j *jobSpec, name string) bool {
-	if j.target == nil && len(j.returns) == 0 {
+// TouchesResult reports whether a name is a declared result of a job, or a directory that contains one.
+func (d Dir) TouchesResult(j *JobSpec, name string) bool {
+	if j.Target == nil && len(j.Returns) == 0 {
 		return false
 	}
-	name = d.relative(name)
-	if j.target != nil && output.IsInside(name, d.relative(j.target.Name)) {
+	name = d.Relative(name)
+	if j.Target != nil && output.IsInside(name, d.Relative(j.Target.Name)) {
 		return true
 	}
-	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool {
+	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
 		prefix, _ := fileglob.LiteralPrefix(p.Glob)
 		return p.Matches(name) || output.IsInside(name, filepath.Dir(prefix))
 	})
 }
 
 // statReturns returns the files that match each pattern of --return.
-func statReturns(j *jobSpec) [][]journal.File {
-	all := make([][]journal.File, len(j.returns))
-	for i, p := range j.returns {
+func statReturns(j *JobSpec) [][]journal.File {
+	all := make([][]journal.File, len(j.Returns))
+	for i, p := range j.Returns {
 		for _, name := range new(fileglob.Finder).Find(".", p) {
 			all[i] = append(all[i], journal.File{Name: name, Stamp: journal.Stat(name), Role: journal.Returned})
 		}
@@ -131,11 +132,55 @@ func statReturns(j *jobSpec) [][]journal.File {
 	return all
 }
 
-// HasOtherResult reports whether a job declares a result in addition to its input.
-func (d currentDir) hasOtherResult(j *jobSpec) bool {
-	input := d.relative(j.name)
-	if j.target != nil && d.relative(j.target.Name) != input {
+// hasOtherResult reports whether a job declares a result in addition to its input.
+func (d Dir) hasOtherResult(j *JobSpec) bool {
+	input := d.Relative(j.Name)
+	if j.Target != nil && d.Relative(j.Target.Name) != input {
 		return true
 	}
-	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return !p.Matches(input) })
+	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return !p.Matches(input) })
+}
+
+// returnPatterns expands Config.Return for a record. Wildcards in the record's values are literal.
+func (f *commandFrontend) returnPatterns(r input.Record) (patterns []fileglob.Pattern, _ error) {
+	if len(f.returns) == 0 {
+		return nil, nil
+	}
+	name := r.Name()
+	r = escapeGlobs(r)
+	for i, pattern := range f.returns {
+		if err := pattern.Check(r); err != nil {
+			return nil, fmt.Errorf("--return %s: %w", f.cfg.Return[i], err)
+		}
+		glob := f.dir.Relative(pattern.Expand(r))
+		if _, err := path.Match(glob, ""); err != nil {
+			return nil, fmt.Errorf("--return %s: %w; write a literal [ as \\[", f.cfg.Return[i], err)
+		}
+		if !filepath.IsLocal(glob) || glob == "." {
+			return nil, fmt.Errorf("--return %s gives %q for %q, which is not below the current directory; {/} and {/.} leave out the input's directory", f.cfg.Return[i], glob, name)
+		}
+		patterns = append(patterns, fileglob.Pattern{Glob: glob, FollowsLinks: true})
+	}
+	return patterns, nil
+}
+
+// escapeGlobs returns a record whose values match only themselves in a pattern.
+func escapeGlobs(r input.Record) input.Record {
+	r.Text, r.Fields = fileglob.Escape(r.Text), slices.Clone(r.Fields)
+	for i, field := range r.Fields {
+		r.Fields[i] = fileglob.Escape(field)
+	}
+	return r
+}
+
+// HostReturns returns the patterns of a job on a host that has its own files.
+func (d Dir) HostReturns(j *JobSpec) []fileglob.Pattern {
+	if j.Target == nil {
+		return j.Returns
+	}
+	name := d.Relative(j.Target.Name) // the program may write that file itself
+	if !filepath.IsLocal(name) {
+		return j.Returns
+	}
+	return append(slices.Clip(j.Returns), fileglob.Pattern{Glob: fileglob.Escape(name), IsOptional: true, FollowsLinks: true})
 }

@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	. "workmanager/node/run"
 	"workmanager/node/run/shared"
 	"workmanager/web/client"
 )
@@ -47,7 +48,7 @@ func TestShared_submitsFollowsAndResumesInBatches(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	for range 8 {
-		workers.Go(func() { echoJobs(ctx, m.base.Client) })
+		workers.Go(func() { echoJobs(ctx, m.client) })
 	}
 	var want strings.Builder
 	for i := 1; i <= total; i++ {

@@ -10,30 +10,31 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/run/pool"
 )
 
 // controlInterval is how often a run looks for a user's requests.
 const controlInterval = 200 * time.Millisecond
 
-// controller connects a run with the node through which users watch, pause and cancel it.
-type controller interface {
-	// beforeStart brings the gate up to date, so that a job that was just cancelled does not start.
-	beforeStart(ctx context.Context)
-	// watch returns a function that keeps the node and the gate up to date until ctx is done.
-	watch(ctx context.Context) func()
-	// publishLog passes on the new bytes of a watched attempt.
-	publishLog(ctx context.Context, id jobs.ID, l *liveLog, isLast bool)
-	// end reports the final totals, also after an interruption.
-	end(ctx context.Context)
+// Controller connects a run with the node through which users watch, pause and cancel it.
+type Controller interface {
+	// BeforeStart brings the gate up to date, so that a job that was just cancelled does not start.
+	BeforeStart(ctx context.Context)
+	// Watch returns a function that keeps the node and the gate up to date until ctx is done.
+	Watch(ctx context.Context) func()
+	// PublishLog passes on the new bytes of a watched attempt.
+	PublishLog(ctx context.Context, id jobs.ID, l *LiveLog, isLast bool)
+	// End reports the final totals, also after an interruption.
+	End(ctx context.Context)
 }
 
 // errHalted is the error of the jobs not started or not finished because of a Halt.
 var errHalted = errors.New("the run was halted")
 
-// gate decides when a program may start: it applies --delay, --halt, the Conditions, a pause and cancellations. It knows the
+// Gate decides when a program may start: it applies --delay, --halt, the Conditions, a pause and cancellations. It knows the
 // running programs, and is safe for concurrent use.
-type gate struct {
-	controller controller
+type Gate struct {
+	controller Controller
 	delay      time.Duration
 	halt       Halt
 	conditions Conditions
@@ -44,7 +45,7 @@ type gate struct {
 	setHalted  context.CancelFunc
 
 	mu        sync.Mutex // guards the rest
-	running   map[jobs.ID]runningJob
+	running   map[jobs.ID]RunningJob
 	version   int64 // counts the changes of running
 	cancelled map[jobs.ID]bool
 	paused    bool
@@ -52,28 +53,29 @@ type gate struct {
 	nextStart time.Time
 }
 
-type runningJob struct {
-	start time.Time
-	slot  *slot
+// RunningJob is a program that has passed the gate.
+type RunningJob struct {
+	Start time.Time
+	Slot  *pool.Slot
 	stop  context.CancelCauseFunc
 }
 
-func newGate(cfg *Config) *gate {
-	g := &gate{delay: cfg.Delay, halt: cfg.Halt, conditions: cfg.Conditions, entry: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{}}
+func newGate(cfg *Config) *Gate {
+	g := &Gate{delay: cfg.Delay, halt: cfg.Halt, conditions: cfg.Conditions, entry: make(chan struct{}, 1), running: map[jobs.ID]RunningJob{}, cancelled: map[jobs.ID]bool{}}
 	g.halted, g.setHalted = context.WithCancel(cmp.Or(cfg.Drain, context.Background()))
 	return g
 }
 
 // start waits until a job may start in a slot, and registers it as running until done is called. The
 // returned context ends if the job is cancelled or halted.
-func (g *gate) start(ctx context.Context, id jobs.ID, s *slot) (_ context.Context, done func(), _ error) {
+func (g *Gate) start(ctx context.Context, id jobs.ID, s *pool.Slot) (_ context.Context, done func(), _ error) {
 	if g.conditions != (Conditions{}) {
 		g.entry <- struct{}{} // the holder gives way when the run ends
 		defer func() { <-g.entry }()
 		g.awaitConditions(ctx, id)
 	}
 	g.awaitDelay(ctx)
-	g.controller.beforeStart(ctx)
+	g.controller.BeforeStart(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for g.paused && !g.cancelled[id] && ctx.Err() == nil {
@@ -90,7 +92,7 @@ func (g *gate) start(ctx context.Context, id jobs.ID, s *slot) (_ context.Contex
 		return ctx, nil, errHalted
 	}
 	ctx, stop := context.WithCancelCause(ctx)
-	g.running[id] = runningJob{time.Now(), s, stop}
+	g.running[id] = RunningJob{time.Now(), s, stop}
 	g.version++
 	return ctx, func() {
 		stop(nil)
@@ -102,7 +104,7 @@ func (g *gate) start(ctx context.Context, id jobs.ID, s *slot) (_ context.Contex
 }
 
 // awaitConditions returns when the conditions hold, or the job will not start.
-func (g *gate) awaitConditions(ctx context.Context, id jobs.ID) {
+func (g *Gate) awaitConditions(ctx context.Context, id jobs.ID) {
 	defer g.obstacle.Store(nil)
 	for began := time.Now(); ctx.Err() == nil && !g.isHalted() && !g.isCancelled(id); g.sleep(ctx, loadDelay) {
 		u, err := g.conditions.measure()
@@ -110,7 +112,7 @@ func (g *gate) awaitConditions(ctx context.Context, id jobs.ID) {
 			continue
 		}
 		var ages []time.Duration
-		g.eachRunning(func(_ jobs.ID, r runningJob) { ages = append(ages, time.Since(r.start)) })
+		g.EachRunning(func(_ jobs.ID, r RunningJob) { ages = append(ages, time.Since(r.Start)) })
 		text := g.conditions.obstacle(u, ages)
 		if text == "" {
 			return
@@ -122,7 +124,7 @@ func (g *gate) awaitConditions(ctx context.Context, id jobs.ID) {
 }
 
 // awaitDelay returns when Config.Delay has passed since the previous start.
-func (g *gate) awaitDelay(ctx context.Context) {
+func (g *Gate) awaitDelay(ctx context.Context) {
 	if g.delay <= 0 {
 		return
 	}
@@ -134,7 +136,7 @@ func (g *gate) awaitDelay(ctx context.Context) {
 }
 
 // sleep waits for d, unless ctx is done or the run is halted first.
-func (g *gate) sleep(ctx context.Context, d time.Duration) {
+func (g *Gate) sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-g.halted.Done():
@@ -143,7 +145,7 @@ func (g *gate) sleep(ctx context.Context, d time.Duration) {
 }
 
 // count counts the outcome of a job towards --halt, and halts the run at the threshold.
-func (g *gate) count(id jobs.ID, hasSucceeded bool) {
+func (g *Gate) count(id jobs.ID, hasSucceeded bool) {
 	if g.threshold == 0 || !g.halt.counts(hasSucceeded) {
 		return
 	}
@@ -161,8 +163,8 @@ func (g *gate) count(id jobs.ID, hasSucceeded bool) {
 	}
 }
 
-// cancel keeps jobs from starting, and stops those that are running.
-func (g *gate) cancel(ids []jobs.ID) {
+// Cancel keeps jobs from starting, and stops those that are running.
+func (g *Gate) Cancel(ids []jobs.ID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, id := range ids {
@@ -173,42 +175,42 @@ func (g *gate) cancel(ids []jobs.ID) {
 	}
 }
 
-func (g *gate) setPaused(isPaused bool) {
+func (g *Gate) SetPaused(isPaused bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.paused = isPaused
 }
 
-func (g *gate) isHalted() bool { return g.halted.Err() != nil }
+func (g *Gate) isHalted() bool { return g.halted.Err() != nil }
 
-func (g *gate) isPaused() bool {
+func (g *Gate) isPaused() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.paused
 }
 
-func (g *gate) isCancelled(id jobs.ID) bool {
+func (g *Gate) isCancelled(id jobs.ID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.cancelled[id]
 }
 
 // isBusy reports whether a program is running.
-func (g *gate) isBusy() bool {
+func (g *Gate) isBusy() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.running) > 0
 }
 
-// changes returns a number that grows whenever a program starts or ends.
-func (g *gate) changes() int64 {
+// Changes returns a number that grows whenever a program starts or ends.
+func (g *Gate) Changes() int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.version
 }
 
-// eachRunning calls f for each running program. f must not use g.
-func (g *gate) eachRunning(f func(jobs.ID, runningJob)) {
+// EachRunning calls f for each running program. f must not use g.
+func (g *Gate) EachRunning(f func(jobs.ID, RunningJob)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for id, r := range g.running {

@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"bytes"
@@ -14,24 +14,27 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	. "workmanager/node/run"
+	"workmanager/node/run/hosts"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
+	"workmanager/node/run/pool"
 )
 
 // withHosts returns a Config with no local slots and a host for each line of --via.
 func (m *testbed) withHosts(t *testing.T, cfg Config, script string, vias ...string) Config {
 	t.Helper()
-	hosts := link.Config{Slots: func(count, _ int, _ int64) (int, error) { return max(count, 1), nil }}
+	links := link.Config{Slots: func(count, _ int, _ int64) (int, error) { return max(count, 1), nil }}
 	for _, via := range vias {
 		spec, err := link.ParseVia(via)
 		if err != nil {
 			t.Fatal(err)
 		}
-		hosts.Hosts = append(hosts.Hosts, spec)
+		links.Hosts = append(links.Hosts, spec)
 	}
 	slots := cfg.Jobs
 	cfg = m.configure(cfg, "sh", "-c", script)
-	cfg.Hosts, cfg.Jobs = link.NewGroup(hosts), slots
+	cfg.Hosts, cfg.Jobs = hosts.New(links, nil), slots
 	return cfg
 }
 
@@ -184,7 +187,7 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		expectFile(t, "d.out", "e\n")
 	})
 	m.test(t, "a shared file system needs no copies", func(t *testing.T) {
-		m.runOnHosts(t, 0, Config{Inputs: abc, Sharing: link.MaybeShared}, `cat - b >>all`, sh)
+		m.runOnHosts(t, 0, Config{Inputs: abc, Sharing: pool.MaybeShared}, `cat - b >>all`, sh)
 		expectFile(t, "all", "a\nb\nb\nb\nc\nb\n")
 	})
 	m.test(t, "a run resumes without hosts, and replaces a missing returned file", func(t *testing.T) {
@@ -251,7 +254,7 @@ func testHostFaults(t *testing.T, m *testbed, sh string) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go func() {
-			for !exists("started") && ctxtime.Sleep(ctx, 5*time.Millisecond) == nil {
+			for !Exists("started") && ctxtime.Sleep(ctx, 5*time.Millisecond) == nil {
 			}
 			stop()
 		}()

@@ -14,8 +14,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/shared"
-	"workmanager/node/run/template"
 )
 
 // largeJournalBytes is the size of a journal whose reading is announced.
@@ -25,30 +23,17 @@ const largeJournalBytes = 128 << 20
 type invocation struct {
 	cfg     *Config
 	policy  *Policy
-	dir     currentDir
-	command *commandLine
+	dir     Dir
+	command *CommandLine
 	version *commandVersion
 	source  *jobSource
 	results *journal.Results // nil unless the run declares results and is recorded
 	ledger  *ledger
-	node    *shared.Node // nil in a local run
+	node    Node // nil in a local run
 
 	name     string // the seed of the jobs' keys
 	tag      string // the run's name in lists
 	isClosed bool
-}
-
-// mode returns who executes the jobs of a run at a node.
-func (c *Config) mode() shared.Mode {
-	switch {
-	case c.Detach:
-		return shared.Detached
-	case c.Elsewhere:
-		return shared.Elsewhere
-	case c.Shared:
-		return shared.Anywhere
-	}
-	return shared.Here
 }
 
 // open reads the run's earlier invocations, applies --fresh and begins this invocation.
@@ -167,9 +152,9 @@ func (inv *invocation) findRun(ctx context.Context) string {
 // describe returns the first entry of the invocation's segment.
 func (inv *invocation) describe() journal.Invocation {
 	d := journal.Invocation{
-		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.cfg.Node, Key: inv.cfg.Key, Dir: jobs.Arg(inv.dir.path),
+		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.cfg.Node, Key: inv.cfg.Key, Dir: jobs.Arg(inv.dir.Path),
 		Kind: inv.cfg.Kind, Label: ClipName(inv.cfg.Label), Worker: inv.cfg.Worker, Priority: inv.cfg.Priority, Retries: inv.policy.Retry.Retries,
-		HasStdin: !inv.command.isInputInArgs, Programs: inv.version.fingerprints, Version: inv.version.hash, UsesHistory: inv.policy.UsesHistory,
+		HasStdin: !inv.command.IsInputInArgs, Programs: inv.version.fingerprints, Version: inv.version.hash, UsesHistory: inv.policy.UsesHistory,
 	}
 	for _, word := range inv.cfg.Command {
 		d.Command = append(d.Command, jobs.Arg(word))
@@ -195,7 +180,7 @@ func (inv *invocation) listJobsAtNode(ctx context.Context) error {
 		}
 		name := v.Task.Name
 		occurrences[name]++
-		r := journal.Record{Job: jobHash(name, occurrences[name]), State: journal.Queued, Origin: journal.Imported, Revision: 1, Name: name, IsFile: exists(name)}
+		r := journal.Record{Job: jobHash(name, occurrences[name]), State: journal.Queued, Origin: journal.Imported, Revision: 1, Name: name, IsFile: Exists(name)}
 		if v.Rank == jobs.Completed {
 			r.State = journal.Done
 		}
@@ -224,7 +209,7 @@ func (inv *invocation) startOver(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			own[j.hash] = true
+			own[j.Hash] = true
 		}
 		for o := range book.Outlines() {
 			if !o.IsActive && !own[o.Job] {
@@ -238,7 +223,9 @@ func (inv *invocation) startOver(ctx context.Context) error {
 		case err != nil:
 			return err
 		case isDiscarded:
-			inv.discardAtNode(ctx)
+			if inv.node != nil {
+				inv.node.Discard(ctx, inv.tag)
+			}
 			inv.loadPast()
 			return inv.begin()
 		case !inv.cfg.Inputs.IsRepeatable():
@@ -256,30 +243,6 @@ func (inv *invocation) startOver(ctx context.Context) error {
 		return err
 	}
 	return book.Forget(slices.Collect(maps.Keys(own)))
-}
-
-// discardAtNode removes the jobs of a run that starts over.
-func (inv *invocation) discardAtNode(ctx context.Context) {
-	if inv.node == nil {
-		return
-	}
-	_ = DropJobs(ctx, inv.cfg.Client, inv.tag) // the new run is not affected
-	if !inv.cfg.hasSecrets() {
-		return
-	}
-	if err := inv.node.PurgeRun(ctx, inv.tag); err != nil {
-		inv.cfg.Observer.Notice("warning: " + describeLeftSecrets(inv.tag, err))
-	}
-}
-
-// hasSecrets reports whether the jobs must be purged at the end of the run. A job's description at the node
-// has the values of --env, and is immutable.
-func (c *Config) hasSecrets() bool {
-	return len(c.Env) > 0 && c.Key == "" && c.Hosts == nil
-}
-
-func describeLeftSecrets(tag string, err error) string {
-	return fmt.Sprintf("the values of --env are still at the node (%v); erase them with: workmanager job cancel --purge --run %s", err, template.Quote(tag))
 }
 
 func (inv *invocation) markCancelled() error {

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"os"
 	"strconv"
+	"strings"
 
+	"workmanager/jobs"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/shared"
 )
 
 // This file names runs and jobs. The formats are stored and must not change; see TestKeys_matchReleasedFormat.
@@ -20,7 +21,7 @@ func jobHash(name string, occurrence int) journal.Hash {
 // runID identifies a run at a node, which is "" for a local run. The ID excludes the inputs, so the same command
 // over more or fewer files is the same run. instance numbers the concurrent invocations under Policy.RunsAlone.
 func (inv *invocation) runID(node string, instance int) string {
-	parts := append([]string{node, inv.dir.path, inv.cfg.Out, inv.cfg.Label, inv.cfg.Kind}, inv.cfg.Command...)
+	parts := append([]string{node, inv.dir.Path, inv.cfg.Out, inv.cfg.Label, inv.cfg.Kind}, inv.cfg.Command...)
 	if inv.cfg.Placeholder != "" && inv.cfg.Placeholder != "{}" {
 		parts = append(parts, "\x00placeholder", inv.cfg.Placeholder)
 	}
@@ -45,7 +46,7 @@ func (inv *invocation) runName(random string) string {
 
 // runTag returns the name of a run in lists: its label or else its kind, and a hash.
 func (inv *invocation) runTag(name string) string {
-	return shared.ClipName(cmp.Or(inv.cfg.Label, inv.cfg.Kind) + "~" + tagHash(name))
+	return ClipName(cmp.Or(inv.cfg.Label, inv.cfg.Kind) + "~" + tagHash(name))
 }
 
 func tagHash(name string) string { return journal.Identity(name)[:8] }
@@ -53,8 +54,8 @@ func tagHash(name string) string { return journal.Identity(name)[:8] }
 // jobKey returns the idempotency key of a job. marks describes the attachments. version is the size
 // of an input file and the modification time or, with --key, the SHA-256. j.occurrence numbers inputs of the
 // same name. A new generation gives a new key, so that an input runs again.
-func jobKey(runName string, j *jobSpec, marks, version []string, generation int) string {
-	parts := append([]string{runName, j.name, strconv.Itoa(j.occurrence)}, j.words...)
+func jobKey(runName string, j *JobSpec, marks, version []string, generation int) string {
+	parts := append([]string{runName, j.Name, strconv.Itoa(j.occurrence)}, j.Words...)
 	key := "run-" + journal.Identity(append(append(parts, marks...), version...)...)
 	if generation > 0 {
 		key += "-" + strconv.Itoa(generation)
@@ -62,5 +63,11 @@ func jobKey(runName string, j *jobSpec, marks, version []string, generation int)
 	return key
 }
 
-// ClipName shortens a name to the limit of a node, keeping the end.
-func ClipName(name string) string { return shared.ClipName(name) }
+// ClipName shortens a name to the node's limit, keeping the end.
+func ClipName(name string) string {
+	name = strings.ToValidUTF8(name, "\uFFFD") // as JSON would, which makes the name longer
+	if len(name) <= jobs.MaxNameBytes {
+		return name
+	}
+	return strings.ToValidUTF8(name[len(name)-jobs.MaxNameBytes:], "")
+}

@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"os"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	. "workmanager/node/run"
 	"workmanager/node/run/input"
 )
 
@@ -13,17 +14,6 @@ import (
 // resumes only while they hold.
 func TestKeys_matchReleasedFormat(t *testing.T) {
 	const name = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-	plain := &invocation{policy: new(Policy), cfg: &Config{Kind: "gzip", Command: []string{"gzip", "-9"}}, dir: currentDir{"/data"}}
-	full := &invocation{policy: new(Policy), cfg: &Config{Node: "https://a:5000 https://b:5000", Out: "{.}.out", Label: "nightly", Kind: "sh", Command: []string{"sh", "-c", "wc {}"}}, dir: currentDir{"/data"}}
-	for got, want := range map[string]string{
-		plain.runID("", 0):           "68829037bfd71e4452da03e740768218",
-		full.runID(full.cfg.Node, 0): "854e8a48ccdc985836802d4979d6a24e",
-		full.runTag(name):            "nightly~76205477",
-	} {
-		if got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
 
 	for _, tc := range []struct {
 		name string

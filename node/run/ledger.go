@@ -115,8 +115,8 @@ func (l *ledger) lockInputs(set inputSet) error {
 }
 
 // removeLeftovers removes the temporary file of a job's target, unless the run only explains.
-func (l *ledger) removeLeftovers(j *job, key string) {
+func (l *ledger) removeLeftovers(j *Job, key string) {
 	if !l.isOff.Load() {
-		j.target.RemoveLeftovers(key)
+		j.Target.RemoveLeftovers(key)
 	}
 }

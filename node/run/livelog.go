@@ -18,19 +18,19 @@ const (
 	logTimeout  = 2 * time.Second
 )
 
-// logWatcher publishes the stdout and stderr of the jobs that users watch with "job logs" or the dashboard.
-type logWatcher struct {
-	controller controller
+// LogWatcher publishes the stdout and stderr of the jobs that users watch with "job logs" or the dashboard.
+type LogWatcher struct {
+	controller Controller
 	wake       chan struct{} // holds a token after a job has become watched
 
-	mu       sync.Mutex // guards the rest, and isWatched of each liveLog
-	running  map[jobs.ID]*liveLog
+	mu       sync.Mutex // guards the rest, and isWatched of each LiveLog
+	running  map[jobs.ID]*LiveLog
 	watched  []jobs.ID
 	sequence int64
 }
 
-// liveLog has the streams of an attempt.
-type liveLog struct {
+// LiveLog has the streams of an attempt.
+type LiveLog struct {
 	command.Log
 	sequence  int64
 	isDirect  bool // the program writes to the run's own stdout and stderr
@@ -39,39 +39,40 @@ type liveLog struct {
 	publishing  sync.Mutex // held by the controller's caller; guards the rest
 	isPublished bool
 	hasEnded    bool
-	published   logPosition
+	Published   LogPosition
 }
 
-// logPosition has an offset in each stream.
-type logPosition struct{ stdout, stderr int64 }
+// LogPosition has an offset in each stream.
+type LogPosition struct{ Stdout, Stderr int64 }
 
-func (l *liveLog) watch() {
+func (l *LiveLog) watch() {
 	l.Stdout.Watch()
 	l.Stderr.Watch()
 	l.isWatched = true
 }
 
-// since returns the streams from a position on, or from a later one if the bytes are gone.
-func (l *liveLog) since(from logPosition, isLast bool) journal.LiveLog {
+// Since returns the streams from a position on, or from a later one if the bytes are gone.
+func (l *LiveLog) Since(from LogPosition, isLast bool) journal.LiveLog {
 	log := journal.LiveLog{Sequence: l.sequence, HasEnded: isLast}
-	log.Stdout.Offset, log.Stdout.Data = l.Stdout.Since(from.stdout)
-	log.Stderr.Offset, log.Stderr.Data = l.Stderr.Since(from.stderr)
+	log.Stdout.Offset, log.Stdout.Data = l.Stdout.Since(from.Stdout)
+	log.Stderr.Offset, log.Stderr.Data = l.Stderr.Since(from.Stderr)
 	if l.isDirect {
 		log.Stdout.Note = "with --ungroup the program writes directly to the stdout and stderr of 'workmanager parallel'; --line-buffer keeps a log"
 	}
 	return log
 }
 
-func endOf(log journal.LiveLog) logPosition {
-	return logPosition{log.Stdout.Offset + int64(len(log.Stdout.Data)), log.Stderr.Offset + int64(len(log.Stderr.Data))}
+// EndOf returns the position after the last bytes of a log.
+func EndOf(log journal.LiveLog) LogPosition {
+	return LogPosition{log.Stdout.Offset + int64(len(log.Stdout.Data)), log.Stderr.Offset + int64(len(log.Stderr.Data))}
 }
 
-func newLogWatcher() *logWatcher {
-	return &logWatcher{wake: make(chan struct{}, 1), running: map[jobs.ID]*liveLog{}}
+func newLogWatcher() *LogWatcher {
+	return &LogWatcher{wake: make(chan struct{}, 1), running: map[jobs.ID]*LiveLog{}}
 }
 
-// setWatched replaces the watched jobs.
-func (w *logWatcher) setWatched(ids []jobs.ID) {
+// SetWatched replaces the watched jobs.
+func (w *LogWatcher) SetWatched(ids []jobs.ID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.watched = ids
@@ -87,7 +88,7 @@ func (w *logWatcher) setWatched(ids []jobs.ID) {
 }
 
 // begin registers an attempt, before the program starts.
-func (w *logWatcher) begin(id jobs.ID, l *liveLog) {
+func (w *LogWatcher) begin(id jobs.ID, l *LiveLog) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sequence++
@@ -98,7 +99,7 @@ func (w *logWatcher) begin(id jobs.ID, l *liveLog) {
 }
 
 // end publishes the last bytes of a watched attempt, so that watchers have them before the outcome.
-func (w *logWatcher) end(ctx context.Context, id jobs.ID, l *liveLog) {
+func (w *LogWatcher) end(ctx context.Context, id jobs.ID, l *LiveLog) {
 	w.mu.Lock()
 	delete(w.running, id)
 	isWatched := l.isWatched
@@ -108,7 +109,7 @@ func (w *logWatcher) end(ctx context.Context, id jobs.ID, l *liveLog) {
 	}
 }
 
-func (w *logWatcher) publish(ctx context.Context, id jobs.ID, l *liveLog, isLast bool) {
+func (w *LogWatcher) publish(ctx context.Context, id jobs.ID, l *LiveLog, isLast bool) {
 	l.publishing.Lock()
 	defer l.publishing.Unlock()
 	if l.hasEnded {
@@ -117,11 +118,11 @@ func (w *logWatcher) publish(ctx context.Context, id jobs.ID, l *liveLog, isLast
 	l.hasEnded = isLast
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
-	w.controller.publishLog(ctx, id, l, isLast)
+	w.controller.PublishLog(ctx, id, l, isLast)
 }
 
 // run publishes the new bytes of watched attempts until ctx is done.
-func (w *logWatcher) run(ctx context.Context) {
+func (w *LogWatcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.mu.Lock()
 		watched := w.watched

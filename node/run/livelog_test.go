@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/jobstest/tier"
+	. "workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -48,7 +49,7 @@ func testLiveLog(t *testing.T, m *testbed, run func(script string)) {
 		followers.Go(func() {
 			attach := sync.OnceFunc(attached.Done)
 			defer attach()
-			stdout, stderr := followLogs(t, m.base.Client, func(stdout string) {
+			stdout, stderr := followLogs(t, m.client, func(stdout string) {
 				if stdout == "early\n" {
 					attach()
 				}

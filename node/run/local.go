@@ -13,7 +13,6 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/rules"
-	"workmanager/node/run/shared"
 )
 
 // localBackend executes the jobs of a run without a node. The journal is their only record.
@@ -22,21 +21,22 @@ type localBackend struct {
 	stateDir string
 	retry    rules.Retry
 	slots    *slots
-	recorder *recorder
-	planner  *planner
-	backlog  *backlog
+	recorder *Recorder
+	planner  *Planner
+	backlog  *Backlog
 }
 
-func (b *localBackend) prepare(_ context.Context, with []string, _ map[string]string) ([]shared.File, error) {
+func (b *localBackend) Prepare(_ context.Context, with []string, _ map[string]string) ([]File, bool, error) {
 	control, _ := journal.WatchControl(b.stateDir, b.ledger.scope).Read()
 	b.planner.cancelled = map[jobs.ID]bool{}
 	for _, id := range control.CancelledJobs {
 		b.planner.cancelled[id] = true
 	}
-	return hashFiles(with)
+	files, err := HashFiles(with)
+	return files, false, err
 }
 
-func (b *localBackend) execute(ctx context.Context, j *job) error {
+func (b *localBackend) Execute(ctx context.Context, j *Job) error {
 	defer b.slots.release(j)
 	result, err := b.slots.attempt(ctx, j, b.retry)
 	for isRetried(ctx, err) {
@@ -49,19 +49,19 @@ func (b *localBackend) execute(ctx context.Context, j *job) error {
 	defer result.Close()
 	b.poll()
 	switch {
-	case b.gate.isCancelled(j.id):
+	case b.gate.isCancelled(j.ID):
 		return ErrJobCancelled
-	case j.attempts.placeErr != nil:
-		return j.attempts.placeErr
-	case j.target != nil:
+	case j.PlaceErr != nil:
+		return j.PlaceErr
+	case j.Target != nil:
 		return b.ledger.sync() // the user takes the printed name for a promise
 	}
-	b.backlog.take(j, result)
+	b.backlog.Take(j, result)
 	return nil
 }
 
-func (b *localBackend) restore(_ context.Context, j *job) error {
-	if isComplete, err := b.recorder.checkFiles(j); isComplete || err != nil {
+func (b *localBackend) Restore(_ context.Context, j *Job) error {
+	if isComplete, err := b.recorder.CheckFiles(j); isComplete || err != nil {
 		return err
 	}
 	small, large, err := b.readStored(j)
@@ -73,41 +73,41 @@ func (b *localBackend) restore(_ context.Context, j *job) error {
 		defer large.Close()
 		stored = large
 	}
-	if j.target == nil {
+	if j.Target == nil {
 		if small != nil {
-			b.backlog.hold(j, small)
+			b.backlog.Hold(j, small)
 		}
 		return nil
 	}
-	err = j.target.Fill(func(w io.Writer) error {
+	err = j.Target.Fill(func(w io.Writer) error {
 		_, err := io.Copy(w, stored)
 		return err
 	})
 	if err == nil {
-		err = j.target.Commit(false)
+		err = j.Target.Commit(false)
 	}
 	if err != nil {
 		return err
 	}
-	return b.recorder.book.noteDelivered(j)
+	return b.recorder.NoteDelivered(j)
 }
 
 // verify is restore without any change to the files.
-func (b *localBackend) verify(j *job) error {
-	if isComplete, err := b.recorder.checkFiles(j); isComplete || err != nil {
+func (b *localBackend) verify(j *Job) error {
+	if isComplete, err := b.recorder.CheckFiles(j); isComplete || err != nil {
 		return err
 	}
-	stored, err := b.openOutput(context.Background(), j)
+	stored, err := b.OpenOutput(context.Background(), j)
 	if err == nil {
 		err = stored.Close()
 	}
 	return err
 }
 
-// readStored returns the verified output of j.record: in memory, or else as a file.
-func (b *localBackend) readStored(j *job) (small *command.Output, large io.ReadCloser, err error) {
-	r := j.record
-	if out := inlineOutput(r); out != nil {
+// readStored returns the verified output of j.Record: in memory, or else as a file.
+func (b *localBackend) readStored(j *Job) (small *command.Output, large io.ReadCloser, err error) {
+	r := j.Record
+	if out := InlineOutput(r); out != nil {
 		return out, nil, nil
 	}
 	switch r.Output.Location {
@@ -134,7 +134,7 @@ func (b *localBackend) readStored(j *job) (small *command.Output, large io.ReadC
 	return nil, nil, err
 }
 
-func (b *localBackend) openOutput(_ context.Context, j *job) (io.ReadCloser, error) {
+func (b *localBackend) OpenOutput(_ context.Context, j *Job) (io.ReadCloser, error) {
 	small, large, err := b.readStored(j)
 	if small != nil {
 		return small, nil
@@ -142,10 +142,10 @@ func (b *localBackend) openOutput(_ context.Context, j *job) (io.ReadCloser, err
 	return large, err
 }
 
-func (*localBackend) restorers() int                       { return min(runtime.NumCPU(), 8) }
-func (*localBackend) explain(context.Context, *job) string { return "" }
-func (*localBackend) cleanUp(context.Context, bool)        {}
-func (*localBackend) close()                               {}
+func (*localBackend) Restorers() int                       { return min(runtime.NumCPU(), 8) }
+func (*localBackend) Explain(context.Context, *Job) string { return "" }
+func (*localBackend) CleanUp(context.Context, bool)        {}
+func (*localBackend) Close()                               {}
 
 // fileController is the controller of a local run. The private node, which need not be running, reads the
 // journal and leaves its requests in files.
@@ -153,9 +153,9 @@ type fileController struct {
 	kind   string
 	abort  abortFunc
 	ledger *ledger
-	gate   *gate
-	tally  *tally
-	logs   *logWatcher
+	gate   *Gate
+	tally  *Tally
+	logs   *LogWatcher
 
 	mu      sync.Mutex // guards the rest
 	pause   *journal.Watcher[journal.Pause]
@@ -168,7 +168,7 @@ func (c *fileController) poll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if pause, isChanged := c.pause.Read(); isChanged {
-		c.gate.setPaused(pause.Holds(c.kind))
+		c.gate.SetPaused(pause.Holds(c.kind))
 	}
 	control, isChanged := c.control.Read()
 	if !isChanged || c.ledger.isOff.Load() {
@@ -177,25 +177,25 @@ func (c *fileController) poll() {
 	if slices.Contains(control.CancelledSegments, c.ledger.journal.Writer.Name) {
 		c.abort(ErrCancelled)
 	}
-	c.gate.cancel(control.CancelledJobs)
-	c.logs.setWatched(control.Watched)
+	c.gate.Cancel(control.CancelledJobs)
+	c.logs.SetWatched(control.Watched)
 }
 
 // recordProgress writes the totals if they have changed.
 func (c *fileController) recordProgress() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	progress, version := c.tally.progress()
+	progress, version := c.tally.Progress()
 	if version != c.version {
 		c.version = version
 		_ = c.ledger.appendEvent(journal.Event{Type: journal.EventProgress, Progress: progress}) // an error stops the run
 	}
 }
 
-func (c *fileController) beforeStart(context.Context) { c.poll() }
-func (c *fileController) end(context.Context)         { c.recordProgress() }
+func (c *fileController) BeforeStart(context.Context) { c.poll() }
+func (c *fileController) End(context.Context)         { c.recordProgress() }
 
-func (c *fileController) watch(ctx context.Context) func() {
+func (c *fileController) Watch(ctx context.Context) func() {
 	c.recordProgress()
 	return func() {
 		for ctxtime.Sleep(ctx, controlInterval) == nil {
@@ -205,13 +205,13 @@ func (c *fileController) watch(ctx context.Context) func() {
 	}
 }
 
-func (c *fileController) publishLog(_ context.Context, id jobs.ID, l *liveLog, isLast bool) {
-	log := l.since(logPosition{}, isLast)
-	end := endOf(log)
-	isUnchanged := l.isPublished && l.published == end && !isLast
+func (c *fileController) PublishLog(_ context.Context, id jobs.ID, l *LiveLog, isLast bool) {
+	log := l.Since(LogPosition{}, isLast)
+	end := EndOf(log)
+	isUnchanged := l.isPublished && l.Published == end && !isLast
 	if isUnchanged && c.ledger.journal.Writer.HasLiveLog(id) { // the node deletes the file when a new watch begins
 		return
 	}
-	l.isPublished, l.published = true, end
+	l.isPublished, l.Published = true, end
 	_ = c.ledger.journal.Writer.WriteLiveLog(id, log) // the node reports a missing log to watchers
 }

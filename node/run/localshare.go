@@ -8,53 +8,56 @@ import (
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/pool"
 	"workmanager/node/run/rules"
 )
 
-// localShare implements shared.Local for one job.
-type localShare struct {
-	*nodeBackend
-	job *job
+// LocalShare is this machine's part in one job at a node. It implements shared.Local, which describes the methods.
+type LocalShare struct {
+	job      *Job
+	slots    *slots
+	recorder *Recorder
+	planner  *Planner
 }
 
-func (l *localShare) Reserve() <-chan struct{} {
-	l.job.request = l.slots.pool.request(claim{order: l.job.N})
-	return l.job.request.ready
+func (l *LocalShare) Reserve() <-chan struct{} {
+	l.job.request = l.slots.pool.Request(pool.Claim{Order: l.job.Input.N})
+	return l.job.request.Ready
 }
 
-func (l *localShare) Unreserve(isContended bool) {
+func (l *LocalShare) Unreserve(isContended bool) {
 	if isContended {
-		l.slots.pool.preferLatest()
+		l.slots.pool.PreferLatest()
 	}
 	l.slots.release(l.job)
 }
 
-func (l *localShare) PassTurn()                   { l.slots.turns.pass(l.job.N) }
-func (l *localShare) SetWaitReason(reason string) { l.job.setWaitReason(reason) }
+func (l *LocalShare) PassTurn()                   { l.slots.turns.pass(l.job.Input.N) }
+func (l *LocalShare) SetWaitReason(reason string) { l.job.setWaitReason(reason) }
 
-func (l *localShare) AwaitRetry(ctx context.Context, failure error) {
+func (l *LocalShare) AwaitRetry(ctx context.Context, failure error) {
 	l.slots.awaitRetry(ctx, l.job, failure)
 }
 
-func (l *localShare) InspectFailure(try jobs.Try, stderr []byte) {
-	l.slots.suggester.suggest(l.job.jobSpec, failureElsewhere{
-		machine: try.Worker, machines: "workers", reason: try.Error, stderr: stderr, sent: pathsOf(l.planner.attachments.files),
+func (l *LocalShare) InspectFailure(try jobs.Try, stderr []byte) {
+	l.slots.suggester.Suggest(l.job.JobSpec, FailureElsewhere{
+		Machine: try.Worker, Machines: "workers", Reason: try.Error, Stderr: stderr, Sent: pathsOf(l.planner.attachments.files),
 	})
 }
 
-func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error) {
+func (l *LocalShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error) {
 	j := l.job
-	j.id = id
-	if j.record.State == journal.Done { // the node has never received the result, or has lost it
+	j.ID = id
+	if j.Record.State == journal.Done { // the node has never received the result, or has lost it
 		if result := l.rebuildResult(); result != nil {
 			l.slots.release(j)
 			return result, nil
 		}
-		if _, err := l.command.checkInput(j.jobSpec); err != nil && j.IsFile {
+		if _, err := l.planner.command.checkInput(j.JobSpec); err != nil && j.Input.IsFile {
 			return nil, joberr.Final(fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err))
 		}
 		l.planner.noteLoss(j, "the node no longer has the output")
-		j.reason = rules.ResultLost
+		j.Reason = rules.ResultLost
 	}
 	rule := l.slots.policy.Retry
 	rule.IsCountedByNode = nodeCounts
@@ -62,16 +65,16 @@ func (l *localShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (
 }
 
 // rebuildResult returns the result of the job's record, or nil if the output is lost.
-func (l *localShare) rebuildResult() *exec.Result {
+func (l *LocalShare) rebuildResult() *exec.Result {
 	j := l.job
-	hasTarget, err := l.recorder.checkFiles(j)
+	hasTarget, err := l.recorder.CheckFiles(j)
 	if err != nil {
 		return nil
 	}
-	if out := inlineOutput(j.record); out != nil {
+	if out := InlineOutput(j.Record); out != nil {
 		return &exec.Result{Output: out}
 	}
-	if !hasTarget || !j.target.Has(jobs.Content{Sum: j.record.Sum, Size: j.record.Output.Size}) {
+	if !hasTarget || !j.Target.Has(jobs.Content{Sum: j.Record.Sum, Size: j.Record.Output.Size}) {
 		return nil
 	}
 	out, err := openTarget(j)
@@ -80,7 +83,7 @@ func (l *localShare) rebuildResult() *exec.Result {
 	}
 	result := &exec.Result{Output: out}
 	if out.Size() > l.recorder.maxCopy {
-		result.Delivered = &jobs.Content{Sum: j.record.Sum, Size: out.Size()}
+		result.Delivered = &jobs.Content{Sum: j.Record.Sum, Size: out.Size()}
 	}
 	return result
 }

@@ -8,25 +8,28 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/rules"
 )
 
 // This file writes the output of a job to its target.
 
 // place writes the output of a successful attempt to the job's target, and records the job as done. If only
 // the target has the output, x.Delivered describes it.
-func (r *recorder) place(j *job, x *execution) (err error) {
-	t, size := j.target, x.StdoutSize
-	if j.record.Sum, err = r.digester.sum(x); err != nil {
+func (r *Recorder) place(j *Job, x *execution) (err error) {
+	t, size := j.Target, x.StdoutSize
+	if j.Record.Sum, err = r.digester.sum(x); err != nil {
 		return err
 	}
 	j.attempts.targetBefore = nil // the file is about to change
-	j.record.Output = journal.Blob{Size: size}
+	j.Record.Output = journal.Blob{Size: size}
 	isCopied, wasSpilled := size <= r.maxCopy, t.IsOpen()
 	if isCopied {
 		if err := r.storeOutput(j, x.Output); err != nil {
@@ -37,7 +40,7 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 		err = fillTarget(t, x.Output)
 	}
 	// An identical target is not worth keeping. It appears when a power cut loses a job's last record.
-	if err == nil && x.verdict.KeepsOldTarget && !t.Has(jobs.Content{Sum: j.record.Sum, Size: size}) {
+	if err == nil && x.verdict.KeepsOldTarget && !t.Has(jobs.Content{Sum: j.Record.Sum, Size: size}) {
 		if err := r.keepOldTarget(j); err != nil {
 			return joberr.Final(err)
 		}
@@ -51,18 +54,18 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 		err = t.Commit(!isCopied)
 	}
 	if err != nil && isCopied && !wasSpilled {
-		j.attempts.placeErr = err
+		j.PlaceErr = err
 		return nil
 	}
 	if err != nil {
-		r.failWithoutAttempt(j, err)
+		r.FailWithoutAttempt(j, err)
 		return joberr.Final(err)
 	}
 	if err := r.restampDirectory(j); err != nil {
 		return err
 	}
 	if !isCopied {
-		x.Delivered = &jobs.Content{Sum: j.record.Sum, Size: size}
+		x.Delivered = &jobs.Content{Sum: j.Record.Sum, Size: size}
 	}
 	if wasSpilled && r.cfg.Node != "" { // the node reads the output from its file
 		x.Result.Close()
@@ -74,14 +77,14 @@ func (r *recorder) place(j *job, x *execution) (err error) {
 // backupName returns the first free name of the form NAME.~N~.
 func backupName(name string) string {
 	backup := name + ".~1~"
-	for n := 2; exists(backup); n++ {
+	for n := 2; Exists(backup); n++ {
 		backup = fmt.Sprintf("%s.~%d~", name, n)
 	}
 	return backup
 }
 
-// keepBackup renames a file to its backupName, and returns that name.
-func keepBackup(name string) (string, error) {
+// KeepBackup renames a file to its backupName, and returns that name.
+func KeepBackup(name string) (string, error) {
 	backup := backupName(name)
 	path, err := filepath.EvalSymlinks(name) // a new file is written through a link
 	if err != nil {
@@ -89,24 +92,24 @@ func keepBackup(name string) (string, error) {
 	}
 	err = os.Rename(path, backup)
 	if errors.Is(err, syscall.EXDEV) && path != name {
-		return keepBackup(path)
+		return KeepBackup(path)
 	}
 	return backup, err
 }
 
 // keepOldTarget gives a job's target another name.
-func (r *recorder) keepOldTarget(j *job) error {
-	name := j.target.Name
-	backup, err := keepBackup(name)
+func (r *Recorder) keepOldTarget(j *Job) error {
+	name := j.Target.Name
+	backup, err := KeepBackup(name)
 	if err != nil {
 		return fmt.Errorf("keep the old %s, which the program may have written: %w", name, err)
 	}
-	r.doubts.warn(fmt.Sprintf("%s: the output replaces %s, which the program may have written earlier; kept the old file as %s", j.name, name, backup))
+	r.doubts.warn(fmt.Sprintf("%s: the output replaces %s, which the program may have written earlier; kept the old file as %s", j.Name, name, backup))
 	return nil
 }
 
 // SetAside gives other names to the results that an attempt began, and that someone else may have written since.
-func (r *recorder) setAside(j *job) error {
+func (r *Recorder) SetAside(j *Job) error {
 	names := j.attempts.setAside
 	j.attempts.setAside = nil
 	for _, name := range names {
@@ -116,7 +119,7 @@ func (r *recorder) setAside(j *job) error {
 		case err != nil:
 			return fmt.Errorf("keep the old %s, which may be incomplete: %w", name, errors.Unwrap(err))
 		default:
-			r.doubts.warn(fmt.Sprintf("%s: an attempt that began %s was cut off, so the job runs again; kept the old file as %s", j.name, name, backup))
+			r.doubts.warn(fmt.Sprintf("%s: an attempt that began %s was cut off, so the job runs again; kept the old file as %s", j.Name, name, backup))
 		}
 	}
 	return nil
@@ -133,21 +136,45 @@ func fillTarget(t *output.Target, out *command.Output) error {
 }
 
 // openTarget returns a job's target as its output.
-func openTarget(j *job) (*command.Output, error) {
-	f, err := os.Open(j.target.Name)
+func openTarget(j *Job) (*command.Output, error) {
+	f, err := os.Open(j.Target.Name)
 	if err != nil {
-		return nil, fmt.Errorf("%s was removed before its upload", j.target.Name)
+		return nil, fmt.Errorf("%s was removed before its upload", j.Target.Name)
 	}
-	return command.FileOutput(f, j.record.Output.Size), nil
+	return command.FileOutput(f, j.Record.Output.Size), nil
 }
 
 // restampDirectory records the state of an input directory again, since the target may be inside it.
-func (r *recorder) restampDirectory(j *job) (err error) {
-	if !j.record.Input.IsDir {
+func (r *Recorder) restampDirectory(j *Job) (err error) {
+	if !j.Record.Input.IsDir {
 		return nil
 	}
-	if j.record.Input, err = r.stamper.stampInput(j.jobSpec, journal.Stamp{}); err != nil {
+	if j.Record.Input, err = r.stamper.stampInput(j.JobSpec, journal.Stamp{}); err != nil {
 		return err
 	}
-	return r.write(j, journal.Done)
+	return r.Write(j, journal.Done)
+}
+
+// ProtectTarget applies JudgeTarget to an existing target, before a worker's output replaces it.
+func (r *Recorder) ProtectTarget(j *Job, content jobs.Content) error {
+	if j.Target == nil || j.Record.WroteTarget || !j.Record.Target.Exists() {
+		return nil
+	}
+	if j.Target.Has(content) {
+		if j.Origin == FromWorker {
+			_ = os.Chtimes(j.Target.Name, time.Time{}, time.Now()) // otherwise --update repeats the job
+		}
+		return nil
+	}
+	e, v := rules.Evidence{Name: j.Name, Result: new(exec.Result)}, rules.Verdict{}
+	r.gatherTarget(j, &e)
+	v.JudgeTarget(&e, content.Size)
+	for _, text := range v.Warnings {
+		r.doubts.warn(text)
+	}
+	j.Record.WroteTarget = v.Placement == rules.InTarget
+	if v.KeepsOldTarget {
+		return r.keepOldTarget(j)
+	}
+	return v.Err
 }

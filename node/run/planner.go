@@ -26,12 +26,12 @@ const (
 	maxHashers = 8
 )
 
-// planner gathers the facts for rules.Plan, and claims the jobs that must run.
-type planner struct {
+// Planner gathers the facts for rules.Plan, and claims the jobs that must run.
+type Planner struct {
 	cfg         *Config
 	policy      *Policy
 	runName     string // the seed of the jobs' keys
-	command     *commandLine
+	command     *CommandLine
 	front       frontend
 	source      *jobSource
 	stamper     *stamper
@@ -40,20 +40,20 @@ type planner struct {
 	update      updateChecker
 	doubts      *doubts
 	turns       *turns
-	window      *window
-	gate        *gate
+	window      *Window
+	gate        *Gate
 	attachments attachments
 	// cancelled has the jobs of a local run that a user had cancelled before this invocation began.
 	cancelled map[jobs.ID]bool
 	hashers   chan struct{} // a semaphore
 
 	lossNotice, repeatNotice, noRecordNotice sync.Once
-	checkedSources                           sync.Map // the segments that checkAdoptedVersion has seen
+	checkedSources                           sync.Map // the segments that CheckAdoptedVersion has seen
 }
 
 // reuseQuickly reports, without hashing or walking a directory, whether a job seems to have a valid record, and
-// if so sets j.record. isDone is set if the job has finished before, perhaps with another input.
-func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
+// if so sets j.Record. isDone is set if the job has finished before, perhaps with another input.
+func (p *Planner) reuseQuickly(j *Job) (isReused, isDone bool) {
 	last := p.latestRecord(j)
 	if last == nil || last.State != journal.Done {
 		return false, false
@@ -62,11 +62,11 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 	if j.invalid != nil || last.Input.IsDir || slices.ContainsFunc(last.Files, isDir) {
 		return false, true
 	}
-	if last.IsFile && !last.Input.HasSameMetadata(p.stamper.statInput(j.jobSpec)) { // for other jobs, see namesNewFile
+	if last.IsFile && !last.Input.HasSameMetadata(p.stamper.statInput(j.JobSpec)) { // for other jobs, see namesNewFile
 		return false, true
 	}
 	f := p.gatherFacts(j, last, last.Input)
-	f.Files = p.stamper.statFiles(j.jobSpec, last.Input)
+	f.Files = p.stamper.statFiles(j.JobSpec, last.Input)
 	for i, now := range f.Files {
 		was := journal.FindFile(last.Files, now.Name)
 		if was != nil && was.Stamp.HasSameMetadata(now.Stamp) {
@@ -85,23 +85,23 @@ func (p *planner) reuseQuickly(j *job) (isReused, isDone bool) {
 
 // namesNewFile reports whether the line of a quickly reused job has become the name of a file, or names
 // another one. That is rare, so the goroutine that reads the inputs leaves the system call to others.
-func (p *planner) namesNewFile(j *job) bool {
-	return !j.record.IsFile && !j.record.Input.HasSameMetadata(p.stamper.statInput(j.jobSpec))
+func (p *Planner) namesNewFile(j *Job) bool {
+	return !j.Record.IsFile && !j.Record.Input.HasSameMetadata(p.stamper.statInput(j.JobSpec))
 }
 
-func (j *job) reuseRecord(r *journal.Record) {
-	j.record = r
-	j.id = r.ID
-	j.reason = rules.Reuse
-	j.origin = fromEarlier
+func (j *Job) reuseRecord(r *journal.Record) {
+	j.Record = r
+	j.ID = r.ID
+	j.Reason = rules.Reuse
+	j.Origin = FromEarlier
 }
 
 // skip ends a job that neither runs nor has a result to restore.
-func (p *planner) skip(j *job, d rules.Decision) {
+func (p *Planner) skip(j *Job, d rules.Decision) {
 	j.reuseRecord(new(journal.Record))
-	j.reason, j.stage = d.Reason, printed
-	target := journal.Stat(j.outputName())
-	j.bytes = target.Size
+	j.Reason, j.stage = d.Reason, printed
+	target := journal.Stat(j.OutputName())
+	j.Bytes = target.Size
 	if len(d.Changes) > 0 {
 		hint := "--fresh starts over"
 		if p.cfg.Key != "" {
@@ -110,7 +110,7 @@ func (p *planner) skip(j *job, d rules.Decision) {
 		p.doubts.warn(display.List(d.Changes) + " changed; results from the old version kept; " + hint)
 	}
 	if d.Reason == rules.Purged && !target.Exists() {
-		p.doubts.warn(j.name + " has no output: its job was purged, and with --key no job runs twice")
+		p.doubts.warn(j.Name + " has no output: its job was purged, and with --key no job runs twice")
 	}
 }
 
@@ -118,9 +118,9 @@ func (p *planner) skip(j *job, d rules.Decision) {
 // another invocation has worked on it.
 var errPlanAgain = errors.New("the job must be planned again")
 
-// admit plans a job, and claims it if it must run. loss is why the result of j.record is unusable, or nil.
-func (p *planner) admit(ctx context.Context, j *job, loss *rules.LostResult) error {
-	for lostRecord := j.record; ; {
+// admit plans a job, and claims it if it must run. loss is why the result of j.Record is unusable, or nil.
+func (p *Planner) admit(ctx context.Context, j *Job, loss *rules.LostResult) error {
+	for lostRecord := j.Record; ; {
 		last := p.latestRecord(j)
 		if last != lostRecord {
 			loss = nil
@@ -132,13 +132,13 @@ func (p *planner) admit(ctx context.Context, j *job, loss *rules.LostResult) err
 }
 
 // latestRecord returns the latest record of a job in any invocation, or nil.
-func (p *planner) latestRecord(j *job) *journal.Record {
-	other := p.takeRecord(j.hash)
+func (p *Planner) latestRecord(j *Job) *journal.Record {
+	other := p.takeRecord(j.Hash)
 	if other == nil {
-		return j.record
+		return j.Record
 	}
-	if j.record != nil && j.record.Revision >= other.Revision {
-		return j.record
+	if j.Record != nil && j.Record.Revision >= other.Revision {
+		return j.Record
 	}
 	if other.Origin == journal.Adopted && other.State == journal.Done {
 		copyResult(other, p.ledger.result(other.ID))
@@ -147,7 +147,7 @@ func (p *planner) latestRecord(j *job) *journal.Record {
 }
 
 // takeRecord returns the latest record of a job in another invocation of the run, or else a result from the history.
-func (p *planner) takeRecord(job journal.Hash) *journal.Record {
+func (p *Planner) takeRecord(job journal.Hash) *journal.Record {
 	own := p.ledger.take(job)
 	isUnfinished := own != nil && own.State != journal.Forgotten
 	if isUnfinished || p.ledger.history == nil {
@@ -164,13 +164,13 @@ func (p *planner) takeRecord(job journal.Hash) *journal.Record {
 	return result
 }
 
-func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp) rules.Facts {
+func (p *Planner) gatherFacts(j *Job, last *journal.Record, input journal.Stamp) rules.Facts {
 	f := rules.Facts{
-		Last: last, Recipe: hashRecipe(j.jobSpec, p.attachments.recipeParts), Input: input, IsFile: j.IsFile, Name: j.name,
+		Last: last, Recipe: hashRecipe(j.JobSpec, p.attachments.recipeParts), Input: input, IsFile: j.Input.IsFile, Name: j.Name,
 		HasKey: p.cfg.Key != "", RepeatsJobs: p.policy.RepeatsJobs, Nonce: 1 + rand.IntN(1<<30),
 	}
 	if parts := p.attachments.releasedParts; parts != nil && last != nil && last.State == journal.Done && last.Recipe != f.Recipe {
-		f.HasReleasedRecipe = last.Recipe == hashRecipe(j.jobSpec, parts())
+		f.HasReleasedRecipe = last.Recipe == hashRecipe(j.JobSpec, parts())
 	}
 	if last != nil && p.cfg.Node == "" { // a node has its own retention
 		f.Age = time.Since(last.Time)
@@ -179,29 +179,29 @@ func (p *planner) gatherFacts(j *job, last *journal.Record, input journal.Stamp)
 }
 
 // readFacts is gatherFacts with the present state of all files.
-func (p *planner) readFacts(ctx context.Context, j *job, last *journal.Record) (f rules.Facts, err error) {
+func (p *Planner) readFacts(ctx context.Context, j *Job, last *journal.Record) (f rules.Facts, err error) {
 	var known journal.Record
 	if last != nil {
 		known = *last
 	}
 	var input journal.Stamp
-	if last != nil || j.IsFile || p.cfg.Shared || p.cfg.Key != "" {
-		if input, err = p.stamp(ctx, j, known.Input); err != nil {
+	if last != nil || j.Input.IsFile || p.cfg.Shared || p.cfg.Key != "" {
+		if input, err = p.Stamp(ctx, j, known.Input); err != nil {
 			return f, err
 		}
 	}
 	f = p.gatherFacts(j, last, input)
-	f.Files = p.stamper.stampFiles(j.jobSpec, input, known.Files)
+	f.Files = p.stamper.stampFiles(j.JobSpec, input, known.Files)
 	if p.cfg.Update && !p.cfg.Fresh {
-		f.Update = p.update.readUpdateFacts(j.jobSpec, f.Files)
+		f.Update = p.update.readUpdateFacts(j.JobSpec, f.Files)
 	}
-	if j.target != nil && j.target.LinkErr != nil && !p.source.hasMadeLink(j.target.Name) {
-		f.LinkErr = j.target.LinkErr
+	if j.Target != nil && j.Target.LinkErr != nil && !p.source.hasMadeLink(j.Target.Name) {
+		f.LinkErr = j.Target.LinkErr
 	}
 	return f, nil
 }
 
-func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, loss *rules.LostResult) error {
+func (p *Planner) tryAdmit(ctx context.Context, j *Job, last *journal.Record, loss *rules.LostResult) error {
 	if last != nil {
 		if err := p.restoreQuoting(j, last); err != nil {
 			return err
@@ -241,24 +241,24 @@ func (p *planner) tryAdmit(ctx context.Context, j *job, last *journal.Record, lo
 		r.Revision = 0 // the old result stays the latest record until there is a new one
 		j.attempts.revision = last.Revision + 1
 	}
-	j.record = r
-	j.id = r.ID
-	j.reason = d.Reason
+	j.Record = r
+	j.ID = r.ID
+	j.Reason = d.Reason
 	j.attempts.setAside = d.SetAside
-	j.origin = fromAttempt
+	j.Origin = FromAttempt
 	return nil
 }
 
 // restoreQuoting quotes a line that named a file, which the job may have removed.
-func (p *planner) restoreQuoting(j *job, last *journal.Record) (err error) {
+func (p *Planner) restoreQuoting(j *Job, last *journal.Record) (err error) {
 	if last.IsFile {
-		j.jobSpec, err = p.front.asFile(j.jobSpec)
+		j.JobSpec, err = p.front.asFile(j.JobSpec)
 	}
 	return err
 }
 
-// stamp returns the state of a job's input. known is an earlier state.
-func (p *planner) stamp(ctx context.Context, j *job, known journal.Stamp) (journal.Stamp, error) {
+// Stamp returns the state of a job's input. known is an earlier state.
+func (p *Planner) Stamp(ctx context.Context, j *Job, known journal.Stamp) (journal.Stamp, error) {
 	if p.cfg.Key != "" {
 		select {
 		case p.hashers <- struct{}{}:
@@ -267,21 +267,21 @@ func (p *planner) stamp(ctx context.Context, j *job, known journal.Stamp) (journ
 			return known, context.Cause(ctx)
 		}
 	}
-	return p.stamper.stampInput(j.jobSpec, known)
+	return p.stamper.stampInput(j.JobSpec, known)
 }
 
 // hashRecipe returns a hash of everything but the input that determines a job's result. A new version
 // of a script does not count: finished results are kept, with a notice.
-func hashRecipe(j *jobSpec, attachments []string) string {
+func hashRecipe(j *JobSpec, attachments []string) string {
 	parts := make([]string, 0, 16)
-	parts = append(parts, strconv.FormatBool(j.IsFile))
-	parts = append(parts, j.words...)
+	parts = append(parts, strconv.FormatBool(j.Input.IsFile))
+	parts = append(parts, j.Words...)
 	sum := journal.Digest(append(parts, attachments...)...)
 	return hex.EncodeToString(sum[:8])
 }
 
 // newRecord returns the first record of a job that must run.
-func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.Record, error) {
+func (p *Planner) newRecord(j *Job, f rules.Facts, d rules.Decision) (*journal.Record, error) {
 	last := f.Last
 	version, err := p.keyVersion(j, f.Input)
 	if err != nil {
@@ -291,7 +291,7 @@ func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.R
 		return nil, err
 	}
 	r := &journal.Record{
-		Job: j.hash, State: journal.Claimed, Revision: 1, Name: j.name, IsFile: j.IsFile || f.Input.Exists(),
+		Job: j.Hash, State: journal.Claimed, Revision: 1, Name: j.Name, IsFile: j.Input.IsFile || f.Input.Exists(),
 		Generation: d.Generation, Recipe: f.Recipe, Input: f.Input, Files: f.Files, HasFiles: p.policy.TracksFiles,
 	}
 	p.assignKey(j, r, version)
@@ -315,7 +315,7 @@ func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.R
 		return r, nil
 	}
 	r.Revision, r.HasGrown = last.Revision+1, r.HasGrown || last.HasGrown
-	if j.target != nil && last.State != journal.Forgotten {
+	if j.Target != nil && last.State != journal.Forgotten {
 		p.ledger.removeLeftovers(j, cmp.Or(last.Key, r.Key))
 		r.WroteTarget = last.WroteTarget || hasChangedTarget(j, last)
 	}
@@ -323,24 +323,24 @@ func (p *planner) newRecord(j *job, f rules.Facts, d rules.Decision) (*journal.R
 }
 
 // hasChangedTarget reports whether the target has changed since an attempt that did not succeed began.
-func hasChangedTarget(j *job, last *journal.Record) bool {
-	return rules.HasRun(last) && last.Origin == journal.Own && journal.Stat(j.target.Name) != last.Target
+func hasChangedTarget(j *Job, last *journal.Record) bool {
+	return rules.HasRun(last) && last.Origin == journal.Own && journal.Stat(j.Target.Name) != last.Target
 }
 
 // assignKey sets the idempotency key of a record, and in a local run the ID.
-func (p *planner) assignKey(j *job, r *journal.Record, version []string) {
-	r.Key = jobKey(p.runName, j.jobSpec, p.attachments.keyParts, version, r.Generation)
+func (p *Planner) assignKey(j *Job, r *journal.Record, version []string) {
+	r.Key = jobKey(p.runName, j.JobSpec, p.attachments.keyParts, version, r.Generation)
 	if p.cfg.Node == "" {
 		r.ID = journal.JobID(r.Key)
 	}
 }
 
 // keyVersion returns the input file's part of a job's key.
-func (p *planner) keyVersion(j *job, now journal.Stamp) ([]string, error) {
-	if !j.IsFile {
+func (p *Planner) keyVersion(j *Job, now journal.Stamp) ([]string, error) {
+	if !j.Input.IsFile {
 		return nil, nil
 	}
-	info, err := p.command.checkInput(j.jobSpec)
+	info, err := p.command.checkInput(j.JobSpec)
 	if err != nil {
 		return nil, err
 	}
@@ -357,16 +357,16 @@ func (p *planner) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 
 // claim reserves a job for this invocation. Runs with --key at a node rely on its leases instead, since
 // their state directories may differ.
-func (p *planner) claim(ctx context.Context, j *job, r *journal.Record) error {
+func (p *Planner) claim(ctx context.Context, j *Job, r *journal.Record) error {
 	if p.cfg.Node != "" && p.cfg.Key != "" {
 		return nil
 	}
 	claim := journal.Record{Job: r.Job, ID: r.ID, State: journal.Claimed, Revision: r.Revision}
 	if p.cfg.Node == "" {
-		claim.Name = j.name
-		claim.IsFile = j.IsFile
-		claim.OutputName = j.outputName()
-		claim.Args = j.args[min(1, len(j.args)):]
+		claim.Name = j.Name
+		claim.IsFile = j.Input.IsFile
+		claim.OutputName = j.OutputName()
+		claim.Args = j.Args[min(1, len(j.Args)):]
 	}
 	err := p.ledger.reserve(func(book *journal.Journal) error { return book.Claim(claim) })
 	if busy, ok := errors.AsType[*journal.BusyError](err); ok {
@@ -379,16 +379,16 @@ func (p *planner) claim(ctx context.Context, j *job, r *journal.Record) error {
 }
 
 // awaitRelease waits while another invocation has a job. Later jobs go first.
-func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *journal.Invocation) error {
-	p.turns.pass(j.N)
+func (p *Planner) awaitRelease(ctx context.Context, j *Job, id jobs.ID, holder *journal.Invocation) error {
+	p.turns.pass(j.Input.N)
 	defer p.window.lend()()
-	j.setWaitReason(fmt.Sprintf("Waiting for %s, which is running the same command on %s.", holder.Process(), j.name))
+	j.setWaitReason(fmt.Sprintf("Waiting for %s, which is running the same command on %s.", holder.Process(), j.Name))
 	defer j.setWaitReason("")
 	for delay := minClaimDelay; !p.gate.isHalted(); delay = min(2*delay, maxClaimDelay) {
 		if err := ctxtime.Sleep(ctx, delay/2+rand.N(delay)); err != nil { // two invocations must not collide again
 			return err
 		}
-		if !p.ledger.journal.IsHeld(j.hash, id) {
+		if !p.ledger.journal.IsHeld(j.Hash, id) {
 			return nil
 		}
 	}
@@ -396,11 +396,11 @@ func (p *planner) awaitRelease(ctx context.Context, j *job, id jobs.ID, holder *
 }
 
 // announce tells the user, once, that finished jobs run again.
-func (p *planner) announce(j *job, why rules.Reason, f rules.Facts) {
+func (p *Planner) announce(j *Job, why rules.Reason, f rules.Facts) {
 	switch {
 	case why == rules.Repeated && p.policy.RepeatNotice != "":
 		p.repeatNotice.Do(func() { p.cfg.Observer.Notice(p.policy.RepeatNotice) })
-	case why == rules.New && p.ledger.history != nil && p.ledger.history.Lacks(j.hash):
+	case why == rules.New && p.ledger.history != nil && p.ledger.history.Lacks(j.Hash):
 		p.noRecordNotice.Do(func() { p.cfg.Observer.Notice(p.policy.NoRecordNotice) })
 	case why == rules.ResultLost && f.Loss == nil:
 		p.noteLoss(j, "the job was purged")
@@ -409,6 +409,6 @@ func (p *planner) announce(j *job, why rules.Reason, f rules.Facts) {
 	}
 }
 
-func (p *planner) noteLoss(j *job, text string) {
-	p.lossNotice.Do(func() { p.cfg.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, text)) })
+func (p *Planner) noteLoss(j *Job, text string) {
+	p.lossNotice.Do(func() { p.cfg.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.Name, text)) })
 }

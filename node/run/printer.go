@@ -26,22 +26,22 @@ type Sink interface {
 	End(*Execution) error
 }
 
-// printer passes the ends of attempts and jobs to the Sink, the job log and the halt condition.
-type printer struct {
+// Printer passes the ends of attempts and jobs to the Sink, the job log and the halt condition.
+type Printer struct {
 	cfg     *Config
 	policy  *Policy
-	command *commandLine
+	command *CommandLine
 	sink    Sink
 	doubts  *doubts
 	abort   abortFunc
-	tally   *tally
-	gate    *gate
-	backlog backlog
+	tally   *Tally
+	gate    *Gate
+	backlog Backlog
 }
 
 // endAttempt prints an attempt before another program can start in its slot, so a single slot prints in the
 // order of the inputs. isLast is set if no retry follows.
-func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
+func (p *Printer) endAttempt(j *Job, x *execution, isLast bool) error {
 	if isLast {
 		p.markReported(j, x.Err == nil)
 		p.tally.notePeaks(j, x.Duration.Seconds(), x.Usage)
@@ -59,7 +59,7 @@ func (p *printer) endAttempt(j *job, x *execution, isLast bool) error {
 		if len(x.Killed) > 0 || x.HasSurvivor {
 			warning += "; --wait-children waits without a limit"
 		}
-		p.doubts.warn(j.name + ": " + warning)
+		p.doubts.warn(j.Name + ": " + warning)
 	}
 	if p.cfg.JobLog != nil && isLast {
 		err = errors.Join(err, p.cfg.JobLog.Write(x.LogEntry()))
@@ -83,43 +83,43 @@ func (a *attempts) describe(err error) string {
 }
 
 // markReported counts the outcome of a job towards --halt, once.
-func (p *printer) markReported(j *job, hasSucceeded bool) {
+func (p *Printer) markReported(j *Job, hasSucceeded bool) {
 	if j.stage == pending {
 		j.stage = reported
-		p.gate.count(j.id, hasSucceeded)
+		p.gate.count(j.ID, hasSucceeded)
 	}
 }
 
 // cutOff reports an attempt that the run has stopped.
-func (p *printer) cutOff(j *job, x *execution) {
-	p.tally.update(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
+func (p *Printer) cutOff(j *Job, x *execution) {
+	p.tally.Update(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.Name) })
 	if p.policy.PrintsCutOff {
 		_ = p.abort.fail(p.sink.End(&x.Execution)) // the job has failed anyway
 	}
 }
 
 // endJob reports the end of a job whose last attempt this process did not make.
-func (p *printer) endJob(j *job) {
+func (p *Printer) endJob(j *Job) {
 	if j.stage != pending {
 		return
 	}
 	p.markReported(j, j.err == nil)
-	try := j.attempts.remote
+	try := j.LastTry
 	if try.Secs > 0 {
 		p.tally.notePeaks(j, try.Secs, try.Usage)
 	}
-	wasDone := j.origin == fromEarlier && j.err == nil
+	wasDone := j.Origin == FromEarlier && j.err == nil
 	if wasDone || p.cfg.Detach {
 		return
 	}
-	x := Execution{Input: j.Record, Result: &exec.Result{Start: time.Now()}, Err: j.err}
+	x := Execution{Input: j.Input, Result: &exec.Result{Start: time.Now()}, Err: j.err}
 	var err error
 	if j.err != nil {
 		err = p.sink.End(&x)
 	}
 	if p.cfg.JobLog != nil {
 		entry := x.LogEntry()
-		entry.Command, entry.Received = p.command.shellLine(j.jobSpec), j.bytes
+		entry.Command, entry.Received = p.command.shellLine(j.JobSpec), j.Bytes
 		if !try.At.IsZero() {
 			entry.Host = try.Worker
 			entry.Start = try.At
@@ -135,22 +135,22 @@ func (p *printer) endJob(j *job) {
 var noResult exec.Result
 
 // printStored prints the stored output of a job. An error ends the run, since no later output could be written either.
-func (p *printer) printStored(j *job, stdout io.Reader) error {
+func (p *Printer) printStored(j *Job, stdout io.Reader) error {
 	j.stage = printed
-	return p.abort.fail(p.sink.End(&Execution{Input: j.Record, Result: &noResult, IsStored: true, Stdout: stdout}))
+	return p.abort.fail(p.sink.End(&Execution{Input: j.Input, Result: &noResult, IsStored: true, Stdout: stdout}))
 }
 
 // flush writes the stored outputs that the Sink has buffered.
-func (p *printer) flush() {
+func (p *Printer) flush() {
 	if sink, ok := p.sink.(interface{ flush() error }); ok {
 		_ = p.abort.fail(sink.flush()) // the run stops
 	}
 }
 
-// logRemote shows the user the stderr of a worker's attempt.
-func (p *printer) logRemote(j *job, stderr []byte) {
+// LogRemote shows the user the stderr of a worker's attempt.
+func (p *Printer) LogRemote(j *Job, stderr []byte) {
 	if len(stderr) > 0 {
-		p.cfg.Observer.Log(output.TagLines(bytes.NewReader(stderr), p.cfg.tagOf(j.Record)))
+		p.cfg.Observer.Log(output.TagLines(bytes.NewReader(stderr), p.cfg.tagOf(j.Input)))
 	}
 }
 
@@ -161,8 +161,8 @@ const (
 	maxHeldFiles = 64
 )
 
-// backlog accounts for the outputs that wait to be printed. It is safe for concurrent use.
-type backlog struct {
+// Backlog accounts for the outputs that wait to be printed. It is safe for concurrent use.
+type Backlog struct {
 	maxFiles int
 
 	mu    sync.Mutex // guards the rest
@@ -170,21 +170,21 @@ type backlog struct {
 	files int
 }
 
-func (b *backlog) hasRoom() bool {
+func (b *Backlog) HasRoom() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.bytes < maxHeldBytes
 }
 
-// take moves the output of an attempt to j.held, if it has yet to be printed and there is room.
-func (b *backlog) take(j *job, result *exec.Result) {
-	if j.stage != printed && b.hold(j, result.Output) {
+// Take moves the output of an attempt to j.Held, if it has yet to be printed and there is room.
+func (b *Backlog) Take(j *Job, result *exec.Result) {
+	if j.stage != printed && b.Hold(j, result.Output) {
 		result.Output = nil
 	}
 }
 
-// hold makes out the held output of j, and reports whether there was room. An empty output always has room.
-func (b *backlog) hold(j *job, out *command.Output) bool {
+// Hold makes out the held output of j, and reports whether there was room. An empty output always has room.
+func (b *Backlog) Hold(j *Job, out *command.Output) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	hasRoom := b.files < b.maxFiles
@@ -192,25 +192,25 @@ func (b *backlog) hold(j *job, out *command.Output) bool {
 		hasRoom = b.bytes < maxHeldBytes || len(out.Bytes) == 0
 	}
 	if hasRoom {
-		j.held = out
+		j.Held = out
 		b.count(out, 1)
 	}
 	return hasRoom
 }
 
-func (b *backlog) drop(j *job) {
-	if j.held == nil {
+func (b *Backlog) drop(j *Job) {
+	if j.Held == nil {
 		return
 	}
 	b.mu.Lock()
-	b.count(j.held, -1)
+	b.count(j.Held, -1)
 	b.mu.Unlock()
-	_ = j.held.Close() // the output was only read
-	j.held = nil
+	_ = j.Held.Close() // the output was only read
+	j.Held = nil
 }
 
 // count adds an output, or with the sign -1 subtracts it. b.mu is held.
-func (b *backlog) count(out *command.Output, sign int) {
+func (b *Backlog) count(out *command.Output, sign int) {
 	if out.Bytes != nil {
 		b.bytes += sign * cap(out.Bytes)
 	} else {

@@ -2,17 +2,22 @@ package run
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/rules"
 )
 
-// The bounds of receipts.originals.
+// The bounds of Receipts.originals.
 const maxOriginal, maxOriginals = 64 << 10, 16 << 20
 
-// receipts knows which job has returned a file from a host, in this invocation or an earlier one of the command.
-type receipts struct {
+// Receipts knows which job has returned a file from a host, in this invocation or an earlier one of the command.
+type Receipts struct {
 	ledger *ledger
 
 	// mu guards the rest. It is held while a job's files get their names, so that no other job replaces them unseen.
@@ -37,8 +42,8 @@ func (r receipt) matches(now journal.Stamp) bool {
 	return now.Exists() && !now.IsDir && now.Size == r.size && now.Mtime == r.mtime
 }
 
-// lock locks r, and reads the journal if that is still to do.
-func (r *receipts) lock() (unlock func()) {
+// Lock locks r, and reads the journal if that is still to do.
+func (r *Receipts) Lock() (unlock func()) {
 	r.mu.Lock()
 	if r.byName != nil {
 		return r.mu.Unlock
@@ -51,7 +56,7 @@ func (r *receipts) lock() (unlock func()) {
 	return r.mu.Unlock
 }
 
-func (r *receipts) enter(record *journal.Record) {
+func (r *Receipts) enter(record *journal.Record) {
 	for _, f := range record.Files {
 		if last, ok := r.byName[f.Name]; !ok || last.job != record.Job {
 			r.byJob[record.Job] = append(r.byJob[record.Job], f.Name)
@@ -60,8 +65,8 @@ func (r *receipts) enter(record *journal.Record) {
 	}
 }
 
-// add records files that are about to get their names during the attempt of started. r is locked.
-func (r *receipts) add(started *journal.Record, files []journal.File) error {
+// Add records files that are about to get their names during the attempt of started. r is locked.
+func (r *Receipts) Add(started *journal.Record, files []journal.File) error {
 	records := journal.Receipts(started, files)
 	for i := range records {
 		r.enter(&records[i])
@@ -72,8 +77,8 @@ func (r *receipts) add(started *journal.Record, files []journal.File) error {
 	return r.ledger.append(records...)
 }
 
-// unchanged returns the files with one of the roles that are still as a job has returned them. r is locked.
-func (r *receipts) unchanged(job journal.Hash, roles ...journal.Role) map[string]bool {
+// Unchanged returns the files with one of the roles that are still as a job has returned them. r is locked.
+func (r *Receipts) Unchanged(job journal.Hash, roles ...journal.Role) map[string]bool {
 	names := map[string]bool{}
 	for _, name := range r.byJob[job] {
 		last := r.byName[name]
@@ -84,8 +89,8 @@ func (r *receipts) unchanged(job journal.Hash, roles ...journal.Role) map[string
 	return names
 }
 
-// holdOriginal remembers the content of a file that is about to be replaced, if there is room. r is locked.
-func (r *receipts) holdOriginal(name string) {
+// HoldOriginal remembers the content of a file that is about to be replaced, if there is room. r is locked.
+func (r *Receipts) HoldOriginal(name string) {
 	size := journal.Stat(name).Size
 	if size > maxOriginal || r.originalBytes+size > maxOriginals {
 		return
@@ -96,12 +101,51 @@ func (r *receipts) holdOriginal(name string) {
 	}
 }
 
-// restoreOriginal writes what holdOriginal has remembered, if anything, to a backup. r is locked.
-func (r *receipts) restoreOriginal(name string) error {
+// RestoreOriginal writes what HoldOriginal has remembered, if anything, to a backup. r is locked.
+func (r *Receipts) RestoreOriginal(name string) error {
 	content, ok := r.originals[name]
 	if !ok {
 		return nil
 	}
 	delete(r.originals, name)
 	return os.WriteFile(backupName(name), content, 0o666)
+}
+
+// ReturnedEarlier returns the unchanged files with one of the roles that hosts have returned for a job.
+func (r *Receipts) ReturnedEarlier(j *JobSpec, roles ...journal.Role) map[string]bool {
+	if len(j.Returns) == 0 {
+		return nil
+	}
+	defer r.Lock()()
+	return r.Unchanged(j.Hash, roles...)
+}
+
+// RemoveReturned removes files that a job has returned, and the directories of its own that become empty.
+func RemoveReturned(j *JobSpec, names map[string]bool) {
+	for name := range names {
+		if os.Remove(name) != nil { // the directory may be read-only
+			continue
+		}
+		for dir := filepath.Dir(name); isReturnedDir(j, dir); dir = filepath.Dir(dir) {
+			if unix.Rmdir(dir) != nil { // not empty, or a link
+				break
+			}
+		}
+	}
+}
+
+func isReturnedDir(j *JobSpec, dir string) bool {
+	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(dir) })
+}
+
+// FindOccupant returns who has returned the existing file with a name. r is locked.
+func (r *Receipts) FindOccupant(job journal.Hash, name string, now journal.Stamp) rules.Occupant {
+	last, isKnown := r.byName[name]
+	switch isUnchanged := isKnown && last.matches(now); {
+	case isUnchanged && last.job != job:
+		return rules.OfOtherJob
+	case isUnchanged && last.role != journal.Returned:
+		return rules.OfSameJob
+	}
+	return rules.OfUnknown
 }

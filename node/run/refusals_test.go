@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"context"
@@ -21,6 +21,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
+	. "workmanager/node/run"
+	"workmanager/node/run/shared"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -102,7 +104,7 @@ func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
 		var r observer
 		log := t.TempDir() + "/log"
 		transport.requests = map[string]int{}
-		cfg.Client = &client.Client{URLs: []string{url}, HTTP: &http.Client{Transport: transport}, Rounds: 1}
+		cfg.Client = shared.NewNode(&client.Client{URLs: []string{url}, HTTP: &http.Client{Transport: transport}, Rounds: 1})
 		cfg.Node, cfg.State, cfg.Executor, cfg.Worker = url, t.TempDir(), executor, "test"
 		cfg.Command, cfg.Inputs = []string{"sh", "-c", sampleScript, log, "{}"}, lines("small", "large", "bad")
 		cfg.Jobs, cfg.MaxOutput, cfg.Observer, cfg.Stdout = 3, 1<<20, &r, &r.stdout

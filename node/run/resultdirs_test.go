@@ -1,9 +1,11 @@
-package run
+package run_test
 
 import (
 	"io"
 	"os"
 	"testing"
+
+	. "workmanager/node/run"
 )
 
 func TestRun_createsTheDirectoriesOfResults(t *testing.T) {
@@ -12,19 +14,19 @@ func TestRun_createsTheDirectoriesOfResults(t *testing.T) {
 		cfg := Config{Inputs: abc, Out: "o/p/{}", Return: []string{"r/x{}", "s/*/{}", "{}.d/"}}
 		m.run(t, 0, cfg, "sh", "-c", "cp {} o/p/{} && cp {} r/x{} && mkdir s/{} {}.d && cp {} s/{} && cp {} {}.d")
 		expectFile(t, "o/p/b", "b\n")
-		if exists("r/x") || exists("s/*") {
+		if Exists("r/x") || Exists("s/*") {
 			t.Error("created more than the directories before the placeholder or wildcard")
 		}
 	})
 	m.test(t, "a dry run and a refused run create nothing", func(t *testing.T) {
 		cfg := m.configure(Config{Inputs: abc, Out: "o/{}", Return: []string{"r/{}"}}, "true")
-		if err := DryRun(t.Context(), cfg, io.Discard); err != nil || exists("o") || exists("r") {
+		if err := DryRun(t.Context(), cfg, io.Discard); err != nil || Exists("o") || Exists("r") {
 			t.Errorf("a dry run created a directory, or failed with %v", err)
 		}
 		if err := os.Remove("c"); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Run(t.Context(), cfg); err == nil || exists("o") || exists("r") {
+		if _, err := Run(t.Context(), cfg); err == nil || Exists("o") || Exists("r") {
 			t.Errorf("a refused run created a directory, or ended with %v", err)
 		}
 	})

@@ -12,16 +12,16 @@ import (
 // This file gives files and patterns the names that they have in the journal of results, however they are spelled.
 
 // resolveName returns the name of a file without symbolic links, relative to the current directory if it is inside.
-func (d currentDir) resolveName(name string) string {
-	path := output.Resolve(d.path, name)
-	if rel, err := filepath.Rel(d.path, path); err == nil && filepath.IsLocal(rel) {
+func (d Dir) resolveName(name string) string {
+	path := output.Resolve(d.Path, name)
+	if rel, err := filepath.Rel(d.Path, path); err == nil && filepath.IsLocal(rel) {
 		return rel
 	}
 	return path
 }
 
 // resultName is like resolveName, but a result may itself be a link.
-func (d currentDir) resultName(name string) string {
+func (d Dir) resultName(name string) string {
 	dir, base := filepath.Split(name)
 	if dir == "" {
 		return base
@@ -30,7 +30,7 @@ func (d currentDir) resultName(name string) string {
 }
 
 // resolvePattern returns a pattern that selects the resultName of each match of p.
-func (d currentDir) resolvePattern(p fileglob.Pattern) string {
+func (d Dir) resolvePattern(p fileglob.Pattern) string {
 	literal := p.LiteralPath()
 	_, isComplete := fileglob.LiteralPrefix(p.Glob)
 	switch {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"workmanager/node/run/fileglob"
-	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/pool"
 	"workmanager/node/run/rules"
 )
 
@@ -18,8 +18,8 @@ import (
 // resultBook is an invocation's access to the journal of results. It is safe for concurrent use.
 type resultBook struct {
 	cfg     *Config
-	dir     currentDir
-	command *commandLine
+	dir     Dir
+	command *CommandLine
 	version *commandVersion
 	front   frontend
 	source  *jobSource
@@ -36,15 +36,15 @@ type resultBook struct {
 
 	mu        sync.Mutex // guards the rest, and orders the ends of attempts
 	author    *journal.Author
-	running   map[*job]*journal.Attempt // the attempts with patterns of --return
+	running   map[*Job]*journal.Attempt // the attempts with patterns of --return
 	abandoned []abandonedAttempt
 }
 
 // abandonedAttempt is an attempt on a host with this file system, for whose end the run has stopped waiting.
 type abandonedAttempt struct {
-	job     *job
+	job     *Job
 	attempt *journal.Attempt
-	host    *link.Host
+	host    pool.Host
 }
 
 // noteChangedFiles adds to the records of further attempts that files of the command have changed while jobs ran.
@@ -63,51 +63,51 @@ func (b *resultBook) currentAuthor() *journal.Author {
 }
 
 // describeJob returns the fields of an attempt that follow from its job.
-func (b *resultBook) describeJob(j *jobSpec) *journal.Attempt {
-	record := j.Record
-	record.Fields = slices.Clone(j.Fields)
+func (b *resultBook) describeJob(j *JobSpec) *journal.Attempt {
+	record := j.Input
+	record.Fields = slices.Clone(j.Input.Fields)
 	for i, field := range record.Fields {
-		if j.IsFile || exists(field) {
+		if j.Input.IsFile || Exists(field) {
 			record.Fields[i] = b.dir.resolveName(field)
 		}
 	}
 	if len(record.Fields) == 1 {
 		record.Text = ""
 	}
-	words := b.command.parsed.Words(record)
-	if !b.command.isInputInArgs && !j.IsFile { // the program reads the text itself
-		words = append(words, j.name)
+	words := b.command.Parsed.Words(record)
+	if !b.command.IsInputInArgs && !j.Input.IsFile { // the program reads the text itself
+		words = append(words, j.Name)
 	}
 	line, expanded := journal.Digest(record.Fields...), journal.Digest(words...)
-	a := &journal.Attempt{Author: b.currentAuthor(), Job: j.hash, Line: journal.Hash(line[:]), Words: journal.Hash(expanded[:]), IsFile: j.IsFile}
-	for _, p := range j.returns {
+	a := &journal.Attempt{Author: b.currentAuthor(), Job: j.Hash, Line: journal.Hash(line[:]), Words: journal.Hash(expanded[:]), IsFile: j.Input.IsFile}
+	for _, p := range j.Returns {
 		a.Patterns = append(a.Patterns, b.dir.resolvePattern(p))
 	}
-	if j.target != nil {
-		a.Patterns = append(a.Patterns, fileglob.Escape(b.dir.resultName(j.target.Name)))
+	if j.Target != nil {
+		a.Patterns = append(a.Patterns, fileglob.Escape(b.dir.resultName(j.Target.Name)))
 	}
 	return a
 }
 
-func (b *resultBook) newAttempt(j *job, state journal.State) *journal.Attempt {
-	a := b.describeJob(j.jobSpec)
+func (b *resultBook) newAttempt(j *Job, state journal.State) *journal.Attempt {
+	a := b.describeJob(j.JobSpec)
 	a.State = state
-	a.ID = j.id
+	a.ID = j.ID
 	a.Began = time.Now()
-	a.HasGrown = j.record.HasGrown
+	a.HasGrown = j.Record.HasGrown
 	return a
 }
 
 // listInputs returns the inputs of a job as an Attempt has them, given the input itself and the further inputs.
-func (b *resultBook) listInputs(j *jobSpec, input journal.Stamp, files []journal.File) []journal.File {
+func (b *resultBook) listInputs(j *JobSpec, input journal.Stamp, files []journal.File) []journal.File {
 	inputs := slices.Clone(b.with)
-	matched := slices.DeleteFunc(b.findMatchedInputs(j), func(f journal.File) bool { return f.Name == b.dir.relative(j.name) })
+	matched := slices.DeleteFunc(b.findMatchedInputs(j), func(f journal.File) bool { return f.Name == b.dir.Relative(j.Name) })
 	for i, f := range matched {
 		if journal.FindFile(files, f.Name) != nil { // as a result
 			matched[i].Role = journal.Written
 		}
 	}
-	for _, f := range slices.Concat([]journal.File{{Name: j.name, Stamp: input}}, files, matched) {
+	for _, f := range slices.Concat([]journal.File{{Name: j.Name, Stamp: input}}, files, matched) {
 		if !f.Stamp.Exists() || f.Stamp.Size < 0 || f.Role == journal.Returned {
 			continue
 		}
@@ -127,7 +127,7 @@ func (b *resultBook) append(a *journal.Attempt) error {
 }
 
 // begin records that a job's program is about to start.
-func (b *resultBook) begin(j *job) error {
+func (b *resultBook) begin(j *Job) error {
 	if b.results == nil {
 		return nil
 	}
@@ -138,17 +138,17 @@ func (b *resultBook) begin(j *job) error {
 	b.mu.Unlock()
 	own := *a // the journal keeps a
 	j.attempts.entry = &own
-	if len(j.returns) > 0 && j.receiver == nil {
+	if len(j.Returns) > 0 && j.Arrivals == nil {
 		b.noteOverlaps(j)
 	}
 	return b.append(a)
 }
 
 // listBefore returns the declared results of a job before its first attempt.
-func listBefore(j *job) []journal.File {
+func listBefore(j *Job) []journal.File {
 	files := slices.Concat(j.attempts.returnsBefore...)
-	if j.target != nil {
-		files = append(files, journal.File{Name: j.target.Name, Stamp: j.record.Target})
+	if j.Target != nil {
+		files = append(files, journal.File{Name: j.Target.Name, Stamp: j.Record.Target})
 	}
 	return files
 }
@@ -161,12 +161,12 @@ func latestCtime(files []journal.File) (ctime int64) {
 }
 
 // noteOverlaps marks the running attempts that may write the same files as j.
-func (b *resultBook) noteOverlaps(j *job) {
+func (b *resultBook) noteOverlaps(j *Job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for other, a := range b.running {
-		for _, p := range j.returns {
-			if slices.ContainsFunc(other.returns, func(q fileglob.Pattern) bool { return mayOverlap(p, q) }) {
+		for _, p := range j.Returns {
+			if slices.ContainsFunc(other.Returns, func(q fileglob.Pattern) bool { return mayOverlap(p, q) }) {
 				a.IsShared, j.attempts.entry.IsShared = true, true
 			}
 		}
@@ -175,7 +175,7 @@ func (b *resultBook) noteOverlaps(j *job) {
 }
 
 // take ends a job's attempt without a record, and returns it, or nil if none is in progress.
-func (b *resultBook) take(j *job) *journal.Attempt {
+func (b *resultBook) take(j *Job) *journal.Attempt {
 	a := j.attempts.entry
 	if a == nil {
 		return nil
@@ -188,14 +188,14 @@ func (b *resultBook) take(j *job) *journal.Attempt {
 }
 
 // endUnfinished records what an attempt has left, unless it has succeeded. Its program must be dead.
-func (b *resultBook) endUnfinished(j *job) {
+func (b *resultBook) endUnfinished(j *Job) {
 	if a := b.take(j); a != nil {
 		b.appendUnfinished(j, a)
 	}
 }
 
 // abandon leaves a job's attempt without an end, since its program may still write.
-func (b *resultBook) abandon(j *job, host *link.Host) {
+func (b *resultBook) abandon(j *Job, host pool.Host) {
 	if a := b.take(j); a != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -212,14 +212,14 @@ func (b *resultBook) endAbandoned() {
 	}
 }
 
-func (b *resultBook) appendUnfinished(j *job, a *journal.Attempt) {
-	files := slices.Concat(statReturns(j.jobSpec)...)
-	if j.target != nil {
-		files = append(files, journal.File{Name: j.target.Name, Stamp: journal.Stat(j.target.Name), Role: journal.Returned})
+func (b *resultBook) appendUnfinished(j *Job, a *journal.Attempt) {
+	files := slices.Concat(statReturns(j.JobSpec)...)
+	if j.Target != nil {
+		files = append(files, journal.File{Name: j.Target.Name, Stamp: journal.Stat(j.Target.Name), Role: journal.Returned})
 	}
-	if j.receiver != nil {
-		for _, f := range j.receiver.files {
-			files = append(files, journal.File{Name: f.Name, Stamp: journal.Stat(f.Name), Role: journal.Salvaged})
+	if j.Arrivals != nil {
+		for _, name := range j.Arrivals.Names {
+			files = append(files, journal.File{Name: name, Stamp: journal.Stat(name), Role: journal.Salvaged})
 		}
 	}
 	b.recordChangedFiles()
@@ -244,22 +244,22 @@ func stampsByName(files []journal.File) map[string]journal.Stamp {
 	return stamps
 }
 
-// endDone records the success that j.record describes. A target for stdout is still to be renamed.
-func (b *resultBook) endDone(j *job) error {
+// endDone records the success that j.Record describes. A target for stdout is still to be renamed.
+func (b *resultBook) endDone(j *Job) error {
 	started := b.take(j)
 	if started == nil {
 		return nil
 	}
-	record := j.record
+	record := j.Record
 	a := b.newAttempt(j, journal.Done) // the job may have created or removed a file that its line names
 	a.Began = started.Began
 	a.IsShared = started.IsShared
-	a.Inputs = b.listInputs(j.jobSpec, record.Input, record.Files)
-	if j.target != nil {
-		target := journal.File{Name: b.dir.resultName(j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Returned}
+	a.Inputs = b.listInputs(j.JobSpec, record.Input, record.Files)
+	if j.Target != nil {
+		target := journal.File{Name: b.dir.resultName(j.Target.Name), Stamp: journal.Stat(j.Target.Name), Role: journal.Returned}
 		if !record.WroteTarget {
 			a.Ctime = target.Stamp.Ctime
-			target.Stamp.Size, target.Stamp.Mtime = j.target.StatTemporary()
+			target.Stamp.Size, target.Stamp.Mtime = j.Target.StatTemporary()
 			target.Role = journal.Written
 		}
 		a.Files = append(a.Files, target)
@@ -274,7 +274,7 @@ func (b *resultBook) endDone(j *job) error {
 		}
 		was := before[f.Name]
 		f.Name = b.dir.resultName(f.Name)
-		if j.receiver != nil {
+		if j.Arrivals != nil {
 			f.Role = journal.Received
 		}
 		a.Files = append(a.Files, f)
@@ -286,16 +286,16 @@ func (b *resultBook) endDone(j *job) error {
 }
 
 // noteDelivered records that a stored output, or a worker's output, has become a job's target.
-func (b *resultBook) noteDelivered(j *job) error {
-	record := j.record
+func (b *resultBook) noteDelivered(j *Job) error {
+	record := j.Record
 	a := b.newAttempt(j, journal.Done)
 	input, files := record.Input, record.Files
-	if j.origin == fromEarlier { // under --key, the files may have been touched since
-		input = b.stamper.statInput(j.jobSpec)
-		files = b.stamper.stampFiles(j.jobSpec, input, record.Files)
+	if j.Origin == FromEarlier { // under --key, the files may have been touched since
+		input = b.stamper.statInput(j.JobSpec)
+		files = b.stamper.stampFiles(j.JobSpec, input, record.Files)
 	}
-	a.Inputs = b.listInputs(j.jobSpec, input, files)
-	a.Files = []journal.File{{Name: b.dir.resultName(j.target.Name), Stamp: journal.Stat(j.target.Name), Role: journal.Written}}
+	a.Inputs = b.listInputs(j.JobSpec, input, files)
+	a.Files = []journal.File{{Name: b.dir.resultName(j.Target.Name), Stamp: journal.Stat(j.Target.Name), Role: journal.Written}}
 	for _, f := range record.Files {
 		if f.Role == journal.Returned {
 			f.Name = b.dir.resultName(f.Name)
@@ -325,11 +325,11 @@ func isStdout(a *journal.Attempt, name string) bool {
 }
 
 // hashTree returns a hash of the names, sizes and mtimes below an input directory, without the job's results.
-func (b *resultBook) hashTree(j *jobSpec, dir string) string {
+func (b *resultBook) hashTree(j *JobSpec, dir string) string {
 	var parts []string
 	for name, stamp := range journal.Tree(dir) {
 		path := filepath.Join(dir, name)
-		if strings.Contains(name, ".workmanager-") || b.dir.touchesResult(j, trimSetAside(path)) {
+		if strings.Contains(name, ".workmanager-") || b.dir.TouchesResult(j, trimSetAside(path)) {
 			continue
 		}
 		if stamp.IsDir { // its times change with its entries

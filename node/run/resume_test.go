@@ -1,8 +1,7 @@
-package run
+package run_test
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"os"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "workmanager/node/run"
 	"workmanager/node/run/input"
 )
 
@@ -37,21 +37,21 @@ func TestRun_announcesASlowStart(t *testing.T) {
 		delay        time.Duration
 		want         string
 	}{
-		{largeJournalBytes, 0, ""},
-		{2 * largeJournalBytes, 0, "reading the saved progress of the run (256 MiB)\n"},
+		{LargeJournalBytes, 0, ""},
+		{2 * LargeJournalBytes, 0, "reading the saved progress of the run (256 MiB)\n"},
 		{0, time.Second, "checking the inputs\n"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var o observer
-			s := must(newSetup(Config{Command: []string{"true"}, Inputs: slowSource{numbers(2 * manyInputs), tc.delay}, State: t.TempDir(), Observer: &o}))
-			inv := s.newInvocation()
-			segment := filepath.Join(s.cfg.State, "runs", inv.runID("", 0), "earlier")
-			writeFile(t, filepath.Join(segment, "journal"), "")
-			if err := errors.Join(os.Truncate(filepath.Join(segment, "journal"), tc.journalBytes), inv.open(t.Context())); err != nil {
+			cfg := Config{Inputs: slowSource{numbers(2 * ManyInputs), tc.delay}, State: t.TempDir(), Observer: &o}
+			err := Survey(t, cfg, func(id string) error {
+				journal := filepath.Join(cfg.State, "runs", id, "earlier", "journal")
+				writeFile(t, journal, "")
+				return os.Truncate(journal, tc.journalBytes)
+			})
+			if err != nil {
 				t.Fatal(err)
 			}
-			defer inv.close()
-			must(s.newEngine(t.Context(), inv).surveyor.survey(t.Context()))
 			if o.messages.String() != tc.want {
 				t.Errorf("%+v: got %q", tc, &o.messages)
 			}

@@ -30,7 +30,7 @@ func (s *setup) run(ctx context.Context) (Summary, error) {
 	s.abort = abortFunc(abort)
 	inv := s.newInvocation()
 	if inv.node != nil {
-		ctx = inv.node.WithNotices(ctx)
+		ctx = inv.node.Join(ctx, s.cfg)
 	}
 	defer inv.close()
 	if err := inv.open(ctx); err != nil {
@@ -38,7 +38,7 @@ func (s *setup) run(ctx context.Context) (Summary, error) {
 	}
 
 	e := s.newEngine(ctx, inv)
-	defer e.backend.close()
+	defer e.backend.Close()
 	if err := e.prepare(ctx); err != nil {
 		return e.tally.result(), err
 	}

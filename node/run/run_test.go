@@ -1,4 +1,4 @@
-package run
+package run_test
 
 import (
 	"context"
@@ -19,9 +19,11 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
+	. "workmanager/node/run"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/shared"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -36,7 +38,8 @@ func TestMain(m *testing.M) {
 type testbed struct {
 	observer
 	base     Config
-	requests *atomic.Int64 // made by base.Client
+	client   *client.Client // nil without a node
+	requests *atomic.Int64  // made by client
 }
 
 func newTestbed(t *testing.T) *testbed { return &testbed{base: Config{State: t.TempDir()}} }
@@ -81,7 +84,7 @@ func newNodeTestbed(t *testing.T) *testbed {
 			t.Error(err)
 		}
 	})
-	return &testbed{requests: requests, base: Config{Client: c, State: state, Node: "http://localhost"}}
+	return &testbed{requests: requests, client: c, base: Config{State: state, Node: "http://localhost"}}
 }
 
 // run runs a command, given as arguments, and fails the test unless failed jobs fail.
@@ -96,7 +99,7 @@ func (m *testbed) run(t *testing.T, failed int, cfg Config, command ...string) S
 
 func (m *testbed) configure(cfg Config, command ...string) Config {
 	m.observer = observer{}
-	cfg.Client, cfg.State, cfg.Node, cfg.Executor = m.base.Client, m.base.State, m.base.Node, m.base.Executor
+	cfg.Client, cfg.State, cfg.Node, cfg.Executor = shared.NewNode(m.client), m.base.State, m.base.Node, m.base.Executor
 	cfg.Command, cfg.Worker, cfg.Jobs, cfg.Observer, cfg.Stdout = command, "test", max(cfg.Jobs, 1), &m.observer, &m.stdout
 	if cfg.MaxOutput == 0 {
 		cfg.MaxOutput = 1 << 30
@@ -128,10 +131,10 @@ func (m *testbed) expectLargest(t *testing.T, sum Summary, host string) {
 	if p.Input != "192" || p.MaxRSSBytes < 192<<20 || p.CPUSeconds == 0 || p.Host != host || p.Slot != 1 || sum.Slowest.Seconds < p.Seconds || p.Seconds == 0 {
 		t.Fatalf("got %+v", sum)
 	}
-	if m.base.Client == nil {
+	if m.client == nil {
 		return
 	}
-	if try := must(m.base.Client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
+	if try := must(m.client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
 		t.Errorf("the node has %+v, want %+v", try, p)
 	}
 }
@@ -196,7 +199,7 @@ func testOutputFiles(t *testing.T, m *testbed) {
 	m.test(t, "an explicit limit holds", func(t *testing.T) {
 		m.run(t, 1, Config{Inputs: abc[:1], Out: "out", MaxOutput: 2 << 20, Retries: 2}, "yes")
 		m.expect(t, "", "--max-output raises the limit", "!retry")
-		if files, _ := filepath.Glob(".*.part"); len(files) > 0 || exists("out") {
+		if files, _ := filepath.Glob(".*.part"); len(files) > 0 || Exists("out") {
 			t.Errorf("files remain: %q", files)
 		}
 	})
@@ -208,7 +211,7 @@ func testOutputFiles(t *testing.T, m *testbed) {
 	})
 	m.test(t, "a constant name is refused before any job", func(t *testing.T) {
 		_, err := Run(t.Context(), m.configure(Config{Inputs: lines("1", "2"), Out: "all"}, "touch", "ran"))
-		if err == nil || !strings.Contains(err.Error(), "add a placeholder") || exists("ran") {
+		if err == nil || !strings.Contains(err.Error(), "add a placeholder") || Exists("ran") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -222,7 +225,7 @@ func testCommands(t *testing.T, m *testbed) {
 		writeFile(t, name, "safe\n")
 		for _, source := range []input.Source{input.Files{name}, lines(name)} {
 			m.run(t, 0, Config{Inputs: source}, "sh", "-c", `cat {} "{}" '{}'`)
-			if m.expect(t, "safe\nsafe\nsafe\n", "!warning"); exists("x") {
+			if m.expect(t, "safe\nsafe\nsafe\n", "!warning"); Exists("x") {
 				t.Error("the name was executed")
 			}
 		}
@@ -256,7 +259,7 @@ func testCommands(t *testing.T, m *testbed) {
 	})
 	m.test(t, "a job that is cancelled just before it ends has failed", func(t *testing.T) {
 		cfg := m.configure(Config{Inputs: abc[:1], Label: "late"}, "cat")
-		cfg.Observer = cancelAtExit{&m.observer, t, &m.base}
+		cfg.Observer = cancelAtExit{&m.observer, t, &m.base, m.client}
 		if sum, err := Run(t.Context(), cfg); err != nil || sum.Failed != 1 {
 			t.Errorf("got %+v and %v", sum, err)
 		}
@@ -365,12 +368,13 @@ func testResume(t *testing.T, m *testbed) {
 // cancelAtExit cancels the jobs labelled "late" between a program's exit and its report.
 type cancelAtExit struct {
 	*observer
-	t    *testing.T
-	base *Config
+	t      *testing.T
+	base   *Config
+	client *client.Client
 }
 
 func (c cancelAtExit) Stopped(input.Record) {
-	if node := c.base.Client; node != nil {
+	if node := c.client; node != nil {
 		page, _, err := node.Find(c.t.Context(), client.Search{JobFilter: api.JobFilter{Label: "late"}})
 		must(node.Cancel(c.t.Context(), must(page, err).Jobs[0].ID, false, jobs.AckDefault))
 		return

@@ -12,7 +12,6 @@ import (
 	"workmanager/node/internal/exec"
 	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 )
 
@@ -21,8 +20,8 @@ import (
 type setup struct {
 	cfg     *Config
 	policy  *Policy
-	dir     currentDir
-	command *commandLine
+	dir     Dir
+	command *CommandLine
 	version *commandVersion
 	front   frontend
 	sink    Sink
@@ -32,18 +31,16 @@ type setup struct {
 	results *journal.Results // nil unless the run declares results and is recorded
 
 	protected []string // files that no host may replace, in addition to With and Lists
-	leftOut   map[string]bool
 	abort     abortFunc
 	localSlot Slot // tests replace it
-	queue     shared.Queue
 }
 
 func newSetup(cfg Config) (*setup, error) {
 	cfg.TempDir = cmp.Or(cfg.TempDir, cfg.State)
 	dir, dirErr := findCurrentDir()
 	syntax := template.Syntax{Markers: []string{cmp.Or(cfg.Placeholder, template.Default)}, Columns: cfg.Columns}
-	s := &setup{cfg: &cfg, dir: dir, doubts: &doubts{observer: cfg.Observer}, version: new(commandVersion), leftOut: map[string]bool{}}
-	s.command = &commandLine{syntax: syntax, parsed: syntax.Parse(cfg.Command), kind: cfg.Kind, hash: hashCommand(&cfg, syntax)}
+	s := &setup{cfg: &cfg, dir: dir, doubts: &doubts{observer: cfg.Observer}}
+	s.command = &CommandLine{syntax: syntax, Parsed: syntax.Parse(cfg.Command), kind: cfg.Kind, hash: hashCommand(&cfg, syntax)}
 	if err := s.chooseFrontend(); err != nil {
 		return nil, err
 	}
@@ -66,11 +63,11 @@ func newSetup(cfg Config) (*setup, error) {
 		if s.policy.TracksFiles {
 			return nil, fmt.Errorf("find the current directory: %w", dirErr)
 		}
-		s.dir.path = os.Getenv("PWD") // it only identifies the run
+		s.dir.Path = os.Getenv("PWD") // it only identifies the run
 	}
 	declaresResults := s.cfg.Out != "" || len(s.cfg.Return) > 0
 	if declaresResults && s.cfg.State != "" && s.policy.TracksFiles {
-		s.results = journal.OpenResults(s.cfg.State, s.dir.path)
+		s.results = journal.OpenResults(s.cfg.State, s.dir.Path)
 	}
 	s.source = &jobSource{cfg: s.cfg, dir: s.dir, command: s.command, front: s.front, results: s.results}
 	s.fingerprintCommand()
@@ -83,16 +80,15 @@ func (s *setup) chooseFrontend() error {
 		s.policy = &f.Policy
 		s.front = launcherFrontend{f}
 		s.sink = f.Sink
-		s.command.isInputInArgs = true
+		s.command.IsInputInArgs = true
 		s.localSlot = &localSlot{s.cfg, s.policy, f.Environ}
 		return nil
 	}
 	front, err := newCommandFrontend(s.cfg, s.dir, s.command, s.doubts)
-	front.version, front.leftOut = s.version, s.leftOut
 	s.policy = new(runPolicy(s.cfg))
 	s.front = front
 	s.sink = newTextSink(s.cfg)
-	s.command.isInputInArgs = s.command.parsed.NamesInput()
+	s.command.IsInputInArgs = s.command.Parsed.NamesInput()
 	s.protected = []string{front.path}
 	environ := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		isPerSlot := len(s.cfg.GPUs) > 0 && strings.HasPrefix(v, gpu.Variable+"=")

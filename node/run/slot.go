@@ -73,18 +73,19 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result
 	}
 	result, err = s.cfg.Executor.Execute(ctx, spec)
 	if err == nil && before != nil {
-		if after, err := stdin.Stat(); err != nil || wasModified(before, after) {
+		if after, err := stdin.Stat(); err != nil || WasModified(before, after) {
 			result.Close()
-			return result, errStdinChanged
+			return result, ErrStdinChanged
 		}
 	}
 	return result, explainOpenFiles(err)
 }
 
-var errStdinChanged = errors.New("the file changed while the program read it")
+// ErrStdinChanged is the error of an attempt whose stdin was modified meanwhile.
+var ErrStdinChanged = errors.New("the file changed while the program read it")
 
-// wasModified reports whether two descriptions, which may be nil, show a write to one regular file.
-func wasModified(before, after os.FileInfo) bool {
+// WasModified reports whether two descriptions, which may be nil, show a write to one regular file.
+func WasModified(before, after os.FileInfo) bool {
 	if !os.SameFile(before, after) || !before.Mode().IsRegular() {
 		return false
 	}

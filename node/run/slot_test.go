@@ -1,6 +1,10 @@
-package run
+package run_test
 
-import "testing"
+import (
+	"testing"
+
+	. "workmanager/node/run"
+)
 
 // leavesChildren is a script with two children that hold neither stdout nor stderr. One writes a file
 // after the script has exited, and the other does not end.

@@ -13,6 +13,7 @@ import (
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/node/run/pool"
 	"workmanager/node/run/rules"
 )
 
@@ -20,31 +21,32 @@ import (
 type slots struct {
 	cfg       *Config
 	policy    *Policy
-	command   *commandLine
+	command   *CommandLine
 	front     frontend
 	abort     abortFunc
-	pool      pool
+	pool      pool.Pool
 	turns     turns
-	hosts     *hostPool // nil without Config.Hosts
-	suggester suggester
+	local     Slot
+	runErr    func() error // the Err method of the run's context
+	suggester Suggester
 	fence     fence
 
-	gate     *gate
-	window   *window
-	recorder *recorder
-	printer  *printer
-	logs     *logWatcher
+	gate     *Gate
+	window   *Window
+	recorder *Recorder
+	printer  *Printer
+	logs     *LogWatcher
 }
 
-func (s *slots) describe() []journal.Slots { return s.pool.describe() }
+func (s *slots) describe() []journal.Slots { return s.pool.Describe() }
 
 // errRepeat is the error of an attempt that is repeated at once, and whose output is discarded.
 var errRepeat = errors.New("the attempt is repeated")
 
-// attempt executes a job until an attempt counts, and records the outcome. The error is worker.Final unless the
+// attempt executes a job until an attempt counts, and records the outcome. The error is joberr.Final unless the
 // caller is to retry the job after awaitRetry, and wraps exec.ErrRelease if the program was stopped or did not
 // start. The caller closes the result.
-func (s *slots) attempt(ctx context.Context, j *job, rule rules.Retry) (_ *exec.Result, err error) {
+func (s *slots) attempt(ctx context.Context, j *Job, rule rules.Retry) (_ *exec.Result, err error) {
 	defer func() {
 		// Otherwise later jobs would run while the one that may halt the run waits for its retry.
 		keepsSlot := s.cfg.Halt != Halt{} && isRetried(ctx, err)
@@ -64,8 +66,8 @@ func (s *slots) attempt(ctx context.Context, j *job, rule rules.Retry) (_ *exec.
 		err = s.recorder.place(j, x)
 	}
 	s.recorder.book.endUnfinished(j)
-	if j.target != nil {
-		j.target.Discard()
+	if j.Target != nil {
+		j.Target.Discard()
 	}
 	if x == nil {
 		return nil, err
@@ -83,7 +85,7 @@ func isRetried(ctx context.Context, err error) bool {
 
 // executeOnce runs a job's program in a slot, and handles the outcome before the next program can start there.
 // The execution is nil if the job was not attempted.
-func (s *slots) executeOnce(ctx context.Context, j *job, rule rules.Retry) (*execution, error) {
+func (s *slots) executeOnce(ctx context.Context, j *Job, rule rules.Retry) (*execution, error) {
 	s.window.ready.Add(1)
 	defer s.window.ready.Add(-1)
 	ctx, done, err := s.acquire(ctx, j)
@@ -91,8 +93,8 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule rules.Retry) (*exe
 		return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	defer done()
-	host := j.slot.host
-	if err := s.fence.enter(ctx, host); err != nil {
+	m := j.Slot.Machine
+	if err := s.fence.enter(ctx, m); err != nil {
 		return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	if err := s.recorder.start(j); err != nil {
@@ -101,21 +103,21 @@ func (s *slots) executeOnce(ctx context.Context, j *job, rule rules.Retry) (*exe
 
 	x := s.launch(ctx, j)
 	defer x.stderr.spool.Close()
-	isLost := host != nil && host.IsClosed()
+	isLost := m.Host != nil && m.Host.IsClosed()
 	isCutOff := isLost || ctx.Err() != nil
-	s.fence.leave(host, x.Err != nil && isCutOff)
-	if x.Err != nil && isCutOff && host != nil && host.IsShared {
-		s.recorder.book.abandon(j, host)
+	s.fence.leave(m, x.Err != nil && isCutOff)
+	if x.Err != nil && isCutOff && m.IsShared {
+		s.recorder.book.abandon(j, m.Host)
 	}
 	if x.Err != nil && ctx.Err() != nil {
 		s.printer.cutOff(j, x)
 		return x, fmt.Errorf("%w: %w", exec.ErrRelease, context.Cause(ctx))
 	}
-	if x.Err == errMoved {
+	if x.Err == ErrMoved {
 		return nil, s.move(ctx, j, x)
 	}
-	if j.target == nil && s.policy.NeedsRecord && isDiskFull(x.Err) { // every other job would fail too
-		return x, s.abort.fail(fmt.Errorf("store the output of %s in %s: the disk is full: %w", j.name, s.cfg.TempDir, x.Err))
+	if j.Target == nil && s.policy.NeedsRecord && isDiskFull(x.Err) { // every other job would fail too
+		return x, s.abort.fail(fmt.Errorf("store the output of %s in %s: the disk is full: %w", j.Name, s.cfg.TempDir, x.Err))
 	}
 	s.window.observe(x.Duration)
 	s.recorder.examine(j, x)
@@ -130,59 +132,73 @@ func isDiskFull(err error) bool {
 }
 
 // acquire waits for a slot and for the gate. Programs start in the order of the inputs.
-func (s *slots) acquire(ctx context.Context, j *job) (_ context.Context, done func(), err error) {
-	defer s.turns.pass(j.N)
-	if j.slot == nil && j.request == nil {
-		if err := s.turns.wait(ctx, j.N); err != nil {
+func (s *slots) acquire(ctx context.Context, j *Job) (_ context.Context, done func(), err error) {
+	defer s.turns.pass(j.Input.N)
+	if j.Slot == nil && j.request == nil {
+		if err := s.turns.wait(ctx, j.Input.N); err != nil {
 			return nil, nil, err
 		}
-		j.request = s.pool.request(j.attempts.claim)
+		j.request = s.pool.Request(j.Claim)
 	}
-	if j.slot == nil {
-		j.slot, err = s.pool.await(ctx, j.request)
+	if j.Slot == nil {
+		j.Slot, err = s.pool.Await(ctx, j.request)
 		j.request = nil
 		if err != nil {
 			return nil, nil, err
 		}
 	}
-	if s.hosts != nil {
-		s.hosts.awaitCancellation(ctx)
+	if s.cfg.Hosts != nil {
+		s.awaitCancellation(ctx)
 	}
-	return s.gate.start(ctx, j.id, j.slot.slot)
+	return s.gate.start(ctx, j.ID, j.Slot.Slot)
+}
+
+// awaitCancellation waits for a job's context if the run has ended. The cancellation may first reach a
+// host's link, which fails the job, or another job, which frees a slot.
+func (s *slots) awaitCancellation(ctx context.Context) {
+	if s.runErr() != nil {
+		<-ctx.Done()
+	}
 }
 
 // release frees a job's slot, or withdraws its request for one.
-func (s *slots) release(j *job) {
+func (s *slots) release(j *Job) {
 	if j.request != nil {
-		s.pool.cancel(j.request)
+		s.pool.Cancel(j.request)
 		j.request = nil
 	}
-	if j.slot != nil {
-		s.pool.release(j.slot)
-		j.slot = nil
+	if j.Slot != nil {
+		s.pool.Release(j.Slot)
+		j.Slot = nil
 	}
 }
 
 // launch runs the program in the job's slot.
-func (s *slots) launch(ctx context.Context, j *job) *execution {
-	s.cfg.Observer.Started(j.Record)
-	defer s.cfg.Observer.Stopped(j.Record)
+func (s *slots) launch(ctx context.Context, j *Job) *execution {
+	s.cfg.Observer.Started(j.Input)
+	defer s.cfg.Observer.Stopped(j.Input)
 	began := time.Now()
-	x := &execution{Execution: Execution{Input: j.Record, Slot: j.slot.number}, stderr: logSpool{spool: output.Spool{Dir: s.cfg.TempDir}}}
-	if s.hosts != nil {
-		defer s.hosts.startProbation(j, x)()
+	x := &execution{Execution: Execution{Input: j.Input, Slot: j.Slot.Number}, stderr: logSpool{spool: output.Spool{Dir: s.cfg.TempDir}}}
+	if s.cfg.Hosts != nil {
+		if j.onHosts == nil {
+			j.onHosts = s.cfg.Hosts.NewJob(j)
+		}
+		j.onHosts.Begin()
 	}
-	isLocal := j.slot.host == nil
+	isLocal := j.Slot.Host == nil
 	if !isLocal {
-		x.Host = j.slot.name
+		x.Host = j.Slot.Name
 	}
-	x.Launch, x.Err = s.front.launch(j.jobSpec, j.slot.slot)
+	x.Launch, x.Err = s.front.launch(j.JobSpec, j.Slot.Slot, x.Host)
+	if x.Err == nil && !isLocal {
+		x.Err = j.onHosts.Launch(&x.Launch)
+	}
 	if x.Err == nil {
 		s.executeInSlot(ctx, j, x)
 	}
-	x.elapsed = time.Since(began)
+	elapsed := time.Since(began)
 	if x.Err == nil && isLocal { // a host checks for itself
-		if p := new(fileglob.Finder).Unmatched(".", j.returns); p != nil {
+		if p := new(fileglob.Finder).Unmatched(".", j.Returns); p != nil {
 			x.Err = exec.NewFailure(p.UnmatchedText(), x.Result, nil)
 			x.Result.Close()
 		}
@@ -190,22 +206,28 @@ func (s *slots) launch(ctx context.Context, j *job) *execution {
 	if x.Result == nil { // no program was started
 		x.Result = &exec.Result{Start: began}
 	}
-	x.Usage.Host, x.Usage.Slot = j.slot.hostname(), j.slot.index+1
+	x.Usage.Host, x.Usage.Slot = j.Slot.Hostname(), j.Slot.Index+1
 	x.openStreams()
-	if s.hosts != nil {
-		s.hosts.review(ctx, j, x)
+	if s.cfg.Hosts != nil {
+		if x.Err != nil {
+			s.awaitCancellation(ctx)
+		}
+		x.Err = j.onHosts.End(ctx, &x.Execution, elapsed)
 	}
 	return x
 }
 
-func (s *slots) executeInSlot(ctx context.Context, j *job, x *execution) {
-	x.Remote.Slot = j.slot.index
+func (s *slots) executeInSlot(ctx context.Context, j *Job, x *execution) {
+	slot := s.local
+	if j.Slot.Host != nil {
+		slot = j.onHosts
+	}
 	a := s.connectStreams(j, x)
 	_, isFile := a.Stdout.(*os.File)
-	x.log.isDirect = isFile && a.IsStreamed && j.slot.host == nil
-	s.logs.begin(j.id, &x.log)
-	defer s.logs.end(ctx, j.id, &x.log)
-	x.Result, x.Err = j.slot.Execute(ctx, a)
+	x.log.isDirect = isFile && a.IsStreamed && j.Slot.Host == nil
+	s.logs.begin(j.ID, &x.log)
+	defer s.logs.end(ctx, j.ID, &x.log)
+	x.Result, x.Err = slot.Execute(ctx, a)
 	if f, ok := errors.AsType[*exec.Failure](x.Err); ok && a.IsStreamed { // the result has no stdout
 		start, stdout := x.log.Stdout.Since(0)
 		f.Stderr = exec.EncodeLog(stdout, start+int64(len(stdout)), x.Result.Stderr)
@@ -213,60 +235,60 @@ func (s *slots) executeInSlot(ctx context.Context, j *job, x *execution) {
 }
 
 // connectStreams connects the program's stdin, stdout and stderr, and sets the limit on the output.
-func (s *slots) connectStreams(j *job, x *execution) Attempt {
-	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, Log: &x.log.Log, MaxOutput: s.cfg.MaxOutput}
+func (s *slots) connectStreams(j *Job, x *execution) Attempt {
+	a := Attempt{Launch: x.Launch, StdinBlock: j.Input.Stdin, Stderr: &x.stderr, Log: &x.log.Log, MaxOutput: s.cfg.MaxOutput}
 	stdout, stderr := s.printer.sink.Start(&x.Execution)
 	a.Stdout, a.IsStreamed = stdout, stdout != nil && s.policy.Storage == StoreNone
 	if stderr != nil {
 		a.Stderr = stderr
 	}
 	switch {
-	case s.command.isInputInArgs:
-	case j.IsFile:
-		a.StdinFile = j.name
+	case s.command.IsInputInArgs:
+	case j.Input.IsFile:
+		a.StdinFile = j.Name
 	default:
-		a.StdinText = j.name + "\n"
+		a.StdinText = j.Name + "\n"
 	}
-	if j.target == nil || s.recorder.maxCopy == unlimited {
+	if j.Target == nil || s.recorder.maxCopy == unlimited {
 		return a
 	}
 	if s.cfg.LiftOutLimit {
 		a.MaxOutput = unlimited
 	}
 	if s.cfg.Key == "" {
-		a.Spill, a.Target = j.target.Create, j.target
+		a.Spill, a.Target = j.Target.Create, j.Target
 	}
 	return a
 }
 
 // repeat discards an attempt. With hosts, the next one may be better off on another machine.
-func (s *slots) repeat(j *job, x *execution) error {
+func (s *slots) repeat(j *Job, x *execution) error {
 	x.Result.Close()
-	if j.target != nil {
-		j.target.Discard() // may have the start of a large output
+	if j.Target != nil {
+		j.Target.Discard() // may have the start of a large output
 	}
-	if s.hosts != nil {
+	if s.cfg.Hosts != nil {
 		s.release(j)
 	}
 	return errRepeat
 }
 
 // move discards an attempt that does not count, and waits until it is dead if its host was lost.
-func (s *slots) move(ctx context.Context, j *job, x *execution) error {
-	host := j.slot.host
+func (s *slots) move(ctx context.Context, j *Job, x *execution) error {
+	m := j.Slot.Machine
 	repeat := s.repeat(j, x)
-	if host == nil || !host.IsClosed() {
+	if m.Host == nil || !m.Host.IsClosed() {
 		return repeat
 	}
 	defer s.window.lend()()
-	if err := s.fence.awaitHost(ctx, host); err != nil {
+	if err := s.fence.awaitHost(ctx, m); err != nil {
 		return fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	return repeat
 }
 
 // fail records and prints a failed attempt, and applies the retry rule.
-func (s *slots) fail(j *job, x *execution, rule rules.Retry) error {
+func (s *slots) fail(j *Job, x *execution, rule rules.Retry) error {
 	j.attempts.failures++
 	action := rule.Next(j.attempts.failures, x.Err, s.gate.isHalted())
 	if err := s.recorder.fail(j, x, action); err != nil {
@@ -286,8 +308,8 @@ func (s *slots) fail(j *job, x *execution, rule rules.Retry) error {
 
 // succeed records and prints a successful attempt. An output that is stored is recorded first, since a resumed
 // run can print the copy. Any other output is printed before the job counts as done.
-func (s *slots) succeed(j *job, x *execution) error {
-	j.bytes = x.StdoutSize
+func (s *slots) succeed(j *Job, x *execution) error {
+	j.Bytes = x.StdoutSize
 	if x.verdict.Placement == rules.ToTarget { // the caller places the output
 		return s.printer.endAttempt(j, x, true)
 	}
@@ -304,10 +326,10 @@ func (s *slots) succeed(j *job, x *execution) error {
 }
 
 // awaitRetry announces the retry after a failure, and waits until it is due.
-func (s *slots) awaitRetry(ctx context.Context, j *job, failure error) {
+func (s *slots) awaitRetry(ctx context.Context, j *Job, failure error) {
 	failures := j.attempts.failures
 	delay := rules.RetryDelay(failures)
-	s.cfg.Observer.Notice(fmt.Sprintf("%s: %s; retry %d of %d in %s", j.name, j.attempts.describe(failure), failures, s.policy.Retry.Retries, delay))
+	s.cfg.Observer.Notice(fmt.Sprintf("%s: %s; retry %d of %d in %s", j.Name, j.attempts.describe(failure), failures, s.policy.Retry.Retries, delay))
 	defer s.window.lend()()
 	s.gate.sleep(ctx, delay)
 }

@@ -15,30 +15,30 @@ import (
 // jobSource turns the inputs of a run into jobs.
 type jobSource struct {
 	cfg     *Config
-	dir     currentDir
-	command *commandLine
+	dir     Dir
+	command *CommandLine
 	front   frontend
 	results *journal.Results // may be nil
 }
 
 // jobs yields a job for each input. An error concerns the whole run, and ends the sequence.
-func (s *jobSource) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*jobSpec, error] {
-	return func(yield func(*jobSpec, error) bool) {
+func (s *jobSource) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*JobSpec, error] {
+	return func(yield func(*JobSpec, error) bool) {
 		seed, occurrences := maphash.MakeSeed(), map[uint64]int32{} // the names themselves would cost far more memory
-		var only *jobSpec                                           // with a constant --out, held back until the inputs have ended
+		var only *JobSpec                                           // with a constant --out, held back until the inputs have ended
 		for r, err := range s.cfg.Inputs.Records(ctx) {
 			if err == nil && only != nil {
-				err = fmt.Errorf("--out %s names the same file for both %q and %q; add a placeholder, as in --out '{.}.out'", s.cfg.Out, only.name, r.Name())
+				err = fmt.Errorf("--out %s names the same file for both %q and %q; add a placeholder, as in --out '{.}.out'", s.cfg.Out, only.Name, r.Name())
 			}
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			j := &jobSpec{Record: r, name: r.Name()}
-			nameHash := maphash.String(seed, j.name)
+			j := &JobSpec{Input: r, Name: r.Name()}
+			nameHash := maphash.String(seed, j.Name)
 			occurrences[nameHash]++
 			j.occurrence = int(occurrences[nameHash])
-			j.hash = jobHash(j.name, j.occurrence)
+			j.Hash = jobHash(j.Name, j.occurrence)
 			j.invalid = s.front.expand(j, targets)
 			if targets != nil && !targets.HasPlaceholder() {
 				only = j
@@ -57,7 +57,7 @@ func (s *jobSource) newTargets() *output.Targets {
 	if s.cfg.Out == "" {
 		return nil
 	}
-	targets := output.NewTargets(s.cfg.Out, s.command.syntax, s.dir.path, slices.Concat(s.cfg.Lists, s.cfg.With))
+	targets := output.NewTargets(s.cfg.Out, s.command.syntax, s.dir.Path, slices.Concat(s.cfg.Lists, s.cfg.With))
 	targets.AcceptsLink = func(name string) bool { return s.cfg.Update || s.hasMadeLink(name) }
 	return targets
 }
@@ -82,7 +82,7 @@ func (s *jobSource) listJobs(ctx context.Context) func() map[journal.Hash]bool {
 		listed := map[journal.Hash]bool{}
 		for j, err := range s.jobs(ctx, nil) {
 			if err == nil { // the run reports an error
-				listed[j.hash] = true
+				listed[j.Hash] = true
 			}
 		}
 		return listed

@@ -12,7 +12,7 @@ import (
 
 // stamper reads the state of the inputs of jobs. It is safe for concurrent use.
 type stamper struct {
-	dir         currentDir
+	dir         Dir
 	front       frontend
 	stateDir    string
 	hasKey      bool // files are compared by their content
@@ -22,20 +22,20 @@ type stamper struct {
 
 // statInput returns the state of the file that a job's input names. It ignores the files that the run
 // itself changes: the job's target, and directories that contain the working or state directory.
-func (s *stamper) statInput(j *jobSpec) journal.Stamp {
-	if j.target != nil && j.target.Name == j.name {
+func (s *stamper) statInput(j *JobSpec) journal.Stamp {
+	if j.Target != nil && j.Target.Name == j.Name {
 		return journal.Stamp{}
 	}
-	stamp := journal.Stat(j.name)
+	stamp := journal.Stat(j.Name)
 	if !stamp.IsDir {
 		return stamp
 	}
-	return s.statDirectory(j.name)
+	return s.statDirectory(j.Name)
 }
 
 func (s *stamper) statDirectory(name string) journal.Stamp {
 	dir, err := filepath.Abs(name)
-	if err != nil || !s.tracksFiles || output.IsInside(dir, s.dir.path) || output.IsInside(dir, s.stateDir) {
+	if err != nil || !s.tracksFiles || output.IsInside(dir, s.dir.Path) || output.IsInside(dir, s.stateDir) {
 		return journal.Stamp{Size: -1, IsDir: true}
 	}
 	return journal.StatTree(name)
@@ -43,59 +43,59 @@ func (s *stamper) statDirectory(name string) journal.Stamp {
 
 // stampInput is statInput, with the hash of the content under --key. known is an earlier stamp, whose hash
 // is used if the file is unchanged.
-func (s *stamper) stampInput(j *jobSpec, known journal.Stamp) (journal.Stamp, error) {
+func (s *stamper) stampInput(j *JobSpec, known journal.Stamp) (journal.Stamp, error) {
 	now := s.statInput(j)
 	hasContent := now.Exists() && now.Size >= 0
 	if !s.hasKey || !hasContent {
 		return now, nil
 	}
 	// The stamp of a large directory covers only a part of it. That will do for a line, which may name it by chance.
-	isCovered := !now.IsDir || !j.IsFile
+	isCovered := !now.IsDir || !j.Input.IsFile
 	if known.Sum != "" && known.HasSameMetadata(now) && isCovered {
 		return known, nil
 	}
 	var err error
-	now.Sum, err = journal.Sum(j.name)
+	now.Sum, err = journal.Sum(j.Name)
 	switch {
 	case err == nil:
 		return now, nil
-	case j.IsFile:
+	case j.Input.IsFile:
 		return now, fmt.Errorf("read the input: %w", err)
 	}
 	return journal.Stamp{}, nil // a line may name an unreadable file by chance
 }
 
 // statFiles returns the further inputs of a job that exist. input is the state of the input itself.
-func (s *stamper) statFiles(j *jobSpec, input journal.Stamp) (files []journal.File) {
-	files = s.statLinks(j, j.name, input)
+func (s *stamper) statFiles(j *JobSpec, input journal.Stamp) (files []journal.File) {
+	files = s.statLinks(j, j.Name, input)
 	for _, f := range s.front.namedFiles(j) {
-		if f.name == "" {
+		if f.Name == "" {
 			files = append(files, journal.File{Role: journal.Expansions})
 			continue
 		}
-		if f.touchesResult {
+		if f.TouchesResult {
 			continue
 		}
-		stamp := journal.Stat(f.name)
-		if stamp.IsDir && f.mayBeDir {
-			stamp = s.statDirectory(f.name)
+		stamp := journal.Stat(f.Name)
+		if stamp.IsDir && f.MayBeDir {
+			stamp = s.statDirectory(f.Name)
 		}
-		isIgnoredDir := stamp.IsDir && !f.mayBeDir
+		isIgnoredDir := stamp.IsDir && !f.MayBeDir
 		if !stamp.Exists() || stamp.Size < 0 || isIgnoredDir {
 			continue
 		}
-		file := journal.File{Name: f.name, Stamp: stamp}
-		if f.isRedirection {
+		file := journal.File{Name: f.Name, Stamp: stamp}
+		if f.IsRedirection {
 			file.Role = journal.Written
 		}
 		files = append(files, file)
-		files = append(files, s.statLinks(j, f.name, stamp)...)
+		files = append(files, s.statLinks(j, f.Name, stamp)...)
 	}
 	return files
 }
 
 // statLinks returns the targets of the symbolic links below a directory, whose own stamp covers only the links.
-func (s *stamper) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links []journal.File) {
+func (s *stamper) statLinks(j *JobSpec, dir string, stamp journal.Stamp) (links []journal.File) {
 	if !stamp.IsDir || stamp.Size < 0 {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (s *stamper) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links 
 		if seen > journal.MaxTreeEntries {
 			return filepath.SkipAll
 		}
-		if err != nil || d.Type() != os.ModeSymlink || s.dir.touchesResult(j, name) {
+		if err != nil || d.Type() != os.ModeSymlink || s.dir.TouchesResult(j, name) {
 			return nil
 		}
 		target := journal.Stat(name)
@@ -122,7 +122,7 @@ func (s *stamper) statLinks(j *jobSpec, dir string, stamp journal.Stamp) (links 
 
 // stampFiles is statFiles with what an earlier record knows about the unchanged files: their role and their
 // hash. Under --key, the other inputs are hashed.
-func (s *stamper) stampFiles(j *jobSpec, input journal.Stamp, known []journal.File) []journal.File {
+func (s *stamper) stampFiles(j *JobSpec, input journal.Stamp, known []journal.File) []journal.File {
 	files := s.statFiles(j, input)
 	for i, f := range files {
 		was := journal.FindFile(known, f.Name)

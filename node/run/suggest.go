@@ -13,7 +13,6 @@ import (
 	"workmanager/node/internal/display"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/output"
-	"workmanager/node/run/shared"
 )
 
 const (
@@ -23,44 +22,44 @@ const (
 	inspectedBytes = 4 << 10
 )
 
-// suggester suggests --with, once, if the stderr of a job that has failed on another machine names local
+// Suggester suggests --with, once, if the stderr of a job that has failed on another machine names local
 // files that were not sent.
-type suggester struct {
+type Suggester struct {
 	observer  Observer
 	inspected atomic.Int64
 	notice    sync.Once
 }
 
-// failureElsewhere is a failed attempt on a worker or a host.
-type failureElsewhere struct {
-	machine  string
-	machines string // "workers" or "hosts"
-	reason   string
-	stderr   []byte
-	sent     []string // the files and directories that the machine has
+// FailureElsewhere is a failed attempt on a worker or a host.
+type FailureElsewhere struct {
+	Machine  string
+	Machines string // "workers" or "hosts"
+	Reason   string
+	Stderr   []byte
+	Sent     []string // the files and directories that the machine has
 }
 
-func (s *suggester) suggest(j *jobSpec, f failureElsewhere) {
+func (s *Suggester) Suggest(j *JobSpec, f FailureElsewhere) {
 	if s.inspected.Add(1) > maxInspected {
 		return
 	}
 	dirs := []string{"."}
-	for _, name := range f.sent { // modules are found next to a script
+	for _, name := range f.Sent { // modules are found next to a script
 		dirs = append(dirs, filepath.Dir(name))
 	}
-	reason, _, _ := strings.Cut(f.reason, "; absolute paths") // the words of that hint are not names
-	text := string(f.stderr[max(0, len(f.stderr)-inspectedBytes):]) + "\n" + reason
+	reason, _, _ := strings.Cut(f.Reason, "; absolute paths") // the words of that hint are not names
+	text := string(f.Stderr[max(0, len(f.Stderr)-inspectedBytes):]) + "\n" + reason
 	names := slices.DeleteFunc(localFilesIn(text, slices.Compact(dirs)), func(name string) bool {
-		return name == shared.PathOf(j.name) || name == shared.PathOf(j.outputName()) ||
-			slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(name) }) ||
-			slices.ContainsFunc(f.sent, func(path string) bool { return output.IsInside(path, name) })
+		return name == PathOf(j.Name) || name == PathOf(j.OutputName()) ||
+			slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(name) }) ||
+			slices.ContainsFunc(f.Sent, func(path string) bool { return output.IsInside(path, name) })
 	})
 	if len(names) == 0 {
 		return
 	}
 	s.notice.Do(func() {
 		s.observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which %s do not have; add --with %s",
-			j.name, f.machine, display.List(names), f.machines, strings.Join(quoteAll(names), " --with ")))
+			j.Name, f.Machine, display.List(names), f.Machines, strings.Join(quoteAll(names), " --with ")))
 	})
 }
 
@@ -104,8 +103,8 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 				}
 			}
 			for _, path := range paths {
-				file, err := shared.StatFile(path)
-				if err == nil && shared.CheckPortable(path) == nil && !slices.Contains(found, file.Path) {
+				file, err := StatFile(path)
+				if err == nil && CheckPortable(path) == nil && !slices.Contains(found, file.Path) {
 					found = append(found, file.Path)
 				}
 			}

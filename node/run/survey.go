@@ -44,7 +44,7 @@ func (s *survey) add(o journal.Outline) {
 type surveyor struct {
 	cfg             *Config
 	announcesResume bool // see Policy
-	command         *commandLine
+	command         *CommandLine
 	source          *jobSource
 	stamper         *stamper
 	changes         *changeFinder
@@ -85,7 +85,7 @@ func (v *surveyor) surveyInputs(ctx context.Context, s *survey) error {
 		if err != nil {
 			return err
 		}
-		set.add(j.hash)
+		set.add(j.Hash)
 		if set.count%manyInputs == 0 && v.announcesResume && time.Since(began) > slowCheckTime {
 			announce()
 		}
@@ -94,17 +94,17 @@ func (v *surveyor) surveyInputs(ctx context.Context, s *survey) error {
 	return v.ledger.lockInputs(set)
 }
 
-func (v *surveyor) surveyJob(j *jobSpec, s *survey) error {
-	if j.IsFile && j.invalid != nil && !j.isQuoted { // an unsafe name fails only a single job
+func (v *surveyor) surveyJob(j *JobSpec, s *survey) error {
+	if j.Input.IsFile && j.invalid != nil && !j.IsQuoted { // an unsafe name fails only a single job
 		return j.invalid
 	}
 	var o journal.Outline
 	isKnown := false
 	if v.ledger.journal != nil {
-		o, isKnown = v.ledger.journal.Outline(j.hash)
+		o, isKnown = v.ledger.journal.Outline(j.Hash)
 	}
 	hasRemovedInput := o.State == journal.Done && !o.HasInput
-	if j.IsFile && !hasRemovedInput && o.State != journal.Started {
+	if j.Input.IsFile && !hasRemovedInput && o.State != journal.Started {
 		if _, err := v.command.checkInput(j); err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (v *surveyor) surveyJob(j *jobSpec, s *survey) error {
 		return nil
 	}
 	mayBeStale := o.State == journal.Done && o.HasInput && v.cfg.Key == ""
-	if !mayBeStale || v.ledger.journal.Peek(j.hash).Input == v.stamper.statInput(j) {
+	if !mayBeStale || v.ledger.journal.Peek(j.Hash).Input == v.stamper.statInput(j) {
 		s.add(o)
 	}
 	return nil
@@ -180,6 +180,3 @@ func OutdatedText(results int, changed []string) string {
 func CutOffText(names []string) string {
 	return fmt.Sprintf("%s cut off, whose results may be incomplete: %s", jobs.Plural(len(names), "job"), display.List(names))
 }
-
-// ListText is display.List.
-func ListText(names []string) string { return display.List(names) }

@@ -10,8 +10,8 @@ import (
 	"workmanager/node/run/rules"
 )
 
-// tally has the totals of an invocation, and passes them to the Observer. It is safe for concurrent use.
-type tally struct {
+// Tally has the totals of an invocation, and passes them to the Observer. It is safe for concurrent use.
+type Tally struct {
 	observer Observer
 	doubts   *doubts
 	changes  *changeFinder
@@ -26,28 +26,29 @@ type tally struct {
 	version   int64           // counts the changes of the progress
 }
 
-func (t *tally) update(change func(*Summary)) {
+// Update changes the summary.
+func (t *Tally) Update(change func(*Summary)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	change(&t.summary)
 }
 
-func (t *tally) result() Summary {
+func (t *Tally) result() Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.summary.Doubts = t.doubts.all()
 	return t.summary
 }
 
-// progress returns the totals, and a number that grows whenever they change.
-func (t *tally) progress() (journal.Progress, int64) {
+// Progress returns the totals, and a number that grows whenever they change.
+func (t *Tally) Progress() (journal.Progress, int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return journal.Progress{Total: t.total, IsGrowing: t.isGrowing, Done: t.summary.Done, Failed: t.summary.Failed, Slots: t.slots}, t.version
 }
 
 // replan applies a change of the slots or of the number of inputs.
-func (t *tally) replan(change func()) {
+func (t *Tally) replan(change func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	change()
@@ -56,10 +57,11 @@ func (t *tally) replan(change func()) {
 	if t.isGrowing {
 		total = -1
 	}
-	t.observer.Planned(countSlots(t.slots), total)
+	t.observer.Planned(CountSlots(t.slots), total)
 }
 
-func countSlots(machines []journal.Slots) (n int) {
+// CountSlots returns the total over all machines.
+func CountSlots(machines []journal.Slots) (n int) {
 	for _, m := range machines {
 		n += m.Count
 	}
@@ -67,24 +69,24 @@ func countSlots(machines []journal.Slots) (n int) {
 }
 
 // setPlan records the slots and the number of inputs, which is -1 for a stream.
-func (t *tally) setPlan(slots []journal.Slots, total int) {
+func (t *Tally) setPlan(slots []journal.Slots, total int) {
 	t.replan(func() { t.slots, t.total, t.isGrowing = slots, max(total, 0), total < 0 })
 }
 
-func (t *tally) setSlots(slots []journal.Slots) { t.replan(func() { t.slots = slots }) }
+func (t *Tally) SetSlots(slots []journal.Slots) { t.replan(func() { t.slots = slots }) }
 
 // setTotal records the final number of inputs.
-func (t *tally) setTotal(total int) { t.replan(func() { t.total, t.isGrowing = total, false }) }
+func (t *Tally) setTotal(total int) { t.replan(func() { t.total, t.isGrowing = total, false }) }
 
 // raiseTotal records that j is the nth input.
-func (t *tally) raiseTotal(n int, j *jobSpec) {
+func (t *Tally) raiseTotal(n int, j *JobSpec) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.total, t.hasFiles = max(t.total, n), j.IsFile
+	t.total, t.hasFiles = max(t.total, n), j.Input.IsFile
 	t.version++
 }
 
-func (t *tally) inputsAreFiles() bool {
+func (t *Tally) InputsAreFiles() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.hasFiles
@@ -97,16 +99,16 @@ type contribution struct {
 	version  string // of the program, if an earlier invocation of this run has the result
 }
 
-func (j *job) contribution() contribution {
-	c := contribution{bytes: j.bytes, isBefore: j.origin == fromEarlier}
-	if c.isBefore && j.record.Source != nil && j.record.Origin == journal.Own {
-		c.version = j.record.Source.Invocation.Version
+func (j *Job) contribution() contribution {
+	c := contribution{bytes: j.Bytes, isBefore: j.Origin == FromEarlier}
+	if c.isBefore && j.Record.Source != nil && j.Record.Origin == journal.Own {
+		c.version = j.Record.Source.Invocation.Version
 	}
 	return c
 }
 
 // add adds a contribution, or with the sign -1 subtracts it. t.mu is held.
-func (t *tally) add(c contribution, sign int) {
+func (t *Tally) add(c contribution, sign int) {
 	sum := &t.summary
 	sum.Done += sign
 	sum.Bytes += int64(sign) * c.bytes
@@ -127,7 +129,7 @@ func (t *tally) add(c contribution, sign int) {
 }
 
 // count adds a job that has ended. retracted is what was counted for the job before, or nil.
-func (t *tally) count(j *job, retracted *contribution) {
+func (t *Tally) count(j *Job, retracted *contribution) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.version++
@@ -141,21 +143,21 @@ func (t *tally) count(j *job, retracted *contribution) {
 	} else {
 		t.add(j.contribution(), 1)
 	}
-	if j.record != nil && len(j.record.LostFiles) > 0 {
+	if j.Record != nil && len(j.Record.LostFiles) > 0 {
 		if len(t.summary.LostFiles) == 0 { // the summary has all of them
-			t.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.name, display.List(j.record.LostFiles)))
+			t.doubts.warn(fmt.Sprintf("%s left files on another machine, where they are deleted: %s", j.Name, display.List(j.Record.LostFiles)))
 		}
-		t.summary.LostFiles = append(t.summary.LostFiles, j.record.LostFiles...)
+		t.summary.LostFiles = append(t.summary.LostFiles, j.Record.LostFiles...)
 	}
 	t.observer.Ended(Result{
-		Input: j.Record, ID: j.id, Target: j.outputName(), Bytes: j.bytes, Before: j.origin == fromEarlier && j.err == nil,
+		Input: j.Input, ID: j.ID, Target: j.OutputName(), Bytes: j.Bytes, Before: j.Origin == FromEarlier && j.err == nil,
 		Err: j.err, Brief: brief, Retracts: retracted != nil,
 	})
 }
 
 // notePeaks enters the last attempt of a job into the summary, if it is the slowest or the largest so far.
-func (t *tally) notePeaks(j *job, seconds float64, u jobs.Usage) {
-	p := Peak{Input: j.name, ID: j.id, Seconds: seconds, Usage: u}
+func (t *Tally) notePeaks(j *Job, seconds float64, u jobs.Usage) {
+	p := Peak{Input: j.Name, ID: j.ID, Seconds: seconds, Usage: u}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if seconds > t.summary.Slowest.Seconds {

@@ -23,25 +23,25 @@ type updateChecker struct {
 }
 
 // readUpdateFacts looks at the declared results of a job, and at their records.
-func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *rules.UpdateFacts {
+func (c *updateChecker) readUpdateFacts(j *JobSpec, files []journal.File) *rules.UpdateFacts {
 	job := c.book.describeJob(j)
 	job.Inputs = c.book.listInputs(j, c.book.stamper.statInput(j), files)
 	u := &rules.UpdateFacts{Job: job, Last: c.book.results.LastOfJob(job.Line, job.Patterns)}
 	var written []string
 	if u.Last == nil { // an earlier release may have run the job
-		trace := c.book.ledger.traces()[j.hash]
+		trace := c.book.ledger.traces()[j.Hash]
 		u.HasFailed, written = trace.IsIncomplete, trace.Written
 	}
 	groups := statReturns(j)
-	for i, p := range j.returns {
+	for i, p := range j.Returns {
 		groups[i] = slices.DeleteFunc(groups[i], func(f journal.File) bool {
 			return isSetAside(f.Name, p) && !slices.Contains(written, f.Name) && !u.IsOfLastSuccess(c.book.dir.resultName(f.Name), f.Stamp)
 		})
 	}
-	if j.target != nil {
+	if j.Target != nil {
 		groups = append(groups, nil)
-		if now := journal.Stat(j.target.Name); now.Exists() {
-			groups[len(groups)-1] = []journal.File{{Name: j.target.Name, Stamp: now}}
+		if now := journal.Stat(j.Target.Name); now.Exists() {
+			groups[len(groups)-1] = []journal.File{{Name: j.Target.Name, Stamp: now}}
 		}
 	}
 	matchedInputs := stampsByName(c.book.findMatchedInputs(j))
@@ -65,18 +65,18 @@ func (c *updateChecker) readUpdateFacts(j *jobSpec, files []journal.File) *rules
 }
 
 // findMatchedInputs returns the files that a job may read, and that a pattern of --return selects without naming them.
-func (b *resultBook) findMatchedInputs(j *jobSpec) (files []journal.File) {
-	if len(j.returns) == 0 {
+func (b *resultBook) findMatchedInputs(j *JobSpec) (files []journal.File) {
+	if len(j.Returns) == 0 {
 		return nil
 	}
-	for _, f := range append(b.front.namedFiles(j), namedFile{name: j.name, mayBeDir: true}) {
-		name := b.dir.relative(f.name)
-		isMatch := slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
-		if !isMatch || f.isRedirection || rules.NamesExactly(b.describeJob(j), b.dir.resultName(name)) {
+	for _, f := range append(b.front.namedFiles(j), NamedFile{Name: j.Name, MayBeDir: true}) {
+		name := b.dir.Relative(f.Name)
+		isMatch := slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
+		if !isMatch || f.IsRedirection || rules.NamesExactly(b.describeJob(j), b.dir.resultName(name)) {
 			continue
 		}
 		names := []string{name}
-		if f.mayBeDir && journal.Stat(name).IsDir {
+		if f.MayBeDir && journal.Stat(name).IsDir {
 			names = new(fileglob.Finder).Find(".", fileglob.Pattern{Glob: fileglob.Escape(name)})
 		}
 		for _, name := range names {
@@ -97,7 +97,7 @@ func (c *updateChecker) isJobResult(u *rules.UpdateFacts, name string) bool {
 	return a != nil && a.Line == u.Job.Line && a.Author.Command == u.Job.Author.Command
 }
 
-func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
+func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
 	r := rules.ResultFacts{File: journal.File{Name: c.book.dir.resultName(f.Name), Stamp: f.Stamp}}
 	mayBeShared := !rules.NamesExactly(u.Job, r.Name) && !c.book.hasOwnPattern(j, u.Job, r.Name)
 	if mayBeShared && u.IsOfLastSuccess(r.Name, r.Stamp) {
@@ -110,7 +110,7 @@ func (c *updateChecker) readResult(j *jobSpec, f journal.File, u *rules.UpdateFa
 	case r.Writer.State == journal.Done:
 		r.Changes = c.findChanges(r.Writer.Author)
 	case r.Writer.State == journal.Started:
-		isInput := slices.ContainsFunc(j.Fields, func(field string) bool { return c.book.dir.resultName(field) == r.Name })
+		isInput := slices.ContainsFunc(j.Input.Fields, func(field string) bool { return c.book.dir.resultName(field) == r.Name })
 		r.IsInUse = isInput || c.book.results.IsRunning(r.Writer)
 	}
 	return r
@@ -126,7 +126,7 @@ func (c *updateChecker) findChanges(author *journal.Author) []string {
 	return names.([]string)
 }
 
-// IsPartMissing reports whether a file is gone that a success of the job has written for one of its patterns.
+// isPartMissing reports whether a file is gone that a success of the job has written for one of its patterns.
 func isPartMissing(u *rules.UpdateFacts) bool {
 	attempts := map[*journal.Attempt]bool{u.Last: true}
 	for _, r := range slices.Concat(u.Results...) {
@@ -138,7 +138,7 @@ func isPartMissing(u *rules.UpdateFacts) bool {
 		}
 		for _, f := range a.Files {
 			isDeclared := slices.ContainsFunc(u.Job.Patterns, func(pattern string) bool { return fileglob.Match(pattern, f.Name) })
-			if isDeclared && !exists(f.Name) {
+			if isDeclared && !Exists(f.Name) {
 				return true
 			}
 		}
@@ -148,16 +148,16 @@ func isPartMissing(u *rules.UpdateFacts) bool {
 
 // findNewestInput returns the input with the latest mtime. written and last, which may be nil, show which of
 // the files the job writes itself.
-func (c *updateChecker) findNewestInput(j *jobSpec, files []journal.File, written []string, last *journal.Attempt) (newest journal.File) {
+func (c *updateChecker) findNewestInput(j *JobSpec, files []journal.File, written []string, last *journal.Attempt) (newest journal.File) {
 	add := func(name string, stamp journal.Stamp) {
 		if stamp.Mtime > newest.Stamp.Mtime {
 			newest = journal.File{Name: name, Stamp: stamp}
 		}
 	}
-	if !c.book.dir.touchesResult(j, j.name) {
-		add(j.name, c.book.stamper.statInput(j))
-	} else if stamp := journal.Stat(j.name); stamp.IsDir { // the results themselves change the directory
-		add(j.name, c.newestBelow(j))
+	if !c.book.dir.TouchesResult(j, j.Name) {
+		add(j.Name, c.book.stamper.statInput(j))
+	} else if stamp := journal.Stat(j.Name); stamp.IsDir { // the results themselves change the directory
+		add(j.Name, c.newestBelow(j))
 	}
 	for _, f := range files {
 		isWritten := slices.Contains(written, f.Name)
@@ -176,9 +176,9 @@ func (c *updateChecker) findNewestInput(j *jobSpec, files []journal.File, writte
 }
 
 // newestBelow returns the newest file below a job's input directory that is not one of its results.
-func (c *updateChecker) newestBelow(j *jobSpec) (newest journal.Stamp) {
-	_ = filepath.WalkDir(j.name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
-		if err == nil && !d.IsDir() && !c.book.dir.touchesResult(j, name) {
+func (c *updateChecker) newestBelow(j *JobSpec) (newest journal.Stamp) {
+	_ = filepath.WalkDir(j.Name+"/", func(name string, d os.DirEntry, err error) error { // a program cannot read the rest either
+		if err == nil && !d.IsDir() && !c.book.dir.TouchesResult(j, name) {
 			newest.Mtime = max(newest.Mtime, journal.Stat(name).Mtime)
 		}
 		return nil

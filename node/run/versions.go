@@ -79,17 +79,17 @@ func fileEntry(word string) string {
 
 // fingerprintCommand sets s.version and s.gaps.
 func (s *setup) fingerprintCommand() {
-	programs, paths := fingerprintPrograms(s.cfg.Command, s.command.parsed)
-	*s.version = commandVersion{programs: programs, fingerprints: maps.Clone(programs), owner: cmp.Or(s.cfg.Key, s.dir.path)}
+	programs, paths := fingerprintPrograms(s.cfg.Command, s.command.Parsed)
+	s.version = &commandVersion{programs: programs, fingerprints: maps.Clone(programs), owner: cmp.Or(s.cfg.Key, s.dir.Path)}
 	s.version.addVariables(s.cfg, paths)
 	if s.policy.TracksFiles {
-		s.version.addFiles(s.cfg, s.dir, s.command.parsed)
-		s.version.addWrapped(s.command.parsed)
+		s.version.addFiles(s.cfg, s.dir, s.command.Parsed)
+		s.version.addWrapped(s.command.Parsed)
 	}
 	usesOtherMachines := s.cfg.Hosts != nil || s.cfg.Shared
 	if s.policy.TracksFiles && usesOtherMachines {
 		isOnPath := func(path string) bool { return programs[path] == "" } // a host has its own
-		s.gaps = findGaps(s.cfg, s.dir, s.command.parsed, slices.DeleteFunc(paths, isOnPath))
+		s.gaps = findGaps(s.cfg, s.doubts, s.dir, s.command.Parsed, slices.DeleteFunc(paths, isOnPath))
 	}
 	if s.cfg.Hosts != nil { // at a node, --env makes the jobs run again
 		for _, name := range s.gaps.entries() {

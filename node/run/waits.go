@@ -13,7 +13,7 @@ const explainAfter = time.Second
 // explainWaits reports to the observer why the run makes no progress, until ctx is done.
 func (e *engine) explainWaits(ctx context.Context) {
 	var reported string
-	var last *job
+	var last *Job
 	var since, asked time.Time
 	for ctxtime.Sleep(ctx, controlInterval) == nil {
 		reason := ""
@@ -36,7 +36,7 @@ func (e *engine) explainWaits(ctx context.Context) {
 }
 
 // explainWait returns why a job waits, or "" if the reason is unknown.
-func (e *engine) explainWait(ctx context.Context, j *job) string {
+func (e *engine) explainWait(ctx context.Context, j *Job) string {
 	if reason := j.waitReason.Load(); reason != nil {
 		return *reason
 	}
@@ -47,9 +47,9 @@ func (e *engine) explainWait(ctx context.Context, j *job) string {
 		return "The queue is paused; 'workmanager queue resume' continues the run."
 	}
 	if e.cfg.Hosts != nil {
-		if reason := e.cfg.Hosts.State().Reason; reason != "" {
+		if reason := e.cfg.Hosts.WaitReason(); reason != "" {
 			return "Waiting for a slot (" + reason + ")."
 		}
 	}
-	return e.backend.explain(ctx, j)
+	return e.backend.Explain(ctx, j)
 }

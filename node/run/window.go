@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"workmanager/web/api"
 )
 
 const (
@@ -20,7 +18,8 @@ const (
 	// The limit for a run whose jobs are offered to workers starts at minShared, and grows while fewer
 	// than fewQueued jobs wait for a worker.
 	minShared, maxShared = 1000, 20_000
-	fewQueued            = api.MaxQueuedCount / 2
+	fewQueued            = maxQueued / 2
+	maxQueued            = 1000 // a node counts no further; see api.MaxQueuedCount
 )
 
 // windowSize describes what the jobs of a window wait for.
@@ -42,9 +41,9 @@ func (c *Config) windowSize() windowSize {
 	return forDisk
 }
 
-// window bounds the jobs that are admitted and not yet finished. The limit is high for short jobs, and
+// Window bounds the jobs that are admitted and not yet finished. The limit is high for short jobs, and
 // barely above the number of slots for long jobs. It implements shared.Load.
-type window struct {
+type Window struct {
 	ahead   int // the maximum number of jobs beyond the slots
 	size    windowSize
 	changed chan struct{} // has a token if there may be room
@@ -60,12 +59,12 @@ type window struct {
 	mean     time.Duration // a moving average of their durations
 }
 
-func newWindow(slots, ahead int, size windowSize) *window {
-	return &window{slots: slots, ahead: ahead, size: size, shared: minShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
+func newWindow(slots, ahead int, size windowSize) *Window {
+	return &Window{slots: slots, ahead: ahead, size: size, shared: minShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
 }
 
 // enter waits until there is room for a job, and returns false if ctx is done first.
-func (w *window) enter(ctx context.Context) bool {
+func (w *Window) enter(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		if w.tryEnter() {
 			w.signal() // there may be room for another caller too
@@ -79,7 +78,7 @@ func (w *window) enter(ctx context.Context) bool {
 	return false
 }
 
-func (w *window) tryEnter() bool {
+func (w *Window) tryEnter() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	hasRoom := w.open < w.limit()
@@ -91,13 +90,13 @@ func (w *window) tryEnter() bool {
 
 // Adapt fits the limit to the workers, given how many jobs are queued at the node and how many of the
 // run's jobs are at the node.
-func (w *window) Adapt(queued, submitted int) {
+func (w *Window) Adapt(queued, submitted int) {
 	w.mu.Lock()
 	w.queued = queued
 	switch {
 	case queued < fewQueued && submitted >= w.shared*3/4:
 		w.shared = min(w.shared+fewQueued, maxShared)
-	case queued >= api.MaxQueuedCount:
+	case queued >= maxQueued:
 		w.shared = max(w.shared-fewQueued/10, minShared)
 	}
 	w.mu.Unlock()
@@ -105,14 +104,14 @@ func (w *window) Adapt(queued, submitted int) {
 }
 
 // WorkersHaveWork reports whether the workers stay busy while submissions wait for a larger batch.
-func (w *window) WorkersHaveWork(int) bool {
+func (w *Window) WorkersHaveWork(int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.queued >= fewQueued
 }
 
 // limit returns the present size of the window. w.mu is held.
-func (w *window) limit() int {
+func (w *Window) limit() int {
 	if w.size == forWorkers {
 		return w.shared
 	}
@@ -125,7 +124,7 @@ func (w *window) limit() int {
 	return w.slots + max(min(beyond, w.ahead), 1)
 }
 
-func (w *window) setSlots(n int) {
+func (w *Window) SetSlots(n int) {
 	w.mu.Lock()
 	w.slots = n
 	w.mu.Unlock()
@@ -133,14 +132,14 @@ func (w *window) setSlots(n int) {
 }
 
 // SlotsHaveWork reports whether the slots stay busy while pending requests wait for a larger batch.
-func (w *window) SlotsHaveWork(pending int) bool {
+func (w *Window) SlotsHaveWork(pending int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.ready.Load() > int64(4*w.slots+pending/2)
 }
 
 // lend lets another job use the room of one that only waits, until the returned function is called.
-func (w *window) lend() (reclaim func()) {
+func (w *Window) lend() (reclaim func()) {
 	change := func(n int) {
 		w.mu.Lock()
 		w.lent += n
@@ -151,15 +150,19 @@ func (w *window) lend() (reclaim func()) {
 	return func() { change(-1) }
 }
 
-func (w *window) Size() int {
+// Ready returns the number of jobs that are running or wait for a slot.
+func (w *Window) Ready() int { return int(w.ready.Load()) }
+
+// Size returns the number of admitted jobs.
+func (w *Window) Size() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.open
 }
 
-func (w *window) leave() { w.update(func() { w.open-- }) }
+func (w *Window) leave() { w.update(func() { w.open-- }) }
 
-func (w *window) observe(d time.Duration) {
+func (w *Window) observe(d time.Duration) {
 	w.update(func() {
 		w.observed++
 		w.mean += (d - w.mean) / time.Duration(min(w.observed, 8))
@@ -168,7 +171,7 @@ func (w *window) observe(d time.Duration) {
 
 // update applies a change, and wakes a caller of enter once there is room for several jobs. Admitting short
 // jobs one at a time would cost a context switch each.
-func (w *window) update(change func()) {
+func (w *Window) update(change func()) {
 	w.mu.Lock()
 	change()
 	limit := w.limit()
@@ -179,7 +182,7 @@ func (w *window) update(change func()) {
 	}
 }
 
-func (w *window) signal() {
+func (w *Window) signal() {
 	select {
 	case w.changed <- struct{}{}:
 	default:

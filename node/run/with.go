@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"workmanager/node/run/hosts/link"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -22,7 +22,7 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 	for _, root := range b.cfg.With {
 		var newest int64
 		var parts []string
-		err := link.Walk(root, func(name string, info fs.FileInfo) error {
+		err := fileglob.Walk(root, func(name string, info fs.FileInfo) error {
 			if info.IsDir() {
 				return nil
 			}
@@ -31,7 +31,7 @@ func (b *resultBook) listWith(ctx context.Context) (inputs, all []string, _ erro
 				isOwn = b.findOwnFiles(ctx)
 			}
 			if name != root && isOwn(name) {
-				b.leftOut[b.dir.relative(name)] = true
+				b.leftOut[b.dir.Relative(name)] = true
 				return nil
 			}
 			inputs = append(inputs, name)
@@ -57,8 +57,8 @@ func (b *resultBook) findOwnFiles(ctx context.Context) func(name string) bool {
 	}
 	if b.cfg.Out != "" && b.cfg.Inputs.IsRepeatable() {
 		for j, err := range b.source.jobs(ctx, b.source.newTargets()) {
-			if err == nil && j.target != nil { // the run reports an error
-				own[b.dir.resultName(j.target.Name)] = true
+			if err == nil && j.Target != nil { // the run reports an error
+				own[b.dir.resultName(j.Target.Name)] = true
 			}
 		}
 	}
@@ -67,11 +67,11 @@ func (b *resultBook) findOwnFiles(ctx context.Context) func(name string) bool {
 			own[b.dir.resultName(name)] = true
 		}
 	}
-	state := output.Resolve(b.dir.path, b.cfg.State)
+	state := output.Resolve(b.dir.Path, b.cfg.State)
 	return func(name string) bool {
 		name = b.dir.resultName(name)
 		isOwn := func(name string) bool { return own[name] || b.hasWritten(name) }
-		return slices.ContainsFunc([]string{name, trimSetAside(name)}, isOwn) || output.IsInside(state, b.dir.absolute(name))
+		return slices.ContainsFunc([]string{name, trimSetAside(name)}, isOwn) || output.IsInside(state, b.dir.Absolute(name))
 	}
 }
 

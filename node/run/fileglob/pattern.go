@@ -1,4 +1,4 @@
-// Package fileglob matches and finds the files that a pattern of --return selects.
+// Package fileglob matches and finds the files that a pattern of --return selects, and walks the trees of --with.
 package fileglob
 
 import (

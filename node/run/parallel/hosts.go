@@ -12,8 +12,10 @@ import (
 
 	"workmanager/node/run"
 	"workmanager/node/run/fileglob"
+	"workmanager/node/run/hosts"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
+	"workmanager/node/run/pool"
 )
 
 // This file prepares the jobs for the machines of -S.
@@ -71,11 +73,11 @@ func (m *machines) hostSlots(count, cpus int, _ int64) (int, error) {
 }
 
 // Hosts returns the value for run.Config.Hosts. See link.Config for the arguments.
-func (m *machines) Hosts(version string, onLogin func(isActive bool)) *link.Group {
-	if len(m.hosts) == 0 {
+func (inv *Invocation) Hosts(version string, onLogin func(isActive bool)) run.Hosts {
+	if len(inv.hosts) == 0 {
 		return nil
 	}
-	return link.NewGroup(link.Config{Hosts: m.hosts, Slots: m.hostSlots, Version: version, OnLogin: onLogin})
+	return hosts.New(link.Config{Hosts: inv.hosts, Slots: inv.hostSlots, Version: version, OnLogin: onLogin}, hostFrontend{inv})
 }
 
 // loginOf returns the login with the name of a link.Host; "" means this machine.
@@ -148,7 +150,14 @@ func (inv *Invocation) hostDir(workDir string) string {
 	return workDir
 }
 
-func (inv *Invocation) launchOnHost(l *run.Launch, j *jobValues) (err error) {
+// hostFrontend implements hosts.Frontend.
+type hostFrontend struct{ inv *Invocation }
+
+func (h hostFrontend) Plan() (link.Plan, error) { return h.inv.hostPlan, nil }
+
+func (h hostFrontend) Launch(spec *run.JobSpec, slot *pool.Slot, l *hosts.Launch) (err error) {
+	inv := h.inv
+	j := inv.valuesOn(slot.Name, spec.Input, slot.Number)
 	l.Env = append(l.Env, "PARALLEL_SSHLOGIN="+j.login.Name, "PARALLEL_SSHHOST="+j.login.host)
 	l.Remote = link.Job{Dir: inv.hostDir(inv.workDir.expand(j, verbatim)), ReturnsOnFailure: true, Cleanup: inv.opts.cleanup}
 	if l.Remote.Return, err = inv.returnPatterns(j); err != nil {

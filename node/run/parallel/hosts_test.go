@@ -1,6 +1,7 @@
 package parallel
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -9,9 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/node/run"
 	"workmanager/node/run/fileglob"
-	"workmanager/node/run/hosts/link"
+	"workmanager/node/run/hosts"
 	"workmanager/node/run/input"
+	"workmanager/node/run/pool"
 )
 
 // enterHome makes a temporary directory the home, and its subdirectory w the current directory.
@@ -119,7 +122,10 @@ func TestLaunch_describesDirectoryAndReturnsOnAHost(t *testing.T) {
 		{"--wd x/{/} --return {}", dir + "/d/a", "x/a", []fileglob.Pattern{{Glob: "d/a", Base: dir}}},
 	} {
 		inv := newInvocation(t, "", strings.Fields("-S h "+tc.options+" true")...)
-		l, err := inv.Launch(input.Record{N: 1, Fields: strings.Fields(tc.values)}, 1, &link.Host{Name: "h"})
+		spec := &run.JobSpec{Input: input.Record{N: 1, Fields: strings.Fields(tc.values)}}
+		launch, err := inv.Launch(spec.Input, 1, "h")
+		l := hosts.Launch{Launch: &launch}
+		err = errors.Join(err, hostFrontend{inv}.Launch(spec, &pool.Slot{Machine: &pool.Machine{Name: "h"}, Number: 1}, &l))
 		if err != nil || l.Path != "sh" || l.Remote.Dir != tc.dir || !reflect.DeepEqual(l.Remote.Return, tc.returns) {
 			t.Errorf("%s: got %s in %q with %+v, %v", tc.options, l.Path, l.Remote.Dir, l.Remote.Return, err)
 		}

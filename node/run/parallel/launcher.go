@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"workmanager/node/run"
-	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 )
 
@@ -43,23 +42,18 @@ func (inv *Invocation) Words(r input.Record) []string {
 	return words
 }
 
-// Launch returns the command of a job for a remote host, or for this machine if host is nil.
-func (inv *Invocation) Launch(r input.Record, slot int, host *link.Host) (run.Launch, error) {
+// Launch returns the command of a job for a remote host, or for this machine if host is "".
+func (inv *Invocation) Launch(r input.Record, slot int, host string) (run.Launch, error) {
 	l := run.Launch{Line: inv.line(r, slot), Env: []string{"PARALLEL_SEQ=" + strconv.Itoa(r.Number()), "PARALLEL_JOBSLOT=" + strconv.Itoa(slot)}}
 	if name := inv.opts.slotVariable; name != "" {
 		l.Env = append(l.Env, name+"="+strconv.Itoa(slot-1))
 	}
-	hostName := ""
-	if host != nil {
-		hostName = host.Name
-	}
-	j := inv.valuesOn(hostName, r, slot)
+	j := inv.valuesOn(host, r, slot)
 	if inv.command.quotesWords { // the shell expands no variables
 		l.Line = inv.command.line(j, inv.shell.quote)
 	}
-	if host != nil {
-		err := inv.launchOnHost(&l, j)
-		return l, err
+	if host != "" { // hostFrontend does the rest
+		return l, nil
 	}
 	l.Dir = inv.workDir.expand(j, verbatim)
 	if l.Dir == temporaryDir { // "--wd ...": a directory per job

@@ -10,7 +10,6 @@ import (
 
 	"workmanager/node/internal/exec"
 	"workmanager/node/run"
-	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
 )
 
@@ -146,7 +145,7 @@ func (f *perlFrontend) Words(r input.Record) []string {
 }
 
 // Launch implements run.Launcher.
-func (f *perlFrontend) Launch(r input.Record, slot int, host *link.Host) (run.Launch, error) {
+func (f *perlFrontend) Launch(r input.Record, slot int, host string) (run.Launch, error) {
 	if err := f.evaluate(r, slot); err != nil {
 		return run.Launch{Line: f.inv.line(r, slot)}, err
 	}

@@ -92,7 +92,7 @@ func TestPerlFrontend_evaluatesInInputOrderAndForgetsEndedJobs(t *testing.T) {
 		records = append(records, r)
 	}
 	for _, n := range []int{2, 3, 1} {
-		l, err := f.Launch(records[n-1], 1, nil)
+		l, err := f.Launch(records[n-1], 1, "")
 		if want := fmt.Sprint("x ", n); l.Line != want || err != nil {
 			t.Errorf("got %q and %v, want %q", l.Line, err, want)
 		}

@@ -27,7 +27,7 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	cfg.Timeout = o.timeout
 	cfg.Delay = o.delay
 	cfg.Halt = o.halt
-	cfg.Frontend = &run.Frontend{Policy: o.policy(inv.localSlots), Launcher: inv, Sink: s, Environ: o.environ(), HostPlan: inv.hostPlan}
+	cfg.Frontend = &run.Frontend{Policy: o.policy(inv.localSlots), Launcher: inv, Sink: s, Environ: o.environ()}
 	if o.resume == resumeFailed && o.joblog == "" {
 		o.useHistory(cfg)
 	}

@@ -143,7 +143,7 @@ func (c semaphoreCommand) runHolding(ctx context.Context, place *semaphore.Place
 	defer cancel()
 	heartbeat.Go(func() { place.KeepAlive(ctx) })
 
-	l, err := c.Launch(soleRecord, 1, nil)
+	l, err := c.Launch(soleRecord, 1, "")
 	if err != nil {
 		return 0, err
 	}

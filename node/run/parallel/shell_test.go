@@ -44,7 +44,7 @@ func TestLaunch_anyValueReachesTheCommandUnchanged(t *testing.T) {
 				t.Setenv("LC_ALL", []string{"C", "C.UTF-8"}[seed%2])
 				// The first command needs no shell, and the others do.
 				for _, args := range [][]string{{printf, `'%s\000'`}, {"true;", printf, `'%s\000'`, "{}"}, {"-q", "printf", `%s\000`}} {
-					l, err := newInvocation(t, "", args...).Launch(input.Record{N: 1, Fields: values}, 1, nil)
+					l, err := newInvocation(t, "", args...).Launch(input.Record{N: 1, Fields: values}, 1, "")
 					if err != nil {
 						t.Fatal(err)
 					}

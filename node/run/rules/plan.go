@@ -231,7 +231,7 @@ func ChangedInput(f Facts, r *journal.Record) string {
 	return ""
 }
 
-// IsSame reports whether a result for a file in one state is valid in another. Under --key only the content
+// isSame reports whether a result for a file in one state is valid in another. Under --key only the content
 // counts, and the user may consume a file that is not required.
 func isSame(f Facts, was, now journal.Stamp, isRequired bool) bool {
 	if !f.HasKey {

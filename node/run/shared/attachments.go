@@ -9,21 +9,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
-	"unicode/utf8"
 
 	"workmanager/jobs"
 	"workmanager/node/internal/exec"
+	"workmanager/node/run"
 	"workmanager/node/run/output"
 	"workmanager/web/client"
 )
 
-// File is a file that is part of a job.
-type File = client.TaskFile
-
 // attachments has what a worker needs for every job of a run.
 type attachments struct {
-	files []File
+	files []client.TaskFile
 	env   map[string]string
 	arch  string // of a program among the files; "" means any
 	// obstacle is the reason why no worker can run the jobs, or "".
@@ -41,7 +37,7 @@ type Needs struct {
 
 // Attach uploads the files of --with and those that the command names. If no worker can run the jobs,
 // nothing is uploaded and isPortable is false.
-func (r *Run) Attach(ctx context.Context, needs Needs) (files []File, isPortable bool, err error) {
+func (r *Run) Attach(ctx context.Context, needs Needs) (files []run.File, isPortable bool, err error) {
 	s := r.submitter
 	a := &s.attachments
 	a.env = needs.Env
@@ -65,24 +61,20 @@ func (r *Run) Attach(ctx context.Context, needs Needs) (files []File, isPortable
 		if err != nil {
 			return nil, false, fmt.Errorf("upload %s: %w", name, err)
 		}
-		a.files = append(a.files, f)
+		files = append(files, run.File(f))
 	}
-	a.files = Distinct(a.files)
-	return a.files, true, nil
+	files = run.Distinct(files)
+	r.SetFiles(files)
+	return files, true, nil
 }
 
-// SetFiles gives the jobs files that were hashed and not uploaded. Only a job that an earlier invocation has
-// submitted with them needs them.
-func (r *Run) SetFiles(files []File) { r.submitter.attachments.files = files }
-
-// Distinct removes the files whose path occurs earlier.
-func Distinct(files []File) []File {
-	isSeen := map[string]bool{}
-	return slices.DeleteFunc(files, func(f File) bool {
-		wasSeen := isSeen[f.Path]
-		isSeen[f.Path] = true
-		return wasSeen
-	})
+// SetFiles gives the jobs their files. If those were only hashed and not uploaded, only a job that an earlier
+// invocation has submitted with them needs them.
+func (r *Run) SetFiles(files []run.File) {
+	a := &r.submitter.attachments
+	for _, f := range files {
+		a.files = append(a.files, client.TaskFile(f))
+	}
 }
 
 // findFiles returns the files that the command names, and notes what keeps the jobs from workers.
@@ -106,8 +98,8 @@ func (s *submitter) findFiles(needs Needs) (names []string, _ error) {
 			a.obstacle = fmt.Sprintf("%q is a directory; send it, or the files in it that jobs need, with --with", word)
 		case !info.Mode().IsRegular():
 			// A device is present on every machine.
-		case CheckPortable(word) != nil:
-			a.obstacle = CheckPortable(word).Error()
+		case run.CheckPortable(word) != nil:
+			a.obstacle = run.CheckPortable(word).Error()
 		default:
 			names = append(names, word)
 		}
@@ -123,40 +115,14 @@ func (s *submitter) findFiles(needs Needs) (names []string, _ error) {
 	return names, nil
 }
 
-// CheckPortable returns an error if a file cannot have the same name on a worker.
-func CheckPortable(name string) error {
-	switch {
-	case !filepath.IsLocal(name):
-		return fmt.Errorf("%q is not a relative path inside the current directory", name)
-	case !utf8.ValidString(name):
-		return fmt.Errorf("the name %q is not UTF-8", name)
-	}
-	return nil
-}
-
-// PathOf returns the Path of the File with the given name.
-func PathOf(name string) string { return filepath.ToSlash(filepath.Clean(name)) }
-
-// StatFile describes a regular file without its size and hash.
-func StatFile(name string) (File, error) {
-	info, err := os.Stat(name)
-	if err != nil {
-		return File{}, err
-	}
-	if !info.Mode().IsRegular() {
-		return File{}, errors.New("not a regular file")
-	}
-	return File{Path: PathOf(name), Executable: info.Mode()&0o111 != 0}, nil
-}
-
 // upload stores a file at the node for later jobs to refer to.
-func (s *submitter) upload(ctx context.Context, name string) (File, error) {
-	f, err := StatFile(name)
+func (s *submitter) upload(ctx context.Context, name string) (client.TaskFile, error) {
+	f, err := run.StatFile(name)
 	if err == nil {
-		err = CheckPortable(name)
+		err = run.CheckPortable(name)
 	}
 	if err != nil {
-		return f, err
+		return client.TaskFile(f), err
 	}
 	var content jobs.Content
 	err = s.node.retryRefused(ctx, func() (err error) {
@@ -164,10 +130,10 @@ func (s *submitter) upload(ctx context.Context, name string) (File, error) {
 		return err
 	})
 	f.Sum, f.Size = content.Sum, content.Size
-	return f, err
+	return client.TaskFile(f), err
 }
 
-func (s *submitter) reupload(ctx context.Context, files []File) error {
+func (s *submitter) reupload(ctx context.Context, files []client.TaskFile) error {
 	for _, f := range files {
 		now, err := s.upload(ctx, filepath.FromSlash(f.Path))
 		if err != nil {
@@ -178,13 +144,4 @@ func (s *submitter) reupload(ctx context.Context, files []File) error {
 		}
 	}
 	return nil
-}
-
-// ClipName shortens a name to the node's limit, keeping the end.
-func ClipName(name string) string {
-	name = strings.ToValidUTF8(name, "\uFFFD") // as JSON would, which makes the name longer
-	if len(name) <= jobs.MaxNameBytes {
-		return name
-	}
-	return strings.ToValidUTF8(name[len(name)-jobs.MaxNameBytes:], "")
 }

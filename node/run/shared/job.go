@@ -61,7 +61,7 @@ type Local interface {
 	Unreserve(isContended bool)
 	// PassTurn lets later jobs start before this one.
 	PassTurn()
-	// Attempt executes the program once. A failure after which no retry may follow is worker.Final. If
+	// Attempt executes the program once. A failure after which no retry may follow is joberr.Final. If
 	// nodeCounts is set, workers have attempts too, and the node knows when the retries are used up.
 	Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error)
 	// AwaitRetry waits until the attempt after a failure is due.

@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/run"
 	"workmanager/web/api"
 )
 
@@ -63,7 +64,7 @@ type Monitor struct {
 func (r *Run) NewMonitor(inv Invocation) *Monitor {
 	return &Monitor{
 		queue: r.queue, invocation: inv, sending: make(chan struct{}, 1), started: make(chan struct{}, 1),
-		base: api.RunHeartbeat{Run: r.cfg.Tag, Invocation: rand.Text()[:12], Kind: r.cfg.Kind, Label: ClipName(r.cfg.Label), Worker: r.cfg.Worker},
+		base: api.RunHeartbeat{Run: r.cfg.Tag, Invocation: rand.Text()[:12], Kind: r.cfg.Kind, Label: run.ClipName(r.cfg.Label), Worker: r.cfg.Worker},
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -24,21 +25,41 @@ const (
 // Client is the client of a node's API.
 type Client = client.Client
 
-// Node is a node or a pair. Its methods wait through temporary refusals, and report them.
+// Node is a node or a pair, and implements run.Node. Its methods wait through temporary refusals, and report them.
 type Node struct {
+	// Queue, unless nil, replaces the node's API for jobs. Tests set it.
+	Queue Queue
+
 	client *Client
 	notice func(text string)
+	// hasSecrets is set if the jobs must be purged at the end of the run. A job's description at the node
+	// has the values of --env, and is immutable.
+	hasSecrets bool
 
 	mu         sync.Mutex // guards lastNotice
 	lastNotice time.Time
 }
 
-// NewNode returns a Node that reports its waits to notice.
-func NewNode(c *Client, notice func(text string)) *Node { return &Node{client: c, notice: notice} }
+// NewNode returns a Node for one run.
+func NewNode(c *Client) *Node { return &Node{client: c, notice: func(string) {}} }
 
-// WithNotices returns a context in which the client's own waits for the node are reported too.
-func (n *Node) WithNotices(ctx context.Context) context.Context {
+// Join returns a context in which the client's own waits for the node are reported too.
+func (n *Node) Join(ctx context.Context, cfg *run.Config) context.Context {
+	n.notice = cfg.Observer.Notice
+	n.hasSecrets = len(cfg.Env) > 0 && cfg.Key == "" && cfg.Hosts == nil
+	cfg.Worker = WorkerName(cfg.Worker, modeOf(cfg), cfg.Key != "")
 	return client.WithRefusalHook(ctx, n.noteRefusal)
+}
+
+// Discard removes the jobs of a run that starts over.
+func (n *Node) Discard(ctx context.Context, tag string) {
+	_ = n.DropJobs(ctx, tag) // the new run is not affected
+	if !n.hasSecrets {
+		return
+	}
+	if err := n.PurgeRun(ctx, tag); err != nil {
+		n.notice("warning: " + describeLeftSecrets(tag, err))
+	}
 }
 
 // HasRun reports whether the node has a job with the given tag.
@@ -98,8 +119,11 @@ func (n *Node) DropOutputs(ctx context.Context, ids []jobs.ID) error {
 	return n.client.DropOutputs(ctx, ids)
 }
 
-// DropRunOutputs deletes all stored outputs of a run.
-func (n *Node) DropRunOutputs(ctx context.Context, tag string) error {
+// DropJobs cancels the open jobs of a run that no invocation will finish, and deletes its stored outputs.
+func (n *Node) DropJobs(ctx context.Context, tag string) error {
+	if err := n.CancelOpenJobs(ctx, tag); err != nil {
+		return err
+	}
 	var stored []jobs.ID
 	err := eachJob(ctx, n.client, api.JobFilter{Run: tag, State: string(jobs.StateCompleted)}, func(v jobs.View) {
 		if !v.Expired {

@@ -1,5 +1,7 @@
 // Package shared is the part of "workmanager run --node" that talks to the node.
 //
+// A Node gives the engine its backend (backend.go, collect.go, heartbeat.go), which drives a Run.
+//
 // A Run submits each job under an idempotency key, so that a repeated submission finds the earlier
 // result. It then leases the job and has this machine execute it, unless a worker is first. The command
 // always comes from memory, never from a node's response. The node stores the outputs.
@@ -54,8 +56,6 @@ type Config struct {
 	Load Load
 	// Abort ends the whole run.
 	Abort func(error)
-	// Queue, unless nil, replaces the node's API.
-	Queue Queue
 }
 
 // Load is the limit on the jobs that a run has submitted and not finished.
@@ -97,7 +97,7 @@ type Run struct {
 func (n *Node) NewRun(ctx context.Context, cfg Config) *Run {
 	reportCtx, endReports := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(finalReportTimeout, endReports) })
-	r := &Run{cfg: cfg, node: n, queue: cfg.Queue, transfers: make(limiter, maxConcurrentIO)}
+	r := &Run{cfg: cfg, node: n, queue: n.Queue, transfers: make(limiter, maxConcurrentIO)}
 	r.endReports = func() {
 		stop()
 		endReports()

@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/run"
 	"workmanager/web/client"
 )
 
@@ -123,7 +124,7 @@ func (j *Job) command(f form) []string {
 func (s *submitter) bareTask(j *Job, f form) client.Task {
 	cfg := s.cfg
 	t := client.Task{
-		Kind: cfg.Kind, Name: ClipName(j.Name), Key: j.Key, Run: cfg.Tag, Label: ClipName(cfg.Label), OutputName: ClipName(j.OutputName),
+		Kind: cfg.Kind, Name: run.ClipName(j.Name), Key: j.Key, Run: cfg.Tag, Label: run.ClipName(cfg.Label), OutputName: run.ClipName(j.OutputName),
 		Priority: cfg.Priority, Retries: cfg.Retries, Needs: client.Needs{Arch: jobs.NoArch},
 	}
 	if cfg.Retries == 0 {
@@ -169,7 +170,7 @@ func (s *submitter) attach(ctx context.Context, j *Job, f form, t *client.Task) 
 }
 
 func (s *submitter) attachInput(ctx context.Context, j *Job, t *client.Task) error {
-	var file File
+	var file client.TaskFile
 	err := s.transfers.do(ctx, func() (err error) {
 		file, err = s.upload(ctx, j.Name)
 		return err
@@ -177,7 +178,7 @@ func (s *submitter) attachInput(ctx context.Context, j *Job, t *client.Task) err
 	if err != nil {
 		return fmt.Errorf("upload the input: %w", err)
 	}
-	if !slices.ContainsFunc(t.Files, func(other File) bool { return other.Path == file.Path }) {
+	if !slices.ContainsFunc(t.Files, func(other client.TaskFile) bool { return other.Path == file.Path }) {
 		t.Files = append(t.Files, file)
 	}
 	return nil
@@ -196,7 +197,7 @@ func (s *submitter) obstacle(j *Job) string {
 	case j.isTooLarge || s.cfg.exceedsLimit(info.Size()):
 		return s.cfg.describeExcess(strconv.Quote(j.Name), info.Size())
 	}
-	if err := CheckPortable(j.Name); err != nil && s.cfg.IsInputInArgs {
+	if err := run.CheckPortable(j.Name); err != nil && s.cfg.IsInputInArgs {
 		return err.Error()
 	}
 	return ""

@@ -10,7 +10,9 @@ import (
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/run"
+	"workmanager/node/run/hosts"
 	"workmanager/node/run/hosts/link"
+	"workmanager/node/run/pool"
 )
 
 // maxAllocations bounds --slurm.
@@ -24,17 +26,17 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	cfg.Return = c.Generic("return").(*term.FileNames).List
 	cfg.HostDir = c.String("work-dir")
 	specs, err := hostSpecs(c)
-	hosts := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin, GPUs: c.Int("gpus")}
+	links := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin, GPUs: c.Int("gpus")}
 	if c.IsSet("slurm") {
-		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), Memory: cfg.Memory, IsNew: c.Bool("slurm-new")}
+		links.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), Memory: cfg.Memory, IsNew: c.Bool("slurm-new")}
 	}
 	switch {
 	case err != nil:
 	case len(cfg.Return) > 0 && cfg.Elsewhere: // only the workers of a node run the jobs
 		err = errors.New("--return needs --ssh, --via or --slurm: the workers of a node return only stdout")
-	case c.IsSet("slurm-args") && hosts.Slurm == nil:
+	case c.IsSet("slurm-args") && links.Slurm == nil:
 		err = errors.New("--slurm-args needs --slurm N, the number of allocations")
-	case c.Bool("slurm-new") && hosts.Slurm == nil:
+	case c.Bool("slurm-new") && links.Slurm == nil:
 		err = errors.New("--slurm-new needs --slurm N, the number of allocations")
 	case c.IsSet("work-dir") && !hasHosts(c):
 		err = errors.New("--work-dir needs --ssh, --via or --slurm: on this machine, jobs run in the current directory")
@@ -48,31 +50,31 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 		return nil
 	case cfg.Detach:
 		err = errors.New("--detach is for the workers of a node: jobs on hosts end with this command, so run it in tmux or with nohup")
-	case hosts.Slurm == nil:
-	case hosts.Slurm.Allocations < 1 || hosts.Slurm.Allocations > maxAllocations:
-		err = fmt.Errorf("--slurm must be from 1 to %d: %d given", maxAllocations, hosts.Slurm.Allocations)
+	case links.Slurm == nil:
+	case links.Slurm.Allocations < 1 || links.Slurm.Allocations > maxAllocations:
+		err = fmt.Errorf("--slurm must be from 1 to %d: %d given", maxAllocations, links.Slurm.Allocations)
 	case len(specs) > 1 || len(specs) == 1 && specs[0].Count > 0: // Count is the 4 of 4/h2
 		err = errors.New("with --slurm, --ssh or --via names one login node, without a number of slots")
 	default:
-		err = hosts.Slurm.Validate()
+		err = links.Slurm.Validate()
 	}
 	if err != nil {
 		return term.Usagef("%v", err)
 	}
 	switch {
 	case c.Bool("shared-fs"):
-		cfg.Sharing = link.Shared
+		cfg.Sharing = pool.Shared
 	case len(specs) == 0 && cfg.HostDir == "":
-		cfg.Sharing = link.MaybeShared // copy files only to a host that does not see this directory
+		cfg.Sharing = pool.MaybeShared // copy files only to a host that does not see this directory
 	}
 	cores, need := cfg.Cores, cfg.Memory
-	hosts.Slots = func(count, cpus int, memory int64) (int, error) {
+	links.Slots = func(count, cpus int, memory int64) (int, error) {
 		if count > 0 {
 			return count, nil
 		}
 		return fitSlots("the host", cores, need, cpus, memory)
 	}
-	cfg.Hosts = link.NewGroup(hosts)
+	cfg.Hosts = hosts.New(links, nil)
 	return nil
 }
 

@@ -28,9 +28,10 @@ const timelineTimeout = time.Minute
 
 // runReport collects and writes the page of "run --report".
 type runReport struct {
-	file  *reportFile
-	cfg   *run.Config
-	began time.Time
+	file   *reportFile
+	cfg    *run.Config
+	client *client.Client // nil in a local run
+	began  time.Time
 
 	isFetched bool
 	timeline  api.Timeline
@@ -54,9 +55,10 @@ func newRunReport(c *cli.Context, cfg *run.Config) (*runReport, error) {
 }
 
 // attach makes the run fetch its timeline, after checking that a shared node has timelines.
-func (r *runReport) attach(ctx context.Context) error {
-	if r.cfg.Client != nil {
-		_, err := r.cfg.Client.Timeline(ctx, api.TimelineQuery{Run: "~"})
+func (r *runReport) attach(ctx context.Context, cl *client.Client) error {
+	r.client = cl
+	if r.client != nil {
+		_, err := r.client.Timeline(ctx, api.TimelineQuery{Run: "~"})
 		if errors.Is(err, client.ErrOldNode) {
 			return errors.New("--report needs the timeline of the run, and the node is too old to have one; upgrade the node, or leave out --report")
 		}
@@ -76,12 +78,12 @@ func (r *runReport) attach(ctx context.Context) error {
 // fetchTimeline reads the timeline of a local run from its journal, and of any other run from its node.
 func (r *runReport) fetchTimeline(ctx context.Context, tag string) (api.Timeline, error) {
 	q := api.TimelineQuery{Run: tag, Limit: api.MaxTimelineBars, Failures: api.MaxTimelineFailures}
-	if r.cfg.Client == nil {
+	if r.client == nil {
 		return index.Timeline(r.cfg.State, q)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timelineTimeout)
 	defer cancel()
-	return r.cfg.Client.Timeline(ctx, q)
+	return r.client.Timeline(ctx, q)
 }
 
 // write writes the report of a run that has ended with runErr. It does nothing if r is nil, or if the run was
@@ -137,7 +139,7 @@ func (r *runReport) page(sum run.Summary, failures []api.TimelineBar, dashboard 
 	case sum.IsHalted:
 		add("Stopped", "by --halt")
 	}
-	add("Cut off", secrets.redact(run.ListText(sum.CutOff)))
+	add("Cut off", secrets.redact(display.List(sum.CutOff)))
 	if r.fetchErr != nil {
 		add("No timeline", secrets.redact(r.fetchErr.Error()))
 	}

@@ -23,10 +23,12 @@ import (
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run"
+	"workmanager/node/run/hosts"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
 	"workmanager/node/run/own/legacy"
 	"workmanager/node/run/own/private"
+	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -87,7 +89,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 		return err
 	}
 	if c.Bool("dry-run") {
-		view = runScreen(c, ui, &cfg)
+		view = runScreen(c, ui, nil, &cfg)
 		defer view.Stop() //nolint:errcheck // a dry run prints no names
 		return run.DryRun(c.Context, cfg, ui.Stdout)
 	}
@@ -104,23 +106,25 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 		return err
 	}
 	if c.Bool("explain") {
-		view = runScreen(c, ui, &cfg)
+		view = runScreen(c, ui, nil, &cfg)
 		defer view.Stop() //nolint:errcheck // no names are printed
 		return run.Explain(c.Context, cfg, ui.Stdout)
 	}
+	var cl *client.Client // nil in a local run
 	if cfg.Node != "" {
-		if cfg.Client, err = programClient(c); err != nil {
+		if cl, err = programClient(c); err != nil {
 			return err
 		}
-		defer cfg.Client.Close()
-		if err := configureNode(c, &cfg); err != nil {
+		defer cl.Close()
+		cfg.Client = shared.NewNode(cl)
+		if err := configureNode(c, cl, &cfg); err != nil {
 			return err
 		}
-		defer cfg.Client.FindPeer(c.Context)()
+		defer cl.FindPeer(c.Context)()
 	}
 
 	if report != nil {
-		if err := report.attach(c.Context); err != nil {
+		if err := report.attach(c.Context, cl); err != nil {
 			return err
 		}
 	}
@@ -130,7 +134,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 		}
 		defer cfg.JobLog.Close()
 	}
-	view = runScreen(c, ui, &cfg)
+	view = runScreen(c, ui, cl, &cfg)
 	prepareRun(c.Context, &control, &cfg, view.SetSuspended)
 	sum, err := run.Run(c.Context, cfg)
 	if sum.IsHalted {
@@ -152,23 +156,23 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 	return err
 }
 
-// configureNode asks the node of cfg.Client for its limits, and decides who executes the jobs.
-func configureNode(c *cli.Context, cfg *run.Config) error {
+// configureNode asks the node for its limits, and decides who executes the jobs.
+func configureNode(c *cli.Context, cl *client.Client, cfg *run.Config) error {
 	// A node without tokens has no workers that run programs.
 	needsThisMachine := cfg.ControlsStarts() || cfg.Hosts != nil || len(cfg.Return) > 0 || len(cfg.GPUs) > 0
-	mayUseWorkers := cfg.Client.Token != "" && !needsThisMachine
+	mayUseWorkers := cl.Token != "" && !needsThisMachine
 	cfg.Shared = cfg.Elsewhere || mayUseWorkers
-	status, err := cfg.Client.Status(c.Context)
+	status, err := cl.Status(c.Context)
 	if err != nil { // a wrong address fails at once
 		return err
 	}
 	cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
 	if cfg.Shared && !cfg.Elsewhere {
-		if cfg.Elsewhere, err = isRegisteredProgram(c, cfg); err != nil { // stored by "program add"
+		if cfg.Elsewhere, err = isRegisteredProgram(c, cl, cfg); err != nil { // stored by "program add"
 			return err
 		}
 	}
-	cfg.Client.AwayRounds = runAwayRounds
+	cl.AwayRounds = runAwayRounds
 	return nil
 }
 
@@ -203,17 +207,18 @@ func dropsHistory() bool {
 
 // prepareRun tunes the runtime for many short programs, and passes Ctrl-Z on to them.
 func prepareRun(ctx context.Context, control *jobControl, cfg *run.Config, setSuspended func(bool)) {
-	executor, hosts := cfg.Executor, cfg.Hosts
+	executor := cfg.Executor
+	group, _ := cfg.Hosts.(*hosts.Group)   // nil without hosts
 	if cfg.Out != "" || cfg.Hosts != nil { // otherwise idle processors only cost time
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	}
 	control.start(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
-		hosts.SetSuspended(true)
+		group.SetSuspended(true)
 		setSuspended(true)
 		return func(context.Context) {
 			setSuspended(false)
-			hosts.SetSuspended(false)
+			group.SetSuspended(false)
 			executor.Resume()
 		}
 	})
@@ -381,7 +386,7 @@ func programClient(c *cli.Context) (*client.Client, error) {
 
 // isRegisteredProgram reports whether a run's command names a program stored at the nodes by "program
 // add". Such jobs run only on workers, even if a local program has the same name.
-func isRegisteredProgram(c *cli.Context, cfg *run.Config) (bool, error) {
+func isRegisteredProgram(c *cli.Context, cl *client.Client, cfg *run.Config) (bool, error) {
 	kind := cfg.Kind
 	if len(cfg.Command) > 0 {
 		kind = cmp.Or(kind, cfg.Command[0])
@@ -389,7 +394,7 @@ func isRegisteredProgram(c *cli.Context, cfg *run.Config) (bool, error) {
 			return false, nil
 		}
 	}
-	all, err := cfg.Client.Programs(c.Context)
+	all, err := cl.Programs(c.Context)
 	if jobs.CodeOf(err) == jobs.CodeNoRoute {
 		return false, nil
 	}

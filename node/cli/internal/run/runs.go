@@ -15,10 +15,10 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/run"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/own/legacy"
 	"workmanager/node/run/own/private"
+	"workmanager/node/run/shared"
 	"workmanager/node/run/template"
 	"workmanager/web/client"
 )
@@ -232,7 +232,7 @@ func removeRun(c *cli.Context, ui *term.Terminal, own *PrivateNode, dir string, 
 	case r.Node != "":
 		ui.Say("removed run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
 	case r.Run != "" && slices.ContainsFunc(r.info.Segments, isImported) && private.HasDatabase(dir): // has a release's outputs
-		return withPrivateNode(c, own, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run) })
+		return withPrivateNode(c, own, dir, func(cl *client.Client) error { return shared.NewNode(cl).DropJobs(c.Context, r.Run) })
 	}
 	return nil
 }

@@ -15,17 +15,18 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
+	"workmanager/web/client"
 )
 
 // runScreen starts the progress screen of a run and makes it the observer of cfg.
-func runScreen(c *cli.Context, ui *term.Terminal, cfg *run.Config) *progress.Run {
-	opts := progress.RunConfig{Config: ui.ScreenConfig(c), JSON: term.Format(c) != term.FormatTable, Quiet: c.Bool("quiet")}
+func runScreen(c *cli.Context, ui *term.Terminal, cl *client.Client, cfg *run.Config) *progress.Run {
+	opts := progress.RunConfig{Config: ui.ScreenConfig(c), Client: cl, JSON: term.Format(c) != term.FormatTable, Quiet: c.Bool("quiet")}
 	if c.Bool("dry-run") || c.Bool("explain") {
 		opts.NoBar, opts.Interval = true, 0
 	} else if slices.Contains(cfg.Lists, input.Stdin) && screen.IsTerminal(ui.Stdin) {
 		opts.NoBar = true // a bar would overwrite the typing
 	}
-	if nodes := c.StringSlice("node"); cfg.Node == "" { // "run" starts a private node for this user
+	if nodes := c.StringSlice("node"); cfg.Node == "" {
 		opts.NodeFlag = " --node " + term.PrivateAddress
 	} else if u, err := url.Parse(nodes[0]); err == nil && u.User == nil && slices.Contains([]string{"http", "https"}, u.Scheme) {
 		opts.Dashboard, opts.NodeFlag = strings.TrimRight(nodes[0], "/")+"/", term.NodeArg(c)

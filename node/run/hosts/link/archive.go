@@ -3,17 +3,14 @@ package link
 import (
 	"archive/tar"
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
-	"workmanager/jobs/command"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 	"workmanager/node/run/fileglob"
@@ -28,69 +25,6 @@ type File struct {
 	Except map[string]bool
 	// OnOmit, unless nil, is called for what cannot be sent below a directory. reason has a form such as "is a socket".
 	OnOmit func(source, reason string)
-}
-
-// Walk calls visit for a regular file, or for a directory and everything below. It follows symbolic
-// links, and below a directory it leaves out caches, special files and dangling links.
-func Walk(name string, visit func(name string, info fs.FileInfo) error) error {
-	return walker{visit: visit, skip: command.IsCache}.start(name)
-}
-
-// walker visits the regular files and directories of a tree.
-type walker struct {
-	visit  func(name string, info fs.FileInfo) error
-	skip   func(element string) bool
-	onOmit func(name, reason string) // may be nil
-}
-
-func (w walker) start(name string) error {
-	info, err := os.Stat(name)
-	if err != nil {
-		return err
-	}
-	if !info.IsDir() && !info.Mode().IsRegular() {
-		return &fs.PathError{Op: "read", Path: name, Err: errors.New("not a regular file or directory")}
-	}
-	return w.walk(name, info, nil)
-}
-
-func (w walker) walk(name string, info fs.FileInfo, parents []fs.FileInfo) error {
-	if err := w.visit(name, info); err != nil || !info.IsDir() {
-		return err
-	}
-	parents = append(parents, info)
-	entries, err := os.ReadDir(name)
-	for _, e := range entries {
-		if w.skip(e.Name()) || fileglob.IsTemporary(e.Name()) {
-			continue
-		}
-		child := filepath.Join(name, e.Name())
-		childInfo, reason := statChild(child, parents)
-		if reason == "" {
-			if err := w.walk(child, childInfo, parents); err != nil {
-				return err
-			}
-		} else if w.onOmit != nil {
-			w.onOmit(child, reason)
-		}
-	}
-	return err
-}
-
-// statChild describes an entry of a directory, or returns why it cannot be copied.
-func statChild(name string, parents []fs.FileInfo) (_ fs.FileInfo, reason string) {
-	info, err := os.Stat(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, "is missing, or a link to a missing file"
-	case err != nil:
-		return nil, fmt.Sprintf("is unreadable (%v)", errors.Unwrap(err))
-	case !info.IsDir() && !info.Mode().IsRegular():
-		return nil, "is not a regular file or directory"
-	case slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }):
-		return nil, "is a link to a directory above it"
-	}
-	return info, ""
 }
 
 // isBytecode reports whether an element of a name is Python's cache, which local jobs rewrite and hosts rebuild.
@@ -126,7 +60,7 @@ func writeArchive(w io.Writer, files []File) error {
 			}
 			return writeEntry(archive, source, name, false)
 		}
-		if err := (walker{visit: visit, skip: isBytecode, onOmit: f.OnOmit}).start(f.Source); err != nil {
+		if err := (fileglob.Walker{Visit: visit, Skip: isBytecode, OnOmit: f.OnOmit}).Walk(f.Source); err != nil {
 			return err
 		}
 	}

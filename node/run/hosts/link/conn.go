@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"workmanager/node/run/pool"
 )
 
 // This file turns the stdin and stdout of ssh or srun into a connection between two workmanager processes.
@@ -19,7 +21,7 @@ import (
 const (
 	// Each end writes at least once per keepAliveInterval, and closes the link after silentTicks
 	// intervals without input. Counting ticks excludes the time in which this process was stopped.
-	keepAliveInterval = time.Second
+	keepAliveInterval = pool.KeepAliveInterval
 	silentTicks       = 8
 	// maxPacket bounds the payload of one packet.
 	maxPacket = 1 << 20

@@ -8,9 +8,6 @@ import (
 
 // This file bounds how long programs outlive their link.
 
-// StopDelay is the longest time for which a host's programs run after the near end has closed the link or died.
-const StopDelay = 3*keepAliveInterval + command.StopDelay
-
 // watchLink renews the supervisor while the near end is heard. So the programs also end if this process freezes.
 func (s *server) watchLink() {
 	s.executor.Renew()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/run/pool"
 )
 
 // Config lists the hosts of a run.
@@ -30,20 +31,11 @@ type Config struct {
 	OnLogin func(isActive bool)
 }
 
-// Sharing says whether hosts see the run's directory.
-type Sharing int
-
-const (
-	NotShared   Sharing = iota // files are copied
-	Shared                     // a host that does not see the directory is refused
-	MaybeShared                // files are copied to a host that does not see the directory
-)
-
 // Plan is what each host needs before its first job.
 type Plan struct {
 	Setup
 	Files   []File // not sent to a host that shares WorkDir
-	Sharing Sharing
+	Sharing pool.Sharing
 	WorkDir string // the run's directory
 }
 
@@ -149,9 +141,9 @@ func NewGroup(cfg Config) *Group {
 	return g
 }
 
-// Run adds hosts to pool until ctx is done. It returns when all commands have exited.
-func (g *Group) Run(ctx context.Context, plan Plan, pool Pool) {
-	g.plan, g.pool = plan, pool
+// Run adds hosts to p until ctx is done. It returns when all commands have exited.
+func (g *Group) Run(ctx context.Context, plan Plan, p Pool) {
+	g.plan, g.pool = plan, p
 	var keepers sync.WaitGroup
 	for i, spec := range g.cfg.Hosts {
 		s := g.sources[i]
@@ -325,17 +317,17 @@ func (g *Group) prepare(h *Host) (err error) {
 	if h.job != nil { // otherwise a job's own srun waits for the CPUs of the far end's step
 		p.Env = append([]string{"SLURM_OVERLAP=1"}, p.Env...)
 	}
-	if p.Sharing != NotShared {
-		if h.IsShared, err = h.sees(h.conn.ctx, p.WorkDir, p.Sharing == Shared); err != nil {
+	if p.Sharing != pool.NotShared {
+		if h.IsShared, err = h.sees(h.conn.ctx, p.WorkDir, p.Sharing == pool.Shared); err != nil {
 			return err
 		}
 	}
 	switch {
 	case h.IsShared:
 		p.Files = nil
-	case p.Sharing == Shared:
+	case p.Sharing == pool.Shared:
 		return &permanentError{fmt.Errorf("the host does not share the directory %s; leave out --shared-fs to copy the files", p.WorkDir)}
-	case p.Sharing == MaybeShared:
+	case p.Sharing == pool.MaybeShared:
 		g.copyNotice.Do(func() {
 			g.pool.Notice(fmt.Sprintf("%s does not share the directory %s, so files are copied; name result files with --return", h.Name, p.WorkDir))
 		})

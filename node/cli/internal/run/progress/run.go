@@ -23,6 +23,7 @@ import (
 	"workmanager/node/internal/display"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
+	"workmanager/web/client"
 )
 
 type RunConfig struct {
@@ -31,6 +32,8 @@ type RunConfig struct {
 	Quiet     bool   // omit notices, progress and the stderr of jobs
 	Dashboard string // URL of the node's dashboard; "" if there is none
 	NodeFlag  string // " --node URL", if suggested commands need it
+
+	Client *client.Client // nil in a local run
 }
 
 // Run shows the progress and the summary of "workmanager run" on stderr, and implements run.Observer. If

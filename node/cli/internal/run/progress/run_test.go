@@ -275,7 +275,7 @@ func TestDiagnose_fetchesStderrOfRemoteAttempt(t *testing.T) {
 	defer node.Close()
 	cl := &client.Client{URLs: []string{node.URL}}
 	defer cl.Close()
-	s := &Run{cfg: &run.Config{Client: cl, Worker: "here"}, failures: []failure{{Input: "a line", Error: "failed", isLine: true, job: id}}}
+	s := &Run{opts: RunConfig{Client: cl}, cfg: &run.Config{Worker: "here"}, failures: []failure{{Input: "a line", Error: "failed", isLine: true, job: id}}}
 	s.diagnose(t.Context(), "here")
 	f := s.failures[0]
 	if got, want := fmt.Sprintf("%s, %s: %q", f.reason, f.where, f.stderr), `exit 1, same error on 2 workers: ["first" "bad"]`; got != want {

@@ -73,12 +73,12 @@ func (s *Run) diagnose(ctx context.Context, localWorker string) {
 	defer cancel()
 	for i := range s.failures {
 		f := &s.failures[i]
-		if s.cfg.Client != nil && f.job != (jobs.ID{}) {
-			if v, err := s.cfg.Client.Job(ctx, f.job, 0); err == nil && v.Task != nil {
+		if s.opts.Client != nil && f.job != (jobs.ID{}) {
+			if v, err := s.opts.Client.Job(ctx, f.job, 0); err == nil && v.Task != nil {
 				if v.Rank == jobs.Failed && f.stderr == nil && v.Err != "" { // the last attempt was remote
 					f.Error = v.Err
 					var stderr bytes.Buffer
-					_ = s.cfg.Client.Stderr(ctx, f.job, &stderr)
+					_ = s.opts.Client.Stderr(ctx, f.job, &stderr)
 					f.setStderr(stderr.Bytes())
 				}
 				f.setAttempts(v.Task.Tries, localWorker)
@@ -151,7 +151,7 @@ func (e *summary) text(width int) string {
 		for _, name := range slices.Sorted(maps.Keys(e.sum.Hosts)) {
 			counts = append(counts, name+" "+jobs.Commas(int64(e.sum.Hosts[name])))
 		}
-		warnings += "\nJobs by machine: " + display.Printable(run.ListText(counts)) + "."
+		warnings += "\nJobs by machine: " + display.Printable(display.List(counts)) + "."
 	}
 	if e.sum.Outdated > 0 { // outputs kept from an older version of the program
 		warnings += "\nWarning: " + display.Printable(run.OutdatedText(e.sum.Outdated, e.sum.Changed)) + "."
@@ -161,7 +161,7 @@ func (e *summary) text(width int) string {
 		if e.sum.Hosts != nil {
 			why = "hosts return only stdout and the files of --return"
 		}
-		warnings += "\nWarning: " + why + ", so these files are lost: " + display.Printable(run.ListText(lost))
+		warnings += "\nWarning: " + why + ", so these files are lost: " + display.Printable(display.List(lost))
 	}
 	for _, w := range e.sum.Warnings {
 		warnings += "\nWarning: " + display.Printable(w)

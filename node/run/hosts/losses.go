@@ -1,12 +1,15 @@
-package run
+package hosts
 
 import (
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"workmanager/jobs/joberr"
+	"workmanager/node/run"
 	"workmanager/node/run/hosts/link"
+	"workmanager/node/run/pool"
 )
 
 // This file decides which losses of a host count against the jobs that ran there. A suspect is a job that may be
@@ -41,19 +44,19 @@ type loss struct {
 
 // lossRecord is what the losses so far mean for a job.
 type lossRecord struct {
-	claim
+	pool.Claim
 	counted    int
 	wasCleared bool // the job has passed a probation, and gets no second one
 }
 
-func classifyLoss(lost *link.LostError, g *grant) hostLossCause {
+func classifyLoss(lost *link.LostError, g *pool.Grant) hostLossCause {
 	isWallTime := errors.Is(lost, link.ErrWallTime)
 	switch {
-	case g.isAhead && !lost.HasStarted:
+	case g.IsAhead && !lost.HasStarted:
 		return beforeStart
 	case lost.HasSlept || link.IsExternal(lost):
 		return external
-	case isWallTime && g.hasWholeAllocation:
+	case isWallTime && g.HasWholeAllocation:
 		return wholeWallTime
 	case isWallTime:
 		return lateWallTime
@@ -66,62 +69,45 @@ func (r lossRecord) after(l loss, retries int) (_ lossRecord, isFinal bool) {
 	if l.hasPassedProbation {
 		r.counted = 0
 		r.wasCleared = true
-		r.isSuspect = false
+		r.IsSuspect = false
 	}
 	switch l.cause {
 	case beforeStart:
 		return r, false
 	case lateWallTime, wholeWallTime:
-		r.minTime = unlimited / 2 // only a new allocation
+		r.MinTime = math.MaxInt64 / 4 // only a new allocation
 	default:
-		r.minTime = max(r.minTime, l.elapsed)
+		r.MinTime = max(r.MinTime, l.elapsed)
 	}
 	if l.cause == external || l.cause == lateWallTime {
-		r.interruptions++
+		r.Interruptions++
 		return r, false
 	}
 	r.counted++
 	limit := max(minLossLimit, retries+1)
 	mayBeKiller := l.cause == unexplained && !r.wasCleared && l.elapsed < maxProbation
-	r.isSuspect = mayBeKiller && r.counted >= minLossLimit-1
+	r.IsSuspect = mayBeKiller && r.counted >= minLossLimit-1
 	return r, r.counted >= limit
 }
 
-// countLoss returns errMoved unless too many losses count against a job.
-func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
-	a, host := &j.attempts, j.slot.name
-	l := loss{cause: classifyLoss(lost, j.slot), elapsed: j.slot.runTime(x.elapsed), hasPassedProbation: x.hasPassedProbation.Load()}
+// countLoss returns ErrMoved unless too many losses count against a job.
+func (h *Group) countLoss(j *job, lost *link.LostError, l loss) error {
+	host := j.Slot.Name
 	if lost.HasSlept {
 		l.elapsed = 0 // unknown
 	}
-	r, isFinal := lossRecord{a.claim, a.losses, a.wasCleared}.after(l, h.policy.Retry.Retries)
-	if r.interruptions > a.claim.interruptions && r.interruptions%interruptionsPerWarning == 0 {
-		h.Notice(fmt.Sprintf("%s was interrupted %d times, last on %s: %v; it starts again until it completes", j.name, r.interruptions, host, lost))
+	r, isFinal := lossRecord{j.Claim, j.losses, j.wasCleared}.after(l, h.Policy.Retry.Retries)
+	if r.Interruptions > j.Claim.Interruptions && r.Interruptions%interruptionsPerWarning == 0 {
+		h.Notice(fmt.Sprintf("%s was interrupted %d times, last on %s: %v; it starts again until it completes", j.Name, r.Interruptions, host, lost))
 	}
-	a.claim = r.claim
-	a.losses = r.counted
-	a.wasCleared = r.wasCleared
+	j.Claim = r.Claim
+	j.losses = r.counted
+	j.wasCleared = r.wasCleared
 	switch {
 	case !isFinal:
-		return errMoved
+		return run.ErrMoved
 	case l.cause == wholeWallTime:
 		return joberr.Final(fmt.Errorf("the job was lost %d times, last on %s: %w; raise --time in --slurm-args, or --retries if the job resumes from a checkpoint", r.counted, host, lost))
 	}
 	return joberr.Final(fmt.Errorf("the host was lost %d times while the job ran, so the job may be killing it; last on %s: %w", r.counted, host, lost))
-}
-
-// startProbation clears a suspect that clearly outlives its earlier losses: another job caused them.
-func (h *hostPool) startProbation(j *job, x *execution) (stop func() bool) {
-	g := j.slot
-	if !j.attempts.claim.isSuspect {
-		return func() bool { return false }
-	}
-	return time.AfterFunc(2*min(j.attempts.claim.minTime, maxProbation)+time.Second, func() {
-		x.hasPassedProbation.Store(true)
-		h.pool.update(func() {
-			if g.isSuspect {
-				g.isSuspect, g.hasSuspect = false, false
-			}
-		})
-	}).Stop
 }

@@ -1,4 +1,4 @@
-package run
+package hosts
 
 import (
 	"cmp"
@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
+	"workmanager/node/run"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/journal"
@@ -32,23 +33,22 @@ const failedSuffix = ".failed"
 
 // receiver stores the files that one attempt returns.
 type receiver struct {
-	// recorder and job are nil unless Policy.TracksFiles.
-	recorder *recorder
-	job      *job
+	// receipts and job are nil unless the job has Arrivals.
+	receipts *run.Receipts
+	job      *run.Job
 
-	cfg       *Config
-	policy    *Policy
-	dir       currentDir
-	transfers *transfers
-	attempt   *Attempt
-	stage     output.Stage
-	files     []*arrival
-	emptyDirs []*arrival
-	isSaved   map[string]bool
-	size      int64
-
-	// delivered has the files that a successful attempt has put in place.
-	delivered []journal.File
+	cfg         *run.Config
+	tracksFiles bool // see run.Policy
+	warn        func(text string)
+	dir         run.Dir
+	transfers   *transfers
+	launch      *Launch
+	target      *output.Target // see run.Attempt
+	stage       output.Stage
+	files       []*arrival
+	emptyDirs   []*arrival
+	isSaved     map[string]bool
+	size        int64
 }
 
 // arrival is a returned file or empty directory.
@@ -69,14 +69,14 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 		r.emptyDirs = append(r.emptyDirs, &arrival{File: journal.File{Name: name}, isDir: true, pattern: f.Pattern})
 		return nil
 	}
-	if f.HasFailed && r.policy.TracksFiles {
+	if f.HasFailed && r.tracksFiles {
 		if f.Pattern.IsOptional { // the file of --out
 			return nil
 		}
 		name += failedSuffix
 	}
 	// The job's Target is open if stdout was too large for memory.
-	if t := r.attempt.Target; t != nil && t.IsOpen() && r.dir.relative(t.Name) == name {
+	if t := r.target; t != nil && t.IsOpen() && r.dir.Relative(t.Name) == name {
 		return joberr.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
 	}
 	if r.isSaved[name] {
@@ -97,6 +97,9 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 		return joberr.Final(fmt.Errorf("return %s: %w", name, err))
 	}
 	r.files = append(r.files, &arrival{File: journal.File{Name: name}, pattern: f.Pattern, staged: staged, modified: f.Info.ModTime()})
+	if r.job != nil {
+		r.job.Arrivals.Names = append(r.job.Arrivals.Names, name)
+	}
 	return nil
 }
 
@@ -120,11 +123,11 @@ func (r *receiver) commit(took time.Duration, hasFailed bool) error {
 	if err := r.stage.SyncNames(); err != nil {
 		return fmt.Errorf("sync the returned files: %w", err)
 	}
-	if hasFailed {
+	if hasFailed || r.job == nil {
 		return nil
 	}
 	for _, f := range r.files {
-		r.delivered = append(r.delivered, journal.File{Name: f.Name, Stamp: journal.Stat(f.Name), Role: journal.Returned})
+		r.job.Arrivals.Delivered = append(r.job.Arrivals.Delivered, journal.File{Name: f.Name, Stamp: journal.Stat(f.Name), Role: journal.Returned})
 	}
 	return nil
 }
@@ -153,11 +156,11 @@ func (r *receiver) setTimes(took time.Duration) {
 // replaceAll checks every name before it changes the first.
 func (r *receiver) replaceAll(hasFailed bool) error {
 	var stale map[string]bool
-	if len(r.attempt.Remote.Return) == 0 {
+	if len(r.launch.Remote.Return) == 0 {
 		return nil
 	}
 	if r.job != nil {
-		defer r.recorder.receipts.lock()()
+		defer r.receipts.Lock()()
 		stale = r.findStale(hasFailed)
 	}
 	for _, f := range slices.Concat(r.files, r.emptyDirs) {
@@ -169,7 +172,7 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 		if err := r.record(hasFailed); err != nil {
 			return err
 		}
-		removeReturned(r.job.jobSpec, stale)
+		run.RemoveReturned(r.job.JobSpec, stale)
 	}
 	for _, d := range r.emptyDirs {
 		if err := r.stage.MakeDir(d.path); err != nil {
@@ -197,15 +200,15 @@ func (r *receiver) findStale(hasFailed bool) map[string]bool {
 	if !hasFailed {
 		roles = append(roles, journal.Received)
 	}
-	stale := r.recorder.receipts.unchanged(r.job.hash, roles...)
+	stale := r.receipts.Unchanged(r.job.Hash, roles...)
 	maps.DeleteFunc(stale, func(name string, _ bool) bool { return r.isSaved[name] || r.isSent(name) })
-	delete(stale, r.dir.relative(r.job.outputName())) // JudgeTarget decides about that file
+	delete(stale, r.dir.Relative(r.job.OutputName())) // JudgeTarget decides about that file
 	return stale
 }
 
-// IsSent reports whether the host has got a copy of a name, if it existed.
+// isSent reports whether the host has got a copy of a name, if it existed.
 func (r *receiver) isSent(name string) bool {
-	return slices.ContainsFunc(r.attempt.Files, func(f link.File) bool {
+	return slices.ContainsFunc(r.launch.Files, func(f link.File) bool {
 		if f.Except[name] {
 			return f.Name == name
 		}
@@ -219,13 +222,13 @@ func (r *receiver) locate(f *arrival, stale map[string]bool) error {
 	if r.transfers.isProtected(f.Name, existing) {
 		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", f.Name)
 	}
-	f.path = output.Resolve(r.dir.path, f.Name)
+	f.path = output.Resolve(r.dir.Path, f.Name)
 	if f.isDir && existing != nil && existing.IsDir() {
 		return nil
 	}
-	isConfined := output.IsInside(r.dir.path, f.path)
+	isConfined := output.IsInside(r.dir.Path, f.path)
 	if !isConfined && f.pattern.FollowsLinks {
-		isConfined = output.IsInside(output.Resolve(r.dir.path, f.pattern.LiteralPath()), f.path)
+		isConfined = output.IsInside(output.Resolve(r.dir.Path, f.pattern.LiteralPath()), f.path)
 	}
 	if !isConfined {
 		return fmt.Errorf("write %s: a symbolic link leads outside the current directory; name the link in --return, without a wildcard", f.Name)
@@ -238,7 +241,7 @@ func (r *receiver) locate(f *arrival, stale map[string]bool) error {
 	}
 	dir := existingDir(needed)
 	for name := needed; name != dir; name = filepath.Dir(name) {
-		if exists(name) && !stale[name] {
+		if run.Exists(name) && !stale[name] {
 			return fmt.Errorf("write %s: %s is not a directory", f.Name, name)
 		}
 	}
@@ -269,7 +272,7 @@ func (r *receiver) record(hasFailed bool) error {
 		}
 		files[i] = f.File
 	}
-	return r.recorder.receipts.add(r.job.record, files)
+	return r.receipts.Add(r.job.Record, files)
 }
 
 func (r *receiver) gatherEvidence(f *arrival) (e rules.ArrivalEvidence) {
@@ -277,15 +280,7 @@ func (r *receiver) gatherEvidence(f *arrival) (e rules.ArrivalEvidence) {
 	if !old.Exists() || old.IsDir {
 		return e
 	}
-	last, isKnown := r.recorder.receipts.byName[f.Name]
-	switch isUnchanged := isKnown && last.matches(old); {
-	case isUnchanged && last.job != r.job.hash:
-		e.Old = rules.OfOtherJob
-	case isUnchanged && last.role != journal.Returned:
-		e.Old = rules.OfSameJob
-	default:
-		e.Old = rules.OfUnknown
-	}
+	e.Old = r.receipts.FindOccupant(r.job.Hash, f.Name, old)
 	e.IsSent = r.isSent(f.Name)
 	e.IsOwnName = f.pattern.IsOptional || r.isOwnName(f.Name)
 	e.IsSame = e.IsContested() && old.Size == f.Stamp.Size && hasSameContent(f.Name, f.staged)
@@ -298,72 +293,36 @@ func hasSameContent(a, b string) bool {
 	return errA == nil && errB == nil && x == y
 }
 
-// IsOwnName reports whether the name of a file seems to derive from the job's input, and not to be common to all jobs.
+// isOwnName reports whether the name of a file seems to derive from the job's input, and not to be common to all jobs.
 func (r *receiver) isOwnName(name string) bool {
 	name = strings.TrimSuffix(name, failedSuffix)
-	if slices.ContainsFunc(r.cfg.Return, func(text string) bool { return r.dir.relative(text) == name }) {
+	if slices.ContainsFunc(r.cfg.Return, func(text string) bool { return r.dir.Relative(text) == name }) {
 		return false
 	}
-	values := append([]string{strconv.Itoa(r.job.Number())}, r.job.Fields...)
+	values := append([]string{strconv.Itoa(r.job.Input.Number())}, r.job.Input.Fields...)
 	return slices.ContainsFunc(values, func(value string) bool {
 		base := filepath.Base(value)
 		stem, _, _ := strings.Cut(base, ".")
-		return value != "" && containsToken(name, cmp.Or(stem, base))
+		return value != "" && run.ContainsToken(name, cmp.Or(stem, base))
 	})
-}
-
-// containsToken reports whether text has token, other than within a longer word or number.
-func containsToken(text, token string) bool {
-	for i := range len(text) - len(token) + 1 {
-		if strings.HasPrefix(text[i:], token) && isBoundary(text, i) && isBoundary(text, i+len(token)) {
-			return true
-		}
-	}
-	return false
-}
-
-func isBoundary(text string, i int) bool {
-	if i == 0 || i == len(text) {
-		return true
-	}
-	pair := strings.ToLower(text[i-1 : i+1])
-	return strings.Trim(pair, "0123456789") != "" && strings.Trim(pair, "abcdefghijklmnopqrstuvwxyz") != ""
 }
 
 func (r *receiver) replace(f *arrival) error {
 	if f.verdict.HoldsOld {
-		r.recorder.receipts.holdOriginal(f.Name)
+		r.receipts.HoldOriginal(f.Name)
 	}
 	if f.verdict.KeepsOld != "" {
-		if err := r.recorder.receipts.restoreOriginal(f.Name); err != nil {
+		if err := r.receipts.RestoreOriginal(f.Name); err != nil {
 			return err
 		}
-		backup, err := keepBackup(f.Name)
+		backup, err := run.KeepBackup(f.Name)
 		if err != nil {
 			return err
 		}
-		r.recorder.doubts.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
-			r.job.name, f.Name, f.verdict.KeepsOld, backup))
+		r.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
+			r.job.Name, f.Name, f.verdict.KeepsOld, backup))
 	}
 	return r.stage.Move(f.staged, f.path)
-}
-
-// removeReturned removes files that a job has returned, and the directories of its own that become empty.
-func removeReturned(j *jobSpec, names map[string]bool) {
-	for name := range names {
-		if os.Remove(name) != nil { // the directory may be read-only
-			continue
-		}
-		for dir := filepath.Dir(name); isReturnedDir(j, dir); dir = filepath.Dir(dir) {
-			if unix.Rmdir(dir) != nil { // not empty, or a link
-				break
-			}
-		}
-	}
-}
-
-func isReturnedDir(j *jobSpec, dir string) bool {
-	return slices.ContainsFunc(j.returns, func(p fileglob.Pattern) bool { return p.Matches(dir) })
 }
 
 // finish ends an attempt whose program has returned err, and returns the attempt's error.
@@ -381,10 +340,10 @@ func (r *receiver) finish(result *exec.Result, err error) error {
 	case r.job == nil:
 		return cmp.Or(commitErr, err)
 	case commitErr != nil:
-		r.cfg.Observer.Notice(fmt.Sprintf("%s: the files of the failed job are lost: %v", r.job.name, commitErr))
+		r.cfg.Observer.Notice(fmt.Sprintf("%s: the files of the failed job are lost: %v", r.job.Name, commitErr))
 	default:
-		r.recorder.failedNotice.Do(func() {
-			r.cfg.Observer.Notice(fmt.Sprintf("%s failed; its files are kept as NAME%s, such as %s", r.job.name, failedSuffix, r.files[0].Name))
+		r.transfers.failedNotice.Do(func() {
+			r.cfg.Observer.Notice(fmt.Sprintf("%s failed; its files are kept as NAME%s, such as %s", r.job.Name, failedSuffix, r.files[0].Name))
 		})
 	}
 	return err

@@ -1,0 +1,125 @@
+package hosts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"workmanager/jobs/joberr"
+	"workmanager/node/internal/exec"
+	"workmanager/node/run"
+	"workmanager/node/run/hosts/link"
+)
+
+// job implements run.HostJob.
+type job struct {
+	*run.Job
+	group *Group
+
+	blamed     []string // the machines of Claim.FailedOn against which the failure counts if the job passes
+	moves      int      // attempts that did not count
+	losses     int      // hosts that were lost during an attempt
+	wasCleared bool     // see Begin
+
+	// These belong to the present attempt.
+	launch    Launch
+	probation *time.Timer // nil unless the job is a suspect
+}
+
+// Begin starts the probation of a suspect. If the job clearly outlives its earlier losses, another job has caused them.
+func (j *job) Begin() {
+	if g := j.Slot; j.Claim.IsSuspect {
+		j.probation = time.AfterFunc(2*min(j.Claim.MinTime, maxProbation)+time.Second, func() { j.group.Pool.ClearSuspect(g) })
+	}
+}
+
+// End applies the outcome of an attempt to the job and its machine.
+func (j *job) End(ctx context.Context, x *run.Execution, elapsed time.Duration) error {
+	hasPassedProbation := j.probation != nil && !j.probation.Stop()
+	j.probation, j.launch = nil, Launch{}
+	h, g := j.group, j.Slot
+	if x.Err == nil {
+		h.Pool.Observe(g, g.RunTime(x.Duration), elapsed-x.Duration, !h.Config.ControlsStarts())
+		h.countSuccess(j, g.Name, time.Now().Add(-elapsed))
+		return nil
+	}
+	lost, isLost := errors.AsType[*link.LostError](x.Err)
+	switch {
+	case ctx.Err() != nil || errors.Is(x.Err, context.Canceled):
+		return x.Err
+	case isLost:
+		return h.countLoss(j, lost, loss{classifyLoss(lost, g), g.RunTime(elapsed), hasPassedProbation})
+	case errors.Is(x.Err, link.ErrBusy):
+		h.Pool.StopPipelining(g)
+	default:
+		if err := h.countFailure(j, x.Err); err != run.ErrMoved {
+			return err
+		}
+	}
+	j.moves++
+	if j.moves > maxMoves {
+		return joberr.Final(fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.Name, x.Err))
+	}
+	return run.ErrMoved
+}
+
+func (j *job) Launch(l *run.Launch) error {
+	j.launch = Launch{Launch: l}
+	return j.group.front.Launch(j.JobSpec, j.Slot.Slot, &j.launch)
+}
+
+func (j *job) Execute(ctx context.Context, a run.Attempt) (*exec.Result, error) {
+	h, host := j.group, j.Slot.Host.(*link.Host)
+	req := link.Request{
+		Job: j.launch.Remote, Files: j.launch.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed,
+		Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: h.Config.TempDir, Log: a.Log,
+	}
+	req.Slot = j.Slot.Index
+	req.Path = a.Path
+	req.Args = a.Args
+	req.Env = a.Env
+	req.Timeout = h.Config.Timeout
+	req.WaitChildren = h.Config.WaitChildren
+	req.KeepChildren = h.Policy.KeepsChildren
+	req.KeepFailedOutput = h.Policy.PrintsFailedOutput
+	req.Grace = h.Policy.Grace
+	switch {
+	case a.StdinBlock != nil:
+		req.Stdin = func(w io.Writer) error {
+			_, err := a.StdinBlock.WriteTo(w)
+			return err
+		}
+	case a.StdinFile != "" && host.IsShared:
+		req.StdinFile = a.StdinFile
+	case a.StdinFile != "":
+		req.Stdin = link.FileReader(a.StdinFile)
+	case a.StdinText != "":
+		req.Stdin = func(w io.Writer) error {
+			_, err := io.WriteString(w, a.StdinText)
+			return err
+		}
+	}
+	r := &receiver{
+		cfg: h.Config, tracksFiles: h.Policy.TracksFiles, dir: h.Dir, warn: h.Warn, transfers: h.transfers,
+		launch: &j.launch, target: a.Target, isSaved: map[string]bool{},
+	}
+	if j.Arrivals != nil {
+		r.job, r.receipts = j.Job, h.Receipts
+		r.stage.Owner = j.Arrivals.Owner
+	}
+	req.Receiver = r
+	before, _ := os.Stat(a.StdinFile) // usually there is none
+	result, err := host.Execute(ctx, req)
+	if after, _ := os.Stat(a.StdinFile); err == nil && run.WasModified(before, after) {
+		result.Close()
+		err = run.ErrStdinChanged
+	}
+	if finishErr := r.finish(result, err); finishErr != err {
+		result.Close()
+		return result, finishErr
+	}
+	return result, err
+}

@@ -1,0 +1,116 @@
+package pool
+
+import (
+	"slices"
+	"time"
+
+	"workmanager/jobs/command"
+)
+
+// KeepAliveInterval is how often each end of the link to a host writes at least.
+const KeepAliveInterval = time.Second
+
+// StopDelay is the longest time for which a host's programs run after the near end has closed the link or died.
+const StopDelay = 3*KeepAliveInterval + command.StopDelay
+
+// idleTimeout is how long a run keeps an allocation without jobs.
+const idleTimeout = 30 * time.Second
+
+// Host is the link to another machine.
+type Host interface {
+	// TimeLeft is math.MaxInt64 without a time limit. Extension is the time for which the host was suspended.
+	TimeLeft() time.Duration
+	Extension() time.Duration
+	IsSuspended() bool
+	Close(cause error)
+	IsClosed() bool
+	// HasStopped reports whether the host has confirmed that its programs are dead.
+	HasStopped() bool
+}
+
+// SetGrowing records whether another host is likely to join within seconds.
+func (p *Pool) SetGrowing(isGrowing bool) { p.update(func() { p.isGrowing = isGrowing }) }
+
+// ReleaseIdle retires the allocations that have been idle too long, and the idle hosts whose time
+// is too short for every waiting job. It reports whether jobs wait without a machine.
+func (p *Pool) ReleaseIdle(cause error) (isStuck bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range slices.Clone(p.machines) {
+		if m.Host == nil || m.busy > 0 {
+			continue
+		}
+		isUseless := p.waiters.Len() > 0
+		for e := p.waiters.Front(); e != nil && isUseless; e = e.Next() {
+			isUseless = !p.hasTimeFor(m, &e.Value.(*Waiter).Claim)
+		}
+		hasTimedOut := m.IsAllocation && time.Since(m.idleSince) > idleTimeout
+		if isUseless || hasTimedOut {
+			p.retire(m, cause)
+		}
+	}
+	return len(p.machines) == 0 && p.waiters.Len() > 0
+}
+
+// Remove retires a host whose link has ended.
+func (p *Pool) Remove(host Host) {
+	p.update(func() {
+		if i := slices.IndexFunc(p.machines, func(m *Machine) bool { return m.Host == host }); i >= 0 {
+			p.retire(p.machines[i], nil)
+		}
+	})
+}
+
+// SetAside retires the machines with a name, but never the last one. It reports whether it has retired any.
+func (p *Pool) SetAside(name string, cause error) (isRetired bool) {
+	p.update(func() {
+		for _, m := range slices.Clone(p.machines) {
+			if m.Name == name && len(p.machines) > 1 {
+				p.retire(m, cause)
+				isRetired = true
+			}
+		}
+	})
+	return isRetired
+}
+
+// Waiting returns the number of jobs without a slot, given those that run or wait for a slot or for their turn.
+func (p *Pool) Waiting(ready int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.waiters.Len() == 0 {
+		return 0
+	}
+	for _, m := range p.machines {
+		ready -= m.busy
+	}
+	return max(ready, p.waiters.Len())
+}
+
+// HasAlternative reports whether a machine that is not among names is connected or expected.
+func (p *Pool) HasAlternative(names []string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.hasOtherMachine(names)
+}
+
+// StopPipelining sends no more jobs ahead to the busy slots of a grant's host.
+func (p *Pool) StopPipelining(g *Grant) { p.update(func() { g.depth = 1 }) }
+
+// ClearSuspect lets the host of a grant run another suspect.
+func (p *Pool) ClearSuspect(g *Grant) { p.update(g.clear) }
+
+func (g *Grant) clear() {
+	if g.isSuspect {
+		g.isSuspect, g.hasSuspect = false, false
+	}
+}
+
+// Sharing says whether hosts see the run's directory.
+type Sharing int
+
+const (
+	NotShared   Sharing = iota // files are copied
+	Shared                     // a host that does not see the directory is refused
+	MaybeShared                // files are copied to a host that does not see the directory
+)
