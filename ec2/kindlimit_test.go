@@ -18,6 +18,7 @@ func (b fixedBacklog) Demand(context.Context) (ec2.Demand, error) {
 }
 func (b fixedBacklog) Order(context.Context, ec2.Orders) error { return nil }
 
+// Guarantee: kind-limits.
 func TestPrograms_limitCapsLaunches(t *testing.T) {
 	kind := func(name string, limit jobs.KindLimit, runningElsewhere int) jobs.ProgramBacklog {
 		limit.Kind = "mail"

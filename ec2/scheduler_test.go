@@ -261,6 +261,8 @@ func twoLeaders(t *testing.T, seed uint64, o ec2test.Options, cloud func(*world)
 // TestScheduler_two_leaders has two nodes that know nothing of each other lead all the
 // time, with a cloud that lags, loses responses and runs out of capacity, and workers
 // that die, hang and never start.
+//
+// Guarantee: ec2.
 func TestScheduler_two_leaders(t *testing.T) {
 	peaks, launches := []int{}, 0
 	for seed := range seeds(t, 60) {
@@ -361,6 +363,8 @@ func TestScheduler_life(t *testing.T) {
 }
 
 // TestScheduler_outcomes has one row for each thing that a launch may come to.
+//
+// Guarantee: ec2.
 func TestScheduler_outcomes(t *testing.T) {
 	first := func(f ec2test.Fault, n int) func(ec2test.Call) *ec2test.Fault {
 		return func(c ec2test.Call) *ec2test.Fault {
@@ -412,6 +416,8 @@ func TestScheduler_outcomes(t *testing.T) {
 }
 
 // TestScheduler_clock has the node's clock an hour off, either way.
+//
+// Guarantee: clocks.
 func TestScheduler_clock(t *testing.T) {
 	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
 		w := newWorld(t, 1, ec2test.Options{Boot: 20 * time.Second, Lag: 20 * time.Second})
@@ -439,6 +445,8 @@ func (hidden) Instances(context.Context) ([]ec2.Instance, error) { return nil, n
 
 // TestScheduler_never_shown requires that nothing is concluded from an instance that is
 // not listed: the same launch is requested again, and returns it.
+//
+// Guarantee: ec2.
 func TestScheduler_never_shown(t *testing.T) {
 	w := newWorld(t, 1, ec2test.Options{Boot: 20 * time.Second})
 	s := w.scheduler("a", ec2test.Config(), ec2.Deps{Cloud: hidden{w.cloud.Cloud("1")}})
@@ -455,6 +463,7 @@ func TestScheduler_never_shown(t *testing.T) {
 	}
 }
 
+// Guarantee: ec2.
 func TestScheduler_never_registers(t *testing.T) {
 	w, s := oneNode(t)
 	w.wanted, w.mute = 3, 1

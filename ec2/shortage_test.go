@@ -28,6 +28,7 @@ func vcpus(i ec2test.Instance, alive []ec2test.Instance) string {
 	return ""
 }
 
+// Guarantee: ec2.
 func TestShortage_quota(t *testing.T) {
 	for name, c := range map[string]struct {
 		spot  bool
@@ -119,6 +120,8 @@ func TestShortage_at_launch(t *testing.T) {
 }
 
 // While a zone is disrupted EC2 lists no instances, but describes other zones' instances by ID.
+//
+// Guarantee: ec2.
 func TestShortage_zone(t *testing.T) {
 	for name, before := range map[string]int{"none ran": 0, "two ran": 2, "four ran": 4} {
 		t.Run(name, func(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 
 // TestScheduler_quarantined: the instance of a quarantined worker is ended by the
 // next decision, which says why, and another takes its place.
+//
+// Guarantee: wrong-values.
 func TestScheduler_quarantined(t *testing.T) {
 	w, s := oneNode(t)
 	w.wanted = 2
@@ -40,6 +42,8 @@ func TestScheduler_quarantined(t *testing.T) {
 // TestScheduler_all_are_quarantined: where every worker turns out bad, launches
 // pause after three, and then one at a time is tried; when one has worked for
 // long all come again.
+//
+// Guarantee: wrong-values.
 func TestScheduler_all_are_quarantined(t *testing.T) {
 	w := newWorld(t, 1, ec2test.Options{Boot: 20 * time.Second})
 	cfg := ec2test.Config()

@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 )
 
+// Guarantee: failing-jobs.
 func TestLose_tenLostAttemptsFailTheJob(t *testing.T) {
 	var task jobs.Task
 	at := time.Unix(1e9, 0)

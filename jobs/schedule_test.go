@@ -42,6 +42,7 @@ func TestEndAttempt_jitterSpreadsJobsThatFailTogether(t *testing.T) {
 	}
 }
 
+// Guarantee: delays.
 func TestEndAttempt_snoozeUsesNoRetryUntilTheLimit(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	var task jobs.Task
@@ -53,6 +54,7 @@ func TestEndAttempt_snoozeUsesNoRetryUntilTheLimit(t *testing.T) {
 	}
 }
 
+// Guarantee: delays.
 func TestFollow_timeoutSurvivesRenewalsAtAlternateNodes(t *testing.T) {
 	const timeout, skew = 10 * time.Second, time.Hour
 	start := time.Unix(1e9, 0)

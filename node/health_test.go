@@ -34,6 +34,8 @@ func openNode(t *testing.T, parts Parts, change func(*Config)) *Node {
 }
 
 // TestHealthz: if a loop hangs, the answer names it.
+//
+// Guarantee: hung-nodes.
 func TestHealthz(t *testing.T) {
 	now := time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
 	n := openNode(t, Parts{Now: func() time.Time { return now }}, nil)
@@ -59,6 +61,8 @@ func TestHealthz(t *testing.T) {
 
 // TestNotify: the service manager gets READY once, the state when it has changed, and the
 // watchdog signal only while the node works.
+//
+// Guarantee: hung-nodes.
 func TestNotify(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

@@ -12,6 +12,8 @@ import (
 
 // Every call for a missing job returns "not found" only while the peer can be
 // asked. A node without a peer knows at once.
+//
+// Guarantee: partitions.
 func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	routes := []string{"", "/explain", "/receipt", "/checkpoints"}

@@ -21,6 +21,8 @@ func (d *nodePair) fail(s *testNode, id jobs.ID) {
 }
 
 // Either node reopens a job of either home, and a waiting call returns the value.
+//
+// Guarantee: failing-jobs.
 func TestRetry_worksAtEitherNode(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	for _, s := range []*testNode{d.a, d.b} {

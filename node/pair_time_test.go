@@ -36,6 +36,7 @@ func sendOutput(s *testNode, ticket string) error {
 	return orPanic(s.tasks.Report(s.t.Context(), []jobs.TaskReport{{Ticket: ticket, Output: output}}))[0].Err
 }
 
+// Guarantee: clocks.
 func TestClockJump_keepsBlobs(t *testing.T) {
 	const jump = 8 * 24 * time.Hour
 	d, ctx := newNodePair(t, false, nil), t.Context()
@@ -99,6 +100,7 @@ func TestClockJump_keepsBlobs(t *testing.T) {
 	}
 }
 
+// Guarantee: partitions.
 func TestCancel_racesCompletionAtPeer(t *testing.T) {
 	d, ctx := newNodePair(t, false, nil), t.Context()
 	c := clientOf(d.b)

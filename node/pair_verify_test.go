@@ -141,6 +141,8 @@ func TestAudit_conflictingCheckpointsRestartTheJob(t *testing.T) {
 
 // A worker quarantined at one node gets no jobs at the peer either, even after restarts and a
 // disconnection. Lifting the quarantine at one node applies to both.
+//
+// Guarantee: wrong-values.
 func TestQuarantine_appliesAtBothNodes(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {

@@ -19,6 +19,8 @@ import (
 // TestPrograms_blameNeedsEvidence runs workers with several slots through crashes and an outage of a
 // dependency. Only the jobs that crash a worker fail, no worker is set aside, and every job ends.
 // WORKMANAGER_PAIR_SEEDS=N runs N seeds.
+//
+// Guarantee: failing-jobs.
 func TestPrograms_blameNeedsEvidence(t *testing.T) {
 	seeds, err := strconv.Atoi(os.Getenv("WORKMANAGER_PAIR_SEEDS"))
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 )
 
+// Guarantee: kind-limits.
 func TestPrograms_limits(t *testing.T) { runScenarios(t, limitScenarios) }
 
 // limitedKind sets a limit for a new kind at n, and submits count jobs of it.

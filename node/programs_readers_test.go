@@ -143,6 +143,7 @@ func (p *virtualPair) readFeeds() {
 	}
 }
 
+// Guarantee: readers.
 func TestPrograms_readersAdvance(t *testing.T) {
 	runScenarios(t, []scenario{
 		{name: "a node is rebuilt", run: func(p *virtualPair) {

@@ -15,6 +15,7 @@ import (
 
 const shortRetention = 2 * time.Second
 
+// Guarantee: lost-disks.
 func TestPrograms_restore(t *testing.T) { runScenarios(t, restoreScenarios) }
 
 // pairBackup is a backup of one node, and the rows in it.

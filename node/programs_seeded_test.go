@@ -16,6 +16,8 @@ import (
 
 // TestPrograms_seeded mixes random calls and faults with the fault scenarios. A seed repeats the
 // steps, though not the order of goroutines. WORKMANAGER_PAIR_SEEDS=N runs N seeds.
+//
+// Guarantee: lost-disks, readers.
 func TestPrograms_seeded(t *testing.T) {
 	for seed := 1; seed <= pairSeeds(tier.Of(2, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

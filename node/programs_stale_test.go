@@ -78,6 +78,7 @@ func (n *virtualNode) task(id jobs.ID) jobs.Task {
 	return t
 }
 
+// Guarantee: full-disks.
 func TestPrograms_stale(t *testing.T) { runScenarios(t, staleScenarios) }
 
 var staleScenarios = []scenario{
@@ -178,6 +179,8 @@ var staleScenarios = []scenario{
 }
 
 // TestPrograms_seededDisks is the part of TestPrograms_seeded that combines full disks with limits.
+//
+// Guarantee: full-disks.
 func TestPrograms_seededDisks(t *testing.T) {
 	for seed := 1; seed <= tier.Rounds(4, 20, 200); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

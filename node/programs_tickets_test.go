@@ -231,6 +231,7 @@ func (p *virtualPair) finishCopy(key string) {
 	}
 }
 
+// Guarantee: leases.
 func TestPrograms_ticketsSeeded(t *testing.T) {
 	for seed := 1; seed <= pairSeeds(tier.Of(3, 30)); seed++ {
 		if err := runVirtualPair(t, seed, func(p *virtualPair) {
@@ -249,6 +250,7 @@ func TestPrograms_ticketsSeeded(t *testing.T) {
 	}
 }
 
+// Guarantee: leases.
 func TestPrograms_tickets(t *testing.T) { runScenarios(t, ticketScenarios) }
 
 // leaseConflict gives a key a different input at each node, and leases both. It returns the lease whose

@@ -13,6 +13,8 @@ import (
 
 // A node starts on a copy of b's data directory. The copy rejects jobs with a reason, serves reads,
 // and does not disturb the pair. After b has stopped, the copy can replace b.
+//
+// Guarantee: hung-nodes.
 func TestPair_copyOfANodeIsExcluded(t *testing.T) {
 	tier.Long(t) // the quick tier tests the rules in package sync
 	for _, empty := range []bool{false, true} {

@@ -149,6 +149,7 @@ func (n *comparedNode) submitProgram(id jobs.ID, name, input string) {
 	}
 }
 
+// Guarantee: damaged-blobs.
 func TestBlobs_corruptTransferLeavesNothing(t *testing.T) {
 	p := newComparedPair(t)
 	const size = 4200

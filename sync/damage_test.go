@@ -68,6 +68,7 @@ func (n *comparedNode) completeJob(output string) {
 	n.endJob(jobs.TaskReport{Output: u})
 }
 
+// Guarantee: damaged-blobs.
 func TestDamage_isRepairedFromThePeer(t *testing.T) {
 	large := strings.Repeat("large", 5000)
 	for name, tc := range map[string]struct {
@@ -102,6 +103,7 @@ func TestDamage_isRepairedFromThePeer(t *testing.T) {
 	}
 }
 
+// Guarantee: damaged-blobs.
 func TestDamage_atBothNodesRaisesAnAlarm(t *testing.T) {
 	input, output := strings.Repeat("in", 5000), strings.Repeat("out", 5000)
 	for name, tc := range map[string]struct {

@@ -59,6 +59,7 @@ func (n *comparedNode) input(id jobs.ID) (string, error) {
 	return string(b), err
 }
 
+// Guarantee: lost-disks.
 func TestInputCache_failedJobsInputIsCopied(t *testing.T) {
 	for _, input := range []string{"small", strings.Repeat("large", 5000)} {
 		p, id := newComparedPair(t), jobs.ID{1}

@@ -89,6 +89,8 @@ func TestCompareMendsWhatWasAltered(t *testing.T) {
 
 // TestCompareBothDamaged: if neither row matches its hash, the merge decides,
 // and afterwards both are intact.
+//
+// Guarantee: damaged-databases.
 func TestCompareBothDamaged(t *testing.T) {
 	p := newComparedPair(t)
 	ids := p.fill(300)

@@ -14,6 +14,8 @@ import (
 )
 
 // TestLease_endedLeaseReadsAndChangesNothing calls every route of a lease after each way to end it.
+//
+// Guarantee: leases.
 func TestLease_endedLeaseReadsAndChangesNothing(t *testing.T) {
 	const file = "alice's file"
 	o := startServed(t, node.ClientsOwn)

@@ -16,6 +16,7 @@ func (o *owners) submitKind(who, kind string) string {
 	return o.id(o.do(who, "POST", "/v1/jobs", `{"kind":"`+kind+`"}`, "Content-Type", "application/json"))
 }
 
+// Guarantee: size-limits.
 func TestOutputs_lastQuarterIsKeptForOthers(t *testing.T) {
 	t.Parallel()
 	const space = 1 << 20

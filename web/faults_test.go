@@ -119,6 +119,7 @@ func TestErrors_each_code_has_its_status(t *testing.T) {
 	}
 }
 
+// Guarantee: hung-nodes.
 func TestPanic_costs_one_request(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
@@ -169,6 +170,8 @@ func (l lockedWriter) Write(p []byte) (int, error) {
 }
 
 // TestTooLarge checks that too much is refused before it is read whole.
+//
+// Guarantee: size-limits.
 func TestTooLarge(t *testing.T) {
 	t.Parallel()
 	f := &fake{limits: func(l *jobs.Limits) { l.DataBytes = 10_000 }}

@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
+// Guarantee: applications.
 func TestGeneratedClient_submitsBothJobTypes(t *testing.T) {
 	tier.Long(t)
 	prefix := os.Getenv("WORKMANAGER_E2E_NPM")

@@ -77,6 +77,8 @@ func (keeper) Enrol(string, string) (string, time.Time, bool) { return "", time.
 
 // TestPeer_certificate_ends: a connection that was good does not stay so for
 // ever, and the peer is told to begin a new one.
+//
+// Guarantee: credentials.
 func TestPeer_certificate_ends(t *testing.T) {
 	asked := ""
 	s := New(Config{Limits: jobs.DefaultLimits(), Keeper: keeper{}, Peer: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -108,6 +108,7 @@ var envelopeRoutes = map[string]string{
 	"/v1/jobs/raw":   "Content-Type: application/octet-stream",
 }
 
+// Guarantee: delays.
 func TestSchedule_invalidValueStoresNothing(t *testing.T) {
 	s := startNode(t)
 	refuse := func(path, body, media, field string) {
@@ -144,6 +145,7 @@ func TestSchedule_invalidValueStoresNothing(t *testing.T) {
 	}
 }
 
+// Guarantee: delays.
 func TestRetryAfter_delaysOrSnoozes(t *testing.T) {
 	s := startNode(t)
 	report := func(lease, members string) answer {
@@ -186,6 +188,7 @@ func TestLease_carriesTimeoutAndArguments(t *testing.T) {
 	}
 }
 
+// Guarantee: delays.
 func TestLease_endsAtTheTimeoutIfEnforced(t *testing.T) {
 	s := startNode(t)
 	for query, want := range map[string]bool{"": true, "enforce_timeout=false": false, "jobs=1": false, "jobs=1&enforce_timeout=true": true} {
@@ -202,6 +205,7 @@ func TestLease_endsAtTheTimeoutIfEnforced(t *testing.T) {
 	}
 }
 
+// Guarantee: applications.
 func TestEnded_listsEveryOutcome(t *testing.T) {
 	s := startNode(t)
 	start := decodeAnswer[api.EndedPage](t, s.mustDo("GET /v1/ended", ""))

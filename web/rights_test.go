@@ -279,6 +279,8 @@ func forge(credential string) string {
 }
 
 // TestRights calls every route as everybody.
+//
+// Guarantee: credentials.
 func TestRights(t *testing.T) {
 	t.Parallel()
 	c := startClosed(t)

@@ -63,6 +63,7 @@ func TestServes_usesEveryLeaseRoute(t *testing.T) {
 	}
 }
 
+// Guarantee: credentials.
 func TestServes_grantsNothingElse(t *testing.T) {
 	for _, clients := range []string{node.ClientsOwn, node.ClientsAll} {
 		o := startServed(t, clients)

@@ -235,6 +235,7 @@ func TestClient_outputResumesAfterDisconnect(t *testing.T) {
 	}
 }
 
+// Guarantee: damaged-blobs.
 func TestClient_damagedDownloadIsRejected(t *testing.T) {
 	t.Parallel()
 	k := newTasks()

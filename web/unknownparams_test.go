@@ -50,6 +50,7 @@ func TestQueryRules_matchOpenAPI(t *testing.T) {
 	}
 }
 
+// Guarantee: applications.
 func TestUnknownParameter_isNeverIgnoredSilently(t *testing.T) {
 	s := startNode(t)
 	for pattern := range apiOperations(t) {

@@ -125,6 +125,7 @@ func TestAWS_launch(t *testing.T) {
 	}
 }
 
+// Guarantee: ec2.
 func TestAWS_refusals(t *testing.T) {
 	for _, c := range []struct {
 		fault ec2test.Fault

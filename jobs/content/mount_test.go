@@ -77,6 +77,8 @@ func run(argv ...string) error {
 
 // TestPowerLoss copies the device, bypassing the file system's cache, when Receive
 // returns. The copy must contain the complete blob.
+//
+// Guarantee: kills.
 func TestPowerLoss(t *testing.T) {
 	inNamespace(t, "power", "mount", "mkfs.ext4", "cp")
 }

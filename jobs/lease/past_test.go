@@ -212,6 +212,8 @@ func TestTrail(t *testing.T) {
 
 // A worker that sends heartbeats without progress loses the job, and another
 // has it next. That is no lost worker, and no failure.
+//
+// Guarantee: lost-workers.
 func TestStall(t *testing.T) {
 	c := newChain(t, 0)
 	c.WorkerJoined("good")

@@ -35,6 +35,7 @@ func (k *taskStore) flipBit(blob []byte) {
 	}
 }
 
+// Guarantee: damaged-blobs.
 func TestOutput_damagedOnALoneNodeGivesTheReason(t *testing.T) {
 	k, output := newTaskStore(t), bytes.Repeat([]byte("out"), 5000)
 	j := k.submit(1, nil)

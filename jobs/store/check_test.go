@@ -14,6 +14,8 @@ import (
 
 // A large store is served while it is checked after an unclean stop. Damage stops the store, and
 // the next start rejects it. An intact store closes normally.
+//
+// Guarantee: damaged-databases.
 func TestRun_checksLargeFileWhileServing(t *testing.T) {
 	live, killed := t.TempDir(), t.TempDir()
 	s := storetest.Open(t, live, store.Options{})

@@ -178,6 +178,8 @@ func (r *recording) crashes(t *testing.T, stride int) (wrong []string, states in
 // TestPowerLoss enumerates the states that a power loss can leave. Nothing
 // acknowledged is lost with synchronous=FULL; with less the same check must
 // find losses, or it would prove nothing.
+//
+// Guarantee: kills.
 func TestPowerLoss(t *testing.T) {
 	t.Run("full", func(t *testing.T) {
 		wrong, states := record(t, "", 3, 60).crashes(t, tier.Of(30, 10))

@@ -12,6 +12,8 @@ import (
 )
 
 // TestExercise runs the tests that replication has for any store.
+//
+// Guarantee: readers.
 func TestExercise(t *testing.T) {
 	jobstest.Exercise(t, tier.Of(1, 6), newDisk)
 }

@@ -170,6 +170,8 @@ func refusesAll(t *testing.T, s *store.Store) {
 
 // TestFailedSyncStopsRun: after a failed fsync Run returns the error, and a
 // caller that waits gets it too.
+//
+// Guarantee: damaged-databases.
 func TestFailedSyncStopsRun(t *testing.T) {
 	dir := storetest.FastDir(t)
 	var broken atomic.Bool

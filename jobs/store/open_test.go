@@ -198,6 +198,8 @@ func TestOpenTwice(t *testing.T) {
 // TestUncleanStopIsChecked garbles each page of a store that was not closed:
 // the next start finds the damage. A store that was closed starts unchecked,
 // since the check reads the whole file.
+//
+// Guarantee: damaged-databases.
 func TestUncleanStopIsChecked(t *testing.T) {
 	live := t.TempDir()
 	s := storetest.Open(t, live, store.Options{})

@@ -50,6 +50,7 @@ func (k *taskStore) ended(after string) (ends []string, cursor string) {
 	return ends, page.Cursor
 }
 
+// Guarantee: delays.
 func TestScheduledJob_waitsAcrossARestartAndThenCountsAsNew(t *testing.T) {
 	k := newTaskStore(t)
 	start := k.now.Add(300 * 24 * time.Hour)

@@ -361,6 +361,7 @@ func TestRun_hands_back_leases_that_came_too_late(t *testing.T) {
 	})
 }
 
+// Guarantee: failing-jobs.
 func TestRun_a_panic_fails_one_job(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)

@@ -15,6 +15,8 @@ import (
 
 // TestLoadBalancer follows the manual's section with a real HAProxy. Each request has its
 // own connection, so consecutive requests reach different nodes.
+//
+// Guarantee: deployment.
 func TestLoadBalancer(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

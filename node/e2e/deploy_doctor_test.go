@@ -126,6 +126,8 @@ func TestDoctorPair(t *testing.T) {
 
 // TestDoctorKeys meets what can be wrong with the keys of a node and with what a
 // node shows.
+//
+// Guarantee: credentials.
 func TestDoctorKeys(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

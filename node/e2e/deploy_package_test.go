@@ -30,6 +30,8 @@ func outputIn(t *testing.T, dir, script string, args ...string) string {
 }
 
 // TestPackage installs and uses the output of scripts/package inside a directory.
+//
+// Guarantee: deployment.
 func TestPackage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

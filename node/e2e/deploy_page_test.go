@@ -21,6 +21,8 @@ const deployPage = "../../web/docs/aws.md"
 // TestDeployPage runs what the page on deployment says, in its order: plan, make, use,
 // change, renew, a second deployment, teardown. In between a node is lost for good, and
 // launched again as the page says.
+//
+// Guarantee: deployment.
 func TestDeployPage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -164,6 +166,8 @@ var (
 
 // TestDeployRights: what the page says that an operator must be allowed is what
 // the scripts ask for, all of it and nothing else.
+//
+// Guarantee: deployment.
 func TestDeployRights(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -107,6 +107,8 @@ func wantRun(t *testing.T, r scriptRun, code int, wants ...string) {
 
 // TestDeployNewAccount is a first setup with a quota of 5 vCPUs, a company policy, and launches
 // that await verification.
+//
+// Guarantee: deployment.
 func TestDeployNewAccount(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

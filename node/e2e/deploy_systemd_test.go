@@ -13,6 +13,8 @@ import (
 
 // TestSystemd is what systemd hears of a node: READY when it serves, then that it
 // works and how it is, also after a reload, and at the end that it stops.
+//
+// Guarantee: hung-nodes.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -57,6 +59,8 @@ func TestSystemd(t *testing.T) {
 
 // TestUnit: the unit files, which setup.sh installs too, are ones that systemd
 // takes, close what can be closed, and that of the node hears from the watchdog.
+//
+// Guarantee: deployment.
 func TestUnit(t *testing.T) {
 	t.Parallel()
 	need(t, false, "systemd-analyze")

@@ -13,6 +13,8 @@ import (
 // TestDeploy takes two deployments up and down as their operator does, side by
 // side in one account: what the scripts ask of AWS a fake answers, and the
 // nodes they install are real.
+//
+// Guarantee: deployment.
 func TestDeploy(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -252,6 +254,8 @@ func TestDeploy(t *testing.T) {
 // teardown.sh the same way. In between there is one deployment, and at the end
 // none. At length each run is killed at its first such call, so that all are gone
 // through; otherwise at its fifth.
+//
+// Guarantee: deployment.
 func TestDeployInterrupted(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -77,6 +77,8 @@ func extractCommit(t *testing.T, root, commit, dir string) {
 // a node at a time, under clients: none of them sees an error at the node that
 // runs, the two builds keep each other's jobs meanwhile, and every value is right
 // in the end. There is no way back, and the former build says so.
+//
+// Guarantee: deployment.
 func TestUpgrade(t *testing.T) {
 	tier.Long(t)
 	if raced {

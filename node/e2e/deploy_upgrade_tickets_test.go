@@ -12,6 +12,7 @@ import (
 // releaseWithShortTickets is the last release whose tickets name only a job and an attempt.
 const releaseWithShortTickets = "facb47ac"
 
+// Guarantee: leases.
 func TestUpgrade_ticketsWorkAtBothNodes(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -76,6 +76,8 @@ func (g *gallery) awaitPublished(t *testing.T, n int) {
 // The test runs the page's code, with other ports and with timeouts that suit a busy machine. While
 // photos are being published, it kills a node, replaces the worker and restarts the web server.
 // TestDocs_commands runs the page's commands.
+//
+// Guarantee: applications.
 func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -14,6 +14,8 @@ import (
 )
 
 // The test runs the manual's commands for workers over HTTP, changing only the port.
+//
+// Guarantee: lost-workers.
 func TestDocs_httpWorkerCommands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -18,6 +18,8 @@ import (
 // This file adds hosts to the oracle's grammar: the backends, and what can happen to a link.
 
 // TestRun_onHostsMatchesShellLoop is TestRun_matchesShellLoop with seeds of its own, which all have a host.
+//
+// Guarantee: run.
 func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 	t.Parallel()
 	need(t, false, "flock")

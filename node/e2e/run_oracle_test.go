@@ -28,6 +28,8 @@ import (
 //     the inputs (run_oracle_truth_test.go).
 //   - A model predicts which jobs run, and a shell loop executes those in another tree. Stdout, the
 //     warnings and the files must agree, until the rules allow several outcomes (run_oracle_model_test.go).
+//
+// Guarantee: run.
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
 	seeds := oracleSeeds(t, tier.Rounds(24, 100, 5000))

@@ -15,6 +15,8 @@ import (
 
 // One of two machines is lost during a run, with its node, disk and two workers. Clients and
 // workers were given only that node's address.
+//
+// Guarantee: lost-disks.
 func TestRunOnPair_survivesMachineLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -15,6 +15,8 @@ import (
 
 // The test simulates a power loss during a run, discarding the page cache. Every output that
 // exists afterwards is complete, and the same command runs only the remaining jobs.
+//
+// Guarantee: run.
 func TestRun_powerLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

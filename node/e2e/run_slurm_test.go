@@ -13,6 +13,8 @@ import (
 
 // TestSlurm_cluster runs the quick cases one after another as ann. Those that wait for Slurm's or
 // our timers run meanwhile as bob, each in its own partition.
+//
+// Guarantee: run.
 func TestSlurm_cluster(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -31,6 +31,8 @@ func (r *runner) command(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffe
 
 // The test kills runs at random moments and repeats the command. In the end every
 // output exists and is correct, and no partial file remains.
+//
+// Guarantee: run.
 func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(17, uint64(os.Getpid())))
@@ -115,6 +117,8 @@ func TestRun_leasesOfKilledRunExpire(t *testing.T) {
 }
 
 // Runs share no process and no lock, and none of them starts a node.
+//
+// Guarantee: run.
 func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -147,6 +151,8 @@ func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 }
 
 // Each invocation has a host name of its own, and every lock succeeds, as on NFS mounted with local_lock.
+//
+// Guarantee: run.
 func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -169,6 +175,8 @@ func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
 }
 
 // The state directory has room for neither the outputs nor, later, the records.
+//
+// Guarantee: run.
 func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
 	t.Parallel()
 	canMount(t)

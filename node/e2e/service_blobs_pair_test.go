@@ -54,6 +54,8 @@ func (n *node) awaitJob(id, what string, is func(api.Job) bool) {
 
 // A lease, its reports and its attempts are valid at either node, even after the granting node has
 // lost its disk. The empty node then receives all of them again.
+//
+// Guarantee: lost-disks.
 func TestBlobs_leaseSurvivesDiskLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -138,6 +140,8 @@ func TestBlobs_pairLeasesEachJobOnce(t *testing.T) {
 
 // Clients and operators are told when a node has no space for blobs, and the blobs arrive once it
 // has.
+//
+// Guarantee: full-disks.
 func TestBlobs_fullPeerCatchesUp(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -208,6 +212,8 @@ func TestBlobs_fullPeerCatchesUp(t *testing.T) {
 
 // A file that does not match its hash is never served, and is replaced by the peer's copy. Without
 // a copy the job is lost until it is submitted again.
+//
+// Guarantee: damaged-blobs.
 func TestBlobs_damagedFileIsNeverServed(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
@@ -285,6 +291,8 @@ func TestBlobs_jobIsVisibleWhileItsDamageIsRecorded(t *testing.T) {
 
 // A single node with program jobs gains a peer. After a restore from an older backup, it fetches
 // the newer blobs and deletes the blobs of ended jobs.
+//
+// Guarantee: lost-disks.
 func TestBlobs_restoredNodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	p := idlePair(t, "--workers", "0")

@@ -12,6 +12,7 @@ import (
 	"workmanager/web/api"
 )
 
+// Guarantee: lost-disks.
 func TestBlobs_failedJobSurvivesBothDisks(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -39,6 +40,8 @@ func TestBlobs_failedJobSurvivesBothDisks(t *testing.T) {
 }
 
 // The test damages an output that no client reads: at each node in turn, and then at both.
+//
+// Guarantee: damaged-blobs.
 func TestBlobs_unreadDamage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -15,6 +15,8 @@ import (
 // TestKill9 kills a node again and again while clients write to it and follow
 // its results. What was acknowledged is there, once, with the right value, and
 // a cursor has seen all of it.
+//
+// Guarantee: kills.
 func TestKill9(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

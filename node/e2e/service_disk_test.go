@@ -66,6 +66,8 @@ func canMount(t *testing.T, tools ...string) {
 // TestDiskFull fills the disk under a node at work. New jobs are refused with
 // 507 and the reason, reads go on, and when there is room again the node goes
 // on by itself; nothing acknowledged is lost.
+//
+// Guarantee: full-disks.
 func TestDiskFull(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -210,6 +212,8 @@ func fill(t testing.TB, name string) {
 // TestDiskError lets the disk fail under a node: no more is acknowledged, the
 // node ends by itself and says why, and after a restart all is there that was
 // acknowledged.
+//
+// Guarantee: damaged-databases.
 func TestDiskError(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -267,6 +271,8 @@ func last(log string) string {
 // still held in memory, and starts a node on it: all is there that was
 // acknowledged before. That the recipe finds a store that does not sync is
 // shown in jobs/store.
+//
+// Guarantee: kills.
 func TestPowerLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

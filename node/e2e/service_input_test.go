@@ -33,6 +33,8 @@ func (c *raw) answer() reply {
 
 // TestBadInput sends what clients get wrong, as bytes. Each has a clear answer,
 // the node logs no stack, and no connection is stuck.
+//
+// Guarantee: size-limits.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "1", "--max-data-bytes", "1MiB")
@@ -182,6 +184,8 @@ func TestBadInput(t *testing.T) {
 
 // TestTooLarge shows that a body over the limit is answered before it has been
 // read whole, and a Content-Length over the limit before a byte of it.
+//
+// Guarantee: size-limits.
 func TestTooLarge(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -252,6 +256,8 @@ func TestTooLarge(t *testing.T) {
 
 // TestSlowClients holds many connections with clients that say little. Others
 // do not suffer, and the node ends what never becomes a request.
+//
+// Guarantee: size-limits.
 func TestSlowClients(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

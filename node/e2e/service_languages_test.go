@@ -117,6 +117,7 @@ func (p *process) awaitText(text string) {
 	})
 }
 
+// Guarantee: applications.
 func TestClients_reportEveryOutcomeWithOneNodeDown(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {
@@ -183,6 +184,7 @@ func TestClients_reportEveryOutcomeWithOneNodeDown(t *testing.T) {
 	})
 }
 
+// Guarantee: applications.
 func TestClients_runningJobSurvivesItsNode(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {

@@ -104,6 +104,8 @@ func TestIdleConnections(t *testing.T) {
 // TestOverload offers very many times what the node can compute, with few open
 // jobs allowed: who is refused is told to wait, every job that was taken ends
 // completed with its value, and the memory stays as it is.
+//
+// Guarantee: size-limits.
 func TestOverload(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

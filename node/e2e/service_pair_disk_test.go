@@ -11,6 +11,8 @@ import (
 
 // TestPairDiskFull fills the disk of one node. The other one goes on answering,
 // as local and at its speed, and both are in step again when there is room.
+//
+// Guarantee: full-disks.
 func TestPairDiskFull(t *testing.T) {
 	tier.Long(t)
 	canMount(t)

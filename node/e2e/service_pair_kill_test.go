@@ -15,6 +15,8 @@ import (
 // TestPairDiskLoss kills a random node again and again under load and takes its
 // disk away. What was answered as both is at the other node, and after the
 // refill at both; all ends, with the right value (I1).
+//
+// Guarantee: lost-disks.
 func TestPairDiskLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -59,6 +61,8 @@ func TestPairDiskLoss(t *testing.T) {
 // TestPairPeerKilled kills the peer under load. Clients of the node that lives
 // see no error and no stall, are told that writes are local and why, and that
 // they are on both when the peer is back.
+//
+// Guarantee: kills.
 func TestPairPeerKilled(t *testing.T) {
 	tier.Long(t)
 	rng := random(t)
@@ -120,6 +124,8 @@ func (s *pairNode) underWay(data string, iterations uint64) string {
 
 // TestPairTakeOver kills the node whose jobs are under way: they are leased at
 // the other one within the time promised (I12).
+//
+// Guarantee: kills.
 func TestPairTakeOver(t *testing.T) {
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "100ms")
 	const width = 4
@@ -174,6 +180,8 @@ func TestPairTakeOver(t *testing.T) {
 // TestPairPaused stops the peer's process in its tracks and lets it go on, as a
 // frozen machine does. It is as if it were dead, and then it is not: both go
 // on, nothing is lost, and few jobs are computed twice (I13).
+//
+// Guarantee: hung-nodes.
 func TestPairPaused(t *testing.T) {
 	tier.Long(t)
 	rng := random(t)
@@ -251,6 +259,8 @@ func TestPairPaused(t *testing.T) {
 
 // TestPairAmnesia shows what a node says that has lost its disk: not that there
 // is no such job while it cannot know, and both as soon as the peer is back.
+//
+// Guarantee: lost-disks.
 func TestPairAmnesia(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

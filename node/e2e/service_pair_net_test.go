@@ -71,6 +71,8 @@ func (p *netPair) under(d time.Duration, set func()) (before, stall, again time.
 
 // TestPairPartition cuts a pair apart in every way that a cable has. Both nodes
 // go on without an error or a stall, and by themselves they converge after it.
+//
+// Guarantee: partitions.
 func TestPairPartition(t *testing.T) {
 	tier.Long(t)
 	for _, c := range []struct {
@@ -110,6 +112,8 @@ func TestPairPartition(t *testing.T) {
 
 // TestPairBadNetwork runs a pair over a line that loses and delays. It is slow,
 // and right.
+//
+// Guarantee: partitions.
 func TestPairBadNetwork(t *testing.T) {
 	tier.Long(t)
 	for _, c := range []struct {
@@ -133,6 +137,8 @@ func TestPairBadNetwork(t *testing.T) {
 
 // TestPairHTTPCut cuts what must arrive and leaves gossip: the peer shows the
 // job by a copy, and that counts for nothing: the answer is local.
+//
+// Guarantee: partitions.
 func TestPairHTTPCut(t *testing.T) {
 	tier.Long(t)
 	p := newNetPair(t, "--workers", "0")
@@ -177,6 +183,8 @@ func TestPairHTTPCut(t *testing.T) {
 
 // TestPairGossipCut cuts gossip and leaves what must arrive: writes are on both
 // nodes, and idle workers find work, as if nothing were (I10).
+//
+// Guarantee: partitions.
 func TestPairGossipCut(t *testing.T) {
 	tier.Long(t)
 	for _, restart := range []bool{false, true} {

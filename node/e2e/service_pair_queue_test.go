@@ -326,6 +326,8 @@ func TestPairPurge(t *testing.T) {
 
 // TestPairRefusals sends to a pair who does not belong to it. Each is refused
 // with a reason that its own log and the pair's tell, and the pair goes on.
+//
+// Guarantee: hung-nodes.
 func TestPairRefusals(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -110,6 +110,8 @@ func TestPairRetention(t *testing.T) {
 
 // TestPairCompare alters rows directly in a node's database. The comparison must find and repair
 // them.
+//
+// Guarantee: damaged-databases.
 func TestPairCompare(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

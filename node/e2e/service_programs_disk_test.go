@@ -11,6 +11,8 @@ import (
 
 // The disk fills up during the upload of an input and an output. Both are rejected with the reason
 // and leave no files, the job keeps its lease, and the same requests succeed once there is space.
+//
+// Guarantee: full-disks.
 func TestProgramJobs_fullDiskRejectsUploads(t *testing.T) {
 	t.Parallel()
 	canMount(t)

@@ -224,6 +224,8 @@ func (l *programLedger) check(t testing.TB, n *node) (open int) {
 // The node is killed repeatedly while program jobs are submitted, run and cancelled. After each
 // start, every acknowledged job has its input or output and no orphaned file remains. In the end
 // every output is correct.
+//
+// Guarantee: kills.
 func TestProgramJobs_surviveKill9(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

@@ -64,6 +64,8 @@ func fileSized(name string) string { return strings.Repeat(name+"\n", 20<<10/len
 
 // Oversized, truncated and stalled inputs each get a clear error, leave no files and block no
 // other request.
+//
+// Guarantee: size-limits.
 func TestProgramJobs_badInputLeavesNothing(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0", "--max-input-bytes", "1MiB")
@@ -135,6 +137,8 @@ func TestProgramJobs_badInputLeavesNothing(t *testing.T) {
 }
 
 // TestProgramJobs_faultyOutputUploads covers an unknown lease, a kind without workers, and a lease that outlives a crash.
+//
+// Guarantee: kills.
 func TestProgramJobs_faultyOutputUploads(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")

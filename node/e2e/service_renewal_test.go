@@ -26,6 +26,8 @@ import (
 // load, by the steps of operations.md. No client of either node is answered with
 // an error, be its connection new or kept, and the two never lose each other.
 // Then a token is revoked, and what goes on under it ends at both nodes.
+//
+// Guarantee: credentials.
 func TestRenewal(t *testing.T) {
 	tier.Long(t)
 	p := newClosedPair(t, "--workers", "0")

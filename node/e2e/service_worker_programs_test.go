@@ -53,6 +53,7 @@ func TestWorker_refusedOutputs(t *testing.T) {
 	}
 }
 
+// Guarantee: failing-jobs.
 func TestWorker_fullTempDir(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

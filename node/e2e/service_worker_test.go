@@ -125,6 +125,7 @@ func (p *pair) orders(k int, iterations uint64) map[string]order {
 	return want
 }
 
+// Guarantee: lost-workers.
 func TestWorker_killed(t *testing.T) {
 	tier.Long(t)
 	p := newPair(t, "--workers", "0")
@@ -155,6 +156,7 @@ func TestWorker_killed(t *testing.T) {
 	w2.wait(2 * time.Second * slack())
 }
 
+// Guarantee: lost-workers.
 func TestWorker_frozen(t *testing.T) {
 	tier.Long(t)
 	p := newPair(t, "--workers", "0")
@@ -207,6 +209,7 @@ func TestWorker_frozen_alone(t *testing.T) {
 	})
 }
 
+// Guarantee: lost-workers.
 func TestWorker_one_node_killed(t *testing.T) {
 	tier.Long(t)
 	p := newPair(t, "--workers", "0")
@@ -227,6 +230,7 @@ func TestWorker_one_node_killed(t *testing.T) {
 	p.once(want)
 }
 
+// Guarantee: lost-workers.
 func TestWorker_both_nodes_killed(t *testing.T) {
 	tier.Long(t)
 	p := newPair(t, "--workers", "0")
@@ -298,6 +302,8 @@ func TestWorker_drain(t *testing.T) {
 }
 
 // The notice that a Spot instance is taken away ends its worker as SIGTERM does.
+//
+// Guarantee: lost-workers.
 func TestWorker_spot_notice(t *testing.T) {
 	tier.Long(t)
 	n := start(t, t.TempDir(), nil, "--workers", "0")
@@ -373,6 +379,8 @@ func TestWorker_two_of_one_name(t *testing.T) {
 
 // A worker that lies is not believed where that can be told, and what it keeps
 // from others it does not keep for long.
+//
+// Guarantee: wrong-values.
 func TestWorker_lies(t *testing.T) {
 	tier.Long(t)
 	p := newPair(t, "--workers", "0")

@@ -76,6 +76,8 @@ func (r *queueWithJob) job() jobs.Job {
 }
 
 // After a worker's last heartbeat, the job resumes from the reported progress within ten seconds.
+//
+// Guarantee: lost-workers.
 func TestLost_jobIsLeasableWithinTenSeconds(t *testing.T) {
 	r := newQueueWithJob(t)
 	l := r.leaseTo("w")
@@ -100,6 +102,7 @@ func TestLost_jobIsLeasableWithinTenSeconds(t *testing.T) {
 	}
 }
 
+// Guarantee: failing-jobs.
 func TestLost_fiveLossesWithoutProgressFailTheJob(t *testing.T) {
 	r := newQueueWithJob(t)
 	for n := range jobs.MaxLost - 1 {
@@ -136,6 +139,8 @@ func TestLost_fiveLossesWithoutProgressFailTheJob(t *testing.T) {
 // A worker that crashes after each start fails no job that
 // others could compute, and gets fewer jobs each time. A job that crashes the only worker
 // fails.
+//
+// Guarantee: failing-jobs.
 func TestLost_crashingWorkerFailsNoJobOthersCanRun(t *testing.T) {
 	r := newQueueWithJob(t)
 	jobstest.Enqueue(t, r.Queue, 39, 0)
@@ -244,6 +249,8 @@ func TestFailure_isRetriedOnOtherWorkers(t *testing.T) {
 
 // A remote worker that renews a job's lease without progress loses it after little more
 // than a minute, which does not count as a lost worker.
+//
+// Guarantee: lost-workers.
 func TestStalled_jobGoesToAnotherWorker(t *testing.T) {
 	r := newQueueWithJob(t)
 	l := r.leaseTo("bad")

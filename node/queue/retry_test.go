@@ -29,6 +29,8 @@ func (r *queueWithJob) retry(ids ...jobs.ID) jobs.Outcome {
 }
 
 // The same job is reopened: the job is leased, gets all attempts again, and is counted once.
+//
+// Guarantee: failing-jobs.
 func TestRetry(t *testing.T) {
 	r := newQueueWithJob(t)
 	if o := r.retry(); jobs.CodeOf(o.Err) != jobs.CodeNotFailed {

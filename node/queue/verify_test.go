@@ -181,6 +181,8 @@ func TestAudit_differentValuesQuarantineTheWrongWorker(t *testing.T) {
 }
 
 // The worker that resumed from the wrong checkpoint is not blamed.
+//
+// Guarantee: wrong-values.
 func TestAudit_blamesTheSourceOfAWrongCheckpoint(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	jobstest.Enqueue(t, a.Queue, 1, 0)

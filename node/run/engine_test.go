@@ -139,6 +139,8 @@ func TestEngine(t *testing.T) {
 }
 
 // TestResume runs the files a and b, changes something, and runs them again.
+//
+// Guarantee: run.
 func TestResume(t *testing.T) {
 	expire := func(t *testing.T, f *fixture) {
 		if !f.isLocal {

@@ -144,6 +144,7 @@ var abc = input.Files{"a", "b", "c"}
 // logged is a script that logs its input, prints the file, and fails for c until there is a file "ok".
 const logged = `printf '%s ' {} >>log; test {} != c || test -e ok && cat {}`
 
+// Guarantee: run.
 func TestRun_outputFiles(t *testing.T) { withTestbeds(t, testOutputFiles) }
 
 func testOutputFiles(t *testing.T, m *testbed) {

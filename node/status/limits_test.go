@@ -21,6 +21,7 @@ func limited(t *testing.T, limit jobs.KindLimit) (f *fixture, last jobs.ID) {
 	return f, last
 }
 
+// Guarantee: kind-limits.
 func TestStatus_followsLimit(t *testing.T) {
 	for want, c := range map[string]struct {
 		limit    jobs.KindLimit

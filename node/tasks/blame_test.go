@@ -49,6 +49,7 @@ func TestLease_onlyTheJobThatCrashesItsWorkerFails(t *testing.T) {
 	}
 }
 
+// Guarantee: failing-jobs.
 func TestLease_suspectWaitsForAnotherOnlyForALimitedTime(t *testing.T) {
 	f := start(t)
 	for i := range byte(3) {
@@ -81,6 +82,7 @@ func TestStep_lossIsSharedAlthoughTheLeasesExpireApart(t *testing.T) {
 	}
 }
 
+// Guarantee: failing-jobs.
 func TestLease_outageSetsNoWorkerAside(t *testing.T) {
 	f := start(t)
 	f.submit(9, "", "k")

@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 )
 
+// Guarantee: failing-jobs.
 func TestLease_retryGoesToAnotherWorker(t *testing.T) {
 	f := start(t)
 	f.order(jobs.Order{ID: jobs.ID{1}})
@@ -47,6 +48,7 @@ func TestLease_lastRetryIsKeptForTheSubmitter(t *testing.T) {
 	}
 }
 
+// Guarantee: failing-jobs.
 func TestLease_setsAsideAWorker(t *testing.T) {
 	for reason, isSetAside := range map[string]bool{"": true, "bad input": false} {
 		f := start(t)
@@ -70,6 +72,7 @@ func TestLease_setsAsideAWorker(t *testing.T) {
 	}
 }
 
+// Guarantee: wrong-values.
 func TestQuarantine_endsLeases(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	j := f.submit(1, "", "k")

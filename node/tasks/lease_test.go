@@ -23,6 +23,7 @@ func read(f jobs.File, err error) string {
 	return string(b)
 }
 
+// Guarantee: lost-workers.
 func TestReport_firstOutputWins(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	id := f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Input: f.upload("in")}).Job.ID

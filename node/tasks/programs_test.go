@@ -9,6 +9,8 @@ import (
 )
 
 // The rows are submitted directly, as replication would add them after a partition.
+//
+// Guarantee: partitions.
 func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 	for _, repair := range []string{"add", "remove"} {
 		f, ctx := start(t), t.Context()

@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
+// Guarantee: size-limits.
 func TestRefuseOutput_tooLarge(t *testing.T) {
 	f := start(t)
 	tooLarge := jobs.Errorf(jobs.CodeTooLarge, "the limit is 7")
@@ -26,6 +27,7 @@ func TestRefuseOutput_tooLarge(t *testing.T) {
 	}
 }
 
+// Guarantee: full-disks.
 func TestRefuseOutput_noRoom(t *testing.T) {
 	const huge = 1 << 60
 	f := start(t)

@@ -39,6 +39,7 @@ func (f *fixture) expectReadyAfter(l *jobs.TaskLease, want time.Duration) {
 	}
 }
 
+// Guarantee: hung-nodes.
 func TestStep_absenceGivesAFullPeriod(t *testing.T) {
 	for name, c := range map[string]struct {
 		away      time.Duration
@@ -66,6 +67,7 @@ func TestStep_absenceGivesAFullPeriod(t *testing.T) {
 	}
 }
 
+// Guarantee: clocks.
 func TestStep_deadlinesUseElapsedTime(t *testing.T) {
 	const ahead = 8 * 24 * time.Hour
 	renew := func(f *fixture, l *jobs.TaskLease) {

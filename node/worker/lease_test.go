@@ -83,6 +83,7 @@ func (l *fullLease) Complete(ctx context.Context, r *exec.Result) error {
 	return l.fakeLease.Complete(ctx, r)
 }
 
+// Guarantee: full-disks.
 func TestDrive_noRoom(t *testing.T) {
 	for _, test := range []struct {
 		name       string

@@ -16,6 +16,7 @@ import (
 	"workmanager/web/client"
 )
 
+// Guarantee: failing-jobs.
 func TestWork_ownFaultIsNoAttempt(t *testing.T) {
 	tier.Long(t)
 	c, temp, mark := startNode(t), t.TempDir(), filepath.Join(t.TempDir(), "once")

@@ -27,6 +27,7 @@ func startServer(t *testing.T, h http.HandlerFunc) string {
 	return s.URL
 }
 
+// Guarantee: credentials.
 func TestRenewToken_concurrentCalls(t *testing.T) {
 	const calls = 8
 	var arrived, done sync.WaitGroup
@@ -58,6 +59,7 @@ func TestRenewToken_concurrentCalls(t *testing.T) {
 	done.Wait()
 }
 
+// Guarantee: credentials.
 func TestRenewToken_batch(t *testing.T) {
 	for _, isStarted := range []bool{false, true} {
 		url := startServer(t, func(w http.ResponseWriter, r *http.Request) {

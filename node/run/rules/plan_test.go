@@ -11,6 +11,7 @@ import (
 	"workmanager/node/run/journal"
 )
 
+// Guarantee: run.
 func TestPlan(t *testing.T) {
 	file := journal.Stamp{Size: 1, Mtime: 1, Ctime: 1, Sum: "0000001a"}
 	touched, edited := file, file
@@ -73,6 +74,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+// Guarantee: run.
 func TestJudge(t *testing.T) {
 	old, changed := journal.Stamp{Size: 1, Mtime: 1}, journal.Stamp{Size: 1, Mtime: 2}
 	returned := [][]journal.File{{{Name: "r", Stamp: old}}}

@@ -6,6 +6,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
+// Guarantee: kind-limits.
 func TestSimulateLimits(t *testing.T) {
 	for seed := range runs(t, tier.Rounds(100, 1000, 10_000)) {
 		started, violation := runLimits(Config{Seed: seed, Steps: defaultSteps})

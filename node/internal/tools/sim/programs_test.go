@@ -6,6 +6,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
+// Guarantee: lost-disks, readers.
 func TestSimulatePrograms(t *testing.T) {
 	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 400, 2000)))
 	t.Logf("%+v", s)

@@ -73,6 +73,7 @@ func runs(t *testing.T, otherwise int) uint64 {
 	return uint64(n)
 }
 
+// Guarantee: lost-disks, readers.
 func TestSimulate(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
 		s := run(t, Config{}, 1, runs(t, tier.Rounds(30, 200, 800)))
