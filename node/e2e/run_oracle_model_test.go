@@ -464,7 +464,11 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 	switch {
 	case out == "", slices.Contains(a.owned, out):
 	case now.exists() && now.content == a.stdout:
+		record, other := m.records[m.loop.abs(out)], m.bindingAttempt(out)
 		m.noteWrite(name, out, oracleWrite{attempt: a, isStdout: true})
+		if other != nil && other.option != a.option { // the file is still as another command has left it
+			m.records[m.loop.abs(out)] = record
+		}
 	case now.exists() && last.attempt == a && !m.isRecordedStdout(out):
 		m.warnOnce(p, warnForeign, now.content)
 	case now.exists() && a.stdout == "" && !last.isStdout && !m.isRecordedStdout(out): // the file may be the program's
