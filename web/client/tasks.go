@@ -304,7 +304,13 @@ var ErrFileUnavailable = errors.New("file temporarily unavailable")
 var ErrFinal = joberr.ErrFinal
 
 // Failed is a job's error together with the program's stderr. The nodes keep the tail of Stderr.
-type Failed = joberr.Failed
+type Failed struct {
+	Reason string
+	Stderr []byte
+}
+
+// Error returns the reason.
+func (f *Failed) Error() string { return f.Reason }
 
 // Done is a job's output together with the program's stderr. The function passed to Work may
 // return a *Done as its output.
@@ -609,6 +615,8 @@ func (l *lease) fail(ctx context.Context, cause error) error {
 	}
 	setNonEmpty(r.query, map[string]string{"retry_after": retryAfterOf(cause)})
 	if f, ok := errors.AsType[*Failed](cause); ok && len(f.Stderr) > 0 {
+		r.data = Bytes(f.Stderr)
+	} else if f, ok := errors.AsType[*joberr.Failed](cause); ok && len(f.Stderr) > 0 {
 		r.data = Bytes(f.Stderr)
 	}
 	return l.report(ctx, r)

@@ -393,7 +393,7 @@ func (r *Run) noteRemoteRetries(j *Job) {
 }
 
 // WorkerFailure is the error of a job whose last attempt was on a worker.
-type WorkerFailure struct{ client.Failed }
+type WorkerFailure struct{ joberr.Failed }
 
 func (f *WorkerFailure) Unwrap() error { return &f.Failed }
 
@@ -411,5 +411,5 @@ func (r *Run) finalFailure(ctx context.Context, j *Job) error {
 	if isTemporary(err) {
 		return err
 	}
-	return &WorkerFailure{client.Failed{Reason: j.Status.Err, Stderr: stderr}}
+	return &WorkerFailure{joberr.Failed{Reason: j.Status.Err, Stderr: stderr}}
 }
