@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/web/api"
 	"workmanager/web/upload"
 )
 
@@ -58,23 +59,28 @@ var (
 	replyBuffers = sync.Pool{New: func() any { return new([]byte) }}
 )
 
-// batchRun is one batch under way. Three stages overlap: parse fills the open
+// batchRequest parses and commits the lines of one request.
+type batchRequest struct {
+	s      *submitServer
+	ctx    context.Context //nolint:containedctx // scoped to one request
+	ack    jobs.Ack
+	key    string // of the whole batch, "" for none
+	owner  string // of its jobs
+	worker string // that gets the program jobs at once, for ttl unless that is 0
+	ttl    time.Duration
+	memory *allowance
+}
+
+// batchRun is a streamed batch. Three stages overlap: parse fills the open
 // group; submit, several of it, takes the group, commits it and puts its
 // replies, in turn, into the spool; send gives them to the client.
 type batchRun struct {
-	s          *submitServer
-	ctx        context.Context //nolint:containedctx // of this one request, whose life this is
+	batchRequest
 	stop       context.CancelFunc
 	rc         *http.ResponseController
 	body       *upload.Body
 	authorized func() bool // the caller still may
-	ack        jobs.Ack
-	key        string // of the whole batch, "" for none
-	owner      string // of its jobs
-	worker     string // that gets the program jobs at once, for ttl unless that is 0
-	ttl        time.Duration
 	spool      *spool
-	memory     *allowance
 	lineMemory *allowance // of a line that is longer than batchRead
 
 	mu      sync.Mutex // guards the rest
@@ -97,11 +103,16 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p := params{r: r}
-	b := &batchRun{s: s, authorized: func() bool { return s.gate.stillAuthorized(r) }, ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), rc: controller(w)}
-	b.worker, b.ttl = p.leaseTo()
+	req := batchRequest{s: s, ctx: r.Context(), ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), memory: s.transport.allowanceOf(w, r)}
+	req.worker, req.ttl = p.leaseTo()
+	wantsJobs := p.flag("jobs")
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
+	if wantsJobs {
+		return req.serveJobs(w, r)
+	}
+	b := &batchRun{batchRequest: req, authorized: func() bool { return s.gate.stillAuthorized(r) }, rc: controller(w)}
 	for _, kind := range []int{placeWait, placeBatch} {
 		release, err := s.gate.acquire(r.Context(), kind, 1)
 		if err != nil {
@@ -109,7 +120,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 		}
 		defer release()
 	}
-	b.memory, b.lineMemory = s.transport.allowanceOf(w, r), s.transport.newAllowance(r)
+	b.lineMemory = s.transport.newAllowance(r)
 	defer b.lineMemory.release()
 	var err error
 	if b.memory.stream, err = b.memory.acquire(r.Context(), poolStreams, batchBytes); err != nil {
@@ -123,6 +134,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	h := w.Header()
 	h["Content-Type"] = headerNDJSON
 	h["Cache-Control"] = headerNoStore
+	h[api.HeaderBatch] = headerBatchJobs
 	h["X-Accel-Buffering"] = headerNoBuffer
 
 	b.ctx, b.stop = context.WithCancel(r.Context())
@@ -338,12 +350,12 @@ func overBatch(most int64) error {
 	return upload.TooLarge("the batch has more than %d lines, which is the limit; send the rest in another", most)
 }
 
-func (b *batchRun) longLine() error {
+func (b *batchRequest) longLine() error {
 	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself, or, if the line holds many jobs, send one per line with curl --data-binary (-d removes line breaks)", b.s.limits.BatchLineBytes)
 }
 
 // parseLine adds a line to g. A blank line is counted but not answered.
-func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []byte) {
+func (b *batchRequest) parseLine(g *group, reader *lineReader, line int64, text []byte) {
 	text = bytes.TrimPrefix(text, []byte(upload.ByteOrderMark)) // of a file; several may be sent as one batch
 	if blanks(text, 0) == len(text) {
 		return
@@ -385,7 +397,7 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 }
 
 // receive stores the input of a program job.
-func (b *batchRun) receive(data []byte) (jobs.Upload, error) {
+func (b *batchRequest) receive(data []byte) (jobs.Upload, error) {
 	if b.s.tasks == nil {
 		return nil, errNoTasks
 	}
@@ -505,17 +517,8 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 		case failed != nil:
 			out = appendError(b.ctx, b.s.log, out, l.line, failed)
 		default:
-			o := &(*of)[0]
+			out = b.appendOutcome(out, l.line, &(*of)[0])
 			*of = (*of)[1:]
-			written, _ := errors.AsType[*jobs.Error](o.Err)
-			switch {
-			case o.Err == nil:
-				out = appendReply(out, l.line, o)
-			case written != nil && written.Written:
-				out = appendWritten(out, l.line, o)
-			default:
-				out = appendError(b.ctx, b.s.log, out, l.line, o.Err)
-			}
 		}
 	}
 	if err == nil { // after an error the queue may still hold the jobs
@@ -525,8 +528,19 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 	return out
 }
 
+// appendOutcome appends the reply to a line.
+func (b *batchRequest) appendOutcome(out []byte, line int64, o *jobs.Outcome) []byte {
+	if o.Err == nil {
+		return appendReply(out, line, o)
+	}
+	if e, ok := errors.AsType[*jobs.Error](o.Err); ok && e.Written {
+		return appendWritten(out, line, o)
+	}
+	return appendError(b.ctx, b.s.log, out, line, o.Err)
+}
+
 // outcomes calls submit, unless there are no jobs, and returns one outcome for each.
-func (b *batchRun) outcomes(n int, submit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+func (b *batchRequest) outcomes(n int, submit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
 	if n == 0 {
 		return nil, nil
 	}

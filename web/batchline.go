@@ -222,7 +222,7 @@ func appendWritten(b []byte, line int64, out *jobs.Outcome) []byte {
 func appendLine(b []byte, l api.BatchLine) []byte {
 	e, err := encode(l)
 	if err != nil {
-		panic("web: a problem cannot be encoded: " + err.Error())
+		panic("web: a batch line cannot be encoded: " + err.Error())
 	}
 	return append(b, e...)
 }

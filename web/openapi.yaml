@@ -303,6 +303,7 @@ paths:
         '200':
           description: A job with this key already exists.
           headers: &submitted
+            Workmanager-Batch: {$ref: '#/components/headers/Batch'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Location: {$ref: '#/components/headers/Location'}
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
@@ -403,6 +404,13 @@ paths:
       parameters:
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - name: jobs
+          in: query
+          description: >-
+            Add `job` to each accepted line, and accept or refuse each program job as if it were submitted
+            alone. Such a batch has at most 1,000 lines and 4 MiB. It is not streamed, and does not count
+            toward the limit on open batches.
+          schema: {type: boolean}
         - &leaseNow
           name: lease
           in: query
@@ -423,12 +431,17 @@ paths:
       responses:
         '200':
           description: One line per request line. The schema describes a single line.
+          headers:
+            Workmanager-Batch: {$ref: '#/components/headers/Batch'}
           content:
             application/x-ndjson:
               schema: {$ref: '#/components/schemas/BatchLine'}
               example: {line: 1, id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, state: queued, durability: local}
+        '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
         '415': {$ref: '#/components/responses/Unsupported'}
         '422': {$ref: '#/components/responses/Invalid'}
         '429': {$ref: '#/components/responses/Limited'}
@@ -2981,6 +2994,9 @@ components:
       description: How to authenticate.
       required: true
       schema: {type: string, const: Bearer realm="workmanager"}
+    Batch:
+      description: '`jobs` if `POST /v1/jobs/batch` has the parameter `jobs` at this node.'
+      schema: {type: string}
     Warning:
       description: The request succeeded, but a parameter or a part of the body was ignored. The text explains how to fix the request.
       schema: {type: string}
@@ -3519,6 +3535,7 @@ components:
         durability: {$ref: '#/components/schemas/Durability'}
         existed: {type: boolean, description: A job with this key already existed.}
         lease: {type: string, minLength: 1, description: 'The lease ticket, if a lease was requested.'}
+        job: {$ref: '#/components/schemas/Job'}
         error: {$ref: '#/components/schemas/Problem'}
     Result:
       type: object

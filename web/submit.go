@@ -79,6 +79,7 @@ func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, 
 	h["Cache-Control"] = headerNoStore
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	h.Set("Location", "/v1/jobs/"+out.Job.ID.String())
+	h[api.HeaderBatch] = headerBatchJobs
 	setDurability(h, out.Durability)
 	if out.Ticket != "" {
 		h.Set(api.HeaderLease, out.Ticket)

@@ -72,7 +72,7 @@ func parseDuration(v string) (time.Duration, bool) {
 // durationOf converts seconds to a Duration. Extreme values are clamped to outside the valid range, so
 // that range checks still fail but the conversion cannot overflow.
 func durationOf(secs float64) time.Duration {
-	return time.Duration(min(max(secs, -1), 2*jobs.MaxTimeout.Seconds()) * float64(time.Second))
+	return time.Duration(math.Round(min(max(secs, -1), 2*jobs.MaxTimeout.Seconds()) * float64(time.Second)))
 }
 
 func errDuration(name, v string) error {

@@ -47,7 +47,7 @@ var queryRules = map[string]queryRule{
 	"PUT /enqueue":              lenient(enqueueParams...),
 	"POST /pullCompleted":       lenient("top", "consume"),
 	"POST /v1/jobs":             lenient(slices.Concat(enqueueParams, leaseParams)...),
-	"POST /v1/jobs/batch":       lenient("ack", "lease", "worker"),
+	"POST /v1/jobs/batch":       lenient("ack", "jobs", "lease", "worker"),
 	"POST /v1/jobs/raw":         lenient("ack", "lease", "worker"),
 	"PUT /v1/run/{kind}":        lenient(slices.Concat(programParams, []string{"wait"})...),
 	"GET /v1/jobs":              lenient(slices.Concat(groupParams, []string{"name", "q", "since", "order", "sort", "state", "after"})...),

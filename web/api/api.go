@@ -15,6 +15,7 @@ const (
 	HeaderIdempotencyKey   = "Idempotency-Key"
 	HeaderTopLimit         = "Workmanager-Top-Limit" // set when a pull's top was cut to it
 	HeaderWarning          = "Workmanager-Warning"   // the request succeeded, but probably not as intended
+	HeaderBatch            = "Workmanager-Batch"     // "jobs" if POST /v1/jobs/batch has the parameter jobs
 	HeaderRequestID        = "Workmanager-Request-Id"
 
 	// Headers of responses that lease or wait for a job.
@@ -253,6 +254,7 @@ type BatchLine struct {
 	Existed    bool     `json:"existed,omitempty"` // the key named this job before
 	Lease      string   `json:"lease,omitempty"`   // the ticket, if the submitter requested a lease
 	Error      *Problem `json:"error,omitempty"`
+	Job        *Job     `json:"job,omitempty"` // of an accepted line, with jobs=true
 }
 
 // JobList is a page of jobs.

@@ -1,0 +1,154 @@
+package web
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// maxJobsBatchBytes bounds the body of a batch with jobs=true.
+const maxJobsBatchBytes = 4 << 20
+
+var headerBatchJobs = []string{"jobs"}
+
+// serveJobs serves POST /v1/jobs/batch?jobs=true, in which client libraries gather concurrent
+// submissions. Every process of an application sends such batches, so they take none of the few
+// places and large buffers of streamed batches: the body is read whole and committed as one group.
+func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
+	body, err := b.s.transport.readBody(w, r, maxJobsBatchBytes)
+	if err != nil {
+		return err
+	}
+	g, err := b.parseGroup(body)
+	if err != nil {
+		return err
+	}
+	defer g.release()
+	if b.s.gate.stopping() {
+		return errStopping()
+	}
+	if err := b.s.gate.recheck(r); err != nil {
+		return err
+	}
+	replies := b.commitJobs(g)
+	if err := b.s.transport.holdResponse(w, r, replies); err != nil {
+		return err
+	}
+	h := w.Header()
+	h["Content-Type"] = headerNDJSON
+	h["Cache-Control"] = headerNoStore
+	h[api.HeaderBatch] = headerBatchJobs
+	h.Set("Content-Length", strconv.Itoa(len(replies)))
+	b.s.transport.send(w, r, replies) // a disconnected client resends its jobs
+	return nil
+}
+
+// parseGroup parses a whole body. The caller must release the group.
+func (b *batchRequest) parseGroup(body []byte) (*group, error) {
+	limit := min(batchGroup, b.s.limits.BatchJobs)
+	newline := []byte("\n")
+	lines := bytes.SplitN(bytes.TrimSuffix(body, newline), newline, limit+1)
+	if len(lines) > limit {
+		return nil, overBatch(int64(limit))
+	}
+	if opensArray(lines[0]) {
+		return nil, errArrayBody
+	}
+	if err := b.memory.reserve(b.ctx, int64(decodedFactor*len(body)+2*lineItemBytes*len(lines))); err != nil {
+		return nil, err
+	}
+	g := &group{orders: make([]jobs.Order, 0, len(lines))}
+	reader := lineReader{max: b.s.limits.DataBytes, receive: b.receive}
+	for i, text := range lines {
+		b.parseLine(g, &reader, int64(i+1), text)
+	}
+	return g, nil
+}
+
+// commitJobs makes a group durable and returns its replies, with the accepted jobs.
+func (b *batchRequest) commitJobs(g *group) []byte {
+	hashed, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, g.jobs, b.ack) })
+	if err != nil {
+		hashed = refuseAll(len(g.jobs), err)
+	}
+	orders := g.orders
+	ordered := b.submitEach(orders)
+	b.reserveExisting(ordered, g.bytes)
+
+	var replies []byte
+	for _, l := range g.lines {
+		var order *jobs.Order
+		var o jobs.Outcome
+		switch {
+		case l.err != nil:
+			o.Err = l.err
+		case l.kind:
+			order, orders = &orders[0], orders[1:]
+			o, ordered = ordered[0], ordered[1:]
+		default:
+			o, hashed = hashed[0], hashed[1:]
+		}
+		replies = b.appendJob(replies, l.line, order, &o)
+	}
+	return replies
+}
+
+// submitEach returns the outcome that each order would have alone. Tasks.Submit refuses all orders if
+// the peer lacks the release or the room for one, so a refused list is bisected.
+func (b *batchRequest) submitEach(orders []jobs.Order) []jobs.Outcome {
+	outcomes, err := b.outcomes(len(orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(orders), b.ack) })
+	if err == nil {
+		return outcomes
+	}
+	code := jobs.CodeOf(err)
+	mayConcernOne := code == jobs.CodeUnavailable || code == jobs.CodeDiskFull
+	if len(orders) == 1 || !mayConcernOne || b.ctx.Err() != nil {
+		return refuseAll(len(orders), err)
+	}
+	half := len(orders) / 2
+	return append(b.submitEach(orders[:half]), b.submitEach(orders[half:])...)
+}
+
+func refuseAll(n int, err error) []jobs.Outcome {
+	return slices.Repeat([]jobs.Outcome{{Err: err}}, n)
+}
+
+// reserveExisting reserves memory, beyond the bytes in use, for the jobs that existed before: their
+// replies include their attempts. Without room it refuses those lines, which are safe to repeat.
+func (b *batchRequest) reserveExisting(outcomes []jobs.Outcome, inUse int64) {
+	var existing []*jobs.Outcome
+	for i := range outcomes {
+		if o := &outcomes[i]; o.Existed && o.Err == nil {
+			existing = append(existing, o)
+		}
+	}
+	if len(existing) == 0 {
+		return
+	}
+	err := b.memory.reserve(b.ctx, inUse+int64(len(existing))*jobItemBytes)
+	for _, o := range existing {
+		o.Err = err
+	}
+}
+
+// appendJob is like appendOutcome, but adds an accepted job. order is nil for a hash job.
+func (b *batchRequest) appendJob(out []byte, line int64, order *jobs.Order, o *jobs.Outcome) []byte {
+	if o.Err != nil {
+		return b.appendOutcome(out, line, o)
+	}
+	var job api.Job
+	if order != nil {
+		job = b.s.submittedTask(b.ctx, order, *o)
+	} else {
+		job = wire.JobOf(viewOf(o.Job, o.Durability))
+	}
+	return appendLine(out, api.BatchLine{
+		Line: line, ID: job.ID, State: job.State, Durability: o.Durability.String(),
+		Existed: o.Existed, Lease: o.Ticket, Job: &job,
+	})
+}
