@@ -205,3 +205,24 @@ var limitScenarios = []scenario{
 		}
 	}, []string{jobs.RuleStartsSurvive}},
 }
+
+func TestPrograms_listOfKindsObeysLimitsAtBothNodes(t *testing.T) {
+	runScenarios(t, []scenario{{name: "a waiting list gets a freed slot", run: func(p *virtualPair) {
+		one, _ := p.x.limitedKind(1, jobs.Rate{}, 5)
+		two, _ := p.y.limitedKind(2, jobs.Rate{}, 5)
+		q := jobs.LeaseQuery{Kinds: []string{one, two}, TTL: time.Hour, Max: 100, Wait: time.Second}
+		first, err := p.x.tasks.LeaseMany(p.ctx, q)
+		p.must(err)
+		p.require(len(first) == 3, "leased %d jobs, want 3", len(first))
+		p.settle()
+
+		var next []jobs.TaskLease
+		var polling sync.WaitGroup
+		polling.Go(func() { next, err = p.y.tasks.LeaseMany(p.ctx, q) })
+		synctest.Wait()
+		p.must(p.x.endLease(first[1]))
+		polling.Wait()
+		p.must(err)
+		p.require(len(next) == 1 && next[0].Job.Kind == two, "the peer leased %v, want one %s job", next, two)
+	}}})
+}

@@ -1016,11 +1016,16 @@ paths:
       responses: *submitResponses
   /v1/work/{kind}:
     parameters:
-      - $ref: '#/components/parameters/KindPath'
+      - name: kind
+        in: path
+        required: true
+        description: A kind, or up to 64 kinds separated by commas.
+        schema: {type: string, pattern: '^[A-Za-z0-9._+@-]{1,63}(,[A-Za-z0-9._+@-]{1,63})*$'}
+        example: mp3
     post:
       tags: [work]
       operationId: leaseWork
-      summary: Lease the next job of the given kind.
+      summary: Lease the next job of the given kinds.
       description: |
         For workers in any language. The response body is the input, and the headers identify the job
         and the lease:
@@ -1032,6 +1037,11 @@ paths:
         immediately. If the lease expires, another worker gets the job.
 
         With `jobs`, the response is 201 and lists up to that many jobs.
+
+        With several kinds, as in `/v1/work/mail,report?jobs=8`, higher priority goes first across the
+        kinds, and at equal priority they take turns. A job's kind is in its `action`. A list gets 422
+        if the token serves only some of its kinds, and from a node of an earlier release; then ask
+        for one kind at a time.
       parameters:
         - &batchJobs
           name: jobs

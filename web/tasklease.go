@@ -108,6 +108,40 @@ func (p *params) unconfined() string {
 	return v
 }
 
+// pathKinds reads the comma-separated kinds in the path.
+func (p *params) pathKinds() []string {
+	kinds := strings.SplitN(p.r.PathValue("kind"), ",", api.MaxLeaseKinds+1)
+	if len(kinds) > api.MaxLeaseKinds {
+		p.wrong.add(jobs.Invalid("path", "kind", "value_error.list.max_items", "lists more than %d kinds", api.MaxLeaseKinds))
+		return nil
+	}
+	for _, kind := range kinds {
+		if err := jobs.CheckKind("path", kind); err != nil {
+			p.wrong.add(err)
+			return nil
+		}
+	}
+	return kinds
+}
+
+// servesAll reports whether there are kinds and the caller's token serves them all. Serving only some is an
+// error, because a query has one owner.
+func (p *params) servesAll(kinds []string) bool {
+	var served, other string
+	for _, kind := range kinds {
+		if jobs.Serves(p.r.Context(), kind) {
+			served = kind
+		} else {
+			other = kind
+		}
+	}
+	if served != "" && other != "" {
+		p.wrong.add(jobs.Invalid("path", "kind", "value_error.const", "the token serves %s but not %s; lease them in separate requests", served, other))
+		return false
+	}
+	return served != ""
+}
+
 // leaseAny serves POST /v1/work, where the kind is optional. Such a worker executes programs
 // chosen by the submitter, so the route requires tokens: a client gets only its own jobs, and an
 // enrolled worker only jobs of registered programs.
@@ -124,27 +158,29 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		return errNoTasks
 	}
 	p := params{r: r}
-	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
-	// reach the client's programs. The exception is a kind that its token serves.
-	owner := jobs.OwnerOf(r.Context())
-	if owner != "" {
-		if jobs.Serves(r.Context(), r.PathValue("kind")) {
-			owner = ""
-		}
-		r = r.WithContext(jobs.WithView(r.Context(), owner))
-	}
-	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
+	q := jobs.LeaseQuery{Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
 	q.EnforceTimeout = p.enforceTimeout(q.Max)
 	if jobs.Enrolled(r.Context()) {
 		q.Unconfined = p.unconfined()
 	}
-	in := "path"
-	if r.Pattern == anyWork {
-		in = "query"
-		q.Kind, _ = p.get("kind")
+	var kinds []string
+	if r.Pattern != anyWork {
+		kinds = p.pathKinds()
+	} else if q.Kind, _ = p.get("kind"); q.Kind != "" {
+		p.wrong.add(jobs.CheckKind("query", q.Kind))
 	}
-	if in == "path" || q.Kind != "" {
-		p.wrong.add(jobs.CheckKind(in, q.Kind))
+	if len(kinds) == 1 {
+		q.Kind = kinds[0]
+	} else {
+		q.Kinds = kinds
+	}
+	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
+	// reach the client's programs. The exception is a kind that its token serves.
+	if owner := jobs.OwnerOf(r.Context()); owner != "" {
+		if !p.servesAll(kinds) {
+			q.Owner = owner
+		}
+		r = r.WithContext(jobs.WithView(r.Context(), q.Owner))
 	}
 	if err := p.wrong.err(); err != nil {
 		return err

@@ -38,7 +38,7 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 			s := newQuotaStore(t)
 			o := s.order("", "k", "")
 			s.want("", o)
-			j, err := s.NewSearch(1).Take(t.Context(), &jobs.LeaseQuery{Kind: "k"}, func(*ReadyJob) bool { return false })
+			j, err := s.NewSearch(1).Take(t.Context(), &jobs.LeaseQuery{Kind: "k"}, nil, func(*ReadyJob) bool { return false })
 			s.must(err)
 			c.change(s, o)
 

@@ -69,9 +69,13 @@ type ReadyJob struct {
 	version  uint64    // see taskVersions
 }
 
-// precedes reports whether j is leased before o: highest priority first, then oldest first.
-func (j *ReadyJob) precedes(o *ReadyJob) bool {
-	return j.priority > o.priority || j.priority == o.priority && j.n < o.n
+// precedes reports whether j is leased before o: highest priority first, then by turns, then oldest first.
+func (j *ReadyJob) precedes(o *ReadyJob, turns *Turns) bool {
+	return cmp.Or(
+		cmp.Compare(o.priority, j.priority),
+		cmp.Compare(turns.lastTurn(j), turns.lastTurn(o)),
+		cmp.Compare(j.n, o.n),
+	) < 0
 }
 
 func (s *TaskTable) readyClasses(ctx context.Context, sc readyScope) ([]jobs.Class, error) {
@@ -128,6 +132,8 @@ type Search struct {
 	classes map[readyScope][]jobs.Class
 	lists   map[readyClass]*readyList
 	taken   map[int64]bool // by row number
+
+	numClasses int // in all scopes; the first reads divide want among them
 }
 
 // readyList is the start of a class.
@@ -139,7 +145,7 @@ type readyList struct {
 
 // NewSearch returns a search that will probably be asked for want jobs.
 func (s *TaskTable) NewSearch(want int) *Search {
-	return &Search{s, want, map[readyScope][]jobs.Class{}, map[readyClass]*readyList{}, map[int64]bool{}}
+	return &Search{tasks: s, want: want, classes: map[readyScope][]jobs.Class{}, lists: map[readyClass]*readyList{}, taken: map[int64]bool{}}
 }
 
 // eachClass calls f for each class that matches q and fits the worker.
@@ -157,6 +163,7 @@ func (s *Search) eachClass(ctx context.Context, q *jobs.LeaseQuery, f func(ready
 				return err
 			}
 			s.classes[sc] = classes
+			s.numClasses += len(classes)
 		}
 		for _, class := range classes {
 			if !q.Has.Fits(class) {
@@ -171,12 +178,12 @@ func (s *Search) eachClass(ctx context.Context, q *jobs.LeaseQuery, f func(ready
 }
 
 // Take removes from the search the next job that matches q, fits the worker and is not skipped: highest
-// priority first, then oldest first. The job is nil if there is none. skip may be called for later jobs
-// too, and may block.
-func (s *Search) Take(ctx context.Context, q *jobs.LeaseQuery, skip func(*ReadyJob) bool) (next *ReadyJob, _ error) {
+// priority first, then by turns, then oldest first. The job is nil if there is none. skip may be called for
+// later jobs too, and may block.
+func (s *Search) Take(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, skip func(*ReadyJob) bool) (next *ReadyJob, _ error) {
 	err := s.eachClass(ctx, q, func(c readyClass) error {
 		j, err := s.first(ctx, c, q.Has.Memory, skip)
-		if j != nil && (next == nil || j.precedes(next)) {
+		if j != nil && (next == nil || j.precedes(next, turns)) {
 			next = j
 		}
 		return err
@@ -209,7 +216,7 @@ func (s *Search) first(ctx context.Context, c readyClass, memory int64, skip fun
 		if l.isAll || l.limit == maxReady {
 			return nil, nil
 		}
-		limit := min(max(4*l.limit, s.want/len(s.classes[c.readyScope])+1), maxReady)
+		limit := min(max(4*l.limit, s.want/s.numClasses+1), maxReady)
 		read, err := s.tasks.readyJobs(ctx, c, limit)
 		if err != nil {
 			return nil, err
@@ -288,7 +295,7 @@ func (w *leaseWriter) leaseReady(g *Grant) (*jobs.TaskLease, error) {
 // LeaseTask is Take and LeaseReady for a single job. The lease is nil if no job matches.
 func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
 	for search := s.tasks.NewSearch(1); ; {
-		j, err := search.Take(ctx, &q, func(j *ReadyJob) bool { return skip(j.ID, &j.Task) })
+		j, err := search.Take(ctx, &q, nil, func(j *ReadyJob) bool { return skip(j.ID, &j.Task) })
 		if j == nil {
 			return nil, err
 		}

@@ -38,7 +38,7 @@ type chooser struct {
 	queue *interest // of the workers; nil for a submitter
 
 	best      map[rankKey]rank
-	hasOthers map[string]bool // by worker
+	hasOthers map[workerKey]bool
 
 	hasReadSuspects bool
 }
@@ -76,7 +76,7 @@ func (c *chooser) declines(ctx context.Context, worker string, j *store.ReadyJob
 // the jobs of isForSubmitter, which the caller must check.
 func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.ReadyJob) bool {
 	t, task := c.tasks, &j.Task
-	if task.FailedAt(worker) && t.cfg.Store.LeaseTime().Sub(task.Tries[len(task.Tries)-1].End()).Abs() < activeWindow && c.hasOtherWorkers(worker) {
+	if task.FailedAt(worker) && t.cfg.Store.LeaseTime().Sub(task.Tries[len(task.Tries)-1].End()).Abs() < activeWindow && c.hasOtherWorkers(worker, j.Kind) {
 		return true
 	}
 	own := t.rankOf(worker, j)
@@ -99,15 +99,22 @@ func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.Read
 	return best < own
 }
 
-// hasOtherWorkers reports whether other workers ask for the same jobs.
-func (c *chooser) hasOtherWorkers(worker string) bool {
-	has, isKnown := c.hasOthers[worker]
-	if !isKnown && c.queue != nil {
-		has = c.tasks.hasOthers(workerKey{c.queue.kind, c.queue.owner, worker}, c.now)
+// hasOtherWorkers reports whether other workers ask for jobs of a kind in the same way.
+func (c *chooser) hasOtherWorkers(worker, kind string) bool {
+	if c.queue == nil {
+		return false
+	}
+	key := workerKey{c.queue.kind, c.queue.owner, worker}
+	if c.queue.isList() {
+		key.kind = kind
+	}
+	has, isKnown := c.hasOthers[key]
+	if !isKnown {
+		has = c.tasks.hasOthers(key, c.now)
 		if c.hasOthers == nil {
-			c.hasOthers = map[string]bool{}
+			c.hasOthers = map[workerKey]bool{}
 		}
-		c.hasOthers[worker] = has
+		c.hasOthers[key] = has
 	}
 	return has
 }

@@ -73,7 +73,7 @@ func (r *round) refuse(arrived []*waiter, err error) {
 // match chooses jobs for the idle waiters, if hasNews is set, and then for the arrived waiters. It stops
 // when the jobs run out, so waiters beyond the first few cost nothing.
 func (r *round) match(ctx context.Context, arrived []*waiter, hasNews bool) {
-	all := jobs.LeaseQuery{Kind: r.queue.kind, Owner: r.queue.owner}
+	all := jobs.LeaseQuery{Owner: r.queue.owner}
 	var err error
 	if r.limits, err = r.tasks.Limits(ctx); err == nil {
 		err = r.restrictKinds(ctx, &all)
@@ -109,9 +109,13 @@ func (r *round) match(ctx context.Context, arrived []*waiter, hasNews bool) {
 	}
 }
 
-// restrictKinds sets q.Kinds to the kinds that the worker may lease now.
+// restrictKinds makes q select the kinds of the queue that the worker may lease now.
 func (r *round) restrictKinds(ctx context.Context, q *jobs.LeaseQuery) (err error) {
-	if q.Kinds, err = r.tasks.kindsFor(ctx, q); err != nil {
+	q.Kind = r.queue.kind
+	if r.queue.isList() {
+		q.Kind = ""
+	}
+	if q.Kinds, err = r.tasks.kindsFor(ctx, r.queue.interest, q.Has); err != nil {
 		return err
 	}
 	return r.tasks.excludePaused(ctx, q)
@@ -130,6 +134,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 	if err := r.restrictKinds(ctx, &q); err != nil {
 		return err
 	}
+	turns := t.turns.of(r.queue, q.Has)
 	hasDeclined := false
 	declines := func(j *store.ReadyJob) bool {
 		declines := !r.choice.isForSubmitter(j) && r.choice.declines(ctx, q.Worker, j)
@@ -140,7 +145,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		if err := r.excludeFull(ctx, &q); err != nil { // only the first call can fail
 			return err
 		}
-		j, err := r.search.Take(ctx, &q, declines)
+		j, err := r.search.Take(ctx, &q, turns, declines)
 		switch {
 		case err != nil && n == 0:
 			return err
@@ -154,6 +159,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !r.choice.admit(q.Worker, j) || !r.reserve(j):
 			r.hasSkipped = true // by all waiters
 		default:
+			turns.Record(j)
 			r.grants = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL, EnforceTimeout: q.EnforceTimeout})
 			r.grantees = append(r.grantees, w)
 			w.isRetry, n = true, n+1 // unless commit gives the waiter a lease

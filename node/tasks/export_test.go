@@ -16,11 +16,11 @@ func (t *Tasks) IdleWaiters() (n int) {
 	return n
 }
 
-// Queues returns the number of queues of lease requests.
+// Queues returns the number of queues of lease requests, or the size of their index if that is larger.
 func (t *Tasks) Queues() int {
 	t.queues.mu.Lock()
 	defer t.queues.mu.Unlock()
-	return len(t.queues.of)
+	return max(len(t.queues.of), len(t.queues.byKind))
 }
 
 // TableSizes returns the number of entries in each table in memory.

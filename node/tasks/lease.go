@@ -3,6 +3,8 @@ package tasks
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -23,26 +25,28 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 }
 
 // LeaseMany leases up to q.Max program jobs that match q in one commit, waiting
-// up to q.Wait for the first. Each lease has the job's action.
+// up to q.Wait for the first. Each lease has the job's action. At equal priority, q.Kinds take turns.
 func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
 	q.Owner, q.TTL, q.Max = jobs.ViewOf(ctx), clampTTL(q.TTL), min(max(q.Max, 1), maxGrants)
-	if q.Kind != "" || q.Owner == "" && !jobs.Enrolled(ctx) {
-		if err := jobs.CheckKind("path", q.Kind); err != nil {
-			return nil, err
-		}
+	in, err := interestOf(ctx, &q)
+	if err != nil {
+		return nil, err
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	isOffer, err := t.mayLeaseKind(ctx, &q)
-	if err != nil {
-		return nil, err
+	for _, part := range in.split() {
+		isOffer, err := t.mayLeaseKind(ctx, part.kind, q.Has)
+		if err != nil {
+			return nil, err
+		}
+		if isOffer {
+			kind := strings.Clone(part.kind) // the offer must not retain the whole list
+			t.beginRequest(workerKey{kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined, callerOf(ctx)})
+			defer t.endRequest(q.Worker)
+		}
 	}
-	if isOffer {
-		t.beginRequest(workerKey{q.Kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined, callerOf(ctx)})
-		defer t.endRequest(q.Worker)
-	}
-	queue := t.queues.acquire(interest{q.Kind, q.Owner, jobs.Enrolled(ctx)})
+	queue := t.queues.acquire(in)
 	defer t.queues.release(queue)
 	w := &waiter{query: q, done: make(chan struct{}), isExpired: q.Wait <= 0}
 	queue.add(w)
@@ -52,6 +56,26 @@ func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLe
 		return w.leases, nil
 	}
 	return nil, cmp.Or(w.err, ctx.Err())
+}
+
+// interestOf checks the kinds of a query, and returns its interest.
+func interestOf(ctx context.Context, q *jobs.LeaseQuery) (interest, error) {
+	in := interest{owner: q.Owner, isEnrolled: jobs.Enrolled(ctx)}
+	kinds := slices.Compact(slices.Sorted(slices.Values(q.Kinds)))
+	if len(kinds) == 0 {
+		mayOmitKind := in.owner != "" || in.isEnrolled
+		if q.Kind == "" && mayOmitKind {
+			return in, nil
+		}
+		kinds = []string{q.Kind}
+	}
+	for _, kind := range kinds {
+		if err := jobs.CheckKind("path", kind); err != nil {
+			return interest{}, err
+		}
+	}
+	in.kind = strings.Join(kinds, ",")
+	return in, nil
 }
 
 // await returns when w is done, and meanwhile runs the rounds that fall to w.

@@ -152,34 +152,49 @@ func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
 	return json.Marshal(a) // not Encode: the combined action may exceed jobs.MaxActionBytes
 }
 
-// kindsFor returns the kinds a worker may lease now, or nil if the query needs no restriction. An
-// enrolled worker gets registered kinds only. A client's worker that asks for any kind gets
+// kindsFor returns a new slice of the kinds a worker may lease now, or nil if the interest needs no
+// restriction. An enrolled worker gets registered kinds only. A client's worker that asks for any kind gets
 // unregistered kinds only.
-func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, error) {
-	enrolled := jobs.Enrolled(ctx)
+func (t *Tasks) kindsFor(ctx context.Context, in interest, has jobs.Needs) ([]string, error) {
 	all, err := t.Programs(ctx)
-	if err != nil || !enrolled && (q.Kind != "" || len(all) == 0) {
+	if err != nil {
 		return nil, err
 	}
-	kinds := []string{}
-	for _, kind := range t.cfg.Store.OpenKinds(q.Kind) {
-		p := all.Find(kind)
-		if p == nil && !enrolled || p != nil && enrolled && canRun(q.Has, p.Needs) {
-			kinds = append(kinds, kind)
+	var isExcluded func(kind string) bool
+	switch {
+	case in.isEnrolled:
+		isExcluded = func(kind string) bool {
+			p := all.Find(kind)
+			return p == nil || !canRun(has, p.Needs)
 		}
+	case in.kind == "" && len(all) > 0:
+		isExcluded = func(kind string) bool { return all.Find(kind) != nil }
+	case in.isList():
+		return t.openKinds(in), nil
+	default:
+		return nil, nil
 	}
-	return kinds, nil
+	return slices.DeleteFunc(t.openKinds(in), isExcluded), nil
 }
 
-// mayLeaseKind reports whether the caller can get jobs of the kind that it asks for. An enrolled worker
+// openKinds returns the kinds that match an interest and have open jobs. The result is not nil.
+func (t *Tasks) openKinds(in interest) []string {
+	kinds := []string{}
+	for _, part := range in.split() {
+		kinds = append(kinds, t.cfg.Store.OpenKinds(part.kind)...)
+	}
+	return kinds
+}
+
+// mayLeaseKind reports whether the caller can get jobs of a kind that it asks for. An enrolled worker
 // gets none unless the kind is a registered program that the worker can run.
-func (t *Tasks) mayLeaseKind(ctx context.Context, q *jobs.LeaseQuery) (bool, error) {
-	if q.Kind == "" || !jobs.Enrolled(ctx) {
+func (t *Tasks) mayLeaseKind(ctx context.Context, kind string, has jobs.Needs) (bool, error) {
+	if kind == "" || !jobs.Enrolled(ctx) {
 		return true, nil
 	}
 	all, err := t.Programs(ctx)
-	p := all.Find(q.Kind)
-	return p != nil && canRun(q.Has, p.Needs), err
+	p := all.Find(kind)
+	return p != nil && canRun(has, p.Needs), err
 }
 
 // canRun reports whether a worker with the given resources meets the needs of a job.

@@ -61,6 +61,7 @@ type Tasks struct {
 	outage     time.Duration // time without renewals that the deadlines do not yet allow for
 
 	queues   waitQueues
+	turns    turnTable
 	limiters limiters
 	suspects suspectTable
 
@@ -88,9 +89,11 @@ func New(cfg Config) *Tasks {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, startedAt: cfg.Now(), stopping: make(chan struct{}), queues: waitQueues{of: map[interest]*waitQueue{}},
+	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, startedAt: cfg.Now(), stopping: make(chan struct{}),
 		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, waiting: map[string]int{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: new(holderTable), newHeartbeat: make(chan struct{}, 1)}
+	t.queues = waitQueues{of: map[interest]*waitQueue{}, byKind: map[interest]map[*waitQueue]bool{}}
+	t.turns = turnTable{lists: map[turnList]*store.Turns{}}
 	t.suspects = suspectTable{chosen: suspectsByWorker{}, waits: map[jobs.Claim]suspectWait{}}
 	t.freezes.last, t.mustResume = cfg.Now(), true
 	// A private node restarts only when the next command needs it, so no worker has tried to renew a lease meanwhile.

@@ -16,8 +16,20 @@ import (
 // interest selects the jobs for a lease request. An empty kind matches all jobs of the owner, or, for an
 // enrolled worker, all jobs of registered programs.
 type interest struct {
-	kind, owner string
-	isEnrolled  bool
+	kind       string // or several, sorted and separated by commas
+	owner      string
+	isEnrolled bool
+}
+
+func (in interest) isList() bool { return strings.Contains(in.kind, ",") }
+
+// split returns an interest for each kind of in.
+func (in interest) split() []interest {
+	var parts []interest
+	for kind := range strings.SplitSeq(in.kind, ",") {
+		parts = append(parts, interest{kind, in.owner, in.isEnrolled})
+	}
+	return parts
 }
 
 // waiter is a lease request.
@@ -44,8 +56,9 @@ func (w *waiter) unlink() {
 
 // waitQueues holds a queue for each interest that has requests. It is safe for concurrent use.
 type waitQueues struct {
-	mu sync.Mutex // guards of and waitQueue.users
-	of map[interest]*waitQueue
+	mu     sync.Mutex // guards the rest, and waitQueue.users
+	of     map[interest]*waitQueue
+	byKind map[interest]map[*waitQueue]bool // by each result of interest.split
 }
 
 // acquire returns the queue of an interest. The caller must call release.
@@ -56,6 +69,12 @@ func (qs *waitQueues) acquire(in interest) *waitQueue {
 	if q == nil {
 		q = &waitQueue{interest: in, turn: make(chan struct{}, 1)}
 		qs.of[in] = q
+		for _, part := range in.split() {
+			if qs.byKind[part] == nil {
+				qs.byKind[part] = map[*waitQueue]bool{}
+			}
+			qs.byKind[part][q] = true
+		}
 	}
 	q.users++
 	return q
@@ -64,8 +83,16 @@ func (qs *waitQueues) acquire(in interest) *waitQueue {
 func (qs *waitQueues) release(q *waitQueue) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if q.users--; q.users == 0 {
-		delete(qs.of, q.interest)
+	q.users--
+	if q.users > 0 {
+		return
+	}
+	delete(qs.of, q.interest)
+	for _, part := range q.split() {
+		delete(qs.byKind[part], q)
+		if len(qs.byKind[part]) == 0 {
+			delete(qs.byKind, part)
+		}
 	}
 }
 
@@ -82,7 +109,7 @@ func (qs *waitQueues) notify(kind, owner string) {
 	}
 	for _, in := range [...]interest{{kind: kind, owner: owner}, {kind: kind}, {owner: owner}, {}} {
 		for _, in.isEnrolled = range [...]bool{false, true} {
-			if q := qs.of[in]; q != nil {
+			for q := range qs.byKind[in] {
 				q.notify()
 			}
 		}
@@ -94,9 +121,11 @@ func (qs *waitQueues) notifyVersions(kind string) {
 	name, _, _ := strings.Cut(kind, "@")
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	for in, q := range qs.of {
+	for in, queues := range qs.byKind {
 		if wanted, _, _ := strings.Cut(in.kind, "@"); wanted == "" || wanted == name {
-			q.notify()
+			for q := range queues {
+				q.notify()
+			}
 		}
 	}
 }

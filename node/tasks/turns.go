@@ -1,0 +1,46 @@
+package tasks
+
+import (
+	"sync"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// maxTurnLists bounds a turnTable. A list that is evicted starts again with its oldest job.
+const maxTurnLists = 1024
+
+// turnTable remembers whose turn it is in each list of kinds. A waitQueue cannot, because it ends with its
+// last request. A turnTable is safe for concurrent use.
+type turnTable struct {
+	mu    sync.Mutex // guards lists
+	lists map[turnList]*store.Turns
+}
+
+// turnList includes the resources, so that small workers do not use up the turns of a kind's large jobs.
+type turnList struct {
+	interest
+	has jobs.Needs
+}
+
+// of returns the turns of a queue's workers with the given resources, or nil unless the queue is for a list.
+// Only the running round of the queue may use them.
+func (t *turnTable) of(q *waitQueue, has jobs.Needs) *store.Turns {
+	if !q.isList() {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	key := turnList{q.interest, has}
+	if turns := t.lists[key]; turns != nil {
+		return turns
+	}
+	if len(t.lists) == maxTurnLists {
+		for arbitrary := range t.lists {
+			delete(t.lists, arbitrary)
+			break
+		}
+	}
+	t.lists[key] = new(store.Turns)
+	return t.lists[key]
+}
