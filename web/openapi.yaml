@@ -3722,7 +3722,7 @@ components:
       description: The jobs of one `workmanager run` command.
       required: [run, name, kinds, totals, output_bytes, started_at]
       properties:
-        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual.}
+        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
         run: {type: string, description: 'The full identifier, for use in filters.'}
         name: {type: string, description: The identifier without its `~` suffix.}
         template: {type: array, items: {type: string}, description: 'The command with its placeholders. A shared node infers it from two jobs, and writes `…` for other differences.'}
@@ -3852,7 +3852,7 @@ components:
       description: The jobs visible to the caller, for one kind.
       required: [kind, totals, workers, run_seconds]
       properties:
-        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual.}
+        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
         delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
         unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
         limit: {$ref: '#/components/schemas/KindLimit'}
@@ -4121,7 +4121,7 @@ components:
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
         delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
         unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
-        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than `run_seconds`.}
+        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than `run_seconds` without reporting progress.}
         worker_names: {type: array, items: {type: string}, description: The names of the workers; some may be omitted.}
         limit: {$ref: '#/components/schemas/KindLimit'}
         at_limit: {type: boolean, description: 'The due jobs wait for `limit`, so more workers would not help.'}

@@ -116,10 +116,26 @@ func (s *TaskTable) EachLease(ctx context.Context, f func(kind, owner string, t 
 type RunningAttempt struct {
 	Kind, Owner, Run, Worker string
 	Since                    time.Time
+	Done                     float64 // reported progress, 0 to 1
+}
+
+// IsOverdue reports whether the attempt has run far longer than the mean duration without reporting progress.
+func (a RunningAttempt) IsOverdue(now time.Time, meanSeconds float64) bool {
+	return a.Done == 0 && jobs.IsOverdue(now.Sub(a.Since), meanSeconds)
+}
+
+// ProjectedSeconds extrapolates the remaining time from the reported progress. It returns 0 without
+// progress, and while the mean duration still predicts the attempt's end.
+func (a RunningAttempt) ProjectedSeconds(now time.Time, meanSeconds float64) float64 {
+	age := now.Sub(a.Since)
+	if a.Done == 0 || !jobs.IsOverdue(age, meanSeconds) {
+		return 0
+	}
+	return min(age.Seconds()*(1-a.Done)/a.Done, jobs.MaxTimeout.Seconds())
 }
 
 const runningAttemptsSQL = `
-SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', '')
+SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', ''), coalesce(t.info ->> 'done', 0)
 FROM tasks AS t INDEXED BY tasks_due CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
 WHERE t.phase = 1 AND t.due IS NOT NULL`
 
@@ -131,7 +147,7 @@ func (s *Browser) RunningAttempts(ctx context.Context) ([]RunningAttempt, error)
 		var a RunningAttempt
 		var id []byte
 		var leasedAt string
-		if err := r.Scan(&id, &a.Kind, &a.Owner, &a.Run, &a.Worker, &leasedAt); err != nil {
+		if err := r.Scan(&id, &a.Kind, &a.Owner, &a.Run, &a.Worker, &leasedAt, &a.Done); err != nil {
 			return err
 		}
 		t := jobs.Task{Tags: jobs.Tags{Run: a.Run}, Worker: a.Worker}

@@ -78,6 +78,8 @@ func (b *Browser) countReady(ctx context.Context, kind, owner string) (total int
 type overdue struct {
 	count   int64
 	longest time.Duration
+
+	projected float64 // the seconds left of those that report progress, which are not counted
 }
 
 // findOverdue returns the overdue attempts with f's owner, run and kind, given the mean duration.
@@ -89,9 +91,10 @@ func (b *Browser) findOverdue(running []store.RunningAttempt, f jobs.Filter, mea
 		if !isInRun || !matches(f.Owner, a.Owner) || !matches(f.Kind, a.Kind) {
 			continue
 		}
-		if age := now.Sub(a.Since); jobs.IsOverdue(age, meanSeconds) {
+		o.projected = max(o.projected, a.ProjectedSeconds(now, meanSeconds))
+		if a.IsOverdue(now, meanSeconds) {
 			o.count++
-			o.longest = max(o.longest, age)
+			o.longest = max(o.longest, now.Sub(a.Since))
 		}
 	}
 	return o
@@ -100,11 +103,11 @@ func (b *Browser) findOverdue(running []store.RunningAttempt, f jobs.Filter, mea
 // correct adjusts an estimate in seconds, 0 if unknown. An overdue attempt is expected to take as long
 // again. Once no job is queued only that guess would remain, so there is no estimate.
 func (o overdue) correct(left float64, queued int64) float64 {
-	if o.count == 0 || left == 0 {
-		return left
-	}
-	if queued == 0 {
+	if left == 0 {
 		return 0
 	}
-	return max(left, o.longest.Seconds())
+	if o.count > 0 && queued == 0 {
+		return 0
+	}
+	return max(left, o.longest.Seconds(), o.projected)
 }

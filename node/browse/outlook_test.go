@@ -49,3 +49,17 @@ func TestRuns_hungJobIsOverdue(t *testing.T) {
 		f.now = f.now.Add(time.Minute)
 	}
 }
+
+func TestRuns_jobWithProgressIsNotOverdue(t *testing.T) {
+	f := newFixture(t)
+	f.submit(2, 0)
+	f.work("w", "")
+	l := must(f.Tasks.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
+	must(f.Tasks.Renew(f.alice, l.Ticket, time.Hour, 0.25))
+	must(f.Tasks.RenewBatch(f.alice, []string{l.Ticket}, time.Hour)) // keeps the progress
+	f.now = f.now.Add(time.Minute)
+	r, k := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
+	if r.Overdue != 0 || r.LeftSeconds != 180 || k.Overdue != 0 || k.LeftSeconds != 180 {
+		t.Errorf("run %+v, kind %+v; want none overdue, and 3 minutes left", r, k)
+	}
+}

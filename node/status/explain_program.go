@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -77,7 +78,8 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if t.Done > 0 {
 			addReason(e, "The worker reports %.0f %% done.", 100*t.Done)
 		}
-		if jobs.IsOverdue(now.Sub(t.Since), kind.RunSeconds) {
+		attempt := store.RunningAttempt{Since: t.Since, Done: t.Done}
+		if attempt.IsOverdue(now, kind.RunSeconds) {
 			addReason(e, "The job is overdue: each %s job usually takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))
 		} else if kind.RunSeconds > 0 {
 			addReason(e, "Each %s job takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))

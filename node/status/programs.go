@@ -27,7 +27,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	if len(counts) == 0 {
 		return nil
 	}
-	overdue, err := r.countOverdue(ctx, counts)
+	late, err := r.findLate(ctx, counts)
 	if err != nil {
 		return err
 	}
@@ -36,9 +36,12 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 		k := api.KindStatus{
 			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
 			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing,
-			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: overdue[c.Kind], Limit: wire.LimitStatusOf(c.Limit),
+			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: late[c.Kind].overdue, Limit: wire.LimitStatusOf(c.Limit),
 		}
 		k.LeftSecs = secondsLeft(&k)
+		if k.LeftSecs > 0 {
+			k.LeftSecs = max(k.LeftSecs, late[c.Kind].projected)
+		}
 		if c.Limit != nil {
 			limited[c.Limit.Kind].apply(&k)
 		}
@@ -49,8 +52,14 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	return nil
 }
 
-// countOverdue returns the number of overdue attempts of each kind.
-func (r *Reader) countOverdue(ctx context.Context, counts []jobs.KindCount) (map[string]int64, error) {
+// lateAttempts describes the attempts that have run far longer than usual.
+type lateAttempts struct {
+	overdue   int64   // how many report no progress
+	projected float64 // the seconds left of the others
+}
+
+// findLate returns the late attempts of each kind.
+func (r *Reader) findLate(ctx context.Context, counts []jobs.KindCount) (map[string]lateAttempts, error) {
 	mean := map[string]float64{}
 	for _, c := range counts {
 		if c.Leased > 0 && c.Seconds > 0 {
@@ -61,13 +70,16 @@ func (r *Reader) countOverdue(ctx context.Context, counts []jobs.KindCount) (map
 		return nil, nil
 	}
 	running, err := r.store.RunningAttempts(ctx)
-	overdue, now := map[string]int64{}, r.cfg.Now()
+	late, now := map[string]lateAttempts{}, r.cfg.Now()
 	for _, a := range running {
-		if jobs.IsOverdue(now.Sub(a.Since), mean[a.Kind]) {
-			overdue[a.Kind]++
+		l := late[a.Kind]
+		if a.IsOverdue(now, mean[a.Kind]) {
+			l.overdue++
 		}
+		l.projected = max(l.projected, a.ProjectedSeconds(now, mean[a.Kind]))
+		late[a.Kind] = l
 	}
-	return overdue, err
+	return late, err
 }
 
 // secondsLeft estimates when the due jobs of a kind will have finished without a limit, or returns 0.
