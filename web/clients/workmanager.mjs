@@ -19,9 +19,10 @@ import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { hostname } from "node:os";
+import { performance } from "node:perf_hooks";
 import process from "node:process";
 import { setImmediate as nextTurn, setTimeout as timer } from "node:timers/promises";
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a long poll, counts as frozen
 const POLL = 5; // the long poll for a job's end or the feed
@@ -30,15 +31,29 @@ const MAX_RENEWAL_INTERVAL = 3; // bounds how late a handler learns that its job
 const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs are released
 const FINAL_REPORT_TIMEOUT = 15;
 const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
+const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
+const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
+const ROTATION_TIME = 60; // how long a worker leases one kind at a time after a node rejected its list
+const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took this long
+const AHEAD_TIME = 0.05; // how much work is leased beyond the free slots, and the limit of a short job
+const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
 
+const MAX_KINDS = 64;
 const MAX_LEASES = 256; // per request
+const MAX_AHEAD = 2 * MAX_LEASES;
 const MAX_RENEWALS = 1000;
 const MAX_OUTPUT_WAIT = 600; // how long an output is sent again to nodes that have no room
 const RESEND_DELAY = 2;
-const MAX_REPORTS = 128;
+const MAX_BATCH_LINES = 256;
+const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
+const BATCHES_IN_FLIGHT = 2;
+const MAX_GATHERED_INPUT = 16 << 10;
+const MAX_GATHERED_OPTIONS = 2 << 10;
+const MAX_CAUSES = 20; // errors in one stack trace
 const MAX_INLINE_OUTPUT = 64 << 10;
 const LARGE_BODY = 1 << 20;
 
+const NDJSON = { "Content-Type": "application/x-ndjson" };
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
 const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
 
@@ -68,6 +83,7 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * One execution of a job, as its handler sees it.
  * @typedef {object} Attempt
  * @property {string} id The job's ID, the same in every attempt. Use it to make side effects idempotent.
+ * @property {string} kind
  * @property {string} name
  * @property {number} attempt The number of this attempt, from 1. Snoozes count.
  * @property {string[]} args
@@ -76,7 +92,12 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {() => string} text Returns the input as UTF-8 text.
  * @property {() => any} json Returns the input as a JSON value.
  * @property {AbortSignal} signal Aborted when the handler should return. Its result is then discarded.
+ * @property {(fraction: number) => void} progress Reports how much is done, from 0 to 1. It never blocks.
  */
+
+/** @typedef {(job: Attempt) => unknown} Handler */
+
+/** @typedef {Record<string, Handler>} Handlers A handler for each kind. */
 
 /**
  * @typedef {object} SubmitOptions
@@ -100,6 +121,7 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {number} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
  * @property {string} [name] The worker's name; by default the host name and the process ID.
  * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
+ * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
  */
 
 /** A request failed. status and code are the API's, or 0 and "" if no node responded. */
@@ -150,9 +172,25 @@ export class Retry extends Error {
 /** Throw it in a handler to fail the job without further attempts. */
 export class Permanent extends Error {}
 
+// A process may load this module several times: as ESM, as CommonJS, or in a test's realm. A mark from
+// the global symbol registry lets instanceof recognise the errors of every copy.
+for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFailed, Snooze, Retry, Permanent })) {
+  const mark = Symbol.for(`workmanager.${name}`);
+  Object.defineProperty(type.prototype, mark, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    /** @param {unknown} value */
+    value(value) {
+      const isSubclass = this !== type;
+      return isSubclass ? Function.prototype[Symbol.hasInstance].call(this, value) : mark in Object(value);
+    },
+  });
+}
+
 /** A connection to a node or a pair. */
 export class Client {
   #transport;
+  /** @type {Map<string | undefined, Submitter>} By the option ack. */
+  #submitters = new Map();
 
   /**
    * nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in client.env.
@@ -171,30 +209,22 @@ export class Client {
   }
 
   /**
-   * Submits a job whose input is data: bytes, text, or any other value as JSON.
+   * Submits a job whose input is data: bytes, text, or any other value as JSON. Concurrent calls share requests.
    * @param {string} kind
    * @param {unknown} [data]
    * @param {SubmitOptions} [options]
    * @returns {Promise<Job>}
    */
   async submit(kind, data, options = {}) {
-    const { key, name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, ack, ...unknown } = options;
-    rejectUnknown(unknown);
-    const query = {
-      name,
-      label,
-      arg: args,
-      priority,
-      retries,
-      timeout: duration(timeout),
-      delay: duration(delay),
-      run_at: runAt instanceof Date ? runAt.toISOString() : runAt,
-      max_backoff: duration(maxBackoff),
-      ack,
-    };
-    const { body, type } = await encode(data);
-    const headers = { "Content-Type": type, "Idempotency-Key": key || randomUUID() };
-    return this.#transport.json("POST", `/v1/kinds/${segment(kind)}/jobs`, { query, body, headers });
+    const query = submitQuery(options);
+    const key = options.key || randomUUID();
+    const input = await encode(data);
+    let submitter = this.#submitters.get(query.ack);
+    if (!submitter) {
+      submitter = new Submitter(this.#transport);
+      this.#submitters.set(query.ack, submitter);
+    }
+    return submitter.submit({ kind, key, query, input, start: now() });
   }
 
   /**
@@ -222,11 +252,8 @@ export class Client {
       /** @type {Job} */
       const current = await this.#transport.json("GET", jobPath(job), { wait: Math.min(left, POLL), retryFor, signal });
       if (current.state !== "queued" && current.state !== "leased") return current;
-      if (now() >= deadline) {
-        const error = new Error(`job ${current.id} is still ${current.state} after ${timeout} s`);
-        throw Object.assign(error, { name: "TimeoutError" });
-      }
-      if (now() >= warnAt && current.state === "queued" && !current.delayed) {
+      if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
+      if (now() >= warnAt && isDue(current)) {
         this.#transport.warn(`no worker has taken the job yet; see: workmanager job explain ${current.id}`);
         warnAt = Infinity;
       }
@@ -290,21 +317,469 @@ export class Client {
    * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
    * second signal; then they are cancelled and their jobs released.
    *
-   * The worker outlasts any outage, but throws if the nodes reject it.
+   * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
+   * have outlived their timeouts by 60 s.
+   * @overload
    * @param {string} kind
-   * @param {(job: Attempt) => unknown} handler
+   * @param {Handler} handler
    * @param {WorkOptions} [options]
    * @returns {Promise<void>}
    */
-  async work(kind, handler, { concurrency = 1, shutdownTimeout = 25, lease = 30, name, signal, ...unknown } = {}) {
-    rejectUnknown(unknown);
-    if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${inspect(handler)}`);
-    if (!Number.isInteger(concurrency) || concurrency < 1) {
-      throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
-    }
-    name ||= `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-    await new Worker(this.#transport, { kind, handler, concurrency, lease, name }).run(signal, shutdownTimeout);
+  /**
+   * Runs one worker for several kinds, which share its slots. Higher priority goes first, and at equal
+   * priority the kinds take turns.
+   * @overload
+   * @param {Handlers} handlers
+   * @param {WorkOptions} [options]
+   * @returns {Promise<void>}
+   */
+  /** @param {any[]} args */
+  async work(...args) {
+    await new Worker(this.#transport, workerConfig(args)).run();
   }
+}
+
+/**
+ * @typedef {object} FakeJob
+ * @property {Job} job
+ * @property {ReturnType<typeof submitQuery>} query
+ * @property {Buffer} input
+ * @property {Buffer} output
+ * @property {number} retriesLeft
+ * @property {AbortController} [controller] Cancels the latest attempt.
+ * @property {Promise<void>} [running] The end of the latest attempt.
+ */
+
+/** A Client for tests, which needs no node. It runs jobs when asked to, and ignores delays and timeouts. */
+export class FakeClient extends Client {
+  /**
+   * The submissions that created a job, in order.
+   * @type {{kind: string, data: any, options: SubmitOptions}[]}
+   */
+  submitted = [];
+  #handlers;
+  /** @type {Map<string, FakeJob>} */
+  #byID = new Map();
+  /** @type {Map<string, FakeJob>} */
+  #byKey = new Map();
+  /** @type {Job[]} */
+  #feed = [];
+
+  /** @param {Handlers} [handlers] */
+  constructor(handlers = {}) {
+    super({ nodes: "localhost", token: "" }); // never contacted
+    this.#handlers = handlerMap(handlers);
+  }
+
+  /**
+   * @param {string} kind
+   * @param {unknown} [data]
+   * @param {SubmitOptions} [options]
+   * @returns {Promise<Job>}
+   */
+  async submit(kind, data, options = {}) {
+    const query = submitQuery(options);
+    checkKind(kind);
+    const priority = checkRange("priority", query.priority ?? 0, 9);
+    const retriesLeft = checkRange("retries", query.retries ?? 2, 100);
+    const key = String(options.key || randomUUID());
+    if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
+    const input = Buffer.from((await encode(data)).body);
+    const old = this.#byKey.get(key);
+    if (old) {
+      const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);
+      if (old.job.kind === kind && old.input.equals(input) && hasSameArgs) return { ...old.job };
+      throw new WorkmanagerError(`job ${old.job.id} has the same key, but other data`, 409, "conflict");
+    }
+    const created_at = new Date().toISOString();
+    /** @type {Job} */
+    const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local" };
+    if (query.name) job.name = query.name;
+    if (query.label) job.labels = [query.label];
+    const entry = { job, query, input, output: Buffer.alloc(0), retriesLeft };
+    this.#byID.set(job.id, entry);
+    this.#byKey.set(key, entry);
+    this.submitted.push({ kind, data, options: { ...options } });
+    return { ...job };
+  }
+
+  /**
+   * Runs the queued jobs that have a handler, and those that they submit, by priority. A snoozed job
+   * waits for the next drain.
+   * @param {Handlers} [handlers] By default those of the constructor and of work.
+   * @returns {Promise<void>}
+   */
+  async drain(handlers) {
+    const byKind = handlers ? handlerMap(handlers) : this.#handlers;
+    for (const { job } of this.#byID.values()) delete job.delayed;
+    for (;;) {
+      let next;
+      for (const entry of this.#byID.values()) {
+        const handler = byKind.get(entry.job.kind);
+        if (!handler || !isDue(entry.job)) continue;
+        if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
+      }
+      if (!next) return;
+      next.entry.running = this.#attempt(next.entry, next.handler);
+      await next.entry.running;
+    }
+  }
+
+  /**
+   * Adds the handlers, drains the queue and returns.
+   * @type {Client["work"]}
+   */
+  work = async (/** @type {any[]} */ ...args) => {
+    for (const [kind, handler] of workerConfig(args).handlers) this.#handlers.set(kind, handler);
+    await this.drain();
+  };
+
+  /** @param {Job | string} job */
+  async get(job) {
+    return { ...this.#find(job).job };
+  }
+
+  /**
+   * Runs the job if it has a handler, and returns it. If it does not end, wait throws a TimeoutError at once.
+   * @type {Client["wait"]}
+   */
+  async wait(job, options = {}) {
+    options.signal?.throwIfAborted();
+    const entry = this.#find(job);
+    const handler = this.#handlers.get(entry.job.kind);
+    for (;;) {
+      if (handler && isDue(entry.job)) entry.running = this.#attempt(entry, handler);
+      if (entry.job.state !== "leased") break;
+      await entry.running;
+    }
+    if (entry.job.state === "queued") throw timeoutError(`job ${entry.job.id} is still queued; call drain() first`);
+    return { ...entry.job };
+  }
+
+  /** @type {Client["output"]} */
+  async output(job, options) {
+    const ended = await this.wait(job, options);
+    if (ended.state !== "completed") throw new JobFailed(ended);
+    return Buffer.from(this.#find(job).output);
+  }
+
+  /** @param {Job | string} job */
+  async cancel(job) {
+    const entry = this.#find(job);
+    if (!entry.job.finished_at) {
+      this.#end(entry.job, { state: "cancelled" });
+      entry.controller?.abort(new Error("the job was cancelled"));
+    }
+    return { ...entry.job };
+  }
+
+  /**
+   * Yields the jobs that have ended, and never waits for more.
+   * @type {Client["ended"]}
+   */
+  async *ended(kind, { after } = {}) {
+    for (let index = Number(after) || 0; index < this.#feed.length; index++) {
+      const job = this.#feed[index];
+      if (!kind || job.kind === kind) yield { job: { ...job }, cursor: String(index + 1) };
+    }
+  }
+
+  /** @param {Job | string} job */
+  #find(job) {
+    const id = typeof job === "string" ? job : job.id;
+    const entry = this.#byID.get(id);
+    if (!entry) throw new WorkmanagerError(`no such job: ${id}`, 404, "not_found");
+    return entry;
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Handler} handler
+   */
+  async #attempt(entry, handler) {
+    const { job, query } = entry;
+    job.state = "leased";
+    job.attempts++;
+    entry.controller = new AbortController();
+    const leased = {
+      id: job.id,
+      name: job.name,
+      attempt: job.attempts,
+      action: { kind: job.kind, args: query.arg },
+      needs: { timeout: parseTimeout(query.timeout) || undefined },
+      input: entry.input.toString("base64"),
+    };
+    const attempt = newAttempt(leased, entry.controller, () => {});
+    const result = await callHandler(handler, attempt);
+    if (attempt.signal.aborted) return;
+    if ("body" in result) {
+      entry.output = Buffer.from(result.body);
+      this.#end(job, { state: "completed", output_bytes: result.body.length, output_type: result.type });
+      return;
+    }
+    const { back, final, error } = failureOutcome(attempt, result.error, warnOnStderr);
+    job.state = "queued";
+    if (back) job.delayed = "snoozed";
+    else if (final || entry.retriesLeft === 0) this.#end(job, { state: "failed", error });
+    else entry.retriesLeft--;
+  }
+
+  /**
+   * @param {Job} job
+   * @param {Partial<Job>} result
+   */
+  #end(job, result) {
+    delete job.delayed;
+    Object.assign(job, result, { finished_at: new Date().toISOString() });
+    this.#feed.push(job);
+  }
+}
+
+/**
+ * One call of submit.
+ * @typedef {object} Submission
+ * @property {string} kind
+ * @property {string} key
+ * @property {ReturnType<typeof submitQuery>} query
+ * @property {{body: Buffer, type: string}} input
+ * @property {number} start
+ */
+
+/** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
+
+/**
+ * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
+ * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
+ */
+class Submitter {
+  #transport;
+  /** @type {LineQueue<GatheredCall>} */
+  #queue = new LineQueue();
+  #inFlight = 0;
+  #isFlushDue = false;
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
+  }
+
+  /**
+   * @param {Submission} submission
+   * @returns {Promise<Job>}
+   */
+  submit(submission) {
+    const isLarge = submission.input.body.length > MAX_GATHERED_INPUT;
+    if (isLarge || this.#transport.preferred.batches === "no") return this.#sendAlone(submission);
+    if (this.#inFlight === 0 && !this.#isFlushDue) return this.#sendFirst(submission);
+    const line = batchLine(submission);
+    if (!line) return this.#sendAlone(submission);
+    return new Promise((resolve) => {
+      this.#queue.items.push({ submission, line, resolve });
+      this.#scheduleFlush();
+    });
+  }
+
+  /**
+   * @param {Submission} submission
+   * @param {RequestOptions} [options]
+   * @returns {Promise<Job>}
+   */
+  async #sendAlone({ kind, key, query, input, start }, options) {
+    const path = `/v1/kinds/${segment(kind)}/jobs`;
+    const headers = { "Content-Type": input.type, "Idempotency-Key": key };
+    const retryFor = this.#transport.retryFor - (now() - start);
+    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, ...options });
+  }
+
+  /**
+   * Sends a submission alone. Other calls gather during its first try, but do not wait for its retries.
+   * @param {Submission} submission
+   */
+  async #sendFirst(submission) {
+    const finish = this.#beginRequest();
+    try {
+      return await this.#sendAlone(submission, { onFailure: finish });
+    } finally {
+      finish();
+    }
+  }
+
+  /**
+   * Counts a request as in flight until the first call of the returned function, which takes the request's
+   * failure, if any, and the calls that it did not serve.
+   * @returns {(failure?: Failure, unserved?: GatheredCall[]) => void}
+   */
+  #beginRequest() {
+    const node = this.#transport.preferred;
+    const start = now();
+    let isFinished = false;
+    this.#inFlight++;
+    return (failure, unserved = []) => {
+      if (isFinished) return;
+      isFinished = true;
+      this.#inFlight--;
+      const isFrozen = failure?.error.code === "" && now() - start >= SLOW_FAILURE;
+      if (isFrozen) {
+        node.batches = "no";
+        this.#scatter(unserved.concat(this.#queue.items.splice(0)), { tried: { node, failure } });
+      } else {
+        this.#scatter(unserved);
+      }
+      if (this.#queue.items.length > 0) this.#scheduleFlush();
+    };
+  }
+
+  /**
+   * @param {GatheredCall[]} calls
+   * @param {RequestOptions} [options]
+   */
+  #scatter(calls, options) {
+    for (const call of calls) call.resolve(this.#sendAlone(call.submission, options));
+  }
+
+  /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
+  #scheduleFlush() {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    nextTurn().then(() => this.#flush());
+  }
+
+  #flush() {
+    this.#isFlushDue = false;
+    const { batches } = this.#transport.preferred;
+    if (batches === "unknown" && this.#inFlight > 0) return; // the response will tell
+    if (batches !== "yes") this.#scatter(this.#queue.items.splice(0));
+    while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
+      const calls = this.#queue.take();
+      if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
+      else this.#sendBatch(calls);
+    }
+  }
+
+  /** @param {GatheredCall[]} calls */
+  async #sendBatch(calls) {
+    const finish = this.#beginRequest();
+    const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+    /** @type {RequestOptions} */
+    const options = { body: joinLines(calls), headers: NDJSON, isSubmit: true, parse: (body) => parseReplies(body, calls.length) };
+    let result;
+    try {
+      result = await this.#transport.send(this.#transport.preferred, "POST", target, options, RESPONSE_TIMEOUT);
+    } catch (error) {
+      if (isTooLarge(error)) this.#queue.halve(calls);
+      finish(undefined, calls);
+      return;
+    }
+    if ("error" in result) {
+      finish(result, calls);
+      return;
+    }
+    const unserved = [];
+    for (const [index, { job }] of result.value.entries()) {
+      if (job) calls[index].resolve(job);
+      else unserved.push(calls[index]);
+    }
+    finish(undefined, unserved);
+    this.#scheduleFlush(); // the callers may submit again
+  }
+}
+
+/** @param {SubmitOptions} options */
+function submitQuery(options) {
+  const { name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, ack, ...rest } = options;
+  delete rest.key; // it goes in a header
+  rejectUnknown(rest);
+  return {
+    name,
+    label,
+    arg: [args ?? []].flat().map(String),
+    priority,
+    retries,
+    timeout: duration(timeout),
+    delay: duration(delay),
+    run_at: types.isDate(runAt) ? runAt.toISOString() : runAt,
+    max_backoff: duration(maxBackoff),
+    ack,
+  };
+}
+
+/**
+ * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
+ * @param {Submission} submission
+ */
+function batchLine({ kind, key, query, input }) {
+  const { name, label, arg, priority, retries, delay, run_at, max_backoff } = query;
+  const timeout = parseTimeout(query.timeout);
+  if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
+  if (![key, name, label, delay, run_at, max_backoff].every((text) => typeof (text ?? "") === "string")) return undefined;
+  if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
+  const args = arg.length > 0 ? arg : undefined;
+  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff });
+  const hasLoneSurrogate = members.includes("\\ud");
+  if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
+  return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
+}
+
+/**
+ * Items that wait to be sent as lines of a request of bounded size.
+ * @template {{line: string}} T
+ */
+class LineQueue {
+  /** @type {T[]} */
+  items = [];
+  #maxBytes = MAX_BATCH_BYTES;
+
+  /** Removes the oldest items that fit in a request, and at least one. */
+  take() {
+    let count = 0;
+    let bytes = 0;
+    for (const { line } of this.items) {
+      bytes += Buffer.byteLength(line) + 1;
+      if (bytes > this.#maxBytes || count === MAX_BATCH_LINES) break;
+      count++;
+    }
+    return this.items.splice(0, Math.max(count, 1));
+  }
+
+  /**
+   * Bounds later requests to half the size of one that was too large.
+   * @param {T[]} batch
+   */
+  halve(batch) {
+    this.#maxBytes = Math.min(this.#maxBytes, Buffer.byteLength(joinLines(batch)) / 2);
+  }
+}
+
+/** @param {{line: string}[]} items */
+function joinLines(items) {
+  return items.map((item) => item.line).join("\n");
+}
+
+/**
+ * Decodes the response to a batch. It throws unless each line has its reply.
+ * @param {Buffer} body
+ * @param {number} count
+ */
+function parseReplies(body, count) {
+  const replies = String(body).trim().split("\n").map((text) => JSON.parse(text));
+  if (replies.length !== count || replies.some((reply, index) => reply.line !== index + 1)) {
+    throw new Error(`expected ${count} replies`);
+  }
+  return replies;
+}
+
+/**
+ * Returns a parser for a JSON response that has the given member, or no content.
+ * @param {string} name
+ * @returns {RequestOptions["parse"]}
+ */
+function objectWith(name) {
+  return (body, status) => {
+    if (status === 204) return undefined;
+    const value = JSON.parse(String(body));
+    if (!(name in value)) throw new Error(`no member ${name}`);
+    return value;
+  };
 }
 
 /**
@@ -316,6 +791,11 @@ export class Client {
  * @property {number} [timeout] How long a node may be silent beyond wait.
  * @property {number} [retryFor]
  * @property {AbortSignal} [signal]
+ * @property {(body: Buffer, status: number) => any} [parse] Decodes a successful response, or throws if it is
+ *   not a node's. With parse, any response of a proxy but 413 means that the node is unavailable.
+ * @property {boolean} [isSubmit] A successful response tells whether the node takes batches.
+ * @property {{node: Node, failure: Failure}} [tried] A failure that counts as the first try at its node.
+ * @property {(failure: Failure) => void} [onFailure] Called after each failed try.
  */
 
 /** @typedef {{method: string, headers: Record<string, string>, timeout: number, signal?: AbortSignal}} HTTPOptions */
@@ -326,7 +806,6 @@ export class Client {
 class Transport {
   #nodes;
   #token;
-  #preferred = 0;
 
   /**
    * @param {string[]} urls
@@ -338,6 +817,8 @@ class Transport {
   constructor(urls, token, ca, retryFor, warn) {
     if (urls.length === 0) throw new TypeError("no node is given; example: https://10.0.0.1:5000");
     this.#nodes = urls.map((url) => new Node(url, ca, warn));
+    /** The node that is tried first. */
+    this.preferred = this.#nodes[0];
     this.#token = token;
     this.retryFor = retryFor;
     this.warn = warn;
@@ -366,10 +847,11 @@ class Transport {
    * @param {string} method
    * @param {string} path
    * @param {RequestOptions} [options]
-   * @returns {Promise<Buffer>}
+   * @returns {Promise<any>} The body as a Buffer, or the result of options.parse.
    */
   async request(method, path, options = {}) {
     const { query, body = "", wait = 0, retryFor = this.retryFor, signal } = options;
+    let { tried } = options;
     const target = path + queryString({ ...query, wait: duration(wait || undefined) });
     const deadline = now() + retryFor;
     let timeout = options.timeout ?? RESPONSE_TIMEOUT;
@@ -377,22 +859,22 @@ class Transport {
     for (let backoff = 0.1; ; backoff = Math.min(backoff * 2, 5)) {
       /** @type {Failure[]} */
       const failures = [];
-      const first = this.#preferred;
+      const first = this.#nodes.indexOf(this.preferred);
       for (let step = 0; step < this.#nodes.length; step++) {
-        const index = (first + step) % this.#nodes.length;
-        const headers = { ...options.headers, ...this.#authorization() };
-        const settings = { method, headers, timeout: (wait + timeout) * 1000, signal };
-        const result = await this.#nodes[index].request(target, settings, body);
-        if (!Buffer.isBuffer(result)) {
+        const node = this.#nodes[(first + step) % this.#nodes.length];
+        const result = tried?.node === node ? tried.failure : await this.send(node, method, target, options, wait + timeout);
+        if ("error" in result) {
           failures.push(result);
+          options.onFailure?.(result);
           continue;
         }
-        if (failures.length > 0) {
-          this.warn(`switched to ${this.#nodes[index].url}: ${failures[0].error.message}`);
-          this.#preferred = index;
+        if (failures.length > 0 && this.preferred !== node) {
+          this.warn(`switched to ${node.url}: ${failures[0].error.message}`);
+          this.preferred = node;
         }
-        return result;
+        return result.value;
       }
+      tried = undefined;
       const error = combine(failures);
       const jittered = (backoff * (1 + Math.random())) / 2;
       const delay = Math.max(jittered, ...failures.map((failure) => failure.retryAfter ?? 0));
@@ -401,6 +883,19 @@ class Transport {
       await sleep(delay, signal);
       timeout = Math.min(timeout * 2, 60); // the nodes may be slow rather than frozen
     }
+  }
+
+  /**
+   * Tries a request once, at one node.
+   * @param {Node} node
+   * @param {string} method
+   * @param {string} target The path and the query.
+   * @param {RequestOptions} options
+   * @param {number} timeout
+   */
+  send(node, method, target, options, timeout) {
+    const headers = { ...options.headers, ...this.#authorization() };
+    return node.request(target, { method, headers, timeout: timeout * 1000, signal: options.signal }, options);
   }
 
   /** @returns {Record<string, string>} */
@@ -425,6 +920,8 @@ function combine(failures) {
 
 /** A node's address and its idle connections. */
 class Node {
+  /** @type {"unknown" | "yes" | "no"} Whether submits to this node may be gathered. */
+  batches = "unknown";
   #protocol;
   #agent;
   #warn;
@@ -451,13 +948,14 @@ class Node {
   /**
    * Returns the body of a successful response, or a failure. It throws if the request is at fault.
    * @param {string} path
-   * @param {HTTPOptions} options
-   * @param {Buffer | string} body
-   * @returns {Promise<Buffer | Failure>}
+   * @param {HTTPOptions} settings
+   * @param {RequestOptions} options
+   * @returns {Promise<{value: any} | Failure>}
    */
-  async request(path, options, body) {
+  async request(path, settings, options) {
+    const { body = "", parse } = options;
     options.signal?.throwIfAborted();
-    const request = this.#protocol.request(this.url + path, { ...options, agent: this.#agent });
+    const request = this.#protocol.request(this.url + path, { ...settings, agent: this.#agent });
     let response, content;
     try {
       ({ response, content } = await exchange(request, body));
@@ -465,7 +963,7 @@ class Node {
       options.signal?.throwIfAborted();
       const { code = "", message } = /** @type {NodeJS.ErrnoException} */ (error);
       if (request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE")) {
-        return this.request(path, options, body); // the node had closed the idle connection
+        return this.request(path, settings, options); // the node had closed the idle connection
       }
       if (/CERT|SIGNATURE/.test(code)) {
         return { error: new WorkmanagerError(`${this.url}: ${message}; check the address and WORKMANAGER_CA`) };
@@ -474,9 +972,17 @@ class Node {
     }
     const { statusCode: status = 0, headers } = response;
     if (headers["workmanager-warning"]) this.#warn(String(headers["workmanager-warning"]));
-    if (status >= 200 && status < 300) return content;
+    if (status >= 200 && status < 300) {
+      if (options.isSubmit) this.batches = headers["workmanager-batch"] === "jobs" ? "yes" : "no";
+      try {
+        return { value: parse ? parse(content, status) : content };
+      } catch {
+        // The response is from a proxy.
+      }
+    }
     const { detail, code } = parseProblem(status, String(content));
-    if (TEMPORARY_STATUSES.includes(status)) {
+    const isProxyOutage = parse && code === "" && status !== 413;
+    if (TEMPORARY_STATUSES.includes(status) || isProxyOutage) {
       const retryAfter = Number(headers["retry-after"]) || 0;
       return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter };
     }
@@ -517,7 +1023,7 @@ function exchange(request, body) {
 function parseProblem(status, text) {
   try {
     const { detail, code } = JSON.parse(text);
-    if (detail && code) return { detail, code };
+    if (typeof detail === "string" && typeof code === "string") return { detail, code };
   } catch {
     // The response is from a proxy.
   }
@@ -529,7 +1035,11 @@ function parseProblem(status, text) {
  * @property {string} ticket
  * @property {Attempt} job
  * @property {number} inputBytes
- * @property {number} deadline The end of the job's timeout.
+ * @property {Handler} handler
+ * @property {number} leasedAt
+ * @property {number} deadline The end of the job's timeout, once it runs.
+ * @property {number} warnAt When a cancelled handler is logged as stuck.
+ * @property {number} [progress] The latest value, until the node has it.
  * @property {AbortController} controller
  */
 
@@ -545,9 +1055,136 @@ function parseProblem(status, text) {
  * @property {string} [stderr]
  */
 
-/** @typedef {Outcome & {lease: string}} Report */
+/** @typedef {{lease: Lease, outcome: Outcome, line: string}} Report */
 
-/** The state of Client.work: a task per running job, and a loop each to lease, renew and report. */
+/** @param {any[]} args The arguments of work, in either form. */
+function workerConfig(args) {
+  const isSingle = typeof args[0] !== "object" || args[0] === null;
+  if (isSingle) checkKind(args[0]);
+  const handlers = handlerMap(isSingle ? { [args[0]]: args[1] } : args[0]);
+  if (handlers.size < 1 || handlers.size > MAX_KINDS) {
+    throw new RangeError(`a worker serves 1 to ${MAX_KINDS} kinds, not ${handlers.size}`);
+  }
+  /** @type {WorkOptions} */
+  const options = args[isSingle ? 2 : 1] ?? {};
+  const { concurrency = 1, shutdownTimeout = 25, lease = 30, name, signal, signals = true, ...unknown } = options;
+  rejectUnknown(unknown);
+  if (!Number.isInteger(concurrency) || concurrency < 1) {
+    throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
+  }
+  const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
+  return { handlers, concurrency, shutdownTimeout, lease, name: name || defaultName, signal, signals };
+}
+
+/** @param {Handlers} handlers */
+function handlerMap(handlers) {
+  const byKind = new Map(Object.entries(handlers));
+  for (const [kind, handler] of byKind) {
+    checkKind(kind);
+    if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${inspect(handler)}`);
+  }
+  return byKind;
+}
+
+/** Chooses the kinds of each lease request: all at once, or each in turn while the nodes reject the list. */
+class KindRotation {
+  #kinds;
+  #until = 0;
+  #turn = 0;
+  #emptyTurns = 0;
+
+  /** @param {string[]} kinds */
+  constructor(kinds) {
+    this.#kinds = kinds;
+  }
+
+  start() {
+    this.#until = now() + ROTATION_TIME;
+  }
+
+  /** Returns the kinds to request, and the length of the long poll. */
+  next() {
+    if (now() >= this.#until) return { kinds: this.#kinds, wait: LEASE_POLL };
+    const count = this.#kinds.length;
+    const isIdle = this.#emptyTurns >= count;
+    return { kinds: [this.#kinds[this.#turn++ % count]], wait: isIdle ? 1 / count : 0 };
+  }
+
+  /** @param {number} leased The number of jobs that a request got. */
+  record(leased) {
+    this.#emptyTurns = leased > 0 ? 0 : this.#emptyTurns + 1;
+  }
+}
+
+/** Decides how many jobs to lease. While jobs are short and plentiful, that is more than the free slots. */
+class Demand {
+  /** Whether the last request got all the jobs that it asked for. */
+  hasBacklog = false;
+  #slots;
+  #streak = 0; // consecutive short jobs
+  #mean = 0; // their duration
+
+  /** @param {number} slots */
+  constructor(slots) {
+    this.#slots = slots;
+  }
+
+  /** @param {number} seconds How long a job has occupied a slot, or waited for one in vain. */
+  record(seconds) {
+    if (seconds > AHEAD_TIME) {
+      this.#streak = 0;
+      return;
+    }
+    this.#streak++;
+    this.#mean += (seconds - this.#mean) / Math.min(this.#streak, 16);
+  }
+
+  /**
+   * @param {number} unfinished The jobs that occupy a slot or wait for one.
+   * @param {number} unreported The jobs whose outcome the node lacks.
+   */
+  count(unfinished, unreported) {
+    if (!this.hasBacklog) this.#streak = 0;
+    const ahead = Math.min(MAX_AHEAD, this.#streak, this.#slots * Math.floor(AHEAD_TIME / this.#mean));
+    const target = this.#slots + ahead;
+    const count = Math.min(target - unfinished, 2 * target - unreported);
+    if (count < ahead / 2) return 0; // a larger batch will soon be possible
+    return Math.min(count, MAX_LEASES);
+  }
+}
+
+/** Lets loops wait for a change. */
+class Condition {
+  /** @type {((value?: unknown) => void)[]} */
+  #waiters = [];
+
+  async wait() {
+    await new Promise((resolve) => this.#waiters.push(resolve));
+    await nextTurn(); // jobs that finish together share a request
+  }
+
+  notify() {
+    while (this.#waiters.length > 0) this.#waiters.pop()?.();
+  }
+}
+
+let activeWorkers = 0;
+/** @type {NodeJS.Timeout | undefined} */
+let exitTimer;
+
+/**
+ * Warns if the process outlives the last of its workers, which a signal has stopped.
+ * @param {(message: string) => void} warn
+ */
+function warnUnlessExiting(warn) {
+  clearTimeout(exitTimer);
+  exitTimer = setTimeout(() => {
+    if (activeWorkers > 0) return;
+    warn("a signal stopped work(), but the process is still running; exit when work() returns, or pass signals: false");
+  }, EXIT_TIMEOUT * 1000).unref();
+}
+
+/** The state of Client.work: a task per running job, and loops that lease, renew and report. */
 class Worker {
   #transport;
   #config;
@@ -557,44 +1194,51 @@ class Worker {
   /** @type {"working" | "stopping" | "closed"} */
   #state = "working";
   #isLeasing = true;
-  #busySlots = 0;
-  /** @type {Map<string, Lease>} The leases whose outcome is still open, by ticket. */
+  #demand;
+  /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
+  #waiting = [];
+  /** @type {Set<Lease>} The jobs that occupy a slot. A cancelled handler keeps its slot until it returns. */
+  #slots = new Set();
+  /** @type {Map<string, Lease>} The started jobs whose outcome is still open, by ticket. */
   #running = new Map();
   /** @type {Set<string>} The tickets to renew, until the node has the outcome. */
   #held = new Set();
-  /** @type {Report[]} */
-  #reports = [];
+  /** @type {LineQueue<Report>} */
+  #reports = new LineQueue();
+  #renewalsPerRequest = MAX_RENEWALS;
   /** @type {Set<AbortController>} The requests and pauses that closing interrupts. */
   #pending = new Set();
-  #wakeLeaseLoop = () => {};
-  #wakeReportLoop = () => {};
+  #mayLease = new Condition();
+  #mayReport = new Condition();
 
   /**
    * @param {Transport} transport
-   * @param {{kind: string, handler: (job: Attempt) => unknown, concurrency: number, lease: number, name: string}} config
+   * @param {ReturnType<typeof workerConfig>} config
    */
   constructor(transport, config) {
     this.#transport = transport;
     this.#config = config;
+    this.#demand = new Demand(config.concurrency);
   }
 
-  /**
-   * @param {AbortSignal | undefined} stop
-   * @param {number} shutdownTimeout
-   */
-  async run(stop, shutdownTimeout) {
+  async run() {
+    const { signal, signals, shutdownTimeout } = this.#config;
     const countSignal = () => this.#signals++;
-    process.on("SIGINT", countSignal).on("SIGTERM", countSignal);
+    if (signals) process.on("SIGINT", countSignal).on("SIGTERM", countSignal);
+    activeWorkers++;
     try {
-      this.#watch(this.#renewLoop());
-      this.#watch(this.#reportLoop());
+      this.#watch(this.#eachRenewalInterval("renew leases", () => this.#renewAll()));
+      this.#watch(this.#eachRenewalInterval("report progress", () => this.#sendProgress()));
+      for (let i = 0; i < BATCHES_IN_FLIGHT; i++) this.#watch(this.#reportLoop());
       this.#watch(this.#leaseLoop().finally(() => (this.#isLeasing = false)));
-      await this.#supervise(() => Boolean(this.#signals || this.#error || stop?.aborted), Infinity);
+      await this.#supervise(() => Boolean(this.#signals || this.#error || signal?.aborted), Infinity);
       await this.#shutDown(shutdownTimeout);
     } finally {
       process.off("SIGINT", countSignal).off("SIGTERM", countSignal);
+      activeWorkers--;
+      if (this.#signals > 0) warnUnlessExiting(this.#transport.warn);
       this.#state = "closed";
-      this.#wakeReportLoop();
+      this.#mayReport.notify();
       for (const controller of this.#pending) controller.abort();
     }
     if (this.#error) throw this.#error;
@@ -630,11 +1274,6 @@ class Worker {
     return this.#untilClosed((signal) => this.#transport.request(method, path, { ...options, signal }));
   };
 
-  /** @type {Transport["json"]} */
-  #json = (method, path, options) => {
-    return this.#untilClosed((signal) => this.#transport.json(method, path, { ...options, signal }));
-  };
-
   /** @param {number} seconds */
   #pause(seconds) {
     return this.#untilClosed((signal) => sleep(seconds, signal));
@@ -647,7 +1286,8 @@ class Worker {
    */
   async #pauseAfter(error, action, delay = 1) {
     if (!(error instanceof WorkmanagerError)) throw error;
-    if (!(error instanceof Unavailable) && error.status < 500) throw error;
+    const isTemporary = error instanceof Unavailable || error.status >= 500 || isTooLarge(error);
+    if (!isTemporary) throw error;
     this.#transport.warn(`cannot ${action}, retrying: ${error.message}`);
     await this.#pause(delay);
   }
@@ -667,80 +1307,128 @@ class Worker {
         this.#cancel(lease, reason);
         this.#report(lease, { error: reason });
       }
+      this.#checkStuck();
+      this.#dispatch();
+    }
+  }
+
+  /** Logs the cancelled handlers that do not return, and stops a worker that has lost all its slots to them. */
+  #checkStuck() {
+    const time = now();
+    let lost = 0;
+    for (const lease of this.#slots) {
+      if (time >= lease.deadline + STUCK_LIMIT) lost++;
+      if (time < lease.warnAt) continue;
+      lease.warnAt = Infinity;
+      this.#transport.warn(`job ${lease.job.id}: the handler is stuck: it ignores job.signal, and keeps its slot until it returns`);
+    }
+    if (lost === this.#config.concurrency) {
+      this.#error ??= new WorkmanagerError(`all ${lost} slots have been stuck for ${STUCK_LIMIT} s in handlers that timed out`);
     }
   }
 
   /** @param {number} timeout */
   async #shutDown(timeout) {
     this.#state = "stopping";
-    this.#wakeLeaseLoop();
+    this.#dispatch();
     if (this.#running.size > 0) {
       this.#transport.warn(`stopping: waiting up to ${timeout} s for ${this.#running.size} running jobs`);
     }
     await this.#supervise(() => this.#running.size === 0 || this.#signals > 1, timeout);
     const unfinished = [...this.#running.values()];
     for (const lease of unfinished) this.#cancel(lease, "the worker is stopping");
-    await this.#supervise(() => this.#busySlots === 0, UNWIND_TIMEOUT);
+    await this.#supervise(() => this.#slots.size === 0, UNWIND_TIMEOUT);
     for (const lease of unfinished) this.#report(lease, { back: true });
     await this.#supervise(() => !this.#isLeasing, LEASE_POLL + 1);
     await this.#supervise(() => this.#held.size === 0, this.#error ? 1 : FINAL_REPORT_TIMEOUT);
   }
 
   async #leaseLoop() {
-    const { kind, concurrency, lease, name } = this.#config;
-    const path = `/v1/work/${segment(kind)}`;
+    const { handlers, lease, name } = this.#config;
+    const rotation = new KindRotation([...handlers.keys()]);
     while (this.#state === "working") {
-      const jobs = Math.min(concurrency - this.#busySlots, MAX_LEASES);
+      const jobs = this.#demand.count(this.#slots.size + this.#waiting.length, this.#held.size);
       if (jobs === 0) {
-        await new Promise((resolve) => (this.#wakeLeaseLoop = () => resolve(undefined)));
-        await nextTurn(); // jobs that finish together share a request
+        await this.#mayLease.wait();
         continue;
       }
+      const { kinds, wait } = rotation.next();
+      let batch;
       try {
-        const query = { worker: name, lease, enforce_timeout: "true", jobs };
-        const batch = await this.#json("POST", path, { query, wait: LEASE_POLL, retryFor: 5 });
-        for (const leased of batch?.jobs ?? []) this.#accept(leased);
+        batch = await this.#request("POST", `/v1/work/${kinds.map(segment).join(",")}`, {
+          query: { worker: name, lease, enforce_timeout: "true", jobs },
+          wait: this.#demand.hasBacklog ? 0 : wait, // the jobs after a pause may be too long to lease ahead
+          retryFor: 5,
+          parse: objectWith("jobs"),
+        });
       } catch (error) {
-        await this.#pauseAfter(error, "lease jobs");
+        if (kinds.length > 1 && error instanceof WorkmanagerError && error.code === "invalid") rotation.start();
+        else await this.#pauseAfter(error, "lease jobs");
       }
+      const leased = batch?.jobs ?? [];
+      rotation.record(leased.length);
+      this.#demand.hasBacklog = leased.length >= jobs;
+      for (const job of leased) this.#accept(job, kinds);
+      this.#dispatch();
     }
   }
 
-  /** @param {any} leased A job of a LeaseBatch. */
-  #accept(leased) {
+  /**
+   * @param {any} leased A job of a LeaseBatch.
+   * @param {string[]} kinds The kinds that were requested.
+   */
+  #accept(leased, kinds) {
+    const kind = kinds.length === 1 ? kinds[0] : leased.action.kind;
+    const handler = this.#config.handlers.get(kind);
+    if (!handler) throw new WorkmanagerError(`job ${leased.id} has the kind ${kind}, which was not requested`);
     const controller = new AbortController();
-    /** @type {Attempt} */
-    const job = {
-      id: leased.id,
-      name: leased.name ?? "",
-      attempt: leased.attempt,
-      args: (leased.action.args ?? []).map(decodeArg),
-      timeout: leased.needs.timeout,
-      input: Buffer.from(leased.input ?? "", "base64"),
-      text: () => String(job.input),
-      json: () => JSON.parse(job.text()),
-      signal: controller.signal,
+    /** @type {Lease} */
+    const lease = {
+      ticket: leased.lease,
+      job: newAttempt(leased, controller, (fraction) => (lease.progress = fraction)),
+      inputBytes: leased.input_bytes,
+      handler,
+      leasedAt: now(),
+      deadline: Infinity,
+      warnAt: Infinity,
+      controller,
     };
-    const deadline = now() + (job.timeout ?? Infinity);
-    const lease = { ticket: leased.lease, job, inputBytes: leased.input_bytes, deadline, controller };
     this.#held.add(lease.ticket);
-    if (this.#state !== "working") {
-      this.#report(lease, { back: true });
-      return;
+    this.#waiting.push(lease);
+  }
+
+  /** Starts waiting jobs in the free slots, and releases those that cannot start in time. */
+  #dispatch() {
+    const time = now();
+    while (this.#waiting.length > 0) {
+      const lease = this.#waiting[0];
+      const waited = time - lease.leasedAt;
+      const mustRelease = this.#state !== "working" || waited > MAX_SLOT_WAIT;
+      if (!mustRelease && this.#slots.size === this.#config.concurrency) break;
+      this.#waiting.shift();
+      if (mustRelease) {
+        this.#demand.record(waited);
+        this.#report(lease, { back: true });
+      } else {
+        this.#watch(this.#occupySlot(lease));
+      }
     }
-    this.#running.set(lease.ticket, lease);
-    this.#watch(this.#occupySlot(lease));
+    this.#mayLease.notify();
   }
 
   /** @param {Lease} lease */
   async #occupySlot(lease) {
-    this.#busySlots++;
+    const start = now();
+    lease.deadline = start + (lease.job.timeout ?? Infinity);
+    this.#running.set(lease.ticket, lease);
+    this.#slots.add(lease);
     try {
       await this.#loadInput(lease);
-      if (!lease.job.signal.aborted) await this.#execute(lease);
+      if (this.#running.has(lease.ticket)) await this.#execute(lease);
     } finally {
-      this.#busySlots--;
-      this.#wakeLeaseLoop();
+      this.#slots.delete(lease);
+      this.#demand.record(now() - start);
+      this.#dispatch();
     }
   }
 
@@ -750,8 +1438,13 @@ class Worker {
    */
   async #loadInput(lease) {
     if (lease.job.input.length === lease.inputBytes) return;
+    /** @param {Buffer} body */
+    const parse = (body) => {
+      if (body.length !== lease.inputBytes) throw new Error(`expected ${lease.inputBytes} bytes`);
+      return body;
+    };
     try {
-      lease.job.input = await this.#request("GET", `/v1/leases/${lease.ticket}/input`);
+      lease.job.input = await this.#request("GET", `/v1/leases/${lease.ticket}/input`, { parse });
     } catch (error) {
       if (this.#cancel(lease, `cannot download the input: ${error}`)) {
         this.#report(lease, { back: true, retry_after: "5s" });
@@ -761,47 +1454,56 @@ class Worker {
 
   /** @param {Lease} lease */
   async #execute(lease) {
-    let body, type;
-    try {
-      ({ body, type } = await encode(await this.#config.handler(lease.job)));
-    } catch (error) {
-      if (this.#settle(lease)) this.#report(lease, failureOutcome(lease.job, error, this.#transport.warn));
-      return;
-    }
+    const result = await callHandler(lease.handler, lease.job);
     if (!this.#settle(lease)) return;
-    if (body.length <= MAX_INLINE_OUTPUT) {
-      this.#report(lease, { output: body.toString("base64"), type });
-      return;
-    }
-    try {
-      await this.#upload(lease, body, type);
-      this.#held.delete(lease.ticket);
-    } catch (error) {
-      if (!(error instanceof WorkmanagerError)) throw error;
-      this.#transport.warn(`job ${lease.job.id}: the output was rejected: ${error.message}`);
-      this.#report(lease, { error: `the output was rejected: ${error.message}` });
+    lease.deadline = Infinity; // a slow upload is not a stuck handler
+    if ("error" in result) {
+      this.#report(lease, failureOutcome(lease.job, result.error, this.#transport.warn));
+    } else if (result.body.length <= MAX_INLINE_OUTPUT) {
+      this.#report(lease, { output: result.body.toString("base64"), type: result.type });
+    } else {
+      await this.#upload(lease, result.body, result.type);
     }
   }
 
   /**
-   * Sends a large output, and sends it again while the nodes have no room.
+   * Sends an output in its own request, again while the nodes have no room, or reports why it was rejected.
    * @param {Lease} lease
    * @param {Buffer} body
    * @param {string} type
    */
   async #upload(lease, body, type) {
-    const headers = { "Content-Type": type };
+    const options = { body, headers: { "Content-Type": type }, retryFor: Infinity, parse: objectWith("id") };
     const deadline = now() + MAX_OUTPUT_WAIT;
     for (;;) {
       try {
-        await this.#request("PUT", `/v1/leases/${lease.ticket}`, { body, headers, retryFor: Infinity });
+        await this.#request("PUT", `/v1/leases/${lease.ticket}`, options);
+        this.#forget(lease);
         return;
       } catch (error) {
-        const isFull = error instanceof WorkmanagerError && error.status === 507;
-        if (!isFull || now() > deadline || this.#state === "closed") throw error;
-        await this.#pauseAfter(error, "upload an output", RESEND_DELAY);
+        if (!(error instanceof WorkmanagerError)) throw error;
+        if (error.status === 507 && now() < deadline) {
+          await this.#pauseAfter(error, "upload an output", RESEND_DELAY);
+          continue;
+        }
+        let reason = error.message;
+        if (isTooLarge(error) && error.code === "") {
+          reason = `${body.length} bytes exceed a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)`;
+        }
+        this.#transport.warn(`job ${lease.job.id}: the output was rejected: ${reason}`);
+        this.#report(lease, { error: `the output was rejected: ${reason}`, final: isTooLarge(error) });
+        return;
       }
     }
+  }
+
+  /**
+   * Stops renewing a lease that has ended.
+   * @param {Lease} lease
+   */
+  #forget(lease) {
+    this.#held.delete(lease.ticket);
+    this.#mayLease.notify();
   }
 
   /**
@@ -820,6 +1522,7 @@ class Worker {
   #cancel(lease, reason) {
     if (!this.#settle(lease)) return false;
     this.#transport.warn(`job ${lease.job.id}: cancelling attempt ${lease.job.attempt}: ${reason}`);
+    lease.warnAt = now() + UNWIND_TIMEOUT;
     lease.controller.abort(new Error(reason));
     return true;
   }
@@ -829,84 +1532,183 @@ class Worker {
    * @param {Outcome} outcome
    */
   #report(lease, outcome) {
-    this.#reports.push({ lease: lease.ticket, ...outcome });
-    this.#wakeReportLoop();
+    this.#reports.items.push({ lease, outcome, line: JSON.stringify({ lease: lease.ticket, ...outcome }) });
+    this.#mayReport.notify();
   }
 
   async #reportLoop() {
     while (this.#state !== "closed") {
-      if (this.#reports.length === 0) {
-        await new Promise((resolve) => (this.#wakeReportLoop = () => resolve(undefined)));
-        await nextTurn(); // jobs that finish together share a request
+      const batch = this.#reports.take();
+      if (batch.length === 0) {
+        await this.#mayReport.wait();
         continue;
       }
       try {
-        await this.#sendReports(this.#reports.slice(0, MAX_REPORTS));
+        await this.#sendReports(batch);
       } catch (error) {
+        if (isTooLarge(error) && this.#resendSmaller(batch)) continue;
         await this.#pauseAfter(error, "report results");
+        this.#reports.items.unshift(...batch);
       }
     }
   }
 
-  /** @param {Report[]} batch The oldest reports. */
+  /** @param {Report[]} batch */
   async #sendReports(batch) {
-    const body = batch.map((report) => JSON.stringify(report)).join("\n");
-    const headers = { "Content-Type": "application/x-ndjson" };
-    const lines = String(await this.#request("POST", "/v1/leases", { body, headers }));
+    const replies = await this.#request("POST", "/v1/leases", {
+      body: joinLines(batch),
+      headers: NDJSON,
+      parse: (body) => parseReplies(body, batch.length),
+    });
     const again = [];
-    for (const text of lines.trim().split("\n")) {
-      const { line, error } = JSON.parse(text);
-      const report = batch[line - 1];
+    for (const [index, { lease, outcome }] of batch.entries()) {
+      const { error } = replies[index];
       if (error) this.#transport.warn(`a report was rejected: ${error.detail}`);
-      const retry = error && nextReport(report, error);
-      if (retry) again.push(retry);
-      else this.#held.delete(report.lease);
+      const next = error && nextOutcome(outcome, error);
+      if (next) again.push({ lease, next });
+      else this.#forget(lease);
     }
-    this.#reports = [...this.#reports.slice(batch.length), ...again];
     if (again.length > 0) await this.#pause(0.5);
-  }
-
-  async #renewLoop() {
-    while (this.#state !== "closed") {
-      await this.#pause(Math.min(this.#config.lease / 3, MAX_RENEWAL_INTERVAL));
-      const tickets = [...this.#held];
-      try {
-        while (tickets.length > 0) {
-          const body = JSON.stringify({ leases: tickets.splice(0, MAX_RENEWALS) });
-          const { refused } = await this.#renew("/v1/renewals", body);
-          for (const ticket of refused) await this.#checkRefusal(ticket);
-        }
-      } catch (error) {
-        await this.#pauseAfter(error, "renew leases", 0); // a pause could outlast a short lease
-      }
-    }
-  }
-
-  /** @param {string} path */
-  #renew(path, body = "") {
-    const { lease } = this.#config;
-    const timeout = Math.min(lease / 4, RESPONSE_TIMEOUT); // a frozen node must leave time to renew at the other
-    const headers = { "Content-Type": "application/json" };
-    return this.#json("POST", path, { query: { lease }, body, headers, timeout, retryFor: 0 });
+    for (const { lease, next } of again) this.#report(lease, next);
   }
 
   /**
-   * Renews a refused lease on its own, which gives the reason or succeeds at the other node.
-   * @param {string} ticket
+   * Sends a batch that was too large in smaller requests. It returns false if there are none.
+   * @param {Report[]} batch
    */
-  async #checkRefusal(ticket) {
-    const lease = this.#running.get(ticket);
-    if (!lease) return;
-    try {
-      await this.#renew(`/v1/leases/${ticket}`);
-    } catch (error) {
-      if (!(error instanceof WorkmanagerError)) throw error;
-      if (![403, 404, 410].includes(error.status)) {
-        this.#transport.warn(`job ${lease.job.id}: cannot renew the lease: ${error.message}`);
-      } else if (this.#cancel(lease, error.message)) {
-        this.#held.delete(ticket);
+  #resendSmaller(batch) {
+    const { lease, outcome } = batch[0];
+    if (batch.length > 1) {
+      this.#reports.halve(batch);
+      this.#reports.items.unshift(...batch);
+    } else if (outcome.output && outcome.type) {
+      this.#watch(this.#upload(lease, Buffer.from(outcome.output, "base64"), outcome.type)); // it may fit without base64
+    } else if (outcome.stderr) {
+      const stderr = Buffer.from(outcome.stderr, "base64");
+      this.#report(lease, { ...outcome, stderr: stderr.toString("base64", Math.ceil(stderr.length / 2)) });
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  /**
+   * @param {string} description
+   * @param {() => Promise<void>} action
+   */
+  async #eachRenewalInterval(description, action) {
+    while (this.#state !== "closed") {
+      await this.#pause(Math.min(this.#config.lease / 3, MAX_RENEWAL_INTERVAL));
+      try {
+        await action();
+      } catch (error) {
+        await this.#pauseAfter(error, description, 0); // a pause could outlast a short lease
       }
     }
+  }
+
+  async #renewAll() {
+    const tickets = [...this.#held];
+    while (tickets.length > 0) {
+      const leases = tickets.splice(0, this.#renewalsPerRequest);
+      try {
+        const renewed = await this.#renew("/v1/renewals", { leases }, objectWith("refused"));
+        for (const ticket of renewed?.refused ?? []) await this.#renewAlone(ticket);
+      } catch (error) {
+        if (!isTooLarge(error) || leases.length === 1) throw error;
+        this.#renewalsPerRequest = Math.ceil(leases.length / 2);
+        tickets.unshift(...leases);
+      }
+    }
+  }
+
+  async #sendProgress() {
+    for (const lease of [...this.#running.values()]) {
+      if (lease.progress !== undefined) await this.#renewAlone(lease.ticket);
+    }
+  }
+
+  /**
+   * @param {string} path
+   * @param {object} body
+   * @param {RequestOptions["parse"]} parse
+   */
+  #renew(path, body, parse) {
+    const { lease } = this.#config;
+    const timeout = Math.min(lease / 4, RESPONSE_TIMEOUT); // a frozen node must leave time to renew at the other
+    const headers = { "Content-Type": "application/json" };
+    return this.#request("POST", path, { query: { lease }, body: JSON.stringify(body), headers, timeout, retryFor: 0, parse });
+  }
+
+  /**
+   * Renews one lease, with its progress. Unlike a batch, this gives the reason for a refusal.
+   * @param {string} ticket
+   */
+  async #renewAlone(ticket) {
+    const lease = this.#running.get(ticket);
+    if (!lease) return;
+    const done = lease.progress;
+    lease.progress = undefined;
+    try {
+      await this.#renew(`/v1/leases/${ticket}`, { done }, objectWith("id"));
+    } catch (error) {
+      if (!(error instanceof WorkmanagerError)) throw error;
+      lease.progress ??= done;
+      if (error instanceof Unavailable || ![403, 404, 410].includes(error.status)) {
+        this.#transport.warn(`job ${lease.job.id}: cannot renew the lease: ${error.message}`);
+      } else if (this.#cancel(lease, error.message)) {
+        this.#forget(lease);
+      }
+    }
+  }
+}
+
+/**
+ * @param {any} leased A job of a LeaseBatch.
+ * @param {AbortController} controller
+ * @param {(fraction: number) => void} onProgress
+ */
+function newAttempt(leased, controller, onProgress) {
+  /** @type {Attempt} */
+  const job = {
+    id: leased.id,
+    kind: leased.action.kind,
+    name: leased.name ?? "",
+    attempt: leased.attempt,
+    args: (leased.action.args ?? []).map(decodeArg),
+    timeout: leased.needs.timeout,
+    input: Buffer.from(leased.input ?? "", "base64"),
+    text: () => String(job.input),
+    json: () => JSON.parse(job.text()),
+    signal: controller.signal,
+    progress(fraction) {
+      if (!Number.isFinite(fraction) || fraction < 0 || fraction > 1) {
+        throw new RangeError(`progress must be a number from 0 to 1, not ${inspect(fraction)}`);
+      }
+      onProgress(fraction);
+    },
+  };
+  return job;
+}
+
+/**
+ * Returns a handler's encoded result, or its exception.
+ * @param {Handler} handler
+ * @param {Attempt} job
+ * @returns {Promise<{body: Buffer, type: string} | {error: unknown}>}
+ */
+async function callHandler(handler, job) {
+  let result;
+  try {
+    result = await handler(job);
+  } catch (error) {
+    return { error };
+  }
+  try {
+    return await encode(result);
+  } catch (error) {
+    // A retry would repeat the handler's side effects.
+    return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };
   }
 }
 
@@ -918,30 +1720,79 @@ class Worker {
  * @returns {Outcome}
  */
 function failureOutcome(job, error, warn) {
-  if (error instanceof Snooze) return { back: true, retry_after: duration(error.delay) };
+  if (error instanceof Snooze) return { back: true, retry_after: String(duration(error.delay)) };
   const isDeliberate = error instanceof Retry || error instanceof Permanent;
-  const trace = inspect(error);
-  const description = error instanceof Error ? String(error) : trace;
-  const message = (isDeliberate && error.message) || description;
+  const trace = stackTrace(error);
+  const message = (isDeliberate && String(error.message)) || describe(error);
   warn(`job ${job.id}: attempt ${job.attempt} failed: ${isDeliberate ? message : trace}`);
   return {
     error: message.slice(0, 1000),
     final: error instanceof Permanent,
-    retry_after: error instanceof Retry ? duration(error.after) : undefined,
+    retry_after: error instanceof Retry ? duration(error.after)?.toString() : undefined,
     stderr: Buffer.from(trace).subarray(-MAX_INLINE_OUTPUT).toString("base64"),
   };
 }
 
 /**
- * Returns what to send after the node rejected a report, or undefined if the lease is finished.
- * @param {Report} report
- * @param {{status: number, detail: string}} problem
- * @returns {Report | undefined}
+ * Returns the name and the message of a thrown value. Its other properties may hold secrets, such as the
+ * headers and the body of a failed request.
+ * @param {unknown} error
  */
-function nextReport(report, { status, detail }) {
-  if (TEMPORARY_STATUSES.includes(status) || status >= 500) return report;
-  if ([413, 422].includes(status) && ("output" in report || report.retry_after)) {
-    return { lease: report.lease, error: `the result was rejected: ${detail}` };
+function describe(error) {
+  if (Object(error) !== error) return inspect(error);
+  const name = property(error, "name");
+  const message = property(error, "message");
+  if (typeof message !== "string") return "an object that is not an Error was thrown";
+  const prefix = name && typeof name === "string" ? name : "Error";
+  return message ? `${prefix}: ${message}` : prefix;
+}
+
+/**
+ * Returns the messages and stacks of a thrown value and of its causes.
+ * @param {unknown} thrown
+ */
+function stackTrace(thrown) {
+  const errors = new Set([thrown]);
+  const traces = [];
+  for (const error of errors) {
+    const description = describe(error);
+    const stack = property(error, "stack");
+    if (typeof stack !== "string") traces.push(description);
+    else traces.push(stack.includes(description) ? stack : `${description}\n${stack}`);
+    if (traces.length === MAX_CAUSES) break;
+    const aggregated = [property(error, "errors")].flat().filter(types.isNativeError);
+    for (const cause of [property(error, "cause"), ...aggregated]) {
+      if (cause !== undefined) errors.add(cause);
+    }
+  }
+  return traces.join("\nCaused by: ");
+}
+
+/**
+ * Returns a property of any value, or undefined if reading it throws.
+ * @param {any} value
+ * @param {string} name
+ * @returns {unknown}
+ */
+function property(value, name) {
+  try {
+    return value[name];
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Returns what to report after the node rejected an outcome, or undefined if the lease is finished.
+ * @param {Outcome} outcome
+ * @param {{status: number, detail: string}} problem
+ * @returns {Outcome | undefined}
+ */
+function nextOutcome(outcome, { status, detail }) {
+  if (TEMPORARY_STATUSES.includes(status) || status >= 500) return outcome;
+  const hasOutput = "output" in outcome;
+  if ([413, 422].includes(status) && (hasOutput || outcome.retry_after)) {
+    return { error: `the result was rejected: ${detail}`, final: hasOutput };
   }
   return undefined;
 }
@@ -971,21 +1822,23 @@ async function encode(value) {
   if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
   if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
   if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
-  if (value instanceof ArrayBuffer) return { body: Buffer.from(value), type };
+  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
   if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
   // JSON would silently lose the contents of these.
-  const isOpaque = value instanceof Promise || value instanceof Map || value instanceof Set;
-  if (isOpaque || Symbol.asyncIterator in Object(value)) {
+  const isOpaque = types.isPromise(value) || types.isMap(value) || types.isSet(value) || Symbol.asyncIterator in Object(value);
+  const json = isOpaque ? undefined : JSON.stringify(value);
+  if (json === undefined) {
     throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
   }
-  return { body: Buffer.from(JSON.stringify(value)), type: "application/json" };
+  return { body: Buffer.from(json), type: "application/json" };
 }
 
 /** @param {NonNullable<RequestOptions["query"]>} query */
 function queryString(query) {
   const parameters = new URLSearchParams();
   for (const [name, values] of Object.entries(query)) {
-    for (const value of [values ?? []].flat()) parameters.append(name, String(value));
+    if (values === undefined || values === null) continue;
+    for (const value of Array.isArray(values) ? values : [values]) parameters.append(name, String(value));
   }
   const text = String(parameters);
   return text && `?${text}`;
@@ -1000,6 +1853,59 @@ function rejectUnknown(options) {
 /** @param {Duration | undefined} value */
 function duration(value) {
   return typeof value === "number" ? `${value.toFixed(3)}s` : value;
+}
+
+/**
+ * Returns the seconds of a timeout such as "1.5s" or "10m", or NaN if it has another form.
+ * @param {string | undefined} text
+ */
+function parseTimeout(text) {
+  if (text === undefined) return undefined;
+  /** @type {Record<string, number>} */
+  const units = { ms: 0.001, s: 1, m: 60, h: 3600 };
+  const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
+  return match ? Number(match[1]) * units[match[2]] : NaN;
+}
+
+/** @param {string} kind */
+function checkKind(kind) {
+  if (!kind || typeof kind !== "string") throw new TypeError(`invalid kind: ${inspect(kind)}`);
+  if (!/^[\w.+@-]+$/.test(kind)) throw invalid(`invalid kind ${inspect(kind)}; a kind has only A-Z a-z 0-9 . _ + @ -`);
+}
+
+/**
+ * Returns value as an integer from 0 to max, or throws.
+ * @param {string} name
+ * @param {unknown} value
+ * @param {number} max
+ */
+function checkRange(name, value, max) {
+  const number = Number(value);
+  if (!Number.isInteger(number) || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
+  return number;
+}
+
+/**
+ * Returns the error that a node gives for an invalid value.
+ * @param {string} message
+ */
+function invalid(message) {
+  return new WorkmanagerError(message, 422, "invalid");
+}
+
+/** @param {string} message */
+function timeoutError(message) {
+  return Object.assign(new Error(message), { name: "TimeoutError" });
+}
+
+/** @param {unknown} error */
+function isTooLarge(error) {
+  return error instanceof WorkmanagerError && error.status === 413;
+}
+
+/** @param {Job} job */
+function isDue(job) {
+  return job.state === "queued" && !job.delayed;
 }
 
 /** @param {string | {base64: string}} arg */

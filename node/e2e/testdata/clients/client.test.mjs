@@ -1,0 +1,207 @@
+// Tests of the JavaScript client against the node in WORKMANAGER_NODE.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import { buffer } from "node:stream/consumers";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { runInNewContext } from "node:vm";
+import { Client, FakeClient, JobFailed, Permanent, Retry, Snooze, WorkmanagerError } from "../../../../web/clients/workmanager.mjs";
+
+const node = process.env.WORKMANAGER_NODE;
+assert.ok(node, "WORKMANAGER_NODE is not set");
+const direct = new Client({ warn() {} });
+
+const isBatch = (request) => request.url.startsWith("/v1/jobs/batch");
+const times = (count, action) => Promise.all(Array.from({ length: count }, (_, i) => action(i)));
+
+/** Starts a proxy that records requests. It forwards those for which intercept returns a false value. */
+async function startProxy(t, { intercept, isReleased } = {}) {
+  const requests = [];
+  const server = http.createServer(async (incoming, response) => {
+    const { url, method, headers } = incoming;
+    const request = { url, headers, body: await buffer(incoming) };
+    requests.push(request);
+    if (await intercept?.(request, response)) return;
+    const [reply] = await once(http.request(node + url, { method, headers }).end(request.body), "response");
+    if (isReleased) delete reply.headers["workmanager-batch"];
+    reply.pipe(response.writeHead(reply.statusCode, reply.headers));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const url = `http://127.0.0.1:${server.address().port}`;
+  return { url, requests, queue: new Client({ nodes: url, warn() {} }) };
+}
+
+function startWorker(t, queue, handlers) {
+  const stop = new AbortController();
+  const working = queue.work(handlers, { signal: stop.signal, signals: false, shutdownTimeout: 0 });
+  t.after(() => {
+    stop.abort();
+    return working;
+  });
+}
+
+describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () => {
+  test("lone calls and large inputs go alone, and concurrent calls of equal ack share a request", async (t) => {
+    const { queue, requests } = await startProxy(t);
+    await queue.submit("a");
+    await queue.submit("a");
+    await times(3, () => queue.submit("a", Buffer.alloc(17 << 10)));
+    assert.ok(!requests.some(isBatch));
+    const jobs = await times(20, (i) => queue.submit("a", i, { name: `${i}`, ack: i % 2 ? "local" : undefined }));
+    jobs.forEach((job, i) => assert.equal(job.name, `${i}`));
+    const targets = new Set(requests.filter(isBatch).map((request) => request.url));
+    assert.deepEqual(targets, new Set(["/v1/jobs/batch?jobs=true", "/v1/jobs/batch?jobs=true&ack=local"]));
+    assert.equal(requests.filter((request) => !isBatch(request)).length, 7);
+  });
+
+  test("a released node gets no batch", async (t) => {
+    const { queue, requests } = await startProxy(t, { isReleased: true });
+    await times(5, () => queue.submit("a"));
+    await times(5, () => queue.submit("a"));
+    assert.ok(!requests.some(isBatch));
+  });
+
+  test("a gathered call has the result or the error of a lone call", async () => {
+    const queue = new Client();
+    const values = [null, "", "2", "10m", "a b", "\ud800", "ż\n", 0, -1, 1.001, 3, NaN, true, 2n, ["x", 1]];
+    const names = ["key", "name", "label", "args", "priority", "retries", "timeout", "delay", "runAt", "maxBackoff"];
+    const cases = names.flatMap((name) => values.map((value) => ({ [name]: value })));
+    const outcome = (options) =>
+      queue.submit("b", "", options).then(
+        (job) => [job.name, job.labels, job.args, job.priority, job.retries, job.needs, job.state],
+        (error) => [error.name, error.status, error.code, error.message.split("example")[0]],
+      );
+    const gathered = await Promise.all(cases.map(outcome));
+    for (const [i, options] of cases.entries()) assert.deepEqual([options, gathered[i]], [options, await outcome(options)]);
+  });
+
+  test("a batch whose response is lost creates each job once", async (t) => {
+    let stored = "";
+    const { queue } = await startProxy(t, {
+      async intercept(request, response) {
+        if (!isBatch(request)) return false;
+        const text = await (await fetch(node + request.url, { method: "POST", body: request.body })).text();
+        stored += text;
+        return response.writeHead(502).end();
+      },
+    });
+    const [, ...jobs] = await times(5, (i) => queue.submit("a", i));
+    for (const job of jobs) assert.ok(stored.includes(job.id));
+  });
+
+  test("413 makes later batches smaller", async (t) => {
+    const isLarge = (request) => request.body.length > 1000;
+    const { queue, requests } = await startProxy(t, { intercept: (request, response) => isLarge(request) && response.writeHead(413).end() });
+    for (let round = 0; round < 4; round++) {
+      requests.length = 0;
+      await times(40, (i) => queue.submit("a", i));
+    }
+    assert.ok(requests.some(isBatch) && !requests.some(isLarge));
+  });
+
+  test("calls wait only once for a frozen node", async (t) => {
+    let isFrozen = false;
+    const { url, requests } = await startProxy(t, {
+      intercept: (_, response) => isFrozen && sleep(1100).then(() => response.writeHead(504).end()),
+    });
+    const queue = new Client({ nodes: [url, node], retryFor: 0, warn() {} });
+    await queue.submit("a");
+    isFrozen = true;
+    await times(10, () => queue.submit("a"));
+    assert.equal(requests.length, 3);
+
+    const unpaired = new Client({ nodes: url, retryFor: 0 });
+    await times(10, () => assert.rejects(unpaired.submit("a"), { status: 504 }));
+    assert.equal(requests.length, 4);
+  });
+
+  test("a call that is retried delays no other", async (t) => {
+    let isBusy = true;
+    const { queue } = await startProxy(t, {
+      intercept: (request, response) => isBusy && request.url.includes("busy") && response.writeHead(503).end(),
+    });
+    const retried = queue.submit("busy");
+    await times(5, () => queue.submit("a"));
+    isBusy = false;
+    await retried;
+  });
+
+  test("jobs that were leased ahead of a long job go to another worker", async (t) => {
+    await times(40, () => direct.submit("ahead", "short", { priority: 2 }));
+    await direct.submit("ahead", "long", { priority: 1 });
+    const behind = await times(20, () => direct.submit("ahead", "short", { retries: 0 }));
+    await new Promise((resolve) => {
+      startWorker(t, direct, {
+        async ahead(job) {
+          if (job.text() !== "long") return;
+          resolve();
+          await once(job.signal, "abort");
+        },
+      });
+    });
+    startWorker(t, direct, { ahead: () => "second" });
+    for (const job of behind) assert.equal(String(await direct.output(job)), "second");
+  });
+
+  test("errors and values work across copies of the module and across realms", async () => {
+    const copy = await import("../../../../web/clients/workmanager.mjs?copy");
+    class Bounced extends copy.Permanent {}
+    assert.ok(new Bounced() instanceof Permanent && new Bounced() instanceof Bounced);
+    assert.ok(new copy.Unavailable("") instanceof WorkmanagerError);
+    for (const value of [new Permanent(), null, "text"]) assert.ok(!(value instanceof Bounced || value instanceof Retry));
+
+    const job = await direct.submit("a", runInNewContext("new ArrayBuffer(5)"), { runAt: runInNewContext("new Date(0)") });
+    assert.equal(job.input_bytes, 5);
+    await assert.rejects(direct.submit("a", runInNewContext("new Map()")), TypeError);
+  });
+
+  test("FakeClient ends jobs as a node does", async (t) => {
+    const handlers = {
+      echo: (job) => [job.kind, job.json(), job.args, job.timeout],
+      retried: (job) => (job.attempt === 1 ? Promise.reject(new Retry("busy", 0)) : "ok"),
+      exhausted: () => Promise.reject(new Retry("busy", 0)),
+      permanent: () => Promise.reject(new Permanent("no such user")),
+      unencodable: () => 1n,
+    };
+    startWorker(t, direct, handlers);
+    const fake = new FakeClient(handlers);
+    for (const kind of Object.keys(handlers)) {
+      const run = async (queue) => {
+        const options = { key: kind, args: ["x"], timeout: "1m" };
+        const job = await queue.submit(kind, { at: new Date(0) }, options);
+        await assert.rejects(queue.submit(kind, "other", options), { status: 409, code: "conflict" });
+        const output = await queue.output(job).then(String, (error) => error.job.error);
+        const again = await queue.submit(kind, { at: new Date(0) }, options);
+        return [output, again.id === job.id, again.state, again.attempts];
+      };
+      assert.deepEqual(await run(fake), await run(direct));
+    }
+  });
+
+  test("FakeClient drains by priority and never hangs", async () => {
+    const queue = new FakeClient();
+    const order = [];
+    const handlers = {
+      async step(job) {
+        order.push(job.text());
+        if (job.text() === "parent") await queue.submit("step", "child", { delay: "1h" });
+        if (job.text() === "snooze" && job.attempt === 1) throw new Snooze();
+      },
+    };
+    const snoozed = await queue.submit("step", "snooze", { retries: 0 });
+    await queue.submit("step", "parent", { priority: 1 });
+    const unserved = await queue.submit("other");
+    await queue.drain(handlers);
+    assert.deepEqual(order, ["parent", "snooze", "child"]);
+    assert.deepEqual(queue.submitted.at(-1), { kind: "step", data: "child", options: { delay: "1h" } });
+    await assert.rejects(queue.wait(snoozed), { name: "TimeoutError" });
+    await queue.work(handlers);
+    await assert.rejects(queue.output(await queue.cancel(unserved)), JobFailed);
+    const states = [];
+    for await (const { job } of queue.ended()) states.push(job.state);
+    assert.deepEqual(states, ["completed", "completed", "completed", "cancelled"]);
+  });
+});
