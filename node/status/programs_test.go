@@ -111,6 +111,20 @@ func TestStatus_hungJobIsOverdue(t *testing.T) {
 	f.expect(id, "The job is overdue")
 }
 
+func TestStatus_jobWithProgressIsNotOverdue(t *testing.T) {
+	f := newFixture(t)
+	f.order(jobs.Order{})
+	f.finish(f.lease("w"), "")
+	id := f.order(jobs.Order{})
+	must(f.tasks.Renew(t.Context(), f.lease("w").Ticket, time.Hour, 0.5))
+	f.now = f.now.Add(20 * time.Second)
+	if k := f.status().Kinds[0]; k.Overdue != 0 || k.LeftSecs != 20 {
+		t.Errorf("kind = %+v, want no overdue job and 20 s left", k)
+	}
+	f.expect(id, "50 % done")
+	f.expect(id, "Each gzip job takes")
+}
+
 func TestStatus_delayedJobsAreNotDue(t *testing.T) {
 	f := newFixture(t)
 	f.order(jobs.Order{})
