@@ -57,6 +57,9 @@ type Error struct {
 	// Written means that the write is nevertheless durable on this node: only
 	// the confirmation that the caller required is missing.
 	Written bool
+	// Foreign means that a client got the error from a proxy or another server, not from a node. Code is then
+	// derived from the HTTP status.
+	Foreign bool
 }
 
 // Error returns the message.

@@ -21,6 +21,9 @@ func IsNoRoom(err error) bool {
 
 // OutputTooLarge returns the failure reason for an output refused with CodeTooLarge.
 func OutputTooLarge(refusal error) error {
+	if e, ok := errors.AsType[*Error](refusal); ok && e.Foreign {
+		return fmt.Errorf("the output is too large: %w; raise the proxy's body limit (client_max_body_size in nginx)", refusal)
+	}
 	return fmt.Errorf("the output is too large: %w", refusal)
 }
 

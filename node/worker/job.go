@@ -19,6 +19,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
+	"workmanager/web/workloop"
 )
 
 // These variables identify the job of a program.
@@ -77,7 +78,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge: // a proxy or an earlier release leaves the job open
 		err = client.Final(jobs.OutputTooLarge(err))
 		log(slog.LevelWarn, "job failed", "err", err)
-		return job.Lease.Fail(ctx, err)
+		return workloop.Send(ctx, func() error { return job.Lease.Fail(ctx, err) })
 	case !isRefused && errors.Is(err, errNoSlot):
 	case isRefused || ctx.Err() != nil || errors.Is(err, exec.ErrRelease):
 		return err

@@ -35,7 +35,7 @@ var errNoSlot = errors.New("all slots are busy")
 // A scheduler is safe for concurrent use, but only one goroutine may call beginRequest.
 type scheduler struct {
 	has       client.Needs
-	kinds     int // each kind needs a request of its own
+	targets   func() int // how many requests it takes to ask for all kinds
 	aheadTime time.Duration
 	newSlot   func() *slot
 	wake      chan struct{} // tells beginRequest that a request is due
@@ -75,8 +75,8 @@ type ticket struct {
 	number  int // of the slot, from 1: the lowest that was free
 }
 
-func newScheduler(has client.Needs, kinds int, newSlot func() *slot) *scheduler {
-	return &scheduler{has: has, kinds: kinds, aheadTime: aheadTime, newSlot: newSlot, wake: make(chan struct{}, 1), jobCores: 1}
+func newScheduler(has client.Needs, targets func() int, newSlot func() *slot) *scheduler {
+	return &scheduler{has: has, targets: targets, aheadTime: aheadTime, newSlot: newSlot, wake: make(chan struct{}, 1), jobCores: 1}
 }
 
 // ahead returns how many jobs to lease beyond the free cores. s.mu is held.
@@ -89,7 +89,7 @@ func (s *scheduler) ahead() int {
 
 // nextRequest returns the request that is due, which is for no jobs if none is. s.mu is held.
 func (s *scheduler) nextRequest() request {
-	ahead, free, maxRequests := s.ahead(), (s.has.Cores-s.cores+s.jobCores-1)/s.jobCores, s.kinds
+	ahead, free, maxRequests := s.ahead(), (s.has.Cores-s.cores+s.jobCores-1)/s.jobCores, s.targets()
 	if s.isUnbatched {
 		maxRequests = s.has.Cores
 	}

@@ -19,7 +19,7 @@ type testScheduler struct {
 
 func newTestScheduler(t *testing.T, has client.Needs) *testScheduler {
 	s := &testScheduler{t: t}
-	s.scheduler = newScheduler(has, 1, func() *slot { s.slots++; return new(slot) })
+	s.scheduler = newScheduler(has, func() int { return 1 }, func() *slot { s.slots++; return new(slot) })
 	return s
 }
 

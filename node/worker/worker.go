@@ -19,15 +19,12 @@ import (
 	"workmanager/node/internal/exec"
 	"workmanager/node/internal/exec/slotdir"
 	"workmanager/web/client"
+	"workmanager/web/workloop"
 )
 
 const (
 	// LeaseDuration is how long the job of a dead worker stays leased. Hash jobs use the same.
 	LeaseDuration = 7 * time.Second
-	// kindWait is how long a worker with several kinds waits for a job of one kind.
-	kindWait = time.Second
-	// nodeWait is how long a worker waits for a job at one node before it tries the other.
-	nodeWait = 5 * time.Second
 	// slotIdleTime is how long an unused slot keeps its supervisor and its files.
 	slotIdleTime = time.Minute
 	// A worker that stops waits this long for the response to a report, and to a request for jobs to
@@ -113,7 +110,7 @@ type programWorker struct {
 	scheduler *scheduler
 	reporter  *batch.Batcher[client.OwnReport, error]
 	renewer   renewer
-	rotation  rotation
+	rotation  *workloop.Rotation
 }
 
 // runSlots runs jobs in n slots. It leases jobs until leasing is done, and releases running jobs when ctx is done.
@@ -122,10 +119,10 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 		return err
 	}
 	defer func() { w.space.remove() }()
-	w.scheduler = newScheduler(client.Needs{Cores: n, Memory: exec.MachineMemory(), Arch: runtime.GOARCH}, len(w.kinds), w.newSlot)
+	w.rotation = newRotation(w.kinds)
+	w.scheduler = newScheduler(client.Needs{Cores: n, Memory: exec.MachineMemory(), Arch: runtime.GOARCH}, w.rotation.Len, w.newSlot)
 	w.scheduler.aheadTime = cmp.Or(w.aheadTime, aheadTime)
 	defer w.scheduler.closeIdle(0)
-	w.rotation.isEmpty = make([]bool, len(w.kinds))
 
 	w.reporter = &batch.Batcher[client.OwnReport, error]{
 		MaxSize:  client.MaxOwnBatch,
@@ -173,43 +170,48 @@ func (s *slot) close() {
 
 // leaseAndRun sends one request for jobs, and starts a goroutine in working for each job.
 func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, working *sync.WaitGroup) {
-	index, wait := w.rotation.next()
-	kind, asking := w.kinds[index], leasing
+	target, wait := w.rotation.Next()
+	isOwn := slices.ContainsFunc(w.kinds, func(k Kind) bool { return k.Name == string(target) && k.RunsClientCommand() })
+	asking := leasing
 	if r.isAhead && leasing.Err() == nil {
 		var cancel context.CancelFunc
 		asking, cancel = ctxtime.WithGrace(leasing, leaseGrace)
 		defer cancel()
 		wait = 0 // the next jobs after a pause may be long ones
 	}
-	leased, err := w.client.TakeBatch(asking, kind.Name, client.WorkOptions{
-		Worker: w.name, Wait: wait, Lease: LeaseDuration, Has: w.scheduler.has, Own: kind.RunsClientCommand(), Unconfined: w.unconfined,
+	leased, err := w.client.TakeBatch(asking, string(target), client.WorkOptions{
+		Worker: w.name, Wait: wait, Lease: LeaseDuration, Has: w.scheduler.has, Own: isOwn, Unconfined: w.unconfined,
 	}, r.jobs)
-	w.rotation.record(index, len(leased) == 0)
-	w.handleError(leasing, kind, err)
+	w.handleError(leasing, string(target), w.rotation.Record(target, len(leased), err))
+	leased = slices.DeleteFunc(leased, func(job *client.Taken) bool {
+		_, isRequested := w.kindOf(target, job)
+		return !isRequested
+	})
 	for i := 0; w.isSandboxed && i < len(leased); i++ {
 		leased[i].Needs = sandboxLimits(leased[i].Needs, w.scheduler.has)
 	}
 	for i, t := range w.scheduler.endRequest(r, leased) {
 		working.Go(func() {
 			defer w.scheduler.forget()
+			kind, _ := w.kindOf(target, leased[i])
 			err := w.runJob(ctx, leasing, kind, leased[i], t)
 			if !errors.Is(err, errWorkerFault) {
 				w.space.resetDelay()
 			}
-			w.handleError(leasing, kind, err)
+			w.handleError(leasing, kind.Name, err)
 		})
 	}
 }
 
 // handleError records the outcome of a request or a job, and after an error waits before the next request.
-func (w *programWorker) handleError(leasing context.Context, kind Kind, err error) {
+func (w *programWorker) handleError(leasing context.Context, kind string, err error) {
 	if isAny(err, errWorkerFault, client.ErrTempDir) {
 		w.logFault(err, w.space.pause())
 		w.scheduler.closeIdle(0) // their files may fill the disk
 		err = nil                // the nodes have answered
 	}
 	w.activity.recordRequest(err)
-	code := jobs.CodeOf(err)
+	code := workloop.NodeCode(err)
 	isOldNode := code == jobs.CodeNoRoute || code == jobs.CodeMethod
 	switch {
 	case err == nil || leasing.Err() != nil:
@@ -218,7 +220,7 @@ func (w *programWorker) handleError(leasing context.Context, kind Kind, err erro
 	case !w.isRegistered && code == jobs.CodeForbidden:
 		w.stop(err)
 	default:
-		w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
+		w.log.Warn("request to the nodes failed; retrying", "kind", kind, "err", err)
 		_ = ctxtime.Sleep(leasing, time.Second)
 	}
 }
@@ -227,30 +229,24 @@ func (w *programWorker) logFault(err error, pause time.Duration) {
 	w.log.Error("this worker cannot run jobs and leaves them to others; check its temporary directory", "dir", os.TempDir(), "pause", pause, "err", err)
 }
 
-// rotation changes the kind with every request, so that no kind's backlog starves the other kinds.
-type rotation struct {
-	mu       sync.Mutex // guards the rest
-	requests int
-	isEmpty  []bool // by kind: the last request returned no job
-}
-
-// next returns the index of the next kind to request, and how long to wait for a job.
-func (r *rotation) next() (kind int, wait time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	kind = r.requests % len(r.isEmpty)
-	r.requests++
-	switch {
-	case len(r.isEmpty) == 1:
-		return kind, nodeWait
-	case slices.Contains(r.isEmpty, false): // another kind may have jobs
-		return kind, 0
+// newRotation lists the kinds with fixed commands. The route for a client's own commands takes no list.
+func newRotation(kinds []Kind) *workloop.Rotation {
+	var listed, separate []string
+	for _, k := range kinds {
+		if k.RunsClientCommand() {
+			separate = append(separate, k.Name)
+		} else {
+			listed = append(listed, k.Name)
+		}
 	}
-	return kind, kindWait
+	return workloop.NewRotation(listed, separate)
 }
 
-func (r *rotation) record(kind int, isEmpty bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.isEmpty[kind] = isEmpty
+// kindOf returns the kind for which a job was leased, and false if the worker has not asked for such jobs.
+func (w *programWorker) kindOf(target workloop.Target, job *client.Taken) (Kind, bool) {
+	name, ok := target.Match(job.Kind)
+	if !ok {
+		return Kind{}, false
+	}
+	return w.kinds[slices.IndexFunc(w.kinds, func(k Kind) bool { return k.Name == name })], true
 }

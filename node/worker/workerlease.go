@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
+	"workmanager/web/workloop"
 )
 
 const (
@@ -33,7 +33,7 @@ type workerLease struct {
 func (l workerLease) Keep(ctx context.Context, lost func()) { l.w.renewer.keep(ctx, l.lease, lost) }
 
 func (l workerLease) Release(ctx context.Context) error {
-	return l.report(client.OwnReport{IsReleased: true}, func() error { return l.lease.HandBack(ctx) })
+	return l.report(ctx, client.OwnReport{IsReleased: true}, func() error { return l.lease.HandBack(ctx) })
 }
 
 func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
@@ -45,9 +45,9 @@ func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
 		}, stderr)
 	}
 	if r.Output.Size() > maxBatchedOutput {
-		return send()
+		return workloop.Send(ctx, send)
 	}
-	return l.report(client.OwnReport{Output: r.Output.Bytes, Type: "application/octet-stream", Stderr: stderr}, send)
+	return l.report(ctx, client.OwnReport{Output: r.Output.Bytes, Type: "application/octet-stream", Stderr: stderr}, send)
 }
 
 func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) error {
@@ -57,18 +57,15 @@ func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) err
 		f.Stderr = appendWarning(f.Stderr, r)
 		report.Stderr = f.Stderr
 	}
-	return l.report(report, func() error { return l.lease.Fail(ctx, reason) })
+	return l.report(ctx, report, func() error { return l.lease.Fail(ctx, reason) })
 }
 
-// report sends r in a batch. If r is refused, sendAlone tries again by a route that fails over to the
-// other node, and that no proxy refuses because of other jobs' outputs.
-func (l workerLease) report(r client.OwnReport, sendAlone func() error) error {
+// report sends r in a batch. If that fails, sendAlone tries again by a route that fails over to the
+// other node.
+func (l workerLease) report(ctx context.Context, r client.OwnReport, sendAlone func() error) error {
 	r.Lease = l.lease
 	err, _ := l.w.reporter.Do(r) // the response is the report's error
-	if _, isRefused := errors.AsType[*jobs.Error](err); isRefused {
-		return sendAlone()
-	}
-	return err
+	return workloop.Resend(ctx, err, sendAlone)
 }
 
 // sendReports sends reports in as few requests as maxBatchBytes allows, and returns the error of each.

@@ -41,7 +41,7 @@ func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	if c.isOldNode {
 		r = r.Clone(r.Context())
 		r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "jobs=", "unknown=", 1)
-		r.URL.Path = strings.NewReplacer("/v1/renewals", "/unknown", "/input", "/unknown").Replace(r.URL.Path)
+		r.URL.Path = strings.NewReplacer("/v1/renewals", "/unknown", "/input", "/unknown", ",", "!").Replace(r.URL.Path)
 	}
 	return c.RoundTripper.RoundTrip(r)
 }
@@ -117,6 +117,26 @@ func TestWorker_leasesAndReportsInBatches(t *testing.T) {
 		if leases := counts["POST /v1/work"]; counts["PUT LEASE"]+counts["PUT LEASE/stderr"]+counts["GET LEASE/input"] > 0 ||
 			isOldNode && counts["GET LEASE"] != n || !isOldNode && (counts["GET LEASE"] > 0 || leases >= n) {
 			t.Errorf("old node %v: %d jobs took the requests %v", isOldNode, n, counts)
+		}
+	}
+}
+
+func TestWorker_listsFixedCommandsOrFallsBack(t *testing.T) {
+	for _, isOldNode := range []bool{false, true} {
+		c := startNode(t)
+		counted, counts := countRequests(t, c, isOldNode)
+		w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
+			return Work(ctx, cfg, counted, []Kind{{"a", "echo A"}, {Name: "echo"}, {"b", "echo B"}})
+		})
+		for kind, want := range map[string]string{"a": "A\n", "b": "B\n", "echo": "\n"} {
+			if out, _, reason := runTask(t, c, client.Task{Kind: kind}); out != want {
+				t.Errorf("old node %v, kind %s: got %q, %q", isOldNode, kind, out, reason)
+			}
+		}
+		w.stop()
+		hasFallenBack := counts["POST /v1/work/a"] > 0
+		if hasFallenBack != isOldNode || counts["POST /v1/work/a,b"] == 0 || counts["POST /v1/work/echo"] > 0 {
+			t.Errorf("old node %v: the requests were %v", isOldNode, counts)
 		}
 	}
 }

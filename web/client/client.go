@@ -31,6 +31,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
+	"workmanager/web/workloop"
 )
 
 // Client calls one node or both nodes of a pair. Only URLs is required. A Client is
@@ -105,7 +106,7 @@ const (
 
 // ErrUnreachable means that no node could be reached, or that none returned a complete
 // response. A later retry may succeed.
-var ErrUnreachable = errors.New("no node reachable")
+var ErrUnreachable = workloop.ErrUnreachable
 
 func (c *Client) init() {
 	c.once.Do(func() {

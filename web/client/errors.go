@@ -31,6 +31,7 @@ func refusal(resp *http.Response) error {
 	var p api.Problem
 	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	ours := media == api.MediaProblem && (json.Unmarshal(body, &p) == nil || resp.Request.Method == http.MethodHead)
+	lacksCode := ours && p.Code == "" && len(body) > 0 // gateways use the media type too
 	if !ours {
 		p = api.Problem{}
 		if resp.StatusCode == http.StatusBadRequest && bytes.HasPrefix(body, []byte(httpToTLS)) {
@@ -39,6 +40,7 @@ func refusal(resp *http.Response) error {
 	}
 	p.Status = resp.StatusCode
 	e := fromProblem(p)
+	e.Foreign = !ours || lacksCode
 	e.RetryAfter = retryAfter(resp.Header)
 	e.Written = resp.Header.Get(api.HeaderDurability) != "" // an error has this header only after a commit
 	if !ours {

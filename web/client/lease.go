@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -169,13 +170,8 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		timings[i], usages[i] = r.Lease.l.timing, r.Lease.l.usage
 	}
 	usage := usages.String()
-	if half := len(reports) / 2; len(usage) > maxUsageHeader {
-		first, err := c.ReportOwn(ctx, reports[:half])
-		if err != nil {
-			return make([]error, len(reports)), err
-		}
-		second, err := c.ReportOwn(ctx, reports[half:])
-		return append(first, second...), err
+	if len(usage) > maxUsageHeader {
+		return c.reportHalves(ctx, reports)
 	}
 	var text []byte
 	for _, r := range reports {
@@ -185,6 +181,9 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 			in.Back = true
 		} else if r.Err != nil {
 			in.Error, in.Final = truncateReason(r.Err), errors.Is(r.Err, ErrFinal)
+			if strings.TrimSpace(in.Error) == "" { // a line without an error is not a failure
+				in.Error = "the worker gave no reason"
+			}
 		} else if d := r.Delivered; d != nil {
 			in.Delivered = &api.DeliveredOutput{SHA512: d.Sum.String(), Bytes: d.Size}
 		} else if in.File = r.File; r.File == "" {
@@ -202,6 +201,9 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	r.setHeader(api.HeaderTiming, timings.String())
 	r.setHeader(api.HeaderUsage, usage)
 	err := c.postLines(ctx, r, text, len(reports), func(i int, l api.BatchLine) error {
+		if l.ID == "" && l.Error == nil {
+			return errNotANode
+		}
 		if l.Error != nil {
 			if err := fromProblem(*l.Error); !isLeaseLost(err) {
 				out[i] = err
@@ -211,7 +213,25 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		}
 		return nil
 	})
+	if isTooLarge(err) && len(reports) > 1 {
+		return c.reportHalves(ctx, reports)
+	}
 	return out, err
+}
+
+// reportHalves is ReportOwn for a batch that is too large for one request.
+func (c *Client) reportHalves(ctx context.Context, reports []OwnReport) ([]error, error) {
+	var out []error
+	for half := range slices.Chunk(reports, (len(reports)+1)/2) {
+		errs, err := c.ReportOwn(ctx, half)
+		if isTooLarge(err) { // half is a single report
+			errs = []error{err}
+		} else if err != nil {
+			return make([]error, len(reports)), err
+		}
+		out = append(out, errs...)
+	}
+	return out, nil
 }
 
 // postLines sends n lines of NDJSON and calls each with every line of the response.

@@ -31,7 +31,8 @@ func (c *Client) takenOf(j *api.BatchJob, ttl time.Duration) (*Taken, error) {
 	if err != nil {
 		return t, err
 	}
-	if j.InputBytes == 0 || jobs.Value(sha512.Sum512(j.Input)).String() == action.Input {
+	t.inputSum, _ = jobs.ParseValue(action.Input) // zero without an input
+	if j.InputBytes == 0 || sha512.Sum512(j.Input) == t.inputSum {
 		t.input = &spool{mem: *bytes.NewBuffer(j.Input), size: j.InputBytes}
 	}
 	t.Leased, err = t.Lease.l.describe(j.ID, j.Name, j.Attempt, action, j.Needs)
@@ -43,7 +44,7 @@ func (c *Client) takenOf(j *api.BatchJob, ttl time.Duration) (*Taken, error) {
 func (t *Taken) OpenInput(ctx context.Context) (data []byte, file *os.File, err error) {
 	if t.input == nil {
 		input := new(spool)
-		if err := t.lease.download(ctx, "/input", "the input of job "+t.ID.String(), input); err != nil {
+		if err := t.lease.download(ctx, "/input", "the input of job "+t.ID.String(), t.inputSum, input); err != nil {
 			input.Close()
 			return nil, nil, err
 		}
@@ -78,8 +79,8 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 			continue
 		}
 		for _, l := range batch {
-			// An earlier release lacks the route. A single renewal also tries the other node.
-			if err != nil || slices.Contains(out.Refused, l.l.ticket) {
+			// An earlier release lacks the route. A single renewal also tries the other node, and carries progress.
+			if err != nil || slices.Contains(out.Refused, l.l.ticket) || l.l.progress.Load() != nil {
 				renewing.Go(func() {
 					if isLeaseLost(l.l.renew(ctx)) {
 						lost(l)

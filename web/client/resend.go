@@ -79,7 +79,7 @@ func (l *lease) deliver(ctx, leased context.Context, output *spool) error {
 	switch {
 	case errors.Is(err, errLeaseLost):
 		return nil
-	case jobs.CodeOf(err) == jobs.CodeTooLarge:
+	case isTooLarge(err):
 		err = errors.Join(err, l.fail(ctx, Final(jobs.OutputTooLarge(err))))
 	case errors.Is(err, jobs.ErrOutputWait):
 		err = errors.Join(err, l.fail(ctx, Final(err)))

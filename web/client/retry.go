@@ -26,8 +26,8 @@ type request struct {
 	patient      bool // the answer may take as long as a long poll
 	content      bool // the response is a blob of any size
 	decode       func(io.Reader) error
-	onHeader     func(http.Header) // of a 2xx, before decode; may be nil
-	oldNodes     []url.URL         // nodes that lack the route
+	onSuccess    func(*http.Response) error // checks a 2xx before decode; may be nil
+	oldNodes     []url.URL                  // nodes that lack the route
 }
 
 // do performs the call and passes a 2xx body to r.decode. Any other outcome is returned as a
@@ -63,8 +63,10 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 		req.Header.Set("Expect", "100-continue")
 	}
 	req.SetResponseHandler(func(resp *http.Response) error {
-		if r.onHeader != nil && resp.StatusCode/100 == 2 {
-			r.onHeader(resp.Header)
+		if r.onSuccess != nil && resp.StatusCode/100 == 2 {
+			if err := r.onSuccess(resp); err != nil {
+				return err
+			}
 		}
 		return t.read(resp)
 	})

@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -16,11 +15,12 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
+	"workmanager/web/workloop"
 )
 
 const (
-	// pollWait is how long an idle pool waits for a job at one node before it tries the other.
-	pollWait = 5 * time.Second
+	// minPollWait bounds the rate of requests of an idle pool that asks for one kind at a time.
+	minPollWait = 50 * time.Millisecond
 	// leaseGrace is how long a stopping pool waits for jobs that a node is probably leasing to it.
 	leaseGrace = time.Second
 	// reportSenders is the number of concurrent requests with reports.
@@ -52,13 +52,21 @@ type ServeOptions struct {
 // to 50 ms of work ahead, and releases any job that cannot start within 200 ms.
 //
 // The handler's context ends when the job is cancelled, its lease is lost or its timeout passes. A
-// panic in the handler fails the attempt.
+// panic in the handler fails the attempt. A handler that outlasts its timeout keeps its slot; see [ErrStuck].
 //
 // When ctx is done, Serve stops leasing and lets handlers finish for o.ShutdownTimeout. Then it
 // cancels their contexts and releases their jobs without using a retry. Serve returns when all
-// handlers have returned. The error is nil unless the nodes reject the token, the kind or the options.
+// handlers have returned. The error is nil unless the nodes reject the token, the kind or the options,
+// or all slots are stuck.
 func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle Handler) error {
-	if err := cmp.Or(c.Check(), jobs.CheckKind("path", kind)); err != nil {
+	return c.ServeKinds(ctx, map[string]Handler{kind: handle}, o)
+}
+
+// ServeKinds is like [Client.Serve] for several kinds, which share o.Concurrency. Higher priority goes first
+// across the kinds, and at equal priority they take turns. If a node is of an earlier release, or the token
+// serves only some of the kinds, priority applies only within each kind.
+func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o ServeOptions) error {
+	if err := cmp.Or(c.Check(), checkHandlers(handlers)); err != nil {
 		return err
 	}
 	if o.Concurrency < 0 || o.Lease < 0 {
@@ -74,10 +82,17 @@ func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle 
 	defer stopRunning()
 	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopBackground()
+	abandoned, abandon := context.WithCancel(context.Background())
+	defer abandon()
 	defer c.FindPeer(leasing)()
 
 	p := &pool{
-		client: c, kind: kind, options: o, handle: handle,
+		client: c, options: o, handlers: maps.Clone(handlers),
+		rotation: workloop.NewRotation(slices.Sorted(maps.Keys(handlers)), nil),
+		stuck: stuckSlots{slots: o.Concurrency, abandoned: abandoned.Done(), abandon: func() {
+			stopLeasing()
+			abandon()
+		}},
 		slots:   newPoolSlots(o.Concurrency),
 		reports: make(chan *poolReport, api.MaxBatchJobs),
 		leases:  map[*Lease]context.CancelCauseFunc{},
@@ -93,18 +108,37 @@ func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle 
 	close(p.reports)
 	stopBackground()
 	helpers.Wait()
+	if abandoned.Err() != nil {
+		return ErrStuck
+	}
 	return err
+}
+
+func checkHandlers(handlers map[string]Handler) error {
+	if len(handlers) == 0 {
+		return jobs.Errorf(jobs.CodeInvalid, "no handlers given")
+	}
+	for kind, handle := range handlers {
+		if err := jobs.CheckKind("path", kind); err != nil {
+			return err
+		}
+		if handle == nil {
+			return jobs.Errorf(jobs.CodeInvalid, "the handler of %s is nil", kind)
+		}
+	}
+	return nil
 }
 
 // pool is the state of one call of Serve.
 type pool struct {
-	client  *Client
-	kind    string
-	options ServeOptions
-	handle  Handler
-	slots   *poolSlots
-	reports chan *poolReport
-	jobs    sync.WaitGroup
+	client   *Client
+	options  ServeOptions
+	handlers map[string]Handler
+	rotation *workloop.Rotation
+	stuck    stuckSlots
+	slots    *poolSlots
+	reports  chan *poolReport
+	jobs     sync.WaitGroup
 
 	mu     sync.Mutex                         // guards leases
 	leases map[*Lease]context.CancelCauseFunc // the function cancels the job's handler
@@ -123,20 +157,22 @@ func (p *pool) leaseJobs(running, leasing context.Context) error {
 		if n == 0 {
 			return nil
 		}
-		taken, err := p.take(leasing, n, hasBacklog)
+		target, taken, err := p.take(leasing, n, hasBacklog)
 		hasBacklog = len(taken) >= n
-		p.slots.add(len(taken))
 		for _, t := range taken {
-			p.jobs.Go(func() { p.serveJob(running, leasing, t) })
+			if kind, ok := target.Match(t.Kind); ok {
+				p.slots.add(1)
+				p.jobs.Go(func() { p.serveJob(running, leasing, t, p.handlers[kind]) })
+			}
 		}
 		switch {
 		case err == nil || leasing.Err() != nil:
 			isFailing = false
 		case isRejection(err):
-			return fmt.Errorf("lease %s jobs: %w", p.kind, err)
+			return fmt.Errorf("lease %s jobs: %w", target, err)
 		default:
 			if !isFailing {
-				p.options.Log.Warn("request for jobs failed; retrying", "kind", p.kind, "err", err)
+				p.options.Log.Warn("request for jobs failed; retrying", "kind", target, "err", err)
 			}
 			isFailing = true
 			_ = ctxtime.Sleep(leasing, time.Second) // awaitDemand checks the context
@@ -146,22 +182,27 @@ func (p *pool) leaseJobs(running, leasing context.Context) error {
 
 // isRejection reports whether repeating a request for jobs cannot help.
 func isRejection(err error) bool {
-	return slices.Contains([]jobs.Code{jobs.CodeAuth, jobs.CodeForbidden, jobs.CodeInvalid}, jobs.CodeOf(err))
+	return slices.Contains([]jobs.Code{jobs.CodeAuth, jobs.CodeForbidden, jobs.CodeInvalid}, workloop.NodeCode(err))
 }
 
-func (p *pool) take(ctx context.Context, n int, hasBacklog bool) ([]*Taken, error) {
-	o := WorkOptions{Worker: p.options.Worker, Lease: p.options.Lease, Has: p.options.Has, Wait: pollWait, EnforceTimeout: true}
+func (p *pool) take(ctx context.Context, n int, hasBacklog bool) (workloop.Target, []*Taken, error) {
+	target, wait := p.rotation.Next()
+	if wait > 0 { // a pool sends one request at a time, so the targets share the wait
+		wait = max(wait/time.Duration(p.rotation.Len()), minPollWait)
+	}
+	o := WorkOptions{Worker: p.options.Worker, Lease: p.options.Lease, Has: p.options.Has, Wait: wait, EnforceTimeout: true}
 	if hasBacklog {
 		o.Wait = 0 // the jobs after a pause may be long ones, which must not be leased ahead
 		var cancel context.CancelFunc
 		ctx, cancel = ctxtime.WithGrace(ctx, leaseGrace)
 		defer cancel()
 	}
-	return p.client.TakeBatch(ctx, p.kind, o, n)
+	taken, err := p.client.TakeBatch(ctx, string(target), o, n)
+	return target, taken, p.rotation.Record(target, len(taken), err)
 }
 
 // serveJob executes a job and reports the outcome. Its lease is renewed until then.
-func (p *pool) serveJob(running, leasing context.Context, t *Taken) {
+func (p *pool) serveJob(running, leasing context.Context, t *Taken, handle Handler) {
 	defer p.slots.forget()
 	defer t.Close()
 	leased, lose := context.WithCancelCause(running)
@@ -177,24 +218,24 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken) {
 
 	var err error
 	if p.slots.acquire(leasing) {
-		err = p.runJob(running, leased, t)
+		err = p.runJob(running, leased, t, handle)
 	} else {
 		err = p.release(running, leased, t)
 	}
 	if err != nil {
-		p.options.Log.Warn("cannot report a job", "kind", p.kind, "job", t.ID, "err", err)
+		p.options.Log.Warn("cannot report a job", "kind", t.Kind, "job", t.ID, "err", err)
 	}
 }
 
 // runJob calls the handler in an acquired slot, frees the slot and reports the outcome.
-func (p *pool) runJob(running, leased context.Context, t *Taken) error {
+func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler) error {
 	start := time.Now()
 	if _, _, err := t.OpenInput(leased); err != nil { // the job is not at fault
 		_ = ctxtime.Sleep(leased, time.Second) // or it would come back at once
 		p.slots.free(time.Since(start))
 		return errors.Join(err, p.release(running, leased, t))
 	}
-	output, err := p.attempt(leased, t)
+	output, err := p.attempt(leased, t, handle)
 	elapsed := time.Since(start)
 	t.Lease.SetTiming(start, elapsed)
 	if err == nil {
@@ -202,14 +243,16 @@ func (p *pool) runJob(running, leased context.Context, t *Taken) error {
 		deliver := func() error { return t.Lease.l.deliver(running, leased, output) }
 		if output.size > maxBatchedOutput {
 			defer func() { p.slots.free(time.Since(start)) }()
-			return deliver()
+			return workloop.Send(leased, deliver)
 		}
 		p.slots.free(elapsed)
-		return p.report(OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
+		return p.report(leased, OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
 	}
 	p.slots.free(elapsed)
 	switch {
 	case errors.Is(context.Cause(leased), errLeaseLost):
+		return nil
+	case errors.Is(err, ErrStuck): // the node has enforced the timeout, or the lease will expire
 		return nil
 	case running.Err() != nil, errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
 		return p.release(running, leased, t)
@@ -219,43 +262,20 @@ func (p *pool) runJob(running, leased context.Context, t *Taken) error {
 		r.Stderr = f.Stderr
 	}
 	fail := func() error { return t.Lease.Fail(running, err) }
-	return p.report(r, func() error { return SendReport(leased, fail) })
-}
-
-// attempt calls the handler within the job's timeout.
-func (p *pool) attempt(ctx context.Context, t *Taken) (output *spool, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = &Failed{Reason: fmt.Sprintf("panic: %v", v), Stderr: debug.Stack()}
-		}
-	}()
-	if t.Needs.Timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.Needs.Timeout)
-		defer cancel()
-	}
-	output, err = runToSpool(ctx, t.input, t.Leased, p.handle)
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = fmt.Errorf("ended after its limit of %s: %w", t.Needs.Timeout, err)
-	}
-	return output, err
+	return p.report(leased, r, func() error { return SendReport(leased, fail) })
 }
 
 func (p *pool) release(running, leased context.Context, t *Taken) error {
 	release := func() error { return t.Lease.HandBack(running) }
-	return p.report(OwnReport{Lease: t.Lease, IsReleased: true}, func() error { return SendReport(leased, release) })
+	return p.report(leased, OwnReport{Lease: t.Lease, IsReleased: true}, func() error { return SendReport(leased, release) })
 }
 
-// report sends r in a batch. If r is refused, sendAlone tries again by a route that fails over to
+// report sends r in a batch. If that fails, sendAlone tries again by a route that fails over to
 // the other node and waits for room for the output.
-func (p *pool) report(r OwnReport, sendAlone func() error) error {
+func (p *pool) report(leased context.Context, r OwnReport, sendAlone func() error) error {
 	pending := &poolReport{r, make(chan error, 1)}
 	p.reports <- pending
-	err := <-pending.done
-	if _, isRefused := errors.AsType[*jobs.Error](err); isRefused {
-		return sendAlone()
-	}
-	return err
+	return workloop.Resend(leased, <-pending.done, sendAlone)
 }
 
 // sendReports sends reports until p.reports is closed. No report waits for others: a batch is what

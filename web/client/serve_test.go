@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -81,6 +83,12 @@ func TestServe_reportsEachOutcome(t *testing.T) {
 			return nil, client.Permanent(errors.New("bad address"))
 		case "panic":
 			panic("oops")
+		case "goexit":
+			runtime.Goexit()
+		case "blank":
+			return nil, errors.New("")
+		case "nil":
+			return nil, (*client.Failed)(nil)
 		case "hang":
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -104,12 +112,48 @@ func TestServe_reportsEachOutcome(t *testing.T) {
 		"retry":     {client.Task{}, func(v jobs.View) bool { return waitsAnHour(v) && !v.Task.Snoozed }},
 		"permanent": {client.Task{Retries: 10}, failsWith("bad address")},
 		"panic":     {client.Task{Retries: -1}, failsWith("panic: oops")},
+		"goexit":    {client.Task{Retries: -1}, failsWith("Goexit")},
+		"blank":     {client.Task{Retries: -1}, failsWith("no reason")},
+		"nil":       {client.Task{Retries: -1}, failsWith("nil pointer")},
 		"hang":      {client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}}, failsWith("limit of 1s")},
 	} {
 		t.Run(arg, func(t *testing.T) {
 			tc.task.Args = []string{arg}
 			awaitView(t, c, submitToK(t, c, tc.task), tc.want)
 		})
+	}
+}
+
+func TestServe_renewalCarriesProgress(t *testing.T) {
+	c := newNodeClient(t)
+	startServe(t, c, client.ServeOptions{Lease: 3 * time.Second}, func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+		if err := errors.Join(job.Progress(0.1), job.Progress(0.4)); err != nil {
+			t.Error(err)
+		}
+		for _, invalid := range []float64{-0.1, 40, math.NaN()} {
+			if job.Progress(invalid) == nil {
+				t.Errorf("Progress(%v) = nil", invalid)
+			}
+		}
+		<-ctx.Done()
+		return nil, ctx.Err()
+	})
+	awaitView(t, c, submitToK(t, c, client.Task{}), func(v jobs.View) bool { return v.Task.Done == 0.4 })
+}
+
+func TestServe_returnsWhenAllSlotsAreStuck(t *testing.T) {
+	c := newNodeClient(t)
+	for range 3 {
+		submitToK(t, c, client.Task{Needs: client.Needs{Timeout: time.Second}})
+	}
+	var calls atomic.Int64
+	err := c.Serve(t.Context(), "k", client.ServeOptions{Concurrency: 2}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
+		calls.Add(1)
+		<-t.Context().Done()
+		return nil, nil
+	})
+	if !errors.Is(err, client.ErrStuck) || calls.Load() != 2 {
+		t.Errorf("Serve = %v after %d calls, want ErrStuck after 2", err, calls.Load())
 	}
 }
 

@@ -9,11 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -21,6 +23,7 @@ import (
 	"workmanager/jobs/joberr"
 	"workmanager/web/api"
 	"workmanager/web/wire"
+	"workmanager/web/workloop"
 )
 
 // Task describes a program job to submit. Only Kind is required.
@@ -181,7 +184,7 @@ func (c *Client) Input(ctx context.Context, id jobs.ID, w io.Writer) error {
 }
 
 func (c *Client) downloadJobBlob(ctx context.Context, id jobs.ID, part string, w io.Writer) error {
-	return c.download(ctx, "/v1/jobs/"+id.String()+"/"+part, fmt.Sprintf("the %s of job %s", part, id), w)
+	return c.download(ctx, "/v1/jobs/"+id.String()+"/"+part, fmt.Sprintf("the %s of job %s", part, id), jobs.Value{}, w)
 }
 
 // ErrOtherOutput means that an interrupted download cannot resume because the other node has
@@ -192,10 +195,13 @@ var ErrOtherOutput = errors.New("now comes from another attempt; download it aga
 // already written; a retry may succeed.
 var ErrDamaged = errors.New("arrived damaged: its bytes do not match its SHA-512")
 
-// verify compares the hash of a body with the response's ETag. A proxy may have weakened or
-// replaced the tag, and earlier releases send zeros for stderr.
-func (c *Client) verify(head http.Header, sum []byte, what string) error {
-	want, err := jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`))
+// verify compares the hash of a body with want or, if that is zero, with the response's ETag. A proxy may
+// have weakened or replaced the tag, and earlier releases send zeros for stderr.
+func (c *Client) verify(head http.Header, sum []byte, want jobs.Value, what string) error {
+	var err error
+	if want == (jobs.Value{}) {
+		want, err = jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`))
+	}
 	if err != nil || want == (jobs.Value{}) || want == jobs.Value(sum) {
 		return nil
 	}
@@ -203,8 +209,8 @@ func (c *Client) verify(head http.Header, sum []byte, what string) error {
 	return fmt.Errorf("%s %w", what, ErrDamaged)
 }
 
-// download writes the blob at path to w and verifies its hash. what names the blob in errors.
-func (c *Client) download(ctx context.Context, path, what string, w io.Writer) error {
+// download writes the blob at path to w and verifies its hash; see verify. what names the blob in errors.
+func (c *Client) download(ctx context.Context, path, what string, want jobs.Value, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	written, sum := int64(0), sha512.New()
@@ -230,7 +236,7 @@ func (c *Client) download(ctx context.Context, path, what string, w io.Writer) e
 	if err != nil {
 		return err
 	}
-	return c.verify(head, sum.Sum(nil), what)
+	return c.verify(head, sum.Sum(nil), want, what)
 }
 
 // localWriter cancels a call on a local write error, which no retry can fix.
@@ -282,15 +288,27 @@ type Leased struct {
 	lease *lease
 }
 
+// Progress reports the fraction of the job that is done, and returns an error unless it is from 0 to 1. It
+// never blocks: the next renewal of the lease carries the latest value. It is safe for concurrent use.
+func (j *Leased) Progress(fraction float64) error {
+	if math.IsNaN(fraction) || fraction < 0 || fraction > 1 {
+		return jobs.Errorf(jobs.CodeInvalid, "progress %v is not from 0 to 1", fraction)
+	}
+	if j.lease != nil { // nil in a handler's unit test
+		j.lease.progress.Store(&fraction)
+	}
+	return nil
+}
+
 // ReadFile writes an attached file to w, and resumes if the connection breaks.
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
-	return j.lease.download(ctx, "/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
+	return j.lease.download(ctx, "/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), f.Sum, w)
 }
 
 // download writes a blob of the leased job to w. path is relative to the lease.
-func (l *lease) download(ctx context.Context, path, what string, w io.Writer) error {
-	err := l.c.download(ctx, l.path+path, what, w)
-	if errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || isMissingRoute(err) || isLeaseLost(err) { // not found: the program was removed
+func (l *lease) download(ctx context.Context, path, what string, want jobs.Value, w io.Writer) error {
+	err := l.c.download(ctx, l.path+path, what, want, w)
+	if workloop.IsOutage(err) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || isMissingRoute(err) || isLeaseLost(err) { // not found: the program was removed
 		return fmt.Errorf("%w: %w", ErrFileUnavailable, err)
 	}
 	return err
@@ -372,7 +390,8 @@ type Taken struct {
 	// WasLost means that the lease of the previous attempt expired.
 	WasLost bool
 
-	input *spool // nil until downloaded
+	input    *spool     // nil until downloaded
+	inputSum jobs.Value // zero if unknown
 }
 
 // Input returns a new reader of the job's input. After TakeBatch, OpenInput must be called first.
@@ -408,12 +427,15 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 	}
 	var batch api.LeaseBatch
 	input, head, err := c.requestLease(ctx, kind, o, n, &batch)
+	if workloop.IsOutage(err) {
+		c.rotateNode() // the other node may be behind another proxy
+	}
 	if err != nil {
 		return nil, false, err
 	}
 	if input != nil {
 		t := &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
-		if err = c.verify(head, input.sum, "the input of job "+head.Get(api.HeaderJob)); err == nil {
+		if err = c.verify(head, input.sum, jobs.Value{}, "the input of job "+head.Get(api.HeaderJob)); err == nil {
 			t.Leased, err = t.Lease.l.fetchJob(ctx, head)
 		}
 		taken = append(taken, t)
@@ -476,7 +498,13 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 		input.sum = hash.Sum(nil)
 		return nil
 	}
-	r.onHeader = func(h http.Header) { ticket = h.Get(api.HeaderLease) }
+	r.onSuccess = func(resp *http.Response) error {
+		ticket = resp.Header.Get(api.HeaderLease)
+		if n > 0 && resp.StatusCode == http.StatusOK && ticket == "" {
+			return cmp.Or(rejectHTML(resp), errNotANode)
+		}
+		return nil
+	}
 	head, err := c.do(callCtx, r)
 	if errors.Is(err, ErrTempDir) && ticket != "" {
 		l := newLease(c, ticket, o.Lease)
@@ -499,6 +527,8 @@ type lease struct {
 	since  time.Time    // when the lease was received
 	timing *jobs.Timing // nil if unknown
 	usage  jobs.Usage
+
+	progress atomic.Pointer[float64] // nil once the nodes have the latest value
 
 	isIgnored bool // the nodes ignored the final report, because the lease was lost
 }
@@ -579,7 +609,25 @@ func (l *lease) keepAlive(ctx context.Context, lost context.CancelCauseFunc) {
 }
 
 func (l *lease) renew(ctx context.Context) error {
-	_, err := body[api.Job](ctx, l.c, request{method: http.MethodPost, path: l.path, query: url.Values{"lease": {l.ttl.String()}}})
+	r := request{method: http.MethodPost, path: l.path}
+	done := l.progress.Load()
+	if done != nil {
+		r = jsonRequest(http.MethodPost, l.path, api.Renewal{Done: done})
+	}
+	r.query = url.Values{"lease": {l.ttl.String()}}
+	err := l.update(ctx, r)
+	if err == nil {
+		l.progress.CompareAndSwap(done, nil)
+	}
+	return err
+}
+
+// update sends a request to which a node responds with the job.
+func (l *lease) update(ctx context.Context, r request) error {
+	job, err := body[api.Job](ctx, l.c, r)
+	if err == nil && job.ID == "" {
+		return fmt.Errorf("%w: %w", ErrUnreachable, errNotANode)
+	}
 	return err
 }
 
@@ -589,18 +637,20 @@ func isLeaseLost(err error) bool {
 	return code == jobs.CodeLeaseEnded || code == jobs.CodeNotFound
 }
 
+func isTooLarge(err error) bool { return jobs.CodeOf(err) == jobs.CodeTooLarge }
+
 func (l *lease) complete(ctx context.Context, output Data) error {
 	r := request{method: http.MethodPut, path: l.path, header: http.Header{"Content-Type": {"application/octet-stream"}}, data: output}
 	return l.report(ctx, r)
 }
 
-// sendStderr uploads the program's stderr, unless empty.
+// sendStderr uploads the program's stderr, unless it is empty or too large for a proxy.
 func (l *lease) sendStderr(ctx context.Context, stderr []byte) error {
 	if len(stderr) == 0 {
 		return nil
 	}
 	_, err := l.c.do(ctx, request{method: http.MethodPut, path: l.path + "/stderr", header: http.Header{"Content-Type": {"application/octet-stream"}}, data: Bytes(stderr)})
-	if isLeaseLost(err) { // complete detects the lost lease too
+	if isLeaseLost(err) || isTooLarge(err) { // complete detects the lost lease too
 		return nil
 	}
 	return err
@@ -616,6 +666,10 @@ func (l *lease) fail(ctx context.Context, cause error) error {
 	setNonEmpty(r.query, map[string]string{"retry_after": retryAfterOf(cause)})
 	if f, ok := errors.AsType[*Failed](cause); ok && len(f.Stderr) > 0 {
 		r.data = Bytes(f.Stderr)
+		if err := l.report(ctx, r); !isTooLarge(err) {
+			return err
+		}
+		r.data = nil // the failure matters more than its stderr
 	} else if f, ok := errors.AsType[*joberr.Failed](cause); ok && len(f.Stderr) > 0 {
 		r.data = Bytes(f.Stderr)
 	}
@@ -648,7 +702,7 @@ func (l *lease) report(ctx context.Context, r request) error {
 	}
 	r.setHeader(api.HeaderTiming, wire.Timings{l.timing}.String())
 	r.setHeader(api.HeaderUsage, wire.Usages{l.usage}.String())
-	_, err := body[api.Job](ctx, l.c, r)
+	err := l.update(ctx, r)
 	if l.isIgnored = isLeaseLost(err); l.isIgnored {
 		return nil
 	}

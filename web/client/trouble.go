@@ -116,6 +116,9 @@ func notFromNode(resp *http.Response, e *jobs.Error) error {
 	return t
 }
 
+// errNotANode is the error for a 2xx that lacks what every node sends.
+var errNotANode = errors.New("the response is not from a workmanager node")
+
 // rejectHTML returns an error if a response is an HTML page, such as a proxy's login form.
 func rejectHTML(resp *http.Response) error {
 	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))

@@ -1,0 +1,5 @@
+package client
+
+import "time"
+
+func init() { stuckLimit = 2 * time.Second }

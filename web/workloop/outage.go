@@ -1,0 +1,58 @@
+package workloop
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+)
+
+// maxOutage is how long a worker keeps a report that reaches no node.
+const maxOutage = time.Minute
+
+// ErrUnreachable is exported as client.ErrUnreachable.
+var ErrUnreachable = errors.New("no node reachable")
+
+// NodeCode is like jobs.CodeOf, but returns "" for the response of a server other than a node.
+func NodeCode(err error) jobs.Code {
+	if e, ok := errors.AsType[*jobs.Error](err); ok && e.Foreign {
+		return ""
+	}
+	return jobs.CodeOf(err)
+}
+
+// IsOutage reports whether a request has reached no node, and may do so later.
+func IsOutage(err error) bool {
+	if e, ok := errors.AsType[*jobs.Error](err); ok && e.Foreign {
+		return e.Code != jobs.CodeTooLarge
+	}
+	return errors.Is(err, ErrUnreachable)
+}
+
+// Send calls send, and repeats it during an outage until ctx is done or maxOutage has passed. Dropping the
+// report would run its job again.
+func Send(ctx context.Context, send func() error) error {
+	deadline := time.Now().Add(maxOutage)
+	for {
+		err := send()
+		if !IsOutage(err) || time.Now().After(deadline) {
+			return err
+		}
+		if ctxtime.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
+}
+
+// Resend follows up on a report whose batch has ended with err. If necessary it calls sendAlone, which should
+// use a route that fails over to the other node.
+func Resend(ctx context.Context, err error, sendAlone func() error) error {
+	_, isRefused := errors.AsType[*jobs.Error](err)
+	mayRecover := IsOutage(err) && ctx.Err() == nil
+	if isRefused || mayRecover {
+		return Send(ctx, sendAlone)
+	}
+	return err
+}
