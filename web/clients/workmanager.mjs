@@ -217,7 +217,7 @@ export class Client {
    */
   async submit(kind, data, options = {}) {
     const query = submitQuery(options);
-    const key = options.key || randomUUID();
+    const key = options.key || newKey();
     const input = await encode(data);
     let submitter = this.#submitters.get(query.ack);
     if (!submitter) {
@@ -682,6 +682,12 @@ class Submitter {
     finish(undefined, unserved);
     this.#scheduleFlush(); // the callers may submit again
   }
+}
+
+/** Returns a UUID of version 7. A node stores jobs with such keys in order of time, which saves disk writes. */
+function newKey() {
+  const time = Date.now().toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
 /** @param {SubmitOptions} options */
