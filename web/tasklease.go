@@ -166,7 +166,8 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	var kinds []string
 	if r.Pattern != anyWork {
 		kinds = p.pathKinds()
-	} else if q.Kind, _ = p.get("kind"); q.Kind != "" {
+	} else if kind, _ := p.get("kind"); kind != "" {
+		q.Kind = kind
 		p.wrong.add(jobs.CheckKind("query", q.Kind))
 	}
 	if len(kinds) == 1 {
