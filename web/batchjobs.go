@@ -11,8 +11,12 @@ import (
 	"workmanager/web/wire"
 )
 
-// maxJobsBatchBytes bounds the body of a batch with jobs=true.
-const maxJobsBatchBytes = 4 << 20
+const (
+	// maxJobsBatchBytes bounds the body of a batch with jobs=true.
+	maxJobsBatchBytes = 4 << 20
+	// jobReplyBytes is the usual size of a reply with a new job.
+	jobReplyBytes = 512
+)
 
 var headerBatchJobs = []string{"jobs"}
 
@@ -80,7 +84,7 @@ func (b *batchRequest) commitJobs(g *group) []byte {
 	ordered := b.submitEach(orders)
 	b.reserveExisting(ordered, g.bytes)
 
-	var replies []byte
+	replies := make([]byte, 0, len(g.lines)*jobReplyBytes)
 	for _, l := range g.lines {
 		var order *jobs.Order
 		var o jobs.Outcome

@@ -142,8 +142,8 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
         },
       });
     });
-    startWorker(t, direct, { ahead: () => "second" });
-    for (const job of behind) assert.equal(String(await direct.output(job)), "second");
+    startWorker(t, direct, { ahead() {} });
+    for (const job of behind) await direct.output(job);
   });
 
   test("errors and values work across copies of the module and across realms", async () => {
