@@ -46,35 +46,34 @@ func (c *Command) Paths() (paths []Path) {
 // argument, as in open("{}.txt") and {}.a,{}.b, the alternatives in braces, and the words of the script
 // below each directory that it enters.
 func (c *Command) DerivedPaths() []Path {
-	var paths []Path
+	var paths, dirs []Path
 	for i, word := range c.words {
-		if i != c.script {
-			paths = append(paths, splitScript(word, false)...)
-			continue
+		words := []Path{{Pattern: word}}
+		if i == c.script {
+			words = splitScript(word, true)
 		}
-		var dirs []Path
-		words := splitScript(word, true)
-		for n, w := range words {
-			names := expandBraces(w)
+		followsCd := false
+		for _, w := range words {
+			names := possibleNames(w)
+			paths = append(paths, names...)
 			for _, dir := range dirs {
-				for _, name := range expandBraces(w) {
-					names = append(names, name.below(dir))
+				for _, name := range names {
+					paths = append(paths, name.below(dir))
 				}
 			}
-			if n > 0 && slices.Contains([]string{"cd", "pushd"}, words[n-1].text()) {
-				dirs = append(dirs, names[0], names[len(names)-1]) // a subshell may have left the last one
+			if strings.HasPrefix(w.text(), "-") {
+				continue
 			}
-			paths = append(paths, names...)
-		}
-	}
-	known := c.Paths()
-	for _, p := range slices.Concat(known, paths) {
-		if !p.IsRedirection {
-			paths = append(paths, splitScript(p.MapText(listSeparators.Replace), false)...)
+			if followsCd && len(dirs) > 0 { // the script may or may not have left the last directory
+				dirs = append(dirs, w, w.below(dirs[len(dirs)-1]))
+			} else if followsCd {
+				dirs = append(dirs, w)
+			}
+			followsCd = w.text() == "cd" || w.text() == "pushd"
 		}
 	}
 	isSeen := map[string]bool{}
-	for _, p := range known {
+	for _, p := range c.Paths() {
 		isSeen[p.text()] = true
 	}
 	return slices.DeleteFunc(paths, func(p Path) bool {
@@ -82,6 +81,25 @@ func (c *Command) DerivedPaths() []Path {
 		isSeen[p.text()] = true
 		return wasSeen || !p.HasPlaceholder()
 	})
+}
+
+// possibleNames returns the alternatives of a word, and their parts.
+func possibleNames(word Path) (names []Path) {
+	for _, p := range expandBraces(word) {
+		names = append(names, p)
+		if p.IsRedirection {
+			continue
+		}
+		if value, ok := optionValue(p.Pattern); ok {
+			p.Pattern = value
+			names = append(names, p)
+		}
+		for _, part := range splitScript(p.MapText(listSeparators.Replace), false) {
+			part.HasVariable = p.HasVariable
+			names = append(names, part)
+		}
+	}
+	return names
 }
 
 var (

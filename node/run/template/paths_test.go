@@ -27,3 +27,16 @@ func TestCommand_Paths(t *testing.T) {
 		}
 	}
 }
+
+func TestCommand_DerivedPaths_combinesDirectoriesAndSpellings(t *testing.T) {
+	for _, enter := range []string{"cd d/e;", "cd -- d/e &&", "cd -P d; pushd e\n", "(cd other); cd 'd/e';"} {
+		for _, word := range []string{"{}.x", "--in={}.x", "-i{}.x", "{}.a,{}.x", "--in={}.{a,x}", `'open("{}.x")'`, "<{}.x"} {
+			script := enter + " tool " + word
+			paths := (Syntax{Markers: []string{Default}}).Parse([]string{"bash", "-c", script}).DerivedPaths()
+			isInput := func(p Path) bool { return p.Expand(input.Record{Fields: []string{"s"}}) == "d/e/s.x" }
+			if !slices.ContainsFunc(paths, isInput) {
+				t.Errorf("%s: d/e/s.x is missing", script)
+			}
+		}
+	}
+}
