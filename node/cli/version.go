@@ -9,7 +9,7 @@ import (
 	"workmanager/node/cli/internal/term"
 )
 
-func runInit() { // urfave/cli has no other hook for --version
+func init() { // urfave/cli has no other hook for --version
 	cli.VersionPrinter = func(c *cli.Context) {
 		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, node.FindVersion())
 	}
