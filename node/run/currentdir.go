@@ -23,7 +23,7 @@ func (d Dir) Relative(name string) string {
 	if filepath.IsLocal(name) {
 		return filepath.Clean(name)
 	}
-	logical, _ := os.Getwd() // may have symbolic links, unlike d.path
+	logical, _ := os.Getwd() // may have symbolic links, unlike d.Path
 	for _, dir := range []string{d.Path, logical} {
 		if rel, err := filepath.Rel(dir, d.Absolute(name)); err == nil && filepath.IsLocal(rel) {
 			return rel

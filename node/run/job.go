@@ -104,7 +104,7 @@ type attempts struct {
 	inodes        map[string]uint64 // of the input and the cells, before the latest attempt
 	// entry is the attempt in progress, for the journal of results.
 	entry *journal.Attempt
-	// setAside has the results that get another name before the first attempt. See decision.
+	// setAside has the results that get another name before the first attempt. See rules.Decision.
 	setAside []string
 }
 

@@ -20,11 +20,13 @@ type LocalShare struct {
 	planner  *Planner
 }
 
+// Reserve asks for a slot. The channel is closed when the next Attempt can start at once.
 func (l *LocalShare) Reserve() <-chan struct{} {
 	l.job.request = l.slots.pool.Request(pool.Claim{Order: l.job.Input.N})
 	return l.job.request.Ready
 }
 
+// Unreserve withdraws the request or frees the slot. isContended means that a worker was first.
 func (l *LocalShare) Unreserve(isContended bool) {
 	if isContended {
 		l.slots.pool.PreferLatest()
@@ -32,19 +34,26 @@ func (l *LocalShare) Unreserve(isContended bool) {
 	l.slots.release(l.job)
 }
 
-func (l *LocalShare) PassTurn()                   { l.slots.turns.pass(l.job.Input.N) }
+// PassTurn lets later jobs start before this one.
+func (l *LocalShare) PassTurn() { l.slots.turns.pass(l.job.Input.N) }
+
+// SetWaitReason records why the job waits. "" clears the reason.
 func (l *LocalShare) SetWaitReason(reason string) { l.job.setWaitReason(reason) }
 
+// AwaitRetry waits until the attempt after a failure is due.
 func (l *LocalShare) AwaitRetry(ctx context.Context, failure error) {
 	l.slots.awaitRetry(ctx, l.job, failure)
 }
 
+// InspectFailure receives a failed attempt of a worker.
 func (l *LocalShare) InspectFailure(try jobs.Try, stderr []byte) {
 	l.slots.suggester.Suggest(l.job.JobSpec, FailureElsewhere{
 		Machine: try.Worker, Machines: "workers", Reason: try.Error, Stderr: stderr, Sent: pathsOf(l.planner.attachments.files),
 	})
 }
 
+// Attempt executes the program once. A failure after which no retry may follow is joberr.Final. If
+// nodeCounts is set, workers have attempts too, and the node knows when the retries are used up.
 func (l *LocalShare) Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error) {
 	j := l.job
 	j.ID = id

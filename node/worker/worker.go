@@ -160,7 +160,7 @@ type slot struct {
 }
 
 func (w *programWorker) newSlot() *slot {
-	return &slot{executor: exec.Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{Dir: slotdir.Dir{IsSandboxed: w.isSandboxed}}}
+	return &slot{executor: exec.Executor{Runner: command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{Dir: slotdir.Dir{IsSandboxed: w.isSandboxed}}}
 }
 
 func (s *slot) close() {

@@ -23,7 +23,7 @@ type Pool struct {
 	mu               sync.Mutex // guards the rest, and the mutable fields of machines and slots
 	machines         []*Machine // those that accept jobs
 	idle             []*Slot
-	waiters          list.List // of *waiter
+	waiters          list.List // of *Waiter
 	numbers          []bool    // the slot numbers in use, from 1 at index 0
 	latestFirstUntil time.Time // see PreferLatest
 	// isGrowing means that another host is likely to join within seconds.

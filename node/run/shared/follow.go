@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -25,7 +26,7 @@ const (
 // requests: it misses jobs when a node fails, so each waiting job still polls its status now and then.
 type follower struct {
 	queue Queue
-	load  Load
+	load  *run.Window
 	query api.EndedQuery
 
 	mu       sync.Mutex // guards the rest

@@ -16,7 +16,7 @@ import (
 // needs more than one.
 const maxFinalUploads = 4
 
-// controller implements run.Controller and Invocation.
+// controller implements run.Controller.
 type controller struct {
 	run.NodeRun
 	run     *Run
@@ -45,11 +45,13 @@ func (c *controller) End(ctx context.Context) {
 	}
 }
 
+// Version returns a number that changes whenever Describe would give another result.
 func (c *controller) Version() int64 {
 	_, version := c.Tally.Progress()
 	return version + c.Gate.Changes()
 }
 
+// Describe adds the totals, the slots and the running jobs to a heartbeat.
 func (c *controller) Describe(beat *api.RunHeartbeat) {
 	progress, _ := c.Tally.Progress()
 	beat.Total, beat.Growing = int64(progress.Total), progress.IsGrowing
@@ -77,6 +79,7 @@ func (c *controller) Describe(beat *api.RunHeartbeat) {
 	})
 }
 
+// Obey applies the response to a heartbeat. cancelled has the cancelled jobs if they may have changed.
 func (c *controller) Obey(control api.RunControl, cancelled []jobs.ID) {
 	if control.Cancelled {
 		c.Abort(run.ErrCancelled)

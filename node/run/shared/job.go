@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
 	"workmanager/node/internal/exec"
+	"workmanager/node/run"
 	"workmanager/node/worker"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -25,7 +26,7 @@ const (
 	resubmitDelay = time.Second
 	// workersFirst is how long a job is left to workers after failing on this machine.
 	workersFirst = 3 * time.Second
-	// maxInspections bounds the failures on workers whose stderr is fetched for Local.InspectFailure.
+	// maxInspections bounds the failures on workers whose stderr is fetched for InspectFailure.
 	maxInspections = 20
 )
 
@@ -53,25 +54,6 @@ type Spec struct {
 	IsFirst <-chan struct{}
 }
 
-// Local is this machine's part in one job.
-type Local interface {
-	// Reserve asks for a slot. The channel is closed when the next Attempt can start at once.
-	Reserve() <-chan struct{}
-	// Unreserve withdraws the request or frees the slot. isContended means that a worker was first.
-	Unreserve(isContended bool)
-	// PassTurn lets later jobs start before this one.
-	PassTurn()
-	// Attempt executes the program once. A failure after which no retry may follow is joberr.Final. If
-	// nodeCounts is set, workers have attempts too, and the node knows when the retries are used up.
-	Attempt(ctx context.Context, id jobs.ID, nodeCounts bool) (*exec.Result, error)
-	// AwaitRetry waits until the attempt after a failure is due.
-	AwaitRetry(ctx context.Context, failure error)
-	// InspectFailure receives a failed attempt of a worker.
-	InspectFailure(try jobs.Try, stderr []byte)
-	// SetWaitReason records why the job waits. "" clears the reason.
-	SetWaitReason(reason string)
-}
-
 // age reports whether a job's status may be the work of an earlier invocation.
 type age int
 
@@ -91,7 +73,7 @@ type Job struct {
 	// Result is a successful attempt on this machine. The caller closes it.
 	Result *exec.Result
 
-	local      Local
+	local      *run.LocalShare
 	id         atomic.Pointer[jobs.ID]
 	form       form
 	age        age
@@ -108,7 +90,7 @@ type Job struct {
 }
 
 // NewJob returns a job that has not been submitted.
-func NewJob(spec Spec, local Local) *Job { return &Job{Spec: spec, local: local} }
+func NewJob(spec Spec, local *run.LocalShare) *Job { return &Job{Spec: spec, local: local} }
 
 // ID returns the job's ID, or zero before the node has answered.
 func (j *Job) ID() jobs.ID {
@@ -358,7 +340,7 @@ func (r *Run) noteNoRoom(j *Job, refusal error) {
 	})
 }
 
-// inspectFailure passes a worker's new failure to the Local.
+// inspectFailure passes a worker's new failure to the engine.
 func (r *Run) inspectFailure(ctx context.Context, j *Job) {
 	t := j.Status.Task
 	if t == nil || j.failure != nil || len(t.Tries) <= j.seenTries {

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/run"
 	"workmanager/web/api"
@@ -31,21 +30,11 @@ const (
 	startDelay = 25 * time.Millisecond
 )
 
-// Invocation is the process that a Monitor describes to the node, and that the node controls.
-type Invocation interface {
-	// Version returns a number that changes whenever Describe would give another result.
-	Version() int64
-	// Describe adds the totals, the slots and the running jobs to a heartbeat.
-	Describe(*api.RunHeartbeat)
-	// Obey applies the response to a heartbeat. cancelled has the cancelled jobs if they may have changed.
-	Obey(control api.RunControl, cancelled []jobs.ID)
-}
-
 // Monitor sends a run's progress to the node in heartbeats, and passes on the responses. A run leases jobs
 // ahead of time, so a leased job may have been cancelled or paused since.
 type Monitor struct {
 	queue      Queue
-	invocation Invocation
+	invocation *controller
 	base       api.RunHeartbeat
 
 	sending chan struct{} // holds a token during a heartbeat
@@ -61,7 +50,7 @@ type Monitor struct {
 }
 
 // NewMonitor returns a Monitor for the run's invocation.
-func (r *Run) NewMonitor(inv Invocation) *Monitor {
+func (r *Run) NewMonitor(inv *controller) *Monitor {
 	return &Monitor{
 		queue: r.queue, invocation: inv, sending: make(chan struct{}, 1), started: make(chan struct{}, 1),
 		base: api.RunHeartbeat{Run: r.cfg.Tag, Invocation: rand.Text()[:12], Kind: r.cfg.Kind, Label: run.ClipName(r.cfg.Label), Worker: r.cfg.Worker},

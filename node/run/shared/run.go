@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"workmanager/node/run"
 )
 
 const (
@@ -53,20 +55,9 @@ type Config struct {
 	IsInputInArgs bool  // otherwise the input is the program's stdin
 	SizeLimit     int64 // of the node, for an input or output; 0 is unknown
 
-	Load Load
+	Load *run.Window
 	// Abort ends the whole run.
 	Abort func(error)
-}
-
-// Load is the limit on the jobs that a run has submitted and not finished.
-type Load interface {
-	// Size returns the number of such jobs.
-	Size() int
-	// Adapt fits the limit to the number of jobs that are queued at the node, and of those that the run awaits.
-	Adapt(queued, awaited int)
-	// SlotsHaveWork and WorkersHaveWork report whether pending requests can wait for a larger batch.
-	SlotsHaveWork(pending int) bool
-	WorkersHaveWork(pending int) bool
 }
 
 // WorkerName returns the name under which a process leases jobs. The name is unique if the same command

@@ -376,11 +376,8 @@ func (g *Group) State() (state State) {
 }
 
 // SetSuspended stops or continues the programs on all hosts. A suspended host waits for this
-// process without a time limit. g may be nil.
+// process without a time limit.
 func (g *Group) SetSuspended(isSuspended bool) {
-	if g == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var calls sync.WaitGroup
