@@ -151,12 +151,14 @@ func TestBatchJobs_takesBothTypesUpToItsLimit(t *testing.T) {
 }
 
 func TestBatchJobs_isServedWhileStreamsAreAtTheirLimit(t *testing.T) {
-	s := startBare(t, func(h http.Handler) http.Handler { return h }, func(c *node.Config) { c.Limits.Waiters = 1 })
-	stream, err := s.Client().Get(s.URL + "/v1/events")
-	if err != nil {
-		t.Fatal(err)
+	s := startBare(t, func(h http.Handler) http.Handler { return h }, func(c *node.Config) { c.Limits.Waiters = jobs.CallerShare })
+	for range jobs.CallerShare {
+		stream, err := s.Client().Get(s.URL + "/v1/events")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stream.Body.Close()
 	}
-	defer stream.Body.Close()
 	const line = `{"kind":"k"}`
 	if a := s.do("POST", "/v1/jobs/batch", strings.NewReader(line)); a.status != http.StatusServiceUnavailable {
 		t.Fatalf("a streamed batch got %d %s, want 503", a.status, a.body)
