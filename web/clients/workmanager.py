@@ -15,10 +15,12 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import contextvars
 import http.client
 import inspect
 import io
 import ipaddress
+import itertools
 import json
 import logging
 import math
@@ -28,18 +30,25 @@ import re
 import signal
 import socket
 import ssl
+import sys
 import threading
 import time
 import traceback
 import uuid
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 from queue import SimpleQueue
-from typing import Any, Literal, TypedDict, Union, cast
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypedDict, TypeVar, Union, cast
 from urllib.parse import quote, urlencode, urlsplit
 
-__all__ = ["Attempt", "Client", "Error", "Job", "JobFailed", "Permanent", "Retry", "Snooze", "Unavailable"]
+if TYPE_CHECKING:
+    import asyncio  # slow to import, so each function that needs it imports it
+
+__all__ = ["Attempt", "Client", "Error", "Handler", "Job", "JobFailed", "Permanent", "Retry", "Snooze", "Unavailable"]
 
 log = logging.getLogger("workmanager")
 
@@ -54,15 +63,21 @@ _MAX_RENEWAL_INTERVAL = 3.0  # bounds how late a handler learns that its job was
 _UNWIND_TIMEOUT = 1.0  # for cancelled handlers to return, before their jobs are released
 _FINAL_REPORT_TIMEOUT = 15.0
 _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
+_STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its timeout by this long
+_EXIT_TIMEOUT = 2.0  # a process that outlives its signalled workers by this long gets a warning
+_ROTATION_TIME = 60.0  # how long a worker leases one kind at a time after a node rejected its list
 
+_MAX_KINDS = 64
 _MAX_LEASES = 256  # per request
 _MAX_RENEWALS = 1000
 _MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have no room
 _RESEND_DELAY = 2.0
-_MAX_REPORTS = 128
+_MAX_BATCH_LINES = 128
+_MAX_BATCH_BYTES = 512 << 10  # half of nginx's default limit
 _MAX_INLINE_OUTPUT = 64 << 10
 _LARGE_BODY = 1 << 20
 
+_NDJSON = {"Content-Type": "application/x-ndjson"}
 _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
 
@@ -146,6 +161,8 @@ class Attempt:
     input: bytes = field(default=b"", repr=False)
     cancelled: threading.Event = field(default_factory=threading.Event, repr=False)
     """Set when the handler should return. Its result is then discarded."""
+    kind: str = ""
+    _unsent_progress: deque[float] = field(default_factory=lambda: deque(maxlen=1), init=False, repr=False)
 
     def text(self) -> str:
         """Return the input as UTF-8 text."""
@@ -155,9 +172,19 @@ class Attempt:
         """Return the input as a JSON value."""
         return json.loads(self.input)
 
+    def progress(self, fraction: float) -> None:
+        """Report how much of the job is done, from 0 to 1. It never blocks."""
+        if not 0 <= fraction <= 1:
+            raise ValueError(f"progress must be from 0 to 1, not {fraction!r}")
+        self._unsent_progress.append(float(fraction))
+
+
+Handler = Callable[[Attempt], object]
+"""A function or a coroutine function that returns a job's output."""
+
 
 class Client:
-    """A connection to a node or a pair. Threads may share it.
+    """A connection to a node or a pair. Threads and forked processes may share it.
 
     nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in
     client.env. A token "@FILE" is read from that file for each request. While no node is
@@ -178,7 +205,7 @@ class Client:
             raise ValueError(f"no node in {nodes!r}; example: https://10.0.0.1:5000")
         tls = _tls_context(ca) if any(url.lower().startswith("https:") for url in urls) else None
         self._nodes = [_Node(url, tls) for url in urls]
-        self._preferred = 0
+        self._preferred = self._nodes[0]
         self._token = os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token
         self._retry_for = retry_for
         for node in self._nodes:
@@ -233,7 +260,8 @@ class Client:
         }
         body, media_type = _encode(data)
         headers = {"Content-Type": media_type, "Idempotency-Key": key or uuid.uuid4().hex}
-        return cast(Job, self._json("POST", f"/v1/kinds/{_segment(kind)}/jobs", query, body, headers))
+        request = _Request("POST", f"/v1/kinds/{_segment(kind)}/jobs", query, body, headers)
+        return cast(Job, _decode_json(self._send(request)))
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""
@@ -295,74 +323,106 @@ class Client:
 
     def work(
         self,
-        kind: str,
-        handler: Callable[[Attempt], object],
+        kind: str | Mapping[str, Handler],
+        handler: Handler | None = None,
         *,
         concurrency: int = 1,
         shutdown_timeout: float = 25,
         lease: float = 30,
         name: str | None = None,
         stop: threading.Event | None = None,
+        signals: bool = True,
     ) -> None:
         """Call handler for each job of a kind, in concurrency threads, until told to stop.
 
+        With work({"mail": send, "report": build}), several kinds share the slots. Higher priority
+        goes first, and at equal priority the kinds take turns.
+
         The handler's result is the job's output, encoded like the data of submit. An exception
-        fails the attempt; see also Snooze, Retry and Permanent.
+        fails the attempt; see also Snooze, Retry and Permanent. Each slot keeps one event loop for
+        async handlers, whose tasks are cancelled when Attempt.cancelled is set.
 
         SIGTERM, SIGINT or stop ends the leasing. Running handlers get shutdown_timeout seconds, or
         until a second signal; then they are cancelled and their jobs released. Signals are handled
-        only if work runs in the main thread. If the process dies, other workers get its jobs within
-        lease seconds.
+        only if signals is true and work runs in the main thread. If the process dies, other workers
+        get its jobs within lease seconds.
 
-        The worker outlasts any outage, but raises Error if the nodes reject it.
+        The worker outlasts any outage. It raises Error if the nodes reject it, or if the handlers in
+        all its slots have outlived their timeouts by 60 s.
         """
-        if concurrency < 1:
-            raise ValueError(f"concurrency must be at least 1, not {concurrency}")
-        name = name or re.sub(r"[^!-~]", "_", f"{socket.gethostname()[:80]}-{os.getpid()}")
-        _Worker(self, kind, handler, concurrency, lease, name).run(stop or threading.Event(), shutdown_timeout)
+        self._work(_WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals))
 
-    def _json(self, *args: Any, **options: Any) -> Any:
-        """Like _request, but decode the response. An empty response is None."""
-        body = self._request(*args, **options)
-        try:
-            return json.loads(body) if body else None
-        except ValueError:
-            raise Error(f"the response is not JSON; check the node's URL: {body[:100]!r}") from None
+    async def work_async(
+        self,
+        kind: str | Mapping[str, Handler],
+        handler: Handler | None = None,
+        *,
+        concurrency: int = 1,
+        shutdown_timeout: float = 25,
+        lease: float = 30,
+        name: str | None = None,
+        stop: asyncio.Event | threading.Event | None = None,
+        signals: bool = True,
+    ) -> None:
+        """Like work, but run all handlers on the caller's event loop, which they should not block.
 
-    def _request(
+        Cancelling the call cancels the running handlers and releases their jobs.
+        """
+        config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
+        await self._work_async(config)
+
+    def _work(self, config: _WorkerConfig) -> None:
+        worker = _Worker(self, config, _ThreadRunner)
+        with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
+            worker.run()
+
+    async def _work_async(self, config: _WorkerConfig) -> None:
+        import asyncio
+
+        worker = _Worker(self, config, partial(_LoopRunner, asyncio.get_running_loop(), contextvars.copy_context()))
+        with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
+            finished = asyncio.wrap_future(_call_in_thread(worker.run))
+            try:
+                await asyncio.shield(finished)
+            except asyncio.CancelledError:
+                worker.is_aborted = True
+                try:
+                    await finished
+                except Error as error:
+                    log.warning("%s", error)
+                raise
+
+    def _json(
         self,
         method: str,
         path: str,
         query: Mapping[str, object] | None = None,
-        body: bytes = b"",
-        headers: Mapping[str, str] | None = None,
         *,
         wait: float = 0,
-        timeout: float = _RESPONSE_TIMEOUT,
         retry_for: float | None = None,
-    ) -> bytes:
-        """Send a request, which must be safe to repeat, to each node in turn until one accepts it."""
-        parameters = {name: value for name, value in (query or {}).items() if value is not None}
-        if wait:
-            parameters["wait"] = _duration(wait)
-        if encoded := urlencode(parameters, doseq=True, errors="surrogateescape"):
-            path += "?" + encoded
-        if len(body) >= _LARGE_BODY:
+    ) -> Any:
+        return _decode_json(self._send(_Request(method, path, query or {}, wait=wait), retry_for=retry_for))
+
+    def _request(self, method: str, path: str) -> bytes:
+        return cast(bytes, self._send(_Request(method, path)))
+
+    def _send(self, request: _Request, *, timeout: float = _RESPONSE_TIMEOUT, retry_for: float | None = None) -> Any:
+        """Send a request to each node in turn until one accepts it."""
+        if len(request.body) >= _LARGE_BODY:
             timeout *= 3  # the node copies the body to its peer before it responds
         deadline = time.monotonic() + (self._retry_for if retry_for is None else retry_for)
         backoff = 0.1
         while True:
             failures: list[_Failure] = []
-            first = self._preferred
-            for step in range(len(self._nodes)):
-                index = (first + step) % len(self._nodes)
-                result = self._nodes[index].request(method, path, body, self._authorize(headers), wait + timeout)
+            first = self._nodes.index(self._preferred)
+            for node in self._nodes[first:] + self._nodes[:first]:
+                result = node.request(request, self._authorization(), timeout)
                 if isinstance(result, _Failure):
                     failures.append(result)
                     continue
-                if failures:
-                    log.warning("switched to %s: %s", self._nodes[index].url, failures[0].error)
-                    self._preferred = index
+                if failures and node is not self._preferred:
+                    log.warning("switched to %s: %s", node.url, failures[0].error)
+                    self._preferred = node
                 return result
             error = _combine(failures)
             delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
@@ -373,13 +433,37 @@ class Client:
             backoff = min(backoff * 2, 5)
             timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
 
-    def _authorize(self, headers: Mapping[str, str] | None) -> dict[str, str]:
+    def _authorization(self) -> dict[str, str]:
         token = self._token
         if token.startswith("@"):
             with open(token[1:], encoding="utf-8") as file:
                 token = file.read()
-        authorization = {"Authorization": "Bearer " + token.strip()} if token else {}
-        return {**(headers or {}), **authorization}
+        return {"Authorization": "Bearer " + token.strip()} if token else {}
+
+
+@dataclass
+class _Request:
+    """A request that is safe to repeat."""
+
+    method: str
+    path: str
+    query: Mapping[str, object] = field(default_factory=dict)
+    body: bytes = b""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    wait: float = 0
+    """The length of a long poll."""
+    parse: Callable[[bytes], object] | None = None
+    """Decodes a successful response, or raises ValueError if it is not a node's.
+
+    With parse, any response of a proxy but 413 means that the node is unavailable.
+    """
+
+    def target(self) -> str:
+        parameters = {name: value for name, value in self.query.items() if value is not None}
+        if self.wait:
+            parameters["wait"] = _duration(self.wait)
+        query = urlencode(parameters, doseq=True, errors="surrogateescape")
+        return f"{self.path}?{query}" if query else self.path
 
 
 @dataclass
@@ -428,10 +512,12 @@ class _Node:
             while True:
                 self._idle.pop().close()
 
-    def request(self, method: str, path: str, body: bytes, headers: dict[str, str], timeout: float) -> bytes | _Failure:
-        """Return the body of a successful response, or a failure. Raise Error if the request is at fault."""
+    def request(self, request: _Request, authorization: dict[str, str], timeout: float) -> Any:
+        """Return the body of a successful response, or a _Failure. Raise Error if the request is at fault."""
+        headers = {**request.headers, **authorization, "Content-Length": str(len(request.body))}
+        timeout += request.wait
         try:
-            response, content = self._exchange(method, path, body, headers, timeout)
+            response, content = self._exchange(request.method, request.target(), request.body, headers, timeout)
         except ssl.SSLCertVerificationError as error:
             return _Failure(Error(f"{self.url}: {error.verify_message}; check the address and WORKMANAGER_CA"))
         except (OSError, http.client.HTTPException) as error:
@@ -439,13 +525,15 @@ class _Node:
         if warning := response.getheader("Workmanager-Warning"):
             log.warning("%s", warning)
         if response.status // 100 == 2:
-            return content
-        try:
-            problem = json.loads(content)
-            detail, code = problem["detail"], problem["code"]
-        except (ValueError, KeyError, TypeError):  # from a proxy
-            detail, code = f"HTTP {response.status} {content[:200].decode(errors='replace').strip()}", ""
-        if response.status in _TEMPORARY_STATUSES:
+            if request.parse is None:
+                return content
+            if response.status == 204 and request.path.startswith("/v1/work/"):  # no job is due
+                return None
+            with contextlib.suppress(ValueError):
+                return request.parse(content)
+        detail, code = _parse_problem(response.status, content)
+        is_proxy_outage = request.parse is not None and not code and response.status != 413
+        if response.status in _TEMPORARY_STATUSES or is_proxy_outage:
             seconds = response.getheader("Retry-After", "")
             retry_after = int(seconds) if seconds.isdecimal() else 0
             return _Failure(Unavailable(f"{self.url}: {detail}", response.status, code), retry_after)
@@ -458,7 +546,6 @@ class _Node:
     def _exchange(
         self, method: str, path: str, body: bytes, headers: dict[str, str], timeout: float
     ) -> tuple[http.client.HTTPResponse, bytes]:
-        headers = {**headers, "Content-Length": str(len(body))}
         while True:
             connection = self._connection()
             is_reused = connection.sock is not None
@@ -469,7 +556,8 @@ class _Node:
                 if len(body) >= _LARGE_BODY:
                     with contextlib.closing(connection):
                         return _upload(connection, method, self._prefix + path, body, headers)
-                connection.request(method, self._prefix + path, body, headers)
+                with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # the response may have the reason
+                    connection.request(method, self._prefix + path, body, headers)
                 response = connection.getresponse()
                 content = response.read()
             except BaseException as error:
@@ -482,8 +570,8 @@ class _Node:
 
     def _connection(self) -> http.client.HTTPConnection:
         if self._pid != os.getpid():  # a forked child must not share its parent's connections
-            self._pid = os.getpid()
             self.close()
+            self._pid = os.getpid()
         with contextlib.suppress(IndexError):
             return self._idle.pop()
         if self._tls:
@@ -504,69 +592,387 @@ def _upload(
         return response, response.read()
 
 
+class _HasLine(Protocol):
+    line: bytes
+
+
+_Item = TypeVar("_Item", bound=_HasLine)
+
+
+class _LineQueue(Generic[_Item]):
+    """Items that wait to be sent as the lines of requests of bounded size."""
+
+    def __init__(self) -> None:
+        self.items: deque[_Item] = deque()
+        self._max_bytes = _MAX_BATCH_BYTES
+
+    def fill(self, first: _Item) -> list[_Item]:
+        """Return a batch of first and the oldest items that fit, which it removes."""
+        batch = [first]
+        size = len(first.line)
+        while self.items and len(batch) < _MAX_BATCH_LINES:
+            size += len(self.items[0].line)
+            if size > self._max_bytes:
+                break
+            batch.append(self.items.popleft())
+        return batch
+
+    def halve(self, batch: list[_Item]) -> None:
+        """Bound later batches to half the size of one that was too large."""
+        self._max_bytes = min(self._max_bytes, sum(len(item.line) for item in batch) // 2)
+
+
+def _batch_request(path: str, query: Mapping[str, object], batch: Sequence[_HasLine]) -> _Request:
+    """Return a request whose result is a list with a reply for each item."""
+
+    def parse(content: bytes) -> object:
+        replies = [_parse_object("line", line) for line in content.splitlines()]
+        if len(replies) != len(batch):
+            raise ValueError(f"expected {len(batch)} replies")
+        return replies
+
+    return _Request("POST", path, query, b"".join(item.line for item in batch), _NDJSON, parse=parse)
+
+
+class _Signals:
+    """Handles SIGINT and SIGTERM for the workers of the main thread, but not in forked children."""
+
+    def __init__(self) -> None:
+        self._numbers = (signal.SIGINT, signal.SIGTERM)
+        self._workers: list[_Worker] = []
+        self._previous: dict[int, Any] = {}  # the application's handlers
+        self._masks: dict[int, set[int]] = {}  # of the threads that are forking
+        self._exit_timer: threading.Timer | None = None
+        if hasattr(os, "register_at_fork"):
+            os.register_at_fork(before=self._block, after_in_parent=self._unblock, after_in_child=self._reset_child)
+
+    @contextlib.contextmanager
+    def deliver_to(self, worker: _Worker) -> Iterator[None]:
+        if threading.current_thread() is not threading.main_thread():
+            yield
+            return
+        if self._exit_timer:
+            self._exit_timer.cancel()
+        self._workers.append(worker)
+        if len(self._workers) == 1:
+            self._previous = {number: signal.signal(number, self._count) for number in self._numbers}
+        try:
+            yield
+        finally:
+            self._workers = [other for other in self._workers if other is not worker]
+            if not self._workers:
+                self._restore()
+                if worker.signals:
+                    self._warn_unless_exiting()
+
+    def _count(self, *_: object) -> None:
+        for worker in self._workers:
+            worker.signals += 1  # a signal handler must not take locks
+
+    def _restore(self) -> None:
+        for number, handler in self._previous.items():
+            if signal.getsignal(number) == self._count:
+                signal.signal(number, handler or signal.SIG_DFL)
+
+    def _warn_unless_exiting(self) -> None:
+        message = (
+            "a signal stopped work(), but the process is still running; exit when it returns, or pass signals=False"
+        )
+        self._exit_timer = threading.Timer(_EXIT_TIMEOUT, log.warning, [message])
+        self._exit_timer.daemon = True
+        self._exit_timer.start()
+
+    def _block(self) -> None:
+        """Defer signals during a fork. A child would lose those that arrive before _reset_child."""
+        if self._workers:
+            self._masks[threading.get_ident()] = signal.pthread_sigmask(signal.SIG_BLOCK, self._numbers)
+
+    def _unblock(self) -> None:
+        mask = self._masks.pop(threading.get_ident(), None)
+        if mask is not None:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+    def _reset_child(self) -> None:
+        self._workers = []
+        self._exit_timer = None
+        self._restore()
+        self._unblock()
+
+
+_signals = _Signals()
+
+
+class _Content(NamedTuple):
+    """An encoded input or output."""
+
+    body: bytes
+    media_type: str
+
+
+_Outcome = Union[_Content, BaseException]
+
+
+@dataclass(eq=False)
+class _Call:
+    """One call of a handler, which any thread may cancel."""
+
+    handler: Handler
+    job: Attempt
+    _task: asyncio.Task[Any] | None = None
+
+    def start(self) -> _Outcome | Awaitable[object]:
+        """Call the handler. If the result is awaitable, finish gives the outcome."""
+        pid = os.getpid()
+        try:
+            result = self.handler(self.job)
+        except BaseException as error:  # including sys.exit, which would silently end the thread
+            _exit_if_forked(pid, error)
+            return error
+        _exit_if_forked(pid, SystemExit())
+        return result if inspect.isawaitable(result) else _encode_result(result)
+
+    async def finish(self, awaitable: Awaitable[object]) -> _Outcome:
+        import asyncio
+
+        pid = os.getpid()
+        self._task = asyncio.current_task()
+        if self.job.cancelled.is_set():
+            self.cancel()
+        try:
+            result = await awaitable
+        except BaseException as error:
+            _exit_if_forked(pid, error)
+            return error
+        _exit_if_forked(pid, SystemExit())
+        return _encode_result(result)
+
+    async def run(self) -> _Outcome:
+        """Call the handler on the application's event loop."""
+        started = self.start()
+        outcome = await self.finish(started) if isinstance(started, Awaitable) else started
+        if isinstance(outcome, KeyboardInterrupt):
+            raise outcome
+        return outcome
+
+    def cancel(self) -> None:
+        self.job.cancelled.set()
+        if self._task:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+
+
+def _exit_if_forked(pid: int, error: BaseException) -> None:
+    """End a handler's forked child as if error were uncaught, so that it never runs the worker's code."""
+    if os.getpid() == pid:
+        return
+    code = error.code if isinstance(error, SystemExit) else _format_trace(error)
+    try:
+        if code is not None and not isinstance(code, int):
+            print(code, file=sys.stderr)
+        sys.stdout.flush()
+    finally:
+        os._exit(code if isinstance(code, int) else int(code is not None))
+
+
+class _ThreadRunner:
+    """Runs a slot's handlers in its thread, with one lasting event loop for those that are async."""
+
+    def __init__(self) -> None:
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def run(self, call: _Call) -> _Outcome:
+        started = call.start()
+        if not isinstance(started, Awaitable):
+            return started
+        import asyncio
+
+        self._loop = self._loop or asyncio.new_event_loop()
+        asyncio.set_event_loop(self._loop)
+        try:
+            return self._loop.run_until_complete(call.finish(started))
+        except BaseException as error:  # another task has stopped the loop, for example with sys.exit
+            self.close()
+            return error
+
+    def close(self) -> None:
+        """Cancel the tasks that handlers have left behind, and close the loop."""
+        if self._loop is None:
+            return
+        import asyncio
+
+        with contextlib.closing(self._loop) as loop:
+            self._loop = None
+            if tasks := asyncio.all_tasks(loop):
+                for task in tasks:
+                    task.cancel()
+                loop.run_until_complete(asyncio.wait(tasks))
+            loop.run_until_complete(loop.shutdown_asyncgens())
+
+
+@dataclass
+class _LoopRunner:
+    """Runs a slot's handlers on the application's event loop, while the slot's thread waits."""
+
+    loop: asyncio.AbstractEventLoop
+    context: contextvars.Context
+
+    def run(self, call: _Call) -> _Outcome:
+        import asyncio
+
+        future = self.context.copy().run(asyncio.run_coroutine_threadsafe, call.run(), self.loop)
+        try:
+            return future.result()
+        except BaseException as error:
+            return error
+
+    def close(self) -> None:
+        """Leave the loop to the application."""
+
+
+_Result = TypeVar("_Result")
+
+
+def _call_in_thread(function: Callable[[], _Result]) -> Future[_Result]:
+    """Call a function in a new thread which, unlike an executor's, does not keep the process alive."""
+    future: Future[_Result] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="workmanager", daemon=True).start()
+    return future
+
+
+@dataclass
+class _WorkerConfig:
+    handlers: dict[str, Handler]
+    concurrency: int
+    shutdown_timeout: float
+    lease: float
+    name: str | None
+    stop: asyncio.Event | threading.Event | None
+    signals: bool
+
+    def __post_init__(self) -> None:
+        if self.concurrency < 1:
+            raise ValueError(f"concurrency must be at least 1, not {self.concurrency}")
+        if not 1 <= len(self.handlers) <= _MAX_KINDS:
+            raise ValueError(f"a worker serves 1 to {_MAX_KINDS} kinds, not {len(self.handlers)}")
+
+
+def _handlers(kind: str | Mapping[str, Handler], handler: Handler | None = None) -> dict[str, Handler]:
+    """Return the handlers by kind, given the arguments of work in either form."""
+    if isinstance(kind, Mapping) == (handler is not None):
+        raise TypeError('give a kind and a handler, or only a mapping such as {"mail": send}')
+    handlers = dict(kind) if isinstance(kind, Mapping) else {kind: cast(Handler, handler)}
+    for name, function in handlers.items():
+        _check_kind(name)
+        if not callable(function):
+            raise TypeError(f"the handler of {name} must be a function, not {type(function).__name__}")
+    return handlers
+
+
+class _KindRotation:
+    """Chooses the kinds of each lease request: all at once, or each in turn while the nodes reject the list."""
+
+    def __init__(self, kinds: list[str]) -> None:
+        self._kinds = kinds
+        self._turns = itertools.cycle(kinds)
+        self._until = -math.inf
+        self._empty_turns = 0
+
+    def start(self) -> None:
+        self._until = time.monotonic() + _ROTATION_TIME
+
+    def next(self) -> tuple[list[str], float]:
+        """Return the kinds to request, and the length of the long poll."""
+        if time.monotonic() >= self._until:
+            return self._kinds, _LEASE_POLL
+        is_idle = self._empty_turns >= len(self._kinds)
+        return [next(self._turns)], 1 / len(self._kinds) if is_idle else 0
+
+    def record(self, leased: int) -> None:
+        self._empty_turns = 0 if leased else self._empty_turns + 1
+
+
 @dataclass(eq=False)
 class _Lease:
     ticket: str
-    job: Attempt
+    call: _Call
     input_bytes: int
     deadline: float  # of the job's timeout, on the monotonic clock
+    stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
+
+    @property
+    def job(self) -> Attempt:
+        return self.call.job
+
+
+class _Report:
+    """The outcome of an attempt, as POST /v1/leases takes it."""
+
+    def __init__(self, lease: _Lease, outcome: dict[str, Any]) -> None:
+        self.lease = lease
+        self.outcome = outcome
+        self.line = _to_json({"lease": lease.ticket, **outcome}).encode() + b"\n"
 
 
 class _Worker:
-    """The state of Client.work: a thread per slot, and one each to lease, renew and report."""
+    """The state of Client.work: a thread per slot, and one each to lease, renew, report and send progress."""
 
     def __init__(
-        self, client: Client, kind: str, handler: Callable[[Attempt], object], concurrency: int, lease: float, name: str
+        self, client: Client, config: _WorkerConfig, new_runner: Callable[[], _ThreadRunner | _LoopRunner]
     ) -> None:
+        self.signals = 0  # how many have arrived
+        self.is_aborted = False  # stop without waiting for the handlers
         self._client = client
-        self._kind = kind
-        self._handler = handler
-        self._concurrency = concurrency
-        self._lease_seconds = lease
-        self._name = name
-        self._signals = 0
+        self._config = config
+        self._new_runner = new_runner
+        self._renewal_interval = min(config.lease / 3, _MAX_RENEWAL_INTERVAL)
+        self._renewals_per_request = _MAX_RENEWALS
         self._error: Exception | None = None  # why the worker cannot continue
         self._stopping = threading.Event()
         self._closed = threading.Event()
         self._ready: SimpleQueue[_Lease | None] = SimpleQueue()
-        self._changed = threading.Condition()  # guards the fields below
-        self._busy_slots = 0
+        self._lock = threading.RLock()  # guards the fields below
+        self._may_lease = threading.Condition(self._lock)
+        self._may_report = threading.Condition(self._lock)
+        self._slot_threads: list[threading.Thread] = []  # started on demand
+        self._slots: set[_Lease] = set()  # a cancelled handler keeps its slot until it returns
         self._running: set[_Lease] = set()  # the outcome is still open
         self._held: set[str] = set()  # tickets to renew, until the node has the outcome
-        self._reports: list[dict[str, Any]] = []
+        self._reports: _LineQueue[_Report] = _LineQueue()
 
-    def run(self, stop: threading.Event, shutdown_timeout: float) -> None:
-        with self._counting_signals():
+    def run(self) -> None:
+        try:
+            for loop in self._renew_loop, self._progress_loop, self._report_loop:
+                self._start(loop)
+            leasing = self._start(self._lease_loop)
             try:
-                for loop in [self._renew_loop, self._report_loop] + [self._slot_loop] * self._concurrency:
-                    self._start(loop)
-                leasing = self._start(self._lease_loop)
-                self._supervise(lambda: bool(self._signals or self._error or stop.is_set()), math.inf)
-                self._shut_down(leasing, shutdown_timeout)
+                self._supervise(self._should_stop, math.inf)
+            except BaseException:  # from the application's signal handler
+                self.is_aborted = True
+                raise
             finally:
-                self._stopping.set()
-                self._closed.set()
-                with self._changed:
-                    self._changed.notify_all()
-                for _ in range(self._concurrency):
-                    self._ready.put(None)
+                self._shut_down(leasing)
+        finally:
+            self._stop_leasing()
+            self._closed.set()
+            with self._lock:
+                self._may_report.notify()
         if self._error:
             raise self._error
         if self._held:
             raise Unavailable(f"stopped without reporting {len(self._held)} jobs; they will run again")
 
-    @contextlib.contextmanager
-    def _counting_signals(self) -> Iterator[None]:
-        def count(*_: object) -> None:
-            self._signals += 1  # a signal handler must not take locks
-
-        is_main = threading.current_thread() is threading.main_thread()
-        previous = {number: signal.signal(number, count) for number in (signal.SIGINT, signal.SIGTERM) if is_main}
-        try:
-            yield
-        finally:
-            for number, handler in previous.items():
-                signal.signal(number, handler or signal.SIG_DFL)
+    def _should_stop(self) -> bool:
+        if self.signals or self.is_aborted or self._error:
+            return True
+        return self._config.stop is not None and self._config.stop.is_set()
 
     def _start(self, loop: Callable[[], None]) -> threading.Thread:
         def run() -> None:
@@ -585,122 +991,172 @@ class _Worker:
         deadline = time.monotonic() + timeout
         while not is_done() and time.monotonic() < deadline:
             time.sleep(0.05)
-            with self._changed:
+            with self._lock:
                 overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
             for lease in overdue:
                 reason = f"timed out after {lease.job.timeout:g} s"
                 if self._cancel(lease, reason):
                     self._report(lease, error=reason)
+            self._check_stuck()
 
-    def _shut_down(self, leasing: threading.Thread, timeout: float) -> None:
-        self._stopping.set()
-        with self._changed:
-            self._changed.notify_all()
-            if self._running:
-                log.warning("stopping: waiting up to %g s for %d running jobs", timeout, len(self._running))
-        self._supervise(lambda: not self._running or self._signals > 1, timeout)
-        with self._changed:
-            running = list(self._running)
-        unfinished = [lease for lease in running if self._cancel(lease, "the worker is stopping")]
-        self._supervise(lambda: self._busy_slots == 0, _UNWIND_TIMEOUT)
+    def _check_stuck(self) -> None:
+        """Log the cancelled handlers that do not return, and stop a worker that has lost all its slots to them."""
+        now = time.monotonic()
+        with self._lock:
+            cancelled = [lease for lease in self._slots if lease.job.cancelled.is_set()]
+        for lease in cancelled:
+            if now >= lease.stuck_at:
+                lease.stuck_at = math.inf
+                log.warning("job %s: the handler is stuck: it ignores job.cancelled, and keeps its slot", lease.job.id)
+        lost = sum(now >= lease.deadline + _STUCK_LIMIT for lease in cancelled)
+        if lost == self._config.concurrency and not self._error:
+            self._error = Error(f"all {lost} slots have been stuck for {_STUCK_LIMIT:g} s in handlers that timed out")
+
+    def _stop_leasing(self) -> None:
+        """End the lease loop, and each slot's thread after its job."""
+        with self._lock:
+            self._stopping.set()
+            self._may_lease.notify()
+            for _ in self._slot_threads:
+                self._ready.put(None)
+
+    def _shut_down(self, leasing: threading.Thread) -> None:
+        self._stop_leasing()
+        timeout = self._config.shutdown_timeout
+        if self._running and not self.is_aborted:
+            log.warning("stopping: waiting up to %g s for %d running jobs", timeout, len(self._running))
+        self._supervise(lambda: not self._running or self.signals > 1 or self.is_aborted, timeout)
+        unfinished = [lease for lease in self._running_leases() if self._cancel(lease, "the worker is stopping")]
+        self._supervise(lambda: not any(thread.is_alive() for thread in self._slot_threads), _UNWIND_TIMEOUT)
         for lease in unfinished:
             self._report(lease, back=True)
         self._supervise(lambda: not leasing.is_alive(), _LEASE_POLL + 1)
         self._supervise(lambda: not self._held, 1 if self._error else _FINAL_REPORT_TIMEOUT)
 
+    def _running_leases(self) -> list[_Lease]:
+        with self._lock:
+            return list(self._running)
+
     def _pause_after(self, error: Error, action: str, delay: float = 1) -> None:
         """Log an error and pause, or raise the error if retrying cannot help."""
-        if not isinstance(error, Unavailable) and error.status < 500:
+        is_temporary = isinstance(error, Unavailable) or error.status >= 500 or error.status == 413
+        if not is_temporary:
             raise error
         log.warning("cannot %s, retrying: %s", action, error)
         self._closed.wait(delay)
 
     def _lease_loop(self) -> None:
-        path = "/v1/work/" + _segment(self._kind)
-        query = {"worker": self._name, "lease": self._lease_seconds, "enforce_timeout": "true"}
+        config = self._config
+        name = config.name or re.sub(r"[^!-~]", "_", f"{socket.gethostname()[:80]}-{os.getpid()}")
+        rotation = _KindRotation(list(config.handlers))
         while True:
-            with self._changed:
-                self._changed.wait_for(lambda: self._busy_slots < self._concurrency or self._stopping.is_set())
-                count = min(self._concurrency - self._busy_slots, _MAX_LEASES)
+            with self._lock:
+                self._may_lease.wait_for(lambda: len(self._slots) < config.concurrency or self._stopping.is_set())
+                count = min(config.concurrency - len(self._slots), _MAX_LEASES)
             if self._stopping.is_set():
                 return
+            kinds, wait = rotation.next()
+            path = "/v1/work/" + ",".join(map(_segment, kinds))
+            query = {"worker": name, "lease": config.lease, "enforce_timeout": "true", "jobs": count}
+            request = _Request("POST", path, query, wait=wait, parse=partial(_parse_object, "jobs"))
             try:
-                batch = self._client._json("POST", path, {**query, "jobs": count}, wait=_LEASE_POLL, retry_for=5)
+                batch = self._client._send(request, retry_for=5)
             except Error as error:
-                self._pause_after(error, "lease jobs")
+                if len(kinds) > 1 and error.code == "invalid":
+                    rotation.start()
+                else:
+                    self._pause_after(error, "lease jobs")
                 continue
-            for leased in batch["jobs"] if batch else []:
-                self._accept(leased)
+            jobs = batch["jobs"] if batch else []
+            rotation.record(len(jobs))
+            for leased in jobs:
+                kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
+                self._accept(leased, config.handlers[kind])
 
-    def _accept(self, leased: dict[str, Any]) -> None:
+    def _accept(self, leased: dict[str, Any], handler: Handler) -> None:
         job = Attempt(
             id=leased["id"],
+            kind=leased["action"]["kind"],
             name=leased.get("name", ""),
             attempt=leased["attempt"],
             args=[_decode_arg(arg) for arg in leased["action"].get("args", [])],
             timeout=leased["needs"].get("timeout"),
             input=base64.b64decode(leased.get("input", "")),
         )
-        lease = _Lease(leased["lease"], job, leased["input_bytes"], time.monotonic() + (job.timeout or math.inf))
-        with self._changed:
+        deadline = time.monotonic() + (job.timeout or math.inf)
+        lease = _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"], deadline)
+        with self._lock:
             self._held.add(lease.ticket)
             if self._stopping.is_set():
                 self._report(lease, back=True)
                 return
-            self._busy_slots += 1
+            self._slots.add(lease)
             self._running.add(lease)
-        self._ready.put(lease)
+            self._ready.put(lease)
+            if len(self._slot_threads) < len(self._slots):
+                self._slot_threads.append(self._start(self._slot_loop))
 
     def _slot_loop(self) -> None:
-        while lease := self._ready.get():
-            if self._load_input(lease):
-                self._execute(lease)
-            with self._changed:
-                self._busy_slots -= 1
-                self._changed.notify_all()
+        with contextlib.closing(self._new_runner()) as runner:
+            while lease := self._ready.get():
+                if self._load_input(lease):
+                    self._finish(lease, runner.run(lease.call))
+                with self._lock:
+                    self._slots.remove(lease)
+                    self._may_lease.notify()
 
     def _load_input(self, lease: _Lease) -> bool:
         """Download an input that was too large to come with the lease. Report whether the job can start."""
+
+        def parse(content: bytes) -> bytes:
+            if len(content) != lease.input_bytes:
+                raise ValueError(f"expected {lease.input_bytes} bytes")
+            return content
+
         if len(lease.job.input) != lease.input_bytes:
             try:
-                lease.job.input = self._client._request("GET", f"/v1/leases/{lease.ticket}/input")
+                lease.job.input = self._client._send(_Request("GET", f"/v1/leases/{lease.ticket}/input", parse=parse))
             except Error as error:
                 if self._cancel(lease, f"cannot download the input: {error}"):
                     self._report(lease, back=True, retry_after="5s")
         return not lease.job.cancelled.is_set()
 
-    def _execute(self, lease: _Lease) -> None:
-        try:
-            result = self._handler(lease.job)
-            if inspect.iscoroutine(result):
-                import asyncio  # slow to import, and rarely needed
-
-                result = asyncio.run(result)
-            output, media_type = _encode(result)
-        except BaseException as error:  # including sys.exit, which would silently end the thread
-            if self._settle(lease):
-                self._report(lease, **_failure_report(lease.job, error))
-            return
+    def _finish(self, lease: _Lease, outcome: _Outcome) -> None:
         if not self._settle(lease):
             return
-        if len(output) <= _MAX_INLINE_OUTPUT:
-            self._report(lease, output=_base64(output), type=media_type)
-            return
+        if isinstance(outcome, _Content):
+            if len(outcome.body) <= _MAX_INLINE_OUTPUT:
+                self._report(lease, output=_base64(outcome.body), type=outcome.media_type)
+            else:
+                self._complete_alone(lease, outcome)
+        elif self.is_aborted and not isinstance(outcome, Exception):  # asyncio.run cancels all tasks when it ends
+            self._report(lease, back=True)
+        else:
+            self._report(lease, **_failure_report(lease.job, outcome))
+
+    def _complete_alone(self, lease: _Lease, output: _Content) -> None:
+        """Send an output in its own request, or report why it was rejected."""
         try:
-            self._upload(lease, output, media_type)
+            self._upload(lease, output)
         except Error as error:
-            log.warning("job %s: the output was rejected: %s", lease.job.id, error)
-            self._report(lease, error=f"the output was rejected: {error}")
+            reason = str(error)
+            if error.status == 413 and not error.code:
+                limit = "a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)"
+                reason = f"{len(output.body)} bytes exceed {limit}"
+            log.warning("job %s: the output was rejected: %s", lease.job.id, reason)
+            self._report(lease, error=f"the output was rejected: {reason}", final=error.status == 413)
         else:
             self._forget(lease.ticket)
 
-    def _upload(self, lease: _Lease, output: bytes, media_type: str) -> None:
-        """Send a large output, and send it again while the nodes have no room."""
-        headers = {"Content-Type": media_type}
+    def _upload(self, lease: _Lease, output: _Content) -> None:
+        """Send an output, and send it again while the nodes have no room."""
+        path = f"/v1/leases/{lease.ticket}"
+        headers = {"Content-Type": output.media_type}
+        request = _Request("PUT", path, {}, output.body, headers, parse=partial(_parse_object, "id"))
         deadline = time.monotonic() + _MAX_OUTPUT_WAIT
         while True:
             try:
-                self._client._request("PUT", f"/v1/leases/{lease.ticket}", None, output, headers, retry_for=math.inf)
+                self._client._send(request, retry_for=math.inf)
                 return
             except Error as error:
                 if error.status != 507 or time.monotonic() > deadline or self._closed.is_set():
@@ -709,7 +1165,7 @@ class _Worker:
 
     def _settle(self, lease: _Lease) -> bool:
         """Claim the right to decide the attempt's outcome. Only the first caller gets it."""
-        with self._changed:
+        with self._lock:
             is_first = lease in self._running
             self._running.discard(lease)
             return is_first
@@ -719,95 +1175,147 @@ class _Worker:
         if not self._settle(lease):
             return False
         log.warning("job %s: cancelling attempt %d: %s", lease.job.id, lease.job.attempt, reason)
-        lease.job.cancelled.set()
+        lease.stuck_at = time.monotonic() + _UNWIND_TIMEOUT
+        lease.call.cancel()
         return True
 
     def _forget(self, ticket: str) -> None:
-        with self._changed:
+        with self._lock:
             self._held.discard(ticket)
 
     def _report(self, lease: _Lease, **outcome: object) -> None:
-        with self._changed:
-            self._reports.append({"lease": lease.ticket, **outcome})
-            self._changed.notify_all()
+        report = _Report(lease, outcome)
+        with self._lock:
+            self._reports.items.append(report)
+            self._may_report.notify()
 
     def _report_loop(self) -> None:
         while True:
-            with self._changed:
-                self._changed.wait_for(lambda: self._reports or self._closed.is_set())
-                batch = self._reports[:_MAX_REPORTS]
-            if self._closed.is_set():
-                return
-            body = "\n".join(map(json.dumps, batch)).encode()
+            with self._lock:
+                self._may_report.wait_for(lambda: self._reports.items or self._closed.is_set())
+                if self._closed.is_set():
+                    return
+                batch = self._reports.fill(self._reports.items.popleft())
             try:
-                lines = self._client._request(
-                    "POST", "/v1/leases", None, body, {"Content-Type": "application/x-ndjson"}
-                )
+                self._send_reports(batch)
             except Error as error:
+                if error.status == 413 and self._resend_smaller(batch):
+                    continue
                 self._pause_after(error, "report results")
-                continue
-            again = []
-            for line in map(json.loads, lines.splitlines()):
-                report = batch[line["line"] - 1]
-                if retry := _next_report(report, line.get("error")):
-                    again.append(retry)
-                else:
-                    self._forget(report["lease"])
-            with self._changed:
-                self._reports = self._reports[len(batch) :] + again
-            if again:
-                self._closed.wait(0.5)
+                with self._lock:
+                    self._reports.items.extend(batch)
+
+    def _send_reports(self, batch: list[_Report]) -> None:
+        replies = self._client._send(_batch_request("/v1/leases", {}, batch))
+        must_pause = False
+        for report, reply in zip(batch, replies):
+            if outcome := _next_report(report.outcome, reply.get("error")):
+                self._report(report.lease, **outcome)
+                must_pause = True
+            else:
+                self._forget(report.lease.ticket)
+        if must_pause:
+            self._closed.wait(0.5)
+
+    def _resend_smaller(self, batch: list[_Report]) -> bool:
+        """Send a batch that was too large in smaller requests. Report whether that is possible."""
+        lease, outcome = batch[0].lease, batch[0].outcome
+        if len(batch) > 1:
+            with self._lock:
+                self._reports.halve(batch)
+                self._reports.items.extendleft(reversed(batch))
+        elif outcome.get("output"):  # it may fit without base64
+            self._complete_alone(lease, _Content(base64.b64decode(outcome["output"]), outcome["type"]))
+        elif outcome.get("stderr"):
+            stderr = base64.b64decode(outcome["stderr"])
+            outcome["stderr"] = _base64(stderr[len(stderr) // 2 + 1 :])
+            self._report(lease, **outcome)
+        else:
+            return False
+        return True
 
     def _renew_loop(self) -> None:
-        interval = min(self._lease_seconds / 3, _MAX_RENEWAL_INTERVAL)
-        while not self._closed.wait(interval):
-            with self._changed:
+        while not self._closed.wait(self._renewal_interval):
+            with self._lock:
                 tickets = list(self._held)
             try:
-                for start in range(0, len(tickets), _MAX_RENEWALS):
-                    body = json.dumps({"leases": tickets[start : start + _MAX_RENEWALS]}).encode()
-                    for ticket in self._renew("/v1/renewals", body)["refused"]:
-                        self._check_refusal(ticket)
+                self._renew_all(tickets)
             except Error as error:
                 self._pause_after(error, "renew leases", 0)  # a pause could outlast a short lease
 
-    def _renew(self, path: str, body: bytes = b"") -> Any:
-        # A frozen node must leave time to renew at the other.
-        timeout = min(self._lease_seconds / 4, _RESPONSE_TIMEOUT)
-        query, headers = {"lease": self._lease_seconds}, {"Content-Type": "application/json"}
-        return self._client._json("POST", path, query, body, headers, timeout=timeout, retry_for=0)
+    def _renew_all(self, tickets: list[str]) -> None:
+        while batch := tickets[: self._renewals_per_request]:
+            try:
+                refused = self._renew("/v1/renewals", {"leases": batch}, "refused")["refused"]
+            except Error as error:
+                if error.status != 413 or len(batch) == 1:
+                    raise
+                self._renewals_per_request = len(batch) // 2
+                continue
+            tickets = tickets[len(batch) :]
+            for lease in self._running_leases():
+                if lease.ticket in refused:
+                    self._renew_alone(lease, {})
 
-    def _check_refusal(self, ticket: str) -> None:
-        """Renew a refused lease on its own, which gives the reason or succeeds at the other node."""
-        with self._changed:
-            lease = next((lease for lease in self._running if lease.ticket == ticket), None)
-        if lease is None:
-            return
+    def _progress_loop(self) -> None:
+        """Send progress, which takes a request per job and so must not delay the renewals."""
+        while not self._closed.wait(self._renewal_interval):
+            for lease in self._running_leases():
+                unsent = lease.job._unsent_progress
+                if not unsent or self._closed.is_set():
+                    continue
+                done = unsent.pop()
+                is_sent = self._renew_alone(lease, {"done": done})
+                if not is_sent and not unsent:
+                    unsent.append(done)
+
+    def _renew(self, path: str, body: object, expected_member: str) -> Any:
+        lease = self._config.lease
+        headers = {"Content-Type": "application/json"}
+        parse = partial(_parse_object, expected_member)
+        request = _Request("POST", path, {"lease": lease}, _to_json(body).encode(), headers, parse=parse)
+        # A frozen node must leave time to renew at the other.
+        return self._client._send(request, timeout=min(lease / 4, _RESPONSE_TIMEOUT), retry_for=0)
+
+    def _renew_alone(self, lease: _Lease, body: object) -> bool:
+        """Renew one lease and report success. Unlike a batch, this gives the reason for a refusal."""
         try:
-            self._renew(f"/v1/leases/{ticket}")
+            self._renew(f"/v1/leases/{lease.ticket}", body, "id")
         except Error as error:
-            if error.status not in (403, 404, 410):
+            if isinstance(error, Unavailable) or error.status not in (403, 404, 410):
                 log.warning("job %s: cannot renew the lease: %s", lease.job.id, error)
             elif self._cancel(lease, str(error)):
-                self._forget(ticket)
+                self._forget(lease.ticket)
+            return False
+        return True
 
 
-def _failure_report(job: Attempt, error: BaseException) -> dict[str, object]:
+def _failure_report(job: Attempt, error: BaseException) -> dict[str, Any]:
     """Return the report for an exception of a handler."""
     if isinstance(error, Snooze):
         return {"back": True, "retry_after": _duration(error.delay)}
-    is_deliberate = isinstance(error, (Retry, Permanent))
-    message = (str(error) if is_deliberate else f"{type(error).__name__}: {error}").strip() or type(error).__name__
-    log.warning(
-        "job %s: attempt %d failed: %s", job.id, job.attempt, message, exc_info=None if is_deliberate else error
-    )
-    trace = "".join(traceback.format_exception(type(error), error, error.__traceback__))
+    message = _describe(error)
+    exc_info = None if isinstance(error, (Retry, Permanent)) else error
+    log.warning("job %s: attempt %d failed: %s", job.id, job.attempt, message, exc_info=exc_info)
     return {
         "error": message[:1000],
         "final": isinstance(error, Permanent),
         "retry_after": _duration(error.after) if isinstance(error, Retry) else None,
-        "stderr": _base64(trace.encode(errors="replace")[-_MAX_INLINE_OUTPUT:]),
+        "stderr": _base64(_format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]),
     }
+
+
+def _describe(error: BaseException) -> str:
+    name = type(error).__name__
+    try:
+        message = str(error) if isinstance(error, (Retry, Permanent)) else f"{name}: {error}"
+    except Exception:  # a faulty __str__
+        return name
+    return message.strip() or name
+
+
+def _format_trace(error: BaseException) -> str:
+    return "".join(traceback.format_exception(type(error), error, error.__traceback__))
 
 
 def _next_report(report: dict[str, Any], problem: dict[str, Any] | None) -> dict[str, Any] | None:
@@ -818,8 +1326,33 @@ def _next_report(report: dict[str, Any], problem: dict[str, Any] | None) -> dict
     if problem["status"] in _TEMPORARY_STATUSES or problem["status"] >= 500:
         return report
     if problem["status"] in (413, 422) and ("output" in report or report.get("retry_after")):
-        return {"lease": report["lease"], "error": "the result was rejected: " + problem["detail"]}
+        return {"error": "the result was rejected: " + problem["detail"], "final": "output" in report}
     return None
+
+
+def _decode_json(content: bytes) -> Any:
+    """Decode a response. An empty response is None."""
+    try:
+        return json.loads(content) if content else None
+    except ValueError:
+        raise Error(f"the response is not JSON; check the node's URL: {content[:100]!r}") from None
+
+
+def _parse_object(member: str, content: bytes) -> dict[str, Any]:
+    """Decode a JSON object that has the given member, or raise ValueError."""
+    value = json.loads(content.decode())
+    if not isinstance(value, dict) or member not in value:
+        raise ValueError(f"no member {member}")
+    return value
+
+
+def _parse_problem(status: int, content: bytes) -> tuple[str, str]:
+    """Return the detail and the code of an error response. A proxy's response has no code."""
+    with contextlib.suppress(ValueError):
+        problem = _parse_object("code", content)
+        if isinstance(problem["code"], str) and isinstance(problem.get("detail"), str):
+            return problem["detail"], problem["code"]
+    return f"HTTP {status} {content[:200].decode(errors='replace').strip()}", ""
 
 
 def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
@@ -833,15 +1366,31 @@ def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
         raise ValueError(f"cannot load the CA certificate {path}: {error}") from error
 
 
-def _encode(value: object) -> tuple[bytes, str]:
-    """Return an input or output as bytes, with its media type."""
+_to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+
+
+def _encode(value: object) -> _Content:
     if value is None:
-        return b"", "application/octet-stream"
+        return _Content(b"", "application/octet-stream")
     if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value), "application/octet-stream"
+        return _Content(bytes(value), "application/octet-stream")
     if isinstance(value, str):
-        return value.encode(), "text/plain; charset=utf-8"
-    return json.dumps(value, separators=(",", ":"), allow_nan=False).encode(), "application/json"
+        return _Content(value.encode(), "text/plain; charset=utf-8")
+    return _Content(_to_json(value).encode(), "application/json")
+
+
+def _encode_result(result: object) -> _Outcome:
+    try:
+        return _encode(result)
+    except Exception as error:  # a retry would repeat the handler's side effects
+        return Permanent(f"the handler succeeded, but its result cannot be encoded: {_describe(error)}")
+
+
+def _check_kind(kind: str) -> None:
+    if not kind:
+        raise ValueError("a kind must not be empty")
+    if not re.fullmatch(r"[A-Za-z0-9._+@-]{1,63}", kind):
+        raise Error(f"invalid kind {kind!r}; a kind has 1 to 63 of A-Z a-z 0-9 . _ + @ -", 422, "invalid")
 
 
 def _duration(value: Duration | None) -> str | None:
