@@ -47,6 +47,7 @@ const RESEND_DELAY = 2;
 const MAX_BATCH_LINES = 256;
 const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
 const BATCHES_IN_FLIGHT = 2;
+const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
 const MAX_GATHERED_INPUT = 16 << 10;
 const MAX_GATHERED_OPTIONS = 2 << 10;
 const MAX_CAUSES = 20; // errors in one stack trace
@@ -650,7 +651,9 @@ class Submitter {
     if (batches === "unknown" && this.#inFlight > 0) return; // the response will tell
     if (batches !== "yes") this.#scatter(this.#queue.items.splice(0));
     while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
-      const calls = this.#queue.take();
+      // With the calls spread over the free requests, this process and the node work at the same time.
+      const share = Math.ceil(this.#queue.items.length / (BATCHES_IN_FLIGHT - this.#inFlight));
+      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? share : Infinity);
       if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
       else this.#sendBatch(calls);
     }
@@ -736,12 +739,12 @@ class LineQueue {
   #maxBytes = MAX_BATCH_BYTES;
 
   /** Removes the oldest items that fit in a request, and at least one. */
-  take() {
+  take(maxLines = Infinity) {
     let count = 0;
     let bytes = 0;
     for (const { line } of this.items) {
       bytes += Buffer.byteLength(line) + 1;
-      if (bytes > this.#maxBytes || count === MAX_BATCH_LINES) break;
+      if (bytes > this.#maxBytes || count === Math.min(maxLines, MAX_BATCH_LINES)) break;
       count++;
     }
     return this.items.splice(0, Math.max(count, 1));
