@@ -1,0 +1,10 @@
+from django.apps import AppConfig
+from django.utils.module_loading import autodiscover_modules
+
+
+class WorkmanagerConfig(AppConfig):
+    name = "workmanager_django"
+
+    def ready(self) -> None:
+        # Jobs never cause an import, so their tasks must be declared beforehand.
+        autodiscover_modules("tasks")

@@ -1,0 +1,252 @@
+"""Enqueues tasks as jobs, and reads jobs as results.
+
+A job's input is a call: a JSON object with the task's path, arguments and options. A node deletes the
+input of a completed job, so the output is the call again, with the member "return_value".
+"""
+
+import bisect
+import dataclasses
+import inspect
+import json
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, cast
+
+import workmanager
+from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued
+from django.utils import timezone
+from django.utils.json import normalize_json
+
+from . import errors
+
+_CLIENT_OPTIONS = ("nodes", "token", "ca", "retry_for")
+_SUBMIT_OPTIONS = ("retries", "timeout", "max_backoff", "ack")
+_KIND_PREFIX = "django."
+_QUEUE_NAME = re.compile(r"[A-Za-z0-9._+-]{1,56}")
+_JOB_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+# The lowest task priorities that get the job priorities 1 to 9. The steps are finest around the default.
+_PRIORITY_STEPS = (-49, -9, -1, 0, 1, 2, 10, 50, 100)
+
+_STATUSES = {
+    "queued": TaskResultStatus.READY,
+    "leased": TaskResultStatus.RUNNING,
+    "completed": TaskResultStatus.SUCCESSFUL,
+    "failed": TaskResultStatus.FAILED,
+    "cancelled": TaskResultStatus.FAILED,
+}
+
+# Django creates a backend for each thread and each ASGI request, so shared state is global.
+_clients: dict[str, workmanager.Client] = {}  # by options
+_declared: dict[str, Task] = {}  # by path
+
+
+class Backend(BaseTaskBackend):
+    """A task backend that stores the tasks of the queue NAME as jobs of the kind django.NAME."""
+
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = True
+    supports_priority = True
+
+    def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
+        super().__init__(alias, params)
+        self.options = {"retries": 0, **self.options}
+        known = _CLIENT_OPTIONS + _SUBMIT_OPTIONS
+        for name in self.options:
+            if name not in known:
+                raise InvalidTaskBackend(f"TASKS[{alias!r}]: unknown option {name!r}; options: {', '.join(known)}")
+
+    @property
+    def client(self) -> workmanager.Client:
+        """The client for this backend's nodes."""
+        options = self._select_options(_CLIENT_OPTIONS)
+        key = repr(options)
+        return _clients.get(key) or _clients.setdefault(key, workmanager.Client(**options))
+
+    def validate_task(self, task: Task) -> None:
+        """Check a task and record it as declared. Django calls this for every new Task object."""
+        super().validate_task(_resolve_run_after(task))
+        kind_of(task.queue_name)
+        if task.name == "<lambda>":
+            raise InvalidTask("a task function needs a name; use def instead of lambda")
+        _declared[task.module_path] = task
+
+    def enqueue(self, task: Task, args: Sequence[object], kwargs: Mapping[str, object]) -> TaskResult:
+        self.validate_task(task)
+        task = _resolve_run_after(task)
+        run_at = task.run_after.astimezone(UTC).isoformat() if task.run_after else None
+        call = {
+            "task": task.module_path,
+            "args": normalize_json(args),
+            "kwargs": normalize_json(kwargs),
+            "priority": task.priority,
+            "run_after": run_at,
+            "enqueued_at": datetime.now(UTC).isoformat(),
+        }
+        job = self.client.submit(
+            kind_of(task.queue_name),
+            call,
+            name=task.module_path,
+            priority=bisect.bisect_right(_PRIORITY_STEPS, task.priority),
+            run_at=run_at,
+            **self._select_options(_SUBMIT_OPTIONS),
+        )
+        result = self.new_result(job["id"], job["kind"], call)
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        if not _JOB_ID.fullmatch(str(result_id)):
+            raise TaskResultDoesNotExist(f"invalid result ID {result_id!r}")
+        try:
+            job, call = self._read_call(str(result_id))
+            result = self.new_result(job["id"], job["kind"], call)
+            self.load_attempts(result, job)
+        except InvalidTask as error:
+            raise TaskResultDoesNotExist(f"job {result_id}: {error}") from error
+        except workmanager.Error as error:
+            if error.code in ("not_found", "not_completed"):  # the latter if the call has expired
+                raise TaskResultDoesNotExist(str(error)) from error
+            raise
+        update(
+            result,
+            status=_STATUSES[job["state"]],
+            finished_at=_parse_time(job.get("finished_at")),
+            _return_value=call.get("return_value"),
+        )
+        return result
+
+    def new_result(self, job_id: str, kind: str, call: Mapping[str, Any]) -> TaskResult:
+        """Return the result of a call that has not started, or raise InvalidTask."""
+        try:
+            task = dataclasses.replace(
+                _find_task(call["task"]),
+                backend=self.alias,
+                queue_name=kind.removeprefix(_KIND_PREFIX),
+                priority=call.get("priority", 0),
+                run_after=_parse_time(call.get("run_after")),
+            )
+            enqueued_at = _parse_time(call.get("enqueued_at"))
+        except (TypeError, ValueError) as error:
+            raise InvalidTask(f"invalid task call: {error}") from error
+        return TaskResult(
+            task=task,
+            id=job_id,
+            status=TaskResultStatus.READY,
+            enqueued_at=enqueued_at,
+            started_at=None,
+            finished_at=None,
+            last_attempted_at=None,
+            args=call["args"],
+            kwargs=call["kwargs"],
+            backend=self.alias,
+            errors=[],
+            worker_ids=[],
+        )
+
+    def load_attempts(self, result: TaskResult, job: Mapping[str, Any]) -> None:
+        """Set a result's start times, and the workers and errors of its finished attempts."""
+        tries = job.get("tries", [])
+        starts = [_parse_time(attempt["at"]) for attempt in tries]
+        finished = job["attempts"]
+        if job["state"] == "leased":
+            starts.append(timezone.now() - timedelta(seconds=job.get("run_seconds", 0)))
+            finished -= 1
+        if starts:
+            update(result, started_at=starts[0], last_attempted_at=starts[-1])
+        workers = [attempt.get("worker", "") for attempt in tries]
+        update(result, worker_ids=pad_workers(workers, finished), errors=self._read_errors(job))
+
+    def _read_errors(self, job: Mapping[str, Any]) -> list[errors.TaskError]:
+        messages = [attempt["error"] for attempt in job.get("tries", []) if "error" in attempt]
+        stderr = self._download(job["id"], "stderr") if messages else b""
+        if job["state"] == "cancelled":
+            messages.append("the job was cancelled")
+        elif job["state"] == "failed" and job["error"] not in messages:
+            messages.append(job["error"])
+        return errors.parse(messages, stderr.decode(errors="replace"))
+
+    def _read_call(self, job_id: str) -> tuple[workmanager.Job, dict[str, Any]]:
+        job = self.client.get(job_id)
+        if not job.get("kind", "").startswith(_KIND_PREFIX):
+            raise InvalidTask("not a Django task")
+        if job["state"] not in ("completed", "cancelled"):
+            try:
+                return job, parse_call(self._download(job_id, "input"))
+            except workmanager.Error as error:
+                if error.code != "not_completed":
+                    raise
+            job = self.client.get(job_id)  # it may have ended between the two requests
+        if job["state"] == "cancelled":  # it has neither input nor output
+            return job, {"task": job.get("name", ""), "args": [], "kwargs": {}, "enqueued_at": job["created_at"]}
+        return job, parse_call(self._download(job_id, "output"))
+
+    def _download(self, job_id: str, file: str) -> bytes:
+        return self.client._request("GET", f"/v1/jobs/{job_id}/{file}")
+
+    def _select_options(self, names: Sequence[str]) -> dict[str, Any]:
+        return {name: self.options[name] for name in names if name in self.options}
+
+
+def kind_of(queue_name: str) -> str:
+    """Return the kind of a queue's jobs, or raise InvalidTask."""
+    if not _QUEUE_NAME.fullmatch(queue_name):
+        raise InvalidTask(f"invalid queue name {queue_name!r}; use 1 to 56 of A-Z a-z 0-9 . _ + -")
+    return _KIND_PREFIX + queue_name
+
+
+def parse_call(data: bytes) -> dict[str, Any]:
+    """Decode a job's input or output, or raise InvalidTask."""
+    try:
+        call: dict[str, Any] = json.loads(data)
+    except ValueError as error:
+        raise InvalidTask(f"invalid task call: {error}") from error
+    match call:
+        case {"task": str(), "args": list(), "kwargs": dict()}:
+            return call
+    raise InvalidTask('invalid task call; example: {"task": "shop.tasks.add", "args": [1, 2], "kwargs": {}}')
+
+
+def pad_workers(workers: list[str], attempts: int) -> list[str]:
+    """Prepend "" for each attempt that the node has no record of, because Django counts attempts by workers."""
+    return [""] * (attempts - len(workers)) + workers
+
+
+def update(result: TaskResult, **fields: object) -> None:
+    """Set fields of a frozen result, as Django's own backends do."""
+    for name, value in fields.items():
+        object.__setattr__(result, name, value)
+
+
+def _find_task(path: str) -> Task:
+    """Return a declared task. The path is untrusted, so nothing is imported or evaluated."""
+    if path in _declared:
+        return _declared[path]
+    # A task that was declared for another backend may be enqueued here with Task.using.
+    module, _, name = path.rpartition(".")
+    task = inspect.getattr_static(sys.modules.get(module), name, None)
+    if issubclass(type(task), Task):  # isinstance would evaluate a lazy object
+        return cast(Task, task)
+    raise InvalidTask(f"{path!r} is not a declared task; import its module in the tasks.py of an installed app")
+
+
+def _resolve_run_after(task: Task) -> Task:
+    """Turn a relative run_after into a time. Django documents a timedelta, but its validation fails on one."""
+    if isinstance(task.run_after, timedelta):
+        return task.using(run_after=timezone.now() + task.run_after)
+    return task
+
+
+def _parse_time(text: str | None) -> datetime | None:
+    """Return a time that is comparable with timezone.now()."""
+    if text is None:
+        return None
+    time = datetime.fromisoformat(text)
+    return time if settings.USE_TZ else time.astimezone().replace(tzinfo=None)
