@@ -35,11 +35,12 @@ import threading
 import time
 import traceback
 import uuid
+import weakref
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypedDict, TypeVar, Union, cast
@@ -48,7 +49,20 @@ from urllib.parse import quote, urlencode, urlsplit
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it
 
-__all__ = ["Attempt", "Client", "Error", "Handler", "Job", "JobFailed", "Permanent", "Retry", "Snooze", "Unavailable"]
+__all__ = [
+    "Attempt",
+    "Client",
+    "Error",
+    "FakeClient",
+    "Handler",
+    "Job",
+    "JobFailed",
+    "Permanent",
+    "Retry",
+    "Snooze",
+    "Submission",
+    "Unavailable",
+]
 
 log = logging.getLogger("workmanager")
 
@@ -66,7 +80,11 @@ _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
 _STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its timeout by this long
 _EXIT_TIMEOUT = 2.0  # a process that outlives its signalled workers by this long gets a warning
 _ROTATION_TIME = 60.0  # how long a worker leases one kind at a time after a node rejected its list
+_SLOW_FAILURE = 1.0  # gathered submits do not repeat a failure that took this long
 
+_MAX_PRIORITY = 9
+_MAX_RETRIES = 100
+_DEFAULT_RETRIES = 2
 _MAX_KINDS = 64
 _MAX_LEASES = 256  # per request
 _MAX_RENEWALS = 1000
@@ -74,6 +92,9 @@ _MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have 
 _RESEND_DELAY = 2.0
 _MAX_BATCH_LINES = 128
 _MAX_BATCH_BYTES = 512 << 10  # half of nginx's default limit
+_SUBMITS_IN_FLIGHT = 2  # requests; further calls are gathered
+_MAX_GATHERED_INPUT = 16 << 10
+_MAX_GATHERED_OPTIONS = 2 << 10
 _MAX_INLINE_OUTPUT = 64 << 10
 _LARGE_BODY = 1 << 20
 
@@ -183,6 +204,14 @@ Handler = Callable[[Attempt], object]
 """A function or a coroutine function that returns a job's output."""
 
 
+class Submission(NamedTuple):
+    """The arguments of a call of submit. options has those that were given."""
+
+    kind: str
+    data: Any
+    options: dict[str, Any]
+
+
 class Client:
     """A connection to a node or a pair. Threads and forked processes may share it.
 
@@ -208,6 +237,8 @@ class Client:
         self._preferred = self._nodes[0]
         self._token = os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token
         self._retry_for = retry_for
+        # By process ID and ack. A forked child must not wait for its parent's requests or locks.
+        self._submitters: dict[tuple[int, object], _Submitter] = {}
         for node in self._nodes:
             if self._token and not node.is_private():
                 raise ValueError(f"{node.url}: a token is sent without TLS only to loopback; use https")
@@ -220,6 +251,7 @@ class Client:
 
     def close(self) -> None:
         """Close idle connections."""
+        self._submitters.clear()
         for node in self._nodes:
             node.close()
 
@@ -243,25 +275,25 @@ class Client:
         """Submit a job whose input is data: bytes, text, or any other value as JSON.
 
         Submitting again with the same key returns the same job. run_at needs a time zone.
+        The calls of concurrent threads share requests.
         """
         if isinstance(args, str):
             raise TypeError(f"args must be a list of strings, such as [{args!r}]")
-        query = {
+        options = {
+            "key": key,
             "name": name,
             "label": label,
-            "arg": list(args),
+            "args": list(args) or None,
             "priority": priority,
             "retries": retries,
-            "timeout": _duration(timeout),
-            "delay": _duration(delay),
-            "run_at": run_at.isoformat() if isinstance(run_at, datetime) else run_at,
-            "max_backoff": _duration(max_backoff),
+            "timeout": timeout,
+            "delay": delay,
+            "run_at": run_at,
+            "max_backoff": max_backoff,
             "ack": ack,
         }
-        body, media_type = _encode(data)
-        headers = {"Content-Type": media_type, "Idempotency-Key": key or uuid.uuid4().hex}
-        request = _Request("POST", f"/v1/kinds/{_segment(kind)}/jobs", query, body, headers)
-        return cast(Job, _decode_json(self._send(request)))
+        given = {option: value for option, value in options.items() if value is not None}
+        return self._submit(Submission(kind, data, given))
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""
@@ -280,7 +312,7 @@ class Client:
                 return current
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"job {current['id']} is still {current['state']} after {timeout} s")
-            if time.monotonic() >= warn_at and current["state"] == "queued" and "delayed" not in current:
+            if time.monotonic() >= warn_at and _is_due(current):
                 log.warning("no worker has taken the job yet; see: workmanager job explain %s", current["id"])
                 warn_at = math.inf
 
@@ -289,7 +321,7 @@ class Client:
         ended = self.wait(job, timeout)
         if ended["state"] != "completed":
             raise JobFailed(ended)
-        return self._request("GET", _job_path(job) + "/output")
+        return self._read_output(ended)
 
     def cancel(self, job: Job | str) -> Job:
         """Cancel a job and return it. A job that has ended does not change."""
@@ -371,6 +403,18 @@ class Client:
         config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
         await self._work_async(config)
 
+    def _submit(self, submission: Submission) -> Job:
+        deadline = time.monotonic() + self._retry_for
+        call = _SubmitCall(submission)
+        if call.line and self._preferred.takes_batches is not False:
+            key = os.getpid(), submission.options.get("ack")
+            submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
+            submitter.try_once(call)
+        return call.job or cast(Job, _decode_json(self._send(call.request, retry_for=deadline - time.monotonic())))
+
+    def _read_output(self, job: Job) -> bytes:
+        return self._request("GET", _job_path(job) + "/output")
+
     def _work(self, config: _WorkerConfig) -> None:
         worker = _Worker(self, config, _ThreadRunner)
         with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
@@ -416,7 +460,7 @@ class Client:
             failures: list[_Failure] = []
             first = self._nodes.index(self._preferred)
             for node in self._nodes[first:] + self._nodes[:first]:
-                result = node.request(request, self._authorization(), timeout)
+                result = request.tried.pop(node, None) or node.request(request, self._authorization(), timeout)
                 if isinstance(result, _Failure):
                     failures.append(result)
                     continue
@@ -441,6 +485,202 @@ class Client:
         return {"Authorization": "Bearer " + token.strip()} if token else {}
 
 
+@dataclass(eq=False)
+class _FakeJob:
+    job: Job
+    input: bytes
+    args: list[str]
+    timeout: float | None
+    retries_left: int
+    output: bytes = b""
+    call: _Call | None = None  # the latest attempt
+
+
+class FakeClient(Client):
+    """A Client for tests, which needs no node. It runs jobs when asked to, and ignores delays and timeouts.
+
+    work and work_async add their handlers, drain the queue and return.
+    """
+
+    def __init__(self, handlers: Mapping[str, Handler] | None = None) -> None:
+        super().__init__("localhost", token="")  # never contacted
+        self.submitted: list[Submission] = []
+        """The submissions that created a job, in order."""
+        self._handlers = _handlers(handlers or {})
+        self._lock = threading.Lock()  # guards the fields below and the jobs
+        self._idle_runners: list[_ThreadRunner] = []
+        self._by_id: dict[str, _FakeJob] = {}
+        self._by_key: dict[str, _FakeJob] = {}
+        self._unfinished: list[dict[str, _FakeJob]] = [{} for _ in range(_MAX_PRIORITY + 1)]  # by priority and ID
+        self._feed: list[Job] = []
+
+    def drain(self, handlers: Mapping[str, Handler] | None = None) -> None:
+        """Run the queued jobs that have a handler, and those that they submit, by priority.
+
+        handlers defaults to those of the constructor and of work. A snoozed job waits for the next drain.
+        """
+        for call in self._due_calls(self._handlers if handlers is None else _handlers(handlers)):
+            self._run(call)
+
+    def get(self, job: Job | str) -> Job:
+        return self._find(job).job.copy()
+
+    def wait(self, job: Job | str, timeout: float | None = None) -> Job:
+        """Run the job if it has a handler, and return it. If it does not end, raise TimeoutError at once."""
+        entry = self._find(job)
+        while call := self._lease([entry], self._handlers):
+            self._run(call)
+        if "finished_at" not in entry.job:
+            raise TimeoutError(f"job {entry.job['id']} is still {entry.job['state']}; call drain() first")
+        return entry.job.copy()
+
+    def cancel(self, job: Job | str) -> Job:
+        entry = self._find(job)
+        with self._lock:
+            if "finished_at" not in entry.job:
+                self._end(entry.job, "cancelled")
+                if entry.call:
+                    entry.call.cancel()
+        return entry.job.copy()
+
+    def ended(
+        self, kind: str | None = None, *, after: str | None = None, follow: bool = True
+    ) -> Iterator[tuple[Job, str]]:
+        """Yield the jobs that have ended, and never wait for more."""
+        start = int(after) if after and after.isdecimal() else 0
+        for number, job in enumerate(self._feed, 1):
+            if number > start and kind in (None, job["kind"]):
+                yield job.copy(), str(number)
+
+    def _submit(self, submission: Submission) -> Job:
+        kind, data, options = submission
+        body = _encode(data).body
+        _check_kind(kind)
+        key = str(options.get("key") or _new_key())
+        if not re.fullmatch(r"[!-~]{1,255}", key):
+            raise Error("key: must be 1 to 255 visible ASCII characters", 422, "invalid")
+        job = Job(
+            id=str(uuid.uuid4()),
+            state="queued",
+            kind=kind,
+            attempts=0,
+            priority=_check_range("priority", options.get("priority", 0), _MAX_PRIORITY),
+            created_at=datetime.now(timezone.utc).isoformat(),
+            durability="local",
+        )
+        if options.get("name"):
+            job["name"] = options["name"]
+        if options.get("label"):
+            job["labels"] = [options["label"]]
+        args = [str(arg) for arg in options.get("args", ())]
+        timeout = _seconds(_duration(options.get("timeout")) or "")
+        retries = _check_range("retries", options.get("retries", _DEFAULT_RETRIES), _MAX_RETRIES)
+        with self._lock:
+            entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries))
+            if entry.job is job:
+                self._by_id[job["id"]] = entry
+                self._unfinished[job["priority"]][job["id"]] = entry
+                self.submitted.append(submission)
+            elif (entry.job["kind"], entry.input, entry.args) != (kind, body, args):
+                raise Error(f"job {entry.job['id']} has the same key, but other data", 409, "conflict")
+            return entry.job.copy()
+
+    def _read_output(self, job: Job) -> bytes:
+        return self._find(job).output
+
+    def _work(self, config: _WorkerConfig) -> None:
+        self._handlers.update(config.handlers)
+        self.drain()
+
+    async def _work_async(self, config: _WorkerConfig) -> None:
+        import asyncio
+
+        self._handlers.update(config.handlers)
+        for call in self._due_calls(self._handlers):
+            try:
+                outcome = await asyncio.shield(call.run())  # run would take our cancellation for the handler's failure
+            except asyncio.CancelledError:
+                call.cancel()
+                self._finish(call.job, Snooze())
+                raise
+            self._finish(call.job, outcome)
+
+    def _request(self, method: str, path: str) -> bytes:
+        raise Error(f"FakeClient does not support {method} {path}")
+
+    def _find(self, job: Job | str) -> _FakeJob:
+        job_id = job if isinstance(job, str) else job["id"]
+        if job_id not in self._by_id:
+            raise Error(f"no such job: {job_id}", 404, "not_found")
+        return self._by_id[job_id]
+
+    def _by_priority(self) -> Iterator[_FakeJob]:
+        for entries in reversed(self._unfinished):
+            yield from entries.values()
+
+    def _due_calls(self, handlers: Mapping[str, Handler]) -> Iterator[_Call]:
+        with self._lock:
+            for entry in self._by_priority():
+                entry.job.pop("delayed", None)
+        while call := self._lease(self._by_priority(), handlers):
+            yield call
+
+    def _lease(self, entries: Iterable[_FakeJob], handlers: Mapping[str, Handler]) -> _Call | None:
+        """Begin an attempt of the first job that is due and has a handler."""
+        with self._lock:
+            entry = next((entry for entry in entries if _is_due(entry.job) and entry.job["kind"] in handlers), None)
+            if entry is None:
+                return None
+            job = entry.job
+            job["state"] = "leased"
+            job["attempts"] += 1
+            name, kind = job.get("name", ""), job["kind"]
+            attempt = Attempt(job["id"], name, job["attempts"], list(entry.args), entry.timeout, entry.input, kind=kind)
+            entry.call = _Call(handlers[kind], attempt)
+            return entry.call
+
+    def _run(self, call: _Call) -> None:
+        """Run a handler in this thread, but a coroutine in another, since this one may be running a loop."""
+        outcome = call.start()
+        if isinstance(outcome, Awaitable):
+            with self._lock:
+                runner = self._idle_runners.pop() if self._idle_runners else _ThreadRunner()
+            outcome = _call_in_thread(partial(runner.finish, call, outcome)).result()
+            with self._lock:
+                self._idle_runners.append(runner)
+        if isinstance(outcome, KeyboardInterrupt):
+            raise outcome
+        self._finish(call.job, outcome)
+
+    def _finish(self, attempt: Attempt, outcome: _Outcome) -> None:
+        entry = self._find(attempt.id)
+        job = entry.job
+        report = {} if isinstance(outcome, _Content) else _failure_report(attempt, outcome)
+        with self._lock:
+            if job["state"] == "cancelled":
+                return
+            job["state"] = "queued"
+            if isinstance(outcome, _Content):
+                entry.output = outcome.body
+                job["output_bytes"] = len(outcome.body)
+                job["output_type"] = outcome.media_type
+                self._end(job, "completed")
+            elif isinstance(outcome, Snooze):
+                job["delayed"] = "snoozed"
+            elif report["final"] or entry.retries_left == 0:
+                job["error"] = report["error"]
+                self._end(job, "failed")
+            else:
+                entry.retries_left -= 1
+
+    def _end(self, job: Job, state: Literal["completed", "failed", "cancelled"]) -> None:
+        job["state"] = state
+        job["finished_at"] = datetime.now(timezone.utc).isoformat()
+        job.pop("delayed", None)
+        del self._unfinished[job["priority"]][job["id"]]
+        self._feed.append(job)
+
+
 @dataclass
 class _Request:
     """A request that is safe to repeat."""
@@ -457,6 +697,8 @@ class _Request:
 
     With parse, any response of a proxy but 413 means that the node is unavailable.
     """
+    tried: dict[_Node, _Failure] = field(default_factory=dict)
+    """Failures that count as the first try at their nodes."""
 
     def target(self) -> str:
         parameters = {name: value for name, value in self.query.items() if value is not None}
@@ -491,6 +733,7 @@ class _Node:
         parts = urlsplit(self.url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f"invalid node URL {url!r}; example: https://10.0.0.1:5000")
+        self.takes_batches: bool | None = None  # of submits; None until a response tells
         self._host = parts.hostname
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
         self._prefix = parts.path.rstrip("/")
@@ -525,6 +768,8 @@ class _Node:
         if warning := response.getheader("Workmanager-Warning"):
             log.warning("%s", warning)
         if response.status // 100 == 2:
+            if request.path.startswith(("/v1/kinds/", "/v1/jobs/batch")):
+                self.takes_batches = response.getheader("Workmanager-Batch") == "jobs"
             if request.parse is None:
                 return content
             if response.status == 204 and request.path.startswith("/v1/work/"):  # no job is due
@@ -632,6 +877,141 @@ def _batch_request(path: str, query: Mapping[str, object], batch: Sequence[_HasL
         return replies
 
     return _Request("POST", path, query, b"".join(item.line for item in batch), _NDJSON, parse=parse)
+
+
+class _SubmitCall:
+    """A call of submit, both as a request of its own and as a line of a batch."""
+
+    def __init__(self, submission: Submission) -> None:
+        options = dict(submission.options)
+        for name in options.keys() & ("timeout", "delay", "max_backoff"):
+            options[name] = _duration(options[name])
+        if isinstance(options.get("run_at"), datetime):
+            options["run_at"] = options["run_at"].isoformat()
+        key = options.pop("key", None) or _new_key()
+        body, media_type = _encode(submission.data)
+        query = {"arg" if name == "args" else name: value for name, value in options.items()}
+        headers = {"Content-Type": media_type, "Idempotency-Key": key}
+        self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
+        options.pop("ack", None)  # it belongs to the batch
+        self.line = _batch_line({"kind": submission.kind, "key": key, **options}, body)
+        self.job: Job | None = None
+        self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
+        self.wakeup.acquire()
+
+
+def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
+    """Return a job as a line of a batch, or b"" if it is large or the line might not mean exactly the same."""
+    if len(body) > _MAX_GATHERED_INPUT or members["kind"] in (".", ".."):  # a URL cannot have these segments
+        return b""
+    for name, value in members.items():
+        if name in ("priority", "retries"):
+            is_exact = type(value) is int
+        elif name == "args":
+            is_exact = all(isinstance(arg, str) for arg in value)
+        else:
+            is_exact = isinstance(value, str) and value != ""
+        if not is_exact:
+            return b""
+    if "timeout" in members:
+        members["timeout"] = _seconds(members["timeout"])
+        if not members["timeout"]:
+            return b""
+    text = _to_json(members).encode()
+    has_surrogate = b"\\ud" in text
+    if has_surrogate or len(text) > _MAX_GATHERED_OPTIONS:
+        return b""
+    return b'%s,"data":"%s"}\n' % (text[:-1], base64.b64encode(body))
+
+
+class _Submitter:
+    """Gathers the submits of concurrent threads that have equal ack.
+
+    It has no thread of its own. A call leads a request at once if few are in flight, and otherwise waits.
+    When a request ends, the oldest waiting call leads the next, which takes the other waiting calls along.
+    """
+
+    def __init__(self, client: Client) -> None:
+        self._client = weakref.proxy(client)  # a cycle would keep a dropped client's connections open
+        self._threads: set[int] = set()  # those in try_once
+        self._lock = threading.Lock()  # guards the fields below
+        self._leaders: dict[_SubmitCall, list[_SubmitCall]] = {}  # with the calls that wait for each
+        self._waiting: _LineQueue[_SubmitCall] = _LineQueue()
+
+    def try_once(self, call: _SubmitCall) -> None:
+        """Try to set call.job. Otherwise the caller sends call.request, which retries and fails over."""
+        thread = threading.get_ident()
+        if thread in self._threads:  # a signal handler must not wait for the call that it interrupted
+            return
+        try:
+            self._threads.add(thread)
+            with self._lock:
+                self._waiting.items.append(call)
+                self._appoint_leaders()
+            call.wakeup.acquire()
+            if call in self._leaders:
+                self._lead(call)
+        finally:
+            self._leave(call)
+            self._threads.discard(thread)
+
+    def _appoint_leaders(self) -> None:
+        is_bounded = self._client._preferred.takes_batches is not False
+        while self._waiting.items:
+            if is_bounded and len(self._leaders) >= _SUBMITS_IN_FLIGHT:
+                return
+            leader = self._waiting.items.popleft()
+            self._leaders[leader] = []
+            leader.wakeup.release()
+
+    def _leave(self, call: _SubmitCall) -> None:
+        """Wake the calls that depend on call, also if an exception such as KeyboardInterrupt has ended it."""
+        with self._lock:
+            for follower in self._leaders.pop(call, ()):
+                follower.wakeup.release()
+            if call.job is None and call in self._waiting.items:
+                self._waiting.items.remove(call)
+            self._appoint_leaders()
+
+    def _lead(self, leader: _SubmitCall) -> None:
+        node = self._client._preferred
+        with self._lock:
+            batch = self._waiting.fill(leader) if node.takes_batches else [leader]
+            self._leaders[leader] = batch[1:]
+        started = time.monotonic()
+        failure = self._send_batch(node, batch) if len(batch) > 1 else self._send_alone(node, leader)
+        if failure is None or failure.error.code or time.monotonic() - started < _SLOW_FAILURE:
+            return
+        # The node is frozen, and no call should wait for it a second time.
+        node.takes_batches = False
+        with self._lock:
+            self._leaders[leader] += self._waiting.items
+            self._waiting.items.clear()
+            for call in leader, *self._leaders[leader]:
+                call.request.tried[node] = failure
+
+    def _send_alone(self, node: _Node, call: _SubmitCall) -> _Failure | None:
+        result = node.request(call.request, self._client._authorization(), _RESPONSE_TIMEOUT)
+        if isinstance(result, _Failure):
+            call.request.tried[node] = result
+            return result
+        call.job = _decode_json(result)
+        return None
+
+    def _send_batch(self, node: _Node, batch: list[_SubmitCall]) -> _Failure | None:
+        request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
+        try:
+            result = node.request(request, self._client._authorization(), _RESPONSE_TIMEOUT)
+        except Error as error:
+            if error.status == 413:
+                with self._lock:
+                    self._waiting.halve(batch)
+            return None
+        if isinstance(result, _Failure):
+            return result
+        for call, reply in zip(batch, result):
+            call.job = reply.get("job")
+        return None
 
 
 class _Signals:
@@ -782,11 +1162,14 @@ class _ThreadRunner:
 
     def run(self, call: _Call) -> _Outcome:
         started = call.start()
-        if not isinstance(started, Awaitable):
-            return started
+        return self.finish(call, started) if isinstance(started, Awaitable) else started
+
+    def finish(self, call: _Call, started: Awaitable[object]) -> _Outcome:
         import asyncio
 
-        self._loop = self._loop or asyncio.new_event_loop()
+        if self._loop is None:
+            self._loop = asyncio.new_event_loop()
+            weakref.finalize(self, self._loop.close).atexit = False  # a FakeClient never calls close
         asyncio.set_event_loop(self._loop)
         try:
             return self._loop.run_until_complete(call.finish(started))
@@ -1393,12 +1776,31 @@ def _check_kind(kind: str) -> None:
         raise Error(f"invalid kind {kind!r}; a kind has 1 to 63 of A-Z a-z 0-9 . _ + @ -", 422, "invalid")
 
 
+def _check_range(name: str, value: object, maximum: int) -> int:
+    text = str(value)
+    if not text.isdecimal() or int(text) > maximum:
+        raise Error(f"{name}: {text} is not from 0 to {maximum}", 422, "invalid")
+    return int(text)
+
+
 def _duration(value: Duration | None) -> str | None:
     if value is None:
         return None
     if isinstance(value, timedelta):
         value = value.total_seconds()
     return f"{value:.3f}s" if isinstance(value, (int, float)) else str(value)
+
+
+def _seconds(duration: str) -> float | None:
+    """Return the seconds of a duration such as "1.5s" or "10m", or None if it has another form."""
+    match = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h)", duration)
+    return float(match[1]) * {"ms": 0.001, "s": 1, "m": 60, "h": 3600}[match[2]] if match else None
+
+
+def _new_key() -> str:
+    """Return a UUID of version 7. A node stores jobs with such keys in order of time, which saves disk writes."""
+    milliseconds = f"{time.time_ns() // 1_000_000:012x}"
+    return f"{milliseconds[:8]}-{milliseconds[8:]}-7{str(uuid.uuid4())[15:]}"
 
 
 def _decode_arg(arg: str | dict[str, str]) -> str:
@@ -1413,6 +1815,10 @@ def _segment(value: str) -> str:
     if not value:
         raise ValueError("a kind or job ID must not be empty")
     return quote(value, safe="")
+
+
+def _is_due(job: Job) -> bool:
+    return job["state"] == "queued" and "delayed" not in job
 
 
 def _job_path(job: Job | str) -> str:

@@ -1,0 +1,19 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// TestPythonClient runs the tests of gathered submits, asyncio, signals, forks and FakeClient.
+func TestPythonClient(t *testing.T) {
+	t.Parallel()
+	need(t, false, "python3")
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	cmd := exec.CommandContext(t.Context(), "python3", "-B", "testdata/clients/client_test.py")
+	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.url(""), "PYTHONPATH=../../web/clients")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}

@@ -1,0 +1,287 @@
+"""Tests of what only the Python client has. They need a node at WORKMANAGER_NODE."""
+
+import asyncio
+import contextlib
+import faulthandler
+import logging
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+import time
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
+from unittest import mock
+
+import workmanager
+
+FORK = multiprocessing.get_context("fork")
+
+
+def wait_until(condition):
+    while not condition():
+        time.sleep(0.005)
+
+
+class NodeTest(unittest.TestCase):
+    def setUp(self):
+        self.kind = uuid.uuid4().hex
+        self.client = workmanager.Client(2 * [os.environ["WORKMANAGER_NODE"]])
+        self.addCleanup(self.client.close)
+
+    def submit(self, data=None, **options):
+        return self.client.submit(self.kind, data, **options)
+
+    def work_until_ended(self, jobs, handler, **options):
+        stop = threading.Event()
+        with ThreadPoolExecutor() as pool:
+            ended = pool.submit(lambda: [self.client.wait(job, 30) for job in jobs])
+            ended.add_done_callback(lambda _: stop.set())
+            self.client.work(self.kind, handler, stop=stop, **options)
+        return ended.result()
+
+
+class GatheringTest(NodeTest):
+    @contextlib.contextmanager
+    def gathering(self, calls, intercept=lambda request: None):
+        """Yield the futures of calls that wait behind requests in flight. intercept may replace a response."""
+        self.submit()
+        self.paths = []
+        node = self.client._preferred
+        send = node.request
+        gate = threading.Event()
+        pid = os.getpid()
+
+        def request(request, *args):
+            self.paths.append(request.path)
+            if os.getpid() == pid:
+                gate.wait()
+            return intercept(request) or send(request, *args)
+
+        with mock.patch.object(node, "request", request), ThreadPoolExecutor(64) as pool:
+            try:
+                for _ in range(workmanager._SUBMITS_IN_FLIGHT):
+                    count = len(self.paths)
+                    pool.submit(self.submit)
+                    wait_until(lambda count=count: len(self.paths) > count)
+                self.paths.clear()
+                futures = [pool.submit(self.submit, **call) for call in calls]
+                (submitter,) = self.client._submitters.values()
+                wait_until(lambda: len(submitter._waiting.items) + len(self.paths) == len(calls))
+                yield futures
+            finally:
+                gate.set()
+
+    def test_gathered_call_has_the_result_of_a_lone_call(self):
+        calls = [
+            {},
+            {"data": b"\0\xff", "name": "żółć", "label": "a", "args": ["a b", ""], "priority": 9, "retries": 0},
+            {"data": {"n": 1}, "timeout": "10m", "max_backoff": 5},
+            {"run_at": datetime(2020, 1, 1, tzinfo=timezone.utc)},
+            {"timeout": "1h30m"},
+            {"args": [1, "\udcff"]},
+            {"priority": "3"},
+            {"priority": True},
+            {"priority": 10},
+            {"delay": "soon"},
+            {"key": "a b"},
+            {"data": "x" * 20_000},
+        ]
+
+        def result(function, **options):
+            try:
+                job = function(**options)
+            except workmanager.Error as error:
+                return str(error), error.status, error.code
+            return {name: value for name, value in job.items() if name != "created_at" and job["id"] not in str(value)}
+
+        with self.gathering(calls) as futures:
+            pass
+        self.assertIn("/v1/jobs/batch", self.paths)
+        for call, future in zip(calls, futures):
+            self.assertEqual(result(future.result), result(self.submit, **call))
+
+    def test_concurrent_calls_share_requests(self):
+        with self.gathering([{"name": str(i)} for i in range(20)]) as futures:
+            pass
+        self.assertEqual([future.result()["name"] for future in futures], [str(i) for i in range(20)])
+        self.assertLessEqual(len(self.paths), workmanager._SUBMITS_IN_FLIGHT)
+
+    def test_calls_of_a_rejected_batch_go_alone(self):
+        def reject(request):
+            if request.path == "/v1/jobs/batch":
+                raise workmanager.Error("too large", 413)
+
+        with self.gathering(8 * [{}], reject) as futures:
+            pass
+        self.assertEqual(len({future.result()["id"] for future in futures}), 8)
+
+    @mock.patch.object(workmanager, "_SLOW_FAILURE", 0)
+    def test_waiting_calls_skip_a_frozen_node(self):
+        failure = workmanager._Failure(workmanager.Unavailable("timed out"))
+        with self.gathering(8 * [{}], lambda _: failure) as futures:
+            pass
+        self.assertEqual(len({future.result()["id"] for future in futures}), 8)
+        self.assertEqual(self.paths, [])
+
+    def test_forked_child_does_not_wait_for_its_parent(self):
+        with self.gathering([{}]):
+            child = FORK.Process(target=self.submit, daemon=True)
+            child.start()
+            child.join(30)
+        self.assertEqual(child.exitcode, 0)
+
+
+class ProcessTest(NodeTest):
+    def test_child_obeys_an_immediate_terminate(self):
+        def handler(_):
+            for _ in range(10):
+                child = FORK.Process(target=time.sleep, args=[10])
+                child.start()
+                child.terminate()
+                child.join()
+                self.assertEqual(child.exitcode, -signal.SIGTERM)
+
+        (job,) = self.work_until_ended([self.submit(retries=0)], handler)
+        self.assertEqual(job["state"], "completed", job)
+
+    def test_child_may_call_exit(self):
+        def handler(_):
+            pid = os.fork()
+            if pid == 0:
+                sys.exit(7)
+            return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+        (job,) = self.work_until_ended([self.submit()], handler)
+        self.assertEqual(self.client.output(job), b"7")
+
+    def test_interrupt_without_our_signals_releases_the_job(self):
+        def handler(job):
+            os.kill(os.getpid(), signal.SIGINT)
+            job.cancelled.wait()
+
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        job = self.submit(retries=0)
+        with self.assertRaises(KeyboardInterrupt):
+            self.client.work(self.kind, handler, signals=False)
+        self.assertEqual(self.client.get(job)["state"], "queued")
+
+    @mock.patch.object(workmanager, "_EXIT_TIMEOUT", 0)
+    def test_signal_stops_every_worker_and_a_survivor_is_warned(self):
+        async def main():
+            handlers = {self.kind: lambda _: os.kill(os.getpid(), signal.SIGTERM)}
+            await asyncio.gather(self.client.work_async(handlers), self.client.work_async(handlers))
+
+        self.submit()
+        with self.assertLogs("workmanager") as logs:
+            asyncio.run(main())
+            wait_until(lambda: "signals=False" in str(logs.output))
+        self.assertEqual(signal.getsignal(signal.SIGTERM), signal.SIG_DFL)
+
+
+class AsyncTest(NodeTest):
+    def setUp(self):
+        super().setUp()
+        self.loops = set()
+
+    async def sleep(self, job):
+        self.loops.add(asyncio.get_running_loop())
+        await asyncio.sleep(job.json())
+
+    def test_slot_keeps_its_loop_after_a_timeout(self):
+        jobs = self.work_until_ended([self.submit(3600, timeout=0.2, retries=0), self.submit(0)], self.sleep)
+        self.assertEqual([job["state"] for job in jobs], ["failed", "completed"])
+        (loop,) = self.loops
+        wait_until(loop.is_closed)
+
+    def test_work_async_uses_the_callers_loop(self):
+        async def main():
+            stop = asyncio.Event()
+            worker = asyncio.create_task(self.client.work_async(self.kind, self.sleep, stop=stop))
+            jobs = [self.submit(3600, timeout=0.2, retries=0), self.submit(0)]
+            states = [(await asyncio.to_thread(self.client.wait, job, 30))["state"] for job in jobs]
+            stop.set()
+            await worker
+            self.assertEqual(states, ["failed", "completed"])
+            self.assertEqual(self.loops, {asyncio.get_running_loop()})
+
+        asyncio.run(main())
+
+    def test_end_of_the_loop_releases_the_job(self):
+        async def main():
+            worker = asyncio.create_task(self.client.work_async(self.kind, self.sleep))
+            await asyncio.to_thread(wait_until, lambda: self.loops)
+            return worker
+
+        job = self.submit(3600, retries=0)
+        self.assertTrue(asyncio.run(main()).cancelled())
+        self.assertEqual(self.client.get(job)["state"], "queued")
+
+
+class FakeTest(NodeTest):
+    def test_outcomes_are_those_of_a_node(self):
+        class Unprintable(Exception):
+            def __str__(self):
+                raise ValueError
+
+        results = [None, "ż", {"a": 1}, datetime.now(), workmanager.Permanent("no"), workmanager.Retry("busy", 0.001)]
+        results += [SystemExit(1), Unprintable()]
+
+        def handler(job):
+            result = results[job.json()]
+            if isinstance(result, BaseException):
+                raise result
+            return result
+
+        fake = workmanager.FakeClient({self.kind: handler})
+        jobs = [self.submit(i, retries=int(i < 6)) for i in range(len(results))]
+        for i, real in enumerate(self.work_until_ended(jobs, handler)):
+            faked = fake.wait(fake.submit(self.kind, i, retries=int(i < 6)))
+            for name in "state", "attempts", "error", "output_bytes":
+                self.assertEqual(faked.get(name), real.get(name), (i, name))
+
+    def test_drain_follows_priority_keys_and_snoozes(self):
+        def handler(job):
+            order.append(job.text())
+            if job.text() == "high":
+                fake.submit("a", "child", delay="1h")
+            if job.text() == "low" and job.attempt == 1:
+                raise workmanager.Snooze
+
+        order = []
+        fake = workmanager.FakeClient()
+        low = fake.submit("a", "low", key="k", retries=0)
+        self.assertEqual(fake.submit("a", "low", key="k"), low)
+        self.assertRaises(workmanager.Error, fake.submit, "a", "other", key="k")
+        self.assertEqual(fake.submitted, [("a", "low", {"key": "k", "retries": 0})])
+        fake.submit("a", "high", priority=1)
+        self.assertRaises(workmanager.JobFailed, fake.output, fake.cancel(fake.submit("a", "cancelled")))
+        fake.drain({"a": handler})
+        self.assertRaises(TimeoutError, fake.wait, low)
+        fake.drain({"a": handler})
+        self.assertEqual(order, ["high", "low", "child", "low"])
+        _, cursor = list(fake.ended())[-2]
+        self.assertEqual([job["id"] for job, _ in fake.ended("a", after=cursor)], [low["id"]])
+
+    def test_async_handlers_run_inside_an_async_test(self):
+        async def handler(_):
+            return id(asyncio.get_running_loop())
+
+        async def main():
+            fake = workmanager.FakeClient({"a": handler})
+            self.assertEqual(fake.output(fake.submit("a")), fake.output(fake.submit("a")))
+            job = fake.submit("b")
+            await fake.work_async("b", handler)
+            self.assertEqual(int(fake.output(job)), id(asyncio.get_running_loop()))
+
+        asyncio.run(main())
+
+
+if __name__ == "__main__":
+    faulthandler.dump_traceback_later(120, exit=True)
+    logging.getLogger("workmanager").addHandler(logging.NullHandler())
+    workmanager._LEASE_POLL = 0.05  # a stop waits for it
+    unittest.main()
