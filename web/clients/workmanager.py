@@ -406,7 +406,7 @@ class Client:
     def _submit(self, submission: Submission) -> Job:
         deadline = time.monotonic() + self._retry_for
         call = _SubmitCall(submission)
-        if call.line and self._preferred.takes_batches is not False:
+        if len(call.request.body) <= _MAX_GATHERED_INPUT and self._preferred.takes_batches is not False:
             key = os.getpid(), submission.options.get("ack")
             submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
             submitter.try_once(call)
@@ -704,8 +704,9 @@ class _Request:
         parameters = {name: value for name, value in self.query.items() if value is not None}
         if self.wait:
             parameters["wait"] = _duration(self.wait)
-        query = urlencode(parameters, doseq=True, errors="surrogateescape")
-        return f"{self.path}?{query}" if query else self.path
+        if not parameters:
+            return self.path
+        return self.path + "?" + urlencode(parameters, doseq=True, errors="surrogateescape")
 
 
 @dataclass
@@ -769,7 +770,7 @@ class _Node:
             log.warning("%s", warning)
         if response.status // 100 == 2:
             if request.path.startswith(("/v1/kinds/", "/v1/jobs/batch")):
-                self.takes_batches = response.getheader("Workmanager-Batch") == "jobs"
+                self.takes_batches = response.headers["Workmanager-Batch"] == "jobs"
             if request.parse is None:
                 return content
             if response.status == 204 and request.path.startswith("/v1/work/"):  # no job is due
@@ -797,7 +798,8 @@ class _Node:
             try:
                 if not is_reused:
                     connection.connect()
-                connection.sock.settimeout(timeout)
+                if connection.sock.gettimeout() != timeout:  # setting it is a system call
+                    connection.sock.settimeout(timeout)
                 if len(body) >= _LARGE_BODY:
                     with contextlib.closing(connection):
                         return _upload(connection, method, self._prefix + path, body, headers)
@@ -894,15 +896,16 @@ class _SubmitCall:
         headers = {"Content-Type": media_type, "Idempotency-Key": key}
         self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
         options.pop("ack", None)  # it belongs to the batch
-        self.line = _batch_line({"kind": submission.kind, "key": key, **options}, body)
+        self.members = {"kind": submission.kind, "key": key, **options}
+        self.line = b""  # encoded only if the call has to wait
         self.job: Job | None = None
         self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
         self.wakeup.acquire()
 
 
 def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
-    """Return a job as a line of a batch, or b"" if it is large or the line might not mean exactly the same."""
-    if len(body) > _MAX_GATHERED_INPUT or members["kind"] in (".", ".."):  # a URL cannot have these segments
+    """Return a job as a line of a batch, or b"" if its options are large or might not mean exactly the same."""
+    if members["kind"] in (".", ".."):  # a URL cannot have these segments
         return b""
     for name, value in members.items():
         if name in ("priority", "retries"):
@@ -946,6 +949,10 @@ class _Submitter:
         try:
             self._threads.add(thread)
             with self._lock:
+                if len(self._leaders) >= _SUBMITS_IN_FLIGHT:
+                    call.line = _batch_line(call.members, call.request.body)
+                    if not call.line:
+                        return
                 self._waiting.items.append(call)
                 self._appoint_leaders()
             call.wakeup.acquire()
@@ -976,7 +983,7 @@ class _Submitter:
     def _lead(self, leader: _SubmitCall) -> None:
         node = self._client._preferred
         with self._lock:
-            batch = self._waiting.fill(leader) if node.takes_batches else [leader]
+            batch = self._waiting.fill(leader) if leader.line and node.takes_batches else [leader]
             self._leaders[leader] = batch[1:]
         started = time.monotonic()
         failure = self._send_batch(node, batch) if len(batch) > 1 else self._send_alone(node, leader)
@@ -1800,7 +1807,8 @@ def _seconds(duration: str) -> float | None:
 def _new_key() -> str:
     """Return a UUID of version 7. A node stores jobs with such keys in order of time, which saves disk writes."""
     milliseconds = f"{time.time_ns() // 1_000_000:012x}"
-    return f"{milliseconds[:8]}-{milliseconds[8:]}-7{str(uuid.uuid4())[15:]}"
+    digits = os.urandom(9).hex()
+    return f"{milliseconds[:8]}-{milliseconds[8:]}-7{digits[:3]}-8{digits[3:6]}-{digits[6:]}"
 
 
 def _decode_arg(arg: str | dict[str, str]) -> str:
