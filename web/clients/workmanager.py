@@ -81,6 +81,7 @@ _STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its 
 _EXIT_TIMEOUT = 2.0  # a process that outlives its signalled workers by this long gets a warning
 _ROTATION_TIME = 60.0  # how long a worker leases one kind at a time after a node rejected its list
 _SLOW_FAILURE = 1.0  # gathered submits do not repeat a failure that took this long
+_MAX_GATHERING_WAIT = 2 * _RESPONSE_TIMEOUT  # for a request in flight and the next; then a submit goes alone
 
 _MAX_PRIORITY = 9
 _MAX_RETRIES = 100
@@ -147,6 +148,9 @@ class JobFailed(Error):
         super().__init__(f"job {job['id']} {reason}", code=job["state"])
         self.job = job
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _reduce_error(self)
+
 
 class Snooze(Exception):
     """Raise it in a handler to run the job again after a delay, without using a retry. The default is 60 s."""
@@ -162,6 +166,9 @@ class Retry(Exception):
     def __init__(self, message: str, after: Duration) -> None:
         super().__init__(message)
         self.after = after
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _reduce_error(self)
 
 
 class Permanent(Exception):
@@ -293,7 +300,7 @@ class Client:
             "ack": ack,
         }
         given = {option: value for option, value in options.items() if value is not None}
-        return self._submit(Submission(kind, data, given))
+        return self._take_submission(Submission(kind, data, given))
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""
@@ -382,7 +389,8 @@ class Client:
         The worker outlasts any outage. It raises Error if the nodes reject it, or if the handlers in
         all its slots have outlived their timeouts by 60 s.
         """
-        self._work(_WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals))
+        config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
+        self._work_with(config)
 
     async def work_async(
         self,
@@ -401,26 +409,28 @@ class Client:
         Cancelling the call cancels the running handlers and releases their jobs.
         """
         config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
-        await self._work_async(config)
+        await self._work_async_with(config)
 
-    def _submit(self, submission: Submission) -> Job:
+    def _take_submission(self, submission: Submission) -> Job:
         deadline = time.monotonic() + self._retry_for
         call = _SubmitCall(submission)
         if len(call.request.body) <= _MAX_GATHERED_INPUT and self._preferred.takes_batches is not False:
             key = os.getpid(), submission.options.get("ack")
             submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
             submitter.try_once(call)
-        return call.job or cast(Job, _decode_json(self._send(call.request, retry_for=deadline - time.monotonic())))
+        if call.job:
+            return call.job
+        return cast(Job, _decode_json(self._try_nodes(call.request, retry_for=deadline - time.monotonic())))
 
     def _read_output(self, job: Job) -> bytes:
         return self._request("GET", _job_path(job) + "/output")
 
-    def _work(self, config: _WorkerConfig) -> None:
+    def _work_with(self, config: _WorkerConfig) -> None:
         worker = _Worker(self, config, _ThreadRunner)
         with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
             worker.run()
 
-    async def _work_async(self, config: _WorkerConfig) -> None:
+    async def _work_async_with(self, config: _WorkerConfig) -> None:
         import asyncio
 
         worker = _Worker(self, config, partial(_LoopRunner, asyncio.get_running_loop(), contextvars.copy_context()))
@@ -445,12 +455,14 @@ class Client:
         wait: float = 0,
         retry_for: float | None = None,
     ) -> Any:
-        return _decode_json(self._send(_Request(method, path, query or {}, wait=wait), retry_for=retry_for))
+        return _decode_json(self._try_nodes(_Request(method, path, query or {}, wait=wait), retry_for=retry_for))
 
     def _request(self, method: str, path: str) -> bytes:
-        return cast(bytes, self._send(_Request(method, path)))
+        return cast(bytes, self._try_nodes(_Request(method, path)))
 
-    def _send(self, request: _Request, *, timeout: float = _RESPONSE_TIMEOUT, retry_for: float | None = None) -> Any:
+    def _try_nodes(
+        self, request: _Request, *, timeout: float = _RESPONSE_TIMEOUT, retry_for: float | None = None
+    ) -> Any:
         """Send a request to each node in turn until one accepts it."""
         if len(request.body) >= _LARGE_BODY:
             timeout *= 3  # the node copies the body to its peer before it responds
@@ -552,7 +564,7 @@ class FakeClient(Client):
             if number > start and kind in (None, job["kind"]):
                 yield job.copy(), str(number)
 
-    def _submit(self, submission: Submission) -> Job:
+    def _take_submission(self, submission: Submission) -> Job:
         kind, data, options = submission
         body = _encode(data).body
         _check_kind(kind)
@@ -588,11 +600,11 @@ class FakeClient(Client):
     def _read_output(self, job: Job) -> bytes:
         return self._find(job).output
 
-    def _work(self, config: _WorkerConfig) -> None:
+    def _work_with(self, config: _WorkerConfig) -> None:
         self._handlers.update(config.handlers)
         self.drain()
 
-    async def _work_async(self, config: _WorkerConfig) -> None:
+    async def _work_async_with(self, config: _WorkerConfig) -> None:
         import asyncio
 
         self._handlers.update(config.handlers)
@@ -911,7 +923,7 @@ def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
         if name in ("priority", "retries"):
             is_exact = type(value) is int
         elif name == "args":
-            is_exact = all(isinstance(arg, str) for arg in value)
+            is_exact = all(type(arg) is str for arg in value)  # a query and JSON differ on an Enum
         else:
             is_exact = isinstance(value, str) and value != ""
         if not is_exact:
@@ -955,7 +967,7 @@ class _Submitter:
                         return
                 self._waiting.items.append(call)
                 self._appoint_leaders()
-            call.wakeup.acquire()
+            call.wakeup.acquire(timeout=_MAX_GATHERING_WAIT)  # a signal handler may have suspended the leader
             if call in self._leaders:
                 self._lead(call)
         finally:
@@ -1135,6 +1147,8 @@ class _Call:
 
     async def run(self) -> _Outcome:
         """Call the handler on the application's event loop."""
+        if self.job.cancelled.is_set():
+            return Error("cancelled while the event loop was busy")
         started = self.start()
         outcome = await self.finish(started) if isinstance(started, Awaitable) else started
         if isinstance(outcome, KeyboardInterrupt):
@@ -1450,7 +1464,7 @@ class _Worker:
             query = {"worker": name, "lease": config.lease, "enforce_timeout": "true", "jobs": count}
             request = _Request("POST", path, query, wait=wait, parse=partial(_parse_object, "jobs"))
             try:
-                batch = self._client._send(request, retry_for=5)
+                batch = self._client._try_nodes(request, retry_for=5)
             except Error as error:
                 if len(kinds) > 1 and error.code == "invalid":
                     rotation.start()
@@ -1504,8 +1518,9 @@ class _Worker:
             return content
 
         if len(lease.job.input) != lease.input_bytes:
+            request = _Request("GET", f"/v1/leases/{lease.ticket}/input", parse=parse)
             try:
-                lease.job.input = self._client._send(_Request("GET", f"/v1/leases/{lease.ticket}/input", parse=parse))
+                lease.job.input = self._client._try_nodes(request)
             except Error as error:
                 if self._cancel(lease, f"cannot download the input: {error}"):
                     self._report(lease, back=True, retry_after="5s")
@@ -1546,7 +1561,7 @@ class _Worker:
         deadline = time.monotonic() + _MAX_OUTPUT_WAIT
         while True:
             try:
-                self._client._send(request, retry_for=math.inf)
+                self._client._try_nodes(request, retry_for=math.inf)
                 return
             except Error as error:
                 if error.status != 507 or time.monotonic() > deadline or self._closed.is_set():
@@ -1596,7 +1611,7 @@ class _Worker:
                     self._reports.items.extend(batch)
 
     def _send_reports(self, batch: list[_Report]) -> None:
-        replies = self._client._send(_batch_request("/v1/leases", {}, batch))
+        replies = self._client._try_nodes(_batch_request("/v1/leases", {}, batch))
         must_pause = False
         for report, reply in zip(batch, replies):
             if outcome := _next_report(report.outcome, reply.get("error")):
@@ -1665,7 +1680,7 @@ class _Worker:
         parse = partial(_parse_object, expected_member)
         request = _Request("POST", path, {"lease": lease}, _to_json(body).encode(), headers, parse=parse)
         # A frozen node must leave time to renew at the other.
-        return self._client._send(request, timeout=min(lease / 4, _RESPONSE_TIMEOUT), retry_for=0)
+        return self._client._try_nodes(request, timeout=min(lease / 4, _RESPONSE_TIMEOUT), retry_for=0)
 
     def _renew_alone(self, lease: _Lease, body: object) -> bool:
         """Renew one lease and report success. Unlike a batch, this gives the reason for a refusal."""
@@ -1702,6 +1717,11 @@ def _describe(error: BaseException) -> str:
     except Exception:  # a faulty __str__
         return name
     return message.strip() or name
+
+
+def _reduce_error(error: Exception) -> tuple[Any, ...]:
+    """Let pickle, and so a process pool, restore an error whose constructor does not take its args."""
+    return Exception.__new__, (type(error), *error.args), vars(error)
 
 
 def _format_trace(error: BaseException) -> str:

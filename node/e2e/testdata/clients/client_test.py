@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import enum
 import faulthandler
 import logging
 import multiprocessing
 import os
+import pickle
 import signal
 import sys
 import threading
@@ -42,6 +44,16 @@ class NodeTest(unittest.TestCase):
             ended.add_done_callback(lambda _: stop.set())
             self.client.work(self.kind, handler, stop=stop, **options)
         return ended.result()
+
+
+class SubclassTest(NodeTest):
+    def test_subclass_may_have_helpers_with_common_names(self):
+        class Mailer(workmanager.Client):
+            _send = _submit = _work = None
+
+        with Mailer() as self.client:
+            (job,) = self.work_until_ended([self.submit()], lambda _: None)
+        self.assertEqual(job["state"], "completed")
 
 
 class GatheringTest(NodeTest):
@@ -83,6 +95,7 @@ class GatheringTest(NodeTest):
             {"run_at": datetime(2020, 1, 1, tzinfo=timezone.utc)},
             {"timeout": "1h30m"},
             {"args": [1, "\udcff"]},
+            {"args": list(enum.Enum("Size", {"SMALL": "s"}, type=str)), "key": self.kind},
             {"priority": "3"},
             {"priority": True},
             {"priority": 10},
@@ -127,6 +140,11 @@ class GatheringTest(NodeTest):
         self.assertEqual(len({future.result()["id"] for future in futures}), 8)
         self.assertEqual(self.paths, [])
 
+    def test_call_does_not_wait_forever_for_suspended_leaders(self):
+        with self.gathering([]), mock.patch.object(workmanager, "_MAX_GATHERING_WAIT", 0.01):
+            self.client._preferred = self.client._nodes[1]  # its requests are not held
+            self.assertEqual(self.submit()["state"], "queued")
+
     def test_forked_child_does_not_wait_for_its_parent(self):
         with self.gathering([{}]):
             child = FORK.Process(target=self.submit, daemon=True)
@@ -157,6 +175,12 @@ class ProcessTest(NodeTest):
 
         (job,) = self.work_until_ended([self.submit()], handler)
         self.assertEqual(self.client.output(job), b"7")
+
+    def test_errors_can_return_from_a_process_pool(self):
+        cancelled = self.client.cancel(self.submit())
+        for error in workmanager.Retry("busy", 5), workmanager.JobFailed(cancelled), workmanager.Snooze(5):
+            copy = pickle.loads(pickle.dumps(error))
+            self.assertEqual((repr(copy), vars(copy)), (repr(error), vars(error)))
 
     def test_interrupt_without_our_signals_releases_the_job(self):
         def handler(job):
@@ -209,6 +233,19 @@ class AsyncTest(NodeTest):
             self.assertEqual(self.loops, {asyncio.get_running_loop()})
 
         asyncio.run(main())
+
+    def test_job_that_times_out_before_the_loop_is_free_does_not_start(self):
+        async def main():
+            stop = asyncio.Event()
+            worker = asyncio.create_task(self.client.work_async(self.kind, started.append, stop=stop))
+            await asyncio.sleep(0)  # starts the worker
+            self.client.wait(self.submit(timeout=0.2, retries=0), 30)  # blocks the loop
+            stop.set()
+            await worker
+
+        started = []
+        asyncio.run(main())
+        self.assertEqual(started, [])
 
     def test_end_of_the_loop_releases_the_job(self):
         async def main():
