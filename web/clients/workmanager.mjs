@@ -1200,8 +1200,7 @@ class Worker {
   #signals = 0;
   /** @type {unknown} Why the worker cannot continue. */
   #error;
-  /** @type {"working" | "stopping" | "closed"} */
-  #state = "working";
+  #isClosed = false;
   #isLeasing = true;
   #demand;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
@@ -1231,7 +1230,7 @@ class Worker {
   }
 
   async run() {
-    const { signal, signals, shutdownTimeout } = this.#config;
+    const { signals, shutdownTimeout } = this.#config;
     const countSignal = () => this.#signals++;
     if (signals) process.on("SIGINT", countSignal).on("SIGTERM", countSignal);
     activeWorkers++;
@@ -1240,18 +1239,22 @@ class Worker {
       this.#watch(this.#eachRenewalInterval("report progress", () => this.#sendProgress()));
       for (let i = 0; i < BATCHES_IN_FLIGHT; i++) this.#watch(this.#reportLoop());
       this.#watch(this.#leaseLoop().finally(() => (this.#isLeasing = false)));
-      await this.#supervise(() => Boolean(this.#signals || this.#error || signal?.aborted), Infinity);
+      await this.#supervise(() => this.#shouldStop(), Infinity);
       await this.#shutDown(shutdownTimeout);
     } finally {
       process.off("SIGINT", countSignal).off("SIGTERM", countSignal);
       activeWorkers--;
       if (this.#signals > 0) warnUnlessExiting(this.#transport.warn);
-      this.#state = "closed";
+      this.#isClosed = true;
       this.#mayReport.notify();
       for (const controller of this.#pending) controller.abort();
     }
     if (this.#error) throw this.#error;
     if (this.#held.size > 0) throw new Unavailable(`stopped without reporting ${this.#held.size} jobs; they will run again`);
+  }
+
+  #shouldStop() {
+    return Boolean(this.#isClosed || this.#signals || this.#error || this.#config.signal?.aborted);
   }
 
   /**
@@ -1269,7 +1272,7 @@ class Worker {
    */
   async #untilClosed(action) {
     const controller = new AbortController();
-    if (this.#state === "closed") controller.abort();
+    if (this.#isClosed) controller.abort();
     this.#pending.add(controller);
     try {
       return await action(controller.signal);
@@ -1338,7 +1341,6 @@ class Worker {
 
   /** @param {number} timeout */
   async #shutDown(timeout) {
-    this.#state = "stopping";
     this.#dispatch();
     if (this.#running.size > 0) {
       this.#transport.warn(`stopping: waiting up to ${timeout} s for ${this.#running.size} running jobs`);
@@ -1355,7 +1357,7 @@ class Worker {
   async #leaseLoop() {
     const { handlers, lease, name } = this.#config;
     const rotation = new KindRotation([...handlers.keys()]);
-    while (this.#state === "working") {
+    while (!this.#shouldStop()) {
       const jobs = this.#demand.count(this.#slots.size + this.#waiting.length, this.#held.size);
       if (jobs === 0) {
         await this.#mayLease.wait();
@@ -1412,14 +1414,15 @@ class Worker {
     while (this.#waiting.length > 0) {
       const lease = this.#waiting[0];
       const waited = time - lease.leasedAt;
-      const mustRelease = this.#state !== "working" || waited > MAX_SLOT_WAIT;
+      const mustRelease = this.#shouldStop() || waited > MAX_SLOT_WAIT;
       if (!mustRelease && this.#slots.size === this.#config.concurrency) break;
       this.#waiting.shift();
       if (mustRelease) {
         this.#demand.record(waited);
         this.#report(lease, { back: true });
       } else {
-        this.#watch(this.#occupySlot(lease));
+        // The next job starts from here, so that it does not inherit the async context of this job's handler.
+        this.#watch(this.#occupySlot(lease).then(() => this.#dispatch()));
       }
     }
     this.#mayLease.notify();
@@ -1437,7 +1440,6 @@ class Worker {
     } finally {
       this.#slots.delete(lease);
       this.#demand.record(now() - start);
-      this.#dispatch();
     }
   }
 
@@ -1546,7 +1548,7 @@ class Worker {
   }
 
   async #reportLoop() {
-    while (this.#state !== "closed") {
+    while (!this.#isClosed) {
       const batch = this.#reports.take();
       if (batch.length === 0) {
         await this.#mayReport.wait();
@@ -1606,7 +1608,7 @@ class Worker {
    * @param {() => Promise<void>} action
    */
   async #eachRenewalInterval(description, action) {
-    while (this.#state !== "closed") {
+    while (!this.#isClosed) {
       await this.#pause(Math.min(this.#config.lease / 3, MAX_RENEWAL_INTERVAL));
       try {
         await action();
@@ -1879,7 +1881,7 @@ function parseTimeout(text) {
 /** @param {string} kind */
 function checkKind(kind) {
   if (!kind || typeof kind !== "string") throw new TypeError(`invalid kind: ${inspect(kind)}`);
-  if (!/^[\w.+@-]+$/.test(kind)) throw invalid(`invalid kind ${inspect(kind)}; a kind has only A-Z a-z 0-9 . _ + @ -`);
+  if (!/^[\w.+@-]{1,63}$/.test(kind)) throw invalid(`invalid kind ${inspect(kind)}; a kind has 1 to 63 of A-Z a-z 0-9 . _ + @ -`);
 }
 
 /**

@@ -1,6 +1,7 @@
 // Tests of the JavaScript client against the node in WORKMANAGER_NODE.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import http from "node:http";
 import { buffer } from "node:stream/consumers";
@@ -146,6 +147,27 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     for (const job of behind) await direct.output(job);
   });
 
+  test("a job that was leased ahead does not inherit the async context of another", async (t) => {
+    const tenant = new AsyncLocalStorage();
+    const jobs = await times(20, () => direct.submit("context"));
+    startWorker(t, direct, {
+      context(job) {
+        const inherited = tenant.getStore();
+        tenant.enterWith(job.id);
+        return inherited;
+      },
+    });
+    for (const job of jobs) assert.equal(String(await direct.output(job)), "");
+  });
+
+  test("no job starts after the worker was told to stop", async () => {
+    await times(40, () => direct.submit("stop"));
+    const stop = new AbortController();
+    let count = 0;
+    await direct.work("stop", () => ++count === 10 && stop.abort(), { signal: stop.signal, signals: false });
+    assert.equal(count, 10);
+  });
+
   test("errors and values work across copies of the module and across realms", async () => {
     const copy = await import("../../../../web/clients/workmanager.mjs?copy");
     class Bounced extends copy.Permanent {}
@@ -168,6 +190,7 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     };
     startWorker(t, direct, handlers);
     const fake = new FakeClient(handlers);
+    for (const queue of [fake, direct]) await assert.rejects(queue.submit("k".repeat(64)), { code: "invalid" });
     for (const kind of Object.keys(handlers)) {
       const run = async (queue) => {
         const options = { key: kind, args: ["x"], timeout: "1m" };
