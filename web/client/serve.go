@@ -161,8 +161,8 @@ func (p *pool) leaseJobs(running, leasing context.Context) error {
 		hasBacklog = len(taken) >= n
 		for _, t := range taken {
 			if kind, ok := target.Match(t.Kind); ok {
-				p.slots.add(1)
-				p.jobs.Go(func() { p.serveJob(running, leasing, t, p.handlers[kind]) })
+				turn := p.slots.add()
+				p.jobs.Go(func() { p.serveJob(running, leasing, t, turn, p.handlers[kind]) })
 			}
 		}
 		switch {
@@ -202,7 +202,7 @@ func (p *pool) take(ctx context.Context, n int, hasBacklog bool) (workloop.Targe
 }
 
 // serveJob executes a job and reports the outcome. Its lease is renewed until then.
-func (p *pool) serveJob(running, leasing context.Context, t *Taken, handle Handler) {
+func (p *pool) serveJob(running, leasing context.Context, t *Taken, turn turn, handle Handler) {
 	defer p.slots.forget()
 	defer t.Close()
 	leased, lose := context.WithCancelCause(running)
@@ -217,7 +217,7 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken, handle Handl
 	}()
 
 	var err error
-	if p.slots.acquire(leasing) {
+	if p.slots.acquire(leasing, turn) {
 		err = p.runJob(running, leased, t, handle)
 	} else {
 		err = p.release(running, leased, t)

@@ -29,6 +29,7 @@ type poolSlots struct {
 	unreported int           // includes unfinished
 	streak     int           // consecutive short jobs
 	mean       time.Duration // of those jobs
+	last       turn
 }
 
 func newPoolSlots(n int) *poolSlots {
@@ -68,20 +69,31 @@ func (s *poolSlots) demand(hasBacklog bool) int {
 	return min(n, api.MaxBatchJobs)
 }
 
-func (s *poolSlots) add(n int) {
+// turn is a job's place in the queue for slots, which keeps the order in which the node gave the jobs.
+type turn struct{ begun, ended chan struct{} }
+
+func (s *poolSlots) add() (t turn) {
 	s.update(func() {
-		s.unfinished += n
-		s.unreported += n
+		s.unfinished++
+		s.unreported++
+		t = turn{begun: s.last.ended, ended: make(chan struct{})}
+		s.last = t
 	})
+	return t
 }
 
 // acquire waits for a slot. It reports false if ctx ends or the job would wait behind long jobs.
-func (s *poolSlots) acquire(ctx context.Context) bool {
+func (s *poolSlots) acquire(ctx context.Context, t turn) bool {
+	defer close(t.ended)
+	timeout := time.After(maxSlotWait)
+	if t.begun != nil {
+		<-t.begun // the previous job has an earlier timeout
+	}
 	if ctx.Err() == nil {
 		select {
 		case s.busy <- struct{}{}:
 			return true
-		case <-time.After(maxSlotWait):
+		case <-timeout:
 		case <-ctx.Done():
 		}
 	}
