@@ -1,0 +1,59 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+)
+
+// TestClientPackages_installAndRunAJob uses each package outside the checkout.
+//
+// Guarantee: applications.
+func TestClientPackages_installAndRunAJob(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const python = "/usr/bin/python3"
+	need(t, false, "git", "npm")
+	if err := exec.CommandContext(t.Context(), python, "-c", "import setuptools, pip, wheel").Run(); err != nil {
+		skip(t, "needs %s with pip, setuptools and wheel: %v", python, err)
+	}
+	tools := os.Getenv("WORKMANAGER_E2E_NPM")
+	if tools == "" {
+		skip(t, "set WORKMANAGER_E2E_NPM to a directory with the packages of .ci/npm-packages")
+	}
+	dist := t.TempDir()
+	outputIn(t, "../..", `scripts/packaging/clients.sh "$1" v1.2.3-rc.1`, dist)
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	examples := repoPath(t, "node/e2e/testdata/clients/installed")
+
+	outputIn(t, dist, `mkdir -p repo/web; cp -R "$1" repo/web; cd repo
+		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -q -m test`, repoPath(t, "web/clients"))
+	for name, source := range map[string]string{
+		"wheel": filepath.Join(dist, "workmanager-1.2.3rc1-py3-none-any.whl"),
+		"git":   "git+file://" + dist + "/repo#subdirectory=web/clients",
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := outputIn(t, t.TempDir(), `"$1" -m pip install -q --no-index --no-build-isolation --target site "$2"
+				ls site/workmanager/py.typed site/workmanager_django/management/commands/workmanager_worker.py >&2
+				cp "$3/app.py" .; PYTHONPATH=site WORKMANAGER_NODE=$4 "$1" app.py`, python, source, examples, n.url(""))
+			if got != "HELLO" {
+				t.Errorf("the job's output is %q, want HELLO", got)
+			}
+		})
+	}
+
+	t.Run("npm", func(t *testing.T) {
+		got := outputIn(t, t.TempDir(), `cp "$2"/* .; echo '{}' >package.json; export WORKMANAGER_NODE=$4
+			npm install --silent --offline --no-audit "$1"/workmanager-1.2.3-rc.1.tgz
+			"$3/.bin/jest" >&2
+			cp app.mjs typed.mts; cp app.mjs typed.cts
+			"$3/.bin/tsc" --strict --skipLibCheck --target es2022 --module node16 --typeRoots "$3/@types" --types node typed.mts typed.cts
+			node typed.mjs; node typed.cjs`, dist, examples, filepath.Join(tools, "node_modules"), n.url(""))
+		if got != "HELLO\nHELLO" {
+			t.Errorf("ESM and CommonJS printed %q, want HELLO twice", got)
+		}
+	})
+}
