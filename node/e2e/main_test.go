@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"log"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -26,6 +27,12 @@ var raced = os.Getenv("WORKMANAGER_E2E_RACE") == "1"
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "aws" { // see deploy_aws_test.go
 		os.Exit(awsCLI())
+	}
+	if len(os.Args) == 4 && os.Args[1] == "conformance" {
+		if err := conformanceProgram(os.Args[2], os.Args[3]); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	os.Exit(run(m))
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,20 +30,37 @@ type driver struct {
 // interpreters maps file name extensions to the programs that run such files.
 var interpreters = map[string]string{".py": "python3", ".mjs": "node"}
 
-// forEachLanguage runs a test with each client.
+// lastRelease is the commit of the last release.
+const lastRelease = "facb47ac"
+
+// forEachLanguage runs a test with each client, and with those of the last release. So the drivers
+// use only what that release has.
 func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 	t.Parallel()
 	for extension, interpreter := range interpreters {
+		library := "web/clients/workmanager" + extension
 		t.Run(interpreter, func(t *testing.T) {
 			t.Parallel()
-			need(t, false, interpreter)
-			dir := t.TempDir()
-			writeText(t, filepath.Join(dir, "workmanager"+extension), pageText(t, "../../web/clients/workmanager"+extension))
-			program := filepath.Join(dir, "driver"+extension)
-			writeText(t, program, pageText(t, "testdata/clients/driver"+extension))
-			test(t, driver{t: t, argv: []string{interpreter, program}})
+			test(t, newDriver(t, "driver"+extension, pageText(t, repoPath(t, library))))
+		})
+		t.Run(interpreter+" released", func(t *testing.T) {
+			t.Parallel()
+			released, err := exec.CommandContext(t.Context(), "git", "show", lastRelease+":"+library).Output()
+			if err != nil {
+				skip(t, "the history has no commit %s: %v", lastRelease, err)
+			}
+			test(t, newDriver(t, "driver"+extension, string(released)))
 		})
 	}
+}
+
+// newDriver puts a program of testdata/clients beside the source of a client.
+func newDriver(t *testing.T, name, library string) driver {
+	extension, dir := filepath.Ext(name), t.TempDir()
+	need(t, false, interpreters[extension])
+	writeText(t, filepath.Join(dir, "workmanager"+extension), library)
+	writeText(t, filepath.Join(dir, name), pageText(t, "testdata/clients/"+name))
+	return driver{t: t, argv: []string{interpreters[extension], filepath.Join(dir, name)}}
 }
 
 func writeText(t *testing.T, path, text string) {

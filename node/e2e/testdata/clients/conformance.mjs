@@ -1,0 +1,44 @@
+// The JavaScript program of the conformance suite. service_conformance_test.go describes its commands.
+
+import { existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client, Permanent, Retry, Snooze } from "./workmanager.mjs";
+
+const config = { headers: { Authorization: "Bearer hunter2" } };
+const errors = {
+  plain: () => new RangeError("bad input"),
+  empty: () => new Error(""),
+  long: () => new Error(`bad input\0\udcff\n${"ż".repeat(1_000_000)}`),
+  request: () => Object.assign(new Error("bad input", { cause: { config } }), { config }),
+  unprintable: () => Object.create(null),
+  exit: () => undefined,
+  permanent: () => new Permanent("no such user"),
+  retry: () => new Retry("busy", 3600),
+  snooze: () => new Snooze(3600),
+};
+
+async function handle(job) {
+  console.log("started", job.id, job.kind);
+  const [action, argument] = job.args;
+  if (action === "raise") throw errors[argument]();
+  if (action === "unencodable") return { sent: 1n };
+  if (action === "hang") await new Promise(() => {});
+  if (action === "await") {
+    job.progress(0.4);
+    while (!existsSync(argument) && !job.signal.aborted) await sleep(20);
+  }
+  return job.input;
+}
+
+async function submit(n) {
+  try {
+    return (await queue.submit("a", String(n).padStart(8, "0").repeat(1000), { key: `key${n}`, priority: n === 7 ? 99 : 0 })).id;
+  } catch {
+    return "refused";
+  }
+}
+
+const queue = new Client();
+const count = Number(process.argv[3]);
+if (process.argv[2] === "work") await queue.work({ a: handle, b: handle }, { concurrency: count });
+else console.log(...(await Promise.all(Array.from({ length: count }, (_, n) => submit(n)))));
