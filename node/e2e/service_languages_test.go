@@ -163,7 +163,7 @@ func TestClients_reportEveryOutcomeWithOneNodeDown(t *testing.T) {
 			{name: "snooze", input: "z", options: `{"args": ["snooze", "1s"], "retries": 0}`, state: "completed", output: "z", starts: 3},
 			{name: "invalid snooze", options: `{"args": ["snooze", "soon"], "retries": 0}`, state: "failed", reason: "soon", starts: 1},
 			{name: "timeout", options: `{"args": ["await", "/"], "timeout": "1h"}`, state: "completed", starts: 1},
-			{name: "timed out", options: `{"args": ["await", "/none"], "timeout": 1, "retries": 0}`, state: "failed", reason: "timed out after 1 s", starts: 1},
+			{name: "timed out", options: `{"args": ["await", "/none"], "timeout": 1, "retries": 0}`, state: "failed", reason: "timed out after 1", starts: 1},
 			{name: "delay", options: `{"delay": 3600}`, state: "queued", delayed: "scheduled"},
 			{name: "run_at", options: `{"run_at": "2020-01-01T09:00:00+02:00"}`, state: "completed", starts: 1},
 		}
