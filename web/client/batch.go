@@ -11,7 +11,6 @@ import (
 	"iter"
 	"net/http"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -178,7 +177,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 }
 
 func (b *batchTry) unreachable(err error) error {
-	return fmt.Errorf("%w: %s: %w", ErrUnreachable, strings.Join(b.c.URLs, ", "), explain(err))
+	return fmt.Errorf("%w: %s: %w", ErrUnreachable, b.c.redactedURLs(), explain(err))
 }
 
 // wait returns whether to send again after err, and the delay.

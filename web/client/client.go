@@ -116,7 +116,7 @@ func (c *Client) init() {
 		for _, s := range c.URLs {
 			u, err := parseBase(s, c.CAFile != "")
 			if err == nil && c.secret() && u.Scheme == "http" && !loopback(u.Hostname()) {
-				err = jobs.Invalid("flag", "node", "value_error.url", "%q is not encrypted; use https to protect the token", s)
+				err = jobs.Invalid("flag", "node", "value_error.url", "%q is not encrypted; use https to protect the token", redactURL(s))
 			}
 			if err != nil {
 				c.baseErr = err
@@ -176,7 +176,7 @@ func parseBase(s string, secure bool) (*url.URL, error) {
 		}
 	}
 	if !valid {
-		return nil, jobs.Invalid("flag", "node", "value_error.url", "%q is not the URL of a node; %s", s, why)
+		return nil, jobs.Invalid("flag", "node", "value_error.url", "%q is not the URL of a node; %s", redactURL(s), why)
 	}
 	if u.Path == "" {
 		u.Path = "/" // otherwise JoinPath returns a relative path

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -77,7 +76,7 @@ func (c *Client) ProgramNodes(ctx context.Context) (urls []string, _ error) {
 		}
 	}
 	if len(urls) == 0 {
-		return nil, fmt.Errorf("%s: the node runs an earlier release without program jobs; upgrade it", strings.Join(c.URLs, ", "))
+		return nil, fmt.Errorf("%s: the node runs an earlier release without program jobs; upgrade it", c.redactedURLs())
 	}
 	return urls, nil
 }

@@ -161,11 +161,11 @@ func (t *try) unreachable(err error) error {
 			if i < len(t.c.URLs) {
 				name = t.c.URLs[i]
 			}
-			args = append(args, name, explain(why))
+			args = append(args, redactURL(name), explain(why))
 		}
 	}
 	if len(args) == 1 {
-		return fmt.Errorf("%w: %s: %w", ErrUnreachable, strings.Join(t.c.URLs, ", "), explain(err))
+		return fmt.Errorf("%w: %s: %w", ErrUnreachable, t.c.redactedURLs(), explain(err))
 	}
 	return fmt.Errorf(format, args...)
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -288,7 +287,7 @@ func (c *Client) ask(ctx context.Context, path string, body []byte, first string
 	if errors.Is(last, ErrUnreachable) { // and by whom
 		return "", last
 	}
-	return "", fmt.Errorf("%w: %s: %w", ErrUnreachable, strings.Join(c.URLs, ", "), explain(last))
+	return "", fmt.Errorf("%w: %s: %w", ErrUnreachable, c.redactedURLs(), explain(last))
 }
 
 // otherMayAnswer reports whether a retry at the other node may succeed.
