@@ -778,13 +778,12 @@ function parseReplies(body, count) {
 }
 
 /**
- * Returns a parser for a JSON response that has the given member, or no content.
+ * Returns a parser for a JSON response that has the given member.
  * @param {string} name
- * @returns {RequestOptions["parse"]}
+ * @returns {(body: Buffer) => any}
  */
 function objectWith(name) {
-  return (body, status) => {
-    if (status === 204) return undefined;
+  return (body) => {
     const value = JSON.parse(String(body));
     if (!(name in value)) throw new Error(`no member ${name}`);
     return value;
@@ -810,6 +809,22 @@ function objectWith(name) {
 /** @typedef {{method: string, headers: Record<string, string>, timeout: number, signal?: AbortSignal}} HTTPOptions */
 
 /** @typedef {{error: WorkmanagerError, retryAfter?: number}} Failure Why one node did not serve a request. */
+
+/**
+ * Returns a node's URL, or throws an error that omits any user and password.
+ * @param {string} address
+ */
+function parseNodeURL(address) {
+  try {
+    const url = new URL(address.includes("://") ? address : `http://${address}`);
+    if (url.protocol === "http:" || url.protocol === "https:") return url;
+  } catch {
+    // The error quotes the whole address.
+  }
+  const redacted = address.replace(/^(\w+:\/\/)?.*@/s, "$1***@");
+  const error = new TypeError(`invalid node URL "${redacted}"; example: https://10.0.0.1:5000`);
+  throw Object.assign(error, { code: "ERR_INVALID_URL" });
+}
 
 /** Sends requests to whichever node is available. */
 class Transport {
@@ -941,11 +956,8 @@ class Node {
    * @param {(message: string) => void} warn
    */
   constructor(address, ca, warn) {
-    const url = new URL(address.includes("://") ? address : `http://${address}`);
+    const url = parseNodeURL(address);
     const isTLS = url.protocol === "https:";
-    if (!isTLS && url.protocol !== "http:") {
-      throw new TypeError(`invalid node URL "${address}"; example: https://10.0.0.1:5000`);
-    }
     this.url = url.origin + url.pathname.replace(/\/+$/, "");
     /** Whether other machines cannot read the traffic. */
     this.isPrivate = isTLS || /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
@@ -1370,7 +1382,7 @@ class Worker {
           query: { worker: name, lease, enforce_timeout: "true", jobs },
           wait: this.#demand.hasBacklog ? 0 : wait, // the jobs after a pause may be too long to lease ahead
           retryFor: 5,
-          parse: objectWith("jobs"),
+          parse: (body, status) => (status === 204 ? undefined : objectWith("jobs")(body)), // 204: no job is due
         });
       } catch (error) {
         if (kinds.length > 1 && error instanceof WorkmanagerError && error.code === "invalid") rotation.start();
@@ -1624,7 +1636,7 @@ class Worker {
       const leases = tickets.splice(0, this.#renewalsPerRequest);
       try {
         const renewed = await this.#renew("/v1/renewals", { leases }, objectWith("refused"));
-        for (const ticket of renewed?.refused ?? []) await this.#renewAlone(ticket);
+        for (const ticket of renewed.refused ?? []) await this.#renewAlone(ticket);
       } catch (error) {
         if (!isTooLarge(error) || leases.length === 1) throw error;
         this.#renewalsPerRequest = Math.ceil(leases.length / 2);

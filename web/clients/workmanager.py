@@ -738,16 +738,26 @@ def _combine(failures: list[_Failure]) -> Error:
     return type(cause)("; ".join(map(str, errors)), cause.status, cause.code)
 
 
+def _check_url(address: str) -> str:
+    """Return a node's URL without any user and password, which are never sent and must not be logged."""
+    url = re.sub(r"^([^/]*//)[^/?#]*@", r"\1", address if "://" in address else "http://" + address)
+    with contextlib.suppress(ValueError):  # its message may quote a password
+        parts = urlsplit(url)
+        _ = parts.port  # raises if it is invalid
+        if parts.scheme in ("http", "https") and parts.hostname:
+            return url
+    redacted = re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", address)
+    raise ValueError(f"invalid node URL {redacted!r}; example: https://10.0.0.1:5000")
+
+
 class _Node:
     """A node's address and its idle connections."""
 
     def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
-        self.url = url if "://" in url else "http://" + url
+        self.url = _check_url(url)
         parts = urlsplit(self.url)
-        if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError(f"invalid node URL {url!r}; example: https://10.0.0.1:5000")
         self.takes_batches: bool | None = None  # of submits; None until a response tells
-        self._host = parts.hostname
+        self._host = cast(str, parts.hostname)
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
         self._prefix = parts.path.rstrip("/")
         self._tls = tls if parts.scheme == "https" else None

@@ -7,6 +7,7 @@ import http from "node:http";
 import { buffer } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Client, FakeClient, JobFailed, Permanent, Retry, Snooze, WorkmanagerError } from "../../../../web/clients/workmanager.mjs";
 
@@ -56,6 +57,27 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     const targets = new Set(requests.filter(isBatch).map((request) => request.url));
     assert.deepEqual(targets, new Set(["/v1/jobs/batch?jobs=true", "/v1/jobs/batch?jobs=true&ack=local"]));
     assert.equal(requests.filter((request) => !isBatch(request)).length, 7);
+  });
+
+  test("errors and warnings omit the password of a URL", async (t) => {
+    const isClean = (error) => !inspect(error).includes("s3cret");
+    for (const nodes of ["ftp://ann:s3cret@localhost", "http://ann:s3cret@", "ann:s3cret/x@localhost"]) {
+      assert.throws(() => new Client({ nodes }), (error) => error instanceof TypeError && isClean(error));
+    }
+    const { url } = await startProxy(t, { intercept: (_, response) => response.writeHead(503).end() });
+    const warnings = [];
+    const queue = new Client({ nodes: url.replace("//", "//ann:s3cret@"), retryFor: 0.2, warn: (text) => warnings.push(text) });
+    await assert.rejects(queue.get("a"), isClean);
+    assert.ok(warnings.every(isClean));
+  });
+
+  test("an upload is repeated after a proxy's 204", async (t) => {
+    let uploads = 0;
+    const intercept = (request, response) => request.body.length === 100_000 && ++uploads === 1 && response.writeHead(204).end();
+    const { queue } = await startProxy(t, { intercept });
+    startWorker(t, queue, { upload204: () => Buffer.alloc(100_000) });
+    const job = await direct.wait(await direct.submit("upload204"), { timeout: 10 });
+    assert.deepEqual([job.output_bytes, job.attempts, uploads], [100_000, 1, 2]);
   });
 
   test("a released node gets no batch", async (t) => {

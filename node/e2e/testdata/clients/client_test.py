@@ -56,6 +56,36 @@ class SubclassTest(NodeTest):
         self.assertEqual(job["state"], "completed")
 
 
+class PasswordTest(unittest.TestCase):
+    @mock.patch("socket.create_connection", side_effect=ConnectionRefusedError)
+    def test_errors_and_warnings_omit_the_password_of_a_url(self, _):
+        for url in "http://ann:s3cret@127.0.0.1:1/a@b", "ann:s3cret@x@127.0.0.1:1/a@b":
+            with self.assertLogs("workmanager") as logs, self.assertRaises(workmanager.Unavailable) as raised:
+                workmanager.Client(url, retry_for=0.2).get("a")
+            self.assertIn("http://127.0.0.1:1/a@b: ", str(raised.exception))
+            self.assertNotIn("s3cret", str(logs.output))
+
+    def test_error_of_an_invalid_url_omits_the_password(self):
+        for url in "ftp://ann:s3cret@localhost", "http://ann:s3cret@", "http://ann:s3cret/x@localhost":
+            with self.subTest(url), self.assertRaises(ValueError) as raised:
+                workmanager.Client(url)
+            self.assertNotIn("s3cret", str(raised.exception))
+            self.assertIsNone(raised.exception.__context__)
+
+
+class ProxyTest(NodeTest):
+    def test_upload_is_repeated_after_a_204(self):
+        exchange = workmanager._Node._exchange
+        replies = [(mock.Mock(status=204, getheader=lambda _, default=None: default), b"")]
+
+        def intercept(node, method, *args):
+            return replies.pop() if method == "PUT" and replies else exchange(node, method, *args)
+
+        with mock.patch.object(workmanager._Node, "_exchange", intercept):
+            (job,) = self.work_until_ended([self.submit()], lambda _: bytes(100_000))
+        self.assertEqual((job["output_bytes"], job["attempts"], replies), (100_000, 1, []))
+
+
 class GatheringTest(NodeTest):
     @contextlib.contextmanager
     def gathering(self, calls, intercept=lambda request: None):
