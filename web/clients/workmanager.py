@@ -1465,7 +1465,7 @@ class _Worker:
         rotation = _KindRotation(list(config.handlers))
         while True:
             with self._lock:
-                self._may_lease.wait_for(lambda: len(self._slots) < config.concurrency or self._stopping.is_set())
+                self._may_lease.wait_for(lambda: self._should_lease() or self._stopping.is_set())
                 count = min(config.concurrency - len(self._slots), _MAX_LEASES)
             if self._stopping.is_set():
                 return
@@ -1486,6 +1486,14 @@ class _Worker:
             for leased in jobs:
                 kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
                 self._accept(leased, config.handlers[kind])
+
+    def _should_lease(self) -> bool:
+        """Report whether a slot is free and every leased job has started.
+
+        Short jobs end as they start, so one request then fills all slots. Without the second condition the
+        slots form two groups that take turns, which doubles the requests.
+        """
+        return len(self._slots) < self._config.concurrency and self._ready.empty()
 
     def _accept(self, leased: dict[str, Any], handler: Handler) -> None:
         job = Attempt(
@@ -1513,6 +1521,9 @@ class _Worker:
     def _slot_loop(self) -> None:
         with contextlib.closing(self._new_runner()) as runner:
             while lease := self._ready.get():
+                if self._ready.empty():
+                    with self._lock:
+                        self._may_lease.notify()
                 if self._load_input(lease):
                     self._finish(lease, runner.run(lease.call))
                 with self._lock:

@@ -17,6 +17,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from unittest import mock
+from urllib.parse import parse_qs
 
 import workmanager
 
@@ -84,6 +85,34 @@ class ProxyTest(NodeTest):
         with mock.patch.object(workmanager._Node, "_exchange", intercept):
             (job,) = self.work_until_ended([self.submit()], lambda _: bytes(100_000))
         self.assertEqual((job["output_bytes"], job["attempts"], replies), (100_000, 1, []))
+
+
+class LeasingTest(NodeTest):
+    def test_short_jobs_are_leased_for_all_slots_again_after_a_split(self):
+        jobs = [self.submit() for _ in range(200)]
+        exchange = workmanager._Node._exchange
+        stop = threading.Event()
+        is_split = threading.Event()
+        ended = []
+        counts = []
+
+        def record(node, method, path, *args):
+            if path.startswith("/v1/work/"):
+                counts.append(int(parse_qs(path)["jobs"][0]))
+                if len(counts) == 2:
+                    is_split.set()
+            return exchange(node, method, path, *args)
+
+        def handler(job):
+            if job.id != jobs[0]["id"]:
+                is_split.wait()  # the second request is for one slot
+            ended.append(job)
+            if len(ended) == len(jobs):
+                stop.set()
+
+        with mock.patch.object(workmanager._Node, "_exchange", record):
+            self.client.work(self.kind, handler, concurrency=10, stop=stop)
+        self.assertGreater(counts.count(10), 10, counts)
 
 
 class GatheringTest(NodeTest):
