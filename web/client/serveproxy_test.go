@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/joberr"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -92,6 +93,14 @@ func TestReports_fitTheProxysBodyLimit(t *testing.T) {
 	errs, err := worker.ReportOwn(t.Context(), reports)
 	if errors.Join(err, errs[0], errors.Join(errs[2:]...)) != nil || jobs.CodeOf(errs[1]) != jobs.CodeTooLarge {
 		t.Errorf("ReportOwn = %v, %v; want only the second report refused", errs, err)
+	}
+
+	_, lease, err := worker.SubmitOwn(t.Context(), client.Task{Kind: "own"}, "w", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := lease.Fail(t.Context(), &joberr.Failed{Reason: "exit 1", Stderr: make([]byte, 2*limit)}); err != nil {
+		t.Errorf("Fail with a program's large stderr = %v", err)
 	}
 
 	startServe(t, worker, client.ServeOptions{}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {

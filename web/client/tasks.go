@@ -664,16 +664,25 @@ func (l *lease) fail(ctx context.Context, cause error) error {
 		r.query.Set("final", "true")
 	}
 	setNonEmpty(r.query, map[string]string{"retry_after": retryAfterOf(cause)})
-	if f, ok := errors.AsType[*Failed](cause); ok && len(f.Stderr) > 0 {
-		r.data = Bytes(f.Stderr)
+	if stderr := stderrOf(cause); len(stderr) > 0 {
+		r.data = Bytes(stderr)
 		if err := l.report(ctx, r); !isTooLarge(err) {
 			return err
 		}
 		r.data = nil // the failure matters more than its stderr
-	} else if f, ok := errors.AsType[*joberr.Failed](cause); ok && len(f.Stderr) > 0 {
-		r.data = Bytes(f.Stderr)
 	}
 	return l.report(ctx, r)
+}
+
+// stderrOf returns the stderr that an error carries, or nil.
+func stderrOf(err error) []byte {
+	if f, ok := errors.AsType[*Failed](err); ok && len(f.Stderr) > 0 {
+		return f.Stderr
+	}
+	if f, ok := errors.AsType[*joberr.Failed](err); ok {
+		return f.Stderr
+	}
+	return nil
 }
 
 // truncateReason returns the error's text, cut to the length that the nodes store.
