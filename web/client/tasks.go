@@ -198,11 +198,10 @@ var ErrDamaged = errors.New("arrived damaged: its bytes do not match its SHA-512
 // verify compares the hash of a body with want or, if that is zero, with the response's ETag. A proxy may
 // have weakened or replaced the tag, and earlier releases send zeros for stderr.
 func (c *Client) verify(head http.Header, sum []byte, want jobs.Value, what string) error {
-	var err error
 	if want == (jobs.Value{}) {
-		want, err = jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`))
+		want, _ = jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`)) // zero if invalid
 	}
-	if err != nil || want == (jobs.Value{}) || want == jobs.Value(sum) {
+	if want == (jobs.Value{}) || want == jobs.Value(sum) {
 		return nil
 	}
 	c.rotateNode() // the other node may have an intact copy
