@@ -701,7 +701,7 @@ function submitQuery(options) {
   return {
     name,
     label,
-    arg: [args ?? []].flat().map(String),
+    arg: args === undefined || args === null ? [] : [args].flat().map(String),
     priority,
     retries,
     timeout: duration(timeout),
@@ -1703,7 +1703,9 @@ function newAttempt(leased, controller, onProgress) {
     input: Buffer.from(leased.input ?? "", "base64"),
     text: () => String(job.input),
     json: () => JSON.parse(job.text()),
-    signal: controller.signal,
+    get signal() {
+      return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
+    },
     progress(fraction) {
       if (!Number.isFinite(fraction) || fraction < 0 || fraction > 1) {
         throw new RangeError(`progress must be a number from 0 to 1, not ${inspect(fraction)}`);
