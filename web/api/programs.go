@@ -8,6 +8,16 @@ type Registration struct {
 	Files   []JobFile `json:"files,omitempty"` // must be uploaded first
 	Needs
 	Expect float64 `json:"expect,omitempty"` // expected duration in seconds, until an attempt has finished
+	Handlers
+}
+
+// Handlers are the settings of a handler program: one that stays running and handles the jobs of several kinds.
+type Handlers struct {
+	Serves     []string `json:"serves,omitempty"`      // the kinds of its handlers
+	As         string   `json:"as,omitempty"`          // the client whose jobs it gets, and as which it acts
+	Slots      int      `json:"slots,omitempty"`       // concurrent jobs per worker; 0 means one per core
+	PerProcess int      `json:"per_process,omitempty"` // concurrent jobs per process; 0 means one
+	MaxRSS     int64    `json:"max_rss,omitempty"`     // bytes beyond which a process is replaced; 0 means no limit
 }
 
 // Program is a registered version of a program. Command, Files and AddedBy are hidden from
@@ -24,6 +34,7 @@ type Program struct {
 	Expect  float64   `json:"expect,omitempty"`
 	AddedAt time.Time `json:"added_at"`
 	AddedBy string    `json:"added_by,omitempty"`
+	Handlers
 }
 
 // ProgramList lists registered versions, oldest first.

@@ -1,0 +1,39 @@
+package api
+
+import "time"
+
+// HandlerReport is the body of POST /worker/handlers, which a worker of the fleet sends to each node.
+type HandlerReport struct {
+	Versions []HandlerVersion `json:"versions" validate:"max=64,dive"`
+	// NeedsCredentials asks for a credential for each program.
+	NeedsCredentials bool `json:"needs_credentials,omitempty"`
+}
+
+// HandlerVersion is the state of a version of a handler program on one worker.
+type HandlerVersion struct {
+	Kind   string `json:"kind" validate:"required,max=63"` // NAME@VERSION
+	State  string `json:"state" validate:"oneof=starting ready failed"`
+	Error  string `json:"error,omitempty" validate:"max=1024"`  // why the last start has failed
+	Stderr string `json:"stderr,omitempty" validate:"max=2048"` // the end of that start's output
+}
+
+// The states of a HandlerVersion.
+const (
+	HandlerStarting = "starting"
+	HandlerReady    = "ready"
+	HandlerFailed   = "failed"
+)
+
+// HandlerOrders is the response to a HandlerReport.
+type HandlerOrders struct {
+	// Programs has the newest version of each handler program.
+	Programs []HandlerProgram `json:"programs"`
+}
+
+// HandlerProgram is a version that a worker must run. Its files are at GET /worker/handlers/{kind}/files/{sha512}.
+type HandlerProgram struct {
+	Program
+	// Credential lets the handlers act as the client As until CredentialEnds.
+	Credential     string    `json:"credential,omitempty"`
+	CredentialEnds time.Time `json:"credential_ends,omitzero"`
+}
