@@ -33,6 +33,13 @@ type Program struct {
 	Needs   Needs         `json:"needs,omitzero"`
 	Expect  time.Duration `json:"expect,omitempty"` // assumed duration of a job; 0 means DefaultExpect
 
+	// For a handler program:
+	Serves     []string `json:"serves,omitempty"`      // the kinds of its handlers
+	As         string   `json:"as,omitempty"`          // the client whose jobs it gets, and as which it acts
+	Slots      int      `json:"slots,omitempty"`       // concurrent jobs per worker; 0 means one per core
+	PerProcess int      `json:"per_process,omitempty"` // concurrent jobs per process; 0 means one
+	MaxRSS     int64    `json:"max_rss,omitempty"`     // bytes beyond which a process is replaced; 0 means no limit
+
 	// From the registration's job:
 	ID      ID           `json:"-"`
 	Files   []ActionFile `json:"-"`
@@ -66,8 +73,11 @@ func (p Program) Order(files []OrderFile) (Order, error) {
 	case p.Expect < 0 || p.Expect > MaxTimeout:
 		return Order{}, Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, MaxTimeout)
 	}
-	if err := cmp.Or(CheckKind("path", p.Kind()), p.Needs.Check("body")); err != nil {
+	if err := cmp.Or(CheckKind("path", p.Kind()), p.Needs.Check("body"), p.checkHandlers()); err != nil {
 		return Order{}, err
+	}
+	if p.HasHandlers() {
+		p.Name = handlerMark + p.Name
 	}
 	text, err := marshal(p)
 	return Order{ID: p.ID, Name: p.By, Files: files, Needs: Needs{Arch: NoArch},
@@ -83,13 +93,17 @@ func ProgramOf(action []byte) (p Program, err error) {
 	if err != nil || len(p.Command) == 0 {
 		return p, fmt.Errorf("decode a registered program: missing command (%v)", err)
 	}
+	p.Name = strings.TrimPrefix(p.Name, handlerMark)
 	p.Files, p.Command[0] = a.Files, a.ProgramName()
 	return p, nil
 }
 
-// Same reports whether two registrations have the same command, files, needs and expected duration.
+// Same reports whether two registrations have the same command, files and settings.
 func (p *Program) Same(o *Program) bool {
-	return slices.Equal(p.Command, o.Command) && slices.Equal(p.Files, o.Files) && p.Needs == o.Needs && p.Expect == o.Expect
+	if !slices.Equal(p.Command, o.Command) || !slices.Equal(p.Files, o.Files) {
+		return false
+	}
+	return p.Needs == o.Needs && p.Expect == o.Expect && p.sameHandlers(o)
 }
 
 // Run returns the action that a worker executes for a job: the registered command followed by the
@@ -148,8 +162,17 @@ func (p *Program) NeedsOf(job Needs) Needs {
 // Programs are the registered versions, the oldest first.
 type Programs []Program
 
-// Find returns the version for a kind, or nil. A name without a version selects the latest registration.
+// Find returns the version that runs in the sandbox for jobs of a kind, or nil. A name without a version
+// selects the latest registration. Find never returns a handler program; see Serving.
 func (all Programs) Find(kind string) *Program {
+	if p := all.runner(kind); p != nil && !p.HasHandlers() {
+		return p
+	}
+	return nil
+}
+
+// Named returns the registration NAME@VERSION, or the latest of NAME, or nil. It may be a handler program.
+func (all Programs) Named(kind string) *Program {
 	name, version, versioned := strings.Cut(kind, "@")
 	for i := len(all) - 1; i >= 0; i-- {
 		if p := &all[i]; p.Name == name && (!versioned || p.Version == version) {
@@ -163,7 +186,7 @@ func (all Programs) Find(kind string) *Program {
 // version, and the later registration wins. conflicts lists the versions whose registrations differ.
 func (all Programs) Resolve() (winners, losers Programs, conflicts []string) {
 	for _, p := range all {
-		winner := all.Find(p.Kind())
+		winner := all.Named(p.Kind())
 		if winner.ID == p.ID {
 			winners = append(winners, p)
 			continue

@@ -46,7 +46,7 @@ func (s *registryServer) listPrograms(ctx context.Context, _ none) (api.ProgramL
 func programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramList {
 	l := api.ProgramList{Programs: []api.Program{}}
 	for _, p := range selected {
-		newest := all.Find(p.Name)
+		newest := all.Named(p.Name)
 		out := api.Program{Kind: p.Kind(), Name: p.Name, Version: p.Version, Default: newest != nil && newest.ID == p.ID,
 			Command: p.Command, Needs: needsOf(p.Needs), Expect: p.Expect.Seconds(), AddedAt: p.AddedAt, AddedBy: p.By}
 		for _, f := range p.Files {

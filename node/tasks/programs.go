@@ -59,7 +59,7 @@ func (t *Tasks) removeSuperseded(ctx context.Context, kind string) error {
 // registration sets the version and the files of p, and returns the submission for p's row. If p
 // equals a registered version, the submission is for the existing row.
 func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (jobs.Order, error) {
-	existing, versioned := all.Find(p.Kind()), p.Version != ""
+	existing, versioned := all.Named(p.Kind()), p.Version != ""
 	if !versioned {
 		last := 0
 		for _, other := range all {
@@ -67,7 +67,7 @@ func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (j
 				last = max(last, n)
 			}
 		}
-		existing, p.Version = all.Find(p.Name), strconv.Itoa(last+1)
+		existing, p.Version = all.Named(p.Name), strconv.Itoa(last+1)
 	}
 	o, err := p.Order(files)
 	if err != nil {
