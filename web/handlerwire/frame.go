@@ -1,0 +1,80 @@
+// Package handlerwire is the protocol between a worker and its handler processes.
+//
+// A frame is one line of JSON, followed by as many raw bytes as its field "bytes" says. Both sides ignore
+// unknown fields, and skip frames of unknown types. The manual's page on workers describes the conversation.
+package handlerwire
+
+import (
+	"errors"
+
+	"workmanager/jobs"
+)
+
+const (
+	// Variable names the environment variable with the descriptor of a handler process's socket.
+	Variable = "WORKMANAGER_HANDLER_FD"
+	// Protocol is the version in a Hello.
+	Protocol = 1
+	// MaxLine bounds the line of a frame, with its newline.
+	MaxLine = 1 << 20
+)
+
+// ErrMalformed is wrapped by the errors for bytes that are not a frame.
+var ErrMalformed = errors.New("malformed frame")
+
+// Type is the type of a frame.
+type Type string
+
+// The types of frames, with their fields. All but Hello also have Seq.
+const (
+	// From the worker:
+	Job    Type = "job"    // JobInfo; the input follows
+	Cancel Type = "cancel" // Reason
+
+	// From the process:
+	Hello    Type = "hello"    // Protocol, Kinds, Concurrency
+	Progress Type = "progress" // Done
+	Done     Type = "done"     // MediaType; the output follows
+	Fail     Type = "fail"     // Error, Final, RetryAfter; a traceback follows
+	Snooze   Type = "snooze"   // Delay
+)
+
+func (t Type) isKnown() bool {
+	switch t {
+	case Job, Cancel, Hello, Progress, Done, Fail, Snooze:
+		return true
+	}
+	return false
+}
+
+// Frame is the line of a frame. Times are in seconds.
+type Frame struct {
+	Type Type  `json:"type"`
+	Seq  int64 `json:"seq,omitempty"` // identifies a job within one process
+
+	Protocol    int      `json:"protocol,omitempty"`
+	Kinds       []string `json:"kinds,omitempty"`
+	Concurrency int      `json:"concurrency,omitempty"` // how many jobs the process can run at once; 0 means one
+
+	*JobInfo // not nil in a Job
+
+	Reason     string   `json:"reason,omitempty"`
+	Done       float64  `json:"done,omitempty"` // from 0 to 1
+	MediaType  string   `json:"media_type,omitempty"`
+	Error      string   `json:"error,omitempty"`
+	Final      bool     `json:"final,omitempty"`       // the job is not retried
+	RetryAfter *float64 `json:"retry_after,omitempty"` // replaces the usual backoff
+	Delay      float64  `json:"delay,omitempty"`
+
+	Bytes int64 `json:"bytes"` // the size of the body
+}
+
+// JobInfo describes the job of a Job frame.
+type JobInfo struct {
+	ID      string     `json:"id"`
+	Kind    string     `json:"kind"`
+	Name    string     `json:"name"`
+	Attempt int        `json:"attempt"`
+	Args    []jobs.Arg `json:"args"`
+	Timeout float64    `json:"timeout,omitempty"`
+}
