@@ -142,6 +142,7 @@ type Subnet struct{ ID, Zone string }
 type Config struct {
 	Kind    string // ec2 or process: for display
 	Cluster string // in tags and tokens
+	Runs    jobs.FleetRuns
 
 	Drain           time.Duration // in which the backlog is to be done; longer is cheaper and slower
 	Max, Min        int           // workers

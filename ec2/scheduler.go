@@ -168,6 +168,7 @@ type machine struct {
 	quarantined         string
 	price               float64
 	programs            runner
+	handlers            handlerHost
 }
 
 func (m *machine) dead() bool { return !m.endedAt.IsZero() }

@@ -163,7 +163,7 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("--allow-host must be a host name or an IP address without scheme and port, such as queue.example.com, or *.example.com for all names below it: %q given", name))
 		}
 	}
-	errs = append(errs, c.checkExposure(), c.checkDebug(), c.Fleet.Check(c.Cluster))
+	errs = append(errs, c.checkExposure(), c.checkDebug(), c.Fleet.Check(c.Cluster), c.checkFleetRuns())
 	def := jobs.DefaultLimits()
 	for _, l := range []struct {
 		flag string
@@ -222,6 +222,22 @@ func (c Config) checkExposure() error {
 	}
 	return fmt.Errorf("%s can be reached from other machines, and without TLS and tokens anyone could submit, read and cancel jobs or impersonate the peer: "+
 		"run 'workmanager init --out DIR --node %s=HOST --node OTHER=HOST' and give --keys DIR/%s; listen on 127.0.0.1; or accept the risk with --insecure", strings.Join(open, " and "), c.Name, c.Name)
+}
+
+// checkFleetRuns rejects handlers without a fleet to run them, or without tokens to say whose jobs they get.
+func (c Config) checkFleetRuns() error {
+	runs := c.Fleet.Runs
+	switch {
+	case runs > jobs.RunsBoth:
+		return fmt.Errorf("--fleet-runs must be programs, handlers or both: %d given", runs)
+	case !runs.Handlers():
+		return nil
+	case !c.Fleet.On():
+		return fmt.Errorf("--fleet-runs %s needs a fleet: add --fleet process or --fleet ec2", runs)
+	case c.Keys.Dir == "":
+		return fmt.Errorf("--fleet-runs %s needs --keys: handlers are not sandboxed, and without tokens anyone could register one; run 'workmanager init'", runs)
+	}
+	return nil
 }
 
 // checkLocal returns why a node cannot listen at a socket of this machine only.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/ec2"
+	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/worker"
@@ -24,6 +25,8 @@ const (
 // pair.
 type Config struct {
 	Kind string // none, process or ec2; "" is none
+	// Runs is what the workers run besides hash jobs. Handlers are not sandboxed, so they are an opt-in.
+	Runs jobs.FleetRuns
 
 	// 0 is the default, and Nothing a limit of zero.
 	MaxWorkers      int // default 10, or the number of CPUs for processes
@@ -119,6 +122,7 @@ func (f Config) Plan(cluster string) (ec2.Config, error) {
 	cfg := ec2.DefaultConfig()
 	cfg.Kind, cfg.Cluster, cfg.Max, cfg.Min = f.Kind, cluster, f.MaxWorkers, f.MinWorkers
 	cfg.LaunchesPerHour, cfg.BudgetPerDay, cfg.Spot = f.LaunchesPerHour, f.BudgetPerDay, f.Spot
+	cfg.Runs = f.Runs
 	switch f.MaxWorkers {
 	case 0:
 		cfg.Max = ec2.DefaultConfig().Max
