@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -104,7 +105,7 @@ func testLogs(t *testing.T, r *roundRobin) {
 	}
 	lease := take()
 	f = follow(id)
-	if f.expect(""); !strings.Contains(f.last.Waiting, "worker w1, whose logs appear when the attempt ends") {
+	if f.expect(""); !strings.Contains(f.last.Waiting, "worker w1. A handler process's log follows") {
 		t.Errorf("a worker's job: %+v", f.last)
 	}
 	log := jobs.Log{Stdout: []byte("end"), StdoutSize: 10, Stderr: []byte("oops")}
@@ -129,4 +130,42 @@ func testLogs(t *testing.T, r *roundRobin) {
 		t.Errorf("a deleted output: %+v", got)
 	}
 	r.do(422, "GET", "/v1/jobs/"+id.String()+"/logs?after=1-1-1--5-0-false-0-0", "")
+
+	// A worker's live log. Its requests go to both nodes in turn, so each gets every part.
+	for _, isLast := range []bool{true, false} {
+		id = orPanic(run.client.Submit(ctx, client.Task{Kind: "logged"})).ID
+		_, head := r.do(200, "POST", "/v1/work/logged?wait=50s&lease=1h", "")
+		ticket := head.Get(api.HeaderLease)
+		f = follow(id)
+		expectWatched := func(want int) {
+			t.Helper()
+			for range 2 {
+				got := roundRobinJSON[api.Renewed](r, 200, "POST", "/v1/renewals", `{"leases":["`+ticket+`","forged"]}`)
+				if len(got.Watched) != want {
+					t.Errorf("renewed: %+v, want %d watched", got, want)
+				}
+			}
+		}
+		send := func(offset int64, text string, isLast bool) {
+			t.Helper()
+			part := api.LeaseLog{Stderr: api.LogChunk{Offset: offset, Data: []byte(text)}, Ended: isLast}
+			for range 2 {
+				got := roundRobinJSON[api.LogReceipt](r, 200, "POST", "/v1/leases/"+ticket+"/log", string(orPanic(json.Marshal(part))))
+				if !got.Watched || got.Stderr != part.Stderr.End() {
+					t.Fatalf("the upload of %q gave %+v", text, got)
+				}
+			}
+		}
+		expectWatched(0)
+		f.expect("")
+		expectWatched(1)
+		send(0, "one", false)
+		f.expect("[err one]")
+		send(3, "two", isLast)
+		f.expect("[err two]")
+		r.do(204, "PUT", "/v1/leases/"+ticket+"/stderr", "onetwo")
+		r.do(200, "PUT", "/v1/leases/"+ticket, "done")
+		follow(id)
+		f.expect("[out done][ended]")
+	}
 }

@@ -62,6 +62,7 @@ var routeExamples = map[string]string{
 	"pullCompleted":   `curl -X POST "$NODE/pullCompleted?top=10"`,
 	"putContent":      `curl -T README.md $NODE/v1/contents/$SUM`,
 	"removeProgram":   `curl -X DELETE $NODE/v1/programs/squeeze`,
+	"uploadLeaseLog":  `take; curl --json '{"stderr":{"offset":0,"data":"aGkK"}}' $NODE/v1/leases/$LEASE/log`,
 	"renewBatch":      `take; curl --json '{"leases":["'$LEASE'"]}' $NODE/v1/renewals`,
 	"renewWork":       `take; curl --json '{"done":0.4}' $NODE/v1/leases/$LEASE`,
 	"report":          `curl --json '{"worker":{"name":"w1","instance":"i1","cores":1},"reports":[]}' $NODE/worker/report`,

@@ -28,6 +28,9 @@ type Browser interface {
 	// Logs returns a job's stdout and stderr after a cursor. UploadLog supplies a live log.
 	Logs(ctx context.Context, id jobs.ID, after string) (api.JobLogs, error)
 	UploadLog(ctx context.Context, id jobs.ID, up api.LogUpload) (api.LogReceipt, error)
+	// Watched returns the tickets whose job's log is being read. UploadLeaseLog supplies such a log.
+	Watched(tickets []string) []string
+	UploadLeaseLog(l *jobs.TaskLease, up api.LeaseLog) api.LogReceipt
 	// Act starts a bulk action on the jobs that match q, or on ids if q has no filter. Action
 	// returns the progress.
 	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -139,7 +140,11 @@ func (s *leaseServer) renewBatch(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.transport.reply(w, r, &api.Renewed{Refused: append([]string{}, refused...)})
+	out := api.Renewed{Refused: append([]string{}, refused...)}
+	if s.browser != nil {
+		out.Watched = slices.DeleteFunc(s.browser.Watched(req.Leases), func(ticket string) bool { return slices.Contains(refused, ticket) })
+	}
+	return s.transport.reply(w, r, &out)
 }
 
 // leasedFile serves GET /v1/leases/{lease}/files/{sha512}: a worker downloads a job's attached file.

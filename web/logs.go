@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"net/http"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -43,4 +44,24 @@ func (s *browseServer) uploadLog(ctx context.Context, up api.LogUpload) (api.Log
 		return api.LogReceipt{}, jobs.Invalid("body", "id", "value_error.uuid", "invalid job ID %q", jobs.Clip(up.ID))
 	}
 	return s.browser.UploadLog(ctx, id, up)
+}
+
+// uploadLog serves POST /v1/leases/{lease}/log, with which a worker sends the live log of a watched job.
+func (s *leaseServer) uploadLog(w http.ResponseWriter, r *http.Request) error {
+	if s.browser == nil {
+		return errNoBrowser
+	}
+	l, err := s.tasks.Leased(r.Context(), r.PathValue("lease"))
+	if err != nil {
+		return err
+	}
+	var up api.LeaseLog
+	if err := s.transport.decode(w, r, maxLogUploadBody, &up); err != nil {
+		return err
+	}
+	if err := check("body", &up); err != nil {
+		return err
+	}
+	receipt := s.browser.UploadLeaseLog(&l, up)
+	return s.transport.reply(w, r, &receipt)
 }

@@ -773,7 +773,8 @@ paths:
       description: |
         Returns at most the last 1 MiB of each stream of the latest attempt. To follow the job across retries, repeat the
         request with `after` until `ended` is true. Logs are live for the jobs that a run executes itself, and the first
-        request waits up to 2 s for the run. A worker's logs appear when the attempt ends. A node keeps a live log in memory,
+        request waits up to 2 s for the run. A handler process's log is live from its worker's next renewal on. Other workers'
+        logs appear when the attempt ends. A node keeps a live log in memory,
         for 10 s after the last request.
       parameters:
         - name: after
@@ -1329,6 +1330,7 @@ paths:
                 required: [refused]
                 properties:
                   refused: {type: array, items: {type: string}, description: 'Lease tickets. `POST /v1/leases/{lease}` gives the reason.'}
+                  watched: {type: array, items: {type: string}, description: 'Renewed tickets whose job''s log is being read. The worker may send it to `POST /v1/leases/{lease}/log`.'}
               example: {refused: []}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
@@ -1522,6 +1524,48 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/leases/{lease}/log:
+    parameters:
+      - $ref: '#/components/parameters/LeasePath'
+    post:
+      tags: [work]
+      operationId: uploadLeaseLog
+      summary: Send the live stderr of a leased job.
+      description: |
+        Call this for the tickets that `POST /v1/renewals` lists as `watched`, until the response says that the job is no
+        longer watched. Each upload begins at the offset in the previous response. The node keeps the last 1 MiB in memory,
+        so the report must still include stderr.
+      requestBody:
+        required: true
+        description: At most 3 MiB.
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                stderr: {$ref: '#/components/schemas/LogChunk'}
+                ended: {type: boolean, description: 'The chunk reaches the end of the attempt.'}
+            example: {stderr: {offset: 0, data: aGkK}}
+      responses:
+        '200':
+          description: How much of the log the node has.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/LogReceipt'}
+              example: {watched: true, stdout: 0, stderr: 3}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/leases/{lease}/files/{sha512}:
     parameters:
       - $ref: '#/components/parameters/LeasePath'

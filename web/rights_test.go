@@ -65,6 +65,7 @@ var rights = map[string]string{
 	"POST /v1/outputs/drop":                 "co",
 	"POST /v1/leases":                       "cow",
 	"POST /v1/jobs/{id}/lease":              "co",
+	"POST /v1/leases/{lease}/log":           "cow",
 	"POST /v1/renewals":                     "cow",
 	"GET /v1/leases/{lease}/input":          "cow",
 	"GET /v1/leases/{lease}":                "cow",

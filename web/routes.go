@@ -43,7 +43,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	}
 	results := &resultServer{gate: g, transport: t, queue: cfg.Queue, reader: cfg.Reader, maxTop: cfg.Limits.Top}
 	blobs := &blobServer{gate: g, transport: t, reader: cfg.Reader, tasks: cfg.Tasks, maxInput: cfg.Limits.InputBytes}
-	leases := &leaseServer{gate: g, transport: t, log: cfg.Log, reader: cfg.Reader, tasks: cfg.Tasks, maxInput: cfg.Limits.InputBytes}
+	leases := &leaseServer{gate: g, transport: t, log: cfg.Log, reader: cfg.Reader, tasks: cfg.Tasks, browser: cfg.Browser, maxInput: cfg.Limits.InputBytes}
 	hash := &hashServer{gate: g, transport: t, log: cfg.Log, leaser: cfg.Leaser, keeper: cfg.Keeper}
 	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
 	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}
@@ -132,6 +132,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"POST /v1/leases/{lease}", leaseHolders, needsTasks(leases.renewTask)},
 		{"DELETE /v1/leases/{lease}", leaseHolders, needsTasks(leases.endTask)},
 		{"PUT /v1/leases/{lease}/stderr", leaseHolders, needsTasks(leases.putStderr)},
+		{"POST /v1/leases/{lease}/log", leaseHolders, needsTasks(leases.uploadLog)},
 		{"GET /v1/leases/{lease}/files/{sha512}", leaseHolders, needsTasks(leases.leasedFile)},
 		{"GET /v1/programs", users, handle(a, registry.listPrograms)},
 		{"PUT /v1/programs/{kind}", operators, registry.changePrograms("register", registry.addProgram)},

@@ -45,10 +45,10 @@ func TestServes_usesEveryLeaseRoute(t *testing.T) {
 			t.Fatalf("the leased input is %q", got)
 		}
 		ticket := head.Get(api.HeaderLease)
-		body := map[string]string{"/v1/leases": `{"lease":"` + ticket + `","output":"eA=="}`, "/v1/renewals": `{"leases":["` + ticket + `"]}`}[path]
+		body := map[string]string{"/v1/leases": `{"lease":"` + ticket + `","output":"eA=="}`, "/v1/renewals": `{"leases":["` + ticket + `"]}`, "/v1/leases/{lease}/log": "{}"}[path]
 		path = strings.NewReplacer("{lease}", ticket, "{sha512}", valueOf(file)).Replace(path)
 		for _, who := range []string{"namesake", "mailer"} {
-			media := map[bool]string{true: "application/json"}[path == "/v1/renewals"]
+			media := map[bool]string{true: "application/json"}[path == "/v1/renewals" || body == "{}"]
 			status, text := o.do(who, method, path, body, "Content-Type", media)
 			isRefused := status/100 != 2 || strings.Contains(text, `"error":{`) || strings.Contains(text, `"refused":["`)
 			if isRefused != (who == "namesake") {

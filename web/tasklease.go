@@ -39,7 +39,8 @@ type leaseServer struct {
 	transport *transport
 	log       *slog.Logger
 	reader    jobFinder
-	tasks     Tasks // may be nil
+	tasks     Tasks   // may be nil
+	browser   Browser // may be nil
 	maxInput  int64
 }
 

@@ -167,7 +167,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			}
 		},
 	}
-	for _, pattern := range []string{"GET /v1/leases/{lease}", "GET /v1/leases/{lease}/input", "PUT /v1/leases/{lease}", "POST /v1/leases/{lease}", "DELETE /v1/leases/{lease}", "PUT /v1/leases/{lease}/stderr"} {
+	for _, pattern := range []string{"GET /v1/leases/{lease}", "GET /v1/leases/{lease}/input", "PUT /v1/leases/{lease}", "POST /v1/leases/{lease}", "DELETE /v1/leases/{lease}", "PUT /v1/leases/{lease}/stderr", "POST /v1/leases/{lease}/log"} {
 		rules[pattern] = func(t *testing.T, method, path string) {
 			ticket := leased()
 			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")

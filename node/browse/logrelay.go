@@ -27,9 +27,9 @@ const (
 	followerTTL  = 2 * time.Second
 )
 
-// logRelay passes live logs from runs to watchers, in memory. A read marks a job as watched, the response
-// to the next heartbeat names the job, and the run uploads the streams. Every upload and read names
-// its offsets, so either may be repeated or go to another node. The zero value is ready.
+// logRelay passes live logs from runs and workers to watchers, in memory. A read marks a job as watched, the
+// response to the next heartbeat or renewal names the job, and the run or worker uploads the streams. Every
+// upload and read names its offsets, so either may be repeated or go to another node. The zero value is ready.
 type logRelay struct {
 	mu      sync.Mutex // guards the rest, and the fields of the watches
 	watches map[jobs.ID]*watch
@@ -78,7 +78,7 @@ type liveAttempt struct {
 type liveQuery struct {
 	ID         jobs.ID
 	Owner, Run string
-	IsOpen     bool // the job has not ended, so a watch may be created
+	IsOpen     bool // a live log may follow, so a watch may be created
 	After      logCursor
 	reader     string // the caller; the peer takes it from the context of the query
 }
@@ -135,6 +135,18 @@ func (r *logRelay) forget(id jobs.ID) {
 		r.usage.Release(w.reader)
 		delete(r.watches, id)
 	}
+}
+
+func (r *logRelay) isEmpty() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.watches) == 0
+}
+
+func (r *logRelay) isWatched(id jobs.ID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.watches[id] != nil
 }
 
 // request returns the watched jobs of a run, or nil if there are none.

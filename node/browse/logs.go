@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ import (
 )
 
 // This file reads the stdout and stderr of a job, attempt by attempt. An attempt comes from the live log
-// that a run uploads (logrelay.go) or else, once it has ended, from the stored stderr and output.
+// that a run or a worker uploads (logrelay.go) or else, once it has ended, from the stored stderr and output.
 
 const (
 	logTopic = "log"
@@ -27,6 +28,8 @@ const (
 	// upload every uploadPoll.
 	uploadWait = 2 * time.Second
 	uploadPoll = 50 * time.Millisecond
+	// workerSequence is the attemptKey.Sequence of a worker's live log, which has one attempt per lease.
+	workerSequence = math.MaxInt64
 )
 
 // logCursor is how far a watcher has read. The zero value starts at the latest attempt.
@@ -142,28 +145,31 @@ func whyNotLive(v *jobs.View, attempts []liveAttempt) string {
 	case !lacksLiveLog(v, attempts):
 		return ""
 	case !v.Task.IsRun(v.Worker):
-		return fmt.Sprintf("The job is running on worker %s, whose logs appear when the attempt ends.", cmp.Or(v.Worker, "(unnamed)"))
+		return fmt.Sprintf("The job is running on worker %s. A handler process's log follows within seconds while you watch; other workers' logs appear when the attempt ends.", cmp.Or(v.Worker, "(unnamed)"))
 	case time.Since(v.Task.Since) >= uploadWait:
 		return "The job's run has sent no live log: it may be stopped, unreachable or an earlier release. The logs appear when the attempt ends."
 	}
 	return ""
 }
 
-// awaitLiveLog returns a job and its live attempts from a cursor on. If the job has just become watched,
-// awaitLiveLog waits for the first upload. The job is read first: a run uploads the last bytes before it
-// reports the outcome.
+// awaitLiveLog returns a job and its live attempts from a cursor on. If a run's job has just become watched,
+// awaitLiveLog waits for the first upload; a worker learns of the watch only at its next renewal. The job is
+// read first: the last bytes are uploaded before the outcome is reported.
 func (b *Browser) awaitLiveLog(ctx context.Context, id jobs.ID, c logCursor) (jobs.View, []liveAttempt, error) {
 	for {
 		v, err := b.Commit.Job(ctx, id)
 		if err == nil && v.Kind == "" {
 			err = jobs.Errorf(jobs.CodeNotCompleted, "job %s is a hash job and has no logs", id)
 		}
-		if err != nil || v.Task == nil || v.Task.Tags.Run == "" {
+		if err != nil || v.Task == nil {
 			return v, nil, err
 		}
-		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: !v.Ended(), After: c, reader: jobs.OwnerOf(ctx)}
+		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: v.Leased, After: c, reader: jobs.OwnerOf(ctx)}
+		if q.Run != "" { // a run's jobs are short, so the watch must precede the attempt
+			q.IsOpen = !v.Ended()
+		}
 		attempts, age, err := b.relay.read(q)
-		if err != nil {
+		if err != nil && q.Run != "" { // beyond the limit, a worker's log appears when the attempt ends
 			return v, nil, err
 		}
 		attempts = mergeAttempts(attempts, b.readPeerLog(ctx, q))
@@ -227,14 +233,26 @@ func (b *Browser) finishAttempt(ctx context.Context, v *jobs.View, c *logCursor,
 		return nil
 	}
 	c.TryAt, out.Error = tryAt, try.Error
-	if try.Lost || lease < c.Attempt.Lease || lease == c.Attempt.Lease && c.HasEnded {
+	if try.Lost || lease < c.Attempt.Lease {
 		return nil
+	}
+	if lease == c.Attempt.Lease && c.HasEnded {
+		return b.addWorkerOutput(ctx, v, c, out)
 	}
 	if lease > c.Attempt.Lease {
 		out.NewAttempt, c.Stdout, c.Stderr = c.Attempt.Lease > 0, 0, 0
 	}
 	c.Attempt, c.HasEnded = attemptKey{Lease: lease}, true
 	return b.readStoredLog(ctx, v, c, out)
+}
+
+// addWorkerOutput adds a completed job's output to a live log from a worker, which has only stderr.
+func (b *Browser) addWorkerOutput(ctx context.Context, v *jobs.View, c *logCursor, out *api.JobLogs) (err error) {
+	if v.Rank == jobs.Completed && c.Attempt.Sequence == workerSequence {
+		c.Attempt.Sequence = 0
+		out.Stdout, err = b.readOutputEnd(ctx, v, 0)
+	}
+	return err
 }
 
 // readStoredLog sets the chunks of out to the stored streams from the offsets of c on.
@@ -329,4 +347,23 @@ func (b *Browser) UploadLog(ctx context.Context, id jobs.ID, up api.LogUpload) (
 		lease = t.Attempt
 	}
 	return b.relay.store(id, jobs.OwnerOf(ctx), lease, &up), nil
+}
+
+// Watched returns the tickets whose job is watched. The caller checks the right to use them.
+func (b *Browser) Watched(tickets []string) (watched []string) {
+	if b.relay.isEmpty() {
+		return nil
+	}
+	for _, ticket := range tickets {
+		if id, err := b.Store.TicketJob(ticket); err == nil && b.relay.isWatched(id) {
+			watched = append(watched, ticket)
+		}
+	}
+	return watched
+}
+
+// UploadLeaseLog stores a part of the live log of a current lease, if the job is watched.
+func (b *Browser) UploadLeaseLog(l *jobs.TaskLease, part api.LeaseLog) api.LogReceipt {
+	up := api.LogUpload{Worker: l.Task.Worker, Sequence: workerSequence, Stderr: part.Stderr, Ended: part.Ended}
+	return b.relay.store(l.Job.ID, l.Job.Owner, l.Task.Attempt, &up)
 }

@@ -38,4 +38,6 @@ type Renewals struct {
 // Renewed is the response to POST /v1/renewals.
 type Renewed struct {
 	Refused []string `json:"refused"` // tickets; POST /v1/leases/{lease} gives the reason
+	// Watched has the renewed tickets whose job's log is being read. See LeaseLog.
+	Watched []string `json:"watched,omitempty"`
 }

@@ -49,7 +49,15 @@ type LogUpload struct {
 	Ended bool `json:"ended,omitempty"`
 }
 
-// LogReceipt is the response to a LogUpload.
+// LeaseLog is the body of POST /v1/leases/{lease}/log: a part of the stderr that the worker will report
+// for the attempt.
+type LeaseLog struct {
+	Stderr LogChunk `json:"stderr"`
+	// Ended is set if the chunk reaches the end of the attempt.
+	Ended bool `json:"ended,omitempty"`
+}
+
+// LogReceipt is the response to a LogUpload or a LeaseLog.
 type LogReceipt struct {
 	// Watched is false if the node has no use for the log.
 	Watched bool `json:"watched"`

@@ -1,4 +1,4 @@
-// The stdout and stderr of a job's latest attempt, live while a run executes the job.
+// The stdout and stderr of a job's latest attempt, live while a run or a handler process executes the job.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, uncolour } from "./format.js";
 import { call, ended } from "./store.js";

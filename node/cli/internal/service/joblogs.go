@@ -32,8 +32,9 @@ func logsCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 		Name: "logs", Usage: "print a job's stdout and stderr, also while it runs", ArgsUsage: "ID|NAME",
 		Description: "Prints the latest attempt's stdout to stdout and its stderr to stderr, at most the last\n" +
 			"1 MiB of each. Logs are live for the jobs that 'run' and 'parallel' execute on this\n" +
-			"machine or on hosts; a worker's logs appear when the attempt ends. After an attempt, the\n" +
-			"node keeps 64 KiB of stderr, shared with the stdout of a failed attempt.\n\n" +
+			"machine or on hosts, and with --follow for handler processes; other workers' logs appear\n" +
+			"when the attempt ends. After an attempt, the node keeps 64 KiB of stderr, shared with the\n" +
+			"stdout of a failed attempt.\n\n" +
 			"On a terminal, control characters are shown as escapes; a pipe gets the exact bytes.\n" +
 			"-o json prints the bytes in base64, with --follow as one document per line. The exit\n" +
 			"code does not depend on the job's outcome.",
