@@ -44,7 +44,7 @@ type Client struct {
 	// with a timeout for the response header.
 	HTTP *http.Client
 	// Token authenticates the client. It is never sent unencrypted, except to
-	// loopback.
+	// loopback. "@FILE" is read from that file for each request.
 	Token string
 	// RenewToken, if not nil, is called when the nodes reject the token. It returns
 	// the current token, for example by rereading a file.
@@ -85,7 +85,7 @@ type Client struct {
 	rawRefusedAt atomic.Pointer[time.Time] // when the nodes last lacked that route
 
 	pair     pairState              // node state shared by Lease and Report
-	renewed  atomic.Pointer[string] // the latest token from RenewToken
+	renewed  atomic.Pointer[string] // the latest token from RenewToken or from Token's file
 	renewing sync.Mutex             // held over RenewToken, so that an older token never replaces a newer one
 	enrolled enrolment
 }
@@ -110,6 +110,7 @@ var ErrUnreachable = workloop.ErrUnreachable
 
 func (c *Client) init() {
 	c.once.Do(func() {
+		c.baseErr = c.readTokenFile()
 		if len(c.URLs) == 0 {
 			c.baseErr = errors.New("no node URL given")
 		}
@@ -205,10 +206,29 @@ func (c *Client) roots() (*x509.CertPool, error) {
 
 // token returns the current token.
 func (c *Client) token() string {
+	_ = c.readTokenFile() // init has checked the file; while it is being replaced, the last token applies
 	if t := c.renewed.Load(); t != nil {
 		return *t
 	}
 	return c.Token
+}
+
+// readTokenFile updates the current token, if Token names a file.
+func (c *Client) readTokenFile() error {
+	path, ok := strings.CutPrefix(c.Token, "@")
+	if !ok {
+		return nil
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("read the token: %w", err)
+	}
+	token := strings.TrimSpace(string(text))
+	if token == "" {
+		return fmt.Errorf("read the token: %s is empty", path)
+	}
+	c.renewed.Store(&token)
+	return nil
 }
 
 // renew reports whether the current token differs from the refused token. A concurrent call

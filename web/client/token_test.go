@@ -5,7 +5,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,6 +28,32 @@ func startServer(t *testing.T, h http.HandlerFunc) string {
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
 	return s.URL
+}
+
+func TestToken_isReadFromItsFileForEachRequest(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "token")
+	sent := make(chan string, 1)
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		sent <- r.Header.Get("Authorization")
+		fmt.Fprint(w, "{}")
+	})
+	missing := &client.Client{URLs: []string{url}, Token: "@" + path}
+	if err := missing.Check(); err == nil || !strings.Contains(err.Error(), path) {
+		t.Errorf("a missing file gives %v", err)
+	}
+	c := &client.Client{URLs: []string{url}, Token: "@" + path}
+	defer c.Close()
+	for _, step := range []struct{ text, want string }{{"old\n", "old"}, {"", "old"}, {"new", "new"}} {
+		if err := os.WriteFile(path, []byte(step.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Status(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-sent; got != "Bearer "+step.want {
+			t.Errorf("with %q in the file, the client sent %q", step.text, got)
+		}
+	}
 }
 
 // Guarantee: credentials.
