@@ -58,6 +58,10 @@ type ServeOptions struct {
 // cancels their contexts and releases their jobs without using a retry. Serve returns when all
 // handlers have returned. The error is nil unless the nodes reject the token, the kind or the options,
 // or all slots are stuck.
+//
+// Under "workmanager worker --handlers", that worker holds the leases and handles SIGINT and SIGTERM. Of
+// the options only Concurrency applies, and a process may call Serve only once. Serve returns when the
+// worker stops, or when ctx is done and the running handlers have returned.
 func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle Handler) error {
 	return c.ServeKinds(ctx, map[string]Handler{kind: handle}, o)
 }
@@ -73,6 +77,13 @@ func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o 
 		return jobs.Errorf(jobs.CodeInvalid, "Concurrency (%d) and Lease (%s) must not be negative", o.Concurrency, o.Lease)
 	}
 	o.Concurrency = max(o.Concurrency, 1)
+	socket, err := takeHandlerSocket()
+	if err != nil {
+		return err
+	}
+	if socket != nil {
+		return serveWorker(ctx, socket, handlers, o.Concurrency)
+	}
 	o.Lease = cmp.Or(o.Lease, jobs.DefaultTaskLease)
 	o.Log = cmp.Or(o.Log, slog.Default())
 
@@ -102,7 +113,7 @@ func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o 
 	for range reportSenders {
 		helpers.Go(func() { p.sendReports(running) })
 	}
-	err := p.leaseJobs(running, leasing)
+	err = p.leaseJobs(running, leasing)
 	stopLeasing()
 	p.jobs.Wait()
 	close(p.reports)

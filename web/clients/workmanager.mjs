@@ -15,9 +15,11 @@
 
 import { Blob, Buffer } from "node:buffer";
 import { randomUUID, X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { once } from "node:events";
+import { fstatSync, readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
+import net from "node:net";
 import { hostname } from "node:os";
 import { performance } from "node:perf_hooks";
 import process from "node:process";
@@ -28,6 +30,7 @@ const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a lon
 const POLL = 5; // the long poll for a job's end or the feed
 const LEASE_POLL = 2; // a worker's long poll, which a stop has to wait for
 const MAX_RENEWAL_INTERVAL = 3; // bounds how late a handler learns that its job was cancelled
+const PROGRESS_INTERVAL = 0.1; // between a job's progress frames
 const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs are released
 const FINAL_REPORT_TIMEOUT = 15;
 const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
@@ -54,6 +57,10 @@ const MAX_CAUSES = 20; // errors in one stack trace
 const MAX_INLINE_OUTPUT = 64 << 10;
 const LARGE_BODY = 1 << 20;
 
+const HANDLER_FD = "WORKMANAGER_HANDLER_FD";
+const SOCKET_TAKEN = Symbol.for("workmanager.socketTaken"); // marks the process, for every copy of this module
+/** @type {Record<string, number>} */
+const UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
 const NDJSON = { "Content-Type": "application/x-ndjson" };
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
 const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
@@ -320,6 +327,9 @@ export class Client {
    *
    * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
    * have outlived their timeouts by 60 s.
+   *
+   * Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
+   * shutdownTimeout, lease and name have no effect, and a process may call work only once.
    * @overload
    * @param {string} kind
    * @param {Handler} handler
@@ -336,7 +346,10 @@ export class Client {
    */
   /** @param {any[]} args */
   async work(...args) {
-    await new Worker(this.#transport, workerConfig(args)).run();
+    const config = workerConfig(args);
+    const socket = takeHandlerSocket();
+    if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
+    else await new Worker(this.#transport, config).run();
   }
 }
 
@@ -502,15 +515,9 @@ export class FakeClient extends Client {
     job.state = "leased";
     job.attempts++;
     entry.controller = new AbortController();
-    const leased = {
-      id: job.id,
-      name: job.name,
-      attempt: job.attempts,
-      action: { kind: job.kind, args: query.arg },
-      needs: { timeout: parseTimeout(query.timeout) || undefined },
-      input: entry.input.toString("base64"),
-    };
-    const attempt = newAttempt(leased, entry.controller, () => {});
+    const timeout = parseTimeout(query.timeout) || undefined;
+    const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
+    const attempt = newAttempt(info, Buffer.from(entry.input), entry.controller, () => {});
     const result = await callHandler(handler, attempt);
     if (attempt.signal.aborted) return;
     if ("body" in result) {
@@ -1405,10 +1412,13 @@ class Worker {
     const handler = this.#config.handlers.get(kind);
     if (!handler) throw new WorkmanagerError(`job ${leased.id} has the kind ${kind}, which was not requested`);
     const controller = new AbortController();
+    const { id, name, attempt, action, needs } = leased;
+    const info = { id, kind: action.kind, name, attempt, args: action.args, timeout: needs.timeout };
+    const input = Buffer.from(leased.input ?? "", "base64");
     /** @type {Lease} */
     const lease = {
       ticket: leased.lease,
-      job: newAttempt(leased, controller, (fraction) => (lease.progress = fraction)),
+      job: newAttempt(info, input, controller, (fraction) => (lease.progress = fraction)),
       inputBytes: leased.input_bytes,
       handler,
       leasedAt: now(),
@@ -1686,21 +1696,184 @@ class Worker {
   }
 }
 
+/** Returns the socket to the worker that started this process, if any. Node.js has set close-on-exec at its start. */
+function takeHandlerSocket() {
+  if (SOCKET_TAKEN in process) {
+    throw new WorkmanagerError("a handler process calls work only once; for several kinds, use work({ mail: send, ... })");
+  }
+  const descriptor = process.env[HANDLER_FD];
+  if (!descriptor) return undefined;
+  delete process.env[HANDLER_FD];
+  Object.defineProperty(process, SOCKET_TAKEN, { value: true });
+  try {
+    if (fstatSync(Number(descriptor)).isSocket()) return new net.Socket({ fd: Number(descriptor), allowHalfOpen: true });
+  } catch {
+    // The descriptor is closed.
+  }
+  throw new WorkmanagerError(`${HANDLER_FD}=${descriptor} is not an open socket; a wrapper such as "npm start" may have closed it`);
+}
+
+/** Splits a stream into frames: a line of JSON, and then as many bytes as its member "bytes" says. */
+class FrameReader {
+  /** @type {Buffer[]} */
+  #chunks = [];
+  #size = 0;
+  /** @type {any} The frame whose body is incomplete. */
+  #frame;
+
+  /**
+   * Yields the frames that a chunk completes.
+   * @param {Buffer} chunk
+   * @returns {Generator<{frame: any, body: Buffer}>}
+   */
+  *push(chunk) {
+    for (;;) {
+      const end = this.#frame ? (this.#frame.bytes ?? 0) - this.#size : chunk.indexOf("\n") + 1 || Infinity;
+      this.#chunks.push(chunk.subarray(0, end));
+      if (end > chunk.length) {
+        this.#size += chunk.length;
+        return;
+      }
+      chunk = chunk.subarray(end);
+      const bytes = Buffer.concat(this.#chunks.splice(0));
+      const frame = this.#frame;
+      this.#size = 0;
+      this.#frame = frame ? undefined : JSON.parse(String(bytes));
+      if (frame) yield { frame, body: bytes };
+    }
+  }
+}
+
+/** @typedef {{controller: AbortController, progress?: number, progressDue: number}} HandlerCall */
+
+/** @typedef {{type: string, body?: Buffer, [member: string]: unknown}} Frame */
+
+/** The state of Client.work under "workmanager worker --handlers". /docs/workers describes the protocol. */
+class HandlerProcess {
+  #socket;
+  #config;
+  #warn;
+  /** @type {Map<number, HandlerCall>} By seq, until the outcome is sent. */
+  #calls = new Map();
+
+  /**
+   * @param {net.Socket} socket
+   * @param {ReturnType<typeof workerConfig>} config
+   * @param {(message: string) => void} warn
+   */
+  constructor(socket, config, warn) {
+    this.#socket = socket;
+    this.#config = config;
+    this.#warn = warn;
+  }
+
+  async run() {
+    const { handlers, concurrency, signals } = this.#config;
+    const ignoreSignal = () => {}; // the worker gets it too
+    if (signals) process.on("SIGINT", ignoreSignal).on("SIGTERM", ignoreSignal);
+    const ticker = setInterval(() => {
+      for (const [seq, call] of this.#calls) this.#sendProgress(seq, call);
+      this.#closeIfDone();
+    }, PROGRESS_INTERVAL * 1000);
+    const frames = new FrameReader();
+    this.#socket.on("data", (chunk) => {
+      for (const { frame, body } of frames.push(chunk)) {
+        if (frame.type === "job") this.#execute(frame, body).catch((error) => this.#socket.destroy(error));
+        if (frame.type === "cancel") this.#calls.get(frame.seq)?.controller.abort(new Error(frame.reason));
+      }
+    });
+    this.#socket.on("end", () => this.#closeIfDone());
+    try {
+      const hello = { type: "hello", protocol: 1, kinds: [...handlers.keys()], concurrency };
+      await Promise.all([once(this.#socket, "close"), flushOutput().then(() => this.#send(hello))]);
+    } finally {
+      clearInterval(ticker);
+      process.off("SIGINT", ignoreSignal).off("SIGTERM", ignoreSignal);
+    }
+  }
+
+  #isStopping() {
+    return this.#socket.readableEnded || this.#config.signal?.aborted;
+  }
+
+  #closeIfDone() {
+    if (this.#isStopping() && this.#calls.size === 0 && this.#socket.writableLength === 0) this.#socket.destroy();
+  }
+
+  /**
+   * @param {any} frame
+   * @param {Buffer} input
+   */
+  async #execute(frame, input) {
+    const { seq } = frame;
+    const handler = this.#config.handlers.get(frame.kind);
+    if (!handler || this.#isStopping()) {
+      this.#send({ type: "snooze", seq, delay: 1 });
+      this.#closeIfDone();
+      return;
+    }
+    /** @type {HandlerCall} */
+    const call = { controller: new AbortController(), progressDue: 0 };
+    this.#calls.set(seq, call);
+    const job = newAttempt(frame, input, call.controller, (fraction) => {
+      call.progress = fraction;
+      if (now() >= call.progressDue) this.#sendProgress(seq, call); // the handler may be blocking the ticker
+    });
+    const result = await callHandler(handler, job);
+    /** @type {Frame} */
+    let outcome;
+    if ("body" in result) outcome = { type: "done", media_type: result.type, body: result.body };
+    else if (job.signal.aborted) outcome = { type: "snooze" }; // the worker discards it
+    else outcome = failureFrame(job, result.error, this.#warn);
+    await flushOutput();
+    this.#calls.delete(seq);
+    this.#send({ seq, ...outcome });
+    this.#closeIfDone();
+  }
+
+  /**
+   * @param {number} seq
+   * @param {HandlerCall} call
+   */
+  #sendProgress(seq, call) {
+    if (call.progress === undefined || !this.#calls.has(seq)) return;
+    this.#send({ type: "progress", seq, done: call.progress });
+    call.progress = undefined;
+    call.progressDue = now() + PROGRESS_INTERVAL;
+  }
+
+  /** @param {Frame} frame */
+  #send({ body, ...members }) {
+    this.#socket.cork();
+    this.#socket.write(`${JSON.stringify({ ...members, bytes: body?.length })}\n`);
+    if (body?.length) this.#socket.write(body);
+    this.#socket.uncork();
+  }
+}
+
+/** Waits until what has been printed is written, so that the worker can tell which job's log it belongs to. */
+async function flushOutput() {
+  for (const stream of [process.stdout, process.stderr]) {
+    if (stream.writableLength > 0) await new Promise((resolve) => stream.write("", resolve));
+  }
+}
+
 /**
- * @param {any} leased A job of a LeaseBatch.
+ * @param {{id: string, kind: string, name?: string, attempt: number, args?: any[], timeout?: number}} info
+ * @param {Buffer} input
  * @param {AbortController} controller
  * @param {(fraction: number) => void} onProgress
  */
-function newAttempt(leased, controller, onProgress) {
+function newAttempt(info, input, controller, onProgress) {
   /** @type {Attempt} */
   const job = {
-    id: leased.id,
-    kind: leased.action.kind,
-    name: leased.name ?? "",
-    attempt: leased.attempt,
-    args: (leased.action.args ?? []).map(decodeArg),
-    timeout: leased.needs.timeout,
-    input: Buffer.from(leased.input ?? "", "base64"),
+    id: info.id,
+    kind: info.kind,
+    name: info.name ?? "",
+    attempt: info.attempt,
+    args: (info.args ?? []).map(decodeArg),
+    timeout: info.timeout,
+    input,
     text: () => String(job.input),
     json: () => JSON.parse(job.text()),
     get signal() {
@@ -1746,15 +1919,43 @@ async function callHandler(handler, job) {
  */
 function failureOutcome(job, error, warn) {
   if (error instanceof Snooze) return { back: true, retry_after: String(duration(error.delay)) };
+  const { message, final, after, trace, stderr } = classify(error);
+  warn(`job ${job.id}: attempt ${job.attempt} failed: ${trace ?? message}`);
+  return { error: message, final, retry_after: after?.toString(), stderr: stderr.toString("base64") };
+}
+
+/**
+ * Returns the frame for an exception of a handler.
+ * @param {Attempt} job
+ * @param {unknown} error
+ * @param {(message: string) => void} warn
+ * @returns {Frame}
+ */
+function failureFrame(job, error, warn) {
+  try {
+    if (error instanceof Snooze) return { type: "snooze", delay: parseDelay(error.delay) };
+    const { message, final, after, stderr } = classify(error);
+    warn(`job ${job.id}: attempt ${job.attempt} failed: ${message}`); // the job's log would have the trace twice
+    return { type: "fail", error: message, final, retry_after: after ? parseDelay(after) : undefined, body: stderr };
+  } catch (rejection) {
+    return { type: "fail", error: `the result was rejected: ${property(rejection, "message")}` };
+  }
+}
+
+/**
+ * Returns what is reported of an exception other than Snooze. trace is set if the exception is unexpected.
+ * @param {unknown} error
+ */
+function classify(error) {
   const isDeliberate = error instanceof Retry || error instanceof Permanent;
   const trace = stackTrace(error);
   const message = (isDeliberate && String(error.message)) || describe(error);
-  warn(`job ${job.id}: attempt ${job.attempt} failed: ${isDeliberate ? message : trace}`);
   return {
-    error: message.slice(0, 1000),
+    message: message.slice(0, 1000),
     final: error instanceof Permanent,
-    retry_after: error instanceof Retry ? duration(error.after)?.toString() : undefined,
-    stderr: Buffer.from(trace).subarray(-MAX_INLINE_OUTPUT).toString("base64"),
+    after: error instanceof Retry ? duration(error.after) : undefined,
+    trace: isDeliberate ? undefined : trace,
+    stderr: Buffer.from(trace).subarray(-MAX_INLINE_OUTPUT),
   };
 }
 
@@ -1886,10 +2087,23 @@ function duration(value) {
  */
 function parseTimeout(text) {
   if (text === undefined) return undefined;
-  /** @type {Record<string, number>} */
-  const units = { ms: 0.001, s: 1, m: 60, h: 3600 };
   const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
-  return match ? Number(match[1]) * units[match[2]] : NaN;
+  return match ? Number(match[1]) * UNITS[match[2]] : NaN;
+}
+
+/**
+ * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
+ * @param {Duration} delay
+ */
+function parseDelay(delay) {
+  const text = String(duration(delay)).trim().replace(/^[\d.]+$/, "$&s");
+  const term = new RegExp(`(\\d+\\.?\\d*|\\.\\d+)(${Object.keys(UNITS).join("|")})`, "g");
+  if (!text || text.length > 100 || text.replace(term, "") !== "") {
+    throw new RangeError(`invalid delay ${inspect(text.slice(0, 100))}; example: 10m`);
+  }
+  let seconds = 0;
+  for (const [, count, unit] of text.matchAll(term)) seconds += Number(count) * UNITS[unit];
+  return seconds;
 }
 
 /** @param {string} kind */

@@ -38,6 +38,7 @@ import uuid
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent import futures
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
@@ -74,6 +75,7 @@ _RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long po
 _POLL = 5.0  # the long poll for a job's end or the feed
 _LEASE_POLL = 2.0  # a worker's long poll, which a stop has to wait for
 _MAX_RENEWAL_INTERVAL = 3.0  # bounds how late a handler learns that its job was cancelled
+_TICK = 0.05  # how often a worker checks for a stop
 _UNWIND_TIMEOUT = 1.0  # for cancelled handlers to return, before their jobs are released
 _FINAL_REPORT_TIMEOUT = 15.0
 _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
@@ -99,6 +101,8 @@ _MAX_GATHERED_OPTIONS = 2 << 10
 _MAX_INLINE_OUTPUT = 64 << 10
 _LARGE_BODY = 1 << 20
 
+_HANDLER_FD = "WORKMANAGER_HANDLER_FD"
+_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 _NDJSON = {"Content-Type": "application/x-ndjson"}
 _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
@@ -388,6 +392,9 @@ class Client:
 
         The worker outlasts any outage. It raises Error if the nodes reject it, or if the handlers in
         all its slots have outlived their timeouts by 60 s.
+
+        Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
+        shutdown_timeout, lease and name have no effect, and a process may call work only once.
         """
         config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
         self._work_with(config)
@@ -426,14 +433,14 @@ class Client:
         return self._request("GET", _job_path(job) + "/output")
 
     def _work_with(self, config: _WorkerConfig) -> None:
-        worker = _Worker(self, config, _ThreadRunner)
+        worker = self._new_worker(config, _ThreadRunner)
         with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
             worker.run()
 
     async def _work_async_with(self, config: _WorkerConfig) -> None:
         import asyncio
 
-        worker = _Worker(self, config, partial(_LoopRunner, asyncio.get_running_loop(), contextvars.copy_context()))
+        worker = self._new_worker(config, partial(_LoopRunner, asyncio.get_running_loop(), contextvars.copy_context()))
         with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
             finished = asyncio.wrap_future(_call_in_thread(worker.run))
             try:
@@ -445,6 +452,11 @@ class Client:
                 except Error as error:
                     log.warning("%s", error)
                 raise
+
+    def _new_worker(self, config: _WorkerConfig, new_runner: _NewRunner) -> _Worker | _HandlerProcess:
+        if connection := _HandlerProcess.take_socket():
+            return _HandlerProcess(connection, config, new_runner)
+        return _Worker(self, config, new_runner)
 
     def _json(
         self,
@@ -1048,7 +1060,7 @@ class _Signals:
 
     def __init__(self) -> None:
         self._numbers = (signal.SIGINT, signal.SIGTERM)
-        self._workers: list[_Worker] = []
+        self._workers: list[_Worker | _HandlerProcess] = []
         self._previous: dict[int, Any] = {}  # the application's handlers
         self._masks: dict[int, set[int]] = {}  # of the threads that are forking
         self._exit_timer: threading.Timer | None = None
@@ -1056,7 +1068,7 @@ class _Signals:
             os.register_at_fork(before=self._block, after_in_parent=self._unblock, after_in_child=self._reset_child)
 
     @contextlib.contextmanager
-    def deliver_to(self, worker: _Worker) -> Iterator[None]:
+    def deliver_to(self, worker: _Worker | _HandlerProcess) -> Iterator[None]:
         if threading.current_thread() is not threading.main_thread():
             yield
             return
@@ -1243,6 +1255,7 @@ class _LoopRunner:
         """Leave the loop to the application."""
 
 
+_NewRunner = Callable[[], Union[_ThreadRunner, _LoopRunner]]
 _Result = TypeVar("_Result")
 
 
@@ -1338,9 +1351,7 @@ class _Report:
 class _Worker:
     """The state of Client.work: a thread per slot, and one each to lease, renew, report and send progress."""
 
-    def __init__(
-        self, client: Client, config: _WorkerConfig, new_runner: Callable[[], _ThreadRunner | _LoopRunner]
-    ) -> None:
+    def __init__(self, client: Client, config: _WorkerConfig, new_runner: _NewRunner) -> None:
         self.signals = 0  # how many have arrived
         self.is_aborted = False  # stop without waiting for the handlers
         self._client = client
@@ -1404,7 +1415,7 @@ class _Worker:
         """Enforce the jobs' timeouts until is_done() or for timeout seconds."""
         deadline = time.monotonic() + timeout
         while not is_done() and time.monotonic() < deadline:
-            time.sleep(0.05)
+            time.sleep(_TICK)
             with self._lock:
                 overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
             for lease in overdue:
@@ -1716,19 +1727,184 @@ class _Worker:
         return True
 
 
+class _HandlerProcess:
+    """The state of Client.work under "workmanager worker --handlers": a thread per slot, and one to read frames.
+
+    /docs/workers describes the protocol.
+    """
+
+    _is_socket_taken = False
+
+    @classmethod
+    def take_socket(cls) -> socket.socket | None:
+        """Return the socket to the worker that started this process, if any. Children do not inherit it."""
+        if cls._is_socket_taken:
+            raise Error('a handler process calls work only once; for several kinds, use work({"mail": send, ...})')
+        descriptor = os.environ.pop(_HANDLER_FD, "")
+        if not descriptor:
+            return None
+        cls._is_socket_taken = True
+        try:
+            connection = socket.socket(fileno=int(descriptor))
+        except (OSError, ValueError) as error:
+            raise Error(f"{_HANDLER_FD}={descriptor} is not an open socket; a wrapper may have closed it") from error
+        connection.set_inheritable(False)
+        connection.setblocking(True)  # despite socket.setdefaulttimeout
+
+        def close_in_child() -> None:
+            if connection.fileno() >= 0:
+                os.close(connection.detach())  # close would wait for the parent's reader
+
+        os.register_at_fork(after_in_child=close_in_child)
+        return connection
+
+    def __init__(self, connection: socket.socket, config: _WorkerConfig, new_runner: _NewRunner) -> None:
+        self.signals = 0  # they stop nothing, since the worker gets them too
+        self.is_aborted = False  # stop without waiting for the handlers
+        self._socket = connection
+        self._config = config
+        self._new_runner = new_runner
+        self._ready: SimpleQueue[tuple[int, _Call] | None] = SimpleQueue()
+        self._slots: list[Future[None]] = []  # started on demand
+        self._calls: dict[int, _Call] = {}  # by seq, until the outcome is sent
+        self._sending = threading.Lock()  # keeps frames whole, and a job's progress before its outcome
+
+    def run(self) -> None:
+        with self._socket:
+            _flush_output()
+            config = self._config
+            self._send(type="hello", protocol=1, kinds=list(config.handlers), concurrency=config.concurrency)
+            reader = _call_in_thread(self._read_frames)
+            try:
+                self._supervise(reader)
+            finally:
+                self._abort(reader)
+        for thread in reader, *self._slots:
+            if thread.done():
+                thread.result()
+
+    def _supervise(self, reader: Future[None]) -> None:
+        """Send progress until the frames have ended and all jobs have their outcomes."""
+        while not self.is_aborted and (self._calls or not reader.done()):
+            time.sleep(_TICK)
+            if any(slot.done() and slot.exception() for slot in self._slots):
+                return
+            if self._config.stop is not None and self._config.stop.is_set():
+                self._refuse_jobs()
+            with self._sending:
+                for seq, call in self._calls.copy().items():
+                    if call.job._unsent_progress:
+                        self._send(type="progress", seq=seq, done=call.job._unsent_progress.pop())
+
+    def _refuse_jobs(self) -> None:
+        """End the frames after those that have arrived."""
+        with contextlib.suppress(OSError):  # on macOS, if they have ended already
+            self._socket.shutdown(socket.SHUT_RD)
+
+    def _abort(self, reader: Future[None]) -> None:
+        """Cancel the remaining handlers, and release their jobs."""
+        self._refuse_jobs()
+        futures.wait([reader])
+        with self._sending:
+            unfinished, self._calls = self._calls, {}
+        for call in unfinished.values():
+            call.cancel()
+        futures.wait(self._slots, _UNWIND_TIMEOUT)
+        with contextlib.suppress(OSError):  # the worker is gone
+            for seq in unfinished:
+                self._send(type="snooze", seq=seq, delay=0)
+
+    def _read_frames(self) -> None:
+        try:
+            with self._socket.makefile("rb") as frames:
+                while (line := frames.readline()).endswith(b"\n"):
+                    frame = json.loads(line.decode())
+                    size = frame.get("bytes", 0)
+                    body = frames.read(size)
+                    if len(body) < size:
+                        return
+                    if frame["type"] == "job":
+                        self._accept(frame, body)
+                    elif frame["type"] == "cancel" and (call := self._calls.get(frame["seq"])):
+                        call.cancel()
+        finally:
+            for _ in self._slots:
+                self._ready.put(None)
+
+    def _accept(self, frame: dict[str, Any], body: bytes) -> None:
+        args = [_decode_arg(arg) for arg in frame["args"] or ()]
+        job = Attempt(
+            frame["id"], frame["name"], frame["attempt"], args, frame.get("timeout"), body, kind=frame["kind"]
+        )
+        call = _Call(self._config.handlers[job.kind], job)
+        self._calls[frame["seq"]] = call
+        if len(self._slots) < len(self._calls):
+            self._slots.append(_call_in_thread(self._slot_loop))
+        self._ready.put((frame["seq"], call))
+
+    def _slot_loop(self) -> None:
+        with contextlib.closing(self._new_runner()) as runner:
+            while ready := self._ready.get():
+                seq, call = ready
+                self._finish(seq, call.job, runner.run(call))
+
+    def _finish(self, seq: int, job: Attempt, outcome: _Outcome) -> None:
+        frame: dict[str, Any]
+        if job.cancelled.is_set():  # the worker discards the outcome
+            frame = {"type": "snooze", "delay": 0}
+        elif isinstance(outcome, _Content):
+            frame = {"type": "done", "media_type": outcome.media_type, "body": outcome.body}
+        elif self.is_aborted and not isinstance(outcome, Exception):  # asyncio.run cancels all tasks when it ends
+            frame = {"type": "snooze", "delay": 0}
+        else:
+            frame = _failure_frame(job, outcome)
+        _flush_output()
+        with self._sending:
+            if self._calls.pop(seq, None):
+                self._send(seq=seq, **frame)
+
+    def _send(self, body: bytes = b"", **frame: object) -> None:
+        frame["bytes"] = len(body)
+        line = _to_json(frame).encode() + b"\n"
+        for part in [line + body] if len(body) < _LARGE_BODY else [line, body]:
+            self._socket.sendall(part)
+
+
+def _flush_output() -> None:
+    """Write what has been printed, so that the worker can tell which job's log it belongs to."""
+    for stream in sys.stdout, sys.stderr:
+        with contextlib.suppress(Exception):  # the application may have closed or replaced it
+            stream.flush()
+
+
+def _failure_frame(job: Attempt, error: BaseException) -> dict[str, Any]:
+    """Return the frame for an exception of a handler."""
+    try:
+        if isinstance(error, Snooze):
+            return {"type": "snooze", "delay": _parse_delay(error.delay)}
+        has_delay = isinstance(error, Retry) and error.after is not None
+        retry_after = _parse_delay(cast(Retry, error).after) if has_delay else None
+    except ValueError as invalid:
+        return {"type": "fail", "error": f"the result was rejected: {invalid}"}
+    failure, trace = _classify(job, error, exc_info=None)  # the job's log would have the traceback twice
+    return {"type": "fail", **failure, "retry_after": retry_after, "body": trace}
+
+
 def _failure_report(job: Attempt, error: BaseException) -> dict[str, Any]:
     """Return the report for an exception of a handler."""
     if isinstance(error, Snooze):
         return {"back": True, "retry_after": _duration(error.delay)}
+    failure, trace = _classify(job, error, exc_info=None if isinstance(error, (Retry, Permanent)) else error)
+    retry_after = _duration(error.after) if isinstance(error, Retry) else None
+    return {**failure, "retry_after": retry_after, "stderr": _base64(trace)}
+
+
+def _classify(job: Attempt, error: BaseException, exc_info: BaseException | None) -> tuple[dict[str, Any], bytes]:
+    """Log a failed attempt. Return the members that its report and its frame share, and the end of its traceback."""
     message = _describe(error)
-    exc_info = None if isinstance(error, (Retry, Permanent)) else error
     log.warning("job %s: attempt %d failed: %s", job.id, job.attempt, message, exc_info=exc_info)
-    return {
-        "error": message[:1000],
-        "final": isinstance(error, Permanent),
-        "retry_after": _duration(error.after) if isinstance(error, Retry) else None,
-        "stderr": _base64(_format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]),
-    }
+    trace = _format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]
+    return {"error": message[:1000], "final": isinstance(error, Permanent)}, trace
 
 
 def _describe(error: BaseException) -> str:
@@ -1842,7 +2018,19 @@ def _duration(value: Duration | None) -> str | None:
 def _seconds(duration: str) -> float | None:
     """Return the seconds of a duration such as "1.5s" or "10m", or None if it has another form."""
     match = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h)", duration)
-    return float(match[1]) * {"ms": 0.001, "s": 1, "m": 60, "h": 3600}[match[2]] if match else None
+    return float(match[1]) * _UNITS[match[2]] if match else None
+
+
+def _parse_delay(delay: Duration) -> float:
+    """Return the seconds of a delay in any form that a node accepts, such as "1d12h", or raise ValueError."""
+    text = str(_duration(delay)).strip()
+    number = r"[0-9]+\.?[0-9]*|\.[0-9]+"
+    term = f"({number})({'|'.join(_UNITS)})"
+    if re.fullmatch(number, text):
+        text += "s"
+    if len(text) > 100 or not re.fullmatch(f"(?:{term})+", text):
+        raise ValueError(f"invalid delay {text[:100]!r}; example: 10m")
+    return sum(float(count) * _UNITS[unit] for count, unit in re.findall(term, text))
 
 
 def _new_key() -> str:

@@ -1,0 +1,203 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"os"
+	"os/signal"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/handlerwire"
+)
+
+// progressInterval is the time between a job's progress frames.
+const progressInterval = 100 * time.Millisecond
+
+// isSocketTaken is set by the first call of Serve in a handler process.
+var isSocketTaken atomic.Bool
+
+// takeHandlerSocket returns the socket to the worker that started this process, or nil. Child processes
+// inherit neither the socket nor its variable.
+func takeHandlerSocket() (*net.UnixConn, error) {
+	descriptor := os.Getenv(handlerwire.Variable)
+	if descriptor == "" && !isSocketTaken.Load() {
+		return nil, nil
+	}
+	if isSocketTaken.Swap(true) {
+		return nil, jobs.Errorf(jobs.CodeInvalid, "a handler process calls Serve only once; for several kinds, use ServeKinds")
+	}
+	if err := os.Unsetenv(handlerwire.Variable); err != nil {
+		return nil, err
+	}
+	if fd, err := strconv.Atoi(descriptor); err == nil && isSocket(fd) {
+		file := os.NewFile(uintptr(fd), handlerwire.Variable)
+		defer file.Close()
+		conn, _ := net.FileConn(file) // a copy with close-on-exec
+		if socket, ok := conn.(*net.UnixConn); ok {
+			return socket, nil
+		}
+	}
+	return nil, fmt.Errorf("%s=%s is not an open socket; a wrapper may have closed it", handlerwire.Variable, descriptor)
+}
+
+// isSocket examines a descriptor without owning it: the number of a closed socket may belong to another file.
+func isSocket(fd int) bool {
+	info, err := os.Stat("/dev/fd/" + strconv.Itoa(fd))
+	return err == nil && info.Mode().Type() == os.ModeSocket
+}
+
+// handlerProcess is the state of Serve under "workmanager worker --handlers".
+type handlerProcess struct {
+	socket   *net.UnixConn
+	handlers map[string]Handler
+	jobs     sync.WaitGroup
+	cancels  sync.Map // of context.CancelCauseFunc, by the Seq of a running job
+
+	mu  sync.Mutex // guards the rest
+	out *handlerwire.Writer
+	err error // of the first write that failed
+}
+
+// serveWorker runs the jobs that arrive on socket, until the worker closes it or ctx is done.
+func serveWorker(ctx context.Context, socket *net.UnixConn, handlers map[string]Handler, concurrency int) error {
+	defer socket.Close()
+	ignored := make(chan os.Signal, 1) // the worker gets these signals too
+	signal.Notify(ignored, os.Interrupt, syscall.SIGTERM)
+	defer signal.Stop(ignored)
+
+	p := &handlerProcess{socket: socket, handlers: maps.Clone(handlers), out: handlerwire.NewWriter(socket)}
+	kinds := slices.Sorted(maps.Keys(handlers))
+	p.send(handlerwire.Frame{Type: handlerwire.Hello, Protocol: handlerwire.Protocol, Kinds: kinds, Concurrency: concurrency}, nil)
+	defer context.AfterFunc(ctx, func() {
+		_ = socket.CloseRead() // ends the frames after those that have arrived; it fails if they have ended
+	})()
+	err := p.readFrames(context.WithoutCancel(ctx))
+	p.jobs.Wait()
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = p.err
+	}
+	if err != nil {
+		return fmt.Errorf("serve the worker: %w", err)
+	}
+	return nil
+}
+
+func (p *handlerProcess) readFrames(ctx context.Context) error {
+	for in := handlerwire.NewReader(p.socket); ; {
+		f, err := in.Next()
+		if err != nil {
+			return err
+		}
+		switch f.Type {
+		case handlerwire.Job:
+			if err := p.accept(ctx, f, in); err != nil {
+				return err
+			}
+		case handlerwire.Cancel:
+			if cancel, ok := p.cancels.Load(f.Seq); ok {
+				cancel.(context.CancelCauseFunc)(errors.New(f.Reason))
+			}
+		}
+	}
+}
+
+// accept reads a job's input, and starts its handler.
+func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body io.Reader) error {
+	job := Leased{Name: f.Name, Kind: f.Kind, Attempt: f.Attempt, lease: &lease{}}
+	job.Needs.Timeout = time.Duration(f.Timeout * float64(time.Second))
+	for _, arg := range f.Args {
+		job.Args = append(job.Args, string(arg))
+	}
+	var err error
+	if job.ID, err = jobs.ParseID(f.ID); err != nil {
+		return err
+	}
+	input := &spool{}
+	if _, err := io.Copy(input, io.LimitReader(body, f.Bytes)); err != nil {
+		input.Close()
+		if errors.Is(err, ErrTempDir) {
+			p.sendFailure(f.Seq, err)
+			return nil
+		}
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	p.cancels.Store(f.Seq, cancel)
+	p.jobs.Go(func() {
+		defer p.cancels.Delete(f.Seq)
+		defer cancel(nil)
+		defer input.Close()
+		p.sendOutcome(f.Seq, p.call(ctx, f.Seq, input, job))
+	})
+	return nil
+}
+
+// call waits for the handler, and sends its progress meanwhile.
+func (p *handlerProcess) call(ctx context.Context, seq int64, input *spool, job Leased) handlerResult {
+	done := make(chan handlerResult, 1)
+	go callHandler(ctx, p.handlers[job.Kind], input, job, done)
+	for {
+		select {
+		case r := <-done:
+			return r
+		case <-time.After(progressInterval):
+			if fraction := job.lease.progress.Swap(nil); fraction != nil {
+				p.send(handlerwire.Frame{Type: handlerwire.Progress, Seq: seq, Done: *fraction}, nil)
+			}
+		}
+	}
+}
+
+func (p *handlerProcess) sendOutcome(seq int64, r handlerResult) {
+	if r.err != nil {
+		p.sendFailure(seq, r.err)
+		return
+	}
+	defer r.output.Close()
+	if len(r.output.stderr) > 0 {
+		_, _ = os.Stderr.Write(r.output.stderr) // the job's log; there is nowhere to report a failure
+	}
+	output, size, _ := r.output.open() // never fails
+	p.send(handlerwire.Frame{Type: handlerwire.Done, Seq: seq, Bytes: size}, output)
+}
+
+func (p *handlerProcess) sendFailure(seq int64, err error) {
+	if errors.Is(err, ErrTempDir) || errors.Is(err, ErrFileUnavailable) { // the job is not at fault
+		fmt.Fprintln(os.Stderr, err)
+		err = Snooze(time.Second)
+	}
+	delayed, hasDelay := errors.AsType[*delayError](err)
+	if IsSnooze(err) {
+		p.send(handlerwire.Frame{Type: handlerwire.Snooze, Seq: seq, Delay: delayed.delay.Seconds()}, nil)
+		return
+	}
+	stderr := stderrOf(err)
+	f := handlerwire.Frame{Type: handlerwire.Fail, Seq: seq, Error: truncateReason(err), Final: errors.Is(err, ErrFinal), Bytes: int64(len(stderr))}
+	if hasDelay && !f.Final {
+		f.RetryAfter = new(delayed.delay.Seconds())
+	}
+	p.send(f, bytes.NewReader(stderr))
+}
+
+// send writes a frame. A failure ends readFrames.
+func (p *handlerProcess) send(f handlerwire.Frame, body io.Reader) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.err != nil {
+		return
+	}
+	if p.err = p.out.Write(f, body); p.err != nil {
+		_ = p.socket.CloseRead() // p.err has the cause
+	}
+}
