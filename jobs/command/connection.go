@@ -65,12 +65,8 @@ type call struct {
 	streams    *streams
 }
 
-// connect starts a supervisor process.
-func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
-	self, err := executable()
-	if err != nil {
-		return nil, err
-	}
+// SocketPair returns a Unix stream socket, and its other end for a child process. Both are closed on exec.
+func SocketPair() (*net.UnixConn, *os.File, error) {
 	syscall.ForkLock.RLock()
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -79,15 +75,29 @@ func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
 	}
 	syscall.ForkLock.RUnlock()
 	if err != nil {
-		return nil, os.NewSyscallError("socketpair", err)
+		return nil, nil, os.NewSyscallError("socketpair", err)
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "supervisor"), os.NewFile(uintptr(pair[1]), "runner")
-	defer theirs.Close()
+	ours, theirs := os.NewFile(uintptr(pair[0]), "parent"), os.NewFile(uintptr(pair[1]), "child")
 	defer ours.Close() // FileConn has a copy
 	socket, err := net.FileConn(ours)
 	if err != nil {
+		_ = theirs.Close() // never used
+		return nil, nil, err
+	}
+	return socket.(*net.UnixConn), theirs, nil
+}
+
+// connect starts a supervisor process.
+func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
+	self, err := executable()
+	if err != nil {
 		return nil, err
 	}
+	socket, theirs, err := SocketPair()
+	if err != nil {
+		return nil, err
+	}
+	defer theirs.Close()
 	process := exec.Command(self, Argument)
 	process.Args[0] = "workmanager"
 	process.Stderr = os.Stderr
@@ -106,7 +116,7 @@ func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
 		_ = socket.Close() // nothing was sent
 		return nil, err
 	}
-	c := &connection{process: process, socket: socket.(*net.UnixConn), starting: make(chan struct{}, maxStarting), done: make(chan struct{}), calls: map[uint64]*call{}}
+	c := &connection{process: process, socket: socket, starting: make(chan struct{}, maxStarting), done: make(chan struct{}), calls: map[uint64]*call{}}
 	c.orders = gob.NewEncoder(&c.encoded)
 	c.writeMsg = c.socket.WriteMsgUnix
 	go c.receive()

@@ -36,6 +36,21 @@ func (t processTree) measureDescendants(pid int) (sum Usage) {
 	return sum
 }
 
+// LargestRSS returns the resident bytes of the largest process under r, or 0 if unknown, as outside Linux. A
+// process is included within a second of its start, so that frequent calls are cheap.
+func (r *Runner) LargestRSS() (largest int64) {
+	r.mu.Lock()
+	conn := r.conn
+	r.mu.Unlock()
+	if conn == nil {
+		return 0
+	}
+	for _, p := range conn.trees.scanSince(time.Now().Add(-time.Second)).descendants(conn.process.Process.Pid) {
+		largest = max(largest, residentBytes(p.pid))
+	}
+	return largest
+}
+
 // treeScanner reads the process table once for concurrent callers, such as jobs that time out together.
 type treeScanner struct {
 	mu        sync.Mutex // guards the rest
@@ -43,8 +58,10 @@ type treeScanner struct {
 	scannedAt time.Time
 }
 
-func (s *treeScanner) scan() processTree {
-	requested := time.Now()
+func (s *treeScanner) scan() processTree { return s.scanSince(time.Now()) }
+
+// scanSince returns a table that is not older than requested.
+func (s *treeScanner) scanSince(requested time.Time) processTree {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.scannedAt.Before(requested) {

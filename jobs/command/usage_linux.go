@@ -30,6 +30,11 @@ func measureProcess(pid int) (u Usage) {
 	return u
 }
 
+func residentBytes(pid int) int64 {
+	_, status, _ := processStatus("/proc/" + strconv.Itoa(pid)) // empty if the process has exited
+	return sumFields(status, "VmRSS") << 10
+}
+
 // shrinkResidentSet lowers the smallest peak memory that a child of this process can report. A child
 // shares this process's memory until exec, and Linux counts the peak of that memory as the child's. Most
 // of it is pages of the binary that only package initialization has read.

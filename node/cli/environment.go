@@ -11,13 +11,14 @@ import (
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
+	"workmanager/web/handlerwire"
 )
 
 // testPrefix is the prefix of variables that only the end-to-end tests read.
 const testPrefix = term.EnvPrefix + "E2E_"
 
 // flaglessVariables belong to no flag, but are no mistake.
-var flaglessVariables = []string{term.CADataVariable, run.HistoryVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable}
+var flaglessVariables = []string{term.CADataVariable, run.HistoryVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable, handlerwire.Variable}
 
 // hasNoVariable reports whether a flag selects or describes jobs. Such a flag must not read a variable
 // like WORKMANAGER_KIND, which is meant for a node or a worker.

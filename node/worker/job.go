@@ -53,7 +53,12 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 			return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 		}
 		start := time.Now()
-		if result, err = w.attempt(ctx, s, kind, job); errors.Is(err, client.ErrFileUnavailable) {
+		if w.handlers != nil {
+			result, err = w.attemptHandler(ctx, leasing, kind, job)
+		} else {
+			result, err = w.attempt(ctx, s, kind, job)
+		}
+		if errors.Is(err, client.ErrFileUnavailable) {
 			err = fmt.Errorf("%w: %w", exec.ErrRelease, err)
 		}
 		elapsed := time.Since(start)
@@ -101,16 +106,14 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	}
 	workDir, cache := w.space.current()
 	input, stdin, err := job.OpenInput(ctx)
-	if err == nil && stdin == nil {
+	if err != nil {
+		return nil, inputError(err)
+	}
+	if stdin == nil {
 		if stdin, err = command.InputFile(workDir, input); err != nil {
 			return nil, workerFault(fmt.Errorf("store the input: %w", err))
 		}
 		defer stdin.Close()
-	}
-	if errors.Is(err, client.ErrTempDir) {
-		return nil, workerFault(fmt.Errorf("store the input: %w", err))
-	} else if err != nil { // the job is not at fault
-		return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	}
 	defer s.dir.clean()
 	var c command.Command
@@ -141,6 +144,14 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 		err = blameMachine(err, workDir, s.dir.remove)
 	}
 	return result, err
+}
+
+// inputError returns the error of an attempt whose input is unavailable. The job is not at fault.
+func inputError(err error) error {
+	if errors.Is(err, client.ErrTempDir) {
+		return workerFault(fmt.Errorf("store the input: %w", err))
+	}
+	return fmt.Errorf("%w: %w", exec.ErrRelease, err)
 }
 
 // isSnooze reports whether a program has exited by itself with the code that snoozes its job.

@@ -40,7 +40,7 @@ type Registered struct {
 // ctx stops the programs, and outlasts leasing after EC2 announces the end of a Spot instance.
 func (r Registered) Run(ctx, leasing context.Context, chains func(hashworker.Config) error) error {
 	log := r.Config.Log
-	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true}
+	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true, activity: new(activity)}
 	switch err := command.CheckSandbox(leasing); {
 	case leasing.Err() != nil:
 		return chains(r.Config)

@@ -1,6 +1,7 @@
 // Package worker leases jobs from nodes over HTTP. [Run] chooses between hash jobs and program jobs, reacts to
 // Spot notices, and stops a worker that the nodes keep rejecting. [Work] is the lease loop for a user's programs,
-// and [Registered] for an operator's. [Drive] renews and reports one lease.
+// and [Registered] for an operator's. [Drive] renews and reports one lease. Package handler has the processes
+// of handlers.
 package worker
 
 import (
@@ -15,6 +16,7 @@ import (
 	"workmanager/jobs"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
+	"workmanager/web/workloop"
 
 	"workmanager/jobs/ctxtime"
 )
@@ -24,12 +26,13 @@ type Config struct {
 	hashworker.Config
 	Client *client.Client
 
-	Kinds      []Kind  // the program jobs to run instead of hash jobs
-	Options    Options // for Kinds
-	Programs   bool    // if the nodes forbid Kinds for the token, enrol and continue as with Registered
-	Registered bool    // run registered programs as well as hash jobs
-	EC2        bool    // the worker is an EC2 instance that the nodes launched
-	SpotNotice bool    // watch for Spot notices even if the machine is not recognised as an instance
+	Kinds      []Kind    // the program jobs to run instead of hash jobs
+	Handlers   *Handlers // if not nil, the handler processes whose jobs to run instead of hash jobs
+	Options    Options   // for Kinds and Handlers
+	Programs   bool      // if the nodes forbid Kinds for the token, enrol and continue as with Registered
+	Registered bool      // run registered programs as well as hash jobs
+	EC2        bool      // the worker is an EC2 instance that the nodes launched
+	SpotNotice bool      // watch for Spot notices even if the machine is not recognised as an instance
 }
 
 // ErrNoTokens means that a worker refuses to run clients' commands for a node without tokens.
@@ -60,6 +63,9 @@ func Run(parent context.Context, cfg Config) (err error) {
 		src.limit = instanceRejectionLimit
 	case cl.RenewToken == nil: // no limit for a token from a file, which may still be replaced
 		src.limit, src.untilAccepted = tokenRejectionLimit, true
+	}
+	if cfg.Handlers != nil {
+		return workWithHandlers(ctx, cfg.Config, cl, *cfg.Handlers, cfg.Options)
 	}
 	if len(cfg.Kinds) > 0 {
 		if slices.ContainsFunc(cfg.Kinds, Kind.RunsClientCommand) {
@@ -109,7 +115,7 @@ func requireTokens(ctx context.Context, cl *client.Client) error {
 		_, err := anonymous.Status(ctx)
 		anonymous.Close()
 		if err == nil {
-			return fmt.Errorf("node %s %w", url, ErrNoTokens)
+			return fmt.Errorf("node %s %w", workloop.RedactURL(url), ErrNoTokens)
 		}
 		if jobs.CodeOf(err) == jobs.CodeAuth {
 			authErr = err

@@ -41,6 +41,7 @@ type scheduler struct {
 	wake      chan struct{} // tells beginRequest that a request is due
 
 	mu     sync.Mutex // guards the rest
+	size   int        // the cores that may be used now, at most has.Cores
 	cores  int        // in use
 	memory int64
 	idle   []*slot   // the last is reused first, so that few slots need a supervisor and files
@@ -76,12 +77,20 @@ type ticket struct {
 }
 
 func newScheduler(has client.Needs, targets func() int, newSlot func() *slot) *scheduler {
-	return &scheduler{has: has, targets: targets, aheadTime: aheadTime, newSlot: newSlot, wake: make(chan struct{}, 1), jobCores: 1}
+	return &scheduler{has: has, size: has.Cores, targets: targets, aheadTime: aheadTime, newSlot: newSlot, wake: make(chan struct{}, 1), jobCores: 1}
+}
+
+// resize limits the cores in use, so that a worker leases jobs only for its ready handler processes.
+func (s *scheduler) resize(cores int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.size = cores
+	s.dispatch()
 }
 
 // ahead returns how many jobs to lease beyond the free cores. s.mu is held.
 func (s *scheduler) ahead() int {
-	if !s.hasBacklog || s.isUnbatched {
+	if !s.hasBacklog || s.isUnbatched || s.size == 0 {
 		return 0
 	}
 	return min(maxAhead, s.streak/2, int(time.Duration(s.has.Cores)*s.aheadTime/max(s.mean, 1))/s.jobCores)
@@ -89,7 +98,7 @@ func (s *scheduler) ahead() int {
 
 // nextRequest returns the request that is due, which is for no jobs if none is. s.mu is held.
 func (s *scheduler) nextRequest() request {
-	ahead, free, maxRequests := s.ahead(), (s.has.Cores-s.cores+s.jobCores-1)/s.jobCores, s.targets()
+	ahead, free, maxRequests := s.ahead(), (s.size-s.cores+s.jobCores-1)/s.jobCores, s.targets()
 	if s.isUnbatched {
 		maxRequests = s.has.Cores
 	}
@@ -151,7 +160,7 @@ func (s *scheduler) dispatch() {
 	for len(s.queue) > 0 {
 		t := s.queue[0]
 		lacksMemory := s.has.Memory > 0 && s.memory+t.memory > s.has.Memory
-		if s.cores+t.cores > s.has.Cores || lacksMemory {
+		if s.cores+t.cores > s.size || lacksMemory {
 			break
 		}
 		s.cores += t.cores

@@ -18,6 +18,7 @@ import (
 	"workmanager/node/internal/batch"
 	"workmanager/node/internal/exec"
 	"workmanager/node/internal/exec/slotdir"
+	"workmanager/node/worker/handler"
 	"workmanager/web/client"
 	"workmanager/web/workloop"
 )
@@ -60,10 +61,17 @@ func Work(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds [
 
 // WorkWith is like Work, with options.
 func WorkWith(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds []Kind, o Options) error {
-	defer cl.FindPeer(ctx)()
+	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, options: o}
+	return w.work(ctx, cfg, w.runSlots)
+}
+
+// work calls run, which is runSlots or runHandlers, and stops it after ctx or a timeout of cfg.
+func (w *programWorker) work(ctx context.Context, cfg hashworker.Config, run func(ctx, leasing context.Context, n int) error) error {
+	defer w.client.FindPeer(ctx)()
 	ctx, stop := context.WithCancelCause(ctx)
-	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, options: o, stop: stop}
-	w.activity.lastJob, w.activity.lastResponse = time.Now(), time.Now()
+	o := w.options
+	w.stop = stop
+	w.activity = &activity{lastJob: time.Now(), lastResponse: time.Now()}
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for ctxtime.Sleep(ctx, time.Second) == nil {
@@ -77,7 +85,7 @@ func WorkWith(ctx context.Context, cfg hashworker.Config, cl *client.Client, kin
 	})
 	running, release := ctxtime.WithGrace(ctx, o.ShutdownTimeout)
 	defer release()
-	stop(w.runSlots(running, ctx, cfg.Cores))
+	stop(run(running, ctx, cfg.Cores))
 	if o.ShutdownTimeout > 0 && running.Err() != nil {
 		cfg.Log.Warn("shutdown timeout passed; stopped the remaining programs and released their jobs", "timeout", o.ShutdownTimeout)
 	}
@@ -96,7 +104,9 @@ type programWorker struct {
 	name    string
 	kinds   []Kind
 	options Options
-	stop    context.CancelCauseFunc // nil if isRegistered: the hash worker decides when to stop
+	stop    context.CancelCauseFunc // nil beside a hash worker, which decides when to stop
+
+	handlers *handler.Pool // if not nil, runs the jobs instead of a program for each
 
 	isRegistered bool // runs the programs that an operator has stored at the node
 	isSandboxed  bool
@@ -105,7 +115,7 @@ type programWorker struct {
 
 	aheadTime time.Duration // if not 0, replaces the constant
 
-	activity  activity
+	activity  *activity
 	space     workspace
 	scheduler *scheduler
 	reporter  *batch.Batcher[client.OwnReport, error]
@@ -120,7 +130,8 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	}
 	defer func() { w.space.remove() }()
 	w.rotation = newRotation(w.kinds)
-	w.scheduler = newScheduler(client.Needs{Cores: n, Memory: exec.MachineMemory(), Arch: runtime.GOARCH}, w.rotation.Len, w.newSlot)
+	has := client.Needs{Cores: n, Memory: exec.MachineMemory(), Arch: runtime.GOARCH}
+	w.scheduler = newScheduler(has, w.rotation.Len, w.newSlot)
 	w.scheduler.aheadTime = cmp.Or(w.aheadTime, aheadTime)
 	defer w.scheduler.closeIdle(0)
 
@@ -141,8 +152,20 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 			w.scheduler.closeIdle(slotIdleTime)
 		}
 	})
-	for r, ok := w.scheduler.beginRequest(leasing); ok; r, ok = w.scheduler.beginRequest(leasing) {
-		w.space.awaitUsable(leasing, w.logFault)
+	requesting, stopRequesting := context.WithCancel(leasing)
+	defer stopRequesting()
+	if w.handlers != nil {
+		w.handlers.OnResize(w.scheduler.resize)
+		background.Go(func() {
+			select {
+			case <-w.handlers.Retired(): // open requests continue, or their jobs could be lost
+				stopRequesting()
+			case <-serving.Done():
+			}
+		})
+	}
+	for r, ok := w.scheduler.beginRequest(requesting); ok; r, ok = w.scheduler.beginRequest(requesting) {
+		w.space.awaitUsable(requesting, w.logFault)
 		working.Go(func() { w.leaseAndRun(ctx, leasing, r, &working) })
 	}
 	working.Wait()
@@ -179,16 +202,22 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 		defer cancel()
 		wait = 0 // the next jobs after a pause may be long ones
 	}
-	leased, err := w.client.TakeBatch(asking, string(target), client.WorkOptions{
-		Worker: w.name, Wait: wait, Lease: LeaseDuration, Has: w.scheduler.has, Own: isOwn, Unconfined: w.unconfined,
-	}, r.jobs)
+	o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Own: isOwn, Unconfined: w.unconfined}
+	if w.handlers == nil { // handlers take any job, as in their own process
+		o.Has = w.scheduler.has
+	}
+	leased, err := w.client.TakeBatch(asking, string(target), o, r.jobs)
 	w.handleError(leasing, string(target), w.rotation.Record(target, len(leased), err))
 	leased = slices.DeleteFunc(leased, func(job *client.Taken) bool {
 		_, isRequested := w.kindOf(target, job)
 		return !isRequested
 	})
-	for i := 0; w.isSandboxed && i < len(leased); i++ {
-		leased[i].Needs = sandboxLimits(leased[i].Needs, w.scheduler.has)
+	for _, job := range leased {
+		if w.isSandboxed {
+			job.Needs = sandboxLimits(job.Needs, w.scheduler.has)
+		} else if w.handlers != nil { // each job takes one slot
+			job.Needs = client.Needs{Timeout: job.Needs.Timeout}
+		}
 	}
 	for i, t := range w.scheduler.endRequest(r, leased) {
 		working.Go(func() {
@@ -217,7 +246,7 @@ func (w *programWorker) handleError(leasing context.Context, kind string, err er
 	case err == nil || leasing.Err() != nil:
 	case w.isRegistered && isOldNode:
 		_ = ctxtime.Sleep(leasing, oldNodeWait)
-	case !w.isRegistered && code == jobs.CodeForbidden:
+	case w.stop != nil && code == jobs.CodeForbidden:
 		w.stop(err)
 	default:
 		w.log.Warn("request to the nodes failed; retrying", "kind", kind, "err", err)

@@ -154,7 +154,7 @@ func TestWorker_killsChildrenAfterEveryJobAndWarns(t *testing.T) {
 	}
 	c := startNode(t)
 	w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
-		w := &programWorker{log: cfg.Log, client: c, name: cfg.Name, kinds: []Kind{{}}, childWait: time.Millisecond}
+		w := &programWorker{log: cfg.Log, client: c, name: cfg.Name, kinds: []Kind{{}}, childWait: time.Millisecond, activity: new(activity)}
 		return w.runSlots(ctx, ctx, 1)
 	})
 	const awaitSleep = `until read name </proc/$!/comm && [ $name = sleep ]; do :; done; echo $!; `

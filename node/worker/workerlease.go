@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -38,6 +39,8 @@ func (l workerLease) Release(ctx context.Context) error {
 
 func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
 	Describe(l.lease, r)
+	mediaType := cmp.Or(r.MediaType, "application/octet-stream")
+	l.lease.SetMediaType(mediaType)
 	stderr := exec.AppendLostFiles(appendWarning(r.Stderr, r), r.Changed)
 	send := func() error {
 		return l.lease.Complete(ctx, func() (io.ReadCloser, int64, error) {
@@ -47,7 +50,7 @@ func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
 	if r.Output.Size() > maxBatchedOutput {
 		return workloop.Send(ctx, send)
 	}
-	return l.report(ctx, client.OwnReport{Output: r.Output.Bytes, Type: "application/octet-stream", Stderr: stderr}, send)
+	return l.report(ctx, client.OwnReport{Output: r.Output.Bytes, Type: mediaType, Stderr: stderr}, send)
 }
 
 func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) error {

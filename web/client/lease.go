@@ -76,6 +76,9 @@ func (l *Lease) SetTiming(start time.Time, d time.Duration) {
 // SetUsage records the program's resource usage and host for the next report.
 func (l *Lease) SetUsage(u jobs.Usage) { l.l.usage = u }
 
+// SetMediaType records the media type of the output for Complete.
+func (l *Lease) SetMediaType(mediaType string) { l.l.mediaType = mediaType }
+
 // Complete uploads the job's output and stderr. The nodes keep the tail of stderr.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
 	if err := l.l.sendStderr(ctx, stderr); err != nil {

@@ -79,6 +79,7 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 			continue
 		}
 		for _, l := range batch {
+			l.l.isWatched.Store(slices.Contains(out.Watched, l.l.ticket))
 			// An earlier release lacks the route. A single renewal also tries the other node, and carries progress.
 			if err != nil || slices.Contains(out.Refused, l.l.ticket) || l.l.progress.Load() != nil {
 				renewing.Go(func() {

@@ -19,3 +19,13 @@ func (c *Client) Logs(ctx context.Context, id jobs.ID, cursor string) (api.JobLo
 func (c *Client) UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
 	return postJSON[api.LogReceipt](ctx, c, "/v1/runs/logs", up)
 }
+
+// IsWatched reports whether somebody was reading the job's log at the last Renew or UploadLog.
+func (l *Lease) IsWatched() bool { return l.l.isWatched.Load() }
+
+// UploadLog sends a part of the live log of a watched job.
+func (l *Lease) UploadLog(ctx context.Context, up api.LeaseLog) (api.LogReceipt, error) {
+	receipt, err := postJSON[api.LogReceipt](ctx, l.l.c, l.l.path+"/log", up)
+	l.l.isWatched.Store(receipt.Watched)
+	return receipt, err
+}

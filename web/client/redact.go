@@ -1,15 +1,12 @@
 package client
 
 import (
-	"regexp"
 	"strings"
+
+	"workmanager/web/workloop"
 )
 
-// userinfo extends to the last @, because an invalid URL may have any character in its password.
-var userinfo = regexp.MustCompile(`(?s)^(\w+://)?.*@`)
-
-// redactURL hides the user and password of a URL, which need not be valid.
-func redactURL(s string) string { return userinfo.ReplaceAllString(s, "${1}***@") }
+func redactURL(s string) string { return workloop.RedactURL(s) }
 
 // redactedURLs lists c.URLs for an error message.
 func (c *Client) redactedURLs() string {

@@ -527,6 +527,9 @@ type lease struct {
 	timing *jobs.Timing // nil if unknown
 	usage  jobs.Usage
 
+	mediaType string      // of the output; "" if unknown
+	isWatched atomic.Bool // somebody reads the job's live log
+
 	progress atomic.Pointer[float64] // nil once the nodes have the latest value
 
 	isIgnored bool // the nodes ignored the final report, because the lease was lost
@@ -639,7 +642,8 @@ func isLeaseLost(err error) bool {
 func isTooLarge(err error) bool { return jobs.CodeOf(err) == jobs.CodeTooLarge }
 
 func (l *lease) complete(ctx context.Context, output Data) error {
-	r := request{method: http.MethodPut, path: l.path, header: http.Header{"Content-Type": {"application/octet-stream"}}, data: output}
+	r := request{method: http.MethodPut, path: l.path, data: output}
+	r.setHeader("Content-Type", cmp.Or(l.mediaType, "application/octet-stream"))
 	return l.report(ctx, r)
 }
 

@@ -37,8 +37,10 @@ type Result struct {
 	Exit
 	// Output is the program's stdout, or nil if the attempt failed; but see Spec.KeepFailedOutput.
 	Output *command.Output
-	Stderr []byte
-	Start  time.Time
+	// MediaType is that of Output, if a handler has named one.
+	MediaType string
+	Stderr    []byte
+	Start     time.Time
 	// Delivered is set if the output is already in the user's output file, so the node needs no copy.
 	Delivered *jobs.Content
 }

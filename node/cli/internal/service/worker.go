@@ -17,6 +17,7 @@ import (
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
+	"workmanager/web/workloop"
 )
 
 const (
@@ -28,8 +29,9 @@ const (
 
 func WorkerCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 	return &cli.Command{
-		Name:  "worker",
-		Usage: "run a worker that leases jobs from a node or a pair",
+		Name:      "worker",
+		ArgsUsage: "[-- COMMAND [ARG...]]",
+		Usage:     "run a worker that leases jobs from a node or a pair",
 		Description: "Give one node of a pair or both; the worker discovers the peer. On SIGTERM, Ctrl-C or a\n" +
 			"closed terminal, the worker releases its jobs with their progress within 2 s. A second\n" +
 			"signal exits immediately. Up to 16384 unreported values are buffered in memory; beyond\n" +
@@ -37,10 +39,13 @@ func WorkerCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 			"By default the worker computes hash jobs. With --programs it runs the jobs of 'workmanager\n" +
 			"run' instead, and with --kind only the named kinds. With --registered it runs hash jobs\n" +
 			"and the programs registered with 'workmanager program add'.\n\n" +
+			"With --handlers it keeps processes of COMMAND running, such as a script that calls a client's\n" +
+			"work(), and passes them the jobs of the kinds that they name.\n\n" +
 			"With --shutdown-timeout, a signal first lets running programs finish. The programs of\n" +
 			"--kind and --programs get $" + worker.JobIDVariable + " and $" + worker.JobAttemptVariable + ".\n\n" +
 			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
-			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
+			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'\n" +
+			"  workmanager worker --handlers -j 4 -- python3 worker.py",
 		Flags: []cli.Flag{
 			term.NodeFlag(),
 			&cli.StringFlag{Name: "name", Usage: "`NAME` of the worker; it need not be unique", DefaultText: "the hostname"},
@@ -48,9 +53,13 @@ func WorkerCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 			kindFlag(),
 			&cli.BoolFlag{Name: "programs", Usage: "run your own program jobs, whatever their kind, with uploaded or locally installed programs; the node must require tokens", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "registered", Usage: "also run registered programs for all clients, each in a sandbox; needs a worker token; implied by --ec2", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "handlers", Usage: "run jobs in handler processes of COMMAND, which are killed and replaced if they hang", DisableDefaultText: true},
+			&cli.IntFlag{Name: "jobs", Aliases: []string{"j"}, Usage: "with --handlers, run `N` jobs at once", DefaultText: "one per core"},
+			&cli.IntFlag{Name: "per-process", Usage: "with --handlers, give a process up to `N` jobs at once, if the script's concurrency allows", DefaultText: "1"},
+			&cli.GenericFlag{Name: "max-rss", Usage: "with --handlers, replace a process whose resident memory exceeds `SIZE` after a job", Value: &term.Size{}, DefaultText: "no limit"},
 			&cli.BoolFlag{Name: "allow-args", Usage: "pass a job's arguments to the COMMAND of --kind as \"$@\"; without this, a job with arguments fails", DisableDefaultText: true},
 			&cli.IntFlag{Name: "snooze-exit", Usage: "if a program exits with `CODE`, run its job again later without using a retry: after 60 s, or N seconds if its stderr ends with the line 'Retry-After: N'", DefaultText: "none"},
-			&cli.DurationFlag{Name: "shutdown-timeout", Usage: "on a signal, let the programs of --kind or --programs finish for up to `DURATION`", DefaultText: "0, stop them at once"},
+			&cli.DurationFlag{Name: "shutdown-timeout", Usage: "on a signal, let the jobs of --kind, --programs or --handlers finish for up to `DURATION`", DefaultText: "0, stop them at once"},
 			&cli.IntFlag{Name: "cores", Usage: "compute on `N` cores", DefaultText: "one per CPU"},
 			&cli.IntFlag{Name: "lanes", Usage: "compute `N` chains at once on each core", DefaultText: "chosen by the hash kernel"},
 			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 disables the timeout", DefaultText: "none"},
@@ -60,12 +69,15 @@ func WorkerCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 			logLevelFlag(),
 			term.ReportFlag(),
 		},
-		Action: term.WithoutArgs(clientAction(ui, own, runWorker)),
+		Action: clientAction(ui, own, runWorker),
 	}
 }
 
 func runWorker(c *cli.Context, ui *term.Terminal, own PrivateNode) (err error) {
 	cfg := worker.Config{Programs: c.Bool("programs"), Registered: c.Bool("registered") || c.Bool("ec2"), EC2: c.Bool("ec2"), SpotNotice: c.Bool("spot-notice")}
+	if cfg.Handlers, err = workerHandlers(c); err != nil {
+		return err
+	}
 	if cfg.Config, err = workerConfig(c); err != nil {
 		return err
 	}
@@ -80,7 +92,7 @@ func runWorker(c *cli.Context, ui *term.Terminal, own PrivateNode) (err error) {
 	cl := newClient(c, own)
 	defer cl.Close()
 	cfg.Client = cl
-	if len(cfg.Kinds) == 0 { // program workers authenticate as clients
+	if len(cfg.Kinds) == 0 && cfg.Handlers == nil { // program workers authenticate as clients
 		cl.Worker = cfg.Name
 	}
 	if cfg.EC2 {
@@ -97,11 +109,18 @@ func runWorker(c *cli.Context, ui *term.Terminal, own PrivateNode) (err error) {
 	if cfg.Registered && cl.Token == "" && cl.Instance == nil {
 		return term.Usagef("--registered needs a worker token (--token) and nodes with --keys; otherwise any caller could run code on this machine")
 	}
+	if cfg.Handlers != nil {
+		cfg.Cores = cmp.Or(c.Int("jobs"), cfg.Cores)
+	}
 	cfg.Cores = cmp.Or(cfg.Cores, hashworker.CPUs())
+	var nodes []string
+	for _, url := range cl.URLs {
+		nodes = append(nodes, workloop.RedactURL(url))
+	}
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + ioThreads) // a computing thread does not yield within a chunk
-	cfg.Log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
+	cfg.Log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(nodes, " "))
 	if f := term.Format(c); f != term.FormatTable {
-		if err := term.PrintJSON(ui.Stdout, f, workerStarted{cfg.Name, cfg.Instance, cfg.Cores, cl.URLs, cfg.Version, os.Getpid()}); err != nil {
+		if err := term.PrintJSON(ui.Stdout, f, workerStarted{cfg.Name, cfg.Instance, cfg.Cores, nodes, cfg.Version, os.Getpid()}); err != nil {
 			return err
 		}
 	}

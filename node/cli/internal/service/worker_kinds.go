@@ -77,8 +77,8 @@ func workerOptions(c *cli.Context, kinds []worker.Kind) (worker.Options, error) 
 		return o, term.Usagef("--allow-args needs --kind NAME='COMMAND', whose command gets the arguments")
 	case o.SnoozeExit != 0 && len(kinds) == 0:
 		return o, term.Usagef("--snooze-exit needs --kind or --programs")
-	case o.ShutdownTimeout > 0 && len(kinds) == 0:
-		return o, term.Usagef("--shutdown-timeout needs --kind or --programs")
+	case o.ShutdownTimeout > 0 && len(kinds) == 0 && !c.Bool("handlers"):
+		return o, term.Usagef("--shutdown-timeout needs --kind, --programs or --handlers")
 	}
 	return o, nil
 }

@@ -1,0 +1,97 @@
+package handler
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/internal/exec"
+	"workmanager/web/client"
+	"workmanager/web/handlerwire"
+)
+
+// ErrLocal marks an error with this machine's temporary files. The job is not at fault.
+var ErrLocal = errors.New("cannot pass data to or from a handler")
+
+// Job is a leased job for a handler.
+type Job struct {
+	*client.Leased
+	Input   *io.SectionReader
+	TempDir string // holds an output that is too large for memory
+	// Log receives the job's stderr: the output of the process while it runs no other job, and then any traceback.
+	Log *command.Tail
+}
+
+func (j *Job) info() *handlerwire.JobInfo {
+	args := make([]jobs.Arg, len(j.Args))
+	for i, arg := range j.Args {
+		args[i] = jobs.Arg(arg)
+	}
+	return &handlerwire.JobInfo{ID: j.ID.String(), Kind: j.Kind, Name: j.Name, Attempt: j.Attempt, Args: args, Timeout: j.Needs.Timeout.Seconds()}
+}
+
+// outcome is how a job has ended in a process: with an output or with an error.
+type outcome struct {
+	output    *command.Output
+	mediaType string
+	err       error
+	traceback []byte
+}
+
+// readOutcome reads the body of a done, fail or snooze frame. An error ends the conversation.
+func readOutcome(f handlerwire.Frame, body io.Reader, tempDir string) (o outcome, err error) {
+	switch f.Type {
+	case handlerwire.Done:
+		return readOutput(f, body, tempDir)
+	case handlerwire.Snooze:
+		return outcome{err: client.Snooze(toDelay(f.Delay))}, nil
+	}
+	if _, err := io.CopyN(io.Discard, body, max(0, f.Bytes-jobs.MaxStderrBytes)); err != nil {
+		return o, err
+	}
+	o.traceback, err = io.ReadAll(body)
+	o.err = errors.New(f.Error)
+	if f.Final {
+		o.err = client.Permanent(o.err)
+	} else if f.RetryAfter != nil {
+		o.err = client.RetryAfter(o.err, toDelay(*f.RetryAfter))
+	}
+	return o, err
+}
+
+func readOutput(f handlerwire.Frame, body io.Reader, tempDir string) (outcome, error) {
+	if f.Bytes > exec.MaxOutput {
+		return outcome{}, fmt.Errorf("%w: an output of %d bytes; the limit is %d", handlerwire.ErrMalformed, f.Bytes, int64(exec.MaxOutput))
+	}
+	if _, _, err := mime.ParseMediaType(f.MediaType); err != nil && f.MediaType != "" {
+		return outcome{err: client.Permanent(fmt.Errorf("invalid media type %q: %w", jobs.Clip(f.MediaType), err))}, nil
+	}
+	output, saveErr := command.ReadOutput(body, nil, nil, tempDir, f.Bytes)
+	if _, err := io.Copy(io.Discard, body); err != nil { // the stream has ended within the body
+		if saveErr == nil {
+			_ = output.Close() // never read
+		}
+		return outcome{}, err
+	}
+	if saveErr != nil {
+		return outcome{err: fmt.Errorf("%w: %w", ErrLocal, saveErr)}, nil
+	}
+	return outcome{output: output, mediaType: f.MediaType}, nil
+}
+
+func toDelay(seconds float64) time.Duration {
+	return time.Duration(min(max(seconds, 0), jobs.MaxRetryDelay.Seconds()) * float64(time.Second))
+}
+
+// crashed returns the outcome of the only job of a process that has ended because of cause.
+func crashed(job *Job, cause error) outcome {
+	err := fmt.Errorf("the handler process crashed: %w", cause)
+	if line := command.LastLine(job.Log.Last(recentBytes)); line != "" {
+		err = fmt.Errorf("%w: %s", err, line)
+	}
+	return outcome{err: err}
+}

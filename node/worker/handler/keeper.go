@@ -1,0 +1,208 @@
+package handler
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/handlerwire"
+)
+
+const (
+	// maxFailures is how many processes in a row may end without a job before a keeper is unhealthy.
+	maxFailures = 5
+	// maxPauses bounds the pause before a start, in units of Timing.Pause.
+	maxPauses = 30
+	// helloWarning is when a process without a hello is first reported.
+	helloWarning = 10 * time.Second
+	// stableTime is how long after its hello a process has started well, even without a job.
+	stableTime = 10 * time.Second
+
+	helloHint = "the script must call work() of a current client file, since an older one leases jobs by itself, " +
+		"and a wrapper such as 'npm start' must not close the descriptor in " + handlerwire.Variable
+)
+
+// StartError is why a process has not become useful.
+type StartError struct {
+	Err    error
+	Output []byte // the end of its stdout and stderr
+}
+
+func (e *StartError) Error() string { return e.Err.Error() }
+func (e *StartError) Unwrap() error { return e.Err }
+
+// addKeepers starts goroutines that each keep one process running. p.mu is held.
+func (p *Pool) addKeepers(n int) {
+	p.healthy += n
+	for range n {
+		p.keepers.Go(p.keep)
+	}
+}
+
+// keep runs one process after another until the pool is retired. The pool fails when no keeper is healthy.
+func (p *Pool) keep() {
+	timing := p.cfg.Timing
+	failures, isHealthy := 0, true
+	deadline := time.Now().Add(timing.StartLimit)
+	for !isClosed(p.retired) {
+		err := p.runProcess(deadline, func() {
+			if !isHealthy {
+				isHealthy = true
+				p.recordHealth(nil)
+			}
+		})
+		if err == nil {
+			failures = 0
+			deadline = time.Now().Add(timing.StartLimit)
+			continue
+		}
+		failures++
+		pause := timing.Pause * time.Duration(min(1<<min(failures-1, maxFailures)-1, maxPauses))
+		next := time.Now().Add(pause)
+		isFinal := !p.cfg.RetriesFirstStart && !isClosed(p.ready)
+		if isFinal || failures >= maxFailures || next.After(deadline) {
+			deadline = next.Add(timing.StartLimit)
+			if isHealthy {
+				isHealthy = false
+				p.recordHealth(err)
+			}
+		}
+		if !isClosed(p.retired) {
+			p.cfg.Log.Warn("a handler process has failed; starting another", "err", err, "pause", pause)
+		}
+		select {
+		case <-time.After(pause):
+		case <-p.retired:
+		}
+	}
+}
+
+// recordHealth records that a keeper has become unhealthy because of err, or healthy again if err is nil.
+func (p *Pool) recordHealth(err *StartError) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil {
+		p.healthy++
+		return
+	}
+	p.healthy--
+	if p.healthy == 0 && !isClosed(p.retired) {
+		p.err = err
+		p.retire(nil)
+	}
+}
+
+// runProcess runs one process, which must say hello by the deadline, and calls onHello if it does. The result
+// is nil if the process was of use, or was stopped on purpose.
+func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
+	p.mu.Lock()
+	generation := p.generation
+	p.mu.Unlock()
+	c, err := p.cfg.Command()
+	if err != nil {
+		return &StartError{Err: err}
+	}
+	proc, err := startProcess(c, p.cfg.Timing.Grace, p.cfg.Log)
+	if err != nil {
+		return &StartError{Err: fmt.Errorf("start a handler process: %w", err)}
+	}
+	hello, err := p.awaitHello(proc, deadline)
+	var m *member
+	if err == nil {
+		m, err = p.admit(proc, hello, generation)
+	}
+	if err != nil {
+		proc.kill(err)
+		<-proc.ended
+		return &StartError{err, proc.output.recent.Last(recentBytes)}
+	}
+	onHello()
+	admitted := time.Now()
+	<-proc.ended
+
+	p.mu.Lock()
+	wasDismissed := isClosed(p.retired) || generation != p.generation
+	isExpected := m.isLeaving
+	p.members = slices.DeleteFunc(p.members, func(other *member) bool { return other == m })
+	p.dispatch()
+	p.mu.Unlock()
+	if !wasDismissed && !proc.hasReadJob && time.Since(admitted) < stableTime {
+		return &StartError{fmt.Errorf("the handler process has ended before its first job: %w", proc.err), proc.output.recent.Last(recentBytes)}
+	}
+	if !isExpected {
+		p.cfg.Log.Warn("a handler process has ended; starting another", "err", proc.err)
+	}
+	return nil
+}
+
+func (p *Pool) awaitHello(proc *process, deadline time.Time) (hello handlerwire.Frame, _ error) {
+	warning, expired := time.After(helloWarning), time.After(time.Until(deadline))
+	for {
+		select {
+		case hello = <-proc.hello:
+			return hello, nil
+		case <-warning:
+			p.cfg.Log.Warn("a handler process has not said hello yet", "limit", p.cfg.Timing.StartLimit, "hint", helloHint)
+		case <-expired:
+			return hello, fmt.Errorf("the handler process has not said hello within %s: %s", p.cfg.Timing.StartLimit, helloHint)
+		case <-p.retired:
+			return hello, errors.New("the worker is stopping")
+		case <-proc.ended:
+			switch {
+			case len(proc.hello) > 0:
+				return <-proc.hello, nil
+			case proc.err == errExited:
+				return hello, fmt.Errorf("the handler process has exited without a hello: %s", helloHint)
+			}
+			return hello, fmt.Errorf("the handler process has ended before its hello: %w", proc.err)
+		}
+	}
+}
+
+// admit makes a process a member if its hello is valid. generation is from before its start.
+func (p *Pool) admit(proc *process, hello handlerwire.Frame, generation int) (*member, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := checkHello(hello, p.kinds); err != nil {
+		return nil, fmt.Errorf("invalid hello from the handler process: %w", err)
+	}
+	m := &member{process: proc, capacity: max(1, min(hello.Concurrency, p.cfg.PerProcess, p.cfg.Slots))}
+	p.members = append(p.members, m)
+	if generation != p.generation || isClosed(p.retired) {
+		m.dismiss()
+	}
+	if !isClosed(p.ready) {
+		if p.kinds == nil {
+			p.kinds = slices.Compact(slices.Sorted(slices.Values(hello.Kinds)))
+		}
+		if m.capacity < min(p.cfg.PerProcess, p.cfg.Slots) {
+			p.cfg.Log.Warn("the script's concurrency is below --per-process; starting more processes", "concurrency", m.capacity, "per_process", p.cfg.PerProcess)
+		}
+		p.addKeepers((p.cfg.Slots - 1) / m.capacity)
+		close(p.ready)
+	}
+	p.dispatch()
+	return m, nil
+}
+
+func checkHello(hello handlerwire.Frame, required []string) error {
+	if hello.Protocol != handlerwire.Protocol {
+		return fmt.Errorf("it has protocol %d, and this worker speaks %d", hello.Protocol, handlerwire.Protocol)
+	}
+	if len(hello.Kinds) == 0 {
+		return errors.New("it names no kinds")
+	}
+	for _, kind := range hello.Kinds {
+		if err := jobs.CheckKind("hello", kind); err != nil {
+			return err
+		}
+	}
+	for _, kind := range required {
+		if !slices.Contains(hello.Kinds, kind) {
+			return fmt.Errorf("it has no handler for the kind %s", kind)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,306 @@
+// Package handler runs jobs in warm handler processes, which speak the protocol of package handlerwire.
+// A [Pool] keeps the processes running and gives them jobs. Leases are the business of its caller.
+package handler
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/internal/exec"
+)
+
+// ErrNoProcess is returned for a job that no process will take, because the pool or its worker is stopping.
+var ErrNoProcess = errors.New("no handler process takes the job")
+
+// Config describes a pool.
+type Config struct {
+	// Command returns the Path, Args, Env and Dir of the next process.
+	Command    func() (command.Command, error)
+	Slots      int   // the maximum number of concurrent jobs
+	PerProcess int   // the same for one process; 0 means one
+	MaxRSS     int64 // bytes beyond which a process is replaced between jobs; 0 is no limit
+	// Kinds are those that every process must name in its hello. If nil, the first process decides.
+	Kinds []string
+	// RetriesFirstStart treats the first start like any later one. Otherwise its failure is final.
+	RetriesFirstStart bool
+	Timing            Timing // the zero value means the usual times
+	Log               *slog.Logger
+}
+
+// Timing has the time limits of a pool.
+type Timing struct {
+	Grace      time.Duration // from a cancel or end of file to the kill
+	StartLimit time.Duration // from a start to its hello
+	Pause      time.Duration // the unit of the pauses between failed starts
+}
+
+// Pool is a set of processes of one command. It is safe for concurrent use.
+type Pool struct {
+	cfg     Config
+	ready   chan struct{} // closed at the first valid hello
+	retired chan struct{}
+	keepers sync.WaitGroup
+
+	mu         sync.Mutex // guards the rest, and the fields of members
+	kinds      []string
+	members    []*member
+	waiting    []*request
+	running    int // jobs
+	size       int // as last given to onResize
+	onResize   func(slots int)
+	generation int // counts calls of Replace
+	healthy    int // keepers whose processes do not keep failing
+	successor  *Pool
+	err        error
+}
+
+// member is a process that has said hello.
+type member struct {
+	*process
+	capacity  int
+	jobs      int
+	cancelled int  // jobs that may still lead to a kill
+	isPrivate bool // its job must run alone
+	isLeaving bool // it takes no more jobs, and is stopped after the last
+}
+
+// room returns how many more jobs m takes now.
+func (m *member) room() int {
+	if m.isLeaving || m.isPrivate || m.cancelled > 0 {
+		return 0
+	}
+	return m.capacity - m.jobs
+}
+
+// request is a job's place in the queue for a process.
+type request struct {
+	isAlone bool
+	granted chan struct{} // closed when member is set
+	member  *member
+}
+
+// NewPool returns a pool without processes; see Serve.
+func NewPool(cfg Config) *Pool {
+	cfg.Timing = cmp.Or(cfg.Timing, Timing{Grace: command.DefaultGrace, StartLimit: 5 * time.Minute, Pause: time.Second})
+	return &Pool{cfg: cfg, kinds: cfg.Kinds, ready: make(chan struct{}), retired: make(chan struct{}), onResize: func(int) {}}
+}
+
+// Serve keeps the processes running, and returns when the pool is retired and all have ended. A pool
+// whose processes cannot start retires itself, and the error is a *StartError.
+func (p *Pool) Serve() error {
+	p.mu.Lock()
+	p.addKeepers(1) // the others follow its hello, so that their installs do not collide
+	p.mu.Unlock()
+	p.keepers.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.err
+}
+
+// Ready is closed when the first process can take jobs.
+func (p *Pool) Ready() <-chan struct{} { return p.ready }
+
+// Retired is closed when the pool takes no more jobs.
+func (p *Pool) Retired() <-chan struct{} { return p.retired }
+
+// Kinds returns the kinds of a ready pool.
+func (p *Pool) Kinds() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.kinds
+}
+
+// OnResize calls f with the number of slots that have a process, now and after every change. f must not call p.
+func (p *Pool) OnResize(f func(slots int)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.onResize = f
+	f(p.size)
+}
+
+// Replace has every process replaced once its jobs have ended.
+func (p *Pool) Replace() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.generation++
+	p.dismissAll()
+}
+
+// Retire stops every process once its jobs have ended. Further jobs go to successor, unless it is nil. Only
+// the first call counts.
+func (p *Pool) Retire(successor *Pool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.retire(successor)
+}
+
+func (p *Pool) retire(successor *Pool) {
+	if !isClosed(p.retired) {
+		p.successor = successor
+		close(p.retired)
+		p.dismissAll()
+	}
+}
+
+func (p *Pool) dismissAll() {
+	for _, m := range p.members {
+		m.dismiss()
+	}
+	p.dispatch()
+}
+
+// dismiss is called with Pool.mu held.
+func (m *member) dismiss() {
+	m.isLeaving = true
+	if m.jobs == 0 {
+		m.stop()
+	}
+}
+
+// Run executes a job, and returns when its handler has ended. The wait for a process ends with leasing. If
+// ctx ends the handler, the error is the cause of ctx. The result is never nil.
+//
+// A job that a process has not read before it ended goes to another one. If a process ends during several
+// jobs, each runs again alone, so that a crash fails only the job that causes it.
+func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error) {
+	for isAlone := false; ; {
+		m, owner := p.acquire(ctx, leasing, isAlone)
+		if m == nil {
+			return &exec.Result{Start: time.Now()}, cmp.Or(context.Cause(ctx), ErrNoProcess)
+		}
+		r := &exec.Result{Start: time.Now()}
+		o := owner.runIn(ctx, m, job, isAlone)
+		if o.err == errUnread || o.err == errShared {
+			isAlone = isAlone || o.err == errShared
+			continue
+		}
+		job.Log.Append(o.traceback, jobs.MaxStderrBytes)
+		r.Duration = time.Since(r.Start)
+		r.Output, r.MediaType = o.output, o.mediaType
+		r.Stderr = job.Log.Last(jobs.MaxStderrBytes)
+		return r, o.err
+	}
+}
+
+// acquire returns a member with room for a job and its pool, which is p or a successor, or nil.
+func (p *Pool) acquire(ctx, leasing context.Context, isAlone bool) (*member, *Pool) {
+	if ctx.Err() != nil || leasing.Err() != nil {
+		return nil, nil
+	}
+	r := &request{isAlone: isAlone, granted: make(chan struct{})}
+	p.mu.Lock()
+	p.waiting = append(p.waiting, r)
+	p.dispatch()
+	p.mu.Unlock()
+	select {
+	case <-r.granted:
+		return r.member, p
+	case <-p.retired:
+	case <-ctx.Done():
+	case <-leasing.Done():
+	}
+	p.mu.Lock()
+	p.waiting = slices.DeleteFunc(p.waiting, func(other *request) bool { return other == r })
+	p.dispatch()
+	successor := p.successor
+	p.mu.Unlock()
+	if r.member == nil && successor != nil {
+		return successor.acquire(ctx, leasing, isAlone)
+	}
+	return r.member, p
+}
+
+// runIn runs a job in an acquired member, and releases the member.
+func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isAlone bool) outcome {
+	if timeout := job.Needs.Timeout; timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %g s", timeout.Seconds()))
+		defer cancel()
+	}
+	hasLog := isAlone || m.capacity == 1
+	if hasLog {
+		m.output.redirect(job.Log)
+	}
+	isCancelled := false
+	o := m.run(ctx, job, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		isCancelled = true
+		m.cancelled++
+		p.dispatch()
+	})
+	if hasLog {
+		m.output.redirect(nil)
+	}
+	isUnfit := o.err == errUnread || p.exceedsMaxRSS(m)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.running--
+	m.jobs--
+	m.isPrivate = false
+	if isCancelled {
+		m.cancelled--
+	}
+	if isUnfit || m.isLeaving {
+		m.dismiss()
+	}
+	p.dispatch()
+	return o
+}
+
+func (p *Pool) exceedsMaxRSS(m *member) bool {
+	if p.cfg.MaxRSS == 0 {
+		return false
+	}
+	rss := m.executor.LargestRSS()
+	if rss > p.cfg.MaxRSS {
+		p.cfg.Log.Info("replacing a handler process that exceeds --max-rss", "rss", rss, "limit", p.cfg.MaxRSS)
+	}
+	return rss > p.cfg.MaxRSS
+}
+
+// dispatch gives members to the waiting jobs in order, and publishes the pool's size. p.mu is held.
+func (p *Pool) dispatch() {
+	for len(p.waiting) > 0 && p.running < p.cfg.Slots {
+		r, m := p.waiting[0], p.leastBusy()
+		if m == nil || r.isAlone && m.jobs > 0 {
+			break
+		}
+		p.waiting = p.waiting[1:]
+		p.running++
+		m.jobs++
+		m.isPrivate = r.isAlone
+		r.member = m
+		close(r.granted)
+	}
+	size := p.running
+	for _, m := range p.members {
+		size += m.room()
+	}
+	if size > p.cfg.Slots || isClosed(p.retired) { // the last jobs must get here to be passed on
+		size = p.cfg.Slots
+	}
+	if size != p.size {
+		p.size = size
+		p.onResize(size)
+	}
+}
+
+// leastBusy returns the member with the fewest jobs among those with room, or nil.
+func (p *Pool) leastBusy() (best *member) {
+	for _, m := range p.members {
+		if m.room() > 0 && (best == nil || m.jobs < best.jobs) {
+			best = m
+		}
+	}
+	return best
+}

@@ -1,0 +1,301 @@
+package handler
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"os"
+	"sync"
+	"time"
+
+	"workmanager/jobs/command"
+	"workmanager/node/internal/exec"
+	"workmanager/web/handlerwire"
+)
+
+// socketVariable names the first descriptor of command.Runner.ExtraFiles.
+const socketVariable = handlerwire.Variable + "=3"
+
+// These are the outcomes of a job that is not to blame for the end of its process.
+var (
+	errUnread = errors.New("the process has not read the job")
+	errShared = errors.New("the process has ended during several jobs")
+)
+
+// errExited is the reason of a process that has ended without a failure.
+var errExited = errors.New("exit 0")
+
+// process is one run of the handlers' command. It is safe for concurrent use.
+type process struct {
+	executor exec.Executor
+	socket   *socket
+	output   *output
+	grace    time.Duration
+	kill     context.CancelCauseFunc
+
+	hello chan handlerwire.Frame // receives one frame
+	ended chan struct{}          // closed when the process and its children are gone
+	// These are valid after ended is closed.
+	err        error // why the process has ended; not nil
+	hasReadJob bool
+
+	writeMu sync.Mutex // guards writer, socket.Write and call.offset; taken before mu
+	writer  *handlerwire.Writer
+
+	mu      sync.Mutex      // guards the rest
+	calls   map[int64]*call // the unanswered ones by seq; nil once the process has ended
+	lastSeq int64
+}
+
+// call is a job that was given to a process.
+type call struct {
+	job    *Job
+	seq    int64
+	offset int64         // of the job's frame in the stream
+	done   chan struct{} // closed when outcome is set
+	outcome
+}
+
+// startProcess starts c under its own supervisor, so that its children end with it.
+func startProcess(c command.Command, grace time.Duration, log *slog.Logger) (*process, error) {
+	out, err := openOutput(log)
+	if err != nil {
+		return nil, err
+	}
+	socket, err := openSocket()
+	if err != nil {
+		out.close()
+		return nil, err
+	}
+	p := &process{
+		socket: socket, output: out, grace: grace, writer: handlerwire.NewWriter(socket),
+		hello: make(chan handlerwire.Frame, 1), ended: make(chan struct{}), calls: map[int64]*call{},
+	}
+	p.executor.Exclusive = true
+	p.executor.ExtraFiles = []*os.File{socket.peer}
+	ctx, kill := context.WithCancelCause(context.Background())
+	p.kill = kill
+	go p.supervise(ctx, c)
+	return p, nil
+}
+
+// supervise runs the process until it exits or ctx kills it, and then settles its unanswered calls.
+func (p *process) supervise(ctx context.Context, c command.Command) {
+	defer close(p.ended)
+	defer p.kill(nil)
+	var reading sync.WaitGroup
+	var protocolErr error
+	reading.Go(func() {
+		if err := p.readFrames(); errors.Is(err, handlerwire.ErrMalformed) {
+			protocolErr = err
+			p.kill(err)
+		} else {
+			p.stop() // no outcome can arrive any more
+		}
+	})
+	exitErr := p.execute(ctx, c)
+
+	p.socket.closeWrite()
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	consumed := p.socket.closePeer()
+	_ = p.socket.conn.CloseRead() // a child may have survived; frames that have arrived stay readable
+	reading.Wait()
+	p.socket.close()
+	p.output.close()
+	p.err = cmp.Or(protocolErr, exitErr)
+	p.hasReadJob = consumed > 0
+	p.settleCalls(consumed)
+}
+
+// execute runs the process, and returns why it has ended.
+func (p *process) execute(ctx context.Context, c command.Command) error {
+	defer p.executor.Close()
+	stdin, err := os.Open(os.DevNull)
+	if err != nil {
+		return err
+	}
+	defer stdin.Close()
+	c.Stdin, c.CopyStdout, c.CopyStderr = stdin, p.output.write, p.output.write
+	c.IsStreamed = true
+	c.ExtraEnv = []string{socketVariable}
+	c.Grace = time.Millisecond // cancel and end of file were the warnings
+	result, err := p.executor.Execute(ctx, exec.Spec{Command: c})
+	result.Close()
+	if err == nil {
+		return errExited
+	}
+	return errors.New(err.Error()) // a failed process says nothing about retries of a job
+}
+
+// settleCalls ends the calls of a dead process, which has read consumed bytes. p.writeMu is held.
+func (p *process) settleCalls(consumed int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	started := 0
+	for _, c := range p.calls {
+		if c.offset < consumed {
+			started++
+		}
+	}
+	for _, c := range p.calls {
+		switch {
+		case c.offset >= consumed:
+			c.err = errUnread
+		case started > 1:
+			c.err = errShared
+		default:
+			c.outcome = crashed(c.job, p.err)
+		}
+		close(c.done)
+	}
+	p.calls = nil
+}
+
+// stop tells the process to exit, and kills it after the grace period.
+func (p *process) stop() {
+	p.socket.closeWrite()
+	time.AfterFunc(p.grace, func() { p.kill(errors.New("it has closed its socket, or not exited at end of file")) })
+}
+
+// readFrames handles frames until the stream ends or breaks the protocol.
+func (p *process) readFrames() error {
+	in := handlerwire.NewReader(p.socket.conn)
+	hello, err := in.Next()
+	if err != nil {
+		return err
+	}
+	if hello.Type != handlerwire.Hello {
+		return fmt.Errorf("%w: %s before hello", handlerwire.ErrMalformed, hello.Type)
+	}
+	p.hello <- hello
+	for {
+		f, err := in.Next()
+		if err == nil {
+			err = p.handleFrame(f, in)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
+	p.mu.Lock()
+	c := p.calls[f.Seq]
+	wasSent := 1 <= f.Seq && f.Seq <= p.lastSeq
+	p.mu.Unlock()
+	switch {
+	case f.Type == handlerwire.Hello, f.Type == handlerwire.Job, f.Type == handlerwire.Cancel:
+		return fmt.Errorf("%w: unexpected %s", handlerwire.ErrMalformed, f.Type)
+	case c == nil && wasSent && f.Type == handlerwire.Progress: // from a thread that has outlived its job
+		return nil
+	case c == nil:
+		return fmt.Errorf("%w: %s for seq %d, which is not a running job", handlerwire.ErrMalformed, f.Type, f.Seq)
+	case f.Type == handlerwire.Progress:
+		if err := c.job.Progress(f.Done); err != nil {
+			return fmt.Errorf("%w: %w", handlerwire.ErrMalformed, err)
+		}
+		return nil
+	}
+	o, err := readOutcome(f, body, c.job.TempDir)
+	if err == nil {
+		p.settle(c, o)
+	}
+	return err
+}
+
+// settle ends a call, unless it has ended already.
+func (p *process) settle(c *call, o outcome) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.calls[c.seq] != nil {
+		delete(p.calls, c.seq)
+		c.outcome = o
+		close(c.done)
+	}
+}
+
+// register returns the call for a new job, or nil if the process has ended.
+func (p *process) register(job *Job) *call {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.calls == nil {
+		return nil
+	}
+	p.lastSeq++
+	c := &call{job: job, seq: p.lastSeq, offset: math.MaxInt64, done: make(chan struct{})}
+	p.calls[c.seq] = c
+	return c
+}
+
+// run executes a job. If ctx ends first, run calls onCancel and cancels the job, by a kill if need be, and the
+// error is the cause of ctx. The handler has ended when run returns.
+func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
+	c := p.register(job)
+	if c == nil {
+		return outcome{err: errUnread}
+	}
+	sent := make(chan struct{})
+	go func() { // blocks if the process does not read
+		defer close(sent)
+		p.sendJob(c)
+	}()
+	if await(ctx, sent) && await(ctx, c.done) {
+		return c.outcome
+	}
+	onCancel()
+	cause := context.Cause(ctx)
+	killer := time.AfterFunc(p.grace, func() {
+		p.kill(fmt.Errorf("killed %s after job %s was cancelled: %w", p.grace, job.ID, cause))
+	})
+	defer killer.Stop()
+	<-sent
+	p.writeMu.Lock()
+	_ = p.writer.Write(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()}, nil) // else the kill follows
+	p.writeMu.Unlock()
+	<-c.done
+	if c.output != nil {
+		_ = c.output.Close() // never read
+	}
+	return outcome{err: cause, traceback: c.traceback}
+}
+
+func (p *process) sendJob(c *call) {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	c.offset = p.socket.written
+	input := io.NewSectionReader(c.job.Input, 0, c.job.Input.Size())
+	err := p.writer.Write(handlerwire.Frame{Type: handlerwire.Job, Seq: c.seq, JobInfo: c.job.info(), Bytes: input.Size()}, input)
+	switch {
+	case err == nil:
+	case p.socket.writeErr == nil: // the stream may end within the frame
+		err = fmt.Errorf("%w: send the input: %w", ErrLocal, err)
+		p.settle(c, outcome{err: err})
+		p.kill(err)
+	case p.socket.written == c.offset: // the process is dead, or finishes its other jobs and exits
+		p.settle(c, outcome{err: errUnread})
+	}
+}
+
+// await reports whether done is closed before ctx ends, or by then.
+func await(ctx context.Context, done <-chan struct{}) bool {
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	return isClosed(done)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

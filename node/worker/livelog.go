@@ -1,0 +1,56 @@
+package worker
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs/command"
+	"workmanager/jobs/ctxtime"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// logInterval is the time between two uploads of a watched job's log, and logTimeout bounds one.
+	logInterval = 200 * time.Millisecond
+	logTimeout  = 2 * time.Second
+)
+
+// relayLog uploads a running job's log while somebody watches it. stop sends the last bytes, so that
+// watchers have them before the outcome.
+func relayLog(ctx context.Context, lease *client.Lease, log *command.Tail) (stop func()) {
+	var offset int64 // from which the node wants the log
+	upload := func(isLast bool) (isComplete bool) {
+		if !lease.IsWatched() {
+			return true
+		}
+		log.Watch()
+		ctx, cancel := context.WithTimeout(ctx, logTimeout)
+		defer cancel()
+		start, data := log.Since(offset)
+		chunk := api.LogChunk{Offset: start, Missing: max(start-offset, 0), Data: data}
+		receipt, err := lease.UploadLog(ctx, api.LeaseLog{Stderr: chunk, Ended: isLast})
+		if err != nil { // the node tells watchers that the log is missing
+			return true
+		}
+		offset = receipt.Stderr
+		return offset >= chunk.End()
+	}
+	running, end := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	relay := time.AfterFunc(renewalDelay, func() { // only a renewal reveals a watcher
+		defer close(stopped)
+		for ctxtime.Sleep(running, logInterval) == nil {
+			upload(false)
+		}
+		if !upload(true) { // the other node has answered, and lacks earlier bytes
+			upload(true)
+		}
+	})
+	return func() {
+		end()
+		if !relay.Stop() {
+			<-stopped
+		}
+	}
+}
