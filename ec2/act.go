@@ -145,7 +145,7 @@ func (s *Scheduler) handleLaunch(now time.Time, x Slot, i Instance, err error) (
 		s.counts.launched++
 		i.Slot, i.Gen, i.Offer = x.Slot, x.Gen, x.Offer
 		i.LaunchedAt = now
-		s.machines[i.ID] = &machine{Instance: i, launchedAt: now, seenAt: now, presumedUntil: now.Add(s.cfg.Scaled(describeLag)), price: s.price(x.Offer)}
+		s.machines[i.ID] = &machine{Instance: i, isLaunchedHere: true, launchedAt: now, seenAt: now, presumedUntil: now.Add(s.cfg.Scaled(describeLag)), price: s.price(x.Offer)}
 		s.deps.Log.Info("fleet launch", "instance", i.ID, "slot", x.Slot, "gen", x.Gen, "type", x.Type, "zone", x.Zone, "spot", x.Spot)
 		return at + i.ID, false
 	case !errors.As(err, &no):

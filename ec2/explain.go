@@ -65,6 +65,9 @@ func (p *planner) whyHold() string {
 func seconds(d time.Duration) string { return d.Round(time.Second).String() }
 
 func (p *planner) whyLaunch() string {
+	if p.programs.whyExtra != "" {
+		return p.programs.whyExtra
+	}
 	if p.programs.queued > 0 {
 		return p.whyPrograms()
 	}

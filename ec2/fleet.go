@@ -102,6 +102,7 @@ type Demand struct {
 	Quarantined map[string]string
 
 	Programs []jobs.ProgramBacklog
+	Handlers jobs.Programs         // the newest version of each handler program
 	Offers   map[string]jobs.Needs // resources of the workers that request program jobs, by name
 }
 

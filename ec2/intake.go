@@ -2,6 +2,7 @@ package ec2
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,15 +25,22 @@ type intake struct {
 	steady, onset Arrivals
 	jobs          int64           // ended, running and queued, at the last call
 	means         []time.Duration // the latest, oldest first
+
+	// For a kind with a handler program; see Program.
+	activeAt, queuedSince time.Time
+	outside               map[string]int // the most jobs that each outside worker was seen to hold
 }
 
-// Programs counts the jobs that arrived since the last call, and returns the kinds with open jobs.
+// Programs counts the jobs that arrived since the last call, and returns the kinds with open jobs, and
+// the served kinds that had some within longIdle.
 func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []Program) {
 	kinds := make(map[string]*intake, len(backlog))
 	for _, b := range backlog {
-		all := b.Ended + int64(len(b.Running))
-		for _, q := range b.Queued {
-			all += q.Count
+		all := b.Ended + countQueued(b.Queued)
+		for _, r := range b.Running {
+			if b.IsServed(r.Owner) {
+				all++
+			}
 		}
 		k := cmp.Or(in.kinds[b.Kind], &intake{jobs: all, onset: Arrivals{seconds: onsetSeconds}})
 		arrived := float64(max(all-k.jobs, 0))
@@ -43,10 +51,45 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 			k.means = append(k.means[max(0, len(k.means)+1-medianWindow):], b.Run)
 			usual = slices.Sorted(slices.Values(k.means))[len(k.means)/2]
 		}
-		if k.jobs, kinds[b.Kind] = all, k; all > b.Ended {
-			out = append(out, Program{b, cmp.Or(k.steady.Rate(now), k.onset.Rate(now)), usual})
+		k.jobs, kinds[b.Kind] = all, k
+		p := Program{ProgramBacklog: b, Rate: cmp.Or(k.steady.Rate(now), k.onset.Rate(now)), Usual: usual}
+		if b.Handler != nil {
+			k.observeServed(now, &p, arrived > 0 || all > b.Ended)
+		}
+		isOpen := all > b.Ended || len(b.Running) > 0 || b.Unserved.Count > 0
+		if isOpen || now.Sub(p.ActiveAt) < longIdle {
+			out = append(out, p)
 		}
 	}
 	in.kinds = kinds
 	return out
+}
+
+// observeServed sets the fields of p that are for a kind with a handler program.
+func (k *intake) observeServed(now time.Time, p *Program, isActive bool) {
+	if isActive {
+		k.activeAt = now
+	}
+	if len(p.Queued) == 0 {
+		k.queuedSince = time.Time{}
+	} else if k.queuedSince.IsZero() {
+		k.queuedSince = now
+	}
+	p.ActiveAt, p.QueuedSince = k.activeAt, k.queuedSince
+
+	// Workers do not announce their concurrency.
+	held := map[string]int{}
+	for _, r := range p.Running {
+		if p.IsServed(r.Owner) {
+			held[r.Worker]++
+		}
+	}
+	outside := map[string]int{}
+	for _, name := range slices.AppendSeq(slices.Clone(p.Workers), maps.Keys(held)) {
+		if isOutside(name) && outside[name] == 0 {
+			outside[name] = max(k.outside[name], held[name], 1)
+			p.OutsideSlots += outside[name]
+		}
+	}
+	k.outside = outside
 }

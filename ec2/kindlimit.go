@@ -34,7 +34,7 @@ func (p *planner) limitedWork(own map[string]*Machine) map[string]*limitedWork {
 		}
 		var open int64
 		for _, q := range k.Queued {
-			if p.in.unfit(q.Needs) == "" {
+			if p.unfit(k.Handler, q.Needs) == "" {
 				open += q.Count
 			}
 		}

@@ -143,6 +143,9 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d D
 	}
 	s.updateQuarantined(now, d)
 	s.observeRunners(now, d)
+	if s.cfg.Runs.Handlers() {
+		s.observeVersions(now, d)
+	}
 	for id, m := range s.machines {
 		if now.Sub(m.seenAt) > forgetTime {
 			s.addToBill(now, m) // does nothing if already billed

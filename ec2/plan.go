@@ -34,6 +34,7 @@ func Plan(now time.Time, cfg Config, in *Input) Decision {
 	p.sort()
 	p.findRunning()
 	p.safety()
+	p.planHandlers()
 	p.count()
 	p.launch()
 	p.shrink()
@@ -68,9 +69,13 @@ type Input struct {
 	// the peer are unknown here, so no machine that may have such a worker is ended.
 	PeerAway bool
 
-	Programs        []Program // registered kinds with open jobs
+	Programs        []Program // kinds with open jobs, and served kinds that just had some
 	Shapes          Shapes    // of the types that there is a slot for
 	WithoutPrograms int       // instances in a row that never asked for programs
+
+	Failures []VersionFailure // of handler programs
+	// LeaderLacksHandlers means that the peer leads, and launches nothing for handler programs.
+	LeaderLacksHandlers bool
 }
 
 // Machine is an instance with its worker and state.
@@ -87,6 +92,8 @@ type Machine struct {
 	Unproven    bool
 	// WithoutPrograms means that the worker has not asked for queued programs.
 	WithoutPrograms bool
+	// CannotServe says why the worker gets no jobs of a handler program, by the program's newest version.
+	CannotServe map[string]string
 }
 
 // Slot is a place for one machine, with the generation to launch.
@@ -348,6 +355,10 @@ func (p *planner) launch() {
 		m = min(m, ceil((float64(p.in.Jobs)+math.Ceil(p.in.Rate*t.Seconds()))/p.lanes+max(0, p.programs.common.atOnce+taken-rounding))-n)
 	}
 	common := max(m, p.cfg.Min-n-len(special), 0)
+	if p.programs.whyExtra != "" {
+		common = max(common, 1)
+		p.note("%s", p.programs.whyExtra)
+	}
 	if m = common + missing; m == 0 {
 		return
 	}
@@ -436,12 +447,15 @@ func pick(slots []Slot, full map[int]bool, n int) []Slot {
 func (p *planner) keep() int {
 	busy := 0
 	for _, m := range p.active {
-		if p.hasLongProgram(m) {
+		if p.mustStay(m) {
 			busy++
 		}
 	}
 	return max(p.out.Want, ceil(float64(p.running)/p.lanes+max(0, p.programs.running-rounding)), p.cfg.Min, busy)
 }
+
+// mustStay reports whether a machine is never surplus.
+func (p *planner) mustStay(m *Machine) bool { return p.hasLongProgram(m) || p.programs.reserved[m.ID] }
 
 // shrink drains workers that were not needed for a while.
 func (p *planner) shrink() {
@@ -463,7 +477,7 @@ func (p *planner) shrink() {
 	var able []*Machine
 	for _, m := range p.active {
 		switch {
-		case p.hasLongProgram(m):
+		case p.mustStay(m):
 		case m.Worker == nil && (p.running > 0 || p.programs.running > 0):
 			surplus-- // end this machine once registered, rather than a working machine
 		case p.now.Sub(m.LaunchedAt) >= p.cfg.minAge():

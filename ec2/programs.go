@@ -29,8 +29,6 @@ const (
 	maxSamples = 100
 	// maxNoted limits the kinds named in the reason for a decision.
 	maxNoted = 3
-	// noSandbox is the reason for not launching after failLimit instances in a row never asked for program jobs.
-	noSandbox = "the latest instances never asked for programs: check their logs, then retry with 'workmanager fleet pause' and 'fleet resume'"
 )
 
 // Program is the backlog and arrival rate of a kind: the program jobs with the same program name.
@@ -38,6 +36,11 @@ type Program struct {
 	jobs.ProgramBacklog
 	Rate  float64       // arriving jobs per second
 	Usual time.Duration // typical duration of an arriving job
+
+	// For a kind with a Handler:
+	ActiveAt     time.Time // when a job last arrived or was open
+	QueuedSince  time.Time // since when the queue has not been empty; zero if it is
+	OutsideSlots int       // jobs that workers outside the fleet can run at once
 }
 
 // KindPlan is a decision's view of one kind with open jobs.
@@ -48,6 +51,7 @@ type KindPlan struct {
 	Measured        bool          // Run is the mean of finished attempts
 	Unfit           int64         // queued jobs for which nothing is launched
 	Why             string        // the reason for Unfit
+	Outside         int64         // queued jobs that are left to workers outside the fleet
 	IsLimited       bool          // the kind's limit allows fewer jobs to run than are due
 }
 
@@ -96,15 +100,6 @@ func (s Shapes) share(machineType string, n jobs.Needs) float64 {
 	return 1 / float64(max(atOnce, 1))
 }
 
-// unfit returns why nothing is launched for a job, or "" if the fleet can run the job.
-func (in *Input) unfit(n jobs.Needs) string {
-	why := in.Shapes.whyNoneFits(n)
-	if why == "" && in.WithoutPrograms >= failLimit {
-		return noSandbox
-	}
-	return why
-}
-
 // load is the demand of program jobs that fit the same instance types.
 type load struct {
 	types    []string
@@ -121,6 +116,9 @@ type programs struct {
 	queued  int64                    // queued jobs that the fleet can run
 	limited int64                    // the queued jobs that wait for the limit of their kind, and so keep no surplus machine
 	seconds float64                  // machine-seconds for all jobs
+
+	reserved map[string]bool // machines that are not surplus, although no demand may show it
+	whyExtra string          // why one machine is launched even without demand, or ""
 }
 
 func (p *planner) findRunning() {
@@ -178,6 +176,10 @@ func (p *planner) countPrograms() {
 			noted++
 			p.note("the limit of kind %s caps its demand", k.Kind)
 		}
+		if k.Outside > 0 && noted < maxNoted {
+			noted++
+			p.note("workers outside the fleet can finish %s of kind %s in time", jobs.Plural(k.Outside, "queued job"), k.Kind)
+		}
 		if k.Unfit > 0 && noted < maxNoted {
 			noted++
 			p.note("the fleet launches nothing for %s of kind %s: %s", jobs.Plural(k.Unfit, "job"), k.Kind, k.Why)
@@ -195,15 +197,16 @@ func (p *planner) countPrograms() {
 // countKind adds the demand of a kind's jobs that the fleet is running or can run, and of the expected arrivals.
 func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string]float64, limits map[string]*limitedWork) KindPlan {
 	out := KindPlan{Kind: k.Kind, Running: int64(len(k.Running)), Run: p.estimateDuration(k), Measured: k.Measured}
-	for _, q := range k.Queued {
-		out.Queued += q.Count
-	}
+	rest, _ := p.overflow(k)
+	queued := countQueued(rest.Queued)
+	out.Queued = countQueued(k.Queued)
+	out.Outside = out.Queued - queued
 	t := p.cfg.DrainTime(p.in.Boot).Seconds()
-	coming := k.Rate * t / float64(max(out.Queued+out.Running, 1)) // arrivals per open job, assumed to have the same needs
+	coming := rest.Rate * t / float64(max(queued+int64(len(rest.Running)), 1)) // arrivals per open job, assumed to have the same needs
 	var demands []demand
 	add := func(n jobs.Needs, count int64, left time.Duration, on Instance) {
 		l := p.loadOf(n)
-		machines := float64(count) * p.in.Shapes.share(cmp.Or(on.Type, p.firstOf(l.types)), n)
+		machines := float64(count) * p.shareOf(k, cmp.Or(on.Type, p.firstOf(l.types)), n)
 		limit := cmp.Or(n.Timeout, jobs.MaxTimeout)
 		each := min(left, limit).Seconds()
 		due, steady := each, machines*coming*min(min(k.Usual, limit).Seconds(), t)
@@ -215,30 +218,42 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 		p.programs.seconds += machines * each
 		last[on.ID] = max(last[on.ID], each)
 	}
-	for _, q := range k.Queued {
-		if why := p.in.unfit(q.Needs); why != "" {
+	for _, q := range rest.Queued {
+		if why := p.unfit(k.Handler, q.Needs); why != "" {
 			out.Unfit, out.Why = out.Unfit+q.Count, why
 		} else if q.Count > 0 {
 			add(q.Needs, q.Count, out.Run, Instance{})
 		}
 	}
-	for _, r := range k.Running {
+	for _, r := range rest.Running {
 		if m := own[r.Worker]; m != nil { // an overdue job is expected to overrun by as much again
-			p.programs.running += p.in.Shapes.share(m.Type, r.Needs)
+			p.programs.running += p.shareOf(k, m.Type, r.Needs)
 			add(r.Needs, 1, max((k.Run-p.now.Sub(r.Since)).Abs(), time.Millisecond), m.Instance)
 		}
 	}
 	out.IsLimited = k.Limit != nil && capDemands(demands, limits[k.Limit.Kind].slotsOf(k), t)
-	p.programs.queued += out.Queued - out.Unfit
+	p.programs.queued += queued - out.Unfit
 	if out.IsLimited {
-		p.programs.limited += out.Queued - out.Unfit
+		p.programs.limited += queued - out.Unfit
 	}
 	for _, d := range demands {
 		d.to.due += d.due
 		d.to.variance += d.variance
 		d.to.atOnce += d.atOnce
 	}
+	if n := k.Unserved.Count; n > 0 {
+		out.Queued += n
+		out.Unfit += n
+		out.Why = strings.TrimPrefix(out.Why+"; "+p.whyUnserved(k), "; ")
+	}
 	return out
+}
+
+func countQueued(queued []jobs.QueuedJobs) (n int64) {
+	for _, q := range queued {
+		n += q.Count
+	}
+	return n
 }
 
 // firstOf returns the first configured type among types. An empty list means all types.

@@ -136,7 +136,7 @@ func TestPrograms_unfitJobsStopLaunchesAndGiveTheReason(t *testing.T) {
 		b.shapes = c.offered
 		b.pass(time.Hour)
 		got := b.s.Decisions(1)[0].Why
-		if len(b.cloud.All()) != c.launches || len(b.cloud.Alive()) > 0 || !strings.Contains(got, why) || !strings.Contains(b.s.Unfit(c.needs), why) {
+		if len(b.cloud.All()) != c.launches || len(b.cloud.Alive()) > 0 || !strings.Contains(got, why) || !strings.Contains(b.s.Unfit(b.now, nil, c.needs), why) {
 			t.Errorf("%d launches, want %d; %q, want %q in it", len(b.cloud.All()), c.launches, got, why)
 		}
 		b.s.Pause(true)

@@ -39,10 +39,13 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 		r.toggles, r.without = s.paused.toggles, 0
 	}
 	running, waiting := map[string][]jobs.RunningJob{}, false
+	hasSandbox := map[string]bool{} // by worker
 	for _, k := range d.Programs {
-		waiting = waiting || len(k.Queued) > 0
+		isSandboxed := k.Handler == nil && s.cfg.Runs.Programs()
+		waiting = waiting || isSandboxed && len(k.Queued) > 0
 		for _, j := range k.Running {
 			running[j.Worker] = append(running[j.Worker], j)
+			hasSandbox[j.Worker] = hasSandbox[j.Worker] || isSandboxed
 		}
 	}
 	works := false
@@ -56,7 +59,7 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 			was := r.shapes[m.Type]
 			r.shapes[m.Type] = jobs.Needs{Cores: max(has.Cores, was.Cores), Memory: max(has.Memory, was.Memory), Arch: has.Arch}
 		}
-		switch x.asked = x.asked || asks || x.running > 0; {
+		switch x.asked = x.asked || asks || hasSandbox[id]; {
 		case x.asked:
 			works = works || !m.dead()
 		case x.counted || !m.registered || !waiting:
@@ -88,12 +91,16 @@ func (s *Scheduler) shapes() Shapes {
 	return out
 }
 
-// Unfit returns why nothing is launched for a program job, or "" if the fleet can run the job.
-func (s *Scheduler) Unfit(n jobs.Needs) string {
+// Unfit returns why nothing is launched for a program job, or "" if the fleet can run the job. handler
+// is the program that serves the job's kind, or nil for a sandboxed program.
+func (s *Scheduler) Unfit(now time.Time, handler *jobs.Program, n jobs.Needs) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return (&Input{Shapes: s.shapes(), WithoutPrograms: s.runners.without}).unfit(n)
+	in := Input{Shapes: s.shapes(), WithoutPrograms: s.runners.without, Failures: s.versions.failures(), LeaderLacksHandlers: s.leaderLacksHandlers()}
+	return (&planner{now: now, cfg: s.cfg, in: &in}).unfit(handler, n)
 }
+
+func (s *Scheduler) leaderLacksHandlers() bool { return !s.leading && s.peer.leadsWithoutHandlers }
 
 // programsCost returns the dollars still to be paid for program jobs, from the machine time estimated by the last
 // scaling decision and the mean hourly price. The result is 0 if a price is unknown.

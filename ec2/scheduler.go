@@ -84,6 +84,7 @@ type Scheduler struct {
 	failures       failures
 	counts         counts
 	runners        runners
+	versions       versionRecords
 	bill           bill
 	paused         launchPause
 	spotPrices     spotPrices
@@ -147,6 +148,8 @@ type peerState struct {
 	workers      map[string]Worker // that report there
 	orders       Orders
 	accountPause string // of the peer, if it leads
+
+	leadsWithoutHandlers bool // it is of an older release, or has --fleet-runs programs
 }
 
 // machine is an instance with its state in the scheduler.
@@ -157,6 +160,7 @@ type machine struct {
 	presumedUntil       time.Time // counts as alive until then, listed or not: lists may be older than the last one
 	endedAt             time.Time // zero while possibly alive
 	worker              *Worker   // nil: not registered
+	isLaunchedHere      bool      // by this process
 	registered          bool      // ever
 	bootMeasured        bool      // its boot was measured
 	drainAt             time.Time
@@ -192,7 +196,7 @@ func New(cfg Config, p Deps) *Scheduler {
 		p.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
 	return &Scheduler{
-		cfg: cfg, deps: p, wake: make(chan struct{}, 1), ledger: newLedger(cfg), machines: map[string]*machine{}, runners: runners{shapes: Shapes{}},
+		cfg: cfg, deps: p, wake: make(chan struct{}, 1), ledger: newLedger(cfg), machines: map[string]*machine{}, runners: runners{shapes: Shapes{}}, versions: versionRecords{},
 		est: estimates{lanes: float64(cfg.Lanes), rate: cfg.Rate, boot: cfg.Boot}, peer: peerState{workers: map[string]Worker{}}, operatorOrders: map[string]operatorOrder{},
 	}
 }
@@ -387,6 +391,7 @@ func (s *Scheduler) input(now time.Time, d Demand) Input {
 		Slots: s.ledger.free(now, s.aliveByQuota(now)), QuotaMax: s.ledger.quotaMax(now), Queued: d.Queued, Rate: s.est.arrivals.Rate(now), Lanes: s.est.lanes, Boot: s.est.boot, SurplusSince: s.surplusSince,
 		Unregistered: s.failures.unregistered, Unhealthy: s.failures.unhealthy, LaunchesLastHour: len(s.counts.lastHour), Spent: spent, PausedUntil: s.paused.until, Pause: s.paused.why, PeerAway: s.peer.away,
 		Programs: s.runners.backlog, Shapes: s.shapes(), WithoutPrograms: s.runners.without,
+		Failures: s.versions.failures(), LeaderLacksHandlers: s.leaderLacksHandlers(),
 	}
 	if s.pausedByOperator() {
 		in.PausedUntil, in.Pause = now.Add(s.cfg.interval()), OperatorPause
@@ -402,6 +407,7 @@ func (s *Scheduler) input(now time.Time, d Demand) Input {
 		}
 		x := Machine{Instance: m.Instance, Worker: m.worker, DrainAt: m.drainAt, Suspect: m.suspectSince, Ending: m.ending, Ordered: s.operatorOrders[m.ID].do, Quarantined: m.quarantined, Unproven: s.unproven(m)}
 		x.WithoutPrograms = m.programs.counted && !m.programs.asked
+		x.CannotServe = m.handlers.cannotServe
 		in.Machines = append(in.Machines, x)
 	}
 	if len(in.Slots) > 0 {

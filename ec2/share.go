@@ -36,6 +36,9 @@ type share struct {
 
 	FreePlan   bool `json:"f,omitempty"` // the leader pauses because the Free plan allows none of the types
 	Unverified bool `json:"v,omitempty"` // the leader pauses because AWS is verifying the account
+
+	Handlers bool           `json:"h,omitempty"` // the node launches for handler programs
+	Versions versionRecords `json:"r,omitempty"`
 }
 
 func shareWorker(now time.Time, w Worker) string {
@@ -98,7 +101,7 @@ func (s share) orders() Orders {
 func (s *Scheduler) Share(now time.Time) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := share{Pauses: s.paused.toggles}
+	out := share{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions)}
 	for k := range s.ledger.slots {
 		out.Marks = append(out.Marks, s.ledger.slots[k].mark)
 	}
@@ -137,6 +140,7 @@ func (s *Scheduler) Share(now time.Time) []byte {
 			return b
 		}
 		switch { // long names hardly compress
+		case out.Versions.dropText():
 		case len(unlisted) > 0:
 			unlisted = unlisted[:len(unlisted)/2]
 		case len(out.Asked) > 0:
@@ -175,6 +179,10 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	default:
 		s.peer.accountPause = ""
 	}
+	s.peer.leadsWithoutHandlers = in.Leads && !in.Handlers
+	if s.cfg.Runs.Handlers() {
+		s.versions.merge(in.Versions)
+	}
 	if in.Pauses > s.paused.toggles {
 		s.paused.toggles = in.Pauses
 		s.wakeSoon()
@@ -208,6 +216,8 @@ type savedState struct {
 	Lanes  float64       `json:"lanes"`
 	Rate   float64       `json:"rate"`
 	Bill   *savedBill    `json:"bill,omitempty"`
+
+	Versions versionRecords `json:"versions,omitempty"`
 }
 
 // Save returns the state to keep over a restart, as JSON. The bytes change only with
@@ -215,7 +225,7 @@ type savedState struct {
 func (s *Scheduler) Save() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m := savedState{Pauses: s.paused.toggles, Boot: s.est.boot.Round(time.Second), Lanes: s.est.lanes, Rate: round2(s.est.rate), Bill: s.bill.save()}
+	m := savedState{Pauses: s.paused.toggles, Boot: s.est.boot.Round(time.Second), Lanes: s.est.lanes, Rate: round2(s.est.rate), Bill: s.bill.save(), Versions: s.versions}
 	for k := range s.ledger.slots {
 		m.Marks = append(m.Marks, s.ledger.slots[k].mark)
 	}
@@ -252,6 +262,9 @@ func (s *Scheduler) Restore(b []byte) error {
 	}
 	s.paused.toggles = max(s.paused.toggles, m.Pauses)
 	s.bill.restore(m.Bill)
+	if s.cfg.Runs.Handlers() {
+		s.versions.merge(m.Versions)
+	}
 	for _, text := range m.Asked {
 		id, do, _ := strings.Cut(text, " ")
 		if v := Verb(do); v == Drain || v == Terminate {

@@ -1,5 +1,22 @@
 package ec2
 
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// This file keeps the scheduler from launching instance after instance for a version of a handler program
+// that does not start. The leader counts the failures, saves them and shares them with its peer.
+
+// trialDelays are the waits before each trial of a blocked version.
+var trialDelays = []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour}
+
 // VersionState is the state of a version of a handler program on one instance.
 type VersionState string
 
@@ -18,9 +35,112 @@ type Version struct {
 	Stderr string // the end of that start's output
 }
 
+// VersionFailure is a series of instances on which a version has failed.
+type VersionFailure struct {
+	Kind      string    `json:"kind"`                // NAME@VERSION
+	Instances []string  `json:"instances,omitempty"` // the first failLimit of the series
+	Trials    int       `json:"trials,omitempty"`    // that have failed
+	TrialAt   time.Time `json:"trial_at,omitzero"`   // of a blocked version; zero after the last trial
+
+	// The last failure:
+	Instance string    `json:"instance,omitempty"`
+	FailedAt time.Time `json:"failed_at,omitzero"`
+	Error    string    `json:"error,omitempty"`
+	Stderr   string    `json:"stderr,omitempty"`
+}
+
+// IsBlocked reports whether instances are launched for the version only as trials.
+func (f *VersionFailure) IsBlocked() bool { return len(f.Instances) >= failLimit }
+
+// versionRecord is the state of a version that is saved and shared.
+type versionRecord struct {
+	VersionFailure
+	Revision uint64 `json:"revision"`         // of two records, the higher holds
+	Toggles  uint64 `json:"pauses,omitempty"` // launchPause.toggles at the last failure
+	// IsRecovering means that the version is ready on an instance launched after the last failure. The series
+	// is suspended and not yet ended, because a process may say hello and then keep exiting.
+	IsRecovering bool `json:"recovering,omitempty"`
+}
+
+// versionRecords are by the ID of the registration, since a removed version's number may be used again.
+type versionRecords map[string]versionRecord
+
+// merge adopts the newer records of the peer, or of a saved state.
+func (all versionRecords) merge(other versionRecords) {
+	for id, r := range other {
+		old, isKnown := all[id]
+		if r.Revision > old.Revision && (isKnown || len(all) < 2*jobs.MaxHandlerPrograms) {
+			all[id] = r
+		}
+	}
+}
+
+// failures returns the series that are neither ended nor suspended, sorted by version.
+func (all versionRecords) failures() []VersionFailure {
+	var out []VersionFailure
+	for _, r := range all {
+		if len(r.Instances) > 0 && !r.IsRecovering {
+			out = append(out, r.VersionFailure)
+		}
+	}
+	slices.SortFunc(out, func(a, b VersionFailure) int { return cmp.Compare(a.Kind, b.Kind) })
+	return out
+}
+
+// dropText removes the stderr of the records, or else their errors. It reports whether there was any.
+func (all versionRecords) dropText() bool {
+	before := maps.Clone(all)
+	for id, r := range before {
+		if r.Stderr == "" {
+			r.Error = ""
+		}
+		r.Stderr = ""
+		all[id] = r
+	}
+	return !maps.EqualFunc(before, all, func(a, b versionRecord) bool { return a.Error == b.Error && a.Stderr == b.Stderr })
+}
+
 // handlerHost is one machine's state for handler programs.
 type handlerHost struct {
-	versions []Version // as last reported
+	versions     []Version // as last reported
+	hasResponded bool      // the worker has reported, or has run a handler's job
+	dueAt        time.Time // when the worker was first registered while handlers' jobs were queued
+	isSilent     bool      // the worker has not responded in time, as one of an older release never does
+
+	byID        map[string]*hostedVersion // by the ID of the registration
+	cannotServe map[string]string         // see Machine.CannotServe
+}
+
+// hostedVersion is the history of a version on one machine.
+type hostedVersion struct {
+	readyAt   time.Time // when the version was first seen ready
+	hasFailed bool      // the failure was counted
+}
+
+// report returns the last report on a version, or the zero Version.
+func (h *handlerHost) report(p *jobs.Program) Version {
+	if i := slices.IndexFunc(h.versions, func(v Version) bool { return v.Kind == p.Kind() }); i >= 0 {
+		return h.versions[i]
+	}
+	return Version{}
+}
+
+// hasReadyVersion reports whether any version of p is ready.
+func (h *handlerHost) hasReadyVersion(p *jobs.Program) bool {
+	return slices.ContainsFunc(h.versions, func(v Version) bool {
+		return v.State == VersionReady && strings.HasPrefix(v.Kind, p.Name+"@")
+	})
+}
+
+func (h *handlerHost) history(p *jobs.Program) *hostedVersion {
+	if h.byID == nil {
+		h.byID = map[string]*hostedVersion{}
+	}
+	id := p.ID.String()
+	if h.byID[id] == nil {
+		h.byID[id] = new(hostedVersion)
+	}
+	return h.byID[id]
 }
 
 // ReportHandlers records the versions on an instance. Workers repeat their reports, so one from an instance
@@ -30,5 +150,168 @@ func (s *Scheduler) ReportHandlers(instance string, versions []Version) {
 	defer s.mu.Unlock()
 	if m := s.machines[instance]; m != nil {
 		m.handlers.versions = versions
+		m.handlers.hasResponded = true
 	}
+}
+
+// observeVersions updates the records of the newest versions, and finds the machines that cannot serve them.
+func (s *Scheduler) observeVersions(now time.Time, d Demand) {
+	isWaiting := map[string]bool{} // by version
+	for _, k := range d.Programs {
+		if k.Handler == nil {
+			continue
+		}
+		version := k.Handler.Kind()
+		isWaiting[version] = isWaiting[version] || len(k.Queued) > 0
+		for _, j := range k.Running {
+			if m := s.machines[j.Worker]; m != nil {
+				m.handlers.hasResponded = true
+			}
+		}
+	}
+	hasQueue := slices.Contains(slices.Collect(maps.Values(isWaiting)), true)
+	for _, m := range s.machines {
+		s.observeSilence(now, m, hasQueue)
+		m.handlers.cannotServe = map[string]string{}
+	}
+	records := versionRecords{}
+	for i := range d.Handlers {
+		p := &d.Handlers[i]
+		old := s.versions[p.ID.String()]
+		if r := s.observeVersion(now, p, old, isWaiting[p.Kind()]); r.Revision > 0 {
+			records[p.ID.String()] = r
+		}
+	}
+	s.versions = records
+}
+
+// observeSilence notes whether a worker has had its time to respond. While the peer is away, the worker may
+// be reporting there.
+func (s *Scheduler) observeSilence(now time.Time, m *machine, hasQueue bool) {
+	h := &m.handlers
+	switch {
+	case h.hasResponded || s.peer.away:
+		h.isSilent = false
+	case !m.registered || !hasQueue:
+	case h.dueAt.IsZero():
+		if !m.dead() {
+			h.dueAt = now
+		}
+	case m.dead() || now.Sub(h.dueAt) >= firstRequestTimeout:
+		h.isSilent = true
+	}
+}
+
+// observeVersion returns the record of a version after the machines' latest reports. isWaiting means that its
+// jobs are queued.
+func (s *Scheduler) observeVersion(now time.Time, p *jobs.Program, r versionRecord, isWaiting bool) versionRecord {
+	reset := func() { r = versionRecord{Revision: r.Revision + 1} }
+	if len(r.Instances) > 0 && r.Toggles < s.paused.toggles {
+		reset()
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.machines)) {
+		m := s.machines[id]
+		h, history := &m.handlers, m.handlers.history(p)
+		report := h.report(p)
+		if report.State == VersionReady && history.readyAt.IsZero() {
+			history.readyAt = now
+		}
+		switch {
+		case h.isSilent:
+			h.cannotServe[p.Kind()] = "its worker does not run handlers"
+		case report.State == VersionFailed && !h.hasReadyVersion(p):
+			h.cannotServe[p.Kind()] = p.Kind() + " has failed on it"
+		}
+		why := m.whyFailed(report, isWaiting && history.readyAt.IsZero())
+		if why == "" || history.hasFailed {
+			continue
+		}
+		history.hasFailed = s.leading || m.dead() // a follower may come to lead while the machine lives
+		if s.leading && !slices.Contains(r.Instances, id) {
+			r.Kind, r.Error, r.Stderr = p.Kind(), why, report.Stderr
+			s.countFailure(now, &r, m)
+		}
+	}
+	if !s.leading || len(r.Instances) == 0 {
+		return r
+	}
+	isRecovering, isProven := s.recovery(now, p, r.FailedAt)
+	if isProven {
+		reset()
+	} else if isRecovering != r.IsRecovering {
+		r.IsRecovering = isRecovering
+		r.Revision++
+	}
+	return r
+}
+
+// whyFailed returns why a version has failed on the machine, or "". isAwaited means that jobs wait for the
+// version, which has never been ready here.
+func (m *machine) whyFailed(report Version, isAwaited bool) string {
+	wasOrdered := m.ending || !m.drainAt.IsZero()
+	switch {
+	case report.State == VersionFailed:
+		return cmp.Or(report.Error, "the worker gave no reason")
+	case !isAwaited || wasOrdered:
+		return ""
+	case m.handlers.isSilent && m.isLaunchedHere: // any other may be of an older release
+		return "the worker never reported on its handlers"
+	case report.State == VersionStarting && m.dead() && !m.Spot: // a Spot instance may have been interrupted
+		return cmp.Or(report.Error, "the instance ended before the version was ready")
+	}
+	return ""
+}
+
+// countFailure adds a machine to a series. Once the version is blocked, only the failure of a trial delays the
+// next: other instances were launched earlier, or for other work.
+func (s *Scheduler) countFailure(now time.Time, r *versionRecord, m *machine) {
+	s.deps.Log.Warn("handler program failed to start", "version", r.Kind, "instance", m.ID, "err", r.Error)
+	r.Instance, r.FailedAt, r.Toggles = m.ID, now, s.paused.toggles
+	r.Revision++
+	switch {
+	case !r.IsBlocked():
+		r.Instances = append(slices.Clone(r.Instances), m.ID)
+		if !r.IsBlocked() {
+			return
+		}
+	case r.TrialAt.IsZero() || m.launchedAt.Before(r.TrialAt):
+		return
+	default:
+		r.Trials++
+	}
+	r.TrialAt = time.Time{}
+	if r.Trials >= 0 && r.Trials < len(trialDelays) {
+		r.TrialAt = now.Add(s.cfg.Scaled(trialDelays[r.Trials]))
+	}
+}
+
+// recovery reports whether the version is ready on a machine launched after its last failure, and whether it
+// has stayed ready for registerLimit or until the machine was no longer needed.
+func (s *Scheduler) recovery(now time.Time, p *jobs.Program, failedAt time.Time) (isRecovering, isProven bool) {
+	for _, m := range s.machines {
+		if m.launchedAt.Before(failedAt) || m.handlers.report(p).State != VersionReady {
+			continue
+		}
+		if m.dead() || now.Sub(m.handlers.history(p).readyAt) >= s.cfg.Scaled(registerLimit) {
+			return true, true
+		}
+		isRecovering = true
+	}
+	return isRecovering, false
+}
+
+// whyBlocked explains a blocked version. Clients read the text, so it quotes nothing of the program's output.
+func whyBlocked(now time.Time, f *VersionFailure) string {
+	const retry = "add a new version, or retry with 'workmanager fleet pause' and 'fleet resume'"
+	why := fmt.Sprintf("%s failed to start on %d instances in a row", f.Kind, failLimit)
+	if f.Trials > 0 {
+		why += " and in " + jobs.Plural(f.Trials, "trial")
+	}
+	switch {
+	case f.TrialAt.IsZero():
+		return why + ", and no trial is left: " + retry
+	case now.Before(f.TrialAt):
+		return fmt.Sprintf("%s, and the next trial is at %s UTC: wait, %s", why, f.TrialAt.UTC().Format(time.TimeOnly), retry)
+	}
+	return why + ", so one instance tries it first"
 }

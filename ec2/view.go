@@ -65,6 +65,8 @@ type Fleet struct {
 	// Kinds and MachineSeconds come from the last decision. Cost is their price in dollars, 0 if unknown.
 	Kinds                []KindPlan
 	MachineSeconds, Cost float64
+
+	Failures []VersionFailure // of handler programs
 }
 
 // FleetMachine is one machine of the snapshot.
@@ -73,6 +75,7 @@ type FleetMachine struct {
 	Phase string  // pending, booting, working, idle, silent, draining, ending or stopped
 	Price float64 // dollars an hour, 0 unknown
 	Worker
+	Versions []Version // of handler programs
 }
 
 // Fleet returns the snapshot without any call.
@@ -82,7 +85,7 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 	f := Fleet{
 		Kind: s.cfg.Kind, Leader: s.leading, Min: s.cfg.Min, Max: s.cfg.Max, Want: s.last.Want, Have: s.last.Have, Boot: s.est.boot,
 		DrainTime: s.cfg.DrainTime(s.est.boot), SeenAt: s.view.listedAt,
-		Launched: s.counts.launched, Refused: s.counts.refused,
+		Launched: s.counts.launched, Refused: s.counts.refused, Failures: s.versions.failures(),
 	}
 	f.Spent, f.Unpriced = s.spent(now)
 	accountPause := s.accountPause(now)
@@ -103,7 +106,7 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		if m.dead() || !now.Before(m.presumedUntil) {
 			continue
 		}
-		x := FleetMachine{Instance: m.Instance, Phase: m.phase(now), Price: m.price}
+		x := FleetMachine{Instance: m.Instance, Phase: m.phase(now), Price: m.price, Versions: m.handlers.versions}
 		if m.worker != nil {
 			x.Worker = *m.worker
 		}

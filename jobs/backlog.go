@@ -2,7 +2,7 @@ package jobs
 
 import "time"
 
-// ProgramBacklog is the unfinished work of a registered kind, on both nodes.
+// ProgramBacklog is the unfinished work of a kind, on both nodes.
 type ProgramBacklog struct {
 	Kind     string
 	Run      time.Duration // per job: the recent mean if Measured, otherwise the expected duration
@@ -11,7 +11,35 @@ type ProgramBacklog struct {
 	Queued   []QueuedJobs
 	Running  []RunningJob
 	Limit    *KindLimit // nil means none
+
+	// Handler is the handler program that serves the kind, or nil. With one, Ended and Queued count only
+	// the jobs of its client, and Workers names the workers that ask for them.
+	Handler *Program
+	Workers []string
+
+	Unserved UnservedJobs
 }
+
+// IsServed reports whether the kind's program may run a client's jobs.
+func (b *ProgramBacklog) IsServed(owner string) bool {
+	return b.Handler == nil || b.Handler.As == owner
+}
+
+// UnservedJobs counts the due jobs that no registered program may run. They are not in ProgramBacklog.Queued.
+type UnservedJobs struct {
+	Count int64
+	Cause UnservedCause
+	Owner string // of one of the jobs; "" for an operator
+}
+
+// UnservedCause is why no registered program may run a job.
+type UnservedCause uint8
+
+const (
+	UnservedNoProgram   UnservedCause = iota // none is registered for the kind
+	UnservedOtherClient                      // the handler program serves another client
+	UnservedPaused                           // the kind is paused
+)
 
 // QueuedJobs counts queued jobs with similar needs.
 type QueuedJobs struct {
@@ -24,4 +52,5 @@ type RunningJob struct {
 	Needs  Needs
 	Worker string
 	Since  time.Time
+	Owner  string
 }

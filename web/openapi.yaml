@@ -4612,12 +4612,25 @@ components:
         programs: {$ref: '#/components/schemas/FleetPrograms'}
     FleetPrograms:
       type: object
-      description: 'The open jobs of registered programs at the last decision; absent if there are none, and for a client.'
+      description: 'The open program jobs at the last decision, and the handler programs that do not start; absent if there are none, and for a client.'
       required: [kinds, machine_seconds, dollars]
       properties:
         kinds: {type: array, items: {$ref: '#/components/schemas/FleetKind'}}
         machine_seconds: {type: number, minimum: 0, description: 'Instance time still needed for these jobs, including boot and idle time.'}
         dollars: {type: [number, 'null'], description: The list price of `machine_seconds`; null if unknown.}
+        failures: {type: array, items: {$ref: '#/components/schemas/VersionFailure'}}
+    VersionFailure:
+      type: object
+      description: The last failure of a version of a handler program that does not start.
+      required: [kind, instance, failed_at, error, blocked]
+      properties:
+        kind: {type: string, minLength: 1, description: '`NAME@VERSION`.'}
+        instance: {type: string, minLength: 1}
+        failed_at: {type: string, format: date-time}
+        error: {type: string}
+        stderr: {type: string, description: 'The last 2 KiB of the output of that start; never in a status.'}
+        blocked: {type: boolean, description: 'The version has failed on three instances in a row, so instances are launched for it only as trials.'}
+        next_trial_at: {type: string, format: date-time, description: 'The earliest time of a blocked version''s next trial; absent if no trial is left.'}
     FleetKind:
       type: object
       required: [kind, queued, running, run_seconds, measured]
@@ -4633,6 +4646,7 @@ components:
       type: object
       required: [id, state, slot, generation, lanes, leases, rate, price_per_hour]
       properties:
+        handlers: {type: string, minLength: 1, description: 'The versions of handler programs with their states, such as `app@1 ready, app@2 starting`.'}
         id: {type: string, minLength: 1}
         state: {type: string, enum: [pending, booting, working, idle, silent, draining, ending, stopped]}
         type: {type: string, minLength: 1}

@@ -11,6 +11,7 @@ import (
 // programs registered with "program add".
 type Tasks interface {
 	Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error)
+	Programs(ctx context.Context) (jobs.Programs, error)
 	// Enrolled returns the resources of the workers asking for such jobs, by worker name.
 	Enrolled() map[string]jobs.Needs
 }
@@ -26,16 +27,20 @@ func (b backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 	if err != nil || b.tasks == nil {
 		return d, err
 	}
-	d.Offers = b.tasks.Enrolled()
+	programs, err := b.tasks.Programs(ctx)
+	if err != nil {
+		return d, err
+	}
+	d.Handlers, d.Offers = programs.Handlers(), b.tasks.Enrolled()
 	d.Programs, err = b.tasks.Backlog(ctx)
 	return d, err
 }
 
 // Unfit returns why no instance is launched for a program job, or "" if the fleet can run the job
-// or is not configured.
-func (m *Manager) Unfit(n jobs.Needs) string {
+// or is not configured. See ec2.Scheduler.Unfit.
+func (m *Manager) Unfit(handler *jobs.Program, n jobs.Needs) string {
 	if m == nil || m.scheduler.Load() == nil {
 		return ""
 	}
-	return m.scheduler.Load().Unfit(n)
+	return m.scheduler.Load().Unfit(m.Now(), handler, n)
 }

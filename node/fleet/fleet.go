@@ -268,11 +268,22 @@ func (m *Manager) Shared() []byte {
 
 // Fleet returns the instances and the last decisions. See web.Fleet.
 func (m *Manager) Fleet(context.Context) (api.FleetStatus, error) {
-	return m.Status(fleetDecisions), nil
+	return m.status(fleetDecisions), nil
 }
 
-// Status returns the fleet's state and its last decisions. A nil Manager reports no fleet.
+// Status returns the fleet's state and its last decisions, without the output of handler programs, which may
+// hold secrets. A nil Manager reports no fleet.
 func (m *Manager) Status(decisions int) api.FleetStatus {
+	st := m.status(decisions)
+	if st.Programs != nil {
+		for i := range st.Programs.Failures {
+			st.Programs.Failures[i].Stderr = ""
+		}
+	}
+	return st
+}
+
+func (m *Manager) status(decisions int) api.FleetStatus {
 	if m == nil {
 		return api.FleetStatus{Kind: None, Instances: []api.Instance{}}
 	}
@@ -327,8 +338,8 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 		DrainSeconds: f.DrainTime.Seconds(), BootSeconds: f.Boot.Seconds(), SpentToday: f.Spent, SpentUnknown: f.Unpriced, Launched: f.Launched, Refused: f.Refused, SeenAt: api.Instant(f.SeenAt),
 		Instances: []api.Instance{},
 	}
-	if len(f.Kinds) > 0 {
-		st.Programs = &api.FleetPrograms{MachineSeconds: f.MachineSeconds, Dollars: price(f.Cost)}
+	if len(f.Kinds)+len(f.Failures) > 0 {
+		st.Programs = &api.FleetPrograms{Kinds: []api.FleetKind{}, MachineSeconds: f.MachineSeconds, Dollars: price(f.Cost), Failures: versionFailures(f.Failures)}
 	}
 	for _, k := range f.Kinds {
 		st.Programs.Kinds = append(st.Programs.Kinds, api.FleetKind{
@@ -341,6 +352,7 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 		i := api.Instance{
 			ID: m.ID, State: m.Phase, Type: m.Type, Zone: m.Zone, Spot: m.Spot, Slot: m.Slot, Generation: m.Gen, Address: m.Address,
 			LaunchedAt: api.Instant(m.LaunchedAt), SeenAt: api.Instant(m.SeenAt), Lanes: m.Lanes, Leases: m.Leases, Rate: m.Rate, PricePerHour: price(m.Price),
+			Handlers: describeVersions(m.Versions),
 		}
 		sum, known = sum+m.Price, known && i.PricePerHour != nil
 		if m.Price > 0 && m.Rate > 0 {

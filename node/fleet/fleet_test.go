@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"strings"
 	"testing"
@@ -23,6 +24,43 @@ func (b *oneJob) Demand(context.Context) (ec2.Demand, error) {
 }
 
 func (b *oneJob) Order(_ context.Context, o ec2.Orders) error { b.orders = o; return nil }
+
+// brokenHandler is a backlog of one job for a handler program.
+type brokenHandler struct{ oneJob }
+
+func (*brokenHandler) Demand(context.Context) (ec2.Demand, error) {
+	p := jobs.Program{Name: "app", Version: "1", Serves: []string{"k"}, As: "web"}
+	k := jobs.ProgramBacklog{Kind: "k", Handler: &p, Run: time.Second, Queued: []jobs.QueuedJobs{{Count: 1}}}
+	return ec2.Demand{Programs: []jobs.ProgramBacklog{k}, Handlers: jobs.Programs{p}}, nil
+}
+
+func TestFleet_onlyItsOwnRouteHasTheStderrOfAFailedVersion(t *testing.T) {
+	now := func() time.Time { return time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC) }
+	cfg := ec2test.Config()
+	cfg.Runs, cfg.Shapes = jobs.RunsHandlers, shapesOf(cfg.Types)
+	s := ec2.New(cfg, ec2.Deps{Cloud: ec2test.New(ec2test.Options{Now: now}).Cloud("1"), Backlog: &brokenHandler{}})
+	m := Manager{Deps: Deps{Now: now}}
+	m.scheduler.Store(s)
+	for range 2 {
+		if err := s.Step(t.Context(), now()); err != nil {
+			t.Fatal(err)
+		}
+		m.ReportHandlers(m.Status(0).Instances[0].ID, []api.HandlerVersion{{Kind: "app@1", State: api.HandlerFailed, Error: "exit status 3", Stderr: "hunter2"}})
+	}
+	full, _ := m.Fleet(t.Context())
+	if got := full.Instances[0].Handlers; got != "app@1 failed" {
+		t.Errorf("handlers: %q", got)
+	}
+	for name, c := range map[string]struct {
+		status              api.FleetStatus
+		hasError, hasStderr bool
+	}{"fleet": {full, true, true}, "status": {m.Status(5), true, false}, "client": {full.Totals(), false, false}} {
+		text, err := json.Marshal(c.status)
+		if err != nil || strings.Contains(string(text), "exit status 3") != c.hasError || strings.Contains(string(text), "hunter2") != c.hasStderr {
+			t.Errorf("%s: %s, %v", name, text, err)
+		}
+	}
+}
 
 func TestFleet_as_the_API_shows_it(t *testing.T) {
 	now := time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)

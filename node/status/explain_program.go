@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
@@ -140,6 +141,8 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	if program != nil {
 		needs = program.NeedsOf(needs)
 	}
+	handler := programs.Serving(v.Kind)
+	hasHandler := handler != nil && handler.As == v.Owner
 	ahead, visible, err := r.aheadOfTask(ctx, v.Job, program != nil)
 	if err != nil {
 		return err
@@ -167,6 +170,10 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	switch {
 	case len(offers) == 0 && len(excluded) > 0:
 		e.Text = fmt.Sprintf("Waiting: every worker that offers %s is quarantined.", v.Kind)
+	case len(offers) == 0 && hasHandler:
+		e.Text = fmt.Sprintf("Waiting for a worker that runs the handler program %s.", handler.Kind())
+	case len(offers) == 0 && handler != nil:
+		explainOtherClient(ctx, e, v, handler)
 	case len(offers) == 0 && len(otherOwners) > 0:
 		explainOtherOwners(ctx, e, v, otherOwners)
 	case len(offers) == 0 && program != nil:
@@ -174,6 +181,9 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	case len(offers) == 0:
 		e.Text = fmt.Sprintf("Waiting: no worker offers %s.", v.Kind)
 		addReason(e, "No program is registered under this name. To register a program for the fleet: 'workmanager program add %s FILE'.", v.Kind)
+		if !hasNoFleet(&st.Fleet) {
+			addReason(e, "To run an application's handlers on the fleet, with --keys and --fleet-runs handlers or both: %s.", ec2.ServeCommand(v.Kind, v.Owner))
+		}
 		addReason(e, "To use your own worker: 'workmanager worker --kind %[1]s=COMMAND', 'workmanager worker --programs' or POST /v1/work/%[1]s.", v.Kind)
 	case unmetNeed(offers, needs) != "":
 		e.Text = fmt.Sprintf("Waiting: %s.", unmetNeed(offers, needs))
@@ -198,12 +208,27 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	if limit != nil {
 		addReason(e, "The %s jobs are limited to %s.", limit.Kind, DescribeLimit(wire.LimitStatusOf(limit.KindLimit)))
 	}
+	why := ""
 	if program != nil {
-		if why := fleetReason(st, r.cfg.Unfit(needs), isServed); why != "" {
-			addReason(e, "%s", why)
-		}
+		why = fleetReason(st, r.cfg.Unfit(nil, needs), isServed)
+	} else if hasHandler {
+		why = handlerReason(st, r.cfg.Unfit(handler, needs), isServed)
+	}
+	if why != "" {
+		addReason(e, "%s", why)
 	}
 	return nil
+}
+
+// explainOtherClient explains a job whose kind a handler program serves for another client. That client's name is
+// for operators.
+func explainOtherClient(ctx context.Context, e *api.Explanation, v *jobs.View, handler *jobs.Program) {
+	client := "another client"
+	if jobs.OwnerOf(ctx) == "" {
+		client = "client " + handler.As
+	}
+	e.Text = fmt.Sprintf("Waiting: the fleet runs only the %s jobs of %s.", v.Kind, client)
+	addReason(e, "Submit the job with that client's token, or start a worker with the token that submitted the job.")
 }
 
 // explainOtherOwners explains a job whose kind is offered only by the workers of other clients. Their names

@@ -181,3 +181,17 @@ func fleetReason(s *api.Status, unfit string, served bool) string {
 	}
 	return noWorkerReason(s)
 }
+
+// handlerReason is fleetReason for a job of a handler program.
+func handlerReason(s *api.Status, unfit string, served bool) string {
+	const start = "start a worker yourself: 'workmanager worker --handlers -- COMMAND'."
+	switch {
+	case unfit != "":
+		return "The fleet launches nothing for this job: " + unfit + ". An operator sees more in 'workmanager fleet explain'."
+	case hasNoFleet(&s.Fleet) && !served:
+		return "This node has no fleet: " + start
+	case !served && countBooting(s) == 0 && s.Fleet.Have > 0:
+		return "The fleet's instances are starting the program. An operator sees any error in 'workmanager fleet explain'."
+	}
+	return fleetReason(s, "", served)
+}

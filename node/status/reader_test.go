@@ -44,7 +44,7 @@ func newFixture(t *testing.T) *fixture {
 	f.tasks = tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Now: now})
 	f.Reader = New(Config{
 		Node: "a", Now: now, Queue: q, Store: s, Pair: q.Pair(), Kinds: f.tasks.Kinds, Offers: f.tasks.Offers,
-		Fleet: func(int) api.FleetStatus { return f.fleet }, Unfit: func(jobs.Needs) string { return "" },
+		Fleet: func(int) api.FleetStatus { return f.fleet }, Unfit: func(*jobs.Program, jobs.Needs) string { return "" },
 	})
 	return f
 }

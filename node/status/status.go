@@ -38,8 +38,9 @@ type Config struct {
 	Expiry func() keys.Expiry
 	// Fleet returns the fleet status with the given number of recent decisions.
 	Fleet func(decisions int) api.FleetStatus
-	// Unfit returns why the fleet cannot run a job with the given needs, or "".
-	Unfit func(jobs.Needs) string
+	// Unfit returns why the fleet cannot run a job with the given needs, or "". handler is the program that
+	// serves the job's kind, or nil for a sandboxed program.
+	Unfit func(handler *jobs.Program, n jobs.Needs) string
 	// Kinds returns the counts of program jobs per kind, the name by which workers ask for jobs.
 	Kinds func(context.Context) ([]jobs.KindCount, error)
 	// Offers returns the resources of each worker that requests jobs of j's kind and owner.

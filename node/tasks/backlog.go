@@ -6,45 +6,157 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 )
 
-// Backlog returns the work for enrolled workers, by kind.
-func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err error) {
-	all, err := t.Programs(ctx)
-	if err != nil || !t.cfg.Store.HasProgramJobs() {
-		return nil, err
+// maxUnservedKinds bounds the paused and unregistered kinds whose queued jobs Backlog reports.
+const maxUnservedKinds = 32
+
+// backlogReader reads the backlog kind by kind.
+type backlogReader struct {
+	store    *store.Store
+	programs jobs.Programs
+	pauses   jobs.Pauses
+	limits   jobs.KindLimits
+	running  map[string][]jobs.RunningJob           // by kind
+	owners   map[string]map[string]store.OwnerCount // by served kind, then by owner
+	askers   map[string][]workerKey                 // by kind; under "", those for any kind
+
+	unservedKinds int
+}
+
+// Backlog returns the work for the fleet by kind, and counts the due jobs that the fleet may not run.
+func (t *Tasks) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
+	if !t.cfg.Store.HasProgramJobs() {
+		return nil, nil
 	}
-	pauses, err := t.cfg.Store.Pauses(ctx)
+	r, err := t.newBacklogReader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	limits, err := t.Limits(ctx)
-	if err != nil {
-		return nil, err
-	}
-	running, err := t.cfg.Store.Running(ctx)
-	if err != nil {
-		return nil, err
-	}
+	var all []jobs.ProgramBacklog
 	for _, k := range t.cfg.Store.Kinds() {
-		b := jobs.ProgramBacklog{Kind: k.Kind, Measured: k.Seconds > 0, Ended: k.Completed + k.Failed + k.Cancelled, Running: running[k.Kind]}
-		b.Limit = limits.Of(k.Kind)
-		p := all.Find(k.Kind)
-		if p != nil && pauses.Of(k.Kind) == nil {
-			if b.Queued, err = t.cfg.Store.QueuedOf(ctx, k.Kind, k.Queued-k.Delayed-int64(len(b.Running))); err != nil {
-				return nil, err
-			}
-		} else if p = cmp.Or(p, new(jobs.Program)); len(b.Running) == 0 { // leased jobs of a paused or removed program still count
-			continue
+		b, isListed, err := r.read(ctx, k)
+		if err != nil {
+			return nil, err
 		}
-		b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
-		for i := range b.Queued {
-			b.Queued[i].Needs = p.NeedsOf(b.Queued[i].Needs)
+		if isListed {
+			all = append(all, b)
 		}
-		for i := range b.Running {
-			b.Running[i].Needs = p.NeedsOf(b.Running[i].Needs)
-		}
-		out = append(out, b)
 	}
-	return out, nil
+	return all, nil
+}
+
+func (t *Tasks) newBacklogReader(ctx context.Context) (_ *backlogReader, err error) {
+	r := &backlogReader{store: t.cfg.Store, running: map[string][]jobs.RunningJob{}, askers: map[string][]workerKey{}}
+	if r.programs, err = t.Programs(ctx); err != nil {
+		return nil, err
+	}
+	if r.pauses, err = r.store.Pauses(ctx); err != nil {
+		return nil, err
+	}
+	if r.limits, err = t.Limits(ctx); err != nil {
+		return nil, err
+	}
+	var served []string
+	for _, p := range r.programs.Handlers() {
+		served = append(served, p.Serves...)
+	}
+	if r.owners, err = r.store.CountsByOwner(ctx, served); err != nil {
+		return nil, err
+	}
+	for a := range t.allOffers() {
+		if len(served) > 0 && !t.isBarred(a) {
+			r.askers[a.kind] = append(r.askers[a.kind], a)
+		}
+	}
+	return r, r.store.EachLease(ctx, func(kind, owner string, task *jobs.Task) {
+		r.running[kind] = append(r.running[kind], jobs.RunningJob{Needs: task.Needs, Worker: task.Worker, Since: task.Since, Owner: owner})
+	})
+}
+
+// read returns the backlog of a kind, and whether the scheduler needs it.
+func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.ProgramBacklog, isListed bool, err error) {
+	b = jobs.ProgramBacklog{
+		Kind: k.Kind, Measured: k.Seconds > 0, Ended: k.Completed + k.Failed + k.Cancelled,
+		Running: r.running[k.Kind], Limit: r.limits.Of(k.Kind), Handler: r.programs.Serving(k.Kind),
+	}
+	if b.Handler != nil {
+		b.Ended = r.owners[k.Kind][b.Handler.As].Ended
+	}
+	due := k.Queued - k.Delayed - int64(len(b.Running))
+	p := cmp.Or(b.Handler, r.programs.Find(k.Kind))
+	switch {
+	case p == nil:
+		b.Unserved, err = r.unserved(ctx, k.Kind, due, jobs.UnservedNoProgram)
+	case r.pauses.Of(k.Kind) != nil:
+		b.Unserved, err = r.unserved(ctx, k.Kind, due, jobs.UnservedPaused)
+	case b.Handler != nil:
+		isListed, err = true, r.readServed(ctx, &b, k)
+	default:
+		isListed = true
+		b.Queued, err = r.store.QueuedOf(ctx, k.Kind, due)
+	}
+	p = cmp.Or(p, new(jobs.Program))
+	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
+	for i := range b.Queued {
+		b.Queued[i].Needs = p.NeedsOf(b.Queued[i].Needs)
+	}
+	for i := range b.Running { // leased jobs of a paused or removed program still count
+		b.Running[i].Needs = p.NeedsOf(b.Running[i].Needs)
+	}
+	return b, isListed || len(b.Running) > 0 || b.Unserved.Count > 0, err
+}
+
+// unserved describes the due jobs of a kind that gets no launches. Jobs that only their submitter can run are
+// no backlog.
+func (r *backlogReader) unserved(ctx context.Context, kind string, due int64, cause jobs.UnservedCause) (jobs.UnservedJobs, error) {
+	if due <= 0 || r.unservedKinds == maxUnservedKinds {
+		return jobs.UnservedJobs{}, nil
+	}
+	r.unservedKinds++
+	j, err := r.store.AnyReady(ctx, kind)
+	if j == nil {
+		return jobs.UnservedJobs{}, err
+	}
+	return jobs.UnservedJobs{Count: due, Cause: cause, Owner: j.Owner}, nil
+}
+
+// readServed splits the waiting jobs of a served kind into those of the handler program's client and the others.
+func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, k jobs.KindCount) (err error) {
+	client := b.Handler.As
+	waiting := map[string]int64{} // by owner, including delayed jobs
+	for owner, c := range r.owners[k.Kind] {
+		waiting[owner] = c.Open
+	}
+	for _, j := range b.Running {
+		waiting[j.Owner]--
+	}
+	due := k.Queued - k.Delayed - int64(len(b.Running))
+	if waiting[client] > 0 {
+		if b.Queued, err = r.store.QueuedOfOwner(ctx, k.Kind, client, waiting[client]-k.Delayed); err != nil {
+			return err
+		}
+	}
+	for _, q := range b.Queued {
+		due -= q.Count
+	}
+	others := jobs.UnservedJobs{Cause: jobs.UnservedOtherClient}
+	for owner, n := range waiting {
+		if owner != client && n > 0 {
+			others.Count += n
+			others.Owner = max(others.Owner, owner) // any, but always the same
+		}
+	}
+	if others.Count = min(others.Count, due); others.Count > 0 {
+		b.Unserved = others
+	}
+	for _, kind := range []string{k.Kind, ""} {
+		for _, a := range r.askers[kind] {
+			if a.accepts(k.Kind, client, false) {
+				b.Workers = append(b.Workers, a.worker)
+			}
+		}
+	}
+	return nil
 }

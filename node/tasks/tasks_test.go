@@ -241,7 +241,10 @@ func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	}
 	all, err := f.Backlog(ctx)
 	f.must(err)
-	if len(all) != 1 || all[0].Run != time.Hour || len(all[0].Running) != 1 || all[0].Running[0].Worker != "i-good" ||
+	if len(all) != 2 || all[1].Unserved != (jobs.UnservedJobs{Count: 1, Owner: "anna"}) || len(all[1].Queued) > 0 {
+		t.Fatalf("the backlog is %+v", all)
+	}
+	if all[0].Run != time.Hour || len(all[0].Running) != 1 || all[0].Running[0].Worker != "i-good" ||
 		len(all[0].Queued) != 1 || all[0].Queued[0] != (jobs.QueuedJobs{Needs: jobs.Needs{Cores: 2}, Count: 2}) {
 		t.Errorf("the backlog is %+v", all)
 	}

@@ -528,11 +528,24 @@ type FleetStatus struct {
 	PausePublic bool `json:"-"`
 }
 
-// FleetPrograms describes the open jobs of registered programs at the last decision.
+// FleetPrograms describes the open program jobs at the last decision, and the handler programs that do not start.
 type FleetPrograms struct {
 	Kinds          []FleetKind `json:"kinds"`
 	MachineSeconds float64     `json:"machine_seconds"` // instance time still needed, including boot and idle time
 	Dollars        *float64    `json:"dollars"`         // price of MachineSeconds; null if unknown
+
+	Failures []VersionFailure `json:"failures,omitempty"`
+}
+
+// VersionFailure is the last failure of a version of a handler program that does not start.
+type VersionFailure struct {
+	Kind        string     `json:"kind"` // NAME@VERSION
+	Instance    string     `json:"instance"`
+	FailedAt    time.Time  `json:"failed_at"`
+	Error       string     `json:"error"`
+	Stderr      string     `json:"stderr,omitempty"`        // only in GET /v1/fleet
+	Blocked     bool       `json:"blocked"`                 // instances are launched for it only as trials
+	NextTrialAt *time.Time `json:"next_trial_at,omitempty"` // of a blocked version, unless no trial is left
 }
 
 // FleetKind describes the open jobs of one kind.
@@ -562,6 +575,8 @@ type Instance struct {
 	Leases       int        `json:"leases"`
 	Rate         float64    `json:"rate"`           // iterations a second; 0 unknown
 	PricePerHour *float64   `json:"price_per_hour"` // dollars; null unknown
+
+	Handlers string `json:"handlers,omitempty"` // its handler programs: "app@1 ready, app@2 starting"
 }
 
 // FleetDecision is a decision of the scheduler, and its reason. Consecutive decisions

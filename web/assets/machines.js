@@ -156,6 +156,15 @@ function orders(f) {
   };
 }
 
+/** Lists the queued jobs for which nothing is launched, and the handler programs that do not start. */
+function programProblems(programs) {
+  const unfit = (programs?.kinds ?? []).filter((k) => k.unfit > 0);
+  return [
+    ...unfit.map((k) => `The fleet cannot run ${plural(k.unfit, k.kind + " job")}: ${k.why}.`),
+    ...(programs?.failures ?? []).map((v) => `${v.kind} failed to start on ${v.instance}: ${v.error}. 'workmanager fleet explain' shows its output.`),
+  ];
+}
+
 export function Fleet({ s }) {
   const [ask, setAsk] = useState(null);
   if (!s || s.fleet.kind === "none") {
@@ -164,11 +173,13 @@ export function Fleet({ s }) {
     <//>`;
   }
   const f = s.fleet, n = instanceCount(f), operator = state.you.role === "operator", pays = f.kind === "ec2", asks = orders(f);
+  const problems = programProblems(f.programs);
   const button = (word, question, of = "") => html`<button type="button" class="small" aria-label=${word + (of && " " + of)} onClick=${() => setAsk(question())}>${word}</button>`;
   const head = html`<span class="group"><span class="soft">${f.booting ? count(f.booting) + " booting, " : ""}${count(f.running)} running, of at most ${count(f.max)}${pays && n ? `, ${perHour(f.price_per_hour)}` : ""}</span>
     ${operator ? [f.pause_asked ? button("Resume launches", asks.resume) : button("Pause launches", asks.pause), n ? button("Stop all", asks.stop) : null] : null}</span>`;
   return html`<${Card} id="fleet" title="Fleet" aside=${head} wide=${!operator}>
     ${f.paused || f.held ? html`<p class="warn">▲ ${f.paused ? "Launches are paused: " + f.paused : "Limited by " + f.held}.</p>` : null}
+    ${problems.map((text) => html`<p class="warn" key=${text}>▲ ${text}</p>`)}
     ${n && !operator ? html`<p class="empty">Only operators can see the instances and the scheduler's decisions.</p>`
     : n ? html`<${Scroll} label="Table of instances" tall>
       <table class="live">
@@ -176,7 +187,7 @@ export function Fleet({ s }) {
         <thead><tr><th scope="col">Instance</th><th scope="col">State</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
         <tbody>${f.instances.slice(0, 100).map((i) => {
           const [m, level] = phases[i.state] ?? ["○", "soft"];
-          return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address}</span></th>
+          return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
             <td><span class=${level}><span aria-hidden="true">${m}</span> ${i.state}</span></td>
             <td class="num">${count(i.leases)}</td><td class="num">${i.rate > 0 ? short(i.rate) : "–"}</td>
             <td class="num">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
@@ -185,7 +196,7 @@ export function Fleet({ s }) {
         })}</tbody>
       </table>
     <//>${n > 100 ? html`<p class="hint">Showing 100 of ${count(n)}.</p>` : null}`
-    : html`<p class="empty">No instance is running${pays ? ", so workers cost nothing" : ""}.${f.paused ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
+    : html`<p class="empty">No instance is running${pays ? ", so workers cost nothing" : ""}.${f.paused || problems.length ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
     <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> terminates the workers; idle workers terminate automatically. ` : ""}${pays ? html`<code>scripts/teardown.sh</code> terminates the nodes too.` : ""}</p>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />
   <//>`;

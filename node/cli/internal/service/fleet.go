@@ -3,6 +3,8 @@ package service
 import (
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -71,7 +73,18 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 	if fleet.Paused != "" {
 		fmt.Fprintf(ui.Stdout, "Launches are paused: %s.\n", fleet.Paused)
 	}
+	if fleet.Programs != nil {
+		printUnfit(ui.Stdout, fleet.Programs)
+		for _, v := range fleet.Programs.Failures {
+			fmt.Fprintf(ui.Stdout, "%s failed to start: 'workmanager fleet explain' shows the error.\n", v.Kind)
+		}
+	}
 	now := time.Now()
+	header := []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "LEASES/LANES", "RATE", "AGE", "SEEN", "PRICE"}
+	hasHandlers := slices.ContainsFunc(fleet.Instances, func(i api.Instance) bool { return i.Handlers != "" })
+	if hasHandlers {
+		header = append(header, "HANDLERS")
+	}
 	rows := make([][]any, len(fleet.Instances))
 	for n, i := range fleet.Instances {
 		market := "on demand"
@@ -86,8 +99,11 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
 		rows[n] = []any{i.ID, i.State, i.Slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, perHour(i.PricePerHour)}
+		if hasHandlers {
+			rows[n] = append(rows[n], display.Printable(i.Handlers))
+		}
 	}
-	return term.PrintTable(ui.Stdout, []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "LEASES/LANES", "RATE", "AGE", "SEEN", "PRICE"}, rows)
+	return term.PrintTable(ui.Stdout, header, rows)
 }
 
 // fleetLine summarises the workers and their cost in one line. An unknown value is
@@ -179,13 +195,14 @@ func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 		}
 		rows = append(rows, []any{k.Kind, jobs.Commas(k.Queued), jobs.Commas(k.Running), run})
 	}
-	if err := term.PrintTable(stdout, []string{"KIND", "QUEUED", "LEASED", "DURATION"}, rows); err != nil {
-		return err
-	}
-	for _, k := range f.Programs.Kinds {
-		if k.Unfit > 0 {
-			fmt.Fprintf(stdout, "The fleet cannot run %s: %s.\n", jobs.Plural(k.Unfit, k.Kind+" job"), k.Why)
+	if len(rows) > 0 {
+		if err := term.PrintTable(stdout, []string{"KIND", "QUEUED", "LEASED", "DURATION"}, rows); err != nil {
+			return err
 		}
+	}
+	printUnfit(stdout, f.Programs)
+	for _, v := range f.Programs.Failures {
+		printFailure(stdout, v)
 	}
 	cost := ""
 	if d := f.Programs.Dollars; d != nil {
@@ -198,6 +215,30 @@ func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 	}
 	_, err := fmt.Fprintln(stdout)
 	return err
+}
+
+// printUnfit prints why nothing is launched for some queued jobs.
+func printUnfit(stdout io.Writer, p *api.FleetPrograms) {
+	for _, k := range p.Kinds {
+		if k.Unfit > 0 {
+			fmt.Fprintf(stdout, "The fleet cannot run %s: %s.\n", jobs.Plural(k.Unfit, k.Kind+" job"), k.Why)
+		}
+	}
+}
+
+// printFailure prints why a version of a handler program does not start, and what happens next.
+func printFailure(stdout io.Writer, v api.VersionFailure) {
+	fmt.Fprintf(stdout, "%s failed to start on %s at %s: %s\n", v.Kind, v.Instance, v.FailedAt.Local().Format(time.DateTime), display.Printable(v.Error))
+	for line := range strings.Lines(v.Stderr) {
+		fmt.Fprintf(stdout, "    %s\n", display.Printable(strings.TrimRight(line, "\r\n")))
+	}
+	switch {
+	case v.NextTrialAt != nil:
+		fmt.Fprintf(stdout, "%s is blocked. The next trial is at %s, if jobs are queued.\n", v.Kind, v.NextTrialAt.Local().Format(time.DateTime))
+	case v.Blocked:
+		fmt.Fprintf(stdout, "%s is blocked, and no trial is left.\n", v.Kind)
+	}
+	fmt.Fprintf(stdout, "Add a corrected version, or roll back with 'workmanager program rm %s'.\n", v.Kind)
 }
 
 func printExplanation(stdout io.Writer, d api.FleetDecision) {

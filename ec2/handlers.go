@@ -1,0 +1,150 @@
+package ec2
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// This file is the part of Plan for handler programs. Outside workers, which are not of the fleet, lease
+// the served kinds too, and the fleet takes only their overflow.
+
+// isOutside reports whether a worker is neither an instance nor a process of a node.
+func isOutside(worker string) bool {
+	return !InstanceName(worker) && !strings.HasPrefix(worker, ProcessPrefix)
+}
+
+// overflow returns the part of a kind's work that is left for the fleet, and whether there is any.
+func (p *planner) overflow(k *Program) (rest Program, isNeeded bool) {
+	rest = *k
+	if k.Handler == nil {
+		return rest, true
+	}
+	rest.Running = nil
+	free := k.OutsideSlots
+	for _, r := range k.Running {
+		if !isOutside(r.Worker) {
+			rest.Running = append(rest.Running, r)
+		} else if k.IsServed(r.Owner) {
+			free--
+		}
+	}
+	// Outside workers may be stuck, or busy with other kinds. Then the queue does not empty.
+	t := p.cfg.DrainTime(p.in.Boot)
+	isStalled := !k.QueuedSince.IsZero() && p.now.Sub(k.QueuedSince) >= t
+	if k.OutsideSlots == 0 || isStalled {
+		return rest, true
+	}
+	duration := p.estimateDuration(k)
+	throughput := float64(k.OutsideSlots) / max(duration.Seconds(), rounding)
+	rest.Rate = max(k.Rate-throughput, 0)
+	spare := max(int64(max(throughput-k.Rate, 0)*t.Seconds()), int64(free))
+	rest.Queued = nil
+	for _, q := range k.Queued {
+		taken := min(q.Count, spare)
+		spare -= taken
+		if q.Count > taken {
+			rest.Queued = append(rest.Queued, jobs.QueuedJobs{Needs: q.Needs, Count: q.Count - taken})
+		}
+	}
+	if len(rest.Queued) > 0 || rest.Rate > 0 {
+		return rest, true
+	}
+	// An instance gets a share of the jobs for as long as it runs, so its short jobs must not keep it.
+	if duration < p.cfg.shortIdle() && int64(len(rest.Running)) <= spare {
+		rest.Running = nil
+	}
+	return rest, false
+}
+
+// planHandlers makes sure that each handler program with work has a machine that can serve it.
+func (p *planner) planHandlers() {
+	p.programs.reserved = map[string]bool{}
+	var waiting []string // versions with queued jobs
+	var recent []*Program
+	for i := range p.in.Programs {
+		k := &p.in.Programs[i]
+		if k.Handler == nil || p.whyNotRun(k.Handler) != "" {
+			continue
+		}
+		rest, isNeeded := p.overflow(k)
+		fits := func(q jobs.QueuedJobs) bool { return p.in.Shapes.whyNoneFits(q.Needs) == "" }
+		if slices.ContainsFunc(rest.Queued, fits) && !slices.Contains(waiting, k.Handler.Kind()) {
+			waiting = append(waiting, k.Handler.Kind())
+		}
+		if isNeeded && p.now.Sub(k.ActiveAt) < p.cfg.longIdle() {
+			recent = append(recent, k)
+		}
+	}
+	for _, version := range waiting {
+		if f := p.in.blocked(version); f != nil {
+			p.planTrial(f)
+		} else {
+			p.replaceUnable(version)
+		}
+	}
+	for _, k := range recent {
+		p.reserveForTrickle(k)
+	}
+}
+
+// replaceUnable drains the machines that cannot serve a version. If those that must stay are all that is
+// left, their capacity would hide the need for another.
+func (p *planner) replaceUnable(version string) {
+	p.active = slices.DeleteFunc(p.active, func(m *Machine) bool {
+		if m.canServe(version) || p.hasLongProgram(m) {
+			return false
+		}
+		p.retire(m, "%s", m.CannotServe[version])
+		return true
+	})
+	if len(p.active) > 0 && !slices.ContainsFunc(p.active, func(m *Machine) bool { return m.canServe(version) }) {
+		p.programs.whyExtra = "no instance can run " + version
+	}
+}
+
+// planTrial keeps the machines that may serve a blocked version's jobs, which are no demand, and asks for one
+// more when a trial is due. Machines that cannot serve it stay while other work needs them.
+func (p *planner) planTrial(f *VersionFailure) {
+	isDue := !f.TrialAt.IsZero() && !p.now.Before(f.TrialAt)
+	for _, m := range p.active {
+		if m.canServe(f.Kind) {
+			p.programs.reserved[m.ID] = true
+			isDue = isDue && m.LaunchedAt.Before(f.FailedAt)
+		}
+	}
+	if !isDue {
+		return
+	}
+	p.programs.whyExtra = "a trial of " + f.Kind + " is due"
+	i := slices.IndexFunc(p.active, func(m *Machine) bool { return !m.canServe(f.Kind) && !p.hasLongProgram(m) })
+	if i >= 0 && len(p.active) >= p.cfg.Max {
+		p.retire(p.active[i], "%s, and a trial needs its slot", p.active[i].CannotServe[f.Kind])
+		p.active = slices.Delete(p.active, i, i+1)
+	}
+}
+
+// reserveForTrickle leaves one machine to its idle timeout. Short jobs fall between decisions, so the machine
+// would seem surplus, and the next job would launch another.
+func (p *planner) reserveForTrickle(k *Program) {
+	i := slices.IndexFunc(p.active, func(m *Machine) bool { return m.canServe(k.Handler.Kind()) })
+	if i < 0 || p.programs.reserved[p.active[i].ID] {
+		return
+	}
+	p.programs.reserved[p.active[i].ID] = true
+	if len(k.Queued)+len(k.Running) == 0 {
+		p.note("%s is kept for the next jobs of kind %s", p.active[i].ID, k.Kind)
+	}
+}
+
+func (m *Machine) canServe(version string) bool { return m.CannotServe[version] == "" }
+
+// shareOf returns the fraction of a machine that a job of a kind occupies.
+func (p *planner) shareOf(k *Program, machineType string, n jobs.Needs) float64 {
+	if k.Handler == nil {
+		return p.in.Shapes.share(machineType, n)
+	}
+	return 1 / float64(cmp.Or(k.Handler.Slots, p.in.Shapes[machineType].Cores, 1))
+}

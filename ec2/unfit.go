@@ -1,0 +1,90 @@
+package ec2
+
+import (
+	"cmp"
+	"fmt"
+
+	"workmanager/jobs"
+)
+
+// This file says why nothing is launched for a queued job, and what would change that.
+
+// noSandbox is the reason for not launching after failLimit instances in a row never asked for program jobs.
+const noSandbox = "the latest instances never asked for programs: check their logs, then retry with 'workmanager fleet pause' and 'fleet resume'"
+
+// unfit returns why nothing is launched for a job of a registered program, or "" if the fleet can run the job.
+// handler is nil for a sandboxed program. Clients read the text.
+func (p *planner) unfit(handler *jobs.Program, n jobs.Needs) string {
+	if why := cmp.Or(p.whyNotRun(handler), p.in.Shapes.whyNoneFits(n)); why != "" {
+		return why
+	}
+	if handler == nil {
+		if p.in.WithoutPrograms >= failLimit {
+			return noSandbox
+		}
+	} else if f := p.in.blocked(handler.Kind()); f != nil {
+		return whyBlocked(p.now, f)
+	}
+	return ""
+}
+
+// whyNotRun returns why the fleet runs no program of handler's sort, or "".
+func (p *planner) whyNotRun(handler *jobs.Program) string {
+	switch {
+	case handler == nil && !p.cfg.Runs.Programs():
+		return "the program is sandboxed, and the fleet runs only handlers: restart the nodes with --fleet-runs both"
+	case handler == nil:
+		return ""
+	case !p.cfg.Runs.Handlers():
+		return handler.Kind() + " is a handler program, and the fleet runs only sandboxed programs: restart the nodes with --fleet-runs handlers or both"
+	case p.in.LeaderLacksHandlers:
+		return "the other node leads the fleet and launches nothing for handlers: upgrade it, and start it with --fleet-runs " + p.cfg.Runs.String()
+	}
+	return ""
+}
+
+// blocked returns the failures of a version if it is blocked, or else nil.
+func (in *Input) blocked(version string) *VersionFailure {
+	for i := range in.Failures {
+		if f := &in.Failures[i]; f.Kind == version && f.IsBlocked() {
+			return f
+		}
+	}
+	return nil
+}
+
+// whyUnserved explains the jobs of a kind that no registered program may run. Only operators read the text.
+func (p *planner) whyUnserved(k *Program) string {
+	u := k.Unserved
+	switch u.Cause {
+	case jobs.UnservedPaused:
+		return "the jobs are paused: run 'workmanager queue resume', with --kind " + k.Kind + " if only this kind is paused"
+	case jobs.UnservedOtherClient:
+		owner := "an operator"
+		if u.Owner != "" {
+			owner = "client " + u.Owner
+		}
+		return fmt.Sprintf("%s serves only the jobs of client %s (--as), not those of %s: submit them with a token of %[2]s, or start a worker for them",
+			k.Handler.Kind(), k.Handler.As, owner)
+	}
+	const why = "no program is registered for this kind: "
+	serve := "run " + ServeCommand(k.Kind, u.Owner)
+	if u.Owner == "" {
+		serve += " and submit the jobs with that client's token"
+	}
+	sandboxed := "; for a command that needs no network, run 'workmanager program add " + k.Kind + " FILE'"
+	switch {
+	case len(p.in.Shapes) == 0:
+		return why + "run 'workmanager init', restart the nodes with --keys and --fleet-runs handlers, then " + serve
+	case p.cfg.Runs == jobs.RunsPrograms:
+		return why + "for an application's handlers, restart the nodes with --fleet-runs handlers or both, then " + serve + sandboxed
+	case p.cfg.Runs == jobs.RunsBoth:
+		return why + "for an application's handlers, " + serve + sandboxed
+	}
+	return why + serve
+}
+
+// ServeCommand returns the quoted command that puts a client's jobs of a kind on the fleet. client may be "".
+func ServeCommand(kind, client string) string {
+	return fmt.Sprintf("'workmanager program add NAME --serves %s --as %s --with DIR -- COMMAND'", kind, cmp.Or(client, "CLIENT"))
+}
