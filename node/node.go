@@ -159,7 +159,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	committer, workers := n.queue.Shared()
 	n.tasks = tasks.New(tasks.Config{
 		Store: st, Commit: committer, Workers: workers, OnPause: n.followPauses, OnCancelRuns: n.local.cancelRuns,
-		Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log,
+		Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, FleetRuns: cfg.Fleet.Runs, HasClient: n.keys.HasClient, Now: parts.Now, Log: parts.Log,
 	})
 	deps := fleet.Deps{
 		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
@@ -200,7 +200,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		},
 		NewID: n.newID, OpenOf: st.OpenOf, Limits: cfg.Limits, SpillDir: spill, Version: Version(), Log: parts.Log,
 		Keeper: n.keeper(), Instances: n.fleet.Instances(), Programs: n.programs, Hosts: cfg.hosts(), Shared: cfg.Clients == ClientsAll, Peer: n.pair.Handler(),
-		Pair: n.pair, Node: cfg.Name,
+		Pair: n.pair, Node: cfg.Name, ReportHandlers: n.fleet.ReportHandlers,
 	}
 	if n.fleet != nil {
 		apiConfig.Fleet = n.fleet

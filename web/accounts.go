@@ -65,12 +65,25 @@ type accountKey struct {
 	role auth.Role
 	name string
 	addr netip.Addr
+
+	fleetWorker string // set for a client's handlers, which must not use up the client's own limits
+}
+
+func accountOf(c auth.Caller) accountKey {
+	key := accountKey{role: c.Role, name: c.Name}
+	if c.Role == auth.Client {
+		key.fleetWorker = c.FleetWorker
+	}
+	return key
 }
 
 // String returns the caller's name in errors.
 func (k accountKey) String() string {
 	if k.addr.IsValid() {
 		return "address " + k.addr.String()
+	}
+	if k.fleetWorker != "" {
+		return "client " + strconv.Quote(k.name) + " on worker " + k.fleetWorker
 	}
 	return k.role.Name() + " " + strconv.Quote(jobs.Clip(k.name))
 }

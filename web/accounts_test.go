@@ -21,11 +21,18 @@ import (
 	"workmanager/web/auth"
 )
 
-// doorman knows tokens that say their role and name: client/ci.
+// doorman knows tokens that say their role and name: client/ci, or client/ci@WORKER for its handlers.
 type doorman struct{ keeper }
 
-func (doorman) Serves(string) []string                      { return nil }
-func (doorman) Identify(text string) (string, string, bool) { return strings.Cut(text, "/") }
+func (doorman) Serves(string) []string { return nil }
+func (doorman) Identify(text string) (string, string, bool) {
+	text, _, _ = strings.Cut(text, "@")
+	return strings.Cut(text, "/")
+}
+func (doorman) FleetWorker(text string) string {
+	_, worker, _ := strings.Cut(text, "@")
+	return worker
+}
 func (doorman) Login(text string) (string, time.Time, bool) {
 	role, _, ok := strings.Cut(text, "/")
 	return "session", time.Now().Add(time.Hour), ok && role != "worker"
@@ -165,6 +172,9 @@ func TestRate_of_a_token(t *testing.T) {
 		limited(t, put(s, addr(30), "client/ci"), "1", `client "ci"`, "10 requests per second", "--rate")
 		if w := put(s, addr(31), "client/other"); w.Code != 200 {
 			t.Errorf("another token: %d, want 200", w.Code)
+		}
+		if w := put(s, addr(33), "client/ci@i-1"); w.Code != 200 {
+			t.Errorf("the client's handlers: %d, want 200", w.Code)
 		}
 		if w := put(s, addr(32), "operator/ci"); w.Code != 200 {
 			t.Errorf("an operator of that name: %d, want 200", w.Code)

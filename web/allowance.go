@@ -69,7 +69,7 @@ func (t *transport) allowanceOf(w http.ResponseWriter, r *http.Request) *allowan
 
 func (t *transport) newAllowance(r *http.Request) *allowance {
 	if a := admissionOf(r.Context()); a != nil && a.known {
-		return &allowance{transport: t, caller: accountKey{role: a.caller.Role, name: a.caller.Name}}
+		return &allowance{transport: t, caller: accountOf(a.caller)}
 	}
 	return &allowance{transport: t, caller: accountKey{addr: addrOf(r)}}
 }

@@ -43,6 +43,8 @@ var routeExamples = map[string]string{
 	"getLogs":         `deliver; curl $NODE/v1/jobs/$JOB/logs`,
 	"uploadLog":       `take; curl --json '{"id":"'$JOB'","sequence":1,"stdout":{"offset":0,"data":"aGkK"}}' $NODE/v1/runs/logs`,
 	"getTimeline":     `take ',"run":"copy"'; curl "$NODE/v1/timeline?run=copy"`,
+	"handlerOrders":   `curl --json '{}' $NODE/worker/handlers`,
+	"handlerFile":     `curl $NODE/worker/handlers/app@1/files/$SUM`,
 	"hasContent":      `curl -I $NODE/v1/contents/$SUM`,
 	"keepStderr":      `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr`,
 	"lease":           `curl --json '{"worker":{"name":"w1","instance":"i1","cores":1},"jobs":1,"iterations":1000}' $NODE/worker/lease`,

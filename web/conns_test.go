@@ -28,6 +28,7 @@ import (
 type openDoor struct{ auth.Keeper }
 
 func (openDoor) Tokens() bool                                   { return true }
+func (openDoor) FleetWorker(string) string                      { return "" }
 func (openDoor) Serves(string) []string                         { return nil }
 func (openDoor) Identify(text string) (string, string, bool)    { return "client", text, true }
 func (openDoor) Session(string) (role, name string, known bool) { return "", "", false }

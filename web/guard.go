@@ -77,7 +77,7 @@ func (g *gate) guard(may auth.Role, h handler) handler {
 		if c.Role != auth.Peer {
 			a.accounts[0] = g.account(addr, now)
 			if a.known {
-				a.accounts[1] = g.accounts.get(accountKey{role: c.Role, name: c.Name}, now)
+				a.accounts[1] = g.accounts.get(accountOf(c), now)
 			}
 		}
 		if err := g.admit(a, now); err != nil {

@@ -99,3 +99,8 @@ func TestPeer_certificate_ends(t *testing.T) {
 		t.Errorf("one whose time is over: %d, Connection %q, want 401 and close", w.Code, w.Header().Get("Connection"))
 	}
 }
+
+func (keeper) FleetWorker(string) string { return "" }
+func (keeper) Delegate(string, string) (string, string, time.Time, bool) {
+	return "", "", time.Time{}, false
+}

@@ -51,7 +51,7 @@ func (s *leaseServer) uploadLog(w http.ResponseWriter, r *http.Request) error {
 	if s.browser == nil {
 		return errNoBrowser
 	}
-	l, err := s.tasks.Leased(r.Context(), r.PathValue("lease"))
+	l, err := s.tasks.CurrentLease(r.Context(), r.PathValue("lease"))
 	if err != nil {
 		return err
 	}

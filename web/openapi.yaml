@@ -1056,6 +1056,13 @@ paths:
             Whether the node refuses renewals with 410 after the job's `timeout`, and fails the
             attempt within 2 s. By default it does so without `jobs`, and does not with `jobs`.
           schema: {type: boolean}
+        - &handlersAs
+          name: as
+          in: query
+          description: >-
+            Set by a worker of the fleet that leases for a handler program, to the program's client. It
+            gets only that client's jobs, of the named kinds that are served as that client.
+          schema: {type: string}
         - &unconfined
           name: unconfined
           in: query
@@ -1128,6 +1135,7 @@ paths:
           in: query
           description: Only your jobs of this kind.
           schema: {$ref: '#/components/schemas/Kind'}
+        - *handlersAs
         - *unconfined
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
@@ -2294,6 +2302,10 @@ paths:
         For operators, on nodes that require tokens. Upload the files first with `PUT
         /v1/contents/{sha512}`. The version defaults to the next number. Versions are immutable (409),
         but repeating an identical registration succeeds. At most 1,000 versions can be registered.
+
+        With `serves` it is a handler program, which the fleet runs without a sandbox. That needs
+        `--fleet-runs` at the node and a valid token of the client `as`, and excludes `cores`, `memory`
+        and `arch`. A kind belongs to one program, and at most 8 programs have handlers.
       parameters:
         - {name: kind, in: path, required: true, description: 'NAME@VERSION, or NAME.', schema: {type: string, maxLength: 63}}
       requestBody:
@@ -2316,7 +2328,7 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '408': {$ref: '#/components/responses/Timeout'}
         '409':
-          description: 'This version exists with other files or settings, or too many are registered. Code `conflict`.'
+          description: 'This version exists with other files or settings, too many are registered, a kind or name is taken, or the fleet cannot run the handlers. Code `conflict`.'
           content:
             application/problem+json:
               schema: {$ref: '#/components/schemas/Problem'}
@@ -2577,6 +2589,62 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '507': {$ref: '#/components/responses/DiskFull'}
+  /worker/handlers:
+    post:
+      tags: [internal]
+      operationId: handlerOrders
+      x-internal: true
+      summary: Report on handler programs, and get the versions to run.
+      description: Only for the workers that the fleet has started; other workers get 403. A node of an earlier release responds with 404.
+      requestBody:
+        required: true
+        description: At most 2 MiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/HandlerReport'}
+      responses:
+        '200':
+          description: The versions to run.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/HandlerOrders'}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /worker/handlers/{kind}/files/{sha512}:
+    parameters:
+      - {name: kind, in: path, required: true, description: NAME@VERSION., schema: {type: string, maxLength: 63}}
+      - $ref: '#/components/parameters/ContentPath'
+    get:
+      tags: [internal]
+      operationId: handlerFile
+      x-internal: true
+      summary: Download a file of a handler program.
+      description: Only for the workers that the fleet has started.
+      parameters:
+        - $ref: '#/components/parameters/Range'
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses:
+        '200': {$ref: '#/components/responses/File'}
+        '206': {$ref: '#/components/responses/PartOfFile'}
+        '304':
+          description: Your copy is current.
+          headers:
+            ETag: {$ref: '#/components/headers/ETag'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /healthz:
     get:
       tags: [operate]
@@ -4115,9 +4183,14 @@ components:
         timeout: {type: number, description: 'Time limit per attempt, in seconds.'}
         arch: {type: string, description: 'The required architecture, such as amd64; any if omitted.'}
         expect: {type: number, description: 'Expected duration in seconds, used to size the fleet until an attempt has finished; 10 if omitted.'}
+        serves: {type: array, maxItems: 64, items: {type: string}, description: 'The kinds of a handler program''s handlers.'}
+        as: {type: string, description: 'The client whose jobs the handlers get, and as which they act.'}
+        slots: {type: integer, maximum: 1024, description: 'Concurrent jobs per worker; one per core if omitted.'}
+        per_process: {type: integer, maximum: 1024, description: 'Concurrent jobs per handler process; 1 if omitted.'}
+        max_rss: {type: integer, description: 'Bytes of memory beyond which a handler process is replaced.'}
     Program:
       type: object
-      description: One registered version. Clients do not see `command`, `files` and `added_by`.
+      description: One registered version. Clients do not see `command`, `files` and `added_by`, nor the handler programs of others.
       required: [kind, name, version, default, bytes, cores, added_at]
       properties:
         kind: {type: string, description: NAME@VERSION.}
@@ -4142,6 +4215,44 @@ components:
         expect: {type: number, description: 'Expected duration in seconds, used to size the fleet until an attempt has finished; 10 if omitted.'}
         added_at: {type: string, format: date-time}
         added_by: {type: string}
+        serves: {type: array, maxItems: 64, items: {type: string}, description: 'The kinds of a handler program''s handlers.'}
+        as: {type: string, description: 'The client whose jobs the handlers get, and as which they act.'}
+        slots: {type: integer, maximum: 1024, description: 'Concurrent jobs per worker; one per core if omitted.'}
+        per_process: {type: integer, maximum: 1024, description: 'Concurrent jobs per handler process; 1 if omitted.'}
+        max_rss: {type: integer, description: 'Bytes of memory beyond which a handler process is replaced.'}
+        problem: {type: string, description: 'Why the fleet cannot run the newest version of a handler program.'}
+    HandlerReport:
+      type: object
+      additionalProperties: false
+      properties:
+        versions:
+          type: [array, 'null']
+          maxItems: 64
+          items:
+            type: object
+            required: [kind, state]
+            properties:
+              kind: {type: string, maxLength: 63, description: NAME@VERSION.}
+              state: {type: string, enum: [starting, ready, failed]}
+              error: {type: string, maxLength: 1024, description: Why the last start has failed.}
+              stderr: {type: string, maxLength: 2048, description: The end of that start's output.}
+        needs_credentials: {type: boolean, description: Asks for a credential for each program.}
+    HandlerOrders:
+      type: object
+      required: [programs]
+      properties:
+        programs:
+          type: array
+          description: The newest version of each handler program that the fleet can run.
+          items:
+            allOf:
+              - $ref: '#/components/schemas/Program'
+              - type: object
+                required: [token_id]
+                properties:
+                  token_id: {type: string, description: 'The token of `as` with which a credential ends. When it changes, the handlers need a new credential.'}
+                  credential: {type: string, description: 'Lets the handlers act as the client `as`.'}
+                  credential_ends: {type: string, format: date-time}
     ProgramList:
       type: object
       required: [programs]

@@ -130,6 +130,8 @@ type Tasks interface {
 	LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error)
 	// Leased returns the job for the ticket of a current lease.
 	Leased(ctx context.Context, ticket string) (jobs.TaskLease, error)
+	// CurrentLease is like Leased without the registered program, which may have been removed since.
+	CurrentLease(ctx context.Context, ticket string) (jobs.TaskLease, error)
 	// File opens a file attached to the job of a current lease. The caller must close the body.
 	File(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error)
 	// Renew extends a lease to ttl from now, and fails if the worker has lost the job. done is the

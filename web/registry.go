@@ -20,6 +20,13 @@ type Registry interface {
 	RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error)
 	// Allows returns an error if the registry forbids the submission.
 	Allows(ctx context.Context, o *jobs.Order) error
+
+	// HandlerPrograms returns the versions that the calling worker of the fleet must run, and HandlerFile
+	// opens their files.
+	HandlerPrograms(ctx context.Context) (jobs.Programs, error)
+	HandlerFile(ctx context.Context, kind string, sum jobs.Value) (jobs.File, error)
+	// HandlerProblem returns why the fleet cannot run a handler program, or "".
+	HandlerProblem(p *jobs.Program) string
 }
 
 // registryServer serves the registered programs.
@@ -35,30 +42,45 @@ type registryServer struct {
 // listPrograms serves GET /v1/programs.
 func (s *registryServer) listPrograms(ctx context.Context, _ none) (api.ProgramList, error) {
 	if s.registry == nil {
-		return programsOf(ctx, nil, nil), nil
+		return s.programsOf(ctx, nil, nil), nil
 	}
 	all, err := s.registry.Programs(ctx)
-	return programsOf(ctx, all, all), err
+	return s.programsOf(ctx, all, all), err
 }
 
-// programsOf converts the selected versions to their API form, hiding details from clients (callers
-// for whom OwnerOf is not ""). all is needed to find each program's default version.
-func programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramList {
+// programsOf converts the selected versions to their API form. Clients (callers for whom OwnerOf is not "")
+// see no details, and no handler programs of others. all is needed to find each program's default version.
+func (s *registryServer) programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramList {
 	l := api.ProgramList{Programs: []api.Program{}}
+	client := jobs.OwnerOf(ctx)
 	for _, p := range selected {
-		newest := all.Named(p.Name)
-		out := api.Program{Kind: p.Kind(), Name: p.Name, Version: p.Version, Default: newest != nil && newest.ID == p.ID,
-			Command: p.Command, Needs: needsOf(p.Needs), Expect: p.Expect.Seconds(), AddedAt: p.AddedAt, AddedBy: p.By}
-		for _, f := range p.Files {
-			out.Bytes += f.Size
-			out.Files = append(out.Files, api.JobFile{Path: f.Path, SHA512: f.Sum, Executable: f.Executable})
+		if p.HasHandlers() && client != "" && client != p.As {
+			continue
 		}
-		if jobs.OwnerOf(ctx) != "" {
+		out, newest := programOf(&p), all.Named(p.Name)
+		out.Default = newest != nil && newest.ID == p.ID
+		if p.HasHandlers() && out.Default {
+			out.Problem = s.registry.HandlerProblem(&p)
+		}
+		if client != "" {
 			out.Command, out.Files, out.AddedBy = nil, nil, ""
 		}
 		l.Programs = append(l.Programs, out)
 	}
 	return l
+}
+
+func programOf(p *jobs.Program) api.Program {
+	out := api.Program{
+		Kind: p.Kind(), Name: p.Name, Version: p.Version, Command: p.Command, Needs: needsOf(p.Needs), Expect: p.Expect.Seconds(),
+		AddedAt: p.AddedAt, AddedBy: p.By,
+		Handlers: api.Handlers{Serves: p.Serves, As: p.As, Slots: p.Slots, PerProcess: p.PerProcess, MaxRSS: p.MaxRSS},
+	}
+	for _, f := range p.Files {
+		out.Bytes += f.Size
+		out.Files = append(out.Files, api.JobFile{Path: f.Path, SHA512: f.Sum, Executable: f.Executable})
+	}
+	return out
 }
 
 // changePrograms returns a handler that applies change to the registry, audits the result, and
@@ -90,7 +112,7 @@ func (s *registryServer) changePrograms(action string, change func(w http.Respon
 			return err
 		}
 		setDurability(w.Header(), d)
-		l := programsOf(ctx, changed, all)
+		l := s.programsOf(ctx, changed, all)
 		return s.transport.reply(w, r, &l)
 	}
 }
@@ -115,6 +137,8 @@ func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p jo
 	}
 	p.Command, p.Expect = in.Command, durationOf(in.Expect)
 	p.Needs = jobs.Needs{Cores: in.Cores, Memory: in.Memory, Timeout: durationOf(in.Timeout), Arch: in.Arch}
+	p.Serves, p.As = in.Serves, in.As
+	p.Slots, p.PerProcess, p.MaxRSS = in.Slots, in.PerProcess, in.MaxRSS
 	p, d, err = s.registry.AddProgram(r.Context(), p, o.Files)
 	return jobs.Programs{p}, d, err
 }

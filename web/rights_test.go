@@ -135,6 +135,10 @@ var rights = map[string]string{
 	"POST /peer/quarantine":                 "p",
 	"GET /peer/jobs/{id}":                   "p",
 	"POST /peer/nosuch":                     "p",
+
+	// Only the fleet's workers; see TestHandlers_ordersAndFiles.
+	"POST /worker/handlers":                      "",
+	"GET /worker/handlers/{kind}/files/{sha512}": "",
 }
 
 // closed is a node that asks for keys, and those keys.

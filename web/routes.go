@@ -48,6 +48,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
 	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}
 	registry := &registryServer{transport: t, audit: audit, registry: cfg.Registry, tasks: cfg.Tasks, newID: cfg.NewID, noRoute: s.noRoute}
+	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers}
 	status := &statusServer{
 		gate: g, reporter: cfg.Status, insight: cfg.Insight, openOf: cfg.OpenOf, alive: cfg.Alive,
 		failed: &s.failed, maxInput: cfg.Limits.InputBytes,
@@ -165,6 +166,8 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"POST /worker/enrol/instance", selfAuthenticated, login.enrolInstance},
 		{"POST /worker/lease", workers, handleJSON(a, maxLeaseBody, hash.lease)},
 		{"POST /worker/report", workers, hash.reports},
+		{"POST /worker/handlers", workers, handlers.fleetOnly(handleJSON(a, maxHandlerReport, handlers.orders))},
+		{"GET /worker/handlers/{kind}/files/{sha512}", workers, handlers.fleetOnly(handlers.file)},
 		{"/peer/", peers, peer},
 	}
 }

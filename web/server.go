@@ -54,6 +54,8 @@ type Config struct {
 	Keeper auth.Keeper
 	// Instances authenticates the workers of an EC2 fleet; nil without one.
 	Instances Instances
+	// ReportHandlers receives the state of the handler programs on a worker of the fleet; may be nil.
+	ReportHandlers func(worker string, versions []api.HandlerVersion)
 	// Programs has the binaries for instances; may be nil.
 	Programs Programs
 	// Alive returns an error that names a part of this node that has stopped. It must

@@ -331,6 +331,10 @@ func (k *fakeTasks) Leased(_ context.Context, ticket string) (l jobs.TaskLease, 
 	return l, err
 }
 
+func (k *fakeTasks) CurrentLease(ctx context.Context, ticket string) (jobs.TaskLease, error) {
+	return k.Leased(ctx, ticket)
+}
+
 func (k *fakeTasks) Renew(_ context.Context, ticket string, ttl time.Duration, done float64) (l jobs.TaskLease, err error) {
 	_, err = k.withLease(ticket, func(t *task) {
 		t.Due = time.Now().Add(ttl)

@@ -184,6 +184,10 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		}
 		r = r.WithContext(jobs.WithView(r.Context(), q.Owner))
 	}
+	// A worker of the fleet names the client of its handlers, which a newer version may have changed.
+	if client, _ := p.get("as"); client != "" && jobs.IsFleetWorker(r.Context()) {
+		r = r.WithContext(jobs.WithView(r.Context(), client))
+	}
 	if err := p.wrong.err(); err != nil {
 		return err
 	}

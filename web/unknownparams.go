@@ -15,7 +15,7 @@ var (
 	enqueueParams  = slices.Concat([]string{"kind"}, hashOnly, programParams)
 	scheduleParams = []string{"delay", "run_at", "max_backoff"}
 	leaseParams    = []string{"lease", "worker"}
-	workParams     = slices.Concat(leaseParams, []string{"wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined"})
+	workParams     = slices.Concat(leaseParams, []string{"wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined", "as"})
 	groupParams    = []string{"kind", "run", "label", "owner", "error", "error_key", "limit"}
 	feedParams     = []string{"kind", "after", "limit", "wait"}
 )

@@ -57,24 +57,24 @@ func (k *Keys) Identify(text string) (role, name string, ok bool) {
 	if len(text) > maxCredential {
 		return "", "", false
 	}
-	if strings.HasPrefix(text, credentialPrefix) {
-		if c, ok := k.open(kindPass, text); ok {
-			return Worker, c.Name, true
-		}
-		if c, ok := k.open(kindInstance, text); ok {
-			return Enrolled, c.Name, true
-		}
-		c, ok := k.open(kindWorker, text)
-		if !ok {
-			return "", "", false
-		}
-		if t, ok := k.standing(c.Token); !ok || t.Role != Worker {
-			return "", "", false
-		}
-		return Enrolled, c.Name, true
+	if !strings.HasPrefix(text, credentialPrefix) {
+		t, ok := k.find(text)
+		return t.Role, t.Name, ok
 	}
-	t, ok := k.find(text)
-	return t.Role, t.Name, ok
+	c, ok := k.verify(text)
+	if !ok {
+		return "", "", false
+	}
+	t, isStanding := k.standing(c.Token)
+	switch {
+	case c.Kind == kindPass:
+		return Worker, c.Name, true
+	case c.Kind == kindInstance, c.Kind == kindWorker && isStanding && t.Role == Worker:
+		return Enrolled, c.Name, true
+	case c.Kind == kindHandler && isStanding && t.Role == Client:
+		return Client, t.Name, true
+	}
+	return "", "", false
 }
 
 // Enrolled is the role of a worker that has shown its enrolment token and goes
@@ -187,17 +187,29 @@ func (k *Keys) sign(what kind, t Token, name string, ttl time.Duration) (string,
 	return credentialPrefix + b64.EncodeToString(payload) + "." + b64.EncodeToString(mac((*ring)[0], "credential", payload)), ends, true
 }
 
+// open is verify for a credential of one kind.
 func (k *Keys) open(what kind, text string) (credential, bool) {
+	if c, ok := k.verify(text); ok && c.Kind == what {
+		return c, true
+	}
+	return credential{}, false
+}
+
+// verify decodes a credential that is signed and has not expired.
+func (k *Keys) verify(text string) (credential, bool) {
 	rest, ours := strings.CutPrefix(text, credentialPrefix)
+	if !ours {
+		return credential{}, false
+	}
 	head, tail, whole := strings.Cut(rest, ".")
 	b64 := base64.RawURLEncoding.Strict()
 	payload, err := b64.DecodeString(head)
 	sum, err2 := b64.DecodeString(tail)
-	if !ours || !whole || err != nil || err2 != nil || len(text) > maxCredential || !k.signed("credential", payload, sum) {
+	if !whole || err != nil || err2 != nil || len(text) > maxCredential || !k.signed("credential", payload, sum) {
 		return credential{}, false
 	}
 	var c credential
-	if err := json.Unmarshal(payload, &c); err != nil || c.Kind != what || k.now().Unix() >= c.Ends {
+	if err := json.Unmarshal(payload, &c); err != nil || k.now().Unix() >= c.Ends {
 		return credential{}, false
 	}
 	return c, true

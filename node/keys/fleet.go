@@ -1,6 +1,12 @@
 package keys
 
-import "time"
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+)
 
 // Workers started by the pair's scheduler have no operator-issued token. The node that recognizes
 // such a worker signs a credential, and both nodes accept the signature.
@@ -9,7 +15,8 @@ const (
 	// PassTTL is how long a pass is valid: slightly longer than a worker lives.
 	PassTTL = 25 * time.Hour
 
-	kindPass kind = "pass"
+	kindPass    kind = "pass"
+	kindHandler kind = "handler"
 	// fleetID replaces the token ID in the credentials of fleet workers.
 	fleetID = "fleet"
 )
@@ -33,4 +40,61 @@ func (k *Keys) Admit(worker string) (text string, ends time.Time, ok bool) {
 		return "", time.Time{}, false
 	}
 	return k.sign(kindWorker, fleetToken, worker, WorkerTTL)
+}
+
+// FleetWorker returns the name of the fleet's worker to which Admit, EnrolInstance or Delegate has issued a
+// credential, or "" for any other text.
+func (k *Keys) FleetWorker(text string) string {
+	c, ok := k.verify(text)
+	isAdmitted := c.Kind == kindWorker && c.Token == fleetID
+	if ok && (isAdmitted || c.Kind == kindInstance || c.Kind == kindHandler) {
+		return c.Name
+	}
+	return ""
+}
+
+// Delegate returns a credential with which the handlers on a fleet worker act as a client. It ends after
+// PassTTL, or with the client's token tokenID. ok is false if the client has no valid token.
+func (k *Keys) Delegate(client, worker string) (text, tokenID string, ends time.Time, ok bool) {
+	t, ok := k.clientToken(client)
+	if !ok || !goodName(worker) {
+		return "", "", time.Time{}, false
+	}
+	text, ends, ok = k.sign(kindHandler, t, worker, PassTTL)
+	return text, t.ID, ends, ok
+}
+
+// HasClient reports whether a client has a valid token. k may be nil.
+func (k *Keys) HasClient(name string) bool {
+	if k == nil {
+		return false
+	}
+	_, ok := k.clientToken(name)
+	return ok
+}
+
+// clientToken returns the client's valid token that expires last, and among those the newest, so that
+// handlers move to a new token before the old one is revoked. Nodes with the same tokens choose alike.
+func (k *Keys) clientToken(name string) (best Token, ok bool) {
+	all := k.tokens.Load()
+	if all == nil {
+		return Token{}, false
+	}
+	now := k.now()
+	for _, t := range *all {
+		if t.Role != Client || t.Name != name || t.expired(now) {
+			continue
+		}
+		if !ok || cmp.Or(compareExpiry(&t, &best), t.CreatedAt.Compare(best.CreatedAt), strings.Compare(t.ID, best.ID)) > 0 {
+			best, ok = t, true
+		}
+	}
+	return best, ok
+}
+
+func compareExpiry(a, b *Token) int {
+	if a.ExpiresAt == nil || b.ExpiresAt == nil {
+		return jobs.CompareBool(a.ExpiresAt == nil, b.ExpiresAt == nil)
+	}
+	return a.ExpiresAt.Compare(*b.ExpiresAt)
 }

@@ -14,10 +14,12 @@ func (t *Tasks) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskL
 		return leases, err
 	}
 	ctx = context.WithoutCancel(ctx)
+	in := interest{owner: jobs.ViewOf(ctx), role: roleOf(ctx)}
+	all, readErr := t.Programs(ctx)
 	var usable []jobs.TaskLease
 	var releases []jobs.TaskReport
 	for _, l := range leases {
-		if t.attachProgram(ctx, &l) == nil {
+		if readErr == nil && t.attachProgram(ctx, t.programFor(all, in, l.Job.Kind), &l) == nil {
 			usable = append(usable, l)
 		} else { // the program was just removed, or the job has failed
 			releases = append(releases, jobs.TaskReport{Ticket: l.Ticket, Back: true})

@@ -127,7 +127,11 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 	if r.unserved[capacity{"", q.Has}] || r.unserved[capacity{q.Worker, q.Has}] {
 		return nil
 	}
-	if t.cfg.Workers.IsQuarantined(q.Worker) || r.queue.isEnrolled && t.cfg.Workers.IsBarred(q.Worker) {
+	if t.cfg.Workers.IsQuarantined(q.Worker) || r.queue.isEnrolled() && t.cfg.Workers.IsBarred(q.Worker) {
+		r.hasSkipped = true
+		return nil
+	}
+	if r.queue.isForHandlers() && !t.cfg.HasClient(r.queue.owner) { // the handlers' credential has ended
 		r.hasSkipped = true
 		return nil
 	}

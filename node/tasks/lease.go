@@ -36,7 +36,7 @@ func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLe
 		return nil, err
 	}
 	for _, part := range in.split() {
-		isOffer, err := t.mayLeaseKind(ctx, part.kind, q.Has)
+		isOffer, err := t.mayLeaseKind(ctx, part, q.Has)
 		if err != nil {
 			return nil, err
 		}
@@ -60,11 +60,11 @@ func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLe
 
 // interestOf checks the kinds of a query, and returns its interest.
 func interestOf(ctx context.Context, q *jobs.LeaseQuery) (interest, error) {
-	in := interest{owner: q.Owner, isEnrolled: jobs.Enrolled(ctx)}
+	in := interest{owner: q.Owner, role: roleOf(ctx)}
 	kinds := slices.Compact(slices.Sorted(slices.Values(q.Kinds)))
 	if len(kinds) == 0 {
-		mayOmitKind := in.owner != "" || in.isEnrolled
-		if q.Kind == "" && mayOmitKind {
+		mayOmitKind := in.owner != "" || in.isEnrolled()
+		if q.Kind == "" && mayOmitKind && !in.isForHandlers() {
 			return in, nil
 		}
 		kinds = []string{q.Kind}
@@ -142,13 +142,23 @@ func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 
 // Leased returns the job of a ticket, the signed token of a lease. See web.Tasks.
 func (t *Tasks) Leased(ctx context.Context, ticket string) (jobs.TaskLease, error) {
+	l, err := t.CurrentLease(ctx, ticket)
+	if err != nil || !jobs.Enrolled(ctx) {
+		return l, err
+	}
+	all, err := t.Programs(ctx)
+	if err == nil {
+		err = t.attachProgram(ctx, t.programOfJob(ctx, all, &l.Job), &l)
+	}
+	return l, t.confirmRefusal(ctx, ticket, err)
+}
+
+// CurrentLease is Leased without the registered program. See web.Tasks.
+func (t *Tasks) CurrentLease(ctx context.Context, ticket string) (jobs.TaskLease, error) {
 	if _, err := t.checkTicket(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
 	}
 	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
-	if err == nil {
-		err = t.attachProgram(ctx, &l)
-	}
 	return l, t.confirmRefusal(ctx, ticket, err)
 }
 

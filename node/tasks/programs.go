@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"slices"
 	"strconv"
-	"strings"
 
 	"workmanager/jobs"
 )
@@ -27,6 +26,14 @@ func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.Ord
 	}
 	o, err := registration(all, &p, files)
 	if err != nil {
+		return p, jobs.Durability{}, err
+	}
+	if p.HasHandlers() {
+		if problem := t.HandlerProblem(&p); problem != "" {
+			return p, jobs.Durability{}, jobs.Errorf(jobs.CodeConflict, "cannot register %s: %s", p.Name, problem)
+		}
+	}
+	if err := checkConflicts(all, &p); err != nil {
 		return p, jobs.Durability{}, err
 	}
 	out, err := t.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
@@ -123,8 +130,7 @@ func (t *Tasks) Allows(ctx context.Context, o *jobs.Order) error {
 	}
 	p := all.Find(o.Action.Kind)
 	if p == nil {
-		name, _, _ := strings.Cut(o.Action.Kind, "@")
-		if newest := all.Find(name); newest != nil {
+		if newest := all.Find(unversioned(o.Action.Kind)); newest != nil {
 			return jobs.Invalid("body", "kind", "value_error.const", "%s is not registered; the newest version is %s", o.Action.Kind, newest.Kind())
 		}
 		return nil
@@ -152,7 +158,7 @@ func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
 }
 
 // kindsFor returns a new slice of the kinds a worker may lease now, or nil if the interest needs no
-// restriction. An enrolled worker gets registered kinds only. A client's worker that asks for any kind gets
+// restriction. An enrolled worker gets the kinds of programFor only. A client's worker that asks for any kind gets
 // unregistered kinds only.
 func (t *Tasks) kindsFor(ctx context.Context, in interest, has jobs.Needs) ([]string, error) {
 	all, err := t.Programs(ctx)
@@ -161,9 +167,9 @@ func (t *Tasks) kindsFor(ctx context.Context, in interest, has jobs.Needs) ([]st
 	}
 	var isExcluded func(kind string) bool
 	switch {
-	case in.isEnrolled:
+	case in.isEnrolled():
 		isExcluded = func(kind string) bool {
-			p := all.Find(kind)
+			p := t.programFor(all, in, kind)
 			return p == nil || !canRun(has, p.Needs)
 		}
 	case in.kind == "" && len(all) > 0:
@@ -185,14 +191,17 @@ func (t *Tasks) openKinds(in interest) []string {
 	return kinds
 }
 
-// mayLeaseKind reports whether the caller can get jobs of a kind that it asks for. An enrolled worker
-// gets none unless the kind is a registered program that the worker can run.
-func (t *Tasks) mayLeaseKind(ctx context.Context, kind string, has jobs.Needs) (bool, error) {
-	if kind == "" || !jobs.Enrolled(ctx) {
+// mayLeaseKind reports whether a worker can get jobs for an interest with at most one kind. An enrolled
+// worker gets none unless it may run a program for the kind.
+func (t *Tasks) mayLeaseKind(ctx context.Context, in interest, has jobs.Needs) (bool, error) {
+	if !in.isEnrolled() {
 		return true, nil
 	}
+	if in.kind == "" {
+		return in.role != roleFleet || t.cfg.FleetRuns.Programs(), nil
+	}
 	all, err := t.Programs(ctx)
-	p := all.Find(kind)
+	p := t.programFor(all, in, in.kind)
 	return p != nil && canRun(has, p.Needs), err
 }
 
@@ -201,17 +210,16 @@ func canRun(has, needs jobs.Needs) bool {
 	return has.Fits(needs.Class()) && (has.Memory == 0 || needs.Memory <= has.Memory)
 }
 
-// attachProgram adds the registered program to the lease of an enrolled worker.
-func (t *Tasks) attachProgram(ctx context.Context, l *jobs.TaskLease) error {
-	all, err := t.Programs(ctx)
-	if err != nil || !jobs.Enrolled(ctx) {
-		return err
-	}
-	p := all.Find(l.Job.Kind)
+// attachProgram adds a registered program, nil if there is none, to the lease of an enrolled worker. A
+// handler program adds only its timeout.
+func (t *Tasks) attachProgram(ctx context.Context, p *jobs.Program, l *jobs.TaskLease) (err error) {
 	if p == nil {
 		return errRemoved(l)
 	}
 	l.Task.Needs = p.NeedsOf(l.Task.Needs)
+	if p.HasHandlers() {
+		return nil
+	}
 	if l.Task.Action, err = resolveAction(p, l.Task.Action); jobs.CodeOf(err) != jobs.CodeForbidden {
 		return err
 	}
@@ -238,7 +246,8 @@ func (t *Tasks) programFile(ctx context.Context, ticket string, sum jobs.Value) 
 	hex := sum.String()
 	for _, p := range all {
 		i := slices.IndexFunc(p.Files, func(f jobs.ActionFile) bool { return f.Sum == hex })
-		if i >= 0 && (p.Name == l.Job.Kind || p.Kind() == l.Job.Kind) {
+		isOfKind := p.Name == l.Job.Kind || p.Kind() == l.Job.Kind
+		if i >= 0 && isOfKind && !p.HasHandlers() {
 			return t.cfg.Store.ProgramFile(ctx, p.Files[i])
 		}
 	}

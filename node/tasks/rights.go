@@ -149,7 +149,7 @@ func (t *Tasks) checkRegistered(ctx context.Context, id jobs.ID) error {
 		return err
 	}
 	all, err := t.Programs(ctx)
-	if err == nil && all.Find(j.Kind) == nil {
+	if err == nil && t.programOfJob(ctx, all, &j) == nil {
 		return errNoLease
 	}
 	return err

@@ -40,8 +40,13 @@ type Config struct {
 	// Inbox is a directory from which workers may submit outputs by file name. Only a private node
 	// has an inbox, because every caller must be the node's own user.
 	Inbox string
-	Now   func() time.Time
-	Log   *slog.Logger
+	// FleetRuns is what the fleet's workers may lease. If that includes handlers, HasClient must report
+	// whether a client has a valid token.
+	FleetRuns jobs.FleetRuns
+	HasClient func(name string) bool
+
+	Now func() time.Time
+	Log *slog.Logger
 }
 
 // Tasks implements web.Tasks. It is safe for concurrent use.

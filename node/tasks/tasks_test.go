@@ -23,6 +23,7 @@ type fixture struct {
 	queue *queue.Queue
 	store *store.Store
 	dir   string
+	runs  jobs.FleetRuns
 
 	mu  sync.Mutex // guards now
 	now time.Time
@@ -66,7 +67,10 @@ func (f *fixture) open(inbox string) {
 	f.must(err)
 	f.queue, f.store = q, s
 	committer, workers := q.Shared()
-	f.Tasks = tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Inbox: inbox, Now: f.clock})
+	f.Tasks = tasks.New(tasks.Config{
+		Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Inbox: inbox, Now: f.clock,
+		FleetRuns: f.runs, HasClient: func(name string) bool { return name == "web" },
+	})
 }
 
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {

@@ -14,12 +14,16 @@ import (
 // commits all leases together (see dispatch.go). The other requests sleep until they have a result.
 
 // interest selects the jobs for a lease request. An empty kind matches all jobs of the owner, or, for an
-// enrolled worker, all jobs of registered programs.
+// enrolled worker, all jobs of registered programs. A worker of the fleet names an owner for its handlers.
 type interest struct {
-	kind       string // or several, sorted and separated by commas
-	owner      string
-	isEnrolled bool
+	kind  string // or several, sorted and separated by commas
+	owner string
+	role  role
 }
+
+func (in interest) isEnrolled() bool { return in.role != roleUser }
+
+func (in interest) isForHandlers() bool { return in.role == roleFleet && in.owner != "" }
 
 func (in interest) isList() bool { return strings.Contains(in.kind, ",") }
 
@@ -27,7 +31,7 @@ func (in interest) isList() bool { return strings.Contains(in.kind, ",") }
 func (in interest) split() []interest {
 	var parts []interest
 	for kind := range strings.SplitSeq(in.kind, ",") {
-		parts = append(parts, interest{kind, in.owner, in.isEnrolled})
+		parts = append(parts, interest{kind, in.owner, in.role})
 	}
 	return parts
 }
@@ -108,7 +112,7 @@ func (qs *waitQueues) notify(kind, owner string) {
 		return
 	}
 	for _, in := range [...]interest{{kind: kind, owner: owner}, {kind: kind}, {owner: owner}, {}} {
-		for _, in.isEnrolled = range [...]bool{false, true} {
+		for _, in.role = range [...]role{roleUser, roleEnrolled, roleFleet} {
 			for q := range qs.byKind[in] {
 				q.notify()
 			}

@@ -33,6 +33,9 @@ type HandlerOrders struct {
 // HandlerProgram is a version that a worker must run. Its files are at GET /worker/handlers/{kind}/files/{sha512}.
 type HandlerProgram struct {
 	Program
+	// TokenID names the token of the client As with which a credential issued now would end. When it
+	// changes, the handlers need a new credential.
+	TokenID string `json:"token_id"`
 	// Credential lets the handlers act as the client As until CredentialEnds.
 	Credential     string    `json:"credential,omitempty"`
 	CredentialEnds time.Time `json:"credential_ends,omitzero"`

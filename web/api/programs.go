@@ -35,6 +35,8 @@ type Program struct {
 	AddedAt time.Time `json:"added_at"`
 	AddedBy string    `json:"added_by,omitempty"`
 	Handlers
+	// Problem is why the fleet cannot run the newest version of a handler program.
+	Problem string `json:"problem,omitempty"`
 }
 
 // ProgramList lists registered versions, oldest first.

@@ -28,6 +28,11 @@ type Keeper interface {
 	Logout(session string)
 	// Enrol exchanges an enrolment token, which only admits workers, for the named worker's credential.
 	Enrol(token, worker string) (credential string, expires time.Time, ok bool)
+	// Delegate returns a credential with which the handlers on a worker of the fleet act as a client, while
+	// the client's token tokenID is valid.
+	Delegate(client, worker string) (credential, tokenID string, expires time.Time, ok bool)
+	// FleetWorker returns the name of the fleet's worker to which a credential was issued, or "".
+	FleetWorker(text string) string
 }
 
 // Tickets prove that a worker holds or once held a lease on a job. Each lease includes a ticket, which
@@ -50,25 +55,26 @@ func Authenticate(k Keeper, r *http.Request) (c Caller, reason string) {
 		if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") {
 			return anonymous, "the Authorization header is not a Bearer token"
 		}
-		role, name, ok := k.Identify(strings.TrimSpace(text))
+		text = strings.TrimSpace(text)
+		role, name, ok := k.Identify(text)
 		if !ok {
 			return anonymous, "the token is unknown or has expired"
 		}
-		return Caller{ParseRole(role), name}, ""
+		return Caller{Role: ParseRole(role), Name: name, FleetWorker: k.FleetWorker(text)}, ""
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		leaf := r.TLS.VerifiedChains[0][0]
 		if time.Now().After(leaf.NotAfter) { // a connection can outlive its certificate
 			return anonymous, "the certificate has expired"
 		}
-		return Caller{Peer, leaf.Subject.CommonName}, ""
+		return Caller{Role: Peer, Name: leaf.Subject.CommonName}, ""
 	}
 	if text := Session(r); text != "" {
 		role, name, ok := k.Session(text)
 		if !ok {
 			return anonymous, "the login has expired"
 		}
-		return Caller{ParseRole(role), name}, ""
+		return Caller{Role: ParseRole(role), Name: name}, ""
 	}
 	return anonymous, ""
 }

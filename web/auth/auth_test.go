@@ -55,7 +55,7 @@ func TestCheckWorker(t *testing.T) {
 		name string
 		want jobs.Code
 	}{{Worker, "", ""}, {Worker, "w1", ""}, {Worker, "w2", jobs.CodeForbidden}, {Operator, "w1", jobs.CodeForbidden}} {
-		if err := CheckWorker(WithCaller(t.Context(), Caller{row.role, "w1"}, false), row.name); jobs.CodeOf(err) != row.want {
+		if err := CheckWorker(WithCaller(t.Context(), Caller{Role: row.role, Name: "w1"}, false), row.name); jobs.CodeOf(err) != row.want {
 			t.Errorf("%s w1 as %q: %v, want %q", row.role.Name(), row.name, err, row.want)
 		}
 	}

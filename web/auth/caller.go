@@ -79,6 +79,8 @@ func (r Role) String() string {
 type Caller struct {
 	Role Role
 	Name string // of the token, worker or node
+	// FleetWorker is set if the fleet has started the Worker, or the worker whose handlers act as the Client.
+	FleetWorker string
 }
 
 type callerKey struct{}
@@ -87,6 +89,9 @@ type callerKey struct{}
 // its own jobs; if shared is set, the client may also read and cancel other clients' jobs.
 func WithCaller(ctx context.Context, c Caller, shared bool) context.Context {
 	ctx = context.WithValue(ctx, callerKey{}, c)
+	if c.Role == Worker && c.FleetWorker != "" {
+		return jobs.WithFleetWorker(ctx, c.Name)
+	}
 	if c.Role == Worker {
 		return jobs.WithWorker(ctx, c.Name)
 	}

@@ -399,5 +399,5 @@ func isRegisteredProgram(c *cli.Context, cl *client.Client, cfg *run.Config) (bo
 		return false, nil
 	}
 	name, _, _ := strings.Cut(kind, "@")
-	return slices.ContainsFunc(all.Programs, func(p api.Program) bool { return p.Name == name }), err
+	return slices.ContainsFunc(all.Programs, func(p api.Program) bool { return p.Name == name && len(p.Serves) == 0 }), err
 }

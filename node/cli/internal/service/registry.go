@@ -31,13 +31,21 @@ func ProgramCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 					"the job's input from stdin and has no network access. The job's arguments are appended\n" +
 					"to ARG. VERSION defaults to the next number. Jobs without a version use the newest.\n\n" +
 					"  workmanager program add resize ./resize --with palette.icc --expect 3s\n" +
-					"  workmanager run *.jpg --out 'small/{}' -- resize",
+					"  workmanager run *.jpg --out 'small/{}' -- resize\n\n" +
+					"With --serves, PROGRAM starts handler processes instead. The fleet keeps them running,\n" +
+					"without a sandbox, and gives them the jobs of one client. The nodes need --fleet-runs.\n\n" +
+					"  workmanager program add app --serves thumbnail,publish --as web --with app -- ./app/start.sh",
 				Flags: []cli.Flag{
-					&cli.GenericFlag{Name: "with", Value: &term.FileNames{}, Usage: "also upload `FILE`, under the same relative path; may be repeated"},
+					&cli.GenericFlag{Name: "with", Value: &term.FileNames{}, Usage: "also upload the file or directory `PATH`, under the same relative path; follows symbolic links, and skips " + strings.Join(skippedNames, ", ") + "; may be repeated"},
 					&cli.IntFlag{Name: "cores", Usage: "reserve `N` cores for each job", Value: 1},
 					&cli.GenericFlag{Name: "memory", Usage: "reserve `SIZE` of memory for each job, which is also its limit; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &term.Size{}, DefaultText: "in proportion to --cores"},
 					&cli.DurationFlag{Name: "job-timeout", Usage: "stop an attempt after `DURATION`; 0 disables the timeout", DefaultText: "none"},
 					&cli.DurationFlag{Name: "expect", Usage: "estimated `DURATION` of a job, used to size the fleet until a job has finished", DefaultText: jobs.DefaultExpect.String()},
+					&cli.StringSliceFlag{Name: "serves", Usage: "register a handler program for jobs of `KIND`; repeat it, or separate kinds with commas"},
+					&cli.StringFlag{Name: "as", Usage: "give the handlers only the jobs of the client `NAME`, and let them act as that client"},
+					&cli.IntFlag{Name: "slots", Usage: "handle up to `N` jobs at once on each worker", DefaultText: "one per core"},
+					&cli.IntFlag{Name: "per-process", Usage: "send up to `N` jobs at once to each handler process", DefaultText: "1"},
+					&cli.GenericFlag{Name: "max-rss", Usage: "replace a handler process between jobs once it uses more than `SIZE` of memory", Value: &term.Size{}, DefaultText: "no limit"},
 					term.NodeFlag(), term.DocumentFlag(),
 				},
 				Action: clientAction(ui, own, programAdd),
@@ -60,41 +68,23 @@ func programAdd(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 		return term.Usagef("%v", err)
 	}
 	in.Needs = api.Needs{Cores: c.Int("cores"), Memory: c.Generic("memory").(*term.Size).Bytes, Timeout: c.Duration("job-timeout").Seconds()}
+	files, err := collectProgramFiles(c, ui, &in)
+	if err != nil {
+		return err
+	}
+	if err := setHandlers(c, &in); err != nil {
+		return err
+	}
 	cl := newClient(c, own)
 	defer cl.Close()
 	var uploaded []string // local paths
-	upload := func(name, path string, executable bool) error {
-		if slices.ContainsFunc(in.Files, func(f api.JobFile) bool { return f.Path == path }) {
-			return nil
-		}
-		blob, err := cl.Upload(c.Context, client.File(name))
-		uploaded = append(uploaded, name)
-		in.Files = append(in.Files, api.JobFile{Path: path, SHA512: blob.Sum.String(), Executable: executable})
-		return err
-	}
-	if name := in.Command[0]; statRegular(name) != nil || strings.Contains(name, "/") {
-		if err := checkRunnable(name); err != nil {
+	for _, f := range files {
+		blob, err := cl.Upload(c.Context, client.File(f.name))
+		if err != nil {
 			return err
 		}
-		in.Command[0], in.Arch = filepath.Clean(name), exec.Architecture(name)
-		if !filepath.IsLocal(name) {
-			in.Command[0] = filepath.Base(name)
-		}
-		if err := upload(name, in.Command[0], true); err != nil {
-			return err
-		}
-	} else {
-		ui.Say("%s is not a local file, so workers must have it on their PATH", name)
-	}
-	argFiles := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return statRegular(word) == nil || !filepath.IsLocal(word) })
-	for _, name := range append(argFiles, c.Generic("with").(*term.FileNames).List...) {
-		info := statRegular(name)
-		if info == nil || !filepath.IsLocal(name) {
-			return term.Usagef("--with %s: not a regular file under the current directory", name)
-		}
-		if err := upload(name, filepath.Clean(name), info.Mode()&0o111 != 0); err != nil {
-			return err
-		}
+		uploaded = append(uploaded, f.name)
+		in.Files = append(in.Files, api.JobFile{Path: f.Path, SHA512: blob.Sum.String(), Executable: f.Executable})
 	}
 	added, err := cl.AddProgram(c.Context, kind, in)
 	if err != nil {
@@ -106,6 +96,66 @@ func programAdd(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 	return printPrograms(c, ui.Stdout, added)
 }
 
+// collectProgramFiles returns the files to upload. If the program is one of them, it sets the program's
+// path and architecture in the registration.
+func collectProgramFiles(c *cli.Context, ui *term.Terminal, in *api.Registration) ([]programFile, error) {
+	var files programFiles
+	name := in.Command[0]
+	if info := statRegular(name); info != nil || strings.Contains(name, "/") {
+		if err := checkRunnable(name, info); err != nil {
+			return nil, err
+		}
+		in.Command[0], in.Arch = filepath.Clean(name), exec.Architecture(name)
+		if !filepath.IsLocal(name) {
+			in.Command[0] = filepath.Base(name)
+		}
+		if err := files.add(name, in.Command[0], info.Size(), true); err != nil {
+			return nil, err
+		}
+	} else {
+		ui.Say("%s is not a local file, so workers must have it on their PATH", name)
+	}
+	argFiles := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return statRegular(word) == nil || !filepath.IsLocal(word) })
+	for _, name := range append(argFiles, c.Generic("with").(*term.FileNames).List...) {
+		if err := files.addTree(name); err != nil {
+			return nil, err
+		}
+	}
+	return files.list, nil
+}
+
+// setHandlers adds the flags of a handler program to a registration.
+func setHandlers(c *cli.Context, in *api.Registration) error {
+	kinds, err := servedKinds(c)
+	if err != nil {
+		return err
+	}
+	if len(kinds) == 0 {
+		for _, flag := range []string{"as", "slots", "per-process", "max-rss"} {
+			if c.IsSet(flag) {
+				return term.Usagef("--%s applies only to a handler program: name its kinds with --serves", flag)
+			}
+		}
+		return nil
+	}
+	if c.String("as") == "" {
+		return term.Usagef("--serves needs --as NAME, the client whose jobs the handlers get; 'workmanager token ls' lists the names")
+	}
+	if c.IsSet("cores") || c.IsSet("memory") {
+		return term.Usagef("--cores and --memory do not apply with --serves: size a handler program with --slots and --max-rss")
+	}
+	for _, flag := range []string{"slots", "per-process"} {
+		if n := c.Int(flag); c.IsSet(flag) && (n < 1 || n > jobs.MaxHandlerSlots) {
+			return term.Usagef("--%s %d is not from 1 to %d", flag, n, jobs.MaxHandlerSlots)
+		}
+	}
+	in.Cores, in.Arch = 0, ""
+	in.Handlers = api.Handlers{
+		Serves: kinds, As: c.String("as"), Slots: c.Int("slots"), PerProcess: c.Int("per-process"), MaxRSS: c.Generic("max-rss").(*term.Size).Bytes,
+	}
+	return nil
+}
+
 func statRegular(name string) os.FileInfo {
 	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
 		return info
@@ -113,9 +163,9 @@ func statRegular(name string) os.FileInfo {
 	return nil
 }
 
-// checkRunnable rejects a file that no worker could execute.
-func checkRunnable(name string) error {
-	if statRegular(name) == nil {
+// checkRunnable rejects a file that no worker could execute. info is from statRegular.
+func checkRunnable(name string, info os.FileInfo) error {
+	if info == nil {
 		return term.Usagef("%s: not a regular file", name)
 	}
 	problem, err := exec.StartProblem(name)
@@ -131,6 +181,11 @@ func programList(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 	all, err := cl.Programs(c.Context)
 	if err != nil {
 		return err
+	}
+	for _, p := range all.Programs {
+		if p.Problem != "" {
+			ui.Say("warning: %s does not run: %s", p.Kind, p.Problem)
+		}
 	}
 	return printPrograms(c, ui.Stdout, all)
 }
@@ -163,16 +218,35 @@ func printPrograms(c *cli.Context, stdout io.Writer, l api.ProgramList) error {
 		_, err := fmt.Fprintln(stdout, "No program is registered.")
 		return err
 	}
+	header := []string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}
+	hasHandlers := slices.ContainsFunc(l.Programs, func(v api.Program) bool { return len(v.Serves) > 0 })
+	if hasHandlers {
+		header = append(header, "AS", "SERVES")
+	}
 	var rows [][]any
 	for _, v := range l.Programs {
 		needs, newest := jobs.Plural(v.Cores, "core"), ""
 		if v.Memory > 0 {
 			needs += ", " + humanize.IBytes(uint64(v.Memory))
 		}
+		if len(v.Serves) > 0 {
+			needs = describeSlots(&v.Handlers)
+		}
 		if v.Default {
 			newest = "yes"
 		}
-		rows = append(rows, []any{v.Kind, newest, needs, cmp.Or(v.Arch, "any"), humanize.IBytes(uint64(v.Bytes)), v.AddedAt.Local().Format(time.DateTime), cmp.Or(v.AddedBy, "-")})
+		row := []any{v.Kind, newest, needs, cmp.Or(v.Arch, "any"), humanize.IBytes(uint64(v.Bytes)), v.AddedAt.Local().Format(time.DateTime), cmp.Or(v.AddedBy, "-")}
+		if hasHandlers {
+			row = append(row, cmp.Or(v.As, "-"), cmp.Or(strings.Join(v.Serves, ","), "-"))
+		}
+		rows = append(rows, row)
 	}
-	return term.PrintTable(stdout, []string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}, rows)
+	return term.PrintTable(stdout, header, rows)
+}
+
+func describeSlots(h *api.Handlers) string {
+	if h.Slots == 0 {
+		return "1 slot per core"
+	}
+	return jobs.Plural(h.Slots, "slot")
 }

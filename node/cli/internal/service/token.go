@@ -90,6 +90,9 @@ func tokenCreate(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
+	if role := c.Generic("role").(*term.Choice).Value; len(kinds) > 0 && role != keys.Client {
+		return term.Usagef("--serves needs --role %s, not --role %s", keys.Client, role)
+	}
 	t, text, err := keys.CreateToken(dir, c.Generic("role").(*term.Choice).Value, c.String("name"), c.Duration("ttl"), time.Now(), keys.ForWorker(c.String("worker")), keys.Serving(kinds))
 	if err != nil {
 		return err
@@ -118,9 +121,6 @@ func servedKinds(c *cli.Context) ([]string, error) {
 			}
 			kinds = append(kinds, kind)
 		}
-	}
-	if role := c.Generic("role").(*term.Choice).Value; len(kinds) > 0 && role != keys.Client {
-		return nil, term.Usagef("--serves needs --role %s, not --role %s", keys.Client, role)
 	}
 	return kinds, nil
 }

@@ -1,0 +1,73 @@
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/auth"
+)
+
+// maxHandlerReport fits an api.HandlerReport whose texts are all escaped.
+const maxHandlerReport = 2 << 20
+
+// handlerServer tells the fleet's workers which handler programs to run.
+type handlerServer struct {
+	transport *transport
+	registry  Registry    // may be nil
+	keeper    auth.Keeper // may be nil
+	report    func(worker string, versions []api.HandlerVersion)
+}
+
+// fleetOnly restricts a route to the fleet's workers. It never responds with 404, by which a worker
+// recognizes an earlier release.
+func (s *handlerServer) fleetOnly(h handler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if s.registry == nil || !jobs.IsFleetWorker(r.Context()) {
+			return jobs.Errorf(jobs.CodeForbidden, "only the workers that the fleet has started run handler programs; elsewhere, use 'workmanager worker --handlers -- COMMAND' with a client's token")
+		}
+		return h(w, r)
+	}
+}
+
+// orders serves POST /worker/handlers.
+func (s *handlerServer) orders(ctx context.Context, req api.HandlerReport) (api.HandlerOrders, error) {
+	worker := jobs.WorkerOf(ctx)
+	if s.report != nil {
+		s.report(worker, req.Versions)
+	}
+	programs, err := s.registry.HandlerPrograms(ctx)
+	if err != nil {
+		return api.HandlerOrders{}, err
+	}
+	out := api.HandlerOrders{Programs: []api.HandlerProgram{}}
+	for i := range programs {
+		credential, tokenID, ends, ok := s.keeper.Delegate(programs[i].As, worker)
+		if !ok { // the token was revoked just now
+			continue
+		}
+		p := api.HandlerProgram{Program: programOf(&programs[i]), TokenID: tokenID}
+		p.Default = true
+		if req.NeedsCredentials {
+			p.Credential, p.CredentialEnds = credential, ends
+		}
+		out.Programs = append(out.Programs, p)
+	}
+	return out, nil
+}
+
+// file serves GET /worker/handlers/{kind}/files/{sha512}.
+func (s *handlerServer) file(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
+	sum := p.blobHash()
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	f, err := s.registry.HandlerFile(r.Context(), r.PathValue("kind"), sum)
+	if err != nil {
+		return err
+	}
+	defer f.Body.Close() //nolint:errcheck // read-only
+	return s.transport.serveFile(w, r, &f)
+}
