@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -114,7 +115,7 @@ func TestDocs_readmeListsEveryPage(t *testing.T) {
 var block = regexp.MustCompile("(?s)(<!-- not run: ([^>]*) -->\n+)?```sh\n(.*?)```")
 
 // sourceBlock matches a block of code whose first line is a comment with its file name.
-var sourceBlock = regexp.MustCompile("(?s)```(?:python|js)\n((?:#|//) (\\w+\\.\\w+)\n.*?)```")
+var sourceBlock = regexp.MustCompile("(?s)```(?:python|js|perl)\n((?:#|//) (\\w+\\.\\w+)\n.*?)```")
 
 // sourceFiles returns the files that a page asks its reader to save, by name.
 func sourceFiles(t *testing.T, page string) map[string]string {
@@ -234,7 +235,7 @@ func TestDocs_commands(t *testing.T) {
 			}
 			dir := t.TempDir()
 			for name, source := range sourceFiles(t, page) {
-				need(t, false, interpreters[filepath.Ext(name)])
+				need(t, false, cmp.Or(interpreters[filepath.Ext(name)], "perl")) // Perl has no client
 				writeText(t, filepath.Join(dir, name), source)
 			}
 			text = strings.Replace(text, "n=0 pids=\n", "n=0 pids=\nserve './workmanager node'\n", 1) // pages are for whoever has one
