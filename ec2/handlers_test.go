@@ -478,7 +478,7 @@ func TestPlan_launchesOnlyForWhatTheFleetRuns(t *testing.T) {
 		"another client": {
 			runs:    jobs.RunsHandlers,
 			backlog: jobs.ProgramBacklog{Handler: perCore, Unserved: jobs.UnservedJobs{Count: 1, Cause: jobs.UnservedOtherClient, Owner: "anna"}},
-			why:     "app@1 serves only the jobs of client web (--as), not those of client anna",
+			why:     "app@1 serves only the jobs of client web (--as), not the jobs of client anna",
 		},
 	} {
 		cfg := ec2test.Config()

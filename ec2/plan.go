@@ -92,7 +92,7 @@ type Machine struct {
 	Unproven    bool
 	// WithoutPrograms means that the worker has not asked for queued programs.
 	WithoutPrograms bool
-	// CannotServe says why the worker gets no jobs of a handler program, by the program's newest version.
+	// CannotServe is why the worker gets no jobs of a handler program, by the program's newest version.
 	CannotServe map[string]string
 }
 

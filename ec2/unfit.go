@@ -7,7 +7,7 @@ import (
 	"workmanager/jobs"
 )
 
-// This file says why nothing is launched for a queued job, and what would change that.
+// This file explains why nothing is launched for a queued job, and what would change that.
 
 // noSandbox is the reason for not launching after failLimit instances in a row never asked for program jobs.
 const noSandbox = "the latest instances never asked for programs: check their logs, then retry with 'workmanager fleet pause' and 'fleet resume'"
@@ -57,6 +57,8 @@ func (in *Input) blocked(version string) *VersionFailure {
 func (p *planner) whyUnserved(k *Program) string {
 	u := k.Unserved
 	switch u.Cause {
+	case jobs.UnservedProblem:
+		return u.Problem
 	case jobs.UnservedPaused:
 		return "the jobs are paused: run 'workmanager queue resume', with --kind " + k.Kind + " if only this kind is paused"
 	case jobs.UnservedOtherClient:
@@ -64,7 +66,7 @@ func (p *planner) whyUnserved(k *Program) string {
 		if u.Owner != "" {
 			owner = "client " + u.Owner
 		}
-		return fmt.Sprintf("%s serves only the jobs of client %s (--as), not those of %s: submit them with a token of %[2]s, or start a worker for them",
+		return fmt.Sprintf("%s serves only the jobs of client %s (--as), not the jobs of %s: submit them with a token of %[2]s, or start a worker for them",
 			k.Handler.Kind(), k.Handler.As, owner)
 	}
 	const why = "no program is registered for this kind: "

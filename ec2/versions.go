@@ -69,7 +69,8 @@ type versionRecords map[string]versionRecord
 func (all versionRecords) merge(other versionRecords) {
 	for id, r := range other {
 		old, isKnown := all[id]
-		if r.Revision > old.Revision && (isKnown || len(all) < 2*jobs.MaxHandlerPrograms) {
+		hasRoom := isKnown || len(all) < 2*jobs.MaxHandlerPrograms
+		if hasRoom && r.Revision > old.Revision {
 			all[id] = r
 		}
 	}
@@ -87,17 +88,17 @@ func (all versionRecords) failures() []VersionFailure {
 	return out
 }
 
-// dropText removes the stderr of the records, or else their errors. It reports whether there was any.
-func (all versionRecords) dropText() bool {
-	before := maps.Clone(all)
-	for id, r := range before {
+// dropText removes each record's stderr, or else its error. It reports whether there was any.
+func (all versionRecords) dropText() (wasAny bool) {
+	for id, r := range all {
+		wasAny = wasAny || r.Stderr != "" || r.Error != ""
 		if r.Stderr == "" {
 			r.Error = ""
 		}
 		r.Stderr = ""
 		all[id] = r
 	}
-	return !maps.EqualFunc(before, all, func(a, b versionRecord) bool { return a.Error == b.Error && a.Stderr == b.Stderr })
+	return wasAny
 }
 
 // handlerHost is one machine's state for handler programs.
@@ -228,7 +229,8 @@ func (s *Scheduler) observeVersion(now time.Time, p *jobs.Program, r versionReco
 		}
 		history.hasFailed = s.leading || m.dead() // a follower may come to lead while the machine lives
 		if s.leading && !slices.Contains(r.Instances, id) {
-			r.Kind, r.Error, r.Stderr = p.Kind(), why, report.Stderr
+			r.Kind = p.Kind()
+			r.Error, r.Stderr = why, report.Stderr
 			s.countFailure(now, &r, m)
 		}
 	}
@@ -266,7 +268,8 @@ func (m *machine) whyFailed(report Version, isAwaited bool) string {
 // next: other instances were launched earlier, or for other work.
 func (s *Scheduler) countFailure(now time.Time, r *versionRecord, m *machine) {
 	s.deps.Log.Warn("handler program failed to start", "version", r.Kind, "instance", m.ID, "err", r.Error)
-	r.Instance, r.FailedAt, r.Toggles = m.ID, now, s.paused.toggles
+	r.Instance, r.FailedAt = m.ID, now
+	r.Toggles = s.paused.toggles
 	r.Revision++
 	switch {
 	case !r.IsBlocked():

@@ -27,9 +27,10 @@ func (b *ProgramBacklog) IsServed(owner string) bool {
 
 // UnservedJobs counts the due jobs that no registered program may run. They are not in ProgramBacklog.Queued.
 type UnservedJobs struct {
-	Count int64
-	Cause UnservedCause
-	Owner string // of one of the jobs; "" for an operator
+	Count   int64
+	Cause   UnservedCause
+	Owner   string // of one of the jobs; "" for an operator
+	Problem string // for UnservedProblem
 }
 
 // UnservedCause is why no registered program may run a job.
@@ -39,6 +40,7 @@ const (
 	UnservedNoProgram   UnservedCause = iota // none is registered for the kind
 	UnservedOtherClient                      // the handler program serves another client
 	UnservedPaused                           // the kind is paused
+	UnservedProblem                          // the node lets no worker run the handler program
 )
 
 // QueuedJobs counts queued jobs with similar needs.

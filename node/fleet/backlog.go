@@ -12,6 +12,8 @@ import (
 type Tasks interface {
 	Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error)
 	Programs(ctx context.Context) (jobs.Programs, error)
+	// HandlerProblem returns why no worker may run a handler program, or "".
+	HandlerProblem(p *jobs.Program) string
 	// Enrolled returns the resources of the workers asking for such jobs, by worker name.
 	Enrolled() map[string]jobs.Needs
 }
@@ -41,6 +43,11 @@ func (b backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 func (m *Manager) Unfit(handler *jobs.Program, n jobs.Needs) string {
 	if m == nil || m.scheduler.Load() == nil {
 		return ""
+	}
+	if handler != nil {
+		if why := m.Tasks.HandlerProblem(handler); why != "" {
+			return why
+		}
 	}
 	return m.scheduler.Load().Unfit(m.Now(), handler, n)
 }

@@ -15,6 +15,7 @@ const maxUnservedKinds = 32
 // backlogReader reads the backlog kind by kind.
 type backlogReader struct {
 	store    *store.Store
+	problem  func(*jobs.Program) string // see Tasks.HandlerProblem
 	programs jobs.Programs
 	pauses   jobs.Pauses
 	limits   jobs.KindLimits
@@ -48,7 +49,7 @@ func (t *Tasks) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
 }
 
 func (t *Tasks) newBacklogReader(ctx context.Context) (_ *backlogReader, err error) {
-	r := &backlogReader{store: t.cfg.Store, running: map[string][]jobs.RunningJob{}, askers: map[string][]workerKey{}}
+	r := &backlogReader{store: t.cfg.Store, problem: t.HandlerProblem, running: map[string][]jobs.RunningJob{}, askers: map[string][]workerKey{}}
 	if r.programs, err = t.Programs(ctx); err != nil {
 		return nil, err
 	}
@@ -91,11 +92,14 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 		b.Unserved, err = r.unserved(ctx, k.Kind, due, jobs.UnservedNoProgram)
 	case r.pauses.Of(k.Kind) != nil:
 		b.Unserved, err = r.unserved(ctx, k.Kind, due, jobs.UnservedPaused)
-	case b.Handler != nil:
-		isListed, err = true, r.readServed(ctx, &b, k)
-	default:
+	case b.Handler == nil:
 		isListed = true
 		b.Queued, err = r.store.QueuedOf(ctx, k.Kind, due)
+	case r.problem(p) != "":
+		b.Unserved = jobs.UnservedJobs{Count: max(due, 0), Cause: jobs.UnservedProblem, Problem: r.problem(p)}
+	default:
+		isListed = true
+		err = r.readServed(ctx, &b, k, due)
 	}
 	p = cmp.Or(p, new(jobs.Program))
 	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
@@ -122,8 +126,8 @@ func (r *backlogReader) unserved(ctx context.Context, kind string, due int64, ca
 	return jobs.UnservedJobs{Count: due, Cause: cause, Owner: j.Owner}, nil
 }
 
-// readServed splits the waiting jobs of a served kind into those of the handler program's client and the others.
-func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, k jobs.KindCount) (err error) {
+// readServed splits the waiting jobs of a served kind between the handler program's client and the others.
+func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, k jobs.KindCount, due int64) (err error) {
 	client := b.Handler.As
 	waiting := map[string]int64{} // by owner, including delayed jobs
 	for owner, c := range r.owners[k.Kind] {
@@ -132,7 +136,6 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 	for _, j := range b.Running {
 		waiting[j.Owner]--
 	}
-	due := k.Queued - k.Delayed - int64(len(b.Running))
 	if waiting[client] > 0 {
 		if b.Queued, err = r.store.QueuedOfOwner(ctx, k.Kind, client, waiting[client]-k.Delayed); err != nil {
 			return err
@@ -148,7 +151,8 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 			others.Owner = max(others.Owner, owner) // any, but always the same
 		}
 	}
-	if others.Count = min(others.Count, due); others.Count > 0 {
+	others.Count = min(others.Count, due)
+	if others.Count > 0 {
 		b.Unserved = others
 	}
 	for _, kind := range []string{k.Kind, ""} {
