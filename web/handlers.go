@@ -18,6 +18,7 @@ type handlerServer struct {
 	registry  Registry    // may be nil
 	keeper    auth.Keeper // may be nil
 	report    func(worker string, versions []api.HandlerVersion)
+	nodes     func() (urls []string, apart bool)
 }
 
 // fleetOnly restricts a route to the fleet's workers. It never responds with 404, by which a worker
@@ -42,6 +43,7 @@ func (s *handlerServer) orders(ctx context.Context, req api.HandlerReport) (api.
 		return api.HandlerOrders{}, err
 	}
 	out := api.HandlerOrders{Programs: []api.HandlerProgram{}}
+	out.Nodes, _ = s.nodes()
 	for i := range programs {
 		credential, tokenID, ends, ok := s.keeper.Delegate(programs[i].As, worker)
 		if !ok { // the token was revoked just now

@@ -4241,6 +4241,7 @@ components:
       type: object
       required: [programs]
       properties:
+        nodes: {$ref: '#/components/schemas/Nodes'}
         programs:
           type: array
           description: The newest version of each handler program that the fleet can run.

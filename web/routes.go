@@ -48,7 +48,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
 	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}
 	registry := &registryServer{transport: t, audit: audit, registry: cfg.Registry, tasks: cfg.Tasks, newID: cfg.NewID, noRoute: s.noRoute}
-	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers}
+	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers, nodes: hash.nodes}
 	status := &statusServer{
 		gate: g, reporter: cfg.Status, insight: cfg.Insight, openOf: cfg.OpenOf, alive: cfg.Alive,
 		failed: &s.failed, maxInput: cfg.Limits.InputBytes,

@@ -28,6 +28,8 @@ const (
 type HandlerOrders struct {
 	// Programs has the newest version of each handler program.
 	Programs []HandlerProgram `json:"programs"`
+	// Nodes has the URLs of both nodes, as far as they are known.
+	Nodes []string `json:"nodes,omitempty"`
 }
 
 // HandlerProgram is a version that a worker must run. Its files are at GET /worker/handlers/{kind}/files/{sha512}.
