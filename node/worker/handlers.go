@@ -97,6 +97,9 @@ func (w *programWorker) runHandlers(ctx, leasing context.Context, n int) error {
 		}
 		w.options.AllowArgs = true
 		w.log.Info("handlers are ready", "kinds", strings.Join(w.handlers.Kinds(), ","), "slots", n)
+		if w.onReady != nil {
+			w.onReady()
+		}
 		slotsErr = w.runSlots(ctx, leasing, n)
 	}
 	w.handlers.Retire(nil)

@@ -28,7 +28,8 @@ const (
 )
 
 // Registered runs registered programs (stored at the node by an operator) on a worker that also computes
-// hash jobs ("chains"). Programs run in a sandbox where the machine allows one.
+// hash jobs ("chains"). Programs run in a sandbox where the machine allows one. If the worker belongs to the fleet,
+// it also runs the handler programs.
 type Registered struct {
 	Config     hashworker.Config
 	Client     *client.Client
@@ -40,31 +41,22 @@ type Registered struct {
 // ctx stops the programs, and outlasts leasing after EC2 announces the end of a Spot instance.
 func (r Registered) Run(ctx, leasing context.Context, chains func(hashworker.Config) error) error {
 	log := r.Config.Log
-	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true, activity: new(activity)}
-	switch err := command.CheckSandbox(leasing); {
-	case leasing.Err() != nil:
-		return chains(r.Config)
-	case err == nil:
-		w.isSandboxed = true
-		log.Info("registered programs run in a sandbox, without a network")
-	case r.IsInstance:
-		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", SandboxHint(UnconfinedCause()))
-		return chains(r.Config)
-	default:
-		w.unconfined = UnconfinedCause()
-		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", SandboxHint(w.unconfined))
-	}
 	running, release := context.WithCancel(ctx)
 	defer release()
 	taking, stopTaking := context.WithCancel(leasing)
 	defer stopTaking()
+	busy := new(activity)
 	var working sync.WaitGroup
-	working.Go(func() {
-		if err := w.runSlots(running, taking, r.Config.Cores); err != nil {
-			log.Error("this worker takes no programs, only chains", "err", err)
-		}
-	})
-	r.Config.LastBusy = w.activity.lastBusy
+	working.Go(func() { newFleetHandlers(r.Config, r.Client, busy).run(running, taking) })
+	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true, activity: busy}
+	if r.chooseSandbox(leasing, w) {
+		working.Go(func() {
+			if err := w.runSlots(running, taking, r.Config.Cores); err != nil {
+				log.Error("this worker takes no programs, only chains", "err", err)
+			}
+		})
+	}
+	r.Config.LastBusy = busy.lastBusy
 	err := chains(r.Config)
 	stopTaking()
 	switch cause := context.Cause(leasing); {
@@ -76,6 +68,25 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(hashworker.Con
 	}
 	working.Wait()
 	return err
+}
+
+// chooseSandbox sets how w confines programs, and reports whether it may run any.
+func (r Registered) chooseSandbox(ctx context.Context, w *programWorker) bool {
+	log := r.Config.Log
+	switch err := command.CheckSandbox(ctx); {
+	case ctx.Err() != nil:
+		return false
+	case err == nil:
+		w.isSandboxed = true
+		log.Info("registered programs run in a sandbox, without a network")
+	case r.IsInstance:
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", SandboxHint(UnconfinedCause()))
+		return false
+	default:
+		w.unconfined = UnconfinedCause()
+		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", SandboxHint(w.unconfined))
+	}
+	return true
 }
 
 // sandboxLimits returns the cores and memory of a job's sandbox. By default a job gets a share,

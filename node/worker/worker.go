@@ -107,6 +107,8 @@ type programWorker struct {
 	stop    context.CancelCauseFunc // nil beside a hash worker, which decides when to stop
 
 	handlers *handler.Pool // if not nil, runs the jobs instead of a program for each
+	as       string        // on the fleet, the client whose jobs the handlers get
+	onReady  func()        // if not nil, is called when the handlers are ready
 
 	isRegistered bool // runs the programs that an operator has stored at the node
 	isSandboxed  bool
@@ -202,7 +204,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 		defer cancel()
 		wait = 0 // the next jobs after a pause may be long ones
 	}
-	o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Own: isOwn, Unconfined: w.unconfined}
+	o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Own: isOwn, Unconfined: w.unconfined, As: w.as}
 	if w.handlers == nil { // handlers take any job, as in their own process
 		o.Has = w.scheduler.has
 	}

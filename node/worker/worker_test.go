@@ -29,12 +29,17 @@ import (
 // startNode runs a node that requires tokens, and returns a client of it.
 func startNode(t *testing.T) *client.Client {
 	t.Helper()
+	c, _ := startNodeWith(t, node.Default())
+	return c
+}
+
+func startNodeWith(t *testing.T, cfg node.Config) (*client.Client, keys.Made) {
+	t.Helper()
 	keyDir := filepath.Join(t.TempDir(), "keys")
 	made, err := keys.Init(keyDir, []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}}, 90*24*time.Hour, time.Now(), func(keys.Made) string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := node.Default()
 	cfg.DataDir, cfg.Listen, cfg.Gossip, cfg.Workers, cfg.Keys.Dir = t.TempDir(), "127.0.0.1:0", "", 0, made.Folders["a"]
 	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -49,7 +54,7 @@ func startNode(t *testing.T) *client.Client {
 	})
 	c := &client.Client{URLs: []string{fmt.Sprint("https://", n.Addr())}, Token: made.Tokens["client"], CAFile: filepath.Join(keyDir, "ca.crt")}
 	t.Cleanup(func() { c.Close(); stop(); running.Wait() })
-	return c
+	return c, made
 }
 
 // testWorker has the log of a worker, which may be read after stop.

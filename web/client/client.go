@@ -88,6 +88,8 @@ type Client struct {
 	renewed  atomic.Pointer[string] // the latest token from RenewToken or from Token's file
 	renewing sync.Mutex             // held over RenewToken, so that an older token never replaces a newer one
 	enrolled enrolment
+
+	subset *HandlerNodes // if not nil, has the nodes and the credential
 }
 
 // Retry limits.

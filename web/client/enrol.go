@@ -56,6 +56,9 @@ func (c *Client) secret() bool { return c.Token != "" || c.enrols() }
 
 // credential returns the token or credential for a call.
 func (c *Client) credential(ctx context.Context, path string) (string, error) {
+	if c.subset != nil {
+		return c.subset.worker.credential(ctx, path)
+	}
 	if !c.enrols() || enrols(path) {
 		return c.token(), nil
 	}
@@ -156,6 +159,9 @@ func (e *enrolment) close() {
 
 // dropCredential discards a rejected credential, so that the next call enrols again.
 func (c *Client) dropCredential() {
+	if c.subset != nil {
+		c = c.subset.worker
+	}
 	c.enrolled.mu.Lock()
 	defer c.enrolled.mu.Unlock()
 	c.enrolled.credential = ""

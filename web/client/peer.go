@@ -105,8 +105,11 @@ func (c *Client) isOld(ctx context.Context, node string) bool {
 // nodes returns the configured and learned nodes, and the index of the last to respond.
 func (c *Client) nodes() (all []*url.URL, good int) {
 	c.pair.mu.Lock()
-	defer c.pair.mu.Unlock()
 	all = slices.Concat(c.bases, c.pair.learned)
+	c.pair.mu.Unlock()
+	if c.subset != nil {
+		all = c.subset.bases()
+	}
 	if last := c.good.Load(); last != nil {
 		good = max(0, slices.IndexFunc(all, func(u *url.URL) bool { return *u == *last }))
 	}

@@ -267,6 +267,8 @@ type WorkOptions struct {
 	// EnforceTimeout makes the nodes fail an attempt of TakeBatch that exceeds the job's timeout. They
 	// always do so for Work and Take.
 	EnforceTimeout bool
+	// As is the client of the handler program for which a worker of the fleet leases jobs.
+	As string
 }
 
 // Leased describes a job that this worker has leased.
@@ -471,7 +473,7 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	case kind != "":
 		r.path += "/" + url.PathEscape(kind)
 	}
-	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined})
+	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined, "as": o.As})
 	setNeeds(r.query, Needs{Cores: max(o.Has.Cores, 0), Memory: max(o.Has.Memory, 0), Arch: o.Has.Arch})
 	if n > 0 {
 		r.query.Set("jobs", strconv.Itoa(n))

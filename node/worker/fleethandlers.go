@@ -1,0 +1,157 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	hashworker "workmanager/jobs/worker"
+	"workmanager/node/worker/handler"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// handlerPollInterval is how often a worker of the fleet asks for its handler programs.
+const handlerPollInterval = 2 * time.Second
+
+// fleetHandlers runs the handler programs that the nodes order. Its fields do not change, and only run uses
+// programs.
+type fleetHandlers struct {
+	cfg      hashworker.Config
+	nodes    *client.HandlerNodes
+	activity *activity
+	interval time.Duration
+	timing   handler.Timing
+
+	programs map[string]*handlerProgram // by name
+	changed  chan struct{}              // holds a token after a version has changed its state
+	versions sync.WaitGroup
+}
+
+// handlerProgram is the state of a handler program on this worker.
+type handlerProgram struct {
+	newest  *handlerVersion // as ordered
+	serving *handlerVersion // the last to have become ready; may be nil, or newest
+
+	credential, tokenID string
+	renewAt             time.Time
+}
+
+func newFleetHandlers(cfg hashworker.Config, cl *client.Client, a *activity) *fleetHandlers {
+	return &fleetHandlers{
+		cfg: cfg, nodes: cl.HandlerNodes(), activity: a, interval: handlerPollInterval,
+		programs: map[string]*handlerProgram{}, changed: make(chan struct{}, 1),
+	}
+}
+
+// run follows the nodes' orders until leasing is done, and then waits for the jobs, which end with ctx.
+func (f *fleetHandlers) run(ctx, leasing context.Context) {
+	defer f.versions.Wait()
+	start := func(order api.HandlerProgram) *handlerVersion {
+		v := newHandlerVersion(f, order)
+		f.versions.Go(func() { v.run(ctx, leasing) })
+		return v
+	}
+	for needsCredentials := true; leasing.Err() == nil; {
+		report := api.HandlerReport{NeedsCredentials: needsCredentials}
+		for _, p := range f.programs {
+			p.promote()
+			report.Versions = append(report.Versions, p.newest.report())
+			if p.serving != nil && p.serving != p.newest {
+				report.Versions = append(report.Versions, p.serving.report())
+			}
+		}
+		orders, err := f.nodes.Poll(leasing, report)
+		if err == nil {
+			needsCredentials = f.apply(orders, start)
+		} else if !errors.Is(err, client.ErrNoHandlers) && leasing.Err() == nil {
+			f.cfg.Log.Warn("cannot ask for handler programs; retrying", "err", err)
+		}
+		if needsCredentials && !report.NeedsCredentials {
+			continue
+		}
+		select {
+		case <-f.changed:
+		case <-time.After(f.interval):
+		case <-leasing.Done():
+		}
+	}
+}
+
+// notify has the state of the versions acted on and reported at once.
+func (f *fleetHandlers) notify() {
+	select {
+	case f.changed <- struct{}{}:
+	default:
+	}
+}
+
+// apply starts and stops versions according to the orders of all nodes, and reports whether a program lacks a
+// fresh credential. While the nodes disagree, the later registration wins.
+func (f *fleetHandlers) apply(orders []api.HandlerProgram, start func(api.HandlerProgram) *handlerVersion) (needsCredentials bool) {
+	byName := map[string][]api.HandlerProgram{}
+	for _, order := range orders {
+		byName[order.Name] = append(byName[order.Name], order)
+	}
+	for name, p := range f.programs {
+		if byName[name] == nil {
+			p.newest.stop(nil)
+			p.serving.stop(nil)
+			delete(f.programs, name)
+		}
+	}
+	for name, orders := range byName {
+		order := slices.MaxFunc(orders, func(a, b api.HandlerProgram) int { return a.AddedAt.Compare(b.AddedAt) })
+		p := cmp.Or(f.programs[name], &handlerProgram{})
+		hasLiveToken := slices.ContainsFunc(orders, func(o api.HandlerProgram) bool { return o.As == order.As && o.TokenID == p.tokenID })
+		if !hasLiveToken || time.Now().After(p.renewAt) {
+			if order.Credential == "" {
+				needsCredentials = true
+				continue
+			}
+			p.credential, p.tokenID = order.Credential, order.TokenID
+			p.renewAt = time.Now().Add(max(time.Until(order.CredentialEnds)/2, f.interval))
+		}
+		order.Credential = p.credential
+		f.programs[name] = p
+		p.follow(order, start)
+		p.newest.configure(p.credential)
+		p.serving.configure(p.credential)
+	}
+	return needsCredentials
+}
+
+// follow makes the ordered version the newest. An older one serves until that is ready.
+func (p *handlerProgram) follow(order api.HandlerProgram, start func(api.HandlerProgram) *handlerVersion) {
+	if p.newest.is(order) {
+		return
+	}
+	p.promote()
+	if p.newest != p.serving {
+		p.newest.stop(nil)
+	}
+	if p.serving.is(order) { // a version that never served was removed
+		p.newest = p.serving
+		return
+	}
+	p.newest = start(order)
+	if p.serving == nil {
+		return
+	}
+	wasRemoved := p.serving.AddedAt.After(order.AddedAt)
+	if wasRemoved || p.serving.As != order.As {
+		p.serving.stop(nil)
+		p.serving = nil
+	}
+}
+
+// promote lets the newest version take over if it is ready.
+func (p *handlerProgram) promote() {
+	if p.newest != nil && p.newest != p.serving && p.newest.report().State == api.HandlerReady {
+		p.serving.stop(p.newest)
+		p.serving = p.newest
+	}
+}

@@ -1,0 +1,205 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	osexec "os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/internal/exec"
+	"workmanager/node/worker/handler"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// downloadLimit is how long a version's files may fail to download.
+	downloadLimit = 5 * time.Minute
+	// packagesLog has the end of apt's output if an instance has failed to install its packages. The boot
+	// script puts it below WORKMANAGER_PREFIX, like its other files.
+	packagesLog = "/run/workmanager-packages.log"
+	// These are the limits of api.HandlerVersion.
+	maxVersionError, maxVersionStderr = 1024, 2048
+)
+
+// handlerVersion runs one version of a handler program. It is safe for concurrent use. The methods that
+// concern a program's optional versions accept nil.
+type handlerVersion struct {
+	api.Program
+	fleet *fleetHandlers
+	log   *slog.Logger
+	pool  *handler.Pool
+	home  string // has the files; set before the pool starts
+
+	mu         sync.Mutex // guards the rest
+	credential string
+	nodes      []string
+	state      api.HandlerVersion
+}
+
+func newHandlerVersion(f *fleetHandlers, order api.HandlerProgram) *handlerVersion {
+	v := &handlerVersion{
+		Program: order.Program, fleet: f, log: f.cfg.Log.With("program", order.Kind),
+		credential: order.Credential, nodes: f.nodes.URLs(), state: api.HandlerVersion{Kind: order.Kind, State: api.HandlerStarting},
+	}
+	v.Slots = cmp.Or(v.Slots, f.cfg.Cores)
+	v.pool = handler.NewPool(handler.Config{
+		Command: v.command, Slots: v.Slots, PerProcess: v.PerProcess, MaxRSS: v.MaxRSS, Kinds: v.Serves,
+		RetriesFirstStart: true, Timing: f.timing, Log: v.log,
+	})
+	return v
+}
+
+// is reports whether v is the ordered registration. The number of a removed version can be used again.
+func (v *handlerVersion) is(order api.HandlerProgram) bool {
+	return v != nil && v.Kind == order.Kind && v.AddedAt.Equal(order.AddedAt)
+}
+
+// stop lets v finish its running jobs. Those that it has leased but not started go to successor, or are released.
+func (v *handlerVersion) stop(successor *handlerVersion) {
+	if v == nil {
+		return
+	}
+	isDropped := func(kind string) bool { return !slices.Contains(successor.Serves, kind) }
+	if successor == nil || slices.ContainsFunc(v.Serves, isDropped) {
+		v.pool.Retire(nil)
+	} else {
+		v.pool.Retire(successor.pool)
+	}
+}
+
+// configure replaces the processes if their credential or their nodes are out of date.
+func (v *handlerVersion) configure(credential string) {
+	if v == nil {
+		return
+	}
+	nodes := v.fleet.nodes.URLs()
+	v.mu.Lock()
+	isCurrent := credential == v.credential && slices.Equal(nodes, v.nodes)
+	v.credential, v.nodes = credential, nodes
+	v.mu.Unlock()
+	if !isCurrent {
+		v.pool.Replace()
+	}
+}
+
+func (v *handlerVersion) report() api.HandlerVersion {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	state := v.state
+	select {
+	case <-v.pool.Ready():
+		if state.State == api.HandlerStarting {
+			state.State = api.HandlerReady
+		}
+	default:
+	}
+	return state
+}
+
+// run installs the version and runs its jobs, until it is stopped or has failed, or as runSlots does.
+func (v *handlerVersion) run(ctx, leasing context.Context) {
+	f := v.fleet
+	f.notify()
+	var space workspace
+	err := space.create()
+	if err == nil {
+		defer space.remove()
+		err = v.install(leasing, &space)
+	}
+	if err == nil {
+		w := &programWorker{log: v.log, client: f.nodes.Client(), name: f.cfg.Name, activity: f.activity, handlers: v.pool, as: v.As, onReady: f.notify}
+		err = w.runHandlers(ctx, leasing, v.Slots)
+	}
+	if err != nil && !errors.Is(err, context.Canceled) {
+		v.fail(err)
+	}
+}
+
+// install downloads the files into v.home. Meanwhile the worker counts as busy.
+func (v *handlerVersion) install(ctx context.Context, space *workspace) error {
+	v.fleet.activity.addRunning(1)
+	defer v.fleet.activity.addRunning(-1)
+	var files []client.TaskFile
+	for _, f := range v.Files {
+		sum, err := jobs.ParseValue(f.SHA512)
+		if err != nil {
+			return fmt.Errorf("file %s: %w", f.Path, err)
+		}
+		files = append(files, client.TaskFile{Path: f.Path, Sum: sum, Executable: f.Executable})
+	}
+	dir, cache := space.current()
+	defer cache.evictUnused()
+	v.home = filepath.Join(dir, "home")
+	read := func(ctx context.Context, f client.TaskFile, w io.Writer) error {
+		return v.fleet.nodes.ReadFile(ctx, v.Kind, f, w)
+	}
+	for deadline := time.Now().Add(downloadLimit); ; {
+		if err := errors.Join(os.RemoveAll(v.home), os.Mkdir(v.home, 0o700)); err != nil {
+			return err
+		}
+		err := cache.place(ctx, files, read, v.home)
+		if err == nil || ctx.Err() != nil || isNoSpace(err) || time.Now().After(deadline) {
+			return cmp.Or(ctx.Err(), err)
+		}
+		v.log.Warn("cannot download a handler program; retrying", "err", err)
+		select {
+		case <-time.After(v.fleet.interval):
+		case <-ctx.Done():
+		case <-v.pool.Retired():
+			return context.Canceled
+		}
+	}
+}
+
+// command returns the command of the next process.
+func (v *handlerVersion) command() (command.Command, error) {
+	c := command.Command{Path: filepath.Join(v.home, v.Command[0]), Args: v.Command, Dir: v.home}
+	var err error
+	if !slices.ContainsFunc(v.Files, func(f api.JobFile) bool { return f.Path == path.Clean(v.Command[0]) }) {
+		if c.Path, err = osexec.LookPath(v.Command[0]); err != nil {
+			return c, fmt.Errorf("the worker has no program %s: install it there, or register its file: %w", v.Command[0], err)
+		}
+	}
+	// The worker's own variables may hold its enrolment token.
+	env := slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "WORKMANAGER_") })
+	env = setVariable(env, "HOME", v.home)
+	env = setVariable(env, "PWD", v.home)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	c.Env, err = handlerEnv(env, v.nodes, v.fleet.nodes.Client().CAFile, v.credential)
+	return c, err
+}
+
+// fail records why the version has failed. That is final on this worker.
+func (v *handlerVersion) fail(err error) {
+	v.pool.Retire(nil)
+	reason := err.Error()
+	var stderr []byte
+	if e, ok := errors.AsType[*handler.StartError](err); ok {
+		stderr = e.Output
+	}
+	if apt, err := os.ReadFile(os.Getenv("WORKMANAGER_PREFIX") + packagesLog); err == nil {
+		reason = "installing --worker-packages has failed, and then " + reason
+		stderr = slices.Concat(exec.Tail(apt, maxVersionStderr/2), exec.Tail(stderr, maxVersionStderr/2))
+	}
+	v.log.Error("a handler program has failed to start", "err", reason, "output", string(stderr))
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.state.State = api.HandlerFailed
+	v.state.Error = strings.ToValidUTF8(reason[:min(len(reason), maxVersionError)], "")
+	v.state.Stderr = strings.ToValidUTF8(string(exec.Tail(stderr, maxVersionStderr)), "?")
+	v.fleet.notify()
+}

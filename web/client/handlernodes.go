@@ -1,0 +1,149 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/workloop"
+)
+
+const (
+	handlersPath = "/worker/handlers"
+	// pollTime bounds a poll of one node.
+	pollTime = 3 * time.Second
+	// A node that refuses polls is asked again after a pause that doubles within these bounds.
+	minRefusalPause, maxRefusalPause = time.Second, 5 * time.Minute
+)
+
+// HandlerNodes are the nodes at which a worker of the fleet runs handler programs: all but those that refuse,
+// as an earlier release does. It is safe for concurrent use.
+type HandlerNodes struct {
+	worker *Client
+	client *Client
+
+	mu       sync.Mutex // guards refusals
+	refusals map[string]pollRefusal
+}
+
+// pollRefusal delays the next poll of a node.
+type pollRefusal struct {
+	at    time.Time
+	pause time.Duration
+}
+
+// HandlerNodes returns the HandlerNodes of the enrolled worker that uses c.
+func (c *Client) HandlerNodes() *HandlerNodes {
+	c.init()
+	h := &HandlerNodes{worker: c, refusals: map[string]pollRefusal{}}
+	h.client = &Client{CAFile: c.CAFile, subset: h, baseErr: c.baseErr, quick: c.quick, patient: c.patient, direct: c.direct}
+	h.client.once.Do(func() {}) // it shares the connections of c
+	return h
+}
+
+// Client returns a client for program jobs that has the worker's credential, and uses only these nodes.
+func (h *HandlerNodes) Client() *Client { return h.client }
+
+// URLs returns the sorted URLs of the nodes.
+func (h *HandlerNodes) URLs() (urls []string) {
+	for _, base := range h.bases() {
+		urls = append(urls, strings.TrimSuffix(base.String(), "/"))
+	}
+	slices.Sort(urls)
+	return urls
+}
+
+// bases returns the nodes that have not refused or, if there are none, all nodes.
+func (h *HandlerNodes) bases() []*url.URL {
+	all, _ := h.worker.nodes()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	willing := slices.DeleteFunc(slices.Clone(all), func(u *url.URL) bool { return h.refusals[u.String()].pause > 0 })
+	if len(willing) == 0 {
+		return all
+	}
+	return willing
+}
+
+// ErrNoHandlers means that every node refuses to give handler programs to a worker.
+var ErrNoHandlers = errors.New("the nodes have no handler programs for this worker")
+
+// Poll sends a report to each node, and returns the programs of all that respond, so usually each program twice.
+// It fails if none responds.
+func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]api.HandlerProgram, error) {
+	body, err := json.Marshal(report)
+	if err = cmp.Or(err, h.worker.baseErr); err != nil {
+		return nil, err
+	}
+	var programs []api.HandlerProgram
+	var polled []*url.URL
+	var failure error
+	hasResponse := false
+	for range 2 { // the first response may name the peer
+		bases, _ := h.worker.nodes()
+		bases = slices.DeleteFunc(bases, func(u *url.URL) bool {
+			return slices.ContainsFunc(polled, func(p *url.URL) bool { return *p == *u })
+		})
+		orders, errs := make([]api.HandlerOrders, len(bases)), make([]error, len(bases))
+		var polling sync.WaitGroup
+		for i, base := range bases {
+			polling.Go(func() { orders[i], errs[i] = h.pollNode(ctx, base, body) })
+		}
+		polling.Wait()
+		for i, err := range errs {
+			if err == nil {
+				hasResponse = true
+				programs = append(programs, orders[i].Programs...)
+			} else if err != ErrNoHandlers {
+				failure = err
+			}
+		}
+		polled = bases
+	}
+	if !hasResponse {
+		return nil, cmp.Or(failure, ErrNoHandlers)
+	}
+	return programs, nil
+}
+
+func (h *HandlerNodes) pollNode(ctx context.Context, base *url.URL, body []byte) (orders api.HandlerOrders, err error) {
+	h.mu.Lock()
+	last := h.refusals[base.String()]
+	h.mu.Unlock()
+	if time.Since(last.at) < last.pause {
+		return orders, ErrNoHandlers
+	}
+	if _, err := h.worker.credential(ctx, handlersPath); err != nil { // not this node's refusal
+		return orders, err
+	}
+	err = h.worker.post(ctx, base, handlersPath, body, pollTime, func(text []byte) error { return json.Unmarshal(text, &orders) })
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err == nil {
+		delete(h.refusals, base.String())
+	} else if code := workloop.NodeCode(err); code == jobs.CodeNoRoute || code == jobs.CodeMethod || code == jobs.CodeForbidden {
+		h.refusals[base.String()] = pollRefusal{time.Now(), min(max(2*last.pause, minRefusalPause), maxRefusalPause)}
+		return orders, ErrNoHandlers
+	}
+	return orders, err
+}
+
+// ReadFile writes a file of the version NAME@VERSION of a handler program to w.
+func (h *HandlerNodes) ReadFile(ctx context.Context, kind string, f TaskFile, w io.Writer) error {
+	path := handlersPath + "/" + url.PathEscape(kind) + "/files/" + f.Sum.String()
+	err := h.client.download(ctx, path, fmt.Sprintf("file %s of %s", f.Path, kind), f.Sum, w)
+	if err != nil {
+		h.client.rotateNode() // the program may not have reached this node
+	}
+	return err
+}
