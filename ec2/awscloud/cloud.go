@@ -46,6 +46,8 @@ type Config struct {
 	Programs   map[string]string
 	RootDevice string // "" leaves the image's volume unchanged
 	RootGiB    int32
+	Profile    string // name of an instance profile; "" gives instances no role
+	PublicIP   bool   // needed to reach the internet from a subnet without a NAT gateway
 }
 
 // Cloud is an ec2.Cloud of EC2 instances, safe for concurrent use.
@@ -73,6 +75,16 @@ func New(ctx context.Context, cfg Config) (*Cloud, error) {
 	}
 	client := awsec2.NewFromConfig(c, func(o *awsec2.Options) { o.HTTPClient = bufferedBody{c.HTTPClient} })
 	return &Cloud{cfg: cfg, client: callsOf(client), sdk: c, quotasURL: quotasURL(c, client.Options().BaseEndpoint)}, nil
+}
+
+// Region returns the region of the instances.
+func (c *Cloud) Region() string { return c.sdk.Region }
+
+// WithUserData returns a copy of c whose instances boot with the script.
+func (c *Cloud) WithUserData(script []byte) *Cloud {
+	with := *c
+	with.cfg.UserData = script
+	return &with
 }
 
 // bufferedBody sends each request with the body in memory, where Close does nothing. The SDK closes
@@ -233,7 +245,7 @@ func (c *Cloud) input(r ec2.Request) *awsec2.RunInstancesInput {
 		},
 		NetworkInterfaces: []types.InstanceNetworkInterfaceSpecification{{
 			DeviceIndex: aws.Int32(0), SubnetId: aws.String(r.Subnet), DeleteOnTermination: aws.Bool(true),
-			AssociatePublicIpAddress: aws.Bool(false), // costs money, and workers reach the nodes privately
+			AssociatePublicIpAddress: aws.Bool(c.cfg.PublicIP), // a default subnet would otherwise assign one
 		}},
 		TagSpecifications: []types.TagSpecification{
 			{ResourceType: types.ResourceTypeInstance, Tags: tags},
@@ -242,6 +254,9 @@ func (c *Cloud) input(r ec2.Request) *awsec2.RunInstancesInput {
 	}
 	if c.cfg.SecurityGroup != "" {
 		in.NetworkInterfaces[0].Groups = []string{c.cfg.SecurityGroup}
+	}
+	if c.cfg.Profile != "" {
+		in.IamInstanceProfile = &types.IamInstanceProfileSpecification{Name: aws.String(c.cfg.Profile)}
 	}
 	if c.cfg.RootDevice != "" {
 		disk := &types.EbsBlockDevice{Encrypted: aws.Bool(true), DeleteOnTermination: aws.Bool(true), VolumeType: types.VolumeTypeGp3}
@@ -289,7 +304,11 @@ func statusOf(err error) int {
 	return 0
 }
 
-// SpotPrices returns the current price of each type in each zone, in dollars an hour.
+// PublicIPPrice is the list price of a public IPv4 address, in dollars an hour.
+const PublicIPPrice = 0.005
+
+// SpotPrices returns the current price of each type in each zone, in dollars an hour, including the
+// public address if instances have one.
 func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Subnet) (map[ec2.Offer]float64, error) {
 	in := &awsec2.DescribeSpotPriceHistoryInput{
 		ProductDescriptions: []string{"Linux/UNIX"}, StartTime: aws.Time(time.Now()),
@@ -309,6 +328,9 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 			price, err := strconv.ParseFloat(aws.ToString(p.SpotPrice), 64)
 			if err != nil {
 				continue // unknown
+			}
+			if c.cfg.PublicIP {
+				price += PublicIPPrice
 			}
 			for _, s := range subnets {
 				o := ec2.Offer{Type: string(p.InstanceType), Subnet: s.ID, Zone: s.Zone, Spot: true}
@@ -382,7 +404,11 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 	in := c.input(r)
 	in.DryRun, in.ClientToken = aws.Bool(true), nil
 	_, err = c.client.RunInstances(ctx, in)
-	add("ec2:RunInstances", err, fmt.Sprintf("%s in %s with %s, and its tags", r.Type, r.Subnet, c.cfg.Image))
+	launch := "ec2:RunInstances"
+	if c.cfg.Profile != "" {
+		launch += " and iam:PassRole for the role of profile " + c.cfg.Profile // one dry run tests both
+	}
+	add(launch, err, fmt.Sprintf("%s in %s with %s, and its tags", r.Type, r.Subnet, c.cfg.Image))
 	for _, i := range have {
 		if i.State.Dead() {
 			continue

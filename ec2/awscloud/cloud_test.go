@@ -125,6 +125,21 @@ func TestAWS_launch(t *testing.T) {
 	}
 }
 
+func TestAWS_spotPricesIncludePublicAddress(t *testing.T) {
+	endpoint := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `<DescribeSpotPriceHistoryResponse><spotPriceHistorySet><item><instanceType>c7a.large</instanceType>`+
+			`<spotPrice>0.04</spotPrice><availabilityZone>zone-a</availabilityZone></item></spotPriceHistorySet></DescribeSpotPriceHistoryResponse>`)
+	}))
+	offer := ec2.Offer{Type: "c7a.large", Subnet: "subnet-a", Zone: "zone-a", Spot: true}
+	for isPublic, want := range map[bool]string{false: "0.040", true: "0.045"} {
+		cloud := awsAt(t, endpoint, awscloud.Config{PublicIP: isPublic})
+		prices, err := cloud.SpotPrices(t.Context(), []string{offer.Type}, []ec2.Subnet{{ID: offer.Subnet, Zone: offer.Zone}})
+		if got := fmt.Sprintf("%.3f", prices[offer]); err != nil || got != want {
+			t.Errorf("public address %t: price %s, %v, want %s", isPublic, got, err, want)
+		}
+	}
+}
+
 // Guarantee: ec2.
 func TestAWS_refusals(t *testing.T) {
 	for _, c := range []struct {

@@ -26,6 +26,8 @@ type UserData struct {
 	BinaryPath, HealthPath string
 	SHA256                 map[string]string // of the program, in hex, by architecture
 	Args                   []string          // further arguments of the worker
+	Packages               []string          // installed with apt before the worker starts
+	Region                 string            // put in the worker's environment, for handlers; may be ""
 	// FetchTime is how long the download is retried; 0: five minutes.
 	FetchTime time.Duration
 }
@@ -44,7 +46,13 @@ var (
 	plainArg  = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9:/._,=@+-]*$|^--?[a-z][A-Za-z0-9:/._,=@+-]*$`)
 	plainPath = lazyregexp.New(`^/[A-Za-z0-9/._-]*$`)
 	sha256Hex = lazyregexp.New(`^[0-9a-f]{64}$`)
+	// A trailing "-" would make apt remove the package.
+	packageName = lazyregexp.New(`^[a-z0-9][a-z0-9+.-]*[a-z0-9+]$`)
+	regionName  = lazyregexp.New(`^[a-z0-9-]*$`)
 )
+
+// IsPackageName reports whether name is the name of a Debian package.
+func IsPackageName(name string) bool { return packageName.MatchString(name) }
 
 // Render returns the script, or an error that names everything that is wrong.
 func (u UserData) Render() ([]byte, error) {
@@ -63,6 +71,14 @@ func (u UserData) Render() ([]byte, error) {
 		if !plainArg.MatchString(a) {
 			bad("user data: argument %q has characters that need quoting in a systemd unit", a)
 		}
+	}
+	for _, name := range u.Packages {
+		if !IsPackageName(name) {
+			bad("user data: invalid package name %q", name)
+		}
+	}
+	if !regionName.MatchString(u.Region) {
+		bad("user data: invalid region %q", u.Region)
 	}
 	for name, p := range map[string]string{"binary": u.BinaryPath, "health": u.HealthPath} {
 		if !plainPath.MatchString(p) {

@@ -42,11 +42,17 @@ func userData() awscloud.UserData {
 }
 
 func TestUserData(t *testing.T) {
-	got, err := userData().Render()
+	t.Run("default", func(t *testing.T) { checkScript(t, userData(), "userdata.sh") })
+	t.Run("handlers", func(t *testing.T) { checkScript(t, handlerUserData(), "userdata-handlers.sh") })
+}
+
+// checkScript compares the rendered script with a golden file, and lints it.
+func checkScript(t *testing.T, u awscloud.UserData, name string) {
+	got, err := u.Render()
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden := filepath.Join("testdata", "userdata.sh")
+	golden := filepath.Join("testdata", name)
 	if *update {
 		if err := os.WriteFile(golden, got, 0o644); err != nil {
 			t.Fatal(err)
@@ -84,6 +90,11 @@ func TestUserData_invalid(t *testing.T) {
 		"argument":        func(u *awscloud.UserData) { u.Args = []string{"--name", "a b"} },
 		"specifier":       func(u *awscloud.UserData) { u.Args = []string{"--name=%H"} },
 		"variable":        func(u *awscloud.UserData) { u.Args = []string{"$HOME"} },
+		"package's quote": func(u *awscloud.UserData) { u.Packages = []string{"a'b"} },
+		"package's line":  func(u *awscloud.UserData) { u.Packages = []string{"jq\n"} },
+		"apt option":      func(u *awscloud.UserData) { u.Packages = []string{"--reinstall"} },
+		"apt removal":     func(u *awscloud.UserData) { u.Packages = []string{"python3-"} },
+		"region":          func(u *awscloud.UserData) { u.Region = "$(id)" },
 		"path":            func(u *awscloud.UserData) { u.BinaryPath = "/x;y" },
 		"sum":             func(u *awscloud.UserData) { u.SHA256["amd64"] = "abc" },
 		"no sum":          func(u *awscloud.UserData) { u.SHA256 = nil },
@@ -127,7 +138,8 @@ func TestUserData_runs(t *testing.T) {
 		t.Cleanup(s.Close)
 		return s
 	}
-	run := func(t *testing.T, u awscloud.UserData) (dir string, calls string, err error) {
+	// stubs has further commands, by name.
+	runWith := func(t *testing.T, u awscloud.UserData, stubs map[string]string) (dir string, calls string, err error) {
 		t.Helper()
 		script, err := u.Render()
 		if err != nil {
@@ -144,6 +156,11 @@ func TestUserData_runs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		for name, text := range stubs {
+			if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+text+"\n"), 0o755); err != nil {
+				t.Fatal(err)
+			}
+		}
 		cmd := exec.Command("/bin/sh")
 		cmd.Stdin = bytes.NewReader(script)
 		cmd.Env = []string{
@@ -157,6 +174,10 @@ func TestUserData_runs(t *testing.T) {
 			t.Fatal(readErr)
 		}
 		return dir, string(text), err
+	}
+	run := func(t *testing.T, u awscloud.UserData) (dir string, calls string, err error) {
+		t.Helper()
+		return runWith(t, u, nil)
 	}
 	good, bad := node(program), node([]byte("something else"))
 	u := userData()
@@ -205,6 +226,39 @@ func TestUserData_runs(t *testing.T) {
 			t.Errorf("the end is not put off: %v\n%s", err, after)
 		}
 	})
+	const logCall = `echo apt-get "$@" >>"$HOME/calls"; `
+	for name, row := range map[string]struct {
+		stubs   map[string]string
+		updates int
+		log     string // the end of the log; "": no log
+	}{
+		"packages":        {map[string]string{"apt-get": logCall + `[ "$1" = update ] || [ "$DEBIAN_FRONTEND" = noninteractive ]`}, 1, ""},
+		"locked lists":    {map[string]string{"apt-get": logCall + `[ "$(grep -c update "$HOME/calls")" -ge 3 ]`}, 3, ""},
+		"broken mirror":   {map[string]string{"apt-get": logCall + `[ "$1" = install ]`}, 6, ""},
+		"unknown package": {map[string]string{"apt-get": logCall + `[ "$1" = update ] || { seq 1000; echo E: unknown >&2; exit 100; }`}, 1, "1000\nE: unknown\n"},
+		"hung install":    {map[string]string{"apt-get": logCall, "timeout": `[ "$3" = 300 ] && shift 3 && "$@" && exit 124`}, 1, "timed out after 5 minutes\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if _, err := exec.LookPath("timeout"); err != nil {
+				t.Skip("SKIPPED: timeout is not installed, which cloud images have")
+			}
+			u := u
+			u.Packages = handlerUserData().Packages
+			dir, calls, err := runWith(t, u, row.stubs)
+			const last = " python3-pil libstdc++6\nsystemctl daemon-reload\nsystemctl start workmanager-end.timer workmanager-renew.timer workmanager-worker.service\n"
+			if err != nil || !strings.HasSuffix(calls, last) || strings.Count(calls, "apt-get update") != row.updates {
+				t.Errorf("want %d updates, the install, and then the worker: %v\n%s", row.updates, err, calls)
+			}
+			file := filepath.Join(dir, "run/workmanager-packages.log")
+			log, err := os.ReadFile(file)
+			if (err == nil) != (row.log != "") || !strings.HasSuffix(string(log), row.log) || len(log) > 200 {
+				t.Errorf("the log is %q, %v; want a few lines that end with %q", log, err, row.log)
+			}
+			if info, err := os.Stat(file); err == nil && info.Mode()&0o004 == 0 {
+				t.Errorf("the worker cannot read a log with mode %v", info.Mode())
+			}
+		})
+	}
 	ends := func(t *testing.T, u awscloud.UserData) {
 		t.Helper()
 		dir, calls, err := run(t, u)
@@ -253,4 +307,11 @@ func certificateOf(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+}
+
+// handlerUserData is userData with the settings for handlers.
+func handlerUserData() awscloud.UserData {
+	u := userData()
+	u.Packages, u.Region = []string{"python3-pil", "libstdc++6"}, "eu-central-1"
+	return u
 }

@@ -71,7 +71,8 @@ const NotFreeTier = "The specified instance type is not eligible for Free Tier. 
 type Call struct {
 	Action, Token string
 	Type, Subnet  string
-	Spot          bool
+	Profile       string // name of the instance profile
+	Spot, Public  bool
 	IsHardened    bool // the launch requires IMDSv2, encrypts its volume and has tags
 	Page          int  // of a DescribeInstances, from 0
 }
@@ -98,6 +99,7 @@ type Instance struct {
 	Spot                          bool
 	Public                        bool   // has a public address, equal to the private address
 	Group                         string // the first of its security groups
+	Profile                       string // name of its instance profile
 	GiB                           int    // volume size; 0 means the image's
 	ShutdownTerminates            bool
 	UserData                      string // base64
@@ -204,7 +206,10 @@ type launch struct {
 func (e *EC2) run(l launch) ([]Instance, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	fault, no := e.begin(Call{Action: "RunInstances", Token: l.Token, Type: l.Type, Subnet: l.Subnet, Spot: l.Spot, IsHardened: l.isHardened})
+	fault, no := e.begin(Call{
+		Action: "RunInstances", Token: l.Token, Type: l.Type, Subnet: l.Subnet, Profile: l.Profile,
+		Spot: l.Spot, Public: l.Public, IsHardened: l.isHardened,
+	})
 	if no != nil {
 		return nil, no
 	}

@@ -175,6 +175,7 @@ func (e *EC2) wireRun(form url.Values) (any, *failure) {
 	}
 	l.Public = form.Get("NetworkInterface.1.AssociatePublicIpAddress") == "true"
 	l.Group = form.Get("NetworkInterface.1.SecurityGroupId.1")
+	l.Profile = form.Get("IamInstanceProfile.Name")
 	l.GiB, _ = strconv.Atoi(form.Get("BlockDeviceMapping.1.Ebs.VolumeSize")) // none is the image's
 	if len(l.UserData) > 16<<10*4/3+4 {
 		return nil, refuse(400, "InvalidUserData.Malformed", "User data is limited to 16384 bytes")

@@ -13,7 +13,7 @@ func TestVariables_ofNodeAndWorkerAreNotShared(t *testing.T) {
 	exempt := []string{ // released flags, and the node's settings that doctor checks
 		"token create --name", "program add --cores", "bench bare --listen", "doctor --join", "doctor --cluster",
 		"doctor --fleet", "doctor --ami", "doctor --subnets", "doctor --types", "doctor --worker-sg", "doctor --spot",
-		"doctor --max-workers",
+		"doctor --max-workers", "doctor --worker-profile", "doctor --worker-public-ip",
 	}
 	isServerFlag := map[string]bool{}
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/ec2"
+	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/lazyregexp"
@@ -46,6 +47,11 @@ type Config struct {
 	// Both nodes need the same URLs, or the launch requests differ.
 	Nodes []string
 
+	// Settings for handlers on EC2, each off by default.
+	Packages []string // Debian packages that an instance installs at boot
+	PublicIP bool     // instances get a public address, to reach the internet without a NAT gateway
+	Profile  string   // name of the instances' IAM instance profile
+
 	// Hurry speeds up tests: the times of the instances' policy are divided by Hurry. 0 is 1. Both
 	// nodes need the same.
 	Hurry float64
@@ -59,10 +65,11 @@ const Nothing = -1
 func (f Config) On() bool { return f.Kind == Process || f.Kind == EC2 }
 
 var (
-	imageID  = lazyregexp.New(`^ami-[0-9a-z-]+$`)
-	groupID  = lazyregexp.New(`^sg-[0-9a-z-]+$`)
-	subnetID = lazyregexp.New(`^subnet-[0-9a-z-]+(=[a-z0-9-]+)?$`)
-	typeName = lazyregexp.New(`^[a-z][a-z0-9-]*\.[a-z0-9-]+$`)
+	imageID     = lazyregexp.New(`^ami-[0-9a-z-]+$`)
+	groupID     = lazyregexp.New(`^sg-[0-9a-z-]+$`)
+	subnetID    = lazyregexp.New(`^subnet-[0-9a-z-]+(=[a-z0-9-]+)?$`)
+	typeName    = lazyregexp.New(`^[a-z][a-z0-9-]*\.[a-z0-9-]+$`)
+	profileName = lazyregexp.New(`^[\w+=,.@-]{1,128}$`)
 )
 
 // Check reports every problem of the settings.
@@ -80,7 +87,7 @@ func (f Config) Check(cluster string) error {
 		return nil
 	}
 	cfg, err := f.Plan(cluster)
-	errs = append(errs, err)
+	errs = append(errs, err, f.checkHandlerSettings())
 	switch f.Kind {
 	case Process:
 		bad(f.BudgetPerDay != 0, "--budget-per-day is for --fleet ec2: processes have no price")
@@ -114,6 +121,30 @@ func (f Config) Check(cluster string) error {
 		}
 	}
 	return errors.Join(append(errs, cfg.Validate())...)
+}
+
+// checkHandlerSettings reports every problem of the settings for handlers on EC2.
+func (f Config) checkHandlerSettings() error {
+	var errs []error
+	if f.Kind != EC2 || !f.Runs.Handlers() {
+		refuse := func(flag string, isGiven bool) {
+			if isGiven {
+				errs = append(errs, fmt.Errorf("--%s needs --fleet ec2 with --fleet-runs handlers or both", flag))
+			}
+		}
+		refuse("worker-packages", len(f.Packages) > 0)
+		refuse("worker-public-ip", f.PublicIP)
+		refuse("worker-profile", f.Profile != "")
+	}
+	for _, name := range f.Packages {
+		if !awscloud.IsPackageName(name) {
+			errs = append(errs, fmt.Errorf("--worker-packages must be names of Debian packages, such as python3-pil: %q given", name))
+		}
+	}
+	if f.Profile != "" && !profileName.MatchString(f.Profile) {
+		errs = append(errs, fmt.Errorf("--worker-profile must be the name of an instance profile, not its ARN: %q given", f.Profile))
+	}
+	return errors.Join(errs...)
 }
 
 // Plan returns the settings of the scheduler. Types and subnets of instances may still
@@ -155,7 +186,7 @@ func (f Config) Plan(cluster string) (ec2.Config, error) {
 		cfg.Subnets = append(cfg.Subnets, ec2.Subnet{ID: id, Zone: zone})
 	}
 	var err error
-	cfg.Prices, err = prices(f.Prices)
+	cfg.Prices, err = f.prices()
 	return cfg, err
 }
 
@@ -167,14 +198,17 @@ func (f Config) scaled(d time.Duration) time.Duration {
 // processRate is the assumed iterations per second of a worker process before the first report.
 const processRate = 4e6
 
-// prices parses TYPE=DOLLARS.
-func prices(list []string) (map[string]float64, error) {
+// prices parses Prices, and adds the price of a public address if instances have one.
+func (f Config) prices() (map[string]float64, error) {
 	out := map[string]float64{}
-	for _, text := range list {
+	for _, text := range f.Prices {
 		name, number, _ := strings.Cut(text, "=")
 		dollars, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 		if err != nil || !typeName.MatchString(name) || !(dollars > 0 && dollars < 1e6) {
 			return nil, fmt.Errorf("--prices must be TYPE=DOLLARS an hour, such as c7a.large=0.1026: %q given", text)
+		}
+		if f.PublicIP {
+			dollars += awscloud.PublicIPPrice
 		}
 		out[name] = dollars
 	}

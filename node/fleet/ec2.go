@@ -55,13 +55,20 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	if err := awscloud.CheckTypes(cfg.Types, sums); err != nil {
 		return fail(err)
 	}
-	data, err := c.userData(sums)
+	boot, err := c.userData(sums)
 	if err != nil {
 		return fail(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	finder, err := awscloud.New(ctx, awscloud.Config{Cluster: cfg.Cluster, UserData: data, Programs: sums})
+	finder, err := awscloud.New(ctx, awscloud.Config{Cluster: cfg.Cluster, Programs: sums, Profile: c.cfg.Profile, PublicIP: c.cfg.PublicIP})
+	if err != nil {
+		return fail(err)
+	}
+	if c.cfg.Runs.Handlers() {
+		boot.Region = finder.Region()
+	}
+	script, err := boot.Render()
 	if err != nil {
 		return fail(err)
 	}
@@ -71,7 +78,7 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 		return fail(err)
 	}
 	cfg.Subnets = place.Subnets
-	aws := finder.At(place)
+	aws := finder.At(place).WithUserData(script)
 	c.aws.Store(aws)
 	c.Log.Info("fleet starts", "cluster", cfg.Cluster, "image", place.Image, "subnets", place.Subnets, "types", cfg.Types, "group", place.SecurityGroup)
 	return cfg, ec2.Deps{
@@ -82,8 +89,8 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	}, nil
 }
 
-// userData renders the boot script of instances, which contains no secret.
-func (c *ec2Cloud) userData(sums map[string]string) ([]byte, error) {
+// userData describes the boot script of instances, which contains no secret.
+func (c *ec2Cloud) userData(sums map[string]string) (*awscloud.UserData, error) {
 	if c.Keys == nil {
 		return nil, errors.New("--fleet ec2 needs --keys: instances reach the nodes over TLS")
 	}
@@ -95,10 +102,10 @@ func (c *ec2Cloud) userData(sums map[string]string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the CA certificate for instances: %w", err)
 	}
-	return awscloud.UserData{
-		Nodes: nodes, CA: string(jobs.Text(ca)), BinaryPath: programPath, HealthPath: healthPath, SHA256: sums,
+	return &awscloud.UserData{
+		Nodes: nodes, CA: string(jobs.Text(ca)), BinaryPath: programPath, HealthPath: healthPath, SHA256: sums, Packages: c.cfg.Packages,
 		Args: []string{"--idle-timeout", c.cfg.scaled(instanceIdle).String(), "--cutoff-timeout", c.cfg.scaled(instanceCutoff).String()},
-	}.Render()
+	}, nil
 }
 
 // nodes returns the URLs of both nodes, in the same order on both.

@@ -39,7 +39,7 @@ func (m *Manager) CorePrice() float64 {
 	if m == nil {
 		return 0
 	}
-	all, _ := prices(m.cfg.Prices) // validated at startup
+	all, _ := m.cfg.prices() // validated at startup
 	dollars, cores := 0.0, 0
 	for name, has := range shapesOf(slices.Collect(maps.Keys(all))) {
 		if has.Cores > 0 {

@@ -28,6 +28,9 @@ func fleetFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "types", Usage: "instance `TYPE`, in order of preference; may be repeated", DefaultText: "c8a.large, m8a, c7a, c8i, c7i and c6i", Category: groupFleet},
 		&cli.StringFlag{Name: "worker-sg", Usage: "security group `ID` for instances", DefaultText: "the group tagged with --cluster and the role worker", Category: groupFleet},
 		&cli.StringSliceFlag{Name: "worker-node", Usage: "`URL` at which instances reach a node; give both URLs to both nodes", DefaultText: "the advertised addresses", Category: groupFleet},
+		&cli.StringSliceFlag{Name: "worker-packages", Usage: "for handlers: Debian `PACKAGE` that instances install at boot; may be repeated", Category: groupFleet},
+		&cli.BoolFlag{Name: "worker-public-ip", Usage: "for handlers: give instances a public address, and add its cost to the prices", Category: groupFleet, DisableDefaultText: true},
+		&cli.StringFlag{Name: "worker-profile", Usage: "for handlers: launch instances with the IAM instance profile `NAME`", Category: groupFleet},
 		&cli.StringSliceFlag{Name: "prices", Usage: "hourly on-demand price as `TYPE=DOLLARS`; may be repeated", DefaultText: "unknown", Category: groupFleet},
 		&cli.Float64Flag{Name: "fleet-hurry", Usage: "for tests: divide the times of --fleet ec2 by `N`", Hidden: true},
 	}
@@ -49,6 +52,7 @@ func fleetConfig(c *cli.Context) node.Fleet {
 		LaunchesPerHour: int(limit("max-launches-per-hour")), BudgetPerDay: limit("budget-per-day"),
 		Prices: c.StringSlice("prices"), Spot: c.Bool("spot"), Image: c.String("ami"), Subnets: c.StringSlice("subnets"),
 		Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Nodes: c.StringSlice("worker-node"),
+		Packages: c.StringSlice("worker-packages"), PublicIP: c.Bool("worker-public-ip"), Profile: c.String("worker-profile"),
 		Hurry: c.Float64("fleet-hurry"),
 	}
 }

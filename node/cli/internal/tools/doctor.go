@@ -39,6 +39,8 @@ func DoctorCommand(ui *term.Terminal, deps DoctorDeps) *cli.Command {
 			&cli.StringSliceFlag{Name: "subnets", Usage: "`ID` of a subnet, or ID=ZONE", Category: groupAWS},
 			&cli.StringSliceFlag{Name: "types", Usage: "instance `TYPE`", Category: groupAWS},
 			&cli.StringFlag{Name: "worker-sg", Usage: "`ID` of the workers' security group", Category: groupAWS},
+			&cli.StringFlag{Name: "worker-profile", Usage: "`NAME` of the workers' instance profile", Category: groupAWS},
+			&cli.BoolFlag{Name: "worker-public-ip", Usage: "check a launch with a public address", DisableDefaultText: true, Category: groupAWS},
 			&cli.BoolFlag{Name: "spot", Usage: "check the permissions for Spot instances", DisableDefaultText: true, Category: groupAWS},
 			&cli.IntFlag{Name: "max-workers", Usage: "check that the vCPU quota has room for `N` workers", Value: doctor.DefaultMaxWorkers(), Category: groupAWS},
 			term.NodeFlag(),
@@ -64,6 +66,7 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 		Fleet: doctor.Fleet{
 			Kind: c.Generic("fleet").(*term.Choice).Value, AMI: c.String("ami"), Subnets: c.StringSlice("subnets"),
 			Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Spot: c.Bool("spot"), MaxWorkers: c.Int("max-workers"),
+			Profile: c.String("worker-profile"), PublicIP: c.Bool("worker-public-ip"),
 		},
 	}
 	cfg.EnvProblem = deps.CheckEnvironment(c.App.Commands)

@@ -25,7 +25,7 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*d.Timeout)
 	defer cancel()
-	cloud, err := awscloud.New(ctx, awscloud.Config{Cluster: d.Cluster})
+	cloud, err := awscloud.New(ctx, awscloud.Config{Cluster: d.Cluster, Profile: f.Profile, PublicIP: f.PublicIP})
 	if err != nil {
 		d.add("AWS", Fail, "set AWS_REGION, and attach a role to the instance", "%v", err)
 		return

@@ -103,3 +103,22 @@ func TestCheckAWS_explainsTheAccount(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckAWS_dryRunHasProfileAndPublicAddress(t *testing.T) {
+	serveAccount(t, ec2test.New(ec2test.Options{Fault: func(c ec2test.Call) *ec2test.Fault {
+		if c.Profile == "admin" || c.Public {
+			return ec2test.Unauthorized()
+		}
+		return nil
+	}}))
+	for want, f := range map[string]Fleet{
+		"ok AWS: may ec2:RunInstances and iam:PassRole":                         {Profile: "photos"},
+		"allow ec2:RunInstances and iam:PassRole for the role of profile admin": {Profile: "admin"},
+		"fail AWS: may not ec2:RunInstances:":                                   {PublicIP: true},
+	} {
+		f.Types = []string{"c8a.large"}
+		if got := awsFindings(t, f); !strings.Contains(got, want) {
+			t.Errorf("no %q in:\n%s", want, got)
+		}
+	}
+}

@@ -56,8 +56,9 @@ type Config struct {
 // Fleet holds the settings for a dry-run launch of an EC2 worker, and for the quota check.
 type Fleet struct {
 	Kind, AMI, SecurityGroup string
+	Profile                  string
 	Subnets, Types           []string
-	Spot                     bool
+	Spot, PublicIP           bool
 	MaxWorkers               int
 }
 
