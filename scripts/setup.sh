@@ -33,6 +33,12 @@ usage: scripts/setup.sh [flags]
                           c7i-flex.large,m7i-flex.large
   --ami ID                image of workers, for programs that need more than Debian 12 has; it must
                           have systemd, cloud-init and python3. Nodes always run Debian 12
+  --fleet-runs WHAT       programs (sandboxed; the default), handlers (not sandboxed) or both
+  --worker-packages P,... Debian packages that each worker installs at boot; needs --worker-egress 443
+  --worker-egress PORT,...
+                          TCP ports that handlers may reach on any address; gives each worker a
+                          public address. Default: workers reach only the nodes
+  --worker-profile NAME   existing instance profile whose role handlers get; default: no role
   --max-input-bytes SIZE  limit of one input or output of a program job, such as 500MiB; default 64MiB
   --max-workers N         default 8
   --spot, --no-spot       Spot instances first, or none
@@ -50,8 +56,8 @@ For a new deployment, the defaults of --max-workers, --types and --node-type shr
 account's vCPU quota. The plan shows the result.
 
 Settings are saved in the state folder and need not be repeated. "none" clears --allow-cidr, --ami,
---max-input-bytes, --budget-per-day, --kms-key and --instance-profile. Exit codes: 0 done, 1 failed,
-2 usage.
+--worker-packages, --worker-egress, --worker-profile, --max-input-bytes, --budget-per-day, --kms-key
+and --instance-profile. Exit codes: 0 done, 1 failed, 2 usage.
 USAGE
 }
 
@@ -71,6 +77,7 @@ main() {
 	trap 'exit 143' TERM HUP
 	find_region
 	settle_flags
+	settle_handler_flags
 	find_cluster
 	settle_smoke_worker
 	preflight
@@ -115,6 +122,7 @@ read_flags() {
 	state=${WORKMANAGER_STATE:-$HOME/.workmanager/prod}
 	dry_run='' yes='' allow='' ssh_cidr='' own='' keep_ssh='' node_type='' node_workers='' types='' max_workers='' spot=''
 	budget='' volume='' kms_key='' given_profile='' binaries='' smoke_worker='' opened='' ami='' max_input=''
+	fleet_runs='' packages='' egress='' worker_profile=''
 	while [ $# -gt 0 ]; do
 		flag=$1
 		shift
@@ -137,6 +145,7 @@ read_flags() {
 			exit 0
 			;;
 		--region | --state | --cluster | --allow-cidr | --ssh-cidr | --node-type | --node-workers | --types | --ami | --max-input-bytes | --max-workers | --budget-per-day | --volume-gib | --kms-key | --instance-profile | --binaries) ;;
+		--fleet-runs | --worker-packages | --worker-egress | --worker-profile) ;;
 		*) usage_error "unknown flag $flag" ;;
 		esac
 		[ $# -gt 0 ] || usage_error "$flag needs a value"
@@ -157,6 +166,10 @@ read_flags() {
 		--kms-key) kms_key=$1 ;;
 		--instance-profile) given_profile=$1 ;;
 		--binaries) binaries=$1 ;;
+		--fleet-runs) fleet_runs=$1 ;;
+		--worker-packages) packages=$1 ;;
+		--worker-egress) egress=$1 ;;
+		--worker-profile) worker_profile=$1 ;;
 		esac
 		shift
 	done
@@ -239,6 +252,44 @@ settle_flags() {
 		worker_arch=$(arch_of "$t")
 	done
 }
+
+# settle_handler_flags fills in and checks the flags for handlers. An empty $fleet_runs
+# means programs. The lists keep their commas.
+settle_handler_flags() {
+	[ -n "$fleet_runs" ] || fleet_runs=$(saved fleet_runs)
+	[ -n "$packages" ] || packages=$(saved packages)
+	[ -n "$egress" ] || egress=$(saved egress)
+	[ -n "$worker_profile" ] || worker_profile=$(saved worker_profile)
+	[ "$fleet_runs" != programs ] || fleet_runs=''
+	[ "$packages" != none ] || packages=''
+	[ "$egress" != none ] || egress=''
+	[ "$worker_profile" != none ] || worker_profile=''
+
+	is_valid "$fleet_runs" 'handlers|both' || usage_error "--fleet-runs must be programs, handlers or both: $fleet_runs given"
+	package='[a-z0-9][a-z0-9+.-]*[a-z0-9+]' # a trailing "-" would make apt remove the package
+	is_valid "$packages" "$package(,$package)*" || usage_error "--worker-packages must be names of Debian packages, such as python3-pil,ffmpeg: $packages given"
+	[ "${#packages}" -le 4000 ] || usage_error "--worker-packages must have at most 4000 characters: ${#packages} given; use --ami for more"
+	is_valid "$egress" '[1-9][0-9]{0,4}(,[1-9][0-9]{0,4}){0,49}' || usage_error "--worker-egress must be at most 50 TCP ports, such as 443,5432: $egress given"
+	for port in $(words_of "$egress"); do
+		[ "$port" -le 65535 ] || usage_error "--worker-egress must have ports from 1 to 65535: $port given"
+	done
+	is_valid "$worker_profile" '[A-Za-z0-9_+=,.@-]{1,128}' || usage_error "--worker-profile must be the name of an instance profile, not its ARN: $worker_profile given"
+
+	for given in "--worker-packages=$packages" "--worker-egress=$egress" "--worker-profile=$worker_profile"; do
+		[ -n "$fleet_runs" ] || [ -z "${given#*=}" ] ||
+			usage_error "$given is for handlers, but the fleet runs only sandboxed programs: pass --fleet-runs handlers, or ${given%%=*} none"
+	done
+	case ,$egress, in
+	*,443,*) ;;
+	*) # only a custom image can have a mirror on another port
+		[ -z "$packages" ] || { [ -n "$ami" ] && [ -n "$egress" ]; } ||
+			usage_error "--worker-packages needs port 443 for Debian's mirror: pass --worker-egress ${egress:+$egress,}443, or --worker-packages none"
+		;;
+	esac
+}
+
+# is_valid VALUE REGEXP reports whether a value is empty, or matches as a whole.
+is_valid() { [ -z "$1" ] || printf '%s' "$1" | LC_ALL=C tr '\n' ' ' | LC_ALL=C grep -Eqx "($2)"; }
 
 # settle_smoke_worker decides whether this run tests a worker. A new deployment does until
 # the test has passed or was declined, so a setup that is resumed still runs it.
@@ -326,9 +377,14 @@ keep_flags() {
 	save profile "$given_profile"
 	save ami "$ami"
 	save max_input "$max_input"
+	save fleet_runs "$fleet_runs"
+	save packages "$packages"
+	save egress "$egress"
+	save worker_profile "$worker_profile"
 }
 
 list_of() { printf '%s' "$1" | tr ' ' ','; }
+words_of() { printf '%s' "$1" | tr ',' ' '; }
 
 # find_cluster takes the ID from the state folder or --cluster, or generates an ID.
 find_cluster() {
@@ -361,6 +417,7 @@ preflight() {
 		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'cannot list the subnets of the default VPC'
 	check_free_plan
 	check_ami
+	check_worker_profile
 	call ec2 describe-security-groups --filters Name=tag-key,Values=workmanager:cluster Name=tag:workmanager:role,Values=node \
 		--query "SecurityGroups[].Tags[?Key=='workmanager:cluster'][].Value" >"$tmp/list" || failed 'cannot list the security groups'
 	tr '\t' '\n' <"$tmp/list" >"$tmp/others"
@@ -413,6 +470,29 @@ check_ami() {
 	[ "$image_arch" = "$worker_arch" ] || usage_error "--ami $ami is for $image_arch, but --types $(list_of "$types") is for $worker_arch"
 	[ "$image_gib" = None ] || worker_gib=$image_gib
 }
+
+# check_worker_profile sets $worker_role to the ARN of the role of --worker-profile. The ARN
+# cannot be derived: a role may have a path, and another name than its profile.
+check_worker_profile() {
+	worker_role=''
+	[ -n "$worker_profile" ] || return 0
+	worker_role=$(role_in "$worker_profile") || failed "--worker-profile $worker_profile: cannot get this instance profile; an administrator must create it first"
+	[ "$worker_role" != None ] || failed "--worker-profile $worker_profile has no role: add one with 'aws iam add-role-to-instance-profile'"
+	is_valid "$worker_role" '[A-Za-z0-9_+=,.@:/-]+' ||
+		usage_error "--worker-profile $worker_profile: the path of role $worker_role may have only letters, digits and _+=,.@:/-"
+	nodes_role=''
+	if [ -n "$given_profile" ]; then
+		nodes_role=$(role_in "$given_profile") || failed "--instance-profile $given_profile: cannot get its role, to check that --worker-profile has another"
+	fi
+	case $worker_role in
+	"$nodes_role" | *:role/wm-??????-node)
+		usage_error "--worker-profile $worker_profile has the nodes' role $worker_role, with which handlers could launch and terminate instances: give workers a role of their own"
+		;;
+	esac
+}
+
+# role_in PROFILE prints the ARN of an instance profile's role, or None.
+role_in() { call iam get-instance-profile "--instance-profile-name=$1" --query 'InstanceProfile.Roles[0].Arn'; }
 
 # look_at_running reads the type and volume size of existing nodes. --node-type and
 # --volume-gib apply to new nodes only.
@@ -480,10 +560,11 @@ choose_zones() {
 	done
 }
 
-# worker_price prints the highest price of the workers' types, or nothing if one is unknown.
+# worker_price prints the highest price of the workers' types, with the public address if
+# they have one, or nothing if a price is unknown.
 worker_price() {
 	for t in $types; do [ -n "$(price "$t")" ] || return 0; done
-	for t in $types; do price "$t"; done | sort -n | tail -n 1
+	for t in $types; do price "$t"; done | sort -n | tail -n 1 | awk -v address="${egress:+$(price address)}" '{ print $1 + address }'
 }
 
 # smoke_cost prints the cost of five minutes of one worker, rounded up to a cent.
@@ -537,6 +618,9 @@ show_plan() {
 	say "              workers as needed: $market, at most $max_workers, $(printf '%s' "$types" | sed 's/ /, /g')"
 	[ -z "$free_plan" ] || say "              (the account is on AWS's Free plan, which allows few other types)"
 	[ -z "$ami" ] || say "              workers boot from $ami"
+	[ -z "$fleet_runs" ] || say "              workers run handlers without a sandbox (--fleet-runs $fleet_runs)"
+	[ -z "$packages" ] || say "              workers install $packages at boot"
+	[ -z "$worker_role" ] || say "              workers get the role $worker_role; nodes and operators can act as it too"
 	[ -z "$max_input" ] || say "              an input or output of a program job is limited to $max_input"
 	sed '1s/^/Quota         /; 1!s/^/              /' "$tmp/quota"
 	say "Cost          $(money)"
@@ -550,6 +634,7 @@ show_plan() {
 		! is_private "$c" || say "              $c is private: it admits clients inside the VPC, none from behind a NAT"
 	done
 	say "              ports $api and $gossip between the nodes, $api from workers to nodes; nothing to workers"
+	[ -z "$egress" ] || say "              TCP $egress from workers to any address; each worker has a public address"
 	if [ -n "$keep_ssh" ]; then say "              port 22 to $operator, left open"; else
 		say "              port 22 to $operator while setup runs"
 	fi
@@ -754,7 +839,10 @@ set_rules() {
 		worker) with=$worker_group ;;
 		esac
 		case $group in node) group=$node_group ;; worker) group=$worker_group ;; esac
-		for w in $with; do say "$group $way $protocol $port $w"; done
+		[ "$port" != egress ] || port=$(words_of "$egress")
+		for p in $port; do
+			for w in $with; do say "$group $way $protocol $p $w"; done
+		done
 	done <"$parts/rules" | sort -u >"$tmp/want"
 	rules_of "$node_group,$worker_group" >"$tmp/rules" || return 1
 	cut -d ' ' -f 2- "$tmp/rules" | sort -u >"$tmp/have"
@@ -793,7 +881,16 @@ policy() {
 	[ -z "$spot" ] || places="$places, \"arn:$partition:ec2:$region:$account:spot-instances-request/*\""
 	sed "s|@PARTITION@|$partition|g; s|@REGION@|$region|g; s|@ACCOUNT@|$account|g; s|@CLUSTER@|$cluster|g
 		s|@WORKERGROUP@|$worker_group|g; s|@PLACES@|$places|g; s|@TYPES@|$(printf '"%s"' "$types" | sed 's/ /", "/g')|g" "$parts/policy.json" |
-		if [ -n "$kms_key" ]; then sed "s|^  \"Statement\": \[\$|&$(sed "s|@KEY@|$kms_key|" "$parts/kms.json" | tr -d '\n'),|"; else cat; fi
+		add_statement kms.json @KEY@ "$kms_key" | add_statement passrole.json @ROLE@ "$worker_role"
+}
+
+# add_statement FILE PLACEHOLDER ARN copies a policy, and adds the file's statement if ARN is set.
+add_statement() {
+	if [ -z "$3" ]; then
+		cat
+		return
+	fi
+	sed "s|^  \"Statement\": \[|&$(sed "s|$2|$3|" "$parts/$1" | tr -d '\n'),|"
 }
 
 # find_spot_role creates the account's service-linked role for Spot instances.
@@ -814,6 +911,7 @@ find_role() {
 	if [ -n "$given_profile" ]; then
 		profile=$given_profile
 		found "using instance profile $profile"
+		[ -z "$worker_role" ] || note "no worker launches unless the role of $profile has iam:PassRole for $worker_role: an administrator can add $parts/passrole.json"
 		return
 	fi
 	policy >"$state/policy.json"
@@ -1014,7 +1112,7 @@ prices() {
 # config NODE PEER prints the settings of a node: but for its own addresses the
 # same on both, since what they launch must be the same.
 config() {
-	sed '/=$/d' <<-CONFIG
+	sed '/^[A-Z_]*=$/d' <<-CONFIG
 		WORKMANAGER_NAME=$1
 		WORKMANAGER_LISTEN=$(of "$1" 4):$api
 		WORKMANAGER_GOSSIP=$(of "$1" 4):$gossip
@@ -1033,6 +1131,10 @@ config() {
 		WORKMANAGER_TYPES=$(list_of "$types")
 		WORKMANAGER_WORKER_SG=$worker_group
 		WORKMANAGER_WORKER_NODE=https://$(of a 4):$api,https://$(of b 4):$api
+		WORKMANAGER_FLEET_RUNS=$fleet_runs
+		WORKMANAGER_WORKER_PACKAGES=$packages
+		WORKMANAGER_WORKER_PUBLIC_IP=${egress:+true}
+		WORKMANAGER_WORKER_PROFILE=$worker_profile
 		WORKMANAGER_MAX_WORKERS=$max_workers
 		WORKMANAGER_SPOT=${spot:+true}
 		WORKMANAGER_BUDGET_PER_DAY=$budget

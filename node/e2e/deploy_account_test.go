@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"cmp"
+	"encoding/json"
 	"encoding/xml"
 	"fmt"
 	"maps"
@@ -37,7 +39,8 @@ type account struct {
 type resource struct {
 	tags   map[string]string
 	has    string
-	unseen int // remaining calls for which the resource is invisible
+	path   string // of a role; "" is "/"
+	unseen int    // remaining calls for which the resource is invisible
 }
 
 type accountGroup struct {
@@ -74,6 +77,61 @@ func newAccount(id, region, plan string) *account {
 		},
 	})
 	return a
+}
+
+// addProfile creates an instance profile as the account's administrator would, with a role unless role is "".
+func (a *account) addProfile(name, path, role string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.profiles[name] = &resource{has: role}
+	if role != "" {
+		a.roles[role] = &resource{path: path}
+	}
+}
+
+func (a *account) roleARN(name string) string {
+	return "arn:aws:iam::" + a.id + ":role" + a.rolePath(name) + name
+}
+
+func (a *account) rolePath(name string) string {
+	if role := a.roles[name]; role != nil {
+		return cmp.Or(role.path, "/")
+	}
+	return "/"
+}
+
+// passableRoles returns the ARNs of the roles that a policy may pass to EC2.
+func passableRoles(policy string) (arns []string) {
+	var parsed struct {
+		Statement []struct {
+			Action, Resource any
+			Condition        struct{ StringEquals map[string]any }
+		}
+	}
+	_ = json.Unmarshal([]byte(policy), &parsed) // an invalid policy allows nothing
+	for _, s := range parsed.Statement {
+		if s.Action == "iam:PassRole" && s.Condition.StringEquals["iam:PassedToService"] == "ec2.amazonaws.com" {
+			arns = append(arns, fmt.Sprint(s.Resource))
+		}
+	}
+	return arns
+}
+
+// checkWorkerProfile rejects a worker's launch with a profile that is unknown, or whose role the
+// deployment's nodes may not pass.
+func (a *account) checkWorkerProfile(f url.Values) *awsError {
+	name, tags := f.Get("IamInstanceProfile.Name"), tagsIn(f, "TagSpecification.1.")
+	if name == "" || tags["workmanager:role"] != "worker" {
+		return nil
+	}
+	profile, nodes := a.profiles[name], a.roles["wm-"+tags["workmanager:cluster"]+"-node"]
+	if profile == nil {
+		return awsErrorf("InvalidParameterValue", "Value (%s) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name", name)
+	}
+	if nodes == nil || !slices.Contains(passableRoles(nodes.has), a.roleARN(profile.has)) {
+		return awsErrorf("UnauthorizedOperation", "You are not authorized to perform: iam:PassRole on resource: %s", a.roleARN(profile.has))
+	}
+	return nil
 }
 
 // getPlan is the action that reads an account's plan. Unlike the others it uses JSON.
@@ -120,7 +178,7 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.mu.Lock()
-	missing := a.rejectIfNew(f)
+	missing := cmp.Or(a.rejectIfNew(f), a.checkWorkerProfile(f))
 	a.mu.Unlock()
 	switch {
 	case action == "RunInstances" && missing != nil:
@@ -385,7 +443,7 @@ func (a *account) security(action string, f url.Values) (string, *awsError) {
 func (a *account) identity(action string, f url.Values) (string, *awsError) {
 	role, profile := f.Get("RoleName"), f.Get("InstanceProfileName")
 	roleOf := func(name string) string {
-		return text("Path", "/") + text("RoleName", name) + text("RoleId", "AROA") + text("Arn", "arn:aws:iam::"+a.id+":role/"+name) + text("CreateDate", "2026-01-01T00:00:00Z")
+		return text("Path", a.rolePath(name)) + text("RoleName", name) + text("RoleId", "AROA") + text("Arn", a.roleARN(name)) + text("CreateDate", "2026-01-01T00:00:00Z")
 	}
 	profileOf := func(name string) string {
 		roles := ""

@@ -429,7 +429,7 @@ func (d *deployer) rules(t *testing.T, cluster string) (out []string) {
 	return out
 }
 
-// wanted are the rules of the file, with clients let in and nobody on port 22.
+// wanted are the rules of the file, with clients let in, nobody on port 22 and no --worker-egress.
 func (d *deployer) wanted(t *testing.T, clients string) (out []string) {
 	t.Helper()
 	b, err := os.ReadFile("../../scripts/deploy/rules")
@@ -438,7 +438,7 @@ func (d *deployer) wanted(t *testing.T, clients string) (out []string) {
 	}
 	for line := range strings.Lines(string(b)) {
 		f := strings.Fields(line)
-		if len(f) < 5 || f[0] == "#" || f[4] == "operator" || f[4] == "clients" && clients == "" {
+		if len(f) < 5 || f[0] == "#" || f[3] == "egress" || f[4] == "operator" || f[4] == "clients" && clients == "" {
 			continue
 		}
 		out = append(out, strings.Join([]string{f[0], f[1], f[2], f[3], strings.Replace(f[4], "clients", clients, 1)}, " "))

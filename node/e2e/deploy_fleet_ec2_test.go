@@ -50,12 +50,15 @@ func fakeEC2(t *testing.T) (*ec2test.EC2, string) {
 	return fake, s.URL
 }
 
+// ec2Flags are the flags of a node whose fleet is in a fake EC2.
+var ec2Flags = []string{"--fleet", "ec2", "--cluster", "test", "--ami", "ami-1", "--subnets", "subnet-a=zone-1,subnet-b=zone-2",
+	"--types", "c7a.large", "--worker-sg", "sg-1", "--drain-seconds", "5", "--checkpoint-interval", "1s", "--fleet-hurry", fmt.Sprint(ec2Hurry)}
+
 // newEC2Pair starts the pair at a fake EC2.
 func newEC2Pair(t *testing.T, deaf func(n int) bool, flags ...string) (*ec2Pair, *ec2test.EC2) {
 	t.Helper()
 	fake, endpoint := fakeEC2(t)
-	p := newClosedPair(t, slices.Concat([]string{"--fleet", "ec2", "--cluster", "test", "--ami", "ami-1", "--subnets", "subnet-a=zone-1,subnet-b=zone-2",
-		"--types", "c7a.large", "--worker-sg", "sg-1", "--drain-seconds", "5", "--checkpoint-interval", "1s", "--fleet-hurry", fmt.Sprint(ec2Hurry)}, flags)...)
+	p := newClosedPair(t, slices.Concat(ec2Flags, flags)...)
 	return &ec2Pair{closedPair: p, guests: startGuests(t, endpoint, ec2Hurry, deaf)}, fake
 }
 

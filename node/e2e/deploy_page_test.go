@@ -51,8 +51,8 @@ func TestDeployPage(t *testing.T) {
 	for _, m := range block.FindAllStringSubmatch(pageText(t, deployPage), -1) {
 		blocks = append(blocks, m[3])
 	}
-	if len(blocks) != 4 {
-		t.Fatalf("the page has %d blocks for this test, want 4", len(blocks))
+	if len(blocks) != 5 {
+		t.Fatalf("the page has %d blocks for this test, want 5", len(blocks))
 	}
 	run := func(text string) string {
 		t.Helper()
@@ -94,13 +94,16 @@ func TestDeployPage(t *testing.T) {
 		t.Errorf("the settings have no image_…, which the page names: %v", err)
 	}
 
-	says(run(strings.ReplaceAll(blocks[1], "file://", "file://"+dir+"/")), "workmanager-deploy") // the AWS CLI of the tests is in another folder
+	d.account.addProfile("photos", "/", "photos")
+	says(run(strings.TrimSpace(blocks[1])+" --dry-run"), "install python3-pil", "role/photos", "TCP 443")
+
+	says(run(strings.ReplaceAll(blocks[2], "file://", "file://"+dir+"/")), "workmanager-deploy") // the AWS CLI of the tests is in another folder
 	if b, err := os.ReadFile(filepath.Join(dir, "operator.json")); err != nil || strings.Contains(string(b), "@") || !json.Valid(b) {
 		t.Errorf("operator.json: %v: %s", err, b)
 	}
 
 	before := d.pids(t)
-	said := run(blocks[2])
+	said := run(blocks[3])
 	says(said, "at most 20", "node a: changed", "node a is in sync", "node b: changed", "node b is in sync", "no change, not restarted", "renewed: ", "node a: unchanged", "0 left of ")
 	after := d.pids(t)
 	if len(before) != 2 || len(after) < 2 {
@@ -133,7 +136,7 @@ func TestDeployPage(t *testing.T) {
 	}
 	says(run(asAlice+"workmanager job get "+id+" --node $(sed -n 's/^WORKMANAGER_NODE=.*,//p' ~/.workmanager/prod/client.env)"), `"state": "completed"`)
 
-	says(run(blocks[3]), "Deployment "+cluster, "security-group ", "0 left of "+cluster)
+	says(run(blocks[4]), "Deployment "+cluster, "security-group ", "0 left of "+cluster)
 	if left := d.everything(t); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}

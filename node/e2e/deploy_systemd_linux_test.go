@@ -19,7 +19,24 @@ import (
 func TestUnit_sandboxesProcessFleet(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "/lib/systemd/systemd", "gcc")
+	need(t, true, "gcc")
+	bootSystemd(t, "boot.sh", "RESULT operator /job nobody no-keys\n", "../../scripts/workmanager.service")
+}
+
+// TestInstanceUnit_letsHandlersWork runs a stand-in for a handler under real systemd, in the unit
+// that an instance's user data writes.
+func TestInstanceUnit_letsHandlersWork(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, true, "/usr/bin/python3")
+	bootSystemd(t, "instance.sh", "RESULT eu-central-1 eu-central-1 E: no such package\n", "../../ec2/awscloud/testdata/userdata-handlers.sh")
+}
+
+// bootSystemd runs a script of testdata/unit as process 1 of new namespaces, beside the binary and
+// a copy of file, and checks that the script's log contains want.
+func bootSystemd(t *testing.T, script, want, file string) {
+	t.Helper()
+	need(t, true, "/lib/systemd/systemd")
 	const root = 1 << 20 // the host's ID for root in the namespace
 
 	// The namespace's root cannot enter a t.TempDir.
@@ -28,7 +45,7 @@ func TestUnit_sandboxesProcessFleet(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	outputIn(t, ".", `cp "$2" "$1/workmanager"; cp testdata/unit/* ../../scripts/workmanager.service "$1"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, binary)
+	outputIn(t, ".", `cp "$2" "$1/workmanager"; cp testdata/unit/* "$3" "$1"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, binary, file)
 
 	parent := outputIn(t, ".", `echo "$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)"`)
 	if _, err := os.Stat(filepath.Join(parent, "cgroup.controllers")); err != nil {
@@ -49,7 +66,7 @@ func TestUnit_sandboxesProcessFleet(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	ids := []syscall.SysProcIDMap{{HostID: root, Size: 1 << 16}}
-	boot := exec.CommandContext(ctx, "unshare", "--cgroup", "sh", "boot.sh")
+	boot := exec.CommandContext(ctx, "unshare", "--cgroup", "sh", script)
 	boot.Dir, boot.Env = dir, []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	boot.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
@@ -61,7 +78,7 @@ func TestUnit_sandboxesProcessFleet(t *testing.T) {
 		skip(t, "namespaces are not allowed here: %v", err)
 	}
 	log, _ := os.ReadFile(filepath.Join(dir, "log")) // reported as missing output
-	if want := "RESULT operator /job nobody no-keys\n"; err != nil || !strings.Contains(string(log), want) {
+	if err != nil || !strings.Contains(string(log), want) {
 		t.Errorf("want %q; error %v\n%s\n%s", want, err, out, log)
 	}
 }

@@ -1,0 +1,223 @@
+package e2e
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"workmanager/ec2/ec2test"
+	"workmanager/jobs/jobstest/tier"
+)
+
+// TestDeployHandlers turns the flags for handlers on, keeps them, turns them off, and tears down.
+func TestDeployHandlers(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const hurry = 15
+	d := newDeployer(t, "us-east-1")
+	d.mac = newMacTools(t)
+	d.env = append(d.env, fmt.Sprint("WORKMANAGER_FLEET_HURRY=", hurry), "WORKMANAGER_PATIENCE=150")
+	const profile, role = "photos=", "arn:aws:iam::123456789012:role/apps/web/photo-reader"
+	d.account.addProfile(profile, "/apps/web/", "photo-reader")
+	guests := startGuests(t, "http://"+d.proxy.aws, hurry, nil)
+	p := d.place("handlers")
+	setup := func(flags string, wants ...string) {
+		t.Helper()
+		r := d.run(t, p, "setup.sh", strings.Fields(flags)...)
+		if r.code != 0 {
+			t.Fatalf("%s: exit code %d: %s", flags, r.code, r)
+		}
+		for _, want := range wants {
+			if !strings.Contains(r.out, want) {
+				t.Errorf("%s: no %q in: %s", flags, want, r)
+			}
+		}
+		allowed(t, r.calls)
+	}
+
+	setup("--yes --ssh-cidr 203.0.113.7/32 --smoke-worker --kms-key arn:aws:kms:us-east-1:123456789012:key/1 --fleet-runs handlers "+
+		"--worker-packages python3-pil,g++ --worker-egress 443,5432,443 --worker-profile "+profile, "a worker booted and computed the job")
+	cluster := p.setting(t, "cluster")
+	worker := d.account.ec2.All()[2]
+	if worker.Profile != profile || !worker.Public {
+		t.Errorf("the worker has profile %q, and a public address: %t", worker.Profile, worker.Public)
+	}
+	if _, err := os.Stat(filepath.Join(guests.of(worker.ID).dir, "root/packages/g++")); err != nil {
+		t.Errorf("the worker lacks a package: %v", err)
+	}
+	plainRules := d.wanted(t, "")
+	want := append(slices.Clone(plainRules), "worker out tcp 443 0.0.0.0/0", "worker out tcp 5432 0.0.0.0/0")
+	slices.Sort(want)
+	if got := d.rules(t, cluster); !slices.Equal(got, want) {
+		t.Errorf("rules %q, want %q", got, want)
+	}
+	nodePolicy := func() string { return d.account.roles["wm-"+cluster+"-node"].has }
+	if got := passableRoles(nodePolicy()); !slices.Equal(got, []string{role}) || !strings.Contains(nodePolicy(), "kms:CreateGrant") {
+		t.Errorf("the nodes may pass %q, want %q and the key's statement: %s", got, role, nodePolicy())
+	}
+
+	// 8 workers' addresses add $0.04 an hour.
+	setup("--dry-run", "--fleet-runs handlers", "install python3-pil,g++", role, "TCP 443,5432", "at most $1.08/h")
+
+	setup("--yes --fleet-runs programs --worker-packages none --worker-egress none --worker-profile none", "at most $1.04/h")
+	if got := d.rules(t, cluster); !slices.Equal(got, plainRules) {
+		t.Errorf("rules %q, want %q", got, plainRules)
+	}
+	if !json.Valid([]byte(nodePolicy())) || strings.Contains(nodePolicy(), "PassRole") {
+		t.Errorf("the nodes' policy is invalid, or still passes a role: %s", nodePolicy())
+	}
+	for _, host := range d.hosts(t) {
+		env, err := os.ReadFile(filepath.Join(d.folder, host, "env"))
+		if err != nil || regexp.MustCompile(`FLEET_RUNS|WORKER_P`).Match(env) {
+			t.Errorf("node %s keeps a setting for handlers: %v\n%s", host, err, env)
+		}
+	}
+
+	setup("--yes --fleet-runs both --worker-profile " + profile)
+	if r := d.run(t, p, "teardown.sh", "--yes"); r.code != 0 || len(d.everything(t)) > 0 {
+		t.Errorf("teardown: exit code %d, left %v: %s", r.code, d.everything(t), r)
+	}
+	if kept := d.account.profiles[profile]; kept == nil || d.account.roles[kept.has] == nil {
+		t.Error("teardown deleted the user's profile or role")
+	}
+}
+
+func TestDeployHandlers_invalidFlagsCreateNothing(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	d := newDeployer(t, "us-east-1")
+	d.account.addProfile("empty", "", "")
+	d.account.addProfile("other-nodes", "/", "wm-abc123-node")
+	d.account.addProfile("admins", "/ops/", "nodes")
+	d.account.addProfile("same-role", "/ops/", "nodes")
+	d.account.addProfile("wildcard", "/*/", "reader")
+	for _, row := range []struct {
+		flags string // separated by ";"
+		code  int
+		want  string
+	}{
+		{"--fleet-runs=all", 2, "programs, handlers or both: all given"},
+		{"--fleet-runs=programs;--worker-egress=443", 2, "--worker-egress=443 is for handlers"},
+		{"--fleet-runs=programs;--worker-profile=admins", 2, "or --worker-profile none"},
+		{"--worker-packages=jq", 2, "pass --worker-egress 443"},
+		{"--worker-packages=jq;--ami=" + ownImage, 2, "pass --worker-egress 443"},
+		{"--worker-packages=jq;--worker-egress=80,4430", 2, "pass --worker-egress 80,4430,443"},
+		{"--worker-packages=jq ffmpeg", 2, "names of Debian packages"},
+		{"--worker-packages=jq\nffmpeg", 2, "names of Debian packages"},
+		{"--worker-packages=$(id)", 2, "$(id) given"},
+		{"--worker-packages=python3-", 2, "names of Debian packages"},
+		{"--worker-packages=jq,-y", 2, "names of Debian packages"},
+		{"--worker-packages=jq,", 2, "names of Debian packages"},
+		{"--worker-packages=" + strings.Repeat("jq,", 1500) + "jq", 2, "at most 4000 characters"},
+		{"--worker-egress=0", 2, "TCP ports"},
+		{"--worker-egress=0443", 2, "TCP ports"},
+		{"--worker-egress=1-1024", 2, "TCP ports"},
+		{"--worker-egress=" + strings.Repeat("1,", 50) + "1", 2, "at most 50"},
+		{"--worker-egress=443,65536", 2, "65536 given"},
+		{"--worker-profile=arn:aws:iam::123456789012:instance-profile/admins", 2, "not its ARN"},
+		{"--worker-profile=unknown", 1, "NoSuchEntity"},
+		{"--worker-profile=empty", 1, "has no role"},
+		{"--worker-profile=wildcard", 2, "the path of role"},
+		{"--worker-profile=other-nodes", 2, "has the nodes' role"},
+		{"--worker-profile=same-role;--instance-profile=admins", 2, "has the nodes' role"},
+	} {
+		p := d.place("refused")
+		r := d.run(t, p, "setup.sh", strings.Split("--yes;--ssh-cidr=203.0.113.7/32;--fleet-runs=handlers;"+row.flags, ";")...)
+		if r.code != row.code || !strings.Contains(r.out, row.want) {
+			t.Errorf("%.80q: exit code %d, want %d and %q: %s", row.flags, r.code, row.code, row.want, r)
+		}
+		if _, err := os.Stat(p.state); err == nil || len(writes(r.calls)) > 0 {
+			t.Fatalf("%.80q: created the state folder, or called %v", row.flags, writes(r.calls))
+		}
+	}
+}
+
+func TestFleetEC2_workerStartsAfterFailedPackages(t *testing.T) {
+	tier.Long(t)
+	p, _ := newEC2Pair(t, nil, "--max-workers", "1", "--fleet-runs", "handlers", "--worker-packages", "jq,missing-package")
+	p.completed(p.b, p.submit(p.a, t.Name(), 200_000), chain(t.Name(), 200_000))
+	all := p.guests.all()
+	if len(all) != 1 {
+		t.Fatalf("%d instances booted, want 1", len(all))
+	}
+	if log := all[0].read("root/run/workmanager-packages.log"); !strings.Contains(log, "Unable to locate package missing-package") {
+		t.Errorf("the log of the failed install is %q", log)
+	}
+}
+
+// EC2 binds a client token to the parameters of a launch, so either node must send the same.
+func TestFleetEC2_bothNodesSendEqualLaunchRequests(t *testing.T) {
+	tier.Long(t)
+	t.Run("handlers", func(t *testing.T) {
+		a, b := launchRequests(t, nil, "--fleet-runs", "handlers", "--worker-packages", "python3-pil,jq", "--worker-public-ip", "--worker-profile", "photos")
+		if a != b || !strings.Contains(a, "IamInstanceProfile.Name=photos") || !strings.Contains(a, "'python3-pil' 'jq'") {
+			t.Errorf("node a sent\n%s\nnode b sent\n%s", a, b)
+		}
+	})
+	t.Run("defaults_beside_the_last_release", func(t *testing.T) {
+		a, b := launchRequests(t, map[string]string{"a": buildCommit(t, "facb47ac")})
+		sum := regexp.MustCompile(`sum='[0-9a-f]{64}'`) // each node serves its own binary
+		if sum.ReplaceAllString(a, "") != sum.ReplaceAllString(b, "") {
+			t.Errorf("node a sent\n%s\nnode b sent\n%s", a, b)
+		}
+	})
+}
+
+// launchRequests returns the request of node a for the first slot, and that of node b after
+// a has stopped, each followed by its decoded user data. No launch succeeds.
+func launchRequests(t *testing.T, builds map[string]string, flags ...string) (a, b string) {
+	fake := ec2test.New(ec2test.Options{})
+	var mu sync.Mutex
+	var last url.Values
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.PostFormValue("Action") != "RunInstances" {
+			fake.ServeHTTP(w, r)
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		last = r.PostForm
+		panic(http.ErrAbortHandler) // a lost response makes the node repeat the token
+	}))
+	t.Cleanup(server.Close)
+	asClientOf(t, server.URL)
+	next := func() (request string) {
+		mu.Lock()
+		last = nil
+		mu.Unlock()
+		pollSlowly(t, 2*time.Minute, "a node requests a launch", func() string {
+			mu.Lock()
+			defer mu.Unlock()
+			if last == nil {
+				return "no request"
+			}
+			script, err := base64.StdEncoding.DecodeString(last.Get("UserData"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			last.Del("UserData")
+			request = last.Encode() + "\n" + string(script)
+			return ""
+		})
+		return request
+	}
+	p := newClosedPairBy(t, func(p *closedPair) {
+		p.builds = builds
+		p.flags = slices.Concat(ec2Flags, []string{"--min-workers", "1", "--max-workers", "1", "--max-launches-per-hour", "1000"}, flags)
+		p.flags = append(p.flags, "--worker-node", "https://"+p.addr["a"]+",https://"+p.addr["b"])
+	})
+	a = next()
+	p.a.stop()
+	return a, next()
+}

@@ -1,0 +1,26 @@
+# Process 1 of TestInstanceUnit_letsHandlersWork: becomes systemd, with an instance's unit on private mounts.
+set -eu
+mount --make-rprivate /
+mount -t proc proc /proc
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t tmpfs -o mode=755 tmpfs /run
+mkdir /run/test /run/units
+mount --bind . /run/test
+cd /run/test
+for dir in /tmp /var/tmp /dev/shm; do mount -t tmpfs tmpfs $dir; done
+mount -t tmpfs -o mode=755 tmpfs /etc # a dynamic user needs a lock file there
+readlink /proc/self/ns/net >network
+echo 'E: no such package' >/run/workmanager-packages.log
+
+# The handler takes the worker's place, under the worker's restrictions.
+sed -n '/workmanager-worker.service" <<UNIT$/,/^UNIT$/p' userdata-handlers.sh | sed '1d; $d; /^ExecStart=/d' >/run/units/test.service
+cat >>/run/units/test.service <<UNIT
+ExecStart=/bin/sh /run/test/handler.sh
+Restart=no
+StandardOutput=append:/run/test/log
+[Unit]
+DefaultDependencies=no
+SuccessAction=exit-force
+FailureAction=exit-force
+UNIT
+container=test SYSTEMD_UNIT_PATH=/run/units SYSTEMD_GENERATOR_PATH=/nonexistent exec /lib/systemd/systemd --unit=test.service
