@@ -104,6 +104,7 @@ func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]ap
 			if err == nil {
 				hasResponse = true
 				programs = append(programs, orders[i].Programs...)
+				h.worker.learn(orders[i].Nodes)
 			} else if err != ErrNoHandlers {
 				failure = err
 			}
