@@ -20,11 +20,11 @@ const testPrefix = term.EnvPrefix + "E2E_"
 // flaglessVariables belong to no flag, but are no mistake.
 var flaglessVariables = []string{term.CADataVariable, run.HistoryVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable, handlerwire.Variable}
 
-// hasNoVariable reports whether a flag selects or describes jobs. Such a flag must not read a variable
+// hasNoVariable reports whether a flag selects or describes jobs or handlers. Such a flag must not read a variable
 // like WORKMANAGER_KIND, which is meant for a node or a worker.
 func hasNoVariable(f cli.Flag) bool {
 	c, ok := f.(cli.CategorizableFlag)
-	return ok && slices.Contains([]string{term.GroupFilter, term.GroupProgramJob, term.GroupKindLimit}, c.GetCategory())
+	return ok && slices.Contains([]string{term.GroupFilter, term.GroupProgramJob, term.GroupKindLimit, term.GroupHandlers}, c.GetCategory())
 }
 
 // envVariables returns the sorted names of all flags' variables and, by name, the help text and
@@ -109,7 +109,8 @@ func environmentHelp(commands []*cli.Command) string {
 		"Separate multiple values with commas. NO_COLOR, CI and TERM=dumb are honoured. Unknown\n" +
 		"WORKMANAGER_ variables cause a warning. Job filters, such as --kind of 'job ls', have\n" +
 		"no variables, and 'run' reads only the variables for --node, --token and --ca. The\n" +
-		"program job flags of 'enqueue' and the limits of 'queue limit' have none either.\n\n")
+		"program job flags of 'enqueue' and the limits of 'queue limit' have none either,\n" +
+		"nor have the flags for handler processes.\n\n")
 	names, usage, of := envVariables(commands)
 	for _, n := range names {
 		cmds := of[n]

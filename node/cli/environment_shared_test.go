@@ -18,7 +18,7 @@ func TestVariables_ofNodeAndWorkerAreNotShared(t *testing.T) {
 	isServerFlag := map[string]bool{}
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
 		for _, f := range c.Flags {
-			if name == "node" || name == "worker" {
+			if (name == "node" || name == "worker") && !hasNoVariable(f) {
 				isServerFlag[f.Names()[0]] = true
 			}
 		}

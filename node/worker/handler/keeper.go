@@ -132,7 +132,7 @@ func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
 		return &StartError{fmt.Errorf("the handler process has ended before its first job: %w", proc.err), proc.output.recent.Last(recentBytes)}
 	}
 	if !isExpected {
-		p.cfg.Log.Warn("a handler process has ended; starting another", "err", proc.err)
+		p.cfg.Log.Warn("a handler process has ended", "err", proc.err)
 	}
 	return nil
 }

@@ -1,9 +1,9 @@
 package service
 
 import (
-	"os"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -12,12 +12,14 @@ import (
 	"workmanager/node/worker"
 )
 
+// handlerShutdownTimeout is the default of --shutdown-timeout with --handlers, as in the clients' work().
+const handlerShutdownTimeout = 25 * time.Second
+
 // workerHandlers returns the handler processes that the flags and arguments describe, or nil without --handlers.
 func workerHandlers(c *cli.Context) (*worker.Handlers, error) {
 	if !c.Bool("handlers") {
 		for _, name := range []string{"jobs", "per-process", "max-rss"} {
-			variable := term.EnvPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-			if c.IsSet(name) && os.Getenv(variable) == "" { // a variable may be meant for another command
+			if c.IsSet(name) {
 				return nil, term.Usagef("--%s needs --handlers; other workers are sized with --cores", name)
 			}
 		}

@@ -68,6 +68,9 @@ func workerKinds(c *cli.Context) ([]worker.Kind, error) {
 // workerOptions returns the settings that apply only to the programs of kinds.
 func workerOptions(c *cli.Context, kinds []worker.Kind) (worker.Options, error) {
 	o := worker.Options{ShutdownTimeout: c.Duration("shutdown-timeout"), AllowArgs: c.Bool("allow-args"), SnoozeExit: c.Int("snooze-exit")}
+	if c.Bool("handlers") && !c.IsSet("shutdown-timeout") {
+		o.ShutdownTimeout = handlerShutdownTimeout
+	}
 	hasCommand := slices.ContainsFunc(kinds, func(k worker.Kind) bool { return !k.RunsClientCommand() })
 	isFailureCode := 1 <= o.SnoozeExit && o.SnoozeExit <= 255
 	switch {
