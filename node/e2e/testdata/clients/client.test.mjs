@@ -39,10 +39,12 @@ async function startProxy(t, { intercept, isReleased } = {}) {
 function startWorker(t, queue, handlers) {
   const stop = new AbortController();
   const working = queue.work(handlers, { signal: stop.signal, signals: false, shutdownTimeout: 0 });
-  t.after(() => {
+  const stopWorker = () => {
     stop.abort();
     return working;
-  });
+  };
+  t.after(stopWorker);
+  return stopWorker;
 }
 
 describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () => {
@@ -75,8 +77,9 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     let uploads = 0;
     const intercept = (request, response) => request.body.length === 100_000 && ++uploads === 1 && response.writeHead(204).end();
     const { queue } = await startProxy(t, { intercept });
-    startWorker(t, queue, { upload204: () => Buffer.alloc(100_000) });
+    const stopWorker = startWorker(t, queue, { upload204: () => Buffer.alloc(100_000) });
     const job = await direct.wait(await direct.submit("upload204"), { timeout: 10 });
+    await stopWorker(); // before the proxy, which may still have the response to the upload
     assert.deepEqual([job.output_bytes, job.attempts, uploads], [100_000, 1, 2]);
   });
 
