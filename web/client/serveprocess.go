@@ -197,7 +197,8 @@ func (p *handlerProcess) send(f handlerwire.Frame, body io.Reader) {
 	if p.err != nil {
 		return
 	}
-	if p.err = p.out.Write(f, body); p.err != nil {
+	p.err = p.out.Write(f, body)
+	if p.err != nil {
 		_ = p.socket.CloseRead() // p.err has the cause
 	}
 }

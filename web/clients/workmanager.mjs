@@ -348,7 +348,7 @@ export class Client {
   async work(...args) {
     const config = workerConfig(args);
     const socket = takeHandlerSocket();
-    if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
+    if (socket) await new HandlerProcess(socket, config).run();
     else await new Worker(this.#transport, config).run();
   }
 }
@@ -1752,19 +1752,16 @@ class FrameReader {
 class HandlerProcess {
   #socket;
   #config;
-  #warn;
   /** @type {Map<number, HandlerCall>} By seq, until the outcome is sent. */
   #calls = new Map();
 
   /**
    * @param {net.Socket} socket
    * @param {ReturnType<typeof workerConfig>} config
-   * @param {(message: string) => void} warn
    */
-  constructor(socket, config, warn) {
+  constructor(socket, config) {
     this.#socket = socket;
     this.#config = config;
-    this.#warn = warn;
   }
 
   async run() {
@@ -1820,11 +1817,7 @@ class HandlerProcess {
       if (now() >= call.progressDue) this.#sendProgress(seq, call); // the handler may be blocking the ticker
     });
     const result = await callHandler(handler, job);
-    /** @type {Frame} */
-    let outcome;
-    if ("body" in result) outcome = { type: "done", media_type: result.type, body: result.body };
-    else if (job.signal.aborted) outcome = { type: "snooze" }; // the worker discards it
-    else outcome = failureFrame(job, result.error, this.#warn);
+    const outcome = "body" in result ? { type: "done", media_type: result.type, body: result.body } : failureFrame(result.error);
     await flushOutput();
     this.#calls.delete(seq);
     this.#send({ seq, ...outcome });
@@ -1925,17 +1918,14 @@ function failureOutcome(job, error, warn) {
 }
 
 /**
- * Returns the frame for an exception of a handler.
- * @param {Attempt} job
+ * Returns the frame for an exception of a handler. The worker logs it.
  * @param {unknown} error
- * @param {(message: string) => void} warn
  * @returns {Frame}
  */
-function failureFrame(job, error, warn) {
+function failureFrame(error) {
   try {
     if (error instanceof Snooze) return { type: "snooze", delay: parseDelay(error.delay) };
     const { message, final, after, stderr } = classify(error);
-    warn(`job ${job.id}: attempt ${job.attempt} failed: ${message}`); // the job's log would have the trace twice
     return { type: "fail", error: message, final, retry_after: after ? parseDelay(after) : undefined, body: stderr };
   } catch (rejection) {
     return { type: "fail", error: `the result was rejected: ${property(rejection, "message")}` };

@@ -1846,18 +1846,16 @@ class _HandlerProcess:
         with contextlib.closing(self._new_runner()) as runner:
             while ready := self._ready.get():
                 seq, call = ready
-                self._finish(seq, call.job, runner.run(call))
+                self._finish(seq, runner.run(call))
 
-    def _finish(self, seq: int, job: Attempt, outcome: _Outcome) -> None:
+    def _finish(self, seq: int, outcome: _Outcome) -> None:
         frame: dict[str, Any]
-        if job.cancelled.is_set():  # the worker discards the outcome
-            frame = {"type": "snooze", "delay": 0}
-        elif isinstance(outcome, _Content):
+        if isinstance(outcome, _Content):
             frame = {"type": "done", "media_type": outcome.media_type, "body": outcome.body}
         elif self.is_aborted and not isinstance(outcome, Exception):  # asyncio.run cancels all tasks when it ends
             frame = {"type": "snooze", "delay": 0}
         else:
-            frame = _failure_frame(job, outcome)
+            frame = _failure_frame(outcome)
         _flush_output()
         with self._sending:
             if self._calls.pop(seq, None):
@@ -1877,34 +1875,32 @@ def _flush_output() -> None:
             stream.flush()
 
 
-def _failure_frame(job: Attempt, error: BaseException) -> dict[str, Any]:
-    """Return the frame for an exception of a handler."""
+def _failure_frame(error: BaseException) -> dict[str, Any]:
+    """Return the frame for an exception of a handler. The worker logs it."""
     try:
         if isinstance(error, Snooze):
             return {"type": "snooze", "delay": _parse_delay(error.delay)}
-        has_delay = isinstance(error, Retry) and error.after is not None
-        retry_after = _parse_delay(cast(Retry, error).after) if has_delay else None
+        failure, after, trace = _classify(error)
+        return {"type": "fail", **failure, "retry_after": _parse_delay(after) if after else None, "body": trace}
     except ValueError as invalid:
         return {"type": "fail", "error": f"the result was rejected: {invalid}"}
-    failure, trace = _classify(job, error, exc_info=None)  # the job's log would have the traceback twice
-    return {"type": "fail", **failure, "retry_after": retry_after, "body": trace}
 
 
 def _failure_report(job: Attempt, error: BaseException) -> dict[str, Any]:
     """Return the report for an exception of a handler."""
     if isinstance(error, Snooze):
         return {"back": True, "retry_after": _duration(error.delay)}
-    failure, trace = _classify(job, error, exc_info=None if isinstance(error, (Retry, Permanent)) else error)
-    retry_after = _duration(error.after) if isinstance(error, Retry) else None
-    return {**failure, "retry_after": retry_after, "stderr": _base64(trace)}
+    failure, after, trace = _classify(error)
+    exc_info = None if isinstance(error, (Retry, Permanent)) else error
+    log.warning("job %s: attempt %d failed: %s", job.id, job.attempt, failure["error"], exc_info=exc_info)
+    return {**failure, "retry_after": after, "stderr": _base64(trace)}
 
 
-def _classify(job: Attempt, error: BaseException, exc_info: BaseException | None) -> tuple[dict[str, Any], bytes]:
-    """Log a failed attempt. Return the members that its report and its frame share, and the end of its traceback."""
-    message = _describe(error)
-    log.warning("job %s: attempt %d failed: %s", job.id, job.attempt, message, exc_info=exc_info)
+def _classify(error: BaseException) -> tuple[dict[str, Any], str | None, bytes]:
+    """Return the members that a failure's report and frame share, the delay of its retry, and its traceback."""
+    after = _duration(error.after) if isinstance(error, Retry) else None
     trace = _format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]
-    return {"error": message[:1000], "final": isinstance(error, Permanent)}, trace
+    return {"error": _describe(error)[:1000], "final": isinstance(error, Permanent)}, after, trace
 
 
 def _describe(error: BaseException) -> str:
