@@ -1,15 +1,18 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"runtime"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"workmanager/web/client"
@@ -21,10 +24,13 @@ func conformanceProgram(command, number string) error {
 	if err != nil {
 		return err
 	}
-	ctx := context.Background()
-	queue := &client.Client{URLs: strings.Split(os.Getenv("WORKMANAGER_NODE"), ",")}
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	queue := &client.Client{URLs: strings.Split(os.Getenv("WORKMANAGER_NODE"), ","), Token: os.Getenv("WORKMANAGER_TOKEN")}
 	if command == "work" {
-		handlers := map[string]client.Handler{"a": conformanceHandler, "b": conformanceHandler}
+		fmt.Fprintln(os.Stderr, "starting")
+		w := &conformanceWorker{queue: queue, stop: stop}
+		handlers := map[string]client.Handler{"a": w.handle, "b": w.handle}
 		return queue.ServeKinds(ctx, handlers, client.ServeOptions{Concurrency: count, Lease: 15 * time.Second})
 	}
 	ids := make([]string, count)
@@ -52,7 +58,13 @@ type requestError struct{ message, authorization string }
 
 func (e *requestError) Error() string { return e.message }
 
-func conformanceHandler(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+type conformanceWorker struct {
+	queue  *client.Client
+	stop   func()
+	leaked []byte
+}
+
+func (w *conformanceWorker) handle(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
 	fmt.Println("started", job.ID, job.Kind)
 	switch action, argument := job.Args[0], job.Args[1]; action {
 	case "raise":
@@ -81,6 +93,49 @@ func conformanceHandler(ctx context.Context, input io.Reader, job client.Leased)
 			}
 			pause(20 * time.Millisecond)
 		}
+	case "echo":
+	default:
+		return w.act(ctx, action, argument, job)
 	}
 	return input, ctx.Err()
+}
+
+// act has the actions of service_handlers_test.go.
+func (w *conformanceWorker) act(ctx context.Context, action, argument string, job client.Leased) (io.Reader, error) {
+	switch action {
+	case "crash":
+		if err := syscall.Kill(os.Getpid(), syscall.SIGSEGV); err != nil {
+			return nil, err
+		}
+		select {}
+	case "shell":
+		output, err := exec.CommandContext(ctx, "sh", "-c", argument).Output()
+		return bytes.NewReader(output), err
+	case "describe":
+		return strings.NewReader(fmt.Sprintf("[%q,%d,%g]", job.Name, job.Attempt, job.Needs.Timeout.Seconds())), nil
+	case "submit":
+		next, err := w.queue.Submit(ctx, client.Task{Kind: argument})
+		return strings.NewReader(next.ID.String()), err
+	case "print later":
+		go func() {
+			for _, err := os.Stat(argument); err != nil; _, err = os.Stat(argument) {
+				pause(20 * time.Millisecond)
+			}
+			fmt.Println("between jobs")
+		}()
+	case "flood":
+		for n := range 100_000 {
+			if err := job.Progress(float64(n) / 100_000); err != nil {
+				return nil, err
+			}
+		}
+		fmt.Print(strings.Repeat("x", 500_000), " the end")
+	case "leak":
+		w.leaked = bytes.Repeat([]byte("x"), 300*mib)
+	case "work":
+		return nil, w.queue.Serve(ctx, "c", client.ServeOptions{}, w.handle)
+	case "stop":
+		w.stop()
+	}
+	return nil, nil
 }

@@ -24,9 +24,13 @@ const (
 	throughNginx  = "through nginx"
 	oneNodeDown   = "one node down"
 	toLastRelease = "to a released node"
+	throughWorker = "as a handler process"
 )
 
-var allRoutes = []string{directly, throughNginx, oneNodeDown, toLastRelease}
+var (
+	nodeRoutes = []string{directly, throughNginx, oneNodeDown, toLastRelease}
+	allRoutes  = append(slices.Clone(nodeRoutes), throughWorker)
+)
 
 var conformanceScenarios = []struct {
 	name   string
@@ -35,9 +39,9 @@ var conformanceScenarios = []struct {
 }{
 	{"odd errors and results", allRoutes, (*conformance).outcomes},
 	{"many outputs at once", allRoutes, (*conformance).manyOutputs},
-	{"concurrent submits", allRoutes, (*conformance).concurrentSubmits},
+	{"concurrent submits", nodeRoutes, (*conformance).concurrentSubmits},
 	{"several kinds", []string{directly, throughNginx, oneNodeDown}, (*conformance).severalKinds},
-	{"progress and cancellation", []string{directly, throughNginx}, (*conformance).progress},
+	{"progress and cancellation", []string{directly, throughNginx, throughWorker}, (*conformance).progress},
 	{"pages of the proxy", []string{throughNginx}, (*conformance).proxyPages},
 	{"all slots are stuck", []string{directly}, (*conformance).stuckSlots},
 }
@@ -57,7 +61,7 @@ func TestClients_conform(t *testing.T) {
 				if !slices.Contains(s.routes, route) {
 					continue
 				}
-				for _, language := range []string{".py", ".mjs", ".go"} {
+				for _, language := range allLanguages {
 					t.Run(s.name+language, func(t *testing.T) {
 						t.Parallel()
 						s.run(newConformance(t, language, route, program))
@@ -72,12 +76,13 @@ func TestClients_conform(t *testing.T) {
 type conformance struct {
 	driver
 	language string
+	route    string
 	node     *node
 	proxy    *nginx // or nil
 }
 
 func newConformance(t *testing.T, language, route, program string) *conformance {
-	c := &conformance{driver: driver{t: t, argv: []string{os.Args[0], "conformance"}}, language: language}
+	c := &conformance{driver: driver{t: t, argv: []string{os.Args[0], "conformance"}}, language: language, route: route}
 	if language != ".go" {
 		library := pageText(t, "../../web/clients/workmanager"+language)
 		c.driver = newDriver(t, "conformance"+language, strings.Replace(library, "STUCK_LIMIT = 60", "STUCK_LIMIT = 3", 1))
@@ -99,6 +104,14 @@ func newConformance(t *testing.T, language, route, program string) *conformance 
 	return c
 }
 
+// startWorker starts the program with the given number of slots.
+func (c *conformance) startWorker(slots string) *process {
+	if c.route == throughWorker {
+		return c.isolated("-j", slots, "--per-process", slots).start("work", slots)
+	}
+	return c.start("work", slots)
+}
+
 // add submits a job without the client.
 func (c *conformance) add(kind, action, argument, options, input string) (id string) {
 	var job api.Job
@@ -110,7 +123,7 @@ func (c *conformance) add(kind, action, argument, options, input string) (id str
 func (c *conformance) checkStarts(worker *process, id string, want int) {
 	c.t.Helper()
 	poll(c.t, syncTimeout, "the handler has run as often as it should", func() string {
-		if out := worker.out.String(); strings.Count(out, "started "+id) != want {
+		if out := worker.out.String() + worker.log.String(); strings.Count(out, "started "+id) != want {
 			return id + " in " + out
 		}
 		return ""
@@ -143,14 +156,17 @@ func (c *conformance) outcomes() {
 		{action: "raise", argument: "snooze", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1},
 		{action: "await", argument: "/none", options: "retries=0&timeout=1s", state: "failed", starts: 1},
 	}
-	if c.language != ".go" { // a Go handler returns bytes
-		cases = append(cases, outcome{action: "unencodable", state: "failed", reason: "cannot be encoded", starts: 1})
+	if c.language != ".go" { // its types rule these out
+		cases = append(cases,
+			outcome{action: "unencodable", state: "failed", reason: "cannot be encoded", starts: 1},
+			outcome{action: "raise", argument: "snooze text", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1},
+			outcome{action: "raise", argument: "snooze nonsense", options: retryOnce, state: "failed", reason: "soon", starts: 2})
 	}
 	var ids []string
 	for i, o := range cases {
 		ids = append(ids, c.add([]string{"a", "b"}[i%2], o.action, o.argument, o.options, o.input))
 	}
-	worker := c.start("work", "20")
+	worker := c.startWorker("20")
 	for i, o := range cases {
 		c.node.awaitJob(ids[i], o.state+" after "+o.action+" "+o.argument, func(j api.Job) bool { return j.State == o.state && j.Delayed == o.delayed })
 		if o.state == "completed" {
@@ -174,7 +190,7 @@ func (c *conformance) manyOutputs() {
 	for range 40 {
 		ids = append(ids, c.add("a", "await", finish, "", output))
 	}
-	worker := c.start("work", "40")
+	worker := c.startWorker("40")
 	for _, id := range ids {
 		worker.awaitText("started " + id)
 	}
@@ -207,7 +223,7 @@ func (c *conformance) severalKinds() {
 		ids = append(ids, c.add(kind, "echo", "", "", ""))
 	}
 	urgent := c.add("b", "echo", "", "priority=9", "")
-	worker := c.start("work", "1")
+	worker := c.startWorker("1")
 	for _, id := range ids {
 		worker.awaitText("started " + id)
 	}
@@ -222,14 +238,14 @@ func (c *conformance) severalKinds() {
 
 func (c *conformance) progress() {
 	id := c.add("a", "await", "/none", "", "")
-	c.start("work", "1")
+	c.startWorker("1")
 	c.node.awaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
 	c.node.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 	c.node.awaitOutput(c.add("b", "echo", "", "", "the slot is free"), "the slot is free")
 }
 
 func (c *conformance) proxyPages() {
-	worker := c.start("work", "4")
+	worker := c.startWorker("4")
 	input := strings.Repeat("too large to come with its lease ", 10_000)
 	for _, status := range nginxPages {
 		finish := filepath.Join(c.t.TempDir(), "finish")
@@ -252,7 +268,7 @@ func (c *conformance) proxyPages() {
 func (c *conformance) stuckSlots() {
 	const options = "timeout=1s&retries=0"
 	c.add("a", "hang", "", options, "")
-	worker := c.start("work", "2")
+	worker := c.startWorker("2")
 	worker.awaitText("stuck")
 	c.node.awaitOutput(c.add("b", "echo", "", "", "one slot works"), "one slot works")
 	c.add("b", "hang", "", options, "")

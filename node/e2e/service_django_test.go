@@ -16,6 +16,7 @@ type djangoSite struct {
 	python string
 	dir    string
 	node   *node
+	prefix string // of the command line of the tests' worker
 }
 
 func newDjangoSite(t *testing.T) djangoSite {
@@ -37,15 +38,22 @@ func newDjangoSite(t *testing.T) djangoSite {
 func (s djangoSite) manage(args string) *process {
 	s.t.Helper()
 	return launch(s.t, "manage.py "+args, "env", "-C", s.dir, "DJANGO_SETTINGS_MODULE=settings", "WORKMANAGER_NODE="+s.node.url(""),
-		"sh", "-c", "exec "+shellWord(s.python)+" -m django "+args)
+		"WORKER_PREFIX="+s.prefix, "sh", "-c", "exec "+shellWord(s.python)+" -m django "+args)
 }
 
 func TestDjango_followsDjangosDocumentation(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	tests := newDjangoSite(t).manage("test --noinput shop")
-	if code := tests.wait(10 * time.Minute); code != 0 {
-		t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
+	for route, prefix := range map[string]string{directly: "", throughWorker: shellWord(binary) + " worker --handlers -j 1 --log-level error --"} {
+		t.Run(route, func(t *testing.T) {
+			t.Parallel()
+			site := newDjangoSite(t)
+			site.prefix = prefix
+			tests := site.manage("test --noinput shop")
+			if code := tests.wait(10 * time.Minute); code != 0 {
+				t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
+			}
+		})
 	}
 }
 

@@ -1,8 +1,15 @@
 """The Python program of the conformance suite. service_conformance_test.go describes its commands."""
 
+import asyncio
+import contextlib
+import ctypes
 import datetime
 import os
+import signal
+import stat
+import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -28,12 +35,69 @@ ERRORS = {
     "permanent": lambda: workmanager.Permanent("no such user"),
     "retry": lambda: workmanager.Retry("busy", after=3600),
     "snooze": lambda: workmanager.Snooze(3600),
+    "snooze text": lambda: workmanager.Snooze("1h0.5m"),
+    "snooze nonsense": lambda: workmanager.Snooze("soon"),
+}
+
+
+def fork(job, _):
+    """Return the exit code of a child, which should lack the worker's socket and die of SIGTERM."""
+    if (pid := os.fork()) == 0:
+        with contextlib.suppress(OSError):
+            if stat.S_ISSOCK(os.fstat(3).st_mode):
+                sys.exit(3)
+        signal.raise_signal(signal.SIGTERM)
+        sys.exit(4)
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+def print_later(job, path):
+    def run():
+        while not os.path.exists(path):
+            time.sleep(0.02)
+        print("between jobs")
+
+    threading.Thread(target=run, daemon=True).start()
+
+
+def flood(job, _):
+    for n in range(100_000):
+        job.progress(n / 100_000)
+    print("x" * 500_000, "the end", end="")
+
+
+async def count_loops(job, seconds):
+    loops.add(asyncio.get_running_loop())
+    await asyncio.sleep(float(seconds))
+    return len(loops)
+
+
+loops = set()
+leaked = []
+stop = threading.Event()
+
+# The actions of service_handlers_test.go.
+ACTIONS = {
+    "crash": lambda *_: ctypes.string_at(0),
+    "block": lambda _, seconds: ctypes.PyDLL(None).sleep(int(seconds)),  # holds the GIL
+    "shell": lambda _, script: subprocess.check_output(["sh", "-c", script], close_fds=False),
+    "fork": fork,
+    "describe": lambda job, _: [job.name, job.attempt, job.timeout],
+    "submit": lambda _, kind: queue.submit(kind)["id"],
+    "print later": print_later,
+    "flood": flood,
+    "leak": lambda *_: leaked.append(b"x" * (300 << 20)),
+    "work": lambda *_: queue.work("c", handle),
+    "stop": lambda *_: stop.set(),
+    "count loops": count_loops,
 }
 
 
 def handle(job):
     os.write(1, f"started {job.id} {job.kind}\n".encode())
     action, argument = job.args
+    if action in ACTIONS:
+        return ACTIONS[action](job, argument)
     if action == "raise":
         raise ERRORS[argument]()
     if action == "unencodable":
@@ -57,7 +121,10 @@ def submit(n):
 queue = workmanager.Client()
 command, count = sys.argv[1], int(sys.argv[2])
 if command == "work":
-    queue.work({"a": handle, "b": handle}, concurrency=count)
+    print("starting", file=sys.stderr)
+    queue.work({"a": handle, "b": handle}, concurrency=count, stop=stop)
+elif command == "work_async":
+    asyncio.run(queue.work_async({"a": handle, "b": handle}, concurrency=count, stop=stop))
 else:
     with ThreadPoolExecutor(count) as pool:
         sys.stdout.write(" ".join(pool.map(submit, range(count))))

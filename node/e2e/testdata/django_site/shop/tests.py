@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import os
+import shlex
 import subprocess
 import sys
 import time
@@ -27,13 +29,14 @@ from . import tasks
 from .models import Note
 
 TIMEOUT = 60
+WORKER_PREFIX = shlex.split(os.environ["WORKER_PREFIX"])  # runs the worker as a handler process
 anonymous = [lambda: None]
 unserved = tasks.echo.using(backend="any", queue_name="unserved")
 
 
 @contextlib.contextmanager
-def worker(*args):
-    process = subprocess.Popen([sys.executable, "-m", "django", "workmanager_worker", *args])
+def worker(*args, prefix=()):
+    process = subprocess.Popen([*prefix, sys.executable, "-m", "django", "workmanager_worker", *args])
     try:
         yield process
         process.terminate()
@@ -43,7 +46,7 @@ def worker(*args):
 
 
 def setUpModule():
-    unittest.enterModuleContext(worker())
+    unittest.enterModuleContext(worker(prefix=WORKER_PREFIX))
 
 
 def finished(result):
@@ -166,7 +169,8 @@ class ResultTests(TransactionTestCase):
         self.assertEqual(result.errors[0].traceback, "shop.tasks.OutOfStock: first")
         self.assertIn("in flaky", result.errors[1].traceback)
         self.assertLess(result.started_at, result.last_attempted_at)
-        context = [result.id, "RUNNING", result.worker_ids, 2, result.enqueued_at.isoformat()]
+        workers = [*result.worker_ids[:2], mock.ANY] if WORKER_PREFIX else result.worker_ids
+        context = [result.id, "RUNNING", workers, 2, result.enqueued_at.isoformat()]
         self.assertEqual(result.return_value, context)
 
     def test_snooze_is_an_attempt_without_an_error(self):

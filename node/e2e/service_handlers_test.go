@@ -1,0 +1,296 @@
+package e2e
+
+import (
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// These tests run the programs of the conformance suite as handler processes.
+
+var (
+	allLanguages    = []string{".py", ".mjs", ".go"}
+	scriptLanguages = []string{".py", ".mjs"}
+)
+
+type handlerScenario struct {
+	name      string
+	languages []string
+	run       func(*conformance)
+}
+
+// Guarantee: applications.
+func TestHandlers_isolateJobs(t *testing.T) {
+	runHandlerScenarios(t, []handlerScenario{
+		{"a segfault fails only its own job", allLanguages, (*conformance).segfault},
+		{"a job has its fields and the worker's environment", allLanguages, (*conformance).jobAndEnvironment},
+		{"a job's log has only its own output", allLanguages, (*conformance).ownOutput},
+	})
+}
+
+// Guarantee: applications.
+func TestHandlers_areSupervised(t *testing.T) {
+	tier.Long(t)
+	runHandlerScenarios(t, []handlerScenario{
+		{"a hang is killed", allLanguages, (*conformance).hang},
+		{"a blocked interpreter keeps its lease", scriptLanguages, (*conformance).blockedInterpreter},
+		{"a cancellation spares the process", allLanguages, (*conformance).cancellation},
+		{"a running job has a log", allLanguages, (*conformance).liveLog},
+		{"a leak is replaced", allLanguages, (*conformance).leak},
+		{"the worker decides about signals", allLanguages, (*conformance).signals},
+		{"a script that stops fails no job", allLanguages, (*conformance).ownStop},
+		{"coroutines keep their loop", []string{".py"}, (*conformance).coroutines},
+		{"a closed socket is named", allLanguages, (*conformance).closedSocket},
+		{"a released client is named", scriptLanguages, (*conformance).releasedClient},
+	})
+}
+
+func runHandlerScenarios(t *testing.T, scenarios []handlerScenario) {
+	t.Parallel()
+	for _, s := range scenarios {
+		for _, language := range s.languages {
+			t.Run(s.name+language, func(t *testing.T) {
+				t.Parallel()
+				s.run(newConformance(t, language, directly, binary))
+			})
+		}
+	}
+}
+
+// isolated returns a driver that runs the program under a worker with the given flags.
+func (d driver) isolated(flags ...string) driver {
+	d.argv = slices.Concat([]string{binary, "worker", "--handlers"}, flags, []string{"--"}, d.argv)
+	return d
+}
+
+// startIsolated starts a worker with one handler process.
+func (c *conformance) startIsolated(flags ...string) *process {
+	return c.isolated(append(flags, "-j", "1")...).start("work", "4")
+}
+
+// await returns a job that must end in the given state.
+func (c *conformance) await(id, state string) api.Job {
+	c.t.Helper()
+	c.node.awaitJob(id, "finished", func(j api.Job) bool { return j.State != "queued" && j.State != "leased" })
+	job := c.node.job(id)
+	if job.State != state {
+		c.t.Fatalf("the job has %s, want %s: %s", job.State, state, job.Error)
+	}
+	return job
+}
+
+// perform runs a job without retries, and returns its ID once it has completed.
+func (c *conformance) perform(action, argument string) string {
+	c.t.Helper()
+	return c.await(c.add("a", action, argument, "retries=0", ""), "completed").ID
+}
+
+// file returns a job's "output" or "stderr".
+func (c *conformance) file(id, name string) string {
+	c.t.Helper()
+	return string(c.node.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/"+name, nil).body)
+}
+
+func (c *conformance) handlerPID() int {
+	c.t.Helper()
+	pid, err := strconv.Atoi(c.file(c.perform("shell", "printf $PPID"), "output"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return pid
+}
+
+func (c *conformance) checkContains(what, text, want string) {
+	c.t.Helper()
+	if !strings.Contains(text, want) {
+		c.t.Errorf("%s is %q, want %q in it", what, tail(text, 2000), want)
+	}
+}
+
+func (c *conformance) segfault() {
+	finish := filepath.Join(c.t.TempDir(), "finish")
+	healthy := c.add("a", "await", finish, "retries=0", "healthy")
+	worker := c.isolated("-j", "2").start("work", "4") // the script's concurrency shares no process
+	worker.awaitText("started " + healthy)
+	crashed := c.await(c.add("a", "crash", "", "retries=0", ""), "failed")
+	log := c.file(crashed.ID, "stderr")
+	c.checkContains("the log", log, "started "+crashed.ID)
+	if c.language == ".go" { // its runtime catches the signal, and exits
+		c.checkContains("the log", log, "SIGSEGV")
+	} else {
+		c.checkContains("the error", crashed.Error, "segmentation fault")
+	}
+	c.perform("echo", "")
+	writeText(c.t, finish, "")
+	c.node.awaitOutput(healthy, "healthy")
+	c.checkStarts(worker, healthy, 1)
+}
+
+func (c *conformance) jobAndEnvironment() {
+	c.driver = c.with("DATABASE_URL=postgres:")
+	c.startIsolated()
+	described := c.node.awaitOutput(c.add("a", "describe", "", "name=a.jpg&timeout=90.5s", ""), `["a.jpg",1,90.5]`)
+	if want := "application/json"; described.OutputType != want && c.language != ".go" { // a Go handler returns bytes
+		c.t.Errorf("the media type is %q, want %q", described.OutputType, want)
+	}
+	const inherited = `printf %s "$DATABASE_URL" "$WORKMANAGER_HANDLER_FD"; find /proc/$$/fd -lname 'socket:*' ! -name '[012]'`
+	c.node.awaitOutput(c.perform("shell", inherited), "postgres:")
+	if c.language == ".py" {
+		c.node.awaitOutput(c.perform("fork", ""), "-15")
+	}
+	if next := c.node.job(c.file(c.perform("submit", "next"), "output")); next.Kind != "next" {
+		c.t.Errorf("the follow-up job is %+v", next)
+	}
+	c.checkContains("the error of a second call", c.await(c.add("a", "work", "", "retries=0", ""), "failed").Error, "only once")
+}
+
+func (c *conformance) ownOutput() {
+	trigger := filepath.Join(c.t.TempDir(), "trigger")
+	first := c.add("a", "print later", trigger, "", "")
+	worker := c.startIsolated()
+	c.await(first, "completed")
+	writeText(c.t, trigger, "")
+	worker.awaitText("starting")
+	worker.awaitText("between jobs")
+	second := c.perform("echo", "")
+	flood := c.add("a", "flood", "", "", "")
+	for _, id := range []string{first, second, c.perform("echo", "")} {
+		if got, want := c.file(id, "stderr"), "started "+id+" a\n"; got != want {
+			c.t.Errorf("the log is %q, want %q", tail(got, 200), want)
+		}
+	}
+	c.await(flood, "completed")
+	c.checkContains("the log", c.file(flood, "stderr"), "x the end")
+
+	failed := c.await(c.add("a", "raise", "plain", "retries=0", ""), "failed")
+	if log := c.file(failed.ID, "stderr"); c.language != ".go" && !strings.Contains(log, "conformance"+c.language) {
+		c.t.Errorf("the log has no traceback: %s", log)
+	}
+}
+
+func (c *conformance) hang() {
+	c.startIsolated()
+	before := c.handlerPID()
+	hung := c.await(c.add("a", "hang", "", "retries=0&timeout=1s", ""), "failed")
+	c.checkContains("the error", hung.Error, "timed out")
+	if c.handlerPID() == before || syscall.Kill(before, 0) == nil {
+		c.t.Error("the hung process is alive")
+	}
+}
+
+func (c *conformance) blockedInterpreter() {
+	worker := c.isolated("-j", "2").start("work", "1")
+	id := c.perform("block", "10") // a lease lasts 7 s
+	c.checkStarts(worker, id, 1)
+	if attempts := c.node.job(id).Attempts; attempts != 1 {
+		c.t.Errorf("the job took %d attempts", attempts)
+	}
+}
+
+func (c *conformance) cancellation() {
+	worker := c.startIsolated()
+	before := c.handlerPID()
+	id := c.add("a", "await", "/none", "", "")
+	worker.awaitText("started " + id)
+	c.node.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+	if c.handlerPID() != before {
+		c.t.Error("the process was replaced")
+	}
+}
+
+func (c *conformance) liveLog() {
+	finish := filepath.Join(c.t.TempDir(), "finish")
+	id := c.add("a", "await", finish, "", "")
+	c.startIsolated()
+	c.node.awaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
+	logs := launch(c.t, "job logs", binary, "job", "logs", "-f", id, "--node", c.node.url(""))
+	logs.awaitText("started " + id)
+	writeText(c.t, finish, "")
+	logs.mustSucceed()
+	c.checkStarts(logs, id, 1)
+}
+
+func (c *conformance) leak() {
+	c.startIsolated("--max-rss", "250MiB")
+	before := c.handlerPID()
+	if c.handlerPID() != before {
+		c.t.Error("a small process was replaced")
+	}
+	c.perform("leak", "")
+	if c.handlerPID() == before {
+		c.t.Error("the process that leaks was not replaced")
+	}
+}
+
+// signals sends SIGINT and SIGTERM to the handler process too, as a service manager may.
+func (c *conformance) signals() {
+	worker := c.startIsolated("--shutdown-timeout", "1m")
+	pid := c.handlerPID()
+	finish := filepath.Join(c.t.TempDir(), "finish")
+	id := c.add("a", "await", finish, "retries=0", "finished")
+	worker.awaitText("started " + id)
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
+		if err := syscall.Kill(pid, signal); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	worker.signal(syscall.SIGTERM)
+	writeText(c.t, finish, "")
+	c.await(id, "completed")
+	worker.mustSucceed()
+	if syscall.Kill(pid, 0) == nil {
+		c.t.Error("the handler process has outlived the worker")
+	}
+}
+
+func (c *conformance) ownStop() {
+	worker := c.startIsolated()
+	before := c.handlerPID()
+	ids := []string{c.add("a", "stop", "", "retries=0&delay=1s", "")}
+	for range 20 {
+		ids = append(ids, c.add("a", "shell", "sleep 0.02", "retries=0&delay=1s", ""))
+	}
+	for _, id := range ids {
+		c.await(id, "completed")
+		c.checkStarts(worker, id, 1)
+	}
+	if c.handlerPID() == before {
+		c.t.Error("the process has not stopped")
+	}
+}
+
+func (c *conformance) coroutines() {
+	for _, command := range []string{"work", "work_async"} {
+		worker := c.isolated("-j", "1").start(command, "4")
+		before := c.handlerPID()
+		c.await(c.add("a", "count loops", "3600", "retries=0&timeout=1s", ""), "failed")
+		c.node.awaitOutput(c.perform("count loops", "0"), "1")
+		if c.handlerPID() != before {
+			c.t.Errorf("%s: the coroutine was not cancelled", command)
+		}
+		worker.signal(syscall.SIGTERM)
+		worker.mustSucceed()
+	}
+}
+
+func (c *conformance) closedSocket() {
+	c.argv = append([]string{"sh", "-c", `exec "$@" 3>&-`, "wrapper"}, c.argv...)
+	c.isolated("-j", "1").mustFail("is not an open socket", "work", "1")
+}
+
+func (c *conformance) releasedClient() {
+	released, err := exec.CommandContext(c.t.Context(), "git", "show", lastRelease+":web/clients/workmanager"+c.language).Output()
+	if err != nil {
+		skip(c.t, "the history has no commit %s: %v", lastRelease, err)
+	}
+	old := newDriver(c.t, "driver"+c.language, string(released)).with(c.env...)
+	old.isolated("-j", "1").start("work", "x", "1").awaitText("client file")
+}
