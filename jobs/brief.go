@@ -20,6 +20,7 @@ type Brief struct {
 
 	RunAt      time.Time // see Order
 	MaxBackoff time.Duration
+	Group      Group
 
 	Output     int64 // bytes, of a completed job
 	OutputType string
@@ -31,7 +32,7 @@ type Brief struct {
 }
 
 func NewBrief(o *Order, action []byte) *Brief {
-	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action, RunAt: o.StartAfter(time.Time{}), MaxBackoff: o.MaxBackoff}
+	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action, RunAt: o.StartAfter(time.Time{}), MaxBackoff: o.MaxBackoff, Group: o.Group}
 	if o.Input != nil {
 		b.Input = o.Input.Content().Size
 	}
@@ -184,7 +185,7 @@ func cmpBriefs(a, b *Brief) int {
 	return cmp.Or(run, strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
 		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input),
 		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output),
-		-a.RunAt.Compare(b.RunAt), cmp.Compare(a.MaxBackoff, b.MaxBackoff))
+		-a.RunAt.Compare(b.RunAt), cmp.Compare(a.MaxBackoff, b.MaxBackoff), a.Group.compare(b.Group))
 }
 
 // equal reports whether two briefs are equal. Either may be nil.

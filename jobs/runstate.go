@@ -60,7 +60,7 @@ func (t *Task) runState(now time.Time) RunState {
 	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
 		r.Snoozed = t.Snoozed
-	case Scheduled:
+	case Scheduled, Held:
 		r.Phase = Ready
 	}
 	if !t.TimeoutAt.IsZero() {
@@ -72,14 +72,14 @@ func (t *Task) runState(now time.Time) RunState {
 // Brief returns the replicated part of a Task, a program job's local state. t.Action must be set.
 func (t *Task) Brief(now time.Time) *Brief {
 	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
-		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
+		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Group: t.Group, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
 }
 
 // Follow returns the task updated from a row that was received from the peer or merged.
 func (t Task) Follow(row *Row, now time.Time) Task {
 	b, j := row.Brief, &row.Job
 	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
-	t.RunAt, t.MaxBackoff = b.RunAt, b.MaxBackoff
+	t.RunAt, t.MaxBackoff, t.Group = b.RunAt, b.MaxBackoff, b.Group
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
 	if b.Input > 0 && len(b.inputs) > 0 {
 		t.Input = b.inputs[0]

@@ -190,6 +190,7 @@ type Order struct {
 
 	RunAt      time.Time     // the earliest start; zero or a past time means now
 	MaxBackoff time.Duration // the longest delay before a retry; 0 means DefaultMaxBackoff
+	Group      Group
 
 	// If TTL is not 0, the job is leased on submission to Worker, the submitter. An existing job is
 	// leased too, unless ended or leased to another worker.
@@ -209,7 +210,7 @@ func (o *Order) Job() (Job, []byte, error) {
 		a.Files = append(a.Files, ActionFile{Path: f.Path, Sum: c.Sum.String(), Size: c.Size, Executable: f.Executable})
 	}
 	slices.SortFunc(a.Files, func(a, b ActionFile) int { return strings.Compare(a.Path, b.Path) })
-	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), a.checkFiles()} {
+	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.Group.Check("body"), a.checkFiles()} {
 		if err != nil {
 			return Job{}, nil, err
 		}
@@ -255,6 +256,8 @@ type Task struct {
 	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay ended at this node
 	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
 
+	Group Group `json:"group,omitzero"`
+
 	// VoidTickets identifies the latest tickets that may not even deliver an output, oldest first.
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 
@@ -298,6 +301,7 @@ const (
 	Paused                 // waiting for the end of a retry delay or a snooze
 	Over                   // ended
 	Scheduled              // waiting for Task.RunAt; each node derives this phase, so it is never replicated
+	Held                   // waiting for another job of its group; derived like Scheduled
 )
 
 // Try is a finished attempt of a job.

@@ -89,6 +89,10 @@ type SubmitJob struct {
 	RunAt      *time.Time `json:"run_at,omitempty"`
 	MaxBackoff string     `json:"max_backoff,omitempty"` // the longest delay before a retry, such as "1h"
 
+	Group    string `json:"group,omitempty"`    // its jobs run one at a time, in order
+	Unique   bool   `json:"unique,omitempty"`   // a later unique job of the group and kind replaces this one while it waits
+	Parallel bool   `json:"parallel,omitempty"` // the job waits for nothing, and the group's other jobs wait for it
+
 	// For lists and downloads; see jobs.Tags.
 	Run        string `json:"run,omitempty"`
 	Label      string `json:"label,omitempty"`
@@ -161,7 +165,12 @@ type Job struct {
 	// RunAt is when a delayed job becomes due: its scheduled start, its retry or the end of its snooze.
 	// Afterwards it is the start that the job was submitted with, if any.
 	RunAt   *time.Time `json:"run_at,omitempty"`
-	Delayed string     `json:"delayed,omitempty"` // why a queued job is not due: scheduled, retry or snoozed
+	Delayed string     `json:"delayed,omitempty"` // why a queued job is not due: scheduled, retry, snoozed or held
+
+	// These are as in SubmitJob.
+	Group    string `json:"group,omitempty"`
+	Unique   bool   `json:"unique,omitempty"`
+	Parallel bool   `json:"parallel,omitempty"`
 
 	// These repeat the last of Tries.
 	Seconds     float64 `json:"seconds,omitempty"`

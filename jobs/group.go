@@ -1,0 +1,51 @@
+package jobs
+
+import (
+	"cmp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// MaxGroupBytes bounds the key of a group.
+const MaxGroupBytes = 255
+
+// Group is a job's membership in a group: the jobs of one owner, of any kind, that share a key. The
+// zero Group means none.
+type Group struct {
+	Key  string    `json:"key"`
+	Mode GroupMode `json:"mode,omitempty"`
+	// Place orders the jobs of a group, and their IDs break ties. The store sets it, unless an Order has one.
+	Place int64 `json:"place,omitempty"`
+}
+
+// GroupMode is how a job relates to the others of its group.
+type GroupMode uint8
+
+// The modes of a job in a group.
+const (
+	Ordered  GroupMode = iota // runs alone, after the jobs before it
+	Unique                    // like Ordered, but a later unique job of its kind replaces it while it waits
+	Parallel                  // waits for nothing; the group's other jobs wait for it
+)
+
+// Check returns an *Error if the key is invalid, or if there is a mode without a key.
+func (g Group) Check(where string) error {
+	switch {
+	case g.Mode > Parallel:
+		return Invalid(where, "group", "value_error.const", "has the unknown mode %d", g.Mode)
+	case g.Key == "" && g.Mode == Unique:
+		return Invalid(where, "unique", "value_error.missing", "needs a group; example: group=acct-7 with unique=true")
+	case g.Key == "" && g.Mode == Parallel:
+		return Invalid(where, "parallel", "value_error.missing", "needs a group; example: group=import-7 with parallel=true")
+	case len(g.Key) > MaxGroupBytes:
+		return Invalid(where, "group", "value_error.any_str.max_length", "has %d bytes, at most %d are allowed; example: acct-7", len(g.Key), MaxGroupBytes)
+	case !utf8.ValidString(g.Key) || strings.ContainsFunc(g.Key, unicode.IsControl):
+		return Invalid(where, "group", "value_error.str.regex", "%q is not UTF-8 text without control characters; example: acct-7", Clip(g.Key))
+	}
+	return nil
+}
+
+func (g Group) compare(o Group) int {
+	return cmp.Or(strings.Compare(g.Key, o.Key), cmp.Compare(g.Mode, o.Mode), cmp.Compare(g.Place, o.Place))
+}
