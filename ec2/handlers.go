@@ -62,55 +62,47 @@ func (p *planner) overflow(k *Program) (rest Program, isNeeded bool) {
 // planHandlers makes sure that each handler program with work has a machine that can serve it.
 func (p *planner) planHandlers() {
 	p.programs.reserved = map[string]bool{}
-	var waiting []string // versions with queued jobs
-	var recent []*Program
+	fits := func(q jobs.QueuedJobs) bool { return p.in.Shapes.whyNoneFits(q.Needs) == "" }
 	for i := range p.in.Programs {
 		k := &p.in.Programs[i]
-		if k.Handler == nil || p.whyNotRun(k.Handler) != "" {
+		if k.Handler == nil || p.in.LeaderLacksHandlers {
 			continue
 		}
 		rest, isNeeded := p.overflow(k)
-		fits := func(q jobs.QueuedJobs) bool { return p.in.Shapes.whyNoneFits(q.Needs) == "" }
-		if slices.ContainsFunc(rest.Queued, fits) && !slices.Contains(waiting, k.Handler.Kind()) {
-			waiting = append(waiting, k.Handler.Kind())
+		if slices.ContainsFunc(rest.Queued, fits) {
+			if f := p.in.blocked(k.Handler); f != nil {
+				p.planTrial(k.Handler, f)
+			} else {
+				p.replaceUnable(k.Handler)
+			}
 		}
 		if isNeeded && p.now.Sub(k.ActiveAt) < p.cfg.longIdle() {
-			recent = append(recent, k)
+			p.reserveForTrickle(k)
 		}
-	}
-	for _, version := range waiting {
-		if f := p.in.blocked(version); f != nil {
-			p.planTrial(f)
-		} else {
-			p.replaceUnable(version)
-		}
-	}
-	for _, k := range recent {
-		p.reserveForTrickle(k)
 	}
 }
 
 // replaceUnable drains the machines that cannot serve a version. If those that must stay are all that is
 // left, their capacity would hide the need for another.
-func (p *planner) replaceUnable(version string) {
+func (p *planner) replaceUnable(version *jobs.Program) {
 	p.active = slices.DeleteFunc(p.active, func(m *Machine) bool {
 		if m.canServe(version) || p.hasLongProgram(m) {
 			return false
 		}
-		p.retire(m, "%s", m.CannotServe[version])
+		p.retire(m, "%s", m.whyCannotServe(version))
 		return true
 	})
 	if len(p.active) > 0 && !slices.ContainsFunc(p.active, func(m *Machine) bool { return m.canServe(version) }) {
-		p.programs.whyExtra = "no instance can run " + version
+		p.programs.whyExtra = "no instance can run " + version.Kind()
 	}
 }
 
 // planTrial keeps the machines that may serve a blocked version's jobs, which are no demand, and asks for one
 // more when a trial is due. Machines that cannot serve it stay while other work needs them.
-func (p *planner) planTrial(f *VersionFailure) {
+func (p *planner) planTrial(version *jobs.Program, f *VersionFailure) {
 	isDue := !f.TrialAt.IsZero() && !p.now.Before(f.TrialAt)
 	for _, m := range p.active {
-		if m.canServe(f.Kind) {
+		if m.canServe(version) {
 			p.programs.reserved[m.ID] = true
 			isDue = isDue && m.LaunchedAt.Before(f.FailedAt)
 		}
@@ -119,9 +111,9 @@ func (p *planner) planTrial(f *VersionFailure) {
 		return
 	}
 	p.programs.whyExtra = "a trial of " + f.Kind + " is due"
-	i := slices.IndexFunc(p.active, func(m *Machine) bool { return !m.canServe(f.Kind) && !p.hasLongProgram(m) })
+	i := slices.IndexFunc(p.active, func(m *Machine) bool { return !m.canServe(version) && !p.hasLongProgram(m) })
 	if i >= 0 && len(p.active) >= p.cfg.Max {
-		p.retire(p.active[i], "%s, and a trial needs its slot", p.active[i].CannotServe[f.Kind])
+		p.retire(p.active[i], "%s, and a trial needs its slot", p.active[i].whyCannotServe(version))
 		p.active = slices.Delete(p.active, i, i+1)
 	}
 }
@@ -129,7 +121,7 @@ func (p *planner) planTrial(f *VersionFailure) {
 // reserveForTrickle leaves one machine to its idle timeout. Short jobs fall between decisions, so the machine
 // would seem surplus, and the next job would launch another.
 func (p *planner) reserveForTrickle(k *Program) {
-	i := slices.IndexFunc(p.active, func(m *Machine) bool { return m.canServe(k.Handler.Kind()) })
+	i := slices.IndexFunc(p.active, func(m *Machine) bool { return m.canServe(k.Handler) })
 	if i < 0 || p.programs.reserved[p.active[i].ID] {
 		return
 	}
@@ -139,7 +131,19 @@ func (p *planner) reserveForTrickle(k *Program) {
 	}
 }
 
-func (m *Machine) canServe(version string) bool { return m.CannotServe[version] == "" }
+func (m *Machine) canServe(version *jobs.Program) bool { return m.whyCannotServe(version) == "" }
+
+// whyCannotServe returns why the machine gets no jobs of a handler program, or "". An older version may run them.
+func (m *Machine) whyCannotServe(newest *jobs.Program) string {
+	isServing := func(v Version) bool { return v.State == VersionReady && strings.HasPrefix(v.Kind, newest.Name+"@") }
+	switch {
+	case m.WithoutHandlers:
+		return "its worker does not run handlers"
+	case findVersion(m.Versions, newest).State == VersionFailed && !slices.ContainsFunc(m.Versions, isServing):
+		return newest.Kind() + " has failed on it"
+	}
+	return ""
+}
 
 // shareOf returns the fraction of a machine that a job of a kind occupies.
 func (p *planner) shareOf(k *Program, machineType string, n jobs.Needs) float64 {

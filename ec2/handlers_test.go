@@ -460,7 +460,6 @@ func TestPlan_launchesOnlyForWhatTheFleetRuns(t *testing.T) {
 	const add = "'workmanager program add NAME --serves k --as web --with DIR -- COMMAND'"
 	for name, c := range map[string]struct {
 		runs     jobs.FleetRuns
-		noKeys   bool
 		backlog  jobs.ProgramBacklog
 		launches int
 		why      string
@@ -470,7 +469,6 @@ func TestPlan_launchesOnlyForWhatTheFleetRuns(t *testing.T) {
 		"sandboxed in both": {runs: jobs.RunsBoth, backlog: sandboxed, launches: 8},
 		"no handlers":       {backlog: served, why: "restart the nodes with --fleet-runs handlers or both"},
 		"no programs":       {runs: jobs.RunsHandlers, backlog: sandboxed, why: "restart the nodes with --fleet-runs both"},
-		"no keys":           {noKeys: true, backlog: unregistered, why: "restart the nodes with --keys and --fleet-runs handlers, then run " + add},
 		"no opt-in":         {backlog: unregistered, why: "--fleet-runs handlers or both, then run " + add},
 		"unregistered":      {runs: jobs.RunsHandlers, backlog: unregistered, why: "300 jobs of kind k: no program is registered for this kind: run " + add},
 		"either sort":       {runs: jobs.RunsBoth, backlog: unregistered, why: add + "; for a command that needs no network, run 'workmanager program add k FILE'"},
@@ -485,9 +483,7 @@ func TestPlan_launchesOnlyForWhatTheFleetRuns(t *testing.T) {
 		cfg.Runs = c.runs
 		c.backlog.Kind, c.backlog.Run = "k", time.Hour
 		in := ec2.Input{Lanes: 16, Boot: time.Minute, Programs: new(ec2.Intake).Programs(epoch, []jobs.ProgramBacklog{c.backlog})}
-		if !c.noKeys {
-			in.Shapes = ec2.Shapes{"c7a.large": {Cores: 2}}
-		}
+		in.Shapes = ec2.Shapes{"c7a.large": {Cores: 2}}
 		for k := range cfg.Max {
 			in.Slots = append(in.Slots, ec2.Slot{Slot: k})
 		}

@@ -92,8 +92,9 @@ type Machine struct {
 	Unproven    bool
 	// WithoutPrograms means that the worker has not asked for queued programs.
 	WithoutPrograms bool
-	// CannotServe is why the worker gets no jobs of a handler program, by the program's newest version.
-	CannotServe map[string]string
+	// WithoutHandlers means that the worker has not reported on queued handler programs.
+	WithoutHandlers bool
+	Versions        []Version // of handler programs, as last reported
 }
 
 // Slot is a place for one machine, with the generation to launch.

@@ -407,7 +407,7 @@ func (s *Scheduler) input(now time.Time, d Demand) Input {
 		}
 		x := Machine{Instance: m.Instance, Worker: m.worker, DrainAt: m.drainAt, Suspect: m.suspectSince, Ending: m.ending, Ordered: s.operatorOrders[m.ID].do, Quarantined: m.quarantined, Unproven: s.unproven(m)}
 		x.WithoutPrograms = m.programs.counted && !m.programs.asked
-		x.CannotServe = m.handlers.cannotServe
+		x.WithoutHandlers, x.Versions = m.handlers.isSilent, m.handlers.versions
 		in.Machines = append(in.Machines, x)
 	}
 	if len(in.Slots) > 0 {

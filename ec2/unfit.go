@@ -15,38 +15,31 @@ const noSandbox = "the latest instances never asked for programs: check their lo
 // unfit returns why nothing is launched for a job of a registered program, or "" if the fleet can run the job.
 // handler is nil for a sandboxed program. Clients read the text.
 func (p *planner) unfit(handler *jobs.Program, n jobs.Needs) string {
-	if why := cmp.Or(p.whyNotRun(handler), p.in.Shapes.whyNoneFits(n)); why != "" {
+	switch {
+	case handler == nil && !p.cfg.Runs.Programs():
+		return "the program is sandboxed, and the fleet runs only handlers: restart the nodes with --fleet-runs both"
+	case handler != nil && !p.cfg.Runs.Handlers():
+		return "the fleet runs only sandboxed programs: restart the nodes with --fleet-runs handlers or both"
+	case handler != nil && p.in.LeaderLacksHandlers:
+		return "the other node leads the fleet and launches nothing for handlers: upgrade it, and start it with --fleet-runs " + p.cfg.Runs.String()
+	}
+	if why := p.in.Shapes.whyNoneFits(n); why != "" {
 		return why
 	}
 	if handler == nil {
 		if p.in.WithoutPrograms >= failLimit {
 			return noSandbox
 		}
-	} else if f := p.in.blocked(handler.Kind()); f != nil {
+	} else if f := p.in.blocked(handler); f != nil {
 		return whyBlocked(p.now, f)
 	}
 	return ""
 }
 
-// whyNotRun returns why the fleet runs no program of handler's sort, or "".
-func (p *planner) whyNotRun(handler *jobs.Program) string {
-	switch {
-	case handler == nil && !p.cfg.Runs.Programs():
-		return "the program is sandboxed, and the fleet runs only handlers: restart the nodes with --fleet-runs both"
-	case handler == nil:
-		return ""
-	case !p.cfg.Runs.Handlers():
-		return handler.Kind() + " is a handler program, and the fleet runs only sandboxed programs: restart the nodes with --fleet-runs handlers or both"
-	case p.in.LeaderLacksHandlers:
-		return "the other node leads the fleet and launches nothing for handlers: upgrade it, and start it with --fleet-runs " + p.cfg.Runs.String()
-	}
-	return ""
-}
-
 // blocked returns the failures of a version if it is blocked, or else nil.
-func (in *Input) blocked(version string) *VersionFailure {
+func (in *Input) blocked(version *jobs.Program) *VersionFailure {
 	for i := range in.Failures {
-		if f := &in.Failures[i]; f.Kind == version && f.IsBlocked() {
+		if f := &in.Failures[i]; f.Kind == version.Kind() && f.IsBlocked() {
 			return f
 		}
 	}
@@ -69,21 +62,17 @@ func (p *planner) whyUnserved(k *Program) string {
 		return fmt.Sprintf("%s serves only the jobs of client %s (--as), not the jobs of %s: submit them with a token of %[2]s, or start a worker for them",
 			k.Handler.Kind(), k.Handler.As, owner)
 	}
-	const why = "no program is registered for this kind: "
-	serve := "run " + ServeCommand(k.Kind, u.Owner)
+	advice := "run " + ServeCommand(k.Kind, u.Owner)
 	if u.Owner == "" {
-		serve += " and submit the jobs with that client's token"
+		advice += " and submit the jobs with that client's token"
 	}
-	sandboxed := "; for a command that needs no network, run 'workmanager program add " + k.Kind + " FILE'"
-	switch {
-	case len(p.in.Shapes) == 0:
-		return why + "run 'workmanager init', restart the nodes with --keys and --fleet-runs handlers, then " + serve
-	case p.cfg.Runs == jobs.RunsPrograms:
-		return why + "for an application's handlers, restart the nodes with --fleet-runs handlers or both, then " + serve + sandboxed
-	case p.cfg.Runs == jobs.RunsBoth:
-		return why + "for an application's handlers, " + serve + sandboxed
+	if !p.cfg.Runs.Handlers() {
+		advice = "restart the nodes with --fleet-runs handlers or both, then " + advice
 	}
-	return why + serve
+	if p.cfg.Runs.Programs() {
+		advice = fmt.Sprintf("for an application's handlers, %s; for a command that needs no network, run 'workmanager program add %s FILE'", advice, k.Kind)
+	}
+	return "no program is registered for this kind: " + advice
 }
 
 // ServeCommand returns the quoted command that puts a client's jobs of a kind on the fleet. client may be "".

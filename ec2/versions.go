@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -108,8 +107,7 @@ type handlerHost struct {
 	dueAt        time.Time // when the worker was first registered while handlers' jobs were queued
 	isSilent     bool      // the worker has not responded in time, as one of an older release never does
 
-	byID        map[string]*hostedVersion // by the ID of the registration
-	cannotServe map[string]string         // see Machine.CannotServe
+	history map[jobs.ID]*hostedVersion // by registration
 }
 
 // hostedVersion is the history of a version on one machine.
@@ -118,30 +116,22 @@ type hostedVersion struct {
 	hasFailed bool      // the failure was counted
 }
 
-// report returns the last report on a version, or the zero Version.
-func (h *handlerHost) report(p *jobs.Program) Version {
-	if i := slices.IndexFunc(h.versions, func(v Version) bool { return v.Kind == p.Kind() }); i >= 0 {
-		return h.versions[i]
+func (h *handlerHost) historyOf(p *jobs.Program) *hostedVersion {
+	if h.history == nil {
+		h.history = map[jobs.ID]*hostedVersion{}
+	}
+	if h.history[p.ID] == nil {
+		h.history[p.ID] = new(hostedVersion)
+	}
+	return h.history[p.ID]
+}
+
+// findVersion returns the report on p, or the zero Version.
+func findVersion(reports []Version, p *jobs.Program) Version {
+	if i := slices.IndexFunc(reports, func(v Version) bool { return v.Kind == p.Kind() }); i >= 0 {
+		return reports[i]
 	}
 	return Version{}
-}
-
-// hasReadyVersion reports whether any version of p is ready.
-func (h *handlerHost) hasReadyVersion(p *jobs.Program) bool {
-	return slices.ContainsFunc(h.versions, func(v Version) bool {
-		return v.State == VersionReady && strings.HasPrefix(v.Kind, p.Name+"@")
-	})
-}
-
-func (h *handlerHost) history(p *jobs.Program) *hostedVersion {
-	if h.byID == nil {
-		h.byID = map[string]*hostedVersion{}
-	}
-	id := p.ID.String()
-	if h.byID[id] == nil {
-		h.byID[id] = new(hostedVersion)
-	}
-	return h.byID[id]
 }
 
 // ReportHandlers records the versions on an instance. Workers repeat their reports, so one from an instance
@@ -155,31 +145,28 @@ func (s *Scheduler) ReportHandlers(instance string, versions []Version) {
 	}
 }
 
-// observeVersions updates the records of the newest versions, and finds the machines that cannot serve them.
+// observeVersions updates the records of the newest versions.
 func (s *Scheduler) observeVersions(now time.Time, d Demand) {
-	isWaiting := map[string]bool{} // by version
+	isWaiting := map[jobs.ID]bool{} // has the versions with queued jobs
 	for _, k := range d.Programs {
 		if k.Handler == nil {
 			continue
 		}
-		version := k.Handler.Kind()
-		isWaiting[version] = isWaiting[version] || len(k.Queued) > 0
+		if len(k.Queued) > 0 {
+			isWaiting[k.Handler.ID] = true
+		}
 		for _, j := range k.Running {
 			if m := s.machines[j.Worker]; m != nil {
 				m.handlers.hasResponded = true
 			}
 		}
 	}
-	hasQueue := slices.Contains(slices.Collect(maps.Values(isWaiting)), true)
 	for _, m := range s.machines {
-		s.observeSilence(now, m, hasQueue)
-		m.handlers.cannotServe = map[string]string{}
+		s.observeSilence(now, m, len(isWaiting) > 0)
 	}
 	records := versionRecords{}
-	for i := range d.Handlers {
-		p := &d.Handlers[i]
-		old := s.versions[p.ID.String()]
-		if r := s.observeVersion(now, p, old, isWaiting[p.Kind()]); r.Revision > 0 {
+	for _, p := range d.Handlers {
+		if r := s.observeVersion(now, &p, isWaiting[p.ID]); r.Revision > 0 {
 			records[p.ID.String()] = r
 		}
 	}
@@ -205,23 +192,16 @@ func (s *Scheduler) observeSilence(now time.Time, m *machine, hasQueue bool) {
 
 // observeVersion returns the record of a version after the machines' latest reports. isWaiting means that its
 // jobs are queued.
-func (s *Scheduler) observeVersion(now time.Time, p *jobs.Program, r versionRecord, isWaiting bool) versionRecord {
-	reset := func() { r = versionRecord{Revision: r.Revision + 1} }
+func (s *Scheduler) observeVersion(now time.Time, p *jobs.Program, isWaiting bool) versionRecord {
+	r := s.versions[p.ID.String()]
 	if len(r.Instances) > 0 && r.Toggles < s.paused.toggles {
-		reset()
+		r = versionRecord{Revision: r.Revision + 1}
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.machines)) {
 		m := s.machines[id]
-		h, history := &m.handlers, m.handlers.history(p)
-		report := h.report(p)
+		history, report := m.handlers.historyOf(p), findVersion(m.handlers.versions, p)
 		if report.State == VersionReady && history.readyAt.IsZero() {
 			history.readyAt = now
-		}
-		switch {
-		case h.isSilent:
-			h.cannotServe[p.Kind()] = "its worker does not run handlers"
-		case report.State == VersionFailed && !h.hasReadyVersion(p):
-			h.cannotServe[p.Kind()] = p.Kind() + " has failed on it"
 		}
 		why := m.whyFailed(report, isWaiting && history.readyAt.IsZero())
 		if why == "" || history.hasFailed {
@@ -239,8 +219,9 @@ func (s *Scheduler) observeVersion(now time.Time, p *jobs.Program, r versionReco
 	}
 	isRecovering, isProven := s.recovery(now, p, r.FailedAt)
 	if isProven {
-		reset()
-	} else if isRecovering != r.IsRecovering {
+		return versionRecord{Revision: r.Revision + 1}
+	}
+	if isRecovering != r.IsRecovering {
 		r.IsRecovering = isRecovering
 		r.Revision++
 	}
@@ -292,10 +273,10 @@ func (s *Scheduler) countFailure(now time.Time, r *versionRecord, m *machine) {
 // has stayed ready for registerLimit or until the machine was no longer needed.
 func (s *Scheduler) recovery(now time.Time, p *jobs.Program, failedAt time.Time) (isRecovering, isProven bool) {
 	for _, m := range s.machines {
-		if m.launchedAt.Before(failedAt) || m.handlers.report(p).State != VersionReady {
+		if m.launchedAt.Before(failedAt) || findVersion(m.handlers.versions, p).State != VersionReady {
 			continue
 		}
-		if m.dead() || now.Sub(m.handlers.history(p).readyAt) >= s.cfg.Scaled(registerLimit) {
+		if m.dead() || now.Sub(m.handlers.historyOf(p).readyAt) >= s.cfg.Scaled(registerLimit) {
 			return true, true
 		}
 		isRecovering = true
