@@ -311,6 +311,23 @@ func TestHandlers_brokenVersionIsBlockedAndTriedThreeTimes(t *testing.T) {
 	}
 }
 
+func TestHandlers_spotInterruptionIsNoFailure(t *testing.T) {
+	a := newApp(t, 1, after(4*time.Minute, ec2.VersionStarting, ec2.VersionReady))
+	a.cfg.Spot = true
+	a.nodes[0] = a.node(ec2.Deps{})
+	a.queued, a.takes = 24, time.Hour
+	a.pass(2 * time.Minute)
+	a.expect("while the version starts", 3, 3)
+	for _, i := range a.cloud.Alive() {
+		a.cloud.Reclaim(i.ID)
+	}
+	a.pass(3 * time.Minute)
+	a.expect("after the interruption", 6, 3)
+	if f := a.nodes[0].Fleet(a.now).Failures; len(f) > 0 {
+		t.Errorf("failures: %+v", f)
+	}
+}
+
 func TestHandlers_slowTrialThatSucceedsUnblocks(t *testing.T) {
 	a := newApp(t, 1, neverStarts)
 	a.queued, a.takes = 24, time.Hour
@@ -400,6 +417,7 @@ func TestHandlers_brokenVersionsCostBoundedLaunches(t *testing.T) {
 		rng := a.rng
 		a.cfg.Max = 1 + rng.IntN(6)
 		a.cfg.Min = rng.IntN(2)
+		a.cfg.Spot = seed%8 >= 4
 		a.queued, a.takes, a.isIdle = 1+rng.Int64N(100), time.Hour, true
 		delays := map[string]time.Duration{}
 		const fails, exitsAfterHello, endsInstance, isSilent = 0, 1, 2, 3

@@ -171,7 +171,7 @@ func launchTime(launched, before, now time.Time) time.Time {
 
 // handleEnd updates cooldowns, quotas and failure counts after an instance has ended.
 func (s *Scheduler) handleEnd(now time.Time, m *machine) {
-	spot := m.Spot && strings.Contains(m.Reason, "SpotInstance")
+	spot := m.wasInterrupted()
 	if spot || s.endedItself(m) {
 		s.ledger.cooldown(now, s.offer(m), "a Spot instance was interrupted")
 	}
@@ -197,6 +197,9 @@ func (s *Scheduler) offer(m *machine) Offer {
 	}
 	return m.Offer
 }
+
+// wasInterrupted reports whether EC2 has ended a Spot instance.
+func (m *machine) wasInterrupted() bool { return m.Spot && strings.Contains(m.Reason, "SpotInstance") }
 
 // endedItself reports whether a busy Spot instance shut down without an order. Workers shut down on an
 // interruption notice, long before EC2 shows the interruption as the reason.

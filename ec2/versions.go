@@ -239,7 +239,7 @@ func (m *machine) whyFailed(report Version, isAwaited bool) string {
 		return ""
 	case m.handlers.isSilent && m.isLaunchedHere: // any other may be of an older release
 		return "the worker never reported on its handlers"
-	case report.State == VersionStarting && m.dead() && !m.Spot: // a Spot instance may have been interrupted
+	case report.State == VersionStarting && m.dead() && !m.wasInterrupted():
 		return cmp.Or(report.Error, "the instance ended before the version was ready")
 	}
 	return ""
