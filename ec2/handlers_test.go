@@ -268,11 +268,12 @@ func TestHandlers_fleetIsOverflowForOutsideWorkers(t *testing.T) {
 	a.pass(time.Hour)
 	a.expect("after the burst, although jobs keep coming", launches, 0)
 
-	a.isStuck = true
-	a.pass(7 * time.Minute)
-	if len(a.cloud.Alive()) == 0 {
-		t.Error("nothing is launched although the outside worker takes no job")
-	}
+	a.isStuck, a.arrive = true, nil
+	a.queued++ // far less than the worker could finish
+	a.pass(4 * time.Minute)
+	a.expect("within the drain time", launches, 0)
+	a.pass(2 * time.Minute)
+	a.expect("when the outside worker takes no job", launches+1, 1)
 }
 
 func TestHandlers_brokenVersionIsBlockedAndTriedThreeTimes(t *testing.T) {
