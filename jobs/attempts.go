@@ -110,7 +110,7 @@ func (t Task) judgeLosses() Task {
 
 // Revive undoes Lose when a worker renews an expired lease before another worker has the job.
 func (t Task) Revive() Task {
-	if last := len(t.Tries) - 1; t.Phase == Ready && last >= 0 && (t.Tries[last].Error == lossExpired || t.Tries[last].Error == oldLossExpired) {
+	if last := len(t.Tries) - 1; t.isQueued() && last >= 0 && (t.Tries[last].Error == lossExpired || t.Tries[last].Error == oldLossExpired) {
 		t.Worker, t.Since, t.Tries = t.Tries[last].Worker, t.Tries[last].At, t.Tries[:last]
 	}
 	return t

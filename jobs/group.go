@@ -46,6 +46,11 @@ func (g Group) Check(where string) error {
 	return nil
 }
 
+// IsOrdered reports whether a job waits for others of its group: whether it is Ordered or Unique.
+func (g Group) IsOrdered() bool { return g.Key != "" && g.Mode != Parallel }
+
+// compare orders the groups of two submissions of one job. The earlier place is greater, and so wins a
+// merge: a request that is repeated at the other node must not move its job behind later ones.
 func (g Group) compare(o Group) int {
-	return cmp.Or(strings.Compare(g.Key, o.Key), cmp.Compare(g.Mode, o.Mode), cmp.Compare(g.Place, o.Place))
+	return cmp.Or(strings.Compare(g.Key, o.Key), cmp.Compare(g.Mode, o.Mode), cmp.Compare(o.Place, g.Place))
 }

@@ -26,6 +26,7 @@ type RunState struct {
 	// An earlier release ignores these fields, and does not send them back.
 	Snoozed  bool          `json:"snoozed,omitempty"`
 	TimeLeft time.Duration `json:"time_left,omitempty"` // until an enforced timeout; 0 if there is none
+	Replaced bool          `json:"replaced,omitempty"`  // see Task.Replaced
 
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 }
@@ -55,7 +56,8 @@ func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
 
 func (t *Task) runState(now time.Time) RunState {
 	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
-		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries, VoidTickets: t.VoidTickets}
+		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries, VoidTickets: t.VoidTickets,
+		Replaced: t.Replaced}
 	switch t.Phase {
 	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
@@ -96,6 +98,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 			t.Period = 0
 		}
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.followTimeout(r, now)
+		t.Replaced = r.Replaced
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries
 		for _, tag := range r.VoidTickets {

@@ -218,6 +218,9 @@ func (o *Order) Job() (Job, []byte, error) {
 	if err := o.Needs.Check("body"); err != nil {
 		return Job{}, nil, err
 	}
+	if o.TTL > 0 && o.Group.Key != "" {
+		return Job{}, nil, Invalid("query", "lease", "value_error.const", "cannot be combined with a group, which decides when its jobs start; omit one of them")
+	}
 	if o.Retries < 0 || o.Retries > MaxRetries {
 		return Job{}, nil, Invalid("body", "retries", "value_error.number", "%d is not from 0 to %d", o.Retries, MaxRetries)
 	}
@@ -253,10 +256,11 @@ type Task struct {
 	RunAt      time.Time     `json:"run_at,omitzero"`       // see Order.RunAt
 	MaxBackoff time.Duration `json:"max_backoff,omitempty"` // see Order.MaxBackoff
 	Snoozed    bool          `json:"snoozed,omitempty"`     // the phase Paused is a snooze, not a retry delay
-	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay ended at this node
+	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay or hold ended at this node
 	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
 
-	Group Group `json:"group,omitzero"`
+	Group    Group `json:"group,omitzero"`
+	Replaced bool  `json:"replaced,omitempty"` // cancelled in favor of a later unique job
 
 	// VoidTickets identifies the latest tickets that may not even deliver an output, oldest first.
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
@@ -342,10 +346,13 @@ func (t Task) Resume(now time.Time, extend bool) Task {
 	return t.limitLease()
 }
 
-// Holder returns the worker of the latest lease while the lease can be renewed, even after expiry. The
-// result is "" if the worker is unknown or no lease can be renewed.
+// isQueued reports whether the job waits for a worker or for its group, and not for a time.
+func (t Task) isQueued() bool { return t.Phase == Ready || t.Phase == Held }
+
+// Holder returns the worker of the latest lease while the worker can report on it, even after expiry.
+// The result is "" if the worker is unknown or there is no such lease.
 func (t Task) Holder() string {
-	if last := len(t.Tries) - 1; t.Phase == Ready && !t.Returned && last >= 0 && t.Tries[last].Lost {
+	if last := len(t.Tries) - 1; t.isQueued() && !t.Returned && last >= 0 && t.Tries[last].Lost {
 		return t.Tries[last].Worker
 	}
 	return t.Worker
@@ -507,8 +514,9 @@ type KindCount struct {
 	Program                                      string  // the registered NAME@VERSION, or ""
 	Growing                                      bool    // a live run is still reading its inputs
 
-	Delayed     int64      // queued jobs that wait for a time; see Task.IsDelayed
+	Delayed     int64      // queued jobs that wait for a time (see Task.IsDelayed) or for their group
 	Scheduled   int64      // delayed jobs that wait for their first attempt
+	Held        int64      // delayed jobs that wait for their group
 	Unserved    int64      // queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   // sorted; may omit some of Workers
 	Limit       *KindLimit // nil means none

@@ -128,6 +128,7 @@ type intakeWriter struct {
 	kinds   *kindWriter
 	counts  *countWriter
 	rows    *rowWriter
+	members *memberWriter
 	tasks   *taskWriter
 	refs    *refWriter
 	parked  *parkedWriter

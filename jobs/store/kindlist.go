@@ -28,7 +28,8 @@ func (l *kindList) find(kind string) (int, bool) {
 // set is called with l.mu held.
 func (l *kindList) set(kind string, c *kindCounts) {
 	k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
-	k.Delayed, k.Scheduled = c.paused+c.scheduled, c.scheduled
+	k.Delayed = c.paused + c.scheduled + c.held
+	k.Scheduled, k.Held = c.scheduled, c.held
 	if c.attempts > 0 {
 		k.Seconds = c.seconds / float64(c.attempts)
 	}

@@ -22,7 +22,7 @@ type kindCounts struct {
 	attempts int64
 	seconds  float64
 
-	paused, scheduled int64 // the open jobs in these phases
+	paused, scheduled, held int64 // the open jobs in these phases
 
 	owner string // of the first job; the kind counts against this owner's share of maxKinds
 }
@@ -42,8 +42,8 @@ const recentAttempts = 100
 const dropKindSQL = `DELETE FROM kinds WHERE kind = ?`
 
 const saveKindSQL = `
-INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
-ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7, paused = ?8, scheduled = ?9, owner = ?10`
+INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner, held) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)
+ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7, paused = ?8, scheduled = ?9, owner = ?10, held = ?11`
 
 // kindWriter counts the program jobs of each kind.
 type kindWriter struct {
@@ -116,6 +116,8 @@ func (w *kindWriter) countPhase(kind string, from, to jobs.Phase) {
 			w.edit(kind).paused += n
 		case jobs.Scheduled:
 			w.edit(kind).scheduled += n
+		case jobs.Held:
+			w.edit(kind).held += n
 		}
 	}
 	add(from, -1)
@@ -154,7 +156,7 @@ func (w *kindWriter) save() (err error) {
 		if c.isEmpty() {
 			err = w.db.exec(dropKindSQL, kind)
 		} else {
-			err = w.db.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled, c.owner)
+			err = w.db.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled, c.owner, c.held)
 		}
 		if err != nil {
 			return err
@@ -166,10 +168,10 @@ func (w *kindWriter) save() (err error) {
 func (w *kindWriter) load(ctx context.Context) error {
 	w.byKind, w.old = map[string]*kindCounts{}, map[string]kindCounts{}
 	w.ready = map[readyKind]bool{}
-	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.db.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner FROM kinds", func(r scanner) error {
+	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.db.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled, owner, held FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
-		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled, &c.owner)
+		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled, &c.owner, &c.held)
 		w.byKind[kind] = &c
 		return err
 	}))
@@ -231,11 +233,12 @@ func (s *TaskTable) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, erro
 }
 
 const (
+	isAheadOfTask  = `(priority > ?2 OR priority = ?2 AND ` + turnOrder + ` < (SELECT ` + turnOrder + ` FROM tasks AS t WHERE n = ?3))`
 	aheadOfTaskSQL = `
-SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?5 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
+SELECT count(*) FROM (SELECT 1 FROM tasks AS t WHERE phase = 0 AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
 	ownedAheadOfTaskSQL = `
-SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner
-WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?5 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
+SELECT count(*) FROM (SELECT 1 FROM tasks AS t INDEXED BY tasks_ready_owner
+WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
 )
 
 // AheadOfTask counts, up to limit, the jobs with j's kind and resource class that will be leased
@@ -254,7 +257,7 @@ func (s *TaskTable) AheadOfTask(ctx context.Context, j jobs.Job, owner string, l
 const oldestTaskSQL = `
 WITH RECURSIVE priorities (p) AS (SELECT 0 UNION ALL SELECT p + 1 FROM priorities WHERE p < ?3)
 SELECT t.created_at, ` + taskColumns + ` FROM priorities CROSS JOIN tasks AS t
-ON t.n = (SELECT n FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY n LIMIT 1)`
+ON t.n = (SELECT n FROM tasks AS t WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY ` + turnOrder + ` LIMIT 1)`
 
 // OldestTask returns since when the kind's oldest ready job has been due, or the zero time. The cost
 // does not depend on the number of jobs.

@@ -203,7 +203,11 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 	if err := brief.Read(); err != nil {
 		return out, false, err
 	}
-	resent, _ := old.job.Resend(w.rows.stamp())
+	now := w.rows.stamp()
+	if brief.Group, err = w.members.place(j.Owner, o.Group, micros(now)); err != nil {
+		return out, false, err
+	}
+	resent, _ := old.job.Resend(now)
 	full := jobs.Row{Job: resent, Ext: old.ext, Brief: brief}
 	for _, u := range uploadsOf(o) { // applyVersion adds the references
 		if b := smallBytes(u); b != nil {
@@ -235,6 +239,9 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Out
 	}}
 	if input.Size > 0 {
 		t.input = input.Sum[:]
+	}
+	if t.Group, err = w.members.place(j.Owner, o.Group, t.created); err != nil {
+		return jobs.Outcome{}, err
 	}
 	ticket := ""
 	now := w.clock.now()
@@ -287,8 +294,8 @@ func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
 	return w.tasks.saveAndReplicate(&t)
 }
 
-// leaseTo leases a job to the submitter, if the submission has a TTL, no other worker holds the job
-// and its scheduled start has come.
+// leaseTo leases a job to the submitter, if the submission has a TTL, no other worker holds the job,
+// its scheduled start has come and it has no group.
 func (w *leaseWriter) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if o.TTL <= 0 || r.job.Ended() {
 		return "", nil
@@ -298,7 +305,7 @@ func (w *leaseWriter) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 		return "", err
 	}
 	isHeldByOther := t.Phase == jobs.Leased && t.Worker != o.Worker
-	if isHeldByOther || t.Phase == jobs.Scheduled {
+	if isHeldByOther || t.Phase == jobs.Scheduled || t.Group.Key != "" {
 		return "", nil
 	}
 	t.Task = t.Task.Lease(o.Worker, w.clock.now(), o.TTL)

@@ -35,6 +35,7 @@ type cachedTask struct {
 	name      string // tasks.name
 
 	unsaved   taskChanges
+	newTurn   int64 // the unsaved value of tasks.turn, or 0
 	isDeleted bool
 }
 
@@ -56,7 +57,9 @@ const (
 	taskSQL           = `SELECT ` + cachedTaskColumns + ` FROM tasks AS t LEFT JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 	updateLeaseSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5 WHERE n = ?1`
-	updateTaskSQL  = `
+	// A job keeps its first turn, so that after a lost attempt it is at the front like any other.
+	updateTurnSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, turn = coalesce(turn, ?6) WHERE n = ?1`
+	updateTaskSQL = `
 UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10,
   small_input = ?11, small_output = ?12 WHERE n = ?1`
 	renameTaskSQL = `UPDATE OR ROLLBACK tasks SET created_at = ?2, name = ?3 WHERE n = ?1`
@@ -70,7 +73,7 @@ UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, outp
 var insertTasksSQL = insertsByRowCount(func(rows int) string {
 	return `
 INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output,
-  kind, owner, priority, input, input_size, files, created_at, name) VALUES ` + repeat(rows, "("+repeat(20, "?")+")")
+  kind, owner, priority, input, input_size, files, created_at, name, turn) VALUES ` + repeat(rows, "("+repeat(21, "?")+")")
 })
 
 // taskWriter holds the tasks that the open transaction has used, and writes them.
@@ -80,6 +83,7 @@ type taskWriter struct {
 	tallies  *tallyWriter
 	kinds    *kindWriter
 	rows     *rowWriter
+	members  *memberWriter
 	opt      *Options
 	clock    *leaseClock
 	leased   *leaseCache
@@ -210,12 +214,11 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 	if len(action) <= maxCachedAction {
 		t.action = bytes.Clone(action) // the caller's bytes may be part of a large buffer
 	}
-	if t.Phase == jobs.Ready {
-		w.kinds.markReady(t.kind, t.owner)
-	}
 	w.add(t)
 	w.lastTask = max(w.lastTask, t.n)
-	w.kinds.countPhase(t.kind, jobs.Over, t.Phase)
+	if err := w.enterPhase(t, jobs.Over, member{}); err != nil {
+		return err
+	}
 	if err := w.noteSchedules(&t.taskRow); err != nil {
 		return err
 	}
@@ -238,15 +241,41 @@ func (w *taskWriter) save(t *taskRow) error {
 	if c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
 		c.unsaved |= taskChanged
 	}
-	w.kinds.countPhase(c.kind, c.Phase, t.Phase)
-	input := c.Input
+	input, oldPhase, oldMember := c.Input, c.Phase, c.member()
 	c.Task, c.output = t.Task, t.output
 	c.Input = input
 	c.normalize()
+	return w.enterPhase(c, oldPhase, oldMember)
+}
+
+// enterPhase updates what depends on the phase and the group of a changed task. An ordered job that
+// would become ready is held instead, until its group is settled.
+func (w *taskWriter) enterPhase(t *cachedTask, oldPhase jobs.Phase, oldMember member) error {
+	switch isOrdered := t.Group.IsOrdered(); {
+	case t.Phase == jobs.Held && !isOrdered: // a merge has changed the group
+		t.Phase = jobs.Ready
+	case t.Phase == jobs.Ready && isOrdered && (oldPhase != jobs.Ready || t.member() != oldMember):
+		t.Phase = jobs.Held
+		w.members.mark(t.member().group, "")
+	}
 	if t.Phase == jobs.Ready {
 		w.kinds.markReady(t.kind, t.owner)
 	}
-	return nil
+	w.kinds.countPhase(t.kind, oldPhase, t.Phase)
+	return w.members.update(oldMember, t.member())
+}
+
+// unhold makes a held task ready, at the given position in the queue. The change is not replicated: the
+// peer derives it too.
+func (w *taskWriter) unhold(t *cachedTask, turn int64) error {
+	oldMember := t.member()
+	t.Phase = jobs.Ready
+	t.ReadyAt = w.clock.now()
+	t.newTurn = turn
+	t.unsaved |= leaseChanged
+	w.kinds.markReady(t.kind, t.owner)
+	w.kinds.countPhase(t.kind, jobs.Held, jobs.Ready)
+	return w.members.write(oldMember, t.member())
 }
 
 // normalize makes the changes that writing and reading t would make.
@@ -274,6 +303,9 @@ func (w *taskWriter) saveStderr(n int64, tail []byte) error {
 func (w *taskWriter) drop(t *cachedTask) error {
 	t.isDeleted, t.unsaved = true, 0
 	w.kinds.countPhase(t.kind, t.Phase, jobs.Over)
+	if err := w.members.update(t.member(), member{}); err != nil {
+		return err
+	}
 	if err := w.db.exec("DELETE FROM tasks WHERE n = ?", t.n); err != nil {
 		return err
 	}
@@ -298,7 +330,7 @@ func (w *taskWriter) flush() error {
 }
 
 func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
-	args := make([]any, 0, 20*min(len(tasks), maxGroup))
+	args := make([]any, 0, 21*min(len(tasks), maxGroup))
 	for group := range slices.Chunk(tasks, maxGroup) {
 		args = args[:0]
 		for _, t := range group {
@@ -306,7 +338,8 @@ func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
 				return err
 			}
 			args = append(t.appendTaskArgs(args), t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
-				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)
+				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name, intIf(t.newTurn != 0, t.newTurn))
+			t.newTurn = 0
 		}
 		if err := w.db.exec(insertTasksSQL(len(group)), args...); err != nil {
 			return err
@@ -320,6 +353,12 @@ func (w *taskWriter) updateTask(t *cachedTask) error {
 	args, err := t.appendLeaseArgs(space[:0])
 	if err != nil {
 		return err
+	}
+	if turn := t.newTurn; turn != 0 {
+		t.newTurn = 0
+		if err := w.db.exec(updateTurnSQL, append(args, turn)...); err != nil || t.unsaved == leaseChanged {
+			return err
+		}
 	}
 	if t.unsaved == leaseChanged {
 		return w.db.update(w.db.stmts.updateLease, 1, args...)

@@ -27,6 +27,11 @@ func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl ti
 			out.Err = errNoBlob(id, "lease", "only program jobs can be leased by ID")
 			return err
 		}
+		t, _, err := w.tasks.get(r.n)
+		if err != nil || t.Group.Key != "" {
+			out.Err = jobs.Invalid("path", "id", "value_error.const", "job %s is in group %q, which decides when it starts; lease it by its kind", id, t.Group.Key)
+			return err
+		}
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 		out.Ticket, err = w.leases.leaseTo(&jobs.Order{Worker: worker, TTL: ttl}, r)
 		return err
@@ -126,6 +131,7 @@ type leaseWriter struct {
 	tasks   *taskWriter
 	refs    *refWriter
 	jobs    *jobWriter
+	groups  *groupWriter
 	clock   *leaseClock
 	release *releaseFlags
 	tickets *Leases

@@ -17,6 +17,8 @@ const (
 	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
 	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
 	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
+	// turnOrder sorts the ready jobs of a priority: by age, or by the turn that a job got from its group.
+	turnOrder = `coalesce(t.turn, t.n << 16)`
 	// maxReady bounds the jobs of a class that a search reads.
 	maxReady = 1024
 )
@@ -33,8 +35,8 @@ WITH RECURSIVE classes (class) AS (
 // readySQL lists the jobs of a class in lease order, up to a memory limit. The caller stops reading: with
 // a parameter in LIMIT, SQLite would compile the statement for each call.
 func readySQL(ready string) string {
-	return `SELECT ` + storedJobColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n
-WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n`
+	return `SELECT ` + turnOrder + `, ` + storedJobColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n
+WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, ` + turnOrder
 }
 
 // readyScope selects ready jobs. An empty kind or owner matches all.
@@ -65,6 +67,7 @@ type ReadyJob struct {
 
 	n        int64
 	priority int
+	turn     int64     // see turnOrder
 	stored   storedJob // spares the lease a second read
 	version  uint64    // see taskVersions
 }
@@ -74,7 +77,7 @@ func (j *ReadyJob) precedes(o *ReadyJob, turns *Turns) bool {
 	return cmp.Or(
 		cmp.Compare(o.priority, j.priority),
 		cmp.Compare(turns.lastTurn(j), turns.lastTurn(o)),
-		cmp.Compare(j.n, o.n),
+		cmp.Compare(j.turn, o.turn),
 	) < 0
 }
 
@@ -90,12 +93,13 @@ func (s *TaskTable) readyClasses(ctx context.Context, sc readyScope) ([]jobs.Cla
 func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out []*ReadyJob, _ error) {
 	version := s.versions.current.Load()
 	err := sqlrows.Each(ctx, s.shortQuery, readySQL(c.condition()), func(r scanner) error {
-		stored, err := scanStoredJob(r)
+		var turn int64
+		stored, err := scanStoredJob(scanFirst{r, &turn})
 		if err != nil {
 			return err
 		}
 		t := stored.task
-		out = append(out, &ReadyJob{ID: t.id, Kind: t.kind, Owner: t.owner, Task: t.Task, n: t.n, priority: t.priority, stored: stored, version: version})
+		out = append(out, &ReadyJob{ID: t.id, Kind: t.kind, Owner: t.owner, Task: t.Task, n: t.n, priority: t.priority, turn: turn, stored: stored, version: version})
 		if len(out) == limit {
 			return sqlrows.ErrStop
 		}
@@ -259,6 +263,9 @@ type Grant struct {
 func (s *Leases) LeaseReady(ctx context.Context, grants []Grant) ([]*jobs.TaskLease, error) {
 	out := make([]*jobs.TaskLease, len(grants))
 	err := s.write(ctx, len(grants), func(w *writer) error {
+		if err := w.groups.settle(); err != nil { // an earlier op may have overtaken a job
+			return err
+		}
 		err := w.tasks.prefetchGranted(grants)
 		for i := 0; i < len(grants) && err == nil; i++ {
 			out[i], err = w.leases.leaseReady(&grants[i])

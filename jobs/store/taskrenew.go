@@ -10,8 +10,8 @@ import (
 )
 
 // RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
-// unknown. An expired lease is revived, unless another worker holds the job. A renewal after an
-// enforced timeout fails the attempt.
+// unknown. An expired lease is revived, unless another worker has the job or the job is held. A renewal
+// after an enforced timeout fails the attempt.
 func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	leases, refusals, err := s.RenewTasks(ctx, []string{ticket}, ttl, done)
 	if err != nil {
@@ -50,6 +50,9 @@ func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, ticket
 }
 
 func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+	if err := w.groups.settle(); err != nil {
+		return jobs.TaskLease{}, err
+	}
 	l, err := w.jobOfTicket(ticket)
 	if err := cmp.Or(err, l.late); err != nil {
 		return jobs.TaskLease{}, err
@@ -62,6 +65,9 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 			return jobs.TaskLease{}, err
 		}
 		return jobs.TaskLease{}, errLeaseEnded(id, fmt.Sprintf("the attempt exceeded the job's timeout of %v", l.task.Needs.Timeout))
+	}
+	if l.task.Phase == jobs.Held {
+		return jobs.TaskLease{}, errLeaseEnded(id, "it expired, and another job of its group goes first")
 	}
 	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
 		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}

@@ -61,12 +61,14 @@ type writer struct {
 	kinds   *kindWriter
 	counts  *countWriter
 	rows    *rowWriter
+	members *memberWriter
 	tasks   *taskWriter
 	refs    *refWriter
 	parked  *parkedWriter
 	jobs    *jobWriter
 	floor   *floorWriter
 	merge   *mergeWriter
+	groups  *groupWriter
 	leases  *leaseWriter
 	intake  *intakeWriter
 	index   *indexWriter
@@ -93,8 +95,9 @@ func newWriter(s *Store) *writer {
 		opt: &s.opt, owned: &s.owned, sizing: &s.sizing, holds: &s.holds, totals: &s.totals,
 	}
 	w.rows = &rowWriter{db: w.db, counts: w.counts, opt: &s.opt, heads: &s.heads}
+	w.members = &memberWriter{db: w.db}
 	w.tasks = &taskWriter{
-		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, rows: w.rows,
+		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, rows: w.rows, members: w.members,
 		opt: &s.opt, clock: &s.clock, leased: &s.leased, versions: &s.versions, release: &s.release, watcher: &s.taskWatcher,
 	}
 	w.refs = &refWriter{
@@ -111,18 +114,20 @@ func newWriter(s *Store) *writer {
 		db: w.db, peer: w.peer, kinds: w.kinds, rows: w.rows, tasks: w.tasks, refs: w.refs, parked: w.parked, jobs: w.jobs, floor: w.floor,
 		opt: &s.opt, clock: &s.clock, conflicts: &s.conflicts, disagreements: &s.disagreements, blobs: &s.Blobs, tickets: &s.Leases, retention: &s.retention,
 	}
+	w.groups = &groupWriter{db: w.db, rows: w.rows, members: w.members, tasks: w.tasks, jobs: w.jobs, merge: w.merge, clock: &s.clock}
 	w.leases = &leaseWriter{
-		db: w.db, peer: w.peer, kinds: w.kinds, rows: w.rows, tasks: w.tasks, refs: w.refs, jobs: w.jobs,
+		db: w.db, peer: w.peer, kinds: w.kinds, rows: w.rows, tasks: w.tasks, refs: w.refs, jobs: w.jobs, groups: w.groups,
 		clock: &s.clock, release: &s.release, tickets: &s.Leases,
 	}
 	w.intake = &intakeWriter{
-		tallies: w.tallies, kinds: w.kinds, counts: w.counts, rows: w.rows, tasks: w.tasks, refs: w.refs, parked: w.parked, jobs: w.jobs, merge: w.merge, leases: w.leases,
+		tallies: w.tallies, kinds: w.kinds, counts: w.counts, rows: w.rows, members: w.members, tasks: w.tasks, refs: w.refs, parked: w.parked,
+		jobs: w.jobs, merge: w.merge, leases: w.leases,
 		opt: &s.opt, clock: &s.clock, owned: &s.owned,
 	}
 	w.index = &indexWriter{db: w.db, tallies: w.tallies, kinds: w.kinds, rows: w.rows, tasks: w.tasks, jobs: w.jobs}
 	w.pulls = &pullWriter{db: w.db, jobs: w.jobs, opt: &s.opt, holds: &s.holds}
 	w.caches = []txCache{
-		&s.clock, &s.holds, &s.owned, &s.sizing, w.intake, w.floor, w.tallies, w.kinds, w.counts, w.rows, w.peer, w.tasks,
+		&s.clock, &s.holds, &s.owned, &s.sizing, w.intake, w.floor, w.tallies, w.kinds, w.counts, w.rows, w.peer, w.members, w.groups, w.tasks,
 		w.parked, w.refs, // in this order: refs deletes no file that the index of parked versions references
 	}
 	return w
@@ -331,7 +336,7 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 		}
 	}
 	for _, finish := range []func() error{
-		w.intake.insertGathered, w.jobs.replicateTasks, w.merge.recheckParked, w.tasks.prepare,
+		w.intake.insertGathered, w.jobs.replicateTasks, w.merge.recheckParked, w.groups.settle, w.tasks.prepare,
 		w.refs.deleteInlineBlobs, w.counts.save, w.tallies.save, w.kinds.save,
 	} {
 		if err := finish(); err != nil {

@@ -1,0 +1,165 @@
+package store
+
+import (
+	"context"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+// Of the ordered jobs of a group that are due, only the first may be ready, and only while no other is
+// leased and no parallel job is open. The others are held. The rule reads only replicated state and the
+// clock, so two nodes with the same rows release the same job.
+//
+// taskWriter stores an ordered job as held where another job would become ready, and marks its group.
+// groupWriter then settles the group in the same transaction, so a crash loses no release.
+
+const (
+	frontSQL = `SELECT ` + memberColumns + ` FROM members WHERE owner = ? AND key = ? AND state < 3 ORDER BY state, place, id`
+
+	replacedSQL = `
+SELECT ` + memberColumns + ` FROM members INDEXED BY members_unique WHERE owner = ? AND key = ? AND unique_kind = ?
+ORDER BY place DESC, id DESC LIMIT -1 OFFSET 1`
+
+	// lastTurnSQL returns the position of the back of the queue; see turnOrder.
+	lastTurnSQL = `
+SELECT max((SELECT coalesce(max(n), 0) << 16 FROM jobs), (SELECT coalesce(max(turn), 0) FROM tasks WHERE phase = 0 AND turn IS NOT NULL))`
+)
+
+// groupFront is the part of a group that decides which job may start.
+type groupFront struct {
+	active []member
+	next   member // a parallel member, or else the first waiting one, or else none
+}
+
+func readFront(ctx context.Context, query sqlrows.QueryFunc, group groupKey) (f groupFront, _ error) {
+	err := sqlrows.Each(ctx, query, frontSQL, func(r scanner) error {
+		m, err := scanMember(r, group)
+		if err != nil {
+			return err
+		}
+		if m.state != memberActive {
+			f.next = m
+			return sqlrows.ErrStop
+		}
+		f.active = append(f.active, m)
+		return nil
+	}, group.owner, group.key)
+	return f, err
+}
+
+// groupWriter releases, holds and replaces the jobs of groups.
+type groupWriter struct {
+	db      *writeConn
+	rows    *rowWriter
+	members *memberWriter
+	tasks   *taskWriter
+	jobs    *jobWriter
+	merge   *mergeWriter
+	clock   *leaseClock
+
+	lastTurn int64 // the latest turn that the open transaction has given, or 0
+}
+
+func (w *groupWriter) commit()   { w.lastTurn = 0 }
+func (w *groupWriter) rollback() { w.lastTurn = 0 }
+
+// settle applies the rules of groups to the marked groups. A transaction must settle before it leases a
+// job, and at its end.
+func (w *groupWriter) settle() error {
+	for len(w.members.marked) > 0 {
+		group, uniqueKinds := w.members.takeMarked()
+		if err := w.advance(group); err != nil {
+			return wrap("release the next job of a group", err)
+		}
+		for _, kind := range uniqueKinds {
+			if err := w.replaceUnique(group, kind); err != nil {
+				return wrap("replace a unique job", err)
+			}
+		}
+	}
+	return nil
+}
+
+// advance makes the job ready that may start, and holds a ready job that no longer may.
+func (w *groupWriter) advance(group groupKey) error {
+	f, err := readFront(context.Background(), w.db.query, group)
+	if err != nil {
+		return err
+	}
+	if len(f.active) == 0 {
+		return w.release(&f.next)
+	}
+	isOvertaken := f.next.exists() && f.next.precedes(&f.active[0])
+	if len(f.active) == 1 && !isOvertaken {
+		return nil
+	}
+	for _, m := range f.active {
+		t, found, err := w.tasks.get(m.n)
+		if err != nil {
+			return err
+		}
+		if found && t.Phase == jobs.Ready {
+			t.Phase = jobs.Held
+			if err := w.tasks.save(&t); err != nil {
+				return err
+			}
+			return w.advance(group) // once: no other job is ready
+		}
+	}
+	return nil
+}
+
+// release makes the first job of an idle group ready, if it is held.
+func (w *groupWriter) release(first *member) error {
+	if first.state != memberWaiting {
+		return nil
+	}
+	t, err := w.tasks.edit(first.n)
+	if t == nil || t.Phase != jobs.Held {
+		return err
+	}
+	if w.lastTurn == 0 {
+		if err := w.db.scan(&w.lastTurn, lastTurnSQL); err != nil {
+			return err
+		}
+	}
+	w.lastTurn++
+	return w.tasks.unhold(t, w.lastTurn)
+}
+
+// replaceUnique cancels the unique jobs of a kind that wait for their first attempt, except the last. A
+// job that has been leased replaces none: it may have started before they were submitted.
+func (w *groupWriter) replaceUnique(group groupKey, kind string) error {
+	scan := func(r scanner) (member, error) { return scanMember(r, group) }
+	earlier, err := sqlrows.Collect(context.Background(), w.db.query, replacedSQL, scan, group.owner, group.key, kind)
+	if err != nil {
+		return err
+	}
+	for _, m := range earlier {
+		if m.state == memberActive { // a steady stream would keep sending the group to the back of the queue
+			continue
+		}
+		if err := w.cancelReplaced(&m); err != nil {
+			return err
+		}
+	}
+	return w.merge.recheckParked() // a cancelled job needs no blobs
+}
+
+func (w *groupWriter) cancelReplaced(m *member) error {
+	t, found, err := w.tasks.get(m.n)
+	if err != nil || !found {
+		return err
+	}
+	if t.Phase == jobs.Scheduled && !t.RunAt.After(w.clock.now()) { // the end of its delay settles the group again
+		return nil
+	}
+	t.Replaced = true
+	w.tasks.revise(&t)
+	if err := w.tasks.save(&t); err != nil {
+		return err
+	}
+	_, _, _, err = w.jobs.change(m.id, func(j jobs.Job) (jobs.Job, bool) { return j.Cancel(w.rows.stamp()) })
+	return err
+}

@@ -1,0 +1,103 @@
+package store
+
+import (
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+// This file reads the state of groups.
+
+// Readiness is whether this node would lease a job.
+type Readiness uint8
+
+const (
+	UnknownJob Readiness = iota // this node has no row of the job, or only a parked one
+	NotReady                    // the job is in another phase, or at another attempt
+	IsReady
+)
+
+var readinessSQL = `
+SELECT j.id, coalesce(iif(t.phase = 0, t.attempt + 1, NULL), 0) FROM jobs AS j LEFT JOIN tasks AS t ON t.n = j.n
+WHERE j.id IN (` + repeat(tasksPerQuery, "?") + `)`
+
+// Readiness reports for each permit whether its job is ready, and the next lease would be Permit.Attempt.
+func (s *TaskTable) Readiness(ctx context.Context, permits []jobs.Permit) ([]Readiness, error) {
+	nextAttempt := make(map[jobs.ID]int, len(permits)) // 0 if the job is not ready
+	for some := range slices.Chunk(permits, tasksPerQuery) {
+		args := make([]any, tasksPerQuery) // NULL matches no job
+		for i := range some {
+			args[i] = some[i].ID[:]
+		}
+		err := sqlrows.Each(ctx, s.shortQuery, readinessSQL, func(r scanner) error {
+			var id []byte
+			var attempt int
+			if err := r.Scan(&id, &attempt); err != nil {
+				return err
+			}
+			nextAttempt[jobs.ID(id)] = attempt
+			return nil
+		}, args...)
+		if err != nil {
+			return nil, s.readError("read the phases of program jobs", err)
+		}
+	}
+	out := make([]Readiness, len(permits))
+	for i, p := range permits {
+		switch attempt, isKnown := nextAttempt[p.ID]; {
+		case !isKnown:
+			out[i] = UnknownJob
+		case attempt > 0 && attempt == p.Attempt:
+			out[i] = IsReady
+		default:
+			out[i] = NotReady
+		}
+	}
+	return out, nil
+}
+
+// MaxParallelCount is where Blocker.Parallel stops counting.
+const MaxParallelCount = maxCounted
+
+// Blocker is what the held jobs of a group wait for. At most one field is set.
+type Blocker struct {
+	Parallel int     // the number of open parallel jobs
+	Job      jobs.ID // the job that is leased or ready, or waits for its next attempt
+}
+
+const countParallelSQL = `SELECT count(*) FROM (SELECT 1 FROM members WHERE owner = ? AND key = ? AND state = 1 LIMIT ?)`
+
+// Blocker returns what the held jobs of an owner's group wait for. If a job was released after the caller
+// read it, the result may be that job, or zero.
+func (s *TaskTable) Blocker(ctx context.Context, owner, key string) (b Blocker, err error) {
+	f, err := readFront(ctx, s.shortQuery, groupKey{owner, key})
+	switch {
+	case err != nil:
+	case f.next.state == memberParallel:
+		err = s.read.QueryRowContext(ctx, countParallelSQL, owner, key, MaxParallelCount).Scan(&b.Parallel)
+	case len(f.active) > 0:
+		b.Job = f.active[0].id
+	default:
+		b.Job = f.next.id
+	}
+	return b, s.readError("read a group", err)
+}
+
+const firstHeldSQL = `
+SELECT j.id, ` + taskColumns + ` FROM (SELECT n FROM tasks WHERE phase = 5 AND kind = ?1 ORDER BY n LIMIT ?3) AS h
+CROSS JOIN tasks AS t ON t.n = h.n CROSS JOIN jobs AS j ON j.n = t.n WHERE ?2 IN ('', t.owner) LIMIT ?4`
+
+// FirstHeld calls visit for up to limit held jobs of a kind, the oldest first. With an owner, it visits
+// that owner's jobs among the kind's first 10,000.
+func (s *TaskTable) FirstHeld(ctx context.Context, kind, owner string, limit int, visit func(jobs.ID, *jobs.Task)) error {
+	err := s.eachRow(ctx, firstHeldSQL, func(r scanner) error {
+		id, t, err := scanTaskWithID(r)
+		if err == nil {
+			visit(id, &t.Task)
+		}
+		return err
+	}, kind, owner, maxCounted, limit)
+	return s.readError("list held jobs", err)
+}

@@ -1,0 +1,170 @@
+package store
+
+import (
+	"cmp"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// The table members lists the open jobs of each group. It is derived from the tasks, and changes with them.
+
+// groupKey identifies a group. The zero groupKey stands for none.
+type groupKey struct{ owner, key string }
+
+// memberState sorts the members of a group so that one short read finds all that decides which may start.
+type memberState uint8
+
+const (
+	memberActive    memberState = iota // ready or leased; there are several only after a partition
+	memberParallel                     // in any phase
+	memberWaiting                      // held, or waiting for its next attempt
+	memberScheduled                    // not due yet
+)
+
+// member is a row of the table members. The zero member stands for a job that has none.
+type member struct {
+	group      groupKey
+	state      memberState
+	place      int64
+	id         jobs.ID
+	n          int64
+	uniqueKind string // the kind of a unique job that was never leased
+}
+
+func (m *member) exists() bool { return m.group.key != "" }
+
+// precedes reports whether m runs before o, which is a member of the same group.
+func (m *member) precedes(o *member) bool {
+	if m.state == memberParallel {
+		return true
+	}
+	return cmp.Or(cmp.Compare(m.place, o.place), compareIDs(m.id, o.id)) < 0
+}
+
+// member returns the row that t has in the table members.
+func (t *cachedTask) member() member {
+	if t.Group.Key == "" || t.Phase == jobs.Over {
+		return member{}
+	}
+	m := member{group: groupKey{t.owner, t.Group.Key}, place: t.Group.Place, id: t.id, n: t.n}
+	switch {
+	case t.Group.Mode == jobs.Parallel:
+		m.state = memberParallel
+	case t.Phase == jobs.Ready || t.Phase == jobs.Leased:
+		m.state = memberActive
+	case t.Phase == jobs.Scheduled:
+		m.state = memberScheduled
+	default:
+		m.state = memberWaiting
+	}
+	if t.Group.Mode == jobs.Unique && t.Attempt == 0 {
+		m.uniqueKind = t.kind
+	}
+	return m
+}
+
+// memberColumns are the columns that scanMember reads.
+const memberColumns = `state, place, id, n`
+
+func scanMember(r scanner, group groupKey) (member, error) {
+	m := member{group: group}
+	var state int64
+	var id []byte
+	err := r.Scan(&state, &m.place, &id, &m.n)
+	m.state = memberState(state)
+	copy(m.id[:], id)
+	return m, err
+}
+
+const (
+	insertMemberSQL = `INSERT OR ROLLBACK INTO members (owner, key, state, place, n, id, unique_kind) VALUES (?, ?, ?, ?, ?, ?, ?)`
+	// A task whose job another program has deleted has no ID, so n identifies the member.
+	deleteMemberSQL = `DELETE FROM members WHERE owner = ? AND key = ? AND state = ? AND place = ? AND n = ?`
+
+	lastPlaceIn  = `(SELECT coalesce(max(place), 0) FROM members WHERE owner = ?1 AND key = ?2 AND state = `
+	lastPlaceSQL = `SELECT max(` + lastPlaceIn + `0), ` + lastPlaceIn + `2), ` + lastPlaceIn + `3))`
+)
+
+// memberWriter writes the table members, and lists the groups that the open transaction must settle.
+type memberWriter struct {
+	db *writeConn
+
+	marked      []groupKey            // in the order of their first change
+	uniqueKinds map[groupKey][]string // of each marked group: the kinds whose unique jobs have changed
+}
+
+func (w *memberWriter) commit() { w.rollback() }
+
+func (w *memberWriter) rollback() {
+	w.marked = nil
+	w.uniqueKinds = nil
+}
+
+// mark makes the transaction settle a group, and its unique jobs of a kind unless that is "".
+func (w *memberWriter) mark(group groupKey, uniqueKind string) {
+	if w.uniqueKinds == nil {
+		w.uniqueKinds = map[groupKey][]string{}
+	}
+	kinds, isMarked := w.uniqueKinds[group]
+	if !isMarked {
+		w.marked = append(w.marked, group)
+	}
+	if uniqueKind != "" && !slices.Contains(kinds, uniqueKind) {
+		kinds = append(kinds, uniqueKind)
+	}
+	w.uniqueKinds[group] = kinds
+}
+
+// takeMarked unmarks the group that was marked first, and returns it with its changed unique kinds.
+func (w *memberWriter) takeMarked() (group groupKey, uniqueKinds []string) {
+	group = w.marked[0]
+	w.marked = w.marked[1:]
+	uniqueKinds = w.uniqueKinds[group]
+	delete(w.uniqueKinds, group)
+	return group, uniqueKinds
+}
+
+// update is write, and marks the groups that change.
+func (w *memberWriter) update(old, now member) error {
+	if old == now {
+		return nil
+	}
+	if old.exists() {
+		w.mark(old.group, "")
+	}
+	if now.exists() {
+		w.mark(now.group, now.uniqueKind)
+	}
+	return w.write(old, now)
+}
+
+// write replaces the row old by now. Either may be the zero member.
+func (w *memberWriter) write(old, now member) error {
+	if old.exists() {
+		if err := w.db.exec(deleteMemberSQL, old.group.owner, old.group.key, int64(old.state), old.place, old.n); err != nil {
+			return err
+		}
+	}
+	if !now.exists() {
+		return nil
+	}
+	return w.db.exec(insertMemberSQL, now.group.owner, now.group.key, int64(now.state), now.place, now.n, now.id[:],
+		textIf(now.uniqueKind != "", now.uniqueKind))
+}
+
+// place returns the group of a new job with its place: the stamp of the submission, raised above the
+// places of the group's open jobs, which a faster clock may have given.
+func (w *memberWriter) place(owner string, g jobs.Group, stamp int64) (jobs.Group, error) {
+	if g.Key == "" || g.Place != 0 {
+		return g, nil
+	}
+	var last int64
+	if g.IsOrdered() {
+		if err := w.db.scan(&last, lastPlaceSQL, owner, g.Key); err != nil {
+			return g, err
+		}
+	}
+	g.Place = max(stamp, last+1)
+	return g, nil
+}
