@@ -354,12 +354,3 @@ func (s *TaskTable) QueuedOf(ctx context.Context, kind string, waiting int64) (o
 	}
 	return out, err
 }
-
-// Running returns the leased program jobs by kind.
-func (s *TaskTable) Running(ctx context.Context) (map[string][]jobs.RunningJob, error) {
-	out := map[string][]jobs.RunningJob{}
-	err := s.EachLease(ctx, func(kind, _ string, t *jobs.Task) {
-		out[kind] = append(out[kind], jobs.RunningJob{Needs: t.Needs, Worker: t.Worker, Since: t.Since})
-	})
-	return out, err
-}
