@@ -2,9 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
+	"workmanager/jobs"
 	"workmanager/web/api"
 )
 
@@ -14,9 +18,19 @@ func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 }
 
 // AddProgram registers p as kind, which is NAME@VERSION or, for the next version, NAME. Upload the
-// files of p first. AddProgram requires operator rights and is idempotent.
+// files of p first. AddProgram requires operator rights and is idempotent. A node whose release has no
+// handler programs refuses one with ErrOldNode.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
-	return body[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+url.PathEscape(kind), p))
+	added, err := body[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+url.PathEscape(kind), p))
+	if len(p.Serves) > 0 && isUnknownField(err) {
+		err = fmt.Errorf("register a handler program: %w", ErrOldNode)
+	}
+	return added, err
+}
+
+func isUnknownField(err error) bool {
+	var refusal *jobs.Error
+	return errors.As(err, &refusal) && slices.ContainsFunc(refusal.Problems, func(p jobs.Problem) bool { return p.Type == "value_error.extra" })
 }
 
 // RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed programs.
