@@ -40,6 +40,9 @@ func (o *owners) fleetKeys(name string) *keys.Keys {
 func startHandlers(t *testing.T, runs jobs.FleetRuns) *owners {
 	o := startOwners(t, node.ClientsOwn, func(cfg *node.Config) {
 		cfg.Fleet = nodefleet.Config{Kind: nodefleet.Process, MaxWorkers: nodefleet.Nothing, Runs: runs}
+		if _, _, err := keys.CreateToken(filepath.Dir(cfg.Keys.Dir), keys.Operator, "ops", 0, time.Now()); err != nil {
+			t.Fatal(err)
+		}
 	})
 	k := o.fleetKeys("b")
 	o.enrol("outside", "p-outside")
@@ -296,7 +299,7 @@ func TestHandlers_refusedRegistrationNamesCauseAndRemedy(t *testing.T) {
 	for _, c := range [][3]string{
 		{"new", `,"serves":["k"]`, "--as web"},
 		{"new", `,"serves":["k"],"as":"carol"`, "token create --role client --name carol"},
-		{"new", `,"serves":["k"],"as":"operator"`, "has no valid token"},
+		{"new", `,"serves":["k"],"as":"ops"`, "has no valid token"},
 		{"new", `,"as":"alice"`, "name the kinds"},
 		{"new", `,"slots":2`, "name the kinds"},
 		{"new", `,"serves":["k"],"as":"alice","cores":2`, "--slots and --max-rss"},
