@@ -91,9 +91,6 @@ func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
 func TestHandlers_oldVersionGetsNoJobsOfAnotherClient(t *testing.T) {
 	f := startFleet(t, jobs.RunsBoth)
 	f.replicate(1, "app", "1", "web", "k")
-	waited := make(chan []jobs.TaskLease)
-	go func() { waited <- f.leaseServed("web", "i-1", time.Minute) }()
-
 	f.replicate(2, "app", "2", "other", "k")
 	f.submit(1, "other", "k")
 	f.submit(2, "web", "k")
@@ -101,6 +98,8 @@ func TestHandlers_oldVersionGetsNoJobsOfAnotherClient(t *testing.T) {
 	f.replicate(3, "k", "1", "")
 	f.want("leases of a sandboxed program", len(f.leaseServed("web", "i-2", 0)), 0)
 
+	waited := make(chan []jobs.TaskLease)
+	go func() { waited <- f.leaseServed("web", "i-1", time.Minute) }()
 	f.replicate(4, "app", "3", "web", "k")
 	if leases := <-waited; len(leases) != 1 || leases[0].Job.Owner != "web" {
 		t.Errorf("the waiting worker gets %+v", leases)
