@@ -30,7 +30,7 @@ func relayLog(ctx context.Context, lease *client.Lease, log *command.Tail) (stop
 		start, data := log.Since(offset)
 		chunk := api.LogChunk{Offset: start, Missing: max(start-offset, 0), Data: data}
 		receipt, err := lease.UploadLog(ctx, api.LeaseLog{Stderr: chunk, Ended: isLast})
-		if err != nil { // the node tells watchers that the log is missing
+		if err != nil { // the node reports a missing log to watchers
 			return true
 		}
 		offset = receipt.Stderr

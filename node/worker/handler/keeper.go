@@ -94,7 +94,7 @@ func (p *Pool) recordHealth(err *StartError) {
 	}
 }
 
-// runProcess runs one process, which must say hello by the deadline, and calls onHello if it does. The result
+// runProcess runs one process, which must send its hello by the deadline, and calls onHello if it does. The result
 // is nil if the process was of use, or was stopped on purpose.
 func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
 	p.mu.Lock()

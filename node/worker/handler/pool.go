@@ -62,7 +62,7 @@ type Pool struct {
 	err        error
 }
 
-// member is a process that has said hello.
+// member is a process that has sent its hello.
 type member struct {
 	*process
 	capacity  int
@@ -272,7 +272,7 @@ func (p *Pool) exceedsMaxRSS(m *member) bool {
 func (p *Pool) dispatch() {
 	for len(p.waiting) > 0 && p.running < p.cfg.Slots {
 		r, m := p.waiting[0], p.leastBusy()
-		if m == nil || r.isAlone && m.jobs > 0 {
+		if m == nil || (r.isAlone && m.jobs > 0) {
 			break
 		}
 		p.waiting = p.waiting[1:]

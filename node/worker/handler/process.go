@@ -103,7 +103,7 @@ func (p *process) supervise(ctx context.Context, c command.Command) {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	consumed := p.socket.closePeer()
-	_ = p.socket.conn.CloseRead() // a child may have survived; frames that have arrived stay readable
+	_ = p.socket.conn.SetReadDeadline(time.Now().Add(command.DefaultGrace)) // in case a child has survived
 	reading.Wait()
 	p.socket.close()
 	p.output.close()
@@ -120,7 +120,8 @@ func (p *process) execute(ctx context.Context, c command.Command) error {
 		return err
 	}
 	defer stdin.Close()
-	c.Stdin, c.CopyStdout, c.CopyStderr = stdin, p.output.write, p.output.write
+	c.Stdin = stdin
+	c.CopyStdout, c.CopyStderr = p.output.write, p.output.write
 	c.IsStreamed = true
 	c.ExtraEnv = []string{socketVariable}
 	c.Grace = time.Millisecond // cancel and end of file were the warnings
@@ -129,7 +130,7 @@ func (p *process) execute(ctx context.Context, c command.Command) error {
 	if err == nil {
 		return errExited
 	}
-	return errors.New(err.Error()) // a failed process says nothing about retries of a job
+	return errors.New(err.Error()) // drops exec.Cause, which must not decide on retries
 }
 
 // settleCalls ends the calls of a dead process, which has read consumed bytes. p.writeMu is held.
@@ -156,7 +157,7 @@ func (p *process) settleCalls(consumed int64) {
 	p.calls = nil
 }
 
-// stop tells the process to exit, and kills it after the grace period.
+// stop sends end of file, and kills the process after the grace period.
 func (p *process) stop() {
 	p.socket.closeWrite()
 	time.AfterFunc(p.grace, func() { p.kill(errors.New("it has closed its socket, or not exited at end of file")) })

@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs/command"
 )
 
-// socket connects the worker to a process, and can tell how much the process has read.
+// socket connects the worker to a process, and measures how much the process has read.
 type socket struct {
 	conn *net.UnixConn
 	// peer is the end of the process. The worker keeps a copy, so a death does not show as end of file.
@@ -51,4 +51,4 @@ func (s *socket) closePeer() (consumed int64) {
 	return s.written - unread
 }
 
-func (s *socket) close() { _ = s.conn.Close() } // nobody is left to read
+func (s *socket) close() { _ = s.conn.Close() } // the process has ended
