@@ -18,10 +18,10 @@ import (
 	"workmanager/web/upload"
 )
 
-// How a batch is split. Queue.Enqueue gets one group per call.
+// How a batch is split. Queue.Enqueue gets one chunk per call.
 const (
-	batchGroup    = 1000            // lines of a group
-	batchInFlight = 3               // groups being committed at once
+	batchChunk    = 1000            // lines of a chunk
+	batchInFlight = 3               // chunks being committed at once
 	batchRead     = 256 << 10       // bytes of one read
 	batchIdle     = 5 * time.Minute // without a byte, or without a reply taken
 	spoolPiece    = 32 << 10        // bytes of one write
@@ -31,30 +31,30 @@ const (
 const (
 	// batchBytes is charged while a batch is open, for its read buffer and its replies.
 	batchBytes = batchRead + spoolMemory/2
-	// maxGroupBytes bounds the estimated memory of a group, apart from its last line.
-	maxGroupBytes = 4 << 20
+	// maxChunkBytes bounds the estimated memory of a chunk, apart from its last line.
+	maxChunkBytes = 4 << 20
 	hashLineBytes = 512 // the job, its outcome and its reply
 )
 
-// group is some consecutive lines of a batch.
-type group struct {
-	lines  []groupLine
+// chunk is some consecutive lines of a batch.
+type chunk struct {
+	lines  []chunkLine
 	jobs   []jobs.Job
 	orders []jobs.Order // program jobs
 	keyed  bool         // a line has a key of its own, which another line may have too
 	bytes  int64        // estimated memory
-	claims []*claim     // of bytes, once the group is queued
+	claims []*claim     // of bytes, once the chunk is queued
 }
 
-// groupLine is one line: a job of the group, or an error.
-type groupLine struct {
+// chunkLine is one line: a job of the chunk, or an error.
+type chunkLine struct {
 	line int64
-	err  error // nil: the next of the group's jobs
+	err  error // nil: the next of the chunk's jobs
 	kind bool  // or of its orders
 }
 
 var (
-	groups       = sync.Pool{New: func() any { return new(group) }}
+	chunks       = sync.Pool{New: func() any { return new(chunk) }}
 	lineBuffers  = sync.Pool{New: func() any { return new([batchRead]byte) }}
 	replyBuffers = sync.Pool{New: func() any { return new([]byte) }}
 )
@@ -72,7 +72,7 @@ type batchRequest struct {
 }
 
 // batchRun is a streamed batch. Three stages overlap: parse fills the open
-// group; submit, several of it, takes the group, commits it and puts its
+// chunk; submit, several of it, takes the chunk, commits it and puts its
 // replies, in turn, into the spool; send gives them to the client.
 type batchRun struct {
 	batchRequest
@@ -85,9 +85,9 @@ type batchRun struct {
 
 	mu      sync.Mutex // guards the rest
 	change  sync.Cond
-	open    *group // filled by parse, not yet taken by submit
-	taken   int64  // groups taken
-	turn    int64  // groups whose replies are in the spool
+	open    *chunk // filled by parse, not yet taken by submit
+	taken   int64  // chunks taken
+	turn    int64  // chunks whose replies are in the spool
 	parsed  bool   // parse is done
 	aborted bool   // the client takes no more replies
 
@@ -153,7 +153,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 		b.abort()
 	}
 	stages.Wait()
-	if b.open != nil { // no stage took the group
+	if b.open != nil { // no stage took the chunk
 		b.open.release()
 		releaseClaims(b.open.claims)
 	}
@@ -194,7 +194,7 @@ func (b *batchRun) abort() {
 	b.body.Interrupt()
 }
 
-// ended waits until every group's replies are in the spool.
+// ended waits until every chunk's replies are in the spool.
 func (b *batchRun) ended() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -209,7 +209,7 @@ func (b *batchRun) parse() {
 	defer lineBuffers.Put(mem)
 	buf := mem[:]
 	reader := lineReader{max: b.s.limits.DataBytes, receive: b.receive}
-	g := groups.Get().(*group)
+	c := chunks.Get().(*chunk)
 	start, end := 0, 0
 	line := int64(0) // the number of the line that begins at start
 	most := int64(b.s.limits.BatchJobs)
@@ -219,9 +219,9 @@ func (b *batchRun) parse() {
 	defer func() {
 		b.spool.bodyEnded()
 		if last != nil {
-			g.lines = append(g.lines, groupLine{line: line + 1, err: last})
+			c.lines = append(c.lines, chunkLine{line: line + 1, err: last})
 		}
-		b.queueGroup(g)
+		b.queueChunk(c)
 		b.mu.Lock()
 		b.parsed = true
 		b.change.Broadcast()
@@ -256,14 +256,14 @@ func (b *batchRun) parse() {
 			}
 			line++
 			if !skipping {
-				b.parseLine(g, &reader, line, text)
+				b.parseLine(c, &reader, line, text)
 			}
 			skipping = false
-			if len(g.lines) >= batchGroup || g.bytes >= maxGroupBytes {
-				if !b.queueGroup(g) {
+			if len(c.lines) >= batchChunk || c.bytes >= maxChunkBytes {
+				if !b.queueChunk(c) {
 					return
 				}
-				g = groups.Get().(*group)
+				c = chunks.Get().(*chunk)
 			}
 		}
 		switch {
@@ -274,7 +274,7 @@ func (b *batchRun) parse() {
 					return
 				}
 				line++
-				b.parseLine(g, &reader, line, buf[start:end])
+				b.parseLine(c, &reader, line, buf[start:end])
 			}
 			return
 		case err != nil:
@@ -284,7 +284,7 @@ func (b *batchRun) parse() {
 		if start == end || skipping {
 			start, end = 0, 0
 		} else if end-start > b.s.limits.BatchLineBytes {
-			g.lines = append(g.lines, groupLine{line: line + 1, err: b.longLine()})
+			c.lines = append(c.lines, chunkLine{line: line + 1, err: b.longLine()})
 			skipping = true
 			start, end = 0, 0
 		} else if end == len(buf) {
@@ -303,10 +303,10 @@ func (b *batchRun) parse() {
 			reader.out = nil
 			b.lineMemory.release()
 		}
-		if !b.queueGroup(g) {
+		if !b.queueChunk(c) {
 			return
 		}
-		g = groups.Get().(*group)
+		c = chunks.Get().(*chunk)
 	}
 }
 
@@ -354,46 +354,46 @@ func (b *batchRequest) longLine() error {
 	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself, or, if the line holds many jobs, send one per line with curl --data-binary (-d removes line breaks)", b.s.limits.BatchLineBytes)
 }
 
-// parseLine adds a line to g. A blank line is counted but not answered.
-func (b *batchRequest) parseLine(g *group, reader *lineReader, line int64, text []byte) {
+// parseLine adds a line to c. A blank line is counted but not answered.
+func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text []byte) {
 	text = bytes.TrimPrefix(text, []byte(upload.ByteOrderMark)) // of a file; several may be sent as one batch
 	if blanks(text, 0) == len(text) {
 		return
 	}
 	if len(text) > b.s.limits.BatchLineBytes {
-		g.lines = append(g.lines, groupLine{line: line, err: b.longLine()})
+		c.lines = append(c.lines, chunkLine{line: line, err: b.longLine()})
 		return
 	}
 	l, err := reader.read(text)
 	switch {
 	case err != nil:
-		g.bytes += lineItemBytes + decodedFactor*int64(len(err.Error()))
+		c.bytes += lineItemBytes + decodedFactor*int64(len(err.Error()))
 	case l.isProgram:
-		g.bytes += 2*lineItemBytes + decodedFactor*int64(min(len(text), maxMember))
+		c.bytes += 2*lineItemBytes + decodedFactor*int64(min(len(text), maxMember))
 	default:
-		g.bytes += hashLineBytes
+		c.bytes += hashLineBytes
 	}
 	if err == nil {
-		g.keyed = g.keyed || l.key != ""
+		c.keyed = c.keyed || l.key != ""
 		if l.key == "" && b.key != "" {
 			l.key = b.key + "/" + strconv.FormatInt(line, 10)
 		}
 		if l.isProgram {
 			l.Worker, l.TTL = b.worker, b.ttl
 			if err = b.s.prepareProgramJob(b.ctx, &l); err == nil {
-				g.orders = append(g.orders, l.Order)
+				c.orders = append(c.orders, l.Order)
 			} else {
 				releaseUploads(&l.Order)
 			}
-			g.lines = append(g.lines, groupLine{line: line, err: err, kind: true})
+			c.lines = append(c.lines, chunkLine{line: line, err: err, kind: true})
 			return
 		}
 		var j jobs.Job
 		if j, err = b.s.newJob(b.ctx, &l, b.owner); err == nil {
-			g.jobs = append(g.jobs, j)
+			c.jobs = append(c.jobs, j)
 		}
 	}
-	g.lines = append(g.lines, groupLine{line: line, err: err})
+	c.lines = append(c.lines, chunkLine{line: line, err: err})
 }
 
 // receive stores the input of a program job.
@@ -404,62 +404,62 @@ func (b *batchRequest) receive(data []byte) (jobs.Upload, error) {
 	return b.s.receiveBytes(b.ctx, data)
 }
 
-// queueGroup gives g to submit, joined to the open group if there is room. It waits
+// queueChunk gives c to submit, joined to the open chunk if there is room. It waits
 // while there is none, and returns false if the batch is lost.
-func (b *batchRun) queueGroup(g *group) bool {
-	if len(g.lines) == 0 {
-		groups.Put(g)
+func (b *batchRun) queueChunk(c *chunk) bool {
+	if len(c.lines) == 0 {
+		chunks.Put(c)
 		return true
 	}
-	c, err := b.awaitMemory(b.memory, poolLargeWork, g.bytes)
+	reserved, err := b.awaitMemory(b.memory, poolLargeWork, c.bytes)
 	if err != nil {
 		b.abort()
 	}
-	if c != nil {
-		g.claims = append(g.claims, c)
+	if reserved != nil {
+		c.claims = append(c.claims, reserved)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for {
 		switch {
 		case b.aborted:
-			g.release()
-			releaseClaims(g.claims)
+			c.release()
+			releaseClaims(c.claims)
 			return false
 		case b.open == nil:
-			b.open = g
+			b.open = c
 			b.change.Broadcast()
 			return true
-		case len(b.open.lines)+len(g.lines) <= batchGroup && b.open.bytes+g.bytes <= maxGroupBytes:
-			b.open.bytes += g.bytes
-			b.open.claims = append(b.open.claims, g.claims...)
-			b.open.lines = append(b.open.lines, g.lines...)
-			b.open.jobs = append(b.open.jobs, g.jobs...)
-			b.open.orders = append(b.open.orders, g.orders...)
-			b.open.keyed = b.open.keyed || g.keyed
-			g.reset()
-			groups.Put(g)
+		case len(b.open.lines)+len(c.lines) <= batchChunk && b.open.bytes+c.bytes <= maxChunkBytes:
+			b.open.bytes += c.bytes
+			b.open.claims = append(b.open.claims, c.claims...)
+			b.open.lines = append(b.open.lines, c.lines...)
+			b.open.jobs = append(b.open.jobs, c.jobs...)
+			b.open.orders = append(b.open.orders, c.orders...)
+			b.open.keyed = b.open.keyed || c.keyed
+			c.reset()
+			chunks.Put(c)
 			return true
 		}
 		b.change.Wait()
 	}
 }
 
-func (g *group) reset() {
-	clear(g.lines) // errors are not kept alive
-	clear(g.orders)
-	g.lines, g.jobs, g.orders, g.keyed = g.lines[:0], g.jobs[:0], g.orders[:0], false
-	g.bytes, g.claims = 0, nil
+func (c *chunk) reset() {
+	clear(c.lines) // errors are not kept alive
+	clear(c.orders)
+	c.lines, c.jobs, c.orders, c.keyed = c.lines[:0], c.jobs[:0], c.orders[:0], false
+	c.bytes, c.claims = 0, nil
 }
 
 // release gives up the inputs of its orders.
-func (g *group) release() {
-	for i := range g.orders {
-		releaseUploads(&g.orders[i])
+func (c *chunk) release() {
+	for i := range c.orders {
+		releaseUploads(&c.orders[i])
 	}
 }
 
-// submit commits groups until there are no more.
+// submit commits chunks until there are no more.
 func (b *batchRun) submit() {
 	mem := replyBuffers.Get().(*[]byte)
 	defer replyBuffers.Put(mem)
@@ -468,21 +468,21 @@ func (b *batchRun) submit() {
 		for b.open == nil && !b.parsed && !b.aborted {
 			b.change.Wait()
 		}
-		g := b.open
-		if g == nil || b.aborted {
+		c := b.open
+		if c == nil || b.aborted {
 			b.mu.Unlock()
 			return
 		}
 		b.open = nil
-		turn := b.taken // the place of its replies among the groups
+		turn := b.taken // the place of its replies among the chunks
 		b.taken++
 		b.change.Broadcast()
-		for g.keyed && b.turn != turn && !b.aborted { // of two lines with one key the first is the job
+		for c.keyed && b.turn != turn && !b.aborted { // of two lines with one key the first is the job
 			b.change.Wait()
 		}
 		b.mu.Unlock()
 
-		replies := b.commit(g, (*mem)[:0])
+		replies := b.commit(c, (*mem)[:0])
 		*mem = replies
 
 		b.mu.Lock()
@@ -500,13 +500,13 @@ func (b *batchRun) submit() {
 	}
 }
 
-// commit makes a group durable and appends its replies.
-func (b *batchRun) commit(g *group, out []byte) []byte {
-	defer releaseClaims(g.claims)
-	outcomes, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, g.jobs, b.ack) })
-	ordered, orderErr := b.outcomes(len(g.orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(g.orders), b.ack) }) // release changes g.orders
-	g.release()
-	for _, l := range g.lines {
+// commit makes a chunk durable and appends its replies.
+func (b *batchRun) commit(c *chunk, out []byte) []byte {
+	defer releaseClaims(c.claims)
+	outcomes, err := b.outcomes(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
+	ordered, orderErr := b.outcomes(len(c.orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(c.orders), b.ack) }) // release changes c.orders
+	c.release()
+	for _, l := range c.lines {
 		of, failed := &outcomes, err
 		if l.kind {
 			of, failed = &ordered, orderErr
@@ -522,8 +522,8 @@ func (b *batchRun) commit(g *group, out []byte) []byte {
 		}
 	}
 	if err == nil { // after an error the queue may still hold the jobs
-		g.reset()
-		groups.Put(g)
+		c.reset()
+		chunks.Put(c)
 	}
 	return out
 }
@@ -550,7 +550,7 @@ func (b *batchRequest) outcomes(n int, submit func() ([]jobs.Outcome, error)) ([
 		err = fmt.Errorf("%d outcomes for %d jobs", len(found), n)
 	}
 	if err != nil && jobs.CodeOf(err) == jobs.CodeInternal { // logged once, not for every line
-		b.s.log.Error("a group of a batch failed", "jobs", n, "err", err)
+		b.s.log.Error("a chunk of a batch failed", "jobs", n, "err", err)
 		err = jobs.Errorf(jobs.CodeInternal, "internal error")
 	}
 	return found, err

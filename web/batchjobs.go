@@ -22,24 +22,24 @@ var headerBatchJobs = []string{"jobs"}
 
 // serveJobs serves POST /v1/jobs/batch?jobs=true, in which client libraries gather concurrent
 // submissions. Every process of an application sends such batches, so they take none of the few
-// places and large buffers of streamed batches: the body is read whole and committed as one group.
+// places and large buffers of streamed batches: the body is read whole and committed as one chunk.
 func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 	body, err := b.s.transport.readBody(w, r, maxJobsBatchBytes)
 	if err != nil {
 		return err
 	}
-	g, err := b.parseGroup(body)
+	c, err := b.parseChunk(body)
 	if err != nil {
 		return err
 	}
-	defer g.release()
+	defer c.release()
 	if b.s.gate.stopping() {
 		return errStopping()
 	}
 	if err := b.s.gate.recheck(r); err != nil {
 		return err
 	}
-	replies := b.commitJobs(g)
+	replies := b.commitJobs(c)
 	if err := b.s.transport.holdResponse(w, r, replies); err != nil {
 		return err
 	}
@@ -52,9 +52,9 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// parseGroup parses a whole body. The caller must release the group.
-func (b *batchRequest) parseGroup(body []byte) (*group, error) {
-	limit := min(batchGroup, b.s.limits.BatchJobs)
+// parseChunk parses a whole body. The caller must release the chunk.
+func (b *batchRequest) parseChunk(body []byte) (*chunk, error) {
+	limit := min(batchChunk, b.s.limits.BatchJobs)
 	newline := []byte("\n")
 	lines := bytes.SplitN(bytes.TrimSuffix(body, newline), newline, limit+1)
 	if len(lines) > limit {
@@ -66,26 +66,26 @@ func (b *batchRequest) parseGroup(body []byte) (*group, error) {
 	if err := b.memory.reserve(b.ctx, int64(decodedFactor*len(body)+2*lineItemBytes*len(lines))); err != nil {
 		return nil, err
 	}
-	g := &group{orders: make([]jobs.Order, 0, len(lines))}
+	c := &chunk{orders: make([]jobs.Order, 0, len(lines))}
 	reader := lineReader{max: b.s.limits.DataBytes, receive: b.receive}
 	for i, text := range lines {
-		b.parseLine(g, &reader, int64(i+1), text)
+		b.parseLine(c, &reader, int64(i+1), text)
 	}
-	return g, nil
+	return c, nil
 }
 
-// commitJobs makes a group durable and returns its replies, with the accepted jobs.
-func (b *batchRequest) commitJobs(g *group) []byte {
-	hashed, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, g.jobs, b.ack) })
+// commitJobs makes a chunk durable and returns its replies, with the accepted jobs.
+func (b *batchRequest) commitJobs(c *chunk) []byte {
+	hashed, err := b.outcomes(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
 	if err != nil {
-		hashed = refuseAll(len(g.jobs), err)
+		hashed = refuseAll(len(c.jobs), err)
 	}
-	orders := g.orders
+	orders := c.orders
 	ordered := b.submitEach(orders)
-	b.reserveExisting(ordered, g.bytes)
+	b.reserveExisting(ordered, c.bytes)
 
-	replies := make([]byte, 0, len(g.lines)*jobReplyBytes)
-	for _, l := range g.lines {
+	replies := make([]byte, 0, len(c.lines)*jobReplyBytes)
+	for _, l := range c.lines {
 		var order *jobs.Order
 		var o jobs.Outcome
 		switch {
