@@ -60,6 +60,20 @@ func (t Task) EndDelay() Task {
 	return t
 }
 
+// Reschedule makes a delayed job wait until at. If at is not after now, the job is ready.
+func (t Task) Reschedule(now, at time.Time) Task {
+	if t.Phase == Scheduled {
+		t.RunAt = at.Truncate(time.Microsecond).UTC()
+		t.Due = t.RunAt
+	} else {
+		t = t.pause(now, at.Sub(now))
+	}
+	if !at.After(now) {
+		return t.EndDelay()
+	}
+	return t
+}
+
 // pause makes the job wait for d.
 func (t Task) pause(now time.Time, d time.Duration) Task {
 	t.Phase = Paused

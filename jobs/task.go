@@ -191,6 +191,8 @@ type Order struct {
 	RunAt      time.Time     // the earliest start; zero or a past time means now
 	MaxBackoff time.Duration // the longest delay before a retry; 0 means DefaultMaxBackoff
 	Group      Group
+	// InSequence refuses the job if an earlier order of its group in the same submission is refused.
+	InSequence bool
 
 	// If TTL is not 0, the job is leased on submission to Worker, the submitter. An existing job is
 	// leased too, unless ended or leased to another worker.

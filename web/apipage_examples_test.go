@@ -69,6 +69,8 @@ var routeExamples = map[string]string{
 	"renewWork":       `take; curl --json '{"done":0.4}' $NODE/v1/leases/$LEASE`,
 	"report":          `curl --json '{"worker":{"name":"w1","instance":"i1","cores":1},"reports":[]}' $NODE/worker/report`,
 	"reportWork":      `take; curl -d '{"lease":"'$LEASE'","output":"SEVMTE8="}' $NODE/v1/leases`,
+	"rescheduleJob": `JOB=$(workmanager enqueue --kind mail --delay 1h README.md)` + "\n" +
+		`curl -X POST "$NODE/v1/jobs/$JOB/reschedule?delay=10m"`,
 	"retryJob": `take; curl -X DELETE "$NODE/v1/leases/$LEASE?reason=broken&final=true"` + "\n" +
 		`curl -X POST $NODE/v1/jobs/$JOB/retry`,
 	"runJob": `workmanager worker --kind gzip='gzip -9'    # in another terminal` + "\n" +

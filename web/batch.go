@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/web/api"
 	"workmanager/web/upload"
+	"workmanager/web/wire"
 )
 
 // How a batch is split. Queue.Enqueue gets one chunk per call.
@@ -41,16 +42,26 @@ type chunk struct {
 	lines  []chunkLine
 	jobs   []jobs.Job
 	orders []jobs.Order // program jobs
-	keyed  bool         // a line has a key of its own, which another line may have too
 	bytes  int64        // estimated memory
 	claims []*claim     // of bytes, once the chunk is queued
+
+	// isOrdered means that the chunk is committed only after all earlier ones: a line has a group, or a
+	// key of its own. Of two lines with one key, the first is the job.
+	isOrdered bool
 }
 
 // chunkLine is one line: a job of the chunk, or an error.
 type chunkLine struct {
-	line int64
-	err  error // nil: the next of the chunk's jobs
-	kind bool  // or of its orders
+	line  int64
+	err   error  // nil: the next of the chunk's jobs
+	kind  bool   // or of its orders
+	group string // "" if the line has none, or could not be read that far
+}
+
+func (c *chunk) add(l chunkLine) {
+	c.lines = append(c.lines, l)
+	c.bytes += int64(len(l.group))
+	c.isOrdered = c.isOrdered || l.group != ""
 }
 
 var (
@@ -81,7 +92,8 @@ type batchRun struct {
 	body       *upload.Body
 	authorized func() bool // the caller still may
 	spool      *spool
-	lineMemory *allowance // of a line that is longer than batchRead
+	lineMemory *allowance         // of a line that is longer than batchRead
+	refused    wire.RefusedGroups // used only for ordered chunks, and so by one stage at a time
 
 	mu      sync.Mutex // guards the rest
 	change  sync.Cond
@@ -219,7 +231,7 @@ func (b *batchRun) parse() {
 	defer func() {
 		b.spool.bodyEnded()
 		if last != nil {
-			c.lines = append(c.lines, chunkLine{line: line + 1, err: last})
+			c.add(chunkLine{line: line + 1, err: last})
 		}
 		b.queueChunk(c)
 		b.mu.Lock()
@@ -284,7 +296,7 @@ func (b *batchRun) parse() {
 		if start == end || skipping {
 			start, end = 0, 0
 		} else if end-start > b.s.limits.BatchLineBytes {
-			c.lines = append(c.lines, chunkLine{line: line + 1, err: b.longLine()})
+			c.add(chunkLine{line: line + 1, err: b.longLine(), group: reader.groupOf(buf[start:end])})
 			skipping = true
 			start, end = 0, 0
 		} else if end == len(buf) {
@@ -361,7 +373,7 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 		return
 	}
 	if len(text) > b.s.limits.BatchLineBytes {
-		c.lines = append(c.lines, chunkLine{line: line, err: b.longLine()})
+		c.add(chunkLine{line: line, err: b.longLine(), group: reader.groupOf(text)})
 		return
 	}
 	l, err := reader.read(text)
@@ -374,8 +386,8 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 		c.bytes += hashLineBytes
 	}
 	if err == nil {
-		c.keyed = c.keyed || l.key != ""
-		if l.key == "" && b.key != "" {
+		c.isOrdered = c.isOrdered || l.key != ""
+		if l.key == "" && b.key != "" && l.Group.Mode != jobs.Unique {
 			l.key = b.key + "/" + strconv.FormatInt(line, 10)
 		}
 		if l.isProgram {
@@ -385,7 +397,7 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 			} else {
 				releaseUploads(&l.Order)
 			}
-			c.lines = append(c.lines, chunkLine{line: line, err: err, kind: true})
+			c.add(chunkLine{line: line, err: err, kind: true, group: l.Group.Key})
 			return
 		}
 		var j jobs.Job
@@ -393,7 +405,7 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 			c.jobs = append(c.jobs, j)
 		}
 	}
-	c.lines = append(c.lines, chunkLine{line: line, err: err})
+	c.add(chunkLine{line: line, err: err, group: l.Group.Key})
 }
 
 // receive stores the input of a program job.
@@ -436,7 +448,7 @@ func (b *batchRun) queueChunk(c *chunk) bool {
 			b.open.lines = append(b.open.lines, c.lines...)
 			b.open.jobs = append(b.open.jobs, c.jobs...)
 			b.open.orders = append(b.open.orders, c.orders...)
-			b.open.keyed = b.open.keyed || c.keyed
+			b.open.isOrdered = b.open.isOrdered || c.isOrdered
 			c.reset()
 			chunks.Put(c)
 			return true
@@ -448,7 +460,7 @@ func (b *batchRun) queueChunk(c *chunk) bool {
 func (c *chunk) reset() {
 	clear(c.lines) // errors are not kept alive
 	clear(c.orders)
-	c.lines, c.jobs, c.orders, c.keyed = c.lines[:0], c.jobs[:0], c.orders[:0], false
+	c.lines, c.jobs, c.orders, c.isOrdered = c.lines[:0], c.jobs[:0], c.orders[:0], false
 	c.bytes, c.claims = 0, nil
 }
 
@@ -477,7 +489,7 @@ func (b *batchRun) submit() {
 		turn := b.taken // the place of its replies among the chunks
 		b.taken++
 		b.change.Broadcast()
-		for c.keyed && b.turn != turn && !b.aborted { // of two lines with one key the first is the job
+		for c.isOrdered && b.turn != turn && !b.aborted {
 			b.change.Wait()
 		}
 		b.mu.Unlock()
@@ -503,22 +515,31 @@ func (b *batchRun) submit() {
 // commit makes a chunk durable and appends its replies.
 func (b *batchRun) commit(c *chunk, out []byte) []byte {
 	defer releaseClaims(c.claims)
-	outcomes, err := b.outcomes(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
+	if c.isOrdered {
+		b.refuseOvertakers(c)
+	}
+	hashed, err := b.outcomes(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
+	if err != nil {
+		hashed = refuseAll(len(c.jobs), err)
+	}
 	ordered, orderErr := b.outcomes(len(c.orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(c.orders), b.ack) }) // release changes c.orders
+	if orderErr != nil {
+		ordered = refuseAll(len(c.orders), orderErr)
+	}
+	if c.isOrdered {
+		b.recordRefusals(c.orders, ordered)
+	}
 	c.release()
 	for _, l := range c.lines {
-		of, failed := &outcomes, err
-		if l.kind {
-			of, failed = &ordered, orderErr
-		}
 		switch {
 		case l.err != nil:
 			out = appendError(b.ctx, b.s.log, out, l.line, l.err)
-		case failed != nil:
-			out = appendError(b.ctx, b.s.log, out, l.line, failed)
+		case l.kind:
+			out = b.appendOutcome(out, l.line, &ordered[0])
+			ordered = ordered[1:]
 		default:
-			out = b.appendOutcome(out, l.line, &(*of)[0])
-			*of = (*of)[1:]
+			out = b.appendOutcome(out, l.line, &hashed[0])
+			hashed = hashed[1:]
 		}
 	}
 	if err == nil { // after an error the queue may still hold the jobs

@@ -23,6 +23,7 @@ var headerBatchJobs = []string{"jobs"}
 // serveJobs serves POST /v1/jobs/batch?jobs=true, in which client libraries gather concurrent
 // submissions. Every process of an application sends such batches, so they take none of the few
 // places and large buffers of streamed batches: the body is read whole and committed as one chunk.
+// Its lines are independent calls, so a refusal does not spread to the later lines of a group.
 func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 	body, err := b.s.transport.readBody(w, r, maxJobsBatchBytes)
 	if err != nil {

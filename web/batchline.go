@@ -30,17 +30,19 @@ func (p *lineReader) read(line []byte) (submission, error) {
 	return p.slow(line)
 }
 
-// slow reads any line.
+// slow reads any line. Along with an error, it returns the key of the group if that was read.
 func (p *lineReader) slow(line []byte) (l submission, err error) {
 	data := upload.NewData(p.max)
 	defer data.Release()
 	data.Hold(len(line))
 	m := newMembers(data)
 	if err = m.object.Parse(line); err != nil {
+		l.Group.Key = m.group.key
 		return l, explainLine(line, err)
 	}
 	var wrong problems
 	l = m.finish(&wrong)
+	l.Group.Key = m.group.key
 	if !l.isProgram && !m.found["iterations"] {
 		wrong.add(missing("body", "iterations", iterationsRange))
 	}

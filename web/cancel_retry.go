@@ -7,10 +7,9 @@ import (
 	"workmanager/jobs"
 	"workmanager/web/api"
 	"workmanager/web/auth"
-	"workmanager/web/wire"
 )
 
-// changeRequest names a job to cancel or retry. ack says whether the change must reach both nodes' disks.
+// changeRequest names a job to cancel, retry or reschedule. ack says whether the change must reach both nodes' disks.
 type changeRequest struct {
 	id  jobs.ID
 	ack jobs.Ack
@@ -53,7 +52,7 @@ func (s *jobServer) cancelJob(ctx context.Context, req cancelRequest) (jobReply,
 	return s.changedJob(ctx, action, req.id, out, err)
 }
 
-// changedJob builds the response to a cancel or retry, and audits an operator's request.
+// changedJob builds the response to a change, and audits an operator's request.
 func (s *jobServer) changedJob(ctx context.Context, action string, id jobs.ID, out []jobs.Outcome, err error) (jobReply, error) {
 	if err == nil {
 		err = out[0].Err
@@ -68,7 +67,7 @@ func (s *jobServer) changedJob(ctx context.Context, action string, id jobs.ID, o
 	if err != nil {
 		return jobReply{}, err
 	}
-	return jobReply{Job: wire.JobOf(viewOf(out[0].Job, out[0].Durability)), d: out[0].Durability}, nil
+	return jobReply{Job: writtenJob(ctx, s.reader, out[0]), d: out[0].Durability}, nil
 }
 
 // retryJob serves POST /v1/jobs/{id}/retry.

@@ -13,13 +13,14 @@ import (
 // defaultPage is the default number of jobs of a page.
 const defaultPage = 100
 
-// jobServer reads, lists, cancels and retries jobs.
+// jobServer reads, lists, cancels, retries and reschedules jobs.
 type jobServer struct {
 	gate    *gate
 	audit   *auditLog
 	limits  *jobs.Limits
 	queue   Queue
 	reader  Reader
+	tasks   Tasks   // may be nil
 	browser Browser // may be nil
 	sign    func(jobs.Job) (receipt.Signed, error)
 	pair    Pair // may be nil

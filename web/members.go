@@ -15,7 +15,7 @@ import (
 // The JSON members of a job other than data, in the order in which errors are reported.
 var (
 	hashOnly    = []string{"iterations", "checkpoints"}
-	programOnly = slices.Concat([]string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}, jobs.TagNames, scheduleParams)
+	programOnly = slices.Concat([]string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}, jobs.TagNames, strictParams)
 	memberNames = append([]string{"iterations", "key", "priority", "checkpoints", "kind"}, programOnly...)
 )
 
@@ -34,6 +34,7 @@ type members struct {
 	unknown []string
 
 	schedule map[string]string // the text of the members in scheduleParams
+	group    groupOptions
 
 	// store switches from hashing to storing the data, and reports whether the data read so far was
 	// still buffered. store is nil if all data stays in memory.
@@ -170,6 +171,14 @@ func (m *members) decode(name string, raw []byte) error {
 		}
 		m.schedule[name] = scalarText(raw)
 		return nil
+	case "group":
+		err := decodeMember(name, raw, &m.group.key, nil)
+		m.group.hasKey = m.found[name] && err == nil
+		return err
+	case "unique":
+		return decodeMember(name, raw, &m.group.unique, nil)
+	case "parallel":
+		return decodeMember(name, raw, &m.group.parallel, nil)
 	case "arch":
 		return decodeMember(name, raw, &sub.Needs.Arch, func(arch string) error { return jobs.CheckArch("body", arch) })
 	}
@@ -205,6 +214,8 @@ func (m *members) finish(p *problems) submission {
 			m.sub.Retries = jobs.DefaultRetries
 		}
 		readSchedule(&m.sub.Order, "body", func(name string) (string, bool) { return m.schedule[name], m.found[name] }, p)
+		m.sub.Group = m.group.group("body", p)
+		p.add(checkKeyAllowed("body", "key", m.sub.key, m.sub.Group))
 	} else {
 		p.add(m.data.Check())
 	}
@@ -218,6 +229,8 @@ func (m *members) finish(p *problems) submission {
 			p.add(errHashOnly("body", name))
 		case found && !m.sub.isProgram && slices.Contains(scheduleParams, name):
 			p.add(jobs.Invalid("body", name, "value_error.extra", `allowed for program jobs only; example: {"kind":"mail","delay":"10m"}`))
+		case found && !m.sub.isProgram && slices.Contains(jobGroupParams, name):
+			p.add(jobs.Invalid("body", name, "value_error.extra", `allowed for program jobs only; example: {"kind":"mail","group":"acct-7"}`))
 		case found && !m.sub.isProgram && slices.Contains(programOnly, name):
 			p.add(jobs.Invalid("body", name, "value_error.extra", "allowed for program jobs only; set kind too"))
 		default:

@@ -401,6 +401,11 @@ paths:
 
         With an `Idempotency-Key` header, the default `key` of a line is the header, a slash and the
         line number. Resending an interrupted batch with the same header creates no duplicates.
+        A `unique` line gets no key.
+
+        The lines of a `group` keep their order. Once one is refused, the group's later lines are
+        refused too, with code `conflict`; after 10,000 such groups, all later lines with a group are.
+        Write `group` before `data`, so that it is known even if the line is too long or malformed.
       parameters:
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
@@ -408,7 +413,7 @@ paths:
           in: query
           description: >-
             Add `job` to each accepted line, and accept or refuse each program job as if it were submitted
-            alone. Such a batch has at most 1,000 lines and 4 MiB. It is not streamed, and does not count
+            alone, even within a group. Such a batch has at most 1,000 lines and 4 MiB. It is not streamed, and does not count
             toward the limit on open batches.
           schema: {type: boolean}
         - &leaseNow
@@ -592,6 +597,63 @@ paths:
                 status: 409
                 detail: 'job 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801 is completed: there is nothing to retry'
                 code: not_failed
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/jobs/{id}/reschedule:
+    parameters:
+      - name: id
+        in: path
+        required: true
+        description: The job's id.
+        schema: {$ref: '#/components/schemas/ID'}
+    post:
+      tags: [jobs]
+      operationId: rescheduleJob
+      summary: Run a delayed job now, or at another time.
+      description: |
+        For a job that is scheduled, snoozed or waiting for a retry. Without `delay` and `run_at`, the
+        job is due now; a job that is already due is unchanged. A snooze or a retry can be moved up to
+        24 hours ahead. This uses no retry, and the job still waits for its group, limit and pause.
+
+        A job that the peer leases before it has the change still starts at its old time.
+      parameters:
+        - $ref: '#/components/parameters/Delay'
+        - $ref: '#/components/parameters/RunAt'
+        - $ref: '#/components/parameters/Ack'
+      responses:
+        '200':
+          description: The updated job.
+          headers:
+            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Job'}
+              example:
+                id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801
+                state: queued
+                kind: mail
+                delayed: scheduled
+                run_at: '2026-11-27T09:00:00Z'
+                iterations: 1
+                done: 0
+                priority: 0
+                durability: both
+                replicated: true
+                attempts: 0
+                node: a
+                created_at: '2026-11-25T14:22:01.123456Z'
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409':
+          description: The job is not scheduled, snoozed or waiting for a retry. Code `conflict`.
+          content:
+            application/problem+json:
+              schema: {$ref: '#/components/schemas/Problem'}
         '422': {$ref: '#/components/responses/Invalid'}
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -943,7 +1005,7 @@ paths:
 
         A job with `delay` or `run_at` is queued, with `delayed: scheduled`, until it is due. Repeating
         the request with the same `Idempotency-Key` returns the same job and does not reschedule it.
-        `delay`, `run_at` and `max_backoff` return 503 until both nodes run a release that has them.
+        `delay`, `run_at`, `max_backoff` and `group` return 503 until both nodes run a release that has them.
       parameters:
         - $ref: '#/components/parameters/Name'
         - $ref: '#/components/parameters/Run'
@@ -959,6 +1021,9 @@ paths:
         - $ref: '#/components/parameters/Delay'
         - $ref: '#/components/parameters/RunAt'
         - $ref: '#/components/parameters/MaxBackoff'
+        - $ref: '#/components/parameters/Group'
+        - $ref: '#/components/parameters/Unique'
+        - $ref: '#/components/parameters/Parallel'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
         - *submitLease
@@ -991,6 +1056,9 @@ paths:
         - $ref: '#/components/parameters/Delay'
         - $ref: '#/components/parameters/RunAt'
         - $ref: '#/components/parameters/MaxBackoff'
+        - $ref: '#/components/parameters/Group'
+        - $ref: '#/components/parameters/Unique'
+        - $ref: '#/components/parameters/Parallel'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody: *input
@@ -3034,6 +3102,26 @@ components:
         delay is shortened by up to a quarter, so that retries spread out. By default the longest delay is 60 s.
       schema: {type: string, maxLength: 32}
       example: 1h
+    Group:
+      name: group
+      in: query
+      description: >-
+        The jobs of a group run one at a time, in the order in which they were acknowledged. A group has up
+        to 255 bytes, belongs to one client and spans kinds. Not allowed with `lease`.
+      schema: {type: string, minLength: 1, maxLength: 255}
+      example: acct-7
+    Unique:
+      name: unique
+      in: query
+      description: >-
+        A later unique job of the same group and kind cancels this one while it is held or scheduled. With
+        `delay` this is a debounce. Needs `group`; not allowed with `parallel` or an `Idempotency-Key`.
+      schema: {type: boolean}
+    Parallel:
+      name: parallel
+      in: query
+      description: The job waits for no other job, and the other jobs of its group wait until it has ended. Needs `group`.
+      schema: {type: boolean}
     Arch:
       name: arch
       in: query
@@ -3497,6 +3585,9 @@ components:
         delay: {type: [string, number], description: 'Start a program job no earlier than this long from now: seconds, or a duration such as `10m` or `7d`, up to 366 days.'}
         run_at: {type: string, format: date-time, description: 'Start a program job no earlier than this time, at most 366 days ahead. Not allowed with `delay`.'}
         max_backoff: {type: [string, number], description: 'The longest delay before a retry of a program job: seconds, or a duration such as `1h`, up to 24h; by default 60 s.'}
+        group: {type: string, minLength: 1, maxLength: 255, description: 'The jobs of a group run one at a time, in order. For program jobs only.'}
+        unique: {type: boolean, description: Same as the `unique` parameter; not allowed with `key`.}
+        parallel: {type: boolean, description: Same as the `parallel` parameter.}
       example: {data: aGVsbG8=, iterations: 5}
     Job:
       type: object
@@ -3538,7 +3629,10 @@ components:
         labels: {type: array, items: {type: string}}
         retries: {type: integer, description: How many times a program job is retried after a failure.}
         run_at: {type: string, format: date-time, description: 'When a delayed job becomes due. Otherwise the start that the job was submitted with, if that was in the future.'}
-        delayed: {type: string, enum: [scheduled, retry, snoozed], description: Why a queued job is not due yet.}
+        delayed: {type: string, enum: [scheduled, retry, snoozed, held], description: Why a queued job cannot start yet. A held job waits for another job of its group.}
+        group: {type: string, description: The job's group.}
+        unique: {type: boolean, description: A later unique job of its group and kind replaces the job while it waits.}
+        parallel: {type: boolean, description: The job waits for no other job of its group.}
         run_seconds: {type: number, description: Duration of the current or last attempt.}
         exit_code: {type: integer, description: Exit code of the last attempt.}
         signal: {type: string, description: The signal that ended the last attempt.}
@@ -4690,7 +4784,7 @@ components:
         who: {type: string, description: 'The name of the token or the worker; empty if unknown.'}
         role: {type: string, description: 'client, operator, worker, worker''s token, or nobody.'}
         address: {type: string, description: 'The address of the caller, for IPv6 its /64 network; empty on loopback without tokens.'}
-        action: {type: string, enum: [cancel, purge, retry, drain, terminate, pause, resume, limit, unlimit, quarantine, lift, register, unregister, login, enrol, call]}
+        action: {type: string, enum: [cancel, purge, retry, reschedule, drain, terminate, pause, resume, limit, unlimit, quarantine, lift, register, unregister, login, enrol, call]}
         target: {type: string, description: 'The job, instance, worker or route.'}
         kind: {type: string, minLength: 1, description: A program job's kind.}
         outcome: {type: string, minLength: 1, description: '`done`, or the code of the error.'}

@@ -256,8 +256,23 @@ func TestOwners(t *testing.T) {
 				}
 			}
 		},
-		"GET /v1/jobs/{id}":             same,
-		"DELETE /v1/jobs/{id}":          same,
+		"GET /v1/jobs/{id}":    same,
+		"DELETE /v1/jobs/{id}": same,
+		"POST /v1/jobs/{id}/reschedule": func(t *testing.T, method, path string) {
+			id := o.id(o.do("alice", "POST", "/v1/kinds/later/jobs?delay=1h", ""))
+			status, body := o.do("bob", method, strings.Replace(path, "{id}", id, 1), "")
+			_, nothing := o.do("bob", method, strings.Replace(path, "{id}", unknown, 1), "")
+			if status != http.StatusNotFound || strings.ReplaceAll(body, id, unknown) != nothing {
+				t.Errorf("bob reschedules alice's job: %d %s; an unknown one: %s", status, body, nothing)
+			}
+			if _, body := o.do("alice", "GET", "/v1/jobs/"+id, ""); !strings.Contains(body, `"delayed":"scheduled"`) {
+				t.Errorf("alice's job has changed: %s", body)
+			}
+			o.do("operator", method, strings.Replace(path, "{id}", id, 1), "")
+			if _, body := o.do("operator", "GET", "/v1/audit", ""); !strings.Contains(body, `"action":"reschedule"`) {
+				t.Errorf("the audit log lacks the operator's request: %s", body)
+			}
+		},
 		"POST /v1/jobs/{id}/retry":      same,
 		"GET /v1/jobs/{id}/checkpoints": same,
 		"GET /v1/jobs/{id}/receipt":     same,

@@ -119,6 +119,9 @@ type Tasks interface {
 	Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error)
 	// Submit commits the jobs and returns an outcome for each. It does not release the inputs.
 	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
+	// Reschedule moves the start of a delayed job to at, and returns one outcome. A zero or past time
+	// means now, which leaves a job that is already due unchanged.
+	Reschedule(ctx context.Context, id jobs.ID, at time.Time, ack jobs.Ack) ([]jobs.Outcome, error)
 	// Lease leases the next job that matches q, or returns nil when q.Wait expires. An empty q.Kind
 	// matches any kind.
 	Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error)

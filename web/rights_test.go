@@ -41,6 +41,7 @@ var rights = map[string]string{
 	"GET /v1/jobs":                          "co",
 	"GET /v1/jobs/{id}":                     "co",
 	"DELETE /v1/jobs/{id}":                  "co",
+	"POST /v1/jobs/{id}/reschedule":         "co",
 	"POST /v1/jobs/{id}/retry":              "co",
 	"GET /v1/results":                       "co",
 	"GET /v1/jobs/{id}/checkpoints":         "co",

@@ -39,7 +39,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	}
 	job := &jobServer{
 		gate: g, audit: audit, limits: &cfg.Limits, queue: cfg.Queue, reader: cfg.Reader,
-		browser: cfg.Browser, sign: cfg.Sign, pair: cfg.Pair, node: cfg.Node,
+		tasks: cfg.Tasks, browser: cfg.Browser, sign: cfg.Sign, pair: cfg.Pair, node: cfg.Node,
 	}
 	results := &resultServer{gate: g, transport: t, queue: cfg.Queue, reader: cfg.Reader, maxTop: cfg.Limits.Top}
 	blobs := &blobServer{gate: g, transport: t, reader: cfg.Reader, tasks: cfg.Tasks, maxInput: cfg.Limits.InputBytes}
@@ -83,6 +83,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /v1/jobs/{id}", users, handle(a, job.getJob)},
 		{"DELETE /v1/jobs/{id}", users, handle(a, job.cancelJob)},
 		{"POST /v1/jobs/{id}/retry", users, handle(a, job.retryJob)},
+		{"POST /v1/jobs/{id}/reschedule", users, needsTasks(handle(a, job.rescheduleJob))},
 		{"POST /v1/jobs/{id}/lease", users, needsTasks(leases.leaseJob)},
 		{"GET /v1/jobs/{id}/checkpoints", users, handle(a, job.checkpoints)},
 		{"GET /v1/jobs/{id}/receipt", users, handle(a, job.receipt)},

@@ -174,6 +174,7 @@ func (p *params) mergeKey(sub *submission, key string) {
 	if sub.key != "" && key != "" && sub.key != key {
 		p.wrong.add(jobs.Invalid("body", "key", "value_error.const", "differs from the header Idempotency-Key"))
 	}
+	p.wrong.add(checkKeyAllowed("header", api.HeaderIdempotencyKey, key, sub.Group))
 	sub.key = cmp.Or(sub.key, key)
 }
 

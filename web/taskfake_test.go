@@ -65,6 +65,11 @@ func startTasks(t testing.TB, change ...func(*fake)) (*service, *fakeTasks) {
 	return s, k
 }
 
+// Reschedule refuses every job, since the fake delays none.
+func (k *fakeTasks) Reschedule(_ context.Context, id jobs.ID, _ time.Time, _ jobs.Ack) ([]jobs.Outcome, error) {
+	return nil, jobs.Errorf(jobs.CodeConflict, "job %s is not delayed", id)
+}
+
 func (k *fakeTasks) holds() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -404,7 +404,7 @@ func (s *leaseServer) replyTask(w http.ResponseWriter, r *http.Request, out jobs
 		return err
 	}
 	setDurability(w.Header(), out.Durability)
-	job := taskOf(r.Context(), s.reader, out)
+	job := writtenJob(r.Context(), s.reader, out)
 	return s.transport.reply(w, r, &job)
 }
 

@@ -144,7 +144,7 @@ func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string)
 	}
 	sub.isProgram = true
 	sub.Action.Kind = kind
-	sub.key = p.key()
+	p.mergeKey(sub, p.key())
 	sub.ack = p.ack()
 	p.programJob(&sub.Order, nil)
 	if err := p.wrong.err(); err != nil {
@@ -174,11 +174,11 @@ func (s *submitServer) prepareProgramJob(ctx context.Context, sub *submission) (
 
 // submittedTask returns the response for a program job that was just submitted.
 func (s *submitServer) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outcome) api.Job {
-	if out.Existed { // the job may have ended
-		return taskOf(ctx, s.reader, out)
+	if out.Existed || o.Group.IsOrdered() { // the job may have ended, or be held
+		return writtenJob(ctx, s.reader, out)
 	}
 	v := viewOf(out.Job, out.Durability)
-	task := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, RunAt: o.StartAfter(out.Job.CreatedAt)}
+	task := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Group: o.Group, RunAt: o.StartAfter(out.Job.CreatedAt)}
 	v.Task = new(task.Schedule(time.Now()))
 	if o.Input != nil {
 		v.Task.Input = o.Input.Content()
@@ -186,8 +186,11 @@ func (s *submitServer) submittedTask(ctx context.Context, o *jobs.Order, out job
 	return wire.JobOf(v)
 }
 
-// taskOf returns the response for a program job after a write, with the durability of the write.
-func taskOf(ctx context.Context, reader jobFinder, out jobs.Outcome) api.Job {
+// writtenJob returns the response for a job after a write: what a GET shows, with the durability of the write.
+func writtenJob(ctx context.Context, reader jobFinder, out jobs.Outcome) api.Job {
+	if out.Job.Kind == "" { // the row is all of a hash job
+		return wire.JobOf(viewOf(out.Job, out.Durability))
+	}
 	if out.Task != nil {
 		v := viewOf(out.Job, out.Durability)
 		v.Task, v.Leased, v.Worker = out.Task, out.Task.Phase == jobs.Leased, out.Task.Worker

@@ -36,7 +36,7 @@ func (s *leaseServer) leaseJob(w http.ResponseWriter, r *http.Request) error {
 	if out.Ticket != "" {
 		w.Header().Set(api.HeaderLease, out.Ticket)
 	}
-	job := taskOf(r.Context(), s.reader, out)
+	job := writtenJob(r.Context(), s.reader, out)
 	return s.transport.reply(w, r, &job)
 }
 

@@ -14,10 +14,13 @@ var (
 	programParams  = slices.Concat([]string{"name", "arg", "priority", "retries", "timeout", "cores", "memory", "arch", "ack"}, jobs.TagNames)
 	enqueueParams  = slices.Concat([]string{"kind"}, hashOnly, programParams)
 	scheduleParams = []string{"delay", "run_at", "max_backoff"}
-	leaseParams    = []string{"lease", "worker"}
-	workParams     = slices.Concat(leaseParams, []string{"wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined", "as"})
-	groupParams    = []string{"kind", "run", "label", "owner", "error", "error_key", "limit"}
-	feedParams     = []string{"kind", "after", "limit", "wait"}
+	jobGroupParams = []string{"group", "unique", "parallel"}
+	// strictParams are in no lenient query, where an earlier release would ignore them.
+	strictParams = slices.Concat(scheduleParams, jobGroupParams)
+	leaseParams  = []string{"lease", "worker"}
+	workParams   = slices.Concat(leaseParams, []string{"wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined", "as"})
+	groupParams  = []string{"kind", "run", "label", "owner", "error", "error_key", "limit"}
+	feedParams   = []string{"kind", "after", "limit", "wait"}
 )
 
 // listParams may be repeated with different values.
@@ -36,12 +39,13 @@ func strict(names ...string) queryRule  { return queryRule{names: names, isStric
 
 // queryRules has the rules by route pattern. A route that is not listed is lenient and has no parameters.
 var queryRules = map[string]queryRule{
-	"POST /v1/kinds/{kind}/jobs":    strict(slices.Concat(programParams, scheduleParams, leaseParams)...),
-	"POST /v1/kinds/{kind}/run":     strict(slices.Concat(programParams, scheduleParams, []string{"wait"})...),
+	"POST /v1/kinds/{kind}/jobs":    strict(slices.Concat(programParams, strictParams, leaseParams)...),
+	"POST /v1/kinds/{kind}/run":     strict(slices.Concat(programParams, strictParams, []string{"wait"})...),
 	"GET /v1/kinds/{kind}/limit":    strict(),
 	"PUT /v1/kinds/{kind}/limit":    strict(),
 	"DELETE /v1/kinds/{kind}/limit": strict(),
 	"GET /v1/kinds/{kind}/activity": strict("span"),
+	"POST /v1/jobs/{id}/reschedule": strict("delay", "run_at", "ack"),
 	"GET /v1/ended":                 strict(feedParams...),
 
 	"PUT /enqueue":              lenient(enqueueParams...),
@@ -114,7 +118,10 @@ func (q queryRule) advice(unknown []string) string {
 	describesJob := slices.Contains(q.names, "name") || slices.Contains(q.names, "lease")
 	isSubmission := describesJob && slices.Contains(q.names, "ack")
 	hasSchedule := slices.ContainsFunc(unknown, func(name string) bool { return slices.Contains(scheduleParams, name) })
+	hasGroup := slices.ContainsFunc(unknown, func(name string) bool { return slices.Contains(jobGroupParams, name) })
 	switch {
+	case isSubmission && hasGroup:
+		return "group, unique and parallel are members of a JSON job, and parameters of POST /v1/kinds/{kind}/jobs and POST /v1/kinds/{kind}/run"
 	case isSubmission && hasSchedule:
 		return "delay, run_at and max_backoff are parameters of POST /v1/kinds/{kind}/jobs and POST /v1/kinds/{kind}/run"
 	case isSubmission && slices.Contains(unknown, "key"):

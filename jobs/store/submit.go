@@ -29,6 +29,7 @@ func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outc
 			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i]})
 		}
 	}
+	linkSequences(valid, batch, out)
 	err := s.do(ctx, &op{rows: 3 * len(batch), kind: opSubmit, apply: func(w *writer) error {
 		w.intake.submissions = append(w.intake.submissions, valid...)
 		return nil
@@ -68,6 +69,8 @@ type submission struct {
 	job    *jobs.Job
 	action []byte
 	out    *jobs.Outcome
+
+	previous *jobs.Outcome // see linkSequences
 }
 
 // submitGathered stores the program jobs gathered from the ops so far.
@@ -81,6 +84,10 @@ func (w *intakeWriter) submitGathered() error {
 			return err
 		}
 		for _, s := range group[stored:] {
+			if s.followsRefusal() {
+				*s.out = jobs.Outcome{Job: *s.job, Err: jobs.ErrEarlierRefused(s.order.Group.Key)}
+				continue
+			}
 			*s.out, err = w.submit(s.order, *s.job, s.action)
 			if err != nil {
 				return err
@@ -95,7 +102,7 @@ func (w *intakeWriter) submitGathered() error {
 func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 	rows := make([]row, len(group))
 	for i, s := range group {
-		if w.parked.has(s.job.ID) || w.counts.full(s.job.Owner) != nil {
+		if s.followsRefusal() || w.parked.has(s.job.ID) || w.counts.full(s.job.Owner) != nil {
 			return 0, nil
 		}
 		rows[i].job = s.job.Born(w.opt.Node, w.rows.stamp(), nil)

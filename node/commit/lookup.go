@@ -38,6 +38,12 @@ func (l *peerLookup) find(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	return jobs.View{}, jobs.Errorf(jobs.CodeUnavailable, "job %s is not on this node and may be on the other one: %s", id, l.pair.Unasked()).Retry(time.Second)
 }
 
+// MissingError returns the error for updating a job that this node does not have.
+func (c *Committer) MissingError(ctx context.Context, id jobs.ID) error {
+	lookup := peerLookup{pair: c.Pair}
+	return lookup.updateError(ctx, id)
+}
+
 // updateError returns the error for updating a job missing here.
 func (l *peerLookup) updateError(ctx context.Context, id jobs.ID) error {
 	if _, err := l.find(ctx, id); err != nil {

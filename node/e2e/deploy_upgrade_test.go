@@ -192,6 +192,31 @@ func TestUpgrade_delaysAndLimitsWaitForBothNodes(t *testing.T) {
 	}
 }
 
+// The release before rescheduling applies a new start like any other change of a job's state.
+func TestUpgrade_rescheduleReachesAnEarlierPeer(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	p := idlePair(t, "--workers", "0")
+	p.a.binary = buildCommit(t, "facb47ac")
+	for _, n := range p.nodes() {
+		n.up()
+	}
+	p.inStep()
+	var job api.Job
+	decode(t, p.a.must(http.StatusCreated, "POST", "/v1/kinds/later/jobs?delay=1h&ack=both", strings.NewReader("in")), &job)
+	path := "/v1/jobs/" + job.ID
+	p.b.must(http.StatusOK, "POST", path+"/reschedule?delay=48h&ack=both", nil)
+	p.awaitRedundant()
+	for _, n := range p.nodes() {
+		decode(t, n.must(http.StatusOK, "GET", path, nil), &job)
+		if job.RunAt == nil || time.Until(*job.RunAt) < 47*time.Hour {
+			t.Errorf("node %s starts the job at %v, want in two days", n.label, job.RunAt)
+		}
+	}
+	p.b.must(http.StatusOK, "POST", path+"/reschedule?ack=both", nil)
+	p.a.take("later", "")
+}
+
 // schema8Requests store what releaseWithoutDelays would ignore. status is that of an upgraded pair.
 var schema8Requests = []struct {
 	method, path, body string

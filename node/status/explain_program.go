@@ -61,6 +61,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 	case v.Rank == jobs.Failed:
 		e.Text = "Failed: " + strings.TrimSuffix(v.Err, ".") + "."
 		addReason(e, "%s", retryAdvice(t))
+	case v.Rank == jobs.Cancelled && t.Replaced:
+		e.Text = "Replaced by a later job."
+		addReason(e, "The job was still waiting when another unique %s job was submitted to group %s.", v.Kind, t.Group.Key)
 	case v.Rank == jobs.Cancelled:
 		e.Text = fmt.Sprintf("Cancelled %s after submission.", formatAge(v.DoneAt.Sub(v.CreatedAt)))
 	case isRefused && (refusal.Attempt == t.Attempt || t.Phase != jobs.Leased) && (t.Phase == jobs.Leased || r.store.AwaitsRoom(v.ID)):
@@ -94,6 +97,10 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 				addReason(e, "If the worker is dead, an operator can release its leases now: 'workmanager quarantine add %s'.", t.Worker)
 			}
 		}
+	case t.Phase == jobs.Held:
+		if e.Text, err = r.explainHeld(ctx, &v); err != nil {
+			return err
+		}
 	case t.Phase == jobs.Scheduled:
 		e.Text = fmt.Sprintf("Scheduled for %s.", formatFuture(t.RunAt, now))
 		e.WaitSeconds = max(t.RunAt.Sub(now).Seconds(), 0)
@@ -119,6 +126,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if err := r.explainQueuedTask(ctx, e, &v, st, &kind); err != nil {
 			return err
 		}
+	}
+	if t.IsDelayed() && !v.Ended() && !t.IsLocalOnly() {
+		addReason(e, "To run the job now: 'workmanager job reschedule %s'.", v.ID)
 	}
 	if transfer != "" {
 		addReason(e, "%s", transfer)

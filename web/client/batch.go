@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -17,17 +18,18 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // Submission is one job of a batch.
 type Submission struct {
 	Data       []byte
 	Iterations uint64
-	Key        string // idempotency key; random if empty
+	Key        string // idempotency key; random if empty, unless Task.Unique is set
 	Priority   int
 	Keep       int // checkpoints to keep
 	// Task, if not nil, makes this a program job with Data as its input. Only the Kind, Name,
-	// Args, Env, Priority and Retries of Task are used; Iterations and Keep are ignored.
+	// Args, Env, Priority, Retries and the group of Task are used; Iterations and Keep are ignored.
 	Task *Task
 }
 
@@ -55,6 +57,8 @@ var errBatchOver = errors.New("batch over")
 // later jobs are still being sent. If the connection breaks, unacknowledged jobs are sent
 // again with the same keys, to the other node if there is one. A non-nil error ends the
 // sequence; the outcome of the jobs not yet yielded is then unknown.
+//
+// The jobs of a group keep their order. Once one is refused, the later jobs of its group are refused too.
 //
 // batch runs on its own goroutine, which Batch waits for: a sequence that can
 // block for long must end when ctx does.
@@ -165,8 +169,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 		if err != nil {
 			return false, err
 		}
-		var known bool
-		if s.Line, known = b.w.answered(); !known {
+		if !b.w.answer(&s) {
 			return false, b.unreachable(fmt.Errorf("line %d of batch response matches no request line", sent))
 		}
 		b.failed = 0 // there was progress
@@ -198,7 +201,7 @@ func (b *batchTry) wait(ctx context.Context, err error) (time.Duration, bool) {
 
 func toSubmitted(l api.BatchLine) (Submitted, error) {
 	if l.Error != nil {
-		return Submitted{Err: fromProblem(*l.Error)}, nil
+		return Submitted{Err: explainUnknownGroup(fromProblem(*l.Error))}, nil
 	}
 	id, err := jobs.ParseID(l.ID)
 	if err != nil {
@@ -213,13 +216,23 @@ type window struct {
 	mu    sync.Mutex // guards all below
 	moved *sync.Cond // on any change
 
-	lines  [][]byte // not answered, oldest first
+	lines  []windowLine // not answered, oldest first
 	bytes  int
 	first  int64 // the number of lines[0], from 1
 	ended  bool  // the caller has no more lines
 	closed bool  // the caller has stopped reading
 	reader *windowReader
+
+	refused wire.RefusedGroups // a node knows only the refusals of one request
 }
+
+type windowLine struct {
+	text  []byte
+	group string
+}
+
+// voidLine is sent in place of a line whose group has a refusal. A node refuses it, and stores nothing.
+var voidLine = []byte("{}\n")
 
 func newWindow() *window {
 	w := &window{first: 1}
@@ -232,14 +245,17 @@ func (w *window) fill(batch iter.Seq[Submission], prefix string) {
 	n := int64(0)
 	for s := range batch {
 		n++
-		if s.Key == "" {
+		isUnique := s.Task != nil && s.Task.Unique
+		if s.Key == "" && !isUnique {
 			s.Key = prefix + "/" + strconv.FormatInt(n, 10)
 		}
-		add := appendLine
+		var line windowLine
 		if s.Task != nil {
-			add = appendTask
+			line = windowLine{text: appendTask(nil, s), group: s.Task.Group}
+		} else {
+			line.text = appendLine(nil, s)
 		}
-		if !w.put(add(nil, s)) {
+		if !w.put(line) {
 			return
 		}
 	}
@@ -249,37 +265,42 @@ func (w *window) fill(batch iter.Seq[Submission], prefix string) {
 	w.mu.Unlock()
 }
 
-func (w *window) put(line []byte) bool {
+func (w *window) put(line windowLine) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.closed && len(w.lines) > 0 && (len(w.lines) >= batchLines || w.bytes+len(line) > batchBytes) {
+	for !w.closed && len(w.lines) > 0 && (len(w.lines) >= batchLines || w.bytes+len(line.text) > batchBytes) {
 		w.moved.Wait()
 	}
 	if w.closed {
 		return false
 	}
 	w.lines = append(w.lines, line)
-	w.bytes += len(line)
+	w.bytes += len(line.text)
 	w.moved.Broadcast()
 	return true
 }
 
-// answered removes the oldest line and returns the line number, or false if the line has not been
+// answer removes the oldest line and completes its outcome s. It returns false if the line has not been
 // sent.
-func (w *window) answered() (int64, bool) {
+func (w *window) answer(s *Submitted) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.lines) == 0 || w.reader.sent == 0 {
-		return 0, false
+		return false
 	}
-	n := w.first
-	w.bytes -= len(w.lines[0])
-	w.lines[0] = nil
+	line := w.lines[0]
+	s.Line = w.first
+	if s.Err != nil {
+		s.Err = cmp.Or(w.refused.Check(line.group), s.Err)
+		w.refused.Add(line.group)
+	}
+	w.bytes -= len(line.text)
+	w.lines[0] = windowLine{}
 	w.lines = w.lines[1:]
 	w.first++
 	w.reader.sent--
 	w.moved.Broadcast()
-	return n, true
+	return true
 }
 
 // done reports whether every line was answered and no more will come.
@@ -329,7 +350,11 @@ func (r *windowReader) Read(p []byte) (int, error) {
 		}
 		switch {
 		case r.sent < len(r.w.lines):
-			r.rest = r.w.lines[r.sent]
+			line := r.w.lines[r.sent]
+			r.rest = line.text
+			if r.w.refused.Check(line.group) != nil {
+				r.rest = voidLine
+			}
 			r.sent++
 		case n > 0:
 			return n, nil // return a short read rather than wait

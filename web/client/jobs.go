@@ -240,6 +240,7 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 		t.Needs.Arch = jobs.NoArch
 	}
 	readSchedule(t, &j)
+	t.Group = groupOf(&j)
 	if j.InputBytes != nil {
 		t.Input.Size = *j.InputBytes
 	}

@@ -48,13 +48,9 @@ func (c *Client) submitScheduled(ctx context.Context, t Task, r request) (api.Jo
 	}
 	r.path = kindPath(t.Kind, "jobs")
 	t.addToQuery(r.query)
+	t.addGroupToQuery(r.query)
 	r.query.Del("kind")
-	if t.Delay != 0 {
-		r.query.Set("delay", t.Delay.String())
-	}
-	if !t.RunAt.IsZero() {
-		r.query.Set("run_at", t.RunAt.UTC().Format(time.RFC3339Nano))
-	}
+	setStart(r.query, t.Delay, t.RunAt)
 	if t.MaxBackoff != 0 {
 		r.query.Set("max_backoff", t.MaxBackoff.String())
 	}
@@ -65,17 +61,29 @@ func (c *Client) submitScheduled(ctx context.Context, t Task, r request) (api.Jo
 	return job, err
 }
 
+func setStart(q url.Values, delay time.Duration, runAt time.Time) {
+	if delay != 0 {
+		q.Set("delay", delay.String())
+	}
+	if !runAt.IsZero() {
+		q.Set("run_at", runAt.UTC().Format(time.RFC3339Nano))
+	}
+}
+
 func kindPath(kind, resource string) string {
 	return "/v1/kinds/" + url.PathEscape(kind) + "/" + resource
 }
 
 // readSchedule copies a job's start time, and its reason for waiting, to t.
 func readSchedule(t *jobs.Task, j *api.Job) {
+	if j.Delayed == api.DelayedHeld {
+		t.Phase = jobs.Held
+	}
 	if j.RunAt == nil {
 		return
 	}
 	switch j.Delayed {
-	case "":
+	case "", api.DelayedHeld:
 		t.RunAt = *j.RunAt
 	case "scheduled":
 		t.Phase, t.Due = jobs.Scheduled, *j.RunAt

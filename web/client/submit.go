@@ -23,13 +23,14 @@ const (
 // submitTask submits a program job, with further parameters in query. The input is sent raw, except to
 // an earlier release if the job does not fit in the query.
 func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job api.Job, head http.Header, err error) {
-	if t.Key == "" {
+	if t.Key == "" && !t.Unique {
 		if t.Key, err = c.newKey(); err != nil {
 			return job, nil, err
 		}
 	}
 	r := request{method: http.MethodPost, path: "/v1/jobs", query: ackQuery(t.Ack), data: t.Input,
-		header: http.Header{api.HeaderIdempotencyKey: {t.Key}, "Content-Type": {"application/octet-stream"}}}
+		header: http.Header{"Content-Type": {"application/octet-stream"}}}
+	r.setHeader(api.HeaderIdempotencyKey, t.Key)
 	for name, values := range query {
 		r.query[name] = values
 	}
@@ -37,7 +38,7 @@ func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job 
 		job, err = c.submitScheduled(ctx, t, r)
 		return job, nil, err
 	}
-	if t.fitsInQuery() {
+	if t.fitsInQuery() && !t.hasGroup() { // this route ignores a group in the query
 		t.addToQuery(r.query)
 		return get[api.Job](ctx, c, r)
 	}

@@ -50,6 +50,13 @@ type Task struct {
 	Delay      time.Duration // the earliest start, from now; at most jobs.MaxDelay
 	RunAt      time.Time     // the earliest start, instead of Delay
 	MaxBackoff time.Duration // the longest delay before a retry; 0 means jobs.DefaultMaxBackoff
+
+	// The jobs of a Group run one at a time, in the order in which they were acknowledged, or given to Batch.
+	Group string
+	// Unique lets a later unique job of the group and kind replace this one while it waits. It takes no Key.
+	Unique bool
+	// Parallel makes the job wait for nothing, and the group's other jobs wait for it.
+	Parallel bool
 }
 
 // TaskFile is a file attached to a job, which the worker puts in the program's working directory.
@@ -88,11 +95,11 @@ func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 }
 
 // Submit submits a program job. The input is streamed, and is sent again if a node does not
-// respond. The idempotency key prevents a duplicate job.
+// respond. The idempotency key prevents a duplicate job, except of a unique one.
 func (c *Client) Submit(ctx context.Context, t Task) (jobs.View, error) {
 	job, _, err := c.submitTask(ctx, t, nil)
 	if err != nil {
-		return jobs.View{}, err
+		return jobs.View{}, explainUnknownGroup(err)
 	}
 	return toView(job)
 }
@@ -125,6 +132,7 @@ func (t *Task) jsonPrefix() string {
 		Kind: t.Kind, Name: t.Name, Env: t.Env, Priority: t.Priority, Retries: new(t.retries()), Program: t.Program,
 		Cores: nilIfZero(t.Needs.Cores), Memory: nilIfZero(t.Needs.Memory), Timeout: nilIfZero(t.Needs.Timeout.Seconds()), Arch: t.Needs.Arch,
 		Run: t.Run, Label: t.Label, OutputName: t.OutputName,
+		Group: t.Group, Unique: t.Unique, Parallel: t.Parallel,
 	}}
 	for _, f := range t.Files {
 		o.Files = append(o.Files, api.JobFile{Path: f.Path, SHA512: f.Sum.String(), Executable: f.Executable})

@@ -61,6 +61,9 @@ func addTask(j *api.Job, v jobs.View) {
 		return
 	}
 	addDelay(j, v)
+	j.Group = t.Group.Key
+	j.Unique = t.Group.Mode == jobs.Unique
+	j.Parallel = t.Group.Mode == jobs.Parallel
 	j.Name, j.Progress, j.OutputExpired = t.Name, t.Done, t.Expired
 	j.OutputDelivered, j.LocalOnly = t.Delivered, t.IsLocalOnly()
 	if t.Source != nil && v.Result == (jobs.Value{}) { // a local run does not hash a large output
@@ -92,6 +95,8 @@ func addDelay(j *api.Job, v jobs.View) {
 	at := t.RunAt
 	switch {
 	case v.Ended():
+	case t.Phase == jobs.Held:
+		j.Delayed = api.DelayedHeld
 	case t.Phase == jobs.Scheduled:
 		j.Delayed = api.DelayedScheduled
 	case t.Phase == jobs.Paused && t.Snoozed:

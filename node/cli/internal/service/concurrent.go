@@ -13,7 +13,11 @@ func forEach(ctx context.Context, n, limit int, f func(i int)) {
 	var wg sync.WaitGroup
 	for range min(n, limit) {
 		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+			for ctx.Err() == nil { // checked first, so that no index is skipped
+				i := int(next.Add(1)) - 1
+				if i >= n {
+					return
+				}
 				f(i)
 			}
 		})
@@ -21,8 +25,8 @@ func forEach(ctx context.Context, n, limit int, f func(i int)) {
 	wg.Wait()
 }
 
-// inOrder calls work like forEach and passes the results to done in index order. The first error
-// in that order cancels the remaining work.
+// inOrder calls work like forEach and passes the results to done in index order. No work starts
+// after an error, and the first error in index order cancels the remaining work.
 func inOrder[T any](ctx context.Context, n, limit int, work func(context.Context, int) (T, error), done func(int, T) error) error {
 	type result struct {
 		value T
@@ -37,8 +41,13 @@ func inOrder[T any](ctx context.Context, n, limit int, work func(context.Context
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		forEach(ctx, n, limit, func(i int) {
+		starting, stopStarting := context.WithCancel(ctx)
+		defer stopStarting()
+		forEach(starting, n, limit, func(i int) {
 			value, err := work(ctx, i)
+			if err != nil {
+				stopStarting()
+			}
 			results[i] <- result{value, err}
 		})
 	})

@@ -36,8 +36,9 @@ func EnqueueCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 			"stores it. With --kind, each file is the input of a program job, which a worker of that\n" +
 			"kind runs, and --wait prints the outputs in the order of the files.\n\n" +
 			"  workmanager enqueue --kind mail --delay 10m message.json\n\n" +
+			"With --group, the files are submitted in order, and none after one that is refused.\n\n" +
 			"If a node is down or restarts, the request is retried, at the other node if two were\n" +
-			"given. A retry never creates a second job.\n\n" +
+			"given. A retry never creates a second job, except with --unique, which uses no key.\n\n" +
 			"Each invocation has an idempotency key, from which the key of each file is derived.\n" +
 			"Repeating the command creates new jobs; with the same --key it creates only the missing\n" +
 			"jobs. An interrupted command prints its key.",
@@ -133,6 +134,9 @@ func enqueue(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 	if err != nil && made > 0 { // with no job submitted, there is nothing to resume
 		broken := term.Classify(c.Context, err)
 		broken.Hint = fmt.Sprintf("%d of %s submitted. Repeat the command with --key %s to submit the rest without duplicates", made, jobs.Plural(len(in), "file"), o.Key)
+		if c.Bool("unique") {
+			broken.Hint = fmt.Sprintf("%d of %s submitted. Repeat the command to submit the rest", made, jobs.Plural(len(in), "file"))
+		}
 		err = broken
 	}
 	if err == nil && wait {
@@ -179,14 +183,18 @@ func fileKey(run, name string, nth int) string {
 	return id.String()
 }
 
-// submitAll submits the inputs concurrently and passes each job to done in input order. It waits
-// for restarting nodes, stops at any other error, and returns the number of accepted jobs.
+// submitAll submits the inputs concurrently, unless their order counts, and passes each job to done in input
+// order. It waits for restarting nodes, stops at any other error, and returns the number of accepted jobs.
 func submitAll(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *client.Client, in []hashInput, key string, submit submitFunc, done func(i int, v jobs.View) error) (int64, error) {
 	m, stopMeter := ui.StartMeter(c, "files", len(in))
 	defer stopMeter()
 	keys, retry := fileKeys(key, in), &reconnector{ui: ui}
 	var accepted atomic.Int64
-	err := inOrder(ctx, len(in), uploads, func(ctx context.Context, i int) (jobs.View, error) {
+	limit := uploads
+	if c.IsSet("group") && !c.Bool("parallel") {
+		limit = 1
+	}
+	err := inOrder(ctx, len(in), limit, func(ctx context.Context, i int) (jobs.View, error) {
 		t := m.Add(in[i].name, 0)
 		input := hashInput{in[i].name, counted(in[i].data, t)}
 		v, err := submit(ctx, cl, input, keys[i])

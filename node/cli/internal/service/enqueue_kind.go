@@ -20,6 +20,9 @@ func programJobFlags() []cli.Flag {
 		&cli.StringFlag{Name: "kind", Usage: "submit program jobs of the kind `NAME`, each with a file as its input", DefaultText: "hash jobs", Category: term.GroupProgramJob},
 		&cli.DurationFlag{Name: "delay", Usage: "start no earlier than `DURATION` from now, at most 366d", DefaultText: "none", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "run-at", Usage: "start no earlier than `TIME`, such as 2030-01-31T09:00:00Z", Category: term.GroupProgramJob},
+		&cli.StringFlag{Name: "group", Usage: "run the jobs of the group `KEY` one at a time, in order", DefaultText: "none", Category: term.GroupProgramJob},
+		&cli.BoolFlag{Name: "unique", Usage: "replace the waiting unique job of the group and kind; with --delay, a debounce", DisableDefaultText: true, Category: term.GroupProgramJob},
+		&cli.BoolFlag{Name: "parallel", Usage: "run at once, and make the other jobs of the group wait", DisableDefaultText: true, Category: term.GroupProgramJob},
 		&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times", Value: jobs.DefaultRetries, Category: term.GroupProgramJob},
 		&cli.DurationFlag{Name: "max-backoff", Usage: "wait at most `DURATION` before a retry, up to 24h", DefaultText: "1m", Category: term.GroupProgramJob},
 		&cli.DurationFlag{Name: "job-timeout", Usage: "fail an attempt after `DURATION`", DefaultText: "never", Category: term.GroupProgramJob},
@@ -64,6 +67,7 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 		Kind: c.String("kind"), Name: c.String("name"), Label: c.String("label"), Args: c.Generic("arg").(*term.FileNames).List,
 		Priority: c.Int("priority"), Retries: c.Int("retries"), Needs: client.Needs{Timeout: c.Duration("job-timeout")},
 		Delay: c.Duration("delay"), MaxBackoff: c.Duration("max-backoff"),
+		Group: c.String("group"), Unique: c.Bool("unique"), Parallel: c.Bool("parallel"),
 	}
 	if err := jobs.CheckKind("flag", task.Kind); err != nil {
 		return nil, term.Usagef("%w", err)
@@ -71,23 +75,59 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 	if task.Retries == 0 {
 		task.Retries = -1 // 0 would mean the default
 	}
-	if c.IsSet("run-at") {
-		if c.IsSet("delay") {
-			return nil, term.Usagef("--delay cannot be used with --run-at; give one of them")
-		}
-		var err error
-		if task.RunAt, err = time.Parse(time.RFC3339, strings.ToUpper(strings.Replace(term.Unquote(c.String("run-at")), " ", "T", 1))); err != nil {
-			return nil, term.Usagef("--run-at must be an RFC 3339 time with a zone, such as 2030-01-31T09:00:00Z: %q given", c.String("run-at"))
-		}
+	if err := checkGroupFlags(c); err != nil {
+		return nil, err
+	}
+	var err error
+	if task.RunAt, err = runAtOf(c); err != nil {
+		return nil, err
 	}
 	return func(ctx context.Context, cl *client.Client, in hashInput, key string) (jobs.View, error) {
 		t := task
-		t.Input, t.Key = in.data, key
+		t.Input = in.data
+		if !t.Unique {
+			t.Key = key
+		}
 		if t.Name == "" && in.name != "-" {
 			t.Name = jobNameOf(in.name)
 		}
 		return cl.Submit(ctx, t)
 	}, nil
+}
+
+// runAtOf returns the time of --run-at, or the zero time.
+func runAtOf(c *cli.Context) (time.Time, error) {
+	if !c.IsSet("run-at") {
+		return time.Time{}, nil
+	}
+	if c.IsSet("delay") {
+		return time.Time{}, term.Usagef("--delay cannot be used with --run-at; give one of them")
+	}
+	at, err := time.Parse(time.RFC3339, strings.ToUpper(strings.Replace(term.Unquote(c.String("run-at")), " ", "T", 1)))
+	if err != nil {
+		return at, term.Usagef("--run-at must be an RFC 3339 time with a zone, such as 2030-01-31T09:00:00Z: %q given", c.String("run-at"))
+	}
+	return at, nil
+}
+
+func checkGroupFlags(c *cli.Context) error {
+	group, unique, parallel := c.String("group"), c.Bool("unique"), c.Bool("parallel")
+	switch {
+	case c.IsSet("group") && group == "":
+		return term.Usagef("--group is empty; omit it, or give a key such as acct-7")
+	case unique && parallel:
+		return term.Usagef("--unique cannot be used with --parallel; give one of them")
+	case unique && group == "":
+		return term.Usagef("--unique needs --group KEY, as in --group acct-7 --unique")
+	case parallel && group == "":
+		return term.Usagef("--parallel needs --group KEY, as in --group import-7 --parallel")
+	case unique && c.IsSet("key"):
+		return term.Usagef("--key cannot be used with --unique: a repeated command replaces the waiting job")
+	}
+	if err := (jobs.Group{Key: group}).Check("flag"); err != nil {
+		return term.Usagef("--%w", err)
+	}
+	return nil
 }
 
 // jobNameOf returns the end of a file's name, in a form that nodes accept as a job's name.

@@ -48,6 +48,7 @@ func JobCommand(ui *term.Terminal, own PrivateNode) *cli.Command {
 				Action:       clientAction(ui, own, jobCancel),
 			},
 			retryCommand(ui, own, formats()),
+			rescheduleCommand(ui, own, formats()),
 			explainCommand(ui, own),
 			logsCommand(ui, own),
 			{

@@ -1,0 +1,24 @@
+package store
+
+import "workmanager/jobs"
+
+// linkSequences points each order that is InSequence to the outcome of the previous one of its group.
+// valid has the orders of batch that have no error in out.
+func linkSequences(valid []submission, batch []jobs.Order, out []jobs.Outcome) {
+	last := map[string]*jobs.Outcome{}
+	for i := range batch {
+		o := &batch[i]
+		var previous *jobs.Outcome
+		if o.InSequence {
+			previous = last[o.Group.Key]
+			last[o.Group.Key] = &out[i]
+		}
+		if out[i].Err == nil {
+			valid[0].previous = previous
+			valid = valid[1:]
+		}
+	}
+}
+
+// followsRefusal reports whether the job would overtake a refused job of its group.
+func (s *submission) followsRefusal() bool { return s.previous != nil && s.previous.Err != nil }

@@ -1,0 +1,38 @@
+package service
+
+import (
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/cli/internal/term"
+	"workmanager/web/client"
+)
+
+func rescheduleCommand(ui *term.Terminal, own PrivateNode, formats []cli.Flag) *cli.Command {
+	return &cli.Command{
+		Name: "reschedule", Usage: "run delayed jobs now, or at another time", ArgsUsage: "ID|NAME...|-",
+		Description: "For jobs that are scheduled, snoozed or waiting for a retry. Without --delay and --run-at,\n" +
+			"they are due now. This uses no retry, and a job still waits for its group, limit and pause.",
+		Flags: append([]cli.Flag{
+			&cli.DurationFlag{Name: "delay", Usage: "start `DURATION` from now: at most 366d, or 24h for a retry or a snooze", DefaultText: "now", Category: term.GroupProgramJob},
+			&cli.StringFlag{Name: "run-at", Usage: "start at `TIME`, such as 2030-01-31T09:00:00Z", Category: term.GroupProgramJob},
+		}, formats...),
+		BashComplete: completeIDs(ui, own),
+		Action:       clientAction(ui, own, jobReschedule),
+	}
+}
+
+func jobReschedule(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
+	runAt, err := runAtOf(c)
+	if err != nil {
+		return err
+	}
+	cl, done := clientOrPrivate(c, own)
+	defer done()
+	ids, err := readJobs(c, ui, cl)
+	if err != nil {
+		return err
+	}
+	o := client.RescheduleOptions{Delay: c.Duration("delay"), RunAt: runAt}
+	return eachJob(c, ui, ids, func(id jobs.ID) (jobs.View, error) { return cl.Reschedule(c.Context, id, o) })
+}

@@ -1,0 +1,62 @@
+package web
+
+import (
+	"bytes"
+
+	"workmanager/jobs"
+	"workmanager/web/upload"
+)
+
+// This file keeps a line of a streamed batch from overtaking a refused line of its group. Chunks with
+// such lines are committed one at a time. Within a chunk, the store applies the rule to its own refusals.
+
+// groupOf returns the group in the start of a line, or "".
+func (p *lineReader) groupOf(start []byte) string {
+	data := upload.NewData(p.max)
+	defer data.Release()
+	m := newMembers(data)
+	_ = m.object.Parse(bytes.TrimPrefix(start, []byte(upload.ByteOrderMark))) // the line is already refused
+	return m.group.key
+}
+
+// refuseOvertakers removes the orders from c that follow a refused line of their group.
+func (b *batchRun) refuseOvertakers(c *chunk) {
+	orders, kept := c.orders, c.orders[:0]
+	for i := range c.lines {
+		l := &c.lines[i]
+		if l.err != nil {
+			b.refused.Add(l.group)
+			continue
+		}
+		if !l.kind {
+			continue
+		}
+		o := orders[0]
+		orders = orders[1:]
+		if l.err = b.refused.Check(l.group); l.err != nil {
+			releaseUploads(&o)
+			continue
+		}
+		o.InSequence = l.group != ""
+		kept = append(kept, o)
+	}
+	clear(c.orders[len(kept):])
+	c.orders = kept
+}
+
+// recordRefusals records the groups of the orders that were not acknowledged. If ack=both was not reached
+// for a job, the later jobs of its group in the same commit are stored too, and get the same error.
+func (b *batchRun) recordRefusals(orders []jobs.Order, outcomes []jobs.Outcome) {
+	first := map[string]error{}
+	for i := range orders {
+		group, out := orders[i].Group.Key, &outcomes[i]
+		switch {
+		case group == "":
+		case out.Err == nil:
+			out.Err = first[group]
+		case first[group] == nil:
+			first[group] = out.Err
+			b.refused.Add(group)
+		}
+	}
+}

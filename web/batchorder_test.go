@@ -1,0 +1,229 @@
+package web_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node"
+	"workmanager/web/api"
+	"workmanager/web/client"
+	"workmanager/web/wire"
+)
+
+// streamLines sends a streamed batch in writes of random sizes, so that it has many chunks.
+func (s *service) streamLines(rng *rand.Rand, lines []string) (replies []api.BatchLine) {
+	s.t.Helper()
+	var parts []io.Reader
+	for rest := lines; len(rest) > 0; {
+		n := min(1+rng.IntN(60), len(rest))
+		parts = append(parts, strings.NewReader(strings.Join(rest[:n], "\n")+"\n"))
+		rest = rest[n:]
+	}
+	a := s.do("POST", "/v1/jobs/batch", io.MultiReader(parts...), envelopeRoutes["/v1/jobs/batch"])
+	for text := range strings.Lines(a.body) {
+		var l api.BatchLine
+		if err := json.Unmarshal([]byte(text), &l); err != nil {
+			s.t.Fatal(err)
+		}
+		replies = append(replies, l)
+	}
+	if len(replies) != len(lines) {
+		s.t.Fatalf("%d replies to %d lines: %.500s", len(replies), len(lines), a.body)
+	}
+	return replies
+}
+
+// drainGroups runs all jobs of a kind, and returns their names by group, in the order of their leases.
+func (s *service) drainGroups(t *testing.T, kind string) map[string][]string {
+	t.Helper()
+	names := map[string][]string{}
+	for {
+		a := s.mustDo("POST /v1/work/"+kind+"?jobs=100", "")
+		if a.status == http.StatusNoContent {
+			return names
+		}
+		taken := decodeAnswer[api.LeaseBatch](t, a).Jobs
+		var reports strings.Builder
+		for _, job := range taken {
+			group, _, _ := strings.Cut(job.Name, "/")
+			names[group] = append(names[group], job.Name)
+			fmt.Fprintf(&reports, `{"lease":%q,"output":""}`+"\n", job.Lease)
+		}
+		s.mustDo("POST /v1/leases", reports.String(), envelopeRoutes["/v1/jobs/batch"])
+	}
+}
+
+func unwrapped(h http.Handler) http.Handler { return h }
+
+// A group runs exactly its lines up to the first refused one, in order.
+func TestBatch_groupsKeepTheirOrder(t *testing.T) {
+	const lineBytes = 4 << 10
+	s := startBare(t, unwrapped, func(c *node.Config) { c.Limits.BatchLineBytes = lineBytes })
+	s.mustDo("POST /v1/kinds/other/jobs", "x", "Idempotency-Key: taken")
+	faults := []string{
+		`,"key":"taken"}`, // only the store refuses this
+		`,"priority":99}`,
+		`,"data":"?"}`,
+		`,"kind":null,"iterations":1}`,
+		`,malformed`,
+		`,"data":"` + strings.Repeat("A", lineBytes) + `"}`,
+	}
+	for seed := range uint64(tier.Of(2, 20)) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var lines []string
+		var accepts []bool
+		want, isRefused := map[string][]string{}, map[string]bool{}
+		for i := range 1200 {
+			group := strconv.Itoa(rng.IntN(40))
+			name := fmt.Sprintf("%s/%d", group, i)
+			line := fmt.Sprintf(`{"kind":"k","group":%q,"name":%q`, group, name)
+			switch n := rng.IntN(100); {
+			case n < 10:
+				lines, accepts = append(lines, `{"kind":"other"}`), append(accepts, true)
+				continue
+			case n < 13:
+				line += faults[rng.IntN(len(faults))]
+				isRefused[group] = true
+			default:
+				line += "}"
+			}
+			lines, accepts = append(lines, line), append(accepts, !isRefused[group])
+			if !isRefused[group] {
+				want[group] = append(want[group], name)
+			}
+		}
+		for i, reply := range s.streamLines(rng, lines) {
+			if isAccepted := reply.Error == nil; isAccepted != accepts[i] {
+				t.Fatalf("seed %d, line %d: %.100s gives %+v", seed, i+1, lines[i], reply.Error)
+			}
+		}
+		if got := s.drainGroups(t, "k"); !reflect.DeepEqual(got, want) {
+			t.Fatalf("seed %d:\n got %v\nwant %v", seed, got, want)
+		}
+	}
+}
+
+// firstChunkFails applies a fault to the first call of Submit, slowly enough that a concurrent chunk would overtake it.
+type firstChunkFails struct {
+	*fakeTasks
+	calls *atomic.Int64
+	fault func([]jobs.Outcome) error
+}
+
+func (k firstChunkFails) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+	out, err := k.fakeTasks.Submit(ctx, orders, ack)
+	if k.calls.Add(1) == 1 {
+		time.Sleep(50 * time.Millisecond)
+		err = k.fault(out)
+	}
+	return out, err
+}
+
+func TestBatch_failedCommitRefusesTheRestOfItsGroup(t *testing.T) {
+	for name, fault := range map[string]func([]jobs.Outcome) error{
+		"chunk": func([]jobs.Outcome) error { return jobs.Errorf(jobs.CodeDiskFull, "no room") },
+		"ack=both": func(out []jobs.Outcome) error {
+			out[0].Err = &jobs.Error{Code: jobs.CodeUnavailable, Msg: "on one disk", Written: true}
+			return nil
+		},
+	} {
+		s, _ := startTasks(t, func(f *fake) { f.tasks = firstChunkFails{f.tasks.(*fakeTasks), new(atomic.Int64), fault} })
+		lines := append(slices.Repeat([]string{`{"kind":"k","group":"a"}`}, 1100), `{"kind":"k","group":"b"}`)
+		for i, reply := range s.streamLines(rand.New(rand.NewPCG(1, 0)), lines) {
+			if isAccepted := reply.Error == nil; isAccepted != (i == len(lines)-1) {
+				t.Fatalf("%s, line %d: %+v", name, i+1, reply)
+			}
+		}
+	}
+}
+
+func TestBatchJobs_refusalDoesNotSpreadInAGroup(t *testing.T) {
+	const line = `{"kind":"k","group":"g"`
+	replies := startNode(t).submitLines(line+`,"key":"a"}`, line+`,"key":"a","data":"eA=="}`, line+`,"priority":99}`, line+"}")
+	if replies[1].Error == nil || replies[2].Error == nil || replies[3].Error != nil {
+		t.Errorf("got %+v", replies)
+	}
+}
+
+func TestRefusedGroups_containsEveryGroupBeyondItsLimit(t *testing.T) {
+	var refused wire.RefusedGroups
+	for i := range wire.MaxRefusedGroups {
+		refused.Add(strconv.Itoa(i))
+	}
+	if refused.Check("0") == nil || refused.Check("new") != nil {
+		t.Error("at the limit, the set is not exact")
+	}
+	refused.Add("one more")
+	if refused.Check("new") == nil || refused.Check("") != nil {
+		t.Error("beyond the limit, the set must contain all groups and no ungrouped line")
+	}
+}
+
+// cutWriter breaks the connection after some bytes of the response.
+type cutWriter struct {
+	http.ResponseWriter
+	left int
+}
+
+func (w *cutWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w *cutWriter) Write(p []byte) (int, error) {
+	n, _ := w.ResponseWriter.Write(p[:min(len(p), w.left)])
+	if w.left -= n; n < len(p) {
+		_ = http.NewResponseController(w.ResponseWriter).Flush()
+		return n, io.ErrClosedPipe
+	}
+	return n, nil
+}
+
+func TestClientBatch_resendKeepsTheOrderAndTheRefusals(t *testing.T) {
+	var requests atomic.Int64
+	s := startBare(t, func(h http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v1/jobs/batch" && requests.Add(1) <= 4 {
+				w = &cutWriter{ResponseWriter: w, left: 8 << 10}
+			}
+			h.ServeHTTP(w, r)
+		})
+	})
+	rng := rand.New(rand.NewPCG(1, 0))
+	var batch []client.Submission
+	var accepts []bool
+	want, isRefused := map[string][]string{}, map[string]bool{}
+	for i := range 500 {
+		group := strconv.Itoa(rng.IntN(20))
+		task := &client.Task{Kind: "k", Group: group, Name: fmt.Sprintf("%s/%d", group, i)}
+		if i%50 == 10 {
+			task.Priority = 99
+			isRefused[group] = true
+		}
+		batch, accepts = append(batch, client.Submission{Task: task}), append(accepts, !isRefused[group])
+		if !isRefused[group] {
+			want[group] = append(want[group], task.Name)
+		}
+	}
+	batch, accepts = append(batch, client.Submission{Task: &client.Task{Kind: "other", Group: "u", Unique: true}}), append(accepts, true)
+	c := &client.Client{URLs: []string{s.URL}}
+	defer c.Close()
+	for out, err := range c.Batch(t.Context(), slices.Values(batch), jobs.AckDefault) {
+		if err != nil || (out.Err == nil) != accepts[out.Line-1] {
+			t.Fatalf("got %+v, %v", out, err)
+		}
+	}
+	if got := s.drainGroups(t, "k"); requests.Load() < 5 || !reflect.DeepEqual(got, want) {
+		t.Errorf("after %d requests:\n got %v\nwant %v", requests.Load(), got, want)
+	}
+}

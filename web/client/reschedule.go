@@ -1,0 +1,29 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// RescheduleOptions gives a job's new start. The zero value means now.
+type RescheduleOptions struct {
+	Delay time.Duration // from now
+	RunAt time.Time     // instead of Delay
+	Ack   jobs.Ack
+}
+
+// Reschedule moves the start of a job that is scheduled, snoozed or waiting for a retry. Any other job
+// gives jobs.CodeConflict, except that "now" leaves a job that is already due unchanged.
+func (c *Client) Reschedule(ctx context.Context, id jobs.ID, o RescheduleOptions) (jobs.View, error) {
+	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/reschedule", query: ackQuery(o.Ack)}
+	setStart(r.query, o.Delay, o.RunAt)
+	v, err := c.view(ctx, r)
+	if isMissingRoute(err) {
+		err = fmt.Errorf("reschedule a job: %w", ErrOldNode)
+	}
+	return v, err
+}

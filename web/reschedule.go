@@ -1,0 +1,35 @@
+package web
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"workmanager/jobs"
+)
+
+type rescheduleRequest struct {
+	changeRequest
+	at time.Time // zero means now
+}
+
+func (q *rescheduleRequest) read(p *params) error {
+	var o jobs.Order
+	readSchedule(&o, "query", p.get, &p.wrong)
+	q.at = o.RunAt
+	// Ignoring a time in the body would run the job now.
+	body, err := io.ReadAll(io.LimitReader(p.r.Body, int64(len("{}"))+1))
+	if err != nil || len(body) > 0 && string(body) != "{}" {
+		p.wrong.add(jobs.Invalid("body", "body", "value_error.extra", "not allowed; give delay or run_at in the query; example: /reschedule?delay=10m"))
+	}
+	return q.changeRequest.read(p)
+}
+
+// rescheduleJob serves POST /v1/jobs/{id}/reschedule.
+func (s *jobServer) rescheduleJob(ctx context.Context, req rescheduleRequest) (jobReply, error) {
+	if s.gate.stopping() {
+		return jobReply{}, errStopping()
+	}
+	out, err := s.tasks.Reschedule(ctx, req.id, req.at, req.ack)
+	return s.changedJob(ctx, "reschedule", req.id, out, err)
+}
