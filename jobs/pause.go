@@ -12,8 +12,14 @@ import (
 // "program add". The hidden job needs the architecture NoArch, which no worker has, and so never runs.
 const PauseKind = "@pause"
 
-// Reserved reports whether rows of this kind store pauses, limits or the programs of "program add" instead of jobs.
-func Reserved(kind string) bool { return kind == ProgramKind || kind == PauseKind || kind == LimitKind }
+// CronKind marks the hidden jobs that store cron schedules.
+const CronKind = "#cron"
+
+// Reserved reports whether rows of this kind store pauses, limits, cron schedules or the programs of
+// "program add" instead of jobs.
+func Reserved(kind string) bool {
+	return kind == ProgramKind || kind == PauseKind || kind == LimitKind || kind == CronKind
+}
 
 // Pause is an operator's order to stop leasing jobs. Running jobs continue.
 type Pause struct {

@@ -73,8 +73,8 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first program job arrived during the wait
 		return wire.Reply{}, co.mon.refuse(co.pair.tooOld(req.Identity))
 	}
-	if req.ProtoMax < wire.ProtoSchedules && co.blobs != nil && co.blobs.HasSchedules() { // likewise
-		return wire.Reply{}, co.mon.refuse(co.pair.lacksSchedules(req.Identity))
+	if req.ProtoMax < co.pair.neededProtocol() { // likewise
+		return wire.Reply{}, co.mon.refuse(co.pair.lacksFeatures(req.Identity))
 	}
 	r := wire.Reply{Hello: co.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
 		More: c.More, RCov: c.RCov, HasRCov: c.HasRCov}}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"workmanager/jobs"
 	"workmanager/sync/wire"
 )
 
@@ -43,8 +44,8 @@ func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
 		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
 	case lacksPrograms(id) && p.blobs != nil && p.blobs.HasProgramJobs():
 		return p.tooOld(id)
-	case id.ProtoMax < wire.ProtoSchedules && p.blobs != nil && p.blobs.HasSchedules():
-		return p.lacksSchedules(id)
+	case id.ProtoMax < p.neededProtocol():
+		return p.lacksFeatures(id)
 	case known != "" && id.Node != known:
 		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", p.me.Node, known, id.Node)
 	}
@@ -53,7 +54,7 @@ func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
 
 // lacksPrograms reports whether a node's release predates program jobs.
 func lacksPrograms(id wire.Identity) bool {
-	return id.ProtoMax < wire.ProtoPrograms
+	return id.ProtoMax < jobs.ProtoPrograms
 }
 
 // tooOld refuses a node that would mistake program jobs for hash jobs.
@@ -61,9 +62,17 @@ func (p *pairing) tooOld(id wire.Identity) *wire.Refusal {
 	return wire.Refusef(wire.RefusedKinds, "node %s has program jobs, which the release of node %s does not support; upgrade %[2]s", p.me.Node, id.Node)
 }
 
-// lacksSchedules refuses a node that would run delayed jobs at once, and ignore limits.
-func (p *pairing) lacksSchedules(id wire.Identity) *wire.Refusal {
-	return wire.Refusef(wire.RefusedKinds, "node %s uses delayed jobs, max_backoff or limits, which the release of node %s does not support; upgrade %[2]s", p.me.Node, id.Node)
+func (p *pairing) neededProtocol() int {
+	if p.blobs == nil {
+		return 0
+	}
+	return p.blobs.NeededProtocol()
+}
+
+// lacksFeatures refuses a node that would ignore the delays, limits or groups of stored jobs.
+func (p *pairing) lacksFeatures(id wire.Identity) *wire.Refusal {
+	return wire.Refusef(wire.RefusedKinds, "node %s needs %s, which the release of node %s does not support; upgrade %[3]s",
+		p.me.Node, jobs.ProtocolFeatures(p.neededProtocol()), id.Node)
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.

@@ -202,20 +202,18 @@ func (v *peerView) KeepsRetries() (keeps, said bool) {
 // KeepsContents is like KeepsRetries for program jobs.
 func (v *peerView) KeepsContents() (keeps, said bool) {
 	id := v.identity()
-	return id.ProtoMax >= wire.ProtoPrograms, id.ProtoMax > 0
+	return id.ProtoMax >= jobs.ProtoPrograms, id.ProtoMax > 0
 }
 
 // KeepsSchedules is like KeepsRetries for what jobs.NeedsSchedules describes.
 func (v *peerView) KeepsSchedules() (keeps, said bool) {
 	id := v.identity()
-	return id.ProtoMax >= wire.ProtoSchedules, id.ProtoMax > 0
+	return id.ProtoMax >= jobs.ProtoSchedules, id.ProtoMax > 0
 }
 
-// ReadsTicketTerms is like KeepsRetries for tickets that carry the terms of their lease.
-func (v *peerView) ReadsTicketTerms() (reads, said bool) {
-	id := v.identity()
-	return id.ProtoMax >= wire.ProtoTicketTerms, id.ProtoMax > 0
-}
+// PeerProtocol returns the peer's highest protocol version, or 0 if the peer has not reported it since
+// this node started.
+func (v *peerView) PeerProtocol() int { return v.identity().ProtoMax }
 
 // Skew returns the peer's clock minus this node's, as last seen.
 func (v *peerView) Skew() time.Duration {

@@ -16,8 +16,9 @@ type Contents interface {
 	Parking() jobs.Parking
 	// HasProgramJobs reports whether the store has any program job, applied or parked.
 	HasProgramJobs() bool
-	// HasSchedules reports whether the store has had a job for which jobs.NeedsSchedules is true.
-	HasSchedules() bool
+	// NeededProtocol returns the highest jobs.NeededProtocol of the jobs that the store has had. It may
+	// return 0 instead of jobs.ProtoPrograms.
+	NeededProtocol() int
 	// Wants returns the blobs that parked versions lack, up to limit per size class.
 	Wants(ctx context.Context, limit int) ([]jobs.Want, error)
 	// Offer responds to the peer's request for a blob. The caller must close the body.

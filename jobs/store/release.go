@@ -9,32 +9,70 @@ import (
 
 // This file remembers what the peer's release supports, and what this store needs of it.
 
-// releaseFlags mirror rows of the table meta.
-type releaseFlags struct {
-	olderPeer, peerContents, peerSchedules atomic.Bool
-	peerTicketTerms, hasSchedules          atomic.Bool
+// releases mirrors rows of the table meta.
+type releases struct {
+	olderPeer      atomic.Bool
+	peerProtocol   atomic.Int64
+	neededProtocol atomic.Int64
+
+	// Only the writer uses these values of neededProtocol: as of the last commit, and of the open transaction.
+	committed, pending int64
 }
 
 const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
 
-func (f *releaseFlags) load(ctx context.Context, db *writeConn) error {
-	for key, to := range map[string]*atomic.Bool{
-		"older_peer": &f.olderPeer, "peer_contents": &f.peerContents, "peer_schedules": &f.peerSchedules, "has_schedules": &f.hasSchedules,
-		"peer_ticket_terms": &f.peerTicketTerms,
-	} {
-		isSet, err := db.flag(ctx, key)
-		if err != nil {
-			return err
-		}
-		to.Store(isSet)
+// Up to schema 8, each version had flags of its own.
+const protocolsSQL = `SELECT
+	coalesce((SELECT v FROM meta WHERE k = 'peer_protocol'),
+		(SELECT 3 FROM meta WHERE k = 'peer_schedules' AND v),
+		(SELECT 2 FROM meta WHERE k = 'peer_contents' AND v), 0),
+	coalesce((SELECT v FROM meta WHERE k = 'needed_protocol'),
+		(SELECT 3 FROM meta WHERE k = 'has_schedules' AND v), 0)`
+
+func (r *releases) load(ctx context.Context, db *writeConn) error {
+	var peer int64
+	if err := db.row(protocolsSQL).Scan(&peer, &r.committed); err != nil {
+		return wrap("read the protocol versions", err)
 	}
-	return nil
+	r.peerProtocol.Store(peer)
+	r.rollback()
+	isOlder, err := db.flag(ctx, "older_peer")
+	r.olderPeer.Store(isOlder)
+	return err
 }
 
-func (s *Replica) saveFlag(ctx context.Context, key string, to *atomic.Bool, value bool) error {
-	err := s.write(ctx, 1, func(w *writer) error { return w.db.exec(replaceMetaSQL, key, value) })
+// noteTask records a stored task for NeededProtocol.
+func (r *releases) noteTask(db *writeConn, t *taskRow) error {
+	needed := int64(jobs.NeededProtocol(t.kind, t.RunAt, t.MaxBackoff, t.Group))
+	if needed <= max(r.pending, jobs.ProtoPrograms) {
+		return nil
+	}
+	r.pending = needed
+	return db.exec(replaceMetaSQL, "needed_protocol", needed)
+}
+
+// prepare runs before the commit, so that no earlier release reads a row that it does not support.
+func (r *releases) prepare() { r.neededProtocol.Store(r.pending) }
+
+func (r *releases) commit() { r.committed = r.pending }
+
+func (r *releases) rollback() {
+	r.pending = r.committed
+	r.neededProtocol.Store(r.committed)
+}
+
+// NeededProtocol returns the highest jobs.NeededProtocol of the jobs that the store has ever had, or 0 if
+// that is at most jobs.ProtoPrograms; see HasProgramJobs.
+func (s *Replica) NeededProtocol() int { return int(s.release.neededProtocol.Load()) }
+
+// PeerProtocol returns the highest protocol version of the peer as last reported, or 0.
+func (s *Replica) PeerProtocol() int { return int(s.release.peerProtocol.Load()) }
+
+// NotePeerProtocol stores the value for PeerProtocol.
+func (s *Replica) NotePeerProtocol(ctx context.Context, version int) error {
+	err := s.saveMeta(ctx, "peer_protocol", version)
 	if err == nil {
-		to.Store(value)
+		s.release.peerProtocol.Store(int64(version))
 	}
 	return err
 }
@@ -44,42 +82,13 @@ func (s *Replica) PeerIsOlder() bool { return s.release.olderPeer.Load() }
 
 // NotePeer stores the value for PeerIsOlder.
 func (s *Replica) NotePeer(ctx context.Context, older bool) error {
-	return s.saveFlag(ctx, "older_peer", &s.release.olderPeer, older)
-}
-
-// PeerKeepsContents reports whether the peer's release, as last reported, supports program jobs.
-func (s *Replica) PeerKeepsContents() bool { return s.release.peerContents.Load() }
-
-// NotePeerContents stores the value for PeerKeepsContents.
-func (s *Replica) NotePeerContents(ctx context.Context, keeps bool) error {
-	return s.saveFlag(ctx, "peer_contents", &s.release.peerContents, keeps)
-}
-
-// PeerKeepsSchedules reports whether the peer's release, as last reported, supports what
-// jobs.NeedsSchedules describes.
-func (s *Replica) PeerKeepsSchedules() bool { return s.release.peerSchedules.Load() }
-
-// NotePeerSchedules stores the value for PeerKeepsSchedules.
-func (s *Replica) NotePeerSchedules(ctx context.Context, keeps bool) error {
-	return s.saveFlag(ctx, "peer_schedules", &s.release.peerSchedules, keeps)
-}
-
-// PeerReadsTicketTerms reports whether the peer's release, as last reported, accepts tickets with terms.
-func (s *Replica) PeerReadsTicketTerms() bool { return s.release.peerTicketTerms.Load() }
-
-// NotePeerTicketTerms stores the value for PeerReadsTicketTerms.
-func (s *Replica) NotePeerTicketTerms(ctx context.Context, reads bool) error {
-	return s.saveFlag(ctx, "peer_ticket_terms", &s.release.peerTicketTerms, reads)
-}
-
-// HasSchedules reports whether the store has ever had a job for which jobs.NeedsSchedules is true.
-func (s *Replica) HasSchedules() bool { return s.release.hasSchedules.Load() }
-
-// noteSchedules records a new task for HasSchedules.
-func (w *taskWriter) noteSchedules(t *taskRow) error {
-	if w.addsSchedules || w.release.hasSchedules.Load() || !jobs.NeedsSchedules(t.kind, t.RunAt, t.MaxBackoff) {
-		return nil
+	err := s.saveMeta(ctx, "older_peer", older)
+	if err == nil {
+		s.release.olderPeer.Store(older)
 	}
-	w.addsSchedules = true
-	return w.db.exec(replaceMetaSQL, "has_schedules", true)
+	return err
+}
+
+func (s *Replica) saveMeta(ctx context.Context, key string, value any) error {
+	return s.write(ctx, 1, func(w *writer) error { return w.db.exec(replaceMetaSQL, key, value) })
 }

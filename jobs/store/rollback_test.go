@@ -97,7 +97,7 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 	sizes, _, _ := f.Sizes()
 	fmt.Fprintln(&b, "counts:", homes, f.Kinds(), f.w.counts.open(), f.w.tallies.byOwner, f.Parking().Jobs, *sizes)
 	fmt.Fprintln(&b, "owners:", f.owned.open, f.owned.pending, f.w.refs.usage)
-	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load(), f.HasSchedules())
+	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load(), f.NeededProtocol())
 	return b.String()
 }
 

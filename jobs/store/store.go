@@ -92,7 +92,7 @@ type core struct {
 	parked          parkedIndex
 	leased          leaseCache
 	versions        taskVersions
-	release         releaseFlags
+	release         releases
 }
 
 // JobTable inserts, changes, lists and expires the rows of jobs.

@@ -88,17 +88,16 @@ type taskWriter struct {
 	clock    *leaseClock
 	leased   *leaseCache
 	versions *taskVersions
-	release  *releaseFlags
+	release  *releases
 	watcher  *atomic.Pointer[func(iter.Seq[TaskState])]
 
 	lastTask int64 // no task has a higher row number
 
 	// The rest covers the open transaction.
-	byN           map[int64]*cachedTask
-	order         []*cachedTask
-	toCache       []*cachedLease // added to leased by the commit
-	unreplicated  map[int64]bool // rows whose task changed and that still need a new lseq
-	addsSchedules bool           // see noteSchedules
+	byN          map[int64]*cachedTask
+	order        []*cachedTask
+	toCache      []*cachedLease // added to leased by the commit
+	unreplicated map[int64]bool // rows whose task changed and that still need a new lseq
 }
 
 func (w *taskWriter) load(context.Context) error {
@@ -109,6 +108,7 @@ func (w *taskWriter) load(context.Context) error {
 func (w *taskWriter) commit() {
 	w.versions.advance(w.order)
 	w.leased.add(w.toCache)
+	w.release.commit()
 	w.notifyWatcher()
 	w.reset()
 }
@@ -116,9 +116,7 @@ func (w *taskWriter) commit() {
 func (w *taskWriter) rollback() {
 	w.versions.advance(w.order)
 	w.leased.clear()
-	if w.addsSchedules {
-		w.release.hasSchedules.Store(false)
-	}
+	w.release.rollback()
 	w.reset()
 }
 
@@ -130,7 +128,6 @@ func (w *taskWriter) reset() {
 	clear(w.toCache)
 	clear(w.unreplicated)
 	w.order, w.toCache = w.order[:0], w.toCache[:0]
-	w.addsSchedules = false
 }
 
 func (w *taskWriter) add(t *cachedTask) {
@@ -219,7 +216,7 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 	if err := w.enterPhase(t, jobs.Over, member{}); err != nil {
 		return err
 	}
-	if err := w.noteSchedules(&t.taskRow); err != nil {
+	if err := w.release.noteTask(w.db, &t.taskRow); err != nil {
 		return err
 	}
 	if bytes.Equal(action, t.plainAction()) {
@@ -230,6 +227,9 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 
 // save stores the attempts, needs and output of an existing task.
 func (w *taskWriter) save(t *taskRow) error {
+	if err := w.release.noteTask(w.db, t); err != nil { // a merge may bring the options of another submission
+		return err
+	}
 	c, err := w.edit(t.n)
 	if err != nil {
 		return err
@@ -403,9 +403,7 @@ func (w *taskWriter) prepare() error {
 		}
 	}
 	w.leased.remove(w.order)
-	if w.addsSchedules { // before the commit, so that no earlier release reads such a row
-		w.release.hasSchedules.Store(true)
-	}
+	w.release.prepare()
 	return nil
 }
 

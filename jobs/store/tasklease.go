@@ -133,7 +133,7 @@ type leaseWriter struct {
 	jobs    *jobWriter
 	groups  *groupWriter
 	clock   *leaseClock
-	release *releaseFlags
+	release *releases
 	tickets *Leases
 
 	sharedLosses map[string]time.Time // when each worker last lost one of several leases

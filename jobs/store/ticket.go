@@ -81,8 +81,8 @@ func (s *Leases) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 // TicketPeer describes the node that accepts this node's tickets too. Its methods must not block or call
 // the store.
 type TicketPeer interface {
-	// ReadsTicketTerms reports whether the peer accepts tickets with terms, and whether that is known.
-	ReadsTicketTerms() (reads, known bool)
+	// PeerProtocol returns the peer's highest protocol version, or 0 if that is not known.
+	PeerProtocol() int
 	// Skew returns the peer's clock minus this node's, as last seen.
 	Skew() time.Duration
 }
@@ -90,14 +90,17 @@ type TicketPeer interface {
 // SetTicketPeer connects the store to a peer.
 func (s *Leases) SetTicketPeer(p TicketPeer) { s.ticketPeer.Store(&p) }
 
+// protoTicketTerms is the first protocol version whose tickets carry the action and the limits of their lease.
+const protoTicketTerms = 4
+
 // needsShortTickets reports whether there is a peer that may know only short tickets.
 func (w *leaseWriter) needsShortTickets() bool {
 	if p := w.tickets.ticketPeer.Load(); p != nil {
-		if reads, known := (*p).ReadsTicketTerms(); known {
-			return !reads
+		if version := (*p).PeerProtocol(); version > 0 {
+			return version < protoTicketTerms
 		}
 	}
-	return w.peer.paired() && !w.release.peerTicketTerms.Load()
+	return w.peer.paired() && w.release.peerProtocol.Load() < protoTicketTerms
 }
 
 // startOf returns when the lease of a ticket with terms began, by this node's clock.

@@ -58,18 +58,8 @@ func (q *Queue) peerSupportsRetries() bool {
 
 // savePeerRelease commits what the peer's release supports.
 func (q *Queue) savePeerRelease(ctx context.Context) error {
-	if reads, known := q.pair.ReadsTicketTerms(); known && reads != q.store.PeerReadsTicketTerms() {
-		if err := q.store.NotePeerTicketTerms(ctx, reads); err != nil {
-			return err
-		}
-	}
-	if keeps, known := q.pair.KeepsSchedules(); known && keeps != q.store.PeerKeepsSchedules() {
-		if err := q.store.NotePeerSchedules(ctx, keeps); err != nil {
-			return err
-		}
-	}
-	if keeps, known := q.pair.KeepsContents(); known && keeps != q.store.PeerKeepsContents() {
-		if err := q.store.NotePeerContents(ctx, keeps); err != nil {
+	if version := q.pair.PeerProtocol(); version > 0 && version != q.store.PeerProtocol() {
+		if err := q.store.NotePeerProtocol(ctx, version); err != nil {
 			return err
 		}
 	}

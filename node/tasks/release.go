@@ -1,19 +1,10 @@
 package tasks
 
 import (
-	"slices"
 	"time"
 
 	"workmanager/jobs"
 )
-
-// peerFeature is something that both nodes must support before either stores it.
-type peerFeature struct {
-	name        string
-	isSupported bool // by the release that the peer has reported
-	isKnown     bool // the peer has reported its release since this node started
-	wasAgreed   bool // before this node started
-}
 
 // checkPeerRelease returns an error unless the peer is known to support program jobs, and all that the
 // batch uses. A node that has stored a feature accepts no peer without it.
@@ -21,30 +12,39 @@ func (t *Tasks) checkPeerRelease(batch []jobs.Order) error {
 	if !t.pair.Paired() {
 		return nil
 	}
-	s := t.cfg.Store
-	programs := peerFeature{name: "program jobs", wasAgreed: s.PeerKeepsContents() || s.HasProgramJobs()}
-	programs.isSupported, programs.isKnown = t.pair.KeepsContents()
-	if err := t.checkFeature(programs); err != nil {
+	if err := t.checkPeerProtocol(jobs.ProtoPrograms); err != nil {
 		return err
 	}
-	now := s.LeaseTime()
-	if !slices.ContainsFunc(batch, func(o jobs.Order) bool { return jobs.NeedsSchedules(o.Action.Kind, o.StartAfter(now), o.MaxBackoff) }) {
-		return nil
+	needed, now := jobs.ProtoPrograms, t.cfg.Store.LeaseTime()
+	for i := range batch {
+		o := &batch[i]
+		needed = max(needed, jobs.NeededProtocol(o.Action.Kind, o.StartAfter(now), o.MaxBackoff, o.Group))
 	}
-	schedules := peerFeature{name: "delayed jobs, max_backoff and limits", wasAgreed: s.PeerKeepsSchedules() || s.HasSchedules()}
-	schedules.isSupported, schedules.isKnown = t.pair.KeepsSchedules()
-	return t.checkFeature(schedules)
+	return t.checkPeerProtocol(needed)
 }
 
-func (t *Tasks) checkFeature(f peerFeature) error {
-	peer := t.cfg.Store.Reading().Peer
-	switch {
-	case f.isSupported, !f.isKnown && f.wasAgreed:
+func (t *Tasks) checkPeerProtocol(needed int) error {
+	reported := t.pair.PeerProtocol()
+	isKnown := reported > 0
+	if reported >= needed || !isKnown && t.agreedProtocol() >= needed {
 		return nil
-	case peer == "":
-		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept %s until the peer has reported its release: %s", f.name, t.pair.Unasked()).Retry(time.Second)
-	case !f.isKnown: // as after a start with an empty disk: the peer's name is stored before its release
-		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept %[1]s until node %[2]s has reported its release: %[3]s; if that release lacks %[1]s, upgrade the peer first", f.name, peer, t.pair.Unasked()).Retry(time.Second)
 	}
-	return jobs.Errorf(jobs.CodeUnavailable, "node %s was last seen with a release that lacks %s: upgrade the peer first", peer, f.name).Retry(time.Minute)
+	peer, features := t.cfg.Store.Reading().Peer, jobs.ProtocolFeatures(needed)
+	switch {
+	case peer == "":
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept %s until the peer has reported its release: %s", features, t.pair.Unasked()).Retry(time.Second)
+	case !isKnown: // as after a start with an empty disk: the peer's name is stored before its release
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept %[1]s until node %[2]s has reported its release: %[3]s; if that release lacks %[1]s, upgrade the peer first", features, peer, t.pair.Unasked()).Retry(time.Second)
+	}
+	return jobs.Errorf(jobs.CodeUnavailable, "node %s was last seen with a release that lacks %s: upgrade the peer first", peer, features).Retry(time.Minute)
+}
+
+// agreedProtocol returns the version that the peer is known to support from before this node's start.
+func (t *Tasks) agreedProtocol() int {
+	s := t.cfg.Store
+	agreed := max(s.PeerProtocol(), s.NeededProtocol())
+	if s.HasProgramJobs() {
+		return max(agreed, jobs.ProtoPrograms)
+	}
+	return agreed
 }

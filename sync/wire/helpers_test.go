@@ -81,7 +81,11 @@ func wireRows() map[string]jobs.Row {
 	delayed, brief := open, *work.Brief
 	brief.RunAt, brief.MaxBackoff = wireEpoch.Add(time.Hour), 90*time.Minute
 	delayed.Brief = &brief
+	grouped, member := open, *work.Brief
+	member.Group = jobs.Group{Key: "acct-7", Mode: jobs.Unique, Place: wireEpoch.UnixMicro()}
+	grouped.Brief = &member
 	return map[string]jobs.Row{
+		"row_kind_grouped": grouped,
 		"row_kind_delayed": delayed,
 		"row_kind":         open,
 		"row_kind_done":    done,
@@ -157,7 +161,7 @@ func randomRow(rng *rand.Rand) jobs.Row {
 	}
 	r := jobs.Row{Job: j, LSeq: jobs.LSeq(rng.Int64N(math.MaxInt64))}
 	for range max(0, rng.IntN(6)-3) {
-		r.Ext = binary.AppendUvarint(r.Ext, rowMaxBackoff+1+rng.Uint64N(1<<rng.UintN(60)))
+		r.Ext = binary.AppendUvarint(r.Ext, rowGroup+1+rng.Uint64N(1<<rng.UintN(60)))
 		n := rng.IntN(300)
 		r.Ext = binary.AppendUvarint(r.Ext, uint64(n))
 		for range n {

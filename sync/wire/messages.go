@@ -16,13 +16,7 @@ import (
 // preserves the earlier meaning.
 const (
 	ProtoMin = 1
-	ProtoMax = ProtoTicketTerms
-	// ProtoPrograms is the first version with program jobs.
-	ProtoPrograms = 2
-	// ProtoSchedules is the first version with what jobs.NeedsSchedules describes.
-	ProtoSchedules = 3
-	// ProtoTicketTerms is the first version whose tickets carry the action and the limits of their lease.
-	ProtoTicketTerms = 4
+	ProtoMax = jobs.ProtoGroups
 )
 
 // Identity identifies a node in every request and reply.

@@ -36,6 +36,7 @@ const (
 	rowTags       // JSON, see jobs.Tags
 	rowRunAt      // microseconds since 1970
 	rowMaxBackoff // nanoseconds
+	rowGroup      // the mode as one byte, the place as a varint, and the key
 )
 
 const (
@@ -88,7 +89,24 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	if !w.RunAt.IsZero() {
 		b = appendUint(b, rowRunAt, uint64(w.RunAt.UnixMicro()))
 	}
-	return appendUint(b, rowMaxBackoff, uint64(w.MaxBackoff))
+	b = appendUint(b, rowMaxBackoff, uint64(w.MaxBackoff))
+	if g := w.Group; g.Key != "" {
+		val := binary.AppendVarint([]byte{byte(g.Mode)}, g.Place)
+		b = appendBytes(b, rowGroup, append(val, g.Key...))
+	}
+	return b
+}
+
+func readGroup(val []byte) (jobs.Group, error) {
+	if len(val) == 0 {
+		return jobs.Group{}, nil
+	}
+	place, n := binary.Varint(val[1:])
+	if n <= 0 || len(val) == 1+n {
+		return jobs.Group{}, errors.New("lacks a place or a key")
+	}
+	g := jobs.Group{Key: string(val[1+n:]), Mode: jobs.GroupMode(val[0]), Place: place}
+	return g, g.Check("row")
 }
 
 // readInlineBlobs decodes the blobs that are sent within a row.
@@ -163,6 +181,8 @@ func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 		}
 	case rowMaxBackoff:
 		b.MaxBackoff, err = readNumber[time.Duration](val, uint64(jobs.MaxRetryDelay))
+	case rowGroup:
+		b.Group, err = readGroup(val)
 	case rowSmall:
 		r.Small, err = readInlineBlobs(val)
 	}

@@ -102,6 +102,11 @@ func TestImpossibleRowsAreRefused(t *testing.T) {
 		}},
 		{"output", "row_kind", func(f map[byte][]byte) { f[rowOutput] = uvarint(1) }},
 		{"cores", "row_kind", func(f map[byte][]byte) { f[rowCores] = uvarint(jobs.MaxCores + 1) }},
+		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup][0] = byte(jobs.Parallel) + 1 }},
+		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup] = []byte{0} }},
+		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup] = []byte{0, 2} }},
+		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup] = append(f[rowGroup], 0xFF) }},
+		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup] = append(f[rowGroup], strings.Repeat("g", jobs.MaxGroupBytes)...) }},
 		{"field 60", "row_open", func(f map[byte][]byte) { f[60] = make([]byte, maxExt-2) }},
 	} {
 		r := valid[tc.row]

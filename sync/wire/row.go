@@ -69,6 +69,7 @@ var rowNames = []string{
 	rowKind:    "kind", rowMark: "mark", rowAction: "action", rowName: "name", rowTries: "tries", rowCores: "cores", rowMemory: "memory",
 	rowTimeout: "timeout", rowArch: "arch", rowInput: "input", rowOutput: "output", rowOutputType: "output_type",
 	rowRun: "run", rowStderr: "stderr", rowSmall: "small", rowTags: "tags", rowRunAt: "run_at", rowMaxBackoff: "max_backoff",
+	rowGroup: "group",
 }
 
 // AppendRow appends the frame of r.
@@ -229,7 +230,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 			restarted.Done = binary.LittleEndian.Uint64(val)
 			copy(restarted.Value[:], val[8:])
 		case rowKind, rowMark, rowAction, rowName, rowTries, rowCores, rowMemory, rowTimeout, rowArch, rowInput, rowOutput, rowOutputType, rowRun, rowStderr, rowSmall, rowTags,
-			rowRunAt, rowMaxBackoff:
+			rowRunAt, rowMaxBackoff, rowGroup:
 			err = readProgramField(&r, key, val)
 		default:
 			if len(r.Ext)+len(raw) > maxExt {

@@ -108,6 +108,10 @@ func TestProgramRowRoundTrip(t *testing.T) {
 	var before jobs.Row
 	for n := range 5000 {
 		r := wireProgramRow(rng, 1)
+		if rng.IntN(2) == 0 {
+			keys := []string{"a", "käse 7", strings.Repeat("g", jobs.MaxGroupBytes)}
+			r.Brief.Group = jobs.Group{Key: keys[rng.IntN(len(keys))], Mode: jobs.GroupMode(rng.IntN(3)), Place: int64(rng.Uint64()) >> rng.IntN(64)}
+		}
 		now := wireEpoch.Add(time.Duration(rng.IntN(1e9)) * time.Microsecond)
 		switch rng.IntN(6) {
 		case 0:

@@ -543,12 +543,12 @@ func (s *memStore) giveUp(p *parkedRow) {
 
 func (p *parkedRow) String() string { return fmt.Sprintf("%+v", p.row.Job) }
 
-// HasSchedules implements sync.Contents.
-func (s *memStore) HasSchedules() bool {
+// NeededProtocol implements sync.Contents.
+func (s *memStore) NeededProtocol() (needed int) {
 	for _, r := range s.d.rows {
-		if r.brief != nil && jobs.NeedsSchedules(r.job.Kind, r.brief.RunAt, r.brief.MaxBackoff) {
-			return true
+		if b := r.brief; b != nil {
+			needed = max(needed, jobs.NeededProtocol(r.job.Kind, b.RunAt, b.MaxBackoff, b.Group))
 		}
 	}
-	return false
+	return needed
 }

@@ -1,0 +1,33 @@
+package jobs
+
+import "time"
+
+// The versions of the protocol between nodes that added something to jobs. An earlier release would
+// ignore or reject it, so a node stores it only once its peer has announced the version.
+const (
+	ProtoPrograms  = 2 // program jobs
+	ProtoSchedules = 3 // what NeedsSchedules describes
+	ProtoGroups    = 4 // groups and rows of CronKind
+)
+
+// NeededProtocol returns the version that both nodes must support to store a program job.
+func NeededProtocol(kind string, runAt time.Time, maxBackoff time.Duration, g Group) int {
+	switch {
+	case g.Key != "" || kind == CronKind:
+		return ProtoGroups
+	case NeedsSchedules(kind, runAt, maxBackoff):
+		return ProtoSchedules
+	}
+	return ProtoPrograms
+}
+
+// ProtocolFeatures names what a version added, for messages.
+func ProtocolFeatures(version int) string {
+	switch version {
+	case ProtoPrograms:
+		return "program jobs"
+	case ProtoSchedules:
+		return "delayed jobs, max_backoff and limits"
+	}
+	return "groups and cron schedules"
+}
