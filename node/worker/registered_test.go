@@ -2,23 +2,38 @@ package worker
 
 import (
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	hashworker "workmanager/jobs/worker"
+	"workmanager/web/client"
 )
 
-func TestInstanceWithoutSandbox(t *testing.T) {
-	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing")) // none can be made then
+func TestRegistered_instanceWithoutSandboxAsksOnlyForHandlers(t *testing.T) {
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing")) // no sandbox can be made then
+	var hasAsked atomic.Bool
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/worker/handlers" {
+			t.Errorf("unexpected request %s", r.URL)
+		}
+		hasAsked.Store(true)
+		_, _ = w.Write([]byte("{}")) // the worker may have stopped
+	}))
+	defer node.Close()
+	cl := &client.Client{URLs: []string{node.URL}}
+	defer cl.Close()
 	var log strings.Builder
-	r := Registered{Config: hashworker.Config{Cores: 1, Log: slog.New(slog.NewTextHandler(&log, nil))}, IsInstance: true}
-	chainsOnly := false
-	err := r.Run(t.Context(), t.Context(), func(cfg hashworker.Config) error {
-		chainsOnly = cfg.LastBusy == nil
+	r := Registered{Config: hashworker.Config{Cores: 1, Log: slog.New(slog.NewTextHandler(&log, nil))}, Client: cl, IsInstance: true}
+	err := r.Run(t.Context(), t.Context(), func(hashworker.Config) error {
+		eventually(t, "a request for handler programs", hasAsked.Load)
 		return nil
 	})
-	if err != nil || !chainsOnly || !strings.Contains(log.String(), "this instance takes no programs") {
-		t.Errorf("chains only: %v, %v: %s", chainsOnly, err, &log)
+	// A loop for programs would log a second error, about the directory.
+	if got := log.String(); err != nil || strings.Count(got, "level=ERROR") != 1 || !strings.Contains(got, "this instance takes no programs") {
+		t.Errorf("got %v: %s", err, got)
 	}
 }
