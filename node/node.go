@@ -160,6 +160,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	n.tasks = tasks.New(tasks.Config{
 		Store: st, Commit: committer, Workers: workers, OnPause: n.followPauses, OnCancelRuns: n.local.cancelRuns,
 		Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, FleetRuns: cfg.Fleet.Runs, HasClient: n.keys.HasClient, Now: parts.Now, Log: parts.Log,
+		Cluster: cfg.Cluster, Retention: cfg.Retention,
 	})
 	deps := fleet.Deps{
 		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
@@ -176,7 +177,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		return nil, errors.Join(err, n.listener.Close(), st.Close())
 	}
 	statusConfig := status.Config{
-		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
+		Node: cfg.Name, Cluster: cfg.Cluster, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
 		IsPrivate: cfg.Inbox != "" && strings.HasPrefix(cfg.Listen, "unix:"),
 		Now:       parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
@@ -200,7 +201,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		},
 		NewID: n.newID, OpenOf: st.OpenOf, Limits: cfg.Limits, SpillDir: spill, Version: Version(), Log: parts.Log,
 		Keeper: n.keeper(), Instances: n.fleet.Instances(), Programs: n.programs, Hosts: cfg.hosts(), Shared: cfg.Clients == ClientsAll, Peer: n.pair.Handler(),
-		Pair: n.pair, Node: cfg.Name, ReportHandlers: n.fleet.ReportHandlers,
+		Pair: n.pair, Node: cfg.Name, ReportHandlers: n.fleet.ReportHandlers, Scheduler: n.tasks.Cron(), HasClient: n.keys.HasClient,
 	}
 	if n.fleet != nil {
 		apiConfig.Fleet = n.fleet

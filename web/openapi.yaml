@@ -68,6 +68,7 @@ tags:
   - {name: basic, description: 'The basic API: submit a hash job, pull its result, see the backlog.'}
   - {name: jobs, description: 'Submit a job, wait for it, and read its output. Most clients need only these routes.'}
   - {name: results, description: Read all results in order.}
+  - {name: schedules, description: Submit a job at the times of a cron expression.}
   - {name: browse, description: 'Runs, groups of failures, bulk actions, and further details of a job.'}
   - {name: files, description: 'Upload the files that program jobs need, and delete outputs.'}
   - {name: status, description: Snapshots and live updates of the queue.}
@@ -2304,6 +2305,113 @@ paths:
       summary: Clear the limit of a kind.
       description: For operators. The response is `{}`, also if the kind had no limit.
       responses: *limitChanged
+  /v1/schedules:
+    get:
+      tags: [schedules]
+      operationId: listSchedules
+      summary: List the schedules, with their next times.
+      description: A client gets its own schedules, and an operator gets all.
+      parameters:
+        - {name: owner, in: query, schema: {type: string}, description: List only this client's schedules.}
+      responses:
+        '200':
+          description: The schedules, sorted by owner and name.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ScheduleList'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/schedules/{name}:
+    parameters:
+      - name: name
+        in: path
+        required: true
+        description: 'The schedule''s name, unique per owner: 1 to 100 of `A-Z a-z 0-9 . _ + @ : -`, starting with a letter, a digit or `_`.'
+        schema: {type: string}
+        example: nightly
+    put:
+      tags: [schedules]
+      operationId: setSchedule
+      parameters: &scheduleOwner
+        - name: owner
+          in: query
+          description: The client that owns the schedule and its jobs. With keys, an operator must give it.
+          schema: {type: string}
+      summary: Create or replace a schedule.
+      description: |
+        Each later time of the expression, a slot, gives one job. An unchanged schedule is left as it is, so an
+        application may set its schedules at every start. A client has at most 250 schedules, and all together
+        1,000. The response is 503 until both nodes run a release that has schedules.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/ScheduleSpec'}
+            example: {cron: 30 2 * * *, zone: Europe/Berlin, kind: report}
+      responses:
+        '200':
+          description: The schedule now in effect.
+          headers:
+            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
+          content: &schedule
+            application/json:
+              schema: {$ref: '#/components/schemas/Schedule'}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '409':
+          description: The owner or the nodes have too many schedules. Code `conflict`.
+          content: *problem
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+    get:
+      tags: [schedules]
+      operationId: getSchedule
+      parameters: *scheduleOwner
+      summary: Get a schedule.
+      responses:
+        '200':
+          description: The schedule.
+          content: *schedule
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      tags: [schedules]
+      operationId: removeSchedule
+      parameters: *scheduleOwner
+      summary: Remove a schedule.
+      description: The jobs that it has submitted stay.
+      responses:
+        '204':
+          description: The schedule is removed.
+          headers:
+            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
   /v1/queue:
     post:
       tags: [operate]
@@ -3815,6 +3923,40 @@ components:
       properties:
         concurrency: {type: integer, minimum: 0, description: The maximum number of running jobs.}
         rate: {type: string, description: 'The attempts that may start per period, such as `100/1m` or `5/s`.'}
+    ScheduleSpec:
+      type: object
+      description: When to submit a job, and the job. Unknown fields are rejected.
+      required: [cron, kind]
+      additionalProperties: false
+      properties: &scheduleSpec
+        cron: {type: string, description: 'The five fields of a crontab line, such as `30 2 * * *`, or a shorthand such as `@daily`.'}
+        zone: {type: string, description: 'An IANA time zone, such as `Europe/Berlin`; by default `UTC`.'}
+        catch_up: {type: [string, number], description: 'How late the latest missed slot still runs; by default `24h`. The node applies at least a minute, and at most its `--retention`.'}
+        overlap: {type: boolean, description: 'Jobs may run at the same time. Otherwise they are unique in the group `cron:NAME`.'}
+        kind: {$ref: '#/components/schemas/Kind'}
+        data: {type: string, contentEncoding: base64, description: 'The input of each job, at most 4 KiB, in padded standard base64.'}
+        args: {type: array, items: {type: string}, description: 'The program''s arguments, at most 4 KiB.'}
+        label: {type: string, maxLength: 255, description: A label for filtering the jobs.}
+        priority: {type: integer, minimum: 0, maximum: 9, description: Higher priorities are leased first; by default 0.}
+        retries: {type: integer, minimum: 0, maximum: 100, description: How many times a job is retried after a failure; by default 2.}
+        timeout: {type: number, minimum: 0, description: The seconds after which an attempt fails.}
+        max_backoff: {type: [string, number], description: The longest delay before a retry; by default `1m`.}
+    Schedule:
+      type: object
+      description: A stored ScheduleSpec, with its defaults filled in.
+      required: [name, cron, kind, next, changed_at]
+      properties:
+        name: {type: string}
+        owner: {type: string, description: The client that owns the schedule and its jobs.}
+        <<: *scheduleSpec
+        next: {type: array, items: {type: string, format: date-time}, description: 'The next three slots, with the offset of `zone`.'}
+        changed_at: {type: string, format: date-time, description: Only later slots run.}
+        error: {type: string, description: Why the latest slot has no job at this node.}
+    ScheduleList:
+      type: object
+      required: [schedules]
+      properties:
+        schedules: {type: array, items: {$ref: '#/components/schemas/Schedule'}}
     ResultList:
       type: object
       required: [results, cursor, more]
@@ -4784,7 +4926,7 @@ components:
         who: {type: string, description: 'The name of the token or the worker; empty if unknown.'}
         role: {type: string, description: 'client, operator, worker, worker''s token, or nobody.'}
         address: {type: string, description: 'The address of the caller, for IPv6 its /64 network; empty on loopback without tokens.'}
-        action: {type: string, enum: [cancel, purge, retry, reschedule, drain, terminate, pause, resume, limit, unlimit, quarantine, lift, register, unregister, login, enrol, call]}
+        action: {type: string, enum: [cancel, purge, retry, reschedule, drain, terminate, pause, resume, limit, unlimit, schedule, unschedule, quarantine, lift, register, unregister, login, enrol, call]}
         target: {type: string, description: 'The job, instance, worker or route.'}
         kind: {type: string, minLength: 1, description: A program job's kind.}
         outcome: {type: string, minLength: 1, description: '`done`, or the code of the error.'}

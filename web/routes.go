@@ -47,6 +47,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	hash := &hashServer{gate: g, transport: t, log: cfg.Log, leaser: cfg.Leaser, keeper: cfg.Keeper}
 	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
 	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}
+	schedules := &cronServer{gate: g, transport: t, scheduler: cfg.Scheduler, hasClient: cfg.HasClient, maxInput: cfg.Limits.InputBytes}
 	registry := &registryServer{transport: t, audit: audit, registry: cfg.Registry, tasks: cfg.Tasks, newID: cfg.NewID, noRoute: s.noRoute}
 	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers, nodes: hash.nodes}
 	status := &statusServer{
@@ -107,6 +108,10 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /v1/kinds/{kind}/limit", users, limits.serveLimit(limits.getLimit)},
 		{"PUT /v1/kinds/{kind}/limit", operators, limits.serveLimit(limits.putLimit)},
 		{"DELETE /v1/kinds/{kind}/limit", operators, limits.serveLimit(limits.deleteLimit)},
+		{"GET /v1/schedules", users, schedules.serve(schedules.list)},
+		{"GET /v1/schedules/{name}", users, schedules.serve(schedules.get)},
+		{"PUT /v1/schedules/{name}", users, schedules.serve(schedules.put)},
+		{"DELETE /v1/schedules/{name}", users, schedules.serve(schedules.remove)},
 		{"GET /v1/results", users, handle(a, results.results)},
 		{"GET /v1/status", users, handle(a, status.status)},
 		{"GET /v1/history", users, handle(a, status.history)},

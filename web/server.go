@@ -30,6 +30,10 @@ type Config struct {
 	Limiter  Limiter  // nil: kinds have no limits
 	Browser  Browser  // nil: no runs, groups and actions
 	Status   StatusReporter
+	// Scheduler is nil if the node has no schedules. Otherwise HasClient must report whether a client has
+	// a valid token.
+	Scheduler Scheduler
+	HasClient func(name string) bool
 	// Insight is nil where there is none.
 	Insight Insight
 	// Fleet is nil where this node has none.

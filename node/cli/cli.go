@@ -88,6 +88,7 @@ func fullApp(ui *term.Terminal, own *run.PrivateNode, hangup *term.Hangup) *cli.
 		service.JobCommand(ui, own),
 		service.StatusCommand(ui, own),
 		service.QueueCommand(ui, own),
+		service.ScheduleCommand(ui, own),
 		service.FleetCommand(ui, own),
 		service.ProgramCommand(ui, own),
 		service.QuarantineCommand(ui, own),

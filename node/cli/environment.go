@@ -24,7 +24,7 @@ var flaglessVariables = []string{term.CADataVariable, run.HistoryVariable, run.S
 // like WORKMANAGER_KIND, which is meant for a node or a worker.
 func hasNoVariable(f cli.Flag) bool {
 	c, ok := f.(cli.CategorizableFlag)
-	return ok && slices.Contains([]string{term.GroupFilter, term.GroupProgramJob, term.GroupKindLimit, term.GroupHandlers}, c.GetCategory())
+	return ok && slices.Contains([]string{term.GroupFilter, term.GroupProgramJob, term.GroupKindLimit, term.GroupSchedule, term.GroupHandlers}, c.GetCategory())
 }
 
 // envVariables returns the sorted names of all flags' variables and, by name, the help text and
@@ -110,7 +110,7 @@ func environmentHelp(commands []*cli.Command) string {
 		"WORKMANAGER_ variables cause a warning. Job filters, such as --kind of 'job ls', have\n" +
 		"no variables, and 'run' reads only the variables for --node, --token and --ca. The\n" +
 		"program job flags of 'enqueue' and the limits of 'queue limit' have none either,\n" +
-		"nor have the flags for handler processes.\n\n")
+		"nor have the flags for schedules and for handler processes.\n\n")
 	names, usage, of := envVariables(commands)
 	for _, n := range names {
 		cmds := of[n]

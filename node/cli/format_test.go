@@ -20,6 +20,7 @@ func TestFormats(t *testing.T) {
 		"fleet drain": term.FormatJSON, "fleet terminate": term.FormatJSON, "fleet pause": term.FormatJSON, "fleet resume": term.FormatJSON,
 		"quarantine ls": term.FormatID, "quarantine add": term.FormatJSON, "quarantine lift": term.FormatJSON,
 		"queue pause": term.FormatJSON, "queue resume": term.FormatJSON, "queue limit": term.FormatJSON,
+		"schedule set": term.FormatJSON, "schedule ls": term.FormatJSON, "schedule rm": term.FormatJSON, // a name alone identifies no schedule
 		"program ls": term.FormatID, "program add": term.FormatJSON, "program rm": term.FormatJSON,
 		"enqueue": term.FormatID, "token create": term.FormatID, "job receipt": term.FormatJSON, // on a terminal too
 		"node": words, "worker": words, "dashboard": words, "init": words, "verify": words, "backup": words, "backup verify": words, "restore": words,

@@ -126,6 +126,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		"fleet": {"nothing", term.ExitUsage}, "fleet ls": {"", 0}, "fleet explain": {"", 0}, "fleet drain": {"i-1", term.ExitNotFound}, "fleet terminate": {"i-1", term.ExitNotFound},
 		"fleet pause": {"", term.ExitNotFound}, "fleet resume": {"", term.ExitNotFound},
 		"quarantine": {"nothing", term.ExitUsage}, "quarantine ls": {"", 0}, "quarantine add": {"w9 --reason test", 0}, "quarantine lift": {"w9", 0},
+		"schedule": {"nothing", term.ExitUsage}, "schedule set": {"yearly --cron @yearly --kind k file", 0}, "schedule ls": {"", 0}, "schedule rm": {"yearly", 0},
 		"program": {"nothing", term.ExitUsage}, "program ls": {"", 0}, "program add": {"x ./nosuch", term.ExitUsage}, "program rm": {"", term.ExitUsage},
 		"token": {"nothing", term.ExitUsage}, "token create": {"--keys keys --name x", 0}, "token ls": {"--keys keys", 0}, "token revoke": {"--keys keys nosuch", term.ExitNotFound},
 		"bench": {"nothing", term.ExitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0}, "bench programs": {"--only backlog --scale 0.001", 0},

@@ -52,6 +52,7 @@ func TestUnreachable(t *testing.T) {
 		"fleet ls":    "", "fleet explain": "", "fleet drain": "i-1", "fleet terminate": "i-1", "fleet pause": "", "fleet resume": "",
 		"quarantine ls": "", "quarantine add": "w1", "quarantine lift": "w1",
 		"queue pause": "", "queue resume": "", "queue limit": "--kind x",
+		"schedule set": "x --cron @daily --kind k", "schedule ls": "", "schedule rm": "x",
 		"program ls": "", "program add": "x /bin/sh", "program rm": "x",
 		"worker": "--cutoff-timeout 1s --cores 1",
 		"verify": id + " " + file,

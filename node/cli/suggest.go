@@ -30,6 +30,7 @@ var synonyms = map[string][]string{
 	"delete": stopCommands, "rm": stopCommands, "remove": stopCommands, "kill": stopCommands, "abort": stopCommands, "stop": stopCommands, "purge": stopCommands,
 	"requeue": {"retry"}, "redrive": {"retry"}, "rerun": {"retry"}, "resubmit": {"retry"}, "why": {"explain"},
 	"info": {"status", "get"}, "stats": {"status"}, "top": {"status"}, "nodes": {"status"}, "watch": {"follow", "status"},
+	"cron": {"schedule"}, "crontab": {"schedule"},
 	"health": {"doctor"}, "check": {"doctor"}, "workers": {"fleet ls"}, "instances": {"fleet ls"}, "keys": {"init"}, "certs": {"init"},
 }
 

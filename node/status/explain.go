@@ -23,6 +23,7 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 		return api.Explanation{}, err
 	}
 	e := api.Explanation{ID: id.String(), State: string(v.State()), Reasons: []string{}}
+	r.explainSchedule(&e, &v)
 	if paused, err := r.explainPause(ctx, &e, &v); paused || err != nil {
 		return e, err
 	}

@@ -25,6 +25,7 @@ const shownDecisions = 5
 
 type Config struct {
 	Node, Version string
+	Cluster       string
 	ReceiptKey    ed25519.PublicKey
 	StartedAt     time.Time
 	Retention     time.Duration

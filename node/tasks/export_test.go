@@ -16,6 +16,9 @@ func (t *Tasks) IdleWaiters() (n int) {
 	return n
 }
 
+// Step does what the loop of schedules does every second.
+func (c *Cron) Step(ctx context.Context) error { return c.step(ctx) }
+
 // Queues returns the number of queues of lease requests, or the size of their index if that is larger.
 func (t *Tasks) Queues() int {
 	t.queues.mu.Lock()

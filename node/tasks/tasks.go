@@ -44,6 +44,9 @@ type Config struct {
 	// whether a client has a valid token.
 	FleetRuns jobs.FleetRuns
 	HasClient func(name string) bool
+	// Cluster is a part of the IDs of schedules' jobs, and Retention bounds their catch-up.
+	Cluster   string
+	Retention time.Duration
 
 	Now func() time.Time
 	Log *slog.Logger
@@ -69,6 +72,7 @@ type Tasks struct {
 	turns    turnTable
 	limiters limiters
 	suspects suspectTable
+	cron     *Cron
 
 	mu             sync.Mutex // guards the rest
 	workers        map[workerKey]offer
@@ -109,6 +113,7 @@ func New(cfg Config) *Tasks {
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}
 	t.limiters = limiters{store: cfg.Store, now: cfg.Now, wake: t.queues.notifyVersions}
+	t.cron = &Cron{tasks: t, table: new(cronTable), apartAt: cfg.Now()}
 	cfg.Store.WatchTasks(t.limiters.observe)
 	cfg.Store.SetTicketPeer(t.pair)
 	t.pair.SetDispatcher(t)
@@ -126,6 +131,7 @@ func (t *Tasks) Run(ctx context.Context) error {
 	defer wg.Wait()
 	wg.Go(func() { every(ctx, stepInterval/2, func() { t.exchangeIfDue(ctx) }) })
 	wg.Go(func() { t.forwardHeartbeats(ctx) })
+	wg.Go(func() { t.cron.run(ctx) })
 	// Reading the clock separately keeps a slow Step from looking like a frozen process.
 	wg.Go(func() { every(ctx, stepInterval, func() { t.freezes.observe(t.cfg.Now) }) })
 	every(ctx, stepInterval, func() {

@@ -69,7 +69,7 @@ func (f *fixture) open(inbox string) {
 	committer, workers := q.Shared()
 	f.Tasks = tasks.New(tasks.Config{
 		Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Inbox: inbox, Now: f.clock,
-		FleetRuns: f.runs, HasClient: func(name string) bool { return name == "web" },
+		Retention: 30 * 24 * time.Hour, FleetRuns: f.runs, HasClient: func(name string) bool { return name == "web" },
 	})
 }
 

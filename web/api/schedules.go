@@ -27,6 +27,7 @@ type Schedule struct {
 	ScheduleSpec
 	Next      []time.Time `json:"next"` // the next three slots, with the offset of Zone
 	ChangedAt time.Time   `json:"changed_at"`
+	Error     string      `json:"error,omitempty"` // why the latest slot has no job at this node
 }
 
 // ScheduleList is the response to GET /v1/schedules, sorted by owner and name.

@@ -36,6 +36,7 @@ const (
 	GroupKeys       = "KEYS"
 	GroupProgramJob = "PROGRAM JOBS"
 	GroupKindLimit  = "LIMIT OF A KIND"
+	GroupSchedule   = "SCHEDULE"
 	GroupHandlers   = "HANDLER PROCESSES"
 	GroupLog        = "LOG"
 )

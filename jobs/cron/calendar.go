@@ -1,0 +1,230 @@
+// Package cron defines schedules, which submit a job at the times of a crontab expression. One such time
+// is a slot. The package computes slots and their jobs, and has no clock; node/tasks submits the jobs.
+package cron
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+	_ "time/tzdata" // for machines without a zone database
+
+	gocron "github.com/netresearch/go-cron"
+
+	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
+)
+
+const (
+	maxExprBytes = 512
+	// searchYears exceeds the longest wait for a slot: 40 years, for a February 29 on a given weekday.
+	searchYears = 50
+	allHours    = 1<<24 - 1
+)
+
+// Calendar is a crontab expression in a time zone.
+//
+// An expression that matches every hour follows elapsed time: it has no slots in an hour that the clock
+// skips, and has them twice in an hour that the clock repeats. Any other expression has one slot per
+// local time, when the clock first reaches or passes that time.
+type Calendar struct {
+	spec *gocron.SpecSchedule // matches local times that are written as UTC
+	zone *time.Location
+}
+
+// Slot is a time at which a schedule submits a job.
+type Slot struct {
+	At time.Time // in the calendar's zone
+	// Local is the time that the expression matched, which differs from At if the clock skipped it. It has
+	// an offset only if the calendar follows elapsed time.
+	Local string
+}
+
+const localLayout = "2006-01-02T15:04"
+
+// Parse returns the calendar of an expression and an IANA zone, or a *jobs.Error that names the field.
+func Parse(expr, zone string) (*Calendar, error) {
+	spec, err := parseExpr(expr)
+	if err != nil {
+		return nil, jobs.Invalid("body", "cron", "value_error.cron", `invalid expression %q: %v; example: "30 2 * * *"`, jobs.Clip(expr), err)
+	}
+	loc, err := time.LoadLocation(zone)
+	if err != nil || !isPortableZone(zone) {
+		return nil, jobs.Invalid("body", "zone", "value_error.zone", "%q is not an IANA time zone; example: Europe/Berlin", jobs.Clip(zone))
+	}
+	return &Calendar{spec: spec, zone: loc}, nil
+}
+
+// isPortableZone rejects the names that depend on the machine, such as Local, localtime and right/UTC.
+func isPortableZone(name string) bool {
+	return name != "Local" && path.Clean(name) == name && 'A' <= name[0] && name[0] <= 'Z'
+}
+
+var shorthands = map[string]string{
+	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
+	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
+}
+
+// The fields of an expression.
+const (
+	minuteField = iota
+	hourField
+	dayField
+	monthField
+	weekdayField
+	numFields
+)
+
+var fieldNames = [numFields]string{"minute", "hour", "day of the month", "month", "day of the week"}
+
+// fullSteps has the steps over a whole field, which crontab accepts and the library does not.
+var fullSteps = map[int]struct{ step, value string }{
+	minuteField: {"*/60", "0"}, hourField: {"*/24", "0"}, monthField: {"*/12", "1"},
+}
+
+func parseExpr(expr string) (*gocron.SpecSchedule, error) {
+	fields, err := splitFields(expr)
+	if err != nil {
+		return nil, err
+	}
+	for i, field := range fields {
+		if full, ok := fullSteps[i]; ok && field == full.step {
+			fields[i] = full.value
+		}
+		if err := checkField(field); err != nil {
+			return nil, fmt.Errorf("%s: %w", fieldNames[i], err)
+		}
+	}
+	parsed, err := gocron.ParseStandard(strings.Join(fields, " "))
+	if err != nil {
+		return nil, err
+	}
+	spec := parsed.(*gocron.SpecSchedule) //nolint:forcetypeassert // only descriptors have other types
+	spec.Location = time.UTC
+	spec.MaxSearchYears = searchYears
+	// As in crontab, either day may match, unless one of the two fields starts with a star.
+	spec.DowOrDom = fields[dayField][0] != '*' && fields[weekdayField][0] != '*'
+	if spec.Next(time.Unix(0, 0).UTC()).IsZero() {
+		return nil, errors.New("it never fires, because none of its months has such a day")
+	}
+	return spec, nil
+}
+
+// splitFields returns the five fields of an expression, in lower case.
+func splitFields(expr string) ([]string, error) {
+	expr = strings.ToLower(strings.TrimSpace(expr))
+	if long, ok := shorthands[expr]; ok {
+		expr = long
+	}
+	fields := strings.Fields(expr)
+	switch {
+	case len(expr) > maxExprBytes:
+		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(expr), maxExprBytes)
+	case strings.HasPrefix(expr, "@"):
+		return nil, errors.New("the shorthands are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually")
+	case strings.HasPrefix(expr, "tz="), strings.HasPrefix(expr, "cron_tz="):
+		return nil, errors.New("give the time zone separately, as zone")
+	case len(fields) != numFields:
+		return nil, fmt.Errorf("it has %s instead of 5 (%s); seconds and years are not supported", jobs.Plural(len(fields), "field"), strings.Join(fieldNames[:], ", "))
+	}
+	return fields, nil
+}
+
+var listItem = lazyregexp.New(`^(?:[*?]|(\d+|[a-z]{3})(?:-(\d+|[a-z]{3}))?)(?:/\d+)?$`)
+
+// checkField rejects what the library would accept with an unexpected meaning, such as "*-5", "," and "70-5".
+func checkField(field string) error {
+	for item := range strings.SplitSeq(field, ",") {
+		m := listItem.FindStringSubmatch(item)
+		if m == nil {
+			return fmt.Errorf("%q is not *, a number, a name of three letters or a range, with an optional /step", jobs.Clip(item))
+		}
+		first, firstErr := strconv.Atoi(m[1])
+		last, lastErr := strconv.Atoi(m[2])
+		isNumeric := firstErr == nil && lastErr == nil
+		if isNumeric && first > last {
+			return fmt.Errorf("the range %q descends; write it as two ranges", item)
+		}
+		if m[2] != "" && (firstErr == nil) != (lastErr == nil) {
+			return fmt.Errorf("the range %q mixes a name and a number", item)
+		}
+	}
+	return nil
+}
+
+// Next returns the first slot after t.
+func (c *Calendar) Next(t time.Time) Slot {
+	if c.spec.Hour&allHours == allHours {
+		return c.nextElapsed(t)
+	}
+	offset, _ := c.period(t)
+	local := c.spec.Next(t.UTC().Add(offset))
+	for !c.reaches(local).After(t) { // the clock repeats these times
+		local = c.spec.Next(local)
+	}
+	at := c.reaches(local)
+	// Skipped times share their slot with the first time after them.
+	for next := c.spec.Next(local); c.reaches(next).Equal(at); next = c.spec.Next(next) {
+		local = next
+	}
+	return Slot{At: at.In(c.zone), Local: local.Format(localLayout)}
+}
+
+func (c *Calendar) nextElapsed(t time.Time) Slot {
+	from := t.Truncate(time.Second).Add(time.Second)
+	for {
+		offset, end := c.period(from)
+		at := c.spec.Next(from.UTC().Add(offset - time.Second)).Add(-offset).In(c.zone)
+		if at.Before(end) {
+			return Slot{At: at, Local: at.Format(localLayout + "-07:00")}
+		}
+		from = end
+	}
+}
+
+// reaches returns when the zone's clock first shows a local time, or a later one.
+func (c *Calendar) reaches(local time.Time) time.Time {
+	const maxOffset = 24 * time.Hour
+	from := local.Add(-maxOffset)
+	for {
+		offset, end := c.period(from)
+		at := local.Add(-offset)
+		if at.Before(from) {
+			return from
+		}
+		if at.Before(end) {
+			return at
+		}
+		from = end
+	}
+}
+
+// period returns the zone's offset at t, and a later time before which the offset does not change.
+func (c *Calendar) period(t time.Time) (offset time.Duration, end time.Time) {
+	t = t.In(c.zone)
+	_, seconds := t.Zone()
+	_, end = t.ZoneBounds()
+	switch {
+	case end.IsZero():
+		end = t.AddDate(searchYears, 0, 0)
+	case !end.After(t): // ZoneBounds can end a leap year a day early
+		end = t.Add(time.Hour)
+	}
+	return time.Duration(seconds) * time.Second, end
+}
+
+// Latest returns the last slot that is later than after and not later than now.
+func (c *Calendar) Latest(after, now time.Time) (latest Slot, found bool) {
+	// A growing window avoids enumerating all the slots of a frequent schedule.
+	for window := time.Minute; ; window *= 2 {
+		from := now.Add(-min(window, now.Sub(after)))
+		for s := c.Next(from); !s.At.After(now); s = c.Next(s.At) {
+			latest, found = s, true
+		}
+		if found || window >= now.Sub(after) {
+			return latest, found
+		}
+	}
+}

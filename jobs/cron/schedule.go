@@ -1,0 +1,135 @@
+package cron
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
+)
+
+const (
+	// MaxSchedules bounds the schedules of all owners.
+	MaxSchedules jobs.Quota = 1000
+	// MaxInputBytes bounds the input of a schedule's jobs, and MaxArgsBytes their arguments.
+	MaxInputBytes = 4 << 10
+	MaxArgsBytes  = 4 << 10
+	// DefaultCatchUp is the default of Spec.CatchUp.
+	DefaultCatchUp = 24 * time.Hour
+	// MinCatchUp is how late any slot may run, since no node submits it at the very instant.
+	MinCatchUp = time.Minute
+)
+
+// Spec is what a user sets: when to submit a job, and the job.
+type Spec struct {
+	Cron    string        `json:"cron,omitempty"`
+	Zone    string        `json:"zone,omitempty"`
+	CatchUp time.Duration `json:"catch_up,omitempty"` // how late a missed slot still runs
+	Overlap bool          `json:"overlap,omitempty"`  // the jobs are in no group
+
+	Kind       string        `json:"kind,omitempty"`
+	Input      []byte        `json:"input,omitempty"`
+	Args       []jobs.Arg    `json:"args,omitempty"`
+	Label      string        `json:"label,omitempty"`
+	Priority   int           `json:"priority,omitempty"`
+	Retries    int           `json:"retries,omitempty"`
+	Timeout    time.Duration `json:"timeout,omitempty"`
+	MaxBackoff time.Duration `json:"max_backoff,omitempty"`
+}
+
+// Equal reports whether two specs are stored alike.
+func (s Spec) Equal(other Spec) bool { return bytes.Equal(encode(s), encode(other)) }
+
+// Schedule is one version of an owner's named Spec. Each version is stored as a hidden job of the kind
+// jobs.CronKind, and so is replicated like a job. A removal is a version too, so that it wins over an
+// earlier change that the peer accepted during a partition.
+type Schedule struct {
+	ID    jobs.ID `json:"-"`
+	Owner string  `json:"owner,omitempty"`
+	Name  string  `json:"name"`
+	Spec
+	IsRemoved bool      `json:"removed,omitempty"`
+	ChangedAt time.Time `json:"changed_at"` // only later slots run
+	// Version is ChangedAt in microseconds, raised above the version that it replaces, whose clock may
+	// have been ahead.
+	Version int64 `json:"version"`
+}
+
+// Status is a schedule as a node sees it.
+type Status struct {
+	Schedule
+	Next    []time.Time
+	Problem string // why the latest slot has no job, or ""
+}
+
+var validName = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9._+@:-]{0,99}$`)
+
+// CheckName returns a *jobs.Error unless name is a valid name of a schedule.
+func CheckName(where, name string) error {
+	if validName.FindStringSubmatch(name) == nil {
+		return jobs.Invalid(where, "name", "value_error.str.regex",
+			"%q is not 1 to 100 of A-Z a-z 0-9 . _ + @ : - that start with a letter, a digit or _; example: nightly", jobs.Clip(name))
+	}
+	return nil
+}
+
+// Compare orders versions from the oldest to the newest, which is in effect.
+func (s *Schedule) Compare(other *Schedule) int {
+	return cmp.Or(cmp.Compare(s.Version, other.Version), bytes.Compare(s.ID[:], other.ID[:]))
+}
+
+// Row returns the submission that stores s.
+func (s *Schedule) Row() jobs.Order {
+	action := jobs.Action{Kind: jobs.CronKind, Args: []jobs.Arg{jobs.Arg(encode(s))}}
+	return jobs.Order{ID: s.ID, Needs: jobs.Needs{Arch: jobs.NoArch}, Action: action}
+}
+
+func encode(v any) []byte {
+	text, _ := json.Marshal(v) // fails only for a time after the year 9999
+	return text
+}
+
+// Decode is the inverse of Row. It ignores what a later release may add.
+func Decode(id jobs.ID, action []byte) (Schedule, error) {
+	s := Schedule{ID: id}
+	a, err := jobs.DecodeAction(action)
+	if err != nil {
+		return s, err
+	}
+	if len(a.Args) == 0 {
+		return s, errors.New("decode a schedule: no arguments")
+	}
+	if err := json.Unmarshal([]byte(a.Args[0]), &s); err != nil {
+		return s, fmt.Errorf("decode a schedule: %w", err)
+	}
+	return s, nil
+}
+
+// Job returns the submission of a slot's job, without its input. The job's name is also its idempotency
+// key, so both nodes submit the same job. No client's key collides, because those have no spaces.
+func (s *Schedule) Job(cluster string, slot Slot) jobs.Order {
+	name := strings.Join([]string{"cron", s.Name, slot.Local, s.Zone}, " ")
+	o := jobs.Order{
+		ID: jobs.KeyID(cluster, s.Owner, name), Owner: s.Owner, Name: name, Tags: jobs.Tags{Label: s.Label},
+		Priority: s.Priority, Retries: s.Retries, Needs: jobs.Needs{Timeout: s.Timeout}, MaxBackoff: s.MaxBackoff,
+		Action: jobs.Action{Kind: s.Kind, Args: s.Args},
+	}
+	if !s.Overlap {
+		o.Group = jobs.Group{Key: "cron:" + s.Name, Mode: jobs.Unique, Place: slot.At.UnixMicro()}
+	}
+	return o
+}
+
+// Origin returns the schedule and the slot, with its zone, that made a job with the given name.
+func Origin(cluster string, j jobs.Job, name string) (schedule, slot string, ok bool) {
+	rest, ok := strings.CutPrefix(name, "cron ")
+	if !ok || j.ID != jobs.KeyID(cluster, j.Owner, name) {
+		return "", "", false
+	}
+	return strings.Cut(rest, " ")
+}

@@ -1,0 +1,33 @@
+package store
+
+import (
+	"context"
+
+	"workmanager/jobs"
+)
+
+// RegistryVersion returns a number that changes with each commit of a registry entry. It is 0 while the
+// store has had none.
+func (s *Registry) RegistryVersion() int64 { return s.registryVersion.Load() }
+
+const cronRowsSQL = `
+SELECT j.id, a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
+WHERE t.phase = 0 AND t.kind = ?`
+
+// CronRows returns the actions of the open rows that store schedules. They are not in the registry's
+// snapshot, for which every lease waits.
+func (s *Registry) CronRows(ctx context.Context) (map[jobs.ID][]byte, error) {
+	actions := map[jobs.ID][]byte{}
+	err := s.eachRow(ctx, cronRowsSQL, func(row scanner) error {
+		var id, action []byte
+		if err := row.Scan(&id, &action); err != nil {
+			return err
+		}
+		actions[jobs.ID(id)] = action
+		return nil
+	}, jobs.CronKind)
+	if err != nil {
+		return nil, s.readError("read schedules", err)
+	}
+	return actions, nil
+}

@@ -1,0 +1,17 @@
+package status
+
+import (
+	"workmanager/jobs"
+	"workmanager/jobs/cron"
+	"workmanager/web/api"
+)
+
+// explainSchedule names the schedule and the slot that made a job, if any.
+func (r *Reader) explainSchedule(e *api.Explanation, v *jobs.View) {
+	if v.Task == nil {
+		return
+	}
+	if schedule, slot, ok := cron.Origin(r.cfg.Cluster, v.Job, v.Task.Name); ok {
+		addReason(e, "Submitted by schedule %s for the slot %s.", schedule, slot)
+	}
+}

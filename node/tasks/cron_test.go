@@ -1,0 +1,216 @@
+package tasks_test
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/cron"
+)
+
+// The fixture's clock starts at midnight.
+var hourly = cron.Spec{Cron: "0 * * * *", Zone: "UTC", CatchUp: cron.DefaultCatchUp, Kind: "k"}
+
+func (f *fixture) setSchedule(spec cron.Spec) {
+	f.t.Helper()
+	_, _, err := f.Cron().Set(f.t.Context(), "web", "s", spec)
+	f.must(err)
+}
+
+// tick moves the clock, and lets the schedules fire.
+func (f *fixture) tick(d time.Duration) {
+	f.t.Helper()
+	f.pass(d)
+	f.must(f.Cron().Step(f.t.Context()))
+}
+
+// wantSlots runs all jobs, and compares the times of day in their names.
+func (f *fixture) wantSlots(what, want string) {
+	f.t.Helper()
+	var got []string
+	for l := f.ask("w", time.Hour); l != nil; l = f.ask("w", time.Hour) {
+		_, slot, _ := cron.Origin("", l.Job, l.Task.Name)
+		_, clock, _ := strings.Cut(slot, "T")
+		got = append(got, fmt.Sprintf("%.5s", clock))
+		f.mustEnd(l, "")
+	}
+	f.want(what, strings.Join(got, " "), want)
+}
+
+func (f *fixture) restartAfter(outage time.Duration) {
+	f.close()
+	f.pass(outage)
+	f.open("")
+}
+
+func (f *fixture) scheduleProblem() string {
+	f.t.Helper()
+	s, err := f.Cron().Get(f.t.Context(), "web", "s")
+	f.must(err)
+	return s.Problem
+}
+
+func TestCron_slotGivesOneJobWithTheOptions(t *testing.T) {
+	f := start(t)
+	spec := hourly
+	spec.Input, spec.Label, spec.Priority, spec.Retries = []byte("input"), "l", 3, 7
+	f.setSchedule(spec)
+	f.tick(time.Hour - time.Second)
+	f.wantSlots("before the first slot", "")
+	f.tick(time.Second)
+	l := f.ask("w", time.Hour)
+	if l == nil {
+		t.Fatal("the slot has no job")
+	}
+	got := fmt.Sprintf("%s|%s|%s|%d|%d|%s", l.Task.Name, l.Job.Owner, l.Task.Tags.Label, l.Job.Priority, l.Task.Retries, l.Task.Group.Key)
+	f.want("the job", got, "cron s 2026-01-01T01:00+00:00 UTC|web|l|3|7|cron:s")
+	file, err := f.Input(t.Context(), l.Job.ID)
+	f.must(err)
+	input, err := io.ReadAll(file.Body)
+	f.must(err)
+	f.must(file.Body.Close())
+	f.want("its input", string(input), "input")
+	f.mustEnd(l, "")
+	f.restartAfter(time.Second)
+	f.tick(time.Second)
+	f.wantSlots("after a restart", "")
+}
+
+func TestCron_outageRunsTheLatestSlotWithinTheCatchUp(t *testing.T) {
+	f := start(t)
+	spec := hourly
+	spec.CatchUp = 20 * time.Minute
+	f.setSchedule(spec)
+	f.restartAfter(5*time.Hour + 10*time.Minute)
+	f.setSchedule(spec) // as an application does at its start
+	f.tick(0)
+	f.wantSlots("10 minutes late", "05:00")
+	f.restartAfter(30 * time.Minute)
+	f.tick(0)
+	f.want("the problem of a slot that has fired", f.scheduleProblem(), "")
+	f.restartAfter(time.Hour)
+	f.tick(0)
+	f.wantSlots("40 minutes late", "")
+	f.want("its problem", f.scheduleProblem(), "slot 2026-01-01T06:00+00:00 has no job: it was missed by more than the catch-up time of 20m0s")
+	f.tick(20 * time.Minute)
+	f.wantSlots("on time", "07:00")
+	f.want("the problem afterwards", f.scheduleProblem(), "")
+}
+
+func TestCron_catchUpEndsWithTheRetention(t *testing.T) {
+	f := start(t)
+	f.setSchedule(cron.Spec{Cron: "0 1 1 1 *", Zone: "UTC", CatchUp: jobs.MaxDelay, Kind: "k"})
+	f.tick(31 * 24 * time.Hour)
+	f.wantSlots("a slot whose job could have expired", "")
+}
+
+func TestCron_editAndRemovalLeaveNoRows(t *testing.T) {
+	f := start(t)
+	rows := func() int {
+		all, err := f.store.CronRows(t.Context())
+		f.must(err)
+		return len(all)
+	}
+	f.setSchedule(hourly)
+	f.tick(time.Hour)
+	f.pass(40 * time.Minute)
+	spec := hourly
+	spec.Cron = "30 * * * *"
+	f.setSchedule(spec)
+	f.tick(0)
+	f.wantSlots("before the edit", "01:00")
+	f.want("rows after the edit", rows(), 1)
+	f.tick(50 * time.Minute)
+	_, err := f.Cron().Remove(t.Context(), "web", "s")
+	f.must(err)
+	f.tick(time.Hour)
+	f.wantSlots("after the edit", "02:30")
+	f.want("rows after the removal", rows(), 0)
+}
+
+func TestCron_followsAClockThatIsSetBack(t *testing.T) {
+	f := start(t)
+	f.setSchedule(hourly)
+	f.tick(10 * time.Hour)
+	f.wantSlots("ahead", "10:00")
+	spec := hourly
+	spec.Cron = "15 * * * *"
+	f.tick(-9 * time.Hour)
+	f.wantSlots("set back", "01:00")
+	f.pass(-2 * time.Hour)
+	f.setSchedule(spec)
+	f.tick(15 * time.Minute)
+	f.wantSlots("after an edit that is older by the clock", "23:15")
+}
+
+func TestCron_slowRunLeavesOneJobWaiting(t *testing.T) {
+	for overlap, want := range map[bool]string{false: "04:00", true: "02:00 03:00 04:00"} {
+		f := start(t)
+		spec := hourly
+		spec.Overlap = overlap
+		f.setSchedule(spec)
+		f.tick(time.Hour)
+		slow := f.ask("slow", 24*time.Hour)
+		for range 3 {
+			f.tick(time.Hour)
+		}
+		if !overlap {
+			f.wantSlots("during the run", "")
+			f.mustEnd(slow, "")
+		}
+		f.wantSlots(fmt.Sprint("overlap ", overlap), want)
+	}
+}
+
+func TestCron_pausedKindKeepsTheFirstAndTheLatestJob(t *testing.T) {
+	f := start(t)
+	f.setSchedule(hourly)
+	_, err := f.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{1}, Kind: "k"}, true)
+	f.must(err)
+	for range 4 {
+		f.tick(time.Hour)
+	}
+	_, err = f.SetPause(t.Context(), jobs.Pause{Kind: "k"}, false)
+	f.must(err)
+	f.wantSlots("after the pause", "01:00 04:00")
+}
+
+func TestCron_refusedSlotIsShownAndRetried(t *testing.T) {
+	f := start(t)
+	spec := hourly
+	spec.Kind = "k@2"
+	f.setSchedule(spec)
+	_, _, err := f.AddProgram(t.Context(), jobs.Program{ID: jobs.ID{1}, Name: "k", Version: "1", Command: []string{"true"}}, nil)
+	f.must(err)
+	_, _, err = f.Cron().Set(t.Context(), "web", "other", spec)
+	f.want("a new schedule of an unregistered version", code(err), jobs.CodeInvalid)
+	f.tick(time.Hour)
+	if problem := f.scheduleProblem(); !strings.Contains(problem, "k@2 is not registered") {
+		t.Errorf("the problem is %q", problem)
+	}
+	_, _, err = f.RemoveProgram(t.Context(), "k")
+	f.must(err)
+	f.tick(5 * time.Second)
+	f.want("the problem after a retry", f.scheduleProblem(), "")
+	f.want("open kinds", fmt.Sprint(f.store.OpenKinds("k@2")), "[k@2]")
+}
+
+func TestCron_quotaIsPerOwner(t *testing.T) {
+	f := start(t)
+	set := func(owner string, i int, spec cron.Spec) jobs.Code {
+		_, _, err := f.Cron().Set(t.Context(), owner, fmt.Sprint(i), spec)
+		return code(err)
+	}
+	share := cron.MaxSchedules.Share("web")
+	for i := range share {
+		f.want("within the quota", set("web", i, hourly), jobs.Code(""))
+	}
+	edited := hourly
+	edited.Overlap = true
+	f.want("one more", set("web", share, hourly), jobs.CodeConflict)
+	f.want("an edit", set("web", 0, edited), jobs.Code(""))
+	f.want("another owner", set("shop", 0, hourly), jobs.Code(""))
+}

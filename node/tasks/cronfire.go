@@ -1,0 +1,205 @@
+package tasks
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/cron"
+)
+
+// This file submits the jobs of schedules. There is no leader: both nodes submit each slot under the same
+// ID, and the job's row is the only record that the slot has fired.
+
+const (
+	cronInterval = time.Second
+	// cronRetryDelay is the time between attempts to submit a refused slot.
+	cronRetryDelay = 5 * time.Second
+	// removalAge is how long the nodes must have been in sync before the row of a removal is dropped.
+	removalAge = time.Minute
+)
+
+// cronEntry is a version of a schedule, and its progress at this node.
+type cronEntry struct {
+	cron.Schedule
+	calendar *cron.Calendar         // nil for a removal, or if this node cannot parse the schedule
+	problem  atomic.Pointer[string] // see cron.Status
+
+	// Only step uses the rest.
+	checkedAt, dueAt time.Time // between these times there is nothing to do
+	loggedSlot       string    // the latest slot whose failure was logged
+}
+
+func newCronEntry(s cron.Schedule) *cronEntry {
+	e := &cronEntry{Schedule: s}
+	if s.IsRemoved {
+		return e
+	}
+	var err error
+	e.calendar, err = cron.Parse(s.Cron, s.Zone)
+	if err != nil { // the peer may know more zones
+		e.problem.Store(new("this node cannot run the schedule: " + err.Error()))
+	}
+	return e
+}
+
+func (e *cronEntry) status(now time.Time) cron.Status {
+	s := cron.Status{Schedule: e.Schedule}
+	if problem := e.problem.Load(); problem != nil {
+		s.Problem = *problem
+	}
+	if e.calendar == nil {
+		return s
+	}
+	at := latestOf(now, e.ChangedAt)
+	for range nextSlots {
+		at = e.calendar.Next(at).At
+		s.Next = append(s.Next, at)
+	}
+	return s
+}
+
+func latestOf(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+// firing is the submission of one slot.
+type firing struct {
+	entry *cronEntry
+	slot  cron.Slot
+	order jobs.Order
+}
+
+// run calls step until ctx is done. It has its own goroutine, because a submission waits for the peer.
+func (c *Cron) run(ctx context.Context) {
+	cfg := &c.tasks.cfg
+	every(ctx, cronInterval, func() {
+		if err := c.step(ctx); err != nil && ctx.Err() == nil && cfg.Store.Err() == nil {
+			cfg.Log.Warn("cannot check the schedules; will retry", "err", err)
+		}
+	})
+}
+
+// step submits the slots that are due, and drops the rows that are no longer needed.
+func (c *Cron) step(ctx context.Context) error {
+	pair := c.tasks.pair
+	now := c.tasks.cfg.Now().Round(0) // slots follow the wall clock, also when it is set
+	if pair.Paired() && pair.Unsynced() != "" {
+		c.apartAt = now
+	}
+	if !pair.MayLease() { // as just after a start: the peer may have removed a schedule
+		return nil
+	}
+	table, err := c.load(ctx)
+	if err != nil {
+		return err
+	}
+	var due []firing
+	for _, e := range table.active {
+		isClockSetBack := now.Before(e.checkedAt)
+		if e.calendar == nil || now.Before(e.dueAt) && !isClockSetBack {
+			continue
+		}
+		e.checkedAt = now
+		e.dueAt = e.calendar.Next(now).At
+		// An older slot may have had a job that has expired since.
+		oldest := now.Add(-max(c.tasks.cfg.Retention, cron.MinCatchUp))
+		slot, found := e.calendar.Latest(latestOf(oldest, e.ChangedAt), now)
+		if found {
+			due = append(due, firing{e, slot, e.Job(c.tasks.cfg.Cluster, slot)})
+		}
+	}
+	c.fire(ctx, due, now)
+	return c.prune(ctx, table, now)
+}
+
+// fire submits the slots that have no job yet, in one commit.
+func (c *Cron) fire(ctx context.Context, due []firing, now time.Time) {
+	var pending []firing
+	var batch []jobs.Order
+	for _, f := range due {
+		_, exists, err := c.tasks.cfg.Store.Job(ctx, f.order.ID)
+		if err == nil && !exists {
+			err = c.prepare(ctx, &f, now)
+		}
+		if f.order.Input != nil {
+			defer f.order.Input.Release()
+		}
+		if err != nil || exists {
+			c.finish(ctx, f, now, err)
+			continue
+		}
+		pending = append(pending, f)
+		batch = append(batch, f.order)
+	}
+	if len(batch) == 0 {
+		return
+	}
+	out, err := c.tasks.Submit(ctx, batch, jobs.AckDefault)
+	for i, f := range pending {
+		refusal := err
+		if err == nil {
+			refusal = out[i].Err
+		}
+		if jobs.CodeOf(refusal) == jobs.CodeConflict { // the peer has fired another version of the schedule
+			refusal = nil
+		}
+		c.finish(ctx, f, now, refusal)
+	}
+}
+
+// prepare checks a slot's job like a client's, and adds its input, which the caller must release.
+func (c *Cron) prepare(ctx context.Context, f *firing, now time.Time) (err error) {
+	if catchUp := max(f.entry.CatchUp, cron.MinCatchUp); now.Sub(f.slot.At) > catchUp {
+		return fmt.Errorf("it was missed by more than the catch-up time of %v", catchUp)
+	}
+	if len(f.entry.Input) > 0 {
+		f.order.Input, err = c.tasks.Receive(ctx, bytes.NewReader(f.entry.Input))
+		if err != nil {
+			return err
+		}
+	}
+	return c.tasks.Allows(ctx, &f.order)
+}
+
+// finish records the outcome of a firing. A failure is logged once, shown in the status, and retried.
+func (c *Cron) finish(ctx context.Context, f firing, now time.Time, err error) {
+	e := f.entry
+	if err == nil {
+		e.problem.Store(nil)
+		return
+	}
+	e.problem.Store(new(fmt.Sprintf("slot %s has no job: %v", f.slot.Local, err)))
+	if retryAt := now.Add(cronRetryDelay); retryAt.Before(e.dueAt) {
+		e.dueAt = retryAt
+	}
+	if e.loggedSlot != f.slot.Local && ctx.Err() == nil {
+		e.loggedSlot = f.slot.Local
+		c.tasks.cfg.Log.Warn("cannot submit the job of a schedule", "schedule", e.Name, "owner", e.Owner, "slot", f.slot.Local, "err", err)
+	}
+}
+
+// prune cancels superseded versions, and the removals that have nothing left to supersede at either node.
+// While the peer is away, it keeps as many removals as there may be schedules.
+func (c *Cron) prune(ctx context.Context, table *cronTable, now time.Time) error {
+	ids := slices.Clone(table.superseded)
+	for i, e := range table.removals {
+		isSettled := now.Sub(latestOf(e.ChangedAt, c.apartAt)) > removalAge
+		isExcess := len(table.removals)-i > int(cron.MaxSchedules)
+		if isSettled || isExcess {
+			ids = append(ids, e.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	_, err := c.tasks.withdraw(ctx, ids)
+	return err
+}

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// SetSchedule creates or replaces a schedule, which submits a job at the times of a cron expression. It
+// leaves an unchanged schedule alone, so an application may call it at every start. A client passes the
+// owner ""; an operator of nodes with keys names the client that owns the schedule and its jobs.
+func (c *Client) SetSchedule(ctx context.Context, owner, name string, spec api.ScheduleSpec) (api.Schedule, error) {
+	if err := checkScheduleName(name); err != nil {
+		return api.Schedule{}, err
+	}
+	for i, arg := range spec.Args {
+		if !utf8.ValidString(arg) { // JSON would change it
+			return api.Schedule{}, jobs.Invalid("body", "args", "value_error.str", "argument %d is not UTF-8; send binary data as the input", i+1)
+		}
+	}
+	r := jsonRequest(http.MethodPut, schedulePath(name), spec)
+	r.query = ownerQuery(owner)
+	return bodyOrOldNode[api.Schedule](ctx, c, r)
+}
+
+// Schedules returns the schedules of an owner. With the owner "", a client gets its own and an operator all.
+func (c *Client) Schedules(ctx context.Context, owner string) (api.ScheduleList, error) {
+	return bodyOrOldNode[api.ScheduleList](ctx, c, request{method: http.MethodGet, path: "/v1/schedules", query: ownerQuery(owner)})
+}
+
+// RemoveSchedule removes a schedule, or returns an error with jobs.CodeNotFound. The jobs that it has
+// submitted stay. The owner is as in SetSchedule.
+func (c *Client) RemoveSchedule(ctx context.Context, owner, name string) error {
+	if err := checkScheduleName(name); err != nil {
+		return err
+	}
+	_, err := c.do(ctx, request{method: http.MethodDelete, path: schedulePath(name), query: ownerQuery(owner)})
+	if isMissingRoute(err) {
+		return fmt.Errorf("DELETE %s: %w", schedulePath(name), ErrOldNode)
+	}
+	return err
+}
+
+// checkScheduleName rejects the names that would select another route. The node checks the others.
+func checkScheduleName(name string) error {
+	if name == "" || name == "." || name == ".." || name == "/" {
+		return jobs.Invalid("path", "name", "value_error.str.regex", "%q is not a valid name of a schedule; example: nightly", name)
+	}
+	return nil
+}
+
+func schedulePath(name string) string { return "/v1/schedules/" + url.PathEscape(name) }
+
+func ownerQuery(owner string) url.Values {
+	if owner == "" {
+		return nil
+	}
+	return url.Values{"owner": {owner}}
+}

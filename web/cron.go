@@ -1,0 +1,266 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/jobs/cron"
+	"workmanager/web/api"
+)
+
+// Scheduler stores schedules, whose names are per owner.
+type Scheduler interface {
+	// List returns the schedules of an owner, or of all owners for "".
+	List(ctx context.Context, owner string) ([]cron.Status, error)
+	Get(ctx context.Context, owner, name string) (cron.Status, error)
+	// Set checks the expression, the zone and the job, and creates or replaces the schedule.
+	Set(ctx context.Context, owner, name string, spec cron.Spec) (cron.Status, jobs.Durability, error)
+	Remove(ctx context.Context, owner, name string) (jobs.Durability, error)
+}
+
+const maxScheduleBody = 64 << 10
+
+// cronServer serves /v1/schedules.
+type cronServer struct {
+	gate      *gate
+	transport *transport
+	scheduler Scheduler // may be nil
+	hasClient func(name string) bool
+	maxInput  int64
+}
+
+// serve returns a handler that calls h with the caller's name, or else the owner in the query, which may be "".
+func (s *cronServer) serve(h func(w http.ResponseWriter, r *http.Request, owner string) error) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if s.scheduler == nil {
+			return jobs.Errorf(jobs.CodeNoRoute, "this node does not support schedules")
+		}
+		if name := r.PathValue("name"); name != "" {
+			if err := cron.CheckName("path", name); err != nil {
+				return err
+			}
+		}
+		owner, _ := queryLast(r.URL.RawQuery, "owner")
+		caller := jobs.OwnerOf(r.Context())
+		if caller != "" && owner != "" && owner != caller {
+			return jobs.Errorf(jobs.CodeForbidden, "client %q manages only its own schedules: omit owner, or use an operator's token", caller)
+		}
+		return h(w, r, cmp.Or(caller, owner))
+	}
+}
+
+func errOwnerMissing() error {
+	return jobs.Invalid("query", "owner", "value_error.missing", "an operator must name the client that owns the schedule; example: ?owner=web, or --owner web")
+}
+
+// explainMissing asks an operator for the owner of a schedule that was not found. A schedule without an
+// owner may exist from before the node had keys.
+func (s *cronServer) explainMissing(err error, owner string) error {
+	if jobs.CodeOf(err) == jobs.CodeNotFound && owner == "" && !s.gate.open {
+		return errOwnerMissing()
+	}
+	return err
+}
+
+func (s *cronServer) list(w http.ResponseWriter, r *http.Request, owner string) error {
+	all, err := s.scheduler.List(r.Context(), owner)
+	if err != nil {
+		return err
+	}
+	list := api.ScheduleList{Schedules: make([]api.Schedule, len(all))}
+	for i := range all {
+		list.Schedules[i] = scheduleOf(&all[i])
+	}
+	return s.transport.reply(w, r, list)
+}
+
+func (s *cronServer) get(w http.ResponseWriter, r *http.Request, owner string) error {
+	status, err := s.scheduler.Get(r.Context(), owner, r.PathValue("name"))
+	if err != nil {
+		return s.explainMissing(err, owner)
+	}
+	return s.transport.reply(w, r, scheduleOf(&status))
+}
+
+func (s *cronServer) put(w http.ResponseWriter, r *http.Request, owner string) error {
+	ctx, name := r.Context(), r.PathValue("name")
+	if err := s.checkOwner(ctx, owner); err != nil {
+		return err
+	}
+	text, err := s.transport.readBody(w, r, maxScheduleBody)
+	if err != nil {
+		return err
+	}
+	spec, err := decodeSchedule(text, min(s.maxInput, cron.MaxInputBytes))
+	if err != nil {
+		return err
+	}
+	status, d, err := s.scheduler.Set(ctx, owner, name, spec)
+	s.gate.audit.jobAction(ctx, "schedule", scheduleTarget(owner, name), spec.Kind, err)
+	if err != nil {
+		return err
+	}
+	setDurability(w.Header(), d)
+	return s.transport.reply(w, r, scheduleOf(&status))
+}
+
+// checkOwner returns an error unless the caller may give a new schedule to owner.
+func (s *cronServer) checkOwner(ctx context.Context, owner string) error {
+	switch {
+	case jobs.OwnerOf(ctx) != "":
+		return nil
+	case owner == "" && !s.gate.open:
+		return errOwnerMissing()
+	case owner != "" && s.gate.open:
+		return jobs.Invalid("query", "owner", "value_error.extra", "jobs have no owner at a node without keys; omit it, as in PUT /v1/schedules/nightly")
+	case owner != "" && !s.hasClient(owner):
+		return jobs.Invalid("query", "owner", "value_error.const", "no client with a valid token is named %q; 'workmanager token ls' lists them; example: owner=web", jobs.Clip(owner))
+	}
+	return nil
+}
+
+func (s *cronServer) remove(w http.ResponseWriter, r *http.Request, owner string) error {
+	ctx, name := r.Context(), r.PathValue("name")
+	d, err := s.scheduler.Remove(ctx, owner, name)
+	err = s.explainMissing(err, owner)
+	s.gate.audit.action(ctx, "unschedule", scheduleTarget(owner, name), err)
+	if err != nil {
+		return err
+	}
+	setDurability(w.Header(), d)
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// scheduleTarget names a schedule in the audit log.
+func scheduleTarget(owner, name string) string {
+	if owner == "" {
+		return "schedule " + name
+	}
+	return "schedule " + owner + "/" + name
+}
+
+// decodeSchedule reads an api.ScheduleSpec and applies the defaults. The job's options are decoded as
+// for a submitted job.
+func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
+	var body map[string]json.RawMessage
+	if err := unmarshal(text, &body); err != nil {
+		return cron.Spec{}, err
+	}
+	maps.DeleteFunc(body, func(_ string, raw json.RawMessage) bool { return string(raw) == "null" })
+	var wrong problems
+	if body["cron"] == nil {
+		wrong.add(jobs.Invalid("body", "cron", "value_error.missing", `is required; example: "30 2 * * *"`))
+	}
+	if body["kind"] == nil {
+		wrong.add(jobs.Invalid("body", "kind", "value_error.missing", "is required; example: report"))
+	}
+	spec := cron.Spec{CatchUp: cron.DefaultCatchUp}
+	job := members{found: map[string]bool{}}
+	job.sub.Retries = jobs.DefaultRetries
+	unknown := 0
+	for _, name := range slices.Sorted(maps.Keys(body)) {
+		var err error
+		switch raw := body[name]; name {
+		case "cron":
+			err = decodeField("body", name, raw, &spec.Cron)
+		case "zone":
+			err = decodeField("body", name, raw, &spec.Zone)
+		case "overlap":
+			err = decodeField("body", name, raw, &spec.Overlap)
+		case "catch_up":
+			spec.CatchUp, err = parseDelay("body", name, scalarText(raw), jobs.MaxDelay)
+		case "data":
+			spec.Input, err = decodeScheduleInput(raw, maxInput)
+		case "max_backoff":
+			err = setSchedule(&job.sub.Order, "body", name, scalarText(raw))
+		case "kind", "args", "label", "priority", "retries", "timeout":
+			err = job.decode(name, raw)
+		default:
+			unknown++
+			if unknown <= maxUnknownParams {
+				err = jobs.Invalid("body", jobs.Clip(name), "value_error.extra",
+					"no such field; a schedule has cron, zone, catch_up, overlap, kind, data, args, label, priority, retries, timeout and max_backoff")
+			}
+		}
+		if err != nil && !wrong.add(err) {
+			return spec, err
+		}
+	}
+	o := &job.sub.Order
+	wrong.add(checkScheduleArgs(o.Action.Args))
+	spec.Cron = strings.Join(strings.Fields(spec.Cron), " ")
+	spec.Zone = cmp.Or(spec.Zone, "UTC")
+	spec.Kind = o.Action.Kind
+	spec.Args = o.Action.Args
+	spec.Label = o.Tags.Label
+	spec.Priority = o.Priority
+	spec.Retries = o.Retries
+	spec.Timeout = o.Needs.Timeout
+	spec.MaxBackoff = o.MaxBackoff
+	return spec, wrong.err()
+}
+
+func decodeScheduleInput(raw []byte, maxInput int64) ([]byte, error) {
+	var text string
+	if err := decodeField("body", "data", raw, &text); err != nil {
+		return nil, err
+	}
+	input, err := base64.StdEncoding.DecodeString(text)
+	if err != nil {
+		return nil, jobs.Invalid("body", "data", "value_error.base64", "is not padded standard base64; example: aGVsbG8=")
+	}
+	if int64(len(input)) > maxInput {
+		return nil, jobs.Invalid("body", "data", "value_error.any_str.max_length", "has %d bytes, and a schedule's input has at most %d; let the job fetch larger data", len(input), maxInput)
+	}
+	return input, nil
+}
+
+func checkScheduleArgs(args []jobs.Arg) error {
+	size := 0
+	for i, arg := range args {
+		if !utf8.ValidString(string(arg)) {
+			return jobs.Invalid("body", "args", "value_error.str", "argument %d is not UTF-8; send binary data as the input", i+1)
+		}
+		size += len(arg) + 1
+	}
+	if size > cron.MaxArgsBytes {
+		return jobs.Invalid("body", "args", "value_error.any_str.max_length", "have %d bytes, and a schedule's arguments have at most %d", size, cron.MaxArgsBytes)
+	}
+	return nil
+}
+
+func scheduleOf(s *cron.Status) api.Schedule {
+	out := api.Schedule{
+		Name: s.Name, Owner: s.Owner, Next: append([]time.Time{}, s.Next...), ChangedAt: s.ChangedAt, Error: s.Problem,
+		ScheduleSpec: api.ScheduleSpec{
+			Cron: s.Cron, Zone: s.Zone, CatchUp: shortDuration(s.CatchUp), Overlap: s.Overlap,
+			Kind: s.Kind, Data: s.Input, Label: s.Label, Priority: s.Priority, Retries: &s.Retries, Timeout: s.Timeout.Seconds(),
+		},
+	}
+	for _, arg := range s.Args {
+		out.Args = append(out.Args, string(arg))
+	}
+	if s.MaxBackoff > 0 {
+		out.MaxBackoff = shortDuration(s.MaxBackoff)
+	}
+	return out
+}
+
+// shortDuration is d.String without the trailing units that are zero: "24h" for "24h0m0s".
+func shortDuration(d time.Duration) string {
+	text := strings.Replace(d.String(), "m0s", "m", 1)
+	if strings.HasSuffix(text, "h0m") {
+		return strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
