@@ -179,3 +179,39 @@ func TestGroup_jobIsNotLeasedByIDOrOnSubmission(t *testing.T) {
 		t.Errorf("a submission with a group and a lease: %v, want invalid", err)
 	}
 }
+
+func TestRecount_unblocksGroupsThatAnotherProgramHasDamaged(t *testing.T) {
+	for damage, want := range map[string][]byte{
+		"DELETE FROM jobs WHERE n = 1":    {2, 3},
+		"DELETE FROM tasks WHERE n = 1":   {2, 3},
+		"DELETE FROM tasks WHERE n = 2":   {1, 3},
+		"DELETE FROM members WHERE n = 2": {1, 2, 3},
+		"DELETE FROM members":             {1, 2, 3},
+		"UPDATE kinds SET held = 7":       {1, 2, 3},
+	} {
+		t.Run(damage, func(t *testing.T) {
+			k := newTaskStore(t)
+			k.submitTo("g", jobs.Ordered, 1, 2, 3)
+			mustClose(t, k.Store)
+			execSQL(t, k.dir, damage)
+			k.open()
+			if err := k.Recount(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if held := k.Kind("copy").Held; held != int64(len(want)-1) {
+				t.Errorf("%d jobs are held, want %d", held, len(want)-1)
+			}
+			k.wantRuns(want...)
+		})
+	}
+}
+
+func TestMigration_earlierJobsKeepTheirOrderAheadOfGroups(t *testing.T) {
+	k := openSchema7(t)
+	k.submitTo("g", jobs.Ordered, 21, 20)
+	k.wantRuns(6, 7, 8, 21, 20)
+	var verdict string
+	if err := peek(t, k.dir).QueryRow("PRAGMA integrity_check").Scan(&verdict); err != nil || verdict != "ok" {
+		t.Errorf("integrity_check: %s, %v", verdict, err)
+	}
+}

@@ -310,6 +310,9 @@ func (s *Store) Recount(ctx context.Context) error {
 	if err := s.recountKinds(ctx); err != nil {
 		return s.readError("count program jobs", err)
 	}
+	if err := s.recountGroups(ctx); err != nil {
+		return s.readError("count the jobs of groups", err)
+	}
 	wrong, shares, err := s.miscounted(ctx)
 	if err != nil || len(wrong)+len(shares) == 0 {
 		return s.readError("count jobs", err)

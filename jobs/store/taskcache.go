@@ -251,10 +251,12 @@ func (w *taskWriter) save(t *taskRow) error {
 // enterPhase updates what depends on the phase and the group of a changed task. An ordered job that
 // would become ready is held instead, until its group is settled.
 func (w *taskWriter) enterPhase(t *cachedTask, oldPhase jobs.Phase, oldMember member) error {
-	switch isOrdered := t.Group.IsOrdered(); {
+	isOrdered := t.Group.IsOrdered()
+	wasReleased := oldPhase == jobs.Ready && t.member() == oldMember
+	switch {
 	case t.Phase == jobs.Held && !isOrdered: // a merge has changed the group
 		t.Phase = jobs.Ready
-	case t.Phase == jobs.Ready && isOrdered && (oldPhase != jobs.Ready || t.member() != oldMember):
+	case t.Phase == jobs.Ready && isOrdered && !wasReleased:
 		t.Phase = jobs.Held
 		w.members.mark(t.member().group, "")
 	}

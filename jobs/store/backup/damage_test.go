@@ -351,3 +351,33 @@ func TestSalvage_smallBlobInSchema7(t *testing.T) {
 	}
 	check(t, openStore(t, dir).Close())
 }
+
+func TestSalvage_groupContinuesInOrderAfterAJobWithoutInput(t *testing.T) {
+	const input = "the input of the first job"
+	dir := storetest.FastDir(t)
+	s := openStore(t, dir)
+	u, err := s.Upload(t.Context(), bytes.NewReader([]byte(input)), 1<<20)
+	check(t, err)
+	var orders []jobs.Order
+	for _, id := range []jobs.ID{{3}, {2}, {1}} {
+		orders = append(orders, jobs.Order{ID: id, Action: jobs.Action{Kind: "copy"}, Group: jobs.Group{Key: "g"}})
+	}
+	orders[0].Input = u
+	_, err = s.Submit(t.Context(), orders)
+	u.Release()
+	check(t, err, s.Close())
+
+	whole := backupBytes(t, dir)
+	dir, _, err = salvage(t, whole, 0, bytes.Index(whole, []byte(input)))
+	check(t, err)
+	s = openStore(t, dir)
+	defer s.Close()
+	for id, want := range map[jobs.ID]jobs.Phase{{3}: jobs.Over, {2}: jobs.Ready, {1}: jobs.Held} {
+		if task, _, err := s.Task(t.Context(), id); err != nil || task.Phase != want {
+			t.Errorf("job %d has phase %d (%v), want %d", id[0], task.Phase, err, want)
+		}
+	}
+	if held := s.Kind("copy").Held; held != 1 {
+		t.Errorf("%d jobs are held, want 1", held)
+	}
+}

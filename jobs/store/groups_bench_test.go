@@ -1,0 +1,84 @@
+package store_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// BenchmarkGroups submits 10,000 jobs in batches, and drains them 50 at a time.
+func BenchmarkGroups(b *testing.B) {
+	const total = 10_000
+	for _, groups := range []int{0, 1000} {
+		b.Run(fmt.Sprint(groups, " groups"), func(b *testing.B) {
+			var submitting, draining time.Duration
+			for b.Loop() {
+				s := mustOpen(b, b.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(off)"})
+				start := cpuTime(b)
+				submitToGroups(b, s, total, groups)
+				filled := cpuTime(b)
+				for range total / 50 {
+					runBatch(b, s, 50)
+				}
+				submitting += filled - start
+				draining += cpuTime(b) - filled
+				mustClose(b, s)
+			}
+			b.ReportMetric(float64(submitting.Microseconds())/float64(total*b.N), "CPU-µs/submit")
+			b.ReportMetric(float64(draining.Microseconds())/float64(total*b.N), "CPU-µs/run")
+		})
+	}
+}
+
+func cpuTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+func submitToGroups(b *testing.B, s *store.Store, total, groups int) {
+	batch := make([]jobs.Order, 500)
+	for at := 0; at < total; at += len(batch) {
+		for i := range batch {
+			batch[i] = jobs.Order{Action: jobs.Action{Kind: "copy"}}
+			binary.BigEndian.PutUint32(batch[i].ID[:], uint32(at+i+1))
+			if groups > 0 {
+				batch[i].Group.Key = fmt.Sprint("acct-", (at+i)%groups)
+			}
+		}
+		if _, err := s.Submit(b.Context(), batch); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+// runBatch leases and completes n jobs.
+func runBatch(b *testing.B, s *store.Store, n int) {
+	search := s.NewSearch(n)
+	grants := make([]store.Grant, n)
+	for i := range grants {
+		j, err := search.Take(b.Context(), &jobs.LeaseQuery{Kind: "copy"}, nil, func(*store.ReadyJob) bool { return false })
+		if j == nil {
+			b.Fatal("no job is ready: ", err)
+		}
+		grants[i] = store.Grant{Job: j, Worker: "w", TTL: time.Hour}
+	}
+	leases, err := s.LeaseReady(b.Context(), grants)
+	if err != nil {
+		b.Fatal(err)
+	}
+	reports := make([]jobs.TaskReport, n)
+	for i, l := range leases {
+		reports[i] = jobs.TaskReport{Ticket: l.Ticket, Output: jobs.Delivered(jobs.EmptyContent)}
+	}
+	if _, err := s.Report(b.Context(), reports); err != nil {
+		b.Fatal(err)
+	}
+}
