@@ -151,7 +151,7 @@ func benchProgramsCommand(ui *term.Terminal) *cli.Command {
 func benchSmallCommand(ui *term.Terminal) *cli.Command {
 	description := "Measures the queue as an application uses it: distinct JSON inputs of 200 bytes, empty\n" +
 		"outputs, and plain HTTP without keys. Each part starts new nodes as separate processes in a\n" +
-		"temporary directory. Takes about two minutes. The parts, with their sizes at --scale 1:\n"
+		"temporary directory. Takes about six minutes. The parts, with their sizes at --scale 1:\n"
 	return benchPartsCommand(ui, "small", "measure small jobs on one node and on a pair", description, bench.SmallParts())
 }
 

@@ -32,6 +32,11 @@ func SmallParts() (parts []Part) {
 		{"bulk", "drain 20,000 jobs with the batch routes, 50 per request", (*smallBench).bulk},
 		{"latency", "from submit to start for 200 jobs, with 50 idle workers", (*smallBench).latency},
 		{"waiting", "memory and disk with 200,000 waiting jobs", (*smallBench).waiting},
+		{"ungrouped", "drain 100,000 jobs without a group, as serve does", (*smallBench).ungrouped},
+		{"groups", "drain 100,000 jobs in 10,000 groups, as serve does", (*smallBench).groups},
+		{"one-group", "drain 2,000 jobs of a single group", (*smallBench).oneGroup},
+		{"new-group", "from submit to start for 200 new groups, while 16 groups of 1 ms jobs fill 8 slots", (*smallBench).newGroup},
+		{"waiting-groups", "memory and disk with 200,000 waiting jobs, each in its own group", (*smallBench).waitingGroups},
 	} {
 		parts = append(parts,
 			Part{w.name, w.summary, onNodes(w.run, "a")},
@@ -40,6 +45,11 @@ func SmallParts() (parts []Part) {
 	return parts
 }
 
+const (
+	drainedJobs = 20_000
+	waitingJobs = 200_000
+)
+
 // smallBench is the state of one part of SmallParts.
 type smallBench struct {
 	*programBench
@@ -47,6 +57,8 @@ type smallBench struct {
 	url    string // of the node that gets the load
 	acks   ackCounter
 	serial atomic.Int64 // of the latest input
+
+	numGroups int // over which new jobs are spread; 0 means that they have no group
 }
 
 // onNodes returns a part that runs a workload on new nodes with the given names.
@@ -166,8 +178,7 @@ func (s *smallBench) fill(ctx context.Context, n int) error {
 }
 
 // drain measures how fast workers finish a backlog.
-func (s *smallBench) drain(ctx context.Context, workers func(context.Context)) error {
-	n := s.scaled(20_000)
+func (s *smallBench) drain(ctx context.Context, n int, workers func(context.Context)) error {
 	if err := s.fill(ctx, n); err != nil {
 		return err
 	}
@@ -184,25 +195,31 @@ func (s *smallBench) batch(ctx context.Context) error {
 	return s.throughput(ctx, n, s.producers(4, n, 500))
 }
 
-func (s *smallBench) serve(ctx context.Context) error {
+// server returns a load that runs jobs with the Go client.
+func (s *smallBench) server(slots int, handle client.Handler) func(context.Context) {
 	c := &client.Client{URLs: []string{s.url}, HTTP: s.client}
-	handle := func(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
-		_, err := io.Copy(io.Discard, input)
-		return nil, err
-	}
-	return s.drain(ctx, func(ctx context.Context) {
-		if err := c.Serve(ctx, smallKind, client.ServeOptions{Concurrency: smallWorkers}, handle); err != nil {
+	return func(ctx context.Context) {
+		if err := c.Serve(ctx, smallKind, client.ServeOptions{Concurrency: slots}, handle); err != nil {
 			s.fail(err)
 		}
-	})
+	}
+}
+
+func discardInput(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
+	_, err := io.Copy(io.Discard, input)
+	return nil, err
+}
+
+func (s *smallBench) serve(ctx context.Context) error {
+	return s.drain(ctx, s.scaled(drainedJobs), s.server(smallWorkers, discardInput))
 }
 
 func (s *smallBench) plain(ctx context.Context) error {
-	return s.drain(ctx, s.repeat(smallWorkers, func(ctx context.Context) error { return s.workOne(ctx, func() {}) }))
+	return s.drain(ctx, s.scaled(drainedJobs), s.repeat(smallWorkers, func(ctx context.Context) error { return s.workOne(ctx, func() {}) }))
 }
 
 func (s *smallBench) bulk(ctx context.Context) error {
-	return s.drain(ctx, s.repeat(1, s.workMany))
+	return s.drain(ctx, s.scaled(drainedJobs), s.repeat(1, s.workMany))
 }
 
 func (s *smallBench) latency(ctx context.Context) error {
@@ -220,29 +237,43 @@ func (s *smallBench) latency(ctx context.Context) error {
 		if err := ctxtime.Sleep(ctx, pause); err != nil {
 			return err
 		}
-		begin := time.Now()
-		if err := s.submitOne(ctx); err != nil {
+		d, err := timeToStart(ctx, started, func() error { return s.submitOne(ctx) })
+		if err != nil {
 			return err
 		}
-		select {
-		case at := <-started:
-			took = append(took, at.Sub(begin))
-		case <-time.After(time.Minute):
-			return errors.New("a job did not start within a minute")
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		took = append(took, d)
 		pause = 10*time.Millisecond + rand.N(5*time.Millisecond)
 	}
+	s.addLatency(took)
+	return nil
+}
+
+// timeToStart calls submit, and returns how long the job took to start.
+func timeToStart(ctx context.Context, started <-chan time.Time, submit func() error) (time.Duration, error) {
+	begin := time.Now()
+	if err := submit(); err != nil {
+		return 0, err
+	}
+	select {
+	case at := <-started:
+		return at.Sub(begin), nil
+	case <-time.After(time.Minute):
+		return 0, errors.New("a job did not start within a minute")
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+func (s *smallBench) addLatency(took []time.Duration) {
+	n := len(took)
 	slices.Sort(took)
 	s.add(Figure{Name: "submit to start, p50", Value: milliseconds(took[(n-1)/2]), Unit: "ms",
 		Note: fmt.Sprintf("%d jobs, p99 %.2f ms", n, milliseconds(took[(n-1)*99/100]))})
 	s.addDurability()
-	return nil
 }
 
 func (s *smallBench) waiting(ctx context.Context) error {
-	n := s.scaled(200_000)
+	n := s.scaled(waitingJobs)
 	if err := s.fill(ctx, n); err != nil {
 		return err
 	}

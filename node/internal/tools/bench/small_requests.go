@@ -26,13 +26,17 @@ const (
 
 // appendJob appends a line with a new job. No two inputs are equal, so a node must store each.
 func (s *smallBench) appendJob(lines []byte) []byte {
-	input := fmt.Appendf(make([]byte, 0, 256), `{"n":"%012d","pad":"`, s.serial.Add(1))
+	serial := s.serial.Add(1)
+	input := fmt.Appendf(make([]byte, 0, 256), `{"n":"%012d","pad":"`, serial)
 	for len(input) < smallInputSize {
 		input = strconv.AppendUint(input, rand.Uint64(), 36)
 	}
 	input = append(input[:smallInputSize-2], `"}`...)
 	lines = append(lines, `{"kind":"`+smallKind+`","data":"`...)
 	lines = base64.StdEncoding.AppendEncode(lines, input)
+	if s.numGroups > 0 {
+		lines = fmt.Appendf(lines, `","group":"acct-%d`, serial%int64(s.numGroups))
+	}
 	return append(lines, "\"}\n"...)
 }
 

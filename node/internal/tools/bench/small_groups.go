@@ -1,0 +1,84 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"workmanager/web/client"
+)
+
+// This file holds the workloads of SmallParts that measure groups.
+
+const (
+	groupedJobs = 100_000
+	groupLength = 10
+)
+
+func (s *smallBench) ungrouped(ctx context.Context) error {
+	return s.drain(ctx, s.scaled(groupedJobs), s.server(smallWorkers, discardInput))
+}
+
+func (s *smallBench) groups(ctx context.Context) error {
+	s.numGroups = max(s.scaled(groupedJobs)/groupLength, 1)
+	return s.ungrouped(ctx)
+}
+
+func (s *smallBench) oneGroup(ctx context.Context) error {
+	s.numGroups = 1
+	return s.drain(ctx, s.scaled(2000), s.server(smallWorkers, discardInput))
+}
+
+func (s *smallBench) waitingGroups(ctx context.Context) error {
+	s.numGroups = s.scaled(waitingJobs)
+	return s.waiting(ctx)
+}
+
+// newGroup measures how soon the job of a new group starts while older groups keep all slots busy.
+func (s *smallBench) newGroup(ctx context.Context) error {
+	const slots, probe = 8, "probe"
+	n := s.scaled(200)
+	s.numGroups = 2 * slots
+	backlog := 100 * (n + s.numGroups)
+	if err := s.fill(ctx, backlog); err != nil {
+		return err
+	}
+	started := make(chan time.Time, n)
+	isWorking, setWorking := context.WithCancel(ctx)
+	defer setWorking()
+	handle := func(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
+		text, err := io.ReadAll(input)
+		if string(text) == probe {
+			started <- time.Now()
+		}
+		setWorking()
+		time.Sleep(time.Millisecond)
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer stop()
+	workers.Go(func() { s.server(slots, handle)(ctx) })
+	<-isWorking.Done()
+	var took []time.Duration
+	for i := range n {
+		url := fmt.Sprintf("%s/v1/kinds/%s/jobs?group=new-%d", s.url, smallKind, i)
+		d, err := timeToStart(ctx, started, func() error {
+			_, err := s.request(ctx, http.MethodPost, url, "text/plain", probe)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		took = append(took, d)
+	}
+	if left := s.status(ctx, s.nodes[0]).AllKinds.Jobs.Queued; left < int64(s.numGroups) {
+		return fmt.Errorf("the %d jobs of the long groups ended before the last new group started", backlog)
+	}
+	s.addLatency(took)
+	return nil
+}
