@@ -38,15 +38,22 @@ func newClosedPair(t testing.TB, flags ...string) *closedPair {
 // newClosedPairBy is newClosedPair for what depends on where the nodes are.
 func newClosedPairBy(t testing.TB, set func(p *closedPair)) *closedPair {
 	t.Helper()
+	p := idleClosedPair(t)
+	set(p)
+	p.a, p.b = p.up("a"), p.up("b")
+	p.inStep()
+	return p
+}
+
+// idleClosedPair creates the keys and chooses the addresses, but starts no node.
+func idleClosedPair(t testing.TB) *closedPair {
+	t.Helper()
 	p := &closedPair{t: t, keys: filepath.Join(t.TempDir(), "keys"), data: t.TempDir(), addr: map[string]string{}, gossip: map[string]string{}}
 	p.made = initKeys(t, p.keys)
 	for name, ip := range map[string]string{"a": "127.0.0.1", "b": "127.0.0.2"} {
 		p.addr[name] = strings.Replace(freeAddr(t), "127.0.0.1", ip, 1)
 		p.gossip[name] = strings.Replace(freeAddr(t), "127.0.0.1", ip, 1)
 	}
-	set(p)
-	p.a, p.b = p.up("a"), p.up("b")
-	p.inStep()
 	return p
 }
 
