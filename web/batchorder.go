@@ -33,7 +33,8 @@ func (b *batchRun) refuseOvertakers(c *chunk) {
 		}
 		o := orders[0]
 		orders = orders[1:]
-		if l.err = b.refused.Check(l.group); l.err != nil {
+		l.err = b.refused.Check(l.group)
+		if l.err != nil {
 			releaseUploads(&o)
 			continue
 		}

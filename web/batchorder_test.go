@@ -227,3 +227,53 @@ func TestClientBatch_resendKeepsTheOrderAndTheRefusals(t *testing.T) {
 		t.Errorf("after %d requests:\n got %v\nwant %v", requests.Load(), got, want)
 	}
 }
+
+func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
+	t.Parallel()
+	c := &client.Client{}
+	defer c.Close()
+	startA, startB := pair(t, func(cfg *node.Config) { c.URLs = append(c.URLs, "http://"+cfg.Listen) })
+	a, b := startA(), startB()
+	for _, s := range []*service{a, b} {
+		eventually(t, s.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" })
+	}
+	const lines = 300
+	want := map[string][]string{}
+	answered := make(chan struct{})
+	batch := func(yield func(client.Submission) bool) {
+		for i := range lines {
+			if i == lines/2 { // with lines in flight
+				select {
+				case <-answered:
+				case <-time.After(time.Minute):
+				}
+				a.stop()
+			}
+			group := strconv.Itoa(i % 20)
+			task := &client.Task{Kind: "k", Group: group, Name: fmt.Sprintf("%s/%d", group, i)}
+			want[group] = append(want[group], task.Name)
+			if !yield(client.Submission{Task: task}) {
+				return
+			}
+		}
+	}
+	for out, err := range c.Batch(t.Context(), batch, jobs.AckDefault) {
+		if err != nil || out.Err != nil {
+			t.Fatalf("got %+v, %v", out, err)
+		}
+		if out.Line == 1 {
+			close(answered)
+		}
+	}
+	got, count := map[string][]string{}, 0
+	eventually(t, func() int {
+		for group, names := range b.drainGroups(t, "k") {
+			got[group] = append(got[group], names...)
+			count += len(names)
+		}
+		return count
+	}, func(n int) bool { return n >= lines })
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v\nwant %v", got, want)
+	}
+}

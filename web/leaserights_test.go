@@ -101,7 +101,10 @@ func TestRights_onJobsAndLeases(t *testing.T) {
 							body = `{"lease":"` + ticket + `","output":"eA=="}`
 						}
 						at := strings.NewReplacer("{id}", id, "{lease}", ticket, "{sha512}", valueOf(file)).Replace(path)
-						status, head, text := o.ask(who, method, at+"?details=true&lease=1h", body)
+						if !strings.HasSuffix(path, "/reschedule") { // whose query is strict
+							at += "?details=true&lease=1h"
+						}
+						status, head, text := o.ask(who, method, at, body)
 						isRefused := status == http.StatusForbidden || status == http.StatusNotFound || body != "" && strings.Contains(text, `"error"`)
 						isAllowed := slices.Contains(strings.Fields(names), who)
 						if isRefused == isAllowed || status >= 500 {

@@ -121,6 +121,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
 		"queue": {"nothing", term.ExitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
 		"job": {"nothing", term.ExitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, term.ExitFailed}, "job input": {id, term.ExitFailed}, "job stderr": {id, term.ExitFailed}, "job logs": {id, term.ExitFailed}, // it is a chain
+		"job reschedule": {id, term.ExitFailed},
 
 		"status": {"", 0}, "verify": {id + " file", 0},
 		"fleet": {"nothing", term.ExitUsage}, "fleet ls": {"", 0}, "fleet explain": {"", 0}, "fleet drain": {"i-1", term.ExitNotFound}, "fleet terminate": {"i-1", term.ExitNotFound},

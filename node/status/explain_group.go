@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// explainHeld says what a held job waits for.
+// explainHeld describes what a held job waits for.
 func (r *Reader) explainHeld(ctx context.Context, v *jobs.View) (string, error) {
 	group := v.Task.Group.Key
 	b, err := r.store.Blocker(ctx, v.Owner, group)

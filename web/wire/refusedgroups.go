@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// MaxRefusedGroups is the number of groups that RefusedGroups can tell from the others.
+// MaxRefusedGroups is the number of groups that RefusedGroups records exactly.
 const MaxRefusedGroups = 10_000
 
 var groupSeed = maphash.MakeSeed()
