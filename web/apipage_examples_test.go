@@ -83,12 +83,13 @@ var routeExamples = map[string]string{
 	"setLimit":        `curl -X PUT --json '{"concurrency":4,"rate":"100/1m"}' $NODE/v1/kinds/mail/limit`,
 	"clearLimit":      `curl -X DELETE $NODE/v1/kinds/mail/limit`,
 	"setSchedule":     `curl -X PUT --json '{"cron":"30 2 * * *","zone":"Europe/Berlin","kind":"report"}' $NODE/v1/schedules/nightly`,
-	"getSchedule":     `curl $NODE/v1/schedules/nightly`,
-	"removeSchedule":  `curl -X DELETE $NODE/v1/schedules/nightly`,
-	"submitBatch":     `seq 3 | jq -c '{data: "aGVsbG8=", iterations: .}' | curl --data-binary @- $NODE/v1/jobs/batch`,
-	"submitRaw":       `{ echo '{"kind":"copy","env":{"LANG":"C"}}'; cat README.md; } | curl --data-binary @- $NODE/v1/jobs/raw`,
-	"submitJob":       `curl --json '{"data":"aGVsbG8=","iterations":5}' $NODE/v1/jobs`,
-	"workerBinary":    `curl -f $NODE/worker/binary/amd64 -o worker`,
+	"getSchedule": `curl -X PUT --json '{"cron":"@daily","kind":"report"}' $NODE/v1/schedules/nightly` + "\n" +
+		`curl $NODE/v1/schedules/nightly`,
+	"removeSchedule": `curl -X DELETE $NODE/v1/schedules/nightly`,
+	"submitBatch":    `seq 3 | jq -c '{data: "aGVsbG8=", iterations: .}' | curl --data-binary @- $NODE/v1/jobs/batch`,
+	"submitRaw":      `{ echo '{"kind":"copy","env":{"LANG":"C"}}'; cat README.md; } | curl --data-binary @- $NODE/v1/jobs/raw`,
+	"submitJob":      `curl --json '{"data":"aGVsbG8=","iterations":5}' $NODE/v1/jobs`,
+	"workerBinary":   `curl -f $NODE/worker/binary/amd64 -o worker`,
 }
 
 // exampleNeeds names the examples that a node with default flags cannot serve.
