@@ -30,6 +30,7 @@ const (
 	StartAttempt   PermitUse = iota // needs a slot, and counts against the rate
 	ReviveLease                     // needs a slot only
 	RestartAttempt                  // the job is leased already, so only the rate applies
+	ConfirmOrder                    // only asks whether a job of a group is ready; never mixed with other uses
 )
 
 // Admission is the response to a request for a permit.
@@ -40,6 +41,7 @@ const (
 	Admitted     Admission = iota
 	LimitReached           // the kind has no room
 	AlreadyTaken           // the job has another permit
+	OutOfOrder             // for ConfirmOrder: the job is not ready
 )
 
 // Limiter is one node's account of the limit of one kind. While the nodes are connected, a lease needs a

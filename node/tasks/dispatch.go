@@ -174,14 +174,25 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 
 func claimOf(j *store.ReadyJob) jobs.Claim { return jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1} }
 
-// reserve claims a job at this node, and reports whether it could. A job with a limit is claimed only once
-// it has a permit, because a claim that is not used blocks the job until it expires.
+// reserve claims a job at this node, and reports whether it could. A job that needs a permit or the peer's
+// agreement is claimed only once it has them, because a claim that is not used blocks the job until it expires.
 func (r *round) reserve(j *store.ReadyJob) bool {
-	limit := r.limits.Of(j.Kind)
-	if limit == nil {
-		return r.tasks.Claim([]jobs.Claim{claimOf(j)})[0]
+	t, limit := r.tasks, r.limits.Of(j.Kind)
+	if r.needsAgreement(j) {
+		if wait := t.disputes.wait(j, r.choice.now); wait > 0 {
+			r.wakeBy(wait)
+			return false
+		}
+	} else if limit == nil {
+		return t.Claim([]jobs.Claim{claimOf(j)})[0]
 	}
-	if r.tasks.isClaimed(claimOf(j)) || r.tasks.limiters.isPending(j.Kind, j.ID) {
+	if t.isClaimed(claimOf(j)) {
+		return false
+	}
+	if limit == nil {
+		return true
+	}
+	if t.limiters.isPending(j.Kind, j.ID) {
 		return false
 	}
 	r.room[limit.Kind]--
@@ -198,8 +209,9 @@ func (r *round) compact() {
 	r.grantees = slices.DeleteFunc(r.grantees, func(w *waiter) bool { return w == nil })
 }
 
-// commit leases the chosen jobs that the limits allow and the peer has not claimed.
+// commit leases the chosen jobs that their groups and limits allow, and the peer has not claimed.
 func (r *round) commit(ctx context.Context) {
+	r.agree(ctx)
 	if len(r.room) == 0 {
 		r.lease(ctx)
 		return

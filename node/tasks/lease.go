@@ -209,6 +209,11 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 	if err != nil {
 		return nil, err
 	}
+	for i := range committed {
+		if o := &committed[i]; o.Task != nil {
+			t.retryDispute(o, o.Task.Group)
+		}
+	}
 	t.recordOutcomes(callerOf(ctx), committed)
 	for i := range out {
 		if out[i].Err == nil {

@@ -16,6 +16,9 @@ import (
 // Admit implements sync.Dispatcher.
 func (t *Tasks) Admit(ctx context.Context, wanted, released []jobs.Permit) ([]jobs.Admission, error) {
 	t.limiters.release(released)
+	if len(wanted) > 0 && wanted[0].Use == jobs.ConfirmOrder {
+		return t.confirmOrder(ctx, wanted)
+	}
 	return t.admit(ctx, wanted, false)
 }
 
@@ -117,7 +120,7 @@ func (t *Tasks) permitOwnLeases(ctx context.Context, batch []jobs.Order) ([]jobs
 	for _, o := range orders {
 		j := known[o.ID]
 		isTaken := j.Phase == jobs.Leased && j.Worker != o.Worker
-		if isTaken || j.Phase == jobs.Over || j.Phase == jobs.Scheduled {
+		if isTaken || j.Phase == jobs.Over || j.Phase == jobs.Scheduled || j.Group.Key != "" {
 			o.TTL = 0
 			continue
 		}

@@ -118,7 +118,8 @@ func (t *Tasks) recordOutcomes(caller string, outcomes []jobs.Outcome) {
 		if o.Task.Attempt > jobs.SuspectLosses && o.Task.Phase != jobs.Leased {
 			t.suspects.release(o.Job.ID)
 		}
-		if o.Task.Snoozed || o.Task.Phase == jobs.Ready || o.Task.Phase == jobs.Leased { // the report added no try
+		isQueued := o.Task.Phase == jobs.Ready || o.Task.Phase == jobs.Held
+		if o.Task.Snoozed || isQueued || o.Task.Phase == jobs.Leased { // the report added no try
 			continue
 		}
 		last := o.Task.Tries[len(o.Task.Tries)-1]

@@ -44,10 +44,7 @@ func (r *round) hasRoom(ctx context.Context, kind string) (bool, error) {
 			r.room = map[string]int{}
 		}
 		r.room[limit.Kind] = n
-		isEarliest := r.wakeAfter == 0 || wait < r.wakeAfter
-		if wait > 0 && isEarliest {
-			r.wakeAfter = wait
-		}
+		r.wakeBy(wait)
 	}
 	if r.room[limit.Kind] > 0 {
 		return true, nil

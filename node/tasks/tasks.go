@@ -73,6 +73,7 @@ type Tasks struct {
 	limiters limiters
 	suspects suspectTable
 	cron     *Cron
+	disputes disputeTable
 
 	mu             sync.Mutex // guards the rest
 	workers        map[workerKey]offer
@@ -104,6 +105,7 @@ func New(cfg Config) *Tasks {
 	t.queues = waitQueues{of: map[interest]*waitQueue{}, byKind: map[interest]map[*waitQueue]bool{}}
 	t.turns = turnTable{lists: map[turnList]*store.Turns{}}
 	t.suspects = suspectTable{chosen: suspectsByWorker{}, waits: map[jobs.Claim]suspectWait{}}
+	t.disputes = disputeTable{of: map[groupKey]dispute{}}
 	t.freezes.last, t.mustResume = cfg.Now(), true
 	// A private node restarts only when the next command needs it, so no worker has tried to renew a lease meanwhile.
 	if cfg.Inbox == "" {
@@ -173,7 +175,11 @@ func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([
 			batch[i].TTL = clampTTL(batch[i].TTL)
 		}
 	}
-	return t.leaseOwn(ctx, batch, func() ([]jobs.Outcome, error) {
+	out, err := t.leaseOwn(ctx, batch, func() ([]jobs.Outcome, error) {
 		return t.cfg.Commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Submit(ctx, batch) })
 	})
+	for i := range out {
+		t.retryDispute(&out[i], batch[i].Group)
+	}
+	return out, err
 }

@@ -149,7 +149,7 @@ type waitQueue struct {
 	isEmpty   bool       // no job was ready in the last round, nor has become ready since
 	isPolling bool       // a timer will call notify
 
-	wakeTimer *time.Timer // calls notify when a limit has room again; nil until needed
+	wakeTimer *time.Timer // calls notify after roundResult.wakeAfter; nil until needed
 }
 
 // schedule starts a round, unless endRound will. q.mu is held.
@@ -243,7 +243,14 @@ type roundResult struct {
 	isEmpty    bool      // no ready job is left
 	hasSkipped bool      // a ready job was left that may become available without notice
 
-	wakeAfter time.Duration // if not 0, a limit will have room after this time
+	wakeAfter time.Duration // if not 0, a skipped job may be available after this time
+}
+
+// wakeBy asks for another round after at most d, unless d is 0.
+func (r *roundResult) wakeBy(d time.Duration) {
+	if d > 0 && (r.wakeAfter == 0 || d < r.wakeAfter) {
+		r.wakeAfter = d
+	}
 }
 
 // endRound ends or puts back the waiters of a round, and passes on the turn if another round is needed.
