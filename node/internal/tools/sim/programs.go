@@ -19,6 +19,7 @@ type programWorld struct {
 	cfg         Config
 	rng         *rand.Rand
 	delayRNG    *rand.Rand // see programs_delays.go
+	groupRNG    *rand.Rand // see programs_groups.go
 	t           int64      // microseconds since base
 	step        int
 	nodes       [2]*programNode
@@ -68,6 +69,7 @@ func runPrograms(c Config) (out Outcome, err error) {
 	w := &programWorld{cfg: c, rng: rand.New(rand.NewPCG(c.Seed, 0xc0)), link: [2]bool{true, true}, trace: 14695981039346656037}
 	w.faultRate, w.slowBlobs = []float64{0.1, 0.2, 0.5, 1}[w.rng.IntN(4)], w.rng.IntN(3) == 0
 	w.delayRNG = rand.New(rand.NewPCG(c.Seed, 0xde))
+	w.groupRNG = rand.New(rand.NewPCG(c.Seed, 0x96))
 	w.fewJobs = w.chance(0.4)
 	w.retention = []time.Duration{2 * time.Second, time.Hour, time.Hour}[w.rng.IntN(3)]
 	defer func() {

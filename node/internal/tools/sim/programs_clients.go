@@ -45,6 +45,7 @@ func (w *programWorld) submit(n *programNode) {
 		}
 		j.order = jobs.Order{ID: j.id, Action: jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(fmt.Sprint(len(w.jobs)))}}}
 		w.schedule(&j.order, n.now())
+		w.joinGroup(&j.order)
 		w.jobs = append(w.jobs, j)
 	}
 	o, starts := j.order, n.starts
@@ -171,11 +172,12 @@ func (w *programWorld) complete(n *programNode) {
 	if !n.up {
 		return
 	}
-	r := w.pick(n, true)
-	if r == nil {
-		return
+	if r := w.pick(n, true); r != nil {
+		w.completeJob(n, w.job(r.Job.ID))
 	}
-	j := w.job(r.Job.ID)
+}
+
+func (w *programWorld) completeJob(n *programNode, j *programJob) {
 	u, err := n.rows.upload(j.unique[w.rng.IntN(2)])
 	if err != nil {
 		w.violate("give", j, "%v: %v", n, err)

@@ -41,6 +41,8 @@ func (w *programWorld) stepDelays(n *programNode) {
 		n.check("delay", s.ExpireLeases(ctx, s.LeaseTime()))
 		w.checkDelayed(n, s)
 		w.leaseAndPause(n, s)
+	case 2, 3, 4:
+		w.checkGroups(n, s)
 	}
 }
 
@@ -62,7 +64,7 @@ func (w *programWorld) checkDelayed(n *programNode, s *fileProgramStore) {
 		}
 	}
 	for _, k := range s.Kinds() {
-		got += k.Delayed
+		got += k.Delayed - k.Held
 	}
 	if got != want {
 		w.violate("delay", nil, "%v counts %d delayed jobs, but has %d", n, got, want)

@@ -38,9 +38,9 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 		if j.ticket != "" && w.diskFaults() == 0 {
 			w.violate("lease", j, "%v does not recognize the job's ticket: %v", n, err)
 		}
-		l, err := s.LeaseJob(ctx, j.id, "w", ttl)
+		ticket, err := s.leaseJob(j.id, ttl)
 		n.check("lease", err)
-		j.ticket, j.attempt = l.Ticket, t.Attempt+1
+		j.ticket, j.attempt = ticket, t.Attempt+1
 		return
 	}
 	if w.chance(0.7) {

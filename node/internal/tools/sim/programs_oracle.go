@@ -12,6 +12,7 @@ import (
 
 // converge stops all faults, replicates until nothing changes and compares the two nodes.
 func (w *programWorld) converge() {
+	const maxRounds = 500
 	w.tracef("faults end")
 	w.link, w.faultRate, w.slowBlobs = [2]bool{true, true}, 0, false
 	for _, n := range w.nodes {
@@ -21,7 +22,7 @@ func (w *programWorld) converge() {
 		}
 	}
 	for quiet, round := 0, 0; quiet < 4; round++ {
-		if round == 500 {
+		if round == maxRounds {
 			w.violate("rest", nil, "the nodes do not converge; versions are parked: %v, %v", w.nodes[0].rows.Parking().Any(), w.nodes[1].rows.Parking().Any())
 		}
 		heads := [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()}
@@ -32,6 +33,12 @@ func (w *programWorld) converge() {
 			n.request = 0
 			w.follow(n)
 			w.expire(n)
+			if j := w.drainGroups(n); j != nil {
+				busy = true
+				if round == maxRounds-1 {
+					w.violate("group", j, "stuck at %v", n)
+				}
+			}
 			wants, err := n.rows.Wants(ctx, 100)
 			must(err)
 			for _, want := range wants {

@@ -166,18 +166,18 @@ func (s *fileProgramStore) upload(b []byte) (jobs.Upload, error) {
 }
 
 func (s *fileProgramStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
-	l, err := s.LeaseJob(ctx, id, "w", time.Minute)
+	ticket, err := s.leaseJob(id, time.Minute)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	if l.Ticket == "" { // the job has ended; the client waits as for a repeated write
+	if ticket == "" { // the job has ended or is held; the client waits as for a repeated write
 		e, err := s.Record(ctx, []store.Fact{{ID: id, Apply: func(j jobs.Job, _ store.Clock) (jobs.Job, bool) { return j, false }}})
 		if err != nil {
 			return jobs.Outcome{}, err
 		}
 		return jobs.Outcome{Job: e[0].Job, LSeq: e[0].LSeq, Existed: true}, nil
 	}
-	out, err := s.Report(ctx, []jobs.TaskReport{{Ticket: l.Ticket, Output: output}})
+	out, err := s.Report(ctx, []jobs.TaskReport{{Ticket: ticket, Output: output}})
 	if err != nil {
 		return jobs.Outcome{}, err
 	}

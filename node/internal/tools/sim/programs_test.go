@@ -19,11 +19,15 @@ func TestSimulatePrograms_regressionSeeds(t *testing.T) {
 	}
 }
 
+// Guarantee: groups.
 func TestSimulateProgramsSQLite(t *testing.T) {
 	tier.Long(t)
 	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(3, 4, 40)))
 	if s.Delayed == 0 {
 		t.Error("no job was snoozed or retried later")
+	}
+	if s.Grouped == 0 {
+		t.Error("no job had a group")
 	}
 	t.Logf("%+v", s)
 }

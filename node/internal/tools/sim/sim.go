@@ -74,6 +74,7 @@ type Stats struct {
 	Handed    int             `json:"handed"`  // results returned by consuming pulls
 	Renewed   int             `json:"renewed"` // leases of program jobs
 	Delayed   int             `json:"delayed"` // snoozes and retry delays of program jobs
+	Grouped   int             `json:"grouped"` // program jobs in groups
 	Limited   int             `json:"limited"` // attempts started under a kind's limit
 	Faults    [faultKinds]int `json:"-"`
 }
@@ -113,6 +114,7 @@ func (s *Stats) Add(o Stats) {
 		{&s.Results, o.Results}, {&s.Restarted, o.Restarted}, {&s.Looks, o.Looks}, {&s.Retried, o.Retried}, {&s.Handed, o.Handed},
 		{&s.Renewed, o.Renewed},
 		{&s.Delayed, o.Delayed},
+		{&s.Grouped, o.Grouped},
 		{&s.Limited, o.Limited},
 	} {
 		*p.to += p.n
