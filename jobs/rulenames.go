@@ -97,3 +97,9 @@ const (
 	RulePermitAtPeer     = "K3" // a lease needs a permit from both nodes
 	RuleStartsSurvive    = "K4" // a node that restarts learns the recent starts from its disk and from the peer
 )
+
+// Rules for groups.
+const (
+	RuleOrderAgreed = "G1" // an ordered job is leased only if both nodes have it ready
+	RulePlaceRaised = "G2" // a new job goes behind the open jobs of its group, whatever the clock shows
+)

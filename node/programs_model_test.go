@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing/synctest"
 	"time"
 
@@ -233,7 +234,7 @@ func (p *virtualPair) checkFiles() {
 			continue
 		}
 		allowed := map[string]bool{}
-		for _, j := range p.jobs {
+		for _, j := range slices.Concat(p.jobs, p.groupInputs) {
 			row := n.row(j)
 			if blob := j.neededBlob(row); len(blob) >= largeBlob {
 				got, err := os.ReadFile(n.blobPath(blob))

@@ -14,7 +14,7 @@ import (
 // lists the rule must then fail.
 func TestProgramMutants(t *testing.T) {
 	defer func() { jobs.Break = "" }()
-	for _, s := range slices.Concat(blobScenarios, claimScenarios, limitScenarios) {
+	for _, s := range slices.Concat(blobScenarios, claimScenarios, limitScenarios, groupScenarios) {
 		if len(s.mutants) == 0 {
 			continue
 		}

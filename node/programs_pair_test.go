@@ -47,7 +47,8 @@ type virtualPair struct {
 	x, y *virtualNode // the seed decides which is node a
 	jobs []*programJob
 
-	readers []*feedReader // see readFeeds
+	readers     []*feedReader // see readFeeds
+	groupInputs []*programJob // the jobs of groups that have an input; their tests check how they end
 
 	trace   []string
 	blobs   int            // made so far
