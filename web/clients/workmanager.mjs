@@ -81,7 +81,10 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {string[]} [labels]
  * @property {string} [error]
  * @property {string} [run_at]
- * @property {"scheduled" | "retry" | "snoozed"} [delayed]
+ * @property {"scheduled" | "retry" | "snoozed" | "held"} [delayed]
+ * @property {string} [group]
+ * @property {boolean} [unique]
+ * @property {boolean} [parallel]
  * @property {string} [finished_at]
  * @property {number} [output_bytes]
  * @property {string} [output_type]
@@ -119,7 +122,32 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {Duration} [delay]
  * @property {Date | string} [runAt]
  * @property {Duration} [maxBackoff]
+ * @property {string} [group] The jobs of a group run one at a time, in order.
+ * @property {boolean} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
+ * @property {boolean} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
  * @property {"both" | "local"} [ack]
+ */
+
+/**
+ * @typedef {object} ScheduleOptions
+ * @property {string} cron Five fields, such as "30 2 * * *".
+ * @property {string} [zone] Such as "Europe/Berlin"; UTC by default.
+ * @property {Duration} [catchUp] How late a missed slot still runs; 24 hours by default.
+ * @property {boolean} [overlap] A job does not wait for that of the previous slot.
+ * @property {string} kind
+ * @property {unknown} [data] The input, as for submit.
+ * @property {string} [label]
+ * @property {string[]} [args]
+ * @property {number} [priority]
+ * @property {number} [retries]
+ * @property {Duration} [timeout]
+ * @property {Duration} [maxBackoff]
+ * @property {string} [owner] For operators.
+ */
+
+/**
+ * A cron entry as the API returns it. /docs/api lists further fields.
+ * @typedef {{name: string, cron: string, zone: string, kind: string, next: string[]}} Schedule
  */
 
 /**
@@ -217,7 +245,8 @@ export class Client {
   }
 
   /**
-   * Submits a job whose input is data: bytes, text, or any other value as JSON. Concurrent calls share requests.
+   * Submits a job whose input is data: bytes, text, or any other value as JSON. Concurrent calls share requests,
+   * and have no order.
    * @param {string} kind
    * @param {unknown} [data]
    * @param {SubmitOptions} [options]
@@ -225,7 +254,7 @@ export class Client {
    */
   async submit(kind, data, options = {}) {
     const query = submitQuery(options);
-    const key = options.key || newKey();
+    const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
     const input = await encode(data);
     let submitter = this.#submitters.get(query.ack);
     if (!submitter) {
@@ -287,6 +316,51 @@ export class Client {
    */
   async cancel(job) {
     return this.#transport.json("DELETE", jobPath(job));
+  }
+
+  /**
+   * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
+   * @param {Job | string} job
+   * @param {{delay?: Duration, runAt?: Date | string}} [options]
+   * @returns {Promise<Job>}
+   */
+  async reschedule(job, { delay, runAt, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const query = { delay: duration(delay), run_at: timestamp(runAt) };
+    return this.#transport.json("POST", `${jobPath(job)}/reschedule`, { query });
+  }
+
+  /**
+   * Creates or replaces a schedule, which submits a job at the times of a cron expression. Setting an
+   * unchanged schedule does nothing.
+   * @param {string} name
+   * @param {ScheduleOptions} options
+   * @returns {Promise<Schedule>}
+   */
+  async setSchedule(name, { owner, ...options }) {
+    const body = JSON.stringify(await scheduleSpec(options));
+    const headers = { "Content-Type": "application/json" };
+    return this.#transport.json("PUT", `/v1/schedules/${segment(name)}`, { query: { owner }, body, headers });
+  }
+
+  /**
+   * Returns the schedules, with their next times.
+   * @returns {Promise<Schedule[]>}
+   */
+  async schedules() {
+    const list = await this.#transport.json("GET", "/v1/schedules");
+    return list.schedules;
+  }
+
+  /**
+   * Removes a schedule. The jobs that it has submitted stay.
+   * @param {string} name
+   * @param {{owner?: string}} [options]
+   * @returns {Promise<void>}
+   */
+  async removeSchedule(name, { owner, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    await this.#transport.request("DELETE", `/v1/schedules/${segment(name)}`, { query: { owner } });
   }
 
   /**
@@ -376,8 +450,12 @@ export class FakeClient extends Client {
   #byID = new Map();
   /** @type {Map<string, FakeJob>} */
   #byKey = new Map();
+  /** @type {Map<string | undefined, FakeJob[]>} The unfinished jobs of each group: parallel ones, then in order. */
+  #groups = new Map();
   /** @type {Job[]} */
   #feed = [];
+  /** @type {Map<string, Schedule>} */
+  #schedules = new Map();
 
   /** @param {Handlers} [handlers] */
   constructor(handlers = {}) {
@@ -396,6 +474,7 @@ export class FakeClient extends Client {
     checkKind(kind);
     const priority = checkRange("priority", query.priority ?? 0, 9);
     const retriesLeft = checkRange("retries", query.retries ?? 2, 100);
+    const grouping = checkGrouping(options);
     const key = String(options.key || randomUUID());
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
     const input = Buffer.from((await encode(data)).body);
@@ -407,12 +486,13 @@ export class FakeClient extends Client {
     }
     const created_at = new Date().toISOString();
     /** @type {Job} */
-    const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local" };
+    const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
     if (query.name) job.name = query.name;
     if (query.label) job.labels = [query.label];
     const entry = { job, query, input, output: Buffer.alloc(0), retriesLeft };
     this.#byID.set(job.id, entry);
     this.#byKey.set(key, entry);
+    this.#joinGroup(entry);
     this.submitted.push({ kind, data, options: { ...options } });
     return { ...job };
   }
@@ -430,7 +510,7 @@ export class FakeClient extends Client {
       let next;
       for (const entry of this.#byID.values()) {
         const handler = byKind.get(entry.job.kind);
-        if (!handler || !isDue(entry.job)) continue;
+        if (!handler || !isDue(entry.job) || this.#isHeld(entry)) continue;
         if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
       }
       if (!next) return;
@@ -454,17 +534,18 @@ export class FakeClient extends Client {
   }
 
   /**
-   * Runs the job if it has a handler, and returns it. If it does not end, wait throws a TimeoutError at once.
+   * Runs the job, after those that its group has before it. If it does not end, wait throws a TimeoutError at once.
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
-    const handler = this.#handlers.get(entry.job.kind);
-    for (;;) {
-      if (handler && isDue(entry.job)) entry.running = this.#attempt(entry, handler);
-      if (entry.job.state !== "leased") break;
-      await entry.running;
+    while (!entry.job.finished_at) {
+      const next = this.#isHeld(entry) ? this.#membersOf(entry)[0] : entry;
+      const handler = this.#handlers.get(next.job.kind);
+      if (handler && isDue(next.job)) next.running = this.#attempt(next, handler);
+      if (next.job.state !== "leased") break;
+      await next.running;
     }
     if (entry.job.state === "queued") throw timeoutError(`job ${entry.job.id} is still queued; call drain() first`);
     return { ...entry.job };
@@ -481,10 +562,45 @@ export class FakeClient extends Client {
   async cancel(job) {
     const entry = this.#find(job);
     if (!entry.job.finished_at) {
-      this.#end(entry.job, { state: "cancelled" });
+      this.#end(entry, { state: "cancelled" });
       entry.controller?.abort(new Error("the job was cancelled"));
     }
     return { ...entry.job };
+  }
+
+  /**
+   * Ends the snooze of a queued job, unless a time is given.
+   * @type {Client["reschedule"]}
+   */
+  async reschedule(job, { delay, runAt } = {}) {
+    const current = this.#find(job).job;
+    if (current.state !== "queued") {
+      throw new WorkmanagerError(`job ${current.id} is ${current.state}, and cannot be rescheduled`, 409, "conflict");
+    }
+    if (delay === undefined && runAt === undefined) delete current.delayed;
+    return { ...current };
+  }
+
+  /**
+   * Records a schedule, which never submits a job.
+   * @type {Client["setSchedule"]}
+   */
+  async setSchedule(name, options) {
+    const own = { ...options };
+    delete own.owner;
+    checkKind(own.kind);
+    const schedule = { name, ...(await scheduleSpec(own)), next: [] };
+    this.#schedules.set(name, schedule);
+    return { ...schedule };
+  }
+
+  async schedules() {
+    return [...this.#schedules.values()].map((schedule) => ({ ...schedule }));
+  }
+
+  /** @type {Client["removeSchedule"]} */
+  async removeSchedule(name) {
+    if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
   }
 
   /**
@@ -506,6 +622,32 @@ export class FakeClient extends Client {
     return entry;
   }
 
+  /** @param {FakeJob} entry */
+  #membersOf(entry) {
+    return this.#groups.get(entry.job.group) ?? [entry];
+  }
+
+  /** @param {FakeJob} entry */
+  #isHeld(entry) {
+    return !entry.job.parallel && this.#membersOf(entry)[0] !== entry;
+  }
+
+  /** @param {FakeJob} entry */
+  #joinGroup(entry) {
+    const { group, kind, unique, parallel } = entry.job;
+    if (!group) return;
+    const members = this.#groups.get(group) ?? [];
+    this.#groups.set(group, members);
+    if (unique) {
+      const waiting = members.filter((other) => other.query.delay || other.query.run_at || this.#isHeld(other));
+      for (const other of waiting) {
+        if (other.job.unique && other.job.kind === kind && other.job.attempts === 0) this.#end(other, { state: "cancelled" });
+      }
+    }
+    if (parallel) members.unshift(entry);
+    else members.push(entry);
+  }
+
   /**
    * @param {FakeJob} entry
    * @param {Handler} handler
@@ -522,21 +664,24 @@ export class FakeClient extends Client {
     if (attempt.signal.aborted) return;
     if ("body" in result) {
       entry.output = Buffer.from(result.body);
-      this.#end(job, { state: "completed", output_bytes: result.body.length, output_type: result.type });
+      this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
       return;
     }
     const { back, final, error } = failureOutcome(attempt, result.error, warnOnStderr);
     job.state = "queued";
     if (back) job.delayed = "snoozed";
-    else if (final || entry.retriesLeft === 0) this.#end(job, { state: "failed", error });
+    else if (final || entry.retriesLeft === 0) this.#end(entry, { state: "failed", error });
     else entry.retriesLeft--;
   }
 
   /**
-   * @param {Job} job
+   * @param {FakeJob} entry
    * @param {Partial<Job>} result
    */
-  #end(job, result) {
+  #end(entry, result) {
+    const { job } = entry;
+    const members = this.#membersOf(entry);
+    members.splice(members.indexOf(entry), 1);
     delete job.delayed;
     Object.assign(job, result, { finished_at: new Date().toISOString() });
     this.#feed.push(job);
@@ -547,7 +692,7 @@ export class FakeClient extends Client {
  * One call of submit.
  * @typedef {object} Submission
  * @property {string} kind
- * @property {string} key
+ * @property {string | undefined} key
  * @property {ReturnType<typeof submitQuery>} query
  * @property {{body: Buffer, type: string}} input
  * @property {number} start
@@ -594,7 +739,9 @@ class Submitter {
    */
   async #sendAlone({ kind, key, query, input, start }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
-    const headers = { "Content-Type": input.type, "Idempotency-Key": key };
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": input.type };
+    if (key) headers["Idempotency-Key"] = key;
     const retryFor = this.#transport.retryFor - (now() - start);
     return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, ...options });
   }
@@ -702,7 +849,7 @@ function newKey() {
 
 /** @param {SubmitOptions} options */
 function submitQuery(options) {
-  const { name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, ack, ...rest } = options;
+  const { name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, group, unique, parallel, ack, ...rest } = options;
   delete rest.key; // it goes in a header
   rejectUnknown(rest);
   return {
@@ -713,10 +860,56 @@ function submitQuery(options) {
     retries,
     timeout: duration(timeout),
     delay: duration(delay),
-    run_at: types.isDate(runAt) ? runAt.toISOString() : runAt,
+    run_at: timestamp(runAt),
     max_backoff: duration(maxBackoff),
+    group,
+    unique: unique ? true : undefined,
+    parallel: parallel ? true : undefined,
     ack,
   };
+}
+
+/**
+ * Returns the body of a request that sets a schedule.
+ * @param {Omit<ScheduleOptions, "owner">} options
+ */
+async function scheduleSpec({ cron, zone = "UTC", catchUp, overlap, kind, data, label, args, priority, retries, timeout, maxBackoff, ...unknown }) {
+  rejectUnknown(unknown);
+  const input = await encode(data);
+  return {
+    cron,
+    zone,
+    catch_up: duration(catchUp),
+    overlap,
+    kind,
+    data: input.body.toString("base64"),
+    label,
+    args,
+    priority,
+    retries,
+    timeout: timeout === undefined ? undefined : parseDelay(timeout),
+    max_backoff: duration(maxBackoff),
+  };
+}
+
+/** @param {Date | string | undefined} value */
+function timestamp(value) {
+  return types.isDate(value) ? value.toISOString() : value;
+}
+
+/**
+ * Returns the fields of a job that describe its group.
+ * @param {SubmitOptions} options
+ * @returns {Pick<Job, "group" | "unique" | "parallel">}
+ */
+function checkGrouping({ group, unique, parallel, key }) {
+  if (unique && (parallel || key)) throw invalid("unique: cannot be combined with parallel or a key");
+  const hasGroup = group !== undefined && group !== null;
+  if (!hasGroup && !unique && !parallel) return {};
+  const text = String(group ?? "");
+  if (text === "" || Buffer.byteLength(text) > 255) throw invalid("group: must have 1 to 255 bytes; example: acct-7");
+  if (unique) return { group: text, unique: true };
+  return parallel ? { group: text, parallel: true } : { group: text };
 }
 
 /**
@@ -724,13 +917,13 @@ function submitQuery(options) {
  * @param {Submission} submission
  */
 function batchLine({ kind, key, query, input }) {
-  const { name, label, arg, priority, retries, delay, run_at, max_backoff } = query;
+  const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
   const timeout = parseTimeout(query.timeout);
   if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
-  if (![key, name, label, delay, run_at, max_backoff].every((text) => typeof (text ?? "") === "string")) return undefined;
+  if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
   if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
   const args = arg.length > 0 ? arg : undefined;
-  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff });
+  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel });
   const hasLoneSurrogate = members.includes("\\ud");
   if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
   return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
@@ -799,7 +992,7 @@ function objectWith(name) {
 
 /**
  * @typedef {object} RequestOptions
- * @property {Record<string, string | number | string[] | undefined>} [query]
+ * @property {Record<string, string | number | boolean | string[] | undefined>} [query]
  * @property {Buffer | string} [body]
  * @property {Record<string, string>} [headers]
  * @property {number} [wait] The length of a long poll.
@@ -2144,7 +2337,7 @@ function decodeArg(arg) {
 
 /** @param {string} value */
 function segment(value) {
-  if (!value || typeof value !== "string") throw new TypeError(`invalid kind or job ID: ${inspect(value)}`);
+  if (!value || typeof value !== "string") throw new TypeError(`invalid kind, name or job ID: ${inspect(value)}`);
   return encodeURIComponent(value);
 }
 

@@ -41,7 +41,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from concurrent import futures
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone, tzinfo
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypedDict, TypeVar, Union, cast
@@ -60,6 +60,7 @@ __all__ = [
     "JobFailed",
     "Permanent",
     "Retry",
+    "Schedule",
     "Snooze",
     "Submission",
     "Unavailable",
@@ -125,10 +126,23 @@ class Job(_JobFields, total=False):
     labels: list[str]
     error: str
     run_at: str
-    delayed: Literal["scheduled", "retry", "snoozed"]
+    delayed: Literal["scheduled", "retry", "snoozed", "held"]
+    group: str
+    unique: bool
+    parallel: bool
     finished_at: str
     output_bytes: int
     output_type: str
+
+
+class Schedule(TypedDict):
+    """A cron entry as the API returns it. /docs/api lists further fields."""
+
+    name: str
+    cron: str
+    zone: str
+    kind: str
+    next: list[str]
 
 
 class Error(Exception):
@@ -281,30 +295,37 @@ class Client:
         delay: Duration | None = None,
         run_at: datetime | str | None = None,
         max_backoff: Duration | None = None,
+        group: str | None = None,
+        unique: bool = False,
+        parallel: bool = False,
         ack: Literal["both", "local"] | None = None,
     ) -> Job:
         """Submit a job whose input is data: bytes, text, or any other value as JSON.
 
         Submitting again with the same key returns the same job. run_at needs a time zone.
-        The calls of concurrent threads share requests.
+        The calls of concurrent threads share requests, and have no order.
+
+        The jobs of a group run one at a time, in order. A unique job, which takes no key, replaces
+        those of its group and kind that wait. A parallel job waits for nothing, and the other jobs
+        of its group wait for it.
         """
-        if isinstance(args, str):
-            raise TypeError(f"args must be a list of strings, such as [{args!r}]")
         options = {
             "key": key,
             "name": name,
             "label": label,
-            "args": list(args) or None,
+            "args": _arg_list(args),
             "priority": priority,
             "retries": retries,
             "timeout": timeout,
             "delay": delay,
             "run_at": run_at,
             "max_backoff": max_backoff,
+            "group": group,
+            "unique": True if unique else None,
+            "parallel": True if parallel else None,
             "ack": ack,
         }
-        given = {option: value for option, value in options.items() if value is not None}
-        return self._take_submission(Submission(kind, data, given))
+        return self._take_submission(Submission(kind, data, _given(options)))
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""
@@ -337,6 +358,58 @@ class Client:
     def cancel(self, job: Job | str) -> Job:
         """Cancel a job and return it. A job that has ended does not change."""
         return cast(Job, self._json("DELETE", _job_path(job)))
+
+    def reschedule(self, job: Job | str, *, delay: Duration | None = None, run_at: datetime | str | None = None) -> Job:
+        """Move the start of a scheduled, snoozed or retrying job, by default to now, and return the job."""
+        query = {"delay": _duration(delay), "run_at": _timestamp(run_at)}
+        return cast(Job, self._json("POST", _job_path(job) + "/reschedule", query))
+
+    def set_schedule(
+        self,
+        name: str,
+        cron: str,
+        kind: str,
+        data: object = None,
+        *,
+        zone: str | tzinfo = "UTC",
+        catch_up: Duration | None = None,
+        overlap: bool = False,
+        label: str | None = None,
+        args: Sequence[str] = (),
+        priority: int | None = None,
+        retries: int | None = None,
+        timeout: Duration | None = None,
+        max_backoff: Duration | None = None,
+        owner: str | None = None,
+    ) -> Schedule:
+        """Create or replace a schedule, which submits a job at the times of a cron expression.
+
+        Setting an unchanged schedule does nothing. A missed slot still runs within catch_up, 24 hours by
+        default. A job waits for that of the previous slot, unless overlap is true. owner is for operators.
+        """
+        spec = {
+            "cron": cron,
+            "zone": str(zone),
+            "catch_up": _duration(catch_up),
+            "overlap": bool(overlap),
+            "kind": kind,
+            "data": _base64(_encode(data).body),
+            "label": label,
+            "args": _arg_list(args),
+            "priority": priority,
+            "retries": retries,
+            "timeout": None if timeout is None else _parse_delay(timeout),
+            "max_backoff": _duration(max_backoff),
+        }
+        return self._put_schedule(name, _given(spec), owner)
+
+    def schedules(self) -> list[Schedule]:
+        """Return the schedules, with their next times."""
+        return cast("list[Schedule]", self._json("GET", "/v1/schedules")["schedules"])
+
+    def remove_schedule(self, name: str, *, owner: str | None = None) -> None:
+        """Remove a schedule. The jobs that it has submitted stay."""
+        self._json("DELETE", "/v1/schedules/" + _segment(name), {"owner": owner})
 
     def ended(
         self, kind: str | None = None, *, after: str | None = None, follow: bool = True
@@ -429,6 +502,11 @@ class Client:
             return call.job
         return cast(Job, _decode_json(self._try_nodes(call.request, retry_for=deadline - time.monotonic())))
 
+    def _put_schedule(self, name: str, spec: dict[str, Any], owner: str | None) -> Schedule:
+        path = "/v1/schedules/" + _segment(name)
+        request = _Request("PUT", path, {"owner": owner}, _to_json(spec).encode(), {"Content-Type": "application/json"})
+        return cast(Schedule, _decode_json(self._try_nodes(request)))
+
     def _read_output(self, job: Job) -> bytes:
         return self._request("GET", _job_path(job) + "/output")
 
@@ -516,6 +594,7 @@ class _FakeJob:
     args: list[str]
     timeout: float | None
     retries_left: int
+    has_delay: bool
     output: bytes = b""
     call: _Call | None = None  # the latest attempt
 
@@ -536,7 +615,9 @@ class FakeClient(Client):
         self._by_id: dict[str, _FakeJob] = {}
         self._by_key: dict[str, _FakeJob] = {}
         self._unfinished: list[dict[str, _FakeJob]] = [{} for _ in range(_MAX_PRIORITY + 1)]  # by priority and ID
+        self._groups: dict[str | None, list[_FakeJob]] = {}  # the unfinished jobs: parallel ones, then in order
         self._feed: list[Job] = []
+        self._schedules: dict[str, Schedule] = {}
 
     def drain(self, handlers: Mapping[str, Handler] | None = None) -> None:
         """Run the queued jobs that have a handler, and those that they submit, by priority.
@@ -550,9 +631,10 @@ class FakeClient(Client):
         return self._find(job).job.copy()
 
     def wait(self, job: Job | str, timeout: float | None = None) -> Job:
-        """Run the job if it has a handler, and return it. If it does not end, raise TimeoutError at once."""
+        """Run the job, after those that its group has before it. If it does not end, raise TimeoutError at once."""
         entry = self._find(job)
-        while call := self._lease([entry], self._handlers):
+        candidates = self._groups.get(entry.job.get("group"), [entry])
+        while "finished_at" not in entry.job and (call := self._lease(candidates, self._handlers)):
             self._run(call)
         if "finished_at" not in entry.job:
             raise TimeoutError(f"job {entry.job['id']} is still {entry.job['state']}; call drain() first")
@@ -562,10 +644,28 @@ class FakeClient(Client):
         entry = self._find(job)
         with self._lock:
             if "finished_at" not in entry.job:
-                self._end(entry.job, "cancelled")
+                self._end(entry, "cancelled")
                 if entry.call:
                     entry.call.cancel()
         return entry.job.copy()
+
+    def reschedule(self, job: Job | str, *, delay: Duration | None = None, run_at: datetime | str | None = None) -> Job:
+        """End the snooze of a queued job, unless a time is given."""
+        current = self._find(job).job
+        with self._lock:
+            if current["state"] != "queued":
+                raise Error(f"job {current['id']} is {current['state']}, and cannot be rescheduled", 409, "conflict")
+            if delay is None and run_at is None:
+                current.pop("delayed", None)
+        return current.copy()
+
+    def schedules(self) -> list[Schedule]:
+        """Return the schedules that were set. They never submit a job."""
+        return [schedule.copy() for _, schedule in sorted(self._schedules.items())]
+
+    def remove_schedule(self, name: str, *, owner: str | None = None) -> None:
+        if not self._schedules.pop(name, None):
+            raise Error(f"no such schedule: {name}", 404, "not_found")
 
     def ended(
         self, kind: str | None = None, *, after: str | None = None, follow: bool = True
@@ -596,18 +696,42 @@ class FakeClient(Client):
             job["name"] = options["name"]
         if options.get("label"):
             job["labels"] = [options["label"]]
+        job.update(_check_grouping(options))
+        has_delay = bool(options.get("delay") or options.get("run_at"))
         args = [str(arg) for arg in options.get("args", ())]
         timeout = _seconds(_duration(options.get("timeout")) or "")
         retries = _check_range("retries", options.get("retries", _DEFAULT_RETRIES), _MAX_RETRIES)
         with self._lock:
-            entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries))
+            entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay))
             if entry.job is job:
                 self._by_id[job["id"]] = entry
                 self._unfinished[job["priority"]][job["id"]] = entry
+                self._join_group(entry)
                 self.submitted.append(submission)
             elif (entry.job["kind"], entry.input, entry.args) != (kind, body, args):
                 raise Error(f"job {entry.job['id']} has the same key, but other data", 409, "conflict")
             return entry.job.copy()
+
+    def _join_group(self, entry: _FakeJob) -> None:
+        job = entry.job
+        if "group" not in job:
+            return
+        members = self._groups.setdefault(job["group"], [])
+        if "unique" in job:
+            waiting = [other for other in members if other.has_delay or self._is_held(other)]
+            for other in waiting:
+                if "unique" in other.job and other.job["kind"] == job["kind"] and other.job["attempts"] == 0:
+                    self._end(other, "cancelled")
+        members.insert(0 if "parallel" in job else len(members), entry)
+
+    def _is_held(self, entry: _FakeJob) -> bool:
+        members = self._groups.get(entry.job.get("group"))
+        return bool(members and members[0] is not entry and "parallel" not in entry.job)
+
+    def _put_schedule(self, name: str, spec: dict[str, Any], owner: str | None) -> Schedule:
+        _check_kind(spec["kind"])
+        self._schedules[name] = cast(Schedule, {"name": name, **spec, "next": []})
+        return self._schedules[name].copy()
 
     def _read_output(self, job: Job) -> bytes:
         return self._find(job).output
@@ -652,7 +776,8 @@ class FakeClient(Client):
     def _lease(self, entries: Iterable[_FakeJob], handlers: Mapping[str, Handler]) -> _Call | None:
         """Begin an attempt of the first job that is due and has a handler."""
         with self._lock:
-            entry = next((entry for entry in entries if _is_due(entry.job) and entry.job["kind"] in handlers), None)
+            due = (entry for entry in entries if _is_due(entry.job) and not self._is_held(entry))
+            entry = next((entry for entry in due if entry.job["kind"] in handlers), None)
             if entry is None:
                 return None
             job = entry.job
@@ -688,20 +813,23 @@ class FakeClient(Client):
                 entry.output = outcome.body
                 job["output_bytes"] = len(outcome.body)
                 job["output_type"] = outcome.media_type
-                self._end(job, "completed")
+                self._end(entry, "completed")
             elif isinstance(outcome, Snooze):
                 job["delayed"] = "snoozed"
             elif report["final"] or entry.retries_left == 0:
                 job["error"] = report["error"]
-                self._end(job, "failed")
+                self._end(entry, "failed")
             else:
                 entry.retries_left -= 1
 
-    def _end(self, job: Job, state: Literal["completed", "failed", "cancelled"]) -> None:
+    def _end(self, entry: _FakeJob, state: Literal["completed", "failed", "cancelled"]) -> None:
+        job = entry.job
         job["state"] = state
         job["finished_at"] = datetime.now(timezone.utc).isoformat()
         job.pop("delayed", None)
         del self._unfinished[job["priority"]][job["id"]]
+        if "group" in job:
+            self._groups[job["group"]].remove(entry)
         self._feed.append(job)
 
 
@@ -725,7 +853,7 @@ class _Request:
     """Failures that count as the first try at their nodes."""
 
     def target(self) -> str:
-        parameters = {name: value for name, value in self.query.items() if value is not None}
+        parameters = _given(self.query)
         if self.wait:
             parameters["wait"] = _duration(self.wait)
         if not parameters:
@@ -922,15 +1050,18 @@ class _SubmitCall:
         options = dict(submission.options)
         for name in options.keys() & ("timeout", "delay", "max_backoff"):
             options[name] = _duration(options[name])
-        if isinstance(options.get("run_at"), datetime):
-            options["run_at"] = options["run_at"].isoformat()
-        key = options.pop("key", None) or _new_key()
+        if "run_at" in options:
+            options["run_at"] = _timestamp(options["run_at"])
+        key = options.pop("key", None) or None
+        if not key and "unique" not in options:  # a unique job that is sent twice replaces itself
+            key = _new_key()
         body, media_type = _encode(submission.data)
         query = {"arg" if name == "args" else name: value for name, value in options.items()}
-        headers = {"Content-Type": media_type, "Idempotency-Key": key}
+        query.update(dict.fromkeys(options.keys() & ("unique", "parallel"), "true"))
+        headers = _given({"Content-Type": media_type, "Idempotency-Key": key})
         self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
         options.pop("ack", None)  # it belongs to the batch
-        self.members = {"kind": submission.kind, "key": key, **options}
+        self.members = _given({"kind": submission.kind, "key": key, **options})
         self.line = b""  # encoded only if the call has to wait
         self.job: Job | None = None
         self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
@@ -944,6 +1075,8 @@ def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
     for name, value in members.items():
         if name in ("priority", "retries"):
             is_exact = type(value) is int
+        elif name in ("unique", "parallel"):
+            is_exact = True
         elif name == "args":
             is_exact = all(type(arg) is str for arg in value)  # a query and JSON differ on an Enum
         else:
@@ -2003,6 +2136,33 @@ def _check_range(name: str, value: object, maximum: int) -> int:
     return int(text)
 
 
+def _check_grouping(options: Mapping[str, Any]) -> Job:
+    """Return the fields of a job that describe its group."""
+    modes = {name: True for name in ("unique", "parallel") if name in options}
+    if len(modes) > 1 or ("unique" in modes and options.get("key")):
+        raise Error("unique: cannot be combined with parallel or a key", 422, "invalid")
+    if "group" not in options and not modes:
+        return cast(Job, {})
+    group = str(options.get("group", ""))
+    if not 1 <= len(group.encode()) <= 255:
+        raise Error("group: must have 1 to 255 bytes; example: acct-7", 422, "invalid")
+    return cast(Job, {"group": group, **modes})
+
+
+def _given(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in options.items() if value is not None}
+
+
+def _arg_list(args: Sequence[str]) -> list[str] | None:
+    if isinstance(args, str):
+        raise TypeError(f"args must be a list of strings, such as [{args!r}]")
+    return list(args) or None
+
+
+def _timestamp(value: datetime | str | None) -> str | None:
+    return value.isoformat() if isinstance(value, datetime) else value
+
+
 def _duration(value: Duration | None) -> str | None:
     if value is None:
         return None
@@ -2046,7 +2206,7 @@ def _base64(data: bytes) -> str:
 
 def _segment(value: str) -> str:
     if not value:
-        raise ValueError("a kind or job ID must not be empty")
+        raise ValueError("a kind, name or job ID must not be empty")
     return quote(value, safe="")
 
 

@@ -93,11 +93,11 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
   test("a gathered call has the result or the error of a lone call", async () => {
     const queue = new Client();
     const values = [null, "", "2", "10m", "a b", "\ud800", "ż\n", 0, -1, 1.001, 3, NaN, true, 2n, ["x", 1]];
-    const names = ["key", "name", "label", "args", "priority", "retries", "timeout", "delay", "runAt", "maxBackoff"];
+    const names = ["key", "name", "label", "args", "priority", "retries", "timeout", "delay", "runAt", "maxBackoff", "group", "unique", "parallel"];
     const cases = names.flatMap((name) => values.map((value) => ({ [name]: value })));
     const outcome = (options) =>
       queue.submit("b", "", options).then(
-        (job) => [job.name, job.labels, job.args, job.priority, job.retries, job.needs, job.state],
+        (job) => [job.name, job.labels, job.args, job.priority, job.retries, job.needs, job.group, job.state],
         (error) => [error.name, error.status, error.code, error.message.split("example")[0]],
       );
     const gathered = await Promise.all(cases.map(outcome));
@@ -226,6 +226,41 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
         return [output, again.id === job.id, again.state, again.attempts];
       };
       assert.deepEqual(await run(fake), await run(direct));
+    }
+  });
+
+  test("FakeClient runs groups as a node does", async (t) => {
+    for (const queue of [direct, new FakeClient()]) {
+      const submit = (data, group, options) => queue.submit("grouped", data, { group, ...options });
+      const jobs = [];
+      for (const i of [0, 1, 2]) jobs.push(await submit(`order ${i}`, "order", { priority: i }));
+      for (const i of [0, 1, 2, 3]) jobs.push(await submit(`unique ${i}`, "unique", { unique: true }));
+      for (const i of [0, 1, 2]) jobs.push(await submit(`debounce ${i}`, "debounce", { unique: true, delay: "1h" }));
+      await queue.reschedule(jobs.at(-1));
+      jobs.push(...(await times(3, () => submit("step member", "step", { parallel: true }))));
+      jobs.push(await submit("step last", "step", { priority: 9 }));
+      await assert.rejects(submit("", "invalid", { unique: true, key: "k" }), { status: 422 });
+
+      const runs = { debounce: [], order: [], step: [], unique: [] };
+      const grouped = (job) => {
+        const [group, value] = job.text().split(" ");
+        runs[group].push(value);
+      };
+      const stop = startWorker(t, queue, { grouped });
+      for (const job of jobs) await queue.wait(job);
+      await stop();
+      assert.deepEqual(runs, { debounce: ["2"], order: ["0", "1", "2"], step: ["member", "member", "member", "last"], unique: ["0", "3"] });
+    }
+  });
+
+  test("a schedule is set, listed and removed", async () => {
+    for (const queue of [direct, new FakeClient()]) {
+      const options = { cron: "30 2 1 1 *", zone: "Europe/Berlin", kind: "report", data: { a: 1 }, timeout: "1m" };
+      const stored = await queue.setSchedule("yearly", options);
+      assert.deepEqual([stored.zone, stored.data, stored.timeout], ["Europe/Berlin", "eyJhIjoxfQ==", 60]);
+      assert.deepEqual(await queue.schedules(), [stored]);
+      await queue.removeSchedule("yearly");
+      await assert.rejects(queue.removeSchedule("yearly"), { status: 404 });
     }
   });
 

@@ -161,6 +161,10 @@ class GatheringTest(NodeTest):
             {"delay": "soon"},
             {"key": "a b"},
             {"data": "x" * 20_000},
+            {"group": self.kind, "parallel": True},
+            {"group": self.kind + "u", "unique": True, "delay": "1h", "key": "k"},
+            {"group": ""},
+            {"unique": True},
         ]
 
         def result(function, **options):
@@ -338,6 +342,48 @@ class FakeTest(NodeTest):
             faked = fake.wait(fake.submit(self.kind, i, retries=int(i < 6)))
             for name in "state", "attempts", "error", "output_bytes":
                 self.assertEqual(faked.get(name), real.get(name), (i, name))
+
+    def test_groups_run_as_at_a_node(self):
+        def submit_all(queue):
+            def submit(data, group, **options):
+                return queue.submit(self.kind, data, group=f"{self.kind}:{group}", **options)
+
+            jobs = [submit(f"order {i}", "order", priority=i) for i in range(3)]
+            jobs += [submit(f"unique {i}", "unique", unique=True) for i in range(4)]
+            jobs += [submit(f"debounce {i}", "debounce", unique=True, delay="1h") for i in range(3)]
+            queue.reschedule(jobs[-1])
+            jobs += [submit("step member", "step", parallel=True) for _ in range(3)]
+            jobs.append(submit("step last", "step", priority=9))
+            for invalid in {"unique": True, "key": "k"}, {"unique": True, "parallel": True}:
+                self.assertRaises(workmanager.Error, submit, "", "invalid", **invalid)
+            return jobs
+
+        def runs_by_group():
+            return sorted(runs, key=lambda text: text.split()[0])
+
+        def handler(job):
+            runs.append(job.text())
+
+        expected = ["debounce 2", "order 0", "order 1", "order 2", *3 * ["step member"], "step last"]
+        expected += ["unique 0", "unique 3"]
+        runs = []
+        real = self.work_until_ended(submit_all(self.client), handler, concurrency=4)
+        self.assertEqual(runs_by_group(), expected)
+        runs = []
+        fake = workmanager.FakeClient({self.kind: handler})
+        faked = [fake.wait(job) for job in reversed(submit_all(fake))]
+        self.assertEqual(runs_by_group(), expected)
+        self.assertEqual([job["state"] for job in reversed(faked)], [job["state"] for job in real])
+
+    def test_schedule_is_set_listed_and_removed(self):
+        for queue in self.client, workmanager.FakeClient():
+            stored = queue.set_schedule(self.kind, "30 2 1 1 *", "report", {"a": 1}, zone="Europe/Berlin", timeout="1m")
+            self.assertEqual((stored["zone"], stored["data"], stored["timeout"]), ("Europe/Berlin", "eyJhIjoxfQ==", 60))
+            self.assertIn(stored, queue.schedules())
+            queue.remove_schedule(self.kind)
+            with self.assertRaises(workmanager.Error) as raised:
+                queue.remove_schedule(self.kind)
+            self.assertEqual(raised.exception.status, 404)
 
     def test_drain_follows_priority_keys_and_snoozes(self):
         def handler(job):
