@@ -522,4 +522,6 @@ type KindCount struct {
 	Unserved    int64      // queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   // sorted; may omit some of Workers
 	Limit       *KindLimit // nil means none
+
+	Attempts AttemptStats // those that ended at this node since it started
 }

@@ -199,7 +199,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 			}
 			return r.Sign(signing)
 		},
-		NewID: n.newID, OpenOf: st.OpenOf, Limits: cfg.Limits, SpillDir: spill, Version: Version(), Log: parts.Log,
+		NewID: n.newID, OpenOf: st.OpenOf, KindStats: st, Limits: cfg.Limits, SpillDir: spill, Version: Version(), Log: parts.Log,
 		Keeper: n.keeper(), Instances: n.fleet.Instances(), Programs: n.programs, Hosts: cfg.hosts(), Shared: cfg.Clients == ClientsAll, Peer: n.pair.Handler(),
 		Pair: n.pair, Node: cfg.Name, ReportHandlers: n.fleet.ReportHandlers, Scheduler: n.tasks.Cron(), HasClient: n.keys.HasClient,
 	}

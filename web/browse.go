@@ -25,6 +25,8 @@ type Browser interface {
 	Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeline, error)
 	Activity(ctx context.Context, kind string, span, step time.Duration) (api.KindActivity, error)
 	Details(ctx context.Context, v *jobs.View) (api.JobDetails, error)
+	// Previews returns the start of the small text inputs among jobs that the caller may see.
+	Previews(ctx context.Context, ids []jobs.ID) (map[jobs.ID]string, error)
 	// Logs returns a job's stdout and stderr after a cursor. UploadLog supplies a live log.
 	Logs(ctx context.Context, id jobs.ID, after string) (api.JobLogs, error)
 	UploadLog(ctx context.Context, id jobs.ID, up api.LogUpload) (api.LogReceipt, error)

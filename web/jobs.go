@@ -104,6 +104,24 @@ func (q *listRequest) read(p *params) error {
 }
 
 // readPage returns a page of jobs, and with the first page of a filter its totals.
+// addPreviews sets the Preview of the unnamed jobs in a list, given their views.
+func (s *jobServer) addPreviews(ctx context.Context, list []api.Job, views []jobs.View) error {
+	var unnamed []jobs.ID
+	for _, v := range views {
+		if v.Task != nil && v.Task.Name == "" && v.Rank <= jobs.Failed {
+			unnamed = append(unnamed, v.ID)
+		}
+	}
+	if len(unnamed) == 0 || s.browser == nil {
+		return nil
+	}
+	previews, err := s.browser.Previews(ctx, unnamed)
+	for i, v := range views {
+		list[i].Preview = previews[v.ID]
+	}
+	return err
+}
+
 func (s *jobServer) readPage(ctx context.Context, req listRequest) (api.JobList, error) {
 	page, err := s.reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after, Filter: req.filter})
 	if err != nil {
@@ -112,6 +130,9 @@ func (s *jobServer) readPage(ctx context.Context, req listRequest) (api.JobList,
 	list := api.JobList{Jobs: make([]api.Job, len(page.Jobs)), Cursor: page.Cursor, More: page.More, Apart: page.Apart}
 	for i, v := range page.Jobs {
 		list.Jobs[i] = wire.JobOf(v)
+	}
+	if err := s.addPreviews(ctx, list.Jobs, page.Jobs); err != nil {
+		return api.JobList{}, err
 	}
 	if req.filter != nil {
 		list.Sort = string(req.filter.Sort)

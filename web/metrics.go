@@ -103,7 +103,7 @@ var figures = []figure{
 		func(s *api.Status, set func(float64, ...string)) {
 			byState(set, s.AllKinds.Jobs)
 		}},
-	{"workmanager_delayed_jobs", "Queued program jobs that wait for their scheduled start, a retry or the end of a snooze.", prometheus.GaugeValue, nil,
+	{"workmanager_delayed_jobs", "Queued program jobs that wait for their scheduled start, a retry, the end of a snooze or their group.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.AllKinds.Delayed })},
 	{"workmanager_unserved_jobs", "Due program jobs that no present worker may lease, unless their kind is paused.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.AllKinds.Unserved })},
@@ -349,8 +349,12 @@ func (s *statusServer) metrics(others ...prometheus.Collector) handler {
 		if viewerOf(r.Context()).view != "" {
 			status.Kinds = nil // the names would reveal other clients' work
 		}
+		kinds, err := readKindMetrics(r.Context(), s.kindStats, &status)
+		if err != nil {
+			return err
+		}
 		node := prometheus.NewRegistry()
-		if err := node.Register(snapshot{status}); err != nil {
+		if err := cmp.Or(node.Register(snapshot{status}), node.Register(kinds)); err != nil {
 			return err
 		}
 		h := w.Header()

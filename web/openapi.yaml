@@ -3742,6 +3742,7 @@ components:
         unique: {type: boolean, description: A later unique job of its group and kind replaces the job while it waits.}
         parallel: {type: boolean, description: The job waits for no other job of its group.}
         run_seconds: {type: number, description: Duration of the current or last attempt.}
+        preview: {type: string, description: 'Only in lists, for a job without a name: the first 80 characters of a text input of up to 4 KiB, while the node has it.'}
         exit_code: {type: integer, description: Exit code of the last attempt.}
         signal: {type: string, description: The signal that ended the last attempt.}
         command: {type: array, items: {type: string}, description: 'The program and its arguments.'}
@@ -3880,7 +3881,7 @@ components:
     KindActivity:
       type: object
       description: The recent past and the near future of a kind's jobs.
-      required: [step_seconds, steps, total, scheduled, retrying]
+      required: [step_seconds, steps, total, scheduled, retrying, held]
       properties:
         step_seconds: {type: integer, description: The length of a step.}
         steps: {type: array, items: {$ref: '#/components/schemas/Period'}, description: 'A step per minute or per half hour, oldest first. The last one has not ended.'}
@@ -3888,16 +3889,18 @@ components:
         sampled: {type: boolean, description: The figures are estimates from a sample of the jobs.}
         scheduled: {type: array, items: {$ref: '#/components/schemas/DelayedJob'}, description: The next ten jobs that wait for their first start.}
         retrying: {type: array, items: {$ref: '#/components/schemas/DelayedJob'}, description: The next ten jobs that wait for a retry or the end of a snooze.}
+        held: {type: array, items: {$ref: '#/components/schemas/DelayedJob'}, description: The ten oldest jobs that wait for their group.}
     Period:
       type: object
       description: |
         The jobs that ended in a period. `wait` is the time from when a completed job was due until its first
         attempt, and `duration` is that of its successful attempt. Both are absent if no job has completed.
-      required: [at, completed, failed]
+      required: [at, completed, failed, failed_attempts]
       properties:
         at: {type: string, format: date-time, description: The beginning of the period.}
         completed: {type: integer, minimum: 0}
         failed: {type: integer, minimum: 0, description: Jobs that failed with no retry left.}
+        failed_attempts: {type: integer, minimum: 0, description: 'Attempts that failed or were lost, among the latest 20 of each job, open or ended.'}
         wait: {$ref: '#/components/schemas/Quantiles'}
         duration: {$ref: '#/components/schemas/Quantiles'}
     Quantiles:
@@ -3910,11 +3913,13 @@ components:
     DelayedJob:
       type: object
       description: A queued job that is not due.
-      required: [id, run_at]
+      required: [id]
       properties:
         id: {$ref: '#/components/schemas/ID'}
         name: {type: string}
-        run_at: {type: string, format: date-time, description: When the job becomes due.}
+        preview: {type: string, description: As in a list of jobs.}
+        group: {type: string}
+        run_at: {type: string, format: date-time, description: When the job becomes due; absent for a held job.}
         error: {type: string, description: 'The error of the last attempt, unless the job is snoozed.'}
     KindLimit:
       type: object
@@ -4201,7 +4206,9 @@ components:
       required: [kind, totals, workers, run_seconds]
       properties:
         overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
-        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
+        retrying: {type: integer, minimum: 0, description: 'The delayed jobs that wait for a retry. At most 20,000 of all kinds are counted.'}
+        failed_attempts: {type: integer, minimum: 0, description: The failed attempts of the retrying jobs.}
+        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
         unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
         limit: {$ref: '#/components/schemas/KindLimit'}
         kind: {type: string}
@@ -4511,7 +4518,7 @@ components:
         run_seconds: {type: number, minimum: 0, description: Mean duration of the latest attempts.}
         left_seconds: {type: number, minimum: 0, description: 'Estimated time until the due jobs finish, if known.'}
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
-        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
+        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
         unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
         overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than `run_seconds` without reporting progress.}
         worker_names: {type: array, items: {type: string}, description: The names of the workers; some may be omitted.}
@@ -4534,7 +4541,7 @@ components:
         workers: {type: integer, minimum: 0, description: Program workers not included in `Workers`.}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
         unserved: {type: integer, minimum: 0, description: 'Due program jobs that no present worker may lease, unless their kind is paused.'}
-        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
+        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
         unserved_since: {type: string, format: date-time, description: Since when `unserved` has been above 0 at this node.}
         refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node rejected for lack of space.}
         set_aside: {type: integer, minimum: 0, description: Workers that this node avoids because jobs that fail on them succeed elsewhere.}

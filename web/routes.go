@@ -52,7 +52,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers, nodes: hash.nodes}
 	status := &statusServer{
 		gate: g, reporter: cfg.Status, insight: cfg.Insight, openOf: cfg.OpenOf, alive: cfg.Alive,
-		failed: &s.failed, maxInput: cfg.Limits.InputBytes,
+		kindStats: cfg.KindStats, failed: &s.failed, maxInput: cfg.Limits.InputBytes,
 	}
 	fleet := &fleetServer{audit: audit, fleet: cfg.Fleet, quarantine: cfg.Quarantine, snapshot: status.snapshot}
 	login := &loginServer{gate: g, transport: t, audit: audit, keeper: cfg.Keeper, instances: cfg.Instances}

@@ -47,6 +47,8 @@ type Config struct {
 	NewID func(ctx context.Context, key string) (jobs.ID, error)
 	// OpenOf returns the number of open jobs of an owner, at both nodes; may be nil.
 	OpenOf func(owner string) int64
+	// KindStats may be nil.
+	KindStats KindStats
 	// Limits are named in the resulting errors.
 	Limits jobs.Limits
 	// SpillDir holds replies of a batch whose client does not take them yet.

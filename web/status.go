@@ -9,13 +9,14 @@ import (
 
 // statusServer serves the status, its history, metrics, health checks and explanations.
 type statusServer struct {
-	gate     *gate
-	reporter StatusReporter
-	insight  Insight                  // may be nil
-	openOf   func(owner string) int64 // may be nil
-	alive    func() error             // may be nil
-	failed   *errorCounts
-	maxInput int64
+	gate      *gate
+	reporter  StatusReporter
+	insight   Insight                  // may be nil
+	openOf    func(owner string) int64 // may be nil
+	alive     func() error             // may be nil
+	failed    *errorCounts
+	kindStats KindStats // may be nil
+	maxInput  int64
 }
 
 // status answers GET /status and GET /v1/status: one body, whose two old keys

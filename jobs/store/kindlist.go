@@ -30,6 +30,7 @@ func (l *kindList) set(kind string, c *kindCounts) {
 	k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
 	k.Delayed = c.paused + c.scheduled + c.held
 	k.Scheduled, k.Held = c.scheduled, c.held
+	k.Attempts = c.ended
 	if c.attempts > 0 {
 		k.Seconds = c.seconds / float64(c.attempts)
 	}

@@ -24,6 +24,8 @@ type kindCounts struct {
 
 	paused, scheduled, held int64 // the open jobs in these phases
 
+	ended jobs.AttemptStats // not stored
+
 	owner string // of the first job; the kind counts against this owner's share of maxKinds
 }
 

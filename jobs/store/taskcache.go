@@ -241,6 +241,9 @@ func (w *taskWriter) save(t *taskRow) error {
 	if c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
 		c.unsaved |= taskChanged
 	}
+	if isOwnChange := t.Revision > c.Revision && t.By == w.opt.Node; isOwnChange && t.Phase != jobs.Leased {
+		w.kinds.edit(c.kind).ended.Count(&c.Task, &t.Task)
+	}
 	input, oldPhase, oldMember := c.Input, c.Phase, c.member()
 	c.Task, c.output = t.Task, t.output
 	c.Input = input

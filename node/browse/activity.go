@@ -20,27 +20,44 @@ func (b *Browser) Activity(ctx context.Context, kind string, span, step time.Dur
 
 	var total period
 	steps := make([]period, span/step)
-	for _, state := range []jobs.State{jobs.StateCompleted, jobs.StateFailed} {
+	stepAt := func(at time.Time) *period {
+		return &steps[min(int(at.Sub(since)/step), len(steps)-1)] // the peer's clock may be ahead
+	}
+	addFailedAttempts := func(t *jobs.Task, weight int64) {
+		for _, try := range t.Tries {
+			if try.Error != "" && !try.End().Before(since) {
+				stepAt(try.End()).failedAttempts += weight
+				total.failedAttempts += weight
+			}
+		}
+	}
+	for _, state := range []jobs.State{jobs.StateCompleted, jobs.StateFailed, jobs.StateCancelled} {
 		err := b.Store.RecentEnds(ctx, f, state, since, func(e store.End) {
-			i := min(int(e.DoneAt.Sub(since)/step), len(steps)-1) // the peer's clock may be ahead
-			steps[i].add(state, &e)
+			stepAt(e.DoneAt).add(state, &e)
 			total.add(state, &e)
+			addFailedAttempts(&e.Task, e.Weight)
 			a.Sampled = a.Sampled || e.Weight > 1
 		})
 		if err != nil {
 			return a, err
 		}
 	}
+	err := b.Store.OpenAttempted(ctx, f, func(t *jobs.Task) { addFailedAttempts(t, 1) })
+	if err != nil {
+		return a, err
+	}
 	a.Total = total.describe(since)
 	for i := range steps {
 		a.Steps = append(a.Steps, steps[i].describe(since.Add(time.Duration(i)*step)))
 	}
 
-	var err error
 	if a.Scheduled, err = b.nextDelayed(ctx, f, jobs.Scheduled); err != nil {
 		return a, err
 	}
-	a.Retrying, err = b.nextDelayed(ctx, f, jobs.Paused)
+	if a.Retrying, err = b.nextDelayed(ctx, f, jobs.Paused); err != nil {
+		return a, err
+	}
+	a.Held, err = b.nextDelayed(ctx, f, jobs.Held)
 	return a, err
 }
 
@@ -49,25 +66,45 @@ func (b *Browser) nextDelayed(ctx context.Context, f jobs.Filter, phase jobs.Pha
 	if b.Store.Kind(f.Kind).Delayed == 0 {
 		return next, nil
 	}
-	err := b.Store.NextDelayed(ctx, f, phase, api.MaxDelayedJobs, func(id jobs.ID, t *jobs.Task) {
-		j := api.DelayedJob{ID: id.String(), Name: t.Name, RunAt: t.Due.UTC()}
+	var ids []jobs.ID
+	add := func(id jobs.ID, t *jobs.Task) {
+		j := api.DelayedJob{ID: id.String(), Name: t.Name, Group: t.Group.Key, RunAt: t.Due.UTC()}
 		if n := len(t.Tries); n > 0 && !t.Snoozed {
 			j.Error = t.Tries[n-1].Error
 		}
 		next = append(next, j)
-	})
+		ids = append(ids, id)
+	}
+	var err error
+	if phase == jobs.Held {
+		err = b.Store.FirstHeld(ctx, f.Kind, f.Owner, api.MaxDelayedJobs, add)
+	} else {
+		err = b.Store.NextDelayed(ctx, f, phase, api.MaxDelayedJobs, add)
+	}
+	if err != nil {
+		return nil, err
+	}
+	previews, err := b.Previews(ctx, ids)
+	for i, id := range ids {
+		if next[i].Name == "" {
+			next[i].Preview = previews[id]
+		}
+	}
 	return next, err
 }
 
 // period collects the jobs that ended in a period.
 type period struct {
 	completed, failed int64
+	failedAttempts    int64
 	waits, durations  []float64 // of the completed jobs, in seconds
 }
 
 func (p *period) add(state jobs.State, e *store.End) {
 	if state == jobs.StateFailed {
 		p.failed += e.Weight
+	}
+	if state != jobs.StateCompleted {
 		return
 	}
 	p.completed += e.Weight
@@ -93,7 +130,7 @@ func waitBefore(start time.Time, e *store.End) time.Duration {
 }
 
 func (p *period) describe(at time.Time) api.Period {
-	return api.Period{At: at, Completed: p.completed, Failed: p.failed, Wait: quantiles(p.waits), Duration: quantiles(p.durations)}
+	return api.Period{At: at, Completed: p.completed, Failed: p.failed, FailedAttempts: p.failedAttempts, Wait: quantiles(p.waits), Duration: quantiles(p.durations)}
 }
 
 // quantiles sorts values and uses the nearest-rank method.

@@ -24,7 +24,7 @@ func TestActivity_countsTheJobsOfEachStep(t *testing.T) {
 	}
 
 	hour := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute))
-	want := api.Period{At: hour.Steps[0].At, Completed: 3, Failed: 1, Wait: &api.Quantiles{Median: 64, P95: 192}, Duration: &api.Quantiles{Median: 4, P95: 4}}
+	want := api.Period{At: hour.Steps[0].At, Completed: 3, Failed: 1, FailedAttempts: 1, Wait: &api.Quantiles{Median: 64, P95: 192}, Duration: &api.Quantiles{Median: 4, P95: 4}}
 	if !reflect.DeepEqual(hour.Total, want) || hour.Sampled {
 		t.Errorf("the hour has %+v with waits of %+v, want %+v", hour.Total, hour.Total.Wait, want)
 	}
@@ -124,5 +124,41 @@ func TestInferTemplate(t *testing.T) {
 		if got := strings.Join(inferTemplate(job(tc[0]), job(tc[1])), "|"); got != tc[2] {
 			t.Errorf("%s and %s give %s, want %s", tc[0], tc[1], got, tc[2])
 		}
+	}
+}
+
+func TestAttempts_ofAnOpenJobAreCountedOnce(t *testing.T) {
+	f := newFixture(t)
+	f.submit(1, 10)
+	for _, r := range []*jobs.TaskReport{
+		{Error: "refused"},
+		{Back: true},
+		{Back: true, RetryAfter: time.Second},
+		nil, // the lease expires
+		{Error: "refused"},
+		{Error: "refused", RetryAfter: time.Hour},
+	} {
+		l := must(f.Tasks.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Second}))
+		if r != nil {
+			r.Ticket = l.Ticket
+			must(f.Tasks.Report(f.alice, []jobs.TaskReport{*r}))
+		}
+		f.now = f.now.Add(time.Minute)
+		must(0, f.Store.ExpireLeases(t.Context(), f.now))
+	}
+
+	want := jobs.AttemptStats{Failed: 3, Lost: 1, Snoozed: 1}
+	want.Buckets[0] = 3
+	if got := f.Store.Kind("gzip").Attempts; got != want {
+		t.Errorf("the store has counted %+v, want %+v", got, want)
+	}
+	if got := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)).Total; got.FailedAttempts != 4 || got.Failed != 0 {
+		t.Errorf("the hour has %+v, want 4 failed attempts and no failed job", got)
+	}
+	if k := must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds[0]; k.Retrying != 1 || k.FailedAttempts != 3 {
+		t.Errorf("the kind has %d retrying jobs after %d failures, want 1 after 3", k.Retrying, k.FailedAttempts)
+	}
+	if other := must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)).Total; other.FailedAttempts > 0 {
+		t.Errorf("another client sees %+v", other)
 	}
 }

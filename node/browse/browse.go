@@ -261,9 +261,14 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 	if err != nil {
 		return l, err
 	}
+	retrying, err := b.Store.RetryingByKind(ctx, f)
+	if err != nil {
+		return l, err
+	}
 	chains := f.Chains() && b.Store.Counts().Total() > 0
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
+		k.Retrying, k.FailedAttempts = retrying[g.Key].Jobs, retrying[g.Key].Failures
 		f.Kind = g.Key
 		var workers []string
 		if k.RunSeconds, workers, err = b.recentSuccesses(ctx, f); err != nil {

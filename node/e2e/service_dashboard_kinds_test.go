@@ -43,7 +43,7 @@ func TestScreens_service(t *testing.T) {
 	for _, span := range []string{"24 h", "1 h"} {
 		m.click(span)
 		m.says("#completed-chart", "1 completed", map[string]string{"24 h": "per 30 min", "1 h": "per minute"}[span])
-		m.says("#failed-chart", "1 failed")
+		m.says("#failed-chart", "2 failed attempts", "1 failed jobs")
 	}
 	m.holds(time.Minute, `["#completed-chart .done", "#failed-chart .failed", "#wait-chart path.steps", "#duration-chart path.depth"].every(
 		(s) => document.querySelector(s.replace(" ", " svg ")).getBBox().width > 0)`)
@@ -87,5 +87,42 @@ func TestScreens_service(t *testing.T) {
 	m.says("#limits", "Limited to 4 at once", "An operator")
 	if all := m.all(); strings.Contains(all, "greylisted") || strings.Contains(all, "Pause") {
 		t.Errorf("jonas sees what is mara's or an operator's:\n%s", all)
+	}
+}
+
+func TestScreens_retriesGroupsAndSchedules(t *testing.T) {
+	m := newTeam(t)
+	var first api.Job
+	decode(t, m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7&retries=10", `{"event":"<b>paid</b>"}`), &first)
+	m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7", "second event")
+	m.call("mara", "PUT", "v1/schedules/nightly", `{"cron":"30 2 1 1 *","zone":"Europe/Berlin","kind":"hook"}`, "Content-Type", "application/json")
+	for i := range 7 {
+		if i > 0 {
+			m.call("mara", "POST", "v1/jobs/"+first.ID+"/reschedule", "")
+		}
+		m.call("operator", "DELETE", m.lease("hook", "w1")+"?reason=refused&retry_after=1h", "")
+	}
+
+	m.login("mara")
+	m.says("#forecast", "hook: 1 job retrying after 7 failed attempts")
+	m.open("#/kind/hook")
+	m.says("#kind", "retrying", "7 failed attempts", "1 delayed")
+	m.says("#failed-chart", "7 failed attempts", "0 failed jobs")
+	m.says("#retrying", `{"event":"<b>paid</b>"}`, "refused")
+	m.says("#held", "second event", "group acct-7")
+	m.says("#schedules", "nightly", "30 2 1 1 *", "Europe/Berlin")
+	m.checkPage(t, "a kind with retries, groups and a schedule")
+	m.open("#/jobs")
+	m.says("#list", `{"event":"<b>paid</b>"}`, "group acct-7", "held")
+	m.open("#/job/" + first.ID)
+	m.says("#job", "retrying", "acct-7")
+	m.click("Run now")
+	m.says("#job", "queued")
+
+	m.login("jonas")
+	m.open("#/kind/hook")
+	m.says("#failed-chart", "0 failed attempts")
+	if all := m.all(); strings.Contains(all, "acct-7") || strings.Contains(all, "nightly") {
+		t.Errorf("jonas sees what is mara's:\n%s", all)
 	}
 }

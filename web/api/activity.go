@@ -13,6 +13,7 @@ type KindActivity struct {
 	// These have up to MaxDelayedJobs each, the earliest first.
 	Scheduled []DelayedJob `json:"scheduled"`
 	Retrying  []DelayedJob `json:"retrying"` // including snoozed jobs
+	Held      []DelayedJob `json:"held"`     // waiting for their group
 }
 
 // MaxDelayedJobs bounds the lists of a KindActivity.
@@ -23,6 +24,8 @@ type Period struct {
 	At        time.Time `json:"at"` // the beginning
 	Completed int64     `json:"completed"`
 	Failed    int64     `json:"failed"`
+	// FailedAttempts includes the attempts that were retried, and those of jobs that are still open.
+	FailedAttempts int64 `json:"failed_attempts"`
 
 	// These are nil if no job has completed.
 	Wait     *Quantiles `json:"wait,omitempty"`     // from when a job was due until its first attempt
@@ -37,8 +40,10 @@ type Quantiles struct {
 
 // DelayedJob is a queued job that is not due.
 type DelayedJob struct {
-	ID    string    `json:"id"`
-	Name  string    `json:"name,omitempty"`
-	RunAt time.Time `json:"run_at"`
-	Error string    `json:"error,omitempty"` // of the last attempt, unless the job is snoozed
+	ID      string    `json:"id"`
+	Name    string    `json:"name,omitempty"`
+	Preview string    `json:"preview,omitempty"` // see Job
+	Group   string    `json:"group,omitempty"`
+	RunAt   time.Time `json:"run_at,omitzero"` // zero for a held job
+	Error   string    `json:"error,omitempty"` // of the last attempt, unless the job is snoozed
 }

@@ -143,6 +143,7 @@ type Job struct {
 	// output's SHA-512.
 	Kind            string   `json:"kind,omitempty"`
 	Name            string   `json:"name,omitempty"`
+	Preview         string   `json:"preview,omitempty"`  // in lists, the start of an unnamed job's small text input
 	Progress        float64  `json:"progress,omitempty"` // 0 to 1, as reported by the worker
 	InputBytes      *int64   `json:"input_bytes,omitempty"`
 	OutputBytes     *int64   `json:"output_bytes,omitempty"`     // when completed

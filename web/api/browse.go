@@ -127,6 +127,9 @@ type Kind struct {
 	Cost        float64   `json:"cost,omitempty"` // dollars per attempt, if the fleet's price is known
 	Paused      bool      `json:"paused,omitempty"`
 
+	Retrying       int64 `json:"retrying,omitempty"`        // the delayed jobs that wait for a retry
+	FailedAttempts int64 `json:"failed_attempts,omitempty"` // of those jobs
+
 	// These are as in KindStatus.
 	Delayed  int64      `json:"delayed,omitempty"`
 	Unserved int64      `json:"unserved,omitempty"`

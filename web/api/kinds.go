@@ -16,7 +16,7 @@ type KindStatus struct {
 	LeftSecs   float64 `json:"left_seconds,omitempty"` // estimated time until the due jobs finish; 0 if unknown
 	Growing    bool    `json:"growing,omitempty"`      // an active run is still reading its inputs
 
-	Delayed     int64      `json:"delayed,omitempty"`      // the queued jobs that wait for their start, a retry or the end of a snooze
+	Delayed     int64      `json:"delayed,omitempty"`      // the queued jobs that wait for their start, a retry, the end of a snooze or their group
 	Unserved    int64      `json:"unserved,omitempty"`     // the queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   `json:"worker_names,omitempty"` // may omit some of Workers
 	Limit       *KindLimit `json:"limit,omitempty"`
@@ -34,7 +34,7 @@ type KindTotals struct {
 	Workers int `json:"workers,omitempty"`
 	// RateCompleted is in jobs per second, between the last two points of the history.
 	RateCompleted float64 `json:"rate_completed,omitempty"`
-	// Delayed counts the queued jobs that wait for their start, a retry or the end of a snooze.
+	// Delayed counts the queued jobs that wait for their start, a retry, the end of a snooze or their group.
 	Delayed int64 `json:"delayed,omitempty"`
 	// Unserved counts the due jobs that no present worker may lease, unless their kind is paused.
 	// UnservedSince is when this node last saw the count rise from zero.

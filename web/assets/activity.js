@@ -6,9 +6,9 @@ import { Card } from "./parts.js";
 
 /**
  * @typedef {{median: number, p95: number}} Quantiles
- * @typedef {{at: string, completed: number, failed: number, wait?: Quantiles, duration?: Quantiles}} Period
- * @typedef {{id: string, name?: string, run_at: string, error?: string}} DelayedJob
- * @typedef {{step_seconds: number, steps: Period[], total: Period, sampled?: boolean, scheduled: DelayedJob[], retrying: DelayedJob[]}} Activity
+ * @typedef {{at: string, completed: number, failed: number, failed_attempts: number, wait?: Quantiles, duration?: Quantiles}} Period
+ * @typedef {{id: string, name?: string, preview?: string, group?: string, run_at?: string, error?: string}} DelayedJob
+ * @typedef {{step_seconds: number, steps: Period[], total: Period, sampled?: boolean, scheduled: DelayedJob[], retrying: DelayedJob[], held: DelayedJob[]}} Activity
  */
 
 /**
@@ -66,19 +66,21 @@ function Frame({ id, title, unit, activity, top, format, figures, children }) {
   <//>`;
 }
 
-/** @param {{title: string, activity: Activity, state: "completed" | "failed"}} props */
-function Counts({ title, activity, state }) {
-  const values = activity.steps.map((p) => p[state]);
-  const top = roundUp(Math.max(...values, 2));
-  const look = state === "failed" ? "failed" : "done";
+/**
+ * A bar chart. Each series is a field, its look and its name, and is drawn over the previous one.
+ * @param {{id: string, title: string, activity: Activity, series: ["completed" | "failed" | "failed_attempts", string, string][]}} props
+ */
+function Counts({ id, title, activity, series }) {
+  const top = roundUp(Math.max(...series.flatMap(([key]) => activity.steps.map((p) => p[key])), 2));
   const minutes = activity.step_seconds / 60;
   /** @param {Period} p */
-  const figures = (p) => [[look, count(p[state]), state]];
+  const figures = (p) => series.map(([key, look, name]) => [look, count(p[key]), name]);
   /** @param {number} n */
   const height = (n) => Math.max(100 * n / top, 1.5);
-  return html`<${Frame} id=${state + "-chart"} title=${title} unit=${minutes === 1 ? "jobs per minute" : `jobs per ${minutes} min`}
+  return html`<${Frame} id=${id} title=${title} unit=${minutes === 1 ? "per minute" : `per ${minutes} min`}
     activity=${activity} top=${top} format=${short} figures=${figures}>
-    ${values.map((n, i) => n > 0 && html`<rect class=${look} x=${i + 0.12} y=${100 - height(n)} width="0.76" height=${height(n)} />`)}
+    ${series.map(([key, look]) => activity.steps.map(({ [key]: n }, i) =>
+      n > 0 && html`<rect class=${look} x=${i + 0.12} y=${100 - height(n)} width="0.76" height=${height(n)} />`))}
   <//>`;
 }
 
@@ -103,8 +105,9 @@ function Times({ title, unit, activity, of }) {
 /** @param {{activity: Activity}} props */
 export function Charts({ activity }) {
   return html`<div class="grid halves live">
-    <${Counts} title="Throughput" activity=${activity} state="completed" />
-    <${Counts} title="Failures" activity=${activity} state="failed" />
+    <${Counts} id="completed-chart" title="Throughput" activity=${activity} series=${[["completed", "done", "completed"]]} />
+    <${Counts} id="failed-chart" title="Failures" activity=${activity}
+      series=${[["failed_attempts", "attempts", "failed attempts"], ["failed", "failed", "failed jobs"]]} />
     <${Times} title="Waiting time" unit="from due to the first attempt" activity=${activity} of="wait" />
     <${Times} title="Duration" unit="of the successful attempt" activity=${activity} of="duration" />
   </div>`;

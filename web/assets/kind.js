@@ -9,14 +9,15 @@ import { Charts } from "./activity.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { describeLimit, KindStatus, NoWorker } from "./kinds.js";
-import { Card, Choice, errorText, Problem, text, Tile } from "./parts.js";
+import { Card, Choice, errorText, jobTitle, Problem, text, Tile } from "./parts.js";
+import { Schedules } from "./schedules.js";
 
 /**
  * @typedef {import("./activity.js").DelayedJob} DelayedJob
  * @typedef {{concurrency?: number, rate?: string}} Limit
  * @typedef {{queued: number, leased: number, failed: number, completed: number, cancelled: number}} Totals
  * @typedef {{kind: string, program?: string, totals: Totals, workers: string[], delayed?: number, overdue?: number, limit?: Limit}} Kind
- * @typedef {{id: string, name?: string, when: string, note?: unknown}} Row
+ * @typedef {{id: string, title: string, when: string, note?: unknown}} Row
  */
 
 /** The kind of hash jobs, which have neither attempts nor limits. */
@@ -42,7 +43,7 @@ function JobList({ id, title, rows, all }) {
   const size = rows?.length === listed ? html`<a href=${all}>the first ${listed}</a>` : rows && (rows.length || "none");
   return html`<div class="part" id=${id}><h3>${title} <span class="sub">${size}</span></h3>
     <ul class="rows brief live">${rows?.map((row) => html`<li key=${row.id}>
-      <a class="name clip" href=${"#/job/" + row.id}>${text(row.name || row.id)}</a>
+      <a class="name clip" href=${"#/job/" + row.id}>${text(row.title)}</a>
       <span class="sub clip">${row.note}</span>
       <span class="sub nowrap">${row.when}</span>
     </li>`)}</ul>
@@ -54,7 +55,8 @@ function JobList({ id, title, rows, all }) {
  * @returns {Row}
  */
 function delayedRow(j) {
-  return { id: j.id, name: j.name, when: fromNow(j.run_at), note: j.error ? errorText(j.error) : "at " + when(j.run_at, true) };
+  if (!j.run_at) return { id: j.id, title: jobTitle(j), when: "", note: ["group ", text(j.group)] };
+  return { id: j.id, title: jobTitle(j), when: fromNow(j.run_at), note: j.error ? errorText(j.error) : "at " + when(j.run_at, true) };
 }
 
 /**
@@ -62,7 +64,7 @@ function delayedRow(j) {
  * @returns {Row}
  */
 function runningRow(j) {
-  return { id: j.id, name: j.name, when: "for " + lasted(j.run_seconds ?? 0), note: j.worker && !isPrivate() && ["on ", text(j.worker)] };
+  return { id: j.id, title: jobTitle(j), when: "for " + lasted(j.run_seconds ?? 0), note: j.worker && !isPrivate() && ["on ", text(j.worker)] };
 }
 
 /** @param {{kind: string, activity?: import("./activity.js").Activity}} props */
@@ -73,6 +75,7 @@ function OpenJobs({ kind, activity }) {
     <${JobList} id="running" title="Running" rows=${running?.jobs.map(runningRow)} all=${jobsURL({ kind, state: "leased" })} />
     <${JobList} id="retrying" title="Retrying" rows=${activity?.retrying.map(delayedRow)} all=${queued} />
     <${JobList} id="scheduled" title="Scheduled" rows=${activity?.scheduled.map(delayedRow)} all=${queued} />
+    ${Boolean(activity?.held.length) && html`<${JobList} id="held" title="Held by their group" rows=${activity?.held.map(delayedRow)} all=${queued} />`}
   <//>`;
 }
 
@@ -149,7 +152,8 @@ function ProgramKind({ k }) {
         ${!isPrivate() && html`<${Limits} k=${k} /><${Workers} k=${k} />`}
         ${k.totals.failed > 0 && html`<${Failures} filter=${{ kind: k.kind }} failed=${k.totals.failed} />`}
       </div>
-    </div>`;
+    </div>
+    <${Schedules} kind=${k.kind} />`;
 }
 
 /** @param {{kind: string}} props */

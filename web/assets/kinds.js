@@ -4,6 +4,7 @@ import { about, count, lasted, money, plural } from "./format.js";
 import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
+import { Schedules } from "./schedules.js";
 import { Badge, base, Card, Line, nodeFlag, Problem, quote, Scroll, stateWord, text } from "./parts.js";
 
 /** Reports whether a kind has due program jobs that no worker may lease. */
@@ -11,13 +12,16 @@ export const hasNoWorker = (k) => !isPrivate() && k.unserved > 0 && !k.paused;
 
 export const describeLimit = (limit) => [limit?.concurrency && count(limit.concurrency) + " at once", limit?.rate].filter(Boolean).join(" and ");
 
+/** Describes the jobs of a kind that wait for a retry. */
+export const describeRetrying = (k) => `${plural(k.retrying, "job")} retrying after ${plural(k.failed_attempts ?? 0, "failed attempt")}`;
+
 /** Returns the look and the word of a kind's badge, and the reason. */
 function statusOf(k) {
   const t = k.totals, pause = pauseOf(k.kind) ?? pauseOf();
   if (k.paused || pause) return [["▲", "warn"], "paused", [pause?.by, pause?.reason].filter(Boolean).join(": ")];
   if (hasNoWorker(k)) return [["▲", "warn"], "no worker"];
   if (k.overdue && k.overdue >= t.leased) return [["▲", "warn"], "overdue"];
-  if (t.queued + t.leased === (k.delayed ?? 0)) return [["○", "soft"], "idle"];
+  if (t.queued + t.leased === (k.delayed ?? 0)) return k.retrying ? [["▲", "warn"], "retrying"] : [["○", "soft"], "idle"];
   if (isPrivate() && !k.workers.length) return [["○", "soft"], "waiting"];
   return [["▶", "busy"], "active", k.left_seconds >= 5 && about(k.left_seconds) + " left"];
 }
@@ -27,7 +31,8 @@ export function KindStatus({ k }) {
   const notes = [
     reason,
     k.workers.length && !isPrivate() && plural(k.workers.length, "worker"),
-    k.delayed && count(k.delayed) + " delayed",
+    k.retrying && describeRetrying(k),
+    k.delayed > (k.retrying ?? 0) && count(k.delayed - (k.retrying ?? 0)) + " delayed",
     k.overdue && count(k.overdue) + " overdue",
     limit && "limited to " + limit,
     k.cost && money(k.cost * 1000) + " for 1,000 jobs",
@@ -85,5 +90,5 @@ export function Offers({ kinds }) {
 
 export function Kinds() {
   const [list, error] = useData("v1/kinds?limit=200");
-  return html`<${KindList} list=${list} error=${error} /><${Offers} kinds=${list?.kinds ?? []} />`;
+  return html`<${KindList} list=${list} error=${error} /><${Schedules} /><${Offers} kinds=${list?.kinds ?? []} />`;
 }

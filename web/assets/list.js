@@ -7,7 +7,7 @@ import { canRetry, confirmAction, retry } from "./actions.js";
 import { Failures } from "./failures.js";
 import { RunHead } from "./runs.js";
 import { Timeline } from "./timeline.js";
-import { Card, errorText, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
+import { Card, errorText, jobTitle, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
 
 const tabs = { "": "All", queued: "Queued", leased: "Running", failed: "Failed", completed: "Completed", cancelled: "Cancelled" };
 const chips = { q: "Name or ID begins with", name: "Name", label: "Label", error: "Error contains", error_key: "Error" };
@@ -41,6 +41,7 @@ function outcome(j) {
   if (j.error) return errorText(j.error);
   const part = j.progress ?? j.done / j.iterations;
   if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
+  if (j.delayed === "held") return html`<span class="soft">by its group</span>`;
   const lastError = j.tries?.at(-1).error;
   if (j.state !== "completed") return html`<span class="soft">${j.delayed && fromNow(j.run_at)}${lastError && [j.delayed ? ", after " : "after ", errorText(lastError)]}</span>`;
   if (!j.kind) return html`<code class="soft">${j.value?.slice(0, 16)}…</code>`;
@@ -82,8 +83,8 @@ function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
         <a href=${urlWith(ordering(key === sort ? "" : key))} title=${key === sort ? "Sort newest first" : "Sort " + title}>${word}${key === sort && " ▾"}</a></th>`) : html`<th scope="col" class="num">Duration</th>`}
       ${["Attempts", "When", ...owners ? ["Owner"] : []].map((h) => html`<th scope="col" class="num">${h}</th>`)}</tr></thead>
     <tbody>${jobs.map((j, i) => html`<tr key=${j.id} class=${ids.includes(j.id) ? "on" : ""}>
-      <td class="tick"><input type="checkbox" aria-label=${"Select " + plain(j.name || j.id)} checked=${ids.includes(j.id)} onClick=${(e) => toggle(e, i)} /></td>
-      <th scope="row"><a class="name clamp" href=${"#/job/" + j.id}>${text(j.name || j.id)}</a>${!inRun && html`<span class="sub clamp">${j.kind ? "Kind " + j.kind : "sha512 × " + short(j.iterations)}${j.run && [" · run ", text(runName(j.run))]}</span>`}</th>
+      <td class="tick"><input type="checkbox" aria-label=${"Select " + plain(jobTitle(j))} checked=${ids.includes(j.id)} onClick=${(e) => toggle(e, i)} /></td>
+      <th scope="row"><a class="name clamp" href=${"#/job/" + j.id}>${text(jobTitle(j))}</a>${!inRun && html`<span class="sub clamp">${j.kind ? "Kind " + j.kind : "sha512 × " + short(j.iterations)}${j.run && [" · run ", text(runName(j.run))]}${j.group && [" · group ", text(j.group)]}</span>`}</th>
       <td class="what"><span class="clamp"><${State} state=${j.state} delayed=${j.delayed} /> ${outcome(j)}</span></td>
       <td class="num" data-word="duration">${cell(j.seconds ?? j.run_seconds, lasted)}</td>
       ${hasUsage && html`<td class="num" data-word="CPU">${cell(j.cpu_seconds, lasted)}</td><td class="num" data-word="memory">${cell(j.max_rss_bytes, bytes)}</td>

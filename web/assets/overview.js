@@ -7,7 +7,7 @@ import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
-import { hasNoWorker, KindList } from "./kinds.js";
+import { describeRetrying, hasNoWorker, KindList } from "./kinds.js";
 import { describeWorkers, instanceCount, perHour, session, workerCount } from "./machines.js";
 import { Card, Problem, text, Tile } from "./parts.js";
 import { Runs } from "./runs.js";
@@ -43,6 +43,7 @@ export function Forecast({ s, kinds = [] }) {
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
     ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href=${kindURL(p.kind)}>${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
     ${names && html`<p class="warn say">▲ ${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a></p>`}
+    ${kinds.filter((k) => k.retrying).slice(0, 3).map((k) => html`<p class="warn say">▲ <a href=${kindURL(k.kind)}>${k.kind}</a>: ${describeRetrying(k)}.</p>`)}
     <${Announcement} f=${f} /></div><${Pause} />
   </section>`;
 }

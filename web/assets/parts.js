@@ -43,6 +43,9 @@ export function State({ state, delayed }) {
   return html`<${Badge} look=${stateLooks[state] ?? stateLooks.queued} word=${word} />`;
 }
 
+/** Returns what a list calls a job: its name, the start of its input, or its ID. */
+export const jobTitle = (j) => j.name || j.preview || j.id;
+
 /** A large figure that links to its jobs. */
 export function Tile({ name, href, value, note, warn }) {
   return html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${note || ""}</span></a>`;

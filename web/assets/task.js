@@ -1,9 +1,9 @@
 // The page of a program job: its facts, input, output, logs and attempts, and a command to reproduce it.
 import { html, useEffect } from "./lib/preact-htm.js";
 import { bytes, clock, count, fromNow, lasted, money, seconds, usage, when } from "./format.js";
-import { ended, isPrivate } from "./store.js";
+import { call, ended, isPrivate, take } from "./store.js";
 import { jobsURL, kindURL, query, refresh, runURL, runName, useData } from "./data.js";
-import { canRetry, confirmAction, retry } from "./actions.js";
+import { canRetry, confirmAction, notifyError, retry } from "./actions.js";
 import { sameCommand, Verdict } from "./failures.js";
 import { Logs } from "./logs.js";
 import { Card, commandLine, Copy, errorText, Facts, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
@@ -45,14 +45,20 @@ function Reproduce({ j }) {
 
 const time = (at) => at && html`<time datetime=${at}>${new Date(at).toLocaleDateString("en-CA")} ${clock(new Date(at), true)}</time>`;
 
+/** Reports whether a job is scheduled, snoozed or retrying. */
+const waitsForTime = (j) => j.delayed && j.delayed !== "held";
+
+const runNow = (j) => call("POST", `v1/jobs/${j.id}/reschedule`).then(take, notifyError);
+
 function factsOf(j) {
   const last = ended(j) ? j.tries?.at(-1) : null;
   return [
     ["Kind", html`<a href=${kindURL(j.kind)}>${j.kind}</a>`],
     ["Run", j.run && html`<a href=${runURL(j.run)}>${text(runName(j.run))}</a>`],
     ["Owner", j.owner && text(j.owner)],
+    ["Group", j.group && [text(j.group), j.unique && ", unique", j.parallel && ", parallel"]],
     ["Submitted", time(j.created_at)],
-    [j.delayed ? "Runs at" : "Scheduled for", j.run_at && [time(j.run_at), j.delayed && ", " + fromNow(j.run_at)]],
+    [waitsForTime(j) ? "Runs at" : "Scheduled for", j.run_at && [time(j.run_at), waitsForTime(j) && ", " + fromNow(j.run_at)]],
     ["Finished", time(j.finished_at)],
     ["Duration", last && lasted(last.seconds)],
     ["CPU time", last?.cpu_seconds && lasted(last.cpu_seconds)],
@@ -93,6 +99,7 @@ export function Task({ job, why }) {
       <div class="split"><div><h2 class="title">${j.name ? text(j.name) : j.kind + " job"}</h2>
         <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} />${j.purged && " and purged"} ID <code class="id">${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
         <span class="group">${failed && canRetry(j) && html`<button class="primary" onClick=${() => retry(target)}>Retry</button>`}
+          ${waitsForTime(j) && html`<button class="primary" onClick=${() => runNow(j)}>Run now</button>`}
           ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></div>
       <div class="say">${!ended(j) && why}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}${failed && html`<${Failure} j=${j} />`}</div>
       <${Problem} error=${error} /><${Facts} of=${factsOf(j)} look="meta" />

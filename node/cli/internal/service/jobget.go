@@ -93,9 +93,6 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	hasRunCommand := j.Run != "" && len(d.Command) > 0
 	if in.Type != "" || hasRunCommand {
 		field("reproduce", reproduceCommand(&j, &d, node)...)
-		if len(d.Command) == 1 && d.Command[0] == j.Kind && d.Dir == "" && !j.LocalOnly {
-			field("", "(or the command that your workers run for this kind)")
-		}
 		field("directory", d.Dir)
 	}
 	if v.Rank == jobs.Failed && j.LocalOnly {
@@ -111,8 +108,11 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 // named after the job ID, so no existing file is overwritten.
 func reproduceCommand(j *api.Job, d *api.JobDetails, node string) []string {
 	command, out := term.ShellLine(d.Command...), " > "+j.ID+".out"
+	hasInput := d.Input != nil && d.Input.Type != "" // at the node
 	switch {
-	case d.Input != nil && d.Input.Type != "": // the node still has the input
+	case hasInput && !namesProgram(j, d):
+		return []string{"workmanager job input " + j.ID + node + " > " + j.ID + ".in", "(then pass that file to your handler or command for the kind " + j.Kind + ")"}
+	case hasInput:
 		return []string{"workmanager job input " + j.ID + node + ` \`, "| " + command + out}
 	case d.Stdin == api.StdinLine:
 		return []string{`printf '%s\n' ` + term.ShellLine(j.Name) + " | " + command + out}
@@ -122,6 +122,13 @@ func reproduceCommand(j *api.Job, d *api.JobDetails, node string) []string {
 		return []string{command + " < INPUT" + out, "(replace INPUT with the job's input file; the node has no copy)"}
 	}
 	return []string{command + " < /dev/null" + out}
+}
+
+// namesProgram reports whether a job's command is known. A bare kind may as well be a handler. The name of
+// a run has a suffix if the run was started with a command.
+func namesProgram(j *api.Job, d *api.JobDetails) bool {
+	isBareKind := len(d.Command) == 1 && d.Command[0] == j.Kind
+	return !isBareKind || d.Dir != "" || j.LocalOnly || strings.Contains(j.Run, "~")
 }
 
 func attemptLines(tries []jobs.Try) (lines []string) {

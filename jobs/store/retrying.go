@@ -1,0 +1,52 @@
+package store
+
+import (
+	"context"
+	"fmt"
+
+	"workmanager/jobs"
+)
+
+// This file finds the failed attempts of jobs that are still open. Each query examines at most MaxEnds
+// jobs of a phase.
+
+// Retrying counts the jobs that wait for a retry, and their failed attempts.
+type Retrying struct{ Jobs, Failures int64 }
+
+const retryingSQL = `
+SELECT kind, count(*), coalesce(sum(info ->> 'failures'), 0)
+FROM (SELECT * FROM tasks AS t INDEXED BY tasks_due WHERE phase = 2 AND due IS NOT NULL AND %s LIMIT %d)
+WHERE info ->> 'snoozed' IS NULL GROUP BY kind`
+
+// RetryingByKind counts the jobs that match f and wait for a retry.
+func (s *Browser) RetryingByKind(ctx context.Context, f jobs.Filter) (map[string]Retrying, error) {
+	sel := &selection{Filter: f, state: jobs.StateQueued}
+	byKind := map[string]Retrying{}
+	query := fmt.Sprintf(retryingSQL, "t.tally IN (SELECT id FROM tallies WHERE "+sel.tallies()+")", MaxEnds)
+	err := s.eachRow(ctx, query, func(r scanner) error {
+		var kind string
+		var n Retrying
+		err := r.Scan(&kind, &n.Jobs, &n.Failures)
+		byKind[kind] = n
+		return err
+	}, sel.args...)
+	return byKind, s.readError("count retrying jobs", err)
+}
+
+// A job that is ready again keeps its place, so it is near the front of its queue.
+const openAttemptedSQL = `
+SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.attempt > 0 AND (?2 = '' OR t.owner = ?2) AND t.n IN (
+  SELECT n FROM (SELECT n FROM tasks INDEXED BY tasks_due WHERE phase IN (1, 2) AND due IS NOT NULL AND kind = ?1 LIMIT ?3)
+  UNION ALL SELECT n FROM (SELECT n FROM tasks INDEXED BY tasks_ready WHERE phase = 0 AND kind = ?1 LIMIT ?3))`
+
+// OpenAttempted calls visit for the open jobs that have been leased before. Of the filter it uses the kind and the owner.
+func (s *Browser) OpenAttempted(ctx context.Context, f jobs.Filter, visit func(*jobs.Task)) error {
+	err := s.eachRow(ctx, openAttemptedSQL, func(r scanner) error {
+		t, err := scanTask(r)
+		if err == nil {
+			visit(&t.Task)
+		}
+		return err
+	}, f.Kind, f.Owner, MaxEnds)
+	return s.readError("read the attempts of open jobs", err)
+}

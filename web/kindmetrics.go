@@ -1,0 +1,93 @@
+package web
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// KindStats has the figures of kinds that only the metrics need.
+type KindStats interface {
+	Kinds() []jobs.KindCount
+	// OldestTaskOf returns since when the oldest ready job of the kinds has been due, or the zero time.
+	OldestTaskOf(ctx context.Context, kinds []string) (time.Time, error)
+}
+
+var (
+	attemptsDesc = prometheus.NewDesc("workmanager_kind_attempts_total",
+		"Attempts that ended at this node, by kind and outcome: completed, failed, lost or snoozed.", []string{"kind", "outcome"}, nil)
+	durationDesc = prometheus.NewDesc("workmanager_kind_attempt_duration_seconds",
+		"Duration of the attempts that completed or failed at this node.", []string{"kind"}, nil)
+	oldestReadyDesc = prometheus.NewDesc("workmanager_kind_oldest_ready_age_seconds",
+		"How long the kind's oldest ready job has been due, 0 if none waits. Pauses and limits do not lower it.", []string{"kind"}, nil)
+)
+
+// kindMetrics collects the figures of each value of the label kind.
+type kindMetrics map[string]*kindFigures
+
+type kindFigures struct {
+	attempts  jobs.AttemptStats
+	dueKinds  []string // those with due jobs
+	oldestAge time.Duration
+}
+
+// readKindMetrics returns the figures of the kinds in a status, under the labels of fewKinds.
+func readKindMetrics(ctx context.Context, stats KindStats, status *api.Status) (kindMetrics, error) {
+	m := kindMetrics{}
+	if stats == nil {
+		return m, nil
+	}
+	for _, k := range fewKinds(status.Kinds) {
+		m[k.Kind] = new(kindFigures)
+	}
+	for _, k := range stats.Kinds() {
+		f := m[k.Kind]
+		if f == nil {
+			f = m[""]
+		}
+		if f == nil { // the status does not show the kind
+			continue
+		}
+		f.attempts.Add(&k.Attempts)
+		if k.Queued > k.Delayed {
+			f.dueKinds = append(f.dueKinds, k.Kind)
+		}
+	}
+	for _, f := range m {
+		oldest, err := stats.OldestTaskOf(ctx, f.dueKinds)
+		if err != nil {
+			return nil, err
+		}
+		if !oldest.IsZero() {
+			f.oldestAge = max(status.Now.Sub(oldest), 0)
+		}
+	}
+	return m, nil
+}
+
+func (kindMetrics) Describe(ch chan<- *prometheus.Desc) {
+	ch <- attemptsDesc
+	ch <- durationDesc
+	ch <- oldestReadyDesc
+}
+
+func (m kindMetrics) Collect(ch chan<- prometheus.Metric) {
+	for kind, f := range m {
+		a := &f.attempts
+		for outcome, n := range map[string]int64{"completed": a.Completed, "failed": a.Failed, "lost": a.Lost, "snoozed": a.Snoozed} {
+			ch <- prometheus.MustNewConstMetric(attemptsDesc, prometheus.CounterValue, float64(n), kind, outcome)
+		}
+		buckets := map[float64]uint64{}
+		var sum uint64
+		for i, bound := range jobs.DurationBuckets {
+			sum += uint64(a.Buckets[i])
+			buckets[bound] = sum
+		}
+		ch <- prometheus.MustNewConstHistogram(durationDesc, uint64(a.Completed+a.Failed), a.Seconds, buckets, kind)
+		ch <- prometheus.MustNewConstMetric(oldestReadyDesc, prometheus.GaugeValue, f.oldestAge.Seconds(), kind)
+	}
+}
