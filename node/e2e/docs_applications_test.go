@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -155,12 +156,41 @@ func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 		}
 	}
 	awaitStatus(upload("P6 2 2 255\n"), "thumbnail failed: the image is incomplete")
+}
 
-	python("schedule.py").mustSucceed()
-	python("schedule.py").mustSucceed()
-	var reports api.JobList
-	decode(t, p.b.must(http.StatusOK, "GET", "/v1/jobs?kind=report&state=queued", nil), &reports)
-	if n := len(reports.Jobs); n != 3 && n != 4 { // 4 if a new hour has begun
-		t.Errorf("two runs of schedule.py queued %d jobs, want 3", n)
+// The page's groups and schedule work with a client's token, on a pair with keys.
+//
+// Guarantee: applications, groups.
+func TestDocs_albumsRunInOrderWithKeys(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	f := newProcessFleet(t, nil)
+	for name, source := range sourceFiles(t, applicationsPage) {
+		writeText(t, filepath.Join(f.dir, "app", name), source)
+	}
+	worker := f.start("web", "python3", "-B", "app/album_worker.py")
+	f.run("web", "python3", "-B", "app/albums.py")
+	worker.signal(syscall.SIGTERM)
+	worker.mustSucceed()
+
+	for pattern, want := range map[string]string{
+		`(?m)^(import|archive)`: "import import import archive",
+		`(?m)^webhook (.*)`:     "created shared deleted",
+		`(?m)^reindex (.*)`:     "customer-7",
+	} {
+		var runs []string
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(worker.out.String(), -1) {
+			runs = append(runs, match[1])
+		}
+		if got := strings.Join(runs, " "); got != want {
+			t.Errorf("the worker has run %q, want %q", got, want)
+		}
+	}
+	for token, want := range map[string]int{"web": 1, "client": 0, "operator": 1} {
+		var list api.ScheduleList
+		f.get(token, "/v1/schedules", &list)
+		if len(list.Schedules) != want {
+			t.Errorf("%s sees %d schedules, want %d", token, len(list.Schedules), want)
+		}
 	}
 }
