@@ -39,34 +39,6 @@ func (s *TaskTable) CountsByOwner(ctx context.Context, kinds []string) (map[stri
 	return counts, s.readError("count program jobs by owner", err)
 }
 
-// QueuedOfOwner is QueuedOf for the jobs of one owner.
-func (s *TaskTable) QueuedOfOwner(ctx context.Context, kind, owner string, waiting int64) ([]jobs.QueuedJobs, error) {
-	needs, err := s.ReadyNeeds(ctx, kind, owner)
-	if err != nil {
-		return nil, err
-	}
-	var queued []jobs.QueuedJobs
-	var large []int
-	for _, n := range needs {
-		if n.Arch == jobs.NoArch {
-			continue
-		}
-		count, err := s.CountReadyOf(ctx, kind, owner, n.Class())
-		if err != nil {
-			return nil, err
-		}
-		if count == MaxReadyCount {
-			large = append(large, len(queued))
-		}
-		queued = append(queued, jobs.QueuedJobs{Needs: n, Count: count})
-		waiting -= count
-	}
-	for _, i := range large {
-		queued[i].Count += max(waiting, 0) / int64(len(large))
-	}
-	return queued, nil
-}
-
 // AnyReady returns a ready job of the kind that some worker could run, or nil.
 func (s *TaskTable) AnyReady(ctx context.Context, kind string) (*ReadyJob, error) {
 	return s.NewSearch(1).Take(ctx, &jobs.LeaseQuery{Kind: kind}, nil, func(*ReadyJob) bool { return false })

@@ -350,7 +350,7 @@ func (m *groupModel) drain() {
 			n.now = n.now.Add(time.Minute)
 			n.ok(n.ExpireLeases(ctx, n.LeaseTime()))
 			isRefused := func(j *ReadyJob) bool {
-				return must(peer.Readiness(ctx, []jobs.Permit{{ID: j.ID, Attempt: j.Task.Attempt + 1}}))(m.t)[0] != IsReady
+				return !must(peer.ReadyAttempts(ctx, []jobs.ID{j.ID}))(m.t)[jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}]
 			}
 			for _, kind := range modelKinds {
 				var ticket string

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -82,10 +83,10 @@ func TestGroup_runsInOrderAndARetryDelayKeepsIt(t *testing.T) {
 	if err != nil || !slices.Equal(held, []byte{2, 1}) {
 		t.Errorf("FirstHeld visited %v, %v", held, err)
 	}
-	permits := []jobs.Permit{{ID: jobs.ID{3}, Attempt: 1}, {ID: jobs.ID{3}, Attempt: 2}, {ID: jobs.ID{2}, Attempt: 1}, {ID: jobs.ID{9}, Attempt: 1}}
-	got, err := k.Readiness(t.Context(), permits)
-	if want := []store.Readiness{store.IsReady, store.NotReady, store.NotReady, store.UnknownJob}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("Readiness() = %v, %v, want %v", got, err, want)
+	got, err := k.ReadyAttempts(t.Context(), []jobs.ID{{3}, {2}, {9}})
+	want := map[jobs.Claim]bool{{ID: jobs.ID{3}, Attempt: 1}: true}
+	if err != nil || !maps.Equal(got, want) {
+		t.Errorf("ReadyAttempts() = %v, %v, want %v", got, err, want)
 	}
 
 	k.report(jobs.TaskReport{Ticket: k.leaseOnly(3), Error: "once"})

@@ -2,60 +2,29 @@ package store
 
 import (
 	"context"
-	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // This file reads the state of groups.
 
-// Readiness is whether this node would lease a job.
-type Readiness uint8
+var readyAttemptsSQL = `
+SELECT j.id, t.attempt + 1 FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
+WHERE t.phase = 0 AND j.id IN (` + repeat(tasksPerQuery, "?") + `)`
 
-const (
-	UnknownJob Readiness = iota // this node has no row of the job, or only a parked one
-	NotReady                    // the job is in another phase, or at another attempt
-	IsReady
-)
-
-var readinessSQL = `
-SELECT j.id, coalesce(iif(t.phase = 0, t.attempt + 1, NULL), 0) FROM jobs AS j LEFT JOIN tasks AS t ON t.n = j.n
-WHERE j.id IN (` + repeat(tasksPerQuery, "?") + `)`
-
-// Readiness reports for each permit whether its job is ready, and the next lease would be Permit.Attempt.
-func (s *TaskTable) Readiness(ctx context.Context, permits []jobs.Permit) ([]Readiness, error) {
-	nextAttempt := make(map[jobs.ID]int, len(permits)) // 0 if the job is not ready
-	for some := range slices.Chunk(permits, tasksPerQuery) {
-		args := make([]any, tasksPerQuery) // NULL matches no job
-		for i := range some {
-			args[i] = some[i].ID[:]
+// ReadyAttempts returns the attempts that this node would lease next, for the ready jobs among ids.
+func (s *TaskTable) ReadyAttempts(ctx context.Context, ids []jobs.ID) (map[jobs.Claim]bool, error) {
+	ready := make(map[jobs.Claim]bool, len(ids))
+	err := eachByID(ctx, s.shortQuery, readyAttemptsSQL, ids, func(r scanner) error {
+		var id []byte
+		var attempt int
+		if err := r.Scan(&id, &attempt); err != nil {
+			return err
 		}
-		err := sqlrows.Each(ctx, s.shortQuery, readinessSQL, func(r scanner) error {
-			var id []byte
-			var attempt int
-			if err := r.Scan(&id, &attempt); err != nil {
-				return err
-			}
-			nextAttempt[jobs.ID(id)] = attempt
-			return nil
-		}, args...)
-		if err != nil {
-			return nil, s.readError("read the phases of program jobs", err)
-		}
-	}
-	out := make([]Readiness, len(permits))
-	for i, p := range permits {
-		switch attempt, isKnown := nextAttempt[p.ID]; {
-		case !isKnown:
-			out[i] = UnknownJob
-		case attempt > 0 && attempt == p.Attempt:
-			out[i] = IsReady
-		default:
-			out[i] = NotReady
-		}
-	}
-	return out, nil
+		ready[jobs.Claim{ID: jobs.ID(id), Attempt: attempt}] = true
+		return nil
+	})
+	return ready, s.readError("read the phases of program jobs", err)
 }
 
 // MaxParallelCount is where Blocker.Parallel stops counting.

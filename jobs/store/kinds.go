@@ -197,31 +197,43 @@ func (s *TaskTable) LeasedKinds(ctx context.Context) (map[string]int64, error) {
 
 const tasksPerQuery = 16
 
+// eachByID calls visit for the rows that a query has for ids. The query's parameters are first, and then
+// tasksPerQuery IDs.
+func eachByID(ctx context.Context, run sqlrows.QueryFunc, query string, ids []jobs.ID, visit func(scanner) error, first ...any) error {
+	for some := range slices.Chunk(ids, tasksPerQuery) {
+		args := make([]any, len(first)+tasksPerQuery) // NULL matches no job
+		copy(args, first)
+		for i := range some {
+			args[len(first)+i] = some[i][:]
+		}
+		if err := sqlrows.Each(ctx, run, query, visit, args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 var tasksSQL = `SELECT j.id, ` + taskColumns + ` FROM jobs AS j JOIN tasks AS t ON t.n = j.n WHERE j.id IN (` + repeat(tasksPerQuery, "?") + `)`
 
 // Tasks returns the tasks of the program jobs among ids.
 func (s *TaskTable) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task, error) {
 	out := make(map[jobs.ID]jobs.Task, len(ids))
-	var uncached []any
+	var uncached []jobs.ID
 	for i := range ids {
 		if l := s.leased.get(ids[i]); l != nil {
 			out[ids[i]] = l.task.Task
 		} else {
-			uncached = append(uncached, ids[i][:])
+			uncached = append(uncached, ids[i])
 		}
 	}
-	for some := range slices.Chunk(uncached, tasksPerQuery) {
-		args := make([]any, tasksPerQuery) // NULL matches no job
-		copy(args, some)
-		err := sqlrows.Each(ctx, s.shortQuery, tasksSQL, func(r scanner) error {
-			id, t, err := scanTaskWithID(r)
-			s.markDeletedOutput(&t.Task)
-			out[id] = t.Task
-			return err
-		}, args...)
-		if err != nil {
-			return nil, s.readError("read program jobs", err)
-		}
+	err := eachByID(ctx, s.shortQuery, tasksSQL, uncached, func(r scanner) error {
+		id, t, err := scanTaskWithID(r)
+		s.markDeletedOutput(&t.Task)
+		out[id] = t.Task
+		return err
+	})
+	if err != nil {
+		return nil, s.readError("read program jobs", err)
 	}
 	return out, nil
 }
@@ -264,11 +276,14 @@ ON t.n = (SELECT n FROM tasks AS t WHERE phase = 0 AND kind = ?1 AND class = ?2 
 // OldestTask returns since when the kind's oldest ready job has been due, or the zero time. The cost
 // does not depend on the number of jobs.
 func (s *TaskTable) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
-	classes, err := s.readyNeeds(ctx, kind)
+	classes, err := s.readyClasses(ctx, readyScope{kind: kind})
 	if err != nil {
 		return oldest, err
 	}
-	for _, needs := range classes {
+	for _, class := range classes {
+		if !(jobs.Needs{}).Fits(class) { // no worker can run these
+			continue
+		}
 		err := s.eachRow(ctx, oldestTaskSQL, func(r scanner) error {
 			var created int64
 			t, err := scanTask(r, &created)
@@ -277,7 +292,7 @@ func (s *TaskTable) OldestTask(ctx context.Context, kind string) (oldest time.Ti
 				oldest = since
 			}
 			return err
-		}, kind, int64(needs.Class()), jobs.MaxPriority)
+		}, kind, int64(class), jobs.MaxPriority)
 		if err != nil {
 			return time.Time{}, s.readError("read the oldest program job", err)
 		}
@@ -339,20 +354,32 @@ const (
 	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 1 AND t.due IS NOT NULL`
 )
 
-// QueuedOf splits the kind's waiting jobs, whose total the caller knows, by resource class. Classes
-// larger than maxCounted share the remainder equally.
-func (s *TaskTable) QueuedOf(ctx context.Context, kind string, waiting int64) (out []jobs.QueuedJobs, err error) {
-	first, err := s.readyNeeds(ctx, kind)
+// QueuedOf splits the kind's waiting jobs, whose total the caller knows, by resource class. An empty owner
+// matches all. Classes larger than maxCounted share the remainder equally.
+func (s *TaskTable) QueuedOf(ctx context.Context, kind, owner string, waiting int64) ([]jobs.QueuedJobs, error) {
+	classes, err := s.ReadyNeeds(ctx, kind, owner)
+	if err != nil {
+		return nil, err
+	}
+	var queued []jobs.QueuedJobs
 	var large []int
-	for i := 0; i < len(first) && err == nil; i++ {
-		q := jobs.QueuedJobs{Needs: first[i]}
-		err = s.readError("count queued program jobs", s.read.QueryRowContext(ctx, countedSQL, kind, int64(q.Needs.Class()), maxCounted).Scan(&q.Count))
-		if out, waiting = append(out, q), waiting-q.Count; q.Count == maxCounted {
-			large = append(large, i)
+	for _, needs := range classes {
+		if needs.Arch == jobs.NoArch { // no worker can run these
+			continue
 		}
+		q := jobs.QueuedJobs{Needs: needs}
+		query, args := byOwner(owner, countedSQL, countOwnedSQL, kind, int64(needs.Class()), maxCounted)
+		if err := s.read.QueryRowContext(ctx, query, args...).Scan(&q.Count); err != nil {
+			return nil, s.readError("count queued program jobs", err)
+		}
+		if q.Count == maxCounted {
+			large = append(large, len(queued))
+		}
+		queued = append(queued, q)
+		waiting -= q.Count
 	}
 	for _, i := range large {
-		out[i].Count += max(waiting, 0) / int64(len(large))
+		queued[i].Count += max(waiting, 0) / int64(len(large))
 	}
-	return out, err
+	return queued, nil
 }

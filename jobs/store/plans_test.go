@@ -101,7 +101,7 @@ func TestPlans(t *testing.T) {
 		"front":          {frontSQL, "SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state<?)"},
 		"replaced":       {replacedSQL, "SEARCH members USING INDEX members_unique (owner=? AND key=? AND unique_kind=?)"},
 		"last_turn":      {lastTurnSQL, "SCAN CONSTANT ROW; SCALAR SUBQUERY 1; SEARCH jobs; SCALAR SUBQUERY 2; SEARCH tasks USING COVERING INDEX tasks_turn (turn>?)"},
-		"readiness":      {readinessSQL, "SEARCH j USING COVERING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
+		"ready attempts": {readyAttemptsSQL, "SEARCH j USING COVERING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
 		"count_parallel": {countParallelSQL, "CO-ROUTINE (subquery-1); SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=?); SCAN (subquery-1)"},
 		"first_held":     {firstHeldSQL, "CO-ROUTINE h; SEARCH tasks USING COVERING INDEX tasks_held (kind=?); SCAN h; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
 

@@ -108,25 +108,6 @@ func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out
 	return out, s.readError("look for a job to lease", err)
 }
 
-// readyNeeds returns the needs of the kind's first ready job in each class that some worker could run.
-func (s *TaskTable) readyNeeds(ctx context.Context, kind string) (needs []jobs.Needs, _ error) {
-	sc := readyScope{kind: kind}
-	classes, err := s.readyClasses(ctx, sc)
-	for _, class := range classes {
-		if !(jobs.Needs{}).Fits(class) {
-			continue
-		}
-		first, err := s.readyJobs(ctx, readyClass{readyScope: sc, class: class}, 1)
-		if err != nil {
-			return nil, err
-		}
-		for _, j := range first {
-			needs = append(needs, j.Task.Needs)
-		}
-	}
-	return needs, err
-}
-
 // A Search distributes ready jobs among workers. It reads jobs when needed and keeps them for the next
 // worker, so the number of queries does not depend on the number of workers. A Search misses the jobs that
 // become ready after its reads, and is not safe for concurrent use.

@@ -170,16 +170,21 @@ func (t *Tasks) confirmOrder(ctx context.Context, questions []jobs.Permit) ([]jo
 	if !t.isFollowingPeer() {
 		return answers, nil
 	}
-	readiness, err := t.cfg.Store.Readiness(ctx, questions)
+	ids := make([]jobs.ID, len(questions))
+	for i, q := range questions {
+		ids[i] = q.ID
+	}
+	isReady, err := t.cfg.Store.ReadyAttempts(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
 	isArbiter := t.pair.IsArbiter()
 	for i, q := range questions {
+		attempt := jobs.Claim{ID: q.ID, Attempt: q.Attempt}
 		switch {
-		case isArbiter && t.isClaimed(jobs.Claim{ID: q.ID, Attempt: q.Attempt}):
+		case isArbiter && t.isClaimed(attempt):
 			answers[i] = jobs.AlreadyTaken
-		case readiness[i] != store.IsReady:
+		case !isReady[attempt]:
 			answers[i] = jobs.OutOfOrder
 		}
 	}

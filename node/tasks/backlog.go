@@ -94,7 +94,7 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 		b.Unserved, err = r.unserved(ctx, k.Kind, due, jobs.UnservedPaused)
 	case b.Handler == nil:
 		isListed = true
-		b.Queued, err = r.store.QueuedOf(ctx, k.Kind, due)
+		b.Queued, err = r.store.QueuedOf(ctx, k.Kind, "", due)
 	case r.problem(p) != "":
 		b.Unserved = jobs.UnservedJobs{Count: max(due, 0), Cause: jobs.UnservedProblem, Problem: r.problem(p)}
 	default:
@@ -137,7 +137,7 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 		waiting[j.Owner]--
 	}
 	if waiting[client] > 0 {
-		if b.Queued, err = r.store.QueuedOfOwner(ctx, k.Kind, client, waiting[client]-k.Delayed); err != nil {
+		if b.Queued, err = r.store.QueuedOf(ctx, k.Kind, client, waiting[client]-k.Delayed); err != nil {
 			return err
 		}
 	}
