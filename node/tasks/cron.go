@@ -152,35 +152,28 @@ func (c *Cron) Get(ctx context.Context, owner, name string) (cron.Status, error)
 }
 
 // Set creates or replaces a schedule. An equal spec changes nothing, so a missed slot still runs.
-func (c *Cron) Set(ctx context.Context, owner, name string, spec cron.Spec) (cron.Status, jobs.Durability, error) {
-	e, d, err := c.set(ctx, cron.Schedule{Owner: owner, Name: name, Spec: spec})
-	if err != nil {
-		return cron.Status{}, d, err
-	}
-	return e.status(c.tasks.cfg.Now()), d, nil
-}
-
-func (c *Cron) set(ctx context.Context, s cron.Schedule) (_ *cronEntry, d jobs.Durability, err error) {
+func (c *Cron) Set(ctx context.Context, owner, name string, spec cron.Spec) (status cron.Status, d jobs.Durability, err error) {
+	s := cron.Schedule{Owner: owner, Name: name, Spec: spec}
 	if err := c.check(ctx, &s); err != nil {
-		return nil, d, err
+		return status, d, err
 	}
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
 	table, err := c.load(ctx)
 	if err != nil {
-		return nil, d, err
+		return status, d, err
 	}
-	old := table.find(s.Owner, s.Name)
+	old := table.find(owner, name)
 	if old == nil {
-		if err := table.checkQuota(s.Owner); err != nil {
-			return nil, d, err
+		if err := table.checkQuota(owner); err != nil {
+			return status, d, err
 		}
-	} else if old.Equal(s.Spec) {
+	} else if old.Equal(spec) {
 		d, err = c.submitRow(ctx, &old.Schedule) // waits for the peer, which may still lack the row
-		return old, d, err
+		return old.status(c.tasks.cfg.Now()), d, err
 	}
 	d, err = c.addVersion(ctx, table, &s)
-	return newCronEntry(s), d, err
+	return newCronEntry(s).status(c.tasks.cfg.Now()), d, err
 }
 
 // check returns an error if a schedule, or the job that it would submit now, is invalid.

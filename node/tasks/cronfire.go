@@ -12,8 +12,8 @@ import (
 	"workmanager/jobs/cron"
 )
 
-// This file submits the jobs of schedules. There is no leader: both nodes submit each slot under the same
-// ID, and the job's row is the only record that the slot has fired.
+// This file submits the jobs of schedules. Both nodes submit each slot under the same ID, and the job's row
+// is the only record that the slot has fired.
 
 const (
 	cronInterval = time.Second
@@ -103,8 +103,8 @@ func (c *Cron) step(ctx context.Context) error {
 	}
 	var due []firing
 	for _, e := range table.active {
-		isClockSetBack := now.Before(e.checkedAt)
-		if e.calendar == nil || now.Before(e.dueAt) && !isClockSetBack {
+		isIdle := !now.Before(e.checkedAt) && now.Before(e.dueAt) // false if the clock was set back
+		if isIdle || e.calendar == nil {
 			continue
 		}
 		e.checkedAt = now
