@@ -42,7 +42,9 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 	hasSandbox := map[string]bool{} // by worker
 	for _, k := range d.Programs {
 		isSandboxed := k.Handler == nil && s.cfg.Runs.Programs()
-		waiting = waiting || isSandboxed && len(k.Queued) > 0
+		if isSandboxed && len(k.Queued) > 0 {
+			waiting = true
+		}
 		for _, j := range k.Running {
 			running[j.Worker] = append(running[j.Worker], j)
 			hasSandbox[j.Worker] = hasSandbox[j.Worker] || isSandboxed
@@ -59,7 +61,8 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 			was := r.shapes[m.Type]
 			r.shapes[m.Type] = jobs.Needs{Cores: max(has.Cores, was.Cores), Memory: max(has.Memory, was.Memory), Arch: has.Arch}
 		}
-		switch x.asked = x.asked || asks || hasSandbox[id]; {
+		x.asked = x.asked || asks || hasSandbox[id]
+		switch {
 		case x.asked:
 			works = works || !m.dead()
 		case x.counted || !m.registered || !waiting:

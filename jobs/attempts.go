@@ -110,8 +110,11 @@ func (t Task) judgeLosses() Task {
 
 // Revive undoes Lose when a worker renews an expired lease before another worker has the job.
 func (t Task) Revive() Task {
-	if last := len(t.Tries) - 1; t.isQueued() && last >= 0 && (t.Tries[last].Error == lossExpired || t.Tries[last].Error == oldLossExpired) {
-		t.Worker, t.Since, t.Tries = t.Tries[last].Worker, t.Tries[last].At, t.Tries[:last]
+	last := t.LastTry()
+	hasExpired := last.Error == lossExpired || last.Error == oldLossExpired
+	if t.isQueued() && hasExpired {
+		t.Worker, t.Since = last.Worker, last.At
+		t.Tries = t.Tries[:len(t.Tries)-1]
 	}
 	return t
 }

@@ -17,9 +17,9 @@ type AttemptStats struct {
 // A job that was released has had no attempt.
 func (s *AttemptStats) Count(before, after *Task) {
 	old, try := before.LastTry(), after.LastTry()
-	isNewTry := len(after.Tries) > 0 && (!try.At.Equal(old.At) || try.Lost != old.Lost)
+	isSameTry := try.At.Equal(old.At) && try.Lost == old.Lost
 	switch {
-	case !isNewTry:
+	case isSameTry || len(after.Tries) == 0:
 		if before.Phase == Leased && after.Snoozed {
 			s.Snoozed++
 		}

@@ -96,11 +96,12 @@ func (all Programs) runner(kind string) *Program {
 	name, version, versioned := strings.Cut(kind, "@")
 	for i := len(all) - 1; i >= 0; i-- {
 		p := &all[i]
+		hasVersion := !versioned || p.Version == version
 		if p.HasHandlers() {
 			if slices.Contains(p.Serves, kind) && all.isNewest(i) {
 				return p
 			}
-		} else if p.Name == name && (!versioned || p.Version == version) {
+		} else if p.Name == name && hasVersion {
 			return p
 		}
 	}

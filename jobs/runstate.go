@@ -81,7 +81,8 @@ func (t *Task) Brief(now time.Time) *Brief {
 func (t Task) Follow(row *Row, now time.Time) Task {
 	b, j := row.Brief, &row.Job
 	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
-	t.RunAt, t.MaxBackoff, t.Group = b.RunAt, b.MaxBackoff, b.Group
+	t.RunAt, t.MaxBackoff = b.RunAt, b.MaxBackoff
+	t.Group = b.Group
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
 	if b.Input > 0 && len(b.inputs) > 0 {
 		t.Input = b.inputs[0]

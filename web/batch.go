@@ -102,7 +102,6 @@ type batchRun struct {
 	turn    int64  // chunks whose replies are in the spool
 	parsed  bool   // parse is done
 	aborted bool   // the client takes no more replies
-
 }
 
 // batch answers POST /v1/jobs/batch: one job a line, one reply a line, in
@@ -460,8 +459,7 @@ func (b *batchRun) queueChunk(c *chunk) bool {
 func (c *chunk) reset() {
 	clear(c.lines) // errors are not kept alive
 	clear(c.orders)
-	c.lines, c.jobs, c.orders, c.isOrdered = c.lines[:0], c.jobs[:0], c.orders[:0], false
-	c.bytes, c.claims = 0, nil
+	*c = chunk{lines: c.lines[:0], jobs: c.jobs[:0], orders: c.orders[:0]}
 }
 
 // release gives up the inputs of its orders.

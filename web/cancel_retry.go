@@ -9,7 +9,7 @@ import (
 	"workmanager/web/auth"
 )
 
-// changeRequest names a job to cancel, retry or reschedule. ack says whether the change must reach both nodes' disks.
+// changeRequest names a job to cancel, retry or reschedule. ack is whether the change must reach both nodes' disks.
 type changeRequest struct {
 	id  jobs.ID
 	ack jobs.Ack

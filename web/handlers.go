@@ -12,7 +12,7 @@ import (
 // maxHandlerReport fits an api.HandlerReport whose texts are all escaped.
 const maxHandlerReport = 2 << 20
 
-// handlerServer tells the fleet's workers which handler programs to run.
+// handlerServer lists the handler programs that the fleet's workers must run.
 type handlerServer struct {
 	transport *transport
 	registry  Registry    // may be nil

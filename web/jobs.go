@@ -103,7 +103,6 @@ func (q *listRequest) read(p *params) error {
 	return nil
 }
 
-// readPage returns a page of jobs, and with the first page of a filter its totals.
 // addPreviews sets the Preview of the unnamed jobs in a list, given their views.
 func (s *jobServer) addPreviews(ctx context.Context, list []api.Job, views []jobs.View) error {
 	var unnamed []jobs.ID
@@ -122,6 +121,7 @@ func (s *jobServer) addPreviews(ctx context.Context, list []api.Job, views []job
 	return err
 }
 
+// readPage returns a page of jobs, and with the first page of a filter its totals.
 func (s *jobServer) readPage(ctx context.Context, req listRequest) (api.JobList, error) {
 	page, err := s.reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after, Filter: req.filter})
 	if err != nil {

@@ -138,7 +138,8 @@ func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p jo
 	p.Command, p.Expect = in.Command, durationOf(in.Expect)
 	p.Needs = jobs.Needs{Cores: in.Cores, Memory: in.Memory, Timeout: durationOf(in.Timeout), Arch: in.Arch}
 	p.Serves, p.As = in.Serves, in.As
-	p.Slots, p.PerProcess, p.MaxRSS = in.Slots, in.PerProcess, in.MaxRSS
+	p.Slots, p.PerProcess = in.Slots, in.PerProcess
+	p.MaxRSS = in.MaxRSS
 	p, d, err = s.registry.AddProgram(r.Context(), p, o.Files)
 	return jobs.Programs{p}, d, err
 }

@@ -19,7 +19,8 @@ func (q *rescheduleRequest) read(p *params) error {
 	q.at = o.RunAt
 	// Ignoring a time in the body would run the job now.
 	body, err := io.ReadAll(io.LimitReader(p.r.Body, int64(len("{}"))+1))
-	if err != nil || len(body) > 0 && string(body) != "{}" {
+	isEmpty := len(body) == 0 || string(body) == "{}"
+	if err != nil || !isEmpty {
 		p.wrong.add(jobs.Invalid("body", "body", "value_error.extra", "not allowed; give delay or run_at in the query; example: /reschedule?delay=10m"))
 	}
 	return q.changeRequest.read(p)

@@ -31,8 +31,8 @@ func previewOf(text string) string {
 		runes, suffix = runes[:previewRunes], "…"
 	}
 	for _, r := range runes {
-		isBinary := r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r)
-		if isBinary {
+		isControl := unicode.IsControl(r) && !unicode.IsSpace(r)
+		if isControl || r == utf8.RuneError {
 			return ""
 		}
 	}

@@ -47,7 +47,8 @@ func (k *Keys) Admit(worker string) (text string, ends time.Time, ok bool) {
 func (k *Keys) FleetWorker(text string) string {
 	c, ok := k.verify(text)
 	isAdmitted := c.Kind == kindWorker && c.Token == fleetID
-	if ok && (isAdmitted || c.Kind == kindInstance || c.Kind == kindHandler) {
+	isOfFleet := isAdmitted || c.Kind == kindInstance || c.Kind == kindHandler
+	if ok && isOfFleet {
 		return c.Name
 	}
 	return ""

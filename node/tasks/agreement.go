@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// One node's copy cannot tell which job of a group is next: a job may arrive before an earlier one, whose
+// One node's copy does not show which job of a group is next: a job may arrive before an earlier one, whose
 // input is still in transit. So an ordered job is leased only if both nodes have it ready. The peer's
 // answer is a lookup that reserves nothing, and the store checks the phase again when it commits the lease.
 // An unreachable peer agrees to everything, so that a partition stops no group.

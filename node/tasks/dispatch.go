@@ -127,7 +127,8 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 	if r.unserved[capacity{"", q.Has}] || r.unserved[capacity{q.Worker, q.Has}] {
 		return nil
 	}
-	if t.cfg.Workers.IsQuarantined(q.Worker) || r.queue.isEnrolled() && t.cfg.Workers.IsBarred(q.Worker) {
+	isBarred := r.queue.isEnrolled() && t.cfg.Workers.IsBarred(q.Worker)
+	if isBarred || t.cfg.Workers.IsQuarantined(q.Worker) {
 		r.hasSkipped = true
 		return nil
 	}

@@ -26,7 +26,8 @@ func (t *Tasks) checkPeerRelease(batch []jobs.Order) error {
 func (t *Tasks) checkPeerProtocol(needed int) error {
 	reported := t.pair.PeerProtocol()
 	isKnown := reported > 0
-	if reported >= needed || !isKnown && t.agreedProtocol() >= needed {
+	wasAgreed := !isKnown && t.agreedProtocol() >= needed
+	if reported >= needed || wasAgreed {
 		return nil
 	}
 	peer, features := t.cfg.Store.Reading().Peer, jobs.ProtocolFeatures(needed)

@@ -248,7 +248,8 @@ type roundResult struct {
 
 // wakeBy asks for another round after at most d, unless d is 0.
 func (r *roundResult) wakeBy(d time.Duration) {
-	if d > 0 && (r.wakeAfter == 0 || d < r.wakeAfter) {
+	isEarliest := r.wakeAfter == 0 || d < r.wakeAfter
+	if d > 0 && isEarliest {
 		r.wakeAfter = d
 	}
 }

@@ -46,7 +46,7 @@ func (a workerKey) asksFor(kind string, registered bool) bool {
 func (a workerKey) isEnrolled() bool { return a.kind == "" && a.owner == "" }
 
 // isBarred reports whether a worker gets no jobs: it is quarantined, or its instance is being drained.
-// An offer for handlers looks like a client's, so only the worker's name tells.
+// An offer for handlers looks like a client's, so only the worker's name distinguishes them.
 func (t *Tasks) isBarred(a workerKey) bool { return t.cfg.Workers.IsBarred(a.worker) }
 
 // beginRequest records a lease request. The caller must call endRequest.

@@ -24,7 +24,7 @@ type Period struct {
 	At        time.Time `json:"at"` // the beginning
 	Completed int64     `json:"completed"`
 	Failed    int64     `json:"failed"`
-	// FailedAttempts includes the attempts that were retried, and those of jobs that are still open.
+	// FailedAttempts includes the attempts that were retried, also for jobs that are still open.
 	FailedAttempts int64 `json:"failed_attempts"`
 
 	// These are nil if no job has completed.

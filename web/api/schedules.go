@@ -7,7 +7,7 @@ type ScheduleSpec struct {
 	Cron    string `json:"cron"`               // five fields, such as "30 2 * * *"
 	Zone    string `json:"zone,omitempty"`     // an IANA name, such as "Europe/Berlin"; defaults to UTC
 	CatchUp string `json:"catch_up,omitempty"` // how late a missed slot still runs; defaults to "24h"
-	Overlap bool   `json:"overlap,omitempty"`  // a job does not wait for that of the previous slot
+	Overlap bool   `json:"overlap,omitempty"`  // a job does not wait for the previous slot's job
 
 	// These are as in SubmitJob.
 	Kind       string   `json:"kind"`

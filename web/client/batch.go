@@ -265,10 +265,18 @@ func (w *window) fill(batch iter.Seq[Submission], prefix string) {
 	w.mu.Unlock()
 }
 
+// hasRoom reports whether a line fits. Any line fits in an empty window. w.mu is held.
+func (w *window) hasRoom(line windowLine) bool {
+	if len(w.lines) == 0 {
+		return true
+	}
+	return len(w.lines) < batchLines && w.bytes+len(line.text) <= batchBytes
+}
+
 func (w *window) put(line windowLine) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.closed && len(w.lines) > 0 && (len(w.lines) >= batchLines || w.bytes+len(line.text) > batchBytes) {
+	for !w.closed && !w.hasRoom(line) {
 		w.moved.Wait()
 	}
 	if w.closed {

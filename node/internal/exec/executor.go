@@ -37,7 +37,7 @@ type Result struct {
 	Exit
 	// Output is the program's stdout, or nil if the attempt failed; but see Spec.KeepFailedOutput.
 	Output *command.Output
-	// MediaType is that of Output, if a handler has named one.
+	// MediaType is the media type of Output, if a handler has named one.
 	MediaType string
 	Stderr    []byte
 	Start     time.Time

@@ -272,7 +272,10 @@ func (p *Pool) exceedsMaxRSS(m *member) bool {
 func (p *Pool) dispatch() {
 	for len(p.waiting) > 0 && p.running < p.cfg.Slots {
 		r, m := p.waiting[0], p.leastBusy()
-		if m == nil || (r.isAlone && m.jobs > 0) {
+		if m == nil {
+			break
+		}
+		if r.isAlone && m.jobs > 0 {
 			break
 		}
 		p.waiting = p.waiting[1:]
@@ -298,7 +301,8 @@ func (p *Pool) dispatch() {
 // leastBusy returns the member with the fewest jobs among those with room, or nil.
 func (p *Pool) leastBusy() (best *member) {
 	for _, m := range p.members {
-		if m.room() > 0 && (best == nil || m.jobs < best.jobs) {
+		isLessBusy := best == nil || m.jobs < best.jobs
+		if isLessBusy && m.room() > 0 {
 			best = m
 		}
 	}

@@ -145,7 +145,9 @@ func setHandlers(c *cli.Context, in *api.Registration) error {
 		return term.Usagef("--cores and --memory do not apply with --serves: size a handler program with --slots and --max-rss")
 	}
 	for _, flag := range []string{"slots", "per-process"} {
-		if n := c.Int(flag); c.IsSet(flag) && (n < 1 || n > jobs.MaxHandlerSlots) {
+		n := c.Int(flag)
+		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
+		if c.IsSet(flag) && !isInRange {
 			return term.Usagef("--%s %d is not from 1 to %d", flag, n, jobs.MaxHandlerSlots)
 		}
 	}

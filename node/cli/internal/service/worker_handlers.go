@@ -31,7 +31,9 @@ func workerHandlers(c *cli.Context) (*worker.Handlers, error) {
 		}
 	}
 	for _, name := range []string{"jobs", "per-process"} {
-		if n := c.Int(name); c.IsSet(name) && (n < 1 || n > jobs.MaxHandlerSlots) {
+		n := c.Int(name)
+		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
+		if c.IsSet(name) && !isInRange {
 			return nil, term.Usagef("--%s must be from 1 to %d: %d given", name, jobs.MaxHandlerSlots, n)
 		}
 	}
