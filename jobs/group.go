@@ -46,6 +46,18 @@ func (g Group) Check(where string) error {
 	return nil
 }
 
+// checkGroup returns an *Error if the group of a submission is invalid, or conflicts with its other options.
+// The submitter cannot lease a job of a group, so one that no worker can run would hold the group for ever.
+func (o *Order) checkGroup() error {
+	switch {
+	case o.Group.Key != "" && o.TTL > 0:
+		return Invalid("query", "lease", "value_error.const", "a job of a group cannot be leased on submission; remove lease, as in POST /v1/kinds/mail/jobs?group=acct-7")
+	case o.Group.Key != "" && o.Needs.Arch == NoArch:
+		return Invalid("body", "arch", "value_error.const", "a job of a group needs a worker, and none matches %q; remove arch, as in POST /v1/kinds/mail/jobs?group=acct-7", NoArch)
+	}
+	return o.Group.Check("body")
+}
+
 // IsOrdered reports whether a job waits for others of its group: whether it is Ordered or Unique.
 func (g Group) IsOrdered() bool { return g.Key != "" && g.Mode != Parallel }
 

@@ -212,16 +212,13 @@ func (o *Order) Job() (Job, []byte, error) {
 		a.Files = append(a.Files, ActionFile{Path: f.Path, Sum: c.Sum.String(), Size: c.Size, Executable: f.Executable})
 	}
 	slices.SortFunc(a.Files, func(a, b ActionFile) int { return strings.Compare(a.Path, b.Path) })
-	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.Group.Check("body"), a.checkFiles()} {
+	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.checkGroup(), a.checkFiles()} {
 		if err != nil {
 			return Job{}, nil, err
 		}
 	}
 	if err := o.Needs.Check("body"); err != nil {
 		return Job{}, nil, err
-	}
-	if o.TTL > 0 && o.Group.Key != "" {
-		return Job{}, nil, Invalid("query", "lease", "value_error.const", "cannot be combined with a group, which decides when its jobs start; omit one of them")
 	}
 	if o.Retries < 0 || o.Retries > MaxRetries {
 		return Job{}, nil, Invalid("body", "retries", "value_error.number", "%d is not from 0 to %d", o.Retries, MaxRetries)

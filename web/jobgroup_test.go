@@ -75,6 +75,7 @@ func TestGroup_invalidCombinationStoresNothing(t *testing.T) {
 	}
 	const unique, header = `{"kind":"k","group":"g","unique":true}`, api.HeaderIdempotencyKey + ": a"
 	refuse("/v1/kinds/k/jobs?group=g&lease=1m", "x", "lease")
+	refuse("/v1/kinds/k/jobs?group=g&arch=none", "x", "arch")
 	refuse("/v1/kinds/k/jobs?group=g&unique=true", "x", api.HeaderIdempotencyKey, header)
 	refuse("/v1/kinds/k/run?group=g&unique=true", "x", api.HeaderIdempotencyKey, header)
 	for route, media := range envelopeRoutes {

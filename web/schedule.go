@@ -54,13 +54,10 @@ func readSchedule(o *jobs.Order, in string, get func(name string) (string, bool)
 	}
 }
 
-// checkLeasable rejects a delayed or grouped job that its submitter wants to lease at once.
+// checkLeasable rejects a delayed job that its submitter wants to lease at once.
 func checkLeasable(o *jobs.Order) error {
 	if o.TTL > 0 && o.RunAt.After(time.Now()) {
 		return jobs.Invalid("query", "lease", "value_error.const", "a job with delay or run_at cannot be leased on submission; remove lease, as in POST /v1/kinds/mail/jobs?delay=10m")
-	}
-	if o.TTL > 0 && o.Group.Key != "" {
-		return jobs.Invalid("query", "lease", "value_error.const", "a job of a group cannot be leased on submission; remove lease, as in POST /v1/kinds/mail/jobs?group=acct-7")
 	}
 	return nil
 }
