@@ -52,6 +52,7 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 				out[i] = display.Duration(display.Seconds(wire.JobOf(v).RunSeconds)) + " of about " + display.Duration(display.Seconds(durations[len(durations)/2]))
 			}
 		case v.Task != nil && v.Task.IsDelayed():
+		case v.Task != nil && v.Task.Phase == jobs.Held:
 		case k.Paused:
 			out[i] = "paused"
 		case v.Task != nil && v.Task.IsLocalOnly(): // only its "workmanager run" can execute it
@@ -104,6 +105,8 @@ func jobDetail(v jobs.View) string {
 		return "on " + v.Worker
 	case v.Rank == jobs.Open && t.IsDelayed():
 		return describeDelay(t)
+	case v.Rank == jobs.Open && t.Phase == jobs.Held:
+		return "held by group " + display.Printable(t.Group.Key)
 	case v.Rank == jobs.Open && len(t.Tries) > 0:
 		return "retrying after " + display.Printable(t.Tries[len(t.Tries)-1].Error)
 	}
