@@ -297,6 +297,9 @@ func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
 	if err != nil || !found || t.Needs == o.Needs {
 		return err
 	}
+	if t.Group.Key != "" && o.Needs.Arch == jobs.NoArch { // nobody could lease the job, and it would hold its group
+		return nil
+	}
 	t.Needs = o.Needs
 	return w.tasks.saveAndReplicate(&t)
 }
