@@ -56,7 +56,7 @@ func TestUnknownParameter_isNeverIgnoredSilently(t *testing.T) {
 	for pattern := range apiOperations(t) {
 		method, path, _ := strings.Cut(pattern, " ")
 		isStrict := strings.HasPrefix(path, "/v1/kinds/") || path == "/v1/ended"
-		isStrict = isStrict || strings.HasSuffix(path, "/reschedule")
+		isStrict = isStrict || strings.HasSuffix(path, "/reschedule") || strings.HasPrefix(path, "/v1/schedules")
 		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "x")
 		w := &warningRecorder{header: http.Header{}}
 		status, warning := w.serve(t, s.node.Handler(), method, s.URL+path+"?colour=red&wait=0&wait=0")

@@ -95,7 +95,11 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 	homes := maps.Clone(*f.byHome.Load())
 	maps.DeleteFunc(homes, func(_ string, c jobs.Counts) bool { return c == jobs.Counts{} })
 	sizes, _, _ := f.Sizes()
-	fmt.Fprintln(&b, "counts:", homes, f.Kinds(), f.w.counts.open(), f.w.tallies.byOwner, f.Parking().Jobs, *sizes)
+	kinds := f.Kinds()
+	for i := range kinds {
+		kinds[i].Attempts = jobs.AttemptStats{} // counted since the start, and not stored
+	}
+	fmt.Fprintln(&b, "counts:", homes, kinds, f.w.counts.open(), f.w.tallies.byOwner, f.Parking().Jobs, *sizes)
 	fmt.Fprintln(&b, "owners:", f.owned.open, f.owned.pending, f.w.refs.usage)
 	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load(), f.NeededProtocol())
 	return b.String()
