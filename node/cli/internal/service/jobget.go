@@ -64,6 +64,14 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	if t.Tags.Label != runTitle(j.Run) {
 		field("label", t.Tags.Label)
 	}
+	switch {
+	case j.Unique:
+		field("group", j.Group+", unique")
+	case j.Parallel:
+		field("group", j.Group+", parallel")
+	default:
+		field("group", j.Group)
+	}
 	if j.Priority > 0 {
 		field("priority", fmt.Sprint(j.Priority))
 	}
