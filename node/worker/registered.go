@@ -46,6 +46,7 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(hashworker.Con
 	taking, stopTaking := context.WithCancel(leasing)
 	defer stopTaking()
 	busy := new(activity)
+	r.Config.LastBusy = busy.lastBusy
 	var working sync.WaitGroup
 	working.Go(func() { newFleetHandlers(r.Config, r.Client, busy).run(running, taking) })
 	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true, activity: busy}
@@ -56,7 +57,6 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(hashworker.Con
 			}
 		})
 	}
-	r.Config.LastBusy = busy.lastBusy
 	err := chains(r.Config)
 	stopTaking()
 	switch cause := context.Cause(leasing); {
