@@ -49,7 +49,9 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 		"job input":   {unknownID, term.ExitNotFound, ""},
 		"job stderr":  {unknownID, term.ExitNotFound, ""},
 		"job logs":    {unknownID, term.ExitNotFound, ""},
-		"queue pause": {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
+
+		"job reschedule": {unknownID, term.ExitNotFound, ""},
+		"queue pause":    {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
 		"queue limit":   {"--kind k --concurrency 3 -o json", 0, "3"},
 		"quarantine ls": {}, "quarantine add": {"w1", 0, ""}, "quarantine lift": {"w1", 0, ""},
 		"schedule set": {"x --cron @daily --kind k", term.ExitUsage, "private node"}, "schedule ls": {}, "schedule rm": {"x", term.ExitNotFound, "no schedule"},
