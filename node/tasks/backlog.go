@@ -104,12 +104,21 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 	p = cmp.Or(p, new(jobs.Program))
 	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
 	for i := range b.Queued {
-		b.Queued[i].Needs = p.NeedsOf(b.Queued[i].Needs)
+		b.Queued[i].Needs = plannedNeeds(p, b.Queued[i].Needs)
 	}
 	for i := range b.Running { // leased jobs of a paused or removed program still count
-		b.Running[i].Needs = p.NeedsOf(b.Running[i].Needs)
+		b.Running[i].Needs = plannedNeeds(p, b.Running[i].Needs)
 	}
 	return b, isListed || len(b.Running) > 0 || b.Unserved.Count > 0, err
+}
+
+// plannedNeeds returns what a job of a program occupies on a worker. A handler's job takes one slot, whatever
+// cores and memory it asks for.
+func plannedNeeds(p *jobs.Program, job jobs.Needs) jobs.Needs {
+	if p.HasHandlers() {
+		job.Cores, job.Memory = 0, 0
+	}
+	return p.NeedsOf(job)
 }
 
 // unserved describes the due jobs of a kind that gets no launches. Jobs that only their submitter can run are

@@ -70,6 +70,14 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		t.Errorf("beyond the rows that are counted: %+v", b)
 	}
 
+	submit(1, jobs.Order{Owner: "web", Needs: jobs.Needs{Cores: 64, Memory: 1 << 40}})
+	b, _ = backlog()
+	for _, q := range b.Queued {
+		if q.Needs.Cores > 1 || q.Needs.Memory > 0 {
+			t.Errorf("a job needs %+v, although it takes one slot", q.Needs)
+		}
+	}
+
 	hasToken = false
 	if b, queued := backlog(); queued != 0 || b.Unserved.Count == 0 || !strings.Contains(b.Unserved.Problem, "no valid token") {
 		t.Errorf("without a token: %+v", b)

@@ -58,7 +58,7 @@ func (t *Tasks) HandlerProblem(p *jobs.Program) string {
 	case !t.cfg.FleetRuns.Handlers():
 		return "the fleet runs no handlers, which are not sandboxed: start the nodes with --fleet-runs handlers, or with --fleet-runs both to keep running sandboxed programs"
 	case !t.cfg.HasClient(p.As):
-		return fmt.Sprintf("client %q, as which the handlers act, has no valid token at this node: create one with 'workmanager token create --role client --name %s'", jobs.Clip(p.As), jobs.Clip(p.As))
+		return fmt.Sprintf("client %q, as which the handlers act, has no valid token with the role client at this node: create one with 'workmanager token create --role client --name %s'", jobs.Clip(p.As), jobs.Clip(p.As))
 	}
 	return ""
 }
