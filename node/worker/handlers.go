@@ -46,8 +46,8 @@ func workWithHandlers(ctx context.Context, cfg hashworker.Config, cl *client.Cli
 	})
 	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, options: o, handlers: pool}
 	err = w.work(ctx, cfg, w.runHandlers)
-	if e, ok := errors.AsType[*handler.StartError](err); ok && command.LastLine(e.Output) != "" {
-		return fmt.Errorf("%w; its last output: %s", err, command.LastLine(e.Output))
+	if e, ok := errors.AsType[*handler.StartError](err); ok && handler.CauseLine(e.Output) != "" {
+		return fmt.Errorf("%w; its last output: %s", err, handler.CauseLine(e.Output))
 	}
 	return err
 }

@@ -90,7 +90,7 @@ func toDelay(seconds float64) time.Duration {
 // crashed returns the outcome of the only job of a process that has ended because of cause.
 func crashed(job *Job, cause error) outcome {
 	err := fmt.Errorf("the handler process crashed: %w", cause)
-	if line := command.LastLine(job.Log.Last(recentBytes)); line != "" {
+	if line := CauseLine(job.Log.Last(recentBytes)); line != "" {
 		err = fmt.Errorf("%w: %s", err, line)
 	}
 	return outcome{err: err}

@@ -70,7 +70,7 @@ func (p *Pool) keep() {
 			}
 		}
 		if !isClosed(p.retired) {
-			p.cfg.Log.Warn("a handler process has failed; starting another", "err", err, "pause", pause)
+			p.cfg.Log.Warn("a handler process has failed; starting another", "err", err, "output", CauseLine(err.Output), "pause", pause)
 		}
 		select {
 		case <-time.After(pause):
