@@ -209,8 +209,12 @@ func TestTask_retryWorksUntilInputExpires(t *testing.T) {
 	if j := k.job(j.ID); j.Rank != jobs.Failed || j.Err != "exit 3: no space" || j.Attempts != 1 {
 		t.Errorf("failed: %+v", j)
 	}
+	k.now = k.now.Add(time.Minute)
 	if out, err := k.Record(t.Context(), retry); err != nil || !out[0].Changed {
 		t.Fatalf("retry: %+v, %v", out, err)
+	}
+	if due, err := k.OldestTask(t.Context(), j.Kind); err != nil || k.now.Sub(due) > time.Second {
+		t.Errorf("the job has been due since %v (%v), want since its retry at %v", due, err, k.now)
 	}
 	f, err := k.Input(t.Context(), k.job(j.ID))
 	if !bytes.Equal(storetest.ReadFile(t, f, err), input) {

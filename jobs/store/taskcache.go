@@ -247,6 +247,9 @@ func (w *taskWriter) save(t *taskRow) error {
 	input, oldPhase, oldMember := c.Input, c.Phase, c.member()
 	c.Task, c.output = t.Task, t.output
 	c.Input = input
+	if isRetried := oldPhase == jobs.Over && c.Phase == jobs.Ready; isRetried {
+		c.ReadyAt = w.clock.now()
+	}
 	c.normalize()
 	return w.enterPhase(c, oldPhase, oldMember)
 }
