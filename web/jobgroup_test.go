@@ -127,4 +127,10 @@ func TestExplain_namesWhatAHeldJobWaitsFor(t *testing.T) {
 		s.submitted(t, "part", "group=import-7&parallel=true")
 	}
 	check(s.submitted(t, "sum", "group=import-7"), "Waiting for 3 parallel jobs of group import-7.")
+
+	member := s.submitted(t, "part", "group=import-8&parallel=true&delay=1h")
+	why := decodeAnswer[api.Explanation](t, s.mustDo("GET "+s.submitted(t, "sum", "group=import-8")+"/explain", ""))
+	if want := path.Base(member) + ", which starts in "; !strings.Contains(strings.Join(why.Reasons, " "), want) {
+		t.Errorf("got %q, want %q", why.Reasons, want)
+	}
 }

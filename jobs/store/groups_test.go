@@ -141,7 +141,7 @@ func TestParallel_lastStepWaitsForMembersThatMembersAdd(t *testing.T) {
 	k := newTaskStore(t)
 	k.submitTo("g", jobs.Parallel, 1, 2)
 	k.submitTo("g", jobs.Ordered, 9)
-	k.wantBlocker("g", store.Blocker{Parallel: 2})
+	k.wantBlocker("g", store.Blocker{Parallel: 2, Job: jobs.ID{1}})
 	first, second := k.lease("w"), k.lease("w")
 	k.finish(first.Ticket)
 	k.submitTo("g", jobs.Parallel, 3)

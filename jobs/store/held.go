@@ -30,10 +30,10 @@ func (s *TaskTable) ReadyAttempts(ctx context.Context, ids []jobs.ID) (map[jobs.
 // MaxParallelCount is where Blocker.Parallel stops counting.
 const MaxParallelCount = maxCounted
 
-// Blocker is what the held jobs of a group wait for. At most one field is set.
+// Blocker is what the held jobs of a group wait for.
 type Blocker struct {
 	Parallel int     // the number of open parallel jobs
-	Job      jobs.ID // the job that is leased or ready, or waits for its next attempt
+	Job      jobs.ID // one of those, or else the job that is leased or ready, or waits for its next attempt
 }
 
 const countParallelSQL = `SELECT count(*) FROM (SELECT 1 FROM members WHERE owner = ? AND key = ? AND state = 1 LIMIT ?)`
@@ -45,6 +45,7 @@ func (s *TaskTable) Blocker(ctx context.Context, owner, key string) (b Blocker, 
 	switch {
 	case err != nil:
 	case f.next.state == memberParallel:
+		b.Job = f.next.id
 		err = s.read.QueryRowContext(ctx, countParallelSQL, owner, key, MaxParallelCount).Scan(&b.Parallel)
 	case len(f.active) > 0:
 		b.Job = f.active[0].id

@@ -98,7 +98,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			}
 		}
 	case t.Phase == jobs.Held:
-		if e.Text, err = r.explainHeld(ctx, &v); err != nil {
+		if err := r.explainHeld(ctx, &v, e); err != nil {
 			return err
 		}
 	case t.Phase == jobs.Scheduled:
