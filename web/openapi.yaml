@@ -4225,6 +4225,7 @@ components:
       required: [kinds, more]
       properties:
         kinds: {type: array, items: {$ref: '#/components/schemas/KindJobs'}}
+        retrying: {type: integer, minimum: 0, description: 'The jobs that wait for a retry, including those of kinds that are not listed.'}
         more: {type: boolean, description: 'There are more than `limit`.'}
     JobFilter:
       type: object

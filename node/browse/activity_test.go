@@ -158,6 +158,9 @@ func TestAttempts_ofAnOpenJobAreCountedOnce(t *testing.T) {
 	if k := must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds[0]; k.Retrying != 1 || k.FailedAttempts != 3 {
 		t.Errorf("the kind has %d retrying jobs after %d failures, want 1 after 3", k.Retrying, k.FailedAttempts)
 	}
+	if n := must(f.Kinds(f.alice, jobs.Filter{}, 1)).Retrying; n != 1 {
+		t.Errorf("all kinds have %d retrying jobs, want 1", n)
+	}
 	if other := must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)).Total; other.FailedAttempts > 0 {
 		t.Errorf("another client sees %+v", other)
 	}

@@ -265,6 +265,9 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 	if err != nil {
 		return l, err
 	}
+	for _, r := range retrying {
+		l.Retrying += r.Jobs
+	}
 	chains := f.Chains() && b.Store.Counts().Total() > 0
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}

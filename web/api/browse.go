@@ -141,6 +141,8 @@ type Kind struct {
 type KindList struct {
 	Kinds []Kind `json:"kinds"`
 	More  bool   `json:"more"`
+
+	Retrying int64 `json:"retrying,omitempty"` // the sum of Kind.Retrying, including the kinds that are not listed
 }
 
 // JobFilter holds the filter parameters of GET /v1/jobs.

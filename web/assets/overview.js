@@ -35,7 +35,15 @@ function Announcement({ f }) {
 /** Reports whether the forecast is about a pause. The API has no separate state for pauses. */
 export const isPaused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
 
-export function Forecast({ s, kinds = [] }) {
+/** Names the first kinds with retrying jobs, and counts the other such jobs. */
+function Retrying({ kinds, total }) {
+  const named = kinds.filter((k) => k.retrying).slice(0, 3);
+  const others = named.reduce((n, k) => n - k.retrying, total);
+  return html`${named.map((k) => html`<p class="warn say">▲ <a href=${kindURL(k.kind)}>${k.kind}</a>: ${describeRetrying(k)}.</p>`)}
+    ${others > 0 && html`<p class="warn say">▲ <a href="#/kinds">${named.length ? "Other" : "Smaller"} kinds</a>: ${plural(others, "job")} retrying.</p>`}`;
+}
+
+export function Forecast({ s, kinds = [], retrying = 0 }) {
   const f = s?.forecast, unserved = kinds.filter(hasNoWorker), names = unserved.map((k) => k.kind).join(", ");
   const [mark, level] = styles[isPaused(s) ? "holding" : f?.state] ?? ["○", "soft"];
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
@@ -43,7 +51,7 @@ export function Forecast({ s, kinds = [] }) {
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
     ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href=${kindURL(p.kind)}>${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
     ${names && html`<p class="warn say">▲ ${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a></p>`}
-    ${kinds.filter((k) => k.retrying).slice(0, 3).map((k) => html`<p class="warn say">▲ <a href=${kindURL(k.kind)}>${k.kind}</a>: ${describeRetrying(k)}.</p>`)}
+    <${Retrying} kinds=${kinds} total=${retrying} />
     <${Announcement} f=${f} /></div><${Pause} />
   </section>`;
 }
@@ -109,7 +117,7 @@ export function Overview({ s }) {
   const runs = (isPrivate() || latestRun?.runs.length > 0) && html`<${Runs} kinds=${kinds} />`;
   const failures = failed > 0 && html`<${Failures} failed=${failed} brief />`;
   const machines = s && html`<${Summary} s=${s} />`;
-  const head = html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
+  const head = html`<${Forecast} s=${s} kinds=${kinds} retrying=${kindList?.retrying} /><${Trouble} s=${s} /><${Problem} error=${error} />
     <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} delayed=${kinds.reduce((n, k) => n + (k.delayed ?? 0), 0)} />`;
   if (isPrivate()) return html`${head}${runs}${failures}${machines}`;
   const kindsCard = latestRun && html`<${KindList} list=${kindList} most=${6} />`;
