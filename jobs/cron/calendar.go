@@ -52,7 +52,7 @@ func Parse(expr, zone string) (*Calendar, error) {
 	}
 	loc, err := time.LoadLocation(zone)
 	if err != nil || !isPortableZone(zone) {
-		return nil, jobs.Invalid("body", "zone", "value_error.zone", "%q is not an IANA time zone; example: Europe/Berlin", jobs.Clip(zone))
+		return nil, jobs.Invalid("body", "zone", "value_error.zone", "%q is not an IANA time zone, whose names are case-sensitive; example: Europe/Berlin", jobs.Clip(zone))
 	}
 	return &Calendar{spec: spec, zone: loc}, nil
 }
