@@ -30,7 +30,11 @@ vcpus() { awk -v type="$1" "$awk_vcpus"' BEGIN { print vcpus(type, 0) }'; }
 check_quota() {
 	if ! read_quotas; then
 		reason=$(code)
-		say "not checked${reason:+ ($reason)}: it needs servicequotas:GetServiceQuota. The nodes take $(node_vcpus) vCPUs, and a worker $(vcpus "${types%% *}")" >"$tmp/quota"
+		case $reason in
+		AccessDenied*) advice=": it needs servicequotas:$quota_action" ;;
+		*) advice='' ;;
+		esac
+		say "not checked${reason:+ ($reason)}$advice. The nodes take $(node_vcpus) vCPUs, and a worker $(vcpus "${types%% *}")" >"$tmp/quota"
 		: >"$tmp/err"
 		return
 	fi
@@ -52,18 +56,29 @@ check_quota() {
 
 # read_quotas sets the limits, and the vCPUs that instances of other deployments or owners leave free.
 read_quotas() {
-	on_demand_limit=$(quota_limit "$on_demand_code") || return 1
+	read_limit "$on_demand_code" || return 1
+	on_demand_limit=$quota_limit
 	spot_limit=0
-	[ -z "$spot" ] || spot_limit=$(quota_limit "$spot_code") || return 1
+	if [ -n "$spot" ]; then
+		read_limit "$spot_code" || return 1
+		spot_limit=$quota_limit
+	fi
 	call ec2 describe-instances --filters Name=instance-state-name,Values=pending,running \
 		--query "Reservations[].Instances[].[InstanceType,InstanceLifecycle,CpuOptions.CoreCount,CpuOptions.ThreadsPerCore,Tags[?Key=='workmanager:cluster']|[0].Value]" >"$tmp/running" || return 1
 	on_demand_free=$(free_vcpus on-demand "$on_demand_limit")
 	spot_free=$(free_vcpus spot "$spot_limit")
 }
 
-quota_limit() {
-	call service-quotas get-service-quota --service-code ec2 --quota-code "$1" --query Quota.Value >"$tmp/limit" || return 1
-	sed 's/\..*//' "$tmp/limit" | grep -Ex '[0-9]+'
+# read_limit CODE sets quota_limit to the account's applied value, or to AWS's default if it has none.
+read_limit() {
+	set -- --service-code ec2 --quota-code "$1" --query Quota.Value
+	quota_action=GetServiceQuota
+	if ! call service-quotas get-service-quota "$@" >"$tmp/limit"; then
+		[ "$(code)" = NoSuchResourceException ] || return 1
+		quota_action=GetAWSDefaultServiceQuota
+		call service-quotas get-aws-default-service-quota "$@" >"$tmp/limit" || return 1
+	fi
+	quota_limit=$(sed 's/\..*//' "$tmp/limit" | grep -Ex '[0-9]+')
 }
 
 # free_vcpus MARKET LIMIT

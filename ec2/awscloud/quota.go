@@ -34,6 +34,9 @@ const (
 	maxQuotaResponse = 1 << 20
 )
 
+// errNoAppliedQuota means that the account has no value of its own for a quota.
+var errNoAppliedQuota = errors.New("the account has no applied quota")
+
 // Quota is a vCPU quota of the account in this region.
 type Quota struct {
 	Limit int
@@ -43,9 +46,12 @@ type Quota struct {
 // Free returns the vCPUs that are left for the cluster's workers.
 func (q Quota) Free() int { return max(q.Limit-q.Used, 0) }
 
-// Quota reads OnDemandQuota or SpotQuota.
+// Quota reads OnDemandQuota or SpotQuota. Without an applied value, AWS's default holds.
 func (c *Cloud) Quota(ctx context.Context, code string) (Quota, error) {
-	limit, err := c.quotaLimit(ctx, code)
+	limit, err := c.quotaLimit(ctx, "GetServiceQuota", code)
+	if errors.Is(err, errNoAppliedQuota) {
+		limit, err = c.quotaLimit(ctx, "GetAWSDefaultServiceQuota", code)
+	}
 	if err != nil {
 		return Quota{}, fmt.Errorf("read quota %s: %w", code, err)
 	}
@@ -90,8 +96,8 @@ func standardVCPUs(i types.Instance) int {
 	return max(ec2.StandardVCPUs(name), int(threads))
 }
 
-// quotaLimit calls GetServiceQuota. One call does not justify the SDK's module for Service Quotas.
-func (c *Cloud) quotaLimit(ctx context.Context, code string) (int, error) {
+// quotaLimit calls an action of Service Quotas that returns a quota. Two calls do not justify the SDK's module.
+func (c *Cloud) quotaLimit(ctx context.Context, action, code string) (int, error) {
 	if c.quotasURL == "" {
 		return 0, errors.New("EC2 has a custom endpoint, and " + quotasVariable + " is not set")
 	}
@@ -108,7 +114,7 @@ func (c *Cloud) quotaLimit(ctx context.Context, code string) (int, error) {
 		return 0, err
 	}
 	req.Header.Set("Content-Type", "application/x-amz-json-1.1")
-	req.Header.Set("X-Amz-Target", "ServiceQuotasV20190624.GetServiceQuota")
+	req.Header.Set("X-Amz-Target", "ServiceQuotasV20190624."+action)
 	sum := sha256.Sum256([]byte(body))
 	err = v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "servicequotas", c.sdk.Region, time.Now())
 	if err != nil {
@@ -125,7 +131,11 @@ func (c *Cloud) quotaLimit(ctx context.Context, code string) (int, error) {
 		Message string
 	}
 	err = json.NewDecoder(io.LimitReader(res.Body, maxQuotaResponse)).Decode(&reply)
-	switch {
+	switch { // the code may have a namespace before it
+	case strings.HasSuffix(reply.Code, "NoSuchResourceException") && action == "GetServiceQuota":
+		return 0, errNoAppliedQuota
+	case strings.HasSuffix(reply.Code, "AccessDeniedException"):
+		return 0, fmt.Errorf("it needs servicequotas:%s: %s: %s", action, reply.Code, reply.Message)
 	case res.StatusCode != http.StatusOK:
 		return 0, fmt.Errorf("%s: %s", cmp.Or(reply.Code, res.Status), cmp.Or(reply.Message, "no message"))
 	case err != nil:

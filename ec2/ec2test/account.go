@@ -4,15 +4,27 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"workmanager/ec2"
 )
 
-// QuotaTarget is the X-Amz-Target of GetServiceQuota, which the fake serves beside EC2's actions.
-const QuotaTarget = "ServiceQuotasV20190624.GetServiceQuota"
+const (
+	// largeQuota is the applied vCPU quota until SetVCPUQuotas is called.
+	largeQuota = 1152
+	// defaultQuota is AWS's default for both vCPU quotas.
+	defaultQuota = 5
+)
 
-// largeQuota is the reported vCPU quota until SetVCPUQuotas is called.
-const largeQuota = 1152
+// QuotaAction returns the action of a request to Service Quotas, which the fake serves beside EC2.
+func QuotaAction(r *http.Request) (action string, ok bool) {
+	return strings.CutPrefix(r.Header.Get("X-Amz-Target"), "ServiceQuotasV20190624.")
+}
+
+// NoAppliedQuota is the response to GetServiceQuota in an account that has only the default.
+func NoAppliedQuota() *Fault {
+	return &Fault{Code: "NoSuchResourceException", Text: "The specified resource does not exist."}
+}
 
 // Unauthorized is the response to a call that a policy denies.
 func Unauthorized() *Fault {
@@ -79,12 +91,16 @@ func (e *EC2) quota(r *http.Request) (int, *failure) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, no := e.begin(Call{Action: "GetServiceQuota"}); no != nil {
+	action, _ := QuotaAction(r)
+	if _, no := e.begin(Call{Action: action}); no != nil {
 		return 0, no
 	}
 	isSpot, ok := map[string]bool{"ec2 L-1216C47A": false, "ec2 L-34B43A08": true}[in.ServiceCode+" "+in.QuotaCode]
 	if !ok {
 		return 0, refuse(400, "NoSuchResourceException", "The quota %s does not exist.", in.QuotaCode)
+	}
+	if action == "GetAWSDefaultServiceQuota" {
+		return defaultQuota, nil
 	}
 	if limit, ok := e.vcpuQuotas[isSpot]; ok {
 		return limit, nil

@@ -18,7 +18,7 @@ const maxBody = 1 << 20
 // ServeHTTP implements the protocol of EC2: forms in, XML out.
 func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-	if r.Header.Get("X-Amz-Target") == QuotaTarget {
+	if _, ok := QuotaAction(r); ok {
 		e.serveQuota(w, r)
 		return
 	}

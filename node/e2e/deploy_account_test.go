@@ -162,7 +162,7 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"accountId":%q,"accountPlanType":%q,"accountPlanStatus":"ACTIVE"}`, a.id, a.plan)
 		return
 	}
-	if r.Header.Get("X-Amz-Target") == ec2test.QuotaTarget {
+	if _, ok := ec2test.QuotaAction(r); ok {
 		a.ec2.ServeHTTP(w, r)
 		return
 	}

@@ -193,6 +193,7 @@ func TestDeployRights(t *testing.T) {
 					for word := range strings.SplitSeq(strings.Replace(m[3], "$verb", verb, 1), "-") {
 						action += strings.ToUpper(word[:1]) + word[1:]
 					}
+					action = strings.Replace(action, "Aws", "AWS", 1)
 					want = append(want, strings.ReplaceAll(m[2], "-", "")+":"+action)
 				}
 			}

@@ -18,11 +18,15 @@ import (
 
 // quotaCLI is an AWS CLI for an account that is described by environment variables.
 const quotaCLI = `#!/bin/sh
+quota() {
+	case $1 in [0-9]*) echo "$1.0" ;; *) echo "An error occurred ($1Exception)" >&2 && exit 254 ;; esac
+}
 case "$*" in
 *get-caller-identity*) printf '1\tarn:aws:iam::1:user/x\n' ;;
 *get-account-plan-state*) echo "$PLAN" ;;
-*L-1216C47A*) [ "$QUOTA" != denied ] || { echo 'An error occurred (AccessDeniedException)' >&2 && exit 254; }; echo "$QUOTA.0" ;;
-*L-34B43A08*) echo 5.0 ;;
+*get-aws-default-service-quota*) quota "${DEFAULT:-5}" ;;
+*L-1216C47A*) quota "$QUOTA" ;;
+*L-34B43A08*) quota "${SPOT:-5}" ;;
 *InstanceLifecycle*) printf "$RUNNING" ;;
 *describe-instances*role,Values=node*) printf "$NODES" ;;
 *describe-vpcs*) echo vpc-1 ;;
@@ -67,7 +71,11 @@ func TestDeployQuota_shrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
 		{"QUOTA=8", "--max-workers 4", "", 0, "at most 4, c8a.medium"},
 		{"QUOTA=8", "--max-workers 20", "", 0, "room for 2 of the 20 workers"},
 		{"QUOTA=108 " + others, "--spot", "", 0, "8 of 108 on-demand vCPUs and 3 of 5 Spot vCPUs are available"},
-		{"QUOTA=denied", "", "", 0, "not checked (AccessDeniedException)"},
+		{"QUOTA=AccessDenied", "", "", 0, "not checked (AccessDeniedException): it needs servicequotas:GetServiceQuota."},
+		{"QUOTA=TooManyRequests", "", "", 0, "not checked (TooManyRequestsException). The nodes"},
+		{"QUOTA=NoSuchResource", "", "", 0, "at most 1, c8a.medium, c7a.medium\n"},
+		{"QUOTA=NoSuchResource DEFAULT=AccessDenied", "", "", 0, "it needs servicequotas:GetAWSDefaultServiceQuota."},
+		{"QUOTA=20 SPOT=NoSuchResource DEFAULT=7", "--spot", "", 0, "20 of 20 on-demand vCPUs and 7 of 7 Spot vCPUs"},
 		{"QUOTA=8 " + nodes + " " + own, "", existing, 0, "room for 2 of the 8 workers"},
 		{"QUOTA=8 " + nodes + " " + own, "--max-workers 8", existing, 0, "room for 2 of the 8 workers"},
 		{"QUOTA=8 " + nodes + " " + own, "--max-workers 9", existing, 0, "room for 2 of the 9 workers"},

@@ -160,7 +160,7 @@ func TestDeployRules(t *testing.T) {
 		}
 		for _, a := range list(s.Action) {
 			switch {
-			case strings.HasPrefix(a, "ec2:Describe"):
+			case strings.HasPrefix(a, "ec2:Describe"), a == "servicequotas:GetAWSDefaultServiceQuota":
 				if s.Condition["StringEquals"]["aws:RequestedRegion"] == nil {
 					t.Errorf("%s: %s in all regions", s.Sid, a)
 				}

@@ -77,7 +77,7 @@ func (d *doctor) checkQuota(ctx context.Context, cloud *awscloud.Cloud, fleet ec
 		spot, err = cloud.Quota(ctx, awscloud.SpotQuota)
 	}
 	if err != nil {
-		d.add("quota", Skip, "", "the vCPU quota is not checked, which needs servicequotas:GetServiceQuota: %v", err)
+		d.add("quota", Skip, "", "the vCPU quota is not checked: %v", err)
 		return
 	}
 	free := fmt.Sprintf("%d of %d on-demand vCPUs", onDemand.Free(), onDemand.Limit)

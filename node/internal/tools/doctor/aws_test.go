@@ -93,9 +93,12 @@ func TestCheckAWS_explainsTheAccount(t *testing.T) {
 		}
 	}
 	for want, fault := range map[string]func(ec2test.Call) *ec2test.Fault{
-		"ok AWS: may ec2:RunInstances":          ec2test.CompanyPolicy,
-		"fail AWS: AWS is still verifying":      failing("RunInstances", ec2test.PendingVerification()),
-		"L-1216C47A: AccessDeniedException: no": failing("GetServiceQuota", &ec2test.Fault{Code: "AccessDeniedException", Text: "no"}),
+		"ok AWS: may ec2:RunInstances":       ec2test.CompanyPolicy,
+		"fail AWS: AWS is still verifying":   failing("RunInstances", ec2test.PendingVerification()),
+		"warn quota: 5 of 5 on-demand vCPUs": failing("GetServiceQuota", ec2test.NoAppliedQuota()),
+
+		"L-1216C47A: it needs servicequotas:GetServiceQuota: AccessDeniedException: no": failing("GetServiceQuota", &ec2test.Fault{Code: "AccessDeniedException", Text: "no"}),
+		"not checked: read quota L-1216C47A: TooManyRequestsException: no":              failing("GetServiceQuota", &ec2test.Fault{Code: "TooManyRequestsException", Text: "no"}),
 	} {
 		serveAccount(t, ec2test.New(ec2test.Options{Fault: fault}))
 		if got := awsFindings(t, Fleet{Types: []string{"c8a.large"}, MaxWorkers: 8}); !strings.Contains(got, want) {
