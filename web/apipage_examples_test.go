@@ -99,6 +99,8 @@ var exampleNeeds = map[string]string{
 	"leaseAnyWork":  "a node with keys",
 	"enrol":         "a node with keys",
 	"enrolInstance": "an instance of the fleet",
+	"handlerOrders": "an instance of the fleet",
+	"handlerFile":   "an instance of the fleet",
 	"orderFleet":    "a node with a fleet",
 }
 

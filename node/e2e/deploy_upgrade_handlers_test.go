@@ -27,6 +27,7 @@ func TestUpgrade_oldNodeKeepsAHandlerProgramAndNeverRunsIt(t *testing.T) {
 	}
 	withHandlers := []string{"--fleet", "process", "--max-workers", "0", "--fleet-runs", "both"}
 	restart(s.a, "", withHandlers...)
+	s.b.dir = t.TempDir() // the release cannot open the newer schema
 	restart(s.b, released)
 	expect := func(n *pairNode, token, method, path, body string, status int) reply {
 		t.Helper()
