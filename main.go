@@ -1,4 +1,4 @@
-// Workmanager runs programs on many inputs, on this machine and on EC2. web/docs has the manual.
+// Workmanager runs the background jobs of applications, and batches of commands. web/docs has the manual.
 package main
 
 import (

@@ -73,55 +73,64 @@ func appFor(ui *term.Terminal, own *run.PrivateNode, hangup *term.Hangup, args [
 
 // fullApp returns the app with all commands. own and hangup may be nil if it is used only for help.
 func fullApp(ui *term.Terminal, own *run.PrivateNode, hangup *term.Hangup) *cli.App {
-	return newApp(ui,
-		service.NodeCommand(ui, hangup),
-		service.WorkerCommand(ui, own),
-		service.InitCommand(ui),
-		service.TokenCommand(ui),
-		run.Command(ui),
-		run.RunsCommand(ui, own),
-		run.DashboardCommand(ui, own),
-		run.ParallelCommand(ui, hangup),
-		service.EnqueueCommand(ui, own),
-		service.PullCommand(ui, own),
-		service.ResultsCommand(ui, own),
-		service.JobCommand(ui, own),
-		service.StatusCommand(ui, own),
-		service.QueueCommand(ui, own),
-		service.ScheduleCommand(ui, own),
-		service.FleetCommand(ui, own),
-		service.ProgramCommand(ui, own),
-		service.QuarantineCommand(ui, own),
-		service.VerifyCommand(ui, own),
-		service.BackupCommand(ui),
-		service.RestoreCommand(ui),
-		tools.BenchCommand(ui),
-		tools.DemoCommand(ui),
-		tools.SimulateCommand(ui),
-		tools.DoctorCommand(ui, tools.DoctorDeps{PrivateClient: own.Client, CheckEnvironment: checkEnvironment}),
-		helpCommand(ui),
-		versionCommand(ui),
-		completionCommand(ui),
-	)
+	groups := []commandGroup{
+		{"For applications", []*cli.Command{
+			service.NodeCommand(ui, hangup),
+			service.WorkerCommand(ui, own),
+			service.EnqueueCommand(ui, own),
+			service.JobCommand(ui, own),
+			service.ResultsCommand(ui, own),
+			service.QueueCommand(ui, own),
+			service.ScheduleCommand(ui, own),
+			service.ProgramCommand(ui, own),
+		}},
+		{"For batches in the shell, without a node", []*cli.Command{
+			run.Command(ui),
+			run.ParallelCommand(ui, hangup),
+			run.RunsCommand(ui, own),
+			run.DashboardCommand(ui, own),
+		}},
+		{"For operators", []*cli.Command{
+			service.StatusCommand(ui, own),
+			tools.DoctorCommand(ui, tools.DoctorDeps{PrivateClient: own.Client, CheckEnvironment: checkEnvironment}),
+			service.InitCommand(ui),
+			service.TokenCommand(ui),
+			service.FleetCommand(ui, own),
+			service.QuarantineCommand(ui, own),
+			service.BackupCommand(ui),
+			service.RestoreCommand(ui),
+		}},
+		{"For hash jobs, the built-in iterated SHA-512", []*cli.Command{
+			service.PullCommand(ui, own),
+			service.VerifyCommand(ui, own),
+		}},
+		{"For trying it out", []*cli.Command{
+			tools.DemoCommand(ui),
+			tools.BenchCommand(ui),
+			tools.SimulateCommand(ui),
+		}},
+		{"For everyone", []*cli.Command{
+			helpCommand(ui),
+			versionCommand(ui),
+			completionCommand(ui),
+		}},
+	}
+	var commands []*cli.Command
+	for _, g := range groups {
+		commands = append(commands, g.Commands...)
+	}
+	app := newApp(ui, commands...)
+	app.CustomAppHelpTemplate = appHelpTemplate
+	app.Metadata = map[string]any{"groups": groups, "conventions": conventionsHelp}
+	return app
 }
 
 func newApp(ui *term.Terminal, commands ...*cli.Command) *cli.App {
 	app := &cli.App{
-		Name:     "workmanager",
-		HelpName: "workmanager",
-		Usage:    "run CPU-bound jobs so that they survive a crash",
-		Description: "Run a command over files with 'workmanager run *.txt -- wc -w'.\n\n" +
-			"'workmanager node' starts a shared queue and serves the manual at /docs. It also\n" +
-			"computes hash jobs, the iterated SHA-512 of some data: submit one with\n" +
-			"'workmanager enqueue FILE -n 1000000 --wait'.\n\n" +
-			"The subcommands of 'job' also work at the top level: 'workmanager wait ID' is\n" +
-			"short for 'workmanager job wait ID'.\n\n" +
-			"Flags can be set in the environment: --data-dir is WORKMANAGER_DATA_DIR. Flags may\n" +
-			"follow arguments; '--' ends the flags.\n\n" +
-			"Output is a table on a terminal, and IDs or JSON on a pipe; -o overrides this.\n\n" +
-			"Exit codes: 0 success, 1 error, 2 usage error, 3 job failed, 4 not authorised,\n" +
-			"5 no node reachable, 6 not found, 7 timeout, 8 verification mismatch,\n" +
-			"130 interrupted.",
+		Name:                 "workmanager",
+		HelpName:             "workmanager",
+		Usage:                "run the background jobs of your application, and batches from your shell",
+		Description:          introductionHelp,
 		Version:              node.Version(),
 		Commands:             commands,
 		Flags:                []cli.Flag{cli.HelpFlag}, // urfave/cli omits this flag if there is a help command

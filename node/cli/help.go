@@ -10,6 +10,48 @@ import (
 	"workmanager/node/cli/internal/term"
 )
 
+// commandGroup is a part of the list of commands. The library's categories would be sorted by name,
+// and repeated in each command's help.
+type commandGroup struct {
+	Title    string
+	Commands []*cli.Command
+}
+
+const appHelpTemplate = `NAME:
+   {{.Name}} - {{.Usage}}
+
+DESCRIPTION:
+   {{wrap .Description 3}}
+
+COMMANDS:{{range .Metadata.groups}}
+   {{.Title}}:{{range .Commands}}
+     {{join .Names ", " | printf "%-15s"}}  {{.Usage}}{{end}}
+{{end}}
+GLOBAL OPTIONS:{{template "visibleFlagTemplate" .}}
+
+CONVENTIONS:
+   {{wrap .Metadata.conventions 3}}
+`
+
+const introductionHelp = `One binary, which needs no Redis or Postgres. Two nodes replicate each other's jobs,
+run your handlers in isolated processes, and launch EC2 instances for a backlog.
+
+  workmanager node                                     # the manual is at /docs
+  workmanager worker --handlers -- python3 worker.py   # your handlers
+  workmanager run *.txt -- wc -w                       # resumes after a crash`
+
+const conventionsHelp = `The subcommands of 'job' also work at the top level: 'workmanager wait ID' is
+short for 'workmanager job wait ID'.
+
+Flags can be set in the environment: --data-dir is WORKMANAGER_DATA_DIR. Flags may
+follow arguments; '--' ends the flags.
+
+Output is a table on a terminal, and IDs or JSON on a pipe; -o overrides this.
+
+Exit codes: 0 success, 1 error, 2 usage error, 3 job failed, 4 not authorised,
+5 no node reachable, 6 not found, 7 timeout, 8 verification mismatch,
+130 interrupted.`
+
 const exitCodesHelp = `Exit codes:
 
 0    success
@@ -30,7 +72,17 @@ if a check fails.
 With -o json, errors are printed on stderr as {"error":{"code","message","hint"}}.
 `
 
-const examplesHelp = `Run a command over files, and resume it after an interruption:
+const examplesHelp = `Start a node, run your handlers in four processes, and submit a job:
+
+  workmanager node
+  workmanager worker --handlers -j 4 -- python3 worker.py
+  echo '{"to":"ann"}' | workmanager enqueue - --kind mail
+
+Submit a job every night:
+
+  workmanager schedule set nightly --cron '30 2 * * *' --zone Europe/Berlin --kind report
+
+Run a command over files, and resume it after an interruption:
 
   workmanager run *.log --out '{}.gz' -- gzip -9
 
@@ -48,9 +100,8 @@ Find the failed jobs of your runs, and the slowest:
   workmanager job ls --state failed --node @own
   workmanager job ls --sort time --node @own
 
-Start a node on this machine and submit a hash job:
+Submit a hash job, and verify its result:
 
-  workmanager node
   workmanager enqueue README.md -n 5000000 --wait --verify
 
 Submit many jobs, save their IDs, and stream the results:

@@ -8,9 +8,9 @@ priority: optional
 maintainer: The workmanager authors <workmanager@example.invalid>
 license: MIT
 description: |
-  durable work queue that runs commands over files
-  Runs a command over many files or lines, on this machine or on workers, and
-  resumes after a crash. The package starts a node on loopback and backs it up
+  queue for background jobs and batches of commands
+  Runs the background jobs of an application, and batches of commands that
+  resume after a crash. The package starts a node on loopback and backs it up
   daily.
 depends:
   - systemd | systemd-standalone-sysusers | systemd-sysusers
