@@ -52,6 +52,9 @@ type Config struct {
 	// AllowHosts are further host names of this node: without keys the node rejects requests for any
 	// other name. See auth.Hosts.
 	AllowHosts []string `flag:"allow-host"`
+	// TrustedProxies are the networks (CIDR) or addresses of the proxies whose X-Forwarded-For names
+	// the caller.
+	TrustedProxies []string `flag:"trusted-proxies"`
 	// Clients is whose jobs a client sees: ClientsOwn or ClientsAll. A client is identified by the
 	// token's name. Both nodes should have the same.
 	Clients string `flag:"clients" validate:"oneof=own all"`
@@ -162,6 +165,9 @@ func (c Config) Validate() error {
 		if name != "" && !auth.ValidHost(name) {
 			errs = append(errs, fmt.Errorf("--allow-host must be a host name or an IP address without scheme and port, such as queue.example.com, or *.example.com for all names below it: %q given", name))
 		}
+	}
+	if _, err := auth.ParseProxies(c.TrustedProxies); err != nil {
+		errs = append(errs, err)
 	}
 	errs = append(errs, c.checkExposure(), c.checkDebug(), c.Fleet.Check(c.Cluster), c.checkFleetRuns())
 	def := jobs.DefaultLimits()

@@ -203,6 +203,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		Keeper: n.keeper(), Instances: n.fleet.Instances(), Programs: n.programs, Hosts: cfg.hosts(), Shared: cfg.Clients == ClientsAll, Peer: n.pair.Handler(),
 		Pair: n.pair, Node: cfg.Name, ReportHandlers: n.fleet.ReportHandlers, Scheduler: n.tasks.Cron(), HasClient: n.keys.HasClient,
 	}
+	apiConfig.Proxies, _ = auth.ParseProxies(cfg.TrustedProxies) // checked by Validate
 	if n.fleet != nil {
 		apiConfig.Fleet = n.fleet
 	}

@@ -3,8 +3,6 @@ package web
 import (
 	"context"
 	"math"
-	"net"
-	"net/http"
 	"net/netip"
 	"strconv"
 	"sync"
@@ -305,32 +303,4 @@ func (g *gate) acquire(ctx context.Context, kind, n int) (release func(), err er
 		return nil, jobs.Errorf(jobs.CodeBusy, "the node already serves %d %s, which is the limit", most, placeNames[kind]).Retry(busyRetry)
 	}
 	return back, nil
-}
-
-// addrOf returns the address that a request came from, as accounts know it.
-func addrOf(r *http.Request) netip.Addr {
-	if c := connOf(r.Context()); c != nil {
-		return c.addr
-	}
-	return accountAddr(r.RemoteAddr)
-}
-
-// accountAddr returns an address as accounts know it: of IPv6 the network of 64
-// bits, which is the least that one customer has.
-func accountAddr(hostport string) netip.Addr {
-	host, _, err := net.SplitHostPort(hostport)
-	if err != nil {
-		host = hostport
-	}
-	addr, err := netip.ParseAddr(host)
-	if err != nil {
-		return netip.IPv6Unspecified() // of one account all whose address is not known
-	}
-	addr = addr.Unmap().WithZone("")
-	if addr.Is6() && !addr.IsLoopback() {
-		if p, err := addr.Prefix(64); err == nil {
-			return p.Addr()
-		}
-	}
-	return addr
 }

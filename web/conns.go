@@ -67,10 +67,11 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		c := &conn{Conn: nc, t: l.t, addr: accountAddr(nc.RemoteAddr().String())}
+		remote := parseRemote(nc.RemoteAddr().String())
 		if nc.RemoteAddr().Network() == "unix" {
-			c.addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+			remote = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 		}
+		c := &conn{Conn: nc, t: l.t, remote: remote, addr: accountAddr(remote)}
 		c.idle.Store(c.t.tick())
 		victim, err := l.t.take(c)
 		if victim != nil {
@@ -89,9 +90,10 @@ func (t *conns) take(c *conn) (victim *conn, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	share := max(t.max/jobs.CallerShare, 1)
+	hasShare := !t.gate.unlimited(c.remote) && !t.gate.proxies.Contains(c.remote) // a proxy connects for many callers
 	switch {
 	case t.max <= 0:
-	case t.from[c.addr] >= share && !t.gate.unlimited(c.addr):
+	case hasShare && t.from[c.addr] >= share:
 		err = jobs.Errorf(jobs.CodeLimited, "address %s: more than %d connections, the limit per address (--max-connections is %d)", c.addr, share, t.max)
 		t.logRefusal(refusedAddr, err)
 		return nil, err
@@ -160,9 +162,10 @@ func (t *conns) tick() int64 { return int64(time.Since(t.began)) + 1 }
 // conn is one connection.
 type conn struct {
 	net.Conn
-	t    *conns
-	addr netip.Addr
-	idle atomic.Int64 // since when no request on it is answered; 0: one is
+	t      *conns
+	remote netip.Addr
+	addr   netip.Addr   // accountAddr of remote
+	idle   atomic.Int64 // since when no request on it is answered; 0: one is
 }
 
 // Close implements net.Conn.

@@ -16,13 +16,14 @@ import (
 // gate admits requests. It authenticates callers, applies their limits, and ends long requests when the
 // server stops or credentials are revoked. It is safe for concurrent use.
 type gate struct {
-	keeper auth.Keeper // nil allows every caller
-	open   bool        // no token is required
-	shared bool        // see Config.Shared
-	hosts  *auth.Hosts
-	log    *slog.Logger
-	audit  *auditLog
-	ending context.Context // done once Server.Stop was called
+	keeper  auth.Keeper // nil allows every caller
+	open    bool        // no token is required
+	shared  bool        // see Config.Shared
+	hosts   *auth.Hosts
+	proxies auth.Proxies
+	log     *slog.Logger
+	audit   *auditLog
+	ending  context.Context // done once Server.Stop was called
 
 	accounts   *accounts
 	taken      [placeKinds]atomic.Int64 // open long polls, streams and batches
@@ -43,13 +44,16 @@ func (g *gate) checkHost(r *http.Request) error {
 		return nil
 	}
 	if last, now := g.hostWarned.Load(), time.Now().UnixNano(); now-last >= int64(hostWarnEvery) && g.hostWarned.CompareAndSwap(last, now) {
-		g.log.Warn("request rejected: unknown Host header; add the name with --allow-host", "host", jobs.Clip(r.Host), "from", r.RemoteAddr)
+		g.log.Warn("request rejected: unknown Host header; add the name with --allow-host", "host", jobs.Clip(r.Host), "from", addrOf(r))
 	}
 	return err
 }
 
-// unlimited reports whether requests from addr have no limits.
-func (g *gate) unlimited(addr netip.Addr) bool { return g.open && addr.IsLoopback() }
+// unlimited reports whether the requests on a connection from remote have no limits. A proxy on
+// loopback forwards callers from anywhere.
+func (g *gate) unlimited(remote netip.Addr) bool {
+	return g.open && remote.IsLoopback() && !g.proxies.Contains(remote)
+}
 
 // guard wraps h so that only the roles in may can call it, within each caller's rate limits.
 func (g *gate) guard(may auth.Role, h handler) handler {
@@ -57,10 +61,10 @@ func (g *gate) guard(may auth.Role, h handler) handler {
 	isProtected := may&^auth.Peer == 0 || !g.open
 	needsAuth := g.keeper != nil && may != anyone && isProtected
 	return func(w http.ResponseWriter, r *http.Request) error {
-		addr := addrOf(r)
-		if !needsAuth && g.unlimited(addr) {
+		if !needsAuth && g.unlimited(remoteAddr(r)) {
 			return h(w, r)
 		}
+		addr := addrOf(r)
 		now := time.Now()
 		a := &admission{Context: r.Context(), addr: addr}
 		if !needsAuth {

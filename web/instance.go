@@ -32,6 +32,9 @@ func (s *loginServer) enrolInstance(w http.ResponseWriter, r *http.Request) erro
 	if err := check("body", &req); err != nil {
 		return err
 	}
+	if isForwarded(r) {
+		return jobs.Errorf(jobs.CodeForbidden, "an instance cannot enrol through a proxy; set --worker-node to the nodes' own addresses")
+	}
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
 		return jobs.Errorf(jobs.CodeForbidden, "the address of the client is unknown")

@@ -70,6 +70,8 @@ type Config struct {
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
 	// tests.
 	Hosts *auth.Hosts
+	// Proxies are trusted to name the caller in X-Forwarded-For.
+	Proxies auth.Proxies
 	// Shared allows a client to read and cancel the jobs of all clients, not only its
 	// own.
 	Shared bool
@@ -103,7 +105,7 @@ func New(cfg Config) *Server {
 	ending, end := context.WithCancelCause(context.Background())
 	s := &Server{log: cfg.Log, mux: http.NewServeMux(), origin: http.NewCrossOriginProtection(), end: end}
 	s.gate = &gate{
-		keeper: cfg.Keeper, open: cfg.Keeper == nil || !cfg.Keeper.Tokens(), shared: cfg.Shared, hosts: cfg.Hosts,
+		keeper: cfg.Keeper, open: cfg.Keeper == nil || !cfg.Keeper.Tokens(), shared: cfg.Shared, hosts: cfg.Hosts, proxies: cfg.Proxies,
 		log: cfg.Log, audit: newAuditLog(cfg.Log), ending: ending, accounts: newAccounts(cfg.Limits),
 	}
 	s.conns = newConns(cfg.Limits.Conns, s.gate, cfg.Log)
@@ -216,6 +218,7 @@ func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(r.Context()) // a copy, because net/http inspects the original's body
 		r.Body = w.body
 	}
+	r = s.gate.withForwardedAddr(r)
 	defer s.finish(w, r)
 
 	if srv, ok := r.Context().Value(http.ServerContextKey).(*http.Server); !ok || srv.WriteTimeout <= 0 {

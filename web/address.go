@@ -1,0 +1,60 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+
+	"workmanager/web/auth"
+)
+
+// A request has two addresses. The caller's address (addrOf) is the one that is counted and shown. The
+// address of the connection (remoteAddr) is the only one that may grant anything.
+
+type forwardedKey struct{}
+
+// withForwardedAddr records the caller's address in a request that a trusted proxy has forwarded.
+func (g *gate) withForwardedAddr(r *http.Request) *http.Request {
+	lines := r.Header["X-Forwarded-For"]
+	if len(lines) == 0 || !g.proxies.Contains(remoteAddr(r)) {
+		return r
+	}
+	caller := g.proxies.Caller(remoteAddr(r), lines)
+	return r.WithContext(context.WithValue(r.Context(), forwardedKey{}, caller))
+}
+
+// isForwarded reports whether a trusted proxy has forwarded r.
+func isForwarded(r *http.Request) bool { return r.Context().Value(forwardedKey{}) != nil }
+
+// addrOf returns the caller's address, as accounts know it.
+func addrOf(r *http.Request) netip.Addr {
+	if caller, ok := r.Context().Value(forwardedKey{}).(netip.Addr); ok {
+		return accountAddr(caller)
+	}
+	return accountAddr(remoteAddr(r))
+}
+
+// remoteAddr returns the address of r's connection.
+func remoteAddr(r *http.Request) netip.Addr {
+	if c := connOf(r.Context()); c != nil {
+		return c.remote
+	}
+	return parseRemote(r.RemoteAddr)
+}
+
+// parseRemote parses the address of a connection. All unknown addresses share one account.
+func parseRemote(hostport string) netip.Addr {
+	if addr, ok := auth.ParseAddr(hostport); ok {
+		return addr
+	}
+	return netip.IPv6Unspecified()
+}
+
+// accountAddr returns an address as accounts know it: of IPv6 the network of 64
+// bits, which is the least that one customer has.
+func accountAddr(addr netip.Addr) netip.Addr {
+	if addr.Is6() && !addr.IsLoopback() {
+		return netip.PrefixFrom(addr, 64).Masked().Addr()
+	}
+	return addr
+}
