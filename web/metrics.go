@@ -275,11 +275,14 @@ var figures = []figure{
 		one(func(s *api.Status) int { return s.Cache.Entries })},
 	{"workmanager_cache_max_entries", "Capacity of the result cache, 0 if disabled.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int { return yes(s.Cache.Enabled) * s.Cache.Max })},
-	{"workmanager_certificate_expiry_timestamp_seconds", "Expiry of the node's or the authority's certificate, in seconds since 1970. Absent without TLS.", prometheus.GaugeValue, []string{"certificate"},
+	{"workmanager_certificate_expiry_timestamp_seconds", "Expiry of the node's, the authority's or the API's certificate, in seconds since 1970. Absent without TLS.", prometheus.GaugeValue, []string{"certificate"},
 		func(s *api.Status, set func(float64, ...string)) {
 			if c := s.Certificate; c != nil {
 				set(float64(c.ExpiresAt.Unix()), "node")
 				set(float64(c.CAExpiresAt.Unix()), "authority")
+				if !c.APIExpiresAt.IsZero() {
+					set(float64(c.APIExpiresAt.Unix()), "api")
+				}
 			}
 		}},
 	{"workmanager_retention_seconds", "How long a job is kept after its end.", prometheus.GaugeValue, nil,

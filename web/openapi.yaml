@@ -60,7 +60,7 @@ info:
     **Errors** are `application/problem+json` (RFC 9457) with a stable `code`. Invalid values return
     422, with every problem listed in `errors`.
 servers:
-  - {url: /, description: This node. Both nodes serve every route.}
+  - {url: .., description: 'This node, relative to this file. Both nodes serve every route.'}
 security:
   - token: []
   - {}
@@ -4616,6 +4616,7 @@ components:
         days_left: {type: integer, description: 'Whole days, negative after the expiry.'}
         ca_expires_at: {type: string, format: date-time, description: The pair's certificate authority.}
         ca_days_left: {type: integer}
+        api_expires_at: {type: string, format: date-time, description: 'The certificate of `--api-cert`, if there is one.'}
     AuditStatus:
       type: object
       description: How this node verifies the reports of workers, counted since its start.

@@ -9,6 +9,7 @@ import (
 	"mime"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -380,6 +381,7 @@ func TestOpenAPI_json_is_fresh(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	doc.Servers[0].URL = "." // served one level above /v1/openapi.yaml
 	raw, err := json.Marshal(doc)
 	if err != nil {
 		t.Fatal(err)
@@ -397,6 +399,20 @@ func TestOpenAPI_json_is_fresh(t *testing.T) {
 	got := readFile(t, "openapi.json")
 	if !bytes.Equal(got, want.Bytes()) {
 		t.Errorf("openapi.json, %d bytes, is not what openapi.yaml makes, %d bytes; run go test ./web -run OpenAPI -update", len(got), want.Len())
+	}
+}
+
+func TestOpenAPI_serverURLKeepsProxyPrefix(t *testing.T) {
+	s := serve(t, (&fake{}).server(t))
+	for _, path := range []string{"/openapi.json", "/v1/openapi.yaml"} {
+		doc, err := openapi3.NewLoader().LoadFromData([]byte(send(t, s, "GET", path, nil).body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := url.URL{Scheme: "https", Host: "example.com", Path: "/queue" + path}
+		if got, err := at.Parse(doc.Servers[0].URL); err != nil || got.String() != "https://example.com/queue/" {
+			t.Errorf("%s: the server is %v, %v", path, got, err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -128,7 +129,7 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 	if err != nil {
 		return Made{}, err
 	}
-	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: caDER})
+	caPEM := certificatePEM(caDER)
 	sum := sha256.Sum256(caDER)
 	made = Made{CA: caDER, Fingerprint: "SHA256:" + hex.EncodeToString(sum[:]), Folders: map[string]string{}, Tokens: map[string]string{}}
 	var tokens []Token
@@ -168,27 +169,11 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 // the same authority. A node keeps its names and addresses unless others are
 // given. It returns the folders that were renewed.
 func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string, error) {
-	caPEM, err := read(filepath.Join(dir, CAFile))
+	authority, chain, err := readKeyPair(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
 	if err != nil {
 		return nil, err
 	}
-	ca, err := firstCert(CAFile, caPEM)
-	if err != nil {
-		return nil, err
-	}
-	b, err := read(filepath.Join(dir, CAKeyFile))
-	if err != nil {
-		return nil, err
-	}
-	block, _ := pem.Decode(b)
-	if block == nil {
-		return nil, fmt.Errorf("%s: no key found", CAKeyFile)
-	}
-	k, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", CAKeyFile, err)
-	}
-	caKey, ok := k.(crypto.Signer)
+	caKey, ok := authority.PrivateKey.(crypto.Signer)
 	if !ok {
 		return nil, fmt.Errorf("%s: not a signing key", CAKeyFile)
 	}
@@ -226,9 +211,14 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 				n.Hosts = append(n.Hosts, ip.String())
 			}
 		}
-		certPEM, key, err := nodeCert(n, ca, caKey, ttl, now)
+		certPEM, key, err := nodeCert(n, chain[0], caKey, ttl, now)
 		if err != nil {
 			return renewed, err
+		}
+		for _, c := range chain {
+			if isRoot := bytes.Equal(c.RawIssuer, c.RawSubject); !isRoot {
+				certPEM = append(certPEM, certificatePEM(c.Raw)...)
+			}
 		}
 		// A node that looks in between finds two that do not fit, and waits.
 		if err := errors.Join(durable.WriteFile(filepath.Join(folder, KeyFile), key), durable.WriteFile(filepath.Join(folder, CertFile), certPEM)); err != nil {
@@ -275,7 +265,7 @@ func nodeCert(n Host, ca *x509.Certificate, caKey crypto.Signer, ttl time.Durati
 	if key, err = keyPEM(priv); err != nil {
 		return nil, nil, err
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), key, nil
+	return certificatePEM(der), key, nil
 }
 
 // signCert signs a certificate; parent nil is itself.

@@ -15,10 +15,10 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -51,6 +51,8 @@ const (
 	// warnInterval how often.
 	warnBefore   = 30 * 24 * time.Hour
 	warnInterval = 24 * time.Hour
+	// APIWarnDays is warnBefore for the API certificate, which certbot renews only 30 days ahead.
+	APIWarnDays = 14
 
 	handshakeTimeout = 2 * time.Second
 	keyBytes         = 32
@@ -63,10 +65,27 @@ const (
 type Files struct {
 	Dir           string
 	Cert, Key, CA string
+	// APICert and APIKey are an ordinary server certificate, from any authority, for the callers
+	// that ask for one of its names. It plays no part between the nodes.
+	APICert, APIKey string
 }
 
 // Given reports whether there are any.
 func (f Files) Given() bool { return f != Files{} }
+
+// check reports files that are missing from a combination.
+func (f Files) check() error {
+	switch {
+	case (f.APICert == "") != (f.APIKey == ""):
+		return errors.New("--api-cert and --api-key must be given together")
+	case f.Dir != "" || (f.Cert != "" && f.Key != "" && f.CA != ""):
+		return nil
+	case f.APICert != "":
+		return errors.New("--api-cert needs --keys with the directory from 'workmanager init', which has the tokens and the node's own certificate")
+	}
+	return errors.New("--tls-cert, --tls-key and --tls-ca must be given together; or give --keys with the directory from 'workmanager init', " +
+		"and an ordinary certificate as --api-cert and --api-key")
+}
 
 func (f Files) path(given, name string) string {
 	if given != "" || f.Dir == "" {
@@ -89,6 +108,9 @@ func NodeName(f Files) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if !IsNodeCertificate(c) {
+		return "", errNotNodeCertificate(f.cert(), c)
+	}
 	return c.Subject.CommonName, nil
 }
 
@@ -100,6 +122,7 @@ type Keys struct {
 	dial  net.Dialer
 
 	tls        atomic.Pointer[identity]
+	api        atomic.Pointer[tls.Certificate] // nil without Files.APICert
 	gossip     atomic.Pointer[[][]byte]
 	credential atomic.Pointer[[][]byte]
 	tokens     atomic.Pointer[map[string]Token]
@@ -125,13 +148,14 @@ type identity struct {
 // Expiry is until when the certificates are good.
 type Expiry struct {
 	Node, CA time.Time
+	API      time.Time // zero without an API certificate
 }
 
 // Open reads the keys. It returns an error that names the file if one is
 // missing or broken. It starts nothing: Run does.
 func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
-	if f.Dir == "" && (f.Cert == "" || f.Key == "" || f.CA == "") {
-		return nil, errors.New("--tls-cert, --tls-key and --tls-ca must be given together; or give --keys with the directory from 'workmanager init'")
+	if err := f.check(); err != nil {
+		return nil, err
 	}
 	k := &Keys{files: f, now: now, log: log, seen: map[string]string{}, dial: net.Dialer{Timeout: time.Second, KeepAlive: 5 * time.Second}}
 	var errs []error
@@ -142,7 +166,7 @@ func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("read the keys: %w", err)
 	}
-	for _, name := range []string{f.key(), k.inDir(GossipFile), k.inDir(CredentialFile), k.inDir(ReceiptFile)} {
+	for _, name := range []string{f.key(), f.APIKey, k.inDir(GossipFile), k.inDir(CredentialFile), k.inDir(ReceiptFile)} {
 		if fi, err := os.Stat(name); name != "" && err == nil && fi.Mode().Perm()&0o077 != 0 {
 			log.Warn("a key file is accessible to other users; make it 0600", "file", name, "mode", fi.Mode().Perm().String())
 		}
@@ -163,6 +187,9 @@ func (k *Keys) inDir(name string) string { return k.files.path("", name) }
 
 func (k *Keys) parts() []part {
 	parts := []part{{k, "certificate", []string{k.files.cert(), k.files.key(), k.files.ca()}, k.loadTLS}}
+	if k.files.APICert != "" {
+		parts = append(parts, part{k, "API certificate", []string{k.files.APICert, k.files.APIKey}, k.loadAPI})
+	}
 	if k.files.Dir != "" {
 		parts = append(parts,
 			part{k, "gossip key", []string{k.inDir(GossipFile)}, k.loadGossip},
@@ -173,16 +200,13 @@ func (k *Keys) parts() []part {
 }
 
 // changed reports whether the part's files are others than when it was last
-// asked. mu is held, or nobody else knows of k yet.
+// asked. It compares contents, since a chown or a new symbolic link need not change
+// time or size. mu is held, or nobody else knows of k yet.
 func (p part) changed() bool {
 	var now strings.Builder
 	for _, name := range p.files {
-		fi, err := os.Stat(name)
-		if err != nil {
-			fmt.Fprintf(&now, "%v;", err)
-			continue
-		}
-		fmt.Fprintf(&now, "%v %d;", fi.ModTime().UnixNano(), fi.Size())
+		b, err := read(name)
+		fmt.Fprintf(&now, "%x %v;", sha256.Sum256(b), err)
 	}
 	was := p.k.seen[p.name]
 	p.k.seen[p.name] = now.String()
@@ -251,7 +275,13 @@ func (k *Keys) Tokens() bool { return k.files.Dir != "" }
 func (k *Keys) Name() string { return k.tls.Load().cert.Leaf.Subject.CommonName }
 
 // Expiry returns until when the certificates are good.
-func (k *Keys) Expiry() Expiry { return k.tls.Load().expiry }
+func (k *Keys) Expiry() Expiry {
+	e := k.tls.Load().expiry
+	if cert := k.api.Load(); cert != nil {
+		e.API = cert.Leaf.NotAfter.UTC()
+	}
+	return e
+}
 
 // warn says once a day that a certificate ends soon.
 func (k *Keys) warn() {
@@ -265,6 +295,10 @@ func (k *Keys) warn() {
 			k.log.Warn("a certificate expires soon; renew it with 'workmanager init --renew'", "which", what, "at", at, "days_left", DaysLeft(at, now))
 		}
 	}
+	if left := DaysLeft(e.API, now); !e.API.IsZero() && left < APIWarnDays {
+		k.warned = now
+		k.log.Warn("the API certificate expires soon; replace the files of --api-cert and --api-key", "at", e.API, "days_left", left)
+	}
 }
 
 // DaysLeft returns the whole days until at, negative once it is past.
@@ -274,48 +308,6 @@ func DaysLeft(at, now time.Time) int {
 		return -int(-d/(24*time.Hour)) - 1
 	}
 	return int(d / (24 * time.Hour))
-}
-
-func (k *Keys) loadTLS() error {
-	files := k.files
-	certPEM, err := read(files.cert())
-	if err != nil {
-		return err
-	}
-	keyPEM, err := read(files.key())
-	if err != nil {
-		return err
-	}
-	caPEM, err := read(files.ca())
-	if err != nil {
-		return err
-	}
-	cert, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		return fmt.Errorf("%s and %s: %w", files.cert(), files.key(), err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(caPEM) {
-		return fmt.Errorf("%s: no certificate found", files.ca())
-	}
-	ca, err := firstCert(files.ca(), caPEM)
-	if err != nil {
-		return err
-	}
-	// A node whose certificate its peer will not take is better told here.
-	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if _, err := cert.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: k.now(), KeyUsages: []x509.ExtKeyUsage{usage}}); err != nil {
-			return fmt.Errorf("%s cannot be verified with %s (renew it with 'workmanager init --renew'): %w", files.cert(), files.ca(), err)
-		}
-	}
-	if err := cert.Leaf.VerifyHostname(peerHost(cert.Leaf.Subject.CommonName)); err != nil {
-		return fmt.Errorf("%s is not a node certificate; 'workmanager init' creates one: %w", files.cert(), err)
-	}
-	if was := k.tls.Load(); was != nil && was.cert.Leaf.Subject.CommonName != cert.Leaf.Subject.CommonName {
-		return fmt.Errorf("%s belongs to node %s, but this node is %s", files.cert(), cert.Leaf.Subject.CommonName, was.cert.Leaf.Subject.CommonName)
-	}
-	k.tls.Store(&identity{cert: &cert, roots: roots, expiry: Expiry{Node: cert.Leaf.NotAfter.UTC(), CA: ca.NotAfter.UTC()}})
-	return nil
 }
 
 // Covers returns nil if the node's certificate is valid for a host.
@@ -376,18 +368,26 @@ var ciphers = []uint16{
 }
 
 // Server returns the settings of the listener. Nobody need show a certificate;
-// whoever does must have one of this pair. Sessions are not resumed, so that a
-// certificate is looked at with every connection.
+// whoever does must have one of this pair. Callers that get the API certificate are not
+// asked for one. Sessions are not resumed, so that a certificate is looked at with
+// every connection.
 func (k *Keys) Server() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			id := k.tls.Load()
-			return &tls.Config{
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			cfg := &tls.Config{
 				MinVersion: tls.VersionTLS12, CipherSuites: ciphers, NextProtos: []string{"http/1.1"},
-				Certificates: []tls.Certificate{*id.cert}, ClientCAs: id.roots, ClientAuth: tls.VerifyClientCertIfGiven,
 				SessionTicketsDisabled: true, Time: k.now,
-			}, nil
+			}
+			id := k.tls.Load()
+			if cert := k.apiCertificate(id, hello.ServerName); cert != nil {
+				cfg.Certificates = []tls.Certificate{*cert}
+				return cfg, nil
+			}
+			cfg.Certificates = []tls.Certificate{*id.cert}
+			cfg.ClientCAs = id.roots
+			cfg.ClientAuth = tls.VerifyClientCertIfGiven
+			return cfg, nil
 		},
 	}
 }
@@ -421,10 +421,6 @@ func (k *Keys) Dial(ctx context.Context, addr, node string) (net.Conn, error) {
 	return c, nil
 }
 
-// peerHost is the name under which a node is known to its peer, whatever its
-// address: one of the names in its certificate.
-func peerHost(node string) string { return strings.ToLower(node) + ".node.workmanager.internal" }
-
 func read(name string) ([]byte, error) {
 	fi, err := os.Stat(name)
 	if err != nil {
@@ -435,19 +431,6 @@ func read(name string) ([]byte, error) {
 	}
 	b, err := os.ReadFile(name)
 	return jobs.Text(b), err
-}
-
-func firstCert(name string, b []byte) (*x509.Certificate, error) {
-	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			c, err := x509.ParseCertificate(block.Bytes)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", name, err)
-			}
-			return c, nil
-		}
-	}
-	return nil, fmt.Errorf("%s: no certificate found", name)
 }
 
 // readRing reads keys of 32 bytes, base64, one a line. What is wrong is told

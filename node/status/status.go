@@ -134,6 +134,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		e := r.cfg.Expiry()
 		st.Certificate = &api.CertificateStatus{
 			ExpiresAt: e.Node, DaysLeft: keys.DaysLeft(e.Node, now), CAExpiresAt: e.CA, CADaysLeft: keys.DaysLeft(e.CA, now),
+			APIExpiresAt: e.API,
 		}
 	}
 	st.Peer.NotInStep = strings.Join(Apart(&st, InFlight), "; ")

@@ -629,6 +629,8 @@ type CertificateStatus struct {
 	DaysLeft    int       `json:"days_left"` // whole days, negative once it is past
 	CAExpiresAt time.Time `json:"ca_expires_at"`
 	CADaysLeft  int       `json:"ca_days_left"`
+	// APIExpiresAt is the expiry of the node's --api-cert, or zero without one.
+	APIExpiresAt time.Time `json:"api_expires_at,omitzero"`
 }
 
 // EnrolRequest is the body of POST /worker/enrol, whose token is in the header.

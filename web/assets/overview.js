@@ -70,6 +70,8 @@ export function listProblems(s) {
   if (s.peer.refused) list.push("Replication with " + (s.peer.node ?? "the peer") + " is refused: " + s.peer.refused + ".");
   const c = s.certificate;
   if (c && c.days_left < 30) list.push(`The certificate of ${s.node} expires in ${plural(Math.max(c.days_left, 0), "day")}. Renew with workmanager init --renew.`);
+  const apiDays = c?.api_expires_at ? Math.floor((Date.parse(c.api_expires_at) - Date.parse(s.now)) / 86_400_000) : Infinity;
+  if (apiDays < 14) list.push(`The API certificate of ${s.node} expires in ${plural(Math.max(apiDays, 0), "day")}. Replace the files of --api-cert and --api-key.`);
   return list;
 }
 

@@ -47,6 +47,9 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 			&cli.StringFlag{Name: "tls-cert", Usage: "read the node's certificate from `FILE` instead of node.crt in --keys", Category: term.GroupKeys},
 			&cli.StringFlag{Name: "tls-key", Usage: "read the node's private key from `FILE` instead of node.key in --keys", Category: term.GroupKeys},
 			&cli.StringFlag{Name: "tls-ca", Usage: "read the CA certificate from `FILE` instead of ca.crt in --keys", Category: term.GroupKeys},
+			&cli.StringFlag{Name: "api-cert", Usage: "serve the certificate chain in `FILE`, from any authority, to callers that ask for one of its DNS names", Category: term.GroupKeys},
+			&cli.StringFlag{Name: "api-key", Usage: "read the private key of --api-cert from `FILE`", Category: term.GroupKeys},
+			&cli.StringSliceFlag{Name: "trusted-proxies", Usage: "take the caller's address from X-Forwarded-For if the connection comes from `CIDR`; may be repeated", Category: term.GroupKeys},
 			&cli.BoolFlag{Name: "insecure", Usage: "accept connections from other machines without TLS or tokens; every caller has full access", Category: term.GroupKeys, DisableDefaultText: true},
 			&cli.StringSliceFlag{Name: "allow-host", Usage: "without --keys, also accept requests for the host `NAME`; may be repeated", DefaultText: "localhost and the --listen address", Category: term.GroupKeys},
 			&cli.GenericFlag{Name: "clients", Usage: "`SCOPE` of the jobs that a client can see and cancel: own (submitted with a token of the same name) or all", Value: &term.Choice{Value: def.Clients, Of: []string{node.ClientsOwn, node.ClientsAll}}, Category: term.GroupKeys},
@@ -91,6 +94,9 @@ func nodeConfig(c *cli.Context) node.Config {
 	cfg.Binaries = c.String("binaries")
 	cfg.Advertise, cfg.GossipMuted = c.String("advertise"), c.Bool("gossip-muted")
 	cfg.Keys = keys.Files{Dir: c.String("keys"), Cert: c.String("tls-cert"), Key: c.String("tls-key"), CA: c.String("tls-ca")}
+	cfg.Keys.APICert = c.String("api-cert")
+	cfg.Keys.APIKey = c.String("api-key")
+	cfg.TrustedProxies = c.StringSlice("trusted-proxies")
 	cfg.Insecure, cfg.DebugListen = c.Bool("insecure"), c.String("debug-listen")
 	cfg.AllowHosts = c.StringSlice("allow-host")
 	cfg.Clients = c.Generic("clients").(*term.Choice).Value

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/display"
+	"workmanager/node/keys"
 	"workmanager/node/status"
 	"workmanager/node/worker"
 	"workmanager/web/api"
@@ -62,6 +63,9 @@ func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 	note(&critical, up < nodes, "only %d of %d nodes is up", up, nodes)
 	if c := s.Certificate; c != nil {
 		left := min(c.DaysLeft, c.CADaysLeft)
+		if days, isSoon := apiDaysLeft(&s); isSoon {
+			left = min(left, days)
+		}
 		list := &warnings
 		if left < 7 {
 			list = &critical
@@ -115,5 +119,18 @@ func CertificateProblems(s api.Status) []string {
 	if c.CADaysLeft < WarnDays {
 		out = append(out, fmt.Sprintf("The certificate authority of the pair expires in %s, on %s: create new keys.", jobs.Plural(max(c.CADaysLeft, 0), "day"), c.CAExpiresAt.Format(time.DateOnly)))
 	}
+	if days, isSoon := apiDaysLeft(&s); isSoon {
+		out = append(out, fmt.Sprintf("The API certificate of %s expires in %s, on %s: %s.", s.Node, jobs.Plural(max(days, 0), "day"), c.APIExpiresAt.Format(time.DateOnly), renewAPI))
+	}
 	return out
+}
+
+const renewAPI = "replace the files of --api-cert and --api-key"
+
+// apiDaysLeft returns the days until the API certificate of a node with TLS expires, and whether that
+// deserves a warning.
+func apiDaysLeft(s *api.Status) (days int, isSoon bool) {
+	at := s.Certificate.APIExpiresAt
+	days = keys.DaysLeft(at, s.Now)
+	return days, !at.IsZero() && days < keys.APIWarnDays
 }

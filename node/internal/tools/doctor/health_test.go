@@ -37,10 +37,16 @@ func TestCheckHealth(t *testing.T) {
 		"clocks":              {func(s *api.Status) { s.Peer.SkewSeconds = -31 }, 1, HealthWarning, "the clocks of the two nodes differ by 31s"},
 		"certificate":         {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 20, CADaysLeft: 900} }, 1, HealthWarning, "a certificate expires in 20 days"},
 		"certificate_now":     {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: -1, CADaysLeft: 900} }, 1, HealthCritical, "a certificate expires in 0 days"},
-		"certificate_fresh":   {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900} }, 1, HealthOK, ""},
-		"quarantined":         {func(s *api.Status) { s.Audit.Quarantined = []api.Quarantine{{Worker: "w"}} }, 1, HealthWarning, "1 worker quarantined"},
-		"paused":              {func(s *api.Status) { s.Fleet = api.FleetStatus{Leader: true, Paused: "an operator asked for it"} }, 1, HealthWarning, "launches are paused"},
-		"programs":            {func(s *api.Status) { s.Alarms, s.ProgramConflicts = 1, []string{"v@1"} }, 1, HealthCritical, "alarm: v@1 was registered as two"},
+		"api_certificate": {func(s *api.Status) {
+			s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900, APIExpiresAt: s.Now.AddDate(0, 0, 10)}
+		}, 1, HealthWarning, "a certificate expires in 10 days"},
+		"api_renewal_due": {func(s *api.Status) {
+			s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900, APIExpiresAt: s.Now.AddDate(0, 0, 29)}
+		}, 1, HealthOK, ""},
+		"certificate_fresh": {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900} }, 1, HealthOK, ""},
+		"quarantined":       {func(s *api.Status) { s.Audit.Quarantined = []api.Quarantine{{Worker: "w"}} }, 1, HealthWarning, "1 worker quarantined"},
+		"paused":            {func(s *api.Status) { s.Fleet = api.FleetStatus{Leader: true, Paused: "an operator asked for it"} }, 1, HealthWarning, "launches are paused"},
+		"programs":          {func(s *api.Status) { s.Alarms, s.ProgramConflicts = 1, []string{"v@1"} }, 1, HealthCritical, "alarm: v@1 was registered as two"},
 		"unconfined": {func(s *api.Status) {
 			s.Unconfined = []api.Unconfined{{Cause: "kernel.apparmor_restrict_unprivileged_userns", Workers: 2}}
 		}, 1, HealthWarning, "without a sandbox on 2 workers: sysctl kernel.apparmor_restrict_unprivileged_userns"},

@@ -209,20 +209,29 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 		}
 	}
 	renew := "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node"
-	if _, err := leaf.Verify(opt); err != nil {
+	isNode := keys.IsNodeCertificate(leaf)
+	if !isNode {
+		renew = "renew the certificate of the proxy, or " + renewAPI
+	}
+	paths, err := leaf.Verify(opt)
+	if err != nil {
 		next := renew
 		var unknown x509.UnknownAuthorityError
 		var name x509.HostnameError
 		switch {
+		case errors.As(err, &unknown) && !isNode:
+			next = "set --ca to the root of this certificate, or omit --ca for a public one; the server must also send the intermediates"
 		case errors.As(err, &unknown):
 			next = "set --ca to this pair's ca.crt"
+		case errors.As(err, &name) && !isNode:
+			next = "use a name that the certificate lists"
 		case errors.As(err, &name):
 			next = "use a name or address that the certificate lists, or add this one with 'workmanager init --out DIR --renew --node NAME=HOST,HOST', repeating the existing hosts"
 		}
 		d.add("certificate", Fail, next, "the certificate of %s: %v", u, err)
 		return false
 	}
-	d.checkExpiry("certificate", "the certificate of "+u, leaf.NotAfter, renew)
+	d.checkExpiry("certificate", "the certificate of "+u, keys.ExpiryOf(paths).Node, renew)
 	return true
 }
 
@@ -291,6 +300,9 @@ func (d *doctor) checkStatus(st api.Status) {
 	if c := st.Certificate; c != nil {
 		if c.CADaysLeft < WarnDays {
 			d.checkExpiry("authority", "the CA certificate of "+name, c.CAExpiresAt, "create new keys with 'workmanager init' and restart both nodes with them")
+		}
+		if _, isSoon := apiDaysLeft(&st); isSoon {
+			d.checkExpiry("certificate", "the API certificate of "+name, c.APIExpiresAt, renewAPI)
 		}
 	}
 	for _, u := range st.Unconfined { // workers that run programs without a sandbox
