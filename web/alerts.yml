@@ -8,12 +8,22 @@
 #       authorization: {credentials_file: /etc/prometheus/workmanager.token}   # a client's token
 #       tls_config: {ca_file: /etc/prometheus/workmanager-ca.crt}
 #       static_configs: [{targets: ['10.0.0.1:5000', '10.0.0.2:5000']}]
+#
+# For several pairs, give each a scrape of its own, and label its targets with
+# {job: workmanager, cluster: NAME}. The label cluster tells which nodes are peers.
 groups:
   - name: workmanager
     rules:
       # Critical: investigate now.
+      - alert: WorkmanagerQueueDown
+        expr: max by (job, cluster) (up{job="workmanager"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The queue{{ with $labels.cluster }} {{ . }}{{ end }} is down; none of its nodes responds.
+          runbook: web/docs/alerts.md#workmanagerqueuedown
       - alert: WorkmanagerNodeDown
-        expr: up{job="workmanager"} == 0
+        expr: up{job="workmanager"} == 0 and on (job, cluster) up{job="workmanager"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -27,7 +37,7 @@ groups:
           summary: Node {{ $labels.instance }} is rejecting new jobs because its disk is full.
           runbook: web/docs/alerts.md#workmanagernotwritable
       - alert: WorkmanagerStalled
-        expr: max by (job) (workmanager_jobs{state="queued"}) > 0 and sum by (job) (rate(workmanager_iterations_total[5m])) == 0
+        expr: max by (job, cluster) (workmanager_jobs{state="queued"}) > 0 and sum by (job, cluster) (rate(workmanager_iterations_total[5m])) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -81,7 +91,7 @@ groups:
           summary: The clocks of the two nodes differ by {{ $value }} s.
           runbook: web/docs/alerts.md#workmanagerclocksdiffer
       - alert: WorkmanagerVersionsDiffer
-        expr: count by (job) (count by (job, version) (workmanager_build_info)) > 1
+        expr: count by (job, cluster) (count by (job, cluster, version) (workmanager_build_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -109,7 +119,7 @@ groups:
           summary: The oldest queued job has been waiting for {{ humanizeDuration $value }}.
           runbook: web/docs/alerts.md#workmanagerqueueold
       - alert: WorkmanagerKindUnserved
-        expr: max by (job) (workmanager_unserved_jobs) > 0
+        expr: max by (job, cluster) (workmanager_unserved_jobs) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

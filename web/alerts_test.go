@@ -55,7 +55,7 @@ func TestAlerts(t *testing.T) {
 		_, expr, _ := strings.Cut(rule, "expr: ")
 		expr, _, _ = strings.Cut(expr, "\n")
 		found := metricName.FindAllString(expr, -1)
-		if len(found) == 0 && !strings.HasPrefix(expr, `up{job="workmanager"}`) {
+		if len(found) == 0 && !strings.Contains(expr, `up{job="workmanager"}`) {
 			t.Errorf("%s: no metric of ours in %q", name, expr)
 		}
 		for _, m := range found {
@@ -91,6 +91,7 @@ var healthy = map[string]string{
 	`workmanager_unserved_jobs{job="workmanager",instance="a"}`:                                           "0x480",
 	`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`:                           "0x480",
 	`up{job="workmanager",instance="a"}`:                                                                  "1x480",
+	`up{job="workmanager",instance="b"}`:                                                                  "1x480",
 	`workmanager_writable{job="workmanager",instance="a"}`:                                                "1x480",
 	`workmanager_jobs{job="workmanager",instance="a",state="queued"}`:                                     "5x480",
 	`workmanager_jobs{job="workmanager",instance="a",state="leased"}`:                                     "2x480",
@@ -125,6 +126,7 @@ var healthy = map[string]string{
 
 // ills are what makes each alert fire, and it alone: the series that differ.
 var ills = map[string]map[string]string{
+	"WorkmanagerQueueDown":       {`up{job="workmanager",instance="a"}`: "0x480", `up{job="workmanager",instance="b"}`: "0x480"},
 	"WorkmanagerNodeDown":        {`up{job="workmanager",instance="a"}`: "0x480"},
 	"WorkmanagerNotWritable":     {`workmanager_writable{job="workmanager",instance="a"}`: "0x480"},
 	"WorkmanagerStalled":         {`workmanager_iterations_total{job="workmanager",instance="a"}`: "7x480"},
@@ -189,6 +191,17 @@ func TestAlerts_fire(t *testing.T) {
 	onlyPrograms[`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`] = "2x480"
 	add("well", onlyPrograms)
 	add("WorkmanagerJobsFail", map[string]string{`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="failed"}`: "0x470 1x10"})
+	add("WorkmanagerQueueDown", map[string]string{`up{job="workmanager",instance="a"}`: "0x480", `up{job="workmanager",instance="b"}`: ""}) // a single node
+	otherPair := func(c, d string) map[string]string {
+		return map[string]string{
+			`up{job="workmanager",cluster="other",instance="c"}`:                                 c,
+			`up{job="workmanager",cluster="other",instance="d"}`:                                 d,
+			`workmanager_build_info{job="workmanager",cluster="other",instance="c",version="2"}`: "1x480",
+		}
+	}
+	add("well", otherPair("1x480", "1x480"))
+	add("WorkmanagerNodeDown", otherPair("1x480", "0x480"))
+	add("WorkmanagerQueueDown", otherPair("0x480", "0x480"))
 	for _, name := range names {
 		if ills[name] == nil {
 			t.Errorf("%s: this test knows nothing that makes it fire", name)
