@@ -4,8 +4,16 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"time"
 
 	"workmanager/jobs/store/internal/sqlrows"
+)
+
+const (
+	// busyTimeout is how long a statement waits for another connection's lock.
+	busyTimeout = 5 * time.Second
+	// shortBusyTimeout replaces it where the lock is probably held for long, since all writes wait meanwhile.
+	shortBusyTimeout = 100 * time.Millisecond
 )
 
 // writeConn is the only writing connection, and its prepared statements.
@@ -77,6 +85,11 @@ func (w *writeConn) stmt(ctx context.Context, query string) (*sql.Stmt, error) {
 	w.byQuery[query] = s
 	w.prepared = append(w.prepared, s)
 	return s, nil
+}
+
+func (w *writeConn) setBusyTimeout(ctx context.Context, d time.Duration) error {
+	_, err := w.conn.ExecContext(ctx, fmt.Sprint("PRAGMA busy_timeout = ", d.Milliseconds()))
+	return err
 }
 
 func (w *writeConn) exec(query string, args ...any) error {

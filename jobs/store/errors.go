@@ -29,6 +29,9 @@ const (
 // errFailed is returned to callers after a fatal error, and wraps the cause for the log.
 var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the database is damaged: this node is stopping; use the other node").Retry(retryFull)
 
+// errLocked is returned to callers while another process holds SQLite's write lock.
+var errLocked = jobs.Errorf(jobs.CodeBusy, "the database is locked by another process, such as sqlite3 in a transaction: nothing was written; reads still work").Retry(retryBusy)
+
 // ErrInUse means that another process has locked the data directory.
 var ErrInUse = datadir.ErrInUse
 
@@ -58,6 +61,10 @@ func full(err error) bool {
 	return code&0xff == codeFull || code == codeIOErrShmSize
 }
 
+// isLocked reports whether err means that another connection holds a lock. The store has one writing
+// connection, so the other belongs to another process.
+func isLocked(err error) bool { return sqliteCode(err)&0xff == codeBusy }
+
 // explain turns a known SQLite error into a *jobs.Error, and wraps any other error with the operation.
 func explain(doing string, err error) error {
 	if err == nil {
@@ -66,6 +73,8 @@ func explain(doing string, err error) error {
 	switch {
 	case full(err):
 		return jobs.Errorf(jobs.CodeDiskFull, "the disk is full: nothing was written; free some space; reads still work").Retry(retryFull)
+	case isLocked(err):
+		return fmt.Errorf("%s: %w: %w", doing, errLocked, err)
 	case fatal(err):
 		return fmt.Errorf("%s: %w: %w", doing, errFailed, err)
 	}

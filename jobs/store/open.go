@@ -183,6 +183,8 @@ func damaged(path string, err error) error {
 		return nil
 	case corrupt(err) || errors.Is(err, errCheck):
 		return fmt.Errorf("database %s is damaged (%w): restore it from a backup, or move it away to start with an empty database; nothing was changed", path, err)
+	case isLocked(err):
+		return fmt.Errorf("open database %s: it is locked by another process (%w): end that process and start again", path, err)
 	case lacksLocks(err):
 		return fmt.Errorf("open database %s: cannot lock or map it (%w): SQLite needs a file system with fcntl locks and shared mappings", path, err)
 	case full(err):

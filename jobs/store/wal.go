@@ -62,11 +62,11 @@ func (w *walWriter) restart(ctx context.Context) error {
 	}
 	w.restartNext = time.Now().Add(truncateInterval)
 	var busy, pages, moved int
-	_, err := w.db.conn.ExecContext(ctx, "PRAGMA busy_timeout = 100") // all writes wait meanwhile
+	err := w.db.setBusyTimeout(ctx, shortBusyTimeout)
 	if err == nil {
 		err = w.db.conn.QueryRowContext(ctx, "PRAGMA wal_checkpoint(RESTART)").Scan(&busy, &pages, &moved)
 	}
-	if _, berr := w.db.conn.ExecContext(ctx, "PRAGMA busy_timeout = 5000"); err == nil {
+	if berr := w.db.setBusyTimeout(ctx, busyTimeout); err == nil {
 		err = berr
 	}
 	return err
@@ -83,11 +83,11 @@ func (w *walWriter) truncateIfDue(ctx context.Context) {
 // retries.
 func (w *walWriter) truncate(ctx context.Context) {
 	var busy, pages, moved int
-	_, err := w.db.conn.ExecContext(ctx, "PRAGMA busy_timeout = 100") // all writes wait meanwhile
+	err := w.db.setBusyTimeout(ctx, shortBusyTimeout)
 	if err == nil {
 		err = w.db.conn.QueryRowContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)").Scan(&busy, &pages, &moved)
 	}
-	if _, berr := w.db.conn.ExecContext(ctx, "PRAGMA busy_timeout = 5000"); err == nil {
+	if berr := w.db.setBusyTimeout(ctx, busyTimeout); err == nil {
 		err = berr
 	}
 	switch {

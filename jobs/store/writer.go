@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"runtime"
 	"time"
 
@@ -74,7 +75,8 @@ type writer struct {
 	index   *indexWriter
 	pulls   *pullWriter
 
-	caches []txCache // in the order in which readers see a commit
+	caches      []txCache // in the order in which readers see a commit
+	isLockedOut bool      // another process held the write lock at the last begin
 }
 
 // A txCache is state in memory that follows the database. One of its methods is called after each
@@ -263,7 +265,8 @@ func (s *core) commitBatch(batch []*op) {
 	if err == nil {
 		err = s.w.transact(batch)
 	}
-	if err != nil && len(batch) > 1 && s.Err() == nil && jobs.CodeOf(err) != jobs.CodeDiskFull {
+	concernsAll := s.Err() != nil || isLocked(err) || jobs.CodeOf(err) == jobs.CodeDiskFull
+	if err != nil && len(batch) > 1 && !concernsAll {
 		defer s.w.wal.checkpoint(context.Background())
 		for _, o := range batch {
 			if err = s.Err(); err == nil { // an op may hit the failing disk
@@ -320,9 +323,31 @@ func (w *writer) rollback(ctx context.Context, cause error) error {
 	return err
 }
 
+// begin takes the write lock. If another process holds it, only the first transaction waits for the
+// whole busy timeout, so that writes are refused instead of piling up.
+func (w *writer) begin(ctx context.Context) error {
+	if w.isLockedOut {
+		if err := w.db.setBusyTimeout(ctx, shortBusyTimeout); err != nil {
+			return err
+		}
+	}
+	_, err := w.db.stmts.begin.ExecContext(ctx)
+	if w.isLockedOut {
+		err = errors.Join(err, w.db.setBusyTimeout(ctx, busyTimeout))
+	}
+	switch {
+	case isLocked(err) && !w.isLockedOut:
+		w.s.opt.Log.Error("the database is locked by another process; writes are refused until it releases the lock", "dir", w.s.dir)
+	case err == nil && w.isLockedOut:
+		w.s.opt.Log.Info("the database is no longer locked")
+	}
+	w.isLockedOut = isLocked(err)
+	return err
+}
+
 func (w *writer) run(ctx context.Context, batch []*op) error {
 	w.rows.begin()
-	if _, err := w.db.stmts.begin.ExecContext(ctx); err != nil {
+	if err := w.begin(ctx); err != nil {
 		return err
 	}
 	for _, o := range batch {

@@ -74,9 +74,8 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		return a.Action, nil
 	}
 	a.ID = rand.Text()
-	ended := make(chan struct{})
+	ended := make(chan error, 1)
 	err := b.start(a, func() {
-		defer close(ended)
 		err := b.apply(context.WithoutCancel(ctx), a, ids, q)
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -85,12 +84,16 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		} else if rest := a.Jobs - a.Changed - a.Skipped; rest > 0 {
 			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "already purged, or no longer matching the filter")
 		}
+		ended <- err
 	})
 	if err != nil {
 		return api.Action{}, err
 	}
 	select {
-	case <-ended:
+	case err := <-ended:
+		if jobs.CodeOf(err) == jobs.CodeBusy && a.Changed == 0 && a.Runs == 0 {
+			return api.Action{}, err // the request can be repeated as it is
+		}
 	case <-time.After(actionWait):
 	}
 	return b.localAction(ctx, a.ID)
