@@ -7,6 +7,10 @@ import (
 	"syscall"
 )
 
+// LostAndFound is the directory that mkfs creates on a new volume, usually for root alone. A volume with
+// nothing else counts as empty.
+const LostAndFound = "lost+found"
+
 // Space describes a file system, in bytes.
 type Space struct {
 	Free  int64 // available to unprivileged users

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
@@ -165,15 +166,18 @@ func markLosses(ctx context.Context, path string) error {
 	return errors.Join(err, db.Close())
 }
 
-// checkEmpty returns an error if dir holds anything but the remains of an interrupted restore.
+// checkEmpty returns an error if dir holds any data but the remains of an interrupted restore.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("restore: %w", err)
 	}
-	begun := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == partName })
+	ignored := []string{partName, datadir.LockFile, disk.LostAndFound}
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == partName }) {
+		ignored = append(ignored, datadir.Blobs)
+	}
 	for _, e := range entries {
-		if name := e.Name(); name != partName && name != datadir.LockFile && !(begun && name == datadir.Blobs) {
+		if name := e.Name(); !slices.Contains(ignored, name) {
 			return fmt.Errorf("restore into %s: the directory is not empty (%s); restore into a new one, and remove the old one once the node is running", dir, name)
 		}
 	}
