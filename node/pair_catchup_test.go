@@ -45,3 +45,28 @@ func TestStatus_notSafeToStopWhileAnEmptyNodeCatchesUp(t *testing.T) {
 		})
 	}
 }
+
+func TestReadyz_syncFailsUntilAnEmptyNodeHasEveryJob(t *testing.T) {
+	d := newNodePair(t, false, nil)
+	const many = 2000
+	d.enqueue(d.a, many/2, 1<<40, jobs.AckLocal)
+	d.enqueue(d.a, many/2, 1<<40, jobs.AckLocal)
+	get := func(target string) int {
+		_, code := d.http(d.b, "GET", target, "", "")
+		return code
+	}
+	d.b.stop()
+	d.a.stop()
+	d.b.cfg.DataDir = t.TempDir()
+	d.b.start()
+	if plain, sync := get("/readyz"), get("/readyz?sync=true"); plain != 200 || sync != 503 {
+		t.Fatalf("before the peer has started: %d, and %d with sync; want 200 and 503", plain, sync)
+	}
+	d.a.start()
+	d.until("b has caught up", func() bool { return get("/readyz?sync=true") == 200 })
+	if n := d.b.store.Counts().Open; n != many {
+		t.Errorf("b is ready with %d of %d jobs", n, many)
+	}
+	d.a.stop()
+	d.until("b misses its peer", func() bool { return get("/readyz?sync=true") == 503 })
+}

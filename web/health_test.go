@@ -28,6 +28,46 @@ func TestReadyz_says_what_is_not_as_it_should_be(t *testing.T) {
 	}
 }
 
+func TestReadyz_syncFailsUnlessTheNodeHasCaughtUp(t *testing.T) {
+	const behind, down = "not caught up", "peer is down"
+	for name, row := range map[string]struct {
+		peer api.PeerStatus
+		want string // in the error; "" for 200
+	}{
+		"single node":       {api.PeerStatus{Session: "none"}, ""},
+		"idle":              {api.PeerStatus{Session: "sync", Complete: true, PeerComplete: true}, ""},
+		"under load":        {api.PeerStatus{Session: "sync", Complete: true, Behind: 900, BehindSeconds: 3, Arriving: 2, ArrivingSeconds: 4, NotInStep: "secret"}, ""},
+		"slow or new peer":  {api.PeerStatus{Session: "catchup", Complete: true, UnderReplicated: 9000, LagSeconds: 20}, ""},
+		"peer never seen":   {api.PeerStatus{Session: "down"}, down},
+		"peer down":         {api.PeerStatus{Session: "down", Complete: true}, down},
+		"peer gone":         {api.PeerStatus{Session: "connected", Complete: true, Gone: true}, down},
+		"refused":           {api.PeerStatus{Session: "down", Refused: "secret"}, "rejects this node"},
+		"copying":           {api.PeerStatus{Session: "sync"}, behind},
+		"copying again":     {api.PeerStatus{Session: "sync", Complete: true, Refilling: true}, behind},
+		"cannot store rows": {api.PeerStatus{Session: "sync", Complete: true, Stale: "secret"}, behind},
+		"rows are late":     {api.PeerStatus{Session: "sync", Complete: true, Behind: 1, BehindSeconds: 11}, behind},
+		"blobs are late":    {api.PeerStatus{Session: "sync", Complete: true, Arriving: 1, ArrivingSeconds: 11}, behind},
+	} {
+		h := pageServer(t, fixedStatus{status: api.Status{Writable: true, Peer: row.peer}})
+		wantStatus := 200
+		if row.want != "" {
+			wantStatus = 503
+		}
+		got := get(h, "GET", "/readyz?sync=true")
+		if text := body(t, got); got.StatusCode != wantStatus || !strings.Contains(text, row.want) || strings.Contains(text, "secret") {
+			t.Errorf("%s: %d %s, want %d with %q", name, got.StatusCode, text, wantStatus, row.want)
+		}
+		for _, path := range []string{"/readyz", "/readyz?sync=false"} {
+			if got := get(h, "GET", path); got.StatusCode != 200 {
+				t.Errorf("%s: %s: %d, want 200", name, path, got.StatusCode)
+			}
+		}
+	}
+	if got := get(pageServer(t, fixedStatus{}), "GET", "/readyz?sync=yes"); got.StatusCode != 422 {
+		t.Errorf("sync=yes: %d, want 422", got.StatusCode)
+	}
+}
+
 func TestHealthz_says_what_stands_still(t *testing.T) {
 	var problem error
 	h := validated(t, web.New(web.Config{Status: fixedStatus{}, Limits: jobs.DefaultLimits(), Alive: func() error { return problem }}))

@@ -2837,8 +2837,18 @@ paths:
       operationId: readyz
       summary: Check readiness.
       description: Returns 200 once the API is serving, even if the peer is down, and 503 during startup and shutdown.
+      parameters:
+        - name: sync
+          in: query
+          description: >-
+            `true` or `1` also returns 503 until this node has copied its peer's jobs, inputs and outputs since
+            it started, while it is more than 10 s behind, and while the peer is down. A node that has no `--join`
+            and has never had a peer passes. A rollout waits for this before it stops the other node. Do not use
+            it for readiness or liveness, which would take the surviving node out of service.
+          schema: {type: string, pattern: '^([Tt][Rr][Uu][Ee]|[Ff][Aa][Ll][Ss][Ee]|1|0)$', default: 'false'}
       responses:
         '200': {$ref: '#/components/responses/Health'}
+        '422': {$ref: '#/components/responses/Invalid'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /metrics:

@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -59,9 +60,16 @@ func (s *statusServer) healthz(context.Context, none) (api.Health, error) {
 	return api.Health{Status: "ok"}, nil
 }
 
-// readyz responds with 200 while the API serves, with or without the peer. Problems are listed by code
-// only, since the route needs no authentication.
-func (s *statusServer) readyz(ctx context.Context, _ none) (api.Health, error) {
+type readyRequest struct{ sync bool }
+
+func (q *readyRequest) read(p *params) error {
+	q.sync = p.flag("sync")
+	return nil
+}
+
+// readyz responds with 200 while the API serves, with or without the peer, unless the request has sync.
+// Problems are listed by code only, since the route needs no authentication.
+func (s *statusServer) readyz(ctx context.Context, req readyRequest) (api.Health, error) {
 	if s.gate.stopping() {
 		return api.Health{}, errStopping()
 	}
@@ -72,6 +80,9 @@ func (s *statusServer) readyz(ctx context.Context, _ none) (api.Health, error) {
 	st, err := s.reporter.Status(ctx)
 	if err != nil {
 		return api.Health{}, err
+	}
+	if problem := syncProblem(&st.Peer); req.sync && problem != "" {
+		return api.Health{}, jobs.Errorf(jobs.CodeUnavailable, "%s; 'workmanager status' has the details", problem).Retry(time.Second)
 	}
 	for _, r := range []struct {
 		holds bool
@@ -88,4 +99,25 @@ func (s *statusServer) readyz(ctx context.Context, _ none) (api.Health, error) {
 		}
 	}
 	return h, nil
+}
+
+// maxSyncLag is how far a node that has caught up may fall behind. Under load some rows are always in
+// transit, and a write waits this long for a busy peer.
+const maxSyncLag = 10 * time.Second
+
+// syncProblem returns why this node may lack jobs of its peer, or "". It uses only what this node
+// measures, so the peer's release does not matter.
+func syncProblem(p *api.PeerStatus) string {
+	isLagging := max(p.BehindSeconds, p.ArrivingSeconds) > maxSyncLag.Seconds()
+	switch {
+	case p.Session == api.SessionNone:
+		return ""
+	case p.Refused != "":
+		return "the peer rejects this node"
+	case p.Session == "down" || p.Gone:
+		return "the peer is down, so this node may lack some of its jobs"
+	case !p.Complete || p.Refilling || p.Stale != "" || isLagging:
+		return "this node has not caught up with its peer"
+	}
+	return ""
 }

@@ -73,6 +73,7 @@ var queryRules = map[string]queryRule{
 	"POST /v1/fleet":            lenient("do", "instance"),
 	"POST /v1/quarantine":       lenient("do", "worker", "reason"),
 	"GET /v1/audit":             lenient("limit"),
+	"GET /readyz":               lenient("sync"),
 	"GET /v1/events":            lenient("job"),
 	"POST /v1/work/{kind}":      lenient(workParams...),
 	anyWork:                     lenient(slices.Concat(workParams, []string{"kind"})...),
