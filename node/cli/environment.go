@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
@@ -19,6 +20,10 @@ const testPrefix = term.EnvPrefix + "E2E_"
 
 // flaglessVariables belong to no flag, but are no mistake.
 var flaglessVariables = []string{term.CADataVariable, run.HistoryVariable, run.SlotVariable, worker.JobIDVariable, worker.JobAttemptVariable, handlerwire.Variable}
+
+// serviceVariable matches the entries that Kubernetes adds to the environment of every pod for a service named
+// workmanager or workmanager-SOMETHING. NAME_PORT is known by its value, so that WORKMANAGER_PORT=8080 is a mistake.
+var serviceVariable = lazyregexp.New(`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=)`)
 
 // hasNoVariable reports whether a flag selects or describes jobs or handlers. Such a flag must not read a variable
 // like WORKMANAGER_KIND, which is meant for a node or a worker.
@@ -71,7 +76,7 @@ func unknownVariables(env []string, commands []*cli.Command) []unknownVariable {
 		if names == nil {
 			names, _, _ = envVariables(commands)
 		}
-		if !slices.Contains(names, name) {
+		if !slices.Contains(names, name) && !serviceVariable.MatchString(v) {
 			out = append(out, unknownVariable{name, closestMatch(name, names)})
 		}
 	}

@@ -24,6 +24,31 @@ func TestUnknownVariables(t *testing.T) {
 	}
 }
 
+func TestUnknownVariables_ignoresKubernetesServices(t *testing.T) {
+	commands := testApp().Commands
+	for _, service := range []string{"WORKMANAGER", "WORKMANAGER_NODES", "WORKMANAGER_0", "WORKMANAGER_DATA_DIR"} {
+		for _, rest := range []string{
+			"_SERVICE_HOST=10.96.0.7", "_SERVICE_PORT=8080", "_SERVICE_PORT_GOSSIP_UDP=7946", "_PORT=tcp://10.96.0.7:8080", "_PORT=udp://[fd00::7]:7946",
+			"_PORT_8080_TCP=tcp://10.96.0.7:8080", "_PORT_8080_TCP_PROTO=tcp", "_PORT_7946_UDP_PORT=7946", "_PORT_9_SCTP_ADDR=10.96.0.7",
+		} {
+			if got := unknownVariables([]string{service + rest}, commands); len(got) > 0 {
+				t.Errorf("%s causes a warning", service+rest)
+			}
+		}
+	}
+	for _, mistake := range []string{"WORKMANAGER_PORT=8080", "WORKMANAGER_GOSSIP_PORT=7946", "WORKMANAGER_HOST=a", "WORKMANAGER_SERVICE_HOSTS=a", "WORKMANAGER_X=A_SERVICE_HOST=a"} {
+		if got := unknownVariables([]string{mistake}, commands); len(got) != 1 {
+			t.Errorf("%s causes no warning", mistake)
+		}
+	}
+	names, _, _ := envVariables(commands)
+	for _, name := range names {
+		if serviceVariable.MatchString(name + "=tcp://10.96.0.7:8080") {
+			t.Errorf("a Kubernetes service would set %s, which is a flag's variable", name)
+		}
+	}
+}
+
 func TestNormalizeEnvironment(t *testing.T) {
 	for in, want := range map[string]string{
 		"x2": "x2", "x2\r": "x2", ` "x 2" `: "x 2", "'x2'": "x2", `it's`: `it's`, `"`: `"`, `'x"`: `'x"`, "": "",
