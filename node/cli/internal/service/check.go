@@ -15,6 +15,7 @@ import (
 func checkFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "check", Usage: "print a one-line health summary; exit 0 ok, 1 warning, 2 critical, 3 unknown", Category: groupCheck, DisableDefaultText: true},
+		&cli.BoolFlag{Name: "live", Usage: "check only /healthz, as a container's health check does; needs no token or CA; exit 0 or 1", Category: groupCheck, DisableDefaultText: true},
 		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a job has been queued, or a kind has had no worker, for `DURATION`; 0 disables the check", Value: time.Hour, Category: groupCheck},
 		&cli.DurationFlag{Name: "max-lag", Usage: "warn if a change is still unreplicated after `DURATION`", Value: 5 * time.Second, Category: groupCheck},
 		&cli.IntFlag{Name: "min-nodes", Usage: "report critical if fewer than `N` nodes (1 or 2) are up", Value: 1, Category: groupCheck},

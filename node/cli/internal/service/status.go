@@ -48,6 +48,9 @@ func showStatus(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 	if err := term.NoArgs(c); err != nil {
 		return err
 	}
+	if c.Bool("live") {
+		return statusLive(c, ui)
+	}
 	if c.Bool("check") {
 		return statusCheck(c, ui, own)
 	}
