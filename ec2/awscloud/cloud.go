@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net/http"
 	"os"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	awsec2 "github.com/aws/aws-sdk-go-v2/service/ec2"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
+	"github.com/aws/smithy-go/logging"
 
 	"workmanager/ec2"
 )
@@ -63,6 +65,7 @@ type Cloud struct {
 // instance metadata service only on an instance.
 func New(ctx context.Context, cfg Config) (*Cloud, error) {
 	c, err := config.LoadDefaultConfig(ctx,
+		config.WithLogger(logging.StandardLogger{Logger: log.Default()}), // the SDK's own writes to stderr
 		config.WithEC2IMDSRegion(),
 		config.WithEC2IMDSClientEnableState(metadataState(firmware(vendorFile), firmware(biosFile), os.Getenv(endpointVariable))),
 		// The scheduler's next decision is the retry, which the token makes safe.

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -43,6 +44,9 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	normalizeEnvironment()
 	args = run.WithLinkName(args)
 	app := appFor(ui, own, hangup, args)
+	if wantsJSONLog(app, args) {
+		ui.Log = slog.New(slog.NewJSONHandler(ui.Stderr, nil))
+	}
 	if problem := checkEnvironment(app.Commands); problem != "" && !term.WantsJSON(args) && !completing(args) {
 		ui.Say("%s; see 'workmanager help environment'", problem)
 	}
@@ -52,6 +56,19 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	}
 	own.Close()
 	return ui.Report(ctx, err, term.WantsJSON(args))
+}
+
+// wantsJSONLog reports whether args name a command that has --log-format, and the format is json.
+func wantsJSONLog(app *cli.App, args []string) bool {
+	if term.RawFlag(args, "log-format") != "json" {
+		return false
+	}
+	for _, arg := range args[1:] {
+		if c, _ := findTopLevel(app.Commands, arg); c != nil {
+			return lookup(c.Flags, "log-format") != unknownFlag
+		}
+	}
+	return false
 }
 
 // appFor returns the app for a command line. Building all commands would add a tenth to a short run,

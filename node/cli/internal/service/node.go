@@ -206,7 +206,10 @@ func newLogger(c *cli.Context, ui *term.Terminal) (log *slog.Logger, text bool) 
 	case format == "text", format == "auto" && screen.IsTerminal(ui.Stderr):
 		return slog.New(newRepeatLimiter(slog.NewTextHandler(term.NewLossyLog(ui.Stderr), o))), true
 	}
-	return slog.New(newRepeatLimiter(slog.NewJSONHandler(term.NewLossyLog(ui.Stderr), o))), false
+	log = slog.New(newRepeatLimiter(slog.NewJSONHandler(term.NewLossyLog(ui.Stderr), o)))
+	slog.SetDefault(log) // net/http and the AWS SDK write to package log
+	slog.SetLogLoggerLevel(slog.LevelWarn)
+	return log, false
 }
 
 // logOptions formats durations as strings such as 2s; JSON logs would otherwise use nanoseconds.

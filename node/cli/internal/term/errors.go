@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -130,6 +131,14 @@ func (t *Terminal) Report(ctx context.Context, err error, asJSON bool) int {
 			return f.Exit
 		}
 	}
+	if t.Log != nil {
+		attrs := []any{"err", f.Err.Error(), "code", f.Code}
+		if f.Hint != "" {
+			attrs = append(attrs, "hint", f.Hint)
+		}
+		t.Log.Error("exiting", attrs...)
+		return f.Exit
+	}
 	for line := range strings.SplitSeq(f.Err.Error(), "\n") { // errors.Join separates errors with newlines
 		t.Say("%s", display.Printable(line)) // the line may quote a job's error
 	}
@@ -139,27 +148,32 @@ func (t *Terminal) Report(ctx context.Context, err error, asJSON bool) int {
 	return f.Exit
 }
 
-// WantsJSON reports whether errors are to be printed as JSON. It reads the raw
-// arguments, since the error may be in parsing them.
+// WantsJSON reports whether errors are to be printed as JSON.
 func WantsJSON(args []string) bool {
-	format := os.Getenv("WORKMANAGER_OUTPUT")
+	format := RawFlag(args, "output", "o")
+	return format == FormatJSON || format == FormatJSONL
+}
+
+// RawFlag returns the value of a flag, or else of its variable. It reads the raw arguments, for
+// reporting an error that may be in parsing them. names are the flag's name and aliases.
+func RawFlag(args []string, names ...string) string {
+	result := os.Getenv(EnvPrefix + strings.ToUpper(strings.ReplaceAll(names[0], "-", "_")))
 	for i, arg := range args {
 		if arg == "--" {
 			break
 		}
 		name, value, hasValue := strings.Cut(Undashed(arg), "=")
-		isOutput := name == "o" || name == "output"
-		if !strings.HasPrefix(arg, "-") || !isOutput {
+		if !strings.HasPrefix(arg, "-") || !slices.Contains(names, name) {
 			continue
 		}
 		switch {
 		case hasValue:
-			format = value
+			result = value
 		case i+1 < len(args):
-			format = args[i+1]
+			result = args[i+1]
 		}
 	}
-	return format == FormatJSON || format == FormatJSONL
+	return result
 }
 
 func Usagef(format string, args ...any) error {

@@ -5,6 +5,7 @@ package term
 import (
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,6 +17,7 @@ type Terminal struct {
 	Stdin  io.Reader
 	Stdout io.Writer // replaced while a meter is shown
 	Stderr io.Writer
+	Log    *slog.Logger  // if not nil, stderr is a JSON log, and Say and Report write through Log
 	meter  *screen.Meter // nil unless a meter is shown
 }
 
@@ -26,6 +28,10 @@ func (t *Terminal) Action(f func(*cli.Context, *Terminal) error) cli.ActionFunc 
 
 // Say prints one line on stderr, above any progress bars.
 func (t *Terminal) Say(format string, args ...any) {
+	if t.Log != nil {
+		t.Log.Warn(fmt.Sprintf(format, args...))
+		return
+	}
 	line := "workmanager: " + escapeFor(t.Stderr, fmt.Sprintf(format, args...))
 	if t.meter != nil {
 		t.meter.Println(line)
