@@ -265,6 +265,13 @@ var figures = []figure{
 		one(func(s *api.Status) int64 { return s.WALBytes })},
 	{"workmanager_disk_free_bytes", "Free space on the database's file system.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.DiskFreeBytes })},
+	{"workmanager_last_backup_timestamp_seconds", "When the last complete backup of this node started, in seconds since 1970; 0 if there was none.", prometheus.GaugeValue, nil,
+		one(func(s *api.Status) int64 {
+			if s.LastBackupAt == nil {
+				return 0
+			}
+			return s.LastBackupAt.Unix()
+		})},
 	{"workmanager_writable", "1 if submits are accepted, 0 if the disk is full or nearly so.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int { return yes(s.Writable) })},
 	{"workmanager_cache_hits_total", "Jobs completed from the result cache.", prometheus.CounterValue, nil,

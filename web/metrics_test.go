@@ -13,6 +13,14 @@ import (
 	"workmanager/web/api"
 )
 
+func TestMetrics_lastBackupIsZeroWithoutOne(t *testing.T) {
+	st := busyStatus()
+	st.LastBackupAt = nil
+	if got := body(t, get(pageServer(t, fixedStatus{status: st}), "GET", "/metrics")); !strings.Contains(got, "\nworkmanager_last_backup_timestamp_seconds 0\n") {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestMetrics(t *testing.T) {
 	st, price := busyStatus(), 0.145
 	st.Fleet = api.FleetStatus{
@@ -131,6 +139,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_store_bytes 4.2991616e+07`,
 		`workmanager_store_wal_bytes 2.097152e+06`,
 		`workmanager_disk_free_bytes 9.4489280512e+10`,
+		`workmanager_last_backup_timestamp_seconds 1.7e+09`,
 		`workmanager_writable 1`,
 		`workmanager_cache_hits_total 21`,
 		`workmanager_cache_misses_total 34`,

@@ -4035,6 +4035,7 @@ components:
         store_bytes: {type: integer, minimum: 0}
         wal_bytes: {type: integer, minimum: 0}
         disk_free_bytes: {type: integer, minimum: 0}
+        last_backup_at: {type: string, format: date-time, description: When the last complete backup of this node started; absent if there was none.}
         max_input_bytes: {type: integer, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: False if the disk is full or nearly full; submissions then return 507.}
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}

@@ -2,9 +2,13 @@ package store
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // BackupInfo describes a backup. The released API of package node requires the type to be in this
@@ -25,6 +29,17 @@ type BackupInfo struct {
 	Lacking      int64 `json:"-"` // blobs that jobs reference and the backup lacks
 	DamagedJobs  int64 `json:"-"` // jobs whose row or action does not match its hash
 }
+
+// LastBackup returns the time of the last complete backup of the data directory dir, or zero if none
+// is recorded. A backup cannot record its time if dir is read-only or full.
+func LastBackup(dir string) time.Time {
+	text, _ := os.ReadFile(filepath.Join(dir, datadir.LastBackup)) // then the time is unknown
+	at, _ := time.Parse(time.RFC3339, strings.TrimSpace(string(text)))
+	return at
+}
+
+// LastBackup is LastBackup for the store's directory.
+func (s *Store) LastBackup() time.Time { return LastBackup(s.dir) }
 
 // Loss is a part of a job that is damaged or missing in a backup.
 type Loss struct {

@@ -385,7 +385,7 @@ func (w *refWriter) reset() {
 // openBlobs opens the blob directory, deletes unreferenced files, and handles blobs that are
 // missing because the disk was damaged or an old backup was restored.
 func (s *Blobs) openBlobs(ctx context.Context) (err error) {
-	datadir.ClearLinks(s.dir, s.opt.Log)
+	datadir.ClearBackups(s.dir, s.opt.Log)
 	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
 	if err != nil {
 		return err

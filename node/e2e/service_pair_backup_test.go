@@ -21,9 +21,7 @@ func TestPairBackup(t *testing.T) {
 	b.awaitAcks(t, 300)
 	file := filepath.Join(t.TempDir(), "copy")
 	begin := time.Now()
-	if c := command(t, "backup", "--data-dir", p.a.dir, "--out", file); c.code != 0 {
-		t.Fatalf("backup: exit code %d: %s", c.code, c.log.String())
-	}
+	outputIn(t, ".", `"$1" backup --data-dir "$2" --out - | cat >"$3"`, binary, p.a.dir, file)
 	stall, n := la.longest(begin, time.Now())
 	t.Logf("backup in %v beside %d calls, the longest %v", time.Since(begin).Round(time.Millisecond), n, stall.Round(time.Millisecond))
 	b.awaitAcks(t, 300)
@@ -35,9 +33,7 @@ func TestPairBackup(t *testing.T) {
 	if c := command(t, "backup", "verify", file); c.code != 0 {
 		t.Fatalf("backup verify: exit code %d: %s", c.code, c.log.String())
 	}
-	if c := command(t, "restore", file, "--data-dir", p.a.dir); c.code != 0 {
-		t.Fatalf("restore: exit code %d: %s", c.code, c.log.String())
-	}
+	outputIn(t, ".", `cat "$3" | "$1" restore - --data-dir "$2"`, binary, p.a.dir, file)
 	p.a.up()
 	took := p.b.both(syncTimeout)
 	lb.stop()

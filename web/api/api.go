@@ -352,6 +352,7 @@ type Status struct {
 	StoreBytes    int64       `json:"store_bytes"`
 	WALBytes      int64       `json:"wal_bytes"`
 	DiskFreeBytes int64       `json:"disk_free_bytes"`
+	LastBackupAt  *time.Time  `json:"last_backup_at,omitempty"`  // of this node's last complete backup
 	MaxInputBytes int64       `json:"max_input_bytes,omitempty"` // of one input, file or output of a program job
 	Writable      bool        `json:"writable"`                  // false: the disk is full or nearly so
 	WriteProblem  string      `json:"write_problem,omitempty"`

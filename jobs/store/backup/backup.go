@@ -4,12 +4,13 @@
 // "contents" in code), and a trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation,
 // extension and any other change are therefore detected. Without blobs, every release can restore the file. The
 // trailer also has checksums of the database alone, with which Salvage verifies that only blobs are damaged.
+//
+// A stream has the same bytes as a file. Its reader gets the trailer last, and so takes the size of the database
+// from SQLite's header.
 package backup
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
@@ -18,6 +19,7 @@ import (
 	"hash"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -25,7 +27,6 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/durable"
-	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -69,6 +70,7 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	if err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
+	datadir.ClearBackups(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
 	checkRoom := headroomCheck(dir, filepath.Dir(out))
 	if err := checkRoom(d.backupBytes); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
@@ -81,47 +83,75 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 		_ = part.Close()           // already closed on success
 		_ = os.Remove(part.Name()) // already renamed on success
 	}()
-	desc := description{Info: Info{MadeAt: now.UTC().Truncate(time.Second)}}
-	files, err := copyDatabase(ctx, dir, part.Name())
+	to := newHashingWriter(part)
+	to.file, to.checkRoom = part, checkRoom
+	info, lost, err := write(ctx, dir, part, to, now)
 	if err != nil {
 		return Info{}, err
 	}
-	defer files.remove()
-	db, err := openImmutable(part.Name())
-	if err != nil {
-		return Info{}, fmt.Errorf("back up: %w", err)
-	}
-	defer db.Close()
-	lost, err := describeCopy(ctx, &desc, db)
-	if err != nil {
-		return Info{}, fmt.Errorf("back up: the copy is damaged: %w", err)
-	}
-	to := &hashingWriter{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
-	if to.size, err = io.Copy(to.hash, contextReader{ctx, part}); err != nil {
-		return Info{}, fmt.Errorf("back up: read the copy: %w", err)
-	}
-	desc.DatabaseSHA256 = hex.EncodeToString(to.hash.Sum(nil))
-	lostFiles, err := appendBlobs(ctx, &desc.Info, db, to, files)
-	if err != nil {
-		return Info{}, err
-	}
-	countLosses(&desc.Info, lost)
-	lost = append(lost, lostFiles...)
-	desc.Bytes = to.size
-	err = durable.Replace(out, part, func(w io.Writer) error {
-		_, err := w.Write(trailer(&desc, to.hash))
-		return err
-	})
-	if err != nil {
+	if err := durable.Replace(out, part, func(io.Writer) error { return nil }); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
-	if len(lost) > 0 || desc.Lacking > 0 {
-		return desc.Info, &IncompleteError{lost}
+	return info, conclude(dir, info, lost)
+}
+
+// write copies the database in dir to the empty file part, and then writes the backup.
+func write(ctx context.Context, dir string, part *os.File, to *hashingWriter, now time.Time) (Info, []LostBlob, error) {
+	desc := description{Info: Info{MadeAt: now.UTC().Truncate(time.Second)}}
+	files, err := copyDatabase(ctx, dir, part.Name())
+	if err != nil {
+		return Info{}, nil, err
 	}
-	return desc.Info, nil
+	defer files.dir.remove()
+	db, err := openImmutable(part.Name())
+	if err != nil {
+		return Info{}, nil, fmt.Errorf("back up: %w", err)
+	}
+	defer db.Close()
+	lost, err := describeCopy(ctx, &desc, db)
+	if err != nil {
+		return Info{}, nil, fmt.Errorf("back up: the copy is damaged: %w", err)
+	}
+	if err := to.appendDatabase(ctx, part); err != nil {
+		return Info{}, nil, fmt.Errorf("back up the database: %w", err)
+	}
+	desc.DatabaseSHA256 = hex.EncodeToString(to.hash.Sum(nil))
+	lostFiles, err := appendBlobs(ctx, &desc.Info, db, to, files)
+	if err != nil {
+		return Info{}, nil, err
+	}
+	countLosses(&desc.Info, lost)
+	desc.Bytes = to.size
+	if _, err := to.out.Write(trailer(&desc, to.hash)); err != nil {
+		return Info{}, nil, fmt.Errorf("back up: %w", err)
+	}
+	return desc.Info, append(lost, lostFiles...), nil
+}
+
+// conclude returns an *IncompleteError if a written backup lacks anything, and otherwise records its time.
+func conclude(dir string, info Info, lost []LostBlob) error {
+	if len(lost) > 0 || info.Lacking > 0 {
+		return &IncompleteError{lost}
+	}
+	_ = recordTime(dir, info.MadeAt) // the backup is good even if dir is read-only; see store.LastBackup
+	return nil
+}
+
+// recordTime writes the file that store.LastBackup reads.
+func recordTime(dir string, at time.Time) error {
+	temp, err := os.CreateTemp(dir, datadir.LastBackup+".part-*")
+	if err != nil {
+		return err
+	}
+	inheritOwner(dir, temp.Name())
+	_ = temp.Chmod(0o644) // for a node that does not own dir; some file systems have no modes
+	return durable.Replace(filepath.Join(dir, datadir.LastBackup), temp, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, at.Format(time.RFC3339))
+		return err
+	})
 }
 
 // describeCopy checks the copied database, fills in d, and returns the losses inside the database.
@@ -167,7 +197,7 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 		return nil, err
 	}
 	if err := s.copy(ctx); err != nil {
-		files.remove()
+		files.dir.remove()
 		return nil, err
 	}
 	return files, nil
@@ -215,46 +245,6 @@ func trailer(b *description, h hash.Hash) []byte {
 	h.Write(line)
 	b.SHA256 = hex.EncodeToString(h.Sum(nil))
 	return append(line, " "+b.SHA256+"\n"...)
-}
-
-var trailerPattern = lazyregexp.New(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
-
-// openBackup opens a backup and parses the trailer. line is the hashed part of the trailer.
-func openBackup(file string) (f *os.File, info description, line []byte, err error) {
-	bad := func(why string) (*os.File, description, []byte, error) {
-		if f != nil {
-			_ = f.Close() // read-only
-		}
-		return nil, description{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
-	}
-	if f, err = os.Open(file); err != nil {
-		return nil, description{}, nil, fmt.Errorf("open the backup: %w", err)
-	}
-	fi, err := f.Stat()
-	if err != nil || !fi.Mode().IsRegular() {
-		return bad("not a regular file")
-	}
-	tail := make([]byte, min(maxTrailerBytes, fi.Size()))
-	if _, err := f.ReadAt(tail, fi.Size()-int64(len(tail))); err != nil {
-		return bad(err.Error())
-	}
-	m := trailerPattern.Compiled().FindSubmatchIndex(tail)
-	if m == nil {
-		return bad("the trailer is missing; the file is truncated or has another format")
-	}
-	d := json.NewDecoder(bytes.NewReader(tail[m[2]:m[3]]))
-	if err := d.Decode(&info); err != nil {
-		return bad("cannot parse the trailer")
-	}
-	info.SHA256 = string(tail[m[4]:m[5]])
-	line = tail[m[0]:m[3]]
-	if info.Contents < 0 || info.Contents > fi.Size() || info.ContentBytes < 0 || databaseBytes(&info.Info) < 0 {
-		return bad("the trailer has invalid sizes")
-	}
-	if want := info.Bytes + int64(len(line)) + int64(len(" \n")+len(info.SHA256)); fi.Size() != want {
-		return bad(fmt.Sprintf("the file has %d bytes, but its trailer implies %d", fi.Size(), want))
-	}
-	return f, info, line, nil
 }
 
 // contextReader fails once the context is done.

@@ -35,6 +35,7 @@ type blobReader struct {
 	hash hash.Hash // receives the bytes of in, but with intact headers
 	sink blobSink
 
+	count, bytes   int64          // of the blobs read
 	missing        []jobs.Content // left out when the backup was written
 	damagedHeaders int
 
@@ -42,11 +43,8 @@ type blobReader struct {
 	damaged []jobs.Content
 }
 
-// readAll passes each blob to the sink. b.Lacking of the blobs that db references are not in the backup.
-func (r *blobReader) readAll(ctx context.Context, db *sql.DB, b Info) (err error) {
-	if b.Contents+b.Lacking == 0 {
-		return nil // the schema may have no blobs
-	}
+// readAll passes each blob to the sink. Up to maxMissing of the blobs that db references may be absent.
+func (r *blobReader) readAll(ctx context.Context, db *sql.DB, maxMissing int64) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	slots := make(chan struct{}, sinkConcurrency)
 	var pending sync.WaitGroup
@@ -58,23 +56,24 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, b Info) (err error
 		fail(nil)
 	}()
 	var header []byte // of the next blob, once it is read
-	left, leftBytes := b.Contents, b.ContentBytes
 	err = eachBlobFile(ctx, db, func(c jobs.Content) error {
-		if header == nil && left > 0 {
+		if header == nil {
 			header = make([]byte, blobHeaderBytes)
-			if _, err := io.ReadFull(r.in, header); err != nil {
+			if _, err := io.ReadFull(r.in, header); err == io.EOF {
+				header = nil
+			} else if err != nil {
 				return err
 			}
 		}
-		if int64(len(r.missing)) < b.Lacking && !isHeaderOf(header, c) {
+		if int64(len(r.missing)) < maxMissing && !isHeaderOf(header, c) {
 			r.missing = append(r.missing, c)
 			return nil
 		}
-		left--
-		leftBytes -= c.Size
-		if left < 0 || leftBytes < 0 {
+		if header == nil {
 			return errBlobList
 		}
+		r.count++
+		r.bytes += c.Size
 		if !bytes.Equal(header, blobHeader(c)) {
 			r.damagedHeaders++
 		}
@@ -98,13 +97,11 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, b Info) (err error
 		})
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	if left != 0 || leftBytes != 0 {
+	hasExtraBlob := err == nil && header != nil
+	if hasExtraBlob || err == io.EOF || err == io.ErrUnexpectedEOF {
 		return errBlobList
 	}
-	return nil
+	return err
 }
 
 // isHeaderOf reports whether a header, which may be damaged or nil, belongs to c. The hashes of two

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/sha512"
 	"database/sql"
 	"encoding/binary"
@@ -27,8 +28,9 @@ import (
 
 const blobHeaderBytes = len(jobs.Value{}) + 8
 
-// blobFilesInOrderSQL lists the blobs that follow the database in a complete backup.
-const blobFilesInOrderSQL = `SELECT DISTINCT sum, size FROM names WHERE size > ? ORDER BY sum`
+// blobFilesInOrderSQL lists the blobs that follow the database in a complete backup. DISTINCT would
+// need a temporary file, for which a container may have no writable directory.
+const blobFilesInOrderSQL = `SELECT sum, size FROM names WHERE size > ? GROUP BY sum ORDER BY sum`
 
 // IncompleteError reports that a backup was written without the data that the disk has lost.
 type IncompleteError struct {
@@ -68,9 +70,10 @@ func blobHeader(c jobs.Content) []byte {
 	return binary.BigEndian.AppendUint64(c.Sum[:], uint64(c.Size))
 }
 
-// hashingWriter writes a backup file and hashes the bytes written.
+// hashingWriter writes a backup and hashes the bytes written.
 type hashingWriter struct {
-	file *os.File
+	out  io.Writer
+	file *os.File // out, or nil for a stream, where no write can be undone
 	hash hash.Hash
 	size int64
 	buf  []byte
@@ -78,11 +81,25 @@ type hashingWriter struct {
 	checkRoom func(n int64) error // fails if the disk cannot spare n more bytes
 }
 
+func newHashingWriter(out io.Writer) *hashingWriter {
+	return &hashingWriter{out: out, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: func(int64) error { return nil }}
+}
+
 func (s *hashingWriter) Write(p []byte) (int, error) {
 	s.hash.Write(p)
-	n, err := s.file.Write(p)
+	n, err := s.out.Write(p)
 	s.size += int64(n)
 	return n, err
+}
+
+// appendDatabase starts the backup with the copied database.
+func (s *hashingWriter) appendDatabase(ctx context.Context, part *os.File) (err error) {
+	to := io.Writer(s)
+	if part == s.file { // already in place
+		to = s.hash
+	}
+	s.size, err = io.CopyBuffer(to, contextReader{ctx, part}, s.buf)
+	return err
 }
 
 // appendBlobs appends the blobs that the copied database references, and updates b's counts.
@@ -137,28 +154,42 @@ func (s *hashingWriter) appendBlob(ctx context.Context, c jobs.Content, l *links
 	return why, nil
 }
 
-// appendFile appends a blob from in, and undoes the write if the hash or size is wrong.
-func (s *hashingWriter) appendFile(ctx context.Context, c jobs.Content, in io.Reader) (intact bool, err error) {
+// appendFile appends a blob from in, unless the hash or size is wrong.
+func (s *hashingWriter) appendFile(ctx context.Context, c jobs.Content, in io.ReaderAt) (intact bool, err error) {
+	if s.file == nil {
+		if intact, err := s.copyBlob(ctx, io.Discard, c, in); !intact {
+			return false, err
+		}
+	}
 	before, err := s.hash.(hash.Cloner).Clone()
 	if err != nil {
 		return false, err
 	}
-	at, sum := s.size, sha512.New()
+	at := s.size
 	if _, err := s.Write(blobHeader(c)); err != nil {
 		return false, err
 	}
-	n, err := copyBytes(io.MultiWriter(s, sum), io.LimitReader(contextReader{ctx, in}, c.Size), s.buf)
-	if err = errors.Join(err, ctx.Err()); err != nil {
-		return false, err
+	if intact, err := s.copyBlob(ctx, s, c, in); intact || err != nil {
+		return intact, err
 	}
-	if n == c.Size && jobs.Value(sum.Sum(nil)) == c.Sum {
-		return true, nil
+	if s.file == nil {
+		return false, errors.New("its file changed between two reads; check the disk")
 	}
 	s.hash, s.size = before, at
 	if _, err := s.file.Seek(at, io.SeekStart); err != nil {
 		return false, err
 	}
 	return false, s.file.Truncate(at)
+}
+
+// copyBlob copies a blob from in, and reports whether the hash and size are right.
+func (s *hashingWriter) copyBlob(ctx context.Context, to io.Writer, c jobs.Content, in io.ReaderAt) (intact bool, err error) {
+	sum := sha512.New()
+	n, err := copyBytes(io.MultiWriter(to, sum), contextReader{ctx, io.NewSectionReader(in, 0, c.Size)}, s.buf)
+	if err = errors.Join(err, ctx.Err()); err != nil {
+		return false, err
+	}
+	return n == c.Size && jobs.Value(sum.Sum(nil)) == c.Sum, nil
 }
 
 // openImmutable opens a database that has no writer. The file may be a whole backup: SQLite

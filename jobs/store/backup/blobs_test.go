@@ -358,7 +358,7 @@ func TestRestore_flippedBitInBlobOrHeaderLeavesNothing(t *testing.T) {
 			if _, err := backup.Restore(t.Context(), bad, to); err == nil || !strings.Contains(err.Error(), "damaged") {
 				t.Errorf("Restore() = %v", err)
 			}
-			if left := append(filesIn(t, to), filesIn(t, dir)...); !slices.Equal(left, []string{"copy", "data"}) {
+			if left := filesIn(t, dir); !slices.Equal(left, []string{"copy"}) {
 				t.Errorf("left: %v", left)
 			}
 		})

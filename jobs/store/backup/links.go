@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,9 +36,8 @@ FROM src.jobs AS j JOIN src.tasks AS t ON t.n = j.n WHERE j.lseq > ?1`
 
 // links holds hard links to the blob files of a snapshot.
 type links struct {
-	blobDir string // the node's blob directory
-	dir     string // the directory of the links; "" if blobDir does not exist
-	lock    *os.File
+	blobDir string  // the node's blob directory
+	dir     tempDir // the directory of the links; zero if blobDir does not exist
 }
 
 // linkBlobs renews the snapshot until all referenced blobs are linked, except lost blobs.
@@ -51,37 +49,16 @@ func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
 	if has, err := s.int(ctx, "SELECT count(*) FROM src.sqlite_schema WHERE name = 'names'"); err != nil || has == 0 {
 		return l, err // earlier schemas have no blobs
 	}
-	datadir.ClearLinks(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
-	if err := l.make(); err != nil {
-		return nil, err
+	var err error
+	l.dir, err = newTempDir(l.blobDir, datadir.LinksPrefix)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // without the directory, all blobs are lost
+		return nil, fmt.Errorf("back up: %w", err)
 	}
 	if err := l.linkAll(ctx, s); err != nil {
-		l.remove()
+		l.dir.remove()
 		return nil, err
 	}
 	return l, nil
-}
-
-func (l *links) make() error {
-	linkDir, err := os.MkdirTemp(l.blobDir, datadir.LinksPrefix+"*")
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // all blobs are lost
-	}
-	if err != nil {
-		return fmt.Errorf("back up: %w", err)
-	}
-	l.dir = linkDir
-	if l.lock, err = datadir.Lock(linkDir, nil); err != nil {
-		l.remove()
-		return fmt.Errorf("back up: %w", err)
-	}
-	// If root makes the backup, the node's user must still be able to delete the directory.
-	if fi, err := os.Stat(l.blobDir); err == nil && os.Getuid() == 0 {
-		if owner, ok := fi.Sys().(*syscall.Stat_t); ok {
-			_ = errors.Join(l.lock.Chown(int(owner.Uid), int(owner.Gid)), os.Chown(linkDir, int(owner.Uid), int(owner.Gid))) // some file systems have no owners
-		}
-	}
-	return nil
 }
 
 // linkAll links the blobs of the snapshot. A referenced blob file is never deleted, so a file is lost
@@ -139,7 +116,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 
 // add links a blob, and returns false if the file does not exist.
 func (l *links) add(sum jobs.Value) (bool, error) {
-	if l.dir == "" {
+	if l.dir.path == "" {
 		return false, nil
 	}
 	from, to := l.paths(sum)
@@ -150,7 +127,7 @@ func (l *links) add(sum jobs.Value) (bool, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return copyFile(from, to) // for example, a file system without hard links
 	}
-	if _, err := os.Stat(l.dir); err != nil {
+	if _, err := os.Stat(l.dir.path); err != nil {
 		return false, fmt.Errorf("back up: the temporary link directory was deleted; try again: %w", err)
 	}
 	return false, nil
@@ -159,7 +136,7 @@ func (l *links) add(sum jobs.Value) (bool, error) {
 // paths returns the paths of a blob file and of its link. See package content.
 func (l *links) paths(sum jobs.Value) (file, link string) {
 	name := sum.String()
-	return filepath.Join(l.blobDir, name[:2], name), filepath.Join(l.dir, name)
+	return filepath.Join(l.blobDir, name[:2], name), filepath.Join(l.dir.path, name)
 }
 
 // copyFile copies the readable part of a file; the hash check later detects a partial copy. The result
@@ -205,13 +182,4 @@ func withoutPath(err error) error {
 		return e
 	}
 	return err
-}
-
-func (l *links) remove() {
-	if l.dir != "" {
-		_ = os.RemoveAll(l.dir) // datadir.ClearLinks deletes any remainder
-	}
-	if l.lock != nil {
-		_ = l.lock.Close() // nothing was written
-	}
 }

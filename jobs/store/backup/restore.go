@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -24,29 +26,50 @@ const partName = "restore.part"
 // backup's directory needs space for a copy of the database. If only blobs are damaged, the error is a
 // *DamagedBlobsError.
 func Check(ctx context.Context, file string) (Info, error) {
-	dir, err := os.MkdirTemp(filepath.Dir(file), ".workmanager-check-*")
+	return check(filepath.Dir(file), func(dir string) (Report, error) { return restoreFile(ctx, file, dir, checkOnly) })
+}
+
+// CheckStream is Check for a stream. The copy of the database is in os.TempDir.
+func CheckStream(ctx context.Context, r io.Reader) (Info, error) {
+	return check(os.TempDir(), func(dir string) (Report, error) { return restoreStream(ctx, r, dir, checkOnly) })
+}
+
+// check calls restoreInto with a temporary directory in parent.
+func check(parent string, restoreInto func(dir string) (Report, error)) (Info, error) {
+	dir, err := os.MkdirTemp(parent, ".workmanager-check-*")
 	if err != nil {
 		return Info{}, fmt.Errorf("check the backup: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	r, err := restore(ctx, file, filepath.Join(dir, "data"), checkOnly)
+	r, err := restoreInto(dir)
 	return r.Info, err
 }
 
 // Restore creates the data directory dir from a backup. dir must be empty or not exist. On success dir
-// holds the complete database and blobs, and nothing else. A node started there has a new boot ID,
-// from which the peer detects the rollback, and both nodes replicate all rows again.
+// holds the complete database and blobs, and after an error nothing is left. A node started there has a
+// new boot ID, from which the peer detects the rollback, and both nodes replicate all rows again.
 //
 // If only blobs are damaged, the error is a *DamagedBlobsError.
 func Restore(ctx context.Context, file, dir string) (Info, error) {
-	r, err := restore(ctx, file, dir, restoreAll)
+	r, err := restoreFile(ctx, file, dir, restoreAll)
 	return r.Info, err
+}
+
+// RestoreStream is Restore for a stream. It needs no space beyond the restored directory.
+func RestoreStream(ctx context.Context, r io.Reader, dir string) (Info, error) {
+	report, err := restoreStream(ctx, r, dir, restoreAll)
+	return report.Info, err
 }
 
 // Salvage is Restore for a backup that may have damaged blobs. It restores the rest. A node treats those
 // blobs as lost on its disk: it fetches them from its peer, or else records the loss in the jobs.
 func Salvage(ctx context.Context, file, dir string) (Report, error) {
-	return restore(ctx, file, dir, skipDamaged)
+	return restoreFile(ctx, file, dir, skipDamaged)
+}
+
+// SalvageStream is Salvage for a stream.
+func SalvageStream(ctx context.Context, r io.Reader, dir string) (Report, error) {
+	return restoreStream(ctx, r, dir, skipDamaged)
 }
 
 // Report describes a restored backup.
@@ -82,21 +105,43 @@ const (
 	skipDamaged
 )
 
-func restore(ctx context.Context, file, dir string, mode restoreMode) (Report, error) {
-	if err := datadir.InitSQLite(); err != nil {
-		return Report{}, err
-	}
-	f, info, line, err := openBackup(file)
+func restoreFile(ctx context.Context, file, dir string, mode restoreMode) (Report, error) {
+	src, f, err := openFile(file)
 	if err != nil {
 		return Report{}, err
 	}
 	defer f.Close()
-	if info.Schema > store.LatestSchema() {
-		return Report{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, store.LatestSchema())
+	if src.want.Schema > store.LatestSchema() {
+		return Report{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, src.want.Schema, store.LatestSchema())
+	}
+	return restore(ctx, src, dir, mode)
+}
+
+func restoreStream(ctx context.Context, r io.Reader, dir string, mode restoreMode) (Report, error) {
+	src, err := openStream(r)
+	if err != nil {
+		return Report{}, err
+	}
+	report, err := restore(ctx, src, dir, mode)
+	return report, cmp.Or(src.err, err) // without the steps that a truncation has made fail
+}
+
+func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ Report, err error) {
+	if err := datadir.InitSQLite(); err != nil {
+		return Report{}, err
 	}
 	if err := checkEmpty(dir); err != nil {
 		return Report{}, err
 	}
+	created := missingDirs(dir)
+	defer func() {
+		if err == nil {
+			return
+		}
+		for _, d := range created {
+			_ = os.Remove(d) // fails if another process has filled it
+		}
+	}()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
@@ -109,32 +154,32 @@ func restore(ctx context.Context, file, dir string, mode restoreMode) (Report, e
 		return Report{}, err
 	}
 	path := filepath.Join(dir, partName)
+	done := false
+	defer func() {
+		if !done { // partName marks an interrupted restore, and so is deleted after the blobs
+			_ = errors.Join(os.RemoveAll(filepath.Join(dir, datadir.Blobs)), os.Remove(path), os.Remove(lock.Name())) // the next restore tries again
+		}
+	}()
 	part, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	defer part.Close()
-	done := false
-	defer func() {
-		if !done { // partName marks an interrupted restore, and so is deleted last
-			_ = errors.Join(os.RemoveAll(filepath.Join(dir, datadir.Blobs)), os.Remove(path)) // the next restore tries again
-		}
-	}()
 	if err := os.RemoveAll(filepath.Join(dir, datadir.Blobs)); err != nil { // left by an interrupted restore
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	sink := blobSink(hashOnly)
-	if info.Contents > 0 && mode != checkOnly {
+	if mode != checkOnly {
 		if sink, err = dirSink(dir); err != nil {
 			return Report{}, fmt.Errorf("restore: %w", err)
 		}
 	}
-	report, err := unpack(ctx, f, info, line, part, sink)
+	report, err := unpack(ctx, src, part, sink)
 	if err != nil {
 		return Report{}, err
 	}
 	if report.IsDamaged && mode != skipDamaged {
-		return Report{}, &DamagedBlobsError{file, report.Lost}
+		return Report{}, &DamagedBlobsError{src.name, report.Lost}
 	}
 	if len(report.Lost) > 0 {
 		if err := markLosses(ctx, path); err != nil {
@@ -156,6 +201,14 @@ func restore(ctx context.Context, file, dir string, mode restoreMode) (Report, e
 	return report, nil
 }
 
+// missingDirs returns the directories that os.MkdirAll(dir) would create, innermost first.
+func missingDirs(dir string) []string {
+	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return append([]string{dir}, missingDirs(filepath.Dir(filepath.Clean(dir)))...)
+}
+
 // markLosses makes the node that opens a restored database look for lost blobs at once.
 func markLosses(ctx context.Context, path string) error {
 	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?_pragma=journal_mode(OFF)")
@@ -172,7 +225,7 @@ func checkEmpty(dir string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("restore: %w", err)
 	}
-	ignored := []string{partName, datadir.LockFile, disk.LostAndFound}
+	ignored := []string{partName, datadir.LockFile, datadir.LastBackup, disk.LostAndFound}
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == partName }) {
 		ignored = append(ignored, datadir.Blobs)
 	}

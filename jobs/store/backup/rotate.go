@@ -79,9 +79,9 @@ func inspectBackup(ctx context.Context, file string) (File, error) {
 		return File{}, err
 	}
 	b := File{Path: file, Bytes: datadir.FileSize(filepath.Split(file)), storeID: d.storeID}
-	if f, info, _, err := openBackup(file); err == nil {
+	if src, f, err := openFile(file); err == nil {
 		_ = f.Close() // only read
-		b.MadeAt, b.Complete = info.MadeAt, info.Contents == d.blobs && info.DatabaseLosses == 0
+		b.MadeAt, b.Complete = src.want.MadeAt, src.want.Contents == d.blobs && src.want.DatabaseLosses == 0
 	}
 	return b, nil
 }
@@ -241,6 +241,7 @@ type databaseInfo struct {
 	node        string
 	storeID     []byte
 	blobs       int64 // stored as files
+	usedBytes   int64 // of the database
 	backupBytes int64 // estimated
 }
 
@@ -268,12 +269,14 @@ const (
 SELECT (SELECT v FROM meta WHERE k = 'node'), (SELECT v FROM meta WHERE k = 'store_id'),
 	(c.page_count - f.freelist_count) * p.page_size, EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'names')
 FROM pragma_page_count AS c, pragma_freelist_count AS f, pragma_page_size AS p`
-	blobTotalsSQL = `SELECT count(*), coalesce(sum(size), 0) FROM (SELECT DISTINCT sum, size FROM names WHERE size > ?)`
+	blobTotalsSQL = `SELECT count(*), coalesce(sum(size), 0) FROM (SELECT size FROM names WHERE size > ? GROUP BY sum)`
 )
 
 func describeDatabase(ctx context.Context, db *sql.DB) (d databaseInfo, err error) {
 	var hasBlobs bool // false for the schema before program jobs
-	if err = db.QueryRowContext(ctx, describeSQL).Scan(&d.node, &d.storeID, &d.backupBytes, &hasBlobs); err != nil || !hasBlobs {
+	err = db.QueryRowContext(ctx, describeSQL).Scan(&d.node, &d.storeID, &d.usedBytes, &hasBlobs)
+	d.backupBytes = d.usedBytes
+	if err != nil || !hasBlobs {
 		return d, err
 	}
 	var blobBytes int64

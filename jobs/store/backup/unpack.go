@@ -18,13 +18,14 @@ import (
 )
 
 // unpack copies the database of a backup to part, passes the blob files to sink, and verifies everything.
-// The backup's trailer was parsed as want; line is the hashed part of the trailer. Damage is an error
-// unless it is confined to blobs.
-func unpack(ctx context.Context, f *os.File, want description, line []byte, part *os.File, sink blobSink) (Report, error) {
+// Damage is an error unless it is confined to blobs.
+func unpack(ctx context.Context, src *source, part *os.File, sink blobSink) (Report, error) {
 	h := sha256.New()
-	in := io.LimitReader(contextReader{ctx, f}, want.Bytes)
-	if _, err := io.CopyN(io.MultiWriter(part, h), in, databaseBytes(&want.Info)); err != nil {
-		return Report{}, fmt.Errorf("copy the database out of %s: %w", f.Name(), err)
+	in := contextReader{ctx, src.body}
+	if _, err := io.CopyN(io.MultiWriter(part, h), in, src.databaseBytes); err == io.EOF {
+		return Report{}, fmt.Errorf("the database in %s is damaged: its header has an invalid size", src.name)
+	} else if err != nil {
+		return Report{}, fmt.Errorf("copy the database out of %s: %w", src.name, err)
 	}
 	found := findings{databaseSHA256: hex.EncodeToString(h.Sum(nil))}
 	db, err := openImmutable(part.Name())
@@ -32,21 +33,38 @@ func unpack(ctx context.Context, f *os.File, want description, line []byte, part
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	defer db.Close()
-	r := Report{Info: want.Info}
+	var r Report
 	if found.inDatabase, err = checkDatabase(ctx, &r.Info, db); err != nil {
-		return Report{}, fmt.Errorf("the database in %s is damaged: %w", f.Name(), err)
+		return Report{}, fmt.Errorf("the database in %s is damaged: %w", src.name, err)
 	}
 	blobs := &blobReader{in: in, hash: h, sink: sink}
-	if err := blobs.readAll(ctx, db, r.Info); err != nil {
-		return Report{}, fmt.Errorf("copy the inputs and outputs out of %s: %w", f.Name(), err)
+	if r.Lacking > 0 { // otherwise the schema may have no blobs
+		err = blobs.readAll(ctx, db, r.Lacking-src.want.Contents)
+	}
+	if err == nil {
+		err = expectEOF(in)
+	}
+	if err != nil {
+		return Report{}, fmt.Errorf("copy the inputs and outputs out of %s: %w", src.name, err)
+	}
+
+	want := src.want
+	r.MadeAt = want.MadeAt
+	r.Bytes = want.Bytes
+	r.SHA256 = want.SHA256
+	r.Contents, r.ContentBytes = blobs.count, blobs.bytes
+	r.Lacking -= blobs.count
+	want.Lacking = r.Lacking // not in the trailer
+	if r.Info != want.Info {
+		return Report{}, fmt.Errorf("%s is damaged: it does not match its trailer: found %+v, want %+v", src.name, r.Info, want.Info)
 	}
 	found.damagedFiles = len(blobs.damaged)
 
-	h.Write(line)
+	h.Write(src.line)
 	r.IsDamaged = blobs.damagedHeaders > 0
 	if got := hex.EncodeToString(h.Sum(nil)); got != want.SHA256 {
 		if err := found.explainMismatch(ctx, db, want); err != nil {
-			return Report{}, fmt.Errorf("%s is damaged: its SHA-256 is %s and should be %s: %w", f.Name(), got, want.SHA256, err)
+			return Report{}, fmt.Errorf("%s is damaged: its SHA-256 is %s and should be %s: %w", src.name, got, want.SHA256, err)
 		}
 		r.IsDamaged = true
 		r.IsUnproven = want.DatabaseSHA256 == ""
@@ -66,18 +84,25 @@ func unpack(ctx context.Context, f *os.File, want description, line []byte, part
 	return r, nil
 }
 
-// checkDatabase checks the structure of a database, compares it with the trailer b, and returns the
-// losses inside it. It sets b.Lacking to the number of blob files that were left out of the backup.
+// checkDatabase checks the structure of a database, fills in b's counts, and returns the losses inside it.
+// It sets b.Lacking to the number of blob files that the database references.
 func checkDatabase(ctx context.Context, b *Info, db *sql.DB) ([]LostBlob, error) {
-	found := *b
-	if err := readInfo(ctx, &found, db, "integrity_check"); err != nil {
+	if err := readInfo(ctx, b, db, "integrity_check"); err != nil {
 		return nil, err
 	}
-	b.Lacking = found.Lacking
-	if found != *b || found.Lacking < 0 {
-		return nil, fmt.Errorf("it does not match the trailer: found %+v, want %+v", found, *b)
-	}
 	return store.FindLosses(ctx, db, b.Schema)
+}
+
+// expectEOF returns an error if anything follows the last blob.
+func expectEOF(in io.Reader) error {
+	switch _, err := io.ReadFull(in, make([]byte, 1)); err {
+	case io.EOF:
+		return nil
+	case nil:
+		return errBlobList
+	default:
+		return err
+	}
 }
 
 // findings are the results of reading a backup.

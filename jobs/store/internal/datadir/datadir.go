@@ -21,8 +21,11 @@ import (
 const (
 	Database    = "workmanager.db"
 	LockFile    = "lock"
-	Blobs       = "content" // the directory of the blob files
-	LinksPrefix = "backup-" // of a directory in Blobs with the hard links of a running backup
+	LastBackup  = "last-backup" // a file with the time of the last complete backup
+	Blobs       = "content"     // the directory of the blob files
+	LinksPrefix = "backup-"     // of a directory in Blobs with the hard links of a running backup
+	// StreamPrefix starts the name of a directory with the database copy of a running backup to a stream.
+	StreamPrefix = ".workmanager-stream-"
 )
 
 // ErrInUse means that another process has locked the directory.
@@ -74,24 +77,29 @@ func Lock(dir string, fallback func() error) (*os.File, error) {
 	return f, nil
 }
 
-// ClearLinks deletes the links of backups that were killed.
-func ClearLinks(dir string, log *slog.Logger) {
-	entries, _ := os.ReadDir(filepath.Join(dir, Blobs)) // no directory, no links
+// ClearBackups deletes the temporary directories of backups that were killed.
+func ClearBackups(dir string, log *slog.Logger) {
+	clearUnlocked(filepath.Join(dir, Blobs), LinksPrefix, log)
+	clearUnlocked(dir, StreamPrefix, log)
+}
+
+func clearUnlocked(parent, prefix string, log *slog.Logger) {
+	entries, _ := os.ReadDir(parent) // no directory, nothing to delete
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), LinksPrefix) {
+		if !strings.HasPrefix(e.Name(), prefix) {
 			continue
 		}
-		linkDir := filepath.Join(dir, Blobs, e.Name())
-		lock, err := Lock(linkDir, nil)
+		dir := filepath.Join(parent, e.Name())
+		lock, err := Lock(dir, nil)
 		if errors.Is(err, ErrInUse) {
 			continue
 		}
 		if err == nil {
-			err = os.RemoveAll(linkDir)
+			err = os.RemoveAll(dir)
 			_ = lock.Close() // nothing was written
 		}
 		if err != nil {
-			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", linkDir, "err", err)
+			log.Warn("cannot delete the temporary files of an interrupted backup; they keep job data on the disk", "folder", dir, "err", err)
 		}
 	}
 }

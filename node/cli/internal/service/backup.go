@@ -12,10 +12,16 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/jobs/store/backup"
 	"workmanager/node"
+	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 )
+
+// standardStream, as the name of a backup, is stdout or stdin.
+const standardStream = "-"
 
 func dataDirFlag(usage string) cli.Flag {
 	return &cli.StringFlag{Name: "data-dir", Usage: usage, Value: node.Default().DataDir}
@@ -29,19 +35,22 @@ func BackupCommand(ui *term.Terminal) *cli.Command {
 			"database, with the inputs and outputs of its jobs and a checksum. It contains no keys\n" +
 			"or tokens, so also back up the directory created by 'workmanager init'. Jobs that are\n" +
 			"purged later remain in the backup.\n\n" +
+			"--out - writes the same bytes to stdout, and the report to stderr. Run a pipeline with\n" +
+			"'set -o pipefail', or its exit code hides a failed backup.\n\n" +
 			"If inputs, outputs or jobs are damaged or missing on the disk, the command lists them, writes\n" +
 			"the backup and exits with 1. Complete backups are then deleted only to free space.",
 		Flags: []cli.Flag{
 			dataDirFlag("the node's data directory `DIR`"),
-			&cli.StringFlag{Name: "out", Usage: "write the backup to `FILE`; in an existing directory, the file is named after the node and the time"},
+			&cli.StringFlag{Name: "out", Usage: "write the backup to `FILE`, or - for stdout; in an existing directory, the file is named after the node and the time"},
 			&cli.IntFlag{Name: "keep", Usage: "if --out is a directory, keep the newest `N` backups of this database; 0 keeps all"},
 			&cli.GenericFlag{Name: "max-bytes", Usage: "if --out is a directory, delete the oldest backups of this database until the rest fit in `SIZE`", Value: &term.Size{}, DefaultText: "with --keep, half of the node's free space"},
 			term.ReportFlag(),
 		},
-		Action: ui.Action(backup),
+		Action: ui.Action(backUp),
 		Subcommands: []*cli.Command{{
 			Name: "verify", Usage: "verify a backup's checksums and database integrity", ArgsUsage: "FILE",
-			Flags: []cli.Flag{term.ReportFlag()}, Action: ui.Action(backupVerify),
+			Description: "FILE may be - for stdin.",
+			Flags:       []cli.Flag{term.ReportFlag()}, Action: ui.Action(backupVerify),
 		}},
 	}
 }
@@ -50,8 +59,8 @@ func RestoreCommand(ui *term.Terminal) *cli.Command {
 	return &cli.Command{
 		Name:  "restore",
 		Usage: "restore a data directory from a backup",
-		Description: "The directory must be empty or not exist. Start the node on it under its original name;\n" +
-			"the node then copies all changes since the backup from its peer.\n\n" +
+		Description: "FILE may be - for stdin. The directory must be empty or not exist. Start the node on it\n" +
+			"under its original name; the node then copies all changes since the backup from its peer.\n\n" +
 			"A damaged backup is refused. If only inputs, outputs or attached files are damaged,\n" +
 			"--skip-damaged restores the rest, lists the affected jobs and exits with 3.",
 		ArgsUsage: "FILE",
@@ -112,24 +121,51 @@ func (k backupReport) String() string {
 	return s
 }
 
-func backup(c *cli.Context, ui *term.Terminal) error {
-	if c.String("out") == "" {
+func backUp(c *cli.Context, ui *term.Terminal) (err error) {
+	dir, out := c.String("data-dir"), c.String("out")
+	if out == "" {
 		return term.Usagef("--out FILE is required")
 	}
 	rotation := node.Rotation{Keep: c.Int("keep"), MaxBytes: c.Generic("max-bytes").(*term.Size).Bytes}
-	file, info, err := node.BackupAndRotate(c.Context, c.String("data-dir"), c.String("out"), rotation, time.Now())
-	if file == "" {
+	var info node.BackupInfo
+	reportTo := ui.Stdout
+	if out == standardStream {
+		reportTo = ui.Stderr
+		info, err = backUpToStdout(c, ui, dir, rotation)
+	} else {
+		out, info, err = node.BackupAndRotate(c.Context, dir, out, rotation, time.Now())
+	}
+	if info.MadeAt.IsZero() { // nothing was written
 		return err
 	}
-	return errors.Join(printBackup(c, ui.Stdout, "", newBackupReport(file, "", info)), err)
+	if err == nil && store.LastBackup(dir).Before(info.MadeAt) {
+		ui.Say("cannot record this backup in %s, which may be read-only or full; the node's metrics will not show it", dir)
+	}
+	return errors.Join(printBackup(c, reportTo, "", newBackupReport(out, "", info)), err)
+}
+
+func backUpToStdout(c *cli.Context, ui *term.Terminal, dir string, rotation node.Rotation) (node.BackupInfo, error) {
+	if rotation != (node.Rotation{}) {
+		return node.BackupInfo{}, term.Usagef("--keep and --max-bytes apply to a backup directory, not to --out -")
+	}
+	if screen.IsTerminal(ui.Stdout) {
+		return node.BackupInfo{}, term.Usagef("--out - writes binary data, and stdout is a terminal: redirect it to a file or a pipe")
+	}
+	defer term.CatchSIGPIPE()() // so that the temporary files are deleted
+	return backup.Stream(c.Context, dir, term.InterruptibleWriter(c.Context, ui.Stdout), time.Now())
 }
 
 func backupVerify(c *cli.Context, ui *term.Terminal) error {
-	file, err := oneFile(c)
+	file, err := oneFile(c, ui)
 	if err != nil {
 		return err
 	}
-	info, err := node.CheckBackup(c.Context, file)
+	var info node.BackupInfo
+	if file == standardStream {
+		info, err = backup.CheckStream(c.Context, term.InterruptibleReader(c.Context, ui.Stdin))
+	} else {
+		info, err = node.CheckBackup(c.Context, file)
+	}
 	if err != nil {
 		return withSalvageHint(err, "'workmanager restore --skip-damaged' restores everything that is intact")
 	}
@@ -137,7 +173,7 @@ func backupVerify(c *cli.Context, ui *term.Terminal) error {
 }
 
 func restore(c *cli.Context, ui *term.Terminal) error {
-	file, err := oneFile(c)
+	file, err := oneFile(c, ui)
 	if err != nil {
 		return err
 	}
@@ -145,7 +181,12 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 	if c.Bool("skip-damaged") {
 		return salvage(c, ui, file, dir)
 	}
-	info, err := node.Restore(c.Context, file, dir)
+	var info node.BackupInfo
+	if file == standardStream {
+		info, err = backup.RestoreStream(c.Context, term.InterruptibleReader(c.Context, ui.Stdin), dir)
+	} else {
+		info, err = node.Restore(c.Context, file, dir)
+	}
 	if err != nil {
 		return withSalvageHint(err, "nothing was restored; add --skip-damaged to restore everything that is intact")
 	}
@@ -153,8 +194,13 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 }
 
 // salvage is restore --skip-damaged.
-func salvage(c *cli.Context, ui *term.Terminal, file, dir string) error {
-	r, err := node.SalvageBackup(c.Context, file, dir)
+func salvage(c *cli.Context, ui *term.Terminal, file, dir string) (err error) {
+	var r node.SalvageReport
+	if file == standardStream {
+		r, err = backup.SalvageStream(c.Context, term.InterruptibleReader(c.Context, ui.Stdin), dir)
+	} else {
+		r, err = node.SalvageBackup(c.Context, file, dir)
+	}
 	if err != nil {
 		return err
 	}
@@ -209,9 +255,12 @@ func printRestored(c *cli.Context, ui *term.Terminal, k backupReport) error {
 	return nil
 }
 
-func oneFile(c *cli.Context) (string, error) {
+func oneFile(c *cli.Context, ui *term.Terminal) (string, error) {
 	if c.NArg() != 1 {
 		return "", term.Usagef("%s needs one backup FILE, got %d arguments", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "), c.NArg())
+	}
+	if c.Args().First() == standardStream && screen.IsTerminal(ui.Stdin) {
+		return "", term.Usagef("- reads a backup from stdin, which is a terminal: redirect it from a file or a pipe")
 	}
 	return c.Args().First(), nil
 }
@@ -220,6 +269,10 @@ func printBackup(c *cli.Context, stdout io.Writer, prefix string, k backupReport
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(stdout, f, k)
 	}
-	_, err := fmt.Fprintf(stdout, "%s%v\n", cmp.Or(prefix, k.File+": "), k)
+	name := k.File
+	if name == standardStream {
+		name = "stdout"
+	}
+	_, err := fmt.Fprintf(stdout, "%s%v\n", cmp.Or(prefix, name+": "), k)
 	return err
 }

@@ -1,0 +1,53 @@
+package backup
+
+import (
+	"os"
+	"syscall"
+
+	"workmanager/jobs/store/internal/datadir"
+)
+
+// tempDir is a directory that is locked while its backup runs. If the backup is killed,
+// datadir.ClearBackups deletes the directory.
+type tempDir struct {
+	path string
+	lock *os.File
+}
+
+func newTempDir(parent, prefix string) (tempDir, error) {
+	path, err := os.MkdirTemp(parent, prefix+"*")
+	if err != nil {
+		return tempDir{}, err
+	}
+	d := tempDir{path: path}
+	if d.lock, err = datadir.Lock(path, nil); err != nil {
+		d.remove()
+		return tempDir{}, err
+	}
+	inheritOwner(parent, d.lock.Name(), path)
+	return d, nil
+}
+
+// remove does nothing for the zero value.
+func (d tempDir) remove() {
+	if d.path != "" {
+		_ = os.RemoveAll(d.path) // datadir.ClearBackups deletes any remainder
+	}
+	if d.lock != nil {
+		_ = d.lock.Close() // nothing was written
+	}
+}
+
+// inheritOwner gives files to the owner of parent if root makes the backup, so that the node's user can
+// read and delete them.
+func inheritOwner(parent string, files ...string) {
+	fi, err := os.Stat(parent)
+	if err != nil || os.Getuid() != 0 {
+		return
+	}
+	if owner, ok := fi.Sys().(*syscall.Stat_t); ok {
+		for _, name := range files {
+			_ = os.Lchown(name, int(owner.Uid), int(owner.Gid)) // some file systems have no owners
+		}
+	}
+}
