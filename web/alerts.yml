@@ -104,6 +104,14 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} will be full within a day at this rate.
           runbook: web/docs/alerts.md#workmanagerdiskfillsup
+      # A backup of either node counts, even if that node is now down. Without any, the age counts from the nodes' start.
+      - alert: WorkmanagerBackupOld
+        expr: time() - (max by (job, cluster) (max_over_time(workmanager_last_backup_timestamp_seconds[30h])) > 0 or min by (job, cluster) (workmanager_start_time_seconds and workmanager_last_backup_timestamp_seconds)) > 30 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue{{ with $labels.cluster }} {{ . }}{{ end }} has had no complete backup for {{ humanizeDuration $value }}.
+          runbook: web/docs/alerts.md#workmanagerbackupold
       - alert: WorkmanagerCommitsSlow
         expr: histogram_quantile(0.99, rate(workmanager_store_commit_duration_seconds_bucket[5m])) > 0.25
         for: 10m

@@ -91,6 +91,9 @@ var healthy = map[string]string{
 	`workmanager_unserved_jobs{job="workmanager",instance="a"}`:                                           "0x480",
 	`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`:                           "0x480",
 	`up{job="workmanager",instance="a"}`:                                                                  "1x480",
+	`workmanager_last_backup_timestamp_seconds{job="workmanager",instance="a"}`:                           "1x480",
+	`workmanager_last_backup_timestamp_seconds{job="workmanager",instance="b"}`:                           "0x480",
+	`workmanager_start_time_seconds{job="workmanager",instance="a"}`:                                      "-200000x480",
 	`up{job="workmanager",instance="b"}`:                                                                  "1x480",
 	`workmanager_writable{job="workmanager",instance="a"}`:                                                "1x480",
 	`workmanager_jobs{job="workmanager",instance="a",state="queued"}`:                                     "5x480",
@@ -139,6 +142,7 @@ var ills = map[string]map[string]string{
 	"WorkmanagerClocksDiffer":    {`workmanager_peer_clock_skew_seconds{job="workmanager",instance="a"}`: "-6x480"},
 	"WorkmanagerVersionsDiffer":  {`workmanager_build_info{job="workmanager",instance="b",version="1"}`: "", `workmanager_build_info{job="workmanager",instance="b",version="2"}`: "1x480"},
 	"WorkmanagerDiskFillsUp":     {`workmanager_disk_free_bytes{job="workmanager",instance="a"}`: "50000000000-50000000x480"},
+	"WorkmanagerBackupOld":       {`workmanager_last_backup_timestamp_seconds{job="workmanager",instance="a"}`: "0x480"},
 	"WorkmanagerCommitsSlow":     {`workmanager_store_commit_duration_seconds_bucket{job="workmanager",instance="a",le="0.01"}`: "0+50x480"},
 	"WorkmanagerQueueOld":        {`workmanager_oldest_queued_age_seconds{job="workmanager",instance="a"}`: "3601x480"},
 	"WorkmanagerJobsFail":        {`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x470 4x10"},
@@ -160,16 +164,7 @@ var ills = map[string]map[string]string{
 func TestAlerts_fire(t *testing.T) {
 	tier.Long(t)
 	names, _ := alerts(t)
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Skip("promtool, of the package prometheus, is not installed: the alerts are not tried")
-	}
-	rules, err := filepath.Abs("alerts.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var file strings.Builder
-	fmt.Fprintf(&file, "rule_files: [%s]\nevaluation_interval: 5m\ntests:\n", rules)
 	add := func(name string, ill map[string]string) {
 		fmt.Fprintf(&file, "  - name: %s\n    interval: 1m\n    input_series:\n", name)
 		all := maps.Clone(healthy)
@@ -208,8 +203,59 @@ func TestAlerts_fire(t *testing.T) {
 		}
 		add(name, ills[name])
 	}
+	testRules(t, "5m", file.String())
+}
+
+func TestAlerts_backupOld(t *testing.T) {
+	tier.Long(t)
+	var tests strings.Builder
+	for _, c := range []struct {
+		name           string
+		a, b, started  string // hourly samples: the nodes' last backups, and their start
+		cluster        string // of b
+		firesAfterHour int    // 0 for never
+	}{
+		{"daily", "1+3000x60", "0x60", "0x60", "", 0},
+		{"stopped", "36000x60", "0x60", "0x60", "", 40},
+		{"stopped, and restarted often", "36000x60", "0x60", "0+3600x60", "", 40},
+		{"never", "0x60", "0x60", "0x60", "", 30},
+		{"the node with the backup is down", "0x34 126000 stale", "0x60", "36000x60", "", 0},
+		{"an earlier release", "_", "_", "0x60", "", 0},
+		{"another pair has backups", "0x60", "1+3600x60", "0x60", "other", 30},
+	} {
+		fmt.Fprintf(&tests, `  - name: %s
+    interval: 1h
+    input_series:
+      - {series: 'workmanager_last_backup_timestamp_seconds{job="workmanager",instance="a"}', values: '%s'}
+      - {series: 'workmanager_last_backup_timestamp_seconds{job="workmanager",instance="b",cluster="%s"}', values: '%s'}
+      - {series: 'workmanager_start_time_seconds{job="workmanager",instance="a"}', values: '%s'}
+      - {series: 'workmanager_start_time_seconds{job="workmanager",instance="b"}', values: '%[5]s'}
+    promql_expr_test:
+`, c.name, c.a, c.cluster, c.b, c.started)
+		for h := 0; h <= 60; h += 2 {
+			want := "[]"
+			if c.firesAfterHour > 0 && h > c.firesAfterHour {
+				want = "[{value: 1}]"
+			}
+			fmt.Fprintf(&tests, "      - {expr: 'count(ALERTS{alertstate=\"firing\"})', eval_time: %dh, exp_samples: %s}\n", h, want)
+		}
+	}
+	testRules(t, "1h", tests.String())
+}
+
+// testRules runs promtool's unit tests on alerts.yml, which is evaluated at the given interval.
+func testRules(t *testing.T, interval, tests string) {
+	t.Helper()
+	promtool, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Skip("promtool, of the package prometheus, is not installed: the alerts are not tried")
+	}
+	rules, err := filepath.Abs("alerts.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
 	in := filepath.Join(t.TempDir(), "tests.yml")
-	if err := os.WriteFile(in, []byte(file.String()), 0o600); err != nil {
+	if err := os.WriteFile(in, fmt.Appendf(nil, "rule_files: [%s]\nevaluation_interval: %s\ntests:\n%s", rules, interval, tests), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", in).CombinedOutput(); err != nil {
