@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -21,7 +23,7 @@ const (
 	firstPeerInterval = time.Second
 	// rotateInterval is how long an idle worker stays with one node.
 	rotateInterval = 4 * time.Second
-	// oldNodeTimeout bounds how long isOld waits for a hung node.
+	// oldNodeTimeout bounds how long probeRelease waits for a hung node.
 	oldNodeTimeout = time.Second
 )
 
@@ -57,10 +59,18 @@ func (c *Client) lookUpPeer(ctx context.Context) {
 	// A remote node's loopback address is not reachable from here.
 	if host := peer.Hostname(); host != "" && (!loopback(host) || loopback(given.Hostname())) {
 		known, _ := c.nodes()
-		if slices.ContainsFunc(known, func(u *url.URL) bool { return u.Host == peer.Host }) || !c.isOld(ctx, peer.String()) {
+		if slices.ContainsFunc(known, func(u *url.URL) bool { return u.Host == peer.Host }) || c.mayUse(ctx, peer.String()) {
 			c.learn([]string{peer.String()})
 		}
 	}
+}
+
+// mayUse reports whether a peer can take the client's requests, or may once it responds. A client that
+// trusts only the certificate of a proxy, or an --api-cert, cannot verify the peer.
+func (c *Client) mayUse(ctx context.Context, peer string) bool {
+	isOld, err := c.probeRelease(ctx, peer)
+	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
+	return !isOld && !isUnverified
 }
 
 // ProgramNodes returns c.URLs without the nodes whose release lacks program jobs, or an error if
@@ -71,7 +81,7 @@ func (c *Client) ProgramNodes(ctx context.Context) (urls []string, _ error) {
 		return nil, err
 	}
 	for _, u := range c.URLs {
-		if !c.isOld(ctx, u) {
+		if isOld, _ := c.probeRelease(ctx, u); !isOld {
 			urls = append(urls, u)
 		}
 	}
@@ -81,25 +91,25 @@ func (c *Client) ProgramNodes(ctx context.Context) (urls []string, _ error) {
 	return urls, nil
 }
 
-// isOld reports whether a node lacks the routes of program jobs. The request needs no token:
+// probeRelease reports whether a node lacks the routes of program jobs. The request needs no token:
 // a later release responds with 401.
-func (c *Client) isOld(ctx context.Context, node string) bool {
+func (c *Client) probeRelease(ctx context.Context, node string) (isOld bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, oldNodeTimeout)
 	defer cancel()
 	base, err := parseBase(node, c.CAFile != "")
 	if err != nil {
-		return false
+		return false, err
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base.JoinPath("/v1/programs").String(), http.NoBody)
 	if err != nil {
-		return false
+		return false, err
 	}
 	resp, err := c.direct.Do(req)
 	if err != nil {
-		return false
+		return false, err
 	}
 	defer resp.Body.Close()
-	return jobs.CodeOf(refusal(resp)) == jobs.CodeNoRoute && resp.Header.Get("Content-Type") == api.MediaProblem
+	return jobs.CodeOf(refusal(resp)) == jobs.CodeNoRoute && resp.Header.Get("Content-Type") == api.MediaProblem, nil
 }
 
 // nodes returns the configured and learned nodes, and the index of the last to respond.
@@ -114,6 +124,11 @@ func (c *Client) nodes() (all []*url.URL, good int) {
 		good = max(0, slices.IndexFunc(all, func(u *url.URL) bool { return *u == *last }))
 	}
 	return all, good
+}
+
+// isLearned reports whether the client has a configured node, and base is another.
+func (c *Client) isLearned(base *url.URL) bool {
+	return len(c.bases) > 0 && !slices.Contains(c.bases, base)
 }
 
 // rotateNode directs the next call to another node, at most once per rotateInterval. During a

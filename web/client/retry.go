@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -190,6 +191,9 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 	if err != nil {
 		t.failed++
 		t.why[t.at] = err
+		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && t.c.isLearned(t.bases[t.at]) {
+			return true, nil // the configured node may be a proxy, or have an --api-cert, from another authority
+		}
 		if _, ok := errors.AsType[*Trouble](err); ok { // waiting will not help
 			return !t.roundOver(), nil
 		}
