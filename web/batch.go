@@ -152,6 +152,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	defer b.stop()
 	b.change.L = &b.mu
 	b.spool = newSpool(s.spillDir, b.rc, &s.spooled)
+	b.spool.held = isForwarded(r) // nginx stops forwarding a body once the response has begun
 	var stages sync.WaitGroup
 	b.stage(&stages, "parse", b.parse)
 	for range batchInFlight {

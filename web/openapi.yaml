@@ -398,7 +398,8 @@ paths:
         response is NDJSON too and streams during the upload: one `BatchLine` per line, in order, sent
         after the line is committed. Blank lines are counted but get no response. A line that is
         invalid, or exceeds the client's limit on open jobs (code `limited`), gets its own error and the
-        batch continues. Hash jobs and program jobs may be mixed.
+        batch continues. Hash jobs and program jobs may be mixed. For a request through one of
+        `--trusted-proxies`, the response begins only when the body has ended.
 
         With an `Idempotency-Key` header, the default `key` of a line is the header, a slash and the
         line number. Resending an interrupted batch with the same header creates no duplicates.

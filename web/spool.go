@@ -35,6 +35,7 @@ type spool struct {
 	full   bool  // put waits for the client
 	due    bool  // the client has sent all, so it can read
 	closed bool  // nothing more will be taken
+	held   bool  // nothing is taken before the body has ended or the spool is full
 }
 
 func newSpool(dir string, rc *http.ResponseController, all *atomic.Int64) *spool {
@@ -66,7 +67,9 @@ func (q *spool) put(p []byte) bool {
 		}
 		if !q.full {
 			q.full = true
+			q.held = false
 			q.limitWrite()
+			q.change.Broadcast()
 		}
 		q.change.Wait()
 	}
@@ -112,7 +115,7 @@ func (q *spool) spill(p []byte) int {
 func (q *spool) take(p []byte) (n int, more bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for len(q.mem) == q.head && q.r == q.w && !q.ended && !q.closed {
+	for (q.held || q.isEmpty()) && !q.ended && !q.closed {
 		q.change.Wait()
 	}
 	if q.closed {
@@ -135,8 +138,11 @@ func (q *spool) take(p []byte) (n int, more bool, err error) {
 		}
 	}
 	q.change.Broadcast()
-	return n, q.head < len(q.mem) || q.r < q.w, err
+	return n, !q.isEmpty(), err
 }
+
+// isEmpty reports whether all bytes have been taken. mu is held.
+func (q *spool) isEmpty() bool { return q.head == len(q.mem) && q.r == q.w }
 
 // A simple client reads replies only after sending everything. So a write to the client may block
 // while the body still arrives, but not once the body has ended or the spool is full.
@@ -146,7 +152,9 @@ func (q *spool) bodyEnded() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.due = true
+	q.held = false
 	q.limitWrite()
+	q.change.Broadcast()
 }
 
 // beforeWrite sets the deadline of the next write to the client.

@@ -50,6 +50,10 @@ const (
 	batchBytes = 8 << 20
 )
 
+// replyWait is how long a request of a batch stays open without a response. Behind a proxy the
+// response begins only after the request has ended, so a batch then takes several requests.
+const replyWait = 500 * time.Millisecond
+
 // errBatchOver cancels the rest of a batch whose caller has stopped reading.
 var errBatchOver = errors.New("batch over")
 
@@ -59,6 +63,7 @@ var errBatchOver = errors.New("batch over")
 // sequence; the outcome of the jobs not yet yielded is then unknown.
 //
 // The jobs of a group keep their order. Once one is refused, the later jobs of its group are refused too.
+// Through a proxy that cannot stream in both directions, outcomes arrive about twice a second.
 //
 // batch runs on its own goroutine, which Batch waits for: a sequence that can
 // block for long must end when ctx does.
@@ -90,6 +95,9 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 			over, err := b.send(ctx, yield)
 			if over {
 				return
+			}
+			if err == nil { // the request was ended early, and all its lines were answered
+				continue
 			}
 			if jobs.CodeOf(err) == jobs.CodeAuth && c.awaitToken(ctx, b.token) {
 				continue
@@ -132,7 +140,9 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 	if b.token = b.c.token(); b.token != "" {
 		req.Header.Set("Authorization", "Bearer "+b.token)
 	}
+	timer := time.AfterFunc(replyWait, body.endEarly)
 	resp, err := b.c.patient.Do(req)
+	timer.Stop()
 	if err != nil {
 		return false, b.unreachable(err)
 	}
@@ -150,6 +160,9 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 		if errors.Is(err, io.EOF) && b.w.done() {
 			b.c.good.Store(b.bases[b.at])
 			return true, nil
+		}
+		if errors.Is(err, io.EOF) && body.isAnswered() {
+			return false, nil
 		}
 		if err != nil {
 			return false, b.unreachable(fmt.Errorf("batch response interrupted: %w", err))
@@ -327,7 +340,7 @@ func (w *window) close() {
 
 // open returns the body of the next request: all unanswered lines, then new lines as they arrive.
 // The previous body ends.
-func (w *window) open() io.ReadCloser {
+func (w *window) open() *windowReader {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.reader = &windowReader{w: w}
@@ -341,6 +354,24 @@ type windowReader struct {
 	sent   int    // how many of w.lines were read, the last perhaps in part
 	rest   []byte // of the last
 	closed bool
+
+	hasLine bool // a line was read
+	early   bool // the body ends once it has a line, although more lines may follow
+}
+
+// endEarly ends the body after the current line, or else after the first.
+func (r *windowReader) endEarly() {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	r.early = true
+	r.w.moved.Broadcast()
+}
+
+// isAnswered reports whether the body ended early, and all its lines were answered.
+func (r *windowReader) isAnswered() bool {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return r.early && r.hasLine && r.sent == 0
 }
 
 func (r *windowReader) Read(p []byte) (int, error) {
@@ -357,7 +388,10 @@ func (r *windowReader) Read(p []byte) (int, error) {
 			continue
 		}
 		switch {
+		case r.early && r.hasLine:
+			return n, io.EOF
 		case r.sent < len(r.w.lines):
+			r.hasLine = true
 			line := r.w.lines[r.sent]
 			r.rest = line.text
 			if r.w.refused.Check(line.group) != nil {
