@@ -21,6 +21,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"os"
@@ -28,6 +29,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"workmanager/jobs"
@@ -167,12 +169,21 @@ func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
 		return nil, fmt.Errorf("read the keys: %w", err)
 	}
 	for _, name := range []string{f.key(), f.APIKey, k.inDir(GossipFile), k.inDir(CredentialFile), k.inDir(ReceiptFile)} {
-		if fi, err := os.Stat(name); name != "" && err == nil && fi.Mode().Perm()&0o077 != 0 {
+		if fi, err := os.Stat(name); name != "" && err == nil && isExposed(fi) {
 			log.Warn("a key file is accessible to other users; make it 0600", "file", name, "mode", fi.Mode().Perm().String())
 		}
 	}
 	k.warn()
 	return k, nil
+}
+
+// isExposed reports whether other users can access a key file. A file of root may be readable by its group, if
+// this process is not root: that is how Kubernetes mounts a secret.
+func isExposed(fi fs.FileInfo) bool {
+	if st, ok := fi.Sys().(*syscall.Stat_t); ok && st.Uid == 0 && os.Geteuid() != 0 {
+		return fi.Mode().Perm()&0o037 != 0
+	}
+	return fi.Mode().Perm()&0o077 != 0
 }
 
 // part is what is read, and refused, together.
