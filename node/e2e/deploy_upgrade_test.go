@@ -99,6 +99,12 @@ func TestUpgrade(t *testing.T) {
 	p.a.stop()
 	p.a.binary = ""
 	p.a.up()
+	poll(t, syncTimeout, "node a catches up with the former build", func() string {
+		if r, err := p.a.askAt(p.a.url("/readyz?sync=true"), "GET", nil); err != nil || r.status != http.StatusOK {
+			return fmt.Sprint(r, err)
+		}
+		return ""
+	})
 	p.inStep()
 	b.awaitAcks(t, 20)
 	for _, s := range p.nodes() { // the two builds confirm each other's jobs
