@@ -64,6 +64,9 @@ func TestPackage(t *testing.T) {
 		name := "workmanager-" + version + "-linux-" + runtime.GOARCH
 		debian := strings.ReplaceAll(strings.Replace(version[1:], "-", "~", 1), "-", ".")
 		prints(t, "cd dist; LC_ALL=C sha256sum -c workmanager-"+version+".sha256", name+": OK", name+".tar.gz: OK", debian+"_"+runtime.GOARCH+".deb: OK")
+		if _, err := exec.LookPath("buildah"); err == nil {
+			prints(t, "cat dist/*.sha256", "workmanager-image-"+version+"-linux-"+runtime.GOARCH+".tar")
+		}
 		prints(t, `dpkg-deb -f dist/*.deb Version`, debian)
 		prints(t, `tar/bin/workmanager version`, version)
 		prints(t, `zcat deb/usr/share/man/man1/workmanager.1.gz`, version, ".SS workmanager job wait", `\-\-lines`)

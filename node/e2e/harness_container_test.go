@@ -1,0 +1,260 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// containerImage is the output of scripts/container/build, unpacked by buildah.
+type containerImage struct {
+	buildah []string // the command, with its private storage
+	name    string   // of buildah's container
+	root    string
+	config  struct {
+		User                 string
+		Env, Entrypoint, Cmd []string
+		Volumes              map[string]struct{}
+		Healthcheck          struct{ Test []string }
+	}
+}
+
+// buildImage builds the image around the binary under test.
+func buildImage(t *testing.T) *containerImage {
+	t.Helper()
+	dir := t.TempDir()
+	outputIn(t, dir, `"$1" "$2" "$3" v1.2.3 image.tar`, repoPath(t, "scripts/container/build"), binary, runtime.GOARCH)
+	im := &containerImage{buildah: []string{"buildah", "--root", dir + "/storage", "--runroot", dir + "/run", "--storage-driver", "vfs"}}
+	im.name = outputIn(t, dir, `"$@" from --quiet docker-archive:image.tar`, im.buildah...)
+	im.root = outputIn(t, dir, `"$@" mount `+im.name, im.buildah...)
+	parseJSON(t, outputIn(t, dir, `"$@" inspect --format '{{printf "%s" .Config}}' `+im.name, im.buildah...), &struct{ Config any }{&im.config})
+	return im
+}
+
+func parseJSON(t *testing.T, text string, out any) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), out); err != nil {
+		t.Fatalf("%v in %s", err, tail(text, 2000))
+	}
+}
+
+// newVolume returns a directory like a new volume of Docker, which has the owner and mode of the image's directory.
+func (im *containerImage) newVolume(t *testing.T, target string) string {
+	dir := filepath.Join(t.TempDir(), "volume")
+	outputIn(t, "/", `cp -a "$1" "$2"`, filepath.Join(im.root, target), dir)
+	return dir
+}
+
+type bindMount struct {
+	source, target string
+	isReadOnly     bool
+}
+
+// containerSpec is what an engine gets from Compose or Kubernetes.
+type containerSpec struct {
+	args, env []string // in addition to the image's entry point and environment
+	user      syscall.Credential
+	mounts    []bindMount
+	grace     time.Duration // from SIGTERM to SIGKILL
+}
+
+// parseUser parses UID:GID.
+func parseUser(t *testing.T, s string) (user syscall.Credential) {
+	t.Helper()
+	if _, err := fmt.Sscanf(s, "%d:%d", &user.Uid, &user.Gid); err != nil {
+		t.Fatalf("user %q: %v", s, err)
+	}
+	return user
+}
+
+// container is a process that runs as PID 1 on its own host, in the image's read-only root.
+type container struct {
+	*process
+	image *containerImage
+	spec  containerSpec
+	host  *Host
+	root  string
+}
+
+func (im *containerImage) start(t *testing.T, name string, h *Host, spec containerSpec) *container {
+	t.Helper()
+	c := &container{image: im, spec: spec, host: h, root: t.TempDir()}
+	mounts := slices.Concat([]bindMount{{im.root, "/", true}, {"/proc", "/proc", false}, {"/dev/null", "/dev/null", false}}, spec.mounts)
+	for _, m := range mounts {
+		outputIn(t, "/", `umask 022; if [ -d "$1" ]; then mkdir -p "$2"; else mkdir -p "${2%/*}"; touch "$2"; fi`, m.source, filepath.Join(im.root, m.target))
+		var err error
+		h.Do(func() {
+			target := filepath.Join(c.root, m.target)
+			err = syscall.Mount(m.source, target, "", syscall.MS_BIND|syscall.MS_REC, "")
+			if m.isReadOnly {
+				err = errors.Join(err, syscall.Mount("", target, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+			}
+		})
+		if err != nil {
+			t.Fatalf("mount %s: %v", m.target, err)
+		}
+	}
+	c.process = c.exec(t, name, slices.Concat(im.config.Entrypoint, spec.args))
+	return c
+}
+
+func (c *container) exec(t *testing.T, name string, argv []string) *process {
+	t.Helper()
+	return launchBy(t, func(cmd *exec.Cmd) error {
+		cmd.Dir = "/"
+		cmd.Env = slices.Concat(c.image.config.Env, c.spec.env, []string{"AWS_EC2_METADATA_DISABLED=true"})
+		cmd.SysProcAttr.Chroot = c.root
+		cmd.SysProcAttr.Credential = &c.spec.user
+		return c.host.Start(cmd)
+	}, name, argv...)
+}
+
+// awaitHealthy runs the image's health check until it passes.
+func (c *container) awaitHealthy(t *testing.T) {
+	t.Helper()
+	pollSlowly(t, upTimeout, c.name+" is healthy", func() string {
+		if !c.running() {
+			t.Fatalf("%s has exited", c.name)
+		}
+		p := c.exec(t, "health check", c.image.config.Healthcheck.Test[1:])
+		if p.wait(downTimeout) != 0 {
+			return p.log.String()
+		}
+		return ""
+	})
+}
+
+// stop ends the container as an engine does, and checks its log.
+func (c *container) stop(t *testing.T) {
+	t.Helper()
+	c.signal(syscall.SIGTERM)
+	if code := c.wait(c.spec.grace); code != 0 {
+		t.Errorf("%s: exit code %d after SIGTERM", c.name, code)
+	}
+	for line := range strings.Lines(c.log.String()) {
+		var record struct{ Level, Msg string }
+		parseJSON(t, line, &record)
+		for _, mistake := range []string{"environment variable", "key file", "certificate", "insecure"} {
+			if record.Level != "INFO" && strings.Contains(record.Msg, mistake) {
+				t.Errorf("%s: %s", c.name, line)
+			}
+		}
+	}
+}
+
+// manualBlock returns the commands of install.md that contain text.
+func manualBlock(t *testing.T, text string) string {
+	t.Helper()
+	for _, m := range block.FindAllStringSubmatch(pageText(t, "../../web/docs/install.md"), -1) {
+		if strings.Contains(m[3], text) {
+			return m[3]
+		}
+	}
+	t.Fatalf("install.md has no commands with %q", text)
+	return ""
+}
+
+// userShell runs a user's commands on a host, in one directory.
+type userShell struct {
+	t    *testing.T
+	host *Host
+	dir  string
+	env  []string
+}
+
+func newUserShell(t *testing.T, h *Host) *userShell {
+	t.Helper()
+	s := &userShell{t: t, host: h, dir: t.TempDir()}
+	if err := os.Symlink(binary, filepath.Join(s.dir, "workmanager")); err != nil {
+		t.Fatal(err)
+	}
+	s.env = []string{"HOME=" + s.dir, "PATH=" + s.dir + ":" + os.Getenv("PATH"), "AWS_EC2_METADATA_DISABLED=true"}
+	return s
+}
+
+func (s *userShell) start(script string, args ...string) *process {
+	s.t.Helper()
+	return launchBy(s.t, func(cmd *exec.Cmd) error {
+		cmd.Dir, cmd.Env = s.dir, s.env
+		return s.host.Start(cmd)
+	}, "shell", append([]string{"bash", "-euc", script, "bash"}, args...)...)
+}
+
+// output runs a script that must succeed.
+func (s *userShell) output(script string, args ...string) string {
+	s.t.Helper()
+	p := s.start(script, args...)
+	if code := p.wait(convergeTimeout); code != 0 {
+		s.t.Fatalf("%s: exit code %d: %s", script, code, p.log.String())
+	}
+	return strings.TrimSpace(p.out.String())
+}
+
+// await repeats a command until it succeeds.
+func (s *userShell) await(command string) {
+	s.t.Helper()
+	s.output("until " + command + "; do sleep 0.2; done")
+}
+
+// useHosts makes a file the /etc/hosts of the user's machine.
+func (s *userShell) useHosts(file string) {
+	s.t.Helper()
+	var err error
+	s.host.Do(func() { err = syscall.Mount(file, "/etc/hosts", "", syscall.MS_BIND, "") })
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// hostIP returns the nth address of the test's network.
+func hostIP(n int) string { return "10.9.0." + strconv.Itoa(n) }
+
+// publishPort forwards the connections to an address of h, as Docker's proxy does.
+func publishPort(t *testing.T, h *Host, from, to string) {
+	t.Helper()
+	var l net.Listener
+	var err error
+	h.Do(func() { l, err = net.Listen("tcp", from) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	var copying sync.WaitGroup
+	forward := func(dst, src net.Conn) {
+		defer dst.Close()
+		defer context.AfterFunc(t.Context(), func() { src.Close() })()
+		_, _ = io.Copy(dst, src) // the client reports a failure
+	}
+	copying.Go(func() {
+		for {
+			in, err := l.Accept()
+			if err != nil {
+				return
+			}
+			out, err := h.Dial(t.Context(), "tcp", to)
+			if err != nil {
+				in.Close()
+				continue
+			}
+			copying.Go(func() { forward(in, out) })
+			copying.Go(func() { forward(out, in) })
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		copying.Wait()
+	})
+}
