@@ -115,7 +115,7 @@ func (q *spool) spill(p []byte) int {
 func (q *spool) take(p []byte) (n int, more bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for (q.held || q.isEmpty()) && !q.ended && !q.closed {
+	for !q.isReady() && !q.ended && !q.closed {
 		q.change.Wait()
 	}
 	if q.closed {
@@ -140,6 +140,9 @@ func (q *spool) take(p []byte) (n int, more bool, err error) {
 	q.change.Broadcast()
 	return n, !q.isEmpty(), err
 }
+
+// isReady reports whether there are bytes that may be taken. mu is held.
+func (q *spool) isReady() bool { return !q.held && !q.isEmpty() }
 
 // isEmpty reports whether all bytes have been taken. mu is held.
 func (q *spool) isEmpty() bool { return q.head == len(q.mem) && q.r == q.w }

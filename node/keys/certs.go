@@ -29,7 +29,7 @@ func IsNodeCertificate(c *x509.Certificate) bool {
 func errNotNodeCertificate(file string, c *x509.Certificate) error {
 	node := c.Subject.CommonName
 	if !goodName(node) || strings.Contains(node, ".") {
-		node = "a" // an example, since the common name is no node's name
+		node = "a" // an example, since the common name is not a node's name
 	}
 	return fmt.Errorf("%s is not a node certificate: node %s needs the common name %q and the DNS name %s, as from 'workmanager init'; "+
 		"to serve the API with an ordinary certificate, give it as --api-cert and --api-key, beside --keys", file, node, node, peerHost(node))
@@ -57,7 +57,7 @@ func (k *Keys) loadTLS() error {
 	for _, c := range chain[1:] {
 		opts.Intermediates.AddCert(c)
 	}
-	// A node whose certificate its peer will not take is better told here.
+	// Fail here if the peer would reject the certificate, at either end of a connection.
 	var paths [][]*x509.Certificate
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		opts.KeyUsages = []x509.ExtKeyUsage{usage}

@@ -77,10 +77,11 @@ func (f Files) Given() bool { return f != Files{} }
 
 // check reports files that are missing from a combination.
 func (f Files) check() error {
+	hasAllFiles := f.Cert != "" && f.Key != "" && f.CA != ""
 	switch {
 	case (f.APICert == "") != (f.APIKey == ""):
 		return errors.New("--api-cert and --api-key must be given together")
-	case f.Dir != "" || (f.Cert != "" && f.Key != "" && f.CA != ""):
+	case f.Dir != "" || hasAllFiles:
 		return nil
 	case f.APICert != "":
 		return errors.New("--api-cert needs --keys with the directory from 'workmanager init', which has the tokens and the node's own certificate")

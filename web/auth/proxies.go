@@ -40,7 +40,7 @@ func (p Proxies) Contains(addr netip.Addr) bool {
 
 // Caller returns the caller's address, given the address of the connection and the lines of
 // X-Forwarded-For. Each proxy appends the address that connected to it, so the caller is the rightmost
-// untrusted address, and all before it may be forged. If the list runs out or an entry is no address,
+// untrusted address, and all before it may be forged. If the list runs out or an entry is invalid,
 // the result is the last trusted address.
 func (p Proxies) Caller(remote netip.Addr, forwardedFor []string) netip.Addr {
 	caller := remote

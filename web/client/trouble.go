@@ -48,7 +48,7 @@ func explain(err error) error {
 	case errors.As(u.Err, &name):
 		return &Trouble{u.Err, "use a host name from the node's certificate, or add this name with 'workmanager init --out DIR --renew --node NAME=" + at.Hostname() + ",HOST', listing every existing HOST"}
 	case errors.As(u.Err, &invalid) && invalid.Reason == x509.Expired:
-		return &Trouble{u.Err, "check the clocks, or renew the certificate with 'workmanager init --out DIR --renew' on the machine that has ca.key; that of a proxy or an --api-cert comes from its own authority"}
+		return &Trouble{u.Err, "check the clocks, or renew the certificate with 'workmanager init --out DIR --renew' on the machine that has ca.key; a proxy's certificate or an --api-cert comes from its own authority"}
 	case errors.Is(u.Err, http.ErrSchemeMismatch):
 		return &Trouble{fmt.Errorf("the server does not use TLS: %w", u.Err), "use http://, or start the node with --keys"}
 	}
