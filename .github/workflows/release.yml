@@ -30,8 +30,8 @@ jobs:
       - name: Build
         run: |
           scripts/package --version "$GITHUB_REF_NAME"
-          # scripts/package omits these if a tool is missing.
-          ls dist/*.whl dist/*.tgz dist/workmanager-image-*.tar
+          # scripts/package omits these if their tools are missing or cannot run.
+          ls dist/*.whl dist/*.tgz dist/workmanager-image-*-{amd64,arm64}.tar
       - name: Push the image
         env:
           TOKEN: ${{ github.token }}

@@ -64,7 +64,7 @@ func TestPackage(t *testing.T) {
 		name := "workmanager-" + version + "-linux-" + runtime.GOARCH
 		debian := strings.ReplaceAll(strings.Replace(version[1:], "-", "~", 1), "-", ".")
 		prints(t, "cd dist; LC_ALL=C sha256sum -c workmanager-"+version+".sha256", name+": OK", name+".tar.gz: OK", debian+"_"+runtime.GOARCH+".deb: OK")
-		if _, err := exec.LookPath("buildah"); err == nil {
+		if _, err := exec.LookPath("buildah"); err == nil && os.Geteuid() == 0 {
 			prints(t, "cat dist/*.sha256", "workmanager-image-"+version+"-linux-"+runtime.GOARCH+".tar")
 		}
 		prints(t, `dpkg-deb -f dist/*.deb Version`, debian)
