@@ -23,6 +23,7 @@ import (
 	"strings"
 	"time"
 
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 )
 
@@ -79,7 +80,9 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 		return Made{}, err
 	}
 	defer unlock()
-	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
+	entries, err := os.ReadDir(dir)
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == disk.LostAndFound })
+	if err != nil || len(entries) > 0 {
 		return Made{}, errors.Join(err, fmt.Errorf("%s is not empty: %w", dir, ErrExists))
 	}
 	if err := os.Chmod(dir, 0o700); err != nil { // an empty directory may have existed

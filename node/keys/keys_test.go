@@ -122,6 +122,15 @@ func TestInit(t *testing.T) {
 			t.Errorf("subject %v, names %v, authority %v", c.Subject, c.DNSNames, c.IsCA)
 		}
 	})
+	t.Run("a_new_volume_counts_as_empty", func(t *testing.T) {
+		volume := t.TempDir()
+		if err := os.Mkdir(filepath.Join(volume, "lost+found"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Init(volume, []Host{{"a", nil}}, NodeTTL, testNow, noEnv); err != nil {
+			t.Error(err)
+		}
+	})
 	t.Run("nothing_is_overwritten", func(t *testing.T) {
 		before, err := os.ReadFile(filepath.Join(dir, CAKeyFile))
 		if err != nil {
