@@ -31,6 +31,9 @@ GLOBAL OPTIONS:{{template "visibleFlagTemplate" .}}
 
 CONVENTIONS:
    {{wrap .Metadata.conventions 3}}
+
+VERSION:
+   {{.Version}}
 `
 
 const introductionHelp = `One binary, which needs no Redis or Postgres. Two nodes replicate each other's jobs,
