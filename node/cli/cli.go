@@ -44,7 +44,8 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	normalizeEnvironment()
 	args = run.WithLinkName(args)
 	app := appFor(ui, own, hangup, args)
-	if wantsJSONLog(app, args) {
+	logFormat := term.RawFlag(args, "log-format")
+	if hasLog(app, args) && ui.IsJSONLog(logFormat) {
 		ui.Log = slog.New(slog.NewJSONHandler(ui.Stderr, nil))
 	}
 	if problem := checkEnvironment(app.Commands); problem != "" && !term.WantsJSON(args) && !completing(args) {
@@ -55,14 +56,14 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 		err = app.RunContext(ctx, arranged)
 	}
 	own.Close()
+	if err != nil && logFormat != "json" && term.Classify(ctx, err).Exit == term.ExitUsage {
+		ui.Log = nil // a refused command line starts no log
+	}
 	return ui.Report(ctx, err, term.WantsJSON(args))
 }
 
-// wantsJSONLog reports whether args name a command that has --log-format, and the format is json.
-func wantsJSONLog(app *cli.App, args []string) bool {
-	if term.RawFlag(args, "log-format") != "json" {
-		return false
-	}
+// hasLog reports whether args name a command that has --log-format.
+func hasLog(app *cli.App, args []string) bool {
 	for _, arg := range args[1:] {
 		if c, _ := findTopLevel(app.Commands, arg); c != nil {
 			return lookup(c.Flags, "log-format") != unknownFlag

@@ -105,7 +105,7 @@ func TestUsage(t *testing.T) {
 		{line: "node --name=", code: 2, says: `--name must not be empty: "" given`, hint: "workmanager node --help"},
 		{line: "node --listen nowhere --retention 0s --cache 1G", code: 2, hint: "workmanager node --help",
 			says: `--retention must be at least 1s: "0s" given; --cache must be at most 100000000: "1000000000" given; --listen must be HOST:PORT: "nowhere" given`},
-		{line: "node --keys nosuch", code: 1, says: "--keys nosuch: no such directory", hint: "'workmanager init --out DIR --node a=HOST --node b=HOST' creates the keys for a pair"},
+		{line: "node --log-format text --keys nosuch", code: 1, says: "--keys nosuch: no such directory", hint: "'workmanager init --out DIR --node a=HOST --node b=HOST' creates the keys for a pair"},
 		{line: "token ls --keys nosuch", code: 1, says: "--keys nosuch: no such directory", hint: "'workmanager init --out DIR --node a=HOST --node b=HOST' creates the keys for a pair"},
 		{line: "token ls", code: 2, says: "--keys DIR is required: the directory created by 'workmanager init', or one node's subdirectory", hint: "workmanager token ls --help"},
 		{line: "backup verify", code: 2, says: "backup verify needs one backup FILE, got 0 arguments", hint: "workmanager backup verify --help"},

@@ -92,7 +92,7 @@ func TestWorker_rejectedTokenExitsWithAuthCode(t *testing.T) {
 		}
 		return string(out)
 	}
-	if out := run(term.ExitAuth); !strings.Contains(out, "workmanager: the nodes refuse this worker: the token was revoked") {
+	if out := run(term.ExitAuth); !strings.Contains(out, "the nodes refuse this worker: the token was revoked") {
 		t.Errorf("it does not say why: %s", out)
 	}
 	mu.Lock()

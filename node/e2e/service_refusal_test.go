@@ -23,7 +23,7 @@ const database = "workmanager.db"
 // refused runs a node that must not start. It returns what stderr says.
 func refused(t testing.TB, code int, flags ...string) string {
 	t.Helper()
-	p := command(t, append([]string{"node"}, flags...)...)
+	p := command(t, append([]string{"node", "--log-format", "text"}, flags...)...)
 	if p.code != code {
 		t.Errorf("node %v: exit code %d, want %d: %s", flags, p.code, code, p.log.String())
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
-	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/tools/doctor"
 	"workmanager/node/keys"
@@ -202,8 +201,7 @@ func newLogger(c *cli.Context, ui *term.Terminal) (log *slog.Logger, text bool) 
 		panic("cli: slog rejects a --log-level choice: " + err.Error())
 	}
 	o := logOptions(level)
-	switch format := c.Generic("log-format").(*term.Choice).Value; {
-	case format == "text", format == "auto" && screen.IsTerminal(ui.Stderr):
+	if !ui.IsJSONLog(c.Generic("log-format").(*term.Choice).Value) {
 		return slog.New(newRepeatLimiter(slog.NewTextHandler(term.NewLossyLog(ui.Stderr), o))), true
 	}
 	log = slog.New(newRepeatLimiter(slog.NewJSONHandler(term.NewLossyLog(ui.Stderr), o)))

@@ -154,7 +154,7 @@ func WantsJSON(args []string) bool {
 	return format == FormatJSON || format == FormatJSONL
 }
 
-// RawFlag returns the value of a flag, or else of its variable. It reads the raw arguments, for
+// RawFlag returns the value of a Choice flag, or else of its variable. It reads the raw arguments, for
 // reporting an error that may be in parsing them. names are the flag's name and aliases.
 func RawFlag(args []string, names ...string) string {
 	result := os.Getenv(EnvPrefix + strings.ToUpper(strings.ReplaceAll(names[0], "-", "_")))
@@ -173,7 +173,7 @@ func RawFlag(args []string, names ...string) string {
 			result = args[i+1]
 		}
 	}
-	return result
+	return strings.ToLower(strings.TrimSpace(result))
 }
 
 func Usagef(format string, args ...any) error {

@@ -26,6 +26,14 @@ func (t *Terminal) Action(f func(*cli.Context, *Terminal) error) cli.ActionFunc 
 	return func(c *cli.Context) error { return f(c, t) }
 }
 
+// IsJSONLog reports whether a value of --log-format selects JSON. The default does, except on a terminal.
+func (t *Terminal) IsJSONLog(format string) bool {
+	if format == "" || format == "auto" {
+		return !screen.IsTerminal(t.Stderr)
+	}
+	return format == "json"
+}
+
 // Say prints one line on stderr, above any progress bars.
 func (t *Terminal) Say(format string, args ...any) {
 	if t.Log != nil {
