@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/ctxio"
 )
 
 // Stdin is the path that stands for standard input in a List.
@@ -101,14 +102,14 @@ func Read(ctx context.Context, path string, stdin io.Reader, consume func(*bufio
 			return errors.Unwrap(err)
 		}
 		defer f.Close()
-		return consume(bufio.NewReaderSize(&contextReader{ctx: ctx, r: f}, bufferSize))
+		return consume(bufio.NewReaderSize(ctxio.Reader(ctx, f), bufferSize))
 	}
 	if pass, ok := stdin.(*filePass); ok {
 		return consume(bufio.NewReaderSize(pass, bufferSize))
 	}
 	f := regularFile(stdin)
 	if f == nil {
-		return consume(bufio.NewReaderSize(&contextReader{ctx: ctx, r: stdin}, bufferSize))
+		return consume(bufio.NewReaderSize(ctxio.Reader(ctx, stdin), bufferSize))
 	}
 	in := bufio.NewReaderSize(f, bufferSize)
 	err := consume(in)
@@ -189,35 +190,4 @@ func decode(in *bufio.Reader) (*bufio.Reader, error) {
 		raw = text
 	}
 	return bufio.NewReader(bytes.NewReader(raw)), err
-}
-
-// contextReader reads until ctx is done. A read from a terminal or a pipe cannot be
-// interrupted, so the last read is abandoned.
-type contextReader struct {
-	ctx context.Context //nolint:containedctx // io.Reader has no context argument
-	r   io.Reader
-	buf []byte // an abandoned read must not write to the caller's buffer
-}
-
-func (c *contextReader) Read(p []byte) (int, error) {
-	type result struct {
-		data []byte
-		err  error
-	}
-	if c.ctx.Err() != nil {
-		return 0, context.Cause(c.ctx)
-	}
-	size := min(len(p), 1<<20)
-	c.buf = slices.Grow(c.buf[:0], size)[:size]
-	done := make(chan result, 1)
-	go func(data []byte) {
-		n, err := c.r.Read(data)
-		done <- result{data[:n], err}
-	}(c.buf)
-	select {
-	case r := <-done:
-		return copy(p, r.data), r.err
-	case <-c.ctx.Done():
-		return 0, context.Cause(c.ctx)
-	}
 }

@@ -17,6 +17,7 @@ import (
 	"workmanager/node"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/ctxio"
 	"workmanager/node/internal/display"
 )
 
@@ -152,7 +153,7 @@ func backUpToStdout(c *cli.Context, ui *term.Terminal, dir string, rotation node
 		return node.BackupInfo{}, term.Usagef("--out - writes binary data, and stdout is a terminal: redirect it to a file or a pipe")
 	}
 	defer term.CatchSIGPIPE()() // so that the temporary files are deleted
-	return backup.Stream(c.Context, dir, term.InterruptibleWriter(c.Context, ui.Stdout), time.Now())
+	return backup.Stream(c.Context, dir, ctxio.Writer(c.Context, ui.Stdout), time.Now())
 }
 
 func backupVerify(c *cli.Context, ui *term.Terminal) error {
@@ -162,7 +163,7 @@ func backupVerify(c *cli.Context, ui *term.Terminal) error {
 	}
 	var info node.BackupInfo
 	if file == standardStream {
-		info, err = backup.CheckStream(c.Context, term.InterruptibleReader(c.Context, ui.Stdin))
+		info, err = backup.CheckStream(c.Context, ctxio.Reader(c.Context, ui.Stdin))
 	} else {
 		info, err = node.CheckBackup(c.Context, file)
 	}
@@ -183,7 +184,7 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 	}
 	var info node.BackupInfo
 	if file == standardStream {
-		info, err = backup.RestoreStream(c.Context, term.InterruptibleReader(c.Context, ui.Stdin), dir)
+		info, err = backup.RestoreStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir)
 	} else {
 		info, err = node.Restore(c.Context, file, dir)
 	}
@@ -197,7 +198,7 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 func salvage(c *cli.Context, ui *term.Terminal, file, dir string) (err error) {
 	var r node.SalvageReport
 	if file == standardStream {
-		r, err = backup.SalvageStream(c.Context, term.InterruptibleReader(c.Context, ui.Stdin), dir)
+		r, err = backup.SalvageStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir)
 	} else {
 		r, err = node.SalvageBackup(c.Context, file, dir)
 	}
