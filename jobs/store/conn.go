@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -87,9 +88,17 @@ func (w *writeConn) stmt(ctx context.Context, query string) (*sql.Stmt, error) {
 	return s, nil
 }
 
-func (w *writeConn) setBusyTimeout(ctx context.Context, d time.Duration) error {
-	_, err := w.conn.ExecContext(ctx, fmt.Sprint("PRAGMA busy_timeout = ", d.Milliseconds()))
-	return err
+// withShortTimeout calls f while shortBusyTimeout is in effect.
+func (w *writeConn) withShortTimeout(ctx context.Context, f func() error) error {
+	setTimeout := func(d time.Duration) error {
+		_, err := w.conn.ExecContext(ctx, fmt.Sprint("PRAGMA busy_timeout = ", d.Milliseconds()))
+		return err
+	}
+	if err := setTimeout(shortBusyTimeout); err != nil {
+		return err
+	}
+	err := f()
+	return cmp.Or(err, setTimeout(busyTimeout))
 }
 
 func (w *writeConn) exec(query string, args ...any) error {

@@ -61,15 +61,17 @@ func (w *walWriter) restart(ctx context.Context) error {
 		return nil
 	}
 	w.restartNext = time.Now().Add(truncateInterval)
-	var busy, pages, moved int
-	err := w.db.setBusyTimeout(ctx, shortBusyTimeout)
-	if err == nil {
-		err = w.db.conn.QueryRowContext(ctx, "PRAGMA wal_checkpoint(RESTART)").Scan(&busy, &pages, &moved)
-	}
-	if berr := w.db.setBusyTimeout(ctx, busyTimeout); err == nil {
-		err = berr
-	}
+	_, err := w.blockingCheckpoint(ctx, "RESTART")
 	return err
+}
+
+// blockingCheckpoint runs a checkpoint in a mode that waits for readers, but waits only briefly.
+func (w *walWriter) blockingCheckpoint(ctx context.Context, mode string) (busy int, err error) {
+	var pages, moved int
+	err = w.db.withShortTimeout(ctx, func() error {
+		return w.db.conn.QueryRowContext(ctx, "PRAGMA wal_checkpoint("+mode+")").Scan(&busy, &pages, &moved)
+	})
+	return busy, err
 }
 
 func (w *walWriter) truncateIfDue(ctx context.Context) {
@@ -82,14 +84,7 @@ func (w *walWriter) truncateIfDue(ctx context.Context) {
 // overwritten by a purge. If a reader prevents the truncation, a commit a second later or Tidy
 // retries.
 func (w *walWriter) truncate(ctx context.Context) {
-	var busy, pages, moved int
-	err := w.db.setBusyTimeout(ctx, shortBusyTimeout)
-	if err == nil {
-		err = w.db.conn.QueryRowContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)").Scan(&busy, &pages, &moved)
-	}
-	if berr := w.db.setBusyTimeout(ctx, busyTimeout); err == nil {
-		err = berr
-	}
+	busy, err := w.blockingCheckpoint(ctx, "TRUNCATE")
 	switch {
 	case err != nil && fatal(err):
 		w.fail(explain("truncate the WAL", err))

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"runtime"
 	"time"
 
@@ -325,15 +324,15 @@ func (w *writer) rollback(ctx context.Context, cause error) error {
 
 // begin takes the write lock. If another process holds it, only the first transaction waits for the
 // whole busy timeout, so that writes are refused instead of piling up.
-func (w *writer) begin(ctx context.Context) error {
-	if w.isLockedOut {
-		if err := w.db.setBusyTimeout(ctx, shortBusyTimeout); err != nil {
-			return err
-		}
+func (w *writer) begin(ctx context.Context) (err error) {
+	lock := func() error {
+		_, err := w.db.stmts.begin.ExecContext(ctx)
+		return err
 	}
-	_, err := w.db.stmts.begin.ExecContext(ctx)
 	if w.isLockedOut {
-		err = errors.Join(err, w.db.setBusyTimeout(ctx, busyTimeout))
+		err = w.db.withShortTimeout(ctx, lock)
+	} else {
+		err = lock()
 	}
 	switch {
 	case isLocked(err) && !w.isLockedOut:
