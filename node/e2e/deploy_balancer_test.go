@@ -28,17 +28,7 @@ func TestLoadBalancer(t *testing.T) {
 	if p := command(t, "init", "--out", keys, "--renew", "--node", "a=127.0.0.1,"+name, "--node", "b=127.0.0.1,"+name); p.code != 0 {
 		t.Fatalf("init --renew: exit code %d: %s", p.code, p.log.String())
 	}
-	gossip := []string{freeAddr(t), freeAddr(t)}
-	var nodes []*node
-	for i, label := range []string{"a", "b"} {
-		addr := freeAddr(t)
-		p := launch(t, "node "+label, binary, "node", "--keys", filepath.Join(keys, label), "--listen", addr,
-			"--gossip", gossip[i], "--join", gossip[1-i], "--data-dir", filepath.Join(dir, label), "--workers", "1")
-		nodes = append(nodes, &node{process: p, addr: addr, http: secure(t, keys)})
-	}
-	for _, n := range nodes {
-		poll(t, syncTimeout, n.name+" is in sync", func() string { return notReady(n) })
-	}
+	nodes := startKeyedPair(t, keys, keys, func(string) []string { return nil })
 
 	_, config, _ := strings.Cut(pageText(t, "../../web/docs/pair.md"), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")

@@ -241,10 +241,7 @@ func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	output.Release()
-	path := func(i int) string {
-		name := jobs.Value(sha512.Sum512(contents[i])).String()
-		return filepath.Join(dir, "content", name[:2], name)
-	}
+	path := func(i int) string { return blobPath(dir, contents[i]) }
 	flipped := bytes.Clone(contents[2])
 	flipped[9] ^= 1
 	if err := errors.Join(

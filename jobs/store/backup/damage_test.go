@@ -262,11 +262,9 @@ func checkSalvaged(t *testing.T, dir string, lost []string) {
 }
 
 func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
-	const headerBytes = 64 + 8
 	complete := backupBytes(t, sampleStore(t))
 	dir, gone := sampleStore(t), sampleBlobs[4]
-	name := jobs.Value(sha512.Sum512(gone.data)).String()
-	check(t, os.Remove(filepath.Join(dir, "content", name[:2], name)))
+	check(t, os.Remove(blobPath(dir, gone.data)))
 	incomplete := backupBytes(t, dir)
 
 	for name, whole := range map[string][]byte{
@@ -299,7 +297,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 					case at >= start && at < start+len(b.data):
 						want = append(want, b.loss("is damaged"))
 						isInBlob = true
-					case len(b.data) > content.SmallBytes && at >= start-headerBytes && at < start:
+					case len(b.data) > content.SmallBytes && at >= start-blobHeaderBytes && at < start:
 						isInBlob = true
 					}
 				}
