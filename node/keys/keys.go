@@ -211,9 +211,8 @@ func (k *Keys) parts() []part {
 	return parts
 }
 
-// changed reports whether the part's files are others than when it was last
-// asked. It compares contents, since a chown or a new symbolic link need not change
-// time or size. mu is held, or nobody else knows of k yet.
+// changed reports whether the part's files have changed since the last call. It compares contents, since
+// a chown or a new symbolic link need not change time or size. mu is held, except during Open.
 func (p part) changed() bool {
 	var now strings.Builder
 	for _, name := range p.files {
@@ -379,10 +378,9 @@ var ciphers = []uint16{
 	tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// Server returns the settings of the listener. Nobody need show a certificate;
-// whoever does must have one of this pair. Callers that get the API certificate are not
-// asked for one. Sessions are not resumed, so that a certificate is looked at with
-// every connection.
+// Server returns the listener's settings. A client certificate is optional, but must come from the pair's
+// authority. Callers that get the API certificate are not asked for one. Sessions are not resumed, so that
+// every connection's certificate is verified.
 func (k *Keys) Server() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
