@@ -26,6 +26,7 @@ type outbound struct {
 	newsFor        jobs.ID   // the peer's boot in its last request
 	peerParkedFrom jobs.LSeq // ParkedFrom of that request
 	ackToken       uint64    // the newest token issued: a write waits until the peer returns the token
+	dueToken       uint64    // the newest for which a request is answered even without rows
 	ackedToken     uint64    // the newest that the peer has returned
 	wake           chan struct{}
 }
@@ -79,7 +80,8 @@ func (o *outbound) publish(changed []jobs.Changed) bool {
 			o.urgent = c.LSeq
 		}
 	}
-	if news {
+	if news || o.dueToken < o.ackToken {
+		o.dueToken = o.ackToken
 		o.wakeRequests()
 	}
 	return news && o.state.session != SessionSync
@@ -94,6 +96,7 @@ func (o *outbound) isUnawaitedLease(c *jobs.Changed) bool {
 // the token; mu is held.
 func (o *outbound) issueToken() uint64 {
 	o.ackToken++
+	o.dueToken = o.ackToken
 	o.wakeRequests()
 	return o.ackToken
 }
@@ -119,7 +122,7 @@ func (o *outbound) hasNews(req wire.Request, age time.Duration) (bool, <-chan st
 		news = o.urgent
 	}
 	good := o.state.theirs == req.Cursor && req.Cursor.Boot != (jobs.ID{})
-	return !good || o.ackToken > o.ackedToken || req.Cursor.Refilling() || o.newsFor != req.Boot || news > req.Cursor.At, o.wake
+	return !good || o.dueToken > o.ackedToken || req.Cursor.Refilling() || o.newsFor != req.Boot || news > req.Cursor.At, o.wake
 }
 
 // canAdvance reports whether the requester's cursor could advance, over its own rows.

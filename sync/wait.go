@@ -98,8 +98,9 @@ func (o *outbound) setRequired(it *waiter, c *jobs.Changed) {
 	}
 	theirs := c.Via != (jobs.ID{}) && c.Via == o.newsFor // already applied at the peer, so not sent back
 	it.hasBlobs = it.bytes > 0 && !theirs
-	if it.bytes > 0 {
-		it.ackToken = o.issueToken()
+	if it.bytes > 0 { // publish makes the token due, so that one reply has both token and row
+		o.ackToken++
+		it.ackToken = o.ackToken
 	}
 }
 

@@ -627,3 +627,31 @@ func TestWait_concurrent(t *testing.T) {
 	peer.Wait()
 	x.idle(t)
 }
+
+// An early reply would cost the peer a round trip and a commit for each write with a blob.
+func TestStamped_peerIsAnsweredOnlyAfterTheCommit(t *testing.T) {
+	c := &clock{}
+	x := newShelved("a", 1, c.now)
+	x.up(t)
+	x.read1(t, 0)
+	hasNews := func() bool {
+		news, _ := x.hasNews(wire.Request{Identity: peerIdentity(), Cursor: x.PeerCursor()}, 0)
+		return news
+	}
+	for _, via := range []jobs.ID{{}, peerIdentity().Boot} { // the peer's own row is not sent back, but its token is
+		w := x.Expect([]jobs.ID{waitID})
+		row := jobs.Row{Job: jobs.Job{ID: waitID, Rank: jobs.Completed}, LSeq: x.PeerCursor().At + 1, Brief: &jobs.Brief{Output: 1}}
+		changed := []jobs.Changed{{Row: row, Via: via}}
+		x.Stamped(changed)
+		if hasNews() {
+			t.Errorf("via %v: the peer is answered before the commit", via)
+		}
+		x.Committed(changed)
+		if !hasNews() {
+			t.Errorf("via %v: the peer is not answered after the commit", via)
+		}
+		x.s.log = append(x.s.log, changed...)
+		x.read1(t, row.LSeq)
+		x.Cancel(w)
+	}
+}
