@@ -1592,7 +1592,9 @@ class Worker {
       rotation.record(leased.length);
       this.#demand.hasBacklog = leased.length >= jobs;
       for (const job of leased) this.#accept(job, kinds);
-      this.#dispatch();
+      // With a backlog the next request leaves first, so that the node and the handlers work at the same time.
+      if (this.#demand.hasBacklog) this.#watch(nextTurn().then(() => this.#dispatch()));
+      else this.#dispatch();
     }
   }
 
