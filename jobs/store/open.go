@@ -110,12 +110,22 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if isPartlyRestored(dir) {
+		_ = lock.Close() // nothing was written
+		return nil, fmt.Errorf("%s holds an interrupted restore: run 'workmanager restore' again, or empty the directory to start without the backup", dir)
+	}
 	s := newStore(dir, lock, opt)
 	if err := s.open(ctx); err != nil {
 		_ = s.closeFiles() // the error that matters is err
 		return nil, err
 	}
 	return s, nil
+}
+
+// isPartlyRestored reports whether a restore into dir was killed. A new database there would hide the loss.
+func isPartlyRestored(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, datadir.RestorePart))
+	return err == nil && datadir.FileSize(dir, datadir.Database) == 0
 }
 
 func (s *Store) open(ctx context.Context) error {

@@ -19,9 +19,6 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// partName is the name of the database until a restore is complete.
-const partName = "restore.part"
-
 // Check verifies the checksums of a backup and its blobs (job inputs and outputs), and the database. The
 // backup's directory needs space for a copy of the database. If only blobs are damaged, the error is a
 // *DamagedBlobsError.
@@ -153,10 +150,10 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	if err := checkEmpty(dir); err != nil { // another restore may have finished before we got the lock
 		return Report{}, err
 	}
-	path := filepath.Join(dir, partName)
+	path := filepath.Join(dir, datadir.RestorePart)
 	done := false
 	defer func() {
-		if !done { // partName marks an interrupted restore, and so is deleted after the blobs
+		if !done { // path marks an interrupted restore, and so is deleted after the blobs
 			_ = errors.Join(os.RemoveAll(filepath.Join(dir, datadir.Blobs)), os.Remove(path), os.Remove(lock.Name())) // the next restore tries again
 		}
 	}()
@@ -193,6 +190,7 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	done = true
+	_ = os.Chmod(dir, 0o700) // as for a new directory; a volume may belong to root
 	for _, d := range []string{dir, filepath.Dir(dir)} {
 		if err := durable.TrySyncDir(d); err != nil {
 			return Report{}, fmt.Errorf("restore: %w", err)
@@ -225,8 +223,8 @@ func checkEmpty(dir string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("restore: %w", err)
 	}
-	ignored := []string{partName, datadir.LockFile, datadir.LastBackup, disk.LostAndFound}
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == partName }) {
+	ignored := []string{datadir.RestorePart, datadir.LockFile, datadir.LastBackup, disk.LostAndFound}
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == datadir.RestorePart }) {
 		ignored = append(ignored, datadir.Blobs)
 	}
 	for _, e := range entries {

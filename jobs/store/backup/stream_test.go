@@ -217,6 +217,21 @@ func TestRestoreStream_failedReadLeavesNothingAndCanBeRepeated(t *testing.T) {
 	check(t, err)
 }
 
+func TestRestoreStream_nodeRefusesTheRemainsOfAKill(t *testing.T) {
+	dir, to := storetest.FastDir(t), storetest.FastDir(t)
+	check(t, inputs(dir, 1, 100))
+	check(t, os.WriteFile(filepath.Join(to, "restore.part"), []byte("SQLite"), 0o600))
+	check(t, os.Chmod(to, 0o755))
+	if _, err := store.Open(t.Context(), to, store.Options{Node: "a"}); err == nil || !strings.Contains(err.Error(), "interrupted restore") {
+		t.Fatalf("Open() = %v, want an error about the restore", err)
+	}
+	_, err := backup.RestoreStream(t.Context(), bytes.NewReader(backupBytes(t, dir)), to)
+	check(t, err)
+	if info, err := os.Stat(to); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("the directory is %v, %v, want mode 0700", info, err)
+	}
+}
+
 // writerFunc is an io.Writer.
 type writerFunc func([]byte) (int, error)
 

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -21,9 +22,10 @@ import (
 const (
 	Database    = "workmanager.db"
 	LockFile    = "lock"
-	LastBackup  = "last-backup" // a file with the time of the last complete backup
-	Blobs       = "content"     // the directory of the blob files
-	LinksPrefix = "backup-"     // of a directory in Blobs with the hard links of a running backup
+	RestorePart = "restore.part" // the database until a restore is complete
+	LastBackup  = "last-backup"  // a file with the time of the last complete backup
+	Blobs       = "content"      // the directory of the blob files
+	LinksPrefix = "backup-"      // of a directory in Blobs with the hard links of a running backup
 	// StreamPrefix starts the name of a directory with the database copy of a running backup to a stream.
 	StreamPrefix = ".workmanager-stream-"
 )
@@ -55,6 +57,9 @@ func FileSize(dir, name string) int64 {
 // Lock calls fallback instead, unless nil.
 func Lock(dir string, fallback func() error) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("lock data directory: %w; %s and its files must belong to the node's user", err, dir)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
