@@ -100,6 +100,9 @@ func (k *Keys) loadAPI() error {
 	if k.api.Load() != nil && k.now().After(leaf.NotAfter) {
 		return fmt.Errorf("%s expired on %s", file, leaf.NotAfter.UTC().Format(time.DateOnly))
 	}
+	if was := k.api.Load(); was != nil && len(was.Certificate) > 1 && len(cert.Certificate) == 1 {
+		k.log.Warn("the new API certificate has no intermediates, unlike the last; callers may not trust it", "file", file)
+	}
 	for _, name := range leaf.DNSNames {
 		if id := k.tls.Load(); id != nil && id.isOwnName(name) {
 			k.log.Warn("the API certificate is not served for a name that the node's certificate has too; "+

@@ -283,7 +283,7 @@ func TestReload_renewsTheAPICertificate(t *testing.T) {
 	}
 	f := apiFiles(t, dir, issue(-1))
 	k, log, err := openFiles(f)
-	if err != nil || !strings.Contains(log.String(), "the API certificate expires soon") {
+	if err != nil || !strings.Contains(log.String(), "past its expiry") {
 		t.Fatalf("an expired certificate at the start: %v, log: %s", err, log)
 	}
 	check := func(step string, days, warnings int) {
@@ -323,4 +323,12 @@ func TestReload_renewsTheAPICertificate(t *testing.T) {
 	check("an unreadable key", 90, 3)
 	replaceKey(key)
 	check("the key is readable again", 80, 3)
+
+	leaf := issue(70)
+	leaf.Chain = leaf.Chain[:1]
+	leaf.Write(t, f.APICert, f.APIKey)
+	check("without its intermediate", 70, 3)
+	if got := strings.Count(log.String(), "has no intermediates"); got != 1 {
+		t.Errorf("%d warnings about intermediates, want 1: %s", got, log)
+	}
 }

@@ -308,7 +308,7 @@ func (k *Keys) warn() {
 	}
 	if left := DaysLeft(e.API, now); !e.API.IsZero() && left < APIWarnDays {
 		k.warned = now
-		k.log.Warn("the API certificate expires soon; replace the files of --api-cert and --api-key", "at", e.API, "days_left", left)
+		k.log.Warn("the API certificate is near or past its expiry; replace the files of --api-cert and --api-key", "at", e.API, "days_left", left)
 	}
 }
 

@@ -69,9 +69,10 @@ export function listProblems(s) {
   if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or still different between the nodes after a repair. See this node's log.");
   if (s.peer.refused) list.push("Replication with " + (s.peer.node ?? "the peer") + " is refused: " + s.peer.refused + ".");
   const c = s.certificate;
-  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} expires in ${plural(Math.max(c.days_left, 0), "day")}. Renew with workmanager init --renew.`);
+  const expiry = (days) => (days < 0 ? "has expired" : "expires in " + plural(days, "day"));
+  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} ${expiry(c.days_left)}. Renew with workmanager init --renew.`);
   const apiDays = c?.api_expires_at ? Math.floor((Date.parse(c.api_expires_at) - Date.parse(s.now)) / 86_400_000) : Infinity;
-  if (apiDays < 14) list.push(`The API certificate of ${s.node} expires in ${plural(Math.max(apiDays, 0), "day")}. Replace the files of --api-cert and --api-key.`);
+  if (apiDays < 14) list.push(`The API certificate of ${s.node} ${expiry(apiDays)}. Replace the files of --api-cert and --api-key.`);
   return list;
 }
 

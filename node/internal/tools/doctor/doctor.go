@@ -167,7 +167,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 		return
 	}
 	if perm := fi.Mode().Perm(); perm&0o077 != 0 {
-		d.add("data folder", Fail, "chmod 700 "+dir, "other users can read %s: its mode is %04o, and values may be key material", dir, perm)
+		d.add("data folder", Fail, "chmod 700 "+dir, "other users can read %s: its mode is %04o, and it holds the jobs' data", dir, perm)
 	}
 	var bytes int64
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // unreadable files are not counted

@@ -70,7 +70,7 @@ func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 		if left < 7 {
 			list = &critical
 		}
-		note(list, left < WarnDays, "a certificate expires in %s", jobs.Plural(max(left, 0), "day"))
+		note(list, left < WarnDays, "a certificate %s", describeExpiry(left))
 	}
 	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
@@ -114,15 +114,22 @@ func CertificateProblems(s api.Status) []string {
 	}
 	var out []string
 	if c.DaysLeft < WarnDays {
-		out = append(out, fmt.Sprintf("The certificate of %s expires in %s, on %s: workmanager init --renew.", s.Node, jobs.Plural(max(c.DaysLeft, 0), "day"), c.ExpiresAt.Format(time.DateOnly)))
+		out = append(out, fmt.Sprintf("The certificate of %s %s, on %s: workmanager init --renew.", s.Node, describeExpiry(c.DaysLeft), c.ExpiresAt.Format(time.DateOnly)))
 	}
 	if c.CADaysLeft < WarnDays {
-		out = append(out, fmt.Sprintf("The certificate authority of the pair expires in %s, on %s: create new keys.", jobs.Plural(max(c.CADaysLeft, 0), "day"), c.CAExpiresAt.Format(time.DateOnly)))
+		out = append(out, fmt.Sprintf("The certificate authority of the pair %s, on %s: create new keys.", describeExpiry(c.CADaysLeft), c.CAExpiresAt.Format(time.DateOnly)))
 	}
 	if days, isSoon := apiDaysLeft(&s); isSoon {
-		out = append(out, fmt.Sprintf("The API certificate of %s expires in %s, on %s: %s.", s.Node, jobs.Plural(max(days, 0), "day"), c.APIExpiresAt.Format(time.DateOnly), renewAPI))
+		out = append(out, fmt.Sprintf("The API certificate of %s %s, on %s: %s.", s.Node, describeExpiry(days), c.APIExpiresAt.Format(time.DateOnly), renewAPI))
 	}
 	return out
+}
+
+func describeExpiry(daysLeft int) string {
+	if daysLeft < 0 {
+		return "has expired"
+	}
+	return "expires in " + jobs.Plural(daysLeft, "day")
 }
 
 const renewAPI = "replace the files of --api-cert and --api-key"

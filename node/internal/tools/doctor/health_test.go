@@ -36,7 +36,7 @@ func TestCheckHealth(t *testing.T) {
 		"lag":                 {func(s *api.Status) { s.Peer.LagSeconds, s.Peer.UnderReplicated = 6, 1 }, 1, HealthWarning, "up to 1 job may be on this node's disk only"},
 		"clocks":              {func(s *api.Status) { s.Peer.SkewSeconds = -31 }, 1, HealthWarning, "the clocks of the two nodes differ by 31s"},
 		"certificate":         {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 20, CADaysLeft: 900} }, 1, HealthWarning, "a certificate expires in 20 days"},
-		"certificate_now":     {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: -1, CADaysLeft: 900} }, 1, HealthCritical, "a certificate expires in 0 days"},
+		"certificate_now":     {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: -1, CADaysLeft: 900} }, 1, HealthCritical, "a certificate has expired"},
 		"api_certificate": {func(s *api.Status) {
 			s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900, APIExpiresAt: s.Now.AddDate(0, 0, 10)}
 		}, 1, HealthWarning, "a certificate expires in 10 days"},
