@@ -43,7 +43,9 @@ run your handlers in isolated processes, and launch EC2 instances for a backlog.
   workmanager worker --handlers -- python3 worker.py   # your handlers
   workmanager run *.txt -- wc -w                       # resumes after a crash`
 
-const conventionsHelp = `The subcommands of 'job' also work at the top level: 'workmanager wait ID' is
+const conventionsHelp = `Commands call the node at http://127.0.0.1:5000, unless you give --node and --token.
+
+The subcommands of 'job' also work at the top level: 'workmanager wait ID' is
 short for 'workmanager job wait ID'.
 
 Flags can be set in the environment: --data-dir is WORKMANAGER_DATA_DIR. Flags may

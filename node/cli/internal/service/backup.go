@@ -31,7 +31,7 @@ func dataDirFlag(usage string) cli.Flag {
 func BackupCommand(ui *term.Terminal) *cli.Command {
 	return &cli.Command{
 		Name:  "backup",
-		Usage: "back up a node's database to a file, even while the node is running",
+		Usage: "back up a node's database to a file or stdout, even while the node is running",
 		Description: "Run this command on the node's machine. The backup is a consistent snapshot of the\n" +
 			"database, with the inputs and outputs of its jobs and a checksum. It contains no keys\n" +
 			"or tokens, so also back up the directory created by 'workmanager init'. Jobs that are\n" +
@@ -60,8 +60,9 @@ func RestoreCommand(ui *term.Terminal) *cli.Command {
 	return &cli.Command{
 		Name:  "restore",
 		Usage: "restore a data directory from a backup",
-		Description: "FILE may be - for stdin. The directory must be empty or not exist. Start the node on it\n" +
-			"under its original name; the node then copies all changes since the backup from its peer.\n\n" +
+		Description: "FILE may be - for stdin. The directory must be missing, or empty apart from lost+found.\n" +
+			"Start the node on it under its original name; the node then copies all changes since the\n" +
+			"backup from its peer.\n\n" +
 			"A damaged backup is refused. If only inputs, outputs or attached files are damaged,\n" +
 			"--skip-damaged restores the rest, lists the affected jobs and exits with 3.",
 		ArgsUsage: "FILE",
@@ -114,7 +115,7 @@ func (k backupReport) String() string {
 		s += fmt.Sprintf(", including %s", jobs.Plural(k.Contents, "blob"))
 	}
 	if k.Lacking > 0 {
-		s += fmt.Sprintf(", without %s missing from the disk", jobs.Plural(k.Lacking, "blob"))
+		s += fmt.Sprintf(", without %s", jobs.Plural(k.Lacking, "missing or damaged blob"))
 	}
 	if k.DamagedJobs > 0 {
 		s += fmt.Sprintf(", with %s", jobs.Plural(k.DamagedJobs, "damaged job"))
