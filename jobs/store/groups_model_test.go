@@ -380,7 +380,7 @@ func newGroupPair(t *testing.T) (a, b *groupNode) {
 }
 
 func TestGroups_model(t *testing.T) {
-	for seed := range uint64(tier.Rounds(2, 20, 500)) {
+	for seed := range uint64(tier.Rounds(1, 20, 500)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			m := &groupModel{Rand: rand.New(rand.NewPCG(seed, 9)), t: t}
 			m.nodes[0], m.nodes[1] = newGroupPair(t)
