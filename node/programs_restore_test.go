@@ -11,12 +11,16 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const shortRetention = 2 * time.Second
 
 // Guarantee: lost-disks.
-func TestPrograms_restore(t *testing.T) { runScenarios(t, restoreScenarios) }
+func TestPrograms_restore(t *testing.T) {
+	tier.Long(t)
+	runScenarios(t, restoreScenarios)
+}
 
 // pairBackup is a backup of one node, and the rows in it.
 type pairBackup struct {

@@ -21,6 +21,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/keys"
 	"workmanager/web"
@@ -459,6 +460,7 @@ func clean2(clean func(*testing.T, int, string) string, t *testing.T, o *owners,
 // TestOwners_of_one_name: a token that takes the place of another shows the jobs
 // of the name, and keys are the name's.
 func TestOwners_of_one_name(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	o := startOwners(t, node.ClientsOwn)
 	first := o.submit("alice", "x", endless, "Idempotency-Key", "k")

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // The writer defers and groups the statements of a chunk. That must not change what it stores.
 func TestReceive_chunkEqualsItsRowsOneByOne(t *testing.T) {
+	tier.Long(t)
 	programs := programVersions(t, 60)
 	t.Run("all states", func(t *testing.T) { testChunks(t, append(programs[:60:60], hashVersions(t, 20)...)) })
 	t.Run("new program jobs", func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/node/browse"
 	peersync "workmanager/sync"
@@ -245,6 +246,7 @@ func countEntries[V any](n *sharedNode, added map[string]V, has func(n *sharedNo
 }
 
 func TestSharedTables_floodDisplacesNoOtherClient(t *testing.T) {
+	tier.Long(t)
 	for title, table := range sharedTables {
 		t.Run(title, func(t *testing.T) {
 			n := startShared(t)
