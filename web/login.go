@@ -101,7 +101,7 @@ func (s *loginServer) home(w http.ResponseWriter, r *http.Request) error {
 	if k := s.keeper; k != nil && k.Tokens() && !query.Has("asset") {
 		c, why := auth.Authenticate(s.keeper, r)
 		if c.Role&users == 0 && why != "" {
-			return seeOther(w, r, "?login&revoked")
+			return seeOther(w, r, "?login&over")
 		} else if c.Role&users == 0 {
 			return seeOther(w, r, "?login")
 		}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/cdproto/storage"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -56,6 +57,20 @@ func (m *team) login(who string) {
 	m.says("#main", "Log in")
 	m.leave(chromedp.SetValue("#token", m.tokens[who]), chromedp.Click("button.primary"))
 	m.says("#age-text", "live")
+}
+
+// endSession logs the browser out behind its back. It still sends its cookie, as does a request
+// that is in flight during a logout in another tab.
+func (m *team) endSession() {
+	m.t.Helper()
+	jar, err := chromedp.CallBrowser(m.ctx, storage.GetCookies, storage.GetCookiesParams{})
+	if err != nil || len(jar.Cookies) != 1 {
+		m.t.Fatalf("cookies: got %v, %v; want the session's", jar, err)
+	}
+	session := jar.Cookies[0]
+	if _, err := m.node.askAt(m.url+"logout", "POST", nil, "Cookie", session.Name+"="+session.Value); err != nil {
+		m.t.Fatal(err)
+	}
 }
 
 // shellEnv returns the environment that authenticates the command line as who.
@@ -270,7 +285,8 @@ func TestScreens(t *testing.T) {
 	// So is a selection whose session has ended; the next login returns to the list.
 	m.click("Cancel 54…")
 	m.says("dialog[open]", "Cancel 55 jobs?")
-	m.do(chromedp.Evaluate[chromedp.Void](`void fetch("logout", { method: "POST" }).then(() => document.querySelector("dialog .danger").click())`))
+	m.endSession()
+	m.do(chromedp.Evaluate[chromedp.Void](`document.querySelector("dialog .danger")?.click()`)) // unless a refresh was refused first
 	m.holds(time.Minute, `document.querySelector("#login-over:not([hidden])")`)
 	m.login("operator")
 	m.says("#list-title", "55 queued jobs")

@@ -168,8 +168,8 @@ export async function request(path, options) {
   const r = await fetch(path, options).catch(() => { throw new Error("The node did not answer."); });
   if (r.ok) return r;
   const answer = await r.json().catch(() => null);
-  // The login page shows the reason and then returns to this page.
-  if (r.status === 401) location.assign((/^the login/.test(answer?.detail) ? "login?revoked" : "login?over") + location.hash);
+  // The login page says that the login has ended, and then returns to this page.
+  if (r.status === 401) location.assign("login?over" + location.hash);
   throw new Error(answer?.detail ?? `The node answered ${r.status}.`);
 }
 
