@@ -409,6 +409,13 @@ func TestHandlers_followerKnowsTheBlockAndTheLeadersRelease(t *testing.T) {
 	a.pass(5 * time.Minute)
 	a.expect("under a leader without handlers", 3, 0)
 	said(t, follower, "the other node leads the fleet and launches nothing for handlers: upgrade it")
+
+	if err := follower.Receive(a.now, leader.Share(a.now)); err != nil {
+		t.Fatal(err)
+	}
+	if f := follower.Fleet(a.now).Failures; len(f) > 0 {
+		t.Errorf("the peer has brought back the failure of a replaced version: %+v", f)
+	}
 }
 
 // However a version is broken, its launches are bounded: with one leader or two, restarts, and a minimum.

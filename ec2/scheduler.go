@@ -85,6 +85,7 @@ type Scheduler struct {
 	counts         counts
 	runners        runners
 	versions       versionRecords
+	isNewest       map[string]bool // has the possible keys of versions; nil before the first step
 	bill           bill
 	paused         launchPause
 	spotPrices     spotPrices

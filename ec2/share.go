@@ -180,6 +180,9 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 		s.peer.accountPause = ""
 	}
 	s.peer.leadsWithoutHandlers = in.Leads && !in.Handlers
+	if s.isNewest != nil { // or the nodes would pass the record of a removed version back and forth for ever
+		maps.DeleteFunc(in.Versions, func(id string, _ versionRecord) bool { return !s.isNewest[id] })
+	}
 	if s.cfg.Runs.Handlers() {
 		s.versions.merge(in.Versions)
 	}

@@ -165,7 +165,9 @@ func (s *Scheduler) observeVersions(now time.Time, d Demand) {
 		s.observeSilence(now, m, len(isWaiting) > 0)
 	}
 	records := versionRecords{}
+	s.isNewest = map[string]bool{}
 	for _, p := range d.Handlers {
+		s.isNewest[p.ID.String()] = true
 		if r := s.observeVersion(now, &p, isWaiting[p.ID]); r.Revision > 0 {
 			records[p.ID.String()] = r
 		}
