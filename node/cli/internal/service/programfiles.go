@@ -48,6 +48,18 @@ func (p *programFiles) add(name, path string, size int64, isExecutable bool) err
 	return nil
 }
 
+// likelySecrets returns the local paths of the files that are named like settings, keys or tokens.
+func (p *programFiles) likelySecrets() []string {
+	var names []string
+	for _, f := range p.list {
+		isSettings := strings.HasPrefix(filepath.Base(f.name), ".env")
+		if isSettings || slices.Contains([]string{".env", ".key", ".token"}, filepath.Ext(f.name)) {
+			names = append(names, f.name)
+		}
+	}
+	return names
+}
+
 // addTree adds a file, or all files below a directory, under their relative paths. It follows symbolic links.
 func (p *programFiles) addTree(name string) error {
 	if !filepath.IsLocal(name) {

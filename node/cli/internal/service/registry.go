@@ -121,6 +121,9 @@ func collectProgramFiles(c *cli.Context, ui *term.Terminal, in *api.Registration
 			return nil, err
 		}
 	}
+	if names := files.likelySecrets(); len(names) > 0 {
+		ui.Say("warning: these files may hold secrets, and every worker, node and backup gets a copy: %s", strings.Join(names, ", "))
+	}
 	return files.list, nil
 }
 
@@ -144,12 +147,8 @@ func setHandlers(c *cli.Context, in *api.Registration) error {
 	if c.IsSet("cores") || c.IsSet("memory") {
 		return term.Usagef("--cores and --memory do not apply with --serves: size a handler program with --slots and --max-rss")
 	}
-	for _, flag := range []string{"slots", "per-process"} {
-		n := c.Int(flag)
-		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
-		if c.IsSet(flag) && !isInRange {
-			return term.Usagef("--%s %d is not from 1 to %d", flag, n, jobs.MaxHandlerSlots)
-		}
+	if err := checkHandlerLimits(c, "slots"); err != nil {
+		return err
 	}
 	in.Cores, in.Arch = 0, ""
 	in.Handlers = api.Handlers{

@@ -30,12 +30,8 @@ func workerHandlers(c *cli.Context) (*worker.Handlers, error) {
 			return nil, term.Usagef("--handlers cannot be used with --%s: the handlers name their kinds, and decide what a job does", name)
 		}
 	}
-	for _, name := range []string{"jobs", "per-process"} {
-		n := c.Int(name)
-		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
-		if c.IsSet(name) && !isInRange {
-			return nil, term.Usagef("--%s must be from 1 to %d: %d given", name, jobs.MaxHandlerSlots, n)
-		}
+	if err := checkHandlerLimits(c, "jobs"); err != nil {
+		return nil, err
 	}
 	h := &worker.Handlers{Command: c.Args().Slice(), PerProcess: c.Int("per-process"), MaxRSS: c.Generic("max-rss").(*term.Size).Bytes}
 	switch {
@@ -49,4 +45,19 @@ func workerHandlers(c *cli.Context) (*worker.Handlers, error) {
 		return nil, term.Usagef("--handlers needs a client token, which the handlers get too; a worker token cannot lease their jobs")
 	}
 	return h, nil
+}
+
+// checkHandlerLimits checks --per-process, --max-rss, and the flag with the number of slots.
+func checkHandlerLimits(c *cli.Context, slotsFlag string) error {
+	for _, name := range []string{slotsFlag, "per-process"} {
+		n := c.Int(name)
+		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
+		if c.IsSet(name) && !isInRange {
+			return term.Usagef("--%s must be from 1 to %d: %d given", name, jobs.MaxHandlerSlots, n)
+		}
+	}
+	if rss := c.Generic("max-rss").(*term.Size).Bytes; 0 < rss && rss < 1<<20 {
+		return term.Usagef("--max-rss is only %d bytes, so every job would need a new process; give at least 1MiB, as in 500MiB", rss)
+	}
+	return nil
 }
