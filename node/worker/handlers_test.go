@@ -253,6 +253,9 @@ func TestHandlers_jobsThatSharedACrashRunAgainAlone(t *testing.T) {
 			t.Errorf("got %q in attempt %d", got.Err, got.Task.Attempt)
 		}
 	}
+	if got := handle(t, c, fakeJob("crash")); !strings.HasSuffix(got.Err, "last words") || got.stderr != "last words\n" {
+		t.Errorf("the only job of a process: got %q, stderr %q", got.Err, got.stderr)
+	}
 }
 
 func TestHandlers_maxRSSReplacesAProcessBehindAWrapper(t *testing.T) {

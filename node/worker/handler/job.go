@@ -87,9 +87,9 @@ func toDelay(seconds float64) time.Duration {
 	return time.Duration(min(max(seconds, 0), jobs.MaxRetryDelay.Seconds()) * float64(time.Second))
 }
 
-// crashed returns the outcome of the only job of a process that has ended because of cause.
+// crashed returns the outcome of a job whose process has ended because of cause.
 func crashed(job *Job, cause error) outcome {
-	err := fmt.Errorf("the handler process crashed: %w", cause)
+	err := fmt.Errorf("%w: %w", errCrashed, cause)
 	if line := CauseLine(job.Log.Last(recentBytes)); line != "" {
 		err = fmt.Errorf("%w: %s", err, line)
 	}

@@ -168,8 +168,8 @@ func (m *member) dismiss() {
 // Run executes a job, and returns when its handler has ended. The wait for a process ends with leasing. If
 // ctx ends the handler, the error is the cause of ctx. The result is never nil.
 //
-// A job that a process has not read before it ended goes to another one. If a process ends during several
-// jobs, each runs again alone, so that a crash fails only the job that causes it.
+// A job that a process has not read before it ended goes to another one. If a shared process ends, each
+// of its jobs runs again alone, so that a crash fails only the job that causes it, and that job has a log.
 func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error) {
 	for isAlone := false; ; {
 		m, owner := p.acquire(ctx, leasing, isAlone)
@@ -177,9 +177,13 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 			return &exec.Result{Start: time.Now()}, cmp.Or(context.Cause(ctx), ErrNoProcess)
 		}
 		r := &exec.Result{Start: time.Now()}
-		o := owner.runIn(ctx, m, job, isAlone)
-		if o.err == errUnread || o.err == errShared {
-			isAlone = isAlone || o.err == errShared
+		isShared := !isAlone && m.capacity > 1
+		o := owner.runIn(ctx, m, job, isShared)
+		if o.err == errUnread {
+			continue
+		}
+		if isShared && errors.Is(o.err, errCrashed) {
+			isAlone = true
 			continue
 		}
 		job.Log.Append(o.traceback, jobs.MaxStderrBytes)
@@ -219,14 +223,13 @@ func (p *Pool) acquire(ctx, leasing context.Context, isAlone bool) (*member, *Po
 }
 
 // runIn runs a job in an acquired member, and releases the member.
-func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isAlone bool) outcome {
+func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isShared bool) outcome {
 	if timeout := job.Needs.Timeout; timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %g s", timeout.Seconds()))
 		defer cancel()
 	}
-	hasLog := isAlone || m.capacity == 1
-	if hasLog {
+	if !isShared {
 		m.output.redirect(job.Log)
 	}
 	isCancelled := false
@@ -237,7 +240,7 @@ func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isAlone bool) out
 		m.cancelled++
 		p.dispatch()
 	})
-	if hasLog {
+	if !isShared {
 		m.output.redirect(nil)
 	}
 	isUnfit := o.err == errUnread || p.exceedsMaxRSS(m)

@@ -20,10 +20,10 @@ import (
 // socketVariable names the first descriptor of command.Runner.ExtraFiles.
 const socketVariable = handlerwire.Variable + "=3"
 
-// These are the outcomes of a job that is not to blame for the end of its process.
+// These are the outcomes of a job whose process has ended.
 var (
-	errUnread = errors.New("the process has not read the job")
-	errShared = errors.New("the process has ended during several jobs")
+	errUnread  = errors.New("the process has not read the job")
+	errCrashed = errors.New("the handler process crashed")
 )
 
 // errExited is the reason of a process that has ended without a failure.
@@ -137,20 +137,11 @@ func (p *process) execute(ctx context.Context, c command.Command) error {
 func (p *process) settleCalls(consumed int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	started := 0
 	for _, c := range p.calls {
 		if c.offset < consumed {
-			started++
-		}
-	}
-	for _, c := range p.calls {
-		switch {
-		case c.offset >= consumed:
-			c.err = errUnread
-		case started > 1:
-			c.err = errShared
-		default:
 			c.outcome = crashed(c.job, p.err)
+		} else {
+			c.err = errUnread
 		}
 		close(c.done)
 	}
