@@ -19,20 +19,20 @@ import (
 func TestPrograms_cronSeeded(t *testing.T) {
 	for seed := 1; seed <= pairSeeds(tier.Of(1, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			if err := runVirtualPair(t, seed, func(p *virtualPair) {
-				w := cronWalk{virtualPair: p, kind: "tick", names: map[string]bool{}}
-				spec := cron.Spec{Cron: "* * * * *", Zone: "UTC", Kind: w.kind, Input: []byte("{}"), Overlap: seed%4 == 0}
-				_, _, err := p.x.tasks.Cron().Set(p.ctx, "", "minutely", spec)
-				p.must(err)
-				for range 2 {
-					for _, i := range p.rng.Perm(len(slotFaults)) {
-						w.slot(slotFaults[i])
-					}
-				}
-			}); err != nil {
+			if err := runVirtualPair(t, seed, walkSlots); err != nil {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// walkSlots runs one slot with each fault, in random order.
+func walkSlots(p *virtualPair) {
+	w := cronWalk{virtualPair: p}
+	w.spec = cron.Spec{Cron: "* * * * *", Zone: "UTC", Kind: "tick", Overlap: p.rng.IntN(4) == 0}
+	w.edit(p.x)
+	for _, i := range p.rng.Perm(len(slotFaults)) {
+		w.slot(slotFaults[i])
 	}
 }
 
@@ -44,24 +44,60 @@ const (
 	nodeIsDown       slotFault = "one node is down"
 	bothAreDown      slotFault = "both nodes are down, and miss an earlier slot"
 	crashBeforeWrite slotFault = "one node crashes in its next commit"
-	restartAfterSlot slotFault = "one node restarts after the slot"
-	nodesAreApart    slotFault = "a partition"
+	restartAfterSlot slotFault = "one node restarts before the job runs"
+	crashDuringRun   slotFault = "one node crashes while the job runs"
+	diskLostAfterRun slotFault = "one node loses its disk after the job has run"
+	apartBeforeRun   slotFault = "a partition that ends before the job runs"
+	editedApart      slotFault = "a partition with an edit, which ends before the job runs"
+	apartOneRuns     slotFault = "a partition in which one node has a worker"
+	apartBothRun     slotFault = "a partition in which both nodes have a worker"
 )
 
-var slotFaults = []slotFault{noFault, nodeIsDown, bothAreDown, crashBeforeWrite, restartAfterSlot, nodesAreApart}
+var slotFaults = []slotFault{
+	noFault, nodeIsDown, bothAreDown, crashBeforeWrite, restartAfterSlot, crashDuringRun, diskLostAfterRun,
+	apartBeforeRun, editedApart, apartOneRuns, apartBothRun,
+}
 
 type cronWalk struct {
 	*virtualPair
-	kind   string
-	offset time.Duration   // of both clocks
-	names  map[string]bool // of the jobs that have run
+	spec   cron.Spec
+	offset time.Duration // of both clocks
+	slots  int64         // that have run
 }
 
+// edit sets the schedule at n, with a new input.
+func (w *cronWalk) edit(n *virtualNode) {
+	w.spec.Input = fmt.Append(nil, w.rng.Int())
+	_, _, err := n.tasks.Cron().Set(w.ctx, "", "minutely", w.spec)
+	w.must(err)
+}
+
+// slot runs the next slot, ends the fault, and checks that both nodes have one completed job per slot, and no other.
 func (w *cronWalk) slot(fault slotFault) {
 	w.logf("%s", fault)
 	n := pick(w.rng, w.nodes()...)
-	now := time.Now().Add(w.offset)
-	w.offset += now.Truncate(time.Minute).Add(time.Minute).Sub(now)
+	name := w.fire(n, fault)
+	w.run(n, fault, name)
+	w.slots++
+	if fault == diskLostAfterRun {
+		w.sleep(time.Second) // replicates the result
+		n.replaceDisk()
+	}
+	if n.stop == nil {
+		n.start()
+	}
+	w.settle()
+	w.sleep(1500 * time.Millisecond)
+	for _, n := range w.nodes() {
+		counts := n.store.Kind(w.spec.Kind)
+		isEachSlotOneJob := counts.Completed == w.slots && counts.Queued+counts.Cancelled+counts.Failed == 0
+		w.require(isEachSlotOneJob, "%s has %+v after %d slots", n, counts, w.slots)
+		n.leaseAll(w.spec.Kind, time.Hour, 0)
+	}
+}
+
+// fire moves the clocks to the next slot, and returns the name of its job.
+func (w *cronWalk) fire(n *virtualNode, fault slotFault) (name string) {
 	switch fault {
 	case nodeIsDown:
 		n.crash()
@@ -71,9 +107,14 @@ func (w *cronWalk) slot(fault slotFault) {
 		w.offset += time.Minute
 	case crashBeforeWrite:
 		n.fuse.Store(beforeNextCommit)
-	case nodesAreApart:
+	case editedApart:
+		w.partition()
+		w.edit(n)
+	case apartBeforeRun, apartOneRuns, apartBothRun:
 		w.partition()
 	}
+	slot := time.Now().Add(w.offset).Truncate(time.Minute).Add(time.Minute)
+	w.offset = time.Until(slot)
 	n.setClock(w.offset)
 	w.sleep(pick(w.rng, 0, 1500*time.Millisecond))
 	n.peer.setClock(w.offset)
@@ -86,45 +127,38 @@ func (w *cronWalk) slot(fault slotFault) {
 	case crashBeforeWrite, restartAfterSlot:
 		n.restart()
 		w.settle()
+	case apartBeforeRun, editedApart:
+		w.settle()
 	}
 	w.sleep(1500 * time.Millisecond)
-
-	w.runSlot(fault)
-	if fault == nodeIsDown {
-		n.start()
-	}
-	w.settle()
-	w.sleep(1500 * time.Millisecond)
-	for _, n := range w.nodes() {
-		counts := n.store.Kind(w.kind)
-		isEachSlotOneJob := counts.Completed == int64(len(w.names)) && counts.Queued+counts.Cancelled == 0
-		w.require(isEachSlotOneJob, "%s has %+v after %d slots", n, counts, len(w.names))
-		n.leaseAll(w.kind, time.Hour, 0)
-	}
+	return "cron minutely " + slot.UTC().Format("2006-01-02T15:04") + "+00:00 UTC"
 }
 
-// runSlot leases at each node that is up, requires the current slot's job, and completes it.
-func (w *cronWalk) runSlot(fault slotFault) {
-	leases := map[*virtualNode]*jobs.TaskLease{}
-	for _, n := range w.nodes() {
-		if n.stop == nil {
-			continue
-		}
-		l, err := n.tasks.Lease(w.ctx, jobs.LeaseQuery{Kind: w.kind, TTL: time.Hour, Wait: 10 * time.Millisecond})
-		w.must(err)
-		if l != nil {
-			leases[n] = l
-		}
+// run leases the slot's job and completes it. The peer may lease it too only in a partition.
+func (w *cronWalk) run(n *virtualNode, fault slotFault, name string) {
+	if fault == nodeIsDown {
+		n = n.peer
 	}
-	want := 1
-	if fault == nodesAreApart {
-		want = 2
+	l := w.lease(n, name)
+	switch fault {
+	case nodeIsDown, apartOneRuns:
+	case apartBothRun:
+		w.must(n.peer.succeed(w.lease(n.peer, name)))
+	case crashDuringRun:
+		w.sleep(100 * time.Millisecond) // replicates the lease
+		n.crash()
+		w.sleep(3 * time.Second)
+		n = n.peer
+		n.leaseAll(w.spec.Kind, time.Hour, 0)
+	default:
+		n.peer.leaseAll(w.spec.Kind, time.Hour, 0)
 	}
-	w.require(len(leases) == want, "the slot was leased %d times, want %d", len(leases), want)
-	name := "cron minutely " + time.Now().Add(w.offset).UTC().Format("2006-01-02T15:04") + "+00:00 UTC"
-	for n, l := range leases {
-		w.require(l.Task.Name == name, "%s leased %q, want %q", n, l.Task.Name, name)
-		w.must(n.succeed(*l))
-	}
-	w.names[name] = true
+	w.must(n.succeed(l))
+}
+
+// lease requires that n has the named job ready, and no other.
+func (w *cronWalk) lease(n *virtualNode, name string) jobs.TaskLease {
+	l := n.leaseAll(w.spec.Kind, time.Hour, 1)[0]
+	w.require(l.Task.Name == name, "%s leased %q, want %q", n, l.Task.Name, name)
+	return l
 }
