@@ -34,7 +34,7 @@ func TestPrograms_groupsSeeded(t *testing.T) {
 	}
 }
 
-// groupWalk takes random steps with two groups of one kind.
+// groupWalk takes random steps with groups of one kind.
 type groupWalk struct {
 	*virtualPair
 	kind         string
@@ -67,13 +67,13 @@ func (w *groupWalk) step() {
 	}
 	switch step := w.rng.IntN(24); {
 	case step < 5:
-		w.submit(n)
+		w.submit(n, w.kind+pick(w.rng, "a", "b"), pick(w.rng, smallBlob, largeBlob))
 	case step < 13:
 		w.lease(n)
 	case step < 18:
 		w.report(n)
 	case step < 19:
-		n.blockRequests(blobRoute)
+		w.delayFirstInput(n)
 	case step < 20:
 		n.skewClock(time.Duration(w.rng.IntN(20)) * time.Second)
 	case step < 21:
@@ -87,15 +87,26 @@ func (w *groupWalk) step() {
 	}
 }
 
-func (w *groupWalk) submit(n *virtualNode) {
+// delayFirstInput starts a group whose first job the peer lacks, and lets both nodes lease.
+func (w *groupWalk) delayFirstInput(n *virtualNode) {
+	n.blockRequests(blobRoute)
+	key := w.newGroup()
+	w.submit(n, key, largeBlob)
+	w.submit(n, key, smallBlob)
+	w.lease(n)
+	if n.peer.stop != nil {
+		w.lease(n.peer)
+	}
+}
+
+func (w *groupWalk) submit(n *virtualNode, key string, firstInput int) {
 	batch := make([]jobs.Order, 1+w.rng.IntN(3))
-	key := w.kind + pick(w.rng, "a", "b")
 	for i := range batch {
 		batch[i] = w.member(w.kind, pick(w.rng, jobs.Ordered, jobs.Ordered, jobs.Ordered, jobs.Unique, jobs.Unique, jobs.Parallel))
 		batch[i].Group.Key = key
 		batch[i].Priority = w.rng.IntN(3)
 	}
-	for i, out := range n.submitMembers(pick(w.rng, smallBlob, largeBlob), batch...) {
+	for i, out := range n.submitMembers(firstInput, batch...) {
 		w.members = append(w.members, &groupMember{Order: batch[i], at: n, isOnBoth: out.Durability.Both})
 	}
 }

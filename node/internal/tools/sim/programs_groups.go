@@ -11,7 +11,7 @@ import (
 
 // This file checks what each store decides about groups, from its own copy. It needs the real store, and
 // draws from programWorld.groupRNG. What takes whole nodes, their agreement before a lease and the timing of
-// cron slots, is checked by node/programs_groups_test.go and node/programs_cron_test.go.
+// cron slots, is checked by node/programs_groups_seeded_test.go and node/programs_cron_test.go.
 
 // joinGroup puts some new jobs in a group. A unique job has a fixed place, like the job of a cron slot,
 // because either node may be asked to submit it again.
