@@ -3,9 +3,11 @@
 package cron
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,6 +81,12 @@ const (
 
 var fieldNames = [numFields]string{"minute", "hour", "day of the month", "month", "day of the week"}
 
+// valueNames has the names that each field allows, in ascending order.
+var valueNames = [numFields][]string{
+	monthField:   {"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"},
+	weekdayField: {"sun", "mon", "tue", "wed", "thu", "fri", "sat"},
+}
+
 // fullSteps has the steps over a whole field, which crontab accepts and the library does not.
 var fullSteps = map[int]struct{ step, value string }{
 	minuteField: {"*/60", "0"}, hourField: {"*/24", "0"}, monthField: {"*/12", "1"},
@@ -93,7 +101,7 @@ func parseExpr(expr string) (*gocron.SpecSchedule, error) {
 		if full, ok := fullSteps[i]; ok && field == full.step {
 			fields[i] = full.value
 		}
-		if err := checkField(field); err != nil {
+		if err := checkField(i, fields[i]); err != nil {
 			return nil, fmt.Errorf("%s: %w", fieldNames[i], err)
 		}
 	}
@@ -132,14 +140,19 @@ func splitFields(expr string) ([]string, error) {
 	return fields, nil
 }
 
-var listItem = lazyregexp.New(`^(?:[*?]|(\d+|[a-z]{3})(?:-(\d+|[a-z]{3}))?)(?:/\d+)?$`)
+var listItem = lazyregexp.New(`^(?:[*?]|(\d+|[a-z]{3})(?:-(\d+|[a-z]{3}))?)(/\d+)?$`)
 
-// checkField rejects what the library would accept with an unexpected meaning, such as "*-5", "," and "70-5".
-func checkField(field string) error {
+// checkField checks the i-th field on its own, since the library's errors name no field. It also rejects
+// what the library would accept with an unexpected meaning, such as "*-5", ",", "70-5" and "fri-mon/2".
+func checkField(i int, field string) error {
+	names := valueNames[i]
 	for item := range strings.SplitSeq(field, ",") {
 		m := listItem.FindStringSubmatch(item)
 		if m == nil {
 			return fmt.Errorf("%q is not *, a number, a name of three letters or a range, with an optional /step", jobs.Clip(item))
+		}
+		if err := cmp.Or(checkValue(m[1], names), checkValue(m[2], names)); err != nil {
+			return err
 		}
 		first, firstErr := strconv.Atoi(m[1])
 		last, lastErr := strconv.Atoi(m[2])
@@ -150,8 +163,27 @@ func checkField(field string) error {
 		if m[2] != "" && (firstErr == nil) != (lastErr == nil) {
 			return fmt.Errorf("the range %q mixes a name and a number", item)
 		}
+		wraps := m[2] != "" && slices.Index(names, m[1]) > slices.Index(names, m[2])
+		if wraps && m[3] != "" {
+			return fmt.Errorf("the range %q wraps around and has a step; write it as a list", item)
+		}
 	}
-	return nil
+	alone := slices.Repeat([]string{"*"}, numFields)
+	alone[i] = field
+	_, err := gocron.ParseStandard(strings.Join(alone, " "))
+	return err
+}
+
+// checkValue returns an error if value is a name, but not one of names.
+func checkValue(value string, names []string) error {
+	isName := value != "" && value[0] >= 'a'
+	switch {
+	case !isName || slices.Contains(names, value):
+		return nil
+	case names == nil:
+		return fmt.Errorf("%q is not a number", value)
+	}
+	return fmt.Errorf("%q is not one of %s", value, strings.Join(names, ", "))
 }
 
 // Next returns the first slot after t.

@@ -85,8 +85,17 @@ func TestParse_refusesWithFieldAndExample(t *testing.T) {
 		"", "* * * *", "0 * * * * *", "@every 5m", "@reboot", "@manual", "TZ=UTC * * * *", "CRON_TZ=UTC 0 0 * * *", "0 0 30 2 *", "0 0 31 4,6 *",
 		"60 * * * *", "* 24 * * *", "* * 0 * *", "* * * 13 *", "* * * * 8", "*/0 * * * *", "*/90 * * * *", ", * * * *", "1,,2 * * * *", "*-5 * * * *",
 		"61-5 * * * *", "-1 * * * *", "0 0 L * *", "0 0 * * 1#2", "H * * * *", "0 0 * 99-feb *", "0 0 * mon *", "99999999999999999999 * * * *",
+		"0 0 * * fri-mon/2", "0 0 * * tue-sun/2", // the library would count Sunday twice
 	} {
 		check(expr, "UTC", "cron")
+	}
+	for expr, want := range map[string]string{
+		"0 0 * * thr": `day of the week: "thr" is not one of sun, mon,`, "0 0 mon * *": `day of the month: "mon" is not a number`,
+		"30 24 * * *": "hour: ", "0 0 0 * *": "day of the month: ", "*/90 * * * *": "minute: ",
+	} {
+		if _, err := cron.Parse(expr, "UTC"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want an error with %q", expr, err, want)
+		}
 	}
 	for _, zone := range []string{"", "Local", "localtime", "right/UTC", "Berlin", "Europe", "Europe//Berlin", "+02:00", "../UTC", "/etc/localtime"} {
 		check("@daily", zone, "zone")
