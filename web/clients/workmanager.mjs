@@ -324,7 +324,11 @@ export class Client {
    * @param {{delay?: Duration, runAt?: Date | string}} [options]
    * @returns {Promise<Job>}
    */
-  async reschedule(job, { delay, runAt, ...unknown } = {}) {
+  async reschedule(job, options = {}) {
+    if (typeof options !== "object" || options instanceof Date) {
+      throw new TypeError("reschedule takes its time as an option, such as { delay: 60 } or { runAt: date }");
+    }
+    const { delay, runAt, ...unknown } = options;
     rejectUnknown(unknown);
     const query = { delay: duration(delay), run_at: timestamp(runAt) };
     return this.#transport.json("POST", `${jobPath(job)}/reschedule`, { query });

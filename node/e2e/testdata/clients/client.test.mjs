@@ -253,6 +253,11 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     }
   });
 
+  test("reschedule refuses a time in place of its options", async () => {
+    const job = await direct.submit("postponed", "", { delay: "1h" });
+    for (const time of [60, new Date()]) await assert.rejects(direct.reschedule(job, time), TypeError);
+  });
+
   test("a schedule is set, listed and removed", async () => {
     for (const queue of [direct, new FakeClient()]) {
       const options = { cron: "30 2 1 1 *", zone: "Europe/Berlin", kind: "report", data: { a: 1 }, timeout: "1m" };
