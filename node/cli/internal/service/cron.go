@@ -131,8 +131,10 @@ func listSchedules(c *cli.Context, ui *term.Terminal, own PrivateNode) error {
 	switch {
 	case err != nil:
 		return err
-	case term.Format(c) != term.FormatTable:
-		return term.PrintJSON(ui.Stdout, term.Format(c), list)
+	case term.Format(c) == term.FormatJSON:
+		return term.PrintJSON(ui.Stdout, term.FormatJSON, list)
+	case term.Format(c) == term.FormatJSONL:
+		return term.PrintLines(ui.Stdout, term.FormatJSONL, list.Schedules, nil)
 	case len(list.Schedules) == 0:
 		ui.Say("no schedules; 'workmanager schedule set' creates one")
 	}
