@@ -52,7 +52,7 @@ func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
 	var err error
 	l.dir, err = newTempDir(l.blobDir, datadir.LinksPrefix)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // without the directory, all blobs are lost
-		return nil, fmt.Errorf("back up: %w", err)
+		return nil, fmt.Errorf("back up: cannot link the inputs and outputs, which needs write access to the data directory: %w", err)
 	}
 	if err := l.linkAll(ctx, s); err != nil {
 		l.dir.remove()

@@ -33,12 +33,13 @@ func CheckStream(ctx context.Context, r io.Reader) (Info, error) {
 
 // check calls restoreInto with a temporary directory in parent.
 func check(parent string, restoreInto func(dir string) (Report, error)) (Info, error) {
-	dir, err := os.MkdirTemp(parent, ".workmanager-check-*")
+	clearCopies(parent)
+	temp, err := newTempDir(parent, datadir.StreamPrefix)
 	if err != nil {
 		return Info{}, fmt.Errorf("check the backup: %w", err)
 	}
-	defer os.RemoveAll(dir)
-	r, err := restoreInto(dir)
+	defer temp.remove()
+	r, err := restoreInto(filepath.Join(temp.path, "data"))
 	return r.Info, err
 }
 

@@ -24,6 +24,7 @@ func Stream(ctx context.Context, dir string, w io.Writer, now time.Time) (Info, 
 		return Info{}, err
 	}
 	datadir.ClearBackups(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
+	clearCopies(os.TempDir())
 	temp, err := findRoom(dir, d.usedBytes)
 	if err != nil {
 		return Info{}, fmt.Errorf("back up: no place for a copy of the database; set TMPDIR to a directory with room:\n%w", err)

@@ -295,6 +295,44 @@ func TestLastBackup_movesOnlyWithACompleteBackup(t *testing.T) {
 	expect("a killed backup and a start", day(3))
 }
 
+func TestStream_deletesWhatAKillLeftInTMPDIR(t *testing.T) {
+	dir, temp, foreign := sampleStore(t), storetest.FastDir(t), storetest.FastDir(t)
+	t.Setenv("TMPDIR", temp)
+	whole := backupBytes(t, dir)
+	killed := filepath.Join(temp, ".workmanager-stream-1")
+	link, starting := filepath.Join(temp, ".workmanager-stream-2"), filepath.Join(temp, ".workmanager-stream-3")
+	check(t, os.WriteFile(filepath.Join(foreign, "lock"), []byte("keep"), 0o600), os.Symlink(foreign, link), os.Mkdir(starting, 0o700))
+	stream := func(w io.Writer) error {
+		_, err := backup.Stream(t.Context(), dir, w, firstBackupDay)
+		return err
+	}
+	verify := func(r io.Reader) error {
+		_, err := backup.CheckStream(t.Context(), r)
+		return err
+	}
+	for name, run := range map[string]func() error{
+		"backup": func() error { return stream(io.Discard) },
+		"verify": func() error { return verify(bytes.NewReader(whole)) },
+		"both": func() error { // the backup starts while the check has its directory
+			r, w := io.Pipe()
+			defer r.Close()
+			go func() {
+				_, _ = w.Write(nil)
+				w.CloseWithError(stream(w))
+			}()
+			return verify(r)
+		},
+	} {
+		check(t, os.MkdirAll(killed, 0o700), os.WriteFile(filepath.Join(killed, "lock"), []byte("123"), 0o600), run())
+		if left, _ := filepath.Glob(filepath.Join(temp, ".*")); !slices.Equal(left, []string{link, starting}) {
+			t.Errorf("%s left %v", name, left)
+		}
+	}
+	if text, err := os.ReadFile(filepath.Join(foreign, "lock")); string(text) != "keep" {
+		t.Errorf("the file behind a link has %q, %v", text, err)
+	}
+}
+
 // FuzzRestoreStream replaces a range of a backup. Only the original may be restored.
 func FuzzRestoreStream(f *testing.F) {
 	whole, starts := streamOf(f)

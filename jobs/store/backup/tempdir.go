@@ -2,13 +2,15 @@ package backup
 
 import (
 	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 
 	"workmanager/jobs/store/internal/datadir"
 )
 
 // tempDir is a directory that is locked while its backup runs. If the backup is killed,
-// datadir.ClearBackups deletes the directory.
+// datadir.ClearBackups or clearCopies deletes the directory.
 type tempDir struct {
 	path string
 	lock *os.File
@@ -35,6 +37,25 @@ func (d tempDir) remove() {
 	}
 	if d.lock != nil {
 		_ = d.lock.Close() // nothing was written
+	}
+}
+
+// clearCopies deletes the database copies that this user's killed commands have left in parent, which other
+// users may share.
+func clearCopies(parent string) {
+	entries, _ := os.ReadDir(parent) // no directory, nothing to delete
+	for _, e := range entries {
+		if !e.IsDir() || !strings.HasPrefix(e.Name(), datadir.StreamPrefix) {
+			continue
+		}
+		fi, err := e.Info()
+		if err != nil || int(fi.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+			continue
+		}
+		dir := filepath.Join(parent, e.Name())
+		if datadir.FileSize(dir, datadir.LockFile) > 0 { // otherwise its creator is about to lock it
+			_ = datadir.RemoveUnlocked(dir) // the next command tries again
+		}
 	}
 }
 

@@ -26,7 +26,7 @@ const (
 	LastBackup  = "last-backup"  // a file with the time of the last complete backup
 	Blobs       = "content"      // the directory of the blob files
 	LinksPrefix = "backup-"      // of a directory in Blobs with the hard links of a running backup
-	// StreamPrefix starts the name of a directory with the database copy of a running backup to a stream.
+	// StreamPrefix starts the name of a directory with the database copy of a running backup to a stream, or of a check.
 	StreamPrefix = ".workmanager-stream-"
 )
 
@@ -95,18 +95,23 @@ func clearUnlocked(parent, prefix string, log *slog.Logger) {
 			continue
 		}
 		dir := filepath.Join(parent, e.Name())
-		lock, err := Lock(dir, nil)
-		if errors.Is(err, ErrInUse) {
-			continue
-		}
-		if err == nil {
-			err = os.RemoveAll(dir)
-			_ = lock.Close() // nothing was written
-		}
-		if err != nil {
+		if err := RemoveUnlocked(dir); err != nil {
 			log.Warn("cannot delete the temporary files of an interrupted backup; they keep job data on the disk", "folder", dir, "err", err)
 		}
 	}
+}
+
+// RemoveUnlocked deletes dir and its contents, unless it is locked.
+func RemoveUnlocked(dir string) error {
+	lock, err := Lock(dir, nil)
+	if errors.Is(err, ErrInUse) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	return os.RemoveAll(dir)
 }
 
 // RegisterFunction defines a deterministic SQL function of n strings for all connections opened later.
