@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -141,6 +142,9 @@ func (c *connection) receive() {
 		var r report
 		if reports.Decode(&r) != nil {
 			break
+		}
+		if r.SubreaperError != "" {
+			slog.Warn("programs may leave processes behind: the supervisor cannot become a subreaper", "err", r.SubreaperError)
 		}
 		c.deliver(r)
 	}

@@ -47,6 +47,8 @@ type order struct {
 
 type report struct {
 	ID uint64
+	// SubreaperError is sent without an ID. The Runner logs it, since only its process knows the log's format.
+	SubreaperError string
 
 	PID       int
 	IsRunning bool

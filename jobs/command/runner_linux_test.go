@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"slices"
@@ -278,5 +279,18 @@ func TestLargePipe_growsOnlyAFewPipesAtOnce(t *testing.T) {
 				t.Errorf("%d of 60 pipes are large, want %d", large, maxLargePipes)
 			}
 		})
+	}
+}
+
+// The supervisor's stderr is its parent's, which may be a JSON log.
+func TestRunner_logsTheSupervisorsWarning(t *testing.T) {
+	var logged strings.Builder
+	log.SetOutput(&logged) // of slog's default logger
+	defer log.SetOutput(os.Stderr)
+	r := Runner{noSubreaper: true}
+	r.Prepare()
+	r.Close()
+	if !strings.Contains(logged.String(), "WARN programs may leave processes behind") {
+		t.Errorf("the log has %q", &logged)
 	}
 }

@@ -44,10 +44,9 @@ func Supervise() {
 		os.Exit(2)
 	}
 	keepDescriptors()
+	subreaperErr := errors.ErrUnsupported
 	if os.Getenv(noSubreaperEnv) == "" {
-		if err := becomeSubreaper(); err != nil {
-			fmt.Fprintln(os.Stderr, "workmanager: programs may leave processes behind:", err)
-		}
+		subreaperErr = becomeSubreaper()
 	}
 	// Only the Runner ends the supervisor. The signals are caught, because programs would
 	// inherit an ignored signal.
@@ -56,6 +55,9 @@ func Supervise() {
 	s.terminated = make(chan os.Signal, 1)
 	signal.Notify(s.terminated, syscall.SIGTERM)
 	s.inherited = inheritedDescriptors()
+	if subreaperErr != nil {
+		s.send(report{SubreaperError: subreaperErr.Error()})
+	}
 	shrinkResidentSet()
 	go s.reap()
 	go s.inspect()
