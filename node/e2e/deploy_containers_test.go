@@ -154,6 +154,7 @@ func testCompose(t *testing.T, im *containerImage) {
 		containers = append(containers, c)
 		if !project.Services[name].Healthcheck.Disable {
 			c.awaitHealthy(t)
+			c.checkModes(t)
 		}
 		for _, port := range project.Services[name].Ports {
 			publishPort(t, shell.host, port.HostIP+":"+port.Published, fmt.Sprintf("%s:%d", h.IP, port.Target))

@@ -62,6 +62,7 @@ func testKubernetes(t *testing.T, im *containerImage) {
 		if st.Node != c.name || st.Completed != jobs {
 			t.Errorf("pod %s is node %s with %d completed jobs, want %d", c.name, st.Node, st.Completed, jobs)
 		}
+		c.checkModes(t)
 	}
 	for _, c := range k.running {
 		c.stop(t)

@@ -138,6 +138,16 @@ func (c *container) awaitHealthy(t *testing.T) {
 	})
 }
 
+// checkModes runs doctor in a node's container, and expects no complaint about the modes of its mounts.
+func (c *container) checkModes(t *testing.T) {
+	t.Helper()
+	p := c.exec(t, "doctor", slices.Concat(c.image.config.Entrypoint, []string{"doctor", "--keys", "/keys"}))
+	p.wait(downTimeout)
+	if out := p.out.String(); strings.Contains(out, "chmod") || !strings.Contains(out, "/keys is complete") {
+		t.Errorf("doctor in %s:\n%s", c.name, out)
+	}
+}
+
 // stop ends the container as an engine does, and checks its log.
 func (c *container) stop(t *testing.T) {
 	t.Helper()

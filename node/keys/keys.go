@@ -170,7 +170,7 @@ func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
 		return nil, fmt.Errorf("read the keys: %w", err)
 	}
 	for _, name := range []string{f.key(), f.APIKey, k.inDir(GossipFile), k.inDir(CredentialFile), k.inDir(ReceiptFile)} {
-		if fi, err := os.Stat(name); name != "" && err == nil && isExposed(fi) {
+		if fi, err := os.Stat(name); name != "" && err == nil && IsExposed(fi) {
 			log.Warn("a key file is accessible to other users; make it 0600", "file", name, "mode", fi.Mode().Perm().String())
 		}
 	}
@@ -178,9 +178,9 @@ func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
 	return k, nil
 }
 
-// isExposed reports whether other users can access a key file. A file of root may be readable by its group, if
+// IsExposed reports whether other users can access a key file. A file of root may be readable by its group, if
 // this process is not root: that is how Kubernetes mounts a secret.
-func isExposed(fi fs.FileInfo) bool {
+func IsExposed(fi fs.FileInfo) bool {
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok && st.Uid == 0 && os.Geteuid() != 0 {
 		return fi.Mode().Perm()&0o037 != 0
 	}

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/node"
 	"workmanager/node/internal/display"
 )
@@ -19,13 +21,24 @@ const (
 	DefaultBackupDir = "/var/backups/workmanager"
 	// staleBackup is longer than the timer's day plus its random delay.
 	staleBackup = 30 * time.Hour
+
+	backUpNow = "run 'systemctl start workmanager-backup' or your own backup command; 'journalctl -u workmanager-backup' shows why a backup failed"
 )
 
 // checkBackups checks the age, size and completeness of the backups in a directory. isSet is false
-// for the default directory, which need not exist.
+// for the default directory, which need not exist, and which a later backup to a stream or another place overrides.
 func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now time.Time) {
 	list, err := node.ListBackups(ctx, dir)
+	last := store.LastBackup(d.DataDir)
+	isElsewhere := !last.IsZero() && !slices.ContainsFunc(list, func(b node.BackupFile) bool { return !b.MadeAt.Before(last) })
 	switch {
+	case !isSet && isElsewhere:
+		state, age := OK, max(now.Sub(last), 0)
+		if age > staleBackup {
+			state = Warn
+		}
+		d.add("backups", state, backUpNow, "the last backup of %s is %s old", d.DataDir, display.Duration(age))
+		return
 	case !isSet && errors.Is(err, fs.ErrNotExist):
 		d.add("backups", Skip, "", "%s does not exist, and no --backup-dir was given", dir)
 		return
@@ -36,9 +49,8 @@ func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now t
 		d.add("backups", Fail, "set --backup-dir to the --out directory of 'workmanager backup'", "%v", err)
 		return
 	}
-	const next = "run 'systemctl start workmanager-backup' or your own backup command; 'journalctl -u workmanager-backup' shows why a backup failed"
 	if len(list) == 0 {
-		d.add("backups", Warn, next, "%s has no backups", dir)
+		d.add("backups", Warn, backUpNow, "%s has no backups", dir)
 		return
 	}
 	var bytes int64
@@ -51,9 +63,9 @@ func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now t
 	what := fmt.Sprintf("%s has %s in %s", dir, jobs.Plural(len(list), "backup"), humanize.IBytes(uint64(bytes)))
 	switch age := max(now.Sub(newest.MadeAt), 0); {
 	case !newest.Complete:
-		d.add("backups", Warn, next, "%s; the newest, %s, is incomplete", what, newest.Path)
+		d.add("backups", Warn, backUpNow, "%s; the newest, %s, is incomplete", what, newest.Path)
 	case age > staleBackup:
-		d.add("backups", Warn, next, "%s; the newest is %s old", what, display.Duration(age))
+		d.add("backups", Warn, backUpNow, "%s; the newest is %s old", what, display.Duration(age))
 	default:
 		d.add("backups", OK, "", "%s; the newest is %s old", what, display.Duration(age))
 	}

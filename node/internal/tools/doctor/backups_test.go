@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,20 +21,29 @@ func TestCheckBackups(t *testing.T) {
 	if _, _, err := node.Backup(t.Context(), data, folder, 7, now); err != nil {
 		t.Fatal(err)
 	}
+	// A stream or another destination shows only in the data directory.
+	streamed := t.TempDir()
+	if err := os.WriteFile(filepath.Join(streamed, "last-backup"), []byte(now.Add(48*time.Hour).Format(time.RFC3339)), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	missing := filepath.Join(folder, "missing")
 	for _, tc := range []struct {
-		folder      string
-		isSet       bool
-		later       time.Duration
-		state, want string
+		data, folder string
+		isSet        bool
+		later        time.Duration
+		state, want  string
 	}{
-		{folder, true, 26 * time.Hour, OK, "has 1 backup in"},
-		{folder, true, 31 * time.Hour, Warn, "old"},
-		{t.TempDir(), false, 0, Warn, "has no backups"},
-		{missing, false, 0, Skip, "does not exist"},
-		{missing, true, 0, Fail, "no such file"},
+		{data, folder, false, 26 * time.Hour, OK, "has 1 backup in"},
+		{data, folder, true, 31 * time.Hour, Warn, "old"},
+		{missing, t.TempDir(), false, 0, Warn, "has no backups"},
+		{missing, missing, false, 0, Skip, "does not exist"},
+		{data, missing, true, 0, Fail, "no such file"},
+		{streamed, folder, false, 50 * time.Hour, OK, "the last backup"},
+		{streamed, t.TempDir(), false, 50 * time.Hour, OK, "the last backup"},
+		{streamed, missing, false, 79 * time.Hour, Warn, "the last backup"},
+		{streamed, folder, true, 50 * time.Hour, Warn, "has 1 backup in"},
 	} {
-		var d doctor
+		d := newDoctor(Config{DataDir: tc.data})
 		d.checkBackups(t.Context(), tc.folder, tc.isSet, now.Add(tc.later))
 		if len(d.found) != 1 || d.found[0].State != tc.state || !strings.Contains(d.found[0].What, tc.want) {
 			t.Errorf("%+v: got %+v", tc, d.found)

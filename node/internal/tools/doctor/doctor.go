@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"golang.org/x/sys/unix"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
@@ -122,17 +124,17 @@ func (d *doctor) checkKeys() {
 		case err != nil:
 			isOK = false
 			d.add("keys", Fail, "copy the node's directory from the output of 'workmanager init' again", "%v", err)
-		case secret && fi.Mode().Perm()&0o077 != 0:
+		case secret && keys.IsExposed(fi):
 			isOK = false
 			d.add("keys", Fail, "chmod 600 "+path, "other users can read %s: its mode is %04o", path, fi.Mode().Perm())
 		}
 	}
-	if fi, err := os.Stat(d.Keys); err == nil && fi.Mode().Perm()&0o022 != 0 {
+	if fi, err := os.Stat(d.Keys); err == nil && fi.Mode().Perm()&0o022 != 0 && !isReadOnlyMount(d.Keys) {
 		isOK = false
 		d.add("keys", Fail, "chmod 700 "+d.Keys, "other users can change the files in %s: its mode is %04o", d.Keys, fi.Mode().Perm())
 	}
 	if isOK {
-		d.add("keys", OK, "", "%s is complete, and only its owner can read the secrets", d.Keys)
+		d.add("keys", OK, "", "%s is complete, and other users cannot read the secrets", d.Keys)
 	}
 	expiry, err := keys.Check(keys.Files{Dir: d.Keys}, time.Now())
 	if err != nil {
@@ -142,6 +144,8 @@ func (d *doctor) checkKeys() {
 	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node")
 	d.checkExpiry("authority", "the CA certificate in "+d.Keys, expiry.CA, "create new keys with 'workmanager init' and restart both nodes with them")
 }
+
+func isReadOnlyMount(dir string) bool { return unix.Access(dir, unix.W_OK) == unix.EROFS }
 
 func (d *doctor) checkExpiry(check, what string, at time.Time, next string) {
 	left := time.Until(at)
@@ -166,7 +170,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 		}
 		return
 	}
-	if perm := fi.Mode().Perm(); perm&0o077 != 0 {
+	if perm := fi.Mode().Perm(); perm&0o077 != 0 && !isContainerVolume(fi) {
 		d.add("data folder", Fail, "chmod 700 "+dir, "other users can read %s: its mode is %04o, and it holds the jobs' data", dir, perm)
 	}
 	var bytes int64
@@ -194,4 +198,14 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 	default:
 		d.add("disk", OK, "", "%s", what)
 	}
+}
+
+// isContainerVolume reports whether a directory has the mode that a container's volume needs. It belongs to root,
+// as in Kubernetes, or is shared only with group 0, as in the image. The node's files in it are private.
+func isContainerVolume(fi fs.FileInfo) bool {
+	owner := fi.Sys().(*syscall.Stat_t)
+	if owner.Uid == 0 && os.Geteuid() != 0 {
+		return true
+	}
+	return owner.Gid == 0 && fi.Mode().Perm()&0o007 == 0
 }
