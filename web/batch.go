@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,6 +26,7 @@ const (
 	batchInFlight = 3               // chunks being committed at once
 	batchRead     = 256 << 10       // bytes of one read
 	batchIdle     = 5 * time.Minute // without a byte, or without a reply taken
+	batchPause    = 2 * time.Second // see batchRun.endsAtPause
 	spoolPiece    = 32 << 10        // bytes of one write
 )
 
@@ -95,6 +97,10 @@ type batchRun struct {
 	lineMemory *allowance         // of a line that is longer than batchRead
 	refused    wire.RefusedGroups // used only for ordered chunks, and so by one stage at a time
 
+	// endsAtPause ends the request when its body pauses for batchPause. The Go client of an earlier release keeps
+	// the body open while it waits for replies, which are held behind a proxy. It then resends the rest.
+	endsAtPause bool
+
 	mu      sync.Mutex // guards the rest
 	change  sync.Cond
 	open    *chunk // filled by parse, not yet taken by submit
@@ -153,6 +159,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	b.change.L = &b.mu
 	b.spool = newSpool(s.spillDir, b.rc, &s.spooled)
 	b.spool.held = isForwarded(r) // nginx stops forwarding a body once the response has begun
+	b.endsAtPause = b.spool.held && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 	var stages sync.WaitGroup
 	b.stage(&stages, "parse", b.parse)
 	for range batchInFlight {
@@ -241,7 +248,7 @@ func (b *batchRun) parse() {
 	}()
 	for {
 		waited := end > start || skipping // a line has begun
-		n, err := b.body.Read(buf[end:])
+		n, err := b.read(buf[end:], line)
 		if !b.authorized() {
 			last = errRevoked()
 			return
@@ -320,6 +327,17 @@ func (b *batchRun) parse() {
 		}
 		c = chunks.Get().(*chunk)
 	}
+}
+
+var errPaused = jobs.Errorf(jobs.CodeUnavailable, "the batch paused for %v behind a proxy; send the rest in a new request", batchPause)
+
+// read reads from the body, which has had the given number of lines.
+func (b *batchRun) read(p []byte, lines int64) (int, error) {
+	if b.endsAtPause && lines > 0 {
+		timer := time.AfterFunc(batchPause, func() { b.body.Abort(errPaused) })
+		defer timer.Stop()
+	}
+	return b.body.Read(p)
 }
 
 // growLineBuffer returns a copy of buf of twice the size. A long line is charged once, as if it were the longest.

@@ -19,6 +19,7 @@ import (
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // service is a server under test.
@@ -209,6 +210,7 @@ type fake struct {
 	orders  jobs.Orders
 	log     *slog.Logger
 	limits  func(*jobs.Limits)
+	proxies auth.Proxies
 	spill   string
 	tasks   web.Tasks
 }
@@ -294,7 +296,7 @@ func (f *fake) server(t testing.TB) *web.Server {
 	var mu sync.Mutex
 	n := uint64(0)
 	return web.New(web.Config{
-		Tasks: f.tasks, Queue: f, Reader: f, Leaser: f, Status: f, Limits: limits, SpillDir: f.spill, Log: log,
+		Tasks: f.tasks, Queue: f, Reader: f, Leaser: f, Status: f, Limits: limits, SpillDir: f.spill, Log: log, Proxies: f.proxies,
 		NewID: func(_ context.Context, key string) (jobs.ID, error) {
 			if key != "" {
 				return jobs.KeyID("", "", key), nil
