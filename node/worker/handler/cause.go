@@ -3,19 +3,21 @@ package handler
 import (
 	"bytes"
 	"slices"
-	"strings"
 
 	"workmanager/jobs/command"
 	"workmanager/jobs/lazyregexp"
 )
 
-var errorLine = lazyregexp.New(`^\w*(Error|Exception)\b`)
+var (
+	traceEnd  = lazyregexp.New(`^Node\.js v|^\d+: 0x|\.go:\d+ \+0x[0-9a-f]+$`)
+	errorLine = lazyregexp.New(`^\w*(Error|Exception|Rejection)\b|^(panic|fatal error|FATAL ERROR): `)
+)
 
 // CauseLine returns the line of a process's output that best explains its end. That is the last one, except
-// that Node.js follows an uncaught error with a stack and its own version.
+// that Node.js and Go follow a fatal error with a stack trace.
 func CauseLine(output []byte) string {
 	last := command.LastLine(output)
-	if !strings.HasPrefix(last, "Node.js v") {
+	if !traceEnd.MatchString(last) {
 		return last
 	}
 	for _, line := range slices.Backward(bytes.Split(output, []byte("\n"))) {
