@@ -329,12 +329,12 @@ func (b *batchRun) parse() {
 	}
 }
 
-var errPaused = jobs.Errorf(jobs.CodeUnavailable, "the batch paused for %v behind a proxy; send the rest in a new request", batchPause)
-
 // read reads from the body, which has had the given number of lines.
 func (b *batchRun) read(p []byte, lines int64) (int, error) {
 	if b.endsAtPause && lines > 0 {
-		timer := time.AfterFunc(batchPause, func() { b.body.Abort(errPaused) })
+		timer := time.AfterFunc(batchPause, func() {
+			b.body.Abort(jobs.Errorf(jobs.CodeUnavailable, "the batch paused for %v behind a proxy; send the rest in a new request", batchPause))
+		})
 		defer timer.Stop()
 	}
 	return b.body.Read(p)
