@@ -48,8 +48,12 @@ var loadAPIDoc = sync.OnceValues(func() (*apiDoc, error) {
 	}
 	never := false
 	if err := doc.WalkSchemas(func(_ string, ref *openapi3.SchemaRef) error {
-		if s := ref.Value; len(s.Properties) > 0 && s.AdditionalProperties.Has == nil && s.AdditionalProperties.Schema == nil {
+		s := ref.Value
+		if len(s.Properties) > 0 && s.AdditionalProperties.Has == nil && s.AdditionalProperties.Schema == nil {
 			s.AdditionalProperties.Has = &never
+		}
+		if s.Const != nil { // see visit
+			s.Enum = []any{s.Const}
 		}
 		return nil
 	}); err != nil {
@@ -334,13 +338,14 @@ func (d *apiDoc) checkEvent(events map[string]any, block string) error {
 	return visit(d.doc.Components.Schemas[schema], []byte(data))
 }
 
-// visit checks one JSON value.
+// visit checks one JSON value, with the library's validator for OpenAPI 3.0, which ignores const.
+// The one for 3.1 compiles the schema anew for every value.
 func visit(schema *openapi3.SchemaRef, raw []byte) error {
 	var v any
 	if err := json.Unmarshal(jobs.Text(raw), &v); err != nil {
 		return fmt.Errorf("is not JSON: %w", err)
 	}
-	return schema.Value.VisitJSON(v, openapi3.EnableJSONSchema2020(), openapi3.EnableFormatValidation())
+	return schema.Value.VisitJSON(v, openapi3.EnableFormatValidation())
 }
 
 func TestOpenAPI_is_valid(t *testing.T) {
@@ -437,7 +442,8 @@ func TestValidated_catches(t *testing.T) {
 		wrong                string // "" if it is right
 	}{
 		{"enqueue", "PUT", "/enqueue?iterations=5", 200, durable, `{"Work ID":"` + id + `"}`, ""},
-		{"unknown key", "PUT", "/enqueue?iterations=5", 200, durable, `{"Work ID":"` + id + `","x":1}`, "additional"},
+		{"unknown key", "PUT", "/enqueue?iterations=5", 200, durable, `{"Work ID":"` + id + `","x":1}`, `"x" is unsupported`},
+		{"wrong constant", "GET", "/healthz", 200, js, `{"status":"fine"}`, "allowed values"},
 		{"no durability", "PUT", "/enqueue?iterations=5", 200, js, `{"Work ID":"` + id + `"}`, "is missing"},
 		{"odd durability", "PUT", "/enqueue?iterations=5", 200, with(durable, "Workmanager-Durability", "most"), `{"Work ID":"` + id + `"}`, "Workmanager-Durability"},
 		{"upper-case id", "PUT", "/enqueue?iterations=5", 200, durable, `{"Work ID":"` + strings.ToUpper(id) + `"}`, "pattern"},
