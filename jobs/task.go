@@ -121,20 +121,22 @@ func (a Arg) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON is the inverse of MarshalJSON.
 func (a *Arg) UnmarshalJSON(b []byte) error {
-	var s string
-	if err := json.Unmarshal(b, &s); err == nil {
-		*a = Arg(s)
-		return nil
+	const forms = `an argument is a string, or {"base64":"..."}`
+	*a = ""
+	var coded map[string][]byte // a Decoder that rejects unknown fields would allocate a kilobyte per argument
+	var target any = (*string)(a)
+	if bytes.HasPrefix(bytes.TrimSpace(b), []byte("{")) {
+		target = &coded
 	}
-	var coded struct {
-		Base64 []byte `json:"base64"`
+	if err := json.Unmarshal(b, target); err != nil {
+		return fmt.Errorf("%s: %w", forms, err)
 	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&coded); err != nil {
-		return fmt.Errorf(`an argument is a string, or {"base64":"..."}: %w`, err)
+	for name, value := range coded {
+		if len(coded) > 1 || !strings.EqualFold(name, "base64") {
+			return fmt.Errorf("%s, without other fields", forms)
+		}
+		*a = Arg(value)
 	}
-	*a = Arg(coded.Base64)
 	return nil
 }
 
