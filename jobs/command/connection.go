@@ -105,6 +105,9 @@ func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
 	// Programs can read the supervisor's environment, so this process's variables are not passed on.
 	// With a spare processor, the runtime does not preempt the two threads that block in system calls.
 	process.Env = []string{"GOMAXPROCS=3"}
+	if options := os.Getenv("GORACE"); options != "" { // by default, the race detector delays each exit by 1 s
+		process.Env = append(process.Env, "GORACE="+options)
+	}
 	if noSubreaper {
 		process.Env = append(process.Env, noSubreaperEnv+"=1")
 	}
