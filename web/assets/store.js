@@ -168,7 +168,7 @@ export async function request(path, options) {
   const r = await fetch(path, options).catch(() => { throw new Error("The node did not answer."); });
   if (r.ok) return r;
   const answer = await r.json().catch(() => null);
-  // The login page says that the login has ended, and then returns to this page.
+  // The login page returns to this page after the next login.
   if (r.status === 401) location.assign("login?over" + location.hash);
   throw new Error(answer?.detail ?? `The node answered ${r.status}.`);
 }
