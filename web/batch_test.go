@@ -417,8 +417,9 @@ func TestBatch_silent_client(t *testing.T) {
 				defer c.Close()
 				const line = `{"data":"aGVsbG8=","iterations":5}` + "\n"
 				fmt.Fprintf(c, "POST /v1/jobs/batch HTTP/1.1\r\nHost: localhost\r\nUser-Agent: %s\r\nX-Forwarded-For: 192.0.2.1\r\nTransfer-Encoding: chunked\r\n\r\n", agent) //nolint:errcheck // of a test
-				time.Sleep(time.Minute)                                                                                                                                        // the first line may be late
-				fmt.Fprintf(c, "%x\r\n%s\r\n", len(line), line)                                                                                                                //nolint:errcheck // of a test
+				// The first line may be late. The clock is virtual.
+				time.Sleep(time.Minute)
+				fmt.Fprintf(c, "%x\r\n%s\r\n", len(line), line) //nolint:errcheck // of a test
 				body, _ := io.ReadAll(readResponse(t, c).Body)
 				if got := replies(t, string(body)); len(got) != 2 || got[0].Error != nil || got[1].Error.Status != wantStatus {
 					t.Errorf("got %s, want a job and then %d", body, wantStatus)
