@@ -173,8 +173,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	}
 	stages.Wait()
 	if b.open != nil { // no stage took the chunk
-		b.open.release()
-		releaseClaims(b.open.claims)
+		b.open.discard()
 	}
 	b.spool.close()
 	if sent != nil {
@@ -453,8 +452,7 @@ func (b *batchRun) queueChunk(c *chunk) bool {
 	for {
 		switch {
 		case b.aborted:
-			c.release()
-			releaseClaims(c.claims)
+			c.discard()
 			return false
 		case b.open == nil:
 			b.open = c
@@ -488,6 +486,12 @@ func (c *chunk) release() {
 	}
 }
 
+// discard releases the inputs and the memory of a chunk that will not be committed.
+func (c *chunk) discard() {
+	c.release()
+	releaseClaims(c.claims)
+}
+
 // submit commits chunks until there are no more.
 func (b *batchRun) submit() {
 	mem := replyBuffers.Get().(*[]byte)
@@ -508,6 +512,11 @@ func (b *batchRun) submit() {
 		b.change.Broadcast()
 		for c.isOrdered && b.turn != turn && !b.aborted {
 			b.change.Wait()
+		}
+		if b.aborted { // an earlier chunk may still be committing
+			b.mu.Unlock()
+			c.discard()
+			return
 		}
 		b.mu.Unlock()
 

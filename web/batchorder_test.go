@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -148,6 +149,46 @@ func TestBatch_failedCommitRefusesTheRestOfItsGroup(t *testing.T) {
 			}
 		}
 	}
+}
+
+// heldSubmits counts the calls of Submit, and holds each until release is closed.
+type heldSubmits struct {
+	*fakeTasks
+	calls   *atomic.Int64
+	release chan struct{}
+}
+
+func (k heldSubmits) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+	k.calls.Add(1)
+	<-k.release
+	return k.fakeTasks.Submit(ctx, orders, ack)
+}
+
+func TestBatch_waitingChunksAreDroppedWhenTheClientIsGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tasks := heldSubmits{newTasks(), new(atomic.Int64), make(chan struct{})}
+		conn := bubble(t, (&fake{tasks: tasks, job: tasks.view}).server(t))()
+		write := func(text string) {
+			if _, err := io.WriteString(conn, text); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		writeLine := func(line string) { write(fmt.Sprintf("%x\r\n%s\n\r\n", len(line)+1, line)) }
+
+		write("POST /v1/jobs/batch HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
+		writeLine("not JSON") // its reply is never read
+		for range 3 {
+			writeLine(`{"kind":"k","group":"g","data":"eA=="}`)
+		}
+		_ = conn.Close()
+		synctest.Wait()
+		close(tasks.release)
+		synctest.Wait()
+		if calls, holds := tasks.calls.Load(), tasks.holds(); calls != 1 || holds != 0 {
+			t.Errorf("%d chunks were submitted and %d inputs are held, want 1 and 0", calls, holds)
+		}
+	})
 }
 
 func TestBatchJobs_refusalDoesNotSpreadInAGroup(t *testing.T) {
