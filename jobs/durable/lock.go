@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// LockMode is the mode of a flock(2) lock. The lock lasts until its file is closed.
+// LockMode is the mode of a flock(2) lock. The lock lasts until Release, or until all copies of its file are closed.
 type LockMode int
 
 // The lock modes.
@@ -30,4 +30,11 @@ func Lock(f *os.File) error {
 // means that the file system has no locks. A failed conversion may lose the previous lock.
 func TryLock(f *os.File, mode LockMode) error {
 	return syscall.Flock(int(f.Fd()), int(mode)|syscall.LOCK_NB)
+}
+
+// Release unlocks and closes f. After Close alone, a child process that another goroutine
+// is starting would keep the lock until its exec, and a following TryLock could fail.
+func Release(f *os.File) error {
+	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) // some file systems have no locks
+	return f.Close()
 }

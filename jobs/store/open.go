@@ -111,7 +111,7 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 		return nil, err
 	}
 	if isPartlyRestored(dir) {
-		_ = lock.Close() // nothing was written
+		_ = durable.Release(lock) // nothing was written
 		return nil, fmt.Errorf("%s holds an interrupted restore: run 'workmanager restore' again, or empty the directory to start without the backup", dir)
 	}
 	s := newStore(dir, lock, opt)
@@ -354,7 +354,7 @@ func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.checkOwner(); err != nil { // closing a connection would checkpoint and delete the WAL
-		return errors.Join(err, s.lock.Close())
+		return errors.Join(err, durable.Release(s.lock))
 	}
 	var err error
 	if s.w.db.conn != nil && s.Err() == nil {
@@ -385,7 +385,7 @@ func (s *Store) closeFiles() error {
 	if s.w.db.pool != nil {
 		errs = append(errs, s.w.db.pool.Close())
 	}
-	return errors.Join(append(errs, s.lock.Close())...)
+	return errors.Join(append(errs, durable.Release(s.lock))...)
 }
 
 // Err returns the store's fatal error, nil if there was none.

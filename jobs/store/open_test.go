@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -170,6 +172,27 @@ func TestOpenRefuses(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// A child process shares the open files of its parent between fork and exec.
+func TestClose_unlocksWhileProcessesStart(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var starters sync.WaitGroup
+	defer starters.Wait()
+	defer cancel()
+	for range 4 {
+		starters.Go(func() {
+			for ctx.Err() == nil {
+				_ = exec.Command("true").Run() // only the fork matters
+			}
+		})
+	}
+	dir := t.TempDir()
+	for range 100 {
+		if err := openNode(dir, "a"); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

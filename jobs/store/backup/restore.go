@@ -147,7 +147,7 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	if err != nil {
 		return Report{}, err
 	}
-	defer lock.Close()
+	defer durable.Release(lock)
 	if err := checkEmpty(dir); err != nil { // another restore may have finished before we got the lock
 		return Report{}, err
 	}

@@ -53,7 +53,7 @@ func FileSize(dir, name string) int64 {
 	return st.Size()
 }
 
-// Lock locks the directory for this process until the file is closed. If the file system has no flock,
+// Lock locks the directory for this process until durable.Release. If the file system has no flock,
 // Lock calls fallback instead, unless nil.
 func Lock(dir string, fallback func() error) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
