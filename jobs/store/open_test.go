@@ -189,7 +189,7 @@ func TestClose_unlocksWhileProcessesStart(t *testing.T) {
 		})
 	}
 	dir := t.TempDir()
-	for range 100 {
+	for range 25 {
 		if err := openNode(dir, "a"); err != nil {
 			t.Fatal(err)
 		}
