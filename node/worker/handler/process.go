@@ -245,12 +245,14 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	killer := time.AfterFunc(p.grace, func() {
 		p.kill(fmt.Errorf("killed %s after job %s was cancelled: %w", p.grace, job.ID, cause))
 	})
-	defer killer.Stop()
 	<-sent
 	p.writeMu.Lock()
 	_ = p.writer.Write(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()}, nil) // else the kill follows
 	p.writeMu.Unlock()
 	<-c.done
+	if !killer.Stop() { // the kill would hit the next job
+		<-p.ended
+	}
 	if c.output != nil {
 		_ = c.output.Close() // never read
 	}
@@ -266,6 +268,7 @@ func (p *process) sendJob(c *call) {
 	switch {
 	case err == nil:
 	case p.socket.writeErr == nil: // the stream may end within the frame
+		p.socket.closeWrite() // or the next frame would become the rest of this input
 		err = fmt.Errorf("%w: send the input: %w", ErrLocal, err)
 		p.settle(c, outcome{err: err})
 		p.kill(err)
