@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	osexec "os/exec"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -86,6 +87,22 @@ func eventually(t *testing.T, what string, isTrue func() bool) {
 func awaitExit(t *testing.T, pid int) {
 	t.Helper()
 	eventually(t, "the end of a process", func() bool { return syscall.Kill(pid, 0) == syscall.ESRCH })
+}
+
+// suspend stops a process. Its threads may still run, and read a job, when kill returns.
+func suspend(t *testing.T, pid int) {
+	t.Helper()
+	_ = syscall.Kill(pid, syscall.SIGSTOP) // a failure shows in the state
+	eventually(t, "a stopped process", func() bool {
+		if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); err == nil {
+			return bytes.Contains(status, []byte("State:\tT"))
+		}
+		state, err := osexec.Command("ps", "-o", "state=", "-p", strconv.Itoa(pid)).Output()
+		if err != nil {
+			t.Fatalf("ps: %v", err)
+		}
+		return bytes.Contains(state, []byte("T"))
+	})
 }
 
 // gate holds the jobs of fakeHandler's action "await".
@@ -221,7 +238,7 @@ func TestHandlers_deathBeforeReadingAJobCostsNoAttempt(t *testing.T) {
 	startHandlers(t, c, 1, Handlers{})
 	for i := range 2 * 5 { // more than the failures that end a pool
 		pid := pidOf(t, c, "pid")
-		_ = syscall.Kill(pid, syscall.SIGSTOP)
+		suspend(t, pid)
 		id := submit(t, c, fakeJob("pid"))
 		if i%2 == 0 {
 			awaitJob(t, c, id, func(v jobs.View) bool { return v.Task.Attempt > 0 })
