@@ -46,7 +46,7 @@ func newNodePair(t *testing.T, mute bool, change func(a, b *Config)) *nodePair {
 	t.Helper()
 	cfg := func(name string) Config {
 		c := Default()
-		c.Name, c.Listen, c.Gossip, c.DataDir, c.Workers = name, "127.0.0.1:0", "127.0.0.1:0", t.TempDir(), 0
+		c.Name, c.Listen, c.Gossip, c.DataDir, c.Workers = name, jobstest.ReserveAddr(t), jobstest.ReserveAddr(t), t.TempDir(), 0
 		c.GossipMuted, c.AuditRate = mute, 0 // the workers of these tests compute nothing
 		return c
 	}
@@ -78,7 +78,7 @@ func (s *testNode) start() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.Node, s.cfg.Listen, s.cfg.Gossip = n, n.Addr(), n.GossipAddr()
+	s.Node = n
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.ended = cancel, make(chan error, 1)
 	go func() { s.ended <- n.Run(ctx) }()

@@ -53,7 +53,7 @@ func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
 	each("in step again", d.a, http.StatusNotFound)
 
 	alone := &testNode{t: t, cfg: d.a.cfg}
-	alone.cfg.Name, alone.cfg.Listen, alone.cfg.Gossip, alone.cfg.DataDir, alone.cfg.Join = "alone", "127.0.0.1:0", "127.0.0.1:0", t.TempDir(), nil
+	alone.cfg.Name, alone.cfg.Listen, alone.cfg.Gossip, alone.cfg.DataDir, alone.cfg.Join = "alone", jobstest.ReserveAddr(t), jobstest.ReserveAddr(t), t.TempDir(), nil
 	alone.start()
 	t.Cleanup(alone.stop)
 	each("a node that never had a peer", alone, http.StatusNotFound)

@@ -23,7 +23,7 @@ func TestPair_copyOfANodeIsExcluded(t *testing.T) {
 			d := newNodePair(t, false, nil)
 			old := d.enqueue(d.b, 1, 1<<40, jobs.AckDefault)[0]
 			twin := &testNode{t: t, cfg: d.b.cfg}
-			twin.cfg.DataDir, twin.cfg.Listen, twin.cfg.Gossip = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
+			twin.cfg.DataDir, twin.cfg.Listen, twin.cfg.Gossip = t.TempDir(), jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)
 			if !empty {
 				d.until("b has noted where a is", func() bool { return d.b.store.Reading().API != "" })
 				d.b.stop()

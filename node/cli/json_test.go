@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/cli/internal/term"
 )
 
@@ -27,12 +27,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	if err := os.WriteFile(file, []byte("hello"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := jobstest.ReserveAddr(t)
 	t.Chdir(dir)
 	t.Setenv("WORKMANAGER_NODE", addr)
 	t.Setenv("XDG_STATE_HOME", dir)

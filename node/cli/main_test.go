@@ -15,6 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
 )
@@ -22,11 +23,7 @@ import (
 // TestUnreachable runs every command that talks to a node, with nobody there.
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
-	dead, free, err := ownAddr()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer free()
+	dead := jobstest.ReserveAddr(t)
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, []byte("data"), 0o600); err != nil {
 		t.Fatal(err)

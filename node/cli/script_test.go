@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/term"
 )
@@ -87,12 +87,7 @@ func runScripts(t *testing.T, dir string) {
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {
 			for _, name := range []string{"WORKMANAGER_NODE", "DEAD"} {
-				addr, free, err := ownAddr()
-				if err != nil {
-					return err
-				}
-				e.Defer(free)
-				e.Setenv(name, addr)
+				e.Setenv(name, jobstest.ReserveAddr(e.T().(testing.TB)))
 			}
 			e.Setenv("OPEN", strings.Replace(e.Getenv("WORKMANAGER_NODE"), "127.0.0.1", "0.0.0.0", 1))
 			for _, name := range []string{"AWS_EC2_METADATA_DISABLED", "GORACE"} {
@@ -178,30 +173,6 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 	if want := args[0]; strconv.Itoa(got) != want {
 		ts.Fatalf("%s exited with %d, want %s", strings.Join(args[1:], " "), got, want)
 	}
-}
-
-// ownAddr returns an address that nobody listens at, and nobody is given who asks
-// for any, until free is called: it is bound. Who asks for it by name may listen.
-func ownAddr() (addr string, free func(), err error) {
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		return "", nil, err
-	}
-	syscall.CloseOnExec(fd)
-	free = func() { _ = syscall.Close(fd) } // it was never used
-	err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
-	if err == nil {
-		err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
-	}
-	var at syscall.Sockaddr
-	if err == nil {
-		at, err = syscall.Getsockname(fd)
-	}
-	if err != nil {
-		free()
-		return "", nil, err
-	}
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(at.(*syscall.SockaddrInet4).Port)), free, nil
 }
 
 // poll tries f until it returns nil, for at most 90 s.
