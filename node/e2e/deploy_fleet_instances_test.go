@@ -35,7 +35,7 @@ func otherBuild(t *testing.T) string {
 		t.Fatal(err)
 	}
 	name := filepath.Join(t.TempDir(), "workmanager")
-	if err := os.WriteFile(name, append(b, 'x'), 0o755); err != nil {
+	if err := writeExecutable(name, append(b, 'x')); err != nil {
 		t.Fatal(err)
 	}
 	return name

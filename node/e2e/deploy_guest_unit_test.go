@@ -51,7 +51,7 @@ func TestWorkerUnit(t *testing.T) {
 			}
 			worker := filepath.Join(dir, "worker")
 			text := fmt.Sprintf("#!/bin/sh\necho run >>%s/runs\nset -- %s\nn=$(wc -l <%s/runs)\nwhile [ $# -gt 1 ] && [ \"$n\" -gt 1 ]; do shift; n=$((n - 1)); done\nexit $1\n", dir, row.codes, dir)
-			if err := os.WriteFile(worker, []byte(text), 0o755); err != nil {
+			if err := writeExecutable(worker, []byte(text)); err != nil {
 				t.Fatal(err)
 			}
 			var lines []string

@@ -38,7 +38,7 @@ func newMacTools(t *testing.T) *macTools {
 	}
 	if aws, err := exec.LookPath("aws"); err == nil { // it may need other commands to start
 		wrapper := "#!/bin/sh\nPATH=$WORKMANAGER_HOST_PATH exec '" + aws + "' \"$@\"\n"
-		if err := os.WriteFile(filepath.Join(dir, "aws"), []byte(wrapper), 0o755); err != nil {
+		if err := writeExecutable(filepath.Join(dir, "aws"), []byte(wrapper)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -38,7 +38,7 @@ func TestDeployPage(t *testing.T) {
 	}
 	for name, flags := range map[string]string{"setup.sh": "--yes --no-smoke-worker --node-type t3.small --binaries " + d.programs(), "teardown.sh": "--yes"} {
 		text := fmt.Sprintf("#!/bin/sh\nexec %s/%s \"$@\" %s\n", scripts, name, flags)
-		if err := os.WriteFile(filepath.Join(dir, "scripts", name), []byte(text), 0o700); err != nil {
+		if err := writeExecutable(filepath.Join(dir, "scripts", name), []byte(text)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -39,7 +39,7 @@ func TestDeployQuota_shrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen")
 	bin := t.TempDir()
-	if err := os.WriteFile(filepath.Join(bin, "aws"), []byte(quotaCLI), 0o755); err != nil {
+	if err := writeExecutable(filepath.Join(bin, "aws"), []byte(quotaCLI)); err != nil {
 		t.Fatal(err)
 	}
 	mac := newMacTools(t)

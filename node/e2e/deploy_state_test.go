@@ -20,7 +20,7 @@ func TestDeployWrongRegionOrAccountKeepsState(t *testing.T) {
 	}
 	bin := t.TempDir()
 	aws := "#!/bin/sh\ncase \"$*\" in *get-caller-identity*) printf '%s\\tarn:aws:iam::1:user/x\\n' \"$ACCOUNT\" ;; esac\n" // lists no resources
-	if err := os.WriteFile(filepath.Join(bin, "aws"), []byte(aws), 0o755); err != nil {
+	if err := writeExecutable(filepath.Join(bin, "aws"), []byte(aws)); err != nil {
 		t.Fatal(err)
 	}
 	const here, there = "123456789012", "210987654321"
@@ -74,10 +74,10 @@ case "$*" in
 *offerings*) for t in t4g.small c8a.large m8a.large c7a.large c8i.large c7i.large c6i.large c7i-flex.large m7i-flex.large; do printf "$t\tzone-a\n$t\tzone-b\n"; done ;;
 esac
 `
-	if err := os.WriteFile(filepath.Join(home, "aws"), []byte(aws), 0o755); err != nil {
+	if err := writeExecutable(filepath.Join(home, "aws"), []byte(aws)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(home, "ip"), []byte("#!/bin/sh\necho '192.0.2.1 dev eth0 src 192.168.1.20 uid 0'\n"), 0o755); err != nil {
+	if err := writeExecutable(filepath.Join(home, "ip"), []byte("#!/bin/sh\necho '192.0.2.1 dev eth0 src 192.168.1.20 uid 0'\n")); err != nil {
 		t.Fatal(err)
 	}
 	mac := newMacTools(t)

@@ -130,7 +130,7 @@ func (g *guests) boot(i shownInstance) error {
 		return err
 	}
 	file := filepath.Join(x.dir, "user-data")
-	if err := os.WriteFile(file, script, 0o755); err != nil {
+	if err := writeExecutable(file, script); err != nil {
 		return err
 	}
 	log, err := os.OpenFile(filepath.Join(x.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)

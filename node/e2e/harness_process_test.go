@@ -68,6 +68,14 @@ var (
 	startCalls = make(chan func())
 )
 
+// writeExecutable writes a program while no process starts. A child would share the open
+// file until its exec, and running the program meanwhile fails with ETXTBSY.
+func writeExecutable(name string, data []byte) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	return os.WriteFile(name, data, 0o755)
+}
+
 // launchBy is launch with another way to start the command.
 func launchBy(t testing.TB, start func(*exec.Cmd) error, name string, argv ...string) *process {
 	t.Helper()
