@@ -167,8 +167,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	}
 	stages.Go(func() { b.ended(); b.spool.end() })
 
-	sent := b.send(w)
-	if sent != nil {
+	if err := b.send(w); err != nil {
 		b.abort()
 	}
 	stages.Wait()
@@ -176,7 +175,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 		b.open.discard()
 	}
 	b.spool.close()
-	if sent != nil {
+	if b.aborted { // send may have succeeded, if it saw the end of the spool first
 		panic(http.ErrAbortHandler) // the answer is not whole, and its end must not look so
 	}
 	if !b.body.Drain() {

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -156,6 +157,34 @@ func TestPanic_costs_one_request(t *testing.T) {
 	if n := strings.Count(log.String(), "secret of the store"); n != 4 || !strings.Contains(log.String(), "stack=") {
 		t.Errorf("%d panics in the log, want 4, each with its stack: %s", n, log.String())
 	}
+}
+
+type panickingReceive struct{ *fakeTasks }
+
+func (panickingReceive) Receive(context.Context, io.Reader) (jobs.Upload, error) {
+	panic("of the store")
+}
+
+// slowLog takes a second for each line.
+type slowLog struct{}
+
+func (slowLog) Write(p []byte) (int, error) {
+	time.Sleep(time.Second) // virtual
+	return len(p), nil
+}
+
+// The panic is logged first, so the replies end before the batch is aborted.
+func TestBatch_lateAbortStillBreaksTheResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{tasks: panickingReceive{newTasks()}, log: slog.New(slog.NewTextHandler(slowLog{}, nil))}
+		body := strings.NewReader(`{"kind":"k","data":"eA=="}` + "\n")
+		defer func() {
+			if p := recover(); p != http.ErrAbortHandler {
+				t.Errorf("the handler ended with %v, want http.ErrAbortHandler", p)
+			}
+		}()
+		f.server(t).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "http://localhost/v1/jobs/batch", body))
+	})
 }
 
 type lockedWriter struct {
