@@ -278,7 +278,8 @@ func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
 	for _, s := range []*service{a, b} {
 		eventually(t, s.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" })
 	}
-	const lines = 300
+	const lines, groups = 300, 20
+	nameOf := func(i int) string { return fmt.Sprintf("%d/%d", i%groups, i) }
 	want := map[string][]string{}
 	answered := make(chan struct{})
 	batch := func(yield func(client.Submission) bool) {
@@ -290,14 +291,15 @@ func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
 				}
 				a.stop()
 			}
-			group := strconv.Itoa(i % 20)
-			task := &client.Task{Kind: "k", Group: group, Name: fmt.Sprintf("%s/%d", group, i)}
+			group := strconv.Itoa(i % groups)
+			task := &client.Task{Kind: "k", Group: group, Name: nameOf(i)}
 			want[group] = append(want[group], task.Name)
 			if !yield(client.Submission{Task: task}) {
 				return
 			}
 		}
 	}
+	onlyAtA := map[string]bool{} // a node that is stopping acknowledges jobs without its peer
 	for out, err := range c.Batch(t.Context(), batch, jobs.AckDefault) {
 		if err != nil || out.Err != nil {
 			t.Fatalf("got %+v, %v", out, err)
@@ -305,15 +307,24 @@ func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
 		if out.Line == 1 {
 			close(answered)
 		}
+		if out.Line <= lines/2 && !out.Durability.Both {
+			onlyAtA[nameOf(int(out.Line-1))] = true
+		}
 	}
 	got, count := map[string][]string{}, 0
 	eventually(t, func() int {
 		for group, names := range b.drainGroups(t, "k") {
 			got[group] = append(got[group], names...)
 			count += len(names)
+			for _, name := range names {
+				delete(onlyAtA, name)
+			}
 		}
-		return count
+		return count + len(onlyAtA)
 	}, func(n int) bool { return n >= lines })
+	for group := range want {
+		want[group] = slices.DeleteFunc(want[group], func(name string) bool { return onlyAtA[name] })
+	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v\nwant %v", got, want)
 	}
