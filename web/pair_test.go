@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/api"
 )
@@ -13,7 +14,7 @@ import (
 // pair returns what starts two nodes that know each other.
 func pair(t testing.TB, change func(*node.Config)) (startA, startB func() *service) {
 	t.Helper()
-	at := map[string]string{"a": freeAddr(t), "b": freeAddr(t)}
+	at := map[string]string{"a": jobstest.ReserveAddr(t), "b": jobstest.ReserveAddr(t)}
 	start := func(name, other string) func() *service {
 		return func() *service {
 			return startNode(t, func(c *node.Config) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -41,7 +42,7 @@ func startNode(t testing.TB, change ...func(*node.Config)) *service {
 func startBare(t testing.TB, wrap func(http.Handler) http.Handler, change ...func(*node.Config)) *service {
 	t.Helper()
 	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = t.TempDir(), freeAddr(t), 1
+	cfg.DataDir, cfg.Listen, cfg.Workers = t.TempDir(), jobstest.ReserveAddr(t), 1
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -64,17 +65,6 @@ func startBare(t testing.TB, wrap func(http.Handler) http.Handler, change ...fun
 	}
 	t.Cleanup(s.stop)
 	return s
-}
-
-// freeAddr returns an address that nobody listens on.
-func freeAddr(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close() //nolint:errcheck // of a test
-	return l.Addr().String()
 }
 
 // serve serves h with the timeouts of a real node.
