@@ -89,6 +89,9 @@ func (s *poolSlots) acquire(ctx context.Context, t turn) bool {
 	if t.begun != nil {
 		<-t.begun // the previous job has an earlier timeout
 	}
+	if len(s.busy) < cap(s.busy) { // select would choose at random if the time is up
+		timeout = nil
+	}
 	if ctx.Err() == nil {
 		select {
 		case s.busy <- struct{}{}:

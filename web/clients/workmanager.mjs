@@ -1262,6 +1262,7 @@ function parseProblem(status, text) {
  * @property {number} inputBytes
  * @property {Handler} handler
  * @property {number} leasedAt
+ * @property {boolean} isAhead Whether all slots were taken when the job arrived.
  * @property {number} deadline The end of the job's timeout, once it runs.
  * @property {number} warnAt When a cancelled handler is logged as stuck.
  * @property {number} [progress] The latest value, until the node has it.
@@ -1621,6 +1622,7 @@ class Worker {
       inputBytes: leased.input_bytes,
       handler,
       leasedAt: now(),
+      isAhead: this.#slots.size + this.#waiting.length >= this.#config.concurrency,
       deadline: Infinity,
       warnAt: Infinity,
       controller,
@@ -1635,7 +1637,7 @@ class Worker {
     while (this.#waiting.length > 0) {
       const lease = this.#waiting[0];
       const waited = time - lease.leasedAt;
-      const mustRelease = this.#shouldStop() || waited > MAX_SLOT_WAIT;
+      const mustRelease = this.#shouldStop() || (lease.isAhead && waited > MAX_SLOT_WAIT);
       if (!mustRelease && this.#slots.size === this.#config.concurrency) break;
       this.#waiting.shift();
       if (mustRelease) {

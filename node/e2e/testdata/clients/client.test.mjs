@@ -293,3 +293,19 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     assert.deepEqual(states, ["completed", "completed", "completed", "cancelled"]);
   });
 });
+
+// This test changes the clock, so it runs after the others.
+test("a job that was leased for a free slot starts however slow the event loop is", { timeout: 120_000 }, async (t) => {
+  const job = await direct.submit("slowloop");
+  let time = performance.now();
+  const clock = t.mock.method(performance, "now", () => (time += 250));
+  const stop = new AbortController();
+  const slowloop = () => {
+    clock.mock.restore();
+    stop.abort();
+  };
+  t.after(() => stop.abort());
+  await direct.work({ slowloop }, { concurrency: 1, signal: stop.signal, signals: false });
+  const { state, attempts } = await direct.get(job);
+  assert.deepEqual([state, attempts], ["completed", 1]);
+});
