@@ -50,6 +50,9 @@ func (x *Index) relayLogs(ctx context.Context) error {
 			s.RemoveLiveLog(id) // may be out of date; the run writes it again
 		}
 		x.relayLog(s, id, &t, w)
+		if w.hasEnded && t.Phase == jobs.Over {
+			s.RemoveLiveLog(id)
+		}
 		watches[id] = w
 		if t.Phase != jobs.Over && s.Scope != "" {
 			requested[s.Scope] = append(requested[s.Scope], id)
@@ -77,9 +80,6 @@ func (x *Index) relayLog(s *journal.Segment, id jobs.ID, t *jobs.Task, w *watch)
 	}
 	w.hasEnded = l.HasEnded
 	x.cfg.Logs.RelayLog(id, w.attempt, &api.LogUpload{Sequence: l.Sequence, Stdout: chunkOf(l.Stdout), Stderr: chunkOf(l.Stderr), Ended: l.HasEnded})
-	if l.HasEnded && t.Phase == jobs.Over {
-		s.RemoveLiveLog(id)
-	}
 }
 
 func chunkOf(s journal.LiveStream) api.LogChunk {

@@ -429,6 +429,12 @@ func TestIndex_continuesJobsOfRelease(t *testing.T) {
 }
 
 func TestIndex_relaysLiveLogToTheLastByte(t *testing.T) {
+	t.Run("log and record together", func(t *testing.T) { testLiveLog(t, false) })
+	t.Run("log before record", func(t *testing.T) { testLiveLog(t, true) })
+}
+
+// isLogFirst makes the node read the end of a log before the attempt's record is written.
+func testLiveLog(t *testing.T, isLogFirst bool) {
 	x := newIndexed(t)
 	run := begin(t, x.dir)
 	id := journal.JobID("a")
@@ -454,6 +460,9 @@ func TestIndex_relaysLiveLogToTheLastByte(t *testing.T) {
 		follow()
 		log.Stdout.Data, log.HasEnded = []byte("early last\n"), true
 		run.check(run.WriteLiveLog(id, log))
+		if isLogFirst {
+			follow()
+		}
 		run.write("a", journal.Record{State: state, Attempt: try, Output: journal.Blob{Size: 11}}) // with --out
 		if state == journal.Done {
 			run.retire(journal.KeepSmallOutputs)
@@ -466,6 +475,7 @@ func TestIndex_relaysLiveLogToTheLastByte(t *testing.T) {
 	if stdout != "early last\nearly last\n" {
 		t.Errorf("got %q", stdout)
 	}
+	follow() // waits for an import that is under way
 	if _, err := run.InHistory().ReadLiveLog(id); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the live log was kept: %v", err)
 	}
