@@ -101,7 +101,7 @@ func TestDashboard(t *testing.T) {
 			t.Errorf("the question does not say what would be lost: %s", q)
 		}
 		b.do(chromedp.KeyEvent(kb.Escape))
-		b.holds(10*time.Second, `!document.querySelector("dialog")`) // a pending close event would remove the next question
+		b.holds(10*time.Second, `!document.querySelector("dialog")`)
 		if j := p.a.job(id); j.State != "queued" {
 			t.Errorf("job %s is %s after the question was left, want queued", id, j.State)
 		}

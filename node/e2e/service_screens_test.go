@@ -245,6 +245,13 @@ func TestScreens(t *testing.T) {
 	m.login("operator")
 	m.click("Pause the queue")
 	m.says("dialog[open]", "Reason")
+	// A dialog's close event comes late, and must not remove the next question.
+	m.do(chromedp.Evaluate[chromedp.Void](`new Promise((resolve) => {
+		document.querySelector("dialog").addEventListener("close", () => resolve());
+		document.querySelector("dialog").close();
+		document.querySelector("[aria-label='Pause the queue']").click();
+	})`, chromedp.EvalAwaitPromise))
+	m.says("dialog[open]", "Reason")
 	m.fill("#ask-field", "new disks"+kb.Enter)
 	m.says("#forecast-text", "Paused by init: new disks")
 	if r := m.call("jonas", "POST", "v1/work/ocr", ""); r.status != 204 {

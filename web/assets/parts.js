@@ -1,5 +1,5 @@
 // Small things that every panel uses.
-import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
+import { html, useLayoutEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, uncolour, unseen } from "./format.js";
 import { isPrivate } from "./store.js";
 
@@ -97,7 +97,7 @@ export function Ask({ ask, close }) {
   const dialog = useRef(null);
   const [error, setError] = useState("");
   const [busy, setBusy] = useState(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (!ask) return;
     setError("");
     setBusy(false);
@@ -114,7 +114,11 @@ export function Ask({ ask, close }) {
       setBusy(false);
     }
   };
-  return html`<dialog ref=${dialog} aria-labelledby="ask-title" aria-describedby="ask-text" onClose=${close}>
+  // The close event comes late, when the dialog may already show the next question.
+  const onClose = (e) => {
+    if (!e.target.open) close();
+  };
+  return html`<dialog ref=${dialog} aria-labelledby="ask-title" aria-describedby="ask-text" onClose=${onClose}>
     <h2 id="ask-title">${ask.title}</h2>
     <p id="ask-text">${ask.text}</p>
     ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" onKeyDown=${(e) => e.key === "Enter" && run()} />`}
