@@ -1509,8 +1509,9 @@ class _Worker:
         try:
             for loop in self._renew_loop, self._progress_loop, self._report_loop:
                 self._start(loop)
-            leasing = self._start(self._lease_loop)
+            leasing = self._new_thread(self._lease_loop)
             try:
+                leasing.start()  # it may lease jobs before this call returns
                 self._supervise(self._should_stop, math.inf)
             except BaseException:  # from the application's signal handler
                 self.is_aborted = True
@@ -1533,6 +1534,11 @@ class _Worker:
         return self._config.stop is not None and self._config.stop.is_set()
 
     def _start(self, loop: Callable[[], None]) -> threading.Thread:
+        thread = self._new_thread(loop)
+        thread.start()
+        return thread
+
+    def _new_thread(self, loop: Callable[[], None]) -> threading.Thread:
         def run() -> None:
             try:
                 loop()
@@ -1540,9 +1546,7 @@ class _Worker:
                 self._error = self._error or error
 
         # A daemon, because a handler that ignores cancellation must not keep the process alive.
-        thread = threading.Thread(target=run, name="workmanager" + loop.__name__, daemon=True)
-        thread.start()
-        return thread
+        return threading.Thread(target=run, name="workmanager" + loop.__name__, daemon=True)
 
     def _supervise(self, is_done: Callable[[], bool], timeout: float) -> None:
         """Enforce the jobs' timeouts until is_done() or for timeout seconds."""

@@ -256,6 +256,25 @@ class ProcessTest(NodeTest):
             self.client.work(self.kind, handler, signals=False)
         self.assertEqual(self.client.get(job)["state"], "queued")
 
+    def test_interrupt_while_the_worker_starts_releases_the_job(self):
+        start = threading.Thread.start
+        is_running = threading.Event()
+
+        def start_slowly(thread):
+            start(thread)
+            if thread.name == "workmanager_lease_loop":
+                is_running.wait()
+                raise KeyboardInterrupt
+
+        def handler(job):
+            is_running.set()
+            job.cancelled.wait()
+
+        job = self.submit(retries=0)
+        with mock.patch.object(threading.Thread, "start", start_slowly), self.assertRaises(KeyboardInterrupt):
+            self.client.work(self.kind, handler, signals=False)
+        self.assertEqual(self.client.get(job)["state"], "queued")
+
     @mock.patch.object(workmanager, "_EXIT_TIMEOUT", 0)
     def test_signal_stops_every_worker_and_a_survivor_is_warned(self):
         async def main():
