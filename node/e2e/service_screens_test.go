@@ -212,7 +212,7 @@ func TestScreens(t *testing.T) {
 	m.open("#/jobs?state=failed")
 	m.says("#failures", "It failed on several workers", "it fails only on full")
 	m.click("Retry 2")
-	m.says("#notice", "2 jobs queued again")
+	m.says("#notice", "2 jobs queued again.")
 	m.awaitTotals("kind=mp3", api.Totals{Queued: 2, Completed: 1, Failed: 1})
 	m.click("broken.wav")
 	m.says("#job", "looks like HTML", "It failed on several workers")
@@ -239,7 +239,7 @@ func TestScreens(t *testing.T) {
 	}
 	m.says("dialog[open]", "Cancel 2 jobs?")
 	m.do(chromedp.KeyEvent(kb.Tab + kb.Enter))
-	m.says("#notice", "2 jobs cancelled")
+	m.says("#notice", "2 jobs cancelled.")
 	m.awaitTotals("q=invoice-5", api.Totals{Queued: 4, Cancelled: 2})
 
 	m.login("operator")
@@ -300,7 +300,7 @@ func TestScreens(t *testing.T) {
 	m.open("#/run/invoices")
 	m.click("Cancel the rest")
 	m.click("Cancel 52 jobs")
-	m.says("#notice", "52 jobs cancelled")
+	m.says("#notice", "52 jobs cancelled.")
 	m.awaitTotals("order=newest", api.Totals{Queued: 3, Completed: 4, Failed: 1, Cancelled: 54})
 }
 
