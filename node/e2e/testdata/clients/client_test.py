@@ -58,6 +58,7 @@ class SubclassTest(NodeTest):
 
 
 class PasswordTest(unittest.TestCase):
+    @mock.patch("time.monotonic", lambda: 0)  # a slow first try would leave no time for a retry and its warning
     @mock.patch("socket.create_connection", side_effect=ConnectionRefusedError)
     def test_errors_and_warnings_omit_the_password_of_a_url(self, _):
         for url in "http://ann:s3cret@127.0.0.1:1/a@b", "ann:s3cret@x@127.0.0.1:1/a@b":
