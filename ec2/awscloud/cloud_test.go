@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -25,6 +24,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
 	"workmanager/ec2/ec2test"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 )
 
@@ -389,13 +389,9 @@ func moto(t *testing.T) string {
 	if testing.Short() {
 		t.Skip("short: moto takes seconds to start")
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	l.Close()
-	cmd := exec.Command(path, "-H", "127.0.0.1", "-p", fmt.Sprint(port))
+	addr := jobstest.ReserveAddr(t)
+	host, port, _ := strings.Cut(addr, ":")
+	cmd := exec.Command(path, "-H", host, "-p", port)
 	cmd.Env = append(cmd.Environ(), "MOTO_EC2_ENABLE_INSTANCE_TYPE_VALIDATION=true", "MOTO_ENABLE_KEYPAIR_VALIDATION=true", "MOTO_ENABLE_AMI_VALIDATION=true")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
@@ -405,7 +401,7 @@ func moto(t *testing.T) string {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		_ = cmd.Wait() // it was killed
 	})
-	endpoint := fmt.Sprintf("http://127.0.0.1:%d", port)
+	endpoint := "http://" + addr
 	for tick, end := time.NewTicker(100*time.Millisecond), time.Now().Add(90*time.Second); ; <-tick.C {
 		res, err := http.Get(endpoint + "/moto-api/")
 		if err == nil {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -139,11 +140,7 @@ func enqueue(t *testing.T, c *client.Client, data string) (jobs.ID, error) {
 }
 
 // dead is an address where nobody listens.
-func dead(t *testing.T) string {
-	s := httptest.NewServer(http.NotFoundHandler())
-	s.Close()
-	return s.URL
-}
+func dead(t *testing.T) string { return "http://" + jobstest.ReserveAddr(t) }
 
 func TestFailover(t *testing.T) {
 	t.Run("to_the_second_node_when_the_first_is_away", func(t *testing.T) {
