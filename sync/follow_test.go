@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/sync/wire"
 )
 
@@ -475,14 +476,7 @@ func TestFailed(t *testing.T) {
 		t.Errorf("cluster: refused %d, lost %v: one that answers is not dead", x.core.state.refused, x.core.state.lost)
 	}
 	x.core.mu.Unlock()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	addr := jobstest.ReserveAddr(t)
 	for want := 1; want <= 2; want++ {
 		x.follower.requestFailed(addr, x.follower.followOnce(t.Context(), addr))
 		x.core.mu.Lock()
