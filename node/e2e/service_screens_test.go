@@ -52,6 +52,7 @@ func newTeam(t *testing.T) *team {
 func (m *team) login(who string) {
 	m.t.Helper()
 	if m.text("#logout") != "" {
+		m.holds(30*time.Second, `!document.querySelector("dialog[open]")`) // it would take the click
 		m.leave(chromedp.Click("#logout"))
 	}
 	m.says("#main", "Log in")
@@ -324,11 +325,11 @@ func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 	}
 	m.login("mara")
 	for _, page := range [][]string{
+		{"#/machines", "#offers", "sh"},            // first, since the node forgets the worker after a minute
 		{"#/", "#failures", "<img src=x id=made>"}, // the rest is a quoted value
 		{"#/jobs?state=failed&label=" + q(markup), "#list", markup + `\u202egnp.exe`, "😀"},
 		{"#/run/" + url.PathEscape(markup), "#run", markup, "2 failed", "printf"},
 		{"#/job/" + failed[1], "#main", "😀", "Download all"},
-		{"#/machines", "#offers", "sh"},
 		{"#/kind/sh", "#failures", "<img src=x id=made>"},
 		{"#/job/" + failed[0], "#stderr", markup},
 	} {
