@@ -231,7 +231,7 @@ func TestFleet_processes_of_a_closed_node(t *testing.T) {
 	}
 	var w api.WorkID
 	decode(t, r, &w)
-	poll(t, 30*time.Second, "the job is computed", func() string {
+	pollSlowly(t, convergeTimeout, "the job is computed", func() string {
 		r, err := f.tlsAsk("GET", "/v1/jobs/"+w.ID, "", made.Tokens["client"])
 		var j api.Job
 		if err != nil || json.Unmarshal(r.body, &j) != nil || j.State != "completed" {

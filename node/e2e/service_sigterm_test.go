@@ -29,7 +29,7 @@ func TestSigterm(t *testing.T) {
 	n := start(t, dir, nil, "--workers", "1", "--checkpoint-interval", "1h") // only the hand-back saves progress
 	long := n.enqueue("a chain without an end", 1_000_000_000_000)
 	var before api.Job
-	poll(t, 30*time.Second, "the chain makes progress", func() string {
+	pollSlowly(t, convergeTimeout, "the chain makes progress", func() string {
 		if before = n.job(long); before.Done <= 1 {
 			return before.State
 		}

@@ -163,7 +163,7 @@ func TestWorker_frozen(t *testing.T) {
 	w1 := work(t, "w1", p.nodes())
 	want := p.orders(20, 300_000)
 	id := p.a.enqueue("a chain without an end", endless)
-	poll(t, 20*time.Second, "w1 has jobs", func() string {
+	poll(t, convergeTimeout, "w1 has jobs", func() string {
 		if p.a.status().Leased+p.b.status().Leased == 0 {
 			return "none"
 		}
@@ -239,7 +239,7 @@ func TestWorker_both_nodes_killed(t *testing.T) {
 	before := p.a.progress(10*time.Second*slack(), id, "w1", 1)
 	want := p.orders(6, 300_000)
 	before = p.a.progress(2*heartbeat*slack(), id, "w1", before.Done)
-	poll(t, 10*time.Second, "w1 has all jobs", func() string {
+	pollSlowly(t, convergeTimeout, "w1 has all jobs", func() string {
 		if st := p.a.status(); st.Jobs != 0 {
 			return fmt.Sprint(st.Jobs, " wait")
 		}
