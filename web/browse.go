@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -149,64 +148,21 @@ func (q *groupRequest) read(p *params) error {
 	if in.Group != "" {
 		p.problems.add(jobs.Invalid("query", "group", "value_error.extra", "supported only by GET /v1/jobs and GET /v1/failures"))
 	}
-	return q.readFilter(p, &in)
+	return q.readFilter(p, &in, listOnlyParams)
 }
 
-func (q *groupRequest) readFilter(p *params, in *api.JobFilter) error {
+// readFilter converts in and reads the limit. It refuses the filters that are named in unsupported.
+func (q *groupRequest) readFilter(p *params, in *api.JobFilter, unsupported []string) error {
 	var err error
 	q.filter, err = filterOf("query", in)
 	p.problems.add(err)
 	q.limit = p.number("limit", defaultGroups, 1, maxGroups)
-	for _, name := range listOnlyParams {
+	for _, name := range unsupported {
 		if *in.Params()[name] != "" {
 			p.problems.add(jobs.Invalid("query", name, "value_error.extra", "supported only by GET /v1/jobs; filter groups by kind, run, label, owner, error or error_key"))
 		}
 	}
 	return nil
-}
-
-// failureStates are the states whose jobs have an error.
-var failureStates = []string{string(jobs.StateFailed), string(jobs.WaitRetrying)}
-
-// isIgnoredState reports whether GET /v1/failures ignores this value of the parameter "state", instead of filtering by it
-// or rejecting it.
-func isIgnoredState(state string) bool {
-	return state != "" && !slices.Contains(failureStates, state) && !jobs.Waiting(state).IsValid()
-}
-
-// warnIgnoredState wraps the handler of GET /v1/failures, and adds a warning to the response if "state" is ignored.
-func warnIgnoredState(next handler) handler {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		if state, _ := queryLast(r.URL.RawQuery, "state"); isIgnoredState(state) {
-			warn(w, "ignored in the query: state; this route has the states failed and retrying")
-		}
-		return next(w, r)
-	}
-}
-
-type failuresRequest struct {
-	groupRequest
-	applied []string // the names of the filters that were applied, which the response lists
-}
-
-func (q *failuresRequest) read(p *params) error {
-	in := p.filter()
-	switch {
-	case slices.Contains(failureStates, in.State):
-	case jobs.Waiting(in.State).IsValid():
-		p.problems.add(jobs.Invalid("query", "state", "value_error.const", "%s jobs have no error; give the state failed or retrying", in.State))
-	default:
-		in.State = "" // this route has always ignored it; see isIgnoredState
-	}
-	q.applied = in.Names()
-	return q.readFilter(p, &in)
-}
-
-// listFailures serves GET /v1/failures.
-func (s *browseServer) listFailures(ctx context.Context, req failuresRequest) (api.FailureList, error) {
-	list, err := groupHandler(s.browser, Browser.Failures)(ctx, req.groupRequest)
-	list.Filters = req.applied
-	return list, err
 }
 
 // groupHandler returns the handler of GET /v1/runs, /v1/failures or /v1/kinds.

@@ -36,7 +36,8 @@
 //	jobs_*.go             cancel and retry, reschedule, checkpoints and receipts
 //	results*.go           the feeds of results and of ended jobs, and POST /pullCompleted
 //	blobs_*.go            upload attached files; download a job's input, output and stderr
-//	browse.go             filters; runs, failures and kinds; bulk actions; pauses
+//	browse.go             filters; runs and kinds; bulk actions; pauses
+//	browse_failures.go    failed and retrying jobs, by cause
 //	browse_*.go           a kind's activity, a run's heartbeats, logs, and timelines
 //	schedules.go          cron schedules
 //	kindlimits.go         a kind's limit on concurrency or rate

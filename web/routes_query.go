@@ -17,7 +17,6 @@ var (
 	kindQuery    = strict(programQuery.names...).with(optionParams(inStrictQuery, programJob)...)
 	workQuery    = lenient("lease", "worker", "wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined", "as")
 	listQuery    = lenient(filterParams()...).with("limit", "order", "sort", "after")
-	failureQuery = lenient(filterParams(listOnlyParams...)...).with("limit")
 	summaryQuery = lenient(filterParams(append([]string{"state", "group"}, listOnlyParams...)...)...).with("limit")
 	feedParams   = []string{"kind", "after", "limit", "wait"}
 )
