@@ -9,11 +9,18 @@ import (
 )
 
 const (
-	maxErrorKey = 200
+	// maxEarlierKey is the length in bytes to which earlier releases truncated every key.
+	maxEarlierKey = 200
+	// minTruncatedError is the length in bytes from which an error may have been truncated: by a node to
+	// MaxErrBytes, or by the Python or JavaScript client to 1,000 characters.
+	minTruncatedError = 1000
+	// maxTruncatedKey bounds the key of such an error. It exceeds maxEarlierKey, so that a filter does not mistake
+	// the key for an earlier one, which selects every error with the same start.
+	maxTruncatedKey = 400
 	// QuotedMask replaces each quoted value in an ErrorKey, whichever quotation marks the value had.
 	QuotedMask = "'…'"
 	// MinClippedErrorKey is the length in bytes from which an error key may have been truncated.
-	MinClippedErrorKey = maxErrorKey - utf8.UTFMax + 1
+	MinClippedErrorKey = maxEarlierKey - utf8.UTFMax + 1
 	// minTruncatedValue is the length from which text after an unclosed quotation mark counts as a
 	// truncated value.
 	minTruncatedValue = 64
@@ -25,12 +32,16 @@ var volatileText = lazyregexp.New(`0x[0-9a-fA-F]+|[0-9]{4,}`)
 // ErrorKey normalizes a job's error, so that jobs failing for the same reason have equal keys. It masks the
 // job's name (the second argument), addresses, long numbers and quoted values.
 func ErrorKey(err, name string) string {
-	return clip(MaskQuoted(maskVolatile(err, name)), maxErrorKey)
+	key := MaskQuoted(maskVolatile(err, name))
+	if len(err) >= minTruncatedError { // where the error ends depends on the lengths of its masked parts
+		return clip(key, maxTruncatedKey)
+	}
+	return key
 }
 
-// LiteralErrorKey is like ErrorKey, but keeps quoted values. Earlier releases grouped by this key, and
-// filters match both keys.
-func LiteralErrorKey(err, name string) string { return clip(maskVolatile(err, name), maxErrorKey) }
+// LiteralErrorKey is like ErrorKey, but keeps quoted values and has at most 200 bytes. Earlier releases
+// grouped by this key, and Filter.ErrorKeys matches both keys.
+func LiteralErrorKey(err, name string) string { return clip(maskVolatile(err, name), maxEarlierKey) }
 
 func maskVolatile(err, name string) string {
 	if len(name) > 3 {

@@ -37,3 +37,29 @@ func TestErrorKey_masksQuotedValues(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorKey_separatesLongErrorsByTheirEnd(t *testing.T) {
+	const trailer = " See the manual for the background of this error, and for ways to avoid it."
+	for _, size := range []int{200, 500, 800} {
+		code := strings.Repeat("x", size)
+		unique := jobs.ErrorKey(code+" Row 12345 exists."+trailer, "")
+		if missing := jobs.ErrorKey(code+" Row 12345 is missing."+trailer, ""); missing == unique {
+			t.Errorf("after %d bytes, two causes have the key %q", size, unique)
+		}
+		if other := jobs.ErrorKey(code+" Row 7654321 exists."+trailer, ""); other != unique {
+			t.Errorf("after %d bytes, one cause has the keys %q and %q", size, unique, other)
+		}
+	}
+}
+
+func TestErrorKey_ignoresWhereAnErrorWasTruncated(t *testing.T) {
+	for _, limit := range []int{1000, jobs.MaxErrBytes} {
+		keyOf := func(row string) string {
+			err := "row " + row + " is invalid:" + strings.Repeat(" at frame", 200)
+			return jobs.ErrorKey(err[:limit], "")
+		}
+		if got, want := keyOf("1234567"), keyOf("1234"); got != want {
+			t.Errorf("truncated to %d bytes, one cause has the keys %q and %q", limit, got, want)
+		}
+	}
+}
