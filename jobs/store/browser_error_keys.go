@@ -5,103 +5,156 @@ import (
 	"database/sql"
 	"fmt"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A tally is a row that counts similar jobs. A tally of failed program jobs stores their jobs.ErrorKey, in which quoted
-// values are masked. A filter can also match a job's jobs.LiteralErrorKey, which keeps those values. That key is not
-// stored, so it is computed for each job of any tally whose key may be masked or truncated. Tallies are not replicated,
-// so the nodes of a pair need not agree on the keys.
+// A tally is a row that counts similar jobs. A tally of failed program jobs stores their jobs.ErrorKey, or otherErrors.
+// A filter can also match what a key omits: Error matches the error itself, and ErrorKeys match the keys of earlier
+// releases. So each job is examined if its tally's key may omit something. Tallies are not replicated, so the nodes of
+// a pair need not agree on the keys.
 
 func init() {
 	datadir.RegisterFunction("error_key", 2, func(args []string) string { return jobs.ErrorKey(args[0], args[1]) })
 	datadir.RegisterFunction("literal_error_key", 2, func(args []string) string { return jobs.LiteralErrorKey(args[0], args[1]) })
 	datadir.RegisterFunction("mask_quoted", 1, func(args []string) string { return jobs.MaskQuoted(args[0]) })
+	datadir.RegisterFunction("clip_key", 1, func(args []string) string { return clipKey(args[0]) })
 }
 
-// errorAndName is the argument list of the SQL functions error_key and literal_error_key for task t. The arguments are
-// passed as SQL BLOBs to preserve NUL bytes.
-const errorAndName = "(SELECT CAST(err AS BLOB) FROM jobs WHERE n = t.n), CAST(t.name AS BLOB)"
+// maxClippedKey is the length in bytes to which earlier releases truncated every key.
+const maxClippedKey = jobs.MinClippedErrorKey + utf8.UTFMax - 1
 
-// lastErrorAndName is like errorAndName, for the last attempt of an open job.
-const lastErrorAndName = "CAST(coalesce(t.info ->> '$.tries[#-1].error', '') AS BLOB), CAST(t.name AS BLOB)"
+// clipKey returns a jobs.ErrorKey as the previous release had it.
+func clipKey(key string) string {
+	return strings.ToValidUTF8(key[:min(len(key), maxClippedKey)], "")
+}
+
+const (
+	// taskError is the error of the failed task t. lastError is the error of the last attempt of the open task t.
+	taskError = "(SELECT CAST(err AS BLOB) FROM jobs WHERE n = t.n)"
+	lastError = "CAST(coalesce(t.info ->> '$.tries[#-1].error', '') AS BLOB)"
+
+	// errorAndName and lastErrorAndName are argument lists of the SQL functions error_key and literal_error_key. The
+	// arguments are passed as SQL BLOBs to preserve NUL bytes.
+	errorAndName     = taskError + ", CAST(t.name AS BLOB)"
+	lastErrorAndName = lastError + ", CAST(t.name AS BLOB)"
+
+	// isOtherSQL is the condition that a tally counts jobs with various keys.
+	isOtherSQL = "error = '" + otherErrors + "'"
+)
 
 // isClippedSQL is the condition that the key of a tally is so long that it may have been truncated.
 var isClippedSQL = fmt.Sprint("octet_length(error) >= ", jobs.MinClippedErrorKey)
 
-// mayHideValueSQL is the condition that the key of a tally may differ from the literal keys of its jobs.
-var mayHideValueSQL = "instr(error, '…') OR " + isClippedSQL
+// mayHideValueSQL is the condition that the key of a tally may differ from the earlier keys of its jobs.
+var mayHideValueSQL = "instr(error, '…') OR " + isClippedSQL + " OR " + isOtherSQL
 
-// needsLiteralKeys reports whether the filter may select only some jobs of a tally.
-func (sel *selection) needsLiteralKeys() bool {
-	return sel.Error != "" || slices.ContainsFunc(sel.ErrorKeys, func(key string) bool {
-		return len(key) >= jobs.MinClippedErrorKey || jobs.MaskQuoted(key) != key
+// mayHideTextSQL is the condition that the key of a tally may differ from the errors of its jobs.
+var mayHideTextSQL = "instr(error, '#') OR instr(error, '{}') OR " + mayHideValueSQL
+
+// hasEarlierKeys reports whether one of the filter's ErrorKeys may be a truncated or a literal key.
+func (sel *selection) hasEarlierKeys() bool {
+	return slices.ContainsFunc(sel.ErrorKeys, func(key string) bool {
+		mayBeClipped := len(key) >= jobs.MinClippedErrorKey && len(key) <= maxClippedKey
+		return mayBeClipped || jobs.MaskQuoted(key) != key
 	})
 }
 
-// errors returns the SQL conditions for the filter's Error and ErrorKeys. part is the substring to search for, in place
-// of Error. keys are SQL expressions for a job's error, and a condition holds if any of them matches.
-func (sel *selection) errors(part string, keys ...string) (where string) {
-	contains, equals := "0", "0"
-	for _, key := range keys {
-		if sel.Error != "" {
-			contains += " OR instr(lower(" + key + "), lower(" + sel.arg(part) + "))"
-		}
-		if len(sel.ErrorKeys) > 0 {
-			equals += " OR " + key + sel.in(sel.ErrorKeys)
-		}
+// splitsTallies reports whether the filter may select only some jobs of a tally by their error.
+func (sel *selection) splitsTallies() bool { return sel.Error != "" || sel.hasEarlierKeys() }
+
+// containsError returns the condition that one of some SQL expressions contains the filter's Error, if it has one.
+func (sel *selection) containsError(texts ...string) string {
+	if sel.Error == "" {
+		return "1"
 	}
-	for _, condition := range []string{contains, equals} {
-		if condition != "0" {
-			where += " AND (" + condition + ")"
-		}
+	part := sel.arg(sel.Error)
+	var conditions []string
+	for _, text := range texts {
+		conditions = append(conditions, "instr(lower("+text+"), lower("+part+"))")
 	}
-	return where
+	return "(" + strings.Join(conditions, " OR ") + ")"
 }
 
-// keyMatches is like selection.errors, but for the error keys of program jobs, and returns a complete condition.
-func (sel *selection) keyMatches(keys ...string) string {
-	return "1" + sel.errors(jobs.LiteralErrorKey(sel.Error, ""), keys...)
+// isErrorKey returns the condition that the SQL expression key is among the filter's ErrorKeys, if it has any.
+// earlier has expressions for the keys of earlier releases, which match too.
+func (sel *selection) isErrorKey(key string, earlier ...string) string {
+	if len(sel.ErrorKeys) == 0 {
+		return "1"
+	}
+	isWanted := sel.in(sel.ErrorKeys)
+	conditions := []string{key + isWanted}
+	if sel.hasEarlierKeys() {
+		for _, other := range earlier {
+			conditions = append(conditions, other+isWanted)
+		}
+	}
+	return "(" + strings.Join(conditions, " OR ") + ")"
+}
+
+// hashJobErrors returns the conditions on the error of hash job j.
+func (sel *selection) hashJobErrors() string {
+	if !sel.ByError() {
+		return ""
+	}
+	const key = "mask_quoted(j.err)"
+	return " AND " + sel.containsError("j.err", key) + " AND " + sel.isErrorKey(key, "j.err")
 }
 
 // tallyErrors returns the condition that a tally may have jobs with a matching error.
-func (sel *selection) tallyErrors() string {
-	switch {
-	case !sel.ByError(), sel.Waiting == jobs.WaitRetrying: // the tallies of open jobs have no error
+func (sel *selection) tallyErrors() (where string) {
+	if sel.Waiting == jobs.WaitRetrying { // the tallies of open jobs have no error
 		return ""
-	case sel.needsLiteralKeys():
-		return " AND (" + sel.keyMatches("error") + " OR " + mayHideValueSQL + ")"
 	}
-	return " AND " + sel.keyMatches("error")
+	if sel.Error != "" {
+		where = " AND (" + sel.containsError("error") + " OR " + mayHideTextSQL + ")"
+	}
+	switch {
+	case sel.hasEarlierKeys():
+		where += " AND (" + sel.isErrorKey("error") + " OR " + mayHideValueSQL + ")"
+	case len(sel.ErrorKeys) > 0:
+		where += " AND " + sel.isErrorKey("error")
+	}
+	return where
 }
 
 // taskErrors returns the condition on task t that is needed in addition to tallyErrors.
 func (sel *selection) taskErrors() string {
 	if sel.Waiting == jobs.WaitRetrying && sel.ByError() {
-		return " AND " + sel.keyMatches("error_key("+lastErrorAndName+")", "literal_error_key("+lastErrorAndName+")")
+		const key = "error_key(" + lastErrorAndName + ")"
+		return " AND " + sel.containsError(lastError, key) +
+			" AND " + sel.isErrorKey(key, "clip_key("+key+")", "literal_error_key("+lastErrorAndName+")")
 	}
-	if !sel.needsLiteralKeys() {
+	if !sel.splitsTallies() {
 		return ""
 	}
-	return " AND EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.keyMatches("error", "literal_error_key("+errorAndName+")") + ")"
+	const key = "iif(" + isOtherSQL + ", error_key(" + errorAndName + "), error)"
+	searchedKey := key
+	if !strings.ContainsAny(sel.Error, "#{}"+jobs.QuotedMask) { // error_key is slow, and adds only masks to the error
+		searchedKey = "iif(" + isOtherSQL + ", '', error)"
+	}
+	return " AND EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.containsError(searchedKey, taskError) +
+		" AND " + sel.isErrorKey("error", "clip_key("+key+")", "literal_error_key("+errorAndName+")") + ")"
 }
 
 // matchingTallies returns a subquery for the tallies that have matching jobs, with the number of such
 // jobs. The filter's Name, Search, Since and Until are ignored.
 func (sel *selection) matchingTallies() string {
-	if !sel.needsLiteralKeys() {
+	if !sel.splitsTallies() {
 		return "(SELECT * FROM tallies WHERE " + sel.tallies() + ")"
 	}
-	count := "iif(" + sel.keyMatches("error") + ", jobs, (SELECT count(*) FROM tasks AS t INDEXED BY tasks_listed WHERE t.tally = y.id" + sel.taskErrors() + "))"
+	allMatch := "NOT " + isOtherSQL + " AND " + sel.containsError("error") + " AND " + sel.isErrorKey("error", "clip_key(error)")
+	count := "iif(" + allMatch + ", jobs, (SELECT count(*) FROM tasks AS t INDEXED BY tasks_listed WHERE t.tally = y.id" + sel.taskErrors() + "))"
 	// OFFSET keeps SQLite from flattening the subquery, which would count again for each use of jobs.
 	return "(SELECT * FROM (SELECT id, owner, run, kind, rank, error, " + count + " AS jobs, bytes, began_at, first_at, last_at FROM tallies AS y WHERE " +
 		sel.tallies() + " LIMIT -1 OFFSET 0) WHERE jobs > 0)"
 }
 
-// staleTalliesSQL finds the runs with a tally that an earlier release has stored under a literal key.
+// staleTalliesSQL finds the runs with a tally that an earlier release has stored under a literal or truncated key.
 var staleTalliesSQL = `
 SELECT DISTINCT owner, run, label, kind FROM tallies AS y
 WHERE rank = 1 AND (mask_quoted(error) != error OR ` + isClippedSQL + `)

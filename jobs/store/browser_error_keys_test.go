@@ -108,3 +108,82 @@ UPDATE tasks SET tally = min(n, `, maxErrors+1, `)`))
 	s = open()
 	verify("jobs of an earlier release")
 }
+
+func TestErrorKeys_longErrorsKeepEarlierKeysAndOverflowIsSearched(t *testing.T) {
+	t.Parallel()
+	ctx, dir := t.Context(), t.TempDir()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	open := func() *Store {
+		s, err := Open(ctx, dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+		check(err)
+		return s
+	}
+	const many = maxErrors + 20
+	earlierKey := strings.Repeat("x", 198) // the next character would end after 200 bytes
+	errorOf := func(i int) string { return fmt.Sprintf("%s→ rule %03d failed for row %d", earlierKey, i, 50000+i) }
+	var orders []jobs.Order
+	var facts []Fact
+	for i := range many + 1 {
+		o := jobs.Order{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}}
+		why := errorOf(i)
+		if i == many {
+			why = earlierKey + "yy has another key"
+		}
+		orders = append(orders, o)
+		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
+	}
+	s := open()
+	defer func() { check(s.Close()) }()
+	_, err := s.TaskTable.Submit(ctx, orders)
+	check(err)
+	_, err = s.JobTable.Record(ctx, facts)
+	check(err)
+
+	verify := func(when string) {
+		count := func(f jobs.Filter) int64 {
+			totals, err := s.Browser.Totals(ctx, f)
+			check(err)
+			page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &f, Limit: 200})
+			check(err)
+			if int64(len(page)) != totals.Failed {
+				t.Errorf("%s: error %q, keys %q: %d counted, but %d listed", when, f.Error, f.ErrorKeys, totals.Failed, len(page))
+			}
+			return totals.Failed
+		}
+		groups, _, err := s.Browser.Errors(ctx, jobs.Filter{}, 200)
+		check(err)
+		if len(groups) != maxErrors+1 || groups[0].ErrorKey != otherErrors {
+			t.Fatalf("%s: %d groups, want %d and %q", when, len(groups), maxErrors, otherErrors)
+		}
+		for _, g := range groups[:3] {
+			if got := count(jobs.Filter{ErrorKeys: []string{g.ErrorKey}}); got != g.Jobs {
+				t.Errorf("%s: the key %q selects %d jobs, want %d", when, g.ErrorKey, got, g.Jobs)
+			}
+		}
+		if got := count(jobs.Filter{ErrorKeys: []string{earlierKey}}); got != many {
+			t.Errorf("%s: the earlier key selects %d jobs, want %d", when, got, many)
+		}
+		for text, want := range map[string]int64{
+			"row 50003": 1, "ROW 50119": 1, "rule 119 failed for row #": 1, "row #": many, "row 60000": 0, "errors": 0,
+		} {
+			if got := count(jobs.Filter{Error: text}); got != want {
+				t.Errorf("%s: the error %q selects %d jobs, want %d", when, text, got, want)
+			}
+		}
+	}
+	verify("new jobs")
+
+	// The previous release stored a tally for the first 200 bytes of each key.
+	_, err = s.w.db.conn.ExecContext(ctx, fmt.Sprintf(`DELETE FROM tallies;
+INSERT INTO tallies VALUES (1, '', '', '', 'k', 1, '%[1]s', %[2]d, 0, 1, 1, 1), (2, '', '', '', 'k', 1, '%[1]syy', 1, 0, 1, 1, 1);
+UPDATE tasks SET tally = iif(n <= %[2]d, 1, 2)`, earlierKey, many))
+	check(err)
+	check(s.Close())
+	s = open()
+	verify("jobs of the previous release")
+}

@@ -187,7 +187,7 @@ func (s *Browser) isRareName(ctx context.Context, f jobs.Filter) bool {
 
 // ofHashJob returns the condition that row j is a matching hash job, ignoring Search.
 func (sel *selection) ofHashJob() string {
-	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors(sel.Error, "j.err", "mask_quoted(j.err)") + sel.times("+j.created_at")
+	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.hashJobErrors() + sel.times("+j.created_at")
 }
 
 // maxFailed bounds the failed jobs that failedRows returns, unless the filter is exhaustive.

@@ -44,7 +44,19 @@ func newFilterModel(t *testing.T, rng *rand.Rand) *filterModel {
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-var modelErrors = []string{"no space", "cannot read 'locale'", "cannot read 'token'"}
+// ormCode is the start of an error that is longer than the keys of earlier releases.
+var ormCode = "Invalid invocation: " + strings.Repeat("const row = await db.find(query); ", 7)
+
+// modelErrors has quoted values, long numbers, the names of jobs, and causes that differ only in their end.
+var modelErrors = []string{
+	"no space", "cannot read 'locale'", "cannot read 'token'",
+	"customer 100234 not found", "customer 100777 not found", "port 5432 refused",
+	"in-1 is empty", "in-2 is empty",
+	ormCode + "Unique constraint failed for 'in-1'.", ormCode + "No record 100234 was found.",
+}
+
+// modelStderr is the stderr of every failed attempt. It would match most filters, if they searched it.
+var modelStderr = []byte(strings.Join(modelErrors, "\n"))
 
 // seed adds about 200 jobs in every state. The clock then stands still, so no delay ends.
 func (m *filterModel) seed() {
@@ -94,6 +106,7 @@ func (m *filterModel) seed() {
 			r.Back, r.RetryAfter = true, time.Hour
 		default:
 			r.Error, r.Final = pick(rng, modelErrors...), pick(rng, true, false)
+			r.Stderr = modelStderr
 		}
 		reports = append(reports, r)
 	}
@@ -141,6 +154,27 @@ func errorOf(v *jobs.View, state string) string {
 	return ""
 }
 
+// keyOf returns the key of errorOf.
+func keyOf(v *jobs.View, state string) string {
+	if v.Task == nil {
+		return jobs.MaskQuoted(errorOf(v, state))
+	}
+	return jobs.ErrorKey(errorOf(v, state), v.Task.Name)
+}
+
+// keysOf returns keyOf, and the keys that earlier releases had for the same job.
+func keysOf(v *jobs.View, state string) []string {
+	key := keyOf(v, state)
+	if v.Task == nil {
+		return []string{key, errorOf(v, state)}
+	}
+	return []string{key, key[:min(len(key), 200)], jobs.LiteralErrorKey(errorOf(v, state), v.Task.Name)}
+}
+
+func containsFold(s, part string) bool {
+	return strings.Contains(strings.ToLower(s), strings.ToLower(part))
+}
+
 // matches is the definition of the filters.
 func matches(f *api.JobFilter, v *jobs.View) bool {
 	if !hasState(v, f.State) {
@@ -149,6 +183,7 @@ func matches(f *api.JobFilter, v *jobs.View) bool {
 	t := taskOf(v)
 	since, _ := time.Parse(time.RFC3339Nano, f.Since) // zero if empty
 	is := func(want, got string) bool { return want == "" || want == got }
+	isKey := func(key string) bool { return slices.Contains(f.ErrorKeys, key) }
 	return !slices.Contains([]bool{
 		is(f.Kind, cmp.Or(v.Kind, jobs.ChainKind)),
 		is(f.Run, t.Tags.Run) || strings.HasPrefix(t.Tags.Run, f.Run+"~"),
@@ -157,8 +192,8 @@ func matches(f *api.JobFilter, v *jobs.View) bool {
 		is(f.Owner, v.Owner),
 		is(f.Name, t.Name),
 		strings.HasPrefix(t.Name, f.Search),
-		strings.Contains(errorOf(v, f.State), f.Error),
-		f.ErrorKeys == nil || slices.Contains(f.ErrorKeys, jobs.MaskQuoted(errorOf(v, f.State))),
+		f.Error == "" || containsFold(errorOf(v, f.State), f.Error) || containsFold(keyOf(v, f.State), f.Error),
+		f.ErrorKeys == nil || slices.ContainsFunc(keysOf(v, f.State), isKey),
 		!v.CreatedAt.Before(since),
 	}, false)
 }
@@ -178,19 +213,29 @@ func (m *filterModel) selected(f api.JobFilter) (views []jobs.View, purged int64
 	return views, purged
 }
 
+// partOf returns one to three consecutive words of s, sometimes in upper case.
+func partOf(rng *rand.Rand, s string) string {
+	words := strings.Fields(s)
+	words = words[max(len(words)-8, 0):] // long errors differ in their end
+	words = words[rng.IntN(len(words)):]
+	part := strings.Join(words[:min(1+rng.IntN(3), len(words))], " ")
+	return pick(rng, part, strings.ToUpper(part))
+}
+
 // filterLike returns a filter with the given parameters. It takes their values from v, so that few filters are empty.
-func filterLike(v *jobs.View, state string, params []string) api.JobFilter {
+func filterLike(rng *rand.Rand, v *jobs.View, state string, params []string) api.JobFilter {
 	t := taskOf(v)
 	failure := cmp.Or(errorOf(v, state), modelErrors[1])
+	key := cmp.Or(pick(rng, keysOf(v, state)...), failure)
 	values := map[string]string{
 		"kind": cmp.Or(v.Kind, jobs.ChainKind), "run": cmp.Or(t.Tags.Run, "logs"), "label": cmp.Or(t.Tags.Label, "day"),
 		"group": cmp.Or(t.Group.Key, "acct-7"), "owner": v.Owner, "name": cmp.Or(t.Name, "in-1"), "q": cmp.Or(t.Name, "in")[:2],
-		"error": failure[3:], "since": v.CreatedAt.Format(time.RFC3339Nano),
+		"error": partOf(rng, pick(rng, failure, key)), "since": v.CreatedAt.Format(time.RFC3339Nano),
 	}
 	f := api.JobFilter{State: state}
 	for _, name := range params {
 		if name == "error_key" {
-			f.ErrorKeys = []string{jobs.MaskQuoted(failure)}
+			f.ErrorKeys = []string{key}
 			continue
 		}
 		if values[name] == "" {
@@ -275,10 +320,10 @@ func (m *filterModel) checkFailures(f api.JobFilter) {
 	got, want := map[[2]string]int64{}, map[[2]string]int64{}
 	views, _ := m.selected(f)
 	for _, v := range views {
-		want[[2]string{jobs.MaskQuoted(errorOf(&v, f.State)), cmp.Or(v.Kind, jobs.ChainKind)}]++
+		want[[2]string{keyOf(&v, f.State), cmp.Or(v.Kind, jobs.ChainKind)}]++
 	}
 	var list api.FailureList
-	m.request("GET", "/v1/failures?"+queryOf(f), nil, &list)
+	m.request("GET", "/v1/failures?limit=100&"+queryOf(f), nil, &list)
 	for _, failure := range list.Failures {
 		for _, k := range failure.ByKind {
 			got[[2]string{failure.ErrorKey, k.Kind}] = k.Jobs
@@ -293,6 +338,31 @@ func (m *filterModel) checkFailures(f api.JobFilter) {
 	}
 	if !maps.Equal(got, want) || !slices.Equal(list.Filters, f.Names()) {
 		m.t.Fatalf("%s: failures %v with the filters %q, want %v", queryOf(f), got, list.Filters, want)
+	}
+}
+
+// checkSummaries checks the failed jobs that a filter without a state counts by kind and by run.
+func (m *filterModel) checkSummaries(f api.JobFilter) {
+	got, want := map[string]int64{}, map[string]int64{}
+	views, _ := m.selected(f)
+	for _, v := range views {
+		want["kind "+cmp.Or(v.Kind, jobs.ChainKind)]++
+		if run := taskOf(&v).Tags.Run; run != "" {
+			want["run "+run]++
+		}
+	}
+	var kinds api.KindList
+	m.request("GET", "/v1/kinds?"+queryOf(f), nil, &kinds)
+	for _, k := range kinds.Kinds {
+		got["kind "+k.Kind] += k.Totals.Failed
+	}
+	var runs api.RunList
+	m.request("GET", "/v1/runs?"+queryOf(f), nil, &runs)
+	for _, r := range runs.Runs {
+		got["run "+r.Run] += r.Totals.Failed
+	}
+	if !maps.Equal(got, want) {
+		m.t.Fatalf("%s: counted %v, want %v", queryOf(f), got, want)
 	}
 }
 
@@ -385,6 +455,58 @@ func TestFilters_matchModel(t *testing.T) {
 	}
 }
 
+// TestFilters_byErrorMatchModel tries every word and every key of the model's errors in each reader.
+func TestFilters_byErrorMatchModel(t *testing.T) {
+	t.Parallel()
+	m := newFilterModel(t, rand.New(rand.NewPCG(79, 0)))
+	m.seed()
+	for _, state := range []string{"failed", "retrying"} {
+		parts := map[string]bool{"customer 100234": true, "CUSTOMER # NOT": true, "0023": true, "999999": true, "%": true}
+		keys := map[string]bool{}
+		views, _ := m.selected(api.JobFilter{State: state})
+		for _, v := range views {
+			for _, key := range keysOf(&v, state) {
+				keys[key] = true
+			}
+			for word := range strings.FieldsSeq(errorOf(&v, state) + " " + keyOf(&v, state)) {
+				parts[word] = true
+			}
+		}
+		var filters []api.JobFilter
+		for _, part := range slices.Sorted(maps.Keys(parts)) {
+			filters = append(filters, api.JobFilter{State: state, Error: part})
+		}
+		for _, key := range slices.Sorted(maps.Keys(keys)) {
+			filters = append(filters, api.JobFilter{State: state, Error: key}, api.JobFilter{State: state, ErrorKeys: []string{key}})
+		}
+		for _, f := range filters {
+			m.checkList(f, "newest")
+			m.checkFailures(f)
+			m.checkAction(api.DoPurge, f, false)
+			if state == "failed" {
+				f.State = ""
+				m.checkSummaries(f)
+			}
+		}
+	}
+}
+
+func TestAct_cancelByErrorLeavesJobsWithOtherNumbers(t *testing.T) {
+	m := newFilterModel(t, nil)
+	var ids []string
+	for _, why := range []string{"customer 100234 not found", "customer 100777 not found", "port 5432 refused"} {
+		ids = append(ids, m.submit(1, 1).String())
+		lease := must(m.tasks.Dispatcher.Lease(m.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+		must(m.tasks.Dispatcher.Report(m.alice, []jobs.TaskReport{{Ticket: lease.Ticket, Error: why}}))
+	}
+	m.post(api.ActionRequest{Do: api.DoCancel, Filter: &api.JobFilter{State: "retrying", Error: "100234"}})
+	m.load()
+	cancelled, _ := m.selected(api.JobFilter{State: "cancelled"})
+	if got := sortedIDs(cancelled); !slices.Equal(got, ids[:1]) {
+		t.Errorf("cancelled %q, want %q", got, ids[:1])
+	}
+}
+
 type filterSubset struct {
 	params    []string
 	isSampled bool // checked in both orders and with every action, instead of one of each
@@ -410,7 +532,7 @@ func checkUntilDepleted(t *testing.T, rng *rand.Rand, state string, subsets []fi
 		if len(left) <= len(initial)/3 {
 			return subsets[i:]
 		}
-		f := filterLike(new(pick(rng, left...)), state, subset.params)
+		f := filterLike(rng, new(pick(rng, left...)), state, subset.params)
 		if subset.isSampled {
 			m.checkList(f, "oldest")
 			m.checkList(f, "newest")
