@@ -36,6 +36,8 @@ type action struct {
 	runAt time.Time
 }
 
+func (a *action) endsJobs() bool { return a.Do == api.DoCancel || a.Do == api.DoPurge }
+
 // Act starts a bulk action on the jobs matching q or, if q has no filter, on ids.
 func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error) {
 	if req.Do == api.DoReschedule {
@@ -48,8 +50,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		return api.Action{}, err
 	}
 	var stopped []jobs.LiveRun // the live runs that the action cancels
-	endsJobs := req.Do == api.DoCancel || req.Do == api.DoPurge
-	stopsRuns := endsJobs && q.Filter != nil && q.State == ""
+	stopsRuns := a.endsJobs() && q.Filter != nil && q.State == ""
 	if stopsRuns {
 		b.Tasks.Runs.SyncRuns(ctx) // a run may just have started at the peer
 		if stopped, err = b.liveRuns(ctx, *q.Filter); err != nil {
@@ -59,14 +60,16 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	if f := q.Filter; f != nil {
 		q.State = cmp.Or(q.State, map[string]jobs.State{api.DoRetry: jobs.StateFailed, api.DoCancel: jobs.StateOpen}[req.Do])
 		f.Exhaustive, q.Limit = true, actionPageSize
+		until, err := b.Store.Browser.NewestAt(ctx) // before the count, so that no uncounted submission is changed
+		if err != nil {
+			return api.Action{}, err
+		}
 		t, err := b.rowTotals(ctx, *f)
 		if err != nil {
 			return api.Action{}, err
 		}
 		a.Jobs = t.Of(q.State)
-		if f.Until, err = b.Store.Browser.NewestAt(ctx); err != nil { // exclude jobs submitted from now on
-			return api.Action{}, err
-		}
+		f.Until = until // after the count, which would otherwise read every row
 	}
 	stableCount := a.Jobs // excludes the jobs of live runs, whose number keeps changing
 	for _, r := range stopped {
@@ -99,8 +102,9 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		if a.Ended = true; err != nil {
 			a.Error = err.Error()
 		} else if rest := a.Jobs - a.Changed - a.Skipped; rest > 0 {
-			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "already purged, or no longer matching the filter")
+			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "already purged, no longer matching the filter, or submitted after the action began")
 		}
+		a.Jobs = max(a.Jobs, a.Changed+a.Skipped) // jobs may have begun to match after the count
 		ended <- err
 	})
 	if err != nil {
@@ -174,15 +178,10 @@ func (b *Browser) start(a *action, run func()) error {
 }
 
 func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
-	for page := range slices.Chunk(ids, actionPageSize) {
-		if err := b.applyPage(ctx, a, page); err != nil {
-			return err
-		}
-	}
 	if q.Filter == nil {
-		return nil
+		return b.applyByID(ctx, a, ids)
 	}
-	return b.eachPage(ctx, q, a.Jobs, func(page []jobs.View) error {
+	visit := func(page []jobs.View) error {
 		var changeable []jobs.ID
 		for i := range page {
 			if err := refusal(a.Do, &page[i]); err != nil {
@@ -194,7 +193,25 @@ func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.Li
 			changeable = append(changeable, page[i].ID)
 		}
 		return b.applyPage(ctx, a, changeable)
-	})
+	}
+	if a.endsJobs() && includesOpenJobs(q.State) {
+		return b.eachPageToCancel(ctx, q, visit)
+	}
+	return b.eachPage(ctx, q, a.Jobs, visit)
+}
+
+func (b *Browser) applyByID(ctx context.Context, a *action, ids []jobs.ID) (err error) {
+	if a.endsJobs() {
+		if ids, err = b.sortForCancel(ctx, ids); err != nil {
+			return err
+		}
+	}
+	for page := range slices.Chunk(ids, actionPageSize) {
+		if err := b.applyPage(ctx, a, page); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eachPage calls visit with the first limit jobs that match q, page by page. It omits purged jobs.

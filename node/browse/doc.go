@@ -4,6 +4,7 @@
 //	browse.go    Browser, and the lists of jobs, runs and kinds
 //	failures.go  groups failed or retrying jobs by error and kind
 //	actions.go   cancels, purges, retries or reschedules many jobs; dryrun.go counts those that would change
+//	             cancelorder.go orders the jobs of a cancel or purge
 //	details.go   the details of one job; preview.go has the first bytes of inputs
 //	verdict.go   the likely cause of an error
 //	template.go  infers the command that the jobs of a run share

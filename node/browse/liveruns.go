@@ -33,24 +33,21 @@ func (b *Browser) cancelRemainingJobs(ctx context.Context, v *jobs.Invocation) e
 	if live, err := b.Store.Browser.LiveRuns(ctx, f); err != nil || len(live) > 0 {
 		return err
 	}
-	for q, more := (jobs.ListQuery{State: jobs.StateOpen, Limit: actionPageSize, Filter: &f}), true; more; {
-		page, err := b.Queue.Jobs(ctx, q)
-		if err != nil {
-			return err
-		}
+	q := jobs.ListQuery{State: jobs.StateOpen, Limit: actionPageSize, Filter: &f}
+	return b.eachPageToCancel(ctx, q, func(page []jobs.View) error {
 		var ids []jobs.ID
-		for _, j := range page.Jobs {
+		for _, j := range page {
 			// f also matches runs named RUN~SUFFIX, and the jobs of all owners if v.Owner is "".
 			if j.Owner == v.Owner && j.Task != nil && j.Task.Tags.Run == v.Run {
 				ids = append(ids, j.ID)
 			}
 		}
-		if _, err := b.Queue.Cancel(ctx, ids, false, jobs.AckDefault); err != nil {
-			return err
+		if len(ids) == 0 {
+			return nil
 		}
-		q.After, more = page.Cursor, page.More
-	}
-	return nil
+		_, err := b.Queue.Cancel(ctx, ids, false, jobs.AckDefault)
+		return err
+	})
 }
 
 // liveRuns returns the live runs matching f and visible to the caller.

@@ -2,8 +2,10 @@ package service
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -11,7 +13,9 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
+	"workmanager/node/queue"
 	"workmanager/web/api"
+	"workmanager/web/client"
 	"workmanager/web/wire"
 )
 
@@ -92,10 +96,41 @@ func jobCancel(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		}
 		cl, done := clientOrPrivate(c, private)
 		defer done()
-		return eachJob(c, ui, ids, func(id jobs.ID) (jobs.View, error) {
+		order, err := cancelOrder(c.Context, cl, ids)
+		if err != nil {
+			return err
+		}
+		return eachJobInOrder(c, ui, ids, order, func(id jobs.ID) (jobs.View, error) {
 			return cl.Cancel(c.Context, id, action == api.DoPurge, jobs.AckDefault)
 		})
 	})
+}
+
+// cancelOrder returns the indexes of ids in the order in which cancelling them releases none from its group.
+func cancelOrder(ctx context.Context, cl *client.Client, ids []jobs.ID) ([]int, error) {
+	order := indexes(len(ids))
+	if len(ids) == 1 {
+		return order, nil
+	}
+	views := make([]jobs.View, len(ids))
+	for i, id := range ids {
+		v, err := cl.Job(ctx, id, 0)
+		if err != nil && jobs.CodeOf(err) != jobs.CodeNotFound { // the cancel reports a missing job
+			return nil, fmt.Errorf("%w; no job was changed", err)
+		}
+		views[i] = v
+	}
+	slices.SortStableFunc(order, func(i, k int) int { return queue.CompareForCancel(views[i], views[k]) })
+	return order, nil
+}
+
+// indexes returns 0 to n-1.
+func indexes(n int) []int {
+	all := make([]int, n)
+	for i := range all {
+		all[i] = i
+	}
+	return all
 }
 
 func jobReceipt(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
@@ -121,13 +156,18 @@ func jobReceipt(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 
 // eachJob calls call for each ID, prints the returned jobs, and returns the first error. Any error
 // other than "not found" ends the loop.
-func eachJob(c *cli.Context, ui *term.Terminal, ids []jobs.ID, call func(jobs.ID) (jobs.View, error)) (err error) {
-	var list jobs.List
+func eachJob(c *cli.Context, ui *term.Terminal, ids []jobs.ID, call func(jobs.ID) (jobs.View, error)) error {
+	return eachJobInOrder(c, ui, ids, indexes(len(ids)), call)
+}
+
+// eachJobInOrder is eachJob with the calls in the order of the given indexes. It prints the jobs in the order of ids.
+func eachJobInOrder(c *cli.Context, ui *term.Terminal, ids []jobs.ID, order []int, call func(jobs.ID) (jobs.View, error)) (err error) {
+	returned := map[int]jobs.View{}
 	var first error
-	for _, id := range ids {
-		v, err := call(id)
+	for _, i := range order {
+		v, err := call(ids[i])
 		if err == nil {
-			list.Jobs = append(list.Jobs, v)
+			returned[i] = v
 			continue
 		}
 		if first == nil {
@@ -138,6 +178,10 @@ func eachJob(c *cli.Context, ui *term.Terminal, ids []jobs.ID, call func(jobs.ID
 		if jobs.CodeOf(err) != jobs.CodeNotFound {
 			break
 		}
+	}
+	var list jobs.List
+	for _, i := range slices.Sorted(maps.Keys(returned)) {
+		list.Jobs = append(list.Jobs, returned[i])
 	}
 	if len(list.Jobs) > 0 || first == nil {
 		if len(ids) == 1 && term.Format(c) == term.FormatTable {
