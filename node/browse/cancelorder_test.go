@@ -205,7 +205,7 @@ func TestAct_matchesModelWhileWorkerLeases(t *testing.T) {
 				params := subsetOf([]string{"kind", "run", "label", "group", "owner", "name", "q"}, rng.Uint()&rng.Uint())
 				// The state queued is left out, because the worker takes jobs out of it.
 				state := pick(rng, "", "", "", "", "held", "leased")
-				f := filterLike(new(pick(rng, m.all...)), state, params)
+				f := filterLike(rng, new(pick(rng, m.all...)), state, params)
 				m.check(pick(rng, api.DoCancel, api.DoPurge), f, state == "leased" || rng.IntN(3) == 0)
 			}
 		})
