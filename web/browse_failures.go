@@ -9,7 +9,10 @@ import (
 	"workmanager/web/api"
 )
 
-var failureQuery = lenient(filterParams(listOnlyParams...)...).with("limit")
+// nameParams are the filters that GET /v1/failures refuses.
+var nameParams = []string{"name", "q"}
+
+var failureQuery = lenient(filterParams(nameParams...)...).with("limit")
 
 // failureStates are the states whose jobs have an error.
 var failureStates = []string{string(jobs.StateFailed), string(jobs.WaitRetrying)}
@@ -45,7 +48,7 @@ func (q *failuresRequest) read(p *params) error {
 		in.State = "" // this route has always ignored it; see isIgnoredState
 	}
 	q.applied = in.Names()
-	return q.readFilter(p, &in, listOnlyParams)
+	return q.readFilter(p, &in, nameParams)
 }
 
 // listFailures serves GET /v1/failures.

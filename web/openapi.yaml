@@ -360,7 +360,7 @@ paths:
         - $ref: '#/components/parameters/ByErrorKey'
         - {name: name, in: query, description: 'Only jobs with this name, ignoring the case of ASCII letters.', schema: {type: string, maxLength: 1024}}
         - {name: q, in: query, description: 'A name prefix, ignoring the case of ASCII letters, or at least 4 digits of an ID.', schema: {type: string, maxLength: 1024}}
-        - {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
+        - $ref: '#/components/parameters/BySince'
         - {name: order, in: query, description: Sort order., schema: {type: string, enum: [oldest, newest]}}
         - name: sort
           in: query
@@ -2044,9 +2044,9 @@ paths:
       operationId: listFailures
       summary: Group failed jobs by error.
       description: |
-        `workers` and `verdict` are based on the latest 50 jobs of each group. After 100 distinct errors
-        in a run, the rest are grouped as `other errors`. With `group` or the state `retrying`, at most 10,000
-        jobs are counted.
+        `workers` and `verdict` are based on the latest 50 jobs of each error and kind, or on fewer if that
+        would exceed 1,000 jobs in all. After 100 distinct errors in a run, the rest are grouped as
+        `other errors`. With `group`, `since` or the state `retrying`, at most 10,000 jobs are counted.
       parameters:
         - {name: state, in: query, description: '`retrying` groups the jobs that wait for a retry, by the error of their last attempt. `snoozed`, `scheduled` and `held` are refused. Other values are ignored, with a warning.', schema: {type: string, default: failed}}
         - $ref: '#/components/parameters/ByGroup'
@@ -2056,6 +2056,7 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
+        - $ref: '#/components/parameters/BySince'
         - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
@@ -2063,7 +2064,7 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/FailureList'}
-              example: {failures: [{error_key: 'exit 1: No space left on device', jobs: 7, kinds: [ffmpeg], workers: [i-0c3d9e21], first_at: '2026-11-26T12:00:00Z', last_at: '2026-11-26T12:00:00Z', verdict: machine}], more: false}
+              example: {failures: [{error_key: 'exit 1: {}: No space left on device', example_error: 'exit 1: intro.mov: No space left on device', jobs: 7, kinds: [ffmpeg], workers: [i-0c3d9e21], first_at: '2026-11-26T12:00:00Z', last_at: '2026-11-26T12:00:00Z', verdict: machine}], more: false}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
@@ -3195,7 +3196,8 @@ components:
     ByLabel: {name: label, in: query, description: 'Only jobs with this label.', schema: {type: string, maxLength: 1024}}
     ByGroup: {name: group, in: query, description: 'Only jobs of the group with this key, of any owner unless `owner` is given. An empty value is refused.', schema: {type: string, minLength: 1, maxLength: 1024}}
     ByOwner: {name: owner, in: query, description: 'Only jobs of this client.', schema: {type: string, maxLength: 1024}}
-    ByError: {name: error, in: query, description: 'Only failed jobs whose `error_key` contains this text, with or without its quoted values, ignoring case. With the state `retrying`, it applies to the last attempt.', schema: {type: string, maxLength: 1024}}
+    ByError: {name: error, in: query, description: 'Only failed jobs whose error or `error_key` contains this text, ignoring the case of ASCII letters. The text is taken literally, and stderr is not searched. With the state `retrying`, it applies to the last attempt.', schema: {type: string, maxLength: 1024}}
+    BySince: {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
     ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key, with or without its quoted values; may be repeated.', schema: {type: array, items: {type: string}}}
     Iterations:
       name: iterations
@@ -4316,7 +4318,8 @@ components:
       description: Failed jobs with the same error.
       required: [error_key, jobs, kinds, workers, first_at, last_at]
       properties:
-        error_key: {type: string, description: 'The error, with {} for the job''s name, # for long numbers and ''…'' for quoted values.'}
+        error_key: {type: string, description: 'The error, with {} for the job''s name, # for long numbers and ''…'' for quoted values. The key of a long error keeps its start and its end.'}
+        example_error: {type: string, description: The whole error of a recent job.}
         example: {type: string, description: The quoted values of a recent job.}
         jobs: {type: integer, description: Number of jobs with this error.}
         kinds: {type: array, items: {type: string}}
@@ -4325,6 +4328,7 @@ components:
         last_at: {type: string, format: date-time, description: Time of the latest failure.}
         verdict: {type: string, enum: [files, machine], description: 'The likely cause. files: most jobs failed the same way on two workers. machine: all failed on one worker, none permanently, and a recent job that had the same error there succeeded on another worker.'}
         local_only: {type: boolean, description: 'No worker could take the latest of these jobs.'}
+        by_kind: {type: array, items: {$ref: '#/components/schemas/KindFailure'}, description: 'The same jobs by kind, most frequent first.'}
     Timeline:
       type: object
       description: The attempts of a run. Only `bars` depends on `from`, `to` and `host`.
@@ -4383,14 +4387,14 @@ components:
         max_rss_bytes: {type: integer}
         error: {type: string}
         retried: {type: boolean, description: 'The attempt was unsuccessful, but the job has not failed.'}
-        by_kind: {type: array, items: {$ref: '#/components/schemas/KindFailure'}, description: 'The same jobs by kind, most frequent first.'}
     KindFailure:
       type: object
-      description: The jobs of one kind with the same error. After 20 kinds, only the count and the times are set.
+      description: The jobs of one kind with the same error. After 20 kinds, or fewer if the response has over 1,000 of these objects, only the count and the times are set.
       required: [kind, jobs, workers, first_at, last_at]
       properties:
         kind: {type: string}
         jobs: {type: integer, description: Number of jobs with this error.}
+        example_error: {type: string, description: The whole error of a recent job.}
         example: {type: string, description: The quoted values of a recent job.}
         workers: {type: array, items: {type: string}, description: Workers of the latest jobs.}
         first_at: {type: string, format: date-time, description: Time of the first failure.}
@@ -4404,6 +4408,8 @@ components:
       properties:
         failures: {type: array, items: {$ref: '#/components/schemas/Failure'}}
         more: {type: boolean, description: 'There are more than `limit`.'}
+        at_least: {type: boolean, description: 'Counting stopped early, so the counts are lower bounds and errors may be missing.'}
+        filters: {type: array, items: {type: string}, description: 'The sorted names of the filters that the node applied; absent if there are none.'}
     KindJobs:
       type: object
       description: The jobs visible to the caller, for one kind.
@@ -4458,8 +4464,8 @@ components:
         filter: {$ref: '#/components/schemas/JobFilter'}
         expect: {type: integer, description: Reject the action if more jobs match.}
         dry_run: {type: boolean, description: 'Only count the jobs that match, and those that would change.'}
-        delay: {type: string, description: 'For `reschedule`: start this long from now, such as `10m`. The default is now.'}
-        run_at: {type: string, description: 'For `reschedule`: start at this RFC 3339 time, instead of after `delay`.'}
+        delay: {type: string, description: 'For `reschedule`: start this long from now, such as `10m`. The default is now. An empty value is refused.'}
+        run_at: {type: string, description: 'For `reschedule`: start at this RFC 3339 time, instead of after `delay`. An empty value is refused.'}
     BulkAction:
       type: object
       description: The progress of a bulk action.

@@ -11,8 +11,13 @@ import (
 	"workmanager/web/api"
 )
 
-// maxSampledKinds bounds the kinds of one error whose jobs are read. The other kinds have only counts and times.
-const maxSampledKinds = 20
+const (
+	// maxSampledFailures bounds the failed or retrying jobs that a request reads. Its errors and kinds share them.
+	maxSampledFailures = 1000
+	// maxSampledKinds bounds the kinds of one error whose jobs are read. The other kinds have only counts and times.
+	// It also bounds the kinds whose completed jobs a request reads for its verdicts.
+	maxSampledKinds = 20
+)
 
 // Failures groups the failed jobs matching f by error and kind. With jobs.WaitRetrying, it groups the retrying jobs.
 func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error) {
@@ -26,56 +31,69 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 		return l, err
 	}
 	l.AtLeast = atLeast
-	for i, c := range counts {
-		if i == 0 || c.ErrorKey != counts[i-1].ErrorKey {
-			if len(l.Failures) == limit {
-				l.More = true
-				break
+	byError := splitByError(counts)
+	if len(byError) > limit {
+		l.More = true
+		byError = byError[:limit]
+	}
+	if err := b.sampleErrors(ctx, f, byError); err != nil {
+		return l, err
+	}
+	j := judge{store: b.Store.Browser, owner: f.Owner, completed: map[string][]jobs.Task{}}
+	for _, kinds := range byError {
+		failure := api.Failure{ErrorKey: kinds[0].ErrorKey}
+		for _, c := range kinds {
+			k := api.KindFailure{
+				Kind: c.Kind, Jobs: c.Jobs, FirstAt: c.FirstAt, LastAt: c.LastAt, LocalOnly: areLocalOnly(c.Latest),
+				ExampleError: c.Example, Example: strings.Join(jobs.QuotedValues(c.Example), ", "),
 			}
-			l.Failures = append(l.Failures, api.Failure{ErrorKey: c.ErrorKey})
-		}
-		failure := &l.Failures[len(l.Failures)-1]
-		k := api.KindFailure{Kind: c.Kind, Jobs: c.Jobs, Workers: []string{}, FirstAt: c.FirstAt, LastAt: c.LastAt}
-		if len(failure.ByKind) < maxSampledKinds {
-			if err := b.sampleFailure(ctx, f, c, &k); err != nil {
+			k.Workers, k.Verdict, err = j.blame(ctx, c)
+			if err != nil {
 				return l, err
 			}
+			addKind(&failure, k)
 		}
-		addKind(failure, k)
+		l.Failures = append(l.Failures, failure)
 	}
 	return l, nil
 }
 
-// latestWithError returns the latest of the jobs that c counts.
-func (b *Browser) latestWithError(ctx context.Context, f jobs.Filter, c store.KindError) ([]jobs.Task, error) {
-	if f.ByGroupOrWaiting() { // no index has these jobs by error
-		return b.Store.Browser.TasksByNumber(ctx, c.Rows[:min(len(c.Rows), sampleSize)])
+// splitByError splits counts into runs with the same error.
+func splitByError(counts []store.KindError) (byError [][]*store.KindError) {
+	for i := range counts {
+		if i == 0 || counts[i].ErrorKey != counts[i-1].ErrorKey {
+			byError = append(byError, nil)
+		}
+		last := len(byError) - 1
+		byError[last] = append(byError[last], &counts[i])
 	}
-	f.Kind = c.Kind
-	f.ErrorKeys = []string{c.ErrorKey}
-	return b.Store.Browser.Latest(ctx, f, jobs.StateFailed, sampleSize)
+	return byError
 }
 
-// sampleFailure reads the latest of the jobs that c counts, and sets the example, the workers and the likely cause.
-func (b *Browser) sampleFailure(ctx context.Context, f jobs.Filter, c store.KindError, k *api.KindFailure) error {
-	errorKey := c.ErrorKey
-	latest, err := b.latestWithError(ctx, f, c)
-	if err != nil {
-		return err
+// sampleErrors reads the latest jobs of each error's most frequent kinds, maxSampledFailures in all.
+func (b *Browser) sampleErrors(ctx context.Context, f jobs.Filter, byError [][]*store.KindError) error {
+	kindsEach := fairShare(byError, maxSampledKinds, func(kinds []*store.KindError) int { return len(kinds) })
+	var sampled []*store.KindError
+	for _, kinds := range byError {
+		sampled = append(sampled, kinds[:min(len(kinds), kindsEach)]...)
 	}
-	for _, t := range latest {
-		for _, try := range t.Tries {
-			if k.Example == "" && jobs.ErrorKey(try.Error, t.Name) == errorKey {
-				k.Example = strings.Join(jobs.QuotedValues(try.Error), ", ")
-			}
+	jobsEach := fairShare(sampled, sampleSize, func(c *store.KindError) int { return int(c.Jobs) })
+	return b.Store.Browser.SampleErrors(ctx, f, sampled, jobsEach)
+}
+
+// fairShare returns the most items, from 1 to limit, that can be taken of every group without exceeding
+// maxSampledFailures. What a small group does not need is left for the others.
+func fairShare[G any](groups []G, limit int, sizeOf func(G) int) int {
+	for share := limit; share > 1; share-- {
+		total := 0
+		for _, g := range groups {
+			total += min(sizeOf(g), share)
 		}
-		k.Workers = append(k.Workers, workersWithError(&t, errorKey)...)
+		if total <= maxSampledFailures {
+			return share
+		}
 	}
-	slices.Sort(k.Workers)
-	k.Workers = slices.Compact(k.Workers)
-	k.LocalOnly = areLocalOnly(latest)
-	k.Verdict, err = b.verdict(ctx, f.Owner, k.Kind, errorKey, latest)
-	return err
+	return 1
 }
 
 // addKind adds the jobs of one kind to a failure. The failure has a verdict only if all its kinds agree.
@@ -90,6 +108,7 @@ func addKind(failure *api.Failure, k api.KindFailure) {
 	failure.Kinds = append(failure.Kinds, k.Kind)
 	failure.Jobs += k.Jobs
 	failure.Example = cmp.Or(failure.Example, k.Example)
+	failure.ExampleError = cmp.Or(failure.ExampleError, k.ExampleError)
 	failure.LocalOnly = failure.LocalOnly && k.LocalOnly
 	failure.Workers = append(failure.Workers, k.Workers...)
 	slices.Sort(failure.Workers)

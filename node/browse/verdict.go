@@ -5,50 +5,73 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
 
-// verdict returns the likely cause of an error, or "" without evidence for one. The argument failed is a sample of the
-// failed or retrying jobs with this owner, kind and error. An empty owner matches all.
+// minVerdictSample is the number of jobs that a verdict needs, unless fewer have the error.
+const minVerdictSample = 5
+
+// judge finds the likely causes of the errors in one response.
+type judge struct {
+	store     *store.Browser
+	owner     string                 // "" for all
+	completed map[string][]jobs.Task // the latest completed jobs of the kinds that were read
+}
+
+// blame returns the workers on which the sampled jobs of c had their error, and the likely cause, or "" without
+// evidence for one.
 //
 // The cause is the input if most jobs failed on several workers. It is a machine if all failed on one worker, and
 // a job that had the same error there succeeded on another. Other jobs that succeed elsewhere prove nothing,
 // since their inputs differ.
-func (b *Browser) verdict(ctx context.Context, owner, kind, errorKey string, failed []jobs.Task) (string, error) {
-	var workers []string
+func (j *judge) blame(ctx context.Context, c *store.KindError) (workers []string, verdict string, err error) {
+	workers = []string{}
 	onSeveral := 0
-	for i := range failed {
-		failedOn := workersWithError(&failed[i], errorKey)
+	for i := range c.Latest {
+		failedOn := workersWithError(&c.Latest[i], c.ErrorKey)
 		if len(failedOn) > 1 {
 			onSeveral++
 		}
 		workers = append(workers, failedOn...)
 	}
-	if 2*onSeveral > len(failed) {
-		return api.VerdictFiles, nil
-	}
 	slices.Sort(workers)
 	workers = slices.Compact(workers)
-	if len(workers) != 1 || slices.ContainsFunc(failed, hasFailedPermanently) {
-		return "", nil
+	switch {
+	case int64(len(c.Latest)) < min(c.Jobs, minVerdictSample):
+		return workers, "", nil
+	case 2*onSeveral > len(c.Latest):
+		return workers, api.VerdictFiles, nil
+	case len(workers) != 1 || slices.ContainsFunc(c.Latest, hasFailedPermanently):
+		return workers, "", nil
 	}
-	completed, err := b.Store.Browser.Latest(ctx, jobs.Filter{Owner: owner, Kind: kind}, jobs.StateCompleted, sampleSize)
+	completed, err := j.latestCompleted(ctx, c.Kind)
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
 	for i := range completed {
-		if hasSucceededElsewhere(&completed[i], errorKey, workers[0]) {
-			return api.VerdictMachine, nil
+		if hasSucceededElsewhere(&completed[i], c.ErrorKey, workers[0]) {
+			return workers, api.VerdictMachine, nil
 		}
 	}
-	return "", nil
+	return workers, "", nil
+}
+
+// latestCompleted returns the latest completed jobs of a kind, or none once maxSampledKinds others have been read.
+func (j *judge) latestCompleted(ctx context.Context, kind string) ([]jobs.Task, error) {
+	if completed, isRead := j.completed[kind]; isRead || len(j.completed) == maxSampledKinds {
+		return completed, nil
+	}
+	completed, err := j.store.Latest(ctx, jobs.Filter{Owner: j.owner, Kind: kind}, jobs.StateCompleted, sampleSize)
+	j.completed[kind] = completed
+	return completed, err
 }
 
 // workersWithError returns the named workers on which a job had an error, without duplicates.
 func workersWithError(t *jobs.Task, errorKey string) (workers []string) {
 	for _, try := range t.Tries {
-		hasError := try.Error != "" && jobs.ErrorKey(try.Error, t.Name) == errorKey
-		if hasError && try.Worker != "" && !slices.Contains(workers, try.Worker) {
+		isNewWorker := try.Worker != "" && !slices.Contains(workers, try.Worker)
+		if isNewWorker && try.Error != "" && jobs.ErrorKey(try.Error, t.Name) == errorKey {
 			workers = append(workers, try.Worker)
 		}
 	}

@@ -112,7 +112,8 @@ type Failure struct {
 	Verdict   string    `json:"verdict,omitempty"`
 	LocalOnly bool      `json:"local_only,omitempty"` // all the latest jobs are local-only; see Job.LocalOnly
 
-	ByKind []KindFailure `json:"by_kind,omitempty"` // most frequent first
+	ExampleError string        `json:"example_error,omitempty"` // the whole error of a recent job
+	ByKind       []KindFailure `json:"by_kind,omitempty"`       // most frequent first
 }
 
 // KindFailure is the part of a Failure that has one kind. The fields are as in Failure.
@@ -125,6 +126,8 @@ type KindFailure struct {
 	LastAt    time.Time `json:"last_at"`
 	Verdict   string    `json:"verdict,omitempty"`
 	LocalOnly bool      `json:"local_only,omitempty"`
+
+	ExampleError string `json:"example_error,omitempty"`
 }
 
 // FailureList is the response of GET /v1/failures, most frequent first.

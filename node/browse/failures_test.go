@@ -1,0 +1,139 @@
+package browse
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/web/api"
+)
+
+// finish submits a job for each of failures, and ends its first attempt with that error. An empty error means success.
+// The jobs are otherwise like o.
+func (f *fixture) finish(o jobs.Order, worker string, failures ...string) {
+	var orders []jobs.Order
+	for range failures {
+		f.submitted++
+		o.ID = jobs.ID{byte(f.submitted >> 8), byte(f.submitted)}
+		orders = append(orders, o)
+	}
+	ctx := f.t.Context()
+	must(f.tasks.Dispatcher.Submit(ctx, orders, jobs.AckDefault))
+	var reports []jobs.TaskReport
+	for _, failure := range failures {
+		lease := must(f.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: o.Action.Kind, Worker: worker, TTL: time.Hour}))
+		r := jobs.TaskReport{Ticket: lease.Ticket, Error: failure}
+		if failure == "" {
+			r.Output = must(f.tasks.Blobs.Receive(ctx, strings.NewReader("out")))
+		}
+		reports = append(reports, r)
+	}
+	for _, outcome := range must(f.tasks.Dispatcher.Report(ctx, reports)) {
+		must(0, outcome.Err)
+	}
+	f.now = f.now.Add(time.Millisecond)
+}
+
+// numbered returns n strings that consist of prefix and a number.
+func numbered(prefix string, n int) (all []string) {
+	for i := range n {
+		all = append(all, fmt.Sprint(prefix, i))
+	}
+	return all
+}
+
+func ofKind(kind string) jobs.Order { return jobs.Order{Action: jobs.Action{Kind: kind}} }
+
+func BenchmarkFailures(b *testing.B) {
+	f := newFixture(b)
+	since := f.now
+	failures := append(numbered("ConnectionError: cannot reach 'db.internal' from shard ", 10), "")
+	for _, kind := range numbered("kind", 20) {
+		f.finish(ofKind(kind), "w", slices.Repeat(failures, 50)...)
+	}
+	for name, filter := range map[string]jobs.Filter{"all": {}, "since": {Since: since}} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				must(f.Failures(b.Context(), filter, 20))
+			}
+		})
+	}
+}
+
+// Each job of an error and kind has its own worker, so the workers in the response count the jobs that were read.
+func TestFailures_readsABoundedNumberOfJobs(t *testing.T) {
+	f := newFixture(t)
+	const errors, kinds, each = 10, 20, 6
+	for _, worker := range numbered("w", each) {
+		for _, kind := range numbered("kind", kinds) {
+			f.finish(ofKind(kind), worker, numbered("error ", errors)...)
+		}
+	}
+	read := 0
+	for _, failure := range must(f.Failures(t.Context(), jobs.Filter{}, errors)).Failures {
+		for _, k := range failure.ByKind {
+			read += len(k.Workers)
+			if k.Jobs != each || !slices.Contains(k.Workers, "w5") {
+				t.Fatalf("%s: %+v, want %d jobs and the worker of the latest", failure.ErrorKey, k, each)
+			}
+		}
+	}
+	if read != 1000 {
+		t.Errorf("read %d jobs, want 1000", read)
+	}
+	one := must(f.Failures(t.Context(), jobs.Filter{Kind: "kind0"}, 1)).Failures[0]
+	if len(one.Workers) != each {
+		t.Errorf("a narrow request has the workers %q, want all %d", one.Workers, each)
+	}
+}
+
+func TestFailures_sinceSelectsCountsAndExamples(t *testing.T) {
+	m := newFilterModel(t, rand.New(rand.NewPCG(79, 0)))
+	const before, after = `{"error":{"message":"card expired"}}`, `{"error":{"message":"invalid API key"}}`
+	fail := func(failures ...string) {
+		for retries := range 2 {
+			m.finish(jobs.Order{Action: jobs.Action{Kind: "charge"}, Retries: retries}, "w", failures...)
+		}
+		m.submitted++
+		hashJob := jobs.Job{ID: jobs.ID{9, byte(m.submitted)}, V1: jobs.Value{1}, Iterations: 9}
+		must(m.Queue.Enqueue(t.Context(), []jobs.Job{hashJob}, jobs.AckDefault))
+		must(m.Commit.Update(t.Context(), []jobs.ID{hashJob.ID}, jobs.AckDefault, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
+			return j.Fail(failures[0], at())
+		}, nil))
+		m.now = m.now.Add(time.Millisecond)
+	}
+	fail(before, before, before, "timeout")
+	deployed := m.now.Format(time.RFC3339Nano)
+	fail(after, after)
+
+	for _, c := range []struct {
+		filter api.JobFilter
+		want   []string
+	}{
+		{api.JobFilter{Since: deployed}, []string{"2 charge " + after, "1 sha512 " + after}},
+		{api.JobFilter{Since: deployed, State: "retrying"}, []string{"2 charge " + after}},
+		{api.JobFilter{Since: deployed, Error: "expired"}, nil},
+		{api.JobFilter{Error: "expired"}, []string{"3 charge " + before, "1 sha512 " + before}},
+		{api.JobFilter{Error: "timeout"}, []string{"1 charge timeout"}},
+	} {
+		var list api.FailureList
+		status := m.request("GET", "/v1/failures?"+queryOf(c.filter), nil, &list)
+		var got []string
+		for _, failure := range list.Failures {
+			for _, k := range failure.ByKind {
+				got = append(got, fmt.Sprint(k.Jobs, " ", k.Kind, " ", k.ExampleError))
+			}
+			if failure.ExampleError != failure.ByKind[0].ExampleError {
+				t.Errorf("%s: the example %q is not that of the most frequent kind", queryOf(c.filter), failure.ExampleError)
+			}
+		}
+		if !slices.Equal(got, c.want) || !slices.Equal(list.Filters, c.filter.Names()) {
+			t.Errorf("%s: status %d, %q with the filters %q; want %q", queryOf(c.filter), status, got, list.Filters, c.want)
+		}
+	}
+}
