@@ -57,7 +57,7 @@ func (j *judge) blame(ctx context.Context, c *store.KindError) (workers []string
 	return workers, "", nil
 }
 
-// latestCompleted returns the latest completed jobs of a kind, or none once maxSampledKinds others have been read.
+// latestCompleted returns a kind's latest completed jobs, or none once maxSampledKinds other kinds have been read.
 func (j *judge) latestCompleted(ctx context.Context, kind string) ([]jobs.Task, error) {
 	if completed, isRead := j.completed[kind]; isRead || len(j.completed) == maxSampledKinds {
 		return completed, nil

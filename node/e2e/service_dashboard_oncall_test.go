@@ -99,6 +99,37 @@ func TestDashboard_actsOnOneCause(t *testing.T) {
 	m.awaitTotals("kind=charge", api.Totals{Queued: 1, Failed: 1})
 }
 
+// After a deploy, the causes and their buttons cover only the jobs that were submitted since.
+func TestDashboard_showsCausesSinceATime(t *testing.T) {
+	m := newTeam(t)
+	fail := func(reason string) {
+		for _, query := range []string{"retries=0", "retries=3"} {
+			m.submitJob("mara", "charge", query, "{}")
+			m.failNext("charge", reason)
+		}
+	}
+	fail(`{"error":{"message":"card expired"}}`)
+	deployed := time.Now().UTC().Format(time.RFC3339Nano)
+	fail(`{"error":{"message":"invalid API key"}}`)
+	fail(`{"error":{"message":"invalid API key"}}`)
+	fail("Invalid prisma.order.update() invocation: " + strings.Repeat(`const order = await tx.order.update({ where: { id }, data: { state: "paid" } }) `, 8) + "Record to update not found.")
+
+	m.login("operator")
+	for state, card := range map[string]string{"failed": "#failures", "retrying": "#retries"} {
+		m.open("#/jobs?state=" + state + "&since=" + deployed)
+		m.says(card, "{'…':{'…':'…'}}", `For example: {"error":{"message":"invalid API key"}}`, "Record to update not found.")
+		m.checkPage(t, "the causes of the "+state+" jobs")
+		m.click("Show")
+		m.says("#list", "2 "+state+" jobs", "--since")
+		m.lacks("#list", "card expired")
+
+		table := m.runScript("operator", "workmanager job ls --node "+m.url+" --by error -o wide --state "+state+" --since "+deployed)
+		if !strings.Contains(table, `{"error":{"message":"invalid API key"}}`) || !strings.Contains(table, " 2  charge") {
+			t.Errorf("the command line lacks 2 %s jobs with an example:\n%s", state, table)
+		}
+	}
+}
+
 // Two owners use the same key. An operator finds the job that blocks one of the groups, and cancels the jobs behind it.
 func TestDashboard_findsWhatBlocksAGroup(t *testing.T) {
 	m := newTeam(t)

@@ -85,7 +85,13 @@ func (m *team) shellEnv(who string) []string {
 // runSnippet runs an element's text in a shell and returns what it printed or wrote.
 func (m *team) runSnippet(who, selector string) string {
 	m.t.Helper()
-	sh := exec.CommandContext(m.ctx, "bash", "-eo", "pipefail", "-O", "nullglob", "-c", m.text(selector)+"\ncat /dev/null *.out")
+	return m.runScript(who, m.text(selector)+"\ncat /dev/null *.out")
+}
+
+// runScript runs a shell script with a user's credentials, and returns its stdout.
+func (m *team) runScript(who, script string) string {
+	m.t.Helper()
+	sh := exec.CommandContext(m.ctx, "bash", "-eo", "pipefail", "-O", "nullglob", "-c", script)
 	var said bytes.Buffer
 	sh.Dir, sh.Env, sh.Stderr = m.t.TempDir(), append(environment(), m.shellEnv(who)...), &said
 	out, err := sh.Output()

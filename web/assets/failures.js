@@ -31,6 +31,14 @@ function causesOf(failures) {
   return causes.sort((a, b) => b.jobs - a.jobs);
 }
 
+/** Omits the exit code, and the middle of a long error. The cause is often at its end, after a query or a piece of code. */
+function abridge(error) {
+  const kept = 140;
+  const chars = [...uncolour(error.replace(exit, ""))];
+  if (chars.length > 2 * kept) chars.splice(kept, chars.length - 2 * kept, " … ");
+  return chars.join("");
+}
+
 /** atLeast is "+" if the count is a lower bound. */
 function Cause({ cause, filter, atLeast }) {
   const { action, button } = variants[filter.state];
@@ -39,9 +47,10 @@ function Cause({ cause, filter, atLeast }) {
   const kinds = cause.kind ?? cause.kinds.join(", ");
   const subject = `${plain(uncolour(cause.error_key))} in ${kinds}`;
   const facts = ["Kind " + kinds, exit.exec(cause.error_key)?.[1], "last at " + when(cause.last_at)];
+  const example = cause.example_error !== cause.error_key && cause.example_error;
   return html`<li><span class=${"n " + filter.state}>${n}</span>
-    <div><p class="name clamp">${errorText(cause.error_key.replace(exit, ""))}</p>
-      ${cause.example && html`<p class="clamp">${cause.jobs > 1 ? "For example: " : "Value: "}${errorText(cause.example)}</p>`}
+    <div><p class="name">${errorText(abridge(cause.error_key))}</p>
+      ${example && html`<p>For example: ${errorText(abridge(example))}</p>`}
       <p class="sub">${facts.filter(Boolean).join(" · ")}</p>
       ${filter.state === "failed" && html`<p class="sub"><${Verdict} g=${cause} /></p>`}</div>
     <div class="acts"><a class="button small" href=${jobsURL(own)} aria-label=${"Show: " + subject}>Show</a>

@@ -41,7 +41,7 @@ export const canReschedule = (filter) => selectsDelayed(filter) && filter.state 
  * @param {Filter} filter
  */
 export function summaryFilter(filter) {
-  if (filter.group || selectsDelayed(filter)) return null;
+  if (filter.group || filter.since || selectsDelayed(filter)) return null;
   return failureFilter(filter);
 }
 
@@ -50,7 +50,7 @@ export function summaryFilter(filter) {
  * @param {Filter} filter
  */
 export function failureFilter(filter) {
-  if (filter.q || filter.name || filter.since) return null;
+  if (filter.q || filter.name) return null;
   return { ...filter, state: undefined };
 }
 

@@ -70,12 +70,15 @@ func (c *Client) Runs(ctx context.Context, f api.JobFilter, limit int) (api.RunL
 }
 
 // Failures returns failed jobs grouped by error, most frequent first. With the state retrying, it groups
-// the retrying jobs by the error of their last attempt. The filter's group applies too; see Runs for the rest.
+// the retrying jobs by the error of their last attempt. The filter's group and since apply too; see Runs for the rest.
 func (c *Client) Failures(ctx context.Context, f api.JobFilter, limit int) (api.FailureList, error) {
 	if state := jobs.Waiting(f.State); state.IsValid() && state != jobs.WaitRetrying {
 		return api.FailureList{}, jobs.Errorf(jobs.CodeInvalid, "%s jobs have no error; give the state failed or retrying", state)
 	}
 	l, err := fetchNewRouteJSON[api.FailureList](ctx, c, filterRequest("/v1/failures", f, "", limit))
+	if refusesSince(err) {
+		return api.FailureList{}, oldFilterError("time when it groups by error")
+	}
 	if err := confirmFilter(&f, l.Filters, err); err != nil {
 		return api.FailureList{}, err
 	}

@@ -55,3 +55,19 @@ func TestRunsAndKinds_refuseGroupAndWaitingStates(t *testing.T) {
 		t.Errorf("with a released state: %v", err)
 	}
 }
+
+func TestFailures_sinceAtAnEarlierReleaseIsErrOldNode(t *testing.T) {
+	for problem, isOld := range map[string]bool{"value_error.extra": true, "value_error.datetime": false} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusUnprocessableEntity)
+			_, _ = io.WriteString(w, `{"code":"invalid","errors":[{"loc":["query","since"],"msg":"no","type":"`+problem+`"}]}`)
+		}))
+		defer node.Close()
+		c := &Client{URLs: []string{node.URL}}
+		defer c.Close()
+		if _, err := c.Failures(t.Context(), api.JobFilter{Since: "2h"}, 0); err == nil || errors.Is(err, ErrOldNode) != isOld {
+			t.Errorf("%s: %v, want ErrOldNode: %t", problem, err, isOld)
+		}
+	}
+}

@@ -71,6 +71,14 @@ func confirmFilter(f *api.JobFilter, applied []string, err error) error {
 	return err
 }
 
+// refusesSince reports whether err means that a route does not support the filter since.
+func refusesSince(err error) bool {
+	refusal, ok := errors.AsType[*jobs.Error](err)
+	return ok && slices.ContainsFunc(refusal.Problems, func(p jobs.Problem) bool {
+		return p.Type == "value_error.extra" && slices.Contains(p.Loc, "since")
+	})
+}
+
 // isRefusedAsUnknown reports whether err means that the node does not know a field, or the field's value.
 func isRefusedAsUnknown(err error, field string) bool {
 	refusal, ok := errors.AsType[*jobs.Error](err)

@@ -23,8 +23,8 @@ func listByError(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *cli
 	switch {
 	case c.String("by") != "error":
 		return term.Usagef("--by must be error: %q given", c.String("by"))
-	case s.Search != "" || s.Since != "" || s.After != "" || !hasErrors:
-		return term.Usagef("--by error lists failed jobs and can be combined only with --kind, --run, --owner, --group, --label, --error and --state retrying")
+	case s.Search != "" || s.After != "" || !hasErrors:
+		return term.Usagef("--by error lists failed jobs and can be combined only with --kind, --run, --owner, --group, --label, --error, --since and --state retrying")
 	case f == term.FormatID && c.IsSet("output"):
 		return term.Usagef("-o id cannot be used with --by error; use -o table, json or jsonl")
 	}
@@ -72,26 +72,37 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 		}
 		return nil
 	}
-	head := []string{"JOBS", "KIND", "ERROR", "LAST", "LIKELY CAUSE"}
-	hasExamples := slices.ContainsFunc(failures, func(f api.Failure) bool { return f.Example != "" })
-	if hasExamples {
-		head = slices.Insert(head, 3, "EXAMPLE")
-	}
+	const exampleColumn = 3
+	head := []string{"JOBS", "KIND", "ERROR", "EXAMPLE", "LAST", "LIKELY CAUSE"}
 	var rows [][]any
+	hasExamples := false
 	for _, failure := range failures {
 		for _, k := range kindsOfFailure(&failure) {
 			cause := map[string]string{api.VerdictFiles: "input or dependency", api.VerdictMachine: strings.Join(k.Workers, ", ")}[k.Verdict]
-			row := []any{k.Jobs, k.Kind, formatCell(failure.ErrorKey), formatLocalTime(k.LastAt, "15:04"), formatCell(cause)}
-			if hasExamples {
-				row = slices.Insert(row, 3, any(formatCell(k.Example)))
-			}
-			rows = append(rows, row)
+			example := exampleOf(failure.ErrorKey, &k)
+			hasExamples = hasExamples || example != ""
+			rows = append(rows, []any{k.Jobs, k.Kind, formatCell(failure.ErrorKey), formatCell(example), formatLocalTime(k.LastAt, "15:04"), formatCell(cause)})
+		}
+	}
+	if !hasExamples {
+		head = slices.Delete(head, exampleColumn, exampleColumn+1)
+		for i, row := range rows {
+			rows[i] = slices.Delete(row, exampleColumn, exampleColumn+1)
 		}
 	}
 	if format == formatWide {
 		return term.PrintTable(stdout, head, rows)
 	}
 	return printFitted(stdout, head, rows)
+}
+
+// exampleOf returns a real error with the given key, or "" if it equals the key. A node of an earlier release has only
+// the error's quoted values.
+func exampleOf(errorKey string, k *api.KindFailure) string {
+	if k.ExampleError == errorKey {
+		return ""
+	}
+	return cmp.Or(k.ExampleError, k.Example)
 }
 
 // kindsOfFailure returns a failure's job counts by kind. A node of an earlier release does not count by kind, so the result
