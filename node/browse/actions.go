@@ -49,11 +49,18 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	if err != nil {
 		return api.Action{}, err
 	}
+	if q.Filter != nil {
+		own, visible := q.Filter.For(ctx)
+		q.Filter = &own
+		if !visible {
+			q.Filter = nil // the action has no IDs either, and so no jobs
+		}
+	}
 	var stopped []jobs.LiveRun // the live runs that the action cancels
 	stopsRuns := a.endsJobs() && q.Filter != nil && q.State == ""
 	if stopsRuns {
 		b.Tasks.Runs.SyncRuns(ctx) // a run may just have started at the peer
-		if stopped, err = b.liveRuns(ctx, *q.Filter); err != nil {
+		if stopped, err = b.Store.Browser.LiveRuns(ctx, *q.Filter); err != nil {
 			return api.Action{}, err
 		}
 	}
@@ -79,9 +86,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		return api.Action{}, jobs.Errorf(jobs.CodeConflict, "the selection has %s now, expected %s: nothing was changed; review the jobs and try again", jobs.Plural(a.Jobs, "job"), jobs.Commas(*req.Expect))
 	}
 	if stopsRuns && !req.DryRun {
-		if own, visible := q.Filter.For(ctx); visible {
-			b.Tasks.Runs.CancelRuns(context.WithoutCancel(ctx), own)
-		}
+		b.Tasks.Runs.CancelRuns(context.WithoutCancel(ctx), *q.Filter)
 	}
 	if req.DryRun {
 		n, err := b.countChanges(ctx, a, ids, q)

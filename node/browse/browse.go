@@ -47,6 +47,9 @@ type Config struct {
 }
 
 // Browser implements web.Browser. It is safe for concurrent use.
+//
+// Each exported method that takes a filter first restricts it to the caller's jobs, with [jobs.Filter.For], and reads
+// nothing if no job can match. The other methods trust their filter.
 type Browser struct {
 	Config
 	stopping chan struct{}  // closed when the context of Run is done
@@ -70,11 +73,15 @@ func (b *Browser) Queries() map[string]peersync.QueryHandler {
 
 // Totals counts the jobs matching f, including the unsubmitted inputs of live runs.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
+	f, visible := f.For(ctx)
+	if !visible {
+		return jobs.Totals{}, nil
+	}
 	t, err := b.rowTotals(ctx, f)
 	if err != nil {
 		return t, err
 	}
-	live, err := b.liveRuns(ctx, f)
+	live, err := b.Store.Browser.LiveRuns(ctx, f)
 	for i := range live {
 		t.AddUnsubmitted(&live[i])
 	}
@@ -83,10 +90,6 @@ func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error
 
 // rowTotals counts the submitted jobs matching f.
 func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
-	f, visible := f.For(ctx)
-	if !visible {
-		return jobs.Totals{}, nil
-	}
 	t, err := b.Store.Browser.Totals(ctx, f)
 	if err != nil || !f.Plain() || t.Queued == 0 || b.Store.TaskTable.Counts().Open == 0 {
 		return t, err
@@ -105,24 +108,23 @@ func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, er
 	}
 }
 
-// groups returns the groups visible to the caller and whether there are more. It also restricts *f to the caller's jobs.
-func (b *Browser) groups(ctx context.Context, f *jobs.Filter, by store.Grouping, limit int) ([]store.Group, bool, error) {
-	restricted, visible := f.For(ctx)
-	if !visible {
-		return nil, false, nil
-	}
-	*f = restricted
-	all, err := b.Store.Browser.Groups(ctx, restricted, by, limit+1)
+// groups returns at most limit groups of the jobs matching f, and whether there are more.
+func (b *Browser) groups(ctx context.Context, f jobs.Filter, by store.Grouping, limit int) ([]store.Group, bool, error) {
+	all, err := b.Store.Browser.Groups(ctx, f, by, limit+1)
 	return all[:min(len(all), limit)], len(all) > limit, err
 }
 
 // Runs groups the jobs matching f by run.
 func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error) {
-	runs, more, err := b.groups(ctx, &f, store.ByRun, limit)
+	f, visible := f.For(ctx)
+	if !visible {
+		return api.RunList{Runs: []api.Run{}, Owners: []api.OwnerJobs{}}, nil
+	}
+	runs, more, err := b.groups(ctx, f, store.ByRun, limit)
 	if err != nil {
 		return api.RunList{}, err
 	}
-	live, err := b.liveRuns(ctx, f)
+	live, err := b.Store.Browser.LiveRuns(ctx, f)
 	if err == nil {
 		runs, err = b.withLiveRuns(ctx, runs, live)
 	}
@@ -162,7 +164,7 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 		}
 		l.Runs = append(l.Runs, r)
 	}
-	owners, _, err := b.groups(ctx, &f, store.ByOwner, sampleSize)
+	owners, _, err := b.groups(ctx, f, store.ByOwner, sampleSize)
 	addUnsubmitted(owners, live, func(r *jobs.LiveRun, g *store.Group) bool { return r.Owner == g.Key })
 	for _, g := range owners {
 		l.Owners = append(l.Owners, api.OwnerJobs{Owner: g.Key, Totals: api.Totals(g.Totals)})
@@ -206,13 +208,11 @@ func areLocalOnly(all []jobs.Task) bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(t jobs.Task) bool { return !t.IsLocalOnly() })
 }
 
-// selectsWholeKind reports whether f selects one kind of program jobs, and does not narrow it by run, label or error. f
-// may name an owner, if the caller may see that owner's jobs.
-func selectsWholeKind(ctx context.Context, f jobs.Filter) bool {
-	_, isVisible := f.For(ctx)
+// selectsWholeKind reports whether f selects one kind of program jobs, and does not narrow it by run, label or error.
+func selectsWholeKind(f jobs.Filter) bool {
 	isProgramKind := f.Kind != jobs.ChainKind && jobs.CheckKind("query", f.Kind) == nil
 	isNarrowed := f.Run != "" || f.Label != "" || f.ByError()
-	return isVisible && isProgramKind && !isNarrowed
+	return isProgramKind && !isNarrowed
 }
 
 // isUnused reports whether a kind has no jobs, workers or settings.
@@ -224,12 +224,16 @@ func isUnused(k *api.Kind) bool {
 // Kinds groups the jobs matching f by kind. If f names a kind without jobs, that kind is listed if it has
 // workers or settings.
 func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
-	groups, more, err := b.groups(ctx, &f, store.ByKind, limit)
+	f, visible := f.For(ctx)
+	if !visible {
+		return api.KindList{Kinds: []api.Kind{}}, nil
+	}
+	groups, more, err := b.groups(ctx, f, store.ByKind, limit)
 	l := api.KindList{Kinds: []api.Kind{}, More: more}
 	if err != nil {
 		return l, err
 	}
-	if len(groups) == 0 && selectsWholeKind(ctx, f) {
+	if len(groups) == 0 && selectsWholeKind(f) {
 		groups = []store.Group{{Key: f.Kind}}
 	}
 	programs, err := b.Store.Registry.Programs(ctx)
@@ -240,7 +244,7 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 	if err != nil {
 		return l, err
 	}
-	live, err := b.liveRuns(ctx, f)
+	live, err := b.Store.Browser.LiveRuns(ctx, f)
 	if err != nil {
 		return l, err
 	}

@@ -61,8 +61,8 @@ func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q 
 		// A purge deletes a job's task, so a purged job can match only a filter that needs no task, like those that
 		// match hash jobs.
 		mayBePurged := !areOpen && q.Filter.Chains()
-		if f, visible := q.Filter.For(ctx); visible && mayBePurged {
-			return b.Store.Browser.CountUnpurged(ctx, f, q.State)
+		if mayBePurged {
+			return b.Store.Browser.CountUnpurged(ctx, *q.Filter, q.State)
 		}
 	case api.DoRetry:
 		if q.State != jobs.StateFailed {

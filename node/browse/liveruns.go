@@ -50,15 +50,6 @@ func (b *Browser) cancelRemainingJobs(ctx context.Context, v *jobs.Invocation) e
 	})
 }
 
-// liveRuns returns the live runs matching f and visible to the caller.
-func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, error) {
-	f, visible := f.For(ctx)
-	if !visible {
-		return nil, nil
-	}
-	return b.Store.Browser.LiveRuns(ctx, f)
-}
-
 // addUnsubmitted adds each live run's unsubmitted inputs to the groups for which isIn is true.
 // A group has the job counts for one key, such as the name of a run.
 func addUnsubmitted(groups []store.Group, live []jobs.LiveRun, isIn func(*jobs.LiveRun, *store.Group) bool) {
