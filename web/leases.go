@@ -19,6 +19,7 @@ import (
 	"workmanager/web/admission"
 	"workmanager/web/api"
 	"workmanager/web/auth"
+	"workmanager/web/timetext"
 	"workmanager/web/upload"
 	"workmanager/web/wire"
 )
@@ -50,7 +51,7 @@ func (p *params) leaseDuration() time.Duration {
 	if !ok {
 		return jobs.DefaultTaskLease
 	}
-	d, ok := parseDuration(v, jobs.MaxTaskLease)
+	d, ok := timetext.ParseDuration(v, jobs.MaxTaskLease)
 	switch {
 	case !ok:
 		p.problems.add(errDuration("lease", v))

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/timetext"
 )
 
 // params reads a request's parameters and collects all their errors for a single response. Names
@@ -167,7 +168,7 @@ func (p *params) wait() time.Duration {
 	if !ok {
 		return 0
 	}
-	d, ok := parseDuration(v, jobs.MaxWait)
+	d, ok := timetext.ParseDuration(v, jobs.MaxWait)
 	if !ok {
 		p.problems.add(jobs.Invalid("query", "wait", "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 30s or 500ms; the maximum is %v", jobs.Clip(v), jobs.MaxWait))
 		return 0

@@ -123,7 +123,7 @@ func parseFlag(name, text string) (bool, error) {
 	return false, jobs.Invalid("query", name, "type_error.bool", "value is not true, false, 1 or 0: %q", jobs.Clip(text))
 }
 
-// duration reads a duration from 0 to limit; see parseDuration.
+// duration reads a duration from 0 to limit; see timetext.ParseDuration.
 func (v value) duration(dst *time.Duration, limit time.Duration) (err error) {
 	*dst = 0
 	if !v.isNull() {

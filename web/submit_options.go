@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/timetext"
 )
 
 // option is an entry in the table of job options, which drives the parsers of queries, JSON jobs, batches
@@ -256,7 +257,7 @@ func setArch(s *submission, v value) error {
 }
 
 func setTimeout(s *submission, v value) error {
-	d, ok := parseDuration(v.scalar(), jobs.MaxTimeout)
+	d, ok := timetext.ParseDuration(v.scalar(), jobs.MaxTimeout)
 	s.Needs.Timeout = d
 	switch {
 	case ok:

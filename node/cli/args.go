@@ -36,11 +36,18 @@ func kindOf(f cli.Flag) kind {
 	return valueFlag
 }
 
-func lookup(flags []cli.Flag, name string) kind {
+func findFlag(flags []cli.Flag, name string) cli.Flag {
 	for _, f := range flags {
 		if slices.Contains(f.Names(), name) {
-			return kindOf(f)
+			return f
 		}
+	}
+	return nil
+}
+
+func lookup(flags []cli.Flag, name string) kind {
+	if f := findFlag(flags, name); f != nil {
+		return kindOf(f)
 	}
 	return unknownFlag
 }
@@ -52,6 +59,7 @@ type commandLevel struct {
 	flags    []cli.Flag
 	commands []*cli.Command
 	flagArgs []string
+	filters  map[string]string // the values of the filter flags in flagArgs, by name
 }
 
 func isHelpFlag(name string) bool    { return name == "help" || name == "h" }
@@ -139,11 +147,7 @@ func reorderArgs(app *cli.App, args []string) ([]string, error) {
 		case k == valueFlag:
 			i++
 			if i == len(args) {
-				help := []string{app.HelpName}
-				for _, l := range path[1:] {
-					help = append(help, l.name)
-				}
-				return nil, &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: fmt.Errorf("flag %s needs a value", arg), Hint: strings.Join(help, " ") + " --help"}
+				return nil, &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: fmt.Errorf("flag %s needs a value", arg), Hint: helpLine(app, path)}
 			}
 			flag = append(flag, args[i])
 		case k == optionalFlag && i+1 < len(args) && !strings.HasPrefix(args[i+1], "-"):
@@ -188,6 +192,9 @@ func reorderArgs(app *cli.App, args []string) ([]string, error) {
 			// Join the value to the flag, so that the value is not taken for an argument.
 			flag = []string{strings.Join(flag, "=")}
 		}
+		if err := to.addFilter(strings.Join(flag, "=")); err != nil {
+			return nil, &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: err, Hint: helpLine(app, path)}
+		}
 		to.flagArgs = append(to.flagArgs, flag...)
 	}
 
@@ -199,6 +206,53 @@ func reorderArgs(app *cli.App, args []string) ([]string, error) {
 		out = append(out, l.flagArgs...)
 	}
 	return append(out, rest...), nil
+}
+
+// helpLine returns the command line that prints the help of the innermost command of path.
+func helpLine(app *cli.App, path []*commandLevel) string {
+	words := []string{app.HelpName}
+	for _, l := range path[1:] {
+		words = append(words, l.name)
+	}
+	return strings.Join(words, " ") + " --help"
+}
+
+// addFilter records arg, a flag of the form --NAME=VALUE, if it is a filter. It refuses a value that would be
+// dropped: urfave/cli keeps only the last value of a flag, and a node ignores an empty filter.
+func (l *commandLevel) addFilter(arg string) error {
+	name, value, _ := strings.Cut(term.Undashed(arg), "=")
+	f := findFlag(l.flags, name)
+	if f == nil || !isFilter(f) {
+		return nil
+	}
+	// Other commands select one schedule or limit, so an empty value cannot select more there.
+	selectsMany := term.IsFilterFlag(f) || l.command.Name == "ls"
+	if value == "" && selectsMany {
+		return fmt.Errorf("--%s is empty; give a value or omit the flag", name)
+	}
+	if first, ok := l.filters[name]; ok && first != value {
+		return fmt.Errorf("--%s is given twice, as %q and %q; it takes one value, so run the command once for each", name, first, value)
+	}
+	if l.filters == nil {
+		l.filters = map[string]string{}
+	}
+	l.filters[name] = value
+	return nil
+}
+
+// isFilter reports whether the value of f selects what a command lists or changes.
+func isFilter(f cli.Flag) bool {
+	s, ok := f.(*cli.StringFlag)
+	if !ok {
+		return false
+	}
+	switch s.Name {
+	case "state", "owner": // job ls and schedule have them in other groups of the help
+		return true
+	case "kind":
+		return s.Category == term.GroupFilter || s.Category == term.GroupKindLimit
+	}
+	return s.Category == term.GroupFilter
 }
 
 // splitAttached rewrites -j4 and -I{}, the forms of make and xargs, as -j=4 and -I={}.

@@ -7,7 +7,7 @@
 // identifies the class of error (see [Main]).
 //
 //	cli.go          Main, and the list of commands
-//	args.go         reorders flags and arguments
+//	args.go         reorders flags and arguments, and refuses empty and conflicting filters
 //	environment.go  the variables of flags, and the check for unknown ones
 //	usage.go        usage errors; suggest.go proposes a command or flag for a mistyped one
 //	help.go         the help, and its groups of commands

@@ -40,6 +40,6 @@
 // Shared by the commands:
 //
 //	client.go        builds the client from the flags; privatehint.go suggests --node @own
-//	flags.go         common flags, such as --timeout
+//	flags.go         common flags, such as --timeout, --delay and --run-at
 //	concurrent.go    concurrent calls
 package service

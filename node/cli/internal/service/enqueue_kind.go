@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -18,7 +17,7 @@ import (
 func programJobFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "kind", Usage: "submit program jobs of the kind `NAME`, each with a file as its input", DefaultText: "hash jobs", Category: term.GroupProgramJob},
-		&cli.DurationFlag{Name: "delay", Usage: "start no earlier than `DURATION` from now, at most 366d", DefaultText: "none", Category: term.GroupProgramJob},
+		&cli.GenericFlag{Name: "delay", Usage: "start no earlier than `DURATION` from now, in seconds or with a unit; at most 366d", Value: &delayValue{}, DefaultText: "none", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "run-at", Usage: "start no earlier than `TIME`, such as 2030-01-31T09:00:00Z", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "group", Usage: "run the jobs of the group `KEY` one at a time, in order", DefaultText: "none", Category: term.GroupProgramJob},
 		&cli.BoolFlag{Name: "unique", Usage: "replace the waiting unique job of the group and kind; with --delay, a debounce", DisableDefaultText: true, Category: term.GroupProgramJob},
@@ -93,21 +92,6 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 		}
 		return cl.Submit(ctx, t)
 	}, nil
-}
-
-// runAtOf returns the time of --run-at, or the zero time.
-func runAtOf(c *cli.Context) (time.Time, error) {
-	if !c.IsSet("run-at") {
-		return time.Time{}, nil
-	}
-	if c.IsSet("delay") {
-		return time.Time{}, term.Usagef("--delay cannot be used with --run-at; give one of them")
-	}
-	at, err := time.Parse(time.RFC3339, strings.ToUpper(strings.Replace(term.Unquote(c.String("run-at")), " ", "T", 1)))
-	if err != nil {
-		return at, term.Usagef("--run-at must be an RFC 3339 time with a zone, such as 2030-01-31T09:00:00Z: %q given", c.String("run-at"))
-	}
-	return at, nil
 }
 
 func checkGroupFlags(c *cli.Context) error {

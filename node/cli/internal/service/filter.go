@@ -35,8 +35,8 @@ func filterFlags() []cli.Flag {
 		filterFlag("group", "select jobs of the group `KEY`; an operator adds --owner to select one client's group"),
 		filterFlag("label", "select jobs with the label `TEXT`"),
 		filterFlag("search", "select jobs whose name or ID begins with `TEXT`"),
-		filterFlag("error", "select failed jobs, or with --state retrying those jobs, whose error, as shown by 'job ls --by error', contains `TEXT`"),
-		filterFlag("since", "select jobs submitted since `TIME`: 2h, 7d, a UTC date or an RFC 3339 time"),
+		filterFlag("error", "select failed jobs, or with --state retrying those jobs, whose error contains `TEXT`, as written or as 'job ls --by error' groups it"),
+		filterFlag("since", "select jobs submitted since `TIME`: a duration such as 2h or 7d, a UTC date, or a time with a zone"),
 	}
 }
 
@@ -53,9 +53,6 @@ func parseFilter(c *cli.Context, private PrivateNode) (f api.JobFilter, hasFilte
 	for _, flag := range c.Command.Flags {
 		if s, ok := flag.(*cli.StringFlag); ok && term.IsFilterFlag(s) && c.IsSet(s.Name) {
 			hasFilter = true
-			if c.String(s.Name) == "" { // an unset shell variable must not select all jobs
-				return f, true, term.Usagef("--%s is empty; give a value or omit the flag", s.Name)
-			}
 		}
 	}
 	state := jobs.State(c.String("state"))

@@ -20,7 +20,7 @@ func rescheduleCommand(ui *term.Terminal, private PrivateNode, formats []cli.Fla
 			"   workmanager job reschedule --state retrying --kind mail\n\n" +
 			"A filter needs --state retrying, snoozed or scheduled.",
 		Flags: slices.Concat([]cli.Flag{
-			&cli.DurationFlag{Name: "delay", Usage: "start `DURATION` from now: at most 366d, or 24h for a retry or a snooze", DefaultText: "now", Category: term.GroupProgramJob},
+			&cli.GenericFlag{Name: "delay", Usage: "start `DURATION` from now, in seconds or with a unit; at most 366d, or 24h for a retry or a snooze", Value: &delayValue{}, DefaultText: "now", Category: term.GroupProgramJob},
 			&cli.StringFlag{Name: "run-at", Usage: "start at `TIME`, such as 2030-01-31T09:00:00Z", Category: term.GroupProgramJob},
 		}, actionFlags(), formats),
 		BashComplete: completeIDs(ui, private),
