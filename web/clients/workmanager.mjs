@@ -75,7 +75,10 @@ const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
 const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
 const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
 const VOLATILE_TEXT = /0x[0-9a-fA-F]+|[0-9]{4,}/g; // the parts of an error that a node masks
-const QUOTED_VALUE = /(?<![A-Za-z0-9])([bru]?)(['"`])(?:\\.|[^\\])*?\2(?![A-Za-z0-9]|\2)/g;
+const MIN_TRUNCATED_ERROR = 1000; // bytes
+const MAX_TRUNCATED_KEY = 400;
+const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
+const WORD_CHARACTERS = String.raw`\p{Nd}\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}`;
 const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
 /** @type {Record<keyof Filter, string>} The API's name of each filter. */
 const FILTERS = {
@@ -374,6 +377,7 @@ export class JobFailed extends WorkmanagerError {
 export class Snooze extends Error {
   /** @param {Duration | null} [delay] 60 s by default. */
   constructor(delay) {
+    rejectEmptyTime({ delay });
     delay ??= 60;
     super(`snoozed for ${duration(delay)}`);
     this.delay = delay;
@@ -387,6 +391,7 @@ export class Retry extends Error {
    * @param {Duration} after
    */
   constructor(message, after) {
+    rejectEmptyTime({ after });
     super(message);
     this.after = after;
   }
@@ -584,7 +589,10 @@ export class Client {
   /** @param {any[]} args */
   async reschedule(...args) {
     const [target, options] = args;
-    if (!isFilter(target)) return this.#change("reschedule", target, options, rescheduleQuery(options));
+    if (!isFilter(target)) {
+      if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
+      return this.#change("reschedule", target, options, rescheduleQuery(options));
+    }
     const { delay, runAt, ...filter } = target;
     return this.#change("reschedule", filter, options, rescheduleQuery({ delay, runAt }));
   }
@@ -1013,7 +1021,7 @@ export class FakeClient extends Client {
   #changeOne = async (action, job, start) => {
     checkOptions(start);
     const entry = this.#find(job);
-    this.#apply(action, entry, start);
+    this.#apply(action, [entry], start);
     return { ...entry.job };
   };
 
@@ -1029,7 +1037,7 @@ export class FakeClient extends Client {
     const matched = params.state ? matches.length : inStates.length;
     const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
     if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
-    for (const job of changeable) this.#apply(action, this.#find(job), start);
+    this.#apply(action, changeable.map((job) => this.#find(job)), start);
     const skipped = matched - changeable.length;
     const reason = action === "reschedule" ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${params.state}`;
     const why = skipped > 0 ? reason : undefined;
@@ -1084,20 +1092,23 @@ export class FakeClient extends Client {
 
   /**
    * @param {ActionName} action
-   * @param {FakeJob} entry
+   * @param {FakeJob[]} entries
    * @param {Start} start
    */
-  #apply(action, entry, start) {
-    if (action === "cancel") this.#cancel(entry);
-    else if (action === "retry") this.#retry(entry);
-    else this.#reschedule(entry, start);
+  #apply(action, entries, start) {
+    if (action === "cancel") this.#cancel(entries);
+    else if (action === "retry") entries.forEach((entry) => this.#retry(entry));
+    else entries.forEach((entry) => this.#reschedule(entry, start));
   }
 
-  /** @param {FakeJob} entry */
-  #cancel(entry) {
-    if (entry.job.finished_at) return;
-    this.#end(entry, { state: "cancelled" });
-    entry.controller?.abort(new Error("the job was cancelled"));
+  /**
+   * Ends all the jobs before it aborts a handler, whose listener could start one that its group held.
+   * @param {FakeJob[]} entries
+   */
+  #cancel(entries) {
+    const open = entries.filter((entry) => !entry.job.finished_at).reverse();
+    for (const entry of open) this.#end(entry, { state: "cancelled" });
+    for (const entry of open) entry.controller?.abort(new Error("the job was cancelled"));
   }
 
   /**
@@ -1433,7 +1444,18 @@ function rescheduleQuery(options = {}) {
   }
   const { delay, runAt, ...unknown } = options;
   rejectUnknown(unknown);
+  rejectEmptyTime({ delay, runAt });
   return { delay: duration(delay), run_at: timestamp(runAt) };
+}
+
+/**
+ * Throws for an empty time, which a node may take for no time.
+ * @param {Record<string, unknown>} times
+ */
+function rejectEmptyTime(times) {
+  for (const [name, value] of Object.entries(times)) {
+    if (value === "") throw invalid(`${name}: is empty; give a value, or omit it`);
+  }
 }
 
 /**
@@ -1590,17 +1612,39 @@ function lowerASCII(text) {
 }
 
 /**
- * Reports whether an error matches the filter text. As at a node, its quoted values may be masked or literal.
+ * Reports whether an error or its key contains the text of a filter.
  * @param {string} error
  * @param {string} jobName
  * @param {string} text
  */
 function errorContains(error, jobName, text) {
-  if (Buffer.byteLength(jobName) > 3) error = error.replaceAll(jobName, "{}");
-  const literal = error.replace(VOLATILE_TEXT, "#");
-  const masked = literal.replace(QUOTED_VALUE, "$1'…'");
-  const part = lowerASCII(text.replace(VOLATILE_TEXT, "#"));
-  return lowerASCII(literal).includes(part) || lowerASCII(masked).includes(part);
+  return [error, errorKey(error, jobName)].some((form) => lowerASCII(form).includes(lowerASCII(text)));
+}
+
+/**
+ * Returns the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go.
+ * @param {string} error
+ * @param {string} jobName
+ */
+function errorKey(error, jobName) {
+  let key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
+  key = key.replaceAll("\0", "").replace(VOLATILE_TEXT, "#");
+  const word = `[${WORD_CHARACTERS}]`;
+  const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
+  const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
+  key = key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
+  if (Buffer.byteLength(error) < MIN_TRUNCATED_ERROR) return key;
+  return key.slice(0, new TextEncoder().encodeInto(key, new Uint8Array(MAX_TRUNCATED_KEY)).read);
+}
+
+/**
+ * Returns the pattern of a quoted value: with escapes, else without, else long and truncated.
+ * @param {[string, string]} marks The opening mark, and those that can close it.
+ */
+function quotePattern([opening, closing]) {
+  const ends = [...closing].map((mark) => String.raw`${mark}(?![${WORD_CHARACTERS}${mark}\\$])`);
+  const closed = [String.raw`(?:\\.|[^\\])*?`, ".*?"].flatMap((value) => ends.map((end) => value + end));
+  return `${opening}(?:${closed.join("|")}|[^ ].{63,})`;
 }
 
 /**

@@ -129,7 +129,20 @@ _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
 _STATES = ("queued", "leased", "completed", "failed", "cancelled", *_WAITING_STATES)
 _VOLATILE_TEXT = r"0x[0-9a-fA-F]+|[0-9]{4,}"  # the parts of an error that a node masks
-_QUOTED_VALUE = r"(?<![A-Za-z0-9])([bru]?)(['\"`])(?:\\.|[^\\])*?\2(?![A-Za-z0-9]|\2)"
+_MIN_TRUNCATED_ERROR = 1000  # bytes
+_MAX_TRUNCATED_KEY = 400
+_CLOSING_MARKS = {
+    "'": "'",
+    '"': '"',
+    "`": "`'",
+    "\u2018": "\u2019",
+    "“": "”",
+    "„": "“”",
+    "«": "»",
+    "»": "«",
+    "「": "」",
+}
+_WORD_CHARACTERS = r"\dA-Za-zªºÀ-ÖØ-öø-\u02b8\u0386\u0388-\u052f\u1e00-\u1fff"  # digits, Latin, Greek and Cyrillic
 _UNKNOWN_FILTER = r"no such field|state: \S+ is not one of"  # how an earlier release refuses a new filter
 
 _TIMED_OUT = "timed out after "  # begins the reason of a cancellation for a timeout, also in a cancel frame
@@ -335,6 +348,7 @@ class Snooze(Exception):
     """Raise it in a handler to run the job again after a delay, without using a retry. The default is 60 s."""
 
     def __init__(self, delay: Duration | None = None) -> None:
+        _reject_empty_time({"delay": delay})
         super().__init__(delay)
         self.delay = 60 if delay is None else delay
 
@@ -343,6 +357,7 @@ class Retry(Exception):
     """Raise it in a handler to fail the attempt and choose the delay before the next."""
 
     def __init__(self, message: str, after: Duration) -> None:
+        _reject_empty_time({"after": after})
         super().__init__(message)
         self.after = after
 
@@ -580,6 +595,7 @@ class Client:
         A filter in place of the job must have one of these three states.
         """
         start = _given({"delay": _duration(delay), "run_at": _timestamp(run_at)})
+        _reject_empty_time(start)
         if job is None:
             return self._change_matching("reschedule", _action_filter(where), dry_run, start)
         _reject_filter(where, dry_run)
@@ -997,13 +1013,17 @@ class FakeClient(Client):
             return entry.job.copy()
 
     def _cancel_one(self, job: Job | str) -> Job:
-        entry = self._find(job)
+        self._cancel_all([job])
+        return self._find(job).job.copy()
+
+    def _cancel_all(self, jobs: Sequence[Job | str]) -> None:
+        """Cancel jobs in one step, so that no other thread can start one that its group held."""
         with self._lock:
-            if "finished_at" not in entry.job:
-                self._end(entry, "cancelled")
-                if entry.call:
-                    entry.call.cancel()
-        return entry.job.copy()
+            for entry in map(self._find, reversed(jobs)):
+                if "finished_at" not in entry.job:
+                    self._end(entry, "cancelled")
+                    if entry.call:
+                        entry.call.cancel()
 
     def _retry_one(self, job: Job | str) -> Job:
         entry = self._find(job)
@@ -1095,20 +1115,21 @@ class FakeClient(Client):
         _check_options(start)
         if do == "reschedule" and params.get("state") not in _DELAYED_STATES:
             raise _invalid("reschedule needs the state retrying, snoozed or scheduled")
-        changes: dict[str, tuple[tuple[str, ...], Callable[[Job], Job]]] = {
-            "cancel": (("queued", "leased"), self._cancel_one),
-            "retry": (("failed",), self._retry_one),
-            "reschedule": (("queued",), lambda job: self._reschedule_one(job, start)),
-        }
-        states, change = changes[do]
+        states = {"cancel": ("queued", "leased"), "retry": ("failed",), "reschedule": ("queued",)}[do]
         matches = list(self._matching_jobs(params))
         changeable = [job for job in matches if job["state"] in states]
         matched = len(matches if "state" in params else changeable)
         changeable = [job for job in changeable if not self._exceeds_retry_delay(self._find(job), start)]
         if dry_run:
             return Action(matched=matched, changed=0, skipped=0, why="", would_change=len(changeable))
-        for job in changeable:
-            change(job)
+        if do == "cancel":
+            self._cancel_all(changeable)
+        elif do == "retry":
+            for job in changeable:
+                self._retry_one(job)
+        else:
+            for job in changeable:
+                self._reschedule_one(job, start)
         skipped = matched - len(changeable)
         why = ""
         if skipped and do == "reschedule":
@@ -2844,13 +2865,28 @@ def _lower_ascii(text: str) -> str:
 
 
 def _error_contains(error: str, job_name: str, text: str) -> bool:
-    """Report whether an error matches the filter text. As at a node, its quoted values may be masked or literal."""
-    if len(job_name.encode()) > 3:
-        error = error.replace(job_name, "{}")
-    literal = re.sub(_VOLATILE_TEXT, "#", error)
-    masked = re.sub(_QUOTED_VALUE, r"\1'…'", literal)
-    part = _lower_ascii(re.sub(_VOLATILE_TEXT, "#", text))
-    return part in _lower_ascii(literal) or part in _lower_ascii(masked)
+    """Report whether an error or its key contains the text of a filter."""
+    return any(_lower_ascii(text) in _lower_ascii(form) for form in (error, _error_key(error, job_name)))
+
+
+def _error_key(error: str, job_name: str) -> str:
+    """Return the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go."""
+    key = error.replace(job_name, "{}") if len(job_name.encode()) > 3 else error
+    key = re.sub(_VOLATILE_TEXT, "#", key.replace("\0", ""))
+    word = _WORD_CHARACTERS
+    can_open = f"(?<![{word}])|(?<=[bru])(?<![{word}].)"  # not after a word, unless that is a prefix as in b'x'
+    quotes = "|".join(map(_quote_pattern, _CLOSING_MARKS))
+    key = re.sub(f"(?s)(?:{can_open})(?:{quotes})", "'…'", key)
+    if len(error.encode(errors="replace")) < _MIN_TRUNCATED_ERROR:
+        return key
+    return key.encode(errors="replace")[:_MAX_TRUNCATED_KEY].decode(errors="ignore")
+
+
+def _quote_pattern(opening: str) -> str:
+    """Return the pattern of a quoted value: with escapes, else without, else long and truncated."""
+    ends = [rf"{mark}(?![{_WORD_CHARACTERS}{mark}\\$])" for mark in _CLOSING_MARKS[opening]]
+    closed = [value + end for value in (r"(?:\\.|[^\\])*?", ".*?") for end in ends]
+    return opening + "(?:" + "|".join(closed) + "|[^ ].{63,})"
 
 
 def _check_size(name: str, value: str | bytes, maximum: int) -> None:
@@ -2907,6 +2943,13 @@ def _reject_filter(where: Mapping[str, Any], dry_run: bool) -> None:
     """Raise an error if a call for one job also has the options of a filter."""
     if where or dry_run:
         raise TypeError(f"{next(iter(where), 'dry_run')} cannot be combined with a job; give a job or a filter")
+
+
+def _reject_empty_time(times: Mapping[str, object]) -> None:
+    """Raise Error for an empty time, which a node may take for no time."""
+    for name, value in times.items():
+        if value == "":
+            raise _invalid(f"{name}: is empty; give a value, or omit it")
 
 
 def _given(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -292,6 +292,8 @@ def resolve_run_after(task: Task) -> Task:
     """Turn a relative run_after into a time. Django documents a timedelta, but its validation fails on one."""
     if isinstance(task.run_after, timedelta):
         return task.using(run_after=timezone.now() + task.run_after)
+    if not isinstance(task.run_after, datetime | None):  # Django checks nothing without USE_TZ
+        raise InvalidTask(f"run_after: {task.run_after!r} is not a datetime or a timedelta")
     return task
 
 

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { getEventListeners, once } from "node:events";
+import { readFile } from "node:fs/promises";
 import http from "node:http";
 import { buffer } from "node:stream/consumers";
 import { describe, test } from "node:test";
@@ -331,13 +332,66 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
       for (const filter of [{ name: "ÜBEL" }, { search: "ÜB" }, { error: "no user '…' in {}, pid #" }, { error: "'ann'" }]) {
         assert.equal(await count(filter), 1, inspect(filter));
       }
-      for (const filter of [{ name: "übel" }, { search: "üb" }, { error: "123" }]) assert.equal(await count(filter), 0, inspect(filter));
+      for (const filter of [{ name: "übel" }, { search: "üb" }, { error: "12399" }]) assert.equal(await count(filter), 0, inspect(filter));
       const tooLate = { kind, state: "snoozed", delay: "2d" };
       assert.equal((await queue.reschedule({ ...tooLate, dryRun: true })).would_change, 0);
       assert.equal((await queue.reschedule(tooLate)).skipped, 1);
       await assert.rejects(queue.reschedule(snoozed, { delay: "2d" }), /at most 24h/);
       await Promise.all([".", ".", "..", ".."].map((dots) => assert.rejects(queue.submit(dots, 1), /path of a URL/)));
     }
+  });
+
+  test("a node and the fake select the same errors", async (t) => {
+    const kind = "errors";
+    const { errors, texts } = JSON.parse(await readFile(new URL("error_filters.json", import.meta.url)));
+    const fake = new FakeClient();
+    for (const queue of [direct, fake]) {
+      const jobs = await times(errors.length, (i) => queue.submit(kind, i, { name: "Übel", label: `${i}` }));
+      startWorker(t, queue, { errors: (job) => Promise.reject(new Permanent(errors[job.json()])) });
+      for (const job of jobs) await queue.wait(job);
+    }
+    const select = async (queue, error) => {
+      const labels = [];
+      for await (const job of queue.jobs({ kind, error })) labels.push(job.labels[0]);
+      return labels.sort();
+    };
+    const { failures } = await (await fetch(`${node}/v1/failures?kind=${kind}`)).json();
+    assert.deepEqual(await select(fake, "100234"), ["0"]);
+    for (const text of [...texts, ...failures.map((group) => group.error_key)]) {
+      assert.deepEqual(await select(fake, text), await select(direct, text), text);
+    }
+  });
+
+  test("the fake's cancel releases none of its targets", async () => {
+    const started = [];
+    const queue = new FakeClient({
+      first: (job) => job.signal.addEventListener("abort", () => queue.drain()),
+      held: (job) => void started.push(job.id),
+    });
+    await queue.submit("first", "", { group: "g" });
+    await queue.submit("held", "", { group: "g" });
+    const draining = queue.drain();
+    assert.equal((await queue.cancel({ group: "g" })).changed, 2);
+    await draining;
+    assert.deepEqual(started, []);
+  });
+
+  test("an empty or misplaced time is refused", async () => {
+    const kind = "reminder";
+    for (const queue of [direct, new FakeClient()]) {
+      const job = await queue.submit(kind, "", { delay: "7d" });
+      for (const empty of [{ runAt: "" }, { delay: "" }, { delay: "", runAt: new Date(0) }]) {
+        await assert.rejects(queue.reschedule({ kind, state: "scheduled", ...empty }), { code: "invalid" });
+        await assert.rejects(queue.reschedule(job, empty), { code: "invalid" });
+      }
+      await assert.rejects(queue.reschedule({ id: job.id, delay: "1h" }), TypeError);
+      for (const name of ["runAt", "delay", "timeout", "maxBackoff"]) {
+        await times(4, () => assert.rejects(queue.submit(kind, "", { [name]: "" }), { code: "invalid" })); // also in a batch
+      }
+      assert.equal((await queue.cancel({ kind, state: "scheduled" })).changed, 1);
+    }
+    assert.throws(() => new Snooze(""), /delay: is empty/);
+    assert.throws(() => new Retry("busy", ""), /after: is empty/);
   });
 
   test("an unset value or a misplaced dryRun changes no job", async () => {

@@ -19,6 +19,7 @@ import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from pathlib import Path
 from unittest import mock
 from urllib.parse import parse_qs
 
@@ -199,7 +200,7 @@ class FilterTest(NodeTest):
 
             for where in {"name": "ÜBEL"}, {"search": "ÜB"}, {"error": "no user '…' in {}, pid #"}, {"error": "'ann'"}:
                 self.assertEqual(self.names(**where), ["Übel"], where)
-            for where in {"name": "übel"}, {"search": "üb"}, {"error": "123"}:
+            for where in {"name": "übel"}, {"search": "üb"}, {"error": "12399"}:
                 self.assertEqual(self.names(**where), [], where)
             self.assertEqual(self.counts("reschedule", state="snoozed", delay="2d", dry_run=True), (1, 0, 0, 0))
             self.assertEqual(self.counts("reschedule", state="snoozed", delay="2d"), (1, 0, 1, None))
@@ -207,6 +208,60 @@ class FilterTest(NodeTest):
             self.assertRaisesRegex(workmanager.Error, "zone", self.names, since=datetime(2020, 1, 1))
             for kind in ".", "..":
                 self.assertRaisesRegex(ValueError, "path of a URL", client.submit, kind, 1)
+
+    def test_node_and_fake_select_the_same_errors(self):
+        def handler(job):
+            raise workmanager.Permanent(job.input.decode())
+
+        def select(client, text):
+            return sorted(job["labels"][0] for job in client.jobs(kind=self.kind, error=text))
+
+        cases = json.loads(Path(__file__).with_name("error_filters.json").read_bytes())
+        fake = workmanager.FakeClient({self.kind: handler})
+        submitted = []
+        for index, error in enumerate(cases["errors"]):
+            fake.wait(fake.submit(self.kind, error, name="Übel", label=str(index)))
+            submitted.append(self.submit(error, name="Übel", label=str(index)))
+        self.work_until_ended(submitted, handler)
+        groups = self.client._json("GET", "/v1/failures", {"kind": self.kind})["failures"]
+        self.assertEqual(select(fake, "100234"), ["0"])
+        for text in cases["texts"] + [group["error_key"] for group in groups]:
+            with self.subTest(text):
+                self.assertEqual(select(fake, text), select(self.client, text))
+
+    def test_fake_cancel_releases_none_of_its_targets(self):
+        class DrainingLock:
+            """Drains the queue whenever the lock is free, as another thread could."""
+
+            def __enter__(self):
+                pass
+
+            def __exit__(self, *_):
+                with mock.patch.object(fake, "_lock", threading.Lock()):
+                    fake.drain({"held": started.append})
+
+        started = []
+        fake = workmanager.FakeClient()
+        for options in {}, {"parallel": True}:
+            fake.submit("first", group="g")
+            fake.submit("held", group="g")
+            fake.submit("last", group="g", **options)
+            with mock.patch.object(fake, "_lock", DrainingLock()):
+                self.assertEqual(fake.cancel(group="g")["changed"], 3)
+        self.assertEqual(started, [])
+
+    def test_empty_time_is_refused(self):
+        for client in self.client, workmanager.FakeClient():
+            self.client = client
+            job = self.submit(name="reminder", delay="7d")
+            for empty in {"run_at": ""}, {"delay": ""}, {"delay": "", "run_at": "2020-01-01T00:00:00Z"}:
+                self.assertRaises(workmanager.Error, self.counts, "reschedule", state="scheduled", **empty)
+                self.assertRaises(workmanager.Error, client.reschedule, job, **empty)
+            for name in "run_at", "delay", "timeout", "max_backoff":
+                self.assertRaises(workmanager.Error, self.submit, **{name: ""})
+            self.assertEqual(self.names(state="scheduled"), ["reminder"])
+        self.assertRaisesRegex(workmanager.Error, "delay: is empty", workmanager.Snooze, "")
+        self.assertRaisesRegex(workmanager.Error, "after: is empty", workmanager.Retry, "busy", "")
 
     def test_unset_value_selects_no_jobs(self):
         job = self.submit()

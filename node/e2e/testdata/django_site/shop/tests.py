@@ -109,6 +109,11 @@ class EnqueueTests(TransactionTestCase):
         self.assertRaises(InvalidTask, task, anonymous[0])
         self.assertRaises(InvalidTaskBackend, Backend, "default", {"OPTIONS": {"retry": 1}})
 
+    def test_empty_run_after_is_refused(self):
+        for use_tz in True, False:
+            with override_settings(USE_TZ=use_tz):
+                self.assertRaisesMessage(InvalidTask, "run_after: '' is not", tasks.echo.using, run_after="")
+
     def test_run_after_delays_the_start(self):
         delay = timedelta(seconds=0.5)
         for use_tz, is_relative in (True, False), (True, True), (False, False):
