@@ -270,12 +270,6 @@ func (s *Browser) Latest(ctx context.Context, f jobs.Filter, state jobs.State, l
 	return s.readTasks(ctx, query, sel.args...)
 }
 
-// TasksByNumber returns the tasks with the given row numbers, newest first.
-func (s *Browser) TasksByNumber(ctx context.Context, ns []int64) ([]jobs.Task, error) {
-	list, _ := json.Marshal(ns) // numbers never fail
-	return s.readTasks(ctx, "SELECT "+taskColumns+" FROM tasks AS t WHERE n IN (SELECT value FROM json_each(?)) ORDER BY created_at DESC", string(list))
-}
-
 func (s *Browser) readTasks(ctx context.Context, query string, args ...any) (out []jobs.Task, err error) {
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		t, err := scanTask(r)

@@ -313,7 +313,7 @@ func (m *filterModel) checkList(f api.JobFilter, order string) {
 }
 
 func (m *filterModel) checkFailures(f api.JobFilter) {
-	isSupported := f.Name == "" && f.Search == "" && f.Since == ""
+	isSupported := f.Name == "" && f.Search == ""
 	if !isSupported || f.State != "failed" && f.State != "retrying" {
 		return
 	}
