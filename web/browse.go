@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -113,27 +112,9 @@ func filterOf(where string, in *api.JobFilter) (jobs.Filter, error) {
 	if len(f.ErrorKeys) > maxGroups {
 		return f, jobs.Invalid(where, "error_key", "value_error.list.max_items", "has %d items, at most %d are allowed", len(f.ErrorKeys), maxGroups)
 	}
-	var ok bool
-	if f.Since, ok = parseSince(in.Since); !ok {
-		if isZonelessTime(in.Since) {
-			return f, jobs.Invalid(where, "since", "value_error.datetime", "%q %s", jobs.Clip(in.Since), hasNoZone)
-		}
-		return f, jobs.Invalid(where, "since", "value_error.datetime", "invalid time %q; give a time such as 2026-11-26T12:00:00Z, a date, or a duration such as 2h or 7d", jobs.Clip(in.Since))
-	}
-	return f, nil
-}
-
-func parseSince(v string) (time.Time, bool) {
-	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if at, err := time.Parse(layout, strings.ReplaceAll(v, " ", "+")); err == nil || v == "" { // a query decodes "+" as a space
-			return at, true
-		}
-	}
-	if days, err := strconv.ParseUint(strings.TrimSuffix(v, "d"), 10, 16); err == nil && strings.HasSuffix(v, "d") {
-		return time.Now().AddDate(0, 0, -int(days)), true
-	}
-	d, err := time.ParseDuration(v)
-	return time.Now().Add(-d), err == nil && d >= 0
+	var err error
+	f.Since, err = parseSince(where, in.Since)
+	return f, err
 }
 
 // groupRequest is the request of GET /v1/runs or /v1/kinds.
@@ -178,8 +159,13 @@ func groupHandler[List any](b Browser, of func(Browser, context.Context, jobs.Fi
 // actionBody is the body of POST /v1/jobs/actions.
 type actionBody api.ActionRequest
 
-// checkJSON implements jsonChecker. It rejects a group filter that is "" or null.
+// checkJSON implements jsonChecker. It rejects a group filter that is "" or null, and an empty time.
 func (b *actionBody) checkJSON(text []byte) error {
+	if b.Do == api.DoReschedule {
+		if err := checkStartNotEmpty(text); err != nil {
+			return err
+		}
+	}
 	if b.Filter == nil || b.Filter.Group != "" {
 		return nil
 	}

@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"encoding/json"
 	"time"
 
 	"workmanager/jobs"
@@ -29,4 +30,22 @@ func (s *jobServer) rescheduleJob(ctx context.Context, req rescheduleRequest) (j
 	}
 	out, err := s.tasks.Reschedule(ctx, req.id, req.at, req.ack)
 	return s.replyToChange(ctx, "reschedule", req.id, out, err)
+}
+
+// checkStartNotEmpty rejects a reschedule action whose delay or run_at is "". Once decoded, that would mean now.
+func checkStartNotEmpty(body []byte) error {
+	var given struct {
+		Delay *string `json:"delay"`
+		RunAt *string `json:"run_at"`
+	}
+	if err := json.Unmarshal(body, &given); err != nil {
+		return translateJSONError(err)
+	}
+	if given.Delay != nil && *given.Delay == "" {
+		return jobs.Invalid("body", "delay", "value_error.missing", "is empty; give a duration such as 10m, or omit it to start now")
+	}
+	if given.RunAt != nil && *given.RunAt == "" {
+		return jobs.Invalid("body", "run_at", "value_error.missing", "is empty; give a time with a zone, or omit it to start now")
+	}
+	return nil
 }

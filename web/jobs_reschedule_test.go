@@ -92,6 +92,32 @@ func TestReschedule_leavesOtherJobsUnchanged(t *testing.T) {
 	}
 }
 
+func TestEmptyTime_isRefusedByEveryRoute(t *testing.T) {
+	s := startNode(t)
+	job := s.submitted(t, "reminder", "delay=7d")
+	before := stableJob(t, s.mustDo("GET "+job, ""))
+	for _, c := range []struct{ method, target, body string }{
+		{"POST", "/v1/jobs/actions", `{"do":"reschedule","filter":{"state":"scheduled"},"NAME":"VALUE"}`},
+		{"POST", job + "/reschedule?NAME=VALUE", ""},
+		{"POST", "/v1/kinds/k/jobs?NAME=VALUE", "x"},
+		{"POST", "/v1/jobs", `{"kind":"k","data":"","NAME":"VALUE"}`},
+	} {
+		for _, name := range []string{"delay", "run_at"} {
+			for value, escaped := range map[string]string{"": "", " ": "%20"} {
+				target := strings.NewReplacer("NAME", name, "VALUE", escaped).Replace(c.target)
+				body := strings.NewReplacer("NAME", name, "VALUE", value).Replace(c.body)
+				a := s.do(c.method, target, strings.NewReader(body), "Content-Type: application/json")
+				if a.status != http.StatusUnprocessableEntity || !strings.Contains(a.body, name+": ") {
+					t.Errorf("%s %s: %d %s", target, body, a.status, a.body)
+				}
+			}
+		}
+	}
+	if after := stableJob(t, s.mustDo("GET "+job, "")); !reflect.DeepEqual(before, after) {
+		t.Errorf("before %+v\n after %+v", before, after)
+	}
+}
+
 // stableJob decodes a job, without what changes with time alone.
 func stableJob(t *testing.T, a answer) api.Job {
 	t.Helper()

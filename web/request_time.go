@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -45,12 +47,41 @@ func errDuration(name, text string) error {
 	return jobs.Invalid("query", name, "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 90s or 10m", jobs.Clip(text))
 }
 
-var hasNoZone = timetext.ErrNoZone.Error()
+// maxAge is the limit for a duration in the filter "since". A longer one selects the same jobs.
+const maxAge = 100 * 365 * day
 
-// isZonelessTime reports whether value is a date and a time of day without a zone.
-func isZonelessTime(value string) bool {
-	_, err := timetext.ParseTime(value)
-	return errors.Is(err, timetext.ErrNoZone)
+// parseSince reads the filter "since": a time, a UTC date, or a duration before now. It returns the zero time for "".
+func parseSince(in, value string) (time.Time, error) {
+	if value == "" {
+		return time.Time{}, nil
+	}
+	for _, layout := range []string{time.RFC3339, time.DateOnly} {
+		if at, err := time.Parse(layout, strings.ReplaceAll(value, " ", "+")); err == nil { // a query decodes "+" as a space
+			return at, nil
+		}
+	}
+	if d, ok := timetext.ParseDuration(value, maxAge); ok && d >= 0 && !isTimeAsNumber(value) {
+		return time.Now().Add(-d), nil
+	}
+	at, err := timetext.ParseTime(value)
+	switch {
+	case errors.Is(err, timetext.ErrNoZone):
+		return at, jobs.Invalid(in, "since", "value_error.datetime", "%q %v", jobs.Clip(value), err)
+	case err != nil:
+		return at, jobs.Invalid(in, "since", "value_error.datetime", "invalid time %q; give a time such as 2026-11-26T12:00:00Z, a date, or a duration such as 2h or 7d", jobs.Clip(value))
+	}
+	return at, nil
+}
+
+// isTimeAsNumber reports whether value looks like a Unix time, or a date such as 20261126. As seconds before now,
+// it would select far more jobs than were meant.
+func isTimeAsNumber(value string) bool {
+	value = strings.TrimSpace(value)
+	if _, err := time.Parse("20060102", value); err == nil {
+		return true
+	}
+	secs, err := strconv.ParseFloat(value, 64)
+	return err == nil && secs > jobs.MaxDelay.Seconds()
 }
 
 // parseTime reads a time with a zone, at most jobs.MaxDelay from now.

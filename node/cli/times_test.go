@@ -121,3 +121,39 @@ func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
 		n.checkStart(t, scheduled.ID, "--run-at", value, want, isValid)
 	}
 }
+
+func TestSinceFlag_acceptsTheDurationsAndTimesOfTheAPI(t *testing.T) {
+	t.Parallel()
+	n := startLiveNode(t)
+	n.run(t, "enqueue", "--kind", "recent", "-")
+	check := func(since string, wantCode, wantJobs int) {
+		t.Helper()
+		code, stdout, stderr := n.run(t, "job", "ls", "--kind", "recent", "--since", since)
+		if code != wantCode || strings.Count(stdout, "\n") != wantJobs {
+			t.Errorf("--since %q: exit code %d, want %d and %d jobs: %s%s", since, code, wantCode, wantJobs, stdout, stderr)
+		}
+	}
+	for _, value := range durationSpellings {
+		if _, isValid := n.startByAPI(t, "delay", value); isValid {
+			check(value, 0, 1)
+		} else {
+			check(value, term.ExitUsage, 0)
+		}
+	}
+	past := timeSpellings(time.Now().AddDate(0, 0, -3))
+	for i, future := range timeSpellings(time.Now().AddDate(0, 0, 3)) {
+		_, isValid := n.startByAPI(t, "run_at", future)
+		if _, err := time.Parse(time.RFC3339, strings.ReplaceAll(future, " ", "+")); isValid || err == nil { // as in the last release
+			check(past[i], 0, 1)
+			check(future, 0, 0)
+		} else {
+			check(past[i], term.ExitUsage, 0)
+		}
+	}
+	for _, value := range []string{"2020-01-31", "65535d", "100000h"} {
+		check(value, 0, 1)
+	}
+	for _, timeAsNumber := range []string{"1764158400", "20261126"} {
+		check(timeAsNumber, term.ExitUsage, 0)
+	}
+}
