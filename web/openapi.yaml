@@ -3197,7 +3197,7 @@ components:
     ByGroup: {name: group, in: query, description: 'Only jobs of the group with this key, of any owner unless `owner` is given. An empty value is refused.', schema: {type: string, minLength: 1, maxLength: 1024}}
     ByOwner: {name: owner, in: query, description: 'Only jobs of this client.', schema: {type: string, maxLength: 1024}}
     ByError: {name: error, in: query, description: 'Only failed jobs whose error or `error_key` contains this text, ignoring the case of ASCII letters. The text is taken literally, and stderr is not searched. With the state `retrying`, it applies to the last attempt.', schema: {type: string, maxLength: 1024}}
-    BySince: {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
+    BySince: {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date in UTC, or a duration such as `90`, `2h` or `1d12h`.', schema: {type: string, maxLength: 1024}}
     ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key, with or without its quoted values; may be repeated.', schema: {type: array, items: {type: string}}}
     Iterations:
       name: iterations
