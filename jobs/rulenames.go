@@ -122,3 +122,10 @@ const (
 	RuleAgreedJobKept   = "B4b" // a unique job is not replaced while the peer may be starting it
 	RuleHandOver        = "B5"  // a node that shuts down first lets the peer read its last rows
 )
+
+// Rules for a node that is slow but alive.
+const (
+	RuleFramesWhileReading = "S1" // a node sends frames while it reads the rows of a reply
+	RuleLagDelaysTimers    = "S2" // leases, claims and cron slots wait for the rows that are still in the peer's feed
+	RulePausedIsBehind     = "S3" // a node whose process was paused is behind, as after a start
+)

@@ -49,10 +49,11 @@ type Parts struct {
 	// LocalRuns is nil except for the private node.
 	LocalRuns *LocalRuns
 
-	cloud    func(Config) fleet.Cloud                                       // for tests: replaces the fleet's cloud
-	dial     func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
-	statDisk func(dir string) (disk.Space, error)                           // for tests: see store.Options
-	protocol int                                                            // for tests: see sync.Config
+	cloud         func(Config) fleet.Cloud                                       // for tests: replaces the fleet's cloud
+	dial          func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
+	statDisk      func(dir string) (disk.Space, error)                           // for tests: see store.Options
+	beforeFeedRow func()                                                         // for tests: see store.Options
+	protocol      int                                                            // for tests: see sync.Config
 	// FleetUnconfined is why workers of a process fleet have no sandbox here, or "". See api.Unconfined.
 	FleetUnconfined string
 }
@@ -111,7 +112,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	opt := store.Options{
 		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, Owner: parts.Owner,
 		KeepContents: cfg.KeepOutputs, KeepInputs: cfg.KeepInputs,
-		StatDisk: parts.statDisk,
+		StatDisk: parts.statDisk, BeforeFeedRow: parts.beforeFeedRow,
 	}
 	opt.Journals = n.local.open(parts.LocalRuns)
 	queueListener, taskListener := queue.Listen(&opt), tasks.Listen(&opt)

@@ -81,6 +81,9 @@ func (s *Replica) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from
 		if *bytes <= 0 {
 			return sqlrows.ErrStop
 		}
+		if s.opt.BeforeFeedRow != nil {
+			s.opt.BeforeFeedRow()
+		}
 		r, err := scanRow(from)
 		c.Rows, ns, n = append(c.Rows, r.toReplicated()), append(ns, r.n), n+1
 		*bytes -= rowBytes + len(r.job.Rungs)
