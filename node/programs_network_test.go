@@ -6,9 +6,11 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"testing/synctest"
 	"time"
 
 	"workmanager/sync/gossip"
@@ -23,9 +25,10 @@ const (
 
 // link is one direction of the network between the nodes. Its connections share its rate.
 type link struct {
-	mu        sync.Mutex // guards the rest
-	rate      int        // bytes per second; 0 means no limit
-	busyUntil time.Time
+	mu          sync.Mutex // guards the rest
+	rate        int        // bytes per second; 0 means no limit
+	busyUntil   time.Time
+	pausedUntil time.Time
 }
 
 func (l *link) setRate(bytesPerSecond int) {
@@ -34,18 +37,23 @@ func (l *link) setRate(bytesPerSecond int) {
 	l.rate = bytesPerSecond
 }
 
+// pause holds back the packets that are sent during the next d.
+func (l *link) pause(d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pausedUntil = time.Now().Add(d)
+}
+
 // reserve queues a packet of at most size bytes. It returns the packet's size, and the time until it arrives.
 func (l *link) reserve(size int) (int, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.rate == 0 {
-		return size, 0
+		return size, time.Until(l.pausedUntil)
 	}
 	size = min(size, packetBytes)
-	if now := time.Now(); l.busyUntil.Before(now) {
-		l.busyUntil = now
-	}
-	l.busyUntil = l.busyUntil.Add(time.Duration(size) * time.Second / time.Duration(l.rate))
+	start := slices.MaxFunc([]time.Time{time.Now(), l.busyUntil, l.pausedUntil}, time.Time.Compare)
+	l.busyUntil = start.Add(time.Duration(size) * time.Second / time.Duration(l.rate))
 	return size, time.Until(l.busyUntil)
 }
 
@@ -90,6 +98,24 @@ func (p *virtualPair) setLink(bytesPerSecond, chunkRows int) {
 	p.x.uplink.setRate(bytesPerSecond)
 	p.y.uplink.setRate(bytesPerSecond)
 	p.chunkRows.Store(int64(chunkRows))
+}
+
+// pauseLink pauses both directions of the network now, and again at an interval, until stop is called. Without
+// startGossip, a pause of a second makes the nodes alone.
+func (p *virtualPair) pauseLink(pause, every time.Duration) (stop func()) {
+	p.logf("pause the link for %v in every %v", pause, every)
+	return p.repeat(every, func() {
+		p.x.uplink.pause(pause)
+		p.y.uplink.pause(pause)
+	})
+}
+
+// lagFeed makes the peer read the next change of n about d late. Rows keep arriving meanwhile, so both nodes
+// stay current. The link from n stays at slowRate until setLink.
+func (n *virtualNode) lagFeed(d time.Duration) {
+	n.uplink.setRate(slowRate)
+	n.delayFeed(d)
+	synctest.Wait()
 }
 
 // limitChunk makes a request for the feed ask for no more rows than setLink allows.
