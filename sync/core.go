@@ -34,7 +34,7 @@ type core struct {
 	peer             *peerView
 	feedReader       feedReader
 	splitBrain       splitBrain
-	headHistory      headHistory // past heads of this node's feed, used to select rows old enough to compare
+	headHistory      headHistory // past heads of this node's feed, for the peer's lag and to select rows old enough to compare
 	floorRound       floorRound
 	effects          effectQueue
 	initialParkedEnd uint64 // parked jobs numbered below this arrived before the first full read of the peer's feed ended

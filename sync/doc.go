@@ -75,6 +75,7 @@
 //	floor.go       the rounds that raise the floor
 //	state.go       the state of the session, and when the peer counts as dead
 //	nodestate.go   whether this node is current, behind or alone
+//	lag.go         how long ago each node last read the other's feed to its end
 //	outbound.go    outbound: this node's rows until the peer confirms them; tail.go caches the newest
 //	ack.go         how long a write waits for the peer; wait.go tracks the rows that it waits for
 //	handover.go    waits at shutdown until the peer has all rows

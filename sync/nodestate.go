@@ -169,8 +169,7 @@ func (co *core) stateContext() context.Context {
 // split; mu is held.
 func (co *core) hasPeerReadToEnd() bool {
 	c := co.state.peerCursor
-	isAtEnd := c.At == c.SeenHead && !c.Refilling()
-	return isAtEnd && c.At >= co.splitBrain.head && !co.peer.load.IsBehind
+	return isAtEnd(c) && c.At >= co.splitBrain.head && !co.peer.load.IsBehind
 }
 
 // State returns the node's state.

@@ -158,9 +158,13 @@ func (v *peerView) recordFrame() {
 
 // recordHeartbeat records a heartbeat of the peer.
 func (v *peerView) recordHeartbeat(h wire.Heartbeat) {
+	hasReadAll := v.hasRead(h.Head) && !v.store.Reading().Cursor.Refilling()
 	now := v.now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if hasReadAll { // an idle long poll is no lag
+		v.state.recordReadToEnd(now, now)
+	}
 	v.state.Heard(now, true)
 	v.markPeerActive(now)
 	v.head = h.Head

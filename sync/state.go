@@ -204,6 +204,9 @@ type state struct {
 	backoffUntil time.Time
 	recentHeads  headHistory // past heads of this node's feed, for measuring the lag
 
+	readToEndAt time.Time // when this node last read the peer's feed to its end, or else when it started
+	peerReadTo  jobs.LSeq // the head of this node's feed when the peer last read it to its end
+
 	isCutOff   bool // the peer's feed has stopped arriving, as of the last tick
 	committing bool // this node is committing a reply, so silence is not the peer's fault
 }
@@ -211,7 +214,7 @@ type state struct {
 func newState(now time.Time) state {
 	return state{
 		detector: newDetector(now), since: now, syncBackoff: minSyncBackoff,
-		recentHeads: newHeadHistory(),
+		recentHeads: newHeadHistory(), readToEndAt: now,
 	}
 }
 
@@ -268,6 +271,9 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 func (s *state) recordPeerRequest(now time.Time, c jobs.Cursor, head jobs.LSeq, complete bool) {
 	if c.At > s.peerCursor.At {
 		s.progressAt = now
+	}
+	if isAtEnd(c) {
+		s.peerReadTo = c.At
 	}
 	s.peerCursor, s.peerRequestAt, s.hasRequested, s.peerComplete = c, now, true, complete
 	s.update(now, head)

@@ -86,6 +86,9 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 		if current {
 			co.queueEffects(c.Rows)
 		}
+		if current && !c.More {
+			co.state.recordReadToEnd(now, req.Now) // the reply may have been in transit for long
+		}
 		if reply.End.AckToken > 0 {
 			co.peer.ackToken, co.peer.ackTokenBoot = reply.End.AckToken, h.Boot
 		}
