@@ -384,7 +384,7 @@ var moreBehindScenarios = []scenario{
 		}
 		group, first, _ := p.orderedPair()
 		arbiter.submitMembers(smallBlob, first)
-		arbiter.blockRequests("/peer/claim")
+		arbiter.blockRequests(claimRoute)
 		p.setLink(slowRate, 2)
 		arbiter.delayFeed(3 * time.Second) // the claim times out before the arbiter's lease is replicated
 		atArbiter := make(chan *jobs.TaskLease, 1)

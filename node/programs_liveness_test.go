@@ -68,7 +68,7 @@ var (
 	refusingPeer        = lastingFault{"a peer that refuses", func(p *virtualPair) { p.x.refuseRequests(peerRoute) }, (*virtualPair).startGossip}
 	refusedFeeds        = lastingFault{"both refuse their feeds", func(p *virtualPair) { p.refuseAtBoth(feedRoute) }, (*virtualPair).startGossip}
 	refusedQuestions    = lastingFault{"both refuse questions about order", func(p *virtualPair) { p.refuseAtBoth(orderRoute) }, nil}
-	refusedClaims       = lastingFault{"both refuse claims", func(p *virtualPair) { p.refuseAtBoth("/peer/claim") }, nil}
+	refusedClaims       = lastingFault{"both refuse claims", func(p *virtualPair) { p.refuseAtBoth(claimRoute) }, nil}
 	missingBlobs        = lastingFault{"blobs that never arrive", (*virtualPair).withholdBlobs, nil}
 	steadyOverload      = lastingFault{"steady overload", (*virtualPair).beginOverload, (*virtualPair).overload}
 	oldPeer             = lastingFault{"a peer with protocol 4", (*virtualPair).downgrade, nil}

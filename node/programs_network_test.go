@@ -3,9 +3,14 @@
 package node
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"io"
+	"maps"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/sync/gossip"
 	"workmanager/sync/wire"
 )
@@ -163,6 +169,38 @@ func (n *virtualNode) writeRefusal(w http.ResponseWriter, r *http.Request) bool 
 	w.WriteHeader(http.StatusConflict)
 	_, _ = w.Write(wire.EncodeRefusal(wire.Refusef(wire.RefusedCluster, "injected refusal")))
 	return true
+}
+
+// serveClaim passes the peer's claims to api, and records when the peer has received the answer. A write to a pipe
+// returns only once it has been read.
+func (n *virtualNode) serveClaim(api http.Handler, w http.ResponseWriter, r *http.Request) {
+	var body bytes.Buffer
+	r.Body = io.NopCloser(io.TeeReader(r.Body, &body))
+	answer := httptest.NewRecorder()
+	api.ServeHTTP(answer, r)
+	maps.Copy(w.Header(), answer.Header())
+	w.Header().Set("Content-Length", strconv.Itoa(answer.Body.Len()))
+	w.WriteHeader(answer.Code)
+	_, _ = w.Write(answer.Body.Bytes()) // Flush returns the error
+	if http.NewResponseController(w).Flush() != nil || answer.Code != http.StatusOK {
+		return
+	}
+	var call struct{ Claims []jobs.Claim }
+	if err := json.Unmarshal(body.Bytes(), &call); err != nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, c := range call.Claims {
+		n.claimAnsweredAt[c.ID] = time.Now()
+	}
+}
+
+// hasJustAnsweredClaim reports whether the peer has received an answer to a claim of the job in the last 10 ms.
+func (n *virtualNode) hasJustAnsweredClaim(id jobs.ID) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return time.Since(n.claimAnsweredAt[id]) < 10*time.Millisecond
 }
 
 // repeat calls f in the background at an interval, until stop is called.

@@ -38,6 +38,7 @@ const (
 
 	feedRoute  = "/peer/changes"
 	blobRoute  = "/peer/content"
+	claimRoute = "/peer/claim"
 	orderRoute = "/peer/order"
 	peerRoute  = "/peer/"
 )
@@ -52,6 +53,7 @@ type virtualPair struct {
 	readers     []*feedReader // see readFeeds
 	groupInputs []*programJob // the jobs of groups that have a blob; their tests check how they end
 
+	traceMu sync.Mutex // serializes logf
 	trace   []string
 	blobs   int            // made so far
 	fetches atomic.Int64   // requests for blobs since the last sleep
@@ -96,7 +98,10 @@ func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) (err er
 
 func (p *virtualPair) nodes() []*virtualNode { return []*virtualNode{p.x, p.y} }
 
+// logf adds a line to the trace. Any goroutine may call it.
 func (p *virtualPair) logf(format string, args ...any) {
+	p.traceMu.Lock()
+	defer p.traceMu.Unlock()
 	p.trace = append(p.trace, time.Now().Format("04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
@@ -151,6 +156,7 @@ type virtualNode struct {
 	stop        func()       // nil while the node is down
 	runErr      error        // the result of Run, after stop
 	clockOffset atomic.Int64 // a time.Duration
+	readDelay   atomic.Int64 // a time.Duration; see setReadDelay
 	fuse        fuse
 	isShort     atomic.Bool // the disk is within its reserve
 	uplink      link        // to the peer
@@ -163,11 +169,13 @@ type virtualNode struct {
 	requests  map[string]chan struct{} // blocked routes, by prefix
 	responses map[string]chan struct{}
 
-	refusedRoute string // see refuseRequests
+	refusedRoute    string                // see refuseRequests
+	claimAnsweredAt map[jobs.ID]time.Time // see serveClaim
 }
 
 func newVirtualNode(p *virtualPair, name, dir string) *virtualNode {
 	n := &virtualNode{p: p, cfg: Default(), requests: map[string]chan struct{}{}, responses: map[string]chan struct{}{}}
+	n.claimAnsweredAt = map[jobs.ID]time.Time{}
 	n.cfg.Name, n.cfg.DataDir, n.cfg.Workers = name, filepath.Join(dir, "data"), 0
 	n.cfg.Listen, n.cfg.Advertise = "127.0.0.1:0", name+".invalid:5000"
 	n.cfg.Limits.InputBytes, n.cfg.Limits.ContentBytes = maxBlobBytes, blobRoomBytes
@@ -193,14 +201,16 @@ func (n *virtualNode) start() {
 	}
 	n.fuse.Store(0)
 	n.startedAt = time.Now()
+	pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	node, err := New(n.cfg, Parts{
 		StoreDSN: unsyncedDSN, Log: log, Owner: &n.fuse, statDisk: n.statDisk, protocol: n.protocol,
 		Now:  func() time.Time { return time.Now().Add(time.Duration(n.clockOffset.Load())) },
 		dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.peer.connect(ctx, n) },
+
+		beforeFeedRow: func() { n.delayRead(pipes.closed) },
 	})
 	n.p.must(err)
 	n.p.must(node.listener.Close())
-	pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	node.listener = node.api.Listener(pipes, false)
 	node.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == blobRoute && n.p.fetches.Add(1) > maxFetches {
@@ -212,6 +222,10 @@ func (n *virtualNode) start() {
 		n.p.limitChunk(r)
 		n.waitWhileBlocked(n.requests, r, pipes)
 		wait := func() { n.waitWhileBlocked(n.responses, r, pipes) }
+		if r.URL.Path == claimRoute {
+			n.serveClaim(node.api, blockingWriter{w, wait}, r)
+			return
+		}
 		node.api.ServeHTTP(blockingWriter{w, wait}, r)
 		wait() // for a response without a body
 	})
@@ -280,6 +294,29 @@ func (n *virtualNode) replaceDisk() {
 func (n *virtualNode) setClock(offset time.Duration) {
 	n.p.logf("set the clock of %s to %s", n, offset)
 	n.clockOffset.Store(int64(offset))
+}
+
+// setReadDelay slows down each row that n reads from its disk for the feed, also after a restart. 0 ends that, even
+// during a read. The rows that n has committed since its start are usually served from memory.
+func (n *virtualNode) setReadDelay(perRow time.Duration) {
+	n.p.logf("set the read delay of %s to %v", n, perRow)
+	n.readDelay.Store(int64(perRow))
+}
+
+// delayRead waits for the read delay, or until stopped is closed.
+func (n *virtualNode) delayRead(stopped <-chan struct{}) {
+	start := time.Now()
+	for {
+		left := time.Duration(n.readDelay.Load()) - time.Since(start)
+		if left <= 0 {
+			return
+		}
+		select {
+		case <-time.After(min(left, 100*time.Millisecond)):
+		case <-stopped:
+			return
+		}
+	}
 }
 
 // blobPath returns the file in which the node keeps a large blob.
