@@ -39,6 +39,8 @@ type core struct {
 	effects          effectQueue
 	initialParkedEnd uint64 // parked jobs numbered below this arrived before the first full read of the peer's feed ended
 
+	awakeAt time.Time // when this process was last seen running, by the system's clock; zero unless tickLoop runs
+
 	publishedState State           // the node's state, as last logged
 	stateCtx       context.Context // cancelled and replaced when publishedState changes
 	cancelStateCtx context.CancelFunc
@@ -69,6 +71,7 @@ func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 		tail: tail{from: head, last: head}, lastToSend: head, lastUrgent: head,
 	}
 	co.peer = &peerView{pair: co.pair, store: store, mon: mon, now: cfg.Now, mu: &co.mu, state: &co.state, api: store.Reading().API}
+	co.peer.callCtx, co.peer.cancelCalls = context.WithCancel(context.Background())
 	co.peer.twins.init(co.peer.api != "")
 	if !co.pair.Paired() {
 		co.feedReader.progress = awaitingPeer
@@ -125,8 +128,12 @@ func (co *core) updateState(f func(now time.Time)) {
 	now := co.now()
 	co.mu.Lock()
 	defer co.mu.Unlock()
-	was, gone := co.state.session, co.state.gone
+	co.notePause()
+	was, gone, wasCutOff := co.state.session, co.state.gone, co.state.isCutOff
 	f(now)
+	if co.state.isCutOff && !wasCutOff {
+		co.peer.abortCalls()
+	}
 	co.headHistory.record(now, co.out.head())
 	if co.state.update(now, co.out.head()) {
 		co.out.leaveSync()
@@ -162,6 +169,7 @@ func (co *core) MayTakeOver() string {
 	peer := co.store.Reading().Peer
 	co.mu.Lock()
 	defer co.mu.Unlock()
+	co.notePause()
 	if peer == "" || !co.state.gone || !co.state.isCutOff || co.peer.twins.excludedFor != "" {
 		return ""
 	}

@@ -33,7 +33,9 @@
 // A row that came from the peer and is unchanged is not sent back to the boot that sent it, which the row records as
 // "via". So rows do not bounce between the nodes, while a peer that has lost its disk has a new boot and gets everything.
 //
-// A node is current, behind or alone; see State. One that is behind leaves all decisions to its peer.
+// A node is current, behind or alone; see State. One that is behind leaves all decisions to its peer. A node
+// whose process has stood still for more than 2 s is behind. Lag makes no node behind: it delays the timers that a change
+// at the peer could cancel; see Engine.Lag.
 //
 // A hash job is leased only by its home node. A dead node's rows are taken over individually when leased; an idle node
 // requests queued jobs from a live peer. Three signals together decide whether the peer is dead: a lost or refused
@@ -75,6 +77,7 @@
 //	floor.go       the rounds that raise the floor
 //	state.go       the state of the session, and when the peer counts as dead
 //	nodestate.go   whether this node is current, behind or alone
+//	pause.go       notices that this process has stood still
 //	lag.go         how long ago each node last read the other's feed to its end
 //	outbound.go    outbound: this node's rows until the peer confirms them; tail.go caches the newest
 //	ack.go         how long a write waits for the peer; wait.go tracks the rows that it waits for

@@ -16,8 +16,8 @@ type State uint8
 const (
 	// StateCurrent is the state of a node that follows its peer, whatever the lag, or has no peer.
 	StateCurrent State = iota
-	// StateBehind lasts from a start, and from a failure to store the peer's rows, until the peer's feed
-	// is read to its end. Jobs that look queued may have ended, so the node leaves decisions to its peer.
+	// StateBehind lasts from a start, a pause of the process or a failure to store the peer's rows, until the peer's
+	// feed is read to its end. Jobs that look queued may have ended, so the node leaves decisions to its peer.
 	StateBehind
 	// StateAlone is the state of a node that cannot get a more recent copy of the jobs, and so decides from its own copy,
 	// as during a network partition. It lasts until each node has read the other's feed to its end.
@@ -34,6 +34,7 @@ const maxBehindWait = 10 * time.Second
 
 // nodeState is the one function that decides the state; mu is held.
 func (co *core) nodeState(now time.Time) State {
+	co.notePause()
 	switch {
 	case !co.pair.Paired():
 		return StateCurrent
@@ -45,6 +46,8 @@ func (co *core) nodeState(now time.Time) State {
 		}
 		return StateAlone
 	case co.feedReader.progress == readingAfterStart, co.store.HasObsoleteRows():
+		return StateBehind
+	case co.feedReader.progress == readingAfterPause:
 		return StateBehind
 	case co.splitBrain.isOpen:
 		return StateAlone
@@ -58,6 +61,7 @@ type readProgress uint8
 const (
 	readingAfterStart   readProgress = iota // the node is behind: it has not reached the end since it started
 	readingAfterFailure                     // the node is behind: a commit of the peer's rows has failed or stalled
+	readingAfterPause                       // the node is behind: this process has stood still
 	awaitingPeer                            // the node has started without a peer
 	readingAlone                            // the node serves requests while it reads
 	readToEnd
@@ -68,17 +72,20 @@ type feedReader struct {
 	progress  readProgress
 	startedAt time.Time // when the latest commit of a chunk began
 	err       error     // why the latest commit failed, or nil
+	notBefore time.Time // the reply to an earlier request is stored, but is too old to show that the node has caught up
 
 	// The feed is read in passes. The current pass began at passFrom, and ends at passTo, the peer's head when it began.
 	passFrom, passTo jobs.LSeq
 }
 
-// record notes the outcome of the commit of a chunk. After a stall, the feed may have grown far beyond c.
-func (in *feedReader) record(now time.Time, c *jobs.Chunk, err error, isPeerBehind bool) {
+// record notes the outcome of the commit of a chunk that was requested at askedAt. After a stall, the feed may have
+// grown far beyond c.
+func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, isPeerBehind bool) {
 	in.err = err
 	switch {
 	case err != nil, now.Sub(in.startedAt) >= stallTimeout:
 		in.progress = readingAfterFailure
+	case askedAt.Before(in.notBefore) && !now.Before(in.notBefore): // now is earlier only if the clock was set back
 	case !c.More:
 		in.progress = readToEnd
 	case in.progress == awaitingPeer: // the new peer has jobs, so this node may be an empty replacement for a lost node
@@ -91,8 +98,24 @@ func (in *feedReader) record(now time.Time, c *jobs.Chunk, err error, isPeerBehi
 	}
 }
 
+// recordCutOff notes that the feed does not arrive. A node that has read it to the end before goes on serving when the
+// peer returns, even after a pause: the peer is probably behind then, and neither would serve.
+func (in *feedReader) recordCutOff(now time.Time) {
+	switch in.progress {
+	case readToEnd, readingAfterPause, readingAlone:
+		in.progress = readingAlone
+		in.notBefore = now // a reply may resume after the silence
+	}
+}
+
 func (in *feedReader) isBehind() bool {
-	return in.progress == readingAfterStart || in.progress == readingAfterFailure
+	return in.progress == readingAfterStart || in.progress == readingAfterFailure || in.progress == readingAfterPause
+}
+
+// isAwaitingEnd reports whether a reply that ends the feed would change the node's state, even if it has no rows. After
+// a failure, such a reply says little about the disk.
+func (in *feedReader) isAwaitingEnd() bool {
+	return in.progress == readingAfterStart || in.progress == readingAfterPause || in.progress == readingAlone
 }
 
 // isFeedGrowingTooFast reports whether c ends a pass during which the feed has grown by more than half of what the
@@ -136,8 +159,8 @@ type splitBrain struct {
 // refreshNodeState records the start and end of a split, and publishes a change of the state; mu is held.
 func (co *core) refreshNodeState(now time.Time) {
 	isCutOff := co.state.isCutOff && co.pair.Paired()
-	if isCutOff && co.feedReader.progress == readToEnd {
-		co.feedReader.progress = readingAlone
+	if isCutOff {
+		co.feedReader.recordCutOff(now)
 	}
 	switch {
 	case isCutOff, co.feedReader.progress == readingAlone:
@@ -156,13 +179,6 @@ func (co *core) refreshNodeState(now time.Time) {
 func (co *core) publishState(state State) {
 	co.publishedState = state
 	co.stateCtx, co.cancelStateCtx = context.WithCancel(context.Background())
-}
-
-// stateContext returns a context that is done when the node's state changes.
-func (co *core) stateContext() context.Context {
-	co.mu.Lock()
-	defer co.mu.Unlock()
-	return co.stateCtx
 }
 
 // hasPeerReadToEnd reports whether the peer has reached the end of this node's feed since the
@@ -234,6 +250,7 @@ func (co *core) AwaitCatchUp(ctx context.Context, wait time.Duration, stop <-cha
 func (co *core) IsFeedArriving() bool {
 	co.mu.Lock()
 	defer co.mu.Unlock()
+	co.notePause()
 	return co.pair.Paired() && co.state.isFeedArriving()
 }
 

@@ -28,13 +28,16 @@ func (s *stateTest) pass(d time.Duration, hasFrames bool) {
 }
 
 // commit records the commit of a chunk that ends at the given position of a feed with the given head.
-func (s *stateTest) commit(at, head jobs.LSeq, err error) {
+func (s *stateTest) commit(at, head jobs.LSeq, err error) { s.commitReply(s.now, at, head, err) }
+
+// commitReply is commit for a chunk that was requested at askedAt.
+func (s *stateTest) commitReply(askedAt time.Time, at, head jobs.LSeq, err error) {
 	s.peer.recordFrame()
 	if !s.state.committing {
 		s.feedReader.startedAt = s.now
 	}
 	s.state.committing = false
-	s.feedReader.record(s.now, &jobs.Chunk{More: at < head, Next: jobs.Cursor{At: at, SeenHead: head}}, err, s.peer.load.IsBehind)
+	s.feedReader.record(s.now, askedAt, &jobs.Chunk{More: at < head, Next: jobs.Cursor{At: at, SeenHead: head}}, err, s.peer.load.IsBehind)
 	s.Step()
 }
 
@@ -61,10 +64,16 @@ func TestNodeState(t *testing.T) {
 			s.pass(stepInterval, false)
 		}
 	}
-	frozen := func(s *stateTest) {
+	clockJump := func(s *stateTest) {
 		s.now = s.now.Add(time.Hour)
 		s.Step()
 	}
+	clockBack := func(s *stateTest) { s.now = s.now.Add(-time.Hour) }
+	paused := func(s *stateTest) {
+		s.now = s.now.Add(time.Minute)
+		s.simulatePause(time.Minute)
+	}
+	readOldReply := func(s *stateTest) { s.commitReply(stateEpoch, 9, 9, nil) }
 	peerReadsPart := func(s *stateTest) { s.state.peerCursor = jobs.Cursor{At: 1, SeenHead: 9} }
 	peerReadsAll := func(s *stateTest) { s.state.peerCursor = jobs.Cursor{At: 9, SeenHead: 9} }
 	gossipLosesPeer := func(s *stateTest) { s.recordDead() }
@@ -96,12 +105,24 @@ func TestNodeState(t *testing.T) {
 		{"frames without gossip", events{readAll, gossipLosesPeer, slowRows}, StateCurrent},
 		{"neither frames nor gossip", events{readAll, gossipLosesPeer, silence(deadSilenceLimit)}, StateAlone},
 		{"the peer has died", events{readAll, peerRefuses}, StateAlone},
-		{"this process was frozen", events{readAll, frozen}, StateCurrent},
+		{"the clock jumps", events{readAll, clockJump}, StateCurrent},
+
+		{"a pause", events{readAll, paused}, StateBehind},
+		{"a pause, and an earlier request", events{readAll, paused, readOldReply}, StateBehind},
+		{"a pause, and a later request", events{readAll, paused, readOldReply, readAll}, StateCurrent},
+		{"a pause, and the clock is set back", events{readAll, paused, clockBack, readAll}, StateCurrent},
+		{"a pause during the catch-up", events{readPart, paused, readOldReply}, StateBehind},
+		{"a pause while alone", events{readAll, cut, paused}, StateBehind},
+		{"a pause, and the peer is still silent", events{readAll, cut, paused, cut}, StateAlone},
+		{"a pause, and the peer is still dead", events{readAll, peerRefuses, paused, silence(deadAfterDisconnect)}, StateAlone},
+		{"the peer returns long after a pause", events{readAll, cut, paused, cut, peerBehind, readPart}, StateAlone},
+		{"outrun after a pause, beside a peer that is behind", slices.Concat(events{readAll, paused, peerBehind}, outrun), StateAlone},
 
 		{"a cut during the catch-up", events{readPart, cut, readPart}, StateBehind},
 		{"after a partition, this node still reads", events{readAll, cut, peerReadsAll, readPart}, StateAlone},
 		{"after a partition, the peer still reads", events{readAll, cut, peerReadsPart, readAll}, StateAlone},
 		{"after a partition, the peer is behind", events{readAll, cut, peerBehind, readAll}, StateAlone},
+		{"after a partition, an earlier reply resumes", events{readAll, cut, peerReadsAll, readOldReply}, StateAlone},
 		{"after a partition, both have read all", events{readAll, cut, peerReadsAll, readAll}, StateCurrent},
 
 		{"outrun beside a current peer", outrun, StateBehind},

@@ -20,12 +20,8 @@ type orderCall struct {
 func (orderCall) MaxBody() int64 { return 8 << 20 }
 
 // AskOrder asks the peer whether jobs of groups may start, and returns one answer per question. The peer must support
-// jobs.ProtoOrder. The call ends at a timeout or when this node's state changes, so that a peer that hangs does not delay
-// the failover. The error then wraps ErrNoPeer.
+// jobs.ProtoOrder. The error wraps ErrNoPeer if the peer does not respond.
 func (e *Engine) AskOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(e.stateContext(), cancel)()
 	var answers []jobs.OrderAnswer
 	if err := e.net.call(ctx, stealTimeout, http.MethodPost, "/peer/order", orderCall{e.net.caller, questions}, &answers); err != nil {
 		return nil, err

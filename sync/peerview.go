@@ -39,6 +39,22 @@ type peerView struct {
 	fetchErr     string        // error of the last blob fetch, "" on success
 	refused      string        // why the peer rejects this node, or ""
 	hasNoRoom    bool          // the peer's last Dispatch reported no free space
+
+	callCtx     context.Context // cancelled and replaced when the peer's feed stops arriving
+	cancelCalls context.CancelFunc
+}
+
+// callContext returns a context that is done when the peer's feed next stops arriving.
+func (v *peerView) callContext() context.Context {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.callCtx
+}
+
+// abortCalls ends the calls that wait for the peer; mu is held.
+func (v *peerView) abortCalls() {
+	v.cancelCalls()
+	v.callCtx, v.cancelCalls = context.WithCancel(context.Background())
 }
 
 // identity returns the identity in the peer's last hello, zero before the first.

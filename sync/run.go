@@ -57,6 +57,8 @@ func (e *Engine) Stop() {
 }
 
 func (e *Engine) tickLoop(ctx context.Context) {
+	e.setAwakeAt(time.Now())
+	defer e.setAwakeAt(time.Time{})
 	t := time.NewTicker(stepInterval)
 	defer t.Stop()
 	for {

@@ -15,9 +15,11 @@ func (co *core) Ask() wire.Request {
 	r := co.store.Reading()
 	co.mu.Lock()
 	defer co.mu.Unlock()
+	co.notePause()
 	effects, to := co.effects.next()
 	wait := wire.MaxPark
-	if len(effects) < len(co.effects.list) { // more effects are queued than fit, so do not long-poll
+	hasMoreEffects := len(effects) < len(co.effects.list)
+	if hasMoreEffects || co.feedReader.isAwaitingEnd() { // a long poll would delay either
 		wait = 0
 	}
 	rows := wire.MaxChunkRows
@@ -74,12 +76,13 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 	co.mu.Unlock()
 	_, current := co.store.Reading().Take(c) // a late chunk may be outdated
 	changed, err := co.store.Receive(ctx, c)
-	now := co.now()
 	co.mu.Lock()
+	co.notePause()
+	now := co.now() // under mu, so that feedReader.notBefore is never later
 	co.state.committing = false
 	co.state.lastFrameAt = now
 	if current || err != nil {
-		co.feedReader.record(now, &c, err, co.peer.load.IsBehind || co.peer.load.IsStale)
+		co.feedReader.record(now, req.Now, &c, err, co.peer.load.IsBehind || co.peer.load.IsStale)
 	}
 	if err == nil {
 		co.effects.ack(req.EffectsTo)

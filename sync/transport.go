@@ -43,7 +43,7 @@ var ErrNoPeer = errors.New("the peer is unreachable")
 var errNotFoundAtPeer = errors.New("not found at the peer")
 
 // call sends JSON to the peer and decodes the response. The error wraps ErrNoPeer if the peer is
-// unreachable.
+// unreachable. The call ends early when the peer's feed stops arriving, so that a peer that hangs does not delay the failover.
 func (t *transport) call(ctx context.Context, timeout time.Duration, method, path string, in, out any) error {
 	addr := t.peer.peerAddr()
 	if addr == "" || !t.peer.isUp() {
@@ -51,6 +51,7 @@ func (t *transport) call(ctx context.Context, timeout time.Duration, method, pat
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	defer context.AfterFunc(t.peer.callContext(), cancel)()
 	resp, err := t.send(ctx, method, t.url(addr, path), in)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoPeer, err)

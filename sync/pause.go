@@ -1,0 +1,39 @@
+package sync
+
+import "time"
+
+// maxPause is how long this process may stand still, as under SIGSTOP or heavy swapping, and keep its state.
+const maxPause = 2 * time.Second
+
+// setAwakeAt starts the detection of pauses at t, or ends it if t is zero.
+func (co *core) setAwakeAt(t time.Time) {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	co.awakeAt = t
+}
+
+// notePause makes the node behind if this process has stood still since the last call, because the peer may have
+// decided alone meanwhile. Any goroutine may be the first to wake, so each use of the state calls it; mu is held.
+//
+// It reads the system's clock, since a simulated clock jumps without a pause.
+func (co *core) notePause() {
+	if co.awakeAt.IsZero() {
+		return
+	}
+	awakeAt := time.Now()
+	wallGap := awakeAt.Round(0).Sub(co.awakeAt) // the monotonic clock stops while the machine is suspended
+	gap := max(awakeAt.Sub(co.awakeAt), wallGap)
+	co.awakeAt = awakeAt
+	if gap <= maxPause || !co.pair.Paired() {
+		return
+	}
+	co.mon.log.Info("this process was paused; catching up with the peer", "for", gap.Round(time.Millisecond))
+	now := co.now()
+	if !co.feedReader.isBehind() {
+		co.feedReader.progress = readingAfterPause
+	}
+	co.feedReader.notBefore = now
+	co.state.isCutOff = false // the peer may have returned; if it has not, the node soon becomes alone again
+	co.state.Tick(now)
+	co.refreshNodeState(now)
+}
