@@ -92,25 +92,6 @@ func (w *taskWriter) attachBriefToLastChange(r *row) (err error) {
 	return err
 }
 
-// addBriefs attaches briefs to rows read in tx until the byte budget is used up, and returns the
-// number of rows that fit. ns holds the row numbers.
-func (s *Replica) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns []int64, bytes *int) (int, error) {
-	query := queryIn(ctx, tx)
-	for i := range rows {
-		if rows[i].Job.Kind == "" {
-			continue
-		}
-		if err := s.addBrief(&rows[i], ns[i], query); err != nil {
-			return 0, err
-		}
-		*bytes -= rows[i].ExtraBytes()
-		if *bytes <= 0 {
-			return i + 1, nil
-		}
-	}
-	return len(rows), nil
-}
-
 // queryIn returns a function that reads a row in tx, and prepares each query once.
 func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
 	stmts := map[string]*sql.Stmt{} // closed with tx

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/sqlrows"
@@ -15,17 +16,32 @@ const (
 SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM meta WHERE k = 'lseq_high'), 0)),
        max(coalesce((SELECT max(rseq) FROM jobs WHERE rseq IS NOT NULL), 0), coalesce((SELECT v FROM meta WHERE k = 'rseq_high'), 0))`
 
+	// feedSQL reads a range of the feed. The last column is true for an echo, a row that came from the requester.
+	// SQLite skips most echoes, which is fast. It returns one in 31, so that a long run of them can be interrupted;
+	// the number is prime because the lseqs of a run may have a stride.
 	feedSQL = `
-SELECT ` + rowColumns + ` FROM jobs
-WHERE lseq > ?1 AND lseq <= ?2 AND via IS NOT ?3 ORDER BY lseq LIMIT ?4`
+SELECT ` + rowColumns + `, via IS ?3 FROM jobs
+WHERE lseq > ?1 AND lseq <= ?2 AND (via IS NOT ?3 OR lseq % 31 = 0) ORDER BY lseq`
 )
 
-// rowBytes is the approximate size of a row on the network.
-const rowBytes = 250
+const (
+	// rowBytes is the approximate size of a row on the network.
+	rowBytes = 250
+	// maxFeedTime is how long Feed reads before it ends a chunk early.
+	maxFeedTime = 2 * time.Second
+)
+
+// feedBudget is what is left for the rest of a chunk.
+type feedBudget struct {
+	rows, bytes int
+	deadline    time.Time
+}
+
+func (b *feedBudget) hasRoom() bool { return b.rows > 0 && b.bytes > 0 }
 
 // Feed returns the rows after a cursor, and the next cursor. New rows come first. Any remaining room is used for the
 // backfill, the range of older rows that the peer has yet to read. All rows come from a single snapshot of the
-// database, which is closed before Feed returns.
+// database, which is closed before Feed returns. On a slow disk the chunk ends early, but the cursor always advances.
 func (s *Replica) Feed(ctx context.Context, q jobs.FeedQuery) (jobs.Chunk, error) {
 	if err := s.Err(); err != nil {
 		return jobs.Chunk{}, err
@@ -49,17 +65,15 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	c.Floor, _ = s.Floor()
 	at, reset := s.chain.Resume(q.Cursor, head)
 	c.Reset = reset
-	limit := max(min(q.Rows, q.Bytes/rowBytes), 1)
-	to := at.At
-	bytes := max(q.Bytes, 1)
-	live, err := s.readRange(ctx, tx, &c, to, head, q.Me, limit, &bytes)
+	budget := feedBudget{rows: max(min(q.Rows, q.Bytes/rowBytes), 1), bytes: max(q.Bytes, 1), deadline: s.opt.Now().Add(maxFeedTime)}
+	to, err := s.readRange(ctx, tx, &c, at.At, head, q.Me, &budget)
 	if err != nil {
 		return jobs.Chunk{}, err
 	}
-	to, c.More = live, live < head
+	c.More = to < head
 	back := at.BackAt
-	if at.Refilling() && len(c.Rows) < limit && bytes > 0 {
-		if back, err = s.readRange(ctx, tx, &c, at.BackAt, at.BackTo, q.Me, limit-len(c.Rows), &bytes); err != nil {
+	if at.Refilling() && budget.hasRoom() {
+		if back, err = s.readRange(ctx, tx, &c, at.BackAt, at.BackTo, q.Me, &budget); err != nil {
 			return jobs.Chunk{}, err
 		}
 	}
@@ -69,39 +83,48 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	return c, nil
 }
 
-// readRange appends the rows with an lseq in (from, to] to c. It returns the lseq up to which it has read. That is
-// the end of the range, or the last row's lseq if the row limit or the byte budget ran out first.
-func (s *Replica) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, to jobs.LSeq, me jobs.ID, limit int, bytes *int) (jobs.LSeq, error) {
+// readRange appends the rows with an lseq in (from, to] to c, with their briefs. It returns the lseq up to which it has
+// read. That is the end of the range, or the last row's lseq if the budget ran out first. It reads one row even after
+// the deadline, so that new rows cannot starve a backfill.
+func (s *Replica) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, to jobs.LSeq, me jobs.ID, budget *feedBudget) (jobs.LSeq, error) {
 	if from >= to {
 		return to, nil
 	}
-	n, first := 0, len(c.Rows)
-	var ns []int64
-	err := sqlrows.Each(ctx, tx.QueryContext, feedSQL, func(from scanner) error {
-		if *bytes <= 0 {
-			return sqlrows.ErrStop
-		}
+	query := queryIn(ctx, tx)
+	err := sqlrows.Each(ctx, tx.QueryContext, feedSQL, func(columns scanner) error {
 		if s.opt.BeforeFeedRow != nil {
 			s.opt.BeforeFeedRow()
 		}
-		r, err := scanRow(from)
-		c.Rows, ns, n = append(c.Rows, r.toReplicated()), append(ns, r.n), n+1
-		*bytes -= rowBytes + len(r.job.Rungs)
-		return err
-	}, int64(from), int64(to), me[:], limit)
-	if err != nil {
-		return 0, err
-	}
-	if n > 0 && (n == limit || *bytes <= 0) {
-		to = c.Rows[len(c.Rows)-1].LSeq
-	}
-	fit, err := s.addBriefs(ctx, tx, c.Rows[first:], ns, bytes)
-	if err == nil && fit < n {
-		c.Rows = c.Rows[:first+fit]
-		to = c.Rows[len(c.Rows)-1].LSeq
-	}
+		var isEcho bool
+		r, err := scanRow(withLastColumn{columns, &isEcho})
+		if err != nil {
+			return err
+		}
+		if !isEcho {
+			c.Rows = append(c.Rows, r.toReplicated())
+			added := &c.Rows[len(c.Rows)-1]
+			if err := s.addBrief(added, r.n, query); err != nil {
+				return err
+			}
+			budget.rows--
+			budget.bytes -= rowBytes + added.ExtraBytes()
+		}
+		if budget.hasRoom() && s.opt.Now().Before(budget.deadline) {
+			return nil
+		}
+		to = r.lseq
+		return sqlrows.ErrStop
+	}, int64(from), int64(to), me[:])
 	return to, err
 }
+
+// withLastColumn is a scanner for a row that has one more column than its caller scans.
+type withLastColumn struct {
+	row  scanner
+	last any
+}
+
+func (w withLastColumn) Scan(dest ...any) error { return w.row.Scan(append(dest, w.last)...) }
 
 // Chain returns the recorded boots (starts) of this node, oldest first. It does not change while
 // the store is open.

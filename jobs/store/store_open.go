@@ -73,7 +73,7 @@ type Options struct {
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
 	// it to inject a failing file system, or to weaken synchronous.
 	DSN string
-	// BeforeFeedRow, if not nil, is called before each row that Feed examines. Tests use it to slow reads down.
+	// BeforeFeedRow, if not nil, is called before each row that Feed reads. Tests use it to slow reads down.
 	BeforeFeedRow func()
 	// StatDisk returns the space of the file system that holds the database; nil is disk.Stat.
 	StatDisk func(dir string) (disk.Space, error)
