@@ -116,7 +116,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 	e.server = &server{
 		core: co, out: co.out, pair: pair, peer: peer, repairer: e.repairer, quarantines: e.quarantineSharer,
 		store: store, blobs: co.blobs, host: host, dispatcher: cfg.Dispatcher, mon: mon, now: cfg.Now,
-		queries: map[string]QueryHandler{}, stop: make(chan struct{}), followNow: e.follower.followNow,
+		queries: map[string]QueryHandler{}, stop: make(chan struct{}), follower: e.follower,
 	}
 	return e
 }

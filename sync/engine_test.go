@@ -17,10 +17,11 @@ import (
 // shelf is a very small store: every change of a row in a list, the list being
 // the model of the feed. It is safe for concurrent use.
 type shelf struct {
-	id, boot jobs.ID
-	commit   func([]jobs.Changed) // after each commit, nil none
-	fail     atomic.Bool          // Receive fails
-	obsolete atomic.Bool          // HasObsoleteRows
+	id, boot  jobs.ID
+	commit    func([]jobs.Changed) // after each commit, nil none
+	fail      atomic.Bool          // Receive fails
+	obsolete  atomic.Bool          // HasObsoleteRows
+	feedDelay atomic.Int64         // how long Feed takes, a time.Duration
 
 	mu             sync.Mutex // guards the rest
 	log            []jobs.Changed
@@ -45,6 +46,7 @@ func (s *shelf) Head() jobs.LSeq {
 }
 
 func (s *shelf) Feed(_ context.Context, q jobs.FeedQuery) (jobs.Chunk, error) {
+	time.Sleep(time.Duration(s.feedDelay.Load()))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return listFeed(s.log, s.Chain(), q), nil

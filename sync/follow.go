@@ -27,6 +27,9 @@ const (
 	// maxReplyDuration bounds the duration of a request even while data flows. It allows for the long poll, plus the transfer of
 	// one chunk over a slow link.
 	maxReplyDuration = 2 * time.Minute
+	// maxReplyPause is how long a reply that has begun may send no frame. Cancelling it discards the rows so far, so a
+	// link that pauses often would never deliver a chunk. This limit does not delay a failover; see state.Tick.
+	maxReplyPause = 5 * time.Second
 	// maxEmptyReplies is how many immediate responses without new data are tolerated before the next request is delayed.
 	maxEmptyReplies = 20
 )
@@ -40,10 +43,25 @@ type follower struct {
 	mon   *monitor
 	now   func() time.Time
 	wake  chan struct{} // capacity 1: the peer is reachable, send a request now
+
+	cancelReply atomic.Pointer[context.CancelCauseFunc] // cancels the latest reply whose hello was recorded
 }
 
 // followNow makes the follower send a request at once.
 func (f *follower) followNow() { signal(f.wake) }
+
+// noticeBoot is called with the boot of each request of the peer. A restarted peer serves clients once it has read
+// this node's feed. Its feed is then read at once too, so that this node does not go on deciding alone.
+func (f *follower) noticeBoot(boot jobs.ID) {
+	cancel := f.cancelReply.Load() // before isNewBoot, so that a reply of the new boot is never cancelled
+	if !f.peer.isNewBoot(boot) {
+		return
+	}
+	if cancel != nil { // after a power loss, nothing else closes the connection to the previous boot
+		(*cancel)(errPeerRestarted)
+	}
+	f.followNow()
+}
 
 // signal wakes the loop that reads a channel of capacity 1.
 func signal(ch chan<- struct{}) {
@@ -172,15 +190,19 @@ func (f *follower) requestFailed(addr string, err error) {
 
 // fetch requests one chunk and reads the reply.
 func (f *follower) fetch(ctx context.Context, addr string, request wire.Request) (got fetchResult) {
-	ctx, cancel := context.WithTimeout(ctx, maxReplyDuration)
-	defer cancel()
-	var timedOut atomic.Bool
-	watchdog := time.AfterFunc(f.peer.idleTimeout(), func() { timedOut.Store(true); cancel() })
+	ctx, release := context.WithTimeout(ctx, maxReplyDuration)
+	defer release()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(f.peer.idleTimeout(), func() { cancel(errPeerTimeout) })
 	defer watchdog.Stop()
 	got.req = request
-	got.reply, got.err = f.get(ctx, addr, request, func() { watchdog.Reset(f.peer.idleTimeout()) })
-	if got.err != nil && timedOut.Load() {
-		got.err = errPeerTimeout
+	got.reply, got.err = f.get(ctx, addr, request, func() {
+		watchdog.Reset(max(f.peer.idleTimeout(), maxReplyPause))
+		f.cancelReply.Store(&cancel)
+	})
+	if got.err != nil && ctx.Err() != nil {
+		got.err = context.Cause(ctx)
 	}
 	return got
 }
@@ -201,14 +223,18 @@ func (f *follower) get(ctx context.Context, addr string, request wire.Request, o
 	return f.readReply(ctx, resp.Body, onFrame)
 }
 
-var errPeerTimeout = errors.New("the peer timed out")
+var (
+	errPeerTimeout   = errors.New("the peer timed out")
+	errPeerRestarted = errors.New("the peer has restarted")
+)
 
 // maxReplyRows bounds the rows accepted from one reply, whatever was requested.
 const maxReplyRows = 4 * wire.MaxChunkRows
 
 var frameReaders = sync.Pool{New: func() any { return wire.NewFrameReader(nil) }}
 
-// readReply reads a reply to its end.
+// readReply reads a reply to its end, and calls onFrame after it has recorded each earlier frame. Of several hellos,
+// the last counts.
 func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()) (wire.Reply, error) {
 	var reply wire.Reply
 	var rows wire.RowDecoder
@@ -227,7 +253,6 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()
 		if err != nil {
 			return fail(err)
 		}
-		onFrame()
 		if !hasHello && kind != wire.KindHello {
 			return fail(fmt.Errorf("%w: frame %d before the hello", errInvalidResponse, kind))
 		}
@@ -267,6 +292,7 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()
 		if err != nil {
 			return fail(err)
 		}
+		onFrame()
 	}
 }
 

@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -16,8 +18,8 @@ import (
 )
 
 const (
-	// writeTimeout bounds each write of a response.
-	writeTimeout  = 2 * time.Second
+	// writeTimeout bounds each write of a response. It outlasts any pause of the link that the reader tolerates.
+	writeTimeout  = maxReplyPause + 2*time.Second
 	maxWriteBytes = 16 << 10 // bytes of one write
 	// echoDelay is the delay of a reply that would only move the cursor past the requester's own rows. Replying at once would cost
 	// one request per commit.
@@ -45,7 +47,8 @@ type server struct {
 	host        Host
 	mon         *monitor
 	now         func() time.Time
-	followNow   func()
+	follower    *follower
+	reads       readTracker
 
 	dispatcher Dispatcher              // may be nil
 	queries    map[string]QueryHandler // by topic
@@ -164,11 +167,7 @@ func (s *server) serveChanges(w http.ResponseWriter, r *http.Request) {
 		s.writeError(w, wire.Refusef(wire.RefusedStopping, "this node is stopping"))
 		return
 	}
-	// A restarted peer serves clients once it has read this node's feed. Read its feed at once too, so that this node
-	// does not go on deciding alone.
-	if s.peer.isNewBoot(req.Boot) {
-		s.followNow()
-	}
+	s.follower.noticeBoot(req.Boot)
 	s.out.countRequest(1)
 	defer s.out.countRequest(-1)
 	a := feedResponse{s: s, w: w, rc: http.NewResponseController(w), buf: frameBuffers.Get().(*[]byte)}
@@ -190,7 +189,7 @@ type feedResponse struct {
 	w           http.ResponseWriter
 	rc          *http.ResponseController
 	buf         *[]byte
-	isHelloSent bool // the hello frame has been sent
+	isHelloSent bool // keepAlive has sent a hello
 }
 
 func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
@@ -205,7 +204,7 @@ func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
 		isDue, wake := s.out.shouldReply(req, age)
 		isEchoDue := age >= echoDelay && s.out.canAdvance(req)
 		if isDue || isEchoDue || age >= req.Wait || s.isStopping() {
-			reply, err := s.core.read(ctx, req)
+			reply, err := a.build(ctx, req)
 			if err != nil {
 				return err
 			}
@@ -213,18 +212,15 @@ func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
 		}
 		// The hello is delayed because a busy node has new rows within leaseDelay, and then sends both in one write.
 		if !a.isHelloSent && age >= leaseDelay {
-			h := s.core.hello()
-			if err := a.send(wire.AppendHello((*a.buf)[:0], &h)); err != nil {
+			if err := a.keepAlive(); err != nil {
 				return err
 			}
-			a.isHelloSent = true
 		}
 		select {
 		case <-wake:
 		case <-leasesDue.C:
 		case <-tick.C:
-			h := wire.Heartbeat{Head: s.store.Head(), Now: s.now(), Load: s.core.currentLoad()}
-			if err := a.send(wire.AppendHeartbeat((*a.buf)[:0], &h)); err != nil {
+			if err := a.keepAlive(); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -234,13 +230,59 @@ func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
 	}
 }
 
-// finish sends the hello frame if still unsent, the rows and the end frame. A floor that rose meanwhile is sent with the
-// next reply. schema is the requester's schema version.
-func (a *feedResponse) finish(r *wire.Reply, schema int) error {
-	b := (*a.buf)[:0]
-	if !a.isHelloSent {
-		b = wire.AppendHello(b, &r.Hello)
+// build reads the reply. If that is slow, it sends frames meanwhile, so that the peer keeps waiting.
+func (a *feedResponse) build(ctx context.Context, req wire.Request) (wire.Reply, error) {
+	if a.s.reads.isStuck() { // further reads would pile up
+		return wire.Reply{}, errReadStuck
 	}
+	stop := a.startKeepAlive()
+	defer stop()
+	end := a.s.reads.begin()
+	defer end()
+	return a.s.core.read(ctx, req)
+}
+
+// startKeepAlive calls keepAlive after every heartbeatInterval. The caller must not use a until it has called stop.
+func (a *feedResponse) startKeepAlive() (stop func()) {
+	stopping, stopped := make(chan struct{}), make(chan struct{})
+	timer := time.AfterFunc(heartbeatInterval, func() { // most reads end sooner, and need no goroutine
+		defer close(stopped)
+		for {
+			_ = a.keepAlive() // a stuck read may still end, and finish reports a broken connection
+			select {
+			case <-time.After(heartbeatInterval):
+			case <-stopping:
+				return
+			}
+		}
+	})
+	return func() {
+		if !timer.Stop() {
+			close(stopping)
+			<-stopped
+		}
+	}
+}
+
+// keepAlive sends a frame without rows: first a hello, and then heartbeats.
+func (a *feedResponse) keepAlive() error {
+	s := a.s
+	if a.isHelloSent {
+		h := wire.Heartbeat{Head: s.store.Head(), Now: s.now(), Load: s.core.currentLoad()}
+		return a.send(wire.AppendHeartbeat((*a.buf)[:0], &h))
+	}
+	h := s.core.hello()
+	if err := a.send(wire.AppendHello((*a.buf)[:0], &h)); err != nil {
+		return err
+	}
+	a.isHelloSent = true
+	return nil
+}
+
+// finish sends the reply's hello, its rows and the end frame. The hello replaces any earlier one, which could not know
+// Reset and LiveFrom. schema is the requester's schema version.
+func (a *feedResponse) finish(r *wire.Reply, schema int) error {
+	b := wire.AppendHello((*a.buf)[:0], &r.Hello)
 	for i := range r.Rows {
 		row := wire.ForSchema(r.Rows[i], schema)
 		b = wire.AppendRow(b, &row)
@@ -252,8 +294,12 @@ func (a *feedResponse) finish(r *wire.Reply, schema int) error {
 	return a.send(b)
 }
 
+// send writes frames, unless a read is stuck.
 func (a *feedResponse) send(b []byte) error {
 	*a.buf = b
+	if a.s.reads.isStuck() {
+		return errReadStuck
+	}
 	for len(b) > 0 {
 		n := min(len(b), maxWriteBytes)
 		_ = a.rc.SetWriteDeadline(time.Now().Add(writeTimeout)) // not supported over a pipe
@@ -264,6 +310,34 @@ func (a *feedResponse) send(b []byte) error {
 	}
 	return a.rc.Flush()
 }
+
+// stuckRead is how long a read of the feed may take before it counts as stuck. The node then sends no frames on any
+// request. Otherwise its peer would count it as alive, and wait for rows that never come.
+const stuckRead = 8 * time.Second
+
+var errReadStuck = fmt.Errorf("a read of the database has not returned for %v; check the disk", stuckRead)
+
+// readTracker detects reads of the feed that are stuck. A read stays stuck after the peer has cancelled its request.
+type readTracker struct {
+	stuck atomic.Int64 // the number of reads that are stuck
+}
+
+// begin records the start of a read. The caller must call end when the read returns.
+func (t *readTracker) begin() (end func()) {
+	counted := make(chan struct{})
+	timer := time.AfterFunc(stuckRead, func() {
+		t.stuck.Add(1)
+		close(counted)
+	})
+	return func() {
+		if !timer.Stop() {
+			<-counted
+			t.stuck.Add(-1)
+		}
+	}
+}
+
+func (t *readTracker) isStuck() bool { return t.stuck.Load() > 0 }
 
 // isStopping reports whether Stop was called.
 func (s *server) isStopping() bool {

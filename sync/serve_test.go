@@ -270,18 +270,18 @@ func TestServe_parks(t *testing.T) {
 		cut    bool
 	}{
 		{"no_wait", 0, nil, 0, "he", false},
-		{"nothing_new", time.Second, nil, time.Second, "h" + strings.Repeat("b", 10) + "e", false},
-		{"for_ever_is_2_s", time.Hour, nil, wire.MaxPark, "h" + strings.Repeat("b", 20) + "e", false},
-		{"news", time.Second, func(x *shelved) { x.s.put(newJob(1, "a")) }, 450 * time.Millisecond, "hbbbbre", false},
+		{"nothing_new", time.Second, nil, time.Second, "h" + strings.Repeat("b", 10) + "he", false},
+		{"for_ever_is_2_s", time.Hour, nil, wire.MaxPark, "h" + strings.Repeat("b", 20) + "he", false},
+		{"news", time.Second, func(x *shelved) { x.s.put(newJob(1, "a")) }, 450 * time.Millisecond, "hbbbbhre", false},
 		{"its_own_row", time.Second, func(x *shelved) {
 			x.Committed([]jobs.Changed{{Row: jobs.Row{Job: newJob(1, "b"), LSeq: 1}, Via: jobs.ID{2, 2}}})
-		}, 500 * time.Millisecond, "hbbbbbe", false},
+		}, 500 * time.Millisecond, "hbbbbbhe", false},
 		{"a_word", time.Second, func(x *shelved) {
 			x.core.mu.Lock()
 			x.issueToken()
 			x.core.mu.Unlock()
-		}, 450 * time.Millisecond, "hbbbbe", false},
-		{"stops", time.Second, func(x *shelved) { x.Stop() }, 450 * time.Millisecond, "hbbbbe", false},
+		}, 450 * time.Millisecond, "hbbbbhe", false},
+		{"stops", time.Second, func(x *shelved) { x.Stop() }, 450 * time.Millisecond, "hbbbbhe", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
