@@ -25,10 +25,7 @@ const (
 	RuleRefillRestarts      = "M10"        // a reset during a backfill restarts the backfill
 	RuleRowsBeforeCursor    = "M11"        // a cursor is committed in the same transaction as the rows that it covers
 	RuleConfirmedWhenAsked  = "M12"        // rows are confirmed by the peer's next feed request, not when sent
-	RuleWaitBeforeCommit    = "M13"        // a write registers its wait for the peer's confirmation before it commits
 	RuleTimeoutIsLocal      = "M15"        // a write that the peer does not confirm in time succeeds with durability "local"
-	RuleFollow              = "M16"        // a node keeps reading the peer's feed even if gossip announces no new rows
-	RuleTakeOverSlowly      = "M17"        // a dead peer's jobs are taken over one by one as they are leased, not in bulk
 	RuleCoveredRow          = "M18"        // a row counts as on both nodes only once the peer's cursor has passed it
 	RuleCopyMovesNothing    = "M19"        // a row received by gossip advances no cursor
 	RuleCopyConfirmsNothing = "M20"        // a row sent by gossip does not count as stored on the peer
@@ -49,20 +46,17 @@ const (
 // is parked (stored, but not applied) until its blobs are fetched. An Effect acknowledges to the peer that a row is
 // applied with its blobs. See also node/programs_mutants_test.go.
 const (
-	RuleFileThenRow        = "C1"   // a blob is durable before the row that references it
 	RuleHoldThenLook       = "C2"   // a writer protects a blob from deletion before checking that it exists
 	RuleRowThenUnlink      = "C3"   // a file is unlinked after the commit that removes its last reference
 	RuleUnlinkAtEnd        = "C3b"  // an unreferenced file is also unlinked when the last such protection ends
 	RuleParkedFreesNone    = "C3c"  // parking a version deletes no file of the current row
 	RuleCompareAtStart     = "C4"   // at startup, rows are checked against the blob files on disk
 	RuleReadAnew           = "C4b"  // the peer's feed is reread if that check finds a row's file missing
-	RuleLostRowComesBack   = "C4c"  // a peer that sent a row and later lost it is sent the row again
 	RuleContentFirst       = "C5"   // a version is applied only once its blobs are on this node
 	RuleParkedIsDurable    = "C5b"  // a version is parked in the transaction that moves the cursor
 	RuleLateParksNothing   = "C5c"  // a chunk requested from an outdated cursor neither parks nor unparks a version
 	RuleLastOneCounts      = "C6"   // a newly parked version replaces the job's parked version; the two are never merged
 	RuleLookAgain          = "C7"   // a parked version is rechecked when the current row changes
-	RuleOwnChange          = "C7b"  // a version applied by that recheck counts as a local change
 	RuleRowInAnswer        = "C8"   // a node that lacks a requested blob responds with its current row of the job
 	RuleLateAnswer         = "C8b"  // such a response is ignored if the requested version is no longer the parked one
 	RuleGiveUp             = "C9"   // a parked version is dropped if neither node has its blob
@@ -128,4 +122,15 @@ const (
 	RuleFramesWhileReading = "S1" // a node sends frames while it reads the rows of a reply
 	RuleLagDelaysTimers    = "S2" // leases, claims and cron slots wait for the rows that are still in the peer's feed
 	RulePausedIsBehind     = "S3" // a node whose process was paused is behind, as after a start
+)
+
+// Rules that have no mutant. The simulator has its own code for them, so breaking them there would prove nothing
+// about a node.
+const (
+	RuleWaitBeforeCommit = "M13" // a write registers its wait for the peer's confirmation before it commits
+	RuleFollow           = "M16" // a node keeps reading the peer's feed even if gossip announces no new rows
+	RuleTakeOverSlowly   = "M17" // a dead peer's jobs are taken over one by one as they are leased, not in bulk
+	RuleFileThenRow      = "C1"  // a blob is durable before the row that references it
+	RuleLostRowComesBack = "C4c" // a peer that sent a row and later lost it is sent the row again
+	RuleOwnChange        = "C7b" // a version applied by that recheck counts as a local change
 )

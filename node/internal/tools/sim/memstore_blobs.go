@@ -145,7 +145,7 @@ func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 		return
 	}
 	s.unpark(in.Job.ID)
-	if in.Job.Kind != "" && !jobs.Broken(jobs.RuleLostRowComesBack) {
+	if in.Job.Kind != "" {
 		if old != nil && !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) {
 			s.put(old, old.job, old.ext, jobs.ID{}, false)
 			return
@@ -195,11 +195,7 @@ func (s *memStore) recheckParked() {
 		}
 		s.unpark(id)
 		if !a.Ignored && a.Changed {
-			via := jobs.ID{}
-			if jobs.Broken(jobs.RuleOwnChange) {
-				via = p.boot
-			}
-			s.putRow(old, a.Row, via, false)
+			s.putRow(old, a.Row, jobs.ID{}, false)
 		}
 	}
 }
@@ -308,7 +304,6 @@ func (s *memStore) changeParked(f store.Fact) store.Effect {
 type heldBlob struct {
 	s     *memStore
 	c     jobs.Content
-	bytes []byte
 	ended bool
 }
 
@@ -337,10 +332,8 @@ func (s *memStore) upload(b []byte) (jobs.Upload, error) {
 	if !jobs.Broken(jobs.RuleHoldThenLook) {
 		s.held[c.Sum]++
 	}
-	if !jobs.Broken(jobs.RuleFileThenRow) {
-		s.d.files[c.Sum] = b
-	}
-	return &heldBlob{s: s, c: c, bytes: b}, s.commit(func() { s.blobArrived(c.Sum) })
+	s.d.files[c.Sum] = b
+	return &heldBlob{s: s, c: c}, s.commit(func() { s.blobArrived(c.Sum) })
 }
 
 // Submit commits program jobs. Their blobs must have been uploaded, and not yet released.
@@ -352,22 +345,7 @@ func (s *memStore) Submit(_ context.Context, batch []jobs.Order) ([]jobs.Outcome
 		}
 	})
 	s.crashPoint()
-	for i := range batch {
-		for _, u := range uploadsOf(&batch[i]) {
-			s.d.files[u.Content().Sum] = u.(*heldBlob).bytes // a no-op unless RuleFileThenRow is broken
-		}
-	}
 	return out, err
-}
-
-func uploadsOf(o *jobs.Order) (all []jobs.Upload) {
-	if o.Input != nil {
-		all = append(all, o.Input)
-	}
-	for _, f := range o.Files {
-		all = append(all, f.Upload)
-	}
-	return all
 }
 
 func (s *memStore) submit(o *jobs.Order) jobs.Outcome {
@@ -427,7 +405,6 @@ func (s *memStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 	})
 	s.crashPoint()
-	s.d.files[output.Content().Sum] = output.(*heldBlob).bytes // a no-op unless RuleFileThenRow is broken
 	return out, err
 }
 

@@ -69,7 +69,7 @@ func (w *world) send(m message, from *node) {
 
 // requestFeed makes a node send its next request for the peer's feed.
 func (w *world) requestFeed(n *node) {
-	if !n.up || !w.shouldRequest(n) {
+	if !n.up {
 		return
 	}
 	if n.request > 0 {
@@ -88,15 +88,6 @@ func (w *world) requestFeed(n *node) {
 		n.crashIn = 1 + w.rng.IntN(4)
 	}
 	w.sendRequest(n, rows)
-}
-
-// shouldRequest reports whether a node requests the feed now. It is always true unless RuleFollow is broken.
-func (w *world) shouldRequest(n *node) bool {
-	if !jobs.Broken(jobs.RuleFollow) || w.rng.IntN(4) == 0 {
-		return true
-	}
-	r := n.rows.Reading()
-	return !(r.Cursor.At < n.peer().lastLSeq) && w.rng.IntN(2) == 0
 }
 
 func (w *world) sendRequest(n *node, rows int) {

@@ -270,14 +270,8 @@ func (n *node) write(what string, ids []jobs.ID, commit func() ([]jobs.Outcome, 
 // writeWithAck is like write, but the function strict decides whether the client requests ack=both.
 func (n *node) writeWithAck(what string, ids []jobs.ID, commit func() ([]jobs.Outcome, error), strict func() bool) {
 	w := n.w
-	var wt *peersync.Wait
-	if !jobs.Broken(jobs.RuleWaitBeforeCommit) {
-		wt = n.eng.Expect(ids)
-	}
+	wt := n.eng.Expect(ids)
 	out, err := commit()
-	if jobs.Broken(jobs.RuleWaitBeforeCommit) {
-		wt = n.eng.Expect(ids)
-	}
 	if err != nil {
 		n.w.violate(what, nil, "node %s: %v", n.name, err)
 	}

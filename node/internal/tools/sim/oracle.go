@@ -375,9 +375,7 @@ func (w *world) converge() {
 		heads := [2]jobs.LSeq{w.nodes[0].lastLSeq, w.nodes[1].lastLSeq}
 		done := true
 		for _, n := range w.nodes {
-			if w.shouldRequest(n) {
-				done = !w.exchange(n, 1000) && done
-			}
+			done = !w.exchange(n, 1000) && done
 			w.expire(n)
 		}
 		if idleRounds++; !done || heads != [2]jobs.LSeq{w.nodes[0].lastLSeq, w.nodes[1].lastLSeq} {

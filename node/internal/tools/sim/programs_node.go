@@ -100,7 +100,7 @@ func (n *programNode) committed(changed []jobs.Changed) {
 			continue // the row changed again in the same commit
 		}
 		for _, c := range r.Contents() {
-			if !n.rows.has(c) && !jobs.Broken(jobs.RuleFileThenRow) { // Broken is true only in mutation tests
+			if !n.rows.has(c) {
 				n.w.violate("content", n.w.job(r.Job.ID), "%v has the job as %v but lacks blob %s", n, r.Job.Rank, c.Sum.String()[:8])
 			}
 		}

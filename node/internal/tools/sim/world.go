@@ -189,7 +189,7 @@ func (w *world) tick(us int64) {
 // catchUp makes a node request all of the peer's feed. A floor round needs both nodes to be in sync, as real nodes usually
 // are.
 func (w *world) catchUp(n *node) {
-	if n.up && n.request == 0 && w.shouldRequest(n) {
+	if n.up && n.request == 0 {
 		w.sendRequest(n, 1000)
 	}
 }
@@ -292,9 +292,6 @@ func (w *world) lease(n *node) {
 	if from := n.eng.MayTakeOver(); from != "" {
 		lanes := 1 + w.rng.IntN(2)
 		c := jobs.Capacity{Jobs: lanes, Iterations: 1 << 40}
-		if jobs.Broken(jobs.RuleTakeOverSlowly) {
-			c.Jobs = 1 << 20
-		}
 		taken, err := n.rows.TakeOver(ctx, from, c)
 		if err != nil {
 			w.violate("I12", nil, "%v: %v", n, err)
