@@ -51,7 +51,7 @@ type follower struct {
 func (f *follower) followNow() { signal(f.wake) }
 
 // noticeBoot is called with the boot of each request of the peer. A restarted peer serves clients once it has read
-// this node's feed. Its feed is then read at once too, so that this node does not go on deciding alone.
+// this node's feed. Its feed is then read at once too, so that this node stops deciding alone.
 func (f *follower) noticeBoot(boot jobs.ID) {
 	cancel := f.cancelReply.Load() // before isNewBoot, so that a reply of the new boot is never cancelled
 	if !f.peer.isNewBoot(boot) {

@@ -31,7 +31,7 @@ const (
 	maxFeedTime = 2 * time.Second
 )
 
-// feedBudget is what is left for the rest of a chunk.
+// feedBudget limits the rest of a chunk.
 type feedBudget struct {
 	rows, bytes int
 	deadline    time.Time
