@@ -44,7 +44,8 @@ func (d *Dispatcher) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.T
 		}
 		if isOffer {
 			kind := strings.Clone(part.kind) // part.kind is a substring, and would keep the whole list of kinds in memory
-			d.workers.beginRequest(workerKey{kind, q.Owner, q.Worker}, offer{d.now(), q.Has, q.Unconfined, callerOf(ctx)})
+			o := offer{at: d.now(), resources: q.Has, unconfined: q.Unconfined, caller: callerOf(ctx)}
+			d.workers.beginRequest(workerKey{kind, q.Owner, q.Worker}, o)
 			defer d.workers.endRequest(workerKey{kind, q.Owner, q.Worker})
 		}
 	}

@@ -94,6 +94,7 @@ type offer struct {
 	resources  jobs.Needs
 	unconfined string // why the worker has no sandbox, or ""
 	caller     string // the caller whose quota of maxWorkers the offer counts against; unset in the peer's offers
+	isAtPeer   bool
 }
 
 // callerOf returns the name under which a request counts against a jobs.Quota.
@@ -299,19 +300,23 @@ func (ws *Workers) offers(now time.Time) iter.Seq2[workerKey, offer] {
 		}
 		theirs, at := ws.peer.offers(now)
 		for _, o := range theirs {
-			if !yield(workerKey{o.Kind, o.Owner, o.Worker}, offer{at: at, resources: o.Has, unconfined: o.Unconfined}) {
+			if !yield(workerKey{o.Kind, o.Owner, o.Worker}, offer{at: at, resources: o.Has, unconfined: o.Unconfined, isAtPeer: true}) {
 				return
 			}
 		}
 	}
 }
 
-// hasOthers reports whether other workers ask for the same jobs as a.
-func (ws *Workers) hasOthers(a workerKey, now time.Time) bool {
+// hasOthers reports whether other active workers ask for the same jobs as a. With includePeer, all the peer's workers
+// count as active.
+func (ws *Workers) hasOthers(a workerKey, includePeer bool, now time.Time) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	for b := range ws.offers(now) {
-		if b.kind == a.kind && b.owner == a.owner && b.worker != a.worker {
+	for b, o := range ws.offers(now) {
+		if b.kind != a.kind || b.owner != a.owner || b.worker == a.worker {
+			continue
+		}
+		if includePeer && o.isAtPeer || ws.isActive(b.worker, now) {
 			return true
 		}
 	}

@@ -12,9 +12,11 @@ import (
 )
 
 const (
-	// activeWindow is how long a worker counts as active after a request or a lease. A failed job
-	// is reserved for inactive workers no longer than this.
-	activeWindow = 10 * time.Second
+	// activeWindow is how long a worker counts as active after a request or a lease. A live worker asks again at once,
+	// so one that is silent for longer has probably exited.
+	activeWindow = 2 * time.Second
+	// retryCooldown is how long a worker leaves a job that it has just failed to any other active worker.
+	retryCooldown = 10 * time.Second
 	// maxDeferral is how long a failed job is reserved for a better-ranked active worker.
 	maxDeferral = 10 * time.Minute
 )
@@ -38,7 +40,7 @@ type chooser struct {
 	queue   *jobFilter // the workers' job filter; nil for a submitter
 
 	best      map[rankKey]rank // caches the best rank that any worker or submitter has for a job
-	hasOthers map[workerKey]bool
+	hasOthers map[othersKey]bool
 
 	hasReadSuspects bool
 }
@@ -51,15 +53,30 @@ type rankKey struct {
 	needs jobs.Needs
 }
 
-// retryAge reports whether a job has failed recently enough to be reserved for a better worker, and returns the time
-// since the last attempt, whose timestamp may come from the peer's clock.
-func (c *chooser) retryAge(task *jobs.Task) (age time.Duration, isRetry bool) {
+// othersKey is the key under which a chooser caches the result of Workers.hasOthers.
+type othersKey struct {
+	workerKey
+	includePeer bool
+}
+
+// since returns the time since t, which may come from the peer's clock.
+func (c *chooser) since(t time.Time) time.Duration {
+	return c.workers.taskTable.LeaseTime().Sub(t).Abs()
+}
+
+// isRetry reports whether a job has failed recently enough to be reserved for a better worker.
+func (c *chooser) isRetry(task *jobs.Task) bool {
 	tries := task.RecentTries()
-	if task.Failures == 0 || len(tries) == 0 {
-		return 0, false
+	return task.Failures > 0 && len(tries) > 0 && c.since(tries[len(tries)-1].End()) < maxDeferral
+}
+
+// isNewlyReady reports whether a job that has been tried became ready within activeWindow. For that long, all the peer's
+// workers count as active. This node does not see their requests, but one that is waiting takes the job at once.
+func (c *chooser) isNewlyReady(task *jobs.Task) bool {
+	if len(task.Tries) == 0 {
+		return false
 	}
-	age = c.workers.taskTable.LeaseTime().Sub(tries[len(tries)-1].End()).Abs()
-	return age, age < maxDeferral
+	return c.since(laterTime(task.ReadyAt, task.Tries[len(task.Tries)-1].End())) < activeWindow
 }
 
 // isBlockingGroup reports whether a job has been tried, and other jobs of its group may be waiting for the retry. Such a
@@ -68,8 +85,7 @@ func isBlockingGroup(task *jobs.Task) bool { return task.Group.Key != "" && len(
 
 // isForSubmitter reports whether the last attempt of a job is reserved for the run that submitted the job.
 func (c *chooser) isForSubmitter(j *store.ReadyJob) bool {
-	_, isRetry := c.retryAge(&j.Task)
-	return isRetry && c.bestSubmitter(j) == rankSubmitter
+	return c.isRetry(&j.Task) && c.bestSubmitter(j) == rankSubmitter
 }
 
 // shouldSkip reports whether a worker leaves a job to others for now.
@@ -81,12 +97,11 @@ func (c *chooser) shouldSkip(ctx context.Context, worker string, j *store.ReadyJ
 // isForSubmitter, because a job that is reserved for its submitter is withheld even from healthy workers.
 func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.ReadyJob) bool {
 	ws, task := c.workers, &j.Task
-	if !isBlockingGroup(task) && c.hasJustFailed(worker, task) && c.hasOtherWorkers(worker, j.Kind) {
+	if !isBlockingGroup(task) && c.hasJustFailed(worker, task) && c.hasOtherWorkers(ctx, worker, j) {
 		return true
 	}
 	ownRank := ws.rankOf(worker, j)
-	age, isRetry := c.retryAge(task)
-	if ownRank == rankHealthy || !isRetry && ownRank != rankSetAside {
+	if ownRank == rankHealthy || !c.isRetry(task) && ownRank != rankSetAside {
 		return false
 	}
 	key := rankKey{jobs: recordKeyOf("", j.Owner, j.Kind, task), needs: task.Needs}
@@ -95,7 +110,7 @@ func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.Read
 	}
 	best, isKnown := c.best[key]
 	if !isKnown {
-		best = min(c.bestSubmitter(j), c.bestWorker(ctx, j, isRetry && age < activeWindow))
+		best = min(c.bestSubmitter(j), c.bestWorker(ctx, j))
 		if c.best == nil {
 			c.best = map[rankKey]rank{}
 		}
@@ -104,29 +119,26 @@ func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.Read
 	return best < ownRank
 }
 
-// hasJustFailed reports whether the last attempt of a job was the worker's, and ended within activeWindow.
+// hasJustFailed reports whether the last attempt of a job was the worker's, and ended within retryCooldown.
 func (c *chooser) hasJustFailed(worker string, task *jobs.Task) bool {
-	if !task.FailedAt(worker) {
-		return false
-	}
-	end := task.Tries[len(task.Tries)-1].End()
-	return c.workers.taskTable.LeaseTime().Sub(end).Abs() < activeWindow
+	return task.FailedAt(worker) && c.since(task.Tries[len(task.Tries)-1].End()) < retryCooldown
 }
 
-// hasOtherWorkers reports whether another worker has an offer for the same kind and owner as this worker's request.
-func (c *chooser) hasOtherWorkers(worker, kind string) bool {
+// hasOtherWorkers reports whether another active worker has an offer for the same kind and owner as this worker's request.
+func (c *chooser) hasOtherWorkers(ctx context.Context, worker string, j *store.ReadyJob) bool {
 	if c.queue == nil {
 		return false
 	}
-	key := workerKey{c.queue.kind, c.queue.owner, worker}
+	key := othersKey{workerKey{c.queue.kind, c.queue.owner, worker}, c.isNewlyReady(&j.Task)}
 	if c.queue.isList() {
-		key.kind = kind
+		key.kind = j.Kind
 	}
 	has, isKnown := c.hasOthers[key]
 	if !isKnown {
-		has = c.workers.hasOthers(key, c.now)
+		c.workers.refreshHolders(ctx, c.now)
+		has = c.workers.hasOthers(key.workerKey, key.includePeer, c.now)
 		if c.hasOthers == nil {
-			c.hasOthers = map[workerKey]bool{}
+			c.hasOthers = map[othersKey]bool{}
 		}
 		c.hasOthers[key] = has
 	}
@@ -162,9 +174,9 @@ func (c *chooser) bestSubmitter(j *store.ReadyJob) rank {
 	return best
 }
 
-// bestWorker returns the best rank among the workers able to take a job. Inactive workers count only with
-// includeInactive. If the store cannot be read, it finds no worker; the lease request reports the error later.
-func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob, includeInactive bool) rank {
+// bestWorker returns the best rank among the active workers able to take a job. If the store cannot be read, it finds no
+// worker; the lease request reports the error later.
+func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob) rank {
 	ws, best := c.workers, rankFailedThisJob
 	programs, err := ws.catalog.Programs(ctx)
 	if err != nil {
@@ -174,11 +186,12 @@ func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob, includeInac
 	if program != nil {
 		needs = program.NeedsOf(needs)
 	}
+	includePeer := c.isNewlyReady(&j.Task)
 	ws.refreshHolders(ctx, c.now)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	for worker := range c.eligibleWorkers(j, needs, program != nil) {
-		isAvailable := includeInactive || ws.isActive(worker, c.now)
+	for worker, isAtPeer := range c.eligibleWorkers(j, needs, program != nil) {
+		isAvailable := includePeer && isAtPeer || ws.isActive(worker, c.now)
 		if !isAvailable || ws.roster.IsBarred(worker) {
 			continue
 		}
@@ -190,11 +203,11 @@ func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob, includeInac
 	return best
 }
 
-// eligibleWorkers yields the workers that can take a job, some more than once. A busy worker sends no lease requests, so
-// after a restart or a failover only its lease shows which jobs it takes. For a job that holds up its group, only the
-// workers with an open request for it count. c.workers.mu is held.
-func (c *chooser) eligibleWorkers(j *store.ReadyJob, needs jobs.Needs, registered bool) iter.Seq[string] {
-	return func(yield func(string) bool) {
+// eligibleWorkers yields the workers that can take a job, some more than once, and whether the offer is at the peer. A busy
+// worker sends no lease requests, so after a restart or a failover only its lease shows which jobs it takes. For a job that
+// holds up its group, only the workers with an open request for it count. c.workers.mu is held.
+func (c *chooser) eligibleWorkers(j *store.ReadyJob, needs jobs.Needs, registered bool) iter.Seq2[string, bool] {
+	return func(yield func(string, bool) bool) {
 		ws := c.workers
 		isUnable, mustBeIdle := map[string]bool{}, isBlockingGroup(&j.Task)
 		// Read lostAt before the offers. In the other order, a report from the peer could arrive in between, and a worker
@@ -206,7 +219,7 @@ func (c *chooser) eligibleWorkers(j *store.ReadyJob, needs jobs.Needs, registere
 			case mustBeIdle && ws.requests[a] == 0:
 			case !a.accepts(j.Kind, j.Owner, registered) || !canRun(o.resources, needs):
 				isUnable[a.worker] = true
-			case !yield(a.worker):
+			case !yield(a.worker, o.isAtPeer):
 				return
 			}
 		}
@@ -214,7 +227,7 @@ func (c *chooser) eligibleWorkers(j *store.ReadyJob, needs jobs.Needs, registere
 			return
 		}
 		for _, h := range ws.holders.byKind[j.Kind] {
-			if !isUnable[h.worker] && c.mayServe(&h, j.Owner, lostAt) && !yield(h.worker) {
+			if !isUnable[h.worker] && c.mayServe(&h, j.Owner, lostAt) && !yield(h.worker, false) {
 				return
 			}
 		}

@@ -32,6 +32,34 @@ func TestLease_retryGoesToAnotherWorker(t *testing.T) {
 	}
 }
 
+func TestLease_retryDoesNotWaitForAWorkerThatHasExited(t *testing.T) {
+	for name, use := range map[string]func(f *fixture){
+		"idle": func(f *fixture) { f.ask("other", time.Hour) },
+		"after its last job": func(f *fixture) {
+			f.order(jobs.Order{ID: jobs.ID{1}})
+			last := f.ask("other", time.Hour)
+			f.advance(time.Minute)
+			f.IsHolder(f.t.Context(), "other") // reads the table of holders
+			f.mustEnd(last, "")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t)
+			use(f)
+			f.order(jobs.Order{ID: jobs.ID{2}, Retries: 1})
+			f.mustEnd(f.ask("own", time.Hour), "timeout")
+			f.advance(time.Second) // the retry delay
+			if f.ask("own", time.Hour) != nil {
+				t.Fatal("the other worker had no time to ask again")
+			}
+			f.advance(time.Second)
+			if f.ask("own", time.Hour) == nil {
+				t.Error("the retry waits for a worker that has exited")
+			}
+		})
+	}
+}
+
 func TestLease_lastRetryIsKeptForTheSubmitter(t *testing.T) {
 	f := start(t)
 	f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Tags: jobs.Tags{Run: "r"}})
