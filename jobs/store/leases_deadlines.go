@@ -32,9 +32,15 @@ const (
 // ExpireLeases ends the leases, and a bounded number of the delays, that are due by now, which is a value of LeaseTime.
 // If nothing is due, it writes nothing.
 func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
+	return s.ExpireWithLag(ctx, now, 0)
+}
+
+// ExpireWithLag is ExpireLeases for a node that may lack the renewals and reports that its peer has committed within the
+// last lag. Leases end that much later. Delays end on time.
+func (s *Leases) ExpireWithLag(ctx context.Context, now time.Time, lag time.Duration) error {
 	var pass expiryPass
 	expire := func(t *taskRow) error { return s.w.leases.expire(&pass, t) }
-	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, expire); err != nil {
+	if err := s.changeDue(ctx, jobs.Leased, now.Add(-lag), math.MaxInt, expire); err != nil {
 		s.outages.observe(err)
 		return err
 	}

@@ -46,6 +46,7 @@ type Cron struct {
 	failing atomic.Pointer[[]cron.Schedule] // see Failing
 
 	outOfSyncAt time.Time // when step last saw the nodes out of sync
+	horizon     time.Time // see advanceHorizon
 }
 
 // withdrawFunc is Registrar.withdraw.

@@ -112,29 +112,40 @@ func (c *Cron) step(ctx context.Context) error {
 	// Call MayLease before load. If this node has caught up with its peer by then, the table has all changes that were
 	// copied from the peer while catching up.
 	mayFire := pair.MayLease()
+	lag := pair.Lag()
 	table, err := c.load(ctx)
 	if err != nil || !mayFire { // if this node is behind, the peer may have removed a schedule
 		return err
 	}
+	horizon := c.advanceHorizon(now, lag)
 	// Ignore the slots before oldest. Their jobs' rows may have expired, so they could fire a second time.
 	oldest := now.Add(-max(c.retention, cron.MinCatchUp))
 	var due []slotSubmission
 	for _, e := range table.active {
-		isIdle := !now.Before(e.checkedAt) && now.Before(e.dueAt) // false if the clock was set back
+		isIdle := !horizon.Before(e.checkedAt) && horizon.Before(e.dueAt) // false if the clock was set back
 		if len(table.earlier[e.key()]) > 0 {
 			isIdle = false // prune must not drop a version whose slot is due
 		}
 		if isIdle || e.calendar == nil {
 			continue
 		}
-		e.checkedAt = now
-		e.dueAt = e.calendar.Next(now).At
-		if d, found := table.latestSlot(e, oldest, now); found {
+		e.checkedAt = horizon
+		e.dueAt = e.calendar.Next(horizon).At
+		if d, found := table.latestSlot(e, oldest, horizon); found {
 			due = append(due, slotSubmission{dueSlot: d, entry: e, order: d.version.Job(c.cluster, d.slot)})
 		}
 	}
-	c.fire(ctx, due, now)
-	return errors.Join(c.prune(ctx, table, now), c.backdate(ctx, table, now))
+	c.fire(ctx, due, horizon)
+	return errors.Join(c.prune(ctx, table, horizon), c.backdate(ctx, table, now))
+}
+
+// advanceHorizon returns the time up to which this node has the peer's changes to schedules. It takes the place of the
+// present for slots, so that lag makes a slot late, but neither missed nor outdated. It goes back only with the clock.
+func (c *Cron) advanceHorizon(now time.Time, lag time.Duration) time.Time {
+	if readTo := now.Add(-lag); readTo.After(c.horizon) || c.horizon.After(now) {
+		c.horizon = readTo
+	}
+	return c.horizon
 }
 
 // latestSlot returns a schedule's latest slot that is after oldest and not after now. Each version covers the slots

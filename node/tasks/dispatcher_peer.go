@@ -14,8 +14,7 @@ import (
 // decides conflicts (see sync.Dispatcher). The nodes also exchange workers and free space.
 
 const (
-	// claimTTL is how long a claim lasts. If the claiming node dies, the job waits this long. If
-	// replication takes longer, the job may be executed twice.
+	// claimTTL is how long a claim lasts while neither node lags. If the claiming node dies, the job waits this long.
 	claimTTL = 5 * time.Second
 	// exchangeInterval is how often the nodes exchange their workers and free space, and
 	// peerReportTTL is how long such a report is valid.
@@ -63,11 +62,14 @@ func (d *Dispatcher) unclaim(c jobs.Claim) {
 	}
 }
 
+// expireClaims deletes a claim once each node has read the other's feed up to claimTTL after the claim. By then both
+// have the lease, if there is one.
 func (d *Dispatcher) expireClaims() {
 	now := d.now()
+	ttl := claimTTL + d.pair.MutualLag()
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
-	maps.DeleteFunc(d.claims, func(_ jobs.ID, c claim) bool { return now.Sub(c.at).Abs() > claimTTL })
+	maps.DeleteFunc(d.claims, func(_ jobs.ID, c claim) bool { return now.Sub(c.at).Abs() > ttl })
 }
 
 // acquireClaims reports for each claim whether both nodes have granted it.
@@ -126,8 +128,10 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 			claims, claimOrders = append(claims, jobs.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(claimOrders, o)
 		}
 	}
-	for i, isGranted := range d.acquireClaims(ctx, claims...) {
-		if !isGranted {
+	granted := d.acquireClaims(ctx, claims...)
+	isBehind := d.pair.Behind() != nil // see commitGrants
+	for i, isGranted := range granted {
+		if !isGranted || isBehind {
 			claimOrders[i].TTL = 0
 		}
 	}

@@ -262,10 +262,11 @@ func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 }
 
 // commitGrants leases the jobs. A node that is stopping leases none, since the leases would not be replicated to the peer.
+// Nor does one that has fallen behind since the round began: if it was frozen, its claims have timed out, which grants them.
 func (d *Dispatcher) commitGrants(ctx context.Context, grants []store.Grant) ([]*jobs.TaskLease, error) {
 	d.grantMu.RLock()
 	defer d.grantMu.RUnlock()
-	if d.isStopping() {
+	if d.isStopping() || !d.pair.MayLease() {
 		return make([]*jobs.TaskLease, len(grants)), nil
 	}
 	return d.leases.LeaseReady(ctx, grants)

@@ -38,10 +38,12 @@ func (p *freezeDetector) takeFreeze() (wasFrozen bool) {
 // expirer ends the leases and retry delays whose deadlines have passed. Time in which this node could not
 // commit renewals does not count against a lease. Each lease gets a full period again after this node has
 // started, been frozen, had a full disk or been behind its peer. A stall of the store's writer postpones the deadlines.
+// A lease expires only once this node has read the peer's feed up to the deadline, since the peer may have renewed it.
 // An expirer is safe for concurrent use.
 type expirer struct {
 	leases  *store.Leases
 	now     func() time.Time
+	lag     func() time.Duration // see sync.Engine.Lag
 	log     *slog.Logger
 	freezes freezeDetector
 
@@ -51,7 +53,7 @@ type expirer struct {
 }
 
 func newExpirer(cfg *Config) *expirer {
-	e := &expirer{leases: cfg.Store.Leases, now: cfg.Now, log: cfg.Log, mustResume: true}
+	e := &expirer{leases: cfg.Store.Leases, now: cfg.Now, lag: cfg.Commit.Pair.Lag, log: cfg.Log, mustResume: true}
 	e.freezes.last = cfg.Now()
 	// The time before the start counts as an outage, except at a private node (one with an Inbox). A private node
 	// restarts only when the next command needs it, so no worker has tried to renew a lease meanwhile.
@@ -92,5 +94,5 @@ func (e *expirer) expireLeases(ctx context.Context) error {
 		}
 		e.mustResume, e.outage = false, 0
 	}
-	return s.ExpireLeases(ctx, now)
+	return s.ExpireWithLag(ctx, now, e.lag())
 }
