@@ -316,7 +316,8 @@ func (ws *Workers) hasOthers(a workerKey, includePeer bool, now time.Time) bool 
 		if b.kind != a.kind || b.owner != a.owner || b.worker == a.worker {
 			continue
 		}
-		if includePeer && o.isAtPeer || ws.isActive(b.worker, now) {
+		isAssumedActive := includePeer && o.isAtPeer
+		if isAssumedActive || ws.isActive(b.worker, now) {
 			return true
 		}
 	}

@@ -191,7 +191,8 @@ func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob) rank {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for worker, isAtPeer := range c.eligibleWorkers(j, needs, program != nil) {
-		isAvailable := includePeer && isAtPeer || ws.isActive(worker, c.now)
+		isAssumedActive := includePeer && isAtPeer
+		isAvailable := isAssumedActive || ws.isActive(worker, c.now)
 		if !isAvailable || ws.roster.IsBarred(worker) {
 			continue
 		}
