@@ -98,7 +98,7 @@ func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, i
 	}
 }
 
-// recordCutOff notes that the feed does not arrive. A node that has read it to the end before goes on serving when the
+// recordCutOff notes that the feed does not arrive. A node that has read it to the end before keeps serving when the
 // peer returns, even after a pause: the peer is probably behind then, and neither would serve.
 func (in *feedReader) recordCutOff(now time.Time) {
 	switch in.progress {
@@ -113,7 +113,7 @@ func (in *feedReader) isBehind() bool {
 }
 
 // isAwaitingEnd reports whether a reply that ends the feed would change the node's state, even if it has no rows. After
-// a failure, such a reply says little about the disk.
+// a failure, such a reply does not prove that the disk works.
 func (in *feedReader) isAwaitingEnd() bool {
 	return in.progress == readingAfterStart || in.progress == readingAfterPause || in.progress == readingAlone
 }
