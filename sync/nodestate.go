@@ -204,6 +204,17 @@ func (co *core) Behind() error {
 	return co.behindError(now)
 }
 
+// Stale is Behind, but returns nil unless the node is behind because it could not store the peer's rows.
+func (co *core) Stale() error {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if !co.hasFailedToStore(now) {
+		return nil
+	}
+	return co.behindError(now)
+}
+
 // behindError is Behind with mu held.
 func (co *core) behindError(now time.Time) error {
 	if co.nodeState(now) != StateBehind {

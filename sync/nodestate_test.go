@@ -156,3 +156,27 @@ func TestNodeState(t *testing.T) {
 		}
 	}
 }
+
+func TestStale_lastsFromAFailedCommitUntilTheFeedIsRead(t *testing.T) {
+	s := &stateTest{now: stateEpoch}
+	s.core = newShelved("a", 1, func() time.Time { return s.now }).core
+	s.state.Gossip(true)
+	s.peer.load.Storage = wire.StorageWorks
+	check := func(when string, want bool) {
+		t.Helper()
+		err := s.Stale()
+		if (err != nil) != want || want && jobs.CodeOf(err) != jobs.CodeUnavailable {
+			t.Errorf("%s: Stale() = %v, want stale: %t", when, err, want)
+		}
+	}
+	check("behind after the start", false)
+	s.commit(9, 9, errors.New("the disk is full"))
+	check("after a failed commit", true)
+	s.commit(1, 9, nil)
+	check("catching up", true)
+	s.commit(9, 9, nil)
+	check("caught up", false)
+	s.peer.load.Storage = wire.StorageFails
+	s.commit(9, 9, errors.New("the disk is full"))
+	check("full, like the peer", false)
+}
