@@ -180,6 +180,7 @@ func TestFleet_bothNodesSendEqualLaunchRequests(t *testing.T) {
 		{"defaults", lastRelease, nil},
 		{"spot", lastRelease, []string{"--spot"}},
 		{"handlers", lastRelease, handlers},
+		{"disk", lastRelease, []string{"--worker-disk-gib", "30"}},
 	} {
 		t.Run(tc.name+"_beside_"+tc.commit, func(t *testing.T) {
 			a, b := launchRequests(t, map[string]string{"a": buildCommit(t, tc.commit)}, tc.flags...)

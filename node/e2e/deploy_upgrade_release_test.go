@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,7 +22,10 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "26caa0c4"
+const lastRelease = "ef5a8a64"
+
+// releaseWithSchema9 is the release before lastRelease. Its databases must still open.
+const releaseWithSchema9 = "26caa0c4"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -29,8 +34,8 @@ func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	for _, older := range []string{"a", "b"} {
 		t.Run(older+" is older", func(t *testing.T) {
 			t.Parallel()
-			p := newReleasePair(t, map[string]string{older: released})
-			p.beginWork("mixed")
+			p := newReleasePair(t, map[string]string{older: released}, "--keep-inputs")
+			p.beginWork("mixed", releaseFeatures)
 			p.finishWork()
 		})
 	}
@@ -44,9 +49,9 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	for _, order := range [][]string{{"a", "b"}, {"b", "a"}} {
 		t.Run(order[0]+" first", func(t *testing.T) {
 			t.Parallel()
-			p := newReleasePair(t, map[string]string{"a": released, "b": released})
+			p := newReleasePair(t, map[string]string{"a": released, "b": released}, "--keep-inputs")
 			for _, name := range order {
-				p.beginWork("before-" + name)
+				p.beginWork("before-"+name, releaseFeatures)
 				p.upgrade(name)
 			}
 			p.finishWork()
@@ -54,10 +59,39 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	}
 }
 
-// releaseFeatures are the features of lastRelease that a pair stores and replicates. Each function
-// leaves unfinished work at node n, under a kind of its own, and returns the function that finishes
-// and checks that work.
-var releaseFeatures = map[string]func(p *releasePair, n *node, kind string) (finish func(*node)){
+// Guarantee: deployment.
+func TestUpgrade_finishesTheWorkOfSchema9(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	released := buildCommit(t, releaseWithSchema9)
+	p := newReleasePair(t, map[string]string{"a": released, "b": released})
+	for _, name := range []string{"a", "b"} {
+		p.beginWork("before-"+name, schema9Features)
+		p.upgrade(name)
+	}
+	p.finishWork()
+}
+
+// features lists, by name, what a pair stores and replicates. Each function leaves unfinished work at
+// node n, under a kind of its own, and returns the function that finishes and checks that work.
+type features map[string]func(p *releasePair, n *node, kind string) (finish func(*node))
+
+// with returns the features of both lists.
+func (f features) with(more features) features {
+	all := maps.Clone(f)
+	maps.Copy(all, more)
+	return all
+}
+
+// releaseFeatures are the features of lastRelease. The nodes need --keep-inputs.
+var releaseFeatures = schema9Features.with(features{
+	"kept":      (*releasePair).beginKeptInput,
+	"unstarted": (*releasePair).beginUnstartedJob,
+	"run-now":   (*releasePair).beginScheduleRun,
+})
+
+// schema9Features are the features of releaseWithSchema9.
+var schema9Features = features{
 	"hash":     (*releasePair).beginHashJob,
 	"blobs":    (*releasePair).beginLargeJobs,
 	"group":    (*releasePair).beginGroup,
@@ -66,6 +100,9 @@ var releaseFeatures = map[string]func(p *releasePair, n *node, kind string) (fin
 	"delay":    (*releasePair).beginDelayedJob,
 	"program":  (*releasePair).beginRegisteredProgram,
 	"limit":    (*releasePair).beginLimitedJobs,
+	"failures": (*releasePair).beginFailedJobs,
+	"waiting":  (*releasePair).beginWaitingJobs,
+	"priority": (*releasePair).beginPrioritizedJobs,
 }
 
 // releasePair is a pair with keys, which registered programs need.
@@ -76,11 +113,11 @@ type releasePair struct {
 	unfinished []func()
 }
 
-func newReleasePair(t *testing.T, builds map[string]string) *releasePair {
+func newReleasePair(t *testing.T, builds map[string]string, flags ...string) *releasePair {
 	p := &releasePair{pair: &pair{t: t}}
 	p.closed = newClosedPairBy(t, func(c *closedPair) {
 		c.builds = builds
-		c.flags = []string{"--workers", "0", "--compare-interval", "1s"}
+		c.flags = append([]string{"--workers", "0", "--compare-interval", "1s"}, flags...)
 	})
 	p.a = &pairNode{node: p.as("client", p.closed.a), label: "a", p: p.pair}
 	p.b = &pairNode{node: p.as("client", p.closed.b), label: "b", p: p.pair}
@@ -120,9 +157,9 @@ func (p *releasePair) upgrade(name string) {
 }
 
 // beginWork begins every feature at each node. finishWork finishes it at the other node.
-func (p *releasePair) beginWork(stage string) {
+func (p *releasePair) beginWork(stage string, all features) {
 	for _, n := range p.nodes() {
-		for name, begin := range releaseFeatures {
+		for name, begin := range all {
 			finish := begin(p, n.node, name+"-"+stage+"-at-"+n.label)
 			p.unfinished = append(p.unfinished, func() { finish(n.other().node) })
 		}
@@ -326,5 +363,135 @@ func (p *releasePair) beginLimitedJobs(n *node, kind string) func(*node) {
 		p.awaitRedundant()
 		p.runOnlyJob(n, kind, "limited")
 		p.runOnlyJob(n, kind, "limited")
+	}
+}
+
+// checkListed checks that a filter selects exactly the given jobs at both nodes.
+func (p *releasePair) checkListed(filter string, want ...string) {
+	p.t.Helper()
+	want = slices.Sorted(slices.Values(want))
+	for _, n := range p.nodes() {
+		poll(p.t, syncTimeout, fmt.Sprintf("node %s lists %v for %s", n.label, want, filter), func() string {
+			var page api.JobList
+			decode(p.t, n.must(http.StatusOK, "GET", "/v1/jobs?"+filter, nil), &page)
+			var got []string
+			for _, j := range page.Jobs {
+				got = append(got, j.ID)
+			}
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
+				return fmt.Sprint(got)
+			}
+			return ""
+		})
+	}
+}
+
+// endAttempt leases the next job of a kind, and ends the attempt without a result, as the query says.
+func (n *node) endAttempt(kind, query string, headers ...string) {
+	n.t.Helper()
+	lease, _ := n.take(kind, "")
+	n.must(http.StatusOK, "DELETE", lease+"?"+query, nil, headers...)
+}
+
+// beginFailedJobs leaves three failed jobs with two causes. One error is longer than a key.
+func (p *releasePair) beginFailedJobs(n *node, kind string) func(*node) {
+	fail := func(reason string) string {
+		id := n.submit(kind, "failed")
+		n.endAttempt(kind, "final=true&reason="+url.QueryEscape(reason))
+		return id
+	}
+	declined := []string{fail("card of customer 100234 declined"), fail("card of customer 100777 declined")}
+	deadlocked := fail("deadlock in" + strings.Repeat(" SELECT id FROM orders;", 15))
+	return func(n *node) {
+		p.checkListed("kind="+kind+"&error=declined", declined...)
+		p.checkListed("kind="+kind+"&error=deadlock", deadlocked)
+		var list api.FailureList
+		decode(p.t, n.must(http.StatusOK, "GET", "/v1/failures?kind="+kind, nil), &list)
+		if len(list.Failures) != 2 || list.Failures[0].Jobs != 2 || list.Failures[1].Jobs != 1 {
+			p.t.Fatalf("%s: the failures are %+v, want groups of 2 jobs and 1", kind, list.Failures)
+		}
+		byKey := "kind=" + kind + "&error_key=" + url.QueryEscape(list.Failures[0].ErrorKey)
+		p.checkListed(byKey, declined...)
+		n.must(http.StatusOK, "POST", "/v1/jobs/"+deadlocked+"/retry", nil)
+		p.runOnlyJob(n, kind, "failed")
+		p.checkListed("kind="+kind+"&state=failed", declined...)
+	}
+}
+
+// beginWaitingJobs leaves a job for each reason to wait, and a group in which one job has ended.
+func (p *releasePair) beginWaitingJobs(n *node, kind string) func(*node) {
+	ended := n.submitWith(kind, "group="+kind, "ended")
+	p.runOnlyJob(n, kind, "ended")
+	retrying := n.submitWith(kind, "group="+kind, "retrying")
+	n.endAttempt(kind, "retry_after=1h&reason=connection+refused")
+	held := n.submitWith(kind, "group="+kind, "held")
+	snoozed := n.submit(kind, "snoozed")
+	n.endAttempt(kind, "retry_after=1h&back=true")
+	scheduled := n.submitWith(kind, "delay=1h", "scheduled")
+	return func(n *node) {
+		p.checkListed("group="+kind, ended, retrying, held)
+		p.checkListed("kind="+kind+"&state=retrying&error=refused", retrying)
+		p.checkListed("kind="+kind+"&state=held", held)
+		p.checkListed("kind="+kind+"&state=snoozed", snoozed)
+		p.checkListed("kind="+kind+"&state=scheduled", scheduled)
+		p.checkNoneReady(kind)
+		n.must(http.StatusOK, "POST", "/v1/jobs/"+retrying+"/reschedule", nil)
+		p.runOnlyJob(n, kind, "retrying")
+		p.runOnlyJob(n, kind, "held")
+	}
+}
+
+// Jobs of priority 0 are found through another index than the rest.
+func (p *releasePair) beginPrioritizedJobs(n *node, kind string) func(*node) {
+	n.submit(kind, "usual")
+	n.submitWith(kind, "priority=5", "urgent")
+	return func(n *node) {
+		for _, want := range []string{"urgent", "usual"} {
+			lease, r := n.take(kind, "lease=10m")
+			if string(r.body) != want {
+				p.t.Errorf("%s: leased %v, want %q", kind, r, want)
+			}
+			n.must(http.StatusOK, "PUT", lease, nil)
+		}
+	}
+}
+
+func (p *releasePair) beginKeptInput(n *node, kind string) func(*node) {
+	id := n.submit(kind, "kept")
+	p.runOnlyJob(n, kind, "kept")
+	return func(*node) {
+		for _, n := range p.nodes() {
+			if r := n.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/input", nil); string(r.body) != "kept" {
+				p.t.Errorf("%s: the input at node %s is %v", kind, n.label, r)
+			}
+		}
+	}
+}
+
+// beginUnstartedJob releases a job that no handler has seen, so its second lease is its first attempt.
+func (p *releasePair) beginUnstartedJob(n *node, kind string) func(*node) {
+	n.submit(kind, "unstarted")
+	n.endAttempt(kind, "back=true", api.HeaderUnstarted, "1")
+	return func(n *node) {
+		lease, r := n.take(kind, "lease=10m")
+		leases, attempts := r.header.Get(api.HeaderAttempt), r.header.Get(api.HeaderRunAttempt)
+		if leases != "2" || attempts != "1" {
+			p.t.Errorf("%s: lease %s is attempt %s, want 2 and 1", kind, leases, attempts)
+		}
+		n.must(http.StatusOK, "PUT", lease, nil)
+	}
+}
+
+// The jobs of a schedule form a group, so both builds must give it the same key.
+func (p *releasePair) beginScheduleRun(n *node, kind string) func(*node) {
+	path := "/v1/schedules/" + kind
+	n.putJSON(path, `{"cron": "0 0 29 2 *", "kind": "`+kind+`"}`)
+	n.must(http.StatusCreated, "POST", path+"/run", nil)
+	return func(n *node) {
+		n.must(http.StatusCreated, "POST", path+"/run", nil)
+		p.runOnlyJob(n, kind, "")
+		p.runOnlyJob(n, kind, "")
+		n.must(http.StatusNoContent, "DELETE", path, nil)
 	}
 }

@@ -53,6 +53,10 @@ func TestRun_resumesARunOfTheFirstRelease(t *testing.T) {
 	}
 }
 
+// releaseWithoutDoubts has the journal of results, but stores no doubts in it. It also drops the empty cells
+// of a row, and does not watch exported functions.
+const releaseWithoutDoubts = "26caa0c4"
+
 // upgradePrelude begins each script of TestRun_carriesOverTheStateOfReleases. The program ./job logs its start,
 // and prints its input. Until the file "free" exists, it fails for the input c, or with "hang" waits.
 const upgradePrelude = `set -e
@@ -77,10 +81,11 @@ await() { until grep -qs "$1" "$2"; do sleep 0.05; done; }
 func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
+	releases := []string{"fdbaff2", "a0b27308", releaseWithoutDoubts, lastRelease}
+	withJournals, withResults := releases[1:], releases[2:]
 	cases := map[string]struct {
 		script, stdout, starts string
-		needsJournals          bool // the first release lacks the feature
-		needsResults           bool // only lastRelease has the journal of results
+		only                   []string // the releases that the case applies to; nil means all
 	}{
 		"failed": {script: `
 			fails $OLD run a b c --retries 0 -- ./job {}
@@ -117,36 +122,56 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			touch free
 			$NEW run a b c -- ./job {} large | wc -c`,
 			stdout: "300006", starts: "a,b,c,c"},
-		"in place": {needsJournals: true, script: `
+		"in place": {only: withJournals, script: `
 			fails $OLD run a b c --retries 0 -- ./job {} edit
 			touch free
 			$NEW run a b c -- ./job {} edit`,
 			stdout: "a edited b edited c edited", starts: "a,b,c,c"},
-		"results of a resumed run": {needsResults: true, script: `
+		"results of a resumed run": {only: withResults, script: `
 			fails $OLD run a b c --retries 0 --return {}.out -- sh -c 'cp {} {}.out; ./job {}'
 			touch free
 			$NEW run a b c --return {}.out -- sh -c 'cp {} {}.out; ./job {}'
 			$NEW run a b c --update --return {}.out -- ./job {}`,
 			stdout: "a b c", starts: "a,b,c,c"},
 		// By age every result is up to date. Only the journal shows that b has changed and c has failed.
-		"results of another command": {needsResults: true, script: `
+		"results of another command": {only: withResults, script: `
 			fails $OLD run a b c --retries 0 --return {}.out -- sh -c 'cp {} {}.out; ./job {}'
 			touch free; touch -t 200001010000 b
 			$NEW run a b c --update --return {}.out -- sh -c './job {} >{}.out; echo {}'`,
 			stdout: "b c", starts: "a,b,b,c,c"},
-		"empty cell": {needsResults: true, script: `
+		"dropped empty cell": {only: []string{releaseWithoutDoubts}, script: `
 			printf 'a,,1\nb,x,2\n' >rows
 			for flags in '--key k' '--update --out {1}.out'; do
 				$OLD run --csv rows $flags -- sh -c './job {1} {2} {3}' >/dev/null
 				$NEW run --csv rows $flags --quiet -- sh -c './job {1} {2} {3}' 2>&1 | grep -c 'the quoting of empty cells changed'
 			done`,
 			stdout: "1 1", starts: "a,a,b,b"},
-		"function": {needsResults: true, script: `
+		"empty cell": {only: []string{lastRelease}, script: `
+			printf 'a,,1\nb,x,2\n' >rows
+			for flags in '--key k' '--update --out {1}.out'; do
+				$OLD run --csv rows $flags -- sh -c './job {1} {2} {3}' >/dev/null
+				$NEW run --csv rows $flags --quiet -- sh -c './job {1} {2} {3}' 2>&1 >/dev/null | wc -l
+			done`,
+			stdout: "0 0", starts: "a,a,b,b"},
+		"doubt": {only: []string{lastRelease}, script: `
+			script='./job {} || exit; test {} != a || { echo new >a.new; mv a.new a; }'
+			fails $OLD run a b c --retries 0 --out {}.out -- sh -c "$script"
+			touch free
+			$NEW run a b c --out {}.out -- sh -c "$script" 2>&1 | grep -c '1 reused result is in doubt (a.out: its input changed'`,
+			stdout: "1", starts: "a,b,c,c"},
+		"unwatched function": {only: []string{releaseWithoutDoubts}, script: `
 			export LEVEL=1
 			call() { env "BASH_FUNC_f%%=() { ./job \$1 \$LEVEL; $2 }" $1 run a $3 --key k -- bash -c 'f {}' 2>&1; }
 			call $OLD >/dev/null
 			call $NEW '' b | grep -c warning || true
 			call $NEW 'true;' b | grep -c 'warning: the function f changed; 1 result'`,
+			stdout: "0 1", starts: "a,b"},
+		"function": {only: []string{lastRelease}, script: `
+			export LEVEL=1
+			call() { env "BASH_FUNC_f%%=() { ./job \$1 \$LEVEL; $2 }" $1 run a $3 --key k -- bash -c 'f {}' 2>&1; }
+			call $OLD >/dev/null
+			call $NEW '' b | grep -c warning || true
+			call $NEW 'true;' b | grep -c 'warning: the function f changed; 2 results'`,
 			stdout: "0 1", starts: "a,b"},
 		"key from another directory": {script: `
 			$OLD run a b --key daily -- ./job {} >/dev/null
@@ -154,7 +179,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			mkdir other; cp a b c job other; cd other; touch free
 			$NEW run a b c --key daily --label other -- ./job {}`,
 			stdout: "No unfinished runs. a b c", starts: "a,b,c"},
-		"parallel": {needsJournals: true, script: `
+		"parallel": {only: withJournals, script: `
 			touch hang
 			$OLD parallel -j1 ./job ::: a b c >printed &
 			await b printed; await c log
@@ -167,7 +192,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			$NEW run b -- ./job {} 2>stderr &
 			await [Pp]aused stderr; test ! -e log
 			$NEW queue resume --node @own >/dev/null; wait $!`,
-			stdout: "a b", starts: "b", needsJournals: true},
+			stdout: "a b", starts: "b", only: withJournals},
 		"history": {script: `
 			$OLD run a -- ./job {} SECRET
 			fails $OLD run b c --retries 0 -- ./job {}
@@ -179,13 +204,10 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			$NEW run b c -- ./job {}`,
 			stdout: "a SECRET 4 b c", starts: "a,b,c,c"},
 	}
-	for _, commit := range []string{"fdbaff2", "a0b27308", lastRelease} {
+	for _, commit := range releases {
 		released := buildCommit(t, commit)
 		for name, tc := range cases {
-			if tc.needsJournals && commit == "fdbaff2" {
-				continue
-			}
-			if tc.needsResults && commit != lastRelease {
+			if tc.only != nil && !slices.Contains(tc.only, commit) {
 				continue
 			}
 			t.Run(commit+"/"+name, func(t *testing.T) {
@@ -209,11 +231,11 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 	}
 }
 
-// The last release has submitted a job without its empty cell, and the node refuses the job's key with other arguments.
+// A release has submitted a job without its empty cell, and the node refuses the job's key with other arguments.
 func TestRun_collectsAJobSubmittedWithoutItsEmptyCell(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	released := buildCommit(t, lastRelease)
+	released := buildCommit(t, releaseWithoutDoubts)
 	n, keys, clients := closedNode(t, "alice")
 	connection := []string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env", "XDG_CACHE_HOME=" + t.TempDir(), binary, "worker", "--programs"}, connection)...)

@@ -100,7 +100,23 @@ func TestFleet_rolloutFailsAtOnceWithoutLaunches(t *testing.T) {
 func TestUpgrade_rolloutBesideTheLastRelease(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	old := buildCommit(t, lastRelease)
+	released := buildCommit(t, lastRelease)
+	for _, older := range []string{"a", "b"} {
+		t.Run(older+" is older", func(t *testing.T) {
+			t.Parallel()
+			f := newProcessFleet(t, map[string]string{older: released}, "--max-workers", "1")
+			f.nodes = "https://" + f.b.addr // a leads
+			f.expectRollout(f.startRollout(t, scriptReturning("'done'")), 0, "app@1 is ready", "app@1")
+		})
+	}
+}
+
+const releaseWithoutRollouts = "26caa0c4"
+
+func TestUpgrade_rolloutBesideAReleaseWithoutRollouts(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	old := buildCommit(t, releaseWithoutRollouts)
 	script := scriptReturning("'done'")
 
 	t.Run("old leader", func(t *testing.T) {
