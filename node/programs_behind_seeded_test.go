@@ -249,6 +249,9 @@ func (w *slowWalk) changeProgram(n *virtualNode) {
 		version = pick(w.rng, all...).Version
 		_, d, err = n.tasks.Registrar.RemoveProgram(w.ctx, "app@"+version)
 		w.logf("remove the program app@%s at %s: %+v, %v", version, n, d, err)
+		if isStaleError(err) && n.pair.Behind() != nil {
+			return
+		}
 	} else {
 		d, err = n.addProgram("app", version)
 	}

@@ -142,6 +142,9 @@ func (s *blobServer) dropOutput(ctx context.Context, req jobIDRequest) (api.Job,
 	if err != nil {
 		return api.Job{}, err
 	}
+	if err := s.pair.Behind(); err != nil && v.Rank != jobs.Completed { // the job may have completed at the peer
+		return api.Job{}, err
+	}
 	if v.Rank != jobs.Completed || v.Task == nil {
 		return api.Job{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no output: it is not a completed program job", v.ID)
 	}

@@ -19,6 +19,7 @@ type blobServer struct {
 	transport *transport
 	reader    jobFinder
 	tasks     Tasks
+	pair      Pair
 	maxInput  int64
 }
 

@@ -70,6 +70,19 @@ func TestReadyz_syncFailsUnlessTheNodeHasCaughtUp(t *testing.T) {
 	}
 }
 
+func TestReadyz_syncPassesOnlyAtACurrentNode(t *testing.T) {
+	for state, want := range map[string]int{api.NodeCurrent: 200, api.NodeBehind: 503, api.NodeAlone: 503} {
+		status := api.Status{State: state, Writable: true, Peer: api.PeerStatus{Session: "sync", Complete: true}}
+		h := pageServer(t, fixedStatus{status: status})
+		if got := get(h, "GET", "/readyz?sync=true"); got.StatusCode != want {
+			t.Errorf("%s: %d, want %d", state, got.StatusCode, want)
+		}
+		if got := get(h, "GET", "/readyz"); got.StatusCode != 200 {
+			t.Errorf("%s: %d without sync, want 200", state, got.StatusCode)
+		}
+	}
+}
+
 // readinessOnly is a reporter that fails the test if it is asked for the whole status.
 type readinessOnly struct {
 	fixedStatus

@@ -19,6 +19,8 @@ import (
 // Pair reads state that only the peer has. *sync.Engine implements Pair.
 type Pair interface {
 	Paired() bool
+	// Behind returns nil unless this node lacks changes of a live peer, and so refuses some requests.
+	Behind() error
 	Query(ctx context.Context, topic, arg string) (io.ReadCloser, error)
 }
 

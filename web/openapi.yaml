@@ -2944,8 +2944,8 @@ paths:
         - name: sync
           in: query
           description: >-
-            `true` or `1` also returns 503 until this node has copied its peer's jobs, inputs and outputs since
-            it started, while it is `behind` or lags by more than 10 s, and while the peer is down. A node that has no `--join`
+            `true` or `1` also returns 503 unless this node is `current`, has copied its peer's jobs, inputs and outputs
+            since it started, and lags by at most 10 s, and while the peer is down. A node that has no `--join`
             and has never had a peer passes. A rollout waits for this before it stops the other node. Do not use
             it for readiness or liveness, which would take the surviving node out of service.
           schema: {type: string, pattern: '^([Tt][Rr][Uu][Ee]|[Ff][Aa][Ll][Ss][Ee]|1|0)$', default: 'false'}
@@ -3309,8 +3309,8 @@ components:
       in: query
       description: >-
         Time limit per attempt: seconds, or a duration such as `90s` or `1d`, up to 30 days. At the limit
-        the attempt fails: `workmanager worker` kills the program, and the node ends the lease of an HTTP
-        worker (see `enforce_timeout`). By default there is no limit.
+        the attempt fails: `workmanager worker` and the clients report the timeout, and the node ends the lease of an HTTP
+        worker that asks for it with `enforce_timeout`. By default there is no limit.
       schema: {type: string, maxLength: 32}
       example: 10m
     Delay:
@@ -3615,6 +3615,8 @@ components:
       description: >-
         Temporarily unavailable: too many open jobs (code `busy`), the node is stopping (`stopping`), or
         the peer is needed to confirm `ack=both` or look up a job and does not respond (`unavailable`).
+        A node that is `behind` also answers `unavailable` to leases and to changes that could miss their target, such as a
+        resume, a retry or an action with a filter, and closes the connection.
         Retry at the peer, or here after Retry-After. With `Workmanager-Durability: local` the write IS
         committed here.
       headers:

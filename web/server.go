@@ -86,6 +86,7 @@ type Server struct {
 	log           *slog.Logger
 	mux           *http.ServeMux
 	routes        []route
+	pair          Pair
 	origin        *http.CrossOriginProtection
 	beginShutdown context.CancelCauseFunc // cancels gate.Ending
 	errorCounts   errorCounts
@@ -103,7 +104,7 @@ func New(cfg Config) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	ending, end := context.WithCancelCause(context.Background())
-	s := &Server{log: cfg.Log, mux: http.NewServeMux(), origin: http.NewCrossOriginProtection(), beginShutdown: end}
+	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, origin: http.NewCrossOriginProtection(), beginShutdown: end}
 	s.gate = admission.NewGate(ending, admission.Config{
 		Keeper: cfg.Keeper, Shared: cfg.Shared, Hosts: cfg.Hosts, Proxies: cfg.Proxies, Limits: cfg.Limits, Log: cfg.Log,
 	})

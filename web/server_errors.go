@@ -119,6 +119,8 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		closeAfterResponse(w)
 	case jobs.Code(p.Code) == jobs.CodeStopping && r.ContentLength != 0: // the body may still be arriving, or may have been interrupted
 		closeAfterResponse(w)
+	case jobs.Code(p.Code) == jobs.CodeUnavailable && s.pair.Behind() != nil: // through a TCP balancer, only a new connection can reach the peer
+		closeAfterResponse(w)
 	}
 	b, err := encode(p)
 	if err != nil {

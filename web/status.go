@@ -84,7 +84,8 @@ func (q *readyRequest) read(p *params) error {
 }
 
 // readyz responds with 200 while the API is serving, even if the peer is down. With ?sync=true, it responds with 503
-// if this node may lack jobs of its peer. Problems are listed by code only, since the route needs no authentication.
+// unless this node is current and has its peer's jobs. Problems are listed by code only, since the route needs no
+// authentication.
 func (s *statusServer) readyz(_ context.Context, req readyRequest) (api.Health, error) {
 	if s.gate.Stopping() {
 		return api.Health{}, errStopping()
@@ -94,7 +95,7 @@ func (s *statusServer) readyz(_ context.Context, req readyRequest) (api.Health, 
 	if err != nil {
 		return api.Health{}, err
 	}
-	if problem := syncProblem(&st.Peer); req.sync && problem != "" {
+	if problem := syncProblem(&st); req.sync && problem != "" {
 		return api.Health{}, jobs.Errorf(jobs.CodeUnavailable, "%s; 'workmanager status' has the details", problem).Retry(time.Second)
 	}
 	for _, r := range []struct {
@@ -128,9 +129,10 @@ func isCatchingUp(p *api.PeerStatus) bool {
 // load, some rows are always in transit. It equals the time that a write waits for a busy peer.
 const maxSyncLag = 10 * time.Second
 
-// syncProblem returns why this node may lack jobs of its peer, or "". It uses only what this node
+// syncProblem returns why this node is not current or may lack jobs of its peer, or "". It uses only what this node
 // measures, so the peer's release does not matter.
-func syncProblem(p *api.PeerStatus) string {
+func syncProblem(st *api.Status) string {
+	p := &st.Peer
 	isLagging := max(p.BehindSeconds, p.ArrivingSeconds) > maxSyncLag.Seconds()
 	switch {
 	case p.Session == api.SessionNone:
@@ -139,8 +141,10 @@ func syncProblem(p *api.PeerStatus) string {
 		return "the peer rejects this node"
 	case p.Session == "down" || p.Gone:
 		return "the peer is down, so this node may lack some of its jobs"
-	case !p.Complete || p.Refilling || p.Stale != "" || isLagging:
+	case st.State == api.NodeBehind, !p.Complete, p.Refilling, p.Stale != "", isLagging:
 		return "this node has not caught up with its peer"
+	case st.State == api.NodeAlone:
+		return "this node is alone until each node has caught up with the other"
 	}
 	return ""
 }

@@ -53,6 +53,8 @@ type noPeer struct{ Pair }
 
 func (noPeer) Paired() bool { return false }
 
+func (noPeer) Behind() error { return nil }
+
 type noKinds struct{}
 
 func (noKinds) Kinds() []jobs.KindCount { return nil }

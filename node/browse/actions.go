@@ -40,13 +40,11 @@ func (a *action) endsJobs() bool { return a.Do == api.DoCancel || a.Do == api.Do
 
 // Act starts a bulk action on the jobs matching q or, if q has no filter, on ids.
 func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error) {
-	if req.Do == api.DoReschedule {
-		if err := b.Commit.Pair.Behind(); err != nil { // the peer may have changed the jobs
-			return api.Action{}, err
-		}
-	}
 	a, err := newAction(ctx, req, ids, q)
 	if err != nil {
+		return api.Action{}, err
+	}
+	if err := b.checkBehind(ctx, a, ids, q); err != nil {
 		return api.Action{}, err
 	}
 	if q.Filter != nil {
@@ -125,6 +123,15 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	case <-time.After(actionWait):
 	}
 	return b.localAction(ctx, a.ID)
+}
+
+// checkBehind returns an error if this node is behind, and the action could miss jobs that the peer has added or
+// changed. That applies to a dry run too, on whose count the caller decides.
+func (b *Browser) checkBehind(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
+	if a.endsJobs() && q.Filter == nil {
+		return b.Queue.CheckCancel(ctx, ids, a.Do == api.DoPurge)
+	}
+	return b.Commit.Pair.Behind()
 }
 
 func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (a *action, err error) {

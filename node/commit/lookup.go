@@ -53,3 +53,24 @@ func (l *peerLookup) updateError(ctx context.Context, id jobs.ID) error {
 	}
 	return jobs.Errorf(jobs.CodeUnavailable, "job %s is on the peer and not replicated here yet: try again, or use the peer", id).Retry(time.Second)
 }
+
+// RefuseIfBehind returns the error of a node that is behind if a change to the jobs could miss its target: if this node
+// lacks one of them, or if mayMiss reports so for its row. A purged row is final, and so never outdated.
+func (c *Committer) RefuseIfBehind(ctx context.Context, ids []jobs.ID, mayMiss func(jobs.Job) bool) error {
+	behind := c.Pair.Behind()
+	if behind == nil {
+		return nil
+	}
+	for _, id := range ids {
+		j, found, err := c.Store.JobTable.Job(ctx, id)
+		switch {
+		case err != nil:
+			return err
+		case !found, !jobs.Sees(ctx, j):
+			return behind
+		case !j.Purged && mayMiss(j):
+			return behind
+		}
+	}
+	return nil
+}

@@ -323,6 +323,9 @@ func (m *Manager) Order(_ context.Context, do, instance string) error {
 	if s == nil {
 		return jobs.Errorf(jobs.CodeUnavailable, "the fleet has not started: %s", m.Status(0).Paused).Retry(time.Second)
 	}
+	if err := m.catchUp(s); err != nil {
+		return err
+	}
 	switch do {
 	case api.FleetDrain:
 		return s.Order(instance, ec2.Drain)
@@ -333,6 +336,29 @@ func (m *Manager) Order(_ context.Context, do, instance string) error {
 		return nil
 	}
 	return jobs.Errorf(jobs.CodeInvalid, "unknown order %q", do)
+}
+
+// catchUp merges the state of the peer's scheduler if this node is behind, since an order given without it could be
+// lost. That state does not wait for the feed. catchUp returns an error unless the peer has reported recently.
+func (m *Manager) catchUp(s *ec2.Scheduler) error {
+	if m.Pair == nil {
+		return nil
+	}
+	behind := m.Pair.Behind()
+	if behind == nil {
+		return nil
+	}
+	p := m.Pair.Peer()
+	switch {
+	case !p.LoadFresh:
+		return behind
+	case len(p.Load.Fleet) == 0:
+		return nil
+	}
+	if err := s.Receive(m.Now(), p.Load.Fleet); err != nil { // syncPeer logs it
+		return behind
+	}
+	return nil
 }
 
 // admit returns why a worker on an instance is rejected. See ec2.Scheduler.Admit.

@@ -28,6 +28,12 @@ const (
 	reasonCancelUnconfirmed = "peer_timeout: the peer did not report whether it has completed the job"
 )
 
+// CheckCancel returns an error if this node is behind, and Cancel could miss one of the jobs. Only a purge changes a
+// failed job, which the peer may have retried.
+func (q *Queue) CheckCancel(ctx context.Context, ids []jobs.ID, purge bool) error {
+	return q.commit.RefuseIfBehind(ctx, ids, func(j jobs.Job) bool { return !purge && j.Rank == jobs.Failed })
+}
+
 // confirmCancels asks a connected peer whether it has completed any of the cancelled jobs in out, and replaces the
 // outcome of each such job with the completion. ack is the durability that the client requires.
 func (q *Queue) confirmCancels(ctx context.Context, out []jobs.Outcome, ack jobs.Ack) {

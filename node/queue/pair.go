@@ -35,7 +35,14 @@ func (q *Queue) QuarantineList(ctx context.Context) (api.QuarantineList, error) 
 	return q.verifier.QuarantineList(ctx)
 }
 
+// OrderQuarantine adds or lifts a quarantine. A change must follow the latest one to win the merge, so a node that is
+// behind first gets the peer's quarantines, which do not wait for the feed.
 func (q *Queue) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
+	if behind := q.pair.Behind(); behind != nil {
+		if isShared, err := q.pair.ShareQuarantines(ctx); err != nil || !isShared {
+			return behind
+		}
+	}
 	return q.verifier.OrderQuarantine(ctx, do, worker, by, reason)
 }
 

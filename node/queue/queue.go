@@ -421,6 +421,9 @@ func (q *Queue) endStalledLeases(now time.Time) int {
 
 // Cancel cancels jobs, and with purge also erases the data. See web.Queue.
 func (q *Queue) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
+	if err := q.CheckCancel(ctx, ids, purge); err != nil {
+		return nil, err
+	}
 	if q.beforeCancel != nil {
 		done, err := q.beforeCancel(ctx, ids, purge)
 		if err != nil {

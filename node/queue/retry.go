@@ -14,6 +14,9 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 	if err := q.commit.CheckWritable(ctx, ack); err != nil {
 		return nil, err
 	}
+	if err := q.pair.Behind(); err != nil { // a failure at the peer, or a later one, would win the merge
+		return nil, err
+	}
 	if !q.peerSupportsRetries() {
 		return nil, jobs.Errorf(jobs.CodeUnavailable, "cannot retry jobs while node %s runs an older release without retries: upgrade it first", q.pair.Peer().Node).Retry(time.Minute)
 	}

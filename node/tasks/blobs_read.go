@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -113,6 +114,9 @@ func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 
 // DropOutputs deletes the outputs of completed jobs. If there is a single ID, or the caller is a client that may see only
 // its own jobs (see jobs.ViewOf), it first checks that each job exists and is visible to the caller.
+//
+// A node that is behind deletes the outputs that it has, which may be what frees its disk. It then returns an error if
+// the peer may have the output of another of the jobs.
 func (b *Blobs) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
 		for _, id := range ids {
@@ -121,7 +125,9 @@ func (b *Blobs) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 			}
 		}
 	}
-	return b.leases.DropOutputs(ctx, ids)
+	incomplete := b.commit.RefuseIfBehind(ctx, ids, func(j jobs.Job) bool { return j.Rank != jobs.Completed })
+	n, err := b.leases.DropOutputs(ctx, ids)
+	return n, cmp.Or(err, incomplete)
 }
 
 // peerFile streams a blob from the peer without using local disk space. Seeking backwards reopens the stream.

@@ -10,6 +10,9 @@ import (
 // SetPause stops or resumes the leasing of p.Kind, or of all jobs if p.Kind is empty. It returns the active
 // pauses, and is idempotent.
 func (r *Registrar) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
+	if err := r.commit.Pair.Behind(); err != nil && !on { // the peer may have pauses that this node cannot withdraw
+		return nil, err
+	}
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
 	all, err := r.registry.Pauses(ctx)

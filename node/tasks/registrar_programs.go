@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -8,12 +9,19 @@ import (
 	"workmanager/jobs"
 )
 
+// AddProgram registers p. A node that is behind accepts only a version that is named and new: the peer may have used
+// the next number, or removed the registration that p repeats. See web.Registry.
 func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
+	behind := r.commit.Pair.Behind()
 	all, err := r.catalog.Programs(ctx)
 	if err != nil {
 		return p, jobs.Durability{}, err
+	}
+	isNewVersion := p.Version != "" && all.Named(p.Kind()) == nil
+	if behind != nil && !isNewVersion {
+		return p, jobs.Durability{}, behind
 	}
 	o, err := prepareRegistration(all, &p, files)
 	if err != nil {
@@ -25,7 +33,7 @@ func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs
 		}
 	}
 	if err := checkConflicts(all, &p); err != nil {
-		return p, jobs.Durability{}, err
+		return p, jobs.Durability{}, cmp.Or(behind, err)
 	}
 	out, err := r.submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 	if err == nil && out[0].Err == nil {
@@ -96,6 +104,10 @@ func (r *Registrar) RemoveProgram(ctx context.Context, kind string) (jobs.Progra
 
 // RemoveRegistration is like RemoveProgram, but a non-zero id selects one registration. See web.Registry.
 func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (removed jobs.Programs, d jobs.Durability, err error) {
+	behind := r.commit.Pair.Behind()
+	if behind != nil && id == (jobs.ID{}) { // the peer may have other registrations with this name
+		return nil, d, behind
+	}
 	all, err := r.catalog.Programs(ctx)
 	if err != nil {
 		return nil, d, err
@@ -104,7 +116,7 @@ func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs
 	if id != (jobs.ID{}) {
 		i := slices.IndexFunc(all, func(p jobs.Program) bool { return p.ID == id && isNamed(p) })
 		if i < 0 {
-			return nil, d, jobs.Errorf(jobs.CodeNotFound, "%s has no registration %s", kind, id)
+			return nil, d, cmp.Or[error](behind, jobs.Errorf(jobs.CodeNotFound, "%s has no registration %s", kind, id))
 		}
 		all, kind = all[i:i+1], all[i].Kind()
 	}
