@@ -52,7 +52,8 @@ type ServeOptions struct {
 // to 50 ms of work, and releases any job that cannot start within 200 ms.
 //
 // The handler's context ends when the job is cancelled, its lease is lost or its timeout passes. A
-// panic in the handler fails the attempt. A handler that outlasts its timeout keeps its slot; see [ErrStuck].
+// panic in the handler fails the attempt. So does a handler that has not returned a second after its timeout.
+// It keeps its slot until it returns, and its result is discarded; see [ErrStuck].
 //
 // When ctx is done, Serve stops leasing and lets handlers finish for o.ShutdownTimeout. Then it
 // cancels their contexts and releases their jobs without using a retry. Serve returns when all
@@ -204,7 +205,7 @@ func (p *pool) take(ctx context.Context, n int, hasBacklog bool) (workloop.Targe
 	if wait > 0 { // a pool sends one request at a time, so it divides the wait among the kinds that it polls in turn
 		wait = max(wait/time.Duration(p.rotation.Len()), minPollWait)
 	}
-	o := WorkOptions{Worker: p.options.Worker, Lease: p.options.Lease, Has: p.options.Has, Wait: wait, EnforceTimeout: true}
+	o := WorkOptions{Worker: p.options.Worker, Lease: p.options.Lease, Has: p.options.Has, Wait: wait}
 	if hasBacklog {
 		// Do not long-poll, because this request may prefetch jobs. Jobs that arrive after the queue has been empty may
 		// be long ones, which must not be prefetched.
@@ -247,16 +248,28 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken, turn slotWai
 // runJob calls the handler in an acquired slot, frees the slot and reports the outcome.
 func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler) error {
 	start := time.Now()
-	if _, _, err := t.OpenInput(leased); err != nil { // the job is not at fault, so release it instead of failing it
+	if isTimedOut, err := downloadInput(leased, t); isTimedOut {
+		p.slots.free(time.Since(start))
+		return p.reportFailure(running, leased, t, timeoutError(t.Needs.Timeout))
+	} else if err != nil { // the job is not at fault, so release it instead of failing it
 		_ = ctxtime.Sleep(leased, time.Second) // otherwise the job would be leased again at once
 		p.slots.free(time.Since(start))
 		t.Lease.SetUnstarted()
 		return errors.Join(err, p.release(running, leased, t))
 	}
-	output, err := p.attempt(leased, t, handle)
+	done := startHandler(leased, t, handle)
+	result, hasReturned := awaitHandler(done, t.Needs.Timeout)
 	elapsed := time.Since(start)
 	t.Lease.SetTiming(start, elapsed)
-	if err == nil {
+	if !hasReturned {
+		p.options.Log.Warn("handler is stuck beyond its timeout and keeps its slot", "kind", t.Kind, "job", t.ID, "timeout", t.Needs.Timeout)
+		p.jobs.Go(func() {
+			p.stuck.await(done)
+			p.slots.free(time.Since(start))
+		})
+		return p.reportFailure(running, leased, t, timeoutError(t.Needs.Timeout))
+	}
+	if output := result.output; result.err == nil {
 		defer output.Close()
 		deliver := func() error { return t.Lease.l.uploadOutput(running, leased, output) }
 		if output.size > maxBatchedOutput {
@@ -267,10 +280,24 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 		return p.report(leased, OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
 	}
 	p.slots.free(elapsed)
+	return p.reportFailure(running, leased, t, result.err)
+}
+
+// downloadInput gives up after the job's timeout, so that a stalled download does not keep the lease for ever.
+func downloadInput(ctx context.Context, t *Taken) (isTimedOut bool, err error) {
+	if t.Needs.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t.Needs.Timeout)
+		defer cancel()
+	}
+	_, _, err = t.OpenInput(ctx)
+	return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded), err
+}
+
+// reportFailure fails the attempt with err, or releases the job if it is not at fault.
+func (p *pool) reportFailure(running, leased context.Context, t *Taken, err error) error {
 	switch {
 	case errors.Is(context.Cause(leased), errLeaseLost):
-		return nil
-	case errors.Is(err, ErrStuck): // no report: the node has enforced the timeout, or the lease will expire
 		return nil
 	case running.Err() != nil, errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
 		return p.release(running, leased, t)

@@ -24,29 +24,29 @@ type handlerResult struct {
 	err    error
 }
 
-// attempt calls the handler and waits for it, unless the pool gives up on its stuck handlers.
-func (p *pool) attempt(ctx context.Context, t *Taken, handle Handler) (*spool, error) {
+// timeoutError is the failure of an attempt whose handler has outlasted its timeout. A node that enforces the
+// timeout uses the same words, so both failures have one error key.
+func timeoutError(timeout time.Duration) error { return fmt.Errorf("timed out after %v", timeout) }
+
+// startHandler calls the handler in a new goroutine, and returns the channel that receives its result.
+func startHandler(ctx context.Context, t *Taken, handle Handler) <-chan handlerResult {
 	done := make(chan handlerResult, 1)
 	input := *t.input // a copy, because a stuck handler may still use it after t is closed
 	go callHandler(ctx, handle, &input, t.Leased, done)
+	return done
+}
 
+// awaitHandler waits until a handler has returned or is stuck. A timeout of 0 means no limit.
+func awaitHandler(done <-chan handlerResult, timeout time.Duration) (r handlerResult, hasReturned bool) {
 	var stuck <-chan time.Time
-	if t.Needs.Timeout > 0 {
-		stuck = time.After(t.Needs.Timeout + stuckGrace)
+	if timeout > 0 {
+		stuck = time.After(timeout + stuckGrace)
 	}
 	select {
-	case r := <-done:
-		return r.output, r.err
+	case r = <-done:
+		return r, true
 	case <-stuck:
-	}
-	p.options.Log.Warn("handler is stuck beyond its timeout and keeps its slot", "kind", t.Kind, "job", t.ID, "timeout", t.Needs.Timeout)
-	p.stuck.add(1)
-	defer p.stuck.add(-1)
-	select {
-	case r := <-done:
-		return r.output, r.err
-	case <-p.stuck.abandoned:
-		return nil, ErrStuck
+		return r, false
 	}
 }
 
@@ -83,6 +83,19 @@ type stuckSlots struct {
 	mu    sync.Mutex // guards the rest
 	count int        // slots whose handler is stuck
 	timer *time.Timer
+}
+
+// await counts a slot as stuck until its handler returns or the pool gives up. It discards the handler's result.
+func (s *stuckSlots) await(done <-chan handlerResult) {
+	s.add(1)
+	defer s.add(-1)
+	select {
+	case r := <-done:
+		if r.output != nil {
+			r.output.Close()
+		}
+	case <-s.abandoned:
+	}
 }
 
 func (s *stuckSlots) add(n int) {

@@ -33,8 +33,8 @@ type WorkOptions struct {
 	// Unconfined, if set, is why the worker runs registered programs (those stored on the nodes with
 	// "program add") without a sandbox. See api.Unconfined.
 	Unconfined string
-	// EnforceTimeout makes the nodes fail an attempt of TakeBatch that exceeds the job's timeout. They
-	// always do so for Work and Take.
+	// EnforceTimeout makes the nodes fail an attempt that exceeds the job's timeout, even if the worker has
+	// died. They always do so for Take. Work needs no help from the nodes, since it reports a timeout itself.
 	EnforceTimeout bool
 	// As names the client whose identity the handler program uses. Only fleet workers set it.
 	As string
@@ -126,6 +126,9 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 // returned, but reported to the nodes, which may retry the job. If ctx ends, the lease is
 // released instead. Large inputs and outputs are buffered in temporary files.
 //
+// When the job's timeout passes, the attempt fails and the context is cancelled. Work then waits for do, and
+// discards its result.
+//
 // If the nodes have no space for the output, the upload is retried; see SendOutput. If the
 // retries run out or the output exceeds the nodes' limit, the job fails and Work returns the error.
 //
@@ -143,7 +146,15 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	renewer.Go(func() { l.keepAlive(leaseCtx, lost) })
 	defer renewer.Wait()
 	defer lost(nil)
+	stopTimeout := l.failAfter(ctx, t.Needs.Timeout, lost)
+	defer stopTimeout() // in case do panics
 	output, err := runToSpool(leaseCtx, t.input, t.Leased, do)
+	if isTimedOut, reportErr := stopTimeout(); isTimedOut {
+		if output != nil {
+			output.Close()
+		}
+		return true, reportErr
+	}
 	switch {
 	case err == nil:
 		defer output.Close()
@@ -156,6 +167,26 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		return true, errors.Join(err, SendReport(leaseCtx, func() error { return l.release(ctx) }))
 	}
 	return true, SendReport(leaseCtx, func() error { return l.fail(ctx, err) })
+}
+
+// failAfter calls cancel and fails the attempt after timeout, unless timeout is 0 or stop is called first.
+// If the timeout has passed, stop waits for the report and returns its error. stop may be called repeatedly.
+func (l *lease) failAfter(ctx context.Context, timeout time.Duration, cancel context.CancelCauseFunc) (stop func() (isTimedOut bool, err error)) {
+	if timeout == 0 {
+		return func() (bool, error) { return false, nil }
+	}
+	reported := make(chan error, 1)
+	timer := time.AfterFunc(timeout, func() {
+		cause := timeoutError(timeout)
+		cancel(cause)
+		reported <- SendReport(ctx, func() error { return l.fail(ctx, cause) })
+	})
+	return sync.OnceValues(func() (bool, error) {
+		if timer.Stop() {
+			return false, nil
+		}
+		return true, <-reported
+	})
 }
 
 // Taken is a leased job and its input. The caller renews and ends the lease, and calls Close.
@@ -188,8 +219,9 @@ func (t *Taken) Close() {
 }
 
 // Take leases the next job like Work, but the caller manages the lease. The result is nil if no job
-// was available within o.Wait.
+// was available within o.Wait. The nodes enforce the job's timeout.
 func (c *Client) Take(ctx context.Context, kind string, o WorkOptions) (*Taken, error) {
+	o.EnforceTimeout = true
 	taken, _, err := c.takeJobs(ctx, kind, o, 0)
 	if len(taken) == 0 {
 		return nil, err
@@ -260,9 +292,9 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	}
 	if n > 0 {
 		r.query.Set("jobs", strconv.Itoa(n))
-		if o.EnforceTimeout {
-			r.query.Set("enforce_timeout", "true")
-		}
+	}
+	if isEnforcedByDefault := n == 0; o.EnforceTimeout != isEnforcedByDefault {
+		r.query.Set("enforce_timeout", strconv.FormatBool(o.EnforceTimeout))
 	}
 	r.decode = func(body io.Reader) error {
 		if input != nil {

@@ -2444,7 +2444,7 @@ class Worker {
       let batch;
       try {
         batch = await this.#request("POST", `/v1/work/${kinds.map(segment).join(",")}`, {
-          query: { worker: name, lease, enforce_timeout: "true", jobs },
+          query: { worker: name, lease, jobs },
           wait: this.#demand.hasBacklog ? 0 : wait, // the jobs after a pause may be too long to lease ahead
           retryFor: 5,
           parse: (body, status) => (status === 204 ? undefined : objectWith("jobs")(body)), // 204: no job is due

@@ -83,7 +83,6 @@ _ACTION_POLL = 0.25  # between requests for the progress of an action
 _LEASE_POLL = 2.0  # a worker's long poll, which a stop has to wait for
 _MAX_RENEWAL_INTERVAL = 3.0  # bounds how late a handler learns that its job was cancelled
 _TICK = 0.05  # how often a worker checks for a stop
-_MAX_LEASE_LATENCY = 1.0  # a node starts a job's timeout up to this long before the worker does
 _UNWIND_TIMEOUT = 1.0  # for cancelled handlers to return, before their jobs are released
 _FINAL_REPORT_TIMEOUT = 15.0
 _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
@@ -1973,9 +1972,6 @@ class _Lease:
     def job(self) -> Attempt:
         return self.call.job
 
-    def describe_timeout(self) -> str:
-        return f"{_TIMED_OUT}{self.job.timeout:g} s"
-
 
 def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
     """Return the lease for a job of a LeaseBatch."""
@@ -2079,7 +2075,7 @@ class _Worker:
             with self._lock:
                 overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
             for lease in overdue:
-                reason = lease.describe_timeout()
+                reason = f"{_TIMED_OUT}{lease.job.timeout:g} s"
                 if self._cancel(lease, reason):
                     self._report(lease, error=reason)
             self._check_stuck()
@@ -2142,7 +2138,7 @@ class _Worker:
                 return
             kinds, wait = rotation.next()
             path = "/v1/work/" + ",".join(map(_segment, kinds))
-            query = {"worker": name, "lease": config.lease, "enforce_timeout": "true", "jobs": count}
+            query = {"worker": name, "lease": config.lease, "jobs": count}
             request = _Request("POST", path, query, wait=wait, parse=partial(_parse_object, "jobs"))
             try:
                 batch = self._client._try_nodes(request, retry_for=5)
@@ -2381,9 +2377,7 @@ class _Worker:
             if isinstance(error, Unavailable) or error.status not in (403, 404, 410):
                 log.warning("job %s: cannot renew the lease: %s", lease.job.id, error)
                 return False
-            # The node may end an attempt for its timeout first, and its refusal does not always say so.
-            is_timed_out = time.monotonic() >= lease.deadline - _MAX_LEASE_LATENCY
-            if self._cancel(lease, lease.describe_timeout() if is_timed_out else str(error)):
+            if self._cancel(lease, str(error)):
                 self._forget(lease.ticket)
             return False
         return True

@@ -380,21 +380,18 @@ class LeasingTest(NodeTest):
 
 
 class TimeoutTest(NodeTest):
-    def test_renewal_that_is_refused_at_the_deadline_counts_as_a_timeout(self):
-        new_lease = workmanager._new_lease
+    def test_worker_reports_the_timeout_of_a_handler_that_does_not_return(self):
         attempts = []
-
-        def arrive_late(*args):
-            time.sleep(0.5)
-            return new_lease(*args)
+        unstuck = threading.Event()
+        self.addCleanup(unstuck.set)
 
         def handler(job):
             attempts.append(job)
-            job.cancelled.wait()
+            unstuck.wait()
 
-        with mock.patch.object(workmanager, "_new_lease", arrive_late):
-            self.work_until_ended([self.submit(timeout=1, retries=0)], handler, lease=1)
-        self.assertEqual(attempts[0]._timeout_reason, "timed out after 1 s")
+        (job,) = self.work_until_ended([self.submit(timeout=1, retries=0)], handler)
+        self.assertEqual(job["error"], "timed out after 1 s")
+        self.assertEqual([attempt._timeout_reason for attempt in attempts], [job["error"]])
 
 
 class HandlerProcessTest(unittest.TestCase):
