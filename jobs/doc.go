@@ -88,6 +88,7 @@
 //
 //	task.go        Order (a submission, with its options and their checks), Task, Action and Phase
 //	actionfile.go  checks attached files; plainaction.go encodes simple actions quickly
+//	headers.go     checks and merges the headers that a job carries to its handler
 //	needs.go       a job's resource requirements
 //	schedule.go    delayed starts, the backoff between retries, and timeouts (package cron has schedules)
 //	attempts.go    lost attempts, and when they fail a job; attemptstats.go counts attempts by duration

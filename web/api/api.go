@@ -15,6 +15,12 @@ const (
 	HeaderBatch            = "Workmanager-Batch"     // "jobs" if the node supports POST /v1/jobs/batch?jobs=true
 	HeaderRequestID        = "Workmanager-Request-Id"
 
+	// HeaderHeaders has a job's headers in a request whose body is the job's input. It is form-encoded: a=b&c=d.
+	HeaderHeaders = "Workmanager-Headers"
+	// HeaderHeadersStored answers every batch, and a single job that has headers. It is "true", or "false" if the
+	// node stores jobs without their headers because its peer runs an earlier release. Such a release does not send it.
+	HeaderHeadersStored = "Workmanager-Headers-Stored"
+
 	// Headers of responses that lease or wait for a job.
 	HeaderJob          = "Workmanager-Job"           // the job's ID
 	HeaderLease        = "Workmanager-Lease"         // the ticket, which authorizes reports on the job
@@ -100,6 +106,9 @@ type SubmitJob struct {
 	Run        string `json:"run,omitempty"`
 	Label      string `json:"label,omitempty"`
 	OutputName string `json:"output_name,omitempty"`
+
+	// Headers carry context to the job's handler, such as a trace. Only a lease shows them. See jobs.CheckHeaders.
+	Headers map[string]string `json:"headers,omitempty"`
 }
 
 // JobFile attaches a previously uploaded file to a job.
@@ -244,6 +253,8 @@ type LeasedJob struct {
 	Action       json.RawMessage `json:"action"` // kind, program, args, env, and the SHA-512 of the input and of each file
 	Needs        Needs           `json:"needs"`
 	LeaseSeconds float64         `json:"lease_seconds"` // time until the lease expires
+
+	Headers map[string]string `json:"headers,omitempty"` // see SubmitJob; absent once the job has ended
 }
 
 // Checkpoint is the value of a job's chain after Done iterations.

@@ -37,6 +37,8 @@ type BatchJob struct {
 	// Group and Label are absent if the worker does not act as the job's owner or an operator.
 	Group string `json:"group,omitempty"`
 	Label string `json:"label,omitempty"`
+
+	Headers map[string]string `json:"headers,omitempty"` // see SubmitJob
 }
 
 // Renewals is the body of POST /v1/renewals.

@@ -1,0 +1,31 @@
+package jobs
+
+import "unicode/utf8"
+
+// MaxHeadersBytes limits the total size of the names and values of a job's headers.
+const MaxHeadersBytes = 2048
+
+// CheckHeaders returns an *Error if h is not valid as the headers of a job. The message quotes no value, because
+// headers are as private as the job's input.
+func CheckHeaders(where string, h map[string]string) error {
+	if size := headersSize(h); size > MaxHeadersBytes {
+		return Invalid(where, "headers", "value_error.any_str.max_length", "the names and values have %d bytes, at most %d are allowed; send larger data as the input", size, MaxHeadersBytes)
+	}
+	if _, hasEmptyName := h[""]; hasEmptyName {
+		return Invalid(where, "headers", "value_error.str", "a name is empty")
+	}
+	for name, value := range h {
+		if !utf8.ValidString(name) || !utf8.ValidString(value) {
+			return Invalid(where, "headers", "value_error.str", "a name or a value is not valid UTF-8")
+		}
+	}
+	return nil
+}
+
+// headersSize returns the number of bytes in the names and values of h.
+func headersSize(h map[string]string) (n int) {
+	for name, value := range h {
+		n += len(name) + len(value)
+	}
+	return n
+}
