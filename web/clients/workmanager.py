@@ -121,6 +121,7 @@ _MAX_PRIORITY = 9
 _MAX_INTEGERS = {"priority": _MAX_PRIORITY, "retries": 100}
 _MAX_TEXT_BYTES = 255
 _MAX_ARGS_BYTES = 64 << 10
+_MAX_HEADERS_BYTES = 2 << 10  # of all names and values
 _MAX_SCHEDULE_BYTES = 4 << 10  # for the input, and again for the arguments
 _CRON_SHAPE = r"([\w*?,/-]+\s+){4}[\w*?,/-]+|@(hourly|daily|midnight|weekly|monthly|yearly|annually)"
 
@@ -389,8 +390,11 @@ class Attempt:
     """Empty if the job has none, or belongs to another client."""
     label: str = ""
     """Empty if the job has none, or belongs to another client."""
+    headers: dict[str, str] = field(default_factory=dict, repr=False)
+    """The headers of the submit, such as a trace context."""
     _unsent_progress: deque[float] = field(default_factory=lambda: deque(maxlen=1), init=False, repr=False)
-    # workmanager_django uses these two. The hook may be called twice, and must not block or raise.
+    # workmanager_django uses these three. The hook may be called twice, and must not block or raise.
+    _is_logged: bool = field(default=False, init=False, repr=False)  # the handler logs its failure or timeout
     _timeout_reason: str = field(default="", init=False, repr=False)
     _on_timeout: Callable[[], None] | None = field(default=None, init=False, repr=False)
 
@@ -412,9 +416,11 @@ class Attempt:
 Handler = Callable[[Attempt], object]
 """A function or a coroutine function that returns a job's output."""
 
+_HeadersFunction = Callable[[], Union[Mapping[str, str], None]]
+
 
 class Submission(NamedTuple):
-    """The arguments of a call of submit. options has those that were given."""
+    """The arguments of a call of submit. options has those that were given, and the client's headers."""
 
     kind: str
     data: Any
@@ -427,6 +433,9 @@ class Client:
     nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in
     client.env. A token "@FILE" is read from that file for each request. While no node is
     available, a call retries for retry_for seconds and then raises Unavailable.
+
+    Each submit calls headers in the caller's context, and adds the result to the job's headers.
+    If that fails, the job is submitted without them.
     """
 
     def __init__(
@@ -436,6 +445,7 @@ class Client:
         token: str | None = None,
         ca: str | os.PathLike[str] | None = None,
         retry_for: float = 30,
+        headers: _HeadersFunction | None = None,
     ) -> None:
         nodes = nodes or os.environ.get("WORKMANAGER_NODE") or "http://127.0.0.1:5000"
         urls = nodes.replace(",", " ").split() if isinstance(nodes, str) else nodes
@@ -446,6 +456,7 @@ class Client:
         self._preferred = self._nodes[0]
         self._token = os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token
         self._retry_for = retry_for
+        self._header_source = _HeaderSource(headers)
         # By process ID and ack. A forked child must not wait for its parent's requests or locks.
         self._submitters: dict[tuple[int, object], _Submitter] = {}
         for node in self._nodes:
@@ -483,6 +494,7 @@ class Client:
         unique: bool = False,
         parallel: bool = False,
         ack: Literal["both", "local"] | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Job:
         """Submit a job whose input is data: bytes, text, or any other value as JSON.
 
@@ -492,6 +504,8 @@ class Client:
         The jobs of a group run one at a time, in order. A unique job, which takes no key, replaces
         those of its group and kind that wait. A parallel job waits for nothing, and the other jobs
         of its group wait for it.
+
+        headers, at most 2 KiB in all, are seen only by the handler. They override the client's by name.
         """
         options = {
             "key": key,
@@ -508,6 +522,7 @@ class Client:
             "unique": True if unique else None,
             "parallel": True if parallel else None,
             "ack": ack,
+            "headers": self._header_source.collect(headers) or None,
         }
         for option in "key", "name", "label", "group":
             _check_text(option, options[option])
@@ -741,9 +756,10 @@ class Client:
             key = os.getpid(), submission.options.get("ack")
             submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
             submitter.try_once(call)
-        if call.job:
-            return call.job
-        return cast(Job, _decode_json(self._try_nodes(call.request, retry_for=deadline - time.monotonic())))
+        job = call.job or _decode_json(self._try_nodes(call.request, retry_for=deadline - time.monotonic()))
+        if "headers" in submission.options:
+            self._header_source.record(call.request.has_stored_headers)
+        return job
 
     def _cancel_one(self, job: Job | str) -> Job:
         return cast(Job, self._json("DELETE", _job_path(job)))
@@ -891,6 +907,7 @@ class _FakeJob:
     timeout: float | None
     retries: int
     has_delay: bool  # the first attempt was put off
+    headers: dict[str, str]
     failures: int = 0  # since the submission or the last call of retry
     last_error: str = ""  # set while a node would delay the retry
     was_retried: bool = False
@@ -904,8 +921,10 @@ class FakeClient(Client):
     It refuses the options that a node refuses. work and work_async add their handlers, drain the queue and return.
     """
 
-    def __init__(self, handlers: Mapping[str, Handler] | None = None) -> None:
-        super().__init__("localhost", token="")  # never contacted
+    def __init__(
+        self, handlers: Mapping[str, Handler] | None = None, *, headers: _HeadersFunction | None = None
+    ) -> None:
+        super().__init__("http://localhost", token="", headers=headers)  # never contacted
         self.submitted: list[Submission] = []
         """The submissions that created a job, in order."""
         self._handlers = _handlers(handlers or {})
@@ -947,18 +966,15 @@ class FakeClient(Client):
         schedule = self._schedules.get(name)
         if not schedule:
             raise Error(f"no such schedule: {name}", 404, "not_found")
-        return self.submit(
-            schedule["kind"],
-            base64.b64decode(schedule["data"]),
-            name=f"schedule run {name}",
-            label=schedule.get("label"),
-            args=schedule.get("args", ()),
-            priority=schedule.get("priority"),
-            retries=schedule.get("retries"),
-            timeout=schedule.get("timeout"),
-            max_backoff=schedule.get("max_backoff"),
-            group=None if schedule["overlap"] else f"cron:{name}",
-        )
+        options: dict[str, Any] = {
+            option: value
+            for option, value in schedule.items()
+            if option in ("label", "args", "priority", "retries", "timeout", "max_backoff")
+        }
+        options["name"] = f"schedule run {name}"
+        if not schedule["overlap"]:
+            options["group"] = f"cron:{name}"
+        return self._take_submission(Submission(schedule["kind"], base64.b64decode(schedule["data"]), options))
 
     def remove_schedule(self, name: str, *, owner: str | None = None) -> None:
         if not self._schedules.pop(name, None):
@@ -1000,8 +1016,9 @@ class FakeClient(Client):
         args = [str(arg) for arg in options.get("args", ())]
         timeout = _parse_delay(options.get("timeout", 0)) or None
         retries = int(options.get("retries", _DEFAULT_RETRIES))
+        headers = dict(options.get("headers", {}))
         with self._lock:
-            entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay))
+            entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay, headers))
             if entry.job is job:
                 self._by_id[job["id"]] = entry
                 self._unfinished[job["priority"]][job["id"]] = entry
@@ -1220,6 +1237,7 @@ class FakeClient(Client):
                 retries_left=entry.retries - entry.failures,
                 group=job.get("group", ""),
                 label=job.get("labels", [""])[0],
+                headers=dict(entry.headers),
             )
             entry.call = _Call(handlers[job["kind"]], attempt)
             return entry.call
@@ -1288,6 +1306,8 @@ class _Request:
     """
     tried: dict[_Node, _Failure] = field(default_factory=dict)
     """Failures that count as the first try at their nodes."""
+    has_stored_headers: bool = False
+    """Set by the response to a submit."""
 
     def target(self) -> str:
         parameters = _given(self.query)
@@ -1370,6 +1390,7 @@ class _Node:
         if response.status // 100 == 2:
             if request.path.startswith(("/v1/kinds/", "/v1/jobs/batch")):
                 self.takes_batches = response.headers["Workmanager-Batch"] == "jobs"
+                request.has_stored_headers = response.headers["Workmanager-Headers-Stored"] == "true"
             if request.parse is None:
                 return content
             if response.status == 204 and request.path.startswith("/v1/work/"):  # no job is due
@@ -1493,6 +1514,66 @@ def _batch_request(path: str, query: Mapping[str, object], batch: Sequence[_HasL
     return _Request("POST", path, query, b"".join(item.line for item in batch), _NDJSON, parse=parse)
 
 
+class _HeaderSource:
+    """Collects the headers of submits. It warns once for each cause of their loss, and again only after a success."""
+
+    def __init__(self, function: _HeadersFunction | None) -> None:
+        if function is not None and not callable(function):
+            raise TypeError(f"headers must be a function that returns a mapping, not {type(function).__name__}")
+        self._function = function
+        self._warned: dict[str, object] = {}  # by cause
+
+    def collect(self, explicit: Mapping[str, str] | None = None) -> dict[str, str]:
+        """Return the function's headers and the explicit ones. Raise Error only if the latter are invalid."""
+        given = {} if explicit is None else _check_headers(explicit)
+        if self._function is None:
+            return given
+        try:
+            result = self._function()
+        except Exception as error:
+            self._warn("failed", f"the headers function failed: {_describe(error)}")
+            return given
+        self._warned.pop("failed", None)
+        if result is None:
+            return given
+        try:
+            merged = _check_headers({**result, **given} if isinstance(result, Mapping) else result)
+        except Exception as error:
+            self._warn("invalid", f"the result of the headers function is invalid: {error}")
+            return given
+        self._warned.pop("invalid", None)
+        return merged
+
+    def record(self, is_stored: bool) -> None:
+        """Note whether a node stored the headers of a submit."""
+        if is_stored:
+            self._warned.pop("not stored", None)
+        else:
+            self._warn("not stored", "a node runs an earlier release; upgrade both nodes")
+
+    def _warn(self, cause: str, reason: str) -> None:
+        first = object()
+        if self._warned.setdefault(cause, first) is first:  # atomic; a fork could copy a held lock
+            log.warning("dropping the headers of jobs: %s", reason)
+
+
+def _check_headers(headers: object) -> dict[str, str]:
+    """Return a copy of a job's headers, or raise Error as a node does. The error never quotes a value."""
+    if not isinstance(headers, Mapping):
+        raise _invalid(f"headers: must be a mapping of strings, not {type(headers).__name__}")
+    encoded = {}
+    for name, value in headers.items():
+        if not isinstance(name, str) or not name:
+            raise _invalid("headers: a name must be a string, and not empty")
+        if not isinstance(value, str):
+            raise _invalid(f"headers: the value of {name[:64]!r} must be a string, not {type(value).__name__}")
+        if re.search(r"[\ud800-\udfff]", name + value):
+            raise _invalid(f"headers: {name[:64]!r} or its value is not valid UTF-8")
+        encoded[name.encode()] = value.encode()
+    _check_size("headers", b"".join([*encoded, *encoded.values()]), _MAX_HEADERS_BYTES)
+    return {name.decode(): value.decode() for name, value in encoded.items()}  # a form and JSON differ on an Enum
+
+
 class _SubmitCall:
     """A call of submit, both as a request of its own and as a line of a batch."""
 
@@ -1509,6 +1590,8 @@ class _SubmitCall:
         query = {"arg" if name == "args" else name: value for name, value in options.items()}
         query.update(dict.fromkeys(options.keys() & ("unique", "parallel"), "true"))
         headers = _given({"Content-Type": media_type, "Idempotency-Key": key})
+        if "headers" in query:  # proxies log URLs
+            headers["Workmanager-Headers"] = urlencode(query.pop("headers"))
         self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
         options.pop("ack", None)  # it belongs to the batch
         self.members = _given({"kind": submission.kind, "key": key, **options})
@@ -1525,7 +1608,7 @@ def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
     for name, value in members.items():
         if name in ("priority", "retries"):
             is_exact = type(value) is int
-        elif name in ("unique", "parallel"):
+        elif name in ("unique", "parallel", "headers"):
             is_exact = True
         elif name == "args":
             is_exact = all(type(arg) is str for arg in value)  # a query and JSON differ on an Enum
@@ -1636,6 +1719,7 @@ class _Submitter:
             return result
         for call, reply in zip(batch, result):
             call.job = _expand_job(reply, call) if reply.get("partial") else reply.get("job")
+            call.request.has_stored_headers = request.has_stored_headers
         return None
 
 
@@ -1986,6 +2070,7 @@ def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
         retries_left=leased.get("retries_left"),
         group=leased.get("group", ""),
         label=leased.get("label", ""),
+        headers=leased.get("headers") or {},
     )
     deadline = time.monotonic() + (job.timeout or math.inf)
     return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"], deadline)
@@ -2527,6 +2612,7 @@ class _HandlerProcess:
             retries_left=frame.get("retries_left"),
             group=frame.get("group", ""),
             label=frame.get("label", ""),
+            headers=frame.get("headers") or {},
         )
         call = _Call(self._config.handlers[job.kind], job)
         self._dispatch(frame["seq"], call)
