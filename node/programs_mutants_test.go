@@ -14,7 +14,8 @@ import (
 // lists the rule must then fail.
 func TestProgramMutants(t *testing.T) {
 	defer func() { jobs.Break = "" }()
-	all := slices.Concat(blobScenarios, claimScenarios, limitScenarios, groupScenarios, behindScenarios, moreBehindScenarios, livenessScenarios)
+	all := slices.Concat(blobScenarios, claimScenarios, limitScenarios, groupScenarios, behindScenarios, moreBehindScenarios, livenessScenarios,
+		slowScenarios, lagScenarios)
 	for _, s := range all {
 		if len(s.mutants) == 0 {
 			continue
