@@ -52,10 +52,39 @@ func (w *mergeWriter) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) er
 	if err := w.applyVersion(old, current, in, a, w.senderBoot(&a, boot)); err != nil {
 		return err
 	}
+	if current != nil {
+		if err := w.keepLaterDeadline(old.n, current.Brief, in.Brief); err != nil {
+			return err
+		}
+	}
 	if isOlder := !a.Changed && !a.Echo; isOlder {
 		return w.resendIfLost(old, boot)
 	}
 	return nil
+}
+
+// keepLaterDeadline follows the merge of two versions of a job. If each node has renewed the same lease, the lease
+// lasts until the later deadline. The merge keeps the version with more revisions, which lacks the latest renewal if
+// the worker has moved to a node that lags. The change is not replicated: the peer makes it too.
+func (w *mergeWriter) keepLaterDeadline(n int64, ours, theirs *jobs.Brief) error {
+	if ours == nil || theirs == nil {
+		return nil
+	}
+	a, b := &ours.Run, &theirs.Run
+	isSameLease := a.Phase == jobs.Leased && b.Phase == jobs.Leased && a.Attempt == b.Attempt
+	if !isSameLease || a.By == b.By {
+		return nil
+	}
+	t, found, err := w.tasks.get(n)
+	if err != nil || !found || t.Phase != jobs.Leased {
+		return err
+	}
+	renewed := t.Renew(w.clock.now(), max(a.Left, b.Left))
+	if !renewed.Due.After(t.Due) {
+		return nil
+	}
+	t.Task = renewed
+	return w.tasks.save(&t)
 }
 
 const isViaSQL = `SELECT via IS ? FROM jobs WHERE n = ?`
