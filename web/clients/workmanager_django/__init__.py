@@ -1,4 +1,7 @@
-"""A backend and a worker for django.tasks. It needs Django 6. Every node serves its manual at /docs/django."""
+"""A backend and a worker for django.tasks. Every node serves its manual at /docs/django.
+
+It needs Django 6, or Django 5.2 with the backport django-tasks 0.11.
+"""
 
 from .backend import Backend
 from .options import Task

@@ -10,14 +10,15 @@ import traceback
 from collections.abc import Sequence
 
 import workmanager
-from django.tasks import base
+
+from . import compat
 
 _WRAPPER_MESSAGE = re.compile(r"(?:TaskFailed: )?(?P<path>[\w.<>]+\.\w+):")
 _MAX_HINTED_MESSAGE = 200  # in characters; the client and the node cut off the end of a long message
 _CAUSE_SEPARATOR = "\nThe above exception was the direct cause of the following exception:\n"
 
 
-class TaskError(base.TaskError):
+class TaskError(compat.TaskError):
     """Unlike Django's, it resolves nested exception classes, such as a model's DoesNotExist."""
 
     @property

@@ -4,15 +4,16 @@ import dataclasses
 from typing import Any, Self
 
 import workmanager
-from django.tasks import base
-from django.tasks.exceptions import InvalidTask
+
+from . import compat
+from .compat import InvalidTask
 
 _DEFAULTS = {"group": None, "unique": False, "parallel": False, "key": None}
 _UNCHANGED: Any = object()
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class Task(base.Task):
+class Task(compat.Task):
     """A task with the options group, unique, parallel and key of workmanager.Client.submit."""
 
     group: str | None = None
@@ -33,7 +34,7 @@ class Task(base.Task):
 
         group and key are converted with str, and None removes them.
         """
-        task: Self = base.Task.using(self, **django_options)  # super() fails in a dataclass with slots
+        task: Self = compat.Task.using(self, **django_options)  # super() fails in a dataclass with slots
         changes: dict[str, Any] = {
             "group": _to_text(group),
             "unique": unique,
@@ -47,12 +48,12 @@ class Task(base.Task):
         return dataclasses.replace(task, **changes)
 
 
-def defaults(task: base.Task) -> dict[str, Any]:
+def defaults(task: compat.Task) -> dict[str, Any]:
     """Return the default of each option. A task that was declared for another backend has no options."""
     return _DEFAULTS if isinstance(task, Task) else {}
 
 
-def given(task: base.Task) -> dict[str, Any]:
+def given(task: compat.Task) -> dict[str, Any]:
     """Return the options of a task that differ from their defaults."""
     return {name: getattr(task, name) for name, default in defaults(task).items() if getattr(task, name) != default}
 

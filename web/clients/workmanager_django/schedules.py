@@ -14,12 +14,11 @@ from typing import Any
 import workmanager
 from django.conf import settings
 from django.core import checks
-from django.tasks import Task
-from django.tasks.exceptions import InvalidTask
 from django.utils.module_loading import import_string
 
 from . import options
 from .backend import Backend, parse_call, sort_members
+from .compat import InvalidTask, Task
 
 _MEMBERS = ("task", "cron", "args", "kwargs", "zone", "catch_up", "overlap")
 _EXAMPLE = '{"task": "shop.tasks.report", "cron": "30 2 * * *"}'

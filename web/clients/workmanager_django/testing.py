@@ -1,10 +1,8 @@
 """Django's backends for tests, with tasks that accept group, unique, parallel and key. The options have no effect."""
 
-from django.tasks import Task
-from django.tasks.backends import dummy, immediate
-
 from . import options
 from .backend import resolve_run_after
+from .compat import Task, dummy, immediate
 
 
 class ImmediateBackend(immediate.ImmediateBackend):

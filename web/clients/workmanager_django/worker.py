@@ -12,14 +12,11 @@ import workmanager
 from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
 from django import db
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.tasks import TaskContext, TaskResultStatus
-from django.tasks.exceptions import InvalidTask
-from django.tasks.signals import task_finished, task_started
 from django.utils import timezone, translation
-from django.utils.json import normalize_json
 
 from . import errors
 from .backend import Backend, pad_workers, parse_call, update
+from .compat import SUCCESSFUL, InvalidTask, TaskContext, TaskResultStatus, normalize_json, task_finished, task_started
 
 log = logging.getLogger("workmanager")
 
@@ -129,7 +126,7 @@ class _Execution:
             self._fail(error, permanent=True)  # a retry would repeat the task's side effects
         if self._claim_outcome():
             update(self.result, _return_value=value)
-            self._finish(TaskResultStatus.SUCCESSFUL)
+            self._finish(SUCCESSFUL)
         return {**self._call, "return_value": value}
 
     def _fail(self, error: BaseException, *, permanent: bool = False) -> NoReturn:

@@ -4,10 +4,10 @@ from typing import Any
 import workmanager
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
-from django.tasks import task_backends
 
 from workmanager_django import schedules
 from workmanager_django.backend import Backend, queue_of
+from workmanager_django.compat import task_backends
 
 _ERRORS = (schedules.InvalidSchedule, OSError, ValueError, workmanager.Error)
 

@@ -8,11 +8,10 @@ from typing import Any
 import workmanager
 from django import db
 from django.core.management.base import BaseCommand, CommandError
-from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
-from django.tasks.exceptions import InvalidTask, InvalidTaskBackend
 
 from workmanager_django import worker
 from workmanager_django.backend import Backend, kind_of
+from workmanager_django.compat import DEFAULT_TASK_BACKEND_ALIAS, InvalidTask, InvalidTaskBackend, task_backends
 
 
 class Command(BaseCommand):
