@@ -100,7 +100,7 @@ func (l *lease) fetchJob(ctx context.Context, head http.Header) (j Leased, err e
 	if err != nil {
 		return j, err
 	}
-	info := api.BatchJob{ID: out.Job.ID, Name: out.Job.Name, Needs: out.Needs}
+	info := api.BatchJob{ID: out.Job.ID, Name: out.Job.Name, Needs: out.Needs, Headers: out.Headers}
 	// A header that is absent or invalid leaves the zero value.
 	info.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt))
 	info.RunAttempt, _ = strconv.Atoi(head.Get(api.HeaderRunAttempt))
@@ -135,6 +135,7 @@ func (l *lease) newLeased(info *api.BatchJob, action jobs.Action) (j Leased, err
 	j.Attempt = cmp.Or(info.RunAttempt, info.Attempt)
 	j.RetriesLeft = info.RetriesLeft
 	j.Group, j.Label = info.Group, info.Label
+	j.Headers = info.Headers
 	return j, nil
 }
 

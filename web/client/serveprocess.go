@@ -116,6 +116,7 @@ func (p *handlerProcess) readFrames(ctx context.Context) error {
 // accept reads a job's input, and starts its handler.
 func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body io.Reader) error {
 	job := Leased{Name: f.Name, Kind: f.Kind, Attempt: f.Attempt, RetriesLeft: f.RetriesLeft, Group: f.Group, Label: f.Label, lease: &lease{}}
+	job.Headers = f.Headers
 	job.Needs.Timeout = time.Duration(f.Timeout * float64(time.Second))
 	for _, arg := range f.Args {
 		job.Args = append(job.Args, string(arg))

@@ -11,7 +11,7 @@ import (
 )
 
 // Task describes a program job to submit. Only Kind is required. A node whose release lacks
-// one of the options that are set gives ErrOldNode, and stores nothing.
+// one of the options that are set, other than Headers, gives ErrOldNode, and stores nothing.
 type Task struct {
 	Kind     string // the job's type, by which workers select jobs
 	Name     string // display name, usually a file name
@@ -41,6 +41,11 @@ type Task struct {
 	Unique bool
 	// Parallel makes the job start without waiting for its group, while the group's other jobs wait for it.
 	Parallel bool
+
+	// Headers carry context to the handler, such as a trace or a request ID; see also Client.Headers. Names and
+	// values may total jobs.MaxHeadersBytes. Only a lease shows them, and a repeated Key keeps the first job's. While
+	// a node is of an earlier release, the job is stored without them.
+	Headers map[string]string
 }
 
 // TaskFile is a file attached to a job, which the worker puts in the program's working directory.
@@ -61,6 +66,9 @@ func (t *Task) encode() ([]byte, error) {
 	if !utf8.ValidString(t.Group) { // JSON would replace the invalid bytes, and so merge different groups
 		return nil, jobs.Group{Key: t.Group}.Check("body")
 	}
+	if err := jobs.CheckHeaders("body", t.Headers); err != nil {
+		return nil, err
+	}
 	job := taskJSON{Kind: t.Kind, SubmitJob: api.SubmitJob{
 		Name:       t.Name,
 		Program:    t.Program,
@@ -79,6 +87,7 @@ func (t *Task) encode() ([]byte, error) {
 		Group:      t.Group,
 		Unique:     t.Unique,
 		Parallel:   t.Parallel,
+		Headers:    t.Headers,
 	}}
 	job.RunAt = formatTime(t.RunAt)
 	for _, f := range t.Files {

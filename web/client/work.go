@@ -58,6 +58,8 @@ type Leased struct {
 	RetriesLeft *int
 	// Group and Label are empty if the job has none, or belongs to another client.
 	Group, Label string
+	// Headers are the job's headers, or nil; see Task.Headers.
+	Headers map[string]string
 
 	Libraries []string // paths of the registered shared libraries in Files
 

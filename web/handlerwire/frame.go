@@ -81,4 +81,6 @@ type JobInfo struct {
 	RetriesLeft *int   `json:"retries_left,omitempty"` // nil if unknown
 	Group       string `json:"group,omitempty"`
 	Label       string `json:"label,omitempty"`
+
+	Headers map[string]string `json:"headers,omitempty"`
 }

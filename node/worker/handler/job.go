@@ -36,7 +36,7 @@ func (j *Job) info() *handlerwire.JobInfo {
 	}
 	return &handlerwire.JobInfo{
 		ID: j.ID.String(), Kind: j.Kind, Name: j.Name, Attempt: j.Attempt, Args: args, Timeout: j.Needs.Timeout.Seconds(),
-		RetriesLeft: j.RetriesLeft, Group: j.Group, Label: j.Label,
+		RetriesLeft: j.RetriesLeft, Group: j.Group, Label: j.Label, Headers: j.Headers,
 	}
 }
 
