@@ -10,27 +10,40 @@ these calls are canonical: they contain no time, and the members of their object
 import bisect
 import contextlib
 import dataclasses
-import inspect
 import json
+import logging
 import re
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from functools import partial
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 import workmanager
 from django.conf import settings
 from django.core import checks
-from django.tasks import Task, TaskResult, TaskResultStatus, task_backends
-from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.base import TASK_MAX_PRIORITY, TASK_MIN_PRIORITY
-from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
-from django.tasks.signals import task_enqueued
+from django.core.exceptions import ImproperlyConfigured
+from django.db import transaction
 from django.utils import timezone
-from django.utils.json import normalize_json
+from django.utils.module_loading import import_string
 
-from . import errors, options
+from . import errors, ids, options, registry
+from .compat import (
+    SUCCESSFUL,
+    TASK_MAX_PRIORITY,
+    TASK_MIN_PRIORITY,
+    BaseTaskBackend,
+    InvalidTask,
+    InvalidTaskBackend,
+    Task,
+    TaskResult,
+    TaskResultDoesNotExist,
+    TaskResultStatus,
+    normalize_json,
+    result_fields,
+    task_backends,
+    task_enqueued,
+)
+
+log = logging.getLogger("workmanager")
 
 _CLIENT_OPTIONS = ("nodes", "token", "ca", "retry_for")
 _JOB_OPTIONS = ("retries", "timeout", "max_backoff")
@@ -45,14 +58,14 @@ _PRIORITY_STEPS = (-49, -9, -1, 0, 1, 2, 10, 50, 100)
 _STATUSES = {
     "queued": TaskResultStatus.READY,
     "leased": TaskResultStatus.RUNNING,
-    "completed": TaskResultStatus.SUCCESSFUL,
+    "completed": SUCCESSFUL,
     "failed": TaskResultStatus.FAILED,
     "cancelled": TaskResultStatus.FAILED,
 }
 
 # Django creates a backend for each thread and each ASGI request, so shared state is global.
 _clients: dict[str, workmanager.Client] = {}  # by options
-_declared: dict[str, Task] = {}  # by path
+_headers = workmanager._HeaderSource(lambda: _call_headers_setting())
 
 
 class Backend(BaseTaskBackend):
@@ -66,11 +79,14 @@ class Backend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
-        self.options = {"retries": 0, **self.options}
-        known = _CLIENT_OPTIONS + _SUBMIT_OPTIONS
+        self.options = {"retries": 0, "enqueue_on_commit": False, **self.options}
+        known = (*_CLIENT_OPTIONS, *_SUBMIT_OPTIONS, "enqueue_on_commit")
         for name in self.options:
             if name not in known:
                 raise InvalidTaskBackend(f"TASKS[{alias!r}]: unknown option {name!r}; options: {', '.join(known)}")
+        on_commit = self.options["enqueue_on_commit"]
+        if not isinstance(on_commit, bool):
+            raise InvalidTaskBackend(f"TASKS[{alias!r}]: enqueue_on_commit: {on_commit!r} is not True or False")
         self._misplaced_options = [name for name in known if name in params]
 
     @property
@@ -85,12 +101,9 @@ class Backend(BaseTaskBackend):
         return not self.queues or queue_name in self.queues
 
     def check(self, **kwargs: object) -> list[checks.CheckMessage]:
-        """Report the settings with which every enqueue would fail. It makes no request."""
-        validators: list[Callable[[], object]]
-        validators = [self._validate_submit_options, self._validate_retry_for, self._validate_client]
-        validators += [partial(kind_of, queue_name) for queue_name in sorted(self.queues, key=str)]
-        messages: list[checks.CheckMessage] = []
-        for validate in validators:
+        """Report invalid settings, as errors only if every enqueue would fail. It makes no request."""
+        messages = self._check_queues()
+        for validate in self._validate_submit_options, self._validate_retry_for, self._validate_client:
             try:
                 validate()
             except Exception as error:  # a setting may have any type
@@ -110,7 +123,7 @@ class Backend(BaseTaskBackend):
         kind_of(task.queue_name)
         if task.name == "<lambda>":
             raise InvalidTask("a task function needs a name; use def instead of lambda")
-        _declared[task.module_path] = task
+        registry.declare(task)
 
     def enqueue(self, task: Task, args: Sequence[object], kwargs: Mapping[str, object]) -> TaskResult:
         self.validate_task(task)
@@ -122,9 +135,12 @@ class Backend(BaseTaskBackend):
             call = sort_members(call)
         else:
             call.update(run_after=run_at, enqueued_at=datetime.now(UTC).isoformat())
-        job = self.client.submit(
-            kind, call, name=task.module_path, run_at=run_at, ack=self.options.get("ack"), **job_options, **task_options
+        job_options.update(
+            task_options, name=task.module_path, run_at=run_at, ack=self.options.get("ack"), headers=_headers.collect()
         )
+        if self.options["enqueue_on_commit"] and transaction.get_connection().in_atomic_block:
+            return self._submit_on_commit(kind, call, job_options)
+        job = self.client.submit(kind, call, **job_options)
         result = self.new_result(job["id"], job["kind"], {"enqueued_at": job["created_at"], **call})
         task_enqueued.send(type(self), task_result=result)
         return result
@@ -133,6 +149,7 @@ class Backend(BaseTaskBackend):
         self, task: Task, args: Sequence[object], kwargs: Mapping[str, object]
     ) -> workmanager.Submission:
         """Return the kind, the call without times, and the options that a job and a schedule have in common."""
+        registry.reject_hidden(task)
         call = {
             "task": task.module_path,
             "args": normalize_json(args),
@@ -165,9 +182,13 @@ class Backend(BaseTaskBackend):
         )
         return result
 
+    def save_metadata(self, result_id: str, metadata: Mapping[str, object]) -> NoReturn:
+        """Refuse the metadata of the backport django_tasks."""
+        raise NotImplementedError("workmanager_django does not store metadata; return it, or save it in a model")
+
     def new_result(self, job_id: str, kind: str, call: Mapping[str, Any]) -> TaskResult:
         """Return the result of a valid call that has not started. Raise InvalidTask if its task is unknown."""
-        declared = _find_task(call["task"])
+        declared = registry.find(call["task"])
         queue_name = queue_of(kind)
         task = dataclasses.replace(
             declared,
@@ -175,7 +196,7 @@ class Backend(BaseTaskBackend):
             queue_name=queue_name,
             priority=call.get("priority", 0),
             run_after=_parse_time(call.get("run_after")),
-            **options.defaults(declared),  # _declared may have the options of another caller
+            **options.defaults(declared),  # a module's attribute may be the result of Task.using
         )
         return TaskResult(
             task=task,
@@ -190,6 +211,7 @@ class Backend(BaseTaskBackend):
             backend=task.backend,
             errors=[],
             worker_ids=[],
+            **result_fields(),
         )
 
     def load_attempts(self, result: TaskResult, job: Mapping[str, Any]) -> None:
@@ -205,6 +227,29 @@ class Backend(BaseTaskBackend):
             update(result, started_at=starts[0], last_attempted_at=starts[-1])
         workers = [attempt.get("worker", "") for attempt in tries]
         update(result, worker_ids=pad_workers(workers, finished), errors=self._read_errors(job))
+
+    def _submit_on_commit(self, kind: str, call: dict[str, Any], job_options: dict[str, Any]) -> TaskResult:
+        """Validate a job now, and submit it after the commit. The result's ID is "" while it is unknown."""
+        client = self.client
+        workmanager.FakeClient().submit(kind, call, **job_options)
+        key = None
+        if not job_options.get("unique"):  # a unique job takes no key
+            key = job_options.setdefault("key", workmanager._new_key())
+        result = self.new_result(ids.predict(client, key) if key else "", kind, call)
+
+        def submit() -> None:
+            try:
+                job = client.submit(kind, call, **job_options)
+            except Exception:  # Django would skip the later callbacks, and fail a request that has committed
+                log.exception("task %s is lost: cannot submit it after the commit (ID %r)", call["task"], result.id)
+                return
+            if key:
+                ids.verify(client, result.id, job["id"])
+            update(result, id=job["id"], enqueued_at=result.enqueued_at or _parse_time(job["created_at"]))
+            task_enqueued.send_robust(type(self), task_result=result)
+
+        transaction.on_commit(submit)
+        return result
 
     def _read_errors(self, job: Mapping[str, Any]) -> list[errors.TaskError]:
         messages = [attempt["error"] for attempt in job.get("tries", []) if "error" in attempt]
@@ -241,6 +286,17 @@ class Backend(BaseTaskBackend):
                 return alias
         return cast(str, self.alias)
 
+    def _check_queues(self) -> list[checks.CheckMessage]:
+        problems = []
+        for queue_name in sorted(self.queues, key=str):
+            try:
+                kind_of(queue_name)
+            except (InvalidTask, TypeError) as error:
+                problems.append(f"TASKS[{self.alias!r}]: {error}")
+        if len(problems) == len(self.queues):
+            return [checks.Error(problem, id="workmanager.E001") for problem in problems]
+        return [checks.Warning(problem, id="workmanager.W003") for problem in problems]
+
     def _validate_submit_options(self) -> None:
         workmanager.FakeClient().submit("check", **self._select_options(_SUBMIT_OPTIONS))
 
@@ -255,6 +311,34 @@ class Backend(BaseTaskBackend):
 
     def _select_options(self, names: Sequence[str]) -> dict[str, Any]:
         return {name: self.options[name] for name in names if name in self.options}
+
+
+def check_functions(**kwargs: object) -> list[checks.CheckMessage]:
+    """The system check of the settings that name a function."""
+    messages: list[checks.CheckMessage] = []
+    for name in "WORKMANAGER_HEADERS", "WORKMANAGER_TASK_CONTEXT":
+        try:
+            load_function(name)
+        except ImproperlyConfigured as error:
+            messages.append(checks.Warning(str(error), id="workmanager.W004"))
+    return messages
+
+
+checks.register(check_functions)
+
+
+def load_function(setting: str) -> Callable[..., Any] | None:
+    """Return the function that a setting has or names, if it is set. Raise ImproperlyConfigured if it is invalid."""
+    value = getattr(settings, setting, None)
+    if value is None:
+        return None
+    try:
+        function: object = import_string(value) if isinstance(value, str) else value
+    except Exception as error:  # a module may raise anything
+        raise ImproperlyConfigured(f"{setting}: cannot import {value!r}: {error}") from error
+    if not callable(function):
+        raise ImproperlyConfigured(f"{setting} must be a function or its dotted path, not a {type(function).__name__}")
+    return function
 
 
 def kind_of(queue_name: str) -> str:
@@ -308,16 +392,9 @@ def update(result: TaskResult, **fields: object) -> None:
         object.__setattr__(result, name, value)
 
 
-def _find_task(path: str) -> Task:
-    """Return a declared task. The path is untrusted, so nothing is imported or evaluated."""
-    if path in _declared:
-        return _declared[path]
-    # A task that was declared for another backend may be enqueued here with Task.using.
-    module, _, name = path.rpartition(".")
-    task = inspect.getattr_static(sys.modules.get(module), name, None)
-    if issubclass(type(task), Task):  # isinstance would evaluate a lazy object
-        return cast(Task, task)
-    raise InvalidTask(f"{path!r} is not a declared task; import its module in the tasks.py of an installed app")
+def _call_headers_setting() -> Any:
+    function = load_function("WORKMANAGER_HEADERS")
+    return function() if function else None
 
 
 def _validate_optional_members(call: Mapping[str, Any]) -> None:
