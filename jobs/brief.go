@@ -3,6 +3,7 @@ package jobs
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"strings"
 	"time"
 )
@@ -20,6 +21,7 @@ type Brief struct {
 	RunAt      time.Time // see Order
 	MaxBackoff time.Duration
 	Group      Group
+	Headers    map[string]string
 
 	Output     int64 // size of a completed job's output, in bytes
 	OutputType string
@@ -32,6 +34,7 @@ type Brief struct {
 
 func NewBrief(o *Order, action []byte) *Brief {
 	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action, RunAt: o.StartAfter(time.Time{}), MaxBackoff: o.MaxBackoff, Group: o.Group}
+	b.Headers = o.Headers
 	if o.Input != nil {
 		b.Input = o.Input.Content().Size
 	}
@@ -115,7 +118,7 @@ func (b *Brief) Inputs() []Content { return b.inputs }
 func (r *Row) ExtraBytes() int {
 	n := len(r.Job.Rungs) // the kept checkpoints of a hash job
 	if b := r.Brief; b != nil {
-		n += len(b.Action) + len(b.Stderr) + len(b.Name)
+		n += len(b.Action) + len(b.Stderr) + len(b.Name) + headersSize(b.Headers)
 		for i := range b.Run.Tries {
 			n += len(b.Run.Tries[i].Error) + len(b.Run.Tries[i].Host)
 		}
@@ -144,7 +147,7 @@ func (r *Row) Contents() []Content {
 // mergeBriefs returns the brief for m, the merge of a and b, and like Merge is commutative,
 // associative and idempotent. Only a row with the same action (V1) and lost-input flag (Missing) as m is
 // considered. If both are, the greater brief by cmpBriefs wins. The output's size and type come from the
-// rows that have the same result as m.
+// rows that have the same result as m. The headers are merged separately.
 func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if m.Purged || m.Kind == "" { // deleted by a user, or a hash job
 		return nil
@@ -165,6 +168,11 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 	}
 	out := *best
 	out.Output, out.OutputType = 0, ""
+	if !m.needsHeaders() {
+		out.Headers = nil
+	} else if x != nil && y != nil {
+		out.Headers = mergeHeaders(x.Headers, y.Headers)
+	}
 	for _, r := range []struct {
 		brief *Brief
 		job   *Job
@@ -193,5 +201,6 @@ func (b *Brief) equal(o *Brief) bool {
 	if b == nil || o == nil || b == o {
 		return b == o
 	}
-	return cmpBriefs(b, o) == 0 && b.Output == o.Output && b.OutputType == o.OutputType && bytes.Equal(b.Action, o.Action)
+	hasSameOutput := b.Output == o.Output && b.OutputType == o.OutputType
+	return cmpBriefs(b, o) == 0 && hasSameOutput && bytes.Equal(b.Action, o.Action) && maps.Equal(b.Headers, o.Headers)
 }

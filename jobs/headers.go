@@ -1,6 +1,10 @@
 package jobs
 
-import "unicode/utf8"
+import (
+	"maps"
+	"slices"
+	"unicode/utf8"
+)
 
 // MaxHeadersBytes limits the total size of the names and values of a job's headers.
 const MaxHeadersBytes = 2048
@@ -28,4 +32,30 @@ func headersSize(h map[string]string) (n int) {
 		n += len(name) + len(value)
 	}
 	return n
+}
+
+// needsHeaders reports whether the job may still be leased, at once or after a retry. Headers are deleted
+// with the input.
+func (j *Job) needsHeaders() bool { return j.Rank <= Failed && !j.Missing }
+
+// mergeHeaders returns the greater of two sets of headers, in an order in which the empty set is the least. So the row
+// of an earlier release, which has none, does not erase them. Two sets differ only if both nodes accepted one key.
+func mergeHeaders(a, b map[string]string) map[string]string {
+	switch {
+	case len(a) == 0:
+		return b
+	case len(b) == 0 || maps.Equal(a, b):
+		return a
+	case slices.Compare(sortedPairs(a), sortedPairs(b)) < 0:
+		return b
+	}
+	return a
+}
+
+// sortedPairs returns each name of h followed by its value, in the order of the names.
+func sortedPairs(h map[string]string) (pairs []string) {
+	for _, name := range slices.Sorted(maps.Keys(h)) {
+		pairs = append(pairs, name, h[name])
+	}
+	return pairs
 }

@@ -76,7 +76,7 @@ func (t *Task) runState(now time.Time) RunState {
 // Brief returns the replicated part of a Task, a program job's local state. t.Action must be set.
 func (t *Task) Brief(now time.Time) *Brief {
 	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
-		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Group: t.Group, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
+		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Group: t.Group, Headers: t.Headers, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
 }
 
 // Follow returns the task updated from a row that was received from the peer or merged.
@@ -85,6 +85,10 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
 	t.RunAt, t.MaxBackoff = b.RunAt, b.MaxBackoff
 	t.Group = b.Group
+	t.Headers = nil
+	if j.needsHeaders() {
+		t.Headers = b.Headers
+	}
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
 	if b.Input > 0 && len(b.inputs) > 0 {
 		t.Input = b.inputs[0]

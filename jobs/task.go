@@ -195,6 +195,9 @@ type Order struct {
 	RunAt      time.Time     // the earliest start; zero or a past time means now
 	MaxBackoff time.Duration // the longest delay before a retry; 0 means DefaultMaxBackoff
 	Group      Group
+	// Headers carry context to the job's handler, such as a trace; see CheckHeaders. They are not part of the
+	// action, so a repeated key keeps the first headers. The map must not be changed after the submission.
+	Headers map[string]string
 	// InSequence means that the job is refused if an earlier job of its group in the same batch is refused.
 	InSequence bool
 
@@ -243,7 +246,7 @@ func (o *Order) Job() (Job, []byte, error) {
 
 // checkFields validates an order and its action a, apart from the priority and the action's size.
 func (o *Order) checkFields(a *Action) error {
-	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.checkGroup(), a.checkFiles()} {
+	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.checkGroup(), a.checkFiles(), CheckHeaders("body", o.Headers)} {
 		if err != nil {
 			return err
 		}
@@ -285,6 +288,9 @@ type Task struct {
 
 	Group    Group `json:"group,omitzero"`
 	Replaced bool  `json:"replaced,omitempty"` // cancelled in favor of a later unique job
+
+	// Headers are those of the Order, until the job's input is deleted. Only a lease may show them.
+	Headers map[string]string `json:"headers,omitempty"`
 
 	// Unstarted counts the leases that were released before any handler or program saw the job.
 	Unstarted int `json:"unstarted,omitempty"`

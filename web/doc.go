@@ -23,6 +23,7 @@
 //	submit_options.go     the table of job options, from which queries, JSON and schedules are parsed
 //	submit_submission.go  the steps that all routes share, and the data of a hash job
 //	submit.go             POST /v1/jobs; submit_json.go reads the members of a JSON job
+//	submit_headers.go     reads the headers that a job carries to its handler
 //	submit_enqueue.go     PUT /enqueue
 //	submit_kind.go        POST /v1/kinds/{kind}/jobs
 //	submit_raw.go         POST /v1/jobs/raw: a line of JSON, and then the input

@@ -344,7 +344,10 @@ func (s *leaseServer) getLease(ctx context.Context, req leaseRequest) (api.Lease
 		return api.LeasedJob{}, err
 	}
 	left := max(time.Until(l.Task.Due), 0).Round(time.Millisecond)
-	return api.LeasedJob{Job: leasedJob(&l), Action: json.RawMessage(l.Task.Action), Needs: needsOf(l.Task.Needs), LeaseSeconds: left.Seconds()}, nil
+	return api.LeasedJob{
+		Job: leasedJob(&l), Action: json.RawMessage(l.Task.Action), Needs: needsOf(l.Task.Needs), LeaseSeconds: left.Seconds(),
+		Headers: l.Task.Headers,
+	}, nil
 }
 
 func leasedJob(l *jobs.TaskLease) api.Job {

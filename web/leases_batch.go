@@ -72,7 +72,7 @@ func (s *leaseServer) batchJob(ctx context.Context, l *jobs.TaskLease) api.Batch
 	j := api.BatchJob{
 		ID: l.Job.ID.String(), Lease: l.Ticket, Name: t.Name, Attempt: t.Attempt, WasLost: len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Lost,
 		Action: t.Action, Needs: needsOf(t.Needs), Input: s.inlineInput(ctx, l), InputBytes: t.Input.Size,
-		RetriesLeft: new(t.RetriesLeft()),
+		RetriesLeft: new(t.RetriesLeft()), Headers: t.Headers,
 	}
 	if t.Unstarted > 0 {
 		j.RunAttempt = t.RunAttempt()
@@ -89,6 +89,9 @@ func reserveLeases(a *admission.Allowance, leases []jobs.TaskLease) (int, error)
 		for i := range leases[:n] {
 			t := &leases[i].Task
 			size += lineItemBytes + decodedFactor*(int64(len(t.Action))+min(t.Input.Size, api.MaxInlineBytes))
+			if len(t.Headers) > 0 {
+				size += decodedFactor * jobs.MaxHeadersBytes
+			}
 		}
 		err := a.TryReserve(size)
 		if err == nil || n == 1 {

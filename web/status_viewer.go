@@ -23,6 +23,7 @@ func viewerOf(ctx context.Context) viewer {
 
 // visibleStatus returns a status as v may see it.
 func (s *statusServer) visibleStatus(v viewer, st api.Status) api.Status {
+	st.KeyScope.Owner = v.owner
 	if v.owner != "" {
 		own := s.countOpenJobs(v.owner)
 		st.Clients.OwnOpenJobs = &own

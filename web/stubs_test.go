@@ -15,6 +15,9 @@ func NewWithStubs(cfg Config) *Server {
 	if cfg.Browser == nil {
 		cfg.Browser = emptyBrowser{}
 	}
+	if cfg.Tasks == nil {
+		cfg.Tasks = noTasks{}
+	}
 	if cfg.Pair == nil {
 		cfg.Pair = noPeer{}
 	}
@@ -48,6 +51,10 @@ func (emptyBrowser) Previews(context.Context, []jobs.ID) (map[jobs.ID]string, er
 }
 
 func (emptyBrowser) Watched([]string) []string { return nil }
+
+type noTasks struct{ Tasks }
+
+func (noTasks) StoresHeaders() bool { return true }
 
 type noPeer struct{ Pair }
 

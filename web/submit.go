@@ -61,7 +61,7 @@ func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, 
 			return p.problems.err()
 		}
 	}
-	out, err := s.enqueueOne(r, sub)
+	out, err := s.enqueueOne(w, r, sub)
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ func (s *submitServer) enqueue(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer releaseUploads(&sub.Order)
-	out, err := s.enqueueOne(r, &sub)
+	out, err := s.enqueueOne(w, r, &sub)
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ var options = []option{
 	{"group", programJob, inJSON | inStrictQuery, setGroup},
 	{"unique", programJob, inJSON | inStrictQuery, func(s *submission, v value) error { return v.flag(&s.isUnique) }},
 	{"parallel", programJob, inJSON | inStrictQuery, func(s *submission, v value) error { return v.flag(&s.isParallel) }},
+	{"headers", programJob, inJSON, setHeaders}, // never in a query, because URLs are logged
 }
 
 // optionsByName has the options by the names of their JSON members.

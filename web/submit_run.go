@@ -41,7 +41,7 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 		return err
 	}
 	defer releaseUploads(&sub.Order)
-	out, err := s.enqueueOne(r, &sub)
+	out, err := s.enqueueOne(w, r, &sub)
 	if err != nil {
 		return err
 	}

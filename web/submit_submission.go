@@ -178,7 +178,7 @@ func (p *params) formIterations(fields []upload.Field, hint string) uint64 {
 }
 
 // enqueueOne commits a single job.
-func (s *submitServer) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, error) {
+func (s *submitServer) enqueueOne(w http.ResponseWriter, r *http.Request, sub *submission) (jobs.Outcome, error) {
 	if s.gate.Stopping() {
 		return jobs.Outcome{}, errStopping()
 	}
@@ -198,6 +198,7 @@ func (s *submitServer) enqueueOne(r *http.Request, sub *submission) (jobs.Outcom
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+	s.reportHeaders(w, r, sub)
 	return out[0], out[0].Err
 }
 

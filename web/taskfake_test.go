@@ -204,6 +204,8 @@ func (k *fakeTasks) Adopt(_ context.Context, names []string) ([]jobs.Upload, []e
 	return make([]jobs.Upload, len(names)), slices.Repeat([]error{err}, len(names))
 }
 
+func (k *fakeTasks) StoresHeaders() bool { return true }
+
 func (k *fakeTasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]jobs.Outcome, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

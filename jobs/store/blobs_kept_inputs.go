@@ -22,6 +22,7 @@ func (w *refWriter) dropCompletedInputs(t *taskRow) error {
 		return w.dropInputs(t)
 	}
 	t.InputKept = true
+	t.Headers = nil // only a lease could show them
 	return t.eachInputRef(w.dropByHash)
 }
 

@@ -234,8 +234,10 @@ func (w *refWriter) dropAll(t *taskRow) error {
 	return w.drop(t, t.output, asOutput)
 }
 
+// dropInputs drops a job's input, attached files and headers. The caller must save t.
 func (w *refWriter) dropInputs(t *taskRow) error {
 	t.InputKept = false
+	t.Headers = nil
 	return t.eachInputRef(w.drop)
 }
 

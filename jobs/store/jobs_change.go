@@ -176,7 +176,8 @@ func (w *jobWriter) syncTask(old, updated *jobs.Job, n int64) error {
 	t.Worker = ""
 	t.Since = time.Time{}
 	t.Done = 0
-	keepsInputs := updated.Rank == jobs.Failed && len(t.inputSums()) > 0
+	hasInputs := len(t.inputSums()) > 0 || len(t.Headers) > 0
+	keepsInputs := updated.Rank == jobs.Failed && hasInputs
 	keepsOutput := updated.Rank == jobs.Completed && t.output != nil
 	if keepsInputs || keepsOutput || t.InputKept {
 		t.Due = w.peer.keepUntil(updated.DoneAt)

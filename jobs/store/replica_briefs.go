@@ -193,7 +193,11 @@ func isSuccessor(old, updated *jobs.Job) bool {
 // updateBrief copies the attempts and the output of a replicated row into the task t. The rest of the task is
 // updated by syncTask, when the caller stores the job's row.
 func (w *mergeWriter) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
+	headers := t.Headers
 	t.Task = t.Follow(r, w.clock.now())
+	if staysFailed := was.Rank == jobs.Failed && r.Job.Rank == jobs.Failed; staysFailed && t.Due.IsZero() {
+		t.Headers = headers // no expiry is pending, so nothing would delete the headers of a late row
+	}
 	var outputs []jobs.Content
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
 		w.recordPeerDuration(r)
@@ -277,6 +281,13 @@ func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	input, files, err := b.Sums()
 	if err != nil {
 		return err
+	}
+	if j.Rank == jobs.Failed && len(t.Headers) > 0 {
+		if !w.refs.blobs.isRetained(j) {
+			t.Headers = nil
+		} else if input == nil && files == nil { // otherwise keepInputs sets the expiry, after the fetch
+			t.Due = w.peer.keepUntil(j.DoneAt)
+		}
 	}
 	c := &cachedTask{id: j.ID, taskRow: taskRow{Task: t, n: n, kind: j.Kind, owner: j.Owner, priority: int(j.Priority), input: input, files: files}}
 	c.Input.Size, c.Output.Size = b.Input, 0

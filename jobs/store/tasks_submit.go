@@ -244,7 +244,7 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Out
 		input = o.Input.Content()
 	}
 	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: toValidUTF8(o.Name), taskRow: taskRow{
-		Task: jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input},
+		Task: jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input, Headers: o.Headers},
 		n:    r.n, kind: j.Kind, owner: j.Owner, priority: o.Priority, files: fileSums(o),
 	}}
 	if input.Size > 0 {

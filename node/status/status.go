@@ -152,8 +152,8 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	st := api.Status{
 		Jobs: localOpen - localLeased + peer.Waiting,
 		Node: r.cfg.Node, Private: r.cfg.IsPrivate, Version: r.cfg.Version, Boot: r.store.JobTable.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
-		ReceiptKey: hex.EncodeToString(r.cfg.ReceiptKey),
-		Leased:     localLeased + peer.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled, Pulled: c.Pulled,
+		ReceiptKey: hex.EncodeToString(r.cfg.ReceiptKey), KeyScope: api.KeyScope{Cluster: r.cfg.Cluster},
+		Leased: localLeased + peer.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled, Pulled: c.Pulled,
 		RemainingIterations: max(c.Remaining.Float()-q.Unsaved.Float(), 0), OldestQueuedAt: oldest,
 		RateIterations: q.PerSecond.Iterations, RateCompleted: q.PerSecond.Completed, RateEnqueued: q.PerSecond.Enqueued,
 		Retention: r.cfg.Retention.String(), RetentionSecs: r.cfg.Retention.Seconds(),

@@ -79,13 +79,19 @@ func (p *peerView) checkRelease(batch []jobs.Order) error {
 	return p.checkProtocol(needed)
 }
 
+// supports reports whether the peer is known to support a version of the protocol.
+func (p *peerView) supports(version int) bool {
+	if reported := p.pair.PeerProtocol(); reported > 0 {
+		return reported >= version
+	}
+	return p.agreedProtocol() >= version
+}
+
 func (p *peerView) checkProtocol(needed int) error {
-	reported := p.pair.PeerProtocol()
-	isKnown := reported > 0
-	wasAgreed := !isKnown && p.agreedProtocol() >= needed
-	if reported >= needed || wasAgreed {
+	if p.supports(needed) {
 		return nil
 	}
+	isKnown := p.pair.PeerProtocol() > 0
 	peer, features := p.replica.Reading().Peer, jobs.ProtocolFeatures(needed)
 	switch {
 	case peer == "":

@@ -14,7 +14,7 @@ import (
 // preserves the earlier meaning.
 const (
 	ProtoMin = 1
-	ProtoMax = jobs.ProtoOrder
+	ProtoMax = jobs.ProtoHeaders
 )
 
 // Identity identifies a node in every request and reply.

@@ -31,7 +31,7 @@ const (
 	rowRun // JSON, see jobs.RunState
 	rowStderr
 	rowInlineBlobs // inline blobs, each with a length prefix
-	rowTags        // JSON, see jobs.Tags
+	rowTags        // JSON, see tagsField
 	rowRunAt       // microseconds since 1970
 	rowMaxBackoff  // nanoseconds
 	rowGroup       // the mode as one byte, Group.Place as a varint, and the key
@@ -48,6 +48,13 @@ const (
 	maxOutputType = 1 << 10
 	maxRunAt      = 1 << 57 // in the year 6536; JSON has no years beyond 9999
 )
+
+// tagsField is the value of rowTags. The headers have no key of their own, because an earlier release would store
+// an unknown key until the job is deleted, whereas it ignores an unknown member.
+type tagsField struct {
+	jobs.Tags
+	Headers map[string]string `json:"headers,omitempty"`
+}
 
 func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	j := &r.Job
@@ -81,8 +88,8 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 		inline = append(binary.AppendUvarint(inline, uint64(len(c))), c...)
 	}
 	b = appendBytes(b, rowInlineBlobs, inline)
-	if w.Tags != (jobs.Tags{}) {
-		b = appendBytes(b, rowTags, EncodeBody(w.Tags))
+	if w.Tags != (jobs.Tags{}) || len(w.Headers) > 0 {
+		b = appendBytes(b, rowTags, EncodeBody(tagsField{w.Tags, w.Headers}))
 	}
 	if !w.RunAt.IsZero() {
 		b = appendUint(b, rowRunAt, uint64(w.RunAt.UnixMicro()))
@@ -93,6 +100,14 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 		b = appendBytes(b, rowGroup, append(val, g.Key...))
 	}
 	return b
+}
+
+func readTags(val []byte) (jobs.Tags, map[string]string, error) {
+	var f tagsField
+	if err := json.Unmarshal(val, &f); err != nil || len(f.Headers) == 0 {
+		return f.Tags, nil, err
+	}
+	return f.Tags, f.Headers, jobs.CheckHeaders("row", f.Headers)
 }
 
 func readGroup(val []byte) (jobs.Group, error) {
@@ -170,7 +185,7 @@ func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 		}
 		b.Stderr = append([]byte(nil), val...)
 	case rowTags:
-		err = json.Unmarshal(val, &b.Tags)
+		b.Tags, b.Headers, err = readTags(val)
 	case rowRunAt:
 		var us int64
 		us, err = readNumber[int64](val, maxRunAt)

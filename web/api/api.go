@@ -351,6 +351,7 @@ type Status struct {
 	ReceiptKey string    `json:"receipt_key,omitempty"`
 	StartedAt  time.Time `json:"started_at"`
 	Now        time.Time `json:"now"`
+	KeyScope   KeyScope  `json:"key_scope"`
 
 	Queued              int64      `json:"queued"`
 	Leased              int64      `json:"leased"`
@@ -409,6 +410,12 @@ type Status struct {
 	Certificate *CertificateStatus `json:"certificate,omitempty"` // nil without TLS
 
 	SinceStart SinceStart `json:"since_start"`
+}
+
+// KeyScope has the values from which, with an idempotency key, a node derives the ID of the caller's job. See jobs.KeyID.
+type KeyScope struct {
+	Cluster string `json:"cluster"`
+	Owner   string `json:"owner"` // "" if the caller's jobs have no owner
 }
 
 // ClientsStatus summarizes the clients' open jobs at both nodes, and the per-client limit. It names no
