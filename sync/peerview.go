@@ -157,7 +157,7 @@ func (v *peerView) peerName() string {
 	return v.name
 }
 
-// idleTimeout returns how long a request may receive nothing before it is cancelled.
+// idleTimeout returns how long a request may wait for its first frame.
 func (v *peerView) idleTimeout() time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()

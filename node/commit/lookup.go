@@ -67,6 +67,9 @@ func (c *Committer) RefuseIfBehind(ctx context.Context, ids []jobs.ID, mayMiss f
 		case err != nil:
 			return err
 		case !found, !jobs.Sees(ctx, j):
+			if err := c.MissingError(ctx, id); jobs.CodeOf(err) == jobs.CodeUnavailable { // it names the exact cause
+				return err
+			}
 			return behind
 		case !j.Purged && mayMiss(j):
 			return behind
