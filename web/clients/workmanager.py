@@ -8,7 +8,7 @@
     queue.work("greet", lambda job: "Hello, " + job.json()["name"], concurrency=4)
 
 Every node serves this file at /clients/workmanager.py, and its manual at /docs/clients.
-Warnings go to the logger "workmanager".
+The logger "workmanager" gets warnings, and an error for each job that fails for good.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ import traceback
 import uuid
 import weakref
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Iterator, Mapping, Sequence
 from concurrent import futures
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -73,6 +73,10 @@ __all__ = [
 
 log = logging.getLogger("workmanager")
 
+# Under --handlers the worker prints failures, so logging must not print them as its last resort.
+_handler_process_log = log.getChild("handlers")
+_handler_process_log.addHandler(logging.NullHandler())
+
 Duration = Union[float, str, timedelta]
 """Seconds, a timedelta, or a string such as "10m"."""
 
@@ -90,6 +94,7 @@ _STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its 
 _EXIT_TIMEOUT = 2.0  # a process that outlives its signalled workers by this long gets a warning
 _ROTATION_TIME = 60.0  # how long a worker leases one kind at a time after a node rejected its list
 _SLOW_FAILURE = 1.0  # gathered submits do not repeat a failure that took this long
+_REFUSAL_INTERVAL = 60.0  # between warnings about refusals with the same code
 _MAX_GATHERING_WAIT = 2 * _RESPONSE_TIMEOUT  # for a request in flight and the next; then a submit goes alone
 
 _DEFAULT_RETRIES = 2
@@ -109,6 +114,7 @@ _LARGE_BODY = 1 << 20
 # A node's limits, which FakeClient enforces.
 _DAY = 86400
 _MAX_DELAY = 366 * _DAY
+_MIN_RETRY_DELAY = 0.001  # a node takes 0 for the usual backoff
 _MAX_RETRY_DELAY = _DAY  # of Retry and Snooze
 _RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now"
 _DURATION_RANGES = {
@@ -345,7 +351,10 @@ class JobFailed(Error):
 
 
 class Snooze(Exception):
-    """Raise it in a handler to run the job again after a delay, without using a retry. The default is 60 s."""
+    """Raise it in a handler to run the job again after a delay, without using a retry.
+
+    The default is 60 s. A negative delay means now, as in Retry and submit.
+    """
 
     def __init__(self, delay: Duration | None = None) -> None:
         _reject_empty_time({"delay": delay})
@@ -431,8 +440,9 @@ class Client:
     """A connection to a node or a pair. Threads and forked processes may share it.
 
     nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in
-    client.env. A token "@FILE" is read from that file for each request. While no node is
-    available, a call retries for retry_for seconds and then raises Unavailable.
+    client.env. A node without a scheme uses https if there is a CA. A token "@FILE" is read from
+    that file for each request. While no node is available, a call retries for retry_for seconds
+    and then raises Unavailable.
 
     Each submit calls headers in the caller's context, and adds the result to the job's headers.
     If that fails, the job is submitted without them.
@@ -448,13 +458,18 @@ class Client:
         headers: _HeadersFunction | None = None,
     ) -> None:
         nodes = nodes or os.environ.get("WORKMANAGER_NODE") or "http://127.0.0.1:5000"
-        urls = nodes.replace(",", " ").split() if isinstance(nodes, str) else nodes
-        if not urls:
+        addresses = re.findall(r"[^\s,\ufeff]+", nodes if isinstance(nodes, str) else ",".join(nodes))
+        if not addresses:
             raise ValueError(f"no node in {nodes!r}; example: https://10.0.0.1:5000")
-        tls = _tls_context(ca) if any(url.lower().startswith("https:") for url in urls) else None
+        ca_file = ca or os.environ.get("WORKMANAGER_CA", "").strip()
+        urls = [_check_url(address, "https" if ca_file else "http") for address in addresses]
+        tls = None
+        if any(url.startswith("https:") for url in urls):
+            tls = _tls_context(ca_file, None if ca else os.environ.get("WORKMANAGER_CA_DATA"))
         self._nodes = [_Node(url, tls) for url in urls]
+        self._urls = frozenset(urls)
         self._preferred = self._nodes[0]
-        self._token = os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token
+        self._token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
         self._retry_for = retry_for
         self._header_source = _HeaderSource(headers)
         # By process ID and ack. A forked child must not wait for its parent's requests or locks.
@@ -716,6 +731,9 @@ class Client:
         fails the attempt; see also Snooze, Retry and Permanent. Each slot keeps one event loop for
         async handlers, whose tasks are cancelled when Attempt.cancelled is set.
 
+        Each attempt runs in its own copy of the context variables. Its failure or timeout is logged in
+        that copy: as a warning if the job will be retried, and otherwise as an error.
+
         SIGTERM, SIGINT or stop ends the leasing. Running handlers get shutdown_timeout seconds, or
         until a second signal; then they are cancelled and their jobs released. Signals are handled
         only if signals is true and work runs in the main thread. If the process dies, other workers
@@ -868,7 +886,9 @@ class Client:
             timeout *= 3  # the node copies the body to its peer before it responds
         deadline = time.monotonic() + (self._retry_for if retry_for is None else retry_for)
         backoff = 0.1
+        reachability = self._reachability()
         while True:
+            epoch = reachability.epoch
             failures: list[_Failure] = []
             first = self._nodes.index(self._preferred)
             for node in self._nodes[first:] + self._nodes[:first]:
@@ -876,27 +896,33 @@ class Client:
                 if isinstance(result, _Failure):
                     failures.append(result)
                     continue
+                reachability.record_success(epoch, node.url)
                 if failures and node is not self._preferred:
-                    log.warning("switched to %s: %s", node.url, failures[0].error)
+                    reachability.record_switch(node.url, failures[0].error)
                     self._preferred = node
                 return result
+            reachability.record_failures(epoch, failures)
             error = _combine(failures)
             delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
             if not isinstance(error, Unavailable) or time.monotonic() + delay > deadline:
                 raise error
-            log.warning("retrying in %.1f s: %s", delay, error)
             time.sleep(delay)
             backoff = min(backoff * 2, 5)
             timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
 
+    def _reachability(self) -> _Reachability:
+        key = os.getpid(), self._urls
+        return _reachabilities.get(key) or _reachabilities.setdefault(key, _Reachability())
+
     def _authorization(self) -> dict[str, str]:
         token = self._token
         if token.startswith("@"):
-            with open(token[1:], encoding="utf-8") as file:
-                token = file.read()
-        if re.search(r"[^ -~]", token.strip()):  # the error of http.client would show the token
+            token = _trim(_read_text(token[1:]))
+            if not token:
+                raise ValueError(f"the token file {self._token[1:]} is empty")
+        if re.search(r"[^ -~]", token):  # the error of http.client would show the token
             raise ValueError("invalid token: it must be one line of printable ASCII")
-        return {"Authorization": "Bearer " + token.strip()} if token else {}
+        return {"Authorization": "Bearer " + token} if token else {}
 
 
 @dataclass(eq=False)
@@ -912,7 +938,7 @@ class _FakeJob:
     last_error: str = ""  # set while a node would delay the retry
     was_retried: bool = False
     output: bytes = b""
-    call: _Call | None = None  # the latest attempt
+    call: _Call | None = None  # the running attempt
 
 
 class FakeClient(Client):
@@ -990,8 +1016,9 @@ class FakeClient(Client):
                 yield job.copy(), str(number)
 
     def _take_submission(self, submission: Submission) -> Job:
-        kind, data, options = submission
-        body = _encode(data).body
+        kind = submission.kind
+        options = _options_to_send(submission)
+        body = _encode(submission.data).body
         _check_kind(kind)
         _segment(kind)  # a Client sends the kind in a path
         _check_options(options)
@@ -1003,7 +1030,7 @@ class FakeClient(Client):
             state="queued",
             kind=kind,
             attempts=0,
-            priority=int(options.get("priority", 0)),
+            priority=int(float(options.get("priority", 0))),
             created_at=datetime.now(timezone.utc).isoformat(),
             durability="local",
         )
@@ -1015,7 +1042,7 @@ class FakeClient(Client):
         has_delay = _start_delay(options) > 0
         args = [str(arg) for arg in options.get("args", ())]
         timeout = _parse_delay(options.get("timeout", 0)) or None
-        retries = int(options.get("retries", _DEFAULT_RETRIES))
+        retries = int(float(options.get("retries", _DEFAULT_RETRIES)))
         headers = dict(options.get("headers", {}))
         with self._lock:
             entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay, headers))
@@ -1191,9 +1218,9 @@ class FakeClient(Client):
                 outcome = await asyncio.shield(call.run())  # run would take our cancellation for the handler's failure
             except asyncio.CancelledError:
                 call.cancel()
-                self._finish(call.job, Snooze())
+                self._finish(call, Snooze())
                 raise
-            self._finish(call.job, outcome)
+            self._finish(call, outcome)
 
     def _request(self, method: str, path: str) -> bytes:
         raise Error(f"FakeClient does not support {method} {path}")
@@ -1253,13 +1280,18 @@ class FakeClient(Client):
                 self._idle_runners.append(runner)
         if isinstance(outcome, KeyboardInterrupt):
             raise outcome
-        self._finish(call.job, outcome)
+        self._finish(call, outcome)
 
-    def _finish(self, attempt: Attempt, outcome: _Outcome) -> None:
-        entry = self._find(attempt.id)
+    def _finish(self, call: _Call, outcome: _Outcome) -> None:
+        entry = self._find(call.job.id)
         job = entry.job
-        report = {} if isinstance(outcome, _Content) else _reject_invalid_delay(_failure_report(attempt, outcome))
+        report = {}
+        if isinstance(outcome, BaseException):
+            report = _reject_invalid_delay(_failure_report(outcome))
+            call.log_failure(report, outcome)
+            _drop_tracebacks(outcome)
         with self._lock:
+            entry.call = None
             if job["state"] == "cancelled":
                 return
             job["state"] = "queued"
@@ -1335,14 +1367,76 @@ def _combine(failures: list[_Failure]) -> Error:
     return type(cause)("; ".join(map(str, errors)), cause.status, cause.code)
 
 
-def _check_url(address: str) -> str:
+def _is_unreachable(error: Error) -> bool:
+    """Report whether a node gave no response of its own. A proxy's rate limit is a refusal, like a node's."""
+    return isinstance(error, Unavailable) and not error.code and error.status != 429
+
+
+class _Reachability:
+    """What the clients of a process know about a set of nodes. It warns once for each change."""
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()  # guards the fields below; a signal handler may submit
+        self.epoch = 0  # counts the changes of _is_down; a request of an earlier epoch changes nothing
+        self._is_down = False
+        self._url = ""  # the node that the last warning named as being in use
+        self._quiet_until: dict[object, float] = {}  # by the code or status of a refusal
+
+    def record_success(self, epoch: int, url: str) -> None:
+        if self._is_down and self._change(epoch, is_down=False):
+            self._url = url
+            log.warning("%s is reachable again", url)
+
+    def record_switch(self, url: str, cause: Error) -> None:
+        with self._lock:
+            previous, self._url = self._url, url
+        if url == previous:
+            return
+        if _is_unreachable(cause):
+            log.warning("switched to %s: %s", url, cause)
+        else:
+            self.warn_refusal(f"switched to {url}", cause)
+
+    def record_failures(self, epoch: int, failures: list[_Failure]) -> None:
+        """Note that a request has failed at every node."""
+        refusals = [failure.error for failure in failures if not _is_unreachable(failure.error)]
+        if not refusals and self._change(epoch, is_down=True):
+            log.warning("no node is reachable: %s", _combine(failures))
+        for error in refusals:
+            if isinstance(error, Unavailable):  # the caller raises or logs any other
+                self.warn_refusal("a node refuses requests for now", error)
+
+    def warn_refusal(self, message: str, error: Error) -> None:
+        """Log a refusal, unless one with the same code was logged within _REFUSAL_INTERVAL."""
+        code = error.code or error.status
+        now = time.monotonic()
+        with self._lock:
+            if now < self._quiet_until.get(code, -math.inf):
+                return
+            self._quiet_until[code] = now + _REFUSAL_INTERVAL
+        log.warning("%s: %s", message, error)
+
+    def _change(self, epoch: int, *, is_down: bool) -> bool:
+        with self._lock:
+            if epoch != self.epoch or is_down == self._is_down:
+                return False
+            self.epoch += 1
+            self._is_down = is_down
+            return True
+
+
+# By process ID and URLs. A forked child must not wait for its parent's locks.
+_reachabilities: dict[tuple[int, frozenset[str]], _Reachability] = {}
+
+
+def _check_url(address: str, default_scheme: str) -> str:
     """Return a node's URL without any user and password, which are never sent and must not be logged."""
-    url = re.sub(r"^([^/]*//)[^/?#]*@", r"\1", address if "://" in address else "http://" + address)
+    url = re.sub(r"^([^/]*//)[^/?#]*@", r"\1", address if "://" in address else f"{default_scheme}://{address}")
     with contextlib.suppress(ValueError):  # its message may quote a password
         parts = urlsplit(url)
         _ = parts.port  # raises if it is invalid
         if parts.scheme in ("http", "https") and parts.hostname:
-            return url
+            return parts.geturl().rstrip("/")
     redacted = re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", address)
     raise ValueError(f"invalid node URL {redacted!r}; example: https://10.0.0.1:5000")
 
@@ -1351,8 +1445,8 @@ class _Node:
     """A node's address and its idle connections."""
 
     def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
-        self.url = _check_url(url)
-        parts = urlsplit(self.url)
+        self.url = url
+        parts = urlsplit(url)
         self.takes_batches: bool | None = None  # of submits; None until a response tells
         self._host = cast(str, parts.hostname)
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
@@ -1578,7 +1672,7 @@ class _SubmitCall:
     """A call of submit, both as a request of its own and as a line of a batch."""
 
     def __init__(self, submission: Submission) -> None:
-        options = dict(submission.options)
+        options = _options_to_send(submission)
         for name in options.keys() & ("timeout", "delay", "max_backoff"):
             options[name] = _duration(options[name])
         if "run_at" in options:
@@ -1599,6 +1693,13 @@ class _SubmitCall:
         self.job: Job | None = None
         self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
         self.wakeup.acquire()
+
+
+def _options_to_send(submission: Submission) -> dict[str, Any]:
+    options = dict(submission.options)
+    if "delay" in options:
+        options["delay"] = _zero_if_negative(options["delay"])
+    return options
 
 
 def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
@@ -1685,9 +1786,14 @@ class _Submitter:
         with self._lock:
             batch = self._waiting.fill(leader) if leader.line and node.takes_batches else [leader]
             self._leaders[leader] = batch[1:]
+        reachability = self._client._reachability()
+        epoch = reachability.epoch
         started = time.monotonic()
         failure = self._send_batch(node, batch) if len(batch) > 1 else self._send_alone(node, leader)
-        if failure is None or failure.error.code or time.monotonic() - started < _SLOW_FAILURE:
+        if failure is None:
+            reachability.record_success(epoch, node.url)
+            return
+        if failure.error.code or time.monotonic() - started < _SLOW_FAILURE:
             return
         # The node is frozen, and no call should wait for it a second time.
         node.takes_batches = False
@@ -1821,17 +1927,24 @@ _Outcome = Union[_Content, BaseException]
 
 @dataclass(eq=False)
 class _Call:
-    """One call of a handler, which any thread may cancel."""
+    """One call of a handler, which any thread may cancel.
+
+    It holds the attempt's input and context, so no loop may keep it in a variable while it waits.
+    """
 
     handler: Handler
     job: Attempt
+    logger: logging.Logger = log
+    _context: contextvars.Context = field(default_factory=contextvars.Context)
     _task: asyncio.Task[Any] | None = None
+    _logging: threading.Lock = field(default_factory=threading.Lock)  # acquired for the first failure; never released
 
     def start(self) -> _Outcome | Awaitable[object]:
-        """Call the handler. If the result is awaitable, finish gives the outcome."""
+        """Call the handler in a copy of the current context. If the result is awaitable, finish gives the outcome."""
         pid = os.getpid()
+        self._context = contextvars.copy_context()
         try:
-            result = self.handler(self.job)
+            result = self._context.run(self.handler, self.job)
         except BaseException as error:  # including sys.exit, which would silently end the thread
             _exit_if_forked(pid, error)
             return error
@@ -1841,17 +1954,10 @@ class _Call:
     async def finish(self, awaitable: Awaitable[object]) -> _Outcome:
         import asyncio
 
-        pid = os.getpid()
         self._task = asyncio.current_task()
         if self.job.cancelled.is_set():
             self.cancel()
-        try:
-            result = await awaitable
-        except BaseException as error:
-            _exit_if_forked(pid, error)
-            return error
-        _exit_if_forked(pid, SystemExit())
-        return _encode_result(result)
+        return await _InContext(self._context, _await_outcome(awaitable))
 
     async def run(self) -> _Outcome:
         """Call the handler on the application's event loop."""
@@ -1864,14 +1970,88 @@ class _Call:
         return outcome
 
     def cancel(self, reason: str = "") -> None:
+        is_timeout = reason.startswith(_TIMED_OUT)
+        if is_timeout:  # first, since a handler that unwinds may reset its context
+            self.log_failure({"error": reason}, TimeoutError(reason))
         self.job.cancelled.set()
-        if reason.startswith(_TIMED_OUT):
+        if is_timeout:
             self.job._timeout_reason = reason
             if on_timeout := self.job._on_timeout:
                 on_timeout()
         if self._task:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+
+    def log_failure(self, report: Mapping[str, Any], error: BaseException | None = None) -> None:
+        """Log the attempt's first failure in its context. A snooze is none, nor is anything after a cancellation.
+
+        report is a report or a frame. Without error, the handler returned and its result was rejected.
+        """
+        job = self.job
+        if "error" not in report or job.cancelled.is_set() or not self._logging.acquire(blocking=False):
+            return
+        if error is None or isinstance(error, Snooze):
+            error = Error(report["error"])
+        elif job._is_logged:
+            return
+        exc_info: BaseException | None = error
+        if report.get("final") or job.retries_left == 0:
+            level, message = logging.ERROR, "job %s: attempt %d failed permanently: %s"
+        else:
+            level, message = logging.WARNING, "job %s: attempt %d failed: %s"
+            if isinstance(error, Retry) or error.__traceback__ is None:
+                exc_info = None
+        context = self._context.copy()  # after a timeout, the handler's thread may still be in the original
+        context.run(lambda: self.logger.log(level, message, job.id, job.attempt, report["error"], exc_info=exc_info))
+
+
+async def _await_outcome(awaitable: Awaitable[object]) -> _Outcome:
+    pid = os.getpid()
+    try:
+        result = await awaitable
+    except BaseException as error:
+        _exit_if_forked(pid, error)
+        return error
+    _exit_if_forked(pid, SystemExit())
+    return _encode_result(result)
+
+
+@dataclass
+class _InContext:
+    """Awaits a coroutine, and runs each of its steps in a context. A task takes a context only from Python 3.11."""
+
+    context: contextvars.Context
+    coroutine: Coroutine[Any, Any, _Outcome]
+
+    def __await__(self) -> Generator[Any, Any, _Outcome]:
+        step = partial(self.coroutine.send, None)
+        while True:
+            try:
+                awaited = self.context.run(step)
+            except StopIteration as stop:
+                return cast(_Outcome, stop.value)
+            try:
+                step = partial(self.coroutine.send, (yield awaited))
+            except BaseException as error:
+                step = partial(self.coroutine.throw, error)
+
+
+def _drop_tracebacks(outcome: _Outcome) -> None:
+    """Free the frames of a failed handler, which reference cycles would keep until a full garbage collection.
+
+    traceback.clear_frames would also close the live coroutines that an error has passed through.
+    """
+    pending: list[object] = [outcome]
+    seen = set()
+    while pending:
+        error = pending.pop()
+        if not isinstance(error, BaseException) or id(error) in seen:
+            continue
+        seen.add(id(error))
+        BaseException.with_traceback(error, None)  # a frozen dataclass refuses an assignment
+        pending += error.__cause__, error.__context__
+        if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821
+            pending += error.exceptions
 
 
 def _exit_if_forked(pid: int, error: BaseException) -> None:
@@ -2157,13 +2337,16 @@ class _Worker:
         deadline = time.monotonic() + timeout
         while not is_done() and time.monotonic() < deadline:
             time.sleep(_TICK)
-            with self._lock:
-                overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
-            for lease in overdue:
-                reason = f"{_TIMED_OUT}{lease.job.timeout:g} s"
-                if self._cancel(lease, reason):
-                    self._report(lease, error=reason)
+            self._cancel_overdue()
             self._check_stuck()
+
+    def _cancel_overdue(self) -> None:
+        with self._lock:
+            overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
+        for lease in overdue:
+            reason = f"{_TIMED_OUT}{lease.job.timeout:g} s"
+            if self._cancel(lease, reason):
+                self._report(lease, error=reason)
 
     def _check_stuck(self) -> None:
         """Log the cancelled handlers that do not return, and stop a worker that has lost all its slots to them."""
@@ -2208,8 +2391,12 @@ class _Worker:
         is_temporary = isinstance(error, Unavailable) or error.status >= 500 or error.status == 413
         if not is_temporary:
             raise error
-        log.warning("cannot %s, retrying: %s", action, error)
+        self._warn_retry(error, action)
         self._closed.wait(delay)
+
+    def _warn_retry(self, error: Error, action: str) -> None:
+        if not isinstance(error, Unavailable):  # the client has logged that
+            self._client._reachability().warn_refusal(f"cannot {action}, retrying", error)
 
     def _lease_loop(self) -> None:
         config = self._config
@@ -2240,6 +2427,7 @@ class _Worker:
                 kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
                 leases.append(_new_lease(leased, config.handlers[kind]))
             self._accept(leases)
+            del leases
 
     def _should_lease(self) -> bool:
         """Report whether a slot is free and every leased job has started.
@@ -2271,11 +2459,15 @@ class _Worker:
                         self._may_lease.notify()
                 if self._load_input(lease):
                     lease.is_started = True
-                    self._finish(lease, runner.run(lease.call))
+                    outcome = runner.run(lease.call)
+                    self._finish(lease, outcome)
+                    _drop_tracebacks(outcome)
+                    del outcome
                 with self._lock:
                     self._slots.remove(lease)
                     if self._ready.empty():  # otherwise the slot that takes the last job notifies
                         self._may_lease.notify()
+                del lease
 
     def _load_input(self, lease: _Lease) -> bool:
         """Download an input that was too large to come with the lease. Report whether the job can start."""
@@ -2305,7 +2497,11 @@ class _Worker:
         elif self.is_aborted and not isinstance(outcome, Exception):  # asyncio.run cancels all tasks when it ends
             self._report(lease, back=True)
         else:
-            self._report(lease, **_failure_report(lease.job, outcome))
+            self._fail(lease, _failure_report(outcome), outcome)
+
+    def _fail(self, lease: _Lease, report: dict[str, Any], error: BaseException | None = None) -> None:
+        lease.call.log_failure(report, error)
+        self._report(lease, **report)
 
     def _complete_alone(self, lease: _Lease, output: _Content) -> None:
         """Send an output in its own request, or report why it was rejected."""
@@ -2316,8 +2512,7 @@ class _Worker:
             if error.status == 413 and not error.code:
                 limit = "a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)"
                 reason = f"{len(output.body)} bytes exceed {limit}"
-            log.warning("job %s: the output was rejected: %s", lease.job.id, reason)
-            self._report(lease, error=f"the output was rejected: {reason}", final=error.status == 413)
+            self._fail(lease, {"error": f"the output was rejected: {reason}", "final": error.status == 413})
         else:
             self._forget(lease.ticket)
 
@@ -2347,7 +2542,8 @@ class _Worker:
         """Like _settle, and tell the handler to return."""
         if not self._settle(lease):
             return False
-        log.warning("job %s: cancelling attempt %d: %s", lease.job.id, lease.job.attempt, reason)
+        if not reason.startswith(_TIMED_OUT):  # the call logs a timeout as a failure
+            log.warning("job %s: cancelling attempt %d: %s", lease.job.id, lease.job.attempt, reason)
         lease.stuck_at = time.monotonic() + _UNWIND_TIMEOUT
         lease.call.cancel(reason)
         return True
@@ -2368,15 +2564,19 @@ class _Worker:
                 self._may_report.wait_for(lambda: self._reports.items or self._closed.is_set())
                 if self._closed.is_set():
                     return
-                batch = self._reports.fill(self._reports.items.popleft())
-            try:
-                self._send_reports(batch)
-            except Error as error:
-                if error.status == 413 and self._resend_smaller(batch):
-                    continue
-                self._pause_after(error, "report results")
-                with self._lock:
-                    self._reports.items.extend(batch)
+            self._report_batch()
+
+    def _report_batch(self) -> None:
+        with self._lock:
+            batch = self._reports.fill(self._reports.items.popleft())
+        try:
+            self._send_reports(batch)
+        except Error as error:
+            if error.status == 413 and self._resend_smaller(batch):
+                return
+            self._pause_after(error, "report results")
+            with self._lock:
+                self._reports.items.extend(batch)
 
     def _send_reports(self, batch: list[_Report]) -> None:
         request = _batch_request("/v1/leases", {}, batch)
@@ -2386,13 +2586,25 @@ class _Worker:
         replies = self._client._try_nodes(request)
         finished = []
         for report, reply in zip(batch, replies):
-            if outcome := _next_report(report.outcome, reply.get("error")):
-                self._report(report.lease, **outcome)
-            else:
+            if "error" not in reply or not self._report_again(report, reply["error"]):
                 finished.append(report.lease.ticket)
         self._forget(*finished)
         if len(finished) < len(batch):
             self._closed.wait(0.5)
+
+    def _report_again(self, report: _Report, problem: dict[str, Any]) -> bool:
+        """Repeat or replace a report that a node has rejected, and report whether the lease is still open."""
+        lease, outcome = report.lease, report.outcome
+        error = Error(problem["detail"], problem["status"], problem.get("code", ""))
+        if error.status in _TEMPORARY_STATUSES or error.status >= 500:
+            self._client._reachability().warn_refusal("cannot report a result, retrying", error)
+            self._report(lease, **outcome)
+        elif error.status in (413, 422) and ("output" in outcome or outcome.get("retry_after")):
+            self._fail(lease, {"error": f"the result was rejected: {error}", "final": "output" in outcome})
+        else:
+            log.warning("a report was rejected: %s", error)
+            return False
+        return True
 
     def _resend_smaller(self, batch: list[_Report]) -> bool:
         """Send a batch that was too large in smaller requests. Report whether that is possible."""
@@ -2437,14 +2649,17 @@ class _Worker:
     def _progress_loop(self) -> None:
         """Send progress, which takes a request per job and so must not delay the renewals."""
         while not self._closed.wait(self._renewal_interval):
-            for lease in self._running_leases():
-                unsent = lease.job._unsent_progress
-                if not unsent or self._closed.is_set():
-                    continue
-                done = unsent.pop()
-                is_sent = self._renew_alone(lease, {"done": done})
-                if not is_sent and not unsent:
-                    unsent.append(done)
+            self._send_progress()
+
+    def _send_progress(self) -> None:
+        for lease in self._running_leases():
+            unsent = lease.job._unsent_progress
+            if not unsent or self._closed.is_set():
+                continue
+            done = unsent.pop()
+            is_sent = self._renew_alone(lease, {"done": done})
+            if not is_sent and not unsent:
+                unsent.append(done)
 
     def _renew(self, path: str, body: object, expected_member: str) -> Any:
         lease = self._config.lease
@@ -2460,7 +2675,7 @@ class _Worker:
             self._renew(f"/v1/leases/{lease.ticket}", body, "id")
         except Error as error:
             if isinstance(error, Unavailable) or error.status not in (403, 404, 410):
-                log.warning("job %s: cannot renew the lease: %s", lease.job.id, error)
+                self._warn_retry(error, "renew a lease")
                 return False
             if self._cancel(lease, str(error)):
                 self._forget(lease.ticket)
@@ -2558,10 +2773,13 @@ class _HandlerProcess:
                 return
             if self._config.stop is not None and self._config.stop.is_set():
                 self._refuse_jobs()
-            with self._sending:
-                for seq, call in self._calls.copy().items():
-                    if call.job._unsent_progress:
-                        self._send(type="progress", seq=seq, done=call.job._unsent_progress.pop())
+            self._send_progress()
+
+    def _send_progress(self) -> None:
+        with self._sending:
+            for seq, call in self._calls.copy().items():
+                if call.job._unsent_progress:
+                    self._send(type="progress", seq=seq, done=call.job._unsent_progress.pop())
 
     def _refuse_jobs(self) -> None:
         """End the frames after those that have arrived."""
@@ -2590,15 +2808,19 @@ class _HandlerProcess:
                     body = frames.read(size)
                     if len(body) < size:
                         return
-                    if frame["type"] == "job":
-                        self._accept(frame, body)
-                    elif frame["type"] == "cancel" and (call := self._calls.get(frame["seq"])):
-                        call.cancel(frame.get("reason", ""))
+                    self._handle_frame(frame, body)
+                    del body
         finally:
             if self._main_ready is not None:
                 self._main_ready.put(None)
             for _ in self._slots:
                 self._ready.put(None)
+
+    def _handle_frame(self, frame: dict[str, Any], body: bytes) -> None:
+        if frame["type"] == "job":
+            self._accept(frame, body)
+        elif frame["type"] == "cancel" and (call := self._calls.get(frame["seq"])):
+            call.cancel(frame.get("reason", ""))
 
     def _accept(self, frame: dict[str, Any], body: bytes) -> None:
         job = Attempt(
@@ -2614,7 +2836,7 @@ class _HandlerProcess:
             label=frame.get("label", ""),
             headers=frame.get("headers") or {},
         )
-        call = _Call(self._config.handlers[job.kind], job)
+        call = _Call(self._config.handlers[job.kind], job, _handler_process_log)
         self._dispatch(frame["seq"], call)
 
     def _dispatch(self, seq: int, call: _Call) -> None:
@@ -2643,9 +2865,11 @@ class _HandlerProcess:
                     raise outcome  # a request to stop is not the job's fault, so the job is released
                 if call.job.cancelled.is_set():
                     runner.wait_for_threads()  # if that takes too long, the worker kills this process
-                self._finish(seq, outcome)
+                self._finish(seq, call, outcome)
+                _drop_tracebacks(outcome)
+                del item, call, outcome
 
-    def _finish(self, seq: int, outcome: _Outcome) -> None:
+    def _finish(self, seq: int, call: _Call, outcome: _Outcome) -> None:
         frame: dict[str, Any]
         if isinstance(outcome, _Content):
             frame = {"type": "done", "media_type": outcome.media_type, "body": outcome.body}
@@ -2653,6 +2877,7 @@ class _HandlerProcess:
             frame = {"type": "snooze", "delay": 0}
         else:
             frame = _failure_frame(outcome)
+            call.log_failure(frame, outcome)
         _flush_output()
         with self._sending:
             if self._calls.pop(seq, None):
@@ -2706,7 +2931,7 @@ def _flush_output() -> None:
 
 
 def _failure_frame(error: BaseException) -> dict[str, Any]:
-    """Return the frame for an exception of a handler. The worker logs it."""
+    """Return the frame for an exception of a handler."""
     try:
         if isinstance(error, Snooze):
             return {"type": "snooze", "delay": _parse_delay(str(_cap_delay(error.delay)))}
@@ -2716,18 +2941,17 @@ def _failure_frame(error: BaseException) -> dict[str, Any]:
         return {"type": "fail", "error": f"the result was rejected: {invalid}"}
 
 
-def _failure_report(job: Attempt, error: BaseException) -> dict[str, Any]:
+def _failure_report(error: BaseException) -> dict[str, Any]:
     """Return the report for an exception of a handler."""
     if isinstance(error, Snooze):
         return {"back": True, "retry_after": _cap_delay(error.delay)}
     failure, after, trace = _classify(error)
-    exc_info = None if isinstance(error, (Retry, Permanent)) else error
-    log.warning("job %s: attempt %d failed: %s", job.id, job.attempt, failure["error"], exc_info=exc_info)
     return {**failure, "retry_after": after, "stderr": _base64(trace)}
 
 
 def _cap_delay(delay: Duration) -> str | None:
-    """Return the delay of a Retry or a Snooze as text, capped at the node's limit. An invalid delay is not changed."""
+    """Return the delay of a Retry or a Snooze as text, within the node's limits. An invalid delay is not changed."""
+    delay = _zero_if_negative(delay)
     try:
         seconds = delay if isinstance(delay, (int, float)) else _parse_delay(delay)
     except ValueError:
@@ -2735,7 +2959,19 @@ def _cap_delay(delay: Duration) -> str | None:
     if seconds > _MAX_RETRY_DELAY:
         log.warning('the delay %r of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"', delay)
         return _duration(_MAX_RETRY_DELAY)
-    return _duration(delay)
+    return _duration(_MIN_RETRY_DELAY if seconds < _MIN_RETRY_DELAY else delay)
+
+
+def _zero_if_negative(delay: Duration) -> Duration:
+    text = str(_duration(delay)).strip()
+    if not text.startswith("-"):
+        return delay
+    if isinstance(delay, str):
+        try:
+            _parse_delay(text[1:])
+        except ValueError:
+            return delay
+    return 0
 
 
 def _classify(error: BaseException) -> tuple[dict[str, Any], str | None, bytes]:
@@ -2763,18 +2999,6 @@ def _format_trace(error: BaseException) -> str:
     return "".join(traceback.format_exception(type(error), error, error.__traceback__))
 
 
-def _next_report(report: dict[str, Any], problem: dict[str, Any] | None) -> dict[str, Any] | None:
-    """Return what to send after the node's response to a report, or None if the lease is finished."""
-    if problem is None:
-        return None
-    log.warning("a report was rejected: %s", problem["detail"])
-    if problem["status"] in _TEMPORARY_STATUSES or problem["status"] >= 500:
-        return report
-    if problem["status"] in (413, 422) and ("output" in report or report.get("retry_after")):
-        return {"error": "the result was rejected: " + problem["detail"], "final": "output" in report}
-    return None
-
-
 def _decode_json(content: bytes) -> Any:
     """Decode a response. An empty response is None."""
     try:
@@ -2800,15 +3024,34 @@ def _parse_problem(status: int, content: bytes) -> tuple[str, str]:
     return f"HTTP {status} {content[:200].decode(errors='replace').strip()}", ""
 
 
-def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
-    path = ca or os.environ.get("WORKMANAGER_CA")
-    copy = None if ca else os.environ.get("WORKMANAGER_CA_DATA")
+def _tls_context(path: str | os.PathLike[str], copy: str | None) -> ssl.SSLContext:
+    """Return a context that trusts the CA in a file, else its copy in base64, else the system's."""
     if copy and not (path and os.access(path, os.R_OK)):
         return ssl.create_default_context(cadata=base64.b64decode(copy))
     try:
-        return ssl.create_default_context(cafile=path or None)
+        text = _read_text(path) if path else ""
+        if certificates := re.findall(r"(?a)-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----", text):
+            return ssl.create_default_context(cadata="\n".join(certificates))
+        return ssl.create_default_context(cafile=path or None)  # OpenSSL reads another form, or gives the reason
     except OSError as error:
         raise ValueError(f"cannot load the CA certificate {path}: {error}") from error
+
+
+def _read_text(path: str | os.PathLike[str]) -> str:
+    """Return a file in UTF-8 or UTF-16, with any byte order mark. It follows Text in jobs/text.go."""
+    with open(path, "rb") as file:
+        data = file.read()
+    encoding = "utf-8"
+    if data[:2] == b"\xff\xfe" or data[1:2] == b"\0":
+        encoding = "utf-16-le"
+    elif data[:2] == b"\xfe\xff" or data[:1] == b"\0":
+        encoding = "utf-16-be"
+    return data.decode(encoding, "replace")
+
+
+def _trim(text: str) -> str:
+    """Remove a byte order mark and the surrounding whitespace."""
+    return text.strip().removeprefix("\ufeff").strip()
 
 
 _to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
@@ -2896,9 +3139,12 @@ def _check_schedule(name: str, spec: Mapping[str, Any]) -> None:
 
 
 def _check_range(name: str, value: object, maximum: int) -> None:
+    """Raise Error unless value is a whole number in range. A node accepts 3.0, but not 3.000, which may mean 3000."""
     text = str(value)
-    if not text.isdecimal() or int(text) > maximum:
-        raise _invalid(f"{name}: {text} is not from 0 to {maximum}")
+    with contextlib.suppress(ValueError):
+        if float(text) in range(maximum + 1) and not re.search(r"[1-9]0*\.000$", text):
+            return
+    raise _invalid(f"{name}: {text} is not a whole number from 0 to {maximum}")
 
 
 def _check_duration(name: str, value: Duration, minimum: float, maximum: float) -> None:

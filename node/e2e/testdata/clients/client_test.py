@@ -97,7 +97,7 @@ class DelayTest(NodeTest):
                 self.assertEqual(job["tries"][0]["error"], "busy")
 
     def test_fake_fails_an_attempt_whose_delay_is_invalid(self):
-        for error in workmanager.Snooze("soon"), workmanager.Retry("busy", -1):
+        for error in workmanager.Snooze("soon"), workmanager.Retry("busy", "-1 week"):
             fake = workmanager.FakeClient({"a": mock.Mock(side_effect=error)})
             self.assertIn("the result was rejected", fake.wait(fake.submit("a", retries=0))["error"])
 
@@ -291,12 +291,12 @@ class FilterTest(NodeTest):
 
 
 class PasswordTest(unittest.TestCase):
-    @mock.patch("time.monotonic", lambda: 0)  # a slow first try would leave no time for a retry and its warning
     @mock.patch("socket.create_connection", side_effect=ConnectionRefusedError)
     def test_errors_and_warnings_omit_the_password_of_a_url(self, _):
         for url in "http://ann:s3cret@127.0.0.1:1/a@b", "ann:s3cret@x@127.0.0.1:1/a@b":
+            workmanager._reachabilities.clear()
             with self.assertLogs("workmanager") as logs, self.assertRaises(workmanager.Unavailable) as raised:
-                workmanager.Client(url, retry_for=0.2).get("a")
+                workmanager.Client(url, retry_for=0).get("a")
             self.assertIn("http://127.0.0.1:1/a@b: ", str(raised.exception))
             self.assertNotIn("s3cret", str(logs.output))
 
