@@ -9,10 +9,22 @@ import (
 // TestClients_javaScript runs the tests of gathered submits, leasing ahead, error classes and FakeClient.
 func TestClients_javaScript(t *testing.T) {
 	t.Parallel()
+	runJavaScriptTests(t, "client.test.mjs")
+}
+
+// TestClients_javaScriptInProduction runs the tests of headers, onError, ordinary input and outage warnings.
+func TestClients_javaScriptInProduction(t *testing.T) {
+	t.Parallel()
+	runJavaScriptTests(t, "client_production.test.mjs")
+}
+
+// runJavaScriptTests runs a file of testdata/clients against a new node.
+func runJavaScriptTests(t *testing.T, file string) {
+	t.Helper()
 	need(t, false, "node")
 	n := start(t, t.TempDir(), nil, "--workers", "0")
-	cmd := exec.CommandContext(t.Context(), "node", "testdata/clients/client.test.mjs")
-	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.url(""))
+	cmd := exec.CommandContext(t.Context(), "node", "testdata/clients/"+file)
+	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.url(""), "WORKMANAGER_BINARY="+binary)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -13,6 +13,7 @@
  * @module
  */
 
+import { AsyncResource } from "node:async_hooks";
 import { Blob, Buffer } from "node:buffer";
 import { randomUUID, X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -40,6 +41,7 @@ const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived 
 const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
 const ROTATION_TIME = 60; // how long a worker leases one kind at a time after a node rejected its list
 const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took this long
+const WARNING_INTERVAL = 60; // between the warnings about one kind of refusal
 const AHEAD_TIME = 0.05; // how much work is leased beyond the free slots, and the limit of a short job
 const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
 
@@ -62,11 +64,14 @@ const LARGE_BODY = 1 << 20;
 // A node's limits, which FakeClient enforces.
 const DAY = 86400;
 const MAX_DELAY = 366 * DAY;
+const MIN_RETRY_DELAY = 0.001; // a node takes 0 for the usual backoff
 const MAX_RETRY_DELAY = DAY; // of Retry and Snooze
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
 const MAX_TEXT_BYTES = 255;
+const MAX_ERROR_BYTES = 1000;
+const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
 const MAX_ARGS_BYTES = 64 << 10;
 const MAX_SCHEDULE_BYTES = 4 << 10; // for the input, and again for the arguments
 const CRON_SHAPE = /^(([\w*?,/-]+\s+){4}[\w*?,/-]+|@(hourly|daily|midnight|weekly|monthly|yearly|annually))$/i;
@@ -96,12 +101,14 @@ const FILTERS = {
 };
 
 const HANDLER_FD = "WORKMANAGER_HANDLER_FD";
+const TIMED_OUT = "timed out after"; // how the error of a timeout begins, also in a cancel frame
 const SOCKET_TAKEN = Symbol.for("workmanager.socketTaken"); // marks the process, for every copy of this module
 /** @type {Record<string, number>} */
 const UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
 const NDJSON = { "Content-Type": "application/x-ndjson" };
 const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
+const GATEWAY_STATUSES = [502, 503, 504]; // from a proxy that cannot reach its node
 const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
 
 /** @typedef {number | string} Duration Seconds, or a string such as "10m". */
@@ -243,6 +250,7 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {number} [retriesLeft] How often the job can be retried after this attempt. Absent if the node is of an earlier release.
  * @property {string} [group] Absent if the job has none, or belongs to another client.
  * @property {string} [label] Absent if the job has none, or belongs to another client.
+ * @property {Record<string, string>} headers Empty if the job has none.
  * @property {string[]} args
  * @property {number | undefined} timeout
  * @property {Buffer} input
@@ -269,6 +277,8 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @typedef {[data: Payload, options?: SubmitOptions] | (undefined extends Payload ? [] : never)} SubmitArguments
  */
 
+/** @typedef {Record<string, string | undefined>} JobHeaders At most 2 KiB in all. An undefined value is omitted. */
+
 /**
  * @typedef {object} SubmitOptions
  * @property {string} [key] Submitting again with the same key returns the same job.
@@ -285,6 +295,7 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {boolean} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
  * @property {boolean} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
  * @property {"both" | "local"} [ack]
+ * @property {JobHeaders} [headers] For the handler, such as a trace ID. They override those of the client's function.
  */
 
 /**
@@ -348,6 +359,8 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @property {string} [name] The worker's name; by default the host name and the process ID.
  * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
  * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
+ * @property {(error: unknown, job: Attempt) => unknown} [onError] Called once for each attempt that fails or times out.
+ *   The failure is final if error is a Permanent or job.retriesLeft is 0.
  */
 
 /** A request failed. status and code are the API's, or 0 and "" if no node responded. */
@@ -437,6 +450,7 @@ const fakeAccess = new WeakMap();
  */
 export class Client {
   #transport;
+  #headers;
   /** @type {Map<string | undefined, Submitter>} By the option ack. */
   #submitters = new Map();
 
@@ -448,12 +462,15 @@ export class Client {
    * @param {string} [options.ca] The path of the CA certificate.
    * @param {number} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
    * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
+   * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
+   *   context. If it fails, the job is stored without them.
    */
-  constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, ...unknown } = {}) {
+  constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
-    const urls = typeof nodes === "string" ? nodes.split(/[\s,]+/).filter(Boolean) : nodes;
+    const urls = [nodes].flat().join().split(/[\s,]+/).filter(Boolean);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
+    this.#headers = new HeaderSource(headers, warn);
   }
 
   /**
@@ -469,13 +486,14 @@ export class Client {
     const query = submitQuery(options);
     segment(kind); // fails now, whether or not the call is gathered
     const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+    const headers = this.#headers.collect(options.headers);
     const input = await encode(data);
     let submitter = this.#submitters.get(query.ack);
     if (!submitter) {
-      submitter = new Submitter(this.#transport);
+      submitter = new Submitter(this.#transport, this.#headers);
       this.#submitters.set(query.ack, submitter);
     }
-    return submitter.submit({ kind, key, query, input, start: now() });
+    return submitter.submit({ kind, key, query, headers, input, start: now() });
   }
 
   /**
@@ -731,6 +749,89 @@ export class Client {
   }
 }
 
+/** Provides the headers of a client's submits. It warns once of each cause of their loss, and again after a success. */
+class HeaderSource {
+  #provide;
+  #warn;
+  /** @type {Set<"failed" | "invalid" | "not stored">} */
+  #warned = new Set();
+
+  /**
+   * @param {(() => unknown) | undefined} provide
+   * @param {(message: string) => void} warn
+   */
+  constructor(provide, warn) {
+    checkCallback("headers", provide);
+    this.#provide = provide;
+    this.#warn = warn;
+  }
+
+  /**
+   * Returns the headers of one submit, or undefined for none. It throws only if the explicit ones are invalid.
+   * @param {unknown} explicit
+   */
+  collect(explicit) {
+    const own = checkHeaders(explicit);
+    if (!this.#provide) return own;
+    let provided;
+    try {
+      provided = this.#provide.call(undefined);
+    } catch (error) {
+      this.#warnOnce("failed", `the headers function failed, so jobs are submitted without its headers: ${describe(error)}`);
+      return own;
+    }
+    if (types.isPromise(provided)) provided.catch(() => {}); // an unhandled rejection would end the process
+    try {
+      const merged = checkHeaders(provided, own);
+      this.#warned.delete("failed");
+      this.#warned.delete("invalid");
+      return merged;
+    } catch (error) {
+      this.#warnOnce("invalid", `the headers function returned an invalid result, so jobs are submitted without it: ${property(error, "message")}`);
+      return own;
+    }
+  }
+
+  /**
+   * Warns if a node has stored a job without the headers that were sent.
+   * @param {http.IncomingHttpHeaders} responseHeaders
+   */
+  confirm(responseHeaders) {
+    if (responseHeaders["workmanager-headers-stored"] === "true") this.#warned.delete("not stored");
+    else this.#warnOnce("not stored", "jobs are stored without their headers, because a node runs an earlier release; upgrade both nodes");
+  }
+
+  /**
+   * @param {"failed" | "invalid" | "not stored"} cause
+   * @param {string} message
+   */
+  #warnOnce(cause, message) {
+    if (this.#warned.has(cause)) return;
+    this.#warned.add(cause);
+    this.#warn(message);
+  }
+}
+
+/**
+ * Returns a copy of a job's headers, or undefined for none. It throws as a node does, and quotes no value.
+ * @param {unknown} headers
+ * @param {Record<string, string>} [overrides] Valid headers, which are added.
+ * @returns {Record<string, string> | undefined}
+ */
+function checkHeaders(headers, overrides) {
+  if (headers === undefined || headers === null) return overrides;
+  const type = Object.prototype.toString.call(headers).slice("[object ".length, -1);
+  if (type !== "Object") throw invalid(`headers: must be a plain object of strings, not of type ${type}`);
+  const entries = Object.entries({ ...headers, ...overrides }).filter(([, value]) => value !== undefined);
+  for (const [name, value] of entries) {
+    if (name === "") throw invalid("headers: a name is empty");
+    if (typeof value !== "string") throw invalid(`headers: the value of ${inspect(name)} is not a string`);
+    if (/\p{Surrogate}/u.test(`${name} ${value}`)) throw invalid(`headers: ${inspect(name)} or its value is not valid Unicode`);
+  }
+  checkSize("headers", entries.flat().join(""), MAX_HEADERS_BYTES);
+  return entries.length > 0 ? Object.fromEntries(entries) : undefined;
+}
+
 /**
  * Lists and changes the jobs of the nodes.
  * @implements {JobAccess}
@@ -833,6 +934,7 @@ async function confirmFilter(params, request) {
  * @typedef {object} FakeJob
  * @property {Job} job
  * @property {ReturnType<typeof submitQuery>} query
+ * @property {Record<string, string> | undefined} headers
  * @property {Buffer} input
  * @property {Buffer} output
  * @property {number} retries
@@ -857,6 +959,9 @@ export class FakeClient extends Client {
    */
   submitted = [];
   #handlers;
+  #headers;
+  /** @type {Map<string, WorkOptions["onError"]>} By kind. */
+  #onError = new Map();
   /** @type {Map<string, FakeJob>} */
   #byID = new Map();
   /** @type {Map<string, FakeJob>} */
@@ -868,9 +973,14 @@ export class FakeClient extends Client {
   /** @type {Map<string, Schedule>} */
   #schedules = new Map();
 
-  /** @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds. */
-  constructor(handlers = {}) {
-    super({ nodes: "localhost", token: "" }); // never contacted
+  /**
+   * @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds.
+   * @param {{headers?: () => JobHeaders | undefined}} [options] As for Client.
+   */
+  constructor(handlers = {}, { headers, ...unknown } = {}) {
+    super({ nodes: "http://localhost", token: "" }); // never contacted
+    rejectUnknown(unknown);
+    this.#headers = new HeaderSource(headers, warnOnStderr);
     this.#handlers = handlerMap(handlers);
     fakeAccess.set(this, { changeOne: this.#changeOne, changeMatching: this.#changeMatching, matchingJobs: this.#matchingJobs });
   }
@@ -883,6 +993,17 @@ export class FakeClient extends Client {
    */
   async submit(kind, ...args) {
     const [data, options = {}] = args;
+    return this.#add(kind, data, options, this.#headers.collect(options.headers));
+  }
+
+  /**
+   * @param {string} kind
+   * @param {unknown} data
+   * @param {SubmitOptions} options
+   * @param {Record<string, string>} [headers] They replace those of the options.
+   * @returns {Promise<Job>}
+   */
+  async #add(kind, data, options, headers) {
     const query = submitQuery(options);
     checkKind(kind);
     segment(kind); // a Client sends the kind in a path
@@ -904,11 +1025,14 @@ export class FakeClient extends Client {
     const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
     if (query.name) job.name = query.name;
     if (query.label) job.labels = [query.label];
-    const entry = { job, query, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
+    const entry = { job, query, headers, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
     this.#byID.set(job.id, entry);
     this.#byKey.set(key, entry);
     this.#joinGroup(entry);
-    this.submitted.push({ kind, data, options: { ...options } });
+    const recorded = { ...options };
+    if (headers) recorded.headers = { ...headers };
+    else delete recorded.headers;
+    this.submitted.push({ kind, data, options: recorded });
     return { ...job };
   }
 
@@ -939,7 +1063,11 @@ export class FakeClient extends Client {
    * @type {Client<Kinds>["work"]}
    */
   work = async (/** @type {any[]} */ ...args) => {
-    for (const [kind, handler] of workerConfig(args).handlers) this.#handlers.set(kind, handler);
+    const { handlers, onError } = workerConfig(args);
+    for (const [kind, handler] of handlers) {
+      this.#handlers.set(kind, handler);
+      this.#onError.set(kind, onError);
+    }
     await this.drain();
   };
 
@@ -998,7 +1126,7 @@ export class FakeClient extends Client {
     const { kind, label, args, priority, retries, timeout, max_backoff: maxBackoff } = schedule;
     const group = schedule.overlap ? undefined : `cron:${name}`;
     const options = { name: `schedule run ${name}`, label, args, priority, retries, timeout, maxBackoff, group };
-    return this.submit(/** @type {any} */ (kind), /** @type {any} */ (Buffer.from(schedule.data ?? "", "base64")), options);
+    return this.#add(kind, Buffer.from(schedule.data ?? "", "base64"), options);
   }
 
   /** @type {Client["removeSchedule"]} */
@@ -1201,16 +1329,19 @@ export class FakeClient extends Client {
     entry.controller = new AbortController();
     const timeout = parseDelay(query.timeout ?? 0) || undefined;
     const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
-    const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0] };
+    const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0], headers: entry.headers };
     const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {});
-    const result = await callHandler(handler, attempt);
+    const execution = new Execution(handler, attempt, { context: captureContext(), onError: this.#onError.get(job.kind) }, warnOnStderr);
+    const result = await execution.run();
     if (entry.controller.signal.aborted) return;
     if ("body" in result) {
       entry.output = Buffer.from(result.body);
       this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
       return;
     }
-    const { back, final, error } = rejectInvalidDelay(failureOutcome(attempt, result.error, warnOnStderr));
+    const { back, final, error } = rejectInvalidDelay(failureOutcome(execution, result.error));
+    execution.notifyOutcome({ error, final });
+    if (entry.controller.signal.aborted) return; // onError has cancelled the job
     job.state = "queued";
     if (back) {
       job.delayed = "snoozed";
@@ -1242,6 +1373,7 @@ export class FakeClient extends Client {
  * @property {string} kind
  * @property {string | undefined} key
  * @property {ReturnType<typeof submitQuery>} query
+ * @property {Record<string, string> | undefined} headers
  * @property {{body: Buffer, type: string}} input
  * @property {number} start
  */
@@ -1254,14 +1386,19 @@ export class FakeClient extends Client {
  */
 class Submitter {
   #transport;
+  #headers;
   /** @type {LineQueue<GatheredCall>} */
   #queue = new LineQueue();
   #inFlight = 0;
   #isFlushDue = false;
 
-  /** @param {Transport} transport */
-  constructor(transport) {
+  /**
+   * @param {Transport} transport
+   * @param {HeaderSource} headers
+   */
+  constructor(transport, headers) {
     this.#transport = transport;
+    this.#headers = headers;
   }
 
   /**
@@ -1285,13 +1422,16 @@ class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async #sendAlone({ kind, key, query, input, start }, options) {
+  async #sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": input.type };
     if (key) headers["Idempotency-Key"] = key;
+    if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
+    /** @type {RequestOptions["onSuccess"]} */
+    const onSuccess = jobHeaders && ((responseHeaders) => this.#headers.confirm(responseHeaders));
     const retryFor = this.#transport.retryFor - (now() - start);
-    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, ...options });
+    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, onSuccess, ...options });
   }
 
   /**
@@ -1387,6 +1527,7 @@ class Submitter {
     const unserved = [];
     for (const [index, reply] of result.value.entries()) {
       const call = calls[index];
+      if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
       if (reply.job) call.resolve(reply.partial ? expandJob(reply, call.submission) : reply.job);
       else unserved.push(call);
     }
@@ -1416,7 +1557,9 @@ function newKey() {
 /** @param {SubmitOptions} options */
 function submitQuery(options) {
   const { name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, group, unique, parallel, ack, ...rest } = options;
-  delete rest.key; // it goes in a header
+  // These two go in request headers.
+  delete rest.key;
+  delete rest.headers;
   rejectUnknown(rest);
   for (const [option, value] of Object.entries({ key: options.key, name, label, group })) checkText(option, value);
   for (const arg of [args].flat()) checkText("an element of args", arg);
@@ -1427,7 +1570,7 @@ function submitQuery(options) {
     priority,
     retries,
     timeout: duration(timeout),
-    delay: duration(delay),
+    delay: duration(signedSeconds(delay) <= 0 ? 0 : delay),
     run_at: timestamp(runAt),
     max_backoff: duration(maxBackoff),
     group,
@@ -1634,7 +1777,7 @@ function errorKey(error, jobName) {
   const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
   key = key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
   if (Buffer.byteLength(error) < MIN_TRUNCATED_ERROR) return key;
-  return key.slice(0, new TextEncoder().encodeInto(key, new Uint8Array(MAX_TRUNCATED_KEY)).read);
+  return truncate(key, MAX_TRUNCATED_KEY);
 }
 
 /**
@@ -1678,14 +1821,14 @@ function checkGrouping({ group, unique, parallel, key }) {
  * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
  * @param {Submission} submission
  */
-function batchLine({ kind, key, query, input }) {
+function batchLine({ kind, key, query, headers, input }) {
   const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
   const timeout = parseTimeout(query.timeout);
   if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
   if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
   if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
   const args = arg.length > 0 ? arg : undefined;
-  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel });
+  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel, headers });
   const hasLoneSurrogate = members.includes("\\ud");
   if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
   return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
@@ -1766,6 +1909,7 @@ function objectWith(name) {
  * @property {boolean} [isSubmit] A successful response tells whether the node takes batches.
  * @property {{node: Node, failure: Failure}} [tried] A failure that counts as the first try at its node.
  * @property {(failure: Failure) => void} [onFailure] Called after each failed try.
+ * @property {(headers: http.IncomingHttpHeaders) => void} [onSuccess] Called with the headers of the successful response.
  */
 
 /** @typedef {{method: string, headers: Record<string, string>, timeout: number}} HTTPOptions */
@@ -1775,10 +1919,11 @@ function objectWith(name) {
 /**
  * Returns a node's URL, or throws an error that omits any user and password.
  * @param {string} address
+ * @param {string} defaultScheme
  */
-function parseNodeURL(address) {
+function parseNodeURL(address, defaultScheme) {
   try {
-    const url = new URL(address.includes("://") ? address : `http://${address}`);
+    const url = new URL(address.includes("://") ? address : `${defaultScheme}://${address}`);
     if (url.protocol === "http:" || url.protocol === "https:") return url;
   } catch {
     // The error quotes the whole address.
@@ -1788,10 +1933,97 @@ function parseNodeURL(address) {
   throw Object.assign(error, { code: "ERR_INVALID_URL" });
 }
 
+/** What this process knows of a node or a pair. All its clients share it, so that each change is logged once. */
+class Availability {
+  /** @type {Map<string, Availability>} */
+  static #byURLs = new Map();
+  #isDown = false;
+  /** @type {string | undefined} The node that has responded last. */
+  #url;
+  #changedAt = -Infinity; // a request that began earlier says nothing about the present state
+  /** @type {Map<string, number>} By status and code. */
+  #warnedAt = new Map();
+
+  /** @param {string[]} urls */
+  static of(urls) {
+    const key = [...urls].sort().join();
+    const availability = Availability.#byURLs.get(key) ?? new Availability();
+    Availability.#byURLs.set(key, availability);
+    return availability;
+  }
+
+  /**
+   * Records that a node has served a request.
+   * @param {string} url
+   * @param {WorkmanagerError | undefined} cause Why the client has switched to this node, if it has.
+   * @param {number} start When the request began.
+   * @param {(message: string) => void} warn
+   */
+  recordSuccess(url, cause, start, warn) {
+    if (start < this.#changedAt) return;
+    const hasSwitched = cause && url !== this.#url;
+    this.#url = url;
+    if (this.#isDown) {
+      this.#change(false, `${url} is reachable again`, warn);
+    } else if (hasSwitched) {
+      const message = `switched to ${url}: ${cause.message}`;
+      if (isUnreachable(cause)) this.#change(false, message, warn);
+      else this.recordRefusal(cause, message, warn);
+    }
+  }
+
+  /**
+   * Records that a request has failed at every node.
+   * @param {Failure[]} failures
+   * @param {number} start When the request began.
+   * @param {(message: string) => void} warn
+   */
+  recordFailure(failures, start, warn) {
+    const errors = failures.map((failure) => failure.error);
+    const { message } = combine(failures);
+    const refusal = errors.find((error) => !isUnreachable(error));
+    if (refusal) this.recordRefusal(refusal, `requests are refused for now: ${message}`, warn);
+    else if (!this.#isDown && start >= this.#changedAt) this.#change(true, `no node is reachable: ${message}`, warn);
+  }
+
+  /**
+   * Warns of a refusal, unless one of its kind was logged within WARNING_INTERVAL.
+   * @param {{status: number, code: string}} refusal
+   * @param {string} message
+   * @param {(message: string) => void} warn
+   */
+  recordRefusal({ status, code }, message, warn) {
+    const key = `${status} ${code}`;
+    if (now() < (this.#warnedAt.get(key) ?? -Infinity) + WARNING_INTERVAL) return;
+    this.#warnedAt.set(key, now());
+    warn(message);
+  }
+
+  /**
+   * @param {boolean} isDown
+   * @param {string} message
+   * @param {(message: string) => void} warn
+   */
+  #change(isDown, message, warn) {
+    this.#isDown = isDown;
+    this.#changedAt = now();
+    warn(message);
+  }
+}
+
+/**
+ * Reports whether a request did not reach a node, directly or through a proxy.
+ * @param {WorkmanagerError} error
+ */
+function isUnreachable({ status, code }) {
+  return status === 0 || (code === "" && GATEWAY_STATUSES.includes(status));
+}
+
 /** Sends requests to whichever node is available. */
 class Transport {
   #nodes;
   #token;
+  #availability;
 
   /**
    * @param {string[]} urls
@@ -1805,11 +2037,12 @@ class Transport {
     this.#nodes = urls.map((url) => new Node(url, ca, warn));
     /** The node that is tried first. */
     this.preferred = this.#nodes[0];
-    this.#token = token;
+    this.#token = token.trim();
+    this.#availability = Availability.of(this.#nodes.map((node) => node.url));
     this.retryFor = retryFor;
     this.warn = warn;
     const exposed = this.#nodes.find((node) => !node.isPrivate);
-    if (token && exposed) throw new TypeError(`${exposed.url}: a token is sent without TLS only to loopback; use https`);
+    if (this.#token && exposed) throw new TypeError(`${exposed.url}: a token is sent without TLS only to loopback; use https`);
   }
 
   /**
@@ -1847,6 +2080,7 @@ class Transport {
       /** @type {Failure[]} */
       const failures = [];
       const first = this.#nodes.indexOf(this.preferred);
+      const start = now();
       for (let step = 0; step < this.#nodes.length; step++) {
         const node = this.#nodes[(first + step) % this.#nodes.length];
         const result = tried?.node === node ? tried.failure : await this.send(node, method, target, options, wait + timeout);
@@ -1855,18 +2089,18 @@ class Transport {
           options.onFailure?.(result);
           continue;
         }
-        if (failures.length > 0 && this.preferred !== node) {
-          this.warn(`switched to ${node.url}: ${failures[0].error.message}`);
-          this.preferred = node;
-        }
+        if (failures.length > 0) this.preferred = node;
+        this.#availability.recordSuccess(node.url, failures[0]?.error, start, this.warn);
+        options.onSuccess?.(result.headers);
         return result.value;
       }
       tried = undefined;
       const error = combine(failures);
+      if (!(error instanceof Unavailable)) throw error;
+      this.#availability.recordFailure(failures, start, this.warn);
       const jittered = (backoff * (1 + Math.random())) / 2;
       const delay = Math.max(jittered, ...failures.map((failure) => failure.retryAfter ?? 0));
-      if (!(error instanceof Unavailable) || now() + delay > deadline) throw error;
-      this.warn(`retrying in ${delay.toFixed(1)} s: ${error.message}`);
+      if (now() + delay > deadline) throw error;
       await sleep(delay, signal);
       timeout = Math.min(timeout * 2, 60); // the nodes may be slow rather than frozen
     }
@@ -1881,9 +2115,18 @@ class Transport {
    * @param {number} timeout
    */
   send(node, method, target, options, timeout) {
-    const token = this.#token.startsWith("@") ? readFileSync(this.#token.slice(1), "utf8") : this.#token;
-    const headers = token ? { Authorization: `Bearer ${token.trim()}`, ...options.headers } : { ...options.headers };
+    const token = this.#token.startsWith("@") ? readToken(this.#token.slice(1)) : this.#token;
+    const headers = token ? { Authorization: `Bearer ${token}`, ...options.headers } : { ...options.headers };
     return node.request(target, { method, headers, timeout: timeout * 1000 }, options);
+  }
+
+  /**
+   * Warns of a refusal that the caller will retry. An Unavailable has been logged by request.
+   * @param {{status: number, code: string}} refusal
+   * @param {string} message
+   */
+  warnOfRefusal(refusal, message) {
+    if (!(refusal instanceof Unavailable)) this.#availability.recordRefusal(refusal, message, this.warn);
   }
 }
 
@@ -1917,7 +2160,7 @@ class Node {
    * @param {(message: string) => void} warn
    */
   constructor(address, ca, warn) {
-    const url = parseNodeURL(address);
+    const url = parseNodeURL(address, caPath(ca) ? "https" : "http");
     const isTLS = url.protocol === "https:";
     this.#host = url.hostname.replace(/^\[|\]$/g, "");
     this.#port = url.port;
@@ -1935,7 +2178,7 @@ class Node {
    * @param {string} path
    * @param {HTTPOptions} settings
    * @param {RequestOptions} options
-   * @returns {Promise<{value: any} | Failure>}
+   * @returns {Promise<{value: any, headers: http.IncomingHttpHeaders} | Failure>}
    */
   async request(path, settings, options) {
     const { method, timeout } = settings;
@@ -1971,7 +2214,7 @@ class Node {
     if (status >= 200 && status < 300) {
       if (options.isSubmit) this.batches = headers["workmanager-batch"] === "jobs" ? "yes" : "no";
       try {
-        return { value: parse ? parse(content, status) : content };
+        return { value: parse ? parse(content, status) : content, headers };
       } catch {
         // The response is from a proxy.
       }
@@ -2037,7 +2280,7 @@ function parseProblem(status, text) {
  * @property {string} ticket
  * @property {Attempt} job
  * @property {number} inputBytes
- * @property {Handler} handler
+ * @property {Execution} execution
  * @property {number} leasedAt
  * @property {boolean} isAhead Whether all slots were taken when the job arrived.
  * @property {boolean} isStarted Whether the handler has been called.
@@ -2080,8 +2323,9 @@ function workerConfig(args) {
   }
   /** @type {WorkOptions} */
   const options = args[isSingle ? 2 : 1] ?? {};
-  const { concurrency = 1, shutdownTimeout = 25, lease = 30, name, signal, signals = true, ...unknown } = options;
+  const { concurrency = 1, shutdownTimeout = 25, lease = 30, name, signal, signals = true, onError, ...unknown } = options;
   rejectUnknown(unknown);
+  checkCallback("onError", onError);
   if (!Number.isInteger(concurrency) || concurrency < 1) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
@@ -2089,7 +2333,7 @@ function workerConfig(args) {
   const settings = { concurrency, lease, name: name || defaultName };
   // In a handler, this has the worker's settings, as in earlier releases.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  return { handlers, ...settings, shutdownTimeout, signal, signals };
+  return { handlers, ...settings, shutdownTimeout, signal, signals, onError, context: captureContext() };
 }
 
 /**
@@ -2377,7 +2621,7 @@ class Worker {
     if (!(error instanceof WorkmanagerError)) throw error;
     const isTemporary = error instanceof Unavailable || error.status >= 500 || isTooLarge(error);
     if (!isTemporary) throw error;
-    this.#transport.warn(`cannot ${action}, retrying: ${error.message}`);
+    this.#transport.warnOfRefusal(error, `cannot ${action}, retrying: ${error.message}`);
     await this.#pause(delay);
   }
 
@@ -2392,8 +2636,9 @@ class Worker {
       await sleep(0.05);
       for (const lease of this.#running.values()) {
         if (lease.deadline > now()) continue;
-        const reason = `timed out after ${lease.job.timeout} s`;
+        const reason = `${TIMED_OUT} ${lease.job.timeout} s`;
         this.#cancel(lease, reason);
+        lease.execution.notify(timeoutError(reason));
         this.#report(lease, { error: reason });
       }
       this.#checkStuck();
@@ -2472,16 +2717,17 @@ class Worker {
     const handler = this.#config.handlers.get(kind);
     if (!handler) throw new WorkmanagerError(`job ${leased.id} has the kind ${kind}, which was not requested`);
     const controller = new AbortController();
-    const { id, name, action, needs, retries_left, group, label } = leased;
+    const { id, name, action, needs, retries_left, group, label, headers } = leased;
     const attempt = leased.run_attempt ?? leased.attempt;
-    const info = { id, kind: action.kind, name, attempt, args: action.args, timeout: needs.timeout, retries_left, group, label };
+    const info = { id, kind: action.kind, name, attempt, args: action.args, timeout: needs.timeout, retries_left, group, label, headers };
     const input = Buffer.from(leased.input ?? "", "base64");
+    const job = newAttempt(info, input, controller, (fraction) => (lease.progress = fraction));
     /** @type {Lease} */
     const lease = {
       ticket: leased.lease,
-      job: newAttempt(info, input, controller, (fraction) => (lease.progress = fraction)),
+      job,
       inputBytes: leased.input_bytes,
-      handler,
+      execution: new Execution(handler, job, this.#config, this.#transport.warn),
       leasedAt: now(),
       isAhead: this.#slots.size + this.#waiting.length >= this.#config.concurrency,
       isStarted: false,
@@ -2506,7 +2752,6 @@ class Worker {
         this.#demand.record(waited);
         this.#report(lease, { back: true });
       } else {
-        // The next job starts from here, so that it does not inherit the async context of this job's handler.
         this.#watch(this.#occupySlot(lease).then(() => this.#dispatch()));
       }
     }
@@ -2551,11 +2796,11 @@ class Worker {
   /** @param {Lease} lease */
   async #execute(lease) {
     lease.isStarted = true;
-    const result = await callHandler(lease.handler, lease.job);
+    const result = await lease.execution.run();
     if (!this.#settle(lease)) return;
     lease.deadline = Infinity; // a slow upload is not a stuck handler
     if ("error" in result) {
-      this.#report(lease, failureOutcome(lease.job, result.error, this.#transport.warn));
+      this.#report(lease, failureOutcome(lease.execution, result.error));
     } else if (result.body.length <= MAX_INLINE_OUTPUT) {
       this.#report(lease, { output: result.body.toString("base64"), type: result.type });
     } else {
@@ -2629,6 +2874,7 @@ class Worker {
    * @param {Outcome} outcome
    */
   #report(lease, outcome) {
+    lease.execution.notifyOutcome(outcome);
     this.#reports.items.push({ lease, outcome, line: JSON.stringify({ lease: lease.ticket, ...outcome }) });
     this.#mayReport.notify();
   }
@@ -2660,8 +2906,9 @@ class Worker {
     const again = [];
     for (const [index, { lease, outcome }] of batch.entries()) {
       const { error } = replies[index];
-      if (error) this.#transport.warn(`a report was rejected: ${error.detail}`);
       const next = error && nextOutcome(outcome, error);
+      if (next === outcome) this.#transport.warnOfRefusal(error, `cannot report results, retrying: ${error.detail}`);
+      else if (error) this.#transport.warn(`a report was rejected: ${error.detail}`);
       if (next) again.push({ lease, next });
       else this.#forget(lease);
     }
@@ -2752,7 +2999,7 @@ class Worker {
       if (!(error instanceof WorkmanagerError)) throw error;
       lease.progress ??= done;
       if (error instanceof Unavailable || ![403, 404, 410].includes(error.status)) {
-        this.#transport.warn(`job ${lease.job.id}: cannot renew the lease: ${error.message}`);
+        this.#transport.warnOfRefusal(error, `job ${lease.job.id}: cannot renew the lease: ${error.message}`);
       } else if (this.#cancel(lease, error.message)) {
         this.#forget(lease);
       }
@@ -2808,7 +3055,7 @@ class FrameReader {
   }
 }
 
-/** @typedef {{controller: AbortController, progress?: number, progressDue: number}} HandlerCall */
+/** @typedef {{execution: Execution, controller: AbortController, progress?: number, progressDue: number}} HandlerCall */
 
 /** @typedef {{type: string, body?: Buffer, [member: string]: unknown}} Frame */
 
@@ -2843,7 +3090,7 @@ class HandlerProcess {
     this.#socket.on("data", (chunk) => {
       for (const { frame, body } of frames.push(chunk)) {
         if (frame.type === "job") this.#execute(frame, body).catch((error) => this.#socket.destroy(error));
-        if (frame.type === "cancel") this.#calls.get(frame.seq)?.controller.abort(new Error(frame.reason));
+        if (frame.type === "cancel") this.#cancel(frame);
       }
     });
     this.#socket.on("end", () => this.#closeIfDone());
@@ -2876,19 +3123,34 @@ class HandlerProcess {
       this.#closeIfDone();
       return;
     }
-    /** @type {HandlerCall} */
-    const call = { controller: new AbortController(), progressDue: 0 };
-    this.#calls.set(seq, call);
-    const job = newAttempt(frame, input, call.controller, (fraction) => {
+    const controller = new AbortController();
+    const job = newAttempt(frame, input, controller, (fraction) => {
       call.progress = fraction;
       if (now() >= call.progressDue) this.#sendProgress(seq, call); // the handler may be blocking the ticker
     });
-    const result = await callHandler(handler, job);
-    const outcome = "body" in result ? { type: "done", media_type: result.type, body: result.body } : failureFrame(result.error, this.#warn);
+    const execution = new Execution(handler, job, this.#config, this.#warn);
+    /** @type {HandlerCall} */
+    const call = { execution, controller, progressDue: 0 };
+    this.#calls.set(seq, call);
+    const deadline = now() + (job.timeout || Infinity);
+    const result = await execution.run();
+    // A handler that has blocked the event loop returns before the cancel frame is read.
+    if (now() > deadline) this.#cancel({ seq, reason: `${TIMED_OUT} ${job.timeout} s` });
+    const outcome = "body" in result ? { type: "done", media_type: result.type, body: result.body } : failureFrame(execution, result.error);
     await flushOutput();
     this.#calls.delete(seq);
     this.#send({ seq, ...outcome });
     this.#closeIfDone();
+  }
+
+  /** @param {{seq: number, reason?: string}} frame */
+  #cancel({ seq, reason = "" }) {
+    const call = this.#calls.get(seq);
+    if (!call) return;
+    const { execution, controller } = call;
+    if (reason.startsWith(TIMED_OUT)) execution.notify(timeoutError(reason));
+    execution.discard();
+    controller.abort(new Error(reason));
   }
 
   /**
@@ -2920,7 +3182,7 @@ async function flushOutput() {
 
 /**
  * @param {{id: string, kind: string, name?: string, attempt: number, args?: any[], timeout?: number,
- *   retries_left?: number, group?: string, label?: string}} info
+ *   retries_left?: number, group?: string, label?: string, headers?: Record<string, string>}} info
  * @param {Buffer} input
  * @param {AbortController} controller
  * @param {(fraction: number) => void} onProgress
@@ -2935,6 +3197,7 @@ function newAttempt(info, input, controller, onProgress) {
     retriesLeft: info.retries_left,
     group: info.group,
     label: info.label,
+    headers: { ...info.headers },
     args: (info.args ?? []).map(decodeArg),
     timeout: info.timeout,
     input,
@@ -2957,74 +3220,158 @@ function newAttempt(info, input, controller, onProgress) {
   return job;
 }
 
-/**
- * Returns a handler's encoded result, or its exception.
- * @param {Handler} handler
- * @param {Attempt} job
- * @returns {Promise<{body: Buffer, type: string} | {error: unknown}>}
- */
-async function callHandler(handler, job) {
-  let result;
-  try {
-    result = await handler(job);
-  } catch (error) {
-    return { error };
+/** Returns a copy of the current async context, which holds the values of each AsyncLocalStorage. */
+function captureContext() {
+  return new AsyncResource("workmanager");
+}
+
+/** Runs one attempt in its own copy of an async context, and reports its failure in that copy. */
+class Execution {
+  #handler;
+  #context;
+  /** @type {WorkOptions["onError"]} Unset once it has been called. */
+  #onError;
+  #warn;
+
+  /**
+   * @param {Handler} handler
+   * @param {Attempt} job
+   * @param {{context: AsyncResource, onError: WorkOptions["onError"]}} config
+   * @param {(message: string) => void} warn
+   */
+  constructor(handler, job, { context, onError }, warn) {
+    this.job = job;
+    this.#handler = handler;
+    this.#context = context.runInAsyncScope(captureContext);
+    this.#onError = onError;
+    this.#warn = warn;
   }
-  try {
-    return await encode(result);
-  } catch (error) {
-    // A retry would repeat the handler's side effects.
-    return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };
+
+  /**
+   * Returns the handler's encoded result, or its exception.
+   * @returns {Promise<{body: Buffer, type: string} | {error: unknown}>}
+   */
+  async run() {
+    let result;
+    try {
+      result = await this.#context.runInAsyncScope(this.#start, this);
+    } catch (error) {
+      return { error };
+    }
+    try {
+      return await encode(result);
+    } catch (error) {
+      // A retry would repeat the handler's side effects.
+      return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };
+    }
+  }
+
+  #start() {
+    try {
+      return this.#handler.call(undefined, this.job);
+    } finally {
+      this.#context = captureContext(); // with what the handler has entered before its first await
+    }
+  }
+
+  /** @param {string} message */
+  warn(message) {
+    this.#context.runInAsyncScope(this.#warn, undefined, message);
+  }
+
+  /**
+   * Passes the attempt's first failure to onError, without waiting for it.
+   * @param {unknown} error
+   */
+  async notify(error) {
+    const onError = this.#onError;
+    if (!onError) return;
+    this.#onError = undefined;
+    try {
+      await this.#context.runInAsyncScope(onError, undefined, error, this.job);
+    } catch (thrown) {
+      this.warn(`job ${this.job.id}: onError failed: ${stackTrace(thrown)}`);
+    }
+  }
+
+  /**
+   * Like notify, for a failure that may have no exception, such as a rejected output.
+   * @param {{error?: string, final?: boolean}} outcome
+   */
+  notifyOutcome({ error, final }) {
+    if (error !== undefined) this.notify(final ? new Permanent(error) : new Error(error));
+  }
+
+  /** Keeps any later failure from onError, because the attempt's result no longer counts. */
+  discard() {
+    this.#onError = undefined;
   }
 }
 
 /**
- * Returns the outcome for an exception of a handler.
- * @param {Attempt} job
+ * Logs an exception of a handler, passes it to onError, and returns the outcome.
+ * @param {Execution} execution
  * @param {unknown} error
- * @param {(message: string) => void} warn
  * @returns {Outcome}
  */
-function failureOutcome(job, error, warn) {
-  if (error instanceof Snooze) return { back: true, retry_after: String(capDelay(error.delay, warn)) };
+function failureOutcome(execution, error) {
+  const { job } = execution;
+  const warn = execution.warn.bind(execution);
+  if (error instanceof Snooze) return { back: true, retry_after: String(clampDelay(error.delay, warn)) };
   const { message, final, after, trace, stderr } = classify(error, warn);
   warn(`job ${job.id}: attempt ${job.attempt} failed: ${trace ?? message}`);
+  execution.notify(error);
   return { error: message, final, retry_after: after?.toString(), stderr: stderr.toString("base64") };
 }
 
 /**
- * Returns the frame for an exception of a handler. The worker logs it.
+ * Passes an exception of a handler to onError, and returns its frame. The worker logs it.
+ * @param {Execution} execution
  * @param {unknown} error
- * @param {(message: string) => void} warn
  * @returns {Frame}
  */
-function failureFrame(error, warn) {
+function failureFrame(execution, error) {
+  const warn = execution.warn.bind(execution);
   try {
-    if (error instanceof Snooze) return { type: "snooze", delay: parseDelay(String(capDelay(error.delay, warn))) };
+    if (error instanceof Snooze) return { type: "snooze", delay: parseDelay(String(clampDelay(error.delay, warn))) };
     const { message, final, after, stderr } = classify(error, warn);
+    execution.notify(error);
     return { type: "fail", error: message, final, retry_after: after ? parseDelay(after) : undefined, body: stderr };
   } catch (rejection) {
-    return { type: "fail", error: `the result was rejected: ${property(rejection, "message")}` };
+    const message = `the result was rejected: ${property(rejection, "message")}`;
+    execution.notifyOutcome({ error: message });
+    return { type: "fail", error: message };
   }
 }
 
 /**
- * Returns the delay of a Retry or a Snooze as text, capped at the node's limit. An invalid delay is not changed.
+ * Returns the delay of a Retry or a Snooze as text, within the node's limits. An invalid delay is not changed.
  * @param {Duration} delay
  * @param {(message: string) => void} warn
  */
-function capDelay(delay, warn) {
-  let seconds;
-  try {
-    seconds = typeof delay === "number" ? delay : parseDelay(delay);
-  } catch {
-    return duration(delay);
-  }
+function clampDelay(delay, warn) {
+  const seconds = signedSeconds(delay);
+  if (seconds < MIN_RETRY_DELAY) return duration(MIN_RETRY_DELAY);
   if (seconds > MAX_RETRY_DELAY) {
     warn(`the delay ${inspect(delay)} of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"`);
     return duration(MAX_RETRY_DELAY);
   }
   return duration(delay);
+}
+
+/**
+ * Returns the seconds of a delay that may be negative, or NaN if it is invalid or absent.
+ * @param {Duration | undefined} delay
+ */
+function signedSeconds(delay) {
+  if (typeof delay === "number") return delay;
+  if (delay === undefined) return NaN;
+  try {
+    const text = String(delay).trim();
+    return text.startsWith("-") ? -parseDelay(text.slice(1)) : parseDelay(text);
+  } catch {
+    return NaN;
+  }
 }
 
 /**
@@ -3035,11 +3382,11 @@ function capDelay(delay, warn) {
 function classify(error, warn) {
   const isDeliberate = error instanceof Retry || error instanceof Permanent;
   const trace = stackTrace(error);
-  const message = (isDeliberate && String(error.message)) || describe(error);
+  const message = isDeliberate ? String(error.message) || describe(error) : describeWithCause(error);
   return {
-    message: message.slice(0, 1000),
+    message: message.slice(0, MAX_ERROR_BYTES),
     final: error instanceof Permanent,
-    after: error instanceof Retry ? capDelay(error.after, warn) : undefined,
+    after: error instanceof Retry ? clampDelay(error.after, warn) : undefined,
     trace: isDeliberate ? undefined : trace,
     stderr: Buffer.from(trace).subarray(-MAX_INLINE_OUTPUT),
   };
@@ -3057,6 +3404,44 @@ function describe(error) {
   if (typeof message !== "string") return "an object that is not an Error was thrown";
   const prefix = name && typeof name === "string" ? name : "Error";
   return message ? `${prefix}: ${message}` : prefix;
+}
+
+/**
+ * Like describe, but ends with the innermost cause, which a node then does not truncate.
+ * @param {unknown} error
+ */
+function describeWithCause(error) {
+  const outer = describe(error);
+  const cause = innermostCause(error);
+  if (cause === error) return outer;
+  const inner = `: ${describe(cause)}`;
+  const start = outer.endsWith(inner) ? outer.slice(0, -inner.length) : outer;
+  const ending = truncate(inner, Math.max(MAX_ERROR_BYTES / 2, MAX_ERROR_BYTES - Buffer.byteLength(start)));
+  return truncate(start, MAX_ERROR_BYTES - Buffer.byteLength(ending)) + ending;
+}
+
+/**
+ * Returns the last error in a chain of causes, which for an AggregateError continues with its first error.
+ * @param {unknown} thrown
+ */
+function innermostCause(thrown) {
+  const chain = new Set([thrown]);
+  for (const error of chain) {
+    const first = [property(error, "errors")].flat().find(types.isNativeError);
+    const cause = property(error, "cause") ?? first;
+    const hasText = typeof cause === "string" || typeof property(cause, "message") === "string";
+    if (hasText && chain.size < MAX_CAUSES) chain.add(cause);
+  }
+  return [...chain].at(-1);
+}
+
+/**
+ * Returns the whole characters at the start of a text that fit in a number of bytes.
+ * @param {string} text
+ * @param {number} bytes
+ */
+function truncate(text, bytes) {
+  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes)).read);
 }
 
 /**
@@ -3110,14 +3495,41 @@ function nextOutcome(outcome, { status, detail }) {
 }
 
 /**
+ * Reads a file in UTF-8 or UTF-16, with or without a byte order mark. It follows Text in jobs/text.go.
+ * @param {string} path
+ */
+function readText(path) {
+  const bytes = readFileSync(path);
+  const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
+  const isBigEndian = bytes[0] === 0 || (bytes[0] === 0xfe && bytes[1] === 0xff);
+  if (isBigEndian) units.swap16();
+  const isUTF16 = bytes[1] === 0 || (bytes[0] === 0xff && bytes[1] === 0xfe);
+  const text = isUTF16 ? units.toString("utf16le") : bytes.toString();
+  return text.replace(/^\ufeff/, "");
+}
+
+/** @param {string} path */
+function readToken(path) {
+  const token = readText(path).trim();
+  if (!token) throw new TypeError(`the token file ${path} is empty`);
+  return token;
+}
+
+/** @param {string | undefined} ca */
+function caPath(ca) {
+  const path = ca || process.env.WORKMANAGER_CA;
+  return typeof path === "string" ? path.trim() : path; // JavaScript callers also pass a file URL
+}
+
+/**
  * Returns the CA certificate, or undefined for the system's.
  * @param {string | undefined} ca
  */
 function readCA(ca) {
-  const path = ca || process.env.WORKMANAGER_CA;
+  const path = caPath(ca);
   const copy = ca ? undefined : process.env.WORKMANAGER_CA_DATA;
   try {
-    if (path) return readFileSync(path, "utf8");
+    if (path) return readText(path);
   } catch (error) {
     if (!copy) throw new TypeError(`cannot load the CA certificate: ${error}`, { cause: error });
   }
@@ -3161,6 +3573,15 @@ function queryString(query = {}) {
 function rejectUnknown(options) {
   const [name] = Object.keys(options);
   if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
+}
+
+/**
+ * @param {string} name
+ * @param {unknown} value
+ */
+function checkCallback(name, value) {
+  const isAbsent = value === undefined || value === null;
+  if (!isAbsent && typeof value !== "function") throw new TypeError(`${name} must be a function, not of type ${typeof value}`);
 }
 
 /**

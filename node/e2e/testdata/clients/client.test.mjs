@@ -4,49 +4,14 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { getEventListeners, once } from "node:events";
 import { readFile } from "node:fs/promises";
-import http from "node:http";
-import { buffer } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Client, FakeClient, JobFailed, Permanent, Retry, Snooze, WorkmanagerError } from "../../../../web/clients/workmanager.mjs";
+import { isBatch, node, startProxy, startWorker, times } from "./client_helpers.mjs";
 
-const node = process.env.WORKMANAGER_NODE;
-assert.ok(node, "WORKMANAGER_NODE is not set");
 const direct = new Client({ warn() {} });
-
-const isBatch = (request) => request.url.startsWith("/v1/jobs/batch");
-const times = (count, action) => Promise.all(Array.from({ length: count }, (_, i) => action(i)));
-
-/** Starts a proxy that records requests. It forwards those for which intercept returns a false value. */
-async function startProxy(t, { intercept, isReleased } = {}) {
-  const requests = [];
-  const server = http.createServer(async (incoming, response) => {
-    const { url, method, headers } = incoming;
-    const request = { url, headers, body: await buffer(incoming) };
-    requests.push(request);
-    if (await intercept?.(request, response)) return;
-    const [reply] = await once(http.request(node + url, { method, headers }).end(request.body), "response");
-    if (isReleased) delete reply.headers["workmanager-batch"];
-    reply.pipe(response.writeHead(reply.statusCode, reply.headers));
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close().closeAllConnections());
-  const url = `http://127.0.0.1:${server.address().port}`;
-  return { url, requests, queue: new Client({ nodes: url, warn() {} }) };
-}
-
-function startWorker(t, queue, handlers) {
-  const stop = new AbortController();
-  const working = queue.work(handlers, { signal: stop.signal, signals: false, shutdownTimeout: 0 });
-  const stopWorker = () => {
-    stop.abort();
-    return working;
-  };
-  t.after(stopWorker);
-  return stopWorker;
-}
 
 // It counts requests, so it runs alone: the other tests could stall the event loop until a request is repeated.
 test("lone calls and large inputs go alone, and concurrent calls of equal ack share a request", async (t) => {
@@ -92,7 +57,7 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
   });
 
   test("a released node gets no batch", async (t) => {
-    const { queue, requests } = await startProxy(t, { isReleased: true });
+    const { queue, requests } = await startProxy(t, { omit: "workmanager-batch" });
     await times(5, () => queue.submit("a"));
     await times(5, () => queue.submit("a"));
     assert.ok(!requests.some(isBatch));
@@ -268,7 +233,7 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
   });
 
   test("FakeClient fails an attempt whose delay is invalid", async () => {
-    for (const error of [new Snooze("soon"), new Retry("busy", -1)]) {
+    for (const error of [new Snooze("soon"), new Retry("busy", "-soon")]) {
       const queue = new FakeClient({ invalid: () => Promise.reject(error) });
       await assert.rejects(queue.output(await queue.submit("invalid", "", { retries: 0 })), /the result was rejected/);
     }
