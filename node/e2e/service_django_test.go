@@ -23,9 +23,15 @@ type djangoSite struct {
 
 func newDjangoSite(t *testing.T) djangoSite {
 	t.Helper()
-	python := os.Getenv("WORKMANAGER_E2E_DJANGO")
+	return newDjangoSiteWith(t, "WORKMANAGER_E2E_DJANGO")
+}
+
+// newDjangoSiteWith uses the Python interpreter that an environment variable names.
+func newDjangoSiteWith(t *testing.T, variable string) djangoSite {
+	t.Helper()
+	python := os.Getenv(variable)
 	if python == "" {
-		t.Skip("set WORKMANAGER_E2E_DJANGO to a Python interpreter with Django 6")
+		t.Skipf("set %s to a Python interpreter with its packages of .ci/tools", variable)
 	}
 	dir := t.TempDir()
 	for _, source := range []string{"testdata/django_site", "../../web/clients"} {
@@ -76,16 +82,29 @@ func workerPrefixes() map[string]string {
 func TestDjango_followsDjangosDocumentation(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for route, prefix := range workerPrefixes() {
-		t.Run(route, func(t *testing.T) {
-			t.Parallel()
-			site := newDjangoSite(t)
-			site.prefix = prefix
-			tests := site.manage("test --noinput shop")
-			if code := tests.wait(10 * time.Minute); code != 0 {
-				t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
-			}
-		})
+	testDjangoModule(t, "shop.tests")
+}
+
+func TestDjango_reportsAndIsolatesAttempts(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	testDjangoModule(t, "shop.test_worker")
+}
+
+// testDjangoModule runs a module of the site's tests on each version of Django and each route.
+func testDjangoModule(t *testing.T, module string) {
+	for version, variable := range map[string]string{"6": "WORKMANAGER_E2E_DJANGO", "5.2": "WORKMANAGER_E2E_DJANGO5"} {
+		for route, prefix := range workerPrefixes() {
+			t.Run(version+" "+route, func(t *testing.T) {
+				t.Parallel()
+				site := newDjangoSiteWith(t, variable)
+				site.prefix = prefix
+				tests := site.manage("test --noinput " + module)
+				if code := tests.wait(10 * time.Minute); code != 0 {
+					t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
+				}
+			})
+		}
 	}
 }
 

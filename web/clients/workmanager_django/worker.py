@@ -5,22 +5,29 @@ import itertools
 import json
 import logging
 import threading
-from contextvars import ContextVar
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from contextvars import ContextVar, copy_context
 from typing import Any, NoReturn, cast
 
 import workmanager
 from asgiref.sync import ThreadSensitiveContext, iscoroutinefunction, sync_to_async
 from django import db
+from django.core.cache import BaseCache, caches
+from django.core.exceptions import ImproperlyConfigured
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils import timezone, translation
 
 from . import errors
 from .backend import Backend, pad_workers, parse_call, update
 from .compat import SUCCESSFUL, InvalidTask, TaskContext, TaskResultStatus, normalize_json, task_finished, task_started
+from .loop import SharedLoop
 
 log = logging.getLogger("workmanager")
 
 _POSTGRESQL_OPEN_STATUSES = (2, 3)  # libpq's PQTRANS_INTRANS and PQTRANS_INERROR
+
+_Wrapper = Callable[[workmanager.Attempt], AbstractContextManager[object]]  # WORKMANAGER_TASK_CONTEXT
 
 _cancelled: ContextVar[threading.Event] = ContextVar("cancelled")
 
@@ -33,38 +40,87 @@ def cancelled() -> threading.Event:
     return _cancelled.get(threading.Event())
 
 
-def handle(backend: Backend, worker_id: str, job: workmanager.Attempt) -> object:
-    """Return a job's output, or for an async task a coroutine, which the client runs on the slot's event loop."""
-    # An async task inherits the context of the slot's thread, so these three apply to it too.
-    translation.deactivate()
-    timezone.deactivate()
-    _cancelled.set(job.cancelled)
-    try:
-        call = parse_call(job.input)
-    except InvalidTask as error:
-        raise errors.wrap(error, permanent=True) from error
-    try:
-        execution = _Execution(backend, worker_id, job, call)
-    except InvalidTask as error:  # a worker of a newer deploy may know the task
-        raise errors.wrap(error, permanent=False) from error
-    if iscoroutinefunction(execution.result.task.func):
-        return execution.run_async()
-    return execution.run()
+class Handler:
+    """The handler of all of a worker's kinds."""
+
+    def __init__(self, backend: Backend, worker_id: str, wrapper: _Wrapper, loop: SharedLoop) -> None:
+        self._backend = backend
+        self._worker_id = worker_id
+        self._wrapper = wrapper
+        self._loop = loop
+        self._slot_caches = _SlotCaches()
+
+    def __call__(self, job: workmanager.Attempt) -> object:
+        """Return a job's output, or for an async task a coroutine, which the client runs on the slot's event loop."""
+        # The task runs in a copy of this context, which has what the startup has left in the main thread.
+        translation.deactivate()
+        timezone.deactivate()
+        _cancelled.set(job.cancelled)
+        self._slot_caches.install()
+        try:
+            call = parse_call(job.input)
+        except InvalidTask as error:
+            raise errors.wrap(error, permanent=True) from error
+        try:
+            execution = _Execution(self._backend, self._worker_id, self._wrapper, job, call)
+        except InvalidTask as error:  # a worker of a newer deploy may know the task
+            raise errors.wrap(error, permanent=False) from error
+        if iscoroutinefunction(execution.result.task.func):
+            return execution.run_async(self._loop)
+        return execution.run()
+
+
+class _SlotCaches(threading.local):
+    """A thread's cache backends. Django keeps them in the context, so each attempt would otherwise connect again."""
+
+    def __init__(self) -> None:
+        self._backends: dict[str, BaseCache] = {}
+        for alias in caches:
+            with contextlib.suppress(Exception):  # only the tasks that use this cache should fail
+                self._backends[alias] = caches.create_connection(alias)
+
+    def install(self) -> None:
+        for alias, backend in self._backends.items():
+            caches[alias] = backend
 
 
 class _Execution:
     """One attempt of a task. It treats database connections as Django does around a request."""
 
-    def __init__(self, backend: Backend, worker_id: str, job: workmanager.Attempt, call: dict[str, Any]) -> None:
+    def __init__(
+        self, backend: Backend, worker_id: str, wrapper: _Wrapper, job: workmanager.Attempt, call: dict[str, Any]
+    ) -> None:
         self._backend = backend
         self._worker_id = worker_id
+        self._wrapper = wrapper
         self._job = job
         self._call = call
+        self._context = copy_context()  # the task's, in which another thread may have to send its timeout
+        self._entered = contextlib.ExitStack()  # has the wrapper's context manager
+        self._error: BaseException | None = None  # the task's own, until the context manager has seen it
         self._finishing = threading.Lock()  # acquired by the one thread that sends task_finished; never released
         self.result = backend.new_result(job.id, job.kind, self._call)
+        job._is_logged = True  # by Django's receiver of task_finished
 
     def run(self) -> dict[str, Any]:
         try:
+            return self._context.run(self._run_function)
+        finally:
+            self._release_job()
+
+    async def run_async(self, loop: SharedLoop) -> dict[str, Any]:
+        # This gives the task's synchronous calls a thread. Leaving it blocks, which the shared loop must not.
+        async with ThreadSensitiveContext():
+            self._context = copy_context()
+            try:
+                return await loop.run(self._run_coroutine(), self._context, self._job.cancelled)
+            finally:
+                self._release_job()
+
+    def _run_function(self) -> dict[str, Any]:
+        try:
+            self._prepare()
+            self._enter()
             self._start()
             value = self._call_function()
         except BaseException as error:
@@ -72,23 +128,25 @@ class _Execution:
         else:
             return self._succeed(value)
         finally:
+            self._leave()
             self._discard_transactions()
             db.close_old_connections()
 
-    async def run_async(self) -> dict[str, Any]:
-        # The context gives the task's synchronous calls a thread, whose connections must not outlive it.
-        async with ThreadSensitiveContext():
-            try:
-                await sync_to_async(self._start)()
-                value = await self._call_function()
-            except BaseException as error:
-                await sync_to_async(self._fail)(error)
-            else:
-                return await sync_to_async(self._succeed)(value)
-            finally:
-                await sync_to_async(self._close_connections)()
+    async def _run_coroutine(self) -> dict[str, Any]:
+        try:
+            await sync_to_async(self._prepare)()
+            self._enter()
+            await sync_to_async(self._start)()
+            value = await self._call_function()
+        except BaseException as error:
+            await sync_to_async(self._fail)(error)
+        else:
+            return await sync_to_async(self._succeed)(value)
+        finally:
+            self._leave()
+            await sync_to_async(self._close_connections)()  # they must not outlive their thread
 
-    def _start(self) -> None:
+    def _prepare(self) -> None:
         db.reset_queries()
         db.close_old_connections()
         _close_dead_connections()
@@ -107,6 +165,36 @@ class _Execution:
             last_attempted_at=now,
             worker_ids=pad_workers([*workers, self._worker_id], self._job.attempt),
         )
+
+    def _enter(self) -> None:
+        self._entered.enter_context(self._wrapper(self._job))
+        # Such a transaction could commit only after task_finished has announced the success.
+        if any(map(_has_open_transaction, db.connections.all(initialized_only=True))):
+            self._entered.close()
+            raise ImproperlyConfigured("WORKMANAGER_TASK_CONTEXT must not open a transaction; use atomic in the task")
+
+    def _leave(self) -> None:
+        """Leave the context manager, which cannot change the attempt's outcome."""
+        self._context = copy_context()  # a timeout may not have been sent yet
+        error, self._error = self._error, None
+        try:
+            if error is None:
+                self._entered.close()
+            else:
+                self._entered.__exit__(type(error), error, error.__traceback__)
+        except BaseException as raised:
+            if raised is not error:
+                log.exception("job %s: cannot leave WORKMANAGER_TASK_CONTEXT", self._job.id)
+
+    def _release_job(self) -> None:
+        """Send a timeout that is due, and leave any later failure to the client."""
+        self._job._on_timeout = None  # the reference cycle would keep the input in memory
+        if self._job._timeout_reason:
+            self._time_out()
+        elif self._finishing.acquire(blocking=False):
+            self._job._is_logged = False
+
+    def _start(self) -> None:
         task_started.send_robust(type(self._backend), task_result=self.result)
         self._job._on_timeout = self._time_out
         if self._job._timeout_reason:
@@ -125,11 +213,13 @@ class _Execution:
             error.add_note("The task's return value cannot be encoded as JSON.")
             self._fail(error, permanent=True)  # a retry would repeat the task's side effects
         if self._claim_outcome():
+            self._job._is_logged = False  # the job can still time out, or have its output rejected
             update(self.result, _return_value=value)
-            self._finish(SUCCESSFUL)
+            self._finish(SUCCESSFUL, will_retry=False)
         return {**self._call, "return_value": value}
 
     def _fail(self, error: BaseException, *, permanent: bool = False) -> NoReturn:
+        self._error = error
         if isinstance(error, workmanager.Snooze):
             raise error
         hint = ""
@@ -138,7 +228,7 @@ class _Execution:
             hint = f'no retries left; set "retries" in the OPTIONS of TASKS[{alias!r}]'
             error.add_note(hint)
         if self._claim_outcome():
-            self._send_failure(error)
+            self._send_failure(error, permanent=permanent or isinstance(error, workmanager.Permanent))
         raise errors.wrap(error, permanent=permanent, hint=hint) from error
 
     def _claim_outcome(self) -> bool:
@@ -149,29 +239,31 @@ class _Execution:
         """Send the failure in a new thread, because the task may never return and the caller must not block."""
         if not self._finishing.acquire(blocking=False):
             return
+        run = self._context.copy().run
         try:
-            threading.Thread(target=self._send_timeout, name="workmanager_timeout", daemon=False).start()
+            threading.Thread(target=run, args=[self._send_timeout], name="workmanager_timeout", daemon=False).start()
         except RuntimeError as error:
+            self._job._is_logged = False
             log.warning("job %s: cannot send task_finished: %s", self._job.id, error)
 
     def _send_timeout(self) -> None:
+        _SlotCaches().install()  # the task may still use the slot's
         job = {"id": self._job.id, "state": "failed", "error": self._job._timeout_reason}
         try:
             raise workmanager.JobFailed(cast(workmanager.Job, job))
         except workmanager.JobFailed as error:  # Django's receiver logs sys.exc_info()
-            self._send_failure(error)
+            self._send_failure(error, permanent=False)
         finally:
             self._close_connections()
 
-    def _send_failure(self, error: BaseException) -> None:
+    def _send_failure(self, error: BaseException, *, permanent: bool) -> None:
         self.result.errors.append(errors.describe(error))
-        self._finish(TaskResultStatus.FAILED)
+        self._finish(TaskResultStatus.FAILED, will_retry=not permanent and self._job.retries_left != 0)
 
-    def _finish(self, status: TaskResultStatus) -> None:
-        self._job._on_timeout = None  # the reference cycle would keep the input in memory
+    def _finish(self, status: TaskResultStatus, *, will_retry: bool) -> None:
         update(self.result, status=status, finished_at=timezone.now())
         self._discard_transactions()  # otherwise the receivers' writes would be rolled back too
-        task_finished.send_robust(type(self._backend), task_result=self.result)
+        task_finished.send_robust(type(self._backend), task_result=self.result, will_retry=will_retry)
 
     def _close_connections(self) -> None:
         self._discard_transactions()

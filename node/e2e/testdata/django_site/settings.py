@@ -2,8 +2,15 @@
 
 import os
 
+import django
+
 INSTALLED_APPS = ["workmanager_django", "shop"]
+FRAMEWORK = "django.tasks"
+if django.VERSION < (6, 0):
+    FRAMEWORK = "django_tasks"
+    INSTALLED_APPS.append(FRAMEWORK)
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db", "TEST": {"NAME": "shop.db"}}}
+DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 TIME_ZONE = "Asia/Tokyo"
 
 
@@ -17,5 +24,5 @@ TASKS = {
     "any": backend([]),
     "retrying": backend(["default"], retries=2),
     "hurried": backend(["default"], timeout=2),
-    "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
+    "immediate": {"BACKEND": f"{FRAMEWORK}.backends.immediate.ImmediateBackend"},
 }

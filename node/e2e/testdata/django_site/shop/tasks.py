@@ -9,11 +9,11 @@ import workmanager
 from django import db
 from django.db.backends.signals import connection_created
 from django.dispatch import receiver
-from django.tasks import signals, task
 from django.utils import timezone, translation
 from django.utils.functional import SimpleLazyObject
 from workmanager_django import cancelled
 
+from .framework import signals, task
 from .models import Note
 
 connections = []

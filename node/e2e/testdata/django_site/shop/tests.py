@@ -21,14 +21,13 @@ import workmanager
 from django.core import checks
 from django.core.management import CommandError, call_command
 from django.db import transaction
-from django.tasks import default_task_backend as backend
-from django.tasks import task, task_backends
-from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist, TaskResultMismatch
 from django.test import SimpleTestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 from workmanager_django import Backend, cancelled
 
 from . import tasks
+from .framework import SUCCESSFUL, InvalidTask, InvalidTaskBackend, exceptions, task, task_backends
+from .framework import default_task_backend as backend
 from .models import Note
 
 TIMEOUT = 60
@@ -208,7 +207,7 @@ class OptionTests(TransactionTestCase):
             self.assertEqual(backend.get_result(job["id"]).return_value, ["default", "default", None])
 
     def test_testing_backends_accept_the_options(self):
-        for name, status, run_after in ("Immediate", "SUCCESSFUL", None), ("Dummy", "READY", timedelta(1)):
+        for name, status, run_after in ("Immediate", SUCCESSFUL, None), ("Dummy", "READY", timedelta(1)):
             with override_settings(TASKS={"default": {"BACKEND": f"workmanager_django.testing.{name}Backend"}}):
                 result = task(tasks.double).using(group="a", unique=True, run_after=run_after).enqueue(1)
                 self.assertEqual((result.status, result.task.group), (status, "a"))
@@ -334,7 +333,7 @@ class ResultTests(TransactionTestCase):
         self.assertEqual((result.attempts, result.finished_at), (0, None))
         self.assertIsNotNone(result.started_at)
         finished(result)
-        self.assertEqual((result.status, result.attempts, result.errors), ("SUCCESSFUL", 1, []))
+        self.assertEqual((result.status, result.attempts, result.errors), (SUCCESSFUL, 1, []))
         self.assertIsNone(result.return_value)
         self.assertTrue(result.enqueued_at <= result.started_at == result.last_attempted_at <= result.finished_at)
         self.assertEqual(backend.get_result(result.id), result)
@@ -403,11 +402,11 @@ class ResultTests(TransactionTestCase):
 
     def test_other_ids_do_not_exist(self):
         expired = finished(tasks.echo.enqueue()).id
-        self.assertRaises(TaskResultMismatch, tasks.pop.get_result, expired)
+        self.assertRaises(exceptions.TaskResultMismatch, tasks.pop.get_result, expired)
         backend.client._request("DELETE", f"/v1/jobs/{expired}/output")
         for result_id in "", "..", 123, uuid.uuid4(), uuid.UUID(int=0), backend.client.submit("other")["id"], expired:
             with self.subTest(result_id):
-                self.assertRaises(TaskResultDoesNotExist, backend.get_result, result_id)
+                self.assertRaises(exceptions.TaskResultDoesNotExist, backend.get_result, result_id)
 
 
 class WorkerTests(TransactionTestCase):
@@ -425,11 +424,11 @@ class WorkerTests(TransactionTestCase):
                 job = enqueue_call(data, retries=1, max_backoff="1ms")
                 self.assertEqual((job["state"], job["attempts"]), ("failed", attempts))
                 self.assertIn("InvalidTask", job["error"])
-                self.assertRaises(TaskResultDoesNotExist, backend.get_result, job["id"])
+                self.assertRaises(exceptions.TaskResultDoesNotExist, backend.get_result, job["id"])
                 self.assertFalse(Path("forbidden").exists())
 
     def test_signals_are_sent_and_receivers_cannot_fail_a_task(self):
-        for how, status in ("not", "SUCCESSFUL"), ("stock", "FAILED"):
+        for how, status in ("not", SUCCESSFUL), ("stock", "FAILED"):
             for failing in tasks.fail, tasks.afail:
                 result = finished(failing.enqueue(how, record=True))
                 self.assertEqual(result.status, status)
@@ -474,12 +473,12 @@ class WorkerTests(TransactionTestCase):
 
     def test_task_inherits_no_language_or_time_zone(self):
         for read in tasks.read_locale, tasks.aread_locale:
-            self.assertEqual(finished(tasks.change_locale.enqueue()).status, "SUCCESSFUL")
+            self.assertEqual(finished(tasks.change_locale.enqueue()).status, SUCCESSFUL)
             self.assertEqual(finished(read.enqueue()).return_value, ["en-us", "Asia/Tokyo"])
 
     def test_dropped_connection_fails_no_task(self):
         Note.objects.create(key="order", text="paid")
-        self.assertEqual(finished(tasks.drop_connection.enqueue()).status, "SUCCESSFUL")
+        self.assertEqual(finished(tasks.drop_connection.enqueue()).status, SUCCESSFUL)
         self.assertEqual(finished(tasks.read_note.enqueue("order")).return_value, "paid")
 
     def test_open_transaction_is_rolled_back_and_logged(self):
@@ -491,7 +490,7 @@ class WorkerTests(TransactionTestCase):
             for how in "atomic", "autocommit", "sql":
                 result = finished(leave.enqueue(how, record=True))
                 self.assertEqual(finished(read.enqueue("order")).return_value, "paid")
-                self.assertEqual(sent_signals(result), ["Backend RUNNING", "Backend SUCCESSFUL"])
+                self.assertEqual(sent_signals(result), ["Backend RUNNING", f"Backend {SUCCESSFUL}"])
                 self.assertFalse(Note.objects.filter(key="uncommitted").exists())
         self.assertEqual(Path("open.log").read_text().count("shop.tasks.leave_transaction left a transaction open"), 3)
 

@@ -1,6 +1,6 @@
 from pathlib import Path
 
-from django.tasks import task
+from .framework import task
 
 Path("forbidden").touch()
 

@@ -1,4 +1,4 @@
-import functools
+import contextlib
 import os
 import re
 import socket
@@ -7,11 +7,13 @@ from typing import Any
 
 import workmanager
 from django import db
+from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError
 
 from workmanager_django import worker
-from workmanager_django.backend import Backend, kind_of
-from workmanager_django.compat import DEFAULT_TASK_BACKEND_ALIAS, InvalidTask, InvalidTaskBackend, task_backends
+from workmanager_django.backend import Backend, kind_of, load_function
+from workmanager_django.compat import DEFAULT_TASK_BACKEND_ALIAS, InvalidTask, task_backends
+from workmanager_django.loop import SharedLoop
 
 
 class Command(BaseCommand):
@@ -40,15 +42,17 @@ class Command(BaseCommand):
             if not isinstance(backend, Backend):
                 raise CommandError(f"the BACKEND of TASKS[{backend.alias!r}] is not workmanager_django.Backend")
             kinds = _select_kinds(backend, options["queues"])
+            wrapper = load_function("WORKMANAGER_TASK_CONTEXT") or contextlib.nullcontext
             if options["verbosity"]:
                 self.stderr.write(f"worker {name} started for {', '.join(kinds)}", self.style.SUCCESS)
-            backend.client.work(
-                dict.fromkeys(kinds, functools.partial(worker.handle, backend, name)),
-                concurrency=options["concurrency"],
-                shutdown_timeout=options["shutdown_timeout"],
-                name=name,
-            )
-        except (InvalidTask, InvalidTaskBackend, ValueError, workmanager.Error) as error:
+            with SharedLoop(options["concurrency"]) as loop:
+                backend.client.work(
+                    dict.fromkeys(kinds, worker.Handler(backend, name, wrapper, loop)),
+                    concurrency=options["concurrency"],
+                    shutdown_timeout=options["shutdown_timeout"],
+                    name=name,
+                )
+        except (ImproperlyConfigured, InvalidTask, ValueError, workmanager.Error) as error:
             raise CommandError(error) from error
 
 
