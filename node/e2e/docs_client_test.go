@@ -1,11 +1,6 @@
 package e2e
 
 import (
-	"bytes"
-	"compress/gzip"
-	"errors"
-	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -21,38 +16,34 @@ func codeBlock(page, language string) string {
 	return text
 }
 
-// The test builds the program in go-client.md as a separate module and runs it.
+// The test builds the program in go-client.md as a separate module, and runs it and its test.
 func TestDocs_goClientExampleRuns(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "go", "gzip")
+	need(t, false, "go")
 	page := pageText(t, "../../web/docs/go-client.md")
-	code := func(language string) string { return codeBlock(page, language) }
+	_, testSection, _ := strings.Cut(page, "## Test a handler")
 	dir := t.TempDir()
-	clone, err := filepath.Abs("../..")
-	if err := errors.Join(err,
-		os.WriteFile(filepath.Join(dir, "main.go"), []byte(code("go")), 0o600),
-		os.WriteFile(filepath.Join(dir, "go.mod"), []byte(strings.Replace(code("go.mod"), "../workmanager", clone, 1)), 0o600),
-		os.WriteFile(filepath.Join(dir, "go.sum"), []byte(pageText(t, "../../go.sum")), 0o600),
-	); err != nil {
-		t.Fatal(err)
+	for name, text := range map[string]string{
+		"main.go":      codeBlock(page, "go"),
+		"main_test.go": codeBlock(testSection, "go"),
+		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "../workmanager", repoPath(t, "."), 1),
+		"go.sum":       pageText(t, "../../go.sum"),
+	} {
+		writeText(t, filepath.Join(dir, name), text)
 	}
-	build := exec.CommandContext(t.Context(), "go", "build", "-mod=mod", ".")
-	build.Dir = dir
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
+	for _, verb := range []string{"build", "test"} {
+		cmd := exec.CommandContext(t.Context(), "go", verb, "-mod=mod", ".")
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", verb, err, out)
+		}
 	}
 	n := start(t, t.TempDir(), nil, "--workers", "0")
-	launch(t, "worker", binary, "worker", "--node", n.url(""), "--kind", "gzip=gzip")
-	p := launch(t, "example", filepath.Join(dir, "example"), filepath.Join(dir, "main.go"), n.url(""))
-	if exit := p.wait(downTimeout); exit != 0 {
-		t.Fatalf("exit code %d: %s", exit, p.log.String())
-	}
-	z, err := gzip.NewReader(bytes.NewBufferString(p.out.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := io.ReadAll(z); err != nil || string(got) != code("go") {
-		t.Errorf("the output unpacks to %q, %v, want the input", got, err)
+	nodes, example := "WORKMANAGER_NODE="+n.url(""), filepath.Join(dir, "example")
+	launch(t, "worker", "env", nodes, example)
+	p := launch(t, "submitter", "env", nodes, example, "Ann")
+	if exit := p.wait(downTimeout); exit != 0 || p.out.String() != "Hello, Ann" {
+		t.Errorf("exit code %d, output %q: %s", exit, p.out.String(), p.log.String())
 	}
 }

@@ -118,6 +118,7 @@ type programWorker struct {
 	prefetchTime time.Duration // if not 0, overrides the constant prefetchTime
 
 	activity  *activity
+	nodes     *workloop.Reachability
 	space     workspace
 	scheduler *scheduler
 	reporter  *batch.Batcher[client.OwnReport, error]
@@ -128,6 +129,7 @@ type programWorker struct {
 // runSlots runs jobs in n slots. It leases jobs until the context "leasing" is done. When ctx is done, it stops the
 // running jobs and releases them.
 func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
+	w.nodes = workloop.ReachabilityOf(w.client.URLs)
 	if err := w.space.create(); err != nil {
 		return err
 	}
@@ -209,8 +211,13 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 	if w.handlers == nil { // handler processes get jobs regardless of their resource needs
 		o.Has = w.scheduler.resources
 	}
+	start := time.Now()
 	leased, err := w.client.TakeBatch(requestCtx, string(target), o, r.jobs)
-	w.handleError(leasing, string(target), w.rotation.Record(target, len(leased), err))
+	err = w.rotation.Record(target, len(leased), err)
+	if err == nil {
+		w.nodes.Record(w.log, start, nil)
+	}
+	w.handleError(leasing, string(target), start, err)
 	leased = slices.DeleteFunc(leased, func(job *client.Taken) bool {
 		_, isRequested := w.kindOf(target, job)
 		return !isRequested
@@ -222,6 +229,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 			job.Needs = client.Needs{Timeout: job.Needs.Timeout}
 		}
 	}
+	leasedAt := time.Now()
 	for i, t := range w.scheduler.endRequest(r, leased) {
 		working.Go(func() {
 			defer w.scheduler.markReported()
@@ -230,13 +238,14 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 			if !errors.Is(err, errWorkerFault) {
 				w.space.resetDelay()
 			}
-			w.handleError(leasing, kind.Name, err)
+			w.handleError(leasing, kind.Name, leasedAt, err)
 		})
 	}
 }
 
-// handleError records the outcome of a request or a job, and after an error waits before the next request.
-func (w *programWorker) handleError(leasing context.Context, kind string, err error) {
+// handleError records the outcome of a request or a job that began at start, and after an error waits before the next
+// request.
+func (w *programWorker) handleError(leasing context.Context, kind string, start time.Time, err error) {
 	if isAny(err, errWorkerFault, client.ErrTempDir) {
 		w.logFault(err, w.space.pause())
 		w.scheduler.closeIdle(0) // the files of idle slots may be what fills the disk
@@ -251,6 +260,9 @@ func (w *programWorker) handleError(leasing context.Context, kind string, err er
 		_ = ctxtime.Sleep(leasing, oldNodeRetryDelay)
 	case w.stop != nil && code == jobs.CodeForbidden:
 		w.stop(err)
+	case workloop.IsOutage(err), client.IsTemporary(err):
+		w.nodes.Record(w.log, start, err)
+		_ = ctxtime.Sleep(leasing, time.Second)
 	default:
 		w.log.Warn("request to the nodes failed; retrying", "kind", kind, "err", err)
 		_ = ctxtime.Sleep(leasing, time.Second)

@@ -86,8 +86,10 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 		ctx, cancel := context.WithCancelCause(ctx)
 		w := newWindow()
 		stop := context.AfterFunc(ctx, w.close)
+		fromContext := c.contextHeaders(ctx)
+		addHeaders := func(own map[string]string) map[string]string { return c.mergeHeaders(ctx, fromContext, own) }
 		var filling sync.WaitGroup
-		filling.Go(func() { w.fill(batch, prefix, ack) })
+		filling.Go(func() { w.fill(batch, prefix, ack, addHeaders) })
 		defer filling.Wait()
 		defer w.close()
 		defer stop()
@@ -145,13 +147,13 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	if err := rejectHTML(resp); err != nil {
 		return retryAnyRound, b.c.unreachableError(err)
 	}
-	return b.readOutcomes(resp.Body, body)
+	return b.readOutcomes(ctx, resp, body)
 }
 
 // readOutcomes yields the outcomes in a response. The parameter sent is the body of the corresponding request. The
 // result is noRetry and nil once every line is answered or the caller has stopped.
-func (b *batchCall) readOutcomes(response io.Reader, sent *windowReader) (retry, error) {
-	r := bufio.NewReaderSize(response, 64<<10)
+func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent *windowReader) (retry, error) {
+	r := bufio.NewReaderSize(resp.Body, 64<<10)
 	for n := int64(1); ; n++ {
 		line, err := r.ReadBytes('\n')
 		if errors.Is(err, io.EOF) && b.w.isDone() {
@@ -175,12 +177,19 @@ func (b *batchCall) readOutcomes(response io.Reader, sent *windowReader) (retry,
 		if e := l.Error; e != nil && (jobs.Code(e.Code) == jobs.CodeStopping || jobs.Code(e.Code) == jobs.CodeUnavailable) {
 			return retryAnyRound, fromProblem(*e) // not the job's fault
 		}
+		if e := l.Error; e != nil && refusesHeaders(fromProblem(*e)) && b.w.omitHeaders() {
+			return retrySameNode, nil // resend this line and the rest, so that groups keep their order
+		}
 		s, err := toSubmitted(l)
 		if err != nil {
 			return noRetry, err
 		}
-		if !b.w.acknowledge(&s) {
+		acknowledged, ok := b.w.acknowledge(&s)
+		if !ok {
 			return retryAnyRound, b.c.unreachableError(fmt.Errorf("line %d of batch response matches no request line", n))
+		}
+		if acknowledged.hasHeaders && s.Err == nil {
+			b.c.checkHeadersStored(ctx, resp.Header)
 		}
 		b.failures = 0 // there was progress
 		if !b.yield(s, nil) {
@@ -214,12 +223,16 @@ type window struct {
 	reader *windowReader
 
 	refused wire.RefusedGroups // groups with a refused job; a node does not keep them between requests
+
+	omitsHeaders bool // a node has refused a job's headers, so lines are sent without them
 }
 
 type windowLine struct {
 	text  []byte
 	group string
 	err   error // why the client itself refuses the job; text is then placeholderLine
+
+	hasHeaders bool
 }
 
 // placeholderLine is sent in place of a job that the client refuses, or whose group has a refused job. A node
@@ -233,8 +246,8 @@ func newWindow() *window {
 }
 
 // fill adds a line for each job, and waits while the window is full. The key of a job that has none
-// is keyPrefix and the number of the line.
-func (w *window) fill(batch iter.Seq[Submission], keyPrefix string, ack jobs.Ack) {
+// is keyPrefix and the number of the line. addHeaders returns a program job's headers, given its own.
+func (w *window) fill(batch iter.Seq[Submission], keyPrefix string, ack jobs.Ack, addHeaders func(map[string]string) map[string]string) {
 	var refused wire.RefusedGroups // groups that the client rejected; a node cannot see the group of a placeholderLine
 	n := int64(0)
 	for s := range batch {
@@ -249,6 +262,9 @@ func (w *window) fill(batch iter.Seq[Submission], keyPrefix string, ack jobs.Ack
 		if s.Task == nil {
 			line.text = appendHashLine(nil, s)
 		} else {
+			task := *s.Task
+			task.Headers = addHeaders(task.Headers)
+			s.Task = &task
 			line = taskLine(s, ack, &refused)
 		}
 		if !w.put(line) {
@@ -287,7 +303,9 @@ func taskLine(s Submission, ack jobs.Ack, refused *wire.RefusedGroups) windowLin
 	if line.err != nil {
 		line.text = placeholderLine
 		refused.Add(line.group)
+		return line
 	}
+	line.hasHeaders = len(s.Task.Headers) > 0
 	return line
 }
 
@@ -314,13 +332,26 @@ func (w *window) put(line windowLine) bool {
 	return true
 }
 
-// acknowledge removes the oldest line from the window and fills in its outcome s. It returns false if the line has not been
+// omitHeaders makes later requests send all lines without headers. It returns false if they do so already.
+func (w *window) omitHeaders() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.omitsHeaders {
+		return false
+	}
+	w.omitsHeaders = true
+	w.reader.closed = true // a line without headers must not overtake the refused one
+	w.changed.Broadcast()
+	return true
+}
+
+// acknowledge removes and returns the oldest line, and fills in its outcome s. It returns false if the line has not been
 // sent.
-func (w *window) acknowledge(s *Submitted) bool {
+func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.lines) == 0 || w.reader.sent == 0 {
-		return false
+		return windowLine{}, false
 	}
 	line := w.lines[0]
 	s.Line = w.first
@@ -334,7 +365,18 @@ func (w *window) acknowledge(s *Submitted) bool {
 	w.first++
 	w.reader.sent--
 	w.changed.Broadcast()
-	return true
+	return line, true
+}
+
+// textOf returns what to send for a line. w.mu is held.
+func (w *window) textOf(line windowLine) []byte {
+	switch {
+	case w.refused.Check(line.group) != nil:
+		return placeholderLine
+	case line.hasHeaders && w.omitsHeaders:
+		return withoutHeaders(line.text)
+	}
+	return line.text
 }
 
 // isDone reports whether every line was answered and no more will come.
@@ -405,11 +447,7 @@ func (r *windowReader) Read(p []byte) (int, error) {
 			return n, io.EOF
 		case r.sent < len(r.w.lines):
 			r.hasLine = true
-			line := r.w.lines[r.sent]
-			r.rest = line.text
-			if r.w.refused.Check(line.group) != nil {
-				r.rest = placeholderLine
-			}
+			r.rest = r.w.textOf(r.w.lines[r.sent])
 			r.sent++
 		case n > 0:
 			return n, nil // return a short read rather than wait

@@ -28,7 +28,7 @@ import (
 // safe for concurrent use; its fields must not change after the first call.
 type Client struct {
 	// URLs lists the nodes; either node serves every request. "127.0.0.1:5000"
-	// means http://127.0.0.1:5000.
+	// means http://127.0.0.1:5000. An element may hold several URLs, separated by commas or white space.
 	URLs []string
 	// HTTP makes the requests. If nil, the Client uses its own connection pools,
 	// with a timeout for the response header.
@@ -61,8 +61,13 @@ type Client struct {
 	WaitMin, WaitMax time.Duration
 	// Rand is the source of idempotency keys; nil means crypto/rand.
 	Rand io.Reader
+	// Headers, if not nil, returns headers to add to each program job; those of Task.Headers take precedence. It gets
+	// the context of the call, on the caller's goroutine, once per Submit or Batch. If it fails, panics or returns
+	// too much, the job is submitted without its headers, and slog.Default gets one warning.
+	Headers func(context.Context) (map[string]string, error)
 
 	once         sync.Once
+	urls         []string // URLs, with one URL per element
 	baseURLs     []*url.URL
 	configErr    error
 	shortHTTP    *http.Client // for immediate responses
@@ -71,7 +76,8 @@ type Client struct {
 
 	lastGoodNode atomic.Pointer[url.URL] // the node that responded last
 
-	rawRoute rawRouteSupport // whether the nodes have POST /v1/jobs/raw
+	rawRoute       rawRouteSupport // whether the nodes have POST /v1/jobs/raw
+	headerWarnings headerWarnings
 
 	pair         pairState
 	renewedToken atomic.Pointer[string] // the latest token from RenewToken or from Token's file
@@ -102,10 +108,11 @@ var ErrUnreachable = workloop.ErrUnreachable
 func (c *Client) init() {
 	c.once.Do(func() {
 		c.configErr = c.readTokenFile()
-		if len(c.URLs) == 0 {
+		c.urls = workloop.SplitURLs(c.URLs)
+		if len(c.urls) == 0 {
 			c.configErr = errors.New("no node URL given")
 		}
-		for _, s := range c.URLs {
+		for _, s := range c.urls {
 			u, err := parseBase(s, c.CAFile != "")
 			if err == nil && c.exposesSecret(u) {
 				err = jobs.Invalid("flag", "node", "value_error.url", "%q is not encrypted; use https to protect the token", redactURL(s))
@@ -157,8 +164,6 @@ func parseBase(s string, secure bool) (*url.URL, error) {
 	u, err := url.Parse(full)
 	valid, why := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https"), "example: http://127.0.0.1:5000"
 	switch {
-	case !valid && strings.Contains(s, " "):
-		why = "separate two URLs by a comma"
 	case valid && full != s && strings.HasSuffix(u.Host, ":"): // a scheme with a single slash, as in http:/127.0.0.1:5000
 		valid = false
 	case valid && u.Port() != "":
@@ -181,7 +186,7 @@ func (c *Client) roots() (*x509.CertPool, error) {
 	if c.CAFile == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(c.CAFile)
+	b, err := os.ReadFile(strings.TrimSpace(c.CAFile))
 	if err != nil && c.CACopy != nil {
 		b, err = c.CACopy, nil
 	}
@@ -201,12 +206,15 @@ func (c *Client) token() string {
 	if t := c.renewedToken.Load(); t != nil {
 		return *t
 	}
-	return c.Token
+	return trimToken(c.Token)
 }
+
+// trimToken removes what an editor or a shell may leave around a token: a byte order mark and white space.
+func trimToken(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\uFEFF")) }
 
 // readTokenFile updates the current token, if Token names a file.
 func (c *Client) readTokenFile() error {
-	path, ok := strings.CutPrefix(c.Token, "@")
+	path, ok := strings.CutPrefix(trimToken(c.Token), "@")
 	if !ok {
 		return nil
 	}
@@ -214,7 +222,7 @@ func (c *Client) readTokenFile() error {
 	if err != nil {
 		return fmt.Errorf("read the token: %w", err)
 	}
-	token := strings.TrimSpace(string(text))
+	token := trimToken(string(jobs.Text(text)))
 	if token == "" {
 		return fmt.Errorf("read the token: %s is empty", path)
 	}
@@ -230,7 +238,9 @@ func (c *Client) refreshToken(refused string) bool {
 	}
 	c.renewMu.Lock()
 	defer c.renewMu.Unlock()
-	if t, err := c.RenewToken(); err == nil && t != "" { // an error or an empty token means that the file is being rewritten
+	t, err := c.RenewToken()
+	t = trimToken(t)
+	if err == nil && t != "" { // an error or an empty token means that the file is being rewritten
 		c.renewedToken.Store(&t)
 	}
 	return c.token() != refused

@@ -315,7 +315,7 @@ func TestBounds(t *testing.T) {
 		})
 	})
 	t.Run("no_or_bad_url", func(t *testing.T) {
-		for _, urls := range [][]string{nil, {"ftp://x"}, {"http://"}, {"http://a b"}} {
+		for _, urls := range [][]string{nil, {"ftp://x"}, {"http://"}, {"http://[::1"}} {
 			if _, err := (&client.Client{URLs: urls}).Status(t.Context()); err == nil || errors.Is(err, client.ErrUnreachable) {
 				t.Errorf("URLs %q: err = %v", urls, err)
 			}
@@ -550,7 +550,7 @@ func TestURLs(t *testing.T) {
 		"htp://127.0.0.1:5000":          "example: http://127.0.0.1:5000",
 		"127.0.0.1:50000000":            "the port must be from 1 to 65535",
 		"http://127.0.0.1:0":            "the port must be from 1 to 65535",
-		"http://10.0.0.1 http://10.0.2": "separate two URLs by a comma",
+		"http://10.0.0.1 http://10.0.2": "",
 	} {
 		cl := client.Client{URLs: []string{in}}
 		_, err := cl.Pull(ctx, 1)

@@ -26,6 +26,7 @@
 // Submitting jobs:
 //
 //	task.go     the options of a program job, and their one encoder
+//	headers.go  a job's headers: Client.Headers, and the warnings when they are dropped
 //	submit.go   one program job (Submit, Run), and its attached files (Upload)
 //	enqueue.go  one hash job
 //	batch.go    a stream of jobs of both types
@@ -50,6 +51,7 @@
 //	serve.go         Serve, a long-running worker; serveslots.go decides how many jobs it leases
 //	servehandler.go  calls a handler, and detects stuck ones
 //	serveprocess.go  Serve in a handler process, which gets its jobs from a local worker
+//	failurelog.go    logs a failed attempt
 //	retrylater.go    the errors by which a handler snoozes, delays or fails a job
 //	work.go          leases one program job (Work, Take); leasebatch.go leases and renews many
 //	lease.go         renews, completes, fails and releases a lease

@@ -144,7 +144,7 @@ func (c *Client) ProgramNodes(ctx context.Context) (urls []string, _ error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
-	for _, u := range c.URLs {
+	for _, u := range c.urls {
 		if isOld, _ := c.probeRelease(ctx, u); !isOld {
 			urls = append(urls, u)
 		}

@@ -65,6 +65,16 @@ const MaxOwnBatch = 1000
 // SubmitOwnBatch is like SubmitOwn for many small jobs in one request. If ttl is 0, the jobs are submitted but not leased.
 // Each task must have a key. The inputs are read into memory. If any task requires jobs.AckBoth, it applies to all tasks.
 func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
+	fromContext := c.contextHeaders(ctx)
+	batch = slices.Clone(batch)
+	for i := range batch {
+		batch[i].Headers = c.mergeHeaders(ctx, fromContext, batch[i].Headers)
+	}
+	return c.sendOwnBatch(ctx, batch, worker, ttl)
+}
+
+// sendOwnBatch submits the tasks as they are. If the node has no headers, it resends the refused tasks without them.
+func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
 	ack := jobs.AckDefault
 	if slices.ContainsFunc(batch, func(t Task) bool { return t.Ack == jobs.AckBoth }) {
 		ack = jobs.AckBoth
@@ -81,8 +91,19 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 		r.query.Set("lease", ttl.String())
 		r.query.Set("worker", worker)
 	}
+	hasHeaders := slices.ContainsFunc(batch, func(t Task) bool { return len(t.Headers) > 0 })
+	r.onSuccess = func(resp *http.Response) error {
+		if hasHeaders {
+			c.checkHeadersStored(ctx, resp.Header)
+		}
+		return nil
+	}
 	out := make([]Owned, len(batch))
+	areHeadersRefused := false
 	err := c.postLines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {
+		if hasHeaders && l.Error != nil && refusesHeaders(fromProblem(*l.Error)) {
+			areHeadersRefused = true
+		}
 		s, err := toSubmitted(l)
 		out[i] = Owned{ID: s.ID, State: s.State, Existed: s.Existed, Err: s.Err}
 		if l.Lease != "" {
@@ -90,6 +111,22 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 		}
 		return err
 	})
+	if err != nil || !areHeadersRefused {
+		return out, err
+	}
+	var refused []Task
+	var indexes []int
+	for i, t := range batch {
+		if out[i].Err != nil { // includes the later jobs of a refused job's group
+			t.Headers = nil
+			refused = append(refused, t)
+			indexes = append(indexes, i)
+		}
+	}
+	resent, err := c.sendOwnBatch(ctx, refused, worker, ttl)
+	for i, owned := range resent {
+		out[indexes[i]] = owned
+	}
 	return out, err
 }
 

@@ -261,8 +261,8 @@ func (k *call) unreachableError() error {
 			continue
 		}
 		name := strings.TrimSuffix(k.nodes[i].String(), "/")
-		if i < len(k.c.URLs) {
-			name = k.c.URLs[i]
+		if i < len(k.c.urls) {
+			name = k.c.urls[i]
 		}
 		parts = append(parts, "%s: %w")
 		args = append(args, redactURL(name), addHint(err))

@@ -68,6 +68,9 @@ func resend(ctx context.Context, send func() error, onRefusal func(error)) error
 // Final returns an error with the text of err that also wraps ErrFinal, so that the job is not retried.
 func Final(err error) error { return joberr.Final(err) }
 
+// isOutputRejected reports whether uploadOutput, which returned err, has failed the job.
+func isOutputRejected(err error) bool { return isTooLarge(err) || errors.Is(err, jobs.ErrOutputWait) }
+
 // uploadOutput sends a job's output, and fails the job if the nodes will never accept the output.
 // The parameter leased is a context that is cancelled when ctx is, or when the lease is lost.
 func (l *lease) uploadOutput(ctx, leased context.Context, output *spool) error {

@@ -37,13 +37,14 @@ type Handler func(ctx context.Context, input io.Reader, job Leased) (output io.R
 
 // ServeOptions configures Serve. The zero value is valid.
 type ServeOptions struct {
-	Worker      string        // worker name; defaults to the token's name or the client's address
+	Worker      string        // worker name; defaults to HOST-PID
 	Concurrency int           // the maximum number of running handlers; 0 means 1
 	Lease       time.Duration // how long the jobs of a dead worker stay leased; 0 means jobs.DefaultTaskLease
 	Has         Needs         // resources available to each job; zero fields mean no limit
 	// ShutdownTimeout is how long running handlers may continue after the context of Serve has ended.
 	ShutdownTimeout time.Duration
-	// Log receives failed requests; nil means slog.Default.
+	// Log receives each failed attempt, as an error if the job has failed for good and otherwise as a warning. It also
+	// receives a warning when an outage begins or ends. nil means slog.Default.
 	Log *slog.Logger
 }
 
@@ -61,7 +62,7 @@ type ServeOptions struct {
 // or all slots are stuck.
 //
 // Under "workmanager worker --handlers", that worker holds the leases and handles SIGINT and SIGTERM. Of
-// the options only Concurrency applies, and a process may call Serve only once. Serve returns when the
+// the options only Concurrency and Log apply, and a process may call Serve only once. Serve returns when the
 // worker stops, or when ctx is done and the running handlers have returned.
 func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle Handler) error {
 	return c.ServeKinds(ctx, map[string]Handler{kind: handle}, o)
@@ -78,15 +79,15 @@ func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o 
 		return jobs.Errorf(jobs.CodeInvalid, "Concurrency (%d) and Lease (%s) must not be negative", o.Concurrency, o.Lease)
 	}
 	o.Concurrency = max(o.Concurrency, 1)
+	o.Log = cmp.Or(o.Log, slog.Default())
 	socket, err := takeHandlerSocket()
 	if err != nil {
 		return err
 	}
 	if socket != nil {
-		return serveWorker(ctx, socket, handlers, o.Concurrency)
+		return serveWorker(ctx, socket, handlers, o)
 	}
 	o.Lease = cmp.Or(o.Lease, jobs.DefaultTaskLease)
-	o.Log = cmp.Or(o.Log, slog.Default())
 
 	// Each context bounds one activity: leasing the requests for jobs, running the handlers, and background the
 	// renewal of leases. abandoned is done once the pool has given up on its stuck handlers.
@@ -102,6 +103,7 @@ func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o 
 
 	p := &pool{
 		client: c, options: o, handlers: maps.Clone(handlers),
+		nodes:    workloop.ReachabilityOf(c.URLs),
 		rotation: workloop.NewRotation(slices.Sorted(maps.Keys(handlers)), nil),
 		stuck: stuckSlots{slots: o.Concurrency, abandoned: abandoned.Done(), abandon: func() {
 			stopLeasing()
@@ -148,6 +150,7 @@ type pool struct {
 	client   *Client
 	options  ServeOptions
 	handlers map[string]Handler
+	nodes    *workloop.Reachability
 	rotation *workloop.Rotation
 	stuck    stuckSlots
 	slots    *poolSlots
@@ -166,12 +169,13 @@ type poolReport struct {
 
 // leaseJobs starts a goroutine for each job, until leasing is done or the nodes reject the worker.
 func (p *pool) leaseJobs(running, leasing context.Context) error {
-	hasBacklog, isFailing := false, false
+	hasBacklog := false
 	for {
 		n := p.slots.awaitDemand(leasing, hasBacklog)
 		if n == 0 {
 			return nil
 		}
+		start := time.Now()
 		target, taken, err := p.take(leasing, n, hasBacklog)
 		hasBacklog = len(taken) >= n
 		for _, t := range taken {
@@ -181,15 +185,13 @@ func (p *pool) leaseJobs(running, leasing context.Context) error {
 			}
 		}
 		switch {
-		case err == nil || leasing.Err() != nil:
-			isFailing = false
+		case leasing.Err() != nil:
+		case err == nil:
+			p.nodes.Record(p.options.Log, start, nil)
 		case isRejection(err):
 			return fmt.Errorf("lease %s jobs: %w", target, err)
 		default:
-			if !isFailing {
-				p.options.Log.Warn("request for jobs failed; retrying", "kind", target, "err", err)
-			}
-			isFailing = true
+			p.nodes.Record(p.options.Log, start, err)
 			_ = ctxtime.Sleep(leasing, time.Second) // awaitDemand checks the context
 		}
 	}
@@ -233,6 +235,7 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken, turn slotWai
 		delete(p.leases, t.Lease)
 	}()
 
+	start := time.Now()
 	var err error
 	if p.slots.acquire(leasing, turn) {
 		err = p.runJob(running, leased, t, handle)
@@ -240,7 +243,13 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken, turn slotWai
 		t.Lease.SetUnstarted()
 		err = p.release(running, leased, t)
 	}
-	if err != nil {
+	switch {
+	case err == nil:
+	case isOutputRejected(err):
+		logFailure(leased, p.options.Log, &t.Leased, Final(err))
+	case workloop.IsOutage(err), IsTemporary(err):
+		p.nodes.Record(p.options.Log, start, err)
+	default:
 		p.options.Log.Warn("cannot report a job", "kind", t.Kind, "job", t.ID, "err", err)
 	}
 }
@@ -294,14 +303,15 @@ func downloadInput(ctx context.Context, t *Taken) (isTimedOut bool, err error) {
 	return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded), err
 }
 
-// reportFailure fails the attempt with err, or releases the job if it is not at fault.
+// reportFailure logs and fails the attempt with err, or releases the job if it is not at fault.
 func (p *pool) reportFailure(running, leased context.Context, t *Taken, err error) error {
 	switch {
 	case errors.Is(context.Cause(leased), errLeaseLost):
 		return nil
-	case running.Err() != nil, errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
+	case running.Err() != nil, isLocalFault(err):
 		return p.release(running, leased, t)
 	}
+	logFailure(leased, p.options.Log, &t.Leased, err)
 	r := OwnReport{Lease: t.Lease, Err: err}
 	if f, ok := errors.AsType[*Failed](err); ok {
 		r.Stderr = f.Stderr

@@ -55,7 +55,7 @@ func callHandler(ctx context.Context, handle Handler, input *spool, job Leased, 
 	r := handlerResult{err: errors.New("the handler called runtime.Goexit")}
 	defer func() {
 		if v := recover(); v != nil {
-			r.err = &Failed{Reason: fmt.Sprintf("panic: %v", v), Stderr: debug.Stack()}
+			r.err = panicError{&Failed{Reason: fmt.Sprintf("panic: %v", v), Stderr: debug.Stack()}}
 		}
 		done <- r
 	}()

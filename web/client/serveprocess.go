@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
 	"os/signal"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -62,8 +64,9 @@ func isSocket(fd int) bool {
 type handlerProcess struct {
 	socket   *net.UnixConn
 	handlers map[string]Handler
+	log      *slog.Logger
 	jobs     sync.WaitGroup
-	cancels  sync.Map // maps the Seq of each running job to its context.CancelCauseFunc
+	cancels  sync.Map // maps the Seq of each running job to a func(reason string) that cancels it
 
 	mu  sync.Mutex // guards the rest
 	out *handlerwire.Writer
@@ -71,15 +74,15 @@ type handlerProcess struct {
 }
 
 // serveWorker runs the jobs that arrive on socket, until the worker closes it or ctx is done.
-func serveWorker(ctx context.Context, socket *net.UnixConn, handlers map[string]Handler, concurrency int) error {
+func serveWorker(ctx context.Context, socket *net.UnixConn, handlers map[string]Handler, o ServeOptions) error {
 	defer socket.Close()
 	ignored := make(chan os.Signal, 1) // the worker gets these signals too, and handles them
 	signal.Notify(ignored, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(ignored)
 
-	p := &handlerProcess{socket: socket, handlers: maps.Clone(handlers), out: handlerwire.NewWriter(socket)}
+	p := &handlerProcess{socket: socket, handlers: maps.Clone(handlers), log: o.Log, out: handlerwire.NewWriter(socket)}
 	kinds := slices.Sorted(maps.Keys(handlers))
-	p.send(handlerwire.Frame{Type: handlerwire.Hello, Protocol: handlerwire.Protocol, Kinds: kinds, Concurrency: concurrency}, nil)
+	p.send(handlerwire.Frame{Type: handlerwire.Hello, Protocol: handlerwire.Protocol, Kinds: kinds, Concurrency: o.Concurrency}, nil)
 	defer context.AfterFunc(ctx, func() {
 		_ = socket.CloseRead() // readFrames gets EOF after the frames already received; fails only if reading has already ended
 	})()
@@ -107,7 +110,7 @@ func (p *handlerProcess) readFrames(ctx context.Context) error {
 			}
 		case handlerwire.Cancel:
 			if cancel, ok := p.cancels.Load(f.Seq); ok {
-				cancel.(context.CancelCauseFunc)(errors.New(f.Reason))
+				cancel.(func(string))(f.Reason)
 			}
 		}
 	}
@@ -135,12 +138,29 @@ func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body i
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	p.cancels.Store(f.Seq, cancel)
+	// The attempt ends with a cancellation or with the handler's result, whichever comes first. A timeout is logged at
+	// once, because the worker kills this process if the handler does not return.
+	var ended sync.Once
+	p.cancels.Store(f.Seq, func(reason string) {
+		cause := errors.New(reason)
+		ended.Do(func() {
+			if strings.HasPrefix(reason, handlerwire.TimedOut) {
+				logFailure(ctx, p.log, &job, cause)
+			}
+		})
+		cancel(cause)
+	})
 	p.jobs.Go(func() {
 		defer p.cancels.Delete(f.Seq)
 		defer cancel(nil)
 		defer input.Close()
-		p.sendOutcome(f.Seq, p.call(ctx, f.Seq, input, job))
+		result := p.call(ctx, f.Seq, input, job)
+		ended.Do(func() {
+			if result.err != nil && !isLocalFault(result.err) {
+				logFailure(ctx, p.log, &job, result.err)
+			}
+		})
+		p.sendOutcome(f.Seq, result)
 	})
 	return nil
 }
@@ -175,7 +195,7 @@ func (p *handlerProcess) sendOutcome(seq int64, r handlerResult) {
 }
 
 func (p *handlerProcess) sendFailure(seq int64, err error) {
-	if errors.Is(err, ErrTempDir) || errors.Is(err, ErrFileUnavailable) { // the job is not at fault
+	if isLocalFault(err) {
 		fmt.Fprintln(os.Stderr, err)
 		err = Snooze(time.Second)
 	}

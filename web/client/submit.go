@@ -67,24 +67,37 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 
 // submitTask submits a program job, with further parameters in query.
 func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job api.Job, head http.Header, err error) {
-	options, err := t.encode()
-	if err != nil {
-		return job, nil, err
-	}
+	t.Headers = c.mergeHeaders(ctx, c.contextHeaders(ctx), t.Headers)
+	hasHeaders := len(t.Headers) > 0
 	if t.Key == "" && !t.Unique {
 		if t.Key, err = c.newKey(); err != nil {
 			return job, nil, err
 		}
 	}
+	job, head, err = c.sendTask(ctx, &t, query)
+	if hasHeaders && refusesHeaders(err) {
+		t.Headers = nil
+		job, head, err = c.sendTask(ctx, &t, query)
+	}
+	if hasHeaders && err == nil {
+		c.checkHeadersStored(ctx, head)
+	}
+	return job, head, explainUnknownOption(err)
+}
+
+// sendTask submits t as it is, by the route that suits its input.
+func (c *Client) sendTask(ctx context.Context, t *Task, query url.Values) (api.Job, http.Header, error) {
+	options, err := t.encode()
+	if err != nil {
+		return api.Job{}, nil, err
+	}
 	r := request{method: http.MethodPost, query: ackQuery(t.Ack)}
 	maps.Copy(r.query, query)
 	r.setHeader(api.HeaderIdempotencyKey, t.Key)
 	if t.Input == nil {
-		job, head, err = fetchJSONWithHeader[api.Job](ctx, c, jsonSubmit(r, string(options), Bytes(nil)))
-	} else {
-		job, head, err = c.submitWithInput(ctx, r, string(options), correctZeroSize(t.Input))
+		return fetchJSONWithHeader[api.Job](ctx, c, jsonSubmit(r, string(options), Bytes(nil)))
 	}
-	return job, head, explainUnknownOption(err)
+	return c.submitWithInput(ctx, r, string(options), correctZeroSize(t.Input))
 }
 
 // rawSubmit completes r with a body that has a line of JSON and then the unencoded input.

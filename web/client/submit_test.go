@@ -100,10 +100,11 @@ func TestSubmit_repeatsAJobSentInTheQuery(t *testing.T) {
 func TestSubmit_invalidOptionIsRefusedByName(t *testing.T) {
 	c := newNodeClient(t)
 	for member, task := range map[string]client.Task{
-		"kind":   {},
-		"group":  {Kind: "k", Group: "\xff"},
-		"delay":  {Kind: "k", Delay: -time.Second},
-		"run_at": {Kind: "k", RunAt: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)},
+		"kind":    {},
+		"group":   {Kind: "k", Group: "\xff"},
+		"delay":   {Kind: "k", Delay: 2 * jobs.MaxDelay},
+		"headers": {Kind: "k", Headers: map[string]string{"a": "\xff"}},
+		"run_at":  {Kind: "k", RunAt: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	} {
 		for name, submit := range submitters {
 			if _, err := submit(t.Context(), c, task); jobs.CodeOf(err) != jobs.CodeInvalid || !strings.HasPrefix(err.Error(), member+": ") {

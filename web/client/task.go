@@ -30,7 +30,7 @@ type Task struct {
 	Label      string // for filtering
 	OutputName string // file name for the output
 
-	Delay      time.Duration // the earliest start, from now; at most jobs.MaxDelay
+	Delay      time.Duration // the earliest start, from now; at most jobs.MaxDelay; negative means now
 	RunAt      time.Time     // the earliest start, instead of Delay
 	MaxBackoff time.Duration // the longest delay before a retry; 0 means jobs.DefaultMaxBackoff
 
@@ -82,7 +82,7 @@ func (t *Task) encode() ([]byte, error) {
 		Run:        t.Run,
 		Label:      t.Label,
 		OutputName: t.OutputName,
-		Delay:      formatDuration(t.Delay),
+		Delay:      formatDuration(max(t.Delay, 0)),
 		MaxBackoff: formatDuration(t.MaxBackoff),
 		Group:      t.Group,
 		Unique:     t.Unique,

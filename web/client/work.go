@@ -8,10 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"net/http"
 	"net/url"
+	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,7 +26,7 @@ import (
 
 // WorkOptions configures how a worker leases jobs. The zero value is valid.
 type WorkOptions struct {
-	Worker string        // worker name; defaults to the token's name or the client's address
+	Worker string        // worker name; defaults to HOST-PID
 	Wait   time.Duration // how long to wait for a job
 	Lease  time.Duration // lease duration; 0 means jobs.DefaultTaskLease
 	Has    Needs         // resources available to a job; zero fields mean no limit
@@ -125,8 +128,8 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 //
 // The lease is renewed until the output has been read. The context passed to do is cancelled
 // if the lease is lost, for example because the job was cancelled. An error from do is not
-// returned, but reported to the nodes, which may retry the job. If ctx ends, the lease is
-// released instead. Large inputs and outputs are buffered in temporary files.
+// returned, but reported to the nodes, which may retry the job, and logged to slog.Default as by Serve.
+// If ctx ends, the lease is released instead. Large inputs and outputs are buffered in temporary files.
 //
 // When the job's timeout passes, the attempt fails and the context is cancelled. Work then waits for do, and
 // discards its result.
@@ -148,7 +151,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	renewer.Go(func() { l.keepAlive(leaseCtx, lost) })
 	defer renewer.Wait()
 	defer lost(nil)
-	stopTimeout := l.failAfter(ctx, t.Needs.Timeout, lost)
+	stopTimeout := l.failAfter(ctx, &t.Leased, lost)
 	defer stopTimeout() // in case do panics
 	output, err := runToSpool(leaseCtx, t.input, t.Leased, do)
 	if isTimedOut, reportErr := stopTimeout(); isTimedOut {
@@ -165,15 +168,17 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		return true, errors.Join(context.Cause(ctx), l.release(ctx))
 	case errors.Is(context.Cause(leaseCtx), errLeaseLost): // do failed because the lease was lost
 		return true, nil
-	case errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
+	case isLocalFault(err):
 		return true, errors.Join(err, SendReport(leaseCtx, func() error { return l.release(ctx) }))
 	}
+	logFailure(ctx, slog.Default(), &t.Leased, err)
 	return true, SendReport(leaseCtx, func() error { return l.fail(ctx, err) })
 }
 
-// failAfter calls cancel and fails the attempt after timeout, unless timeout is 0 or stop is called first.
+// failAfter calls cancel and fails the attempt after the job's timeout, unless that is 0 or stop is called first.
 // If the timeout has passed, stop waits for the report and returns its error. stop may be called repeatedly.
-func (l *lease) failAfter(ctx context.Context, timeout time.Duration, cancel context.CancelCauseFunc) (stop func() (isTimedOut bool, err error)) {
+func (l *lease) failAfter(ctx context.Context, job *Leased, cancel context.CancelCauseFunc) (stop func() (isTimedOut bool, err error)) {
+	timeout := job.Needs.Timeout
 	if timeout == 0 {
 		return func() (bool, error) { return false, nil }
 	}
@@ -181,6 +186,7 @@ func (l *lease) failAfter(ctx context.Context, timeout time.Duration, cancel con
 	timer := time.AfterFunc(timeout, func() {
 		cause := timeoutError(timeout)
 		cancel(cause)
+		logFailure(ctx, slog.Default(), job, cause)
 		reported <- SendReport(ctx, func() error { return l.fail(ctx, cause) })
 	})
 	return sync.OnceValues(func() (bool, error) {
@@ -237,6 +243,9 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 	if o.Lease == 0 {
 		o.Lease = jobs.DefaultTaskLease
 	}
+	if o.Worker == "" && !c.usesEnrolment() { // an enrolled worker has the name in its credential
+		o.Worker = defaultWorkerName()
+	}
 	var batch api.LeaseBatch
 	input, head, err := c.requestLease(ctx, kind, o, n, &batch)
 	if workloop.IsOutage(err) {
@@ -269,6 +278,20 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 	}
 	return taken, len(taken) > 0, nil
 }
+
+// defaultWorkerName returns HOST-PID. The nodes keep jobs from a worker that keeps failing, so each process needs a
+// name of its own.
+var defaultWorkerName = sync.OnceValue(func() string {
+	const maxHostBytes = 80  // a name has at most 100
+	host, _ := os.Hostname() // without it, the process ID must do
+	host = strings.Map(func(r rune) rune {
+		if r <= ' ' || r > '~' {
+			return '_'
+		}
+		return r
+	}, host)
+	return fmt.Sprintf("%.*s-%d", maxHostBytes, host, os.Getpid())
+})
 
 // requestLease sends one lease request. If n is not 0 and the node supports batches, it fills batch with up to n jobs.
 // Otherwise it leases one job, and returns the input in a spool (a buffer that overflows to a temporary file).

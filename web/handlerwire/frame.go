@@ -17,6 +17,8 @@ const (
 	Protocol = 1
 	// MaxLine bounds the line of a frame, with its newline.
 	MaxLine = 1 << 20
+	// TimedOut begins the Reason of a Cancel for a job that has exceeded its timeout.
+	TimedOut = "timed out after "
 )
 
 // ErrMalformed is wrapped by the errors for bytes that are not a frame.

@@ -1,5 +1,5 @@
 // Package workloop has the policies that the Go client's Serve shares with "workmanager worker": which kinds
-// to request, and when to repeat a report.
+// to request, when to repeat a report, and when to warn about an outage.
 package workloop
 
 import (

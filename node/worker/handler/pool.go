@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
+	"workmanager/web/handlerwire"
 )
 
 // ErrNoProcess is returned for a job that no process will take, because the pool or its worker is stopping.
@@ -253,7 +254,7 @@ func (p *Pool) acquire(ctx, leasing context.Context, needsExclusive bool) (*memb
 func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isShared bool) outcome {
 	if timeout := job.Needs.Timeout; timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %g s", timeout.Seconds()))
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s%g s", handlerwire.TimedOut, timeout.Seconds()))
 		defer cancel()
 	}
 	if !isShared {

@@ -381,7 +381,7 @@ func splitRun(args []string) (files, command []string) {
 
 // programClient returns a client for the URLs of --node, without the nodes whose release lacks program jobs.
 func programClient(c *cli.Context) (*client.Client, error) {
-	all := term.NewClient(c, c.StringSlice("node"))
+	all := term.NewClient(c, term.Nodes(c))
 	defer all.Close()
 	urls, err := all.ProgramNodes(c.Context)
 	return term.NewClient(c, urls), err

@@ -40,7 +40,7 @@ func newClient(c *cli.Context, private PrivateNode) *client.Client {
 	if term.IsPrivateNodeSelected(c) {
 		return private.Client(c)
 	}
-	return term.NewClient(c, c.StringSlice("node"))
+	return term.NewClient(c, term.Nodes(c))
 }
 
 // printClientTokenHint explains an empty result if cl has a client's token. items is "jobs" or "schedules".

@@ -17,7 +17,7 @@ import (
 func programJobFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "kind", Usage: "submit program jobs of the kind `NAME`, each with a file as its input", DefaultText: "hash jobs", Category: term.GroupProgramJob},
-		&cli.GenericFlag{Name: "delay", Usage: "start no earlier than `DURATION` from now, in seconds or with a unit; at most 366d", Value: &delayValue{}, DefaultText: "none", Category: term.GroupProgramJob},
+		&cli.GenericFlag{Name: "delay", Usage: "start no earlier than `DURATION` from now, in seconds or with a unit; at most 366d", Value: &delayValue{allowsNegative: true}, DefaultText: "none", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "run-at", Usage: "start no earlier than `TIME`, such as 2030-01-31T09:00:00Z", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "group", Usage: "run the jobs of the group `KEY` one at a time, in order", DefaultText: "none", Category: term.GroupProgramJob},
 		&cli.BoolFlag{Name: "unique", Usage: "replace the waiting unique job of the group and kind; with --delay, a debounce", DisableDefaultText: true, Category: term.GroupProgramJob},

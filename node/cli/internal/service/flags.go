@@ -40,7 +40,10 @@ func iterationsOf(c *cli.Context) (uint64, error) {
 }
 
 // delayValue is the value of --delay. It accepts whatever other duration flags or the API accept.
-type delayValue struct{ d time.Duration }
+type delayValue struct {
+	d              time.Duration
+	allowsNegative bool // a negative delay means 0
+}
 
 func (v *delayValue) String() string { return v.d.String() }
 
@@ -51,6 +54,9 @@ func (v *delayValue) Set(s string) error {
 		if d, ok = timetext.ParseDuration(s, jobs.MaxDelay); !ok {
 			return err
 		}
+	}
+	if v.allowsNegative {
+		d = max(d, 0)
 	}
 	if d < 0 || d > jobs.MaxDelay {
 		return fmt.Errorf("%q is not from 0 to 366d", s)

@@ -19,7 +19,7 @@ import (
 // statusLive is the health check for a container image without a shell or curl. It has no access to the node's settings,
 // so it detects whether the node uses TLS, and sends no credentials.
 func statusLive(c *cli.Context, ui *term.Terminal) error {
-	nodes := c.StringSlice("node")
+	nodes := term.Nodes(c)
 	if len(nodes) != 1 || term.IsPrivateNodeSelected(c) || c.Bool("check") {
 		return term.Usagef("--live needs the URL of one node in --node, and cannot be used with --check")
 	}

@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/client"
+	"workmanager/web/workloop"
 )
 
 const DefaultNode = "http://127.0.0.1:5000"
@@ -23,6 +24,15 @@ func NodeFlag() cli.Flag {
 		Name: "node", Usage: "`URL` of a node; give both nodes of a pair for failover", Category: GroupClient,
 		Value: cli.NewStringSlice(DefaultNode),
 	}
+}
+
+// Nodes returns the URLs in --node, which may be separated by commas or white space.
+func Nodes(c *cli.Context) []string {
+	given := c.StringSlice("node")
+	if urls := workloop.SplitURLs(given); len(urls) > 0 {
+		return urls
+	}
+	return given
 }
 
 // IsClientCommand reports whether a command is a client of nodes.
@@ -59,7 +69,7 @@ func CACopy(c *cli.Context) []byte {
 // NodeArg returns the --node argument that a suggested command needs to reach the same node, or ""
 // if it needs none.
 func NodeArg(c *cli.Context) string {
-	nodes := c.StringSlice("node")
+	nodes := Nodes(c)
 	if len(nodes) == 0 || nodes[0] == DefaultNode || os.Getenv(EnvPrefix+"NODE") == strings.Join(nodes, ",") {
 		return ""
 	}
@@ -77,6 +87,7 @@ type Secret struct {
 
 func (v *Secret) Set(s string) error {
 	problem := "invalid token"
+	s = strings.TrimPrefix(s, "\uFEFF")
 	name, ok := strings.CutPrefix(Unquote(s), "@")
 	if ok {
 		b, err := os.ReadFile(name)

@@ -62,7 +62,7 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 	cfg := doctor.Config{
 		Timeout: c.Duration("timeout"), Cluster: c.String("cluster"), Keys: c.String("keys"), CA: c.String("ca"), CACopy: term.CACopy(c),
 		DataDir: c.String("data-dir"), IsDataDirSet: c.IsSet("data-dir"), BackupDir: c.String("backup-dir"), IsBackupDirSet: c.IsSet("backup-dir"),
-		Nodes: c.StringSlice("node"), Token: c.Generic("token").(*term.Secret).Text, Join: c.StringSlice("join"),
+		Nodes: term.Nodes(c), Token: c.Generic("token").(*term.Secret).Text, Join: c.StringSlice("join"),
 		Fleet: doctor.Fleet{
 			Kind: c.Generic("fleet").(*term.Choice).Value, AMI: c.String("ami"), Subnets: c.StringSlice("subnets"),
 			Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Spot: c.Bool("spot"), MaxWorkers: c.Int("max-workers"),

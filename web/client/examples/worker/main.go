@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -43,7 +42,7 @@ func serve(kind string) error {
 	defer stop()
 	context.AfterFunc(ctx, stop) // restores the default handling, so a second signal kills the process
 	nodes := &client.Client{
-		URLs:   strings.Split(cmp.Or(os.Getenv("WORKMANAGER_NODE"), "http://127.0.0.1:5000"), ","),
+		URLs:   []string{cmp.Or(os.Getenv("WORKMANAGER_NODE"), "http://127.0.0.1:5000")},
 		Token:  os.Getenv("WORKMANAGER_TOKEN"),
 		CAFile: os.Getenv("WORKMANAGER_CA"),
 	}

@@ -1,0 +1,165 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// newLoggedClient is like newNodeClient, and captures slog.Default. So the test does not run in parallel.
+func newLoggedClient(t *testing.T) (*client.Client, *jobstest.Buffer) {
+	log := new(jobstest.Buffer)
+	previous := slog.Default()
+	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
+	t.Cleanup(func() { slog.SetDefault(previous) })
+	url, stop := startNode(0)
+	t.Cleanup(stop)
+	c := &client.Client{URLs: []string{url}}
+	t.Cleanup(c.Close)
+	return c, log
+}
+
+// workOnce completes the next job of the kind k, and returns it.
+func workOnce(t *testing.T, c *client.Client) (leased client.Leased) {
+	t.Helper()
+	isLeased, err := c.Work(t.Context(), "k", client.WorkOptions{Wait: jobs.MaxWait}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+		leased = job
+		return nil, nil
+	})
+	if !isLeased || err != nil {
+		t.Fatalf("Work = %t, %v", isLeased, err)
+	}
+	return leased
+}
+
+type traceKey struct{}
+
+func TestHeaders_functionNeverCostsAJob(t *testing.T) {
+	c, log := newLoggedClient(t)
+	c.Headers = func(ctx context.Context) (map[string]string, error) {
+		switch trace := ctx.Value(traceKey{}).(string); trace {
+		case "error":
+			return map[string]string{"trace": "secret"}, errors.New("no span")
+		case "panic":
+			panic("no span")
+		case "none":
+			return nil, nil
+		default:
+			return map[string]string{"trace": trace, "own": "overridden"}, nil
+		}
+	}
+	own := map[string]string{"own": "ü"}
+	fits := strings.Repeat("x", jobs.MaxHeadersBytes-len("trace"+"own"+"ü"))
+	for name, submit := range submitters {
+		for _, step := range []struct {
+			trace    string
+			isKept   bool
+			warnings int
+		}{
+			{"a", true, 0}, {"none", false, 0}, {"error", false, 1}, {"panic", false, 0}, {fits, true, 0},
+			{"panic", false, 1}, {fits + "x", false, 1}, {"secret\xff", false, 0}, {"b", true, 0},
+		} {
+			log.Reset()
+			ctx := context.WithValue(t.Context(), traceKey{}, step.trace)
+			if _, err := submit(ctx, c, client.Task{Kind: "k", Input: client.Bytes([]byte("in")), Headers: own}); err != nil {
+				t.Fatalf("%s with %.10q: %v", name, step.trace, err)
+			}
+			want := map[string]string{"own": "ü"}
+			if step.isKept {
+				want["trace"] = step.trace
+			}
+			if got := workOnce(t, c).Headers; !maps.Equal(got, want) {
+				t.Errorf("%s with %.10q: the handler got %.10q", name, step.trace, got)
+			}
+			if text := log.String(); strings.Count(text, "level=WARN") != step.warnings || strings.Contains(text, "secret") {
+				t.Errorf("%s with %.10q logged %q, want %d warnings without a value", name, step.trace, text, step.warnings)
+			}
+		}
+	}
+}
+
+func TestHeaders_reachTheHandlerOfServe(t *testing.T) {
+	c := newNodeClient(t)
+	want := map[string]string{"traceparent": "00-1-2-01", "a b": "c&d=\n"}
+	submitToK(t, c, client.Task{Headers: want})
+	leased := make(chan client.Leased, 1)
+	startServe(t, c, client.ServeOptions{}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+		leased <- job
+		return nil, nil
+	})
+	if got := (<-leased).Headers; !maps.Equal(got, want) {
+		t.Errorf("the handler got %q", got)
+	}
+}
+
+// headerlessTransport makes a node refuse headers as an earlier release does, by renaming the member.
+type headerlessTransport struct{}
+
+func (headerlessTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	rename := func(body io.ReadCloser, from, to string) io.ReadCloser {
+		defer body.Close()
+		text, _ := io.ReadAll(body) // a truncated body fails the test later
+		return io.NopCloser(bytes.NewReader(bytes.ReplaceAll(text, []byte(from), []byte(to))))
+	}
+	if r.Body != nil {
+		r = r.Clone(r.Context())
+		r.Body = rename(r.Body, `"headers"`, `"unknown"`)
+	}
+	resp, err := http.DefaultTransport.RoundTrip(r)
+	if err == nil {
+		resp.Header.Del(api.HeaderHeadersStored)
+		resp.Body = rename(resp.Body, `"unknown"`, `"headers"`)
+	}
+	return resp, err
+}
+
+func TestHeaders_olderNodeStoresTheJobsInOrderWithOneWarning(t *testing.T) {
+	c, log := newLoggedClient(t)
+	c.HTTP = &http.Client{Transport: headerlessTransport{}}
+	headers := map[string]string{"trace": "1"}
+	for name, submit := range submitters {
+		for _, input := range []client.Data{nil, client.Bytes([]byte("in"))} {
+			id, err := submit(t.Context(), c, client.Task{Kind: "k", Input: input, Headers: headers})
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if job := workOnce(t, c); job.ID != id || job.Headers != nil {
+				t.Errorf("%s: the handler got %+v", name, job)
+			}
+		}
+	}
+	var batch []client.Submission
+	for i := range 6 {
+		task := &client.Task{Kind: "k", Group: "g", Name: strconv.Itoa(i)}
+		if i%2 == 1 {
+			task.Headers = headers
+		}
+		batch = append(batch, client.Submission{Task: task})
+	}
+	for s, err := range c.Batch(t.Context(), slices.Values(batch), jobs.AckDefault) {
+		if err != nil || s.Err != nil || s.Existed {
+			t.Fatalf("Batch yields %+v, %v", s, err)
+		}
+	}
+	for _, s := range batch {
+		if got := workOnce(t, c).Name; got != s.Task.Name {
+			t.Errorf("job %s ran in the place of job %s", got, s.Task.Name)
+		}
+	}
+	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "without their headers") {
+		t.Errorf("the log is %q, want one warning", text)
+	}
+}
