@@ -3142,7 +3142,7 @@ def _check_range(name: str, value: object, maximum: int) -> None:
     """Raise Error unless value is a whole number in range. A node accepts 3.0, but not 3.000, which may mean 3000."""
     text = str(value)
     with contextlib.suppress(ValueError):
-        if float(text) in range(maximum + 1) and not re.search(r"[1-9]0*\.000$", text):
+        if float(text.encode()) in range(maximum + 1) and not re.search(r"[1-9]0*\.000$", text):
             return
     raise _invalid(f"{name}: {text} is not a whole number from 0 to {maximum}")
 

@@ -2,8 +2,11 @@
 
 import asyncio
 import contextlib
+import contextvars
 import enum
 import faulthandler
+import gc
+import itertools
 import json
 import logging
 import multiprocessing
@@ -13,12 +16,14 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import unittest
 import uuid
+import weakref
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from unittest import mock
 from urllib.parse import parse_qs
@@ -26,11 +31,29 @@ from urllib.parse import parse_qs
 import workmanager
 
 FORK = multiprocessing.get_context("fork")
+USER = contextvars.ContextVar("user", default=None)
+HEADERS = {"traceparent": "00-ab-cd-01", "Ż &=+%": "a=b,c\r\n😀", "empty": ""}
+INVALID_HEADERS = [["a"], "a=secret", {"": "secret"}, {1: "secret"}, {"a": b"secret"}, {"a": None}]
+INVALID_HEADERS += [{"a": "secret\udcff"}, {"a": "secret" + "ż" * 1021}]
 
 
 def wait_until(condition):
     while not condition():
         time.sleep(0.005)
+
+
+@contextlib.contextmanager
+def recording():
+    """Yield the list of log records, each with the USER of its context. It keeps no exception."""
+
+    class Recorder(logging.Handler):
+        def emit(self, record):
+            error = record.exc_info and record.exc_info[0]
+            records.append((record.levelname, error, USER.get(), record.getMessage()))
+
+    records = []
+    with mock.patch.object(workmanager.log, "handlers", [Recorder()]):
+        yield records
 
 
 class NodeTest(unittest.TestCase):
@@ -96,6 +119,24 @@ class DelayTest(NodeTest):
             if isinstance(error, workmanager.Retry):
                 self.assertEqual(job["tries"][0]["error"], "busy")
 
+    def test_negative_delay_means_now(self):
+        def handler(job):
+            if job.attempt == 1:
+                raise error
+
+        for delay in -5, -0.0, 0, 1e-9, float("-inf"), timedelta(hours=-1), "-5s", " -1h30m":
+            for error in workmanager.Snooze(delay), workmanager.Retry("busy", delay):
+                frame = workmanager._failure_frame(error)
+                self.assertEqual(frame.get("delay") or frame["retry_after"], 0.001, delay)
+                (job,) = self.work_until_ended([self.submit(delay=delay)], handler)
+                self.assertEqual((job["state"], job["attempts"]), ("completed", 2))
+            fake = workmanager.FakeClient()
+            fake.submit("a", delay=delay)
+            self.assertEqual(list(fake.jobs(state="scheduled")), [])
+        for client in self.client, fake:
+            self.assertRaises(workmanager.Error, client.submit, self.kind, delay="-soon")
+            self.assertRaises(workmanager.Error, client.reschedule, client.submit(self.kind, delay="1h"), delay=-1)
+
     def test_fake_fails_an_attempt_whose_delay_is_invalid(self):
         for error in workmanager.Snooze("soon"), workmanager.Retry("busy", "-1 week"):
             fake = workmanager.FakeClient({"a": mock.Mock(side_effect=error)})
@@ -132,6 +173,327 @@ class AttemptTest(NodeTest):
             self.client.work(self.kind, lambda _: None, stop=stop)
         (ended,) = self.work_until_ended([job], lambda job: job.attempt)
         self.assertEqual((ended["attempts"], self.client.output(job)), (2, b"1"))
+
+
+class Payload:
+    """Stands for a large object, and allows a weak reference."""
+
+
+def as_coroutine(handler):
+    async def run(job):
+        await asyncio.sleep(0)
+        return handler(job)
+
+    return run
+
+
+class ModeTest(NodeTest):
+    """Each method run_in_* runs jobs in order in one slot. A job is the options of its submit."""
+
+    def each_mode(self, *, has_timeouts=False):
+        modes = [self.run_in_thread, self.run_in_loop, self.run_in_handler_process]
+        return modes if has_timeouts else [*modes, self.run_in_fake]
+
+    def submit_in_order(self, jobs):
+        return [self.submit(group=self.kind, **{"retries": 0, **options}) for options in jobs]
+
+    def run_in_thread(self, handler, jobs):
+        self.work_until_ended(self.submit_in_order(jobs), handler)
+
+    def run_in_loop(self, handler, jobs):
+        async def main():
+            stop = asyncio.Event()
+            worker = asyncio.create_task(self.client.work_async(self.kind, handler, stop=stop))
+            await asyncio.to_thread(self.client.wait, self.submit_in_order(jobs)[-1], 30)
+            stop.set()
+            await worker
+
+        asyncio.run(main())
+
+    def run_in_fake(self, handler, jobs):
+        with mock.patch.object(self, "client", workmanager.FakeClient({self.kind: handler})):
+            self.submit_in_order(jobs)
+            self.client.drain()
+            self.client.drain()  # for a snoozed job
+
+    def run_in_handler_process(self, handler, jobs):
+        def send(**frame):
+            worker.sendall(json.dumps(frame).encode() + b"\n")
+
+        def receive(frames):
+            frame = json.loads(frames.readline())
+            frames.read(frame["bytes"])
+            return frame
+
+        def feed():
+            with worker, worker.makefile("rb") as frames:
+                receive(frames)
+                for options in jobs:
+                    job = {"type": "job", "id": "1", "kind": "a", "name": "", "args": [], **options}
+                    for attempt, left in enumerate(range(options.get("retries", 0), -1, -1), 1):
+                        seq = next(numbers)
+                        send(**job, seq=seq, attempt=attempt, retries_left=left)
+                        if "timeout" in options:
+                            receive(frames)  # the progress shows that the handler runs
+                            send(type="cancel", seq=seq, reason="timed out after 1 s")
+                        if receive(frames).get("final", True):
+                            break
+
+        numbers = itertools.count(1)
+        worker, connection = socket.socketpair()
+        take_socket = mock.patch.object(workmanager._HandlerProcess, "take_socket", return_value=connection)
+        with take_socket, ThreadPoolExecutor() as pool:
+            fed = pool.submit(feed)
+            self.client.work("a", handler)
+        fed.result()
+
+    def test_each_failure_is_logged_once_in_its_own_context(self):
+        def handler(job):
+            inherited.append(USER.get())
+            if job.name != "anonymous":
+                USER.set(job.name)
+            if job.name == "snooze" and job.attempt == 1:
+                raise workmanager.Snooze(0)
+            if job.name == "invalid delay":
+                raise workmanager.Snooze("soon")
+            if job.name == "retry":
+                raise workmanager.Retry("busy", 0)
+            if job.name == "permanent":
+                raise workmanager.Permanent("no")
+            if job.name == "unencodable":
+                return object()
+            job._is_logged = job.name == "django"
+            if job.name != "snooze":
+                raise KeyError(job.name)
+            return None
+
+        jobs = [{"name": name, "retries": 1, "max_backoff": 0.001} for name in ("crash", "retry", "permanent")]
+        jobs += [{"name": name} for name in ("snooze", "django", "unencodable", "invalid delay", "anonymous")]
+        expected = [
+            ("WARNING", KeyError, "crash"),
+            ("ERROR", KeyError, "crash"),
+            ("WARNING", None, "retry"),
+            ("ERROR", workmanager.Retry, "retry"),
+            ("ERROR", workmanager.Permanent, "permanent"),
+            ("ERROR", workmanager.Permanent, "unencodable"),
+            ("ERROR", workmanager.Error, "invalid delay"),
+            ("ERROR", KeyError, None),
+        ]
+        for run in self.each_mode():
+            for function in handler, as_coroutine(handler):
+                inherited = []
+                with self.subTest(run.__name__, function=function.__name__), recording() as records:
+                    run(function, jobs)
+                    self.assertEqual([record[:3] for record in records], expected)
+                    self.assertEqual(set(inherited), {None})
+                    self.assertIsNone(USER.get())
+
+    def test_timeout_is_logged_once_in_the_handlers_context(self):
+        def wait(job):
+            USER.set("ann")
+            job.progress(0)
+            job.cancelled.wait()
+            raise ValueError("too late")
+
+        async def sleep(job):
+            token = USER.set("ann")
+            job.progress(0)
+            try:
+                await asyncio.sleep(3600)
+            finally:
+                USER.reset(token)  # raises in another context
+                unwound.append(job)
+
+        for run in self.each_mode(has_timeouts=True):
+            for handler in [sleep] if run == self.run_in_loop else [sleep, wait]:
+                unwound = []
+                with self.subTest(run.__name__, handler=handler.__name__), recording() as records:
+                    run(handler, [{"timeout": 1}])
+                    failures = [record[:3] for record in records if "stuck" not in record[3]]
+                    self.assertEqual(failures, [("ERROR", TimeoutError, "ann")])
+                    self.assertEqual(len(unwound), handler is sleep)
+
+    def test_attempt_leaves_no_memory_to_the_next(self):
+        def fail(payload):
+            error = OSError()  # a cycle with its traceback
+            raise error
+
+        def handler(job):
+            wait_until(lambda: not payloads or time.monotonic() > deadline)  # a report may be in flight
+            left.append(len(payloads))
+            payload = Payload()
+            payloads.add(payload)
+            USER.set(payload)
+            try:
+                fail(payload)
+            except OSError as error:
+                cause = error
+            if job.name == "group" and sys.version_info >= (3, 11):
+                raise ExceptionGroup("several", [cause])  # noqa: F821
+            raise (workmanager.Snooze(0) if job.name == "snooze" and job.attempt == 1 else ValueError()) from cause
+
+        gc.disable()
+        self.addCleanup(gc.enable)
+        for run in self.each_mode():
+            for function in handler, as_coroutine(handler):
+                payloads = weakref.WeakSet()
+                left = []
+                deadline = time.monotonic() + 20
+                with self.subTest(run.__name__, function=function.__name__):
+                    run(function, [{"name": name} for name in ("cause", "group", "snooze", "last")])
+                    self.assertEqual(set(left), {0})
+
+    def test_handler_gets_its_own_headers(self):
+        for run in self.each_mode():
+            seen = []
+            run(lambda job, seen=seen: seen.append(job.headers), [{"headers": HEADERS}, {}])
+            self.assertEqual(seen, [HEADERS, {}], run.__name__)
+
+    def test_rejected_output_is_an_error(self):
+        def handler(job):
+            USER.set("ann")
+            job._is_logged = True  # Django has seen a success
+            return bytes(100_000)
+
+        too_large = mock.patch.object(workmanager._Worker, "_upload", side_effect=workmanager.Error("large", 413))
+        with too_large, recording() as records:
+            self.run_in_thread(handler, [{"retries": 3}])
+        self.assertEqual([record[:3] for record in records], [("ERROR", workmanager.Error, "ann")])
+
+
+class HeadersTest(NodeTest):
+    def each_client(self, function):
+        return workmanager.Client(headers=function), workmanager.FakeClient(headers=function)
+
+    def received(self, client, jobs):
+        """Run the jobs, and return the headers that their handlers saw."""
+        if isinstance(client, workmanager.FakeClient):
+            client.drain({self.kind: lambda job: job.headers})
+        else:
+            self.work_until_ended(jobs, lambda job: job.headers)
+            self.addCleanup(client.close)
+        return [json.loads(client.output(job)) for job in jobs]
+
+    def test_explicit_headers_win_and_a_key_keeps_the_first(self):
+        largest = {"a": "ż" * 1023 + "x"}
+        for client in self.each_client(lambda: {"a": "1", "b": "2"}):
+            jobs = [client.submit(self.kind, key=self.kind, headers={"b": value}) for value in "34"]
+            jobs.append(client.submit(self.kind, headers=largest))
+            self.assertEqual(jobs[0]["id"], jobs[1]["id"])
+            self.assertEqual(self.received(client, jobs), [{"a": "1", "b": "3"}, {"a": "1", "b": "3"}, largest])
+
+    def test_invalid_explicit_headers_are_refused(self):
+        for client in self.each_client(None):
+            for headers in INVALID_HEADERS:
+                with self.assertRaisesRegex(workmanager.Error, "^headers: ") as raised:
+                    client.submit(self.kind, headers=headers)
+                self.assertEqual((raised.exception.status, raised.exception.code), (422, "invalid"))
+                self.assertNotIn("secret", str(raised.exception))
+
+    def test_faulty_function_costs_no_job_and_warns_once_until_it_succeeds(self):
+        results = [KeyError(), KeyError(), None, *INVALID_HEADERS, {"a": "1"}, KeyError(), {"a": 1}]
+        function = mock.Mock()
+        for client in self.each_client(function):
+            function.side_effect = results
+            with recording() as records:
+                jobs = [client.submit(self.kind, headers={"b": "2"}) for _ in results]
+            self.assertEqual(["failed" in record[3] for record in records], [True, False, True, False])
+            self.assertNotIn("secret", str(records))
+            expected = [{"a": "1", "b": "2"} if result == {"a": "1"} else {"b": "2"} for result in results]
+            self.assertEqual(self.received(client, jobs), expected)
+
+    def test_schedule_has_no_headers(self):
+        for client in self.each_client(lambda: HEADERS):
+            client.set_schedule(self.kind, "@yearly", self.kind)
+            self.assertEqual(self.received(client, [client.run_schedule(self.kind)]), [{}])
+            client.remove_schedule(self.kind)
+
+    def test_older_node_gives_one_warning_and_no_url_has_headers(self):
+        def as_older_node(node, method, path, *args):
+            self.assertNotIn("secret", path)
+            response, content = exchange(node, method, path, *args)
+            del response.headers["Workmanager-Headers-Stored"]
+            return response, content
+
+        exchange = workmanager._Node._exchange
+        with recording() as records:
+            self.submit(headers=HEADERS)
+            self.assertEqual(records, [])
+            with mock.patch.object(workmanager._Node, "_exchange", as_older_node):
+                for _ in range(3):
+                    self.submit(headers={"a": "secret"})
+        self.assertEqual(["earlier release" in record[3] for record in records], [True])
+
+
+class OutageTest(NodeTest):
+    def setUp(self):
+        super().setUp()
+        self.faults = {}  # by the last part of a node's URL: an exception, or the status of a refusal
+        self.failed = []
+        exchange = workmanager._Node._exchange
+
+        def intercept(node, method, path, *args):
+            fault = self.faults.get(node.url[-1])
+            if fault is None:
+                return exchange(self.client._nodes[0], method, path, *args)
+            self.failed.append(path)
+            if isinstance(fault, type):
+                raise fault
+            response = mock.Mock(status=fault, getheader=lambda _, default=None: default)
+            return response, json.dumps({"code": f"code{fault}", "detail": "busy"}).encode()
+
+        patch = mock.patch.object(workmanager._Node, "_exchange", intercept)
+        patch.start()
+        self.addCleanup(patch.stop)
+
+    def new_clients(self, **options):
+        urls = [f"{os.environ['WORKMANAGER_NODE']}/{self.kind}{name}" for name in "ab"]
+        return [workmanager.Client(urls, **options) for _ in range(5)]
+
+    def test_clients_warn_once_for_each_change(self):
+        clients = self.new_clients(retry_for=0)
+        down = ConnectionRefusedError
+        steps = [
+            ({}, []),
+            ({"a": down}, ["switched to"]),
+            ({"a": down, "b": down}, ["no node is reachable"]),
+            ({"a": down, "b": 503}, ["refuses"]),
+            ({"a": down}, ["reachable again"]),
+            ({"a": 429, "b": 429}, ["refuses"]),
+            ({"b": 429}, []),
+            ({"a": 429}, []),
+            ({"a": down, "b": down}, ["no node is reachable"]),
+        ]
+        for self.faults, expected in steps:
+            with recording() as records:
+                for client in 2 * clients:
+                    with contextlib.suppress(workmanager.Unavailable):
+                        client.submit(self.kind)
+            self.assertEqual(len(records), len(expected), (self.faults, records))
+            for record, text in zip(records, expected):
+                self.assertIn(text, record[3])
+
+    def test_workers_add_no_warnings(self):
+        def handler(job):
+            started.append(job)
+            job.progress(0.5)
+            wait_until(lambda: any(path.startswith("/v1/leases/") for path in self.failed))
+
+        started = []
+        stop = threading.Event()
+        job = self.submit()
+        with recording() as records, ThreadPoolExecutor(5) as pool:
+            self.addCleanup(stop.set)
+            for client in self.new_clients():
+                pool.submit(client.work, self.kind, handler, stop=stop)
+            wait_until(lambda: started)
+            self.faults = dict.fromkeys("ab", ConnectionRefusedError)
+            wait_until(lambda: self.failed.count("/v1/leases") > 4)
+            self.faults = {}
+            self.client.wait(job, 30)
+            stop.set()
+        messages = [record[3] for record in records if "switched" not in record[3]]  # a round may span a change
+        self.assertEqual(["reachable again" in message for message in messages], [False, True], messages)
 
 
 class FilterTest(NodeTest):
@@ -317,6 +679,16 @@ class ImportTest(unittest.TestCase):
 
 
 class TokenTest(NodeTest):
+    def test_token_file_may_have_any_usual_encoding(self):
+        with tempfile.NamedTemporaryFile() as file:
+            client = workmanager.Client(token=f" @{file.name}\r\n")
+            for encoding in "utf-8", "utf-16-le", "utf-16-be":
+                for mark in "", "\ufeff":
+                    Path(file.name).write_bytes(f"{mark} hunter2\r\n".encode(encoding))
+                    self.assertEqual(client._authorization(), {"Authorization": "Bearer hunter2"})
+                    Path(file.name).write_bytes(f"{mark}\r\n".encode(encoding))
+                    self.assertRaisesRegex(ValueError, "is empty", client.submit, self.kind)
+
     def test_error_of_an_invalid_token_omits_the_token(self):
         for token in "hunter\n2", "hunter\u20ac":
             with self.assertRaisesRegex(ValueError, "invalid token") as raised:
@@ -528,6 +900,21 @@ class GatheringTest(NodeTest):
         self.assertEqual(minimal, full)
         self.assertEqual((minimal_has_partial, full_has_partial), (True, False))
 
+    def test_gathered_call_has_the_headers_of_its_own_context(self):
+        def submit(name=None):
+            USER.set(name)
+            return self.client.submit(self.kind, name=name)
+
+        self.submit = submit
+        self.client = workmanager.Client(headers=lambda: USER.get() and {"user": USER.get()})
+        self.addCleanup(self.client.close)
+        with recording() as records, self.gathering([{"name": str(i)} for i in range(20)]) as futures:
+            pass
+        self.assertLessEqual(len(self.paths), workmanager._SUBMITS_IN_FLIGHT)
+        self.assertEqual(records, [])
+        jobs = self.work_until_ended([future.result() for future in futures], lambda job: job.headers.get("user"))
+        self.assertEqual([int(self.client.output(job)) for job in jobs], list(range(20)))
+
     def test_concurrent_calls_share_requests(self):
         with self.gathering([{"name": str(i)} for i in range(20)]) as futures:
             pass
@@ -709,6 +1096,14 @@ class FakeTest(NodeTest):
             faked = fake.wait(fake.submit(self.kind, i, retries=int(i < 6)))
             for name in "state", "attempts", "error", "output_bytes":
                 self.assertEqual(faked.get(name), real.get(name), (i, name))
+
+    def test_whole_numbers_are_those_of_a_node(self):
+        def priority(client, value):
+            with contextlib.suppress(workmanager.Error):
+                return client.submit(self.kind, priority=value, retries=value)["priority"]
+
+        for value in 3.0, "3.0", "+3", " 3", "30e-1", -0.0, "0.000", "3.000", "3.0000", 3.5, -1, 10.0, True, "nan", "٣":
+            self.assertEqual(priority(workmanager.FakeClient(), value), priority(self.client, value), repr(value))
 
     def test_groups_run_as_at_a_node(self):
         def submit_all(queue):
