@@ -227,6 +227,18 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  * @typedef {Filter<Kind> & {dryRun?: boolean}} ActionOptions
  */
 
+/**
+ * The filter of cancel, retry and reschedule. Two type parameters of these methods, which no caller sets, let a
+ * subclass or a stub implement only the overload for a job:
+ *
+ * - TypeScript replaces Erased with any when it compares overloads, so any method matches the overload for a filter.
+ * - Hidden is any in a call, which selects both branches below. In a stub it selects the first, which no value has.
+ *   A parameter without an annotation is then a job or an ID, provided that both overloads have equal type parameters.
+ * @template Options
+ * @template Hidden
+ * @typedef {Hidden extends string ? string & {id: never} : Options & {id?: never}} FilterArgument
+ */
+
 /** @typedef {{delay?: Duration, runAt?: Date | string}} RescheduleOptions */
 
 /**
@@ -559,12 +571,16 @@ export class Client {
 
   /**
    * Cancels the jobs that match a filter.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
    * @overload
-   * @param {ActionOptions<keyof Kinds & string> & {id?: never}} filter
-   * @returns {Promise<Action>}
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
    */
   /**
    * Cancels a job and returns it. A job that has ended does not change.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
    * @overload
    * @param {Job | string} job
    * @returns {Promise<Job>}
@@ -576,12 +592,16 @@ export class Client {
 
   /**
    * Retries the failed jobs that match a filter.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
    * @overload
-   * @param {ActionOptions<keyof Kinds & string> & {id?: never}} filter
-   * @returns {Promise<Action>}
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
    */
   /**
    * Queues a failed job again and returns it.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
    * @overload
    * @param {Job | string} job
    * @returns {Promise<Job>}
@@ -593,12 +613,17 @@ export class Client {
 
   /**
    * Moves the start of the jobs that match a filter, whose state must be retrying, snoozed or scheduled.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
    * @overload
-   * @param {ActionOptions<keyof Kinds & string> & RescheduleOptions & {id?: never}} filter
-   * @returns {Promise<Action>}
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string> & RescheduleOptions, Hidden> | Erased} filter
+   * @param {Erased} [options] Never given: the filter has the options.
+   * @returns {Promise<Action | Erased>}
    */
   /**
    * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
    * @overload
    * @param {Job | string} job
    * @param {RescheduleOptions} [options]

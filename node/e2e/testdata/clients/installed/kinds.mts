@@ -1,5 +1,5 @@
 // The test only compiles this. Each expected error is a mistake that the types must catch.
-import { type Action, type Attempt, Client, FakeClient, type Handlers, type Job } from "workmanager";
+import { type Action, type Attempt, Client, FakeClient, type Handlers, type Job, Permanent } from "workmanager";
 
 interface Kinds {
   mail: { to: string };
@@ -69,4 +69,50 @@ export async function filters(queue: Client): Promise<[Job[], Action[]]> {
   // @ts-expect-error unknown filter
   await queue.cancel({ gruop: "acct-7" });
   return [jobs, [await queue.cancel({ group: "acct-7", dryRun: true }), await queue.reschedule({ state: "snoozed", delay: "1m" })]];
+}
+
+// A subclass or a stub may know only the overload for a job.
+export class Audited extends Client {
+  override async cancel(job: Job | string): Promise<Job> {
+    return super.cancel(job);
+  }
+
+  override async reschedule(job: Job | string, options?: { delay?: number | string; runAt?: Date | string }): Promise<Job> {
+    return super.reschedule(job, options);
+  }
+}
+
+export class AuditedFake extends FakeClient<Kinds> {
+  override async cancel(job: Job | string) {
+    return this.get(job);
+  }
+}
+
+export function stubs(queue: Client, known: Job): Pick<Client, "cancel" | "reschedule" | "retry">[] {
+  queue.cancel = async (job) => ({ ...known, id: typeof job === "string" ? job : job.id });
+  return [
+    { cancel: async () => known, reschedule: async () => known, retry: async () => known },
+    { cancel: (job: Job | string) => queue.get(job), reschedule: (job: Job | string) => queue.get(job), retry: (job: Job) => queue.get(job) },
+    { cancel: (job) => queue.cancel(job), reschedule: (job, options) => queue.reschedule(job, options), retry: (job) => queue.get(job) },
+    { cancel: (job) => queue.get(job), reschedule: (job) => queue.reschedule(job), retry: (job) => queue.retry(job) },
+  ];
+}
+
+export async function results(queue: Client, ids: string[]) {
+  const jobs: Job[] = await Promise.all(ids.map(queue.cancel, queue));
+  const { changed } = await queue.cancel({ label: "acct-7" });
+  // @ts-expect-error a filter gives no job
+  jobs.push(await queue.cancel({ label: "acct-7" }));
+  // @ts-expect-error unknown filter
+  await queue.reschedule({ state: "snoozed", dealy: 5 });
+  return changed;
+}
+
+export async function monitored(requestID: string | undefined) {
+  const headers = () => ({ requestID });
+  const queue = new Client<Kinds>({ headers });
+  await new FakeClient({}, { headers }).submit("sweep", undefined, { headers: { a: "b" } });
+  // @ts-expect-error the function must not be async
+  new Client({ headers: async () => ({ a: "b" }) });
+  await queue.work("sweep", (job) => job.headers.requestID, { onError: (error, job) => error instanceof Permanent || job.retriesLeft === 0 });
 }
