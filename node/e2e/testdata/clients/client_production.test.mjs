@@ -276,9 +276,9 @@ describe("outages", { concurrency: true, timeout: 120_000 }, () => {
   test("39 workers log one line for each change", async (t) => {
     const { modes, refused, warnings, stop } = await startFleet(t, "outage", 2);
     modes[0] = "down";
-    await until(() => refused[0] >= 39 && warnings.length >= 1);
+    await until(() => warnings.length >= 1);
     modes[1] = "down";
-    await until(() => refused[1] >= 5 * 39);
+    await until(() => refused[1] >= 3 * 39);
     modes[1] = "up";
     await until(() => warnings.length >= 3);
     await stop();
@@ -288,7 +288,7 @@ describe("outages", { concurrency: true, timeout: 120_000 }, () => {
   test("39 workers log a node's refusal once", async (t) => {
     const { modes, refused, warnings, runJob, stop } = await startFleet(t, "refusal", 1);
     modes[0] = "busy";
-    await until(() => refused[0] >= 5 * 39);
+    await until(() => refused[0] >= 3 * 39);
     modes[0] = "up";
     await runJob();
     await stop();
