@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"encoding/binary"
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -82,6 +83,9 @@ func (s *source) row() jobs.Row {
 	if j.Rank == jobs.Completed {
 		b = b.With(int64(j.Result[63]), string(rune('a'+s.n(3))))
 	}
+	if j.Rank <= jobs.Failed && !j.Missing {
+		b.Headers = []map[string]string{nil, {"a": "1"}, {"a": "2"}, {"a": "1", "b": ""}}[s.n(4)]
+	}
 	r.Brief = b
 	return r
 }
@@ -103,6 +107,17 @@ func TestBriefLaws(t *testing.T) {
 		}
 		if l, r := merge(merge(x, y), z), merge(x, merge(y, z)); !equal(l, r) || !equal(r, l) {
 			t.Fatalf("x = %+v %+v\ny = %+v %+v\nz = %+v %+v\n(xy)z: %+v\nx(yz): %+v", x, x.Brief, y, y.Brief, z, z.Brief, l.Brief, r.Brief)
+		}
+		if m := merge(x, y); m.Brief != nil && m.Job.Rank > jobs.Failed && len(m.Brief.Headers) > 0 {
+			t.Fatalf("a %s job has the headers %v", m.Job.Rank, m.Brief.Headers)
+		}
+		if x.Brief != nil { // an earlier release sends a later attempt back without the headers
+			echo := jobs.Row{Job: x.Job, Brief: new(*x.Brief)}
+			echo.Brief.Headers = nil
+			echo.Brief.Run.Attempt++
+			if got := merge(x, echo).Brief.Headers; !maps.Equal(got, x.Brief.Headers) {
+				t.Fatalf("a row without headers changed %v to %v", x.Brief.Headers, got)
+			}
 		}
 	}
 }

@@ -305,6 +305,7 @@ paths:
           description: A job with this key already exists.
           headers: &submitted
             Workmanager-Batch: {$ref: '#/components/headers/Batch'}
+            Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Location: {$ref: '#/components/headers/Location'}
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
@@ -451,6 +452,7 @@ paths:
           description: One line per request line. The schema describes a single line.
           headers:
             Workmanager-Batch: {$ref: '#/components/headers/Batch'}
+            Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
           content:
             application/x-ndjson:
               schema: {$ref: '#/components/schemas/BatchLine'}
@@ -947,6 +949,7 @@ paths:
         '200':
           description: The output of the job.
           headers:
+            Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Workmanager-Job: {$ref: '#/components/headers/Job'}
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
@@ -964,6 +967,7 @@ paths:
             The Idempotency-Key was used for a different job (code `conflict`), or the output has
             expired (`not_completed`).
           headers: &waited
+            Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
             Workmanager-Job: {$ref: '#/components/headers/Job'}
             Workmanager-Durability: {$ref: '#/components/headers/DurabilityAsked'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
@@ -1042,6 +1046,7 @@ paths:
         - $ref: '#/components/parameters/Group'
         - $ref: '#/components/parameters/Unique'
         - $ref: '#/components/parameters/Parallel'
+        - $ref: '#/components/parameters/Headers'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
         - *submitLease
@@ -1077,6 +1082,7 @@ paths:
         - $ref: '#/components/parameters/Group'
         - $ref: '#/components/parameters/Unique'
         - $ref: '#/components/parameters/Parallel'
+        - $ref: '#/components/parameters/Headers'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody: *input
@@ -3417,6 +3423,14 @@ components:
         identical jobs merge; if the jobs differ, only one is kept.
       schema: {type: string, minLength: 1, maxLength: 255, pattern: '^[!-~]+$'}
       example: order-1
+    Headers:
+      name: Workmanager-Headers
+      in: header
+      description: >-
+        The job's `headers`, as in `SubmitJob`, form-encoded: `a=b&c=d`. An earlier release ignores them,
+        so check `Workmanager-Headers-Stored` in the response.
+      schema: {type: string}
+      example: request-id=7f3a
     Wait:
       name: wait
       in: query
@@ -3438,6 +3452,11 @@ components:
     Batch:
       description: '`jobs` if `POST /v1/jobs/batch` has the parameter `jobs` at this node.'
       schema: {type: string}
+    HeadersStored:
+      description: >-
+        Sent for every batch, and for a single job with headers. `false` means that jobs are stored without
+        their headers, because the peer runs an earlier release. Such a release does not send it.
+      schema: {type: string, enum: ['true', 'false']}
     Warning:
       description: The request succeeded, but probably not as intended, as when a parameter was ignored. The text explains how to fix the request.
       schema: {type: string}
@@ -3714,6 +3733,7 @@ components:
             timeout: {type: number, exclusiveMinimum: 0, description: 'Time limit for this attempt, in seconds.'}
             arch: {$ref: '#/components/schemas/Arch'}
         lease_seconds: {type: number, minimum: 0, description: Seconds until the lease expires.}
+        headers: &leasedHeaders {type: object, additionalProperties: {type: string}, description: The job's headers; absent if it has none.}
       example:
         job: *completedWork
         action: {kind: mp3, args: [-b, 128k]}
@@ -3738,6 +3758,7 @@ components:
               retries_left: {type: integer, minimum: 0, description: How often the job can be retried after this attempt.}
               group: {type: string, minLength: 1, description: The job's group. Absent if the job belongs to another client.}
               label: {type: string, minLength: 1, description: The job's label. Absent if the job belongs to another client.}
+              headers: *leasedHeaders
               was_lost: {type: boolean, description: The lease of the previous attempt expired or was revoked.}
               action: *leasedAction
               needs: *leasedNeeds
@@ -3825,6 +3846,12 @@ components:
         group: {type: string, minLength: 1, maxLength: 255, description: 'The jobs of a group run one at a time, in order. For program jobs only.'}
         unique: {type: boolean, description: Same as the `unique` parameter; not allowed with `key`.}
         parallel: {type: boolean, description: Same as the `parallel` parameter.}
+        headers:
+          type: object
+          additionalProperties: {type: string}
+          description: >-
+            Context for the handler of a program job, such as a trace or a request ID. Names are not empty, and names
+            and values total at most 2048 bytes. Only a lease shows them. A repeated `key` keeps the first job's headers.
       example: {data: aGVsbG8=, iterations: 5}
     Job:
       type: object
@@ -4181,7 +4208,7 @@ components:
     Status:
       type: object
       description: A snapshot of a node, shared by the dashboard, the command line and the metrics.
-      required: [Jobs, Workers, node, version, boot, started_at, now, queued, leased, completed, failed, cancelled, pulled, remaining_iterations, rate_iterations, rate_completed, rate_enqueued, lane_rate, retention, retention_seconds, store_bytes, wal_bytes, disk_free_bytes, writable, alarms, cache, workers_list, audit, fleet, clients, forecast, failures, peer, since_start]
+      required: [Jobs, Workers, node, version, boot, started_at, now, key_scope, queued, leased, completed, failed, cancelled, pulled, remaining_iterations, rate_iterations, rate_completed, rate_enqueued, lane_rate, retention, retention_seconds, store_bytes, wal_bytes, disk_free_bytes, writable, alarms, cache, workers_list, audit, fleet, clients, forecast, failures, peer, since_start]
       properties:
         pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
         Jobs: {type: integer, minimum: 0, description: 'Hash jobs waiting, at both nodes; the same as queued. Program jobs are in all_kinds.'}
@@ -4199,6 +4226,13 @@ components:
         receipt_key: {type: string, pattern: '^[0-9a-f]{64}$', description: The public key for this node's receipts.}
         started_at: {type: string, format: date-time}
         now: {type: string, format: date-time, description: When the snapshot was taken.}
+        key_scope:
+          type: object
+          description: With an idempotency key, these determine the id of the caller's job. Earlier releases omit it.
+          required: [cluster, owner]
+          properties:
+            cluster: {type: string, description: The value of `--cluster`.}
+            owner: {type: string, description: The owner of the caller's jobs; empty for none.}
         queued: {type: integer, minimum: 0, description: 'Hash jobs of the whole pair, like the next four fields.'}
         leased: {type: integer, minimum: 0}
         completed: {type: integer, minimum: 0, description: Completed jobs within the retention time.}

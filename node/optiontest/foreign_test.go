@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/cron"
 	"workmanager/node"
 	"workmanager/web/api"
@@ -175,6 +176,7 @@ func TestFakes_refuseWhatANodeRefuses(t *testing.T) {
 	invalid := readExamples(t).Invalid
 	tooLarge := strings.Repeat("x", cron.MaxInputBytes+1) // too long for options.json
 	invalid = append(invalid,
+		invalidExample{"submit", members{"headers": members{"a": strings.Repeat("é", jobs.MaxHeadersBytes/2)}}, "headers"},
 		invalidExample{"schedule", members{"data": tooLarge}, "data"},
 		invalidExample{"schedule", members{"args": []string{strings.Repeat("x", cron.MaxArgsBytes)}}, "args"})
 	forEachFake(t, func(t *testing.T, call func(driverRequest) (atNode, atFake driverReply)) {
@@ -197,6 +199,7 @@ func TestFakes_acceptWhatANodeAccepts(t *testing.T) {
 	longest := strings.Repeat("é", 127) + "x"
 	unusual := []driverRequest{ // limits and rare spellings, which a node must accept
 		newRequest("submit", members{"name": longest, "label": longest, "group": longest, "priority": 9, "retries": 100, "ack": "local"}),
+		newRequest("submit", members{"headers": members{"ab": strings.Repeat("é", jobs.MaxHeadersBytes/2-1)}}),
 		newRequest("submit", members{"timeout": "30d", "delay": "366d", "max_backoff": "1d"}),
 		newRequest("submit", members{"timeout": 0, "delay": 0, "max_backoff": "1ms"}),
 		newRequest("submit", members{"timeout": "1h30m", "delay": "1w12h", "max_backoff": "1.5"}),

@@ -84,7 +84,11 @@ func wireRows() map[string]jobs.Row {
 	grouped, member := open, *work.Brief
 	member.Group = jobs.Group{Key: "acct-7", Mode: jobs.Unique, Place: wireEpoch.UnixMicro()}
 	grouped.Brief = &member
+	traced, carrier := open, *work.Brief
+	carrier.Headers = map[string]string{"traceparent": "00-7f3a-01"}
+	traced.Brief = &carrier
 	return map[string]jobs.Row{
+		"row_kind_headers": traced,
 		"row_kind_grouped": grouped,
 		"row_kind_delayed": delayed,
 		"row_kind":         open,

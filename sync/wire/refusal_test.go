@@ -102,6 +102,7 @@ func TestImpossibleRowsAreRefused(t *testing.T) {
 		}},
 		{"output", "row_kind", func(f map[byte][]byte) { f[rowOutput] = uvarint(1) }},
 		{"cores", "row_kind", func(f map[byte][]byte) { f[rowCores] = uvarint(jobs.MaxCores + 1) }},
+		{"tags", "row_kind_headers", func(f map[byte][]byte) { f[rowTags] = []byte(`{"headers":{"":"x"}}`) }},
 		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup][0] = byte(jobs.Parallel) + 1 }},
 		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup] = []byte{0} }},
 		{"group", "row_kind_grouped", func(f map[byte][]byte) { f[rowGroup] = []byte{0, 2} }},
