@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestClients_python runs the tests of gathered submits, asyncio, signals, forks and FakeClient.
+// TestClients_python runs the tests of gathered submits, headers, contexts, logging, asyncio, signals, forks and FakeClient.
 func TestClients_python(t *testing.T) {
 	t.Parallel()
 	need(t, false, "python3")

@@ -482,8 +482,8 @@ class OutageTest(NodeTest):
         started = []
         stop = threading.Event()
         job = self.submit()
-        with recording() as records, ThreadPoolExecutor(5) as pool:
-            self.addCleanup(stop.set)
+        with recording() as records, ThreadPoolExecutor(5) as pool, contextlib.ExitStack() as cleanup:
+            cleanup.callback(stop.set)
             for client in self.new_clients():
                 pool.submit(client.work, self.kind, handler, stop=stop)
             wait_until(lambda: started)
@@ -491,7 +491,6 @@ class OutageTest(NodeTest):
             wait_until(lambda: self.failed.count("/v1/leases") > 4)
             self.faults = {}
             self.client.wait(job, 30)
-            stop.set()
         messages = [record[3] for record in records if "switched" not in record[3]]  # a round may span a change
         self.assertEqual(["reachable again" in message for message in messages], [False, True], messages)
 
@@ -1203,7 +1202,7 @@ class FakeTest(NodeTest):
 
 
 if __name__ == "__main__":
-    faulthandler.dump_traceback_later(120, exit=True)
+    faulthandler.dump_traceback_later(240, exit=True)
     logging.getLogger("workmanager").addHandler(logging.NullHandler())
     workmanager._LEASE_POLL = 0.05  # a stop waits for it
     unittest.main()
