@@ -47,7 +47,7 @@ var (
 func TestDocs_name_what_there_is(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	known := map[string]bool{}
+	known := map[string]bool{"TestCase": true} // Django's
 	err := filepath.WalkDir("../..", func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
