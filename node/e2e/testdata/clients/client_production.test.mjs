@@ -250,15 +250,18 @@ describe("ordinary input", { concurrency: true, timeout: 120_000 }, () => {
   });
 });
 
-describe("outages", { concurrency: true, timeout: 120_000 }, () => {
-  /** Starts 39 workers with a client each, behind proxies whose mode is "up", "down" or "busy". */
-  async function startFleet(t, kind, count) {
+describe("outages", { timeout: 120_000 }, () => {
+  /**
+   * Starts 39 workers with a client each. Their nodes have no jobs, and a mode of "up", "down" or "busy". They
+   * are not real, since a real one that is slow would count as an outage.
+   */
+  async function startFleet(t, count) {
     const modes = Array(count).fill("up");
     const refused = Array(count).fill(0);
     const proxies = await times(count, (i) =>
       startProxy(t, {
         intercept(_, response) {
-          if (modes[i] === "up") return false;
+          if (modes[i] === "up") return sleep(300).then(() => response.writeHead(204).end());
           refused[i]++;
           return modes[i] === "down" ? response.destroy() : response.writeHead(429).end('{"code": "busy", "detail": "busy"}');
         },
@@ -266,15 +269,12 @@ describe("outages", { concurrency: true, timeout: 120_000 }, () => {
     );
     const warnings = [];
     const nodes = proxies.map((proxy) => proxy.url);
-    const newClient = () => new Client({ nodes, warn: (text) => warnings.push(text) });
-    const stops = await times(39, () => startWorker(t, newClient(), { [kind]() {} }));
-    const runJob = async () => direct.output(await direct.submit(kind));
-    await runJob();
-    return { modes, refused, warnings, runJob, stop: () => times(stops.length, (i) => stops[i]()) };
+    const stops = await times(39, () => startWorker(t, new Client({ nodes, warn: (text) => warnings.push(text) }), { idle() {} }));
+    return { modes, refused, warnings, stop: () => times(stops.length, (i) => stops[i]()) };
   }
 
   test("39 workers log one line for each change", async (t) => {
-    const { modes, refused, warnings, stop } = await startFleet(t, "outage", 2);
+    const { modes, refused, warnings, stop } = await startFleet(t, 2);
     modes[0] = "down";
     await until(() => warnings.length >= 1);
     modes[1] = "down";
@@ -286,11 +286,10 @@ describe("outages", { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test("39 workers log a node's refusal once", async (t) => {
-    const { modes, refused, warnings, runJob, stop } = await startFleet(t, "refusal", 1);
+    const { modes, refused, warnings, stop } = await startFleet(t, 1);
     modes[0] = "busy";
     await until(() => refused[0] >= 3 * 39);
     modes[0] = "up";
-    await runJob();
     await stop();
     assert.match(warnings.join("\n"), /^requests are refused for now: .*busy$/);
   });
