@@ -165,6 +165,9 @@ func checkStringFlags(c *cli.Context) error {
 			}
 		case *cli.StringSliceFlag:
 			values = c.StringSlice(f.Name)
+			if f.Name == "node" && term.IsClientCommand(c.Command) { // line breaks may separate the URLs
+				values = term.Nodes(c)
+			}
 		}
 		for _, v := range values {
 			if strings.ContainsFunc(v, isInvisible) {
