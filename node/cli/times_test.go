@@ -66,6 +66,12 @@ func (n liveNode) checkStart(t *testing.T, scheduled, flag, value string, want t
 	t.Helper()
 	for _, command := range [][]string{{"enqueue", "--kind", "k", "-"}, {"job", "reschedule", scheduled}} {
 		code, stdout, stderr := n.run(t, append(command, flag, value)...)
+		if command[0] == "enqueue" && strings.HasPrefix(value, "-") { // a negative delay means now
+			if code != 0 || strings.Contains(stdout, `"run_at"`) {
+				t.Errorf("%s %s %q: exit code %d, want a job without a delay: %s%s", command, flag, value, code, stdout, stderr)
+			}
+			continue
+		}
 		if !isValid {
 			if code != term.ExitUsage {
 				t.Errorf("%s %s %q: exit code %d, want a usage error: %s", command, flag, value, code, stderr)

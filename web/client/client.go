@@ -61,7 +61,7 @@ type Client struct {
 	WaitMin, WaitMax time.Duration
 	// Rand is the source of idempotency keys; nil means crypto/rand.
 	Rand io.Reader
-	// Headers, if not nil, returns headers to add to each program job; those of Task.Headers take precedence. It gets
+	// Headers, if not nil, returns headers to add to each program job; Task.Headers takes precedence. It gets
 	// the context of the call, on the caller's goroutine, once per Submit or Batch. If it fails, panics or returns
 	// too much, the job is submitted without its headers, and slog.Default gets one warning.
 	Headers func(context.Context) (map[string]string, error)

@@ -11,7 +11,7 @@ type panicError struct{ *Failed }
 
 func (e panicError) Unwrap() error { return e.Failed }
 
-// logFailure logs a failed attempt: as an error if the job has failed for good, and as a warning if it will be
+// logFailure logs a failed attempt: as an error if the job has failed permanently, and as a warning if it will be
 // retried. A snooze is not a failure.
 func logFailure(ctx context.Context, log *slog.Logger, job *Leased, err error) {
 	if IsSnooze(err) {

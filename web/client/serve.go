@@ -43,7 +43,7 @@ type ServeOptions struct {
 	Has         Needs         // resources available to each job; zero fields mean no limit
 	// ShutdownTimeout is how long running handlers may continue after the context of Serve has ended.
 	ShutdownTimeout time.Duration
-	// Log receives each failed attempt, as an error if the job has failed for good and otherwise as a warning. It also
+	// Log receives each failed attempt, as an error if the job has failed permanently and otherwise as a warning. It also
 	// receives a warning when an outage begins or ends. nil means slog.Default.
 	Log *slog.Logger
 }
