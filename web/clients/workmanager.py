@@ -1973,11 +1973,10 @@ class _Call:
         is_timeout = reason.startswith(_TIMED_OUT)
         if is_timeout:  # first, since a handler that unwinds may reset its context
             self.log_failure({"error": reason}, TimeoutError(reason))
-        self.job.cancelled.set()
-        if is_timeout:
             self.job._timeout_reason = reason
-            if on_timeout := self.job._on_timeout:
-                on_timeout()
+        self.job.cancelled.set()
+        if is_timeout and (on_timeout := self.job._on_timeout):
+            on_timeout()
         if self._task:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
