@@ -289,7 +289,7 @@ type Task struct {
 	Group    Group `json:"group,omitzero"`
 	Replaced bool  `json:"replaced,omitempty"` // cancelled in favor of a later unique job
 
-	// Headers are those of the Order, until the job's input is deleted. Only a lease may show them.
+	// Headers is Order.Headers, until the job's input is deleted. Only a lease may show them.
 	Headers map[string]string `json:"headers,omitempty"`
 
 	// Unstarted counts the leases that were released before any handler or program saw the job.

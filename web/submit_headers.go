@@ -57,7 +57,7 @@ func readJobHeaders(r *http.Request) (map[string]string, error) {
 	return headers, jobs.CheckHeaders("header", headers)
 }
 
-// reportHeaders tells the sender of a single job what became of its headers.
+// reportHeaders reports, in the response to a single job, whether its headers were stored.
 func (s *submitServer) reportHeaders(w http.ResponseWriter, r *http.Request, sub *submission) {
 	switch {
 	case len(sub.Headers) > 0:
