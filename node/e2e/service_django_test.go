@@ -112,8 +112,10 @@ func TestDjango_exampleOfTheManual(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const page = "../../web/docs/django.md"
-	// A project has a key and a way to send mail already.
+	// A project has these settings already.
 	const projectSettings = `
+INSTALLED_APPS = []
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
 SECRET_KEY = "test"
 EMAIL_BACKEND = "django.core.mail.backends.filebased.EmailBackend"
 EMAIL_FILE_PATH = "mail"
@@ -123,7 +125,7 @@ EMAIL_FILE_PATH = "mail"
 			t.Parallel()
 			site := newDjangoSite(t)
 			files := sourceFiles(t, page)
-			writeText(t, filepath.Join(site.dir, "settings.py"), files["settings.py"]+projectSettings)
+			writeText(t, filepath.Join(site.dir, "settings.py"), projectSettings+files["settings.py"])
 			writeText(t, filepath.Join(site.dir, "shop", "tasks.py"), files["tasks.py"])
 			var worker *process
 			for line := range strings.Lines(pageText(t, page)) {
