@@ -20,7 +20,16 @@ from django.utils import timezone, translation
 
 from . import errors
 from .backend import Backend, pad_workers, parse_call, update
-from .compat import SUCCESSFUL, InvalidTask, TaskContext, TaskResultStatus, normalize_json, task_finished, task_started
+from .compat import (
+    SUCCESSFUL,
+    InvalidTask,
+    TaskContext,
+    TaskResult,
+    TaskResultStatus,
+    normalize_json,
+    task_finished,
+    task_started,
+)
 from .loop import SharedLoop
 
 log = logging.getLogger("workmanager")
@@ -99,7 +108,8 @@ class _Execution:
         self._entered = contextlib.ExitStack()  # has the wrapper's context manager
         self._error: BaseException | None = None  # the task's own, until the context manager has seen it
         self._finishing = threading.Lock()  # acquired by the one thread that sends task_finished; never released
-        self.result = backend.new_result(job.id, job.kind, self._call)
+        self.result = self._new_result()
+        job._on_timeout = self._time_out  # the database or the shared loop may hang before the task starts
         job._is_logged = True  # by Django's receiver of task_finished
 
     def run(self) -> dict[str, Any]:
@@ -152,19 +162,26 @@ class _Execution:
         _close_dead_connections()
         if self._job.attempt > 1:
             try:
-                self._backend.load_attempts(self.result, self._backend.client.get(self._job.id))
+                self.result = self._new_result(self._backend.client.get(self._job.id))
             except workmanager.Error as error:
                 log.warning("job %s: cannot read the earlier attempts: %s", self._job.id, error)
+
+    def _new_result(self, history: workmanager.Job | None = None) -> TaskResult:
+        """Return the running attempt's result, with the earlier attempts of history."""
+        result = self._backend.new_result(self._job.id, self._job.kind, self._call)
+        if history:
+            self._backend.load_attempts(result, history)
         # The node also counts leases that no handler saw, and Attempt.attempt does not.
-        workers = list(itertools.dropwhile(lambda worker: worker == "", self.result.worker_ids))
+        workers = list(itertools.dropwhile(lambda worker: worker == "", result.worker_ids))
         now = timezone.now()
         update(
-            self.result,
+            result,
             status=TaskResultStatus.RUNNING,
-            started_at=self.result.started_at or now,
+            started_at=result.started_at or now,
             last_attempted_at=now,
             worker_ids=pad_workers([*workers, self._worker_id], self._job.attempt),
         )
+        return result
 
     def _enter(self) -> None:
         self._entered.enter_context(self._wrapper(self._job))
@@ -195,10 +212,9 @@ class _Execution:
             self._job._is_logged = False
 
     def _start(self) -> None:
+        if self._job._timeout_reason:  # task_started must not follow task_finished
+            raise TimeoutError(self._job._timeout_reason)
         task_started.send_robust(type(self._backend), task_result=self.result)
-        self._job._on_timeout = self._time_out
-        if self._job._timeout_reason:
-            self._time_out()
 
     def _call_function(self) -> Any:
         task = self.result.task
@@ -215,7 +231,7 @@ class _Execution:
         if self._claim_outcome():
             self._job._is_logged = False  # the job can still time out, or have its output rejected
             update(self.result, _return_value=value)
-            self._finish(SUCCESSFUL, will_retry=False)
+            self._finish(self.result, SUCCESSFUL, will_retry=False)
         return {**self._call, "return_value": value}
 
     def _fail(self, error: BaseException, *, permanent: bool = False) -> NoReturn:
@@ -257,13 +273,14 @@ class _Execution:
             self._close_connections()
 
     def _send_failure(self, error: BaseException, *, permanent: bool) -> None:
-        self.result.errors.append(errors.describe(error))
-        self._finish(TaskResultStatus.FAILED, will_retry=not permanent and self._job.retries_left != 0)
+        result = self.result  # after a timeout, _prepare may replace it meanwhile
+        result.errors.append(errors.describe(error))
+        self._finish(result, TaskResultStatus.FAILED, will_retry=not permanent and self._job.retries_left != 0)
 
-    def _finish(self, status: TaskResultStatus, *, will_retry: bool) -> None:
-        update(self.result, status=status, finished_at=timezone.now())
+    def _finish(self, result: TaskResult, status: TaskResultStatus, *, will_retry: bool) -> None:
+        update(result, status=status, finished_at=timezone.now())
         self._discard_transactions()  # otherwise the receivers' writes would be rolled back too
-        task_finished.send_robust(type(self._backend), task_result=self.result, will_retry=will_retry)
+        task_finished.send_robust(type(self._backend), task_result=result, will_retry=will_retry)
 
     def _close_connections(self) -> None:
         self._discard_transactions()

@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 import threading
+import time
 import weakref
 from contextvars import ContextVar
 
@@ -60,6 +61,9 @@ def task_context(job):
     fault = job.json()["kwargs"].get("fault")
     if fault == "enter":
         raise LookupError("cannot enter")
+    if fault == "hang":
+        while not os.path.exists(f"{job.id}.release"):
+            time.sleep(0.02)
     token = trace.set(job.id)
     try:
         with transaction.atomic() if fault == "atomic" else contextlib.nullcontext():

@@ -55,6 +55,17 @@ class ReportTests(SimpleTestCase):
             finished(serve.enqueue("next"))
             self.assertEqual(logged(result.id), [["ERROR", "JobFailed", result.id, "bob"]])
 
+    def test_timeout_before_the_start_is_logged_at_once(self):
+        for serve in BOTH:
+            result = finished(serve.using(backend="hurried").enqueue("bob", fault="hang"))
+            try:
+                await_event(result.id, ["finished", False, False])
+            finally:
+                Path(f"{result.id}.release").touch()
+            finished(serve.enqueue("next"))
+            self.assertEqual(logged(result.id), [["ERROR", "JobFailed", None, None]])
+            self.assertNotIn(["started", True], events(result.id))
+
     def test_will_retry_is_false_only_at_the_end(self):
         for serve in BOTH:
             for how, expected in ("raise", [True, True, False]), ("permanent", [False]), ("nan", [False]):
