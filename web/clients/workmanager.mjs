@@ -480,7 +480,7 @@ export class Client {
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
-    const urls = [nodes].flat().join().split(/[\s,]+/).filter(Boolean);
+    const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
     this.#headers = new HeaderSource(headers, warn);
   }
@@ -1942,6 +1942,16 @@ function objectWith(name) {
 /** @typedef {{error: WorkmanagerError, retryAfter?: number}} Failure Why one node did not serve a request. */
 
 /**
+ * Returns the addresses in a text. It follows SplitURLs in web/workloop/urls.go.
+ * @param {string | undefined} nodes
+ */
+function splitNodes(nodes) {
+  const text = trim(String(nodes ?? ""));
+  const isURLWithUser = /^(\w+:\/\/)?[^/@]*@[^@,\s]*$/.test(text); // its password may contain a separator
+  return isURLWithUser ? [text] : text.split(/[\s,]+/).filter(Boolean);
+}
+
+/**
  * Returns a node's URL, or throws an error that omits any user and password.
  * @param {string} address
  * @param {string} defaultScheme
@@ -2062,7 +2072,7 @@ class Transport {
     this.#nodes = urls.map((url) => new Node(url, ca, warn));
     /** The node that is tried first. */
     this.preferred = this.#nodes[0];
-    this.#token = token.trim();
+    this.#token = trim(token);
     this.#availability = Availability.of(this.#nodes.map((node) => node.url));
     this.retryFor = retryFor;
     this.warn = warn;
@@ -3533,9 +3543,17 @@ function readText(path) {
   return text.replace(/^\ufeff/, "");
 }
 
+/**
+ * Removes a byte order mark, the surrounding whitespace, and the quotes that Docker's --env-file keeps.
+ * @param {string} text
+ */
+function trim(text) {
+  return text.trim().replace(/^(["'])(.*)\1$/s, "$2");
+}
+
 /** @param {string} path */
 function readToken(path) {
-  const token = readText(path).trim();
+  const token = trim(readText(path));
   if (!token) throw new TypeError(`the token file ${path} is empty`);
   return token;
 }
@@ -3543,7 +3561,7 @@ function readToken(path) {
 /** @param {string | undefined} ca */
 function caPath(ca) {
   const path = ca || process.env.WORKMANAGER_CA;
-  return typeof path === "string" ? path.trim() : path; // JavaScript callers also pass a file URL
+  return typeof path === "string" ? trim(path) : path; // JavaScript callers also pass a file URL
 }
 
 /**

@@ -458,10 +458,10 @@ class Client:
         headers: _HeadersFunction | None = None,
     ) -> None:
         nodes = nodes or os.environ.get("WORKMANAGER_NODE") or "http://127.0.0.1:5000"
-        addresses = re.findall(r"[^\s,\ufeff]+", nodes if isinstance(nodes, str) else ",".join(nodes))
+        addresses = _split_nodes(nodes)
         if not addresses:
             raise ValueError(f"no node in {nodes!r}; example: https://10.0.0.1:5000")
-        ca_file = ca or os.environ.get("WORKMANAGER_CA", "").strip()
+        ca_file = ca or _trim(os.environ.get("WORKMANAGER_CA", ""))
         urls = [_check_url(address, "https" if ca_file else "http") for address in addresses]
         tls = None
         if any(url.startswith("https:") for url in urls):
@@ -1427,6 +1427,15 @@ class _Reachability:
 
 # By process ID and URLs. A forked child must not wait for its parent's locks.
 _reachabilities: dict[tuple[int, frozenset[str]], _Reachability] = {}
+
+
+def _split_nodes(nodes: str | Sequence[str]) -> list[str]:
+    """Return the addresses in a text or a list of texts. It follows SplitURLs in web/workloop/urls.go."""
+    addresses: list[str] = []
+    for text in map(_trim, [nodes] if isinstance(nodes, str) else nodes):
+        is_url_with_user = re.fullmatch(r"(\w+://)?[^/@]*@[^@,\s]*", text)  # its password may contain a separator
+        addresses += [text] if is_url_with_user else re.findall(r"[^\s,\ufeff]+", text)
+    return addresses
 
 
 def _check_url(address: str, default_scheme: str) -> str:
@@ -3049,8 +3058,9 @@ def _read_text(path: str | os.PathLike[str]) -> str:
 
 
 def _trim(text: str) -> str:
-    """Remove a byte order mark and the surrounding whitespace."""
-    return text.strip().removeprefix("\ufeff").strip()
+    """Remove a byte order mark, the surrounding whitespace, and the quotes that Docker's --env-file keeps."""
+    text = text.strip().removeprefix("\ufeff").strip()
+    return re.sub(r"""(?s)^(["'])(.*)\1$""", r"\2", text)
 
 
 _to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode

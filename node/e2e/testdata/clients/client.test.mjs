@@ -40,6 +40,14 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     assert.ok(warnings.every(isClean));
   });
 
+  test("a password may contain a separator, and settings may be quoted", async (t) => {
+    const { url, requests } = await startProxy(t, { intercept: (_, response) => response.end("{}") });
+    for (const nodes of [url.replace("//", "//ann:s3,cret@"), [url.replace("//", "//ann:s3 cret@")], `'${url},${url}'\r`]) {
+      await new Client({ nodes, token: '"wm_a"\r', retryFor: 0 }).submit("a", "");
+      assert.equal(requests.at(-1).headers.authorization, "Bearer wm_a");
+    }
+  });
+
   test("a request keeps the path of the node's URL, and names its host and port", async (t) => {
     const { url, requests } = await startProxy(t, { intercept: (_, response) => response.end("{}") });
     await new Client({ nodes: `${url}/queue/` }).submit("a", "", { args: ["x y", "ż"] });

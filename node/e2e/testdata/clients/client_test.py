@@ -668,6 +668,22 @@ class PasswordTest(unittest.TestCase):
             self.assertNotIn("s3cret", str(raised.exception))
             self.assertIsNone(raised.exception.__context__)
 
+    def test_password_may_contain_a_separator(self):
+        for nodes in "http://ann:s3,cret@127.0.0.1:1", ["ann:s3 cret@127.0.0.1:1"]:
+            self.assertEqual(workmanager.Client(nodes)._urls, {"http://127.0.0.1:1"})
+
+
+class EnvironmentTest(unittest.TestCase):
+    def test_variables_may_be_quoted(self):
+        node = os.environ["WORKMANAGER_NODE"]
+        for mark in "\"'":
+            values = {"WORKMANAGER_NODE": f"{node},{node}", "WORKMANAGER_TOKEN": "wm_a", "WORKMANAGER_CA": ""}
+            with mock.patch.dict(os.environ, {name: f"{mark}{value}{mark}\r" for name, value in values.items()}):
+                queue = workmanager.Client()
+                self.assertEqual(workmanager.Client("127.0.0.1:1")._urls, {"http://127.0.0.1:1"})
+            self.assertEqual(queue._urls, workmanager.Client(node)._urls)
+            self.assertEqual(queue._authorization(), {"Authorization": "Bearer wm_a"})
+
 
 class ImportTest(unittest.TestCase):
     def test_import_works_while_the_interpreter_exits(self):
