@@ -5,18 +5,17 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"workmanager/jobs/joberr"
 	"workmanager/jobs/lazyregexp"
 )
 
 const (
 	// maxEarlierKey is the length in bytes to which earlier releases truncated every key.
 	maxEarlierKey = 200
-	// minTruncatedError is the length in bytes from which an error may have been truncated: by a node to
-	// MaxErrBytes, or by the Python or JavaScript client to 1,000 characters.
-	minTruncatedError = 1000
-	// maxTruncatedKey bounds the key of such an error. It exceeds maxEarlierKey, so that a filter does not mistake
-	// the key for an earlier one, which selects every error with the same start.
-	maxTruncatedKey = 400
+	// keyHeadBytes and keyTailBytes bound what the key of a long error keeps of its start and end. The first exceeds
+	// maxEarlierKey, so that a filter does not mistake the key for an earlier one, which selects every error with
+	// the same start.
+	keyHeadBytes, keyTailBytes = 400, 120
 	// QuotedMask replaces each quoted value in an ErrorKey, whichever quotation marks the value had.
 	QuotedMask = "'…'"
 	// MinClippedErrorKey is the length in bytes from which an error key may have been truncated.
@@ -32,11 +31,27 @@ var volatileText = lazyregexp.New(`0x[0-9a-fA-F]+|[0-9]{4,}`)
 // ErrorKey normalizes a job's error, so that jobs failing for the same reason have equal keys. It masks the
 // job's name (the second argument), addresses, long numbers and quoted values.
 func ErrorKey(err, name string) string {
-	key := MaskQuoted(maskVolatile(err, name))
-	if len(err) >= minTruncatedError { // where the error ends depends on the lengths of its masked parts
-		return clip(key, maxTruncatedKey)
+	mask := func(s string) string { return MaskQuoted(maskVolatile(s, name)) }
+	if len(err) < joberr.MinLongBytes {
+		return mask(err)
 	}
-	return key
+	// Where a long error was cut depends on the lengths of its masked parts, so the key omits the text near the cut.
+	// Earlier releases cut off the end instead of the middle.
+	head, tail, hasGap := strings.Cut(err, joberr.Gap)
+	key := clip(mask(head), keyHeadBytes)
+	if !hasGap {
+		return key
+	}
+	tail = mask(tail)
+	return key + joberr.Gap + strings.ToValidUTF8(tail[max(0, len(tail)-keyTailBytes):], "")
+}
+
+// shortenError returns an error as it is stored.
+func shortenError(err string) string {
+	if len(err) <= MaxErrBytes {
+		return err
+	}
+	return joberr.RemoveMiddle(err)
 }
 
 // LiteralErrorKey is like ErrorKey, but keeps quoted values and has at most 200 bytes. Earlier releases

@@ -3,6 +3,8 @@ package jobs_test
 import (
 	"strings"
 	"testing"
+	"time"
+	"unicode/utf8"
 
 	"workmanager/jobs"
 )
@@ -60,6 +62,26 @@ func TestErrorKey_ignoresWhereAnErrorWasTruncated(t *testing.T) {
 		}
 		if got, want := keyOf("1234567"), keyOf("1234"); got != want {
 			t.Errorf("truncated to %d bytes, one cause has the keys %q and %q", limit, got, want)
+		}
+	}
+}
+
+func TestErrorKey_tellsLongErrorsApartByTheirEnd(t *testing.T) {
+	for _, size := range []int{1100, 5000} {
+		keyOf := func(row, cause string) string {
+			err := "row " + row + " in " + strings.Repeat("ä query ", size/9) + "row " + row + cause
+			j, _ := jobs.Job{}.Fail(err, time.Now())
+			if len(j.Err) > jobs.MaxErrBytes || !utf8.ValidString(j.Err) || !strings.HasSuffix(j.Err, cause) {
+				t.Errorf("an error of %d bytes is stored as %q", len(err), j.Err)
+			}
+			return jobs.ErrorKey(j.Err, "")
+		}
+		locked := keyOf("1234", " is locked")
+		if other := keyOf("1234567", " is locked"); other != locked {
+			t.Errorf("one cause has the keys %q and %q", locked, other)
+		}
+		if keyOf("1234", " is missing") == locked {
+			t.Errorf("two causes have the key %q", locked)
 		}
 	}
 }

@@ -156,13 +156,13 @@ func (j Job) Correct(r Rungs) (Job, bool) {
 	return j, true
 }
 
-// Fail records why the job cannot be computed; reason is cut to MaxErrBytes.
+// Fail records why the job cannot be computed; a reason over MaxErrBytes loses its middle.
 func (j Job) Fail(reason string, now time.Time) (Job, bool) {
 	if j.Ended() {
 		return j, false
 	}
 	j = j.end(Failed, now)
-	j.Err = clip(reason, MaxErrBytes)
+	j.Err = shortenError(reason)
 	return j, true
 }
 

@@ -435,7 +435,7 @@ func (t Task) Timed(timing *Timing, now time.Time) (_ Task, end time.Time) {
 
 // end records the current attempt in Tries, and clears the lease. why is the attempt's error, or "".
 func (t Task) end(now time.Time, why string, lost bool) Task {
-	try := Try{Worker: t.Worker, At: t.Since, Secs: max(now.Sub(t.Since).Seconds(), 0), Error: clip(why, MaxErrBytes), Lost: lost}
+	try := Try{Worker: t.Worker, At: t.Since, Secs: max(now.Sub(t.Since).Seconds(), 0), Error: shortenError(why), Lost: lost}
 	t.Tries = append(slices.Clip(t.Tries[max(0, len(t.Tries)+1-MaxTries):]), try)
 	t.Worker, t.Since, t.Due, t.Period, t.Done = "", time.Time{}, time.Time{}, 0, 0
 	return t

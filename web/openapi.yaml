@@ -4354,7 +4354,7 @@ components:
       description: Failed jobs with the same error.
       required: [error_key, jobs, kinds, workers, first_at, last_at]
       properties:
-        error_key: {type: string, description: 'The error, with {} for the job''s name, # for long numbers and ''…'' for quoted values. It covers the whole error, unless that was cut at 1,024 bytes.'}
+        error_key: {type: string, description: 'The error, with {} for the job''s name, # for long numbers and ''…'' for quoted values. Of an error with 1,000 bytes or more, it omits the middle or the end.'}
         example_error: {type: string, description: The whole error of a recent job.}
         example: {type: string, description: The quoted values of a recent job.}
         jobs: {type: integer, description: Number of jobs with this error.}

@@ -1,4 +1,4 @@
-// Package joberr has the errors that control how a worker reports a failed attempt.
+// Package joberr has the errors that control how a worker reports a failed attempt, and shortens long ones.
 package joberr
 
 import "errors"

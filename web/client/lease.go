@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -230,14 +229,8 @@ func stderrOf(err error) []byte {
 	return nil
 }
 
-// truncateReason returns the error's text, cut to the length that the nodes store.
-func truncateReason(cause error) string {
-	reason := cause.Error()
-	if len(reason) > jobs.MaxErrBytes {
-		reason = strings.ToValidUTF8(reason[:jobs.MaxErrBytes], "")
-	}
-	return reason
-}
+// truncateReason returns the error's text, cut to a length that the nodes store.
+func truncateReason(cause error) string { return joberr.RemoveMiddle(cause.Error()) }
 
 // release returns the job to the queue.
 func (l *lease) release(ctx context.Context) error {

@@ -70,7 +70,8 @@ const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at ca
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
 const MAX_TEXT_BYTES = 255;
-const MAX_ERROR_BYTES = 1000;
+const MIN_LONG_ERROR = 1000; // bytes
+const ERROR_GAP = " […] ";
 const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
 const MAX_ARGS_BYTES = 64 << 10;
 const MAX_SCHEDULE_BYTES = 4 << 10; // for the input, and again for the arguments
@@ -80,8 +81,8 @@ const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
 const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
 const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
 const VOLATILE_TEXT = /0x[0-9a-fA-F]+|[0-9]{4,}/g; // the parts of an error that a node masks
-const MIN_TRUNCATED_ERROR = 1000; // bytes
-const MAX_TRUNCATED_KEY = 400;
+const KEY_HEAD_BYTES = 400;
+const KEY_TAIL_BYTES = 120;
 const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
 const WORD_CHARACTERS = String.raw`\p{Nd}\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}`;
 const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
@@ -1795,14 +1796,23 @@ function errorContains(error, jobName, text) {
  * @param {string} jobName
  */
 function errorKey(error, jobName) {
+  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return maskError(error, jobName);
+  const [head, ...rest] = error.split(ERROR_GAP);
+  const tail = rest.join(ERROR_GAP);
+  return truncate(maskError(head, jobName), KEY_HEAD_BYTES) + ERROR_GAP + lastBytes(maskError(tail, jobName), KEY_TAIL_BYTES);
+}
+
+/**
+ * @param {string} error
+ * @param {string} jobName
+ */
+function maskError(error, jobName) {
   let key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
   key = key.replaceAll("\0", "").replace(VOLATILE_TEXT, "#");
   const word = `[${WORD_CHARACTERS}]`;
   const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
   const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
-  key = key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
-  if (Buffer.byteLength(error) < MIN_TRUNCATED_ERROR) return key;
-  return truncate(key, MAX_TRUNCATED_KEY);
+  return key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
 }
 
 /**
@@ -3417,9 +3427,8 @@ function signedSeconds(delay) {
 function classify(error, warn) {
   const isDeliberate = error instanceof Retry || error instanceof Permanent;
   const trace = stackTrace(error);
-  const message = isDeliberate ? String(error.message) || describe(error) : describeWithCause(error);
   return {
-    message: message.slice(0, MAX_ERROR_BYTES),
+    message: isDeliberate ? removeMiddle(String(error.message) || describe(error)) : describeWithCause(error),
     final: error instanceof Permanent,
     after: error instanceof Retry ? clampDelay(error.after, warn) : undefined,
     trace: isDeliberate ? undefined : trace,
@@ -3442,17 +3451,28 @@ function describe(error) {
 }
 
 /**
- * Like describe, but ends with the innermost cause, which a node then does not truncate.
+ * Like describe, but ends with the innermost cause, and is short enough for a node to store.
  * @param {unknown} error
  */
 function describeWithCause(error) {
   const outer = describe(error);
   const cause = innermostCause(error);
-  if (cause === error) return outer;
+  if (cause === error) return removeMiddle(outer);
   const inner = `: ${describe(cause)}`;
   const start = outer.endsWith(inner) ? outer.slice(0, -inner.length) : outer;
-  const ending = truncate(inner, Math.max(MAX_ERROR_BYTES / 2, MAX_ERROR_BYTES - Buffer.byteLength(start)));
-  return truncate(start, MAX_ERROR_BYTES - Buffer.byteLength(ending)) + ending;
+  const room = MIN_LONG_ERROR - Buffer.byteLength(inner); // for the outer error
+  if (Buffer.byteLength(start) < room) return start + inner;
+  if (room >= MIN_LONG_ERROR / 2) return truncate(start, room) + ERROR_GAP + inner;
+  return removeMiddle(truncate(start, MIN_LONG_ERROR / 2) + inner);
+}
+
+/**
+ * Shortens a long error, but keeps its end, which often names the cause. It follows jobs/joberr/shorten.go.
+ * @param {string} error
+ */
+function removeMiddle(error) {
+  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return error;
+  return truncate(error, 700) + ERROR_GAP + lastBytes(error, 300);
 }
 
 /**
@@ -3477,6 +3497,16 @@ function innermostCause(thrown) {
  */
 function truncate(text, bytes) {
   return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes)).read);
+}
+
+/**
+ * Like truncate, but keeps the end.
+ * @param {string} text
+ * @param {number} bytes
+ */
+function lastBytes(text, bytes) {
+  const end = Buffer.from(text).subarray(-bytes);
+  return end.subarray(end.findIndex((byte) => (byte & 0xc0) !== 0x80)).toString();
 }
 
 /**

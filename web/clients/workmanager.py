@@ -135,8 +135,10 @@ _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
 _STATES = ("queued", "leased", "completed", "failed", "cancelled", *_WAITING_STATES)
 _VOLATILE_TEXT = r"0x[0-9a-fA-F]+|[0-9]{4,}"  # the parts of an error that a node masks
-_MIN_TRUNCATED_ERROR = 1000  # bytes
-_MAX_TRUNCATED_KEY = 400
+_MIN_LONG_ERROR = 1000  # bytes
+_ERROR_GAP = " […] "
+_KEY_HEAD_BYTES = 400
+_KEY_TAIL_BYTES = 120
 _CLOSING_MARKS = {
     "'": "'",
     '"': '"',
@@ -2986,7 +2988,15 @@ def _classify(error: BaseException) -> tuple[dict[str, Any], str | None, bytes]:
     """Return the members that a failure's report and frame share, the delay of its retry, and its traceback."""
     after = _cap_delay(error.after) if isinstance(error, Retry) else None
     trace = _format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]
-    return {"error": _describe(error)[:1000], "final": isinstance(error, Permanent)}, after, trace
+    return {"error": _remove_middle(_describe(error)), "final": isinstance(error, Permanent)}, after, trace
+
+
+def _remove_middle(error: str) -> str:
+    """Shorten a long error, but keep its end, which often names the cause. It follows jobs/joberr/shorten.go."""
+    data = error.encode(errors="replace")
+    if len(data) < _MIN_LONG_ERROR:
+        return error
+    return data[:700].decode(errors="ignore") + _ERROR_GAP + data[-300:].decode(errors="ignore")
 
 
 def _describe(error: BaseException) -> str:
@@ -3206,15 +3216,21 @@ def _error_contains(error: str, job_name: str, text: str) -> bool:
 
 def _error_key(error: str, job_name: str) -> str:
     """Return the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go."""
+    if len(error.encode(errors="replace")) < _MIN_LONG_ERROR:
+        return _mask_error(error, job_name)
+    head, _, tail = error.partition(_ERROR_GAP)
+    start = _mask_error(head, job_name).encode()[:_KEY_HEAD_BYTES]
+    end = _mask_error(tail, job_name).encode()[-_KEY_TAIL_BYTES:]
+    return start.decode(errors="ignore") + _ERROR_GAP + end.decode(errors="ignore")
+
+
+def _mask_error(error: str, job_name: str) -> str:
     key = error.replace(job_name, "{}") if len(job_name.encode()) > 3 else error
     key = re.sub(_VOLATILE_TEXT, "#", key.replace("\0", ""))
     word = _WORD_CHARACTERS
     can_open = f"(?<![{word}])|(?<=[bru])(?<![{word}].)"  # not after a word, unless that is a prefix as in b'x'
     quotes = "|".join(map(_quote_pattern, _CLOSING_MARKS))
-    key = re.sub(f"(?s)(?:{can_open})(?:{quotes})", "'…'", key)
-    if len(error.encode(errors="replace")) < _MIN_TRUNCATED_ERROR:
-        return key
-    return key.encode(errors="replace")[:_MAX_TRUNCATED_KEY].decode(errors="ignore")
+    return re.sub(f"(?s)(?:{can_open})(?:{quotes})", "'…'", key)
 
 
 def _quote_pattern(opening: str) -> str:

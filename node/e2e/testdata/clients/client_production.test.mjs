@@ -216,7 +216,7 @@ describe("failures", { concurrency: true, timeout: 120_000 }, () => {
       [new TypeError("fetch failed", { cause: new Error("middle", { cause }) }), /^TypeError: fetch failed: RangeError: refused$/],
       [new TypeError("fetch failed", { cause: new AggregateError([cause, new Error("second")]) }), /^TypeError: fetch failed: RangeError: refused$/],
       [new Error(`wrapped: ${cause}`, { cause }), /^Error: wrapped: RangeError: refused$/],
-      [new Error("ż".repeat(5000), { cause }), /^Error: ż+: RangeError: refused$/],
+      [new Error("ż".repeat(5000), { cause }), /^Error: ż+ \[…\] : RangeError: refused$/],
       [new Error("data", { cause: { password: "s3cret" } }), /^Error: data$/],
       [cycle, /^Error: a: Error: b$/],
       [new Permanent("gone", { cause }), /^gone$/],
