@@ -86,7 +86,9 @@ func ordinaryInputs(t *testing.T) []ordinaryInput {
 		{name: "token with white space", Token: " " + token + "\r\n"},
 		{name: "token with a BOM", Token: "\uFEFF" + token},
 		{name: "token file with white space around its name", Token: " @" + inputFile(t, "token", token) + "\n"},
-		{name: "empty token file", Token: "@" + inputFile(t, "token", "\r\n"), wantError: "empty"},
+		{name: "empty token file", Token: "@" + inputFile(t, "token", "\r\n"), wantError: "token"},
+		{name: "quoted token", Token: `"` + token + `"`},
+		{name: "quoted CA", CA: `'` + ca + `'`},
 		{name: "CA with text around it", CA: inputFile(t, "ca.crt", "subject=CN = Büro\n"+pageText(t, ca)+"\nvalid for ten years\n")},
 	}
 	crlf := func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }
@@ -104,7 +106,7 @@ func ordinaryInputs(t *testing.T) []ordinaryInput {
 	lists := [][]string{
 		{addr}, {base + "/"}, {"HTTPS://" + addr}, {"https://ann:secret@" + addr}, {" " + base + "\r\n"},
 		{base + ","}, {base + ", " + addr}, {base + " " + base}, {base + "\n" + base + "\n"},
-		{base + "," + base, " " + addr}, {base, ""},
+		{base + "," + base, " " + addr}, {base, ""}, {`"` + base + "," + base + `"`},
 	}
 	if listener, err := net.Listen("tcp", "[::1]:0"); err == nil { // the node's certificate has no IPv6 address
 		proxy := httptest.NewUnstartedServer(&httputil.ReverseProxy{

@@ -186,7 +186,7 @@ func (c *Client) roots() (*x509.CertPool, error) {
 	if c.CAFile == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(strings.TrimSpace(c.CAFile))
+	b, err := os.ReadFile(workloop.Unquote(c.CAFile))
 	if err != nil && c.CACopy != nil {
 		b, err = c.CACopy, nil
 	}
@@ -209,8 +209,8 @@ func (c *Client) token() string {
 	return trimToken(c.Token)
 }
 
-// trimToken removes what an editor or a shell may leave around a token: a byte order mark and white space.
-func trimToken(s string) string { return strings.TrimSpace(strings.TrimPrefix(s, "\uFEFF")) }
+// trimToken removes what an editor or a shell may leave around a token: a byte order mark, white space and quotes.
+func trimToken(s string) string { return workloop.Unquote(strings.TrimPrefix(s, "\uFEFF")) }
 
 // readTokenFile updates the current token, if Token names a file.
 func (c *Client) readTokenFile() error {

@@ -163,7 +163,11 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	switch {
 	case err == nil:
 		defer output.Close()
-		return true, l.uploadOutput(ctx, leaseCtx, output)
+		err = l.uploadOutput(ctx, leaseCtx, output)
+		if isOutputRejected(err) {
+			logFailure(ctx, slog.Default(), &t.Leased, Final(err))
+		}
+		return true, err
 	case ctx.Err() != nil:
 		return true, errors.Join(context.Cause(ctx), l.release(ctx))
 	case errors.Is(context.Cause(leaseCtx), errLeaseLost): // do failed because the lease was lost

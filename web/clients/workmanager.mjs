@@ -2160,7 +2160,7 @@ class Transport {
    * @param {number} timeout
    */
   send(node, method, target, options, timeout) {
-    const token = this.#token.startsWith("@") ? readToken(this.#token.slice(1)) : this.#token;
+    const token = this.#token.startsWith("@") ? trim(readText(this.#token.slice(1))) : this.#token;
     const headers = token ? { Authorization: `Bearer ${token}`, ...options.headers } : { ...options.headers };
     return node.request(target, { method, headers, timeout: timeout * 1000 }, options);
   }
@@ -3579,13 +3579,6 @@ function readText(path) {
  */
 function trim(text) {
   return text.trim().replace(/^(["'])(.*)\1$/s, "$2");
-}
-
-/** @param {string} path */
-function readToken(path) {
-  const token = trim(readText(path));
-  if (!token) throw new TypeError(`the token file ${path} is empty`);
-  return token;
 }
 
 /** @param {string | undefined} ca */

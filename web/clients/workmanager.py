@@ -920,8 +920,6 @@ class Client:
         token = self._token
         if token.startswith("@"):
             token = _trim(_read_text(token[1:]))
-            if not token:
-                raise ValueError(f"the token file {self._token[1:]} is empty")
         if re.search(r"[^ -~]", token):  # the error of http.client would show the token
             raise ValueError("invalid token: it must be one line of printable ASCII")
         return {"Authorization": "Bearer " + token} if token else {}

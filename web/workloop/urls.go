@@ -13,7 +13,7 @@ var urlWithUser = regexp.MustCompile(`^(\w+://)?[^/@]*@[^@,\s]*$`)
 func SplitURLs(list []string) (urls []string) {
 	isSeparator := func(r rune) bool { return r == ',' || r == '\uFEFF' || unicode.IsSpace(r) }
 	for _, element := range list {
-		element = strings.TrimFunc(element, isSeparator)
+		element = Unquote(strings.TrimFunc(element, isSeparator))
 		if urlWithUser.MatchString(element) {
 			urls = append(urls, element)
 		} else {
@@ -21,4 +21,13 @@ func SplitURLs(list []string) (urls []string) {
 		}
 	}
 	return urls
+}
+
+// Unquote removes surrounding white space and one pair of quotes, which Docker's --env-file leaves in a value.
+func Unquote(s string) string {
+	s = strings.TrimSpace(s)
+	if n := len(s); n > 1 && s[0] == s[n-1] && strings.ContainsAny(s[:1], `"'`) {
+		return s[1 : n-1]
+	}
+	return s
 }

@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/units"
+	"workmanager/web/workloop"
 )
 
 // This file has the value types of flags and environment variables. They replace the parsers of
@@ -214,10 +215,4 @@ func (v *FileNames) Set(s string) error {
 func (v *FileNames) String() string { return strings.Join(v.List, " ") }
 
 // Unquote removes surrounding white space and one pair of quotes.
-func Unquote(s string) string {
-	s = strings.TrimSpace(s)
-	if n := len(s); n > 1 && s[0] == s[n-1] && strings.ContainsAny(s[:1], `"'`) {
-		return s[1 : n-1]
-	}
-	return s
-}
+func Unquote(s string) string { return workloop.Unquote(s) }

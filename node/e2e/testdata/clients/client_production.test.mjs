@@ -246,7 +246,8 @@ describe("ordinary input", { concurrency: true, timeout: 120_000 }, () => {
       await new Client({ nodes: [`${url.toUpperCase()}/, ${url},\r\n`], token }).get("a");
       assert.equal(requests.at(-1).headers.authorization, "Bearer t0ken");
     }
-    await assert.rejects(new Client({ nodes: url, token: `@${tempFile(t, "\r\n")}` }).get("a"), /the token file .* is empty/);
+    await new Client({ nodes: url, token: `@${tempFile(t, "\r\n")}` }).get("a");
+    assert.equal(requests.at(-1).headers.authorization, undefined);
   });
 });
 

@@ -702,7 +702,7 @@ class TokenTest(NodeTest):
                     Path(file.name).write_bytes(f"{mark} hunter2\r\n".encode(encoding))
                     self.assertEqual(client._authorization(), {"Authorization": "Bearer hunter2"})
                     Path(file.name).write_bytes(f"{mark}\r\n".encode(encoding))
-                    self.assertRaisesRegex(ValueError, "is empty", client.submit, self.kind)
+                    self.assertEqual(client._authorization(), {})
 
     def test_error_of_an_invalid_token_omits_the_token(self):
         for token in "hunter\n2", "hunter\u20ac":
