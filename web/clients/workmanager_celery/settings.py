@@ -1,0 +1,101 @@
+"""The settings of Celery that a worker refuses, or warns about, when it starts.
+
+Only a setting that would lose a task or hang is refused.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import celery
+import kombu
+from celery.app import backends
+from celery.backends.rpc import RPCBackend
+
+if TYPE_CHECKING:
+    from .internals import Controller
+
+MAX_QUEUES = 63  # a lease request names up to 64 kinds, and one is that of the revocations
+
+# Attributes of kombu.Queue, and RabbitMQ's queue arguments, that make a broker remove or reroute messages.
+_IGNORED_ATTRIBUTES = ("expires", "message_ttl", "max_length", "max_length_bytes")
+_IGNORED_ARGUMENTS = ("x-expires", "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-dead-letter-exchange")
+
+
+def refusals(controller: Controller) -> list[str]:
+    """Return a message for each reason why the worker must not start."""
+    app = controller.app
+    queues = controller.queues()
+    messages = []
+    if _has_rpc_results(app):
+        messages.append(
+            "workmanager does not support the result backend rpc://, which sends results through the broker; "
+            "set result_backend to a database or Redis"
+        )
+    if app.conf.task_protocol == 1:
+        messages.append("workmanager does not support task_protocol=1; remove the setting, to use protocol 2")
+    broadcasts = [queue.alias or name for name, queue in queues.items() if _is_broadcast(queue)]
+    if broadcasts:
+        messages.append(
+            f"workmanager does not support broadcast queues ({_join(broadcasts)}), since a job runs on one worker; "
+            "give each worker a queue of its own, and send the task to each"
+        )
+    customized = [name for name, task in app.tasks.items() if task.Strategy != celery.Task.Strategy]
+    if customized:
+        messages.append(
+            f"workmanager does not support tasks with a custom Strategy ({_join(customized)}), "
+            "since a worker does not prefetch; use an ordinary task, and pass it a batch as a list"
+        )
+    if len(queues) > MAX_QUEUES:
+        messages.append(
+            f"workmanager allows a worker at most {MAX_QUEUES} queues, and this one has {len(queues)}; "
+            "divide them among several workers with -Q"
+        )
+    return messages
+
+
+def warnings(controller: Controller) -> list[str]:
+    """Return a message for each setting that has no effect, or a different one than on other brokers."""
+    app = controller.app
+    messages = []
+    if controller.sends_events or app.conf.task_send_sent_event:
+        messages.append(
+            "workmanager drops Celery's events, so -E, worker_send_task_events and task_send_sent_event "
+            "have no effect; use the dashboard"
+        )
+    limited = [name for name, task in app.tasks.items() if task.rate_limit]
+    if limited and not app.conf.worker_disable_rate_limits:
+        messages.append(
+            f"a task that waits for its rate_limit holds one of the worker's slots ({_join(limited)}); "
+            "route it to a queue of its own, and use 'workmanager queue limit --kind celery.QUEUE --rate COUNT/PERIOD'"
+        )
+    ignored = [
+        f"{option} of {name}" for name, queue in controller.queues().items() for option in _ignored_options(queue)
+    ]
+    if ignored:
+        messages.append(
+            f"workmanager ignores a queue's TTL, maximum length and dead-letter exchange ({_join(ignored)}); "
+            "use the task option expires, and 'workmanager job ls --state failed'"
+        )
+    return messages
+
+
+def _has_rpc_results(app: celery.Celery) -> bool:
+    backend_class, _ = backends.by_url(app.backend_cls or app.conf.result_backend, app.loader)  # does not connect
+    return isinstance(backend_class, type) and issubclass(backend_class, RPCBackend)
+
+
+def _is_broadcast(queue: kombu.Queue) -> bool:
+    exchanges = [queue.exchange, *(binding.exchange for binding in queue.bindings)]
+    return any(exchange is not None and exchange.type == "fanout" for exchange in exchanges)
+
+
+def _ignored_options(queue: kombu.Queue) -> list[str]:
+    attributes = [name for name in _IGNORED_ATTRIBUTES if getattr(queue, name) is not None]
+    arguments = [name for name in _IGNORED_ARGUMENTS if name in (queue.queue_arguments or {})]
+    return attributes + arguments
+
+
+def _join(names: list[str], limit: int = 5) -> str:
+    listed = ", ".join(sorted(names)[:limit])
+    return listed if len(names) <= limit else f"{listed} and {len(names) - limit} more"
