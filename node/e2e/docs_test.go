@@ -200,6 +200,17 @@ n=0 pids=
 
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
+// celeryExports returns the shell commands that stand in for installing Celery and our package.
+func celeryExports(t *testing.T) string {
+	t.Helper()
+	python := os.Getenv("WORKMANAGER_E2E_CELERY")
+	if python == "" {
+		t.Skip("WORKMANAGER_E2E_CELERY does not name a Python with Celery")
+	}
+	return fmt.Sprintf("export PATH=%s:$PATH PYTHONPATH=%s PYTHONDONTWRITEBYTECODE=1\n",
+		shellWord(filepath.Dir(python)), shellWord(repoPath(t, "web/clients")))
+}
+
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
 var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "django.md", "glossary.md", "go-client.md", "guarantees.md", "index.md", "limits.md", "migrating.md", "monitoring.md", "performance.md"}
 
@@ -223,6 +234,9 @@ func TestDocs_commands(t *testing.T) {
 					t.Error("there is nothing to run in it")
 				}
 				return
+			}
+			if filepath.Base(page) == "celery.md" {
+				text = celeryExports(t) + text
 			}
 			dir := t.TempDir()
 			sources := sourceFiles(t, page)
