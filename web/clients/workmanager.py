@@ -157,6 +157,7 @@ _TIMED_OUT = "timed out after "  # begins the reason of a cancellation for a tim
 _HANDLER_FD = "WORKMANAGER_HANDLER_FD"
 _UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 _NDJSON = {"Content-Type": "application/x-ndjson"}
+_LOST_LEASE_STATUSES = (403, 404, 410)
 _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
 
@@ -380,6 +381,18 @@ class Permanent(Exception):
     """Raise it in a handler to fail the job without further attempts."""
 
 
+class _Failed(Permanent):
+    """A failure that happened elsewhere, such as in a pool's process. Its trace becomes the job's stderr."""
+
+    def __init__(self, message: str, trace: str) -> None:
+        super().__init__(message)
+        self.trace = trace
+
+
+_Start = Literal["started", "already_started", "lease_ended", "unsupported"]
+_StartCallback = Callable[[_Start], None]
+
+
 @dataclass(eq=False)
 class Attempt:
     """One execution of a job, as its handler sees it."""
@@ -408,6 +421,9 @@ class Attempt:
     _is_logged: bool = field(default=False, init=False, repr=False)  # the handler logs its failure or timeout
     _timeout_reason: str = field(default="", init=False, repr=False)
     _on_timeout: Callable[[], None] | None = field(default=None, init=False, repr=False)
+    # workmanager_celery sets this, since Celery logs what becomes of a cancelled task.
+    _is_quiet: bool = field(default=False, init=False, repr=False)
+    _worker: _Worker | None = field(default=None, init=False, repr=False)  # set if this process holds the lease
 
     def text(self) -> str:
         """Return the input as UTF-8 text."""
@@ -422,6 +438,16 @@ class Attempt:
         if not 0 <= fraction <= 1:
             raise ValueError(f"progress must be from 0 to 1, not {fraction!r}")
         self._unsent_progress.append(float(fraction))
+
+    def _start(self, done: _StartCallback) -> None:
+        """Tell the node that the work starts, and learn whether an earlier attempt started it. It never blocks.
+
+        Any thread may call done, which must not block or raise. cancelled is set before "lease_ended".
+        """
+        if self._worker:
+            self._worker.report_start(self, done)
+        else:
+            done("unsupported")
 
 
 Handler = Callable[[Attempt], object]
@@ -1619,6 +1645,12 @@ def _batch_request(path: str, query: Mapping[str, object], batch: Sequence[_HasL
     return _Request("POST", path, query, b"".join(item.line for item in batch), _NDJSON, parse=parse)
 
 
+def _line_error(reply: dict[str, Any]) -> Error | None:
+    """Return the error in the reply to one line of a batch."""
+    problem = reply.get("error")
+    return Error(problem["detail"], problem["status"], problem.get("code", "")) if problem else None
+
+
 class _HeaderSource:
     """Collects the headers of submits. It warns once for each cause of their loss, and again only after a success."""
 
@@ -2241,6 +2273,7 @@ class _Lease:
     deadline: float  # of the job's timeout, on the monotonic clock
     stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
     is_started: bool = False  # whether the handler may have seen the job
+    on_start: _StartCallback | None = None  # set while Attempt._start waits for the node
 
     @property
     def job(self) -> Attempt:
@@ -2267,7 +2300,7 @@ def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
 
 
 class _Report:
-    """The outcome of an attempt, as POST /v1/leases takes it."""
+    """The start or the outcome of an attempt, as POST /v1/leases takes it."""
 
     def __init__(self, lease: _Lease, outcome: dict[str, Any]) -> None:
         self.lease = lease
@@ -2286,6 +2319,7 @@ class _Worker:
         self._new_runner = new_runner
         self._renewal_interval = min(config.lease / 3, _MAX_RENEWAL_INTERVAL)
         self._renewals_per_request = _MAX_RENEWALS
+        self._has_warned_of_starts = False
         self._error: Exception | None = None  # why the worker cannot continue
         self._stopping = threading.Event()
         self._closed = threading.Event()
@@ -2322,6 +2356,17 @@ class _Worker:
         if self._held:
             raise Unavailable(f"stopped without reporting {len(self._held)} jobs; they will run again")
 
+    def report_start(self, job: Attempt, done: _StartCallback) -> None:
+        """Implement Attempt._start."""
+        with self._lock:
+            for lease in self._running:
+                if lease.job is job:
+                    lease.on_start = done
+                    self._report(lease, start=True)
+                    return
+        job.cancelled.set()
+        done("lease_ended")
+
     def _should_stop(self) -> bool:
         if self.signals or self.is_aborted or self._error:
             return True
@@ -2349,6 +2394,8 @@ class _Worker:
             time.sleep(_TICK)
             self._cancel_overdue()
             self._check_stuck()
+            if self._error:
+                self._cancel_starting()
 
     def _cancel_overdue(self) -> None:
         with self._lock:
@@ -2358,13 +2405,19 @@ class _Worker:
             if self._cancel(lease, reason):
                 self._report(lease, error=reason)
 
+    def _cancel_starting(self) -> None:
+        """Release the jobs that wait for the reply to their start, which a rejected worker would never get."""
+        for lease in self._running_leases():
+            if lease.on_start and self._cancel(lease, "the worker is stopping"):
+                self._report(lease, back=True)
+
     def _check_stuck(self) -> None:
         """Log the cancelled handlers that do not return, and stop a worker that has lost all its slots to them."""
         now = time.monotonic()
         with self._lock:
             cancelled = [lease for lease in self._slots if lease.job.cancelled.is_set()]
         for lease in cancelled:
-            if now >= lease.stuck_at:
+            if now >= lease.stuck_at and not lease.job._is_quiet:
                 lease.stuck_at = math.inf
                 log.warning("job %s: the handler is stuck: it ignores job.cancelled, and keeps its slot", lease.job.id)
         lost = sum(now >= lease.deadline + _STUCK_LIMIT for lease in cancelled)
@@ -2382,8 +2435,12 @@ class _Worker:
     def _shut_down(self, leasing: threading.Thread) -> None:
         self._stop_leasing()
         timeout = self._config.shutdown_timeout
-        if self._running and not self.is_aborted:
-            log.warning("stopping: waiting up to %g s for %d running jobs", timeout, len(self._running))
+        running = sum(not lease.job._is_quiet for lease in self._running_leases())
+        if running and not self.is_aborted:
+            if timeout == math.inf:
+                log.warning("stopping: waiting for %d running jobs", running)
+            else:
+                log.warning("stopping: waiting up to %g s for %d running jobs", timeout, running)
         self._supervise(lambda: not self._running or self.signals > 1 or self.is_aborted, timeout)
         unfinished = [lease for lease in self._running_leases() if self._cancel(lease, "the worker is stopping")]
         self._supervise(lambda: not any(thread.is_alive() for thread in self._slot_threads), _UNWIND_TIMEOUT)
@@ -2457,6 +2514,7 @@ class _Worker:
             self._slots.update(leases)
             self._running.update(leases)
             for lease in leases:
+                lease.job._worker = self
                 self._ready.put(lease)
             while len(self._slot_threads) < len(self._slots):
                 self._slot_threads.append(self._start(self._slot_loop))
@@ -2552,11 +2610,18 @@ class _Worker:
         """Like _settle, and tell the handler to return."""
         if not self._settle(lease):
             return False
-        if not reason.startswith(_TIMED_OUT):  # the call logs a timeout as a failure
+        if not reason.startswith(_TIMED_OUT) and not lease.job._is_quiet:  # the call logs a timeout as a failure
             log.warning("job %s: cancelling attempt %d: %s", lease.job.id, lease.job.attempt, reason)
         lease.stuck_at = time.monotonic() + _UNWIND_TIMEOUT
         lease.call.cancel(reason)
+        self._answer_start(lease, "lease_ended")
         return True
+
+    def _answer_start(self, lease: _Lease, answer: _Start) -> None:
+        with self._lock:
+            done, lease.on_start = lease.on_start, None
+        if done:
+            done(answer)
 
     def _forget(self, *tickets: str) -> None:
         with self._lock:
@@ -2595,24 +2660,44 @@ class _Worker:
             request.headers = {**request.headers, "Workmanager-Unstarted": unstarted}
         replies = self._client._try_nodes(request)
         finished = []
+        should_pause = False
         for report, reply in zip(batch, replies):
-            if "error" not in reply or not self._report_again(report, reply["error"]):
+            error = _line_error(reply)
+            if error and self._report_again(report, error):
+                should_pause = True
+            elif "start" in report.outcome:
+                self._finish_start(report.lease, error)
+            else:
                 finished.append(report.lease.ticket)
+                if error and not (error.status == 410 and report.lease.job._is_quiet):
+                    log.warning("a report was rejected: %s", error)
         self._forget(*finished)
-        if len(finished) < len(batch):
+        if should_pause:
             self._closed.wait(0.5)
 
-    def _report_again(self, report: _Report, problem: dict[str, Any]) -> bool:
-        """Repeat or replace a report that a node has rejected, and report whether the lease is still open."""
+    def _finish_start(self, lease: _Lease, error: Error | None) -> None:
+        if error is None:
+            self._answer_start(lease, "started")
+        elif error.code == "already_started":
+            self._answer_start(lease, "already_started")
+        elif error.status in _LOST_LEASE_STATUSES:
+            if self._cancel(lease, str(error)):
+                self._forget(lease.ticket)
+        else:
+            if not self._has_warned_of_starts:
+                self._has_warned_of_starts = True
+                log.warning("a job may run twice, since the node does not record starts; upgrade it: %s", error)
+            self._answer_start(lease, "unsupported")
+
+    def _report_again(self, report: _Report, error: Error) -> bool:
+        """Repeat or replace a report that a node has rejected. Report whether that is possible."""
         lease, outcome = report.lease, report.outcome
-        error = Error(problem["detail"], problem["status"], problem.get("code", ""))
         if error.status in _TEMPORARY_STATUSES or error.status >= 500:
             self._client._reachability().warn_refusal("cannot report a result, retrying", error)
             self._report(lease, **outcome)
         elif error.status in (413, 422) and ("output" in outcome or outcome.get("retry_after")):
             self._fail(lease, {"error": f"the result was rejected: {error}", "final": "output" in outcome})
         else:
-            log.warning("a report was rejected: %s", error)
             return False
         return True
 
@@ -2684,7 +2769,7 @@ class _Worker:
         try:
             self._renew(f"/v1/leases/{lease.ticket}", body, "id")
         except Error as error:
-            if isinstance(error, Unavailable) or error.status not in (403, 404, 410):
+            if isinstance(error, Unavailable) or error.status not in _LOST_LEASE_STATUSES:
                 self._warn_retry(error, "renew a lease")
                 return False
             if self._cancel(lease, str(error)):
@@ -2694,6 +2779,32 @@ class _Worker:
 
 
 _CallQueue = SimpleQueue[Union[tuple[int, _Call], None]]  # calls with their seq; None ends a slot
+
+
+_handler_socket: socket.socket | None = None
+
+
+def _claim_handler_socket() -> bool:
+    """Report whether a worker started this process. Later children inherit neither its socket nor its variable."""
+    global _handler_socket
+    descriptor = os.environ.pop(_HANDLER_FD, "")
+    if not descriptor:
+        return _handler_socket is not None
+    try:
+        connection = socket.socket(fileno=int(descriptor))
+    except (OSError, ValueError) as error:
+        raise Error(f"{_HANDLER_FD}={descriptor} is not an open socket; a wrapper may have closed it") from error
+    connection.set_inheritable(False)
+    connection.setblocking(True)  # despite socket.setdefaulttimeout
+
+    def close_in_child() -> None:
+        _HandlerProcess._is_socket_taken = True
+        if connection.fileno() >= 0:
+            os.close(connection.detach())  # close would wait for the parent's reader
+
+    os.register_at_fork(after_in_child=close_in_child)
+    _handler_socket = connection
+    return True
 
 
 class _HandlerProcess:
@@ -2707,26 +2818,11 @@ class _HandlerProcess:
 
     @classmethod
     def take_socket(cls) -> socket.socket | None:
-        """Return the socket to the worker that started this process, if any. Children do not inherit it."""
+        """Return the socket to the worker that started this process, if any."""
         if cls._is_socket_taken:
             raise Error('a handler process calls work only once; for several kinds, use work({"mail": send, ...})')
-        descriptor = os.environ.pop(_HANDLER_FD, "")
-        if not descriptor:
-            return None
-        cls._is_socket_taken = True
-        try:
-            connection = socket.socket(fileno=int(descriptor))
-        except (OSError, ValueError) as error:
-            raise Error(f"{_HANDLER_FD}={descriptor} is not an open socket; a wrapper may have closed it") from error
-        connection.set_inheritable(False)
-        connection.setblocking(True)  # despite socket.setdefaulttimeout
-
-        def close_in_child() -> None:
-            if connection.fileno() >= 0:
-                os.close(connection.detach())  # close would wait for the parent's reader
-
-        os.register_at_fork(after_in_child=close_in_child)
-        return connection
+        cls._is_socket_taken = _claim_handler_socket()
+        return _handler_socket
 
     def __init__(self, connection: socket.socket, config: _WorkerConfig, new_runner: _NewRunner) -> None:
         self.signals = 0  # they stop nothing, since the worker gets them too
@@ -3014,6 +3110,8 @@ def _reduce_error(error: Exception) -> tuple[Any, ...]:
 
 
 def _format_trace(error: BaseException) -> str:
+    if isinstance(error, _Failed):
+        return error.trace
     return "".join(traceback.format_exception(type(error), error, error.__traceback__))
 
 
@@ -3381,3 +3479,21 @@ def _is_due(job: Job) -> bool:
 
 def _job_path(job: Job | str) -> str:
     return "/v1/jobs/" + _segment(job if isinstance(job, str) else job["id"])
+
+
+if not TYPE_CHECKING:  # they would accept any misspelled name
+
+    def __getattr__(name: str) -> object:
+        """Return Celery's transport, which kombu looks up here for the URL workmanager.celery://."""
+        if name != "celery":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        try:
+            from workmanager_celery import Transport
+        except ModuleNotFoundError as error:
+            if error.name != "workmanager_celery":
+                raise
+            raise ImportError(
+                "workmanager.celery:// needs the whole Python package, not only workmanager.py; "
+                "run pip install './web/clients[celery]' in a checkout of workmanager"
+            ) from error
+        return Transport
