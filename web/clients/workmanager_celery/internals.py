@@ -1,0 +1,303 @@
+"""Every use of a name that Celery does not document. A worker checks these names when it starts."""
+
+from __future__ import annotations
+
+import enum
+import logging
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+import kombu
+from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
+from celery import Celery, states
+from celery.concurrency import prefork
+from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
+from celery.worker import state
+from celery.worker.request import Request
+from kombu.utils.encoding import safe_str
+
+from .loop import Loop
+
+log = logging.getLogger("workmanager.celery")
+
+_WAKE_INTERVAL = 0.5  # seconds; Celery notices a stop only when its loop wakes
+_HANDOVER_TIMEOUT = 5  # seconds
+
+_STATE_NAMES = "reserved_requests revoked should_stop should_terminate task_ready"
+_REQUEST_NAMES = """_apply_result acknowledged cancel message on_failure on_reject on_success on_timeout revoked task
+    terminate time_start"""
+_WORKER_NAMES = "app hostname signal_consumer_close start task_events"
+_BUILT_WORKER_NAMES = "consumer.on_task_request hub max_concurrency pool.active pool.limit"
+
+
+def missing_names(worker: Any) -> list[str]:
+    """Return the names that this version of Celery lacks, of those that exist at worker_init."""
+    return [
+        *_missing("celery.worker.state", state, _STATE_NAMES),
+        *_missing("Request", Request, _REQUEST_NAMES),
+        *_missing("WorkController", worker, _WORKER_NAMES),
+    ]
+
+
+def _missing(label: str, owner: object, paths: str) -> list[str]:
+    return [f"{label}.{path}" for path in paths.split() if not _has_path(owner, path)]
+
+
+def _has_path(owner: object, path: str) -> bool:
+    name, _, rest = path.partition(".")
+    return hasattr(owner, name) and (not rest or _has_path(getattr(owner, name), rest))
+
+
+def tag_of(context: Any) -> str | None:
+    """Return the delivery tag of the request that task_revoked passes."""
+    properties = getattr(context, "properties", None) or {}
+    return properties.get("delivery_tag")
+
+
+class Controller:
+    """Celery's WorkController. It builds its consumer, pool and hub between worker_init and its start."""
+
+    def __init__(self, worker: Any) -> None:
+        self._worker = worker
+        self.app: Celery = worker.app
+        self.hostname: str = worker.hostname
+        self.sends_events = bool(worker.task_events)
+
+    def queues(self) -> dict[str, kombu.Queue]:
+        """Return the queues that the worker consumes, by name."""
+        return dict(self.app.amqp.queues.consume_from)
+
+    def is_consumer(self, sender: Any) -> bool:
+        return sender is self._worker.consumer
+
+    def add_revoked(self, task_id: str) -> None:
+        state.revoked.add(task_id)
+
+    def missing_built_names(self) -> list[str]:
+        """Like missing_names, for the parts that the worker has at its start."""
+        return _missing("WorkController", self._worker, _BUILT_WORKER_NAMES)
+
+    def pool_size(self) -> int:
+        """Return how many tasks can run at once. An idle gevent pool has no num_processes."""
+        return int(self._worker.max_concurrency or self._worker.pool.limit)
+
+    def wrap_start(self, wrapper: Callable[[Callable[[], None]], None]) -> None:
+        """Call wrapper instead of the worker's start, which it gets. That returns when the worker has stopped."""
+        self._worker.start = partial(wrapper, self._worker.start)
+
+    def before_stop(self, function: Callable[[], None]) -> None:
+        """Call function at a warm or cold stop, before Celery closes its consumer."""
+        original = self._worker.signal_consumer_close
+
+        def close() -> None:
+            try:
+                function()
+            finally:
+                original()
+
+        self._worker.signal_consumer_close = close
+
+    def set_gate(self, admit: Callable[[TaskRequest, Callable[[], None]], None]) -> None:
+        """Pass each task to admit after its eta and rate limit, with a function that gives it to the pool."""
+        consumer = self._worker.consumer
+        run = consumer.on_task_request
+        consumer.on_task_request = lambda request: admit(TaskRequest(request, self), partial(run, request))
+
+    def serve(self, loop: Loop) -> None:
+        """Run the loop's calls in Celery's event loop. A green pool has none, and calls drain_events instead."""
+        hub = self._worker.hub
+        if hub is not None:
+            hub.add_reader(loop.fileno(), loop.run_pending)
+            # The timer must do nothing, since another thread fires the timers during a warm stop.
+            hub.call_repeatedly(_WAKE_INTERVAL, lambda: None)
+
+    def request_stop(self, exit_code: int) -> None:
+        """Begin a warm stop. Any thread may call it."""
+        state.should_stop = exit_code
+
+    def finish_handovers(self) -> None:
+        """Run Celery's event loop until the prefork pool can stop safely, or for a few seconds.
+
+        A stopping pool discards each task that no process has confirmed, although the process may have it. That
+        task would run without an outcome. A terminating pool also reads no more results. In both cases the process
+        waits 30 s for its result to be read, and the pool waits for the process.
+        """
+        hub, pool = self._worker.hub, self._worker.pool
+        if hub is None or not isinstance(pool, prefork.TaskPool) or not pool.active:
+            return
+        deadline = time.monotonic() + _HANDOVER_TIMEOUT
+        while any(map(_blocks_stop, list(state.reserved_requests))) and time.monotonic() < deadline:
+            hub.run_once()
+
+
+def _blocks_stop(request: Any) -> bool:
+    if request._apply_result is None:  # the pool does not have it
+        return False
+    # SIGQUIT has stopped the pool by now. It is the embedded worker of tests that terminates an active one.
+    return request.time_start is None or state.should_terminate is not None
+
+
+class Ending(enum.Enum):
+    SUCCEEDED = enum.auto()  # or was ignored or replaced
+    RETRIED = enum.auto()  # as a new job
+    FAILED = enum.auto()
+    REQUEUED = enum.auto()
+    TERMINATED = enum.auto()  # by the worker
+
+
+class Outcome(NamedTuple):
+    ending: Ending
+    error: str = ""  # "Class: message"
+    trace: str = ""
+
+
+class TaskRequest:
+    """Celery's Request: one delivery of a task. It keeps no state of its own, so a request may have several."""
+
+    def __init__(self, request: Any, controller: Controller) -> None:
+        self._request = request
+        self._controller = controller
+        self.tag: str = request.message.delivery_tag
+        self.acks_late = bool(request.task.acks_late)
+
+    def is_acknowledged(self) -> bool:
+        """Report whether the task has started without acks_late, and so must not run again.
+
+        Celery also acknowledges with acks_late, when a cold stop interrupts the task with SystemExit.
+        """
+        return not self.acks_late and bool(self._request.acknowledged)
+
+    def is_revoked(self) -> bool:
+        """Report whether the task is revoked or has expired. If so, Celery stores that and sends task_revoked."""
+        return bool(self._request.revoked())
+
+    def watch(self, report: Callable[[Outcome], None]) -> None:
+        """Call report after Celery has handled the task's end. Any thread may call it, and the first call counts."""
+        _Watcher(self._request, report).install()
+
+    def fail_as_lost(self) -> None:
+        """End a task that an earlier worker started, without running it. The watcher reports the outcome."""
+        try:
+            if self._has_succeeded():
+                self._request.on_success((False, None, 0.0))
+            else:
+                self._request.on_failure(_lost_worker_info())
+        except Exception:
+            log.exception("task %s: cannot store the loss of its worker", self._request.id)
+
+    def _has_succeeded(self) -> bool:
+        try:
+            return bool(self._request.task.backend.get_state(self._request.id) == states.SUCCESS)
+        except NotImplementedError:  # no result backend
+            return False
+        except Exception as error:
+            log.warning("task %s: cannot read its result: %s", self._request.id, error)
+            return False
+
+    def terminate(self, signal: str | None) -> None:
+        """Stop the task as revoked."""
+        if self._request.time_start and self._request not in state.reserved_requests:
+            return  # it has ended, and its process may have another task
+        try:
+            self._request.terminate(self._controller._worker.pool, signal)
+        except NotImplementedError:
+            log.warning("task %s keeps running: only the prefork and green pools can terminate", self._request.id)
+        except Exception:
+            log.exception("task %s: cannot terminate it", self._request.id)
+
+    def forget(self) -> None:
+        """Remove a request that will not run from the worker's state."""
+        state.task_ready(self._request)
+
+
+def _lost_worker_info() -> Any:
+    try:
+        raise WorkerLostError("the task's worker was lost; set acks_late to run such a task again")
+    except WorkerLostError:
+        return ExceptionInfo()
+
+
+class _Watcher:
+    """Wraps the callbacks of one request. They may run in a signal handler, and so take no lock."""
+
+    _METHODS = "on_success", "on_failure", "on_timeout", "cancel"
+
+    def __init__(self, request: Any, report: Callable[[Outcome], None]) -> None:
+        self._request = request
+        self._report = report
+        self._original_reject = request.on_reject
+        self._is_cancelled = False  # by a cold stop
+
+    def install(self) -> None:
+        for name in self._METHODS:
+            setattr(self._request, name, partial(getattr(self, name), getattr(self._request, name)))
+        self._request.on_reject = self.on_reject
+
+    def _end(self, outcome: Outcome) -> None:
+        # The wrappers form a cycle with the request, which would keep its arguments in memory.
+        for name in self._METHODS:
+            vars(self._request).pop(name, None)
+        self._request.on_reject = self._original_reject
+        self._report(outcome)
+
+    def on_success(self, original: Callable[..., object], result: Any, **kwargs: Any) -> object:
+        try:
+            return original(result, **kwargs)
+        finally:
+            self._end(self._outcome_of_result(result))
+
+    def _outcome_of_result(self, result: Any) -> Outcome:
+        if isinstance(result, ExceptionInfo):  # the task raised a BaseException in the worker's own process
+            return _outcome_of_exception(result)
+        failed, value, runtime = result
+        if failed:
+            return _outcome_of_exception(value)
+        if self._is_cancelled and runtime is None:  # gevent passes a killed task as a success
+            return Outcome(Ending.TERMINATED)
+        return Outcome(Ending.SUCCEEDED)
+
+    def on_failure(self, original: Callable[..., object], exc_info: Any, *args: Any, **kwargs: Any) -> object:
+        try:
+            return original(exc_info, *args, **kwargs)
+        finally:
+            is_from_pool = not kwargs.get("return_ok")  # and not from the task's code
+            is_killed = self._is_cancelled and is_from_pool
+            self._end(Outcome(Ending.TERMINATED) if is_killed else _outcome_of_exception(exc_info))
+
+    def on_timeout(self, original: Callable[..., object], soft: bool, timeout: float) -> object:
+        try:
+            return original(soft, timeout)
+        finally:
+            if not soft:
+                self._end(Outcome(Ending.FAILED, _describe(TimeLimitExceeded(timeout))))
+
+    def on_reject(self, logger: object, errors: object, requeue: bool = False) -> None:
+        try:
+            self._original_reject(logger, errors, requeue)
+        finally:
+            if requeue:
+                self._end(Outcome(Ending.REQUEUED))
+
+    def cancel(self, original: Callable[..., object], *args: Any, **kwargs: Any) -> object:
+        self._is_cancelled = True
+        return original(*args, **kwargs)
+
+
+def _outcome_of_exception(exc_info: Any) -> Outcome:
+    error = exc_info.exception
+    if isinstance(error, ExceptionWithTraceback):
+        error = error.exc
+    if isinstance(error, Ignore):
+        return Outcome(Ending.SUCCEEDED)
+    if isinstance(error, Retry):
+        return Outcome(Ending.RETRIED)
+    if isinstance(error, Terminated):
+        return Outcome(Ending.TERMINATED)
+    return Outcome(Ending.FAILED, _describe(error), exc_info.traceback or "")
+
+
+def _describe(error: BaseException) -> str:
+    name, message = type(error).__name__, safe_str(error)
+    return f"{name}: {message}" if message else name
