@@ -1,0 +1,118 @@
+"""The remote control commands revoke and ping, which the sender executes at the nodes."""
+
+from __future__ import annotations
+
+import logging
+import signal
+from datetime import datetime, timedelta
+from typing import Any, NamedTuple
+
+import celery
+import kombu.matcher
+from kombu.exceptions import OperationalError
+
+import workmanager
+
+from . import clients, messages
+
+log = logging.getLogger("workmanager.celery")
+
+_REVOCATION_LIFETIME = timedelta(hours=3)  # as long as a Celery worker remembers a revoked ID
+_MAX_KINDS = 1000  # that a node lists in one response
+
+
+class Revocation(NamedTuple):
+    """The record of a revoked task ID. signal is None unless the task is to be terminated."""
+
+    signal: str | None
+
+
+def execute(command: dict[str, Any]) -> list[dict[str, Any]]:
+    """Execute a decoded pidbox message, and return the replies."""
+    method = command["method"]
+    with clients.translate_errors():
+        if method == "ping":
+            return [{name: {"ok": "pong"}} for name in sorted(_worker_names()) if _is_addressed(name, command)]
+        if method in ("revoke", "terminate"):
+            arguments = command["arguments"]
+            ids = arguments["task_id"]
+            task_ids = [str(task_id) for task_id in (ids if isinstance(ids, (list, tuple)) else [ids])]
+            terminates = method == "terminate" or arguments.get("terminate")
+            revocation = Revocation(_signal_name(arguments.get("signal")) if terminates else None)
+            for task_id in task_ids:
+                _revoke(task_id, revocation)
+            return [{"workmanager": {"ok": f"revoked {', '.join(task_ids)}"}}]
+    if method == "revoke_by_stamped_headers":
+        raise OperationalError("workmanager cannot revoke by stamp; revoke the tasks by their IDs")
+    raise OperationalError(
+        f"workmanager does not support the remote control command {method!r}, only revoke and ping; "
+        'use its dashboard, "workmanager job ls" or "workmanager queue"'
+    )
+
+
+def find_revocation(task_id: str, sent_at: datetime) -> Revocation | None:
+    """Return the revocation of a task, if any. Of several, the latest one that terminates counts."""
+    found = clients.current().jobs(kind=messages.REVOKED_KIND, name=task_id, since=sent_at - _REVOCATION_LIFETIME)
+    records = [job for job in found if job.get("name") == task_id]  # the filter ignores case
+    if not records:
+        return None
+    signals = [label for job in records for label in job.get("labels", ())]
+    return Revocation(signals[-1] if signals else None)
+
+
+def _signal_name(value: str | int | None) -> str:
+    """Return the full name of a signal that is given as SIGKILL, KILL or 9. The default is SIGTERM."""
+    for name, number in signal.Signals.__members__.items():
+        if (value or "TERM") in (name, name.removeprefix("SIG"), number):
+            return name
+    raise OperationalError(f"workmanager cannot terminate a task with the unknown signal {value!r}; example: SIGKILL")
+
+
+def _revoke(task_id: str, revocation: Revocation) -> None:
+    client = clients.current()
+    # The record comes first, so that it covers every job that is leased after the search.
+    # Its delay keeps the workers from leasing it.
+    client.cancel(client.submit(messages.REVOKED_KIND, name=task_id, label=revocation.signal, delay="24h"))
+    for job in list(client.jobs(search=task_id + " ")):
+        if not messages.is_job_of(job, task_id):
+            continue
+        if job["state"] == "queued":
+            _store_revoked(task_id)
+            _make_due(job)
+        elif job["state"] == "leased" and revocation.signal:
+            client.cancel(job)
+
+
+def _store_revoked(task_id: str) -> None:
+    try:
+        celery.current_app.backend.mark_as_revoked(task_id, "revoked")
+    except Exception as error:  # each backend has its own classes
+        log.warning("cannot store REVOKED for task %s; a worker will store it: %s", task_id, error)
+
+
+def _make_due(job: workmanager.Job) -> None:
+    """Let a worker discard a delayed task now, which also ends its chord."""
+    if "delayed" not in job:
+        return
+    try:
+        clients.current().reschedule(job)
+    except workmanager.Error as error:
+        if error.status != 409:  # the job is no longer queued
+            raise
+
+
+def _worker_names() -> set[str]:
+    client = clients.current()
+    # All our workers ask for REVOKED_KIND. A kind without jobs is listed only if the request names it.
+    kinds = client._json("GET", "/v1/kinds", {"kind": messages.REVOKED_KIND})["kinds"]
+    every_kind = client._json("GET", "/v1/kinds", {"limit": _MAX_KINDS})["kinds"]
+    kinds += [kind for kind in every_kind if kind["kind"].startswith(messages.KIND_PREFIX)]
+    return {name for kind in kinds for name in kind["workers"] or ()}
+
+
+def _is_addressed(name: str, command: dict[str, Any]) -> bool:
+    if command.get("destination"):
+        return name in command["destination"]
+    if command.get("pattern") and command.get("matcher"):
+        return bool(kombu.matcher.match(name, command["pattern"], command["matcher"]))
+    return True
