@@ -1,10 +1,11 @@
-"""The load for workmanager's Python client and for Celery. sides.py starts it, and describes its protocol."""
+"""The load for our Python client, and for Celery on either broker. sides.py starts it, and describes its protocol."""
 
 from __future__ import annotations
 
 import importlib
 import itertools
 import json
+import os
 import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -38,9 +39,14 @@ def open_workmanager(settings: dict[str, Any]) -> Library:
 
 
 def open_celery(settings: dict[str, Any]) -> Library:
-    app = importlib.import_module("celery").Celery(broker=settings["url"])  # mypy runs without Celery
+    broker = settings["url"]
+    if not broker.startswith("redis"):
+        sys.path.insert(0, settings["path"])
+        os.environ["WORKMANAGER_NODE"] = settings["url"]
+        broker = "workmanager.celery://"
+    app = importlib.import_module("celery").Celery(broker=broker)  # mypy runs without Celery
     app.conf.update(
-        task_acks_late=True,
+        task_acks_late=settings["acks_late"],
         task_ignore_result=True,
         worker_concurrency=CELERY_PROCESSES,
         worker_prefetch_multiplier=CONCURRENCY // CELERY_PROCESSES,

@@ -7,7 +7,8 @@ read them from one file; "workmanager bench small" generates its own, of the sam
 
 A drain ends when the server has every completion. Redis runs with "appendfsync always", and
 PostgreSQL with its defaults. Celery has two prefork processes, a prefetch of 50 and acks_late,
-and stores no results. River has a FetchCooldown of 1 ms.
+and stores no results. In the celery- parts, our side is the same Celery application with a node
+as its broker, where it prefetches nothing. River has a FetchCooldown of 1 ms.
 
 A cell is the median of the rounds, with their minimum and maximum. A ratio is taken within each
 round. CPU time is user plus system time, with child processes and both nodes of a pair.
@@ -68,6 +69,10 @@ def list_parts() -> Iterator[Part]:
     yield py("py-drain", workload="drain", summary="drain with 50 threads; Celery has two processes")
     yield py("py-handlers", workload="handlers", summary="drain with two handler processes")
 
+    celery = partial(py, workload="drain", jobs=2000, warm_up=200, our_library="celery")
+    yield celery("celery-late", summary="Celery drains a node, and Redis, with acks_late")
+    yield celery("celery-early", acks_late=False, summary="celery-late without acks_late")
+
     # The sizes are those of "bench small", which has no warm-up. Only BullMQ gets one, for its JIT compiler.
     for part in [
         Part("submit", "go", "submit", 20_000, "single submits from 32 producers", peers=("River",)),
@@ -98,7 +103,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
     listing = "".join(f"\n  {part.name:<19}{describe(part)}" for part in parts)
     parser = argparse.ArgumentParser(
         description=__doc__,
-        epilog=f'parts; those without js- or py- are parts of "workmanager bench small":{listing}',
+        epilog=f'parts; those without js-, py- or celery- are parts of "workmanager bench small":{listing}',
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = parser.add_argument

@@ -39,6 +39,8 @@ class Part:
     nodes: int = 1
     transport: Literal["plain", "tls"] = "plain"
     keys: Literal["library", "caller"] = "library"  # who chooses the key of a job
+    our_library: Literal["workmanager", "celery"] = "workmanager"  # what our side's load calls
+    acks_late: bool = True  # Celery's setting
     baseline: str = ""  # a part that this one is compared with, side by side
 
     def scaled(self, scale: float) -> Part:
@@ -164,7 +166,7 @@ def measure_workmanager(build: Build, scratch: Scratch, tools: Tools, part: Part
         return int(nodes[0].status()["all_kinds"]["jobs"]["completed"])
 
     access = nodes[0].access
-    library = _Library("workmanager", str(build.clients), access, [node.process for node in nodes], count_completed)
+    library = _Library(part.our_library, str(build.clients), access, [node.process for node in nodes], count_completed)
     if part.workload == "handlers":
         library.supervisor = [build.binary, "worker", "--node", access["url"], "--handlers", "-j", "2", "--"]
     return library.measure(scratch, tools, part)
