@@ -9,16 +9,15 @@ from typing import Any, NamedTuple
 
 import celery
 import kombu.matcher
-from kombu.exceptions import OperationalError
-
 import workmanager
+from kombu.exceptions import OperationalError
 
 from . import clients, messages
 
 log = logging.getLogger("workmanager.celery")
 
 _REVOCATION_LIFETIME = timedelta(hours=3)  # as long as a Celery worker remembers a revoked ID
-_MAX_KINDS = 1000  # that a node lists in one response
+_MAX_KINDS = 200  # that a node lists in one response
 
 
 class Revocation(NamedTuple):

@@ -15,9 +15,8 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from celery import signals
-
 import workmanager
+from celery import signals
 
 from . import clients, control, internals, messages
 from .internals import Controller, Ending, Outcome, TaskRequest
