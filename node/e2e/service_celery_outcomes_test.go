@@ -1,0 +1,21 @@
+package e2e
+
+import (
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+)
+
+func TestCelery_jobStateIsTaskOutcome(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_outcomes")
+}
+
+func TestCelery_revokesAndPings(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_control")
+}

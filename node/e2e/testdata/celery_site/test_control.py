@@ -1,0 +1,162 @@
+"""Revoking and ping."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import sys
+import time
+import unittest
+from typing import Any
+
+import support
+import workmanager
+from celery import Task, chord, signals, uuid
+from kombu.exceptions import OperationalError
+
+app = support.make_app("test_control", task_default_queue="control")
+client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
+
+WORKER = "control@test"
+
+
+@signals.task_prerun.connect
+def record_run(task_id: str, **_: Any) -> None:
+    support.record("run", task_id)
+
+
+@signals.task_received.connect
+def hold_before_start(request: Any, **_: Any) -> None:
+    """Keep a leased task from starting, as a rate limit does, but for as long as the test needs."""
+    if request.args == ["hold"]:
+        support.record("received", request.id)
+        time.sleep(1.1)  # a shorter wait leads to no second check
+        support.wait_for(lambda: "unblock" in events(request.id))
+
+
+@signals.task_revoked.connect
+def record_revocation(request: Any, signum: int | None, **_: Any) -> None:
+    support.record("revoked", request.id, signum=signum)
+
+
+def events(task_id: str) -> list[str]:
+    return [entry["event"] for entry in support.records(task_id)]
+
+
+@app.task
+def nothing(*_: Any) -> None:
+    pass
+
+
+@app.task(bind=True)
+def block(self: Task) -> None:
+    support.wait_for(lambda: "unblock" in events(self.request.id), 300)
+
+
+class ControlTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.early = nothing.delay()
+        cls.early.revoke()
+        cls.early_state = cls.early.state
+        stack = contextlib.ExitStack()
+        cls.addClassCleanup(stack.close)
+        cls.worker = stack.enter_context(support.worker("test_control", "-c", "1", "-n", WORKER))
+
+    def assert_ends(self, task_id: str, state: str) -> None:
+        self.assertEqual(client.wait(support.jobs_of(task_id)[0], 60)["state"], state)
+
+    def assert_discarded(self, result: Any) -> None:
+        self.assert_ends(result.id, "cancelled")
+        self.assertEqual(result.state, "REVOKED")
+        self.assertEqual([event for event in events(result.id) if event in ("run", "revoked")], ["revoked"])
+
+    def start_blocking_task(self) -> Any:
+        result = block.delay()
+        self.addCleanup(support.record, "unblock", result.id)
+        support.wait_for(lambda: "run" in events(result.id))
+        return result
+
+    def test_revoke_while_no_worker_runs(self) -> None:
+        self.assertEqual(self.early_state, "REVOKED")
+        self.assert_discarded(self.early)
+
+    def test_revoke_of_delayed_and_future_tasks(self) -> None:
+        delayed = nothing.apply_async(countdown=3600)
+        future_id = uuid()
+        app.control.revoke([delayed.id, future_id])
+        self.assertEqual(app.AsyncResult(future_id).state, "PENDING")
+        self.assert_discarded(delayed)
+        self.assert_discarded(nothing.apply_async(task_id=future_id))
+
+    def test_revoked_member_ends_its_chord(self) -> None:
+        member = nothing.si().set(task_id=uuid(), countdown=3600)
+        result = chord([member, nothing.si()])(nothing.s())
+        app.control.revoke(member.id)
+        support.wait_for(result.failed)
+
+    def test_revoke_matches_the_exact_id(self) -> None:
+        others = [nothing.apply_async(task_id=task_id, countdown=3600) for task_id in ("EXACT", "exact 2", "exactly")]
+        foreign = client.submit("mail", name="exact copy", delay="1h")
+        app.control.revoke("exact", terminate=True)
+        self.assertEqual(client.get(foreign)["delayed"], "scheduled")
+        for other in others:
+            client.reschedule(support.jobs_of(other.id)[0])
+            self.assert_ends(other.id, "completed")
+
+    def test_revoke_of_a_leased_task_that_waits(self) -> None:
+        result = nothing.delay("hold")
+        support.wait_for(lambda: "received" in events(result.id))
+        result.revoke()
+        support.record("unblock", result.id)
+        self.assert_discarded(result)
+
+    def test_terminate_of_a_leased_task_that_waits(self) -> None:
+        result = nothing.delay("hold")
+        support.wait_for(lambda: "received" in events(result.id))
+        result.revoke(terminate=True)
+        support.record("unblock", result.id)
+        support.wait_for(lambda: "revoked" in events(result.id))
+        self.assert_discarded(result)
+
+    def test_revoke_leaves_a_running_task(self) -> None:
+        result = self.start_blocking_task()
+        result.revoke()
+        support.record("unblock", result.id)
+        self.assert_ends(result.id, "completed")
+
+    def test_terminate_sends_the_signal_and_frees_the_slot(self) -> None:
+        result = self.start_blocking_task()
+        result.revoke(terminate=True, signal="KILL")
+        support.wait_for(lambda: "revoked" in events(result.id))
+        self.assertEqual((result.state, support.records(result.id)[-1]["signum"]), ("REVOKED", 9))
+        self.assert_ends(result.id, "cancelled")
+        self.assert_ends(nothing.delay().id, "completed")
+        self.assertNotIn(support.jobs_of(result.id)[0]["id"], self.worker.log())
+
+    def test_ping_of_an_idle_and_a_full_worker(self) -> None:
+        pong = [{WORKER: {"ok": "pong"}}]
+        self.assertEqual(support.wait_for(app.control.ping), pong)
+        self.start_blocking_task()
+        self.assertEqual(app.control.ping([WORKER]), pong)
+        self.assertEqual(app.control.ping(["other@test"]), [])
+        self.assertEqual(app.control.broadcast("ping", reply=True, pattern="control@*", matcher="glob"), pong)
+        self.assertEqual(app.control.broadcast("ping", reply=True, pattern="other@*", matcher="glob"), [])
+
+    def test_command_line(self) -> None:
+        def celery(*args: str) -> str:
+            return subprocess.check_output([sys.executable, "-m", "celery", "-A", "test_control", *args], text=True)
+
+        result = self.start_blocking_task()
+        self.assertIn(f"{WORKER}: OK", celery("status"))
+        self.assertIn(result.id, celery("control", "terminate", "SIGTERM", result.id))
+        support.wait_for(lambda: result.state == "REVOKED")
+
+    def test_refusals(self) -> None:
+        with self.assertRaisesRegex(OperationalError, "workmanager.*'active'.*dashboard"):
+            app.control.inspect().active()
+        with self.assertRaisesRegex(OperationalError, "workmanager.*by stamp"):
+            app.control.revoke_by_stamped_headers({"batch": "7"})
+        with self.assertRaisesRegex(OperationalError, "workmanager.*unknown signal 'STRIKE'"):
+            app.control.revoke(uuid(), terminate=True, signal="STRIKE")
