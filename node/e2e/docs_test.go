@@ -205,7 +205,7 @@ func celeryExports(t *testing.T) string {
 	t.Helper()
 	python := os.Getenv("WORKMANAGER_E2E_CELERY")
 	if python == "" {
-		t.Skip("WORKMANAGER_E2E_CELERY does not name a Python with Celery")
+		t.Skip("set WORKMANAGER_E2E_CELERY to a Python interpreter with its packages of .ci/tools")
 	}
 	return fmt.Sprintf("export PATH=%s:$PATH PYTHONPATH=%s PYTHONDONTWRITEBYTECODE=1\n",
 		shellWord(filepath.Dir(python)), shellWord(repoPath(t, "web/clients")))
