@@ -6,10 +6,9 @@ import contextlib
 import os
 from collections.abc import Iterator
 
+import workmanager
 from celery import current_app
 from kombu.exceptions import OperationalError
-
-import workmanager
 
 # A web request should fail soon. A task should outlast a restart of the nodes, or its chain would break.
 _RETRY_FOR = 3

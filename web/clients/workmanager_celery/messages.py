@@ -9,10 +9,9 @@ import uuid
 from datetime import datetime, timezone
 from typing import Any, NamedTuple
 
+import workmanager
 from dateutil.parser import isoparse
 from kombu.utils import json
-
-import workmanager
 
 KIND_PREFIX = "celery."
 REVOKED_KIND = "celery-revoked"

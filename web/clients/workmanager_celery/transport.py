@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from typing import Any, NoReturn, Protocol
 
 import kombu
+import workmanager
 from amqp.protocol import queue_declare_ok_t
 from celery._state import _get_active_apps
 from kombu import serialization
@@ -20,8 +21,6 @@ from kombu.exceptions import OperationalError
 from kombu.transport import virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 from kombu.utils.url import maybe_sanitize_url
-
-import workmanager
 
 from . import clients, control, messages
 from .loop import Loop
