@@ -11,11 +11,12 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, NoReturn, Protocol
 
-import kombu
 import workmanager
 from amqp.protocol import queue_declare_ok_t
 from celery._state import _get_active_apps
 from kombu import serialization
+from kombu.connection import Connection
+from kombu.entity import Queue
 from kombu.exceptions import ConnectionError as BrokerConnectionError
 from kombu.exceptions import OperationalError
 from kombu.transport import virtual
@@ -169,7 +170,7 @@ class Channel(virtual.Channel):
             job = messages.encode(message, queue, self._max_priority(queue, configured))
             clients.current().submit(job.kind, job.data, **job.options)
 
-    def _route(self, exchange: str, routing_key: str, configured: list[kombu.Queue]) -> list[str]:
+    def _route(self, exchange: str, routing_key: str, configured: list[Queue]) -> list[str]:
         """Return the queues that match. The workers' bindings are not stored, so the configured ones stand in."""
         for queue in configured:
             for binding in (queue, *queue.bindings):
@@ -184,7 +185,7 @@ class Channel(virtual.Channel):
             _refuse_exchange(exchange, router.type)
         return sorted(router.lookup(self.get_table(exchange), exchange, routing_key, None))
 
-    def _max_priority(self, name: str, configured: list[kombu.Queue]) -> int | None:
+    def _max_priority(self, name: str, configured: list[Queue]) -> int | None:
         for queue in configured:
             if queue.name == name:
                 return int(queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority") or 0) or None
@@ -215,7 +216,7 @@ class Transport(virtual.Transport):
     # Without fanout, a worker does not listen for control commands.
     implements = virtual.Transport.implements.extend(asynchronous=True, exchange_type=frozenset(["direct", "topic"]))
 
-    def __init__(self, client: kombu.Connection, **kwargs: Any) -> None:
+    def __init__(self, client: Connection, **kwargs: Any) -> None:
         if client.hostname != URL or client.alt:
             given = ";".join(maybe_sanitize_url(str(url)) for url in client.alt or [client.hostname])
             raise OperationalError(
@@ -233,7 +234,7 @@ class Transport(virtual.Transport):
         _count_due(messages.REVOKED_KIND)  # a health check must notice an outage or a wrong token
         return super().establish_connection()
 
-    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+    def drain_events(self, connection: Any, timeout: float | None = None, **_: Any) -> None:
         if any(channel.deliver_reply() for channel in self.channels):
             return
         if self.loop is None:
