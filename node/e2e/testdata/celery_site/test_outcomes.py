@@ -105,7 +105,7 @@ class OutcomesTest(unittest.TestCase):
         result = fail_once.delay()
         job = self.ended(result.id, "failed")
         self.assertEqual((job["error"], job["attempts"]), ("ValueError: no such account", 1))
-        self.assertIn("in fail_once", job["stderr_tail"])
+        self.assertIn("in fail_once", client._request("GET", f"/v1/jobs/{job['id']}/stderr").decode())
         log = [
             entry for entry in support.records("log") if result.id in entry["message"] or job["id"] in entry["message"]
         ]
