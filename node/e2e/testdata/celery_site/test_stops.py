@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import os
 import signal
 import unittest
@@ -16,7 +17,7 @@ from celery.contrib.testing.worker import start_worker
 from celery.exceptions import WorkerLostError
 from celery.worker import state
 
-app = support.make_app("stops")
+app = support.make_app("stops", worker_proc_alive_timeout=60)
 
 
 def _run_until_allowed(task_id: str) -> str:
@@ -45,15 +46,20 @@ def errback(request: Any, error: BaseException, traceback: Any) -> None:
     support.record("errback", request.id, error=type(error).__name__)
 
 
-@app.task(bind=True, name="parent", ignore_result=True)
-def parent(self: Any, batch: str) -> None:
-    support.record("run", batch, pid=os.getpid())
+@app.task(name="parent", ignore_result=True)
+def parent(batch: str) -> None:
+    support.record("run", batch)
     child.apply_async(queue=batch)
 
 
 @app.task(name="child", ignore_result=True)
 def child() -> None:
     pass
+
+
+@signals.worker_ready.connect
+def _speed_up_forks(**_: Any) -> None:
+    gc.freeze()  # the pool collects garbage before each fork
 
 
 @signals.task_received.connect
@@ -203,9 +209,10 @@ class Forks(unittest.TestCase):
             def jobs(queue: str, **where: Any) -> int:
                 return len(list(client.jobs(kind="celery." + queue, **where)))
 
-            with support.worker("test_stops", "-Q", "forks", "-c", "8", "--max-tasks-per-child", "1"):
-                for done in range(total):
-                    support.wait_for(lambda done=done: count(batch, "run") > done, 120)
+            with support.worker("test_stops", "-Q", "forks", "-c", "8", "--max-tasks-per-child", "1") as process:
+                while (done := count(batch, "run")) < total:
+                    support.wait_for(lambda: count(batch, "run") > done, 120)
                 support.wait_for(lambda: jobs("forks", state="completed") == total, 120)
             self.assertEqual(jobs(batch), total)
         self.assertEqual(count(batch, "run"), total)
+        self.assertNotIn("ERROR", process.log())  # such as for a process that hung before its first task
