@@ -136,7 +136,8 @@ def _blocks_stop(request: Any) -> bool:
     if request._apply_result is None:  # the pool does not have it
         return False
     # SIGQUIT has stopped the pool by now. It is the embedded worker of tests that terminates an active one.
-    return request.time_start is None or state.should_terminate is not None
+    is_terminating = state.should_terminate is not None and state.should_terminate is not False  # 0 is an exit code
+    return request.time_start is None or is_terminating
 
 
 class Ending(enum.Enum):

@@ -9,6 +9,7 @@ import signal
 import unittest
 import uuid
 from typing import Any
+from unittest import mock
 
 import support
 import workmanager
@@ -176,6 +177,15 @@ class EmbeddedWorker(Case):
         for flag in "should_stop", "should_terminate":
             with self.subTest(flag=flag):
                 self.stop_at_handover(flag)
+
+    def test_a_celery_without_a_needed_name_is_refused(self) -> None:
+        with mock.patch.dict(vars(state)):
+            del state.task_ready
+            with self.assertRaisesRegex(SystemExit, "workmanager does not support .* celery.worker.state.task_ready"):
+                app.WorkController(pool="solo")
+            # A worker that empties the old broker is left alone.
+            moving = support.make_app("moving", broker_read_url="memory://")
+            self.assertNotIn("start", vars(moving.WorkController(pool="solo")))
 
     def stop_at_handover(self, flag: str) -> None:
         def stop_soon(sender: Any, **_: Any) -> None:
