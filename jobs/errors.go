@@ -36,6 +36,8 @@ const (
 	CodeNotUploaded  Code = "not_uploaded"  // a job references a blob that its client has not uploaded
 	CodeLeaseEnded   Code = "lease_ended"   // a worker reports on a job after losing the lease
 	CodeMisdirected  Code = "misdirected"   // the host that the request names is not known to be this node
+
+	CodeAlreadyStarted Code = "already_started" // a worker reports a start, but an earlier attempt has started the job
 )
 
 // Problem is one thing that is wrong with a request. Loc is its location: "query" or "body", then the parameter.

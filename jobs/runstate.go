@@ -30,6 +30,7 @@ type RunState struct {
 	Replaced bool          `json:"replaced,omitempty"`  // see Task.Replaced
 
 	Unstarted   int      `json:"unstarted,omitempty"` // see Task.Unstarted
+	Started     Start    `json:"started,omitzero"`    // see Task.Started
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 }
 
@@ -38,7 +39,7 @@ const replicationGrace = time.Second
 
 // Check returns an error if the state is invalid.
 func (r *RunState) Check() error {
-	if r.Phase > Over || min(r.Attempt, r.Revision, r.Failures, r.Unstarted) < 0 || r.Left < 0 || r.Left > MaxTaskLease || len(r.Tries) > MaxTries {
+	if r.Phase > Over || min(r.Attempt, r.Revision, r.Failures, r.Unstarted, r.Started.Attempt) < 0 || r.Left < 0 || r.Left > MaxTaskLease || len(r.Tries) > MaxTries {
 		return fmt.Errorf("invalid job state: phase %d, %v left, attempt %d, %d recorded attempts", r.Phase, r.Left, r.Attempt, len(r.Tries))
 	}
 	if r.TimeLeft < 0 || r.TimeLeft > MaxTimeout {
@@ -59,7 +60,7 @@ func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
 func (t *Task) runState(now time.Time) RunState {
 	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
 		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries, VoidTickets: t.VoidTickets,
-		Replaced: t.Replaced, Unstarted: t.Unstarted}
+		Replaced: t.Replaced, Unstarted: t.Unstarted, Started: t.Started}
 	switch t.Phase {
 	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
@@ -106,6 +107,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		}
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.replicatedTimeout(r, now)
 		t.Replaced = r.Replaced
+		t.Started = r.Started
 		t.Unstarted = max(t.Unstarted, r.Unstarted) // a peer of an earlier release sends none
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries

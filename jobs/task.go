@@ -295,6 +295,10 @@ type Task struct {
 	// Unstarted counts the leases that were released before any handler or program saw the job.
 	Unstarted int `json:"unstarted,omitempty"`
 
+	// Started is the lease whose worker reported a start, if any. It outlasts the lease, so that a later worker can
+	// tell a job that may have had effects from one that never reached its worker.
+	Started Start `json:"started,omitzero"`
+
 	// VoidTickets identifies the latest tickets that are no longer valid even for delivering an output, oldest first.
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 
@@ -321,6 +325,12 @@ type Task struct {
 
 	// Period is the full length of the current lease or retry delay, or 0 if unknown.
 	Period time.Duration `json:"period,omitempty"`
+}
+
+// Start identifies the lease under which a job's work began. The zero value means none.
+type Start struct {
+	Attempt int    `json:"attempt"`
+	Ticket  uint32 `json:"ticket"` // a tag, as in Task.VoidTickets; both nodes can grant one attempt number
 }
 
 // IsLocalOnly reports whether only the submitting "workmanager run" can execute the job.
@@ -487,6 +497,7 @@ func (t Task) VoidTicket(tag uint32) Task {
 func (t Task) Reopen() Task {
 	t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
 	t.Returned = t.Attempt > 0
+	t.Started = Start{}
 	t.TimeoutAt = time.Time{}
 	return t
 }
@@ -523,7 +534,7 @@ type TaskLease struct {
 }
 
 // TaskReport is a worker's report on a current or expired lease. A report completes (Output), releases
-// (Back) or fails (Error) the job, or else only stores Stderr.
+// (Back), fails (Error) or starts (Start) the job, or else only stores Stderr.
 type TaskReport struct {
 	Ticket string
 	Output Upload  // may be empty
@@ -534,6 +545,9 @@ type TaskReport struct {
 	Stderr []byte  // the end of stderr; nil keeps the stored value
 	Timing *Timing // nil if unknown
 	Usage  Usage
+
+	// Start sets Task.Started. It fails with CodeAlreadyStarted if an earlier attempt has set it.
+	Start bool
 
 	// Unstarted, with Back, means that no handler or program has seen the job during this lease.
 	Unstarted bool

@@ -128,7 +128,7 @@ func codesOf(doc *openapi3.T) string {
 			}
 		}
 		slices.Sort(of)
-		fmt.Fprintf(&b, "| `%s` | %s |\n", code, cmp.Or(strings.Join(of, ", "), map[any]string{"method": "405", "misdirected": "421", "not_uploaded": "422"}[code])) // those that no response names
+		fmt.Fprintf(&b, "| `%s` | %s |\n", code, cmp.Or(strings.Join(of, ", "), map[any]string{"method": "405", "misdirected": "421", "not_uploaded": "422", "already_started": "409"}[code])) // those that no response names
 	}
 	return b.String()
 }

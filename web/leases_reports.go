@@ -162,19 +162,19 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 	if err := unmarshal(quoteRetryAfter(line), &in); err != nil {
 		return explainLine(line, err)
 	}
-	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
+	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr, Start: in.Start}
 	fields := 0
-	for _, isSet := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != ""} {
+	for _, isSet := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != "", in.Start} {
 		if isSet {
 			fields++
 		}
 	}
 	if fields != 1 {
-		return jobs.Invalid("body", "output", "value_error.missing", "a report needs exactly one of output (may be empty), error or back")
+		return jobs.Invalid("body", "output", "value_error.missing", "a report needs exactly one of output (may be empty), error, back or start")
 	}
 	if in.RetryAfter != "" {
 		if !in.Back && in.Error == "" {
-			return jobs.Invalid("body", "retry_after", "value_error.extra", `a job with an output is not retried; example: {"error":"busy","retry_after":"60s"}`)
+			return jobs.Invalid("body", "retry_after", "value_error.extra", `only error and back take a delay; example: {"error":"busy","retry_after":"60s"}`)
 		}
 		if err := setRetryAfter(&t.TaskReport, "body", in.RetryAfter); err != nil {
 			return err

@@ -1386,6 +1386,9 @@ paths:
         For many short jobs with small outputs. The body is NDJSON: one `WorkReport` per line, up to
         1,000 lines and 16 MiB. The response has one `BatchLine` per line, in order; blank lines are
         counted but get no response. A line whose lease has ended gets its own error.
+
+        A line with `start` does not end the attempt. If an earlier attempt has started the job, the line gets
+        status 409 with code `already_started`, and the lease stays valid.
       parameters:
         - $ref: '#/components/parameters/Timing'
         - $ref: '#/components/parameters/Usage'
@@ -3768,7 +3771,7 @@ components:
         jobs: [{id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, lease: AZOixH4hfD6bGl0vYMToAQAAAAG1x0m3, attempt: 1, action: {kind: date}, needs: {cores: 1}, input_bytes: 0}]
     WorkReport:
       type: object
-      description: The result of an attempt. Exactly one of `output`, `file`, `delivered`, `error` and `back` is set.
+      description: The start or the result of an attempt. Exactly one of `output`, `file`, `delivered`, `error`, `back` and `start` is set.
       required: [lease]
       additionalProperties: false
       properties:
@@ -3787,6 +3790,7 @@ components:
         error: {type: string, description: Why the attempt failed.}
         final: {type: boolean, description: Fail the job without retrying.}
         back: {type: boolean, description: Release the lease without counting a failure. Another worker can lease the job immediately.}
+        start: {type: boolean, description: 'Record that the work begins, unless an earlier attempt has. Safe to repeat. A release or snooze of this lease clears the record, and so does a manual retry.'}
         retry_after: {type: [string, number], description: 'With `error`, the delay before the next attempt; with `back`, a snooze. Seconds, or a duration such as `90s`, from 0 to 24h.'}
         stderr: {type: string, format: byte, description: 'The end of stderr, in base64.'}
     Arch:
@@ -4193,7 +4197,7 @@ components:
         code:
           type: string
           description: A stable identifier for programs to compare.
-          enum: [invalid, malformed, not_found, conflict, not_completed, not_failed, failed, not_yet, not_uploaded, lease_ended, too_large, unsupported, timeout, limited, busy, stopping, disk_full, unavailable, internal, no_route, method, forbidden, unauthorized, misdirected]
+          enum: [invalid, malformed, not_found, conflict, not_completed, not_failed, failed, not_yet, not_uploaded, lease_ended, already_started, too_large, unsupported, timeout, limited, busy, stopping, disk_full, unavailable, internal, no_route, method, forbidden, unauthorized, misdirected]
         errors:
           type: array
           description: Every invalid value in the request.

@@ -60,6 +60,8 @@ var statuses = map[jobs.Code]struct {
 	jobs.CodeNotUploaded:  {http.StatusUnprocessableEntity, "a file has not been uploaded", 0},
 	jobs.CodeLeaseEnded:   {http.StatusGone, "the lease has ended", 0},
 	jobs.CodeInternal:     {http.StatusInternalServerError, "internal error", 0},
+
+	jobs.CodeAlreadyStarted: {http.StatusConflict, "an earlier attempt has started the job", 0},
 }
 
 // internalDetail is the detail of every internal error.

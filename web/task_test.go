@@ -130,8 +130,10 @@ func TestTask_batchOfReportsIsAppliedPerLine(t *testing.T) {
 
 {"lease":%q,"back":true}
 {"lease":%[4]q,"back":true,"error":"both"}
+{"lease":%[4]q,"start":true,"output":""}
+{"lease":%[4]q,"start":true,"retry_after":1}
 {"lease":`, jobs[0].Lease, jobs[1].Lease, jobs[2].Lease, jobs[3].Lease))
-	want := []string{"completed", "completed", "not_found", "failed", "" /* blank */, "queued", "invalid", "malformed"}
+	want := []string{"completed", "completed", "not_found", "failed", "" /* blank */, "queued", "invalid", "invalid", "invalid", "malformed"}
 	got = slices.Insert(got, 4, api.BatchLine{Line: 5})
 	if len(got) != len(want) {
 		t.Fatalf("%d answers, want %d: %+v", len(got), len(want), got)

@@ -111,7 +111,7 @@
 //
 // [Leases] has the leases of program jobs:
 //
-//	leases_report.go           reads a ticket's job, and commits an output, a failure or a release
+//	leases_report.go           reads a ticket's job, and commits a start, an output, a failure or a release
 //	leases_renew.go            extends a lease
 //	leases_deadlines.go        expires leases, retry delays and stored outputs
 //	leases_clock.go            the clock of the deadlines, which does not jump

@@ -167,6 +167,12 @@ func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	if err := w.saveReportedStderr(l.n, r); err != nil {
 		return jobs.Outcome{}, err
 	}
+	if r.Start {
+		return w.start(&l)
+	}
+	if r.Back && l.task.Started == l.ticket.asStart() { // the worker takes its start back
+		l.task.Started = jobs.Start{}
+	}
 	if r.Back || r.Error != "" {
 		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.clock.now())
 		if !r.ByNode {
@@ -175,6 +181,31 @@ func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		return w.endAttempt(&l.task, l.row, w.rows.stamp())
 	}
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.tasks.saveAndReplicate(&l.task)
+}
+
+// start records that the work of a current ticket begins, unless another lease has started the job.
+// The outcome has no Task, since no attempt has ended.
+func (w *leaseWriter) start(l *leasedJob) (jobs.Outcome, error) {
+	id, started := l.job.ID, l.task.Started
+	switch {
+	case l.task.Phase != jobs.Leased:
+		return jobs.Outcome{}, errLeaseEnded(id, "it expired")
+	case started == l.ticket.asStart(): // a repeated report
+		return jobs.Outcome{Job: l.job, LSeq: l.lseq}, nil
+	case started.Attempt == l.ticket.attempt:
+		return jobs.Outcome{}, errLeaseEnded(id, "both nodes leased the job, and the other worker has started it")
+	case started != jobs.Start{}:
+		return jobs.Outcome{}, jobs.Errorf(jobs.CodeAlreadyStarted, "attempt %d has already started job %s; the lease is still valid: fail the job, or run it again", started.Attempt, id)
+	}
+	l.task.Started = l.ticket.asStart()
+	if err := w.tasks.saveAndReplicate(&l.task); err != nil {
+		return jobs.Outcome{}, err
+	}
+	if err := w.jobs.replicateTasks(); err != nil { // done immediately, because the caller waits for the new lseq
+		return jobs.Outcome{}, err
+	}
+	r, _, err := w.rows.get(id)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, err
 }
 
 func (w *leaseWriter) saveReportedStderr(n int64, r *jobs.TaskReport) error {

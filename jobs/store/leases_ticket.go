@@ -29,6 +29,9 @@ type ticket struct {
 	isSignedByPeer bool         // the ticket was signed with a key other than this node's
 }
 
+// asStart returns the value of jobs.Task.Started that names t.
+func (t *ticket) asStart() jobs.Start { return jobs.Start{Attempt: t.attempt, Ticket: t.tag} }
+
 // ticketTerms describe a lease to a node that did not grant it.
 type ticketTerms struct {
 	action         []byte        // the first 8 bytes of Job.V1

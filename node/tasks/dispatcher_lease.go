@@ -208,7 +208,7 @@ func (d *Dispatcher) Renew(ctx context.Context, ticket string, ttl time.Duration
 	return leases[0], d.confirmRefusal(ctx, ticket, refusals[0])
 }
 
-// Report commits outputs, failures and releases, and returns one outcome per report. See web.Tasks.
+// Report commits starts, outputs, failures and releases, and returns one outcome per report. See web.Tasks.
 func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	valid, ids, ack := make([]jobs.TaskReport, 0, len(reports)), make([]jobs.ID, 0, len(reports)), jobs.AckLocal
@@ -220,7 +220,7 @@ func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]j
 		if out[i].Err = err; err != nil {
 			continue
 		}
-		if valid, ids = append(valid, r), append(ids, id); r.Output != nil || r.Error != "" {
+		if valid, ids = append(valid, r), append(ids, id); r.Output != nil || r.Error != "" || r.Start {
 			ack = jobs.AckDefault
 		}
 	}
@@ -235,10 +235,14 @@ func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]j
 	}
 	d.workers.recordOutcomes(callerOf(ctx), committed)
 	for i := range out {
-		if out[i].Err == nil {
-			out[i], committed = committed[0], committed[1:]
-			out[i].Err = d.confirmRefusal(ctx, reports[i].Ticket, out[i].Err)
+		if out[i].Err != nil {
+			continue
 		}
+		out[i], committed = committed[0], committed[1:]
+		if reports[i].Start && jobs.CodeOf(out[i].Err) == jobs.CodeLeaseEnded {
+			continue // confirmRefusal would end the attempt, which another ticket or the peer may be running
+		}
+		out[i].Err = d.confirmRefusal(ctx, reports[i].Ticket, out[i].Err)
 	}
 	return out, nil
 }

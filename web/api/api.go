@@ -212,8 +212,8 @@ type Renewal struct {
 	Done *float64 `json:"done,omitempty" validate:"omitempty,min=0,max=1"` // the fraction of the job that is done
 }
 
-// WorkReport is a line of POST /v1/leases: the result of an attempt. Exactly one of Output,
-// File, Delivered, Error and Back is set.
+// WorkReport is a line of POST /v1/leases: the start or the result of an attempt. Exactly one of Output,
+// File, Delivered, Error, Back and Start is set.
 type WorkReport struct {
 	Lease  string  `json:"lease"`
 	Output *[]byte `json:"output,omitempty"` // base64; "" is an empty output
@@ -223,6 +223,9 @@ type WorkReport struct {
 	Final  bool    `json:"final,omitempty"`  // fail without retrying
 	Back   bool    `json:"back,omitempty"`   // release the lease without counting a failure
 	Stderr []byte  `json:"stderr,omitempty"` // the end of stderr, in base64
+
+	// Start reports that the work begins. It fails with jobs.CodeAlreadyStarted if an earlier attempt has reported that.
+	Start bool `json:"start,omitempty"`
 
 	// RetryAfter is the delay before the next attempt, such as "60s". With Back it snoozes the job.
 	RetryAfter string `json:"retry_after,omitempty"`

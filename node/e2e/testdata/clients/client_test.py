@@ -9,6 +9,7 @@ import gc
 import itertools
 import json
 import logging
+import math
 import multiprocessing
 import os
 import pickle
@@ -25,6 +26,7 @@ import weakref
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
+from queue import SimpleQueue
 from unittest import mock
 from urllib.parse import parse_qs
 
@@ -173,6 +175,114 @@ class AttemptTest(NodeTest):
             self.client.work(self.kind, lambda _: None, stop=stop)
         (ended,) = self.work_until_ended([job], lambda job: job.attempt)
         self.assertEqual((ended["attempts"], self.client.output(job)), (2, b"1"))
+
+
+class StartTest(NodeTest):
+    """The hooks of workmanager_celery."""
+
+    def start(self, job):
+        answers = SimpleQueue()
+        job._start(answers.put)
+        return answers.get(timeout=60)
+
+    @contextlib.contextmanager
+    def answering_starts(self, *statuses):
+        """Make the node refuse the first starts, as an earlier release does, but with the given statuses."""
+        try_nodes, statuses = self.client._try_nodes, list(statuses)
+
+        def intercept(request, **options):
+            if statuses and b'"start"' in (request.body or b""):
+                status = statuses.pop(0)
+                if status == 401:
+                    raise workmanager.Error("the token was revoked", status)
+                request.body = request.body.replace(b'"start"', b'"unknown"')
+                replies = try_nodes(request, **options)
+                replies[-1]["error"]["status"] = status  # with one slot, the start is the last line
+                return replies
+            return try_nodes(request, **options)
+
+        with mock.patch.object(self.client, "_try_nodes", intercept):
+            yield
+
+    def test_start_outlasts_a_failure_but_not_a_snooze(self):
+        def handler(job):
+            answers.append(self.start(job))
+            if job.attempt == 1:
+                raise workmanager.Snooze(0)
+            if job.attempt == 2:
+                raise workmanager.Retry("lost", 0)
+            raise workmanager._Failed("WorkerLostError: lost", "the trace")
+
+        answers = []
+        (job,) = self.work_until_ended([self.submit()], handler)
+        self.assertEqual(answers, ["started", "started", "already_started"])
+        self.assertEqual((job["state"], job["error"]), ("failed", "WorkerLostError: lost"))
+        self.assertEqual(self.client._request("GET", f"/v1/jobs/{job['id']}/stderr"), b"the trace")
+
+    def test_started_lease_is_still_renewed(self):
+        def handler(job):
+            return [self.start(job), len(job._worker._held)]
+
+        (job,) = self.work_until_ended([self.submit()], handler)
+        self.assertEqual(json.loads(self.client.output(job)), ["started", 1])
+
+    def test_cancelled_job_does_not_start_and_is_not_logged(self):
+        def handler(job):
+            job._is_quiet = True
+            self.client.cancel(job.id)
+            if job.name == "starts":
+                seen.extend([self.start(job), job.cancelled.is_set(), self.start(job)])
+
+        seen = []
+        with recording() as records:
+            self.work_until_ended([self.submit(name="starts"), self.submit(name="returns")], handler)
+        self.assertEqual((seen, records), (["lease_ended", True, "lease_ended"], []))
+
+    def test_start_is_repeated_after_a_temporary_error(self):
+        with self.answering_starts(503):
+            (job,) = self.work_until_ended([self.submit()], self.start)
+        self.assertEqual(self.client.output(job), b"started")
+
+    def test_earlier_release_causes_one_warning(self):
+        with self.answering_starts(422, 422), recording() as records:
+            jobs = self.work_until_ended([self.submit(), self.submit()], self.start)
+        self.assertEqual([self.client.output(job) for job in jobs], 2 * [b"unsupported"])
+        self.assertEqual(len(records), 1)
+        self.assertIn("may run twice", records[0][3])
+
+    def test_rejected_worker_does_not_wait_for_a_start(self):
+        answers = []
+        self.submit()
+        with self.answering_starts(401), self.assertRaisesRegex(workmanager.Error, "revoked"):
+            self.client.work(self.kind, lambda job: answers.append(self.start(job)), shutdown_timeout=math.inf)
+        self.assertEqual(answers, ["lease_ended"])
+
+    def test_fake_records_no_start(self):
+        fake = workmanager.FakeClient({self.kind: self.start})
+        self.assertEqual(fake.output(fake.submit(self.kind)), b"unsupported")
+
+    def test_child_inherits_no_claimed_socket(self):
+        script = """if True:
+            import os, workmanager
+            descriptor = int(os.environ["WORKMANAGER_HANDLER_FD"])
+            assert workmanager._claim_handler_socket() and workmanager._claim_handler_socket()
+            assert "WORKMANAGER_HANDLER_FD" not in os.environ
+            if os.fork() == 0:
+                os._exit(os.path.exists(f"/dev/fd/{descriptor}"))
+            assert os.wait()[1] == 0
+            workmanager.Client().work("a", print)
+        """
+        worker, connection = socket.socketpair()
+        with worker, connection, worker.makefile() as frames:
+            worker.shutdown(socket.SHUT_WR)
+            env = {**os.environ, "WORKMANAGER_HANDLER_FD": str(connection.fileno())}
+            subprocess.run([sys.executable, "-B", "-c", script], env=env, pass_fds=[connection.fileno()], check=True)
+            self.assertEqual(json.loads(frames.readline())["type"], "hello")
+
+    def test_transport_without_its_package_says_how_to_install_it(self):
+        with mock.patch.dict(sys.modules, workmanager_celery=None):
+            self.assertRaisesRegex(ImportError, "pip install", getattr, workmanager, "celery")
+        self.assertFalse(hasattr(workmanager, "celeriac"))
 
 
 class Payload:
