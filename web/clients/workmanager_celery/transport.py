@@ -185,7 +185,7 @@ class Channel(virtual.Channel):
             _refuse_exchange(exchange, router.type)
         return sorted(router.lookup(self.get_table(exchange), exchange, routing_key, None))
 
-    def _max_priority(self, name: str, configured: list[Queue]) -> int | None:
+    def _max_priority(self, name: str, configured: list[Any]) -> int | None:
         for queue in configured:
             if queue.name == name:
                 return int(queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority") or 0) or None
