@@ -5,12 +5,13 @@ Only a setting that would lose a task or hang is refused.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-import celery
-import kombu
 from celery.app import backends
+from celery.app.base import Celery
+from celery.app.task import Task
 from celery.backends.rpc import RPCBackend
+from kombu.entity import Queue
 
 if TYPE_CHECKING:
     from .internals import Controller
@@ -40,7 +41,7 @@ def refusals(controller: Controller) -> list[str]:
             f"workmanager does not support broadcast queues ({_join(broadcasts)}), since a job runs on one worker; "
             "give each worker a queue of its own, and send the task to each"
         )
-    customized = [name for name, task in app.tasks.items() if task.Strategy != celery.Task.Strategy]
+    customized = [name for name, task in app.tasks.items() if task.Strategy != Task.Strategy]
     if customized:
         messages.append(
             f"workmanager does not support tasks with a custom Strategy ({_join(customized)}), "
@@ -80,17 +81,17 @@ def warnings(controller: Controller) -> list[str]:
     return messages
 
 
-def _has_rpc_results(app: celery.Celery) -> bool:
+def _has_rpc_results(app: Celery) -> bool:
     backend_class, _ = backends.by_url(app.backend_cls or app.conf.result_backend, app.loader)  # does not connect
     return isinstance(backend_class, type) and issubclass(backend_class, RPCBackend)
 
 
-def _is_broadcast(queue: kombu.Queue) -> bool:
+def _is_broadcast(queue: Queue) -> bool:
     exchanges = [queue.exchange, *(binding.exchange for binding in queue.bindings)]
     return any(exchange is not None and exchange.type == "fanout" for exchange in exchanges)
 
 
-def _ignored_options(queue: kombu.Queue) -> list[str]:
+def _ignored_options(queue: Any) -> list[str]:  # mypy cannot see the attributes that Queue sets from a table
     attributes = [name for name in _IGNORED_ATTRIBUTES if getattr(queue, name) is not None]
     arguments = [name for name in _IGNORED_ARGUMENTS if name in (queue.queue_arguments or {})]
     return attributes + arguments
