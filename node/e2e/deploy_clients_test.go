@@ -31,8 +31,9 @@ func TestClients_packagesInstallAndRunAJob(t *testing.T) {
 
 	outputIn(t, dist, `mkdir -p repo/web; cp -R "$1" repo/web; cd repo
 		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -q -m test`, repoPath(t, "web/clients"))
+	wheel := filepath.Join(dist, "workmanager-1.2.3rc1-py3-none-any.whl")
 	for name, source := range map[string]string{
-		"wheel": filepath.Join(dist, "workmanager-1.2.3rc1-py3-none-any.whl"),
+		"wheel": wheel,
 		"git":   "git+file://" + dist + "/repo#subdirectory=web/clients",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -44,6 +45,18 @@ func TestClients_packagesInstallAndRunAJob(t *testing.T) {
 			}
 		})
 	}
+
+	t.Run("celery", func(t *testing.T) {
+		got := outputIn(t, t.TempDir(), `"$1" -m pip install -q --no-index --target site "$2"
+			ls site/workmanager_celery/py.typed >&2
+			grep -q '^Provides-Extra: celery' site/*.dist-info/METADATA
+			cp "$3/celery_app.py" .; export PYTHONPATH=site CELERY_BROKER_URL=workmanager.celery:// WORKMANAGER_NODE=$4
+			"$5" -c 'import sys, workmanager; assert not {"celery", "kombu"} & set(sys.modules)'
+			"$5" celery_app.py`, python, wheel, examples, n.url(""), celeryPython(t))
+		if got != "HELLO" {
+			t.Errorf("the task's result is %q, want HELLO", got)
+		}
+	})
 
 	t.Run("npm", func(t *testing.T) {
 		got := outputIn(t, t.TempDir(), `cp "$2"/* .; echo '{}' >package.json; export WORKMANAGER_NODE=$4

@@ -1,0 +1,450 @@
+"""Runs the same tasks on any broker, and prints what happened to each as JSON.
+
+usage: differential.py [--all-pools], with CELERY_BROKER_URL and perhaps CELERY_RESULT_BACKEND
+
+It fails if a task, or on workmanager its job, does not reach the expected state. A Go test compares two runs.
+"""
+
+from __future__ import annotations
+
+import collections
+import hashlib
+import json
+import os
+import re
+import signal
+import sys
+import time
+from contextlib import AbstractContextManager
+from datetime import datetime, timedelta, timezone
+from fractions import Fraction
+from typing import Any, NamedTuple
+
+from celery import Signature, Task, chain, chord, group, signals
+from celery.exceptions import Ignore, Reject
+from celery.worker.request import Request
+from kombu import Exchange, Queue
+from support import jobs_of, make_app, record, records, wait_for, worker
+
+IS_WORKMANAGER = os.environ["CELERY_BROKER_URL"] == "workmanager.celery://"
+SLOTS = 2
+TASKS_PER_CHILD = 10
+TIMEOUT = 180
+WORKER_LIMITS = {"overrun": {"soft_time_limit": 3}, "hang": {"time_limit": 3}}  # no message carries them
+
+app = make_app(
+    "differential",
+    accept_content=["json", "pickle"],
+    task_queues=[
+        *(Queue(name, routing_key=name) for name in ("celery", "threads", "gevent", "ranked")),
+        Queue("bounded", routing_key="bounded", max_priority=9),
+        Queue("reports", Exchange("events", type="topic"), routing_key="report.#"),
+    ],
+    task_routes={"route": {"queue": "reports", "routing_key": "report.daily.eu"}},
+    task_annotations=WORKER_LIMITS if __name__ != "__main__" else None,
+    timezone="Asia/Tokyo",
+)
+
+
+# The signals. A retry or a replacement keeps the task's ID and may overlap with it, so each has its own sequence.
+
+
+def record_signal(name: str, task_id: str, task_name: str, retries: int) -> None:
+    record("signal", task_id, name=name, sequence=f"{task_name} {retries}")
+
+
+@signals.task_received.connect
+def on_received(request: Request, **_: Any) -> None:
+    record_signal("received", request.id, request.name, request.request_dict["retries"])
+
+
+@signals.task_revoked.connect
+def on_revoked(sender: Task, request: Any, terminated: bool, expired: bool, **_: Any) -> None:
+    record_signal(f"revoked {terminated=} {expired=}", request.id, sender.name, request.retries)
+
+
+@signals.task_unknown.connect
+def on_unknown(name: str, id: str, **_: Any) -> None:
+    record_signal("unknown", id, name, 0)
+
+
+@signals.task_failure.connect
+def on_failure(sender: Task, task_id: str, **_: Any) -> None:
+    record_signal("failure", task_id, sender.name, sender.request.retries)
+
+
+@signals.task_prerun.connect
+def on_prerun(task_id: str, **_: Any) -> None:
+    record("run", task_id, at=time.time())
+    record("run", "every task", id=task_id, process=os.getpid())
+
+
+@signals.task_prerun.connect
+@signals.task_success.connect
+@signals.task_retry.connect
+@signals.task_postrun.connect
+def on_progress(signal: Any, sender: Task, **_: Any) -> None:
+    record_signal(signal.name.removeprefix("task_"), sender.request.id, sender.name, sender.request.retries)
+
+
+class RecordingRequest(Request):
+    def on_accepted(self, *args: Any, **kwargs: Any) -> None:
+        super().on_accepted(*args, **kwargs)
+        record("accepted", self.id)
+
+    def on_timeout(self, soft: bool, timeout: float) -> None:
+        record("hook", self.id, name=f"on_timeout {soft=}")
+        super().on_timeout(soft, timeout)
+
+    def on_failure(self, *args: Any, **kwargs: Any) -> None:
+        record("hook", self.id, name="on_failure")
+        super().on_failure(*args, **kwargs)
+
+
+def events(task_id: str, event: str) -> list[dict[str, Any]]:
+    return [entry for entry in records(task_id) if entry["event"] == event]
+
+
+def count_signals(task_id: str, prefix: str) -> int:
+    return sum(entry["name"].startswith(prefix) for entry in events(task_id, "signal"))
+
+
+# The tasks.
+
+
+@app.task(name="add")
+def add(x: int, y: int) -> int:
+    return x + y
+
+
+@app.task(name="total")
+def total(numbers: list[int]) -> int:
+    return sum(numbers)
+
+
+@app.task(name="describe")
+def describe(value: object) -> str:
+    return f"{type(value).__name__} {hashlib.sha256(repr(value).encode()).hexdigest()}"
+
+
+@app.task(name="fail", Request=RecordingRequest)
+def fail(*_: object) -> None:
+    raise ValueError("no such order")
+
+
+@app.task(name="errback")
+def errback(request: Any, error: Exception, _traceback: object) -> None:
+    record("errback", request.id, error=type(error).__name__)
+
+
+@app.task(name="retry", bind=True, max_retries=2)
+def retry(self: Task, x: int, failures: int) -> int:
+    # Celery sends a retry before it stores the state RETRY, which must not overwrite this run's.
+    wait_for(lambda: count_signals(self.request.id, "postrun") == self.request.retries)
+    if self.request.retries < failures:
+        raise self.retry(args=(x + 10, failures), exc=KeyError("busy"), countdown=0.1)
+    return x
+
+
+@app.task(name="replace", bind=True)
+def replace(self: Task, x: int) -> None:
+    raise self.replace(add.s(x, 100))
+
+
+@app.task(name="ignore")
+def ignore() -> None:
+    raise Ignore
+
+
+@app.task(name="reject", bind=True, acks_late=True)
+def reject(self: Task, requeue: bool) -> bool:
+    if len(events(self.request.id, "run")) == 1:
+        raise Reject("not now", requeue=requeue)
+    return self.request.delivery_info["redelivered"]
+
+
+def crash_once(self: Task) -> str:
+    if len(events(self.request.id, "run")) == 1:
+        # The pool itself repeats a task whose process dies before the pool has seen it start.
+        wait_for(lambda: events(self.request.id, "accepted"))
+        os.kill(os.getpid(), signal.SIGKILL)
+    return "survived"
+
+
+crash = app.task(crash_once, name="crash", bind=True, Request=RecordingRequest)
+crash_late = app.task(
+    crash_once, name="crash_late", bind=True, acks_late=True, reject_on_worker_lost=True, Request=RecordingRequest
+)
+
+
+@app.task(name="overrun", Request=RecordingRequest)
+def overrun() -> None:
+    time.sleep(TIMEOUT)
+
+
+@app.task(name="hang", Request=RecordingRequest)
+def hang() -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # or its cleanup would race with the pool's SIGKILL
+    time.sleep(TIMEOUT)
+
+
+@app.task(name="block", bind=True)
+def block(self: Task) -> None:
+    record("blocked", self.request.id)
+    wait_for(lambda: records("unblock"), TIMEOUT)
+
+
+@app.task(name="limited", rate_limit="1/s")
+def limited() -> None:
+    pass
+
+
+@app.task(name="route", bind=True)
+def route(self: Task) -> list[str]:
+    return [self.request.delivery_info["exchange"], self.request.delivery_info["routing_key"]]
+
+
+# The expectations.
+
+
+class Expected(NamedTuple):
+    state: str
+    runs: int
+    jobs: tuple[str, ...]  # on workmanager: each job's state, with the class of its error
+
+
+SUCCEEDS = Expected("SUCCESS", 1, ("completed",))
+IS_REVOKED = Expected("REVOKED", 0, ("cancelled",))
+IS_SKIPPED = Expected("FAILURE", 0, ())  # follows a failure in a chain or a chord
+IS_RETRIED = Expected("SUCCESS", 3, ("completed",) * 3)
+IS_REPLACED = Expected("SUCCESS", 2, ("completed",) * 2)
+IS_REQUEUED = Expected("SUCCESS", 2, ("completed",))
+
+expectations: dict[str, Expected] = {}
+deliberate_differences: set[str] = set()
+
+
+def fails(error: str, runs: int = 1) -> Expected:
+    return Expected("FAILURE", runs, (f"failed {error}",))
+
+
+def case(task_id: str, signature: Signature, expected: Expected, **options: Any) -> Signature:
+    """Give a signature its ID and an errback, and note what must happen to it."""
+    expectations[task_id] = expected
+    return signature.set(task_id=task_id, **options).on_error(errback.s())
+
+
+def job_states(task_id: str) -> tuple[str, ...]:
+    return tuple(
+        f"failed {job['error'].partition(':')[0]}" if job["state"] == "failed" else job["state"]
+        for job in jobs_of(task_id)
+    )
+
+
+def mismatch(task_id: str) -> str | None:
+    expected = expectations[task_id]
+    jobs = job_states(task_id) if IS_WORKMANAGER else expected.jobs
+    actual = Expected(app.AsyncResult(task_id).state, len(events(task_id, "run")), jobs)
+    if actual != expected:
+        return f"{task_id}: got {tuple(actual)}, want {tuple(expected)}"
+    # On Redis the state REVOKED comes before the worker discards the task.
+    if expected.state == "REVOKED" and task_id not in deliberate_differences and not count_signals(task_id, "revoked"):
+        return f"{task_id}: no task_revoked"
+    return None
+
+
+def await_expectations() -> None:
+    deadline = time.monotonic() + TIMEOUT
+    for task_id in expectations:
+        while mismatch(task_id) and time.monotonic() < deadline:
+            time.sleep(0.25)
+    check_expectations()
+
+
+def check_expectations() -> None:
+    mismatches = [text for text in map(mismatch, expectations) if text]
+    assert not mismatches, "\n".join(mismatches)
+
+
+def revoke(task_ids: list[str], **options: Any) -> None:
+    app.control.revoke(task_ids, **options)
+    assert app.control.ping(limit=1, timeout=TIMEOUT)  # on Redis, the reply shows that the worker has read the command
+
+
+# The cases.
+
+
+def check_timing() -> None:
+    """Check that no task starts early. That needs idle slots."""
+    due = datetime.now(timezone.utc) + timedelta(seconds=3)
+    delays = {
+        "countdown": {"countdown": 3},
+        "eta-with-zone": {"eta": due.astimezone(timezone(timedelta(hours=-7)))},
+        "eta-without-zone": {"eta": due.replace(tzinfo=None)},
+    }
+    for task_id, options in delays.items():
+        case(task_id, add.s(1, 2), SUCCEEDS, **options).delay()
+    await_expectations()
+    for task_id in delays:
+        assert started_at(task_id) > due.timestamp() - 0.01, f"{task_id} ran early"
+
+    sent_at = time.time()
+    task_ids = [f"rate-limited-{n}" for n in range(4)]  # Celery lets the first two through
+    for task_id in task_ids:
+        case(task_id, limited.s(), SUCCEEDS).delay()
+    await_expectations()
+    assert max(map(started_at, task_ids)) > sent_at + 1.9, "four tasks at 1/s must take 2 s"
+
+
+def started_at(task_id: str) -> float:
+    return events(task_id, "run")[0]["at"]
+
+
+def send_canvases(name: str, member: Signature, expected: Expected, **options: Any) -> None:
+    """Send a chain, a group and a chord, each with the given member."""
+
+    def ordinary(task_id: str) -> Signature:
+        return case(task_id, add.si(1, 2), SUCCEEDS)
+
+    def special(canvas: str) -> Signature:
+        return case(f"{canvas}-{name}", member.clone(), expected, **options)
+
+    last_step = {"SUCCESS": SUCCEEDS, "FAILURE": IS_SKIPPED, "REVOKED": Expected("PENDING", 0, ())}[expected.state]
+    last = case(f"chain-{name}-last", add.s(1000), last_step)
+    chain(ordinary(f"chain-{name}-first"), special("chain"), last).delay()
+
+    group(ordinary(f"group-{name}-other"), special("group")).delay()
+
+    body = case(f"chord-{name}-body", total.s(), SUCCEEDS if expected.state == "SUCCESS" else IS_SKIPPED)
+    chord([ordinary(f"chord-{name}-other"), special("chord")], body).delay()
+
+
+def send_revoked_tasks() -> None:
+    """Revoke tasks while every slot is taken, so that none of them can start first."""
+    blockers = {"revoked-running": Expected("REVOKED", 1, ("cancelled",)), "blocker": SUCCEEDS}
+    for task_id, expected in blockers.items():
+        case(task_id, block.s(), expected).delay()
+    wait_for(lambda: all(events(task_id, "blocked") for task_id in blockers), TIMEOUT)
+
+    case("revoked-queued", add.s(1, 2), IS_REVOKED).delay()
+    case("revoked-delayed", add.s(1, 2), IS_REVOKED, countdown=5).delay()
+    # On Redis, task_revoked waits for the eta.
+    case("revoked-distant", add.s(1, 2), IS_REVOKED, countdown=3600).delay()
+    deliberate_differences.add("revoked-distant")
+    send_canvases("revoked", add.si(3, 4), IS_REVOKED)  # the chain's member has not been sent yet
+    revoke(["revoked-queued", "revoked-delayed", "revoked-distant", "chain-revoked", "group-revoked", "chord-revoked"])
+
+    revoke(["revoked-running"], terminate=True, signal="SIGKILL")
+    wait_for(lambda: count_signals("revoked-running", "revoked"), TIMEOUT)
+    # The pool may kill the process later than it sends the signal.
+    (process,) = (run["process"] for run in records("every task") if run["id"] == "revoked-running")
+    wait_for(lambda: not os.path.exists(f"/proc/{process}"), TIMEOUT)
+    record("unblock", "unblock")
+
+
+def send_single_tasks() -> None:
+    megabyte = "é" * 500_000
+    for signature in [
+        case("crash", crash.s(), fails("WorkerLostError")),
+        case("crash-late", crash_late.s(), IS_REQUEUED),
+        case("soft-limit", overrun.s(), fails("SoftTimeLimitExceeded")),
+        case("hard-limit", hang.s(), fails("TimeLimitExceeded")),
+        case("ignore", ignore.s(), Expected("PENDING", 1, ("completed",))),
+        case("reject", reject.s(requeue=False), Expected("PENDING", 1, ("failed Reject",))),
+        case("reject-requeue", reject.s(requeue=True), IS_REQUEUED),
+        case("retries-exhausted", retry.s(1, 3), Expected("FAILURE", 3, ("completed", "completed", "failed KeyError"))),
+        case("unknown", app.signature("missing"), fails("NotRegistered", runs=0)),
+        case("topic", route.s(), SUCCEEDS),
+        case("pickle", describe.s(Fraction(1, 3)), SUCCEEDS, serializer="pickle"),
+        case("compressed", describe.s(megabyte), SUCCEEDS, compression="gzip"),
+        case("megabyte", describe.s(megabyte), SUCCEEDS),
+        case("datetime", describe.s(datetime(2030, 1, 2, tzinfo=timezone.utc)), SUCCEEDS),
+    ]:
+        signature.delay()
+
+
+def run_prefork() -> None:
+    # Redis forgets a revocation while no worker runs.
+    case("revoked-without-worker", add.s(1, 2), IS_REVOKED if IS_WORKMANAGER else SUCCEEDS).delay()
+    deliberate_differences.add("revoked-without-worker")
+    app.control.revoke("revoked-without-worker")
+
+    with start_worker(
+        "prefork", "celery,reports", f"--concurrency={SLOTS}", f"--max-tasks-per-child={TASKS_PER_CHILD}"
+    ):
+        check_timing()
+        send_revoked_tasks()
+        send_single_tasks()
+        send_canvases("succeeds", add.si(3, 4), SUCCEEDS)
+        send_canvases("fails", fail.si(), fails("ValueError"))
+        send_canvases("retries", retry.si(1, 2), IS_RETRIED)
+        send_canvases("replaced", replace.si(1), IS_REPLACED)
+        send_canvases("expires", add.si(3, 4), IS_REVOKED, expires=datetime(2020, 1, 1, tzinfo=timezone.utc))
+        await_expectations()
+
+    runs = collections.Counter(run["process"] for run in records("every task"))
+    assert max(runs.values()) == TASKS_PER_CHILD, f"runs per process: {runs}"
+    if IS_WORKMANAGER:
+        assert [job["kind"] for job in jobs_of("topic")] == ["celery.reports"]
+
+
+def run_solo() -> None:
+    """Check the order of priorities. With a maximum priority, we follow RabbitMQ instead of Redis."""
+    orders = {"ranked": [0, 3, 6, 9], "bounded": [9, 6, 3, 0] if IS_WORKMANAGER else [0, 3, 6, 9]}
+    for queue in orders:
+        for priority in (6, 0, 9, 3):
+            case(f"{queue}-{priority}", add.s(1, priority), SUCCEEDS, queue=queue, priority=priority).delay()
+    with start_worker("solo", ",".join(orders)):
+        await_expectations()
+    for queue, expected in orders.items():
+        starts = {priority: started_at(f"{queue}-{priority}") for priority in expected}
+        assert sorted(starts, key=starts.get) == expected, f"{queue} ran its priorities at {starts}"
+
+
+def run_pool(pool: str) -> None:
+    with start_worker(pool, pool, f"--concurrency={SLOTS}"):
+        case(f"{pool}-succeeds", add.s(1, 2), SUCCEEDS, queue=pool).delay()
+        case(f"{pool}-fails", fail.s(), fails("ValueError"), queue=pool).delay()
+        if pool == "gevent":
+            case("gevent-hard-limit", overrun.s(), fails("TimeLimitExceeded"), queue=pool, time_limit=2).delay()
+        await_expectations()
+
+
+def start_worker(pool: str, queues: str, *args: str) -> AbstractContextManager[object]:
+    env = {"C_FORCE_ROOT": "1"}  # CI runs as root, and the application accepts pickle
+    return worker("differential", f"--pool={pool}", f"--queues={queues}", "--loglevel=INFO", *args, env=env)
+
+
+# The report.
+
+
+def observe(task_id: str) -> dict[str, Any]:
+    sequences = collections.defaultdict(list)
+    for entry in events(task_id, "signal"):
+        # Redis prefetches, so its worker may receive a task before the revocation.
+        if entry["name"] != "received" or expectations[task_id] != IS_REVOKED:
+            sequences[entry["sequence"]].append(entry["name"])
+    result = app.AsyncResult(task_id)
+    return {
+        "state": result.state,
+        "value": re.sub(r"Job: \d+", "Job: N", repr(result.result)),
+        "runs": len(events(task_id, "run")),
+        "errbacks": [entry["error"] for entry in events(task_id, "errback")],
+        "hooks": [entry["name"] for entry in events(task_id, "hook")],
+        "signals": sequences,
+    }
+
+
+def main() -> None:
+    run_prefork()
+    if "--all-pools" in sys.argv:
+        run_solo()
+        run_pool("threads")
+        run_pool("gevent")
+    check_expectations()  # nothing ran again afterwards
+    compared = expectations.keys() - deliberate_differences
+    print(json.dumps({task_id: observe(task_id) for task_id in compared}, sort_keys=True))
+
+
+if __name__ == "__main__":
+    main()
