@@ -296,7 +296,7 @@ type Task struct {
 	Unstarted int `json:"unstarted,omitempty"`
 
 	// Started is the lease whose worker reported a start, if any. It outlasts the lease, so that a later worker can
-	// tell a job that may have had effects from one that never reached its worker.
+	// distinguish a job that may have had effects from one that never reached its worker.
 	Started Start `json:"started,omitzero"`
 
 	// VoidTickets identifies the latest tickets that are no longer valid even for delivering an output, oldest first.

@@ -220,7 +220,8 @@ func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]j
 		if out[i].Err = err; err != nil {
 			continue
 		}
-		if valid, ids = append(valid, r), append(ids, id); r.Output != nil || r.Error != "" || r.Start {
+		valid, ids = append(valid, r), append(ids, id)
+		if r.Output != nil || r.Error != "" || r.Start {
 			ack = jobs.AckDefault
 		}
 	}

@@ -1,0 +1,134 @@
+//go:build !race
+
+package node
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// This file tests jobs.Task.Started, by which a worker learns that an earlier attempt has started its job.
+
+// awaitTicket leases the job of a key from submitCopy, once it is ready.
+func (n *virtualNode) awaitTicket(key string, ttl time.Duration) (ticket string) {
+	defer synctest.Wait()
+	n.p.await(key+" is leased at "+n.String(), func() bool {
+		if l, _ := n.tasks.Dispatcher.Lease(n.p.ctx, jobs.LeaseQuery{Kind: key, Worker: "w", TTL: ttl}); l != nil {
+			ticket = l.Ticket
+		}
+		return ticket != ""
+	})
+	return ticket
+}
+
+// wantReport sends a report, and checks the code of its error. It returns as soon as the worker would have the response.
+func (n *virtualNode) wantReport(r jobs.TaskReport, want jobs.Code) jobs.Outcome {
+	out, err := single(n.tasks.Dispatcher.Report(n.p.ctx, []jobs.TaskReport{r}))
+	n.p.require(jobs.CodeOf(err) == want, "report %+v at %s: %v, want the code %q", r, n, err, want)
+	return out
+}
+
+func (n *virtualNode) wantStart(ticket string, want jobs.Code) jobs.Outcome {
+	return n.wantReport(jobs.TaskReport{Ticket: ticket, Start: true}, want)
+}
+
+// Guarantee: lost-workers.
+func TestPrograms_startOutlastsItsLeaseUnlessTakenBack(t *testing.T) {
+	// The steps of a case act on successive leases of one job.
+	type step func(n *virtualNode, key, ticket string)
+	start := func(n *virtualNode, _, ticket string) { n.wantStart(ticket, "") }
+	refused := func(n *virtualNode, _, ticket string) { n.wantStart(ticket, jobs.CodeAlreadyStarted) }
+	report := func(r jobs.TaskReport) step {
+		return func(n *virtualNode, _, ticket string) {
+			r.Ticket = ticket
+			n.wantReport(r, "")
+		}
+	}
+	release := report(jobs.TaskReport{Back: true})
+	snooze := report(jobs.TaskReport{Back: true, RetryAfter: time.Second})
+	fail := report(jobs.TaskReport{Error: "lost"})
+	failForGood := report(jobs.TaskReport{Error: "lost", Final: true})
+	retry := func(n *virtualNode, key, _ string) {
+		_, err := single(n.queue.Retry(n.p.ctx, []jobs.ID{jobs.KeyID("", "", key)}, jobs.AckDefault))
+		n.p.must(err)
+	}
+	expire := func(n *virtualNode, _, ticket string) {
+		n.p.sleep(3 * leaseTTL)
+		n.wantStart(ticket, jobs.CodeLeaseEnded)
+	}
+	cases := []struct {
+		name   string
+		leases [][]step
+	}{
+		{"lost-unstarted", [][]step{{expire}, {start, start}}},
+		{"lost", [][]step{{start, expire}, {refused, refused}}},
+		{"released", [][]step{{start, release}, {start}}},
+		{"snoozed", [][]step{{start, snooze}, {start}}},
+		{"failed", [][]step{{start, fail}, {refused}}},
+		{"released-by-others", [][]step{{start, expire}, {release}, {refused, snooze}, {refused}}},
+		{"retried", [][]step{{start, expire}, {refused, failForGood, retry}, {start}}},
+	}
+	var scenarios []scenario
+	for _, c := range cases {
+		scenarios = append(scenarios, scenario{name: c.name, run: func(p *virtualPair) {
+			p.must(p.x.submitCopy(c.name, p.newBlob(4)))
+			calls := 0
+			for _, steps := range c.leases {
+				ticket := p.x.awaitTicket(c.name, leaseTTL)
+				for _, do := range steps {
+					calls++
+					do(p.nodes()[calls%2], c.name, ticket)
+					p.sleep(100 * time.Millisecond)
+				}
+			}
+			p.finishCopy(c.name)
+		}})
+	}
+	runScenarios(t, scenarios)
+}
+
+// Guarantee: kills, lost-workers.
+func TestPrograms_startDuringFaults(t *testing.T) { runScenarios(t, startScenarios) }
+
+var startScenarios = []scenario{
+	{name: "the peer has a start when the worker gets the response", run: func(p *virtualPair) {
+		p.must(p.x.submitCopy("killed", p.newBlob(4)))
+		ticket := p.x.awaitTicket("killed", leaseTTL)
+		p.settle()
+		p.setLink(10_000, 0)
+		out := p.x.wantStart(ticket, "")
+		p.x.crash()
+		p.setLink(0, 0)
+		p.require(out.Durability.Both, "the start is %v", out.Durability)
+		p.y.wantStart(p.y.awaitTicket("killed", leaseTTL), jobs.CodeAlreadyStarted)
+		p.x.start()
+		p.settle()
+		p.finishCopy("killed")
+	}},
+	{name: "a start survives a restart of both nodes", run: func(p *virtualPair) {
+		p.must(p.x.submitCopy("restarted", p.newBlob(4)))
+		p.x.wantStart(p.x.awaitTicket("restarted", leaseTTL), "")
+		p.x.restart()
+		p.y.restart()
+		p.settle()
+		p.x.wantStart(p.x.awaitTicket("restarted", leaseTTL), jobs.CodeAlreadyStarted)
+		p.finishCopy("restarted")
+	}},
+	{name: "of two leases of one attempt, the first to start keeps the job", run: func(p *virtualPair) {
+		p.must(p.x.submitCopy("twice", p.newBlob(4)))
+		p.settle()
+		p.partition()
+		first, second := p.x.awaitTicket("twice", time.Minute), p.y.awaitTicket("twice", time.Minute)
+		p.settle()
+		p.x.wantStart(first, "")
+		for _, n := range p.nodes() {
+			n.wantStart(second, jobs.CodeLeaseEnded)
+			n.wantStart(first, "")
+		}
+		p.x.wantReport(jobs.TaskReport{Ticket: first, Back: true}, "")
+		p.finishCopy("twice")
+	}},
+}
