@@ -489,9 +489,7 @@ class Client:
         addresses = _split_nodes(nodes)
         if not addresses:
             raise ValueError(f"no node in {nodes!r}; example: https://10.0.0.1:5000")
-        ca_file = ca or os.environ.get("WORKMANAGER_CA", "")
-        if isinstance(ca_file, str):
-            ca_file = _trim(ca_file)
+        ca_file = _trim(os.fspath(ca or os.environ.get("WORKMANAGER_CA") or ""))
         urls = [_check_url(address, "https" if ca_file else "http") for address in addresses]
         tls = None
         if any(url.startswith("https:") for url in urls):
