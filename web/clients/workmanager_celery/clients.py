@@ -5,10 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator
+from typing import Any
 
 import workmanager
 from celery import current_app
 from kombu.exceptions import OperationalError
+
+from . import internals
+
+URL = "workmanager.celery://"
 
 # A web request should fail soon. A task should outlast a restart of the nodes, or its chain would break.
 _RETRY_FOR = 3
@@ -32,3 +37,8 @@ def translate_errors() -> Iterator[None]:
         yield
     except (workmanager.Error, OSError, ValueError) as error:
         raise OperationalError(f"workmanager: {error}") from error
+
+
+def sending_apps() -> list[Any]:
+    """Return the applications that send to workmanager. current_app would be the wrong one in most threads."""
+    return [app for app in internals.connected_apps() if app.conf.broker_write_url == URL]

@@ -83,8 +83,10 @@ def _revoke(task_id: str, revocation: Revocation) -> None:
 
 
 def _store_revoked(task_id: str) -> None:
+    apps = clients.sending_apps()
+    app = apps[0] if len(apps) == 1 else celery.current_app
     try:
-        celery.current_app.backend.mark_as_revoked(task_id, "revoked")
+        app.backend.mark_as_revoked(task_id, "revoked")
     except Exception as error:  # each backend has its own classes
         log.warning("cannot store REVOKED for task %s; a worker will store it: %s", task_id, error)
 

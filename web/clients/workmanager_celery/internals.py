@@ -11,12 +11,11 @@ from typing import Any, NamedTuple
 
 import kombu
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
-from celery import Celery, states
+from celery import Celery, _state, states
 from celery.concurrency import prefork
 from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 from celery.worker.request import Request
-from kombu.utils.encoding import safe_str
 
 from .loop import Loop
 
@@ -35,6 +34,7 @@ _BUILT_WORKER_NAMES = "consumer.on_task_request hub max_concurrency pool.active 
 def missing_names(worker: Any) -> list[str]:
     """Return the names that this version of Celery lacks, of those that exist at worker_init."""
     return [
+        *_missing("celery._state", _state, "_get_active_apps"),
         *_missing("celery.worker.state", state, _STATE_NAMES),
         *_missing("Request", Request, _REQUEST_NAMES),
         *_missing("WorkController", worker, _WORKER_NAMES),
@@ -48,6 +48,11 @@ def _missing(label: str, owner: object, paths: str) -> list[str]:
 def _has_path(owner: object, path: str) -> bool:
     name, _, rest = path.partition(".")
     return hasattr(owner, name) and (not rest or _has_path(getattr(owner, name), rest))
+
+
+def connected_apps() -> list[Celery]:
+    """Return the applications of this process that have used a broker. Others may not be configured yet."""
+    return [app for app in _state._get_active_apps() if "amqp" in vars(app)]
 
 
 def tag_of(context: Any) -> str | None:
@@ -300,5 +305,9 @@ def _outcome_of_exception(exc_info: Any) -> Outcome:
 
 
 def _describe(error: BaseException) -> str:
-    name, message = type(error).__name__, safe_str(error)
+    name = type(error).__name__
+    try:
+        message = str(error)  # kombu's safe_str would return the repr
+    except Exception:  # the task's class has a broken __str__
+        message = ""
     return f"{name}: {message}" if message else name

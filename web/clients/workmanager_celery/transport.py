@@ -13,7 +13,6 @@ from typing import Any, NoReturn, Protocol
 
 import workmanager
 from amqp.protocol import queue_declare_ok_t
-from celery._state import _get_active_apps
 from kombu import serialization
 from kombu.connection import Connection
 from kombu.entity import Queue
@@ -24,11 +23,11 @@ from kombu.transport.base import to_rabbitmq_queue_arguments
 from kombu.utils.url import maybe_sanitize_url
 
 from . import clients, control, messages
+from .clients import URL
 from .loop import Loop
 
 log = logging.getLogger("workmanager.celery")
 
-URL = "workmanager.celery://"
 
 _MAX_WAIT = 0.5  # Celery notices a stop only between calls of drain_events
 
@@ -104,7 +103,7 @@ class Channel(virtual.Channel):
                 pass  # from a worker that still reads another broker
             elif exchange.endswith(".pidbox"):
                 self._execute(message)
-            elif any(exchange == app.conf.event_exchange for app in _sending_apps()):
+            elif any(exchange == app.conf.event_exchange for app in clients.sending_apps()):
                 if routing_key == "task.sent":  # a worker sends heartbeats without being asked to
                     _warn_of_sent_events()
             else:
@@ -159,7 +158,7 @@ class Channel(virtual.Channel):
 
     def _submit(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:
         message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
-        configured = [queue for app in _sending_apps() for queue in list(app.amqp.queues.values())]
+        configured = [queue for app in clients.sending_apps() for queue in list(app.amqp.queues.values())]
         queues = self._route(exchange, routing_key, configured) if exchange else [routing_key]
         if not any(queues):
             raise OperationalError(
@@ -250,12 +249,6 @@ def _count_due(kind: str) -> int:
         except workmanager.Unavailable as error:
             raise BrokerConnectionError(f"workmanager: {error}") from error
     return sum(row["totals"]["queued"] - row.get("delayed", 0) for row in kinds if row["kind"] == kind)
-
-
-def _sending_apps() -> list[Any]:
-    """Return the applications that send to workmanager. current_app would be the wrong one in most threads."""
-    connected = [app for app in _get_active_apps() if "amqp" in vars(app)]  # others may not be configured yet
-    return [app for app in connected if app.conf.broker_write_url == URL]
 
 
 def _is_reply_queue(queue: str) -> bool:
