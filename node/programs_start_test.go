@@ -117,6 +117,21 @@ var startScenarios = []scenario{
 		p.x.wantStart(p.x.awaitTicket("restarted", leaseTTL), jobs.CodeAlreadyStarted)
 		p.finishCopy("restarted")
 	}},
+	{name: "a start outlasts its lease's row, which arrives later", run: func(p *virtualPair) {
+		for i, granter := range p.nodes() {
+			key, other := "early-"+granter.String(), p.nodes()[1-i]
+			p.must(p.x.submitCopy(key, p.newBlob(4)))
+			p.settle()
+			p.partition()
+			ticket := granter.awaitTicket(key, time.Minute)
+			other.wantStart(ticket, "")
+			p.settle()
+			granter.wantReport(jobs.TaskReport{Ticket: ticket, Error: "lost"}, "")
+			p.settle()
+			other.wantStart(other.awaitTicket(key, leaseTTL), jobs.CodeAlreadyStarted)
+			p.finishCopy(key)
+		}
+	}},
 	{name: "of two leases of one attempt, the first to start keeps the job", run: func(p *virtualPair) {
 		p.must(p.x.submitCopy("twice", p.newBlob(4)))
 		p.settle()

@@ -198,6 +198,9 @@ func (w *leaseWriter) start(l *leasedJob) (jobs.Outcome, error) {
 		return jobs.Outcome{}, jobs.Errorf(jobs.CodeAlreadyStarted, "attempt %d has already started job %s; the lease is still valid: fail the job, or run it again", started.Attempt, id)
 	}
 	l.task.Started = l.ticket.asStart()
+	// The peer may have granted the lease in a revision that has not arrived. Skip that number, or the grant could
+	// win the merge and drop the start.
+	w.tasks.revise(&l.task)
 	if err := w.tasks.saveAndReplicate(&l.task); err != nil {
 		return jobs.Outcome{}, err
 	}

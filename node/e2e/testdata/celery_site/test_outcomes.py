@@ -115,8 +115,9 @@ class OutcomesTest(unittest.TestCase):
         result = chain(fail_once.s(), double.s()).delay()
         client.retry(self.ended(result.parent.id, "failed"))
         self.ended(result.parent.id, "completed")
-        support.wait_for(result.successful)
-        self.assertEqual(result.result, 8)
+        # An AsyncResult keeps the first final state that it reads, which may still be the failure.
+        support.wait_for(lambda: app.AsyncResult(result.id).successful())
+        self.assertEqual(app.AsyncResult(result.id).result, 8)
 
     def test_retry_is_a_new_job(self) -> None:
         result = retry_once.delay()
