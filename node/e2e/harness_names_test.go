@@ -11,7 +11,7 @@ import (
 
 // subjects begin the names of the tests, so that -run Fleet selects all tests of the fleet.
 var subjects = strings.Fields(`
-	Node Pair Disk Blobs Browse Security Dashboard Worker ProgramJobs Sandbox Handlers Fleet Clients Django
+	Node Pair Disk Blobs Browse Security Dashboard Worker ProgramJobs Sandbox Handlers Fleet Clients Django Celery
 	Run Parallel Hosts Slurm Deploy Upgrade Doctor Bench Docs Screenshots Netsim Harness`)
 
 func TestHarness_namesBeginWithASubject(t *testing.T) {

@@ -132,6 +132,10 @@ func (s *site) awaitClean() {
 					if j.State == "cancelled" && j.Attempts > 0 { // a run found that its completion was lost with a disk
 						continue
 					}
+					// A dead node's last reply can still arrive, with an early row of a job whose output the run has.
+					if j.State == "failed" && strings.Contains(j.Error, "only on a disk that is gone") {
+						continue
+					}
 					if j.State != "completed" {
 						return fmt.Sprintf("at %s: %+v", n.label, j)
 					}
