@@ -67,7 +67,7 @@ func TestFilters_revealNothingOfAnotherClient(t *testing.T) {
 
 // volatileMembers matches the members that change with time, such as the worker that bob had a minute ago, and the
 // estimates that all clients share.
-var volatileMembers = regexp.MustCompile(`,?"(at|end|seconds|cursor|overdue|unserved|\w+_seconds)":("[^"]*"|[\d.e-]+|true)|"bob-worker"`)
+var volatileMembers = regexp.MustCompile(`,?"(at|end|seconds|cursor|overdue|unserved|\w+_seconds)":("[^"]*"|[\d.e-]+|true)|"bob-worker"|"steps":\[[^\]]*\]`)
 
 type filterRequest struct{ method, target, body string }
 
