@@ -63,16 +63,17 @@ func (w *mergeWriter) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) er
 	return nil
 }
 
-// keepLaterDeadline follows the merge of two versions of a job. If each node has renewed the same lease, the lease
-// lasts until the later deadline. The merge keeps the version with more revisions, which lacks the latest renewal if
-// the worker has moved to a node that lags. The change is not replicated: the peer makes it too.
+// keepLaterDeadline follows the merge of two versions of a job. If both have the same lease, it lasts until the
+// later deadline. The merge keeps the version with more revisions, which lacks the latest renewal if the worker has
+// moved to a node that lags. That holds for each of the peer's late versions, so their author does not matter.
+// The change is not replicated: the peer makes it too. A node that shortens a lease expires it for both.
 func (w *mergeWriter) keepLaterDeadline(n int64, ours, theirs *jobs.Brief) error {
 	if ours == nil || theirs == nil {
 		return nil
 	}
 	a, b := &ours.Run, &theirs.Run
 	isSameLease := a.Phase == jobs.Leased && b.Phase == jobs.Leased && a.Attempt == b.Attempt
-	if !isSameLease || a.By == b.By {
+	if !isSameLease {
 		return nil
 	}
 	t, found, err := w.tasks.get(n)
