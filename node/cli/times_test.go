@@ -36,6 +36,8 @@ func startLiveNode(t *testing.T) liveNode {
 	return ""
 }
 
+// run runs a command in this process. Its callers cannot be parallel tests,
+// because urfave/cli writes to its global help flag.
 func (n liveNode) run(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	var out, log bytes.Buffer
 	args = append([]string{"workmanager", "--node", string(n), "-o", "jsonl"}, args...)
@@ -105,7 +107,6 @@ func timeSpellings(day time.Time) []string {
 }
 
 func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
-	t.Parallel()
 	n := startLiveNode(t)
 	_, stdout, _ := n.run(t, "enqueue", "--kind", "k", "--delay", "1h", "-")
 	var scheduled api.Job
@@ -129,7 +130,6 @@ func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
 }
 
 func TestSinceFlag_acceptsTheDurationsAndTimesOfTheAPI(t *testing.T) {
-	t.Parallel()
 	n := startLiveNode(t)
 	n.run(t, "enqueue", "--kind", "recent", "-")
 	check := func(since string, wantCode, wantJobs int) {
