@@ -4838,13 +4838,14 @@ components:
     SinceStart:
       type: object
       description: Counted by this node since its start.
-      required: [enqueued, completed, iterations, leases_lost, leases_stalled, refused, commits]
+      required: [enqueued, completed, iterations, leases_lost, leases_stalled, program_leases_lost, refused, commits]
       properties:
         enqueued: {type: integer, minimum: 0, description: Jobs submitted here.}
         completed: {type: integer, minimum: 0, description: Jobs that completed here.}
         iterations: {type: number, minimum: 0, description: Computed by workers of this node.}
         leases_lost: {type: integer, minimum: 0, description: Leases that expired because their worker stopped reporting.}
         leases_stalled: {type: integer, minimum: 0, description: Leases that ended because their worker renewed them without progress.}
+        program_leases_lost: {type: integer, minimum: 0, description: Leases of program jobs that expired because their worker stopped renewing them.}
         refused:
           type: object
           description: Error responses, by code.
