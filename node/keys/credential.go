@@ -105,7 +105,7 @@ func (k *Keys) EnrolInstance(id string) (text string, ends time.Time, ok bool) {
 // Login exchanges a client's or operator's token for a session of the dashboard.
 func (k *Keys) Login(token string) (text string, ends time.Time, ok bool) {
 	t, found := k.findToken(token)
-	if !found || t.Role == Worker {
+	if !found || !t.canLogIn() {
 		return "", time.Time{}, false
 	}
 	return k.sign(kindSession, t, "", SessionTTL)
@@ -118,7 +118,7 @@ func (k *Keys) Session(text string) (role, name string, ok bool) {
 		return "", "", false
 	}
 	t, ok := k.validToken(c.Token)
-	if !ok || t.Role == Worker {
+	if !ok || !t.canLogIn() {
 		return "", "", false
 	}
 	return t.Role, t.Name, true

@@ -134,7 +134,7 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 	sum := sha256.Sum256(caDER)
 	made = Made{CA: caDER, Fingerprint: "SHA256:" + hex.EncodeToString(sum[:]), Folders: map[string]string{}, Tokens: map[string]string{}}
 	var tokens []Token
-	for _, role := range Roles {
+	for _, role := range InitRoles {
 		t, text, err := newToken(role, "init", 0, now)
 		if err != nil {
 			return Made{}, err

@@ -20,15 +20,21 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// The roles that a token can have. A worker token can only be exchanged for a credential (enrolment).
+// The roles that a token can have. A worker token can only be exchanged for a credential (enrolment). A monitor
+// token reads only the status, the metrics and the counts of each kind.
 const (
 	Client   = "client"
 	Operator = "operator"
 	Worker   = "worker"
+	Monitor  = "monitor"
 )
 
-// Roles lists all token roles.
-var Roles = []string{Client, Operator, Worker}
+var (
+	// Roles lists all token roles.
+	Roles = []string{Client, Operator, Worker, Monitor}
+	// InitRoles lists the roles for which Init creates a token.
+	InitRoles = []string{Client, Operator, Worker}
+)
 
 // Token is the stored record of a token, without the secret.
 type Token struct {
@@ -47,8 +53,11 @@ type Token struct {
 	sum [sha256.Size]byte // the SHA256 field, decoded
 }
 
+// tokenFile is the format of tokens.json. Monitor tokens have a list of their own, which the previous release
+// ignores. It would reject the whole file if Tokens had an unknown role.
 type tokenFile struct {
-	Tokens []Token `json:"tokens"`
+	Tokens   []Token `json:"tokens"`
+	Monitors []Token `json:"monitors,omitempty"`
 }
 
 const (
@@ -130,6 +139,8 @@ func isValidName(s string) bool {
 	return s != "" && len(s) <= maxName && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_") == ""
 }
 
+func (t *Token) canLogIn() bool { return t.Role == Client || t.Role == Operator }
+
 func (t *Token) isExpired(now time.Time) bool { return t.ExpiresAt != nil && !now.Before(*t.ExpiresAt) }
 
 // findToken returns the record of the token text. The ID in text is used only for the lookup; the hashes are
@@ -172,23 +183,36 @@ func readTokens(name string) ([]Token, error) {
 	if err := json.Unmarshal(b, &f); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	if len(f.Tokens) > maxTokens {
-		return nil, fmt.Errorf("%s: %d tokens, the limit is %d", name, len(f.Tokens), maxTokens)
+	all := slices.Concat(f.Tokens, f.Monitors)
+	if len(all) > maxTokens {
+		return nil, fmt.Errorf("%s: %d tokens, the limit is %d", name, len(all), maxTokens)
 	}
 	seen := map[string]bool{}
-	for i, t := range f.Tokens {
+	for i, t := range all {
 		sum, err := hex.DecodeString(t.SHA256)
 		if err != nil || len(sum) != sha256.Size || t.ID == "" || seen[t.ID] || !slices.Contains(Roles, t.Role) {
 			return nil, fmt.Errorf("%s: token %d is invalid: it needs a unique id, a role (%s) and a sha256", name, i+1, strings.Join(Roles, ", "))
 		}
+		isInMonitors := i >= len(f.Tokens)
+		if isInMonitors != (t.Role == Monitor) {
+			return nil, fmt.Errorf(`%s: token %s has the role %s; monitor tokens belong in "monitors", and all others in "tokens"`, name, t.ID, t.Role)
+		}
 		seen[t.ID] = true
-		f.Tokens[i].sum = [sha256.Size]byte(sum)
+		all[i].sum = [sha256.Size]byte(sum)
 	}
-	return f.Tokens, nil
+	return all, nil
 }
 
 func writeTokens(name string, list []Token) error {
-	b, err := json.MarshalIndent(tokenFile{list}, "", "  ")
+	f := tokenFile{Tokens: []Token{}}
+	for _, t := range list {
+		if t.Role == Monitor {
+			f.Monitors = append(f.Monitors, t)
+		} else {
+			f.Tokens = append(f.Tokens, t)
+		}
+	}
+	b, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 	}
 	fmt.Fprintf(ui.Stdout, "\nTo use the command line from this machine:\n  set -a; . %s; set +a; workmanager status\n", filepath.Join(dir, keys.EnvFile))
 	fmt.Fprintf(ui.Stdout, "\nTokens (shown only once):\n")
-	for _, role := range keys.Roles {
+	for _, role := range keys.InitRoles {
 		fmt.Fprintf(ui.Stdout, "  %-8s %s\n", role, made.Tokens[role])
 	}
 	return nil

@@ -30,8 +30,8 @@ func TokenCommand(ui *term.Terminal) *cli.Command {
 					"directory loads it within seconds; otherwise copy the file to the nodes.",
 				Flags: []cli.Flag{
 					keysFlag(),
-					&cli.GenericFlag{Name: "role", Usage: "`ROLE`: " + strings.Join(keys.Roles, ", ") + "; a worker's token can only enrol workers", Value: &term.Choice{Value: keys.Client, Of: keys.Roles}},
-					&cli.StringFlag{Name: "name", Usage: "`NAME` of the client, operator or worker"},
+					&cli.GenericFlag{Name: "role", Usage: "`ROLE`: " + strings.Join(keys.Roles, ", ") + "; a worker's token can only enrol workers, and a monitor's can only read status and metrics", Value: &term.Choice{Value: keys.Client, Of: keys.Roles}},
+					&cli.StringFlag{Name: "name", Usage: "`NAME` of the client, operator, worker or monitor"},
 					&cli.StringFlag{Name: "worker", Usage: "restrict a worker token to the worker `NAME`; a trailing '*' matches any suffix", DefaultText: "any"},
 					&cli.StringSliceFlag{Name: "serves", Usage: "let a client token lease every client's jobs of `KIND`; repeat it, or separate kinds with commas"},
 					&cli.DurationFlag{Name: "ttl", Usage: "expire after `DURATION`", DefaultText: "never"},
