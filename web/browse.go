@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -153,6 +154,27 @@ func groupHandler[List any](b Browser, of func(Browser, context.Context, jobs.Fi
 			return none, err
 		}
 		return of(b, ctx, req.filter, req.limit)
+	}
+}
+
+// withKindRights wraps the handler of GET /v1/kinds, where two callers see more than their own jobs. A token that
+// serves a kind gets the kind's whole demand. A monitor gets the counts of all owners, but may filter only by kind,
+// since a count under another filter would reveal owners, runs, labels and error text.
+func withKindRights(keeper auth.Keeper, h handler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		ctx := r.Context()
+		switch caller, _ := auth.CallerOf(ctx); caller.Role {
+		case auth.Client:
+			ctx = auth.WithServedKinds(ctx, keeper, r)
+		case auth.Monitor:
+			for _, name := range filterParams("kind") {
+				if len(queryAll(r.URL.RawQuery, name)) > 0 {
+					return jobs.Errorf(jobs.CodeForbidden, "%s may not filter by %s; use only kind and limit", auth.Monitor, name)
+				}
+			}
+			ctx = jobs.WithView(ctx, "")
+		}
+		return h(w, r.WithContext(ctx))
 	}
 }
 

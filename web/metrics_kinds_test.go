@@ -40,7 +40,7 @@ func TestMetrics_attemptsAndAgesOfFurtherKindsAreMerged(t *testing.T) {
 		k := jobs.KindCount{Kind: fmt.Sprint("k", n), Queued: n, Attempts: jobs.AttemptStats{Completed: 1, Failed: n, Seconds: 2}}
 		k.Attempts.Buckets[1] = 1
 		stats.counts = append(stats.counts, k)
-		st.Kinds = append(st.Kinds, api.KindStatus{Kind: k.Kind, Queued: n})
+		st.Kinds = append(st.Kinds, api.KindStatus{Kind: k.Kind, Queued: n, Demand: n})
 	}
 	srv := web.NewWithStubs(web.Config{Status: fixedStatus{status: st}, KindStats: stats, Limits: jobs.DefaultLimits()})
 	text := body(t, get(srv, "GET", "/metrics"))
@@ -53,6 +53,8 @@ func TestMetrics_attemptsAndAgesOfFurtherKindsAreMerged(t *testing.T) {
 		`workmanager_kind_attempt_duration_seconds_count{kind="k4"} 5`,
 		`workmanager_kind_oldest_ready_age_seconds{kind="k53"} 53`,
 		`workmanager_kind_oldest_ready_age_seconds{kind=""} 3`,
+		`workmanager_kind_demand{kind="k53"} 53`,
+		`workmanager_kind_demand{kind=""} 6`,
 	} {
 		if !strings.Contains(text, want+"\n") {
 			t.Errorf("the metrics lack %s", want)

@@ -1858,7 +1858,7 @@ paths:
         totals: the number of workers and instances, their cost, what limits the fleet, and its
         own open jobs. Only an operator gets the workers, instances, quarantines and decisions:
         for a client `workers_list`, `fleet.instances` and `audit.quarantined` are empty, and
-        `fleet.decisions` is absent.
+        `fleet.decisions` is absent. A monitor gets a client's totals, plus `kinds` and their pauses.
       responses:
         '200': {$ref: '#/components/responses/Status'}
         '401': {$ref: '#/components/responses/Unauthorized'}
@@ -2088,8 +2088,11 @@ paths:
       summary: Group jobs by kind.
       description: |
         Includes each kind's workers and the durations of its latest 50 jobs. A client sees only its own
-        jobs, without costs. A kind without jobs is listed only if `kind` names it, and it has a worker, a
-        program, a pause or a limit.
+        jobs, without costs. A monitor sees everybody's, without costs, and gets 403 for any filter but `kind`.
+
+        If a valid `kind` is the only filter, that kind is always listed, so that an autoscaler can read
+        `kinds.0.demand`. A token that serves the kind then gets the `demand` of all owners. With `owner`
+        too, a kind without jobs is listed only if it has a worker, a program, a pause or a limit.
       parameters:
         - $ref: '#/components/parameters/ByKind'
         - $ref: '#/components/parameters/ByRun'
@@ -2104,7 +2107,7 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/KindList'}
-              example: {kinds: [{kind: ffmpeg, totals: {queued: 14, leased: 4, completed: 21, failed: 1, cancelled: 0}, workers: [w1], run_seconds: [6.1, 7], left_seconds: 28}], more: false}
+              example: {kinds: [{kind: ffmpeg, totals: {queued: 14, leased: 4, completed: 21, failed: 1, cancelled: 0}, demand: 18, workers: [w1], run_seconds: [6.1, 7], left_seconds: 28}], more: false}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
@@ -2970,7 +2973,8 @@ paths:
       summary: Metrics for Prometheus.
       description: |
         Metrics are named `workmanager_*`, plus the standard `go_*` and `process_*`. Values come from
-        the same snapshot as `GET /v1/status`.
+        the same snapshot as `GET /v1/status`. Scrape with a monitor's token: a client's gets no
+        `workmanager_kind_*` metrics, unless the node has `--clients all`.
       responses:
         '200':
           description: The text exposition format.
@@ -4453,8 +4457,9 @@ components:
     KindJobs:
       type: object
       description: The jobs visible to the caller, for one kind.
-      required: [kind, totals, workers, run_seconds]
+      required: [kind, totals, demand, workers, run_seconds]
       properties:
+        demand: {type: integer, minimum: 0, description: 'The number to scale workers on: the leased jobs plus the due ones that no group holds, as far as a pause and `limit` allow.'}
         overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
         retrying: {type: integer, minimum: 0, description: 'The delayed jobs that wait for a retry. At most 20,000 of all kinds are counted.'}
         failed_attempts: {type: integer, minimum: 0, description: The failed attempts of the retrying jobs.}
@@ -4766,8 +4771,9 @@ components:
     KindStatus:
       type: object
       description: Job and worker counts for one kind.
-      required: [kind, queued, leased, completed, failed, cancelled, workers]
+      required: [kind, queued, leased, completed, failed, cancelled, demand, workers]
       properties:
+        demand: {type: integer, minimum: 0, description: 'The number to scale workers on: the leased jobs plus the due ones that no group holds, as far as a pause and `limit` allow.'}
         program: {type: string, description: The NAME@VERSION registered for this kind.}
         kind: {$ref: '#/components/schemas/Kind'}
         queued: {type: integer, minimum: 0, description: Includes `delayed`.}
@@ -5203,7 +5209,7 @@ components:
       properties:
         at: {type: string, format: date-time}
         who: {type: string, description: 'The name of the token or the worker; empty if unknown.'}
-        role: {type: string, description: 'client, operator, worker, worker''s token, or nobody.'}
+        role: {type: string, description: 'client, operator, monitor, worker, worker''s token, or nobody.'}
         address: {type: string, description: 'The address of the caller, for IPv6 its /64 network; empty on loopback without tokens.'}
         action: {type: string, enum: [cancel, purge, retry, reschedule, drain, terminate, pause, resume, limit, unlimit, schedule, unschedule, run, quarantine, lift, register, unregister, login, enrol, call]}
         target: {type: string, description: 'The job, instance, worker or route.'}

@@ -31,11 +31,11 @@ import (
 
 // rights says once more, by hand, who may call which route: c a client, o an
 // operator, e a worker's enrolment token, w a worker's credential, p the peer,
-// n nobody at all. A route that is not here fails the test.
+// m a monitor, n nobody at all. A route that is not here fails the test.
 var rights = map[string]string{
 	"PUT /enqueue":                          "co",
 	"POST /pullCompleted":                   "co",
-	"GET /status":                           "co",
+	"GET /status":                           "com",
 	"POST /v1/jobs":                         "co",
 	"POST /v1/jobs/batch":                   "co",
 	"GET /v1/jobs":                          "co",
@@ -63,8 +63,8 @@ var rights = map[string]string{
 	"PUT /v1/kinds/{kind}/limit":            "o",
 	"DELETE /v1/kinds/{kind}/limit":         "o",
 	"GET /v1/ended":                         "co",
-	"GET /clients/workmanager.py":           "ncoewp",
-	"GET /clients/workmanager.mjs":          "ncoewp",
+	"GET /clients/workmanager.py":           "ncoewpm",
+	"GET /clients/workmanager.mjs":          "ncoewpm",
 	"PUT /v1/run/{kind}":                    "co",
 	"POST /v1/jobs/raw":                     "co",
 	"POST /v1/work/{kind}":                  "cow",
@@ -85,7 +85,7 @@ var rights = map[string]string{
 	"HEAD /v1/contents/{sha512}":            "co",
 	"POST /worker/lease":                    "w",
 	"POST /worker/report":                   "w",
-	"GET /v1/status":                        "co",
+	"GET /v1/status":                        "com",
 	"GET /v1/fleet":                         "o",
 	"POST /v1/fleet":                        "o",
 	"POST /v1/jobs/actions":                 "co",
@@ -94,7 +94,7 @@ var rights = map[string]string{
 	"GET /v1/kinds/{kind}/activity":         "co",
 	"GET /v1/timeline":                      "co",
 	"GET /v1/failures":                      "co",
-	"GET /v1/kinds":                         "co",
+	"GET /v1/kinds":                         "com",
 	"GET /v1/jobs/{id}/logs":                "co",
 	"POST /v1/runs/logs":                    "co",
 	"POST /v1/runs/ended":                   "co",
@@ -107,22 +107,22 @@ var rights = map[string]string{
 	"POST /v1/quarantine":                   "o",
 	"GET /v1/audit":                         "o",
 	"GET /v1/events":                        "co",
-	"GET /healthz":                          "ncoewp",
-	"GET /readyz":                           "ncoewp",
-	"GET /metrics":                          "co",
-	"GET /v1/openapi.yaml":                  "ncoewp",
-	"GET /openapi.json":                     "ncoewp",
-	"GET /docs":                             "ncoewp",
-	"GET /docs/{name}":                      "ncoewp",
-	"GET /redoc":                            "ncoewp",
-	"GET /{$}":                              "ncoewp", // the page; nobody is sent to the login
-	"GET /assets/{name}":                    "ncoewp",
-	"GET /assets/lib/{name}":                "ncoewp",
-	"GET /login":                            "ncoewp",
-	"POST /login":                           "ncoewp",
-	"POST /logout":                          "ncoewp",
+	"GET /healthz":                          "ncoewpm",
+	"GET /readyz":                           "ncoewpm",
+	"GET /metrics":                          "com",
+	"GET /v1/openapi.yaml":                  "ncoewpm",
+	"GET /openapi.json":                     "ncoewpm",
+	"GET /docs":                             "ncoewpm",
+	"GET /docs/{name}":                      "ncoewpm",
+	"GET /redoc":                            "ncoewpm",
+	"GET /{$}":                              "ncoewpm", // the page; nobody is sent to the login
+	"GET /assets/{name}":                    "ncoewpm",
+	"GET /assets/lib/{name}":                "ncoewpm",
+	"GET /login":                            "ncoewpm",
+	"POST /login":                           "ncoewpm",
+	"POST /logout":                          "ncoewpm",
 	"POST /worker/enrol":                    "e",
-	"GET /worker/binary/{arch}":             "ncoewp",
+	"GET /worker/binary/{arch}":             "ncoewpm",
 	"POST /worker/enrol/instance":           "n", // the instance itself is looked at
 	"GET /peer/changes":                     "p",
 	"POST /peer/gc":                         "p",
@@ -338,6 +338,10 @@ func TestRights(t *testing.T) {
 		}
 		over[role] = text
 	}
+	_, monitor, err := keys.CreateToken(c.dir, keys.Monitor, "monitor", 0, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
 	revoked, revokedText, err := keys.CreateToken(c.dir, keys.Operator, "revoked", 0, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -361,6 +365,7 @@ func TestRights(t *testing.T) {
 		{name: "nobody", letter: "n", is: unknown},
 		{name: "client", letter: "c", token: c.made.Tokens[keys.Client]},
 		{name: "operator", letter: "o", token: c.made.Tokens[keys.Operator]},
+		{name: "monitor", letter: "m", token: monitor},
 		{name: "enrolment token", letter: "e", token: c.made.Tokens[keys.Worker]},
 		{name: "worker", letter: "w", token: good},
 		{name: "peer", letter: "p", folder: filepath.Join(c.dir, "b")},

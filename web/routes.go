@@ -22,6 +22,7 @@ type route struct {
 const (
 	anyone            = auth.Anyone // embedded pages and documents, and health checks
 	users             = auth.Client | auth.Operator
+	observers         = users | auth.Monitor
 	operators         = auth.Operator
 	enrollingWorkers  = auth.Enrol
 	selfAuthenticated = auth.Anonymous // the handler authenticates the caller
@@ -65,7 +66,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		// The basic API.
 		{"PUT /enqueue", users, enqueueQuery, submit.enqueue},
 		{"POST /pullCompleted", users, lenient("top", "consume"), results.pull},
-		{"GET /status", users, lenient(), handle(a, status.status)},
+		{"GET /status", observers, lenient(), handle(a, status.status)},
 
 		{"POST /v1/jobs", users, submitQuery, submit.submit},
 		{"POST /v1/jobs/batch", users, lenient("ack", "jobs", "lease", "worker"), submit.batch},
@@ -91,7 +92,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"POST /v1/runs/ended", users, lenient(), handleJSON(a, maxDropBody, browse.endedJobs)},
 		{"GET /v1/timeline", users, lenient("run", "owner", "from", "to", "host", "limit", "failures"), handle(a, browse.timeline)},
 		{"GET /v1/failures", users, failureQuery, warnIgnoredState(handle(a, browse.listFailures))},
-		{"GET /v1/kinds", users, summaryQuery, handle(a, groupHandler(cfg.Browser, Browser.Kinds))},
+		{"GET /v1/kinds", observers, summaryQuery, withKindRights(cfg.Keeper, handle(a, groupHandler(cfg.Browser, Browser.Kinds)))},
 		{"GET /v1/kinds/{kind}/activity", users, strict("span"), handle(a, browse.kindActivity)},
 		{"POST /v1/queue", operators, lenient(), handleJSON(a, maxRenewalBody, browse.pauseQueue)},
 		{"GET /v1/kinds/{kind}/limit", users, strict(), limits.serveLimit(limits.getLimit)},
@@ -103,7 +104,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"DELETE /v1/schedules/{name}", users, strict("owner"), schedules.serve(schedules.remove)},
 		{"POST /v1/schedules/{name}/run", users, strict("owner"), schedules.serve(schedules.run)},
 		{"GET /v1/results", users, lenient(feedParams...), handle(a, results.results)},
-		{"GET /v1/status", users, lenient(), handle(a, status.status)},
+		{"GET /v1/status", observers, lenient(), handle(a, status.status)},
 		{"GET /v1/history", users, lenient("span"), handle(a, status.history)},
 		{"GET /v1/fleet", operators, lenient(), handle(a, fleet.getFleet)},
 		{"POST /v1/fleet", operators, lenient("do", "instance", "registration", "caller"), handle(a, fleet.orderFleet)},
@@ -139,7 +140,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 
 		{"GET /healthz", anyone, lenient(), handle(a, status.healthz)},
 		{"GET /readyz", anyone, lenient("sync"), handle(a, status.readyz)},
-		{"GET /metrics", users, lenient(), status.metrics},
+		{"GET /metrics", observers, lenient(), status.metrics},
 
 		// Documents and pages, all in the binary.
 		{"GET /v1/openapi.yaml", anyone, lenient(), site.File("openapi.yaml")},

@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"maps"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,18 +15,21 @@ import (
 )
 
 // startServed returns a node where the client mailer serves the kind mail. The token "namesake" has
-// the same name and serves nothing.
+// the same name and serves nothing. The token "monitor" has that role.
 func startServed(t *testing.T, clients string) *owners {
 	tokens := map[string]string{}
 	o := startOwners(t, clients, func(cfg *node.Config) {
+		var err error
+		if _, tokens["monitor"], err = keys.CreateToken(filepath.Dir(cfg.Keys.Dir), keys.Monitor, "alice", 0, time.Now()); err != nil { // a client's name gives it nothing
+			t.Fatal(err)
+		}
 		for who, kinds := range map[string][]string{"mailer": {"sms", "mail"}, "namesake": nil} {
-			var err error
 			if _, tokens[who], err = keys.CreateToken(filepath.Dir(cfg.Keys.Dir), keys.Client, "mailer", 0, time.Now(), keys.Serving(kinds)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	})
-	o.tokens["mailer"], o.tokens["namesake"] = tokens["mailer"], tokens["namesake"]
+	maps.Copy(o.tokens, tokens)
 	return o
 }
 

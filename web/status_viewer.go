@@ -12,19 +12,25 @@ import (
 // viewer determines which parts of a status a caller gets.
 type viewer struct {
 	isClient     bool   // a client sees only totals; operators, and all callers without authentication, get everything
+	isMonitor    bool   // a monitor counts as a client without jobs, but also sees every kind
 	owner        string // the owner whose open jobs are counted
 	visibleOwner string // the only owner whose jobs are visible, "" for all
 }
 
 func viewerOf(ctx context.Context) viewer {
 	c, isAuthenticated := auth.CallerOf(ctx)
-	return viewer{isClient: isAuthenticated && c.Role != auth.Operator, owner: jobs.OwnerOf(ctx), visibleOwner: jobs.ViewOf(ctx)}
+	return viewer{
+		isClient:     isAuthenticated && c.Role != auth.Operator,
+		isMonitor:    c.Role == auth.Monitor,
+		owner:        jobs.OwnerOf(ctx),
+		visibleOwner: jobs.ViewOf(ctx),
+	}
 }
 
 // visibleStatus returns a status as v may see it.
 func (s *statusServer) visibleStatus(v viewer, st api.Status) api.Status {
-	st.KeyScope.Owner = v.owner
-	if v.owner != "" {
+	if v.owner != "" && !v.isMonitor {
+		st.KeyScope.Owner = v.owner
 		own := s.countOpenJobs(v.owner)
 		st.Clients.OwnOpenJobs = &own
 	}
@@ -45,9 +51,11 @@ func (s *statusServer) visibleStatus(v viewer, st api.Status) api.Status {
 // hideOthersWork returns a status without the parts that name other clients' jobs, kinds or schedules. It applies
 // to the metrics too.
 func (v viewer) hideOthersWork(st api.Status) api.Status {
-	if v.visibleOwner != "" {
+	if v.visibleOwner != "" && !v.isMonitor {
 		st.Kinds = nil
 		st.Pauses = slices.DeleteFunc(slices.Clone(st.Pauses), func(p api.Pause) bool { return p.Kind != "" && p.Kind != jobs.ChainKind })
+	}
+	if v.visibleOwner != "" {
 		st.Audit.Alarms = []api.Alarm{}
 		st.Failures.Groups = []api.FailureGroup{} // errors may have details of other clients' jobs
 	}
@@ -58,7 +66,7 @@ func (v viewer) hideOthersWork(st api.Status) api.Status {
 }
 
 // hideOthersSchedules returns a copy of all in which the schedules of other owners are blank. Their entries remain
-// so that the metrics still count them, because Prometheus usually scrapes with a client's token.
+// so that the metrics still count them, because Prometheus usually scrapes with a monitor's or a client's token.
 func hideOthersSchedules(all []api.FailingSchedule, owner string) []api.FailingSchedule {
 	visible := make([]api.FailingSchedule, len(all))
 	for i, s := range all {

@@ -14,6 +14,7 @@ import (
 	"workmanager/node/tasks"
 	peersync "workmanager/sync"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // sampleSize is the number of recent jobs from which durations and probable causes of failures are derived.
@@ -208,12 +209,14 @@ func areLocalOnly(all []jobs.Task) bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(t jobs.Task) bool { return !t.IsLocalOnly() })
 }
 
-// selectsWholeKind reports whether f selects one kind of program jobs, and does not narrow it by run, label or error.
+// selectsWholeKind reports whether f selects one kind, and does not narrow it by run, label or error.
 func selectsWholeKind(f jobs.Filter) bool {
-	isProgramKind := f.Kind != jobs.ChainKind && jobs.CheckKind("query", f.Kind) == nil
 	isNarrowed := f.Run != "" || f.Label != "" || f.ByError()
-	return isProgramKind && !isNarrowed
+	return jobs.CheckKind("query", f.Kind) == nil && !isNarrowed
 }
+
+// selectsOnlyKind reports whether a kind is the only condition of f.
+func selectsOnlyKind(f jobs.Filter) bool { return selectsWholeKind(f) && f.Owner == "" }
 
 // isUnused reports whether a kind has no jobs, workers or settings.
 func isUnused(k *api.Kind) bool {
@@ -221,9 +224,25 @@ func isUnused(k *api.Kind) bool {
 	return k.Totals == api.Totals{} && len(k.Workers) == 0 && !hasSettings
 }
 
-// Kinds groups the jobs matching f by kind. If f names a kind without jobs, that kind is listed if it has
-// workers or settings.
+// Kinds groups the jobs matching f by kind. If the kind is f's only condition, that kind is always listed, because
+// autoscalers take a missing value for an error. Its demand is then that of all owners, if the caller serves the kind.
+// If f also names an owner, a kind without jobs is listed only if it has workers or settings.
 func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
+	l, err := b.listKinds(ctx, f, limit)
+	if err != nil || !selectsOnlyKind(f) || !jobs.Serves(ctx, f.Kind) {
+		return l, err
+	}
+	ofAllOwners, err := b.listKinds(jobs.WithView(ctx, ""), f, limit)
+	if err != nil {
+		return api.KindList{}, err
+	}
+	l.Kinds[0].Demand = ofAllOwners.Kinds[0].Demand
+	return l, nil
+}
+
+// listKinds is Kinds with the demand of only the jobs that the caller sees.
+func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
+	keepUnused := selectsOnlyKind(f)
 	f, visible := f.For(ctx)
 	if !visible {
 		return api.KindList{Kinds: []api.Kind{}}, nil
@@ -233,7 +252,7 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 	if err != nil {
 		return l, err
 	}
-	if len(groups) == 0 && selectsWholeKind(f) {
+	if len(groups) == 0 && selectsWholeKind(f) && f.Kind != jobs.ChainKind {
 		groups = []store.Group{{Key: f.Kind}}
 	}
 	programs, err := b.Store.Registry.Programs(ctx)
@@ -264,7 +283,7 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 	for _, r := range retrying {
 		l.Retrying += r.Jobs
 	}
-	chains := f.Chains() && b.Store.TaskTable.Counts().Total() > 0 // hash jobs may need an entry of their own
+	chains := f.Chains() && (keepUnused || b.Store.TaskTable.Counts().Total() > 0) // hash jobs may need an entry of their own
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
 		k.Retrying, k.FailedAttempts = retrying[g.Key].Jobs, retrying[g.Key].Failures
@@ -290,14 +309,16 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 		}
 		slices.Sort(k.Workers)
 		k.Workers = slices.Compact(k.Workers)
-		if !isUnused(&k) {
+		if keepUnused || !isUnused(&k) {
 			l.Kinds = append(l.Kinds, k)
 		}
 	}
 	if f.Kind = jobs.ChainKind; chains {
 		var t jobs.Totals
-		if t, err = b.Totals(ctx, f); t.Of("") > 0 {
-			l.Kinds = append(l.Kinds, api.Kind{Kind: f.Kind, Totals: api.Totals(t), Workers: []string{}, RunSeconds: []float64{}, Paused: pauses.Of(f.Kind) != nil})
+		if t, err = b.Totals(ctx, f); keepUnused || t.Of("") > 0 {
+			k := api.Kind{Kind: f.Kind, Totals: api.Totals(t), Workers: []string{}, RunSeconds: []float64{}, Paused: pauses.Of(f.Kind) != nil}
+			k.Demand = wire.Demand(t.Leased, t.Queued, k.Paused, nil)
+			l.Kinds = append(l.Kinds, k)
 		}
 	}
 	return l, err

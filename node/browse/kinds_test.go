@@ -19,14 +19,17 @@ func TestKinds_namedKindWithoutJobsHasItsWorkers(t *testing.T) {
 			t.Errorf("kinds = %+v, want mail with the worker w", kinds)
 		}
 	}
+	if kinds := must(f.Kinds(f.bob, jobs.Filter{Kind: "mail"}, 10)).Kinds; len(kinds) != 1 || !isUnused(&kinds[0]) {
+		t.Errorf("another client: kinds = %+v, want an empty entry", kinds)
+	}
 	for _, c := range []struct {
 		name   string
 		caller context.Context
 		filter jobs.Filter
 	}{
-		{"an unknown kind", f.alice, jobs.Filter{Kind: "other"}},
+		{"an unknown kind with an owner", f.alice, jobs.Filter{Kind: "other", Owner: "alice"}},
+		{"an invalid kind", f.alice, jobs.Filter{Kind: "mail,sms"}},
 		{"a run without jobs", f.alice, jobs.Filter{Kind: "mail", Run: "logs"}},
-		{"another client", f.bob, jobs.Filter{Kind: "mail"}},
 		{"another client that names the owner", f.bob, jobs.Filter{Kind: "mail", Owner: "alice"}},
 	} {
 		if kinds := must(f.Kinds(c.caller, c.filter, 10)).Kinds; len(kinds) > 0 {

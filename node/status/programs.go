@@ -31,6 +31,10 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	if err != nil {
 		return err
 	}
+	pauses, err := r.store.Registry.Pauses(ctx)
+	if err != nil {
+		return err
+	}
 	limited := sumByLimit(counts)
 	for _, c := range counts {
 		k := api.KindStatus{
@@ -38,6 +42,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing,
 			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: late[c.Kind].overdue, Limit: wire.LimitStatusOf(c.Limit),
 		}
+		k.Demand = wire.Demand(k.Leased, k.Due(), pauses.Of(k.Kind) != nil, c.Limit)
 		k.LeftSecs = secondsLeft(&k)
 		if k.LeftSecs > 0 {
 			k.LeftSecs = max(k.LeftSecs, late[c.Kind].projected)

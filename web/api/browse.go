@@ -153,6 +153,7 @@ type Kind struct {
 	FailedAttempts int64 `json:"failed_attempts,omitempty"` // failed attempts of the Retrying jobs
 
 	// The remaining fields are as in KindStatus.
+	Demand   int64      `json:"demand"`
 	Delayed  int64      `json:"delayed,omitempty"`
 	Unserved int64      `json:"unserved,omitempty"`
 	Overdue  int64      `json:"overdue,omitempty"`

@@ -16,6 +16,10 @@ type KindStatus struct {
 	LeftSecs   float64 `json:"left_seconds,omitempty"` // estimated time until the due jobs finish; 0 if unknown
 	Growing    bool    `json:"growing,omitempty"`      // an active run is still reading its inputs
 
+	// Demand is the number to scale workers on: the leased jobs plus the due ones, as far as a pause and Limit allow.
+	// It is 0 if the node runs an earlier release.
+	Demand int64 `json:"demand"`
+
 	Delayed     int64      `json:"delayed,omitempty"`      // the queued jobs that wait for their start, a retry, the end of a snooze or their group
 	Unserved    int64      `json:"unserved,omitempty"`     // the queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   `json:"worker_names,omitempty"` // may omit some of Workers

@@ -19,14 +19,15 @@ const (
 	Enrol          // may only enrol: exchange the token for a worker's credential
 	Worker         // an enrolled worker
 	Peer           // the other node, identified by its certificate
+	Monitor        // reads the status, the metrics and the counts of each kind
 )
 
 // Named sets of roles.
 const (
 	// Anyone may call a public route, which authenticates no caller and grants no rights.
-	Anyone = Anonymous | Client | Operator | Enrol | Worker | Peer
-	// LeaseHolders may call the routes of leases. The kinds that a token serves (see Keeper.Serves) apply
-	// only to these routes.
+	Anyone = Anonymous | Client | Operator | Enrol | Worker | Peer | Monitor
+	// LeaseHolders may call the routes of leases. Guard adds the kinds that a token serves (see Keeper.Serves)
+	// to the context only on these routes.
 	LeaseHolders = Client | Operator | Worker
 )
 
@@ -38,12 +39,13 @@ var roles = []struct {
 }{
 	{Client, "client", "client", "a client's token"},
 	{Operator, "operator", "operator", "an operator's token"},
+	{Monitor, "monitor", "monitor", "a monitor's token"},
 	{Enrol, "worker", "worker's token", "a worker's token"},
 	{Worker, "enrolled", "worker", "a worker's credential, from POST /worker/enrol"},
 	{Peer, "peer", "peer", "the certificate of a node of this pair"},
 }
 
-// ParseRole converts a token's role name: client, operator, worker (an enrolment token) or
+// ParseRole converts a token's role name: client, operator, monitor, worker (an enrolment token) or
 // enrolled (a worker's credential). An unknown name is Anonymous.
 func ParseRole(name string) Role {
 	for _, x := range roles {
@@ -94,6 +96,9 @@ type Caller struct {
 	FleetWorker string
 }
 
+// monitorOwner is the owner and the view of every monitor. No token can have this name, so a monitor sees no job.
+const monitorOwner = "#monitor"
+
 // WithCaller returns the context for a request from c. The context restricts a client to
 // its own jobs; if shared is set, the client may also read and cancel other clients' jobs.
 func WithCaller(ctx context.Context, c Caller, shared bool) context.Context {
@@ -108,6 +113,9 @@ func WithCaller(ctx context.Context, c Caller, shared bool) context.Context {
 		if !shared {
 			r.View = c.Name
 		}
+	}
+	if c.Role == Monitor {
+		r.Owner, r.View = monitorOwner, monitorOwner
 	}
 	return rights.With(ctx, r)
 }

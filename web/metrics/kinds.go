@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -24,6 +25,8 @@ var (
 		"Duration of the attempts that completed or failed at this node.", []string{"kind"}, nil)
 	oldestReadyDesc = prometheus.NewDesc("workmanager_kind_oldest_ready_age_seconds",
 		"How long the kind's oldest ready job has been due, 0 if none waits. Pauses and limits do not lower it.", []string{"kind"}, nil)
+	demandDesc = prometheus.NewDesc("workmanager_kind_demand",
+		"Running and due jobs of the kind, as far as its pause and limits allow: the number to scale workers on. Do not sum across nodes.", []string{"kind"}, nil)
 )
 
 // kindMetrics collects the per-kind statistics. Its keys are the values of the Prometheus label "kind".
@@ -32,6 +35,7 @@ type kindMetrics map[string]*kindSamples
 // kindSamples holds the statistics under one value of the label "kind". The value "" covers several kinds; see topKinds.
 type kindSamples struct {
 	attempts  jobs.AttemptStats
+	demand    int64
 	dueKinds  []string      // the kinds under this label that have due jobs
 	oldestAge time.Duration // how long the oldest ready job has been due
 }
@@ -42,11 +46,11 @@ func readKindMetrics(ctx context.Context, stats KindStats, status *api.Status) (
 	for _, k := range topKinds(status.Kinds) {
 		m[k.Kind] = new(kindSamples)
 	}
+	for _, k := range status.Kinds {
+		m.samplesOf(k.Kind).demand += k.Demand
+	}
 	for _, k := range stats.Kinds() {
-		f := m[k.Kind]
-		if f == nil {
-			f = m[""]
-		}
+		f := m.samplesOf(k.Kind)
 		if f == nil { // the status does not show the kind
 			continue
 		}
@@ -67,10 +71,14 @@ func readKindMetrics(ctx context.Context, stats KindStats, status *api.Status) (
 	return m, nil
 }
 
+// samplesOf returns the statistics that a kind counts towards, or nil if there are none.
+func (m kindMetrics) samplesOf(kind string) *kindSamples { return cmp.Or(m[kind], m[""]) }
+
 func (kindMetrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- attemptsDesc
 	ch <- durationDesc
 	ch <- oldestReadyDesc
+	ch <- demandDesc
 }
 
 func (m kindMetrics) Collect(ch chan<- prometheus.Metric) {
@@ -87,5 +95,6 @@ func (m kindMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstHistogram(durationDesc, uint64(a.Completed+a.Failed), a.Seconds, buckets, kind)
 		ch <- prometheus.MustNewConstMetric(oldestReadyDesc, prometheus.GaugeValue, f.oldestAge.Seconds(), kind)
+		ch <- prometheus.MustNewConstMetric(demandDesc, prometheus.GaugeValue, float64(f.demand), kind)
 	}
 }

@@ -5,6 +5,23 @@ import (
 	"workmanager/web/api"
 )
 
+// Demand returns how many jobs of a kind could be running if there were enough workers. limit may be nil.
+func Demand(running, due int64, isPaused bool, limit *jobs.KindLimit) int64 {
+	if isPaused {
+		due = 0
+	}
+	if limit == nil {
+		return running + due
+	}
+	if limit.Rate.Count > 0 {
+		due = min(due, int64(limit.Rate.Count))
+	}
+	if limit.Concurrency > 0 {
+		return min(running+due, int64(limit.Concurrency))
+	}
+	return running + due
+}
+
 // LimitStatusOf returns the API form of a kind's limit, or nil for none.
 func LimitStatusOf(l *jobs.KindLimit) *api.KindLimit {
 	if l == nil {
