@@ -24,11 +24,12 @@ func TestMetrics_lastBackupIsZeroWithoutOne(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	st, price := busyStatus(), 0.145
 	st.Fleet = api.FleetStatus{
-		Kind: "process", Leader: true, Max: 8, Want: 4, Have: 3, Paused: "an operator asked for it", PricePerHour: &price, SpentToday: 1.25, Launched: 124, Refused: 125,
+		Kind: "process", Leader: true, Min: 2, Max: 8, Want: 4, Have: 3, Paused: "an operator asked for it", PricePerHour: &price, SpentToday: 1.25, Launched: 124, Refused: 125,
 		Instances: []api.Instance{{ID: "i-1", State: "working"}, {ID: "i-2", State: "working"}, {ID: "i-3", State: "booting"}},
 	}
 	st.Kinds = []api.KindStatus{{Kind: "mp3", Queued: 131, Leased: 132, Completed: 133, Failed: 134, Cancelled: 135, Workers: 136}}
 	st.AllKinds = api.KindTotals{Jobs: api.Totals{Queued: 151, Leased: 152, Completed: 153, Failed: 154, Cancelled: 155}, Unserved: 156, Delayed: 157}
+	st.SinceStart.ProgramLeasesLost = 158
 	st.Content = &api.ContentStatus{Bytes: 137, MaxBytes: 138, Damaged: 151, LostJobs: 152}
 	st.FailingSchedules = []api.FailingSchedule{{}, {Owner: "web", Name: "nightly"}, {}}
 	srv := pageServer(t, fixedStatus{status: st})
@@ -79,6 +80,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_workers 2`,
 		`workmanager_leases 7`,
 		`workmanager_leases_lost_total 122`,
+		`workmanager_all_kinds_leases_lost_total 158`,
 		`workmanager_leases_stalled_total 127`,
 		`workmanager_jobs_enqueued_total 119`,
 		`workmanager_jobs_completed_total 120`,
@@ -92,6 +94,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_fleet_instances{state="ending"} 0`,
 		`workmanager_fleet_instances{state="stopped"} 0`,
 		`workmanager_fleet_workers_wanted 4`,
+		`workmanager_fleet_workers_min 2`,
 		`workmanager_fleet_workers_max 8`,
 		`workmanager_fleet_leader 1`,
 		`workmanager_fleet_paused 1`,
@@ -157,6 +160,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_waiting_requests{kind="wait"} 0`,
 		`workmanager_waiting_requests{kind="batch"} 0`,
 		`workmanager_kind_oldest_ready_age_seconds{kind="mp3"} 0`,
+		`workmanager_kind_demand{kind="mp3"} 0`,
 		`workmanager_kind_attempt_duration_seconds_sum{kind="mp3"} 0`,
 		`workmanager_kind_attempt_duration_seconds_count{kind="mp3"} 0`,
 	}

@@ -16,8 +16,9 @@ type kindList struct {
 	isLoaded bool
 	open     int64 // the open jobs of all kinds, including registry entries
 
-	mu     sync.RWMutex // guards sorted
+	mu     sync.RWMutex // guards the rest
 	sorted []jobs.KindCount
+	lost   int64 // the lost attempts of all kinds, including those that no longer have jobs
 }
 
 // find is called with l.mu held.
@@ -65,6 +66,7 @@ func (w *kindWriter) commit() {
 		return
 	}
 	for kind, old := range w.old {
+		l.lost += w.byKind[kind].ended.Lost - old.ended.Lost
 		w.publishKind(kind, old.Open)
 	}
 }
@@ -117,6 +119,14 @@ func (s *core) Kind(kind string) jobs.KindCount {
 		return l.sorted[i]
 	}
 	return jobs.KindCount{Kind: kind}
+}
+
+// LostAttempts returns how many leases of program jobs have expired at this node since the store was opened.
+func (s *TaskTable) LostAttempts() int64 {
+	l := &s.kindList
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.lost
 }
 
 // OpenKinds returns the kinds that have open jobs. If match is not empty, only the kind with that name is considered.

@@ -234,7 +234,7 @@ func (r *Reader) sinceStart(q *queue.Stats) api.SinceStart {
 	c := r.store.JobTable.Commits()
 	since := api.SinceStart{
 		Enqueued: q.Enqueued, Completed: q.Completed, Iterations: float64(q.Iterations),
-		LeasesLost: q.LeasesLost, LeasesStalled: q.LeasesStalled,
+		LeasesLost: q.LeasesLost, LeasesStalled: q.LeasesStalled, ProgramLeasesLost: r.store.TaskTable.LostAttempts(),
 		Commits: api.CommitStatus{Count: c.Count, Rows: c.Rows, Seconds: c.Sum.Seconds(), Buckets: make([]api.CommitBucket, len(c.Bounds))},
 	}
 	for i, d := range c.Bounds {
