@@ -1,16 +1,8 @@
-# Alerting rules for Prometheus, over the /metrics of both nodes. Give the scrape
-# the job name "workmanager". Each alert's meaning and remedy are in
-# the manual page alerts.md, which a node serves at /docs/alerts.
+# Alerting rules for Prometheus, over the /metrics of both nodes. The manual page alerts.md, which a node
+# serves at /docs/alerts, has the scrape configuration, and the meaning and remedy of each alert.
 #
-#   scrape_configs:
-#     - job_name: workmanager
-#       scheme: https
-#       authorization: {credentials_file: /etc/prometheus/workmanager.token}   # a client's token
-#       tls_config: {ca_file: /etc/prometheus/workmanager-ca.crt}
-#       static_configs: [{targets: ['10.0.0.1:5000', '10.0.0.2:5000']}]
-#
-# For several pairs, give each a scrape of its own, and label its targets with
-# {job: workmanager, cluster: NAME}. The label cluster tells which nodes are peers.
+# The scrape's job name must be "workmanager". If there are several pairs, the label cluster tells which
+# nodes are peers. Every rule also works with a client's token, which gets no metrics by kind.
 groups:
   - name: workmanager
     rules:
@@ -133,8 +125,9 @@ groups:
         annotations:
           summary: "{{ $value }} program jobs are due, and no present worker may lease them."
           runbook: web/docs/alerts.md#workmanagerkindunserved
+      # Changes that are not resets are rises. Purges and retries lower these gauges, and would hide a failure from delta.
       - alert: WorkmanagerJobsFail
-        expr: delta(workmanager_jobs{state="failed"}[15m]) > 0 or delta(workmanager_all_kinds_jobs{state="failed"}[15m]) > 0
+        expr: changes(workmanager_jobs{state="failed"}[15m]) > resets(workmanager_jobs{state="failed"}[15m]) or changes(workmanager_all_kinds_jobs{state="failed"}[15m]) > resets(workmanager_all_kinds_jobs{state="failed"}[15m])
         labels: {severity: warning}
         annotations:
           summary: Jobs have failed in the last 15 minutes.
@@ -147,11 +140,12 @@ groups:
         annotations:
           summary: The last slot of {{ with $labels.schedule }}schedule {{ . }}{{ else }}a schedule{{ end }} failed, was replaced or has no job.
           runbook: web/docs/alerts.md#workmanagerschedulefailing
+      # A worker's leases may be split between the nodes. Unlike "+", "or" keeps a node that lacks the second counter.
       - alert: WorkmanagerLeasesLost
-        expr: increase(workmanager_leases_lost_total[15m]) > 20
+        expr: sum by (job, cluster) (increase(workmanager_leases_lost_total[15m]) or label_replace(increase(workmanager_all_kinds_leases_lost_total[15m]), "jobs", "program", "", "")) > 20
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} leases at {{ $labels.instance }} expired because their worker stopped reporting."
+          summary: About {{ printf "%.0f" $value }} leases expired in 15 minutes because their worker stopped reporting.
           runbook: web/docs/alerts.md#workmanagerleaseslost
       - alert: WorkmanagerWorkerWrong
         expr: workmanager_workers_quarantined > 0 or workmanager_audit_wrong_total > 0
@@ -175,7 +169,7 @@ groups:
 
       # Fleet cost and scaling.
       - alert: WorkmanagerFleetPaused
-        expr: workmanager_fleet_paused == 1 and workmanager_fleet_leader == 1
+        expr: max by (job, cluster) (workmanager_fleet_paused) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -195,9 +189,9 @@ groups:
           summary: The queue needs more workers than --max-workers allows.
           runbook: web/docs/alerts.md#workmanagerfleetatmax
       - alert: WorkmanagerFleetIdle
-        expr: workmanager_fleet_cost_dollars_per_hour > 0 and on (instance) workmanager_jobs{state="queued"} == 0 and on (instance) workmanager_jobs{state="leased"} == 0 unless on (instance) workmanager_all_kinds_jobs{state="leased"} > 0
+        expr: workmanager_fleet_cost_dollars_per_hour > 0 and on (instance) workmanager_jobs{state="queued"} == 0 and on (instance) workmanager_jobs{state="leased"} == 0 unless on (instance) workmanager_all_kinds_jobs{state="leased"} > 0 unless on (job, cluster) sum without (state) (workmanager_fleet_instances) <= workmanager_fleet_workers_min
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Instances cost {{ $value }} dollars per hour while the queue is empty.
+          summary: Instances cost {{ $value }} dollars per hour while no job runs.
           runbook: web/docs/alerts.md#workmanagerfleetidle

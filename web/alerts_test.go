@@ -188,6 +188,13 @@ func TestAlerts_fire(t *testing.T) {
 	onlyPrograms[`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`] = "2x480"
 	add("well", onlyPrograms)
 	add("WorkmanagerJobsFail", map[string]string{`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="failed"}`: "0x470 1x10"})
+	add("WorkmanagerJobsFail", map[string]string{`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x468 4 4 1x10"}) // older failures expire
+	add("well", map[string]string{`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x470 1x10"})
+	add("WorkmanagerLeasesLost", map[string]string{ // 12 at each node, and a runs the previous release
+		`workmanager_leases_lost_total{job="workmanager",instance="a"}`:           "0x470 12x10",
+		`workmanager_leases_lost_total{job="workmanager",instance="b"}`:           "0x480",
+		`workmanager_all_kinds_leases_lost_total{job="workmanager",instance="b"}`: "0x470 12x10",
+	})
 	add("WorkmanagerQueueDown", map[string]string{`up{job="workmanager",instance="a"}`: "0x480", `up{job="workmanager",instance="b"}`: ""}) // a single node
 	otherPair := func(c, d string) map[string]string {
 		return map[string]string{
