@@ -225,7 +225,7 @@ func isUnused(k *api.Kind) bool {
 }
 
 // Kinds groups the jobs matching f by kind. If the kind is f's only condition, that kind is always listed, because
-// autoscalers take a missing value for an error. Its demand is then that of all owners, if the caller serves the kind.
+// autoscalers take a missing value for an error. If the caller serves that kind, its demand counts all owners.
 // If f also names an owner, a kind without jobs is listed only if it has workers or settings.
 func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
 	l, err := b.listKinds(ctx, f, limit)
@@ -283,7 +283,8 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	for _, r := range retrying {
 		l.Retrying += r.Jobs
 	}
-	chains := f.Chains() && (keepUnused || b.Store.TaskTable.Counts().Total() > 0) // hash jobs may need an entry of their own
+	mayListChains := keepUnused || b.Store.TaskTable.Counts().Total() > 0
+	chains := f.Chains() && mayListChains // hash jobs have an entry of their own
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
 		k.Retrying, k.FailedAttempts = retrying[g.Key].Jobs, retrying[g.Key].Failures

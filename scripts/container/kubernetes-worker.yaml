@@ -5,7 +5,7 @@ kind: Deployment
 metadata:
   name: mail-worker
 spec:
-  # There is no replicas field, because applying it again would override KEDA.
+  # Leave out replicas, or each apply would override KEDA.
   selector:
     matchLabels: {app.kubernetes.io/name: mail-worker}
   template:

@@ -5,7 +5,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Demand returns how many jobs of a kind could be running if there were enough workers. limit may be nil.
+// Demand returns how many of a kind's jobs could be running if there were enough workers. limit may be nil.
 func Demand(running, due int64, isPaused bool, limit *jobs.KindLimit) int64 {
 	if isPaused {
 		due = 0
