@@ -13,8 +13,9 @@
 // # Files
 //
 // fleet.go has the Config, the basic types, and the interfaces Cloud and Backlog. Scheduler.Step (scheduler.go)
-// reads the demand, and then takes these steps:
+// reads the demand, and takes these steps:
 //
+//	prepare.go   looks up what only a launch needs, until that succeeds, and prefers a leader that can launch
 //	observe.go   lists the instances, merges the workers' reports, and detects instances that have ended
 //	plan.go      decides what to launch, drain and terminate, and applies the limits and idle timeouts
 //	act.go       carries out the decision, and reacts to each kind of rejected launch

@@ -203,7 +203,7 @@ type Timing struct {
 	// TimeScale speeds up tests. All other durations of the policy, including its safety timeouts, are divided by it.
 	// 0 means 1.
 	TimeScale float64
-	// Lead is how long a node must have the smallest name among the live nodes before it leads. The default is 15 s.
+	// Lead is how long a node must be the first of the live nodes before it leads. The default is 15 s.
 	Lead time.Duration
 }
 

@@ -21,7 +21,7 @@ const (
 	wakeDelay    = time.Second
 	// followerListInterval is how often the follower lists the fleet, so that it is ready to become the leader.
 	followerListInterval = time.Minute
-	// leaderDelay is how long a node must have the smallest name among the live nodes before it leads.
+	// leaderDelay is how long a node must be the first of the live nodes before it leads. See yieldsTo.
 	leaderDelay = 15 * time.Second
 	// callTimeout bounds one call to the cloud.
 	callTimeout = 20 * time.Second
@@ -49,7 +49,7 @@ const (
 // Members is the pair as this node sees it.
 type Members struct {
 	Self string
-	// Alive has the names of the live nodes. It may or may not include Self.
+	// Alive has the names of the live nodes. It may or may not include Self. An empty name keeps this node from leading.
 	Alive []string
 	// Pair means that this node is configured to have a peer.
 	Pair bool
@@ -59,6 +59,10 @@ type Members struct {
 type Deps struct {
 	Cloud   Cloud
 	Backlog Backlog
+	// Prepare looks up what only a launch needs, such as the image. Step calls it until it succeeds, and until then does
+	// everything but launch. The cloud that it returns replaces Cloud. Any subnets replace Config.Subnets, even with an
+	// error. If Prepare is nil, Cloud can launch.
+	Prepare func(ctx context.Context) (Cloud, []Subnet, error)
 	// Members returns the state of the pair. If it is nil, this node has no peer.
 	Members func() Members
 	// SpotPrices returns the price of each offer in dollars an hour. If it is nil, the prices are unknown.
@@ -75,7 +79,7 @@ type Deps struct {
 // Scheduler keeps the fleet as large as its work needs. It is safe for concurrent use, except that only one goroutine
 // may call Step at a time.
 type Scheduler struct {
-	cfg         Config
+	cfg         Config // Step may replace Subnets, with mu held
 	deps        Deps
 	wake        chan struct{} // signals that a job or an order has arrived; capacity 1
 	workerCount atomic.Int64  // number of workers at the last decision
@@ -99,7 +103,7 @@ type Scheduler struct {
 	operatorOrders map[string]operatorOrder // keyed by instance
 	surplusSince   time.Time
 	stalledSince   time.Time // see updateStall
-	leadSince      time.Time // since when this node has had the smallest name among the live nodes
+	leadSince      time.Time // since when this node has been the first of the live nodes
 	leading        bool
 	localWorkers   []Worker // workers that report to this node
 	orders         Orders   // latest orders given to workers
@@ -146,6 +150,7 @@ type launchPause struct {
 	until    time.Time
 	why      string
 	throttle time.Duration // latest backoff after a throttled call
+	blocked  string        // the reason while Deps.Prepare fails
 }
 
 type spotPrices struct {
@@ -158,8 +163,9 @@ type peerState struct {
 	isUnreachable bool
 	workers       map[string]Worker // workers that report to the peer
 	orders        Orders
+	readiness     readiness
 	// These three fields are set only if the peer leads.
-	accountPause string // see Scheduler.accountPause
+	pause        string // see Scheduler.pauseReason
 	stalledBy    Limit  // see Stall.Limit
 	nextLaunchAt time.Time
 
@@ -263,6 +269,7 @@ func (s *Scheduler) wakeSoon() {
 // Step decides once, and acts if this node leads. After an error nothing was decided,
 // so nothing is launched or ended.
 func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
+	s.prepare(ctx)
 	leads := s.updateLeadership(now)
 	demand, err := s.deps.Backlog.Demand(ctx)
 	if err != nil {
@@ -318,8 +325,8 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// updateLeadership reports whether this node leads. The leader is the live node with the smallest name, once it has had
-// the smallest name for Timing.Lead. Two leaders at once are possible and harmless.
+// updateLeadership reports whether this node leads. The leader is the live node that yields to no other, once that has
+// been so for Timing.Lead. Two leaders at once are possible and harmless.
 func (s *Scheduler) updateLeadership(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -334,7 +341,7 @@ func (s *Scheduler) updateLeadership(now time.Time) bool {
 	}
 	others := slices.DeleteFunc(slices.Clone(m.Alive), func(name string) bool { return name == m.Self })
 	s.peer.isUnreachable = m.Pair && len(others) == 0
-	first := !slices.ContainsFunc(others, func(name string) bool { return name < m.Self })
+	first := !slices.ContainsFunc(others, func(name string) bool { return s.yieldsTo(name, m.Self) })
 	switch {
 	case !first:
 		s.leadSince = time.Time{}
@@ -400,13 +407,20 @@ func (s *Scheduler) pause(until time.Time, why string) {
 	}
 }
 
-// accountPause returns freePlanPause or unverifiedPause if launches pause for that reason, or else "".
-func (s *Scheduler) accountPause(now time.Time) string {
-	isAccount := s.paused.why == freePlanPause || s.paused.why == unverifiedPause
-	if isAccount && now.Before(s.paused.until) {
+// pauseReason returns why launches pause, or "". It ignores an operator's pause. A follower without a reason of its own
+// returns the leader's.
+func (s *Scheduler) pauseReason(now time.Time) string {
+	switch {
+	case s.paused.blocked != "":
+		return s.paused.blocked
+	case !now.Before(s.paused.until) && s.leading:
+		return ""
+	case !now.Before(s.paused.until):
+		return s.peer.pause
+	case s.paused.why == freePlanPause || s.paused.why == unverifiedPause:
 		return s.paused.why
 	}
-	return ""
+	return fmt.Sprintf("until %s: %s", s.paused.until.UTC().Format(time.TimeOnly), s.paused.why)
 }
 
 // buildInput collects the arguments of Plan.
@@ -424,6 +438,10 @@ func (s *Scheduler) buildInput(now time.Time, d Demand) Input {
 		in.Awaited = s.awaitedVersions()
 	}
 	in.NextLaunchAt = s.nextLaunchAt()
+	if s.paused.blocked != "" {
+		in.PausedUntil, in.Pause = now.Add(s.cfg.interval()), s.paused.blocked
+		in.Slots = nil // their subnets and prices may be unknown
+	}
 	if s.isPausedByOperator() {
 		in.PausedUntil, in.Pause = now.Add(s.cfg.interval()), OperatorPause
 	}

@@ -292,7 +292,7 @@ func TestScheduler_two_leaders_over_HTTP(t *testing.T) {
 		for k, v := range ec2test.Environment(server.URL) {
 			t.Setenv(k, v)
 		}
-		c, err := awscloud.New(t.Context(), awscloud.Config{Cluster: "test", Image: "ami-1"})
+		c, err := awscloud.New(t.Context(), awscloud.Config{Cluster: "test", Image: "ami-1", RootDevice: "/dev/xvda"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,6 +21,8 @@ const (
 	maxCompressedBytes = 8 << 10
 	// maxSeconds bounds the durations in a sharedState, so that they fit a time.Duration.
 	maxSeconds = 1 << 31
+	// maxPauseLength bounds the characters of sharedState.Pause.
+	maxPauseLength = 300
 )
 
 // sharedState is the state that the two schedulers exchange. It fits into a heartbeat of the pair for any fleet; see
@@ -42,6 +44,9 @@ type sharedState struct {
 
 	FreePlan   bool `json:"f,omitempty"` // the leader pauses because the Free plan allows none of the types
 	Unverified bool `json:"v,omitempty"` // the leader pauses because AWS is verifying the account
+
+	Pause     string    `json:"why,omitempty"` // the leader's pauseReason; an older release reads only the two fields above
+	Readiness readiness `json:"launch,omitempty"`
 
 	StalledBy  Limit `json:"stall,omitempty"` // the leader's Stall.Limit
 	NextLaunch int   `json:"next,omitempty"`  // seconds until the leader's hourly limit allows a launch
@@ -116,7 +121,7 @@ func (s sharedState) orders() Orders {
 func (s *Scheduler) Share(now time.Time) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions)}
+	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions), Readiness: s.readiness()}
 	for k := range s.ledger.slots {
 		out.Marks = append(out.Marks, s.ledger.slots[k].gen)
 	}
@@ -142,8 +147,10 @@ func (s *Scheduler) Share(now time.Time) []byte {
 	}
 	if out.Leads = s.leading; s.leading {
 		out.Drain = s.orders.Drain
-		out.FreePlan = s.accountPause(now) == freePlanPause
-		out.Unverified = s.accountPause(now) == unverifiedPause
+		pause := s.pauseReason(now)
+		out.FreePlan = pause == freePlanPause
+		out.Unverified = pause == unverifiedPause
+		out.Pause = fmt.Sprintf("%.*s", maxPauseLength, pause)
 		out.StalledBy = s.stalledBy(now)
 		out.NextLaunch = int(max(s.nextLaunchAt().Sub(now), 0).Seconds())
 		for id, ttl := range s.orders.Idle {
@@ -167,6 +174,8 @@ func (s *Scheduler) Share(now time.Time) []byte {
 			unlisted = unlisted[:len(unlisted)/2]
 		case len(out.Asked) > 0:
 			out.Asked = out.Asked[:len(out.Asked)/2]
+		case out.Pause != "":
+			out.Pause = ""
 		default:
 			return nil
 		}
@@ -195,12 +204,13 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	}
 	switch {
 	case in.FreePlan:
-		s.peer.accountPause = freePlanPause
+		s.peer.pause = freePlanPause
 	case in.Unverified:
-		s.peer.accountPause = unverifiedPause
+		s.peer.pause = unverifiedPause
 	default:
-		s.peer.accountPause = ""
+		s.peer.pause = in.Pause
 	}
+	s.peer.readiness = in.Readiness
 	s.peer.stalledBy = in.StalledBy
 	s.peer.nextLaunchAt = time.Time{}
 	if in.NextLaunch > 0 {

@@ -19,7 +19,12 @@ import (
 func pairOf(w *world) (a, b *ec2.Scheduler, tick func(n int)) {
 	alive := []string{"a", "b"}
 	a, b = w.scheduler("a", ec2test.Config(), member("a", &alive)), w.scheduler("b", ec2test.Config(), member("b", &alive))
-	return a, b, func(n int) {
+	return a, b, exchange(w, a, b)
+}
+
+// exchange returns a function that steps both schedulers n times, and shares their state after each step.
+func exchange(w *world, a, b *ec2.Scheduler) func(n int) {
+	return func(n int) {
 		w.t.Helper()
 		for range n {
 			w.step(a, b)

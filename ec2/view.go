@@ -2,7 +2,6 @@ package ec2
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -101,20 +100,12 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		Launched: s.counts.launched, Refused: s.counts.refused, Failures: s.versions.failures(),
 	}
 	f.Spent, f.Unpriced = s.spentToday(now)
-	accountPause := s.accountPause(now)
-	if accountPause == "" && !s.leading {
-		accountPause = s.peer.accountPause
-	}
-	switch {
-	case s.isPausedByOperator():
+	f.Paused = s.pauseReason(now)
+	if s.isPausedByOperator() {
 		f.Paused, f.ByOperator = OperatorPause, true
-	case accountPause != "":
-		f.Paused = accountPause
-		f.ByFreePlan = accountPause == freePlanPause
-		f.Unverified = accountPause == unverifiedPause
-	case now.Before(s.paused.until):
-		f.Paused = fmt.Sprintf("until %s: %s", s.paused.until.UTC().Format(time.TimeOnly), s.paused.why)
 	}
+	f.ByFreePlan = f.Paused == freePlanPause
+	f.Unverified = f.Paused == unverifiedPause
 	for _, m := range s.machines {
 		if m.isDead() || !now.Before(m.presumedAliveUntil) {
 			continue

@@ -250,12 +250,13 @@ check_fleet() {
 	fi
 }
 
-# has_settled NODE reports whether a node's fleet has listed its instances and is not throttled.
+# has_settled NODE reports whether a node's fleet has listed its instances, has what a launch
+# needs, and is not throttled.
 has_settled() {
 	paused=''
 	ask "$1" fleet ls -o json </dev/null >"$tmp/fleet" || return 1
 	paused=$(json_string paused "$tmp/fleet")
-	case $paused in *RequestLimitExceeded* | *Throttling*) return 1 ;; esac
+	case $paused in *'lacks what a launch needs'* | *RequestLimitExceeded* | *Throttling*) return 1 ;; esac
 	grep -q '"seen_at"' "$tmp/fleet"
 }
 

@@ -45,6 +45,15 @@ func TestTerminate_unknownIDBlocksNoOtherAndDenialIsReported(t *testing.T) {
 	}
 }
 
+func TestLaunch_needsAKnownRootDevice(t *testing.T) {
+	fake := ec2test.New(ec2test.Options{})
+	cloud := awsAt(t, serve(t, fake), awsConfig()).At(awscloud.Place{Image: "ami-1"})
+	_, err := cloud.Launch(t.Context(), ec2test.Config().Request(0, 0))
+	if err == nil || !strings.Contains(err.Error(), "root device of image ami-1 is unknown") || fake.Calls("RunInstances") > 0 {
+		t.Errorf("Launch() = %v after %d requests", err, fake.Calls("RunInstances"))
+	}
+}
+
 func TestShutdownTerminates_ignoresTheAttributeOnlyForSpot(t *testing.T) {
 	fake := ec2test.New(ec2test.Options{})
 	cloud := awsAt(t, serve(t, fake), awsConfig())

@@ -48,7 +48,8 @@ type Config struct {
 	// Programs has a key for each architecture for which UserData has a binary. Types of other architectures are not
 	// launched. A nil map allows all architectures.
 	Programs map[string]string
-	// RootDevice names the root volume. If it is empty, the volume keeps the image's settings.
+	// RootDevice names the root volume. Nothing is launched without it, since the volume would keep the image's
+	// settings, and so might be unencrypted or outlive the instance.
 	RootDevice string
 	RootGiB    int32
 	// Profile is the name of an instance profile. If it is empty, instances have no role.
@@ -90,10 +91,11 @@ func New(ctx context.Context, cfg Config) (*Cloud, error) {
 // Region returns the region of the instances.
 func (c *Cloud) Region() string { return c.sdk.Region }
 
-// WithUserData returns a copy of c whose instances boot with the script.
-func (c *Cloud) WithUserData(script []byte) *Cloud {
+// WithUserData returns a copy of c whose instances boot with the script. See Config.Programs for programs.
+func (c *Cloud) WithUserData(script []byte, programs map[string]string) *Cloud {
 	with := *c
 	with.cfg.UserData = script
+	with.cfg.Programs = programs
 	return &with
 }
 
@@ -223,6 +225,9 @@ func (c *Cloud) Launch(ctx context.Context, r ec2.Request) (ec2.Instance, error)
 	if arch := ArchOf(r.Type); c.cfg.Programs != nil && c.cfg.Programs[arch] == "" {
 		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.Capacity, Code: "NoBinary", Text: r.Type + " is " + arch + ", and the nodes have no binary for that architecture"}
 	}
+	if c.cfg.RootDevice == "" {
+		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.Invalid, Code: "NoRootDevice", Text: "the root device of image " + c.cfg.Image + " is unknown"}
+	}
 	out, err := c.client.RunInstances(ctx, c.launchInput(r))
 	if err != nil {
 		return ec2.Instance{}, classifyLaunchError(err)
@@ -272,7 +277,7 @@ func (c *Cloud) launchInput(r ec2.Request) *awsec2.RunInstancesInput {
 	if c.cfg.Profile != "" {
 		in.IamInstanceProfile = &types.IamInstanceProfileSpecification{Name: aws.String(c.cfg.Profile)}
 	}
-	if c.cfg.RootDevice != "" {
+	if c.cfg.RootDevice != "" { // only a dry run may lack it
 		disk := &types.EbsBlockDevice{Encrypted: aws.Bool(true), DeleteOnTermination: aws.Bool(true), VolumeType: types.VolumeTypeGp3}
 		if c.cfg.RootGiB > 0 {
 			disk.VolumeSize = aws.Int32(c.cfg.RootGiB)

@@ -13,11 +13,9 @@ func TestPlace_withDiskChecksTheImage(t *testing.T) {
 		want    int32
 		wantErr string
 	}{
-		"unset":          {image, 0, 20, ""},
-		"larger":         {image, 100, 100, ""},
-		"smaller":        {image, 19, 20, "must be from 20, the size of image ami-1"},
-		"unknown device": {Place{Image: "ami-1"}, 100, 0, "allow ec2:DescribeImages"},
-		"unknown, unset": {Place{Image: "ami-1"}, 0, 0, ""},
+		"unset":   {image, 0, 20, ""},
+		"larger":  {image, 100, 100, ""},
+		"smaller": {image, 19, 20, "must be from 20, the size of image ami-1"},
 	} {
 		got, err := c.place.WithDisk(c.gib)
 		if got.RootGiB != c.want || got.RootDevice != c.place.RootDevice {

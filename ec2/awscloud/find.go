@@ -29,7 +29,7 @@ const (
 // Place holds the image, the network and the security group that instances are launched with.
 type Place struct {
 	Image string
-	// RootDevice is the image's root device, or "" if it is unknown.
+	// RootDevice is the image's root device. It is "" only if Find has failed.
 	RootDevice string
 	// RootGiB is the size of the root volume: the image's size, unless WithDisk has set another. It is 0 if unknown.
 	RootGiB       int32
@@ -51,8 +51,6 @@ func (p Place) WithDisk(gib int) (Place, error) {
 	switch {
 	case gib == 0:
 		return p, nil
-	case p.RootDevice == "":
-		return p, fmt.Errorf("--worker-disk-gib needs the root device of image %s, which is unknown: allow ec2:DescribeImages in the nodes' role", p.Image)
 	case gib < int(p.RootGiB) || gib > MaxDiskGiB:
 		return p, fmt.Errorf("--worker-disk-gib must be from %d, the size of image %s, to %d: %d given", p.RootGiB, p.Image, MaxDiskGiB, gib)
 	}
@@ -84,22 +82,30 @@ func (c *Cloud) findImage(ctx context.Context, want *Place, arch string) error {
 		}
 	}
 	out, err := c.client.DescribeImages(ctx, in)
+	var code string
 	var apiErr apiError
-	if errors.As(err, &apiErr) && want.Image != "" && (apiErr.ErrorCode() == "InvalidAction" || slices.Contains(deniedCodes, apiErr.ErrorCode())) {
-		// The image was given but cannot be described. Its root device stays unknown, so the volume keeps the image's
-		// settings.
-		return nil
+	if errors.As(err, &apiErr) {
+		code = apiErr.ErrorCode()
 	}
-	if err != nil {
-		return fmt.Errorf("find the image: %w", err)
-	}
-	if len(out.Images) == 0 {
+	switch {
+	case slices.Contains(deniedCodes, code):
+		return fmt.Errorf("find the image's root device: allow ec2:DescribeImages in the nodes' role: %w", err)
+	case strings.HasPrefix(code, "InvalidAMIID."), err == nil && len(out.Images) == 0:
 		return fmt.Errorf("no image %s exists: set --ami", cmp.Or(want.Image, "of Debian 12 for "+arch))
+	case err != nil:
+		return fmt.Errorf("find the image: %w", err)
 	}
 	newest := slices.MaxFunc(out.Images, func(x, y types.Image) int {
 		return cmp.Or(cmp.Compare(aws.ToString(x.CreationDate), aws.ToString(y.CreationDate)), cmp.Compare(aws.ToString(x.ImageId), aws.ToString(y.ImageId)))
 	})
-	want.Image, want.RootDevice = aws.ToString(newest.ImageId), aws.ToString(newest.RootDeviceName)
+	id := aws.ToString(newest.ImageId)
+	switch {
+	case newest.State != "" && newest.State != types.ImageStateAvailable:
+		return fmt.Errorf("image %s is %s, not available: set --ami", id, newest.State)
+	case aws.ToString(newest.RootDeviceName) == "":
+		return fmt.Errorf("image %s has no root device: set --ami", id)
+	}
+	want.Image, want.RootDevice = id, aws.ToString(newest.RootDeviceName)
 	for _, d := range newest.BlockDeviceMappings {
 		if d.Ebs != nil && aws.ToString(d.DeviceName) == want.RootDevice {
 			want.RootGiB = aws.ToInt32(d.Ebs.VolumeSize)

@@ -31,6 +31,11 @@ func Unauthorized() *Fault {
 	return &Fault{Code: "UnauthorizedOperation", Status: http.StatusForbidden, Text: "You are not authorized to perform this operation."}
 }
 
+// ImageNotFound is the response to a call that names a deleted image.
+func ImageNotFound() *Fault {
+	return &Fault{Code: "InvalidAMIID.NotFound", Text: "The image id does not exist"}
+}
+
 // PendingVerification is the response to a launch while AWS verifies a new account.
 func PendingVerification() *Fault {
 	return &Fault{Code: "PendingVerification", Text: "Your request for accessing resources in this region is being validated."}

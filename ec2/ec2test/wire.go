@@ -1,6 +1,7 @@
 package ec2test
 
 import (
+	"cmp"
 	"encoding/xml"
 	"fmt"
 	"net/http"
@@ -37,6 +38,8 @@ func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		out, fail = e.handleTerminate(r.PostForm)
 	case "DescribeInstanceAttribute":
 		out, fail = e.handleAttribute(r.PostForm)
+	case "DescribeImages":
+		out, fail = e.handleImages(r.PostForm)
 	default:
 		fail = newFailure(400, "InvalidAction", "The action %s is not valid for this web service.", action)
 	}
@@ -141,6 +144,15 @@ type wireAttributeReply struct {
 	ID        string     `xml:"instanceId"`
 	UserData  *wireValue `xml:"userData"`
 	Shutdown  *wireValue `xml:"instanceInitiatedShutdownBehavior"`
+}
+
+type wireImagesReply struct {
+	XMLName    xml.Name `xml:"http://ec2.amazonaws.com/doc/2016-11-15/ DescribeImagesResponse"`
+	ID         string   `xml:"imagesSet>item>imageId"`
+	State      string   `xml:"imagesSet>item>imageState"`
+	RootDevice string   `xml:"imagesSet>item>rootDeviceName"`
+	Device     string   `xml:"imagesSet>item>blockDeviceMapping>item>deviceName"`
+	GiB        int      `xml:"imagesSet>item>blockDeviceMapping>item>ebs>volumeSize"`
 }
 
 var stateCodes = map[ec2.State]int{ec2.Pending: 0, ec2.Running: 16, ec2.ShuttingDown: 32, ec2.Terminated: 48, ec2.Stopped: 80}
@@ -330,4 +342,15 @@ func (e *EC2) handleAttribute(form url.Values) (any, *failure) {
 		return nil, newFailure(400, "InvalidParameterValue", "The attribute %s is not known", name)
 	}
 	return out, nil
+}
+
+// handleImages describes any image as available, with a root volume of 8 GiB.
+func (e *EC2) handleImages(form url.Values) (any, *failure) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, fail := e.beginCall(Call{Action: "DescribeImages"}); fail != nil {
+		return nil, fail
+	}
+	const device = "/dev/xvda"
+	return wireImagesReply{ID: cmp.Or(form.Get("ImageId.1"), "ami-1"), State: "available", RootDevice: device, Device: device, GiB: 8}, nil
 }

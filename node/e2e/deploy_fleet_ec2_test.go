@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -211,6 +213,52 @@ func TestFleet_onEC2(t *testing.T) {
 	for _, n := range []*node{p.a, p.b} {
 		n.stop()
 	}
+}
+
+// TestFleet_onEC2WithDeletedImage: both nodes warn and take orders, and the fleet launches once the image is back.
+func TestFleet_onEC2WithDeletedImage(t *testing.T) {
+	tier.Long(t)
+	var isRestored atomic.Bool
+	fake := ec2test.New(ec2test.Options{Fault: func(c ec2test.Call) *ec2test.Fault {
+		if c.Action == "DescribeImages" && !isRestored.Load() {
+			return ec2test.ImageNotFound()
+		}
+		return nil
+	}})
+	server := httptest.NewServer(fake)
+	t.Cleanup(server.Close)
+	asClientOf(t, server.URL)
+	p := &ec2Pair{closedPair: newClosedPair(t, slices.Concat(ec2Flags, []string{"--min-workers", "1", "--workers", "1"})...)}
+	await := func(n *node, code int, want string, args ...string) {
+		t.Helper()
+		args = append(args, "--node", "https://"+n.addr, "--ca", filepath.Join(p.keys, "ca.crt"), "--token", p.made.Tokens["operator"])
+		pollSlowly(t, time.Minute, n.name+" prints "+want, func() string {
+			if c := command(t, args...); c.code != code || !strings.Contains(c.out.String(), want) {
+				return fmt.Sprintf("exit code %d: %s%s", c.code, c.out.String(), c.log.String())
+			}
+			return ""
+		})
+	}
+	for _, n := range []*node{p.a, p.b} {
+		await(n, 1, "no image ami-1 exists", "status", "--check")
+		if r, err := n.tlsAsk("GET", "/metrics", "", p.made.Tokens["client"]); err != nil || !strings.Contains(string(r.body), "\nworkmanager_fleet_paused 1\n") {
+			t.Errorf("%s: workmanager_fleet_paused is not 1: %v", n.name, err)
+		}
+	}
+	await(p.b, 0, "", "fleet", "pause")
+	await(p.a, 1, "an operator asked", "status", "--check")
+	await(p.a, 0, "", "fleet", "resume")
+	await(p.b, 1, "no image ami-1 exists", "status", "--check")
+	if n := fake.Calls("RunInstances"); n > 0 {
+		t.Errorf("%d launches without an image", n)
+	}
+	isRestored.Store(true)
+	pollSlowly(t, time.Minute, "the fleet launches", func() string {
+		if paused := p.fleet(p.a).Paused + p.fleet(p.b).Paused; paused != "" || len(fake.All()) == 0 {
+			return "not yet: " + paused
+		}
+		return ""
+	})
 }
 
 // TestFleet_onEC2LosesInstances: one that fails and one that Spot takes back are

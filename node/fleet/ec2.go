@@ -22,8 +22,8 @@ const (
 	// instanceIdle is how long the worker on an idle instance waits for a command from a node's fleet scheduler before
 	// it exits. instanceCutoff is how long the worker tries to reach a node before it exits.
 	instanceIdle, instanceCutoff = 90 * time.Second, 10 * time.Minute
-	// findTimeout bounds the first requests to EC2.
-	findTimeout = 30 * time.Second
+	// configTimeout bounds loading the AWS settings.
+	configTimeout = 30 * time.Second
 )
 
 // defaultTypes are used without --types, and compute the most hashes per dollar.
@@ -36,67 +36,86 @@ type ec2Cloud struct {
 	aws atomic.Pointer[awscloud.Cloud] // nil until Begin
 }
 
-// Begin discovers the missing settings and renders the user data. EC2's idempotency tokens are
-// bound to these parameters, so both nodes must use the same.
+// Begin connects to EC2, which suffices to list, admit and terminate instances. It leaves the rest to prepare.
 func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
-	fail := func(err error) (ec2.Config, ec2.Deps, error) { return ec2.Config{}, ec2.Deps{}, err }
 	cfg, err := c.cfg.Plan(c.Cluster)
 	if err != nil {
-		return fail(err)
+		return ec2.Config{}, ec2.Deps{}, err
 	}
 	if len(cfg.Types) == 0 {
 		cfg.Types = defaultTypes
 	}
 	cfg.Shapes = shapesOf(cfg.Types) // the resources of each instance type
-	sums, err := c.Programs.hashes() // SHA-256 of this binary's builds, by architecture
-	if err != nil {
-		return fail(err)
-	}
-	if err := awscloud.CheckTypes(cfg.Types, sums); err != nil {
-		return fail(err)
-	}
-	boot, err := c.userData(sums)
-	if err != nil {
-		return fail(err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	ctx, cancel := context.WithTimeout(ctx, configTimeout)
 	defer cancel()
-	finder, err := awscloud.New(ctx, awscloud.Config{Cluster: cfg.Cluster, Programs: sums, Profile: c.cfg.Profile, PublicIP: c.cfg.PublicIP})
+	aws, err := awscloud.New(ctx, awscloud.Config{Cluster: cfg.Cluster, Profile: c.cfg.Profile, PublicIP: c.cfg.PublicIP})
 	if err != nil {
-		return fail(err)
+		return ec2.Config{}, ec2.Deps{}, err
 	}
-	if c.cfg.Runs.Handlers() {
-		boot.Region = finder.Region()
+	c.aws.Store(aws)
+	l := &launcher{ec2Cloud: c, types: cfg.Types, want: awscloud.Place{Image: c.cfg.Image, Subnets: cfg.Subnets, SecurityGroup: c.cfg.SecurityGroup}}
+	if len(cfg.Subnets) == 0 {
+		cfg.Subnets = []ec2.Subnet{{}} // placeholder until prepare has found the default subnets
+	}
+	return cfg, ec2.Deps{Cloud: aws, Prepare: l.prepare, SpotPrices: l.spotPrices}, nil
+}
+
+// launcher looks up what only a launch needs. It is not safe for concurrent use.
+type launcher struct {
+	*ec2Cloud
+	types   []string
+	want    awscloud.Place // the settings as given
+	subnets []ec2.Subnet   // as last found
+}
+
+// prepare discovers the missing settings and renders the user data. EC2's idempotency tokens are
+// bound to these parameters, so both nodes must use the same. See ec2.Deps.Prepare.
+func (l *launcher) prepare(ctx context.Context) (ec2.Cloud, []ec2.Subnet, error) {
+	aws := l.aws.Load()
+	place, err := aws.Find(ctx, l.want, awscloud.ArchOf(l.types[0]))
+	l.subnets = place.Subnets
+	if err != nil {
+		return nil, l.subnets, err
+	}
+	if place, err = place.WithDisk(l.cfg.DiskGiB); err != nil {
+		return nil, l.subnets, err
+	}
+	if aws, err = l.withUserData(aws.At(place)); err != nil {
+		return nil, l.subnets, err
+	}
+	l.Log.Info("fleet starts", "cluster", l.Cluster, "image", place.Image, "subnets", place.Subnets, "types", l.types, "group", place.SecurityGroup)
+	return aws, l.subnets, nil
+}
+
+// withUserData returns a copy of aws whose instances download this binary.
+func (l *launcher) withUserData(aws *awscloud.Cloud) (*awscloud.Cloud, error) {
+	sums, err := l.Programs.hashes() // SHA-256 of this binary's builds, by architecture
+	if err != nil {
+		return nil, err
+	}
+	if err := awscloud.CheckTypes(l.types, sums); err != nil {
+		return nil, err
+	}
+	boot, err := l.userData(sums)
+	if err != nil {
+		return nil, err
+	}
+	if l.cfg.Runs.Handlers() {
+		boot.Region = aws.Region()
 	}
 	script, err := boot.Render()
 	if err != nil {
-		return fail(err)
+		return nil, err
 	}
-	want := awscloud.Place{Image: c.cfg.Image, Subnets: cfg.Subnets, SecurityGroup: c.cfg.SecurityGroup}
-	place, err := finder.Find(ctx, want, awscloud.ArchOf(cfg.Types[0]))
-	if err != nil {
-		return fail(err)
-	}
-	if place, err = place.WithDisk(c.cfg.DiskGiB); err != nil {
-		return fail(err)
-	}
-	cfg.Subnets = place.Subnets
-	aws := finder.At(place).WithUserData(script)
-	c.aws.Store(aws)
-	c.Log.Info("fleet starts", "cluster", cfg.Cluster, "image", place.Image, "subnets", place.Subnets, "types", cfg.Types, "group", place.SecurityGroup)
-	return cfg, ec2.Deps{
-		Cloud: aws,
-		SpotPrices: func(ctx context.Context) (map[ec2.Offer]float64, error) {
-			return aws.SpotPrices(ctx, cfg.Types, cfg.Subnets)
-		},
-	}, nil
+	return aws.WithUserData(script, sums), nil
+}
+
+func (l *launcher) spotPrices(ctx context.Context) (map[ec2.Offer]float64, error) {
+	return l.aws.Load().SpotPrices(ctx, l.types, l.subnets)
 }
 
 // userData describes the boot script of instances, which contains no secret.
 func (c *ec2Cloud) userData(sums map[string]string) (*awscloud.UserData, error) {
-	if c.Keys == nil {
-		return nil, errors.New("--fleet ec2 needs --keys: instances reach the nodes over TLS")
-	}
 	nodes, err := c.nodeURLs()
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,8 @@ const (
 
 // Cloud sets up and tears down an ec2.Cloud.
 type Cloud interface {
-	// Begin returns the complete settings and the cloud. After an error, Begin is retried.
+	// Begin returns the settings and the cloud. After an error, Begin is retried. It leaves what only a launch needs
+	// to ec2.Deps.Prepare.
 	Begin(ctx context.Context) (ec2.Config, ec2.Deps, error)
 	// End releases the resources that must not outlive this process.
 	End() error
@@ -301,7 +303,7 @@ func (m *Manager) status(decisions int) api.FleetStatus {
 	}
 	s := m.scheduler.Load()
 	if s == nil {
-		st := api.FleetStatus{Kind: m.cfg.Kind, Instances: []api.Instance{}, Paused: "the node has just started"}
+		st := api.FleetStatus{Kind: m.cfg.Kind, Instances: []api.Instance{}}
 		if why := m.startError.Load(); why != nil {
 			st.Paused = *why
 		}
@@ -317,11 +319,17 @@ func (m *Manager) status(decisions int) api.FleetStatus {
 	return st
 }
 
+// notStartedError is the response to a request that needs the scheduler before there is one.
+func (m *Manager) notStartedError() error {
+	why := cmp.Or(m.Status(0).Paused, "the node has just started")
+	return jobs.Errorf(jobs.CodeUnavailable, "the fleet has not started: %s", why).Retry(time.Second)
+}
+
 // Order executes an operator's command for the fleet. See web.Fleet.
 func (m *Manager) Order(_ context.Context, do, instance string) error {
 	s := m.scheduler.Load()
 	if s == nil {
-		return jobs.Errorf(jobs.CodeUnavailable, "the fleet has not started: %s", m.Status(0).Paused).Retry(time.Second)
+		return m.notStartedError()
 	}
 	if err := m.catchUp(s); err != nil {
 		return err
@@ -365,7 +373,7 @@ func (m *Manager) catchUp(s *ec2.Scheduler) error {
 func (m *Manager) admit(instance string, slot int, from netip.Addr) error {
 	s := m.scheduler.Load()
 	if s == nil {
-		return jobs.Errorf(jobs.CodeUnavailable, "the fleet has not started: %s", m.Status(0).Paused).Retry(time.Second)
+		return m.notStartedError()
 	}
 	return s.Admit(instance, slot, from)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"workmanager/ec2"
 	"workmanager/jobs"
@@ -33,7 +32,7 @@ func (m *Manager) ReportHandlers(worker string, versions []api.HandlerVersion) {
 func (m *Manager) AwaitRollout(ctx context.Context, registration jobs.ID, caller string) (*api.Rollout, error) {
 	s := m.scheduler.Load()
 	if s == nil {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "the fleet has not started: %s", m.Status(0).Paused).Retry(time.Second)
+		return nil, m.notStartedError()
 	}
 	if err := s.CheckRollouts(); err != nil || registration == (jobs.ID{}) {
 		return nil, err

@@ -74,10 +74,10 @@ func noWorkerReason(s *api.Status) string {
 		return "Start a worker with 'workmanager worker --node URL' on any machine, or start this node with --workers 1."
 	case f.Paused != "":
 		return pausedReason(f)
-	case f.Max == 0:
-		return "The fleet's maximum is 0: raise --max-workers."
 	case len(f.Decisions) == 0:
 		return "The scheduler has not decided yet."
+	case f.Max == 0:
+		return "The fleet's maximum is 0: raise --max-workers."
 	}
 	d := f.Decisions[0]
 	if d.Why == "" { // redacted for clients

@@ -37,7 +37,10 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 	}
 	want := awscloud.Place{Image: f.AMI, Subnets: fleet.Subnets, SecurityGroup: f.SecurityGroup}
 	place, err := cloud.Find(ctx, want, awscloud.ArchOf(f.Types[0]))
-	if err != nil {
+	switch {
+	case place.RootDevice == "":
+		d.add("AWS", Fail, "pass an available image of this region as --ami, and allow ec2:DescribeImages", "nothing is launched without the image's root device: %v", err)
+	case err != nil:
 		d.add("AWS", Warn, "pass the node's --ami, --subnets and --worker-sg", "the dry run may differ from the node's launches: %v", err)
 	}
 	first := fleet.Request(0, 0)

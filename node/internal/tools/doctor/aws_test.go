@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -13,17 +12,10 @@ import (
 	"workmanager/ec2/ec2test"
 )
 
-// serveAccount points the SDK at the fake, and adds an image to it.
+// serveAccount points the SDK at the fake.
 func serveAccount(t *testing.T, fake *ec2test.EC2) {
 	t.Helper()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.PostFormValue("Action") != "DescribeImages" {
-			fake.ServeHTTP(w, r)
-			return
-		}
-		fmt.Fprint(w, `<DescribeImagesResponse><imagesSet><item><imageId>ami-1</imageId>`+
-			`<rootDeviceName>/dev/xvda</rootDeviceName></item></imagesSet></DescribeImagesResponse>`)
-	}))
+	server := httptest.NewServer(fake)
 	t.Cleanup(server.Close)
 	for name, value := range ec2test.Environment(server.URL) {
 		t.Setenv(name, value)
@@ -33,7 +25,7 @@ func serveAccount(t *testing.T, fake *ec2test.EC2) {
 // launchInto launches an on-demand instance with 2 vCPUs as a worker of the cluster.
 func launchInto(t *testing.T, cluster string, slot int) {
 	t.Helper()
-	cloud, err := awscloud.New(t.Context(), awscloud.Config{Cluster: cluster, Image: "ami-1"})
+	cloud, err := awscloud.New(t.Context(), awscloud.Config{Cluster: cluster, Image: "ami-1", RootDevice: "/dev/xvda"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +89,7 @@ func TestCheckAWS_explainsTheAccount(t *testing.T) {
 		"fail AWS: AWS is still verifying":   failing("RunInstances", ec2test.PendingVerification()),
 		"warn quota: 5 of 5 on-demand vCPUs": failing("GetServiceQuota", ec2test.NoAppliedQuota()),
 
+		"fail AWS: nothing is launched without the image's root device: no image ami-1": failing("DescribeImages", ec2test.ImageNotFound()),
 		"L-1216C47A: it needs servicequotas:GetServiceQuota: AccessDeniedException: no": failing("GetServiceQuota", &ec2test.Fault{Code: "AccessDeniedException", Text: "no"}),
 		"not checked: read quota L-1216C47A: TooManyRequestsException: no":              failing("GetServiceQuota", &ec2test.Fault{Code: "TooManyRequestsException", Text: "no"}),
 	} {

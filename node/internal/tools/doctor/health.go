@@ -83,7 +83,7 @@ func CheckHealth(s api.Status, maxQueueAge, maxLag time.Duration, nodes int) Hea
 	warnings = append(warnings, status.Apart(&s, maxLag)...) // why some rows may be on one disk only
 	addIf(&warnings, display.Seconds(s.Peer.SkewSeconds).Abs() >= FailSkew, "the clocks of the two nodes differ by %s", display.Duration(display.Seconds(s.Peer.SkewSeconds).Abs()))
 	addIf(&warnings, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
-	addIf(&warnings, s.Fleet.Leader && s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
+	addIf(&warnings, s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
 	for _, stranded := range s.Stranded {
 		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeStranded(stranded), stranded.Advice))
 	}

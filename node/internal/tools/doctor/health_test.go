@@ -46,6 +46,7 @@ func TestCheckHealth(t *testing.T) {
 		"certificate_fresh": {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900} }, 1, HealthOK, ""},
 		"quarantined":       {func(s *api.Status) { s.Audit.Quarantined = []api.Quarantine{{Worker: "w"}} }, 1, HealthWarning, "1 worker quarantined"},
 		"paused":            {func(s *api.Status) { s.Fleet = api.FleetStatus{Leader: true, Paused: "an operator asked for it"} }, 1, HealthWarning, "launches are paused"},
+		"paused_follower":   {func(s *api.Status) { s.Fleet.Paused = api.PausedForNow }, 1, HealthWarning, "launches are paused"},
 		"programs":          {func(s *api.Status) { s.Alarms, s.ProgramConflicts = 1, []string{"v@1"} }, 1, HealthCritical, "alarm: v@1 was registered as two"},
 		"stranded": {func(s *api.Status) {
 			s.Stranded = []api.Stranded{{Jobs: 2, Cause: "a blocked version", Program: "app@1", Advice: "Add another."}}

@@ -325,7 +325,7 @@ func (d *doctor) checkFleet(name string, f api.FleetStatus) {
 	case f.Paused == api.PausedForNow: // clients see this value instead of the actual reason
 		d.add("fleet", Warn, "run doctor with an operator's token to see the reason", "%s launches no workers", name)
 	default:
-		d.add("fleet", Warn, "'workmanager fleet explain' lists the rejected launches", "%s launches no workers: %s", name, f.Paused)
+		d.add("fleet", Warn, "correct the cause, and the fleet retries by itself; 'workmanager fleet explain' at the leader lists any rejected launches", "%s launches no workers: %s", name, f.Paused)
 	}
 }
 

@@ -1,0 +1,63 @@
+package ec2
+
+import (
+	"context"
+	"strings"
+)
+
+// readiness is whether a node has what a launch needs. The zero value means unknown: an older release does not send it.
+type readiness string
+
+const (
+	launchReady   readiness = "ready"
+	launchBlocked readiness = "blocked"
+)
+
+// blockedPrefix starts the reason of a pause while Deps.Prepare fails. scripts/nodes.sh matches this text.
+const blockedPrefix = "this node lacks what a launch needs: "
+
+// prepare calls Deps.Prepare, unless it has already succeeded.
+func (s *Scheduler) prepare(ctx context.Context) {
+	if s.deps.Prepare == nil {
+		return
+	}
+	call, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	cloud, subnets, err := s.deps.Prepare(call)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(subnets) > 0 {
+		s.cfg.Subnets = subnets
+		s.ledger.cfg = s.cfg
+	}
+	if err != nil {
+		if s.paused.blocked == "" && ctx.Err() == nil {
+			s.deps.Log.Warn("fleet cannot launch, will retry", "err", err)
+		}
+		s.paused.blocked = blockedPrefix + strings.ReplaceAll(err.Error(), "\n", "; ")
+		return
+	}
+	s.deps.Cloud = cloud
+	s.deps.Prepare = nil
+	s.paused.blocked = ""
+	s.spotPrices = spotPrices{} // they may have been read for other subnets
+}
+
+func (s *Scheduler) readiness() readiness {
+	if s.paused.blocked != "" {
+		return launchBlocked
+	}
+	return launchReady
+}
+
+// yieldsTo reports whether the live node with this name should lead instead of self. A node that can launch goes before
+// one that cannot. Otherwise the smaller name goes first, which is the only rule that an older release knows.
+func (s *Scheduler) yieldsTo(name, self string) bool {
+	switch {
+	case name == "": // see Members.Alive
+		return true
+	case s.peer.readiness != "" && s.peer.readiness != s.readiness():
+		return s.peer.readiness == launchReady
+	}
+	return name < self
+}
