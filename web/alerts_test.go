@@ -195,6 +195,10 @@ func TestAlerts_fire(t *testing.T) {
 		`workmanager_leases_lost_total{job="workmanager",instance="b"}`:           "0x480",
 		`workmanager_all_kinds_leases_lost_total{job="workmanager",instance="b"}`: "0x470 12x10",
 	})
+	add("WorkmanagerFleetPaused", map[string]string{ // no node leads
+		`workmanager_fleet_paused{job="workmanager",instance="a"}`: "1x480",
+		`workmanager_fleet_leader{job="workmanager",instance="a"}`: "0x480",
+	})
 	add("WorkmanagerQueueDown", map[string]string{`up{job="workmanager",instance="a"}`: "0x480", `up{job="workmanager",instance="b"}`: ""}) // a single node
 	otherPair := func(c, d string) map[string]string {
 		return map[string]string{
