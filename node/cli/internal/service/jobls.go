@@ -154,18 +154,40 @@ func printJobsByName(stdout io.Writer, list []jobs.View, details []string, wide 
 		rows[i] = []any{formatCell(j.Name), kind, v.State(), formatCell(detail), duration}
 		if wide {
 			rows[i] = append(rows[i], formatCell(j.Run), j.ID, formatCell(j.Owner), formatCell(j.Worker))
-		} else if rows[i] = append(rows[i], formatCell(trimRunSuffix(j.Run))); j.Name == "" {
+			continue
+		}
+		rows[i] = append(rows[i], formatCell(trimRunSuffix(j.Run)), formatCell(strings.Join(j.Labels, ",")))
+		if j.Name == "" {
 			rows[i][0] = v.ID
 		}
 	}
 	if wide {
 		return term.PrintTable(stdout, append(head, "ID", "OWNER", "WORKER"), rows)
 	}
-	return printFitted(stdout, head, rows)
+	return printFitted(stdout, append(head, "LABEL"), rows)
+}
+
+// dropEmptyColumns removes the columns without a value from head and rows, and returns head. It changes nothing
+// unless stdout is a terminal, since a script may rely on the positions.
+func dropEmptyColumns(stdout io.Writer, head []string, rows [][]any) []string {
+	if !screen.IsTerminal(stdout) || len(rows) == 0 {
+		return head
+	}
+	for i := len(head) - 1; i >= 0; i-- {
+		if slices.ContainsFunc(rows, func(row []any) bool { return row[i] != "-" && row[i] != "" }) {
+			continue
+		}
+		head = slices.Delete(head, i, i+1)
+		for r := range rows {
+			rows[r] = slices.Delete(rows[r], i, i+1)
+		}
+	}
+	return head
 }
 
 // printFitted prints a table, truncating the widest string columns until it fits the terminal.
 func printFitted(stdout io.Writer, head []string, rows [][]any) error {
+	head = dropEmptyColumns(stdout, head, rows)
 	widths, minWidths := make([]int, len(head)), make([]int, len(head))
 	excess := -2 - screen.Width(stdout)
 	for i := range head {

@@ -46,7 +46,8 @@ func printJobs(stdout io.Writer, format string, list jobs.List) error {
 	for i, v := range list.Jobs {
 		rows[i] = []any{v.ID, v.State(), jobs.Commas(int64(v.Iterations)), formatPercent(v.Done, v.Iterations), v.Home, v.CreatedAt.Local().Format(time.DateTime), jobNote(v)}
 	}
-	return term.PrintTable(stdout, []string{"ID", "STATE", "ITERATIONS", "DONE", "NODE", "CREATED", "NOTE"}, rows)
+	head := []string{"ID", "STATE", "ITERATIONS", "DONE", "NODE", "CREATED", "NOTE"}
+	return term.PrintTable(stdout, dropEmptyColumns(stdout, head, rows), rows)
 }
 
 // jobNote returns the NOTE column of a job.
