@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -122,6 +123,8 @@ func TestDashboard_showsCausesSinceATime(t *testing.T) {
 		m.click("Show")
 		m.says("#list", "2 "+state+" jobs", "--since")
 		m.lacks("#list", "card expired")
+		m.says(".tabs", "Failed 2", "Retrying 2")
+		m.lacks(".tabs", "All", "Queued")
 
 		table := m.runScript("operator", "workmanager job ls --node "+m.url+" --by error -o wide --state "+state+" --since "+deployed)
 		if !strings.Contains(table, `{"error":{"message":"invalid API key"}}`) || !strings.Contains(table, " 2  charge") {
@@ -194,7 +197,8 @@ func TestDashboard_showsAndRunsAFailingSchedule(t *testing.T) {
 	m.failNext("report", "no such table")
 	m.says("#schedules", "1 failing")
 	m.says("#schedules tbody tr", "stock", "failed", "no such table")
-	m.says("#forecast", "1 schedule failing: stock")
+	m.says("#forecast", "; 1 schedule failing.", "1 schedule failing: stock")
+	m.holds(time.Minute, `!document.querySelector("#forecast.good")`)
 	m.checkPage(t, "a failing schedule")
 }
 
@@ -216,4 +220,30 @@ func TestDashboard_completedJobs(t *testing.T) {
 		m.open("#/job/" + id)
 		m.says("#main", id, "completed", want)
 	}
+	m.checkCrowdedList(t)
+}
+
+// checkCrowdedList checks that a job takes one line, and that the first jobs are on the screen below many causes.
+func (m *team) checkCrowdedList(t *testing.T) {
+	input := `{"text":"` + strings.Repeat("long ", 50) + `"}`
+	for i := range 13 {
+		kind := fmt.Sprint("reports.rebuild_all_documents_", i)
+		m.submitJob("mara", kind, fmt.Sprint("retries=0&group=customer-1234567&label=tenant-", i%2), input)
+		m.failNext(kind, fmt.Sprintf("error %c", 'a'+i))
+	}
+	m.phone(false)
+	m.open("#/jobs?state=failed")
+	m.says("#list", "13 failed jobs", `{"text":"long`)
+	m.says("#failures", "Show 10 more causes")
+	m.holds(time.Minute, `[...document.querySelectorAll("#list tbody tr")].every((row, i) =>
+		row.offsetHeight < 40 && (i >= 5 || row.getBoundingClientRect().bottom < innerHeight))`)
+	m.checkPage(t, "a crowded list")
+	m.click("Show 10 more causes")
+	m.says("#failures", "error a", "error m")
+	m.fill("#label", "tenant-1"+kb.Enter)
+	m.says("#list", "6 failed jobs", "--label tenant-1")
+
+	m.open("#/jobs?error_key=other+errors")
+	m.says("#list", "0 failed jobs")
+	m.lacks("#list", "--error")
 }

@@ -9,7 +9,8 @@ import { KindPage } from "./kind.js";
 import { Kinds } from "./kinds.js";
 import { Jobs } from "./list.js";
 import { Machines } from "./machines.js";
-import { Forecast, isPaused, Overview, Trouble } from "./overview.js";
+import { isPaused, Overview, PolledForecast, Trouble } from "./overview.js";
+import { useTicks } from "./parts.js";
 
 const themes = ["auto", "light", "dark"];
 
@@ -25,11 +26,7 @@ function Theme() {
 
 /** How old is what stands here? */
 function Age() {
-  const [, again] = useState(0);
-  useEffect(() => {
-    const timer = setInterval(() => again((n) => n + 1), 1000);
-    return () => clearInterval(timer);
-  }, []);
+  useTicks(1);
   const old = dataAge(), stale = old > oldAfter;
   useEffect(() => { document.body.toggleAttribute("data-stale", stale); }, [stale]);
   let text = state.tries > 1 ? "node unreachable, retrying" : "connecting";
@@ -71,10 +68,10 @@ function Page({ s }) {
   if (state.page) return html`<${JobPage} key=${state.page} id=${state.page} />`;
   switch (page) {
     case "": return html`<${Overview} s=${s} />`;
-    case "jobs": case "run": return html`${isPaused(s) && html`<${Forecast} s=${s} />`}${list}`;
+    case "jobs": case "run": return html`${isPaused(s) && html`<${PolledForecast} s=${s} />`}${list}`;
     case "kinds": return html`<${Kinds} />`;
     case "kind": return name ? html`<${KindPage} key=${name} kind=${name} />` : html`<${Kinds} />`;
-    case "machines": return html`<${Forecast} s=${s} /><${Trouble} s=${s} /><${Machines} s=${s} />`;
+    case "machines": return html`<${PolledForecast} s=${s} /><${Trouble} s=${s} /><${Machines} s=${s} />`;
   }
   return html`<p class="card">There is no such page. <a href="#/">Overview</a></p>`;
 }

@@ -1,6 +1,6 @@
 // Failed or retrying jobs, grouped by error and kind, with the probable cause.
-import { html } from "./lib/preact-htm.js";
-import { count, plain, uncolour, when } from "./format.js";
+import { html, useState } from "./lib/preact-htm.js";
+import { count, plain, plural, uncolour, when } from "./format.js";
 import { jobsURL } from "./data.js";
 import { canRetry, confirmAction } from "./actions.js";
 import { useFiltered } from "./filters.js";
@@ -13,6 +13,9 @@ export function Verdict({ g }) {
   if (g.verdict === "files") return "It failed on several workers: check the input and what the job depends on.";
   return g.verdict === "machine" && html`<span class="warn">Check the machine: it fails only on ${text(g.workers[0])}.</span>`;
 }
+
+/** The number of causes that a card shows at first, so that the jobs below it stay on the screen. */
+const foldedCauses = 3;
 
 const exit = /^(exit \d+): /;
 
@@ -61,10 +64,12 @@ function Cause({ cause, filter, atLeast }) {
 export function Failures({ filter, state = "failed", jobs, brief }) {
   const { id, title, action, button } = variants[state];
   const all = { ...filter, state };
-  const limit = brief ? 5 : 20;
-  const [list, error] = useFiltered(jobs > 0 && "v1/failures", all, { limit }, 3);
+  const [isExpanded, setExpanded] = useState(false);
+  const [list, error] = useFiltered(jobs > 0 && "v1/failures", all, { limit: brief ? foldedCauses : 20 }, 3);
   const causes = causesOf(list?.failures ?? []);
-  const shown = brief ? causes.slice(0, limit) : causes;
+  const shown = isExpanded ? causes : causes.slice(0, foldedCauses);
+  const canExpand = !brief && causes.length > foldedCauses;
+  const isCut = canExpand ? isExpanded && list.more : list?.more || shown.length < causes.length;
   const atLeast = list?.at_least ? "+" : "";
   const isComplete = list && !list.more && !list.at_least;
   const sum = count(isComplete ? causes.reduce((n, cause) => n + cause.jobs, 0) : jobs); // jobs may be older than the rows
@@ -77,6 +82,7 @@ export function Failures({ filter, state = "failed", jobs, brief }) {
   return html`<${Card} id=${id} title=${brief ? title : title + " by error"} aside=${jobs > 0 && aside}>
     <${Problem} error=${error} />
     <ul class="rows groups live">${shown.map((cause) => html`<${Cause} key=${cause.kind + " " + cause.error_key} cause=${cause} filter=${all} atLeast=${atLeast} />`)}</ul>
-    ${(list?.more || shown.length < causes.length) && html`<p class="hint">These are the most frequent errors.</p>`}
+    <p class="hint foot">${canExpand && html`<button class="link" onClick=${() => setExpanded(!isExpanded)}>${isExpanded ? "Show fewer" : "Show " + plural(causes.length - shown.length, "more cause")}</button>`}
+      ${isCut && html`<span>These are the most frequent errors.</span>`}</p>
   <//>`;
 }

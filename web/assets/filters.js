@@ -14,12 +14,12 @@ export const filters = {
   state: { label: "State" },
   kind: { label: "Kind" },
   run: { label: "Run" },
+  label: { label: "Label" },
   group: { label: "Group" },
   owner: { label: "Owner" },
   since: { label: "Submitted" },
   q: { label: "Name or ID begins with", flag: "search", isChip: true },
   name: { label: "Name", flag: "search", isChip: true },
-  label: { label: "Label", isChip: true },
   error: { label: "Error contains", isChip: true },
   error_key: { label: "Error", flag: "error", isChip: true },
 };
@@ -29,6 +29,12 @@ export const delayStates = ["retrying", "snoozed", "scheduled", "held"];
 
 /** @param {Filter} filter */
 export const selectsDelayed = (filter) => delayStates.includes(String(filter.state));
+
+/**
+ * Reports whether a filter selects by error, which only failed and retrying jobs can match.
+ * @param {Filter} filter
+ */
+export const selectsErrors = (filter) => Boolean(filter.error || filter.error_key);
 
 /**
  * Reports whether the jobs of a filter wait for a time, which "Run now" can change.

@@ -12,6 +12,12 @@ export function plural(n, word) {
   return count(n) + " " + word + (n === 1 ? "" : "s");
 }
 
+/** Joins the first names, and counts the others: "a, b and 3 more". */
+export function abridgeList(names, most) {
+  const others = names.length > most ? ` and ${count(names.length - most)} more` : "";
+  return names.slice(0, most).join(", ") + others;
+}
+
 const prefixes = [[1e15, " P"], [1e12, " T"], [1e9, " G"], [1e6, " M"], [1e3, " k"]];
 
 /** Three significant digits and a unit prefix from ten thousand on: 3.21 M. */
@@ -41,6 +47,9 @@ export function age(s) {
   if (s < 86400) return Math.floor(s / 3600) + " h " + Math.floor(s % 3600 / 60) + " min";
   return plural(Math.floor(s / 86400), "day") + " " + Math.floor(s % 86400 / 3600) + " h";
 }
+
+/** An age in its largest unit: 2 min. Of seconds. */
+export const roughAge = (s) => age(s).split(" ", 2).join(" ");
 
 /** A time to come, two significant digits: 35 min. Of seconds. */
 export function about(s) {

@@ -59,9 +59,12 @@ function useWhy(id, on, j) {
   return why;
 }
 
+/** Matches the reasons that the page of a program job shows in another way: its attempts, and the button "Run now". */
+const shownElsewhere = /^(Attempt \d+ on worker|To run the job now:) /;
+
 function Why({ why }) {
   if (!why) return html`<p class="soft">Loading.</p>`;
-  return html`<p><strong>${plain(why.text)}</strong></p>${why.reasons.map((r) => html`<p key=${r} class="soft">${plain(r)}</p>`)}`;
+  return html`<p><strong>${plain(why.text)}</strong></p>${why.reasons.filter((r) => !shownElsewhere.test(r)).map((r) => html`<p key=${r} class="soft">${plain(r)}</p>`)}`;
 }
 
 function Mine({ id, place, ask }) {

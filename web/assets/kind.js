@@ -9,7 +9,7 @@ import { Charts } from "./activity.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { describeLimit, KindStatus, NoWorker } from "./kinds.js";
-import { Card, Choice, errorText, jobTitle, Problem, text, Tile } from "./parts.js";
+import { Card, Choice, errorText, InputPreview, jobTitle, Problem, text, Tile } from "./parts.js";
 import { Schedules } from "./schedules.js";
 
 /**
@@ -17,7 +17,7 @@ import { Schedules } from "./schedules.js";
  * @typedef {{concurrency?: number, rate?: string}} Limit
  * @typedef {{queued: number, leased: number, failed: number, completed: number, cancelled: number}} Totals
  * @typedef {{kind: string, program?: string, totals: Totals, workers: string[], delayed?: number, retrying?: number, overdue?: number, limit?: Limit}} Kind
- * @typedef {{id: string, title: string, when: string, note?: unknown}} Row
+ * @typedef {{job: {id: string}, when: string, note?: unknown}} Row
  */
 
 /** The kind of hash jobs, which have neither attempts nor limits. */
@@ -28,11 +28,12 @@ const listed = 10;
 /** @param {{k: Kind}} props */
 function Tiles({ k }) {
   const t = k.totals;
-  /** @param {keyof Totals} jobState */
+  /** @param {string} jobState */
   const href = (jobState) => jobsURL({ kind: k.kind, state: jobState });
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     <${Tile} name="Queued" href=${href("queued")} value=${count(t.queued)} note=${k.delayed && count(k.delayed) + " delayed"} />
     <${Tile} name="Running" href=${href("leased")} value=${count(t.leased)} note=${k.overdue && count(k.overdue) + " overdue"} warn />
+    ${k.kind !== hashKind && html`<${Tile} name="Retrying" href=${href("retrying")} value=${count(k.retrying ?? 0)} note=${k.retrying && "▲ see why"} warn />`}
     <${Tile} name="Failed" href=${href("failed")} value=${count(t.failed)} note=${t.failed && "▲ see why"} warn />
     <${Tile} name="Completed" href=${href("completed")} value=${count(t.completed)} note=${t.cancelled && count(t.cancelled) + " cancelled"} />
   </nav>`;
@@ -43,10 +44,10 @@ function JobList({ id, title, rows, all }) {
   const shown = rows?.length === listed ? `the first ${listed}` : plural(rows?.length ?? 0, "job");
   const size = rows?.length ? html`<a href=${all}>${shown}</a>` : rows && "none";
   return html`<div class="part" id=${id}><h3>${title} <span class="sub">${size}</span></h3>
-    <ul class="rows brief live">${rows?.map((row) => html`<li key=${row.id}>
-      <a class="name clip" href=${"#/job/" + row.id} title=${row.id}>${text(row.title)}</a>
-      <span class="sub clip">${row.note}</span>
-      <span class="sub nowrap">${row.when}</span>
+    <ul class="rows brief live">${rows?.map(({ job, note, when: time }) => html`<li key=${job.id}>
+      <a class="name clip" href=${"#/job/" + job.id} title=${job.id}>${text(jobTitle(job))}</a>
+      <span class="sub clip">${note} <${InputPreview} j=${job} /></span>
+      <span class="sub nowrap">${time}</span>
     </li>`)}</ul>
   </div>`;
 }
@@ -56,8 +57,8 @@ function JobList({ id, title, rows, all }) {
  * @returns {Row}
  */
 function delayedRow(j) {
-  if (!j.run_at) return { id: j.id, title: jobTitle(j), when: "", note: ["group ", text(j.group)] };
-  return { id: j.id, title: jobTitle(j), when: fromNow(j.run_at), note: j.error ? errorText(j.error) : "at " + when(j.run_at, true) };
+  if (!j.run_at) return { job: j, when: "", note: ["group ", text(j.group)] };
+  return { job: j, when: fromNow(j.run_at), note: j.error ? errorText(j.error) : "at " + when(j.run_at, true) };
 }
 
 /**
@@ -65,7 +66,7 @@ function delayedRow(j) {
  * @returns {Row}
  */
 function runningRow(j) {
-  return { id: j.id, title: jobTitle(j), when: "for " + lasted(j.run_seconds ?? 0), note: j.worker && !isPrivate() && ["on ", text(j.worker)] };
+  return { job: j, when: "for " + lasted(j.run_seconds ?? 0), note: j.worker && !isPrivate() && ["on ", text(j.worker)] };
 }
 
 /** @param {{kind: string, activity?: import("./activity.js").Activity}} props */

@@ -1,6 +1,6 @@
 // The list of kinds, and the parts of it that a kind's own page repeats.
 import { html } from "./lib/preact-htm.js";
-import { about, count, lasted, money, plural } from "./format.js";
+import { about, abridgeList, count, lasted, money, plural } from "./format.js";
 import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
@@ -53,7 +53,8 @@ export function NoWorker({ k }) {
 
 function Kind({ k, isBrief }) {
   const durations = k.run_seconds, median = durations.length ? lasted(durations[Math.ceil(durations.length / 2) - 1]) : "–";
-  const figure = (jobState) => html`<a href=${jobsURL({ kind: k.kind, state: jobState })} class=${jobState === "failed" && k.totals.failed ? "bad" : null}>
+  const lookOf = (jobState) => !k.totals[jobState] ? "zero" : jobState === "failed" ? "bad" : null;
+  const figure = (jobState) => html`<a href=${jobsURL({ kind: k.kind, state: jobState })} class=${lookOf(jobState)}>
     <b>${count(k.totals[jobState])}</b> <span class="sub">${stateWord(jobState)}</span></a>`;
   return html`<li><div><h3><a class="name" href=${kindURL(k.kind)}>${k.program ?? k.kind}</a></h3><${KindStatus} k=${k} /></div>
     <div class="counts">${["queued", "leased", "failed", "completed"].map(figure)}
@@ -84,11 +85,13 @@ export function Offers({ kinds }) {
   const unlisted = (state.status?.all_kinds?.workers ?? 0) - workers.length;
   return (workers.length > 0 || unlisted > 0) && !isPrivate() && html`<${Card} id="offers" title="Program workers">${workers.length > 0 && html`<${Scroll} label="Table of workers and kinds" tall>
     <table class="wrap"><caption class="hidden">Workers and their kinds</caption><thead><tr><th scope="col">Worker</th><th scope="col">Kinds</th></tr></thead>
-      <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind).join(", ")}</td></tr>`)}</tbody></table><//>`}
+      <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${abridgeList(kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind), 6)}</td></tr>`)}</tbody></table><//>`}
     ${unlisted > 0 && html`<p class="hint">Not listed: ${plural(unlisted, "worker")} for kinds of which you have no jobs.</p>`}<//>`;
 }
 
 export function Kinds() {
   const [list, error] = useData("v1/kinds?limit=200");
-  return html`<${KindList} list=${list} error=${error} /><${Schedules} /><${Offers} kinds=${list?.kinds ?? []} />`;
+  const isFailing = state.status?.failing_schedules?.some((schedule) => schedule.name); // many kinds would hide it
+  const schedules = html`<${Schedules} />`;
+  return html`${isFailing && schedules}<${KindList} list=${list} error=${error} />${!isFailing && schedules}<${Offers} kinds=${list?.kinds ?? []} />`;
 }

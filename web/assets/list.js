@@ -1,20 +1,20 @@
 // The job list, with filters (stored in the URL) and selection.
 import { html, useRef, useState } from "./lib/preact-htm.js";
-import { bytes, count, fromNow, lasted, plain, plural, short, when } from "./format.js";
-import { ended, isPrivate, state, waitsForTime } from "./store.js";
+import { bytes, count, fromNow, lasted, plain, plural, roughAge, seconds, short, when } from "./format.js";
+import { isPrivate, state, waitsForTime } from "./store.js";
 import { jobsURL, query, runURL, runName, total, useData } from "./data.js";
 import { canRetry, confirmAction, confirmRunNow } from "./actions.js";
 import { Failures } from "./failures.js";
-import { canReschedule, delayStates, failureFilter, filters, groupURL, selectsDelayed, summaryFilter, useFiltered } from "./filters.js";
+import { canReschedule, delayStates, failureFilter, filters, groupURL, selectsDelayed, selectsErrors, summaryFilter, useFiltered } from "./filters.js";
 import { RunHead } from "./runs.js";
 import { Timeline } from "./timeline.js";
-import { Card, errorText, jobTitle, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
+import { Card, errorText, InputPreview, jobTitle, Line, nodeFlag, Problem, quote, State, text, useTicks } from "./parts.js";
 
 const tabs = {
   "": "All", queued: "Queued", retrying: "Retrying", snoozed: "Snoozed", scheduled: "Scheduled", held: "Held",
   leased: "Running", failed: "Failed", completed: "Completed", cancelled: "Cancelled",
 };
-const sorts = { time: ["Duration", "slowest first"], cpu: ["CPU", "most CPU time first"], memory: ["Memory", "most memory first"], host: ["Host", "by host"] };
+const sorts = { time: "slowest first", cpu: "most CPU time first", memory: "most memory first", host: "by host" };
 
 /** The polling interval in seconds. On a busy queue every poll replaces all rows, so allow more time to read. */
 const pollInterval = () => state.status?.forecast.rate_completed > 50 ? 10 : 5;
@@ -43,14 +43,17 @@ function Tab({ value, filter, first, urlWith }) {
 /** The delay states are parts of Queued, so their tabs are framed with its tab. Runs have no use for them. */
 function Tabs({ inRun, ...props }) {
   const tab = (value) => html`<${Tab} key=${value} value=${value} ...${props} />`;
+  if (selectsErrors(props.filter)) return html`<nav class="tabs" aria-label="State">${tab("failed")}${!isPrivate() && tab("retrying")}</nav>`;
   const hasDelays = selectsDelayed(props.filter) || !(inRun || isPrivate());
   const queued = hasDelays ? html`<div class="queued" role="group" aria-label="Queued jobs">${["queued", ...delayStates].map(tab)}</div>` : tab("queued");
   return html`<nav class="tabs" aria-label="State">${tab("")}${queued}${["leased", "failed", "completed", "cancelled"].map(tab)}</nav>`;
 }
 
-function GroupField({ group, urlWith }) {
-  const onChange = (e) => { location.hash = urlWith({ group: e.target.value.trim() }); };
-  return html`<label for="group">Group<input type="text" id="group" key=${group} class=${group && "set"} defaultValue=${group} placeholder="any group"
+/** The text field of the filter with the given name. */
+function FilterField({ name, filter, urlWith }) {
+  const value = filter[name] ?? "";
+  const onChange = (e) => { location.hash = urlWith({ [name]: e.target.value.trim() }); };
+  return html`<label for=${name}>${filters[name].label}<input type="text" id=${name} key=${value} class=${value && "set"} defaultValue=${value} placeholder=${"any " + name}
     autocapitalize="off" autocomplete="off" spellcheck=${false} onChange=${onChange} /></label>`;
 }
 
@@ -64,21 +67,22 @@ function Filters({ filter, order, sort, urlWith }) {
   return html`<div class="filters">
     ${select("kind", "any kind", counted(kinds?.kinds, "kind"))}
     ${(filter.run || runs?.runs.length > 0) && select("run", "any run", counted(runs?.runs, "run"))}
-    ${!isPrivate() && html`<${GroupField} group=${filter.group ?? ""} urlWith=${urlWith} />`}
+    <${FilterField} name="label" filter=${filter} urlWith=${urlWith} />
+    ${!isPrivate() && html`<${FilterField} name="group" filter=${filter} urlWith=${urlWith} />`}
     ${(filter.owner || state.you.tokens && state.you.role === "operator") && select("owner", "anyone", counted(runs?.owners, "owner"))}
     ${select("since", "any time", [["1h", "last hour"], ["24h", "last 24 h"], ["7d", "last 7 days"]])}
     ${Object.entries(filters).map(([key, { label, isChip }]) => isChip && filter[key] && html`<a class="button set clip" title="Remove this filter" href=${urlWith({ [key]: "" })}>× ${label}: ${errorText(String(filter[key]))}</a>`)}
-    ${select("order", "newest first", [["oldest", "oldest first"], ...Object.entries(sorts).map(([key, [, word]]) => [key, word])], sort ?? order ?? "")}</div>`;
+    ${select("order", "newest first", [["oldest", "oldest first"], ...Object.entries(sorts)], sort ?? order ?? "")}</div>`;
 }
 
 function outcome(j) {
   if (j.purged) return "purged";
   if (j.error) return errorText(j.error);
   const part = j.progress ?? j.done / j.iterations;
-  if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
-  if (j.delayed === "held") return html`<span class="soft">by its group</span>`;
+  if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.run_seconds > 0 && `for ${lasted(j.run_seconds)} `}${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
+  if (j.delayed === "held") return html`<span class="soft">waits for its group</span>`;
   const lastError = j.tries?.at(-1).error;
-  if (j.state !== "completed") return html`<span class="soft">${j.delayed && fromNow(j.run_at)}${lastError && [j.delayed ? ", after " : "after ", errorText(lastError)]}</span>`;
+  if (j.state !== "completed") return (j.delayed || lastError) && html`<span class="soft">${j.delayed && fromNow(j.run_at)}${lastError && [j.delayed ? ", after " : "after ", errorText(lastError)]}</span>`;
   if (!j.kind) return html`<code class="soft">${j.value?.slice(0, 16)}…</code>`;
   if (!j.output_bytes) return null;
   return html`<span class="soft">${bytes(j.output_bytes)}</span> ${!j.output_expired && html`<a href=${`v1/jobs/${j.id}/output`} download="">download</a>`}`;
@@ -110,37 +114,59 @@ function Bulk({ jobs, all, filter, first, selectAll, clear }) {
       ${(!all || filter.state) && button("purge", "Purge", "completed", "failed", "cancelled")}<button class="link" onClick=${clear}>Clear</button></span></div>`;
 }
 
-/** The columns that a page omits if none of its jobs has a value. word labels a cell on a narrow screen. */
-const figures = [
-  { sort: "time", word: "duration", value: (j) => j.seconds ?? j.run_seconds, format: lasted },
-  { sort: "cpu", word: "CPU", value: (j) => j.cpu_seconds, format: lasted },
-  { sort: "memory", word: "memory", value: (j) => j.max_rss_bytes, format: bytes },
-  { sort: "host", word: "on", value: (j) => j.host, format: (host) => html`<span class="host" title=${plain(host)}>${text(host)}</span>` },
-  { title: "Attempts", word: "attempts", value: (j) => j.attempts, format: count },
-];
+/** A cell's text on one line, which shrinks with its column. */
+const clipped = (s, href) => href ? html`<a class="clamp" href=${href} title=${plain(s)}>${text(s)}</a>` : html`<span class="clamp" title=${plain(s)}>${text(s)}</span>`;
 
-/** The header of a column of figures. sort is the list's current sort key. */
-function FigureHeader({ column, isSortable, sort, urlWith }) {
-  const [title, order] = sorts[column.sort] ?? [column.title];
-  if (!order || !isSortable) return html`<th scope="col" class="num">${title}</th>`;
-  const isSorted = column.sort === sort;
-  const direction = sort === "host" ? "ascending" : "descending";
-  return html`<th scope="col" class="num sort" aria-sort=${isSorted ? direction : null}>
-    <a href=${urlWith(ordering(isSorted ? "" : column.sort))} title=${isSorted ? "Sort newest first" : "Sort " + order}>${title}${isSorted && " ▾"}</a></th>`;
+function ageCell(j) {
+  const now = state.status ? seconds(state.status.now) : Date.now() / 1000;
+  const finished = j.finished_at ? ", finished " + when(j.finished_at, true) : "";
+  return html`<time datetime=${j.created_at} title=${"Submitted " + when(j.created_at, true) + finished}>${roughAge(now - seconds(j.created_at))}</time>`;
 }
 
-/** The line below a job's name. */
-function Origin({ j }) {
-  const kind = j.kind ? "Kind " + j.kind : "sha512 × " + short(j.iterations);
-  const run = j.run && [" · run ", text(runName(j.run))];
-  const group = j.group && [" · group ", html`<a href=${groupURL(j)}>${text(j.group)}</a>`];
-  return html`<span class="sub clamp">${kind}${run}${group}</span>`;
+/**
+ * The columns of a list. A page omits a column if none of its jobs has a value. cell renders a value, and word labels it on a
+ * narrow screen. only limits a column to the lists of runs or to the others, unless the list is sorted by it.
+ */
+const columns = [
+  { title: "Kind", look: "kind", only: "jobs", value: (j) => j.kind || "sha512 × " + short(j.iterations), cell: (kind) => clipped(kind) },
+  { title: "Label", word: "label", only: "jobs", value: (j) => j.labels?.[0], cell: (label) => clipped(label, jobsURL({ label })) },
+  { title: "Job", look: "job", value: jobTitle, cell: (title, j) => clipped(title, "#/job/" + j.id) },
+  { title: "Run", word: "run", only: "jobs", value: (j) => j.run, cell: (run) => clipped(runName(run), runURL(run)) },
+  { title: "Group", word: "group", only: "jobs", value: (j) => j.group, cell: (group, j) => clipped(group, groupURL(j)) },
+  { title: "Owner", word: "by", only: "jobs", value: (j) => j.owner !== state.you.name && j.owner, cell: (owner) => clipped(owner) },
+  { title: "State", look: "state", value: (j) => j.state, cell: (_, j) => html`<${State} state=${j.state} delayed=${j.delayed} />` },
+  { title: "Age", word: "age", look: "num", value: ageCell },
+  { title: "Attempts", word: "attempts", look: "num", value: (j) => j.attempts, cell: count },
+  { title: "Duration", word: "duration", look: "num", sort: "time", only: "run", value: (j) => j.seconds ?? j.run_seconds, cell: lasted },
+  { title: "CPU", word: "CPU", look: "num", sort: "cpu", only: "run", value: (j) => j.cpu_seconds, cell: lasted },
+  { title: "Memory", word: "memory", look: "num", sort: "memory", only: "run", value: (j) => j.max_rss_bytes, cell: bytes },
+  { title: "Host", word: "on", sort: "host", only: "run", value: (j) => j.host, cell: (host) => clipped(host) },
+  { title: "Details", look: "what", value: (j) => outcome(j) || j.preview, cell: (_, j) => html`<span class="clip">${outcome(j)} <${InputPreview} j=${j} /></span>` },
+];
+
+/** sort is the list's current sort key. */
+function ColumnHeader({ column, isSortable, sort, urlWith }) {
+  const { title, look = "" } = column;
+  if (!column.sort || !isSortable) return html`<th scope="col" class=${look}>${title}</th>`;
+  const isSorted = column.sort === sort;
+  const direction = sort === "host" ? "ascending" : "descending";
+  return html`<th scope="col" class=${look + " sort"} aria-sort=${isSorted ? direction : null}>
+    <a href=${urlWith(ordering(isSorted ? "" : column.sort))} title=${isSorted ? "Sort newest first" : "Sort " + sorts[column.sort]}>${title}${isSorted && " ▾"}</a></th>`;
+}
+
+function Cell({ column, j }) {
+  const { look, word, cell = (value) => value } = column;
+  const value = column.value(j);
+  const content = value ? cell(value, j) : null;
+  return look === "job" ? html`<th scope="row" class=${look}>${content}</th>` : html`<td class=${look} data-word=${word}>${content}</td>`;
 }
 
 function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
-  const columns = figures.filter((column) => jobs.some(column.value) || sort && column.sort === sort);
+  useTicks(5);
+  const isInScope = ({ only }) => !only || only === (inRun ? "run" : "jobs");
+  const shown = columns.filter((column) => sort && column.sort === sort || isInScope(column) && jobs.some(column.value));
   const isSortable = sort || jobs.some((j) => j.kind);
-  const last = useRef(0), owners = !inRun && jobs.some((j) => j.owner && j.owner !== state.you.name);
+  const last = useRef(0);
   const toggle = (e, i) => { // Shift extends the selection from the last click
     const from = e.shiftKey ? last.current : i, range = jobs.slice(Math.min(from, i), Math.max(from, i) + 1).map((j) => j.id);
     last.current = i;
@@ -148,16 +174,14 @@ function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
   };
   return html`<table class="list live"><caption class="hidden">Jobs</caption>
     <thead><tr><td class="tick"><input type="checkbox" aria-label="Select all shown" checked=${ids.length === jobs.length} onClick=${(e) => pick(e.target.checked ? jobs.map((j) => j.id) : [])} /></td>
-      <th scope="col">Job</th><th scope="col">Status</th>
-      ${columns.map((column) => html`<${FigureHeader} key=${column.word} column=${column} isSortable=${isSortable} sort=${sort} urlWith=${urlWith} />`)}
-      ${["When", ...owners ? ["Owner"] : []].map((h) => html`<th scope="col" class="num">${h}</th>`)}</tr></thead>
+      ${shown.map((column) => html`<${ColumnHeader} key=${column.title} column=${column} isSortable=${isSortable} sort=${sort} urlWith=${urlWith} />`)}</tr></thead>
     <tbody>${jobs.map((j, i) => html`<tr key=${j.id} class=${ids.includes(j.id) ? "on" : ""}>
       <td class="tick"><input type="checkbox" aria-label=${"Select " + plain(jobTitle(j))} checked=${ids.includes(j.id)} onClick=${(e) => toggle(e, i)} /></td>
-      <th scope="row"><a class="name clamp" href=${"#/job/" + j.id} title=${j.id}>${text(jobTitle(j))}</a>${!inRun && html`<${Origin} j=${j} />`}</th>
-      <td class="what"><span class="clamp"><${State} state=${j.state} delayed=${j.delayed} /> ${outcome(j)}</span></td>
-      ${columns.map(({ word, value, format }) => html`<td class="num" data-word=${word}>${value(j) ? format(value(j)) : null}</td>`)}
-      <td class="num" data-word=${ended(j) ? "finished" : "submitted"} title=${ended(j) ? "Finished" : "Submitted"}>${when(j.finished_at ?? j.created_at, true)}</td>${owners && html`<td class="num" data-word="by">${text(j.owner)}</td>`}</tr>`)}</tbody></table>`;
+      ${shown.map((column) => html`<${Cell} key=${column.title} column=${column} j=${j} />`)}</tr>`)}</tbody></table>`;
 }
+
+/** The key of the cause that counts all errors beyond the node's limit. No flag of "job ls" selects it. */
+const otherErrors = "other errors";
 
 /** Returns the CLI command that lists the same jobs. */
 function listCommand(filter) {
@@ -184,6 +208,7 @@ function titleOf(size, filter) {
 export function Jobs({ params, run }) {
   const { order, sort, after, ...filter } = Object.fromEntries([...params].filter(([, v]) => v));
   if (filter.error_key) filter.error_key = params.getAll("error_key");
+  if (selectsErrors(filter)) filter.state ??= "failed";
   if (run) filter.run = run;
   const unknown = Object.keys(filter).find((k) => !Object.hasOwn(filters, k));
   const urlWith = (change) => run ? runURL(run) + query({ ...filter, run: "", order, sort, ...change }) : jobsURL({ ...filter, order, sort, ...change });
@@ -218,6 +243,6 @@ export function Jobs({ params, run }) {
         ${filter.q && html`Search <a href=${jobsURL({ state: "failed", error: filter.q })}>in errors</a>, <a href=${jobsURL({ label: filter.q })}>in labels</a> or <a href=${jobsURL({ group: filter.q })}>in groups</a>. `}<a href="#/jobs">All jobs</a></p>`}
       ${picked && html`<${Bulk} jobs=${list.jobs.filter((j) => picked.ids.includes(j.id))} all=${picked.all} filter=${filter} first=${first} selectAll=${() => pick(list.jobs.map((j) => j.id), true)} clear=${() => pick([])} />`}
       <p class="row hint">${after && html`<a href=${urlWith({})}>First page</a>`}${list?.more && html`<a href=${urlWith({ after: list.cursor })} onClick=${() => scrollTo(0, 0)}>Next page</a>`}</p>
-      ${list && html`<div class="same"><${Line} text=${listCommand(sort ? { ...filter, sort } : filter)} what="the command for this list" /></div>`}
+      ${list && !filter.error_key?.includes(otherErrors) && html`<div class="same"><${Line} text=${listCommand(sort ? { ...filter, sort } : filter)} what="the command for this list" /></div>`}
     <//>`;
 }

@@ -12,6 +12,9 @@ export const instanceCount = (f) => f.instances.length || f.running + f.booting;
 /** The number of workers of both nodes, as in the chart and in "workmanager status". */
 export const workerCount = (s) => s.Workers + (s.all_kinds?.workers ?? 0);
 
+/** Reports whether the nodes have hash workers, or hash jobs that need some. */
+const usesHashWorkers = (s) => s.Workers + s.queued + s.leased > 0;
+
 export function describeWorkers(s) {
   const all = workerCount(s), others = all - s.Workers;
   return plural(all, "worker") + (s.Workers && others ? `: ${plural(s.Workers, "hash worker")} (one per core) and ${count(others)} more for program jobs.` : ".");
@@ -68,13 +71,16 @@ export function Nodes({ s }) {
   const heard = p.heard_at ? seconds(s.now) - seconds(p.heard_at) : 0;
   const skew = Math.abs(p.clock_skew_seconds);
   const lag = p.lag_seconds >= 20 ? "over 20 s" : p.lag_seconds > 0 ? about(p.lag_seconds) + " old" : "";
+  const hashRows = [
+    ["Hash jobs queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
+    ["Hash workers", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
+  ];
   const rows = [
     ["State", mark(nodeState(s)), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
     ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
     ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : plural(p.behind, "row")],
     ...(programs ? [["Program jobs queued, running", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
-    ["Hash jobs queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
-    ["Hash workers", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
+    ...(usesHashWorkers(s) ? hashRows : []),
     ["Clock", "–", isDown ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
   const other = p.node && p.api ? html`<a href=${`http${s.certificate ? "s" : ""}://${p.api}/`}>${p.node}</a>` : p.node ?? "peer";
@@ -96,7 +102,7 @@ export function Nodes({ s }) {
 // ---- workers, fleet, decisions -----------------------------------------------
 
 export function Workers({ s }) {
-  const list = s?.workers_list ?? [], here = s ? s.Workers - s.peer.workers : 0;
+  const list = s.workers_list ?? [], here = s.Workers - s.peer.workers;
   return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${count(here)} at this node, one per core</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
@@ -111,7 +117,7 @@ export function Workers({ s }) {
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
     : here ? html`<p class="live">${plural(here, "hash worker")} connected here. Only operators can see the list.</p>`
-    : html`<p class="empty">No hash worker is connected to this node. ${s && s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
+    : html`<p class="empty">No hash worker is connected to this node. ${s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
 
@@ -173,11 +179,6 @@ function programProblems(programs) {
 
 export function Fleet({ s }) {
   const [ask, setAsk] = useState(null);
-  if (!s || s.fleet.kind === "none") {
-    return html`<${Card} id="fleet" title="Fleet" wide>
-      <p class="empty">This node has no fleet, so you start the workers yourself. <code>--fleet ec2</code> scales instances with the backlog; <code>--fleet process</code> does the same with local processes.</p>
-    <//>`;
-  }
   const f = s.fleet, n = instanceCount(f), operator = state.you.role === "operator", pays = f.kind === "ec2", asks = orders(f);
   const problems = programProblems(f.programs);
   const button = (word, question, of = "") => html`<button type="button" class="small" aria-label=${word + (of && " " + of)} onClick=${() => setAsk(question())}>${word}</button>`;
@@ -235,12 +236,18 @@ export function Decisions({ s }) {
   <//>`;
 }
 
+function AllWorkers({ s, kinds }) {
+  if (workerCount(s) === 0 && !usesHashWorkers(s)) {
+    return html`<${Card} id="workers" title="Workers"><p class="empty">No worker is connected. <a href="docs/workers">How to start one</a></p><//>`;
+  }
+  return html`<div class="column"><${Offers} kinds=${kinds} />${usesHashWorkers(s) && html`<${Workers} s=${s} />`}</div>`;
+}
+
 export function Machines({ s }) {
   const [list] = useData("v1/kinds?limit=200", 5), fleet = s && s.fleet.kind !== "none";
   if (s?.private) return html`<${RunMachines} s=${s} /><${Card} id="nodes" title="Private node"><${Storage} s=${s} /><//>`;
   return html`<div class="grid">
     ${fleet && html`<${Fleet} s=${s} />${state.you.role === "operator" && html`<${Decisions} s=${s} />`}`}
-    <${RunMachines} s=${s} /><div class="column"><${Offers} kinds=${list?.kinds ?? []} /><${Workers} s=${s} /></div><${Nodes} s=${s} />
-    ${s && !fleet && html`<${Fleet} s=${s} />`}
+    <${RunMachines} s=${s} />${s && html`<${AllWorkers} s=${s} kinds=${list?.kinds ?? []} />`}<${Nodes} s=${s} />
   </div>`;
 }

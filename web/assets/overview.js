@@ -1,6 +1,6 @@
 // The overview page: forecast, problems, job counts, kinds and recent runs.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { about, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
+import { about, abridgeList, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
 import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, useData } from "./data.js";
 import { Pause } from "./actions.js";
@@ -21,49 +21,82 @@ const styles = {
 };
 
 /** Returns the forecast's text, plus the finish time in the browser's time zone. */
-export function headline(f) {
+function forecastText(f) {
   const at = f.state === "draining" && f.done_at && f.left_seconds >= 60 && f.left_seconds < 20 * 3600 ? ` (${clock(new Date(f.done_at))})` : "";
-  return plain(f.text) + at + ".";
+  return plain(f.text) + at;
 }
 
-/** Announces the forecast to screen readers, but only when its state changes. */
-function Announcement({ f }) {
+/** Counts the open jobs of all kinds: "3 jobs running, 40 due, 17 retrying". */
+function describeOpenJobs(s, retrying) {
+  const { jobs, delayed = 0 } = s.all_kinds;
+  const running = s.leased + jobs.leased;
+  const due = s.queued + jobs.queued - delayed;
+  const counts = [[running, "running"], [due, "due"], [retrying, "retrying"]].filter(([n]) => n > 0);
+  const parts = counts.map(([n, word], i) => `${i ? count(n) : plural(n, "job")} ${word}`);
+  return (running + due > 0 ? parts : ["Nothing due", ...parts]).join(", ");
+}
+
+/**
+ * Returns the headline and the line below it. The node's forecast is about one kind. It is the headline only if it
+ * reports a problem, or if no other job is running, due or retrying.
+ */
+function summarize(s, retrying) {
+  const f = s.forecast;
+  const isRoutine = ["idle", "draining", "measuring"].includes(f.state) && !isPaused(s);
+  const busyKinds = [s, ...s.kinds ?? []].filter((k) => k.queued + k.leased > (k.delayed ?? 0));
+  if (!isRoutine || !retrying && busyKinds.length < 2) return [forecastText(f), plain(f.reason)];
+  return [describeOpenJobs(s, retrying), f.state === "idle" ? "" : `${forecastText(f)}. ${plain(f.reason)}`];
+}
+
+/** Announces the headline to screen readers, but only when its topic changes. */
+function Announcement({ headline, topic }) {
   const [text, setText] = useState("");
-  useEffect(() => { if (f) setText(headline(f)); }, [f?.state]);
+  useEffect(() => { setText(headline); }, [topic]);
   return html`<p class="hidden" id="forecast-live" aria-live="polite">${text}</p>`;
 }
 
 /** Reports whether the forecast is about a pause. The API has no separate state for pauses. */
 export const isPaused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
 
-/** Names the first kinds with retrying jobs, and counts the other such jobs. */
+/** A line below the headline. */
+const Warning = ({ children }) => html`<p class="say"><span class="warn" aria-hidden="true">▲</span> ${children}</p>`;
+
+/** Names the kinds with the most retrying jobs, and counts the other such jobs. */
 function Retrying({ kinds, total }) {
-  const named = kinds.filter((k) => k.retrying).slice(0, 3);
+  const named = kinds.filter((k) => k.retrying).sort((a, b) => b.retrying - a.retrying).slice(0, 2);
   const others = named.reduce((n, k) => n - k.retrying, total);
-  return html`${named.map((k) => html`<p class="warn say">▲ <a href=${kindURL(k.kind)}>${k.kind}</a>: <a class="warn" href=${jobsURL({ kind: k.kind, state: "retrying" })}>${describeRetrying(k)}</a>.</p>`)}
-    ${others > 0 && html`<p class="warn say">▲ <a href=${jobsURL({ state: "retrying" })}>${named.length ? "Other" : "Smaller"} kinds</a>: ${plural(others, "job")} retrying.</p>`}`;
+  return html`${named.map((k) => html`<${Warning}>${k.kind}: <a href=${jobsURL({ kind: k.kind, state: "retrying" })}>${describeRetrying(k)}</a>.<//>`)}
+    ${others > 0 && html`<${Warning}>${named.length ? "Other" : "Smaller"} kinds: <a href=${jobsURL({ state: "retrying" })}>${plural(others, "job")} retrying</a>.<//>`}`;
 }
 
-/** Names the first failing schedules, and counts the others. Those of other clients have no name, and are omitted. */
-function FailingSchedules({ schedules = [] }) {
-  const names = schedules.map((schedule) => schedule.name).filter(Boolean);
-  if (!names.length) return null;
-  const others = names.length > 3 && ` and ${count(names.length - 3)} more`;
-  return html`<p class="warn say">▲ <a class="warn" href="#/kinds">${plural(names.length, "schedule")} failing</a>: ${text(names.slice(0, 3).join(", "))}${others}.</p>`;
-}
-
-export function Forecast({ s, kinds = [], retrying = 0 }) {
-  const f = s?.forecast, unserved = kinds.filter(hasNoWorker), names = unserved.map((k) => k.kind).join(", ");
-  const [mark, level] = styles[isPaused(s) ? "holding" : f?.state] ?? ["○", "soft"];
+/** list is a response of GET /v1/kinds. */
+function Forecast({ s, list }) {
+  const { kinds = [], retrying = 0 } = list ?? {};
+  const f = s?.forecast;
+  const unserved = kinds.filter(hasNoWorker);
+  const names = abridgeList(unserved.map((k) => k.kind), 6);
+  const schedules = (s?.failing_schedules ?? []).map((schedule) => schedule.name).filter(Boolean); // other clients' schedules have no name
+  const failing = schedules.length > 0 && plural(schedules.length, "schedule") + " failing";
+  const [summary, reason] = s ? summarize(s, retrying) : ["Connecting"];
+  const headline = [summary, failing].filter(Boolean).join("; ") + ".";
+  const own = styles[isPaused(s) ? "holding" : f?.state] ?? styles.measuring;
+  const hasWarning = retrying > 0 || failing || unserved.length > 0 || s?.pauses?.length > 0;
+  const [mark, level] = hasWarning && own[1] !== "bad" ? styles.holding : own;
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
-    <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? headline(f) : "Connecting."}</strong></p>
-    <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
-    ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href=${kindURL(p.kind)}>${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
-    ${names && html`<p class="warn say">▲ ${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a></p>`}
+    <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${headline}</strong></p>
+    <p class="reason" id="forecast-reason">${reason}</p>
+    ${!isPaused(s) && s?.pauses?.map((p) => html`<${Warning}>${p.kind ? html`<a href=${kindURL(p.kind)}>${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.<//>`)}
+    ${names && html`<${Warning}>${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a><//>`}
     <${Retrying} kinds=${kinds} total=${retrying} />
-    <${FailingSchedules} schedules=${s?.failing_schedules} />
-    <${Announcement} f=${f} /></div><${Pause} />
+    ${failing && html`<${Warning}><a href="#/kinds">${failing}</a>: ${text(abridgeList(schedules, 3))}.<//>`}
+    <${Announcement} headline=${s ? headline : ""} topic=${f?.state + level} /></div><${Pause} />
   </section>`;
+}
+
+/** The forecast of a page that does not load the kinds itself. */
+export function PolledForecast({ s }) {
+  const [list] = useData("v1/kinds", 4);
+  return html`<${Forecast} s=${s} list=${list} />`;
 }
 
 /** Lists the problems that need an operator's attention. */
@@ -105,13 +138,18 @@ function describeQueued(s, oldest, delayed) {
   return [since && "oldest " + age(seconds(s.now) - seconds(since)), delayed && count(delayed) + " delayed"].filter(Boolean).join(", ");
 }
 
-function Tiles({ s, t, oldest, delayed }) {
+/** list is a response of GET /v1/kinds. */
+function Tiles({ s, t, oldest, list }) {
+  const { kinds = [], retrying = 0 } = list ?? {};
+  const delayed = kinds.reduce((n, k) => n + (k.delayed ?? 0), 0);
+  const hasPrograms = kinds.some((k) => k.kind !== "sha512");
   const tile = (name, href, value, sub, warn) => html`<${Tile} name=${name} href=${href} value=${value} note=${sub} warn=${warn} />`;
   const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, delayed) : "none")}
     ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : plural(workerCount(s), "worker"))}
+    ${hasPrograms && tile("Retrying", jobsURL({ state: "retrying" }), count(retrying), retrying ? "▲ see why" : "none", retrying)}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
     ${f?.kind === "ec2" && (!instanceCount(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", instanceCount(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
@@ -143,8 +181,8 @@ export function Overview({ s }) {
   const runs = (isPrivate() || runList?.runs.length > 0) && html`<${Runs} kinds=${kinds} />`;
   const failures = failed > 0 && html`<${Failures} jobs=${failed} brief />`;
   const machines = s && html`<${Summary} s=${s} />`;
-  const head = html`<${Forecast} s=${s} kinds=${kinds} retrying=${kindList?.retrying} /><${Trouble} s=${s} /><${Problem} error=${error} />
-    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} delayed=${kinds.reduce((n, k) => n + (k.delayed ?? 0), 0)} />`;
+  const head = html`<${Forecast} s=${s} list=${kindList} /><${Trouble} s=${s} /><${Problem} error=${error} />
+    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} list=${kindList} />`;
   if (isPrivate()) return html`${head}${runs}${failures}${machines}`;
 
   // The layout depends on both lists. The form has the same position in the tree in every layout, so it keeps its state.

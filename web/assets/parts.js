@@ -1,5 +1,5 @@
 // Small things that every panel uses.
-import { html, useLayoutEffect, useRef, useState } from "./lib/preact-htm.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, shortID, uncolour, unseen } from "./format.js";
 import { isPrivate } from "./store.js";
 
@@ -44,8 +44,20 @@ export function State({ state, delayed }) {
   return html`<${Badge} look=${stateLooks[word] ?? stateLooks.queued} word=${word} />`;
 }
 
-/** Returns what a list calls a job: its name, the start of its input, or the end of its ID. */
-export const jobTitle = (j) => j.name || j.preview || shortID(j.id);
+/** Returns what a list calls a job: its name, or the end of its ID. */
+export const jobTitle = (j) => j.name || shortID(j.id);
+
+/** The start of an unnamed job's input. */
+export const InputPreview = ({ j }) => j.preview && html`<code class="preview">${text(j.preview)}</code>`;
+
+/** Renders the calling component again at an interval in seconds, for text that depends on the time. */
+export function useTicks(interval) {
+  const [, setTicks] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => setTicks((n) => n + 1), interval * 1000);
+    return () => clearInterval(timer);
+  }, [interval]);
+}
 
 /** A large figure that links to its jobs. */
 export function Tile({ name, href, value, note, warn }) {

@@ -86,10 +86,12 @@ function shell(how, files, words, n) {
   return words ? `workmanager run ${commandLine(names)} --node ${base} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
 }
 
-/** offered is a kind that has a worker. Without such a kind, the form defaults to a hash job.
+/** offered is a kind that has a worker. Without one, the form defaults to a hash job if the node can compute it.
  * A folded form opens on a click, or when it gets files. */
 export function Submit({ s, offered, isFolded }) {
-  const [chosen, setChain] = useState(() => load("workmanager.chain", null)), chain = Boolean(chosen ?? !offered);
+  const [chosen, setChain] = useState(() => load("workmanager.chain", null));
+  const canHash = !s || s.Workers > 0 || s.fleet.kind !== "none";
+  const chain = Boolean(chosen ?? (canHash && !offered));
   const [command, setCommand] = useState("");
   const [files, setFiles] = useState([]);
   const [text, setText] = useState("1000000");

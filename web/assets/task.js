@@ -80,7 +80,7 @@ function factsOf(j) {
     ["Host", last?.host && text(last.host)],
     ["Input", j.input?.bytes && !hasInput(j) && [bytes(j.input.bytes), ", ", whyNoInput(j)]],
     ["Priority", j.priority],
-    ["Labels", j.labels?.map((label) => html`<a href=${jobsURL({ label })}>${text(label)}</a> `)],
+    ["Label", j.labels?.map((label) => html`<a href=${jobsURL({ label })}>${text(label)}</a> `)],
     ["Cost", j.cost && money(j.cost)],
     ["Stored on", !isPrivate() && (j.replicated ? "both nodes" : "this node only")],
     ["Arguments", j.command?.length > 1 && !reproduceCommand(j) && html`<code>${commandLine(j.command.slice(1))}</code>`],
@@ -109,19 +109,21 @@ export function Task({ job, why }) {
   useEffect(() => { if (details) refresh(); }, [job.state, job.attempts, job.purged, !details]);
   const j = details?.state === job.state ? { ...details, delayed: undefined, run_at: undefined, ...job } : job;
   const failed = j.state === "failed" && !j.purged, target = { ids: [j.id] };
+  const isUnstarted = !j.tries && (j.delayed || j.state === "cancelled" && !j.attempts);
+  const lastError = !ended(j) && j.tries?.at(-1).error;
   return html`<section class=${"card live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job">
       <div class="split"><div><h2 class="title">${j.name ? text(j.name) : j.kind + " job"}</h2>
         <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} />${j.purged && " and purged"} ID <code class="id">${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
         <span class="group">${failed && canRetry(j) && html`<button class="primary" onClick=${() => retryJob(j.id)}>Retry</button>`}
           ${waitsForTime(j) && html`<button class="primary" onClick=${() => runNow(j)}>Run now</button>`}
           ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></div>
-      <div class="say">${!ended(j) && why}${!ended(j) && j.behind > 0 && html`<${Behind} j=${j} />`}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}${failed && html`<${Failure} j=${j} />`}</div>
+      <div class="say">${(!ended(j) || j.state === "cancelled") && why}${lastError && html`<p class="clamp">Last error: ${errorText(lastError)}</p>`}${!ended(j) && j.behind > 0 && html`<${Behind} j=${j} />`}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}${failed && html`<${Failure} j=${j} />`}</div>
       <${Problem} error=${error} /><${Facts} of=${factsOf(j)} look="meta" />
     </section>
     <div class="pairs">
       ${hasInput(j) && html`<${Content} job=${j.id} what="input" blob=${j.input} />`}
       ${j.output && html`<${Content} job=${j.id} what="output" blob=${j.output} missing=${whyNoOutput(j)} />`}
-      ${!j.delayed || j.tries ? html`<${Logs} job=${j} />` : null}
+      ${!isUnstarted && html`<${Logs} job=${j} />`}
       <${Reproduce} j=${j} />
     </div>
     ${j.tries && html`<${Attempts} j=${j} />`}`;
