@@ -45,7 +45,8 @@ function summarize(s, retrying) {
   const isRoutine = ["idle", "draining", "measuring"].includes(f.state) && !isPaused(s);
   const busyKinds = [s, ...s.kinds ?? []].filter((k) => k.queued + k.leased > (k.delayed ?? 0));
   if (!isRoutine || !retrying && busyKinds.length < 2) return [forecastText(f), plain(f.reason)];
-  return [describeOpenJobs(s, retrying), f.state === "idle" ? "" : `${forecastText(f)}. ${plain(f.reason)}`];
+  const reason = f.state === "idle" ? plural(s.all_kinds.delayed ?? 0, "job") + " delayed." : `${forecastText(f)}. ${plain(f.reason)}`;
+  return [describeOpenJobs(s, retrying), reason];
 }
 
 /** Announces the headline to screen readers, but only when its topic changes. */
