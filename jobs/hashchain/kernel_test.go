@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"workmanager/jobs/jobstest"
 )
 
 // eachKernel runs test for every kernel of the build. One that the machine
@@ -24,6 +26,7 @@ func eachKernel(t *testing.T, test func(t *testing.T, k *kernel)) {
 }
 
 func TestKernel(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	eachKernel(t, func(t *testing.T, k *kernel) {
 		t.Run("golden values", func(t *testing.T) {
 			for _, v := range vectors(t) {

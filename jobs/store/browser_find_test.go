@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 )
 
@@ -145,6 +146,7 @@ func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 }
 
 func TestFind_commonNameIsFoundThroughTallies(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	s, _ := mixedStore(t, 3200, 100)
 	f := jobs.Filter{Search: "file", Run: "r1~2"}

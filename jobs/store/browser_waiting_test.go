@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 )
 
@@ -39,6 +40,7 @@ func submitMany(tb testing.TB, s *store.Store, count int, change func(i int, o *
 
 // With many jobs in a phase or a group, no index is narrow, and a page examines a bounded number of jobs.
 func TestFind_largePhasesAndGroupsAreScanned(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const each = 10_200
 	s := openUnsynced(t, t.TempDir())
@@ -82,6 +84,7 @@ func TestFind_largePhasesAndGroupsAreScanned(t *testing.T) {
 }
 
 func TestFind_rareErrorExaminesBoundedNumberOfRetryingJobs(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	dir := t.TempDir()
 	s := openUnsynced(t, dir)

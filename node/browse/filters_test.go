@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
@@ -457,6 +458,7 @@ func TestFilters_matchModel(t *testing.T) {
 
 // TestFilters_byErrorMatchModel tries every word and every key of the model's errors in each reader.
 func TestFilters_byErrorMatchModel(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	m := newFilterModel(t, rand.New(rand.NewPCG(79, 0)))
 	m.seed()

@@ -48,7 +48,7 @@ func buildCommit(t *testing.T, commit string) string {
 		extractCommit(t, root, commit, source)
 	}
 	program := filepath.Join(t.TempDir(), "workmanager")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program, ".")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", program, ".") // DWARF doubles the time to link
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build commit %s: %v: %s", commit, err, out)

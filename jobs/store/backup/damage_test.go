@@ -20,6 +20,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
@@ -262,6 +263,7 @@ func checkSalvaged(t *testing.T, dir string, lost []string) {
 }
 
 func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	complete := backupBytes(t, sampleStore(t))
 	dir, gone := sampleStore(t), sampleBlobs[4]
 	check(t, os.Remove(blobPath(dir, gone.data)))

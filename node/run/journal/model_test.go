@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"workmanager/jobs/jobstest"
 )
 
 // model is what a run without --key must remember: a job stays until an invocation that has it finishes.
@@ -36,6 +38,7 @@ type modelInvocation struct {
 var modelJobs = []string{"a", "b", "c", "d"}
 
 func TestJournal_matchesModel(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &model{T: t, rng: rand.New(rand.NewPCG(seed, 0)), state: t.TempDir(), jobs: map[string]modelJob{}}
