@@ -162,10 +162,7 @@ func idleReason(s *api.Status, hasPrograms bool) string {
 	if n := len(s.Fleet.Instances); n > 0 {
 		return jobs.Plural(n, "instance") + " still running; the scheduler terminates idle instances."
 	}
-	if s.Workers == 0 && hasNoFleet(&s.Fleet) && hasPrograms {
-		return "No worker for hash jobs is connected."
-	}
-	if s.Workers == 0 && hasNoFleet(&s.Fleet) {
+	if s.Workers == 0 && hasNoFleet(&s.Fleet) && !hasPrograms {
 		return "No worker is connected: a new job would wait. " + noWorkerReason(s)
 	}
 	if s.Completed+s.Failed+s.Cancelled == 0 && !hasPrograms {
