@@ -168,7 +168,7 @@ func idleReason(s *api.Status, hasPrograms bool) string {
 	if s.Completed+s.Failed+s.Cancelled == 0 && !hasPrograms {
 		return "Submit a file to get started."
 	}
-	if s.Workers == 0 {
+	if s.Workers == 0 && !hasNoFleet(&s.Fleet) {
 		return "No instance is running; instances are launched when jobs are queued."
 	}
 	return ""
