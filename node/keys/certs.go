@@ -106,7 +106,7 @@ func (k *Keys) loadAPI() error {
 	for _, name := range leaf.DNSNames {
 		if id := k.tls.Load(); id != nil && id.isNodeServerName(name) {
 			k.log.Warn("the API certificate is not served for a name that the node's certificate has too; "+
-				"to change that, leave the name out in 'workmanager init --renew --node NAME=HOST'", "name", name)
+				"to change that, list the node's other hosts and localhost in 'workmanager init --renew --node NAME=HOST,localhost'", "name", name)
 		}
 	}
 	k.api.Store(cert)
@@ -183,7 +183,12 @@ func parseChain(name string, b []byte) ([]*x509.Certificate, error) {
 	return chain, nil
 }
 
-func firstCert(name string, b []byte) (*x509.Certificate, error) {
+// readFirstCert returns the first certificate in a PEM file.
+func readFirstCert(name string) (*x509.Certificate, error) {
+	b, err := read(name)
+	if err != nil {
+		return nil, err
+	}
 	chain, err := parseChain(name, b)
 	if err != nil {
 		return nil, err

@@ -332,3 +332,51 @@ func TestReload_renewsTheAPICertificate(t *testing.T) {
 		t.Errorf("%d warnings about intermediates, want 1: %s", got, log)
 	}
 }
+
+func TestRenew_hosts(t *testing.T) {
+	for name, tt := range map[string]struct {
+		given     string
+		isDamaged bool
+		want      string // the hosts that the new certificate covers, or "" for an error
+	}{
+		"none keeps all":            {"", false, "10.0.0.1 old.example"},
+		"addresses keep the names":  {"10.0.0.2 fd00::2", false, "10.0.0.2 fd00::2 old.example"},
+		"a name replaces all":       {"10.0.0.2 new.example", false, "10.0.0.2 new.example"},
+		"localhost drops the names": {"10.0.0.1 localhost", false, "10.0.0.1"},
+		"damaged, with an address":  {"10.0.0.2", true, "10.0.0.2"},
+		"damaged, without hosts":    {"", true, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			if _, err := Init(dir, []Host{{"a", []string{"10.0.0.1", "old.example"}}}, NodeTTL, testNow, func(Made) string { return "" }); err != nil {
+				t.Fatal(err)
+			}
+			file := filepath.Join(dir, "a", CertFile)
+			if tt.isDamaged {
+				if err := os.Truncate(file, 100); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, err := Renew(dir, []Host{{"a", strings.Fields(tt.given)}}, NodeTTL, testNow)
+			if wantErr := tt.want == ""; (err != nil) != wantErr {
+				t.Fatalf("Renew: %v; want an error: %v", err, wantErr)
+			}
+			if err != nil {
+				return
+			}
+			cert, _, err := readKeyPair(file, filepath.Join(dir, "a", KeyFile))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var covered []string
+			for _, host := range []string{"10.0.0.1", "10.0.0.2", "fd00::2", "old.example", "new.example"} {
+				if cert.Leaf.VerifyHostname(host) == nil {
+					covered = append(covered, host)
+				}
+			}
+			if got := strings.Join(covered, " "); got != tt.want {
+				t.Errorf("the certificate covers %q, want %q", got, tt.want)
+			}
+		})
+	}
+}

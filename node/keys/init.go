@@ -167,8 +167,8 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 }
 
 // Renew issues new certificates and keys, from the same CA, to the named nodes, or to all nodes below dir if
-// none is named. A node keeps its names and addresses unless others are given. Renew returns the renewed
-// folders.
+// none is named. A node keeps its DNS names unless others are given, and its IP addresses unless any host is given.
+// Renew returns the renewed folders.
 func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string, error) {
 	authority, chain, err := readKeyPair(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
 	if err != nil {
@@ -198,19 +198,8 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		if i >= 0 {
 			n = nodes[i]
 		}
-		if len(n.Hosts) == 0 {
-			old, err := read(filepath.Join(folder, CertFile))
-			if err != nil {
-				return renewed, err
-			}
-			c, err := firstCert(filepath.Join(folder, CertFile), old)
-			if err != nil {
-				return renewed, err
-			}
-			n.Hosts = slices.Clone(c.DNSNames)
-			for _, ip := range c.IPAddresses {
-				n.Hosts = append(n.Hosts, ip.String())
-			}
+		if n.Hosts, err = renewedHosts(filepath.Join(folder, CertFile), n.Hosts); err != nil {
+			return renewed, err
 		}
 		certPEM, key, err := nodeCert(n, chain[0], caKey, ttl, now)
 		if err != nil {
@@ -234,6 +223,27 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		}
 	}
 	return renewed, nil
+}
+
+// renewedHosts returns the hosts for the certificate that replaces the one in file.
+func renewedHosts(file string, given []string) ([]string, error) {
+	if slices.ContainsFunc(given, func(host string) bool { return net.ParseIP(host) == nil }) {
+		return given, nil
+	}
+	old, err := readFirstCert(file)
+	switch {
+	case err != nil && len(given) == 0:
+		return nil, err
+	case err != nil: // a renewal with hosts repairs a missing or damaged certificate
+		return given, nil
+	case len(given) > 0:
+		return slices.Concat(given, old.DNSNames), nil
+	}
+	hosts := old.DNSNames
+	for _, ip := range old.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts, nil
 }
 
 // nodeCert makes a node's certificate, for both ends of a connection, and its key.

@@ -101,11 +101,7 @@ func (f Files) ca() string   { return f.path(f.CA, CAFile) }
 
 // NodeName returns the node name in the node's certificate.
 func NodeName(f Files) (string, error) {
-	b, err := read(f.cert())
-	if err != nil {
-		return "", err
-	}
-	c, err := firstCert(f.cert(), b)
+	c, err := readFirstCert(f.cert())
 	if err != nil {
 		return "", err
 	}

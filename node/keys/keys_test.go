@@ -105,11 +105,7 @@ func TestInit(t *testing.T) {
 		}
 	})
 	t.Run("the_certificate_has_the_names", func(t *testing.T) {
-		b, err := os.ReadFile(filepath.Join(dir, "a", CertFile))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := firstCert("a", b)
+		c, err := readFirstCert(filepath.Join(dir, "a", CertFile))
 		if err != nil {
 			t.Fatal(err)
 		}

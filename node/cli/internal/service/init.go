@@ -32,7 +32,8 @@ func InitCommand(ui *term.Terminal) *cli.Command {
 			"Tokens are printed once; only their hashes are stored. ca.key signs certificates, so\n" +
 			"keep it off the nodes.\n\n" +
 			"--renew issues new certificates from the same CA, for all nodes or those named with\n" +
-			"--node. A running node loads them within seconds.",
+			"--node. A running node loads them within seconds. The hosts of --node replace\n" +
+			"the old ones, but IP addresses alone keep the old DNS names. To drop those, add localhost.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "out", Usage: "create the keys in `DIR`, which must be empty or not exist"},
 			&cli.StringSliceFlag{Name: "node", Usage: "a node's name and the addresses that clients use, as `NAME=HOST[,HOST]`; give once per node",
