@@ -6,10 +6,13 @@
 # arguments; the answer is {"code", "out", "err"}.
 import contextlib, functools, json, os, socket, sys, tempfile
 
-import awscli.clidriver
+import awscli.clidriver, awscli.paramfile
 
 driver = awscli.clidriver.create_clidriver()
 driver.session.create_client = functools.lru_cache(maxsize=None)(driver.session.create_client)
+# Each call would register this handler once more, and so be slower than the last.
+awscli.paramfile.register_uri_param_handler(driver.session)
+driver.session.unregister("session-initialized", awscli.paramfile.register_uri_param_handler)
 
 listener = socket.socket(socket.AF_UNIX)
 listener.bind(sys.argv[1])
