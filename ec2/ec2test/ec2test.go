@@ -270,10 +270,7 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 		i := l.Instance
 		e.next++
 		i.ID = fmt.Sprintf("i-0%016x", uint64(e.next)*0x9e3779b97f4a7c15) // IDs are unique, as in EC2
-		i.Address = fmt.Sprintf("10.0.%d.%d", e.next/250, 1+e.next%250)
-		if e.o.Address != nil {
-			i.Address = e.o.Address(e.next)
-		}
+		i.Address = cmp.Or(l.Address, e.address(e.next))
 		i.Zone, i.LaunchedAt, i.RunningAt = zone, now, now.Add(e.o.Boot)
 		if fault != nil && fault.Fails {
 			i.EndedAt, i.Reason = now.Add(time.Second), fault.Text
@@ -288,6 +285,14 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 		}
 	}
 	return lost(out)
+}
+
+// address returns the private address of the n-th instance, unless its launch names one.
+func (e *EC2) address(n int) string {
+	if e.o.Address != nil {
+		return e.o.Address(n)
+	}
+	return fmt.Sprintf("10.0.%d.%d", n/250, 1+n%250)
 }
 
 func (e *EC2) alive() []Instance {
@@ -405,6 +410,14 @@ func (e *EC2) Shutdown(id string) bool {
 		i.StoppedAt = e.o.Now()
 	}
 	return true
+}
+
+// Start starts a stopped instance with the given address.
+func (e *EC2) Start(id, address string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.byID[id].StoppedAt = time.Time{}
+	e.byID[id].Address = address
 }
 
 // Disrupt starts the disruption of a zone; an empty zone ends it. Nothing can be launched in the zone. As documented

@@ -190,6 +190,7 @@ func (e *EC2) handleRun(form url.Values) (any, *failure) {
 		l.Subnet = form.Get("NetworkInterface.1.SubnetId")
 	}
 	l.Public = form.Get("NetworkInterface.1.AssociatePublicIpAddress") == "true"
+	l.Address = form.Get("NetworkInterface.1.PrivateIpAddress")
 	l.Group = form.Get("NetworkInterface.1.SecurityGroupId.1")
 	l.Profile = form.Get("IamInstanceProfile.Name")
 	l.GiB, _ = strconv.Atoi(form.Get("BlockDeviceMapping.1.Ebs.VolumeSize")) // 0 if absent, which means the image's size

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"workmanager/ec2/ec2test"
 )
@@ -24,6 +23,9 @@ type account struct {
 	ec2        *ec2test.EC2
 	lag        int    // number of calls for which a new resource stays invisible
 	plan       string // FREE or PAID
+	hosts      hostControl
+
+	lacksDefaultVPC bool
 
 	mu       sync.Mutex // guards the rest
 	next     int
@@ -33,9 +35,20 @@ type account struct {
 	profiles map[string]*resource     // with their role
 	spotRole bool
 	fault    func(ec2test.Call) *ec2test.Fault // injected into the fake EC2
+
+	interfaces   map[string]*networkInterface // by ID
+	addresses    map[string]*elasticIP        // by allocation ID
+	addressQuota int
 }
 
-// resource is a tagged key pair, role or instance profile.
+// hostControl does to the host of a node what happens to its instance. A host is known by its address.
+type hostControl interface {
+	powerOff(address string)
+	moveHost(from, to string)
+	wipeHost(address, instance string)
+}
+
+// resource is what all kinds of resources have in common.
 type resource struct {
 	tags   map[string]string
 	has    string
@@ -43,10 +56,19 @@ type resource struct {
 	unseen int    // remaining calls for which the resource is invisible
 }
 
+// isHidden reports whether the resource is still invisible, and counts the call.
+func (r *resource) isHidden() bool {
+	if r.unseen == 0 {
+		return false
+	}
+	r.unseen--
+	return true
+}
+
 type accountGroup struct {
 	resource
-	name  string
-	rules map[string]groupRule // by ID
+	name, vpc string
+	rules     map[string]groupRule // by ID
 }
 
 type groupRule struct {
@@ -54,14 +76,19 @@ type groupRule struct {
 	protocol, port, cidr, with string
 }
 
-func newAccount(id, region, plan string) *account {
+func newAccount(id, region, plan string, hosts hostControl) *account {
 	a := &account{
 		id: id, region: region, plan: plan, groups: map[string]*accountGroup{}, pairs: map[string]*resource{}, roles: map[string]*resource{}, profiles: map[string]*resource{},
+		hosts: hosts, interfaces: map[string]*networkInterface{}, addresses: map[string]*elasticIP{}, addressQuota: 5,
+	}
+	zones := map[string]string{}
+	for id, s := range subnets {
+		zones[id] = region + s.zone
 	}
 	launchesNode := false // guarded by the lock of a.ec2
 	a.ec2 = ec2test.New(ec2test.Options{
 		FreePlan: plan == "FREE",
-		Shutdown: 300 * time.Millisecond, Zones: map[string]string{"subnet-a": region + "a", "subnet-b": region + "b", "subnet-c": region + "c"},
+		Shutdown: shutdownTime, Zones: zones,
 		Address: func(n int) string {
 			if !launchesNode {
 				return "127.0.0.1" // the source address of a guest's requests
@@ -174,17 +201,25 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f := r.PostForm
 	action := f.Get("Action")
 	if by := r.Header.Get("Authorization"); strings.Contains(by, "/ec2/") && !strings.Contains(by, "/"+a.region+"/") { // other regions are empty
-		fmt.Fprint(w, el(action+"Response", el("reservationSet"), el("volumeSet"), el("securityGroupInfo"), el("keySet"), el("vpcSet")))
+		fmt.Fprint(w, el(action+"Response", el("reservationSet"), el("volumeSet"), el("securityGroupInfo"), el("keySet"), el("vpcSet"), el("networkInterfaceSet"), el("addressesSet")))
 		return
 	}
 	a.mu.Lock()
 	missing := cmp.Or(a.rejectIfNew(f), a.checkWorkerProfile(f))
+	if action == "RunInstances" && missing == nil {
+		missing = a.resolveInterface(f)
+	}
 	a.mu.Unlock()
 	switch {
 	case action == "RunInstances" && missing != nil:
 		refuseAWS(w, missing, false)
 		return
-	case slices.Contains([]string{"RunInstances", "DescribeInstances", "TerminateInstances", "DescribeInstanceAttribute"}, action):
+	case action == "TerminateInstances":
+		before := a.ec2.Alive()
+		a.ec2.ServeHTTP(w, r)
+		a.cleanUpTerminated(before)
+		return
+	case slices.Contains([]string{"RunInstances", "DescribeInstances", "DescribeInstanceAttribute"}, action):
 		a.ec2.ServeHTTP(w, r)
 		return
 	}
@@ -226,16 +261,19 @@ func (a *account) rejectIfNew(f url.Values) *awsError {
 	}
 	for key, values := range f {
 		for _, v := range values {
-			if g := a.groups[v]; g != nil && strings.Contains(key, "GroupId") && g.unseen > 0 {
-				g.unseen--
+			if g := a.groups[v]; g != nil && strings.Contains(key, "GroupId") && g.isHidden() {
 				return awsErrorf("InvalidGroup.NotFound", "The security group '%s' does not exist", v)
 			}
-			if k := a.pairs[v]; k != nil && key == "KeyName" && k.unseen > 0 {
-				k.unseen--
+			if k := a.pairs[v]; k != nil && key == "KeyName" && k.isHidden() {
 				return awsErrorf("InvalidKeyPair.NotFound", "The key pair '%s' does not exist", v)
 			}
-			if p := a.profiles[v]; p != nil && key == "IamInstanceProfile.Name" && p.unseen > 0 {
-				p.unseen--
+			if n := a.interfaces[v]; n != nil && n.isHidden() {
+				return interfaceNotFound(v)
+			}
+			if address := a.addresses[v]; address != nil && address.isHidden() {
+				return addressNotFound(v)
+			}
+			if p := a.profiles[v]; p != nil && key == "IamInstanceProfile.Name" && p.isHidden() {
 				return awsErrorf("InvalidParameterValue", "Value (%s) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name", v)
 			}
 		}
@@ -260,30 +298,29 @@ func tagSet(tags map[string]string) string {
 	return el("tagSet", out...)
 }
 
-// matchesFilters reports whether a resource passes a call's tag and ID filters.
-func matchesFilters(f url.Values, id string, tags map[string]string) bool {
+// matchesFilters reports whether a resource passes a call's filters. Fields has its values by the
+// name of the filter. No resource passes an unknown filter.
+func matchesFilters(f, fields url.Values, tags map[string]string) bool {
 	for i := 1; f.Has(fmt.Sprintf("Filter.%d.Name", i)); i++ {
-		name, got := f.Get(fmt.Sprintf("Filter.%d.Name", i)), id
-		switch key, isTag := strings.CutPrefix(name, "tag:"); {
-		case isTag:
-			got = tags[key]
-		case name == "tag-key":
-			if _, ok := tags[f.Get(fmt.Sprintf("Filter.%d.Value.1", i))]; !ok {
-				return false
-			}
-			continue
-		case name != "group-id":
-			continue
+		name := f.Get(fmt.Sprintf("Filter.%d.Name", i))
+		got := fields[name]
+		if key, isTag := strings.CutPrefix(name, "tag:"); isTag {
+			got = []string{tags[key]}
+		} else if name == "tag-key" {
+			got = slices.Collect(maps.Keys(tags))
 		}
-		found := false
-		for j := 1; f.Has(fmt.Sprintf("Filter.%d.Value.%d", i, j)); j++ {
-			found = found || slices.Contains(strings.Split(f.Get(fmt.Sprintf("Filter.%d.Value.%d", i, j)), ","), got)
-		}
-		if !found {
+		wanted := listParameter(f, fmt.Sprintf("Filter.%d.Value", i))
+		if !slices.ContainsFunc(got, func(v string) bool { return slices.Contains(wanted, v) }) {
 			return false
 		}
 	}
 	return true
+}
+
+// debianImages are the IDs of Debian's images, by the pattern of their names.
+var debianImages = map[string]string{
+	"debian-12-amd64-2*": "ami-0d0000000000012a1", "debian-12-arm64-2*": "ami-0d0000000000012b1",
+	"debian-13-amd64-2*": "ami-0d0000000000013a1", "debian-13-arm64-2*": "ami-0d0000000000013b1",
 }
 
 // offeredTypes lists the instance types, including those offered in one zone only.
@@ -295,13 +332,18 @@ func (a *account) network(action string, f url.Values) (string, *awsError) {
 	item := func(in ...string) { items = append(items, el("item", in...)) }
 	switch action {
 	case "DescribeVpcs":
-		item(text("vpcId", "vpc-1"))
+		if !a.lacksDefaultVPC {
+			item(text("vpcId", defaultVPC))
+		}
 		return el("vpcSet", items...), nil
 	case "DescribeSubnets":
-		for _, z := range []string{"a", "b", "c"} {
-			item(text("subnetId", "subnet-"+z), text("availabilityZone", a.region+z))
-		}
-		return el("subnetSet", items...), nil
+		return a.describeSubnets(f)
+	case "DescribeRouteTables":
+		return describeRouteTables(f), nil
+	case "CreateNetworkInterface", "DescribeNetworkInterfaces", "DeleteNetworkInterface":
+		return a.serveInterfaces(action, f)
+	case "AllocateAddress", "AssociateAddress", "DescribeAddresses", "ReleaseAddress":
+		return a.serveAddresses(action, f)
 	case "DescribeInstanceTypeOfferings":
 		for _, t := range offeredTypes {
 			for _, z := range []string{"a", "b", "c"} {
@@ -324,21 +366,19 @@ func (a *account) network(action string, f url.Values) (string, *awsError) {
 		} else if id != "" && !strings.HasPrefix(id, "ami-0d") {
 			return "", awsErrorf("InvalidAMIID.NotFound", "The image id '[%s]' does not exist", id)
 		}
-		arch := "a"
-		if strings.Contains(f.Encode(), "arm64") {
-			arch = "b"
+		if id := cmp.Or(f.Get("ImageId.1"), debianImages[f.Get("Filter.1.Value.1")]); id != "" {
+			item(text("imageId", id), text("creationDate", "2026-09-01T00:00:00.000Z"), text("rootDeviceName", "/dev/xvda"))
 		}
-		item(text("imageId", "ami-0d0000000000000"+arch+"1"), text("creationDate", "2026-09-01T00:00:00.000Z"), text("rootDeviceName", "/dev/xvda"))
 		return el("imagesSet", items...), nil
 	case "DescribeVolumes":
 		for _, i := range a.ec2.Alive() {
-			if id := "vol-" + i.ID[2:]; matchesFilters(f, id, i.Tags) {
-				item(text("volumeId", id), text("status", "in-use"), text("size", fmt.Sprint(i.GiB)), tagSet(i.Tags))
+			if matchesFilters(f, nil, i.Tags) {
+				item(text("volumeId", "vol-"+i.ID[2:]), text("status", "in-use"), text("size", fmt.Sprint(i.GiB)), tagSet(i.Tags))
 			}
 		}
 		return el("volumeSet", items...), nil
-	case "StartInstances":
-		return "", nil
+	case "StopInstances", "StartInstances":
+		return "", a.power(action, f.Get("InstanceId.1"))
 	case "ImportKeyPair":
 		name := f.Get("KeyName")
 		if a.pairs[name] != nil {
@@ -348,7 +388,7 @@ func (a *account) network(action string, f url.Values) (string, *awsError) {
 		return text("keyName", name), nil
 	case "DescribeKeyPairs":
 		for _, name := range slices.Sorted(maps.Keys(a.pairs)) {
-			if matchesFilters(f, name, a.pairs[name].tags) {
+			if matchesFilters(f, nil, a.pairs[name].tags) {
 				item(text("keyName", name), tagSet(a.pairs[name].tags))
 			}
 		}
@@ -371,21 +411,30 @@ func (a *account) security(action string, f url.Values) (string, *awsError) {
 	switch action {
 	case "CreateSecurityGroup":
 		for _, g := range a.groups {
-			if g.name == f.Get("GroupName") {
+			if g.name == f.Get("GroupName") && g.vpc == f.Get("VpcId") {
 				return "", awsErrorf("InvalidGroup.Duplicate", "The security group '%s' already exists", g.name)
 			}
 		}
 		a.next++
 		id := fmt.Sprintf("sg-%08x", a.next)
 		a.groups[id] = &accountGroup{
-			resource: resource{tags: tagsIn(f, "TagSpecification.1."), unseen: a.lag}, name: f.Get("GroupName"),
+			resource: resource{tags: tagsIn(f, "TagSpecification.1."), unseen: a.lag}, name: f.Get("GroupName"), vpc: f.Get("VpcId"),
 			rules: map[string]groupRule{"sgr-all" + id[3:]: {egress: true, protocol: "-1", port: "-1", cidr: "0.0.0.0/0"}},
 		}
 		return text("groupId", id), nil
 	case "DescribeSecurityGroups":
 		for _, id := range slices.Sorted(maps.Keys(a.groups)) {
-			if g := a.groups[id]; matchesFilters(f, id, g.tags) {
-				item(text("groupId", id), text("groupName", g.name), tagSet(g.tags))
+			g := a.groups[id]
+			fields := url.Values{"group-id": {id}, "group-name": {g.name}, "vpc-id": {g.vpc}}
+			for _, r := range g.rules {
+				if r.egress {
+					fields.Add("egress.ip-permission.group-id", r.with)
+				} else {
+					fields.Add("ip-permission.group-id", r.with)
+				}
+			}
+			if matchesFilters(f, fields, g.tags) {
+				item(text("groupId", id), text("groupName", g.name), text("vpcId", g.vpc), tagSet(g.tags))
 			}
 		}
 		return el("securityGroupInfo", items...), nil
@@ -397,7 +446,7 @@ func (a *account) security(action string, f url.Values) (string, *awsError) {
 				if r.with != "" {
 					with = el("referencedGroupInfo", text("groupId", r.with))
 				}
-				if matchesFilters(f, id, nil) {
+				if matchesFilters(f, url.Values{"group-id": {id}}, nil) {
 					item(text("securityGroupRuleId", rule), text("groupId", id), text("isEgress", fmt.Sprint(r.egress)), text("ipProtocol", r.protocol),
 						text("fromPort", r.port), text("toPort", r.port), with)
 				}
@@ -422,8 +471,11 @@ func (a *account) security(action string, f url.Values) (string, *awsError) {
 		}
 	case "DeleteSecurityGroup":
 		used := slices.ContainsFunc(a.ec2.All(), func(i ec2test.Instance) bool {
-			return i.Group == f.Get("GroupId") && (i.Alive() || time.Since(i.EndedAt) < 300*time.Millisecond)
+			return i.Group == f.Get("GroupId") && holdsResources(i)
 		})
+		for _, n := range a.interfaces {
+			used = used || n.group == f.Get("GroupId")
+		}
 		for id, other := range a.groups {
 			for _, r := range other.rules {
 				used = used || id != f.Get("GroupId") && r.with == f.Get("GroupId")

@@ -50,6 +50,7 @@ type deployer struct {
 	proxy   *awsProxy
 	folder  string // of the hosts
 	path    string
+	build   string    // for --binaries; see run
 	mac     *macTools // nil: the scripts run with this machine's sh and tools
 	env     []string
 }
@@ -69,8 +70,8 @@ func newDeployerOnPlan(t *testing.T, region, plan string) *deployer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &deployer{folder: t.TempDir()}
-	d.account = newAccount("123456789012", region, plan)
+	d := &deployer{folder: t.TempDir(), build: newBuild(t)}
+	d.account = newAccount("123456789012", region, plan, hostFolders{t, d})
 	server := httptest.NewServer(d.account)
 	t.Cleanup(server.Close)
 	d.proxy = newAWSProxy(t, strings.TrimPrefix(server.URL, "http://"))
@@ -202,11 +203,12 @@ type scriptRun struct {
 func (r scriptRun) String() string { return tail(r.out, 6000) }
 
 // run runs a script with nodes of a type that this machine can stand for. No worker
-// boots unless the test has started guests.
+// boots unless the test has started guests. The binaries are small wrappers, because a
+// run spends seconds on copying and hashing real ones; programs has those.
 func (d *deployer) run(t *testing.T, p place, script string, args ...string) scriptRun {
 	t.Helper()
 	if script == "setup.sh" {
-		args = append([]string{"--node-type", "t3.small", "--no-smoke-worker", "--binaries", d.programs()}, args...)
+		args = append([]string{"--node-type", "t3.small", "--no-smoke-worker", "--binaries", d.build}, args...)
 	}
 	return d.runBare(t, p, script, args...)
 }
@@ -275,19 +277,57 @@ func (d *deployer) running(t *testing.T) map[string]int {
 	t.Helper()
 	out := map[string]int{}
 	for _, host := range d.hosts(t) {
-		b, err := os.ReadFile(filepath.Join(d.folder, host, "pid"))
-		if err != nil {
-			continue
-		}
-		pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err == nil && strings.HasPrefix(cwd, d.folder) {
+		if pid := d.pidOf(host); pid != 0 {
 			out[host] = pid
 		}
 	}
 	return out
+}
+
+// pidOf returns the process ID of the node that runs on a host, or 0.
+func (d *deployer) pidOf(host string) int {
+	b, _ := os.ReadFile(filepath.Join(d.folder, host, "pid")) // missing until a node has started
+	pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
+	if err != nil {
+		return 0
+	}
+	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || !strings.HasPrefix(cwd, d.folder) {
+		return 0
+	}
+	return pid
+}
+
+// hostAt returns the host that has an address of the account.
+func (d *deployer) hostAt(address string) string {
+	return strings.Replace(address, "172.31.", strings.TrimPrefix(d.proxy.network, ">"), 1)
+}
+
+// hostFolders is the hostControl of a deployer.
+type hostFolders struct {
+	t *testing.T
+	*deployer
+}
+
+func (h hostFolders) powerOff(address string) {
+	host := h.hostAt(address)
+	if pid := h.pidOf(host); pid != 0 {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+	}
+	if err := os.RemoveAll(filepath.Join(h.folder, host, "pid")); err != nil {
+		h.t.Error(err)
+	}
+}
+
+func (h hostFolders) moveHost(from, to string) {
+	err := os.Rename(filepath.Join(h.folder, h.hostAt(from)), filepath.Join(h.folder, h.hostAt(to)))
+	if err != nil && !os.IsNotExist(err) { // the first ssh creates the folder
+		h.t.Error(err)
+	}
+}
+
+func (h hostFolders) wipeHost(address, instance string) {
+	h.powerOff(address)
+	h.moveHost(address, "."+instance) // hidden from hosts
 }
 
 func (d *deployer) pids(t *testing.T) (out []int) {
@@ -343,8 +383,10 @@ type awsReply struct {
 		State   string `xml:"instanceState>name"`
 		Address string `xml:"privateIpAddress"`
 	} `xml:"reservationSet>item>instancesSet>item"`
-	Volumes []string `xml:"volumeSet>item>volumeId"`
-	Groups  []struct {
+	Interfaces []string `xml:"networkInterfaceSet>item>networkInterfaceId"`
+	Addresses  []string `xml:"addressesSet>item>allocationId"`
+	Volumes    []string `xml:"volumeSet>item>volumeId"`
+	Groups     []struct {
 		ID   string `xml:"groupId"`
 		Name string `xml:"groupName"`
 	} `xml:"securityGroupInfo>item"`
@@ -369,6 +411,12 @@ func (d *deployer) list(t *testing.T, cluster string) (out []string) {
 	}
 	for _, id := range d.ask(t, of("DescribeVolumes", cluster)).Volumes {
 		add("volume", id)
+	}
+	for _, id := range d.ask(t, of("DescribeNetworkInterfaces", cluster)).Interfaces {
+		add("network-interface", id)
+	}
+	for _, id := range d.ask(t, of("DescribeAddresses", cluster)).Addresses {
+		add("elastic-ip", id)
 	}
 	for _, g := range d.ask(t, of("DescribeSecurityGroups", cluster)).Groups {
 		add("security-group", g.Name)

@@ -36,7 +36,7 @@ func TestDeploy_page(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "scripts"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, flags := range map[string]string{"setup.sh": "--yes --no-smoke-worker --node-type t3.small --binaries " + d.programs(), "teardown.sh": "--yes"} {
+	for name, flags := range map[string]string{"setup.sh": "--yes --no-smoke-worker --node-type t3.small --binaries " + d.build, "teardown.sh": "--yes"} {
 		text := fmt.Sprintf("#!/bin/sh\nexec %s/%s \"$@\" %s\n", scripts, name, flags)
 		if err := writeExecutable(filepath.Join(dir, "scripts", name), []byte(text)); err != nil {
 			t.Fatal(err)
@@ -123,13 +123,6 @@ func TestDeploy_page(t *testing.T) {
 
 	// Node b is lost, disk and all.
 	host, instance := d.nodeOf(t, cluster, "b")
-	pid := d.running(t)[host]
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(filepath.Join(d.folder, host)); err != nil {
-		t.Fatal(err)
-	}
 	says(run("aws ec2 terminate-instances --instance-ids "+instance+"\nscripts/setup.sh"), "node b i-", "launched", "renewed the certificates for the new addresses", "node b: changed", "node a: changed", "the nodes are in sync", "value correct", "Ready in")
 	if again, _ := d.nodeOf(t, cluster, "b"); again == host {
 		t.Errorf("node b is at %s as before", again)
@@ -155,7 +148,7 @@ func (d *deployer) nodeOf(t *testing.T, cluster, node string) (host, instance st
 	v.Set("Filter.2.Value.1", node)
 	for _, i := range d.ask(t, v).Instances {
 		if i.State == "running" {
-			return strings.Replace(i.Address, "172.31.", strings.TrimPrefix(d.proxy.network, ">"), 1), i.ID
+			return d.hostAt(i.Address), i.ID
 		}
 	}
 	t.Fatalf("no node %s runs", node)
