@@ -68,7 +68,7 @@ code() { sed -n 's/.*An error occurred (\([A-Za-z0-9.]*\)).*/\1/p' "$tmp/err" | 
 soon() {
 	calls=0
 	until call "$@"; do
-		case $(code) in InvalidGroup.NotFound | InvalidKeyPair.NotFound | NoSuchEntity) ;; *) return 1 ;; esac
+		case $(code) in InvalidGroup.NotFound | InvalidSecurityGroupID.NotFound | InvalidKeyPair.NotFound | NoSuchEntity) ;; *) return 1 ;; esac
 		calls=$((calls + 1))
 		[ "$calls" -lt 24 ] || return 1
 		sleep "$pause"
@@ -106,6 +106,7 @@ explain() {
 		say "The account's quota of vCPUs in this region is used up; a new account may have 1 to 32, and two nodes take 4: ask AWS for more ('Service Quotas', EC2), or terminate other instances." ;;
 	InsufficientInstanceCapacity | Unsupported)
 		say "AWS has no capacity for this type in that zone: try again later, or with another --node-type." ;;
+	InvalidNetworkInterface.InUse) say "An instance still holds the node's network interface: try again when it has terminated." ;;
 	RequestLimitExceeded | Throttling) say "AWS is throttling requests: try again in a minute." ;;
 	InvalidParameterCombination) ! grep -q 'instance type is not eligible for Free Tier' "$tmp/err" || free_plan_advice ;;
 	PendingVerification) say "$unverified Run setup again after AWS's email, or ask AWS Support if none arrives." ;;
@@ -204,12 +205,32 @@ inventory() {
 		Name=instance-state-name,Values=pending,running,stopping,stopped,shutting-down \
 		--query "Reservations[].Instances[].[InstanceId,Tags[?Key=='workmanager:role']|[0].Value,InstanceType,State.Name]" || return 1
 	list volume ec2 describe-volumes --filters "$(ours)" --query 'Volumes[].[VolumeId,State]' || return 1
+	list_interfaces || return 1
+	list_addresses || return 1
 	list security-group ec2 describe-security-groups --filters "$(ours)" --query 'SecurityGroups[].[GroupId,GroupName]' || return 1
 	list key-pair ec2 describe-key-pairs --filters "$(ours)" --query 'KeyPairs[].[KeyName]' || return 1
 	own_role || return 0
 	profile_of || return 1
 	[ -z "$profile" ] || say "instance-profile $profile"
 	list role iam get-role --role-name "wm-$cluster-node" --query Role.RoleName || [ "$(code)" = NoSuchEntity ]
+}
+
+list_interfaces() {
+	list network-interface ec2 describe-network-interfaces --filters "$(ours)" Name=tag:workmanager:role,Values=node \
+		--query 'NetworkInterfaces[].[NetworkInterfaceId,PrivateIpAddress]' || excuse_denial network-interface
+}
+
+list_addresses() {
+	list elastic-ip ec2 describe-addresses --filters "$(ours)" Name=tag:workmanager:role,Values=node \
+		--query 'Addresses[].[AllocationId,PublicIp]' || excuse_denial elastic-ip
+}
+
+# excuse_denial KIND succeeds if the last listing was denied, as by the operator.json of earlier
+# releases. If the deployment has a lasting address, it prints a line in place of the resources.
+excuse_denial() {
+	[ "$(code)" = UnauthorizedOperation ] || return 1
+	: >"$tmp/err"
+	[ -z "$(saved lasting_a)$(saved lasting_b)" ] || say "$1 unknown: listing is denied; these credentials need the permissions in scripts/deploy/operator.json"
 }
 
 # own_role reports whether setup.sh made the role, rather than an administrator.

@@ -81,7 +81,7 @@ deliver_keys() {
 	for node in a b; do send_keys "$node"; done
 	is_live operator || failed "the keys are installed, but the operator's token was revoked, and setup needs one. Create it with: $program_here token create --keys $state/keys --role operator --name operator >$state/keys/operator.token"
 	write_env operator
-	stale_client=''
+	stale_client='' changed_client=''
 	if is_live client; then
 		write_env client
 	else
@@ -133,10 +133,18 @@ send_keys() {
 	[ -z "$removed" ] || found "node $1: removed the tokens that $state/keys lacks: $removed"
 }
 
+# write_env ROLE writes ROLE.env. It reports a change first, so that an interruption cannot hide one.
 write_env() {
-	printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=https://%s:%s,https://%s:%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\nWORKMANAGER_CA_DATA=%s\n" \
-		"$state" "$1" "$(of a 5)" "$api" "$(of b 5)" "$api" "$state" "$(token_of "$1")" \
-		"$(sed '/^-----/d' "$state/keys/ca.crt" | tr -d '\n')" >"$state/$1.env"
+	urls=https://$(of a 5):$api,https://$(of b 5):$api
+	printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\nWORKMANAGER_CA_DATA=%s\n" \
+		"$state" "$1" "$urls" "$state" "$(token_of "$1")" \
+		"$(sed '/^-----/d' "$state/keys/ca.crt" | tr -d '\n')" >"$tmp/env"
+	cmp -s "$tmp/env" "$state/$1.env" && return
+	if [ "$1" = client ] && { [ -f "$state/client.env" ] || [ -n "$lost" ]; }; then
+		changed_client=yes
+		note "$state/client.env has changed, and clients need the new file. The nodes are at $urls"
+	fi
+	cp "$tmp/env" "$state/$1.env"
 }
 
 # --- service ----------------------------------------------------------------
@@ -152,6 +160,7 @@ deliver() {
 	for node in a b; do
 		await "$patience" in_step "$node" || failed "$(not_in_step "$node")"
 	done
+	[ "$(saved replaced)" = ab ] || save replaced '' # done_in reports the loss of both
 	found 'the nodes are in sync'
 }
 
@@ -173,9 +182,15 @@ update_node() {
 		health_check=in_step
 		await "$patience" in_step "$peer" || failed "$(not_in_step "$peer")"
 	fi
+	# A node that is full may stay so, unless an unfinished installation may be the cause.
+	write_check=is_writable
+	if has "$1" running && ! has "$1" unfinished && answers "$1" && grep -q '"writable": *false' "$tmp/status"; then
+		write_check=true
+	fi
 	upload "$1"
 	run_installer "$1" 'service wm-delivery' >"$tmp/outcome" || restore_node "$1" 'does not start'
 	await "$patience" "$health_check" "$1" || restore_node "$1" 'does not answer, or does not replicate,'
+	await $((patience / 10)) "$write_check" "$1" || restore_node "$1" "refuses new jobs ($(json_string write_problem "$tmp/status"))"
 	run_installer "$1" confirm || failed "cannot finish the installation on node $1"
 	found "node $1: $(cat "$tmp/outcome"), $packed files sent"
 	survey "$1"
@@ -190,6 +205,8 @@ restore_node() {
 }
 
 answers() { ask "$1" status -o json </dev/null >"$tmp/status"; }
+
+is_writable() { answers "$1" && grep -q '"writable": *true' "$tmp/status"; }
 
 # in_session NODE reports whether a node is up and replicates with its peer.
 in_session() { answers "$1" && grep -q '"session": *"sync"' "$tmp/status"; }

@@ -13,6 +13,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/quota.sh"
 # shellcheck source=scripts/settings.sh
 . "$here/settings.sh"
+# shellcheck source=scripts/network.sh
+. "$here/network.sh"
 # shellcheck source=scripts/nodes.sh
 . "$here/nodes.sh"
 
@@ -25,6 +27,8 @@ usage: scripts/setup.sh [flags]
   --region REGION         default: from the environment or the AWS profile
   --state FOLDER          keys, settings and log of this deployment; default ~/.workmanager/prod
   --cluster ID            resume a deployment whose state folder is lost
+  --subnets A,B           two public subnets of one VPC, in two zones, for a new deployment;
+                          default: those of the default VPC
   --allow-cidr CIDR       open the API to this range; may be repeated; default: closed
   --ssh-cidr A.B.C.D/32   this machine's public address, allowed on port 22 while setup runs;
                           default: a single-address --allow-cidr, or else this machine's own
@@ -35,8 +39,9 @@ usage: scripts/setup.sh [flags]
   --types TYPE,...        instance types of workers, in order; default c8a.large,m8a.large,c7a.large,c8i.large,
                           c7i.large,c6i.large: the most throughput per dollar; on AWS's Free plan
                           c7i-flex.large,m7i-flex.large
-  --ami ID                image of workers, for programs that need more than Debian 12 has; it must
-                          have systemd, cloud-init and python3. Nodes always run Debian 12
+  --ami ID                image of workers, for programs that need more than Debian has; it must
+                          have systemd, cloud-init and python3. Default: the nodes' Debian, which is
+                          13 for a new deployment
   --fleet-runs WHAT       programs (sandboxed; the default), handlers (not sandboxed) or both
   --worker-packages P,... Debian packages that each worker installs at boot; needs --worker-egress 443
   --worker-egress PORT,...
@@ -73,6 +78,7 @@ gossip=7946
 steps=10
 default_types=c8a.large,m8a.large,c7a.large,c8i.large,c7i.large,c6i.large
 public_address_hint="Pass this machine's public address as --ssh-cidr A.B.C.D/32; 'curl https://checkip.amazonaws.com' prints it"
+restore_hint='If you have a backup, follow "Restore a pair" in web/docs/aws.md'
 ssh_user='admin' # of Debian's images
 phase=final # or worker_test; see config
 images=136693071363 # the account that Debian's images come from
@@ -86,6 +92,7 @@ main() {
 	: >"$tmp/nodes"
 	find_region
 	settle_flags
+	settle_subnets
 	settle_handler_flags
 	settle_binaries
 	settle_settings
@@ -136,7 +143,7 @@ read_flags() {
 	state=${WORKMANAGER_STATE:-$HOME/.workmanager/prod}
 	dry_run='' yes='' allow='' ssh_cidr='' own='' keep_ssh='' node_type='' node_workers='' types='' max_workers='' spot=''
 	budget='' volume='' kms_key='' given_profile='' binaries='' smoke_worker='' opened='' ami='' max_input=''
-	fleet_runs='' packages='' egress='' worker_profile='' given_settings=''
+	fleet_runs='' packages='' egress='' worker_profile='' given_settings='' own_subnets=''
 	while [ $# -gt 0 ]; do
 		flag=$1
 		shift
@@ -160,6 +167,7 @@ read_flags() {
 			;;
 		--region | --state | --cluster | --allow-cidr | --ssh-cidr | --node-type | --node-workers | --types | --ami | --max-input-bytes | --max-workers | --budget-per-day | --volume-gib | --kms-key | --instance-profile | --binaries) ;;
 		--fleet-runs | --worker-packages | --worker-egress | --worker-profile | --set) ;;
+		--subnets) [ -n "${1:-}" ] || usage_error "$flag needs a value" ;; # an empty one would mean the default VPC
 		*) usage_error "unknown flag $flag" ;;
 		esac
 		[ $# -gt 0 ] || usage_error "$flag needs a value"
@@ -167,6 +175,7 @@ read_flags() {
 		--region) region=$1 ;;
 		--state) state=$1 ;;
 		--cluster) cluster=$1 ;;
+		--subnets) own_subnets=$1 ;;
 		--allow-cidr) allow="$allow $1" ;;
 		--ssh-cidr) ssh_cidr=$1 ;;
 		--node-type) node_type=$1 ;;
@@ -393,6 +402,7 @@ keep_flags() {
 	[ -f "$state/settings" ] || : >"$state/settings"
 	save region "$region" # before the cluster ID, which is useless without region and account
 	save account "$account"
+	save own_subnets "$own_subnets" # which cannot change once the ID is saved
 	save smoke_worker "$smoke_worker" # until it has passed
 	[ "$(saved cluster)" = "$cluster" ] || save cluster "$cluster"
 	save allow "$allow"
@@ -444,11 +454,7 @@ preflight() {
 	step='checking the account'
 	find_account
 	partition=$(printf '%s' "$arn" | cut -d : -f 2)
-	call ec2 describe-vpcs --filters Name=is-default,Values=true --query 'Vpcs[0].VpcId' >"$tmp/vpc" || failed 'cannot list the VPCs'
-	read -r vpc <"$tmp/vpc"
-	[ "$vpc" != None ] || failed "region $region has no default VPC: 'aws ec2 create-default-vpc --region $region' creates one"
-	call ec2 describe-subnets --filters "Name=vpc-id,Values=$vpc" Name=default-for-az,Values=true Name=state,Values=available \
-		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'cannot list the subnets of the default VPC'
+	find_subnets
 	check_free_plan
 	check_ami
 	check_worker_disk
@@ -574,6 +580,8 @@ look_at_running() {
 	for node in a b; do
 		[ "$(arch_of "$(type_of "$node")")" = "$node_arch" ] ||
 			usage_error "--node-type $node_type is for $node_arch, and node $node is a $(type_of "$node"), for $(arch_of "$(type_of "$node")"): a pair has one architecture; choose another type, or create a new deployment with another --state"
+		[ -z "$own_subnets" ] || [ -z "$(words_not_in "$(words_of "$own_subnets")" "$(of "$node" 6)")" ] ||
+			usage_error "--subnets $own_subnets: node $node is in $(of "$node" 6), and a deployment cannot move"
 	done
 }
 
@@ -591,6 +599,8 @@ list_offers() {
 		--query 'InstanceTypeOfferings[].[InstanceType,Location]' >"$tmp/list" || failed 'cannot list the instance types'
 	tr '\t' ' ' <"$tmp/list" >"$tmp/offers"
 }
+
+offers() { sort "$tmp/offers" | tr '\n' ',' | sed 's/,$//; s/,/, /g'; }
 
 # choose_zones takes the first two zones that have the type of the nodes and all
 # types of workers. Default types are dropped one by one until two such zones exist.
@@ -619,7 +629,8 @@ choose_zones() {
 		set -- $types
 		if [ -n "$asked_types" ] || [ $# -le 1 ]; then
 			: >"$tmp/err"
-			failed "no two zones of $region with a default subnet have all of $node_type $types; choose others with --node-type and --types. Available: $(sort "$tmp/offers" | tr '\n' ',' | sed 's/,$//; s/,/, /g')"
+			[ -z "$own_subnets" ] || failed "the zones of --subnets $own_subnets do not both have $node_type $types; choose other subnets, --node-type or --types. Available: $(offers)"
+			failed "no two zones of $region with a default subnet have all of $node_type $types; choose others with --node-type and --types. Available: $(offers)"
 		fi
 		rare='' # a type offered in fewer than two zones, or else the last type
 		for t in $types; do
@@ -697,6 +708,10 @@ show_plan() {
 		say "Will create   1 key pair, 2 security groups, 1 role with its instance profile"
 	fi
 	say "              2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB"
+	[ -z "$own_subnets" ] || say "              in $vpc: $(subnet_of a) and $(subnet_of b)"
+	if [ -z "$(of a 3)" ] || [ -z "$(of b 3)" ]; then
+		say "              1 Elastic IP per node: \$$(price address)/h each until teardown, also while the node is stopped or gone"
+	fi
 	not_changed
 	say "              workers as needed: $market, at most $max_workers, $(printf '%s' "$types" | sed 's/ /, /g')"
 	[ -z "$free_plan" ] || say "              (the account is on AWS's Free plan, which allows few other types)"
@@ -724,6 +739,7 @@ show_plan() {
 		say "              port 22 to $operator while setup runs"
 	fi
 	! is_private "$operator" || say "              $own is a private address, behind a NAT, and setup will refuse it. $public_address_hint"
+	[ "$(replaced_nodes)" != ab ] || say "WARNING       both nodes are replaced by empty ones, so their jobs are lost. $restore_hint"
 }
 
 confirm() {
@@ -784,18 +800,21 @@ close_quietly() {
 }
 
 # find_images resolves each image once: the nodes must not resolve differently,
-# and a new one must not arrive overnight.
+# and a new one must not arrive overnight. A deployment that has an image keeps its release.
 find_images() {
+	[ -n "$(saved image_amd64)$(saved image_arm64)" ] || save debian 13
+	debian=$(saved debian)
+	debian=${debian:-12}
 	for arch in $node_arch $worker_arch; do
 		[ -z "$ami" ] || [ "$arch" = "$node_arch" ] || continue
 		[ -z "$(saved "image_$arch")" ] || continue
 		their=x86_64
 		[ "$arch" = amd64 ] || their=arm64
-		call ec2 describe-images --owners "$images" --filters "Name=name,Values=debian-12-$arch-2*" "Name=architecture,Values=$their" \
+		call ec2 describe-images --owners "$images" --filters "Name=name,Values=debian-$debian-$arch-2*" "Name=architecture,Values=$their" \
 			Name=root-device-type,Values=ebs Name=virtualization-type,Values=hvm Name=state,Values=available \
 			--query 'sort_by(Images,&CreationDate)[-1].[ImageId,RootDeviceName]' >"$tmp/image" || failed "cannot list the Debian images"
 		read -r image root <"$tmp/image"
-		[ "$image" != None ] || failed "no Debian 12 image for $arch in $region"
+		[ "$image" != None ] || failed "no Debian $debian image for $arch in $region"
 		save "image_$arch" "$image $root"
 	done
 	read -r node_image node_root <<-IMAGE
@@ -805,7 +824,7 @@ find_images() {
 		$(saved "image_$worker_arch")
 	IMAGE
 	worker_image=${ami:-$worker_image}
-	found "nodes: Debian 12, $node_image ($node_arch); workers: ${ami:-Debian 12, $worker_image} ($worker_arch)"
+	found "nodes: Debian $debian, $node_image ($node_arch); workers: ${ami:-Debian $debian, $worker_image} ($worker_arch)"
 	[ -z "$new" ] || create_group node --dry-run >/dev/null || check_dry_run ec2:CreateSecurityGroup
 }
 
@@ -850,7 +869,7 @@ build() {
 	(
 		cd "$here/.."
 		[ -z "$2" ] || export GOOS=linux GOARCH="$2"
-		CGO_ENABLED=0 go build -trimpath -o "$1.new" .
+		CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$1.new" .
 	) || failed "cannot build ${1##*/}"
 	mv "$1.new" "$1"
 }
@@ -1060,11 +1079,23 @@ look_at_nodes() {
 # of NODE FIELD is one of what look_at_nodes has noted.
 of() { awk -v n="$1" -v f="$2" '$1 == n { print $f; exit }' "$tmp/nodes"; }
 
+# replaced_nodes prints a, b, ab or nothing: the nodes whose disk is gone, and whose replacement
+# has not yet copied the peer's jobs. The setting "replaced" keeps them across interrupted runs.
+replaced_nodes() {
+	[ -d "$state/keys" ] || [ -n "$lost$(saved replaced)" ] || return 0 # no node has run yet
+	for name in a b; do
+		if [ -z "$(of "$name" 3)" ] || saved replaced | grep -q "$name"; then printf '%s' "$name"; fi
+	done
+}
+
 find_nodes() {
 	verification_tries=0
 	look_at_nodes || failed 'cannot list the nodes'
+	save replaced "$(replaced_nodes)"
 	for node in a b; do # no node is billed unless both are permitted
-		[ -n "$(of "$node" 3)" ] || dry_launch "$node"
+		[ -z "$(of "$node" 3)" ] || continue
+		find_address "$node"
+		dry_launch "$node"
 	done
 	for node in a b; do
 		case $(of "$node" 3) in
@@ -1090,19 +1121,23 @@ find_nodes() {
 		[ "$looks" -lt "$patience" ] || failed "the nodes are not running: $(tr '\t\n' ' ,' <"$tmp/nodes")"
 		sleep "$pause"
 	done
-	for node in a b; do found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"; done
+	for node in a b; do
+		found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"
+		release_spare_addresses "$node"
+	done
 }
 
 # run_instance NODE NUMBER ARGS... has the arguments of a node's launch and of its dry run.
 # A policy may require any of them, so the two must not differ.
 run_instance() {
-	subnet=${subnets% *}
-	[ "$1" = a ] || subnet=${subnets#* }
+	network="--subnet-id $(subnet_of "$1") --security-group-ids $node_group --associate-public-ip-address"
+	[ ! -f "$tmp/interface.$1" ] || network="--network-interfaces DeviceIndex=0,NetworkInterfaceId=$(cat "$tmp/interface.$1")"
 	instance_tags=$(tags node workmanager:node "$1" workmanager:deployment "$2")
 	volume_tags=$(tags node workmanager:node "$1")
 	shift 2
+	# shellcheck disable=SC2086 # words
 	call ec2 run-instances "$@" --image-id "$node_image" --instance-type "$node_type" --count 1 \
-		--subnet-id "${subnet%=*}" --security-group-ids "$node_group" --associate-public-ip-address --key-name "wm-$cluster" \
+		$network --key-name "wm-$cluster" \
 		--iam-instance-profile "Name=$profile" --instance-initiated-shutdown-behavior stop \
 		--metadata-options HttpEndpoint=enabled,HttpTokens=required,HttpPutResponseHopLimit=1 \
 		--block-device-mappings "DeviceName=$node_root,Ebs={Encrypted=true,VolumeType=gp3,VolumeSize=$volume,DeleteOnTermination=true}" \
@@ -1118,6 +1153,8 @@ dry_launch() {
 	tries=0
 	until run_instance "$1" "$(next_number "$1")" --dry-run >/dev/null; do
 		tries=$((tries + 1))
+		# The holder may be an interrupted run's instance, which only the launch's client token finds.
+		[ "$(code)" != InvalidNetworkInterface.InUse ] || break
 		wait_to_retry && continue
 		check_dry_run ec2:RunInstances
 		break
@@ -1128,8 +1165,12 @@ dry_launch() {
 # errors, and after too many tries.
 wait_to_retry() {
 	case $(code):$(cat "$tmp/err") in
-	InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
+	InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidNetworkInterfaceID.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
 		[ "$tries" -lt 24 ] || return 1
+		sleep "$pause"
+		;;
+	InvalidNetworkInterface.InUse:*) # until the previous instance has terminated
+		[ "$tries" -lt 48 ] || return 1
 		sleep "$pause"
 		;;
 	PendingVerification:*)
@@ -1172,7 +1213,7 @@ launch() {
 }
 
 # find_keys makes the keys of the pair when the addresses of the nodes are known,
-# and new certificates when these have changed.
+# and a new certificate for a node whose addresses have changed.
 find_keys() {
 	hosts=$(for node in a b; do say "$node=$(of "$node" 4),$(of "$node" 5)"; done)
 	# shellcheck disable=SC2086 # words
@@ -1191,10 +1232,12 @@ find_keys() {
 		mv "$state/keys.new" "$state/keys"
 		found "created; CA fingerprint $(cat "$state/keys/fingerprint")"
 	elif [ "$hosts" != "$(cat "$state/keys/hosts")" ]; then
-		"$program_here" init --renew --out "$state/keys" --node "$1" --node "$2" >/dev/null 2>"$tmp/err" || failed 'cannot renew the certificates'
+		for host in $(words_not_in "$(tr '\n' ' ' <"$state/keys/hosts")" "$hosts"); do
+			"$program_here" init --renew --out "$state/keys" --node "$host" >/dev/null 2>"$tmp/err" || failed "cannot renew the certificate of node ${host%=*}"
+			found "renewed the certificate of node ${host%=*} for its new addresses"
+		done
 		: >"$tmp/err"
 		say "$hosts" >"$state/keys/hosts"
-		found 'renewed the certificates for the new addresses'
 	else
 		found "exist; CA fingerprint $(cat "$state/keys/fingerprint")"
 	fi
@@ -1213,10 +1256,27 @@ close_ssh() {
 
 done_in() {
 	save policy_changed ''
-	if [ -z "$obstacle" ]; then say "Ready in $1 s"; else say "Done in $1 s, but $obstacle"; fi
+	if [ "$(saved replaced)" = ab ]; then
+		say "Done in $1 s, but both nodes were replaced, so their jobs are lost. $restore_hint"
+		[ -z "$obstacle" ] || say "  Fleet      $obstacle"
+		save replaced ''
+	elif [ -n "$obstacle" ]; then
+		say "Done in $1 s, but $obstacle"
+	else
+		say "Ready in $1 s"
+	fi
+	[ -z "$changed_client" ] || say "  Clients    client.env has changed: give the new file to your clients, and to workers outside the fleet"
 	[ "$operator_pause" != queue ] || say "  Paused     the queue stays paused, as an operator asked; 'workmanager queue resume' resumes it"
 	say "  Dashboard  https://$(of a 5):$api/  https://$(of b 5):$api/   CA fingerprint $(cat "$state/keys/fingerprint")"
 	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
+	for node in a b; do
+		[ -n "$(saved "lasting_$node")" ] || say "             (node $node has no lasting address: a stop or a replacement changes it)"
+	done
+	if [ -n "$own_subnets$egress" ]; then
+		say "  In the VPC https://$(of a 4):$api,https://$(of b 4):$api, for clients that a private --allow-cidr admits"
+		say "  Database   for handlers, your database must allow security group $worker_group (wm-$cluster-worker),"
+		say "             and --worker-egress must have its port (now: ${egress:-none})"
+	fi
 	if [ -n "$stale_client" ]; then
 		say "  Token      in $state/operator.env (0600); $state/client.env is stale"
 	else

@@ -9,8 +9,8 @@ usage() {
 	cat <<'USAGE'
 usage: scripts/teardown.sh [flags]
 
-Terminates the workers and nodes, and deletes their disks and all other resources of the
-deployment. ALL JOBS AND RESULTS ARE DELETED: fetch a backup first if you need them.
+Terminates the workers and nodes, and deletes their disks, addresses and all other resources of
+the deployment. ALL JOBS AND RESULTS ARE DELETED: fetch a backup first if you need them.
 
   --state FOLDER     the deployment's state folder; default ~/.workmanager/prod
   --cluster ID       the deployment's ID, if its state folder is lost; requires --region
@@ -65,6 +65,8 @@ main() {
 	stop_fleet
 	step='terminating instances'
 	end_instances
+	step='deleting addresses'
+	delete_addresses
 	step='deleting security groups'
 	delete_groups
 	step='deleting the key pair'
@@ -263,9 +265,46 @@ end_instances() {
 			clear=twice
 		else
 			clear=once
-			[ "$rounds$silent" = 0 ] || sleep "$settle"
+			# An interface without an instance means that a setup was interrupted, perhaps just now.
+			if [ "$rounds$silent" != 0 ] || grep -q '^network-interface eni-' "$tmp/all"; then sleep "$settle"; fi
 		fi
 	done
+}
+
+# delete_when_free ID ARGS... deletes a resource with the given call. AWS takes a while to see that
+# a resource is no longer used, so errors are retried. The resources of a step share $looks.
+delete_when_free() {
+	resource=$1
+	shift
+	until call "$@" >/dev/null; do
+		case $(code) in
+		*.NotFound) return 0 ;;
+		UnauthorizedOperation) ;;
+		*)
+			looks=$((looks + 1))
+			if [ "$looks" -lt "$patience" ]; then
+				sleep "$pause"
+				continue
+			fi
+			;;
+		esac
+		trouble "cannot delete $resource"
+		return 0
+	done
+	say "deleted $resource"
+}
+
+# delete_addresses deletes the interfaces first, which disassociates their Elastic IPs.
+delete_addresses() {
+	list_interfaces >"$tmp/addresses" || trouble 'cannot list the network interfaces'
+	list_addresses >>"$tmp/addresses" || trouble 'cannot list the Elastic IPs'
+	looks=0
+	while read -r _ id _; do
+		case $id in
+		eni-*) delete_when_free "$id" ec2 delete-network-interface --network-interface-id "$id" ;;
+		eipalloc-*) delete_when_free "$id" ec2 release-address --allocation-id "$id" ;;
+		esac
+	done <"$tmp/addresses"
 }
 
 # delete_groups takes the rules away first: two groups that name each other keep
@@ -287,24 +326,24 @@ delete_groups() {
 			[ -z "$rules" ] || call ec2 "revoke-security-group-$verb" --group-id "$group" --security-group-rule-ids $rules >/dev/null || trouble "cannot revoke the rules of $group"
 		done
 	done
+	looks=0
 	for group in $groups; do
-		looks=0
-		until call ec2 delete-security-group --group-id "$group" >/dev/null; do
-			case $(code) in
-			InvalidGroup.NotFound) break ;;
-			DependencyViolation) # AWS takes a while to see that its instances are gone
-				looks=$((looks + 1))
-				if [ "$looks" -lt "$patience" ]; then
-					sleep "$pause"
-					continue
-				fi
-				;;
-			esac
-			trouble "cannot delete $group"
-			break
-		done
+		is_named_by_others "$group" || delete_when_free "$group" ec2 delete-security-group --group-id "$group"
 	done
-	say 'security groups deleted'
+}
+
+# is_named_by_others GROUP reports whether rules of other security groups name the group, which
+# prevents its deletion. It lists those groups; they are not the deployment's to change.
+is_named_by_others() {
+	for filter in ip-permission.group-id egress.ip-permission.group-id; do
+		call ec2 describe-security-groups --filters "Name=$filter,Values=$1" --query 'SecurityGroups[].[GroupId,GroupName]' ||
+			trouble "cannot list the security groups that name $1"
+	done >"$tmp/naming"
+	sort -u "$tmp/naming" | awk 'NR == FNR { ours[$1]; next } NF && !($1 in ours)' "$tmp/groups" - >"$tmp/others"
+	while read -r id name; do
+		trouble "security group $id ($name) still names $1: remove that rule, and run teardown again"
+	done <"$tmp/others"
+	[ -s "$tmp/others" ]
 }
 
 delete_key_pair() {
