@@ -21,9 +21,16 @@ gcc -c tool.c
 gcc -shared -fPIC -DWHO='"operator"' -Wl,-soname,libfoo.so.1 -o libfoo.so foo.c
 gcc -o tool tool.o libfoo.so
 gcc -o odd tool.o libfoo.so -Wl,-rpath,'$ORIGIN',--dynamic-linker,/lib/ld-musl.so.1
-echo 'GLIBC_2.38 { global: who; };' >versions
-gcc -shared -fPIC -DWHO='""' -Wl,-soname,libm.so.6,--version-script,versions -o future.so foo.c
-gcc -o new tool.o future.so
+needs() { # PROGRAM SONAME VERSION
+	echo "$3 { global: who; };" >versions
+	gcc -shared -fPIC -DWHO='""' -Wl,-soname,$2,--version-script,versions -o stub.so foo.c
+	gcc -o $1 tool.o stub.so
+}
+needs new libm.so.6 GLIBC_2.38
+needs newer libm.so.6 GLIBC_2.42
+needs gcrypt libgcrypt.so.20 GCRYPT_1.6
+echo '#!/usr/bin/python3.11' >old.py
+echo '#!/usr/bin/python3.13' >new.py
 echo '#!/usr/bin/env -S node --harmony' >script.js
 echo '#!/usr/bin/env python3' >script.py`
 	if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
@@ -34,9 +41,13 @@ echo '#!/usr/bin/env python3' >script.py`
 func TestImageWarnings(t *testing.T) {
 	buildImageSamples(t)
 	for files, wants := range map[string][]string{
-		"tool":           {"tool needs libfoo.so.1, which plain Debian 12 lacks"},
+		"tool":           {"tool needs libfoo.so.1, which is not in plain Debian 12 or Debian 13:"},
 		"tool libfoo.so": nil,
-		"new":            {"new needs GLIBC_2.38, but plain Debian 12 has only GLIBC_2.36"},
+		"new":            {"new needs GLIBC_2.38, but plain Debian 12 has only GLIBC_2.36:"},
+		"newer":          {"plain Debian 12 has only GLIBC_2.36, and plain Debian 13 has only GLIBC_2.41:"},
+		"gcrypt":         {"libgcrypt.so.20, which is not in plain Debian 13:"},
+		"old.py":         {"python3.11, which is not in plain Debian 13:"},
+		"new.py":         {"python3.13, which is not in plain Debian 12:"},
 		"odd libfoo.so":  {"the loader /lib/ld-musl.so.1", "searches $ORIGIN"},
 		"script.js":      {"the interpreter node"},
 		"script.py":      nil,
