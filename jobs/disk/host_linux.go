@@ -38,3 +38,9 @@ func IsLocal(dir string) bool {
 	}
 	return false
 }
+
+// IsInMemory reports whether dir is on a tmpfs.
+func IsInMemory(dir string) bool {
+	var s unix.Statfs_t
+	return unix.Statfs(dir, &s) == nil && s.Type == unix.TMPFS_MAGIC
+}

@@ -28,3 +28,6 @@ func IsLocal(dir string) bool {
 	name := unix.ByteSliceToString(s.Fstypename[:])
 	return name == "apfs" || name == "hfs"
 }
+
+// IsInMemory reports whether dir is on a tmpfs, which is detected only on Linux.
+func IsInMemory(dir string) bool { return false }

@@ -5,13 +5,16 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"os"
 	"runtime"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
 
+	"workmanager/jobs/disk"
 	"workmanager/jobs/hashchain"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node"
@@ -99,6 +102,9 @@ func runWorker(c *cli.Context, ui *term.Terminal, private PrivateNode) (err erro
 		if cl.Token != "" || c.IsSet("name") {
 			return term.Usagef("--ec2 cannot be used with --name or --token: the nodes authenticate the instance itself")
 		}
+		if err := preferDiskTempDir("/tmp", "/var/tmp"); err != nil {
+			cfg.Log.Warn("temporary files stay in memory; set TMPDIR to a directory on a disk", "err", err)
+		}
 		if err := cfg.UseInstanceIdentity(c.Context); err != nil {
 			return err
 		}
@@ -128,6 +134,18 @@ func runWorker(c *cli.Context, ui *term.Terminal, private PrivateNode) (err erro
 		return &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: err, Hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'"}
 	}
 	return err
+}
+
+// preferDiskTempDir sets TMPDIR to onDisk if it is unset and the default directory is in memory, as /tmp is on
+// Debian 13. Inputs and the file cache would otherwise take the jobs' memory. Handlers inherit the variable.
+func preferDiskTempDir(defaultDir, onDisk string) error {
+	if os.Getenv("TMPDIR") != "" || !disk.IsInMemory(defaultDir) {
+		return nil
+	}
+	if err := unix.Access(onDisk, unix.W_OK); err != nil {
+		return fmt.Errorf("cannot write to %s: %w", onDisk, err)
+	}
+	return os.Setenv("TMPDIR", onDisk)
 }
 
 // workerStarted is the JSON output of a worker at its start.
