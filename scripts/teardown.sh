@@ -277,9 +277,9 @@ delete_when_free() {
 	resource=$1
 	shift
 	until call "$@" >/dev/null; do
-		case $(code) in
-		*.NotFound) return 0 ;;
-		UnauthorizedOperation) ;;
+		case $resource:$(code) in
+		eni-*:InvalidNetworkInterfaceID.NotFound | eipalloc-*:InvalidAllocationID.NotFound | sg-*:InvalidGroup.NotFound) return 0 ;;
+		*:UnauthorizedOperation) ;;
 		*)
 			looks=$((looks + 1))
 			if [ "$looks" -lt "$patience" ]; then
