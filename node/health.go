@@ -17,6 +17,9 @@ const (
 	maxCommitTime = time.Minute
 	// notifyInterval is how often the node sends a status to the service manager.
 	notifyInterval = 5 * time.Second
+	// timeoutExtension is how much more time a migrating node requests from the service manager. The last
+	// request also covers the rest of the start.
+	timeoutExtension = 90 * time.Second
 )
 
 // checkAlive returns an error naming any hung component. So that it does not hang too, it takes no lock that those
@@ -83,6 +86,23 @@ func (n *Node) notify(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		}
+	}
+}
+
+// extendTimeout reports a migration to the service manager and requests more time, until done is closed.
+func (n *Node) extendTimeout(done <-chan struct{}) {
+	state := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=Migrating the database.", timeoutExtension.Microseconds())
+	failed := false
+	for {
+		if err := n.notifier.send(state); err != nil && !failed {
+			failed = true
+			n.log.Warn("cannot extend the service manager's timeout for the migration", "err", err)
+		}
+		select {
+		case <-done:
+			return
+		case <-time.After(notifyInterval):
 		}
 	}
 }

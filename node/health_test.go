@@ -2,10 +2,15 @@ package node
 
 import (
 	"context"
+	"database/sql"
 	"errors"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -117,6 +122,55 @@ func TestNotify(t *testing.T) {
 			t.Errorf("at the end: %q", got)
 		}
 	})
+}
+
+// slowLog is a log in which each line about a finished migration step takes 12 s.
+type slowLog struct{}
+
+func (slowLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "migration step done") {
+		time.Sleep(12 * time.Second)
+	}
+	return len(line), nil
+}
+
+func TestNew_extendsTimeoutOnlyDuringMigration(t *testing.T) {
+	schema9, err := os.ReadFile("../jobs/store/testdata/v9.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	db, err := sql.Open("sqlite", filepath.Join(dir, "workmanager.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = db.Exec(string(schema9) + "UPDATE meta SET v = 'a' WHERE k = 'node'")
+	if err := errors.Join(err, db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	const extend = "EXTEND_TIMEOUT_USEC=90000000\nSTATUS=Migrating the database."
+	for _, c := range []struct {
+		name, dir string
+		want      []string
+	}{
+		{"new database", t.TempDir(), nil},
+		{"schema 9", dir, []string{"0s " + extend, "5s " + extend, "10s " + extend}},
+		{"migrated", dir, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var sent []string
+			began := time.Now()
+			parts := Parts{Log: slog.New(slog.NewTextHandler(slowLog{}, nil)), Notify: func(state string) error {
+				sent = append(sent, time.Since(began).String()+" "+state)
+				return nil
+			}}
+			openNode(t, parts, func(cfg *Config) { cfg.Name, cfg.DataDir = "a", c.dir })
+			time.Sleep(time.Minute)
+			if !slices.Equal(sent, c.want) {
+				t.Errorf("%s: sent %q, want %q", c.name, sent, c.want)
+			}
+		})
+	}
 }
 
 func TestRun_failedServiceStopsTheNode(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"workmanager/ec2"
@@ -117,7 +118,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	opt.Journals = n.local.open(parts.LocalRuns)
 	queueListener, taskListener := queue.Listen(&opt), tasks.Listen(&opt)
 	queueListener.Committed = func(changed []jobs.Changed) { n.fleet.JobsChanged(changed) }
-	st, err := store.Open(context.Background(), cfg.DataDir, opt)
+	st, err := n.openStore(opt)
 	if err != nil {
 		return nil, err
 	}
@@ -283,6 +284,21 @@ func listen(addr string) (net.Listener, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
+}
+
+// openStore opens the store. From the first step of a migration until the store is open, it extends the service
+// manager's timeout. Any other start remains subject to that timeout.
+func (n *Node) openStore(opt store.Options) (*store.Store, error) {
+	var extender sync.WaitGroup
+	defer extender.Wait()
+	opened := make(chan struct{})
+	defer close(opened)
+	if n.notifier.send != nil {
+		opt.OnMigrate = sync.OnceFunc(func() {
+			extender.Go(func() { n.extendTimeout(opened) })
+		})
+	}
+	return store.Open(context.Background(), n.cfg.DataDir, opt)
 }
 
 // openKeys reads the keys, if any, and warns if other machines can reach a node without keys.

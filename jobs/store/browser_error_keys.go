@@ -186,7 +186,7 @@ var regroupSQL = func() []string {
 
 // regroupFailures moves the failed jobs that an earlier release has counted to the tallies of their
 // current keys. The schema is unchanged, so that release can still open the database.
-func (w *tallyWriter) regroupFailures(ctx context.Context) error {
+func (w *writer) regroupFailures(ctx context.Context) error {
 	var stale [][]any
 	err := sqlrows.Each(ctx, w.db.conn.QueryContext, staleTalliesSQL, func(r scanner) error {
 		var k tallyKey
@@ -195,10 +195,10 @@ func (w *tallyWriter) regroupFailures(ctx context.Context) error {
 		return err
 	})
 	if err == nil && len(stale) > 0 {
-		err = regroup(ctx, w.db.conn, stale)
+		err = w.runMigrationStep(ctx, "regroup the failed jobs", func(ctx context.Context) error { return regroup(ctx, w.db.conn, stale) })
 	}
 	if err != nil && isDiskFull(err) { // the old tallies remain valid
-		w.opt.Log.Warn("the disk is full; older failures are regrouped at the next start", "err", err)
+		w.s.opt.Log.Warn("the disk is full; older failures are regrouped at the next start", "err", err)
 		return nil
 	}
 	return wrap("regroup failed jobs", err)

@@ -48,8 +48,7 @@ const maxCachedTallies = 1024
 
 // tallyWriter holds the changes of the open transaction to the tallies, and writes them.
 type tallyWriter struct {
-	db  *writeConn
-	opt *Options
+	db *writeConn
 
 	ids     map[tallyKey]int64 // a cache, cleared by a rollback and by the deletion of a tally
 	changes map[int64]tallyChange

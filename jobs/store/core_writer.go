@@ -89,7 +89,7 @@ func newWriter(s *Store) *writer {
 	w := &writer{s: s, db: &writeConn{byQuery: map[string]*sql.Stmt{}}}
 	w.wal = &walWriter{db: w.db, opt: &s.opt, isWritable: s.isWritable, fail: s.fail}
 	w.peer = &peerWriter{db: w.db, opt: &s.opt, peerClock: &s.Leases.peerClock, published: &s.reading}
-	w.tallies = &tallyWriter{db: w.db, opt: &s.opt}
+	w.tallies = &tallyWriter{db: w.db}
 	w.kinds = &kindWriter{db: w.db, opt: &s.opt, list: &s.kindList, registryVersion: &s.registryVersion}
 	w.counts = &countWriter{
 		db: w.db, kinds: w.kinds,

@@ -40,7 +40,7 @@
 //
 //	store.go                   the parts and their fields
 //	store_open.go              Options, Open and Close
-//	store_migrate.go           applies the migrations
+//	store_migrate.go           applies and logs the migrations
 //	store_check.go             checks the file after an unclean stop
 //	store_compact.go           returns free pages to the file system
 //	store_evict.go             takes over a directory from a frozen process

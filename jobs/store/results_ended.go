@@ -73,11 +73,16 @@ WHERE e.n = jobs.n`
 // numberOldEnds gives an rseq to the program jobs that failed or were cancelled before schema 8. It
 // must run after newBoot, so that the numbers belong to the new boot: if the file was restored from a backup, an
 // earlier boot may have used the same numbers.
-func (w *rowWriter) numberOldEnds(ctx context.Context) error {
+func (w *writer) numberOldEnds(ctx context.Context) error {
 	isDue, err := w.db.flag(ctx, "unnumbered_ends")
 	if err != nil || !isDue {
 		return err
 	}
+	return w.runMigrationStep(ctx, "number the ended jobs", w.rows.numberEnds)
+}
+
+// numberEnds runs numberEndsSQL and clears the flag that asks for it, in one transaction.
+func (w *rowWriter) numberEnds(ctx context.Context) error {
 	tx, err := w.db.conn.BeginTx(ctx, nil)
 	if err != nil {
 		return err

@@ -68,6 +68,8 @@ type Options struct {
 	// from the local row's; merged is the row stored from now on. OnDisagree runs in the writer and
 	// must not block. The commit may fail, and the same row may arrive again.
 	OnDisagree func(local, received, merged jobs.Job)
+	// OnMigrate, if not nil, is called by Open before each step of a migration. A step can take minutes.
+	OnMigrate func()
 	// Log receives messages for the operator; nil means discard.
 	Log *slog.Logger
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
@@ -252,6 +254,9 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	verdict := "ok"
 	scan("SELECT coalesce((SELECT v FROM meta WHERE k = 'clean'), 0)", &clean) // the key is absent if the node was killed before committing its first boot
 	if clean == 0 && err == nil {
+		if version < len(migrations()) {
+			s.announceMigrationStep("check the file")
+		}
 		if s.mustCheck(version) {
 			scan(checkSQL, &verdict)
 		} else {
@@ -282,11 +287,11 @@ func (w *writer) start(ctx context.Context, path string, version int) error {
 		return wrapOpenError(path, err)
 	}
 	for _, step := range []func(context.Context) error{
-		func(ctx context.Context) error { return w.db.migrate(ctx, version) },
+		func(ctx context.Context) error { return w.migrate(ctx, version) },
 		w.db.prepare,
 		func(ctx context.Context) error { return w.s.release.load(ctx, w.db) },
 		w.peer.load, w.tallies.load, w.kinds.load, w.counts.load, w.rows.load, w.tasks.load, w.refs.load, w.floor.load,
-		w.newBoot, w.rows.numberOldEnds, w.tallies.regroupFailures,
+		w.newBoot, w.numberOldEnds, w.regroupFailures,
 	} {
 		if err := step(ctx); err != nil {
 			return wrapOpenError(path, err)

@@ -1,0 +1,113 @@
+//go:build linux && !race
+
+package store
+
+import (
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/internal/datadir"
+)
+
+// schema7Store returns a data directory of schema 7 with n program jobs, on which it has also run extraSQL.
+func schema7Store(t *testing.T, n int, extraSQL string) string {
+	t.Helper()
+	fill, err := os.ReadFile("testdata/many_jobs.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(t.TempDir(), "it's data")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := datadir.InitSQLite(); err != nil {
+		t.Fatal(err)
+	}
+	db, err := sql.Open("sqlite", filepath.Join(dir, datadir.Database)+"?_pragma=synchronous(OFF)")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	numbers := fmt.Sprintf("CREATE TEMP TABLE numbers AS WITH s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s LIMIT %d) SELECT n FROM s;", n)
+	if _, err := db.Exec(strings.Join(migrations()[:7], "") + numbers + string(fill) + "PRAGMA user_version = 7;" + extraSQL); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func TestMigration_announcesEachStep(t *testing.T) {
+	old := schema7Store(t, 20, "UPDATE meta SET v = 0 WHERE k = 'clean'") // as in a restored backup
+	for _, c := range []struct {
+		name, dir string
+		want      []string
+	}{
+		{"new database", t.TempDir(), nil},
+		{"schema 7", old, []string{"check the file", "schema 8", "schema 9", "schema 10", "number the ended jobs", "regroup the failed jobs"}},
+		{"migrated", old, nil},
+	} {
+		var log strings.Builder
+		calls := 0
+		s, err := Open(t.Context(), c.dir, Options{Node: "a", Log: slog.New(slog.NewTextHandler(&log, nil)), OnMigrate: func() { calls++ }})
+		if err != nil {
+			t.Fatalf("%s: %v", c.name, err)
+		}
+		var steps []string
+		for _, m := range regexp.MustCompile(`"migrating the database" step="(.*)"`).FindAllStringSubmatch(log.String(), -1) {
+			steps = append(steps, m[1])
+		}
+		if !slices.Equal(steps, c.want) || calls != len(c.want) {
+			t.Errorf("%s: %d calls of OnMigrate and the steps %q, want %q", c.name, calls, steps, c.want)
+		}
+		if mode, err := s.w.db.int(t.Context(), "PRAGMA temp_store"); err != nil || mode != 2 {
+			t.Errorf("%s: temp_store = %d, %v after the start, want 2 (MEMORY)", c.name, mode, err)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Each migration runs in a child process, which prints its peak memory.
+func TestMigration_memoryDoesNotGrowWithJobs(t *testing.T) {
+	const dirVariable = "STORE_TEST_MIGRATE"
+	if dir := os.Getenv(dirVariable); dir != "" {
+		s, err := Open(t.Context(), dir, Options{Node: "a"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		status, err := os.ReadFile("/proc/self/status")
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Printf("%s", status)
+		return
+	}
+	tier.Long(t)
+	peakMiB := func(n int) int {
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), dirVariable+"="+schema7Store(t, n, ""))
+		out, err := child.CombinedOutput()
+		m := regexp.MustCompile(`VmHWM:\s*(\d+) kB`).FindSubmatch(out)
+		if err != nil || m == nil {
+			t.Fatalf("migrate %d jobs: %v\n%s", n, err, out)
+		}
+		kiB, _ := strconv.Atoi(string(m[1])) // the pattern matches only digits
+		return kiB >> 10
+	}
+	few, many := peakMiB(30_000), peakMiB(80_000) // both fill SQLite's caches
+	t.Logf("%d MiB for 30,000 jobs, %d MiB for 80,000", few, many)
+	if many > few+20 {
+		t.Errorf("50,000 more jobs need %d MiB more memory, want at most 20", many-few)
+	}
+}
