@@ -28,7 +28,7 @@ usage: scripts/setup.sh [flags]
   --state FOLDER          keys, settings and log of this deployment; default ~/.workmanager/prod
   --cluster ID            resume a deployment whose state folder is lost
   --subnets A,B           two public subnets of one VPC, in two zones, for a new deployment;
-                          default: those of the default VPC
+                          default: two subnets of the default VPC
   --allow-cidr CIDR       open the API to this range; may be repeated; default: closed
   --ssh-cidr A.B.C.D/32   this machine's public address, allowed on port 22 while setup runs;
                           default: a single-address --allow-cidr, or else this machine's own
