@@ -116,6 +116,18 @@ func (a *account) addProfile(name, path, role string) {
 	}
 }
 
+// addGroupAllowing creates a user's security group with one rule, which admits another group. It returns
+// the ID, sg-N; the rule is sgr-N.
+func (a *account) addGroupAllowing(name, other string) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.next++
+	id := fmt.Sprintf("sg-%08x", a.next)
+	rule := groupRule{protocol: "tcp", port: "5432", with: other}
+	a.groups[id] = &accountGroup{name: name, vpc: a.groups[other].vpc, rules: map[string]groupRule{"sgr-" + id[3:]: rule}}
+	return id
+}
+
 func (a *account) roleARN(name string) string {
 	return "arn:aws:iam::" + a.id + ":role" + a.rolePath(name) + name
 }

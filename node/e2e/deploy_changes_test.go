@@ -186,9 +186,32 @@ func TestDeploy_laterRuns(t *testing.T) {
 			t.Errorf("a refused setting changed the saved ones from\n%s\nto\n%s", before, after)
 		}
 	})
+	t.Run("a_setting_that_refuses_jobs_is_undone", func(t *testing.T) {
+		before := d.installed(t, "a")
+		hostB := filepath.Base(d.root(t, "b"))
+		pidB := d.pidOf(hostB)
+		wantUndone := func(r scriptRun) {
+			t.Helper()
+			wantRun(t, r, 1, "node a refuses new jobs", "it runs again")
+			if after := d.installed(t, "a"); after != before || d.pidOf(hostB) != pidB {
+				t.Errorf("node b has process %d, want %d; node a has\n%s\nwant\n%s", d.pidOf(hostB), pidB, after, before)
+			}
+		}
+		wantUndone(d.setup(t, "--set", "max-store-bytes=20"))
+
+		const beforeRestore = "6" // the kill point after node a has restarted
+		if err := os.WriteFile(filepath.Join(d.folder, ".kill"), []byte(beforeRestore), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wantRun(t, d.setup(t), -1)
+		if out, _ := d.command(t, "a", d.token(t, "operator"), "status -o json"); !strings.Contains(out, `"writable": false`) {
+			t.Fatalf("setup was not killed while node a refuses jobs: %s", out)
+		}
+		wantUndone(d.setup(t))
+	})
 	t.Run("a_build_that_does_not_start_is_undone", func(t *testing.T) {
 		before := d.installed(t, "a")
-		r := d.setup(t, "--binaries", newBuild(t, failsToStart), "--max-workers", "2")
+		r := d.setup(t, "--binaries", newBuild(t, failsToStart), "--max-workers", "2", "--set", "max-store-bytes=")
 		wantRun(t, r, 1, "node a does not start", "panic: bad build", "were restored, and it runs again")
 		if after := d.installed(t, "a"); after != before {
 			t.Errorf("node a has\n%s\nwant\n%s", after, before)

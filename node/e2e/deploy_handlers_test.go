@@ -93,7 +93,7 @@ func TestDeploy_handlers(t *testing.T) {
 	}
 }
 
-func TestDeploy_invalidHandlerFlagsCreateNothing(t *testing.T) {
+func TestDeploy_invalidFlagsCreateNothing(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
@@ -102,6 +102,7 @@ func TestDeploy_invalidHandlerFlagsCreateNothing(t *testing.T) {
 	d.account.addProfile("admins", "/ops/", "nodes")
 	d.account.addProfile("same-role", "/ops/", "nodes")
 	d.account.addProfile("wildcard", "/*/", "reader")
+	const subnetAnd = "--subnets=" + publicSubnetA + ","
 	for _, row := range []struct {
 		flags string // separated by ";"
 		code  int
@@ -131,6 +132,22 @@ func TestDeploy_invalidHandlerFlagsCreateNothing(t *testing.T) {
 		{"--worker-profile=wildcard", 2, "the path of role"},
 		{"--worker-profile=other-nodes", 2, "has the nodes' role"},
 		{"--worker-profile=same-role;--instance-profile=admins", 2, "has the nodes' role"},
+
+		{"--subnets=", 2, "--subnets needs a value"},
+		{"--subnets=" + publicSubnetA, 2, "must be two subnet IDs"},
+		{subnetAnd + publicSubnetB + "," + secondSubnetA, 2, "must be two subnet IDs"},
+		{subnetAnd + ownVPC, 2, "must be two subnet IDs"},
+		{subnetAnd + publicSubnetA, 2, "two different subnets"},
+		{subnetAnd + "subnet-0badbadbad", 1, "InvalidSubnetID.NotFound"},
+		{subnetAnd + otherPublicSubnet, 2, "must be in one VPC"},
+		{subnetAnd + secondSubnetA, 2, "both are in us-east-1a"},
+		{subnetAnd + localZoneSubnet, 2, localZoneSubnet + " is in us-east-1-bos-1a"},
+		{subnetAnd + sharedSubnet, 2, sharedSubnet + " is shared by account 210987654321"},
+		{subnetAnd + ipv6Subnet, 2, ipv6Subnet + " has no IPv4 range"},
+		{subnetAnd + blockedSubnet, 2, "Block Public Access applies to " + blockedSubnet},
+		{subnetAnd + natSubnet, 2, natSubnet + " is not public"},
+		{subnetAnd + blackholeSubnet, 2, blackholeSubnet + " is not public"},
+		{"--subnets=" + otherPublicSubnet + "," + isolatedSubnet, 2, isolatedSubnet + " is not public"},
 	} {
 		p := d.place("refused")
 		r := d.run(t, p, "setup.sh", strings.Split("--yes;--ssh-cidr=203.0.113.7/32;--fleet-runs=handlers;"+row.flags, ";")...)

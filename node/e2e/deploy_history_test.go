@@ -1,11 +1,15 @@
 package e2e
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
+	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,12 +19,14 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/ec2/ec2test"
 	"workmanager/jobs/jobstest/tier"
 )
 
 // TestDeploy_historiesConverge takes a deployment through seeded runs, kills, failed builds, changed
-// flags and operators' actions. One more run must leave the files and AWS resources of a first run
-// with the last flags, and the operator's pause and revocations.
+// flags, operators' actions, and stops and losses of instances. After each successful run, clients
+// work or setup has said why not. One more run must leave the files and AWS resources of a first run
+// with the last flags, and the operator's pause and revocations. Teardown must leave nothing.
 //
 // Guarantee: deployment.
 func TestDeploy_historiesConverge(t *testing.T) {
@@ -29,14 +35,52 @@ func TestDeploy_historiesConverge(t *testing.T) {
 	for i := range tier.Rounds(2, 2, 30) {
 		t.Run(strconv.Itoa(i+1), func(t *testing.T) {
 			t.Parallel()
-			h := newHistory(t)
-			for range 5 {
-				h.run()
-				h.act()
+			h := newHistory(t, accountChanges[i%len(accountChanges)])
+			// Few histories cover little by chance, so each has all events.
+			events := []string{stopInstance, loseOne, loseBoth, operatorActs, operatorActs}
+			h.rand.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
+			for _, event := range events {
+				h.run(h.choose(fates...))
+				if event == operatorActs {
+					h.act()
+				} else {
+					h.disrupt(event)
+				}
 			}
 			h.converge()
 		})
 	}
+}
+
+// The events between two runs.
+const (
+	stopInstance = "stop an instance"
+	loseOne      = "lose a node"
+	loseBoth     = "lose both nodes"
+	operatorActs = "an operator acts"
+)
+
+// fates are the ways in which a run ends.
+var fates = []string{
+	"success", "success", "success", "broken build", "broken build and kill", "bad store limit", "bad store limit and kill",
+	"kill in AWS", "kill on a node", "kill on a node",
+}
+
+// accountLimit is what keeps setup from giving nodes lasting addresses.
+type accountLimit string
+
+const (
+	noLimit    accountLimit = "no limit"
+	fullQuota  accountLimit = "a full quota of addresses"
+	oneAddress accountLimit = "a quota of one address"
+	oldPolicy  accountLimit = "the previous operator.json" // the deployment also has Debian 12
+)
+
+// accountChange has the limits of a history before and from its second loss.
+type accountChange struct{ before, after accountLimit }
+
+var accountChanges = []accountChange{
+	{oldPolicy, noLimit}, {oneAddress, oneAddress}, {noLimit, fullQuota}, {oldPolicy, oldPolicy}, {fullQuota, noLimit}, {oldPolicy, fullQuota},
 }
 
 // history is a deployment, and what its operator has asked for so far.
@@ -46,11 +90,24 @@ type history struct {
 	rand   *rand.Rand
 	builds []string // that work
 	broken string
+	limits accountChange
+	limit  accountLimit // the current one
 
 	flags     map[string]string // the last value of each
 	isHealthy bool              // both nodes run, and the state folder has their keys
 	isPaused  bool
 	revoked   []string // tokens
+	losses    int
+
+	clientEnv   string            // the first client.env, until setup reports a change
+	job         string            // the ID of a job that both nodes had after the last successful run
+	lasting     map[string]string // by node, the host that it must keep
+	mustBeGiven map[string]bool   // the nodes that must get a lasting address
+
+	// Since the last successful run:
+	output          string          // of setup
+	lost            map[string]bool // nodes
+	isRevokedOnNode bool            // only one node's disk may have a revocation
 }
 
 // flagChoices are the values of the flags that a history changes.
@@ -67,25 +124,66 @@ var flagChoices = map[string][]string{
 	"--set=prices=":          {"", "c7i.large=0.1"},
 }
 
-func newHistory(t *testing.T) *history {
+func newHistory(t *testing.T, limits accountChange) *history {
 	d := newDeployer(t, "us-east-1")
 	d.env = append(d.env, "WORKMANAGER_PATIENCE=150")
-	return &history{
+	h := &history{
 		deployment: deployment{d, d.place("history")}, t: t, rand: random(t),
 		builds: []string{newBuild(t, "# one"), newBuild(t, "# two")}, broken: newBuild(t, failsToStart),
-		flags: map[string]string{},
+		limits: limits, flags: map[string]string{}, lasting: map[string]string{}, lost: map[string]bool{},
+		mustBeGiven: map[string]bool{"a": limits.before == noLimit || limits.before == oneAddress, "b": limits.before == noLimit},
+	}
+	h.setLimit(limits.before)
+	h.prepareState(h.deployment.place)
+	return h
+}
+
+func (h *history) setLimit(limit accountLimit) {
+	if limit == h.limit {
+		return
+	}
+	h.t.Logf("the account has %s", limit)
+	h.limit = limit
+	h.proxy.refuse(nil)
+	switch limit {
+	case noLimit:
+		h.account.setAddressQuota(5)
+	case fullQuota:
+		h.account.setAddressQuota(0)
+	case oneAddress:
+		h.account.setAddressQuota(1)
+	case oldPolicy:
+		h.proxy.refuse(deniedByOldPolicy())
+	}
+}
+
+// prepareState saves the image that the previous release chose, if the history begins with its policy.
+func (h *history) prepareState(p place) {
+	if h.limits.before != oldPolicy {
+		return
+	}
+	if err := os.MkdirAll(p.state, 0o700); err != nil {
+		h.t.Fatal(err)
+	}
+	line := "image_amd64=" + debianImages["debian-12-amd64-2*"] + " /dev/xvda\n"
+	if err := os.WriteFile(filepath.Join(p.state, "settings"), []byte(line), 0o600); err != nil {
+		h.t.Fatal(err)
 	}
 }
 
 func (h *history) choose(list ...string) string { return list[h.rand.IntN(len(list))] }
 
-// run runs setup with some changed flags. The run succeeds, has a broken build, or is killed.
-func (h *history) run() {
+const storeLimitFlag = "--set=max-store-bytes="
+
+// run runs setup with some changed flags, and with one of the fates.
+func (h *history) run(fate string) {
 	t := h.t
-	fate := h.choose("success", "success", "broken build", "broken build and kill", "kill in AWS", "kill on a node", "kill on a node")
-	changed := map[string]string{"--binaries=": h.choose(h.builds...)}
+	changed := map[string]string{"--binaries=": h.choose(h.builds...), storeLimitFlag: ""}
 	if strings.HasPrefix(fate, "broken") {
 		changed["--binaries="] = h.broken
+	}
+	if strings.HasPrefix(fate, "bad store limit") {
+		changed[storeLimitFlag] = "20"
 	}
 	for range h.rand.IntN(4) {
 		flag := h.choose(slices.Sorted(maps.Keys(flagChoices))...)
@@ -96,7 +194,7 @@ func (h *history) run() {
 	steps := 16 // about as many kill points as a run passes on the nodes, and writes in AWS
 	writes := 3
 	if len(h.hosts(t)) == 0 {
-		steps, writes = 40, 14
+		steps, writes = 40, 20
 	}
 	step := 1 + h.rand.IntN(steps)
 	write := 1 + h.rand.IntN(writes)
@@ -104,12 +202,13 @@ func (h *history) run() {
 	switch fate {
 	case "kill in AWS":
 		h.proxy.cutAt(write)
-	case "kill on a node", "broken build and kill":
+	case "kill on a node", "broken build and kill", "bad store limit and kill":
 		if err := os.WriteFile(killFile, []byte(strconv.Itoa(step)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r := h.setup(t, slices.Concat(firstFlags, flagList(changed))...)
+	h.output += r.out
 	h.proxy.cutAt(0)
 	if err := os.RemoveAll(killFile); err != nil {
 		t.Fatal(err)
@@ -125,6 +224,11 @@ func (h *history) run() {
 			wantRun(t, r, 1, "it runs again")
 			h.awaitFleetPause(t, h.isPaused)
 		}
+	case strings.HasPrefix(fate, "bad store limit"):
+		wantRun(t, r, 1, "refuses new jobs")
+		if h.isHealthy {
+			wantRun(t, r, 1, "it runs again")
+		}
 	default:
 		h.wantSuccess(r)
 	}
@@ -139,25 +243,166 @@ func flagList(flags map[string]string) (list []string) {
 
 func (h *history) wantSuccess(r scriptRun) {
 	t := h.t
-	if h.isPaused {
+	wantRun(t, r, 0)
+	switch {
+	case h.checkJob():
+		wantNotReady(t, r, "Restore a pair")
+	case h.isPaused:
 		wantNotReady(t, r, "the fleet stays paused")
-	} else {
+	default:
 		wantRun(t, r, 0, "Ready in")
 	}
 	h.awaitFleetPause(t, h.isPaused)
 	for _, token := range h.revoked {
 		h.wantRevoked(t, token)
 	}
+	h.checkAddresses(r)
+	h.checkNames()
 	if slices.Contains(h.revoked, h.token(t, "client")) {
 		wantRun(t, r, 0, "client.env is stale")
+	} else {
+		h.checkClient()
 	}
+	h.job = strings.TrimSpace(h.operate(t, "enqueue -n 1 -o id "+filepath.Join(h.state, "settings")))
 	h.isHealthy = true
+	h.output = ""
+	h.isRevokedOnNode = false
+	clear(h.lost)
+}
+
+// checkJob checks that the job is lost only if setup says so, which it may only after the loss of
+// both nodes. It reports whether setup says so.
+func (h *history) checkJob() bool {
+	isReported := strings.Contains(h.output, "jobs are lost")
+	if isReported && len(h.lost) < 2 {
+		h.t.Errorf("only %v was lost: %s", h.lost, h.output)
+	}
+	if h.job == "" {
+		return isReported
+	}
+	for _, node := range []string{"a", "b"} {
+		out, err := h.command(h.t, node, h.token(h.t, "operator"), "job get "+h.job)
+		if err == nil {
+			continue
+		}
+		if !isReported {
+			h.t.Fatalf("node %s lacks a job: %s\nsetup printed: %s", node, out, h.output)
+		}
+		h.isPaused = false // lost with the jobs
+	}
+	return isReported
+}
+
+// checkAddresses checks that a node keeps its lasting address, that setup names a node without one,
+// and that no other address is billed.
+func (h *history) checkAddresses(r scriptRun) {
+	t := h.t
+	cluster := h.setting(t, "cluster")
+	for _, node := range []string{"a", "b"} {
+		instance, _ := h.instanceOf(node)
+		isLasting := h.account.hasElasticIP(instance)
+		if isLasting == strings.Contains(r.out, "node "+node+" has no lasting address") || h.mustBeGiven[node] && !isLasting {
+			t.Errorf("node %s has a lasting address: %t, must have one: %t: %s", node, isLasting, h.mustBeGiven[node], r)
+		}
+		if was := h.lasting[node]; was != "" && was != instance.Address {
+			t.Errorf("node %s moved from %s to %s", node, was, instance.Address)
+		}
+		if isLasting {
+			h.lasting[node] = instance.Address
+		}
+	}
+	if got := h.ask(t, of("DescribeAddresses", cluster)).Addresses; len(got) != len(h.lasting) {
+		t.Errorf("Elastic IPs %v for the nodes %v", got, h.lasting)
+	}
+}
+
+// checkNames gives each certificate a DNS name after the first run, and checks it after the others.
+func (h *history) checkNames() {
+	t := h.t
+	for _, node := range []string{"a", "b"} {
+		name := node + ".example.com"
+		root := h.root(t, node)
+		if h.job == "" {
+			h.operate(t, fmt.Sprintf("init --renew --out %s/keys --node %s=%s,%s", h.state, node, filepath.Base(root), name))
+			continue
+		}
+		block, _ := pem.Decode([]byte(fileText(t, root, "etc/workmanager/keys/node.crt")))
+		certificate, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := certificate.VerifyHostname(name); err != nil {
+			t.Errorf("node %s: %v", node, err)
+		}
+	}
+}
+
+// checkClient submits a job at each URL of the client's file. The client gets a new file only when
+// setup has reported a change.
+func (h *history) checkClient() {
+	t := h.t
+	current := fileText(t, h.state, "client.env")
+	isReported := strings.Contains(h.output, "client.env has changed")
+	if h.clientEnv != "" && isReported != (current != h.clientEnv) {
+		t.Errorf("client.env was\n%s\nand is\n%s\nsetup printed: %s", h.clientEnv, current, h.output)
+	}
+	if h.clientEnv == "" || isReported {
+		h.clientEnv = current
+	}
+	const submit = `for url in "${WORKMANAGER_NODE%,*}" "${WORKMANAGER_NODE#*,}"; do echo data | "$0" enqueue - -n 1 --node "$url"; done`
+	cmd := exec.CommandContext(t.Context(), "sh", "-aec", h.clientEnv+submit, binary)
+	cmd.Env = environment()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("the client fails: %v: %s", err, out)
+	}
+}
+
+// instanceOf returns the running or stopped instance of a node.
+func (h *history) instanceOf(node string) (ec2test.Instance, bool) {
+	for _, i := range h.account.ec2.Alive() {
+		if i.Tags["workmanager:role"] == "node" && i.Tags["workmanager:node"] == node {
+			return i, true
+		}
+	}
+	return ec2test.Instance{}, false
+}
+
+// disrupt stops or terminates instances, also in the middle of a repair. Setup first completes
+// if there is no client or no instance yet, or if a revocation would be lost.
+func (h *history) disrupt(event string) {
+	nodes := []string{h.choose("a", "b")}
+	if event == loseBoth {
+		nodes = []string{"a", "b"}
+	}
+	_, hasA := h.instanceOf("a")
+	_, hasB := h.instanceOf("b")
+	if h.job == "" || h.isRevokedOnNode || !hasA || !hasB {
+		h.run("success")
+	}
+	action := "StopInstances"
+	if event != stopInstance {
+		action = "TerminateInstances"
+		h.losses++
+	}
+	if h.losses == 2 {
+		h.setLimit(h.limits.after)
+	}
+	h.t.Logf("%s: %v", event, nodes)
+	for _, node := range nodes {
+		instance, _ := h.instanceOf(node)
+		h.ask(h.t, url.Values{"Action": {action}, "InstanceId.1": {instance.ID}})
+		if event != stopInstance {
+			h.lost[node] = true
+			h.mustBeGiven[node] = h.mustBeGiven[node] || h.limit == noLimit
+		}
+	}
+	h.isHealthy = false
 }
 
 // act does something to a healthy deployment that setup must keep, or must repair.
 func (h *history) act() {
 	t := h.t
-	action := h.choose("toggle the pause", "toggle the pause", "revoke", "revoke on a node", "edit node.env", "stop", "lose")
+	action := h.choose("toggle the pause", "toggle the pause", "revoke", "revoke on a node", "edit node.env", "stop")
 	node := h.choose("a", "b")
 	role := h.choose("client", "worker")
 	if !h.isHealthy {
@@ -174,6 +419,7 @@ func (h *history) act() {
 		h.revoke(role, filepath.Join(h.state, "keys"))
 	case "revoke on a node":
 		h.revoke(role, filepath.Join(root, "etc/workmanager/keys"))
+		h.isRevokedOnNode = true
 	case "edit node.env":
 		file := filepath.Join(root, "etc/workmanager/node.env")
 		if err := os.WriteFile(file, []byte(fileText(t, file)+"WORKMANAGER_CACHE=1\n"), 0o640); err != nil {
@@ -181,10 +427,6 @@ func (h *history) act() {
 		}
 	case "stop":
 		h.stop(root)
-	case "lose":
-		h.stop(root)
-		_, instance := h.nodeOf(t, h.setting(t, "cluster"), node)
-		h.ask(t, map[string][]string{"Action": {"TerminateInstances"}, "InstanceId.1": {instance}})
 	}
 }
 
@@ -216,7 +458,8 @@ func (h *history) stop(root string) {
 	h.isHealthy = false
 }
 
-// converge runs setup without flags, unless the last build was broken, and compares the result with a first run.
+// converge runs setup without flags, unless the last ones were bad, and tears down. It compares
+// the deployment with a first run.
 func (h *history) converge() {
 	t := h.t
 	var flags []string
@@ -224,10 +467,31 @@ func (h *history) converge() {
 		h.flags["--binaries="] = h.builds[0]
 		flags = []string{"--binaries=" + h.builds[0]}
 	}
-	h.wantSuccess(h.setup(t, flags...))
+	if h.flags[storeLimitFlag] != "" {
+		h.flags[storeLimitFlag] = ""
+		flags = append(flags, storeLimitFlag)
+	}
+	r := h.setup(t, flags...)
+	h.output += r.out
+	h.wantSuccess(r)
 	got := h.describe(t)
+	release := "13"
+	if h.limits.before == oldPolicy {
+		release = "12"
+	}
+	for _, i := range h.account.ec2.All() {
+		if i.Image != debianImages["debian-"+release+"-amd64-2*"] && i.Image != debianImages["debian-"+release+"-arm64-2*"] {
+			t.Errorf("instance %v boots %s, want Debian %s", i.Tags, i.Image, release)
+		}
+	}
+
+	wantRun(t, h.runBare(t, h.deployment.place, "teardown.sh", "--yes"), 0, "0 left")
+	if left := h.everything(t); len(left) > 0 {
+		t.Errorf("left: %v", left)
+	}
 
 	first := deployment{h.deployer, h.deployer.place("first")}
+	h.prepareState(first.place)
 	wantRun(t, first.setup(t, slices.Concat(firstFlags, flagList(h.flags))...), 0, "Ready in")
 	want := first.describe(t)
 	for _, name := range slices.Sorted(maps.Keys(want)) {
@@ -255,12 +519,14 @@ func (d deployment) describe(t *testing.T) map[string]string {
 		"policy.json": fileText(t, d.state, "policy.json"),
 	}
 	for _, line := range slices.Sorted(strings.Lines(fileText(t, d.state, "settings"))) {
-		if !strings.HasPrefix(line, "image_") { // the image of each architecture that was ever used
+		// An image stays for each architecture that was ever used. checkAddresses has the addresses.
+		if !strings.HasPrefix(line, "image_") && !strings.HasPrefix(line, "lasting_") {
 			out["settings"] += line
 		}
 	}
 	for _, resource := range d.inventory(t, cluster) {
-		if !strings.HasPrefix(resource, "instance ") && !strings.HasPrefix(resource, "volume ") { // workers come and go
+		kind, _, _ := strings.Cut(resource, " ")
+		if !slices.Contains([]string{"instance", "volume", "network-interface", "elastic-ip"}, kind) { // workers come and go
 			out["resources"] += resource + "\n"
 		}
 	}

@@ -84,7 +84,7 @@ func TestDeploy_scriptsRunOnMacOS(t *testing.T) {
 		}
 	}
 	mac := newMacTools(t)
-	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh", "nodes.sh", "settings.sh", "package", "packaging/clients.sh", "packaging/man.sh"} {
+	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh", "nodes.sh", "network.sh", "settings.sh", "package", "packaging/clients.sh", "packaging/man.sh"} {
 		file := "../../scripts/" + name
 		script, err := os.ReadFile(file)
 		if err != nil {

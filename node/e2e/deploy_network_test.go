@@ -106,6 +106,28 @@ func (a *account) setAddressQuota(free int) {
 	a.addressQuota = len(a.addresses) + free
 }
 
+// deniedByOldPolicy returns, for awsProxy.refuse, the calls that the operator.json of the previous
+// release does not allow.
+func deniedByOldPolicy() map[string]string {
+	denied := map[string]string{}
+	for action := range strings.FieldsSeq(`DescribeAddresses AllocateAddress AssociateAddress ReleaseAddress
+		DescribeNetworkInterfaces CreateNetworkInterface DeleteNetworkInterface DescribeRouteTables`) {
+		denied[action] = "UnauthorizedOperation"
+	}
+	return denied
+}
+
+func (a *account) hasElasticIP(i ec2test.Instance) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, address := range a.addresses {
+		if n := a.interfaces[address.has]; n != nil && n.address == i.Address {
+			return true
+		}
+	}
+	return false
+}
+
 // newAddress returns a private address that no instance or interface has had.
 func (a *account) newAddress() string {
 	a.next++

@@ -123,9 +123,10 @@ func TestDeploy_page(t *testing.T) {
 
 	// Node b is lost, disk and all.
 	host, instance := d.nodeOf(t, cluster, "b")
-	says(run("aws ec2 terminate-instances --instance-ids "+instance+"\nscripts/setup.sh"), "node b i-", "launched", "renewed the certificates for the new addresses", "node b: changed", "node a: changed", "the nodes are in sync", "value correct", "Ready in")
-	if again, _ := d.nodeOf(t, cluster, "b"); again == host {
-		t.Errorf("node b is at %s as before", again)
+	clientEnv := fileText(t, p.state, "client.env")
+	says(run("aws ec2 terminate-instances --instance-ids "+instance+"\nscripts/setup.sh"), "node b i-", "launched", "node b: changed", "node a: no change", "the nodes are in sync", "value correct", "Ready in")
+	if again, _ := d.nodeOf(t, cluster, "b"); again != host || fileText(t, p.state, "client.env") != clientEnv {
+		t.Errorf("node b moved from %s to %s, or client.env has changed", host, again)
 	}
 	says(run(asAlice+"workmanager job get "+id+" --node $(sed -n 's/^WORKMANAGER_NODE=.*,//p' ~/.workmanager/prod/client.env)"), `"state": "completed"`)
 
@@ -168,7 +169,7 @@ func TestDeploy_rights(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	want := []string{"ec2:CreateTags", "iam:TagRole", "iam:TagInstanceProfile", "iam:PassRole"} // of calls that make something with tags, and of a launch with a profile
-	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh", "nodes.sh"} {
+	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh", "nodes.sh", "network.sh"} {
 		b, err := os.ReadFile("../../scripts/" + name)
 		if err != nil {
 			t.Fatal(err)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,12 +63,13 @@ func testElsewhere(t *testing.T, d *deployer, p place) {
 
 // When AWS has no capacity for an instance type, setup.sh suggests another. It copes with
 // resources that are not usable immediately, and reports which flags have no effect on a running
-// pair.
+// pair. The deployment is in the user's own VPC, where a database's group names the workers' group.
 func TestDeploy_shortage(t *testing.T) {
 	t.Parallel()
 	tier.Long(t)
 	d := newDeployer(t, "us-east-1")
 	d.account.lag = 2
+	d.account.lacksDefaultVPC = true
 	d.account.fault = func(c ec2test.Call) *ec2test.Fault {
 		if c.Action == "RunInstances" && c.Type == "t3.small" && strings.Contains(c.Token, "-node-b-") {
 			return &ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true, Text: "none left"}
@@ -77,18 +79,37 @@ func TestDeploy_shortage(t *testing.T) {
 	p := d.place("one")
 	says := func(r scriptRun, code int, wants ...string) {
 		t.Helper()
-		if r.code != code {
-			t.Fatalf("exit code %d, want %d: %s", r.code, code, r)
-		}
-		for _, want := range wants {
-			if !strings.Contains(r.out, want) {
-				t.Errorf("it does not say %q: %s", want, r)
-			}
+		wantRun(t, r, code, wants...)
+		allowed(t, r.calls)
+	}
+	const ssh = "--ssh-cidr=203.0.113.7/32"
+	says(d.run(t, p, "setup.sh", "--yes", ssh, "--subnets", publicSubnetA+","+publicSubnetB), 1, "InsufficientInstanceCapacity", "another --node-type")
+	cluster := p.setting(t, "cluster")
+	d.proxy.refuse(map[string]string{"DescribeAddresses": "UnauthorizedOperation"})
+	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium"), 1, "node b cannot keep its lasting address")
+	d.proxy.refuse(nil)
+
+	up := d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--spot", "--subnets", publicSubnetB+","+publicSubnetA)
+	var workerGroup string
+	for _, g := range d.ask(t, of("DescribeSecurityGroups", cluster)).Groups {
+		if g.Name == "wm-"+cluster+"-worker" {
+			workerGroup = g.ID
 		}
 	}
-	says(d.run(t, p, "setup.sh", "--yes", "--ssh-cidr", "203.0.113.7/32"), 1, "InsufficientInstanceCapacity", "another --node-type")
-	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--spot"), 0, "node a is unchanged, t3.small with 16 GiB", "created the Spot service-linked role", "value correct")
-	cluster := p.setting(t, "cluster")
+	says(up, 0, "node a is unchanged, t3.small with 16 GiB", "created the Spot service-linked role", "value correct", "database must allow security group "+workerGroup+" ")
+	for i, want := range []string{publicSubnetA, publicSubnetB} {
+		if got := d.account.ec2.All()[i]; got.Subnet != want || !d.account.hasElasticIP(got) {
+			t.Errorf("want a node with an Elastic IP in %s: %+v", want, got)
+		}
+		if policy := fileText(t, p.state, "policy.json"); !strings.Contains(policy, "subnet/"+want) {
+			t.Errorf("the nodes may not launch in %s: %s", want, policy)
+		}
+	}
+	d.account.lacksDefaultVPC = false
+	otherSubnets := "--subnets=" + secondSubnetA + "," + publicSubnetB
+	says(d.run(t, p, "setup.sh", "--yes", otherSubnets), 2, "cannot move")
+	says(d.run(t, d.place("lost"), "setup.sh", "--yes", ssh, "--cluster", cluster, otherSubnets), 2, "cannot move")
+	says(d.run(t, d.place("lost"), "setup.sh", "--yes", ssh, "--cluster", cluster), 2, "is in "+ownVPC)
 	if n := len(d.living(t, cluster)); n != 2 {
 		t.Errorf("%d instances, want 2", n)
 	}
@@ -106,6 +127,19 @@ func TestDeploy_shortage(t *testing.T) {
 	if !json.Valid([]byte(policy)) || !strings.Contains(policy, "kms:CreateGrant") || strings.Contains(policy, "spot-instances-request") {
 		t.Errorf("the nodes may: %s", policy)
 	}
+
+	// Credentials that cannot list the addresses still count them.
+	d.proxy.refuse(deniedByOldPolicy())
+	says(d.run(t, p, "teardown.sh", "--dry-run"), 0, "elastic-ip unknown")
+	d.proxy.refuse(nil)
+
+	database := d.account.addGroupAllowing("database", workerGroup)
+	says(d.run(t, p, "teardown.sh", "--yes"), 1, database+" (database) still names "+workerGroup, "1 left of "+cluster)
+	rules := d.ask(t, url.Values{"Action": {"DescribeSecurityGroupRules"}, "Filter.1.Name": {"group-id"}, "Filter.1.Value.1": {database}}).Rules
+	if len(rules) != 1 {
+		t.Errorf("the database's group has the rules %v, want its one rule", rules)
+	}
+	d.ask(t, url.Values{"Action": {"RevokeSecurityGroupIngress"}, "GroupId": {database}, "SecurityGroupRuleId.1": {"sgr-" + database[3:]}})
 	says(d.run(t, p, "teardown.sh", "--yes"), 0, "0 left of "+cluster)
 	if left := d.everything(t); len(left) > 0 {
 		t.Errorf("left: %v", left)

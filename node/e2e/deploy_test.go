@@ -65,6 +65,11 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 				}
 			}
 		}
+		for _, i := range d.account.ec2.All()[:2] {
+			if !d.account.hasElasticIP(i) || i.Image != debianImages["debian-13-amd64-2*"] {
+				t.Errorf("want Debian 13 and an Elastic IP: %+v", i)
+			}
+		}
 		for _, c := range up.calls {
 			for key, values := range c.form {
 				if strings.HasSuffix(key, "CidrIp") && !strings.HasSuffix(values[0], "/32") && (values[0] != "0.0.0.0/0" || c.action != "AuthorizeSecurityGroupEgress") {
@@ -193,7 +198,7 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 	t.Run("taking_down_asks_for_no_other_right", func(t *testing.T) { allowed(t, down.calls) })
 	t.Run("taken_down_in_order", func(t *testing.T) {
 		last := -1
-		for _, step := range []string{"TerminateInstances", "DescribeInstances", "RevokeSecurityGroupIngress", "DeleteSecurityGroup", "DeleteKeyPair", "RemoveRoleFromInstanceProfile", "DeleteInstanceProfile", "DeleteRolePolicy", "DeleteRole"} {
+		for _, step := range []string{"TerminateInstances", "DescribeInstances", "DeleteNetworkInterface", "ReleaseAddress", "RevokeSecurityGroupIngress", "DeleteSecurityGroup", "DeleteKeyPair", "RemoveRoleFromInstanceProfile", "DeleteInstanceProfile", "DeleteRolePolicy", "DeleteRole"} {
 			i := -1
 			for n, c := range down.calls {
 				if c.action == step && n > last {
@@ -291,7 +296,10 @@ func TestDeploy_interrupted(t *testing.T) {
 	if len(cuts) < 2 {
 		t.Errorf("it was killed %d times", len(cuts))
 	}
-	for _, want := range []string{"ImportKeyPair", "CreateSecurityGroup", "AuthorizeSecurityGroupIngress", "RevokeSecurityGroupEgress", "CreateRole", "PutRolePolicy", "CreateInstanceProfile", "AddRoleToInstanceProfile", "RunInstances"} {
+	for _, want := range []string{
+		"ImportKeyPair", "CreateSecurityGroup", "AuthorizeSecurityGroupIngress", "RevokeSecurityGroupEgress", "CreateRole", "PutRolePolicy", "CreateInstanceProfile", "AddRoleToInstanceProfile",
+		"CreateNetworkInterface", "AllocateAddress", "AssociateAddress", "RunInstances",
+	} {
 		if every == 1 && !slices.Contains(cuts, want) {
 			t.Errorf("it was never killed after %s", want)
 		}
@@ -304,6 +312,9 @@ func TestDeploy_interrupted(t *testing.T) {
 	}
 	if kinds["instance"] != 2+len(d.living(t, cluster, "worker")) || kinds["security-group"] != 2 || kinds["key-pair"] != 1 || kinds["role"] != 1 || kinds["instance-profile"] != 1 {
 		t.Errorf("there is %v, want one deployment: %v", kinds, d.everything(t))
+	}
+	if kinds["network-interface"] != 2 || kinds["elastic-ip"] != 2 {
+		t.Errorf("there is %v, want one lasting address for each node", kinds)
 	}
 	if want := d.wanted(t, ""); !slices.Equal(d.rules(t, cluster), want) {
 		t.Errorf("rules %v, want %v", d.rules(t, cluster), want)
@@ -318,7 +329,7 @@ func TestDeploy_interrupted(t *testing.T) {
 	if len(cuts) < 2 {
 		t.Errorf("it was killed %d times", len(cuts))
 	}
-	for _, want := range []string{"TerminateInstances", "RevokeSecurityGroupIngress", "DeleteSecurityGroup", "DeleteKeyPair", "DeleteInstanceProfile", "DeleteRole"} {
+	for _, want := range []string{"TerminateInstances", "DeleteNetworkInterface", "ReleaseAddress", "RevokeSecurityGroupIngress", "DeleteSecurityGroup", "DeleteKeyPair", "DeleteInstanceProfile", "DeleteRole"} {
 		if every == 1 && !slices.Contains(cuts, want) {
 			t.Errorf("it was never killed after %s", want)
 		}
