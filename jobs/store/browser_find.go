@@ -31,6 +31,13 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 		at, n int64
 		keep  bool
 	}
+	kind, last, sign, compare, order := byte(cursorOldest), match{}, 1, ">", "at, n"
+	if q.Filter.Newest {
+		kind, last.at, sign, compare, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
+	}
+	if q.Filter.Sort == "" && q.After == "" && s.isEmptyKind(q.Filter.Kind) {
+		return nil, cursor(kind, last.at, last.n), false, nil
+	}
 	sel := s.newSelection(ctx, *q.Filter, q.State)
 	if q.State == jobs.StateLeased {
 		if sel.started, err = s.started(ctx); err != nil {
@@ -39,10 +46,6 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	}
 	if sel.Sort != "" {
 		return s.findSorted(ctx, sel, q)
-	}
-	kind, last, sign, compare, order := byte(cursorOldest), match{}, 1, ">", "at, n"
-	if sel.Newest {
-		kind, last.at, sign, compare, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
 	}
 	if q.After != "" {
 		if err := parseCursor(q.After, kind, &last.at, &last.n); err != nil {
@@ -86,6 +89,16 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
 }
 
+// isEmptyKind reports whether kind is a kind of program jobs that has none. It needs no query, which matters because
+// a Celery worker looks for a revocation before every task.
+func (s *Browser) isEmptyKind(kind string) bool {
+	if kind == "" || kind == jobs.ChainKind || isRegistryKind(kind) {
+		return false
+	}
+	k := s.Kind(kind)
+	return k.Queued+k.Completed+k.Failed+k.Cancelled == 0
+}
+
 // rowsByNumber returns the rows with the given numbers, in that order.
 func (s *Browser) rowsByNumber(ctx context.Context, ns []int64) (page []jobs.Row, err error) {
 	list, _ := json.Marshal(ns) // numbers never fail
@@ -99,6 +112,9 @@ func (s *Browser) rowsByNumber(ctx context.Context, ns []int64) (page []jobs.Row
 
 // Totals counts the jobs that match a filter. Leased hash jobs count as queued. t.AtLeast marks a lower bound.
 func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
+	if s.isEmptyKind(f.Kind) {
+		return t, nil
+	}
 	sel := s.newSelection(ctx, f, "")
 	if sel.started, err = s.started(ctx); err != nil {
 		return t, err
