@@ -30,7 +30,7 @@ case "$*" in
 *L-34B43A08*) quota "${SPOT:-5}" ;;
 *InstanceLifecycle*) printf "$RUNNING" ;;
 *describe-instances*role,Values=node*) printf "$NODES" ;;
-*describe-vpcs*) echo vpc-1 ;;
+*describe-vpcs* | *describe-security-groups*VpcId*) echo vpc-1 ;;
 *describe-subnets*) printf 'subnet-1\tzone-a\nsubnet-2\tzone-b\n' ;;
 *offerings*) for t in t4g.small c6g.medium c8a.large c7a.large c7i-flex.large m7i-flex.large $SMALL; do printf "$t\tzone-a\n$t\tzone-b\n"; done ;;
 esac
