@@ -42,6 +42,7 @@
 //	source.go       turns inputs into jobs; job.go has JobSpec and Job
 //	commandline.go  the parsed command; commandfiles.go finds the files that it names
 //	files.go        a job's further inputs and declared results; currentdir.go converts their names
+//	returns.go      expands the patterns of --return, and limits where they may lead
 //	with.go         finds the files of --with; attachments.go hashes them
 //	advisor.go      warns of likely mistakes in the command or the inputs, and of names that a script computes
 //	environment.go  finds what the command uses here that other machines lack
