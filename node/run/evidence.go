@@ -73,7 +73,7 @@ func (r *Recorder) gatherEvidence(j *Job, x *execution) rules.Evidence {
 }
 
 // listWatchedInputs returns the input, the files that the cells name, and the matches of --needs, unless the job is
-// known to write them.
+// known to write them. It omits an input directory that holds a result of the job, as with --out '{}/make.log'.
 func (r *Recorder) listWatchedInputs(j *Job, e *rules.Evidence) (inputs []rules.WatchedInput) {
 	holdsResults := e.InputAfter.IsDir && r.dir.TouchesResult(j.JobSpec, j.Name)
 	if !holdsResults {

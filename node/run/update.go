@@ -158,6 +158,7 @@ func (c *updateChecker) findChanges(author *journal.Author) []string {
 }
 
 // isPartMissing reports whether a file that a successful attempt of the job wrote for one of its patterns no longer exists.
+// A file that the job no longer writes is not in its last success, so removing it ends its doubt without running the job.
 func isPartMissing(u *rules.UpdateFacts) bool {
 	attempts := map[*journal.Attempt]bool{u.Last: true}
 	for _, r := range slices.Concat(u.Results...) {

@@ -53,7 +53,9 @@ func (l withLister) list(ctx context.Context) (inputs, all []string, _ error) {
 	return inputs, all, nil
 }
 
-// findOwnFiles returns a function that reports whether the run itself writes a file.
+// findOwnFiles returns a function that reports whether the run itself writes a file: the job log, the state directory, the
+// files of --out and those that jobs are recorded to have written, with their .failed and .~N~ copies. Otherwise each result
+// would change the inputs of all jobs under "--with .".
 func (l withLister) findOwnFiles(ctx context.Context) func(name string) bool {
 	b := l.tracker
 	own := map[string]bool{}

@@ -12,6 +12,8 @@ import (
 // A Fence is a file that keeps later invocations from starting programs while those of a dead invocation may still write.
 // For programs on the invocation's own machine, their supervisor holds the file's lock. For programs on hosts, the file is
 // not empty, and its age is the time since the invocation was last in contact with the hosts.
+//
+// If both the invocation and its supervisor are killed, local programs survive without the lock, and no one waits for them.
 type Fence struct{ File *os.File }
 
 // CreateFence creates and locks the fence of the segment.

@@ -25,6 +25,9 @@ func StandingDoubts(doubts []journal.Doubt, stat func(name string) journal.Stamp
 
 // EditsInPlace reports whether a command is presumed to change its inputs itself, given what each of its jobs did. Such
 // a change is then no reason for a doubt. Jobs that have seen the same change of a shared file count as one.
+//
+// At least two jobs must have changed their inputs, and none may have kept them. A directory changes with any file in it, so
+// "make -C {}" raises a doubt if it builds in only some of the directories.
 func EditsInPlace(jobs map[journal.Hash]journal.InputChange) bool {
 	changed := 0
 	identified := map[journal.InputChange]bool{}

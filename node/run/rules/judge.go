@@ -133,6 +133,8 @@ func (e *Evidence) checkResults() error {
 }
 
 // JudgeTarget decides whether size bytes of stdout become the target. It never replaces a file that the program wrote.
+// If stdout is empty and the command has a placeholder, the program may have written a target of unknown origin, so that
+// file is kept as a backup.
 func (v *Verdict) JudgeTarget(e *Evidence, size int64) {
 	hasWritten := e.TargetAfter != e.TargetBefore
 	v.Placement = ToTarget

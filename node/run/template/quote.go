@@ -81,7 +81,8 @@ type quoter struct {
 }
 
 // insert appends a placeholder's value, quoted for position p, and reports whether the value is safe there.
-// See position and quoting for the cases that it distinguishes.
+// See position and quoting for the cases that it distinguishes. The quotes serve only the first shell: a second one, as
+// behind ssh or eval, still splits the value at blanks and expands its wildcards, and no warning reports that.
 func (q *quoter) insert(value string, p position, d dialect) bool {
 	if isPlain(value) && !(p.isFirstWord && p.quoting == unquoted && strings.Contains(value, "=")) {
 		q.script.WriteString(value)
