@@ -2,7 +2,8 @@
 # The part of setup.sh that finds the subnets, and gives the nodes lasting addresses.
 #
 # A lasting address is a network interface with an Elastic IP. Both outlive the instance, so
-# a replacement has the same private and public address. The setting lasting_NODE records one.
+# a replacement has the same private and public address. The setting lasting_NODE records one:
+# it is the interface's subnet, or "yes" until a node has run on it.
 
 # --- subnets ----------------------------------------------------------------
 
@@ -66,6 +67,15 @@ check_public() {
 	usage_error "--subnets: $1 is not public: it has no active route for 0.0.0.0/0 to an internet gateway. Choose public subnets; workers there can still reach the VPC's private ones"
 }
 
+# check_lasting_zones refuses a node type that the zone of a node's interface does not offer.
+check_lasting_zones() {
+	for name in a b; do
+		zone=$(awk -v subnet="$(saved "lasting_$name")" '$1 == subnet { print $2 }' "$tmp/subnets")
+		[ -z "$zone" ] || grep -qx "$node_type $zone" "$tmp/offers" ||
+			usage_error "--node-type $node_type is not offered in $zone, where node $name has its lasting address; choose another type"
+	done
+}
+
 # subnet_of NODE prints the subnet for a new node.
 subnet_of() {
 	place=${subnets% *}
@@ -80,7 +90,7 @@ subnet_of() {
 # association would change its address.
 find_address() {
 	if look_at_addresses "$1" && { [ -n "$interface" ] || create_address "$1"; }; then
-		save "lasting_$1" yes
+		[ -n "$(saved "lasting_$1")" ] || save "lasting_$1" yes
 		say "$interface" >"$tmp/interface.$1"
 		found "node $1 has a lasting address, on $interface"
 		return
@@ -96,11 +106,12 @@ find_address() {
 	note "node $1 has no lasting address: $why. Its address will change when it is stopped or replaced"
 }
 
-# look_at_addresses NODE sets $interface to the interface that has the node's Elastic IP, and
-# $spare to the IDs of its Elastic IPs that are not associated. Either may be empty.
+# look_at_addresses NODE sets $interface to the interface that has the node's Elastic IP, $interface_ip
+# to its private address, and $spare to the IDs of the Elastic IPs that are not associated. Each may be empty.
 look_at_addresses() {
-	call ec2 describe-addresses --filters "$(ours)" "Name=tag:workmanager:node,Values=$1" --query 'Addresses[].[AllocationId,NetworkInterfaceId]' >"$tmp/addresses" || return 1
+	call ec2 describe-addresses --filters "$(ours)" "Name=tag:workmanager:node,Values=$1" --query 'Addresses[].[AllocationId,NetworkInterfaceId,PrivateIpAddress]' >"$tmp/addresses" || return 1
 	interface=$(awk '$2 ~ /^eni-/ { print $2; exit }' "$tmp/addresses")
+	interface_ip=$(awk '$2 ~ /^eni-/ { print $3; exit }' "$tmp/addresses")
 	spare=$(awk 'NF && $2 !~ /^eni-/ { printf "%s ", $1 }' "$tmp/addresses")
 }
 
@@ -137,8 +148,11 @@ release_spare_addresses() {
 	if ! look_at_addresses "$1"; then
 		[ "$(code)" = UnauthorizedOperation ] || failed 'cannot list the Elastic IPs'
 		spare=''
+	elif [ "$interface_ip" = "$(of "$1" 4)" ]; then
+		save "lasting_$1" "$(of "$1" 6)"
 	elif [ -n "$interface" ]; then
-		save "lasting_$1" yes # the settings may have been lost
+		save "lasting_$1" ''
+		note "node $1 was launched without $interface, whose Elastic IP is billed but unused until the node is replaced"
 	elif [ -n "$(saved "lasting_$1")" ]; then
 		spare='' # the association is not listed yet, so any of them may be in use
 	fi

@@ -78,7 +78,8 @@ gossip=7946
 steps=10
 default_types=c8a.large,m8a.large,c7a.large,c8i.large,c7i.large,c6i.large
 public_address_hint="Pass this machine's public address as --ssh-cidr A.B.C.D/32; 'curl https://checkip.amazonaws.com' prints it"
-restore_hint='If you have a backup, follow "Restore a pair" in web/docs/aws.md'
+# After an interrupted run, one replacement may have copied the jobs without setup seeing it.
+restore_hint='Confirm this with "workmanager job ls" and operator.env; if you have a backup, follow "Restore a pair" in web/docs/aws.md'
 ssh_user='admin' # of Debian's images
 phase=final # or worker_test; see config
 images=136693071363 # the account that Debian's images come from
@@ -605,6 +606,7 @@ offers() { sort "$tmp/offers" | tr '\n' ',' | sed 's/,$//; s/,/, /g'; }
 # choose_zones takes the first two zones that have the type of the nodes and all
 # types of workers. Default types are dropped one by one until two such zones exist.
 choose_zones() {
+	check_lasting_zones
 	while :; do
 		zones='' subnets=''
 		while read -r subnet zone; do

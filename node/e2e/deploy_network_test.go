@@ -396,6 +396,7 @@ func (a *account) serveAddresses(action string, f url.Values) (string, *awsError
 		association := text("publicIp", "198.51.100.1")
 		if n := a.interfaces[address.has]; n != nil {
 			association = text("publicIp", n.address) + text("associationId", "eipassoc-"+id[9:]) + text("networkInterfaceId", address.has)
+			association += text("privateIpAddress", n.address)
 		}
 		if matchesFilters(f, url.Values{"network-interface-id": {address.has}}, address.tags) && !address.isHidden() {
 			items = append(items, el("item", text("allocationId", id), association, tagSet(address.tags)))

@@ -119,6 +119,7 @@ func TestDeploy_shortage(t *testing.T) {
 	r := d.run(t, p, "setup.sh", "--dry-run", "--node-type", "t3.medium", "--volume-gib", "64", "--no-spot", "--kms-key", "arn:aws:kms:us-east-1:123456789012:key/1")
 	says(r, 0, "node a is unchanged, t3.small with 16 GiB", "node b is unchanged, t3.medium with 16 GiB", "terminate-instances --region us-east-1 --instance-ids i-", "on demand, at most 8", "Cost          $0.076/h now", "up to $0.20/h more")
 	says(d.run(t, p, "setup.sh", "--dry-run", "--node-type", "t4g.small"), 2, "a pair has one architecture")
+	says(d.run(t, p, "setup.sh", "--dry-run", "--node-type", "t3.xlarge"), 2, "not offered in us-east-1a, where node a has its lasting address")
 	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--no-spot", "--kms-key", "arn:aws:kms:us-east-1:123456789012:key/1"), 0, "value correct")
 	if spot := p.setting(t, "spot"); spot != "" {
 		t.Errorf("spot=%s is kept", spot)
