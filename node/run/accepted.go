@@ -1,6 +1,7 @@
 package run
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -30,6 +31,7 @@ func (c *updateChecker) accept(j *JobSpec, u *rules.UpdateFacts) {
 		if !isOwn && c.mayBeShared(j, u, r.Name) { // otherwise each job would record every file of a shared directory
 			continue
 		}
+		c.warnIfStale(j, u, r, former)
 		a := *u.Job
 		a.State = journal.Released
 		a.ID = former.ID // purging that job erases the acceptance too
@@ -39,6 +41,27 @@ func (c *updateChecker) accept(j *JobSpec, u *rules.UpdateFacts) {
 		a.Inputs = copyRoles(a.Inputs, former.Inputs)
 		// The acceptance is not indexed, since it must not affect this invocation's other jobs that match the file.
 		_ = c.tracker.ledger.write(func(w *journal.Writer) error { return c.tracker.results.Append(w, &a, false) }) // an error stops the run
+	}
+}
+
+// warnIfStale warns if a result that is about to be accepted would be out of date without the user's change. former is the
+// last attempt that wrote it.
+func (c *updateChecker) warnIfStale(j *JobSpec, u *rules.UpdateFacts, r rules.ResultFacts, former *journal.Attempt) {
+	mayBeShared := c.mayBeShared(j, u, r.Name)
+	if mayBeShared && u.Last != nil && journal.FindFile(u.Last.Files, r.Name) != nil {
+		former = u.Last // a concurrent attempt may have listed the file too
+	}
+	for _, a := range c.listAcceptances(u, r.Name, mayBeShared) {
+		if a.Time.After(former.Time) {
+			former = a
+		}
+	}
+	if former.State == journal.Failed { // its inputs are not recorded
+		return
+	}
+	r.Writer = former
+	if why := rules.ExplainStale(u, r); why != "" {
+		c.tracker.resultWarnings.warn(fmt.Sprintf("%s is accepted although %s, since it was touched or edited; remove it to run its job", r.Name, why))
 	}
 }
 
@@ -53,22 +76,29 @@ func copyRoles(inputs, recorded []journal.File) []journal.File {
 	return inputs
 }
 
-// findAcceptance returns the acceptance of a result in its present state, as a success that has written it, or nil.
-// Each job that matches a shared file has its own acceptance. For other files, the acceptance of any line counts, since a
-// cell may have been edited.
-func (c *updateChecker) findAcceptance(u *rules.UpdateFacts, result journal.File, mayBeShared bool) *journal.Attempt {
-	name := acceptedName(result.Name)
-	a := c.tracker.results.LastOfJob(u.Job.Line, []string{name})
-	isValid := func() bool { return a != nil && a.Left(name, result.Stamp) }
+// listAcceptances returns the acceptances of a result that apply to a job, its own first. Each job that matches a shared
+// file has its own acceptance. For other files, the acceptance of any line counts, since a cell may have been edited.
+func (c *updateChecker) listAcceptances(u *rules.UpdateFacts, result string, mayBeShared bool) (all []*journal.Attempt) {
+	name := acceptedName(result)
+	if a := c.tracker.results.LastOfJob(u.Job.Line, []string{name}); a != nil {
+		all = append(all, a)
+	}
 	isOfKnownJob := mayBeShared && u.Last != nil
-	if !isValid() && !isOfKnownJob {
-		a = c.tracker.results.LastOfFile(name, true)
+	if a := c.tracker.results.LastOfFile(name, true); a != nil && !isOfKnownJob {
+		all = append(all, a)
 	}
-	if !isValid() {
-		return nil
+	return all
+}
+
+// findAcceptance returns the acceptance of a result in its present state, as a success that has written it, or nil.
+func (c *updateChecker) findAcceptance(u *rules.UpdateFacts, result journal.File, mayBeShared bool) *journal.Attempt {
+	for _, a := range c.listAcceptances(u, result.Name, mayBeShared) {
+		if a.Left(acceptedName(result.Name), result.Stamp) {
+			success := *a
+			success.State = journal.Done
+			success.Files = []journal.File{result}
+			return &success
+		}
 	}
-	success := *a
-	success.State = journal.Done
-	success.Files = []journal.File{result}
-	return &success
+	return nil
 }

@@ -106,6 +106,7 @@ func (b *baseline) commandPattern() string { return "\x00baseline\x00" + b.comma
 // read returns the files that write last stored under a pattern.
 func (b *baseline) read(pattern string) []journal.File {
 	if a := b.results.LastOfJob(journal.Hash{}, []string{pattern}); a != nil {
+		b.results.Retain(a)
 		return a.Inputs
 	}
 	return nil

@@ -53,7 +53,8 @@
 //	stamper.go      reads the size, time and hash of inputs
 //	versions.go     detects a changed program or script; variables.go does so for variables and functions
 //	update.go       the facts for --update
-//	accepted.go     records a touched result again
+//	accepted.go     records a touched result again, and warns if its inputs have changed
+//	renew.go        keeps the records that a run relies on from expiring
 //	owners.go       assigns a file without a record that the wildcards of several jobs match
 //	baseline.go     watches a file again that has changed during a run
 //	adopt.go        finds a result in another run, or in the record of an earlier release

@@ -61,6 +61,9 @@ func (b *localBackend) Execute(ctx context.Context, j *Job) error {
 }
 
 func (b *localBackend) Restore(_ context.Context, j *Job) error {
+	if source := j.Record.Source; source != nil {
+		source.Renew()
+	}
 	if isComplete, err := b.recorder.CheckFiles(j); isComplete || err != nil {
 		return err
 	}

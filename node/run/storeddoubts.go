@@ -190,6 +190,7 @@ func (h doubtHistory) dropAcceptedDoubts(r *journal.Record) {
 		return
 	}
 	if a := h.tracker.results.LastOfJob(journal.Hash{}, acceptancePatterns(r)); a != nil && a.Time.After(r.Time) {
+		h.tracker.results.Retain(a)
 		r.Doubts = a.Doubts
 	}
 }

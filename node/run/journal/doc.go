@@ -45,7 +45,7 @@
 //
 //	list.go      lists runs
 //	history.go   finds a job in finished runs; earlier.go finds earlier runs, and siblings.go those at a node
-//	results*.go  the journal of results, and the merging of its logs; attempt.go has its entries
+//	results*.go  the journal of results, its merging and its renewal; attempt.go has its entries
 //	sweep.go     the retention; purge.go erases jobs on request
 //	import.go    publishes imported segments
 package journal

@@ -27,6 +27,7 @@ type Results struct {
 	log       *os.File  // nil until the first Append
 	length    int64
 	encoder   attemptEncoder
+	retained  map[attemptID]bool // see Retain
 }
 
 // OpenResults returns the journal of a working directory, even if that was renamed. It reads and creates nothing.
@@ -37,7 +38,8 @@ func OpenResults(state, workDir string) *Results {
 		// that time, so on a network file system only the stamps of the results guard against reuse.
 		id += fmt.Sprintf("-%x", disk.BirthTime(workDir))
 	}
-	return &Results{state: state, index: newResultIndex(filepath.Join(state, resultsName, id), time.Now())}
+	index := newResultIndex(filepath.Join(state, resultsName, id), time.Now())
+	return &Results{state: state, index: index, retained: map[attemptID]bool{}}
 }
 
 // Append writes an attempt to the log of w's invocation. With isIndexed, the look-ups of r find it too.
@@ -109,6 +111,10 @@ func (r *Results) Close() {
 	}
 	r.Sync()
 	_ = r.log.Close() // only Sync promises durability
+	r.mergeIfDue()
+}
+
+func (r *Results) mergeIfDue() {
 	if isMergeDue(r.index.dir) {
 		_ = mergeLogs(r.state, r.index.dir, time.Now(), nil) // the next invocation tries again
 	}
@@ -223,6 +229,8 @@ type jobKey struct {
 	line     Hash
 	patterns string
 }
+
+func (a *Attempt) jobKey() jobKey { return jobKey{a.Line, joinPatterns(a.Patterns)} }
 
 func joinPatterns(patterns []string) string { return strings.Join(patterns, "\x00") }
 

@@ -195,3 +195,72 @@ func TestResults_expire(t *testing.T) {
 		t.Errorf("%q exceed the budget", dirs)
 	}
 }
+
+// Whichever attempts are renewed, each look-up finds the same attempt as before, and the retained ones outlive the rest.
+func TestResults_renewKeepsTheOrder(t *testing.T) {
+	r := rand.New(rand.NewPCG(5, 6))
+	names := []string{"a", "b", "c", "d", "e", "f"}
+	for range 10 {
+		state, dir := t.TempDir(), t.TempDir()
+		w := beginResults(t, state, dir)
+		for i := range 12 {
+			at := time.Now().Add(time.Duration(i-24) * day)
+			a := &Attempt{Author: w.author, State: []State{Done, Failed}[r.IntN(2)], Began: at, Time: at, Patterns: []string{names[r.IntN(6)]}}
+			a.Files = []File{{Name: names[r.IntN(6)]}, {Name: names[r.IntN(6)]}}
+			check(t, w.Append(w.writer, a, false))
+		}
+		w.end()
+		lookUp := func(results *Results) (all []*Attempt) {
+			for _, name := range names {
+				all = append(all, results.LastOfJob(Hash{}, []string{name}), results.LastOfFile(name, true))
+			}
+			return all
+		}
+		results := OpenResults(state, dir)
+		before := lookUp(results)
+		retained := r.IntN(len(before))
+		results.Retain(before[retained])
+		check(t, results.Renew())
+		for i, a := range lookUp(OpenResults(state, dir)) {
+			if a == nil && before[i] == nil {
+				continue
+			}
+			if i == retained && time.Since(a.Time) > RenewalAge {
+				t.Errorf("%+v was not renewed", a)
+			}
+			copied := *a
+			copied.Time = before[i].Time
+			if !reflect.DeepEqual(&copied, before[i]) {
+				t.Fatalf("got %+v, want %+v", a, before[i])
+			}
+		}
+	}
+}
+
+func TestResults_renewYieldsToOtherInvocations(t *testing.T) {
+	state, dir := t.TempDir(), t.TempDir()
+	names := []string{"kept", "rewritten", "started", "erased"}
+	old := beginResults(t, state, dir)
+	for _, name := range append(names, "unused") {
+		old.write(t, Done, name, 1, time.Now().Add(-20*day))
+	}
+	old.end()
+	results := OpenResults(state, dir)
+	for _, name := range names {
+		results.Retain(results.LastOfFile(name, true))
+	}
+	other := beginResults(t, state, dir)
+	other.write(t, Done, "rewritten", 2, time.Now())
+	other.write(t, Started, "started", 0, time.Now())
+	other.end()
+	check(t, other.Erase(func(a *Attempt) bool { return a.Patterns[0] == "erased" }))
+	check(t, results.Renew())
+	sweepResults(state, time.Now().Add(20*day), historyBudget)
+	got := []State{
+		findState(state, dir, "kept", 1), findState(state, dir, "rewritten", 2), findState(state, dir, "started", 2),
+		findState(state, dir, "erased", 1), findState(state, dir, "unused", 1),
+	}
+	if want := []State{Done, Done, Started, 0, 0}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got the states %v, want %v", got, want)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // Segment is the directory that one invocation has written or is writing.
@@ -23,7 +24,8 @@ type Segment struct {
 	// Invocation is nil until the journal's first entry has been read.
 	Invocation *Invocation
 
-	state string // the state directory
+	state   string // the state directory
+	renewal sync.Once
 }
 
 func newSegment(state, scope, name string) *Segment {
@@ -39,7 +41,7 @@ func (s *Segment) InHistory() *Segment {
 	return moved
 }
 
-// JournalStamp returns the state of the segment's journal. Mtime is the time of its last entry.
+// JournalStamp returns the state of the segment's journal. Mtime is the time of its last entry, or of Renew.
 func (s *Segment) JournalStamp() Stamp { return Stat(s.path(journalName)) }
 
 // Read calls visit for each entry from offset on, and returns the offset of the next entry to be written.

@@ -60,7 +60,17 @@ func Sweep(state string, now time.Time, addedBytes int64) {
 
 func modTime(path string) time.Time { return time.Unix(0, Stat(path).Mtime) }
 
-// age returns the time since the segment's last entry, or without a journal since its last change.
+// Renew restarts the retention period of the outputs of a segment under --key. Only the first call has an effect.
+func (s *Segment) Renew() {
+	if !IsKeyScope(s.Scope) {
+		return
+	}
+	s.renewal.Do(func() {
+		_ = os.Chtimes(s.path(journalName), time.Time{}, time.Now()) // the next run that reuses an output tries again
+	})
+}
+
+// age returns the time since the segment's last entry or renewal, or without a journal since its last change.
 func (s *Segment) age(now time.Time) time.Duration {
 	if stamp := s.JournalStamp(); stamp.Exists() {
 		return now.Sub(time.Unix(0, stamp.Mtime))
