@@ -52,7 +52,9 @@ func findGrown(e *rules.Evidence, inodes map[string]uint64) (names []string) {
 func (r *Recorder) gatherEvidence(j *Job, x *execution) rules.Evidence {
 	record := j.Record
 	e := rules.Evidence{Name: j.Name, Result: x.Result, Err: x.Err, MaxOutput: r.cfg.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
-	isStdin := j.Input.IsFile && !r.command.IsInputInArgs // the slot has verified that the file did not change
+	// The slot has checked a stdin. One that grew keeps its old stamp, so that the job runs again.
+	isStdin := j.Input.IsFile && !r.command.IsInputInArgs
+	e.HasStdinGrown = x.hasStdinGrown
 	if e.Err == nil && !isStdin {
 		e.InputAfter, e.Err = r.stamper.stampInput(j.JobSpec, record.Input)
 	}

@@ -53,6 +53,8 @@ type execution struct {
 	stderr  logSpool
 	log     LiveLog
 	verdict rules.Verdict
+
+	hasStdinGrown bool
 }
 
 // openStreams sets Stdout and Stderr from the result.

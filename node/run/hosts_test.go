@@ -77,6 +77,9 @@ func TestHosts(t *testing.T) {
 	sh := "env TMPDIR=" + tempDir + " sh"
 	testHostFiles(t, m, sh)
 	testHostFaults(t, m, sh)
+	testChangingStdin(t, m, func(t *testing.T, failed int, cfg Config, script string) Summary {
+		return m.runOnHosts(t, failed, cfg, script, sh)
+	})
 	if left, _ := os.ReadDir(tempDir); len(left) > 0 {
 		t.Errorf("the hosts left %v", left)
 	}

@@ -158,7 +158,7 @@ func (r *Recorder) judgeAttempt(j *Job, x *execution) {
 	for _, text := range v.Warnings {
 		r.resultWarnings.warn(text)
 	}
-	j.attempts.hasReplacedInput = slices.ContainsFunc(v.Doubts, isInputReplaced)
+	j.attempts.hasReplacedInput = v.HasReplacedInput
 	if len(v.Doubts) == 0 { // a new doubt replaces the old ones
 		j.attempts.inheritedDoubts = doubtHistory{r.tracker}.findInheritedDoubts(j, v.Placement)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"strings"
@@ -37,6 +38,8 @@ type Attempt struct {
 	// Spill, unless nil, returns the file for an output too large for memory.
 	Spill  func() (*os.File, error)
 	Target *output.Target // the job's --out file, which owns the file from Spill
+
+	onStdinGrown func() // called by the check of WatchStdin
 }
 
 // localSlot executes programs on this machine.
@@ -57,11 +60,9 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result
 			err = fmt.Errorf("read the input: %w", readErr)
 		}
 	}()
-	var before os.FileInfo
-	if a.StdinFile != "" {
-		if before, err = stdin.Stat(); err != nil {
-			return nil, fmt.Errorf("read the input: %w", err)
-		}
+	checkStdin, err := a.WatchStdin(stdin)
+	if err != nil {
+		return nil, err
 	}
 	spec := exec.Spec{
 		Command: command.Command{
@@ -72,24 +73,56 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result
 		Timeout: s.cfg.Timeout, MaxOutput: a.MaxOutput, TempDir: s.cfg.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}
 	result, err = s.cfg.Executor.Execute(ctx, spec)
-	if err == nil && before != nil {
-		if after, err := stdin.Stat(); err != nil || WasModified(before, after) {
+	if err == nil {
+		if err = checkStdin(); err != nil {
 			result.Close()
-			return result, ErrStdinChanged
 		}
 	}
 	return result, explainOpenFiles(err)
 }
 
-// ErrStdinChanged is the error of an attempt whose stdin was modified meanwhile.
-var ErrStdinChanged = errors.New("the file changed while the program read it")
+// errStdinChanged is the error of an attempt whose stdin was modified meanwhile, other than by appending.
+var errStdinChanged = errors.New("the file changed while the program read it")
 
-// WasModified reports whether two stat results, which may be nil, show a write to the same regular file.
-func WasModified(before, after os.FileInfo) bool {
-	if !os.SameFile(before, after) || !before.Mode().IsRegular() {
-		return false
+// WatchStdin returns a function to call after the program has succeeded. It fails if f, which is the open StdinFile, has
+// changed in any other way than by growing. Only a regular file is watched.
+func (a Attempt) WatchStdin(f *os.File) (check func() error, _ error) {
+	unwatched := func() error { return nil }
+	if a.StdinFile == "" {
+		return unwatched, nil
 	}
-	return after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime())
+	before, err := f.Stat()
+	if err != nil {
+		return nil, fmt.Errorf("read the input: %w", err)
+	}
+	if !before.Mode().IsRegular() {
+		return unwatched, nil
+	}
+	sum := checksumEnds(f, before.Size())
+	return func() error {
+		after, err := f.Stat()
+		switch {
+		case err != nil:
+			return fmt.Errorf("read the input: %w", err)
+		case after.Size() == before.Size() && after.ModTime().Equal(before.ModTime()):
+			return nil
+		case after.Size() > before.Size() && checksumEnds(f, before.Size()) == sum:
+			a.onStdinGrown()
+			return nil
+		}
+		return errStdinChanged
+	}, nil
+}
+
+// checksumEnds returns a checksum of both ends of a file's first size bytes. That tells a longer rewrite from an append,
+// without reading a large file again.
+func checksumEnds(f *os.File, size int64) uint32 {
+	const maxSample = 64 << 10
+	sample := make([]byte, min(size, maxSample))
+	head, tail := sample[:len(sample)/2], sample[len(sample)/2:]
+	_, _ = f.ReadAt(head, 0) // unread bytes stay zero, and the program reports an unreadable file
+	_, _ = f.ReadAt(tail, size-int64(len(tail)))
+	return crc32.ChecksumIEEE(sample)
 }
 
 // explainOpenFiles adds advice to a "too many open files" error.

@@ -249,6 +249,7 @@ func (s *slots) connectStreams(j *Job, x *execution) Attempt {
 	case s.command.IsInputInArgs:
 	case j.Input.IsFile:
 		a.StdinFile = j.Name
+		a.onStdinGrown = func() { x.hasStdinGrown = true }
 	default:
 		a.StdinText = j.Name + "\n"
 	}

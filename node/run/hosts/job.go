@@ -112,15 +112,33 @@ func (j *job) Execute(ctx context.Context, a run.Attempt) (*exec.Result, error) 
 		r.stage.Owner = j.Arrivals.Owner
 	}
 	req.Receiver = r
-	before, _ := os.Stat(a.StdinFile) // usually the job has no stdin file
-	result, err := host.Execute(ctx, req)
-	if after, _ := os.Stat(a.StdinFile); err == nil && run.WasModified(before, after) {
-		result.Close()
-		err = run.ErrStdinChanged
-	}
+	result, err := executeWatchingStdin(ctx, host, req, a)
 	if finishErr := r.finish(result, err); finishErr != err {
 		result.Close()
 		return result, finishErr
+	}
+	return result, err
+}
+
+// executeWatchingStdin runs the request of an attempt on a host, and applies run.Attempt.WatchStdin.
+func executeWatchingStdin(ctx context.Context, host *link.Host, req link.Request, a run.Attempt) (*exec.Result, error) {
+	if info, err := os.Stat(a.StdinFile); err != nil || !info.Mode().IsRegular() { // a pipe must be opened only once
+		return host.Execute(ctx, req)
+	}
+	stdin, err := os.Open(a.StdinFile)
+	if err != nil {
+		return nil, fmt.Errorf("read the input: %w", err)
+	}
+	defer stdin.Close()
+	checkStdin, err := a.WatchStdin(stdin)
+	if err != nil {
+		return nil, err
+	}
+	result, err := host.Execute(ctx, req)
+	if err == nil {
+		if err = checkStdin(); err != nil {
+			result.Close()
+		}
 	}
 	return result, err
 }

@@ -80,7 +80,8 @@ func (v *Verdict) judgeDoubts(e *Evidence) {
 	}
 	v.InputChange = identifyChange(e, changed)
 	hasResult := e.HasOtherResult || e.Result.Output.Size() > 0
-	if isReplaced && hasResult {
+	v.HasReplacedInput = isReplaced && hasResult
+	if v.HasReplacedInput || e.HasStdinGrown { // --key files the output under the old content, which may return
 		v.addDoubt(journal.InputReplaced, v.listResults(e)...)
 	}
 	if len(e.LeftOnHost) > 0 {

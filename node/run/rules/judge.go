@@ -23,6 +23,7 @@ type Evidence struct {
 
 	InputBefore, InputAfter journal.Stamp
 	Grown                   []string // the inputs that have the same inode as before, and are longer
+	HasStdinGrown           bool     // the input is the program's stdin, and was appended to; InputAfter does not show that
 	HadGrown                bool     // the job runs again because an input grew
 	HasOtherResult          bool     // the job declares a result in addition to its input
 
@@ -82,8 +83,10 @@ type Verdict struct {
 	HasChangedInput bool
 	// HasMissedInput means that the job has not seen all of its input, and runs once more next time.
 	HasMissedInput bool
-	Files          []journal.File // see journal.Record
-	InputChange    journal.InputChange
+	// HasReplacedInput means that a watched input changed during the attempt, and that the results are in doubt for it.
+	HasReplacedInput bool
+	Files            []journal.File // see journal.Record
+	InputChange      journal.InputChange
 
 	// Warnings are shown at once, and Doubts are stored with the result. A replaced input has no warning here, since
 	// whether it needs one depends on the other jobs; see EditsInPlace.
@@ -195,6 +198,9 @@ func (v *Verdict) judgeInput(e *Evidence) {
 	v.HasMissedInput = len(e.Grown) > 0 && e.HasOtherResult && !e.HadGrown
 	if v.HasMissedInput {
 		v.Warnings = append(v.Warnings, fmt.Sprintf("%s grew while its job ran, so the result may be incomplete; the job runs once more next time", display.List(e.Grown)))
+	}
+	if e.HasStdinGrown {
+		v.Warnings = append(v.Warnings, e.Name+" grew while its job ran, so the result may be incomplete; the job runs again next time")
 	}
 }
 

@@ -94,10 +94,6 @@ func writeEntry(archive *tar.Writer, source, name string, remove bool) error {
 
 // copyUnchanged copies a file, and fails if it no longer matches info afterwards.
 func copyUnchanged(w io.Writer, f *os.File, info fs.FileInfo) error {
-	if !info.Mode().IsRegular() {
-		_, err := io.Copy(w, f)
-		return err
-	}
 	if _, err := io.CopyN(w, f, info.Size()); err != nil && err != io.EOF {
 		return err
 	}
@@ -107,7 +103,8 @@ func copyUnchanged(w io.Writer, f *os.File, info fs.FileInfo) error {
 	return nil
 }
 
-// FileReader returns a function that writes the content of a file, for Request.Stdin.
+// FileReader returns a function that writes the content of a file, for Request.Stdin. It stops at the size that a regular
+// file has when it is opened, so a growing file ends too. The caller must detect changes.
 func FileReader(name string) func(io.Writer) error {
 	return func(w io.Writer) error {
 		f, err := os.Open(name)
@@ -119,7 +116,12 @@ func FileReader(name string) func(io.Writer) error {
 		if err != nil {
 			return err
 		}
-		return copyUnchanged(w, f, info)
+		var content io.Reader = f
+		if info.Mode().IsRegular() {
+			content = io.LimitReader(f, info.Size())
+		}
+		_, err = io.Copy(w, content)
+		return err
 	}
 }
 
