@@ -35,8 +35,25 @@ func (b *resultTracker) isListed(own, other *journal.Attempt) bool {
 func (b *resultTracker) matchesInputPattern(j *JobSpec, other *journal.Attempt, name string) bool {
 	stem, _, _ := strings.Cut(filepath.Base(j.Name), ".")
 	return stem != "" && slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
-		return !b.isConstant(p) && p.Matches(name) && ContainsToken(p.Glob, stem) && slices.Contains(other.Patterns, p.Glob)
+		if b.isConstant(p) || !ContainsToken(p.Glob, stem) {
+			return false
+		}
+		glob := b.dir.resolvePattern(p)
+		return fileglob.Match(glob, name) && slices.Contains(other.Patterns, glob)
 	})
+}
+
+// matchesPlaceholderPattern reports whether a resultName matches one of j's --return patterns that has a placeholder.
+func (b *resultTracker) matchesPlaceholderPattern(j *JobSpec, name string) bool {
+	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
+		return !b.isConstant(p) && fileglob.Match(b.dir.resolvePattern(p), name)
+	})
+}
+
+// mayBeForeign reports whether a resultName is outside the current directory, and j declares it only by a wildcard or a
+// directory that is the same for every input. Any other program may keep its files there.
+func (b *resultTracker) mayBeForeign(j *JobSpec, name string) bool {
+	return !filepath.IsLocal(name) && !rules.NamesExactly(b.describeJob(j), name) && !b.matchesPlaceholderPattern(j, name)
 }
 
 // isConstant reports whether a pattern of --return has no placeholder.

@@ -20,7 +20,7 @@ func (s *jobSource) makeResultDirs() {
 	}
 	for _, pattern := range s.cfg.Return {
 		literal, _ := fileglob.LiteralPrefix(prefix(pattern))
-		if filepath.IsLocal(s.dir.Relative(literal)) { // otherwise returnPatterns reports the error
+		if s.cfg.Hosts == nil || filepath.IsLocal(s.dir.Relative(literal)) { // otherwise returnPatterns reports the error
 			makeParent(literal)
 		}
 	}

@@ -39,7 +39,7 @@ func (d Dir) resolvePattern(p fileglob.Pattern) string {
 	case isComplete && !journal.Stat(literal).IsDir:
 		return fileglob.Escape(d.resultName(literal))
 	}
-	rest := strings.Split(p.Glob, "/")[strings.Count(literal, "/")+1:]
+	rest := strings.Split(p.Glob, "/")[strings.Count(strings.TrimSuffix(literal, "/"), "/")+1:]
 	return filepath.Join(fileglob.Escape(d.resolveName(literal)), filepath.Join(rest...))
 }
 

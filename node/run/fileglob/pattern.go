@@ -12,10 +12,10 @@ import (
 	"sync"
 )
 
-// Pattern selects the files that are copied back from the remote host that ran a job.
+// Pattern selects the result files of a job, which are copied back if a host ran it.
 type Pattern struct {
-	// Glob is a clean relative pattern for path.Match. As in a shell, a wildcard does not match a
-	// leading dot. A directory stands for the files below it.
+	// Glob is a clean pattern for path.Match. As in a shell, a wildcard does not match a leading dot.
+	// A directory stands for the files below it. Only a run without hosts has globs that are absolute or begin with "..".
 	Glob string
 	// Base is the directory on the host to which Glob is relative; "" means the job's directory.
 	Base string
@@ -64,7 +64,7 @@ func IsTemporary(element string) bool {
 	return strings.HasPrefix(element, ".workmanager-") && strings.HasSuffix(element, ".part")
 }
 
-// Matches reports whether the pattern selects a relative name.
+// Matches reports whether the pattern selects a clean name. Both must be absolute, or both relative.
 func (p Pattern) Matches(name string) bool {
 	globs, elements := strings.Split(p.Glob, "/"), strings.Split(name, "/")
 	return len(elements) >= len(globs) && slices.EqualFunc(globs, elements[:len(globs)], matchElement)
@@ -74,6 +74,9 @@ func (p Pattern) Matches(name string) bool {
 func Match(glob, name string) bool { return Pattern{Glob: glob}.Matches(name) }
 
 func matchElement(glob, element string) bool {
+	if element == "" || element == ".." { // no wildcard leads to the root or to a parent
+		return glob == element
+	}
 	ok, _ := path.Match(glob, element) // a malformed pattern matches nothing
 	isHidden := strings.HasPrefix(element, ".") && !strings.HasPrefix(glob, ".")
 	return ok && !isHidden
@@ -95,7 +98,7 @@ type Finder struct {
 	listings sync.Map // caches the sorted names in each directory
 }
 
-// Find returns the regular files below dir that a pattern selects, relative to dir.
+// Find returns the regular files that a pattern selects, relative to dir unless the pattern is absolute.
 func (f *Finder) Find(dir string, p Pattern) []string {
 	files, _ := f.FindWithDirs(dir, p)
 	return files
@@ -104,6 +107,9 @@ func (f *Finder) Find(dir string, p Pattern) []string {
 // FindWithDirs is like Find, and also returns the selected directories that contain no regular file or directory.
 func (f *Finder) FindWithDirs(dir string, p Pattern) (files, emptyDirs []string) {
 	matches := []string{"."}
+	if path.IsAbs(p.Glob) {
+		dir, matches = "", []string{"/"}
+	}
 	for glob := range strings.SplitSeq(p.Glob, "/") {
 		prefix, isComplete := LiteralPrefix(glob)
 		var next []string

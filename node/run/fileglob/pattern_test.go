@@ -45,3 +45,11 @@ func TestFind_agreesWithMatches(t *testing.T) {
 		}
 	}
 }
+
+func TestMatch_wildcardStaysInItsDirectory(t *testing.T) {
+	for glob, name := range map[string]string{"*": "/etc/passwd", "*/a": "/a", ".*": "../a", "../.*": "../../a"} {
+		if Match(glob, name) {
+			t.Errorf("%q matches %q", glob, name)
+		}
+	}
+}
