@@ -114,7 +114,7 @@ func (a Attempt) WatchStdin(f *os.File) (check func() error, _ error) {
 	}, nil
 }
 
-// checksumEnds returns a checksum of both ends of a file's first size bytes. That tells a longer rewrite from an append,
+// checksumEnds returns a checksum of both ends of a file's first size bytes. It distinguishes a longer rewrite from an append
 // without reading a large file again.
 func checksumEnds(f *os.File, size int64) uint32 {
 	const maxSample = 64 << 10
