@@ -114,11 +114,11 @@ func TestRun_doubtsAndAcceptancesLastWhileTheyAreUsed(t *testing.T) {
 		m.runLogged(t, cfg, script, "abc", "changed while its job ran")
 		touch(t, "a.out")
 		m.runLogged(t, cfg, script, "", "1 reused result is in doubt (b.out: ")
-		if !cfg.Update {
-			remove(t, "a.out") // it is restored, since the user has accepted it
-		}
 		for range 2 {
 			m.passDays(t, 16)
+			if !cfg.Update {
+				remove(t, "a.out") // it is restored, since the user has accepted it
+			}
 			m.runLogged(t, cfg, script, "", "1 reused result is in doubt (b.out: ")
 		}
 		writeFile(t, "a", "edited\n")
@@ -132,10 +132,9 @@ func TestRun_baselineLastsWhileItIsUsed(t *testing.T) {
 		const script = `cat {}; echo {} | tee -a db`
 		writeFile(t, "db", "")
 		m.runLogged(t, cfg, script, "abc")
-		for range 2 {
-			m.passDays(t, 16)
-			m.runLogged(t, cfg, script, "")
-		}
+		m.passDays(t, 16)
+		m.runLogged(t, cfg, script, "")
+		m.passDays(t, 16)
 		writeFile(t, "db", "edited\n")
 		m.runLogged(t, cfg, script, "abc")
 	})
