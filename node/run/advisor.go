@@ -61,7 +61,7 @@ func (f *commandFrontend) checkComputedName() {
 		return
 	}
 	f.computedNotice.Do(func() {
-		if word := f.command.Parsed.ComputedWord(); word != "" {
+		if word := f.command.Parsed.ComputedWord(f.returns); word != "" {
 			f.resultWarnings.warn(fmt.Sprintf("the script computes the name %.200s, and run cannot watch that file or send it to hosts; "+
 				"declare it with --needs PATTERN, which runs the jobs again. --needs {} means that there are no further inputs", word))
 		}
@@ -122,16 +122,24 @@ func (f *commandFrontend) checkEndedJob(j *Job) {
 	}
 }
 
-// checkShellSyntax warns once of an input line that is inserted unquoted into a shell script and contains shell syntax.
+// checkShellSyntax warns once of an input line that is inserted unquoted into a shell script and contains shell syntax
+// or a blank.
 func (f *commandFrontend) checkShellSyntax(j *JobSpec) {
 	if j.Input.IsFile || j.IsQuoted || !f.quotesInput {
 		return
 	}
-	if template.HasShellSyntax(j.Name) || f.command.Parsed.StartsComment(j.Input) {
-		f.syntaxNotice.Do(func() {
-			f.resultWarnings.warn(fmt.Sprintf(`the line %.200q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.Name))
-		})
+	var found string
+	switch {
+	case template.HasShellSyntax(j.Name) || f.command.Parsed.StartsComment(j.Input):
+		found = "shell syntax"
+	case f.command.Parsed.SplitsValue(j.Input):
+		found = "a blank"
+	default:
+		return
 	}
+	f.syntaxNotice.Do(func() {
+		f.resultWarnings.warn(fmt.Sprintf(`the line %.200q contains %s and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.Name, found))
+	})
 }
 
 // checkEmptyCells warns of an empty cell that gets lost in the command or in the name of a result.

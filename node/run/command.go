@@ -40,6 +40,7 @@ type commandFrontend struct {
 	needs       []template.Pattern // parsed from Config.Needs
 	paths       []template.Path    // the command's words that may name files
 	expanded    []template.Path    // possible file names with wildcards or shell variables, or from DerivedPaths; see expandPaths
+	lexed       []template.Path    // possible file names that only the lexer finds; see findPaths
 
 	hasNeedMatched []atomic.Bool // for each pattern in needs, whether it has matched a file for any job
 
@@ -50,8 +51,8 @@ type commandFrontend struct {
 }
 
 func newCommandFrontend(cfg *Config, dir Dir, c *CommandLine, warnings *resultWarnings) (*commandFrontend, error) {
-	f := &commandFrontend{cfg: cfg, dir: dir, command: c, resultWarnings: warnings, quotesInput: c.Parsed.HasInputInScript(), paths: c.Parsed.Paths()}
-	f.expanded = expandPaths(c.Parsed)
+	f := &commandFrontend{cfg: cfg, dir: dir, command: c, resultWarnings: warnings, quotesInput: c.Parsed.HasInputInScript()}
+	f.findPaths()
 	syntax := c.syntax
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	f.out = syntax.ParsePattern(cfg.Out)

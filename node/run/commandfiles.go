@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"workmanager/jobs/lazyregexp"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -60,7 +61,7 @@ func (f *commandFile) fingerprint() string {
 func findCommandFiles(c *template.Command) (files []commandFile, redirected []string) {
 	script := c.Script()
 	words, dirs := c.Arguments(), []string{""}
-	for _, command := range template.SimpleCommands(script) {
+	for _, command := range c.SimpleCommands() {
 		words = append(words, command...)
 		if len(command) == 2 && command[0].Text == "cd" {
 			dirs = append(dirs, expandWord(command[1].Text))
@@ -154,9 +155,15 @@ func isInsideAny(dir Dir, roots []string, path string) bool {
 	})
 }
 
+// nestedSyntax matches the constructs in which releases without lexerEntry may have found other words.
+var nestedSyntax = lazyregexp.New("<<|\\$[({']|[\\\\`]")
+
 // addFiles adds the files that the command names to v.fingerprints.
 func (v *commandVersion) addFiles(cfg *Config, dir Dir, c *template.Command) {
 	files, redirected := findCommandFiles(c)
+	if nestedSyntax.MatchString(c.Script()) {
+		v.fingerprints[lexerEntry] = exempt
+	}
 	// Changes to the files of --with and --needs already rerun the jobs, so those files are exempt from the version check.
 	others := slices.Concat(redirected, cfg.With)
 	for _, glob := range cfg.Needs {

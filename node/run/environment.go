@@ -65,7 +65,7 @@ func (m missingRemotely) findUnsent(c *template.Command, scripts []string) (name
 		matches, _ := filepath.Glob(glob) // a bad pattern is reported for each job
 		ignored = append(ignored, matches...)
 	}
-	for _, words := range template.SimpleCommands(c.Script()) {
+	for _, words := range c.SimpleCommands() {
 		if !strings.Contains(words[0].Text, "/") { // a builtin, or a program on the PATH
 			files = slices.DeleteFunc(files, func(f commandFile) bool { return f.name == words[0].Text })
 		}
@@ -134,7 +134,7 @@ func languageOf(script string) template.Language {
 
 // findVenvs returns the virtual environments of the programs that the command and its scripts start.
 func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
-	commands := slices.Concat([][]template.Word{c.Arguments()}, template.SimpleCommands(c.Script()))
+	commands := slices.Concat([][]template.Word{c.Arguments()}, c.SimpleCommands())
 	for _, path := range scripts {
 		var shebang []template.Word
 		for _, text := range exec.ReadShebang(path) {

@@ -26,11 +26,15 @@ type NamedFile struct {
 	Pattern       template.Pattern // the pattern that produced the name; nil for a cell
 	IsNeeded      bool             // a pattern of --needs matches the name
 	IsExpanded    bool             // the name is not a literal word of the command
+	IsSeparator   bool             // the entry is no file; see journal.Expansions
 }
 
+// lexedSeparator is the name of the separator before the files that only the lexer finds.
+const lexedSeparator = "\x00lexed"
+
 // namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
-// placeholder, and the matches of --needs. The files need not exist. If a shell expands some of those words, the list
-// ends with a separator, which is an entry without a name, followed by the names that the words expand to.
+// placeholder, and the matches of --needs. The files need not exist. Two groups may follow, each after a separator:
+// the names that a shell expands those words to, and the names that only the lexer finds.
 func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 	add := func(file NamedFile) {
 		if file.Name == "" || file.Name == j.Name {
@@ -61,17 +65,34 @@ func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 			add(NamedFile{Name: name, MayBeDir: true, IsNeeded: true, Pattern: p})
 		}
 	}
-	if len(f.expanded) > 0 {
-		files = append(files, NamedFile{})
-	}
-	for _, p := range f.expanded {
-		for _, name := range matchPath(p, j.Input) {
-			if !f.dir.TouchesResult(j, trimBackupSuffix(name)) {
-				add(NamedFile{Name: name, IsRedirection: p.IsRedirection, Pattern: p.Pattern, IsExpanded: true})
+	addGroup := func(separator string, paths []template.Path) {
+		if len(paths) > 0 {
+			files = append(files, NamedFile{Name: separator, IsSeparator: true})
+		}
+		for _, p := range paths {
+			for _, name := range matchPath(p, j.Input) {
+				if !f.dir.TouchesResult(j, trimBackupSuffix(name)) {
+					add(NamedFile{Name: name, IsRedirection: p.IsRedirection, Pattern: p.Pattern, IsExpanded: true})
+				}
 			}
 		}
 	}
+	addGroup("", f.expanded)
+	addGroup(lexedSeparator, f.lexed)
 	return files
+}
+
+// findPaths sets the command's possible file names. Those that earlier releases missed are kept apart in f.lexed, since
+// the records of those releases must not be compared on them.
+func (f *commandFrontend) findPaths() {
+	c := f.command.Parsed
+	f.paths, f.expanded = c.Released().Paths(), expandPaths(c.Released())
+	known := slices.Concat(literalPaths(c.Released()), f.expanded)
+	for _, p := range slices.Concat(literalPaths(c), expandPaths(c)) {
+		if !slices.ContainsFunc(known, p.Equal) {
+			f.lexed = append(f.lexed, p)
+		}
+	}
 }
 
 // isInputItself reports whether a pattern of --needs is just the placeholder, which declares that there are no further inputs.
@@ -92,10 +113,16 @@ func (f *commandFrontend) warnOfUnmatchedNeeds() {
 	}
 }
 
+func isLiteral(p template.Path) bool { return !p.HasVariable && !p.IsGlob }
+
+// literalPaths returns the possible file names in a command that a shell does not expand.
+func literalPaths(c *template.Command) []template.Path {
+	return slices.DeleteFunc(c.Paths(), func(p template.Path) bool { return !isLiteral(p) })
+}
+
 // expandPaths returns the possible file names in a command that contain wildcards or shell variables, and those of
 // DerivedPaths. It replaces the variables by their values.
 func expandPaths(c *template.Command) (expanded []template.Path) {
-	isLiteral := func(p template.Path) bool { return !p.HasVariable && !p.IsGlob }
 	for _, p := range append(slices.DeleteFunc(c.Paths(), isLiteral), c.DerivedPaths()...) {
 		if p.HasVariable {
 			p.Pattern = p.MapText(expandWord)

@@ -108,7 +108,11 @@ func (b *resultTracker) listInputs(j *JobSpec, input journal.Stamp, files []jour
 			matched[i].Role = journal.Written
 		}
 	}
-	for _, f := range slices.Concat([]journal.File{{Name: j.Name, Stamp: input}}, files, matched) {
+	for _, f := range slices.Concat([]journal.File{{Name: j.Name, Stamp: input}}, matched, files) {
+		if f.Name == lexedSeparator { // every release that recorded attempts had the first separator's files
+			inputs = append(inputs, f)
+			continue
+		}
 		if !f.Stamp.Exists() || f.Stamp.Size < 0 || f.Role == journal.Returned {
 			continue
 		}

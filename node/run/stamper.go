@@ -72,8 +72,8 @@ func (s *stamper) stampInput(j *JobSpec, known journal.Stamp) (journal.Stamp, er
 func (s *stamper) statFiles(j *JobSpec, input journal.Stamp) (files []journal.File) {
 	files = s.statLinks(j, j.Name, input)
 	for _, f := range s.front.namedFiles(j) {
-		if f.Name == "" {
-			files = append(files, journal.File{Role: journal.Expansions})
+		if f.IsSeparator {
+			files = append(files, journal.File{Name: f.Name, Role: journal.Expansions})
 			continue
 		}
 		if f.TouchesResult {

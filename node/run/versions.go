@@ -73,6 +73,9 @@ const (
 	// functionsEntry marks the fingerprints of releases that compare exported functions and quote empty cells. Its value
 	// is the constant exempt, so that earlier releases ignore the entry.
 	functionsEntry = "()"
+	// lexerEntry marks, in the same way, the fingerprints of releases that take a script's words from the lexer. Only scripts
+	// with nestedSyntax have it.
+	lexerEntry = "<<"
 	// emptyCellChange names the change from a release that did not quote empty cells.
 	emptyCellChange = "the quoting of empty cells"
 	// exempt is the fingerprint of a file whose changes are ignored.
@@ -182,7 +185,7 @@ func findPresumedScript(words []string, parsed *template.Command) string {
 // addWrapped adds to v.fingerprints the programs on the PATH that follow a wrapper or an assignment. They are not
 // among v.programs, since the records of earlier releases lack them.
 func (v *commandVersion) addWrapped(c *template.Command) {
-	for _, words := range append(template.SimpleCommands(c.Script()), c.Arguments()) {
+	for _, words := range append(c.SimpleCommands(), c.Arguments()) {
 		isWrapped := false // a wrapper such as nice or timeout has been seen
 		for _, w := range words {
 			path, err := exec.LookPath(w.Text)
@@ -280,8 +283,23 @@ func (v *commandVersion) hasChanged(name string, was map[string]string) bool {
 		return knowsVariables && before != v.hashVariable(name[1:], salt)
 	case before == "" && !isProgram && !knowsFiles:
 		return false
+	case was[lexerEntry] == "" && v.fingerprints[lexerEntry] != "" && v.mayBeOtherWord(name, before):
+		return false
 	}
 	return before != now
+}
+
+// mayBeOtherWord reports whether an entry may have appeared or vanished only because a release without lexerEntry split the
+// script into other words. before is the entry's value under that release.
+func (v *commandVersion) mayBeOtherWord(name, before string) bool {
+	if _, isProgram := v.programs[name]; isProgram || strings.HasPrefix(name, "$") {
+		return false
+	}
+	i := slices.IndexFunc(v.watched.all, func(f commandFile) bool { return f.name == name })
+	if i < 0 {
+		return v.fingerprints[name] == ""
+	}
+	return before == "" && v.watched.all[i].isInScript
 }
 
 // hasDroppedCell reports whether a job has an empty cell, and last ran under a release that left such cells out of the

@@ -117,8 +117,8 @@ const (
 	Received Role = 3 // a file that a host has returned, and that only this job has written
 	Salvaged Role = 4 // a file that a host has returned from a failed attempt
 
-	// Expansions marks a nameless separator entry. The entries after it are inputs that a script names through a wildcard or
-	// a variable, which earlier releases did not record.
+	// Expansions marks a separator entry. The entries after it are inputs that earlier releases did not record, such as those
+	// that a script names through a wildcard or a variable. The first separator has no name.
 	Expansions Role = 5
 )
 

@@ -3,7 +3,6 @@ package rules
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -209,11 +208,18 @@ func wasWritten(r *journal.Record, name string) bool {
 
 // KnownTo returns the facts without the inputs that were not yet tracked by the release that wrote r.
 func (f Facts) KnownTo(r *journal.Record) Facts {
-	isSeparator := func(file journal.File) bool { return file.Role == journal.Expansions }
-	if i := slices.IndexFunc(f.Files, isSeparator); i >= 0 && !slices.ContainsFunc(r.Files, isSeparator) {
-		f.Files = f.Files[:i]
-	}
+	f.Files = cutUnknown(f.Files, r.Files)
 	return f
+}
+
+// cutUnknown returns the files before the first separator that a record's files lack.
+func cutUnknown(files, recorded []journal.File) []journal.File {
+	for i, file := range files {
+		if file.Role == journal.Expansions && journal.FindFile(recorded, file.Name) == nil {
+			return files[:i]
+		}
+	}
+	return files
 }
 
 // ChangedInput returns the name of an input that differs from its state in a record, or "".

@@ -173,7 +173,7 @@ func ExplainStale(u *UpdateFacts, r ResultFacts) string {
 	case was.HasGrown:
 		return "an input grew while the job ran"
 	}
-	for _, input := range now.Inputs {
+	for _, input := range cutUnknown(now.Inputs, was.Inputs) {
 		if input.Role == journal.Read && journal.FindFile(was.Inputs, input.Name) == nil {
 			return input.Name + " is a new input"
 		}

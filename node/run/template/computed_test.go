@@ -27,11 +27,38 @@ func TestComputedWord(t *testing.T) {
 		_, want, _ := strings.Cut(marked, "«")
 		want, _, _ = strings.Cut(want, "»")
 		script := strings.NewReplacer("«", "", "»", "").Replace(marked)
-		if got := parse([]string{"sh", "-c", script}, Default).ComputedWord(); got != want {
+		if got := parse([]string{"sh", "-c", script}, Default).ComputedWord(nil); got != want {
 			t.Errorf("%q: got %q, want %q", script, got, want)
 		}
 	}
-	if got := parse([]string{"perl", "-e", `print "$1.fq"`}, Default).ComputedWord(); got != "" {
+	if got := parse([]string{"perl", "-e", `print "$1.fq"`}, Default).ComputedWord(nil); got != "" {
 		t.Errorf("got %q for a command without a shell", got)
+	}
+}
+
+func TestComputedWord_skipsSpellingOfResult(t *testing.T) {
+	const word = `"${1%.*}.png"`
+	for _, tc := range []struct{ script, first, result, want string }{
+		{`convert "$1" ` + word, "{}", "{.}.png", ""},
+		{`set -euo pipefail; convert "$1" ${1%.*}.png "${1%.*}".png # shift`, "{}", "{.}.png", ""},
+		{`gunzip -k "$1"; touch "${1%.*}"`, "{}", "{.}", ""},
+
+		{`convert ` + word + ` "${1%.*}.xmp"`, "{}", "{.}.png", `"${1%.*}.xmp"`},
+		{`cat "${1%%.*}.png"`, "{}", "{.}.png", `"${1%%.*}.png"`},
+		{`cat "o/${1%.*}.png"`, "{}", "o/{.}.png", `"o/${1%.*}.png"`},
+		{`cat "${1%.*}$2"`, "{}", "{.}$2", `"${1%.*}$2"`},
+		{"cat " + word, "{/}", "{.}.png", word},
+		{"cat " + word, "in/{}", "{.}.png", word},
+		{"cat " + word, "{}", "{/.}.png", word},
+		{"shift; cat " + word, "{}", "{.}.png", word},
+		{"set -- a; cat " + word, "{}", "{.}.png", word},
+		{"set -e a; cat " + word, "{}", "{.}.png", word},
+		{"f() { cat " + word + "; }; f a", "{}", "{.}.png", word},
+		{"function f { cat " + word + "; }; f a", "{}", "{.}.png", word},
+	} {
+		returns := []Pattern{Syntax{Markers: []string{Default}}.ParsePattern(tc.result)}
+		if got := parse([]string{"sh", "-c", tc.script, "sh", tc.first}, Default).ComputedWord(returns); got != tc.want {
+			t.Errorf("%q with %s and --return %s: got %q, want %q", tc.script, tc.first, tc.result, got, tc.want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package template
 
 import (
+	"slices"
 	"strings"
 
 	"workmanager/jobs/lazyregexp"
@@ -68,15 +69,18 @@ func (l *lexer) isReparsedWord() bool {
 	if strings.HasSuffix(before, "<") || strings.HasSuffix(before, ">") { // the first shell redirects
 		return false
 	}
-	word := shellToken.FindString(l.text[f.word:])
-	word = quotedPart.Compiled().ReplaceAllStringFunc(word, unquote)
-	word = strings.ReplaceAll(word, `\"`, `"`)
+	scanned := slices.Concat(scanScript(l.text, 0, l.dialect).commands...)
+	i := slices.IndexFunc(scanned, func(w scriptWord) bool { return slices.Contains(w.holes, l.at) })
+	if i < 0 { // the placeholder is in arithmetic or a here-document
+		return false
+	}
+	word := string(scanned[i].text)
 	words := append(strings.Fields(before), word)
 	script, _ := findScript(words)
 	if script != len(words)-1 && !evaluatingCommand.MatchString(before+" ") {
 		return false
 	}
-	return isWholeWord(word, strings.Count(l.text[f.word:l.at], string(rune(placeholderByte))))
+	return isWholeWord(word, slices.Index(scanned[i].holes, l.at))
 }
 
 // isWholeWord reports whether placeholder n of a script, counted from 0, is a whole unquoted word.

@@ -16,6 +16,40 @@ type Path struct {
 	HasVariable   bool // a shell expands its variables or its tilde
 }
 
+// Equal reports whether two paths name the same files, once their variables are replaced.
+func (p Path) Equal(other Path) bool { return p.text() == other.text() && p.IsGlob == other.IsGlob }
+
+// Released returns a copy of the command whose Paths and DerivedPaths are those of the releases that found them without
+// the lexer. The records of those releases have just these files.
+func (c *Command) Released() *Command {
+	released := *c
+	released.isReleased = true
+	return &released
+}
+
+// scriptPaths returns the words of the script.
+func (c *Command) scriptPaths() (paths []Path) {
+	script := c.words[c.script]
+	if c.isReleased {
+		return splitScript(script, true)
+	}
+	text, placeholders := c.Script(), script.placeholders()
+	for _, w := range slices.Concat(scanScript(text, 0, c.dialect).allCommands()...) {
+		p := Path{IsRedirection: w.redirection == ">", IsGlob: w.isGlob()}
+		p.HasVariable = len(w.parameters) > 0 || slices.Contains(w.unquoted, '~')
+		for i, literal := range strings.Split(string(w.text), hole) {
+			if i > 0 {
+				p.Pattern = append(p.Pattern, placeholders[strings.Count(text[:w.holes[i-1]], hole)])
+			}
+			if literal != "" {
+				p.appendText(literal)
+			}
+		}
+		paths = append(paths, p)
+	}
+	return paths
+}
+
 // Paths returns the words of the command and of its script that have a placeholder. For an option such as --in={} or
 // -i{}, it also returns the option's value.
 func (c *Command) Paths() (paths []Path) {
@@ -31,7 +65,7 @@ func (c *Command) Paths() (paths []Path) {
 		words := []Path{{Pattern: word}}
 		// Quotes may enclose a name with blanks, or a whole command, so split the script both ways.
 		if i == c.script {
-			words = slices.Concat(splitScript(word, true), splitScript(word, false))
+			words = slices.Concat(c.scriptPaths(), splitScript(word, false))
 		}
 		for _, w := range words {
 			add(w)
@@ -52,7 +86,7 @@ func (c *Command) DerivedPaths() []Path {
 	for i, word := range c.words {
 		words := []Path{{Pattern: word}}
 		if i == c.script {
-			words = splitScript(word, true)
+			words = c.scriptPaths()
 		}
 		followsCd := false
 		for _, w := range words {
@@ -184,8 +218,9 @@ func optionValue(p Pattern) (Pattern, bool) {
 	return slices.Concat(Pattern{{text: value}}, p[1:]), found
 }
 
-// splitScript splits a shell script at blanks and operators, and removes the quotes. Unless respectsQuotes is set, it
-// also splits quoted text.
+// splitScript splits text at blanks and shell operators, also inside quotes, and removes the quotes. With respectsQuotes it
+// keeps quoted text together, which only Released needs. It knows no comments or escapes, and must not learn them: it
+// determines which files the records of earlier releases have.
 func splitScript(script Pattern, respectsQuotes bool) (words []Path) {
 	var word Path
 	var quote rune

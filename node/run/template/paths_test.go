@@ -12,7 +12,7 @@ func TestCommand_Paths(t *testing.T) {
 		{[]string{"cat", "{}.fq", "ref.fa"}, []string{"s.fq"}},
 		{[]string{"tool", "--in={}.a", "-id/{}"}, []string{"--in=s.a", "s.a", "-id/s", "d/s"}},
 		{[]string{"sh", "-c", "cat {}_1 <{}_2|sort > {}.out 2>{}.log"}, []string{"s_1", "s_2", ">s.out", ">s.log"}},
-		{[]string{"sh", "-c", `wc "my {}.txt" "$(cat {}.list)"`}, []string{"my s.txt", "$(cat s.list)", "s.txt", "s.list"}},
+		{[]string{"sh", "-c", `wc "my {}.txt" "$(cat {}.list)"`}, []string{"s.list", "my s.txt", "s.txt"}},
 	} {
 		var got []string
 		for _, p := range (Syntax{Markers: []string{Default}}).Parse(tc.command).Paths() {

@@ -117,6 +117,9 @@ const wordDelimiters = " \t\n;&|<>()"
 // placeholderByte stands for a placeholder in the text that the lexer reads. No argument contains it.
 const placeholderByte = 0
 
+// hole is placeholderByte as a string.
+const hole = string(rune(placeholderByte))
+
 // locatePlaceholders sets the position of each placeholder in a script.
 func locatePlaceholders(script Pattern, d dialect) {
 	l := lexer{text: script.withPlaceholderBytes(), dialect: d, stack: []frame{{}}, placeholderPositions: map[int]position{}}
@@ -158,9 +161,9 @@ type lexer struct {
 	dialect              dialect
 	at                   int
 	stack                []frame
-	pending              []heredoc // here-documents whose bodies have not begun yet
-	hasCase              bool      // a nested "case" has been seen; see position.isIndirect
-	placeholderPositions map[int]position
+	pending              []heredoc        // here-documents whose bodies have not begun yet
+	hasCase              bool             // a nested "case" has been seen; see position.isIndirect
+	placeholderPositions map[int]position // by offset; nil if they are not wanted
 }
 
 func (l *lexer) top() *frame { return &l.stack[len(l.stack)-1] }
@@ -190,7 +193,9 @@ func (l *lexer) step() {
 		l.stack = l.stack[:len(l.stack)-1]
 		l.startLine()
 	case rest[0] == placeholderByte:
-		l.placeholderPositions[l.at] = l.position()
+		if l.placeholderPositions != nil {
+			l.placeholderPositions[l.at] = l.position()
+		}
 		l.at++
 	case f.quoting == comment && rest[0] == '\n':
 		l.stack = l.stack[:len(l.stack)-1]

@@ -151,6 +151,10 @@ func (p Pattern) HasPlaceholder() bool {
 	return slices.ContainsFunc(p, func(s segment) bool { return s.value != nil })
 }
 
+func (p Pattern) placeholders() []segment {
+	return slices.DeleteFunc(slices.Clone(p), func(s segment) bool { return s.value == nil })
+}
+
 // Prefix returns the text before the first placeholder.
 func (p Pattern) Prefix() string {
 	var b strings.Builder
@@ -170,13 +174,15 @@ func (p Pattern) namesInput() bool {
 
 // Command is a parsed program and its arguments.
 type Command struct {
-	words   []Pattern
-	script  int // the index of the word that a shell executes, or -1
-	dialect dialect
+	words      []Pattern
+	script     int // the index of the word that a shell executes, or -1
+	dialect    dialect
+	markers    []string // see Syntax
+	isReleased bool     // see Released
 }
 
 func (syntax Syntax) Parse(words []string) *Command {
-	c := &Command{}
+	c := &Command{markers: syntax.Markers}
 	for _, word := range words {
 		c.words = append(c.words, syntax.ParsePattern(word))
 	}
@@ -282,6 +288,18 @@ func (c *Command) StartsComment(r input.Record) bool {
 		}
 		return strings.Contains(value, " #") || strings.Contains(value, "\t#")
 	})
+}
+
+// SplitsValue reports whether a shell splits a value at a blank in the script that Words returns. A placeholder that is
+// the whole script does not count, since its value is meant as a command.
+func (c *Command) SplitsValue(r input.Record) bool {
+	if c.script < 0 {
+		return false
+	}
+	isSplit := func(s segment) bool {
+		return s.value != nil && s.position.quoting == unquoted && strings.ContainsAny(s.value(r), " \t")
+	}
+	return slices.ContainsFunc(c.words[c.script], isSplit) && strings.TrimSpace(c.Script()) != hole
 }
 
 // gnuOnlyPlaceholder matches placeholders of GNU parallel that are plain text here. The first group excludes shell

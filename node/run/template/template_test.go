@@ -127,6 +127,21 @@ func TestStartsComment(t *testing.T) {
 	}
 }
 
+func TestSplitsValue(t *testing.T) {
+	for script, want := range map[string]bool{
+		"weather {}": true, "city={}; weather": true, `echo "$(weather {.})"`: true, "{} >log": true,
+		"{}": false, " {}\n": false, `weather "{}" '{}' {#} # {}`: false, "cat <<E\n{}\nE": false,
+	} {
+		c := parse([]string{"sh", "-c", script}, Default)
+		if got := c.SplitsValue(input.Record{Fields: []string{"New York"}}); got != want {
+			t.Errorf("%q: got %t", script, got)
+		}
+		if c.SplitsValue(input.Record{Fields: []string{"Paris"}}) {
+			t.Errorf("%q splits a value without a blank", script)
+		}
+	}
+}
+
 // scripts print <NAME> for each of their placeholders, in the shells that have their syntax.
 var scripts = map[string][]string{
 	`printf '<%s>' {} "{}" '{}'`: {"sh", "bash", "zsh", "fish"},
@@ -186,7 +201,8 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("got %q and %v", got, err)
 		}
 		_, _ = c.QuotedWords(file("a 'b")) // it may be refused
-		if word := c.ComputedWord(); !strings.Contains(script, word) && !HasHole(script) {
+		_, _ = c.DerivedPaths(), c.SimpleCommands()
+		if word := c.ComputedWord(nil); !strings.Contains(script, word) && !HasHole(script) {
 			t.Errorf("got the computed word %q", word)
 		}
 	})

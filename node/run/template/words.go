@@ -1,11 +1,6 @@
 package template
 
-import (
-	"slices"
-	"strings"
-
-	"workmanager/jobs/lazyregexp"
-)
+import "strings"
 
 // Word is a word of a simple command, without its quotes.
 type Word struct {
@@ -49,41 +44,22 @@ func (c *Command) Script() string {
 	return c.words[c.script].withPlaceholderBytes()
 }
 
-const quotedText = `\\.|'[^']*'|"(?:\\.|[^"\\])*"`
+// SimpleCommands returns the commands of the script, if there is one.
+func (c *Command) SimpleCommands() [][]Word { return splitCommands(c.Script(), c.dialect) }
 
-var (
-	quotedPart = lazyregexp.New(`(?s)` + quotedText)
-	// shellToken matches a comment, a continued line, a word or an operator.
-	shellToken = lazyregexp.New(`(?s)#[^\n]*|\\\n|(?:` + quotedText + `|[^\s;&|<>()'"\\` + "`" + `])+|>[>|&]?|[;&|()\n` + "`" + `]`)
-)
+// SimpleCommands splits a POSIX shell script into commands, and these into words.
+func SimpleCommands(script string) [][]Word { return splitCommands(script, posix) }
 
-// SimpleCommands splits a shell script into commands, and these into words.
-func SimpleCommands(script string) (commands [][]Word) {
-	var words []Word
-	isRedirection := false
-	for _, token := range shellToken.Compiled().FindAllString(script, -1) {
-		switch {
-		case token[0] == '#' || token == "\\\n":
-		case token[0] == '>':
-		case strings.Contains(";&|()\n`", token):
-			commands, words = append(commands, words), nil
-		default:
-			text := quotedPart.Compiled().ReplaceAllStringFunc(token, unquote)
-			isGlob := strings.ContainsAny(quotedPart.ReplaceAllString(token, ""), "*?[")
-			words = append(words, Word{Text: text, IsInScript: true, IsGlob: isGlob, IsRedirection: isRedirection})
-			if _, substituted, ok := strings.Cut(text, "$("); ok && token[0] != '\'' {
-				commands = append(commands, SimpleCommands(substituted)...)
+func splitCommands(script string, d dialect) (commands [][]Word) {
+	for _, command := range scanScript(script, 0, d).allCommands() {
+		var words []Word
+		for _, w := range command {
+			words = append(words, Word{Text: string(w.text), IsInScript: true, IsGlob: w.isGlob(), IsRedirection: w.redirection == ">"})
+			if _, deferred, ok := strings.Cut(script[w.start:w.end], `\$(`); ok { // a substitution for a second shell
+				commands = append(commands, splitCommands(deferred, d)...)
 			}
 		}
-		isRedirection = token[0] == '>'
+		commands = append(commands, words)
 	}
-	return slices.DeleteFunc(append(commands, words), func(words []Word) bool { return len(words) == 0 })
-}
-
-// unquote returns the text in a match of quotedText.
-func unquote(part string) string {
-	if part[0] == '\\' {
-		return part[1:]
-	}
-	return part[1 : len(part)-1]
+	return commands
 }

@@ -1,0 +1,59 @@
+package run
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"workmanager/node/run/journal"
+)
+
+// The files before lexedSeparator must stay those that the previous release recorded.
+func TestNamedFiles_listsNewlyWatchedFilesLast(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, name := range []string{"s.a", "s.b1", "s.c1"} {
+		writeFile(t, name, "")
+	}
+	for script, want := range map[string][]string{
+		"cat {}.a {}.b*":                       {"s.a", "", "s.b1"},
+		"cat {}.b* # it's\ncat {}.a {}.c*":     {"s.a", "", "s.b1", lexedSeparator, "s.c1"},
+		"cat {}.b* # the tool opens {}.a, too": {"", "s.b1", "s.a"},
+	} {
+		s := mustSetUp(t, Config{}, sh(script)...)
+		j := &JobSpec{Name: "s"}
+		j.Input.Fields = []string{"s"}
+		var got []string
+		for _, f := range (&stamper{dir: s.dir, front: s.front}).statFiles(j, journal.Stamp{}) {
+			got = append(got, f.Name)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", script, got, want)
+		}
+	}
+}
+
+func TestChangesFrom_releaseWithOtherWords(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, name := range []string{"new", "edited", "removed"} {
+		writeFile(t, name, "old")
+	}
+	command := sh(`cat edited removed; python3 -c "open(\"new\")"`)
+	current := mustSetUp(t, Config{}, command...).version.fingerprints
+	released := maps.Clone(current)
+	delete(released, lexerEntry)
+	delete(released, "new")
+	released["misread"] = "1"
+	writeFile(t, "new", "new")
+	writeFile(t, "edited", "new")
+	if err := os.Remove("removed"); err != nil {
+		t.Fatal(err)
+	}
+	s := mustSetUp(t, Config{}, command...)
+	for want, was := range map[string]map[string]string{"edited,removed": released, "edited,new,removed": current} {
+		if got := strings.Join(s.changesFrom(was), ","); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
