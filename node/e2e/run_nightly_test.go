@@ -40,6 +40,8 @@ var nightlyLines = []string{
 	`run logs/*.log --key nightly --tag -- cksum`,
 	`run logs/*.log --update --return '{.}.bak' -- cp {} {.}.bak`,
 	`run logs/*.log --update --return 'sorted/{/}' -- sort -o sorted/{/} {}`,
+	`run logs/*.log --update --return "$THUMBS/{/}" -- cp {} "$THUMBS/{/}"`,
+	`run logs/*.log --update --return '{.}.copy' -- sh -c 'cp "$1" "${1%.*}.copy"' sh {}`,
 	`run logs/*.log --update --return 'parts/{/.}-*' -- split -l 5 {} parts/{/.}-`,
 	`run logs/*.log --update --out '{.}.years' -- sed -E 's/\w{4}/&/; s/^.{2}/-/; s/[0-9]{2}$//'`,
 	`run logs/*.log --update --out '{.}.sum' -- awk '{ s += $1 } END { print s "x" $1 }' {}`,
@@ -72,7 +74,7 @@ func TestRun_nightlyLinesDoNotWarn(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "bash", "-c", nightlyPrelude+strings.Repeat(line+"\n", 3))
 			cmd.Dir = t.TempDir()
-			cmd.Env = append(environment(), "XDG_STATE_HOME="+t.TempDir(), "WM="+binary)
+			cmd.Env = append(environment(), "XDG_STATE_HOME="+t.TempDir(), "THUMBS="+t.TempDir(), "WM="+binary)
 			cmd.WaitDelay = time.Second
 			out, err := cmd.CombinedOutput()
 			if err != nil || strings.Contains(strings.ToLower(string(out)), "warning") {

@@ -44,6 +44,16 @@ func (m *oracleModel) warnOfUnwritten(p *prediction, a *oracleAttempt, path stri
 	m.doubtResults(a, path)
 }
 
+// warnOfGrownStdin requires the warning about a file that grew while it was stdin. The attempt counts for the old content, with a doubt.
+func (m *oracleModel) warnOfGrownStdin(p *prediction, name string, a *oracleAttempt) {
+	p.warn(warnGrew, true)
+	input := m.path("input", name)
+	a.after[input] = a.before[input]
+	a.hasChangedInput = false
+	a.doubt.isReplaced = true
+	m.doubtResults(a, m.declaredResults(name)...)
+}
+
 // judgeReplacedInputs stores a doubt if the input or the match of --needs has changed during a successful attempt.
 func (m *oracleModel) judgeReplacedInputs(p *prediction, name string, a *oracleAttempt) {
 	watched := []string{m.path("input", name)}

@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -34,6 +36,16 @@ var oracleTraits = map[string][]string{
 // builds the name of the second file, which is "computed" unless --needs declares it.
 var computingCalls = []string{"argument", "variable", "substitution", "function"}
 
+// scriptPrefaces has, for each value of the trait "script", what precedes the command in an inline script.
+var scriptPrefaces = map[string]string{
+	"comment": "# the sample's reads\n",
+	"escaped": `: it\'s "x\"y"; `,
+	"heredoc": ": <<END\nthe sample's \"reads\nEND\n",
+}
+
+// outsideDir holds the results if the trait "place" is set. With the value "absolute", the flags name it by its absolute path.
+const outsideDir = "../out/"
+
 // oracleEvents lists what can happen between two runs.
 var oracleEvents = []string{
 	"edit input", "edit input", "revert input", "delete input", "edit second", "edit second", "revert second", "delete second",
@@ -58,6 +70,7 @@ type settings struct {
 	option int            // a word of the command
 	prefix string         // of the inputs' names: "" or "./"
 	cells  map[string]int // by job
+	root   string         // the parent of the binary's working directories
 }
 
 // apply updates the scenario for an event that changes the command line.
@@ -92,6 +105,7 @@ type oracleEvent struct {
 	fault string   // of a run
 	flags []string // of a run
 	n     int      // numbers the runs, so that each fault "replace" writes other content
+	days  int      // that pass before a run
 }
 
 func newScenario(seed int) scenario {
@@ -100,7 +114,28 @@ func newScenario(seed int) scenario {
 	if _, err := exec.LookPath("flock"); err == nil && s.is("backend", "") && rng.IntN(4) == 0 {
 		s.traits["stop"] = "slow"
 	}
+	s.drawScriptAndPlace(rng)
+	if s.readsFileFromStdin() && !s.is("backend", "worker") { // a growing stdin would otherwise be rare
+		if e := &s.events[rng.IntN(len(s.events))]; e.kind == "run" {
+			e.fault = "append"
+		}
+	}
+	if rng.IntN(3) == 0 && !s.is("backend", "worker") && !s.is("child", "daemon") {
+		s = s.withDays(rng)
+	}
 	return s.withFurtherRuns()
+}
+
+// drawScriptAndPlace sets the traits "script" and "place". A script that names a second file then does so with a wildcard,
+// which a run finds only if it splits the script as the shell does.
+func (s scenario) drawScriptAndPlace(rng *rand.Rand) {
+	s.traits["script"] = pickOne(rng, []string{"", "", "comment", "escaped", "heredoc"})
+	s.traits["place"] = pickOne(rng, []string{"", "", "", "relative", "absolute"})
+	if !s.is("script", "") && s.is("second", "word", "flag") {
+		s.traits["second"] = "glob"
+		s.traits["call"] = cmp.Or(s.traits["call"], "shell")
+	}
+	s.normalize()
 }
 
 // withFurtherRuns repeats the last run twice without a fault. The second repetition shows a warning that appears only once.
@@ -115,7 +150,7 @@ func (s scenario) withFurtherRuns() scenario {
 
 // drawScenario returns a random scenario with minRuns runs, or up to two more.
 func drawScenario(rng *rand.Rand, traits map[string][]string, minRuns int) scenario {
-	pick := func(from []string) string { return from[rng.IntN(len(from))] }
+	pick := func(from []string) string { return pickOne(rng, from) }
 	s := scenario{traits: map[string]string{}, jobs: 2 + rng.IntN(2)}
 	for _, name := range slices.Sorted(maps.Keys(traits)) {
 		s.traits[name] = pick(traits[name])
@@ -179,6 +214,9 @@ func (s scenario) String() string {
 	}
 	for _, e := range s.events {
 		text += fmt.Sprint("; ", e.kind, " ", e.flags, " ", e.fault, " ", e.job)
+		if e.days > 0 {
+			text += fmt.Sprintf(" after %d days", e.days)
+		}
 	}
 	return strings.Join(strings.Fields(strings.ReplaceAll(text, "[]", "")), " ")
 }
@@ -207,6 +245,8 @@ func (s scenario) normalize() {
 	reset("input", s.is("input", "word") && s.is("list", ""))
 	reset("call", s.is("call", "stdin") && (s.is("input", "dir") || s.is("list", "csv")))
 	reset("second", s.is("call", "stdin") && s.is("second", "word", "flag", "ref"))
+	reset("second", s.is("second", "glob") && !s.is("call", "shell", "logged"))
+	reset("script", s.is("call", "", "stdin"))
 	reset("result", s.is("call", "stdin") && s.is("result", "named"))
 	reset("names", s.hasNameInScript() && s.is("list", "lines")) // a line may be inserted as code
 	reset("inplace", s.is("input", "word", "dir") || s.readsFileFromStdin())
@@ -216,6 +256,7 @@ func (s scenario) normalize() {
 	reset("skips", s.is("result", ""))
 	reset("return", s.is("return", "yes") && s.is("result", "") || s.is("out", "result"))
 	reset("glob", !s.is("return", "yes"))
+	reset("place", !s.is("backend", "") || s.is("out", "") && s.is("result", ""))
 	hasUndeclaredResult := !s.is("result", "") && !s.is("return", "yes") && !s.is("out", "result")
 	writesOtherFiles := !s.is("inplace", "") || !s.is("child", "") || !s.is("scratch", "") || s.is("call", "logged")
 	reset("second", s.is("second", "dot") && (hasUndeclaredResult || writesOtherFiles || s.is("result", "common") || s.is("venv", "yes")))
@@ -261,6 +302,15 @@ func (s scenario) name(job int) string {
 
 // path returns a job's "input", "second" input, "result" or "out" file, or "" if it has none.
 func (s scenario) path(role, name string) string {
+	path := s.localPath(role, name)
+	if path != "" && !s.is("place", "") && (role == "result" || role == "out") {
+		return outsideDir + path
+	}
+	return path
+}
+
+// localPath is path for results in the working directory.
+func (s scenario) localPath(role, name string) string {
 	switch role + " " + s.traits[role] {
 	case "input word", "second ", "result ", "out ":
 		return ""
@@ -296,6 +346,14 @@ func (s scenario) returnPattern(name string) string {
 	return ""
 }
 
+// spellResult returns the path of a result as a flag names it.
+func (s scenario) spellResult(path string) string {
+	if s.is("place", "absolute") {
+		return s.root + strings.TrimPrefix(path, "..")
+	}
+	return path
+}
+
 // shell returns the command for an event, or "" if the event does not apply. Version 0 is the
 // original content of a file.
 func (s scenario) shell(e oracleEvent, version int) string {
@@ -313,6 +371,9 @@ func (s scenario) shell(e oracleEvent, version int) string {
 		}
 		return fmt.Sprintf("sed -i 's/^version=.*/version=%d/' step", version)
 	case "cd":
+		if !s.is("place", "") { // a result that another working directory has written is judged by its age
+			return ""
+		}
 		return `cd ../$(basename "$PWD" | cut -c1 | tr 12 21)*`
 	case "rename":
 		return `mv "$PWD" "$PWD+"; cd "$PWD+"`
@@ -344,7 +405,7 @@ func (s scenario) shell(e oracleEvent, version int) string {
 	if verb == "replace" { // with an older file
 		write += fmt.Sprintf("; touch -d @%d %s", oracleEpoch-version, oracleQuote(path))
 	}
-	if dir, _, ok := strings.Cut(path, "/"); ok {
+	if dir := filepath.Dir(path); dir != "." {
 		return fmt.Sprintf("mkdir -p %s; %s", oracleQuote(dir), write)
 	}
 	if role == "input" && s.is("input", "link") {
@@ -355,7 +416,7 @@ func (s scenario) shell(e oracleEvent, version int) string {
 
 // setup returns the commands that fill the directory 1, and its copy 2, in which one second file differs.
 func (s scenario) setup() string {
-	lines := []string{"mkdir 1 ctl; cd 1", "cat >step <<'END'\n" + s.program() + "END", "chmod +x step"}
+	lines := []string{"mkdir 1 ctl out; cd 1", "cat >step <<'END'\n" + s.program() + "END", "chmod +x step"}
 	if s.is("venv", "yes") {
 		lines = append(lines, venvSetup)
 	}
@@ -398,7 +459,7 @@ func (s scenario) program() string {
 	add(s.is("inplace", "prefix"), `{ printf x; cat "./$id"; } >"$id.new"; mv "./$id.new" "./$id"`)
 	add(s.is("inplace", "grow"), `printf + >>"$id"`)
 	add(s.is("inplace", "remove"), `rm "./$id"`)
-	add(s.is("result", "dir", "parts"), `[ -d "$id.res" ] || mkdir "./$id.res"`)
+	add(s.is("result", "dir", "parts"), `[ -d "%[1]s" ] || mkdir "./%[1]s"`, filepath.Dir(result))
 	skip := map[string]string{"yes": `[ -e "` + result + `" ] || `}[s.traits["skips"]]
 	add(s.is("result", "file", "named", "dir", "parts"), `%secho "result $data" >"%s"`, skip, result)
 	add(s.is("result", "append"), `%secho "result $data" >>"%s"`, skip, result)
@@ -456,18 +517,19 @@ func (s scenario) replacedFile(name string) string {
 // computingWords is words for computingCalls. program has the words that precede the job's name.
 func (s scenario) computingWords(program []string, name, cell string) []string {
 	start := strings.Join(program, " ")
+	preface := scriptPrefaces[s.traits["script"]]
 	if !s.is("list", "csv") {
 		cell = "none"
 	}
 	switch s.traits["call"] {
 	case "argument":
-		return []string{"sh", "-c", start + ` "$1" "$2" "$1.fq"`, "sh", name, cell}
+		return []string{"sh", "-c", preface + start + ` "$1" "$2" "$1.fq"`, "sh", name, cell}
 	case "variable":
-		return []string{"sh", "-c", fmt.Sprintf(`n=%s; %s "$n" %s "$n.fq"`, name, start, cell)}
+		return []string{"sh", "-c", preface + fmt.Sprintf(`n=%s; %s "$n" %s "$n.fq"`, name, start, cell)}
 	case "substitution":
-		return []string{"sh", "-c", fmt.Sprintf(`%s %s %s "$(printf %%s %[2]s).fq"`, start, name, cell)}
+		return []string{"sh", "-c", preface + fmt.Sprintf(`%s %s %s "$(printf %%s %[2]s).fq"`, start, name, cell)}
 	}
-	return []string{"bash", "-c", "wrap " + start + ` "$1" "$2"`, "bash", name, cell}
+	return []string{"bash", "-c", preface + "wrap " + start + ` "$1" "$2"`, "bash", name, cell}
 }
 
 // words returns the command, given the text or the placeholders for a job's name and cell.
@@ -492,17 +554,20 @@ func (s scenario) words(name, cell string) []string {
 	if s.is("second", "word") {
 		words = append(words, name+".fq")
 	}
+	if s.is("second", "glob") {
+		words = append(words, name+".f?")
+	}
 	if s.is("second", "flag") {
 		words = append(words, "--in="+name+".fq")
 	}
 	if s.is("result", "named") {
-		words = append(words, name+".res")
+		words = append(words, s.path("result", name))
 	}
 	if s.is("call", "logged") {
 		words = append(words, ">"+name+".log", "2>&1")
 	}
 	if s.is("call", "shell", "logged") {
-		return []string{"sh", "-c", strings.Join(words, " ")}
+		return []string{"sh", "-c", scriptPrefaces[s.traits["script"]] + strings.Join(words, " ")}
 	}
 	return words
 }
@@ -568,9 +633,9 @@ func (s scenario) invocation(e oracleEvent, names []string) (args []string, stdi
 			stdin += s.cell(name) + "," + name + "\n"
 		}
 	}
-	add(!s.is("out", ""), "--out", s.path("out", name))
-	add(!s.is("return", "") && s.is("glob", ""), "--return", s.returnPattern(name))
-	add(s.is("glob", "yes"), "--return", strings.Replace(s.returnPattern(name), ".res", ".r?s", 1))
+	add(!s.is("out", ""), "--out", s.spellResult(s.path("out", name)))
+	add(!s.is("return", "") && s.is("glob", ""), "--return", s.spellResult(s.returnPattern(name)))
+	add(s.is("glob", "yes"), "--return", s.spellResult(strings.Replace(s.returnPattern(name), ".res", ".r?s", 1)))
 	add(s.is("second", "needs"), "--needs", name+".fq")
 	add(s.is("second", "with"), "--with", "ref")
 	add(s.is("second", "dot"), "--with", ".")
@@ -614,6 +679,9 @@ func (s scenario) simpler() []scenario {
 	for i, e := range s.events {
 		if e.fault != "" {
 			add(func(c *scenario) { c.events[i].fault = "" })
+		}
+		if e.days > 0 {
+			add(func(c *scenario) { c.events[i].days = 0 })
 		}
 		for j := range e.flags {
 			add(func(c *scenario) { c.events[i].flags = slices.Delete(slices.Clone(e.flags), j, j+1) })

@@ -81,6 +81,7 @@ func newHostScenario(seed int) scenario {
 	if s.is("child", "daemon") && s.events[len(s.events)-1].cutsOff() {
 		s.events = append(s.events, oracleEvent{kind: "run"})
 	}
+	s.drawScriptAndPlace(rng)
 	return s.withFurtherRuns()
 }
 

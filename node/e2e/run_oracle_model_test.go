@@ -20,6 +20,7 @@ const (
 	warnForeign    = "has changed since its job wrote it"
 	warnKilled     = "killed"
 	warnNotWritten = "did not write"
+	warnAccepted   = "is accepted although"
 	warnElsewhere  = "has written its file in another run"
 )
 
@@ -224,7 +225,7 @@ func (m *oracleModel) hasForeignResult(names []string) bool {
 			r := m.records[m.loop.abs(path)]
 			isKnown := r.attempt != nil && (r.attempt.option == m.option || r.isStdout || m.updates)
 			isTarget := path == m.path("out", name) && slices.Contains(names, name) && m.is("list", "") // a stream has no list of targets
-			if m.loop.file(path).exists() && !isKnown && !isTarget {
+			if m.loop.file(path).exists() && m.is("place", "") && !isKnown && !isTarget {
 				return true
 			}
 		}
@@ -573,10 +574,8 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		return false
 	}
 	p.isRecorded = false
-	if m.readsFileFromStdin() && a.hasChangedInput {
-		ok = false
-	}
-	if !ok {
+	hasStdinChanged := m.readsFileFromStdin() && a.hasChangedInput
+	if !ok || hasStdinChanged && e.fault != "append" {
 		return false
 	}
 	if m.is("child", "daemon") { // rule 6
@@ -593,6 +592,9 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	}
 	if a.keepsFailedFile {
 		m.warnOfUnwritten(p, a, result)
+	}
+	if hasStdinChanged {
+		m.warnOfGrownStdin(p, name, a)
 	}
 	m.settleInputs(p, name, a)
 	m.results[scope] = append(m.results[scope], a)

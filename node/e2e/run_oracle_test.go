@@ -40,14 +40,19 @@ func TestRun_matchesShellLoop(t *testing.T) {
 	playSeeds(t, seeds, newScenario, backendEnv{"worker": access})
 }
 
-// Fewer than one in a thousand seeds have one of these histories.
+// The seeds of the quick tier have none of these histories, and some occur in fewer than one of a thousand.
 func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 	t.Parallel()
 	run := oracleEvent{kind: "run"}
+	update := oracleEvent{kind: "run", flags: []string{"--update"}}
+	later := func(e oracleEvent, days int) oracleEvent {
+		e.days = days
+		return e
+	}
 	for name, s := range map[string]scenario{
 		"a success leaves the file of a killed attempt": {
 			traits: map[string]string{"result": "file", "return": "yes", "skips": "yes"},
-			events: []oracleEvent{{kind: "run", fault: "kill late"}, run, {kind: "run", flags: []string{"--update"}}},
+			events: []oracleEvent{{kind: "run", fault: "kill late"}, run, update},
 		},
 		"another job's stdout follows an interrupted attempt": {
 			traits: map[string]string{"inplace": "grow", "out": "stdout", "prints": "no"},
@@ -56,6 +61,22 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 		"a key's result is newer than the file of an edited row": {
 			traits: map[string]string{"key": "yes", "list": "csv", "result": "file", "return": "yes"},
 			events: []oracleEvent{run, {kind: "cd"}, {kind: "cell"}, run, {kind: "cd"}, run},
+		},
+		"a key is used for more than a week": {
+			traits: map[string]string{"key": "yes"},
+			events: []oracleEvent{run, later(run, 8), run},
+		},
+		"a cell changes after a month of skips": {
+			traits: map[string]string{"list": "csv", "out": "stdout"},
+			events: []oracleEvent{update, later(update, 16), {kind: "cell"}, later(update, 16)},
+		},
+		"a stdin grows during its job, and returns to the old content": {
+			traits: map[string]string{"call": "stdin", "key": "yes", "out": "stdout"},
+			events: []oracleEvent{{kind: "run", fault: "append"}, run, {kind: "revert input"}, run},
+		},
+		"a wildcard follows a comment, and the result is outside": {
+			traits: map[string]string{"call": "shell", "script": "comment", "second": "glob", "result": "file", "return": "yes", "place": "absolute"},
+			events: []oracleEvent{update, {kind: "edit second"}, update},
 		},
 	} {
 		s.jobs = 1
@@ -151,6 +172,7 @@ func (f *oracleFailure) shrink(t *testing.T, env backendEnv) *oracleFailure {
 func playScenario(t *testing.T, s scenario, env backendEnv) (_ *oracleFailure, hasGivenUp bool) {
 	actual, loop := newOracleTree(t), newOracleTree(t)
 	m := newOracleModel(s.clone(), loop)
+	m.root = actual.root
 	truth := newOracleTruth(&m.scenario, actual)
 	actual.shell(actual.root, s.setup())
 	loop.shell(loop.root, s.setup())
@@ -204,7 +226,7 @@ func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEve
 	}
 	want := m.predict(e, names)
 	args, stdin := m.invocation(e, names)
-	command := "workmanager " + oracleQuote(args...)
+	command := "workmanager " + strings.ReplaceAll(oracleQuote(args...), actual.root, `'"${CTL%/*}"'`)
 	var signal syscall.Signal
 	if want.isCutOff {
 		signal, want.code = syscall.SIGINT, 130
@@ -220,6 +242,10 @@ func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEve
 		command = fmt.Sprintf("printf %q | %s", strings.ReplaceAll(stdin, "$", `\044`), command)
 	}
 	script = fmt.Sprintf("cat >$CTL/fault <<'END'\n%s\nEND\n%s\n", m.faultScript(e), command)
+	if e.days > 0 {
+		actual.ageState(time.Duration(e.days) * 24 * time.Hour)
+		script = fmt.Sprintf("# %d days pass; see ageState.\n%s", e.days, script)
+	}
 	if e.losesLink() {
 		actual.write("../ctl/host", hostScript(e))
 		actual.must(os.RemoveAll(actual.abs("../ctl/pipe")))
@@ -469,7 +495,7 @@ func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, 
 		if gate == nil {
 			gate, _ = os.OpenFile(gatePath, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails until a job reads
 		}
-		if gate != nil && mentionsAllJobs(respell(out.String()), wantStdout) {
+		if gate != nil && mentionsAllJobs(o.respell(out.String()), wantStdout) {
 			_ = cmd.Process.Signal(signal) // the caller checks the exit code
 			break
 		}
@@ -479,11 +505,13 @@ func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, 
 	if gate != nil {
 		o.must(gate.Close()) // a job that outlived the run exits
 	}
-	return respell(out.String()), log.String(), cmd.ProcessState.ExitCode()
+	return o.respell(out.String()), log.String(), cmd.ProcessState.ExitCode()
 }
 
-// respell undoes the prefix of the inputs in the names of --out files.
-func respell(stdout string) string { return strings.ReplaceAll(stdout, "./", "") }
+// respell spells the names of --out files as the model does: relative, and without the prefix of the inputs.
+func (o *oracleTree) respell(stdout string) string {
+	return strings.NewReplacer(o.root, "..", "../", "../", "./", "").Replace(stdout)
+}
 
 // mentionsAllJobs reports whether stdout has a line for each job of want. It ignores the data after
 // a job's name, so that wrong data is reported without a timeout.

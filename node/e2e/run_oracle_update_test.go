@@ -96,12 +96,25 @@ func (m *oracleModel) acceptByAge(p *prediction, name string) {
 			continue
 		}
 		m.isUnspecified = m.isUnspecified || p.isStopped // the run may not reach the job
+		m.warnOfAcceptedChange(p, name, path)
 		a := &oracleAttempt{variables: m.variables, option: m.option, cell: m.cell(name), script: m.commandFiles(), after: m.inputs(name)}
-		maps.DeleteFunc(a.after, func(input string, _ oracleFile) bool {
+		maps.DeleteFunc(a.after, func(input string, f oracleFile) bool {
 			_, wasInput := former.after[input]
-			return !wasInput && m.changed[m.loop.abs(input)]
+			return f.exists() && !wasInput && m.changed[m.loop.abs(input)]
 		})
 		m.accepted[m.loop.abs(path)] = acceptance{a, m.loop.file(path).time}
+	}
+}
+
+// warnOfAcceptedChange requires a warning if a result is accepted with other inputs than it was written or last accepted with.
+func (m *oracleModel) warnOfAcceptedChange(p *prediction, name, path string) {
+	record, accepted := m.records[m.loop.abs(path)], m.accepted[m.loop.abs(path)]
+	former := record.attempt
+	if accepted.time > record.time {
+		former = accepted.attempt
+	}
+	if !former.hasFailed && (former.hasMissedInput || !m.hasSameInputs(name, former)) {
+		p.warn(warnAccepted, true)
 	}
 }
 
