@@ -168,6 +168,10 @@ func checkStringFlags(c *cli.Context) error {
 			if f.Name == "node" && term.IsClientCommand(c.Command) { // line breaks may separate the URLs
 				values = term.Nodes(c)
 			}
+		case *cli.GenericFlag:
+			if isRunCommand(c.Command) && f.Name == "return" {
+				values, path = c.Generic(f.Name).(*term.FileNames).List, true
+			}
 		}
 		for _, v := range values {
 			if strings.ContainsFunc(v, isInvisible) {

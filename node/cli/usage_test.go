@@ -136,6 +136,18 @@ func TestUsage(t *testing.T) {
 	}
 }
 
+func TestCheckStringFlags_rejectsTildeInResults(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, flag := range []string{"--out", "--return"} {
+		var stderr strings.Builder
+		args := []string{"workmanager", "run", "--lines", "--dry-run", flag, "~/x/{}", "--", "echo", "{}"}
+		code := Main(t.Context(), args, strings.NewReader("a\n"), io.Discard, &stderr)
+		if want := flag + `: "~/x/{}" was not expanded by a shell`; code == term.ExitDone || !strings.Contains(stderr.String(), want) {
+			t.Errorf("exit code %d, %s, want %s", code, &stderr, want)
+		}
+	}
+}
+
 func TestCheckStringFlags_rejectsMisleadingPaths(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for dir, want := range map[string]string{

@@ -11,7 +11,8 @@ import (
 
 // ComputedWord returns the first word of an inline POSIX script that joins other text with a positional parameter,
 // a variable that the script assigns, or a command substitution. It returns "" if there is none. Assignments, the
-// arguments of echo and printf, and the targets of output redirections do not count.
+// arguments of echo and printf, and the targets of output redirections do not count. Nor does text in single quotes or
+// in a here-document, apart from the commands that the here-document substitutes.
 //
 // A word with a placeholder probably names a file, so it also counts for any other expansion that DerivedPaths does not
 // perform. Without a placeholder, such a word is rarely an input: -Xmx${MEM:-4}g, chr{1..22}, cd "$(mktemp -d)".
