@@ -6,8 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"workmanager/jobs/jobstest"
 )
 
 // eachKernel runs test for every kernel of the build. One that the machine
@@ -26,7 +24,6 @@ func eachKernel(t *testing.T, test func(t *testing.T, k *kernel)) {
 }
 
 func TestKernel(t *testing.T) {
-	jobstest.SkipIfRace(t)
 	eachKernel(t, func(t *testing.T, k *kernel) {
 		t.Run("golden values", func(t *testing.T) {
 			for _, v := range vectors(t) {

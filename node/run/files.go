@@ -26,7 +26,7 @@ type NamedFile struct {
 	Pattern       template.Pattern // the pattern that produced the name; nil for a cell
 	IsNeeded      bool             // a pattern of --needs matches the name
 	IsExpanded    bool             // the name is not a literal word of the command
-	IsSeparator   bool             // the entry is no file; see journal.Expansions
+	IsSeparator   bool             // the entry is not a file; see journal.Expansions
 }
 
 // lexedSeparator is the name of the separator before the files that only the lexer finds.

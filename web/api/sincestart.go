@@ -9,7 +9,7 @@ type SinceStart struct {
 	LeasesLost int64   `json:"leases_lost"` // leases that expired because the worker stopped reporting
 	// LeasesStalled counts leases that were revoked because the worker made no progress.
 	LeasesStalled int64 `json:"leases_stalled"`
-	// ProgramLeasesLost counts the expired leases of program jobs. LeasesLost counts those of hash jobs.
+	// ProgramLeasesLost counts the expired leases of program jobs. LeasesLost covers only hash jobs.
 	ProgramLeasesLost int64 `json:"program_leases_lost"`
 	// Refused counts error responses by error code. Codes that never occurred are absent.
 	Refused map[string]int64 `json:"refused"`

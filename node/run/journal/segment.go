@@ -24,12 +24,12 @@ type Segment struct {
 	// Invocation is nil until the journal's first entry has been read.
 	Invocation *Invocation
 
-	state   string // the state directory
-	renewal sync.Once
+	state   string     // the state directory
+	renewal *sync.Once // a pointer, so that a Segment can be copied
 }
 
 func newSegment(state, scope, name string) *Segment {
-	return &Segment{Name: name, Scope: scope, Dir: filepath.Join(scopeDir(state, scope), name), state: state}
+	return &Segment{Name: name, Scope: scope, Dir: filepath.Join(scopeDir(state, scope), name), state: state, renewal: new(sync.Once)}
 }
 
 func (s *Segment) path(name string) string { return filepath.Join(s.Dir, name) }

@@ -19,8 +19,8 @@ type Path struct {
 // Equal reports whether two paths name the same files, once their variables are replaced.
 func (p Path) Equal(other Path) bool { return p.text() == other.text() && p.IsGlob == other.IsGlob }
 
-// Released returns a copy of the command whose Paths and DerivedPaths are those of the releases that found them without
-// the lexer. The records of those releases have just these files.
+// Released returns a copy of the command whose Paths and DerivedPaths split a script as the releases before the lexer
+// did. A record from such a release has only these files.
 func (c *Command) Released() *Command {
 	released := *c
 	released.isReleased = true
