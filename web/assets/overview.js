@@ -142,13 +142,13 @@ function describeQueued(s, oldest, delayed) {
 /** list is a response of GET /v1/kinds. */
 function Tiles({ s, t, oldest, list }) {
   const { kinds = [], retrying = 0 } = list ?? {};
-  const delayed = kinds.reduce((n, k) => n + (k.delayed ?? 0), 0);
+  const delayed = kinds.reduce((n, k) => n + (k.delayed ?? 0), 0); // read at another moment than t, so it may exceed t.queued
   const hasPrograms = kinds.some((k) => k.kind !== "sha512");
   const tile = (name, href, value, sub, warn) => html`<${Tile} name=${name} href=${href} value=${value} note=${sub} warn=${warn} />`;
   const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
-    ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, delayed) : "none")}
+    ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, Math.min(delayed, t.queued)) : "none")}
     ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : plural(workerCount(s), "worker"))}
     ${hasPrograms && tile("Retrying", jobsURL({ state: "retrying" }), count(retrying), retrying ? "▲ see why" : "none", retrying)}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
