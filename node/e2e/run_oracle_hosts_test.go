@@ -27,7 +27,8 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 	// All hosts share these directories. The first run installs the binary.
 	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
 	env := backendEnv{"copy": dirs, "shared-fs": dirs}
-	first := scenario{traits: map[string]string{"backend": "copy"}, jobs: 1, events: []oracleEvent{{kind: "run"}}}
+	traits := map[string]string{"backend": "copy", "call": "argument", "second": "computed", "script": "escaped"} // the quotes must not hide ./step
+	first := scenario{traits: traits, jobs: 1, events: []oracleEvent{{kind: "run"}}}
 	if f, _ := playScenario(t, first, env); f != nil {
 		t.Fatalf("%s\n%s", f.difference, f.stderr)
 	}

@@ -3,8 +3,6 @@ package run
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
@@ -114,7 +112,7 @@ func (s *setup) newSlots(e *engine, count int) *slots {
 	if s.cfg.Hosts != nil {
 		e.hostRun = HostRun{
 			Config: s.cfg, Policy: s.policy, Dir: s.dir, Command: s.command,
-			Programs: slices.Sorted(maps.Keys(s.version.programs)), Protected: s.protected, LeftOut: e.tracker.ownOutputs,
+			Programs: s.version.listPrograms(), Protected: s.protected, LeftOut: e.tracker.ownOutputs,
 			NamedFiles: s.front.namedFiles, Receipts: &e.recorder.receipts,
 			Pool: &all.pool, Window: e.window, Tally: e.tally, Suggester: &all.suggester,
 			Warn: s.resultWarnings.warn, WarnOfGaps: s.missingRemotely.warn, Abort: s.abort,

@@ -95,6 +95,25 @@ func TestChangesFrom_wrappedProgram(t *testing.T) {
 	}
 }
 
+func TestChangesFrom_variableOfScriptBetweenApostrophes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFile(t, "step", "#!/bin/sh\necho $SEED\n")
+	command := sh("# the sample's reads\n./step {} | sed 's/a/b/'")
+	t.Setenv("SEED", "1")
+	old := mustSetUp(t, Config{}, command...)
+	t.Setenv("SEED", "2")
+	inv := mustSetUp(t, Config{}, command...)
+	if got := inv.changesFrom(old.version.fingerprints); strings.Join(got, ",") != "$SEED" {
+		t.Errorf("got %q, want $SEED", got)
+	}
+	released := old.version.fingerprints
+	delete(released, "$SEED")
+	delete(released, lexerEntry)
+	if got := inv.changesFrom(released); len(got) > 0 {
+		t.Errorf("got %q after an upgrade, want no change", got)
+	}
+}
+
 func TestChangesFrom_otherDirectoryAndRelease(t *testing.T) {
 	t.Setenv("SEED", "1")
 	setUp := func(cfg Config) *setup {

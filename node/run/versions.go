@@ -55,6 +55,9 @@ func hasScriptExtension(word string) bool {
 // commandVersion identifies the state of a run's program, scripts, files and variables.
 type commandVersion struct {
 	programs map[string]string // a fingerprint of the program and of each script
+	// missedPrograms has the programs and scripts that only the lexer finds. They are fingerprinted like other words, since
+	// earlier releases have recorded some of them so.
+	missedPrograms []string
 	// fingerprints has an entry for each program, each other file that the command names, and each variable.
 	// Only a changeFinder can compare them, and it does so across commands and directories.
 	fingerprints map[string]string
@@ -62,7 +65,8 @@ type commandVersion struct {
 	watched      watchedFiles
 	// functionEntries has the keys of the fingerprints that only exported functions have added.
 	functionEntries []string
-	saltSource      string // the value of --key, or else the run's directory; the salt derives from it
+	missedEntries   []string // likewise for the variables and functions that only missedPrograms mention
+	saltSource      string   // the value of --key, or else the run's directory; the salt derives from it
 }
 
 const (
@@ -74,7 +78,7 @@ const (
 	// is the constant exempt, so that earlier releases ignore the entry.
 	functionsEntry = "()"
 	// lexerEntry marks, in the same way, the fingerprints of releases that take a script's words from the lexer. Only scripts
-	// with nestedSyntax have it.
+	// with nestedSyntax or missedEntries have it.
 	lexerEntry = "<<"
 	// emptyCellChange names the change from a release that did not quote empty cells.
 	emptyCellChange = "the quoting of empty cells"
@@ -103,10 +107,12 @@ func (s *setup) fingerprintCommand() {
 		s.version.addFunctions(texts)
 		s.version.addFiles(s.cfg, s.dir, s.command.Parsed)
 		s.version.addWrapped(s.command.Parsed)
+		paths = append(paths, s.version.addMissedPrograms(s.command.Parsed)...)
 	}
 	usesOtherMachines := s.cfg.Hosts != nil || s.cfg.Shared
 	if s.policy.TracksFiles && usesOtherMachines {
-		isOnPath := func(path string) bool { return programs[path] == "" } // hosts use their own copy of such a program
+		named := s.version.listPrograms()
+		isOnPath := func(path string) bool { return !slices.Contains(named, path) } // hosts use their own copy of such a program
 		s.missingRemotely = findMissingRemotely(s.cfg, s.resultWarnings, s.dir, s.command.Parsed, slices.DeleteFunc(paths, isOnPath))
 	}
 	if s.cfg.Hosts != nil { // workers need no such entries: adding --env changes the jobs' keys, so they run again
@@ -126,18 +132,10 @@ func (s *setup) fingerprintCommand() {
 func fingerprintPrograms(words []string, parsed *template.Command) (programs map[string]string, paths []string) {
 	programs = map[string]string{}
 	visit := func(previous, word string, isCommand bool) {
-		path := word
-		if isCommand && !strings.Contains(word, "/") {
-			path, _ = exec.LookPath(word) // a builtin has no file
-		}
 		if _, seen := programs[word]; seen {
 			return
 		}
-		info, err := os.Stat(path)
-		if err != nil || !info.Mode().IsRegular() {
-			return
-		}
-		if isCommand || isScript(previous, word) || isExecutable(path, info) {
+		if path, info := findProgram(previous, word, isCommand); info != nil {
 			programs[word] = fingerprint(path, sizeAndMtime(info))
 			paths = append(paths, path)
 		}
@@ -158,6 +156,58 @@ func fingerprintPrograms(words []string, parsed *template.Command) (programs map
 		}
 	}
 	return programs, paths
+}
+
+// findProgram returns the file of a word that names a program or a script. Otherwise the FileInfo is nil.
+func findProgram(previous, word string, isCommand bool) (string, os.FileInfo) {
+	path := word
+	if isCommand && !strings.Contains(word, "/") {
+		path, _ = exec.LookPath(word) // a builtin has no file
+	}
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() {
+		return "", nil
+	}
+	if isCommand || isScript(previous, word) || isExecutable(path, info) {
+		return path, info
+	}
+	return "", nil
+}
+
+// addMissedPrograms finds the programs that scriptToken misses, as after an apostrophe in a comment. It adds the variables and
+// functions that they mention, and returns their paths.
+func (v *commandVersion) addMissedPrograms(c *template.Command) (paths []string) {
+	for _, words := range c.SimpleCommands() {
+		previous := ""
+		for i, w := range words {
+			isKnown := v.programs[w.Text] != "" || slices.Contains(v.missedPrograms, w.Text)
+			if !isKnown && !w.IsRedirection {
+				if path, info := findProgram(previous, w.Text, i == 0); info != nil {
+					v.missedPrograms = append(v.missedPrograms, w.Text)
+					paths = append(paths, path)
+				}
+			}
+			previous = w.Text
+		}
+	}
+	known := maps.Clone(v.fingerprints)
+	texts := readCommandTexts(nil, paths)
+	v.addVariables(nil, texts)
+	v.addFunctions(texts)
+	for name := range v.fingerprints {
+		if known[name] == "" {
+			v.missedEntries = append(v.missedEntries, name)
+		}
+	}
+	if len(v.missedEntries) > 0 {
+		v.fingerprints[lexerEntry] = exempt
+	}
+	return paths
+}
+
+// listPrograms returns the words that name the command's programs and scripts, sorted.
+func (v *commandVersion) listPrograms() []string {
+	return rules.MergeNames(slices.Collect(maps.Keys(v.programs)), v.missedPrograms)
 }
 
 // findPresumedScript returns the word that fingerprintPrograms takes for a script only because it follows the $0 of an inline
@@ -276,6 +326,8 @@ func (v *commandVersion) hasChanged(name string, was map[string]string) bool {
 	case name == saltEntry || before == exempt || now == exempt:
 		return false
 	case was[functionsEntry] == "" && slices.Contains(v.functionEntries, name):
+		return false
+	case was[lexerEntry] == "" && slices.Contains(v.missedEntries, name):
 		return false
 	case strings.HasSuffix(name, missingSuffix):
 		return now == ""
