@@ -19,7 +19,7 @@ func (b *resultTracker) hasCollided(j *Job, a *journal.Attempt, f journal.File, 
 	if other == nil {
 		return false
 	}
-	return rules.JudgeCollision(rules.Contest{File: f, Own: a, Other: other, IsListed: b.isListed(a, other), IsOwnPattern: b.matchesInputPattern(j.JobSpec, other, f.Name)}, was)
+	return rules.JudgeCollision(rules.Contest{File: f, Own: a, Other: other, IsListed: b.isListed(a, other), IsOwnPattern: returnMatcher{b}.matchesInputPattern(j.JobSpec, other, f.Name)}, was)
 }
 
 // isListed reports whether other is an attempt of a different job whose input is also in this invocation's input list.
@@ -28,37 +28,6 @@ func (b *resultTracker) isListed(own, other *journal.Attempt) bool {
 		return false
 	}
 	return other.Author.Segment == own.Author.Segment || b.listedJobs()[other.Job]
-}
-
-// matchesInputPattern reports whether the named file matches a --return pattern that is named after j's input (its base name
-// without extensions), and that the other attempt also used.
-func (b *resultTracker) matchesInputPattern(j *JobSpec, other *journal.Attempt, name string) bool {
-	stem, _, _ := strings.Cut(filepath.Base(j.Name), ".")
-	return stem != "" && slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
-		if b.isConstant(p) || !ContainsToken(p.Glob, stem) {
-			return false
-		}
-		glob := b.dir.resolvePattern(p)
-		return fileglob.Match(glob, name) && slices.Contains(other.Patterns, glob)
-	})
-}
-
-// matchesPlaceholderPattern reports whether a resultName matches one of j's --return patterns that has a placeholder.
-func (b *resultTracker) matchesPlaceholderPattern(j *JobSpec, name string) bool {
-	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
-		return !b.isConstant(p) && fileglob.Match(b.dir.resolvePattern(p), name)
-	})
-}
-
-// mayBeForeign reports whether a resultName is outside the current directory, and j declares it only by a wildcard or a
-// directory that is the same for every input. Any other program may keep its files there.
-func (b *resultTracker) mayBeForeign(j *JobSpec, name string) bool {
-	return !filepath.IsLocal(name) && !rules.NamesExactly(b.describeJob(j), name) && !b.matchesPlaceholderPattern(j, name)
-}
-
-// isConstant reports whether a pattern of --return has no placeholder.
-func (b *resultTracker) isConstant(p fileglob.Pattern) bool {
-	return slices.ContainsFunc(b.cfg.Return, func(text string) bool { return b.dir.Relative(text) == p.Glob })
 }
 
 func (b *resultTracker) warnOfCollision(name string) {
@@ -106,4 +75,40 @@ func isBoundary(text string, i int) bool {
 	}
 	pair := strings.ToLower(text[i-1 : i+1])
 	return strings.Trim(pair, "0123456789") != "" && strings.Trim(pair, "abcdefghijklmnopqrstuvwxyz") != ""
+}
+
+// returnMatcher tells how the patterns of --return declare a result.
+type returnMatcher struct {
+	tracker *resultTracker
+}
+
+// matchesInputPattern reports whether the named file matches a --return pattern that is named after j's input (its base name
+// without extensions), and that the other attempt also used.
+func (m returnMatcher) matchesInputPattern(j *JobSpec, other *journal.Attempt, name string) bool {
+	stem, _, _ := strings.Cut(filepath.Base(j.Name), ".")
+	return stem != "" && slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
+		if m.isConstant(p) || !ContainsToken(p.Glob, stem) {
+			return false
+		}
+		glob := m.tracker.dir.resolvePattern(p)
+		return fileglob.Match(glob, name) && slices.Contains(other.Patterns, glob)
+	})
+}
+
+// matchesPlaceholderPattern reports whether a resultName matches one of j's --return patterns that has a placeholder.
+func (m returnMatcher) matchesPlaceholderPattern(j *JobSpec, name string) bool {
+	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
+		return !m.isConstant(p) && fileglob.Match(m.tracker.dir.resolvePattern(p), name)
+	})
+}
+
+// mayBeForeign reports whether a resultName is outside the current directory, and j declares it only by a wildcard or a
+// directory that is the same for every input. Any other program may keep its files there.
+func (m returnMatcher) mayBeForeign(j *JobSpec, name string) bool {
+	return !filepath.IsLocal(name) && !rules.NamesExactly(m.tracker.describeJob(j), name) && !m.matchesPlaceholderPattern(j, name)
+}
+
+// isConstant reports whether a pattern of --return has no placeholder.
+func (m returnMatcher) isConstant(p fileglob.Pattern) bool {
+	return slices.ContainsFunc(m.tracker.cfg.Return, func(text string) bool { return m.tracker.dir.Relative(text) == p.Glob })
 }

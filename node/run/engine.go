@@ -130,7 +130,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	e.tracker.endAbandoned()
 	e.tracker.recordChangedFiles()
 	e.tracker.baseline.close(e.tracker.currentAuthor().Changed)
-	e.tracker.renew()
+	renewer{e.tracker}.renew()
 	e.doubts.warn()
 	hasPlannedAll := ctx.Err() == nil && !e.gate.isHalted()
 	if progress, _ := e.tally.Progress(); hasPlannedAll && progress.Total > 0 {
@@ -223,7 +223,7 @@ func (e *engine) report(ctx context.Context, j *Job, retracted *contribution) {
 	if j.err == nil && j.Record != nil {
 		e.tracker.baseline.noteWritten(j.JobSpec, j.Record.Files)
 		doubtHistory{e.tracker}.recordAcceptance(j)
-		e.tracker.retainReused(j)
+		renewer{e.tracker}.retainReused(j)
 	}
 }
 

@@ -184,7 +184,7 @@ func (b *resultTracker) isEarlierResult(j *Job, own *journal.Attempt, r rules.Re
 	case own.IsFile || !slices.Equal(r.Writer.Patterns, own.Patterns) || b.isListed(own, r.Writer):
 		return false
 	}
-	return b.matchesPlaceholderPattern(j.JobSpec, r.Name)
+	return returnMatcher{b}.matchesPlaceholderPattern(j.JobSpec, r.Name)
 }
 
 func (r *Recorder) gatherTarget(j *Job, e *rules.Evidence) {

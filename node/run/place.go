@@ -116,7 +116,7 @@ func (r *Recorder) SetAside(j *Job) error {
 	names := j.attempts.namesToBackUp
 	j.attempts.namesToBackUp = nil
 	for _, name := range names {
-		if r.tracker.mayBeForeign(j.JobSpec, name) {
+		if (returnMatcher{r.tracker}).mayBeForeign(j.JobSpec, name) {
 			r.resultWarnings.warn(fmt.Sprintf("%s: an attempt that may have begun %s was cut off, so the job runs again; left the file in place, since it may be another program's", j.Name, name))
 			continue
 		}

@@ -224,7 +224,7 @@ func (p *Planner) tryAdmit(ctx context.Context, j *Job, last *journal.Record, lo
 		}
 		if d.Reason == rules.UpToDate {
 			p.update.accept(j.JobSpec, f.Update)
-			p.update.tracker.retainSkipped(f.Update)
+			renewer{p.update.tracker}.retainSkipped(f.Update)
 		}
 		p.skip(j, d)
 		return nil

@@ -117,7 +117,7 @@ func (c *updateChecker) isJobResult(u *rules.UpdateFacts, name string) bool {
 
 // mayBeShared reports whether other jobs may match a result too, because its name does not tie it to this job.
 func (c *updateChecker) mayBeShared(j *JobSpec, u *rules.UpdateFacts, name string) bool {
-	return !rules.NamesExactly(u.Job, name) && !c.tracker.matchesInputPattern(j, u.Job, name)
+	return !rules.NamesExactly(u.Job, name) && !returnMatcher{c.tracker}.matchesInputPattern(j, u.Job, name)
 }
 
 func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
