@@ -70,6 +70,10 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"list": "csv", "out": "stdout"},
 			events: []oracleEvent{update, later(update, 16), {kind: "cell"}, later(update, 16)},
 		},
+		"a program skips its own target after a month of skips": {
+			traits: map[string]string{"out": "result", "prints": "no", "result": "file", "skips": "yes"},
+			events: []oracleEvent{update, later(update, 16), later(update, 16), {kind: "replace input"}, update},
+		},
 		"a stdin grows during its job, and returns to the old content": {
 			traits: map[string]string{"call": "stdin", "key": "yes", "out": "stdout"},
 			events: []oracleEvent{{kind: "run", fault: "append"}, run, {kind: "revert input"}, run},

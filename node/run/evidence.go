@@ -231,6 +231,10 @@ func (r *Recorder) findAuthor(j *Job) rules.Author {
 		name := r.dir.resultName(j.Target.Name)
 		return isStdout(r.tracker.findWriter(name, j.Record.Target), name)
 	}
+	isOwnRecordedFile := func() bool {
+		writer := r.tracker.findWriter(r.dir.resultName(j.Target.Name), j.Record.Target)
+		return writer != nil && writer.State == journal.Done && writer.Job == j.Hash
+	}
 	if r.cfg.Update && isRecordedStdout() {
 		return rules.ByStdout
 	}
@@ -242,6 +246,8 @@ func (r *Recorder) findAuthor(j *Job) rules.Author {
 		return rules.ByFailure
 	case trace.HasSucceeded:
 		return rules.ByStdout
+	case r.cfg.Update && isOwnRecordedFile(): // a renewed record outlives the run's trace
+		return rules.ByProgram
 	case r.writesTargets.Load() || j.namesTarget():
 		return rules.LikelyProgram
 	}
