@@ -97,6 +97,7 @@ type oracleAttempt struct {
 	grew              bool // the job must run once more
 	hasMissedInput    bool // grew, also after the run has finished
 	wasOutdated       bool // a run has seen another script or variable since
+	hasStaleResult    bool // a success with other inputs has left its result alone; an edit does not undo that
 }
 
 // A jobTrace is what the attempts of a job have left behind.
@@ -652,7 +653,9 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 			if last == nil && !isKnownToKey {
 				m.warnOfUnwritten(p, a, result)
 			}
-		} else if last == a || !m.isOutdated(name, result, last) {
+		} else if last != a && (last.hasStaleResult || m.isOutdated(name, result, last)) {
+			last.hasStaleResult = true
+		} else {
 			m.claim(name, result, a)
 		}
 	}
@@ -672,6 +675,9 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 		return false
 	case isProgramFile:
 		keepsFile = true
+		if last.attempt != a && m.isOutdated(name, out, last.attempt) { // rule 9
+			p.warn(warnNotWritten, false)
+		}
 	case old.time != a.outBefore.time && isSilent: // a failed attempt may have written it
 		keepsFile = true
 		p.warn(warnNotWritten, false)

@@ -62,6 +62,14 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"key": "yes", "list": "csv", "result": "file", "return": "yes"},
 			events: []oracleEvent{run, {kind: "cd"}, {kind: "cell"}, run, {kind: "cd"}, run},
 		},
+		"a stale result is edited, skipped by its program and accepted": {
+			traits: map[string]string{"result": "file", "return": "yes", "skips": "yes"},
+			events: []oracleEvent{run, {kind: "edit input"}, run, {kind: "edit result"}, run, update},
+		},
+		"a target appears after a failure, and the input changes": {
+			traits: map[string]string{"out": "stdout", "prints": "no"},
+			events: []oracleEvent{{kind: "run", fault: "fail"}, {kind: "edit out"}, run, {kind: "edit input"}, run},
+		},
 		"a key is used for more than a week": {
 			traits: map[string]string{"key": "yes"},
 			events: []oracleEvent{run, later(run, 8), run},
