@@ -78,6 +78,10 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"list": "csv", "out": "stdout"},
 			events: []oracleEvent{update, later(update, 16), {kind: "cell"}, later(update, 16)},
 		},
+		"a program skips an unfinished result for a month": {
+			traits: map[string]string{"result": "file", "return": "yes", "skips": "yes"},
+			events: []oracleEvent{{kind: "run", fault: "fail late"}, later(update, 16), later(update, 16)},
+		},
 		"a program skips its own target after a month of skips": {
 			traits: map[string]string{"out": "result", "prints": "no", "result": "file", "skips": "yes"},
 			events: []oracleEvent{update, later(update, 16), later(update, 16), {kind: "replace input"}, update},

@@ -224,6 +224,7 @@ func (e *engine) report(ctx context.Context, j *Job, retracted *contribution) {
 		e.tracker.baseline.noteWritten(j.JobSpec, j.Record.Files)
 		doubtHistory{e.tracker}.recordAcceptance(j)
 		renewer{e.tracker}.retainReused(j)
+		renewer{e.tracker}.retainDoubted(j)
 	}
 }
 

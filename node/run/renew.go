@@ -41,6 +41,25 @@ func (r renewer) retainReused(j *Job) {
 	r.retain(r.tracker.describeJob(j.JobSpec), names)
 }
 
+// retainDoubted retains the records of the --return files that a job's attempt has left in doubt. If the program did not
+// write such a file, only an older record shows that it is unfinished or out of date.
+func (r renewer) retainDoubted(j *Job) {
+	if r.tracker.results == nil || j.Origin != FromAttempt {
+		return
+	}
+	var names []string
+	for _, d := range j.Record.Doubts {
+		for _, f := range d.Files {
+			if f.Name != j.OutputName() { // every success records its target anew
+				names = append(names, r.tracker.dir.resultName(f.Name))
+			}
+		}
+	}
+	if len(names) > 0 {
+		r.retain(r.tracker.describeJob(j.JobSpec), names)
+	}
+}
+
 // retain retains the last attempt of a job, and the writers and acceptances of the named results.
 func (r renewer) retain(job *journal.Attempt, names []string) {
 	results := r.tracker.results
