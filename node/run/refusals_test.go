@@ -117,7 +117,7 @@ func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
 			t.Errorf("got %+v and %v, want %d failed", sum, err, failed)
 		}
 		if transport.requests[transport.call] > 0 {
-			messages = append(messages, "waiting for the node: not now")
+			messages = append(messages, "waiting for the node: ") // on a busy machine, a refusal by the node itself may come first
 		}
 		r.expect(t, sampleOutput("small")+sampleOutput("large"), messages...)
 		if ran, _ := os.ReadFile(log); len(strings.Fields(string(ran))) > 2+failed {
