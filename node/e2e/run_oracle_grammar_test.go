@@ -39,7 +39,7 @@ var computingCalls = []string{"argument", "variable", "substitution", "function"
 // scriptPrefaces has, for each value of the trait "script", what precedes the command in an inline script.
 var scriptPrefaces = map[string]string{
 	"comment": "# the sample's reads\n",
-	"escaped": `: it\'s "x\"y"; `,
+	"escaped": `: that\'s "x\"y"; `,
 	"heredoc": ": <<END\nthe sample's \"reads\nEND\n",
 }
 
