@@ -77,7 +77,7 @@ func isBoundary(text string, i int) bool {
 	return strings.Trim(pair, "0123456789") != "" && strings.Trim(pair, "abcdefghijklmnopqrstuvwxyz") != ""
 }
 
-// returnMatcher tells how the patterns of --return declare a result.
+// returnMatcher reports which patterns of --return match a result.
 type returnMatcher struct {
 	tracker *resultTracker
 }

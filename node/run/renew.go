@@ -50,7 +50,7 @@ func (r renewer) retainDoubted(j *Job) {
 	var names []string
 	for _, d := range j.Record.Doubts {
 		for _, f := range d.Files {
-			if f.Name != j.OutputName() { // every success records its target anew
+			if f.Name != j.OutputName() { // every success records its target again
 				names = append(names, r.tracker.dir.resultName(f.Name))
 			}
 		}
