@@ -2,7 +2,7 @@
 // tests each guarantee once. WORKMANAGER_E2E_LONG=1 adds the long tier, with more
 // seeds and faults. scripts/check sets the variable for the tests that use this
 // package, as listed by scripts/longtests. WORKMANAGER_E2E_LONG=soak, set by
-// `scripts/check --long`, runs the same tests with more repetitions.
+// `scripts/check --long`, adds more repetitions and variants, and the older releases.
 package tier
 
 import (
@@ -29,6 +29,19 @@ func Long(t testing.TB) {
 	}
 }
 
+// IsSoak reports whether the long tier runs at soak size.
+func IsSoak() bool {
+	return IsLong() && os.Getenv("WORKMANAGER_E2E_LONG") == "soak"
+}
+
+// Soak skips a test that is too slow for every run of scripts/check.
+func Soak(t testing.TB) {
+	t.Helper()
+	if !IsSoak() {
+		t.Skip("tier: runs in scripts/check --long, or with WORKMANAGER_E2E_LONG=soak")
+	}
+}
+
 // Of returns its first argument in the quick tier and its second in the long tier.
 func Of(quick, long int) int {
 	if IsLong() {
@@ -40,7 +53,7 @@ func Of(quick, long int) int {
 // Rounds is like Of for repetitions that are too slow for every run of scripts/check.
 // It returns soak if WORKMANAGER_E2E_LONG is "soak".
 func Rounds(quick, long, soak int) int {
-	if IsLong() && os.Getenv("WORKMANAGER_E2E_LONG") == "soak" {
+	if IsSoak() {
 		return soak
 	}
 	return Of(quick, long)
