@@ -6,11 +6,13 @@ import (
 	"strings"
 
 	"workmanager/jobs/store"
+	"workmanager/web/client"
 )
 
 // Build describes how this binary was built.
 type Build struct {
 	Version  string `json:"version"`
+	Release  string `json:"release"` // release number of the source, whatever tag Version has
 	Revision string `json:"revision,omitempty"`
 	Time     string `json:"time,omitempty"` // commit time of the revision
 	Modified bool   `json:"modified"`       // the working tree had uncommitted changes
@@ -31,7 +33,7 @@ func (b Build) Commit() string {
 
 // ReadBuild returns the build information of this binary.
 func ReadBuild() Build {
-	b := Build{Version: FindVersion(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Schema: store.LatestSchema()}
+	b := Build{Version: FindVersion(), Release: client.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Schema: store.LatestSchema()}
 	b.Modified = strings.HasSuffix(b.Version, "+dirty")
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -350,7 +350,7 @@ paths:
         jobs by error.
 
         `filters` names the filters that the node applied. Check it on every page when you filter by `group`:
-        an earlier release ignores that parameter and lists all jobs.
+        a node before 0.6.0 ignores that parameter and lists all jobs.
       parameters:
         - $ref: '#/components/parameters/ByGroup'
         - $ref: '#/components/parameters/ByKind'
@@ -427,7 +427,7 @@ paths:
           in: header
           description: >-
             With `jobs=true`, `return=minimal` (RFC 7240) shortens the line of a new program job that has no
-            group, delay or lease: its `job` is a `PartialJob`. Earlier releases ignore the header.
+            group, delay or lease: its `job` is a `PartialJob`. Nodes before 0.6.0 ignore the header.
           schema: {type: string}
           example: return=minimal
         - &leaseNow
@@ -1027,7 +1027,7 @@ paths:
 
         A job with `delay` or `run_at` is queued, with `delayed: scheduled`, until it is due. Repeating
         the request with the same `Idempotency-Key` returns the same job and does not reschedule it.
-        `delay`, `run_at`, `max_backoff` and `group` return 503 until both nodes run a release that has them.
+        `delay`, `run_at` and `max_backoff` return 503 while a node is older than 0.4.0, and `group` while one is older than 0.5.0.
       parameters:
         - $ref: '#/components/parameters/Name'
         - $ref: '#/components/parameters/Run'
@@ -1133,7 +1133,7 @@ paths:
 
         With several kinds, as in `/v1/work/mail,report?jobs=8`, higher priority goes first across the
         kinds, and at equal priority they take turns. A job's kind is in its `action`. A list gets 422
-        if the token serves only some of its kinds, and from a node of an earlier release; then ask
+        if the token serves only some of its kinds, and from a node before 0.5.0; then ask
         for one kind at a time.
       parameters:
         - &batchJobs
@@ -2338,8 +2338,8 @@ paths:
       description: |
         For operators. The body replaces the kind's limit, which holds over all workers and both nodes.
         During a partition each node applies the whole limit. The limit of `NAME` covers all its versions
-        together, except those with a limit of their own. The response is 503 until both nodes run a
-        release that has limits.
+        together, except those with a limit of their own. The response is 503 until both nodes run
+        0.4.0 or later.
       requestBody:
         required: true
         content:
@@ -2416,7 +2416,7 @@ paths:
         Each later time of the expression, a slot, gives one job. An unchanged schedule is left as it is, so an
         application may set its schedules at every start. A slot that is already due runs with the schedule as it
         was. A client has at most 250 schedules, and all together 1,000. A new schedule counts as one open job of
-        its owner. The response is 503 until both nodes run a release that has schedules.
+        its owner. The response is 503 until both nodes run 0.5.0 or later.
       requestBody:
         required: true
         content:
@@ -2884,7 +2884,7 @@ paths:
       operationId: handlerOrders
       x-internal: true
       summary: Report on handler programs, and get the versions to run.
-      description: Only for the workers that the fleet has started; other workers get 403. A node that is behind its peer responds with 503, and one of an earlier release with 404.
+      description: Only for the workers that the fleet has started; other workers get 403. A node that is behind its peer responds with 503, and one before 0.5.0 with 404.
       requestBody:
         required: true
         description: At most 2 MiB.
@@ -3434,7 +3434,7 @@ components:
       name: Workmanager-Headers
       in: header
       description: >-
-        The job's `headers`, as in `SubmitJob`, form-encoded: `a=b&c=d`. An earlier release ignores them,
+        The job's `headers`, as in `SubmitJob`, form-encoded: `a=b&c=d`. A node before 0.7.0 ignores them,
         so check `Workmanager-Headers-Stored` in the response.
       schema: {type: string}
       example: request-id=7f3a
@@ -3462,7 +3462,7 @@ components:
     HeadersStored:
       description: >-
         Sent for every batch, and for a single job with headers. `false` means that jobs are stored without
-        their headers, because the peer runs an earlier release. Such a release does not send it.
+        their headers, because the peer is older than 0.7.0. Such a node does not send it.
       schema: {type: string, enum: ['true', 'false']}
     Warning:
       description: The request succeeded, but probably not as intended, as when a parameter was ignored. The text explains how to fix the request.
@@ -4230,13 +4230,13 @@ components:
           description: >-
             `current`, this node has caught up with its peer, or has no peer; `behind`, it leaves leases and
             schedules to the peer, and `peer.stale` has the reason; `alone`, it decides without the peer, as in a
-            partition. Earlier releases omit it.
+            partition. Nodes before 0.6.0 omit it.
         receipt_key: {type: string, pattern: '^[0-9a-f]{64}$', description: The public key for this node's receipts.}
         started_at: {type: string, format: date-time}
         now: {type: string, format: date-time, description: When the snapshot was taken.}
         key_scope:
           type: object
-          description: With an idempotency key, these determine the id of the caller's job. Earlier releases omit it.
+          description: With an idempotency key, these determine the id of the caller's job. Nodes before 0.7.0 omit it.
           required: [cluster, owner]
           properties:
             cluster: {type: string, description: The value of `--cluster`.}

@@ -29,6 +29,6 @@ func showVersion(c *cli.Context, ui *term.Terminal) error {
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, f, b)
 	}
-	_, err := fmt.Fprintf(ui.Stdout, "workmanager %s, %s %s/%s, database schema %d\n", b.Version, b.Go, b.OS, b.Arch, b.Schema)
+	_, err := fmt.Fprintf(ui.Stdout, "workmanager %s, %s %s/%s, database schema %d, release %s\n", b.Version, b.Go, b.OS, b.Arch, b.Schema, b.Release)
 	return err
 }

@@ -46,6 +46,16 @@ func TestClients_packagesInstallAndRunAJob(t *testing.T) {
 		})
 	}
 
+	t.Run("tag_stamps_the_exposed_version", func(t *testing.T) {
+		got := outputIn(t, t.TempDir(), `PYTHONPATH=$2 "$1" -c 'import workmanager; print(workmanager.__version__)'
+			tar -xzf "$3"/workmanager-1.2.3-rc.1.tgz
+			node -p 'require("./package").VERSION'
+			node -e 'import("./package/workmanager.mjs").then((m) => console.log(m.VERSION))'`, python, wheel, dist)
+		if want := "1.2.3rc1\n1.2.3-rc.1\n1.2.3-rc.1"; got != want {
+			t.Errorf("Python, CommonJS and ESM printed %q, want %q", got, want)
+		}
+	})
+
 	t.Run("celery", func(t *testing.T) {
 		got := outputIn(t, t.TempDir(), `"$1" -m pip install -q --no-index --target site "$2"
 			ls site/workmanager_celery/py.typed >&2

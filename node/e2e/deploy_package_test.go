@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/client"
 )
 
 // outputIn runs a shell script in dir, which must succeed, and returns its output.
@@ -71,7 +72,11 @@ func TestDeploy_package(t *testing.T) {
 			prints(t, "cat dist/*.sha256", "workmanager-image-"+version+"-linux-"+runtime.GOARCH+".tar")
 		}
 		prints(t, `dpkg-deb -f dist/*.deb Version`, debian)
-		prints(t, `tar/bin/workmanager version`, version)
+		prints(t, `tar/bin/workmanager version`, version, ", release "+client.Version)
+		isTagged := outputIn(t, "../..", `git tag --points-at HEAD 'v[0-9]*'`) != ""
+		if _, err := exec.LookPath("npm"); err == nil && !isTagged {
+			prints(t, "ls dist", "workmanager-"+client.Version+".tgz")
+		}
 		prints(t, `zcat deb/usr/share/man/man1/workmanager.1.gz`, version, ".SS workmanager job wait", `\-\-lines`)
 		if got := outputIn(t, "../..", `go run . help`); !strings.Contains(got, version) {
 			t.Errorf("go run . help printed %q, want %q in it", got, version)

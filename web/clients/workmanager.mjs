@@ -28,6 +28,12 @@ import { setImmediate as nextTurn, setTimeout as timer } from "node:timers/promi
 import { createSecureContext } from "node:tls";
 import { inspect, types } from "node:util";
 
+/**
+ * The number of the release that this client belongs to.
+ * @type {string}
+ */
+export const VERSION = "0.8.0";
+
 const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a long poll, counts as frozen
 const POLL = 5; // the long poll for a job's end or the feed
 const ACTION_POLL = 0.25; // between requests for the progress of an action

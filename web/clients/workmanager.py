@@ -52,6 +52,8 @@ if TYPE_CHECKING:
 
     from typing_extensions import Unpack  # type checkers have it built in
 
+__version__ = "0.8.0"
+
 __all__ = [
     "Action",
     "Attempt",
