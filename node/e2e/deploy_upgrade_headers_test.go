@@ -23,13 +23,13 @@ func (s *pairNode) submitTraced(kind, wantStored string) {
 }
 
 // takeTraced leases a job from submitTraced, checks its header, and returns the lease's path.
-func (s *pairNode) takeTraced(kind, wantTrace string) string {
-	s.t.Helper()
-	lease, r := s.take(kind, "lease=10m")
+func (n *node) takeTraced(kind, wantTrace string) string {
+	n.t.Helper()
+	lease, r := n.take(kind, "lease=10m")
 	var job api.LeasedJob
-	decode(s.t, s.must(http.StatusOK, "GET", lease, nil), &job)
+	decode(n.t, n.must(http.StatusOK, "GET", lease, nil), &job)
 	if job.Headers["trace"] != wantTrace || r.header.Get(api.HeaderLabel) != "gold" {
-		s.t.Fatalf("node %s leased %s with the headers %v and the label %q, want the trace %q", s.label, kind, job.Headers, r.header.Get(api.HeaderLabel), wantTrace)
+		n.t.Fatalf("node %s leased %s with the headers %v and the label %q, want the trace %q", n.addr, kind, job.Headers, r.header.Get(api.HeaderLabel), wantTrace)
 	}
 	return lease
 }

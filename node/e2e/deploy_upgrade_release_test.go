@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -22,9 +23,9 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "ef5a8a64"
+const lastRelease = "8b53eec8"
 
-// releaseWithSchema9 is the release before lastRelease. Its databases must still open.
+// releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 const releaseWithSchema9 = "26caa0c4"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
@@ -60,16 +61,28 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 }
 
 // Guarantee: deployment.
-func TestUpgrade_finishesTheWorkOfSchema9(t *testing.T) {
+func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	released := buildCommit(t, releaseWithSchema9)
-	p := newReleasePair(t, map[string]string{"a": released, "b": released})
-	for _, name := range []string{"a", "b"} {
-		p.beginWork("before-"+name, schema9Features)
-		p.upgrade(name)
+	for _, tc := range []struct {
+		commit   string
+		features features
+		flags    []string
+	}{
+		{releaseWithSchema9, schema9Features, nil},
+		{releaseWithoutHeaders, schema10Features, []string{"--keep-inputs"}},
+	} {
+		t.Run(tc.commit, func(t *testing.T) {
+			t.Parallel()
+			released := buildCommit(t, tc.commit)
+			p := newReleasePair(t, map[string]string{"a": released, "b": released}, tc.flags...)
+			for _, name := range []string{"a", "b"} {
+				p.beginWork("before-"+name, tc.features)
+				p.upgrade(name)
+			}
+			p.finishWork()
+		})
 	}
-	p.finishWork()
 }
 
 // features lists, by name, what a pair stores and replicates. Each function leaves unfinished work at
@@ -84,7 +97,13 @@ func (f features) with(more features) features {
 }
 
 // releaseFeatures are the features of lastRelease. The nodes need --keep-inputs.
-var releaseFeatures = schema9Features.with(features{
+var releaseFeatures = schema10Features.with(features{
+	"headers": (*releasePair).beginJobWithHeaders,
+	"started": (*releasePair).beginStartedJob,
+})
+
+// schema10Features are the features of releaseWithoutHeaders, the first release with schema 10.
+var schema10Features = schema9Features.with(features{
 	"kept":      (*releasePair).beginKeptInput,
 	"unstarted": (*releasePair).beginUnstartedJob,
 	"run-now":   (*releasePair).beginScheduleRun,
@@ -479,6 +498,26 @@ func (p *releasePair) beginUnstartedJob(n *node, kind string) func(*node) {
 		if leases != "2" || attempts != "1" {
 			p.t.Errorf("%s: lease %s is attempt %s, want 2 and 1", kind, leases, attempts)
 		}
+		n.must(http.StatusOK, "PUT", lease, nil)
+	}
+}
+
+func (p *releasePair) beginJobWithHeaders(n *node, kind string) func(*node) {
+	n.must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?label=gold", strings.NewReader("in"), api.HeaderHeaders, "trace=7f3a")
+	return func(n *node) {
+		n.must(http.StatusOK, "PUT", n.takeTraced(kind, "7f3a"), nil)
+	}
+}
+
+// beginStartedJob fails an attempt that has reported its start, so the start of the next attempt is refused.
+func (p *releasePair) beginStartedJob(n *node, kind string) func(*node) {
+	n.submit(kind, "started")
+	lease, _ := n.take(kind, "lease=10m")
+	n.reportStart(lease, "")
+	n.must(http.StatusOK, "DELETE", lease+"?reason=lost", nil)
+	return func(n *node) {
+		lease, _ := n.take(kind, "lease=10m")
+		n.reportStart(lease, jobs.CodeAlreadyStarted)
 		n.must(http.StatusOK, "PUT", lease, nil)
 	}
 }

@@ -16,17 +16,17 @@ import (
 const releaseWithoutStarts = "ef5a8a64"
 
 // reportStart reports the start of a lease from take, and checks the code of the line's error.
-func (s *pairNode) reportStart(lease string, want jobs.Code) {
-	s.t.Helper()
+func (n *node) reportStart(lease string, want jobs.Code) {
+	n.t.Helper()
 	body := fmt.Sprintf(`{"lease":%q,"start":true}`, path.Base(lease))
 	var line api.BatchLine
-	decode(s.t, s.must(http.StatusOK, "POST", "/v1/leases", strings.NewReader(body), "Content-Type", "application/x-ndjson"), &line)
+	decode(n.t, n.must(http.StatusOK, "POST", "/v1/leases", strings.NewReader(body), "Content-Type", "application/x-ndjson"), &line)
 	var got jobs.Code
 	if line.Error != nil {
 		got = jobs.Code(line.Error.Code)
 	}
 	if got != want {
-		s.t.Fatalf("a start at node %s: %+v, want the code %q", s.label, line.Error, want)
+		n.t.Fatalf("a start at node %s: %+v, want the code %q", n.addr, line.Error, want)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -26,32 +27,61 @@ func former(t *testing.T) string {
 	return buildCommit(t, cmp.Or(os.Getenv("WORKMANAGER_E2E_FORMER"), formerCommit))
 }
 
-// buildCommit builds the program of a commit.
+// needCommit returns the full hash of a commit, or skips the test if the history lacks it. Below soak size
+// it also skips for every commit but lastRelease, so call it in the subtest that uses the commit.
+func needCommit(t *testing.T, commit string) string {
+	t.Helper()
+	if commit != lastRelease {
+		tier.Soak(t)
+	}
+	need(t, false, "git", "tar")
+	hash, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", commit+"^{commit}").Output()
+	if err != nil {
+		t.Skipf("the history has no commit %s: %v", commit, err)
+	}
+	return strings.TrimSpace(string(hash))
+}
+
+// releasedLibrary returns the source of a commit's client, given the extension of its file.
+func releasedLibrary(t *testing.T, commit, extension string) string {
+	t.Helper()
+	return outputIn(t, ".", `git show "$1"`, needCommit(t, commit)+":web/clients/workmanager"+extension) + "\n"
+}
+
+// buildCommit returns the program of a commit. All test processes share it in the user's cache
+// directory, and the first to need it builds it.
 func buildCommit(t *testing.T, commit string) string {
 	t.Helper()
-	need(t, false, "git", "tar")
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	hash, err := exec.CommandContext(t.Context(), "git", "-C", root, "rev-parse", "--verify", commit+"^{commit}").Output()
-	if err != nil {
-		t.Skipf("the history has no commit %s to upgrade from: %v", commit, err)
-	}
+	hash := needCommit(t, commit)
 	// The build cache is keyed by directory, so the source stays in one place per commit.
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = t.TempDir()
 	}
-	source := filepath.Join(cache, "workmanager-e2e", strings.TrimSpace(string(hash)))
+	source := filepath.Join(cache, "workmanager-e2e", hash)
 	if _, err := os.Stat(source); err != nil {
-		extractCommit(t, root, commit, source)
+		extractCommit(t, repoPath(t, "."), commit, source)
 	}
-	program := filepath.Join(t.TempDir(), "workmanager")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", program, ".") // DWARF doubles the time to link
+	lock, err := os.Open(source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if err := flock(lock, syscall.LOCK_EX); err != nil {
+		t.Fatal(err)
+	}
+	program := filepath.Join(source, "workmanager")
+	if _, err := os.Stat(program); err == nil {
+		return program
+	}
+	partial := program + ".tmp"
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", partial, ".") // DWARF doubles the time to link
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build commit %s: %v: %s", commit, err, out)
+	}
+	if err := os.Rename(partial, program); err != nil {
+		t.Fatal(err)
 	}
 	return program
 }
@@ -73,18 +103,19 @@ func extractCommit(t *testing.T, root, commit, dir string) {
 	}
 }
 
-// TestUpgrade_oneNodeAtATime takes a pair from a former build to this one as operations.md says,
-// a node at a time, under clients: none of them sees an error at the node that
-// runs, the two builds keep each other's jobs meanwhile, and every value is right
-// in the end. There is no way back, and the former build says so.
-//
 // Guarantee: deployment.
 func TestUpgrade_oneNodeAtATime(t *testing.T) {
 	tier.Long(t)
+	upgradeUnderLoad(t, buildCommit(t, lastRelease), func(*pair) {})
+}
+
+// upgradeUnderLoad takes a new pair from the program old to this build, one node at a time, as operations.md says.
+// It checks that clients see no error at the node that runs, that the two builds replicate each other's jobs, and
+// that every value is right in the end. It calls checkMixed while only node a is upgraded.
+func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {
 	if raced {
 		t.Skip("tier: two more builds with the race detector take too long")
 	}
-	old := former(t)
 	rng := random(t)
 	p, b := idlePair(t, "--workers", "1"), newPairLedger()
 	p.a.binary, p.b.binary = old, old
@@ -110,9 +141,7 @@ func TestUpgrade_oneNodeAtATime(t *testing.T) {
 	for _, s := range p.nodes() { // the two builds confirm each other's jobs
 		s.both(syncTimeout)
 	}
-	if r := p.a.must(http.StatusServiceUnavailable, "PUT", "/v1/run/x?wait=0", strings.NewReader("in")); !strings.Contains(string(r.body), "upgrade the peer first") {
-		t.Errorf("a job of a kind beside the former build: %v", r)
-	}
+	checkMixed(p)
 	t.Logf("node a %s, node b %s: in step", p.a.status().Version, was)
 	clients.stop()
 
@@ -126,6 +155,18 @@ func TestUpgrade_oneNodeAtATime(t *testing.T) {
 	clients.stop()
 	b.checkNoFaults(t)
 	p.audit(b)
+	return p
+}
+
+// The former build has no program jobs. After the upgrade it refuses the database, and its peer refuses it.
+func TestUpgrade_fromTheFormerBuildCannotBeUndone(t *testing.T) {
+	tier.Long(t)
+	old := former(t)
+	p := upgradeUnderLoad(t, old, func(p *pair) {
+		if r := p.a.must(http.StatusServiceUnavailable, "PUT", "/v1/run/x?wait=0", strings.NewReader("in")); !strings.Contains(string(r.body), "upgrade the peer first") {
+			t.Errorf("a job of a kind beside the former build: %v", r)
+		}
+	})
 
 	p.a.submitBoth(fileSized("in"))
 	p.a.stop()

@@ -57,6 +57,9 @@ func TestRun_resumesARunOfTheFirstRelease(t *testing.T) {
 // of a row, and does not watch exported functions.
 const releaseWithoutDoubts = "26caa0c4"
 
+// firstReleaseWithDoubts also keeps empty cells, and watches exported functions.
+const firstReleaseWithDoubts = "ef5a8a64"
+
 // upgradePrelude begins each script of TestRun_carriesOverTheStateOfReleases. The program ./job logs its start,
 // and prints its input. Until the file "free" exists, it fails for the input c, or with "hang" waits.
 const upgradePrelude = `set -e
@@ -81,8 +84,8 @@ await() { until grep -qs "$1" "$2"; do sleep 0.05; done; }
 func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	releases := []string{"fdbaff2", "a0b27308", releaseWithoutDoubts, lastRelease}
-	withJournals, withResults := releases[1:], releases[2:]
+	releases := []string{"fdbaff2", "a0b27308", releaseWithoutDoubts, firstReleaseWithDoubts, lastRelease}
+	withJournals, withResults, withDoubts := releases[1:], releases[2:], releases[3:]
 	cases := map[string]struct {
 		script, stdout, starts string
 		only                   []string // the releases that the case applies to; nil means all
@@ -146,14 +149,14 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 				$NEW run --csv rows $flags --quiet -- sh -c './job {1} {2} {3}' 2>&1 | grep -c 'the quoting of empty cells changed'
 			done`,
 			stdout: "1 1", starts: "a,a,b,b"},
-		"empty cell": {only: []string{lastRelease}, script: `
+		"empty cell": {only: withDoubts, script: `
 			printf 'a,,1\nb,x,2\n' >rows
 			for flags in '--key k' '--update --out {1}.out'; do
 				$OLD run --csv rows $flags -- sh -c './job {1} {2} {3}' >/dev/null
 				$NEW run --csv rows $flags --quiet -- sh -c './job {1} {2} {3}' 2>&1 >/dev/null | wc -l
 			done`,
 			stdout: "0 0", starts: "a,a,b,b"},
-		"doubt": {only: []string{lastRelease}, script: `
+		"doubt": {only: withDoubts, script: `
 			script='./job {} || exit; test {} != a || { echo new >a.new; mv a.new a; }'
 			fails $OLD run a b c --retries 0 --out {}.out -- sh -c "$script"
 			touch free
@@ -166,7 +169,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			call $NEW '' b | grep -c warning || true
 			call $NEW 'true;' b | grep -c 'warning: the function f changed; 1 result'`,
 			stdout: "0 1", starts: "a,b"},
-		"function": {only: []string{lastRelease}, script: `
+		"function": {only: withDoubts, script: `
 			export LEVEL=1
 			call() { env "BASH_FUNC_f%%=() { ./job \$1 \$LEVEL; $2 }" $1 run a $3 --key k -- bash -c 'f {}' 2>&1; }
 			call $OLD >/dev/null
@@ -205,12 +208,12 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			stdout: "a SECRET 4 b c", starts: "a,b,c,c"},
 	}
 	for _, commit := range releases {
-		released := buildCommit(t, commit)
 		for name, tc := range cases {
 			if tc.only != nil && !slices.Contains(tc.only, commit) {
 				continue
 			}
 			t.Run(commit+"/"+name, func(t *testing.T) {
+				released := buildCommit(t, commit)
 				r := runner{dir: t.TempDir(), state: t.TempDir()}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()

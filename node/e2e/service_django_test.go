@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -172,11 +171,9 @@ func TestDjango_sharesJobsWithTheLastRelease(t *testing.T) {
 	current := newDjangoSite(t)
 	released := current
 	released.dir = t.TempDir()
-	if err := exec.CommandContext(t.Context(), "git", "cat-file", "-e", lastRelease).Run(); err != nil {
-		t.Skipf("the history has no commit %s: %v", lastRelease, err)
-	}
+	commit := needCommit(t, lastRelease)
 	for _, source := range []string{"node/e2e/testdata/django_site", "web/clients"} {
-		outputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, lastRelease+":"+source, released.dir)
+		outputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, commit+":"+source, released.dir)
 	}
 	for _, sites := range [][2]djangoSite{{released, current}, {current, released}} {
 		producer, consumer := sites[0], sites[1]

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -318,10 +317,6 @@ func (c *conformance) closedSocket() {
 }
 
 func (c *conformance) releasedClient() {
-	released, err := exec.CommandContext(c.t.Context(), "git", "show", releaseWithoutHandlers+":web/clients/workmanager"+c.language).Output()
-	if err != nil {
-		c.t.Skipf("the history has no commit %s: %v", releaseWithoutHandlers, err)
-	}
-	old := newDriver(c.t, "driver"+c.language, string(released)).with(c.env...)
+	old := newDriver(c.t, "driver"+c.language, releasedLibrary(c.t, releaseWithoutHandlers, c.language)).with(c.env...)
 	old.isolated("-j", "1").start("work", "x", "1").awaitText("client file")
 }

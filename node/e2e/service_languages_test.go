@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -44,11 +43,7 @@ func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 		for _, commit := range []string{releaseWithoutHandlers, lastRelease} {
 			t.Run(interpreter+" of "+commit, func(t *testing.T) {
 				t.Parallel()
-				released, err := exec.CommandContext(t.Context(), "git", "show", commit+":"+library).Output()
-				if err != nil {
-					t.Skipf("the history has no commit %s: %v", commit, err)
-				}
-				test(t, newDriver(t, "driver"+extension, string(released)))
+				test(t, newDriver(t, "driver"+extension, releasedLibrary(t, commit, extension)))
 			})
 		}
 	}
