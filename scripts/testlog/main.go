@@ -3,7 +3,9 @@
 // tier runs. A recap of the failed tests and their messages comes last. The two lists are appended
 // to the files SKIPS and RECAP, if given.
 //
-//	go test -json ./... | go run ./scripts/testlog [SKIPS [RECAP]]
+//	go test -json ./... | go run ./scripts/testlog [-slow DURATION] [SKIPS [RECAP]]
+//
+// With -slow, the list of skipped tests also warns of each package that has taken longer.
 //
 // The exit code is 1 if anything failed or no package finished. With WORKMANAGER_E2E_SKIP=fail, a
 // skip is a failure too, unless its reason begins with one of these:
@@ -17,6 +19,7 @@ import (
 	"bufio"
 	"cmp"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -24,6 +27,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // event is a record of `go doc cmd/test2json`.
@@ -33,29 +37,36 @@ type event struct {
 	Elapsed                       float64
 }
 
+type options struct {
+	isStrict bool          // a test that is skipped without an accepted reason has failed
+	slow     time.Duration // a package that takes longer gets a warning; 0 means no limit
+}
+
 const numSlowest = 15
 
 func main() {
-	if len(os.Args) > 3 {
-		fmt.Fprintln(os.Stderr, "usage: go test -json … | testlog [SKIPS [RECAP]]")
+	opts := options{isStrict: os.Getenv("WORKMANAGER_E2E_SKIP") == "fail"}
+	flag.DurationVar(&opts.slow, "slow", 0, "warn of a package that takes longer")
+	flag.Parse()
+	if flag.NArg() > 2 {
+		fmt.Fprintln(os.Stderr, "usage: go test -json … | testlog [-slow DURATION] [SKIPS [RECAP]]")
 		os.Exit(2)
 	}
 	lists := []*os.File{os.Stdout, os.Stdout}
-	for i, name := range os.Args[1:] {
+	for i, name := range flag.Args() {
 		var err error
 		if lists[i], err = os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o666); err != nil {
 			fmt.Fprintln(os.Stderr, "testlog:", err)
 			os.Exit(2)
 		}
 	}
-	if !summarize(os.Stdin, os.Stdout, lists[0], lists[1], os.Getenv("WORKMANAGER_E2E_SKIP") == "fail") {
+	if !summarize(os.Stdin, os.Stdout, lists[0], lists[1], opts) {
 		os.Exit(1)
 	}
 }
 
 // summarize reports whether at least one package finished and nothing failed.
-// If isStrict, a test that is skipped without an accepted reason has failed.
-func summarize(events io.Reader, out, skips, failures io.Writer, isStrict bool) (ok bool) {
+func summarize(events io.Reader, out, skips, failures io.Writer, opts options) (ok bool) {
 	output := map[string][]string{} // by package and test, until the test ends
 	times := timings{}
 	var failed recap
@@ -98,7 +109,7 @@ func summarize(events io.Reader, out, skips, failures io.Writer, isStrict bool) 
 			class, _, _ := strings.Cut(why, ":")
 			switch {
 			case e.Test == "", class == "tier", isFuzzInput(e.Test):
-			case isStrict && class != "measurement" && class != "unsupported":
+			case opts.isStrict && class != "measurement" && class != "unsupported":
 				failed.add(name+" (skipped)", output[name])
 				fmt.Fprintf(out, "MISSING: %s: %s\n", name, why)
 			default:
@@ -109,6 +120,9 @@ func summarize(events io.Reader, out, skips, failures io.Writer, isStrict bool) 
 			delete(output, name)
 			if e.Test == "" {
 				finished = true
+				if opts.slow > 0 && e.Elapsed > opts.slow.Seconds() {
+					fmt.Fprintf(skips, "WARNING: %s took %.0f s, more than %v; move tests to the long tier\n", e.Package, e.Elapsed, opts.slow)
+				}
 			} else {
 				times[name] = e.Elapsed
 			}

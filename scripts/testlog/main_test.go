@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 )
 
 func output(test, text string) event {
@@ -43,6 +44,11 @@ func TestSummarize(t *testing.T) {
 				output("", "PASS"), output("", "ok p"), end("pass", "", 11),
 			},
 			out: "ok p\n\t   7.0 s  p TestParallel/a\n\t   3.0 s  p TestSerial\n",
+		},
+		{
+			name: "slow package", ok: true,
+			events: []event{end("pass", "", 300), end("pass", "", 301)},
+			skips:  "WARNING: p took 301 s, more than 5m0s; move tests to the long tier\n",
 		},
 		{
 			name:   "failure",
@@ -89,7 +95,7 @@ func TestSummarize(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out, skips strings.Builder
-			ok := summarize(encode(t, c.events), &out, &skips, io.Discard, c.isStrict)
+			ok := summarize(encode(t, c.events), &out, &skips, io.Discard, options{isStrict: c.isStrict, slow: 5 * time.Minute})
 			if ok != c.ok || out.String() != c.out || skips.String() != c.skips {
 				t.Errorf("got %v, %q, skips %q; want %v, %q, skips %q", ok, &out, &skips, c.ok, c.out, c.skips)
 			}
@@ -130,7 +136,7 @@ func TestSummarize_recapHasOwnMessagesOfFailures(t *testing.T) {
 		},
 	} {
 		var got strings.Builder
-		if ok := summarize(encode(t, c.events), io.Discard, io.Discard, &got, true); ok || got.String() != c.want {
+		if ok := summarize(encode(t, c.events), io.Discard, io.Discard, &got, options{isStrict: true}); ok || got.String() != c.want {
 			t.Errorf("%s: got %v, %q; want false, %q", name, ok, &got, c.want)
 		}
 	}
