@@ -4,7 +4,8 @@
 //
 //	go run ./scripts/longtests DIR...
 //
-// Each line of output is a directory and a test name, separated by a space.
+// Each line of output is a directory and a test name, separated by a space. A test that differs only at soak
+// size is listed only with WORKMANAGER_E2E_LONG=soak.
 package main
 
 import (
@@ -12,6 +13,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"maps"
 	"os"
 	"path/filepath"
@@ -20,7 +22,13 @@ import (
 	"strings"
 )
 
-const tierPath = "workmanager/jobs/jobstest/tier"
+const (
+	tierPath = "workmanager/jobs/jobstest/tier"
+	soakKey  = tierPath + ".Soak" // stands for all of soakOnly in a graph
+)
+
+// soakOnly are the functions of package tier that behave alike in the quick and the long tier.
+var soakOnly = []string{"IsSoak", "Repeats", "Soak"}
 
 func main() {
 	if len(os.Args) < 2 {
@@ -28,7 +36,7 @@ func main() {
 		os.Exit(2)
 	}
 	for _, dir := range os.Args[1:] {
-		tests, err := longTests(dir)
+		tests, err := longTests(dir, os.Getenv("WORKMANAGER_E2E_LONG") == "soak")
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "longtests:", err)
 			os.Exit(1)
@@ -41,7 +49,7 @@ func main() {
 
 // longTests returns the sorted names of the tests in dir that use package tier. Declarations are
 // matched by name, without types, so the result may include extra tests but never omits a test.
-func longTests(dir string) ([]string, error) {
+func longTests(dir string, isSoak bool) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -57,6 +65,9 @@ func longTests(dir string) ([]string, error) {
 	}
 	reached := map[string]bool{}
 	g.visit(tierPath, reached)
+	if isSoak {
+		g.visit(soakKey, reached)
+	}
 	if !reached["TestMain"] && !reached["init"] { // these two affect every test
 		maps.DeleteFunc(g.tests, func(name string, _ bool) bool { return !reached[name] })
 	}
@@ -90,6 +101,10 @@ func (g graph) addFile(path string) error {
 	}
 	add := func(user string, decl ast.Node) {
 		ast.Inspect(decl, func(n ast.Node) bool {
+			if importsTier && isSoakOnly(n) {
+				g.users[soakKey] = append(g.users[soakKey], user)
+				return false
+			}
 			if id, ok := n.(*ast.Ident); ok {
 				name := id.Name
 				if importsTier && name == "tier" {
@@ -131,6 +146,12 @@ func (g graph) addFile(path string) error {
 		}
 	}
 	return nil
+}
+
+// isSoakOnly reports whether n is tier.F for a function F of soakOnly.
+func isSoakOnly(n ast.Node) bool {
+	selector, ok := n.(*ast.SelectorExpr)
+	return ok && types.ExprString(selector.X) == "tier" && slices.Contains(soakOnly, selector.Sel.Name)
 }
 
 // visit marks every declaration that uses name, directly or indirectly.

@@ -16,6 +16,7 @@ func TestLongTests(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		files     map[string]string
+		isSoak    bool
 		want, err string
 	}{
 		{name: "direct", want: "FuzzB TestA", files: map[string]string{
@@ -29,6 +30,10 @@ func TestLongTests(t *testing.T) {
 			"a_test.go": tier + quick + "func (*T) Read() { tier.Of(1, 2) }\nfunc TestA() { io.ReadAll(&T{}) }"}},
 		{name: "TestMain affects every test", want: "TestQuick", files: map[string]string{
 			"a_test.go": tier + quick + "func TestMain() { tier.IsLong() }"}},
+		{name: "differs only at soak size", want: "TestB", files: map[string]string{
+			"a_test.go": tier + "func TestA() { tier.Repeats(1, 2) }\nfunc TestB() { tier.Repeats(tier.Of(1, 2), 3) }"}},
+		{name: "at soak size", isSoak: true, want: "TestA", files: map[string]string{
+			"a_test.go": tier + quick + "func TestA() { tier.Soak(t) }"}},
 		{name: "a variable named tier", files: map[string]string{
 			"a_test.go": header + "func TestA() { tier := 1 }"}},
 		{name: "imported outside tests", err: "a.go: import package tier only in test files", files: map[string]string{
@@ -43,7 +48,7 @@ func TestLongTests(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			tests, err := longTests(dir)
+			tests, err := longTests(dir, c.isSoak)
 			if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) {
 				t.Fatalf("error %v, want %q", err, c.err)
 			}

@@ -50,6 +50,15 @@ func Of(quick, long int) int {
 	return quick
 }
 
+// Repeats returns gate, or soak if WORKMANAGER_E2E_LONG is "soak". It is for a test that only repeats
+// itself with more seeds or variants: unlike Of, it does not make scripts/check run the test a second time.
+func Repeats(gate, soak int) int {
+	if IsSoak() {
+		return soak
+	}
+	return gate
+}
+
 // Rounds is like Of for repetitions that are too slow for every run of scripts/check.
 // It returns soak if WORKMANAGER_E2E_LONG is "soak".
 func Rounds(quick, long, soak int) int {

@@ -12,6 +12,15 @@ func TestOf_readsEnvironmentOnEachCall(t *testing.T) {
 	}
 }
 
+func TestRepeats(t *testing.T) {
+	for value, want := range map[string]int{"": 1, "1": 1, "soak": 2} {
+		t.Setenv("WORKMANAGER_E2E_LONG", value)
+		if got := Repeats(1, 2); got != want {
+			t.Errorf("WORKMANAGER_E2E_LONG=%s: Repeats(1, 2) = %d, want %d", value, got, want)
+		}
+	}
+}
+
 func TestRounds(t *testing.T) {
 	for value, want := range map[string]int{"": 1, "1": 2, "soak": 3} {
 		t.Setenv("WORKMANAGER_E2E_LONG", value)
