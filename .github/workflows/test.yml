@@ -1,4 +1,4 @@
-# Each push and each release runs the tests and scripts/check --fast. Each night runs scripts/check --long instead.
+# After the tests, a push runs scripts/check --fast, a release all of scripts/check, and each night scripts/check --long.
 name: test
 
 on:
@@ -42,8 +42,10 @@ jobs:
       - name: Install the tools
         run: .ci/install >>"$GITHUB_ENV"
       - name: go test ./...
-        run: go test -json -timeout 40m ./... | go run ./scripts/testlog
-      - if: github.event_name != 'schedule'
+        run: go test -json -timeout 40m ./... | go run ./scripts/testlog -slow 5m
+      - if: github.event_name != 'schedule' && github.ref_type != 'tag'
         run: scripts/check --fast
+      - if: github.ref_type == 'tag'
+        run: scripts/check
       - if: github.event_name == 'schedule'
         run: scripts/check --long

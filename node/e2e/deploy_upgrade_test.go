@@ -67,7 +67,7 @@ func buildCommit(t *testing.T, commit string) string {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	if err := flock(lock, syscall.LOCK_EX); err != nil {
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
 	program := filepath.Join(source, "workmanager")

@@ -61,10 +61,6 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if err := shareMachine(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
 	if binary = os.Getenv("WORKMANAGER_E2E_BINARY"); binary != "" && !raced {
 		return m.Run()
 	}
