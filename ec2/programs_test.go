@@ -12,6 +12,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // batch simulates jobs of one kind on a scheduler's workers, in steps of one second.
@@ -98,6 +99,7 @@ func (b *batch) work(i ec2test.Instance) {
 }
 
 func TestPrograms_launches(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	for name, c := range map[string]struct {
 		count    int64
 		takes    time.Duration

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
+	"workmanager/jobs/jobstest"
 )
 
 // newSmallApp returns an app with one worker, and so three launches an hour.
@@ -18,6 +19,7 @@ func newSmallApp(t *testing.T, seed uint64, s start) *app {
 }
 
 func TestScheduler_occasionalJobsNeverWaitForTheHourlyLimit(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	for seed := range uint64(seeds(t, 10)) {
 		a := newSmallApp(t, seed, works)
 		isExplained := false

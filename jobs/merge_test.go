@@ -96,7 +96,7 @@ func TestBriefLaws(t *testing.T) {
 	random, b := rand.New(rand.NewPCG(3, 4)), make([]byte, 512)
 	merge := func(a, b jobs.Row) jobs.Row { return jobs.Receive(&a, b, time.Time{}).Row }
 	equal := func(a, b jobs.Row) bool { return !jobs.Receive(&a, b, time.Time{}).Changed && a.Job.Equal(b.Job) }
-	for range tier.Of(20_000, 500_000) {
+	for range tier.Repeats(20_000, 500_000) {
 		for i := 0; i < len(b); i += 8 {
 			binary.LittleEndian.PutUint64(b[i:], random.Uint64())
 		}
@@ -139,7 +139,7 @@ func FuzzMerge(f *testing.F) {
 // of differences between two rows.
 func TestMergeLaws(t *testing.T) {
 	random, b := rand.New(rand.NewPCG(1, 2)), make([]byte, 128)
-	for range tier.Of(20_000, 1_000_000) {
+	for range tier.Repeats(20_000, 1_000_000) {
 		for i := 0; i < len(b); i += 8 {
 			binary.LittleEndian.PutUint64(b[i:], random.Uint64())
 		}

@@ -35,7 +35,7 @@ func runOnNewPairs(t *testing.T, scenarios []scenario) {
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			for seed := 1; seed <= tier.Of(1, 2); seed++ {
+			for seed := 1; seed <= tier.Repeats(1, 2); seed++ {
 				if err := runVirtualPair(t, seed, s.run); err != nil {
 					t.Error(err)
 				}

@@ -24,7 +24,7 @@ import (
 func TestPrograms_blameNeedsEvidence(t *testing.T) {
 	seeds, err := strconv.Atoi(os.Getenv("WORKMANAGER_PAIR_SEEDS"))
 	if err != nil {
-		seeds = tier.Of(1, 12)
+		seeds = tier.Repeats(1, 12)
 	}
 	for seed := 1; seed <= seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -25,10 +25,10 @@ type scenario struct {
 	mutants []string
 }
 
-// runScenarios runs the scenarios one after the other on one pair. The long tier repeats that
+// runScenarios runs the scenarios one after the other on one pair. The soak repeats that
 // with the roles of the nodes swapped.
 func runScenarios(t *testing.T, scenarios []scenario) {
-	for seed := 1; seed <= tier.Of(1, 2); seed++ {
+	for seed := 1; seed <= tier.Repeats(1, 2); seed++ {
 		if err := runVirtualPair(t, seed, func(p *virtualPair) {
 			for _, s := range scenarios {
 				p.trace = []string{s.name}

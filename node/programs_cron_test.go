@@ -17,7 +17,7 @@ import (
 //
 // Guarantee: cron.
 func TestPrograms_cronSeeded(t *testing.T) {
-	for seed := 1; seed <= pairSeeds(tier.Of(1, 12)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkSlots); err != nil {
 				t.Error(err)

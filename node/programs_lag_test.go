@@ -20,7 +20,7 @@ const burstLag = 20 * time.Second
 func TestPrograms_lag(t *testing.T) {
 	for _, s := range lagScenarios {
 		t.Run(s.name, func(t *testing.T) {
-			for seed := 1; seed <= tier.Of(1, 2); seed++ {
+			for seed := 1; seed <= tier.Repeats(1, 2); seed++ {
 				if err := runVirtualPair(t, seed, s.run); err != nil {
 					t.Error(err)
 				}

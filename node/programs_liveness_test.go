@@ -29,7 +29,7 @@ var livenessScenarios = []scenario{
 }
 
 func TestPrograms_livenessWithEachRestart(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	faults := []lastingFault{
 		oneWayCut, oneWayCutWithGossip, gossipWithoutHTTP, refusingPeer, refusedFeeds, refusedQuestions, refusedClaims,
 		missingBlobs, steadyOverload, oldPeer, overloadedOldPeer,

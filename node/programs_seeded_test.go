@@ -19,7 +19,7 @@ import (
 //
 // Guarantee: lost-disks, readers.
 func TestPrograms_seeded(t *testing.T) {
-	for seed := 1; seed <= pairSeeds(tier.Of(1, 12)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) {
 				w := randomWalk{virtualPair: p}

@@ -233,7 +233,7 @@ func (p *virtualPair) finishCopy(key string) {
 
 // Guarantee: leases.
 func TestPrograms_ticketsSeeded(t *testing.T) {
-	for seed := 1; seed <= pairSeeds(tier.Of(1, 30)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 30)); seed++ {
 		if err := runVirtualPair(t, seed, func(p *virtualPair) {
 			w := randomWalk{virtualPair: p}
 			for range 120 {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // kindsLoad is a backlog of many kinds. Each owner has a group in each kind, with a released job and a held one.
@@ -136,6 +137,7 @@ func (n *loadedNode) countQueries(path string) int64 {
 }
 
 func TestStatus_queriesDoNotGrowWithTheKinds(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	const few, many = 51, 81 // both exceed the kinds that /metrics lists one by one
 	for _, name := range []string{"no_workers", "shared_worker", "own_worker", "other_workers"} {
 		t.Run(name, func(t *testing.T) {

@@ -155,7 +155,7 @@ func TestBlobs_corruptTransferLeavesNothing(t *testing.T) {
 	const size = 4200
 	p.a.submitProgram(jobs.ID{1}, "", strings.Repeat("x", size))
 	p.feed()
-	for at := size - 1; at >= 0; at -= tier.Of(221, 1) {
+	for at := size - 1; at >= 0; at -= tier.Repeats(221, 1) {
 		for how, spoil := range map[string]func(string, []byte) []byte{
 			"cut":     func(_ string, b []byte) []byte { return b[:at] },
 			"changed": func(_ string, b []byte) []byte { b[at]++; return b },

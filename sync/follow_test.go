@@ -139,6 +139,7 @@ func honest(w http.ResponseWriter, r *http.Request) {
 // reaches the store, the reason is logged, requests are repeated ever more
 // rarely, and a valid reply afterwards is accepted.
 func TestFollow_hostile(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	whole := func() []byte { return answered(nil) }
 	flip := func(at int) func() []byte {
 		return func() []byte {

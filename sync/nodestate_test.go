@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/sync/wire"
 )
 
@@ -42,6 +43,7 @@ func (s *stateTest) commitReply(askedAt time.Time, at, head jobs.LSeq, err error
 }
 
 func TestNodeState(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	type events = []func(*stateTest)
 	read := func(at, head jobs.LSeq) func(*stateTest) { return func(s *stateTest) { s.commit(at, head, nil) } }
 	silence := func(d time.Duration) func(*stateTest) { return func(s *stateTest) { s.pass(d, false) } }

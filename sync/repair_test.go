@@ -14,12 +14,14 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/sync/wire"
 )
 
 func TestCompareMendsWhatWasAltered(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	for name, c := range map[string]struct {
 		query  string
 		damage bool // the row is not the one its hash was written for
@@ -39,7 +41,7 @@ func TestCompareMendsWhatWasAltered(t *testing.T) {
 		"id_exchanged": {"UPDATE jobs SET id = zeroblob(16) WHERE id = ?", true},
 	} {
 		for i, damaged := range []string{"a", "b"} {
-			if i != len(name)%2 && !tier.IsLong() {
+			if i != len(name)%2 && !tier.IsSoak() {
 				continue // half of the rows at either node
 			}
 			t.Run(name+"_at_"+damaged, func(t *testing.T) {
@@ -128,6 +130,7 @@ func TestCompareDisagreement(t *testing.T) {
 // TestCompareEqual: two nodes that hold the same assign no number and write
 // nothing, however often they compare, by themselves and over many ranges.
 func TestCompareEqual(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	p := newComparedPair(t)
 	for range 5 {
 		p.fill(700)

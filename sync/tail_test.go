@@ -104,7 +104,7 @@ func (m *tailModel) readAll(from jobs.LSeq, rows int) map[jobs.ID]jobs.LSeq {
 
 // FuzzTail: the tail returns the same as the list of all commits.
 func FuzzTail(f *testing.F) {
-	for seed := range uint64(tier.Of(6, 24)) {
+	for seed := range uint64(tier.Repeats(6, 24)) {
 		f.Add(seed, uint16(1+seed*7), seed%6 == 0)
 	}
 	f.Fuzz(func(t *testing.T, seed uint64, ids uint16, large bool) {

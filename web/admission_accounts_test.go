@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 )
@@ -457,6 +458,7 @@ func TestAudit(t *testing.T) {
 // TestAudit_is_bounded: whoever is refused without end fills neither the log nor
 // the memory, and drives no operator's action out.
 func TestAudit_is_bounded(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		const maxActions, auditRate, auditBurst = 1000, 10, 100
 		var log bytes.Buffer

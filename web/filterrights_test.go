@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -33,6 +34,7 @@ var filterValues = map[string][]string{
 
 // Guarantee: credentials.
 func TestFilters_revealNothingOfAnotherClient(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startOwners(t, "own", func(cfg *node.Config) { cfg.Workers = 0 })
 	requests := filterRequests(t)

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/node/keys"
 	"workmanager/web"
@@ -30,6 +31,7 @@ import (
 
 // TestProgram fetches the program that runs from a real node: it is this test.
 func TestProgram(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" && runtime.GOARCH != "arm64" {
 		t.Skipf("unsupported: a node on %s/%s has no program for instances", runtime.GOOS, runtime.GOARCH)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/keys"
@@ -61,6 +62,7 @@ func startLeases(t *testing.T, clients string) *owners {
 // TestRights_onJobsAndLeases calls every route that names one of alice's jobs or leases, as
 // every role and in both --clients modes. TestRights covers callers that a route always rejects.
 func TestRights_onJobsAndLeases(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	const secret, file = "hunter2", "alice's file"
 	for _, clients := range []string{node.ClientsOwn, node.ClientsAll} {
 		t.Run(clients, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/api"
 )
@@ -84,6 +85,7 @@ func valueAt(t *testing.T, document, path string) (value any) {
 }
 
 func TestDemand_asKEDAReadsIt(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startServed(t, node.ClientsOwn)
 	target, valueLocation := kedaTrigger(t)

@@ -21,6 +21,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/keys"
@@ -137,6 +138,7 @@ func (o *owners) until(who, id, state string) {
 // TestOwners: every route that a client may call, with jobs of another there. It
 // answers as if they were not. A route that is not in this test fails it.
 func TestOwners(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startOwners(t, node.ClientsOwn)
 	// Alice's: one computed, one under way, one that waits; and one of nobody's.

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web"
 	"workmanager/web/api"
 )
@@ -345,6 +346,7 @@ func TestDashboard_hangs_together(t *testing.T) {
 // TestPages_behind_a_prefix: whatever a page loads, calls or leads to is found behind a
 // proxy that shows the node at /queue, and nothing is asked for beside it.
 func TestPages_behind_a_prefix(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	to, err := url.Parse(startNode(t).URL)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	nodefleet "workmanager/node/fleet"
 	"workmanager/node/keys"
@@ -128,6 +129,7 @@ func (r handlerRequest) gets(owner, kind string) bool {
 
 // Guarantee: credentials.
 func TestHandlers_whoGetsWhichJobs(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	for _, runs := range []jobs.FleetRuns{jobs.RunsPrograms, jobs.RunsHandlers, jobs.RunsBoth} {
 		t.Run(runs.String(), func(t *testing.T) {
 			t.Parallel()

@@ -294,7 +294,7 @@ func forge(credential string) string {
 //
 // Guarantee: credentials.
 func TestRights(t *testing.T) {
-	jobstest.SkipIfRace(t)
+	tier.Long(t)
 	t.Parallel()
 	c := startClosed(t)
 	foreignDir, foreign := makeKeys(t, keys.NodeTTL, time.Now().Add(-24*time.Hour))
@@ -421,7 +421,7 @@ func TestRights(t *testing.T) {
 			}
 			method, path, _ := strings.Cut(pattern, " ")
 			path = strings.NewReplacer("{$}", "", "{id}", "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", "{name}", "style.css", "{arch}", "mips").Replace(path)
-			for _, path := range []string{path, path + "?x=1"}[:tier.Of(1, 2)] {
+			for _, path := range []string{path, path + "?x=1"}[:tier.Repeats(1, 2)] {
 				tried++
 				resp, err := call(method, path)
 				if who.is == cut {

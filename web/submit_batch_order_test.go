@@ -82,7 +82,7 @@ func TestBatch_groupsKeepTheirOrder(t *testing.T) {
 		`,malformed`,
 		`,"data":"` + strings.Repeat("A", lineBytes) + `"}`,
 	}
-	for seed := range uint64(tier.Of(2, 20)) {
+	for seed := range uint64(tier.Repeats(2, 20)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var lines []string
 		var accepts []bool

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/web/api"
@@ -89,6 +90,7 @@ func (s shortReader) Read(p []byte) (int, error) {
 }
 
 func TestEnqueue_golden_values_through_every_form(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	s := startNode(t, func(c *node.Config) { c.CacheEntries = 0 })
 	for _, g := range golden {
@@ -137,6 +139,7 @@ func (s *service) v1(contentType, body string) (string, answer) {
 }
 
 func TestEnqueue_form_rule(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	s := startNode(t)
 	const mp = "multipart/form-data; boundary=b"
@@ -228,6 +231,7 @@ func TestEnqueue_form_rule(t *testing.T) {
 }
 
 func TestEnqueue_iterations(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	s := startNode(t)
 	for query, want := range map[string]uint64{

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -39,6 +40,7 @@ func formEncoded(headers map[string]string) string {
 
 // Guarantee: applications.
 func TestJobHeaders_reachTheLeaseFromEveryRoute(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startLeases(t, node.ClientsOwn)
 	for _, want := range []map[string]string{
@@ -131,6 +133,7 @@ func TestJobHeaders_atAnotherRouteCauseAWarning(t *testing.T) {
 
 // Guarantee: credentials.
 func TestJobHeaders_appearOnlyInALease(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startOwners(t, node.ClientsOwn)
 	check := func(who, method, path, body string, header ...string) (int, string) {

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"workmanager/ec2/awscloud"
+	"workmanager/jobs/jobstest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -114,6 +115,7 @@ func TestUserData_invalid(t *testing.T) {
 // TestUserData_runs runs the script as on an instance, with commands of systemd that
 // only record their calls.
 func TestUserData_runs(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("python3 is not installed, which cloud images have")
 	}

@@ -25,7 +25,7 @@ func TestWorkloads(t *testing.T) {
 }
 
 func TestTable(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	if testing.Short() {
 		t.Skip("tier: the simulation takes some seconds")
 	}
@@ -47,8 +47,9 @@ func TestTable(t *testing.T) {
 // TestTable_programs scores the workloads of the table, and others drawn like them that the
 // policy was not chosen by.
 func TestTable_programs(t *testing.T) {
+	tier.Soak(t)
 	sets := [][]Workload{Workloads(), workloads(11), workloads(12), workloads(13)}
-	for _, chains := range sets[:tier.Of(1, len(sets))] {
+	for _, chains := range sets[:tier.Repeats(1, len(sets))] {
 		loads := forCores(chains, Cores)
 		rows := Table(loads, []Rule{Programs(300 * time.Second)}, runtime.GOMAXPROCS(0))
 		Print(os.Stdout, loads, rows)

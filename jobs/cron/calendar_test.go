@@ -179,7 +179,7 @@ func TestNext_agreesWithSystemd(t *testing.T) {
 			loc, _ := time.LoadLocation(zone) // mustParse checks it
 			midnight, _ := time.ParseInLocation(time.DateOnly, day, loc)
 			after := midnight.Add(-150 * time.Minute)
-			for range tier.Of(4, 20) {
+			for range tier.Repeats(4, 20) {
 				crontab, systemd := randomExpr(r)
 				want := systemdSlots(t, systemd+" "+zone, after)
 				calendar := mustParse(t, crontab, zone)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // vector is one line of testdata/vectors.txt.
@@ -51,7 +53,7 @@ func vectors(t testing.TB) []vector {
 		if err != nil {
 			t.Fatalf("vectors.txt: %q: %v", line, err)
 		}
-		if testing.Short() && n > 10_000 {
+		if !tier.IsLong() && n > 10_000 {
 			continue
 		}
 		vs = append(vs, vector{fields[0] + " " + fields[1], vectorData(t, fields[0]), n, fields[2]})

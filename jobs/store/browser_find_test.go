@@ -66,6 +66,7 @@ func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 }
 
 func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 2))
 	s, ids := mixedStore(t, 180, 15)

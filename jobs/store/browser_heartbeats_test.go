@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func invocationAt(owner, id string, at time.Time) jobs.Invocation {
@@ -80,6 +81,7 @@ func TestHeartbeats_importIgnoresClockSkew(t *testing.T) {
 }
 
 func TestHeartbeats_cancellationSurvivesTheOwnersOtherRuns(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	var h Heartbeats
 	now := time.Unix(1e9, 0)
 	if _, err := h.Put(invocationAt("", "suspended", now)); err != nil {

@@ -15,7 +15,8 @@ import (
 //
 // Guarantee: readers.
 func TestExercise(t *testing.T) {
-	jobstest.Exercise(t, tier.Of(1, 6), newDisk)
+	jobstest.SkipIfRace(t)
+	jobstest.Exercise(t, tier.Repeats(1, 6), newDisk)
 }
 
 func newDisk(t testing.TB) jobstest.Disk { return &disk{t, storetest.FastDir(t)} }

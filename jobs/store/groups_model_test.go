@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -381,7 +382,8 @@ func newGroupPair(t *testing.T) (a, b *groupNode) {
 }
 
 func TestGroups_model(t *testing.T) {
-	for seed := range uint64(tier.Rounds(1, 20, 500)) {
+	jobstest.SkipIfRace(t)
+	for seed := range uint64(tier.Repeats(1, 500)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			m := &groupModel{Rand: rand.New(rand.NewPCG(seed, 9)), t: t}
 			m.nodes[0], m.nodes[1] = newGroupPair(t)

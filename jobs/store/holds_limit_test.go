@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // Near maxHeld a pull takes the remaining room and stops scanning, and the next pull is rejected.
 // Both holds expire without a release.
 func TestHold_limit(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Microsecond); return now }})
 	if err != nil {

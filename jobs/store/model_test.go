@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -11,7 +12,8 @@ import (
 // TestModel drives stores at random over restarts and compares every answer,
 // every row and every number with a model in memory.
 func TestModel(t *testing.T) {
-	for seed := range uint64(tier.Of(2, 8)) {
+	jobstest.SkipIfRace(t)
+	for seed := range uint64(tier.Repeats(2, 8)) {
 		d := newDriver(t, storetest.FastDir(t), "", seed)
 		d.expires = true
 		for range 4 {

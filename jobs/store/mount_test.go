@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
@@ -34,6 +35,7 @@ func init() {
 // TestPowerLossOnExt4 removes the disk under a node that writes: only the data
 // on the device at that moment, without the page cache, is left.
 func TestPowerLossOnExt4(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	tools := []string{"mount", "umount", "mkfs.ext4", "cp"}
 	got := storetest.InNamespace(t, "power", tools, "")
 	t.Logf("synchronous=FULL: %s", got)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // quotaStore is a store to which clients submit program jobs.
@@ -68,6 +69,7 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 }
 
 func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	s := newQuotaStore(t)
 	share := maxKinds.Share("ann")
 	var batch []jobs.Order

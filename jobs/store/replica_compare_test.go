@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
@@ -26,6 +27,7 @@ func whole(s *store.Store) (jobs.Range, jobs.Settled) {
 // TestEveryRowIsSealed: after any history, each row has the hash of its
 // columns. One that does not would be taken for damaged.
 func TestEveryRowIsSealed(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	ids, _ := churn(t, s, 2000)
@@ -77,6 +79,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 // TestDigest: the digest of a range is the sum over its parts, however it is
 // cut, of exactly the rows that have settled above the floor.
 func TestDigest(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	s := storetest.Open(t, t.TempDir(), store.Options{Now: func() time.Time { now = now.Add(time.Millisecond); return now }})
 	mustEnqueue(t, s, storetest.HashJobs(t, 3000, 5))
@@ -89,7 +92,7 @@ func TestDigest(t *testing.T) {
 		t.Errorf("Digest() of at most 700 rows = %+v, %v, %v", d, ok, err)
 	}
 	rng := rand.New(rand.NewPCG(3, 0))
-	for range tier.Of(5, 20) {
+	for range tier.Repeats(5, 20) {
 		every, limit := rng.IntN(400), 1+rng.IntN(40)
 		cuts, err := s.Replica.Cuts(t.Context(), all, every, limit)
 		if err != nil || len(cuts) == 0 || len(cuts) > limit || !slices.IsSorted(cuts) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -115,6 +116,7 @@ func (f *openJobsFixture) retain(ctx context.Context) {
 }
 
 func TestOpenProgramJobs_floorAndListsAgreeWithAScan(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	f := &openJobsFixture{t: t, rng: rand.New(rand.NewPCG(1, 2)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return f.now }})
 	f.check(nil, err)

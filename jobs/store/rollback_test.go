@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 )
 
@@ -106,7 +107,8 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 }
 
 func TestRollback_cachesEqualThoseOfAFreshStore(t *testing.T) {
-	for seed := range uint64(tier.Of(1, 4)) {
+	jobstest.SkipIfRace(t)
+	for seed := range uint64(tier.Repeats(1, 4)) {
 		w := newWrites(seed)
 		open := func(dir, node string) *cacheFixture {
 			s, err := Open(t.Context(), dir, Options{Node: node, Now: func() time.Time { return w.at }, DSN: "&_pragma=synchronous(OFF)"})

@@ -70,7 +70,7 @@ func TestRun_checksLargeFileWhileServing(t *testing.T) {
 	}
 
 	found := 0
-	for page := int(small.Size()) / 4096; page > 1 && found < tier.Of(1, 20); page-- {
+	for page := int(small.Size()) / 4096; page > 1 && found < tier.Repeats(1, 20); page-- {
 		dir := t.TempDir()
 		harmed := append([]byte(nil), b...)
 		for i := range 64 { // over the header of the page and its first cell pointers

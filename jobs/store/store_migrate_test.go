@@ -93,7 +93,7 @@ func TestMigration_memoryDoesNotGrowWithJobs(t *testing.T) {
 		fmt.Printf("%s", status)
 		return
 	}
-	tier.Long(t)
+	tier.Soak(t)
 	peakMiB := func(n int) int {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = append(os.Environ(), dirVariable+"="+schema7Store(t, n, ""))

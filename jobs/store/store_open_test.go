@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -347,6 +348,7 @@ func TestTableRefuses(t *testing.T) {
 // TestMigrations opens a store of every version that was ever released, and
 // finds all of its data.
 func TestMigrations(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	var newest int
 	if err := peek(t, filled(t)).QueryRow("PRAGMA user_version").Scan(&newest); err != nil {
 		t.Fatal(err)

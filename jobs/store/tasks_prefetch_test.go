@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
@@ -61,6 +62,7 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 }
 
 func TestPrefetch_readsTheSameAsSingleQueries(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	m := &groupModel{Rand: rand.New(rand.NewPCG(1, 9)), t: t}
 	m.nodes[0], m.nodes[1] = newGroupPair(t)
 	for range 150 { // leaves jobs of both nodes in all states

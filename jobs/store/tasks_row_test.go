@@ -346,7 +346,7 @@ func TestTasks_model(t *testing.T) {
 		inputs[i] = bytes.Repeat([]byte{byte(i)}, 3000+1000*i)
 	}
 	var tickets []string
-	for id := byte(1); id < byte(tier.Of(40, 120)); id++ {
+	for id := byte(1); id < byte(tier.Repeats(40, 120)); id++ {
 		k.submit(id, inputs[rng.IntN(len(inputs))], inputs[1+rng.IntN(5):]...)
 		for range 3 {
 			switch rng.IntN(7) {

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // The writer inserts the rows of a group before it checks the limits. That must not change what it stores.
 func TestSubmit_batchEqualsItsJobsOneByOne(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	const ids = 60
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))

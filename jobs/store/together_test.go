@@ -244,7 +244,7 @@ func parting(a, b string) (string, string) {
 // also if one of them fails and all of them are retried, and whether the rows
 // are cached or have to be read.
 func TestOneCommitOfMany(t *testing.T) {
-	for seed := range uint64(tier.Of(1, 24)) {
+	for seed := range uint64(tier.Repeats(1, 24)) {
 		w := newWrites(seed)
 		dirs := [2]string{t.TempDir(), t.TempDir()}
 		var s [2]*Store

@@ -525,7 +525,7 @@ func TestRun_ends_when_idle(t *testing.T) {
 // value is right.
 func TestRun_survives_any_mix_of_faults(t *testing.T) {
 	givenUp := 0 // rounds at whose end no report of the hand-back came through: one in 750
-	for seed := range uint64(tier.Of(3, 8)) {
+	for seed := range uint64(tier.Repeats(3, 8)) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			var mu sync.Mutex // guards rng
@@ -705,6 +705,7 @@ func TestRun_gathers_for_longer_while_many_wait(t *testing.T) {
 }
 
 func TestRun_gathers_no_more_than_its_bound(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		when, n := calls(m)

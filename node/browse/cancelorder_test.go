@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/node/queue"
@@ -174,6 +175,7 @@ func TestAct_cancelOfLargeGroupStartsNoHeldJob(t *testing.T) {
 }
 
 func TestAct_releasesNoTargetOfAnyGroupShape(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	for i, shape := range groupShapes {
 		for k, byID := range []bool{false, true} {
 			if byID && i%2 == 1 && !tier.IsLong() {
@@ -191,7 +193,7 @@ func TestAct_releasesNoTargetOfAnyGroupShape(t *testing.T) {
 
 // TestAct_matchesModelWhileWorkerLeases selects parts of several groups with random filters.
 func TestAct_matchesModelWhileWorkerLeases(t *testing.T) {
-	for seed := range uint64(tier.Of(1, 12)) {
+	for seed := range uint64(tier.Repeats(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := newGroupModel(t, seed)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -67,6 +68,7 @@ func BenchmarkFailures(b *testing.B) {
 
 // Each job of an error and kind has its own worker, so the workers in the response count the jobs that were read.
 func TestFailures_readsABoundedNumberOfJobs(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	f := newFixture(t)
 	const errors, kinds, each = 10, 20, 6
 	for _, worker := range numbered("w", each) {

@@ -429,12 +429,13 @@ func (m *filterModel) checkAction(do string, f api.JobFilter, mayChange bool) {
 	}
 }
 
-// TestFilters_matchModel tries every subset of the filters with every state in the long tier, and otherwise
+// TestFilters_matchModel tries every subset of the filters with every state at soak size, and otherwise
 // each single filter and a sample of the rest. Each is checked in a list with its count, a dry run and an action.
 func TestFilters_matchModel(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	params := append(slices.Sorted(maps.Keys(new(api.JobFilter).Params())), "error_key")
 	params = slices.DeleteFunc(params, func(name string) bool { return name == "state" })
-	isLong := tier.IsLong()
+	isSoak := tier.IsSoak()
 	for i, state := range []string{"", "queued", "leased", "completed", "failed", "cancelled", "retrying", "snoozed", "scheduled", "held"} {
 		t.Run(cmp.Or(state, "any"), func(t *testing.T) {
 			t.Parallel()
@@ -442,7 +443,7 @@ func TestFilters_matchModel(t *testing.T) {
 			var subsets []filterSubset
 			for set := range uint(1) << len(params) {
 				isSampled := bits.OnesCount(set) <= 1 || rng.IntN(20*bits.OnesCount(set)) < 2
-				if isLong || isSampled {
+				if isSoak || isSampled {
 					subsets = append(subsets, filterSubset{subsetOf(params, set), isSampled})
 				}
 			}

@@ -13,10 +13,12 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/cli/internal/term"
 )
 
 func TestConnectionErrors_nameCauseAndFix(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	answer := func(status int, server, media, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)

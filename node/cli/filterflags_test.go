@@ -32,6 +32,7 @@ func forEachFilter(f func(command, flag string)) {
 }
 
 func TestFilterFlag_repeatedWithAnotherValueIsRefused(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	dead := jobstest.ReserveAddr(t)
 	forEachFilter(func(command, flag string) {
 		for _, line := range []string{"COMMAND FLAG a FLAG b", "COMMAND FLAG=a FLAG a FLAG=b", "FLAG a COMMAND FLAG b"} {

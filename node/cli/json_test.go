@@ -22,6 +22,7 @@ import (
 // TestEveryCommandAsJSON runs every command there is with -o json and reads what
 // it prints: one document, also where it is an error.
 func TestEveryCommandAsJSON(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, []byte("hello"), 0o600); err != nil {

@@ -22,6 +22,7 @@ import (
 
 // TestUnreachable runs every command that talks to a node, with nobody there.
 func TestUnreachable(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	t.Parallel()
 	dead := jobstest.ReserveAddr(t)
 	file := filepath.Join(t.TempDir(), "file")

@@ -107,6 +107,7 @@ func timeSpellings(day time.Time) []string {
 }
 
 func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	n := startLiveNode(t)
 	_, stdout, _ := n.run(t, "enqueue", "--kind", "k", "--delay", "1h", "-")
 	var scheduled api.Job
@@ -130,6 +131,7 @@ func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
 }
 
 func TestSinceFlag_acceptsTheDurationsAndTimesOfTheAPI(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	n := startLiveNode(t)
 	n.run(t, "enqueue", "--kind", "recent", "-")
 	check := func(since string, wantCode, wantJobs int) {

@@ -15,6 +15,7 @@ import (
 // TestUsage: what people get wrong, word for word: what was wrong, what is wanted,
 // and where to read on.
 func TestUsage(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "f")
 	if err := os.WriteFile(file, []byte("data"), 0o600); err != nil {

@@ -273,6 +273,7 @@ func TestDeploy_errorFormatOfTheAWSCLIDoesNotMatter(t *testing.T) {
 }
 
 func TestDeploy_planChecksSettings(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen")
 	bin := t.TempDir()

@@ -169,7 +169,6 @@ func (p *ec2Pair) left() {
 // nodes give them, with nothing but what they are to be let in by; what they
 // compute is right at either node; without work they power themselves off.
 func TestFleet_onEC2(t *testing.T) {
-	tier.Long(t)
 	heavy(t)
 	p, fake := newEC2Pair(t, nil, "--max-workers", "2")
 	// All at once: an instance that has done the short ones before the others are
@@ -264,7 +263,6 @@ func TestFleet_onEC2WithDeletedImage(t *testing.T) {
 // TestFleet_onEC2LosesInstances: one that fails and one that Spot takes back are
 // replaced, and what they computed goes on elsewhere.
 func TestFleet_onEC2LosesInstances(t *testing.T) {
-	tier.Long(t)
 	heavy(t)
 	p, fake := newEC2Pair(t, nil, "--max-workers", "2")
 	var long []string

@@ -9,11 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestDeploy_workerUnit makes an instance's worker exit in each possible way, and checks how the
 // instance's systemd unit reacts.
 func TestDeploy_workerUnit(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "awk", "sed")
 	script, err := os.ReadFile("../../ec2/awscloud/testdata/userdata.sh")

@@ -32,7 +32,7 @@ import (
 func TestDeploy_historiesConverge(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for i := range tier.Rounds(2, 2, 30) {
+	for i := range tier.Repeats(1, 30) {
 		t.Run(strconv.Itoa(i+1), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, accountChanges[i%len(accountChanges)])

@@ -37,6 +37,7 @@ esac
 `
 
 func TestDeploy_quotaShrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen")
 	bin := t.TempDir()
@@ -119,7 +120,7 @@ func wantRun(t *testing.T, r scriptRun, code int, wants ...string) {
 //
 // Guarantee: deployment.
 func TestDeploy_newAccount(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const hurry = 15
 	const unknownInstance = "i-0000000000000dead"

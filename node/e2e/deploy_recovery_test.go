@@ -65,6 +65,7 @@ func testElsewhere(t *testing.T, d *deployer, p place) {
 // resources that are not usable immediately, and reports which flags have no effect on a running
 // pair. The deployment is in the user's own VPC, where a database's group names the workers' group.
 func TestDeploy_shortage(t *testing.T) {
+	tier.Soak(t)
 	t.Parallel()
 	tier.Long(t)
 	d := newDeployer(t, "us-east-1")

@@ -6,12 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // In another region, or with another account's credentials, AWS lists nothing of a deployment.
 // That does not prove the deployment is gone, so its keys and settings must be kept.
 // TestDeploy_setupAndTeardown/elsewhere checks the same with a running deployment.
 func TestDeploy_wrongRegionOrAccountKeepsState(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen", "tar")
 	stands, err := filepath.Abs("testdata/deploy")
@@ -61,6 +64,7 @@ func TestDeploy_wrongRegionOrAccountKeepsState(t *testing.T) {
 // Flags that a node would reject, and a missing directory, are rejected before anything changes.
 // The plan shows other values as they will be applied.
 func TestDeploy_flags(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen", "tar")
 	home := t.TempDir()

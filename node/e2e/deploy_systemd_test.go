@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestDeploy_systemd is what systemd hears of a node: READY when it serves, then that it
@@ -62,6 +64,7 @@ func TestDeploy_systemd(t *testing.T) {
 //
 // Guarantee: deployment.
 func TestDeploy_nodeUnit(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "systemd-analyze")
 	for _, name := range []string{"../../scripts/workmanager.service", "../../scripts/deploy/workmanager-backup.service"} {

@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // .ci/install runs with a table of its own, and with installers that record their calls.
 func TestHarness_installFallsBackCachesAndNamesAMissingTool(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "timeout")
 	dir := t.TempDir()

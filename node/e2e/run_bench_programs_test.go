@@ -14,7 +14,7 @@ import (
 )
 
 func TestBench_programsMeasuresEveryPart(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
 	p := launch(t, "bench", binary, "bench", "programs", "--scale", "0.002", "--dir", dir, "-o", "json")

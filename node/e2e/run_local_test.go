@@ -7,10 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // Only the run has the job's input, so no worker may lease the job after it is released.
 func TestRun_localOnlyJobIsNotLeasedToWorkers(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -49,6 +52,7 @@ func TestRun_localOnlyJobIsNotLeasedToWorkers(t *testing.T) {
 
 // On a node without tokens too, repeating the command without --detach collects the outputs.
 func TestRun_collectsDetachedOutputs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}

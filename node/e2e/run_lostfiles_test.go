@@ -5,9 +5,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestRun_filesWrittenOnAWorkerAreNotLostSilently(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}

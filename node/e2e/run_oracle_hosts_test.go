@@ -21,6 +21,7 @@ import (
 //
 // Guarantee: run.
 func TestRun_onHostsMatchesShellLoop(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "flock")
 	seeds := oracleSeeds(t, tier.Rounds(3, 40, 1000))

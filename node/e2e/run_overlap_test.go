@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func (r *runner) write(t *testing.T, names ...string) {
@@ -26,6 +28,7 @@ func (r *runner) logLines() string {
 }
 
 func TestRun_overlappingInvocationsRunEachJobOnce(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	r.write(t, "a", "b", "c")

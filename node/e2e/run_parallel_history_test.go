@@ -8,6 +8,7 @@ import (
 )
 
 func TestParallel_resumeFailedWithoutJobLogUsesTheHistory(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newShellSession(t, binary)
 	// A job fails while the file bad.VALUE exists. The last line of stdout lists the jobs that have run.

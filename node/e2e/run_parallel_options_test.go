@@ -233,6 +233,7 @@ func (c optionCall) check(t *testing.T, gnu, state string) {
 func pickOne[T any](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
 func TestParallel_everyOptionGivesTheResultOfGNUParallelOrIsRefused(t *testing.T) {
+	tier.Long(t)
 	need(t, false, "bash", "parallel")
 	gnu, _ := exec.LookPath("parallel") // need has found it
 	version, _ := exec.CommandContext(t.Context(), gnu, "--version").Output()

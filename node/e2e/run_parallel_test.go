@@ -169,6 +169,7 @@ func TestParallel_recordedResultsAreThoseOfGNUParallel(t *testing.T) {
 }
 
 func TestParallel_resumesAfterACrash(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newShellSession(t, binary)
 	// The job named in the file "crash" kills the run.

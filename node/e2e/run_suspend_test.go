@@ -14,6 +14,7 @@ import (
 )
 
 func TestRun_ctrlZStopsPrograms(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, true, "ps")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}

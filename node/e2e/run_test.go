@@ -119,6 +119,7 @@ func TestRun_leasesOfKilledRunExpire(t *testing.T) {
 //
 // Guarantee: run.
 func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	r.write(t, "a", "b")
@@ -177,6 +178,7 @@ func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
 //
 // Guarantee: run.
 func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	canMount(t)
 	ns, state := newNamespace(t), t.TempDir()
@@ -197,6 +199,7 @@ func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
 }
 
 func TestRun_stopsIfALargeOutputFillsTheStateDirectory(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	canMount(t)
 	ns, state := newNamespace(t), t.TempDir()
@@ -212,6 +215,7 @@ func TestRun_stopsIfALargeOutputFillsTheStateDirectory(t *testing.T) {
 }
 
 func TestRun_historyIsKeptUnlessTurnedOff(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for value, wantsCopy := range map[string]bool{"": true, "0": false} {
 		r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -230,6 +234,7 @@ func TestRun_historyIsKeptUnlessTurnedOff(t *testing.T) {
 // If nothing listens at the default address, 'job' and 'status' show the private node. The test
 // uses a network namespace to guarantee that the address is free.
 func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, true, "unshare", "ip", "bash")
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "true").CombinedOutput(); err != nil {
@@ -253,6 +258,7 @@ func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
 // The state directory fills up during a run. The run exits with the reason, and the same
 // command resumes once there is space.
 func TestRun_diskFull(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	canMount(t)
 	ns := newNamespace(t)
@@ -289,6 +295,7 @@ func TestRun_diskFull(t *testing.T) {
 }
 
 func TestRun_interruptWhileReadingInput(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	cmd, _, log := r.command("--lines", "--", "touch", "{}")

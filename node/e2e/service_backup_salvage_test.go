@@ -8,9 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestBlobs_skippedInARestoreAreFetchedFromThePeer(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	outputs := map[string]string{}

@@ -99,6 +99,7 @@ func TestBlobs_leaseSurvivesDiskLoss(t *testing.T) {
 
 // Workers at both nodes of a synchronized pair lease each job once.
 func TestBlobs_pairLeasesEachJobOnce(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	for try := range 5 {
@@ -262,6 +263,7 @@ func TestBlobs_damagedFileIsNeverServed(t *testing.T) {
 
 // A node sets a job aside when it finds the job's input damaged. No reader may miss the job meanwhile.
 func TestBlobs_jobIsVisibleWhileItsDamageIsRecorded(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	p.inStep()

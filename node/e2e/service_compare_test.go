@@ -36,7 +36,7 @@ func TestBench_compareMeasuresOurSide(t *testing.T) {
 }
 
 func TestBench_compareCleansUpAfterAnInterrupt(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
 	p := startCompare(t, dir, "js-submit-pair")

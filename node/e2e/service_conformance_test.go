@@ -61,8 +61,12 @@ func TestClients_conform(t *testing.T) {
 			case toOldRelease:
 				program = buildCommit(t, releaseWithoutHandlers)
 			}
-			for _, s := range conformanceScenarios {
-				if !slices.Contains(s.routes, route) {
+			for i, s := range conformanceScenarios {
+				routes := s.routes
+				if i > 0 && !tier.IsSoak() { // the first scenario tries every route
+					routes = routes[:1]
+				}
+				if !slices.Contains(routes, route) {
 					continue
 				}
 				for _, language := range allLanguages {

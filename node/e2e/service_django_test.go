@@ -95,6 +95,9 @@ func testDjangoModule(t *testing.T, module string) {
 	for version, variable := range map[string]string{"6": "WORKMANAGER_E2E_DJANGO", "5.2": "WORKMANAGER_E2E_DJANGO5"} {
 		for route, prefix := range workerPrefixes() {
 			t.Run(version+" "+route, func(t *testing.T) {
+				if (version == "6") != (route == directly) { // the gate has each version and each route once
+					tier.Soak(t)
+				}
 				t.Parallel()
 				site := newDjangoSiteWith(t, variable)
 				site.prefix = prefix

@@ -9,7 +9,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -17,7 +16,6 @@ import (
 // scheduler decides and why, and an operator drains one, stops all and lets them
 // come again, from the page alone.
 func TestFleet_page(t *testing.T) {
-	tier.Long(t)
 	heavy(t)
 	f := newFleetNode(t, "--max-workers", "2", "--drain-seconds", "2")
 	b := browse(t, f.url("/#/machines"))

@@ -138,7 +138,6 @@ func (f *fleetNode) alive() (ids []string) {
 // backlog, are drained, outlive a node that is killed and are found again, and
 // go when there is no work. Those of a node that stays dead end by themselves.
 func TestFleet_processes(t *testing.T) {
-	tier.Long(t)
 	heavy(t)
 	left := newFleetNode(t, "--max-workers", "1", "--min-workers", "1")
 	left.state(30*time.Second, "a worker of --min-workers is there", func(is []api.Instance) bool { return len(is) == 1 && is[0].State == "idle" })

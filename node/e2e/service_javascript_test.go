@@ -4,6 +4,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestClients_javaScript runs the tests of gathered submits, leasing ahead, error classes and FakeClient.
@@ -14,6 +16,7 @@ func TestClients_javaScript(t *testing.T) {
 
 // TestClients_javaScriptInProduction runs the tests of headers, onError, ordinary input and outage warnings.
 func TestClients_javaScriptInProduction(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	runJavaScriptTests(t, "client_production.test.mjs")
 }

@@ -30,8 +30,8 @@ type driver struct {
 // interpreters maps file name extensions to the programs that run such files.
 var interpreters = map[string]string{".py": "python3", ".mjs": "node"}
 
-// forEachLanguage runs a test with each client, and with those of two releases. So the drivers
-// use only what the older release has.
+// forEachLanguage runs a test with each client, and at soak size with those of two releases. So the
+// drivers use only what the older release has.
 func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 	t.Parallel()
 	for extension, interpreter := range interpreters {
@@ -42,6 +42,7 @@ func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 		})
 		for _, commit := range []string{releaseWithoutHandlers, lastRelease} {
 			t.Run(interpreter+" of "+commit, func(t *testing.T) {
+				tier.Soak(t)
 				t.Parallel()
 				test(t, newDriver(t, "driver"+extension, releasedLibrary(t, commit, extension)))
 			})
@@ -133,68 +134,81 @@ func (p *process) awaitText(text string) {
 // Guarantee: applications.
 func TestClients_reportEveryOutcomeWithOneNodeDown(t *testing.T) {
 	tier.Long(t)
-	forEachLanguage(t, func(t *testing.T, d driver) {
-		p := newPair(t, "--workers", "0")
-		d = d.with(p.nodeVariable())
-		worker := d.start("work", "x", "0")
-		if got, want := d.run("values", "x"), "żółć\n"+`{"data":"x","n":[1]}`+"\n\n"; got != want {
-			t.Errorf("text, JSON and no input gave the outputs %q, want %q", got, want)
-		}
-		p.a.kill()
+	forEachLanguage(t, reportEveryOutcome)
+}
 
-		large := strings.Repeat("data=\x00\xff", 300_000)
-		cases := []struct {
-			name, input, options   string
-			state, delayed, reason string
-			output                 string
-			starts                 int
-		}{
-			{name: "bytes", input: "data=\x00\xff", options: `{}`, state: "completed", output: "data=\x00\xff", starts: 1},
-			{name: "large", input: large, options: `{}`, state: "completed", output: large, starts: 1},
-			{name: "arguments", options: `{"args": ["args", "a b&c=+", ""]}`, state: "completed", output: `["a b&c=+",""]`, starts: 1},
-			{name: "exception", options: `{"args": ["crash"], "retries": 1, "max_backoff": 60}`, state: "failed", reason: "Error: bad input", starts: 2},
-			{name: "permanent", options: `{"args": ["permanent"]}`, state: "failed", reason: "no such user", starts: 1},
-			{name: "retry later", options: `{"args": ["retry"]}`, state: "queued", delayed: "retry", starts: 1},
-			{name: "snooze", input: "z", options: `{"args": ["snooze", "1s"], "retries": 0}`, state: "completed", output: "z", starts: 3},
-			{name: "invalid snooze", options: `{"args": ["snooze", "soon"], "retries": 0}`, state: "failed", reason: "soon", starts: 1},
-			{name: "timeout", options: `{"args": ["await", "/"], "timeout": "1h"}`, state: "completed", starts: 1},
-			{name: "timed out", options: `{"args": ["await", "/none"], "timeout": 1, "retries": 0}`, state: "failed", reason: "timed out after 1", starts: 1},
-			{name: "delay", options: `{"delay": 3600}`, state: "queued", delayed: "scheduled"},
-			{name: "run_at", options: `{"run_at": "2020-01-01T09:00:00+02:00"}`, state: "completed", starts: 1},
-		}
-		ids := map[string]string{}
-		for _, tc := range cases {
-			ids[tc.name] = d.submit(tc.input, tc.options)
-		}
-		for _, tc := range cases {
-			id := ids[tc.name]
-			p.b.awaitJob(id, "at the end of the case "+tc.name, func(j api.Job) bool { return j.State == tc.state && j.Delayed == tc.delayed })
-			if tc.state == "failed" {
-				d.mustFail(tc.reason, "output", id, "30")
-			}
-			if tc.output != "" && d.run("output", id, "30") != tc.output {
-				t.Errorf("%s: the output is not %q", tc.name, tail(tc.output, 50))
-			}
-			if got := strings.Count(worker.out.String(), "started "+id); got != tc.starts {
-				t.Errorf("%s: the handler ran %d times, want %d", tc.name, got, tc.starts)
-			}
-		}
-		worker.awaitText("cancelled " + ids["timed out"])
-		d.mustFail("TimeoutError", "output", ids["delay"], "0.1")
-		d.mustFail("run_at", "submit", "x", os.DevNull, `{"run_at": "2030-01-01T09:00:00"}`)
+func TestClients_ofTheLastReleaseReportEveryOutcome(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for extension, interpreter := range interpreters {
+		t.Run(interpreter, func(t *testing.T) {
+			t.Parallel()
+			reportEveryOutcome(t, newDriver(t, "driver"+extension, releasedLibrary(t, lastRelease, extension)))
+		})
+	}
+}
 
-		feed := d.run("ended", "x", "")
-		for _, tc := range cases {
-			if got := strings.Contains(feed, ids[tc.name]+" "+tc.state); got != (tc.state != "queued") {
-				t.Errorf("%s: the job is %s, and the feed is:\n%s", tc.name, tc.state, feed)
-			}
+func reportEveryOutcome(t *testing.T, d driver) {
+	p := newPair(t, "--workers", "0")
+	d = d.with(p.nodeVariable())
+	worker := d.start("work", "x", "0")
+	if got, want := d.run("values", "x"), "żółć\n"+`{"data":"x","n":[1]}`+"\n\n"; got != want {
+		t.Errorf("text, JSON and no input gave the outputs %q, want %q", got, want)
+	}
+	p.a.kill()
+
+	large := strings.Repeat("data=\x00\xff", 300_000)
+	cases := []struct {
+		name, input, options   string
+		state, delayed, reason string
+		output                 string
+		starts                 int
+	}{
+		{name: "bytes", input: "data=\x00\xff", options: `{}`, state: "completed", output: "data=\x00\xff", starts: 1},
+		{name: "large", input: large, options: `{}`, state: "completed", output: large, starts: 1},
+		{name: "arguments", options: `{"args": ["args", "a b&c=+", ""]}`, state: "completed", output: `["a b&c=+",""]`, starts: 1},
+		{name: "exception", options: `{"args": ["crash"], "retries": 1, "max_backoff": 60}`, state: "failed", reason: "Error: bad input", starts: 2},
+		{name: "permanent", options: `{"args": ["permanent"]}`, state: "failed", reason: "no such user", starts: 1},
+		{name: "retry later", options: `{"args": ["retry"]}`, state: "queued", delayed: "retry", starts: 1},
+		{name: "snooze", input: "z", options: `{"args": ["snooze", "1s"], "retries": 0}`, state: "completed", output: "z", starts: 3},
+		{name: "invalid snooze", options: `{"args": ["snooze", "soon"], "retries": 0}`, state: "failed", reason: "soon", starts: 1},
+		{name: "timeout", options: `{"args": ["await", "/"], "timeout": "1h"}`, state: "completed", starts: 1},
+		{name: "timed out", options: `{"args": ["await", "/none"], "timeout": 1, "retries": 0}`, state: "failed", reason: "timed out after 1", starts: 1},
+		{name: "delay", options: `{"delay": 3600}`, state: "queued", delayed: "scheduled"},
+		{name: "run_at", options: `{"run_at": "2020-01-01T09:00:00+02:00"}`, state: "completed", starts: 1},
+	}
+	ids := map[string]string{}
+	for _, tc := range cases {
+		ids[tc.name] = d.submit(tc.input, tc.options)
+	}
+	for _, tc := range cases {
+		id := ids[tc.name]
+		p.b.awaitJob(id, "at the end of the case "+tc.name, func(j api.Job) bool { return j.State == tc.state && j.Delayed == tc.delayed })
+		if tc.state == "failed" {
+			d.mustFail(tc.reason, "output", id, "30")
 		}
-		words := strings.Fields(feed)
-		d.run("cancel", ids["delay"])
-		if rest := d.run("ended", "x", words[len(words)-1]); !strings.HasPrefix(rest, ids["delay"]+" cancelled ") {
-			t.Errorf("the feed after the last cursor is %q, want the cancelled job", rest)
+		if tc.output != "" && d.run("output", id, "30") != tc.output {
+			t.Errorf("%s: the output is not %q", tc.name, tail(tc.output, 50))
 		}
-	})
+		if got := strings.Count(worker.out.String(), "started "+id); got != tc.starts {
+			t.Errorf("%s: the handler ran %d times, want %d", tc.name, got, tc.starts)
+		}
+	}
+	worker.awaitText("cancelled " + ids["timed out"])
+	d.mustFail("TimeoutError", "output", ids["delay"], "0.1")
+	d.mustFail("run_at", "submit", "x", os.DevNull, `{"run_at": "2030-01-01T09:00:00"}`)
+
+	feed := d.run("ended", "x", "")
+	for _, tc := range cases {
+		if got := strings.Contains(feed, ids[tc.name]+" "+tc.state); got != (tc.state != "queued") {
+			t.Errorf("%s: the job is %s, and the feed is:\n%s", tc.name, tc.state, feed)
+		}
+	}
+	words := strings.Fields(feed)
+	d.run("cancel", ids["delay"])
+	if rest := d.run("ended", "x", words[len(words)-1]); !strings.HasPrefix(rest, ids["delay"]+" cancelled ") {
+		t.Errorf("the feed after the last cursor is %q, want the cancelled job", rest)
+	}
 }
 
 // Guarantee: applications.

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/client"
 )
 
@@ -42,6 +43,7 @@ func closedNode(t *testing.T, names ...string) (n *node, keys string, clients ma
 // Two clients each have a worker that accepts any kind. Each client's jobs run with the programs
 // that it attached, and neither client can access the other's data.
 func TestProgramJobs_clientsAreIsolated(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "sh")
 	n, keys, clients := closedNode(t, "alice", "bob")
@@ -153,6 +155,7 @@ func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 
 // A worker for one kind runs only the program of that name, with the job's arguments.
 func TestProgramJobs_workerRunsOnlyItsKind(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "printf")
 	_, keys, clients := closedNode(t, "alice")

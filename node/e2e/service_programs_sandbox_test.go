@@ -78,6 +78,7 @@ func (s *sandboxSite) expectResult(kind, script, want string) {
 
 // An enrolled worker runs a client's jobs in the sandbox, and reports why a job fails.
 func TestSandbox_confinesClientJobs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, flag := range []string{"--registered", "--programs"} {
 		t.Run(flag, func(t *testing.T) {
@@ -204,6 +205,7 @@ func TestSandbox_idleTimeoutStartsAfterProgram(t *testing.T) {
 // Without namespaces, a worker that is not an EC2 instance warns, and runs only the jobs that have
 // no arguments or files from the client.
 func TestSandbox_withoutNamespaces(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSandboxSite(t)
 	w := launch(t, "worker", s.as("worker", "unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh", binary, "worker", "--registered")...)

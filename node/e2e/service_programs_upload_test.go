@@ -67,6 +67,7 @@ func fileSized(name string) string { return strings.Repeat(name+"\n", 20<<10/len
 //
 // Guarantee: size-limits.
 func TestProgramJobs_badInputLeavesNothing(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0", "--max-input-bytes", "1MiB")
 	large := strings.Repeat("x", mib+1)
@@ -140,6 +141,7 @@ func TestProgramJobs_badInputLeavesNothing(t *testing.T) {
 //
 // Guarantee: kills.
 func TestProgramJobs_faultyOutputUploads(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	t.Run("of_no_lease", func(t *testing.T) {

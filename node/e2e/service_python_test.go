@@ -4,10 +4,13 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestClients_python runs the tests of gathered submits, headers, contexts, logging, asyncio, signals, forks and FakeClient.
 func TestClients_python(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "python3")
 	n := start(t, t.TempDir(), nil, "--workers", "0")

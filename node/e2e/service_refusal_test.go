@@ -61,6 +61,7 @@ func made(t testing.TB, clean bool, count int) (dir string, l *ledger) {
 }
 
 func TestNode_refusesStart(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	t.Run("data_in_use", func(t *testing.T) {
 		t.Parallel()

@@ -25,6 +25,7 @@ const shutdown = 20 * time.Second
 // answers those who wait, loses nothing it acknowledged and keeps the progress
 // of the chain it was computing.
 func TestNode_sigterm(t *testing.T) {
+	tier.Long(t)
 	rng := random(t)
 	dir := t.TempDir()
 	n := start(t, dir, nil, "--workers", "1", "--checkpoint-interval", "1h") // only the hand-back saves progress

@@ -126,7 +126,7 @@ func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
 	}
 
 	statuses := map[jobs.Code]int{jobs.CodeDiskFull: 507, jobs.CodeBusy: 503, jobs.CodeStopping: 503, jobs.CodeLimited: 429}
-	codes := []jobs.Code{jobs.CodeDiskFull, jobs.CodeBusy, jobs.CodeStopping, jobs.CodeLimited}[:tier.Of(1, 4)]
+	codes := []jobs.Code{jobs.CodeDiskFull, jobs.CodeBusy, jobs.CodeStopping, jobs.CodeLimited}[:tier.Repeats(1, 4)]
 	var tests sync.WaitGroup // t.Parallel cannot be used after t.Chdir
 	defer tests.Wait()
 	for name, cfg := range map[string]Config{

@@ -193,7 +193,7 @@ func TestCreate_underLoadHasConsistentBlobs(t *testing.T) {
 	for k := s.Kinds(); (len(k) == 0 || k[0].Completed < 20) && !t.Failed(); k = s.Kinds() {
 		time.Sleep(time.Millisecond)
 	}
-	for i := range tier.Rounds(4, 8, 12) {
+	for i := range tier.Repeats(4, 12) {
 		file, to := filepath.Join(out, fmt.Sprint(i)), filepath.Join(out, fmt.Sprint(i, " restored"))
 		begin := time.Now()
 		info, err := backup.Create(t.Context(), dir, file, time.Now())

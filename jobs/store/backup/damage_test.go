@@ -126,6 +126,7 @@ func TestCreate_everySchemaIsCompleteIfIntact(t *testing.T) {
 }
 
 func TestCreateInFolder_damageInTheDatabaseKeepsTheGoodBackup(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	schema7 := func(t *testing.T) string { return fixtureStore(t, "v7_programs.sql") }
 	for name, tc := range map[string]struct {
 		store        func(*testing.T) string
@@ -275,7 +276,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(1, uint64(len(whole))))
 			offsets := []int{len(whole) - 2}
-			for range tier.Of(1, 3) {
+			for range tier.Repeats(1, 3) {
 				for _, b := range sampleBlobs {
 					if at := bytes.Index(whole, b.data); at >= 0 { // the blob, and the size and hash before it
 						offsets = append(offsets, at+rng.IntN(len(b.data)), at-1-rng.IntN(8), at-9-rng.IntN(64))
@@ -283,7 +284,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 				}
 				offsets = append(offsets, len(whole)-1-rng.IntN(400))
 			}
-			for n := len(offsets) + tier.Of(20, 200); len(offsets) < n; {
+			for n := len(offsets) + tier.Repeats(20, 200); len(offsets) < n; {
 				if at := rng.IntN(len(whole)); whole[at] != 0 || rng.IntN(50) == 0 { // most pages are nearly empty
 					offsets = append(offsets, at)
 				}

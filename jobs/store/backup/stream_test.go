@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
@@ -66,6 +67,7 @@ func refusal(t *testing.T, stream []byte) string {
 }
 
 func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	large := numbered(1, 3<<20)
 	for name, prepare := range map[string]func() string{
 		"no_jobs":    func() string { dir := storetest.FastDir(t); check(t, inputs(dir, 0, 0)); return dir },
@@ -133,7 +135,7 @@ func TestRestoreStream_refusesTruncation(t *testing.T) {
 		ends = append(ends, at-1, at, at+1, at+blobHeaderBytes)
 	}
 	rng := rand.New(rand.NewPCG(1, 1))
-	for range tier.Of(10, 300) {
+	for range tier.Repeats(10, 300) {
 		ends = append(ends, 1+rng.IntN(len(whole)-1))
 	}
 	for _, end := range ends {
@@ -150,7 +152,7 @@ func TestRestoreStream_refusesFlippedBit(t *testing.T) {
 		offsets = append(offsets, at, at+blobHeaderBytes-8, at+blobHeaderBytes-1)
 	}
 	rng := rand.New(rand.NewPCG(2, 2))
-	for range tier.Of(3, 60) { // in SQLite's header, the trailer, the blobs, and anywhere
+	for range tier.Repeats(3, 60) { // in SQLite's header, the trailer, the blobs, and anywhere
 		offsets = append(offsets, rng.IntN(100), starts[5]+rng.IntN(len(whole)-starts[5]), starts[0]+rng.IntN(starts[5]-starts[0]), rng.IntN(len(whole)))
 	}
 	for _, at := range offsets {

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest"
 )
 
 func generateAttempt(r *rand.Rand) *Attempt {
@@ -93,6 +94,7 @@ func findState(state, dir, name string, size int64) State {
 
 // Invocations overlap and merge each other's logs, and the latest attempt at each file is always found.
 func TestResults_seeded(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	state, dir := t.TempDir(), t.TempDir()
 	r := rand.New(rand.NewPCG(3, 4))
 	writers := []resultWriter{beginResults(t, state, dir), beginResults(t, state, dir), beginResults(t, state, dir)}

@@ -92,7 +92,7 @@ func checkBlocks(t *testing.T, data string, size, records int) {
 
 func TestBlocks_keepAllRecordsWhole(t *testing.T) {
 	t.Setenv("PARALLEL_SHELL", "sh")
-	for seed := range tier.Of(20, 300) {
+	for seed := range tier.Repeats(20, 300) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 31))
 		data := make([]byte, rng.IntN(200))
 		for i := range data {

@@ -35,7 +35,7 @@ func TestLaunch_anyValueReachesTheCommandUnchanged(t *testing.T) {
 			}
 			t.Setenv("PARALLEL_SHELL", name)
 			t.Setenv("HOME", t.TempDir())
-			for seed := range tier.Of(2, 20) {
+			for seed := range tier.Repeats(2, 20) {
 				rng := rand.New(rand.NewPCG(uint64(seed), 31))
 				values := make([]string, 500)
 				for i := range values {

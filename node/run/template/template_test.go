@@ -183,7 +183,7 @@ var fragments = []string{"a", " ", "'", `"`, `\`, "$", "`", "\n", "*", "~", "#",
 func TestQuotedWords_shellsReadAnyNameAsData(t *testing.T) {
 	checkName(t, strings.Join(fragments, ""))
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range tier.Of(8, 40) {
+	for range tier.Repeats(8, 40) {
 		parts := slices.Clone(fragments)
 		rng.Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
 		checkName(t, strings.Join(parts[:1+rng.IntN(5)], ""))

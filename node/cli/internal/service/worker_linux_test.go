@@ -10,7 +10,7 @@ import (
 func TestPreferDiskTempDir(t *testing.T) {
 	const tmpfs, notTmpfs = "/dev/shm", "/proc"
 	if !disk.IsInMemory(tmpfs) {
-		t.Skip("needs a tmpfs at " + tmpfs)
+		t.Skip("unsupported: " + tmpfs + " is not a tmpfs")
 	}
 	dir := t.TempDir()
 	for name, tt := range map[string]struct {

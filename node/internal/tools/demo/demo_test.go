@@ -19,7 +19,7 @@ import (
 func demoBinary(t *testing.T) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "workmanager")
-	if out, err := exec.Command("go", "build", "-o", name, "workmanager").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", name, "workmanager").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 	return name
@@ -95,7 +95,7 @@ func checkCleanedUp(t *testing.T, dir string) {
 }
 
 func TestDemo_cleansUpAfterSignal(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	binary := demoBinary(t)
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {

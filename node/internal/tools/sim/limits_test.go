@@ -8,7 +8,7 @@ import (
 
 // Guarantee: kind-limits.
 func TestSimulateLimits(t *testing.T) {
-	for seed := range runs(t, tier.Rounds(100, 1000, 10_000)) {
+	for seed := range runs(t, tier.Repeats(100, 10_000)) {
 		started, violation := runLimits(Config{Seed: seed, Steps: defaultSteps})
 		if violation != nil {
 			t.Fatal(violation)

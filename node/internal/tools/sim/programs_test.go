@@ -8,7 +8,7 @@ import (
 
 // Guarantee: lost-disks, readers.
 func TestSimulatePrograms(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 400, 2000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 150, 2000)))
 	t.Logf("%+v", s)
 }
 

@@ -76,11 +76,11 @@ func runs(t *testing.T, otherwise int) uint64 {
 // Guarantee: lost-disks, readers.
 func TestSimulate(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
-		s := run(t, Config{}, 1, runs(t, tier.Rounds(30, 200, 800)))
+		s := run(t, Config{}, 1, runs(t, tier.Repeats(30, 800)))
 		t.Logf("%+v", s)
 	})
 	t.Run("sqlite", func(t *testing.T) {
-		s := run(t, Config{SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(1, 5, 25)))
+		s := run(t, Config{SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Repeats(1, 25)))
 		t.Logf("%+v", s)
 	})
 	t.Run("seeds_that_once_failed", func(t *testing.T) {
