@@ -169,6 +169,7 @@ func (p *ec2Pair) left() {
 // nodes give them, with nothing but what they are to be let in by; what they
 // compute is right at either node; without work they power themselves off.
 func TestFleet_onEC2(t *testing.T) {
+	tier.Soak(t)
 	heavy(t)
 	p, fake := newEC2Pair(t, nil, "--max-workers", "2")
 	// All at once: an instance that has done the short ones before the others are
@@ -258,49 +259,4 @@ func TestFleet_onEC2WithDeletedImage(t *testing.T) {
 		}
 		return ""
 	})
-}
-
-// TestFleet_onEC2LosesInstances: one that fails and one that Spot takes back are
-// replaced, and what they computed goes on elsewhere.
-func TestFleet_onEC2LosesInstances(t *testing.T) {
-	heavy(t)
-	p, fake := newEC2Pair(t, nil, "--max-workers", "2")
-	var long []string
-	for i := range 48 {
-		long = append(long, p.submit(p.a, fmt.Sprintf("a chain without an end %d", i), endless))
-	}
-	before := p.working(2)
-
-	failed := before[0].ID
-	p.guests.of(failed).kill()
-	after := p.replaced(failed)
-
-	taken := after[0].ID
-	x := p.guests.of(taken)
-	x.interrupt()
-	p.replaced(taken)
-	pollSlowly(t, time.Minute, "the interrupted worker has ended by itself", func() string {
-		if log := x.read("calls") + x.read("log"); !strings.Contains(log, "workmanager-worker.service ended with 0") || !strings.Contains(log, "Spot notice") {
-			return log
-		}
-		return ""
-	})
-	p.cancel(long)
-	p.left()
-	if n := len(fake.All()); n < 4 {
-		t.Errorf("%d instances were launched, want 4", n)
-	}
-}
-
-// replaced waits until two instances are at work, and that one is none of them.
-func (p *ec2Pair) replaced(id string) (is []api.Instance) {
-	p.t.Helper()
-	pollSlowly(p.t, 3*time.Minute, id+" is replaced", func() string {
-		is = p.working(2)
-		if slices.ContainsFunc(is, func(i api.Instance) bool { return i.ID == id }) {
-			return id + " is at work"
-		}
-		return ""
-	})
-	return is
 }

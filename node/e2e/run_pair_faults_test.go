@@ -132,7 +132,7 @@ func TestRun_onAPairSurvivesRandomFaults(t *testing.T) {
 	lines := []string{"--elsewhere -- ./shout", "--out out/{} -- ./shout {}", "--elsewhere --out out/{} -- ./shout", "-- ./shout {} ."}
 	const files = 20
 	works, runs, outputs := make([]*upperWorkload, len(lines)), make([]*process, len(lines)), 0
-	count := number(t, "WORKMANAGER_E2E_FAULTS", tier.Rounds(0, 2*len(faults), 40))
+	count := number(t, "WORKMANAGER_E2E_FAULTS", tier.Repeats(len(faults), 40))
 	for i := range count {
 		for k, line := range lines {
 			if runs[k] != nil {

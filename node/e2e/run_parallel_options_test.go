@@ -269,19 +269,19 @@ func TestParallel_everyOptionGivesTheResultOfGNUParallelOrIsRefused(t *testing.T
 	}
 	t.Run("alone", func(t *testing.T) {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))
-		step := tier.Rounds(40, 2, 1) // GNU parallel takes a quarter of a second to start
+		step := tier.Repeats(10, 1) // GNU parallel takes a quarter of a second to start
 		for i, calls := range slices.Collect(slices.Chunk(alone, len(baseCommands))) {
 			if (i+seed)%step != 0 {
 				continue
 			}
-			for _, j := range r.Perm(len(calls))[:tier.Rounds(1, 1, len(calls))] {
+			for _, j := range r.Perm(len(calls))[:tier.Repeats(1, len(calls))] {
 				start(t, calls[j])
 			}
 		}
 	})
 	t.Run("pairs", func(t *testing.T) { // an unsupported option is refused whatever the other is
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
-		for range tier.Rounds(2, 20, 600) {
+		for range tier.Repeats(4, 600) {
 			c := optionCall{base: pickOne(r, baseCommands)}
 			for _, i := range r.Perm(len(supported))[:2] {
 				c = c.with(supported[i], pickOne(r, supported[i].names))

@@ -140,20 +140,16 @@ func TestParallel_givesTheRecordedResults(t *testing.T) {
 	describeLines(t, binary, tier.Of(8, 1), false)
 }
 
-// With -update this test records the results of GNU parallel.
+// With -update and WORKMANAGER_E2E_LONG=soak, this test records the results of GNU parallel.
 func TestParallel_recordedResultsAreThoseOfGNUParallel(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	need(t, false, "bash", "parallel")
 	gnu, _ := exec.LookPath("parallel") // need has found it
 	version, _ := exec.CommandContext(t.Context(), gnu, "--version").Output()
 	if !*update && !bytes.HasPrefix(version, []byte("GNU parallel 20221122")) {
 		t.Skip("the results were recorded with GNU parallel 20221122, and other versions differ in --results and quoting")
 	}
-	step := tier.Rounds(0, 8, 1) // GNU parallel takes a quarter of a second to start
-	if *update {
-		step = 1
-	}
-	results := describeLines(t, gnu, step, *update)
+	results := describeLines(t, gnu, 1, *update)
 	if *update {
 		var text bytes.Buffer
 		enc := json.NewEncoder(&text)

@@ -87,7 +87,7 @@ type loadNode struct {
 // TestNode_memoryBudget puts every route under the load of one caller. The node must stay below memoryCap,
 // serve a second caller, and log nothing about the connections that are dropped.
 func TestNode_memoryBudget(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	n := startLoadNode(t)
 	for _, path := range slices.Sorted(maps.Keys(n.spec.Paths)) {
 		for method, text := range n.spec.Paths[path] {

@@ -24,7 +24,7 @@ func TestNode_kill9(t *testing.T) {
 	l := newLedger()
 	f := &follower{seen: map[string]string{}}
 	flags := []string{"--workers", "1", "--checkpoint-interval", "200ms"}
-	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Of(2, 15)) {
+	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 6, 15)) {
 		n := start(t, dir, nil, flags...)
 		ctx, cancel := context.WithCancel(context.Background())
 		var following sync.WaitGroup

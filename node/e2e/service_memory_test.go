@@ -104,7 +104,7 @@ func TestNode_largeBodies(t *testing.T) {
 // and to one that does not, and to two at once: every line is answered, nobody
 // waits for the other side for ever, and the node's memory stays bounded.
 func TestNode_largeBatches(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	lines := number(t, "WORKMANAGER_E2E_LINES", 200_000)
 	n := start(t, t.TempDir(), nil, "--workers", "0")

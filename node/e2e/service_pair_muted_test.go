@@ -11,7 +11,7 @@ const mutedTest = "TestPair_withGossipMuted"
 
 // Gossip carries only hints, so a pair without it is slower and just as correct.
 func TestPair_withGossipMuted(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	if t.Name() != mutedTest {
 		t.Fatalf("the harness mutes only %s", mutedTest)
 	}

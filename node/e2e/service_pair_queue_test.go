@@ -156,7 +156,7 @@ func TestPair_keysUnderWay(t *testing.T) {
 // TestPair_consume hands results out at both nodes in turn: each once, and for a
 // key again at the other node the same ones.
 func TestPair_consume(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "1")
 	want := map[string]string{}

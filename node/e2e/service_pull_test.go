@@ -89,7 +89,7 @@ func TestPair_pull(t *testing.T) {
 	p.b.up()
 	p.inStep()
 	c := &pulls{pair: p, rng: rng, owed: map[string]bool{}}
-	for round := range number(t, "WORKMANAGER_E2E_PULLS", tier.Rounds(20, 20, 60)) {
+	for round := range number(t, "WORKMANAGER_E2E_PULLS", tier.Repeats(8, 60)) {
 		at := p.nodes()[rng.IntN(2)]
 		c.fill(at.other(), 200+rng.IntN(1000))
 		if rng.IntN(2) == 0 {

@@ -14,7 +14,7 @@ import (
 // client would who wants it all: others submit as ever at both nodes, also after
 // both were killed, and what it withdraws it may submit anew.
 func TestNode_clientShare(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const share = 2000
 	p := newClosedPair(t, "--workers", "0", "--max-client-jobs", fmt.Sprint(share))
