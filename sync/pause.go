@@ -30,7 +30,7 @@ func (co *core) notePause() {
 	wallGap := awakeAt.Round(0).Sub(co.awakeAt) // the monotonic clock stops while the machine is suspended
 	gap := max(awakeAt.Sub(co.awakeAt), wallGap)
 	co.awakeAt = awakeAt
-	if gap > suspendThreshold && co.state.committing { // the pause is no stall of the disk
+	if gap > suspendThreshold && co.state.committing { // a pause does not count as a stalled commit
 		co.feedReader.startedAt = postpone(co.feedReader.startedAt, gap, co.now())
 	}
 	if gap <= maxPause || !co.pair.Paired() {
