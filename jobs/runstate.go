@@ -145,7 +145,8 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	have, r := t.runState(now), &b.Run
 	isOtherState := have.compare(r) != 0
 	if isOtherState || r.tracksClearing() {
-		t.Started, t.Cleared, t.Released = r.Started, max(r.StartsFrom-1, 0), r.Released
+		t.Started, t.Released = r.Started, r.Released
+		t.Cleared = max(r.StartsFrom-1, 0)
 	}
 	if isOtherState {
 		if t.Attempt != r.Attempt || t.Phase != r.Phase {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"modernc.org/sqlite"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // locationWatch detects that the database or its WAL was deleted, renamed or replaced. SQLite keeps writing to the open
@@ -98,7 +98,7 @@ func (c readConnector) Connect(ctx context.Context) (driver.Conn, error) {
 
 // openReaders creates the pool of read-only connections.
 func (s *core) openReaders(path string) error {
-	connector, err := sqlite.NewConnector(s.dsn(path, "&mode=ro&_pragma=query_only(1)"))
+	connector, err := datadir.NewConnector(s.dsn(path, "&mode=ro&_pragma=query_only(1)"))
 	if err != nil {
 		return err
 	}
