@@ -47,9 +47,7 @@ func (l *link) setRate(bytesPerSecond int) {
 func (l *link) pause(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if until := time.Now().Add(d); until.After(l.pausedUntil) {
-		l.pausedUntil = until
-	}
+	l.pausedUntil = time.Now().Add(d)
 }
 
 // reserve queues a packet of at most size bytes. It returns the packet's size, and the time until it arrives.

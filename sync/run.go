@@ -57,7 +57,7 @@ func (e *Engine) Stop() {
 }
 
 func (e *Engine) tickLoop(ctx context.Context) {
-	e.setAwakeAt(e.systemNow())
+	e.setAwakeAt(time.Now())
 	defer e.setAwakeAt(time.Time{})
 	t := time.NewTicker(stepInterval)
 	defer t.Stop()

@@ -63,7 +63,6 @@ type core struct {
 	read      *sql.DB
 	stmtCache sync.Map // caches the *sql.Stmt of each short query, by its SQL
 	disk      diskWatch
-	location  locationWatch
 	clock     leaseClock
 	timing    timing
 
