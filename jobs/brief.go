@@ -147,7 +147,8 @@ func (r *Row) Contents() []Content {
 // mergeBriefs returns the brief for m, the merge of a and b, and like Merge is commutative,
 // associative and idempotent. Only a row with the same action (V1) and lost-input flag (Missing) as m is
 // considered. If both are, the greater brief by cmpBriefs wins. The output's size and type come from the
-// rows that have the same result as m. The headers are merged separately.
+// rows that have the same result as m. The headers are merged separately. So is the start, for which
+// RunState.mergeStarts states weaker laws.
 func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if m.Purged || m.Kind == "" { // deleted by a user, or a hash job
 		return nil
@@ -167,6 +168,9 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 		return nil
 	}
 	out := *best
+	if x != nil && y != nil {
+		out.Run.mergeStarts(&x.Run, &y.Run)
+	}
 	out.Output, out.OutputType = 0, ""
 	if !m.needsHeaders() {
 		out.Headers = nil
@@ -202,5 +206,6 @@ func (b *Brief) equal(o *Brief) bool {
 		return b == o
 	}
 	hasSameOutput := b.Output == o.Output && b.OutputType == o.OutputType
-	return cmpBriefs(b, o) == 0 && hasSameOutput && bytes.Equal(b.Action, o.Action) && maps.Equal(b.Headers, o.Headers)
+	hasSameState := cmpBriefs(b, o) == 0 && b.Run.hasSameStarts(&o.Run)
+	return hasSameState && hasSameOutput && bytes.Equal(b.Action, o.Action) && maps.Equal(b.Headers, o.Headers)
 }

@@ -122,6 +122,13 @@ const (
 	RuleFramesWhileReading = "S1" // a node sends frames while it reads the rows of a reply
 	RuleLagDelaysTimers    = "S2" // leases, claims and cron slots wait for the rows that are still in the peer's feed
 	RulePausedIsBehind     = "S3" // a node whose process was paused is behind, as after a start
+	RulePausePostpones     = "S4" // a pause postpones a deadline by its own length, and never restarts it
+)
+
+// Rules for the start of a job's work; see Task.Started.
+const (
+	RuleStartIsMerged        = "T1" // a start is merged apart from the state of the lease
+	RuleStartNeedsCurrentRow = "T2" // a node that is behind refuses a request that contains a start
 )
 
 // Rules that have no mutant. The simulator has its own code for them, so breaking them there would prove nothing

@@ -9,7 +9,7 @@ import (
 // RunState is the lease and attempt state of a program job. The state is part of the job's Row, the record that the
 // nodes replicate, so either node can show attempts and accept reports, and a lease outlives the granting node. A merge
 // of two rows keeps the later state whole (see compare). If that is the wrong state, an attempt is wasted, but the job is
-// never lost.
+// never lost. Only the job's start is merged apart from the rest; see mergeStarts.
 type RunState struct {
 	Attempt  int    `json:"attempt,omitempty"`  // leases so far
 	Returned bool   `json:"returned,omitempty"` // the attempt's final report has arrived
@@ -32,6 +32,9 @@ type RunState struct {
 	Unstarted   int      `json:"unstarted,omitempty"` // see Task.Unstarted
 	Started     Start    `json:"started,omitzero"`    // see Task.Started
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
+
+	StartsFrom int   `json:"starts_from,omitempty"` // Task.Cleared + 1; 0 in a zero state, and from an earlier release
+	Released   Start `json:"released,omitzero"`     // see Task.Released
 }
 
 // replicationGrace extends a replicated lease by the time that a renewal needs to replicate.
@@ -41,6 +44,9 @@ const replicationGrace = time.Second
 func (r *RunState) Check() error {
 	if r.Phase > Over || min(r.Attempt, r.Revision, r.Failures, r.Unstarted, r.Started.Attempt) < 0 || r.Left < 0 || r.Left > MaxTaskLease || len(r.Tries) > MaxTries {
 		return fmt.Errorf("invalid job state: phase %d, %v left, attempt %d, %d recorded attempts", r.Phase, r.Left, r.Attempt, len(r.Tries))
+	}
+	if min(r.StartsFrom, r.Released.Attempt) < 0 {
+		return fmt.Errorf("invalid job state: starts count from attempt %d, and attempt %d was released", r.StartsFrom, r.Released.Attempt)
 	}
 	if r.TimeLeft < 0 || r.TimeLeft > MaxTimeout {
 		return fmt.Errorf("invalid job state: %v until the timeout", r.TimeLeft)
@@ -57,10 +63,45 @@ func (r *RunState) compare(o *RunState) int {
 // IsZero reports whether nothing has happened to the job yet.
 func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
 
+// tracksClearing reports whether the state distinguishes a cleared start from one that has not arrived.
+// An earlier release sends a zero Started for both.
+func (r *RunState) tracksClearing() bool { return r.StartsFrom > 0 }
+
+// mergeStarts sets the start of r, the later of a and b, from both states. The start of the higher attempt wins, and
+// then its clearing. If either state does not track clearing, the start of r stands.
+//
+// The result does not depend on the order of a and b, and merging either again does not change it, so two nodes converge.
+// It is not associative, because Released names only one lease: a start stands if it arrives after a second release.
+func (r *RunState) mergeStarts(a, b *RunState) {
+	if !a.tracksClearing() || !b.tracksClearing() {
+		return
+	}
+	r.Started = laterStart(a.Started, b.Started)
+	r.Released = laterStart(a.Released, b.Released)
+	r.StartsFrom = max(a.StartsFrom, b.StartsFrom)
+	if r.Started == a.Released || r.Started == b.Released {
+		r.StartsFrom = max(r.StartsFrom, r.Started.Attempt+1)
+	}
+	if r.Started.Attempt < r.StartsFrom {
+		r.Started = Start{}
+	}
+}
+
+// hasSameStarts reports whether two states agree in all that mergeStarts would merge.
+func (r *RunState) hasSameStarts(o *RunState) bool {
+	if !r.tracksClearing() || !o.tracksClearing() {
+		return true
+	}
+	return r.Started == o.Started && r.StartsFrom == o.StartsFrom && r.Released == o.Released
+}
+
 func (t *Task) runState(now time.Time) RunState {
 	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
 		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries, VoidTickets: t.VoidTickets,
-		Replaced: t.Replaced, Unstarted: t.Unstarted, Started: t.Started}
+		Replaced: t.Replaced, Unstarted: t.Unstarted, Started: t.Started, Released: t.Released}
+	if !r.IsZero() {
+		r.StartsFrom = t.Cleared + 1
+	}
 	switch t.Phase {
 	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
@@ -101,13 +142,18 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	if t.Phase == Over {
 		kept = t.Due
 	}
-	if have, r := t.runState(now), &b.Run; have.compare(r) != 0 {
+	have, r := t.runState(now), &b.Run
+	isOtherState := have.compare(r) != 0
+	if isOtherState || r.tracksClearing() {
+		t.Started, t.Released = r.Started, r.Released
+		t.Cleared = max(r.StartsFrom-1, 0)
+	}
+	if isOtherState {
 		if t.Attempt != r.Attempt || t.Phase != r.Phase {
 			t.Period = 0
 		}
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.replicatedTimeout(r, now)
 		t.Replaced = r.Replaced
-		t.Started = r.Started
 		t.Unstarted = max(t.Unstarted, r.Unstarted) // a peer of an earlier release sends none
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha512"
 	"encoding/base64"
 	"encoding/json"
@@ -297,7 +298,12 @@ type Task struct {
 
 	// Started is the lease whose worker reported a start, if any. It outlasts the lease, so that a later worker can
 	// distinguish a job that may have had effects from one that never reached its worker.
+	// It is zero once the start is cleared, which is all that an earlier release reads.
 	Started Start `json:"started,omitzero"`
+	// Cleared is the latest attempt whose start no longer counts. Nor does the start of an earlier attempt.
+	Cleared int `json:"cleared,omitempty"`
+	// Released is the latest lease that was released without a known start. The start is cleared if it still arrives.
+	Released Start `json:"released,omitzero"`
 
 	// VoidTickets identifies the latest tickets that are no longer valid even for delivering an output, oldest first.
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
@@ -331,6 +337,17 @@ type Task struct {
 type Start struct {
 	Attempt int    `json:"attempt"`
 	Ticket  uint32 `json:"ticket"` // a tag, as in Task.VoidTickets; both nodes can grant one attempt number
+}
+
+func (s Start) compare(o Start) int {
+	return cmp.Or(cmp.Compare(s.Attempt, o.Attempt), cmp.Compare(s.Ticket, o.Ticket))
+}
+
+func laterStart(a, b Start) Start {
+	if a.compare(b) < 0 {
+		return b
+	}
+	return a
 }
 
 // IsLocalOnly reports whether only the submitting "workmanager run" can execute the job.
@@ -493,11 +510,22 @@ func (t Task) VoidTicket(tag uint32) Task {
 	return t
 }
 
-// Reopen makes a failed job ready for a retry. Its last lease stays ended.
+// ClearStart clears the start of a lease that is being released, even if only the peer has that start yet.
+// The start of any other lease stands.
+func (t Task) ClearStart(lease Start) Task {
+	if t.Started == lease {
+		t.Started, t.Cleared = Start{}, lease.Attempt
+	} else {
+		t.Released = laterStart(t.Released, lease)
+	}
+	return t
+}
+
+// Reopen makes a failed job ready for a retry, and clears all starts. Its last lease stays ended.
 func (t Task) Reopen() Task {
 	t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
 	t.Returned = t.Attempt > 0
-	t.Started = Start{}
+	t.Started, t.Cleared = Start{}, t.Attempt
 	t.TimeoutAt = time.Time{}
 	return t
 }

@@ -135,6 +135,7 @@ func (slowLog) Write(line []byte) (int, error) {
 }
 
 func TestNew_extendsTimeoutOnlyDuringMigration(t *testing.T) {
+	openNode(t, Parts{}, nil) // the first store configures SQLite's locks, which must precede sql.Open
 	schema9, err := os.ReadFile("../jobs/store/testdata/v9.sql")
 	if err != nil {
 		t.Fatal(err)

@@ -55,6 +55,7 @@ type Parts struct {
 	statDisk      func(dir string) (disk.Space, error)                           // for tests: see store.Options
 	beforeFeedRow func()                                                         // for tests: see store.Options
 	protocol      int                                                            // for tests: see sync.Config
+	systemNow     func() time.Time                                               // for tests: see sync.Config
 	// FleetUnconfined is why workers of a process fleet have no sandbox here, or "". See api.Unconfined.
 	FleetUnconfined string
 }
@@ -145,6 +146,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		Node: cfg.Name, Cluster: cfg.Cluster, Join: cfg.Join, API: cfg.Advertise, Muted: cfg.GossipMuted,
 		Retention: cfg.Retention, CompareInterval: cfg.CompareInterval, Now: parts.Now, Log: parts.Log,
 		GossipKeys: n.keys.Gossip(), Dial: parts.dial, Protocol: parts.protocol, Dispatcher: taskListener,
+		SystemNow: parts.systemNow,
 	}, st.Replica, queueListener)
 	abort := func(err error) error {
 		n.pair.Stop()

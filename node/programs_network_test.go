@@ -47,7 +47,9 @@ func (l *link) setRate(bytesPerSecond int) {
 func (l *link) pause(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pausedUntil = time.Now().Add(d)
+	if until := time.Now().Add(d); until.After(l.pausedUntil) {
+		l.pausedUntil = until
+	}
 }
 
 // reserve queues a packet of at most size bytes. It returns the packet's size, and the time until it arrives.

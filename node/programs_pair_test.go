@@ -157,6 +157,7 @@ type virtualNode struct {
 	runErr      error        // the result of Run, after stop
 	clockOffset atomic.Int64 // a time.Duration
 	readDelay   atomic.Int64 // a time.Duration; see setReadDelay
+	lastFreeze  atomic.Pointer[timeSpan]
 	fuse        fuse
 	isShort     atomic.Bool // the disk is within its reserve
 	uplink      link        // to the peer
@@ -204,10 +205,11 @@ func (n *virtualNode) start() {
 	pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	node, err := New(n.cfg, Parts{
 		StoreDSN: unsyncedDSN, Log: log, Owner: &n.fuse, statDisk: n.statDisk, protocol: n.protocol,
-		Now:  func() time.Time { return time.Now().Add(time.Duration(n.clockOffset.Load())) },
+		Now:  func() time.Time { return n.systemNow().Add(time.Duration(n.clockOffset.Load())) },
 		dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.peer.connect(ctx, n) },
 
 		beforeFeedRow: func() { n.delayRead(pipes.closed) },
+		systemNow:     n.systemNow,
 	})
 	n.p.must(err)
 	n.p.must(node.listener.Close())

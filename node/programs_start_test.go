@@ -3,6 +3,8 @@
 package node
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,6 +95,28 @@ func TestPrograms_startOutlastsItsLeaseUnlessTakenBack(t *testing.T) {
 // Guarantee: kills, lost-workers.
 func TestPrograms_startDuringFaults(t *testing.T) { runScenarios(t, startScenarios) }
 
+func TestPrograms_requestWithAStartAppliesNoLineAtANodeThatIsBehind(t *testing.T) {
+	err := runVirtualPair(t, 1, func(p *virtualPair) {
+		finished, starting := p.x.leaseNew(), p.x.leaseNew()
+		body := fmt.Sprintf("{\"lease\":%q,\"output\":\"aGk=\"}\n{\"lease\":%q,\"start\":true}\n", finished.Ticket, starting.Ticket)
+		requireApplied := func(want bool) {
+			isCompleted := p.y.rowOf(finished.Job.ID).Rank == jobs.Completed
+			isStarted := p.y.task(starting.Job.ID).Started != jobs.Start{}
+			p.require(isCompleted == want && isStarted == want, "completed: %v, started: %v, want %v", isCompleted, isStarted, want)
+		}
+		p.restartBehind(func() {})
+		resp, text := p.y.request(http.MethodPost, "/v1/leases", body)
+		p.require(resp.StatusCode == http.StatusServiceUnavailable && resp.Close, "%s, closed: %v, %s", resp.Status, resp.Close, text)
+		requireApplied(false)
+		p.endCatchUp()
+		p.y.request(http.MethodPost, "/v1/leases", body)
+		requireApplied(true)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 var startScenarios = []scenario{
 	{name: "the peer has a start when the worker gets the response", run: func(p *virtualPair) {
 		p.must(p.x.submitCopy("killed", p.newBlob(4)))
@@ -145,5 +169,65 @@ var startScenarios = []scenario{
 		}
 		p.x.wantReport(jobs.TaskReport{Ticket: first, Back: true}, "")
 		p.finishCopy("twice")
+	}},
+	{name: "a start outlasts the renewals that its node had not read", mutants: []string{jobs.RuleStartIsMerged}, run: func(p *virtualPair) {
+		for _, readsFirst := range p.nodes() {
+			key := "renewed-" + readsFirst.String()
+			p.must(p.x.submitCopy(key, p.newBlob(4)))
+			ticket := p.x.awaitTicket(key, leaseTTL)
+			p.settle()
+			p.x.blockResponses(feedRoute)
+			p.y.blockResponses(feedRoute)
+			for range 5 {
+				_, err := p.x.tasks.Dispatcher.Renew(p.ctx, ticket, leaseTTL, -1)
+				p.must(err)
+			}
+			answer := make(chan jobs.Outcome, 1)
+			p.pending.Go(func() {
+				out, _ := single(p.y.tasks.Dispatcher.Report(p.ctx, []jobs.TaskReport{{Ticket: ticket, Start: true}})) // an error is not "both"
+				answer <- out
+			})
+			p.sleep(10 * time.Millisecond)
+			readsFirst.peer.unblock()
+			p.sleep(50 * time.Millisecond)
+			readsFirst.unblock()
+			out := <-answer
+			p.require(out.Durability.Both, "the start is %v: %v", out.Durability, out.Err)
+			p.require(p.x.task(out.Job.ID).Started.Attempt == 1, "%s lacks a start that was answered both", p.x)
+			p.settle()
+			second := p.x.awaitTicket(key, leaseTTL)
+			for _, n := range p.nodes() {
+				n.wantStart(second, jobs.CodeAlreadyStarted)
+			}
+			p.finishCopy(key)
+		}
+	}},
+	{name: "a node that is behind refuses a start, and keeps the one it had not read", mutants: []string{jobs.RuleStartNeedsCurrentRow}, run: func(p *virtualPair) {
+		p.must(p.x.submitCopy("behind", p.newBlob(4)))
+		var second string
+		p.restartBehind(func() {
+			first := p.x.awaitTicket("behind", leaseTTL)
+			p.x.wantStart(first, "")
+			p.x.wantReport(jobs.TaskReport{Ticket: first, Error: "lost"}, "")
+			second = p.x.awaitTicket("behind", time.Minute)
+		})
+		p.y.wantStart(second, jobs.CodeUnavailable)
+		p.x.wantStart(second, jobs.CodeAlreadyStarted)
+		p.y.wantReport(jobs.TaskReport{Ticket: second, Back: true}, "")
+		p.endCatchUp()
+		p.y.wantStart(p.y.awaitTicket("behind", leaseTTL), jobs.CodeAlreadyStarted)
+		p.finishCopy("behind")
+	}},
+	{name: "a release clears a start that its node had not read", run: func(p *virtualPair) {
+		p.must(p.x.submitCopy("overtaken", p.newBlob(4)))
+		p.x.wantReport(jobs.TaskReport{Ticket: p.x.awaitTicket("overtaken", leaseTTL), Error: "lost"}, "")
+		second := p.x.awaitTicket("overtaken", time.Minute)
+		p.settle()
+		p.partition()
+		p.x.wantStart(second, "")
+		p.y.wantReport(jobs.TaskReport{Ticket: second, Back: true}, "")
+		p.settle()
+		p.x.wantStart(p.x.awaitTicket("overtaken", leaseTTL), "")
+		p.finishCopy("overtaken")
 	}},
 }

@@ -23,8 +23,9 @@ type core struct {
 	host        Host
 	mon         *monitor
 	now         func() time.Time
-	gossip      *gossip.Agent // nil if gossip is not running
-	fetchSignal chan struct{} // capacity 1; signals that there may be a blob to fetch
+	systemNow   func() time.Time // see notePause
+	gossip      *gossip.Agent    // nil if gossip is not running
+	fetchSignal chan struct{}    // capacity 1; signals that there may be a blob to fetch
 
 	// mu guards the rest, and is never held across I/O. out and peer share mu and state, because one
 	// message of the peer changes all three atomically. No other type takes mu.
@@ -54,7 +55,7 @@ type core struct {
 
 func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 	co := &core{
-		retention: cfg.Retention, store: store, host: host, mon: mon, now: cfg.Now,
+		retention: cfg.Retention, store: store, host: host, mon: mon, now: cfg.Now, systemNow: cfg.SystemNow,
 		fetchSignal: make(chan struct{}, 1),
 		state:       newState(cfg.Now()),
 		headHistory: headHistory{step: time.Second, maxSamples: 2 * int(settledAge/time.Second)},
@@ -125,10 +126,10 @@ func (co *core) connectionLost() {
 func (co *core) Step() { co.updateState(func(now time.Time) { co.state.Tick(now) }) }
 
 func (co *core) updateState(f func(now time.Time)) {
-	now := co.now()
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	co.notePause()
+	now := co.now() // after notePause: a tick with a time from before a pause would count the pause twice
 	was, gone, wasCutOff := co.state.session, co.state.gone, co.state.isCutOff
 	f(now)
 	if co.state.isCutOff && !wasCutOff {

@@ -39,6 +39,8 @@ type Config struct {
 	Dispatcher Dispatcher
 	Now        func() time.Time
 	Log        *slog.Logger
+	// SystemNow, if not nil, replaces time.Now as the clock by which pauses of the process are detected. It is for tests.
+	SystemNow func() time.Time
 }
 
 // Load is how busy a node is.
@@ -95,6 +97,9 @@ func New(cfg Config, store Store, host Host) *Engine {
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	if cfg.SystemNow == nil {
+		cfg.SystemNow = time.Now
 	}
 	mon := &monitor{now: cfg.Now, log: cfg.Log, lastWarned: map[string]time.Time{}}
 	co := newCore(cfg, store, host, mon)

@@ -215,6 +215,18 @@ func (co *core) Stale() error {
 	return co.behindError(now)
 }
 
+// IsRecovering reports whether a node that is behind has a reason other than a pause: a start, obsolete rows or a
+// failure to store. A node that was alone before a pause has none until its peer returns.
+func (co *core) IsRecovering() bool {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	co.notePause()
+	if co.state.wasCutOff {
+		return false
+	}
+	return co.feedReader.progress == readingAfterStart || co.store.HasObsoleteRows() || co.hasFailedToStore(co.now())
+}
+
 // behindError is Behind with mu held.
 func (co *core) behindError(now time.Time) error {
 	if co.nodeState(now) != StateBehind {

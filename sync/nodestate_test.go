@@ -114,6 +114,7 @@ func TestNodeState(t *testing.T) {
 		{"a pause, and a later request", events{readAll, paused, readOldReply, readAll}, StateCurrent},
 		{"a pause, and the clock is set back", events{readAll, paused, clockBack, readAll}, StateCurrent},
 		{"a pause during the catch-up", events{readPart, paused, readOldReply}, StateBehind},
+		{"silence before and after a pause", events{silence(time.Second), paused, silence(time.Second)}, StateAlone},
 		{"a pause while alone", events{readAll, cut, paused}, StateBehind},
 		{"a pause, and the peer is still silent", events{readAll, cut, paused, cut}, StateAlone},
 		{"a pause, and the peer is still dead", events{readAll, peerRefuses, paused, silence(deadAfterDisconnect)}, StateAlone},
@@ -155,6 +156,46 @@ func TestNodeState(t *testing.T) {
 		}
 		if isBehind := c.want == StateBehind; s.MayLease() == isBehind || (s.Behind() != nil) != isBehind {
 			t.Errorf("%s: MayLease = %v and Behind = %v at a node that is %s", c.name, s.MayLease(), s.Behind(), c.want)
+		}
+	}
+}
+
+func TestIsRecovering(t *testing.T) {
+	type events = []func(*stateTest)
+	readAll := func(s *stateTest) { s.commit(9, 9, nil) }
+	readPart := func(s *stateTest) { s.commit(1, 9, nil) }
+	refuse := func(s *stateTest) { s.commit(9, 9, errors.New("the disk is full")) }
+	cut := func(s *stateTest) { s.pass(cutOffSilenceLimit, false) }
+	beginCommit := func(s *stateTest) { s.state.committing, s.feedReader.startedAt = true, s.now }
+	stall := func(s *stateTest) { s.pass(stallTimeout, true) }
+	paused := func(s *stateTest) {
+		s.now = s.now.Add(time.Minute)
+		s.simulatePause(time.Minute)
+	}
+	for _, c := range []struct {
+		name   string
+		events events
+		want   bool
+	}{
+		{"a start", nil, true},
+		{"a pause", events{readAll, paused, readPart}, false},
+		{"a pause after a start", events{readPart, paused}, true},
+		{"a pause while alone since the start", events{cut, paused}, false},
+		{"the peer returns after that pause", events{cut, paused, readPart}, true},
+		{"a pause while alone since a failure to store", events{readAll, refuse, cut, paused}, false},
+		{"a failure to store after a pause", events{readAll, paused, refuse}, true},
+		{"a pause during a commit", events{readAll, beginCommit, paused, readPart}, false},
+		{"a stall after that pause", events{readAll, beginCommit, paused, stall}, true},
+	} {
+		s := &stateTest{now: stateEpoch}
+		s.core = newShelved("a", 1, func() time.Time { return s.now }).core
+		s.state.Gossip(true)
+		s.peer.load.Storage = wire.StorageWorks
+		for _, event := range c.events {
+			event(s)
+		}
+		if s.State() != StateBehind || s.IsRecovering() != c.want {
+			t.Errorf("%s: the node is %s, and IsRecovering = %v; want behind and %v", c.name, s.State(), s.IsRecovering(), c.want)
 		}
 	}
 }

@@ -5,6 +5,12 @@ import "time"
 // maxPause is how long this process may stand still, as under SIGSTOP or heavy swapping, and keep its state.
 const maxPause = 2 * time.Second
 
+// postpone returns the start of a wait, moved forward by the pause in a gap between two ticks. The result is at most
+// now, because the wait may have begun after the pause.
+func postpone(start time.Time, gap time.Duration, now time.Time) time.Time {
+	return start.Add(min(gap-stepInterval, now.Sub(start)))
+}
+
 // setAwakeAt starts the detection of pauses at t, or ends it if t is zero.
 func (co *core) setAwakeAt(t time.Time) {
 	co.mu.Lock()
@@ -20,10 +26,13 @@ func (co *core) notePause() {
 	if co.awakeAt.IsZero() {
 		return
 	}
-	awakeAt := time.Now()
+	awakeAt := co.systemNow()
 	wallGap := awakeAt.Round(0).Sub(co.awakeAt) // the monotonic clock stops while the machine is suspended
 	gap := max(awakeAt.Sub(co.awakeAt), wallGap)
 	co.awakeAt = awakeAt
+	if gap > suspendThreshold && co.state.committing { // a pause does not count as a stalled commit
+		co.feedReader.startedAt = postpone(co.feedReader.startedAt, gap, co.now())
+	}
 	if gap <= maxPause || !co.pair.Paired() {
 		return
 	}
@@ -33,7 +42,9 @@ func (co *core) notePause() {
 		co.feedReader.progress = readingAfterPause
 	}
 	co.feedReader.notBefore = now
-	co.state.isCutOff = false // the peer may have returned; if it has not, the node soon becomes alone again
+	if co.state.isCutOff {
+		co.state.recheckPeer(now)
+	}
 	co.state.Tick(now)
 	co.refreshNodeState(now)
 }

@@ -57,7 +57,7 @@ func (e *Engine) Stop() {
 }
 
 func (e *Engine) tickLoop(ctx context.Context) {
-	e.setAwakeAt(time.Now())
+	e.setAwakeAt(e.systemNow())
 	defer e.setAwakeAt(time.Time{})
 	t := time.NewTicker(stepInterval)
 	defer t.Stop()

@@ -98,13 +98,12 @@ func (d *detector) Refused(now time.Time) {
 // Gossip records whether gossip reports the peer as alive.
 func (d *detector) Gossip(alive bool) { d.isGossipAlive, d.isGossipDead = alive, !alive }
 
-// Tick must be called often. A gap means that this process was suspended: then
-// silence proves nothing, and is measured again from now.
+// Tick must be called often. A gap means that this process was suspended, and that time does not count as silence.
 func (d *detector) Tick(now time.Time) {
-	if now.Sub(d.lastTickAt) > suspendThreshold {
-		d.lastFrameAt = now
+	if gap := now.Sub(d.lastTickAt); gap > suspendThreshold {
+		d.lastFrameAt = postpone(d.lastFrameAt, gap, now)
 		if !d.disconnectedAt.IsZero() {
-			d.disconnectedAt = now
+			d.disconnectedAt = postpone(d.disconnectedAt, gap, now)
 		}
 	}
 	d.lastTickAt = now
@@ -208,6 +207,7 @@ type state struct {
 	peerReadTo  jobs.LSeq // the head of this node's feed when the peer last read it to its end
 
 	isCutOff   bool // the peer's feed has stopped arriving, as of the last tick
+	wasCutOff  bool // recheckPeer has cleared isCutOff, and no frame has arrived since
 	committing bool // this node is committing a reply, so silence is not the peer's fault
 }
 
@@ -229,10 +229,19 @@ func (s *state) Tick(now time.Time) {
 	}
 }
 
-// Heard calls the detector's Heard and clears isCutOff, which only the arrival of a frame does.
+// Heard calls the detector's Heard and clears isCutOff.
 func (s *state) Heard(now time.Time, sameBoot bool) {
 	s.detector.Heard(now, sameBoot)
-	s.isCutOff = false
+	s.isCutOff, s.wasCutOff = false, false
+}
+
+// recheckPeer begins a new wait at a node that was cut off before a pause, since the peer may have returned meanwhile.
+func (s *state) recheckPeer(now time.Time) {
+	s.isCutOff, s.wasCutOff = false, true
+	s.lastFrameAt = now
+	if !s.disconnectedAt.IsZero() {
+		s.disconnectedAt = now
+	}
 }
 
 // isFeedArriving reports whether the peer's feed has neither stopped nor been refused.

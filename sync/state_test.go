@@ -86,17 +86,21 @@ func TestDetector(t *testing.T) {
 			d.Gossip(false)
 			d.ticks(0, 1000)
 		}, true},
-		{"own_pause_discards_silence", func(d *detector) {
+		{"own_pause_is_no_silence", func(d *detector) {
 			d.Gossip(false)
 			d.ticks(0, 500)
-			d.Tick(at(3500)) // we slept for 3 s
-			d.ticks(3500, 4450)
+			d.ticks(3500, 3950) // after a pause of 3 s
 		}, false},
-		{"after_an_own_pause_the_window_starts_again", func(d *detector) {
+		{"silence_before_an_own_pause_counts", func(d *detector) {
 			d.Gossip(false)
 			d.ticks(0, 500)
-			d.Tick(at(3500))
-			d.ticks(3500, 4500)
+			d.ticks(3500, 4000)
+		}, true},
+		{"a_frame_after_an_own_pause_is_not_postponed", func(d *detector) {
+			d.Gossip(false)
+			d.Heard(at(3000), true)
+			d.Tick(at(3000))
+			d.ticks(3000, 4000)
 		}, true},
 		{"a_gap_of_300ms_is_no_pause", func(d *detector) {
 			d.Gossip(false)
@@ -104,13 +108,18 @@ func TestDetector(t *testing.T) {
 				d.Tick(at(ms))
 			}
 		}, true},
-		{"own_pause_starts_the_loss_again", func(d *detector) {
-			d.Lost(at(0))
+		{"own_pause_is_no_part_of_the_loss", func(d *detector) {
+			d.Refused(at(0))
 			d.Refused(at(10))
-			d.Refused(at(20))
-			d.Tick(at(2000))
-			d.ticks(2000, 2250)
+			d.ticks(0, 200)
+			d.ticks(2200, 2250)
 		}, false},
+		{"the_loss_before_an_own_pause_counts", func(d *detector) {
+			d.Refused(at(0))
+			d.Refused(at(10))
+			d.ticks(0, 200)
+			d.ticks(2200, 2300)
+		}, true},
 		{"a_frame_takes_it_all_back", func(d *detector) {
 			d.Refused(at(0))
 			d.Refused(at(10))

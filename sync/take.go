@@ -69,10 +69,9 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 		co.mon.count.badFrames.Add(1)
 		return err
 	}
-	startedAt := co.now()
 	co.mu.Lock()
 	co.state.committing = true
-	co.feedReader.startedAt = startedAt
+	co.feedReader.startedAt = co.now() // under mu, so that notePause sees the commit if a pause follows
 	co.mu.Unlock()
 	_, current := co.store.Reading().Take(c) // a late chunk may be outdated
 	changed, err := co.store.Receive(ctx, c)

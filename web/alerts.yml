@@ -26,7 +26,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} is rejecting new jobs because its disk is full.
+          summary: Node {{ $labels.instance }} is rejecting new jobs because its disk is full or it cannot commit.
           runbook: web/docs/alerts.md#workmanagernotwritable
       - alert: WorkmanagerStalled
         expr: max by (job, cluster) (workmanager_jobs{state="queued"}) > 0 and sum by (job, cluster) (rate(workmanager_iterations_total[5m])) == 0

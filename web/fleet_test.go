@@ -53,6 +53,7 @@ type status struct{}
 
 func (status) Status(context.Context) (api.Status, error) { return busyStatus(), nil }
 func (status) Readiness() (api.Status, error)             { return busyStatus(), nil }
+func (status) WriteError() error                          { return nil }
 
 func TestFleet(t *testing.T) {
 	f := &fleet{}

@@ -2951,7 +2951,8 @@ paths:
       summary: Check readiness.
       description: >-
         Returns 200 once the API is serving, even if the peer is down or this node is `behind`, and 503 during
-        startup and shutdown. It reads no jobs, so a backlog does not slow it down.
+        startup and shutdown. It also returns 503 while a commit has taken 8 s, or the database is not at its path.
+        It reads no jobs, so a backlog does not slow it down.
       parameters:
         - name: sync
           in: query
@@ -4260,7 +4261,7 @@ components:
         disk_free_bytes: {type: integer, minimum: 0}
         last_backup_at: {type: string, format: date-time, description: When the last complete backup of this node started; absent if there was none.}
         max_input_bytes: {type: integer, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
-        writable: {type: boolean, description: False if the disk is full or nearly full; submissions then return 507.}
+        writable: {type: boolean, description: 'False if the disk is full or nearly full, or the node cannot commit; submissions then return 507 or 503.'}
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}
         alarms: {type: integer, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}

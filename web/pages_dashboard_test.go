@@ -35,6 +35,7 @@ type fixedStatus struct {
 
 func (f fixedStatus) Status(context.Context) (api.Status, error) { return f.status, f.err }
 func (f fixedStatus) Readiness() (api.Status, error)             { return f.status, f.err }
+func (f fixedStatus) WriteError() error                          { return nil }
 
 // busyStatus is a node in the middle of its work.
 func busyStatus() api.Status {

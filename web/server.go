@@ -105,9 +105,13 @@ func New(cfg Config) *Server {
 	}
 	ending, end := context.WithCancelCause(context.Background())
 	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, origin: http.NewCrossOriginProtection(), beginShutdown: end}
-	s.gate = admission.NewGate(ending, admission.Config{
+	gateConfig := admission.Config{
 		Keeper: cfg.Keeper, Shared: cfg.Shared, Hosts: cfg.Hosts, Proxies: cfg.Proxies, Limits: cfg.Limits, Log: cfg.Log,
-	})
+	}
+	if cfg.Status != nil {
+		gateConfig.WriteError = cfg.Status.WriteError
+	}
+	s.gate = admission.NewGate(ending, gateConfig)
 	s.transport = &transport{gate: s.gate, uploads: upload.NewPool(ending)}
 	s.metrics = metrics.New(metrics.Config{Kinds: cfg.KindStats, Admission: s.gate.Stats})
 	s.binaries = &binaryServer{programs: cfg.Programs, metrics: s.metrics}

@@ -102,6 +102,8 @@ type StatusReporter interface {
 	Status(ctx context.Context) (api.Status, error)
 	// Readiness returns a status with only State, Writable and Peer. It reads no jobs.
 	Readiness() (api.Status, error)
+	// WriteError returns why the node cannot commit now, or nil. It is cheap enough for every request.
+	WriteError() error
 }
 
 // Tasks stores and leases program jobs. Every write commits before returning. The request's

@@ -121,7 +121,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		closeAfterResponse(w)
 	case jobs.Code(p.Code) == jobs.CodeStopping && r.ContentLength != 0: // the body may still be arriving, or may have been interrupted
 		closeAfterResponse(w)
-	case jobs.Code(p.Code) == jobs.CodeUnavailable && s.pair.Behind() != nil: // through a TCP balancer, only a new connection can reach the peer
+	case jobs.Code(p.Code) == jobs.CodeUnavailable && s.refersToPeer(): // through a TCP balancer, only a new connection can reach the peer
 		closeAfterResponse(w)
 	}
 	b, err := encode(p)
@@ -133,6 +133,9 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(b) // a client disconnect is not an error
 }
+
+// refersToPeer reports whether clients should turn to the peer, because this node cannot commit or is behind.
+func (s *Server) refersToPeer() bool { return s.gate.WriteError() != nil || s.pair.Behind() != nil }
 
 // errDisconnected is the error for a client that has disconnected, so no client ever receives it.
 var errDisconnected = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected")

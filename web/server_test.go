@@ -253,6 +253,7 @@ func (f *fake) Jobs(_ context.Context, q jobs.ListQuery) (jobs.List, error) {
 func (f *fake) Pull(_ context.Context, top int) ([]jobs.Result, error) { return f.pull(top) }
 func (f *fake) Status(context.Context) (api.Status, error)             { return f.status() }
 func (f *fake) Readiness() (api.Status, error)                         { return f.status() }
+func (f *fake) WriteError() error                                      { return nil }
 func (f *fake) Ended(context.Context, jobs.ResultsQuery) (jobs.EndedPage, error) {
 	return jobs.EndedPage{}, nil
 }

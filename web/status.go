@@ -83,9 +83,9 @@ func (q *readyRequest) read(p *params) error {
 	return nil
 }
 
-// readyz responds with 200 while the API is serving, even if the peer is down. With ?sync=true, it responds with 503
-// unless this node is current and has its peer's jobs. Problems are listed by code only, since the route needs no
-// authentication.
+// readyz responds with 200 while the API is serving and the node can commit, even if the peer is down. With ?sync=true,
+// it responds with 503 unless this node is current and has its peer's jobs. Problems are listed by code only, since the
+// route needs no authentication.
 func (s *statusServer) readyz(_ context.Context, req readyRequest) (api.Health, error) {
 	if s.gate.Stopping() {
 		return api.Health{}, errStopping()

@@ -39,6 +39,7 @@ func (m *mind) Decided() <-chan struct{} {
 // Status is the least that a stream tells every second.
 func (m *mind) Status(context.Context) (api.Status, error) { return api.Status{}, nil }
 func (m *mind) Readiness() (api.Status, error)             { return api.Status{}, nil }
+func (m *mind) WriteError() error                          { return nil }
 
 // idle is a reader of no jobs.
 type idle struct{ reader }

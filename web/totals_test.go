@@ -18,6 +18,7 @@ import (
 type machines struct{ mind }
 
 func (*machines) Readiness() (api.Status, error) { return api.Status{}, nil }
+func (*machines) WriteError() error              { return nil }
 
 func (*machines) Status(context.Context) (api.Status, error) {
 	at, dollars := time.Now(), 0.1234

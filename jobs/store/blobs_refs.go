@@ -36,7 +36,7 @@ func (u *Upload) Release() { u.held.Release() }
 
 // Upload receives a blob of at most max bytes. The caller must release the result.
 func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
-	if err := s.Err(); err != nil {
+	if err := s.WriteError(); err != nil {
 		return nil, err
 	}
 	if full := s.disk.usage().Full; full != nil {
@@ -59,7 +59,7 @@ func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 // an upload or an error for each name.
 func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
 	uploads := make([]jobs.Upload, len(names))
-	err := s.Err()
+	err := s.WriteError()
 	if full := s.disk.usage().Full; err == nil && full != nil {
 		err = full
 	}

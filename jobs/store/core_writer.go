@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"runtime"
 	"time"
 
@@ -200,10 +202,36 @@ func (s *core) write(ctx context.Context, rows int, apply func(*writer) error) e
 	return s.do(ctx, &op{rows: rows, apply: apply})
 }
 
-// do passes an op to the writer and waits for the commit or rejection. An accepted write is not
-// abandoned when ctx ends: do waits for the outcome, which takes one commit. New hash jobs are rejected as
-// busy if the queue is full; everything else waits.
+// writeOrWait is write, but waits for a stuck writer instead of failing with errStuck. It is for the node's own writes
+// whose failure costs more than the wait.
+func (s *core) writeOrWait(ctx context.Context, rows int, apply func(*writer) error) error {
+	return s.await(ctx, &op{rows: rows, apply: apply})
+}
+
+// WriteError returns why the store refuses new writes now, or nil: it has failed, its writer is stuck, or its
+// database is not at its path. Only the first is permanent. For a lack of space, see Disk.
+func (s *core) WriteError() error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if s.outages.isStuck() {
+		return errStuck
+	}
+	return s.location.check()
+}
+
+// do is await, unless the store refuses new writes.
 func (s *core) do(ctx context.Context, o *op) error {
+	if err := s.WriteError(); err != nil {
+		return err
+	}
+	return s.await(ctx, o)
+}
+
+// await passes an op to the writer and waits for the commit or rejection. An accepted write is not
+// abandoned when ctx ends: await waits for the outcome, which takes one commit. New hash jobs are rejected as
+// busy if the queue is full; everything else waits.
+func (s *core) await(ctx context.Context, o *op) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -264,11 +292,11 @@ func (s *core) commitBatch(batch []*op) {
 	defer s.outages.endBatch()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.Err()
+	err := cmp.Or(s.Err(), s.location.check())
 	if err == nil {
 		err = s.w.transact(batch)
 	}
-	affectsAllOps := s.Err() != nil || isLocked(err) || jobs.CodeOf(err) == jobs.CodeDiskFull
+	affectsAllOps := s.Err() != nil || errors.Is(err, errMoved) || isLocked(err) || jobs.CodeOf(err) == jobs.CodeDiskFull
 	if err != nil && len(batch) > 1 && !affectsAllOps {
 		defer s.w.wal.checkpoint(context.Background())
 		for _, o := range batch {

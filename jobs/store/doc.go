@@ -58,6 +58,7 @@
 //	core_counts.go             the counters of jobs by state
 //	core_cursor.go             encodes the cursors that clients get
 //	core_disk.go               free space and the size limit
+//	core_location.go           detects a deleted or replaced database
 //	core_wal.go                checkpoints and truncates the WAL
 //	core_scrub.go              erases the remains of purged jobs
 //	core_timing.go             the histogram of commit times

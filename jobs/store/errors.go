@@ -32,6 +32,12 @@ var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the databa
 // errLocked is returned to callers while another process holds SQLite's write lock.
 var errLocked = jobs.Errorf(jobs.CodeBusy, "the database is locked by another process, such as sqlite3 in a transaction: nothing was written; reads still work").Retry(busyRetryAfter)
 
+// errStuck is returned to callers while the writer has been on one batch for stuckThreshold.
+var errStuck = jobs.Errorf(jobs.CodeUnavailable, "this node has not finished a commit for %v: its disk is stalled, or it gets no CPU time; try again, or use the other node", stuckThreshold).Retry(busyRetryAfter)
+
+// errMoved is returned to callers while the database is not at its path. It omits the path, because /readyz is public.
+var errMoved = jobs.Errorf(jobs.CodeUnavailable, "this node's database was deleted, moved or replaced: its log names the file; reads still work; use the other node").Retry(busyRetryAfter)
+
 // ErrInUse means that another process has locked the data directory.
 var ErrInUse = datadir.ErrInUse
 

@@ -208,7 +208,7 @@ func (s *Leases) ResumeLeases(ctx context.Context, outage time.Duration) error {
 		return s.readError("read the leases", err)
 	}
 	for some := range slices.Chunk(changed, dueBatchSize) {
-		err := s.write(ctx, len(some), func(w *writer) error {
+		err := s.writeOrWait(ctx, len(some), func(w *writer) error { // after a failure, every lease would restart
 			for _, n := range some {
 				t, found, err := w.tasks.get(n)
 				if found {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -10,6 +11,8 @@ import (
 const (
 	// stallThreshold is the longest that a healthy writer takes to commit a batch.
 	stallThreshold = time.Second
+	// stuckThreshold is how long the writer may be on one batch, its checkpoint included, before new writes are refused.
+	stuckThreshold = 8 * time.Second
 	// UnboundedOutage is the duration of an outage whose start is unknown. It gives each lease its full duration again.
 	UnboundedOutage = 100 * 365 * 24 * time.Hour
 )
@@ -44,11 +47,18 @@ func (o *outages) stalledFor() time.Duration {
 	return max(time.Since(o.busySince)-stallThreshold, 0)
 }
 
-// observe takes the error of a write that renews or expires leases. A full disk or an SQLite error counts as an
-// unbounded outage. The errors of other writes are not observed: a large write may fail for ever
-// while renewals succeed.
+// isStuck reports whether the writer has been on its current batch for stuckThreshold.
+func (o *outages) isStuck() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.busySince.IsZero() && time.Since(o.busySince) >= stuckThreshold
+}
+
+// observe takes the error of a write that renews or expires leases. A full disk, a moved database or an SQLite error
+// counts as an unbounded outage. errStuck does not, since endBatch measures that outage. The errors of other writes are
+// not observed: a large write may fail for ever while renewals succeed.
 func (o *outages) observe(err error) {
-	if jobs.CodeOf(err) != jobs.CodeDiskFull && sqliteCode(err) == 0 {
+	if jobs.CodeOf(err) != jobs.CodeDiskFull && !errors.Is(err, errMoved) && sqliteCode(err) == 0 {
 		return
 	}
 	o.mu.Lock()

@@ -170,8 +170,8 @@ func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	if r.Start {
 		return w.start(&l)
 	}
-	if r.Back && l.task.Started == l.ticket.asStart() { // the worker takes its start back
-		l.task.Started = jobs.Start{}
+	if r.Back {
+		l.task.Task = l.task.ClearStart(l.ticket.asStart())
 	}
 	if r.Back || r.Error != "" {
 		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.clock.now())
@@ -199,7 +199,7 @@ func (w *leaseWriter) start(l *leasedJob) (jobs.Outcome, error) {
 	}
 	l.task.Started = l.ticket.asStart()
 	// The peer may have granted the lease in a revision that has not arrived. Skip that number, or the grant could
-	// win the merge and drop the start.
+	// win the merge, and a peer of an earlier release would drop the start.
 	w.tasks.revise(&l.task)
 	if err := w.tasks.saveAndReplicate(&l.task); err != nil {
 		return jobs.Outcome{}, err

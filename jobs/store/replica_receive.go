@@ -105,7 +105,7 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 		return nil, d.Full
 	}
 	var changed []jobs.Changed
-	err := s.write(ctx, len(c.Rows)+1, func(w *writer) error {
+	err := s.writeOrWait(ctx, len(c.Rows)+1, func(w *writer) error { // the caller detects a stall itself
 		changed = nil
 		_, w.merge.isCurrentChunk = w.peer.reading.Take(c)
 		if c.Peer != w.peer.reading.Peer {

@@ -69,7 +69,7 @@ func (s *ResultQueue) Release(n uint64) { s.holds.Release(n) }
 func (s *ResultQueue) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	for slice := range slices.Chunk(ids, consumeBatchSize) {
 		var absent []jobs.ID
-		if err := s.write(ctx, len(slice), func(w *writer) error {
+		if err := s.writeOrWait(ctx, len(slice), func(w *writer) error { // after a failure, the results would be delivered again
 			absent = absent[:0]
 			for _, id := range slice {
 				r, found, _, err := w.jobs.change(id, jobs.Job.Pull)

@@ -63,6 +63,7 @@ type core struct {
 	read      *sql.DB
 	stmtCache sync.Map // caches the *sql.Stmt of each short query, by its SQL
 	disk      diskWatch
+	location  locationWatch
 	clock     leaseClock
 	timing    timing
 

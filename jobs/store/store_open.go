@@ -177,11 +177,15 @@ func (s *Store) open(ctx context.Context) error {
 	if err := s.w.start(ctx, path, version); err != nil {
 		return err
 	}
-	if s.read, err = sql.Open("sqlite", s.dsn(path, "&mode=ro&_pragma=query_only(1)")); err != nil {
+	if err := s.openReaders(path); err != nil {
 		return fmt.Errorf("open database for reading: %w", err)
 	}
-	s.read.SetMaxOpenConns(readers)
-	s.read.SetMaxIdleConns(readers)
+	if s.opt.Journals == nil { // the private node relies on its Owner instead
+		s.location.watch(path, s.opt.Log)
+		if err := s.connectReaders(ctx); err != nil {
+			return wrapOpenError(path, err)
+		}
+	}
 	if _, err := s.prepared(getSQL); err != nil {
 		return wrapOpenError(path, err)
 	}
@@ -382,7 +386,9 @@ func (s *Store) Close() error {
 		s.w.wal.truncate(context.Background())
 		err = s.Err()
 	}
-	if s.w.db.conn != nil && s.Err() == nil && !s.needsCheck.Load() {
+	// If the database has left its path, a write would leave frames in a WAL beside another database.
+	isClean := s.Err() == nil && !s.needsCheck.Load() && s.location.checkNow() == nil
+	if s.w.db.conn != nil && isClean {
 		_, err = s.w.db.conn.ExecContext(context.Background(), "UPDATE meta SET v = 1 WHERE k = 'clean'")
 		err = translateError("mark the store closed", err)
 	}

@@ -81,6 +81,18 @@ fails() { if "$@" >/dev/null; then exit 1; fi; }
 await() { until grep -qs "$1" "$2"; do sleep 0.05; done; }
 `
 
+// unwatchedFileScript upgrades with a $script that reads data/a.fq, which the release does not watch. It prints the number of
+// warnings after the upgrade, of those about that file after an edit, and of warnings after touch.
+const unwatchedFileScript = `
+	export R=data; mkdir data; touch -t 200001010000 data/a.fq
+	call() { $1 run a $2 --out {}.out -- sh -c "$script" 2>&1 | grep -c "warning: $3" || true; }
+	call $OLD '--key k' >/dev/null
+	call $NEW '--key k'; call $NEW --update
+	touch -t 209001010000 data/a.fq
+	call $NEW '--key k' '.*a.fq is newer than the result of a,'; call $NEW --update '.*a.fq is newer than a.out,'
+	touch -t 209101010000 a.out
+	call $NEW --update`
+
 func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -176,6 +188,12 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			call $NEW '' b | grep -c warning || true
 			call $NEW 'true;' b | grep -c 'warning: the function f changed; 2 results'`,
 			stdout: "0 1", starts: "a,b"},
+		"file behind a comment": {only: []string{firstReleaseWithDoubts},
+			script: `script=$(printf '%s\n' "# it's" './job {}; cat data/{}.f*')` + unwatchedFileScript,
+			stdout: "0 0 1 1 0", starts: "a"},
+		"file of a second shell": {only: []string{"8b53eec8"},
+			script: `script='./job {}; env sh -c "cat $R/{}.fq"'` + unwatchedFileScript,
+			stdout: "0 0 1 1 0", starts: "a"},
 		"key from another directory": {script: `
 			$OLD run a b --key daily -- ./job {} >/dev/null
 			$NEW runs

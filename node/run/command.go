@@ -41,6 +41,7 @@ type commandFrontend struct {
 	paths       []template.Path    // the command's words that may name files
 	expanded    []template.Path    // possible file names with wildcards or shell variables, or from DerivedPaths; see expandPaths
 	lexed       []template.Path    // possible file names that only the lexer finds; see findPaths
+	quoted      []template.Path    // possible file names with variables that a second shell may expand; see findPaths
 
 	hasNeedMatched []atomic.Bool // for each pattern in needs, whether it has matched a file for any job
 

@@ -326,3 +326,75 @@ func TestRun_needsWithoutMatchWarns(t *testing.T) {
 		m.runLogged(t, Config{Key: "k", Needs: []string{"{}"}, Inputs: lines("word")}, "true", "word")
 	})
 }
+
+func TestRun_watchesFileThatSecondShellNamesThroughVariable(t *testing.T) {
+	t.Setenv("R", "data")
+	withReuse(t, func(t *testing.T, m *testbed, cfg Config) {
+		cfg.Out, cfg.Inputs = "{/}.out", input.Files{"a"}
+		const script = `env sh -c "cat $R/{}_a.fq; echo log >$R/{}.log"`
+		writeFile(t, "data/a_a.fq", "old")
+		m.runLogged(t, cfg, script, "a")
+		writeFile(t, "data/a.log", "edited")
+		m.runLogged(t, cfg, script, "")
+		writeFile(t, "data/a_a.fq", "edited")
+		m.runLogged(t, cfg, script, "a")
+		expectFile(t, "a.out", "edited")
+	})
+}
+
+// runUnwatched runs a script over a, b and c, and returns the script. The records lack the files data/{}.fq, as those of an
+// earlier release do: the script names them through $HOME, which is unset at first and whose changes are ignored.
+func (m *testbed) runUnwatched(t *testing.T, cfg Config) string {
+	t.Helper()
+	const script = `: 'cat $HOME/{}.fq'; cat {}`
+	for _, name := range abc {
+		writeFile(t, "data/"+name+".fq", "old")
+	}
+	t.Setenv("HOME", "")
+	if err := os.Unsetenv("HOME"); err != nil {
+		t.Fatal(err)
+	}
+	m.runLogged(t, cfg, script, "abc")
+	t.Setenv("HOME", "data")
+	return script
+}
+
+// setMtime moves the mtime of files relative to the present.
+func setMtime(t *testing.T, offset time.Duration, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if err := os.Chtimes(name, time.Time{}, time.Now().Add(offset)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestRun_newerFileThatRecordLacksWarnsOnEveryRun(t *testing.T) {
+	withReuse(t, func(t *testing.T, m *testbed, cfg Config) {
+		cfg.Out = "{/}.out"
+		script := m.runUnwatched(t, cfg)
+		m.runLogged(t, cfg, script, "")
+		setMtime(t, time.Hour, "data/a.fq", "data/b.fq")
+		for range 2 {
+			m.runLogged(t, cfg, script, "", "2 reused results are in doubt (data/a.fq is newer than ")
+		}
+		writeFile(t, "a", "edited")
+		m.runLogged(t, cfg, script, "a", "1 reused result is in doubt (data/b.fq is newer than ")
+		if cfg.Update {
+			setMtime(t, 2*time.Hour, "b.out")
+			m.runLogged(t, cfg, script, "")
+		}
+	})
+}
+
+func TestRun_restoredResultStaysInDoubtForFileThatRecordLacks(t *testing.T) {
+	m := newTestbed(t)
+	m.test(t, "key, then update", func(t *testing.T) {
+		cfg := Config{Key: "k", Out: "{/}.out"}
+		script := m.runUnwatched(t, cfg)
+		setMtime(t, time.Hour, "data/a.fq")
+		remove(t, "a.out")
+		m.runLogged(t, cfg, script, "", "is newer than the result of a, which was made without watching that file); another --key starts over")
+		m.runLogged(t, Config{Update: true, Out: cfg.Out}, script, "", "in doubt (a.out: its job ran before a change of a file that was not watched then)")
+	})
+}

@@ -29,12 +29,15 @@ type NamedFile struct {
 	IsSeparator   bool             // the entry is not a file; see journal.Expansions
 }
 
-// lexedSeparator is the name of the separator before the files that only the lexer finds.
-const lexedSeparator = "\x00lexed"
+// The names of the separators after the first. They are stored.
+const (
+	lexedSeparator  = "\x00lexed"  // precedes the files that only the lexer finds
+	quotedSeparator = "\x00quoted" // precedes the files that are named through a variable inside quotes
+)
 
 // namedFiles lists the further inputs of a job: the cells of its row, the words of its command that have a
-// placeholder, and the matches of --needs. The files need not exist. Two groups may follow, each after a separator:
-// the names that a shell expands those words to, and the names that only the lexer finds.
+// placeholder, and the matches of --needs. The files need not exist. Three groups may follow, each after a separator:
+// the names that a shell expands those words to, the names that only the lexer finds, and those that a second shell may expand.
 func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 	add := func(file NamedFile) {
 		if file.Name == "" || file.Name == j.Name {
@@ -79,11 +82,12 @@ func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 	}
 	addGroup("", f.expanded)
 	addGroup(lexedSeparator, f.lexed)
+	addGroup(quotedSeparator, f.quoted)
 	return files
 }
 
-// findPaths sets the command's possible file names. Those that earlier releases missed are kept apart in f.lexed, since
-// the records of those releases must not be compared on them.
+// findPaths sets the command's possible file names. Those that earlier releases missed are kept apart in f.lexed and
+// f.quoted, since the records of those releases must not be compared on them.
 func (f *commandFrontend) findPaths() {
 	c := f.command.Parsed
 	f.paths, f.expanded = c.Released().Paths(), expandPaths(c.Released())
@@ -91,6 +95,12 @@ func (f *commandFrontend) findPaths() {
 	for _, p := range slices.Concat(literalPaths(c), expandPaths(c)) {
 		if !slices.ContainsFunc(known, p.Equal) {
 			f.lexed = append(f.lexed, p)
+		}
+	}
+	known = append(known, f.lexed...)
+	for _, p := range expandQuotedPaths(c) {
+		if !slices.ContainsFunc(known, p.Equal) {
+			f.quoted = append(f.quoted, p)
 		}
 	}
 }
@@ -127,6 +137,21 @@ func expandPaths(c *template.Command) (expanded []template.Path) {
 		if p.HasVariable {
 			p.Pattern = p.MapText(expandWord)
 		}
+		if p.Pattern != nil {
+			expanded = append(expanded, p)
+		}
+	}
+	return expanded
+}
+
+// expandQuotedPaths returns the possible file names in which expandPaths replaces no variables, and replaces them. Such a
+// name may be part of a quoted command, as in sh -c "cat $DIR/{}". A wrong guess matters only if that file exists.
+func expandQuotedPaths(c *template.Command) (expanded []template.Path) {
+	for _, p := range slices.Concat(c.Paths(), c.DerivedPaths()) {
+		if p.HasVariable {
+			continue
+		}
+		p.Pattern = p.MapText(expandWord)
 		if p.Pattern != nil {
 			expanded = append(expanded, p)
 		}

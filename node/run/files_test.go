@@ -10,16 +10,25 @@ import (
 	"workmanager/node/run/journal"
 )
 
-// The files before lexedSeparator must stay those that the previous release recorded.
+// The files before each named separator must stay those that earlier releases recorded.
 func TestNamedFiles_listsNewlyWatchedFilesLast(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, name := range []string{"s.a", "s.b1", "s.c1"} {
+	t.Setenv("R", "data")
+	t.Setenv("HOME", "data")
+	for _, name := range []string{"s.a", "s.b1", "s.c1", "data/s.fq"} {
 		writeFile(t, name, "")
 	}
 	for script, want := range map[string][]string{
 		"cat {}.a {}.b*":                       {"s.a", "", "s.b1"},
 		"cat {}.b* # it's\ncat {}.a {}.c*":     {"s.a", "", "s.b1", lexedSeparator, "s.c1"},
 		"cat {}.b* # the tool opens {}.a, too": {"", "s.b1", "s.a"},
+
+		`cat $R/{}.fq`:                          {"", "data/s.fq"},
+		`timeout 20 sh -c "cat $R/{}.fq"`:       {"", quotedSeparator, "data/s.fq"},
+		`timeout 20 sh -c 'cat ${R}/{}.fq'`:     {quotedSeparator, "data/s.fq"},
+		`eval "cat ~/{}.fq"`:                    {"", quotedSeparator, "data/s.fq"},
+		`sh -c "cat $UNSET_IN_TESTS/{}.fq"`:     nil,
+		"eval 'cat $R/{}.fq' # it's\ncat {}.c*": {lexedSeparator, "s.c1", quotedSeparator, "data/s.fq"},
 	} {
 		s := mustSetUp(t, Config{}, sh(script)...)
 		j := &JobSpec{Name: "s"}

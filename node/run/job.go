@@ -57,6 +57,7 @@ type Job struct {
 	explanation string       // Reason as text for the user
 	Origin      Origin
 	stage       stage
+	unwatched   *rules.UnwatchedInput // see rules.Decision
 
 	attempts attempts
 	request  *pool.Waiter // the pending request for a slot

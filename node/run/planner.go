@@ -76,11 +76,13 @@ func (p *Planner) reuseQuickly(j *Job) (isReused, isDone bool) {
 			return false, true // deciding may require hashing the file
 		}
 	}
-	if rules.Plan(f).Reason != rules.Reuse || p.restoreQuoting(j, last) != nil {
+	d := rules.Plan(f)
+	if d.Reason != rules.Reuse || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
 	p.checkAdopted(j, last)
 	j.reuseRecord(last)
+	j.unwatched = d.Unwatched
 	return true, true
 }
 
@@ -211,6 +213,7 @@ func (p *Planner) tryAdmit(ctx context.Context, j *Job, last *journal.Record, lo
 	f.Loss = loss
 	d := rules.Plan(f)
 	j.explanation = d.Explanation
+	j.unwatched = d.Unwatched
 	switch {
 	case d.Refusal != nil:
 		return d.Refusal

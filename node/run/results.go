@@ -109,7 +109,7 @@ func (b *resultTracker) listInputs(j *JobSpec, input journal.Stamp, files []jour
 		}
 	}
 	for _, f := range slices.Concat([]journal.File{{Name: j.Name, Stamp: input}}, matched, files) {
-		if f.Name == lexedSeparator { // every release that recorded attempts had the first separator's files
+		if f.Role == journal.Expansions && f.Name != "" { // every release that recorded attempts had the first separator's files
 			inputs = append(inputs, f)
 			continue
 		}
@@ -305,9 +305,12 @@ func (b *resultTracker) noteDelivered(j *Job) error {
 	record := j.Record
 	a := b.newAttempt(j, journal.Done)
 	a.InputChange, a.Doubts = record.InputChange, record.Doubts
+	target := journal.File{Name: j.Target.Name, Stamp: journal.Stat(j.Target.Name)}
 	if len(record.LostFiles) > 0 && len(a.Doubts) == 0 { // a worker has run the job
-		target := journal.File{Name: j.Target.Name, Stamp: journal.Stat(j.Target.Name)}
 		a.Doubts = []journal.Doubt{{Kind: journal.LeftOnHost, Files: []journal.File{target}}}
+	}
+	if j.unwatched != nil { // a.Inputs gets that input's present stamp, which would hide the doubt from --update
+		a.Doubts = append(slices.Clip(a.Doubts), journal.Doubt{Kind: journal.Unwatched, Files: []journal.File{target}})
 	}
 	input, files := record.Input, record.Files
 	if j.Origin == FromEarlier { // under --key, the files may have been touched since
@@ -315,7 +318,7 @@ func (b *resultTracker) noteDelivered(j *Job) error {
 		files = b.stamper.stampFiles(j.JobSpec, input, record.Files)
 	}
 	a.Inputs = b.listInputs(j.JobSpec, input, files)
-	a.Files = []journal.File{{Name: b.dir.resultName(j.Target.Name), Stamp: journal.Stat(j.Target.Name), Role: journal.Written}}
+	a.Files = []journal.File{{Name: b.dir.resultName(j.Target.Name), Stamp: target.Stamp, Role: journal.Written}}
 	for _, f := range record.Files {
 		if f.Role == journal.Returned {
 			f.Name = b.dir.resultName(f.Name)

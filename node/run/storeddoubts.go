@@ -23,7 +23,11 @@ var doubtTexts = map[journal.DoubtKind]string{
 	journal.Outdated:       "its job did not write it again after its inputs had changed",
 	journal.LeftOnHost:     "its job left files on another machine",
 	journal.KilledChildren: "its program exited before its children",
+	journal.Unwatched:      "its job ran before a change of a file that was not watched then",
 }
+
+// resultHint explains how to end a doubt about a result file.
+const resultHint = "removing a result runs its job, and touch accepts it"
 
 // doubtCounter counts the jobs of an invocation whose results are in doubt. It is safe for concurrent use.
 type doubtCounter struct {
@@ -45,6 +49,8 @@ type doubtedJob struct {
 	position int // among the inputs
 	name     string
 	earlier  []journal.Doubt // the doubts from earlier invocations that still apply
+	// unwatched is a doubt that each invocation derives again; see rules.Decision.
+	unwatched *rules.UnwatchedInput
 	// hasReplacedInput is set if an input changed during this invocation's attempt.
 	hasReplacedInput bool
 }
@@ -77,7 +83,7 @@ func (c *doubtCounter) count(j *Job) {
 	if j.err != nil || j.Record == nil {
 		return
 	}
-	job := doubtedJob{position: j.Input.N, name: j.Name}
+	job := doubtedJob{position: j.Input.N, name: j.Name, unwatched: j.unwatched}
 	if j.Origin == FromEarlier {
 		job.earlier = rules.StandingDoubts(j.Record.Doubts, journal.Stat)
 	} else {
@@ -93,7 +99,7 @@ func (c *doubtCounter) count(j *Job) {
 		c.changes[j.Hash] = change
 	}
 	delete(c.doubted, j.Hash)
-	if len(job.earlier) > 0 || job.hasReplacedInput {
+	if len(job.earlier) > 0 || job.hasReplacedInput || job.unwatched != nil {
 		c.doubted[j.Hash] = job
 	}
 }
@@ -118,7 +124,7 @@ func (c *doubtCounter) warn() {
 	}
 	editsInPlace := c.editsInPlace()
 	var replaced []string
-	var reused []doubtedJob
+	var reused, unwatched []doubtedJob
 	for _, job := range slices.SortedFunc(maps.Values(c.doubted), func(a, b doubtedJob) int { return a.position - b.position }) {
 		if editsInPlace {
 			job.earlier = slices.DeleteFunc(slices.Clone(job.earlier), isInputReplaced)
@@ -128,6 +134,9 @@ func (c *doubtCounter) warn() {
 		if len(job.earlier) > 0 {
 			reused = append(reused, job)
 		}
+		if job.unwatched != nil {
+			unwatched = append(unwatched, job)
+		}
 	}
 	if len(replaced) > 0 {
 		c.resultWarnings.warnLast(display.List(replaced) + ": an input changed while its job ran, so the result may be out of date, unless the job made the change itself")
@@ -135,14 +144,32 @@ func (c *doubtCounter) warn() {
 	if len(reused) > 0 {
 		c.resultWarnings.warnLast(c.describeReused(reused))
 	}
+	if len(unwatched) > 0 {
+		c.resultWarnings.warnLast(c.describeUnwatched(unwatched))
+	}
+}
+
+// countReused returns the subject and verb of a warning about n reused results.
+func countReused(n int) string {
+	if n == 1 {
+		return "1 reused result is"
+	}
+	return jobs.Commas(int64(n)) + " reused results are"
+}
+
+// describeUnwatched returns the warning about the jobs that have a newer unwatched input, with the first as an example.
+func (c *doubtCounter) describeUnwatched(reused []doubtedJob) string {
+	input := reused[0].unwatched
+	result, hint := input.Result, resultHint
+	if result == "" {
+		result, hint = "the result of "+reused[0].name, c.cfg.restartHint()
+	}
+	return fmt.Sprintf("%s in doubt (%s is newer than %s, which was made without watching that file); %s", countReused(len(reused)), input.Name, result, hint)
 }
 
 // describeReused returns the warning about the reused results of some jobs, with the first as an example.
 func (c *doubtCounter) describeReused(reused []doubtedJob) string {
-	count := "1 reused result is"
-	if len(reused) > 1 {
-		count = jobs.Commas(int64(len(reused))) + " reused results are"
-	}
+	count := countReused(len(reused))
 	doubt := reused[0].earlier[0]
 	reason := cmp.Or(doubtTexts[doubt.Kind], "unknown reason") // a later release may add kinds
 	if len(doubt.Files) == 0 {
@@ -152,7 +179,7 @@ func (c *doubtCounter) describeReused(reused []doubtedJob) string {
 	for _, f := range doubt.Files {
 		names = append(names, f.Name)
 	}
-	return fmt.Sprintf("%s in doubt (%s: %s); removing a result runs its job, and touch accepts it", count, display.List(names), reason)
+	return fmt.Sprintf("%s in doubt (%s: %s); %s", count, display.List(names), reason, resultHint)
 }
 
 // doubtHistory reads and writes what the directory's journal of results has about the doubts of earlier runs.

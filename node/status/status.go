@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/hex"
@@ -103,22 +104,28 @@ func New(cfg Config) *Reader {
 	return &Reader{cfg: cfg, queue: cfg.Queue, store: cfg.Store, pair: cfg.Pair, history: newHistory()}
 }
 
+// WriteError returns why the store cannot commit now, or nil.
+func (r *Reader) WriteError() error { return r.store.JobTable.WriteError() }
+
 // Readiness returns the part of the snapshot that a readiness probe needs: State, Writable and Peer.
-// It reads no jobs, so Peer.UnderReplicated is a looser bound than in Status.
+// It reads no jobs, so Peer.UnderReplicated is a looser bound than in Status. It fails while the store cannot commit.
 func (r *Reader) Readiness() (api.Status, error) {
+	if err := r.WriteError(); err != nil {
+		return api.Status{}, err
+	}
 	st := api.Status{Now: r.cfg.Now().UTC(), Peer: r.peer()}
 	r.addReadiness(&st, r.store.JobTable.Disk().Full)
-	return st, r.store.JobTable.Err()
+	return st, nil
 }
 
 // addReadiness adds the node's state, whether it accepts jobs, and whether it is in sync with st.Peer.
-func (r *Reader) addReadiness(st *api.Status, diskFull error) {
+func (r *Reader) addReadiness(st *api.Status, storeErr error) {
 	st.State = r.pair.State().String()
 	st.Peer.NotInStep = strings.Join(Apart(st, InFlight), "; ")
 	st.Peer.InStep = st.Peer.Session != api.SessionNone && st.Peer.NotInStep == ""
 	st.WriteProblem = r.pair.ExclusionReason()
-	if st.WriteProblem == "" && diskFull != nil {
-		st.WriteProblem = diskFull.Error()
+	if st.WriteProblem == "" && storeErr != nil {
+		st.WriteProblem = storeErr.Error()
 	}
 	st.Writable = st.WriteProblem == ""
 }
@@ -176,7 +183,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 			APIExpiresAt: e.API,
 		}
 	}
-	r.addReadiness(&st, disk.Full)
+	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full))
 	st.Queued, st.Workers, st.LaneRate = st.Jobs, peer.Workers, laneRate(q.Workers)
 	for _, w := range q.Workers {
 		st.Workers += w.Cores

@@ -225,7 +225,12 @@ func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]j
 			ack = jobs.AckDefault
 		}
 	}
-	committed, err := d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return d.leases.Report(ctx, valid) })
+	committed, err := d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) {
+		if err := d.checkStarts(reports); err != nil {
+			return nil, err
+		}
+		return d.leases.Report(ctx, valid)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -246,6 +251,15 @@ func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]j
 		out[i].Err = d.confirmRefusal(ctx, reports[i].Ticket, out[i].Err)
 	}
 	return out, nil
+}
+
+// checkStarts returns an error if reports contain a start while this node is behind, since the peer may have an earlier
+// start. The whole request must fail: a worker repeats a refused line at the same node, but a refused request at the peer.
+func (d *Dispatcher) checkStarts(reports []jobs.TaskReport) error {
+	if !slices.ContainsFunc(reports, func(r jobs.TaskReport) bool { return r.Start }) {
+		return nil
+	}
+	return d.pair.Behind()
 }
 
 // attachProgram adds the registered program p to the lease of an enrolled worker. A handler program adds only its timeout.

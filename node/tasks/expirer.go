@@ -1,43 +1,61 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/store"
 )
 
 // freezeThreshold is the gap between two readings of the clock above which the process counts as having been frozen.
-const freezeThreshold = time.Second
+// Any lease that is renewed every third of its period outlasts a shorter gap.
+const freezeThreshold = jobs.MinTaskLease / 2
 
-// freezeDetector detects that this process was frozen for a time, and so could not receive renewals. It is safe for
-// concurrent use.
+// freezeDetector measures the time that this process was frozen, and so could not receive renewals. The time that the
+// node then spends behind its peer is part of the freeze. It is safe for concurrent use.
 type freezeDetector struct {
-	mu        sync.Mutex // guards the rest
-	last      time.Time
-	wasFrozen bool
+	threshold time.Duration
+
+	mu           sync.Mutex // guards the rest
+	last         time.Time
+	frozenFor    time.Duration // since the last takeFreeze
+	isCatchingUp bool
 }
 
 func (p *freezeDetector) observe(clock func() time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := clock()
-	p.last, p.wasFrozen = now, p.wasFrozen || now.Sub(p.last) > freezeThreshold
+	if gap := now.Sub(p.last); gap > p.threshold || p.isCatchingUp {
+		p.frozenFor += max(gap, 0)
+	}
+	p.last = now
 }
 
-// takeFreeze reports whether the process was frozen since the last call.
-func (p *freezeDetector) takeFreeze() (wasFrozen bool) {
+// recordCatchUp counts all time until the next takeFreeze as frozen.
+func (p *freezeDetector) recordCatchUp() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	wasFrozen, p.wasFrozen = p.wasFrozen, false
-	return wasFrozen
+	p.isCatchingUp = true
+}
+
+// takeFreeze returns for how long the process was frozen since the last call.
+func (p *freezeDetector) takeFreeze() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	frozenFor := p.frozenFor
+	p.frozenFor, p.isCatchingUp = 0, false
+	return frozenFor
 }
 
 // expirer ends the leases and retry delays whose deadlines have passed. Time in which this node could not
 // commit renewals does not count against a lease. Each lease gets a full period again after this node has
-// started, been frozen, had a full disk or been behind its peer. A stall of the store's writer postpones the deadlines.
+// started, had a full disk or failed to store its peer's rows. A freeze, or a stall of the store's writer, postpones
+// the deadlines by its length.
 // A lease expires only once this node has read the peer's feed up to the deadline, since the peer may have renewed it.
 // An expirer is safe for concurrent use.
 type expirer struct {
@@ -55,6 +73,7 @@ type expirer struct {
 func newExpirer(cfg *Config) *expirer {
 	e := &expirer{leases: cfg.Store.Leases, now: cfg.Now, lag: cfg.Commit.Pair.Lag, log: cfg.Log, mustResume: true}
 	e.freezes.last = cfg.Now()
+	e.freezes.threshold = cmp.Or(cfg.FreezeThreshold, freezeThreshold)
 	// The time before the start counts as an outage, except at a private node (one with an Inbox). A private node
 	// restarts only when the next command needs it, so no worker has tried to renew a lease meanwhile.
 	if cfg.Inbox == "" {
@@ -83,10 +102,8 @@ func (e *expirer) expireLeases(ctx context.Context) error {
 	}
 	now := s.LeaseTime() // read before checking for a freeze: a later freeze must not count against a lease
 	e.freezes.observe(e.now)
-	if e.freezes.takeFreeze() {
-		e.outage = store.UnboundedOutage
-	}
-	e.outage = max(e.outage, s.TakeOutage())
+	freeze := e.freezes.takeFreeze()
+	e.outage = max(e.outage, freeze, s.TakeOutage())
 	if e.mustResume || e.outage > 0 {
 		if err := s.ResumeLeases(ctx, e.outage); err != nil {
 			e.outage = store.UnboundedOutage // the outage continues
@@ -94,5 +111,9 @@ func (e *expirer) expireLeases(ctx context.Context) error {
 		}
 		e.mustResume, e.outage = false, 0
 	}
-	return s.ExpireWithLag(ctx, now, e.lag())
+	// A freeze during a commit is also a stall, which the writer reports only when that commit ends. It counts once.
+	if freeze > 0 {
+		e.outage = max(s.TakeOutage()-freeze, 0)
+	}
+	return s.ExpireWithLag(ctx, now, e.lag()+e.outage)
 }

@@ -67,6 +67,19 @@ func TestStep_absenceGivesAFullPeriod(t *testing.T) {
 	}
 }
 
+// Guarantee: hung-nodes.
+func TestStep_freezePostponesALeaseByItsLength(t *testing.T) {
+	for _, freeze := range []time.Duration{1300 * time.Millisecond, time.Hour} {
+		f, l := startLeased(t)
+		for range 2 {
+			f.advance(time.Second)
+			f.pass(freeze)
+			f.step()
+		}
+		f.expectReadyAfter(l, period-2*time.Second)
+	}
+}
+
 // Guarantee: clocks.
 func TestStep_deadlinesUseElapsedTime(t *testing.T) {
 	const ahead = 8 * 24 * time.Hour

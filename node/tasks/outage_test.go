@@ -98,3 +98,40 @@ func TestStep_stalledWriterDoesNotCountAgainstALease(t *testing.T) {
 		})
 	}
 }
+
+func TestStep_freezeDuringACommitCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl, freeze = time.Minute, 5 * time.Second
+		f := &fixture{t: t}
+		var delay atomic.Int64
+		opt := store.Options{Now: time.Now, OnStamp: func([]jobs.Changed) { time.Sleep(time.Duration(delay.Swap(0))) }}
+		f.use(taskstest.Open(t, t.TempDir(), opt, tasks.Config{}))
+		var running sync.WaitGroup
+		running.Go(func() { _ = f.store.Run(t.Context()) })
+		t.Cleanup(func() {
+			running.Wait()
+			f.close()
+		})
+		f.step()
+		f.submit(1, "", "k")
+		due := f.ask("w", ttl).Task.Due
+		for range 20 {
+			time.Sleep(time.Second)
+			f.step()
+		}
+
+		delay.Store(int64(freeze + time.Millisecond)) // the commit ends just after the next step has begun
+		var submit sync.WaitGroup
+		submit.Go(func() { f.submit(2, "", "other") })
+		time.Sleep(freeze)
+		f.step()
+		submit.Wait()
+		f.step()
+
+		task, _, err := f.store.TaskTable.Task(t.Context(), jobs.ID{1})
+		f.must(err)
+		if by := task.Due.Sub(due).Round(time.Second); by != freeze {
+			t.Errorf("the deadline has moved by %v, want %v", by, freeze)
+		}
+	})
+}

@@ -48,6 +48,8 @@ type Config struct {
 	// are kept, which bounds how late a missed slot of a schedule may still fire.
 	Cluster   string
 	Retention time.Duration
+	// FreezeThreshold, if not zero, replaces freezeThreshold. It is for tests whose clock advances in larger steps.
+	FreezeThreshold time.Duration
 
 	Now func() time.Time
 	Log *slog.Logger
@@ -136,7 +138,11 @@ func (t *Tasks) Step(ctx context.Context) error {
 // received. It ends no lease and fails no job, but still frees disk space.
 func (t *Tasks) stepWhileBehind(ctx context.Context) error {
 	t.Dispatcher.Ready("", "") // ends the long polls, so that the workers switch to the peer
-	t.expirer.recordOutage()
+	if t.cfg.Commit.Pair.IsRecovering() {
+		t.expirer.recordOutage()
+	} else {
+		t.expirer.freezes.recordCatchUp()
+	}
 	return errors.Join(t.Dispatcher.limiters.step(ctx), t.Blobs.expire(ctx))
 }
 

@@ -25,6 +25,8 @@ type Config struct {
 	Proxies auth.Proxies
 	Limits  jobs.Limits
 	Log     *slog.Logger
+	// WriteError returns why the node cannot commit now, or nil. It may be nil.
+	WriteError func() error
 }
 
 // Gate admits requests. It authenticates callers, applies their limits, and ends long requests when the
@@ -41,6 +43,8 @@ type Gate struct {
 	hosts   *auth.Hosts
 	proxies auth.Proxies
 	log     *slog.Logger
+
+	writeError func() error // may be nil
 
 	conns        *conns
 	accounts     *accounts
@@ -64,6 +68,8 @@ func NewGate(ending context.Context, cfg Config) *Gate {
 		proxies:  cfg.Proxies,
 		log:      cfg.Log,
 		accounts: newAccounts(cfg.Limits),
+
+		writeError: cfg.WriteError,
 	}
 	g.conns = newConns(cfg.Limits.Conns, g)
 	return g
@@ -200,11 +206,22 @@ func (g *Gate) account(addr netip.Addr, now time.Time) *account {
 // Stopping reports whether the server is stopping.
 func (g *Gate) Stopping() bool { return g.Ending.Err() != nil }
 
-// AcceptsUpload returns an error if r can be rejected without reading its body: the server is stopping, or the
-// Content-Encoding is unsupported.
+// WriteError returns why the node cannot commit now, or nil.
+func (g *Gate) WriteError() error {
+	if g.writeError == nil {
+		return nil
+	}
+	return g.writeError()
+}
+
+// AcceptsUpload returns an error if r can be rejected without reading its body: the server is stopping, the node
+// cannot commit, or the Content-Encoding is unsupported.
 func (g *Gate) AcceptsUpload(r *http.Request) error {
 	if g.Stopping() {
 		return context.Cause(g.Ending)
+	}
+	if err := g.WriteError(); err != nil {
+		return err
 	}
 	return upload.CheckEncoding(r)
 }

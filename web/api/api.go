@@ -377,7 +377,7 @@ type Status struct {
 	DiskFreeBytes int64       `json:"disk_free_bytes"`
 	LastBackupAt  *time.Time  `json:"last_backup_at,omitempty"`  // time of this node's last complete backup
 	MaxInputBytes int64       `json:"max_input_bytes,omitempty"` // size limit for one input, file or output of a program job
-	Writable      bool        `json:"writable"`                  // false if the disk is full or nearly full
+	Writable      bool        `json:"writable"`                  // false if the disk is full or nearly full, or the node cannot commit
 	WriteProblem  string      `json:"write_problem,omitempty"`
 	Alarms        int64       `json:"alarms"` // number of conflicting values for a job, plus the number of ProgramConflicts
 	Cache         CacheStatus `json:"cache"`

@@ -282,7 +282,7 @@ var statusMetrics = []statusMetric{
 			}
 			return s.LastBackupAt.Unix()
 		})},
-	{"workmanager_writable", "1 if submits are accepted, 0 if the disk is full or nearly so.", prometheus.GaugeValue, nil,
+	{"workmanager_writable", "1 if submits are accepted, 0 if the disk is full or nearly so, or the node cannot commit.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) int { return boolToInt(s.Writable) })},
 	{"workmanager_cache_hits_total", "Jobs completed from the result cache.", prometheus.CounterValue, nil,
 		singleSample(func(s *api.Status) uint64 { return s.Cache.Hits })},

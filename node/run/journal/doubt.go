@@ -18,6 +18,7 @@ const (
 	Outdated       DoubtKind = 3 // like Unwritten, and the file was made from other inputs
 	LeftOnHost     DoubtKind = 4 // the job wrote files on another machine that were not returned
 	KilledChildren DoubtKind = 5 // children of the program were still running when it exited
+	Unwatched      DoubtKind = 6 // the file was restored from a record that lacks a newer input
 )
 
 // InputChange describes what became of a job's inputs during a successful attempt. The values are stored.

@@ -82,6 +82,14 @@ type Decision struct {
 	Changes []string
 	// Doubts has the recorded doubts about the results of a skipped job; see StandingDoubts.
 	Doubts []journal.Doubt
+	// Unwatched is set if a skipped or reused job has an unwatched input that is newer than a result.
+	Unwatched *UnwatchedInput
+}
+
+// UnwatchedInput is an input that a record cannot have, because it was not watched when the record was written.
+type UnwatchedInput struct {
+	Name   string
+	Result string // the result that is older than the input; "" means the job's record
 }
 
 // LostResult is the error of a recorded result that cannot be used.
@@ -145,6 +153,11 @@ func planByRecord(f Facts) Decision {
 	switch last.State {
 	case journal.Done:
 		d.Reason = Reuse
+		unknown := f.Files
+		if last.HasFiles {
+			unknown = listUnknown(f.Files, last.Files)
+		}
+		d.Unwatched = findNewer(unknown, "", last.Time.UnixNano())
 	case journal.Started:
 		d.Reason, d.Explanation = CutOff, "cut off"
 	case journal.Cancelled:
@@ -220,6 +233,26 @@ func cutUnknown(files, recorded []journal.File) []journal.File {
 		}
 	}
 	return files
+}
+
+// listUnknown returns the files that cutUnknown cuts off and that the record lacks.
+func listUnknown(files, recorded []journal.File) (unknown []journal.File) {
+	for _, file := range files[len(cutUnknown(files, recorded)):] {
+		if journal.FindFile(recorded, file.Name) == nil {
+			unknown = append(unknown, file)
+		}
+	}
+	return unknown
+}
+
+// findNewer returns the first input among unknown that was modified after a result, or nil. made is in Unix nanoseconds.
+func findNewer(unknown []journal.File, result string, made int64) *UnwatchedInput {
+	for _, file := range unknown {
+		if file.Role == journal.Read && file.Stamp.Mtime > made {
+			return &UnwatchedInput{Name: file.Name, Result: result}
+		}
+	}
+	return nil
 }
 
 // ChangedInput returns the name of an input that differs from its state in a record, or "".

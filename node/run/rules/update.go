@@ -80,6 +80,9 @@ func planUpdate(f Facts, d Decision) Decision {
 		if r.Writer != nil && r.Writer.Author.Command != u.Job.Author.Command {
 			skip.Changes = MergeNames(skip.Changes, []string{"the command"})
 		}
+		if r.Writer != nil && skip.Unwatched == nil { // compare with the mtime, since a renewal advances Writer.Time
+			skip.Unwatched = findNewer(listUnknown(u.Job.Inputs, r.Writer.Inputs), r.Name, r.Stamp.Mtime)
+		}
 	}
 	if len(skip.Changes) > 0 {
 		skip.Explanation += ", but " + display.List(skip.Changes) + " changed since"

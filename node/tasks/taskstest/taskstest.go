@@ -4,6 +4,7 @@ package taskstest
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
@@ -58,5 +59,6 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 	cfg.OnPause = q.FollowPauses
 	cfg.Max = 1 << 20
 	cfg.Now = opt.Now
+	cfg.FreezeThreshold = time.Second // tests advance their clock by a second per step
 	return &Node{Store: s, Commit: committer, Queue: q, Tasks: tasks.New(cfg, taskListener)}
 }

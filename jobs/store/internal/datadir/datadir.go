@@ -45,6 +45,9 @@ var InitSQLite = sync.OnceValue(func() error {
 	return nil
 })
 
+// NewConnector returns SQLite's connector for a data source name, for sql.OpenDB.
+func NewConnector(dsn string) (driver.Connector, error) { return sqlite.NewConnector(dsn) }
+
 // FileSize returns a file's size without opening the file: closing it again could release SQLite's POSIX locks on it.
 func FileSize(dir, name string) int64 {
 	st, err := os.Stat(filepath.Join(dir, name))
