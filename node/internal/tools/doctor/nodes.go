@@ -280,7 +280,7 @@ func (d *doctor) checkStatus(st api.Status) {
 	if st.Writable {
 		d.add("database", OK, "", "%s", size)
 	} else {
-		fix := "if the disk or the database is full, free disk space on the node, or raise --max-store-bytes"
+		fix := "free disk space on the node, or raise --max-store-bytes; if neither is full, read the node's log"
 		if strings.HasSuffix(st.Peer.Refused, st.WriteProblem) { // the cause is a duplicate node name
 			fix = "stop one of the two nodes with this name, then restart this node if you kept it"
 		}
