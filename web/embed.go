@@ -6,6 +6,8 @@ import (
 	"workmanager/web/pages"
 )
 
+//go:generate go run -C .. ./scripts/joinclients
+
 // files has what package pages serves. The files are embedded here, because go:embed cannot reach a
 // parent directory.
 //

@@ -1,3 +1,5 @@
+// Code generated from web/clients/source/javascript by "go generate ./web". DO NOT EDIT.
+
 /**
  * A client and a worker for workmanager. It needs Node.js 18 or later and no packages.
  *
@@ -13,110 +15,23 @@
  * @module
  */
 
-import { AsyncResource } from "node:async_hooks";
-import { Blob, Buffer } from "node:buffer";
-import { randomUUID, X509Certificate } from "node:crypto";
-import { once } from "node:events";
-import { fstatSync, readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import net from "node:net";
+import process from "node:process";
+import { AsyncResource } from "node:async_hooks";
+import { Blob, Buffer } from "node:buffer";
+import { X509Certificate, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { fstatSync, readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { performance } from "node:perf_hooks";
-import process from "node:process";
 import { setImmediate as nextTurn, setTimeout as timer } from "node:timers/promises";
 import { createSecureContext } from "node:tls";
 import { inspect, types } from "node:util";
 
-/**
- * The number of the release that this client belongs to.
- * @type {string}
- */
-export const VERSION = "0.8.0";
-
-const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a long poll, counts as frozen
-const POLL = 5; // the long poll for a job's end or the feed
-const ACTION_POLL = 0.25; // between requests for the progress of an action
-const LEASE_POLL = 2; // a worker's long poll, which a stop has to wait for
-const MAX_RENEWAL_INTERVAL = 3; // bounds how late a handler learns that its job was cancelled
-const PROGRESS_INTERVAL = 0.1; // between a job's progress frames
-const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs are released
-const FINAL_REPORT_TIMEOUT = 15;
-const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
-const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
-const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
-const ROTATION_TIME = 60; // how long a worker leases one kind at a time after a node rejected its list
-const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took this long
-const WARNING_INTERVAL = 60; // between the warnings about one kind of refusal
-const AHEAD_TIME = 0.05; // how much work is leased beyond the free slots, and the limit of a short job
-const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
-
-const MAX_KINDS = 64;
-const MAX_LEASES = 256; // per request
-const MAX_AHEAD = 2 * MAX_LEASES;
-const MAX_RENEWALS = 1000;
-const MAX_OUTPUT_WAIT = 600; // how long an output is sent again to nodes that have no room
-const RESEND_DELAY = 2;
-const MAX_BATCH_LINES = 256;
-const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
-const BATCHES_IN_FLIGHT = 2;
-const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
-const MAX_GATHERED_INPUT = 16 << 10;
-const MAX_GATHERED_OPTIONS = 2 << 10;
-const MAX_CAUSES = 20; // errors in one stack trace
-const MAX_INLINE_OUTPUT = 64 << 10;
-const LARGE_BODY = 1 << 20;
-
-// A node's limits, which FakeClient enforces.
-const DAY = 86400;
-const MAX_DELAY = 366 * DAY;
-const MIN_RETRY_DELAY = 0.001; // a node takes 0 for the usual backoff
-const MAX_RETRY_DELAY = DAY; // of Retry and Snooze
-const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
-const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
-const MAX_INTEGERS = { priority: 9, retries: 100 };
-const MAX_TEXT_BYTES = 255;
-const MIN_LONG_ERROR = 1000; // bytes
-const ERROR_GAP = " […] ";
-const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
-const MAX_ARGS_BYTES = 64 << 10;
-const MAX_SCHEDULE_BYTES = 4 << 10; // for the input, and again for the arguments
-const CRON_SHAPE = /^(([\w*?,/-]+\s+){4}[\w*?,/-]+|@(hourly|daily|midnight|weekly|monthly|yearly|annually))$/i;
-
-const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
-const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
-const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
-const VOLATILE_TEXT = /0x[0-9a-fA-F]+|[0-9]{4,}/g; // the parts of an error that a node masks
-const KEY_HEAD_BYTES = 400;
-const KEY_TAIL_BYTES = 120;
-const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
-const WORD_CHARACTERS = String.raw`\p{Nd}\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}`;
-const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
-/** @type {Record<keyof Filter, string>} The API's name of each filter. */
-const FILTERS = {
-  state: "state",
-  kind: "kind",
-  group: "group",
-  label: "label",
-  owner: "owner",
-  run: "run",
-  name: "name",
-  search: "q",
-  error: "error",
-  errorKey: "error_key",
-  since: "since",
-};
-
-const HANDLER_FD = "WORKMANAGER_HANDLER_FD";
-const TIMED_OUT = "timed out after"; // how the error of a timeout begins, also in a cancel frame
-const SOCKET_TAKEN = Symbol.for("workmanager.socketTaken"); // marks the process, for every copy of this module
-/** @type {Record<string, number>} */
-const UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
-const NDJSON = { "Content-Type": "application/x-ndjson" };
-const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
-const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
-const GATEWAY_STATUSES = [502, 503, 504]; // from a proxy that cannot reach its node
-const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
+// ---- web/clients/source/javascript/models.mjs
+// The public types: jobs, schedules, filters, actions, handlers and options.
 
 /** @typedef {number | string} Duration Seconds, or a string such as "10m". */
 
@@ -382,6 +297,15 @@ const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but t
  *   The failure is final if error is a Permanent or job.retriesLeft is 0.
  */
 
+// ---- web/clients/source/javascript/errors.mjs
+// The error classes, and the text and stack trace that describe a failure.
+
+const MAX_CAUSES = 20; // errors in one stack trace
+
+// A node's limits, which FakeClient enforces.
+const MIN_LONG_ERROR = 1000; // bytes
+const ERROR_GAP = " […] ";
+
 /** A request failed. status and code are the API's, or 0 and "" if no node responded. */
 export class WorkmanagerError extends Error {
   /** @param {string} message */
@@ -447,339 +371,297 @@ for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFa
 }
 
 /**
- * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
- * @typedef {object} JobAccess
- * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
- * @property {(action: ActionName, params: FilterParams, dryRun: boolean, start: Start) => Promise<Action>} changeMatching
- * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
+ * Throws for an empty time, which a node may take for no time.
+ * @param {Record<string, unknown>} times
  */
+function rejectEmptyTime(times) {
+  for (const [name, value] of Object.entries(times)) {
+    if (value === "") throw invalid(`${name}: is empty; give a value, or omit it`);
+  }
+}
 
-/** @typedef {"cancel" | "retry" | "reschedule"} ActionName */
+/**
+ * Returns the name and the message of a thrown value. Its other properties may hold secrets, such as the
+ * headers and the body of a failed request.
+ * @param {unknown} error
+ */
+function describe(error) {
+  if (Object(error) !== error) return inspect(error);
+  const name = property(error, "name");
+  const message = property(error, "message");
+  if (typeof message !== "string") return "an object that is not an Error was thrown";
+  const prefix = name && typeof name === "string" ? name : "Error";
+  return message ? `${prefix}: ${message}` : prefix;
+}
+
+/**
+ * Like describe, but ends with the innermost cause, and is short enough for a node to store.
+ * @param {unknown} error
+ */
+function describeWithCause(error) {
+  const outer = describe(error);
+  const cause = innermostCause(error);
+  if (cause === error) return removeMiddle(outer);
+  const inner = `: ${describe(cause)}`;
+  const start = outer.endsWith(inner) ? outer.slice(0, -inner.length) : outer;
+  const room = MIN_LONG_ERROR - Buffer.byteLength(inner); // for the outer error
+  if (Buffer.byteLength(start) < room) return start + inner;
+  if (room >= MIN_LONG_ERROR / 2) return truncate(start, room) + ERROR_GAP + inner;
+  return removeMiddle(truncate(start, MIN_LONG_ERROR / 2) + inner);
+}
+
+/**
+ * Shortens a long error, but keeps its end, which often names the cause. It follows jobs/joberr/shorten.go.
+ * @param {string} error
+ */
+function removeMiddle(error) {
+  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return error;
+  return truncate(error, 700) + ERROR_GAP + lastBytes(error, 300);
+}
+
+/**
+ * Returns the last error in a chain of causes, which for an AggregateError continues with its first error.
+ * @param {unknown} thrown
+ */
+function innermostCause(thrown) {
+  const chain = new Set([thrown]);
+  for (const error of chain) {
+    const first = [property(error, "errors")].flat().find(types.isNativeError);
+    const cause = property(error, "cause") ?? first;
+    const hasText = typeof cause === "string" || typeof property(cause, "message") === "string";
+    if (hasText && chain.size < MAX_CAUSES) chain.add(cause);
+  }
+  return [...chain].at(-1);
+}
+
+/**
+ * Returns the whole characters at the start of a text that fit in a number of bytes.
+ * @param {string} text
+ * @param {number} bytes
+ */
+function truncate(text, bytes) {
+  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes)).read);
+}
+
+/**
+ * Like truncate, but keeps the end.
+ * @param {string} text
+ * @param {number} bytes
+ */
+function lastBytes(text, bytes) {
+  const end = Buffer.from(text).subarray(-bytes);
+  return end.subarray(end.findIndex((byte) => (byte & 0xc0) !== 0x80)).toString();
+}
+
+/**
+ * Returns the messages and stacks of a thrown value and of its causes.
+ * @param {unknown} thrown
+ */
+function stackTrace(thrown) {
+  const errors = new Set([thrown]);
+  const traces = [];
+  for (const error of errors) {
+    const description = describe(error);
+    const stack = property(error, "stack");
+    if (typeof stack !== "string") traces.push(description);
+    else traces.push(stack.includes(description) ? stack : `${description}\n${stack}`);
+    if (traces.length === MAX_CAUSES) break;
+    const aggregated = [property(error, "errors")].flat().filter(types.isNativeError);
+    for (const cause of [property(error, "cause"), ...aggregated]) {
+      if (cause !== undefined) errors.add(cause);
+    }
+  }
+  return traces.join("\nCaused by: ");
+}
+
+/**
+ * Returns a property of any value, or undefined if reading it throws.
+ * @param {any} value
+ * @param {string} name
+ * @returns {unknown}
+ */
+function property(value, name) {
+  try {
+    return value[name];
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {Duration | undefined} value */
+function duration(value) {
+  return typeof value === "number" ? `${value.toFixed(3)}s` : value;
+}
+
+/**
+ * Returns the error that a node gives for an invalid value.
+ * @param {string} message
+ */
+function invalid(message) {
+  return new WorkmanagerError(message, 422, "invalid");
+}
+
+/** @param {string} message */
+function timeoutError(message) {
+  return Object.assign(new Error(message), { name: "TimeoutError" });
+}
+
+/** @param {unknown} error */
+function isTooLarge(error) {
+  return error instanceof WorkmanagerError && error.status === 413;
+}
+
+/** @param {string} message */
+function warnOnStderr(message) {
+  console.warn(`workmanager: ${message}`);
+}
+
+// ---- web/clients/source/javascript/encoding.mjs
+// Converts inputs, durations, times and paths to and from their form in the API.
+
+/** @type {Record<string, number>} */
+const UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
+
+/** Returns a UUID of version 7. A node stores jobs with such keys in order of time, which saves disk writes. */
+function newKey() {
+  const time = Date.now().toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
+/** @param {Date | string | undefined} value */
+function timestamp(value) {
+  return types.isDate(value) ? value.toISOString() : value;
+}
+
+/**
+ * Returns the seconds of a delay that may be negative, or NaN if it is invalid or absent.
+ * @param {Duration | undefined} delay
+ */
+function signedSeconds(delay) {
+  if (typeof delay === "number") return delay;
+  if (delay === undefined) return NaN;
+  try {
+    const text = String(delay).trim();
+    return text.startsWith("-") ? -parseDelay(text.slice(1)) : parseDelay(text);
+  } catch {
+    return NaN;
+  }
+}
+
+/**
+ * Returns an input or output as bytes, with its media type.
+ * @param {unknown} value
+ * @returns {Promise<{body: Buffer, type: string}>}
+ */
+async function encode(value) {
+  const type = "application/octet-stream";
+  if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
+  if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
+  if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
+  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
+  if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
+  // JSON would silently lose the contents of these.
+  const isOpaque = types.isPromise(value) || types.isMap(value) || types.isSet(value) || Symbol.asyncIterator in Object(value);
+  const json = isOpaque ? undefined : JSON.stringify(value);
+  if (json === undefined) {
+    throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
+  }
+  return { body: Buffer.from(json), type: "application/json" };
+}
+
+/**
+ * Returns the seconds of a timeout such as "1.5s" or "10m", or NaN if it has another form.
+ * @param {string | undefined} text
+ */
+function parseTimeout(text) {
+  if (text === undefined) return undefined;
+  const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
+  return match ? Number(match[1]) * UNITS[match[2]] : NaN;
+}
+
+/**
+ * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
+ * @param {Duration} delay
+ * @param {string} [name] The option's name, for the error.
+ */
+function parseDelay(delay, name = "delay") {
+  const text = String(duration(delay)).trim().replace(/^[\d.]+$/, "$&s");
+  const term = new RegExp(`(\\d+\\.?\\d*|\\.\\d+)(${Object.keys(UNITS).join("|")})`, "g");
+  if (!text || text.length > 100 || text.replace(term, "") !== "") {
+    throw new RangeError(`invalid ${name} ${inspect(text.slice(0, 100))}; example: 10m`);
+  }
+  let seconds = 0;
+  for (const [, count, unit] of text.matchAll(term)) seconds += Number(count) * UNITS[unit];
+  return seconds;
+}
+
+/** @param {Job} job */
+function isDue(job) {
+  return job.state === "queued" && !job.delayed;
+}
+
+/** @param {string | {base64: string}} arg */
+function decodeArg(arg) {
+  return typeof arg === "string" ? arg : String(Buffer.from(arg.base64, "base64"));
+}
+
+/** @param {string} value */
+function segment(value) {
+  if (!value || typeof value !== "string") throw new TypeError(`invalid kind, name or job ID: ${inspect(value)}`);
+  if (value === "." || value === "..") throw new TypeError(`a kind, name or job ID must not be ${inspect(value)}, which cannot be sent in the path of a URL`);
+  return encodeURIComponent(value);
+}
+
+/** @param {Job | string} job */
+function jobPath(job) {
+  return `/v1/jobs/${segment(typeof job === "string" ? job : job.id)}`;
+}
+
+/** Returns the time on a monotonic clock. */
+function now() {
+  return performance.now() / 1000;
+}
+
+/**
+ * @param {number} seconds
+ * @param {AbortSignal} [signal]
+ */
+function sleep(seconds, signal) {
+  return timer(seconds * 1000, undefined, { signal });
+}
+
+// ---- web/clients/source/javascript/options.mjs
+// Validates options and filters against a node's limits, and prepares them for a request.
+
+// A node's limits, which FakeClient enforces.
+const DAY = 86400;
+const MAX_DELAY = 366 * DAY;
+const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
+const MAX_INTEGERS = { priority: 9, retries: 100 };
+const MAX_TEXT_BYTES = 255;
+const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
+const MAX_ARGS_BYTES = 64 << 10;
+const MAX_SCHEDULE_BYTES = 4 << 10; // for the input, and again for the arguments
+const CRON_SHAPE = /^(([\w*?,/-]+\s+){4}[\w*?,/-]+|@(hourly|daily|midnight|weekly|monthly|yearly|annually))$/i;
+
+/** @type {Record<keyof Filter, string>} The API's name of each filter. */
+const FILTERS = {
+  state: "state",
+  kind: "kind",
+  group: "group",
+  label: "label",
+  owner: "owner",
+  run: "run",
+  name: "name",
+  search: "q",
+  error: "error",
+  errorKey: "error_key",
+  since: "since",
+};
 
 /** @typedef {{delay?: string, run_at?: string}} Start The new start of a rescheduled job. */
 
 /** @typedef {Record<string, any>} FilterParams A Filter with the API's names and values. */
-
-/** @type {WeakMap<object, JobAccess>} By FakeClient. Unlike a member, this stays out of the declared types. */
-const fakeAccess = new WeakMap();
-
-/**
- * A connection to a node or a pair.
- * @template {Record<string, any>} [Kinds=Record<string, any>] The type of each kind's data, for the compiler to check.
- */
-export class Client {
-  #transport;
-  #headers;
-  /** @type {Map<string | undefined, Submitter>} By the option ack. */
-  #submitters = new Map();
-
-  /**
-   * nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in client.env.
-   * @param {object} [options]
-   * @param {string | string[]} [options.nodes]
-   * @param {string} [options.token] "@FILE" is read from that file for each request.
-   * @param {string} [options.ca] The path of the CA certificate.
-   * @param {number} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
-   * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
-   * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
-   *   context. If it fails, the job is stored without them.
-   */
-  constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
-    rejectUnknown(unknown);
-    nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
-    const urls = [nodes].flat().flatMap(splitNodes);
-    this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
-    this.#headers = new HeaderSource(headers, warn);
-  }
-
-  /**
-   * Submits a job whose input is data: bytes, text, or any other value as JSON. Concurrent calls share requests,
-   * and have no order.
-   * @template {keyof Kinds & string} Kind
-   * @param {Kind} kind
-   * @param {SubmitArguments<Kinds[Kind]>} args
-   * @returns {Promise<Job>}
-   */
-  async submit(kind, ...args) {
-    const [data, options = {}] = args;
-    const query = submitQuery(options);
-    segment(kind); // fails now, whether or not the call is gathered
-    const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
-    const headers = this.#headers.collect(options.headers);
-    const input = await encode(data);
-    let submitter = this.#submitters.get(query.ack);
-    if (!submitter) {
-      submitter = new Submitter(this.#transport, this.#headers);
-      this.#submitters.set(query.ack, submitter);
-    }
-    return submitter.submit({ kind, key, query, headers, input, start: now() });
-  }
-
-  /**
-   * Returns the current state of a job, given the job or its ID.
-   * @param {Job | string} job
-   * @returns {Promise<Job>}
-   */
-  async get(job) {
-    return this.#transport.json("GET", jobPath(job));
-  }
-
-  /**
-   * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
-   * @param {Job | string} job
-   * @param {{timeout?: number, signal?: AbortSignal}} [options]
-   * @returns {Promise<Job>}
-   */
-  async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
-    rejectUnknown(unknown);
-    const deadline = now() + timeout;
-    let warnAt = now() + SLOW_WAIT;
-    for (;;) {
-      const left = Math.max(deadline - now(), 0);
-      const retryFor = Math.min(left, this.#transport.retryFor);
-      /** @type {Job} */
-      const current = await this.#transport.json("GET", jobPath(job), { wait: Math.min(left, POLL), retryFor, signal });
-      if (current.state !== "queued" && current.state !== "leased") return current;
-      if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
-      if (now() >= warnAt && isDue(current)) {
-        this.#transport.warn(`no worker has taken the job yet; see: workmanager job explain ${current.id}`);
-        warnAt = Infinity;
-      }
-    }
-  }
-
-  /**
-   * Waits for a job and returns its output, or throws JobFailed.
-   * @param {Job | string} job
-   * @param {{timeout?: number, signal?: AbortSignal}} [options]
-   * @returns {Promise<Buffer>}
-   */
-  async output(job, options = {}) {
-    const ended = await this.wait(job, options);
-    if (ended.state !== "completed") throw new JobFailed(ended);
-    return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
-  }
-
-  /**
-   * Yields the jobs that match a filter, or all jobs, oldest first.
-   * @param {Filter<keyof Kinds & string> & {limit?: number, signal?: AbortSignal}} [options]
-   * @returns {AsyncGenerator<Job, void>}
-   */
-  async *jobs({ limit = Infinity, signal, ...filter } = {}) {
-    const params = filterParams(filter);
-    if (limit <= 0) return;
-    let count = 0;
-    for await (const job of this.#access().matchingJobs(params, signal)) {
-      yield job;
-      count++;
-      if (count >= limit) return;
-    }
-  }
-
-  /**
-   * Cancels the jobs that match a filter.
-   * @template {never} [Erased=never]
-   * @template {string} [Hidden=any]
-   * @overload
-   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
-   * @returns {Promise<Action | Erased>}
-   */
-  /**
-   * Cancels a job and returns it. A job that has ended does not change.
-   * @template {never} [Erased=never]
-   * @template {string} [Hidden=any]
-   * @overload
-   * @param {Job | string} job
-   * @returns {Promise<Job>}
-   */
-  /** @param {any[]} args */
-  async cancel(...args) {
-    return this.#change("cancel", args[0], args[1], {});
-  }
-
-  /**
-   * Retries the failed jobs that match a filter.
-   * @template {never} [Erased=never]
-   * @template {string} [Hidden=any]
-   * @overload
-   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
-   * @returns {Promise<Action | Erased>}
-   */
-  /**
-   * Queues a failed job again and returns it.
-   * @template {never} [Erased=never]
-   * @template {string} [Hidden=any]
-   * @overload
-   * @param {Job | string} job
-   * @returns {Promise<Job>}
-   */
-  /** @param {any[]} args */
-  async retry(...args) {
-    return this.#change("retry", args[0], args[1], {});
-  }
-
-  /**
-   * Moves the start of the jobs that match a filter, whose state must be retrying, snoozed or scheduled.
-   * @template {never} [Erased=never]
-   * @template {string} [Hidden=any]
-   * @overload
-   * @param {FilterArgument<ActionOptions<keyof Kinds & string> & RescheduleOptions, Hidden> | Erased} filter
-   * @param {Erased} [options] Never given: the filter has the options.
-   * @returns {Promise<Action | Erased>}
-   */
-  /**
-   * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
-   * @template {never} [Erased=never]
-   * @template {string} [Hidden=any]
-   * @overload
-   * @param {Job | string} job
-   * @param {RescheduleOptions} [options]
-   * @returns {Promise<Job>}
-   */
-  /** @param {any[]} args */
-  async reschedule(...args) {
-    const [target, options] = args;
-    if (!isFilter(target)) {
-      if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
-      return this.#change("reschedule", target, options, rescheduleQuery(options));
-    }
-    const { delay, runAt, ...filter } = target;
-    return this.#change("reschedule", filter, options, rescheduleQuery({ delay, runAt }));
-  }
-
-  /**
-   * Applies an action to a job or to the jobs that match a filter.
-   * @param {ActionName} action
-   * @param {any} target
-   * @param {any} options The caller's second argument. A dryRun in the wrong place must not be ignored.
-   * @param {Start} start
-   * @returns {Promise<Job | Action>}
-   */
-  #change(action, target, options, start) {
-    if (!isFilter(target)) {
-      if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
-      return this.#access().changeOne(action, target, start);
-    }
-    if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);
-    const { dryRun, ...filter } = target;
-    if (Object.keys(filter).length === 0) throw new TypeError('give a job, its ID, or a filter such as { kind: "mail" }');
-    return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), start);
-  }
-
-  /** @returns {JobAccess} */
-  #access() {
-    return fakeAccess.get(this) ?? new NodeAccess(this.#transport);
-  }
-
-  /**
-   * Creates or replaces a schedule, which submits a job at the times of a cron expression. Setting an
-   * unchanged schedule does nothing.
-   * @param {string} name
-   * @param {ScheduleOptions<keyof Kinds & string>} options
-   * @returns {Promise<Schedule>}
-   */
-  async setSchedule(name, { owner, ...options }) {
-    const body = JSON.stringify(await scheduleSpec(options));
-    const headers = { "Content-Type": "application/json" };
-    return this.#transport.json("PUT", `/v1/schedules/${segment(name)}`, { query: { owner }, body, headers });
-  }
-
-  /**
-   * Returns the schedules, with their last outcomes and next times.
-   * @returns {Promise<Schedule[]>}
-   */
-  async schedules() {
-    const list = await this.#transport.json("GET", "/v1/schedules");
-    return list.schedules;
-  }
-
-  /**
-   * Submits a schedule's job now. It waits for the schedule's open jobs, unless the schedule has overlap.
-   * @param {string} name
-   * @param {{owner?: string}} [options]
-   * @returns {Promise<Job>}
-   */
-  async runSchedule(name, { owner, ...unknown } = {}) {
-    rejectUnknown(unknown);
-    const headers = { "Idempotency-Key": newKey() };
-    return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
-  }
-
-  /**
-   * Removes a schedule. The jobs that it has submitted stay.
-   * @param {string} name
-   * @param {{owner?: string}} [options]
-   * @returns {Promise<void>}
-   */
-  async removeSchedule(name, { owner, ...unknown } = {}) {
-    rejectUnknown(unknown);
-    await this.#transport.request("DELETE", `/v1/schedules/${segment(name)}`, { query: { owner } });
-  }
-
-  /**
-   * Yields each job that completes, fails or is cancelled.
-   *
-   * Store the cursor once the job is handled, and pass it as after to resume. Jobs may repeat, but none
-   * is skipped. Unless follow is false, the iterator never ends and outlasts any outage.
-   * @param {string} [kind]
-   * @param {{after?: string, follow?: boolean, signal?: AbortSignal}} [options]
-   * @returns {AsyncGenerator<{job: Job, cursor: string}, void>}
-   */
-  async *ended(kind, { after, follow = true, signal, ...unknown } = {}) {
-    rejectUnknown(unknown);
-    const polling = follow ? { wait: POLL, retryFor: Infinity } : {};
-    let cursor = after ?? "";
-    for (;;) {
-      const query = { kind, after: cursor || undefined };
-      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, ...polling });
-      if (page.restarted) this.#transport.warn("the feed restarted at its oldest job: the cursor is unknown or too old");
-      for (const job of page.jobs) {
-        // A cursor covers a whole page, so it is safe to store only after the page's last job.
-        yield { job, cursor: job === page.jobs.at(-1) ? page.cursor : cursor };
-      }
-      cursor = page.cursor;
-      if (!follow && !page.more) return;
-    }
-  }
-
-  /**
-   * Calls handler for each job of a kind, until told to stop.
-   *
-   * The handler's result is the job's output, encoded like the data of submit. An exception fails the
-   * attempt; see also Snooze, Retry and Permanent. A handler that blocks the event loop for longer than
-   * the lease loses its job.
-   *
-   * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
-   * second signal; then they are cancelled and their jobs released.
-   *
-   * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
-   * have outlived their timeouts by 60 s.
-   *
-   * Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
-   * shutdownTimeout, lease and name have no effect, and a process may call work only once.
-   * @template {keyof Kinds & string} Kind
-   * @overload
-   * @param {Kind} kind
-   * @param {Handler<Kinds[Kind]>} handler
-   * @param {WorkOptions} [options]
-   * @returns {Promise<void>}
-   */
-  /**
-   * Runs one worker for several kinds, which share its slots. Higher priority goes first, and at equal
-   * priority the kinds take turns.
-   * @overload
-   * @param {Partial<Handlers<Kinds>>} handlers
-   * @param {WorkOptions} [options]
-   * @returns {Promise<void>}
-   */
-  /** @param {any[]} args */
-  async work(...args) {
-    const config = workerConfig(args);
-    const socket = takeHandlerSocket();
-    if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
-    else await new Worker(this.#transport, config).run();
-  }
-}
 
 /** Provides the headers of a client's submits. It warns once of each cause of their loss, and again after a success. */
 class HeaderSource {
@@ -865,55 +747,6 @@ function checkHeaders(headers, overrides) {
 }
 
 /**
- * Lists and changes the jobs of the nodes.
- * @implements {JobAccess}
- */
-class NodeAccess {
-  #transport;
-
-  /** @param {Transport} transport */
-  constructor(transport) {
-    this.#transport = transport;
-  }
-
-  /** @type {JobAccess["changeOne"]} */
-  changeOne(action, job, start) {
-    if (action === "cancel") return this.#transport.json("DELETE", jobPath(job));
-    return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: start });
-  }
-
-  /** @type {JobAccess["changeMatching"]} */
-  async changeMatching(action, params, dryRun, start) {
-    const body = JSON.stringify({ do: action, filter: params, dry_run: dryRun, ...start });
-    const headers = { "Content-Type": "application/json" };
-    let progress = await confirmFilter(params, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
-    while (!progress.ended) {
-      await sleep(ACTION_POLL);
-      progress = await this.#transport.json("GET", `/v1/actions/${segment(progress.id)}`);
-    }
-    const { jobs, changed, skipped, why, would_change, error } = progress;
-    if (error) throw new WorkmanagerError(`${action} stopped after ${changed} of ${jobs} jobs: ${error}`);
-    return { matched: jobs, changed, skipped, why, would_change };
-  }
-
-  /**
-   * @param {FilterParams} params
-   * @param {AbortSignal} [signal]
-   * @returns {AsyncGenerator<Job, void>}
-   */
-  async *matchingJobs(params, signal) {
-    /** @type {FilterParams} */
-    const query = { ...params, order: "oldest" };
-    for (;;) {
-      const page = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query, signal }));
-      yield* page.jobs;
-      if (!page.more) return;
-      query.after = page.cursor;
-    }
-  }
-}
-
-/**
  * Reports whether the target of an action is a filter, and not a job or its ID.
  * @param {unknown} target
  */
@@ -943,647 +776,6 @@ function filterParams(filter) {
     else params[param] = String(value);
   }
   return params;
-}
-
-/**
- * Returns the response to a request with a filter. It throws if the node, being of an earlier release, did not apply it.
- * @param {FilterParams} params
- * @param {Promise<any>} request
- */
-async function confirmFilter(params, request) {
-  const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
-  const response = await request.catch((error) => {
-    if (newNames.length === 0 || !UNKNOWN_FILTER.test(error?.message)) throw error;
-    return {};
-  });
-  const ignored = newNames.find((name) => !response.filters?.includes(name));
-  if (!ignored) return response;
-  const what = ignored === "state" ? `the state ${params.state}` : ignored;
-  throw new WorkmanagerError(`the node runs an earlier release, which cannot filter by ${what}; upgrade both nodes`);
-}
-
-/**
- * @typedef {object} FakeJob
- * @property {Job} job
- * @property {ReturnType<typeof submitQuery>} query
- * @property {Record<string, string> | undefined} headers
- * @property {Buffer} input
- * @property {Buffer} output
- * @property {number} retries
- * @property {number} failures Since the submission or the last call of retry.
- * @property {boolean} hasDelay Whether the first attempt was put off.
- * @property {string} [lastError] Set while a node would delay the retry.
- * @property {boolean} [wasRetried]
- * @property {AbortController} [controller] Cancels the latest attempt.
- * @property {Promise<void>} [running] The end of the latest attempt.
- */
-
-/**
- * A Client for tests, which needs no node. It refuses the options that a node refuses, runs jobs when asked to,
- * and ignores delays and timeouts.
- * @template {Record<string, any>} [Kinds=Record<string, any>]
- * @extends {Client<Kinds>}
- */
-export class FakeClient extends Client {
-  /**
-   * The submissions that created a job, in order.
-   * @type {{kind: string, data: any, options: SubmitOptions}[]}
-   */
-  submitted = [];
-  #handlers;
-  #headers;
-  /** @type {Map<string, WorkOptions["onError"]>} By kind. */
-  #onError = new Map();
-  /** @type {Map<string, FakeJob>} */
-  #byID = new Map();
-  /** @type {Map<string, FakeJob>} */
-  #byKey = new Map();
-  /** @type {Map<string | undefined, FakeJob[]>} The unfinished jobs of each group: parallel ones, then in order. */
-  #groups = new Map();
-  /** @type {Job[]} */
-  #feed = [];
-  /** @type {Map<string, Schedule>} */
-  #schedules = new Map();
-
-  /**
-   * @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds.
-   * @param {{headers?: () => JobHeaders | undefined}} [options] As for Client.
-   */
-  constructor(handlers = {}, { headers, ...unknown } = {}) {
-    super({ nodes: "http://localhost", token: "" }); // never contacted
-    rejectUnknown(unknown);
-    this.#headers = new HeaderSource(headers, warnOnStderr);
-    this.#handlers = handlerMap(handlers);
-    fakeAccess.set(this, { changeOne: this.#changeOne, changeMatching: this.#changeMatching, matchingJobs: this.#matchingJobs });
-  }
-
-  /**
-   * @template {keyof Kinds & string} Kind
-   * @param {Kind} kind
-   * @param {SubmitArguments<Kinds[Kind]>} args
-   * @returns {Promise<Job>}
-   */
-  async submit(kind, ...args) {
-    const [data, options = {}] = args;
-    return this.#add(kind, data, options, this.#headers.collect(options.headers));
-  }
-
-  /**
-   * @param {string} kind
-   * @param {unknown} data
-   * @param {SubmitOptions} options
-   * @param {Record<string, string>} [headers] They replace those of the options.
-   * @returns {Promise<Job>}
-   */
-  async #add(kind, data, options, headers) {
-    const query = submitQuery(options);
-    checkKind(kind);
-    segment(kind); // a Client sends the kind in a path
-    checkOptions({ ...query, args: query.arg });
-    const priority = Number(query.priority ?? 0);
-    const retries = Number(query.retries ?? 2);
-    const grouping = checkGrouping(options);
-    const key = String(options.key || randomUUID());
-    if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
-    const input = Buffer.from((await encode(data)).body);
-    const old = this.#byKey.get(key);
-    if (old) {
-      const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);
-      if (old.job.kind === kind && old.input.equals(input) && hasSameArgs) return { ...old.job };
-      throw new WorkmanagerError(`job ${old.job.id} has the same key, but other data`, 409, "conflict");
-    }
-    const created_at = new Date().toISOString();
-    /** @type {Job} */
-    const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
-    if (query.name) job.name = query.name;
-    if (query.label) job.labels = [query.label];
-    const entry = { job, query, headers, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
-    this.#byID.set(job.id, entry);
-    this.#byKey.set(key, entry);
-    this.#joinGroup(entry);
-    const recorded = { ...options };
-    if (headers) recorded.headers = { ...headers };
-    else delete recorded.headers;
-    this.submitted.push({ kind, data, options: recorded });
-    return { ...job };
-  }
-
-  /**
-   * Runs the queued jobs that have a handler, and those that they submit, by priority. A snoozed job
-   * waits for the next drain.
-   * @param {Partial<Handlers<Kinds>>} [handlers] By default those of the constructor and of work.
-   * @returns {Promise<void>}
-   */
-  async drain(handlers) {
-    const byKind = handlers ? handlerMap(handlers) : this.#handlers;
-    for (const { job } of this.#byID.values()) delete job.delayed;
-    for (;;) {
-      let next;
-      for (const entry of this.#byID.values()) {
-        const handler = byKind.get(entry.job.kind);
-        if (!handler || !isDue(entry.job) || this.#isHeld(entry)) continue;
-        if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
-      }
-      if (!next) return;
-      next.entry.running = this.#attempt(next.entry, next.handler);
-      await next.entry.running;
-    }
-  }
-
-  /**
-   * Adds the handlers, drains the queue and returns.
-   * @type {Client<Kinds>["work"]}
-   */
-  work = async (/** @type {any[]} */ ...args) => {
-    const { handlers, onError } = workerConfig(args);
-    for (const [kind, handler] of handlers) {
-      this.#handlers.set(kind, handler);
-      this.#onError.set(kind, onError);
-    }
-    await this.drain();
-  };
-
-  /** @param {Job | string} job */
-  async get(job) {
-    return { ...this.#find(job).job };
-  }
-
-  /**
-   * Runs the job, after those that its group has before it. If it does not end, wait throws a TimeoutError at once.
-   * @type {Client["wait"]}
-   */
-  async wait(job, options = {}) {
-    options.signal?.throwIfAborted();
-    const entry = this.#find(job);
-    while (!entry.job.finished_at) {
-      const next = this.#isHeld(entry) ? this.#membersOf(entry)[0] : entry;
-      const handler = this.#handlers.get(next.job.kind);
-      if (handler && isDue(next.job)) next.running = this.#attempt(next, handler);
-      if (next.job.state !== "leased") break;
-      await next.running;
-    }
-    if (entry.job.state === "queued") throw timeoutError(`job ${entry.job.id} is still queued; call drain() first`);
-    return { ...entry.job };
-  }
-
-  /** @type {Client["output"]} */
-  async output(job, options) {
-    const ended = await this.wait(job, options);
-    if (ended.state !== "completed") throw new JobFailed(ended);
-    return Buffer.from(this.#find(job).output);
-  }
-
-  /**
-   * Records a schedule, which submits a job only in runSchedule.
-   * @type {Client<Kinds>["setSchedule"]}
-   */
-  async setSchedule(name, options) {
-    const own = { ...options };
-    delete own.owner;
-    const spec = await scheduleSpec(own);
-    checkSchedule(name, spec);
-    const schedule = { name, ...spec, next: [] };
-    this.#schedules.set(name, schedule);
-    return { ...schedule };
-  }
-
-  async schedules() {
-    return [...this.#schedules.values()].map((schedule) => ({ ...schedule }));
-  }
-
-  /** @type {Client["runSchedule"]} */
-  async runSchedule(name) {
-    const schedule = this.#schedules.get(name);
-    if (!schedule) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
-    const { kind, label, args, priority, retries, timeout, max_backoff: maxBackoff } = schedule;
-    const group = schedule.overlap ? undefined : `cron:${name}`;
-    const options = { name: `schedule run ${name}`, label, args, priority, retries, timeout, maxBackoff, group };
-    return this.#add(kind, Buffer.from(schedule.data ?? "", "base64"), options);
-  }
-
-  /** @type {Client["removeSchedule"]} */
-  async removeSchedule(name) {
-    if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
-  }
-
-  /**
-   * Yields the jobs that have ended, and never waits for more.
-   * @type {Client["ended"]}
-   */
-  async *ended(kind, { after } = {}) {
-    for (let index = Number(after) || 0; index < this.#feed.length; index++) {
-      const job = this.#feed[index];
-      if (!kind || job.kind === kind) yield { job: { ...job }, cursor: String(index + 1) };
-    }
-  }
-
-  /** @type {JobAccess["changeOne"]} */
-  #changeOne = async (action, job, start) => {
-    checkOptions(start);
-    const entry = this.#find(job);
-    this.#apply(action, [entry], start);
-    return { ...entry.job };
-  };
-
-  /** @type {JobAccess["changeMatching"]} */
-  #changeMatching = async (action, params, dryRun, start) => {
-    checkOptions(start);
-    if (action === "reschedule" && !DELAYED_STATES.includes(params.state)) {
-      throw invalid("reschedule needs the state retrying, snoozed or scheduled");
-    }
-    const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
-    const matches = this.#matchingJobs(params);
-    const inStates = matches.filter((job) => states.includes(job.state));
-    const matched = params.state ? matches.length : inStates.length;
-    const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
-    if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
-    this.#apply(action, changeable.map((job) => this.#find(job)), start);
-    const skipped = matched - changeable.length;
-    const reason = action === "reschedule" ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${params.state}`;
-    const why = skipped > 0 ? reason : undefined;
-    return { matched, changed: changeable.length, skipped, why, would_change: undefined };
-  };
-
-  /** @param {FilterParams} params */
-  #matchingJobs = (params) => {
-    if (params.error_key) throw new WorkmanagerError("FakeClient does not support the filter errorKey; use error");
-    if (params.state && !STATES.includes(params.state)) throw invalid(`state: ${inspect(params.state)} is not one of ${STATES.join(", ")}`);
-    const since = params.since ? parseSince(params.since) : -Infinity;
-    const matches = [...this.#byID.values()].filter((entry) => this.#matches(entry, params, since));
-    return matches.map((entry) => ({ ...entry.job }));
-  };
-
-  /**
-   * @param {FakeJob} entry
-   * @param {FilterParams} params
-   * @param {number} since
-   */
-  #matches(entry, params, since) {
-    const { job } = entry;
-    const name = String(job.name ?? "");
-    const error = (params.state === "retrying" ? entry.lastError : job.error) ?? "";
-    /** @type {Record<string, (value: string) => boolean>} */
-    const conditions = {
-      state: (state) => state === job.state || state === this.#waitingState(entry),
-      kind: (kind) => kind === job.kind,
-      group: (group) => group === job.group,
-      label: (label) => label === job.labels?.[0],
-      owner: () => false,
-      run: () => false,
-      name: (text) => lowerASCII(text) === lowerASCII(name),
-      q: (text) => lowerASCII(name).startsWith(lowerASCII(text)) || (text.length >= 4 && job.id.startsWith(text.toLowerCase())),
-      error: (text) => errorContains(error, name, text),
-      since: () => Date.parse(job.created_at) >= since,
-    };
-    return Object.entries(params).every(([param, value]) => conditions[param](value));
-  }
-
-  /**
-   * Returns which of WAITING_STATES a job would have at a node, if any.
-   * @param {FakeJob} entry
-   */
-  #waitingState(entry) {
-    if (entry.job.state !== "queued") return undefined;
-    if (entry.job.delayed) return "snoozed";
-    if (entry.lastError) return "retrying";
-    if (entry.hasDelay && entry.job.attempts === 0) return "scheduled";
-    return this.#isHeld(entry) ? "held" : undefined;
-  }
-
-  /**
-   * @param {ActionName} action
-   * @param {FakeJob[]} entries
-   * @param {Start} start
-   */
-  #apply(action, entries, start) {
-    if (action === "cancel") this.#cancel(entries);
-    else if (action === "retry") entries.forEach((entry) => this.#retry(entry));
-    else entries.forEach((entry) => this.#reschedule(entry, start));
-  }
-
-  /**
-   * Ends all the jobs before it aborts a handler, whose listener could start one that its group held.
-   * @param {FakeJob[]} entries
-   */
-  #cancel(entries) {
-    const open = entries.filter((entry) => !entry.job.finished_at).reverse();
-    for (const entry of open) this.#end(entry, { state: "cancelled" });
-    for (const entry of open) entry.controller?.abort(new Error("the job was cancelled"));
-  }
-
-  /**
-   * Queues a failed job again, in its old place in its group.
-   * @param {FakeJob} entry
-   */
-  #retry(entry) {
-    const { job } = entry;
-    if (job.state !== "failed") {
-      if (entry.wasRetried) return;
-      throw new WorkmanagerError(`job ${job.id} is ${job.state}, not failed`, 409, "not_failed");
-    }
-    job.state = "queued";
-    delete job.error;
-    delete job.finished_at;
-    entry.failures = 0;
-    entry.wasRetried = true;
-    if (!job.group) return;
-    const members = [...this.#byID.values()].filter((other) => other.job.group === job.group && !other.job.finished_at);
-    const isFirst = (/** @type {FakeJob} */ other) => other.job.state === "leased" || other.job.parallel;
-    this.#groups.set(job.group, [...members.filter(isFirst), ...members.filter((other) => !isFirst(other))]);
-  }
-
-  /**
-   * @param {FakeJob} entry
-   * @param {Start} start
-   */
-  #reschedule(entry, start) {
-    const { job } = entry;
-    if (job.state !== "queued") throw new WorkmanagerError(`job ${job.id} is ${job.state}, and cannot be rescheduled`, 409, "conflict");
-    if (this.#exceedsRetryDelay(entry, start)) throw invalid(`delay: job ${job.id} ${RETRY_DELAY_RULE}`);
-    if (startDelay(start) > 0) return;
-    delete job.delayed;
-    delete entry.lastError;
-    entry.hasDelay = false;
-  }
-
-  /**
-   * @param {FakeJob} entry
-   * @param {Start} start
-   */
-  #exceedsRetryDelay(entry, start) {
-    const state = this.#waitingState(entry);
-    return (state === "retrying" || state === "snoozed") && startDelay(start) > MAX_RETRY_DELAY;
-  }
-
-  /** @param {Job | string} job */
-  #find(job) {
-    const id = typeof job === "string" ? job : job.id;
-    const entry = this.#byID.get(id);
-    if (!entry) throw new WorkmanagerError(`no such job: ${id}`, 404, "not_found");
-    return entry;
-  }
-
-  /** @param {FakeJob} entry */
-  #membersOf(entry) {
-    return this.#groups.get(entry.job.group) ?? [entry];
-  }
-
-  /** @param {FakeJob} entry */
-  #isHeld(entry) {
-    return !entry.job.parallel && this.#membersOf(entry)[0] !== entry;
-  }
-
-  /** @param {FakeJob} entry */
-  #joinGroup(entry) {
-    const { group, kind, unique, parallel } = entry.job;
-    if (!group) return;
-    const members = this.#groups.get(group) ?? [];
-    this.#groups.set(group, members);
-    if (unique) {
-      const waiting = members.filter((other) => other.hasDelay || this.#isHeld(other));
-      for (const other of waiting) {
-        if (other.job.unique && other.job.kind === kind && other.job.attempts === 0) this.#end(other, { state: "cancelled" });
-      }
-    }
-    if (parallel) members.unshift(entry);
-    else members.push(entry);
-  }
-
-  /**
-   * @param {FakeJob} entry
-   * @param {Handler} handler
-   */
-  async #attempt(entry, handler) {
-    const { job, query } = entry;
-    job.state = "leased";
-    job.attempts++;
-    delete entry.lastError;
-    entry.controller = new AbortController();
-    const timeout = parseDelay(query.timeout ?? 0) || undefined;
-    const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
-    const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0], headers: entry.headers };
-    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {});
-    const execution = new Execution(handler, attempt, { context: captureContext(), onError: this.#onError.get(job.kind) }, warnOnStderr);
-    const result = await execution.run();
-    if (entry.controller.signal.aborted) return;
-    if ("body" in result) {
-      entry.output = Buffer.from(result.body);
-      this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
-      return;
-    }
-    const { back, final, error } = rejectInvalidDelay(failureOutcome(execution, result.error));
-    execution.notifyOutcome({ error, final });
-    if (entry.controller.signal.aborted) return; // onError has cancelled the job
-    job.state = "queued";
-    if (back) {
-      job.delayed = "snoozed";
-    } else if (final || entry.failures === entry.retries) {
-      this.#end(entry, { state: "failed", error });
-    } else {
-      entry.failures++;
-      entry.lastError = error;
-    }
-  }
-
-  /**
-   * @param {FakeJob} entry
-   * @param {Partial<Job>} result
-   */
-  #end(entry, result) {
-    const { job } = entry;
-    const members = this.#membersOf(entry);
-    members.splice(members.indexOf(entry), 1);
-    delete job.delayed;
-    Object.assign(job, result, { finished_at: new Date().toISOString() });
-    this.#feed.push({ ...job });
-  }
-}
-
-/**
- * One call of submit.
- * @typedef {object} Submission
- * @property {string} kind
- * @property {string | undefined} key
- * @property {ReturnType<typeof submitQuery>} query
- * @property {Record<string, string> | undefined} headers
- * @property {{body: Buffer, type: string}} input
- * @property {number} start
- */
-
-/** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
-
-/**
- * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
- * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
- */
-class Submitter {
-  #transport;
-  #headers;
-  /** @type {LineQueue<GatheredCall>} */
-  #queue = new LineQueue();
-  #inFlight = 0;
-  #isFlushDue = false;
-
-  /**
-   * @param {Transport} transport
-   * @param {HeaderSource} headers
-   */
-  constructor(transport, headers) {
-    this.#transport = transport;
-    this.#headers = headers;
-  }
-
-  /**
-   * @param {Submission} submission
-   * @returns {Promise<Job>}
-   */
-  submit(submission) {
-    const isLarge = submission.input.body.length > MAX_GATHERED_INPUT;
-    if (isLarge || this.#transport.preferred.batches === "no") return this.#sendAlone(submission);
-    if (this.#inFlight === 0 && !this.#isFlushDue) return this.#sendFirst(submission);
-    const line = batchLine(submission);
-    if (!line) return this.#sendAlone(submission);
-    return new Promise((resolve) => {
-      this.#queue.items.push({ submission, line, resolve });
-      this.#scheduleFlush();
-    });
-  }
-
-  /**
-   * @param {Submission} submission
-   * @param {RequestOptions} [options]
-   * @returns {Promise<Job>}
-   */
-  async #sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
-    const path = `/v1/kinds/${segment(kind)}/jobs`;
-    /** @type {Record<string, string>} */
-    const headers = { "Content-Type": input.type };
-    if (key) headers["Idempotency-Key"] = key;
-    if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
-    /** @type {RequestOptions["onSuccess"]} */
-    const onSuccess = jobHeaders && ((responseHeaders) => this.#headers.confirm(responseHeaders));
-    const retryFor = this.#transport.retryFor - (now() - start);
-    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, onSuccess, ...options });
-  }
-
-  /**
-   * Sends a submission alone. Other calls gather during its first try, but do not wait for its retries.
-   * @param {Submission} submission
-   */
-  async #sendFirst(submission) {
-    const finish = this.#beginRequest();
-    try {
-      return await this.#sendAlone(submission, { onFailure: finish });
-    } finally {
-      finish();
-    }
-  }
-
-  /**
-   * Counts a request as in flight until the first call of the returned function, which takes the request's
-   * failure, if any, and the calls that it did not serve.
-   * @returns {(failure?: Failure, unserved?: GatheredCall[]) => void}
-   */
-  #beginRequest() {
-    const node = this.#transport.preferred;
-    const start = now();
-    let isFinished = false;
-    this.#inFlight++;
-    return (failure, unserved = []) => {
-      if (isFinished) return;
-      isFinished = true;
-      this.#inFlight--;
-      const isFrozen = failure?.error.code === "" && now() - start >= SLOW_FAILURE;
-      if (isFrozen) {
-        node.batches = "no";
-        this.#scatter(unserved.concat(this.#queue.items.splice(0)), { tried: { node, failure } });
-      } else {
-        this.#scatter(unserved);
-      }
-      if (this.#queue.items.length > 0) this.#scheduleFlush();
-    };
-  }
-
-  /**
-   * @param {GatheredCall[]} calls
-   * @param {RequestOptions} [options]
-   */
-  #scatter(calls, options) {
-    for (const call of calls) call.resolve(this.#sendAlone(call.submission, options));
-  }
-
-  /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
-  #scheduleFlush() {
-    if (this.#isFlushDue) return;
-    this.#isFlushDue = true;
-    nextTurn().then(() => this.#flush());
-  }
-
-  #flush() {
-    this.#isFlushDue = false;
-    const { batches } = this.#transport.preferred;
-    if (batches === "unknown" && this.#inFlight > 0) return; // the response will tell
-    if (batches !== "yes") this.#scatter(this.#queue.items.splice(0));
-    while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
-      // With the calls spread over the free requests, this process and the node work at the same time.
-      const share = Math.ceil(this.#queue.items.length / (BATCHES_IN_FLIGHT - this.#inFlight));
-      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? share : Infinity);
-      if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
-      else this.#sendBatch(calls);
-    }
-  }
-
-  /** @param {GatheredCall[]} calls */
-  async #sendBatch(calls) {
-    const finish = this.#beginRequest();
-    const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
-    /** @type {RequestOptions} */
-    const options = {
-      body: joinLines(calls),
-      headers: SUBMIT_BATCH_HEADERS,
-      isSubmit: true,
-      parse: (body) => parseReplies(body, calls.length),
-    };
-    let result;
-    try {
-      result = await this.#transport.send(this.#transport.preferred, "POST", target, options, RESPONSE_TIMEOUT);
-    } catch (error) {
-      if (isTooLarge(error)) this.#queue.halve(calls);
-      finish(undefined, calls);
-      return;
-    }
-    if ("error" in result) {
-      finish(result, calls);
-      return;
-    }
-    const unserved = [];
-    for (const [index, reply] of result.value.entries()) {
-      const call = calls[index];
-      if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
-      if (reply.job) call.resolve(reply.partial ? expandJob(reply, call.submission) : reply.job);
-      else unserved.push(call);
-    }
-    finish(undefined, unserved);
-    this.#scheduleFlush(); // the callers may submit again
-  }
-}
-
-/**
- * Returns the whole job of a partial reply, which omits what the submission and the line already tell.
- * @param {any} reply
- * @param {Submission} submission
- * @returns {Job}
- */
-function expandJob({ id, state, durability, job }, { kind, input }) {
-  const replicated = durability === "both";
-  const known = { id, state, iterations: 1, done: 0, priority: 0, durability, replicated, attempts: 0, kind, input_bytes: input.body.length };
-  return Object.assign(known, job);
-}
-
-/** Returns a UUID of version 7. A node stores jobs with such keys in order of time, which saves disk writes. */
-function newKey() {
-  const time = Date.now().toString(16).padStart(12, "0");
-  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
 /** @param {SubmitOptions} options */
@@ -1624,16 +816,6 @@ function rescheduleQuery(options = {}) {
 }
 
 /**
- * Throws for an empty time, which a node may take for no time.
- * @param {Record<string, unknown>} times
- */
-function rejectEmptyTime(times) {
-  for (const [name, value] of Object.entries(times)) {
-    if (value === "") throw invalid(`${name}: is empty; give a value, or omit it`);
-  }
-}
-
-/**
  * Returns the body of a request that sets a schedule.
  * @param {Omit<ScheduleOptions, "owner">} options
  */
@@ -1656,11 +838,6 @@ async function scheduleSpec({ cron, zone = "UTC", catchUp, overlap, kind, data, 
     timeout: timeout === undefined ? undefined : parseDelay(timeout, "timeout"),
     max_backoff: duration(maxBackoff),
   };
-}
-
-/** @param {Date | string | undefined} value */
-function timestamp(value) {
-  return types.isDate(value) ? value.toISOString() : value;
 }
 
 /**
@@ -1781,56 +958,6 @@ function startDelay({ delay, run_at }) {
   return run_at ? (parseTime("run_at", String(run_at)) - Date.now()) / 1000 : parseDelay(delay ?? 0);
 }
 
-/** @param {string} text */
-function lowerASCII(text) {
-  return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
-}
-
-/**
- * Reports whether an error or its key contains the text of a filter.
- * @param {string} error
- * @param {string} jobName
- * @param {string} text
- */
-function errorContains(error, jobName, text) {
-  return [error, errorKey(error, jobName)].some((form) => lowerASCII(form).includes(lowerASCII(text)));
-}
-
-/**
- * Returns the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go.
- * @param {string} error
- * @param {string} jobName
- */
-function errorKey(error, jobName) {
-  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return maskError(error, jobName);
-  const [head, ...rest] = error.split(ERROR_GAP);
-  const tail = rest.join(ERROR_GAP);
-  return truncate(maskError(head, jobName), KEY_HEAD_BYTES) + ERROR_GAP + lastBytes(maskError(tail, jobName), KEY_TAIL_BYTES);
-}
-
-/**
- * @param {string} error
- * @param {string} jobName
- */
-function maskError(error, jobName) {
-  let key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
-  key = key.replaceAll("\0", "").replace(VOLATILE_TEXT, "#");
-  const word = `[${WORD_CHARACTERS}]`;
-  const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
-  const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
-  return key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
-}
-
-/**
- * Returns the pattern of a quoted value: with escapes, else without, else long and truncated.
- * @param {[string, string]} marks The opening mark, and those that can close it.
- */
-function quotePattern([opening, closing]) {
-  const ends = [...closing].map((mark) => String.raw`${mark}(?![${WORD_CHARACTERS}${mark}\\$])`);
-  const closed = [String.raw`(?:\\.|[^\\])*?`, ".*?"].flatMap((value) => ends.map((end) => value + end));
-  return `${opening}(?:${closed.join("|")}|[^ ].{63,})`;
-}
-
 /**
  * @param {string} name
  * @param {string | Buffer} value
@@ -1858,70 +985,130 @@ function checkGrouping({ group, unique, parallel, key }) {
   return parallel ? { group: text, parallel: true } : { group: text };
 }
 
-/**
- * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
- * @param {Submission} submission
- */
-function batchLine({ kind, key, query, headers, input }) {
-  const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
-  const timeout = parseTimeout(query.timeout);
-  if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
-  if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
-  if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
-  const args = arg.length > 0 ? arg : undefined;
-  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel, headers });
-  const hasLoneSurrogate = members.includes("\\ud");
-  if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
-  return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
+/** @param {object} options The options that a function did not recognise. */
+function rejectUnknown(options) {
+  const [name] = Object.keys(options);
+  if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
 }
 
 /**
- * Items that wait to be sent as lines of a request of bounded size.
- * @template {{line: string}} T
+ * @param {string} name
+ * @param {unknown} value
  */
-class LineQueue {
-  /** @type {T[]} */
-  items = [];
-  #maxBytes = MAX_BATCH_BYTES;
+function checkCallback(name, value) {
+  const isAbsent = value === undefined || value === null;
+  if (!isAbsent && typeof value !== "function") throw new TypeError(`${name} must be a function, not of type ${typeof value}`);
+}
 
-  /** Removes the oldest items that fit in a request, and at least one. */
-  take(maxLines = Infinity) {
-    let count = 0;
-    let bytes = 0;
-    for (const { line } of this.items) {
-      bytes += Buffer.byteLength(line) + 1;
-      if (bytes > this.#maxBytes || count === Math.min(maxLines, MAX_BATCH_LINES)) break;
-      count++;
-    }
-    return this.items.splice(0, Math.max(count, 1));
-  }
+/**
+ * Throws if a text option is an array, or an object without a string form of its own. As text, all such objects are equal.
+ * @param {string} name
+ * @param {unknown} value
+ */
+function checkText(name, value) {
+  if (typeof value !== "object" || value === null) return;
+  const hasOwnText = typeof value.toString === "function" && String(value) !== Object.prototype.toString.call(value);
+  if (Array.isArray(value) || !hasOwnText) throw new TypeError(`${name} must be a string, not ${inspect(value)}; example: "acct-7"`);
+}
+
+/** @param {string} kind */
+function checkKind(kind) {
+  if (!kind || typeof kind !== "string") throw new TypeError(`invalid kind: ${inspect(kind)}`);
+  if (!/^[\w.+@-]{1,63}$/.test(kind)) throw invalid(`invalid kind ${inspect(kind)}; a kind has 1 to 63 of A-Z a-z 0-9 . _ + @ -`);
+}
+
+/**
+ * Throws unless value is an integer from 0 to max, or the text of one.
+ * @param {string} name
+ * @param {unknown} value
+ * @param {number} max
+ */
+function checkRange(name, value, max) {
+  const number = Number(String(value).trim() || NaN);
+  if (!Number.isInteger(number) || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
+}
+
+// ---- web/clients/source/javascript/signals.mjs
+// Shares one listener among all who wait for a process signal or an AbortSignal.
+
+/** Serves any number of subscribers with one listener, since Node.js warns of an event that has more than ten. */
+class SharedListener {
+  /** @type {Set<() => void>} */
+  #subscribers = new Set();
+  #add;
+  #remove;
+  #listener = () => {
+    for (const subscriber of this.#subscribers) subscriber();
+  };
 
   /**
-   * Bounds later requests to half the size of one that was too large.
-   * @param {T[]} batch
+   * @param {(listener: () => void) => void} add Called for the first subscriber.
+   * @param {(listener: () => void) => void} remove Called after the last.
    */
-  halve(batch) {
-    this.#maxBytes = Math.min(this.#maxBytes, Buffer.byteLength(joinLines(batch)) / 2);
+  constructor(add, remove) {
+    this.#add = add;
+    this.#remove = remove;
+  }
+
+  /** @param {() => void} subscriber */
+  subscribe(subscriber) {
+    if (this.#subscribers.size === 0) this.#add(this.#listener);
+    this.#subscribers.add(subscriber);
+  }
+
+  /** @param {() => void} subscriber */
+  unsubscribe(subscriber) {
+    this.#subscribers.delete(subscriber);
+    if (this.#subscribers.size === 0) this.#remove(this.#listener);
   }
 }
 
-/** @param {{line: string}[]} items */
-function joinLines(items) {
-  return items.map((item) => item.line).join("\n");
-}
+const stopSignals = new SharedListener(
+  (listener) => process.on("SIGINT", listener).on("SIGTERM", listener),
+  (listener) => process.off("SIGINT", listener).off("SIGTERM", listener),
+);
+
+/** @type {WeakMap<AbortSignal, SharedListener>} */
+const abortListeners = new WeakMap();
 
 /**
- * Decodes the response to a batch. It throws unless each line has its reply.
- * @param {Buffer} body
- * @param {number} count
+ * Calls action with a new signal that follows the caller's, which many calls may share.
+ * @template T
+ * @param {AbortSignal | undefined} signal
+ * @param {(signal: AbortSignal | undefined) => Promise<T>} action
  */
-function parseReplies(body, count) {
-  const replies = String(body).trim().split("\n").map((text) => JSON.parse(text));
-  if (replies.length !== count || replies.some((reply, index) => reply.line !== index + 1)) {
-    throw new Error(`expected ${count} replies`);
+async function withOwnSignal(signal, action) {
+  if (!signal) return action(undefined);
+  signal.throwIfAborted();
+  let shared = abortListeners.get(signal);
+  if (!shared) {
+    shared = new SharedListener(
+      (listener) => signal.addEventListener("abort", listener),
+      (listener) => signal.removeEventListener("abort", listener),
+    );
+    abortListeners.set(signal, shared);
   }
-  return replies;
+  const controller = new AbortController();
+  const abort = () => controller.abort(signal.reason);
+  shared.subscribe(abort);
+  try {
+    return await action(controller.signal);
+  } finally {
+    shared.unsubscribe(abort);
+  }
 }
+
+// ---- web/clients/source/javascript/transport.mjs
+// HTTP requests to the nodes: failover, retries, TLS and the parsing of responses.
+
+const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a long poll, counts as frozen
+const WARNING_INTERVAL = 60; // between the warnings about one kind of refusal
+
+const LARGE_BODY = 1 << 20;
+
+const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
+const GATEWAY_STATUSES = [502, 503, 504]; // from a proxy that cannot reach its node
+const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
 
 /**
  * Returns a parser for a JSON response that has the given member.
@@ -2327,19 +1514,332 @@ function parseProblem(status, text) {
 }
 
 /**
- * @typedef {object} Lease
- * @property {string} ticket
- * @property {Attempt} job
- * @property {number} inputBytes
- * @property {Execution} execution
- * @property {number} leasedAt
- * @property {boolean} isAhead Whether all slots were taken when the job arrived.
- * @property {boolean} isStarted Whether the handler has been called.
- * @property {number} deadline The end of the job's timeout, once it runs.
- * @property {number} warnAt When a cancelled handler is logged as stuck.
- * @property {number} [progress] The latest value, until the node has it.
- * @property {AbortController} controller
+ * Reads a file in UTF-8 or UTF-16, with or without a byte order mark. It follows Text in jobs/text.go.
+ * @param {string} path
  */
+function readText(path) {
+  const bytes = readFileSync(path);
+  const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
+  const isBigEndian = bytes[0] === 0 || (bytes[0] === 0xfe && bytes[1] === 0xff);
+  if (isBigEndian) units.swap16();
+  const isUTF16 = bytes[1] === 0 || (bytes[0] === 0xff && bytes[1] === 0xfe);
+  const text = isUTF16 ? units.toString("utf16le") : bytes.toString();
+  return text.replace(/^\ufeff/, "");
+}
+
+/**
+ * Removes a byte order mark, the surrounding whitespace, and the quotes that Docker's --env-file keeps.
+ * @param {string} text
+ */
+function trim(text) {
+  return text.trim().replace(/^(["'])(.*)\1$/s, "$2");
+}
+
+/** @param {string | undefined} ca */
+function caPath(ca) {
+  const path = ca || process.env.WORKMANAGER_CA;
+  return typeof path === "string" ? trim(path) : path; // JavaScript callers also pass a file URL
+}
+
+/**
+ * Returns the CA certificate, or undefined for the system's.
+ * @param {string | undefined} ca
+ */
+function readCA(ca) {
+  const path = caPath(ca);
+  const copy = ca ? undefined : process.env.WORKMANAGER_CA_DATA;
+  try {
+    if (path) return readText(path);
+  } catch (error) {
+    if (!copy) throw new TypeError(`cannot load the CA certificate: ${error}`, { cause: error });
+  }
+  return copy ? new X509Certificate(Buffer.from(copy, "base64")).toString() : undefined;
+}
+
+/** @param {RequestOptions["query"]} query */
+function queryString(query = {}) {
+  /** @type {[string, string][]} */
+  const parameters = [];
+  for (const name of Object.keys(query)) {
+    const values = query[name];
+    if (values === undefined || values === null) continue;
+    for (const value of Array.isArray(values) ? values : [values]) parameters.push([name, String(value)]);
+  }
+  return parameters.length > 0 ? `?${new URLSearchParams(parameters)}` : "";
+}
+
+// ---- web/clients/source/javascript/batching.mjs
+// Gathers concurrent submits into batch requests.
+
+const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took this long
+
+const MAX_BATCH_LINES = 256;
+const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
+const BATCHES_IN_FLIGHT = 2;
+const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
+const MAX_GATHERED_INPUT = 16 << 10;
+const MAX_GATHERED_OPTIONS = 2 << 10;
+
+const NDJSON = { "Content-Type": "application/x-ndjson" };
+const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
+
+/**
+ * One call of submit.
+ * @typedef {object} Submission
+ * @property {string} kind
+ * @property {string | undefined} key
+ * @property {ReturnType<typeof submitQuery>} query
+ * @property {Record<string, string> | undefined} headers
+ * @property {{body: Buffer, type: string}} input
+ * @property {number} start
+ */
+
+/** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
+
+/**
+ * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
+ * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
+ */
+class Submitter {
+  #transport;
+  #headers;
+  /** @type {LineQueue<GatheredCall>} */
+  #queue = new LineQueue();
+  #inFlight = 0;
+  #isFlushDue = false;
+
+  /**
+   * @param {Transport} transport
+   * @param {HeaderSource} headers
+   */
+  constructor(transport, headers) {
+    this.#transport = transport;
+    this.#headers = headers;
+  }
+
+  /**
+   * @param {Submission} submission
+   * @returns {Promise<Job>}
+   */
+  submit(submission) {
+    const isLarge = submission.input.body.length > MAX_GATHERED_INPUT;
+    if (isLarge || this.#transport.preferred.batches === "no") return this.#sendAlone(submission);
+    if (this.#inFlight === 0 && !this.#isFlushDue) return this.#sendFirst(submission);
+    const line = batchLine(submission);
+    if (!line) return this.#sendAlone(submission);
+    return new Promise((resolve) => {
+      this.#queue.items.push({ submission, line, resolve });
+      this.#scheduleFlush();
+    });
+  }
+
+  /**
+   * @param {Submission} submission
+   * @param {RequestOptions} [options]
+   * @returns {Promise<Job>}
+   */
+  async #sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
+    const path = `/v1/kinds/${segment(kind)}/jobs`;
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": input.type };
+    if (key) headers["Idempotency-Key"] = key;
+    if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
+    /** @type {RequestOptions["onSuccess"]} */
+    const onSuccess = jobHeaders && ((responseHeaders) => this.#headers.confirm(responseHeaders));
+    const retryFor = this.#transport.retryFor - (now() - start);
+    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, onSuccess, ...options });
+  }
+
+  /**
+   * Sends a submission alone. Other calls gather during its first try, but do not wait for its retries.
+   * @param {Submission} submission
+   */
+  async #sendFirst(submission) {
+    const finish = this.#beginRequest();
+    try {
+      return await this.#sendAlone(submission, { onFailure: finish });
+    } finally {
+      finish();
+    }
+  }
+
+  /**
+   * Counts a request as in flight until the first call of the returned function, which takes the request's
+   * failure, if any, and the calls that it did not serve.
+   * @returns {(failure?: Failure, unserved?: GatheredCall[]) => void}
+   */
+  #beginRequest() {
+    const node = this.#transport.preferred;
+    const start = now();
+    let isFinished = false;
+    this.#inFlight++;
+    return (failure, unserved = []) => {
+      if (isFinished) return;
+      isFinished = true;
+      this.#inFlight--;
+      const isFrozen = failure?.error.code === "" && now() - start >= SLOW_FAILURE;
+      if (isFrozen) {
+        node.batches = "no";
+        this.#scatter(unserved.concat(this.#queue.items.splice(0)), { tried: { node, failure } });
+      } else {
+        this.#scatter(unserved);
+      }
+      if (this.#queue.items.length > 0) this.#scheduleFlush();
+    };
+  }
+
+  /**
+   * @param {GatheredCall[]} calls
+   * @param {RequestOptions} [options]
+   */
+  #scatter(calls, options) {
+    for (const call of calls) call.resolve(this.#sendAlone(call.submission, options));
+  }
+
+  /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
+  #scheduleFlush() {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    nextTurn().then(() => this.#flush());
+  }
+
+  #flush() {
+    this.#isFlushDue = false;
+    const { batches } = this.#transport.preferred;
+    if (batches === "unknown" && this.#inFlight > 0) return; // the response will tell
+    if (batches !== "yes") this.#scatter(this.#queue.items.splice(0));
+    while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
+      // With the calls spread over the free requests, this process and the node work at the same time.
+      const share = Math.ceil(this.#queue.items.length / (BATCHES_IN_FLIGHT - this.#inFlight));
+      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? share : Infinity);
+      if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
+      else this.#sendBatch(calls);
+    }
+  }
+
+  /** @param {GatheredCall[]} calls */
+  async #sendBatch(calls) {
+    const finish = this.#beginRequest();
+    const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+    /** @type {RequestOptions} */
+    const options = {
+      body: joinLines(calls),
+      headers: SUBMIT_BATCH_HEADERS,
+      isSubmit: true,
+      parse: (body) => parseReplies(body, calls.length),
+    };
+    let result;
+    try {
+      result = await this.#transport.send(this.#transport.preferred, "POST", target, options, RESPONSE_TIMEOUT);
+    } catch (error) {
+      if (isTooLarge(error)) this.#queue.halve(calls);
+      finish(undefined, calls);
+      return;
+    }
+    if ("error" in result) {
+      finish(result, calls);
+      return;
+    }
+    const unserved = [];
+    for (const [index, reply] of result.value.entries()) {
+      const call = calls[index];
+      if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
+      if (reply.job) call.resolve(reply.partial ? expandJob(reply, call.submission) : reply.job);
+      else unserved.push(call);
+    }
+    finish(undefined, unserved);
+    this.#scheduleFlush(); // the callers may submit again
+  }
+}
+
+/**
+ * Returns the whole job of a partial reply, which omits what the submission and the line already tell.
+ * @param {any} reply
+ * @param {Submission} submission
+ * @returns {Job}
+ */
+function expandJob({ id, state, durability, job }, { kind, input }) {
+  const replicated = durability === "both";
+  const known = { id, state, iterations: 1, done: 0, priority: 0, durability, replicated, attempts: 0, kind, input_bytes: input.body.length };
+  return Object.assign(known, job);
+}
+
+/**
+ * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
+ * @param {Submission} submission
+ */
+function batchLine({ kind, key, query, headers, input }) {
+  const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
+  const timeout = parseTimeout(query.timeout);
+  if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
+  if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
+  if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
+  const args = arg.length > 0 ? arg : undefined;
+  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel, headers });
+  const hasLoneSurrogate = members.includes("\\ud");
+  if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
+  return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
+}
+
+/**
+ * Items that wait to be sent as lines of a request of bounded size.
+ * @template {{line: string}} T
+ */
+class LineQueue {
+  /** @type {T[]} */
+  items = [];
+  #maxBytes = MAX_BATCH_BYTES;
+
+  /** Removes the oldest items that fit in a request, and at least one. */
+  take(maxLines = Infinity) {
+    let count = 0;
+    let bytes = 0;
+    for (const { line } of this.items) {
+      bytes += Buffer.byteLength(line) + 1;
+      if (bytes > this.#maxBytes || count === Math.min(maxLines, MAX_BATCH_LINES)) break;
+      count++;
+    }
+    return this.items.splice(0, Math.max(count, 1));
+  }
+
+  /**
+   * Bounds later requests to half the size of one that was too large.
+   * @param {T[]} batch
+   */
+  halve(batch) {
+    this.#maxBytes = Math.min(this.#maxBytes, Buffer.byteLength(joinLines(batch)) / 2);
+  }
+}
+
+/** @param {{line: string}[]} items */
+function joinLines(items) {
+  return items.map((item) => item.line).join("\n");
+}
+
+/**
+ * Decodes the response to a batch. It throws unless each line has its reply.
+ * @param {Buffer} body
+ * @param {number} count
+ */
+function parseReplies(body, count) {
+  const replies = String(body).trim().split("\n").map((text) => JSON.parse(text));
+  if (replies.length !== count || replies.some((reply, index) => reply.line !== index + 1)) {
+    throw new Error(`expected ${count} replies`);
+  }
+  return replies;
+}
+
+// ---- web/clients/source/javascript/execution.mjs
+// Runs one attempt of a handler and classifies its outcome.
+
+const MAX_KINDS = 64;
+const MAX_INLINE_OUTPUT = 64 << 10;
+
+// A node's limits, which FakeClient enforces.
+const MIN_RETRY_DELAY = 0.001; // a node takes 0 for the usual backoff
+const MAX_RETRY_DELAY = DAY; // of Retry and Snooze
+
+const TIMED_OUT = "timed out after"; // how the error of a timeout begins, also in a cancel frame
 
 /**
  * The outcome of an attempt, as POST /v1/leases takes it.
@@ -2352,17 +1852,6 @@ function parseProblem(status, text) {
  * @property {string} [retry_after]
  * @property {string} [stderr]
  */
-
-/** @typedef {{lease: Lease, outcome: Outcome, line: string}} Report */
-
-/**
- * Returns the headers of a batch of reports, which mark the jobs that no handler has seen.
- * @param {Report[]} batch
- */
-function reportHeaders(batch) {
-  if (batch.every(({ lease }) => lease.isStarted)) return NDJSON;
-  return { ...NDJSON, "Workmanager-Unstarted": batch.map(({ lease }) => (lease.isStarted ? 0 : 1)).join() };
-}
 
 /** @param {any[]} args The arguments of work, in either form. */
 function workerConfig(args) {
@@ -2398,6 +1887,218 @@ function handlerMap(handlers) {
     if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${inspect(handler)}`);
   }
   return byKind;
+}
+
+/**
+ * @param {{id: string, kind: string, name?: string, attempt: number, args?: any[], timeout?: number,
+ *   retries_left?: number, group?: string, label?: string, headers?: Record<string, string>}} info
+ * @param {Buffer} input
+ * @param {AbortController} controller
+ * @param {(fraction: number) => void} onProgress
+ */
+function newAttempt(info, input, controller, onProgress) {
+  /** @type {Attempt} */
+  const job = {
+    id: info.id,
+    kind: info.kind,
+    name: info.name ?? "",
+    attempt: info.attempt,
+    retriesLeft: info.retries_left,
+    group: info.group,
+    label: info.label,
+    headers: { ...info.headers },
+    args: (info.args ?? []).map(decodeArg),
+    timeout: info.timeout,
+    input,
+    text: () => String(job.input),
+    json: () => JSON.parse(job.text()),
+    get signal() {
+      return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
+    },
+    set signal(value) {
+      // A wrapper may substitute a signal that adds its own timeout.
+      Object.defineProperty(this, "signal", { value, writable: true, enumerable: true, configurable: true });
+    },
+    progress(fraction) {
+      if (!Number.isFinite(fraction) || fraction < 0 || fraction > 1) {
+        throw new RangeError(`progress must be a number from 0 to 1, not ${inspect(fraction)}`);
+      }
+      onProgress(fraction);
+    },
+  };
+  return job;
+}
+
+/** Returns a copy of the current async context, which holds the values of each AsyncLocalStorage. */
+function captureContext() {
+  return new AsyncResource("workmanager");
+}
+
+/** Runs one attempt in its own copy of an async context, and reports its failure in that copy. */
+class Execution {
+  #handler;
+  #context;
+  /** @type {WorkOptions["onError"]} Unset once it has been called. */
+  #onError;
+  #warn;
+
+  /**
+   * @param {Handler} handler
+   * @param {Attempt} job
+   * @param {{context: AsyncResource, onError: WorkOptions["onError"]}} config
+   * @param {(message: string) => void} warn
+   */
+  constructor(handler, job, { context, onError }, warn) {
+    this.job = job;
+    this.#handler = handler;
+    this.#context = context.runInAsyncScope(captureContext);
+    this.#onError = onError;
+    this.#warn = warn;
+  }
+
+  /**
+   * Returns the handler's encoded result, or its exception.
+   * @returns {Promise<{body: Buffer, type: string} | {error: unknown}>}
+   */
+  async run() {
+    let result;
+    try {
+      result = await this.#context.runInAsyncScope(this.#start, this);
+    } catch (error) {
+      return { error };
+    }
+    try {
+      return await encode(result);
+    } catch (error) {
+      // A retry would repeat the handler's side effects.
+      return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };
+    }
+  }
+
+  #start() {
+    try {
+      return this.#handler.call(undefined, this.job);
+    } finally {
+      this.#context = captureContext(); // with what the handler has entered before its first await
+    }
+  }
+
+  /** @param {string} message */
+  warn(message) {
+    this.#context.runInAsyncScope(this.#warn, undefined, message);
+  }
+
+  /**
+   * Passes the attempt's first failure to onError, without waiting for it.
+   * @param {unknown} error
+   */
+  async notify(error) {
+    const onError = this.#onError;
+    if (!onError) return;
+    this.#onError = undefined;
+    try {
+      await this.#context.runInAsyncScope(onError, undefined, error, this.job);
+    } catch (thrown) {
+      this.warn(`job ${this.job.id}: onError failed: ${stackTrace(thrown)}`);
+    }
+  }
+
+  /**
+   * Like notify, for a failure that may have no exception, such as a rejected output.
+   * @param {{error?: string, final?: boolean}} outcome
+   */
+  notifyOutcome({ error, final }) {
+    if (error !== undefined) this.notify(final ? new Permanent(error) : new Error(error));
+  }
+
+  /** Keeps any later failure from onError, because the attempt's result no longer counts. */
+  discard() {
+    this.#onError = undefined;
+  }
+}
+
+/**
+ * Logs an exception of a handler, passes it to onError, and returns the outcome.
+ * @param {Execution} execution
+ * @param {unknown} error
+ * @returns {Outcome}
+ */
+function failureOutcome(execution, error) {
+  const { job } = execution;
+  const warn = execution.warn.bind(execution);
+  if (error instanceof Snooze) return { back: true, retry_after: String(clampDelay(error.delay, warn)) };
+  const { message, final, after, trace, stderr } = classify(error, warn);
+  warn(`job ${job.id}: attempt ${job.attempt} failed: ${trace ?? message}`);
+  execution.notify(error);
+  return { error: message, final, retry_after: after?.toString(), stderr: stderr.toString("base64") };
+}
+
+/**
+ * Returns the delay of a Retry or a Snooze as text, within the node's limits. An invalid delay is not changed.
+ * @param {Duration} delay
+ * @param {(message: string) => void} warn
+ */
+function clampDelay(delay, warn) {
+  const seconds = signedSeconds(delay);
+  if (seconds < MIN_RETRY_DELAY) return duration(MIN_RETRY_DELAY);
+  if (seconds > MAX_RETRY_DELAY) {
+    warn(`the delay ${inspect(delay)} of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"`);
+    return duration(MAX_RETRY_DELAY);
+  }
+  return duration(delay);
+}
+
+/**
+ * Returns what is reported of an exception other than Snooze. trace is set if the exception is unexpected.
+ * @param {unknown} error
+ * @param {(message: string) => void} warn
+ */
+function classify(error, warn) {
+  const isDeliberate = error instanceof Retry || error instanceof Permanent;
+  const trace = stackTrace(error);
+  return {
+    message: isDeliberate ? removeMiddle(String(error.message) || describe(error)) : describeWithCause(error),
+    final: error instanceof Permanent,
+    after: error instanceof Retry ? clampDelay(error.after, warn) : undefined,
+    trace: isDeliberate ? undefined : trace,
+    stderr: Buffer.from(trace).subarray(-MAX_INLINE_OUTPUT),
+  };
+}
+
+// ---- web/clients/source/javascript/leasing.mjs
+// Decides which kinds and how many jobs a worker leases, and what it reports next.
+
+const LEASE_POLL = 2; // a worker's long poll, which a stop has to wait for
+const ROTATION_TIME = 60; // how long a worker leases one kind at a time after a node rejected its list
+const AHEAD_TIME = 0.05; // how much work is leased beyond the free slots, and the limit of a short job
+
+const MAX_LEASES = 256; // per request
+const MAX_AHEAD = 2 * MAX_LEASES;
+
+/**
+ * @typedef {object} Lease
+ * @property {string} ticket
+ * @property {Attempt} job
+ * @property {number} inputBytes
+ * @property {Execution} execution
+ * @property {number} leasedAt
+ * @property {boolean} isAhead Whether all slots were taken when the job arrived.
+ * @property {boolean} isStarted Whether the handler has been called.
+ * @property {number} deadline The end of the job's timeout, once it runs.
+ * @property {number} warnAt When a cancelled handler is logged as stuck.
+ * @property {number} [progress] The latest value, until the node has it.
+ * @property {AbortController} controller
+ */
+
+/** @typedef {{lease: Lease, outcome: Outcome, line: string}} Report */
+
+/**
+ * Returns the headers of a batch of reports, which mark the jobs that no handler has seen.
+ * @param {Report[]} batch
+ */
+function reportHeaders(batch) {
+  if (batch.every(({ lease }) => lease.isStarted)) return NDJSON;
+  return { ...NDJSON, "Workmanager-Unstarted": batch.map(({ lease }) => (lease.isStarted ? 0 : 1)).join() };
 }
 
 /** Chooses the kinds of each lease request: all at once, or each in turn while the nodes reject the list. */
@@ -2482,72 +2183,34 @@ class Condition {
   }
 }
 
-/** Serves any number of subscribers with one listener, since Node.js warns of an event that has more than ten. */
-class SharedListener {
-  /** @type {Set<() => void>} */
-  #subscribers = new Set();
-  #add;
-  #remove;
-  #listener = () => {
-    for (const subscriber of this.#subscribers) subscriber();
-  };
-
-  /**
-   * @param {(listener: () => void) => void} add Called for the first subscriber.
-   * @param {(listener: () => void) => void} remove Called after the last.
-   */
-  constructor(add, remove) {
-    this.#add = add;
-    this.#remove = remove;
-  }
-
-  /** @param {() => void} subscriber */
-  subscribe(subscriber) {
-    if (this.#subscribers.size === 0) this.#add(this.#listener);
-    this.#subscribers.add(subscriber);
-  }
-
-  /** @param {() => void} subscriber */
-  unsubscribe(subscriber) {
-    this.#subscribers.delete(subscriber);
-    if (this.#subscribers.size === 0) this.#remove(this.#listener);
-  }
-}
-
-const stopSignals = new SharedListener(
-  (listener) => process.on("SIGINT", listener).on("SIGTERM", listener),
-  (listener) => process.off("SIGINT", listener).off("SIGTERM", listener),
-);
-
-/** @type {WeakMap<AbortSignal, SharedListener>} */
-const abortListeners = new WeakMap();
-
 /**
- * Calls action with a new signal that follows the caller's, which many calls may share.
- * @template T
- * @param {AbortSignal | undefined} signal
- * @param {(signal: AbortSignal | undefined) => Promise<T>} action
+ * Returns what to report after the node rejected an outcome, or undefined if the lease is finished.
+ * @param {Outcome} outcome
+ * @param {{status: number, detail: string}} problem
+ * @returns {Outcome | undefined}
  */
-async function withOwnSignal(signal, action) {
-  if (!signal) return action(undefined);
-  signal.throwIfAborted();
-  let shared = abortListeners.get(signal);
-  if (!shared) {
-    shared = new SharedListener(
-      (listener) => signal.addEventListener("abort", listener),
-      (listener) => signal.removeEventListener("abort", listener),
-    );
-    abortListeners.set(signal, shared);
+function nextOutcome(outcome, { status, detail }) {
+  if (TEMPORARY_STATUSES.includes(status) || status >= 500) return outcome;
+  const hasOutput = "output" in outcome;
+  if ([413, 422].includes(status) && (hasOutput || outcome.retry_after)) {
+    return { error: `the result was rejected: ${detail}`, final: hasOutput };
   }
-  const controller = new AbortController();
-  const abort = () => controller.abort(signal.reason);
-  shared.subscribe(abort);
-  try {
-    return await action(controller.signal);
-  } finally {
-    shared.unsubscribe(abort);
-  }
+  return undefined;
 }
+
+// ---- web/clients/source/javascript/worker.mjs
+// The worker, which leases jobs, renews their leases and reports their outcomes.
+
+const MAX_RENEWAL_INTERVAL = 3; // bounds how late a handler learns that its job was cancelled
+const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs are released
+const FINAL_REPORT_TIMEOUT = 15;
+const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
+const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
+const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
+
+const MAX_RENEWALS = 1000;
+const MAX_OUTPUT_WAIT = 600; // how long an output is sent again to nodes that have no room
+const RESEND_DELAY = 2;
 
 let activeWorkers = 0;
 /** @type {NodeJS.Timeout | undefined} */
@@ -3058,6 +2721,14 @@ class Worker {
   }
 }
 
+// ---- web/clients/source/javascript/handler_process.mjs
+// Runs handlers for `workmanager worker --handlers`, which sends jobs over a socket.
+
+const PROGRESS_INTERVAL = 0.1; // between a job's progress frames
+
+const HANDLER_FD = "WORKMANAGER_HANDLER_FD";
+const SOCKET_TAKEN = Symbol.for("workmanager.socketTaken"); // marks the process, for every copy of this module
+
 /** Returns the socket to the worker that started this process, if any. Node.js has set close-on-exec at its start. */
 function takeHandlerSocket() {
   if (SOCKET_TAKEN in process) {
@@ -3232,150 +2903,6 @@ async function flushOutput() {
 }
 
 /**
- * @param {{id: string, kind: string, name?: string, attempt: number, args?: any[], timeout?: number,
- *   retries_left?: number, group?: string, label?: string, headers?: Record<string, string>}} info
- * @param {Buffer} input
- * @param {AbortController} controller
- * @param {(fraction: number) => void} onProgress
- */
-function newAttempt(info, input, controller, onProgress) {
-  /** @type {Attempt} */
-  const job = {
-    id: info.id,
-    kind: info.kind,
-    name: info.name ?? "",
-    attempt: info.attempt,
-    retriesLeft: info.retries_left,
-    group: info.group,
-    label: info.label,
-    headers: { ...info.headers },
-    args: (info.args ?? []).map(decodeArg),
-    timeout: info.timeout,
-    input,
-    text: () => String(job.input),
-    json: () => JSON.parse(job.text()),
-    get signal() {
-      return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
-    },
-    set signal(value) {
-      // A wrapper may substitute a signal that adds its own timeout.
-      Object.defineProperty(this, "signal", { value, writable: true, enumerable: true, configurable: true });
-    },
-    progress(fraction) {
-      if (!Number.isFinite(fraction) || fraction < 0 || fraction > 1) {
-        throw new RangeError(`progress must be a number from 0 to 1, not ${inspect(fraction)}`);
-      }
-      onProgress(fraction);
-    },
-  };
-  return job;
-}
-
-/** Returns a copy of the current async context, which holds the values of each AsyncLocalStorage. */
-function captureContext() {
-  return new AsyncResource("workmanager");
-}
-
-/** Runs one attempt in its own copy of an async context, and reports its failure in that copy. */
-class Execution {
-  #handler;
-  #context;
-  /** @type {WorkOptions["onError"]} Unset once it has been called. */
-  #onError;
-  #warn;
-
-  /**
-   * @param {Handler} handler
-   * @param {Attempt} job
-   * @param {{context: AsyncResource, onError: WorkOptions["onError"]}} config
-   * @param {(message: string) => void} warn
-   */
-  constructor(handler, job, { context, onError }, warn) {
-    this.job = job;
-    this.#handler = handler;
-    this.#context = context.runInAsyncScope(captureContext);
-    this.#onError = onError;
-    this.#warn = warn;
-  }
-
-  /**
-   * Returns the handler's encoded result, or its exception.
-   * @returns {Promise<{body: Buffer, type: string} | {error: unknown}>}
-   */
-  async run() {
-    let result;
-    try {
-      result = await this.#context.runInAsyncScope(this.#start, this);
-    } catch (error) {
-      return { error };
-    }
-    try {
-      return await encode(result);
-    } catch (error) {
-      // A retry would repeat the handler's side effects.
-      return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };
-    }
-  }
-
-  #start() {
-    try {
-      return this.#handler.call(undefined, this.job);
-    } finally {
-      this.#context = captureContext(); // with what the handler has entered before its first await
-    }
-  }
-
-  /** @param {string} message */
-  warn(message) {
-    this.#context.runInAsyncScope(this.#warn, undefined, message);
-  }
-
-  /**
-   * Passes the attempt's first failure to onError, without waiting for it.
-   * @param {unknown} error
-   */
-  async notify(error) {
-    const onError = this.#onError;
-    if (!onError) return;
-    this.#onError = undefined;
-    try {
-      await this.#context.runInAsyncScope(onError, undefined, error, this.job);
-    } catch (thrown) {
-      this.warn(`job ${this.job.id}: onError failed: ${stackTrace(thrown)}`);
-    }
-  }
-
-  /**
-   * Like notify, for a failure that may have no exception, such as a rejected output.
-   * @param {{error?: string, final?: boolean}} outcome
-   */
-  notifyOutcome({ error, final }) {
-    if (error !== undefined) this.notify(final ? new Permanent(error) : new Error(error));
-  }
-
-  /** Keeps any later failure from onError, because the attempt's result no longer counts. */
-  discard() {
-    this.#onError = undefined;
-  }
-}
-
-/**
- * Logs an exception of a handler, passes it to onError, and returns the outcome.
- * @param {Execution} execution
- * @param {unknown} error
- * @returns {Outcome}
- */
-function failureOutcome(execution, error) {
-  const { job } = execution;
-  const warn = execution.warn.bind(execution);
-  if (error instanceof Snooze) return { back: true, retry_after: String(clampDelay(error.delay, warn)) };
-  const { message, final, after, trace, stderr } = classify(error, warn);
-  warn(`job ${job.id}: attempt ${job.attempt} failed: ${trace ?? message}`);
-  execution.notify(error);
-  return { error: message, final, retry_after: after?.toString(), stderr: stderr.toString("base64") };
-}
-
-/**
  * Passes an exception of a handler to onError, and returns its frame. The worker logs it.
  * @param {Execution} execution
  * @param {unknown} error
@@ -3395,380 +2922,918 @@ function failureFrame(execution, error) {
   }
 }
 
+// ---- web/clients/source/javascript/client.mjs
+// Client, which submits, queries and controls jobs, and starts workers.
+
+const POLL = 5; // the long poll for a job's end or the feed
+const ACTION_POLL = 0.25; // between requests for the progress of an action
+const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
+
+const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
+const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
+const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
+
 /**
- * Returns the delay of a Retry or a Snooze as text, within the node's limits. An invalid delay is not changed.
- * @param {Duration} delay
- * @param {(message: string) => void} warn
+ * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
+ * @typedef {object} JobAccess
+ * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
+ * @property {(action: ActionName, params: FilterParams, dryRun: boolean, start: Start) => Promise<Action>} changeMatching
+ * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
  */
-function clampDelay(delay, warn) {
-  const seconds = signedSeconds(delay);
-  if (seconds < MIN_RETRY_DELAY) return duration(MIN_RETRY_DELAY);
-  if (seconds > MAX_RETRY_DELAY) {
-    warn(`the delay ${inspect(delay)} of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"`);
-    return duration(MAX_RETRY_DELAY);
+
+/** @typedef {"cancel" | "retry" | "reschedule"} ActionName */
+
+/** @type {WeakMap<object, JobAccess>} By FakeClient. Unlike a member, this stays out of the declared types. */
+const fakeAccess = new WeakMap();
+
+/**
+ * A connection to a node or a pair.
+ * @template {Record<string, any>} [Kinds=Record<string, any>] The type of each kind's data, for the compiler to check.
+ */
+export class Client {
+  #transport;
+  #headers;
+  /** @type {Map<string | undefined, Submitter>} By the option ack. */
+  #submitters = new Map();
+
+  /**
+   * nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in client.env.
+   * @param {object} [options]
+   * @param {string | string[]} [options.nodes]
+   * @param {string} [options.token] "@FILE" is read from that file for each request.
+   * @param {string} [options.ca] The path of the CA certificate.
+   * @param {number} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
+   * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
+   * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
+   *   context. If it fails, the job is stored without them.
+   */
+  constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
+    const urls = [nodes].flat().flatMap(splitNodes);
+    this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
+    this.#headers = new HeaderSource(headers, warn);
   }
-  return duration(delay);
-}
 
-/**
- * Returns the seconds of a delay that may be negative, or NaN if it is invalid or absent.
- * @param {Duration | undefined} delay
- */
-function signedSeconds(delay) {
-  if (typeof delay === "number") return delay;
-  if (delay === undefined) return NaN;
-  try {
-    const text = String(delay).trim();
-    return text.startsWith("-") ? -parseDelay(text.slice(1)) : parseDelay(text);
-  } catch {
-    return NaN;
+  /**
+   * Submits a job whose input is data: bytes, text, or any other value as JSON. Concurrent calls share requests,
+   * and have no order.
+   * @template {keyof Kinds & string} Kind
+   * @param {Kind} kind
+   * @param {SubmitArguments<Kinds[Kind]>} args
+   * @returns {Promise<Job>}
+   */
+  async submit(kind, ...args) {
+    const [data, options = {}] = args;
+    const query = submitQuery(options);
+    segment(kind); // fails now, whether or not the call is gathered
+    const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+    const headers = this.#headers.collect(options.headers);
+    const input = await encode(data);
+    let submitter = this.#submitters.get(query.ack);
+    if (!submitter) {
+      submitter = new Submitter(this.#transport, this.#headers);
+      this.#submitters.set(query.ack, submitter);
+    }
+    return submitter.submit({ kind, key, query, headers, input, start: now() });
   }
-}
 
-/**
- * Returns what is reported of an exception other than Snooze. trace is set if the exception is unexpected.
- * @param {unknown} error
- * @param {(message: string) => void} warn
- */
-function classify(error, warn) {
-  const isDeliberate = error instanceof Retry || error instanceof Permanent;
-  const trace = stackTrace(error);
-  return {
-    message: isDeliberate ? removeMiddle(String(error.message) || describe(error)) : describeWithCause(error),
-    final: error instanceof Permanent,
-    after: error instanceof Retry ? clampDelay(error.after, warn) : undefined,
-    trace: isDeliberate ? undefined : trace,
-    stderr: Buffer.from(trace).subarray(-MAX_INLINE_OUTPUT),
-  };
-}
-
-/**
- * Returns the name and the message of a thrown value. Its other properties may hold secrets, such as the
- * headers and the body of a failed request.
- * @param {unknown} error
- */
-function describe(error) {
-  if (Object(error) !== error) return inspect(error);
-  const name = property(error, "name");
-  const message = property(error, "message");
-  if (typeof message !== "string") return "an object that is not an Error was thrown";
-  const prefix = name && typeof name === "string" ? name : "Error";
-  return message ? `${prefix}: ${message}` : prefix;
-}
-
-/**
- * Like describe, but ends with the innermost cause, and is short enough for a node to store.
- * @param {unknown} error
- */
-function describeWithCause(error) {
-  const outer = describe(error);
-  const cause = innermostCause(error);
-  if (cause === error) return removeMiddle(outer);
-  const inner = `: ${describe(cause)}`;
-  const start = outer.endsWith(inner) ? outer.slice(0, -inner.length) : outer;
-  const room = MIN_LONG_ERROR - Buffer.byteLength(inner); // for the outer error
-  if (Buffer.byteLength(start) < room) return start + inner;
-  if (room >= MIN_LONG_ERROR / 2) return truncate(start, room) + ERROR_GAP + inner;
-  return removeMiddle(truncate(start, MIN_LONG_ERROR / 2) + inner);
-}
-
-/**
- * Shortens a long error, but keeps its end, which often names the cause. It follows jobs/joberr/shorten.go.
- * @param {string} error
- */
-function removeMiddle(error) {
-  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return error;
-  return truncate(error, 700) + ERROR_GAP + lastBytes(error, 300);
-}
-
-/**
- * Returns the last error in a chain of causes, which for an AggregateError continues with its first error.
- * @param {unknown} thrown
- */
-function innermostCause(thrown) {
-  const chain = new Set([thrown]);
-  for (const error of chain) {
-    const first = [property(error, "errors")].flat().find(types.isNativeError);
-    const cause = property(error, "cause") ?? first;
-    const hasText = typeof cause === "string" || typeof property(cause, "message") === "string";
-    if (hasText && chain.size < MAX_CAUSES) chain.add(cause);
+  /**
+   * Returns the current state of a job, given the job or its ID.
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  async get(job) {
+    return this.#transport.json("GET", jobPath(job));
   }
-  return [...chain].at(-1);
-}
 
-/**
- * Returns the whole characters at the start of a text that fit in a number of bytes.
- * @param {string} text
- * @param {number} bytes
- */
-function truncate(text, bytes) {
-  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes)).read);
-}
-
-/**
- * Like truncate, but keeps the end.
- * @param {string} text
- * @param {number} bytes
- */
-function lastBytes(text, bytes) {
-  const end = Buffer.from(text).subarray(-bytes);
-  return end.subarray(end.findIndex((byte) => (byte & 0xc0) !== 0x80)).toString();
-}
-
-/**
- * Returns the messages and stacks of a thrown value and of its causes.
- * @param {unknown} thrown
- */
-function stackTrace(thrown) {
-  const errors = new Set([thrown]);
-  const traces = [];
-  for (const error of errors) {
-    const description = describe(error);
-    const stack = property(error, "stack");
-    if (typeof stack !== "string") traces.push(description);
-    else traces.push(stack.includes(description) ? stack : `${description}\n${stack}`);
-    if (traces.length === MAX_CAUSES) break;
-    const aggregated = [property(error, "errors")].flat().filter(types.isNativeError);
-    for (const cause of [property(error, "cause"), ...aggregated]) {
-      if (cause !== undefined) errors.add(cause);
+  /**
+   * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
+   * @param {Job | string} job
+   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @returns {Promise<Job>}
+   */
+  async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const deadline = now() + timeout;
+    let warnAt = now() + SLOW_WAIT;
+    for (;;) {
+      const left = Math.max(deadline - now(), 0);
+      const retryFor = Math.min(left, this.#transport.retryFor);
+      /** @type {Job} */
+      const current = await this.#transport.json("GET", jobPath(job), { wait: Math.min(left, POLL), retryFor, signal });
+      if (current.state !== "queued" && current.state !== "leased") return current;
+      if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
+      if (now() >= warnAt && isDue(current)) {
+        this.#transport.warn(`no worker has taken the job yet; see: workmanager job explain ${current.id}`);
+        warnAt = Infinity;
+      }
     }
   }
-  return traces.join("\nCaused by: ");
-}
 
-/**
- * Returns a property of any value, or undefined if reading it throws.
- * @param {any} value
- * @param {string} name
- * @returns {unknown}
- */
-function property(value, name) {
-  try {
-    return value[name];
-  } catch {
-    return undefined;
+  /**
+   * Waits for a job and returns its output, or throws JobFailed.
+   * @param {Job | string} job
+   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @returns {Promise<Buffer>}
+   */
+  async output(job, options = {}) {
+    const ended = await this.wait(job, options);
+    if (ended.state !== "completed") throw new JobFailed(ended);
+    return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
+  }
+
+  /**
+   * Yields the jobs that match a filter, or all jobs, oldest first.
+   * @param {Filter<keyof Kinds & string> & {limit?: number, signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<Job, void>}
+   */
+  async *jobs({ limit = Infinity, signal, ...filter } = {}) {
+    const params = filterParams(filter);
+    if (limit <= 0) return;
+    let count = 0;
+    for await (const job of this.#access().matchingJobs(params, signal)) {
+      yield job;
+      count++;
+      if (count >= limit) return;
+    }
+  }
+
+  /**
+   * Cancels the jobs that match a filter.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Cancels a job and returns it. A job that has ended does not change.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async cancel(...args) {
+    return this.#change("cancel", args[0], args[1], {});
+  }
+
+  /**
+   * Retries the failed jobs that match a filter.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Queues a failed job again and returns it.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async retry(...args) {
+    return this.#change("retry", args[0], args[1], {});
+  }
+
+  /**
+   * Moves the start of the jobs that match a filter, whose state must be retrying, snoozed or scheduled.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string> & RescheduleOptions, Hidden> | Erased} filter
+   * @param {Erased} [options] Never given: the filter has the options.
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @param {RescheduleOptions} [options]
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async reschedule(...args) {
+    const [target, options] = args;
+    if (!isFilter(target)) {
+      if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
+      return this.#change("reschedule", target, options, rescheduleQuery(options));
+    }
+    const { delay, runAt, ...filter } = target;
+    return this.#change("reschedule", filter, options, rescheduleQuery({ delay, runAt }));
+  }
+
+  /**
+   * Applies an action to a job or to the jobs that match a filter.
+   * @param {ActionName} action
+   * @param {any} target
+   * @param {any} options The caller's second argument. A dryRun in the wrong place must not be ignored.
+   * @param {Start} start
+   * @returns {Promise<Job | Action>}
+   */
+  #change(action, target, options, start) {
+    if (!isFilter(target)) {
+      if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
+      return this.#access().changeOne(action, target, start);
+    }
+    if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);
+    const { dryRun, ...filter } = target;
+    if (Object.keys(filter).length === 0) throw new TypeError('give a job, its ID, or a filter such as { kind: "mail" }');
+    return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), start);
+  }
+
+  /** @returns {JobAccess} */
+  #access() {
+    return fakeAccess.get(this) ?? new NodeAccess(this.#transport);
+  }
+
+  /**
+   * Creates or replaces a schedule, which submits a job at the times of a cron expression. Setting an
+   * unchanged schedule does nothing.
+   * @param {string} name
+   * @param {ScheduleOptions<keyof Kinds & string>} options
+   * @returns {Promise<Schedule>}
+   */
+  async setSchedule(name, { owner, ...options }) {
+    const body = JSON.stringify(await scheduleSpec(options));
+    const headers = { "Content-Type": "application/json" };
+    return this.#transport.json("PUT", `/v1/schedules/${segment(name)}`, { query: { owner }, body, headers });
+  }
+
+  /**
+   * Returns the schedules, with their last outcomes and next times.
+   * @returns {Promise<Schedule[]>}
+   */
+  async schedules() {
+    const list = await this.#transport.json("GET", "/v1/schedules");
+    return list.schedules;
+  }
+
+  /**
+   * Submits a schedule's job now. It waits for the schedule's open jobs, unless the schedule has overlap.
+   * @param {string} name
+   * @param {{owner?: string}} [options]
+   * @returns {Promise<Job>}
+   */
+  async runSchedule(name, { owner, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const headers = { "Idempotency-Key": newKey() };
+    return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
+  }
+
+  /**
+   * Removes a schedule. The jobs that it has submitted stay.
+   * @param {string} name
+   * @param {{owner?: string}} [options]
+   * @returns {Promise<void>}
+   */
+  async removeSchedule(name, { owner, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    await this.#transport.request("DELETE", `/v1/schedules/${segment(name)}`, { query: { owner } });
+  }
+
+  /**
+   * Yields each job that completes, fails or is cancelled.
+   *
+   * Store the cursor once the job is handled, and pass it as after to resume. Jobs may repeat, but none
+   * is skipped. Unless follow is false, the iterator never ends and outlasts any outage.
+   * @param {string} [kind]
+   * @param {{after?: string, follow?: boolean, signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<{job: Job, cursor: string}, void>}
+   */
+  async *ended(kind, { after, follow = true, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const polling = follow ? { wait: POLL, retryFor: Infinity } : {};
+    let cursor = after ?? "";
+    for (;;) {
+      const query = { kind, after: cursor || undefined };
+      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, ...polling });
+      if (page.restarted) this.#transport.warn("the feed restarted at its oldest job: the cursor is unknown or too old");
+      for (const job of page.jobs) {
+        // A cursor covers a whole page, so it is safe to store only after the page's last job.
+        yield { job, cursor: job === page.jobs.at(-1) ? page.cursor : cursor };
+      }
+      cursor = page.cursor;
+      if (!follow && !page.more) return;
+    }
+  }
+
+  /**
+   * Calls handler for each job of a kind, until told to stop.
+   *
+   * The handler's result is the job's output, encoded like the data of submit. An exception fails the
+   * attempt; see also Snooze, Retry and Permanent. A handler that blocks the event loop for longer than
+   * the lease loses its job.
+   *
+   * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
+   * second signal; then they are cancelled and their jobs released.
+   *
+   * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
+   * have outlived their timeouts by 60 s.
+   *
+   * Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
+   * shutdownTimeout, lease and name have no effect, and a process may call work only once.
+   * @template {keyof Kinds & string} Kind
+   * @overload
+   * @param {Kind} kind
+   * @param {Handler<Kinds[Kind]>} handler
+   * @param {WorkOptions} [options]
+   * @returns {Promise<void>}
+   */
+  /**
+   * Runs one worker for several kinds, which share its slots. Higher priority goes first, and at equal
+   * priority the kinds take turns.
+   * @overload
+   * @param {Partial<Handlers<Kinds>>} handlers
+   * @param {WorkOptions} [options]
+   * @returns {Promise<void>}
+   */
+  /** @param {any[]} args */
+  async work(...args) {
+    const config = workerConfig(args);
+    const socket = takeHandlerSocket();
+    if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
+    else await new Worker(this.#transport, config).run();
   }
 }
 
 /**
- * Returns what to report after the node rejected an outcome, or undefined if the lease is finished.
- * @param {Outcome} outcome
- * @param {{status: number, detail: string}} problem
- * @returns {Outcome | undefined}
+ * Lists and changes the jobs of the nodes.
+ * @implements {JobAccess}
  */
-function nextOutcome(outcome, { status, detail }) {
-  if (TEMPORARY_STATUSES.includes(status) || status >= 500) return outcome;
-  const hasOutput = "output" in outcome;
-  if ([413, 422].includes(status) && (hasOutput || outcome.retry_after)) {
-    return { error: `the result was rejected: ${detail}`, final: hasOutput };
+class NodeAccess {
+  #transport;
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
   }
-  return undefined;
+
+  /** @type {JobAccess["changeOne"]} */
+  changeOne(action, job, start) {
+    if (action === "cancel") return this.#transport.json("DELETE", jobPath(job));
+    return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: start });
+  }
+
+  /** @type {JobAccess["changeMatching"]} */
+  async changeMatching(action, params, dryRun, start) {
+    const body = JSON.stringify({ do: action, filter: params, dry_run: dryRun, ...start });
+    const headers = { "Content-Type": "application/json" };
+    let progress = await confirmFilter(params, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    while (!progress.ended) {
+      await sleep(ACTION_POLL);
+      progress = await this.#transport.json("GET", `/v1/actions/${segment(progress.id)}`);
+    }
+    const { jobs, changed, skipped, why, would_change, error } = progress;
+    if (error) throw new WorkmanagerError(`${action} stopped after ${changed} of ${jobs} jobs: ${error}`);
+    return { matched: jobs, changed, skipped, why, would_change };
+  }
+
+  /**
+   * @param {FilterParams} params
+   * @param {AbortSignal} [signal]
+   * @returns {AsyncGenerator<Job, void>}
+   */
+  async *matchingJobs(params, signal) {
+    /** @type {FilterParams} */
+    const query = { ...params, order: "oldest" };
+    for (;;) {
+      const page = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query, signal }));
+      yield* page.jobs;
+      if (!page.more) return;
+      query.after = page.cursor;
+    }
+  }
 }
 
 /**
- * Reads a file in UTF-8 or UTF-16, with or without a byte order mark. It follows Text in jobs/text.go.
- * @param {string} path
+ * Returns the response to a request with a filter. It throws if the node, being of an earlier release, did not apply it.
+ * @param {FilterParams} params
+ * @param {Promise<any>} request
  */
-function readText(path) {
-  const bytes = readFileSync(path);
-  const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
-  const isBigEndian = bytes[0] === 0 || (bytes[0] === 0xfe && bytes[1] === 0xff);
-  if (isBigEndian) units.swap16();
-  const isUTF16 = bytes[1] === 0 || (bytes[0] === 0xff && bytes[1] === 0xfe);
-  const text = isUTF16 ? units.toString("utf16le") : bytes.toString();
-  return text.replace(/^\ufeff/, "");
+async function confirmFilter(params, request) {
+  const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
+  const response = await request.catch((error) => {
+    if (newNames.length === 0 || !UNKNOWN_FILTER.test(error?.message)) throw error;
+    return {};
+  });
+  const ignored = newNames.find((name) => !response.filters?.includes(name));
+  if (!ignored) return response;
+  const what = ignored === "state" ? `the state ${params.state}` : ignored;
+  throw new WorkmanagerError(`the node runs an earlier release, which cannot filter by ${what}; upgrade both nodes`);
+}
+
+// ---- web/clients/source/javascript/fake.mjs
+// FakeClient, an in-memory queue for the tests of an application.
+
+// A node's limits, which FakeClient enforces.
+const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
+
+const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
+const VOLATILE_TEXT = /0x[0-9a-fA-F]+|[0-9]{4,}/g; // the parts of an error that a node masks
+const KEY_HEAD_BYTES = 400;
+const KEY_TAIL_BYTES = 120;
+const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
+const WORD_CHARACTERS = String.raw`\p{Nd}\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}`;
+
+/**
+ * @typedef {object} FakeJob
+ * @property {Job} job
+ * @property {ReturnType<typeof submitQuery>} query
+ * @property {Record<string, string> | undefined} headers
+ * @property {Buffer} input
+ * @property {Buffer} output
+ * @property {number} retries
+ * @property {number} failures Since the submission or the last call of retry.
+ * @property {boolean} hasDelay Whether the first attempt was put off.
+ * @property {string} [lastError] Set while a node would delay the retry.
+ * @property {boolean} [wasRetried]
+ * @property {AbortController} [controller] Cancels the latest attempt.
+ * @property {Promise<void>} [running] The end of the latest attempt.
+ */
+
+/**
+ * A Client for tests, which needs no node. It refuses the options that a node refuses, runs jobs when asked to,
+ * and ignores delays and timeouts.
+ * @template {Record<string, any>} [Kinds=Record<string, any>]
+ * @extends {Client<Kinds>}
+ */
+export class FakeClient extends Client {
+  /**
+   * The submissions that created a job, in order.
+   * @type {{kind: string, data: any, options: SubmitOptions}[]}
+   */
+  submitted = [];
+  #handlers;
+  #headers;
+  /** @type {Map<string, WorkOptions["onError"]>} By kind. */
+  #onError = new Map();
+  /** @type {Map<string, FakeJob>} */
+  #byID = new Map();
+  /** @type {Map<string, FakeJob>} */
+  #byKey = new Map();
+  /** @type {Map<string | undefined, FakeJob[]>} The unfinished jobs of each group: parallel ones, then in order. */
+  #groups = new Map();
+  /** @type {Job[]} */
+  #feed = [];
+  /** @type {Map<string, Schedule>} */
+  #schedules = new Map();
+
+  /**
+   * @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds.
+   * @param {{headers?: () => JobHeaders | undefined}} [options] As for Client.
+   */
+  constructor(handlers = {}, { headers, ...unknown } = {}) {
+    super({ nodes: "http://localhost", token: "" }); // never contacted
+    rejectUnknown(unknown);
+    this.#headers = new HeaderSource(headers, warnOnStderr);
+    this.#handlers = handlerMap(handlers);
+    fakeAccess.set(this, { changeOne: this.#changeOne, changeMatching: this.#changeMatching, matchingJobs: this.#matchingJobs });
+  }
+
+  /**
+   * @template {keyof Kinds & string} Kind
+   * @param {Kind} kind
+   * @param {SubmitArguments<Kinds[Kind]>} args
+   * @returns {Promise<Job>}
+   */
+  async submit(kind, ...args) {
+    const [data, options = {}] = args;
+    return this.#add(kind, data, options, this.#headers.collect(options.headers));
+  }
+
+  /**
+   * @param {string} kind
+   * @param {unknown} data
+   * @param {SubmitOptions} options
+   * @param {Record<string, string>} [headers] They replace those of the options.
+   * @returns {Promise<Job>}
+   */
+  async #add(kind, data, options, headers) {
+    const query = submitQuery(options);
+    checkKind(kind);
+    segment(kind); // a Client sends the kind in a path
+    checkOptions({ ...query, args: query.arg });
+    const priority = Number(query.priority ?? 0);
+    const retries = Number(query.retries ?? 2);
+    const grouping = checkGrouping(options);
+    const key = String(options.key || randomUUID());
+    if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
+    const input = Buffer.from((await encode(data)).body);
+    const old = this.#byKey.get(key);
+    if (old) {
+      const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);
+      if (old.job.kind === kind && old.input.equals(input) && hasSameArgs) return { ...old.job };
+      throw new WorkmanagerError(`job ${old.job.id} has the same key, but other data`, 409, "conflict");
+    }
+    const created_at = new Date().toISOString();
+    /** @type {Job} */
+    const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
+    if (query.name) job.name = query.name;
+    if (query.label) job.labels = [query.label];
+    const entry = { job, query, headers, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
+    this.#byID.set(job.id, entry);
+    this.#byKey.set(key, entry);
+    this.#joinGroup(entry);
+    const recorded = { ...options };
+    if (headers) recorded.headers = { ...headers };
+    else delete recorded.headers;
+    this.submitted.push({ kind, data, options: recorded });
+    return { ...job };
+  }
+
+  /**
+   * Runs the queued jobs that have a handler, and those that they submit, by priority. A snoozed job
+   * waits for the next drain.
+   * @param {Partial<Handlers<Kinds>>} [handlers] By default those of the constructor and of work.
+   * @returns {Promise<void>}
+   */
+  async drain(handlers) {
+    const byKind = handlers ? handlerMap(handlers) : this.#handlers;
+    for (const { job } of this.#byID.values()) delete job.delayed;
+    for (;;) {
+      let next;
+      for (const entry of this.#byID.values()) {
+        const handler = byKind.get(entry.job.kind);
+        if (!handler || !isDue(entry.job) || this.#isHeld(entry)) continue;
+        if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
+      }
+      if (!next) return;
+      next.entry.running = this.#attempt(next.entry, next.handler);
+      await next.entry.running;
+    }
+  }
+
+  /**
+   * Adds the handlers, drains the queue and returns.
+   * @type {Client<Kinds>["work"]}
+   */
+  work = async (/** @type {any[]} */ ...args) => {
+    const { handlers, onError } = workerConfig(args);
+    for (const [kind, handler] of handlers) {
+      this.#handlers.set(kind, handler);
+      this.#onError.set(kind, onError);
+    }
+    await this.drain();
+  };
+
+  /** @param {Job | string} job */
+  async get(job) {
+    return { ...this.#find(job).job };
+  }
+
+  /**
+   * Runs the job, after those that its group has before it. If it does not end, wait throws a TimeoutError at once.
+   * @type {Client["wait"]}
+   */
+  async wait(job, options = {}) {
+    options.signal?.throwIfAborted();
+    const entry = this.#find(job);
+    while (!entry.job.finished_at) {
+      const next = this.#isHeld(entry) ? this.#membersOf(entry)[0] : entry;
+      const handler = this.#handlers.get(next.job.kind);
+      if (handler && isDue(next.job)) next.running = this.#attempt(next, handler);
+      if (next.job.state !== "leased") break;
+      await next.running;
+    }
+    if (entry.job.state === "queued") throw timeoutError(`job ${entry.job.id} is still queued; call drain() first`);
+    return { ...entry.job };
+  }
+
+  /** @type {Client["output"]} */
+  async output(job, options) {
+    const ended = await this.wait(job, options);
+    if (ended.state !== "completed") throw new JobFailed(ended);
+    return Buffer.from(this.#find(job).output);
+  }
+
+  /**
+   * Records a schedule, which submits a job only in runSchedule.
+   * @type {Client<Kinds>["setSchedule"]}
+   */
+  async setSchedule(name, options) {
+    const own = { ...options };
+    delete own.owner;
+    const spec = await scheduleSpec(own);
+    checkSchedule(name, spec);
+    const schedule = { name, ...spec, next: [] };
+    this.#schedules.set(name, schedule);
+    return { ...schedule };
+  }
+
+  async schedules() {
+    return [...this.#schedules.values()].map((schedule) => ({ ...schedule }));
+  }
+
+  /** @type {Client["runSchedule"]} */
+  async runSchedule(name) {
+    const schedule = this.#schedules.get(name);
+    if (!schedule) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
+    const { kind, label, args, priority, retries, timeout, max_backoff: maxBackoff } = schedule;
+    const group = schedule.overlap ? undefined : `cron:${name}`;
+    const options = { name: `schedule run ${name}`, label, args, priority, retries, timeout, maxBackoff, group };
+    return this.#add(kind, Buffer.from(schedule.data ?? "", "base64"), options);
+  }
+
+  /** @type {Client["removeSchedule"]} */
+  async removeSchedule(name) {
+    if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
+  }
+
+  /**
+   * Yields the jobs that have ended, and never waits for more.
+   * @type {Client["ended"]}
+   */
+  async *ended(kind, { after } = {}) {
+    for (let index = Number(after) || 0; index < this.#feed.length; index++) {
+      const job = this.#feed[index];
+      if (!kind || job.kind === kind) yield { job: { ...job }, cursor: String(index + 1) };
+    }
+  }
+
+  /** @type {JobAccess["changeOne"]} */
+  #changeOne = async (action, job, start) => {
+    checkOptions(start);
+    const entry = this.#find(job);
+    this.#apply(action, [entry], start);
+    return { ...entry.job };
+  };
+
+  /** @type {JobAccess["changeMatching"]} */
+  #changeMatching = async (action, params, dryRun, start) => {
+    checkOptions(start);
+    if (action === "reschedule" && !DELAYED_STATES.includes(params.state)) {
+      throw invalid("reschedule needs the state retrying, snoozed or scheduled");
+    }
+    const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
+    const matches = this.#matchingJobs(params);
+    const inStates = matches.filter((job) => states.includes(job.state));
+    const matched = params.state ? matches.length : inStates.length;
+    const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
+    if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
+    this.#apply(action, changeable.map((job) => this.#find(job)), start);
+    const skipped = matched - changeable.length;
+    const reason = action === "reschedule" ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${params.state}`;
+    const why = skipped > 0 ? reason : undefined;
+    return { matched, changed: changeable.length, skipped, why, would_change: undefined };
+  };
+
+  /** @param {FilterParams} params */
+  #matchingJobs = (params) => {
+    if (params.error_key) throw new WorkmanagerError("FakeClient does not support the filter errorKey; use error");
+    if (params.state && !STATES.includes(params.state)) throw invalid(`state: ${inspect(params.state)} is not one of ${STATES.join(", ")}`);
+    const since = params.since ? parseSince(params.since) : -Infinity;
+    const matches = [...this.#byID.values()].filter((entry) => this.#matches(entry, params, since));
+    return matches.map((entry) => ({ ...entry.job }));
+  };
+
+  /**
+   * @param {FakeJob} entry
+   * @param {FilterParams} params
+   * @param {number} since
+   */
+  #matches(entry, params, since) {
+    const { job } = entry;
+    const name = String(job.name ?? "");
+    const error = (params.state === "retrying" ? entry.lastError : job.error) ?? "";
+    /** @type {Record<string, (value: string) => boolean>} */
+    const conditions = {
+      state: (state) => state === job.state || state === this.#waitingState(entry),
+      kind: (kind) => kind === job.kind,
+      group: (group) => group === job.group,
+      label: (label) => label === job.labels?.[0],
+      owner: () => false,
+      run: () => false,
+      name: (text) => lowerASCII(text) === lowerASCII(name),
+      q: (text) => lowerASCII(name).startsWith(lowerASCII(text)) || (text.length >= 4 && job.id.startsWith(text.toLowerCase())),
+      error: (text) => errorContains(error, name, text),
+      since: () => Date.parse(job.created_at) >= since,
+    };
+    return Object.entries(params).every(([param, value]) => conditions[param](value));
+  }
+
+  /**
+   * Returns which of WAITING_STATES a job would have at a node, if any.
+   * @param {FakeJob} entry
+   */
+  #waitingState(entry) {
+    if (entry.job.state !== "queued") return undefined;
+    if (entry.job.delayed) return "snoozed";
+    if (entry.lastError) return "retrying";
+    if (entry.hasDelay && entry.job.attempts === 0) return "scheduled";
+    return this.#isHeld(entry) ? "held" : undefined;
+  }
+
+  /**
+   * @param {ActionName} action
+   * @param {FakeJob[]} entries
+   * @param {Start} start
+   */
+  #apply(action, entries, start) {
+    if (action === "cancel") this.#cancel(entries);
+    else if (action === "retry") entries.forEach((entry) => this.#retry(entry));
+    else entries.forEach((entry) => this.#reschedule(entry, start));
+  }
+
+  /**
+   * Ends all the jobs before it aborts a handler, whose listener could start one that its group held.
+   * @param {FakeJob[]} entries
+   */
+  #cancel(entries) {
+    const open = entries.filter((entry) => !entry.job.finished_at).reverse();
+    for (const entry of open) this.#end(entry, { state: "cancelled" });
+    for (const entry of open) entry.controller?.abort(new Error("the job was cancelled"));
+  }
+
+  /**
+   * Queues a failed job again, in its old place in its group.
+   * @param {FakeJob} entry
+   */
+  #retry(entry) {
+    const { job } = entry;
+    if (job.state !== "failed") {
+      if (entry.wasRetried) return;
+      throw new WorkmanagerError(`job ${job.id} is ${job.state}, not failed`, 409, "not_failed");
+    }
+    job.state = "queued";
+    delete job.error;
+    delete job.finished_at;
+    entry.failures = 0;
+    entry.wasRetried = true;
+    if (!job.group) return;
+    const members = [...this.#byID.values()].filter((other) => other.job.group === job.group && !other.job.finished_at);
+    const isFirst = (/** @type {FakeJob} */ other) => other.job.state === "leased" || other.job.parallel;
+    this.#groups.set(job.group, [...members.filter(isFirst), ...members.filter((other) => !isFirst(other))]);
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Start} start
+   */
+  #reschedule(entry, start) {
+    const { job } = entry;
+    if (job.state !== "queued") throw new WorkmanagerError(`job ${job.id} is ${job.state}, and cannot be rescheduled`, 409, "conflict");
+    if (this.#exceedsRetryDelay(entry, start)) throw invalid(`delay: job ${job.id} ${RETRY_DELAY_RULE}`);
+    if (startDelay(start) > 0) return;
+    delete job.delayed;
+    delete entry.lastError;
+    entry.hasDelay = false;
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Start} start
+   */
+  #exceedsRetryDelay(entry, start) {
+    const state = this.#waitingState(entry);
+    return (state === "retrying" || state === "snoozed") && startDelay(start) > MAX_RETRY_DELAY;
+  }
+
+  /** @param {Job | string} job */
+  #find(job) {
+    const id = typeof job === "string" ? job : job.id;
+    const entry = this.#byID.get(id);
+    if (!entry) throw new WorkmanagerError(`no such job: ${id}`, 404, "not_found");
+    return entry;
+  }
+
+  /** @param {FakeJob} entry */
+  #membersOf(entry) {
+    return this.#groups.get(entry.job.group) ?? [entry];
+  }
+
+  /** @param {FakeJob} entry */
+  #isHeld(entry) {
+    return !entry.job.parallel && this.#membersOf(entry)[0] !== entry;
+  }
+
+  /** @param {FakeJob} entry */
+  #joinGroup(entry) {
+    const { group, kind, unique, parallel } = entry.job;
+    if (!group) return;
+    const members = this.#groups.get(group) ?? [];
+    this.#groups.set(group, members);
+    if (unique) {
+      const waiting = members.filter((other) => other.hasDelay || this.#isHeld(other));
+      for (const other of waiting) {
+        if (other.job.unique && other.job.kind === kind && other.job.attempts === 0) this.#end(other, { state: "cancelled" });
+      }
+    }
+    if (parallel) members.unshift(entry);
+    else members.push(entry);
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Handler} handler
+   */
+  async #attempt(entry, handler) {
+    const { job, query } = entry;
+    job.state = "leased";
+    job.attempts++;
+    delete entry.lastError;
+    entry.controller = new AbortController();
+    const timeout = parseDelay(query.timeout ?? 0) || undefined;
+    const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
+    const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0], headers: entry.headers };
+    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {});
+    const execution = new Execution(handler, attempt, { context: captureContext(), onError: this.#onError.get(job.kind) }, warnOnStderr);
+    const result = await execution.run();
+    if (entry.controller.signal.aborted) return;
+    if ("body" in result) {
+      entry.output = Buffer.from(result.body);
+      this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
+      return;
+    }
+    const { back, final, error } = rejectInvalidDelay(failureOutcome(execution, result.error));
+    execution.notifyOutcome({ error, final });
+    if (entry.controller.signal.aborted) return; // onError has cancelled the job
+    job.state = "queued";
+    if (back) {
+      job.delayed = "snoozed";
+    } else if (final || entry.failures === entry.retries) {
+      this.#end(entry, { state: "failed", error });
+    } else {
+      entry.failures++;
+      entry.lastError = error;
+    }
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Partial<Job>} result
+   */
+  #end(entry, result) {
+    const { job } = entry;
+    const members = this.#membersOf(entry);
+    members.splice(members.indexOf(entry), 1);
+    delete job.delayed;
+    Object.assign(job, result, { finished_at: new Date().toISOString() });
+    this.#feed.push({ ...job });
+  }
+}
+
+/** @param {string} text */
+function lowerASCII(text) {
+  return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
 }
 
 /**
- * Removes a byte order mark, the surrounding whitespace, and the quotes that Docker's --env-file keeps.
+ * Reports whether an error or its key contains the text of a filter.
+ * @param {string} error
+ * @param {string} jobName
  * @param {string} text
  */
-function trim(text) {
-  return text.trim().replace(/^(["'])(.*)\1$/s, "$2");
-}
-
-/** @param {string | undefined} ca */
-function caPath(ca) {
-  const path = ca || process.env.WORKMANAGER_CA;
-  return typeof path === "string" ? trim(path) : path; // JavaScript callers also pass a file URL
+function errorContains(error, jobName, text) {
+  return [error, errorKey(error, jobName)].some((form) => lowerASCII(form).includes(lowerASCII(text)));
 }
 
 /**
- * Returns the CA certificate, or undefined for the system's.
- * @param {string | undefined} ca
+ * Returns the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go.
+ * @param {string} error
+ * @param {string} jobName
  */
-function readCA(ca) {
-  const path = caPath(ca);
-  const copy = ca ? undefined : process.env.WORKMANAGER_CA_DATA;
-  try {
-    if (path) return readText(path);
-  } catch (error) {
-    if (!copy) throw new TypeError(`cannot load the CA certificate: ${error}`, { cause: error });
-  }
-  return copy ? new X509Certificate(Buffer.from(copy, "base64")).toString() : undefined;
+function errorKey(error, jobName) {
+  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return maskError(error, jobName);
+  const [head, ...rest] = error.split(ERROR_GAP);
+  const tail = rest.join(ERROR_GAP);
+  return truncate(maskError(head, jobName), KEY_HEAD_BYTES) + ERROR_GAP + lastBytes(maskError(tail, jobName), KEY_TAIL_BYTES);
 }
 
 /**
- * Returns an input or output as bytes, with its media type.
- * @param {unknown} value
- * @returns {Promise<{body: Buffer, type: string}>}
+ * @param {string} error
+ * @param {string} jobName
  */
-async function encode(value) {
-  const type = "application/octet-stream";
-  if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
-  if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
-  if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
-  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
-  if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
-  // JSON would silently lose the contents of these.
-  const isOpaque = types.isPromise(value) || types.isMap(value) || types.isSet(value) || Symbol.asyncIterator in Object(value);
-  const json = isOpaque ? undefined : JSON.stringify(value);
-  if (json === undefined) {
-    throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
-  }
-  return { body: Buffer.from(json), type: "application/json" };
-}
-
-/** @param {RequestOptions["query"]} query */
-function queryString(query = {}) {
-  /** @type {[string, string][]} */
-  const parameters = [];
-  for (const name of Object.keys(query)) {
-    const values = query[name];
-    if (values === undefined || values === null) continue;
-    for (const value of Array.isArray(values) ? values : [values]) parameters.push([name, String(value)]);
-  }
-  return parameters.length > 0 ? `?${new URLSearchParams(parameters)}` : "";
-}
-
-/** @param {object} options The options that a function did not recognise. */
-function rejectUnknown(options) {
-  const [name] = Object.keys(options);
-  if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
+function maskError(error, jobName) {
+  let key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
+  key = key.replaceAll("\0", "").replace(VOLATILE_TEXT, "#");
+  const word = `[${WORD_CHARACTERS}]`;
+  const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
+  const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
+  return key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
 }
 
 /**
- * @param {string} name
- * @param {unknown} value
+ * Returns the pattern of a quoted value: with escapes, else without, else long and truncated.
+ * @param {[string, string]} marks The opening mark, and those that can close it.
  */
-function checkCallback(name, value) {
-  const isAbsent = value === undefined || value === null;
-  if (!isAbsent && typeof value !== "function") throw new TypeError(`${name} must be a function, not of type ${typeof value}`);
+function quotePattern([opening, closing]) {
+  const ends = [...closing].map((mark) => String.raw`${mark}(?![${WORD_CHARACTERS}${mark}\\$])`);
+  const closed = [String.raw`(?:\\.|[^\\])*?`, ".*?"].flatMap((value) => ends.map((end) => value + end));
+  return `${opening}(?:${closed.join("|")}|[^ ].{63,})`;
 }
+
+// ---- web/clients/source/javascript/index.mjs
 
 /**
- * Throws if a text option is an array, or an object without a string form of its own. As text, all such objects are equal.
- * @param {string} name
- * @param {unknown} value
+ * The number of the release that this client belongs to.
+ * @type {string}
  */
-function checkText(name, value) {
-  if (typeof value !== "object" || value === null) return;
-  const hasOwnText = typeof value.toString === "function" && String(value) !== Object.prototype.toString.call(value);
-  if (Array.isArray(value) || !hasOwnText) throw new TypeError(`${name} must be a string, not ${inspect(value)}; example: "acct-7"`);
-}
-
-/** @param {Duration | undefined} value */
-function duration(value) {
-  return typeof value === "number" ? `${value.toFixed(3)}s` : value;
-}
-
-/**
- * Returns the seconds of a timeout such as "1.5s" or "10m", or NaN if it has another form.
- * @param {string | undefined} text
- */
-function parseTimeout(text) {
-  if (text === undefined) return undefined;
-  const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
-  return match ? Number(match[1]) * UNITS[match[2]] : NaN;
-}
-
-/**
- * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
- * @param {Duration} delay
- * @param {string} [name] The option's name, for the error.
- */
-function parseDelay(delay, name = "delay") {
-  const text = String(duration(delay)).trim().replace(/^[\d.]+$/, "$&s");
-  const term = new RegExp(`(\\d+\\.?\\d*|\\.\\d+)(${Object.keys(UNITS).join("|")})`, "g");
-  if (!text || text.length > 100 || text.replace(term, "") !== "") {
-    throw new RangeError(`invalid ${name} ${inspect(text.slice(0, 100))}; example: 10m`);
-  }
-  let seconds = 0;
-  for (const [, count, unit] of text.matchAll(term)) seconds += Number(count) * UNITS[unit];
-  return seconds;
-}
-
-/** @param {string} kind */
-function checkKind(kind) {
-  if (!kind || typeof kind !== "string") throw new TypeError(`invalid kind: ${inspect(kind)}`);
-  if (!/^[\w.+@-]{1,63}$/.test(kind)) throw invalid(`invalid kind ${inspect(kind)}; a kind has 1 to 63 of A-Z a-z 0-9 . _ + @ -`);
-}
-
-/**
- * Throws unless value is an integer from 0 to max, or the text of one.
- * @param {string} name
- * @param {unknown} value
- * @param {number} max
- */
-function checkRange(name, value, max) {
-  const number = Number(String(value).trim() || NaN);
-  if (!Number.isInteger(number) || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
-}
-
-/**
- * Returns the error that a node gives for an invalid value.
- * @param {string} message
- */
-function invalid(message) {
-  return new WorkmanagerError(message, 422, "invalid");
-}
-
-/** @param {string} message */
-function timeoutError(message) {
-  return Object.assign(new Error(message), { name: "TimeoutError" });
-}
-
-/** @param {unknown} error */
-function isTooLarge(error) {
-  return error instanceof WorkmanagerError && error.status === 413;
-}
-
-/** @param {Job} job */
-function isDue(job) {
-  return job.state === "queued" && !job.delayed;
-}
-
-/** @param {string | {base64: string}} arg */
-function decodeArg(arg) {
-  return typeof arg === "string" ? arg : String(Buffer.from(arg.base64, "base64"));
-}
-
-/** @param {string} value */
-function segment(value) {
-  if (!value || typeof value !== "string") throw new TypeError(`invalid kind, name or job ID: ${inspect(value)}`);
-  if (value === "." || value === "..") throw new TypeError(`a kind, name or job ID must not be ${inspect(value)}, which cannot be sent in the path of a URL`);
-  return encodeURIComponent(value);
-}
-
-/** @param {Job | string} job */
-function jobPath(job) {
-  return `/v1/jobs/${segment(typeof job === "string" ? job : job.id)}`;
-}
-
-/** @param {string} message */
-function warnOnStderr(message) {
-  console.warn(`workmanager: ${message}`);
-}
-
-/** Returns the time on a monotonic clock. */
-function now() {
-  return performance.now() / 1000;
-}
-
-/**
- * @param {number} seconds
- * @param {AbortSignal} [signal]
- */
-function sleep(seconds, signal) {
-  return timer(seconds * 1000, undefined, { signal });
-}
+export const VERSION = "0.8.0";

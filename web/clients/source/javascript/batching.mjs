@@ -1,0 +1,270 @@
+// Gathers concurrent submits into batch requests.
+
+import { Buffer } from "node:buffer";
+import { setImmediate as nextTurn } from "node:timers/promises";
+
+import { now, parseTimeout, segment } from "./encoding.mjs";
+import { isTooLarge } from "./errors.mjs";
+import { queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
+
+/** @import { Job } from "./models.mjs" */
+/** @import { HeaderSource, submitQuery } from "./options.mjs" */
+/** @import { Failure, RequestOptions, Transport } from "./transport.mjs" */
+
+const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took this long
+
+const MAX_BATCH_LINES = 256;
+const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
+export const BATCHES_IN_FLIGHT = 2;
+const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
+const MAX_GATHERED_INPUT = 16 << 10;
+const MAX_GATHERED_OPTIONS = 2 << 10;
+
+export const NDJSON = { "Content-Type": "application/x-ndjson" };
+const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
+
+/**
+ * One call of submit.
+ * @typedef {object} Submission
+ * @property {string} kind
+ * @property {string | undefined} key
+ * @property {ReturnType<typeof submitQuery>} query
+ * @property {Record<string, string> | undefined} headers
+ * @property {{body: Buffer, type: string}} input
+ * @property {number} start
+ */
+
+/** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
+
+/**
+ * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
+ * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
+ */
+export class Submitter {
+  #transport;
+  #headers;
+  /** @type {LineQueue<GatheredCall>} */
+  #queue = new LineQueue();
+  #inFlight = 0;
+  #isFlushDue = false;
+
+  /**
+   * @param {Transport} transport
+   * @param {HeaderSource} headers
+   */
+  constructor(transport, headers) {
+    this.#transport = transport;
+    this.#headers = headers;
+  }
+
+  /**
+   * @param {Submission} submission
+   * @returns {Promise<Job>}
+   */
+  submit(submission) {
+    const isLarge = submission.input.body.length > MAX_GATHERED_INPUT;
+    if (isLarge || this.#transport.preferred.batches === "no") return this.#sendAlone(submission);
+    if (this.#inFlight === 0 && !this.#isFlushDue) return this.#sendFirst(submission);
+    const line = batchLine(submission);
+    if (!line) return this.#sendAlone(submission);
+    return new Promise((resolve) => {
+      this.#queue.items.push({ submission, line, resolve });
+      this.#scheduleFlush();
+    });
+  }
+
+  /**
+   * @param {Submission} submission
+   * @param {RequestOptions} [options]
+   * @returns {Promise<Job>}
+   */
+  async #sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
+    const path = `/v1/kinds/${segment(kind)}/jobs`;
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": input.type };
+    if (key) headers["Idempotency-Key"] = key;
+    if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
+    /** @type {RequestOptions["onSuccess"]} */
+    const onSuccess = jobHeaders && ((responseHeaders) => this.#headers.confirm(responseHeaders));
+    const retryFor = this.#transport.retryFor - (now() - start);
+    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, onSuccess, ...options });
+  }
+
+  /**
+   * Sends a submission alone. Other calls gather during its first try, but do not wait for its retries.
+   * @param {Submission} submission
+   */
+  async #sendFirst(submission) {
+    const finish = this.#beginRequest();
+    try {
+      return await this.#sendAlone(submission, { onFailure: finish });
+    } finally {
+      finish();
+    }
+  }
+
+  /**
+   * Counts a request as in flight until the first call of the returned function, which takes the request's
+   * failure, if any, and the calls that it did not serve.
+   * @returns {(failure?: Failure, unserved?: GatheredCall[]) => void}
+   */
+  #beginRequest() {
+    const node = this.#transport.preferred;
+    const start = now();
+    let isFinished = false;
+    this.#inFlight++;
+    return (failure, unserved = []) => {
+      if (isFinished) return;
+      isFinished = true;
+      this.#inFlight--;
+      const isFrozen = failure?.error.code === "" && now() - start >= SLOW_FAILURE;
+      if (isFrozen) {
+        node.batches = "no";
+        this.#scatter(unserved.concat(this.#queue.items.splice(0)), { tried: { node, failure } });
+      } else {
+        this.#scatter(unserved);
+      }
+      if (this.#queue.items.length > 0) this.#scheduleFlush();
+    };
+  }
+
+  /**
+   * @param {GatheredCall[]} calls
+   * @param {RequestOptions} [options]
+   */
+  #scatter(calls, options) {
+    for (const call of calls) call.resolve(this.#sendAlone(call.submission, options));
+  }
+
+  /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
+  #scheduleFlush() {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    nextTurn().then(() => this.#flush());
+  }
+
+  #flush() {
+    this.#isFlushDue = false;
+    const { batches } = this.#transport.preferred;
+    if (batches === "unknown" && this.#inFlight > 0) return; // the response will tell
+    if (batches !== "yes") this.#scatter(this.#queue.items.splice(0));
+    while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
+      // With the calls spread over the free requests, this process and the node work at the same time.
+      const share = Math.ceil(this.#queue.items.length / (BATCHES_IN_FLIGHT - this.#inFlight));
+      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? share : Infinity);
+      if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
+      else this.#sendBatch(calls);
+    }
+  }
+
+  /** @param {GatheredCall[]} calls */
+  async #sendBatch(calls) {
+    const finish = this.#beginRequest();
+    const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+    /** @type {RequestOptions} */
+    const options = {
+      body: joinLines(calls),
+      headers: SUBMIT_BATCH_HEADERS,
+      isSubmit: true,
+      parse: (body) => parseReplies(body, calls.length),
+    };
+    let result;
+    try {
+      result = await this.#transport.send(this.#transport.preferred, "POST", target, options, RESPONSE_TIMEOUT);
+    } catch (error) {
+      if (isTooLarge(error)) this.#queue.halve(calls);
+      finish(undefined, calls);
+      return;
+    }
+    if ("error" in result) {
+      finish(result, calls);
+      return;
+    }
+    const unserved = [];
+    for (const [index, reply] of result.value.entries()) {
+      const call = calls[index];
+      if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
+      if (reply.job) call.resolve(reply.partial ? expandJob(reply, call.submission) : reply.job);
+      else unserved.push(call);
+    }
+    finish(undefined, unserved);
+    this.#scheduleFlush(); // the callers may submit again
+  }
+}
+
+/**
+ * Returns the whole job of a partial reply, which omits what the submission and the line already tell.
+ * @param {any} reply
+ * @param {Submission} submission
+ * @returns {Job}
+ */
+function expandJob({ id, state, durability, job }, { kind, input }) {
+  const replicated = durability === "both";
+  const known = { id, state, iterations: 1, done: 0, priority: 0, durability, replicated, attempts: 0, kind, input_bytes: input.body.length };
+  return Object.assign(known, job);
+}
+
+/**
+ * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
+ * @param {Submission} submission
+ */
+function batchLine({ kind, key, query, headers, input }) {
+  const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
+  const timeout = parseTimeout(query.timeout);
+  if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
+  if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
+  if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
+  const args = arg.length > 0 ? arg : undefined;
+  const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel, headers });
+  const hasLoneSurrogate = members.includes("\\ud");
+  if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
+  return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
+}
+
+/**
+ * Items that wait to be sent as lines of a request of bounded size.
+ * @template {{line: string}} T
+ */
+export class LineQueue {
+  /** @type {T[]} */
+  items = [];
+  #maxBytes = MAX_BATCH_BYTES;
+
+  /** Removes the oldest items that fit in a request, and at least one. */
+  take(maxLines = Infinity) {
+    let count = 0;
+    let bytes = 0;
+    for (const { line } of this.items) {
+      bytes += Buffer.byteLength(line) + 1;
+      if (bytes > this.#maxBytes || count === Math.min(maxLines, MAX_BATCH_LINES)) break;
+      count++;
+    }
+    return this.items.splice(0, Math.max(count, 1));
+  }
+
+  /**
+   * Bounds later requests to half the size of one that was too large.
+   * @param {T[]} batch
+   */
+  halve(batch) {
+    this.#maxBytes = Math.min(this.#maxBytes, Buffer.byteLength(joinLines(batch)) / 2);
+  }
+}
+
+/** @param {{line: string}[]} items */
+export function joinLines(items) {
+  return items.map((item) => item.line).join("\n");
+}
+
+/**
+ * Decodes the response to a batch. It throws unless each line has its reply.
+ * @param {Buffer} body
+ * @param {number} count
+ */
+export function parseReplies(body, count) {
+  const replies = String(body).trim().split("\n").map((text) => JSON.parse(text));
+  if (replies.length !== count || replies.some((reply, index) => reply.line !== index + 1)) {
+    throw new Error(`expected ${count} replies`);
+  }
+  return replies;
+}

@@ -1,0 +1,432 @@
+// Client, which submits, queries and controls jobs, and starts workers.
+
+import process from "node:process";
+
+import { Submitter } from "./batching.mjs";
+import { encode, isDue, jobPath, newKey, now, segment, sleep } from "./encoding.mjs";
+import { JobFailed, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
+import { workerConfig } from "./execution.mjs";
+import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
+import {
+  filterParams,
+  HeaderSource,
+  isFilter,
+  rejectUnknown,
+  rescheduleQuery,
+  scheduleSpec,
+  submitQuery,
+} from "./options.mjs";
+import { withOwnSignal } from "./signals.mjs";
+import { splitNodes, Transport } from "./transport.mjs";
+import { Worker } from "./worker.mjs";
+
+/** @import { Buffer } from "node:buffer" */
+/** @import { Action, ActionOptions, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
+/** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
+/** @import { WorkOptions } from "./models.mjs" */
+/** @import { FilterParams, Start } from "./options.mjs" */
+
+const POLL = 5; // the long poll for a job's end or the feed
+const ACTION_POLL = 0.25; // between requests for the progress of an action
+const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
+
+export const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
+export const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
+const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
+
+/**
+ * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
+ * @typedef {object} JobAccess
+ * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
+ * @property {(action: ActionName, params: FilterParams, dryRun: boolean, start: Start) => Promise<Action>} changeMatching
+ * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
+ */
+
+/** @typedef {"cancel" | "retry" | "reschedule"} ActionName */
+
+/** @type {WeakMap<object, JobAccess>} By FakeClient. Unlike a member, this stays out of the declared types. */
+export const fakeAccess = new WeakMap();
+
+/**
+ * A connection to a node or a pair.
+ * @template {Record<string, any>} [Kinds=Record<string, any>] The type of each kind's data, for the compiler to check.
+ */
+export class Client {
+  #transport;
+  #headers;
+  /** @type {Map<string | undefined, Submitter>} By the option ack. */
+  #submitters = new Map();
+
+  /**
+   * nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in client.env.
+   * @param {object} [options]
+   * @param {string | string[]} [options.nodes]
+   * @param {string} [options.token] "@FILE" is read from that file for each request.
+   * @param {string} [options.ca] The path of the CA certificate.
+   * @param {number} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
+   * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
+   * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
+   *   context. If it fails, the job is stored without them.
+   */
+  constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
+    const urls = [nodes].flat().flatMap(splitNodes);
+    this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
+    this.#headers = new HeaderSource(headers, warn);
+  }
+
+  /**
+   * Submits a job whose input is data: bytes, text, or any other value as JSON. Concurrent calls share requests,
+   * and have no order.
+   * @template {keyof Kinds & string} Kind
+   * @param {Kind} kind
+   * @param {SubmitArguments<Kinds[Kind]>} args
+   * @returns {Promise<Job>}
+   */
+  async submit(kind, ...args) {
+    const [data, options = {}] = args;
+    const query = submitQuery(options);
+    segment(kind); // fails now, whether or not the call is gathered
+    const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+    const headers = this.#headers.collect(options.headers);
+    const input = await encode(data);
+    let submitter = this.#submitters.get(query.ack);
+    if (!submitter) {
+      submitter = new Submitter(this.#transport, this.#headers);
+      this.#submitters.set(query.ack, submitter);
+    }
+    return submitter.submit({ kind, key, query, headers, input, start: now() });
+  }
+
+  /**
+   * Returns the current state of a job, given the job or its ID.
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  async get(job) {
+    return this.#transport.json("GET", jobPath(job));
+  }
+
+  /**
+   * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
+   * @param {Job | string} job
+   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @returns {Promise<Job>}
+   */
+  async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const deadline = now() + timeout;
+    let warnAt = now() + SLOW_WAIT;
+    for (;;) {
+      const left = Math.max(deadline - now(), 0);
+      const retryFor = Math.min(left, this.#transport.retryFor);
+      /** @type {Job} */
+      const current = await this.#transport.json("GET", jobPath(job), { wait: Math.min(left, POLL), retryFor, signal });
+      if (current.state !== "queued" && current.state !== "leased") return current;
+      if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
+      if (now() >= warnAt && isDue(current)) {
+        this.#transport.warn(`no worker has taken the job yet; see: workmanager job explain ${current.id}`);
+        warnAt = Infinity;
+      }
+    }
+  }
+
+  /**
+   * Waits for a job and returns its output, or throws JobFailed.
+   * @param {Job | string} job
+   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @returns {Promise<Buffer>}
+   */
+  async output(job, options = {}) {
+    const ended = await this.wait(job, options);
+    if (ended.state !== "completed") throw new JobFailed(ended);
+    return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
+  }
+
+  /**
+   * Yields the jobs that match a filter, or all jobs, oldest first.
+   * @param {Filter<keyof Kinds & string> & {limit?: number, signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<Job, void>}
+   */
+  async *jobs({ limit = Infinity, signal, ...filter } = {}) {
+    const params = filterParams(filter);
+    if (limit <= 0) return;
+    let count = 0;
+    for await (const job of this.#access().matchingJobs(params, signal)) {
+      yield job;
+      count++;
+      if (count >= limit) return;
+    }
+  }
+
+  /**
+   * Cancels the jobs that match a filter.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Cancels a job and returns it. A job that has ended does not change.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async cancel(...args) {
+    return this.#change("cancel", args[0], args[1], {});
+  }
+
+  /**
+   * Retries the failed jobs that match a filter.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Queues a failed job again and returns it.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async retry(...args) {
+    return this.#change("retry", args[0], args[1], {});
+  }
+
+  /**
+   * Moves the start of the jobs that match a filter, whose state must be retrying, snoozed or scheduled.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string> & RescheduleOptions, Hidden> | Erased} filter
+   * @param {Erased} [options] Never given: the filter has the options.
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @param {RescheduleOptions} [options]
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async reschedule(...args) {
+    const [target, options] = args;
+    if (!isFilter(target)) {
+      if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
+      return this.#change("reschedule", target, options, rescheduleQuery(options));
+    }
+    const { delay, runAt, ...filter } = target;
+    return this.#change("reschedule", filter, options, rescheduleQuery({ delay, runAt }));
+  }
+
+  /**
+   * Applies an action to a job or to the jobs that match a filter.
+   * @param {ActionName} action
+   * @param {any} target
+   * @param {any} options The caller's second argument. A dryRun in the wrong place must not be ignored.
+   * @param {Start} start
+   * @returns {Promise<Job | Action>}
+   */
+  #change(action, target, options, start) {
+    if (!isFilter(target)) {
+      if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
+      return this.#access().changeOne(action, target, start);
+    }
+    if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);
+    const { dryRun, ...filter } = target;
+    if (Object.keys(filter).length === 0) throw new TypeError('give a job, its ID, or a filter such as { kind: "mail" }');
+    return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), start);
+  }
+
+  /** @returns {JobAccess} */
+  #access() {
+    return fakeAccess.get(this) ?? new NodeAccess(this.#transport);
+  }
+
+  /**
+   * Creates or replaces a schedule, which submits a job at the times of a cron expression. Setting an
+   * unchanged schedule does nothing.
+   * @param {string} name
+   * @param {ScheduleOptions<keyof Kinds & string>} options
+   * @returns {Promise<Schedule>}
+   */
+  async setSchedule(name, { owner, ...options }) {
+    const body = JSON.stringify(await scheduleSpec(options));
+    const headers = { "Content-Type": "application/json" };
+    return this.#transport.json("PUT", `/v1/schedules/${segment(name)}`, { query: { owner }, body, headers });
+  }
+
+  /**
+   * Returns the schedules, with their last outcomes and next times.
+   * @returns {Promise<Schedule[]>}
+   */
+  async schedules() {
+    const list = await this.#transport.json("GET", "/v1/schedules");
+    return list.schedules;
+  }
+
+  /**
+   * Submits a schedule's job now. It waits for the schedule's open jobs, unless the schedule has overlap.
+   * @param {string} name
+   * @param {{owner?: string}} [options]
+   * @returns {Promise<Job>}
+   */
+  async runSchedule(name, { owner, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const headers = { "Idempotency-Key": newKey() };
+    return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
+  }
+
+  /**
+   * Removes a schedule. The jobs that it has submitted stay.
+   * @param {string} name
+   * @param {{owner?: string}} [options]
+   * @returns {Promise<void>}
+   */
+  async removeSchedule(name, { owner, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    await this.#transport.request("DELETE", `/v1/schedules/${segment(name)}`, { query: { owner } });
+  }
+
+  /**
+   * Yields each job that completes, fails or is cancelled.
+   *
+   * Store the cursor once the job is handled, and pass it as after to resume. Jobs may repeat, but none
+   * is skipped. Unless follow is false, the iterator never ends and outlasts any outage.
+   * @param {string} [kind]
+   * @param {{after?: string, follow?: boolean, signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<{job: Job, cursor: string}, void>}
+   */
+  async *ended(kind, { after, follow = true, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    const polling = follow ? { wait: POLL, retryFor: Infinity } : {};
+    let cursor = after ?? "";
+    for (;;) {
+      const query = { kind, after: cursor || undefined };
+      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, ...polling });
+      if (page.restarted) this.#transport.warn("the feed restarted at its oldest job: the cursor is unknown or too old");
+      for (const job of page.jobs) {
+        // A cursor covers a whole page, so it is safe to store only after the page's last job.
+        yield { job, cursor: job === page.jobs.at(-1) ? page.cursor : cursor };
+      }
+      cursor = page.cursor;
+      if (!follow && !page.more) return;
+    }
+  }
+
+  /**
+   * Calls handler for each job of a kind, until told to stop.
+   *
+   * The handler's result is the job's output, encoded like the data of submit. An exception fails the
+   * attempt; see also Snooze, Retry and Permanent. A handler that blocks the event loop for longer than
+   * the lease loses its job.
+   *
+   * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
+   * second signal; then they are cancelled and their jobs released.
+   *
+   * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
+   * have outlived their timeouts by 60 s.
+   *
+   * Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
+   * shutdownTimeout, lease and name have no effect, and a process may call work only once.
+   * @template {keyof Kinds & string} Kind
+   * @overload
+   * @param {Kind} kind
+   * @param {Handler<Kinds[Kind]>} handler
+   * @param {WorkOptions} [options]
+   * @returns {Promise<void>}
+   */
+  /**
+   * Runs one worker for several kinds, which share its slots. Higher priority goes first, and at equal
+   * priority the kinds take turns.
+   * @overload
+   * @param {Partial<Handlers<Kinds>>} handlers
+   * @param {WorkOptions} [options]
+   * @returns {Promise<void>}
+   */
+  /** @param {any[]} args */
+  async work(...args) {
+    const config = workerConfig(args);
+    const socket = takeHandlerSocket();
+    if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
+    else await new Worker(this.#transport, config).run();
+  }
+}
+
+/**
+ * Lists and changes the jobs of the nodes.
+ * @implements {JobAccess}
+ */
+class NodeAccess {
+  #transport;
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
+  }
+
+  /** @type {JobAccess["changeOne"]} */
+  changeOne(action, job, start) {
+    if (action === "cancel") return this.#transport.json("DELETE", jobPath(job));
+    return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: start });
+  }
+
+  /** @type {JobAccess["changeMatching"]} */
+  async changeMatching(action, params, dryRun, start) {
+    const body = JSON.stringify({ do: action, filter: params, dry_run: dryRun, ...start });
+    const headers = { "Content-Type": "application/json" };
+    let progress = await confirmFilter(params, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    while (!progress.ended) {
+      await sleep(ACTION_POLL);
+      progress = await this.#transport.json("GET", `/v1/actions/${segment(progress.id)}`);
+    }
+    const { jobs, changed, skipped, why, would_change, error } = progress;
+    if (error) throw new WorkmanagerError(`${action} stopped after ${changed} of ${jobs} jobs: ${error}`);
+    return { matched: jobs, changed, skipped, why, would_change };
+  }
+
+  /**
+   * @param {FilterParams} params
+   * @param {AbortSignal} [signal]
+   * @returns {AsyncGenerator<Job, void>}
+   */
+  async *matchingJobs(params, signal) {
+    /** @type {FilterParams} */
+    const query = { ...params, order: "oldest" };
+    for (;;) {
+      const page = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query, signal }));
+      yield* page.jobs;
+      if (!page.more) return;
+      query.after = page.cursor;
+    }
+  }
+}
+
+/**
+ * Returns the response to a request with a filter. It throws if the node, being of an earlier release, did not apply it.
+ * @param {FilterParams} params
+ * @param {Promise<any>} request
+ */
+async function confirmFilter(params, request) {
+  const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
+  const response = await request.catch((error) => {
+    if (newNames.length === 0 || !UNKNOWN_FILTER.test(error?.message)) throw error;
+    return {};
+  });
+  const ignored = newNames.find((name) => !response.filters?.includes(name));
+  if (!ignored) return response;
+  const what = ignored === "state" ? `the state ${params.state}` : ignored;
+  throw new WorkmanagerError(`the node runs an earlier release, which cannot filter by ${what}; upgrade both nodes`);
+}

@@ -1,0 +1,122 @@
+// Converts inputs, durations, times and paths to and from their form in the API.
+
+import { Blob, Buffer } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { performance } from "node:perf_hooks";
+import { setTimeout as timer } from "node:timers/promises";
+import { inspect, types } from "node:util";
+
+import { duration } from "./errors.mjs";
+
+/** @import { Duration, Job } from "./models.mjs" */
+
+/** @type {Record<string, number>} */
+const UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
+
+/** Returns a UUID of version 7. A node stores jobs with such keys in order of time, which saves disk writes. */
+export function newKey() {
+  const time = Date.now().toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
+/** @param {Date | string | undefined} value */
+export function timestamp(value) {
+  return types.isDate(value) ? value.toISOString() : value;
+}
+
+/**
+ * Returns the seconds of a delay that may be negative, or NaN if it is invalid or absent.
+ * @param {Duration | undefined} delay
+ */
+export function signedSeconds(delay) {
+  if (typeof delay === "number") return delay;
+  if (delay === undefined) return NaN;
+  try {
+    const text = String(delay).trim();
+    return text.startsWith("-") ? -parseDelay(text.slice(1)) : parseDelay(text);
+  } catch {
+    return NaN;
+  }
+}
+
+/**
+ * Returns an input or output as bytes, with its media type.
+ * @param {unknown} value
+ * @returns {Promise<{body: Buffer, type: string}>}
+ */
+export async function encode(value) {
+  const type = "application/octet-stream";
+  if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
+  if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
+  if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
+  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
+  if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
+  // JSON would silently lose the contents of these.
+  const isOpaque = types.isPromise(value) || types.isMap(value) || types.isSet(value) || Symbol.asyncIterator in Object(value);
+  const json = isOpaque ? undefined : JSON.stringify(value);
+  if (json === undefined) {
+    throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
+  }
+  return { body: Buffer.from(json), type: "application/json" };
+}
+
+/**
+ * Returns the seconds of a timeout such as "1.5s" or "10m", or NaN if it has another form.
+ * @param {string | undefined} text
+ */
+export function parseTimeout(text) {
+  if (text === undefined) return undefined;
+  const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
+  return match ? Number(match[1]) * UNITS[match[2]] : NaN;
+}
+
+/**
+ * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
+ * @param {Duration} delay
+ * @param {string} [name] The option's name, for the error.
+ */
+export function parseDelay(delay, name = "delay") {
+  const text = String(duration(delay)).trim().replace(/^[\d.]+$/, "$&s");
+  const term = new RegExp(`(\\d+\\.?\\d*|\\.\\d+)(${Object.keys(UNITS).join("|")})`, "g");
+  if (!text || text.length > 100 || text.replace(term, "") !== "") {
+    throw new RangeError(`invalid ${name} ${inspect(text.slice(0, 100))}; example: 10m`);
+  }
+  let seconds = 0;
+  for (const [, count, unit] of text.matchAll(term)) seconds += Number(count) * UNITS[unit];
+  return seconds;
+}
+
+/** @param {Job} job */
+export function isDue(job) {
+  return job.state === "queued" && !job.delayed;
+}
+
+/** @param {string | {base64: string}} arg */
+export function decodeArg(arg) {
+  return typeof arg === "string" ? arg : String(Buffer.from(arg.base64, "base64"));
+}
+
+/** @param {string} value */
+export function segment(value) {
+  if (!value || typeof value !== "string") throw new TypeError(`invalid kind, name or job ID: ${inspect(value)}`);
+  if (value === "." || value === "..") throw new TypeError(`a kind, name or job ID must not be ${inspect(value)}, which cannot be sent in the path of a URL`);
+  return encodeURIComponent(value);
+}
+
+/** @param {Job | string} job */
+export function jobPath(job) {
+  return `/v1/jobs/${segment(typeof job === "string" ? job : job.id)}`;
+}
+
+/** Returns the time on a monotonic clock. */
+export function now() {
+  return performance.now() / 1000;
+}
+
+/**
+ * @param {number} seconds
+ * @param {AbortSignal} [signal]
+ */
+export function sleep(seconds, signal) {
+  return timer(seconds * 1000, undefined, { signal });
+}

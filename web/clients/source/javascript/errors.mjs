@@ -1,0 +1,222 @@
+// The error classes, and the text and stack trace that describe a failure.
+
+import { Buffer } from "node:buffer";
+import { inspect, types } from "node:util";
+
+/** @import { Duration, Job } from "./models.mjs" */
+
+const MAX_CAUSES = 20; // errors in one stack trace
+
+// A node's limits, which FakeClient enforces.
+export const MIN_LONG_ERROR = 1000; // bytes
+export const ERROR_GAP = " […] ";
+
+/** A request failed. status and code are the API's, or 0 and "" if no node responded. */
+export class WorkmanagerError extends Error {
+  /** @param {string} message */
+  constructor(message, status = 0, code = "") {
+    super(message);
+    this.name = new.target.name;
+    this.status = status;
+    this.code = code;
+  }
+}
+
+/** Every node was down or busy. The request may have taken effect. */
+export class Unavailable extends WorkmanagerError {}
+
+/** The job has no output, because it failed or was cancelled. */
+export class JobFailed extends WorkmanagerError {
+  /** @param {Job} job */
+  constructor(job) {
+    super(`job ${job.id} ${job.state === "failed" ? `failed: ${job.error}` : "was cancelled"}`, 0, job.state);
+    this.job = job;
+  }
+}
+
+/** Throw it in a handler to run the job again after a delay, without using a retry. */
+export class Snooze extends Error {
+  /** @param {Duration | null} [delay] 60 s by default. */
+  constructor(delay) {
+    rejectEmptyTime({ delay });
+    delay ??= 60;
+    super(`snoozed for ${duration(delay)}`);
+    this.delay = delay;
+  }
+}
+
+/** Throw it in a handler to fail the attempt and choose the delay before the next. */
+export class Retry extends Error {
+  /**
+   * @param {string} message
+   * @param {Duration} after
+   */
+  constructor(message, after) {
+    rejectEmptyTime({ after });
+    super(message);
+    this.after = after;
+  }
+}
+
+/** Throw it in a handler to fail the job without further attempts. */
+export class Permanent extends Error {}
+
+// A process may load this module several times: as ESM, as CommonJS, or in a test's realm. A mark from
+// the global symbol registry lets instanceof recognise the errors of every copy.
+for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFailed, Snooze, Retry, Permanent })) {
+  const mark = Symbol.for(`workmanager.${name}`);
+  Object.defineProperty(type.prototype, mark, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    /** @param {unknown} value */
+    value(value) {
+      const isSubclass = this !== type;
+      return isSubclass ? Function.prototype[Symbol.hasInstance].call(this, value) : mark in Object(value);
+    },
+  });
+}
+
+/**
+ * Throws for an empty time, which a node may take for no time.
+ * @param {Record<string, unknown>} times
+ */
+export function rejectEmptyTime(times) {
+  for (const [name, value] of Object.entries(times)) {
+    if (value === "") throw invalid(`${name}: is empty; give a value, or omit it`);
+  }
+}
+
+/**
+ * Returns the name and the message of a thrown value. Its other properties may hold secrets, such as the
+ * headers and the body of a failed request.
+ * @param {unknown} error
+ */
+export function describe(error) {
+  if (Object(error) !== error) return inspect(error);
+  const name = property(error, "name");
+  const message = property(error, "message");
+  if (typeof message !== "string") return "an object that is not an Error was thrown";
+  const prefix = name && typeof name === "string" ? name : "Error";
+  return message ? `${prefix}: ${message}` : prefix;
+}
+
+/**
+ * Like describe, but ends with the innermost cause, and is short enough for a node to store.
+ * @param {unknown} error
+ */
+export function describeWithCause(error) {
+  const outer = describe(error);
+  const cause = innermostCause(error);
+  if (cause === error) return removeMiddle(outer);
+  const inner = `: ${describe(cause)}`;
+  const start = outer.endsWith(inner) ? outer.slice(0, -inner.length) : outer;
+  const room = MIN_LONG_ERROR - Buffer.byteLength(inner); // for the outer error
+  if (Buffer.byteLength(start) < room) return start + inner;
+  if (room >= MIN_LONG_ERROR / 2) return truncate(start, room) + ERROR_GAP + inner;
+  return removeMiddle(truncate(start, MIN_LONG_ERROR / 2) + inner);
+}
+
+/**
+ * Shortens a long error, but keeps its end, which often names the cause. It follows jobs/joberr/shorten.go.
+ * @param {string} error
+ */
+export function removeMiddle(error) {
+  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return error;
+  return truncate(error, 700) + ERROR_GAP + lastBytes(error, 300);
+}
+
+/**
+ * Returns the last error in a chain of causes, which for an AggregateError continues with its first error.
+ * @param {unknown} thrown
+ */
+function innermostCause(thrown) {
+  const chain = new Set([thrown]);
+  for (const error of chain) {
+    const first = [property(error, "errors")].flat().find(types.isNativeError);
+    const cause = property(error, "cause") ?? first;
+    const hasText = typeof cause === "string" || typeof property(cause, "message") === "string";
+    if (hasText && chain.size < MAX_CAUSES) chain.add(cause);
+  }
+  return [...chain].at(-1);
+}
+
+/**
+ * Returns the whole characters at the start of a text that fit in a number of bytes.
+ * @param {string} text
+ * @param {number} bytes
+ */
+export function truncate(text, bytes) {
+  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes)).read);
+}
+
+/**
+ * Like truncate, but keeps the end.
+ * @param {string} text
+ * @param {number} bytes
+ */
+export function lastBytes(text, bytes) {
+  const end = Buffer.from(text).subarray(-bytes);
+  return end.subarray(end.findIndex((byte) => (byte & 0xc0) !== 0x80)).toString();
+}
+
+/**
+ * Returns the messages and stacks of a thrown value and of its causes.
+ * @param {unknown} thrown
+ */
+export function stackTrace(thrown) {
+  const errors = new Set([thrown]);
+  const traces = [];
+  for (const error of errors) {
+    const description = describe(error);
+    const stack = property(error, "stack");
+    if (typeof stack !== "string") traces.push(description);
+    else traces.push(stack.includes(description) ? stack : `${description}\n${stack}`);
+    if (traces.length === MAX_CAUSES) break;
+    const aggregated = [property(error, "errors")].flat().filter(types.isNativeError);
+    for (const cause of [property(error, "cause"), ...aggregated]) {
+      if (cause !== undefined) errors.add(cause);
+    }
+  }
+  return traces.join("\nCaused by: ");
+}
+
+/**
+ * Returns a property of any value, or undefined if reading it throws.
+ * @param {any} value
+ * @param {string} name
+ * @returns {unknown}
+ */
+export function property(value, name) {
+  try {
+    return value[name];
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {Duration | undefined} value */
+export function duration(value) {
+  return typeof value === "number" ? `${value.toFixed(3)}s` : value;
+}
+
+/**
+ * Returns the error that a node gives for an invalid value.
+ * @param {string} message
+ */
+export function invalid(message) {
+  return new WorkmanagerError(message, 422, "invalid");
+}
+
+/** @param {string} message */
+export function timeoutError(message) {
+  return Object.assign(new Error(message), { name: "TimeoutError" });
+}
+
+/** @param {unknown} error */
+export function isTooLarge(error) {
+  return error instanceof WorkmanagerError && error.status === 413;
+}
+
+/** @param {string} message */
+export function warnOnStderr(message) {
+  console.warn(`workmanager: ${message}`);
+}

@@ -1,0 +1,543 @@
+// FakeClient, an in-memory queue for the tests of an application.
+
+import { Buffer } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { inspect } from "node:util";
+
+import { Client, DELAYED_STATES, fakeAccess, WAITING_STATES } from "./client.mjs";
+import { encode, isDue, parseDelay, segment } from "./encoding.mjs";
+import {
+  ERROR_GAP,
+  invalid,
+  JobFailed,
+  lastBytes,
+  MIN_LONG_ERROR,
+  timeoutError,
+  truncate,
+  warnOnStderr,
+  WorkmanagerError,
+} from "./errors.mjs";
+import {
+  captureContext,
+  Execution,
+  failureOutcome,
+  handlerMap,
+  MAX_RETRY_DELAY,
+  newAttempt,
+  workerConfig,
+} from "./execution.mjs";
+import {
+  checkGrouping,
+  checkKind,
+  checkOptions,
+  checkSchedule,
+  HeaderSource,
+  parseSince,
+  rejectInvalidDelay,
+  rejectUnknown,
+  scheduleSpec,
+  startDelay,
+  submitQuery,
+} from "./options.mjs";
+
+/** @import { ActionName, JobAccess } from "./client.mjs" */
+/** @import { Handler, Handlers, Job, JobHeaders, Schedule, SubmitArguments, SubmitOptions } from "./models.mjs" */
+/** @import { WorkOptions } from "./models.mjs" */
+/** @import { FilterParams, Start } from "./options.mjs" */
+
+// A node's limits, which FakeClient enforces.
+const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
+
+const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
+const VOLATILE_TEXT = /0x[0-9a-fA-F]+|[0-9]{4,}/g; // the parts of an error that a node masks
+const KEY_HEAD_BYTES = 400;
+const KEY_TAIL_BYTES = 120;
+const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
+const WORD_CHARACTERS = String.raw`\p{Nd}\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}`;
+
+/**
+ * @typedef {object} FakeJob
+ * @property {Job} job
+ * @property {ReturnType<typeof submitQuery>} query
+ * @property {Record<string, string> | undefined} headers
+ * @property {Buffer} input
+ * @property {Buffer} output
+ * @property {number} retries
+ * @property {number} failures Since the submission or the last call of retry.
+ * @property {boolean} hasDelay Whether the first attempt was put off.
+ * @property {string} [lastError] Set while a node would delay the retry.
+ * @property {boolean} [wasRetried]
+ * @property {AbortController} [controller] Cancels the latest attempt.
+ * @property {Promise<void>} [running] The end of the latest attempt.
+ */
+
+/**
+ * A Client for tests, which needs no node. It refuses the options that a node refuses, runs jobs when asked to,
+ * and ignores delays and timeouts.
+ * @template {Record<string, any>} [Kinds=Record<string, any>]
+ * @extends {Client<Kinds>}
+ */
+export class FakeClient extends Client {
+  /**
+   * The submissions that created a job, in order.
+   * @type {{kind: string, data: any, options: SubmitOptions}[]}
+   */
+  submitted = [];
+  #handlers;
+  #headers;
+  /** @type {Map<string, WorkOptions["onError"]>} By kind. */
+  #onError = new Map();
+  /** @type {Map<string, FakeJob>} */
+  #byID = new Map();
+  /** @type {Map<string, FakeJob>} */
+  #byKey = new Map();
+  /** @type {Map<string | undefined, FakeJob[]>} The unfinished jobs of each group: parallel ones, then in order. */
+  #groups = new Map();
+  /** @type {Job[]} */
+  #feed = [];
+  /** @type {Map<string, Schedule>} */
+  #schedules = new Map();
+
+  /**
+   * @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds.
+   * @param {{headers?: () => JobHeaders | undefined}} [options] As for Client.
+   */
+  constructor(handlers = {}, { headers, ...unknown } = {}) {
+    super({ nodes: "http://localhost", token: "" }); // never contacted
+    rejectUnknown(unknown);
+    this.#headers = new HeaderSource(headers, warnOnStderr);
+    this.#handlers = handlerMap(handlers);
+    fakeAccess.set(this, { changeOne: this.#changeOne, changeMatching: this.#changeMatching, matchingJobs: this.#matchingJobs });
+  }
+
+  /**
+   * @template {keyof Kinds & string} Kind
+   * @param {Kind} kind
+   * @param {SubmitArguments<Kinds[Kind]>} args
+   * @returns {Promise<Job>}
+   */
+  async submit(kind, ...args) {
+    const [data, options = {}] = args;
+    return this.#add(kind, data, options, this.#headers.collect(options.headers));
+  }
+
+  /**
+   * @param {string} kind
+   * @param {unknown} data
+   * @param {SubmitOptions} options
+   * @param {Record<string, string>} [headers] They replace those of the options.
+   * @returns {Promise<Job>}
+   */
+  async #add(kind, data, options, headers) {
+    const query = submitQuery(options);
+    checkKind(kind);
+    segment(kind); // a Client sends the kind in a path
+    checkOptions({ ...query, args: query.arg });
+    const priority = Number(query.priority ?? 0);
+    const retries = Number(query.retries ?? 2);
+    const grouping = checkGrouping(options);
+    const key = String(options.key || randomUUID());
+    if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
+    const input = Buffer.from((await encode(data)).body);
+    const old = this.#byKey.get(key);
+    if (old) {
+      const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);
+      if (old.job.kind === kind && old.input.equals(input) && hasSameArgs) return { ...old.job };
+      throw new WorkmanagerError(`job ${old.job.id} has the same key, but other data`, 409, "conflict");
+    }
+    const created_at = new Date().toISOString();
+    /** @type {Job} */
+    const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
+    if (query.name) job.name = query.name;
+    if (query.label) job.labels = [query.label];
+    const entry = { job, query, headers, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
+    this.#byID.set(job.id, entry);
+    this.#byKey.set(key, entry);
+    this.#joinGroup(entry);
+    const recorded = { ...options };
+    if (headers) recorded.headers = { ...headers };
+    else delete recorded.headers;
+    this.submitted.push({ kind, data, options: recorded });
+    return { ...job };
+  }
+
+  /**
+   * Runs the queued jobs that have a handler, and those that they submit, by priority. A snoozed job
+   * waits for the next drain.
+   * @param {Partial<Handlers<Kinds>>} [handlers] By default those of the constructor and of work.
+   * @returns {Promise<void>}
+   */
+  async drain(handlers) {
+    const byKind = handlers ? handlerMap(handlers) : this.#handlers;
+    for (const { job } of this.#byID.values()) delete job.delayed;
+    for (;;) {
+      let next;
+      for (const entry of this.#byID.values()) {
+        const handler = byKind.get(entry.job.kind);
+        if (!handler || !isDue(entry.job) || this.#isHeld(entry)) continue;
+        if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
+      }
+      if (!next) return;
+      next.entry.running = this.#attempt(next.entry, next.handler);
+      await next.entry.running;
+    }
+  }
+
+  /**
+   * Adds the handlers, drains the queue and returns.
+   * @type {Client<Kinds>["work"]}
+   */
+  work = async (/** @type {any[]} */ ...args) => {
+    const { handlers, onError } = workerConfig(args);
+    for (const [kind, handler] of handlers) {
+      this.#handlers.set(kind, handler);
+      this.#onError.set(kind, onError);
+    }
+    await this.drain();
+  };
+
+  /** @param {Job | string} job */
+  async get(job) {
+    return { ...this.#find(job).job };
+  }
+
+  /**
+   * Runs the job, after those that its group has before it. If it does not end, wait throws a TimeoutError at once.
+   * @type {Client["wait"]}
+   */
+  async wait(job, options = {}) {
+    options.signal?.throwIfAborted();
+    const entry = this.#find(job);
+    while (!entry.job.finished_at) {
+      const next = this.#isHeld(entry) ? this.#membersOf(entry)[0] : entry;
+      const handler = this.#handlers.get(next.job.kind);
+      if (handler && isDue(next.job)) next.running = this.#attempt(next, handler);
+      if (next.job.state !== "leased") break;
+      await next.running;
+    }
+    if (entry.job.state === "queued") throw timeoutError(`job ${entry.job.id} is still queued; call drain() first`);
+    return { ...entry.job };
+  }
+
+  /** @type {Client["output"]} */
+  async output(job, options) {
+    const ended = await this.wait(job, options);
+    if (ended.state !== "completed") throw new JobFailed(ended);
+    return Buffer.from(this.#find(job).output);
+  }
+
+  /**
+   * Records a schedule, which submits a job only in runSchedule.
+   * @type {Client<Kinds>["setSchedule"]}
+   */
+  async setSchedule(name, options) {
+    const own = { ...options };
+    delete own.owner;
+    const spec = await scheduleSpec(own);
+    checkSchedule(name, spec);
+    const schedule = { name, ...spec, next: [] };
+    this.#schedules.set(name, schedule);
+    return { ...schedule };
+  }
+
+  async schedules() {
+    return [...this.#schedules.values()].map((schedule) => ({ ...schedule }));
+  }
+
+  /** @type {Client["runSchedule"]} */
+  async runSchedule(name) {
+    const schedule = this.#schedules.get(name);
+    if (!schedule) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
+    const { kind, label, args, priority, retries, timeout, max_backoff: maxBackoff } = schedule;
+    const group = schedule.overlap ? undefined : `cron:${name}`;
+    const options = { name: `schedule run ${name}`, label, args, priority, retries, timeout, maxBackoff, group };
+    return this.#add(kind, Buffer.from(schedule.data ?? "", "base64"), options);
+  }
+
+  /** @type {Client["removeSchedule"]} */
+  async removeSchedule(name) {
+    if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
+  }
+
+  /**
+   * Yields the jobs that have ended, and never waits for more.
+   * @type {Client["ended"]}
+   */
+  async *ended(kind, { after } = {}) {
+    for (let index = Number(after) || 0; index < this.#feed.length; index++) {
+      const job = this.#feed[index];
+      if (!kind || job.kind === kind) yield { job: { ...job }, cursor: String(index + 1) };
+    }
+  }
+
+  /** @type {JobAccess["changeOne"]} */
+  #changeOne = async (action, job, start) => {
+    checkOptions(start);
+    const entry = this.#find(job);
+    this.#apply(action, [entry], start);
+    return { ...entry.job };
+  };
+
+  /** @type {JobAccess["changeMatching"]} */
+  #changeMatching = async (action, params, dryRun, start) => {
+    checkOptions(start);
+    if (action === "reschedule" && !DELAYED_STATES.includes(params.state)) {
+      throw invalid("reschedule needs the state retrying, snoozed or scheduled");
+    }
+    const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
+    const matches = this.#matchingJobs(params);
+    const inStates = matches.filter((job) => states.includes(job.state));
+    const matched = params.state ? matches.length : inStates.length;
+    const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
+    if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
+    this.#apply(action, changeable.map((job) => this.#find(job)), start);
+    const skipped = matched - changeable.length;
+    const reason = action === "reschedule" ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${params.state}`;
+    const why = skipped > 0 ? reason : undefined;
+    return { matched, changed: changeable.length, skipped, why, would_change: undefined };
+  };
+
+  /** @param {FilterParams} params */
+  #matchingJobs = (params) => {
+    if (params.error_key) throw new WorkmanagerError("FakeClient does not support the filter errorKey; use error");
+    if (params.state && !STATES.includes(params.state)) throw invalid(`state: ${inspect(params.state)} is not one of ${STATES.join(", ")}`);
+    const since = params.since ? parseSince(params.since) : -Infinity;
+    const matches = [...this.#byID.values()].filter((entry) => this.#matches(entry, params, since));
+    return matches.map((entry) => ({ ...entry.job }));
+  };
+
+  /**
+   * @param {FakeJob} entry
+   * @param {FilterParams} params
+   * @param {number} since
+   */
+  #matches(entry, params, since) {
+    const { job } = entry;
+    const name = String(job.name ?? "");
+    const error = (params.state === "retrying" ? entry.lastError : job.error) ?? "";
+    /** @type {Record<string, (value: string) => boolean>} */
+    const conditions = {
+      state: (state) => state === job.state || state === this.#waitingState(entry),
+      kind: (kind) => kind === job.kind,
+      group: (group) => group === job.group,
+      label: (label) => label === job.labels?.[0],
+      owner: () => false,
+      run: () => false,
+      name: (text) => lowerASCII(text) === lowerASCII(name),
+      q: (text) => lowerASCII(name).startsWith(lowerASCII(text)) || (text.length >= 4 && job.id.startsWith(text.toLowerCase())),
+      error: (text) => errorContains(error, name, text),
+      since: () => Date.parse(job.created_at) >= since,
+    };
+    return Object.entries(params).every(([param, value]) => conditions[param](value));
+  }
+
+  /**
+   * Returns which of WAITING_STATES a job would have at a node, if any.
+   * @param {FakeJob} entry
+   */
+  #waitingState(entry) {
+    if (entry.job.state !== "queued") return undefined;
+    if (entry.job.delayed) return "snoozed";
+    if (entry.lastError) return "retrying";
+    if (entry.hasDelay && entry.job.attempts === 0) return "scheduled";
+    return this.#isHeld(entry) ? "held" : undefined;
+  }
+
+  /**
+   * @param {ActionName} action
+   * @param {FakeJob[]} entries
+   * @param {Start} start
+   */
+  #apply(action, entries, start) {
+    if (action === "cancel") this.#cancel(entries);
+    else if (action === "retry") entries.forEach((entry) => this.#retry(entry));
+    else entries.forEach((entry) => this.#reschedule(entry, start));
+  }
+
+  /**
+   * Ends all the jobs before it aborts a handler, whose listener could start one that its group held.
+   * @param {FakeJob[]} entries
+   */
+  #cancel(entries) {
+    const open = entries.filter((entry) => !entry.job.finished_at).reverse();
+    for (const entry of open) this.#end(entry, { state: "cancelled" });
+    for (const entry of open) entry.controller?.abort(new Error("the job was cancelled"));
+  }
+
+  /**
+   * Queues a failed job again, in its old place in its group.
+   * @param {FakeJob} entry
+   */
+  #retry(entry) {
+    const { job } = entry;
+    if (job.state !== "failed") {
+      if (entry.wasRetried) return;
+      throw new WorkmanagerError(`job ${job.id} is ${job.state}, not failed`, 409, "not_failed");
+    }
+    job.state = "queued";
+    delete job.error;
+    delete job.finished_at;
+    entry.failures = 0;
+    entry.wasRetried = true;
+    if (!job.group) return;
+    const members = [...this.#byID.values()].filter((other) => other.job.group === job.group && !other.job.finished_at);
+    const isFirst = (/** @type {FakeJob} */ other) => other.job.state === "leased" || other.job.parallel;
+    this.#groups.set(job.group, [...members.filter(isFirst), ...members.filter((other) => !isFirst(other))]);
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Start} start
+   */
+  #reschedule(entry, start) {
+    const { job } = entry;
+    if (job.state !== "queued") throw new WorkmanagerError(`job ${job.id} is ${job.state}, and cannot be rescheduled`, 409, "conflict");
+    if (this.#exceedsRetryDelay(entry, start)) throw invalid(`delay: job ${job.id} ${RETRY_DELAY_RULE}`);
+    if (startDelay(start) > 0) return;
+    delete job.delayed;
+    delete entry.lastError;
+    entry.hasDelay = false;
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Start} start
+   */
+  #exceedsRetryDelay(entry, start) {
+    const state = this.#waitingState(entry);
+    return (state === "retrying" || state === "snoozed") && startDelay(start) > MAX_RETRY_DELAY;
+  }
+
+  /** @param {Job | string} job */
+  #find(job) {
+    const id = typeof job === "string" ? job : job.id;
+    const entry = this.#byID.get(id);
+    if (!entry) throw new WorkmanagerError(`no such job: ${id}`, 404, "not_found");
+    return entry;
+  }
+
+  /** @param {FakeJob} entry */
+  #membersOf(entry) {
+    return this.#groups.get(entry.job.group) ?? [entry];
+  }
+
+  /** @param {FakeJob} entry */
+  #isHeld(entry) {
+    return !entry.job.parallel && this.#membersOf(entry)[0] !== entry;
+  }
+
+  /** @param {FakeJob} entry */
+  #joinGroup(entry) {
+    const { group, kind, unique, parallel } = entry.job;
+    if (!group) return;
+    const members = this.#groups.get(group) ?? [];
+    this.#groups.set(group, members);
+    if (unique) {
+      const waiting = members.filter((other) => other.hasDelay || this.#isHeld(other));
+      for (const other of waiting) {
+        if (other.job.unique && other.job.kind === kind && other.job.attempts === 0) this.#end(other, { state: "cancelled" });
+      }
+    }
+    if (parallel) members.unshift(entry);
+    else members.push(entry);
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Handler} handler
+   */
+  async #attempt(entry, handler) {
+    const { job, query } = entry;
+    job.state = "leased";
+    job.attempts++;
+    delete entry.lastError;
+    entry.controller = new AbortController();
+    const timeout = parseDelay(query.timeout ?? 0) || undefined;
+    const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
+    const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0], headers: entry.headers };
+    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {});
+    const execution = new Execution(handler, attempt, { context: captureContext(), onError: this.#onError.get(job.kind) }, warnOnStderr);
+    const result = await execution.run();
+    if (entry.controller.signal.aborted) return;
+    if ("body" in result) {
+      entry.output = Buffer.from(result.body);
+      this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
+      return;
+    }
+    const { back, final, error } = rejectInvalidDelay(failureOutcome(execution, result.error));
+    execution.notifyOutcome({ error, final });
+    if (entry.controller.signal.aborted) return; // onError has cancelled the job
+    job.state = "queued";
+    if (back) {
+      job.delayed = "snoozed";
+    } else if (final || entry.failures === entry.retries) {
+      this.#end(entry, { state: "failed", error });
+    } else {
+      entry.failures++;
+      entry.lastError = error;
+    }
+  }
+
+  /**
+   * @param {FakeJob} entry
+   * @param {Partial<Job>} result
+   */
+  #end(entry, result) {
+    const { job } = entry;
+    const members = this.#membersOf(entry);
+    members.splice(members.indexOf(entry), 1);
+    delete job.delayed;
+    Object.assign(job, result, { finished_at: new Date().toISOString() });
+    this.#feed.push({ ...job });
+  }
+}
+
+/** @param {string} text */
+function lowerASCII(text) {
+  return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+}
+
+/**
+ * Reports whether an error or its key contains the text of a filter.
+ * @param {string} error
+ * @param {string} jobName
+ * @param {string} text
+ */
+function errorContains(error, jobName, text) {
+  return [error, errorKey(error, jobName)].some((form) => lowerASCII(form).includes(lowerASCII(text)));
+}
+
+/**
+ * Returns the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go.
+ * @param {string} error
+ * @param {string} jobName
+ */
+function errorKey(error, jobName) {
+  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return maskError(error, jobName);
+  const [head, ...rest] = error.split(ERROR_GAP);
+  const tail = rest.join(ERROR_GAP);
+  return truncate(maskError(head, jobName), KEY_HEAD_BYTES) + ERROR_GAP + lastBytes(maskError(tail, jobName), KEY_TAIL_BYTES);
+}
+
+/**
+ * @param {string} error
+ * @param {string} jobName
+ */
+function maskError(error, jobName) {
+  let key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
+  key = key.replaceAll("\0", "").replace(VOLATILE_TEXT, "#");
+  const word = `[${WORD_CHARACTERS}]`;
+  const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
+  const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
+  return key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
+}
+
+/**
+ * Returns the pattern of a quoted value: with escapes, else without, else long and truncated.
+ * @param {[string, string]} marks The opening mark, and those that can close it.
+ */
+function quotePattern([opening, closing]) {
+  const ends = [...closing].map((mark) => String.raw`${mark}(?![${WORD_CHARACTERS}${mark}\\$])`);
+  const closed = [String.raw`(?:\\.|[^\\])*?`, ".*?"].flatMap((value) => ends.map((end) => value + end));
+  return `${opening}(?:${closed.join("|")}|[^ ].{63,})`;
+}

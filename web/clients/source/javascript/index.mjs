@@ -1,0 +1,24 @@
+/**
+ * A client and a worker for workmanager. It needs Node.js 18 or later and no packages.
+ *
+ *     const queue = new Client();
+ *     const job = await queue.submit("greet", { name: "Ann" });
+ *     console.log(String(await queue.output(job)));
+ *
+ *     // in another process
+ *     await queue.work("greet", (job) => `Hello, ${job.json().name}`, { concurrency: 4 });
+ *
+ * Every node serves this file at /clients/workmanager.mjs, and its manual at /docs/clients.
+ * All times are in seconds.
+ * @module
+ */
+
+export { Client } from "./client.mjs";
+export { JobFailed, Permanent, Retry, Snooze, Unavailable, WorkmanagerError } from "./errors.mjs";
+export { FakeClient } from "./fake.mjs";
+
+/**
+ * The number of the release that this client belongs to.
+ * @type {string}
+ */
+export const VERSION = "0.8.0";

@@ -1,0 +1,269 @@
+// The public types: jobs, schedules, filters, actions, handlers and options.
+
+/** @import { Buffer } from "node:buffer" */
+
+/** @typedef {number | string} Duration Seconds, or a string such as "10m". */
+
+/**
+ * A job as the API returns it. /docs/api describes the fields.
+ * @typedef {object} Job
+ * @property {string} id
+ * @property {"queued" | "leased" | "completed" | "failed" | "cancelled"} state
+ * @property {string} kind
+ * @property {number} attempts
+ * @property {number} priority
+ * @property {string} created_at
+ * @property {"both" | "local"} durability
+ * @property {string} [name]
+ * @property {string[]} [labels]
+ * @property {string} [error]
+ * @property {string} [run_at]
+ * @property {"scheduled" | "retry" | "snoozed" | "held"} [delayed]
+ * @property {string} [group]
+ * @property {boolean} [unique]
+ * @property {boolean} [parallel]
+ * @property {string} [finished_at]
+ * @property {number} [output_bytes]
+ * @property {string} [output_type]
+ * @property {string} [owner]
+ * @property {string} [node]
+ * @property {string} [durability_reason]
+ * @property {boolean} [replicated]
+ * @property {boolean} [purged]
+ * @property {string} [run]
+ * @property {boolean} [local_only]
+ * @property {number} [retries]
+ * @property {number} [input_bytes]
+ * @property {string} [preview]
+ * @property {boolean} [arriving]
+ * @property {string} [arriving_from]
+ * @property {string} [worker]
+ * @property {number} [progress]
+ * @property {number} [run_seconds]
+ * @property {Try[]} [tries]
+ * @property {number} [exit_code]
+ * @property {string} [signal]
+ * @property {number} [seconds]
+ * @property {number} [cpu_seconds]
+ * @property {number} [max_rss_bytes]
+ * @property {string} [host]
+ * @property {string} [value]
+ * @property {boolean} [output_expired]
+ * @property {boolean} [output_delivered]
+ * @property {boolean} [lost]
+ * @property {string[]} [command]
+ * @property {string[]} [env]
+ * @property {string[]} [files]
+ * @property {JobContent} [input]
+ * @property {JobContent} [output]
+ * @property {string} [stderr_tail]
+ * @property {string} [error_key]
+ * @property {number} [behind]
+ * @property {boolean} [behind_at_least]
+ * @property {number} [cost]
+ * @property {string} [stdin]
+ * @property {string} [dir]
+ * @property {number} [iterations]
+ * @property {number} [done]
+ * @property {number} [rate]
+ * @property {number} [eta]
+ * @property {number} [checkpoints]
+ * @property {number} [resumed_from]
+ * @property {boolean} [pulled]
+ */
+
+/**
+ * A finished attempt of a job.
+ * @typedef {object} Try
+ * @property {string} at
+ * @property {number} seconds
+ * @property {string} [worker]
+ * @property {string} [error]
+ * @property {number} [exit_code]
+ * @property {number} [cpu_seconds]
+ * @property {number} [max_rss_bytes]
+ * @property {string} [host]
+ * @property {number} [slot]
+ */
+
+/**
+ * The description of a job's input or output.
+ * @typedef {object} JobContent
+ * @property {number} bytes
+ * @property {string} [name]
+ * @property {string} [type]
+ * @property {string} [kept_until]
+ */
+
+/**
+ * Selects the jobs that meet all its conditions. No value may be empty or undefined.
+ * @template {string} [Kind=string]
+ * @typedef {object} Filter
+ * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held"} [state]
+ * @property {Kind} [kind]
+ * @property {string} [group]
+ * @property {string} [label]
+ * @property {string} [owner]
+ * @property {string} [run]
+ * @property {string} [name]
+ * @property {string} [search] The start of the name or the ID.
+ * @property {string} [error] A part of the error of a failed job or, with the state "retrying", of the last attempt.
+ * @property {string | string[]} [errorKey]
+ * @property {Date | Duration} [since] The earliest submission, as a time or as a duration before now.
+ */
+
+/**
+ * With dryRun, the jobs are only counted.
+ * @template {string} [Kind=string]
+ * @typedef {Filter<Kind> & {dryRun?: boolean}} ActionOptions
+ */
+
+/**
+ * The filter of cancel, retry and reschedule. Two type parameters of these methods, which no caller sets, let a
+ * subclass or a stub implement only the overload for a job:
+ *
+ * - TypeScript replaces Erased with any when it compares overloads, so any method matches the overload for a filter.
+ * - Hidden is any in a call, which selects both branches below. In a stub it selects the first, which no value has.
+ *   A parameter without an annotation is then a job or an ID, provided that both overloads have equal type parameters.
+ * @template Options
+ * @template Hidden
+ * @typedef {Hidden extends string ? string & {id: never} : Options & {id?: never}} FilterArgument
+ */
+
+/** @typedef {{delay?: Duration, runAt?: Date | string}} RescheduleOptions */
+
+/**
+ * The result of cancel, retry or reschedule with a filter.
+ * @typedef {object} Action
+ * @property {number} matched
+ * @property {number} changed
+ * @property {number} skipped
+ * @property {string} [why] Why the first skipped job was skipped.
+ * @property {number} [would_change] Set by a dry run, unless the node is of an earlier release.
+ */
+
+/**
+ * One execution of a job, as its handler sees it.
+ * @template [Payload=any]
+ * @typedef {object} Attempt
+ * @property {string} id The job's ID, the same in every attempt. Use it to make side effects idempotent.
+ * @property {string} kind
+ * @property {string} name
+ * @property {number} attempt The number of this attempt, from 1. Snoozes and interrupted runs count.
+ * @property {number} [retriesLeft] How often the job can be retried after this attempt. Absent if the node is of an earlier release.
+ * @property {string} [group] Absent if the job has none, or belongs to another client.
+ * @property {string} [label] Absent if the job has none, or belongs to another client.
+ * @property {Record<string, string>} headers Empty if the job has none.
+ * @property {string[]} args
+ * @property {number | undefined} timeout
+ * @property {Buffer} input
+ * @property {() => string} text Returns the input as UTF-8 text.
+ * @property {() => Payload} json Returns the input as a JSON value.
+ * @property {AbortSignal} signal Aborted when the handler should return. Its result is then discarded.
+ * @property {(fraction: number) => void} progress Reports how much is done, from 0 to 1. It never blocks.
+ */
+
+/**
+ * @template [Payload=any]
+ * @typedef {(job: Attempt<Payload>) => unknown} Handler
+ */
+
+/**
+ * A handler for each kind.
+ * @template [Kinds=Record<string, any>]
+ * @typedef {{[Kind in keyof Kinds]: Handler<Kinds[Kind]>}} Handlers
+ */
+
+/**
+ * The arguments of submit after the kind. The data may be omitted if its type allows undefined.
+ * @template Payload
+ * @typedef {[data: Payload, options?: SubmitOptions] | (undefined extends Payload ? [] : never)} SubmitArguments
+ */
+
+/** @typedef {Record<string, string | undefined>} JobHeaders At most 2 KiB in all. An undefined value is omitted. */
+
+/**
+ * @typedef {object} SubmitOptions
+ * @property {string} [key] Submitting again with the same key returns the same job.
+ * @property {string} [name]
+ * @property {string} [label]
+ * @property {string[]} [args]
+ * @property {number} [priority]
+ * @property {number} [retries]
+ * @property {Duration} [timeout]
+ * @property {Duration} [delay]
+ * @property {Date | string} [runAt]
+ * @property {Duration} [maxBackoff]
+ * @property {string} [group] The jobs of a group run one at a time, in order.
+ * @property {boolean} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
+ * @property {boolean} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
+ * @property {"both" | "local"} [ack]
+ * @property {JobHeaders} [headers] For the handler, such as a trace ID. They override those of the client's function.
+ */
+
+/**
+ * @template {string} [Kind=string]
+ * @typedef {object} ScheduleOptions
+ * @property {string} cron Five fields, such as "30 2 * * *".
+ * @property {string} [zone] Such as "Europe/Berlin"; UTC by default.
+ * @property {Duration} [catchUp] How late a missed slot still runs; 24 hours by default.
+ * @property {boolean} [overlap] A job does not wait for that of the previous slot.
+ * @property {Kind} kind
+ * @property {unknown} [data] The input, as for submit.
+ * @property {string} [label]
+ * @property {string[]} [args]
+ * @property {number} [priority]
+ * @property {number} [retries]
+ * @property {Duration} [timeout]
+ * @property {Duration} [maxBackoff]
+ * @property {string} [owner] For operators.
+ */
+
+/**
+ * A cron entry as the API returns it. /docs/api describes the fields.
+ * @typedef {object} Schedule
+ * @property {string} name
+ * @property {string} cron
+ * @property {string} zone
+ * @property {string} kind
+ * @property {string[]} next
+ * @property {string} [owner]
+ * @property {string} [catch_up]
+ * @property {boolean} [overlap]
+ * @property {string} [data]
+ * @property {string[]} [args]
+ * @property {string} [label]
+ * @property {number} [priority]
+ * @property {number} [retries]
+ * @property {number} [timeout]
+ * @property {string} [max_backoff]
+ * @property {string} [changed_at]
+ * @property {string} [error]
+ * @property {ScheduleSlot} [last]
+ * @property {ScheduleSlot} [last_ended]
+ * @property {string[]} [warnings]
+ */
+
+/**
+ * A scheduled time, and the outcome of its job. /docs/api describes the fields.
+ * @typedef {object} ScheduleSlot
+ * @property {string} slot
+ * @property {string} job
+ * @property {"queued" | "held" | "retrying" | "snoozed" | "running" | "completed" | "failed" | "cancelled" | "replaced"} outcome
+ * @property {string} at
+ * @property {string} [error]
+ */
+
+/**
+ * @typedef {object} WorkOptions
+ * @property {number} [concurrency] The maximum number of running handlers; 1 by default.
+ * @property {number} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
+ * @property {number} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
+ * @property {string} [name] The worker's name; by default the host name and the process ID.
+ * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
+ * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
+ * @property {(error: unknown, job: Attempt) => unknown} [onError] Called once for each attempt that fails or times out.
+ *   The failure is final if error is a Permanent or job.retriesLeft is 0.
+ */
+
+export {};

@@ -1,0 +1,536 @@
+// The worker, which leases jobs, renews their leases and reports their outcomes.
+
+import { Buffer } from "node:buffer";
+import { setImmediate as nextTurn } from "node:timers/promises";
+
+import { BATCHES_IN_FLIGHT, joinLines, LineQueue, parseReplies } from "./batching.mjs";
+import { now, segment, sleep } from "./encoding.mjs";
+import { isTooLarge, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
+import { Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
+import { AHEAD_TIME, Condition, Demand, KindRotation, LEASE_POLL, nextOutcome, reportHeaders } from "./leasing.mjs";
+import { stopSignals } from "./signals.mjs";
+import { objectWith, RESPONSE_TIMEOUT } from "./transport.mjs";
+
+/** @import { Outcome, workerConfig } from "./execution.mjs" */
+/** @import { Lease, Report } from "./leasing.mjs" */
+/** @import { RequestOptions, Transport } from "./transport.mjs" */
+
+const MAX_RENEWAL_INTERVAL = 3; // bounds how late a handler learns that its job was cancelled
+const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs are released
+const FINAL_REPORT_TIMEOUT = 15;
+const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
+const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
+const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
+
+const MAX_RENEWALS = 1000;
+const MAX_OUTPUT_WAIT = 600; // how long an output is sent again to nodes that have no room
+const RESEND_DELAY = 2;
+
+let activeWorkers = 0;
+/** @type {NodeJS.Timeout | undefined} */
+let exitTimer;
+
+/**
+ * Warns if the process outlives the last of its workers, which a signal has stopped.
+ * @param {(message: string) => void} warn
+ */
+function warnUnlessExiting(warn) {
+  clearTimeout(exitTimer);
+  exitTimer = setTimeout(() => {
+    if (activeWorkers > 0) return;
+    warn("a signal stopped work(), but the process is still running; exit when work() returns, or pass signals: false");
+  }, EXIT_TIMEOUT * 1000).unref();
+}
+
+/** The state of Client.work: a task per running job, and loops that lease, renew and report. */
+export class Worker {
+  #transport;
+  #config;
+  #signals = 0;
+  /** @type {unknown} Why the worker cannot continue. */
+  #error;
+  #isClosed = false;
+  #isLeasing = true;
+  #demand;
+  /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
+  #waiting = [];
+  /** @type {Set<Lease>} The jobs that occupy a slot. A cancelled handler keeps its slot until it returns. */
+  #slots = new Set();
+  /** @type {Map<string, Lease>} The started jobs whose outcome is still open, by ticket. */
+  #running = new Map();
+  /** @type {Set<string>} The tickets to renew, until the node has the outcome. */
+  #held = new Set();
+  /** @type {LineQueue<Report>} */
+  #reports = new LineQueue();
+  #renewalsPerRequest = MAX_RENEWALS;
+  /** @type {Set<AbortController>} The requests and pauses that closing interrupts. */
+  #pending = new Set();
+  #mayLease = new Condition();
+  #mayReport = new Condition();
+
+  /**
+   * @param {Transport} transport
+   * @param {ReturnType<typeof workerConfig>} config
+   */
+  constructor(transport, config) {
+    this.#transport = transport;
+    this.#config = config;
+    this.#demand = new Demand(config.concurrency);
+  }
+
+  async run() {
+    const { signals, shutdownTimeout } = this.#config;
+    const countSignal = () => this.#signals++;
+    if (signals) stopSignals.subscribe(countSignal);
+    activeWorkers++;
+    try {
+      this.#watch(this.#eachRenewalInterval("renew leases", () => this.#renewAll()));
+      this.#watch(this.#eachRenewalInterval("report progress", () => this.#sendProgress()));
+      for (let i = 0; i < BATCHES_IN_FLIGHT; i++) this.#watch(this.#reportLoop());
+      this.#watch(this.#leaseLoop().finally(() => (this.#isLeasing = false)));
+      await this.#supervise(() => this.#shouldStop(), Infinity);
+      await this.#shutDown(shutdownTimeout);
+    } finally {
+      stopSignals.unsubscribe(countSignal);
+      activeWorkers--;
+      if (this.#signals > 0) warnUnlessExiting(this.#transport.warn);
+      this.#isClosed = true;
+      this.#mayReport.notify();
+      for (const controller of this.#pending) controller.abort();
+    }
+    if (this.#error) throw this.#error;
+    if (this.#held.size > 0) throw new Unavailable(`stopped without reporting ${this.#held.size} jobs; they will run again`);
+  }
+
+  #shouldStop() {
+    return Boolean(this.#isClosed || this.#signals || this.#error || this.#config.signal?.aborted);
+  }
+
+  /**
+   * Stops the worker if the task fails.
+   * @param {Promise<unknown>} task
+   */
+  #watch(task) {
+    task.catch((error) => (this.#error ??= error));
+  }
+
+  /**
+   * Calls action with a signal that is aborted when the worker closes.
+   * @template T
+   * @param {(signal: AbortSignal) => Promise<T>} action
+   */
+  async #untilClosed(action) {
+    const controller = new AbortController();
+    if (this.#isClosed) controller.abort();
+    this.#pending.add(controller);
+    try {
+      return await action(controller.signal);
+    } finally {
+      this.#pending.delete(controller);
+    }
+  }
+
+  /** @type {Transport["request"]} */
+  #request = (method, path, options) => {
+    return this.#untilClosed((signal) => this.#transport.request(method, path, { ...options, signal }));
+  };
+
+  /** @param {number} seconds */
+  #pause(seconds) {
+    return this.#untilClosed((signal) => sleep(seconds, signal));
+  }
+
+  /**
+   * Logs an error and pauses, or throws the error if retrying cannot help.
+   * @param {unknown} error
+   * @param {string} action
+   */
+  async #pauseAfter(error, action, delay = 1) {
+    if (!(error instanceof WorkmanagerError)) throw error;
+    const isTemporary = error instanceof Unavailable || error.status >= 500 || isTooLarge(error);
+    if (!isTemporary) throw error;
+    this.#transport.warnOfRefusal(error, `cannot ${action}, retrying: ${error.message}`);
+    await this.#pause(delay);
+  }
+
+  /**
+   * Enforces the jobs' timeouts until isDone() or the timeout.
+   * @param {() => boolean} isDone
+   * @param {number} timeout
+   */
+  async #supervise(isDone, timeout) {
+    const deadline = now() + timeout;
+    while (!isDone() && now() < deadline) {
+      await sleep(0.05);
+      for (const lease of this.#running.values()) {
+        if (lease.deadline > now()) continue;
+        const reason = `${TIMED_OUT} ${lease.job.timeout} s`;
+        this.#cancel(lease, reason);
+        lease.execution.notify(timeoutError(reason));
+        this.#report(lease, { error: reason });
+      }
+      this.#checkStuck();
+      this.#dispatch();
+    }
+  }
+
+  /** Logs the cancelled handlers that do not return, and stops a worker that has lost all its slots to them. */
+  #checkStuck() {
+    const time = now();
+    let lost = 0;
+    for (const lease of this.#slots) {
+      if (time >= lease.deadline + STUCK_LIMIT) lost++;
+      if (time < lease.warnAt) continue;
+      lease.warnAt = Infinity;
+      this.#transport.warn(`job ${lease.job.id}: the handler is stuck: it ignores job.signal, and keeps its slot until it returns`);
+    }
+    if (lost === this.#config.concurrency) {
+      this.#error ??= new WorkmanagerError(`all ${lost} slots have been stuck for ${STUCK_LIMIT} s in handlers that timed out`);
+    }
+  }
+
+  /** @param {number} timeout */
+  async #shutDown(timeout) {
+    this.#dispatch();
+    if (this.#running.size > 0) {
+      this.#transport.warn(`stopping: waiting up to ${timeout} s for ${this.#running.size} running jobs`);
+    }
+    await this.#supervise(() => this.#running.size === 0 || this.#signals > 1, timeout);
+    const unfinished = [...this.#running.values()];
+    for (const lease of unfinished) this.#cancel(lease, "the worker is stopping");
+    await this.#supervise(() => this.#slots.size === 0, UNWIND_TIMEOUT);
+    for (const lease of unfinished) this.#report(lease, { back: true });
+    await this.#supervise(() => !this.#isLeasing, LEASE_POLL + 1);
+    await this.#supervise(() => this.#held.size === 0, this.#error ? 1 : FINAL_REPORT_TIMEOUT);
+  }
+
+  async #leaseLoop() {
+    const { handlers, lease, name } = this.#config;
+    const rotation = new KindRotation([...handlers.keys()]);
+    while (!this.#shouldStop()) {
+      const jobs = this.#demand.count(this.#slots.size + this.#waiting.length, this.#held.size);
+      if (jobs === 0) {
+        await this.#mayLease.wait();
+        continue;
+      }
+      const { kinds, wait } = rotation.next();
+      let batch;
+      try {
+        batch = await this.#request("POST", `/v1/work/${kinds.map(segment).join(",")}`, {
+          query: { worker: name, lease, jobs },
+          wait: this.#demand.hasBacklog ? 0 : wait, // the jobs after a pause may be too long to lease ahead
+          retryFor: 5,
+          parse: (body, status) => (status === 204 ? undefined : objectWith("jobs")(body)), // 204: no job is due
+        });
+      } catch (error) {
+        if (kinds.length > 1 && error instanceof WorkmanagerError && error.code === "invalid") rotation.start();
+        else await this.#pauseAfter(error, "lease jobs");
+      }
+      const leased = batch?.jobs ?? [];
+      rotation.record(leased.length);
+      this.#demand.hasBacklog = leased.length >= jobs;
+      for (const job of leased) this.#accept(job, kinds);
+      // With a backlog the next request leaves first, so that the node and the handlers work at the same time.
+      if (this.#demand.hasBacklog) this.#watch(nextTurn().then(() => this.#dispatch()));
+      else this.#dispatch();
+    }
+  }
+
+  /**
+   * @param {any} leased A job of a LeaseBatch.
+   * @param {string[]} kinds The kinds that were requested.
+   */
+  #accept(leased, kinds) {
+    const kind = kinds.length === 1 ? kinds[0] : leased.action.kind;
+    const handler = this.#config.handlers.get(kind);
+    if (!handler) throw new WorkmanagerError(`job ${leased.id} has the kind ${kind}, which was not requested`);
+    const controller = new AbortController();
+    const { id, name, action, needs, retries_left, group, label, headers } = leased;
+    const attempt = leased.run_attempt ?? leased.attempt;
+    const info = { id, kind: action.kind, name, attempt, args: action.args, timeout: needs.timeout, retries_left, group, label, headers };
+    const input = Buffer.from(leased.input ?? "", "base64");
+    const job = newAttempt(info, input, controller, (fraction) => (lease.progress = fraction));
+    /** @type {Lease} */
+    const lease = {
+      ticket: leased.lease,
+      job,
+      inputBytes: leased.input_bytes,
+      execution: new Execution(handler, job, this.#config, this.#transport.warn),
+      leasedAt: now(),
+      isAhead: this.#slots.size + this.#waiting.length >= this.#config.concurrency,
+      isStarted: false,
+      deadline: Infinity,
+      warnAt: Infinity,
+      controller,
+    };
+    this.#held.add(lease.ticket);
+    this.#waiting.push(lease);
+  }
+
+  /** Starts waiting jobs in the free slots, and releases those that cannot start in time. */
+  #dispatch() {
+    const time = now();
+    while (this.#waiting.length > 0) {
+      const lease = this.#waiting[0];
+      const waited = time - lease.leasedAt;
+      const mustRelease = this.#shouldStop() || (lease.isAhead && waited > MAX_SLOT_WAIT);
+      if (!mustRelease && this.#slots.size === this.#config.concurrency) break;
+      this.#waiting.shift();
+      if (mustRelease) {
+        this.#demand.record(waited);
+        this.#report(lease, { back: true });
+      } else {
+        this.#watch(this.#occupySlot(lease).then(() => this.#dispatch()));
+      }
+    }
+    this.#mayLease.notify();
+  }
+
+  /** @param {Lease} lease */
+  async #occupySlot(lease) {
+    const start = now();
+    lease.deadline = start + (lease.job.timeout ?? Infinity);
+    this.#running.set(lease.ticket, lease);
+    this.#slots.add(lease);
+    try {
+      await this.#loadInput(lease);
+      if (this.#running.has(lease.ticket)) await this.#execute(lease);
+    } finally {
+      this.#slots.delete(lease);
+      this.#demand.record(now() - start);
+    }
+  }
+
+  /**
+   * Downloads an input that was too large to come with the lease.
+   * @param {Lease} lease
+   */
+  async #loadInput(lease) {
+    if (lease.job.input.length === lease.inputBytes) return;
+    /** @param {Buffer} body */
+    const parse = (body) => {
+      if (body.length !== lease.inputBytes) throw new Error(`expected ${lease.inputBytes} bytes`);
+      return body;
+    };
+    try {
+      lease.job.input = await this.#request("GET", `/v1/leases/${lease.ticket}/input`, { parse });
+    } catch (error) {
+      if (this.#cancel(lease, `cannot download the input: ${error}`)) {
+        this.#report(lease, { back: true, retry_after: "5s" });
+      }
+    }
+  }
+
+  /** @param {Lease} lease */
+  async #execute(lease) {
+    lease.isStarted = true;
+    const result = await lease.execution.run();
+    if (!this.#settle(lease)) return;
+    lease.deadline = Infinity; // a slow upload is not a stuck handler
+    if ("error" in result) {
+      this.#report(lease, failureOutcome(lease.execution, result.error));
+    } else if (result.body.length <= MAX_INLINE_OUTPUT) {
+      this.#report(lease, { output: result.body.toString("base64"), type: result.type });
+    } else {
+      await this.#upload(lease, result.body, result.type);
+    }
+  }
+
+  /**
+   * Sends an output in its own request, again while the nodes have no room, or reports why it was rejected.
+   * @param {Lease} lease
+   * @param {Buffer} body
+   * @param {string} type
+   */
+  async #upload(lease, body, type) {
+    const options = { body, headers: { "Content-Type": type }, retryFor: Infinity, parse: objectWith("id") };
+    const deadline = now() + MAX_OUTPUT_WAIT;
+    for (;;) {
+      try {
+        await this.#request("PUT", `/v1/leases/${lease.ticket}`, options);
+        this.#forget(lease);
+        return;
+      } catch (error) {
+        if (!(error instanceof WorkmanagerError)) throw error;
+        if (error.status === 507 && now() < deadline) {
+          await this.#pauseAfter(error, "upload an output", RESEND_DELAY);
+          continue;
+        }
+        let reason = error.message;
+        if (isTooLarge(error) && error.code === "") {
+          reason = `${body.length} bytes exceed a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)`;
+        }
+        this.#transport.warn(`job ${lease.job.id}: the output was rejected: ${reason}`);
+        this.#report(lease, { error: `the output was rejected: ${reason}`, final: isTooLarge(error) });
+        return;
+      }
+    }
+  }
+
+  /**
+   * Stops renewing a lease that has ended.
+   * @param {Lease} lease
+   */
+  #forget(lease) {
+    this.#held.delete(lease.ticket);
+    this.#mayLease.notify();
+  }
+
+  /**
+   * Claims the right to decide the attempt's outcome. Only the first caller gets it.
+   * @param {Lease} lease
+   */
+  #settle(lease) {
+    return this.#running.delete(lease.ticket);
+  }
+
+  /**
+   * Like settle, and tells the handler to return.
+   * @param {Lease} lease
+   * @param {string} reason
+   */
+  #cancel(lease, reason) {
+    if (!this.#settle(lease)) return false;
+    this.#transport.warn(`job ${lease.job.id}: cancelling attempt ${lease.job.attempt}: ${reason}`);
+    lease.warnAt = now() + UNWIND_TIMEOUT;
+    lease.controller.abort(new Error(reason));
+    return true;
+  }
+
+  /**
+   * @param {Lease} lease
+   * @param {Outcome} outcome
+   */
+  #report(lease, outcome) {
+    lease.execution.notifyOutcome(outcome);
+    this.#reports.items.push({ lease, outcome, line: JSON.stringify({ lease: lease.ticket, ...outcome }) });
+    this.#mayReport.notify();
+  }
+
+  async #reportLoop() {
+    while (!this.#isClosed) {
+      const batch = this.#reports.take();
+      if (batch.length === 0) {
+        await this.#mayReport.wait();
+        continue;
+      }
+      try {
+        await this.#sendReports(batch);
+      } catch (error) {
+        if (isTooLarge(error) && this.#resendSmaller(batch)) continue;
+        await this.#pauseAfter(error, "report results");
+        this.#reports.items.unshift(...batch);
+      }
+    }
+  }
+
+  /** @param {Report[]} batch */
+  async #sendReports(batch) {
+    const replies = await this.#request("POST", "/v1/leases", {
+      body: joinLines(batch),
+      headers: reportHeaders(batch),
+      parse: (body) => parseReplies(body, batch.length),
+    });
+    const again = [];
+    for (const [index, { lease, outcome }] of batch.entries()) {
+      const { error } = replies[index];
+      const next = error && nextOutcome(outcome, error);
+      if (next === outcome) this.#transport.warnOfRefusal(error, `cannot report results, retrying: ${error.detail}`);
+      else if (error) this.#transport.warn(`a report was rejected: ${error.detail}`);
+      if (next) again.push({ lease, next });
+      else this.#forget(lease);
+    }
+    if (again.length > 0) await this.#pause(0.5);
+    for (const { lease, next } of again) this.#report(lease, next);
+  }
+
+  /**
+   * Sends a batch that was too large in smaller requests. It returns false if there are none.
+   * @param {Report[]} batch
+   */
+  #resendSmaller(batch) {
+    const { lease, outcome } = batch[0];
+    if (batch.length > 1) {
+      this.#reports.halve(batch);
+      this.#reports.items.unshift(...batch);
+    } else if (outcome.output && outcome.type) {
+      this.#watch(this.#upload(lease, Buffer.from(outcome.output, "base64"), outcome.type)); // it may fit without base64
+    } else if (outcome.stderr) {
+      const stderr = Buffer.from(outcome.stderr, "base64");
+      this.#report(lease, { ...outcome, stderr: stderr.toString("base64", Math.ceil(stderr.length / 2)) });
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  /**
+   * @param {string} description
+   * @param {() => Promise<void>} action
+   */
+  async #eachRenewalInterval(description, action) {
+    while (!this.#isClosed) {
+      await this.#pause(Math.min(this.#config.lease / 3, MAX_RENEWAL_INTERVAL));
+      try {
+        await action();
+      } catch (error) {
+        await this.#pauseAfter(error, description, 0); // a pause could outlast a short lease
+      }
+    }
+  }
+
+  async #renewAll() {
+    const tickets = [...this.#held];
+    while (tickets.length > 0) {
+      const leases = tickets.splice(0, this.#renewalsPerRequest);
+      try {
+        const renewed = await this.#renew("/v1/renewals", { leases }, objectWith("refused"));
+        for (const ticket of renewed.refused ?? []) await this.#renewAlone(ticket);
+      } catch (error) {
+        if (!isTooLarge(error) || leases.length === 1) throw error;
+        this.#renewalsPerRequest = Math.ceil(leases.length / 2);
+        tickets.unshift(...leases);
+      }
+    }
+  }
+
+  async #sendProgress() {
+    for (const lease of [...this.#running.values()]) {
+      if (lease.progress !== undefined) await this.#renewAlone(lease.ticket);
+    }
+  }
+
+  /**
+   * @param {string} path
+   * @param {object} body
+   * @param {RequestOptions["parse"]} parse
+   */
+  #renew(path, body, parse) {
+    const { lease } = this.#config;
+    const timeout = Math.min(lease / 4, RESPONSE_TIMEOUT); // a frozen node must leave time to renew at the other
+    const headers = { "Content-Type": "application/json" };
+    return this.#request("POST", path, { query: { lease }, body: JSON.stringify(body), headers, timeout, retryFor: 0, parse });
+  }
+
+  /**
+   * Renews one lease, with its progress. Unlike a batch, this gives the reason for a refusal.
+   * @param {string} ticket
+   */
+  async #renewAlone(ticket) {
+    const lease = this.#running.get(ticket);
+    if (!lease) return;
+    const done = lease.progress;
+    lease.progress = undefined;
+    try {
+      await this.#renew(`/v1/leases/${ticket}`, { done }, objectWith("id"));
+    } catch (error) {
+      if (!(error instanceof WorkmanagerError)) throw error;
+      lease.progress ??= done;
+      if (error instanceof Unavailable || ![403, 404, 410].includes(error.status)) {
+        this.#transport.warnOfRefusal(error, `job ${lease.job.id}: cannot renew the lease: ${error.message}`);
+      } else if (this.#cancel(lease, error.message)) {
+        this.#forget(lease);
+      }
+    }
+  }
+}

@@ -1,0 +1,253 @@
+"""Gathers concurrent submits into batch requests."""
+
+from __future__ import annotations
+
+import base64
+import json
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+from urllib.parse import urlencode
+
+from .encoding import _duration, _encode, _given, _new_key, _seconds, _segment, _timestamp, _to_json
+from .errors import Error
+from .models import Job, Submission
+from .options import _options_to_send
+from .transport import _RESPONSE_TIMEOUT, _decode_json, _Failure, _Node, _Request
+
+if TYPE_CHECKING:
+    from .client import Client
+
+# Times are in seconds.
+_SLOW_FAILURE = 1.0  # gathered submits do not repeat a failure that took this long
+_MAX_GATHERING_WAIT = 2 * _RESPONSE_TIMEOUT  # for a request in flight and the next; then a submit goes alone
+
+_MAX_BATCH_LINES = 128
+_MAX_BATCH_BYTES = 512 << 10  # half of nginx's default limit
+_SUBMITS_IN_FLIGHT = 2  # requests; further calls are gathered
+_MAX_GATHERED_OPTIONS = 2 << 10
+
+_NDJSON = {"Content-Type": "application/x-ndjson"}
+
+
+class _HasLine(Protocol):
+    line: bytes
+
+
+_Item = TypeVar("_Item", bound=_HasLine)
+
+
+class _LineQueue(Generic[_Item]):
+    """Items that wait to be sent as the lines of requests of bounded size."""
+
+    def __init__(self) -> None:
+        self.items: deque[_Item] = deque()
+        self._max_bytes = _MAX_BATCH_BYTES
+
+    def fill(self, first: _Item) -> list[_Item]:
+        """Return a batch of first and the oldest items that fit, which it removes."""
+        batch = [first]
+        size = len(first.line)
+        while self.items and len(batch) < _MAX_BATCH_LINES:
+            size += len(self.items[0].line)
+            if size > self._max_bytes:
+                break
+            batch.append(self.items.popleft())
+        return batch
+
+    def halve(self, batch: list[_Item]) -> None:
+        """Bound later batches to half the size of one that was too large."""
+        self._max_bytes = min(self._max_bytes, sum(len(item.line) for item in batch) // 2)
+
+
+def _batch_request(path: str, query: Mapping[str, object], batch: Sequence[_HasLine]) -> _Request:
+    """Return a request whose result is a list with a reply for each item."""
+
+    def parse(content: bytes) -> object:
+        replies = json.loads(b"[%s]" % b",".join(content.splitlines()))  # faster than a call for each line
+        if len(replies) != len(batch) or not all(isinstance(reply, dict) and "line" in reply for reply in replies):
+            raise ValueError(f"expected {len(batch)} replies")
+        return replies
+
+    return _Request("POST", path, query, b"".join(item.line for item in batch), _NDJSON, parse=parse)
+
+
+def _line_error(reply: dict[str, Any]) -> Error | None:
+    """Return the error in the reply to one line of a batch."""
+    problem = reply.get("error")
+    return Error(problem["detail"], problem["status"], problem.get("code", "")) if problem else None
+
+
+class _SubmitCall:
+    """A call of submit, both as a request of its own and as a line of a batch."""
+
+    def __init__(self, submission: Submission) -> None:
+        options = _options_to_send(submission)
+        for name in options.keys() & ("timeout", "delay", "max_backoff"):
+            options[name] = _duration(options[name])
+        if "run_at" in options:
+            options["run_at"] = _timestamp(options["run_at"])
+        key = options.pop("key", None) or None
+        if not key and "unique" not in options:  # a unique job that is sent twice replaces itself
+            key = _new_key()
+        body, media_type = _encode(submission.data)
+        query = {"arg" if name == "args" else name: value for name, value in options.items()}
+        query.update(dict.fromkeys(options.keys() & ("unique", "parallel"), "true"))
+        headers = _given({"Content-Type": media_type, "Idempotency-Key": key})
+        if "headers" in query:  # proxies log URLs
+            headers["Workmanager-Headers"] = urlencode(query.pop("headers"))
+        self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
+        options.pop("ack", None)  # it belongs to the batch
+        self.members = _given({"kind": submission.kind, "key": key, **options})
+        self.line = b""  # encoded only if the call has to wait
+        self.job: Job | None = None
+        self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
+        self.wakeup.acquire()
+
+
+def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
+    """Return a job as a line of a batch, or b"" if its options are large or might not mean exactly the same."""
+    if members["kind"] in (".", ".."):  # a URL cannot have these segments
+        return b""
+    for name, value in members.items():
+        if name in ("priority", "retries"):
+            is_exact = type(value) is int
+        elif name in ("unique", "parallel", "headers"):
+            is_exact = True
+        elif name == "args":
+            is_exact = all(type(arg) is str for arg in value)  # a query and JSON differ on an Enum
+        else:
+            is_exact = isinstance(value, str) and value != ""
+        if not is_exact:
+            return b""
+    if "timeout" in members:
+        members["timeout"] = _seconds(members["timeout"])
+        if not members["timeout"]:
+            return b""
+    text = _to_json(members).encode()
+    has_surrogate = b"\\ud" in text
+    if has_surrogate or len(text) > _MAX_GATHERED_OPTIONS:
+        return b""
+    return b'%s,"data":"%s"}\n' % (text[:-1], base64.b64encode(body))
+
+
+class _Submitter:
+    """Gathers the submits of concurrent threads that have equal ack.
+
+    It has no thread of its own. A call leads a request at once if few are in flight, and otherwise waits.
+    When a request ends, the oldest waiting call leads the next, which takes the other waiting calls along.
+    """
+
+    def __init__(self, client: Client) -> None:
+        self._client = weakref.proxy(client)  # a cycle would keep a dropped client's connections open
+        self._threads: set[int] = set()  # those in try_once
+        self._lock = threading.Lock()  # guards the fields below
+        self._leaders: dict[_SubmitCall, list[_SubmitCall]] = {}  # with the calls that wait for each
+        self._waiting: _LineQueue[_SubmitCall] = _LineQueue()
+
+    def try_once(self, call: _SubmitCall) -> None:
+        """Try to set call.job. Otherwise the caller sends call.request, which retries and fails over."""
+        thread = threading.get_ident()
+        if thread in self._threads:  # a signal handler must not wait for the call that it interrupted
+            return
+        try:
+            self._threads.add(thread)
+            with self._lock:
+                if len(self._leaders) >= _SUBMITS_IN_FLIGHT:
+                    call.line = _batch_line(call.members, call.request.body)
+                    if not call.line:
+                        return
+                self._waiting.items.append(call)
+                self._appoint_leaders()
+            call.wakeup.acquire(timeout=_MAX_GATHERING_WAIT)  # a signal handler may have suspended the leader
+            if call in self._leaders:
+                self._lead(call)
+        finally:
+            self._leave(call)
+            self._threads.discard(thread)
+
+    def _appoint_leaders(self) -> None:
+        is_bounded = self._client._preferred.takes_batches is not False
+        while self._waiting.items:
+            if is_bounded and len(self._leaders) >= _SUBMITS_IN_FLIGHT:
+                return
+            leader = self._waiting.items.popleft()
+            self._leaders[leader] = []
+            leader.wakeup.release()
+
+    def _leave(self, call: _SubmitCall) -> None:
+        """Wake the calls that depend on call, also if an exception such as KeyboardInterrupt has ended it."""
+        with self._lock:
+            for follower in self._leaders.pop(call, ()):
+                follower.wakeup.release()
+            if call.job is None and call in self._waiting.items:
+                self._waiting.items.remove(call)
+            self._appoint_leaders()
+
+    def _lead(self, leader: _SubmitCall) -> None:
+        node = self._client._preferred
+        with self._lock:
+            batch = self._waiting.fill(leader) if leader.line and node.takes_batches else [leader]
+            self._leaders[leader] = batch[1:]
+        reachability = self._client._reachability()
+        epoch = reachability.epoch
+        started = time.monotonic()
+        failure = self._send_batch(node, batch) if len(batch) > 1 else self._send_alone(node, leader)
+        if failure is None:
+            reachability.record_success(epoch, node.url)
+            return
+        if failure.error.code or time.monotonic() - started < _SLOW_FAILURE:
+            return
+        # The node is frozen, and no call should wait for it a second time.
+        node.takes_batches = False
+        with self._lock:
+            self._leaders[leader] += self._waiting.items
+            self._waiting.items.clear()
+            for call in leader, *self._leaders[leader]:
+                call.request.tried[node] = failure
+
+    def _send_alone(self, node: _Node, call: _SubmitCall) -> _Failure | None:
+        result = node.request(call.request, self._client._authorization(), _RESPONSE_TIMEOUT)
+        if isinstance(result, _Failure):
+            call.request.tried[node] = result
+            return result
+        call.job = _decode_json(result)
+        return None
+
+    def _send_batch(self, node: _Node, batch: list[_SubmitCall]) -> _Failure | None:
+        request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
+        request.headers = {**request.headers, "Prefer": "return=minimal"}
+        try:
+            result = node.request(request, self._client._authorization(), _RESPONSE_TIMEOUT)
+        except Error as error:
+            if error.status == 413:
+                with self._lock:
+                    self._waiting.halve(batch)
+            return None
+        if isinstance(result, _Failure):
+            return result
+        for call, reply in zip(batch, result):
+            call.job = _expand_job(reply, call) if reply.get("partial") else reply.get("job")
+            call.request.has_stored_headers = request.has_stored_headers
+        return None
+
+
+def _expand_job(reply: dict[str, Any], call: _SubmitCall) -> Job:
+    """Return the whole job of a partial reply, which omits what the call and the line already tell."""
+    job = {
+        "id": reply["id"],
+        "state": reply["state"],
+        "iterations": 1,
+        "done": 0,
+        "priority": 0,
+        "durability": reply["durability"],
+        "replicated": reply["durability"] == "both",
+        "attempts": 0,
+        "kind": call.members["kind"],
+        "input_bytes": len(call.request.body),
+    }
+    job.update(reply["job"])
+    return cast(Job, job)

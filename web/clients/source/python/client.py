@@ -1,0 +1,558 @@
+"""Client, which submits, queries and controls jobs, and starts workers."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import itertools
+import math
+import os
+import random
+import re
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, tzinfo
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, cast, overload
+
+from .batching import _SubmitCall, _Submitter
+from .encoding import (
+    _base64,
+    _duration,
+    _encode,
+    _given,
+    _job_path,
+    _new_key,
+    _parse_delay,
+    _segment,
+    _timestamp,
+    _to_json,
+)
+from .errors import Error, JobFailed, Unavailable, _reject_empty_time, log
+from .execution import Handler, _call_in_thread, _handlers, _LoopRunner, _NewRunner, _ThreadRunner, _WorkerConfig
+from .handler_process import _HandlerProcess
+from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction, _is_due
+from .options import _action_filter, _arg_list, _check_text, _filter_params, _HeaderSource, _reject_filter
+from .signals import _signals
+from .transport import (
+    _LARGE_BODY,
+    _RESPONSE_TIMEOUT,
+    _check_url,
+    _combine,
+    _decode_json,
+    _Failure,
+    _Node,
+    _reachabilities,
+    _Reachability,
+    _read_text,
+    _Request,
+    _split_nodes,
+    _tls_context,
+    _trim,
+)
+from .worker import _Worker
+
+if TYPE_CHECKING:
+    import asyncio  # slow to import, so each function that needs it imports it
+
+    from typing_extensions import Unpack  # type checkers have it built in
+
+
+# Times are in seconds.
+_POLL = 5.0  # the long poll for a job's end or the feed
+_ACTION_POLL = 0.25  # between requests for the progress of an action
+_SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
+
+_MAX_GATHERED_INPUT = 16 << 10
+
+_DELAYED_STATES = ("retrying", "snoozed", "scheduled")
+_WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
+_UNKNOWN_FILTER = r"no such field|state: \S+ is not one of"  # how an earlier release refuses a new filter
+
+
+class Client:
+    """A connection to a node or a pair. Threads and forked processes may share it.
+
+    nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in
+    client.env. A node without a scheme uses https if there is a CA. A token "@FILE" is read from
+    that file for each request. While no node is available, a call retries for retry_for seconds
+    and then raises Unavailable.
+
+    Each submit calls headers in the caller's context, and adds the result to the job's headers.
+    If that fails, the job is submitted without them.
+    """
+
+    def __init__(
+        self,
+        nodes: str | Sequence[str] | None = None,
+        *,
+        token: str | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        retry_for: float = 30,
+        headers: _HeadersFunction | None = None,
+    ) -> None:
+        nodes = nodes or os.environ.get("WORKMANAGER_NODE") or "http://127.0.0.1:5000"
+        addresses = _split_nodes(nodes)
+        if not addresses:
+            raise ValueError(f"no node in {nodes!r}; example: https://10.0.0.1:5000")
+        ca_file = _trim(os.fspath(ca or os.environ.get("WORKMANAGER_CA") or ""))
+        urls = [_check_url(address, "https" if ca_file else "http") for address in addresses]
+        tls = None
+        if any(url.startswith("https:") for url in urls):
+            tls = _tls_context(ca_file, None if ca else os.environ.get("WORKMANAGER_CA_DATA"))
+        self._nodes = [_Node(url, tls) for url in urls]
+        self._urls = frozenset(urls)
+        self._preferred = self._nodes[0]
+        self._token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
+        self._retry_for = retry_for
+        self._header_source = _HeaderSource(headers)
+        # By process ID and ack. A forked child must not wait for its parent's requests or locks.
+        self._submitters: dict[tuple[int, object], _Submitter] = {}
+        for node in self._nodes:
+            if self._token and not node.is_private():
+                raise ValueError(f"{node.url}: a token is sent without TLS only to loopback; use https")
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close idle connections."""
+        self._submitters.clear()
+        for node in self._nodes:
+            node.close()
+
+    def submit(
+        self,
+        kind: str,
+        data: object = None,
+        *,
+        key: str | None = None,
+        name: str | None = None,
+        label: str | None = None,
+        args: Sequence[str] = (),
+        priority: int | None = None,
+        retries: int | None = None,
+        timeout: Duration | None = None,
+        delay: Duration | None = None,
+        run_at: datetime | str | None = None,
+        max_backoff: Duration | None = None,
+        group: str | None = None,
+        unique: bool = False,
+        parallel: bool = False,
+        ack: Literal["both", "local"] | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Job:
+        """Submit a job whose input is data: bytes, text, or any other value as JSON.
+
+        Submitting again with the same key returns the same job. run_at needs a time zone.
+        The calls of concurrent threads share requests, and have no order.
+
+        The jobs of a group run one at a time, in order. A unique job, which takes no key, replaces
+        those of its group and kind that wait. A parallel job waits for nothing, and the other jobs
+        of its group wait for it.
+
+        headers, at most 2 KiB in all, are seen only by the handler. They override the client's by name.
+        """
+        options = {
+            "key": key,
+            "name": name,
+            "label": label,
+            "args": _arg_list(args),
+            "priority": priority,
+            "retries": retries,
+            "timeout": timeout,
+            "delay": delay,
+            "run_at": run_at,
+            "max_backoff": max_backoff,
+            "group": group,
+            "unique": True if unique else None,
+            "parallel": True if parallel else None,
+            "ack": ack,
+            "headers": self._header_source.collect(headers) or None,
+        }
+        for option in "key", "name", "label", "group":
+            _check_text(option, options[option])
+        return self._take_submission(Submission(kind, data, _given(options)))
+
+    def get(self, job: Job | str) -> Job:
+        """Return the current state of a job, given the job or its ID."""
+        return cast(Job, self._json("GET", _job_path(job)))
+
+    def wait(self, job: Job | str, timeout: float | None = None) -> Job:
+        """Return the job once it has completed, failed or been cancelled, or raise TimeoutError."""
+        started = time.monotonic()
+        deadline = math.inf if timeout is None else started + timeout
+        warn_at = started + _SLOW_WAIT
+        while True:
+            left = max(deadline - time.monotonic(), 0)
+            retry_for = min(left, self._retry_for)
+            current: Job = self._json("GET", _job_path(job), wait=min(left, _POLL), retry_for=retry_for)
+            if current["state"] not in ("queued", "leased"):
+                return current
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f"job {current['id']} is still {current['state']} after {timeout} s")
+            if time.monotonic() >= warn_at and _is_due(current):
+                log.warning("no worker has taken the job yet; see: workmanager job explain %s", current["id"])
+                warn_at = math.inf
+
+    def output(self, job: Job | str, timeout: float | None = None) -> bytes:
+        """Wait for a job and return its output, or raise JobFailed."""
+        ended = self.wait(job, timeout)
+        if ended["state"] != "completed":
+            raise JobFailed(ended)
+        return self._read_output(ended)
+
+    def jobs(self, *, limit: int | None = None, **where: Unpack[Filter]) -> Iterator[Job]:
+        """Yield the jobs that match a filter, or all jobs, oldest first."""
+        return itertools.islice(self._matching_jobs(_filter_params(where)), limit)
+
+    @overload
+    def cancel(self, job: Job | str) -> Job: ...
+    @overload
+    def cancel(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
+    def cancel(self, job: Job | str | None = None, *, dry_run: bool = False, **where: Unpack[Filter]) -> Job | Action:
+        """Cancel a job and return it, or cancel the jobs that match a filter. A job that has ended does not change."""
+        if job is None:
+            return self._change_matching("cancel", _action_filter(where), dry_run, {})
+        _reject_filter(where, dry_run)
+        return self._cancel_one(job)
+
+    @overload
+    def retry(self, job: Job | str) -> Job: ...
+    @overload
+    def retry(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
+    def retry(self, job: Job | str | None = None, *, dry_run: bool = False, **where: Unpack[Filter]) -> Job | Action:
+        """Queue a failed job again and return it, or retry the failed jobs that match a filter."""
+        if job is None:
+            return self._change_matching("retry", _action_filter(where), dry_run, {})
+        _reject_filter(where, dry_run)
+        return self._retry_one(job)
+
+    @overload
+    def reschedule(
+        self, job: Job | str, *, delay: Duration | None = None, run_at: datetime | str | None = None
+    ) -> Job: ...
+    @overload
+    def reschedule(
+        self,
+        *,
+        delay: Duration | None = None,
+        run_at: datetime | str | None = None,
+        dry_run: bool = False,
+        **where: Unpack[Filter],
+    ) -> Action: ...
+    def reschedule(
+        self,
+        job: Job | str | None = None,
+        *,
+        delay: Duration | None = None,
+        run_at: datetime | str | None = None,
+        dry_run: bool = False,
+        **where: Unpack[Filter],
+    ) -> Job | Action:
+        """Move the start of a scheduled, snoozed or retrying job, by default to now, and return the job.
+
+        A filter in place of the job must have one of these three states.
+        """
+        start = _given({"delay": _duration(delay), "run_at": _timestamp(run_at)})
+        _reject_empty_time(start)
+        if job is None:
+            return self._change_matching("reschedule", _action_filter(where), dry_run, start)
+        _reject_filter(where, dry_run)
+        return self._reschedule_one(job, start)
+
+    def set_schedule(
+        self,
+        name: str,
+        cron: str,
+        kind: str,
+        data: object = None,
+        *,
+        zone: str | tzinfo = "UTC",
+        catch_up: Duration | None = None,
+        overlap: bool = False,
+        label: str | None = None,
+        args: Sequence[str] = (),
+        priority: int | None = None,
+        retries: int | None = None,
+        timeout: Duration | None = None,
+        max_backoff: Duration | None = None,
+        owner: str | None = None,
+    ) -> Schedule:
+        """Create or replace a schedule, which submits a job at the times of a cron expression.
+
+        Setting an unchanged schedule does nothing. A missed slot still runs within catch_up, 24 hours by
+        default. A job waits for that of the previous slot, unless overlap is true. owner is for operators.
+        """
+        _check_text("label", label)
+        spec = {
+            "cron": cron,
+            "zone": str(zone),
+            "catch_up": _duration(catch_up),
+            "overlap": bool(overlap),
+            "kind": kind,
+            "data": _base64(_encode(data).body),
+            "label": label,
+            "args": _arg_list(args),
+            "priority": priority,
+            "retries": retries,
+            "timeout": None if timeout is None else _parse_delay(timeout, "timeout"),
+            "max_backoff": _duration(max_backoff),
+        }
+        return self._put_schedule(name, _given(spec), owner)
+
+    def schedules(self) -> list[Schedule]:
+        """Return the schedules, with their last outcomes and next times."""
+        return cast("list[Schedule]", self._json("GET", "/v1/schedules")["schedules"])
+
+    def run_schedule(self, name: str, *, owner: str | None = None) -> Job:
+        """Submit a schedule's job now. It waits for the schedule's open jobs, unless the schedule has overlap."""
+        path = f"/v1/schedules/{_segment(name)}/run"
+        request = _Request("POST", path, {"owner": owner}, b"", {"Idempotency-Key": _new_key()})
+        return cast(Job, _decode_json(self._try_nodes(request)))
+
+    def remove_schedule(self, name: str, *, owner: str | None = None) -> None:
+        """Remove a schedule. The jobs that it has submitted stay."""
+        self._json("DELETE", "/v1/schedules/" + _segment(name), {"owner": owner})
+
+    def ended(
+        self, kind: str | None = None, *, after: str | None = None, follow: bool = True
+    ) -> Iterator[tuple[Job, str]]:
+        """Yield (job, cursor) for each job that completes, fails or is cancelled.
+
+        Store the cursor once the job is handled, and pass it as after to resume. Jobs may repeat,
+        but none is skipped. With follow, the iterator never ends and outlasts any outage.
+        """
+        cursor = after or ""
+        while True:
+            page = self._json(
+                "GET",
+                "/v1/ended",
+                {"kind": kind, "after": cursor or None},
+                wait=_POLL if follow else 0,
+                retry_for=math.inf if follow else None,
+            )
+            if page.get("restarted"):
+                log.warning("the feed restarted at its oldest job: the cursor is unknown or too old")
+            for job in page["jobs"]:
+                # A cursor covers a whole page, so it is safe to store only after the page's last job.
+                yield job, page["cursor"] if job is page["jobs"][-1] else cursor
+            cursor = page["cursor"]
+            if not follow and not page["more"]:
+                return
+
+    def work(
+        self,
+        kind: str | Mapping[str, Handler],
+        handler: Handler | None = None,
+        *,
+        concurrency: int = 1,
+        shutdown_timeout: float = 25,
+        lease: float = 30,
+        name: str | None = None,
+        stop: threading.Event | None = None,
+        signals: bool = True,
+    ) -> None:
+        """Call handler for each job of a kind, in concurrency threads, until told to stop.
+
+        With work({"mail": send, "report": build}), several kinds share the slots. Higher priority
+        goes first, and at equal priority the kinds take turns.
+
+        The handler's result is the job's output, encoded like the data of submit. An exception
+        fails the attempt; see also Snooze, Retry and Permanent. Each slot keeps one event loop for
+        async handlers, whose tasks are cancelled when Attempt.cancelled is set.
+
+        Each attempt runs in its own copy of the context variables. Its failure or timeout is logged in
+        that copy: as a warning if the job will be retried, and otherwise as an error.
+
+        SIGTERM, SIGINT or stop ends the leasing. Running handlers get shutdown_timeout seconds, or
+        until a second signal; then they are cancelled and their jobs released. Signals are handled
+        only if signals is true and work runs in the main thread. If the process dies, other workers
+        get its jobs within lease seconds.
+
+        The worker outlasts any outage. It raises Error if the nodes reject it, or if the handlers in
+        all its slots have outlived their timeouts by 60 s.
+
+        Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
+        shutdown_timeout, lease and name have no effect, and a process may call work only once.
+        """
+        config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
+        self._work_with(config)
+
+    async def work_async(
+        self,
+        kind: str | Mapping[str, Handler],
+        handler: Handler | None = None,
+        *,
+        concurrency: int = 1,
+        shutdown_timeout: float = 25,
+        lease: float = 30,
+        name: str | None = None,
+        stop: asyncio.Event | threading.Event | None = None,
+        signals: bool = True,
+    ) -> None:
+        """Like work, but run all handlers on the caller's event loop, which they should not block.
+
+        Cancelling the call cancels the running handlers and releases their jobs.
+        """
+        config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
+        await self._work_async_with(config)
+
+    def _take_submission(self, submission: Submission) -> Job:
+        deadline = time.monotonic() + self._retry_for
+        call = _SubmitCall(submission)
+        if len(call.request.body) <= _MAX_GATHERED_INPUT and self._preferred.takes_batches is not False:
+            key = os.getpid(), submission.options.get("ack")
+            submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
+            submitter.try_once(call)
+        job = call.job or _decode_json(self._try_nodes(call.request, retry_for=deadline - time.monotonic()))
+        if "headers" in submission.options:
+            self._header_source.record(call.request.has_stored_headers)
+        return job
+
+    def _cancel_one(self, job: Job | str) -> Job:
+        return cast(Job, self._json("DELETE", _job_path(job)))
+
+    def _retry_one(self, job: Job | str) -> Job:
+        return cast(Job, self._json("POST", _job_path(job) + "/retry"))
+
+    def _reschedule_one(self, job: Job | str, start: dict[str, str]) -> Job:
+        return cast(Job, self._json("POST", _job_path(job) + "/reschedule", start))
+
+    def _matching_jobs(self, params: dict[str, Any]) -> Iterator[Job]:
+        query = {**params, "order": "oldest"}
+        while True:
+            page = self._send_filtered(_Request("GET", "/v1/jobs", query), params)
+            yield from page["jobs"]
+            if not page["more"]:
+                return
+            query["after"] = page["cursor"]
+
+    def _change_matching(self, do: str, params: dict[str, Any], dry_run: bool, start: dict[str, str]) -> Action:
+        """Start an action on the jobs that match a filter, and wait for its end."""
+        body = _to_json({"do": do, "filter": params, "dry_run": bool(dry_run), **start}).encode()
+        request = _Request("POST", "/v1/jobs/actions", {}, body, {"Content-Type": "application/json"})
+        action = self._send_filtered(request, params)
+        while not action["ended"]:
+            time.sleep(_ACTION_POLL)
+            action = self._json("GET", "/v1/actions/" + _segment(action["id"]))
+        if "error" in action:
+            raise Error(f"{do} stopped after {action['changed']} of {action['jobs']} jobs: {action['error']}")
+        return Action(
+            matched=action["jobs"],
+            changed=action["changed"],
+            skipped=action["skipped"],
+            why=action.get("why", ""),
+            would_change=action.get("would_change"),
+        )
+
+    def _send_filtered(self, request: _Request, params: dict[str, Any]) -> Any:
+        """Send a request with a filter. Raise Error if the node, being of an earlier release, did not apply it."""
+        new = [name for name in params if name == "group" or (name == "state" and params[name] in _WAITING_STATES)]
+        try:
+            response = _decode_json(self._try_nodes(request))
+        except Error as error:
+            if not new or not re.search(_UNKNOWN_FILTER, str(error)):
+                raise
+            response = {}
+        for name in new:
+            if name not in response.get("filters", ()):
+                what = f"the state {params[name]}" if name == "state" else name
+                raise Error(f"the node runs an earlier release, which cannot filter by {what}; upgrade both nodes")
+        return response
+
+    def _put_schedule(self, name: str, spec: dict[str, Any], owner: str | None) -> Schedule:
+        path = "/v1/schedules/" + _segment(name)
+        request = _Request("PUT", path, {"owner": owner}, _to_json(spec).encode(), {"Content-Type": "application/json"})
+        return cast(Schedule, _decode_json(self._try_nodes(request)))
+
+    def _read_output(self, job: Job) -> bytes:
+        return self._request("GET", _job_path(job) + "/output")
+
+    def _work_with(self, config: _WorkerConfig) -> None:
+        worker = self._new_worker(config, _ThreadRunner)
+        with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
+            worker.run()
+
+    async def _work_async_with(self, config: _WorkerConfig) -> None:
+        import asyncio
+
+        worker = self._new_worker(config, partial(_LoopRunner, asyncio.get_running_loop(), contextvars.copy_context()))
+        with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
+            finished = asyncio.wrap_future(_call_in_thread(worker.run))
+            try:
+                await asyncio.shield(finished)
+            except asyncio.CancelledError:
+                worker.is_aborted = True
+                try:
+                    await finished
+                except Error as error:
+                    log.warning("%s", error)
+                raise
+
+    def _new_worker(self, config: _WorkerConfig, new_runner: _NewRunner) -> _Worker | _HandlerProcess:
+        if connection := _HandlerProcess.take_socket():
+            return _HandlerProcess(connection, config, new_runner)
+        return _Worker(self, config, new_runner)
+
+    def _json(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, object] | None = None,
+        *,
+        wait: float = 0,
+        retry_for: float | None = None,
+    ) -> Any:
+        return _decode_json(self._try_nodes(_Request(method, path, query or {}, wait=wait), retry_for=retry_for))
+
+    def _request(self, method: str, path: str) -> bytes:
+        return cast(bytes, self._try_nodes(_Request(method, path)))
+
+    def _try_nodes(
+        self, request: _Request, *, timeout: float = _RESPONSE_TIMEOUT, retry_for: float | None = None
+    ) -> Any:
+        """Send a request to each node in turn until one accepts it."""
+        if len(request.body) >= _LARGE_BODY:
+            timeout *= 3  # the node copies the body to its peer before it responds
+        deadline = time.monotonic() + (self._retry_for if retry_for is None else retry_for)
+        backoff = 0.1
+        reachability = self._reachability()
+        while True:
+            epoch = reachability.epoch
+            failures: list[_Failure] = []
+            first = self._nodes.index(self._preferred)
+            for node in self._nodes[first:] + self._nodes[:first]:
+                result = request.tried.pop(node, None) or node.request(request, self._authorization(), timeout)
+                if isinstance(result, _Failure):
+                    failures.append(result)
+                    continue
+                reachability.record_success(epoch, node.url)
+                if failures and node is not self._preferred:
+                    reachability.record_switch(node.url, failures[0].error)
+                    self._preferred = node
+                return result
+            reachability.record_failures(epoch, failures)
+            error = _combine(failures)
+            delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
+            if not isinstance(error, Unavailable) or time.monotonic() + delay > deadline:
+                raise error
+            time.sleep(delay)
+            backoff = min(backoff * 2, 5)
+            timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
+
+    def _reachability(self) -> _Reachability:
+        key = os.getpid(), self._urls
+        return _reachabilities.get(key) or _reachabilities.setdefault(key, _Reachability())
+
+    def _authorization(self) -> dict[str, str]:
+        token = self._token
+        if token.startswith("@"):
+            token = _trim(_read_text(token[1:]))
+        if re.search(r"[^ -~]", token):  # the error of http.client would show the token
+            raise ValueError("invalid token: it must be one line of printable ASCII")
+        return {"Authorization": "Bearer " + token} if token else {}

@@ -1,0 +1,116 @@
+"""The exceptions, the logger, and the text and traceback that describe a failure."""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections.abc import Mapping
+from typing import Any
+
+from .models import Duration, Job
+
+log = logging.getLogger("workmanager")
+
+_MIN_LONG_ERROR = 1000  # bytes
+_ERROR_GAP = " […] "
+
+
+class Error(Exception):
+    """A request failed. status and code are the API's, or 0 and "" if no node responded."""
+
+    def __init__(self, message: str, status: int = 0, code: str = "") -> None:
+        super().__init__(message)
+        self.status = status
+        self.code = code
+
+
+class Unavailable(Error):
+    """Every node was down or busy. The request may have taken effect."""
+
+
+class JobFailed(Error):
+    """The job has no output, because it failed or was cancelled."""
+
+    def __init__(self, job: Job) -> None:
+        reason = f"failed: {job.get('error', '')}" if job["state"] == "failed" else "was cancelled"
+        super().__init__(f"job {job['id']} {reason}", code=job["state"])
+        self.job = job
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _reduce_error(self)
+
+
+class Snooze(Exception):
+    """Raise it in a handler to run the job again after a delay, without using a retry.
+
+    The default is 60 s. A negative delay means now, as in Retry and submit.
+    """
+
+    def __init__(self, delay: Duration | None = None) -> None:
+        _reject_empty_time({"delay": delay})
+        super().__init__(delay)
+        self.delay = 60 if delay is None else delay
+
+
+class Retry(Exception):
+    """Raise it in a handler to fail the attempt and choose the delay before the next."""
+
+    def __init__(self, message: str, after: Duration) -> None:
+        _reject_empty_time({"after": after})
+        super().__init__(message)
+        self.after = after
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _reduce_error(self)
+
+
+class Permanent(Exception):
+    """Raise it in a handler to fail the job without further attempts."""
+
+
+class _Failed(Permanent):
+    """A failure that happened elsewhere, such as in a pool's process. Its trace becomes the job's stderr."""
+
+    def __init__(self, message: str, trace: str) -> None:
+        super().__init__(message)
+        self.trace = trace
+
+
+def _remove_middle(error: str) -> str:
+    """Shorten a long error, but keep its end, which often names the cause. It follows jobs/joberr/shorten.go."""
+    data = error.encode(errors="replace")
+    if len(data) < _MIN_LONG_ERROR:
+        return error
+    return data[:700].decode(errors="ignore") + _ERROR_GAP + data[-300:].decode(errors="ignore")
+
+
+def _describe(error: BaseException) -> str:
+    name = type(error).__name__
+    try:
+        message = str(error) if isinstance(error, (Retry, Permanent)) else f"{name}: {error}"
+    except Exception:  # a faulty __str__
+        return name
+    return message.strip() or name
+
+
+def _reduce_error(error: Exception) -> tuple[Any, ...]:
+    """Let pickle, and so a process pool, restore an error whose constructor does not take its args."""
+    return Exception.__new__, (type(error), *error.args), vars(error)
+
+
+def _format_trace(error: BaseException) -> str:
+    if isinstance(error, _Failed):
+        return error.trace
+    return "".join(traceback.format_exception(type(error), error, error.__traceback__))
+
+
+def _invalid(message: str) -> Error:
+    """Return the error that a node gives for an invalid value."""
+    return Error(message, 422, "invalid")
+
+
+def _reject_empty_time(times: Mapping[str, object]) -> None:
+    """Raise Error for an empty time, which a node may take for no time."""
+    for name, value in times.items():
+        if value == "":
+            raise _invalid(f"{name}: is empty; give a value, or omit it")

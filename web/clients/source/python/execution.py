@@ -1,0 +1,420 @@
+"""Runs one attempt of a handler, in a thread or on an event loop, and classifies its outcome."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import inspect
+import json
+import logging
+import os
+import sys
+import threading
+import weakref
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
+from concurrent import futures
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast
+
+from .encoding import _base64, _Content, _duration, _encode, _parse_delay, _zero_if_negative
+from .errors import Error, Permanent, Retry, Snooze, _describe, _format_trace, _remove_middle, log
+from .models import Duration
+from .options import _DAY, _check_kind
+
+if TYPE_CHECKING:
+    import asyncio  # slow to import, so each function that needs it imports it
+
+    from .worker import _Worker
+
+# Times are in seconds.
+_TICK = 0.05  # how often a worker checks for a stop
+_UNWIND_TIMEOUT = 1.0  # for cancelled handlers to return, before their jobs are released
+
+_MAX_KINDS = 64
+_MAX_INLINE_OUTPUT = 64 << 10
+
+# A node's limits, which FakeClient enforces.
+_MIN_RETRY_DELAY = 0.001  # a node takes 0 for the usual backoff
+_MAX_RETRY_DELAY = _DAY  # of Retry and Snooze
+
+_TIMED_OUT = "timed out after "  # begins the reason of a cancellation for a timeout, also in a cancel frame
+
+
+_Start = Literal["started", "already_started", "lease_ended", "unsupported"]
+_StartCallback = Callable[[_Start], None]
+
+
+@dataclass(eq=False)
+class Attempt:
+    """One execution of a job, as its handler sees it."""
+
+    id: str
+    """The job's ID, the same in every attempt. Use it to make side effects idempotent."""
+    name: str
+    attempt: int
+    """The number of this attempt, from 1. Snoozes and interrupted runs count."""
+    args: list[str]
+    timeout: float | None
+    input: bytes = field(default=b"", repr=False)
+    cancelled: threading.Event = field(default_factory=threading.Event, repr=False)
+    """Set when the handler should return. Its result is then discarded."""
+    kind: str = ""
+    retries_left: int | None = None
+    """How often the job can be retried after this attempt. None if the node is of an earlier release."""
+    group: str = ""
+    """Empty if the job has none, or belongs to another client."""
+    label: str = ""
+    """Empty if the job has none, or belongs to another client."""
+    headers: dict[str, str] = field(default_factory=dict, repr=False)
+    """The headers of the submit, such as a trace context."""
+    _unsent_progress: deque[float] = field(default_factory=lambda: deque(maxlen=1), init=False, repr=False)
+    # workmanager_django uses these three. The hook may be called twice, and must not block or raise.
+    _is_logged: bool = field(default=False, init=False, repr=False)  # the handler logs its failure or timeout
+    _timeout_reason: str = field(default="", init=False, repr=False)
+    _on_timeout: Callable[[], None] | None = field(default=None, init=False, repr=False)
+    # workmanager_celery sets this, since Celery logs what becomes of a cancelled task.
+    _is_quiet: bool = field(default=False, init=False, repr=False)
+    _worker: _Worker | None = field(default=None, init=False, repr=False)  # set if this process holds the lease
+
+    def text(self) -> str:
+        """Return the input as UTF-8 text."""
+        return self.input.decode()
+
+    def json(self) -> Any:
+        """Return the input as a JSON value."""
+        return json.loads(self.input)
+
+    def progress(self, fraction: float) -> None:
+        """Report how much of the job is done, from 0 to 1. It never blocks."""
+        if not 0 <= fraction <= 1:
+            raise ValueError(f"progress must be from 0 to 1, not {fraction!r}")
+        self._unsent_progress.append(float(fraction))
+
+    def _start(self, done: _StartCallback) -> None:
+        """Tell the node that the work starts, and learn whether an earlier attempt started it. It never blocks.
+
+        Any thread may call done, which must not block or raise. cancelled is set before "lease_ended".
+        """
+        if self._worker:
+            self._worker.report_start(self, done)
+        else:
+            done("unsupported")
+
+
+Handler = Callable[[Attempt], object]
+"""A function or a coroutine function that returns a job's output."""
+
+
+_Outcome = Union[_Content, BaseException]
+
+
+@dataclass(eq=False)
+class _Call:
+    """One call of a handler, which any thread may cancel.
+
+    It holds the attempt's input and context, so no loop may keep it in a variable while it waits.
+    """
+
+    handler: Handler
+    job: Attempt
+    logger: logging.Logger = log
+    _context: contextvars.Context = field(default_factory=contextvars.Context)
+    _task: asyncio.Task[Any] | None = None
+    _logging: threading.Lock = field(default_factory=threading.Lock)  # acquired for the first failure; never released
+
+    def start(self) -> _Outcome | Awaitable[object]:
+        """Call the handler in a copy of the current context. If the result is awaitable, finish gives the outcome."""
+        pid = os.getpid()
+        self._context = contextvars.copy_context()
+        try:
+            result = self._context.run(self.handler, self.job)
+        except BaseException as error:  # including sys.exit, which would silently end the thread
+            _exit_if_forked(pid, error)
+            return error
+        _exit_if_forked(pid, SystemExit())
+        return result if inspect.isawaitable(result) else _encode_result(result)
+
+    async def finish(self, awaitable: Awaitable[object]) -> _Outcome:
+        import asyncio
+
+        self._task = asyncio.current_task()
+        if self.job.cancelled.is_set():
+            self.cancel()
+        return await _InContext(self._context, _await_outcome(awaitable))
+
+    async def run(self) -> _Outcome:
+        """Call the handler on the application's event loop."""
+        if self.job.cancelled.is_set():
+            return Error("cancelled while the event loop was busy")
+        started = self.start()
+        outcome = await self.finish(started) if isinstance(started, Awaitable) else started
+        if isinstance(outcome, KeyboardInterrupt):
+            raise outcome
+        return outcome
+
+    def cancel(self, reason: str = "") -> None:
+        is_timeout = reason.startswith(_TIMED_OUT)
+        if is_timeout:  # first, since a handler that unwinds may reset its context
+            self.log_failure({"error": reason}, TimeoutError(reason))
+            self.job._timeout_reason = reason
+        self.job.cancelled.set()
+        if is_timeout and (on_timeout := self.job._on_timeout):
+            on_timeout()
+        if self._task:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+
+    def log_failure(self, report: Mapping[str, Any], error: BaseException | None = None) -> None:
+        """Log the attempt's first failure in its context. A snooze is none, nor is anything after a cancellation.
+
+        report is a report or a frame. Without error, the handler returned and its result was rejected.
+        """
+        job = self.job
+        if "error" not in report or job.cancelled.is_set() or not self._logging.acquire(blocking=False):
+            return
+        if error is None or isinstance(error, Snooze):
+            error = Error(report["error"])
+        elif job._is_logged:
+            return
+        exc_info: BaseException | None = error
+        if report.get("final") or job.retries_left == 0:
+            level, message = logging.ERROR, "job %s: attempt %d failed permanently: %s"
+        else:
+            level, message = logging.WARNING, "job %s: attempt %d failed: %s"
+            if isinstance(error, Retry) or error.__traceback__ is None:
+                exc_info = None
+        context = self._context.copy()  # after a timeout, the handler's thread may still be in the original
+        context.run(lambda: self.logger.log(level, message, job.id, job.attempt, report["error"], exc_info=exc_info))
+
+
+async def _await_outcome(awaitable: Awaitable[object]) -> _Outcome:
+    pid = os.getpid()
+    try:
+        result = await awaitable
+    except BaseException as error:
+        _exit_if_forked(pid, error)
+        return error
+    _exit_if_forked(pid, SystemExit())
+    return _encode_result(result)
+
+
+@dataclass
+class _InContext:
+    """Awaits a coroutine, and runs each of its steps in a context. A task takes a context only from Python 3.11."""
+
+    context: contextvars.Context
+    coroutine: Coroutine[Any, Any, _Outcome]
+
+    def __await__(self) -> Generator[Any, Any, _Outcome]:
+        step = partial(self.coroutine.send, None)
+        while True:
+            try:
+                awaited = self.context.run(step)
+            except StopIteration as stop:
+                return cast(_Outcome, stop.value)
+            try:
+                step = partial(self.coroutine.send, (yield awaited))
+            except BaseException as error:
+                step = partial(self.coroutine.throw, error)
+
+
+def _drop_tracebacks(outcome: _Outcome) -> None:
+    """Free the frames of a failed handler, which reference cycles would keep until a full garbage collection.
+
+    traceback.clear_frames would also close the live coroutines that an error has passed through.
+    """
+    pending: list[object] = [outcome]
+    seen = set()
+    while pending:
+        error = pending.pop()
+        if not isinstance(error, BaseException) or id(error) in seen:
+            continue
+        seen.add(id(error))
+        BaseException.with_traceback(error, None)  # a frozen dataclass refuses an assignment
+        pending += error.__cause__, error.__context__
+        if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821
+            pending += error.exceptions
+
+
+def _exit_if_forked(pid: int, error: BaseException) -> None:
+    """End a handler's forked child as if error were uncaught, so that it never runs the worker's code."""
+    if os.getpid() == pid:
+        return
+    code = error.code if isinstance(error, SystemExit) else _format_trace(error)
+    try:
+        if code is not None and not isinstance(code, int):
+            print(code, file=sys.stderr)
+        sys.stdout.flush()
+    finally:
+        os._exit(code if isinstance(code, int) else int(code is not None))
+
+
+def _new_tracking_executor(unfinished: set[Future[Any]]) -> futures.ThreadPoolExecutor:
+    """Return an executor that keeps its unfinished calls in the given set."""
+
+    class Executor(futures.ThreadPoolExecutor):  # local, since the base cannot be imported while the interpreter exits
+        def submit(self, function: Callable[..., _Result], /, *args: Any, **kwargs: Any) -> Future[_Result]:
+            future = super().submit(function, *args, **kwargs)
+            unfinished.add(future)
+            future.add_done_callback(unfinished.discard)
+            return future
+
+    return Executor(thread_name_prefix="asyncio")
+
+
+class _ThreadRunner:
+    """Runs a slot's handlers in its thread, with one lasting event loop for those that are async."""
+
+    def __init__(self) -> None:
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread_calls: set[Future[Any]] = set()  # unfinished calls in the loop's default executor
+
+    def run(self, call: _Call) -> _Outcome:
+        self._thread_calls.clear()  # they belong to earlier jobs
+        started = call.start()
+        return started if isinstance(started, (_Content, BaseException)) else self.finish(call, started)
+
+    def finish(self, call: _Call, started: Awaitable[object]) -> _Outcome:
+        import asyncio
+
+        if self._loop is None:
+            self._loop = asyncio.new_event_loop()
+            self._loop.set_default_executor(_new_tracking_executor(self._thread_calls))
+            weakref.finalize(self, self._loop.close).atexit = False  # a FakeClient never calls close
+        asyncio.set_event_loop(self._loop)
+        try:
+            return self._loop.run_until_complete(call.finish(started))
+        except BaseException as error:  # another task has stopped the loop, for example with sys.exit
+            self.close()
+            return error
+
+    def wait_for_threads(self) -> None:
+        """Wait for the latest handler's calls in the default executor, which cancelling a coroutine does not stop."""
+        if self._loop is None or not self._thread_calls:
+            return
+        # The loop runs meanwhile, since the calls may need it in order to end.
+        self._loop.run_until_complete(self._loop.run_in_executor(None, futures.wait, self._thread_calls.copy()))
+
+    def close(self) -> None:
+        """Cancel the tasks that handlers have left behind, and close the loop."""
+        if self._loop is None:
+            return
+        import asyncio
+
+        with contextlib.closing(self._loop) as loop:
+            self._loop = None
+            if tasks := asyncio.all_tasks(loop):
+                for task in tasks:
+                    task.cancel()
+                loop.run_until_complete(asyncio.wait(tasks))
+            loop.run_until_complete(loop.shutdown_asyncgens())
+        asyncio.set_event_loop(None)  # the main thread outlives its runner
+
+
+@dataclass
+class _LoopRunner:
+    """Runs a slot's handlers on the application's event loop, while the slot's thread waits."""
+
+    loop: asyncio.AbstractEventLoop
+    context: contextvars.Context
+
+    def run(self, call: _Call) -> _Outcome:
+        import asyncio
+
+        future = self.context.copy().run(asyncio.run_coroutine_threadsafe, call.run(), self.loop)
+        try:
+            return future.result()
+        except BaseException as error:
+            return error
+
+    def wait_for_threads(self) -> None:
+        """Do nothing, since the loop's executor belongs to the application."""
+
+    def close(self) -> None:
+        """Leave the loop to the application."""
+
+
+_NewRunner = Callable[[], Union[_ThreadRunner, _LoopRunner]]
+_Result = TypeVar("_Result")
+
+
+def _call_in_thread(function: Callable[[], _Result]) -> Future[_Result]:
+    """Call a function in a new thread which, unlike an executor's, does not keep the process alive."""
+    future: Future[_Result] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="workmanager", daemon=True).start()
+    return future
+
+
+@dataclass
+class _WorkerConfig:
+    handlers: dict[str, Handler]
+    concurrency: int
+    shutdown_timeout: float
+    lease: float
+    name: str | None
+    stop: asyncio.Event | threading.Event | None
+    signals: bool
+
+    def __post_init__(self) -> None:
+        if self.concurrency < 1:
+            raise ValueError(f"concurrency must be at least 1, not {self.concurrency}")
+        if not 1 <= len(self.handlers) <= _MAX_KINDS:
+            raise ValueError(f"a worker serves 1 to {_MAX_KINDS} kinds, not {len(self.handlers)}")
+
+
+def _handlers(kind: str | Mapping[str, Handler], handler: Handler | None = None) -> dict[str, Handler]:
+    """Return the handlers by kind, given the arguments of work in either form."""
+    if isinstance(kind, Mapping) == (handler is not None):
+        raise TypeError('give a kind and a handler, or only a mapping such as {"mail": send}')
+    handlers = dict(kind) if isinstance(kind, Mapping) else {kind: cast(Handler, handler)}
+    for name, function in handlers.items():
+        _check_kind(name)
+        if not callable(function):
+            raise TypeError(f"the handler of {name} must be a function, not {type(function).__name__}")
+    return handlers
+
+
+def _failure_report(error: BaseException) -> dict[str, Any]:
+    """Return the report for an exception of a handler."""
+    if isinstance(error, Snooze):
+        return {"back": True, "retry_after": _cap_delay(error.delay)}
+    failure, after, trace = _classify(error)
+    return {**failure, "retry_after": after, "stderr": _base64(trace)}
+
+
+def _cap_delay(delay: Duration) -> str | None:
+    """Return the delay of a Retry or a Snooze as text, within the node's limits. An invalid delay is not changed."""
+    delay = _zero_if_negative(delay)
+    try:
+        seconds = delay if isinstance(delay, (int, float)) else _parse_delay(delay)
+    except ValueError:
+        return _duration(delay)
+    if seconds > _MAX_RETRY_DELAY:
+        log.warning('the delay %r of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"', delay)
+        return _duration(_MAX_RETRY_DELAY)
+    return _duration(_MIN_RETRY_DELAY if seconds < _MIN_RETRY_DELAY else delay)
+
+
+def _classify(error: BaseException) -> tuple[dict[str, Any], str | None, bytes]:
+    """Return the members that a failure's report and frame share, the delay of its retry, and its traceback."""
+    after = _cap_delay(error.after) if isinstance(error, Retry) else None
+    trace = _format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]
+    return {"error": _remove_middle(_describe(error)), "final": isinstance(error, Permanent)}, after, trace
+
+
+def _encode_result(result: object) -> _Outcome:
+    try:
+        return _encode(result)
+    except Exception as error:  # a retry would repeat the handler's side effects
+        return Permanent(f"the handler succeeded, but its result cannot be encoded: {_describe(error)}")

@@ -1,0 +1,495 @@
+"""FakeClient, an in-memory queue for the tests of an application."""
+
+from __future__ import annotations
+
+import base64
+import math
+import re
+import threading
+import uuid
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from functools import partial
+from typing import Any, Literal, cast
+
+from .client import _DELAYED_STATES, _WAITING_STATES, Client
+from .encoding import _Content, _encode, _new_key, _parse_delay, _segment
+from .errors import _ERROR_GAP, _MIN_LONG_ERROR, Error, Snooze, _invalid
+from .execution import (
+    _MAX_RETRY_DELAY,
+    Attempt,
+    Handler,
+    _Call,
+    _call_in_thread,
+    _drop_tracebacks,
+    _failure_report,
+    _handlers,
+    _Outcome,
+    _ThreadRunner,
+    _WorkerConfig,
+)
+from .models import Action, Job, Schedule, Submission, _HeadersFunction, _is_due
+from .options import (
+    _MAX_PRIORITY,
+    _check_grouping,
+    _check_kind,
+    _check_options,
+    _check_schedule,
+    _options_to_send,
+    _parse_since,
+    _reject_invalid_delay,
+    _start_delay,
+)
+
+_DEFAULT_RETRIES = 2
+
+# A node's limits, which FakeClient enforces.
+_RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now"
+
+_STATES = ("queued", "leased", "completed", "failed", "cancelled", *_WAITING_STATES)
+_VOLATILE_TEXT = r"0x[0-9a-fA-F]+|[0-9]{4,}"  # the parts of an error that a node masks
+_KEY_HEAD_BYTES = 400
+_KEY_TAIL_BYTES = 120
+_CLOSING_MARKS = {
+    "'": "'",
+    '"': '"',
+    "`": "`'",
+    "\u2018": "\u2019",
+    "“": "”",
+    "„": "“”",
+    "«": "»",
+    "»": "«",
+    "「": "」",
+}
+_WORD_CHARACTERS = r"\dA-Za-zªºÀ-ÖØ-öø-\u02b8\u0386\u0388-\u052f\u1e00-\u1fff"  # digits, Latin, Greek and Cyrillic
+
+
+@dataclass(eq=False)
+class _FakeJob:
+    job: Job
+    input: bytes
+    args: list[str]
+    timeout: float | None
+    retries: int
+    has_delay: bool  # the first attempt was put off
+    headers: dict[str, str]
+    failures: int = 0  # since the submission or the last call of retry
+    last_error: str = ""  # set while a node would delay the retry
+    was_retried: bool = False
+    output: bytes = b""
+    call: _Call | None = None  # the running attempt
+
+
+class FakeClient(Client):
+    """A Client for tests, which needs no node. It runs jobs when asked to, and ignores delays and timeouts.
+
+    It refuses the options that a node refuses. work and work_async add their handlers, drain the queue and return.
+    """
+
+    def __init__(
+        self, handlers: Mapping[str, Handler] | None = None, *, headers: _HeadersFunction | None = None
+    ) -> None:
+        super().__init__("http://localhost", token="", headers=headers)  # never contacted
+        self.submitted: list[Submission] = []
+        """The submissions that created a job, in order."""
+        self._handlers = _handlers(handlers or {})
+        self._lock = threading.Lock()  # guards the fields below and the jobs
+        self._idle_runners: list[_ThreadRunner] = []
+        self._by_id: dict[str, _FakeJob] = {}
+        self._by_key: dict[str, _FakeJob] = {}
+        self._unfinished: list[dict[str, _FakeJob]] = [{} for _ in range(_MAX_PRIORITY + 1)]  # by priority and ID
+        self._groups: dict[str | None, list[_FakeJob]] = {}  # the unfinished jobs: parallel ones, then in order
+        self._feed: list[Job] = []
+        self._schedules: dict[str, Schedule] = {}
+
+    def drain(self, handlers: Mapping[str, Handler] | None = None) -> None:
+        """Run the queued jobs that have a handler, and those that they submit, by priority.
+
+        handlers defaults to those of the constructor and of work. A snoozed job waits for the next drain.
+        """
+        for call in self._due_calls(self._handlers if handlers is None else _handlers(handlers)):
+            self._run(call)
+
+    def get(self, job: Job | str) -> Job:
+        return self._find(job).job.copy()
+
+    def wait(self, job: Job | str, timeout: float | None = None) -> Job:
+        """Run the job, after those that its group has before it. If it does not end, raise TimeoutError at once."""
+        entry = self._find(job)
+        candidates = self._groups.get(entry.job.get("group"), [entry])
+        while "finished_at" not in entry.job and (call := self._lease(candidates, self._handlers)):
+            self._run(call)
+        if "finished_at" not in entry.job:
+            raise TimeoutError(f"job {entry.job['id']} is still {entry.job['state']}; call drain() first")
+        return entry.job.copy()
+
+    def schedules(self) -> list[Schedule]:
+        """Return the schedules that were set. They submit a job only in run_schedule."""
+        return [schedule.copy() for _, schedule in sorted(self._schedules.items())]
+
+    def run_schedule(self, name: str, *, owner: str | None = None) -> Job:
+        schedule = self._schedules.get(name)
+        if not schedule:
+            raise Error(f"no such schedule: {name}", 404, "not_found")
+        options: dict[str, Any] = {
+            option: value
+            for option, value in schedule.items()
+            if option in ("label", "args", "priority", "retries", "timeout", "max_backoff")
+        }
+        options["name"] = f"schedule run {name}"
+        if not schedule["overlap"]:
+            options["group"] = f"cron:{name}"
+        return self._take_submission(Submission(schedule["kind"], base64.b64decode(schedule["data"]), options))
+
+    def remove_schedule(self, name: str, *, owner: str | None = None) -> None:
+        if not self._schedules.pop(name, None):
+            raise Error(f"no such schedule: {name}", 404, "not_found")
+
+    def ended(
+        self, kind: str | None = None, *, after: str | None = None, follow: bool = True
+    ) -> Iterator[tuple[Job, str]]:
+        """Yield the jobs that have ended, and never wait for more."""
+        start = int(after) if after and after.isdecimal() else 0
+        for number, job in enumerate(self._feed, 1):
+            if number > start and kind in (None, job["kind"]):
+                yield job.copy(), str(number)
+
+    def _take_submission(self, submission: Submission) -> Job:
+        kind = submission.kind
+        options = _options_to_send(submission)
+        body = _encode(submission.data).body
+        _check_kind(kind)
+        _segment(kind)  # a Client sends the kind in a path
+        _check_options(options)
+        key = str(options.get("key") or _new_key())
+        if not re.fullmatch(r"[!-~]{1,255}", key):
+            raise _invalid("key: must be 1 to 255 visible ASCII characters")
+        job = Job(
+            id=str(uuid.uuid4()),
+            state="queued",
+            kind=kind,
+            attempts=0,
+            priority=int(float(options.get("priority", 0))),
+            created_at=datetime.now(timezone.utc).isoformat(),
+            durability="local",
+        )
+        if options.get("name"):
+            job["name"] = options["name"]
+        if options.get("label"):
+            job["labels"] = [options["label"]]
+        job.update(_check_grouping(options))
+        has_delay = _start_delay(options) > 0
+        args = [str(arg) for arg in options.get("args", ())]
+        timeout = _parse_delay(options.get("timeout", 0)) or None
+        retries = int(float(options.get("retries", _DEFAULT_RETRIES)))
+        headers = dict(options.get("headers", {}))
+        with self._lock:
+            entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay, headers))
+            if entry.job is job:
+                self._by_id[job["id"]] = entry
+                self._unfinished[job["priority"]][job["id"]] = entry
+                self._join_group(entry)
+                self.submitted.append(submission)
+            elif (entry.job["kind"], entry.input, entry.args) != (kind, body, args):
+                raise Error(f"job {entry.job['id']} has the same key, but other data", 409, "conflict")
+            return entry.job.copy()
+
+    def _cancel_one(self, job: Job | str) -> Job:
+        self._cancel_all([job])
+        return self._find(job).job.copy()
+
+    def _cancel_all(self, jobs: Sequence[Job | str]) -> None:
+        """Cancel jobs in one step, so that no other thread can start one that its group held."""
+        with self._lock:
+            for entry in map(self._find, reversed(jobs)):
+                if "finished_at" not in entry.job:
+                    self._end(entry, "cancelled")
+                    if entry.call:
+                        entry.call.cancel()
+
+    def _retry_one(self, job: Job | str) -> Job:
+        entry = self._find(job)
+        current = entry.job
+        with self._lock:
+            if current["state"] == "failed":
+                self._reopen(entry)
+            elif not entry.was_retried:
+                raise Error(f"job {current['id']} is {current['state']}, not failed", 409, "not_failed")
+        return current.copy()
+
+    def _reopen(self, entry: _FakeJob) -> None:
+        """Queue a failed job again, in its old place in its group."""
+        job = entry.job
+        job["state"] = "queued"
+        del job["error"], job["finished_at"]
+        entry.failures = 0
+        entry.was_retried = True
+        self._unfinished[job["priority"]][job["id"]] = entry
+        if "group" in job:
+            members = self._groups[job["group"]]
+            in_order = [other for other in self._by_id.values() if other is entry or other in members]
+            members[:] = sorted(
+                in_order, key=lambda other: (other.job["state"] != "leased", "parallel" not in other.job)
+            )
+
+    def _reschedule_one(self, job: Job | str, start: dict[str, str]) -> Job:
+        _check_options(start)
+        entry = self._find(job)
+        current = entry.job
+        with self._lock:
+            if current["state"] != "queued":
+                raise Error(f"job {current['id']} is {current['state']}, and cannot be rescheduled", 409, "conflict")
+            if self._exceeds_retry_delay(entry, start):
+                raise _invalid(f"delay: job {current['id']} {_RETRY_DELAY_RULE}")
+            if _start_delay(start) <= 0:
+                current.pop("delayed", None)
+                entry.has_delay = False
+                entry.last_error = ""
+        return current.copy()
+
+    def _exceeds_retry_delay(self, entry: _FakeJob, start: dict[str, str]) -> bool:
+        return self._waiting_state(entry) in ("retrying", "snoozed") and _start_delay(start) > _MAX_RETRY_DELAY
+
+    def _matching_jobs(self, params: dict[str, Any]) -> Iterator[Job]:
+        if "error_key" in params:
+            raise Error("FakeClient does not support the filter error_key; use error")
+        if params.get("state", "queued") not in _STATES:
+            raise _invalid(f"state: {params['state']!r} is not one of {', '.join(_STATES)}")
+        since = _parse_since(params["since"]) if "since" in params else -math.inf
+        with self._lock:
+            matches = [entry.job.copy() for entry in self._by_id.values() if self._matches(entry, params)]
+        return (job for job in matches if datetime.fromisoformat(job["created_at"]).timestamp() >= since)
+
+    def _matches(self, entry: _FakeJob, params: dict[str, Any]) -> bool:
+        """Report whether a job matches a filter, apart from since."""
+        job = entry.job
+        name = _lower_ascii(job.get("name", ""))
+        error = entry.last_error if params.get("state") == "retrying" else job.get("error", "")
+
+        def is_id_prefix(text: str) -> bool:
+            return len(text) >= 4 and job["id"].startswith(text.lower())
+
+        conditions: dict[str, Callable[[str], bool]] = {
+            "state": lambda state: state in (job["state"], self._waiting_state(entry)),
+            "label": lambda label: label in job.get("labels", ()),
+            "name": lambda text: _lower_ascii(text) == name,
+            "q": lambda text: name.startswith(_lower_ascii(text)) or is_id_prefix(text),
+            "error": lambda text: _error_contains(error, job.get("name", ""), text),
+            "since": lambda _: True,
+        }
+        return all(
+            conditions[key](value) if key in conditions else job.get(key) == value for key, value in params.items()
+        )
+
+    def _waiting_state(self, entry: _FakeJob) -> str | None:
+        """Return which of _WAITING_STATES a job would have at a node, if any."""
+        if entry.job["state"] != "queued":
+            return None
+        if "delayed" in entry.job:
+            return "snoozed"
+        if entry.last_error:
+            return "retrying"
+        if entry.has_delay and entry.job["attempts"] == 0:
+            return "scheduled"
+        return "held" if self._is_held(entry) else None
+
+    def _change_matching(self, do: str, params: dict[str, Any], dry_run: bool, start: dict[str, str]) -> Action:
+        _check_options(start)
+        if do == "reschedule" and params.get("state") not in _DELAYED_STATES:
+            raise _invalid("reschedule needs the state retrying, snoozed or scheduled")
+        states = {"cancel": ("queued", "leased"), "retry": ("failed",), "reschedule": ("queued",)}[do]
+        matches = list(self._matching_jobs(params))
+        changeable = [job for job in matches if job["state"] in states]
+        matched = len(matches if "state" in params else changeable)
+        changeable = [job for job in changeable if not self._exceeds_retry_delay(self._find(job), start)]
+        if dry_run:
+            return Action(matched=matched, changed=0, skipped=0, why="", would_change=len(changeable))
+        if do == "cancel":
+            self._cancel_all(changeable)
+        elif do == "retry":
+            for job in changeable:
+                self._retry_one(job)
+        else:
+            for job in changeable:
+                self._reschedule_one(job, start)
+        skipped = matched - len(changeable)
+        why = ""
+        if skipped and do == "reschedule":
+            why = f"the job {_RETRY_DELAY_RULE}"
+        elif skipped:
+            why = f"cannot {do} a job that is {params['state']}"
+        return Action(matched=matched, changed=len(changeable), skipped=skipped, why=why, would_change=None)
+
+    def _join_group(self, entry: _FakeJob) -> None:
+        job = entry.job
+        if "group" not in job:
+            return
+        members = self._groups.setdefault(job["group"], [])
+        if "unique" in job:
+            waiting = [other for other in members if other.has_delay or self._is_held(other)]
+            for other in waiting:
+                if "unique" in other.job and other.job["kind"] == job["kind"] and other.job["attempts"] == 0:
+                    self._end(other, "cancelled")
+        members.insert(0 if "parallel" in job else len(members), entry)
+
+    def _is_held(self, entry: _FakeJob) -> bool:
+        members = self._groups.get(entry.job.get("group"))
+        return bool(members and members[0] is not entry and "parallel" not in entry.job)
+
+    def _put_schedule(self, name: str, spec: dict[str, Any], owner: str | None) -> Schedule:
+        _check_schedule(name, spec)
+        self._schedules[name] = cast(Schedule, {"name": name, **spec, "next": []})
+        return self._schedules[name].copy()
+
+    def _read_output(self, job: Job) -> bytes:
+        return self._find(job).output
+
+    def _work_with(self, config: _WorkerConfig) -> None:
+        self._handlers.update(config.handlers)
+        self.drain()
+
+    async def _work_async_with(self, config: _WorkerConfig) -> None:
+        import asyncio
+
+        self._handlers.update(config.handlers)
+        for call in self._due_calls(self._handlers):
+            try:
+                outcome = await asyncio.shield(call.run())  # run would take our cancellation for the handler's failure
+            except asyncio.CancelledError:
+                call.cancel()
+                self._finish(call, Snooze())
+                raise
+            self._finish(call, outcome)
+
+    def _request(self, method: str, path: str) -> bytes:
+        raise Error(f"FakeClient does not support {method} {path}")
+
+    def _find(self, job: Job | str) -> _FakeJob:
+        job_id = job if isinstance(job, str) else job["id"]
+        if job_id not in self._by_id:
+            raise Error(f"no such job: {job_id}", 404, "not_found")
+        return self._by_id[job_id]
+
+    def _by_priority(self) -> Iterator[_FakeJob]:
+        for entries in reversed(self._unfinished):
+            yield from entries.values()
+
+    def _due_calls(self, handlers: Mapping[str, Handler]) -> Iterator[_Call]:
+        with self._lock:
+            for entry in self._by_priority():
+                entry.job.pop("delayed", None)
+        while call := self._lease(self._by_priority(), handlers):
+            yield call
+
+    def _lease(self, entries: Iterable[_FakeJob], handlers: Mapping[str, Handler]) -> _Call | None:
+        """Begin an attempt of the first job that is due and has a handler."""
+        with self._lock:
+            due = (entry for entry in entries if _is_due(entry.job) and not self._is_held(entry))
+            entry = next((entry for entry in due if entry.job["kind"] in handlers), None)
+            if entry is None:
+                return None
+            job = entry.job
+            job["state"] = "leased"
+            job["attempts"] += 1
+            entry.last_error = ""
+            attempt = Attempt(
+                id=job["id"],
+                kind=job["kind"],
+                name=job.get("name", ""),
+                attempt=job["attempts"],
+                args=list(entry.args),
+                timeout=entry.timeout,
+                input=entry.input,
+                retries_left=entry.retries - entry.failures,
+                group=job.get("group", ""),
+                label=job.get("labels", [""])[0],
+                headers=dict(entry.headers),
+            )
+            entry.call = _Call(handlers[job["kind"]], attempt)
+            return entry.call
+
+    def _run(self, call: _Call) -> None:
+        """Run a handler in this thread, but a coroutine in another, since this one may be running a loop."""
+        outcome = call.start()
+        if isinstance(outcome, Awaitable):
+            with self._lock:
+                runner = self._idle_runners.pop() if self._idle_runners else _ThreadRunner()
+            outcome = _call_in_thread(partial(runner.finish, call, outcome)).result()
+            with self._lock:
+                self._idle_runners.append(runner)
+        if isinstance(outcome, KeyboardInterrupt):
+            raise outcome
+        self._finish(call, outcome)
+
+    def _finish(self, call: _Call, outcome: _Outcome) -> None:
+        entry = self._find(call.job.id)
+        job = entry.job
+        report = {}
+        if isinstance(outcome, BaseException):
+            report = _reject_invalid_delay(_failure_report(outcome))
+            call.log_failure(report, outcome)
+            _drop_tracebacks(outcome)
+        with self._lock:
+            entry.call = None
+            if job["state"] == "cancelled":
+                return
+            job["state"] = "queued"
+            if isinstance(outcome, _Content):
+                entry.output = outcome.body
+                job["output_bytes"] = len(outcome.body)
+                job["output_type"] = outcome.media_type
+                self._end(entry, "completed")
+            elif report.get("back"):
+                job["delayed"] = "snoozed"
+            elif report["final"] or entry.failures == entry.retries:
+                job["error"] = report["error"]
+                self._end(entry, "failed")
+            else:
+                entry.failures += 1
+                entry.last_error = report["error"]
+
+    def _end(self, entry: _FakeJob, state: Literal["completed", "failed", "cancelled"]) -> None:
+        job = entry.job
+        job["state"] = state
+        job["finished_at"] = datetime.now(timezone.utc).isoformat()
+        job.pop("delayed", None)
+        del self._unfinished[job["priority"]][job["id"]]
+        if "group" in job:
+            self._groups[job["group"]].remove(entry)
+        self._feed.append(job.copy())
+
+
+def _lower_ascii(text: str) -> str:
+    return re.sub("[A-Z]+", lambda match: match[0].lower(), text)
+
+
+def _error_contains(error: str, job_name: str, text: str) -> bool:
+    """Report whether an error or its key contains the text of a filter."""
+    return any(_lower_ascii(text) in _lower_ascii(form) for form in (error, _error_key(error, job_name)))
+
+
+def _error_key(error: str, job_name: str) -> str:
+    """Return the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go."""
+    if len(error.encode(errors="replace")) < _MIN_LONG_ERROR:
+        return _mask_error(error, job_name)
+    head, _, tail = error.partition(_ERROR_GAP)
+    start = _mask_error(head, job_name).encode()[:_KEY_HEAD_BYTES]
+    end = _mask_error(tail, job_name).encode()[-_KEY_TAIL_BYTES:]
+    return start.decode(errors="ignore") + _ERROR_GAP + end.decode(errors="ignore")
+
+
+def _mask_error(error: str, job_name: str) -> str:
+    key = error.replace(job_name, "{}") if len(job_name.encode()) > 3 else error
+    key = re.sub(_VOLATILE_TEXT, "#", key.replace("\0", ""))
+    word = _WORD_CHARACTERS
+    can_open = f"(?<![{word}])|(?<=[bru])(?<![{word}].)"  # not after a word, unless that is a prefix as in b'x'
+    quotes = "|".join(map(_quote_pattern, _CLOSING_MARKS))
+    return re.sub(f"(?s)(?:{can_open})(?:{quotes})", "'…'", key)
+
+
+def _quote_pattern(opening: str) -> str:
+    """Return the pattern of a quoted value: with escapes, else without, else long and truncated."""
+    ends = [rf"{mark}(?![{_WORD_CHARACTERS}{mark}\\$])" for mark in _CLOSING_MARKS[opening]]
+    closed = [value + end for value in (r"(?:\\.|[^\\])*?", ".*?") for end in ends]
+    return opening + "(?:" + "|".join(closed) + "|[^ ].{63,})"

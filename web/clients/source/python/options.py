@@ -1,0 +1,277 @@
+"""Validates options and filters against a node's limits, and prepares them for a request."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import re
+import time
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any, cast
+
+from .encoding import _duration, _parse_delay, _timestamp, _zero_if_negative
+from .errors import _describe, _invalid, log
+from .models import Duration, Filter, Job, Submission, _HeadersFunction
+
+# A node's limits, which FakeClient enforces.
+_DAY = 86400
+_MAX_DELAY = 366 * _DAY
+_DURATION_RANGES = {
+    "timeout": (0, 30 * _DAY),
+    "delay": (0, _MAX_DELAY),
+    "max_backoff": (0.001, _DAY),
+    "catch_up": (0, _MAX_DELAY),
+}
+_MAX_PRIORITY = 9
+_MAX_INTEGERS = {"priority": _MAX_PRIORITY, "retries": 100}
+_MAX_TEXT_BYTES = 255
+_MAX_ARGS_BYTES = 64 << 10
+_MAX_HEADERS_BYTES = 2 << 10  # of all names and values
+_MAX_SCHEDULE_BYTES = 4 << 10  # for the input, and again for the arguments
+_CRON_SHAPE = r"([\w*?,/-]+\s+){4}[\w*?,/-]+|@(hourly|daily|midnight|weekly|monthly|yearly|annually)"
+
+
+class _HeaderSource:
+    """Collects the headers of submits. It warns once for each cause of their loss, and again only after a success."""
+
+    def __init__(self, function: _HeadersFunction | None) -> None:
+        if function is not None and not callable(function):
+            raise TypeError(f"headers must be a function that returns a mapping, not {type(function).__name__}")
+        self._function = function
+        self._warned: dict[str, object] = {}  # by cause
+
+    def collect(self, explicit: Mapping[str, str] | None = None) -> dict[str, str]:
+        """Return the function's headers and the explicit ones. Raise Error only if the latter are invalid."""
+        given = {} if explicit is None else _check_headers(explicit)
+        if self._function is None:
+            return given
+        try:
+            result = self._function()
+        except Exception as error:
+            self._warn("failed", f"the headers function failed: {_describe(error)}")
+            return given
+        self._warned.pop("failed", None)
+        if result is None:
+            return given
+        try:
+            merged = _check_headers({**result, **given} if isinstance(result, Mapping) else result)
+        except Exception as error:
+            self._warn("invalid", f"the result of the headers function is invalid: {error}")
+            return given
+        self._warned.pop("invalid", None)
+        return merged
+
+    def record(self, is_stored: bool) -> None:
+        """Note whether a node stored the headers of a submit."""
+        if is_stored:
+            self._warned.pop("not stored", None)
+        else:
+            self._warn("not stored", "a node runs an earlier release; upgrade both nodes")
+
+    def _warn(self, cause: str, reason: str) -> None:
+        first = object()
+        if self._warned.setdefault(cause, first) is first:  # atomic; a fork could copy a held lock
+            log.warning("dropping the headers of jobs: %s", reason)
+
+
+def _check_headers(headers: object) -> dict[str, str]:
+    """Return a copy of a job's headers, or raise Error as a node does. The error never quotes a value."""
+    if not isinstance(headers, Mapping):
+        raise _invalid(f"headers: must be a mapping of strings, not {type(headers).__name__}")
+    encoded = {}
+    for name, value in headers.items():
+        if not isinstance(name, str) or not name:
+            raise _invalid("headers: a name must be a string, and not empty")
+        if not isinstance(value, str):
+            raise _invalid(f"headers: the value of {name[:64]!r} must be a string, not {type(value).__name__}")
+        if re.search(r"[\ud800-\udfff]", name + value):
+            raise _invalid(f"headers: {name[:64]!r} or its value is not valid UTF-8")
+        encoded[name.encode()] = value.encode()
+    _check_size("headers", b"".join([*encoded, *encoded.values()]), _MAX_HEADERS_BYTES)
+    return {name.decode(): value.decode() for name, value in encoded.items()}  # a form and JSON differ on an Enum
+
+
+def _options_to_send(submission: Submission) -> dict[str, Any]:
+    options = dict(submission.options)
+    if "delay" in options:
+        options["delay"] = _zero_if_negative(options["delay"])
+    return options
+
+
+def _check_kind(kind: str) -> None:
+    if not kind:
+        raise ValueError("a kind must not be empty")
+    if not re.fullmatch(r"[A-Za-z0-9._+@-]{1,63}", kind):
+        raise _invalid(f"invalid kind {kind!r}; a kind has 1 to 63 of A-Z a-z 0-9 . _ + @ -")
+
+
+def _reject_invalid_delay(report: dict[str, Any]) -> dict[str, Any]:
+    """Return the report, or the failure that a worker reports after a node has rejected the report's delay."""
+    try:
+        _parse_delay(report["retry_after"] or 0)
+    except ValueError as invalid:
+        return {"error": f"the result was rejected: {invalid}", "final": False}
+    return report
+
+
+def _check_options(options: Mapping[str, Any]) -> None:
+    """Raise Error as a node does if one of the given options of a job or a schedule is invalid."""
+    for name, value in options.items():
+        if name in _MAX_INTEGERS:
+            _check_range(name, value, _MAX_INTEGERS[name])
+        elif name in _DURATION_RANGES:
+            _check_duration(name, value, *_DURATION_RANGES[name])
+        elif name in ("name", "label", "group"):
+            _check_size(name, str(value), _MAX_TEXT_BYTES)
+    args = " ".join(map(str, options.get("args", ())))
+    if "\0" in args:
+        raise _invalid("args: an argument has a zero byte; send binary data as the input")
+    _check_size("args", args, _MAX_ARGS_BYTES)
+    if "delay" in options and "run_at" in options:
+        raise _invalid("delay: give delay or run_at, not both")
+    if "run_at" in options:
+        _check_run_at(str(_timestamp(options["run_at"])))
+    if options.get("ack", "both") not in ("both", "local"):
+        raise _invalid(f"ack: {options['ack']!r} is not local or both")
+
+
+def _check_schedule(name: str, spec: Mapping[str, Any]) -> None:
+    """Like _check_options for a schedule. It checks only the shape of the cron expression and the zone."""
+    cron, zone = str(spec.get("cron")), spec["zone"] or "UTC"
+    if not re.fullmatch(r"\w[\w.+@:-]{0,99}", name, re.ASCII):
+        raise _invalid(f"name: {name!r} is not 1 to 100 of A-Z a-z 0-9 . _ + @ : -; example: nightly")
+    if not re.fullmatch(_CRON_SHAPE, cron.strip().lower()):
+        raise _invalid(f'cron: {cron!r} is not five fields or a shorthand such as @daily; example: "30 2 * * *"')
+    if not re.fullmatch(r"[A-Z][\w+-]*(/[\w+-]+)*", zone) or zone == "Local":
+        raise _invalid(f"zone: {zone!r} is not an IANA time zone; example: Europe/Berlin")
+    _check_kind(spec["kind"])
+    _check_options(spec)
+    # Unlike the query of a submit, JSON has types.
+    for member in _MAX_INTEGERS:
+        if isinstance(spec.get(member), str):
+            raise _invalid(f"{member}: {spec[member]!r} is not a number")
+    args = spec.get("args", ())
+    if not all(isinstance(arg, str) for arg in args):
+        raise _invalid("args: is not a list of strings")
+    _check_size("args", " ".join(args) + " ", _MAX_SCHEDULE_BYTES)
+    _check_size("data", base64.b64decode(spec["data"]), _MAX_SCHEDULE_BYTES)
+
+
+def _check_range(name: str, value: object, maximum: int) -> None:
+    """Raise Error unless value is a whole number in range. A node accepts 3.0, but not 3.000, which may mean 3000."""
+    text = str(value)
+    with contextlib.suppress(ValueError):
+        if float(text.encode()) in range(maximum + 1) and not re.search(r"[1-9]0*\.000$", text):
+            return
+    raise _invalid(f"{name}: {text} is not a whole number from 0 to {maximum}")
+
+
+def _check_duration(name: str, value: Duration, minimum: float, maximum: float) -> None:
+    has_days_after_other_unit = re.search(r"[a-z].*[dw]", str(_duration(value)))
+    with contextlib.suppress(ValueError):
+        if minimum <= _parse_delay(value) <= maximum and not has_days_after_other_unit:
+            return
+    raise _invalid(f"{name}: {value!r} is not a duration from {minimum}s to {maximum // _DAY}d; example: 10m")
+
+
+def _check_run_at(text: str) -> None:
+    if _parse_time("run_at", text) - time.time() > _MAX_DELAY:
+        raise _invalid(f"run_at: {text!r} is more than {_MAX_DELAY // _DAY} days ahead")
+
+
+def _parse_time(name: str, text: str) -> float:
+    """Return the Unix time of a text in any form that a node accepts, or raise Error."""
+    pattern = r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d)(?:(:\d\d)(\.\d+)?)?(?:Z| ?([-+ ])(\d\d)(?::?(\d\d))?)"
+    if match := re.fullmatch(pattern, text.strip().upper()):
+        minute, second, fraction, sign, zone_hours, zone_minutes = match.groups("")
+        zone = f"{'-' if sign == '-' else '+'}{zone_hours or '00'}:{zone_minutes or '00'}"
+        with contextlib.suppress(ValueError):  # before Python 3.11, fromisoformat reads only this form
+            return datetime.fromisoformat(minute + second + zone).timestamp() + float(fraction or 0)
+    raise _invalid(f"{name}: {text!r} is not an RFC 3339 time with a zone")
+
+
+def _parse_since(text: str) -> float:
+    """Return the Unix time of a time, a date, or a duration before now."""
+    with contextlib.suppress(ValueError):
+        return time.time() - _parse_delay(text)
+    is_date = re.fullmatch(r"\d{4}-\d\d-\d\d", text)
+    return _parse_time("since", text + "T00:00Z" if is_date else text)
+
+
+def _start_delay(options: Mapping[str, Any]) -> float:
+    """Return the seconds from now to the valid delay or run_at of options."""
+    if "run_at" in options:
+        return _parse_time("run_at", str(_timestamp(options["run_at"]))) - time.time()
+    return _parse_delay(options.get("delay", 0))
+
+
+def _check_size(name: str, value: str | bytes, maximum: int) -> None:
+    size = len(value.encode(errors="surrogateescape") if isinstance(value, str) else value)
+    if size > maximum:
+        raise _invalid(f"{name}: has {size} bytes, at most {maximum} are allowed")
+
+
+def _check_grouping(options: Mapping[str, Any]) -> Job:
+    """Return the fields of a job that describe its group."""
+    modes = {name: True for name in ("unique", "parallel") if name in options}
+    if len(modes) > 1 or ("unique" in modes and options.get("key")):
+        raise _invalid("unique: cannot be combined with parallel or a key")
+    if "group" not in options:
+        if modes:
+            raise _invalid(f"{next(iter(modes))}: needs a group; example: acct-7")
+        return cast(Job, {})
+    group = str(options["group"])
+    if not re.fullmatch(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+", group):
+        raise _invalid(f"group: {group!r} is empty, or is not text without control characters; example: acct-7")
+    return cast(Job, {"group": group, **modes})
+
+
+def _filter_params(where: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a Filter with the API's names and values."""
+    params: dict[str, Any] = {}
+    for name, value in where.items():
+        if name not in Filter.__annotations__:
+            raise TypeError(f"unknown filter {name!r}; the filters are {', '.join(Filter.__annotations__)}")
+        values = list(value) if isinstance(value, (list, tuple, set)) else [value]
+        if not values or None in values or "" in values:  # a node would ignore it, and select more jobs
+            raise ValueError(f"the filter {name} is {value!r}; give a value, or omit the filter")
+        for item in values:
+            _check_text(name, item)
+        if name == "error_key":
+            params[name] = [str(key) for key in values]
+        elif values != [value]:
+            raise TypeError(f"the filter {name} takes one value, not {value!r}")
+        elif name == "since":
+            params[name] = value.isoformat() if isinstance(value, datetime) else _duration(value)
+        else:
+            params["q" if name == "search" else name] = value if isinstance(value, str) else str(value)
+    return params
+
+
+def _action_filter(where: Mapping[str, Any]) -> dict[str, Any]:
+    """Like _filter_params, but refuse the empty filter, which matches all jobs."""
+    if not where:
+        raise TypeError('give a job, its ID, or a filter such as kind="mail"')
+    return _filter_params(where)
+
+
+def _reject_filter(where: Mapping[str, Any], dry_run: bool) -> None:
+    """Raise an error if a call for one job also has the options of a filter."""
+    if where or dry_run:
+        raise TypeError(f"{next(iter(where), 'dry_run')} cannot be combined with a job; give a job or a filter")
+
+
+def _arg_list(args: Sequence[str]) -> list[str] | None:
+    if isinstance(args, str):
+        raise TypeError(f"args must be a list of strings, such as [{args!r}]")
+    values = list(args)
+    for value in values:
+        _check_text("an element of args", value)
+    return values or None
+
+
+def _check_text(name: str, value: object) -> None:
+    """Raise TypeError if a text option is a collection, which a query would split into several values."""
+    if isinstance(value, (dict, list, tuple, set, frozenset)):
+        raise TypeError(f'{name} must be a string, not {value!r}; example: "acct-7"')

@@ -1,0 +1,343 @@
+"""HTTP requests to a node: connections, TLS, reachability and the parsing of responses."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import http.client
+import io
+import ipaddress
+import json
+import math
+import os
+import re
+import ssl
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, cast
+from urllib.parse import urlencode, urlsplit
+
+from .encoding import _duration, _given
+from .errors import Error, Unavailable, log
+
+# Times are in seconds.
+_RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long poll, counts as frozen
+_REFUSAL_INTERVAL = 60.0  # between warnings about refusals with the same code
+
+_LARGE_BODY = 1 << 20
+
+_TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
+_NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
+
+
+@dataclass
+class _Request:
+    """A request that is safe to repeat."""
+
+    method: str
+    path: str
+    query: Mapping[str, object] = field(default_factory=dict)
+    body: bytes = b""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    wait: float = 0
+    """The length of a long poll."""
+    parse: Callable[[bytes], object] | None = None
+    """Decodes a successful response, or raises ValueError if it is not a node's.
+
+    With parse, any response of a proxy but 413 means that the node is unavailable.
+    """
+    tried: dict[_Node, _Failure] = field(default_factory=dict)
+    """Failures that count as the first try at their nodes."""
+    has_stored_headers: bool = False
+    """Set by the response to a submit."""
+
+    def target(self) -> str:
+        parameters = _given(self.query)
+        if self.wait:
+            parameters["wait"] = _duration(self.wait)
+        if not parameters:
+            return self.path
+        return self.path + "?" + urlencode(parameters, doseq=True, errors="surrogateescape")
+
+
+@dataclass
+class _Failure:
+    """Why one node did not serve a request that another node might serve."""
+
+    error: Error
+    retry_after: float = 0
+
+
+def _combine(failures: list[_Failure]) -> Error:
+    """Return the error of a request that failed at every node. It is Unavailable if waiting may help."""
+    errors = [failure.error for failure in failures]
+    busy = [error for error in errors if isinstance(error, Unavailable) and error.status]
+    rejected = [error for error in errors if not isinstance(error, Unavailable)]
+    cause = (busy or rejected or errors)[0]
+    return type(cause)("; ".join(map(str, errors)), cause.status, cause.code)
+
+
+def _is_unreachable(error: Error) -> bool:
+    """Report whether a node gave no response of its own. A proxy's rate limit is a refusal, like a node's."""
+    return isinstance(error, Unavailable) and not error.code and error.status != 429
+
+
+class _Reachability:
+    """What the clients of a process know about a set of nodes. It warns once for each change."""
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()  # guards the fields below; a signal handler may submit
+        self.epoch = 0  # counts the changes of _is_down; a request of an earlier epoch changes nothing
+        self._is_down = False
+        self._url = ""  # the node that the last warning named as being in use
+        self._quiet_until: dict[object, float] = {}  # by the code or status of a refusal
+
+    def record_success(self, epoch: int, url: str) -> None:
+        if self._is_down and self._change(epoch, is_down=False):
+            self._url = url
+            log.warning("%s is reachable again", url)
+
+    def record_switch(self, url: str, cause: Error) -> None:
+        with self._lock:
+            previous, self._url = self._url, url
+        if url == previous:
+            return
+        if _is_unreachable(cause):
+            log.warning("switched to %s: %s", url, cause)
+        else:
+            self.warn_refusal(f"switched to {url}", cause)
+
+    def record_failures(self, epoch: int, failures: list[_Failure]) -> None:
+        """Note that a request has failed at every node."""
+        refusals = [failure.error for failure in failures if not _is_unreachable(failure.error)]
+        if not refusals and self._change(epoch, is_down=True):
+            log.warning("no node is reachable: %s", _combine(failures))
+        for error in refusals:
+            if isinstance(error, Unavailable):  # the caller raises or logs any other
+                self.warn_refusal("a node refuses requests for now", error)
+
+    def warn_refusal(self, message: str, error: Error) -> None:
+        """Log a refusal, unless one with the same code was logged within _REFUSAL_INTERVAL."""
+        code = error.code or error.status
+        now = time.monotonic()
+        with self._lock:
+            if now < self._quiet_until.get(code, -math.inf):
+                return
+            self._quiet_until[code] = now + _REFUSAL_INTERVAL
+        log.warning("%s: %s", message, error)
+
+    def _change(self, epoch: int, *, is_down: bool) -> bool:
+        with self._lock:
+            if epoch != self.epoch or is_down == self._is_down:
+                return False
+            self.epoch += 1
+            self._is_down = is_down
+            return True
+
+
+# By process ID and URLs. A forked child must not wait for its parent's locks.
+_reachabilities: dict[tuple[int, frozenset[str]], _Reachability] = {}
+
+
+def _split_nodes(nodes: str | Sequence[str]) -> list[str]:
+    """Return the addresses in a text or a list of texts. It follows SplitURLs in web/workloop/urls.go."""
+    addresses: list[str] = []
+    for text in map(_trim, [nodes] if isinstance(nodes, str) else nodes):
+        is_url_with_user = re.fullmatch(r"(\w+://)?[^/@]*@[^@,\s]*", text)  # its password may contain a separator
+        addresses += [text] if is_url_with_user else re.findall(r"[^\s,\ufeff]+", text)
+    return addresses
+
+
+def _check_url(address: str, default_scheme: str) -> str:
+    """Return a node's URL without any user and password, which are never sent and must not be logged."""
+    url = re.sub(r"^([^/]*//)[^/?#]*@", r"\1", address if "://" in address else f"{default_scheme}://{address}")
+    with contextlib.suppress(ValueError):  # its message may quote a password
+        parts = urlsplit(url)
+        _ = parts.port  # raises if it is invalid
+        if parts.scheme in ("http", "https") and parts.hostname:
+            return parts.geturl().rstrip("/")
+    redacted = re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", address)
+    raise ValueError(f"invalid node URL {redacted!r}; example: https://10.0.0.1:5000")
+
+
+class _Node:
+    """A node's address and its idle connections."""
+
+    def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
+        self.url = url
+        parts = urlsplit(url)
+        self.takes_batches: bool | None = None  # of submits; None until a response tells
+        self._host = cast(str, parts.hostname)
+        self._port = parts.port or (443 if parts.scheme == "https" else 80)
+        self._prefix = parts.path.rstrip("/")
+        self._tls = tls if parts.scheme == "https" else None
+        self._idle: list[http.client.HTTPConnection] = []  # append and pop are atomic
+        self._pid = os.getpid()
+
+    def is_private(self) -> bool:
+        """Report whether other machines cannot read the traffic."""
+        if self._tls or self._host == "localhost":
+            return True
+        try:
+            return ipaddress.ip_address(self._host).is_loopback
+        except ValueError:
+            return False
+
+    def close(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._idle.pop().close()
+
+    def request(self, request: _Request, authorization: dict[str, str], timeout: float) -> Any:
+        """Return the body of a successful response, or a _Failure. Raise Error if the request is at fault."""
+        headers = {**request.headers, **authorization, "Content-Length": str(len(request.body))}
+        timeout += request.wait
+        try:
+            response, content = self._exchange(request.method, request.target(), request.body, headers, timeout)
+        except ssl.SSLCertVerificationError as error:
+            return _Failure(Error(f"{self.url}: {error.verify_message}; check the address and WORKMANAGER_CA"))
+        except (OSError, http.client.HTTPException) as error:
+            return _Failure(Unavailable(f"{self.url}: {error}"))
+        if warning := response.getheader("Workmanager-Warning"):
+            log.warning("%s", warning)
+        if response.status // 100 == 2:
+            if request.path.startswith(("/v1/kinds/", "/v1/jobs/batch")):
+                self.takes_batches = response.headers["Workmanager-Batch"] == "jobs"
+                request.has_stored_headers = response.headers["Workmanager-Headers-Stored"] == "true"
+            if request.parse is None:
+                return content
+            if response.status == 204 and request.path.startswith("/v1/work/"):  # no job is due
+                return None
+            with contextlib.suppress(ValueError):
+                return request.parse(content)
+        detail, code = _parse_problem(response.status, content)
+        is_proxy_outage = request.parse is not None and not code and response.status != 413
+        if response.status in _TEMPORARY_STATUSES or is_proxy_outage:
+            seconds = response.getheader("Retry-After", "")
+            retry_after = int(seconds) if seconds.isdecimal() else 0
+            return _Failure(Unavailable(f"{self.url}: {detail}", response.status, code), retry_after)
+        if code == "no_route":
+            detail += " (the node may need an upgrade)"
+        if response.status in _NODE_STATUSES or code == "no_route":
+            return _Failure(Error(f"{self.url}: {detail}", response.status, code))
+        raise Error(detail, response.status, code)
+
+    def _exchange(
+        self, method: str, path: str, body: bytes, headers: dict[str, str], timeout: float
+    ) -> tuple[http.client.HTTPResponse, bytes]:
+        while True:
+            connection = self._connection()
+            is_reused = connection.sock is not None
+            try:
+                if not is_reused:
+                    connection.connect()
+                if connection.sock.gettimeout() != timeout:  # setting it is a system call
+                    connection.sock.settimeout(timeout)
+                if len(body) >= _LARGE_BODY:
+                    with contextlib.closing(connection):
+                        return _upload(connection, method, self._prefix + path, body, headers)
+                with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # the response may have the reason
+                    _send_request(connection, method, self._prefix + path, body, headers)
+                response = connection.getresponse()
+                content = response.read()
+            except BaseException as error:
+                connection.close()
+                if is_reused and isinstance(error, (ConnectionError, ssl.SSLError)):
+                    continue  # the node had closed the idle connection
+                raise
+            self._idle.append(connection)
+            return response, content
+
+    def _connection(self) -> http.client.HTTPConnection:
+        if self._pid != os.getpid():  # a forked child must not share its parent's connections
+            self.close()
+            self._pid = os.getpid()
+        with contextlib.suppress(IndexError):
+            return self._idle.pop()
+        if self._tls:
+            return http.client.HTTPSConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT, context=self._tls)
+        return http.client.HTTPConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT)
+
+
+def _send_request(
+    connection: http.client.HTTPConnection, method: str, path: str, body: bytes, headers: dict[str, str]
+) -> None:
+    """Send a request in one write. http.client writes the body separately, which wakes the node twice."""
+    parts: list[bytes] = []
+    connection.send = parts.append  # type: ignore[assignment, method-assign]
+    try:
+        connection.request(method, path, body, headers)
+    finally:
+        del connection.send
+    connection.send(b"".join(parts))
+
+
+def _upload(
+    connection: http.client.HTTPConnection, method: str, path: str, body: bytes, headers: dict[str, str]
+) -> tuple[http.client.HTTPResponse, bytes]:
+    """Send a large body only once the node accepts it. Otherwise a broken pipe would hide the node's reason."""
+    connection.request(method, path, None, {**headers, "Expect": "100-continue"})
+    with http.client.HTTPResponse(connection.sock, method=method) as response:
+        if response.fp.peek().startswith(b"HTTP/1.1 100"):
+            with contextlib.suppress(ConnectionError, ssl.SSLError):  # the response may have the reason
+                connection.send(io.BytesIO(body))  # as a stream, so that the timeout applies to each block
+        response.begin()
+        return response, response.read()
+
+
+def _decode_json(content: bytes) -> Any:
+    """Decode a response. An empty response is None."""
+    try:
+        return json.loads(content) if content else None
+    except ValueError:
+        raise Error(f"the response is not JSON; check the node's URL: {content[:100]!r}") from None
+
+
+def _parse_object(member: str, content: bytes) -> dict[str, Any]:
+    """Decode a JSON object that has the given member, or raise ValueError."""
+    value = json.loads(content.decode())
+    if not isinstance(value, dict) or member not in value:
+        raise ValueError(f"no member {member}")
+    return value
+
+
+def _parse_problem(status: int, content: bytes) -> tuple[str, str]:
+    """Return the detail and the code of an error response. A proxy's response has no code."""
+    with contextlib.suppress(ValueError):
+        problem = _parse_object("code", content)
+        if isinstance(problem["code"], str) and isinstance(problem.get("detail"), str):
+            return problem["detail"], problem["code"]
+    return f"HTTP {status} {content[:200].decode(errors='replace').strip()}", ""
+
+
+def _tls_context(path: str | os.PathLike[str], copy: str | None) -> ssl.SSLContext:
+    """Return a context that trusts the CA in a file, else its copy in base64, else the system's."""
+    if copy and not (path and os.access(path, os.R_OK)):
+        return ssl.create_default_context(cadata=base64.b64decode(copy))
+    try:
+        text = _read_text(path) if path else ""
+        if certificates := re.findall(r"(?a)-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----", text):
+            return ssl.create_default_context(cadata="\n".join(certificates))
+        return ssl.create_default_context(cafile=path or None)  # OpenSSL reads another form, or gives the reason
+    except OSError as error:
+        raise ValueError(f"cannot load the CA certificate {path}: {error}") from error
+
+
+def _read_text(path: str | os.PathLike[str]) -> str:
+    """Return a file in UTF-8 or UTF-16, with any byte order mark. It follows Text in jobs/text.go."""
+    with open(path, "rb") as file:
+        data = file.read()
+    encoding = "utf-8"
+    if data[:2] == b"\xff\xfe" or data[1:2] == b"\0":
+        encoding = "utf-16-le"
+    elif data[:2] == b"\xfe\xff" or data[:1] == b"\0":
+        encoding = "utf-16-be"
+    return data.decode(encoding, "replace")
+
+
+def _trim(text: str) -> str:
+    """Remove a byte order mark, the surrounding whitespace, and the quotes that Docker's --env-file keeps."""
+    text = text.strip().removeprefix("\ufeff").strip()
+    return re.sub(r"""(?s)^(["'])(.*)\1$""", r"\2", text)

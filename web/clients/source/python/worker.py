@@ -1,0 +1,592 @@
+"""The worker, which leases jobs, renews their leases and reports their outcomes."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import itertools
+import math
+import os
+import re
+import socket
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Any
+
+from .batching import _batch_request, _line_error, _LineQueue
+from .encoding import _base64, _Content, _decode_arg, _segment, _to_json
+from .errors import Error, Unavailable, log
+from .execution import (
+    _MAX_INLINE_OUTPUT,
+    _TICK,
+    _TIMED_OUT,
+    _UNWIND_TIMEOUT,
+    Attempt,
+    Handler,
+    _Call,
+    _drop_tracebacks,
+    _failure_report,
+    _NewRunner,
+    _Outcome,
+    _Start,
+    _StartCallback,
+    _WorkerConfig,
+)
+from .transport import _RESPONSE_TIMEOUT, _TEMPORARY_STATUSES, _parse_object, _Request
+
+if TYPE_CHECKING:
+    from .client import Client
+
+# Times are in seconds.
+_LEASE_POLL = 2.0  # a worker's long poll, which a stop has to wait for
+_MAX_RENEWAL_INTERVAL = 3.0  # bounds how late a handler learns that its job was cancelled
+_FINAL_REPORT_TIMEOUT = 15.0
+_STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its timeout by this long
+_ROTATION_TIME = 60.0  # how long a worker leases one kind at a time after a node rejected its list
+
+_MAX_LEASES = 256  # per request
+_MAX_RENEWALS = 1000
+_MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have no room
+_RESEND_DELAY = 2.0
+
+_LOST_LEASE_STATUSES = (403, 404, 410)
+
+
+class _KindRotation:
+    """Chooses the kinds of each lease request: all at once, or each in turn while the nodes reject the list."""
+
+    def __init__(self, kinds: list[str]) -> None:
+        self._kinds = kinds
+        self._turns = itertools.cycle(kinds)
+        self._until = -math.inf
+        self._empty_turns = 0
+
+    def start(self) -> None:
+        self._until = time.monotonic() + _ROTATION_TIME
+
+    def next(self) -> tuple[list[str], float]:
+        """Return the kinds to request, and the length of the long poll."""
+        if time.monotonic() >= self._until:
+            return self._kinds, _LEASE_POLL
+        is_idle = self._empty_turns >= len(self._kinds)
+        return [next(self._turns)], 1 / len(self._kinds) if is_idle else 0
+
+    def record(self, leased: int) -> None:
+        self._empty_turns = 0 if leased else self._empty_turns + 1
+
+
+@dataclass(eq=False)
+class _Lease:
+    ticket: str
+    call: _Call
+    input_bytes: int
+    deadline: float  # of the job's timeout, on the monotonic clock
+    stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
+    is_started: bool = False  # whether the handler may have seen the job
+    on_start: _StartCallback | None = None  # set while Attempt._start waits for the node
+
+    @property
+    def job(self) -> Attempt:
+        return self.call.job
+
+
+def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
+    """Return the lease for a job of a LeaseBatch."""
+    job = Attempt(
+        id=leased["id"],
+        kind=leased["action"]["kind"],
+        name=leased.get("name", ""),
+        attempt=leased.get("run_attempt") or leased["attempt"],
+        args=[_decode_arg(arg) for arg in leased["action"].get("args", [])],
+        timeout=leased["needs"].get("timeout"),
+        input=base64.b64decode(leased.get("input", "")),
+        retries_left=leased.get("retries_left"),
+        group=leased.get("group", ""),
+        label=leased.get("label", ""),
+        headers=leased.get("headers") or {},
+    )
+    deadline = time.monotonic() + (job.timeout or math.inf)
+    return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"], deadline)
+
+
+class _Report:
+    """The start or the outcome of an attempt, as POST /v1/leases takes it."""
+
+    def __init__(self, lease: _Lease, outcome: dict[str, Any]) -> None:
+        self.lease = lease
+        self.outcome = outcome
+        self.line = _to_json({"lease": lease.ticket, **outcome}).encode() + b"\n"
+
+
+class _Worker:
+    """The state of Client.work: a thread per slot, and one each to lease, renew, report and send progress."""
+
+    def __init__(self, client: Client, config: _WorkerConfig, new_runner: _NewRunner) -> None:
+        self.signals = 0  # how many have arrived
+        self.is_aborted = False  # stop without waiting for the handlers
+        self._client = client
+        self._config = config
+        self._new_runner = new_runner
+        self._renewal_interval = min(config.lease / 3, _MAX_RENEWAL_INTERVAL)
+        self._renewals_per_request = _MAX_RENEWALS
+        self._has_warned_of_starts = False
+        self._error: Exception | None = None  # why the worker cannot continue
+        self._stopping = threading.Event()
+        self._closed = threading.Event()
+        self._ready: SimpleQueue[_Lease | None] = SimpleQueue()
+        self._lock = threading.RLock()  # guards the fields below
+        self._may_lease = threading.Condition(self._lock)
+        self._may_report = threading.Condition(self._lock)
+        self._slot_threads: list[threading.Thread] = []  # started on demand
+        self._slots: set[_Lease] = set()  # a cancelled handler keeps its slot until it returns
+        self._running: set[_Lease] = set()  # the outcome is still open
+        self._held: set[str] = set()  # tickets to renew, until the node has the outcome
+        self._reports: _LineQueue[_Report] = _LineQueue()
+
+    def run(self) -> None:
+        try:
+            for loop in self._renew_loop, self._progress_loop, self._report_loop:
+                self._start(loop)
+            leasing = self._new_thread(self._lease_loop)
+            try:
+                leasing.start()  # it may lease jobs before this call returns
+                self._supervise(self._should_stop, math.inf)
+            except BaseException:  # from the application's signal handler
+                self.is_aborted = True
+                raise
+            finally:
+                self._shut_down(leasing)
+        finally:
+            self._stop_leasing()
+            self._closed.set()
+            with self._lock:
+                self._may_report.notify()
+        if self._error:
+            raise self._error
+        if self._held:
+            raise Unavailable(f"stopped without reporting {len(self._held)} jobs; they will run again")
+
+    def report_start(self, job: Attempt, done: _StartCallback) -> None:
+        """Implement Attempt._start."""
+        with self._lock:
+            for lease in self._running:
+                if lease.job is job:
+                    lease.on_start = done
+                    self._report(lease, start=True)
+                    return
+        job.cancelled.set()
+        done("lease_ended")
+
+    def _should_stop(self) -> bool:
+        if self.signals or self.is_aborted or self._error:
+            return True
+        return self._config.stop is not None and self._config.stop.is_set()
+
+    def _start(self, loop: Callable[[], None]) -> threading.Thread:
+        thread = self._new_thread(loop)
+        thread.start()
+        return thread
+
+    def _new_thread(self, loop: Callable[[], None]) -> threading.Thread:
+        def run() -> None:
+            try:
+                loop()
+            except Exception as error:
+                self._error = self._error or error
+
+        # A daemon, because a handler that ignores cancellation must not keep the process alive.
+        return threading.Thread(target=run, name="workmanager" + loop.__name__, daemon=True)
+
+    def _supervise(self, is_done: Callable[[], bool], timeout: float) -> None:
+        """Enforce the jobs' timeouts until is_done() or for timeout seconds."""
+        deadline = time.monotonic() + timeout
+        while not is_done() and time.monotonic() < deadline:
+            time.sleep(_TICK)
+            self._cancel_overdue()
+            self._check_stuck()
+            if self._error:
+                self._cancel_starting()
+
+    def _cancel_overdue(self) -> None:
+        with self._lock:
+            overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
+        for lease in overdue:
+            reason = f"{_TIMED_OUT}{lease.job.timeout:g} s"
+            if self._cancel(lease, reason):
+                self._report(lease, error=reason)
+
+    def _cancel_starting(self) -> None:
+        """Release the jobs that wait for the reply to their start, which a rejected worker would never get."""
+        for lease in self._running_leases():
+            if lease.on_start and self._cancel(lease, "the worker is stopping"):
+                self._report(lease, back=True)
+
+    def _check_stuck(self) -> None:
+        """Log the cancelled handlers that do not return, and stop a worker that has lost all its slots to them."""
+        now = time.monotonic()
+        with self._lock:
+            cancelled = [lease for lease in self._slots if lease.job.cancelled.is_set()]
+        for lease in cancelled:
+            if now >= lease.stuck_at and not lease.job._is_quiet:
+                lease.stuck_at = math.inf
+                log.warning("job %s: the handler is stuck: it ignores job.cancelled, and keeps its slot", lease.job.id)
+        lost = sum(now >= lease.deadline + _STUCK_LIMIT for lease in cancelled)
+        if lost == self._config.concurrency and not self._error:
+            self._error = Error(f"all {lost} slots have been stuck for {_STUCK_LIMIT:g} s in handlers that timed out")
+
+    def _stop_leasing(self) -> None:
+        """End the lease loop, and each slot's thread after its job."""
+        with self._lock:
+            self._stopping.set()
+            self._may_lease.notify()
+            for _ in self._slot_threads:
+                self._ready.put(None)
+
+    def _shut_down(self, leasing: threading.Thread) -> None:
+        self._stop_leasing()
+        timeout = self._config.shutdown_timeout
+        running = sum(not lease.job._is_quiet for lease in self._running_leases())
+        if running and not self.is_aborted:
+            if timeout == math.inf:
+                log.warning("stopping: waiting for %d running jobs", running)
+            else:
+                log.warning("stopping: waiting up to %g s for %d running jobs", timeout, running)
+        self._supervise(lambda: not self._running or self.signals > 1 or self.is_aborted, timeout)
+        unfinished = [lease for lease in self._running_leases() if self._cancel(lease, "the worker is stopping")]
+        self._supervise(lambda: not any(thread.is_alive() for thread in self._slot_threads), _UNWIND_TIMEOUT)
+        for lease in unfinished:
+            self._report(lease, back=True)
+        self._supervise(lambda: not leasing.is_alive(), _LEASE_POLL + 1)
+        self._supervise(lambda: not self._held, 1 if self._error else _FINAL_REPORT_TIMEOUT)
+
+    def _running_leases(self) -> list[_Lease]:
+        with self._lock:
+            return list(self._running)
+
+    def _pause_after(self, error: Error, action: str, delay: float = 1) -> None:
+        """Log an error and pause, or raise the error if retrying cannot help."""
+        is_temporary = isinstance(error, Unavailable) or error.status >= 500 or error.status == 413
+        if not is_temporary:
+            raise error
+        self._warn_retry(error, action)
+        self._closed.wait(delay)
+
+    def _warn_retry(self, error: Error, action: str) -> None:
+        if not isinstance(error, Unavailable):  # the client has logged that
+            self._client._reachability().warn_refusal(f"cannot {action}, retrying", error)
+
+    def _lease_loop(self) -> None:
+        config = self._config
+        name = config.name or re.sub(r"[^!-~]", "_", f"{socket.gethostname()[:80]}-{os.getpid()}")
+        rotation = _KindRotation(list(config.handlers))
+        while True:
+            with self._lock:
+                self._may_lease.wait_for(lambda: self._should_lease() or self._stopping.is_set())
+                count = min(config.concurrency - len(self._slots), _MAX_LEASES)
+            if self._stopping.is_set():
+                return
+            kinds, wait = rotation.next()
+            path = "/v1/work/" + ",".join(map(_segment, kinds))
+            query = {"worker": name, "lease": config.lease, "jobs": count}
+            request = _Request("POST", path, query, wait=wait, parse=partial(_parse_object, "jobs"))
+            try:
+                batch = self._client._try_nodes(request, retry_for=5)
+            except Error as error:
+                if len(kinds) > 1 and error.code == "invalid":
+                    rotation.start()
+                else:
+                    self._pause_after(error, "lease jobs")
+                continue
+            jobs = batch["jobs"] if batch else []
+            rotation.record(len(jobs))
+            leases = []
+            for leased in jobs:
+                kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
+                leases.append(_new_lease(leased, config.handlers[kind]))
+            self._accept(leases)
+            del leases
+
+    def _should_lease(self) -> bool:
+        """Report whether a slot is free and every leased job has started.
+
+        Short jobs end as they start, so one request then fills all slots. Without the second condition the
+        slots form two groups that take turns, which doubles the requests.
+        """
+        return len(self._slots) < self._config.concurrency and self._ready.empty()
+
+    def _accept(self, leases: list[_Lease]) -> None:
+        with self._lock:
+            self._held.update(lease.ticket for lease in leases)
+            if self._stopping.is_set():
+                for lease in leases:
+                    self._report(lease, back=True)
+                return
+            self._slots.update(leases)
+            self._running.update(leases)
+            for lease in leases:
+                lease.job._worker = self
+                self._ready.put(lease)
+            while len(self._slot_threads) < len(self._slots):
+                self._slot_threads.append(self._start(self._slot_loop))
+
+    def _slot_loop(self) -> None:
+        with contextlib.closing(self._new_runner()) as runner:
+            while lease := self._ready.get():
+                if self._ready.empty():
+                    with self._lock:
+                        self._may_lease.notify()
+                if self._load_input(lease):
+                    lease.is_started = True
+                    outcome = runner.run(lease.call)
+                    self._finish(lease, outcome)
+                    _drop_tracebacks(outcome)
+                    del outcome
+                with self._lock:
+                    self._slots.remove(lease)
+                    if self._ready.empty():  # otherwise the slot that takes the last job notifies
+                        self._may_lease.notify()
+                del lease
+
+    def _load_input(self, lease: _Lease) -> bool:
+        """Download an input that was too large to come with the lease. Report whether the job can start."""
+
+        def parse(content: bytes) -> bytes:
+            if len(content) != lease.input_bytes:
+                raise ValueError(f"expected {lease.input_bytes} bytes")
+            return content
+
+        if len(lease.job.input) != lease.input_bytes:
+            request = _Request("GET", f"/v1/leases/{lease.ticket}/input", parse=parse)
+            try:
+                lease.job.input = self._client._try_nodes(request)
+            except Error as error:
+                if self._cancel(lease, f"cannot download the input: {error}"):
+                    self._report(lease, back=True, retry_after="5s")
+        return not lease.job.cancelled.is_set()
+
+    def _finish(self, lease: _Lease, outcome: _Outcome) -> None:
+        if not self._settle(lease):
+            return
+        if isinstance(outcome, _Content):
+            if len(outcome.body) <= _MAX_INLINE_OUTPUT:
+                self._report(lease, output=_base64(outcome.body), type=outcome.media_type)
+            else:
+                self._complete_alone(lease, outcome)
+        elif self.is_aborted and not isinstance(outcome, Exception):  # asyncio.run cancels all tasks when it ends
+            self._report(lease, back=True)
+        else:
+            self._fail(lease, _failure_report(outcome), outcome)
+
+    def _fail(self, lease: _Lease, report: dict[str, Any], error: BaseException | None = None) -> None:
+        lease.call.log_failure(report, error)
+        self._report(lease, **report)
+
+    def _complete_alone(self, lease: _Lease, output: _Content) -> None:
+        """Send an output in its own request, or report why it was rejected."""
+        try:
+            self._upload(lease, output)
+        except Error as error:
+            reason = str(error)
+            if error.status == 413 and not error.code:
+                limit = "a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)"
+                reason = f"{len(output.body)} bytes exceed {limit}"
+            self._fail(lease, {"error": f"the output was rejected: {reason}", "final": error.status == 413})
+        else:
+            self._forget(lease.ticket)
+
+    def _upload(self, lease: _Lease, output: _Content) -> None:
+        """Send an output, and send it again while the nodes have no room."""
+        path = f"/v1/leases/{lease.ticket}"
+        headers = {"Content-Type": output.media_type}
+        request = _Request("PUT", path, {}, output.body, headers, parse=partial(_parse_object, "id"))
+        deadline = time.monotonic() + _MAX_OUTPUT_WAIT
+        while True:
+            try:
+                self._client._try_nodes(request, retry_for=math.inf)
+                return
+            except Error as error:
+                if error.status != 507 or time.monotonic() > deadline or self._closed.is_set():
+                    raise
+                self._pause_after(error, "upload an output", _RESEND_DELAY)
+
+    def _settle(self, lease: _Lease) -> bool:
+        """Claim the right to decide the attempt's outcome. Only the first caller gets it."""
+        with self._lock:
+            is_first = lease in self._running
+            self._running.discard(lease)
+            return is_first
+
+    def _cancel(self, lease: _Lease, reason: str) -> bool:
+        """Like _settle, and tell the handler to return."""
+        if not self._settle(lease):
+            return False
+        if not reason.startswith(_TIMED_OUT) and not lease.job._is_quiet:  # the call logs a timeout as a failure
+            log.warning("job %s: cancelling attempt %d: %s", lease.job.id, lease.job.attempt, reason)
+        lease.stuck_at = time.monotonic() + _UNWIND_TIMEOUT
+        lease.call.cancel(reason)
+        self._answer_start(lease, "lease_ended")
+        return True
+
+    def _answer_start(self, lease: _Lease, answer: _Start) -> None:
+        with self._lock:
+            done, lease.on_start = lease.on_start, None
+        if done:
+            done(answer)
+
+    def _forget(self, *tickets: str) -> None:
+        with self._lock:
+            self._held.difference_update(tickets)
+
+    def _report(self, lease: _Lease, **outcome: object) -> None:
+        report = _Report(lease, outcome)
+        with self._lock:
+            self._reports.items.append(report)
+            self._may_report.notify()
+
+    def _report_loop(self) -> None:
+        while True:
+            with self._lock:
+                self._may_report.wait_for(lambda: self._reports.items or self._closed.is_set())
+                if self._closed.is_set():
+                    return
+            self._report_batch()
+
+    def _report_batch(self) -> None:
+        with self._lock:
+            batch = self._reports.fill(self._reports.items.popleft())
+        try:
+            self._send_reports(batch)
+        except Error as error:
+            if error.status == 413 and self._resend_smaller(batch):
+                return
+            self._pause_after(error, "report results")
+            with self._lock:
+                self._reports.items.extend(batch)
+
+    def _send_reports(self, batch: list[_Report]) -> None:
+        request = _batch_request("/v1/leases", {}, batch)
+        if not all(report.lease.is_started for report in batch):
+            unstarted = ",".join("0" if report.lease.is_started else "1" for report in batch)
+            request.headers = {**request.headers, "Workmanager-Unstarted": unstarted}
+        replies = self._client._try_nodes(request)
+        finished = []
+        should_pause = False
+        for report, reply in zip(batch, replies):
+            error = _line_error(reply)
+            if error and self._report_again(report, error):
+                should_pause = True
+            elif "start" in report.outcome:
+                self._finish_start(report.lease, error)
+            else:
+                finished.append(report.lease.ticket)
+                if error and not (error.status == 410 and report.lease.job._is_quiet):
+                    log.warning("a report was rejected: %s", error)
+        self._forget(*finished)
+        if should_pause:
+            self._closed.wait(0.5)
+
+    def _finish_start(self, lease: _Lease, error: Error | None) -> None:
+        if error is None:
+            self._answer_start(lease, "started")
+        elif error.code == "already_started":
+            self._answer_start(lease, "already_started")
+        elif error.status in _LOST_LEASE_STATUSES:
+            if self._cancel(lease, str(error)):
+                self._forget(lease.ticket)
+        else:
+            if not self._has_warned_of_starts:
+                self._has_warned_of_starts = True
+                log.warning("a job may run twice, since the node does not record starts; upgrade it: %s", error)
+            self._answer_start(lease, "unsupported")
+
+    def _report_again(self, report: _Report, error: Error) -> bool:
+        """Repeat or replace a report that a node has rejected. Report whether that is possible."""
+        lease, outcome = report.lease, report.outcome
+        if error.status in _TEMPORARY_STATUSES or error.status >= 500:
+            self._client._reachability().warn_refusal("cannot report a result, retrying", error)
+            self._report(lease, **outcome)
+        elif error.status in (413, 422) and ("output" in outcome or outcome.get("retry_after")):
+            self._fail(lease, {"error": f"the result was rejected: {error}", "final": "output" in outcome})
+        else:
+            return False
+        return True
+
+    def _resend_smaller(self, batch: list[_Report]) -> bool:
+        """Send a batch that was too large in smaller requests. Report whether that is possible."""
+        lease, outcome = batch[0].lease, batch[0].outcome
+        if len(batch) > 1:
+            with self._lock:
+                self._reports.halve(batch)
+                self._reports.items.extendleft(reversed(batch))
+        elif outcome.get("output"):  # it may fit without base64
+            self._complete_alone(lease, _Content(base64.b64decode(outcome["output"]), outcome["type"]))
+        elif outcome.get("stderr"):
+            stderr = base64.b64decode(outcome["stderr"])
+            outcome["stderr"] = _base64(stderr[len(stderr) // 2 + 1 :])
+            self._report(lease, **outcome)
+        else:
+            return False
+        return True
+
+    def _renew_loop(self) -> None:
+        while not self._closed.wait(self._renewal_interval):
+            with self._lock:
+                tickets = list(self._held)
+            try:
+                self._renew_all(tickets)
+            except Error as error:
+                self._pause_after(error, "renew leases", 0)  # a pause could outlast a short lease
+
+    def _renew_all(self, tickets: list[str]) -> None:
+        while batch := tickets[: self._renewals_per_request]:
+            try:
+                refused = self._renew("/v1/renewals", {"leases": batch}, "refused")["refused"]
+            except Error as error:
+                if error.status != 413 or len(batch) == 1:
+                    raise
+                self._renewals_per_request = len(batch) // 2
+                continue
+            tickets = tickets[len(batch) :]
+            for lease in self._running_leases():
+                if lease.ticket in refused:
+                    self._renew_alone(lease, {})
+
+    def _progress_loop(self) -> None:
+        """Send progress, which takes a request per job and so must not delay the renewals."""
+        while not self._closed.wait(self._renewal_interval):
+            self._send_progress()
+
+    def _send_progress(self) -> None:
+        for lease in self._running_leases():
+            unsent = lease.job._unsent_progress
+            if not unsent or self._closed.is_set():
+                continue
+            done = unsent.pop()
+            is_sent = self._renew_alone(lease, {"done": done})
+            if not is_sent and not unsent:
+                unsent.append(done)
+
+    def _renew(self, path: str, body: object, expected_member: str) -> Any:
+        lease = self._config.lease
+        headers = {"Content-Type": "application/json"}
+        parse = partial(_parse_object, expected_member)
+        request = _Request("POST", path, {"lease": lease}, _to_json(body).encode(), headers, parse=parse)
+        # A frozen node must leave time to renew at the other.
+        return self._client._try_nodes(request, timeout=min(lease / 4, _RESPONSE_TIMEOUT), retry_for=0)
+
+    def _renew_alone(self, lease: _Lease, body: object) -> bool:
+        """Renew one lease and report success. Unlike a batch, this gives the reason for a refusal."""
+        try:
+            self._renew(f"/v1/leases/{lease.ticket}", body, "id")
+        except Error as error:
+            if isinstance(error, Unavailable) or error.status not in _LOST_LEASE_STATUSES:
+                self._warn_retry(error, "renew a lease")
+                return False
+            if self._cancel(lease, str(error)):
+                self._forget(lease.ticket)
+            return False
+        return True
