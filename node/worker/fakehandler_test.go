@@ -7,6 +7,7 @@ import (
 	"os"
 	osexec "os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +19,9 @@ import (
 // fakeArgument makes the test binary a handler process of the kinds a and b. A job's first argument says what
 // the handler does.
 const fakeArgument = "fake-handler"
+
+// reportsBeginArgument, after fakeArgument, makes the process promise begin frames. It sends none.
+const reportsBeginArgument = "reports-begin"
 
 type fakeHandler struct {
 	socket    *os.File
@@ -31,7 +35,8 @@ func runFakeHandler() {
 	syscall.CloseOnExec(3)
 	h := &fakeHandler{socket: os.NewFile(3, "worker"), cancelled: make(chan struct{}, 10)}
 	fmt.Println("starting")
-	h.send(handlerwire.Frame{Type: handlerwire.Hello, Protocol: 1, Kinds: []string{"a", "b"}, Concurrency: 4}, nil)
+	isReporting := slices.Contains(os.Args, reportsBeginArgument)
+	h.send(handlerwire.Frame{Type: handlerwire.Hello, Protocol: 1, Kinds: []string{"a", "b"}, Concurrency: 4, ReportsBegin: isReporting}, nil)
 	for in := handlerwire.NewReader(h.socket); ; {
 		f, err := in.Next()
 		if err != nil {

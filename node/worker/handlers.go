@@ -143,6 +143,8 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 		return result, nil
 	case errors.Is(err, handler.ErrNoProcess):
 		return result, fmt.Errorf("%w: %w", exec.ErrRelease, errNoSlot)
+	case errors.Is(err, handler.ErrBlocked):
+		return result, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 	case errors.Is(err, handler.ErrLocal):
 		return result, classifyMachineFault(err, workDir, func() {})
 	}

@@ -233,6 +233,20 @@ func TestHandlers_processThatObeysACancelIsKept(t *testing.T) {
 	}
 }
 
+func TestHandlers_jobThatNeverBeginsIsReleased(t *testing.T) {
+	c := startNode(t)
+	startHandlers(t, c, 1, Handlers{Command: []string{os.Args[0], fakeArgument, reportsBeginArgument}})
+	g := newGate(t)
+	task := g.job()
+	task.Needs.Timeout = time.Millisecond
+	id := submit(t, c, task)
+	eventually(t, "a second process", func() bool { return len(g.runs()) >= 2 })
+	g.open(t)
+	if got := awaitHandled(t, c, id); got.Rank != jobs.Completed {
+		t.Errorf("got %q", got.Err)
+	}
+}
+
 func TestHandlers_deathBeforeReadingAJobCostsNoAttempt(t *testing.T) {
 	c := startNode(t)
 	startHandlers(t, c, 1, Handlers{})

@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
+	"workmanager/node/worker/handler"
 	"workmanager/web/client"
 	"workmanager/web/workloop"
 )
@@ -89,6 +90,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		log(slog.LevelWarn, "job failed", "err", err)
 		return workloop.Send(ctx, func() error { return job.Lease.Fail(ctx, err) })
 	case !isRefused && errors.Is(err, errNoSlot):
+	case !isRefused && errors.Is(err, handler.ErrBlocked):
+		log(slog.LevelWarn, "job released", "reason", handler.ErrBlocked)
 	case isRefused || ctx.Err() != nil || errors.Is(err, exec.ErrRelease):
 		return err
 	case client.IsSnooze(err):

@@ -34,7 +34,9 @@ const (
 	Cancel Type = "cancel" // Reason
 
 	// From the process:
-	Hello    Type = "hello"    // Protocol, Kinds, Concurrency
+	Hello    Type = "hello"    // Protocol, Kinds, Concurrency, ReportsBegin
+	Begin    Type = "begin"    // the handler is called now, so the timeout starts
+	Wait     Type = "wait"     // the call waits for an event loop again, until the next Begin
 	Progress Type = "progress" // Done
 	Done     Type = "done"     // MediaType; the output follows
 	Fail     Type = "fail"     // Error, Final, RetryAfter; a traceback follows
@@ -43,7 +45,7 @@ const (
 
 func (t Type) isKnown() bool {
 	switch t {
-	case Job, Cancel, Hello, Progress, Done, Fail, Snooze:
+	case Job, Cancel, Hello, Begin, Wait, Progress, Done, Fail, Snooze:
 		return true
 	}
 	return false
@@ -57,6 +59,8 @@ type Frame struct {
 	Protocol    int      `json:"protocol,omitempty"`
 	Kinds       []string `json:"kinds,omitempty"`
 	Concurrency int      `json:"concurrency,omitempty"` // how many jobs the process can run at once; 0 means one
+	// ReportsBegin promises a Begin for each job that has a timeout.
+	ReportsBegin bool `json:"reports_begin,omitempty"`
 
 	*JobInfo // never nil in a frame of type Job
 

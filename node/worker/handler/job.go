@@ -25,7 +25,7 @@ type Job struct {
 	// Log receives the job's stderr: the process's output, followed by any traceback. If the process is shared with other
 	// jobs, Log receives only the traceback.
 	Log *command.Tail
-	// IsStarted is set by Pool.Run if a process may have read the job.
+	// IsStarted is set by Pool.Run if a process may have called the job's handler.
 	IsStarted bool
 }
 
@@ -46,6 +46,8 @@ type outcome struct {
 	mediaType string
 	err       error
 	traceback []byte
+
+	isUnstarted bool // the job was cancelled while it waited for its handler to begin
 }
 
 // readOutcome reads the body of a done, fail or snooze frame. After an error, no more frames can be read.

@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -18,11 +17,13 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
-	"workmanager/web/handlerwire"
 )
 
 // ErrNoProcess is returned for a job that no process will take, because the pool or its worker is stopping.
 var ErrNoProcess = errors.New("no handler process takes the job")
+
+// ErrBlocked is returned for a job whose process was killed because it did not call the handler in time.
+var ErrBlocked = errors.New("the event loop of the handler process is blocked")
 
 // Config describes a pool.
 type Config struct {
@@ -208,7 +209,7 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 		if o.err == errUnread {
 			continue
 		}
-		job.IsStarted = true
+		job.IsStarted = job.IsStarted || !o.isUnstarted
 		if isShared && errors.Is(o.err, errCrashed) {
 			needsExclusive = true
 			continue
@@ -252,11 +253,6 @@ func (p *Pool) acquire(ctx, leasing context.Context, needsExclusive bool) (*memb
 
 // runIn runs a job in an acquired member, and releases the member.
 func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isShared bool) outcome {
-	if timeout := job.Needs.Timeout; timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s%g s", handlerwire.TimedOut, timeout.Seconds()))
-		defer cancel()
-	}
 	if !isShared {
 		m.output.redirect(job.Log)
 	}

@@ -38,6 +38,8 @@ type process struct {
 	grace    time.Duration
 	kill     context.CancelCauseFunc
 
+	reportsBegin bool // from the hello; valid once that is received
+
 	hello chan handlerwire.Frame // receives one frame
 	ended chan struct{}          // closed when the process and its children are gone
 	// These are valid after ended is closed.
@@ -58,7 +60,12 @@ type call struct {
 	seq    int64
 	offset int64         // offset of the job's frame in the stream
 	done   chan struct{} // closed when outcome is set
+	cancel context.CancelCauseFunc
 	outcome
+
+	// These are guarded by process.mu.
+	timer     *time.Timer // calls cancel; nil without a timeout
+	isWaiting bool        // a begin frame is due
 }
 
 // startProcess starts c under its own supervisor, so that its children end with it.
@@ -165,6 +172,7 @@ func (p *process) readFrames() error {
 	if hello.Type != handlerwire.Hello {
 		return fmt.Errorf("%w: %s before hello", handlerwire.ErrMalformed, hello.Type)
 	}
+	p.reportsBegin = hello.ReportsBegin
 	p.hello <- hello
 	for {
 		f, err := in.Next()
@@ -182,13 +190,17 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 	c := p.calls[f.Seq]
 	wasSent := 1 <= f.Seq && f.Seq <= p.lastSeq
 	p.mu.Unlock()
+	isStatus := f.Type == handlerwire.Progress || f.Type == handlerwire.Begin || f.Type == handlerwire.Wait
 	switch {
 	case f.Type == handlerwire.Hello, f.Type == handlerwire.Job, f.Type == handlerwire.Cancel:
 		return fmt.Errorf("%w: unexpected %s", handlerwire.ErrMalformed, f.Type)
-	case c == nil && wasSent && f.Type == handlerwire.Progress: // ignore late progress from a thread that has outlived its job
+	case c == nil && wasSent && isStatus: // ignore a late frame from a thread that has outlived its job
 		return nil
 	case c == nil:
 		return fmt.Errorf("%w: %s for seq %d, which is not a running job", handlerwire.ErrMalformed, f.Type, f.Seq)
+	case f.Type == handlerwire.Begin, f.Type == handlerwire.Wait:
+		p.restartTimer(c, f.Type == handlerwire.Wait)
+		return nil
 	case f.Type == handlerwire.Progress:
 		if err := c.job.Progress(f.Done); err != nil {
 			return fmt.Errorf("%w: %w", handlerwire.ErrMalformed, err)
@@ -214,25 +226,59 @@ func (p *process) finishCall(c *call, o outcome) {
 }
 
 // register returns the call for a new job, or nil if the process has ended.
-func (p *process) register(job *Job) *call {
+func (p *process) register(job *Job, cancel context.CancelCauseFunc) *call {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.calls == nil {
 		return nil
 	}
 	p.lastSeq++
-	c := &call{job: job, seq: p.lastSeq, offset: math.MaxInt64, done: make(chan struct{})}
+	c := &call{job: job, seq: p.lastSeq, offset: math.MaxInt64, done: make(chan struct{}), cancel: cancel}
 	p.calls[c.seq] = c
 	return c
 }
 
-// run executes a job. If ctx ends first, run calls onCancel and cancels the job, by a kill if need be, and the
-// error is the cause of ctx. The handler has ended when run returns.
+// restartTimer starts the timeout of a call anew, unless the timer has fired or was stopped.
+//
+// A waiting call gets no cancel frame at its timeout, since a process that recovers could call the handler before it
+// reads that frame. Instead the process has the grace period to call the handler, and is then killed.
+func (p *process) restartTimer(c *call, isWaiting bool) {
+	limit := c.job.Needs.Timeout
+	if limit <= 0 {
+		return
+	}
+	cause := fmt.Errorf("%s%g s", handlerwire.TimedOut, limit.Seconds())
+	if isWaiting {
+		limit += p.grace
+		cause = ErrBlocked
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.isWaiting = isWaiting
+	if c.timer == nil || c.timer.Stop() {
+		c.timer = time.AfterFunc(limit, func() { c.cancel(cause) })
+	}
+}
+
+func (p *process) stopTimer(c *call) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+}
+
+// run executes a job. If ctx ends or the job's timer fires first, run calls onCancel and cancels the job, by a kill if
+// need be, and the error is the cause. The handler has ended when run returns.
 func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
-	c := p.register(job)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	c := p.register(job, cancel)
 	if c == nil {
 		return outcome{err: errUnread}
 	}
+	p.restartTimer(c, p.reportsBegin)
+	defer p.stopTimer(c)
 	sent := make(chan struct{})
 	go func() { // blocks if the process does not read
 		defer close(sent)
@@ -243,8 +289,12 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	}
 	onCancel()
 	cause := context.Cause(ctx)
-	killer := time.AfterFunc(p.grace, func() {
-		p.kill(fmt.Errorf("killed %s after job %s was cancelled: %w", p.grace, job.ID, cause))
+	grace := p.grace
+	if cause == ErrBlocked { // the timer has included the grace period
+		grace = 0
+	}
+	killer := time.AfterFunc(grace, func() {
+		p.kill(fmt.Errorf("killed %s after %s job %s was cancelled: %w", grace, job.Kind, job.ID, cause))
 	})
 	<-sent
 	p.writeMu.Lock()
@@ -257,7 +307,9 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	if c.output != nil {
 		_ = c.output.Close() // the output is discarded
 	}
-	return outcome{err: cause, traceback: c.traceback}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return outcome{err: cause, traceback: c.traceback, isUnstarted: c.isWaiting}
 }
 
 func (p *process) sendJob(c *call) {
