@@ -23,7 +23,7 @@ import time
 import unittest
 import uuid
 import weakref
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from queue import SimpleQueue
@@ -471,6 +471,63 @@ class ModeTest(NodeTest):
         self.assertEqual([record[:3] for record in records], [("ERROR", workmanager.Error, "ann")])
 
 
+def caused(*errors):
+    """Return the first error, with each following one as the cause of its predecessor."""
+    for error, cause in zip(errors, errors[1:]):
+        error.__cause__ = cause
+    return errors[0]
+
+
+class CauseTest(NodeTest):
+    def stored(self, handler):
+        fake = workmanager.FakeClient({"a": handler})
+        return fake.wait(fake.submit("a", retries=0))["error"]
+
+    def test_error_ends_with_its_innermost_cause(self):
+        class Unprintable(Exception):
+            def __str__(self):
+                raise ValueError
+
+        cycle = OSError("a")
+        handled = OSError("a")
+        handled.__context__ = ValueError("b")
+        cases = [
+            (caused(OSError("a"), KeyError("b"), ValueError("c")), "OSError: a: ValueError: c"),
+            (caused(OSError(), ValueError("b")), "OSError: ValueError: b"),
+            (caused(OSError("a: b"), ValueError("b")), "OSError: a: b"),
+            (caused(OSError("a: ValueError: b"), ValueError("b")), "OSError: a: ValueError: b"),
+            (caused(OSError("a"), Unprintable()), "OSError: a: Unprintable"),
+            (caused(cycle, ValueError("b"), cycle), "OSError: a: ValueError: b"),
+            (caused(*map(ValueError, range(30))), "ValueError: 0: ValueError: 19"),
+            (caused(OSError("ż" * 999), ValueError("bc")), f"OSError: {'ż' * 487} […] : ValueError: bc"),
+            (caused(OSError("a"), ValueError("b" * 999)), f"OSError: a: ValueError: {'b' * 676} […] {'b' * 300}"),
+            (caused(OSError("a"), asyncio.CancelledError()), "OSError: a"),
+            (caused(workmanager.Permanent("no"), ValueError("b")), "no"),
+            (caused(workmanager.Retry("busy", 0), ValueError("b")), "busy"),
+            (handled, "OSError: a"),
+        ]
+        for error, expected in cases:
+            with self.subTest(expected[:40]):
+                self.assertEqual(self.stored(mock.Mock(side_effect=error)), expected)
+                self.assertEqual(workmanager._failure_frame(error)["error"], expected)
+
+    @unittest.skipIf(sys.version_info < (3, 11), "needs TaskGroup")
+    def test_error_of_a_task_group_ends_with_its_first_member(self):
+        async def run(depth):
+            if depth == 0:
+                raise OSError("a") from ValueError("b")
+            async with asyncio.TaskGroup() as group:
+                group.create_task(run(depth - 1))
+
+        (job,) = self.work_until_ended([self.submit(retries=0)], lambda _: run(2))
+        self.assertRegex(job["error"], r"^ExceptionGroup: [^:]*: ValueError: b$")
+
+    def test_traceback_from_a_process_pool_is_no_cause(self):
+        with ProcessPoolExecutor(1, FORK) as pool:
+            error = self.stored(lambda _: pool.submit(math.sqrt, "a").result())
+        self.assertRegex(error, r"^TypeError: [^:]*$")
+
+
 class HeadersTest(NodeTest):
     def each_client(self, function):
         return workmanager.Client(headers=function), workmanager.FakeClient(headers=function)
@@ -890,6 +947,33 @@ class TimeoutTest(NodeTest):
         self.assertEqual(job["error"], "timed out after 1 s")
         self.assertEqual([attempt._timeout_reason for attempt in attempts], [job["error"]])
 
+    def test_timeout_counts_from_when_the_handler_begins(self):
+        def load_slowly(worker, lease):
+            clock.offset += 3000
+            return load_input(worker, lease)
+
+        def handler(job):
+            clock.offset += 3000
+            job._worker._cancel_overdue()
+            stop.set()
+
+        load_input = workmanager._Worker._load_input
+        clock = mock.Mock(wraps=time, offset=0, monotonic=lambda: time.monotonic() + clock.offset)
+        job = self.submit(timeout=3600, retries=0)
+        stop = threading.Event()
+        slow_load = mock.patch.object(workmanager._Worker, "_load_input", load_slowly)
+        with slow_load, mock.patch.object(workmanager, "time", clock):
+            self.client.work(self.kind, handler, stop=stop)
+        self.assertEqual(self.client.get(job)["state"], "completed")
+
+    def test_slow_download_times_out(self):
+        def download(_, lease):
+            return not lease.job.cancelled.wait()
+
+        with mock.patch.object(workmanager._Worker, "_load_input", download):
+            (job,) = self.work_until_ended([self.submit(timeout=0.05, retries=0)], print)
+        self.assertEqual(job["error"], "timed out after 0.05 s")
+
 
 class HandlerProcessTest(unittest.TestCase):
     @mock.patch.object(workmanager._HandlerProcess, "take_socket")
@@ -1176,18 +1260,51 @@ class AsyncTest(NodeTest):
 
         asyncio.run(main())
 
-    def test_job_that_times_out_before_the_loop_is_free_does_not_start(self):
-        async def main():
-            stop = asyncio.Event()
-            worker = asyncio.create_task(self.client.work_async(self.kind, started.append, stop=stop))
+    def wait_for_first_lease_to_end(self, job):
+        def has_ended():
+            current = self.client.get(job)
+            return current["attempts"] > 0 and current["state"] != "leased"
+
+        wait_until(has_ended)
+
+    @mock.patch.object(workmanager, "_UNWIND_TIMEOUT", 0)
+    @mock.patch.object(workmanager, "_STUCK_LIMIT", 0)
+    def test_job_that_waits_for_a_blocked_loop_is_released_and_its_slot_is_stuck(self):
+        async def main(handler, job):
+            worker = asyncio.create_task(self.client.work_async(self.kind, handler))
             await asyncio.sleep(0)  # starts the worker
-            self.client.wait(self.submit(timeout=0.2, retries=0), 30)  # blocks the loop
-            stop.set()
-            await worker
+            self.wait_for_first_lease_to_end(job)  # blocks the loop
+            wait_until(lambda: "is stuck" in str(records))
+            with self.assertRaisesRegex(workmanager.Error, "all 1 slots have been stuck"):
+                await worker
 
         started = []
-        asyncio.run(main())
-        self.assertEqual(started, [])
+        for handler in started.append, as_coroutine(started.append):
+            job = self.submit(timeout=1, retries=0)
+            with recording() as records:
+                asyncio.run(main(handler, job))
+            self.assertEqual((started, self.client.get(job)["state"]), ([], "queued"))
+            self.assertEqual({record[0] for record in records}, {"WARNING"})
+            self.assertIn("blocks the event loop", str(records))
+            self.work_until_ended([job], lambda job: job.attempt)
+            self.assertEqual(self.client.output(job), b"1")
+
+    def test_job_is_released_if_an_earlier_handlers_task_blocks_the_loop_of_its_slot(self):
+        async def block():
+            while self.client.get(jobs[1])["attempts"] == 0:
+                await asyncio.sleep(0)
+            self.wait_for_first_lease_to_end(jobs[1])
+
+        async def handler(job):
+            started.append((job.name, job.attempt))
+            if job.name == "first":
+                tasks.append(asyncio.create_task(block()))
+
+        started, tasks = [], []
+        jobs = [self.submit(name="first", priority=1), self.submit(name="second", timeout=1, retries=0)]
+        ended = self.work_until_ended(jobs, handler)
+        self.assertEqual([job["state"] for job in ended], ["completed", "completed"])
+        self.assertEqual(started, [("first", 1), ("second", 1)])
 
     def test_end_of_the_loop_releases_the_job(self):
         async def main():

@@ -33,7 +33,15 @@ from .errors import Error, JobFailed, Unavailable, _reject_empty_time, log
 from .execution import Handler, _call_in_thread, _handlers, _LoopRunner, _NewRunner, _ThreadRunner, _WorkerConfig
 from .handler_process import _HandlerProcess
 from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction, _is_due
-from .options import _action_filter, _arg_list, _check_text, _filter_params, _HeaderSource, _reject_filter
+from .options import (
+    _action_filter,
+    _arg_list,
+    _check_text,
+    _filter_params,
+    _HeaderSource,
+    _new_submission,
+    _reject_filter,
+)
 from .signals import _signals
 from .transport import (
     _LARGE_BODY,
@@ -161,7 +169,7 @@ class Client:
             "key": key,
             "name": name,
             "label": label,
-            "args": _arg_list(args),
+            "args": args,
             "priority": priority,
             "retries": retries,
             "timeout": timeout,
@@ -169,14 +177,12 @@ class Client:
             "run_at": run_at,
             "max_backoff": max_backoff,
             "group": group,
-            "unique": True if unique else None,
-            "parallel": True if parallel else None,
+            "unique": unique,
+            "parallel": parallel,
             "ack": ack,
-            "headers": self._header_source.collect(headers) or None,
+            "headers": self._header_source.collect(headers),
         }
-        for option in "key", "name", "label", "group":
-            _check_text(option, options[option])
-        return self._take_submission(Submission(kind, data, _given(options)))
+        return self._take_submission(_new_submission(kind, data, **options))
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""

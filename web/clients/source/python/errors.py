@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import traceback
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .models import Duration, Job
@@ -13,6 +14,9 @@ log = logging.getLogger("workmanager")
 
 _MIN_LONG_ERROR = 1000  # bytes
 _ERROR_GAP = " […] "
+_MAX_CAUSES = 20
+# Causes that explain nothing: a process pool's traceback, and the cancellation that implements asyncio's timeouts.
+_IGNORED_CAUSES = ("RemoteTraceback", "_RemoteTraceback", "CancelledError")
 
 
 class Error(Exception):
@@ -68,6 +72,10 @@ class Permanent(Exception):
     """Raise it in a handler to fail the job without further attempts."""
 
 
+class _Described(Exception):
+    """The base of wrappers whose text is final: it already has the cause, or omits it on purpose."""
+
+
 class _Failed(Permanent):
     """A failure that happened elsewhere, such as in a pool's process. Its trace becomes the job's stderr."""
 
@@ -81,7 +89,12 @@ def _remove_middle(error: str) -> str:
     data = error.encode(errors="replace")
     if len(data) < _MIN_LONG_ERROR:
         return error
-    return data[:700].decode(errors="ignore") + _ERROR_GAP + data[-300:].decode(errors="ignore")
+    return _truncate(error, 700) + _ERROR_GAP + data[-300:].decode(errors="ignore")
+
+
+def _truncate(text: str, size: int) -> str:
+    """Return the whole characters at the start of a text that fit in size bytes."""
+    return text.encode(errors="replace")[:size].decode(errors="ignore")
 
 
 def _describe(error: BaseException) -> str:
@@ -91,6 +104,50 @@ def _describe(error: BaseException) -> str:
     except Exception:  # a faulty __str__
         return name
     return message.strip() or name
+
+
+def _describe_with_cause(error: BaseException) -> str:
+    """Return the text that a failed attempt stores."""
+    return _append_cause(_describe(error), error)
+
+
+def _append_cause(text: str, error: BaseException) -> str:
+    """Return an error's text with its innermost cause at the end, once. A long text is cut before the cause is."""
+    cause = _innermost_cause(error)
+    if cause is error:
+        return _remove_middle(text)
+    ending = ": " + _describe(cause)
+    with contextlib.suppress(Exception):  # a faulty __str__
+        bare = f": {str(cause).strip()}"
+        if text.endswith(bare) and not text.endswith(ending):
+            ending = bare
+    start = text.removesuffix(ending).removesuffix(":")
+    room = _MIN_LONG_ERROR - len(ending.encode(errors="replace"))
+    if len(start.encode(errors="replace")) < room:
+        return start + ending
+    if room >= _MIN_LONG_ERROR // 2:
+        return _truncate(start, room) + _ERROR_GAP + ending
+    return _remove_middle(_truncate(start, _MIN_LONG_ERROR // 2) + ending)
+
+
+def _innermost_cause(error: BaseException) -> BaseException:
+    """Follow __cause__, or else a group's first member. An error whose text is final is its own cause."""
+    if isinstance(error, (Retry, Permanent, _Described)):
+        return error
+    chain = [error]
+    while len(chain) < _MAX_CAUSES:
+        candidates = chain[-1].__cause__, *_group_members(chain[-1])
+        causes = [cause for cause in candidates if cause is not None and type(cause).__name__ not in _IGNORED_CAUSES]
+        if not causes or any(causes[0] is seen for seen in chain):
+            break
+        chain.append(causes[0])
+    return chain[-1]
+
+
+def _group_members(error: BaseException) -> Sequence[BaseException]:
+    """Return the members of an exception group, which before Python 3.11 comes from a backport."""
+    is_group = any(base.__name__ == "BaseExceptionGroup" for base in type(error).__mro__)
+    return getattr(error, "exceptions", ()) if is_group else ()
 
 
 def _reduce_error(error: Exception) -> tuple[Any, ...]:

@@ -20,9 +20,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast
 
 from .encoding import _base64, _Content, _duration, _encode, _parse_delay, _zero_if_negative
-from .errors import Error, Permanent, Retry, Snooze, _describe, _format_trace, _remove_middle, log
+from .errors import Error, Permanent, Retry, Snooze, _describe_with_cause, _format_trace, _group_members, log
 from .models import Duration
 from .options import _DAY, _check_kind
+from .timer import _Timer
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it
@@ -78,6 +79,10 @@ class Attempt:
     # workmanager_celery sets this, since Celery logs what becomes of a cancelled task.
     _is_quiet: bool = field(default=False, init=False, repr=False)
     _worker: _Worker | None = field(default=None, init=False, repr=False)  # set if this process holds the lease
+    _timer: _Timer = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        self._timer = _Timer(self.timeout, self.cancelled)
 
     def text(self) -> str:
         """Return the input as UTF-8 text."""
@@ -127,6 +132,8 @@ class _Call:
 
     def start(self) -> _Outcome | Awaitable[object]:
         """Call the handler in a copy of the current context. If the result is awaitable, finish gives the outcome."""
+        if not self.job._timer.begin():
+            return Error("cancelled before the handler began")
         pid = os.getpid()
         self._context = contextvars.copy_context()
         try:
@@ -146,9 +153,7 @@ class _Call:
         return await _InContext(self._context, _await_outcome(awaitable))
 
     async def run(self) -> _Outcome:
-        """Call the handler on the application's event loop."""
-        if self.job.cancelled.is_set():
-            return Error("cancelled while the event loop was busy")
+        """Call the handler on the running event loop."""
         started = self.start()
         outcome = await self.finish(started) if isinstance(started, Awaitable) else started
         if isinstance(outcome, KeyboardInterrupt):
@@ -234,9 +239,7 @@ def _drop_tracebacks(outcome: _Outcome) -> None:
             continue
         seen.add(id(error))
         BaseException.with_traceback(error, None)  # a frozen dataclass refuses an assignment
-        pending += error.__cause__, error.__context__
-        if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821
-            pending += error.exceptions
+        pending += error.__cause__, error.__context__, *_group_members(error)
 
 
 def _exit_if_forked(pid: int, error: BaseException) -> None:
@@ -274,10 +277,16 @@ class _ThreadRunner:
 
     def run(self, call: _Call) -> _Outcome:
         self._thread_calls.clear()  # they belong to earlier jobs
+        if inspect.iscoroutinefunction(call.handler):
+            call.job._timer.wait()  # a task that an earlier handler left behind may block the loop
+            return self._run_on_loop(call.run())
         started = call.start()
         return started if isinstance(started, (_Content, BaseException)) else self.finish(call, started)
 
     def finish(self, call: _Call, started: Awaitable[object]) -> _Outcome:
+        return self._run_on_loop(call.finish(started))
+
+    def _run_on_loop(self, coroutine: Awaitable[_Outcome]) -> _Outcome:
         import asyncio
 
         if self._loop is None:
@@ -286,7 +295,7 @@ class _ThreadRunner:
             weakref.finalize(self, self._loop.close).atexit = False  # a FakeClient never calls close
         asyncio.set_event_loop(self._loop)
         try:
-            return self._loop.run_until_complete(call.finish(started))
+            return self._loop.run_until_complete(coroutine)
         except BaseException as error:  # another task has stopped the loop, for example with sys.exit
             self.close()
             return error
@@ -324,6 +333,7 @@ class _LoopRunner:
     def run(self, call: _Call) -> _Outcome:
         import asyncio
 
+        call.job._timer.wait()
         future = self.context.copy().run(asyncio.run_coroutine_threadsafe, call.run(), self.loop)
         try:
             return future.result()
@@ -410,11 +420,11 @@ def _classify(error: BaseException) -> tuple[dict[str, Any], str | None, bytes]:
     """Return the members that a failure's report and frame share, the delay of its retry, and its traceback."""
     after = _cap_delay(error.after) if isinstance(error, Retry) else None
     trace = _format_trace(error).encode(errors="replace")[-_MAX_INLINE_OUTPUT:]
-    return {"error": _remove_middle(_describe(error)), "final": isinstance(error, Permanent)}, after, trace
+    return {"error": _describe_with_cause(error), "final": isinstance(error, Permanent)}, after, trace
 
 
 def _encode_result(result: object) -> _Outcome:
     try:
         return _encode(result)
     except Exception as error:  # a retry would repeat the handler's side effects
-        return Permanent(f"the handler succeeded, but its result cannot be encoded: {_describe(error)}")
+        return Permanent(f"the handler succeeded, but its result cannot be encoded: {_describe_with_cause(error)}")

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Literal, cast
 
 from .client import _DELAYED_STATES, _WAITING_STATES, Client
-from .encoding import _Content, _encode, _new_key, _parse_delay, _segment
+from .encoding import _Content, _encode, _new_key, _parse_delay
 from .errors import _ERROR_GAP, _MIN_LONG_ERROR, Error, Snooze, _invalid
 from .execution import (
     _MAX_RETRY_DELAY,
@@ -33,9 +33,9 @@ from .models import Action, Job, Schedule, Submission, _HeadersFunction, _is_due
 from .options import (
     _MAX_PRIORITY,
     _check_grouping,
-    _check_kind,
     _check_options,
     _check_schedule,
+    _check_submission,
     _options_to_send,
     _parse_since,
     _reject_invalid_delay,
@@ -156,15 +156,11 @@ class FakeClient(Client):
                 yield job.copy(), str(number)
 
     def _take_submission(self, submission: Submission) -> Job:
+        _check_submission(submission)
         kind = submission.kind
         options = _options_to_send(submission)
         body = _encode(submission.data).body
-        _check_kind(kind)
-        _segment(kind)  # a Client sends the kind in a path
-        _check_options(options)
         key = str(options.get("key") or _new_key())
-        if not re.fullmatch(r"[!-~]{1,255}", key):
-            raise _invalid("key: must be 1 to 255 visible ASCII characters")
         job = Job(
             id=str(uuid.uuid4()),
             state="queued",

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, cast
 
-from .encoding import _duration, _parse_delay, _timestamp, _zero_if_negative
+from .encoding import _duration, _encode, _given, _parse_delay, _segment, _timestamp, _zero_if_negative
 from .errors import _describe, _invalid, log
 from .models import Duration, Filter, Job, Submission, _HeadersFunction
 
@@ -113,6 +113,31 @@ def _reject_invalid_delay(report: dict[str, Any]) -> dict[str, Any]:
     except ValueError as invalid:
         return {"error": f"the result was rejected: {invalid}", "final": False}
     return report
+
+
+def _new_submission(kind: str, data: object = None, **options: Any) -> Submission:
+    """Return the submission for the arguments of submit, without the options that have their defaults."""
+    for name in "key", "name", "label", "group":
+        _check_text(name, options.get(name))
+    options["args"] = _arg_list(options.get("args", ()))
+    for name in "unique", "parallel":
+        options[name] = True if options.get(name) else None
+    if options.get("headers") == {}:
+        del options["headers"]
+    return Submission(kind, data, _given(options))
+
+
+def _check_submission(submission: Submission) -> None:
+    """Raise the error that a Client or a node would raise for an invalid submission."""
+    options = _options_to_send(submission)
+    _encode(submission.data)
+    _check_kind(submission.kind)
+    _segment(submission.kind)  # a Client sends the kind in a path
+    _check_options(options)
+    _check_headers(options.get("headers", {}))
+    if options.get("key") and not re.fullmatch(r"[!-~]{1,255}", str(options["key"])):
+        raise _invalid("key: must be 1 to 255 visible ASCII characters")
+    _check_grouping(options)
 
 
 def _check_options(options: Mapping[str, Any]) -> None:

@@ -84,14 +84,16 @@ class _Lease:
     ticket: str
     call: _Call
     input_bytes: int
-    deadline: float  # of the job's timeout, on the monotonic clock
     stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
-    is_started: bool = False  # whether the handler may have seen the job
     on_start: _StartCallback | None = None  # set while Attempt._start waits for the node
 
     @property
     def job(self) -> Attempt:
         return self.call.job
+
+    @property
+    def is_started(self) -> bool:
+        return self.job._timer.state == "running"
 
 
 def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
@@ -109,8 +111,7 @@ def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
         label=leased.get("label", ""),
         headers=leased.get("headers") or {},
     )
-    deadline = time.monotonic() + (job.timeout or math.inf)
-    return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"], deadline)
+    return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"])
 
 
 class _Report:
@@ -212,12 +213,16 @@ class _Worker:
                 self._cancel_starting()
 
     def _cancel_overdue(self) -> None:
-        with self._lock:
-            overdue = [lease for lease in self._running if lease.deadline <= time.monotonic()]
-        for lease in overdue:
-            reason = f"{_TIMED_OUT}{lease.job.timeout:g} s"
-            if self._cancel(lease, reason):
-                self._report(lease, error=reason)
+        """Fail the jobs that have timed out, but release those that only waited for an event loop."""
+        for lease in self._running_leases():
+            state = lease.job._timer.expire()
+            if state == "waiting":
+                if self._cancel(lease, f"the event loop was blocked for {lease.job.timeout:g} s; releasing the job"):
+                    self._report(lease, back=True)
+            elif state:
+                reason = f"{_TIMED_OUT}{lease.job.timeout:g} s"
+                if self._cancel(lease, reason):
+                    self._report(lease, error=reason)
 
     def _cancel_starting(self) -> None:
         """Release the jobs that wait for the reply to their start, which a rejected worker would never get."""
@@ -233,8 +238,12 @@ class _Worker:
         for lease in cancelled:
             if now >= lease.stuck_at and not lease.job._is_quiet:
                 lease.stuck_at = math.inf
-                log.warning("job %s: the handler is stuck: it ignores job.cancelled, and keeps its slot", lease.job.id)
-        lost = sum(now >= lease.deadline + _STUCK_LIMIT for lease in cancelled)
+                if lease.job._timer.state == "waiting":
+                    problem = "the slot is stuck: other code blocks the event loop"
+                else:
+                    problem = "the handler is stuck: it ignores job.cancelled, and keeps its slot"
+                log.warning(f"job %s: {problem}", lease.job.id)
+        lost = sum(now >= lease.job._timer.deadline + _STUCK_LIMIT for lease in cancelled)
         if lost == self._config.concurrency and not self._error:
             self._error = Error(f"all {lost} slots have been stuck for {_STUCK_LIMIT:g} s in handlers that timed out")
 
@@ -340,7 +349,6 @@ class _Worker:
                     with self._lock:
                         self._may_lease.notify()
                 if self._load_input(lease):
-                    lease.is_started = True
                     outcome = runner.run(lease.call)
                     self._finish(lease, outcome)
                     _drop_tracebacks(outcome)
