@@ -37,6 +37,16 @@ USER = contextvars.ContextVar("user", default=None)
 HEADERS = {"traceparent": "00-ab-cd-01", "Ż &=+%": "a=b,c\r\n😀", "empty": ""}
 INVALID_HEADERS = [["a"], "a=secret", {"": "secret"}, {1: "secret"}, {"a": b"secret"}, {"a": None}]
 INVALID_HEADERS += [{"a": "secret\udcff"}, {"a": "secret" + "ż" * 1021}]
+CERTIFICATE = """-----BEGIN CERTIFICATE-----
+MIIBLjCB4aADAgECAhRCXhBiY1iyzdPWNk6/WJ9g2T7/PTAFBgMrZXAwDDEKMAgG
+A1UEAwwBYTAgFw0yNjEyMzEwMjAzMzNaGA8yMTI2MTIwNzAyMDMzM1owDDEKMAgG
+A1UEAwwBYTAqMAUGAytlcAMhAIznngrlfBAm8d0YriVt9IT4Ha5gAcJDFomIA3ai
+1EuEo1MwUTAdBgNVHQ4EFgQUuDu+lh5E6cU+m46Ms2KTDmy1VtMwHwYDVR0jBBgw
+FoAUuDu+lh5E6cU+m46Ms2KTDmy1VtMwDwYDVR0TAQH/BAUwAwEB/zAFBgMrZXAD
+QQCfMRa0xS6ujfTRL7PBuD9QNdpSYpbnMaBHE33TGozXAumEPmdcP1EHUha8lHIW
+UNEhLShD81DhRk/TBnt+3tIA
+-----END CERTIFICATE-----
+"""
 
 
 def wait_until(condition):
@@ -113,7 +123,8 @@ class DelayTest(NodeTest):
                 self.client.work(self.kind, handler, stop=stop)
                 fake.drain({self.kind: handler})
                 frame = workmanager._failure_frame(error)
-            self.assertEqual(sum("numbers are seconds" in line for line in logs.output), 3)
+            warnings = [record.msg for record in logs.records if "numbers are seconds" in record.msg]
+            self.assertEqual([warning.split()[0] for warning in warnings], 2 * [self.kind])
             self.assertEqual(frame.get("delay") or frame["retry_after"], 86400)
             job = self.client.get(job)
             run_at = datetime.fromisoformat(job["run_at"][:19] + "+00:00")
@@ -453,6 +464,14 @@ class ModeTest(NodeTest):
                     run(function, [{"name": name} for name in ("cause", "group", "snooze", "last")])
                     self.assertEqual(set(left), {0})
 
+    def test_json_of_an_empty_input_is_none(self):
+        for run in self.each_mode():
+            seen = []
+            run(lambda job, seen=seen: seen.append(job.json()), [{}])
+            self.assertEqual(seen, [None], run.__name__)
+        fake = workmanager.FakeClient({"a": workmanager.Attempt.json})
+        self.assertIn("JSONDecodeError", fake.wait(fake.submit("a", " "))["error"])
+
     def test_handler_gets_its_own_headers(self):
         for run in self.each_mode():
             seen = []
@@ -526,6 +545,42 @@ class CauseTest(NodeTest):
         with ProcessPoolExecutor(1, FORK) as pool:
             error = self.stored(lambda _: pool.submit(math.sqrt, "a").result())
         self.assertRegex(error, r"^TypeError: [^:]*$")
+
+
+class LogTest(NodeTest):
+    def test_timeouts_of_two_kinds_differ_only_in_the_log(self):
+        kinds = [self.kind + "a", self.kind + "b"]
+        jobs = [self.client.submit(kind, timeout=0.05, retries=0) for kind in kinds]
+        self.kind = dict.fromkeys(kinds, lambda job: job.cancelled.wait())
+        with self.assertLogs("workmanager", "ERROR") as logs:
+            jobs = self.work_until_ended(jobs, None)
+        self.assertEqual([job["error"] for job in jobs], 2 * ["timed out after 0.05 s"])
+        self.assertCountEqual([record.msg.split()[0] for record in logs.records], kinds)
+        self.assertCountEqual([str(record.exc_info[1]).split()[0] for record in logs.records], kinds)
+
+    @mock.patch.object(workmanager, "_UNWIND_TIMEOUT", 0)
+    @mock.patch.object(workmanager, "_SLOW_WAIT", 0)
+    @mock.patch.object(workmanager, "_POLL", 0.05)
+    def test_each_record_about_a_job_has_the_kind_in_its_template(self):
+        def templates(text):
+            return [record.msg for record in logs.records if text in record.msg]
+
+        def handler(job):
+            if job.attempt == 1 and not job.name:
+                raise workmanager.Retry("busy", 0)
+            self.client.cancel(job.id)
+            if job.name == "stuck":
+                job.progress(0)  # the worker learns of the cancellation when it sends this
+                wait_until(lambda: templates("stuck"))
+
+        with self.assertLogs("workmanager") as logs, ThreadPoolExecutor() as pool:
+            job = self.submit()
+            pool.submit(self.client.wait, job, 30)
+            wait_until(lambda: logs.records)
+            self.work_until_ended([job], handler)
+            self.work_until_ended([self.submit(name="stuck")], handler, lease=5)
+        for text in "no worker", "failed", "rejected", "cancelling", "stuck":
+            self.assertEqual({self.kind in template for template in templates(text)}, {True}, text)
 
 
 class HeadersTest(NodeTest):
@@ -852,6 +907,22 @@ class EnvironmentTest(unittest.TestCase):
             self.assertEqual(queue._authorization(), {"Authorization": "Bearer wm_a"})
 
 
+class TLSTest(unittest.TestCase):
+    def test_bundle_may_mix_trusted_and_plain_certificates(self):
+        other = CERTIFICATE.replace("3tIA", "3tIB")  # the signature of a root is not checked
+        with tempfile.NamedTemporaryFile() as file:
+            Path(file.name).write_text(CERTIFICATE + other.replace("CERTIFICATE", "TRUSTED CERTIFICATE"))
+            client = workmanager.Client("127.0.0.1:1", ca=file.name)
+        self.assertEqual(client._preferred._tls.cert_store_stats()["x509"], 2)
+
+    def test_node_without_tls_gives_a_hint(self):
+        address = os.environ["WORKMANAGER_NODE"].removeprefix("http://")
+        with tempfile.NamedTemporaryFile() as file:
+            Path(file.name).write_text(CERTIFICATE)
+            client = workmanager.Client(address, ca=file.name, retry_for=0)
+        self.assertRaisesRegex(workmanager.Unavailable, "does not use TLS; use http://", client.get, "a")
+
+
 class ImportTest(unittest.TestCase):
     def test_import_works_while_the_interpreter_exits(self):
         script = "import atexit, threading; atexit.register(lambda: print(__import__('workmanager').__name__))"
@@ -1123,6 +1194,18 @@ class GatheringTest(NodeTest):
         self.assertEqual(records, [])
         jobs = self.work_until_ended([future.result() for future in futures], lambda job: job.headers.get("user"))
         self.assertEqual([int(self.client.output(job)) for job in jobs], list(range(20)))
+
+    def test_only_a_lone_request_has_the_context_of_its_caller(self):
+        def submit():
+            USER.set("ann")
+            return self.client.submit(self.kind)
+
+        seen = set()
+        self.submit = submit
+        self.addCleanup(USER.set, None)
+        with self.gathering(8 * [{}], lambda request: seen.add((request.path == "/v1/jobs/batch", USER.get()))):
+            pass
+        self.assertEqual(seen, {(False, "ann"), (True, None)})
 
     def test_concurrent_calls_share_requests(self):
         with self.gathering([{"name": str(i)} for i in range(20)]) as futures:

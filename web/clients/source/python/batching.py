@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextvars
 import json
 import threading
 import time
@@ -195,7 +196,10 @@ class _Submitter:
         reachability = self._client._reachability()
         epoch = reachability.epoch
         started = time.monotonic()
-        failure = self._send_batch(node, batch) if len(batch) > 1 else self._send_alone(node, leader)
+        if len(batch) > 1:
+            failure = contextvars.Context().run(self._send_batch, node, batch)  # it belongs to no caller's trace
+        else:
+            failure = self._send_alone(node, leader)
         if failure is None:
             reachability.record_success(epoch, node.url)
             return

@@ -202,7 +202,8 @@ class Client:
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"job {current['id']} is still {current['state']} after {timeout} s")
             if time.monotonic() >= warn_at and _is_due(current):
-                log.warning("no worker has taken the job yet; see: workmanager job explain %s", current["id"])
+                subject = f"{current.get('kind', '')} job".lstrip()  # a hash job has no kind
+                log.warning(f"no worker has taken the {subject} yet; see: workmanager job explain %s", current["id"])
                 warn_at = math.inf
 
     def output(self, job: Job | str, timeout: float | None = None) -> bytes:

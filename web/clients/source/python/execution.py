@@ -89,14 +89,18 @@ class Attempt:
         return self.input.decode()
 
     def json(self) -> Any:
-        """Return the input as a JSON value."""
-        return json.loads(self.input)
+        """Return the input as a JSON value, or None if it is empty."""
+        return json.loads(self.input) if self.input else None
 
     def progress(self, fraction: float) -> None:
         """Report how much of the job is done, from 0 to 1. It never blocks."""
         if not 0 <= fraction <= 1:
             raise ValueError(f"progress must be from 0 to 1, not {fraction!r}")
         self._unsent_progress.append(float(fraction))
+
+    def _log_template(self, text: str) -> str:
+        """Return a log template that takes the job's ID first. It contains the kind, since trackers group by it."""
+        return f"{self.kind} job %s: {text}"
 
     def _start(self, done: _StartCallback) -> None:
         """Tell the node that the work starts, and learn whether an earlier attempt started it. It never blocks.
@@ -163,7 +167,7 @@ class _Call:
     def cancel(self, reason: str = "") -> None:
         is_timeout = reason.startswith(_TIMED_OUT)
         if is_timeout:  # first, since a handler that unwinds may reset its context
-            self.log_failure({"error": reason}, TimeoutError(reason))
+            self.log_failure({"error": reason}, TimeoutError(f"{self.job.kind} job {reason}"))
             self.job._timeout_reason = reason
         self.job.cancelled.set()
         if is_timeout and (on_timeout := self.job._on_timeout):
@@ -178,6 +182,8 @@ class _Call:
         report is a report or a frame. Without error, the handler returned and its result was rejected.
         """
         job = self.job
+        if isinstance(error, (Retry, Snooze)):
+            self._warn_if_capped(error.after if isinstance(error, Retry) else error.delay)
         if "error" not in report or job.cancelled.is_set() or not self._logging.acquire(blocking=False):
             return
         if error is None or isinstance(error, Snooze):
@@ -186,13 +192,19 @@ class _Call:
             return
         exc_info: BaseException | None = error
         if report.get("final") or job.retries_left == 0:
-            level, message = logging.ERROR, "job %s: attempt %d failed permanently: %s"
+            level, message = logging.ERROR, job._log_template("attempt %d failed permanently: %s")
         else:
-            level, message = logging.WARNING, "job %s: attempt %d failed: %s"
+            level, message = logging.WARNING, job._log_template("attempt %d failed: %s")
             if isinstance(error, Retry) or error.__traceback__ is None:
                 exc_info = None
         context = self._context.copy()  # after a timeout, the handler's thread may still be in the original
         context.run(lambda: self.logger.log(level, message, job.id, job.attempt, report["error"], exc_info=exc_info))
+
+    def _warn_if_capped(self, delay: Duration) -> None:
+        with contextlib.suppress(ValueError):  # an invalid delay fails the attempt
+            if _delay_seconds(delay) > _MAX_RETRY_DELAY:
+                text = 'the delay %r of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"'
+                log.warning(self.job._log_template(text), self.job.id, delay)
 
 
 async def _await_outcome(awaitable: Awaitable[object]) -> _Outcome:
@@ -403,15 +415,19 @@ def _failure_report(error: BaseException) -> dict[str, Any]:
     return {**failure, "retry_after": after, "stderr": _base64(trace)}
 
 
+def _delay_seconds(delay: Duration) -> float:
+    """Like _parse_delay, but return any number as it is, even an infinite one."""
+    return delay if isinstance(delay, (int, float)) else _parse_delay(delay)
+
+
 def _cap_delay(delay: Duration) -> str | None:
     """Return the delay of a Retry or a Snooze as text, within the node's limits. An invalid delay is not changed."""
     delay = _zero_if_negative(delay)
     try:
-        seconds = delay if isinstance(delay, (int, float)) else _parse_delay(delay)
+        seconds = _delay_seconds(delay)
     except ValueError:
         return _duration(delay)
     if seconds > _MAX_RETRY_DELAY:
-        log.warning('the delay %r of Retry or Snooze is capped at 24h; numbers are seconds; example: "5m"', delay)
         return _duration(_MAX_RETRY_DELAY)
     return _duration(_MIN_RETRY_DELAY if seconds < _MIN_RETRY_DELAY else delay)
 

@@ -232,7 +232,7 @@ class _Node:
             is_reused = connection.sock is not None
             try:
                 if not is_reused:
-                    connection.connect()
+                    _connect(connection)
                 if connection.sock.gettimeout() != timeout:  # setting it is a system call
                     connection.sock.settimeout(timeout)
                 if len(body) >= _LARGE_BODY:
@@ -259,6 +259,17 @@ class _Node:
         if self._tls:
             return http.client.HTTPSConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT, context=self._tls)
         return http.client.HTTPConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT)
+
+
+def _connect(connection: http.client.HTTPConnection) -> None:
+    try:
+        connection.connect()
+    except ssl.SSLError as error:
+        # Which of the two depends on the version of OpenSSL.
+        if getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+            hint = "use http://, or start the node with --keys"
+            raise ConnectionError(f"the server does not use TLS; {hint}") from error
+        raise
 
 
 def _send_request(
@@ -318,7 +329,8 @@ def _tls_context(path: str | os.PathLike[str], copy: str | None) -> ssl.SSLConte
         return ssl.create_default_context(cadata=base64.b64decode(copy))
     try:
         text = _read_text(path) if path else ""
-        if certificates := re.findall(r"(?a)-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----", text):
+        certificates = re.findall(r"(?a)-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----", text)
+        if certificates and "BEGIN TRUSTED CERTIFICATE" not in text:  # cadata takes only plain blocks
             return ssl.create_default_context(cadata="\n".join(certificates))
         return ssl.create_default_context(cafile=path or None)  # OpenSSL reads another form, or gives the reason
     except OSError as error:

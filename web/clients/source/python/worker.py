@@ -242,7 +242,7 @@ class _Worker:
                     problem = "the slot is stuck: other code blocks the event loop"
                 else:
                     problem = "the handler is stuck: it ignores job.cancelled, and keeps its slot"
-                log.warning(f"job %s: {problem}", lease.job.id)
+                log.warning(lease.job._log_template(problem), lease.job.id)
         lost = sum(now >= lease.job._timer.deadline + _STUCK_LIMIT for lease in cancelled)
         if lost == self._config.concurrency and not self._error:
             self._error = Error(f"all {lost} slots have been stuck for {_STUCK_LIMIT:g} s in handlers that timed out")
@@ -433,7 +433,7 @@ class _Worker:
         if not self._settle(lease):
             return False
         if not reason.startswith(_TIMED_OUT) and not lease.job._is_quiet:  # the call logs a timeout as a failure
-            log.warning("job %s: cancelling attempt %d: %s", lease.job.id, lease.job.attempt, reason)
+            log.warning(lease.job._log_template("cancelling attempt %d: %s"), lease.job.id, lease.job.attempt, reason)
         lease.stuck_at = time.monotonic() + _UNWIND_TIMEOUT
         lease.call.cancel(reason)
         self._answer_start(lease, "lease_ended")
@@ -491,8 +491,9 @@ class _Worker:
                 self._finish_start(report.lease, error)
             else:
                 finished.append(report.lease.ticket)
-                if error and not (error.status == 410 and report.lease.job._is_quiet):
-                    log.warning("a report was rejected: %s", error)
+                job = report.lease.job
+                if error and not (error.status == 410 and job._is_quiet):
+                    log.warning(job._log_template("a report was rejected: %s"), job.id, error)
         self._forget(*finished)
         if should_pause:
             self._closed.wait(0.5)
