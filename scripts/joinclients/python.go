@@ -12,7 +12,7 @@ var python = language{
 	dir:    clientsDir + "/source/python",
 	output: "workmanager.py",
 	modules: []string{
-		"models", "errors", "encoding", "options", "transport", "batching", "timer", "execution", "signals", "worker",
+		"models", "errors", "encoding", "options", "transport", "batching", "timer", "execution", "signals", "leasing", "worker",
 		"handler_process", "client", "fake", "__init__",
 	},
 	comment:      "#",

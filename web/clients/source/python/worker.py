@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import itertools
 import math
 import os
 import re
@@ -12,13 +11,12 @@ import socket
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from .batching import _batch_request, _line_error, _LineQueue
-from .encoding import _base64, _Content, _decode_arg, _segment, _to_json
+from .encoding import _base64, _Content, _segment, _to_json
 from .errors import Error, Unavailable, log
 from .execution import (
     _MAX_INLINE_OUTPUT,
@@ -26,8 +24,6 @@ from .execution import (
     _TIMED_OUT,
     _UNWIND_TIMEOUT,
     Attempt,
-    Handler,
-    _Call,
     _drop_tracebacks,
     _failure_report,
     _NewRunner,
@@ -36,17 +32,16 @@ from .execution import (
     _StartCallback,
     _WorkerConfig,
 )
+from .leasing import _LEASE_POLL, _KindRotation, _Lease, _new_lease, _Report
 from .transport import _RESPONSE_TIMEOUT, _TEMPORARY_STATUSES, _parse_object, _Request
 
 if TYPE_CHECKING:
     from .client import Client
 
 # Times are in seconds.
-_LEASE_POLL = 2.0  # a worker's long poll, which a stop has to wait for
 _MAX_RENEWAL_INTERVAL = 3.0  # bounds how late a handler learns that its job was cancelled
 _FINAL_REPORT_TIMEOUT = 15.0
 _STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its timeout by this long
-_ROTATION_TIME = 60.0  # how long a worker leases one kind at a time after a node rejected its list
 
 _MAX_LEASES = 256  # per request
 _MAX_RENEWALS = 1000
@@ -54,73 +49,6 @@ _MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have 
 _RESEND_DELAY = 2.0
 
 _LOST_LEASE_STATUSES = (403, 404, 410)
-
-
-class _KindRotation:
-    """Chooses the kinds of each lease request: all at once, or each in turn while the nodes reject the list."""
-
-    def __init__(self, kinds: list[str]) -> None:
-        self._kinds = kinds
-        self._turns = itertools.cycle(kinds)
-        self._until = -math.inf
-        self._empty_turns = 0
-
-    def start(self) -> None:
-        self._until = time.monotonic() + _ROTATION_TIME
-
-    def next(self) -> tuple[list[str], float]:
-        """Return the kinds to request, and the length of the long poll."""
-        if time.monotonic() >= self._until:
-            return self._kinds, _LEASE_POLL
-        is_idle = self._empty_turns >= len(self._kinds)
-        return [next(self._turns)], 1 / len(self._kinds) if is_idle else 0
-
-    def record(self, leased: int) -> None:
-        self._empty_turns = 0 if leased else self._empty_turns + 1
-
-
-@dataclass(eq=False)
-class _Lease:
-    ticket: str
-    call: _Call
-    input_bytes: int
-    stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
-    on_start: _StartCallback | None = None  # set while Attempt._start waits for the node
-
-    @property
-    def job(self) -> Attempt:
-        return self.call.job
-
-    @property
-    def is_started(self) -> bool:
-        return self.job._timer.state == "running"
-
-
-def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
-    """Return the lease for a job of a LeaseBatch."""
-    job = Attempt(
-        id=leased["id"],
-        kind=leased["action"]["kind"],
-        name=leased.get("name", ""),
-        attempt=leased.get("run_attempt") or leased["attempt"],
-        args=[_decode_arg(arg) for arg in leased["action"].get("args", [])],
-        timeout=leased["needs"].get("timeout"),
-        input=base64.b64decode(leased.get("input", "")),
-        retries_left=leased.get("retries_left"),
-        group=leased.get("group", ""),
-        label=leased.get("label", ""),
-        headers=leased.get("headers") or {},
-    )
-    return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"])
-
-
-class _Report:
-    """The start or the outcome of an attempt, as POST /v1/leases takes it."""
-
-    def __init__(self, lease: _Lease, outcome: dict[str, Any]) -> None:
-        self.lease = lease
-        self.outcome = outcome
-        self.line = _to_json({"lease": lease.ticket, **outcome}).encode() + b"\n"
 
 
 class _Worker:
