@@ -5,7 +5,7 @@ Celery's own worker and pool run the tasks, and each task's outcome becomes its 
 
 from celery import signals
 
-from . import worker
+from . import private, worker  # noqa: F401 (private is first, since it checks the client's version)
 from .transport import Transport
 
 __all__ = ["Transport"]

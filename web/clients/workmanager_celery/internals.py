@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import logging
+import sys
 import time
 from collections.abc import Callable
 from functools import partial
@@ -11,12 +12,13 @@ from typing import Any, NamedTuple
 
 import kombu
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
-from celery import Celery, _state, states
+from celery import Celery, _state, signals, states
 from celery.concurrency import prefork
 from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 from celery.worker.request import Request
 
+from . import private
 from .loop import Loop
 
 log = logging.getLogger("workmanager.celery")
@@ -277,7 +279,7 @@ class _Watcher:
             return original(soft, timeout)
         finally:
             if not soft:
-                self._end(Outcome(Ending.FAILED, _describe(TimeLimitExceeded(timeout))))
+                self._end(Outcome(Ending.FAILED, describe(TimeLimitExceeded(timeout))))
 
     def on_reject(self, logger: object, errors: object, requeue: bool = False) -> None:
         try:
@@ -301,10 +303,28 @@ def _outcome_of_exception(exc_info: Any) -> Outcome:
         return Outcome(Ending.RETRIED)
     if isinstance(error, Terminated):
         return Outcome(Ending.TERMINATED)
-    return Outcome(Ending.FAILED, _describe(error), exc_info.traceback or "")
+    description = getattr(exc_info, "workmanager_error", None) or describe(error)
+    return Outcome(Ending.FAILED, description, exc_info.traceback or "")
 
 
-def _describe(error: BaseException) -> str:
+def record_causes() -> None:
+    """Describe each failure in its task's process, because pickling drops an exception's cause."""
+    signals.task_failure.connect(_on_task_failure, weak=False)
+
+
+def _on_task_failure(exception: BaseException, einfo: Any, **_: Any) -> None:
+    # Celery replaces an exception that cannot be pickled, and keeps only its traceback.
+    handled = sys.exc_info()[1]
+    original = handled if handled is not None and handled.__traceback__ is exception.__traceback__ else exception
+    einfo.workmanager_error = private.append_cause(_summarize(exception), original)  # the pool pickles einfo
+
+
+def describe(error: BaseException) -> str:
+    """Return an error's class and message, followed by those of its innermost cause."""
+    return private.append_cause(_summarize(error), error)
+
+
+def _summarize(error: BaseException) -> str:
     name = type(error).__name__
     try:
         message = str(error)  # kombu's safe_str would return the repr

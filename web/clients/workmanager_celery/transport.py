@@ -22,7 +22,7 @@ from kombu.transport import virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 from kombu.utils.url import maybe_sanitize_url
 
-from . import clients, control, messages
+from . import clients, control, messages, private
 from .clients import URL
 from .loop import Loop
 
@@ -245,7 +245,7 @@ def _count_due(kind: str) -> int:
     """Return the number of due jobs. Unlike a submit, this is safe to repeat, so an outage is a connection error."""
     with clients.translate_errors():
         try:
-            kinds = clients.current()._json("GET", "/v1/kinds", {"kind": kind})["kinds"]
+            kinds = private.list_kinds(clients.current(), kind=kind)
         except workmanager.Unavailable as error:
             raise BrokerConnectionError(f"workmanager: {error}") from error
     return sum(row["totals"]["queued"] - row.get("delayed", 0) for row in kinds if row["kind"] == kind)

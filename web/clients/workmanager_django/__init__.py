@@ -3,6 +3,7 @@
 It needs Django 6, or Django 5.2 with the backport django-tasks 0.11.
 """
 
+from . import private  # noqa: F401 (first, since it checks the client's version)
 from .backend import Backend
 from .options import Task
 from .worker import cancelled

@@ -25,7 +25,7 @@ from django.db import transaction
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
-from . import errors, ids, options, registry
+from . import commits, errors, ids, options, private, registry
 from .compat import (
     SUCCESSFUL,
     TASK_MAX_PRIORITY,
@@ -65,7 +65,7 @@ _STATUSES = {
 
 # Django creates a backend for each thread and each ASGI request, so shared state is global.
 _clients: dict[str, workmanager.Client] = {}  # by options
-_headers = workmanager._HeaderSource(lambda: _call_headers_setting())
+_headers = private.HeaderSource(lambda: _call_headers_setting())
 
 
 class Backend(BaseTaskBackend):
@@ -231,29 +231,32 @@ class Backend(BaseTaskBackend):
     def _submit_on_commit(self, kind: str, call: dict[str, Any], job_options: dict[str, Any]) -> TaskResult:
         """Validate a job now, and submit it after the commit. The result's ID is "" while it is unknown."""
         client = self.client
-        workmanager.FakeClient().submit(kind, call, **job_options)
+        private.check_submission(kind, call, **job_options)
         key = None
         if not job_options.get("unique"):  # a unique job takes no key
-            key = job_options.setdefault("key", workmanager._new_key())
-        result = self.new_result(ids.predict(client, key) if key else "", kind, call)
+            key = job_options.setdefault("key", private.new_key())
+        commit = commits.current()
+        result = self.new_result(commit.predict_id(client, key) if key else "", kind, call)
+        submission = workmanager.Submission(kind, call, job_options)
 
         def submit() -> None:
             try:
-                job = client.submit(kind, call, **job_options)
+                job = commit.submit(client, self._select_options(_CLIENT_OPTIONS), submission)
             except Exception:  # Django would skip the later callbacks, and fail a request that has committed
-                log.exception("task %s is lost: cannot submit it after the commit (ID %r)", call["task"], result.id)
+                message = f"{kind} task %s is lost: cannot submit it after the commit (ID %r)"
+                log.exception(message, call["task"], result.id)
                 return
             if key:
-                ids.verify(client, result.id, job["id"])
+                ids.verify(client, result.id, job)
             update(result, id=job["id"], enqueued_at=result.enqueued_at or _parse_time(job["created_at"]))
             task_enqueued.send_robust(type(self), task_result=result)
 
-        transaction.on_commit(submit)
+        commit.add_callback(submit)
         return result
 
     def _read_errors(self, job: Mapping[str, Any]) -> list[errors.TaskError]:
         messages = [attempt["error"] for attempt in job.get("tries", []) if "error" in attempt]
-        stderr = self._download(job["id"], "stderr") if messages else b""
+        stderr = private.download(self.client, job["id"], "stderr") if messages else b""
         if job["state"] == "cancelled":
             messages.append("the job was cancelled")
         elif job["state"] == "failed" and job["error"] not in messages:
@@ -266,17 +269,14 @@ class Backend(BaseTaskBackend):
             raise InvalidTask("not a Django task")
         if job["state"] not in ("completed", "cancelled"):
             try:
-                return job, parse_call(self._download(job_id, "input"))
+                return job, parse_call(private.download(self.client, job_id, "input"))
             except workmanager.Error as error:
                 if error.code != "not_completed":
                     raise
             job = self.client.get(job_id)  # it may have ended between the two requests
         if job["state"] == "cancelled":  # it has neither input nor output
             return job, {"task": job.get("name", ""), "args": [], "kwargs": {}}
-        return job, parse_call(self._download(job_id, "output"))
-
-    def _download(self, job_id: str, file: str) -> bytes:
-        return self.client._request("GET", f"/v1/jobs/{job_id}/{file}")
+        return job, parse_call(private.download(self.client, job_id, "output"))
 
     def _select_alias(self, alias: str, queue_name: str) -> str:
         """Return the alias of a call if these settings have it for the queue, and otherwise this backend's."""
@@ -298,7 +298,7 @@ class Backend(BaseTaskBackend):
         return [checks.Warning(problem, id="workmanager.W003") for problem in problems]
 
     def _validate_submit_options(self) -> None:
-        workmanager.FakeClient().submit("check", **self._select_options(_SUBMIT_OPTIONS))
+        private.check_submission("check", **self._select_options(_SUBMIT_OPTIONS))
 
     def _validate_retry_for(self) -> None:
         retry_for = self.options.get("retry_for", 0)
@@ -306,8 +306,7 @@ class Backend(BaseTaskBackend):
             raise ValueError(f"retry_for: {retry_for!r} is not a number of seconds; example: 5")
 
     def _validate_client(self) -> None:
-        client = workmanager.Client(**self._select_options(_CLIENT_OPTIONS))
-        client._authorization()  # reads a token file
+        private.check_token(workmanager.Client(**self._select_options(_CLIENT_OPTIONS)))
 
     def _select_options(self, names: Sequence[str]) -> dict[str, Any]:
         return {name: self.options[name] for name in names if name in self.options}

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import workmanager
 
-from . import compat
+from . import compat, private
 
 _WRAPPER_MESSAGE = re.compile(r"(?:TaskFailed: )?(?P<path>[\w.<>]+\.\w+):")
 _MAX_HINTED_MESSAGE = 200  # in characters; the client and the node cut off the end of a long message
@@ -29,7 +29,7 @@ class TaskError(compat.TaskError):
         raise ValueError(f"{self.exception_class_path!r} is not an exception class")
 
 
-class TaskFailed(Exception):
+class TaskFailed(private.Described):
     """Wraps an exception after which the job's retries apply."""
 
 
@@ -39,10 +39,10 @@ def describe(error: BaseException) -> TaskError:
 
 
 def wrap(error: BaseException, *, permanent: bool, hint: str = "") -> Exception:
-    """Return the exception that a handler raises from error. Its message ends with hint."""
+    """Return the exception that a handler raises from error. Its message ends with hint, or the innermost cause."""
     text = str(traceback.TracebackException(type(error), error, None))  # tolerates a faulty __str__
     first_line = text.partition("\n")[0]
-    message = f"{_class_path(error)}: {first_line[:1000]}"
+    message = private.append_cause(f"{_class_path(error)}: {first_line[:1000]}", error)
     if hint:
         message = f"{message[:_MAX_HINTED_MESSAGE]} ({hint})"
     if permanent or isinstance(error, workmanager.Permanent):

@@ -10,6 +10,8 @@ import uuid
 
 import workmanager
 
+from . import private
+
 log = logging.getLogger("workmanager")
 
 _STATUS_TIMEOUT = 5  # in seconds; the caller has a transaction open
@@ -26,21 +28,21 @@ def predict(client: workmanager.Client, key: str) -> str:
         scope = _scopes[client]
     except KeyError:
         try:
-            status = client._try_nodes(workmanager._Request("GET", "/v1/status"), timeout=_STATUS_TIMEOUT, retry_for=0)
-            scope = _scopes[client] = workmanager._decode_json(status).get("key_scope")
+            scope = _scopes[client] = private.get_status(client, _STATUS_TIMEOUT).get("key_scope")
         except workmanager.Error as error:
             log.warning("a task has no ID until the commit: %s", error)
             return ""
     return _derive(scope["cluster"], scope["owner"], key) if scope else ""
 
 
-def verify(client: workmanager.Client, predicted: str, actual: str) -> None:
+def verify(client: workmanager.Client, predicted: str, job: workmanager.Job) -> None:
     """Forget the scope if a prediction was wrong or missing, as after a change of the token or an upgrade."""
-    if predicted == actual:
+    if predicted == job["id"]:
         return
     _scopes.pop(client, None)
     if predicted:
-        log.warning("job %s had the ID %s before the commit: the cluster or the token has changed", actual, predicted)
+        message = f"{job['kind']} job %s had the ID %s before the commit: the cluster or the token has changed"
+        log.warning(message, job["id"], predicted)
 
 
 def _derive(cluster: str, owner: str, key: str) -> str:

@@ -9,7 +9,7 @@ from concurrent import futures
 from contextvars import Context, ContextVar
 from typing import Any, Self, TypeVar
 
-import workmanager
+from . import private
 
 _Result = TypeVar("_Result")
 
@@ -23,7 +23,7 @@ class SharedLoop:
     """An event loop that runs in a thread of its own during a with block."""
 
     def __init__(self, concurrency: int) -> None:
-        self._is_isolated = bool(os.environ.get(workmanager._HANDLER_FD))  # Client.work removes the variable
+        self._is_isolated = bool(os.environ.get(private.HANDLER_FD))  # Client.work removes the variable
         self._is_closing = False
         self._loop = asyncio.new_event_loop()
         self._loop.set_default_executor(_TrackingExecutor(max(1, concurrency) * _THREADS_PER_SLOT, "asyncio"))
@@ -35,7 +35,7 @@ class SharedLoop:
 
     def __exit__(self, *exc_info: object) -> None:
         asyncio.run_coroutine_threadsafe(self._shut_down(), self._loop)
-        self._thread.join(workmanager._UNWIND_TIMEOUT)  # a task may block the loop, or ignore its cancellation
+        self._thread.join(private.UNWIND_TIMEOUT)  # a task may block the loop, or ignore its cancellation
 
     async def run(
         self, coroutine: Coroutine[Any, Any, _Result], context: Context, cancelled: threading.Event

@@ -5,7 +5,7 @@ from typing import Any, Self
 
 import workmanager
 
-from . import compat
+from . import compat, private
 from .compat import InvalidTask
 
 _DEFAULTS = {"group": None, "unique": False, "parallel": False, "key": None}
@@ -69,6 +69,6 @@ def _validate(options: dict[str, Any]) -> None:
     if options.get("key") == "":  # the client would take it for no key
         raise InvalidTask("key: must not be empty")
     try:
-        workmanager.FakeClient().submit("check", **options)
+        private.check_submission("check", **options)
     except workmanager.Error as error:
         raise InvalidTask(str(error)) from None

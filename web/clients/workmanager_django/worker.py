@@ -18,7 +18,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils import timezone, translation
 
-from . import errors
+from . import errors, private
 from .backend import Backend, pad_workers, parse_call, update
 from .compat import (
     SUCCESSFUL,
@@ -109,8 +109,8 @@ class _Execution:
         self._error: BaseException | None = None  # the task's own, until the context manager has seen it
         self._finishing = threading.Lock()  # acquired by the one thread that sends task_finished; never released
         self.result = self._new_result()
-        job._on_timeout = self._time_out  # the database or the shared loop may hang before the task starts
-        job._is_logged = True  # by Django's receiver of task_finished
+        private.set_timeout_hook(job, self._time_out)  # the database or the wrapper may hang before the task starts
+        private.set_logged(job, True)  # by Django's receiver of task_finished
 
     def run(self) -> dict[str, Any]:
         try:
@@ -122,6 +122,7 @@ class _Execution:
         # This gives the task's synchronous calls a thread. Leaving it blocks, which the shared loop must not.
         async with ThreadSensitiveContext():
             self._context = copy_context()
+            private.mark_waiting(self._job)
             try:
                 return await loop.run(self._run_coroutine(), self._context, self._job.cancelled)
             finally:
@@ -144,9 +145,10 @@ class _Execution:
 
     async def _run_coroutine(self) -> dict[str, Any]:
         try:
-            await sync_to_async(self._prepare)()
+            self._resume()
+            await self._call_in_thread(self._prepare)
             self._enter()
-            await sync_to_async(self._start)()
+            await self._call_in_thread(self._start)
             value = await self._call_function()
         except BaseException as error:
             await sync_to_async(self._fail)(error)
@@ -156,6 +158,21 @@ class _Execution:
             self._leave()
             await sync_to_async(self._close_connections)()  # they must not outlive their thread
 
+    async def _call_in_thread(self, step: Callable[[], None]) -> None:
+        """Run a step that precedes an async task. The step can time out, but the wait for the loop after it cannot."""
+
+        def call() -> None:
+            step()
+            private.mark_waiting(self._job)
+
+        await sync_to_async(call)()
+        self._resume()
+
+    def _resume(self) -> None:
+        """End a wait for the shared loop. If the attempt has ended meanwhile, its task must not run."""
+        if not private.mark_running(self._job):
+            raise workmanager.Snooze(0)
+
     def _prepare(self) -> None:
         db.reset_queries()
         db.close_old_connections()
@@ -164,7 +181,8 @@ class _Execution:
             try:
                 self.result = self._new_result(self._backend.client.get(self._job.id))
             except workmanager.Error as error:
-                log.warning("job %s: cannot read the earlier attempts: %s", self._job.id, error)
+                message = private.log_template(self._job, "cannot read the earlier attempts: %s")
+                log.warning(message, self._job.id, error)
 
     def _new_result(self, history: workmanager.Job | None = None) -> TaskResult:
         """Return the running attempt's result, with the earlier attempts of history."""
@@ -201,19 +219,19 @@ class _Execution:
                 self._entered.__exit__(type(error), error, error.__traceback__)
         except BaseException as raised:
             if raised is not error:
-                log.exception("job %s: cannot leave WORKMANAGER_TASK_CONTEXT", self._job.id)
+                log.exception(private.log_template(self._job, "cannot leave WORKMANAGER_TASK_CONTEXT"), self._job.id)
 
     def _release_job(self) -> None:
         """Send a timeout that is due, and leave any later failure to the client."""
-        self._job._on_timeout = None  # the reference cycle would keep the input in memory
-        if self._job._timeout_reason:
+        private.set_timeout_hook(self._job, None)  # the reference cycle would keep the input in memory
+        if private.timeout_reason(self._job):
             self._time_out()
         elif self._finishing.acquire(blocking=False):
-            self._job._is_logged = False
+            private.set_logged(self._job, False)
 
     def _start(self) -> None:
-        if self._job._timeout_reason:  # task_started must not follow task_finished
-            raise TimeoutError(self._job._timeout_reason)
+        if reason := private.timeout_reason(self._job):  # task_started must not follow task_finished
+            raise TimeoutError(reason)
         task_started.send_robust(type(self._backend), task_result=self.result)
 
     def _call_function(self) -> Any:
@@ -229,7 +247,7 @@ class _Execution:
             error.add_note("The task's return value cannot be encoded as JSON.")
             self._fail(error, permanent=True)  # a retry would repeat the task's side effects
         if self._claim_outcome():
-            self._job._is_logged = False  # the job can still time out, or have its output rejected
+            private.set_logged(self._job, False)  # the job can still time out, or have its output rejected
             update(self.result, _return_value=value)
             self._finish(self.result, SUCCESSFUL, will_retry=False)
         return {**self._call, "return_value": value}
@@ -259,14 +277,16 @@ class _Execution:
         try:
             threading.Thread(target=run, args=[self._send_timeout], name="workmanager_timeout", daemon=False).start()
         except RuntimeError as error:
-            self._job._is_logged = False
-            log.warning("job %s: cannot send task_finished: %s", self._job.id, error)
+            private.set_logged(self._job, False)
+            log.warning(private.log_template(self._job, "cannot send task_finished: %s"), self._job.id, error)
 
     def _send_timeout(self) -> None:
         _SlotCaches().install()  # the task may still use the slot's
-        job = {"id": self._job.id, "state": "failed", "error": self._job._timeout_reason}
+        job = {"id": self._job.id, "state": "failed", "error": private.timeout_reason(self._job)}
+        failure = workmanager.JobFailed(cast(workmanager.Job, job))
+        failure.args = (f"{self._job.kind} {failure}",)
         try:
-            raise workmanager.JobFailed(cast(workmanager.Job, job))
+            raise failure
         except workmanager.JobFailed as error:  # Django's receiver logs sys.exc_info()
             self._send_failure(error, permanent=False)
         finally:
@@ -291,8 +311,9 @@ class _Execution:
         for connection in db.connections.all(initialized_only=True):
             if not _has_open_transaction(connection):
                 continue
-            message = "job %s: task %s left a transaction open on database %r; it is rolled back"
-            log.warning(message, self._job.id, self.result.task.module_path, connection.alias)
+            message = "task %s left a transaction open on database %r; it is rolled back"
+            path = self.result.task.module_path
+            log.warning(private.log_template(self._job, message), self._job.id, path, connection.alias)
             del db.connections[connection.alias]  # one that is closed in an atomic block never reconnects
             with contextlib.suppress(db.Error):
                 connection.close()

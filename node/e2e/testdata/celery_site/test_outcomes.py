@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import logging
@@ -49,6 +50,21 @@ def fail_once(self: Task) -> int:
     if runs(self.request.id) == 1:
         raise ValueError("no such account")
     return 4
+
+
+@app.task
+def fail_with_cause(how: str) -> None:
+    async def connect() -> None:
+        error = LookupError("no route")
+        if how == "unpicklable":
+            error.callback = lambda: None
+        raise error from ConnectionError("refused")
+
+    async def connect_in_group() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(connect())
+
+    asyncio.run(connect_in_group() if how == "group" else connect())
 
 
 @app.task(bind=True)
@@ -111,6 +127,16 @@ class OutcomesTest(unittest.TestCase):
         ]
         self.assertEqual([(entry["event"], entry["logger"]) for entry in log], [("ERROR", "celery.app.trace")])
 
+    def test_error_ends_with_its_innermost_cause(self) -> None:
+        for how, outer in [
+            ("cause", "LookupError: no route"),
+            ("unpicklable", "LookupError: no route"),
+            ("group", "ExceptionGroup: unhandled errors in a TaskGroup (1 sub-exception)"),
+        ]:
+            with self.subTest(how):
+                job = self.ended(fail_with_cause.delay(how).id, "failed")
+                self.assertEqual(job["error"], f"{outer}: ConnectionError: refused")
+
     def test_job_retry_continues_a_chain(self) -> None:
         result = chain(fail_once.s(), double.s()).delay()
         client.retry(self.ended(result.parent.id, "failed"))
@@ -169,7 +195,10 @@ class OutcomesTest(unittest.TestCase):
                     content_type="application/json",
                     content_encoding="utf-8",
                 )
-            self.assertRegex(self.ended(task_id, "failed")["error"], error)
+            job = self.ended(task_id, "failed")
+            self.assertRegex(job["error"], error)
+        logged = [entry["message"] for entry in support.records("log")]
+        self.assertIn(f"celery.outcomes job {job['id']}: Celery cannot process the message", logged)
         foreign = client.wait(client.submit("celery.outcomes", "not a message"), 60)
         self.assertRegex(foreign["error"], "^InvalidTaskError: ")
         self.ended(double.delay(1).id, "completed")

@@ -5,6 +5,7 @@ import sys
 import unittest
 
 import support
+import workmanager
 from celery import Celery
 from kombu import Exchange, Queue, binding
 from kombu.common import Broadcast
@@ -116,6 +117,12 @@ class Settings(unittest.TestCase):
     def test_worker_of_another_broker_is_not_checked(self):
         worker = self.init_worker({"broker_read_url": "memory://", "task_protocol": 1})
         self.assertEqual(worker.app.conf.task_protocol, 1)  # no SystemExit
+
+    def test_old_client_is_named_at_the_import(self):
+        script = "import workmanager; del workmanager.Attempt._start; import workmanager_celery"
+        stderr = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120).stderr
+        needs = f"ImportError: workmanager_celery needs version {workmanager.__version__} of workmanager.py"
+        self.assertIn(f"{needs}, but {workmanager.__file__} lacks Attempt._start;", stderr)
 
     def test_command_exits_with_the_refusal(self):
         command = [sys.executable, "-m", "celery", "-A", "test_settings", "--result-backend", "rpc://", "worker"]

@@ -27,6 +27,8 @@ cache_backends = set()
 meeting = asyncio.Barrier(4)
 background = set()
 released = threading.Event()
+held = threading.Event()  # a receiver of task_started waits for blocked
+blocked = threading.Event()  # a task blocks the loop
 
 
 def record(job_id, *event):
@@ -38,6 +40,8 @@ class Tracker(logging.Handler):
     def emit(self, entry):
         error = entry.exc_info[0].__name__ if entry.exc_info else None
         record("logged", entry.levelname, error, trace.get(), customer.get(), entry.getMessage())
+        if error == "JobFailed":
+            record("timeouts", str(entry.exc_info[1]))
 
 
 def record_finish(task_result, will_retry, **_):
@@ -46,6 +50,9 @@ def record_finish(task_result, will_retry, **_):
 
 def record_start(task_result, **_):
     record(task_result.id, "started", trace.get() == task_result.id)
+    if task_result.kwargs.get("fault") == "hold":
+        held.set()
+        blocked.wait()
 
 
 if "workmanager_worker" in sys.argv:
@@ -150,6 +157,38 @@ async def leave_subtask():
             record("subtask", "cancelled")
 
     background.add(asyncio.create_task(linger()))
+
+
+@task(takes_context=True)
+async def block_loop(context, after_hold):
+    job_id = context.task_result.id
+    record(job_id, "running")
+    while after_hold and not held.is_set():
+        await asyncio.sleep(0.01)
+    blocked.set()
+    while not os.path.exists(f"{job_id}.release"):
+        time.sleep(0.02)
+
+
+@task(takes_context=True)
+async def record_call(context, fault=None):
+    record(context.task_result.id, "called")
+
+
+@task
+async def fail_with_cause(how):
+    async def connect():
+        raise LookupError("no route") from ConnectionError("refused")
+
+    match how:
+        case "group":
+            async with asyncio.TaskGroup() as group:
+                group.create_task(connect())
+        case "cause":
+            await connect()
+        case "permanent":
+            raise workmanager.Permanent("no such user") from KeyError("ann")
+    raise ValueError("first\nsecond")
 
 
 @task

@@ -51,6 +51,12 @@ class QueueTestCase(TransactionTestCase):
     def route(self, task):
         return task.using(backend="any", queue_name=self.queue)
 
+    def closed_url(self):
+        """Return the URL of a port that refuses connections."""
+        closed = self.enterContext(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        return f"http://127.0.0.1:{closed.getsockname()[1]}"
+
     def submitted(self):
         return [job["id"] for job in self.node.jobs(kind=f"django.{self.queue}")]
 
@@ -158,7 +164,7 @@ class CommitTests(QueueTestCase):
             keyed.enqueue(2)
             last = self.identify.enqueue()
         (record,) = logs.records
-        self.assertIn("task shop.enqueue_tasks.identify is lost", record.getMessage())
+        self.assertIn(f"django.{self.queue} task shop.enqueue_tasks.identify is lost", record.getMessage())
         self.assertIsInstance(record.exc_info[1], workmanager.Error)
         self.assertEqual(self.signalled, [first.id, last.id])
 
@@ -173,9 +179,7 @@ class CommitTests(QueueTestCase):
         self.assertCountEqual(self.submitted(), expected)
 
     def test_outage_raises_only_outside_a_transaction(self):
-        closed = self.enterContext(socket.socket())
-        closed.bind(("127.0.0.1", 0))
-        self.enterContext(configure(nodes=f"http://127.0.0.1:{closed.getsockname()[1]}", retry_for=0))
+        self.enterContext(configure(nodes=self.closed_url(), retry_for=0))
         with self.assertLogs("workmanager") as logs:
             self.assertRaises(workmanager.Unavailable, self.identify.enqueue)
             with transaction.atomic():
@@ -194,6 +198,73 @@ class CommitTests(QueueTestCase):
                 self.assertEqual(self.signalled[-2:], [corrected.id, predicted])
                 self.assertIn(corrected.id, self.submitted())
                 self.assertEqual(warning.called, stale is not None)
+
+
+class OutageTests(QueueTestCase):
+    """The alias "any" has no node, and time passes only in sleep."""
+
+    def setUp(self):
+        super().setUp()
+        self.enterContext(configure(nodes=self.closed_url(), retry_for=5))
+        self.now = 0
+        self.enterContext(mock.patch("time.monotonic", lambda: self.now))
+        self.enterContext(mock.patch("time.sleep", self.sleep))
+        self.logs = self.enterContext(self.assertLogs("workmanager"))
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+    def count_lost(self):
+        return sum("is lost" in record.getMessage() for record in self.logs.records)
+
+    def test_tasks_of_each_commit_share_one_retry_for(self):
+        for commits in 1, 2:
+            self.now = 0
+            with transaction.atomic():
+                for _ in range(10):
+                    self.identify.enqueue()
+            self.assertTrue(2 < self.now <= 5, self.now)
+            self.assertEqual(self.count_lost(), 10 * commits)
+
+    def test_frozen_node_gets_one_request_before_and_one_after_each_commit(self):
+        methods = []
+        send = workmanager._Node.request
+
+        def send_slowly(node, request, *args):
+            methods.append(request.method)
+            self.sleep(5)
+            return send(node, request, *args)
+
+        self.enterContext(mock.patch.object(workmanager._Node, "request", send_slowly))
+        with transaction.atomic():
+            self.identify.enqueue()
+            transaction.set_rollback(True)
+        with transaction.atomic():
+            for _ in range(10):
+                self.identify.enqueue()
+        self.assertEqual((methods, self.count_lost()), (["GET", "GET", "POST"], 10))
+
+    def test_slow_callback_uses_none_of_retry_for(self):
+        send = workmanager._Node.request
+        (live,) = self.node._nodes
+
+        def recover():
+            self.sleep(60)
+            self.enterContext(mock.patch.object(workmanager._Node, "request", lambda _, *args: send(live, *args)))
+
+        with mock.patch("random.uniform", max), transaction.atomic():  # the first submit leaves 1.9 s
+            self.identify.enqueue()
+            transaction.on_commit(recover)
+            last = self.identify.enqueue()
+        self.assertEqual((self.submitted(), self.count_lost()), ([last.id], 1))
+
+    def test_alias_with_other_nodes_has_its_own_retry_for(self):
+        with transaction.atomic():
+            with configure(retry_for=0):
+                self.identify.enqueue()
+            with configure(nodes=settings.TASKS["default"]["OPTIONS"]["nodes"], retry_for=0):
+                last = self.identify.enqueue()
+        self.assertEqual((self.submitted(), self.count_lost()), ([last.id], 1))
 
 
 class HeaderTests(QueueTestCase):
@@ -270,6 +341,13 @@ class CheckTests(SimpleTestCase):
     def test_enqueue_on_commit_must_be_a_boolean(self):
         with self.assertRaisesMessage(InvalidTaskBackend, "'false' is not True or False"):
             Backend("default", {"OPTIONS": {"enqueue_on_commit": "false"}})
+
+    def test_old_client_is_named_at_the_import(self):
+        for name in "_check_submission", "_HeaderSource", "Attempt":
+            script = f"import workmanager; del workmanager.{name}; import workmanager_django"
+            stderr = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True).stderr
+            needs = f"ImportError: workmanager_django needs version {workmanager.__version__} of workmanager.py"
+            self.assertIn(f"{needs}, but {workmanager.__file__} lacks {name}", stderr)
 
     def test_metadata_is_refused(self):
         self.assertRaises(NotImplementedError, task_backends["any"].save_metadata, str(uuid.uuid4()), {"done": 1})

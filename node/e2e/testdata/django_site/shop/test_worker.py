@@ -5,6 +5,7 @@ import time
 import unittest
 from pathlib import Path
 
+import workmanager
 from django.core.management import CommandError, call_command
 from django.test import SimpleTestCase, override_settings
 
@@ -38,6 +39,13 @@ def await_event(name, event):
         time.sleep(0.02)
 
 
+def await_log(job_id):
+    deadline = time.monotonic() + TIMEOUT
+    while not logged(job_id):
+        assert time.monotonic() < deadline, events("logged")
+        time.sleep(0.02)
+
+
 class ReportTests(SimpleTestCase):
     def test_context_encloses_the_signals_and_cannot_suppress_a_failure(self):
         for serve in BOTH:
@@ -54,6 +62,7 @@ class ReportTests(SimpleTestCase):
             await_event(result.id, ["finished", False, True])
             finished(serve.enqueue("next"))
             self.assertEqual(logged(result.id), [["ERROR", "JobFailed", result.id, "bob"]])
+            self.assertIn([f"django.default job {result.id} failed: timed out after 2 s"], events("timeouts"))
 
     def test_timeout_before_the_start_is_logged_at_once(self):
         for serve in BOTH:
@@ -97,6 +106,25 @@ class ReportTests(SimpleTestCase):
                 self.assertEqual(result.status, status)
                 self.assertEqual([event[:2] for event in logged(result.id)], [["ERROR", error]])
 
+    def test_record_names_the_kind(self):
+        result = finished(monitored.serve.enqueue("ann", fault="leave"))
+        message = f"django.default job {result.id}: cannot leave WORKMANAGER_TASK_CONTEXT"
+        self.assertIn(message, [event[-1] for event in events("logged")])
+
+    def test_error_ends_with_its_innermost_cause(self):
+        group = "ExceptionGroup: unhandled errors in a TaskGroup (1 sub-exception)"
+        for how, error_class, expected in [
+            ("group", ExceptionGroup, f"TaskFailed: builtins.{group}: ConnectionError: refused"),
+            ("cause", LookupError, "TaskFailed: builtins.LookupError: no route: ConnectionError: refused"),
+            ("permanent", workmanager.Permanent, "workmanager.Permanent: no such user"),
+            ("lines", ValueError, "TaskFailed: builtins.ValueError: first"),
+        ]:
+            with self.subTest(how):
+                result = finished(monitored.fail_with_cause.enqueue(how))
+                self.assertEqual(backend.client.get(result.id)["error"], expected)
+                self.assertIs(result.errors[0].exception_class, error_class)
+                self.assertIn("in fail_with_cause", result.errors[0].traceback)
+
     def test_wrong_setting_stops_the_command(self):
         for value in "shop.monitored.missing", "shop.monitored.buffers", "", 1:
             with override_settings(WORKMANAGER_TASK_CONTEXT=value):
@@ -136,6 +164,29 @@ class LoopTests(SimpleTestCase):
             self.assertEqual(len({finished(result).return_value for result in results}), 1)
             self.assertEqual(events("subtask"), [])
         self.assertEqual(events("subtask"), [["cancelled"]])
+
+    def wait_behind_blocked_loop(self, count, fault=None):
+        """Block the loop until count tasks have waited for their timeout. Return the events of each, once it ends."""
+        block_loop = monitored.block_loop.using(backend="any", queue_name="blocked")
+        call = {"task": monitored.record_call.module_path, "args": [], "kwargs": {"fault": fault}}
+        with worker(SETTINGS, "--backend=any", f"--concurrency={count + 1}", "blocked"):
+            blocker = block_loop.enqueue(after_hold=fault == "hold")
+            try:
+                await_event(blocker.id, ["running"])
+                jobs = [backend.client.submit("django.blocked", call, timeout=2, retries=0) for _ in range(count)]
+                for job in jobs:
+                    await_log(job["id"])
+            finally:
+                Path(f"{blocker.id}.release").touch()
+            ended = [backend.client.wait(job, TIMEOUT) for job in jobs]
+        self.assertEqual([(job["state"], job.get("error")) for job in ended], count * [("completed", None)])
+        return [[event[0] for event in events(job["id"]) if event[0] != "left"] for job in jobs]
+
+    def test_tasks_behind_a_blocked_loop_are_released_and_run_once(self):
+        self.assertEqual(self.wait_behind_blocked_loop(3), 3 * [["started", "called", "finished"]])
+
+    def test_task_is_released_if_the_loop_blocks_during_task_started(self):
+        self.assertEqual(self.wait_behind_blocked_loop(1, "hold"), [["started", "started", "called", "finished"]])
 
     def test_hung_thread_keeps_no_slot_and_ends_a_handler_process(self):
         before = finished(monitored.get_pid.enqueue()).return_value
