@@ -121,17 +121,20 @@ else
 	missing 'actionlint is not installed'
 fi
 
+# The clients' modules are linted, and both they and the joined files are type-checked. The test of
+# scripts/joinclients checks that the joined files are current.
 say 'the Python client: ruff and mypy'
 if command -v ruff >/dev/null 2>&1; then
-	ruff check --config .ci/ruff.toml --no-cache web/clients/*.py web/client/examples/*.py node/e2e/testdata/shop.py \
+	ruff check --config .ci/ruff.toml --no-cache web/clients/source/python web/clients/setup.py web/client/examples/*.py node/e2e/testdata/shop.py \
 		node/e2e/testdata/clients/c*.py node/e2e/testdata/clients/installed node/optiontest/testdata/*.py scripts/compare node/e2e/testdata/monitoring
-	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/*.py web/client/examples/*.py node/e2e/testdata/shop.py \
+	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/source/python web/clients/setup.py web/client/examples/*.py node/e2e/testdata/shop.py \
 		node/e2e/testdata/clients/c*.py node/e2e/testdata/clients/installed node/optiontest/testdata/*.py scripts/compare node/e2e/testdata/monitoring
 else
 	missing 'ruff is not installed'
 fi
 if command -v mypy >/dev/null 2>&1; then
-	mypy --strict --python-version 3.9 --cache-dir "$work/mypy" web/clients/*.py web/client/examples/*.py node/e2e/testdata/shop.py scripts/compare/*.py
+	mypy --strict --python-version 3.9 --cache-dir "$work/mypy" web/clients/source/python web/clients/*.py web/client/examples/*.py \
+		node/e2e/testdata/shop.py scripts/compare/*.py
 else
 	missing 'mypy is not installed'
 fi
@@ -167,10 +170,10 @@ fi
 say 'the JavaScript client and the typed modules of the dashboard: eslint and tsc'
 if [ -n "${WORKMANAGER_E2E_NPM:-}" ]; then
 	modules=$WORKMANAGER_E2E_NPM/node_modules
-	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 web/clients/*.mjs node/e2e/testdata/clients/c*.mjs node/e2e/testdata/clients/installed \
+	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 web/clients/source/javascript node/e2e/testdata/clients/c*.mjs node/e2e/testdata/clients/installed \
 		node/optiontest/testdata/*.mjs scripts/compare/*.mjs node/e2e/testdata/monitoring/*.mjs
 	"$modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2022 --lib es2022 --module node16 \
-		--typeRoots "$modules/@types" --types node web/clients/*.mjs scripts/compare/*.mjs
+		--typeRoots "$modules/@types" --types node web/clients/source/javascript/*.mjs web/clients/*.mjs scripts/compare/*.mjs
 	typed=$(grep -l '^// @ts-check' web/assets/*.js)
 	# shellcheck disable=SC2086 # split into files
 	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 $typed

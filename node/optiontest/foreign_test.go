@@ -31,16 +31,24 @@ const clientsDir = "../../web/clients"
 // foreignClient is a client in another language.
 type foreignClient struct {
 	name   string
-	file   string   // in clientsDir
+	ext    string   // of its source files
 	driver []string // the command that calls the client
 	// fieldsOf returns the names of the fields that the source declares for a type of package api.
 	fieldsOf func(source, typeName string) []string
 }
 
 var foreignClients = []foreignClient{
-	{"python", "workmanager.py", []string{"python3", "-B", "testdata/driver.py"}, pythonFields},
-	{"javascript", "workmanager.mjs", []string{"node", "testdata/driver.mjs"}, javaScriptFields},
+	{"python", ".py", []string{"python3", "-B", "testdata/driver.py"}, pythonFields},
+	{"javascript", ".mjs", []string{"node", "testdata/driver.mjs"}, javaScriptFields},
 }
+
+// module returns the path of one of the client's source files in the repository.
+func (c foreignClient) module(name string) string {
+	return "web/clients/source/" + c.name + "/" + name + c.ext
+}
+
+// regenerate follows the name of a module in a message, because the drivers use the joined files.
+const regenerate = " (then run go generate ./web)"
 
 // driverRequest is a line on a driver's stdin. The driver answers each with a driverReply on stdout.
 type driverRequest struct {
@@ -138,19 +146,20 @@ func TestOptions_ofForeignClientsArriveOrAreRefused(t *testing.T) {
 	for _, c := range foreignClients {
 		t.Run(c.name, func(t *testing.T) {
 			d := c.start(t, proxyURL)
-			file := "web/clients/" + c.file
-			p.checkSender(t, sender{c.name + " alone", "submit in " + file, input, func(t *testing.T, _ string, options members) (string, error) {
+			calls := c.module("client") + " and options" + c.ext + regenerate
+			batchLine := "the batch line in " + c.module("batching") + regenerate
+			p.checkSender(t, sender{c.name + " alone", "submit in " + calls, input, func(t *testing.T, _ string, options members) (string, error) {
 				return d.call(t, newRequest("submit", options)).outcome()
 			}})
-			p.checkSender(t, sender{c.name + " gathered", "submit and the batch line in " + file, input, func(t *testing.T, _ string, options members) (string, error) {
+			p.checkSender(t, sender{c.name + " gathered", "submit and " + batchLine, input, func(t *testing.T, _ string, options members) (string, error) {
 				before := batches.Load()
 				id, err := d.call(t, newRequest("gather", options)).outcome()
 				if err == nil && batches.Load() == before {
-					t.Errorf("the job was sent alone; see the batch line in %s", file)
+					t.Errorf("the job was sent alone; see %s", batchLine)
 				}
 				return id, err
 			}})
-			p.checkSender(t, sender{c.name + " schedule", "the schedule call in " + file, input, func(t *testing.T, schedule string, options members) (string, error) {
+			p.checkSender(t, sender{c.name + " schedule", "the schedule call in " + calls, input, func(t *testing.T, schedule string, options members) (string, error) {
 				return d.call(t, newRequest("schedule", merged(options, members{"schedule": schedule}))).outcome()
 			}})
 		})
@@ -187,7 +196,8 @@ func TestFakes_refuseWhatANodeRefuses(t *testing.T) {
 			case !strings.Contains(folded(atNode.Error), folded(e.Names)):
 				t.Errorf("%s: the client returns %+v, want an error that names %s", what, atNode, e.Names)
 			case !strings.Contains(folded(atFake.Error), folded(e.Names)):
-				t.Errorf("%s: FakeClient returns %+v, want an error that names %s; see _check_options and checkOptions in web/clients", what, atFake, e.Names)
+				t.Errorf("%s: FakeClient returns %+v, want an error that names %s; see _check_options and checkOptions in web/clients/source/*/options.*%s",
+					what, atFake, e.Names, regenerate)
 			case atFake.Type != atNode.Type || atFake.Status != atNode.Status:
 				t.Errorf("%s: FakeClient returns %+v, but the client returns %+v", what, atFake, atNode)
 			}
@@ -233,18 +243,18 @@ func TestClients_typesHaveEveryField(t *testing.T) {
 	addMembers(types, reflect.TypeFor[api.Job]())
 	addMembers(types, reflect.TypeFor[api.Schedule]())
 	for _, c := range foreignClients {
-		source, err := os.ReadFile(clientsDir + "/" + c.file)
+		source, err := os.ReadFile(clientsDir + "/workmanager" + c.ext)
 		check(t, err)
 		for typeName, sent := range types {
 			declared := c.fieldsOf(string(source), typeName)
 			for _, name := range sent {
 				if !slices.Contains(declared, name) {
-					t.Errorf("the type %s in web/clients/%s has no field %s", typeName, c.file, name)
+					t.Errorf("the type %s in %s has no field %s%s", typeName, c.module("models"), name, regenerate)
 				}
 			}
 			for _, name := range declared {
 				if !slices.Contains(sent, name) {
-					t.Errorf("the type %s in web/clients/%s has the field %s, which the API does not send", typeName, c.file, name)
+					t.Errorf("the type %s in %s has the field %s, which the API does not send%s", typeName, c.module("models"), name, regenerate)
 				}
 			}
 		}

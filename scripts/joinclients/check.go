@@ -11,7 +11,7 @@ import (
 type scope map[string]binding
 
 type binding struct {
-	origin   string // the defining module, or what was imported
+	origin   string // the defining module, or the source and name of an import
 	position string
 }
 

@@ -112,7 +112,7 @@ func (l language) load(fsys fs.FS) ([]*module, error) {
 func (l language) parse(file, text string) (*module, error) {
 	header := l.header.FindStringSubmatch(text)
 	if header == nil {
-		return nil, fmt.Errorf("%s:1: missing docstring or comment that says the module's job", file)
+		return nil, fmt.Errorf("%s:1: missing docstring or comment that describes the module", file)
 	}
 	m := &module{path: file, header: header[0]}
 	m.description = strings.TrimSpace(commentMarks.ReplaceAllString(strings.Join(header[1:], ""), ""))
@@ -240,7 +240,7 @@ func (l language) definedName(line string) string {
 	return cmp.Or(match[1:]...)
 }
 
-// unexport returns the body of m with only those of JavaScript's exports that the entry module re-exports.
+// unexport returns the body of m. It removes JavaScript's "export" from names that entry does not re-export.
 func (l language) unexport(m, entry *module) string {
 	var lines []string
 	for _, line := range m.body {
