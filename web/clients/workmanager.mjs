@@ -189,7 +189,7 @@ import { inspect, types } from "node:util";
  * @property {number | undefined} timeout
  * @property {Buffer} input
  * @property {() => string} text Returns the input as UTF-8 text.
- * @property {() => Payload} json Returns the input as a JSON value.
+ * @property {() => Payload} json Returns the input as a JSON value, or undefined if it is empty.
  * @property {AbortSignal} signal Aborted when the handler should return. Its result is then discarded.
  * @property {(fraction: number) => void} progress Reports how much is done, from 0 to 1. It never blocks.
  */
@@ -420,14 +420,22 @@ function removeMiddle(error) {
 }
 
 /**
+ * Returns the members of an AggregateError. Some errors are not native, such as a DOMException, and those of
+ * another realm are no instances of Error.
+ * @param {unknown} error
+ */
+function aggregatedErrors(error) {
+  return [property(error, "errors")].flat().filter((member) => types.isNativeError(member) || member instanceof Error);
+}
+
+/**
  * Returns the last error in a chain of causes, which for an AggregateError continues with its first error.
  * @param {unknown} thrown
  */
 function innermostCause(thrown) {
   const chain = new Set([thrown]);
   for (const error of chain) {
-    const first = [property(error, "errors")].flat().find(types.isNativeError);
-    const cause = property(error, "cause") ?? first;
+    const cause = property(error, "cause") ?? aggregatedErrors(error)[0];
     const hasText = typeof cause === "string" || typeof property(cause, "message") === "string";
     if (hasText && chain.size < MAX_CAUSES) chain.add(cause);
   }
@@ -466,8 +474,7 @@ function stackTrace(thrown) {
     if (typeof stack !== "string") traces.push(description);
     else traces.push(stack.includes(description) ? stack : `${description}\n${stack}`);
     if (traces.length === MAX_CAUSES) break;
-    const aggregated = [property(error, "errors")].flat().filter(types.isNativeError);
-    for (const cause of [property(error, "cause"), ...aggregated]) {
+    for (const cause of [property(error, "cause"), ...aggregatedErrors(error)]) {
       if (cause !== undefined) errors.add(cause);
     }
   }
@@ -509,6 +516,14 @@ function timeoutError(message) {
 /** @param {unknown} error */
 function isTooLarge(error) {
   return error instanceof WorkmanagerError && error.status === 413;
+}
+
+/**
+ * Returns how a warning names a job. A hash job has no kind.
+ * @param {{id: string, kind?: string}} job
+ */
+function jobLabel({ id, kind = "hash" }) {
+  return `${kind} job ${id}`;
 }
 
 /** @param {string} message */
@@ -1442,6 +1457,9 @@ class Node {
       if (request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE")) {
         return this.request(path, settings, options); // the node had closed the idle connection
       }
+      if (/wrong version number|packet length too long/.test(message)) {
+        return { error: new Unavailable(`${this.url}: the server does not use TLS; use http://, or start the node with --keys`) };
+      }
       if (/CERT|SIGNATURE/.test(code)) {
         return { error: new WorkmanagerError(`${this.url}: ${message}; check the address and WORKMANAGER_CA`) };
       }
@@ -1596,6 +1614,19 @@ const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
 
 /** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
 
+/** The async context in which the module was loaded, since Node.js cannot create an empty one. */
+const rootContext = new AsyncResource("workmanager");
+
+/**
+ * Calls action outside the caller's async context, so that shared work joins no caller's trace.
+ * @template T
+ * @param {() => T} action
+ */
+function runDetached(action) {
+  const copy = rootContext.runInAsyncScope(() => new AsyncResource("workmanager")); // a tracer may call enterWith
+  return copy.runInAsyncScope(action);
+}
+
 /**
  * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
  * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
@@ -1693,14 +1724,14 @@ class Submitter {
    * @param {RequestOptions} [options]
    */
   #scatter(calls, options) {
-    for (const call of calls) call.resolve(this.#sendAlone(call.submission, options));
+    for (const call of calls) call.resolve(runDetached(() => this.#sendAlone(call.submission, options)));
   }
 
   /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
   #scheduleFlush() {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    nextTurn().then(() => this.#flush());
+    nextTurn().then(() => runDetached(() => this.#flush()));
   }
 
   #flush() {
@@ -1911,7 +1942,7 @@ function newAttempt(info, input, controller, onProgress) {
     timeout: info.timeout,
     input,
     text: () => String(job.input),
-    json: () => JSON.parse(job.text()),
+    json: () => (job.input.length === 0 ? undefined : JSON.parse(job.text())),
     get signal() {
       return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
     },
@@ -1983,9 +2014,9 @@ class Execution {
     }
   }
 
-  /** @param {string} message */
+  /** @param {string} message It is prefixed with the job's kind and ID. */
   warn(message) {
-    this.#context.runInAsyncScope(this.#warn, undefined, message);
+    this.#context.runInAsyncScope(this.#warn, undefined, `${jobLabel(this.job)}: ${message}`);
   }
 
   /**
@@ -1999,7 +2030,7 @@ class Execution {
     try {
       await this.#context.runInAsyncScope(onError, undefined, error, this.job);
     } catch (thrown) {
-      this.warn(`job ${this.job.id}: onError failed: ${stackTrace(thrown)}`);
+      this.warn(`onError failed: ${stackTrace(thrown)}`);
     }
   }
 
@@ -2028,7 +2059,7 @@ function failureOutcome(execution, error) {
   const warn = execution.warn.bind(execution);
   if (error instanceof Snooze) return { back: true, retry_after: String(clampDelay(error.delay, warn)) };
   const { message, final, after, trace, stderr } = classify(error, warn);
-  warn(`job ${job.id}: attempt ${job.attempt} failed: ${trace ?? message}`);
+  warn(`attempt ${job.attempt} failed: ${trace ?? message}`);
   execution.notify(error);
   return { error: message, final, retry_after: after?.toString(), stderr: stderr.toString("base64") };
 }
@@ -2084,7 +2115,7 @@ const MAX_AHEAD = 2 * MAX_LEASES;
  * @property {number} leasedAt
  * @property {boolean} isAhead Whether all slots were taken when the job arrived.
  * @property {boolean} isStarted Whether the handler has been called.
- * @property {number} deadline The end of the job's timeout, once it runs.
+ * @property {number} deadline The end of the job's timeout, which the download and the handler each get in full.
  * @property {number} warnAt When a cancelled handler is logged as stuck.
  * @property {number} [progress] The latest value, until the node has it.
  * @property {AbortController} controller
@@ -2368,7 +2399,7 @@ class Worker {
       if (time >= lease.deadline + STUCK_LIMIT) lost++;
       if (time < lease.warnAt) continue;
       lease.warnAt = Infinity;
-      this.#transport.warn(`job ${lease.job.id}: the handler is stuck: it ignores job.signal, and keeps its slot until it returns`);
+      this.#transport.warn(`${jobLabel(lease.job)}: the handler is stuck: it ignores job.signal, and keeps its slot until it returns`);
     }
     if (lost === this.#config.concurrency) {
       this.#error ??= new WorkmanagerError(`all ${lost} slots have been stuck for ${STUCK_LIMIT} s in handlers that timed out`);
@@ -2510,6 +2541,7 @@ class Worker {
   /** @param {Lease} lease */
   async #execute(lease) {
     lease.isStarted = true;
+    lease.deadline = now() + (lease.job.timeout ?? Infinity); // another handler may have blocked the event loop
     const result = await lease.execution.run();
     if (!this.#settle(lease)) return;
     lease.deadline = Infinity; // a slow upload is not a stuck handler
@@ -2546,7 +2578,7 @@ class Worker {
         if (isTooLarge(error) && error.code === "") {
           reason = `${body.length} bytes exceed a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)`;
         }
-        this.#transport.warn(`job ${lease.job.id}: the output was rejected: ${reason}`);
+        this.#transport.warn(`${jobLabel(lease.job)}: the output was rejected: ${reason}`);
         this.#report(lease, { error: `the output was rejected: ${reason}`, final: isTooLarge(error) });
         return;
       }
@@ -2577,7 +2609,7 @@ class Worker {
    */
   #cancel(lease, reason) {
     if (!this.#settle(lease)) return false;
-    this.#transport.warn(`job ${lease.job.id}: cancelling attempt ${lease.job.attempt}: ${reason}`);
+    this.#transport.warn(`${jobLabel(lease.job)}: cancelling attempt ${lease.job.attempt}: ${reason}`);
     lease.warnAt = now() + UNWIND_TIMEOUT;
     lease.controller.abort(new Error(reason));
     return true;
@@ -2622,7 +2654,7 @@ class Worker {
       const { error } = replies[index];
       const next = error && nextOutcome(outcome, error);
       if (next === outcome) this.#transport.warnOfRefusal(error, `cannot report results, retrying: ${error.detail}`);
-      else if (error) this.#transport.warn(`a report was rejected: ${error.detail}`);
+      else if (error) this.#transport.warn(`${jobLabel(lease.job)}: a report was rejected: ${error.detail}`);
       if (next) again.push({ lease, next });
       else this.#forget(lease);
     }
@@ -2713,7 +2745,7 @@ class Worker {
       if (!(error instanceof WorkmanagerError)) throw error;
       lease.progress ??= done;
       if (error instanceof Unavailable || ![403, 404, 410].includes(error.status)) {
-        this.#transport.warnOfRefusal(error, `job ${lease.job.id}: cannot renew the lease: ${error.message}`);
+        this.#transport.warnOfRefusal(error, `${jobLabel(lease.job)}: cannot renew the lease: ${error.message}`);
       } else if (this.#cancel(lease, error.message)) {
         this.#forget(lease);
       }
@@ -3025,7 +3057,7 @@ export class Client {
       if (current.state !== "queued" && current.state !== "leased") return current;
       if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
       if (now() >= warnAt && isDue(current)) {
-        this.#transport.warn(`no worker has taken the job yet; see: workmanager job explain ${current.id}`);
+        this.#transport.warn(`${jobLabel(current)}: no worker has taken the job yet; see: workmanager job explain ${current.id}`);
         warnAt = Infinity;
       }
     }

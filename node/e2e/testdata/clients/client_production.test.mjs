@@ -6,10 +6,12 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import http from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { rootCertificates } from "node:tls";
 import { Client, FakeClient, Permanent, Retry, Snooze } from "../../../../web/clients/workmanager.mjs";
 import { isBatch, node, startProxy, startWorker, times } from "./client_helpers.mjs";
 
@@ -34,6 +36,52 @@ function observedClient(options) {
 
 const echoHeaders = (job) => job.headers;
 const outputOf = async (queue, job) => JSON.parse(await queue.output(job));
+
+// It replaces http.request, so it runs alone.
+test("a submit that is sent at once has its caller's context, and shared work has none", { timeout: 120_000 }, async (t) => {
+  const trace = new AsyncLocalStorage();
+  const send = http.request;
+  const cases = {
+    "batches": {},
+    "refused batches": { intercept: (request, response) => isBatch(request) && response.writeHead(404).end() },
+    "a node without batches": { omit: "workmanager-batch" },
+    "a frozen node": { intercept: (request, response) => request.url.endsWith("name=0") && sleep(1100).then(() => response.writeHead(504).end()) },
+  };
+  for (const [name, behaviour] of Object.entries(cases)) {
+    const { url } = await startProxy(t, behaviour);
+    const { queue } = observedClient({ nodes: [url, node] });
+    const traced = new Set();
+    const spy = t.mock.method(http, "request", (options, ...rest) => {
+      if (options.path && trace.getStore() !== undefined) traced.add(`${trace.getStore()} ${options.path}`);
+      return send(options, ...rest);
+    });
+    const submit = async (i) => {
+      await queue.submit("shared", "", { name: `${i}` });
+      assert.equal(trace.getStore(), i);
+    };
+    await times(50, (i) => trace.run(i, submit, i));
+    spy.mock.restore();
+    assert.deepEqual([name, ...traced], [name, "0 /v1/kinds/shared/jobs?name=0"]);
+  }
+});
+
+// It advances the clock, so it runs alone.
+test("a timeout counts from when the handler begins", { timeout: 120_000 }, async (t) => {
+  const now = performance.now.bind(performance);
+  let blocked = 0;
+  t.mock.method(performance, "now", () => now() + blocked);
+  const jobs = [await direct.submit("behind", "", { name: "blocker", priority: 9 }), await direct.submit("behind", "", { timeout: 600, retries: 0 })];
+  const behind = (job) => {
+    if (job.name !== "blocker") return sleep(200); // the worker checks the timeouts meanwhile
+    blocked = 601_000;
+  };
+  const stop = startWorker(t, direct, { behind }, { concurrency: 2 });
+  for (const job of jobs) {
+    const { state, error, attempts } = await direct.wait(job);
+    assert.deepEqual([state, error, attempts], ["completed", undefined, 1]);
+  }
+  await stop();
+});
 
 describe("headers", { concurrency: true, timeout: 120_000 }, () => {
   test("each submit has those of its caller's context, also in a shared request", async (t) => {
@@ -208,6 +256,29 @@ describe("failures", { concurrency: true, timeout: 120_000 }, () => {
     assert.equal(warnings.filter((text) => text.includes("onError failed")).length, 2);
   });
 
+  test("each warning about a job names its kind, and the stored error does not", async (t) => {
+    const { url } = await startProxy(t, { intercept: (request, response) => request.body.length === 100_000 && response.writeHead(413).end() });
+    const hang = () => new Promise(() => {});
+    const cases = {
+      hanging: { handler: hang, timeout: 0.1, error: /^timed out after 0.1 s$/, texts: ["cancelling attempt 1", "the handler is stuck", "onError failed"] },
+      capping: { handler: () => Promise.reject(new Retry("busy", "2d")), error: /^busy$/, texts: ["the delay '2d'", "attempt 1 failed"] },
+      oversized: { handler: () => Buffer.alloc(100_000), error: /^the output was rejected/, texts: ["the output was rejected"] },
+      misreported: { handler: endings.nonsense, error: /^the result was rejected/, texts: ["a report was rejected"] },
+    };
+    const check = async ([kind, { handler, timeout, error, texts }]) => {
+      const { queue, warnings } = observedClient({ nodes: url });
+      const job = await direct.submit(kind, "", { timeout, retries: 0 });
+      const stop = startWorker(t, queue, { [kind]: handler }, { onError: () => assert.fail("broken") });
+      assert.match((await direct.wait(job)).error, error);
+      for (const text of texts) {
+        await until(() => warnings.some((warning) => warning.includes(text)));
+        assert.ok(warnings.some((warning) => warning.startsWith(`${kind} job ${job.id}: ${text}`)), warnings.join("\n"));
+      }
+      await stop();
+    };
+    await Promise.all(Object.entries(cases).map(check));
+  });
+
   test("an unexpected error ends with its innermost cause", async (t) => {
     const cause = new RangeError("refused");
     const cycle = new Error("a", { cause: new Error("b") });
@@ -215,6 +286,10 @@ describe("failures", { concurrency: true, timeout: 120_000 }, () => {
     const cases = [
       [new TypeError("fetch failed", { cause: new Error("middle", { cause }) }), /^TypeError: fetch failed: RangeError: refused$/],
       [new TypeError("fetch failed", { cause: new AggregateError([cause, new Error("second")]) }), /^TypeError: fetch failed: RangeError: refused$/],
+      [new AggregateError([new AggregateError([new Error("middle", { cause })]), new Error("second")], "all"), /^AggregateError: all: RangeError: refused$/],
+      [new AggregateError([AbortSignal.abort().reason], "all"), /^AggregateError: all: AbortError: /], // not a native error
+      [new AggregateError([], "none"), /^AggregateError: none$/],
+      [Object.assign(new Error("invalid"), { errors: ["s3cret", { message: "s3cret" }] }), /^Error: invalid$/],
       [new Error(`wrapped: ${cause}`, { cause }), /^Error: wrapped: RangeError: refused$/],
       [new Error("ż".repeat(5000), { cause }), /^Error: ż+ \[…\] : RangeError: refused$/],
       [new Error("data", { cause: { password: "s3cret" } }), /^Error: data$/],
@@ -236,6 +311,23 @@ describe("ordinary input", { concurrency: true, timeout: 120_000 }, () => {
       assert.equal((await queue.cancel({ kind: "negative", state: "scheduled" })).matched, 0);
       await assert.rejects(queue.submit("negative", "", { delay: "-soon" }), { code: "invalid" });
     }
+  });
+
+  test("json() is undefined only for an empty input", async (t) => {
+    const large = "a".repeat(1 << 20); // it is downloaded after the lease
+    for (const queue of [direct, new FakeClient()]) {
+      const jobs = await times(4, (i) => queue.submit("parsed", [undefined, "null", `"${large}"`, " "][i], { retries: 0 }));
+      startWorker(t, queue, { parsed: (job) => ({ value: job.json() }) });
+      assert.deepEqual(await times(3, (i) => outputOf(queue, jobs[i])), [{}, { value: null }, { value: large }]);
+      await assert.rejects(queue.output(jobs[3]), /SyntaxError/);
+    }
+  });
+
+  test("a node without TLS gets the hint to use http", async (t) => {
+    const { queue, warnings } = observedClient({ nodes: new URL(node).host, ca: tempFile(t, rootCertificates[0]), retryFor: 0 });
+    const message = /https:.*: the server does not use TLS; use http:\/\//;
+    await assert.rejects(queue.get("a"), { name: "Unavailable", message });
+    assert.match(warnings.join(), message);
   });
 
   test("a token is read in any encoding", async (t) => {

@@ -1,5 +1,6 @@
 // Gathers concurrent submits into batch requests.
 
+import { AsyncResource } from "node:async_hooks";
 import { Buffer } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
@@ -35,6 +36,19 @@ const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
  */
 
 /** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
+
+/** The async context in which the module was loaded, since Node.js cannot create an empty one. */
+const rootContext = new AsyncResource("workmanager");
+
+/**
+ * Calls action outside the caller's async context, so that shared work joins no caller's trace.
+ * @template T
+ * @param {() => T} action
+ */
+function runDetached(action) {
+  const copy = rootContext.runInAsyncScope(() => new AsyncResource("workmanager")); // a tracer may call enterWith
+  return copy.runInAsyncScope(action);
+}
 
 /**
  * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
@@ -133,14 +147,14 @@ export class Submitter {
    * @param {RequestOptions} [options]
    */
   #scatter(calls, options) {
-    for (const call of calls) call.resolve(this.#sendAlone(call.submission, options));
+    for (const call of calls) call.resolve(runDetached(() => this.#sendAlone(call.submission, options)));
   }
 
   /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
   #scheduleFlush() {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    nextTurn().then(() => this.#flush());
+    nextTurn().then(() => runDetached(() => this.#flush()));
   }
 
   #flush() {

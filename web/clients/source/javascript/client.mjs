@@ -4,7 +4,7 @@ import process from "node:process";
 
 import { Submitter } from "./batching.mjs";
 import { encode, isDue, jobPath, newKey, now, segment, sleep } from "./encoding.mjs";
-import { JobFailed, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
+import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
 import {
@@ -126,7 +126,7 @@ export class Client {
       if (current.state !== "queued" && current.state !== "leased") return current;
       if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
       if (now() >= warnAt && isDue(current)) {
-        this.#transport.warn(`no worker has taken the job yet; see: workmanager job explain ${current.id}`);
+        this.#transport.warn(`${jobLabel(current)}: no worker has taken the job yet; see: workmanager job explain ${current.id}`);
         warnAt = Infinity;
       }
     }

@@ -125,14 +125,22 @@ export function removeMiddle(error) {
 }
 
 /**
+ * Returns the members of an AggregateError. Some errors are not native, such as a DOMException, and those of
+ * another realm are no instances of Error.
+ * @param {unknown} error
+ */
+function aggregatedErrors(error) {
+  return [property(error, "errors")].flat().filter((member) => types.isNativeError(member) || member instanceof Error);
+}
+
+/**
  * Returns the last error in a chain of causes, which for an AggregateError continues with its first error.
  * @param {unknown} thrown
  */
 function innermostCause(thrown) {
   const chain = new Set([thrown]);
   for (const error of chain) {
-    const first = [property(error, "errors")].flat().find(types.isNativeError);
-    const cause = property(error, "cause") ?? first;
+    const cause = property(error, "cause") ?? aggregatedErrors(error)[0];
     const hasText = typeof cause === "string" || typeof property(cause, "message") === "string";
     if (hasText && chain.size < MAX_CAUSES) chain.add(cause);
   }
@@ -171,8 +179,7 @@ export function stackTrace(thrown) {
     if (typeof stack !== "string") traces.push(description);
     else traces.push(stack.includes(description) ? stack : `${description}\n${stack}`);
     if (traces.length === MAX_CAUSES) break;
-    const aggregated = [property(error, "errors")].flat().filter(types.isNativeError);
-    for (const cause of [property(error, "cause"), ...aggregated]) {
+    for (const cause of [property(error, "cause"), ...aggregatedErrors(error)]) {
       if (cause !== undefined) errors.add(cause);
     }
   }
@@ -214,6 +221,14 @@ export function timeoutError(message) {
 /** @param {unknown} error */
 export function isTooLarge(error) {
   return error instanceof WorkmanagerError && error.status === 413;
+}
+
+/**
+ * Returns how a warning names a job. A hash job has no kind.
+ * @param {{id: string, kind?: string}} job
+ */
+export function jobLabel({ id, kind = "hash" }) {
+  return `${kind} job ${id}`;
 }
 
 /** @param {string} message */

@@ -11,6 +11,7 @@ import {
   describe,
   describeWithCause,
   duration,
+  jobLabel,
   Permanent,
   removeMiddle,
   Retry,
@@ -100,7 +101,7 @@ export function newAttempt(info, input, controller, onProgress) {
     timeout: info.timeout,
     input,
     text: () => String(job.input),
-    json: () => JSON.parse(job.text()),
+    json: () => (job.input.length === 0 ? undefined : JSON.parse(job.text())),
     get signal() {
       return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
     },
@@ -172,9 +173,9 @@ export class Execution {
     }
   }
 
-  /** @param {string} message */
+  /** @param {string} message It is prefixed with the job's kind and ID. */
   warn(message) {
-    this.#context.runInAsyncScope(this.#warn, undefined, message);
+    this.#context.runInAsyncScope(this.#warn, undefined, `${jobLabel(this.job)}: ${message}`);
   }
 
   /**
@@ -188,7 +189,7 @@ export class Execution {
     try {
       await this.#context.runInAsyncScope(onError, undefined, error, this.job);
     } catch (thrown) {
-      this.warn(`job ${this.job.id}: onError failed: ${stackTrace(thrown)}`);
+      this.warn(`onError failed: ${stackTrace(thrown)}`);
     }
   }
 
@@ -217,7 +218,7 @@ export function failureOutcome(execution, error) {
   const warn = execution.warn.bind(execution);
   if (error instanceof Snooze) return { back: true, retry_after: String(clampDelay(error.delay, warn)) };
   const { message, final, after, trace, stderr } = classify(error, warn);
-  warn(`job ${job.id}: attempt ${job.attempt} failed: ${trace ?? message}`);
+  warn(`attempt ${job.attempt} failed: ${trace ?? message}`);
   execution.notify(error);
   return { error: message, final, retry_after: after?.toString(), stderr: stderr.toString("base64") };
 }

@@ -158,7 +158,7 @@
  * @property {number | undefined} timeout
  * @property {Buffer} input
  * @property {() => string} text Returns the input as UTF-8 text.
- * @property {() => Payload} json Returns the input as a JSON value.
+ * @property {() => Payload} json Returns the input as a JSON value, or undefined if it is empty.
  * @property {AbortSignal} signal Aborted when the handler should return. Its result is then discarded.
  * @property {(fraction: number) => void} progress Reports how much is done, from 0 to 1. It never blocks.
  */

@@ -353,6 +353,9 @@ class Node {
       if (request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE")) {
         return this.request(path, settings, options); // the node had closed the idle connection
       }
+      if (/wrong version number|packet length too long/.test(message)) {
+        return { error: new Unavailable(`${this.url}: the server does not use TLS; use http://, or start the node with --keys`) };
+      }
       if (/CERT|SIGNATURE/.test(code)) {
         return { error: new WorkmanagerError(`${this.url}: ${message}; check the address and WORKMANAGER_CA`) };
       }

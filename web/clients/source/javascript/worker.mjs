@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { BATCHES_IN_FLIGHT, joinLines, LineQueue, parseReplies } from "./batching.mjs";
 import { now, segment, sleep } from "./encoding.mjs";
-import { isTooLarge, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
+import { isTooLarge, jobLabel, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
 import { Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
 import { AHEAD_TIME, Condition, Demand, KindRotation, LEASE_POLL, nextOutcome, reportHeaders } from "./leasing.mjs";
 import { stopSignals } from "./signals.mjs";
@@ -182,7 +182,7 @@ export class Worker {
       if (time >= lease.deadline + STUCK_LIMIT) lost++;
       if (time < lease.warnAt) continue;
       lease.warnAt = Infinity;
-      this.#transport.warn(`job ${lease.job.id}: the handler is stuck: it ignores job.signal, and keeps its slot until it returns`);
+      this.#transport.warn(`${jobLabel(lease.job)}: the handler is stuck: it ignores job.signal, and keeps its slot until it returns`);
     }
     if (lost === this.#config.concurrency) {
       this.#error ??= new WorkmanagerError(`all ${lost} slots have been stuck for ${STUCK_LIMIT} s in handlers that timed out`);
@@ -324,6 +324,7 @@ export class Worker {
   /** @param {Lease} lease */
   async #execute(lease) {
     lease.isStarted = true;
+    lease.deadline = now() + (lease.job.timeout ?? Infinity); // another handler may have blocked the event loop
     const result = await lease.execution.run();
     if (!this.#settle(lease)) return;
     lease.deadline = Infinity; // a slow upload is not a stuck handler
@@ -360,7 +361,7 @@ export class Worker {
         if (isTooLarge(error) && error.code === "") {
           reason = `${body.length} bytes exceed a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)`;
         }
-        this.#transport.warn(`job ${lease.job.id}: the output was rejected: ${reason}`);
+        this.#transport.warn(`${jobLabel(lease.job)}: the output was rejected: ${reason}`);
         this.#report(lease, { error: `the output was rejected: ${reason}`, final: isTooLarge(error) });
         return;
       }
@@ -391,7 +392,7 @@ export class Worker {
    */
   #cancel(lease, reason) {
     if (!this.#settle(lease)) return false;
-    this.#transport.warn(`job ${lease.job.id}: cancelling attempt ${lease.job.attempt}: ${reason}`);
+    this.#transport.warn(`${jobLabel(lease.job)}: cancelling attempt ${lease.job.attempt}: ${reason}`);
     lease.warnAt = now() + UNWIND_TIMEOUT;
     lease.controller.abort(new Error(reason));
     return true;
@@ -436,7 +437,7 @@ export class Worker {
       const { error } = replies[index];
       const next = error && nextOutcome(outcome, error);
       if (next === outcome) this.#transport.warnOfRefusal(error, `cannot report results, retrying: ${error.detail}`);
-      else if (error) this.#transport.warn(`a report was rejected: ${error.detail}`);
+      else if (error) this.#transport.warn(`${jobLabel(lease.job)}: a report was rejected: ${error.detail}`);
       if (next) again.push({ lease, next });
       else this.#forget(lease);
     }
@@ -527,7 +528,7 @@ export class Worker {
       if (!(error instanceof WorkmanagerError)) throw error;
       lease.progress ??= done;
       if (error instanceof Unavailable || ![403, 404, 410].includes(error.status)) {
-        this.#transport.warnOfRefusal(error, `job ${lease.job.id}: cannot renew the lease: ${error.message}`);
+        this.#transport.warnOfRefusal(error, `${jobLabel(lease.job)}: cannot renew the lease: ${error.message}`);
       } else if (this.#cancel(lease, error.message)) {
         this.#forget(lease);
       }
