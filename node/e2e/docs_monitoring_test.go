@@ -28,6 +28,7 @@ import (
 // A sentryEvent is an error or a transaction.
 type sentryEvent struct {
 	Transaction string
+	Fingerprint []string
 	User        struct{ ID string }
 	Tags        map[string]any
 	Exception   struct {
@@ -36,17 +37,24 @@ type sentryEvent struct {
 	Breadcrumbs json.RawMessage // a list in JavaScript, and an object in Python
 	Contexts    struct {
 		Trace struct {
-			ID string `json:"trace_id"`
+			ID     string `json:"trace_id"`
+			Status string
 		}
 	}
+}
+
+// A receivedSpan is a span of OpenTelemetry or a transaction of Sentry.
+type receivedSpan struct {
+	name    string
+	isError bool
 }
 
 // A telemetryReceiver stands in for Sentry and for an OpenTelemetry collector.
 type telemetryReceiver struct {
 	mu           sync.Mutex
-	errors       map[string][]sentryEvent // by the tag "job"
-	transactions map[string][]string      // names, by trace ID
-	spans        map[string][]string      // names, by trace ID
+	errors       map[string][]sentryEvent  // by the tag "job"
+	transactions map[string][]receivedSpan // by trace ID
+	spans        map[string][]receivedSpan // by trace ID
 }
 
 func (rc *telemetryReceiver) receive(r *http.Request) error {
@@ -86,8 +94,9 @@ func (rc *telemetryReceiver) addEnvelope(envelope string) error {
 			return err
 		}
 		if header.Type == "transaction" {
-			trace := event.Contexts.Trace.ID
-			rc.transactions[trace] = append(rc.transactions[trace], event.Transaction)
+			trace := event.Contexts.Trace
+			isError := trace.Status != "" && trace.Status != "ok"
+			rc.transactions[trace.ID] = append(rc.transactions[trace.ID], receivedSpan{event.Transaction, isError})
 			continue
 		}
 		job, _ := event.Tags["job"].(string)
@@ -98,25 +107,32 @@ func (rc *telemetryReceiver) addEnvelope(envelope string) error {
 
 // addSpans reads an ExportTraceServiceRequest of OTLP.
 func (rc *telemetryReceiver) addSpans(request []byte) {
-	const resourceSpans, scopeSpans, spans, traceID, name = 1, 2, 2, 1, 5
+	const resourceSpans, scopeSpans, spans, traceID, name, status, code = 1, 2, 2, 1, 5, 15, 3
+	const codeError = 2
 	for _, span := range protoFields(request, resourceSpans, scopeSpans, spans) {
 		trace := hex.EncodeToString(slices.Concat(protoFields(span, traceID)...))
-		rc.spans[trace] = append(rc.spans[trace], string(slices.Concat(protoFields(span, name)...)))
+		rc.spans[trace] = append(rc.spans[trace], receivedSpan{
+			name:    string(slices.Concat(protoFields(span, name)...)),
+			isError: slices.Contains(slices.Concat(protoFields(span, status, code)...), codeError),
+		})
 	}
 }
 
-// protoFields returns the values at a path of length-delimited fields. It stops at malformed data.
+// protoFields returns the values at a path of fields, with numbers still encoded. It stops at malformed data.
 func protoFields(message []byte, path ...protowire.Number) (values [][]byte) {
 	if len(path) == 0 {
 		return [][]byte{message}
 	}
 	for {
-		number, _, size := protowire.ConsumeField(message)
+		number, wireType, size := protowire.ConsumeField(message)
 		if size < 0 {
 			return values
 		}
 		if number == path[0] {
-			value, _ := protowire.ConsumeBytes(message[protowire.SizeTag(number):])
+			value := message[protowire.SizeTag(number):size]
+			if wireType == protowire.BytesType {
+				value, _ = protowire.ConsumeBytes(value)
+			}
 			values = append(values, protoFields(value, path[1:]...)...)
 		}
 		message = message[size:]
@@ -132,30 +148,43 @@ type monitoredOrder struct {
 	OtelTrace   string `json:"otelTrace"`
 }
 
-// monitoredOutcomes has the attempts of each outcome, and a part of its error if it fails for good.
+// monitoredOutcomes has the attempts of each outcome, those that raise an error, and a part of the error if it fails for good.
 var monitoredOutcomes = map[string]struct {
 	attempts int
+	errors   int // -1 if it depends on the handler
 	failure  string
 }{
-	"complete":  {1, ""},
-	"recover":   {2, ""},
-	"snooze":    {2, ""},
-	"error":     {2, "card declined"},
-	"permanent": {1, "card declined"},
-	"timeout":   {1, "timed out"},
+	"complete":  {1, 0, ""},
+	"recover":   {2, 1, ""},
+	"snooze":    {2, 0, ""},
+	"error":     {2, 2, "card declined"},
+	"permanent": {1, 1, "card declined"},
+	"timeout":   {1, -1, "timed out"},
 }
 
 // check returns what is wrong with the telemetry of an order.
 func (rc *telemetryReceiver) check(order monitoredOrder) error {
 	want := monitoredOutcomes[order.Outcome]
-	for sdk, names := range map[string][]string{"Sentry": rc.transactions[order.SentryTrace], "OpenTelemetry": rc.spans[order.OtelTrace]} {
-		count := map[string]int{}
-		for _, name := range names {
-			count[name]++
+	var handler string // the job's kind, or its Django task
+	for sdk, spans := range map[string][]receivedSpan{"Sentry": rc.transactions[order.SentryTrace], "OpenTelemetry": rc.spans[order.OtelTrace]} {
+		var requests, attempts, failed int
+		for _, span := range spans {
+			switch span.name {
+			case "request":
+				requests++
+			case "charge", "shop.tasks.charge_sync", "shop.tasks.charge_async":
+				handler = span.name
+				attempts++
+				if span.isError {
+					failed++
+				}
+			}
 		}
-		attempts := count["charge"] + count["shop.tasks.charge_sync"] + count["shop.tasks.charge_async"]
-		if count["request"] != 1 || attempts != want.attempts {
-			return fmt.Errorf("%s's trace has %q, want the request and %d attempts", sdk, names, want.attempts)
+		if requests != 1 || attempts != want.attempts {
+			return fmt.Errorf("%s's trace has %+v, want the request and %d attempts", sdk, spans, want.attempts)
+		}
+		if want.errors >= 0 && failed != want.errors {
+			return fmt.Errorf("%s's trace has %+v, want %d errors", sdk, spans, want.errors)
 		}
 	}
 
@@ -172,6 +201,9 @@ func (rc *telemetryReceiver) check(order monitoredOrder) error {
 	}
 	if event.Contexts.Trace.ID != order.SentryTrace {
 		return fmt.Errorf("the event is in trace %s, want the request's", event.Contexts.Trace.ID)
+	}
+	if !slices.Equal(event.Fingerprint, []string{"{{ default }}", handler}) {
+		return fmt.Errorf("the event's fingerprint is %q, want the default and %q", event.Fingerprint, handler)
 	}
 	if event.User.ID != order.Customer {
 		return fmt.Errorf("the event's user is %q", event.User.ID)
@@ -240,7 +272,7 @@ func TestDocs_monitoringReportsEachFailedJobInItsRequestsTrace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rc := &telemetryReceiver{errors: map[string][]sentryEvent{}, transactions: map[string][]string{}, spans: map[string][]string{}}
+			rc := &telemetryReceiver{errors: map[string][]sentryEvent{}, transactions: map[string][]receivedSpan{}, spans: map[string][]receivedSpan{}}
 			server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				if err := rc.receive(r); err != nil {
 					t.Errorf("POST %s: %v", r.URL.Path, err)
