@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -41,6 +42,7 @@ func TestHandlers_areSupervised(t *testing.T) {
 	runHandlerScenarios(t, []handlerScenario{
 		{"a hang is killed", allLanguages, (*conformance).hang},
 		{"a blocked interpreter keeps its lease", scriptLanguages, (*conformance).blockedInterpreter},
+		{"a job behind a blocked loop is released", scriptLanguages, (*conformance).blockedLoop},
 		{"a cancellation spares the process", allLanguages, (*conformance).cancellation},
 		{"a running job has a log", allLanguages, (*conformance).liveLog},
 		{"a leak is replaced", allLanguages, (*conformance).leak},
@@ -194,6 +196,32 @@ func (c *conformance) blockedInterpreter() {
 	if attempts := c.node.job(id).Attempts; attempts != 1 {
 		c.t.Errorf("the job took %d attempts", attempts)
 	}
+}
+
+func (c *conformance) blockedLoop() {
+	command := map[string]string{".py": "work_async", ".mjs": "work"}[c.language]
+	worker := c.isolated("-j", "2", "--per-process", "2").start(command, "2")
+	gate := filepath.Join(c.t.TempDir(), "gate")
+	blocker := c.add("a", "shell", "until [ -e '"+gate+"' ]; do sleep 0.1; done", "retries=0", "")
+	c.checkStarts(worker, blocker, 1)
+	id := c.add("b", "describe", "", "retries=0&timeout=2s&name=late", "")
+	poll(c.t, syncTimeout, "the job is released or has failed", func() string {
+		if log := worker.log.String(); !strings.Contains(log, "job released") && !strings.Contains(log, "job failed") {
+			return "the log is " + log
+		}
+		return ""
+	})
+	if err := os.WriteFile(gate, nil, 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	c.await(blocker, "completed")
+	c.await(id, "completed")
+	c.checkContains("the name and attempt", c.file(id, "output"), `["late",1,`)
+	c.checkStarts(worker, id, 1)
+
+	// A handler that has begun still times out.
+	hung := c.await(c.add("b", "await", gate+".never", "retries=0&timeout=100ms", ""), "failed")
+	c.checkContains("the error", hung.Error, "timed out after 0.1 s")
 }
 
 func (c *conformance) cancellation() {

@@ -2849,12 +2849,17 @@ class HandlerProcess {
     });
     this.#socket.on("end", () => this.#closeIfDone());
     try {
-      const hello = { type: "hello", protocol: 1, kinds: [...handlers.keys()], concurrency };
+      const hello = { type: "hello", protocol: 1, kinds: [...handlers.keys()], concurrency, reports_begin: this.#reportsBegin() };
       await Promise.all([once(this.#socket, "close"), flushOutput().then(() => this.#send(hello))]);
     } finally {
       clearInterval(ticker);
       stopSignals.unsubscribe(ignoreSignal);
     }
+  }
+
+  /** Reports whether one job may keep another waiting, so that the worker must know when a timeout starts. */
+  #reportsBegin() {
+    return this.#config.concurrency > 1;
   }
 
   #isStopping() {
@@ -2886,6 +2891,7 @@ class HandlerProcess {
     /** @type {HandlerCall} */
     const call = { execution, controller, progressDue: 0 };
     this.#calls.set(seq, call);
+    if (job.timeout && this.#reportsBegin()) this.#send({ type: "begin", seq });
     const deadline = now() + (job.timeout || Infinity);
     const result = await execution.run();
     // A handler that has blocked the event loop returns before the cancel frame is read.

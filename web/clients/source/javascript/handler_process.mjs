@@ -106,12 +106,17 @@ export class HandlerProcess {
     });
     this.#socket.on("end", () => this.#closeIfDone());
     try {
-      const hello = { type: "hello", protocol: 1, kinds: [...handlers.keys()], concurrency };
+      const hello = { type: "hello", protocol: 1, kinds: [...handlers.keys()], concurrency, reports_begin: this.#reportsBegin() };
       await Promise.all([once(this.#socket, "close"), flushOutput().then(() => this.#send(hello))]);
     } finally {
       clearInterval(ticker);
       stopSignals.unsubscribe(ignoreSignal);
     }
+  }
+
+  /** Reports whether one job may keep another waiting, so that the worker must know when a timeout starts. */
+  #reportsBegin() {
+    return this.#config.concurrency > 1;
   }
 
   #isStopping() {
@@ -143,6 +148,7 @@ export class HandlerProcess {
     /** @type {HandlerCall} */
     const call = { execution, controller, progressDue: 0 };
     this.#calls.set(seq, call);
+    if (job.timeout && this.#reportsBegin()) this.#send({ type: "begin", seq });
     const deadline = now() + (job.timeout || Infinity);
     const result = await execution.run();
     // A handler that has blocked the event loop returns before the cancel frame is read.
