@@ -238,7 +238,7 @@ func (p *process) register(job *Job, cancel context.CancelCauseFunc) *call {
 	return c
 }
 
-// restartTimer starts the timeout of a call anew, unless the timer has fired or was stopped.
+// restartTimer restarts the timeout of a call, unless the timer has fired or was stopped.
 //
 // A waiting call gets no cancel frame at its timeout, since a process that recovers could call the handler before it
 // reads that frame. Instead the process has the grace period to call the handler, and is then killed.
