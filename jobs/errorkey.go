@@ -25,13 +25,23 @@ const (
 	minTruncatedValue = 64
 )
 
-// volatileText matches addresses and long numbers such as PIDs.
-var volatileText = lazyregexp.New(`0x[0-9a-fA-F]+|[0-9]{4,}`)
+const (
+	// numberPattern matches addresses and long numbers such as PIDs.
+	numberPattern = `0x[0-9a-fA-F]+|[0-9]{4,}`
+	// idPattern matches UUIDs and long hexadecimal IDs. It includes the hexadecimal digits before an ID, as in
+	// "%20", which could otherwise form a number with the ID's start.
+	idPattern = `[0-9a-fA-F]{8,}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|[0-9a-fA-F]{16,}`
+)
+
+var (
+	numbers       = lazyregexp.New(numberPattern)
+	idsAndNumbers = lazyregexp.New(idPattern + "|" + numberPattern)
+)
 
 // ErrorKey normalizes a job's error, so that jobs failing for the same reason have equal keys. It masks the
-// job's name (the second argument), addresses, long numbers and quoted values.
+// job's name (the second argument), addresses, IDs, long numbers and quoted values.
 func ErrorKey(err, name string) string {
-	mask := func(s string) string { return MaskQuoted(maskVolatile(s, name)) }
+	mask := func(s string) string { return MaskQuoted(maskVolatile(s, name, idsAndNumbers)) }
 	if len(err) < joberr.MinLongBytes {
 		return mask(err)
 	}
@@ -54,16 +64,19 @@ func shortenError(err string) string {
 	return joberr.RemoveMiddle(err)
 }
 
-// LiteralErrorKey is like ErrorKey, but keeps quoted values and has at most 200 bytes. Earlier releases
+// LiteralErrorKey is like ErrorKey, but keeps IDs and quoted values, and has at most 200 bytes. Earlier releases
 // grouped by this key, and Filter.ErrorKeys matches both keys.
-func LiteralErrorKey(err, name string) string { return clip(maskVolatile(err, name), maxEarlierKey) }
+func LiteralErrorKey(err, name string) string {
+	return clip(maskVolatile(err, name, numbers), maxEarlierKey)
+}
 
-func maskVolatile(err, name string) string {
+// maskVolatile replaces the job's name with {}, and each match of volatile with #.
+func maskVolatile(err, name string, volatile *lazyregexp.Regexp) string {
 	if len(name) > 3 {
 		err = strings.ReplaceAll(err, name, "{}")
 	}
 	err = strings.ReplaceAll(strings.ToValidUTF8(err, "\uFFFD"), "\x00", "")
-	return volatileText.ReplaceAllString(err, "#")
+	return volatile.ReplaceAllString(err, "#")
 }
 
 // MaskQuoted replaces each quoted value in s with QuotedMask.

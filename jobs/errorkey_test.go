@@ -1,6 +1,8 @@
 package jobs_test
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -83,5 +85,93 @@ func TestErrorKey_tellsLongErrorsApartByTheirEnd(t *testing.T) {
 		if keyOf("1234", " is missing") == locked {
 			t.Errorf("two causes have the key %q", locked)
 		}
+	}
+}
+
+// randomIDs returns a UUID and hexadecimal IDs of the usual lengths, in lower, upper or mixed case.
+func randomIDs(rng *rand.Rand) []string {
+	alphabets := []string{"0123456789abcdef", "0123456789ABCDEF", "0123456789abcdefABCDEF", "0123456789", "abcdef"}
+	alphabet := alphabets[rng.IntN(len(alphabets))]
+	hex := func(length int) string {
+		digits := make([]byte, length)
+		for i := range digits {
+			digits[i] = alphabet[rng.IntN(len(alphabet))]
+		}
+		return string(digits)
+	}
+	uuid := strings.Join([]string{hex(8), hex(4), hex(4), hex(4), hex(12)}, "-")
+	return []string{uuid, hex(16), hex(24), hex(32), hex(40), hex(64)}
+}
+
+func TestErrorKey_masksIDsInAnyContext(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for format, want := range map[string]string{
+		"ID":                               "#",
+		"Unsupported format for asset ID":  "Unsupported format for asset #",
+		"asset_ID_small.png is empty":      "asset_#_small.png is empty",
+		"GET /assets/ID/raw?trace=ID: 404": "GET /assets/#/raw?trace=#: 404",
+		"cache-ID-ID-2 is stale":           "cache-#-#-2 is stale",
+		"sha256:ID (pid 12345)":            "sha256:# (pid #)",
+		"urn:uuid:ID, {ID}":                "urn:uuid:#, {#}",
+		"no row 'ID' or \"ID\" for ID":     "no row '…' or '…' for #",
+		"找不到ID文件":                          "找不到#文件",
+		"uploadID failed":                  "uplo# failed",
+		"v2ID failed":                      "v# failed",
+		"GET /search?q=asset%20ID":         "GET /search?q=asset%#",
+	} {
+		for range 100 {
+			for _, id := range randomIDs(rng) {
+				err := strings.ReplaceAll(format, "ID", id)
+				if got := jobs.ErrorKey(err, ""); got != want {
+					t.Fatalf("ErrorKey(%q) = %q, want %q", err, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestErrorKey_masksIDsInLongErrors(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	keyOf := func(id string) string {
+		err := fmt.Sprintf("asset %s:%s asset %[1]s is locked", id, strings.Repeat(" at frame", 300))
+		j, _ := jobs.Job{}.Fail(err, time.Now())
+		return jobs.ErrorKey(j.Err, "")
+	}
+	want := keyOf("1234")
+	for range 20 {
+		for _, id := range randomIDs(rng) {
+			if got := keyOf(id); got != want {
+				t.Fatalf("with the ID %s, the key is %q, want %q", id, got, want)
+			}
+		}
+	}
+}
+
+func TestErrorKey_keepsOrdinaryWords(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	words := strings.Fields("a bad cafe decade defaced FACADE deadbeef abcdefabcdefabc 404 e2e ed255 sha256 c5ad internationalization")
+	separators := []string{" ", "-", "_", ".", "/", ": "}
+	for range 1000 {
+		var err strings.Builder
+		for range 1 + rng.IntN(8) {
+			err.WriteString(words[rng.IntN(len(words))] + separators[rng.IntN(len(separators))])
+		}
+		if got := jobs.ErrorKey(err.String(), ""); got != err.String() {
+			t.Fatalf("ErrorKey(%q) = %q, want it unchanged", err.String(), got)
+		}
+	}
+}
+
+func TestErrorKey_masksANameThatIsAnID(t *testing.T) {
+	const id = "550e8400-e29b-41d4-a716-446655440000"
+	if got, want := jobs.ErrorKey("no asset "+id, id), "no asset {}"; got != want {
+		t.Errorf("ErrorKey = %q, want %q", got, want)
+	}
+}
+
+func TestLiteralErrorKey_keepsIDs(t *testing.T) {
+	const err = "550e8400-e29b-41d4-a716-446655440000 'abcdefabcdefabcdef'"
+	if got, want := jobs.LiteralErrorKey(err, ""), "550e#-e29b-41d4-a716-# 'abcdefabcdefabcdef'"; got != want {
+		t.Errorf("LiteralErrorKey(%q) = %q, want %q", err, got, want)
 	}
 }

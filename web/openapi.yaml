@@ -3210,7 +3210,7 @@ components:
     ByLabel: {name: label, in: query, description: 'Only jobs with this label.', schema: {type: string, maxLength: 1024}}
     ByGroup: {name: group, in: query, description: 'Only jobs of the group with this key, of any owner unless `owner` is given. An empty value is refused.', schema: {type: string, minLength: 1, maxLength: 1024}}
     ByOwner: {name: owner, in: query, description: 'Only jobs of this client.', schema: {type: string, maxLength: 1024}}
-    ByError: {name: error, in: query, description: 'Only failed jobs whose error or `error_key` contains this text, ignoring the case of ASCII letters. The text is taken literally, and stderr is not searched. With the state `retrying`, it applies to the last attempt.', schema: {type: string, maxLength: 1024}}
+    ByError: {name: error, in: query, description: 'Only failed jobs whose error or `error_key`, with or without its quoted values, contains this text, ignoring the case of ASCII letters. The text is taken literally, and stderr is not searched. With the state `retrying`, it applies to the last attempt.', schema: {type: string, maxLength: 1024}}
     BySince: {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date in UTC, or a duration such as `90`, `2h` or `1d12h`.', schema: {type: string, maxLength: 1024}}
     ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key, with or without its quoted values; may be repeated.', schema: {type: array, items: {type: string}}}
     Iterations:
@@ -3920,7 +3920,7 @@ components:
         dir: {type: string, description: The run's working directory.}
         behind: {type: integer, minimum: 1, description: 'The number of held jobs in the group, if they wait for this job.'}
         behind_at_least: {type: boolean, description: 'Counting stopped at 10,000, so `behind` is a lower bound.'}
-        error_key: {type: string, description: 'The error without the job''s name, long numbers and quoted values, used to group failures.'}
+        error_key: {type: string, description: 'The error without the job''s name, IDs, long numbers and quoted values, used to group failures.'}
         cost: {type: number, description: 'Cost of all attempts in dollars, if the fleet''s price is known.'}
         output_expired: {type: boolean, description: The output has been deleted.}
         output_delivered: {type: boolean, description: 'The output went to its `--out` file, and the node kept no copy.'}
@@ -4363,7 +4363,7 @@ components:
       description: Failed jobs with the same error.
       required: [error_key, jobs, kinds, workers, first_at, last_at]
       properties:
-        error_key: {type: string, description: 'The error, with {} for the job''s name, # for long numbers and ''…'' for quoted values. Of an error with 1,000 bytes or more, it omits the middle or the end.'}
+        error_key: {type: string, description: 'The error, with {} for the job''s name, # for IDs and long numbers, and ''…'' for quoted values. Of an error with 1,000 bytes or more, it omits the middle or the end.'}
         example_error: {type: string, description: The whole error of a recent job.}
         example: {type: string, description: The quoted values of a recent job.}
         jobs: {type: integer, description: Number of jobs with this error.}

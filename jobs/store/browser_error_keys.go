@@ -9,21 +9,27 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // A tally is a row that counts similar jobs. A tally of failed program jobs stores their jobs.ErrorKey, or otherErrors.
-// A filter can also match what a key omits: Error matches the error itself, and ErrorKeys match the keys of earlier
-// releases. So each job is examined if its tally's key may omit something. Tallies are not replicated, so the nodes of
-// a pair need not agree on the keys.
+// A filter can also match what a key omits: Error matches the error itself and its literal key, and ErrorKeys match the
+// keys of earlier releases. So each job is examined if its tally's key may omit something. Tallies are not replicated,
+// so the nodes of a pair need not agree on the keys.
 
 func init() {
 	datadir.RegisterFunction("error_key", 2, func(args []string) string { return jobs.ErrorKey(args[0], args[1]) })
 	datadir.RegisterFunction("literal_error_key", 2, func(args []string) string { return jobs.LiteralErrorKey(args[0], args[1]) })
 	datadir.RegisterFunction("mask_quoted", 1, func(args []string) string { return jobs.MaskQuoted(args[0]) })
 	datadir.RegisterFunction("clip_key", 1, func(args []string) string { return clipKey(args[0]) })
+	datadir.RegisterFunction("id_remnant", 1, func(args []string) string { return idRemnant.FindString(args[0]) })
 }
+
+// idRemnant matches what the keys of earlier releases kept of an ID, in which they masked only long numbers, as in
+// "550e#-e29b-41d4-a716-#". It also matches some other text.
+var idRemnant = lazyregexp.New(`(?i)[0-9a-f]{16}|[0-9a-f]#|#[0-9a-f]|[0-9a-f#]+(-[0-9a-f#]+){4}`)
 
 // maxClippedKey is the length in bytes to which earlier releases truncated every key.
 const maxClippedKey = jobs.MinClippedErrorKey + utf8.UTFMax - 1
@@ -80,6 +86,14 @@ func (sel *selection) containsError(texts ...string) string {
 	return "(" + strings.Join(conditions, " OR ") + ")"
 }
 
+// taskContainsError is like containsError, but also searches a task's literal key, for a text such as "boom 'a' #".
+func (sel *selection) taskContainsError(literalKey string, texts ...string) string {
+	if strings.ContainsAny(sel.Error, "#{}") { // the literal key is slow, and adds only these masks to the error
+		texts = append(texts, literalKey)
+	}
+	return sel.containsError(texts...)
+}
+
 // isErrorKey returns the condition that the SQL expression key is among the filter's ErrorKeys, if it has any.
 // earlier has expressions for the keys of earlier releases, which match too.
 func (sel *selection) isErrorKey(key string, earlier ...string) string {
@@ -126,19 +140,21 @@ func (sel *selection) tallyErrors() (where string) {
 func (sel *selection) taskErrors() string {
 	if sel.Waiting == jobs.WaitRetrying && sel.ByError() {
 		const key = "error_key(" + lastErrorAndName + ")"
-		return " AND " + sel.containsError(lastError, key) +
-			" AND " + sel.isErrorKey(key, "clip_key("+key+")", "literal_error_key("+lastErrorAndName+")")
+		const literalKey = "literal_error_key(" + lastErrorAndName + ")"
+		return " AND " + sel.taskContainsError(literalKey, lastError, key) +
+			" AND " + sel.isErrorKey(key, "clip_key("+key+")", literalKey)
 	}
 	if !sel.splitsTallies() {
 		return ""
 	}
 	const key = "iif(" + isOtherSQL + ", error_key(" + errorAndName + "), error)"
+	const literalKey = "literal_error_key(" + errorAndName + ")"
 	searchedKey := key
 	if !strings.ContainsAny(sel.Error, "#{}"+jobs.QuotedMask) { // error_key is slow, and adds only masks to the error
 		searchedKey = "iif(" + isOtherSQL + ", '', error)"
 	}
-	return " AND EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.containsError(searchedKey, taskError) +
-		" AND " + sel.isErrorKey("error", "clip_key("+key+")", "literal_error_key("+errorAndName+")") + ")"
+	return " AND EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.taskContainsError(literalKey, searchedKey, taskError) +
+		" AND " + sel.isErrorKey("error", "clip_key("+key+")", literalKey) + ")"
 }
 
 // matchingTallies returns a subquery for the tallies that have matching jobs, with the number of such
@@ -154,10 +170,11 @@ func (sel *selection) matchingTallies() string {
 		sel.tallies() + " LIMIT -1 OFFSET 0) WHERE jobs > 0)"
 }
 
-// staleTalliesSQL finds the runs with a tally that an earlier release has stored under a literal or truncated key.
+// staleTalliesSQL finds the runs with a tally that an earlier release has stored under a literal or truncated key,
+// or under a key with an ID.
 var staleTalliesSQL = `
 SELECT DISTINCT owner, run, label, kind FROM tallies AS y
-WHERE rank = 1 AND (mask_quoted(error) != error OR ` + isClippedSQL + `)
+WHERE rank = 1 AND (mask_quoted(error) != error OR ` + isClippedSQL + ` OR id_remnant(error) != '')
   AND error != (SELECT error_key(` + errorAndName + `) FROM tasks AS t INDEXED BY tasks_listed WHERE t.tally = y.id LIMIT 1)`
 
 // regroupSQL replaces the tallies of a run's failed jobs. The old tallies have rank -1 meanwhile.

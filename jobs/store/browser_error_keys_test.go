@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -186,4 +187,161 @@ UPDATE tasks SET tally = iif(n <= %[2]d, 1, 2)`, earlierKey, many))
 	check(s.Close())
 	s = open()
 	verify("jobs of the previous release")
+}
+
+// failedJobs is a store whose jobs a test fails with errors of its choice.
+type failedJobs struct {
+	*Store
+	t     *testing.T
+	dir   string
+	count int
+}
+
+func newFailedJobs(t *testing.T) *failedJobs {
+	f := &failedJobs{t: t, dir: t.TempDir()}
+	f.open()
+	t.Cleanup(func() { f.check(f.Close()) })
+	return f
+}
+
+func (f *failedJobs) check(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *failedJobs) open() {
+	s, err := Open(f.t.Context(), f.dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	f.check(err)
+	f.Store = s
+}
+
+// reopenAfter runs an SQL statement, and restarts the store.
+func (f *failedJobs) reopenAfter(query string) {
+	_, err := f.w.db.conn.ExecContext(f.t.Context(), query)
+	f.check(err)
+	f.check(f.Close())
+	f.open()
+}
+
+// add submits a job named "file" to a run for each of errs, and fails it unless that error is empty.
+func (f *failedJobs) add(run string, errs ...string) {
+	var orders []jobs.Order
+	var facts []Fact
+	for _, why := range errs {
+		f.count++
+		o := jobs.Order{ID: jobs.ID{1, byte(f.count >> 8), byte(f.count)}, Name: "file", Tags: jobs.Tags{Run: run}, Action: jobs.Action{Kind: "k"}}
+		orders = append(orders, o)
+		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) {
+			if why == "" {
+				return j, false
+			}
+			return j.Fail(why, at())
+		}})
+	}
+	_, err := f.TaskTable.Submit(f.t.Context(), orders)
+	f.check(err)
+	_, err = f.JobTable.Record(f.t.Context(), facts)
+	f.check(err)
+}
+
+// groups returns the number of matching jobs by their error key.
+func (f *failedJobs) groups(filter jobs.Filter) map[string]int64 {
+	all, _, err := f.Browser.Errors(f.t.Context(), filter, 200)
+	f.check(err)
+	byKey := map[string]int64{}
+	for _, g := range all {
+		byKey[g.ErrorKey] += g.Jobs
+	}
+	return byKey
+}
+
+// randomID returns a UUID or 16 hexadecimal digits, in either case. Many have no long number.
+func randomID(rng *rand.Rand) string {
+	id := fmt.Sprintf("%016x", rng.Uint64())
+	if rng.IntN(2) == 0 {
+		id = fmt.Sprintf("%08x-%s-%s-%s-%012x", rng.Uint32(), id[:4], id[4:8], id[8:12], rng.Uint64()>>16)
+	}
+	if rng.IntN(2) == 0 {
+		return strings.ToUpper(id)
+	}
+	return id
+}
+
+func TestRegroupFailures_mergesErrorsThatDifferInAnID(t *testing.T) {
+	t.Parallel()
+	const many = maxErrors + 50
+	rng := rand.New(rand.NewPCG(1, 2))
+	f := newFailedJobs(t)
+	var errs []string
+	for range many {
+		errs = append(errs, "no asset "+randomID(rng))
+	}
+	f.add("many", errs...)
+	// One stale tally regroups its whole run, so each of these IDs has a run of its own.
+	ids := []string{"abcdefabcdefabcd", "12345678901234ab", "ab12345678901234", "12345678-1234-1234-1234-123456789012", "abcdefab-abcd-abcd-abcd-abcdefabcdef"}
+	for range 30 {
+		ids = append(ids, randomID(rng))
+	}
+	for i, id := range ids {
+		f.add(fmt.Sprint("single-", i), "no asset "+id)
+	}
+
+	// For these errors, the key of the previous release equals the literal key.
+	const oldKey = "literal_error_key(" + errorAndName + ")"
+	f.reopenAfter(fmt.Sprintf(`CREATE TEMP TABLE old AS
+  SELECT n, run, iif(n > %[1]d AND n <= %[2]d, %[1]d + 1, n) AS id, iif(n > %[1]d AND n <= %[2]d, 'other errors', %[3]s) AS error
+  FROM (SELECT n, name, (SELECT run FROM tallies WHERE id = tally) AS run FROM tasks) AS t;
+DELETE FROM tallies;
+INSERT INTO tallies SELECT id, '', run, '', 'k', 1, error, count(*), 0, 1, 1, 1 FROM old GROUP BY id;
+UPDATE tasks SET tally = (SELECT id FROM old WHERE n = tasks.n)`, maxErrors, many, oldKey))
+
+	want := map[string]int64{"no asset #": int64(many + len(ids))}
+	if got := f.groups(jobs.Filter{}); !maps.Equal(got, want) {
+		t.Errorf("groups = %v, want %v", got, want)
+	}
+	if got, want := f.w.tallies.byOwner[""], int64(1+len(ids)); got != want {
+		t.Errorf("the quota counts %d tallies, want %d", got, want)
+	}
+	stale, err := f.w.db.int(t.Context(), "SELECT count(*) FROM ("+staleTalliesSQL+")")
+	if err != nil || stale != 0 {
+		t.Errorf("the next start would regroup %d runs (%v), want none", stale, err)
+	}
+}
+
+func TestErrorFilter_matchesLiteralAndMaskedText(t *testing.T) {
+	t.Parallel()
+	f := newFailedJobs(t)
+	f.add("retrying", "", "")
+	f.reopenAfter(`UPDATE tasks SET phase = 2, attempt = 1, due = 1 << 60,
+  info = json_set(info, '$.tries', json_array(json_object('error', format('boom %Q 12345, %d "x" in file', iif(n = 1, 'a', 'b'), n))))`)
+	errs := []string{`boom 'a' 12345, 1 "x" in file`, `boom 'b' 12345, 2 "x" in file`}
+	f.add("failed", errs...)
+	var causes []string
+	for i := range maxErrors {
+		causes = append(causes, fmt.Sprint("cause ", i))
+	}
+	f.add("overflow", causes...)
+	f.add("overflow", errs...)
+
+	for _, filter := range []jobs.Filter{{Run: "failed"}, {Run: "overflow"}, {Run: "retrying", Waiting: jobs.WaitRetrying}} {
+		for text, want := range map[string]int64{
+			"boom 'a' #": 1, "BOOM 'A' #": 1, `1 "x" in {}`: 1, "boom '…' #": 2, "boom 'a' 12345": 1, "boom 'a' 99999": 0, "boom 'c' #": 0,
+		} {
+			filter.Error = text
+			totals, err := f.Browser.Totals(t.Context(), filter)
+			f.check(err)
+			counted := totals.Failed + totals.Queued
+			page, _, _, err := f.Browser.Find(t.Context(), jobs.ListQuery{Filter: &filter, Limit: 200})
+			f.check(err)
+			var grouped int64
+			for _, count := range f.groups(filter) {
+				grouped += count
+			}
+			if counted != want || int64(len(page)) != want || grouped != want {
+				t.Errorf("run %s, error %q: %d counted, %d listed, %d grouped; want %d", filter.Run, text, counted, len(page), grouped, want)
+			}
+		}
+	}
 }

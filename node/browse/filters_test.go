@@ -51,7 +51,7 @@ var ormCode = "Invalid invocation: " + strings.Repeat("const row = await db.find
 // modelErrors has quoted values, long numbers, the names of jobs, and causes that differ only in their end.
 var modelErrors = []string{
 	"no space", "cannot read 'locale'", "cannot read 'token'",
-	"customer 100234 not found", "customer 100777 not found", "port 5432 refused",
+	"customer 100234 not found", "customer 100777 not found", "port 5432 refused", "table 'users' 100234 is locked",
 	"in-1 is empty", "in-2 is empty",
 	ormCode + "Unique constraint failed for 'in-1'.", ormCode + "No record 100234 was found.",
 }
@@ -185,6 +185,7 @@ func matches(f *api.JobFilter, v *jobs.View) bool {
 	since, _ := time.Parse(time.RFC3339Nano, f.Since) // zero if empty
 	is := func(want, got string) bool { return want == "" || want == got }
 	isKey := func(key string) bool { return slices.Contains(f.ErrorKeys, key) }
+	hasText := func(s string) bool { return containsFold(s, f.Error) }
 	return !slices.Contains([]bool{
 		is(f.Kind, cmp.Or(v.Kind, jobs.ChainKind)),
 		is(f.Run, t.Tags.Run) || strings.HasPrefix(t.Tags.Run, f.Run+"~"),
@@ -193,7 +194,7 @@ func matches(f *api.JobFilter, v *jobs.View) bool {
 		is(f.Owner, v.Owner),
 		is(f.Name, t.Name),
 		strings.HasPrefix(t.Name, f.Search),
-		f.Error == "" || containsFold(errorOf(v, f.State), f.Error) || containsFold(keyOf(v, f.State), f.Error),
+		f.Error == "" || hasText(errorOf(v, f.State)) || slices.ContainsFunc(keysOf(v, f.State), hasText),
 		f.ErrorKeys == nil || slices.ContainsFunc(keysOf(v, f.State), isKey),
 		!v.CreatedAt.Before(since),
 	}, false)

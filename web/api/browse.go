@@ -102,7 +102,7 @@ const (
 
 // Failure is a group of jobs that failed with the same error.
 type Failure struct {
-	ErrorKey  string    `json:"error_key"`         // the error, with {} for the job's name, # for long numbers and '…' for quoted values
+	ErrorKey  string    `json:"error_key"`         // the error, with {} for the job's name, # for IDs and long numbers, and '…' for quoted values
 	Example   string    `json:"example,omitempty"` // the values that '…' stands for in a recent job's error
 	Jobs      int64     `json:"jobs"`
 	Kinds     []string  `json:"kinds"`

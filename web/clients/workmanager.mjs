@@ -3375,7 +3375,9 @@ async function confirmFilter(params, request) {
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
 
 const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
-const VOLATILE_TEXT = /0x[0-9a-fA-F]+|[0-9]{4,}/g; // the parts of an error that a node masks
+const NUMBER_PATTERN = "0x[0-9a-fA-F]+|[0-9]{4,}";
+const ID_PATTERN = "[0-9a-fA-F]{8,}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|[0-9a-fA-F]{16,}";
+const LITERAL_KEY_BYTES = 200;
 const KEY_HEAD_BYTES = 400;
 const KEY_TAIL_BYTES = 120;
 const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
@@ -3824,13 +3826,14 @@ function lowerASCII(text) {
 }
 
 /**
- * Reports whether an error or its key contains the text of a filter.
+ * Reports whether an error or one of its keys contains the text of a filter.
  * @param {string} error
  * @param {string} jobName
  * @param {string} text
  */
 function errorContains(error, jobName, text) {
-  return [error, errorKey(error, jobName)].some((form) => lowerASCII(form).includes(lowerASCII(text)));
+  const forms = [error, errorKey(error, jobName), literalErrorKey(error, jobName)];
+  return forms.some((form) => lowerASCII(form).includes(lowerASCII(text)));
 }
 
 /**
@@ -3846,12 +3849,31 @@ function errorKey(error, jobName) {
 }
 
 /**
+ * Returns the key that keeps IDs and quoted values. It follows LiteralErrorKey in jobs/errorkey.go.
+ * @param {string} error
+ * @param {string} jobName
+ */
+function literalErrorKey(error, jobName) {
+  return truncate(maskVolatile(error, jobName, NUMBER_PATTERN), LITERAL_KEY_BYTES);
+}
+
+/**
+ * Replaces the job's name with {}, and each match of pattern with #.
+ * @param {string} error
+ * @param {string} jobName
+ * @param {string} pattern
+ */
+function maskVolatile(error, jobName, pattern) {
+  const key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
+  return key.replaceAll("\0", "").replace(new RegExp(pattern, "g"), "#");
+}
+
+/**
  * @param {string} error
  * @param {string} jobName
  */
 function maskError(error, jobName) {
-  let key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
-  key = key.replaceAll("\0", "").replace(VOLATILE_TEXT, "#");
+  const key = maskVolatile(error, jobName, `${ID_PATTERN}|${NUMBER_PATTERN}`);
   const word = `[${WORD_CHARACTERS}]`;
   const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
   const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { createHash } from "node:crypto";
 import { getEventListeners, once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
@@ -333,6 +334,17 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     for (const text of [...texts, ...failures.map((group) => group.error_key)]) {
       assert.deepEqual(await select(fake, text), await select(direct, text), text);
     }
+  });
+
+  test("the fake masks IDs in any case and context", async () => {
+    const hashes = Array.from({ length: 20 }, (_, seed) => createHash("md5").update(`${seed}`).digest("hex"));
+    const lower = hashes.flatMap((hex) => [hex.replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-"), hex, hex.slice(0, 16)]);
+    const ids = [...lower, ...lower.map((id) => id.toUpperCase())];
+    const fake = new FakeClient({ ids: (job) => Promise.reject(new Permanent(job.input.toString())) });
+    for (const id of ids) await fake.wait(await fake.submit("ids", `bad cafe ${id}: a_${id}.png, /${id}?q=%20${id} faded`));
+    const selected = [];
+    for await (const job of fake.jobs({ error: "bad cafe #: a_#.png, /#?q=%# faded" })) selected.push(job);
+    assert.equal(selected.length, ids.length);
   });
 
   test("the fake's cancel releases none of its targets", async () => {

@@ -812,6 +812,18 @@ class FilterTest(NodeTest):
             with self.subTest(text):
                 self.assertEqual(select(fake, text), select(self.client, text))
 
+    def test_fake_masks_ids_in_any_case_and_context(self):
+        def handler(job):
+            raise workmanager.Permanent(job.input.decode())
+
+        uuids = [uuid.uuid5(uuid.NAMESPACE_OID, str(seed)) for seed in range(20)]
+        ids = [form for value in uuids for form in (str(value), value.hex, value.hex[:16])]
+        ids += [value.upper() for value in ids]
+        fake = workmanager.FakeClient({self.kind: handler})
+        for value in ids:
+            fake.wait(fake.submit(self.kind, f"bad cafe {value}: a_{value}.png, /{value}?q=%20{value} faded"))
+        self.assertEqual(len(list(fake.jobs(error="bad cafe #: a_#.png, /#?q=%# faded"))), len(ids))
+
     def test_fake_cancel_releases_none_of_its_targets(self):
         class DrainingLock:
             """Drains the queue whenever the lock is free, as another thread could."""
