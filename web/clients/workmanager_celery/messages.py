@@ -15,6 +15,7 @@ from kombu.utils import json
 
 KIND_PREFIX = "celery."
 REVOKED_KIND = "celery-revoked"
+CONTROL_KIND = "celery-control"  # has no jobs; a worker asks for it to show that it answers commands itself
 
 _MAX_KIND_LENGTH = 63
 _MAX_NAME_BYTES = 255

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+import math
+import threading
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import workmanager
@@ -10,7 +13,8 @@ import workmanager
 __version__ = "0.8.0"
 
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
-_NAMES = """_Failed _append_cause _claim_handler_socket Client._json
+_NAMES = """_Failed _append_cause _claim_handler_socket _decode_json
+    _RESPONSE_TIMEOUT _Request _ThreadRunner _Worker _WorkerConfig Client._new_worker Client._try_nodes
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
 
 
@@ -29,10 +33,67 @@ Failed = workmanager._Failed
 append_cause = workmanager._append_cause
 claim_handler_socket = workmanager._claim_handler_socket
 
+LEASE = 30.0  # seconds
+
+OnTickets = Callable[[Collection[str]], None]
+
+
+class Leaser:
+    """Client.work, with kinds and a concurrency that can change. It handles no signals, and a stop has no timeout."""
+
+    def __init__(
+        self,
+        client: workmanager.Client,
+        handlers: Mapping[str, workmanager.Handler],
+        concurrency: int,
+        *,
+        name: str,
+        stop: threading.Event,
+        lease: float = LEASE,
+    ) -> None:
+        config = workmanager._WorkerConfig(dict(handlers), concurrency, math.inf, lease, name, stop, signals=False)
+        self._worker = client._new_worker(config, workmanager._ThreadRunner)
+        self.is_handler_process = not isinstance(self._worker, workmanager._Worker)
+
+    def run(self) -> None:
+        self._worker.run()
+
+    def reconfigure(self, handlers: Mapping[str, workmanager.Handler], concurrency: int) -> None:
+        """Change the next lease requests. It does nothing in a handler process."""
+
+    def watch_leases(self, add: OnTickets, replace: OnTickets) -> None:
+        """Pass new tickets to add before their jobs start, and all tickets to replace at each renewal.
+
+        Call it before run. The calls never overlap, and must not raise.
+        """
+
+
+def request(
+    client: workmanager.Client,
+    method: str,
+    path: str,
+    query: Mapping[str, object] | None = None,
+    body: object = None,
+    *,
+    wait: float = 0,
+    timeout: float | None = None,
+    retry_for: float | None = None,
+) -> Any:
+    """Send a request that is safe to repeat, and decode the response. body is a JSON value, or its encoding as bytes.
+
+    wait is the length of a long poll, and timeout how much longer a node may take.
+    """
+    prepared = workmanager._Request(method, path, query or {}, wait=wait)
+    if body is not None:
+        prepared.body = body if isinstance(body, bytes) else json.dumps(body).encode()
+        prepared.headers = {"Content-Type": "application/json"}
+    content = client._try_nodes(prepared, timeout=timeout or workmanager._RESPONSE_TIMEOUT, retry_for=retry_for)
+    return workmanager._decode_json(content)
+
 
 def list_kinds(client: workmanager.Client, **query: object) -> list[dict[str, Any]]:
     """Return the rows of GET /v1/kinds."""
-    kinds: list[dict[str, Any]] = client._json("GET", "/v1/kinds", query)["kinds"]
+    kinds: list[dict[str, Any]] = request(client, "GET", "/v1/kinds", query)["kinds"]
     return kinds
 
 
