@@ -27,8 +27,8 @@ _WAKE_INTERVAL = 0.5  # seconds; Celery notices a stop only when its loop wakes
 _HANDOVER_TIMEOUT = 5  # seconds
 
 _STATE_NAMES = "reserved_requests revoked should_stop should_terminate task_ready"
-_REQUEST_NAMES = """_apply_result acknowledged cancel message on_failure on_reject on_success on_timeout revoked task
-    terminate time_start"""
+_REQUEST_NAMES = """_apply_result _context acknowledged args cancel kwargs message on_failure on_reject on_success
+    on_timeout revoked send_event store_errors task terminate time_start"""
 _WORKER_NAMES = "app hostname signal_consumer_close start task_events"
 _BUILT_WORKER_NAMES = "consumer.on_task_request hub max_concurrency pool.active pool.limit"
 
@@ -188,14 +188,40 @@ class TaskRequest:
     def fail_as_lost(self) -> None:
         """End a task that an earlier worker started, without running it. The watcher reports the outcome."""
         try:
-            if self._has_succeeded():
+            if self.has_succeeded():
                 self._request.on_success((False, None, 0.0))
             else:
-                self._request.on_failure(_lost_worker_info())
+                reason = "the task's worker was lost; set acks_late to run such a task again"
+                self._request.on_failure(_lost_worker_info(reason))
         except Exception:
             log.exception("task %s: cannot store the loss of its worker", self._request.id)
 
-    def _has_succeeded(self) -> bool:
+    def fail_as_abandoned(self, reason: str) -> None:
+        """End a task whose job the node has failed, without running it. The watcher reports nothing.
+
+        Request.on_failure would requeue the task instead, if it has reject_on_worker_lost.
+        """
+        request = self._request
+        self.forget()
+        if self.has_succeeded():
+            return
+        info = _lost_worker_info(reason)
+        error = _exception_of(info)
+        task = request.task
+        task.backend.mark_as_failure(request.id, error, request=request._context, store_result=request.store_errors)
+        signals.task_failure.send(
+            sender=task,
+            task_id=request.id,
+            exception=error,
+            args=request.args,
+            kwargs=request.kwargs,
+            traceback=info.traceback,
+            einfo=info,
+        )
+        request.send_event("task-failed", exception=repr(error), traceback=info.traceback)
+
+    def has_succeeded(self) -> bool:
+        """Report whether the task's stored result is a success."""
         try:
             return bool(self._request.task.backend.get_state(self._request.id) == states.SUCCESS)
         except NotImplementedError:  # no result backend
@@ -220,9 +246,9 @@ class TaskRequest:
         state.task_ready(self._request)
 
 
-def _lost_worker_info() -> Any:
+def _lost_worker_info(reason: str) -> Any:
     try:
-        raise WorkerLostError("the task's worker was lost; set acks_late to run such a task again")
+        raise WorkerLostError(reason)
     except WorkerLostError:
         return ExceptionInfo()
 
@@ -293,10 +319,13 @@ class _Watcher:
         return original(*args, **kwargs)
 
 
-def _outcome_of_exception(exc_info: Any) -> Outcome:
+def _exception_of(exc_info: Any) -> Any:
     error = exc_info.exception
-    if isinstance(error, ExceptionWithTraceback):
-        error = error.exc
+    return error.exc if isinstance(error, ExceptionWithTraceback) else error
+
+
+def _outcome_of_exception(exc_info: Any) -> Outcome:
+    error = _exception_of(exc_info)
     if isinstance(error, Ignore):
         return Outcome(Ending.SUCCEEDED)
     if isinstance(error, Retry):
