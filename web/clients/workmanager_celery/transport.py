@@ -1,19 +1,15 @@
-"""The kombu transport. It submits tasks as jobs, executes control commands, and passes consumers to the worker."""
+"""The kombu transport. It submits tasks as jobs, routes commands and events, and passes consumers to the worker."""
 
 from __future__ import annotations
 
-import functools
-import logging
 import re
-import socket
-from collections import deque
 from collections.abc import Callable
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, NoReturn, Protocol
 
 import workmanager
 from amqp.protocol import queue_declare_ok_t
-from kombu import serialization
 from kombu.connection import Connection
 from kombu.entity import Queue
 from kombu.exceptions import ConnectionError as BrokerConnectionError
@@ -22,17 +18,13 @@ from kombu.transport import virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 from kombu.utils.url import maybe_sanitize_url
 
-from . import clients, control, messages, private
+from . import broadcast, channels, clients, messages, private
 from .clients import URL
 from .loop import Loop
 
-log = logging.getLogger("workmanager.celery")
-
-
 _MAX_WAIT = 0.5  # Celery notices a stop only between calls of drain_events
 
-Deliver = Callable[[dict[str, Any]], None]
-"""Gives the payload of an Envelope to Celery. Only the loop's thread may call it."""
+Deliver = broadcast.Deliver
 
 
 class Subscriber(Protocol):
@@ -43,15 +35,18 @@ class Subscriber(Protocol):
     def subscribe(self, queue: str, deliver: Deliver) -> None:
         """Add a queue, or raise an error to refuse it."""
 
-    def unsubscribe(self) -> None:
-        """Stop leasing. It is safe in a signal handler."""
+    def cancel(self, queue: str) -> None:
+        """Remove a queue. It is safe in a signal handler."""
+
+    def on_command(self, call: Callable[[], None]) -> None:
+        """Make a call on the loop that executes a remote control command. It is safe in any thread."""
+
+    def on_listening(self) -> None:
+        """Note that the worker now gets remote control commands. It is safe in any thread."""
 
 
 subscriber: ContextVar[Subscriber | None] = ContextVar("subscriber", default=None)
 """Set while a worker runs."""
-
-# The unread replies to control commands, by reply queue. Celery reads them on another connection than the command's.
-_replies: dict[str, deque[dict[str, Any]]] = {}
 
 
 class Channel(virtual.Channel):
@@ -61,8 +56,9 @@ class Channel(virtual.Channel):
 
     def __init__(self, connection: Transport, **kwargs: Any) -> None:
         super().__init__(connection, **kwargs)
-        self._subscriptions: dict[str, Subscriber] = {}  # by consumer tag
-        self._reply_consumers: dict[str, tuple[str, Deliver]] = {}  # by consumer tag, with the queue
+        self.inboxes: dict[str, tuple[broadcast.Inbox, Deliver]] = {}  # by consumer tag
+        self._cancels: dict[str, Callable[[], None]] = {}  # of the worker's consumers, by tag
+        self._bindings: dict[str, tuple[str, str]] = {}  # exchange and routing key, by queue of commands or events
 
     def exchange_declare(self, exchange: str | None = None, type: str = "direct", *args: Any, **kwargs: Any) -> None:
         if type and type not in self.exchange_types:
@@ -77,12 +73,15 @@ class Channel(virtual.Channel):
     ) -> Any:
         if arguments and arguments.get("x-max-priority"):
             self.connection.max_priorities[queue] = int(arguments["x-max-priority"])
-        due = 0 if _is_reply_queue(queue) else _count_due(messages.kind_of(queue))
-        return queue_declare_ok_t(queue, due, 0)
+        return queue_declare_ok_t(queue, self._size(queue), 0)
 
-    def queue_bind(self, queue: str, *args: Any, **kwargs: Any) -> None:
-        if not _is_reply_queue(queue):  # each command has a new one, and kombu never frees a binding
-            super().queue_bind(queue, *args, **kwargs)
+    def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", *args: Any, **kwargs: Any) -> None:
+        if broadcast.is_reply_queue(queue):
+            return  # each command has a new one, and kombu never frees a binding
+        if exchange.endswith(".pidbox") or broadcast.is_event_exchange(exchange):
+            self._bindings[queue] = exchange, routing_key
+        else:
+            super().queue_bind(queue, exchange, routing_key, *args, **kwargs)
 
     def queue_purge(self, queue: str, **_: Any) -> int:
         with clients.translate_errors():
@@ -92,20 +91,20 @@ class Channel(virtual.Channel):
         raise OperationalError(f"workmanager cannot delete the queue {queue!r}; purge it instead")
 
     def after_reply_message_received(self, queue: str) -> None:
-        _replies.pop(queue, None)
+        broadcast.replies.pop(queue, None)
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         headers = message["headers"]
+        message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
         with clients.translate_errors():
             if headers.get("task") and headers.get("id"):
                 self._submit(message, exchange, routing_key)
             elif re.fullmatch(r"reply\..*\.pidbox", exchange):
-                pass  # from a worker that still reads another broker
+                channels.publish_soon(headers["ticket"], message, is_urgent=True)
             elif exchange.endswith(".pidbox"):
-                self._execute(message)
-            elif any(exchange == app.conf.event_exchange for app in clients.sending_apps()):
-                if routing_key == "task.sent":  # a worker sends heartbeats without being asked to
-                    _warn_of_sent_events()
+                broadcast.send_command(message, exchange)
+            elif broadcast.is_event_exchange(exchange):
+                channels.publish_soon(exchange, message)
             else:
                 raise OperationalError(
                     f"workmanager takes only tasks of task_protocol 2, which the message for {routing_key!r} is not; "
@@ -118,21 +117,19 @@ class Channel(virtual.Channel):
         def deliver(payload: dict[str, Any]) -> None:
             callback(self.Message(payload, channel=self))
 
-        if _is_reply_queue(queue):
-            self._reply_consumers[consumer_tag] = queue, deliver
-            return
-        worker = subscriber.get()
-        if worker is None:
-            _refuse_consumer(queue)
-        worker.subscribe(queue, deliver)
-        self._subscriptions[consumer_tag] = worker
-        self.connection.loop = worker.loop
+        exchange, routing_key = self._bindings.get(queue, ("", ""))
+        if broadcast.is_reply_queue(queue):
+            self.inboxes[consumer_tag] = broadcast.replies.get(queue) or broadcast.Inbox(None), deliver
+        elif broadcast.is_event_exchange(exchange):
+            pattern = self.exchange_types["topic"].key_to_pattern(routing_key)
+            self.inboxes[consumer_tag] = broadcast.open_events(exchange, pattern), deliver
+        else:
+            self._cancels[consumer_tag] = self._subscribe(queue, exchange, deliver)
 
     def basic_cancel(self, consumer_tag: str) -> None:
-        self._reply_consumers.pop(consumer_tag, None)
-        worker = self._subscriptions.pop(consumer_tag, None)
-        if worker is not None and not self._subscriptions:
-            worker.unsubscribe()
+        self.inboxes.pop(consumer_tag, None)
+        if cancel := self._cancels.pop(consumer_tag, None):
+            cancel()
 
     def basic_get(self, queue: str, *_: Any, **__: Any) -> NoReturn:
         _refuse_consumer(queue)
@@ -144,20 +141,28 @@ class Channel(virtual.Channel):
         """Do nothing: the task's outcome ends or releases the job."""
 
     def close(self) -> None:
-        for consumer_tag in list(self._subscriptions):
+        for consumer_tag in list(self._cancels):
             self.basic_cancel(consumer_tag)
         super().close()
 
-    def deliver_reply(self) -> bool:
-        """Give one reply to its consumer, and report whether there was one."""
-        for queue, deliver in self._reply_consumers.values():
-            if replies := _replies.get(queue):
-                deliver(replies.popleft())
-                return True
-        return False
+    def _size(self, queue: str) -> int:
+        return 0 if queue.endswith(".pidbox") else _count_due(messages.kind_of(queue))
+
+    def _subscribe(self, queue: str, pidbox: str, deliver: Deliver) -> Callable[[], None]:
+        """Give the worker a queue's tasks, or the commands of the exchange pidbox. Return a function that cancels."""
+        worker = subscriber.get()
+        if worker is None:
+            _refuse_consumer(queue)
+        if self.connection.inboxes():  # the worker's loop would never read them
+            raise OperationalError("workmanager cannot deliver events on a worker's connection; open another one")
+        self.connection.loop = worker.loop
+        if pidbox:
+            reader = channels.Reader(pidbox, address=queue.removesuffix("." + pidbox))
+            return reader.follow(lambda payload: worker.on_command(partial(deliver, payload)), worker.on_listening)
+        worker.subscribe(queue, deliver)
+        return partial(worker.cancel, queue)
 
     def _submit(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:
-        message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
         configured = [queue for app in clients.sending_apps() for queue in list(app.amqp.queues.values())]
         queues = self._route(exchange, routing_key, configured) if exchange else [routing_key]
         if not any(queues):
@@ -191,20 +196,6 @@ class Channel(virtual.Channel):
         declared: int | None = self.connection.max_priorities.get(name)
         return declared
 
-    def _execute(self, message: dict[str, Any]) -> None:
-        """Execute a control command in place of the workers, and store their replies."""
-        content_type = message["content-type"]
-        command = serialization.loads(message["body"], content_type, message["content-encoding"], accept=[content_type])
-        replies = control.execute(command)
-        if reply_to := command.get("reply_to"):
-            serializer = serialization.registry.type_to_name[content_type]
-            payloads = (self._prepare_reply(reply, serializer, command["ticket"]) for reply in replies)
-            _replies[f"{reply_to['routing_key']}.{reply_to['exchange']}"] = deque(payloads)
-
-    def _prepare_reply(self, reply: dict[str, Any], serializer: str, ticket: str) -> Any:
-        content_type, encoding, body = serialization.dumps(reply, serializer)
-        return self.prepare_message(body, None, content_type, encoding, {"ticket": ticket}, {"delivery_tag": ticket})
-
 
 class Transport(virtual.Transport):
     """The transport for the URL workmanager.celery://."""
@@ -212,8 +203,10 @@ class Transport(virtual.Transport):
     Channel = Channel
     driver_type = driver_name = "workmanager"
     can_parse_url = True
-    # Without fanout, a worker does not listen for control commands.
-    implements = virtual.Transport.implements.extend(asynchronous=True, exchange_type=frozenset(["direct", "topic"]))
+    # With fanout, a worker listens for commands. Tasks are still refused on such an exchange.
+    implements = virtual.Transport.implements.extend(
+        asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
+    )
 
     def __init__(self, client: Connection, **kwargs: Any) -> None:
         if client.hostname != URL or client.alt:
@@ -233,12 +226,16 @@ class Transport(virtual.Transport):
         _count_due(messages.REVOKED_KIND)  # a health check must notice an outage or a wrong token
         return super().establish_connection()
 
+    def inboxes(self) -> list[tuple[broadcast.Inbox, Deliver]]:
+        """Return this connection's consumers of replies and events."""
+        return [each for channel in self.channels for each in channel.inboxes.values()]
+
     def drain_events(self, connection: Any, timeout: float | None = None, **_: Any) -> None:
-        if any(channel.deliver_reply() for channel in self.channels):
-            return
-        if self.loop is None:
-            raise socket.timeout  # all replies were stored when the command was sent
-        self.loop.wait(_MAX_WAIT if timeout is None else min(timeout, _MAX_WAIT))
+        inboxes = self.inboxes()
+        if inboxes or self.loop is None:
+            broadcast.drain(inboxes, timeout)
+        else:
+            self.loop.wait(_MAX_WAIT if timeout is None else min(timeout, _MAX_WAIT))
 
 
 def _count_due(kind: str) -> int:
@@ -251,15 +248,6 @@ def _count_due(kind: str) -> int:
     return sum(row["totals"]["queued"] - row.get("delayed", 0) for row in kinds if row["kind"] == kind)
 
 
-def _is_reply_queue(queue: str) -> bool:
-    return re.fullmatch(r".*\.reply\..*\.pidbox", queue) is not None
-
-
-@functools.cache
-def _warn_of_sent_events() -> None:
-    log.warning("workmanager drops the events of task_send_sent_event; its dashboard shows the tasks")
-
-
 def _refuse_exchange(name: str | None, type: str) -> NoReturn:
     raise OperationalError(f"workmanager does not support the {type} exchange {name!r}; use a direct or topic exchange")
 
@@ -267,5 +255,5 @@ def _refuse_exchange(name: str | None, type: str) -> NoReturn:
 def _refuse_consumer(queue: str) -> NoReturn:
     raise OperationalError(
         f"workmanager lets only a Celery worker read a queue, so {queue!r} cannot be consumed here; "
-        "watch tasks on the dashboard, and keep results in a result backend other than rpc://"
+        "keep results in a result backend other than rpc://"
     )
