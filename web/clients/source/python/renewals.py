@@ -1,0 +1,48 @@
+"""The requests that renew leases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from .encoding import _to_json
+from .errors import Error
+from .transport import _RESPONSE_TIMEOUT, _parse_object, _Request
+
+if TYPE_CHECKING:
+    from .client import Client
+
+_MAX_RENEWALS = 1000  # per request
+
+
+class _Renewals:
+    """Renews leases for lease seconds. It tries each node once, and then raises Error."""
+
+    def __init__(self, client: Client, lease: float) -> None:
+        self._client = client
+        self._lease = lease
+        self._per_request = _MAX_RENEWALS
+
+    def renew_all(self, tickets: list[str]) -> Iterator[str]:
+        """Renew leases in batches, and yield the refused tickets after each."""
+        while batch := tickets[: self._per_request]:
+            try:
+                refused = self._send("/v1/renewals", {"leases": batch}, "refused")["refused"]
+            except Error as error:
+                if error.status != 413 or len(batch) == 1:
+                    raise
+                self._per_request = len(batch) // 2
+                continue
+            tickets = tickets[len(batch) :]
+            yield from refused
+
+    def renew_one(self, ticket: str, body: object) -> None:
+        self._send(f"/v1/leases/{ticket}", body, "id")
+
+    def _send(self, path: str, body: object, expected_member: str) -> Any:
+        headers = {"Content-Type": "application/json"}
+        parse = partial(_parse_object, expected_member)
+        request = _Request("POST", path, {"lease": self._lease}, _to_json(body).encode(), headers, parse=parse)
+        # A frozen node must leave time to renew at the other.
+        return self._client._try_nodes(request, timeout=min(self._lease / 4, _RESPONSE_TIMEOUT), retry_for=0)
