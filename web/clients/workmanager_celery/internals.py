@@ -6,6 +6,7 @@ import enum
 import logging
 import sys
 import time
+from collections import ChainMap
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
@@ -15,7 +16,7 @@ from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import Celery, _state, signals, states
 from celery.concurrency import prefork
 from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
-from celery.worker import state
+from celery.worker import control, pidbox, state
 from celery.worker.request import Request
 
 from . import private
@@ -27,10 +28,14 @@ _WAKE_INTERVAL = 0.5  # seconds; Celery notices a stop only when its loop wakes
 _HANDOVER_TIMEOUT = 5  # seconds
 
 _STATE_NAMES = "reserved_requests revoked should_stop should_terminate task_ready"
-_REQUEST_NAMES = """_apply_result _context acknowledged args cancel kwargs message on_failure on_reject on_success
-    on_timeout revoked send_event store_errors task terminate time_start"""
-_WORKER_NAMES = "app hostname signal_consumer_close start task_events"
-_BUILT_WORKER_NAMES = "consumer.on_task_request hub max_concurrency pool.active pool.limit"
+_REQUEST_NAMES = """_already_revoked _announce_revoked _apply_result _context acknowledged args cancel kwargs message
+    on_failure on_reject on_success on_timeout revoked send_event store_errors task terminate time_start"""
+_WORKER_NAMES = "app hostname signal_consumer_close start"
+_BUILT_WORKER_NAMES = """consumer.add_task_queue consumer.cancel_task_queue consumer.loop consumer.on_task_request
+    consumer.steps hub pool.active pool.is_green pool.limit"""
+
+Command = Callable[..., Any]
+"""The handler of a remote control command."""
 
 
 def missing_names(worker: Any) -> list[str]:
@@ -38,6 +43,8 @@ def missing_names(worker: Any) -> list[str]:
     return [
         *_missing("celery._state", _state, "_get_active_apps"),
         *_missing("celery.worker.state", state, _STATE_NAMES),
+        *_missing("celery.worker.control", control, "Panel.data"),
+        *_missing("celery.worker.pidbox", pidbox, "Pidbox gPidbox"),
         *_missing("Request", Request, _REQUEST_NAMES),
         *_missing("WorkController", worker, _WORKER_NAMES),
     ]
@@ -63,6 +70,24 @@ def tag_of(context: Any) -> str | None:
     return properties.get("delivery_tag")
 
 
+def revoke_in_memory(command: str, mailbox_state: Any, /, **arguments: Any) -> Any:
+    """Run Celery's handler of revoke or terminate, without its write of REVOKED for each ID."""
+    backend = _Overlay(mailbox_state.app.backend, mark_as_revoked=lambda *_, **__: None)
+    app = _Overlay(mailbox_state.app, backend=backend)
+    return control.Panel.data[command](_Overlay(mailbox_state, app=app), **arguments)
+
+
+class _Overlay:
+    """An object with some attributes replaced."""
+
+    def __init__(self, base: object, **attributes: object) -> None:
+        self._base = base
+        vars(self).update(attributes)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._base, name)
+
+
 class Controller:
     """Celery's WorkController. It builds its consumer, pool and hub between worker_init and its start."""
 
@@ -70,11 +95,37 @@ class Controller:
         self._worker = worker
         self.app: Celery = worker.app
         self.hostname: str = worker.hostname
-        self.sends_events = bool(worker.task_events)
 
     def queues(self) -> dict[str, kombu.Queue]:
-        """Return the queues that the worker consumes, by name."""
+        """Return the queues that the worker consumes at its start, by name."""
         return dict(self.app.amqp.queues.consume_from)
+
+    def active_queues(self) -> list[str]:
+        """Return the names of the queues that the running worker consumes."""
+        return [queue.name for queue in self._worker.consumer.task_consumer.queues]
+
+    def add_queue(self, *args: Any, **options: Any) -> None:
+        self._worker.consumer.add_task_queue(*args, **options)
+
+    def cancel_queue(self, queue: str) -> None:
+        self._worker.consumer.cancel_task_queue(queue)
+
+    def wrap_queue_changes(self, wrapper: Callable[..., None]) -> None:
+        """Call wrapper to add or cancel a queue, with Celery's function and its arguments."""
+        consumer = self._worker.consumer
+        consumer.add_task_queue = partial(wrapper, consumer.add_task_queue)
+        consumer.cancel_task_queue = partial(wrapper, consumer.cancel_task_queue)
+
+    def set_commands(self, overrides: dict[str, Command]) -> None:
+        """Run remote control commands on Celery's loop, and prefer these handlers to Celery's."""
+        consumer = self._worker.consumer
+        for step in consumer.steps:
+            box = getattr(step, "box", None)
+            if isinstance(box, pidbox.gPidbox):  # it reads in a greenlet of its own
+                step.box = box = pidbox.Pidbox(consumer)
+                step.start, step.stop, step.shutdown = box.start, box.stop, box.shutdown
+            if isinstance(box, pidbox.Pidbox):
+                box.node.handlers = ChainMap(overrides, control.Panel.data)
 
     def is_consumer(self, sender: Any) -> bool:
         return sender is self._worker.consumer
@@ -87,8 +138,14 @@ class Controller:
         return _missing("WorkController", self._worker, _BUILT_WORKER_NAMES)
 
     def pool_size(self) -> int:
-        """Return how many tasks can run at once. An idle gevent pool has no num_processes."""
-        return int(self._worker.max_concurrency or self._worker.pool.limit)
+        """Return how many tasks can run at once. Remote control commands change it."""
+        pool = self._worker.pool
+        if autoscaler := getattr(self._worker, "autoscaler", None):
+            return int(autoscaler.max_concurrency)
+        return int(pool._pool.size if pool.is_green else pool.num_processes)  # gevent counts only busy ones
+
+    def is_prefork(self) -> bool:
+        return isinstance(self._worker.pool, prefork.TaskPool)
 
     def wrap_start(self, wrapper: Callable[[Callable[[], None]], None]) -> None:
         """Call wrapper instead of the worker's start, which it gets. That returns when the worker has stopped."""
@@ -114,11 +171,17 @@ class Controller:
 
     def serve(self, loop: Loop) -> None:
         """Run the loop's calls in Celery's event loop. A green pool has none, and calls drain_events instead."""
-        hub = self._worker.hub
-        if hub is not None:
+        hub, consumer = self._worker.hub, self._worker.consumer
+        original = consumer.loop
+
+        def run(*args: Any) -> None:
             hub.add_reader(loop.fileno(), loop.run_pending)
             # The timer must do nothing, since another thread fires the timers during a warm stop.
             hub.call_repeatedly(_WAKE_INTERVAL, lambda: None)
+            original(*args)
+
+        if hub is not None:
+            consumer.loop = run  # no earlier, since a failed attempt to connect clears the timers
 
     def request_stop(self, exit_code: int) -> None:
         """Begin a warm stop. Any thread may call it."""
@@ -132,7 +195,7 @@ class Controller:
         waits 30 s for its result to be read, and the pool waits for the process.
         """
         hub, pool = self._worker.hub, self._worker.pool
-        if hub is None or not isinstance(pool, prefork.TaskPool) or not pool.active:
+        if hub is None or not self.is_prefork() or not pool.active:
             return
         deadline = time.monotonic() + _HANDOVER_TIMEOUT
         while any(map(_blocks_stop, list(state.reserved_requests))) and time.monotonic() < deadline:
@@ -183,7 +246,7 @@ class TaskRequest:
 
     def watch(self, report: Callable[[Outcome], None]) -> None:
         """Call report after Celery has handled the task's end. Any thread may call it, and the first call counts."""
-        _Watcher(self._request, report).install()
+        _Watcher(self._request, report, self.has_succeeded).install()
 
     def fail_as_lost(self) -> None:
         """End a task that an earlier worker started, without running it. The watcher reports the outcome."""
@@ -256,11 +319,12 @@ def _lost_worker_info(reason: str) -> Any:
 class _Watcher:
     """Wraps the callbacks of one request. They may run in a signal handler, and so take no lock."""
 
-    _METHODS = "on_success", "on_failure", "on_timeout", "cancel"
+    _METHODS = "on_success", "on_failure", "on_timeout", "cancel", "_announce_revoked"
 
-    def __init__(self, request: Any, report: Callable[[Outcome], None]) -> None:
+    def __init__(self, request: Any, report: Callable[[Outcome], None], has_succeeded: Callable[[], bool]) -> None:
         self._request = request
         self._report = report
+        self._has_succeeded = has_succeeded
         self._original_reject = request.on_reject
         self._is_cancelled = False  # by a cold stop
 
@@ -317,6 +381,12 @@ class _Watcher:
     def cancel(self, original: Callable[..., object], *args: Any, **kwargs: Any) -> object:
         self._is_cancelled = True
         return original(*args, **kwargs)
+
+    def _announce_revoked(self, original: Callable[..., object], reason: str, terminated: bool, *args: Any) -> object:
+        if terminated and self._has_succeeded():  # it was killed after storing its result, which REVOKED would replace
+            self._request._already_revoked = True
+            return self._request.on_success((False, None, 0.0))
+        return original(reason, terminated, *args)
 
 
 def _exception_of(exc_info: Any) -> Any:

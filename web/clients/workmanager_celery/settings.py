@@ -35,7 +35,7 @@ def refusals(controller: Controller) -> list[str]:
         )
     if app.conf.task_protocol == 1:
         messages.append("workmanager does not support task_protocol=1; remove the setting, to use protocol 2")
-    broadcasts = [queue.alias or name for name, queue in queues.items() if _is_broadcast(queue)]
+    broadcasts = [queue.alias or name for name, queue in queues.items() if is_broadcast(queue)]
     if broadcasts:
         messages.append(
             f"workmanager does not support broadcast queues ({_join(broadcasts)}), since a job runs on one worker; "
@@ -59,10 +59,10 @@ def warnings(controller: Controller) -> list[str]:
     """Return a message for each setting that has no effect, or a different one than on other brokers."""
     app = controller.app
     messages = []
-    if controller.sends_events or app.conf.task_send_sent_event:
+    if (app.conf.broker_transport_options or {}).get("queue_order_strategy") == "priority":
         messages.append(
-            "workmanager drops Celery's events, so -E, worker_send_task_events and task_send_sent_event "
-            "have no effect; use the dashboard"
+            "workmanager ignores queue_order_strategy, so the worker's queues take turns; "
+            "use task priorities, or a worker for each queue"
         )
     limited = [name for name, task in app.tasks.items() if task.rate_limit]
     if limited and not app.conf.worker_disable_rate_limits:
@@ -86,7 +86,7 @@ def _has_rpc_results(app: Celery) -> bool:
     return isinstance(backend_class, type) and issubclass(backend_class, RPCBackend)
 
 
-def _is_broadcast(queue: Queue) -> bool:
+def is_broadcast(queue: Queue) -> bool:
     exchanges = [queue.exchange, *(binding.exchange for binding in queue.bindings)]
     return any(exchange is not None and exchange.type == "fanout" for exchange in exchanges)
 

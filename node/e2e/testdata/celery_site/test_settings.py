@@ -15,6 +15,7 @@ from workmanager_celery import internals, settings
 app = support.make_app(
     "test_settings",
     task_queues=[Queue("celery", message_ttl=60)],
+    broker_transport_options={"queue_order_strategy": "priority"},
     task_annotations={"settings.echo": {"rate_limit": "100/s"}},
 )
 
@@ -82,10 +83,9 @@ class Settings(unittest.TestCase):
     def test_all_refusals_are_reported_together(self):
         self.assert_refused("rpc://", "task_protocol", conf={"result_backend": "rpc://", "task_protocol": 1})
 
-    def test_events_are_warned_about(self):
-        self.assert_warned("events", task_events=True)
-        self.assert_warned("events", conf={"worker_send_task_events": True})
-        self.assert_warned("events", conf={"task_send_sent_event": True})
+    def test_queue_order_by_priority_is_warned_about(self):
+        conf = {"broker_transport_options": {"queue_order_strategy": "priority"}}
+        self.assert_warned("queue_order_strategy", "take turns", "task priorities", conf=conf)
 
     def test_rate_limits_are_warned_about(self):
         self.assert_warned("queue limit", "other.task", task={"rate_limit": "1/s"})
@@ -101,6 +101,8 @@ class Settings(unittest.TestCase):
     def test_other_settings_are_silent(self):
         for conf in (
             {},
+            {"worker_send_task_events": True, "task_send_sent_event": True},
+            {"broker_transport_options": {"queue_order_strategy": "round_robin"}},
             {"result_backend": "db+sqlite:///rpc.db"},
             {"task_queues": many_queues(63)},
             {"task_queues": [Queue("mail", Exchange("mail", type="topic"), max_priority=9)]},
@@ -132,11 +134,11 @@ class Settings(unittest.TestCase):
         self.assertNotIn("Traceback", ended.stderr)
 
     def test_worker_logs_each_warning_once_and_runs_tasks(self):
-        with support.worker("test_settings", "-c", "1", "-E", "--logfile", "settings.log"):
+        with support.worker("test_settings", "-c", "1", "--logfile", "settings.log"):
             for value in range(2):
                 result = echo.delay(value)
                 support.wait_for(result.successful, 120)  # after init_worker, Celery forbids get in this process
         with open("settings.log") as file:
             log = file.read()
-        for text in ("drops Celery's events", "rate_limit", "message_ttl of celery"):
+        for text in ("queue_order_strategy", "rate_limit", "message_ttl of celery"):
             self.assertEqual(log.count(text), 1, log)
