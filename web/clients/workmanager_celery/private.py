@@ -14,7 +14,8 @@ __version__ = "0.8.0"
 
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
 _NAMES = """_Failed _append_cause _claim_handler_socket _decode_json
-    _RESPONSE_TIMEOUT _Request _ThreadRunner _Worker _WorkerConfig Client._new_worker Client._try_nodes
+    _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker.reconfigure _WorkerConfig
+    Client._new_worker Client._request Client._try_nodes
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
 
 
@@ -30,10 +31,9 @@ if _missing := [path for path in _NAMES.split() if not _has_name(path)]:
     )
 
 Failed = workmanager._Failed
+Renewals = workmanager._Renewals
 append_cause = workmanager._append_cause
 claim_handler_socket = workmanager._claim_handler_socket
-
-LEASE = 30.0  # seconds
 
 OnTickets = Callable[[Collection[str]], None]
 
@@ -49,7 +49,7 @@ class Leaser:
         *,
         name: str,
         stop: threading.Event,
-        lease: float = LEASE,
+        lease: float = 30,
     ) -> None:
         config = workmanager._WorkerConfig(dict(handlers), concurrency, math.inf, lease, name, stop, signals=False)
         self._worker = client._new_worker(config, workmanager._ThreadRunner)
@@ -60,12 +60,17 @@ class Leaser:
 
     def reconfigure(self, handlers: Mapping[str, workmanager.Handler], concurrency: int) -> None:
         """Change the next lease requests. It does nothing in a handler process."""
+        if isinstance(self._worker, workmanager._Worker):
+            self._worker.reconfigure(dict(handlers), concurrency)
 
     def watch_leases(self, add: OnTickets, replace: OnTickets) -> None:
         """Pass new tickets to add before their jobs start, and all tickets to replace at each renewal.
 
         Call it before run. The calls never overlap, and must not raise.
         """
+        if isinstance(self._worker, workmanager._Worker):
+            self._worker.on_lease = add
+            self._worker.on_renewal = replace
 
 
 def request(
@@ -89,6 +94,10 @@ def request(
         prepared.headers = {"Content-Type": "application/json"}
     content = client._try_nodes(prepared, timeout=timeout or workmanager._RESPONSE_TIMEOUT, retry_for=retry_for)
     return workmanager._decode_json(content)
+
+
+def read_input(client: workmanager.Client, job_id: str) -> bytes:
+    return client._request("GET", f"/v1/jobs/{job_id}/input")
 
 
 def list_kinds(client: workmanager.Client, **query: object) -> list[dict[str, Any]]:

@@ -10,7 +10,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
@@ -24,6 +24,7 @@ from .execution import (
     _TIMED_OUT,
     _UNWIND_TIMEOUT,
     Attempt,
+    Handler,
     _drop_tracebacks,
     _failure_report,
     _NewRunner,
@@ -50,6 +51,8 @@ _RESEND_DELAY = 2.0
 
 _LOST_LEASE_STATUSES = (403, 404, 410)
 
+_OnTickets = Callable[[Collection[str]], None]
+
 
 class _Worker:
     """The state of Client.work: a thread per slot, and one each to lease, renew, report and send progress."""
@@ -57,6 +60,9 @@ class _Worker:
     def __init__(self, client: Client, config: _WorkerConfig, new_runner: _NewRunner) -> None:
         self.signals = 0  # how many have arrived
         self.is_aborted = False  # stop without waiting for the handlers
+        # These let another process renew too. They are called under the lock, and must not raise.
+        self.on_lease: _OnTickets = lambda tickets: None  # gets new tickets, before their jobs start
+        self.on_renewal: _OnTickets = lambda tickets: None  # gets all tickets
         self._client = client
         self._config = config
         self._new_runner = new_runner
@@ -109,6 +115,13 @@ class _Worker:
                     return
         job.cancelled.set()
         done("lease_ended")
+
+    def reconfigure(self, handlers: dict[str, Handler], concurrency: int) -> None:
+        """Change the kinds and the number of slots, from the next lease request on."""
+        with self._lock:
+            self._config.handlers = handlers
+            self._config.concurrency = concurrency
+            self._may_lease.notify()
 
     def _should_stop(self) -> bool:
         if self.signals or self.is_aborted or self._error:
@@ -172,7 +185,7 @@ class _Worker:
                     problem = "the handler is stuck: it ignores job.cancelled, and keeps its slot"
                 log.warning(lease.job._log_template(problem), lease.job.id)
         lost = sum(now >= lease.job._timer.deadline + _STUCK_LIMIT for lease in cancelled)
-        if lost == self._config.concurrency and not self._error:
+        if lost and lost >= self._config.concurrency and not self._error:
             self._error = Error(f"all {lost} slots have been stuck for {_STUCK_LIMIT:g} s in handlers that timed out")
 
     def _stop_leasing(self) -> None:
@@ -219,17 +232,22 @@ class _Worker:
     def _lease_loop(self) -> None:
         config = self._config
         name = config.name or re.sub(r"[^!-~]", "_", f"{socket.gethostname()[:80]}-{os.getpid()}")
-        rotation = _KindRotation(list(config.handlers))
+        handlers = config.handlers
+        rotation = _KindRotation(list(handlers))
         while True:
             with self._lock:
                 self._may_lease.wait_for(lambda: self._should_lease() or self._stopping.is_set())
                 count = min(config.concurrency - len(self._slots), _MAX_LEASES)
+                if handlers.keys() != config.handlers.keys():
+                    rotation = _KindRotation(list(config.handlers))
+                handlers = config.handlers
             if self._stopping.is_set():
                 return
             kinds, wait = rotation.next()
             path = "/v1/work/" + ",".join(map(_segment, kinds))
             query = {"worker": name, "lease": config.lease, "jobs": count}
             request = _Request("POST", path, query, wait=wait, parse=partial(_parse_object, "jobs"))
+            asked_at = time.monotonic()
             try:
                 batch = self._client._try_nodes(request, retry_for=5)
             except Error as error:
@@ -243,9 +261,27 @@ class _Worker:
             leases = []
             for leased in jobs:
                 kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
-                leases.append(_new_lease(leased, config.handlers[kind]))
-            self._accept(leases)
+                leases.append(_new_lease(leased, handlers[kind]))
+            self._accept(self._hold(leases, asked_at))
             del leases
+
+    def _hold(self, leases: list[_Lease], asked_at: float) -> list[_Lease]:
+        """Begin to renew new leases, and return those that are still valid.
+
+        A blocked process reads a response late, when other workers may have its jobs.
+        """
+        tickets = [lease.ticket for lease in leases]
+        if not tickets:
+            return leases
+        with self._lock:
+            self._held.update(tickets)
+            self.on_lease(tickets)
+        refused: set[str] = set()
+        if time.monotonic() - asked_at > self._config.lease / 3:
+            with contextlib.suppress(Error):  # the renewal loop tries again
+                refused.update(self._renewals.renew_all(tickets))
+            self._forget(*refused)
+        return [lease for lease in leases if lease.ticket not in refused]
 
     def _should_lease(self) -> bool:
         """Report whether a slot is free and every leased job has started.
@@ -257,7 +293,6 @@ class _Worker:
 
     def _accept(self, leases: list[_Lease]) -> None:
         with self._lock:
-            self._held.update(lease.ticket for lease in leases)
             if self._stopping.is_set():
                 for lease in leases:
                     self._report(lease, back=True)
@@ -473,6 +508,7 @@ class _Worker:
         while not self._closed.wait(self._renewal_interval):
             with self._lock:
                 tickets = list(self._held)
+                self.on_renewal(tickets)
             try:
                 self._renew_all(tickets)
             except Error as error:
