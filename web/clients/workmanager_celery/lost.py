@@ -1,10 +1,102 @@
-"""Ends the results of the tasks whose jobs a node has failed because their workers were lost."""
+"""Ends the results of abandoned jobs: those that a node has failed because their workers were lost.
+
+Every worker submits a follow-up job to the kind of each abandoned job. Its key makes these one job, and its lease
+chooses the worker that stores the failure. It has no copy of the message, which an older worker would run.
+"""
 
 from __future__ import annotations
 
+import json
+import logging
+import random
+import re
 import threading
+import time
 from collections.abc import Callable, Collection
+from datetime import datetime, timedelta, timezone
+
+import workmanager
+from dateutil.parser import isoparse
+
+from . import clients, private
+
+log = logging.getLogger("workmanager.celery")
+
+_HINT = "the job may be killing its worker"  # lossHint in jobs/attempts.go
+_INTERVAL = 30.0  # seconds between looks, on average
+_RELIST_INTERVAL = 600.0  # seconds; the last list may have come from a node that was behind
+_MAX_AGE = timedelta(days=7)  # for which a node keeps a failed job's input by default
+_GONE_STATUSES = (404, 409, 410)
 
 
 def watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
-    """Start a thread that looks for such jobs of the given kinds until stop is set."""
+    """Start a thread that submits the follow-up jobs of the given kinds until stop is set."""
+    threading.Thread(target=_watch, args=(kinds, stop), name="workmanager_celery_lost", daemon=True).start()
+
+
+def _watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
+    submitted: set[bytes] = set()
+    last_summary: object = None
+    has_warned = False
+    while not stop.is_set():
+        try:
+            failures = private.request(clients.current(), "GET", "/v1/failures", {"error": _HINT})["failures"]
+            own_kinds = set(kinds())
+            summary = failures, own_kinds, time.monotonic() // _RELIST_INTERVAL
+            if failures and summary != last_summary:
+                submitted = _submit_missing(own_kinds, submitted)
+            last_summary, has_warned = summary, False
+        except Exception as error:
+            if not has_warned and not isinstance(error, workmanager.Unavailable):  # the client has logged that
+                log.warning("cannot look for tasks that have lost too many workers, retrying: %s", error)
+                has_warned = True
+        stop.wait(_INTERVAL * random.uniform(0.8, 1.2))
+
+
+def _submit_missing(kinds: set[str], submitted: set[bytes]) -> set[bytes]:
+    """Submit the follow-up jobs whose inputs are not in submitted. Return the inputs of all."""
+    oldest = datetime.now(timezone.utc) - _MAX_AGE
+    inputs = set()
+    for job in clients.current().jobs(state="failed", error=_HINT):
+        if job["kind"] in kinds and _is_abandoned(job) and isoparse(job["finished_at"]) > oldest:
+            if _follow_up_input(job) not in submitted:
+                _submit_follow_up(job)
+            inputs.add(_follow_up_input(job))
+    return inputs
+
+
+def _is_abandoned(job: workmanager.Job) -> bool:
+    # A task's own error may quote the hint, but begins with a class.
+    return job["state"] == "failed" and bool(re.fullmatch(rf"\d.*; {_HINT}", job.get("error", "")))
+
+
+def _follow_up_input(job: workmanager.Job) -> bytes:
+    """The last attempt's time distinguishes a second failure, after a retry."""
+    return json.dumps({"abandoned": job["id"], "at": job["tries"][-1]["at"]}).encode()
+
+
+def _submit_follow_up(job: workmanager.Job) -> None:
+    key = f"celery-lost:{job['id']}:{job['tries'][-1]['at']}"
+    clients.current().submit(job["kind"], _follow_up_input(job), key=key, name=f"failure of {job['id']}", priority=9)
+
+
+def abandoned_id(job: workmanager.Attempt) -> str | None:
+    """Return the ID of the abandoned job, if job is a follow-up job."""
+    match = re.match(rb'\{"abandoned": "([0-9a-f-]+)"', job.input)
+    return match[1].decode() if match else None
+
+
+def load(job_id: str, follow_up: workmanager.Attempt) -> tuple[bytes, str] | None:
+    """Return an abandoned job's input and error, unless it is retried, gone, or another client's."""
+    client = clients.current()
+    try:
+        job = client.get(job_id)
+        if not _is_abandoned(job) or _follow_up_input(job) != follow_up.input:
+            return None
+        if job.get("owner") != client.get(follow_up.id).get("owner"):
+            return None
+        return private.read_input(client, job_id), job["error"]
+    except workmanager.Error as error:
+        if error.status in _GONE_STATUSES:
+            return None
+        raise
