@@ -14,6 +14,7 @@ import support
 import workmanager
 from celery import Task, chord, signals, uuid
 from kombu.exceptions import OperationalError
+from workmanager_celery import control
 
 app = support.make_app("test_control", task_default_queue="control")
 client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
@@ -105,6 +106,19 @@ class ControlTest(unittest.TestCase):
             client.reschedule(support.jobs_of(other.id)[0])
             self.assert_ends(other.id, "completed")
 
+    def test_revoke_never_replaces_a_success(self) -> None:
+        for options in {}, {"terminate": True}:
+            result = nothing.delay()
+            self.assert_ends(result.id, "completed")
+            nothing.apply_async(task_id=result.id, queue="unread")  # as if the job had been released after the success
+            app.control.revoke(result.id, destination=[WORKER], reply=True, timeout=60, **options)
+            self.assertEqual(app.backend.get_task_meta(result.id, cache=False)["status"], "SUCCESS")
+
+    def test_revoke_without_a_backend_does_not_warn(self) -> None:
+        result = nothing.apply_async(queue="unread")
+        code = f"import celery; celery.Celery(broker='workmanager.celery://').control.revoke({result.id!r})"
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", code], stderr=subprocess.STDOUT), b"")
+
     def test_revoke_of_a_leased_task_that_waits(self) -> None:
         result = nothing.delay("hold")
         support.wait_for(lambda: "received" in events(result.id))
@@ -137,26 +151,27 @@ class ControlTest(unittest.TestCase):
 
     def test_ping_of_an_idle_and_a_full_worker(self) -> None:
         pong = [{WORKER: {"ok": "pong"}}]
-        self.assertEqual(support.wait_for(app.control.ping), pong)
+        self.assertEqual(app.control.ping(timeout=60, limit=1), pong)
         self.start_blocking_task()
-        self.assertEqual(app.control.ping([WORKER]), pong)
+        self.assertEqual(app.control.ping([WORKER], timeout=60), pong)
         self.assertEqual(app.control.ping(["other@test"]), [])
-        self.assertEqual(app.control.broadcast("ping", reply=True, pattern="control@*", matcher="glob"), pong)
-        self.assertEqual(app.control.broadcast("ping", reply=True, pattern="other@*", matcher="glob"), [])
+        options = {"reply": True, "matcher": "glob", "limit": 1}
+        self.assertEqual(app.control.broadcast("ping", pattern="control@*", timeout=60, **options), pong)
+        self.assertEqual(app.control.broadcast("ping", pattern="other@*", **options), [])
+
+    def test_worker_is_listed_for_old_senders_and_as_listening(self) -> None:
+        self.start_blocking_task()
+        self.assertEqual(control.find_workers({}), ({WORKER}, {WORKER}))  # a sender of 0.7.0 answers for the first
 
     def test_command_line(self) -> None:
         def celery(*args: str) -> str:
             return subprocess.check_output([sys.executable, "-m", "celery", "-A", "test_control", *args], text=True)
 
         result = self.start_blocking_task()
-        self.assertIn(f"{WORKER}: OK", celery("status"))
+        self.assertIn(f"{WORKER}: OK", celery("status", "--timeout", "60", "--destination", WORKER))
         self.assertIn(result.id, celery("control", "terminate", "SIGTERM", result.id))
         support.wait_for(lambda: result.state == "REVOKED")
 
-    def test_refusals(self) -> None:
-        with self.assertRaisesRegex(OperationalError, "workmanager.*'active'.*dashboard"):
-            app.control.inspect().active()
-        with self.assertRaisesRegex(OperationalError, "workmanager.*by stamp"):
-            app.control.revoke_by_stamped_headers({"batch": "7"})
+    def test_unknown_signal_is_refused(self) -> None:
         with self.assertRaisesRegex(OperationalError, "workmanager.*unknown signal 'STRIKE'"):
             app.control.revoke(uuid(), terminate=True, signal="STRIKE")

@@ -124,6 +124,7 @@ class Jobs(unittest.TestCase):
             channel = connection.default_channel
             self.assertEqual(channel.queue_declare("purged", passive=True).message_count, 2)
             self.assertEqual(channel.queue_declare("unused", passive=True).message_count, 0)
+            self.assertEqual([channel._size("purged"), channel._size("unused")], [2, 0])
             self.assertEqual(channel.queue_purge("purged"), 3)
         states = [client.get(job)["state"] for job in [*jobs, other]]
         self.assertEqual(states, ["cancelled"] * 3 + ["queued"])
@@ -132,14 +133,6 @@ class Jobs(unittest.TestCase):
         job = send()
         app.control.ping()
         self.assertEqual(client.get(job)["state"], "queued")
-
-    def test_sent_events_are_dropped_with_one_warning(self) -> None:
-        sender = support.make_app("events", task_send_sent_event=True, task_default_queue="idle", event_exchange="ev")
-        self.addCleanup(app.set_current)
-        with self.assertLogs("workmanager.celery") as logs:
-            results = [sender.send_task("echo") for _ in range(2)]
-        self.assertEqual(len(logs.records), 1)
-        self.assertEqual([len(support.jobs_of(result.id)) for result in results], [1, 1])
 
     def test_decode_refuses_other_inputs(self) -> None:
         good = json.loads(input_of(send()))
@@ -173,7 +166,6 @@ class Refusals(unittest.TestCase):
                 ("only tasks", lambda: queue.put({"hello": 1})),
                 ("only a Celery worker", queue.get_nowait),
                 ("only a Celery worker", lambda: queue.get(timeout=1)),
-                ("only a Celery worker", lambda: app.events.Receiver(connection).capture(timeout=1)),
                 ("purge it instead", queue.queue.delete),
             ]:
                 with self.subTest(reason), self.assertRaisesRegex(OperationalError, "^workmanager.*" + reason):
