@@ -12,8 +12,8 @@ import (
 )
 
 // Some state is never replicated: an upload not yet used by a job, the progress of a bulk action, a
-// position in a list. A query reads such state from the peer on behalf of a client, so that the client
-// can use either node. Queries change no row and are never forwarded.
+// position in a list, a channel. A query reads or adds to such state at the peer on behalf of a client, so
+// that the client can use either node. Queries change no row and are never forwarded.
 
 // queryTimeout bounds the wait for the start of a response.
 const queryTimeout = 3 * time.Second
@@ -34,6 +34,9 @@ type queryCall struct {
 	Owner string `json:"owner,omitempty"`
 	View  string `json:"view,omitempty"`
 }
+
+// MaxBody leaves room for an argument of 1 MiB in which every byte is escaped.
+func (queryCall) MaxBody() int64 { return 8 << 20 }
 
 // Query calls the peer's handler of a topic for the client of ctx. The caller must close the response.
 // The error is the handler's *jobs.Error, or has jobs.CodeNotFound if the node has no peer or the
@@ -72,6 +75,7 @@ func (cl *client) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser,
 	defer resp.Body.Close() //nolint:errcheck // read-only
 	switch resp.StatusCode {
 	case http.StatusNotFound:
+		_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxReply)) // so that the connection is reused
 		return nil, jobs.Errorf(jobs.CodeNotFound, "the peer runs an earlier release; upgrade it")
 	case http.StatusUnprocessableEntity:
 		refused := new(jobs.Error)

@@ -61,6 +61,8 @@ var routeExamples = map[string]string{
 	"endedJobs":       `curl --json '{"run":"gzip~4f09c2","kind":"gzip"}' $NODE/v1/runs/ended`,
 	"runHeartbeat":    `curl --json '{"run":"gzip~4f09c2","invocation":"k3","kind":"gzip","total":25}' $NODE/v1/runs/heartbeat`,
 	"orderQueue":      `curl --json '{"pause":true,"kind":"ffmpeg"}' $NODE/v1/queue`,
+	"publishMessages": `curl --json '{"messages":[{"id":"m1","data":"hello"}]}' $NODE/v1/channels/news`,
+	"readChannel":     `curl "$NODE/v1/channels/news?after=0"`,
 	"pullCompleted":   `curl -X POST "$NODE/pullCompleted?top=10"`,
 	"putContent":      `curl -T README.md $NODE/v1/contents/$SUM`,
 	"removeProgram":   `curl -X DELETE $NODE/v1/programs/squeeze`,

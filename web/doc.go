@@ -50,6 +50,7 @@
 //	leases_reports.go     report many attempts at once, and lease a job by its ID
 //	hashworkers.go        leases and reports of hash jobs
 //	programs.go           registered programs; programs_handlers.go sends handler programs to the fleet
+//	channels.go           commands and events of Celery workers, which package channel keeps
 //
 // Operating a node:
 //

@@ -16,7 +16,7 @@ import (
 // A cursor of GET /v1/jobs is a position in one node's database; if the peer used it, it would skip and repeat
 // jobs. In a pair, a cursor therefore ends in ".NODE", and the named node serves the page.
 
-// Pair reads state that only the peer has. *sync.Engine implements Pair.
+// Pair queries the state that is not replicated. *sync.Engine implements Pair.
 type Pair interface {
 	Paired() bool
 	// Behind returns nil unless this node lacks changes of a live peer, and so refuses some requests.
@@ -28,9 +28,7 @@ type Pair interface {
 type queryHandler = func(ctx context.Context, arg string) (io.ReadCloser, error)
 
 // Queries returns the handlers of the peer's queries by topic, for the caller to register with the Pair.
-func (s *Server) Queries() map[string]queryHandler {
-	return map[string]queryHandler{pageTopic: s.servePage}
-}
+func (s *Server) Queries() map[string]queryHandler { return s.queries }
 
 // pageTopic is the peer query for a page of jobs. The argument is the client's URL query.
 const pageTopic = "jobs"

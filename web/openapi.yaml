@@ -75,7 +75,7 @@ tags:
   - {name: operate, description: For operators and their tools.}
   - {name: work, description: 'For workers of program jobs: lease a job, renew the lease, and report the result.'}
   - {name: documents, description: 'The dashboard, the manual and this specification.'}
-  - {name: internal, description: 'For `workmanager worker` and `workmanager run`. These routes may change between releases.'}
+  - {name: internal, description: 'For `workmanager worker`, `workmanager run` and the Celery transport. These routes may change between releases.'}
 paths:
   /enqueue:
     put:
@@ -2278,6 +2278,78 @@ paths:
         '408': {$ref: '#/components/responses/Timeout'}
         '413': {$ref: '#/components/responses/TooLarge'}
         '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/channels/{name}:
+    parameters:
+      - name: name
+        in: path
+        required: true
+        description: The channel. Each client has its own names, and all operators share theirs.
+        schema: {$ref: '#/components/schemas/ChannelName'}
+    post:
+      tags: [internal]
+      operationId: publishMessages
+      summary: Publish messages to a channel.
+      description: |
+        A channel keeps messages in memory for up to 60 s. The node also sends them to its peer, once, and waits
+        up to 0.5 s for it. A full channel drops its oldest messages.
+      requestBody:
+        required: true
+        description: At most 1 MiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/ChannelMessages'}
+            example: {messages: [{id: m1, data: hello}]}
+      responses:
+        '200':
+          description: The messages were accepted.
+          content:
+            application/json:
+              schema: {type: object}
+              example: {}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    get:
+      tags: [internal]
+      operationId: readChannel
+      summary: Read the messages of a channel.
+      description: |
+        A cursor is valid at both nodes and after restarts, and never yields a message from before the reader's
+        start. Each node may return the same message, so drop repeated IDs.
+      parameters:
+        - name: after
+          in: query
+          description: >-
+            The last response's `cursor`, or `0` for all that is kept. Omit it to start a reader; the
+            response then comes at once, without messages.
+          schema: {type: string}
+        - name: as
+          in: query
+          description: The reader's address, for messages with `to`.
+          schema: {type: string, minLength: 1, maxLength: 255}
+        - $ref: '#/components/parameters/Wait'
+      responses:
+        '200':
+          description: The next messages, if any.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ChannelPage'}
+              example: {now: 1767225600000000, cursor: '0,9f3c2b71d04e8a65.1', messages: [{id: m1, data: hello}]}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
         '422': {$ref: '#/components/responses/Invalid'}
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -4613,6 +4685,51 @@ components:
         stdout: {$ref: '#/components/schemas/LogChunk'}
         stderr: {$ref: '#/components/schemas/LogChunk'}
         ended: {type: boolean, description: 'The chunks reach the end of the attempt.'}
+    ChannelName:
+      type: string
+      description: 1 to 64 letters, digits, dots, underscores or hyphens.
+      pattern: '^[A-Za-z0-9._-]{1,64}$'
+    ChannelMessages:
+      type: object
+      required: [messages]
+      properties:
+        messages:
+          type: array
+          description: The messages, in order.
+          minItems: 1
+          maxItems: 1000
+          items:
+            type: object
+            required: [id]
+            properties:
+              id: {$ref: '#/components/schemas/ChannelName'}
+              data: {type: string, description: The content.}
+              at:
+                type: integer
+                format: int64
+                description: >-
+                  When it was sent, as a node's `now`; by default, its arrival. A message is dropped if this differs from the
+                  node's time by 60 s or more.
+              to:
+                type: array
+                description: The addresses of its readers, of up to 255 bytes each; by default, every reader.
+                maxItems: 1000
+                items: {type: string, minLength: 1, maxLength: 255}
+    ChannelPage:
+      type: object
+      required: [now, cursor, messages]
+      properties:
+        now: {type: integer, format: int64, description: "The node's time, in Unix microseconds."}
+        cursor: {type: string, description: The next request's `after`.}
+        messages:
+          type: array
+          description: In order of arrival; up to 256 KiB, or one larger message.
+          items:
+            type: object
+            required: [id, data]
+            properties:
+              id: {$ref: '#/components/schemas/ChannelName'}
+              data: {type: string, description: The content.}
     LogReceipt:
       type: object
       description: 'The response to a log upload.'

@@ -417,6 +417,15 @@ func TestOwners(t *testing.T) {
 		rules["GET /v1/jobs/{id}/"+part] = same
 	}
 	rules["DELETE /v1/jobs/{id}/output"] = same
+	ownChannel := func(t *testing.T, _, _ string) {
+		o.do("alice", "POST", "/v1/channels/c", `{"messages":[{"id":"m","data":"secret"}]}`, "Content-Type", "application/json")
+		for _, who := range []string{"alice", "bob", "operator"} {
+			if status, body := o.do(who, "GET", "/v1/channels/c?after=0", ""); status != 200 || strings.Contains(body, "secret") != (who == "alice") {
+				t.Errorf("a channel of alice, for %s: %d %s", who, status, body)
+			}
+		}
+	}
+	rules["GET /v1/channels/{name}"], rules["POST /v1/channels/{name}"] = ownChannel, ownChannel
 	maps.Copy(rules, taskRules(o))
 	var routes []string
 	for _, pattern := range web.New(web.Config{Limits: jobs.DefaultLimits()}).Patterns() {

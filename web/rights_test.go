@@ -62,6 +62,8 @@ var rights = map[string]string{
 	"DELETE /v1/schedules/{name}":           "co",
 	"PUT /v1/kinds/{kind}/limit":            "o",
 	"DELETE /v1/kinds/{kind}/limit":         "o",
+	"GET /v1/channels/{name}":               "co",
+	"POST /v1/channels/{name}":              "co",
 	"GET /v1/ended":                         "co",
 	"GET /clients/workmanager.py":           "ncoewpm",
 	"GET /clients/workmanager.mjs":          "ncoewpm",

@@ -59,8 +59,9 @@ func (s *Server) newRoutes(cfg Config) []route {
 	fleet := &fleetServer{audit: audit, fleet: cfg.Fleet, quarantine: cfg.Quarantine, snapshot: status.snapshot}
 	login := &loginServer{gate: g, transport: t, keeper: cfg.Keeper, instances: cfg.Instances}
 	events := &eventServer{gate: g, log: cfg.Log, status: status, reader: cfg.Reader, fleet: cfg.Fleet, viewers: map[chan []byte]viewer{}}
+	channels := newChannelServer(g, t, cfg.Pair)
 
-	s.servePage = job.servePage
+	s.queries = map[string]queryHandler{pageTopic: job.servePage, channelTopic: channels.serveForwarded}
 
 	return []route{
 		// The basic API.
@@ -137,6 +138,10 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"DELETE /v1/programs/{kind}", operators, lenient("registration"), registry.changePrograms("unregister", registry.removeProgram)},
 		{"PUT /v1/contents/{sha512}", users, lenient(), blobs.putContent},
 		{"HEAD /v1/contents/{sha512}", users, lenient(), blobs.hasContent},
+
+		// Channels, for the Celery transport.
+		{"POST /v1/channels/{name}", users, strict(), channels.withChannelPools(channels.publish)},
+		{"GET /v1/channels/{name}", users, strict("after", "as", "wait"), channels.withChannelPools(handle(a, channels.read))},
 
 		{"GET /healthz", anyone, lenient(), handle(a, status.healthz)},
 		{"GET /readyz", anyone, lenient("sync"), handle(a, status.readyz)},

@@ -95,7 +95,7 @@ type Server struct {
 	transport *transport
 	metrics   *metrics.Exporter
 	binaries  *binaryServer
-	servePage queryHandler // answers the peer's query for a page of jobs
+	queries   map[string]queryHandler // by topic
 }
 
 // New returns a Server for cfg. It starts no goroutines, and calls no dependency except the Keeper.

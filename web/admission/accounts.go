@@ -25,12 +25,13 @@ type Place int
 
 // The classes of long requests.
 const (
-	PlaceWait  Place = iota // a long poll, a stream, a watched job
-	PlaceBatch              // a batch in progress, which holds buffers and a file of replies
+	PlaceWait    Place = iota // a long poll, a stream, a watched job
+	PlaceBatch                // a batch in progress, which holds buffers and a file of replies
+	PlaceChannel              // a long poll of a channel
 	numPlaces
 )
 
-var placeNames = [numPlaces]string{"long polls and streams", "batches"}
+var placeNames = [numPlaces]string{"long polls and streams", "batches", "long polls of channels"}
 
 // BusyRetry is the Retry-After value used when the time until capacity frees up is unknown.
 const BusyRetry = time.Second
@@ -278,8 +279,12 @@ func (a *admission) Charge(n int) (wait time.Duration) {
 // function that releases them.
 func (g *Gate) Acquire(ctx context.Context, kind Place, n int) (release func(), err error) {
 	nodeLimit := int64(g.accounts.limits.Waiters)
-	if kind == PlaceBatch {
+	switch kind {
+	case PlaceBatch:
 		nodeLimit = min(nodeLimit, maxBatches)
+	case PlaceChannel:
+		nodeLimit /= 2 // by default, the long requests of all classes then fit the limits on connections
+	default:
 	}
 	a := admissionOf(ctx)
 	if a == nil {

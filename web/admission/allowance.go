@@ -23,6 +23,7 @@ type Allowance struct {
 	caller accountKey
 	// Only the handler's goroutine uses these.
 	stream, body, work *Claim
+	isChannel          bool
 
 	mu                 sync.Mutex // guards the fields below, which track the body or response being transferred
 	abort              func()     // ends the current transfer; nil if none is in progress
@@ -67,14 +68,23 @@ func (a *Allowance) CountRefusal(err error) error {
 	return err
 }
 
-func bodyPool(bytes int64) pool {
+// UseChannelPools makes later reservations of bodies and work use the pools for channels.
+func (a *Allowance) UseChannelPools() { a.isChannel = true }
+
+func (a *Allowance) bodyPool(bytes int64) pool {
+	if a.isChannel {
+		return poolChannelBodies
+	}
 	if bytes <= SmallBodyBytes {
 		return poolSmallBodies
 	}
 	return poolLargeBodies
 }
 
-func workPool(bytes int64) pool {
+func (a *Allowance) workPool(bytes int64) pool {
+	if a.isChannel {
+		return poolChannelWork
+	}
 	if bytes <= smallWorkBytes {
 		return poolSmallWork
 	}
@@ -89,7 +99,7 @@ func (a *Allowance) ReserveStream(ctx context.Context, bytes int64) (err error) 
 
 // ReserveBody waits for the memory of a body, which replaces an earlier reservation.
 func (a *Allowance) ReserveBody(ctx context.Context, bytes int64) error {
-	c, err := a.acquire(ctx, bodyPool(bytes), bytes)
+	c, err := a.acquire(ctx, a.bodyPool(bytes), bytes)
 	a.body.Release()
 	a.body = c
 	return err
@@ -99,7 +109,7 @@ func (a *Allowance) ReserveBody(ctx context.Context, bytes int64) error {
 // earlier reservation.
 func (a *Allowance) Reserve(ctx context.Context, bytes int64) (err error) {
 	a.work.Release()
-	a.work, err = a.acquire(ctx, workPool(bytes), bytes)
+	a.work, err = a.acquire(ctx, a.workPool(bytes), bytes)
 	return err
 }
 
@@ -111,7 +121,7 @@ func (a *Allowance) TryReserve(bytes int64) error {
 	if bytes <= FreeBytes {
 		return nil
 	}
-	c := &Claim{owner: a, pool: workPool(bytes), bytes: min(bytes, MaxClaim)}
+	c := &Claim{owner: a, pool: a.workPool(bytes), bytes: min(bytes, MaxClaim)}
 	if err := a.gate.budget.tryAcquire(c); err != nil {
 		return err
 	}
@@ -170,7 +180,7 @@ func (a *Allowance) HoldResponse(method string, size int64) error {
 		}
 		a.work.resize(size)
 	default:
-		a.work = &Claim{owner: a, pool: workPool(size), bytes: size}
+		a.work = &Claim{owner: a, pool: a.workPool(size), bytes: size}
 		a.gate.budget.overdraw(a.work)
 	}
 	return nil

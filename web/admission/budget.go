@@ -20,6 +20,8 @@ const (
 	poolLargeBodies
 	poolSmallWork // decoded requests, and responses being built or sent
 	poolLargeWork
+	poolChannelBodies // the requests of channels, of any size, so that they delay no others
+	poolChannelWork
 	poolCount
 )
 
@@ -33,6 +35,9 @@ var pools = [poolCount]struct {
 	poolLargeBodies: {32 << 20, "large request bodies"},
 	poolSmallWork:   {8 << 20, "small requests and responses"},
 	poolLargeWork:   {32 << 20, "large requests and responses"},
+
+	poolChannelBodies: {4 << 20, "request bodies of channels"},
+	poolChannelWork:   {8 << 20, "requests and responses of channels"},
 }
 
 const (

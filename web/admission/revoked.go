@@ -83,7 +83,12 @@ func cancelWhenRevoked(ctx context.Context, cancel context.CancelFunc) {
 // LongPoll calls wait, counting the call against the limits on long polls. The context of wait is done when the
 // server stops or the caller's credentials are revoked.
 func LongPoll[T any](ctx context.Context, g *Gate, wait func(context.Context) (T, error)) (T, error) {
-	release, err := g.Acquire(ctx, PlaceWait, 1)
+	return LongPollIn(ctx, g, PlaceWait, wait)
+}
+
+// LongPollIn is LongPoll for the given class of long requests.
+func LongPollIn[T any](ctx context.Context, g *Gate, class Place, wait func(context.Context) (T, error)) (T, error) {
+	release, err := g.Acquire(ctx, class, 1)
 	if err != nil {
 		var none T
 		return none, err
