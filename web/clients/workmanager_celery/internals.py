@@ -300,7 +300,7 @@ class TaskRequest:
         try:
             self._request.terminate(self._controller._worker.pool, signal)
         except NotImplementedError:
-            log.warning("task %s keeps running: only the prefork and green pools can terminate", self._request.id)
+            log.warning("task %s keeps running: the worker's pool cannot terminate a task", self._request.id)
         except Exception:
             log.exception("task %s: cannot terminate it", self._request.id)
 
