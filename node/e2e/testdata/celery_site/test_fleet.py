@@ -6,7 +6,7 @@ import unittest
 
 import support
 import workmanager
-from celery import chord
+from celery import Task, chord
 
 app = support.make_app("test_fleet")
 
@@ -26,6 +26,12 @@ def fail() -> None:
     raise ValueError("on purpose")
 
 
+@app.task(name="hold", bind=True)
+def hold(self: Task) -> None:
+    support.record("start", self.request.id, hostname=self.request.hostname)
+    support.wait_for(lambda: len(support.records(self.request.id)) > 1, 300)
+
+
 class Fleet(unittest.TestCase):
     def test_tasks_launch_a_worker(self) -> None:
         failed = fail.delay()
@@ -33,3 +39,14 @@ class Fleet(unittest.TestCase):
         with workmanager.Client() as client:
             job = client.wait(support.jobs_of(failed.id)[0], 120)
         self.assertEqual((job["state"], job.get("error")), ("failed", "ValueError: on purpose"))
+
+    def test_worker_answers_inspect_active(self) -> None:
+        held = hold.delay()
+        try:
+            name = support.wait_for(lambda: support.records(held.id), 300)[0]["hostname"]
+            inspect = app.control.inspect([name], timeout=120)
+            active = support.wait_for(lambda: inspect.active()[name])
+            self.assertEqual([task["id"] for task in active], [held.id])
+        finally:
+            support.record("release", held.id)
+        held.get(120)
