@@ -110,8 +110,9 @@ class ControlTest(unittest.TestCase):
         for options in {}, {"terminate": True}:
             result = nothing.delay()
             self.assert_ends(result.id, "completed")
-            nothing.apply_async(task_id=result.id, queue="unread")  # as if the job had been released after the success
+            nothing.apply_async(task_id=result.id, countdown=3600)
             app.control.revoke(result.id, destination=[WORKER], reply=True, timeout=60, **options)
+            self.assertEqual(client.wait(support.jobs_of(result.id)[1], 60)["state"], "cancelled")
             self.assertEqual(app.backend.get_task_meta(result.id, cache=False)["status"], "SUCCESS")
 
     def test_revoke_without_a_backend_does_not_warn(self) -> None:
