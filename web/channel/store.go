@@ -151,8 +151,10 @@ func (s *Store) Publish(key Key, messages []Message) {
 	}
 	for w := range s.waiters[key] {
 		latest, isAddressed := latestFor[w.query.Address]
-		start := w.query.After.start
-		if latestForAll >= start || isAddressed && latest >= start {
+		if !isAddressed || latest < latestForAll {
+			latest = latestForAll
+		}
+		if latest >= w.query.After.start {
 			close(w.ready)
 			s.removeWaiter(w)
 		}
