@@ -5,7 +5,9 @@ import (
 	"maps"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +17,9 @@ import (
 
 // celeryTimeout is how long a script of the site may take on a busy machine.
 const celeryTimeout = 10 * time.Minute
+
+// celeryBroker is the URL that selects our transport.
+const celeryBroker = "workmanager.celery://"
 
 // celeryPython returns a Python interpreter that has Celery, or skips the test.
 func celeryPython(t *testing.T) string {
@@ -86,39 +91,104 @@ func startRedis(t *testing.T) string {
 	return "redis://" + addr
 }
 
-// TestCelery_behavesAsOnRedis runs one application on both brokers, and compares what happened to each task.
+// TestCelery_behavesAsOnRedis runs one application on both brokers, and compares its tasks, replies and events.
 func TestCelery_behavesAsOnRedis(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, backend := range []string{"redis", "sqlite"} {
-		t.Run(backend, func(t *testing.T) {
-			t.Parallel()
-			run := func(broker ...string) *process {
-				// An eta without a zone is UTC, whatever the machine's zone.
-				site := newCelerySite(t, append(broker, "TZ=EST5")...)
-				if backend == "sqlite" {
-					return site.start("", "differential.py")
-				}
-				return site.start("env CELERY_RESULT_BACKEND="+startRedis(t), "differential.py --all-pools")
-			}
-			n := start(t, t.TempDir(), nil, "--workers", "0")
-			onRedis := run("CELERY_BROKER_URL=" + startRedis(t))
-			onNode := run("CELERY_BROKER_URL=workmanager.celery://", "WORKMANAGER_NODE="+n.url(""))
+	t.Run("redis", func(t *testing.T) {
+		t.Parallel()
+		compareOnPair(t, celeryPython(t))
+	})
+	t.Run("sqlite", func(t *testing.T) {
+		t.Parallel()
+		compareOnOneNode(t, celeryPython(t))
+	})
+}
 
-			want, got := celeryOutcomes(t, "Redis", onRedis), celeryOutcomes(t, "workmanager", onNode)
-			if len(got) != len(want) {
-				t.Errorf("%d tasks on workmanager, and %d on Redis", len(got), len(want))
+func TestCelery_oldestVersionBehavesAsOnRedis(t *testing.T) {
+	tier.Soak(t)
+	t.Parallel()
+	python := os.Getenv("WORKMANAGER_E2E_CELERY_OLDEST")
+	if python == "" {
+		t.Skip("set WORKMANAGER_E2E_CELERY_OLDEST to a Python interpreter with its packages of .ci/soak-tools")
+	}
+	compareOnPair(t, python)
+}
+
+// compareOnOneNode compares the brokers with the prefork pool, and with results in SQLite.
+func compareOnOneNode(t *testing.T, python string) {
+	t.Helper()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	onRedis := newDifferentialSite(t, python, startRedis(t)).start("", "differential.py")
+	onNode := newDifferentialSite(t, python, celeryBroker, "WORKMANAGER_NODE="+n.url("")).start("", "differential.py")
+	compareCeleryOutcomes(t, onRedis, onNode)
+}
+
+// compareOnPair compares the brokers with every pool, and with results in Redis.
+// The pair has keys, and each of its nodes is killed and restarted.
+func compareOnPair(t *testing.T, python string) {
+	t.Helper()
+	script := "differential.py --all-pools"
+	if tier.IsSoak() {
+		script += " --long-calls"
+	}
+	p := newClosedPair(t, "--workers", "0", "--log-level", "info")
+	onRedis := newDifferentialSite(t, python, startRedis(t), "CELERY_RESULT_BACKEND="+startRedis(t)).start("", script)
+	site := newDifferentialSite(t, python, celeryBroker, "CELERY_RESULT_BACKEND="+startRedis(t),
+		"WORKMANAGER_NODE=https://"+p.addr["a"]+",https://"+p.addr["b"],
+		"WORKMANAGER_TOKEN="+p.made.Tokens["client"], "WORKMANAGER_CA="+filepath.Join(p.keys, "ca.crt"))
+	onPair := site.start("", script+" --faults")
+
+	onRequest := func(fault string, inject func()) {
+		poll(t, celeryTimeout, "the script requests "+fault, func() string {
+			if !onPair.running() {
+				t.Fatalf("the script exited before %s:\n%s", fault, tail(onPair.log.String(), 20_000))
 			}
-			for _, id := range slices.Sorted(maps.Keys(want)) {
-				if string(got[id]) != string(want[id]) {
-					t.Errorf("task %s differs:\nworkmanager: %s\nRedis:       %s", id, got[id], want[id])
-				}
+			if !strings.Contains(onPair.log.String(), "fault: "+fault) {
+				return "it has not"
 			}
+			return ""
 		})
+		inject()
+		writeText(t, filepath.Join(site.dir, fault), "")
+	}
+	onRequest("kill-a", p.a.kill)
+	onRequest("start-a", func() {
+		p.a = p.up("a")
+		p.inStep()
+	})
+	onRequest("kill-b", p.b.kill)
+	onRequest("start-b", func() {
+		p.b = p.up("b")
+		p.inStep()
+	})
+	compareCeleryOutcomes(t, onRedis, onPair)
+}
+
+// newDifferentialSite returns a site for differential.py on the given interpreter and broker.
+func newDifferentialSite(t *testing.T, python, broker string, env ...string) celerySite {
+	t.Helper()
+	// An eta without a zone is UTC, whatever the machine's zone.
+	site := newCelerySite(t, append(env, "CELERY_BROKER_URL="+broker, "TZ=EST5")...)
+	site.python = python
+	return site
+}
+
+// compareCeleryOutcomes waits for two runs of differential.py, whose reports must be equal.
+func compareCeleryOutcomes(t *testing.T, onRedis, onNodes *process) {
+	t.Helper()
+	want, got := celeryOutcomes(t, "Redis", onRedis), celeryOutcomes(t, "workmanager", onNodes)
+	if len(got) != len(want) {
+		t.Errorf("%d cases on workmanager, and %d on Redis", len(got), len(want))
+	}
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		if string(got[name]) != string(want[name]) {
+			t.Errorf("%s differs:\nworkmanager: %s\nRedis:       %s", name, got[name], want[name])
+		}
 	}
 }
 
-// celeryOutcomes waits for a run of differential.py, and returns its report by task ID.
+// celeryOutcomes waits for a run of differential.py, and returns its report by case.
 func celeryOutcomes(t *testing.T, broker string, script *process) map[string]json.RawMessage {
 	t.Helper()
 	if code := script.wait(celeryTimeout); code != 0 {

@@ -1,6 +1,9 @@
-"""Runs the same tasks on any broker, and prints what happened to each as JSON.
+"""Runs the same tasks and remote control commands on any broker, and prints what happened to each as JSON.
 
-usage: differential.py [--all-pools], with CELERY_BROKER_URL and perhaps CELERY_RESULT_BACKEND
+usage: differential.py [--all-pools [--long-calls]] [--faults], with CELERY_BROKER_URL and perhaps CELERY_RESULT_BACKEND
+
+With --long-calls, a task blocks its interpreter for longer than a lease. With --faults, the script prints lines such as
+"fault: kill-a" on stderr, and waits until the caller has done that to the node and created the file kill-a.
 
 It fails if a task, or on workmanager its job, does not reach the expected state. A Go test compares two runs.
 """
@@ -8,28 +11,34 @@ It fails if a task, or on workmanager its job, does not reach the expected state
 from __future__ import annotations
 
 import collections
+import contextlib
+import ctypes
 import hashlib
 import json
 import os
 import re
 import signal
+import subprocess
 import sys
+import threading
 import time
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
 from datetime import datetime, timedelta, timezone
 from fractions import Fraction
 from typing import Any, NamedTuple
 
 from celery import Signature, Task, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject
+from celery.worker.control import control_command
 from celery.worker.request import Request
 from kombu import Exchange, Queue
-from support import jobs_of, make_app, record, records, wait_for, worker
+from support import DIRECTORY, Worker, jobs_of, make_app, record, records, wait_for, worker
 
 IS_WORKMANAGER = os.environ["CELERY_BROKER_URL"] == "workmanager.celery://"
 SLOTS = 2
 TASKS_PER_CHILD = 10
 TIMEOUT = 180
+LONG_CALL = 45  # seconds; a lease is 30
 WORKER_LIMITS = {"overrun": {"soft_time_limit": 3}, "hang": {"time_limit": 3}}  # no message carries them
 
 app = make_app(
@@ -42,6 +51,7 @@ app = make_app(
     ],
     task_routes={"route": {"queue": "reports", "routing_key": "report.daily.eu"}},
     task_annotations=WORKER_LIMITS if __name__ != "__main__" else None,
+    task_send_sent_event=True,
     timezone="Asia/Tokyo",
 )
 
@@ -204,6 +214,36 @@ def route(self: Task) -> list[str]:
     return [self.request.delivery_info["exchange"], self.request.delivery_info["routing_key"]]
 
 
+@app.task(name="hold", bind=True)
+def hold(self: Task) -> None:
+    wait_for(lambda: events(self.request.id, "release"), TIMEOUT)
+
+
+@app.task(name="ping", bind=True)
+def ping_own_worker(self: Task) -> list[dict[str, Any]]:
+    return app.control.ping([self.request.hostname], timeout=TIMEOUT)
+
+
+@app.task(name="long_call")
+def long_call() -> None:
+    ctypes.PyDLL(None).sleep(LONG_CALL)  # holds the GIL
+
+
+# The custom commands.
+
+
+@control_command()
+def echo(_state: object, text: str) -> dict[str, str]:
+    record("echo", "every echo", text=text)
+    return {"ok": text}
+
+
+@control_command()
+def hang_loop(_state: object) -> None:
+    record("hung", "loop")
+    wait_for(lambda: events("loop", "release"), TIMEOUT)
+
+
 # The expectations.
 
 
@@ -221,7 +261,9 @@ IS_REPLACED = Expected("SUCCESS", 2, ("completed",) * 2)
 IS_REQUEUED = Expected("SUCCESS", 2, ("completed",))
 
 expectations: dict[str, Expected] = {}
+awaited: set[str] = set()
 deliberate_differences: set[str] = set()
+observations: dict[str, Any] = {}  # replies and events, without what depends on the run
 
 
 def fails(error: str, runs: int = 1) -> Expected:
@@ -248,17 +290,21 @@ def mismatch(task_id: str) -> str | None:
     if actual != expected:
         return f"{task_id}: got {tuple(actual)}, want {tuple(expected)}"
     # On Redis the state REVOKED comes before the worker discards the task.
-    if expected.state == "REVOKED" and task_id not in deliberate_differences and not count_signals(task_id, "revoked"):
+    if expected.state == "REVOKED" and not count_signals(task_id, "revoked"):
         return f"{task_id}: no task_revoked"
     return None
 
 
 def await_expectations() -> None:
+    """Wait for the tasks that no earlier call has waited for."""
     deadline = time.monotonic() + TIMEOUT
-    for task_id in expectations:
-        while mismatch(task_id) and time.monotonic() < deadline:
+    task_ids = [task_id for task_id in expectations if task_id not in awaited]
+    awaited.update(task_ids)
+    for task_id in task_ids:
+        while mismatch(task_id):
+            if time.monotonic() > deadline:
+                check_expectations()
             time.sleep(0.25)
-    check_expectations()
 
 
 def check_expectations() -> None:
@@ -269,6 +315,13 @@ def check_expectations() -> None:
 def revoke(task_ids: list[str], **options: Any) -> None:
     app.control.revoke(task_ids, **options)
     assert app.control.ping(limit=1, timeout=TIMEOUT)  # on Redis, the reply shows that the worker has read the command
+
+
+def await_termination(task_id: str) -> None:
+    wait_for(lambda: count_signals(task_id, "revoked"), TIMEOUT)
+    # The pool may kill the process later than it sends the signal.
+    (process,) = (run["process"] for run in records("every task") if run["id"] == task_id)
+    wait_for(lambda: not os.path.exists(f"/proc/{process}"), TIMEOUT)
 
 
 # The cases.
@@ -328,17 +381,14 @@ def send_revoked_tasks() -> None:
 
     case("revoked-queued", add.s(1, 2), IS_REVOKED).delay()
     case("revoked-delayed", add.s(1, 2), IS_REVOKED, countdown=5).delay()
-    # On Redis, task_revoked waits for the eta.
-    case("revoked-distant", add.s(1, 2), IS_REVOKED, countdown=3600).delay()
-    deliberate_differences.add("revoked-distant")
+    if IS_WORKMANAGER:  # on Redis, task_revoked waits for the eta, and in Celery 5.4 so does the state
+        case("revoked-distant", add.s(1, 2), IS_REVOKED, countdown=3600).delay()
+        deliberate_differences.add("revoked-distant")
     send_canvases("revoked", add.si(3, 4), IS_REVOKED)  # the chain's member has not been sent yet
     revoke(["revoked-queued", "revoked-delayed", "revoked-distant", "chain-revoked", "group-revoked", "chord-revoked"])
 
     revoke(["revoked-running"], terminate=True, signal="SIGKILL")
-    wait_for(lambda: count_signals("revoked-running", "revoked"), TIMEOUT)
-    # The pool may kill the process later than it sends the signal.
-    (process,) = (run["process"] for run in records("every task") if run["id"] == "revoked-running")
-    wait_for(lambda: not os.path.exists(f"/proc/{process}"), TIMEOUT)
+    await_termination("revoked-running")
     record("unblock", "unblock")
 
 
@@ -363,6 +413,188 @@ def send_single_tasks() -> None:
         signature.delay()
 
 
+def hostname(pool: str) -> str:
+    return f"{pool}@site"
+
+
+def ask(pool: str, command: str, **arguments: Any) -> Any:
+    """Send a command to a pool's worker, and return its reply."""
+    name = hostname(pool)
+    replies = app.control.broadcast(command, arguments, destination=[name], reply=True, timeout=TIMEOUT)
+    assert len(replies) == 1, f"{name} replied to {command} with {replies}"
+    return replies[0][name]
+
+
+def queue_names() -> list[str]:
+    return sorted(queue["name"] for queue in ask("prefork", "active_queues"))
+
+
+def await_active(pool: str, task_ids: list[str]) -> None:
+    wait_for(lambda: sorted(task["id"] for task in ask(pool, "active")) == sorted(task_ids), TIMEOUT)
+
+
+def start_held(pool: str, task_ids: list[str], **options: Any) -> None:
+    """Send tasks that run until release, and wait until the worker lists them as active."""
+    for task_id in task_ids:
+        case(task_id, hold.s(), SUCCEEDS, **options).delay()
+    await_active(pool, task_ids)
+
+
+def release(task_ids: list[str]) -> None:
+    for task_id in task_ids:
+        record("release", task_id)
+    await_expectations()
+
+
+def check_inspection(pool: str, queue: str) -> None:
+    """Inspect a worker whose slots are all taken."""
+    case(f"{pool}-pings", ping_own_worker.s(), SUCCEEDS, queue=queue).delay()
+    await_expectations()
+    held = [f"{pool}-held-{n}" for n in range(SLOTS)]
+    start_held(pool, held, queue=queue)
+    varying = ("time_start", "worker_pid", "delivery_info")
+    active = [{key: task[key] for key in task if key not in varying} for task in ask(pool, "active")]
+    observations[f"inspect {pool}"] = {
+        "ping": app.control.inspect(timeout=TIMEOUT, limit=1).ping(),
+        "active": sorted(active, key=lambda task: task["id"]),
+        "query_task": ask(pool, "query_task", ids=held[0])[held[0]][0],
+        "registered": ask(pool, "registered"),
+        "active_queues": sorted(ask(pool, "active_queues"), key=lambda queue: queue["name"]),
+        "stats": sorted(ask(pool, "stats")),
+        "conf": ask(pool, "conf")["timezone"],
+        "report": sorted(ask(pool, "report")),
+        "custom": ask(pool, "echo", text=pool),
+        "unknown": ask(pool, "missing"),
+    }
+    release(held)
+
+
+def probe(timeout: int) -> list[int | str]:
+    """Run the manual's probe, and return its exit code and stdout."""
+    args = ["-A", "differential", "inspect", "ping", "-d", hostname("prefork"), "-t", str(timeout)]
+    result = subprocess.run([sys.executable, "-m", "celery", *args], capture_output=True, text=True, check=False)
+    return [result.returncode, result.stdout]
+
+
+def check_probes() -> None:
+    observations["ping of an absent worker"] = app.control.ping(["absent@site"], timeout=1)
+    app.control.broadcast("hang_loop")
+    wait_for(lambda: events("loop", "hung"), TIMEOUT)
+    observations["probe of a hung worker"] = probe(1)
+    record("release", "loop")
+    observations["probe"] = probe(TIMEOUT)
+
+
+def check_stamps() -> None:
+    case("stamped-running", hold.s(), Expected("REVOKED", 1, ("cancelled",))).stamp(batch="b1").delay()
+    await_active("prefork", ["stamped-running"])
+    wait_for(lambda: events("stamped-running", "run"), TIMEOUT)
+    app.control.revoke_by_stamped_headers({"batch": "b1"}, terminate=True, signal="SIGKILL")
+    await_termination("stamped-running")
+    case("stamped-later", add.s(1, 2), IS_REVOKED).stamp(batch="b1").delay()
+    case("stamped-otherwise", add.s(1, 2), SUCCEEDS).stamp(batch="b2").delay()
+    await_expectations()
+
+
+def check_queue_changes() -> None:
+    case("added-queue", add.s(1, 2), SUCCEEDS, queue="extra").delay()
+    observations["add_consumer"] = [ask("prefork", "add_consumer", queue="extra"), queue_names()]
+    await_expectations()
+
+    observations["cancel_consumer"] = [ask("prefork", "cancel_consumer", queue="extra"), queue_names()]
+    add.apply_async((1, 2), queue="extra", task_id="cancelled-queue")
+    case("remaining-queue", add.s(1, 2), SUCCEEDS).delay()
+    await_expectations()
+    assert not events("cancelled-queue", "run"), "the worker ran a task of a cancelled queue"
+
+    ask("prefork", "add_consumer", queue="extra")
+    expectations["cancelled-queue"] = SUCCEEDS
+    await_expectations()
+
+
+def check_rate_limit() -> None:
+    observations["rate_limit"] = [
+        ask("prefork", "rate_limit", task_name="add", rate_limit="100/s"),
+        ask("prefork", "registered", taskinfoitems=["rate_limit"]),
+        ask("prefork", "rate_limit", task_name="add", rate_limit=0),
+    ]
+
+
+@contextlib.contextmanager
+def receive_events() -> Iterator[list[dict[str, Any]]]:
+    """Collect events in a list, as Flower does."""
+    received: list[dict[str, Any]] = []
+    with app.connection_for_read() as connection:
+        receiver = app.events.Receiver(connection, handlers={"*": received.append})
+        thread = threading.Thread(target=receiver.capture, kwargs={"limit": None, "timeout": None}, daemon=True)
+        thread.start()
+        wait_for(lambda: any(event["type"] == "worker-heartbeat" for event in received), TIMEOUT)
+        observations["enable_events"] = ask("prefork", "enable_events")
+        yield received
+        receiver.should_stop = True
+        thread.join()
+
+
+def check_events(received: list[dict[str, Any]], name: str) -> None:
+    """Send tasks with each outcome, and note their events."""
+    cases = {
+        "task-succeeded": case(f"events-{name}-succeeds", add.s(1, 2), SUCCEEDS),
+        "task-failed": case(f"events-{name}-fails", fail.s(), fails("ValueError")),
+        "task-revoked": case(f"events-{name}-expires", add.s(1, 2), IS_REVOKED, expires=-1),
+    }
+
+    def types(task_id: str) -> list[str]:
+        return sorted(event["type"] for event in received if event.get("uuid") == task_id)
+
+    for signature in cases.values():
+        signature.delay()
+    await_expectations()
+    wait_for(lambda: all({"task-sent", last} <= set(types(task.id)) for last, task in cases.items()), TIMEOUT)
+    observations[f"events {name}"] = [types(task.id) for task in cases.values()]
+
+
+def request_fault(fault: str) -> None:
+    if "--faults" in sys.argv:
+        print(f"fault: {fault}", file=sys.stderr, flush=True)
+        wait_for((DIRECTORY / fault).exists, TIMEOUT)
+
+
+def check_failover(received: list[dict[str, Any]]) -> None:
+    """Kill and restart each node under a full worker, so that its reader changes nodes whichever it began with."""
+    held = [f"failover-held-{n}" for n in range(SLOTS)]
+    start_held("prefork", held)
+    for fault in ("kill-a", "start-a", "kill-b", "start-b"):
+        request_fault(fault)
+        observations[f"commands after {fault}"] = [ask("prefork", "ping"), ask("prefork", "echo", text=fault)]
+    release(held)
+    check_events(received, "after-failover")
+
+
+def check_pool_size_and_shutdown(process: Worker) -> None:
+    held = [f"grown-held-{n}" for n in range(SLOTS + 1)]
+    start_held("prefork", held[:SLOTS])
+    case(held[SLOTS], hold.s(), SUCCEEDS).delay()
+    observations["pool_grow"] = ask("prefork", "pool_grow", n=1)
+    await_active("prefork", held)
+
+    app.control.shutdown()  # the workers that start later must ignore it
+    wait_for(lambda: "Got shutdown from remote" in process.log(), TIMEOUT)
+    release(held)
+    observations["exit code after shutdown"] = process.wait(TIMEOUT)
+
+
+def run_control(process: Worker) -> None:
+    check_inspection("prefork", "celery")
+    check_probes()
+    check_stamps()
+    check_queue_changes()
+    check_rate_limit()
+    with receive_events() as received:
+        check_events(received, "first")
+        check_failover(received)
+    check_pool_size_and_shutdown(process)
+
+
 def run_prefork() -> None:
     # Redis forgets a revocation while no worker runs.
     case("revoked-without-worker", add.s(1, 2), IS_REVOKED if IS_WORKMANAGER else SUCCEEDS).delay()
@@ -371,7 +603,7 @@ def run_prefork() -> None:
 
     with start_worker(
         "prefork", "celery,reports", f"--concurrency={SLOTS}", f"--max-tasks-per-child={TASKS_PER_CHILD}"
-    ):
+    ) as process:
         check_timing()
         send_revoked_tasks()
         send_single_tasks()
@@ -381,6 +613,7 @@ def run_prefork() -> None:
         send_canvases("replaced", replace.si(1), IS_REPLACED)
         send_canvases("expires", add.si(3, 4), IS_REVOKED, expires=datetime(2020, 1, 1, tzinfo=timezone.utc))
         await_expectations()
+        run_control(process)
 
     runs = collections.Counter(run["process"] for run in records("every task"))
     assert max(runs.values()) == TASKS_PER_CHILD, f"runs per process: {runs}"
@@ -396,6 +629,7 @@ def run_solo() -> None:
             case(f"{queue}-{priority}", add.s(1, priority), SUCCEEDS, queue=queue, priority=priority).delay()
     with start_worker("solo", ",".join(orders)):
         await_expectations()
+        observations["ping of solo"] = ask("solo", "ping")
     for queue, expected in orders.items():
         starts = {priority: started_at(f"{queue}-{priority}") for priority in expected}
         assert sorted(starts, key=starts.get) == expected, f"{queue} ran its priorities at {starts}"
@@ -408,11 +642,19 @@ def run_pool(pool: str) -> None:
         if pool == "gevent":
             case("gevent-hard-limit", overrun.s(), fails("TimeLimitExceeded"), queue=pool, time_limit=2).delay()
         await_expectations()
+        check_inspection(pool, pool)
+        if "--long-calls" in sys.argv:
+            neighbour = [f"{pool}-beside-long-call"]
+            start_held(pool, neighbour, queue=pool)
+            case(f"{pool}-long-call", long_call.s(), SUCCEEDS, queue=pool).delay()
+            wait_for(lambda: count_signals(f"{pool}-long-call", "postrun"), TIMEOUT)
+            release(neighbour)
 
 
-def start_worker(pool: str, queues: str, *args: str) -> AbstractContextManager[object]:
+def start_worker(pool: str, queues: str, *args: str) -> contextlib.AbstractContextManager[Worker]:
     env = {"C_FORCE_ROOT": "1"}  # CI runs as root, and the application accepts pickle
-    return worker("differential", f"--pool={pool}", f"--queues={queues}", "--loglevel=INFO", *args, env=env)
+    options = [f"--pool={pool}", f"--queues={queues}", f"--hostname={hostname(pool)}", "--loglevel=INFO"]
+    return worker("differential", *options, *args, env=env)
 
 
 # The report.
@@ -443,7 +685,9 @@ def main() -> None:
         run_pool("gevent")
     check_expectations()  # nothing ran again afterwards
     compared = expectations.keys() - deliberate_differences
-    print(json.dumps({task_id: observe(task_id) for task_id in compared}, sort_keys=True))
+    observations["runs of the custom command"] = [entry["text"] for entry in records("every echo")]
+    tasks = {f"task {task_id}": observe(task_id) for task_id in compared}
+    print(json.dumps({**observations, **tasks}, sort_keys=True))
 
 
 if __name__ == "__main__":

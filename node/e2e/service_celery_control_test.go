@@ -1,0 +1,25 @@
+package e2e
+
+import (
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+)
+
+func TestCelery_channelsCarryCommandsAndEvents(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_channels")
+}
+
+func TestCelery_workerExecutesCommands(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	tests := "test_commands.Prefork test_commands.Gevent test_commands.OwnWorker"
+	if tier.IsSoak() { // in the gate, the comparison with Redis covers a pair
+		tests = "test_commands"
+	}
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.url(""), "SITE_BINARY="+binary).unittest(tests)
+}
