@@ -32,7 +32,7 @@ _REQUEST_NAMES = """_already_revoked _announce_revoked _apply_result _context ac
     on_failure on_reject on_success on_timeout revoked send_event store_errors task terminate time_start"""
 _WORKER_NAMES = "app hostname signal_consumer_close start"
 _BUILT_WORKER_NAMES = """consumer.add_task_queue consumer.cancel_task_queue consumer.loop consumer.on_task_request
-    consumer.steps hub pool.active pool.is_green pool.limit"""
+    consumer.steps hub pool.active pool.is_green pool.limit prefetch_multiplier"""
 
 Command = Callable[..., Any]
 """The handler of a remote control command."""
@@ -146,6 +146,11 @@ class Controller:
 
     def is_prefork(self) -> bool:
         return isinstance(self._worker.pool, prefork.TaskPool)
+
+    def may_lease_ahead(self) -> bool:
+        """Report whether the pool and the settings allow prefetching. A multiplier of 0 means no limit."""
+        is_disabled = self._worker.prefetch_multiplier == 1 or self.app.conf.get("worker_disable_prefetch")
+        return self.is_prefork() and not is_disabled
 
     def wrap_start(self, wrapper: Callable[[Callable[[], None]], None]) -> None:
         """Call wrapper instead of the worker's start, which it gets. That returns when the worker has stopped."""

@@ -5,16 +5,22 @@ from __future__ import annotations
 import json
 import math
 import threading
+import time
 from collections.abc import Callable, Collection, Mapping
-from typing import Any
+from functools import partial
+from queue import SimpleQueue
+from typing import Any, Protocol
 
 import workmanager
+
+from . import messages
+from .leases import Leased, Reserve
 
 __version__ = "0.8.0"
 
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
-_NAMES = """_Failed _append_cause _claim_handler_socket _decode_json
-    _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker.reconfigure _WorkerConfig
+_NAMES = """_Failed _append_cause _claim_handler_socket _decode_json _encode_result
+    _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig
     Client._new_worker Client._request Client._try_nodes
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
 
@@ -38,30 +44,98 @@ claim_handler_socket = workmanager._claim_handler_socket
 OnTickets = Callable[[Collection[str]], None]
 
 
+class Consumer(Protocol):
+    """Gets a Leaser's jobs. No method may block."""
+
+    reserve: Reserve
+
+    def accept(self, batch: list[Leased]) -> None:
+        """Take jobs, and end each. A Snooze before begin releases a job as unstarted."""
+
+    def on_dropped(self, job: workmanager.Attempt) -> None:
+        """Learn that a job could not be released as unstarted, since its lease had ended."""
+
+
+class _BatchWorker(workmanager._Worker):
+    """The client's worker without a thread for each slot. It leases ahead, and passes each batch to a consumer."""
+
+    def __init__(self, client: workmanager.Client, config: workmanager._WorkerConfig, consumer: Consumer) -> None:
+        super().__init__(client, config, workmanager._ThreadRunner)
+        self._consumer = consumer
+        self.lease_headers = {"Workmanager-Lookup": messages.REVOKED_KIND}
+        self.on_batch = lambda batch: consumer.reserve.record_batch(batch, time.monotonic())
+        self.on_rejected = self._on_rejected
+
+    def _room(self) -> int:
+        return self._consumer.reserve.room(self._config.concurrency - len(self._slots), time.monotonic())
+
+    def _accept(self, leases: list[workmanager._Lease]) -> None:
+        if leases and self._admit(leases):
+            self._consumer.accept([self._leased(lease) for lease in leases])
+
+    def _leased(self, lease: workmanager._Lease) -> Leased:
+        lease.job._is_quiet = True
+        download = None if len(lease.job.input) == lease.input_bytes else partial(self._load_input, lease)
+        return Leased(lease.job, partial(self._end, lease), lease.not_found_at, download)
+
+    def _end(self, lease: workmanager._Lease, result: object) -> None:
+        if lease.is_started or not isinstance(result, workmanager.Snooze):
+            self._finish(lease, result if isinstance(result, Exception) else workmanager._encode_result(result))
+        elif self._settle(lease):
+            self._report(lease, back=True)  # without a delay, so that it keeps its place in the queue
+        else:
+            self._consumer.on_dropped(lease.job)
+        with self._lock:
+            self._slots.discard(lease)
+            if self._room():
+                self._may_lease.notify()
+
+    def _on_rejected(self, report: workmanager._Report) -> None:
+        if report.outcome.get("back") and not report.lease.is_started:
+            self._consumer.on_dropped(report.lease.job)
+
+
 class Leaser:
-    """Client.work, with kinds and a concurrency that can change. It handles no signals, and a stop has no timeout."""
+    """Like Client.work, with kinds and slots that can change. It handles no signals, and a stop has no timeout."""
 
     def __init__(
         self,
         client: workmanager.Client,
-        handlers: Mapping[str, workmanager.Handler],
+        consumer: Consumer,
+        kinds: Collection[str],
         concurrency: int,
         *,
         name: str,
         stop: threading.Event,
         lease: float = 30,
     ) -> None:
-        config = workmanager._WorkerConfig(dict(handlers), concurrency, math.inf, lease, name, stop, signals=False)
-        self._worker = client._new_worker(config, workmanager._ThreadRunner)
-        self.is_handler_process = not isinstance(self._worker, workmanager._Worker)
+        self._consumer = consumer
+        config = workmanager._WorkerConfig(self._handlers(kinds), concurrency, math.inf, lease, name, stop, False)
+        if claim_handler_socket():
+            self._worker = client._new_worker(config, workmanager._ThreadRunner)
+        else:
+            self._worker = _BatchWorker(client, config, consumer)
 
     def run(self) -> None:
         self._worker.run()
 
-    def reconfigure(self, handlers: Mapping[str, workmanager.Handler], concurrency: int) -> None:
+    def reconfigure(self, kinds: Collection[str], concurrency: int) -> None:
         """Change the next lease requests. It does nothing in a handler process."""
         if isinstance(self._worker, workmanager._Worker):
-            self._worker.reconfigure(dict(handlers), concurrency)
+            self._worker.reconfigure(self._handlers(kinds), concurrency)
+
+    def _handlers(self, kinds: Collection[str]) -> dict[str, workmanager.Handler]:
+        return dict.fromkeys(kinds, self._handle)
+
+    def _handle(self, job: workmanager.Attempt) -> object:
+        """Pass a job to the consumer and wait for its end. Only a handler process calls it."""
+        job._is_quiet = True  # Celery logs what becomes of a cancelled task
+        results: SimpleQueue[object] = SimpleQueue()
+        self._consumer.accept([Leased(job, results.put)])
+        result = results.get()
+        if isinstance(result, Exception):
+            raise result
+        return result
 
     def watch_leases(self, add: OnTickets, replace: OnTickets) -> None:
         """Pass new tickets to add before their jobs start, and all tickets to replace at each renewal.
@@ -111,9 +185,14 @@ def mark_logged(job: workmanager.Attempt) -> None:
     job._is_logged = True
 
 
-def mark_quiet(job: workmanager.Attempt) -> None:
-    """Keep the client from logging the attempt's cancellation."""
-    job._is_quiet = True
+def begin(job: workmanager.Attempt) -> bool:
+    """Let the lease count as an attempt. Report whether the job may run."""
+    return job._timer.begin()
+
+
+def has_begun(job: workmanager.Attempt) -> bool:
+    """Report whether begin has succeeded. After job.cancelled is set, the answer never changes."""
+    return job._timer.state == "running"
 
 
 def report_start(job: workmanager.Attempt, done: Callable[[bool], None]) -> None:

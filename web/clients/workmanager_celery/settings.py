@@ -45,7 +45,7 @@ def refusals(controller: Controller) -> list[str]:
     if customized:
         messages.append(
             f"workmanager does not support tasks with a custom Strategy ({_join(customized)}), "
-            "since a worker does not prefetch; use an ordinary task, and pass it a batch as a list"
+            "since Celery gets no more tasks than it can run; use an ordinary task, and pass it a batch as a list"
         )
     if len(queues) > MAX_QUEUES:
         messages.append(

@@ -11,7 +11,7 @@ import sys
 import threading
 import unittest
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -20,7 +20,7 @@ import support
 import workmanager
 from celery import chain, chord
 from celery.exceptions import ChordError, WorkerLostError
-from workmanager_celery import lost, messages, private, renewer
+from workmanager_celery import leases, lost, messages, private, renewer
 from workmanager_celery import worker as transport_worker
 
 LEASE = 6  # seconds
@@ -182,6 +182,21 @@ class Renewer(unittest.TestCase):
                 leaser.watch_leases.assert_not_called()
 
 
+class Consumer:
+    """Runs each job of a Leaser in a thread."""
+
+    def __init__(self, handler: Callable[[workmanager.Attempt], object]) -> None:
+        self.reserve = leases.Reserve(0)
+        self._handler = handler
+
+    def accept(self, batch: list[leases.Leased]) -> None:
+        for leased in batch:
+            threading.Thread(target=lambda each: each.end(self._handler(each.job)), args=[leased]).start()
+
+    def on_dropped(self, job: workmanager.Attempt) -> None:
+        pass
+
+
 class Leaser(unittest.TestCase):
     @contextlib.contextmanager
     def running(self, leaser: private.Leaser, stop: threading.Event) -> Iterator[None]:
@@ -207,8 +222,8 @@ class Leaser(unittest.TestCase):
                 later.append(client.submit(kind, "later"))
             return response
 
-        handlers = {kind: lambda job: inputs.append(job.input)}
-        leaser = private.Leaser(slow_client, handlers, 1, name="slow", stop=stop, lease=2)
+        consumer = Consumer(lambda job: inputs.append(job.input))
+        leaser = private.Leaser(slow_client, consumer, [kind], 1, name="slow", stop=stop, lease=2)
         with slow_client, mock.patch.object(slow_client, "_try_nodes", delay_first_lease), self.running(leaser, stop):
             client.wait(support.wait_for(lambda: later)[0], 60)
         self.assertEqual(inputs, [b"later"])
@@ -216,14 +231,49 @@ class Leaser(unittest.TestCase):
 
     def test_reconfigure_changes_the_kinds_and_the_slots(self) -> None:
         old, new, stop = new_queue(), new_queue(), threading.Event()
-        leaser = private.Leaser(client, {old: lambda job: None}, 1, name="changing", stop=stop)
         both_run = threading.Barrier(2, timeout=60)
-        leaser.reconfigure({old: lambda job: None}, 0)
+        leaser = private.Leaser(client, Consumer(lambda job: both_run.wait()), [old], 1, name="changing", stop=stop)
+        leaser.reconfigure([old], 0)
         with self.running(leaser, stop):
             wait_for_expiry(1)
             jobs = [client.submit(new, retries=0) for _ in range(2)]
-            leaser.reconfigure({new: lambda job: both_run.wait()}, 2)
+            leaser.reconfigure([new], 2)
             self.assertEqual([client.wait(job, 60)["state"] for job in jobs], ["completed"] * 2)
+
+
+class Reserve(unittest.TestCase):
+    def test_size_is_the_number_of_recent_short_tasks(self) -> None:
+        plain = {"jobs": [{"attempt": 1}], "lookup": messages.REVOKED_KIND}
+        was_lost = {**plain, "jobs": [{"attempt": 3, "run_attempt": 2}]}
+        recent = [9.95] * 3
+        for name, batches, began, expected in [
+            ("short tasks", [(plain, 9)], recent, 3),
+            ("long or old tasks", [(plain, 9)], [9.95, 9.85, 2], 1),
+            ("the maximum", [(plain, 9)], recent * 100, 128),
+            ("no response yet", [], recent, 0),
+            ("an older node", [(plain, 8), ({"jobs": plain["jobs"]}, 9)], recent, 0),
+            ("a limit", [(plain, 8), ({**plain, "limited": True}, 9)], recent, 0),
+            ("a removed limit", [({**plain, "limited": True}, 8), (plain, 9)], recent, 3),
+            ("a recent loss", [(was_lost, 9.1), (plain, 9.9)], recent, 0),
+            ("an earlier loss", [(was_lost, 8.9)], recent, 3),
+            ("a release as unstarted", [({**plain, "jobs": [{"attempt": 2, "run_attempt": 1}]}, 9.9)], recent, 3),
+        ]:
+            reserve = leases.Reserve(leases.MAX_AHEAD)
+            for batch, now in batches:
+                reserve.record_batch(batch, now)
+            for began_at in began:
+                reserve.record_end(began_at)
+            with self.subTest(name):
+                self.assertEqual(reserve.size(10), expected)
+
+    def test_room_waits_until_half_is_used(self) -> None:
+        for limit, free, expected in [(10, 2, 12), (10, -4, 6), (10, -5, 0), (1, 0, 0), (0, 2, 2), (0, -1, 0)]:
+            reserve = leases.Reserve(limit)
+            reserve.record_batch({"jobs": [], "lookup": messages.REVOKED_KIND}, 0)
+            for _ in range(20):
+                reserve.record_end(0)
+            with self.subTest(limit=limit, free=free):
+                self.assertEqual(reserve.room(free, 0), expected)
 
 
 class Abandoned(unittest.TestCase):

@@ -45,6 +45,7 @@ class _Lease:
     ticket: str
     call: _Call
     input_bytes: int
+    not_found_at: float  # when the lookup of _Worker.lease_headers found nothing, or -inf
     stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
     on_start: _StartCallback | None = None  # set while Attempt._start waits for the node
 
@@ -57,7 +58,7 @@ class _Lease:
         return self.job._timer.state == "running"
 
 
-def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
+def _new_lease(leased: dict[str, Any], handler: Handler, has_lookup: bool) -> _Lease:
     """Return the lease for a job of a LeaseBatch."""
     job = Attempt(
         id=leased["id"],
@@ -72,7 +73,8 @@ def _new_lease(leased: dict[str, Any], handler: Handler) -> _Lease:
         label=leased.get("label", ""),
         headers=leased.get("headers") or {},
     )
-    return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"])
+    not_found_at = time.monotonic() if has_lookup and not leased.get("found") else -math.inf
+    return _Lease(leased["lease"], _Call(handler, job), leased["input_bytes"], not_found_at)
 
 
 class _Report:

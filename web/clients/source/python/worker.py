@@ -63,6 +63,10 @@ class _Worker:
         # These let another process renew too. They are called under the lock, and must not raise.
         self.on_lease: _OnTickets = lambda tickets: None  # gets new tickets, before their jobs start
         self.on_renewal: _OnTickets = lambda tickets: None  # gets all tickets
+        # workmanager_celery sets these three.
+        self.lease_headers: dict[str, str] = {}
+        self.on_batch: Callable[[dict[str, Any]], None] = lambda batch: None  # gets each LeaseBatch
+        self.on_rejected: Callable[[_Report], None] = lambda report: None  # gets an outcome that is not sent again
         self._client = client
         self._config = config
         self._new_runner = new_runner
@@ -236,8 +240,7 @@ class _Worker:
         rotation = _KindRotation(list(handlers))
         while True:
             with self._lock:
-                self._may_lease.wait_for(lambda: self._should_lease() or self._stopping.is_set())
-                count = min(config.concurrency - len(self._slots), _MAX_LEASES)
+                count = min(self._may_lease.wait_for(lambda: self._room() or self._stopping.is_set()), _MAX_LEASES)
                 if handlers.keys() != config.handlers.keys():
                     rotation = _KindRotation(list(config.handlers))
                 handlers = config.handlers
@@ -246,7 +249,8 @@ class _Worker:
             kinds, wait = rotation.next()
             path = "/v1/work/" + ",".join(map(_segment, kinds))
             query = {"worker": name, "lease": config.lease, "jobs": count}
-            request = _Request("POST", path, query, wait=wait, parse=partial(_parse_object, "jobs"))
+            parse = partial(_parse_object, "jobs")
+            request = _Request("POST", path, query, headers=self.lease_headers, wait=wait, parse=parse)
             asked_at = time.monotonic()
             try:
                 batch = self._client._try_nodes(request, retry_for=5)
@@ -261,7 +265,9 @@ class _Worker:
             leases = []
             for leased in jobs:
                 kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
-                leases.append(_new_lease(leased, handlers[kind]))
+                leases.append(_new_lease(leased, handlers[kind], "lookup" in batch))
+            if jobs:
+                self.on_batch(batch)
             self._accept(self._hold(leases, asked_at))
             del leases
 
@@ -283,27 +289,35 @@ class _Worker:
             self._forget(*refused)
         return [lease for lease in leases if lease.ticket not in refused]
 
-    def _should_lease(self) -> bool:
-        """Report whether a slot is free and every leased job has started.
+    def _room(self) -> int:
+        """Return how many jobs to request: one for each free slot, once every leased job has started.
 
-        Short jobs end as they start, so one request then fills all slots. Without the second condition the
+        Short jobs end as they start, so one request then fills all slots. Without the condition the
         slots form two groups that take turns, which doubles the requests.
         """
-        return len(self._slots) < self._config.concurrency and self._ready.empty()
+        return max(self._config.concurrency - len(self._slots), 0) if self._ready.empty() else 0
 
     def _accept(self, leases: list[_Lease]) -> None:
+        with self._lock:
+            if not self._admit(leases):
+                return
+            for lease in leases:
+                self._ready.put(lease)
+            while len(self._slot_threads) < len(self._slots):
+                self._slot_threads.append(self._start(self._slot_loop))
+
+    def _admit(self, leases: list[_Lease]) -> bool:
+        """Give each lease a slot and report success. A worker that is stopping releases them instead."""
         with self._lock:
             if self._stopping.is_set():
                 for lease in leases:
                     self._report(lease, back=True)
-                return
+                return False
             self._slots.update(leases)
             self._running.update(leases)
             for lease in leases:
                 lease.job._worker = self
-                self._ready.put(lease)
-            while len(self._slot_threads) < len(self._slots):
-                self._slot_threads.append(self._start(self._slot_loop))
+            return True
 
     def _slot_loop(self) -> None:
         with contextlib.closing(self._new_runner()) as runner:
@@ -455,6 +469,8 @@ class _Worker:
             else:
                 finished.append(report.lease.ticket)
                 job = report.lease.job
+                if error:
+                    self.on_rejected(report)
                 if error and not (error.status == 410 and job._is_quiet):
                     log.warning(job._log_template("a report was rejected: %s"), job.id, error)
         self._forget(*finished)
