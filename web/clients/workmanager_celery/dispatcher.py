@@ -151,8 +151,7 @@ class Dispatcher:
     def _follow_drop(self, job: workmanager.Attempt) -> None:
         """Revoke a task that Celery has not seen, if its job is cancelled. No other worker will get it."""
         try:
-            if self._persist(partial(_is_cancelled, job)):
-                job.input = job.input or self._persist(partial(private.read_input, clients.current(), job.id))
+            if self._persist(partial(_is_cancelled, job)) and job.input:
                 self._loop.call_soon(partial(self._discard, job, messages.decode(job)))
         except (workmanager.Error, ValueError) as error:
             log.warning(private.log_template(job, "cannot revoke its task: %s"), job.id, error)

@@ -63,7 +63,7 @@ class _BatchWorker(workmanager._Worker):
         super().__init__(client, config, workmanager._ThreadRunner)
         self._consumer = consumer
         self.lease_headers = {"Workmanager-Lookup": messages.REVOKED_KIND}
-        self.on_batch = lambda batch: consumer.reserve.record_batch(batch, time.monotonic())
+        self.on_batch = consumer.reserve.record_batch
         self.on_rejected = self._on_rejected
 
     def _room(self) -> int:

@@ -243,33 +243,39 @@ class Leaser(unittest.TestCase):
 
 class Reserve(unittest.TestCase):
     def test_size_is_the_number_of_recent_short_tasks(self) -> None:
-        plain = {"jobs": [{"attempt": 1}], "lookup": messages.REVOKED_KIND}
-        was_lost = {**plain, "jobs": [{"attempt": 3, "run_attempt": 2}]}
+        plain = {"lookup": messages.REVOKED_KIND}
+        limited = {**plain, "limited": True}
         recent = [9.95] * 3
-        for name, batches, began, expected in [
-            ("short tasks", [(plain, 9)], recent, 3),
-            ("long or old tasks", [(plain, 9)], [9.95, 9.85, 2], 1),
-            ("the maximum", [(plain, 9)], recent * 100, 128),
-            ("no response yet", [], recent, 0),
-            ("an older node", [(plain, 8), ({"jobs": plain["jobs"]}, 9)], recent, 0),
-            ("a limit", [(plain, 8), ({**plain, "limited": True}, 9)], recent, 0),
-            ("a removed limit", [({**plain, "limited": True}, 8), (plain, 9)], recent, 3),
-            ("a recent loss", [(was_lost, 9.1), (plain, 9.9)], recent, 0),
-            ("an earlier loss", [(was_lost, 8.9)], recent, 3),
-            ("a release as unstarted", [({**plain, "jobs": [{"attempt": 2, "run_attempt": 1}]}, 9.9)], recent, 3),
+        for name, batches, paused_at, began, expected in [
+            ("short tasks", [plain], 0, recent, 3),
+            ("long or old tasks", [plain], 0, [9.95, 9.85, 2], 1),
+            ("the maximum", [plain], 0, recent * 100, 128),
+            ("no response yet", [], 0, recent, 0),
+            ("an older node", [plain, {}], 0, recent, 0),
+            ("a limit", [plain, limited], 0, recent, 0),
+            ("a removed limit", [limited, plain], 0, recent, 3),
+            ("a recent pause", [plain], 9.1, recent, 0),
+            ("an earlier pause", [plain], 8.9, recent, 3),
         ]:
             reserve = leases.Reserve(leases.MAX_AHEAD)
-            for batch, now in batches:
-                reserve.record_batch(batch, now)
+            reserve.pause(paused_at)
+            for batch in batches:
+                reserve.record_batch(batch)
             for began_at in began:
                 reserve.record_end(began_at)
             with self.subTest(name):
                 self.assertEqual(reserve.size(10), expected)
 
+    def test_only_a_first_attempt_with_its_input_can_be_held(self) -> None:
+        for attempt, download, expected in [(1, None, True), (2, None, False), (1, mock.Mock(), False)]:
+            with self.subTest(attempt=attempt, download=download):
+                leased = leases.Leased(mock.Mock(attempt=attempt), mock.Mock(), download=download)
+                self.assertEqual(leased.can_be_held(), expected)
+
     def test_room_waits_until_half_is_used(self) -> None:
         for limit, free, expected in [(10, 2, 12), (10, -4, 6), (10, -5, 0), (1, 0, 0), (0, 2, 2), (0, -1, 0)]:
             reserve = leases.Reserve(limit)
-            reserve.record_batch({"jobs": [], "lookup": messages.REVOKED_KIND}, 0)
+            reserve.record_batch({"lookup": messages.REVOKED_KIND})
             for _ in range(20):
                 reserve.record_end(0)
             with self.subTest(limit=limit, free=free):
