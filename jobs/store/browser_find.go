@@ -35,7 +35,7 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	if q.Filter.Newest {
 		kind, last.at, sign, compare, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
 	}
-	if q.Filter.Sort == "" && q.After == "" && s.isEmptyKind(q.Filter.Kind) {
+	if q.Filter.Sort == "" && q.After == "" && s.matchesNothing(ctx, q.Filter) {
 		return nil, cursor(kind, last.at, last.n), false, nil
 	}
 	sel := s.newSelection(ctx, *q.Filter, q.State)
@@ -89,8 +89,40 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
 }
 
-// isEmptyKind reports whether kind is a kind of program jobs that has none. It needs no query, which matters because
-// a Celery worker looks for a revocation before every task.
+// matchesNothing reports whether a cheap test shows that no job matches f. It matters because a Celery worker may look
+// for a revocation, by kind and name, before every task.
+func (s *Browser) matchesNothing(ctx context.Context, f *jobs.Filter) bool {
+	if f.Kind == "" || f.Name == "" {
+		return s.isEmptyKind(f.Kind)
+	}
+	found, err := s.MayHaveNames(ctx, f.Kind, f.Owner, []string{f.Name})
+	return err == nil && !found[0]
+}
+
+// mayHaveNamesSQL examines at most 100 jobs for each name, since millions may share one.
+const mayHaveNamesSQL = `
+SELECT w.key FROM json_each(?1) AS w WHERE (
+  SELECT count(*) = 100 OR max(kind = ?2 AND (?3 = '' OR owner IS ?3))
+  FROM (SELECT kind, owner FROM tasks INDEXED BY tasks_rare_name WHERE name <> '' AND name = w.value LIMIT 100))`
+
+// MayHaveNames reports for each name whether a program job of a kind, in any state, may have it. It ignores case, and
+// an empty owner means any. Only false is certain.
+func (s *Browser) MayHaveNames(ctx context.Context, kind, owner string, names []string) ([]bool, error) {
+	found := make([]bool, len(names))
+	if s.isEmptyKind(kind) {
+		return found, nil
+	}
+	list, _ := json.Marshal(names) // strings never fail
+	err := sqlrows.Each(ctx, s.shortQuery, mayHaveNamesSQL, func(r scanner) error {
+		var i int
+		err := r.Scan(&i)
+		found[i] = true
+		return err
+	}, string(list), kind, owner)
+	return found, s.readError("look up names", err)
+}
+
+// isEmptyKind reports whether kind is a kind of program jobs that has none. It needs no query.
 func (s *Browser) isEmptyKind(kind string) bool {
 	if kind == "" || kind == jobs.ChainKind || isRegistryKind(kind) {
 		return false
@@ -112,7 +144,7 @@ func (s *Browser) rowsByNumber(ctx context.Context, ns []int64) (page []jobs.Row
 
 // Totals counts the jobs that match a filter. Leased hash jobs count as queued. t.AtLeast marks a lower bound.
 func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
-	if s.isEmptyKind(f.Kind) {
+	if s.matchesNothing(ctx, &f) {
 		return t, nil
 	}
 	sel := s.newSelection(ctx, f, "")

@@ -65,6 +65,38 @@ func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 	return s, ids
 }
 
+func TestMayHaveNames(t *testing.T) {
+	t.Parallel()
+	s, _ := mixedStore(t, 0, 1)
+	var orders []jobs.Order
+	add := func(kind, owner string, names ...string) {
+		for _, name := range names {
+			orders = append(orders, jobs.Order{ID: jobs.KeyID("", "", fmt.Sprint(len(orders))), Owner: owner, Name: name, Action: jobs.Action{Kind: kind}})
+		}
+	}
+	add("k", "ann", "", "Ann", "nul\x00<\"", "bad\xff\xfe")
+	add("k", "", "unowned")
+	add("other", "ann", slices.Repeat([]string{"rare"}, 99)...)
+	add("other", "ann", slices.Repeat([]string{"common"}, 100)...)
+	if _, err := s.TaskTable.Submit(t.Context(), orders); err != nil {
+		t.Fatal(err)
+	}
+	names := []string{"", "an", "aNN", "nul\x00<\"", "bad\xff\xfe", "unowned", "rare", "common"}
+	for _, c := range []struct {
+		kind, owner string
+		want        []bool
+	}{
+		{"k", "", []bool{false, false, true, true, true, true, false, true}},
+		{"k", "ann", []bool{false, false, true, true, true, false, false, true}},
+		{"k", "bob", []bool{false, false, false, false, false, false, false, true}},
+		{"unused", "", make([]bool, len(names))},
+	} {
+		if got, err := s.Browser.MayHaveNames(t.Context(), c.kind, c.owner, names); err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("kind %s, owner %q: got %v (%v), want %v", c.kind, c.owner, got, err, c.want)
+		}
+	}
+}
+
 func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()

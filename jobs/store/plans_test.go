@@ -118,6 +118,7 @@ func TestPlans(t *testing.T) {
 		"first_held":     {firstHeldSQL, "CO-ROUTINE h; SEARCH tasks USING COVERING INDEX tasks_held (kind=?); SCAN h; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
 
 		"expired": {expiredSQL, "SEARCH jobs USING INDEX jobs_created (created_at<?)"},
+		"names":   {mayHaveNamesSQL, "SCAN w VIRTUAL TABLE INDEX 1:; CORRELATED SCALAR SUBQUERY 2; CO-ROUTINE (subquery-1); SEARCH tasks USING INDEX tasks_rare_name (name=?); SCAN (subquery-1)"},
 	} {
 		if got := plan(t, s, c.sql); got != c.want {
 			t.Errorf("%s: plan %q, want %q", name, got, c.want)
