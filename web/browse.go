@@ -21,6 +21,8 @@ import (
 // Browser lists, groups and changes many jobs at once, limited to the jobs visible to the caller.
 type Browser interface {
 	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
+	// MayHaveNames reports for each name whether a job of a kind may have it. Only false is certain.
+	MayHaveNames(ctx context.Context, kind string, names []string) ([]bool, error)
 	// Runs, Failures and Kinds group the jobs that match f, and return at most limit groups.
 	Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error)
 	Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error)

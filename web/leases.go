@@ -42,6 +42,7 @@ type leaseServer struct {
 	reader    jobFinder
 	tasks     Tasks
 	browser   Browser
+	limiter   Limiter
 	maxInput  int64
 }
 
@@ -154,6 +155,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	} else {
 		q.Kinds = kinds
 	}
+	lookup := p.nameLookup() // before the view changes
 	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
 	// reach the client's programs. The exception is a kind that its token serves.
 	if owner := jobs.OwnerOf(r.Context()); owner != "" {
@@ -174,7 +176,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		return errStopping()
 	}
 	if q.Max > 0 {
-		return s.leaseBatch(w, r, q)
+		return s.leaseBatch(w, r, q, lookup)
 	}
 	l, err := pollLeases(s.gate, r, q, s.tasks.Lease)
 	if l == nil {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -16,7 +17,7 @@ import (
 // This file has the calls by which a worker leases and renews many program jobs at once.
 
 // leaseBatch serves POST /v1/work with the parameter "jobs", which asks for up to that many leases.
-func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.LeaseQuery) error {
+func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.LeaseQuery, lookup nameLookup) error {
 	leases, err := pollLeases(s.gate, r, q, s.tasks.LeaseBatch)
 	if len(leases) == 0 {
 		return s.replyNoJob(w, err)
@@ -39,10 +40,11 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 		clear(leases[n:])
 		leases = leases[:n]
 	}
-	batch := api.LeaseBatch{Jobs: make([]api.BatchJob, len(leases))}
+	batch := api.LeaseBatch{Jobs: make([]api.BatchJob, len(leases)), Limited: s.isLimited(r.Context(), &q, leases)}
 	for i := range leases {
 		batch.Jobs[i] = s.batchJob(r.Context(), &leases[i])
 	}
+	s.lookUpNames(r.Context(), lookup, &batch)
 	body, err := encode(batch)
 	if err != nil {
 		return err
@@ -64,6 +66,53 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 	w.WriteHeader(http.StatusCreated)
 	delivered = s.transport.send(w, r, body) && flushResponse(rc)
 	return nil
+}
+
+// isLimited reports whether a requested or leased kind has a limit now, or may have one because the limits cannot be read.
+func (s *leaseServer) isLimited(ctx context.Context, q *jobs.LeaseQuery, leases []jobs.TaskLease) bool {
+	limits, err := s.limiter.Limits(ctx)
+	if err != nil {
+		return true
+	}
+	hasLimit := func(kind string) bool { return limits.Of(kind) != nil }
+	return slices.ContainsFunc(q.Kinds, hasLimit) || slices.ContainsFunc(leases, func(l jobs.TaskLease) bool { return hasLimit(l.Job.Kind) })
+}
+
+// nameLookup is a request to look up the names of leased jobs among the jobs of another kind.
+type nameLookup struct {
+	kind string // empty for no lookup
+	view string // the caller's view in GET /v1/jobs, which may differ from the jobs that it leases
+}
+
+// nameLookup reads the header api.HeaderLookup. It ignores that of an enrolled worker, which may not list jobs.
+func (p *params) nameLookup() nameLookup {
+	kind := p.r.Header.Get(api.HeaderLookup)
+	if kind == "" || jobs.Enrolled(p.r.Context()) {
+		return nameLookup{}
+	}
+	p.problems.add(jobs.CheckKind("header", kind))
+	return nameLookup{kind: kind, view: jobs.ViewOf(p.r.Context())}
+}
+
+// lookUpNames sets the batch's Lookup and each job's Found, unless the lookup fails. It must follow the commit of the
+// leases, so that it finds every job that was submitted before them.
+func (s *leaseServer) lookUpNames(ctx context.Context, lookup nameLookup, batch *api.LeaseBatch) {
+	if lookup.kind == "" {
+		return
+	}
+	names := make([]string, len(batch.Jobs))
+	for i := range batch.Jobs {
+		names[i], _, _ = strings.Cut(batch.Jobs[i].Name, " ")
+	}
+	found, err := s.browser.MayHaveNames(jobs.WithView(ctx, lookup.view), lookup.kind, names)
+	if err != nil {
+		s.log.Debug("cannot look up the names of leased jobs", "err", err)
+		return
+	}
+	batch.Lookup = lookup.kind
+	for i := range found {
+		batch.Jobs[i].Found = found[i]
+	}
 }
 
 // batchJob returns the description of a lease in a batch.

@@ -1141,6 +1141,11 @@ paths:
           in: query
           description: Lease up to this many jobs, each of which fits the worker on its own.
           schema: {type: integer, minimum: 1, maximum: 256}
+        - &lookup
+          name: Workmanager-Lookup
+          in: header
+          description: With `jobs`, a kind in which the node looks up the leased jobs' names, after the leases are stored. See `found` in the response.
+          schema: {$ref: '#/components/schemas/Kind'}
         - &enforceTimeout
           name: enforce_timeout
           in: query
@@ -1247,6 +1252,7 @@ paths:
         - $ref: '#/components/parameters/HasMemory'
         - $ref: '#/components/parameters/HasArch'
         - *batchJobs
+        - *lookup
         - *enforceTimeout
         - *workerName
       responses: *work
@@ -3824,6 +3830,8 @@ components:
       description: Leased jobs, in the order in which to start them.
       required: [jobs]
       properties:
+        limited: {type: boolean, description: 'A requested or leased kind has a concurrency or rate limit, so a worker should lease only jobs that it can start at once.'}
+        lookup: {type: string, minLength: 1, description: 'Repeats `Workmanager-Lookup` if the lookup was made. Absent for an enrolled worker, and from a node before 0.8.0, which also omits `limited`.'}
         jobs:
           type: array
           items:
@@ -3840,6 +3848,7 @@ components:
               label: {type: string, minLength: 1, description: The job's label. Absent if the job belongs to another client.}
               headers: *leasedHeaders
               was_lost: {type: boolean, description: The lease of the previous attempt expired or was revoked.}
+              found: {type: boolean, description: 'A job of the kind `lookup` that you can list, in any state, may have the first word of `name` as its name. If `lookup` is set and this is absent, there is none.'}
               action: *leasedAction
               needs: *leasedNeeds
               input: {type: string, format: byte, description: 'An input of up to 4 KiB, in base64. If it is absent and `input_bytes` is not 0, use `GET /v1/leases/{lease}/input`.'}

@@ -45,7 +45,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	}
 	results := &resultServer{gate: g, transport: t, queue: cfg.Queue, reader: cfg.Reader, maxTop: cfg.Limits.Top}
 	blobs := &blobServer{gate: g, transport: t, reader: cfg.Reader, tasks: cfg.Tasks, pair: cfg.Pair, maxInput: cfg.Limits.InputBytes}
-	leases := &leaseServer{gate: g, transport: t, log: cfg.Log, reader: cfg.Reader, tasks: cfg.Tasks, browser: cfg.Browser, maxInput: cfg.Limits.InputBytes}
+	leases := &leaseServer{gate: g, transport: t, log: cfg.Log, reader: cfg.Reader, tasks: cfg.Tasks, browser: cfg.Browser, limiter: cfg.Limiter, maxInput: cfg.Limits.InputBytes}
 	hash := &hashServer{gate: g, transport: t, log: cfg.Log, leaser: cfg.Leaser, keeper: cfg.Keeper}
 	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
 	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}

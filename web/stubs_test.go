@@ -18,6 +18,9 @@ func NewWithStubs(cfg Config) *Server {
 	if cfg.Tasks == nil {
 		cfg.Tasks = noTasks{}
 	}
+	if cfg.Limiter == nil {
+		cfg.Limiter = noLimits{}
+	}
 	if cfg.Pair == nil {
 		cfg.Pair = noPeer{}
 	}
@@ -55,6 +58,10 @@ func (emptyBrowser) Watched([]string) []string { return nil }
 type noTasks struct{ Tasks }
 
 func (noTasks) StoresHeaders() bool { return true }
+
+type noLimits struct{ Limiter }
+
+func (noLimits) Limits(context.Context) (jobs.KindLimits, error) { return nil, nil }
 
 type noPeer struct{ Pair }
 

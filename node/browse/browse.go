@@ -89,6 +89,14 @@ func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error
 	return t, err
 }
 
+// MayHaveNames looks up names among the caller's jobs of a kind. See web.Browser.
+func (b *Browser) MayHaveNames(ctx context.Context, kind string, names []string) ([]bool, error) {
+	if jobs.Reserved(kind) { // its rows are not jobs
+		return make([]bool, len(names)), nil
+	}
+	return b.Store.Browser.MayHaveNames(ctx, kind, jobs.ViewOf(ctx), names)
+}
+
 // rowTotals counts the submitted jobs matching f.
 func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	t, err := b.Store.Browser.Totals(ctx, f)

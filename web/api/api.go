@@ -21,6 +21,9 @@ const (
 	// node stores jobs without their headers because its peer runs an earlier release. Such a release does not send it.
 	HeaderHeadersStored = "Workmanager-Headers-Stored"
 
+	// HeaderLookup, in a request for a LeaseBatch, names a kind. See BatchJob.Found.
+	HeaderLookup = "Workmanager-Lookup"
+
 	// Headers of responses that lease or wait for a job.
 	HeaderJob          = "Workmanager-Job"           // the job's ID
 	HeaderLease        = "Workmanager-Lease"         // the ticket, which authorizes reports on the job

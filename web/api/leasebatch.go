@@ -14,6 +14,10 @@ const (
 // LeaseBatch is the response to POST /v1/work with the query parameter "jobs".
 type LeaseBatch struct {
 	Jobs []BatchJob `json:"jobs"`
+	// Limited means that a requested or leased kind has a concurrency or rate limit.
+	Limited bool `json:"limited,omitempty"`
+	// Lookup repeats HeaderLookup if the node has made the lookup.
+	Lookup string `json:"lookup,omitempty"`
 }
 
 // BatchJob is a leased job with all that a worker needs to start it.
@@ -39,6 +43,9 @@ type BatchJob struct {
 	Label string `json:"label,omitempty"`
 
 	Headers map[string]string `json:"headers,omitempty"` // see SubmitJob
+
+	// Found means that a job of the kind LeaseBatch.Lookup may be named like the first word of Name. Only false is certain.
+	Found bool `json:"found,omitempty"`
 }
 
 // Renewals is the body of POST /v1/renewals.
