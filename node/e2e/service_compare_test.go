@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"os"
 	"regexp"
 	"syscall"
 	"testing"
@@ -13,7 +14,8 @@ import (
 func startCompare(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
 	need(t, false, "python3", "node")
-	argv := []string{repoPath(t, "scripts/compare/run.py"), "--no-peers", "--binary", binary, "--dir", dir}
+	argv := []string{"env", "WORKMANAGER_COMPARE_CELERY=" + os.Getenv("WORKMANAGER_E2E_CELERY"),
+		repoPath(t, "scripts/compare/run.py"), "--no-peers", "--binary", binary, "--dir", dir}
 	return launch(t, "compare", append(argv, args...)...)
 }
 
@@ -28,6 +30,25 @@ func TestBench_compareMeasuresOurSide(t *testing.T) {
 	}
 	for _, part := range parts {
 		table := regexp.MustCompile(`(?m)^` + part + `: .*\n.*client CPU.*server CPU.*\n  checkout +[0-9.,]*[1-9]`)
+		if !table.MatchString(p.out.String()) {
+			t.Errorf("no figures for the part %s in:\n%s", part, p.out.String())
+		}
+	}
+	checkBenchLeftNothing(t, dir)
+}
+
+func TestBench_compareMeasuresCeleryOnOurSide(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	celeryPython(t)
+	dir := t.TempDir()
+	parts := []string{"celery-rtt", "celery-latency-pair"}
+	p := startCompare(t, dir, append([]string{"--rounds", "1", "--scale", "0.03"}, parts...)...)
+	if code := p.wait(celeryTimeout); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	for _, part := range parts {
+		table := regexp.MustCompile(`(?m)^` + part + `: .*\n.*\n  checkout +[0-9.,]*[1-9]`)
 		if !table.MatchString(p.out.String()) {
 			t.Errorf("no figures for the part %s in:\n%s", part, p.out.String())
 		}

@@ -6,7 +6,11 @@ import importlib
 import itertools
 import json
 import os
+import socket
+import statistics
 import sys
+import time
+import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,6 +20,9 @@ KIND = "small"
 SUBMITTERS = 32
 CONCURRENCY = 50
 CELERY_PROCESSES = 2
+LATENCY_SOCKET = "latency.sock"  # in the measurement's directory
+LATENCY_PAUSE = 0.02  # seconds in which the worker becomes idle again
+LATENCY_TIMEOUT = 120  # seconds; the first task also waits for the worker's start
 
 
 class Library(NamedTuple):
@@ -25,6 +32,11 @@ class Library(NamedTuple):
 
 def do_nothing(_: object) -> None:
     pass
+
+
+def notify_sender(_: object) -> None:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+        sender.sendto(b".", LATENCY_SOCKET)
 
 
 def open_workmanager(settings: dict[str, Any]) -> Library:
@@ -40,7 +52,8 @@ def open_workmanager(settings: dict[str, Any]) -> Library:
 
 def open_celery(settings: dict[str, Any]) -> Library:
     broker = settings["url"]
-    if not broker.startswith("redis"):
+    is_node = not broker.startswith("redis")
+    if is_node:
         sys.path.insert(0, settings["path"])
         os.environ["WORKMANAGER_NODE"] = settings["url"]
         broker = "workmanager.celery://"
@@ -51,7 +64,17 @@ def open_celery(settings: dict[str, Any]) -> Library:
         worker_concurrency=CELERY_PROCESSES,
         worker_prefetch_multiplier=CONCURRENCY // CELERY_PROCESSES,
     )
-    task = app.task(name=KIND)(do_nothing)
+    if is_node and settings["workload"] != "drain":
+        app.control.revoke([str(uuid.uuid4()) for _ in range(settings["revocations"])])
+
+    def sleep(_: object) -> None:
+        time.sleep(settings["task_seconds"])
+
+    handler = sleep if settings["task_seconds"] else do_nothing
+    task = app.task(name=KIND)(handler)
+    timed_task = app.task(name="timed")(notify_sender)
+    if settings["workload"] == "latency":
+        task = timed_task
     flags = ["--pool=prefork", "--without-gossip", "--without-mingle", "--without-heartbeat"]
     return Library(submit=task.delay, work=lambda: app.worker_main(["worker", *flags]))
 
@@ -65,8 +88,26 @@ def submit_each(library: Library, inputs: list[object], threads: int) -> None:
         list(pool.map(submit_share, range(threads)))
 
 
-def report() -> None:
-    print("{}", flush=True)
+def measure_latency(library: Library, inputs: list[object], warm_up: int) -> None:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
+        receiver.bind(LATENCY_SOCKET)
+        receiver.settimeout(LATENCY_TIMEOUT)
+
+        def time_task(data: object) -> float:
+            time.sleep(LATENCY_PAUSE)
+            began = time.monotonic()
+            library.submit(data)
+            receiver.recv(1)
+            return time.monotonic() - began
+
+        for data in inputs[:warm_up]:
+            time_task(data)
+        report()
+        report(ms=1000 * statistics.median(map(time_task, inputs[warm_up:])))
+
+
+def report(**figures: float) -> None:
+    print(json.dumps(figures), flush=True)
     sys.stdin.readline()
 
 
@@ -79,6 +120,9 @@ def main() -> None:
     warm_up = settings["warm_up"]
     with open(settings["inputs"]) as lines:
         inputs = [json.loads(line) for line in itertools.islice(lines, warm_up + settings["jobs"])]
+    if settings["workload"] == "latency":
+        measure_latency(library, inputs, warm_up)
+        return
     threads = 1 if settings["workload"] == "single" else SUBMITTERS
     submit_each(library, inputs[:warm_up], threads)
     report()

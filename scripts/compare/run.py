@@ -2,13 +2,15 @@
 """Measures this checkout beside BullMQ, Celery, River and other commits, in interleaved rounds.
 
 Each measurement starts new servers on loopback, in a temporary directory. Every server syncs
-each commit, and handlers do nothing. Inputs are distinct JSON objects of 200 bytes. All libraries
-read them from one file; "workmanager bench small" generates its own, of the same shape.
+each commit, and handlers do nothing unless the part says so. Inputs are distinct JSON objects of
+200 bytes. All libraries read them from one file; "workmanager bench small" generates its own, of
+the same shape.
 
 A drain ends when the server has every completion. Redis runs with "appendfsync always", and
 PostgreSQL with its defaults. Celery has two prefork processes, a prefetch of 50 and acks_late,
 and stores no results. In the celery- parts, our side is the same Celery application with a node
-as its broker, where it prefetches nothing. River has a FetchCooldown of 1 ms.
+as its broker, whose store holds 300 revocations (times --scale).
+River has a FetchCooldown of 1 ms.
 
 A cell is the median of the rounds, with their minimum and maximum. A ratio is taken within each
 round. CPU time is user plus system time, with child processes and both nodes of a pair.
@@ -49,6 +51,11 @@ Side = Callable[[Scratch, Tools, Part], Figures]
 Results = dict[str, list[Figures]]  # of one part: each side's rounds
 
 
+def on_pair(part: Part) -> Part:
+    name = part.name
+    return replace(part, name=f"{name}-pair", summary=f"{name} on a pair", nodes=2, baseline=name, peers=())
+
+
 def list_parts() -> Iterator[Part]:
     js = partial(Part, language="js", jobs=10_000, warm_up=5000, peers=("BullMQ",))
     submit = js("js-submit", workload="submit", summary="32 concurrent submits")
@@ -69,9 +76,18 @@ def list_parts() -> Iterator[Part]:
     yield py("py-drain", workload="drain", summary="drain with 50 threads; Celery has two processes")
     yield py("py-handlers", workload="handlers", summary="drain with two handler processes")
 
-    celery = partial(py, workload="drain", jobs=2000, warm_up=200, our_library="celery")
-    yield celery("celery-late", summary="Celery drains a node, and Redis, with acks_late")
-    yield celery("celery-early", acks_late=False, summary="celery-late without acks_late")
+    celery = partial(py, workload="drain", jobs=2000, warm_up=200, our_library="celery", revocations=300)
+    early = partial(celery, acks_late=False)
+    for part in [
+        celery("celery-late", summary="Celery drains a node, and Redis, with acks_late"),
+        early("celery-early", summary="celery-late without acks_late"),
+        early("celery-rtt", round_trip=0.001, summary="celery-early with 1 ms added to the worker's round trips"),
+        early("celery-10ms", task_seconds=0.01, jobs=500, warm_up=50, summary="celery-early with tasks of 10 ms"),
+        celery("celery-delay", workload="single", jobs=1000, summary="one delay() at a time, mean"),
+        celery("celery-latency", workload="latency", jobs=100, warm_up=20, summary="from delay() to the task, median"),
+    ]:
+        yield part
+        yield on_pair(part)
 
     # The sizes are those of "bench small", which has no warm-up. Only BullMQ gets one, for its JIT compiler.
     for part in [
@@ -84,8 +100,7 @@ def list_parts() -> Iterator[Part]:
         Part("waiting", "go", "waiting", 200_000, "memory and disk", peers=("BullMQ", "River")),
     ]:
         yield part
-        pair = replace(part, name=f"{part.name}-pair", summary=f"{part.name} on a pair", baseline=part.name)
-        yield replace(pair, warm_up=0, peers=())
+        yield replace(on_pair(part), warm_up=0)
     yield Part("ungrouped", "go", "ungrouped", 100_000, "drain without groups")
     yield Part("groups", "go", "groups", 100_000, "drain in groups of ten", baseline="ungrouped")
 
@@ -100,7 +115,7 @@ def describe(part: Part) -> str:
 def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
     """Return the flags, and the selected parts at their scale."""
     parts = list(list_parts())
-    listing = "".join(f"\n  {part.name:<19}{describe(part)}" for part in parts)
+    listing = "".join(f"\n  {part.name:<21}{describe(part)}" for part in parts)
     parser = argparse.ArgumentParser(
         description=__doc__,
         epilog=f'parts; those without js-, py- or celery- are parts of "workmanager bench small":{listing}',
@@ -111,7 +126,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
     add("--rounds", type=int, default=9, metavar="N", help="measure each side N times (default: 9)")
     add("--scale", type=float, default=1, metavar="FACTOR", help="multiply the numbers of jobs by FACTOR")
     add("--commit", action="append", default=[], help="also measure this commit's binary and clients; repeatable")
-    add("--no-peers", action="store_true", help="leave out BullMQ, Celery and River")
+    add("--no-peers", action="store_true", help="leave out BullMQ, Celery on Redis, and River")
     add("--binary", type=Path, metavar="FILE", help="use FILE instead of building the checkout")
     add("--dir", type=Path, default=tempfile.gettempdir(), help="create the files in DIR, on the disk to be measured")
     args = parser.parse_args()
@@ -198,7 +213,7 @@ def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
         tools.bullmq = install(scratch, "WORKMANAGER_COMPARE_BULLMQ")
         version = "require('./node_modules/bullmq/package.json').version"
         versions.append("BullMQ " + scratch.run([tools.node, "-p", version], cwd=tools.bullmq))
-    if "Celery" in peers:
+    if "Celery" in peers or any(part.our_library == "celery" for part in parts):
         tools.python = install(scratch, "WORKMANAGER_COMPARE_CELERY")  # our client runs in the same interpreter
         versions.append("Celery " + scratch.run([tools.python, "-c", "import celery; print(celery.__version__)"]))
     if "py" in languages:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from processes import Command, Process, Scratch
+from processes import Command, Process, Scratch, free_port
 from servers import Node, Postgres, Redis, create_keys
 
 HERE = Path(__file__).resolve().parent
@@ -41,10 +41,14 @@ class Part:
     keys: Literal["library", "caller"] = "library"  # who chooses the key of a job
     our_library: Literal["workmanager", "celery"] = "workmanager"  # what our side's load calls
     acks_late: bool = True  # Celery's setting
+    revocations: int = 0  # that a node stores before Celery's first task
+    task_seconds: float = 0  # for which each Celery task sleeps
+    round_trip: float = 0  # seconds that a relay adds to each request of a draining worker
     baseline: str = ""  # a part that this one is compared with, side by side
 
     def scaled(self, scale: float) -> Part:
-        return replace(self, jobs=max(int(self.jobs * scale), 1), warm_up=int(self.warm_up * scale))
+        jobs = max(int(self.jobs * scale), 1)
+        return replace(self, jobs=jobs, warm_up=int(self.warm_up * scale), revocations=int(self.revocations * scale))
 
 
 @dataclass(frozen=True)
@@ -124,6 +128,14 @@ def _time_drain(part: Part, worker: Process, servers: Sequence[Process], count_c
     return _Reading.take(time.monotonic(), worker, servers).since(start, total - first)
 
 
+def _start_relay(scratch: Scratch, tools: Tools, url: str, delay: float) -> str:
+    """Start a relay to the server at url, and return the relay's URL. Its CPU time is not counted."""
+    prefix, _, target_port = url.rpartition(":")
+    port = free_port()
+    scratch.start([tools.python, "-B", HERE / "relay.py", port, target_port, delay], stdout=subprocess.PIPE).read_line()
+    return f"{prefix}:{port}"
+
+
 @dataclass
 class _Library:
     """A JavaScript or Python library, with its running servers."""
@@ -136,10 +148,14 @@ class _Library:
     supervisor: Command = ()  # starts the worker as handler processes
 
     def measure(self, scratch: Scratch, tools: Tools, part: Part) -> Figures:
+        if part.workload == "latency" and self.name == "celery":  # its worker cannot run inside the load
+            scratch.start(self._command(scratch, tools, replace(part, workload="drain")))
         if part.workload not in ("drain", "handlers"):
             return _run_load(scratch, part, self._command(scratch, tools, part), self.servers)
         fill = replace(part, workload="submit")
         _run_load(scratch, fill, self._command(scratch, tools, fill), self.servers)
+        if part.round_trip:
+            self.access = {**self.access, "url": _start_relay(scratch, tools, self.access["url"], part.round_trip)}
         worker = scratch.start([*self.supervisor, *self._command(scratch, tools, replace(part, workload="drain"))])
         return _time_drain(part, worker, self.servers, self.count_completed)
 
