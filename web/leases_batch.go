@@ -84,7 +84,7 @@ type nameLookup struct {
 	view string // the caller's view in GET /v1/jobs, which may differ from the jobs that it leases
 }
 
-// nameLookup reads the header api.HeaderLookup. It ignores that of an enrolled worker, which may not list jobs.
+// nameLookup reads the header api.HeaderLookup. An enrolled worker gets no lookup, since it may not list jobs.
 func (p *params) nameLookup() nameLookup {
 	kind := p.r.Header.Get(api.HeaderLookup)
 	if kind == "" || jobs.Enrolled(p.r.Context()) {
