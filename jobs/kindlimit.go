@@ -18,18 +18,22 @@ const (
 	MaxKindLimits  = 1000
 )
 
+// fairArg is the fourth argument of a stored limit that has Fair set. Releases before 0.8.0 ignore it.
+const fairArg Arg = "fair"
+
 // KindLimit is an operator's limit on the jobs of a kind, over all workers and both nodes.
 type KindLimit struct {
 	ID          ID
 	Kind        string
 	Concurrency int // the maximum number of leased jobs; 0 means no limit
 	Rate        Rate
+	Fair        bool   // the labels of the kind's jobs take turns
 	By          string // the operator who set the limit
 	At          time.Time
 }
 
-// IsZero reports whether l limits nothing. Storing such a limit clears the kind's limit.
-func (l KindLimit) IsZero() bool { return l.Concurrency == 0 && l.Rate == Rate{} }
+// IsZero reports whether l sets nothing. Storing such a limit clears the kind's limit.
+func (l KindLimit) IsZero() bool { return l.Concurrency == 0 && l.Rate == Rate{} && !l.Fair }
 
 // Check returns an *Error if the kind, the concurrency or the rate is invalid.
 func (l KindLimit) Check(where string) error {
@@ -54,6 +58,9 @@ func (l KindLimit) Check(where string) error {
 // Order returns the submission that stores the limit.
 func (l KindLimit) Order() Order {
 	args := []Arg{Arg(l.Kind), Arg(strconv.Itoa(l.Concurrency)), Arg(l.Rate.String())}
+	if l.Fair {
+		args = append(args, fairArg)
+	}
 	return Order{ID: l.ID, Name: l.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: LimitKind, Args: args}}
 }
 
@@ -66,7 +73,7 @@ func KindLimitOf(action []byte) (KindLimit, error) {
 	if len(a.Args) < 3 {
 		return KindLimit{}, fmt.Errorf("decode a limit: got %d arguments, want 3", len(a.Args))
 	}
-	l := KindLimit{Kind: string(a.Args[0])}
+	l := KindLimit{Kind: string(a.Args[0]), Fair: slices.Contains(a.Args[3:], fairArg)}
 	l.Concurrency, err = strconv.Atoi(string(a.Args[1]))
 	if err == nil && a.Args[2] != "" {
 		l.Rate, err = ParseRate(string(a.Args[2]))

@@ -25,6 +25,7 @@ type registrySnapshot struct {
 	conflicts        []string      // the versions that are registered as different programs
 	pauses           jobs.Pauses
 	storedLimits     []jobs.KindLimit // oldest first, including those that are superseded or clear a limit
+	limitSettings    []jobs.KindLimit
 	limits           jobs.KindLimits
 }
 
@@ -52,10 +53,17 @@ func (s *Registry) Pauses(ctx context.Context) (jobs.Pauses, error) {
 	return r.pauses, err
 }
 
-// Limits returns the limits in effect.
+// Limits returns the limits on concurrency and rate that are in effect. It omits Fair, which limits nothing: a kind
+// that is only fair needs no permits, and a version that is only fair stays under the limit of its NAME.
 func (s *Registry) Limits(ctx context.Context) (jobs.KindLimits, error) {
 	r, err := s.readRegistry(ctx)
 	return r.limits, err
+}
+
+// LimitSettings returns what operators have set for each kind, including Fair, sorted by kind.
+func (s *Registry) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
+	r, err := s.readRegistry(ctx)
+	return r.limitSettings, err
 }
 
 // StoredLimits returns all rows that set or clear a limit, oldest first.
@@ -80,7 +88,13 @@ func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
 	if err := s.eachRow(ctx, registrySQL, next.add, jobs.ProgramKind, jobs.PauseKind, jobs.LimitKind); err != nil {
 		return registrySnapshot{}, s.readError("read registered programs, pauses and limits", err)
 	}
-	next.limits = jobs.ResolveLimits(next.storedLimits)
+	next.limitSettings = jobs.ResolveLimits(next.storedLimits)
+	for _, l := range next.limitSettings {
+		l.Fair = false
+		if !l.IsZero() {
+			next.limits = append(next.limits, l)
+		}
+	}
 	next.programs, next.losers, next.conflicts = next.programs.Resolve()
 	for _, kind := range next.conflicts {
 		if !slices.Contains(s.cache.conflicts, kind) {
