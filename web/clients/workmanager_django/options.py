@@ -8,18 +8,19 @@ import workmanager
 from . import compat, private
 from .compat import InvalidTask
 
-_DEFAULTS = {"group": None, "unique": False, "parallel": False, "key": None}
+_DEFAULTS = {"group": None, "unique": False, "parallel": False, "key": None, "label": None}
 _UNCHANGED: Any = object()
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Task(compat.Task):
-    """A task with the options group, unique, parallel and key of workmanager.Client.submit."""
+    """A task with the options group, unique, parallel, key and label of workmanager.Client.submit."""
 
     group: str | None = None
     unique: bool = False
     parallel: bool = False
     key: str | None = None
+    label: str | None = None
 
     def using(
         self,
@@ -28,11 +29,12 @@ class Task(compat.Task):
         unique: bool = _UNCHANGED,
         parallel: bool = _UNCHANGED,
         key: object = _UNCHANGED,
+        label: object = _UNCHANGED,
         **django_options: Any,
     ) -> Self:
         """Return a copy with other options, or raise InvalidTask.
 
-        group and key are converted with str, and None removes them.
+        group, key and label are converted with str, and None removes them.
         """
         task: Self = compat.Task.using(self, **django_options)  # super() fails in a dataclass with slots
         changes: dict[str, Any] = {
@@ -40,6 +42,7 @@ class Task(compat.Task):
             "unique": unique,
             "parallel": parallel,
             "key": _to_text(key),
+            "label": _to_text(label),
         }
         changes = {name: value for name, value in changes.items() if value is not _UNCHANGED}
         if not changes:

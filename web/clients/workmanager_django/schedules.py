@@ -153,5 +153,5 @@ def _import_task(path: str) -> Task:
     if not isinstance(task, Task):
         raise TypeError(f"{path} is not a task; declare it with @task")
     if options.given(task) or task.run_after is not None:
-        raise ValueError(f"{path} has a group, a key or run_after, which a schedule cannot have")
+        raise ValueError(f"{path} has a group, a key, a label or run_after, which a schedule cannot have")
     return task

@@ -1,4 +1,4 @@
-"""Django's backends for tests, with tasks that accept group, unique, parallel and key. The options have no effect."""
+"""Django's backends for tests, with tasks that accept our options of Task.using. The options have no effect."""
 
 from . import options
 from .backend import resolve_run_after

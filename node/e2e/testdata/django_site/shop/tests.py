@@ -178,6 +178,7 @@ class OptionTests(TransactionTestCase):
             ({"group": ""}, "is empty"),
             ({"key": ""}, "must not be empty"),
             ({"key": "a b"}, "visible ASCII"),
+            ({"label": "a" * 256}, "label: "),
             ({"group": "a", "unique": True, "key": "a"}, "cannot be combined"),
             ({"group": "a", "unique": "no"}, "unique: 'no' is not True or False"),
             ({"group": "a", "parallel": "no"}, "parallel: 'no' is not True or False"),
@@ -190,6 +191,11 @@ class OptionTests(TransactionTestCase):
         self.assertEqual(both.using(group=None, key=None), tasks.echo)
         self.assertEqual(both.using(key=None), tasks.grouped_echo)
         self.assertRaisesMessage(InvalidTask, "needs a group", both.using(parallel=True).using, group=None)
+
+    def test_label_reaches_the_job_and_none_removes_it(self):
+        labelled = unserved.using(label=7).using(priority=1)
+        self.assertEqual(backend.client.get(labelled.enqueue().id)["labels"], ["7"])
+        self.assertFalse(backend.client.get(labelled.using(label=None).enqueue().id).get("labels"))
 
     def test_key_sorts_dicts_and_ignores_run_after(self):
         first = unserved.using(key="sorted").enqueue({"z": 1, "a": 2})
@@ -209,8 +215,8 @@ class OptionTests(TransactionTestCase):
     def test_testing_backends_accept_the_options(self):
         for name, status, run_after in ("Immediate", SUCCESSFUL, None), ("Dummy", "READY", timedelta(1)):
             with override_settings(TASKS={"default": {"BACKEND": f"workmanager_django.testing.{name}Backend"}}):
-                result = task(tasks.double).using(group="a", unique=True, run_after=run_after).enqueue(1)
-                self.assertEqual((result.status, result.task.group), (status, "a"))
+                result = task(tasks.double).using(group="a", unique=True, label=7, run_after=run_after).enqueue(1)
+                self.assertEqual((result.status, result.task.group, result.task.label), (status, "a", "7"))
         self.assertFalse(cancelled().is_set())
 
 
