@@ -26,7 +26,6 @@ _HINT = "the job may be killing its worker"  # lossHint in jobs/attempts.go
 _INTERVAL = 30.0  # seconds between looks, on average
 _RELIST_INTERVAL = 600.0  # seconds; the last list may have come from a node that was behind
 _MAX_AGE = timedelta(days=7)  # for which a node keeps a failed job's input by default
-_GONE_STATUSES = (404, 409, 410)
 
 
 def watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
@@ -97,6 +96,6 @@ def load(job_id: str, follow_up: workmanager.Attempt) -> tuple[bytes, str] | Non
             return None
         return private.read_input(client, job_id), job["error"]
     except workmanager.Error as error:
-        if error.status in _GONE_STATUSES:
+        if error.status in private.GONE_STATUSES:
             return None
         raise

@@ -6,6 +6,7 @@ import base64
 import hashlib
 import re
 import uuid
+from collections.abc import Callable
 from datetime import datetime, timezone
 from typing import Any, NamedTuple
 
@@ -17,6 +18,7 @@ KIND_PREFIX = "celery."
 REVOKED_KIND = "celery-revoked"
 CONTROL_KIND = "celery-control"  # has no jobs; a worker asks for it to show that it answers commands itself
 
+_LABEL_HEADER = "workmanager_label"
 _MAX_KIND_LENGTH = 63
 _MAX_NAME_BYTES = 255
 _MAX_ID_BYTES = 200  # leaves room in the name for the task and the number of a retry
@@ -44,14 +46,21 @@ def kind_of(queue: str) -> str:
     return valid[: _MAX_KIND_LENGTH - len(suffix)] + suffix
 
 
-def is_job_of(job: workmanager.Job, task_id: str) -> bool:
-    """Report whether a job is the task with exactly this ID, or one of its retries."""
+def is_job_of(job: workmanager.Job, task_id: str, read_input: Callable[[str], bytes]) -> bool:
+    """Report whether a job is the task with exactly this ID, or one of its retries.
+
+    read_input returns the input for a job's ID. It is called only if the job's name is ambiguous.
+    """
     name = re.sub(r" \(retry \d+\)$", "", job.get("name", ""))
     if not job["kind"].startswith(KIND_PREFIX) or not name.startswith(task_id + " "):
         return False
-    # An ID may contain a space, so the rest of the name must be the task.
-    task = name.removeprefix(task_id + " ")
-    return any(label.startswith(task) for label in job.get("labels", ()))
+    if name.count(" ") == 1:
+        return True
+    # Both an ID and a task's name may contain spaces.
+    try:
+        return str(json.loads(read_input(job["id"]))["headers"]["id"]) == task_id
+    except (ValueError, TypeError, LookupError):  # the input is not a message
+        return False
 
 
 def encode(message: dict[str, Any], queue: str, max_priority: int | None) -> workmanager.Submission:
@@ -69,7 +78,7 @@ def encode(message: dict[str, Any], queue: str, max_priority: int | None) -> wor
     }
     options = {
         "name": _job_name(headers),
-        "label": _cut(headers["task"], _MAX_NAME_BYTES),
+        "label": _job_label(headers),
         "priority": _job_priority(int(properties.get("priority") or 0), max_priority),
         "retries": 1,  # for the loss of a whole worker; Celery's own retry is a new job
     }
@@ -101,6 +110,11 @@ def _job_name(headers: dict[str, Any]) -> str:
         raise ValueError(f"the task ID {task_id!r} has more than {_MAX_ID_BYTES} bytes; use a shorter one")
     suffix = f" (retry {headers['retries']})" if headers.get("retries") else ""
     return _cut(f"{task_id} {headers['task']}", _MAX_NAME_BYTES - len(suffix)) + suffix
+
+
+def _job_label(headers: dict[str, Any]) -> str:
+    label = headers.get(_LABEL_HEADER)
+    return _cut(headers["task"] if label in (None, "") else str(label), _MAX_NAME_BYTES)
 
 
 def _job_priority(priority: int, max_priority: int | None) -> int:

@@ -18,6 +18,8 @@ from .leases import Leased, Reserve
 
 __version__ = "0.8.0"
 
+GONE_STATUSES = (404, 409, 410)  # of a request for a job or an input that the nodes no longer have
+
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
 _NAMES = """_Failed _append_cause _claim_handler_socket _decode_json _encode_result
     _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig

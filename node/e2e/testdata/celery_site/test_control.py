@@ -73,8 +73,8 @@ class ControlTest(unittest.TestCase):
         self.assertEqual(result.state, "REVOKED")
         self.assertEqual([event for event in events(result.id) if event in ("run", "revoked")], ["revoked"])
 
-    def start_blocking_task(self) -> Any:
-        result = block.delay()
+    def start_blocking_task(self, **options: Any) -> Any:
+        result = block.apply_async(**options)
         self.addCleanup(support.record, "unblock", result.id)
         support.wait_for(lambda: "run" in events(result.id))
         return result
@@ -90,6 +90,17 @@ class ControlTest(unittest.TestCase):
         self.assertEqual(app.AsyncResult(future_id).state, "PENDING")
         self.assert_discarded(delayed)
         self.assert_discarded(nothing.apply_async(task_id=future_id))
+
+    def test_revoke_and_terminate_find_labelled_tasks(self) -> None:
+        headers = {"workmanager_label": "acct-7"}
+        for prefix in "", "with space ":
+            delayed = nothing.apply_async(task_id=prefix + uuid(), countdown=3600, headers=headers)
+            delayed.revoke()
+            self.assert_discarded(delayed)
+            running = self.start_blocking_task(task_id=prefix + uuid(), headers=headers)
+            running.revoke(terminate=True)
+            self.assert_ends(running.id, "cancelled")
+            support.wait_for(lambda task_id=running.id: "revoked" in events(task_id))
 
     def test_revoked_member_ends_its_chord(self) -> None:
         member = nothing.si().set(task_id=uuid(), countdown=3600)

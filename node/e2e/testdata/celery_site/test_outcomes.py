@@ -151,6 +151,11 @@ class OutcomesTest(unittest.TestCase):
         _, retry = support.jobs_of(result.id)
         self.assertEqual(client.wait(retry, 60)["state"], "completed")
 
+    def test_retry_keeps_the_label(self) -> None:
+        result = retry_once.apply_async(headers={"workmanager_label": "acct-7"})
+        self.ended(result.id, "completed")
+        self.assertEqual([job["labels"] for job in support.jobs_of(result.id)], [["acct-7"], ["acct-7"]])
+
     def test_reject_releases_only_with_requeue(self) -> None:
         requeued, dropped = reject_once.delay(True), reject_once.delay(False)
         self.ended(requeued.id, "completed")

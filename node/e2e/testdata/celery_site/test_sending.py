@@ -22,7 +22,7 @@ from dateutil.parser import isoparse
 from kombu import Connection, Exchange, Queue, binding, serialization
 from kombu.common import Broadcast
 from kombu.exceptions import OperationalError
-from workmanager_celery import messages
+from workmanager_celery import control, messages
 from workmanager_celery.loop import Loop
 
 client = workmanager.Client()
@@ -74,13 +74,30 @@ class Jobs(unittest.TestCase):
         self.assertEqual((job["kind"], job["name"]), ("celery.idle", "Order 7 echo (retry 2)"))
         self.assertEqual((job["labels"], job["retries"]), (["echo"], 1))
         self.assertEqual(json.loads(json.loads(input_of(job))["body"])[0], ["x"])
-        matches = [task_id for task_id in ("Order 7", "order 7", "Order") if messages.is_job_of(job, task_id)]
-        self.assertEqual(matches, ["Order 7"])
+
+    def test_header_replaces_the_label(self) -> None:
+        for given, want in ("acct 7", "acct 7"), (0, "0"), (None, "echo"), ("", "echo"), ("é" * 300, "é" * 127):
+            job = send(headers={"workmanager_label": given})
+            self.assertEqual(job["labels"], [want])
+
+    def test_job_matches_only_its_id_whatever_its_label(self) -> None:
+        ids = "Bill", "bill", "Bill 7", "Bill 7 a"
+        for task_id, name in ("Bill", "echo"), ("Bill", "7 echo"), ("Bill 7", "echo"), ("Bill 7", "a b"):
+            for label in None, "acct-7", "7 echo":
+                app.send_task(name, task_id=task_id, queue="idle", retries=1, headers={"workmanager_label": label})
+                job = support.jobs_of(task_id)[-1]
+                self.assertEqual([i for i in ids if messages.is_job_of(job, i, control._read_input)], [task_id])
+
+    def test_job_without_a_message_matches_no_id(self) -> None:
+        gone = client.cancel(send(task_id="gone 1"))
+        self.assertFalse(messages.is_job_of(gone, "gone 1", control._read_input))
+        follow_up = client.submit("celery.idle", {"abandoned": "1"}, name="failure of 1")
+        self.assertFalse(messages.is_job_of(follow_up, "failure", control._read_input))
 
     def test_long_task_name_is_cut(self) -> None:
         job = send("é" * 300, task_id="long", retries=12)
         self.assertRegex(job["name"], r"^long é+ \(retry 12\)$")
-        self.assertTrue(messages.is_job_of(job, "long"))
+        self.assertTrue(messages.is_job_of(job, "long", read_input=self.fail))
 
     def test_every_queue_name_has_its_own_kind(self) -> None:
         self.assertEqual(send(queue="q" * 56)["kind"], "celery." + "q" * 56)
