@@ -14,9 +14,11 @@ import (
 
 // Limiter stores the operators' limits on kinds.
 type Limiter interface {
-	// Limits returns the limits in effect.
+	// Limits returns the limits on concurrency and rate that are in effect.
 	Limits(ctx context.Context) (jobs.KindLimits, error)
-	// SetLimit replaces the limit of l.Kind. A limit without concurrency and rate clears it.
+	// LimitSettings returns what operators have set for each kind, including Fair.
+	LimitSettings(ctx context.Context) ([]jobs.KindLimit, error)
+	// SetLimit replaces the limit of l.Kind. A limit that sets nothing clears it.
 	SetLimit(ctx context.Context, l jobs.KindLimit) (jobs.Durability, error)
 }
 
@@ -47,7 +49,7 @@ func (s *limitServer) serveLimit(h func(w http.ResponseWriter, r *http.Request, 
 
 // getLimit returns the limit that was set for exactly this kind.
 func (s *limitServer) getLimit(_ http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
-	all, err := s.limiter.Limits(r.Context())
+	all, err := s.limiter.LimitSettings(r.Context())
 	if i := slices.IndexFunc(all, func(l jobs.KindLimit) bool { return l.Kind == kind }); i >= 0 {
 		return all[i], err
 	}
@@ -64,7 +66,7 @@ func (s *limitServer) putLimit(w http.ResponseWriter, r *http.Request, kind stri
 	if err := unmarshal(text, &in); err != nil {
 		return l, err
 	}
-	l.Concurrency = in.Concurrency
+	l.Concurrency, l.Fair = in.Concurrency, in.Fair
 	if in.Rate != "" {
 		if l.Rate, err = jobs.ParseRate(in.Rate); err != nil {
 			return l, jobs.Invalid("body", "rate", "value_error.rate", "%v", err)

@@ -100,6 +100,9 @@ func TestLeaseBatch_reportsLimits(t *testing.T) {
 		o.must("operator", "PUT", "/v1/kinds/"+kind+"/limit", `{"concurrency":9}`, "Content-Type", "application/json")
 	}
 	limit("slow")
+	for _, kind := range []string{"fair", "slow@3"} {
+		o.must("operator", "PUT", "/v1/kinds/"+kind+"/limit", `{"fair":true}`, "Content-Type", "application/json")
+	}
 	for _, c := range []struct {
 		kind, path string
 		want       bool
@@ -109,6 +112,8 @@ func TestLeaseBatch_reportsLimits(t *testing.T) {
 		{"fast", "/fast,slow@2", true},
 		{"slow@2", "/slow@2", true},
 		{"slow", "", true},
+		{"fair", "/fair", false},
+		{"slow@3", "/slow@3", true},
 	} {
 		o.must("alice", "POST", "/v1/kinds/"+c.kind+"/jobs", "")
 		if got := o.leaseBatch("alice", "/v1/work"+c.path+"?lease=1h").Limited; got != c.want {

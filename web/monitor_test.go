@@ -150,6 +150,8 @@ func TestDemand_asKEDAReadsIt(t *testing.T) {
 		}
 	}
 
+	order("PUT", "/v1/kinds/mail/limit", `{"fair":true}`)
+	checkTotal("fair", 7)
 	order("PUT", "/v1/kinds/mail/limit", `{"concurrency":6}`)
 	checkTotal("6 at once", 6)
 	order("PUT", "/v1/kinds/mail/limit", `{"rate":"3/h"}`)

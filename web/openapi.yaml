@@ -2412,7 +2412,7 @@ paths:
     put:
       tags: [operate]
       operationId: setLimit
-      summary: Limit the concurrency and the rate of a kind.
+      summary: Limit the concurrency and the rate of a kind, or make it fair.
       description: |
         For operators. The body replaces the kind's limit, which holds over all workers and both nodes.
         During a partition each node applies the whole limit. The limit of `NAME` covers all its versions
@@ -4207,6 +4207,7 @@ components:
       properties:
         concurrency: {type: integer, minimum: 0, description: The maximum number of running jobs.}
         rate: {type: string, description: 'The attempts that may start per period, such as `100/1m` or `5/s`.'}
+        fair: {type: boolean, description: 'Labels take turns within a priority. Only `/v1/kinds/{kind}/limit` reports it.'}
     ScheduleSpec:
       type: object
       description: When to submit a job, and the job. Unknown fields are rejected.

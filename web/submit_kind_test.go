@@ -226,12 +226,16 @@ func TestEnded_listsEveryOutcome(t *testing.T) {
 func TestKindLimit_isSetClearedAndAudited(t *testing.T) {
 	s := startNode(t)
 	const path, limit = " /v1/kinds/k/limit", `{"concurrency":4,"rate":"100/1m"}`
-	for _, step := range [][3]string{{"GET", "", "{}"}, {"PUT", `{"concurrency":4,"rate":"100/min"}`, limit}, {"GET", "", limit}, {"DELETE", "", "{}"}, {"GET", "", "{}"}} {
+	const fair = `{"fair":true}`
+	for _, step := range [][3]string{
+		{"GET", "", "{}"}, {"PUT", fair, fair}, {"GET", "", fair},
+		{"PUT", `{"concurrency":4,"rate":"100/min"}`, limit}, {"GET", "", limit}, {"DELETE", "", "{}"}, {"GET", "", "{}"},
+	} {
 		if got := strings.TrimSpace(s.mustDo(step[0]+path, step[1]).body); got != step[2] {
 			t.Errorf("%s: got %s, want %s", step[0], got, step[2])
 		}
 	}
-	for _, body := range []string{`{"concurrency":-1}`, `{"rate":"100"}`, `{"rate":5}`, `{"concurency":4}`} {
+	for _, body := range []string{`{"concurrency":-1}`, `{"rate":"100"}`, `{"rate":5}`, `{"fair":"yes"}`, `{"concurency":4}`} {
 		if a := s.do("PUT", path[1:], strings.NewReader(body)); a.status != http.StatusUnprocessableEntity {
 			t.Errorf("%s: %d %s", body, a.status, a.body)
 		}

@@ -37,9 +37,14 @@ func (c *Catalog) Programs(ctx context.Context) (jobs.Programs, error) {
 	return c.registry.Programs(ctx)
 }
 
-// Limits returns the limits in effect.
+// Limits returns the limits on concurrency and rate that are in effect.
 func (c *Catalog) Limits(ctx context.Context) (jobs.KindLimits, error) {
 	return c.registry.Limits(ctx)
+}
+
+// LimitSettings returns what operators have set for each kind, including Fair.
+func (c *Catalog) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
+	return c.registry.LimitSettings(ctx)
 }
 
 // Allows returns an error if a job conflicts with the registered programs. See web.Registry.

@@ -7,7 +7,7 @@ import (
 	"workmanager/jobs"
 )
 
-// SetLimit replaces the limit of l.Kind. If l has neither a concurrency nor a rate, it clears the limit. Such an empty
+// SetLimit replaces the limit of l.Kind. If l sets nothing, it clears the limit. Such an empty
 // limit is stored too, so that it wins over an earlier limit that the peer accepted during a partition.
 func (r *Registrar) SetLimit(ctx context.Context, l jobs.KindLimit) (jobs.Durability, error) {
 	if err := l.Check("body"); err != nil {

@@ -5,4 +5,6 @@ package api
 type KindLimit struct {
 	Concurrency int    `json:"concurrency,omitempty"` // the maximum number of running jobs
 	Rate        string `json:"rate,omitempty"`        // attempts started per period, such as "100/1m"
+	// Fair makes the labels of the kind's jobs take turns. It is not reported in a status or a list of kinds.
+	Fair bool `json:"fair,omitempty"`
 }

@@ -14,7 +14,7 @@ import { Schedules } from "./schedules.js";
 
 /**
  * @typedef {import("./activity.js").DelayedJob} DelayedJob
- * @typedef {{concurrency?: number, rate?: string}} Limit
+ * @typedef {{concurrency?: number, rate?: string, fair?: boolean}} Limit
  * @typedef {{queued: number, leased: number, failed: number, completed: number, cancelled: number}} Totals
  * @typedef {{kind: string, program?: string, totals: Totals, workers: string[], delayed?: number, retrying?: number, overdue?: number, limit?: Limit}} Kind
  * @typedef {{job: {id: string}, when: string, note?: unknown}} Row
@@ -85,6 +85,7 @@ function OpenJobs({ kind, activity }) {
 function LimitForm({ url, limit }) {
   const [concurrency, setConcurrency] = useState(String(limit.concurrency ?? ""));
   const [rate, setRate] = useState(limit.rate ?? "");
+  const [fair, setFair] = useState(Boolean(limit.fair));
   const [error, setError] = useState("");
   /** @param {Event} e */
   const save = async (e) => {
@@ -93,7 +94,7 @@ function LimitForm({ url, limit }) {
       setError(`Invalid number of jobs "${concurrency}"; give a whole number, or nothing for no limit.`);
       return;
     }
-    const wanted = { concurrency: Number(concurrency), rate: rate.trim() };
+    const wanted = { concurrency: Number(concurrency), rate: rate.trim(), fair: fair || undefined }; // an older node refuses the field "fair"
     try {
       await call("PUT", url, wanted);
     } catch (refusal) {
@@ -101,7 +102,7 @@ function LimitForm({ url, limit }) {
       return;
     }
     setError("");
-    notify(wanted.concurrency || wanted.rate ? "The limit is saved." : "The limit is removed.");
+    notify(wanted.concurrency || wanted.rate || fair ? "The limit is saved." : "The limit is removed.");
     refresh();
   };
   /** @param {(value: string) => void} set */
@@ -111,6 +112,7 @@ function LimitForm({ url, limit }) {
       <input type="text" id="concurrency" inputmode="numeric" placeholder="no limit" autocomplete="off" value=${concurrency} onInput=${onInput(setConcurrency)} /></div>
     <div><label for="rate">Starts per period</label>
       <input type="text" id="rate" placeholder="no limit" autocomplete="off" aria-describedby="rate-hint" value=${rate} onInput=${onInput(setRate)} /></div>
+    <label><input type="checkbox" id="fair" checked=${fair} onChange=${() => setFair(!fair)} /> Fair: labels take turns</label>
     <button type="submit" class="primary">Save</button>
   </form>
   <p class="hint" id="rate-hint">Write a rate as 100/1m or 5/s. Limits hold over all workers and both nodes.</p>
@@ -123,10 +125,11 @@ function Limits({ k }) {
   const [own, error] = useData(url, 5);
   const isOperator = state.you.role === "operator";
   const limit = describeLimit(k.limit ?? own);
-  return html`<${Card} id="limits" title="Limits" aside=${isOperator && html`<span class="sub">${limit ? "now " + limit : "none now"}</span>`}>
+  const summary = [limit, own?.fair && "fair"].filter(Boolean).join(", ");
+  return html`<${Card} id="limits" title="Limits" aside=${isOperator && html`<span class="sub">${summary ? "now " + summary : "none now"}</span>`}>
     <${Problem} error=${error} />
     ${isOperator && own && html`<${LimitForm} key=${JSON.stringify(own)} url=${url} limit=${own} />`}
-    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} An operator sets the limits.</p>`}
+    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} ${own?.fair && "Labels take turns. "}An operator sets the limits.</p>`}
   <//>`;
 }
 

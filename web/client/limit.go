@@ -19,7 +19,7 @@ func (c *Client) Limit(ctx context.Context, kind string) (api.KindLimit, error) 
 	return limit, err
 }
 
-// SetLimit replaces both fields of a kind's limit, and returns the limit in effect. The zero limit
+// SetLimit replaces all fields of a kind's limit, and returns the limit in effect. The zero limit
 // removes it. SetLimit requires operator rights and is idempotent.
 func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit) (api.KindLimit, error) {
 	path := kindPath(kind, "limit")

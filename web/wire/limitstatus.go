@@ -27,5 +27,5 @@ func LimitStatusOf(l *jobs.KindLimit) *api.KindLimit {
 	if l == nil {
 		return nil
 	}
-	return &api.KindLimit{Concurrency: l.Concurrency, Rate: l.Rate.String()}
+	return &api.KindLimit{Concurrency: l.Concurrency, Rate: l.Rate.String(), Fair: l.Fair}
 }
