@@ -98,6 +98,8 @@
 //	tasks_prefetch.go          reads many tasks for one transaction
 //	tasks_ready.go             searches for the next jobs, and leases them
 //	tasks_turns.go             makes kinds of equal priority take turns
+//	tasks_fair.go              sorts the jobs of fair kinds into lanes, by label
+//	tasks_fair_search.go       makes those lanes take turns
 //	tasks_reschedule.go        moves the start of a delayed job
 //	tasks_kind_counts.go       the statistics of each kind
 //	tasks_kind_list.go         the counts of all kinds in memory

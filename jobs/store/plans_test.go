@@ -91,6 +91,11 @@ func TestPlans(t *testing.T) {
 		"owned_ended_feed": {ownedEndedFeedSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
 		"ahead_task":       {aheadOfTaskSQL, "CO-ROUTINE (subquery-2); SEARCH t USING INDEX tasks_ready (kind=? AND class=? AND priority>?); SCALAR SUBQUERY 1; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SCAN (subquery-2)"},
 		"ahead_owned":      {ownedAheadOfTaskSQL, "CO-ROUTINE (subquery-2); SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=? AND priority>?); SCALAR SUBQUERY 1; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SCAN (subquery-2)"},
+		"ahead_fair":       {fairAheadOfTaskSQL, aheadInLanePlan("tasks_ready (kind=?")},
+		"ahead_fair_own":   {ownedFairAheadOfTaskSQL, aheadInLanePlan("tasks_ready_owner (owner=? AND kind=?")},
+		"lanes":            {lanesSQL, "SEARCH t USING INDEX tasks_fair (kind=? AND class=? AND priority=? AND lane>? AND lane<?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
+		"ready_rows":       {readyRowsSQL, "SEARCH tasks USING COVERING INDEX tasks_ready (kind=?)"},
+		"ready_labels":     {readyLabelsSQL, "SEARCH tasks USING INTEGER PRIMARY KEY (rowid=?); LIST SUBQUERY 1; SCAN json_each VIRTUAL TABLE INDEX 1:"},
 		"ready_heads":      {allHeadsSQL, headsPlan("tasks_ready (kind=?")},
 		"owned_heads":      {ownedHeadsSQL, headsPlan("tasks_ready_owner (owner=? AND kind=?")},
 		"count_ready":      {countReadySQL, "CO-ROUTINE (subquery-1); SEARCH tasks USING COVERING INDEX tasks_ready (kind=? AND class=?); SCAN (subquery-1)"},
@@ -137,6 +142,16 @@ func headsPlan(index string) string {
 		"CORRELATED SCALAR SUBQUERY 3", search + " AND class=? AND priority<?)",
 		"CORRELATED SCALAR SUBQUERY 4", search + " AND class>?)",
 		byN,
+	}, "; ")
+}
+
+// aheadInLanePlan returns the plan of aheadInLaneSQL, given the index and the first columns that it searches.
+func aheadInLanePlan(index string) string {
+	return strings.Join([]string{
+		"CO-ROUTINE (subquery-3); COMPOUND QUERY; LEFT-MOST SUBQUERY",
+		"SEARCH tasks USING COVERING INDEX " + index + " AND class=? AND priority>?)",
+		"UNION ALL; SEARCH t USING INDEX tasks_fair (kind=? AND class=? AND priority=? AND lane=? AND <expr><?)",
+		"SCALAR SUBQUERY 2; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SCAN (subquery-3)",
 	}, "; ")
 }
 

@@ -46,10 +46,10 @@ func newStore(dir string, lock *os.File, opt Options) *Store {
 	s.Browser = &Browser{core: c}
 	s.ResultQueue = &ResultQueue{core: c}
 	s.JobTable = &JobTable{core: c, browser: s.Browser}
-	s.TaskTable = &TaskTable{core: c, browser: s.Browser}
+	s.Registry = &Registry{core: c, blobs: s.Blobs}
+	s.TaskTable = &TaskTable{core: c, browser: s.Browser, registry: s.Registry}
 	s.Leases = &Leases{core: c, tasks: s.TaskTable, blobs: s.Blobs}
 	s.Replica = &Replica{core: c, jobTable: s.JobTable, tasks: s.TaskTable, blobs: s.Blobs}
-	s.Registry = &Registry{core: c, blobs: s.Blobs}
 	c.w = newWriter(s)
 	return s
 }
@@ -68,6 +68,7 @@ type core struct {
 	timing    timing
 
 	outages outages
+	fair    fairKinds
 
 	ops     chan *op
 	running atomic.Bool
@@ -116,6 +117,7 @@ type ResultQueue struct {
 type TaskTable struct {
 	*core
 	browser  *Browser
+	registry *Registry
 	deferred deferredSet
 }
 

@@ -76,7 +76,7 @@ UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, outp
 var insertTasksSQL = insertsByRowCount(func(rows int) string {
 	return `
 INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, small_input, small_output,
-  kind, owner, priority, input, input_size, files, created_at, name, turn, group_key) VALUES ` + repeat(rows, "("+repeat(22, "?")+")")
+  kind, owner, priority, input, input_size, files, created_at, name, turn, group_key, lane) VALUES ` + repeat(rows, "("+repeat(23, "?")+")")
 })
 
 // taskWriter holds the tasks that the open transaction has used, and writes them.
@@ -92,6 +92,7 @@ type taskWriter struct {
 	leased   *leaseCache
 	versions *taskVersions
 	release  *protocolVersions
+	fair     *fairKinds
 
 	lastTask int64 // upper bound on the row numbers of tasks
 
@@ -279,13 +280,18 @@ func (w *taskWriter) enterPhase(t *cachedTask, oldPhase jobs.Phase, oldMember me
 // unhold makes the held task of m ready, at the given position in the queue. The change is not replicated:
 // the peer derives it too.
 //
-// A task that the transaction has not loaded is changed in place. Reading, decoding and encoding it would
-// make BenchmarkGroups a sixth slower.
+// A task that the transaction has not loaded is changed in place, unless it needs a lane. Reading, decoding and
+// encoding it would make BenchmarkGroups a sixth slower.
 func (w *taskWriter) unhold(m *member, kind string, turn int64) error {
 	w.kinds.markReady(kind, m.group.owner)
 	w.kinds.countPhase(kind, jobs.Held, jobs.Ready)
 	if err := w.members.activate(m); err != nil {
 		return err
+	}
+	if w.fair.hasLanes(kind) {
+		if _, err := w.edit(m.n); err != nil {
+			return err
+		}
 	}
 	t := w.byN[m.n]
 	if t == nil {
@@ -350,7 +356,7 @@ func (w *taskWriter) flush() error {
 }
 
 func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
-	args := make([]any, 0, 22*min(len(tasks), maxInsertRows))
+	args := make([]any, 0, 23*min(len(tasks), maxInsertRows))
 	for group := range slices.Chunk(tasks, maxInsertRows) {
 		args = args[:0]
 		for _, t := range group {
@@ -359,7 +365,7 @@ func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
 			}
 			args = append(t.appendTaskArgs(args), t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
 				blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name, intIf(t.newTurn != 0, t.newTurn),
-				textIf(t.Group.Key != "", t.Group.Key))
+				textIf(t.Group.Key != "", t.Group.Key), w.laneArg(t))
 			t.newTurn = 0
 			t.groupKey = t.Group.Key
 		}
@@ -374,6 +380,11 @@ func (w *taskWriter) updateTask(t *cachedTask) error {
 	if t.groupKey != t.Group.Key { // a merge has changed the group
 		t.groupKey = t.Group.Key
 		if err := w.db.exec(setGroupSQL, t.n, textIf(t.groupKey != "", t.groupKey)); err != nil {
+			return err
+		}
+	}
+	if t.Phase == jobs.Ready && w.fair.hasLanes(t.kind) {
+		if err := w.db.exec(setLaneSQL, t.n, int64(t.lane())); err != nil {
 			return err
 		}
 	}

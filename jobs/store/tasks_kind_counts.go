@@ -280,14 +280,34 @@ SELECT count(*) FROM (SELECT 1 FROM tasks AS t INDEXED BY tasks_ready_owner
 WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
 )
 
+// aheadInLaneSQL counts the jobs of higher priorities, and the earlier jobs of lane ?6. Each is one range of an index.
+func aheadInLaneSQL(ofOwner string) string {
+	const ofClass = `phase = 0 AND kind = ?1 AND class = ?5`
+	return `
+SELECT count(*) FROM (SELECT 1 FROM tasks WHERE ` + ofClass + ofOwner + ` AND priority > ?2
+UNION ALL SELECT 1 FROM tasks AS t INDEXED BY tasks_fair WHERE ` + ofClass + ofOwner + ` AND priority = ?2 AND lane = ?6
+  AND ` + turnOrder + ` < (SELECT ` + turnOrder + ` FROM tasks AS t WHERE n = ?3) LIMIT ?4)`
+}
+
+var (
+	fairAheadOfTaskSQL      = aheadInLaneSQL("")
+	ownedFairAheadOfTaskSQL = aheadInLaneSQL(" AND owner IS NOT NULL AND owner = ?7")
+)
+
 // AheadOfTask counts, up to limit, the jobs with j's kind and resource class that will be leased
-// before j. With an owner, only the owner's jobs count.
+// before j. With an owner, only the owner's jobs count. In a fair kind, the other labels of j's priority do not count.
 func (s *TaskTable) AheadOfTask(ctx context.Context, j jobs.Job, owner string, limit int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
 		return 0, err
 	}
-	query, args := byOwner(owner, aheadOfTaskSQL, ownedAheadOfTaskSQL, j.Kind, j.Priority, t.n, limit, int64(t.Needs.Class()))
+	all, owned := aheadOfTaskSQL, ownedAheadOfTaskSQL
+	args := []any{j.Kind, j.Priority, t.n, limit, int64(t.Needs.Class())}
+	if s.IsFair(j.Kind) {
+		all, owned = fairAheadOfTaskSQL, ownedFairAheadOfTaskSQL
+		args = append(args, int64(t.lane()))
+	}
+	query, args := byOwner(owner, all, owned, args...)
 	err = s.read.QueryRowContext(ctx, query, args...).Scan(&n)
 	return n, s.readError("count the jobs ahead in the queue", err)
 }

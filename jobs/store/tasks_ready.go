@@ -53,11 +53,14 @@ func (sc readyScope) condition() string {
 	return readyOfOwner
 }
 
-// readyClass selects the ready jobs of a class. A memory of 0 means no limit.
+// readyClass selects the ready jobs of a class. A memory of 0 means no limit. Unless lane is 0, it selects
+// only the jobs with that lane and priority.
 type readyClass struct {
 	readyScope
-	class  jobs.Class
-	memory int64
+	class    jobs.Class
+	memory   int64
+	priority int
+	lane     lane
 }
 
 // ReadyJob is a program job that could be leased when a search read it.
@@ -69,6 +72,7 @@ type ReadyJob struct {
 	n        int64
 	priority int
 	turn     int64     // see turnOrder
+	lane     lane      // set by Take if labels take turns
 	stored   storedJob // saves a second read when the job is leased
 	version  uint64    // see taskVersions
 }
@@ -92,9 +96,18 @@ func (s *TaskTable) readyClasses(ctx context.Context, sc readyScope) ([]jobs.Cla
 }
 
 // readyJobs returns the first limit jobs of a class.
-func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out []*ReadyJob, _ error) {
+func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) ([]*ReadyJob, error) {
+	if c.lane != 0 {
+		return s.readLanes(ctx, c, c.lane-1, c.lane, limit)
+	}
+	return s.readReady(ctx, c, limit, readySQL(c.condition()))
+}
+
+// readReady returns the first limit jobs of a query. Its parameters are those of readySQL, followed by more.
+func (s *TaskTable) readReady(ctx context.Context, c readyClass, limit int, query string, more ...any) (out []*ReadyJob, _ error) {
+	args := append([]any{c.kind, c.owner, int64(c.class), cmp.Or(c.memory, math.MaxInt64)}, more...)
 	version := s.versions.current.Load()
-	err := sqlrows.Each(ctx, s.shortQuery, readySQL(c.condition()), func(r scanner) error {
+	err := sqlrows.Each(ctx, s.shortQuery, query, func(r scanner) error {
 		var turn int64
 		stored, err := scanStoredJob(r, &turn)
 		if err != nil {
@@ -106,7 +119,7 @@ func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out
 			return sqlrows.ErrStop
 		}
 		return nil
-	}, c.kind, c.owner, int64(c.class), cmp.Or(c.memory, math.MaxInt64))
+	}, args...)
 	return out, s.readError("look for a job to lease", err)
 }
 
@@ -121,6 +134,10 @@ type Search struct {
 	taken   map[int64]bool // row numbers of the jobs that Take has returned
 
 	numClasses int // number of classes in all scopes; the initial reads divide want among the classes
+
+	// These are nil until a job of a fair kind is taken.
+	cursors   map[cursorKey]lane  // overrides Turns.lanes
+	nextLanes map[readyClass]lane // the results of nextLane
 }
 
 // readyList holds the first ready jobs of a class.
@@ -165,8 +182,8 @@ func (s *Search) eachClass(ctx context.Context, q *jobs.LeaseQuery, f func(ready
 }
 
 // Take removes from the search the next job that matches q, fits the worker and is not skipped: highest
-// priority first, then the kind that was served longest ago (see Turns), then oldest first. The job is nil if there is
-// none. The function skip may be called for later jobs too, and may block.
+// priority first, then the kind that was served longest ago (see Turns), then oldest first. In a fair kind,
+// the labels take turns. The job is nil if there is none. The function skip may be called for later jobs too, and may block.
 func (s *Search) Take(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, skip func(*ReadyJob) bool) (next *ReadyJob, _ error) {
 	err := s.eachClass(ctx, q, func(c readyClass) error {
 		j, err := s.first(ctx, c, q.Has.Memory, skip)
@@ -175,6 +192,9 @@ func (s *Search) Take(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, ski
 		}
 		return err
 	})
+	if err == nil && next != nil && turns != nil && s.tasks.IsFair(next.Kind) {
+		next, err = s.nextInTurn(ctx, q, turns, next, skip)
+	}
 	if err != nil || next == nil {
 		return nil, err
 	}
@@ -203,13 +223,24 @@ func (s *Search) first(ctx context.Context, c readyClass, memory int64, skip fun
 		if l.isAll || l.limit == maxReady {
 			return nil, nil
 		}
-		limit := min(max(4*l.limit, s.want/s.numClasses+1), maxReady)
+		limit := s.nextLimit(c, l)
 		read, err := s.tasks.readyJobs(ctx, c, limit)
 		if err != nil {
 			return nil, err
 		}
 		*l = readyList{read, limit, len(read) < limit}
 	}
+}
+
+// nextLimit returns how many jobs to read for l. It divides want among the classes, or among the lanes seen so far.
+func (s *Search) nextLimit(c readyClass, l *readyList) int {
+	if !s.tasks.IsFair(c.kind) {
+		return min(max(4*l.limit, s.want/s.numClasses+1), maxReady)
+	}
+	if l.limit == 0 { // most jobs will come from the lists of lanes
+		return 2
+	}
+	return min(max(4*l.limit, s.want/max(s.numClasses, len(s.nextLanes))+1), maxReady)
 }
 
 // trim removes the jobs that are already taken from the front of l.

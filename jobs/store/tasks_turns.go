@@ -1,10 +1,15 @@
 package store
 
 // Turns schedules kinds round-robin: among jobs of equal priority, the kind that was served longest ago goes
-// first. A nil *Turns prefers no kind. Turns is not safe for concurrent use.
+// first. Within a fair kind, it schedules the labels round-robin too. A nil *Turns prefers no kind and no
+// label. Turns is not safe for concurrent use.
 type Turns struct {
+	// LabelsOnly turns off the round-robin among kinds.
+	LabelsOnly bool
+
 	count uint64
 	last  map[turnKey]uint64 // the value of count when each kind was last served
+	lanes map[turnKey]lane   // the lane of each fair kind's latest lease
 }
 
 // turnKey includes the priority, so that a kind's urgent jobs do not use up the turns of its other jobs.
@@ -13,16 +18,30 @@ type turnKey struct {
 	priority int
 }
 
-// Record notes that the kind of j has had its turn.
-func (t *Turns) Record(j *ReadyJob) {
-	if t == nil {
+func (j *ReadyJob) turnKey() turnKey { return turnKey{j.Kind, j.priority} }
+
+// recordKind notes that the kind of j has had its turn.
+func (t *Turns) recordKind(j *ReadyJob) {
+	if t == nil || t.LabelsOnly {
 		return
 	}
 	if t.last == nil {
 		t.last = map[turnKey]uint64{}
 	}
 	t.count++
-	t.last[turnKey{j.Kind, j.priority}] = t.count
+	t.last[j.turnKey()] = t.count
+}
+
+// RecordLease notes that the label of j has had its turn. Call it only for a committed lease, so that a refusal
+// costs no turn.
+func (t *Turns) RecordLease(j *ReadyJob) {
+	if t == nil || j.lane == 0 {
+		return
+	}
+	if t.lanes == nil {
+		t.lanes = map[turnKey]lane{}
+	}
+	t.lanes[j.turnKey()] = j.lane
 }
 
 // lastTurn returns the number of the latest turn of j's kind, or 0.
@@ -30,5 +49,5 @@ func (t *Turns) lastTurn(j *ReadyJob) uint64 {
 	if t == nil {
 		return 0
 	}
-	return t.last[turnKey{j.Kind, j.priority}]
+	return t.last[j.turnKey()]
 }

@@ -67,7 +67,7 @@ func newDispatcher(cfg *Config, catalog *Catalog, workers *Workers, peer *peerVi
 		log:       cfg.Log,
 		stopping:  make(chan struct{}),
 		queues:    waitQueues{of: map[jobFilter]*waitQueue{}, byKind: map[jobFilter]map[*waitQueue]bool{}},
-		turns:     turnTable{lists: map[turnList]*store.Turns{}},
+		turns:     turnTable{taskTable: cfg.Store.TaskTable, lists: map[turnList]*store.Turns{}},
 		disputes:  disputeTable{of: map[groupKey]dispute{}},
 		claims:    map[jobs.ID]claim{},
 	}

@@ -145,7 +145,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 	if err := r.restrictKinds(ctx, &q); err != nil {
 		return err
 	}
-	turns := d.turns.of(r.queue, q.Has)
+	w.turns = d.turns.of(r.queue, q.Has)
 	hasDeclined := false
 	declines := func(j *store.ReadyJob) bool {
 		declines := !r.choice.isForSubmitter(j) && r.choice.shouldSkip(ctx, q.Worker, j)
@@ -156,7 +156,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		if err := r.excludeKindsAtLimit(ctx, &q); err != nil { // only the first call can fail
 			return err
 		}
-		j, err := r.search.Take(ctx, &q, turns, declines)
+		j, err := r.search.Take(ctx, &q, w.turns, declines)
 		switch {
 		case err != nil && n == 0:
 			return err
@@ -170,7 +170,7 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		case r.choice.isForSubmitter(j) || d.leases.AwaitsRoom(j.ID) || !d.mayLease(j.ID) || !r.choice.admit(q.Worker, j) || !r.reserve(j):
 			r.hasSkipped = true // the job is skipped for all waiters
 		default:
-			turns.Record(j)
+			r.search.Record(w.turns, j)
 			r.grants = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL, EnforceTimeout: q.EnforceTimeout})
 			r.grantWaiters = append(r.grantWaiters, w)
 			w.isRetry, n = true, n+1 // the waiter is retried unless commit gives it a lease
@@ -254,6 +254,7 @@ func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 	for i, w := range r.grantWaiters {
 		if w.err = err; err == nil && leases[i] != nil {
 			w.leases = append(w.leases, *leases[i])
+			w.turns.RecordLease(r.grants[i].Job)
 		} else {
 			r.hasSkipped = true // the job may still be ready when the claim expires
 		}

@@ -13,6 +13,8 @@ const maxTurnLists = 1024
 // turnTable holds the round-robin state of each list of kinds that workers request. A waitQueue cannot hold it,
 // because a queue is deleted with its last request. A turnTable is safe for concurrent use.
 type turnTable struct {
+	taskTable *store.TaskTable
+
 	mu    sync.Mutex // guards lists
 	lists map[turnList]*store.Turns
 }
@@ -25,9 +27,9 @@ type turnList struct {
 }
 
 // of returns the round-robin state for those workers of a queue that have the given resources. It returns nil unless the
-// queue is for several kinds. Only the running round of the queue may use the state.
+// queue is for a list of kinds, or may get a fair kind. Only the running round of the queue may use the state.
 func (t *turnTable) of(q *waitQueue, resources jobs.Needs) *store.Turns {
-	if !q.isList() {
+	if !q.isList() && !t.matchesFairKind(q.kind) {
 		return nil
 	}
 	t.mu.Lock()
@@ -42,6 +44,14 @@ func (t *turnTable) of(q *waitQueue, resources jobs.Needs) *store.Turns {
 			break
 		}
 	}
-	t.lists[key] = new(store.Turns)
+	t.lists[key] = &store.Turns{LabelsOnly: !q.isList()}
 	return t.lists[key]
+}
+
+// matchesFairKind reports whether a request for a kind may get jobs of a fair kind. The empty kind matches all.
+func (t *turnTable) matchesFairKind(kind string) bool {
+	if kind == "" {
+		return t.taskTable.HasFairKinds()
+	}
+	return t.taskTable.IsFair(kind)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 )
 
 // Lease requests that ask for the same jobs wait in one queue. When a request arrives or a job becomes
@@ -43,6 +44,7 @@ type waiter struct {
 	done  chan struct{} // closed when leases and err are final
 
 	// Set by the round that holds the waiter.
+	turns   *store.Turns
 	leases  []jobs.TaskLease
 	err     error
 	isRetry bool // the round did not reach the waiter, or chose a job that could not be leased

@@ -44,7 +44,7 @@
 //	dispatcher_waiters.go          the queues of long polls
 //	dispatcher_round.go            matches a queue with the ready jobs, and commits the leases
 //	dispatcher_round_limits.go     applies the limits of kinds to a round
-//	dispatcher_turns.go            round-robin among a worker's kinds
+//	dispatcher_turns.go            round-robin among a worker's kinds, and among labels
 //	dispatcher_limiters.go         counts the leases and starts of each kind that has a limit
 //	dispatcher_permits.go          asks both nodes for room under a limit
 //	dispatcher_peer.go             claims an attempt at both nodes, and exchanges workers and free space

@@ -106,6 +106,7 @@ func (t *Tasks) Run(ctx context.Context) error {
 	wg.Go(func() { t.Runs.forwardHeartbeats(ctx) })
 	wg.Go(func() { t.Cron.fireSlots(ctx) })
 	wg.Go(func() { t.Cron.watchFailing(ctx) })
+	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.sortFair(ctx) }) })
 	// Reading the clock separately keeps a slow Step from looking like a frozen process.
 	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.expirer.freezes.observe(t.cfg.Now) }) })
 	runEvery(ctx, stepInterval, func() {
@@ -115,6 +116,14 @@ func (t *Tasks) Run(ctx context.Context) error {
 	})
 	t.Dispatcher.awaitGrants()
 	return nil
+}
+
+// sortFair is not part of Step, because sorting a large backlog takes seconds.
+func (t *Tasks) sortFair(ctx context.Context) {
+	table := t.cfg.Store.TaskTable
+	if err := table.SortFair(ctx); err != nil && ctx.Err() == nil && table.Err() == nil {
+		t.cfg.Log.Warn("cannot sort the jobs of a fair kind; will retry", "err", err)
+	}
 }
 
 // Step does the periodic work of the parts once. Above all, it expires leases, retry delays, blobs and

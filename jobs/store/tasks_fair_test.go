@@ -1,0 +1,201 @@
+package store
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// laneNode is a store with jobs of the kind "k". A job's name is its label, which is one letter, and a digit.
+type laneNode struct {
+	*groupNode
+	count byte
+}
+
+func newLaneNode(t *testing.T) *laneNode { return &laneNode{groupNode: newGroupNode(t, "a", 0)} }
+
+func (n *laneNode) add(o jobs.Order) jobs.Job {
+	n.t.Helper()
+	n.count++
+	n.now = n.now.Add(time.Millisecond)
+	o.ID = jobs.ID{n.count}
+	out := must(n.TaskTable.Submit(n.t.Context(), []jobs.Order{o}))(n.t)
+	n.ok(out[0].Err)
+	return out[0].Job
+}
+
+// addAll submits a job like o for each of the names, and returns the last.
+func (n *laneNode) addAll(names string, o jobs.Order) (last jobs.Job) {
+	n.t.Helper()
+	if o.Action.Kind == "" {
+		o.Action.Kind = "k"
+	}
+	for name := range strings.FieldsSeq(names) {
+		o.Name, o.Tags.Label = name, name[:1]
+		last = n.add(o)
+	}
+	return last
+}
+
+func (n *laneNode) setFair(isFair bool) {
+	n.t.Helper()
+	n.add(jobs.KindLimit{Kind: "k", Fair: isFair}.Order())
+	n.ok(n.TaskTable.SortFair(n.t.Context()))
+}
+
+// round leases up to limit jobs in one search, and returns their names.
+func (n *laneNode) round(q jobs.LeaseQuery, turns *Turns, limit int) (names []string) {
+	n.t.Helper()
+	search := n.TaskTable.NewSearch(limit)
+	var grants []Grant
+	for len(grants) < limit {
+		j := must(search.Take(n.t.Context(), &q, turns, func(j *ReadyJob) bool { return j.Task.Name[0] == 'x' }))(n.t)
+		if j == nil {
+			break
+		}
+		search.Record(turns, j)
+		grants = append(grants, Grant{Job: j, Worker: "w", TTL: time.Hour})
+	}
+	for i, l := range must(n.Leases.LeaseReady(n.t.Context(), grants))(n.t) {
+		turns.RecordLease(grants[i].Job)
+		names = append(names, l.Task.Name)
+	}
+	return names
+}
+
+// wantOrder leases all jobs that match q, limit per search, except those with the label x.
+func (n *laneNode) wantOrder(q jobs.LeaseQuery, limit int, want string) {
+	n.t.Helper()
+	var got []string
+	turns := &Turns{LabelsOnly: true}
+	for names := n.round(q, turns, limit); len(names) > 0; names = n.round(q, turns, limit) {
+		got = append(got, names...)
+	}
+	if got := strings.Join(got, " "); got != want {
+		n.t.Errorf("in rounds of %d: leased %s, want %s", limit, got, want)
+	}
+}
+
+// The cyclic order of the labels is that of their hashes: a, d, x, c, b.
+func TestFair_labelsTakeTurns(t *testing.T) {
+	var plain jobs.Order
+	ofKind := jobs.LeaseQuery{Kind: "k"}
+	for _, c := range []struct {
+		name  string
+		fill  func(*laneNode)
+		query jobs.LeaseQuery
+		want  string
+	}{
+		{"set before the submits", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2 a3 a4 b1 b2 c1", plain)
+		}, ofKind, "a1 c1 b1 a2 b2 a3 a4"},
+		{"set over a backlog", func(n *laneNode) {
+			n.addAll("a1 a2 a3 a4 b1 b2 c1", plain)
+			n.setFair(true)
+		}, ofKind, "a1 c1 b1 a2 b2 a3 a4"},
+		{"after a restart", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2", plain)
+			n.ok(n.Close())
+			n.open()
+			n.addAll("b1", plain)
+		}, ofKind, "a1 b1 a2"},
+		{"switched off", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2 b1", plain)
+			n.setFair(false)
+			n.ok(n.Close())
+			n.open()
+		}, ofKind, "a1 a2 b1"},
+		{"priority first", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2 b1", plain)
+			n.addAll("c1 c2 d1", jobs.Order{Priority: 5})
+		}, ofKind, "c1 d1 c2 a1 b1 a2"},
+		{"skipped label", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("x1 a1 a2 x2 b1", plain)
+		}, ofKind, "a1 b1 a2"},
+		{"a label in two classes", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2 a3", plain)
+			n.addAll("b1", jobs.Order{Needs: jobs.Needs{Cores: 2}})
+			n.addAll("b2", plain)
+		}, ofKind, "a1 b1 a2 b2 a3"},
+		{"too little memory", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2", plain)
+			n.addAll("b1", jobs.Order{Needs: jobs.Needs{Memory: 1<<30 - 1}})
+			n.addAll("b2", jobs.Order{Needs: jobs.Needs{Memory: 1<<30 - 2}})
+		}, jobs.LeaseQuery{Kind: "k", Has: jobs.Needs{Memory: 1<<30 - 2}}, "a1 b2 a2"},
+		{"owners with the same label", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2", jobs.Order{Owner: "ann"})
+			n.addAll("a3", jobs.Order{Owner: "bob"})
+		}, ofKind, "a1 a3 a2"},
+		{"any kind of one owner", func(n *laneNode) {
+			n.setFair(true)
+			n.addAll("a1 a2 b1", jobs.Order{Owner: "ann"})
+			n.addAll("c1", jobs.Order{Owner: "bob"})
+			n.addAll("d1 d2 c2", jobs.Order{Owner: "ann", Action: jobs.Action{Kind: "other"}})
+		}, jobs.LeaseQuery{Owner: "ann"}, "a1 b1 a2 d1 d2 c2"},
+		{"a version", func(n *laneNode) {
+			n.addAll("a1 a2 b1", jobs.Order{Action: jobs.Action{Kind: "k@2"}})
+			n.setFair(true)
+		}, jobs.LeaseQuery{Kind: "k@2"}, "a1 b1 a2"},
+		{"leased at the switch", func(n *laneNode) {
+			n.addAll("a1 a2", plain)
+			n.addAll("b1", jobs.Order{Worker: "w", TTL: time.Second, Retries: 1})
+			n.setFair(true)
+			for range 2 { // the lease, and then any retry delay
+				n.now = n.now.Add(time.Hour)
+				n.ok(n.Leases.ExpireLeases(n.t.Context(), n.LeaseTime()))
+			}
+		}, ofKind, "a1 b1 a2"},
+		{"held at the switch", func(n *laneNode) {
+			n.addAll("a1 a2", plain)
+			first := n.addAll("b1", jobs.Order{Group: jobs.Group{Key: "g"}})
+			n.addAll("b2", jobs.Order{Group: jobs.Group{Key: "g"}})
+			n.setFair(true)
+			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
+			must(n.JobTable.Record(n.t.Context(), []Fact{{ID: first.ID, Apply: cancel}}))(n.t)
+		}, ofKind, "a1 b2 a2"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			for _, limit := range []int{1, 10} {
+				n := newLaneNode(t)
+				c.fill(n)
+				n.wantOrder(c.query, limit, c.want)
+			}
+		})
+	}
+}
+
+func TestFair_refusedLeaseCostsNoTurn(t *testing.T) {
+	n, q, turns := newLaneNode(t), jobs.LeaseQuery{Kind: "k"}, new(Turns)
+	n.setFair(true)
+	n.addAll("a1 a2 b1", jobs.Order{})
+	n.round(q, turns, 1)
+	search := n.TaskTable.NewSearch(1)
+	search.Record(turns, must(search.Take(t.Context(), &q, turns, func(*ReadyJob) bool { return false }))(t))
+	if got := n.round(q, turns, 1); got[0] != "b1" {
+		t.Errorf("leased %s, want b1", got)
+	}
+}
+
+func TestAheadOfTask_fairKindCountsOwnLabelAndHigherPriorities(t *testing.T) {
+	n := newLaneNode(t)
+	n.addAll("c1", jobs.Order{Owner: "bob", Priority: 1})
+	n.addAll("c2", jobs.Order{Owner: "ann", Priority: 1})
+	j := n.addAll("a1 a2 a3 b1 b2", jobs.Order{Owner: "ann"})
+	n.addAll("b3", jobs.Order{Owner: "ann"})
+	n.setFair(true)
+	for owner, want := range map[string]int{"": 3, "ann": 2} {
+		if got := must(n.TaskTable.AheadOfTask(t.Context(), j, owner, 100))(t); got != want {
+			t.Errorf("owner %q: %d jobs ahead, want %d", owner, got, want)
+		}
+	}
+}
