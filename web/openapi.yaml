@@ -340,7 +340,7 @@ paths:
       summary: List jobs, a page at a time.
       description: |
         Follow `cursor` while `more` is true. A page may be short or empty even if more jobs follow.
-        Queued jobs are listed node by node, in lease order. `apart` is set while the peer is down: jobs
+        Queued jobs are listed node by node, in lease order unless their kind is fair. `apart` is set while the peer is down: jobs
         submitted there may be missing, and jobs leased there are listed as queued.
 
         With a filter or an `order`, jobs are listed by age and the first page has `totals` for all

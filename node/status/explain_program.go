@@ -179,7 +179,8 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		return err
 	}
 	n := int64(visible)
-	e.Position, e.AtLeast = &n, visible == maxQueuePosition
+	isFair := r.store.TaskTable.IsFair(v.Kind) // if so, the counts omit the other labels of the job's priority
+	e.Position, e.AtLeast = &n, visible == maxQueuePosition || isFair
 	switch {
 	case len(offers) == 0 && len(excluded) > 0:
 		e.Text = fmt.Sprintf("Waiting: every worker that offers %s is quarantined.", v.Kind)
@@ -202,10 +203,15 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		e.Text = fmt.Sprintf("Waiting: %s.", unmetNeed(offers, needs))
 	case limit != nil && (limit.isFull() || kind.AtLimit):
 		limit.explain(e, ahead, kind.RunSeconds)
-		if n > 0 {
+		if isFair {
+			e.WaitSeconds = 0
+			addReason(e, "%s", describeTurn(n, v.Kind))
+		} else if n > 0 {
 			addReason(e, "Queued behind %s.", formatJobs(n, v.Kind))
 		}
 		return nil // more workers would not help
+	case isFair:
+		e.Text = describeTurn(n, v.Kind)
 	case ahead == 0:
 		e.Text = fmt.Sprintf("Next in the queue, waiting for a free %s worker.", v.Kind)
 	default:
@@ -231,6 +237,14 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		addReason(e, "%s", why)
 	}
 	return nil
+}
+
+// describeTurn describes the position of a job in a fair kind. ahead counts the jobs with its label or a higher priority.
+func describeTurn(ahead int64, kind string) string {
+	if ahead == 0 {
+		return fmt.Sprintf("Next of its label; the labels of %s take turns.", kind)
+	}
+	return fmt.Sprintf("Queued behind %s with its label or a higher priority; the labels of %s take turns.", jobs.Plural(ahead, "job"), kind)
 }
 
 // explainOtherClient explains a job whose kind a handler program serves for another client. Only operators see that

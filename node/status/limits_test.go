@@ -51,3 +51,27 @@ func TestStatus_backlogIsOldUnlessItWaitsOnlyForItsLimit(t *testing.T) {
 		t.Errorf("a hung job that occupies the limit hides the backlog: %+v", st.Kinds)
 	}
 }
+
+func TestExplain_fairKindCountsOnlyTheLabelAndEstimatesNoWait(t *testing.T) {
+	for want, limit := range map[string]jobs.KindLimit{
+		"take turns.":                           {Fair: true},
+		"1 of 1 allowed gzip jobs are running.": {Fair: true, Concurrency: 1},
+	} {
+		f, last := limited(t, limit)
+		other := f.order(jobs.Order{Tags: jobs.Tags{Label: "other"}})
+		must(0, f.store.TaskTable.SortFair(t.Context()))
+		f.expect(last, want, "Queued behind 9 jobs with its label or a higher priority; the labels of gzip take turns.")
+		f.expect(other, want, "Next of its label")
+		if e := must(f.Explain(t.Context(), last)); !e.AtLeast || e.WaitSeconds != 0 {
+			t.Errorf("got %+v; want a lower bound and no estimate", e)
+		}
+	}
+}
+
+func TestStatus_fairKindIsNotLimited(t *testing.T) {
+	f, _ := limited(t, jobs.KindLimit{Fair: true})
+	must(0, f.store.TaskTable.SortFair(t.Context()))
+	if st := f.status(); st.OldestQueuedAt == nil || st.Kinds[0].AtLimit || st.Kinds[0].Limit != nil {
+		t.Errorf("oldest %v, kinds %+v; want an old job and no limit", st.OldestQueuedAt, st.Kinds)
+	}
+}

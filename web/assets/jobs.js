@@ -13,10 +13,16 @@ export function percent(j) {
   return Math.min(99, Math.floor(100 * j.done / j.iterations)) + " %";
 }
 
+/** @param {{position: number, at_least?: boolean}} why */
+function describePosition({ position, at_least: isLowerBound }) {
+  if (position === 0) return isLowerBound ? "next of its label" : "next";
+  return (isLowerBound ? "at least " : "") + plural(position, "job") + " ahead";
+}
+
 /** A job's queue position, time left or duration, in a few words. */
 function left(j, why) {
   if (j.state === "leased") return why ? "" : j.eta ? about(j.eta) + " left" : "just started";
-  if (j.state === "queued") return !why ? "" : why.position === 0 ? "next" : (why.at_least ? "over " : "") + plural(why.position, "job") + " ahead";
+  if (j.state === "queued") return why ? describePosition(why) : "";
   return j.finished_at ? "after " + lasted(seconds(j.finished_at) - seconds(j.created_at)) : "";
 }
 

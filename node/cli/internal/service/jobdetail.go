@@ -75,6 +75,8 @@ func describePosition(e api.Explanation) string {
 	switch {
 	case e.Position == nil:
 		return ""
+	case e.AtLeast && *e.Position == 0: // only in a fair kind
+		return "next of its label"
 	case e.AtLeast:
 		return jobs.Commas(*e.Position) + " or more ahead"
 	}
