@@ -22,3 +22,21 @@ func TestPauses_wakeAllKindsAndAreNotJobs(t *testing.T) {
 		t.Errorf("the pause is listed or counted as a job: %v, %v", listed, s.Kinds())
 	}
 }
+
+func TestLimits_omitFair(t *testing.T) {
+	s := open(t, store.Options{})
+	for i, l := range []jobs.KindLimit{{Kind: "copy", Concurrency: 2, Fair: true}, {Kind: "copy@1", Fair: true}, {Kind: "mail", Fair: true}} {
+		l.ID = jobs.ID{byte(i + 1)}
+		if _, err := s.TaskTable.Submit(t.Context(), []jobs.Order{l.Order()}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	limits, err := s.Registry.Limits(t.Context())
+	if err != nil || len(limits) != 1 || limits[0].Concurrency != 2 || limits[0].Fair {
+		t.Errorf("Limits() = %+v, %v; want only the concurrency of copy", limits, err)
+	}
+	settings, err := s.Registry.LimitSettings(t.Context())
+	if err != nil || len(settings) != 3 || slices.ContainsFunc(settings, func(l jobs.KindLimit) bool { return !l.Fair }) {
+		t.Errorf("LimitSettings() = %+v, %v; want three fair kinds", settings, err)
+	}
+}

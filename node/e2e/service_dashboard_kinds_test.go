@@ -56,8 +56,10 @@ func TestDashboard_screensOfKinds(t *testing.T) {
 	m.fill("#rate", "often"+kb.Enter)
 	m.says("#limits .error", "often")
 	m.fill("#concurrency", "4")
+	m.holds(time.Minute, `(document.querySelector("#fair").click(), true)`)
 	m.fill("#rate", "100/1m"+kb.Enter)
 	m.says("#kind", "limited to 4 at once and 100/1m")
+	m.says("#limits", "100/1m, fair")
 	m.click("Close")
 	m.click("Pause")
 	m.fill("#ask-field", "maintenance"+kb.Enter)
@@ -84,7 +86,7 @@ func TestDashboard_screensOfKinds(t *testing.T) {
 	m.login("jonas")
 	m.open("#/kind/mail")
 	m.says("#completed-chart", "0 completed")
-	m.says("#limits", "Limited to 4 at once", "An operator")
+	m.says("#limits", "Limited to 4 at once", "Labels take turns. An operator")
 	if all := m.all(); strings.Contains(all, "greylisted") || strings.Contains(all, "Pause") {
 		t.Errorf("jonas sees what is mara's or an operator's:\n%s", all)
 	}
