@@ -40,6 +40,7 @@ const (
 	blobRoute  = "/peer/content"
 	claimRoute = "/peer/claim"
 	orderRoute = "/peer/order"
+	admitRoute = "/peer/admit"
 	peerRoute  = "/peer/"
 )
 

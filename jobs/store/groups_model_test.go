@@ -153,7 +153,9 @@ func (n *groupNode) check() (before map[jobs.ID]seenTask) {
 	before, n.seen = n.seen, map[jobs.ID]seenTask{}
 	n.ok(n.eachRow(n.t.Context(), "SELECT j.id, "+taskColumns+" FROM tasks AS t JOIN jobs AS j ON j.n = t.n", func(r scanner) error {
 		id, t, err := scanTaskWithID(r)
-		n.seen[id] = seenTask{t, id}
+		if !isRegistryKind(t.kind) {
+			n.seen[id] = seenTask{t, id}
+		}
 		return err
 	}))
 	held := map[string]int64{}
