@@ -124,11 +124,11 @@ func TestNotify(t *testing.T) {
 	})
 }
 
-// slowLog is a log in which each line about a finished migration step takes 12 s.
+// slowLog is a log in which the line about the end of the migration to schema 10 takes 12 s.
 type slowLog struct{}
 
 func (slowLog) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "migration step done") {
+	if strings.Contains(string(line), `"migration step done" step="schema 10"`) {
 		time.Sleep(12 * time.Second)
 	}
 	return len(line), nil
