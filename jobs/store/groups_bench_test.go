@@ -20,10 +20,14 @@ func BenchmarkGroups(b *testing.B) {
 			for b.Loop() {
 				s := mustOpen(b, b.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(off)"})
 				start := cpuTime(b)
-				submitToGroups(b, s, total, groups)
+				submitCopies(b, s, total, func(i int, o *jobs.Order) {
+					if groups > 0 {
+						o.Group.Key = fmt.Sprint("acct-", i%groups)
+					}
+				})
 				filled := cpuTime(b)
 				for range total / 50 {
-					runBatch(b, s, 50)
+					runBatch(b, s, nil, 50)
 				}
 				submitting += filled - start
 				draining += cpuTime(b) - filled
@@ -43,15 +47,14 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func submitToGroups(b *testing.B, s *store.Store, total, groups int) {
+// submitCopies submits total jobs in batches, after calling edit for each.
+func submitCopies(b *testing.B, s *store.Store, total int, edit func(int, *jobs.Order)) {
 	batch := make([]jobs.Order, 500)
 	for at := 0; at < total; at += len(batch) {
 		for i := range batch {
 			batch[i] = jobs.Order{Action: jobs.Action{Kind: "copy"}}
 			binary.BigEndian.PutUint32(batch[i].ID[:], uint32(at+i+1))
-			if groups > 0 {
-				batch[i].Group.Key = fmt.Sprint("acct-", (at+i)%groups)
-			}
+			edit(at+i, &batch[i])
 		}
 		if _, err := s.TaskTable.Submit(b.Context(), batch); err != nil {
 			b.Fatal(err)
@@ -60,14 +63,15 @@ func submitToGroups(b *testing.B, s *store.Store, total, groups int) {
 }
 
 // runBatch leases and completes n jobs.
-func runBatch(b *testing.B, s *store.Store, n int) {
+func runBatch(b *testing.B, s *store.Store, turns *store.Turns, n int) {
 	search := s.TaskTable.NewSearch(n)
 	grants := make([]store.Grant, n)
 	for i := range grants {
-		j, err := search.Take(b.Context(), &jobs.LeaseQuery{Kind: "copy"}, nil, func(*store.ReadyJob) bool { return false })
+		j, err := search.Take(b.Context(), &jobs.LeaseQuery{Kind: "copy"}, turns, func(*store.ReadyJob) bool { return false })
 		if j == nil {
 			b.Fatal("no job is ready: ", err)
 		}
+		search.Record(turns, j)
 		grants[i] = store.Grant{Job: j, Worker: "w", TTL: time.Hour}
 	}
 	leases, err := s.Leases.LeaseReady(b.Context(), grants)
@@ -76,6 +80,7 @@ func runBatch(b *testing.B, s *store.Store, n int) {
 	}
 	reports := make([]jobs.TaskReport, n)
 	for i, l := range leases {
+		turns.RecordLease(grants[i].Job)
 		reports[i] = jobs.TaskReport{Ticket: l.Ticket, Output: jobs.Delivered(jobs.EmptyContent)}
 	}
 	if _, err := s.Leases.Report(b.Context(), reports); err != nil {
