@@ -111,3 +111,21 @@ func TestMigration_memoryDoesNotGrowWithJobs(t *testing.T) {
 		t.Errorf("50,000 more jobs need %d MiB more memory, want at most 20", many-few)
 	}
 }
+
+// Migrated rows are shorter than the table's declaration.
+func TestMigration_oldJobsGetLanes(t *testing.T) {
+	n := &laneNode{groupNode: &groupNode{t: t, name: "a", woken: map[readyKind]bool{}}}
+	n.dir = schema7Store(t, 20, "UPDATE tasks SET phase = 0, due = NULL, kind = 'k'")
+	n.open()
+	defer n.Close()
+	n.setFair(true)
+	for query, want := range map[string]string{
+		"SELECT count(*) FROM tasks INDEXED BY tasks_fair WHERE phase = 0 AND lane IS NOT NULL": "20",
+		"PRAGMA integrity_check": "ok",
+	} {
+		var got string
+		if err := n.read.QueryRow(query).Scan(&got); err != nil || got != want {
+			t.Errorf("%s = %q, %v, want %q", query, got, err, want)
+		}
+	}
+}
