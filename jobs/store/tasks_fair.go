@@ -34,7 +34,7 @@ func hashBits(s string, bits int) lane {
 
 func (t *taskRow) lane() lane { return laneOf(t.owner, t.Tags.Label) }
 
-// fairState says which jobs of a kind have a lane.
+// fairState records which of a kind's jobs have a lane.
 type fairState uint8
 
 const (

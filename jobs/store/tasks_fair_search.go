@@ -53,7 +53,9 @@ func (s *Search) nextInTurn(ctx context.Context, q *jobs.LeaseQuery, turns *Turn
 	next := oldest
 	ofKind := jobs.LeaseQuery{Kind: oldest.Kind, Owner: q.Owner, Has: q.Has}
 	err := s.eachClass(ctx, &ofKind, func(c readyClass) error {
-		c.memory, c.priority, c.lane = q.Has.Memory, oldest.priority, cursor
+		c.memory = q.Has.Memory
+		c.priority = oldest.priority
+		c.lane = cursor
 		j, err := s.firstBetween(ctx, c, oldest.lane, skip) // oldest is the first job of its own lane
 		if j != nil && j.precedesAfter(cursor, next) {
 			next = j
