@@ -257,15 +257,15 @@ profile_of() {
 	fi
 }
 
-# rules_of GROUPS prints the rules of security groups, one a line: ID of the
-# rule, group, way, protocol, port, with whom.
-rules_of() {
-	call ec2 describe-security-group-rules --filters "Name=group-id,Values=$1" \
-		--query 'SecurityGroupRules[].[SecurityGroupRuleId,GroupId,IsEgress,IpProtocol,FromPort,ToPort,CidrIpv4,CidrIpv6,ReferencedGroupInfo.GroupId]' >"$tmp/list" || return 1
-	awk '{
-		with = ""
-		for (i = 7; i <= 9; i++) if ($i != "None") with = $i
-		port = $5 == $6 ? $5 : $5 "-" $6
-		print $1, $2, ($3 == "True" ? "out" : "in"), $4, port, with
-	}' "$tmp/list"
+# is_valid VALUE REGEXP reports whether a value is empty, or matches as a whole.
+is_valid() { [ -z "$1" ] || printf '%s' "$1" | LC_ALL=C tr '\n' ' ' | LC_ALL=C grep -Eqx "($2)"; }
+
+# words_not_in LIST WORDS prints the words that the list lacks.
+words_not_in() {
+	for word in $2; do
+		case " $1 " in *" $word "*) ;; *) printf '%s ' "$word" ;; esac
+	done
 }
+
+list_of() { printf '%s' "$1" | tr ' ' ','; }
+words_of() { printf '%s' "$1" | tr ',' ' '; }

@@ -74,6 +74,37 @@ upload() {
 
 # --- keys -------------------------------------------------------------------
 
+# find_keys makes the keys of the pair when the addresses of the nodes are known,
+# and a new certificate for a node whose addresses have changed.
+find_keys() {
+	hosts=$(for node in a b; do say "$node=$(of "$node" 4),$(of "$node" 5)"; done)
+	# shellcheck disable=SC2086 # words
+	set -- $hosts
+	if [ ! -d "$state/keys" ]; then
+		rm -rf "$state/keys.new"
+		"$program_here" init --out "$state/keys.new" --node "$1" --node "$2" -o json >"$tmp/made" 2>"$tmp/err" || failed 'cannot create the keys'
+		: >"$tmp/err"
+		for role in client operator worker; do
+			sed -n "s/^.*\"$role\": *\"\\([^\"]*\\)\".*/\\1/p" "$tmp/made" >"$state/keys.new/$role.token"
+			[ -s "$state/keys.new/$role.token" ] || failed "workmanager init created no $role token"
+		done
+		sed -n 's/^.*"fingerprint": *"\([^"]*\)".*/\1/p' "$tmp/made" >"$state/keys.new/fingerprint"
+		say "$hosts" >"$state/keys.new/hosts"
+		rm -f "$state/keys.new/client.env" # it names this folder
+		mv "$state/keys.new" "$state/keys"
+		found "created; CA fingerprint $(cat "$state/keys/fingerprint")"
+	elif [ "$hosts" != "$(cat "$state/keys/hosts")" ]; then
+		for host in $(words_not_in "$(tr '\n' ' ' <"$state/keys/hosts")" "$hosts"); do
+			"$program_here" init --renew --out "$state/keys" --node "$host" >/dev/null 2>"$tmp/err" || failed "cannot renew the certificate of node ${host%=*}"
+			found "renewed the certificate of node ${host%=*} for its new addresses"
+		done
+		: >"$tmp/err"
+		say "$hosts" >"$state/keys/hosts"
+	else
+		found "exist; CA fingerprint $(cat "$state/keys/fingerprint")"
+	fi
+}
+
 # deliver_keys comes before any restart, so that a revocation arrives even if a build fails.
 deliver_keys() {
 	for node in a b; do survey "$node"; done

@@ -162,13 +162,6 @@ choose_sizes() {
 	return 1
 }
 
-# offered TYPES prints the types that are offered in two zones, and fails if there are none.
-offered() {
-	for t in $1; do
-		[ "$(grep -c "^$t " "$tmp/offers" || true)" -lt 2 ] || printf '%s ' "$t"
-	done | sed 's/ $//' | grep .
-}
-
 no_worker_advice() {
 	if [ -z "$free_plan" ] && [ "$(node_vcpus)" -lt "$on_demand_free" ] && smaller_types=$(offered "$small_types"); then
 		say "pass --types $(list_of "$smaller_types") (one vCPU)"

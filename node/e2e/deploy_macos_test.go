@@ -2,10 +2,12 @@ package e2e
 
 import (
 	"cmp"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -76,6 +78,16 @@ func macProblems(script string) (lines []string) {
 	return lines
 }
 
+// deployScripts returns the names of setup.sh, teardown.sh and their parts.
+func deployScripts(t *testing.T) []string {
+	t.Helper()
+	names, err := fs.Glob(os.DirFS("../../scripts"), "*.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "lint.sh" })
+}
+
 func TestDeploy_scriptsRunOnMacOS(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []string{"x=$(while read -r a; do\ncase $a in b) ;; esac\ndone)", "a | sha256sum", "sed -i s/a/b/ f", "grep -vxFf a b", `sed 's/a\+//'`, "timeout 5 a", `print $1 == 2 ? "a" : "b"`} {
@@ -84,7 +96,7 @@ func TestDeploy_scriptsRunOnMacOS(t *testing.T) {
 		}
 	}
 	mac := newMacTools(t)
-	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh", "nodes.sh", "network.sh", "settings.sh", "package", "packaging/clients.sh", "packaging/man.sh"} {
+	for _, name := range append(deployScripts(t), "package", "packaging/clients.sh", "packaging/man.sh") {
 		file := "../../scripts/" + name
 		script, err := os.ReadFile(file)
 		if err != nil {

@@ -169,7 +169,7 @@ func TestDeploy_rights(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	want := []string{"ec2:CreateTags", "iam:TagRole", "iam:TagInstanceProfile", "iam:PassRole"} // of calls that make something with tags, and of a launch with a profile
-	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "quota.sh", "nodes.sh", "network.sh"} {
+	for _, name := range deployScripts(t) {
 		b, err := os.ReadFile("../../scripts/" + name)
 		if err != nil {
 			t.Fatal(err)

@@ -1,0 +1,39 @@
+# shellcheck shell=sh disable=SC2034,SC2154
+# The part of setup.sh that builds or copies the binaries.
+
+# find_programs puts the programs of the nodes, the workers and this machine in
+# the state folder.
+find_programs() {
+	mkdir -p "$state/bin"
+	program_here=$state/bin/workmanager
+	for arch in $node_arch $worker_arch; do
+		name=workmanager-linux-$arch
+		if [ -n "$binaries" ]; then
+			take "$binaries/$name" "$name"
+		else
+			build "$state/bin/$name" "$arch"
+		fi
+	done
+	if [ -n "$binaries" ]; then take "$binaries/workmanager" workmanager; else build "$program_here" ''; fi
+	check_settings "$program_here" || failed "'workmanager node --check' fails with this build and these settings; no node was changed"
+	found "$("$program_here" --version 2>/dev/null) for $node_arch$([ "$node_arch" = "$worker_arch" ] || printf ' and %s' "$worker_arch")"
+}
+
+take() {
+	[ -f "$1" ] || failed "$1: no such file"
+	cmp -s "$1" "$state/bin/$2" && return
+	cp "$1" "$state/bin/$2.new" || failed "cannot copy $1"
+	chmod 755 "$state/bin/$2.new"
+	mv "$state/bin/$2.new" "$state/bin/$2"
+}
+
+# build FILE ARCH builds this checkout for Linux, or without ARCH for this machine.
+build() {
+	command -v go >/dev/null 2>&1 || failed 'go is not installed: install Go, or pass --binaries with a folder of prebuilt binaries'
+	(
+		cd "$here/.."
+		[ -z "$2" ] || export GOOS=linux GOARCH="$2"
+		CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$1.new" .
+	) || failed "cannot build ${1##*/}"
+	mv "$1.new" "$1"
+}

@@ -1,0 +1,221 @@
+# shellcheck shell=sh disable=SC2034,SC2154
+# The part of setup.sh that lists and launches the nodes' instances, with their image and key pair.
+
+# find_images resolves each image once: the nodes must not resolve differently,
+# and a new one must not arrive overnight. A deployment that has an image keeps its release.
+find_images() {
+	[ -n "$(saved image_amd64)$(saved image_arm64)" ] || save debian 13
+	debian=$(saved debian)
+	debian=${debian:-12}
+	for arch in $node_arch $worker_arch; do
+		[ -z "$ami" ] || [ "$arch" = "$node_arch" ] || continue
+		[ -z "$(saved "image_$arch")" ] || continue
+		their=x86_64
+		[ "$arch" = amd64 ] || their=arm64
+		call ec2 describe-images --owners "$images" --filters "Name=name,Values=debian-$debian-$arch-2*" "Name=architecture,Values=$their" \
+			Name=root-device-type,Values=ebs Name=virtualization-type,Values=hvm Name=state,Values=available \
+			--query 'sort_by(Images,&CreationDate)[-1].[ImageId,RootDeviceName]' >"$tmp/image" || failed "cannot list the Debian images"
+		read -r image root <"$tmp/image"
+		[ "$image" != None ] || failed "no Debian $debian image for $arch in $region"
+		save "image_$arch" "$image $root"
+	done
+	read -r node_image node_root <<-IMAGE
+		$(saved "image_$node_arch")
+	IMAGE
+	read -r worker_image _ <<-IMAGE
+		$(saved "image_$worker_arch")
+	IMAGE
+	worker_image=${ami:-$worker_image}
+	found "nodes: Debian $debian, $node_image ($node_arch); workers: ${ami:-Debian $debian, $worker_image} ($worker_arch)"
+	[ -z "$new" ] || create_group node --dry-run >/dev/null || check_dry_run ec2:CreateSecurityGroup
+}
+
+find_key_pair() {
+	[ -f "$state/ssh_key" ] || {
+		ssh-keygen -q -t ed25519 -N '' -C "workmanager $cluster" -f "$state/ssh_key.new" </dev/null || failed 'ssh-keygen failed'
+		mv "$state/ssh_key.new.pub" "$state/ssh_key.pub"
+		mv "$state/ssh_key.new" "$state/ssh_key"
+	}
+	mine=$(sha256 <"$state/ssh_key.pub")
+	call ec2 describe-key-pairs --filters "$(ours)" --query "KeyPairs[].[KeyName,Tags[?Key=='workmanager:sum']|[0].Value]" >"$tmp/pair" || failed 'cannot list the key pairs'
+	read -r name sum <"$tmp/pair" || name=''
+	if [ -n "$name" ] && [ "$sum" = "$mine" ]; then
+		found "$name exists"
+		return
+	fi
+	if [ -n "$name" ]; then # its other half is lost, with a state folder
+		call ec2 delete-key-pair --key-name "$name" >/dev/null || failed "cannot delete key pair $name"
+		note "replacing a key pair whose private key is lost: nodes launched with it cannot be reached by ssh"
+	fi
+	call ec2 import-key-pair --key-name "wm-$cluster" --public-key-material "fileb://$state/ssh_key.pub" \
+		--tag-specifications "ResourceType=key-pair,Tags=$(tags node workmanager:sum "$mine")" >/dev/null || failed 'cannot create the key pair'
+	found "created wm-$cluster; the private key stays in $state"
+}
+
+# look_at_nodes notes the nodes: name, ID, state, private and public address,
+# subnet, number of the deployment, type, instance profile. Terminated instances are kept only
+# for that number.
+look_at_nodes() {
+	call ec2 describe-instances --filters "$(ours)" Name=tag:workmanager:role,Values=node \
+		--query "Reservations[].Instances[].[Tags[?Key=='workmanager:node']|[0].Value,InstanceId,State.Name,PrivateIpAddress,PublicIpAddress,SubnetId,Tags[?Key=='workmanager:deployment']|[0].Value,InstanceType,IamInstanceProfile.Arn]" >"$tmp/all" || return 1
+	awk '$3 != "terminated" && $3 != "shutting-down"' "$tmp/all" >"$tmp/nodes"
+}
+
+# of NODE FIELD is one of what look_at_nodes has noted.
+of() { awk -v n="$1" -v f="$2" '$1 == n { print $f; exit }' "$tmp/nodes"; }
+
+# look_at_running reads the type and volume size of existing nodes. --node-type and
+# --volume-gib apply to new nodes only.
+look_at_running() {
+	: >"$tmp/volumes"
+	[ -n "$cluster" ] && [ -z "$new" ] || return 0
+	look_at_nodes || failed 'cannot list the nodes'
+	call ec2 describe-volumes --filters "$(ours)" Name=tag:workmanager:role,Values=node \
+		--query "Volumes[].[Tags[?Key=='workmanager:node']|[0].Value,Size]" >"$tmp/volumes" || failed 'cannot list the volumes of the nodes'
+	for node in a b; do
+		[ "$(arch_of "$(type_of "$node")")" = "$node_arch" ] ||
+			usage_error "--node-type $node_type is for $node_arch, and node $node is a $(type_of "$node"), for $(arch_of "$(type_of "$node")"): a pair has one architecture; choose another type, or create a new deployment with another --state"
+		[ -z "$own_subnets" ] || [ -z "$(words_not_in "$(words_of "$own_subnets")" "$(of "$node" 6)")" ] ||
+			usage_error "--subnets $own_subnets: node $node is in $(of "$node" 6), and a deployment cannot move"
+	done
+}
+
+# type_of NODE and size_of NODE print the values of the existing node, or else of the flags.
+type_of() { of "$1" 8 | grep . || say "$node_type"; }
+size_of() { awk -v n="$1" '$1 == n { print $2; exit }' "$tmp/volumes" | grep . || say "$volume"; }
+
+# profile_on NODE prints the name of an existing node's instance profile.
+profile_on() { of "$1" 9 | sed -n 's|.*/||p'; }
+
+# replaced_nodes prints a, b, ab or nothing: the nodes whose disk is gone, and whose replacement
+# has not yet copied the peer's jobs. The setting "replaced" keeps them across interrupted runs.
+replaced_nodes() {
+	[ -d "$state/keys" ] || [ -n "$lost$(saved replaced)" ] || return 0 # no node has run yet
+	for name in a b; do
+		if [ -z "$(of "$name" 3)" ] || saved replaced | grep -q "$name"; then printf '%s' "$name"; fi
+	done
+}
+
+find_nodes() {
+	verification_tries=0
+	look_at_nodes || failed 'cannot list the nodes'
+	save replaced "$(replaced_nodes)"
+	for node in a b; do # no node is billed unless both are permitted
+		[ -z "$(of "$node" 3)" ] || continue
+		find_address "$node"
+		dry_launch "$node"
+	done
+	for node in a b; do
+		case $(of "$node" 3) in
+		'') launch "$node" ;;
+		stopped)
+			call ec2 start-instances --instance-ids "$(of "$node" 2)" >/dev/null || failed "cannot start node $node"
+			found "node $node $(of "$node" 2) was stopped; starting it"
+			;;
+		*) found "node $node $(of "$node" 2) exists" ;;
+		esac
+	done
+	looks=0
+	while :; do
+		look_at_nodes || failed 'cannot list the nodes'
+		[ "$(awk '$1 == "a" || $1 == "b"' "$tmp/nodes" | wc -l)" -le 2 ] || failed "one node has two instances: $(cut -f 1,2 "$tmp/nodes" | tr '\t\n' ' ,'); terminate one of them"
+		ready=yes
+		for node in a b; do
+			[ "$(of "$node" 3)" = running ] && [ "$(of "$node" 4)" != None ] && [ "$(of "$node" 5)" != None ] || ready=''
+		done
+		[ -z "$ready" ] || break
+		looks=$((looks + 1))
+		: >"$tmp/err"
+		[ "$looks" -lt "$patience" ] || failed "the nodes are not running: $(tr '\t\n' ' ,' <"$tmp/nodes")"
+		sleep "$pause"
+	done
+	for node in a b; do
+		found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"
+		release_spare_addresses "$node"
+	done
+}
+
+# run_instance NODE NUMBER ARGS... has the arguments of a node's launch and of its dry run.
+# A policy may require any of them, so the two must not differ.
+run_instance() {
+	network="--subnet-id $(subnet_of "$1") --security-group-ids $node_group --associate-public-ip-address"
+	[ ! -f "$tmp/interface.$1" ] || network="--network-interfaces DeviceIndex=0,NetworkInterfaceId=$(cat "$tmp/interface.$1")"
+	instance_tags=$(tags node workmanager:node "$1" workmanager:deployment "$2")
+	volume_tags=$(tags node workmanager:node "$1")
+	shift 2
+	# shellcheck disable=SC2086 # words
+	call ec2 run-instances "$@" --image-id "$node_image" --instance-type "$node_type" --count 1 \
+		$network --key-name "wm-$cluster" \
+		--iam-instance-profile "Name=$profile" --instance-initiated-shutdown-behavior stop \
+		--metadata-options HttpEndpoint=enabled,HttpTokens=required,HttpPutResponseHopLimit=1 \
+		--block-device-mappings "DeviceName=$node_root,Ebs={Encrypted=true,VolumeType=gp3,VolumeSize=$volume,DeleteOnTermination=true}" \
+		--tag-specifications "ResourceType=instance,Tags=$instance_tags" "ResourceType=volume,Tags=$volume_tags" \
+		--query 'Instances[0].[InstanceId,State.Name]'
+}
+
+# next_number NODE prints the number of the node's next instance.
+next_number() { awk -v n="$1" '$1 == n && $7 + 0 > max { max = $7 + 0 } END { print max + 1 }' "$tmp/all"; }
+
+# dry_launch NODE fails unless AWS permits the node's launch.
+dry_launch() {
+	tries=0
+	until run_instance "$1" "$(next_number "$1")" --dry-run >/dev/null; do
+		tries=$((tries + 1))
+		# The holder may be an interrupted run's instance, which only the launch's client token finds.
+		[ "$(code)" != InvalidNetworkInterface.InUse ] || break
+		wait_to_retry && continue
+		check_dry_run ec2:RunInstances
+		break
+	done
+}
+
+# wait_to_retry sleeps if the error of the last launch passes by itself. It fails for other
+# errors, and after too many tries.
+wait_to_retry() {
+	case $(code):$(cat "$tmp/err") in
+	InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidNetworkInterfaceID.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
+		[ "$tries" -lt 24 ] || return 1
+		sleep "$pause"
+		;;
+	InvalidNetworkInterface.InUse:*) # until the previous instance has terminated
+		[ "$tries" -lt 48 ] || return 1
+		sleep "$pause"
+		;;
+	PendingVerification:*)
+		[ "$verification_tries" -gt 0 ] || found "$unverified Retrying for 15 minutes; you can also interrupt setup and run it again later."
+		verification_tries=$((verification_tries + 1))
+		[ "$verification_tries" -le 15 ] || return 1
+		sleep "$settle"
+		;;
+	*) return 1 ;;
+	esac
+}
+
+# launch NODE launches a node. The client token makes retries idempotent. Its number
+# is incremented when the node's previous instance is gone, because AWS does not launch again
+# for a used token. It is also incremented when a launch that failed for lack of capacity
+# has bound the token to other parameters.
+launch() {
+	waited=''
+	number=$(next_number "$1")
+	tries=0
+	while :; do
+		id=$(run_instance "$1" "$number" --client-token "wm-$cluster-node-$1-$number") && case $id in *terminated | *shutting-down) number=$((number + 1)) && continue ;; *) break ;; esac
+		tries=$((tries + 1))
+		case $(code):$(cat "$tmp/err") in
+		IdempotentInstanceTerminated:*) number=$((number + 1)) ;;
+		IdempotentParameterMismatch:*)
+			if [ -z "$waited" ]; then # the token may belong to an instance that is not listed yet
+				waited=yes
+				sleep "$settle"
+				look_at_nodes || failed 'cannot list the nodes'
+				[ -z "$(of "$1" 3)" ] || return 0
+			fi
+			number=$((number + 1))
+			;;
+		*) wait_to_retry || failed "cannot launch node $1" ;;
+		esac
+		[ "$tries" -lt 50 ] || failed "cannot launch node $1"
+	done
+	found "node $1 ${id%%[!a-z0-9-]*} launched"
+}

@@ -1,0 +1,136 @@
+# shellcheck shell=sh disable=SC2034,SC2154
+# The part of setup.sh that prints the plan, its cost and the final summary.
+
+# worker_price prints the highest price of the workers' types, with the public address if
+# they have one, or nothing if a price is unknown.
+worker_price() {
+	for t in $types; do [ -n "$(price "$t")" ] || return 0; done
+	for t in $types; do price "$t"; done | sort -n | tail -n 1 | awk -v address="${egress:+$(price address)}" '{ print $1 + address }'
+}
+
+# smoke_cost prints the cost of five minutes of one worker, rounded up to a cent.
+smoke_cost() {
+	awk -v worker="$(worker_price)" -v gib="$(price gib)" -v size="$worker_gib" 'BEGIN {
+		if (worker == "") print "an unknown price"
+		else printf "$%.2f\n", (int((worker + size * gib) * 100 * 5 / 60) + 1) / 100
+	}'
+}
+
+# idle_cost prints the cost of the workers that min-workers keeps.
+idle_cost() {
+	[ "$min_workers" != 0 ] || return 0
+	awk -v worker="$(worker_price)" -v gib="$(price gib)" -v size="$worker_gib" -v min="$min_workers" 'BEGIN {
+		hourly = min * (worker + size * gib)
+		if (worker == "") printf "an unknown price"
+		else printf "up to $%.3f/h ($%.2f a day)", hourly, 24 * hourly
+		printf " more for min-workers %d, also while the queue is empty\n", min
+	}'
+}
+
+# money prints the hourly cost.
+money() {
+	awk -v a="$(price "$(type_of a)")" -v b="$(price "$(type_of b)")" -v address="$(price address)" -v gib="$(price gib)" -v volumes="$(($(size_of a) + $(size_of b)))" \
+		-v worker="$(worker_price)" -v size="$worker_gib" -v max="$max_workers" 'BEGIN {
+		if (a == "" || b == "") { print "n/a: the price of this --node-type is unknown"; exit }
+		now = a + b + 2 * address + volumes * gib
+		printf "$%.3f/h now", now
+		if (worker != "") printf ", at most $%.2f/h with %d workers on demand", now + max * (worker + size * gib), max
+		print " (list price of us-east-1, with volumes and addresses; traffic not counted)"
+	}'
+}
+
+# surplus prints the highest extra cost of T-type nodes. They have two vCPUs, are never
+# throttled, and are billed for CPU use beyond their credits.
+surplus() {
+	awk -v a="$(price "credit.$(type_of a | cut -d . -f 1)")" -v b="$(price "credit.$(type_of b | cut -d . -f 1)")" 'BEGIN {
+		if (a + b > 0) printf "up to $%.2f/h more under sustained load on the nodes: T types are billed for CPU use beyond their credits\n", 2 * (a + b)
+	}'
+}
+
+# not_changed lists the existing nodes that differ from --node-type, --volume-gib or
+# --instance-profile, and explains how to replace them.
+not_changed() {
+	for node in a b; do
+		other_profile=$(words_not_in "${given_profile:-wm-$cluster-node}" "$(profile_on "$node")")
+		[ "$(type_of "$node") $(size_of "$node")$other_profile" != "$node_type $volume" ] || continue
+		say "              node $node is unchanged, $(type_of "$node") with $(size_of "$node") GiB${other_profile:+ and instance profile ${other_profile% }}. To replace it: aws ec2 terminate-instances" \
+			"--region $region --instance-ids $(of "$node" 2); then run setup again, and wait until 'workmanager doctor' passes before replacing the other node"
+	done
+}
+
+show_plan() {
+	market='on demand'
+	[ -z "$spot" ] || market='Spot, then on demand'
+	say "Checking      $arn, $region"
+	say "Deployment    ${cluster:-(a new ID)}${new:+, new}; state in $state"
+	if [ -n "$given_profile" ]; then say "Will create   1 key pair, 2 security groups; using instance profile $given_profile"; else
+		say "Will create   1 key pair, 2 security groups, 1 role with its instance profile"
+	fi
+	say "              2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB"
+	[ -z "$own_subnets" ] || say "              in $vpc: $(subnet_of a) and $(subnet_of b)"
+	show_addresses
+	not_changed
+	say "              workers as needed: $market, at most $max_workers, $(printf '%s' "$types" | sed 's/ /, /g')"
+	[ -z "$free_plan" ] || say "              (the account is on AWS's Free plan, which allows few other types)"
+	[ -z "$ami" ] || say "              workers boot from $ami"
+	[ -z "$fleet_runs" ] || say "              workers run handlers without a sandbox (--fleet-runs $fleet_runs)"
+	[ -z "$packages" ] || say "              workers install $packages at boot"
+	[ -z "$worker_role" ] || say "              workers get the role $worker_role; nodes and operators can act as it too"
+	[ -z "$max_input" ] || say "              an input or output of a program job is limited to $max_input"
+	[ -z "$binaries" ] || say "              binaries from $binaries"
+	sed '1s/^/Settings      /; 1!s/^/              /' "$tmp/set"
+	sed '1s/^/Quota         /; 1!s/^/              /' "$tmp/quota"
+	say "Cost          $(money)"
+	{ idle_cost && surplus; } | sed 's/^/              /'
+	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
+	show_rules
+	[ "$(replaced_nodes)" != ab ] || say "WARNING       both nodes are replaced by empty ones, so their jobs are lost. $restore_hint"
+}
+
+confirm() {
+	[ -z "$yes" ] || return 0
+	[ -t 0 ] || usage_error 'cannot ask for confirmation without a terminal: pass --yes, or preview with --dry-run'
+	printf 'Continue? [y/N] '
+	read -r answer || answer=''
+	case $answer in y | Y | yes) ;; *)
+		say 'Nothing was created.'
+		exit 1
+		;;
+	esac
+}
+
+done_in() {
+	save policy_changed ''
+	if [ "$(saved replaced)" = ab ]; then
+		say "Done in $1 s, but both nodes were replaced, so their jobs are lost. $restore_hint"
+		[ -z "$obstacle" ] || say "  Fleet      $obstacle"
+		save replaced ''
+	elif [ -n "$obstacle" ]; then
+		say "Done in $1 s, but $obstacle"
+	else
+		say "Ready in $1 s"
+	fi
+	[ -z "$changed_client" ] || say "  Clients    client.env has changed: give the new file to your clients, and to workers outside the fleet"
+	[ "$operator_pause" != queue ] || say "  Paused     the queue stays paused, as an operator asked; 'workmanager queue resume' resumes it"
+	say "  Dashboard  https://$(of a 5):$api/  https://$(of b 5):$api/   CA fingerprint $(cat "$state/keys/fingerprint")"
+	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
+	for node in a b; do
+		[ -n "$(saved "lasting_$node")" ] || say "             (node $node has no lasting address: a stop or a replacement changes it)"
+	done
+	if [ -n "$own_subnets$egress" ]; then
+		say "  In the VPC https://$(of a 4):$api,https://$(of b 4):$api, for clients that a private --allow-cidr admits"
+		say "  Database   for handlers, your database must allow security group $worker_group (wm-$cluster-worker),"
+		say "             and --worker-egress must have its port (now: ${egress:-none})"
+	fi
+	if [ -n "$stale_client" ]; then
+		say "  Token      in $state/operator.env (0600); $state/client.env is stale"
+	else
+		say "  Token      in $state/client.env (0600); for the fleet: $state/operator.env"
+		say "  Try        set -a; . $state/client.env; set +a; $program_here enqueue README.md -n 1000000 --wait"
+	fi
+	[ -z "$other_profiles" ] || say "  Policy     the role of $other_profiles needs $state/policy.json; only --smoke-worker tests that"
+	say "  Backups    daily on each node in /var/backups/workmanager, seven kept"
+	say "  Running    $(money)"
+	idle_cost | sed 's/^/             /'
+	say "  Stop paying:  scripts/teardown.sh --state $state"
+}
