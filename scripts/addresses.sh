@@ -5,10 +5,10 @@
 # a replacement has the same private and public address. The setting lasting_NODE records one:
 # it is the interface's subnet, or "yes" until a node has run on it.
 
-# find_address NODE prepares the lasting address of a node that is about to be launched, and
+# ensure_address NODE prepares the lasting address of a node that is about to be launched, and
 # writes the interface's ID to $tmp/interface.NODE. An existing node is left alone, since an
 # association would change its address.
-find_address() {
+ensure_address() {
 	if look_at_addresses "$1" && { [ -n "$interface" ] || create_address "$1"; }; then
 		[ -n "$(saved "lasting_$1")" ] || save "lasting_$1" yes
 		say "$interface" >"$tmp/interface.$1"
@@ -68,8 +68,8 @@ release_spare_addresses() {
 	if ! look_at_addresses "$1"; then
 		[ "$(code)" = UnauthorizedOperation ] || failed 'cannot list the Elastic IPs'
 		spare=''
-	elif [ "$interface_ip" = "$(of "$1" 4)" ]; then
-		save "lasting_$1" "$(of "$1" 6)"
+	elif [ "$interface_ip" = "$(node_field "$1" private_ip)" ]; then
+		save "lasting_$1" "$(node_field "$1" subnet)"
 	elif [ -n "$interface" ]; then
 		save "lasting_$1" ''
 		note "node $1 was launched without $interface, whose Elastic IP is billed but unused until the node is replaced"
@@ -88,7 +88,7 @@ release_spare_addresses() {
 
 # show_addresses prints the plan's lines about Elastic IPs.
 show_addresses() {
-	if [ -z "$(of a 3)" ] || [ -z "$(of b 3)" ]; then
+	if [ -z "$(node_field a state)" ] || [ -z "$(node_field b state)" ]; then
 		say "              1 Elastic IP per node: \$$(price address)/h each until teardown, also while the node is stopped or gone"
 	fi
 }

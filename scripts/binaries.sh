@@ -1,9 +1,9 @@
 # shellcheck shell=sh disable=SC2034,SC2154
 # The part of setup.sh that builds or copies the binaries.
 
-# find_programs puts the programs of the nodes, the workers and this machine in
+# prepare_binaries puts the programs of the nodes, the workers and this machine in
 # the state folder.
-find_programs() {
+prepare_binaries() {
 	mkdir -p "$state/bin"
 	program_here=$state/bin/workmanager
 	for arch in $node_arch $worker_arch; do

@@ -341,8 +341,8 @@ keep_flags() {
 	keep_settings
 }
 
-# find_cluster takes the ID from the state folder or --cluster, or generates an ID.
-find_cluster() {
+# settle_cluster takes the ID from the state folder or --cluster, or generates an ID.
+settle_cluster() {
 	was=$(saved cluster)
 	if [ -n "$was" ] && [ -n "$cluster" ] && [ "$was" != "$cluster" ]; then
 		usage_error "--cluster $cluster: $state is the state of $was; use another --state"

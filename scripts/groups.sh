@@ -2,7 +2,7 @@
 # The part of setup.sh that creates the security groups and sets their rules.
 # teardown.sh uses rules_of.
 
-find_groups() {
+ensure_groups() {
 	call ec2 describe-security-groups --filters "$(ours)" Name=vpc-id,Values="$vpc" --query 'SecurityGroups[].[GroupId,GroupName]' >"$tmp/groups" || failed 'cannot list the security groups'
 	for role in node worker; do
 		id=$(awk -v n="wm-$cluster-$role" '$2 == n { print $1 }' "$tmp/groups")

@@ -1,9 +1,9 @@
 # shellcheck shell=sh disable=SC2034,SC2154
 # The part of setup.sh that lists and launches the nodes' instances, with their image and key pair.
 
-# find_images resolves each image once: the nodes must not resolve differently,
+# pin_images resolves each image once: the nodes must not resolve differently,
 # and a new one must not arrive overnight. A deployment that has an image keeps its release.
-find_images() {
+pin_images() {
 	[ -n "$(saved image_amd64)$(saved image_arm64)" ] || save debian 13
 	debian=$(saved debian)
 	debian=${debian:-12}
@@ -30,7 +30,7 @@ find_images() {
 	[ -z "$new" ] || create_group node --dry-run >/dev/null || check_dry_run ec2:CreateSecurityGroup
 }
 
-find_key_pair() {
+ensure_key_pair() {
 	[ -f "$state/ssh_key" ] || {
 		ssh-keygen -q -t ed25519 -N '' -C "workmanager $cluster" -f "$state/ssh_key.new" </dev/null || failed 'ssh-keygen failed'
 		mv "$state/ssh_key.new.pub" "$state/ssh_key.pub"
@@ -61,8 +61,15 @@ look_at_nodes() {
 	awk '$3 != "terminated" && $3 != "shutting-down"' "$tmp/all" >"$tmp/nodes"
 }
 
-# of NODE FIELD is one of what look_at_nodes has noted.
-of() { awk -v n="$1" -v f="$2" '$1 == n { print $f; exit }' "$tmp/nodes"; }
+# node_columns names the columns that look_at_nodes writes.
+node_columns='name id state private_ip public_ip subnet number type profile'
+
+# node_field NODE COLUMN prints a value of a node's instance, or nothing if it has no instance.
+node_field() {
+	awk -v node="$1" -v column="$2" -v columns="$node_columns" '
+		BEGIN { for (i = split(columns, names, " "); i > 0; i--) position[names[i]] = i }
+		$1 == node { print $(position[column]); exit }' "$tmp/nodes"
+}
 
 # look_at_running reads the type and volume size of existing nodes. --node-type and
 # --volume-gib apply to new nodes only.
@@ -75,44 +82,44 @@ look_at_running() {
 	for node in a b; do
 		[ "$(arch_of "$(type_of "$node")")" = "$node_arch" ] ||
 			usage_error "--node-type $node_type is for $node_arch, and node $node is a $(type_of "$node"), for $(arch_of "$(type_of "$node")"): a pair has one architecture; choose another type, or create a new deployment with another --state"
-		[ -z "$own_subnets" ] || [ -z "$(words_not_in "$(words_of "$own_subnets")" "$(of "$node" 6)")" ] ||
-			usage_error "--subnets $own_subnets: node $node is in $(of "$node" 6), and a deployment cannot move"
+		[ -z "$own_subnets" ] || [ -z "$(words_not_in "$(words_of "$own_subnets")" "$(node_field "$node" subnet)")" ] ||
+			usage_error "--subnets $own_subnets: node $node is in $(node_field "$node" subnet), and a deployment cannot move"
 	done
 }
 
 # type_of NODE and size_of NODE print the values of the existing node, or else of the flags.
-type_of() { of "$1" 8 | grep . || say "$node_type"; }
+type_of() { node_field "$1" type | grep . || say "$node_type"; }
 size_of() { awk -v n="$1" '$1 == n { print $2; exit }' "$tmp/volumes" | grep . || say "$volume"; }
 
 # profile_on NODE prints the name of an existing node's instance profile.
-profile_on() { of "$1" 9 | sed -n 's|.*/||p'; }
+profile_on() { node_field "$1" profile | sed -n 's|.*/||p'; }
 
 # replaced_nodes prints a, b, ab or nothing: the nodes whose disk is gone, and whose replacement
 # has not yet copied the peer's jobs. The setting "replaced" keeps them across interrupted runs.
 replaced_nodes() {
 	[ -d "$state/keys" ] || [ -n "$lost$(saved replaced)" ] || return 0 # no node has run yet
 	for name in a b; do
-		if [ -z "$(of "$name" 3)" ] || saved replaced | grep -q "$name"; then printf '%s' "$name"; fi
+		if [ -z "$(node_field "$name" state)" ] || saved replaced | grep -q "$name"; then printf '%s' "$name"; fi
 	done
 }
 
-find_nodes() {
+ensure_nodes() {
 	verification_tries=0
 	look_at_nodes || failed 'cannot list the nodes'
 	save replaced "$(replaced_nodes)"
 	for node in a b; do # no node is billed unless both are permitted
-		[ -z "$(of "$node" 3)" ] || continue
-		find_address "$node"
+		[ -z "$(node_field "$node" state)" ] || continue
+		ensure_address "$node"
 		dry_launch "$node"
 	done
 	for node in a b; do
-		case $(of "$node" 3) in
+		case $(node_field "$node" state) in
 		'') launch "$node" ;;
 		stopped)
-			call ec2 start-instances --instance-ids "$(of "$node" 2)" >/dev/null || failed "cannot start node $node"
-			found "node $node $(of "$node" 2) was stopped; starting it"
+			call ec2 start-instances --instance-ids "$(node_field "$node" id)" >/dev/null || failed "cannot start node $node"
+			found "node $node $(node_field "$node" id) was stopped; starting it"
 			;;
-		*) found "node $node $(of "$node" 2) exists" ;;
+		*) found "node $node $(node_field "$node" id) exists" ;;
 		esac
 	done
 	looks=0
@@ -121,7 +128,7 @@ find_nodes() {
 		[ "$(awk '$1 == "a" || $1 == "b"' "$tmp/nodes" | wc -l)" -le 2 ] || failed "one node has two instances: $(cut -f 1,2 "$tmp/nodes" | tr '\t\n' ' ,'); terminate one of them"
 		ready=yes
 		for node in a b; do
-			[ "$(of "$node" 3)" = running ] && [ "$(of "$node" 4)" != None ] && [ "$(of "$node" 5)" != None ] || ready=''
+			[ "$(node_field "$node" state)" = running ] && [ "$(node_field "$node" private_ip)" != None ] && [ "$(node_field "$node" public_ip)" != None ] || ready=''
 		done
 		[ -z "$ready" ] || break
 		looks=$((looks + 1))
@@ -130,7 +137,7 @@ find_nodes() {
 		sleep "$pause"
 	done
 	for node in a b; do
-		found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"
+		found "node $node $(node_field "$node" id) is running, $(node_field "$node" private_ip), $(node_field "$node" public_ip)"
 		release_spare_addresses "$node"
 	done
 }
@@ -209,7 +216,7 @@ launch() {
 				waited=yes
 				sleep "$settle"
 				look_at_nodes || failed 'cannot list the nodes'
-				[ -z "$(of "$1" 3)" ] || return 0
+				[ -z "$(node_field "$1" state)" ] || return 0
 			fi
 			number=$((number + 1))
 			;;

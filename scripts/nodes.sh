@@ -12,8 +12,8 @@ remote() {
 	shift
 	# shellcheck disable=SC2029 # on this side, as meant
 	ssh -i "$state/ssh_key" -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 \
-		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(of "$to" 2)" \
-		"$ssh_user@$(of "$to" 5)" "$@"
+		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(node_field "$to" id)" \
+		"$ssh_user@$(node_field "$to" public_ip)" "$@"
 }
 
 # run_installer NODE ARGS runs install.sh on a node. The lock waits for the installer of an
@@ -25,7 +25,7 @@ run_installer() { remote "$1" "flock -o . sudo sh -s $2" <"$parts/install.sh" 2>
 ask() {
 	on=$1
 	shift
-	{ token_of operator && cat; } | remote "$on" "IFS= read -r WORKMANAGER_TOKEN && export WORKMANAGER_TOKEN && sudo --preserve-env=WORKMANAGER_TOKEN /usr/local/bin/workmanager $* --node https://$(of "$on" 4):$api --ca /etc/workmanager/keys/ca.crt" 2>"$tmp/err"
+	{ token_of operator && cat; } | remote "$on" "IFS= read -r WORKMANAGER_TOKEN && export WORKMANAGER_TOKEN && sudo --preserve-env=WORKMANAGER_TOKEN /usr/local/bin/workmanager $* --node https://$(node_field "$on" private_ip):$api --ca /etc/workmanager/keys/ca.crt" 2>"$tmp/err"
 }
 
 # await TRIES COMMAND... repeats a command until it succeeds.
@@ -68,16 +68,16 @@ pack() {
 upload() {
 	remote "$1" 'umask 077 && rm -rf wm-delivery && mkdir wm-delivery' </dev/null 2>"$tmp/err" || failed "cannot create the upload folder on node $1"
 	scp -q -i "$state/ssh_key" -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=10 \
-		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(of "$1" 2)" \
-		"$tmp/upload"/* "$ssh_user@$(of "$1" 5):wm-delivery/" 2>"$tmp/err" || failed "cannot upload the files to node $1"
+		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(node_field "$1" id)" \
+		"$tmp/upload"/* "$ssh_user@$(node_field "$1" public_ip):wm-delivery/" 2>"$tmp/err" || failed "cannot upload the files to node $1"
 }
 
 # --- keys -------------------------------------------------------------------
 
-# find_keys makes the keys of the pair when the addresses of the nodes are known,
+# ensure_keys makes the keys of the pair when the addresses of the nodes are known,
 # and a new certificate for a node whose addresses have changed.
-find_keys() {
-	hosts=$(for node in a b; do say "$node=$(of "$node" 4),$(of "$node" 5)"; done)
+ensure_keys() {
+	hosts=$(for node in a b; do say "$node=$(node_field "$node" private_ip),$(node_field "$node" public_ip)"; done)
 	# shellcheck disable=SC2086 # words
 	set -- $hosts
 	if [ ! -d "$state/keys" ]; then
@@ -166,7 +166,7 @@ send_keys() {
 
 # write_env ROLE writes ROLE.env. It reports a change first, so that an interruption cannot hide one.
 write_env() {
-	urls=https://$(of a 5):$api,https://$(of b 5):$api
+	urls=https://$(node_field a public_ip):$api,https://$(node_field b public_ip):$api
 	printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\nWORKMANAGER_CA_DATA=%s\n" \
 		"$state" "$1" "$urls" "$state" "$(token_of "$1")" \
 		"$(sed '/^-----/d' "$state/keys/ca.crt" | tr -d '\n')" >"$tmp/env"

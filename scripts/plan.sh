@@ -54,7 +54,7 @@ not_changed() {
 		other_profile=$(words_not_in "${given_profile:-wm-$cluster-node}" "$(profile_on "$node")")
 		[ "$(type_of "$node") $(size_of "$node")$other_profile" != "$node_type $volume" ] || continue
 		say "              node $node is unchanged, $(type_of "$node") with $(size_of "$node") GiB${other_profile:+ and instance profile ${other_profile% }}. To replace it: aws ec2 terminate-instances" \
-			"--region $region --instance-ids $(of "$node" 2); then run setup again, and wait until 'workmanager doctor' passes before replacing the other node"
+			"--region $region --instance-ids $(node_field "$node" id); then run setup again, and wait until 'workmanager doctor' passes before replacing the other node"
 	done
 }
 
@@ -112,13 +112,13 @@ done_in() {
 	fi
 	[ -z "$changed_client" ] || say "  Clients    client.env has changed: give the new file to your clients, and to workers outside the fleet"
 	[ "$operator_pause" != queue ] || say "  Paused     the queue stays paused, as an operator asked; 'workmanager queue resume' resumes it"
-	say "  Dashboard  https://$(of a 5):$api/  https://$(of b 5):$api/   CA fingerprint $(cat "$state/keys/fingerprint")"
+	say "  Dashboard  https://$(node_field a public_ip):$api/  https://$(node_field b public_ip):$api/   CA fingerprint $(cat "$state/keys/fingerprint")"
 	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
 	for node in a b; do
 		[ -n "$(saved "lasting_$node")" ] || say "             (node $node has no lasting address: a stop or a replacement changes it)"
 	done
 	if [ -n "$own_subnets$egress" ]; then
-		say "  In the VPC https://$(of a 4):$api,https://$(of b 4):$api, for clients that a private --allow-cidr admits"
+		say "  In the VPC https://$(node_field a private_ip):$api,https://$(node_field b private_ip):$api, for clients that a private --allow-cidr admits"
 		say "  Database   for handlers, your database must allow security group $worker_group (wm-$cluster-worker),"
 		say "             and --worker-egress must have its port (now: ${egress:-none})"
 	fi

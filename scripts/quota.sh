@@ -43,7 +43,7 @@ check_quota() {
 	say "$free_text are available; the nodes take $(node_vcpus)" >"$tmp/quota"
 	[ -z "$new" ] || fit_defaults
 
-	if [ "$(node_vcpus)" -gt "$on_demand_free" ] && [ "$(of a 3) $(of b 3)" != 'running running' ]; then
+	if [ "$(node_vcpus)" -gt "$on_demand_free" ] && [ "$(node_field a state) $(node_field b state)" != 'running running' ]; then
 		quota_failed 'the nodes do not fit' "terminate other instances, or choose a --node-type with one vCPU, such as $small_node_type"
 	fi
 	room=$(workers_that_fit)

@@ -22,9 +22,9 @@ add_statement() {
 	sed "s|^  \"Statement\": \[|&$(sed "s|$2|$3|" "$parts/$1" | tr -d '\n'),|"
 }
 
-# find_spot_role creates the account's service-linked role for Spot instances.
+# ensure_spot_role creates the account's service-linked role for Spot instances.
 # Without the role, workers are launched on demand.
-find_spot_role() {
+ensure_spot_role() {
 	[ -n "$spot" ] || return 0
 	call iam create-service-linked-role --aws-service-name spot.amazonaws.com >/dev/null && found 'created the Spot service-linked role for the whole account' && return
 	case $(code) in
@@ -52,8 +52,8 @@ write_policy() {
 }
 policy_advice() { say "$state/policy.json has changed: workers may not launch until an administrator gives this policy to the role of instance profile $other_profiles"; }
 
-find_role() {
-	find_spot_role
+ensure_role() {
+	ensure_spot_role
 	write_policy
 	if [ -n "$given_profile" ]; then
 		profile=$given_profile

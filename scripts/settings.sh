@@ -104,7 +104,7 @@ prices() {
 address_of() {
 	example=192.0.2.1
 	[ "$1" = a ] || example=192.0.2.2
-	of "$1" 4 | grep -vx None || say "$example"
+	node_field "$1" private_ip | grep -vx None || say "$example"
 }
 
 # own_config NODE PEER prints every setting that setup writes itself, also the empty ones.

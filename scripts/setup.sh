@@ -60,7 +60,7 @@ main() {
 	settle_handler_flags
 	settle_binaries
 	settle_settings
-	find_cluster
+	settle_cluster
 	settle_smoke_worker
 	preflight
 	show_plan
@@ -72,19 +72,19 @@ main() {
 	log=$state/log
 	keep_flags
 	number 1 image
-	find_images
+	pin_images
 	number 2 'binaries'
-	find_programs
+	prepare_binaries
 	number 3 'key pair'
-	find_key_pair
+	ensure_key_pair
 	number 4 'security groups'
-	find_groups
+	ensure_groups
 	number 5 'role'
-	find_role
+	ensure_role
 	number 6 'nodes'
-	find_nodes
+	ensure_nodes
 	number 7 'keys'
-	find_keys
+	ensure_keys
 	deliver_keys
 	number 8 'installation'
 	postpone_worker_test
