@@ -40,8 +40,9 @@ look_at_addresses() {
 # cannot see Elastic IPs from deleting the nodes' group and reporting "0 left".
 create_address() {
 	address_tags=$(tags node workmanager:node "$1")
-	bare_interface=$(call ec2 describe-network-interfaces --filters "$(ours)" "Name=tag:workmanager:node,Values=$1" --query 'NetworkInterfaces[0].NetworkInterfaceId') || return 1
-	if [ "$bare_interface" = None ]; then
+	call ec2 describe-network-interfaces --filters "$(ours)" "Name=tag:workmanager:node,Values=$1" --query 'NetworkInterfaces[].[NetworkInterfaceId]' >"$tmp/interfaces" || return 1
+	bare_interface=$(awk 'NF { print; exit }' "$tmp/interfaces")
+	if [ -z "$bare_interface" ]; then
 		bare_interface=$(soon ec2 create-network-interface --subnet-id "$(subnet_of "$1")" --groups "$node_group" --description "workmanager $cluster, node $1" \
 			--tag-specifications "ResourceType=network-interface,Tags=$address_tags" --query NetworkInterface.NetworkInterfaceId) || return 1
 	fi
