@@ -13,7 +13,8 @@ const (
 	launchBlocked readiness = "blocked"
 )
 
-// blockedPrefix starts the reason of a pause while Deps.Prepare fails. scripts/nodes.sh matches this text.
+// blockedPrefix starts the reason of a pause while Deps.Prepare fails. A follower recognizes its leader's
+// reason by it, so it must not change between releases.
 const blockedPrefix = "this node lacks what a launch needs: "
 
 // prepare calls Deps.Prepare, unless it has already succeeded.

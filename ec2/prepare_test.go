@@ -51,7 +51,7 @@ func TestPrepare_failureBlocksOnlyLaunches(t *testing.T) {
 	tick(6)
 	w.live(1, "after an order to terminate")
 	for _, s := range []*ec2.Scheduler{a, b} {
-		if f := s.Fleet(w.now); !strings.HasSuffix(f.Paused, "no image; no subnet") || len(f.Machines) != 1 {
+		if f := s.Fleet(w.now); !f.Blocked || !strings.HasSuffix(f.Paused, "no image; no subnet") || len(f.Machines) != 1 {
 			t.Errorf("got %+v, want the errors and one machine", f)
 		}
 	}
@@ -78,8 +78,8 @@ func TestPrepare_nodeThatCanLaunchLeads(t *testing.T) {
 		tick(12)
 		w.live(2, "with "+c.blocked+" blocked")
 		for name, s := range map[string]*ec2.Scheduler{"a": a, "b": b} {
-			if f := s.Fleet(w.now); f.Leader != (name == c.leader) || (f.Paused != "") != isBlocked[name] {
-				t.Errorf("%s is blocked: %s leads %t, paused %q", c.blocked, name, f.Leader, f.Paused)
+			if f := s.Fleet(w.now); f.Leader != (name == c.leader) || (f.Paused != "") != isBlocked[name] || f.Blocked != isBlocked[name] {
+				t.Errorf("%s is blocked: %s leads %t, blocked %t, paused %q", c.blocked, name, f.Leader, f.Blocked, f.Paused)
 			}
 		}
 		clear(isBlocked)

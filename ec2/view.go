@@ -54,6 +54,8 @@ type Fleet struct {
 	ByOperator bool
 	// ByFreePlan means that the account's Free plan allows none of the types.
 	ByFreePlan bool
+	// Blocked means that this node, or the leader that it follows, lacks what a launch needs.
+	Blocked bool
 	// Unverified means that AWS is verifying the account.
 	Unverified bool
 	Boot       time.Duration
@@ -105,6 +107,7 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		f.Paused, f.ByOperator = OperatorPause, true
 	}
 	f.ByFreePlan = f.Paused == freePlanPause
+	f.Blocked = strings.HasPrefix(f.Paused, blockedPrefix)
 	f.Unverified = f.Paused == unverifiedPause
 	for _, m := range s.machines {
 		if m.isDead() || !now.Before(m.presumedAliveUntil) {

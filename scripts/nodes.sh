@@ -304,6 +304,8 @@ has_settled() {
 	paused=''
 	ask "$1" fleet ls -o json </dev/null >"$tmp/fleet" || return 1
 	paused=$(json_string paused "$tmp/fleet")
+	if grep -q '"launch_blocked": *true' "$tmp/fleet"; then return 1; fi
+	# A node of 0.7.0 or older has the sentence, but not the field.
 	case $paused in *'lacks what a launch needs'* | *RequestLimitExceeded* | *Throttling*) return 1 ;; esac
 	grep -q '"seen_at"' "$tmp/fleet"
 }

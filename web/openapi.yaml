@@ -5360,6 +5360,7 @@ components:
         held: {type: string, minLength: 1, description: 'The limit that prevents further launches, as text; absent if there is none.'}
         paused: {type: string, minLength: 1, description: Why launches are paused.}
         pause_asked: {type: boolean, description: An operator has paused launches; absent otherwise.}
+        launch_blocked: {type: boolean, description: 'Launches are paused because a node lacks what they need, such as the image; absent otherwise.'}
         drain_seconds: {type: number, minimum: 0, description: The target time for the backlog.}
         boot_seconds: {type: number, minimum: 0, description: 'From launch to the first job, as measured.'}
         price_per_hour: {type: [number, 'null'], description: 'Dollars for all instances, list price without volumes; null if one is unknown.'}
