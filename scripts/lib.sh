@@ -52,7 +52,16 @@ absolute() {
 }
 
 # call ARGS...: one call of AWS, noted in the log. What it answers is on stdout.
+#
+# Filtered listings of instances, volumes and interfaces are paginated, or they fail or time out
+# in a large account. The CLI applies --query to each page, so their queries must print one row
+# per resource, and cannot use [0], length or sort_by on the list.
 call() {
+	case "${2:-} ${3:-}" in
+	'describe-instances --filters' | 'describe-volumes --filters' | 'describe-network-interfaces --filters')
+		set -- "$@" --page-size 1000
+		;;
+	esac
 	printf '%s aws %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$*" >>"$log"
 	aws --region "$region" --output text "$@" 2>"$tmp/err" || {
 		printf '  %s\n' "$(cat "$tmp/err")" >>"$log"

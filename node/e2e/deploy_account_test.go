@@ -26,6 +26,7 @@ type account struct {
 	hosts      hostControl
 
 	lacksDefaultVPC bool
+	missingOffers   map[string]bool // by "TYPE ZONE", such as "c8a.large us-east-1c"
 
 	mu       sync.Mutex // guards the rest
 	next     int
@@ -39,6 +40,7 @@ type account struct {
 	interfaces   map[string]*networkInterface // by ID
 	addresses    map[string]*elasticIP        // by allocation ID
 	addressQuota int
+	dnsServers   []string // of the DHCP options of every VPC
 }
 
 // hostControl does to the host of a node what happens to its instance. A host is known by its address.
@@ -71,15 +73,51 @@ type accountGroup struct {
 	rules     map[string]groupRule // by ID
 }
 
+// groupRule is a rule of a security group. One of cidr, prefixList and with is set.
 type groupRule struct {
-	egress                     bool
-	protocol, port, cidr, with string
+	egress      bool
+	protocol    string
+	port        string // N or FROM-TO; -1 if the protocol is -1
+	cidr        string // IPv4 or IPv6
+	prefixList  string
+	with        string // the ID of a group
+	description string
+}
+
+// isDuplicateOf reports whether two rules differ at most in their descriptions.
+func (r groupRule) isDuplicateOf(other groupRule) bool {
+	r.description = other.description
+	return r == other
+}
+
+// xml returns the rule's fields in DescribeSecurityGroupRules.
+func (r groupRule) xml() string {
+	from, to, _ := strings.Cut(r.port, "-")
+	if from == "" || to == "" {
+		from, to = r.port, r.port
+	}
+	out := text("isEgress", fmt.Sprint(r.egress)) + text("ipProtocol", r.protocol) + text("fromPort", from) + text("toPort", to)
+	switch {
+	case r.with != "":
+		out += el("referencedGroupInfo", text("groupId", r.with))
+	case r.prefixList != "":
+		out += text("prefixListId", r.prefixList)
+	case strings.Contains(r.cidr, ":"):
+		out += text("cidrIpv6", r.cidr)
+	default:
+		out += text("cidrIpv4", r.cidr)
+	}
+	if r.description != "" {
+		out += text("description", r.description)
+	}
+	return out
 }
 
 func newAccount(id, region, plan string, hosts hostControl) *account {
 	a := &account{
 		id: id, region: region, plan: plan, groups: map[string]*accountGroup{}, pairs: map[string]*resource{}, roles: map[string]*resource{}, profiles: map[string]*resource{},
 		hosts: hosts, interfaces: map[string]*networkInterface{}, addresses: map[string]*elasticIP{}, addressQuota: 5,
+		missingOffers: map[string]bool{}, dnsServers: []string{"AmazonProvidedDNS"},
 	}
 	zones := map[string]string{}
 	for id, s := range subnets {
@@ -126,6 +164,51 @@ func (a *account) addGroupAllowing(name, other string) string {
 	rule := groupRule{protocol: "tcp", port: "5432", with: other}
 	a.groups[id] = &accountGroup{name: name, vpc: a.groups[other].vpc, rules: map[string]groupRule{"sgr-" + id[3:]: rule}}
 	return id
+}
+
+// addRule adds a rule to a security group as an administrator would.
+func (a *account) addRule(groupID string, r groupRule) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.insertRule(a.groups[groupID], r)
+}
+
+func (a *account) insertRule(g *accountGroup, r groupRule) {
+	a.next++
+	g.rules[fmt.Sprintf("sgr-%08x", a.next)] = r
+}
+
+// authorize adds all the rules of a call to a group, or none.
+func (a *account) authorize(g *accountGroup, egress bool, f url.Values) *awsError {
+	var rules []groupRule
+	for i := 1; f.Has(fmt.Sprintf("IpPermissions.%d.IpProtocol", i)); i++ {
+		at := fmt.Sprintf("IpPermissions.%d.", i)
+		r := groupRule{
+			egress:     egress,
+			protocol:   f.Get(at + "IpProtocol"),
+			port:       cmp.Or(f.Get(at+"FromPort"), "-1"),
+			cidr:       f.Get(at+"IpRanges.1.CidrIp") + f.Get(at+"Ipv6Ranges.1.CidrIpv6"),
+			prefixList: f.Get(at + "PrefixListIds.1.PrefixListId"),
+			with:       f.Get(at + "Groups.1.GroupId"),
+		}
+		if to := f.Get(at + "ToPort"); to != f.Get(at+"FromPort") {
+			r.port += "-" + to
+		}
+		for _, list := range []string{"IpRanges", "Ipv6Ranges", "PrefixListIds", "Groups"} {
+			r.description += f.Get(at + list + ".1.Description")
+		}
+		if strings.Contains(r.cidr, ":") != f.Has(at+"Ipv6Ranges.1.CidrIpv6") {
+			return awsErrorf("InvalidParameterValue", "CIDR block %s is malformed", r.cidr)
+		}
+		if slices.ContainsFunc(slices.AppendSeq(slices.Clone(rules), maps.Values(g.rules)), r.isDuplicateOf) {
+			return awsErrorf("InvalidPermission.Duplicate", "the specified rule %+v already exists", r)
+		}
+		rules = append(rules, r)
+	}
+	for _, r := range rules {
+		a.insertRule(g, r)
+	}
+	return nil
 }
 
 func (a *account) roleARN(name string) string {
@@ -344,10 +427,9 @@ func (a *account) network(action string, f url.Values) (string, *awsError) {
 	item := func(in ...string) { items = append(items, el("item", in...)) }
 	switch action {
 	case "DescribeVpcs":
-		if !a.lacksDefaultVPC {
-			item(text("vpcId", defaultVPC))
-		}
-		return el("vpcSet", items...), nil
+		return a.describeVPCs(f)
+	case "DescribeDhcpOptions":
+		return a.describeDHCPOptions(f)
 	case "DescribeSubnets":
 		return a.describeSubnets(f)
 	case "DescribeRouteTables":
@@ -359,6 +441,9 @@ func (a *account) network(action string, f url.Values) (string, *awsError) {
 	case "DescribeInstanceTypeOfferings":
 		for _, t := range offeredTypes {
 			for _, z := range []string{"a", "b", "c"} {
+				if a.missingOffers[t+" "+a.region+z] {
+					continue
+				}
 				if slices.Contains(strings.Split(f.Get("Filter.1.Value.1"), ","), t) || slices.ContainsFunc(slices.Collect(maps.Values(f)), func(v []string) bool { return v[0] == t }) {
 					item(text("instanceType", t), text("locationType", "availability-zone"), text("location", a.region+z))
 				}
@@ -453,27 +538,15 @@ func (a *account) security(action string, f url.Values) (string, *awsError) {
 	case "DescribeSecurityGroupRules":
 		for _, id := range slices.Sorted(maps.Keys(a.groups)) {
 			for _, rule := range slices.Sorted(maps.Keys(a.groups[id].rules)) {
-				r := a.groups[id].rules[rule]
-				with := text("cidrIpv4", r.cidr)
-				if r.with != "" {
-					with = el("referencedGroupInfo", text("groupId", r.with))
-				}
 				if matchesFilters(f, url.Values{"group-id": {id}}, nil) {
-					item(text("securityGroupRuleId", rule), text("groupId", id), text("isEgress", fmt.Sprint(r.egress)), text("ipProtocol", r.protocol),
-						text("fromPort", r.port), text("toPort", r.port), with)
+					item(text("securityGroupRuleId", rule), text("groupId", id), a.groups[id].rules[rule].xml())
 				}
 			}
 		}
 		return el("securityGroupRuleSet", items...), nil
 	case "AuthorizeSecurityGroupIngress", "AuthorizeSecurityGroupEgress":
-		for i := 1; f.Has(fmt.Sprintf("IpPermissions.%d.IpProtocol", i)); i++ {
-			at := fmt.Sprintf("IpPermissions.%d.", i)
-			with := f.Get(at + "Groups.1.GroupId")
-			if with == "" {
-				with = f.Get(at + "UserIdGroupPairs.1.GroupId")
-			}
-			a.next++
-			g.rules[fmt.Sprintf("sgr-%08x", a.next)] = groupRule{strings.HasSuffix(action, "Egress"), f.Get(at + "IpProtocol"), f.Get(at + "FromPort"), f.Get(at + "IpRanges.1.CidrIp"), with}
+		if err := a.authorize(g, strings.HasSuffix(action, "Egress"), f); err != nil {
+			return "", err
 		}
 	case "RevokeSecurityGroupIngress", "RevokeSecurityGroupEgress":
 		for key, v := range f {

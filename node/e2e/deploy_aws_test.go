@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"encoding/xml"
@@ -378,6 +379,7 @@ func (d *deployer) inventory(t *testing.T, cluster string) []string { return d.l
 
 // awsReply is what is read of the answers of EC2 and IAM.
 type awsReply struct {
+	NextToken string `xml:"nextToken"`
 	Instances []struct {
 		ID      string `xml:"instanceId"`
 		State   string `xml:"instanceState>name"`
@@ -391,12 +393,16 @@ type awsReply struct {
 		Name string `xml:"groupName"`
 	} `xml:"securityGroupInfo>item"`
 	Rules []struct {
-		Group    string `xml:"groupId"`
-		Egress   bool   `xml:"isEgress"`
-		Protocol string `xml:"ipProtocol"`
-		Port     string `xml:"fromPort"`
-		CIDR     string `xml:"cidrIpv4"`
-		With     string `xml:"referencedGroupInfo>groupId"`
+		Group       string `xml:"groupId"`
+		Egress      bool   `xml:"isEgress"`
+		Protocol    string `xml:"ipProtocol"`
+		Port        string `xml:"fromPort"`
+		CIDR        string `xml:"cidrIpv4"`
+		With        string `xml:"referencedGroupInfo>groupId"`
+		ToPort      string `xml:"toPort"`
+		IPv6        string `xml:"cidrIpv6"`
+		PrefixList  string `xml:"prefixListId"`
+		Description string `xml:"description"`
 	} `xml:"securityGroupRuleSet>item"`
 	Pairs    []string `xml:"keySet>item>keyName"`
 	Roles    []string `xml:"ListRolesResult>Roles>member>RoleName"`
@@ -412,7 +418,7 @@ func (d *deployer) list(t *testing.T, cluster string) (out []string) {
 	for _, id := range d.ask(t, of("DescribeVolumes", cluster)).Volumes {
 		add("volume", id)
 	}
-	for _, id := range d.ask(t, of("DescribeNetworkInterfaces", cluster)).Interfaces {
+	for _, id := range d.interfaces(t, cluster) {
 		add("network-interface", id)
 	}
 	for _, id := range d.ask(t, of("DescribeAddresses", cluster)).Addresses {
@@ -436,6 +442,21 @@ func (d *deployer) list(t *testing.T, cluster string) (out []string) {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// interfaces returns the IDs of a cluster's network interfaces, from all pages.
+func (d *deployer) interfaces(t *testing.T, cluster string) (ids []string) {
+	t.Helper()
+	form := of("DescribeNetworkInterfaces", cluster)
+	form.Set("MaxResults", "1000")
+	for {
+		page := d.ask(t, form)
+		ids = append(ids, page.Interfaces...)
+		if page.NextToken == "" {
+			return ids
+		}
+		form.Set("NextToken", page.NextToken)
+	}
 }
 
 // of asks for what has the tag of a cluster, "" for that of any.
@@ -462,8 +483,11 @@ func (d *deployer) living(t *testing.T, cluster string, role ...string) (out []s
 	return out
 }
 
-// rules are those of a cluster's groups, one a line: group, way, protocol, port,
-// with whom; groups by their role.
+// setupDescription is the description of the rules that setup adds.
+const setupDescription = "workmanager setup"
+
+// rules are those of a cluster's groups, one a line: group, way, protocol, port, with whom,
+// and the description unless it is setup's. The cluster's groups are named by their role.
 func (d *deployer) rules(t *testing.T, cluster string) (out []string) {
 	t.Helper()
 	role := map[string]string{}
@@ -477,13 +501,21 @@ func (d *deployer) rules(t *testing.T, cluster string) (out []string) {
 		if r.Egress {
 			way = "out"
 		}
-		out = append(out, strings.Join([]string{role[r.Group], way, r.Protocol, r.Port, r.CIDR + role[r.With]}, " "))
+		if r.ToPort != r.Port {
+			r.Port += "-" + r.ToPort
+		}
+		fields := []string{role[r.Group], way, r.Protocol, r.Port, cmp.Or(r.CIDR, r.IPv6, r.PrefixList, role[r.With], r.With)}
+		if r.Description != "" && r.Description != setupDescription {
+			fields = append(fields, r.Description)
+		}
+		out = append(out, strings.Join(fields, " "))
 	}
 	slices.Sort(out)
 	return out
 }
 
-// wanted are the rules of the file, with clients let in, nobody on port 22 and no --worker-egress.
+// wanted are the rules of the file, with clients let in, nobody on port 22, no --worker-egress
+// and Amazon's DNS.
 func (d *deployer) wanted(t *testing.T, clients string) (out []string) {
 	t.Helper()
 	b, err := os.ReadFile("../../scripts/deploy/rules")
@@ -492,7 +524,7 @@ func (d *deployer) wanted(t *testing.T, clients string) (out []string) {
 	}
 	for line := range strings.Lines(string(b)) {
 		f := strings.Fields(line)
-		if len(f) < 5 || f[0] == "#" || f[3] == "egress" || f[4] == "operator" || f[4] == "clients" && clients == "" {
+		if len(f) < 5 || f[0] == "#" || f[3] == "egress" || f[4] == "operator" || f[4] == "dns" || f[4] == "clients" && clients == "" {
 			continue
 		}
 		out = append(out, strings.Join([]string{f[0], f[1], f[2], f[3], strings.Replace(f[4], "clients", clients, 1)}, " "))

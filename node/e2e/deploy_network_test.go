@@ -106,12 +106,19 @@ func (a *account) setAddressQuota(free int) {
 	a.addressQuota = len(a.addresses) + free
 }
 
+// setDNSServers sets the servers that the DHCP options name.
+func (a *account) setDNSServers(servers ...string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.dnsServers = servers
+}
+
 // deniedByOldPolicy returns, for awsProxy.refuse, the calls that the operator.json of the previous
 // release does not allow.
 func deniedByOldPolicy() map[string]string {
 	denied := map[string]string{}
 	for action := range strings.FieldsSeq(`DescribeAddresses AllocateAddress AssociateAddress ReleaseAddress
-		DescribeNetworkInterfaces CreateNetworkInterface DeleteNetworkInterface DescribeRouteTables`) {
+		DescribeNetworkInterfaces CreateNetworkInterface DeleteNetworkInterface DescribeRouteTables DescribeDhcpOptions`) {
 		denied[action] = "UnauthorizedOperation"
 	}
 	return denied
@@ -254,6 +261,37 @@ func (a *account) power(action, id string) *awsError {
 	return awsErrorf("IncorrectInstanceState", "The instance '%s' is not in a state from which it can be started or stopped.", id)
 }
 
+// dhcpOptions is the ID of the DHCP options of every VPC.
+const dhcpOptions = "dopt-1"
+
+// describeVPCs returns the VPC that the call names, or else the default one.
+func (a *account) describeVPCs(f url.Values) (string, *awsError) {
+	id := f.Get("VpcId.1")
+	if id == "" && a.lacksDefaultVPC {
+		return el("vpcSet"), nil
+	}
+	id = cmp.Or(id, defaultVPC)
+	if !slices.Contains([]string{defaultVPC, ownVPC, otherVPC}, id) {
+		return "", awsErrorf("InvalidVpcID.NotFound", "The vpc ID '%s' does not exist", id)
+	}
+	return el("vpcSet", el("item", text("vpcId", id), text("dhcpOptionsId", dhcpOptions))), nil
+}
+
+func (a *account) describeDHCPOptions(f url.Values) (string, *awsError) {
+	if id := f.Get("DhcpOptionsId.1"); id != dhcpOptions {
+		return "", awsErrorf("InvalidDhcpOptionID.NotFound", "The dhcpOption ID '%s' does not exist", id)
+	}
+	option := func(key string, values ...string) string {
+		var items []string
+		for _, v := range values {
+			items = append(items, el("item", text("value", v)))
+		}
+		return el("item", text("key", key), el("valueSet", items...))
+	}
+	options := el("dhcpConfigurationSet", option("domain-name", "ec2.internal"), option("domain-name-servers", a.dnsServers...))
+	return el("dhcpOptionsSet", el("item", text("dhcpOptionsId", dhcpOptions), options)), nil
+}
+
 func (a *account) describeSubnets(f url.Values) (string, *awsError) {
 	ids := listParameter(f, "SubnetId")
 	for _, id := range ids {
@@ -341,6 +379,13 @@ func (a *account) serveInterfaces(action string, f url.Values) (string, *awsErro
 		}
 		delete(a.interfaces, id)
 		return text("return", "true"), nil
+	}
+	// As in an account with very many interfaces, a listing must be paginated, and a page can be empty.
+	if !f.Has("MaxResults") {
+		return "", awsErrorf("OperationNotPermitted", "The account has too many network interfaces for a request without pagination.")
+	}
+	if !f.Has("NextToken") {
+		return el("networkInterfaceSet") + text("nextToken", "2"), nil
 	}
 	var items []string
 	for _, id := range slices.Sorted(maps.Keys(a.interfaces)) {
