@@ -5,9 +5,11 @@
 # a replacement has the same private and public address. The setting lasting_NODE records one:
 # it is the interface's subnet, or "yes" until a node has run on it.
 
+address_quota_code=L-0263D0A3
+
 # ensure_address NODE prepares the lasting address of a node that is about to be launched, and
-# writes the interface's ID to $tmp/interface.NODE. An existing node is left alone, since an
-# association would change its address.
+# writes the interface's ID to $tmp/interface.NODE. A node that runs without one is left alone,
+# since an association would change its address.
 ensure_address() {
 	if look_at_addresses "$1" && { [ -n "$interface" ] || create_address "$1"; }; then
 		[ -n "$(saved "lasting_$1")" ] || save "lasting_$1" yes
@@ -24,6 +26,25 @@ ensure_address() {
 		failed "node $1 cannot keep its lasting address: $why. To launch it with another address, delete the line lasting_$1 from $state/settings"
 	: >"$tmp/err"
 	note "node $1 has no lasting address: $why. Its address will change when it is stopped or replaced"
+}
+
+# is_on_lasting_interface NODE reports whether a node exists, and is known to use its lasting interface.
+is_on_lasting_interface() { [ -n "$(saved "lasting_$1")" ] && [ "$(saved "lasting_$1")" = "$(node_field "$1" subnet)" ]; }
+
+# restore_address NODE gives an existing node back the Elastic IP that was disassociated from it, or a
+# new one if that was released. Meanwhile the node has no public address, or a temporary one.
+restore_address() {
+	is_on_lasting_interface "$1" || return 0
+	if ! look_at_addresses "$1"; then
+		[ "$(code)" = UnauthorizedOperation ] || failed 'cannot list the Elastic IPs'
+		: >"$tmp/err"
+	elif [ -z "$interface" ]; then
+		ensure_address "$1"
+		sleep "$settle" # until the instance is listed with this address
+	elif [ "$interface_ip" != "$(node_field "$1" private_ip)" ] && [ "$(node_field "$1" private_ip)" != None ]; then
+		moved=$(awk -v interface="$interface" '$2 == interface { print $1; exit }' "$tmp/addresses")
+		failed "the Elastic IP $moved of node $1 was moved to $interface: disassociate it, or delete its workmanager tags to give the node a new one"
+	fi
 }
 
 # look_at_addresses NODE sets $interface to the interface that has the node's Elastic IP, $interface_ip
@@ -87,9 +108,47 @@ release_spare_addresses() {
 	: >"$tmp/err"
 }
 
-# show_addresses prints the plan's lines about Elastic IPs.
+# show_addresses prints the plan's lines about Elastic IPs. It leaves out what cannot be read.
 show_addresses() {
 	if [ -z "$(node_field a state)" ] || [ -z "$(node_field b state)" ]; then
 		say "              1 Elastic IP per node: \$$(price address)/h each until teardown, also while the node is stopped or gone"
 	fi
+	allocating='' # the nodes that need a new Elastic IP
+	for node in a b; do
+		interface='' spare=''
+		[ -n "$new" ] || look_at_addresses "$node" || continue
+		[ -n "$interface" ] || plan_association "$node"
+		for allocation in $spare; do say "              releases the unused Elastic IP $allocation"; done
+	done
+	[ -z "$allocating" ] || show_address_quota
+	: >"$tmp/err"
+}
+
+# plan_association NODE is for a node without an associated Elastic IP. It takes those that
+# setup keeps out of $spare, and adds the node to $allocating if it needs a new one.
+plan_association() {
+	allocation=${spare%% *}
+	if is_on_lasting_interface "$1"; then
+		say "              node $1 has lost its Elastic IP, and gets ${allocation:-a new one}"
+	elif [ -n "$(node_field "$1" state)" ]; then
+		[ -z "$(saved "lasting_$1")" ] || spare='' # as in release_spare_addresses
+		return 0
+	fi
+	[ -n "$allocation" ] || allocating="$allocating $1"
+	spare=${spare#* }
+}
+
+# show_address_quota warns of each node in $allocating for which the quota has no room.
+# Addresses from the account's own pools do not count.
+show_address_quota() {
+	read_limit "$address_quota_code" || return 0
+	call ec2 describe-addresses --query 'Addresses[].[AllocationId,PublicIpv4Pool]' >"$tmp/pools" || return 0
+	used=$(awk 'NF && $2 !~ /^ipv4pool-/ { n++ } END { print n + 0 }' "$tmp/pools")
+	for node in $allocating; do
+		used=$((used + 1))
+		[ "$used" -gt "$quota_limit" ] || continue
+		consequence='its address will change when it is stopped or replaced'
+		[ -z "$(saved "lasting_$node")" ] || consequence='setup will fail'
+		say "              WARNING: the quota of $quota_limit Elastic IPs leaves none for node $node, so $consequence; raise it in 'Service Quotas', EC2"
+	done
 }

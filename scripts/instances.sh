@@ -108,9 +108,12 @@ ensure_nodes() {
 	look_at_nodes || failed 'cannot list the nodes'
 	save replaced "$(replaced_nodes)"
 	for node in a b; do # no node is billed unless both are permitted
-		[ -z "$(node_field "$node" state)" ] || continue
-		ensure_address "$node"
-		dry_launch "$node"
+		if [ -n "$(node_field "$node" state)" ]; then
+			restore_address "$node"
+		else
+			ensure_address "$node"
+			dry_launch "$node"
+		fi
 	done
 	for node in a b; do
 		case $(node_field "$node" state) in

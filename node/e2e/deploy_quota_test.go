@@ -18,6 +18,7 @@ import (
 )
 
 // quotaCLI is an AWS CLI for an account that is described by environment variables.
+// It offers types in zones a, b and c, of which only a and b have a subnet by default.
 const quotaCLI = `#!/bin/sh
 quota() {
 	case $1 in [0-9]*) echo "$1.0" ;; *) echo "An error occurred ($1Exception)" >&2 && exit 254 ;; esac
@@ -28,11 +29,19 @@ case "$*" in
 *get-aws-default-service-quota*) quota "${DEFAULT:-5}" ;;
 *L-1216C47A*) quota "$QUOTA" ;;
 *L-34B43A08*) quota "${SPOT:-5}" ;;
+*L-0263D0A3*) quota "${ADDRESSES:-5}" ;;
+*PublicIpv4Pool*) printf "$POOLS" ;;
+*describe-addresses*node,Values=a*) printf "$ADDRESSES_A" ;;
 *InstanceLifecycle*) printf "$RUNNING" ;;
 *describe-instances*role,Values=node*) printf "$NODES" ;;
 *describe-vpcs* | *describe-security-groups*VpcId*) echo vpc-1 ;;
-*describe-subnets*) printf 'subnet-1\tzone-a\nsubnet-2\tzone-b\n' ;;
-*offerings*) for t in t4g.small c6g.medium c8a.large c7a.large c7i-flex.large m7i-flex.large $SMALL; do printf "$t\tzone-a\n$t\tzone-b\n"; done ;;
+*describe-subnets*) printf "subnet-1\tzone-a\nsubnet-2\tzone-b\n$SUBNET" ;;
+*offerings*)
+	for t in t4g.small c6g.medium c8a.large c7a.large c7i-flex.large m7i-flex.large $SMALL $LARGE; do
+		for z in a b c; do
+			case ,$MISSING, in *,$t:$z,*) ;; *) printf "$t\tzone-$z\n" ;; esac
+		done
+	done ;;
 esac
 `
 
@@ -50,6 +59,10 @@ func TestDeploy_quotaShrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
 		nodes    = `NODES=a\ti-1\trunning\tx\tx\tx\t1\tt4g.small\nb\ti-2\trunning\tx\tx\tx\t1\tt4g.small\n`
 		own      = `RUNNING=t4g.small\tNone\t2\t1\tabcdef\nt4g.small\tNone\t2\t1\tabcdef\n`
 		others   = `RUNNING=m5.xlarge\tNone\t2\t2\tNone\nc5.metal\tNone\t48\t2\tNone\ng5.xlarge\tNone\t2\t2\tNone\nc5.large\tspot\t1\t2\t123456\n`
+		zoneC    = `SUBNET=subnet-3\tzone-c\n`
+		pools    = `POOLS=eipalloc-1\tamazon\neipalloc-2\tipv4pool-ec2-1\n`
+		spares   = `ADDRESSES_A=eipalloc-1\tNone\tNone\neipalloc-2\tNone\tNone\n`
+		lasting  = existing + "lasting_a=x\n"
 	)
 	for _, row := range []struct {
 		env, flags, settings string
@@ -84,6 +97,25 @@ func TestDeploy_quotaShrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
 		{"QUOTA=1 " + nodes + " " + own, "", existing, 0, "at most 8, c8a.large\n"},
 		{"QUOTA=5 " + nodes + " " + own, "", existing + "smoke_worker=yes\n", 1, "pass --types c8a.medium,c7a.medium"},
 		{"QUOTA=3", "", existing, 1, "the nodes do not fit"},
+
+		// Only the zones with a subnet count.
+		{"QUOTA=20 LARGE=m8a.large MISSING=c8a.large:b", "", "", 0, "at most 8, m8a.large, c7a.large\n"},
+		{"QUOTA=20 LARGE=m8a.large MISSING=m8a.large:b", "", "", 0, "at most 8, c8a.large, c7a.large\n"},
+		{"QUOTA=20 LARGE=m8a.large MISSING=c8a.large:c,m8a.large:a " + zoneC, "", "", 0, "at most 8, c8a.large, c7a.large\n"},
+		{"QUOTA=20 MISSING=c8a.large:a " + zoneC, "", "", 0, "in zone-b and zone-c,"},
+		{"QUOTA=20 MISSING=c8a.large:b", "--types c8a.large,c7a.large", "", 1, "no two zones"},
+		{"QUOTA=20 MISSING=t4g.small:b", "", "", 1, "no two zones"},
+		{"QUOTA=5 MISSING=c8a.medium:b", "", "", 0, "uses --types c7a.medium --max-workers 1\n"},
+
+		// Elastic IPs. The line "workers as needed" follows those about them.
+		{"QUOTA=20 ADDRESSES=3 " + pools, "", "", 0, "stopped or gone\n              workers as needed"},
+		{"QUOTA=20 ADDRESSES=2 " + pools, "", "", 0, "stopped or gone\n              WARNING: the quota of 2 Elastic IPs leaves none for node b, so its address"},
+		{"QUOTA=20 ADDRESSES=0", "", lasting, 0, "leaves none for node a, so setup will fail"},
+		{"QUOTA=20 ADDRESSES=AccessDenied", "", "", 0, "stopped or gone\n              workers as needed"},
+		{"QUOTA=20 " + spares, "", lasting, 0, "stopped or gone\n              releases the unused Elastic IP eipalloc-2\n"},
+		{"QUOTA=20 " + spares + " " + nodes, "", existing, 0, "releases the unused Elastic IP eipalloc-1\n"},
+		{"QUOTA=20 " + spares + " " + nodes, "", lasting, 0, "node a has lost its Elastic IP, and gets eipalloc-1\n"},
+		{"QUOTA=20 " + nodes, "", lasting, 0, "node a has lost its Elastic IP, and gets a new one\n"},
 	} {
 		t.Run(strings.Fields(row.env)[0]+" "+row.flags, func(t *testing.T) {
 			t.Parallel()
