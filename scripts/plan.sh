@@ -84,6 +84,7 @@ show_plan() {
 	{ idle_cost && surplus; } | sed 's/^/              /'
 	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
 	show_rules
+	[ -n "$new" ] || [ -f "$state/ssh_key" ] || say "Removes       key pair wm-$cluster, if it exists, and creates another: its private key is not in $state"
 	[ "$(replaced_nodes)" != ab ] || say "WARNING       both nodes are replaced by empty ones, so their jobs are lost. $restore_hint"
 }
 

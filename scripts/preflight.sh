@@ -21,6 +21,8 @@ preflight() {
 	choose_zones
 	check_prices
 	check_given_settings
+	find_groups
+	find_dns_servers
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||
 		note "$region already has deployments: $(tr '\n' ' ' <"$tmp/others")- creating another; --cluster ID resumes an existing one"
 }

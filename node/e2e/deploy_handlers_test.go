@@ -57,7 +57,7 @@ func TestDeploy_handlers(t *testing.T) {
 		t.Errorf("the worker lacks a package: %v", err)
 	}
 	plainRules := d.wanted(t, "")
-	want := append(slices.Clone(plainRules), "worker out tcp 443 0.0.0.0/0", "worker out tcp 5432 0.0.0.0/0")
+	want := append(slices.Clone(plainRules), "worker out tcp 443 0.0.0.0/0", "worker out tcp 5432 0.0.0.0/0", "worker out tcp 443 ::/0", "worker out tcp 5432 ::/0")
 	slices.Sort(want)
 	if got := d.rules(t, cluster); !slices.Equal(got, want) {
 		t.Errorf("rules %q, want %q", got, want)
