@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -26,7 +27,8 @@ import (
 // TestDeploy_historiesConverge takes a deployment through seeded runs, kills, failed builds, changed
 // flags, operators' actions, and stops and losses of instances. After each successful run, clients
 // work or setup has said why not. One more run must leave the files and AWS resources of a first run
-// with the last flags, and the operator's pause and revocations. Teardown must leave nothing.
+// with the last flags, and the operator's pause, revocations and security group rules. Teardown must
+// leave nothing. The VPC has its own DNS server, and two default types are each missing in one zone.
 //
 // Guarantee: deployment.
 func TestDeploy_historiesConverge(t *testing.T) {
@@ -93,11 +95,12 @@ type history struct {
 	limits accountChange
 	limit  accountLimit // the current one
 
-	flags     map[string]string // the last value of each
-	isHealthy bool              // both nodes run, and the state folder has their keys
-	isPaused  bool
-	revoked   []string // tokens
-	losses    int
+	flags           map[string]string // the last value of each
+	isHealthy       bool              // both nodes run, and the state folder has their keys
+	isPaused        bool
+	revoked         []string // tokens
+	losses          int
+	hasForeignRules bool
 
 	clientEnv   string            // the first client.env, until setup reports a change
 	job         string            // the ID of a job that both nodes had after the last successful run
@@ -110,11 +113,16 @@ type history struct {
 	isRevokedOnNode bool            // only one node's disk may have a revocation
 }
 
+// usableTypes are the default types except m8a.large, which shares only one zone with c8a.large.
+const usableTypes = "c8a.large,c7a.large,c8i.large,c7i.large,c6i.large"
+
+const dnsServer = "10.0.0.53"
+
 // flagChoices are the values of the flags that a history changes.
 var flagChoices = map[string][]string{
 	"--max-workers=":         {"8", "2", "3"},
 	"--node-workers=":        {"0", "1"},
-	"--types=":               {"c8a.large,m8a.large,c7a.large,c8i.large,c7i.large,c6i.large", "c7i.large", "c6g.medium"},
+	"--types=":               {usableTypes, "c7i.large", "c6g.medium"},
 	"--allow-cidr=":          {"none", "203.0.113.7/32", "198.51.100.0/24"},
 	"--budget-per-day=":      {"none", "5"},
 	"--kms-key=":             {"none", "arn:aws:kms:us-east-1:123456789012:key/1"},
@@ -127,6 +135,9 @@ var flagChoices = map[string][]string{
 func newHistory(t *testing.T, limits accountChange) *history {
 	d := newDeployer(t, "us-east-1")
 	d.env = append(d.env, "WORKMANAGER_PATIENCE=150")
+	d.account.missingOffers["c8a.large us-east-1c"] = true
+	d.account.missingOffers["m8a.large us-east-1a"] = true
+	d.account.setDNSServers(dnsServer)
 	h := &history{
 		deployment: deployment{d, d.place("history")}, t: t, rand: random(t),
 		builds: []string{newBuild(t, "# one"), newBuild(t, "# two")}, broken: newBuild(t, failsToStart),
@@ -207,8 +218,7 @@ func (h *history) run(fate string) {
 			t.Fatal(err)
 		}
 	}
-	r := h.setup(t, slices.Concat(firstFlags, flagList(changed))...)
-	h.output += r.out
+	r := h.runSetup(slices.Concat(firstFlags, flagList(changed))...)
 	h.proxy.cutAt(0)
 	if err := os.RemoveAll(killFile); err != nil {
 		t.Fatal(err)
@@ -232,6 +242,86 @@ func (h *history) run(fate string) {
 	default:
 		h.wantSuccess(r)
 	}
+}
+
+// runSetup runs setup, and checks that its plan shows each rule that it removes, however it ends.
+func (h *history) runSetup(flags ...string) scriptRun {
+	before := h.currentRules()
+	r := h.setup(h.t, flags...)
+	h.output += r.out
+	after := h.currentRules()
+	for _, rule := range before {
+		if !slices.Contains(after, rule) && !planShows(r, "Removes", rule) {
+			h.t.Errorf("the plan does not show the removal of %q: %s", rule, r.out)
+		}
+	}
+	return r
+}
+
+// currentRules returns the rules of the deployment's groups, which need not exist yet.
+func (h *history) currentRules() []string {
+	if len(h.ask(h.t, of("DescribeSecurityGroups", "")).Groups) == 0 {
+		return nil
+	}
+	return h.rules(h.t, h.setting(h.t, "cluster"))
+}
+
+// planShows reports whether a line of the plan with the label names a rule of deployer.rules.
+func planShows(r scriptRun, label, rule string) bool {
+	name := strings.Join(strings.Fields(rule)[:5], " ") // without the description
+	name = strings.Replace(name, "-1 -1", "all", 1)
+	return regexp.MustCompile(`(?m)^` + label + ` +rule ` + regexp.QuoteMeta(name) + `( |$)`).MatchString(r.out)
+}
+
+// foreignRules are those that an administrator adds after the first successful run.
+var foreignRules = []struct {
+	role   string
+	rule   groupRule
+	listed string // by deployer.rules
+	label  string // in the plan
+}{
+	{"node", groupRule{protocol: "tcp", port: "5000", with: "sg-0a990a99"}, "node in tcp 5000 sg-0a990a99", "Keeps"},
+	{"node", groupRule{protocol: "tcp", port: "5000", cidr: "10.0.0.0/16", description: "our VPC"}, "node in tcp 5000 10.0.0.0/16 our VPC", "Keeps"},
+	{"worker", groupRule{egress: true, protocol: "tcp", port: "5432", cidr: "10.1.0.0/16"}, "worker out tcp 5432 10.1.0.0/16", "WARNING"},
+}
+
+func (h *history) addForeignRules() {
+	for _, g := range h.ask(h.t, of("DescribeSecurityGroups", "")).Groups {
+		for _, foreign := range foreignRules {
+			if strings.HasSuffix(g.Name, "-"+foreign.role) {
+				h.account.addRule(g.ID, foreign.rule)
+			}
+		}
+	}
+	h.hasForeignRules = true
+}
+
+// checkRules checks that the nodes reach the DNS server if setup may read the DHCP options, and
+// that the foreign rules exist and are in the plan.
+func (h *history) checkRules(r scriptRun) {
+	rules := h.currentRules()
+	hasDNS := slices.Contains(rules, "node out udp 53 "+dnsServer+"/32")
+	if hasDNS == (h.limit == oldPolicy) {
+		h.t.Errorf("with %s, the nodes reach the DNS server: %t: %q", h.limit, hasDNS, rules)
+	}
+	if !h.hasForeignRules {
+		return
+	}
+	for _, foreign := range foreignRules {
+		if !slices.Contains(rules, foreign.listed) {
+			h.t.Errorf("the foreign rule %q is gone: %q", foreign.listed, rules)
+		}
+		if !planShows(r, foreign.label, foreign.listed) {
+			h.t.Errorf("the plan has no line %s for %q: %s", foreign.label, foreign.listed, r.out)
+		}
+	}
+}
+
+func withoutForeignRules(rules []string) []string {
+	for _, foreign := range foreignRules {
+		rules = slices.DeleteFunc(rules, func(rule string) bool { return rule == foreign.listed })
+	}
+	return rules
 }
 
 func flagList(flags map[string]string) (list []string) {
@@ -258,6 +348,13 @@ func (h *history) wantSuccess(r scriptRun) {
 	}
 	h.checkAddresses(r)
 	h.checkNames()
+	h.checkRules(r)
+	if !h.hasForeignRules {
+		h.addForeignRules()
+	}
+	if got, want := h.setting(t, "types"), cmp.Or(h.flags["--types="], usableTypes); got != want {
+		t.Errorf("the saved types are %s, want %s", got, want)
+	}
 	if slices.Contains(h.revoked, h.token(t, "client")) {
 		wantRun(t, r, 0, "client.env is stale")
 	} else {
@@ -471,9 +568,7 @@ func (h *history) converge() {
 		h.flags[storeLimitFlag] = ""
 		flags = append(flags, storeLimitFlag)
 	}
-	r := h.setup(t, flags...)
-	h.output += r.out
-	h.wantSuccess(r)
+	h.wantSuccess(h.runSetup(flags...))
 	got := h.describe(t)
 	release := "13"
 	if h.limits.before == oldPolicy {
@@ -514,7 +609,7 @@ func (d deployment) describe(t *testing.T) map[string]string {
 	cluster := d.setting(t, "cluster")
 	out := map[string]string{
 		"nodes":       fmt.Sprint(len(d.living(t, cluster, "node"))),
-		"rules":       strings.Join(d.rules(t, cluster), "\n"),
+		"rules":       strings.Join(withoutForeignRules(d.rules(t, cluster)), "\n"),
 		"role policy": d.account.roles["wm-"+cluster+"-node"].has,
 		"policy.json": fileText(t, d.state, "policy.json"),
 	}
