@@ -14,6 +14,14 @@ groups:
         annotations:
           summary: The queue{{ with $labels.cluster }} {{ . }}{{ end }} is down; none of its nodes responds.
           runbook: web/docs/alerts.md#workmanagerqueuedown
+      # A target that vanishes from service discovery has no series, so no other rule fires.
+      - alert: WorkmanagerNoData
+        expr: absent(up{job="workmanager"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus has no node of the queue{{ with $labels.cluster }} {{ . }}{{ end }} to scrape.
+          runbook: web/docs/alerts.md#workmanagernodata
       - alert: WorkmanagerNodeDown
         expr: up{job="workmanager"} == 0 and on (job, cluster) up{job="workmanager"} == 1
         for: 1m

@@ -131,6 +131,7 @@ var healthy = map[string]string{
 // ills are what makes each alert fire, and it alone: the series that differ.
 var ills = map[string]map[string]string{
 	"WorkmanagerQueueDown":       {`up{job="workmanager",instance="a"}`: "0x480", `up{job="workmanager",instance="b"}`: "0x480"},
+	"WorkmanagerNoData":          {`up{job="workmanager",instance="a"}`: "1x460 stale", `up{job="workmanager",instance="b"}`: ""},
 	"WorkmanagerNodeDown":        {`up{job="workmanager",instance="a"}`: "0x480"},
 	"WorkmanagerNotWritable":     {`workmanager_writable{job="workmanager",instance="a"}`: "0x480"},
 	"WorkmanagerStalled":         {`workmanager_iterations_total{job="workmanager",instance="a"}`: "7x480"},
@@ -239,6 +240,7 @@ func TestAlerts_backupOld(t *testing.T) {
 		fmt.Fprintf(&tests, `  - name: %s
     interval: 1h
     input_series:
+      - {series: 'up{job="workmanager",instance="a"}', values: '1x60'}
       - {series: 'workmanager_last_backup_timestamp_seconds{job="workmanager",instance="a"}', values: '%s'}
       - {series: 'workmanager_last_backup_timestamp_seconds{job="workmanager",instance="b",cluster="%s"}', values: '%s'}
       - {series: 'workmanager_start_time_seconds{job="workmanager",instance="a"}', values: '%s'}
