@@ -200,6 +200,9 @@ func (h *history) run(fate string) {
 		flag := h.choose(slices.Sorted(maps.Keys(flagChoices))...)
 		changed[flag] = h.choose(flagChoices[flag]...)
 	}
+	if h.job == "" {
+		delete(changed, "--types=") // the first successful run must choose among the default types
+	}
 	maps.Copy(h.flags, changed)
 
 	steps := 16 // about as many kill points as a run passes on the nodes, and writes in AWS
