@@ -636,6 +636,9 @@ func (a *account) identity(action string, f url.Values) (string, *awsError) {
 	case "PutRolePolicy":
 		a.roles[role].has = f.Get("PolicyDocument")
 	case "DeleteRolePolicy":
+		if a.roles[role].has == "" {
+			return "", awsErrorf("NoSuchEntity", "The role policy with name %s cannot be found.", f.Get("PolicyName"))
+		}
 		a.roles[role].has = ""
 	case "AddRoleToInstanceProfile":
 		if a.profiles[profile].has != "" {
