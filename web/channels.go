@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lazyregexp"
 	"workmanager/web/admission"
 	"workmanager/web/channel"
 )
@@ -59,7 +59,7 @@ func (s *channelServer) withChannelPools(h handler) handler {
 }
 
 // channelNamePattern matches the name of a channel, and the ID of a message.
-var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+var channelNamePattern = lazyregexp.New(`^[A-Za-z0-9._-]{1,64}$`)
 
 func checkChannelName(in, field, name string) error {
 	if channelNamePattern.MatchString(name) {
