@@ -38,7 +38,7 @@ type cronEntry struct {
 	// Only Cron.step uses the fields below.
 	checkedAt, dueAt time.Time // no slot is due between these two times
 	loggedSlot       string    // the latest slot whose failure was logged
-	refused          dueSlot   // the latest slot, if its submission failed; kept even after its version's row is dropped
+	refused          dueSlot   // the latest slot, if its submission failed; outlives its version's row, but not a restart
 }
 
 // dueSlot is a slot, and the version of its schedule that was in effect at that time.
