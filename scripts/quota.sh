@@ -3,6 +3,7 @@
 #
 # EC2 has one quota for on-demand instances of the standard families, and one for Spot.
 # The defaults of a new deployment shrink to fit. Flags and saved settings never change.
+# Unused capacity reservations also take from a quota, but are not counted here.
 
 on_demand_code=L-1216C47A
 spot_code=L-34B43A08

@@ -53,6 +53,7 @@ metadata:
   name: mail-worker
 spec:
   # KEDA uses the workers' token, so it counts the jobs that they may lease.
+  # It accepts a CA here only together with a client certificate, so the CA is mounted in its operator.
   secretTargetRef:
     - {parameter: token, name: mail-worker, key: token}
 ---
