@@ -1,6 +1,11 @@
 // Package sim runs the replication engines and stores of two nodes on a simulated network, clock and disk, with faults
-// drawn from a seed, and checks the nodes' guarantees. It leaves out HTTP, the dispatcher, the lease table and workers;
-// web/docs/design.md has the list.
+// drawn from a seed, and checks the nodes' guarantees. It does not run whole nodes, and leaves these to other tests:
+//   - HTTP, TLS, authentication and admission: packages web and node/e2e.
+//   - The dispatcher, cron and the lease table of hash jobs: packages node/tasks, node/queue and node.
+//   - The engine's loops and transport, and memberlist: package sync.
+//   - SQLite, tickets, lease expiry and reports, unless it has --store sqlite. Package jobstest holds both stores to one contract.
+//   - Concurrency and group commit, since it takes one step at a time: the race detector.
+//   - Workers, the runner and the fleet: package node/e2e, and "workmanager simulate fleet".
 //
 // Terms used in this package:
 //   - A row is a job's replicated state. A node's feed lists its rows by lseq, a sequence number in commit order.
