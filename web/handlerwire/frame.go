@@ -1,7 +1,7 @@
 // Package handlerwire is the protocol between a worker and its handler processes.
 //
 // A frame is one line of JSON, followed by a raw body whose size is in the JSON field "bytes". Both sides ignore
-// unknown fields, and skip frames of unknown types. The manual's page on workers describes the exchange.
+// unknown fields, and skip frames of unknown types. The manual's protocol.md describes the exchange.
 package handlerwire
 
 import (

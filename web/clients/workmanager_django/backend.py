@@ -275,6 +275,7 @@ class Backend(BaseTaskBackend):
                     raise
             job = self.client.get(job_id)  # it may have ended between the two requests
         if job["state"] == "cancelled":  # it has neither input nor output
+            # The name of a schedule's job is not its task's path, so such a job has no result.
             return job, {"task": job.get("name", ""), "args": [], "kwargs": {}}
         return job, parse_call(private.download(self.client, job_id, "output"))
 

@@ -189,6 +189,7 @@ class _Execution:
         result = self._backend.new_result(self._job.id, self._job.kind, self._call)
         if history:
             self._backend.load_attempts(result, history)
+        # Under --handlers, the node records the outer worker's name, while the running task sees this process's.
         # The node also counts leases that no handler saw, and Attempt.attempt does not.
         workers = list(itertools.dropwhile(lambda worker: worker == "", result.worker_ids))
         now = timezone.now()
