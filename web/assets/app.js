@@ -1,7 +1,7 @@
 // The dashboard: one event stream in, one page out. Nothing is ever set as HTML.
 import { html, render, useEffect, useMemo, useState } from "./lib/preact-htm.js";
 import { age, clock, shortID } from "./format.js";
-import { connect, dataAge, idPattern, keep, load, oldAfter, onChange, state, turnTo } from "./store.js";
+import { call, connect, dataAge, idPattern, keep, load, oldAfter, onChange, state, turnTo } from "./store.js";
 import { jobsURL } from "./data.js";
 import { Dialogs, notify, showDialog } from "./actions.js";
 import { JobPage } from "./jobs.js";
@@ -35,12 +35,30 @@ function Age() {
     <span aria-hidden="true">${!state.status ? "○" : stale ? "▲" : "●"}</span> <span id="age-text">${text}</span></p>`;
 }
 
+/** Returns the IDs that a whole or a short ID stands for, newest first. */
+async function findIDs(text) {
+  if (idPattern.test(text)) return [text];
+  const suffix = /^(?:…|\.{3})?([0-9a-f]{8})$/.exec(text)?.[1];
+  if (!suffix) return [];
+  const { jobs } = await call("GET", "v1/jobs?id_suffix=" + suffix);
+  return jobs.map((j) => j.id).filter((id) => id.endsWith(suffix)); // an older node ignores the parameter
+}
+
 function Search() {
-  const go = (e) => {
+  const go = async (e) => {
     e.preventDefault();
-    const q = e.target.search.value.trim(), id = q.toLowerCase();
+    const q = e.target.search.value.trim();
     e.target.reset();
-    location.hash = idPattern.test(id) ? "#/job/" + id : jobsURL({ q });
+    let notice;
+    const [id, ...older] = await findIDs(q.toLowerCase()).catch((error) => {
+      notice = error.message;
+      return [];
+    });
+    if (older.length) notice = "Older jobs have the same short ID: " + older.join(", ");
+    location.hash = id ? "#/job/" + id : jobsURL({ q });
+    if (!notice) return;
+    route(); // first, because a new page clears the notice
+    notify(notice, "soft");
   };
   return html`<form class="search" role="search" onSubmit=${go}>
     <input type="search" id="search" aria-label="Find jobs by name or ID" aria-keyshortcuts="/" placeholder="Find jobs by name or ID" enterkeyhint="search" autocapitalize="off" autocomplete="off" spellcheck=${false} />
