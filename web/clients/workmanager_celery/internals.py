@@ -149,6 +149,7 @@ class Controller:
 
     def may_lease_ahead(self) -> bool:
         """Report whether the pool and the settings allow prefetching. A multiplier of 0 means no limit."""
+        # worker_disable_prefetch applies here, although Celery 5.6 logs that it ignores the setting for this broker.
         is_disabled = self._worker.prefetch_multiplier == 1 or self.app.conf.get("worker_disable_prefetch")
         return self.is_prefork() and not is_disabled
 

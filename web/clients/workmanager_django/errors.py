@@ -54,7 +54,7 @@ def wrap(error: BaseException, *, permanent: bool, hint: str = "") -> Exception:
 
 def parse(messages: Sequence[str], stderr: str) -> list[TaskError]:
     """Return the errors of a job, given its messages with the oldest first."""
-    trace = stderr.rpartition(_CAUSE_SEPARATOR)[0]
+    trace = stderr.rpartition(_CAUSE_SEPARATOR)[0]  # under --handlers, it begins with what the task has printed
     errors = []
     for message in reversed(messages):
         if match := _WRAPPER_MESSAGE.match(message):

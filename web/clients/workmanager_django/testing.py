@@ -6,7 +6,10 @@ from .compat import Task, dummy, immediate
 
 
 class ImmediateBackend(immediate.ImmediateBackend):
-    """Runs each task when it is enqueued."""
+    """Runs each task when it is enqueued.
+
+    Like Django's, it has no get_result or run_after. To test a last step, mock get_result.
+    """
 
     task_class = options.Task
 

@@ -274,6 +274,7 @@ class _Execution:
         """Send the failure in a new thread, because the task may never return and the caller must not block."""
         if not self._finishing.acquire(blocking=False):
             return
+        # Under --handlers, the receivers have only the time until the worker kills a task that does not return.
         run = self._context.copy().run
         try:
             threading.Thread(target=run, args=[self._send_timeout], name="workmanager_timeout", daemon=False).start()
