@@ -13,6 +13,7 @@ import (
 const (
 	baseMountFlags = unix.MS_NOSUID | unix.MS_NODEV
 	// minOverlayBytes is the size of attached files from which an overlay is cheaper than a copy.
+	// On the overlay, renaming an attached directory fails with EXDEV.
 	minOverlayBytes = 1 << 20
 )
 

@@ -131,7 +131,7 @@ func (k *Keys) apiCertificate(id *identity, name string) *tls.Certificate {
 	return cert
 }
 
-// readKeyPair reads a certificate, the intermediates that follow it, and its private key.
+// readKeyPair reads a certificate, the intermediates that follow it, and its private key: RSA, ECDSA or Ed25519.
 func readKeyPair(certFile, keyFile string) (*tls.Certificate, []*x509.Certificate, error) {
 	certPEM, err := read(certFile)
 	if err != nil {

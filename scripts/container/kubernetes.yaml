@@ -63,6 +63,7 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app.kubernetes.io/name: workmanager}
+        # An existing volume keeps its pod in its zone, so the nodes may stay in one.
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway

@@ -225,7 +225,7 @@ func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error
 	}
 	scan("PRAGMA user_version", &b.Schema)
 	scan("SELECT v FROM meta WHERE k = 'node'", &b.Node)
-	scan("SELECT count(*) FROM jobs", &b.Jobs)
+	scan("SELECT count(*) FROM jobs", &b.Jobs) // includes the rows of schedules, programs, pauses and limits
 	scan("SELECT coalesce(sum(open), 0) FROM counts", &b.Open)
 	scan("SELECT coalesce(sum(completed), 0) FROM counts", &b.Results)
 	var contents, open, completed int64
