@@ -45,7 +45,7 @@ func ParallelCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 			"  workmanager parallel -S h1,4/h2,: --trc {.}.out 'sim {} >{.}.out' ::: in/*\n\n" +
 			"After a crash or Ctrl-C, the same command with --resume skips the finished jobs and prints\n" +
 			"their outputs again. An option that is not supported is refused before anything runs.\n" +
-			"The manual page parallel.md lists all options and the differences from GNU parallel.\n\n" +
+			"The manual page parallel.md lists all options and the main differences from GNU parallel.\n\n" +
 			parallel.Help() + "\n" +
 			"Exit code: the number of failed jobs, 101 for more than 100, and 255 for any other error.",
 		SkipFlagParsing: true,

@@ -86,7 +86,7 @@ func classifyByType(ctx context.Context, err error) *Failure {
 		f.Exit = ExitUsage
 	case jobs.CodeAuth, jobs.CodeForbidden:
 		f.Exit = ExitAuth
-		f.Hint = "set WORKMANAGER_TOKEN or --token; 'workmanager token create' creates a token"
+		f.Hint = "set WORKMANAGER_TOKEN or --token; 'workmanager token create --role ROLE' creates a token"
 	case jobs.CodeNotFound:
 		f.Exit = ExitNotFound
 		f.Hint = "'workmanager job ls' lists the jobs; finished jobs are deleted after the retention period"

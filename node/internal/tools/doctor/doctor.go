@@ -105,7 +105,7 @@ func (d *doctor) add(check, state, fix, format string, args ...any) {
 // checkKeys checks a node's key directory for completeness, permissions and certificate expiry.
 func (d *doctor) checkKeys() {
 	if d.Keys == "" {
-		d.add("keys", Skip, "", "no --keys: a node on loopback needs none")
+		d.add("keys", Skip, "", "no --keys: give the node's key directory, if it has one")
 		return
 	}
 	if _, err := os.Stat(filepath.Join(d.Keys, keys.CAKeyFile)); err == nil {
