@@ -23,6 +23,8 @@ type Browser interface {
 	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
 	// MayHaveNames reports for each name whether a job of a kind may have it. Only false is certain.
 	MayHaveNames(ctx context.Context, kind string, names []string) ([]bool, error)
+	// JobsWithIDSuffix returns the jobs whose IDs end in suffix, newest first.
+	JobsWithIDSuffix(ctx context.Context, suffix []byte) ([]jobs.View, error)
 	// Runs, Failures and Kinds group the jobs that match f, and return at most limit groups.
 	Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error)
 	Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error)

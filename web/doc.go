@@ -33,7 +33,7 @@
 //
 // Reading and changing jobs:
 //
-//	jobs.go               one job, or a page of jobs; jobs_list.go queries the node that issued a cursor
+//	jobs.go               one job, or a page of jobs; jobs_list.go has the cursors of a pair, and short IDs
 //	jobs_*.go             cancel and retry, reschedule, checkpoints and receipts
 //	results*.go           the feeds of results and of ended jobs, and POST /pullCompleted
 //	blobs_*.go            upload attached files; download a job's input, output and stderr

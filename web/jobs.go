@@ -85,12 +85,15 @@ type listRequest struct {
 	given  api.JobFilter // the filter parameters, as the client sent them
 	filter *jobs.Filter  // nil for a plain list
 	query  string        // all parameters, as in the URL
+
+	idSuffix []byte // if set, the request has no other parameter
 }
 
 func (q *listRequest) read(p *params) error {
 	q.query = p.r.URL.RawQuery
 	q.limit = p.number("limit", min(defaultPage, p.limits.ListJobs), 1, p.limits.ListJobs)
 	q.after, _ = p.get("after")
+	q.idSuffix = p.idSuffix()
 	q.given = p.filter()
 	q.State = q.given.State
 	f, err := filterOf("query", &q.given)

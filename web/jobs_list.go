@@ -3,6 +3,7 @@ package web
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // A cursor of GET /v1/jobs is a position in one node's database; if the peer used it, it would skip and repeat
@@ -37,6 +39,9 @@ const pageTopic = "jobs"
 func (s *jobServer) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
 	if err := reserve(ctx, req.limit, jobItemBytes); err != nil {
 		return list, err
+	}
+	if req.idSuffix != nil {
+		return s.listByIDSuffix(ctx, req.idSuffix)
 	}
 	_, node, _ := strings.Cut(req.after, ".")
 	if node == "" || node == s.node || !s.pair.Paired() {
@@ -81,4 +86,36 @@ func (s *jobServer) servePage(ctx context.Context, query string) (io.ReadCloser,
 	}
 	text, err := encode(list)
 	return io.NopCloser(bytes.NewReader(text)), err
+}
+
+// idSuffixParam selects jobs by the short ID that the dashboard shows, the last idSuffixDigits digits of an ID.
+const (
+	idSuffixParam  = "id_suffix"
+	idSuffixDigits = 8
+)
+
+// idSuffix reads idSuffixParam, and returns nil if it is absent.
+func (p *params) idSuffix() []byte {
+	text, isGiven := p.get(idSuffixParam)
+	if !isGiven {
+		return nil
+	}
+	suffix, err := hex.DecodeString(text)
+	if err != nil || len(text) != idSuffixDigits {
+		p.problems.add(jobs.Invalid("query", idSuffixParam, "value_error.str.regex", "%q is not %d hexadecimal digits; example: 60c4e801", jobs.Clip(text), idSuffixDigits))
+	}
+	if others := strict(idSuffixParam).unknownParams(p.r.URL.RawQuery); len(others) > 0 {
+		p.problems.add(jobs.Invalid("query", idSuffixParam, "value_error.extra", "cannot be combined with %q", jobs.Clip(others[0])))
+	}
+	return suffix
+}
+
+// listByIDSuffix returns the only page of the jobs whose IDs end in suffix.
+func (s *jobServer) listByIDSuffix(ctx context.Context, suffix []byte) (api.JobList, error) {
+	found, err := s.browser.JobsWithIDSuffix(ctx, suffix)
+	list := api.JobList{Jobs: make([]api.Job, len(found)), Filters: []string{idSuffixParam}}
+	for i, v := range found {
+		list.Jobs[i] = wire.JobOf(v)
+	}
+	return list, err
 }

@@ -361,6 +361,12 @@ paths:
         - $ref: '#/components/parameters/ByErrorKey'
         - {name: name, in: query, description: 'Only jobs with this name, ignoring the case of ASCII letters.', schema: {type: string, maxLength: 1024}}
         - {name: q, in: query, description: 'A name prefix, ignoring the case of ASCII letters, or at least 4 digits of an ID.', schema: {type: string, maxLength: 1024}}
+        - name: id_suffix
+          in: query
+          description: >-
+            The last 8 digits of an ID, as the dashboard shows them. Lists up to 20 jobs, newest first, and allows no other
+            parameter. It reads every ID, and returns 503 after 2 s.
+          schema: {type: string, pattern: '^[0-9a-fA-F]{8}$'}
         - $ref: '#/components/parameters/BySince'
         - {name: order, in: query, description: Sort order., schema: {type: string, enum: [oldest, newest]}}
         - name: sort

@@ -3,6 +3,7 @@ package store_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -93,6 +94,37 @@ func TestMayHaveNames(t *testing.T) {
 	} {
 		if got, err := s.Browser.MayHaveNames(t.Context(), c.kind, c.owner, names); err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("kind %s, owner %q: got %v (%v), want %v", c.kind, c.owner, got, err, c.want)
+		}
+	}
+}
+
+func TestLatestByKind_equalsLatestOfEachKind(t *testing.T) {
+	jobstest.SkipIfRace(t)
+	t.Parallel()
+	s, _ := mixedStore(t, 240, 10) // each kind has 6 runs, more than the limit
+	kinds := []string{"k0", "k1", "k3", "unused"}
+	const limit = 5
+	for _, f := range []jobs.Filter{{}, {Owner: "ann"}, {Run: "r2"}, {Error: "space"}} {
+		for _, state := range []jobs.State{jobs.StateCompleted, jobs.StateFailed} {
+			got, want := map[string][]jobs.Task{}, map[string][]jobs.Task{}
+			err := s.Browser.LatestByKind(t.Context(), f, state, kinds, limit, func(kind string, task *jobs.Task) { got[kind] = append(got[kind], *task) })
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, kind := range kinds {
+				ofKind := f
+				ofKind.Kind = kind
+				latest, err := s.Browser.Latest(t.Context(), ofKind, state, limit)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if len(latest) > 0 {
+					want[kind] = latest
+				}
+			}
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("%+v, %s:\ngot  %+v\nwant %+v", f, state, got, want)
+			}
 		}
 	}
 }

@@ -158,6 +158,8 @@
 // [Browser] answers the queries of the dashboard and the command line:
 //
 //	browser_find.go            lists, counts and groups jobs by a filter
+//	browser_latest.go          the newest jobs of many kinds at once
+//	browser_id_suffix.go       finds jobs by the end of their ID
 //	browser_filter.go          turns a filter into SQL
 //	browser_waiting.go         selects jobs by group, or by why they are not due
 //	browser_failures.go        counts failed or retrying jobs by error and kind

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"workmanager/jobs"
 )
 
 // TestPlans pins the query plan of every statement that runs while a node
@@ -18,6 +20,7 @@ func TestPlans(t *testing.T) {
 	}
 	defer s.Close()
 	const tallies = "COMPOUND QUERY; LEFT-MOST SUBQUERY; SCAN tallies USING COVERING INDEX sqlite_autoindex_tallies_1; UNION ALL; SCAN CONSTANT ROW; "
+	namedArg := regexp.MustCompile(`:a\d+`)
 	const id, byN = "SEARCH jobs USING INDEX sqlite_autoindex_jobs_1 (id=?)", "SEARCH jobs USING INTEGER PRIMARY KEY (rowid=?)"
 	for name, c := range map[string]struct{ sql, want string }{
 		"get":     {getSQL, id},
@@ -121,6 +124,12 @@ func TestPlans(t *testing.T) {
 		"ready attempts": {readyAttemptsSQL, "SEARCH j USING COVERING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
 		"count_parallel": {countParallelSQL, "CO-ROUTINE (subquery-1); SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=?); SCAN (subquery-1)"},
 		"first_held":     {firstHeldSQL, "CO-ROUTINE h; SEARCH tasks USING COVERING INDEX tasks_held (kind=?); SCAN h; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
+
+		"id_suffix": {idSuffixSQL, "SCAN i USING COVERING INDEX sqlite_autoindex_jobs_1; SEARCH j USING INTEGER PRIMARY KEY (rowid=?); USE TEMP B-TREE FOR ORDER BY"},
+		// The tallies are read once, however many kinds there are.
+		"latest_by_kind": {namedArg.ReplaceAllString(latestByKindSQL(&selection{state: jobs.StateCompleted}, []string{"a", "b"}, 50), "?"),
+			"CO-ROUTINE y; SCAN tallies USING COVERING INDEX sqlite_autoindex_tallies_1; USE TEMP B-TREE FOR GROUP BY; SCAN y; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); CORRELATED LIST SUBQUERY 3; " +
+				"SEARCH t USING COVERING INDEX tasks_listed (tally=?); CORRELATED LIST SUBQUERY 2; SCAN json_each VIRTUAL TABLE INDEX 1:; USE TEMP B-TREE FOR ORDER BY; USE TEMP B-TREE FOR ORDER BY"},
 
 		"expired": {expiredSQL, "SEARCH jobs USING INDEX jobs_created (created_at<?)"},
 		"names":   {mayHaveNamesSQL, "SCAN w VIRTUAL TABLE INDEX 1:; CORRELATED SCALAR SUBQUERY 2; CO-ROUTINE (subquery-1); SEARCH tasks USING INDEX tasks_rare_name (name=?); SCAN (subquery-1)"},

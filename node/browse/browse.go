@@ -163,13 +163,13 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 		if r.Active = activeRun(&g, live); r.Active == nil && g.Of(jobs.StateOpen) == 0 {
 			r.FinishedAt = &g.LastAt
 		} else if g.Leased > 0 {
-			durations, workers, err := b.recentSuccesses(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
+			recent, err := b.recentSuccesses(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
 			if err != nil {
 				return l, err
 			}
-			late := b.findOverdue(running, jobs.Filter{Owner: g.Owner, Run: g.Key}, mean(durations))
+			late := b.findOverdue(running, jobs.Filter{Owner: g.Owner, Run: g.Key}, mean(recent.durations))
 			r.Overdue = min(late.count, g.Leased)
-			r.LeftSeconds = late.adjustEstimate(secondsLeft(g.Totals, durations, workers), g.Queued)
+			r.LeftSeconds = late.adjustEstimate(secondsLeft(g.Totals, recent.durations, recent.workers), g.Queued)
 		}
 		l.Runs = append(l.Runs, r)
 	}
@@ -181,18 +181,47 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 	return l, err
 }
 
-// recentSuccesses samples the latest completed jobs. It returns their durations in seconds, in ascending order, and
-// the name of the worker that ran each job, newest job first.
-func (b *Browser) recentSuccesses(ctx context.Context, f jobs.Filter) (durations []float64, workers []string, err error) {
+// successes is a sample of the latest completed jobs.
+type successes struct {
+	durations []float64 // in seconds, in ascending order
+	workers   []string  // the worker that ran each job, newest job first
+}
+
+// add adds a job that is older than the others, if its last attempt succeeded.
+func (s *successes) add(t *jobs.Task) {
+	if len(t.Tries) == 0 || t.LastTry().Error != "" {
+		return
+	}
+	last := t.LastTry()
+	at, _ := slices.BinarySearch(s.durations, last.Secs)
+	s.durations = slices.Insert(s.durations, at, last.Secs)
+	s.workers = append(s.workers, last.Worker)
+}
+
+// recentSuccesses samples the completed jobs that match f.
+func (b *Browser) recentSuccesses(ctx context.Context, f jobs.Filter) (s successes, _ error) {
 	latest, err := b.Store.Browser.Latest(ctx, f, jobs.StateCompleted, sampleSize)
-	durations = []float64{}
-	for _, t := range latest {
-		if n := len(t.Tries); n > 0 && t.Tries[n-1].Error == "" {
-			durations, workers = append(durations, t.Tries[n-1].Secs), append(workers, t.Tries[n-1].Worker)
+	for i := range latest {
+		s.add(&latest[i])
+	}
+	return s, err
+}
+
+// recentSuccessesByKind is recentSuccesses for each of the groups, which are kinds.
+func (b *Browser) recentSuccessesByKind(ctx context.Context, f jobs.Filter, groups []store.Group) (map[string]*successes, error) {
+	byKind := map[string]*successes{}
+	var kinds []string // those with completed jobs
+	for _, g := range groups {
+		byKind[g.Key] = &successes{durations: []float64{}}
+		if g.Completed > 0 {
+			kinds = append(kinds, g.Key)
 		}
 	}
-	slices.Sort(durations)
-	return durations, workers, err
+	if len(kinds) == 0 {
+		return byKind, nil
+	}
+	err := b.Store.Browser.LatestByKind(ctx, f, jobs.StateCompleted, kinds, sampleSize, func(kind string, t *jobs.Task) { byKind[kind].add(t) })
+	return byKind, err
 }
 
 func mean(all []float64) (m float64) {
@@ -291,23 +320,22 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	for _, r := range retrying {
 		l.Retrying += r.Jobs
 	}
+	recent, err := b.recentSuccessesByKind(ctx, f, groups)
+	if err != nil {
+		return l, err
+	}
 	mayListChains := keepUnused || b.Store.TaskTable.Counts().Total() > 0
 	chains := f.Chains() && mayListChains // hash jobs have an entry of their own
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
 		k.Retrying, k.FailedAttempts = retrying[g.Key].Jobs, retrying[g.Key].Failures
 		f.Kind = g.Key
-		var workers []string
-		if g.Completed == 0 {
-			k.RunSeconds = []float64{}
-		} else if k.RunSeconds, workers, err = b.recentSuccesses(ctx, f); err != nil {
-			return l, err
-		}
+		k.RunSeconds = recent[g.Key].durations
 		p := programs.Find(g.Key)
 		if p != nil {
 			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
 		}
-		if err := b.addForecast(ctx, &k, f, census, workers); err != nil {
+		if err := b.addForecast(ctx, &k, f, census, recent[g.Key].workers); err != nil {
 			return l, err
 		}
 		k.Workers = census.Workers(g.Key, f.Owner)

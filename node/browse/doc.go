@@ -2,6 +2,7 @@
 // running "workmanager run". A client may see only its own jobs: see jobs.Filter.For.
 //
 //	browse.go    Browser, and the lists of jobs, runs and kinds
+//	idsuffix.go  finds jobs by the end of their ID
 //	failures.go  groups failed or retrying jobs by error and kind
 //	actions.go   cancels, purges, retries or reschedules many jobs; dryrun.go counts those that would change
 //	             cancelorder.go orders the jobs of a cancel or purge
