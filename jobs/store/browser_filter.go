@@ -104,9 +104,9 @@ func (sel *selection) times(column string) (where string) {
 
 // tallies returns the condition that a row of the table "tallies" may have matching jobs.
 func (sel *selection) tallies() string {
-	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", sel.Label) + sel.tallyErrors()
+	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", toValidUTF8(sel.Label)) + sel.tallyErrors()
 	if sel.Run != "" { // also matches RUN~SUFFIX, which separates runs with the same name
-		where += fmt.Sprintf(" AND (run = %[1]s OR run > %[1]s || '~' AND run < %[1]s || char(127))", sel.arg(sel.Run))
+		where += fmt.Sprintf(" AND (run = %[1]s OR run > %[1]s || '~' AND run < %[1]s || char(127))", sel.arg(toValidUTF8(sel.Run)))
 	}
 	return where
 }
@@ -158,7 +158,7 @@ func (sel *selection) nameIs() string {
 	if sel.Name == "" {
 		return ""
 	}
-	return " AND " + hasName + sel.equal("t.name", sel.Name)
+	return " AND " + hasName + sel.equal("t.name", toValidUTF8(sel.Name))
 }
 
 // namePrefix returns the condition that the name of task t starts with the filter's Search.

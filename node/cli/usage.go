@@ -150,6 +150,12 @@ func isInvisible(r rune) bool {
 	return unicode.IsControl(r) || strings.ContainsRune("\u200B\u200E\u200F\u202A\u202B\u202C\u202D\u202E\u2060\uFEFF", r)
 }
 
+// isJobText reports whether f sets or selects a text of a job that may have invisible characters. The node validates it.
+func isJobText(f *cli.StringFlag) bool {
+	isOfJobs := f.Category == term.GroupFilter || f.Category == term.GroupProgramJob
+	return isOfJobs && slices.Contains([]string{"name", "label", "group", "run", "search", "error"}, f.Name)
+}
+
 // checkStringFlags rejects values that would create a misleadingly named file or directory:
 // those with invisible characters, and paths with an unexpanded ~.
 func checkStringFlags(c *cli.Context) error {
@@ -158,6 +164,9 @@ func checkStringFlags(c *cli.Context) error {
 		path := false
 		switch f := f.(type) {
 		case *cli.StringFlag:
+			if isJobText(f) {
+				continue
+			}
 			values = []string{c.String(f.Name)}
 			path = strings.Contains(f.Usage, "`DIR`") || strings.Contains(f.Usage, "`FILE`")
 			if isRunCommand(c.Command) && f.Name == "work-dir" { // the remote host expands the ~

@@ -22,10 +22,9 @@ var idPattern = lazyregexp.New(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`
 
 var errUnknownName = errors.New("no job has that name")
 
-// isJobName reports whether arg should be treated as a job name rather than as IDs.
+// isJobName reports whether arg should be treated as a job name rather than as IDs. A name may contain an ID.
 func isJobName(arg string) bool {
-	all := splitList(arg)
-	return arg != "-" && len(all) > 0 && !slices.ContainsFunc(all, idPattern.MatchString)
+	return arg != "-" && slices.ContainsFunc(splitList(arg), func(word string) bool { return !idPattern.MatchString(word) })
 }
 
 // jobArg resolves the command's only argument, an ID or a name, to a job ID.

@@ -1,14 +1,19 @@
 package service
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
+	"workmanager/web/client"
 )
+
+const maxKinds = 200 // the node's limit for a list of kinds
 
 func QuarantineCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 	reason := func() cli.Flag {
@@ -78,12 +83,19 @@ func printQuarantines(c *cli.Context, ui *term.Terminal, l api.QuarantineList, a
 }
 
 func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, action string) error {
-	workers := listArgs(c)
-	if len(workers) == 0 {
+	if len(listArgs(c)) == 0 {
 		return term.Usagef("%s needs worker names; 'workmanager status' lists them", action)
 	}
 	cl := newClient(c, private)
 	defer cl.Close()
+	var workers []string
+	for _, arg := range c.Args().Slice() {
+		names := splitList(arg)
+		if !slices.Contains(names, arg) && isKnownWorker(c.Context, cl, arg) { // its name has a separator
+			names = []string{arg}
+		}
+		workers = append(workers, names...)
+	}
 	var l api.QuarantineList
 	for _, w := range workers {
 		var err error
@@ -92,4 +104,18 @@ func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, ac
 		}
 	}
 	return printQuarantines(c, ui, l, action == api.QuarantineLift)
+}
+
+// isKnownWorker reports whether the node lists a quarantine or a program worker with this name. It returns false if a
+// request fails.
+func isKnownWorker(ctx context.Context, cl *client.Client, name string) bool {
+	l, err := cl.Quarantines(ctx)
+	if err != nil {
+		return false
+	}
+	if slices.ContainsFunc(l.Quarantines, func(q api.Quarantine) bool { return q.Worker == name }) {
+		return true
+	}
+	kinds, err := cl.Kinds(ctx, api.JobFilter{}, maxKinds)
+	return err == nil && slices.ContainsFunc(kinds.Kinds, func(k api.Kind) bool { return slices.Contains(k.Workers, name) })
 }
