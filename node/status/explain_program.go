@@ -11,6 +11,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/internal/shellwords"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -93,7 +94,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if !t.IsLocalOnly() {
 			addReason(e, "Unless renewed, the lease expires in %s and another worker gets the job.", formatEstimate(t.Due.Sub(now).Seconds()))
 			if t.Due.Sub(now) > jobs.DefaultTaskLease {
-				addReason(e, "If the worker is dead, an operator can release its leases now: 'workmanager quarantine add %s'.", t.Worker)
+				addReason(e, "If the worker is dead, an operator can release its leases now: 'workmanager quarantine add %s'.", shellwords.PlainOr(t.Worker, "WORKER"))
 			}
 		}
 	case t.Phase == jobs.Held:
@@ -108,7 +109,8 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		e.WaitSeconds = max(t.Due.Sub(now).Seconds(), 0)
 		addReason(e, "The worker asked for a later attempt, which uses no retry.")
 	case run != nil && t.IsLocalOnly() && len(run.Workers) > 0 && r.queue.IsQuarantined(run.Workers[0]):
-		e.Text = fmt.Sprintf("Waiting: the run's worker %s is quarantined. To continue: 'workmanager quarantine lift %[1]s'.", run.Workers[0])
+		worker := run.Workers[0]
+		e.Text = fmt.Sprintf("Waiting: the run's worker %s is quarantined. To continue: 'workmanager quarantine lift %s'.", worker, shellwords.PlainOr(worker, "WORKER"))
 	case run != nil && run.Slots > 0 && t.Phase == jobs.Ready && !slices.ContainsFunc(run.Workers, r.queue.IsQuarantined):
 		e.Text = "Waiting for a free slot of the 'workmanager run' that submitted the job."
 		addReason(e, "The run has %s, and has finished %s of %s.", jobs.Plural(run.Slots, "slot"), jobs.Commas(run.Done+run.Failed), jobs.Plural(run.Total, "input"))

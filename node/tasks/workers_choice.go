@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/internal/shellwords"
 )
 
 const (
@@ -284,7 +285,8 @@ func (ws *Workers) Exclusions(j jobs.Job, task *jobs.Task, registered bool) []st
 	for _, worker := range ws.Names(j.Kind, j.Owner, registered) {
 		switch {
 		case ws.roster.IsQuarantined(worker):
-			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; to undo that, run 'workmanager quarantine lift %[1]s'.", worker))
+			arg := shellwords.PlainOr(worker, "WORKER")
+			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; to undo that, run 'workmanager quarantine lift %s'.", worker, arg))
 		case ws.rankOf(worker, ready) == rankSetAside:
 			sentences = append(sentences, fmt.Sprintf("Worker %s is set aside: its failed %s jobs passed elsewhere, so it gets such jobs only if no other worker is active.", worker, j.Kind))
 		}

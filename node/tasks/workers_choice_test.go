@@ -235,3 +235,13 @@ func TestLease_groupRetryGoesToAnotherIdleWorker(t *testing.T) {
 		}
 	}
 }
+
+func TestExclusions_putNoShellCodeIntoACommand(t *testing.T) {
+	f := start(t)
+	j := f.submit(1, "", "k")
+	f.ask("$(id)", jobs.MaxTaskLease)
+	f.must(f.OrderQuarantine(t.Context(), "add", "$(id)", "ops", ""))
+	if told := f.Exclusions(j, new(jobs.Task), false); len(told) != 1 || !strings.Contains(told[0], "quarantine lift WORKER'") {
+		t.Errorf("got %q, want a placeholder for the name", told)
+	}
+}

@@ -3,7 +3,8 @@ package template
 import (
 	"fmt"
 	"strings"
-	"unicode/utf8"
+
+	"workmanager/node/internal/shellwords"
 )
 
 // shellSyntax has the characters with which text can end a string or start a command.
@@ -11,13 +12,6 @@ const shellSyntax = "$`\\\"';&|<>()\n"
 
 // HasShellSyntax reports whether a shell would read a part of text as code.
 func HasShellSyntax(text string) bool { return strings.ContainsAny(text, shellSyntax) }
-
-// isPlain reports whether no character of s is special to a shell.
-func isPlain(s string) bool {
-	return !strings.HasPrefix(s, "=") && !strings.ContainsFunc(s, func(c rune) bool { // zsh expands "=name"
-		return !IsAlphanumeric(c) && c < utf8.RuneSelf && !strings.ContainsRune("_@%+=:,./-", c)
-	})
-}
 
 // IsAlphanumeric reports whether c is an ASCII letter or digit.
 func IsAlphanumeric(c rune) bool {
@@ -30,7 +24,7 @@ func IsAlphanumeric(c rune) bool {
 
 // Quote returns s as one word for a POSIX shell.
 func Quote(s string) string {
-	if s != "" && isPlain(s) {
+	if s != "" && shellwords.IsPlain(s) {
 		return s
 	}
 	return "'" + escapeSingle[posix].Replace(s) + "'"
@@ -84,7 +78,7 @@ type quoter struct {
 // See position and quoting for the cases that it distinguishes. The quotes serve only the first shell: a second one, as
 // behind ssh or eval, still splits the value at blanks and expands its wildcards, and no warning reports that.
 func (q *quoter) insert(value string, p position, d dialect) bool {
-	if isPlain(value) && !(p.isFirstWord && p.quoting == unquoted && strings.Contains(value, "=")) {
+	if shellwords.IsPlain(value) && !(p.isFirstWord && p.quoting == unquoted && strings.Contains(value, "=")) {
 		q.script.WriteString(value)
 		return true
 	}
