@@ -52,6 +52,8 @@ func TestDashboard_screensOfKinds(t *testing.T) {
 	m.says("#scheduled", "reminder", "in 3 h")
 	m.says("#failures", "no such mailbox")
 	m.says("#kind-workers", "smtp-1")
+	m.check("the causes come before the limits", `["#failures", "#retries"].every((causes) =>
+		document.querySelector(causes).offsetTop < document.querySelector("#limits").offsetTop)`)
 
 	m.fill("#rate", "often"+kb.Enter)
 	m.says("#limits .error", "often")

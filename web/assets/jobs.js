@@ -77,7 +77,7 @@ function Mine({ id, place, ask }) {
   const j = state.jobs.get(id);
   const [open, setOpen] = useState("");
   const why = useWhy(id, open === "why" || place && j?.state === "queued", j);
-  const link = html`<a href=${"#/job/" + id}><code class="id">${id}</code></a>`;
+  const link = html`<a href=${"#/job/" + id}><code>${id}</code></a>`;
   if (j === null || j === undefined) {
     return html`<li><div class="what">${link}<span class="soft">${j === null ? "○ not found" : "○ loading"}</span></div>
       <div class="acts">${j === null ? html`<button type="button" class="small" aria-label=${"Forget job " + id} onClick=${() => forget(id)}>Forget</button>` : null}</div></li>`;
@@ -165,14 +165,14 @@ export function JobPage({ id }) {
     : html`<p class="crumb"><a href=${list.at}>← ${list.title}</a>${step(-1, "Previous")}${step(1, "Next")}</p>`;
   if (j?.kind) return html`${head}<${Task} job=${j} why=${html`<${Why} why=${why} />`} />`;
   if (!j) {
-    return html`${head}<section class="card" aria-labelledby="job-title"><h2 id="job-title">Job <code class="id">${id}</code></h2>
+    return html`${head}<section class="card" aria-labelledby="job-title"><h2 id="job-title">Job <code>${id}</code></h2>
       <p class="empty">${j === null ? "Job not found. Check the ID; the job may also have expired." : "Loading."}</p></section>`;
   }
   const at = (t) => html`<time datetime=${t} title=${t}>${new Date(t).toLocaleDateString("en-CA")} ${clock(new Date(t), true)}</time>`;
   const facts = [
     ["State", html`<${State} state=${j.state} /> <span class="soft">${left(j, why)}</span>`],
     ["Progress", html`<${Bar} j=${j} /> <span class="soft">${count(j.done)} of ${count(j.iterations)} iterations${j.rate && j.state === "leased" ? `, ${short(j.rate)}/s` : ""}</span>`],
-    j.value && ["Value", html`<code class="whole" id="job-value">${j.value}</code> <${Copy} text=${j.value} what="the value" />`],
+    j.value && ["Value", html`<code id="job-value">${j.value}</code> <${Copy} text=${j.value} what="the value" />`],
     j.error && ["Error", html`<span class="bad">■ ${plain(j.error)}</span>`],
     ["Stored on", j.replicated ? "both nodes" : html`this node only${j.durability_reason ? html`<span class="soft">: ${j.durability_reason}</span>` : ""}`],
     ["Node", html`${j.node}${j.worker ? html`, worker <code>${j.worker}</code>` : ""}`],
@@ -184,7 +184,7 @@ export function JobPage({ id }) {
   ].filter(Boolean);
   return html`${head}
     <section class="card live" id="job" aria-labelledby="job-title">
-      <div class="head"><h2 id="job-title">Job <code class="id">${id}</code></h2>
+      <div class="head"><h2 id="job-title">Job <code>${id}</code></h2>
         <span class="row"><${Copy} text=${id} what="the ID" label="Copy ID" /><${Retry} j=${j} ask=${setAsk} />
         ${ended(j) ? j.purged ? null : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, true))}>Purge</button>`
         : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, false))}>Cancel</button>`}</span></div>

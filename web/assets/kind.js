@@ -1,14 +1,14 @@
 // @ts-check
 // The page of one kind: its charts, its open jobs, its workers and its limits.
 import { html, useState } from "./lib/preact-htm.js";
-import { count, fromNow, lasted, plural, when } from "./format.js";
+import { count, fromNow, lasted, plain, plural, when } from "./format.js";
 import { call, isPrivate, state } from "./store.js";
 import { jobsURL, query, refresh, useData } from "./data.js";
 import { notify, Pause } from "./actions.js";
 import { Charts } from "./activity.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
-import { describeLimit, KindStatus, NoWorker } from "./kinds.js";
+import { breakable, describeLimit, KindStatus, NoWorker } from "./kinds.js";
 import { Card, Choice, errorText, InputPreview, jobTitle, Problem, text, Tile } from "./parts.js";
 import { Schedules } from "./schedules.js";
 
@@ -45,7 +45,7 @@ function JobList({ id, title, rows, all }) {
   const size = rows?.length ? html`<a href=${all}>${shown}</a>` : rows && "none";
   return html`<div class="part" id=${id}><h3>${title} <span class="sub">${size}</span></h3>
     <ul class="rows brief live">${rows?.map(({ job, note, when: time }) => html`<li key=${job.id}>
-      <a class="name clip" href=${"#/job/" + job.id} title=${job.id}>${text(jobTitle(job))}</a>
+      <a class="name clip tail" href=${"#/job/" + job.id} title=${job.id}>${text(jobTitle(job))}</a>
       <span class="sub clip">${note} <${InputPreview} j=${job} /></span>
       <span class="sub nowrap">${time}</span>
     </li>`)}</ul>
@@ -154,9 +154,9 @@ function ProgramKind({ k }) {
     <div class="grid">
       <${OpenJobs} kind=${k.kind} activity=${activity} />
       <div class="column">
-        ${!isPrivate() && html`<${Limits} k=${k} /><${Workers} k=${k} />`}
         ${k.totals.failed > 0 && html`<${Failures} filter=${{ kind: k.kind }} jobs=${k.totals.failed} />`}
         ${Boolean(k.retrying) && html`<${Failures} filter=${{ kind: k.kind }} state="retrying" jobs=${k.retrying} />`}
+        ${!isPrivate() && html`<${Workers} k=${k} /><${Limits} k=${k} />`}
       </div>
     </div>
     <${Schedules} kind=${k.kind} />`;
@@ -172,7 +172,7 @@ export function KindPage({ kind }) {
   const k = kinds.find((other) => other.kind === kind) ?? { kind, totals: none, workers: [] };
   return html`<p class="crumb"><a href="#/kinds">← Kinds</a></p>
     <section class="card live" id="kind" aria-label="The kind">
-      <div class="split"><div><h2 class="title">${text(k.program ?? kind)}</h2><${KindStatus} k=${k} /></div><${Pause} kind=${kind} large /></div>
+      <div class="split"><div><h2 class="title">${breakable(plain(k.program ?? kind))}</h2><${KindStatus} k=${k} /></div><${Pause} kind=${kind} large /></div>
       <${NoWorker} k=${k} /><${Problem} error=${error} />
     </section>
     <${Tiles} k=${k} />

@@ -2,13 +2,42 @@
 import { html } from "./lib/preact-htm.js";
 import { about, abridgeList, count, lasted, money, plural } from "./format.js";
 import { isPrivate, state } from "./store.js";
-import { jobsURL, kindURL, useData } from "./data.js";
+import { jobsURL, kindURL, query, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
 import { Schedules } from "./schedules.js";
-import { Badge, base, Card, Line, nodeFlag, Problem, quote, Scroll, stateWord, text } from "./parts.js";
+import { Badge, base, Card, curl, Line, nodeFlag, Problem, quote, Scroll, stateWord, text } from "./parts.js";
 
 /** Reports whether a kind has due program jobs that no worker may lease. */
 export const hasNoWorker = (k) => !isPrivate() && k.unserved > 0 && !k.paused;
+
+/** The measures of a kind's need for attention, most urgent first. Activity has only three levels, so that rows seldom move. */
+const measures = [
+  (k) => Number(hasNoWorker(k)),
+  (k) => k.totals.failed + (k.retrying ?? 0) + (k.overdue ?? 0),
+  (k) => k.totals.leased ? 2 : Number(k.totals.queued > (k.delayed ?? 0)),
+];
+
+const byAttention = (a, b) => measures.reduce((order, measure) => order || measure(b) - measure(a), 0);
+
+/** Returns n of the sorted kinds. The measures take turns to choose, so that many old failures cannot hide a running kind. */
+function selectKinds(kinds, n) {
+  const rankings = measures.map((measure) => kinds.filter(measure).sort((a, b) => measure(b) - measure(a)));
+  const turns = kinds.slice(0, n).flatMap((_, i) => rankings.flatMap((ranking) => ranking[i] ?? []));
+  return [...new Set([...turns, ...kinds])].slice(0, n).sort((a, b) => kinds.indexOf(a) - kinds.indexOf(b));
+}
+
+/** Is useData for GET /v1/kinds, sorted by attention. The route omits small kinds, so an operator's status fills in those that need it. */
+export function useKinds(interval) {
+  const limit = 200;
+  const [list, error] = useData("v1/kinds" + query({ limit }), interval);
+  if (!list) return [list, error];
+  const listed = new Set(list.kinds.map((k) => k.kind));
+  const omitted = (list.more && state.status?.kinds || []).filter((k) => !listed.has(k.kind))
+    .map((k) => ({ ...k, totals: k, workers: k.worker_names ?? [], run_seconds: [], paused: pauseOf(k.kind) ?? pauseOf() }))
+    .filter((k) => measures.some((measure) => measure(k)));
+  const kinds = [...list.kinds, ...selectKinds(omitted, limit)];
+  return [{ ...list, kinds: kinds.sort(byAttention) }, error];
+}
 
 export const describeLimit = (limit) => [limit?.concurrency && count(limit.concurrency) + " at once", limit?.rate].filter(Boolean).join(" and ");
 
@@ -51,32 +80,36 @@ export function NoWorker({ k }) {
     <${Line} text=${command} what=${"the worker command for " + k.kind} /></div>`;
 }
 
+/** Lets a line break between the words of a kind's name. */
+export const breakable = (name) => name.split(/(?<=[._])/).map((word) => html`${word}<wbr />`);
+
 function Kind({ k, isBrief }) {
-  const durations = k.run_seconds, median = durations.length ? lasted(durations[Math.ceil(durations.length / 2) - 1]) : "–";
+  const median = k.run_seconds[Math.ceil(k.run_seconds.length / 2) - 1];
+  const duration = median < 60 ? lasted : about; // "1 min 30 s" is too wide
   const lookOf = (jobState) => !k.totals[jobState] ? "zero" : jobState === "failed" ? "bad" : null;
   const figure = (jobState) => html`<a href=${jobsURL({ kind: k.kind, state: jobState })} class=${lookOf(jobState)}>
     <b>${count(k.totals[jobState])}</b> <span class="sub">${stateWord(jobState)}</span></a>`;
-  return html`<li><div><h3><a class="name" href=${kindURL(k.kind)}>${k.program ?? k.kind}</a></h3><${KindStatus} k=${k} /></div>
+  return html`<li><div><h3><a class="name" href=${kindURL(k.kind)}>${breakable(k.program ?? k.kind)}</a></h3><${KindStatus} k=${k} /></div>
     <div class="counts">${["queued", "leased", "failed", "completed"].map(figure)}
-      <p title="The median duration of the latest 50 jobs"><b>${median}</b> <span class="sub">median</span></p></div>
+      <p title="The median duration of the latest 50 jobs"><b>${median === undefined ? "–" : duration(median)}</b> <span class="sub">median</span></p></div>
     <div class="acts"><${Pause} kind=${k.kind} /></div>
     ${!isBrief && html`<${NoWorker} k=${k} />`}</li>`;
 }
 
 function NoKinds() {
   if (isPrivate()) return html`<p class="empty">None yet. A kind is the name of the program that a job runs.</p>`;
-  const token = state.you.tokens ? ' -H "Authorization: Bearer $WORKMANAGER_TOKEN"' : "";
   return html`<div class="alone"><p><strong>No jobs yet.</strong> A kind names a type of job, and appears here with its first job. Read <a href="docs/applications">how an application uses kinds</a>, or submit one now:</p>
-    <${Line} text=${`curl${token} --json '{"name":"Ann"}' ${base}/v1/kinds/greet/jobs`} what="the command that submits a job" /></div>`;
+    <${Line} text=${`${curl()} --json '{"name":"Ann"}' ${quote(base + "/v1/kinds/greet/jobs")}`} what="the command that submits a job" /></div>`;
 }
 
-/** list is a response of GET /v1/kinds. The overview sets most, the number of kinds to show. */
+/** list is from useKinds. The overview sets most, the number of kinds to show. */
 export function KindList({ list, error, most }) {
   const kinds = list?.kinds ?? [];
-  return html`<${Card} id="kinds" title="Kinds" aside=${kinds.length > most && html`<a href="#/kinds">All kinds</a>`}><${Problem} error=${error} />
-    <ul class="rows kinds live">${kinds.slice(0, most).map((k) => html`<${Kind} key=${k.kind} k=${k} isBrief=${most} />`)}</ul>
+  const shown = most ? selectKinds(kinds, most) : kinds;
+  return html`<${Card} id="kinds" title="Kinds" aside=${kinds.length > most && html`<a href="#/kinds">All ${!list.more && kinds.length} kinds</a>`}><${Problem} error=${error} />
+    <ul class="rows kinds live">${shown.map((k) => html`<${Kind} key=${k.kind} k=${k} isBrief=${most} />`)}</ul>
     ${list && !kinds.length && html`<${NoKinds} />`}
-    ${list?.more && !most && html`<p class="hint">These are the 200 largest.</p>`}
+    ${list?.more && !most && html`<p class="hint">Some small kinds are not listed.</p>`}
   <//>`;
 }
 
@@ -90,7 +123,7 @@ export function Offers({ kinds }) {
 }
 
 export function Kinds() {
-  const [list, error] = useData("v1/kinds?limit=200");
+  const [list, error] = useKinds();
   const isFailing = state.status?.failing_schedules?.some((schedule) => schedule.name); // many kinds would hide it
   const schedules = html`<${Schedules} />`;
   return html`${isFailing && schedules}<${KindList} list=${list} error=${error} />${!isFailing && schedules}<${Offers} kinds=${list?.kinds ?? []} />`;

@@ -79,7 +79,7 @@ function outcome(j) {
   if (j.purged) return "purged";
   if (j.error) return errorText(j.error);
   const part = j.progress ?? j.done / j.iterations;
-  if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.run_seconds > 0 && `for ${lasted(j.run_seconds)} `}${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
+  if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
   if (j.delayed === "held") return html`<span class="soft">waits for its group</span>`;
   const lastError = j.tries?.at(-1).error;
   if (j.state !== "completed") return (j.delayed || lastError) && html`<span class="soft">${j.delayed && fromNow(j.run_at)}${lastError && [j.delayed ? ", after " : "after ", errorText(lastError)]}</span>`;
@@ -114,8 +114,8 @@ function Bulk({ jobs, all, filter, first, selectAll, clear }) {
       ${(!all || filter.state) && button("purge", "Purge", "completed", "failed", "cancelled")}<button class="link" onClick=${clear}>Clear</button></span></div>`;
 }
 
-/** A cell's text on one line, which shrinks with its column. */
-const clipped = (s, href) => href ? html`<a class="clamp" href=${href} title=${plain(s)}>${text(s)}</a>` : html`<span class="clamp" title=${plain(s)}>${text(s)}</span>`;
+/** A name on one line. If its column is too narrow, it loses its start. */
+const clipped = (s, href) => href ? html`<a class="clip tail" href=${href} title=${plain(s)}>${text(s)}</a>` : html`<span class="clip tail" title=${plain(s)}>${text(s)}</span>`;
 
 function ageCell(j) {
   const now = state.status ? seconds(state.status.now) : Date.now() / 1000;
@@ -128,7 +128,7 @@ function ageCell(j) {
  * narrow screen. only limits a column to the lists of runs or to the others, unless the list is sorted by it.
  */
 const columns = [
-  { title: "Kind", look: "kind", only: "jobs", value: (j) => j.kind || "sha512 × " + short(j.iterations), cell: (kind) => clipped(kind) },
+  { title: "Kind", only: "jobs", value: (j) => j.kind || "sha512 × " + short(j.iterations), cell: (kind) => clipped(kind) },
   { title: "Label", word: "label", only: "jobs", value: (j) => j.labels?.[0], cell: (label) => clipped(label, jobsURL({ label })) },
   { title: "Job", look: "job", value: jobTitle, cell: (title, j) => clipped(title, "#/job/" + j.id) },
   { title: "Run", word: "run", only: "jobs", value: (j) => j.run, cell: (run) => clipped(runName(run), runURL(run)) },
@@ -137,7 +137,7 @@ const columns = [
   { title: "State", look: "state", value: (j) => j.state, cell: (_, j) => html`<${State} state=${j.state} delayed=${j.delayed} />` },
   { title: "Age", word: "age", look: "num", value: ageCell },
   { title: "Attempts", word: "attempts", look: "num", value: (j) => j.attempts, cell: count },
-  { title: "Duration", word: "duration", look: "num", sort: "time", only: "run", value: (j) => j.seconds ?? j.run_seconds, cell: lasted },
+  { title: "Duration", word: "duration", look: "num", sort: "time", value: (j) => j.seconds ?? j.run_seconds, cell: lasted },
   { title: "CPU", word: "CPU", look: "num", sort: "cpu", only: "run", value: (j) => j.cpu_seconds, cell: lasted },
   { title: "Memory", word: "memory", look: "num", sort: "memory", only: "run", value: (j) => j.max_rss_bytes, cell: bytes },
   { title: "Host", word: "on", sort: "host", only: "run", value: (j) => j.host, cell: (host) => clipped(host) },
@@ -172,7 +172,7 @@ function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
     last.current = i;
     pick([...ids.filter((id) => !range.includes(id)), ...e.target.checked ? range : []]);
   };
-  return html`<table class="list live"><caption class="hidden">Jobs</caption>
+  return html`<table class="list live" style=${{ "--columns": shown.length }}><caption class="hidden">Jobs</caption>
     <thead><tr><td class="tick"><input type="checkbox" aria-label="Select all shown" checked=${ids.length === jobs.length} onClick=${(e) => pick(e.target.checked ? jobs.map((j) => j.id) : [])} /></td>
       ${shown.map((column) => html`<${ColumnHeader} key=${column.title} column=${column} isSortable=${isSortable} sort=${sort} urlWith=${urlWith} />`)}</tr></thead>
     <tbody>${jobs.map((j, i) => html`<tr key=${j.id} class=${ids.includes(j.id) ? "on" : ""}>
@@ -183,8 +183,10 @@ function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
 /** The key of the cause that counts all errors beyond the node's limit. No flag of "job ls" selects it. */
 const otherErrors = "other errors";
 
-/** Returns the CLI command that lists the same jobs. */
+/** Returns the CLI command that lists the same jobs, or "" if there is none. */
 function listCommand(filter) {
+  const hasNUL = Object.values(filter).join().includes("\0"); // no argument can hold one
+  if (hasNUL || filter.error_key?.includes(otherErrors)) return "";
   const flags = Object.entries(filter).map(([k, v]) => ` --${filters[k]?.flag ?? k} ${quote(String(v))}`);
   return "workmanager job ls" + flags.join("") + nodeFlag();
 }
@@ -226,6 +228,7 @@ export function Jobs({ params, run }) {
   const title = titleOf(size, filter);
   if (list) state.list = { at: urlWith({ after }), title, ids: list.jobs.map((j) => j.id) };
 
+  const command = list && listCommand(sort ? { ...filter, sort } : filter);
   let aside = null;
   if (picked) {
     aside = html`<span class="soft">updates are paused while jobs are selected</span>`;
@@ -243,6 +246,6 @@ export function Jobs({ params, run }) {
         ${filter.q && html`Search <a href=${jobsURL({ state: "failed", error: filter.q })}>in errors</a>, <a href=${jobsURL({ label: filter.q })}>in labels</a> or <a href=${jobsURL({ group: filter.q })}>in groups</a>. `}<a href="#/jobs">All jobs</a></p>`}
       ${picked && html`<${Bulk} jobs=${list.jobs.filter((j) => picked.ids.includes(j.id))} all=${picked.all} filter=${filter} first=${first} selectAll=${() => pick(list.jobs.map((j) => j.id), true)} clear=${() => pick([])} />`}
       <p class="row hint">${after && html`<a href=${urlWith({})}>First page</a>`}${list?.more && html`<a href=${urlWith({ after: list.cursor })} onClick=${() => scrollTo(0, 0)}>Next page</a>`}</p>
-      ${list && !filter.error_key?.includes(otherErrors) && html`<div class="same"><${Line} text=${listCommand(sort ? { ...filter, sort } : filter)} what="the command for this list" /></div>`}
+      ${command && html`<div class="same"><${Line} text=${command} what="the command for this list" /></div>`}
     <//>`;
 }

@@ -7,7 +7,7 @@ import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
-import { describeRetrying, hasNoWorker, KindList } from "./kinds.js";
+import { describeRetrying, hasNoWorker, KindList, useKinds } from "./kinds.js";
 import { describeWorkers, instanceCount, perHour, session, workerCount } from "./machines.js";
 import { Card, Problem, text, Tile } from "./parts.js";
 import { Runs } from "./runs.js";
@@ -70,12 +70,20 @@ function Retrying({ kinds, total }) {
     ${others > 0 && html`<${Warning}>${named.length ? "Other" : "Smaller"} kinds: <a href=${jobsURL({ state: "retrying" })}>${plural(others, "job")} retrying</a>.<//>`}`;
 }
 
-/** list is a response of GET /v1/kinds. */
+/** Returns the URL of the page that says how to start a missing worker, or "" if none is missing. */
+function missingWorkerURL(s, unserved) {
+  if (unserved.length) return "#/kinds";
+  const needsHashWorker = s?.forecast.state === "stalled" && s.queued > 0 && !s.Workers && !isPaused(s);
+  return needsHashWorker && location.hash !== "#/machines" ? "#/machines" : "";
+}
+
+/** list is from useKinds. */
 function Forecast({ s, list }) {
   const { kinds = [], retrying = 0 } = list ?? {};
   const f = s?.forecast;
   const unserved = kinds.filter(hasNoWorker);
   const names = abridgeList(unserved.map((k) => k.kind), 6);
+  const helpURL = missingWorkerURL(s, unserved);
   const schedules = (s?.failing_schedules ?? []).map((schedule) => schedule.name).filter(Boolean); // other clients' schedules have no name
   const failing = schedules.length > 0 && plural(schedules.length, "schedule") + " failing";
   const [summary, reason] = s ? summarize(s, retrying) : ["Connecting"];
@@ -87,16 +95,17 @@ function Forecast({ s, list }) {
     <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${headline}</strong></p>
     <p class="reason" id="forecast-reason">${reason}</p>
     ${!isPaused(s) && s?.pauses?.map((p) => html`<${Warning}>${p.kind ? html`<a href=${kindURL(p.kind)}>${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.<//>`)}
-    ${names && html`<${Warning}>${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a><//>`}
+    ${names && html`<${Warning}>${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>.<//>`}
     <${Retrying} kinds=${kinds} total=${retrying} />
     ${failing && html`<${Warning}><a href="#/kinds">${failing}</a>: ${text(abridgeList(schedules, 3))}.<//>`}
-    <${Announcement} headline=${s ? headline : ""} topic=${f?.state + level} /></div><${Pause} />
+    <${Announcement} headline=${s ? headline : ""} topic=${f?.state + level} /></div>
+    <div class="group">${helpURL && html`<a class="button primary" href=${helpURL}>Start a worker</a>`}<${Pause} /></div>
   </section>`;
 }
 
 /** The forecast of a page that does not load the kinds itself. */
 export function PolledForecast({ s }) {
-  const [list] = useData("v1/kinds", 4);
+  const [list] = useKinds(4);
   return html`<${Forecast} s=${s} list=${list} />`;
 }
 
@@ -139,7 +148,7 @@ function describeQueued(s, oldest, delayed) {
   return [since && "oldest " + age(seconds(s.now) - seconds(since)), delayed && count(delayed) + " delayed"].filter(Boolean).join(", ");
 }
 
-/** list is a response of GET /v1/kinds. */
+/** list is from useKinds. */
 function Tiles({ s, t, oldest, list }) {
   const { kinds = [], retrying = 0 } = list ?? {};
   const delayed = kinds.reduce((n, k) => n + (k.delayed ?? 0), 0); // read at another moment than t, so it may exceed t.queued
@@ -176,7 +185,7 @@ function servesApplication(kinds, runList) {
 
 export function Overview({ s }) {
   const [queued, error] = useData("v1/jobs?state=queued&order=oldest&limit=1");
-  const [kindList] = useData("v1/kinds", 4), kinds = kindList?.kinds ?? [];
+  const [kindList] = useKinds(4), kinds = kindList?.kinds ?? [];
   const [runList] = useData("v1/runs?limit=5");
   const failed = queued?.totals.failed;
   const runs = (isPrivate() || runList?.runs.length > 0) && html`<${Runs} kinds=${kinds} />`;

@@ -1,7 +1,7 @@
 // Small things that every panel uses.
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, shortID, uncolour, unseen } from "./format.js";
-import { isPrivate } from "./store.js";
+import { isPrivate, state } from "./store.js";
 
 /** Renders user text with invisible characters escaped and its direction isolated. */
 export const text = (s) => html`<bdi>${plain(s)}</bdi>`;
@@ -162,5 +162,11 @@ export const base = location.origin + location.pathname.slice(0, -1);
 /** Returns the --node flag for this node, or "" for the default address. */
 export function nodeFlag() {
   if (isPrivate()) return " --node @own";
-  return location.protocol === "http:" && base.endsWith("//127.0.0.1:5000") ? "" : " --node " + base;
+  return location.protocol === "http:" && base.endsWith("//127.0.0.1:5000") ? "" : " --node " + quote(base);
+}
+
+/** Returns the start of a curl command for this node. Curl ignores an empty CURL_CA_BUNDLE, but refuses an empty --cacert. */
+export function curl() {
+  const ca = location.protocol === "https:" ? 'CURL_CA_BUNDLE="$WORKMANAGER_CA" ' : "";
+  return ca + "curl" + (state.you.tokens ? ' -H "Authorization: Bearer $WORKMANAGER_TOKEN"' : "");
 }

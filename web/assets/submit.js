@@ -4,7 +4,7 @@ import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, bytes, money, plain, plural } from "./format.js";
 import { keep, load, remember, state } from "./store.js";
 import { query, refresh, runURL } from "./data.js";
-import { base, Card, Choice, commandLine, Line, nodeFlag, quote } from "./parts.js";
+import { base, Card, Choice, commandLine, curl, Line, nodeFlag, quote } from "./parts.js";
 
 /** A whole number as the API takes it, NaN if it is none. */
 export function iterations(text) {
@@ -80,10 +80,10 @@ const kindQuery = ([kind, ...args], more) => query({ kind, ...more }) + args.map
 function shell(how, files, words, n) {
   const names = files.length ? files.map((f) => f.name.replace(/^-/, "./-")) : ["FILE"], count = n >= 1 ? n : 1000000;
   if (how === "curl") {
-    const token = location.protocol === "https:" ? '--cacert "$WORKMANAGER_CA" -H "Authorization: Bearer $WORKMANAGER_TOKEN" ' : "";
-    return `curl ${token}-T ${quote(names[0])} ${quote(`${base}/enqueue` + (words ? kindQuery(words) : "?iterations=" + count))}`;
+    const noGlob = /[[\]{}]/.test(names[0]) ? " -g" : "";
+    return `${curl()}${noGlob} -T ${quote(names[0])} ${quote(`${base}/enqueue` + (words ? kindQuery(words) : "?iterations=" + count))}`;
   }
-  return words ? `workmanager run ${commandLine(names)} --node ${base} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
+  return words ? `workmanager run ${commandLine(names)} --node ${quote(base)} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
 }
 
 /** offered is a kind that has a worker. Without one, the form defaults to a hash job if the node can compute it.

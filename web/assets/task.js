@@ -113,7 +113,7 @@ export function Task({ job, why }) {
   const lastError = !ended(j) && j.tries?.at(-1).error;
   return html`<section class=${"card live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job">
       <div class="split"><div><h2 class="title">${j.name ? text(j.name) : j.kind + " job"}</h2>
-        <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} />${j.purged && " and purged"} ID <code class="id">${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
+        <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} />${j.purged && " and purged"} ID <code>${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
         <span class="group">${failed && canRetry(j) && html`<button class="primary" onClick=${() => retryJob(j.id)}>Retry</button>`}
           ${waitsForTime(j) && html`<button class="primary" onClick=${() => runNow(j)}>Run now</button>`}
           ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></div>

@@ -51,6 +51,33 @@ def report(job: workmanager.Attempt) -> object:
     return {"rows": 120}
 
 
+def rebuild_index(job: workmanager.Attempt) -> object:
+    time.sleep(90)
+    queue.submit("search.rebuild_index", {"index": "products"}, name="products")
+    return {"documents": 18400}
+
+
+def chore(job: workmanager.Attempt) -> object:
+    take(0.4)
+    return {"ok": True}
+
+
+# The kinds that seldom have a job.
+CHORES = [
+    f"{app}.{task}"
+    for app, tasks in {
+        "accounts": ["delete_inactive", "export_personal_data", "reset_password", "verify_address"],
+        "billing": ["charge_subscription", "reconcile_payouts", "refund", "update_tax_rates"],
+        "cart": ["expire_sessions", "remind_abandoned"],
+        "catalog": ["import_supplier_feed", "resize_images", "update_prices", "write_sitemap"],
+        "marketing": ["expire_coupons", "send_newsletter", "sync_audiences"],
+        "reviews": ["moderate", "request_review"],
+        "shipping": ["book_pickup", "print_label", "track_parcel"],
+        "warehouse": ["count_stock", "process_return", "reorder"],
+    }.items()
+    for task in tasks
+]
+
 handlers: dict[str, Callable[[workmanager.Attempt], object]] = {
     handler.__name__: handler for handler in (mail, invoice, webhook, report)
 }
@@ -58,6 +85,15 @@ for kind, handler in handlers.items():
     threading.Thread(
         target=queue.work, args=(kind, handler), kwargs={"concurrency": 2, "name": f"{kind}-1"}, daemon=True
     ).start()
+
+background = {"search.rebuild_index": rebuild_index, **dict.fromkeys(CHORES, chore)}
+threading.Thread(
+    target=queue.work, args=(background,), kwargs={"concurrency": 3, "name": "background-1"}, daemon=True
+).start()
+
+queue.submit("search.rebuild_index", {"index": "products"}, name="products")
+for kind in CHORES:
+    queue.submit(kind, {"shop": "main"})
 
 queue.set_schedule("sales", "*/5 * * * *", "report", {"report": "sales"})
 queue.set_schedule("stock", "*/10 * * * *", "report", {"report": "stock"})
@@ -68,6 +104,8 @@ for order in itertools.count(4000):
     queue.submit("webhook", data, name=f"order-{order}", group=account(order))
     if order % 3 == 0:
         queue.submit("invoice", data, name=f"invoice-{order}")
+    if order % 10 == 0:
+        queue.submit(random.choice(CHORES), {"order": order})
     if order % 50 == 0:
         queue.submit("mail", data, name=f"reminder-{order}", delay=7200)
     time.sleep(random.expovariate(1.6 + math.sin(time.monotonic() / 200)))
