@@ -173,7 +173,7 @@ func (b *tab) phone(on bool) {
 	}
 }
 
-// fewColours makes a picture small: its 256 most frequent colours, and for each
+// fewColours makes a picture small: 256 of its most frequent colours, and for each
 // other the nearest of them.
 func fewColours(in []byte) ([]byte, error) {
 	img, err := png.Decode(bytes.NewReader(in))
@@ -190,9 +190,17 @@ func fewColours(in []byte) ([]byte, error) {
 	}
 	list := slices.SortedFunc(maps.Keys(often), func(a, b color.RGBA) int { return cmp.Compare(often[b], often[a]) })
 	var palette color.Palette
-	for _, c := range list[:min(len(list), 256)] {
+	hasShade := map[[3]uint8]bool{}
+	for i, c := range list {
+		// Without this, the greys at the edges of letters would crowd out a rare red.
+		shade := [3]uint8{c.R / 16, c.G / 16, c.B / 16}
+		if i >= 64 && hasShade[shade] {
+			continue
+		}
+		hasShade[shade] = true
 		palette = append(palette, c)
 	}
+	palette = palette[:min(len(palette), 256)]
 	out, known := image.NewPaletted(r, palette), map[color.RGBA]uint8{}
 	for y := r.Min.Y; y < r.Max.Y; y++ {
 		for x := r.Min.X; x < r.Max.X; x++ {
