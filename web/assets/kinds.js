@@ -99,7 +99,7 @@ function Kind({ k, isBrief }) {
 function NoKinds() {
   if (isPrivate()) return html`<p class="empty">None yet. A kind is the name of the program that a job runs.</p>`;
   return html`<div class="alone"><p><strong>No jobs yet.</strong> A kind names a type of job, and appears here with its first job. Read <a href="docs/applications">how an application uses kinds</a>, or submit one now:</p>
-    <${Line} text=${`${curl()} --json '{"name":"Ann"}' ${quote(base + "/v1/kinds/greet/jobs")}`} what="the command that submits a job" /></div>`;
+    <${Line} text=${`${curl()} --json '{"name":"Ann"}' ${quote(`${base}/v1/kinds/greet/jobs`)}`} what="the command that submits a job" /></div>`;
 }
 
 /** list is from useKinds. The overview sets most, the number of kinds to show. */
