@@ -1,5 +1,5 @@
 // Package shellwords splits text into words at blanks, with quotes and backslashes. Nothing is expanded.
-// It also tells which words need no quotes.
+// It also reports which words need no quotes.
 package shellwords
 
 import (
