@@ -8,6 +8,7 @@ import os
 import signal
 import unittest
 import uuid
+from functools import partial
 from typing import Any
 from unittest import mock
 
@@ -17,6 +18,7 @@ from celery import signals
 from celery.contrib.testing.worker import start_worker
 from celery.exceptions import WorkerLostError
 from celery.worker import state
+from celery.worker.request import Request
 
 app = support.make_app("stops", worker_proc_alive_timeout=60)
 
@@ -27,12 +29,20 @@ def _run_until_allowed(task_id: str) -> str:
     return "done"
 
 
-@app.task(bind=True, name="early")
+class RecordedRequest(Request):
+    """Records when the worker learns that a process has the task. Before that, Celery's cold stop would wait for it."""
+
+    def on_accepted(self, pid: int, time_accepted: float) -> None:
+        super().on_accepted(pid, time_accepted)
+        support.record("accept", self.id)
+
+
+@app.task(bind=True, name="early", Request=RecordedRequest)
 def early(self: Any) -> str:
     return _run_until_allowed(self.request.id)
 
 
-@app.task(bind=True, name="late", acks_late=True)
+@app.task(bind=True, name="late", acks_late=True, Request=RecordedRequest)
 def late(self: Any) -> str:
     return _run_until_allowed(self.request.id)
 
@@ -150,6 +160,8 @@ class Signals(Case):
                 queue = "quit-" + pool
                 with worker(queue, "-P", pool) as stopping:
                     stopped_early, stopped_late = start(early, queue), start(late, queue)
+                    for task_id in stopped_early, stopped_late:
+                        support.wait_for(partial(count, task_id, "accept"))
                     stopping.send_signal(signal.SIGQUIT)
                     stopping.wait(120)
                 for task_id in stopped_early, stopped_late:
