@@ -172,6 +172,14 @@ func TestDashboard_longNamesFit(t *testing.T) {
 		m.phone(isPhone)
 		m.checkNames("#list", "showsEnd(el)")
 	}
+	m.open("#/")
+	m.says("#main", "Completed")
+	m.phone(true)
+	m.check("a large count stays on one line, within its tile", `[...document.querySelectorAll(".tiles strong")].every((el) => {
+		const height = el.offsetHeight;
+		el.firstChild.data = "12,345,678";
+		return el.offsetHeight === height && el.scrollWidth <= el.parentNode.clientWidth;
+	})`)
 	m.open("#/kinds")
 	m.press("Pause " + kind)
 	m.says("dialog[open]", kind)
