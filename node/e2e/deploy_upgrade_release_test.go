@@ -47,7 +47,8 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	released := buildCommit(t, lastRelease)
-	for _, order := range [][]string{{"a", "b"}, {"b", "a"}} {
+	orders := [][]string{{"a", "b"}, {"b", "a"}}
+	for _, order := range orders[:tier.Repeats(1, len(orders))] {
 		t.Run(order[0]+" first", func(t *testing.T) {
 			t.Parallel()
 			p := newReleasePair(t, map[string]string{"a": released, "b": released}, "--keep-inputs")

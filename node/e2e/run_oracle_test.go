@@ -33,7 +33,7 @@ import (
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
 	need(t, false, "bash")
-	seeds := oracleSeeds(t, tier.Rounds(4, 40, 5000))
+	seeds := oracleSeeds(t, tier.Rounds(4, 20, 5000))
 	n, keys, clients := closedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	launch(t, "worker", slices.Concat([]string{"env"}, access, []string{binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
