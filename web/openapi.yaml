@@ -4222,7 +4222,7 @@ components:
       properties: &scheduleSpec
         cron: {type: string, description: 'The five fields of a crontab line, such as `30 2 * * *`, or a shorthand such as `@daily`.'}
         zone: {type: string, description: 'An IANA time zone, such as `Europe/Berlin`; by default `UTC`.'}
-        catch_up: {type: [string, number], description: 'How late the latest missed slot still runs; by default `24h`. The node applies at least a minute, and at most its `--retention`.'}
+        catch_up: {type: [string, number], description: 'How late the latest missed slot still runs; by default `24h`. The node applies at least a minute, but skips a slot that is older than its retained history.'}
         overlap: {type: boolean, description: 'Jobs may run at the same time. Otherwise they are unique in the group `cron:NAME`.'}
         kind: {$ref: '#/components/schemas/Kind'}
         data: {type: string, contentEncoding: base64, description: 'The input of each job, at most 4 KiB, in padded standard base64.'}

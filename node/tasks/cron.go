@@ -31,6 +31,7 @@ type Cron struct {
 	registry  *store.Registry
 	jobTable  *store.JobTable
 	taskTable *store.TaskTable
+	replica   *store.Replica
 	pair      *peersync.Engine
 
 	cluster   string
@@ -61,6 +62,7 @@ func newCron(cfg *Config, catalog *Catalog, blobs *Blobs, submit submitFunc, wit
 		registry:    cfg.Store.Registry,
 		jobTable:    cfg.Store.JobTable,
 		taskTable:   cfg.Store.TaskTable,
+		replica:     cfg.Store.Replica,
 		pair:        cfg.Commit.Pair,
 		cluster:     cfg.Cluster,
 		retention:   cfg.Retention,

@@ -176,6 +176,9 @@ func (c *Cron) fire(ctx context.Context, due []slotSubmission, now time.Time) {
 	for _, f := range due {
 		_, exists, err := c.jobTable.Job(ctx, f.order.ID)
 		if err == nil && !exists {
+			if c.isBelowFloor(f.slot) { // checked after the lookup, because the floor rises before a job is deleted
+				continue
+			}
 			err = c.prepare(ctx, &f, now)
 		}
 		if f.order.Input != nil {
@@ -202,6 +205,15 @@ func (c *Cron) fire(ctx context.Context, due []slotSubmission, now time.Time) {
 		}
 		c.finish(ctx, f, now, refusal)
 	}
+}
+
+// isBelowFloor reports whether a slot is so old that its job may have been deleted. The floor can be more recent than
+// the retention implies: after an early deletion, or a restart with a longer retention.
+//
+// A floor in the future was set while the clock was ahead. It is ignored, or no schedule would run until then.
+func (c *Cron) isBelowFloor(slot cron.Slot) bool {
+	floor, _ := c.replica.Floor()
+	return slot.At.Before(floor) && !floor.After(c.now())
 }
 
 // prepare is prepareJob for the job of a slot. It returns an error if the slot is older than the schedule's catch-up time.

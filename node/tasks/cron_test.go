@@ -107,6 +107,66 @@ func TestCron_catchUpEndsWithTheRetention(t *testing.T) {
 	f.wantSlots("a slot whose job could have expired", "")
 }
 
+// deleteHistory raises the floor to the given age, and deletes the ended jobs below it.
+func (f *fixture) deleteHistory(age time.Duration) {
+	f.t.Helper()
+	f.must(f.store.Replica.Raise(f.t.Context(), f.clock().Add(-age)))
+	_, err := f.store.JobTable.Expire(f.t.Context())
+	f.must(err)
+}
+
+func TestCron_slotOfADeletedJobDoesNotFireAgain(t *testing.T) {
+	for name, recheck := range map[string]func(*fixture){
+		"a restart":        func(f *fixture) { f.restartAfter(0) },
+		"an edit":          func(f *fixture) { f.setSchedule(hourlyWithLabel("new")) },
+		"a clock set back": func(f *fixture) { f.pass(-25 * time.Minute) },
+	} {
+		f := start(t)
+		f.setSchedule(hourly)
+		f.tick(time.Hour)
+		f.wantSlots("on time", "01:00")
+		f.restartAfter(30 * time.Minute)
+		f.tick(0)
+		f.deleteHistory(29 * time.Minute)
+		recheck(f)
+		f.tick(0)
+		f.wantSlots("after "+name, "")
+		f.want("the problem after "+name, f.scheduleProblem(), "")
+		f.tick(time.Hour)
+		f.wantSlots("an hour after "+name, "02:00")
+	}
+}
+
+func TestCron_refusedSlotIsRetriedUntilTheFloorPassesIt(t *testing.T) {
+	for age, want := range map[time.Duration]string{11 * time.Minute: "01:00", 10 * time.Minute: "01:00", 9 * time.Minute: ""} {
+		f := start(t)
+		f.limits = jobs.DefaultLimits()
+		f.limits.ClientJobs = 2
+		f.restartAfter(0)
+		f.setSchedule(hourly)
+		f.order(jobs.Order{ID: jobs.ID{1}, Owner: "web"})
+		f.tick(time.Hour)
+		f.mustEnd(f.ask("w", time.Hour), "")
+		f.pass(10 * time.Minute)
+		f.deleteHistory(age)
+		f.tick(0)
+		f.wantSlots(fmt.Sprint("with a history of ", age), want)
+		f.want("the refusal is still shown", f.scheduleProblem() != "", want == "")
+	}
+}
+
+func TestCron_floorFromAClockThatWasAheadStopsNoSchedule(t *testing.T) {
+	f := start(t)
+	f.setSchedule(hourly)
+	f.deleteHistory(-365 * 24 * time.Hour)
+	f.tick(time.Hour)
+	f.wantSlots("below the floor", "01:00")
+	f.deleteHistory(0)
+	f.restartAfter(time.Minute)
+	f.tick(0)
+	f.wantSlots("after a restart", "")
+}
+
 func TestCron_editAndRemovalLeaveNoRows(t *testing.T) {
 	f := start(t)
 	rows := func() int {
