@@ -71,6 +71,9 @@ type Config struct {
 	Workers int `flag:"workers" validate:"min=-1,max=4096"`
 	// Retention is how long a job is kept after its end.
 	Retention time.Duration `flag:"retention" validate:"min=1s"`
+	// MinRetention, if not zero, lets the oldest ended jobs be deleted early when the database outgrows its share of the
+	// disk, but none that ended less than MinRetention ago. In a pair, both nodes need it.
+	MinRetention time.Duration `flag:"min-retention" validate:"omitempty,min=1s"`
 	// KeepOutputs is how long the output of a program job is kept, and the input of a failed program
 	// job.
 	KeepOutputs time.Duration `flag:"keep-outputs" validate:"min=1s"`
@@ -142,6 +145,9 @@ func (c Config) Validate() error {
 		for _, f := range invalid {
 			errs = append(errs, fmt.Errorf("--%s %s: %q given", f.Field(), describeRule(f.Tag(), f.Param()), fmt.Sprint(f.Value())))
 		}
+	}
+	if c.MinRetention > 0 && c.MinRetention > c.Retention {
+		errs = append(errs, fmt.Errorf("--min-retention must be at most --retention, which is %v: %v given", c.Retention, c.MinRetention))
 	}
 	if strings.HasPrefix(c.Listen, unixPrefix) {
 		errs = append(errs, c.checkLocal())

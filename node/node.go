@@ -144,7 +144,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	}
 	n.pair = peersync.New(peersync.Config{
 		Node: cfg.Name, Cluster: cfg.Cluster, Join: cfg.Join, API: cfg.Advertise, Muted: cfg.GossipMuted,
-		Retention: cfg.Retention, CompareInterval: cfg.CompareInterval, Now: parts.Now, Log: parts.Log,
+		Retention: cfg.Retention, MinRetention: cfg.MinRetention, CompareInterval: cfg.CompareInterval, Now: parts.Now, Log: parts.Log,
 		GossipKeys: n.keys.Gossip(), Dial: parts.dial, Protocol: parts.protocol, Dispatcher: taskListener,
 		SystemNow: parts.systemNow,
 	}, st.Replica, queueListener)
@@ -158,7 +158,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 			JobTable: st.JobTable, ResultQueue: st.ResultQueue, TaskTable: st.TaskTable,
 			Replica: st.Replica, Browser: st.Browser, Registry: st.Registry,
 		},
-		Node: cfg.Name, API: cfg.Advertise, Retention: cfg.Retention, Commit: committer, Now: parts.Now, Log: parts.Log,
+		Node: cfg.Name, API: cfg.Advertise, Retention: cfg.Retention, MinRetention: cfg.MinRetention, Commit: committer, Now: parts.Now, Log: parts.Log,
 		TLS: n.keys != nil, CheckpointInterval: cfg.CheckpointInterval, AuditRate: cfg.AuditRate,
 		CacheEntries: cfg.CacheEntries, CacheApart: cfg.Clients == ClientsOwn,
 		Fleet: func() []byte { return n.fleet.Shared() }, BeforeCancel: n.local.cancel,

@@ -21,12 +21,12 @@ const noticeTime = 1500 * time.Millisecond
 func (n *virtualNode) statDisk(string) (disk.Space, error) {
 	space := disk.Space{Free: 1 << 30, Total: 1 << 30}
 	if n.isShort.Load() {
-		space.Free = space.Reserve() - 1
+		space.Free = space.Reserve()/2 - 1
 	}
 	return space, nil
 }
 
-// setShort puts the disk within its reserve, or frees it.
+// setShort puts the disk within half of its reserve, or frees it.
 func (n *virtualNode) setShort(isShort bool) {
 	if n.isShort.Swap(isShort) != isShort {
 		n.p.logf("the disk of %s is short: %v", n, isShort)

@@ -15,17 +15,18 @@ import (
 // core is the synchronous part of the protocol: it reads the peer's feed, answers the peer's requests and agrees on the floor.
 // It starts no goroutine and does not use HTTP.
 type core struct {
-	retention   time.Duration
-	pair        *pairing
-	store       Store
-	blobs       Contents   // nil if the store keeps no blobs
-	inputs      InputCache // nil if the store has no input cache
-	host        Host
-	mon         *monitor
-	now         func() time.Time
-	systemNow   func() time.Time // see notePause
-	gossip      *gossip.Agent    // nil if gossip is not running
-	fetchSignal chan struct{}    // capacity 1; signals that there may be a blob to fetch
+	retention    time.Duration
+	minRetention time.Duration
+	pair         *pairing
+	store        Store
+	blobs        Contents   // nil if the store keeps no blobs
+	inputs       InputCache // nil if the store has no input cache
+	host         Host
+	mon          *monitor
+	now          func() time.Time
+	systemNow    func() time.Time // see notePause
+	gossip       *gossip.Agent    // nil if gossip is not running
+	fetchSignal  chan struct{}    // capacity 1; signals that there may be a blob to fetch
 
 	// mu guards the rest, and is never held across I/O. out and peer share mu and state, because one
 	// message of the peer changes all three atomically. No other type takes mu.
@@ -37,6 +38,7 @@ type core struct {
 	splitBrain       splitBrain
 	headHistory      headHistory // past heads of this node's feed, for the peer's lag and to select rows old enough to compare
 	floorRound       floorRound
+	wantedFloor      time.Time // see WantFloor
 	effects          effectQueue
 	initialParkedEnd uint64 // parked jobs numbered below this arrived before the first full read of the peer's feed ended
 
@@ -55,7 +57,8 @@ type core struct {
 
 func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 	co := &core{
-		retention: cfg.Retention, store: store, host: host, mon: mon, now: cfg.Now, systemNow: cfg.SystemNow,
+		retention: cfg.Retention, minRetention: cfg.MinRetention,
+		store: store, host: host, mon: mon, now: cfg.Now, systemNow: cfg.SystemNow,
 		fetchSignal: make(chan struct{}, 1),
 		state:       newState(cfg.Now()),
 		headHistory: headHistory{step: time.Second, maxSamples: 2 * int(settledAge/time.Second)},
@@ -90,12 +93,13 @@ func (co *core) currentLoad() Load {
 	l := co.host.Load()
 	l.Parked, l.ParkedFor = co.parkedStats()
 	co.addState(&l)
-	if l.Fleet == nil {
-		return l
-	}
 	now := co.now()
 	co.mu.Lock()
 	defer co.mu.Unlock()
+	l.MinRetention, l.WantedFloor = co.minRetention, co.wantedFloor
+	if l.Fleet == nil {
+		return l
+	}
 	if age := now.Sub(co.fleetSentAt); bytes.Equal(l.Fleet, co.lastFleetData) && age >= 0 && age < fleetInterval {
 		l.Fleet = nil
 		return l

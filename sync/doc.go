@@ -74,7 +74,7 @@
 //
 //	core.go        core, the protocol: take.go reads the peer's feed, and answer.go serves this node's
 //	effects.go     acknowledges the rows whose blobs have arrived
-//	floor.go       the rounds that raise the floor
+//	floor.go       the rounds that raise the floor; yield.go decides how far
 //	state.go       the state of the session, and when the peer counts as dead
 //	nodestate.go   whether this node is current, behind or alone
 //	pause.go       notices that this process has stood still

@@ -30,6 +30,8 @@ type Config struct {
 	Protocol int
 	// Retention is how long an ended job is kept.
 	Retention time.Duration
+	// MinRetention, if not zero, is the age from which an ended job may be deleted to make room. See WantFloor.
+	MinRetention time.Duration
 	// CompareInterval is how often rows are compared for silent divergence.
 	CompareInterval time.Duration
 	// AckTimeout and StrictTimeout bound how long a write waits for the peer;

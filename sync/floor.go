@@ -1,6 +1,7 @@
 package sync
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -18,6 +19,8 @@ const (
 	// floorTimeout is how long the proposing node waits until it has read the peer's feed up to the position at which the
 	// peer promised to create no more rows below the new floor.
 	floorTimeout = 5 * time.Second
+	// proposalWait is how long the other node waits for the rows that precede a proposal. A busy pair always has some in flight.
+	proposalWait = 2 * time.Second
 )
 
 // floorRound is the state of a floor round at the proposer, the node whose name sorts first; core.mu guards it.
@@ -31,11 +34,11 @@ type floorRound struct {
 func (co *core) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, error) {
 	r := co.store.Reading()
 	now := co.now()
-	every := min(floorInterval, max(co.retention/8, time.Second/4))
+	every := min(floorInterval, max(cmp.Or(co.minRetention, co.retention)/8, time.Second/4))
 	co.mu.Lock()
-	ok := r.Peer > co.pair.me.Node && co.state.session >= SessionCatchup && co.state.complete && co.state.peerComplete &&
-		!r.Amnesia && !r.Cursor.Refilling() && co.peer.skew.Abs() < co.retention/4 &&
-		(co.floorRound.last.IsZero() || now.Sub(co.floorRound.last) >= every)
+	isDue := co.floorRound.last.IsZero() || now.Sub(co.floorRound.last) >= every
+	ok := isDue && r.Peer > co.pair.me.Node && co.mayAgreeOnFloor(r)
+	target := co.targetFloor(now, co.retention) // from the same boot of the peer as the round
 	boot := co.peer.hello.Boot
 	if ok {
 		co.floorRound = floorRound{last: now, boot: boot}
@@ -45,7 +48,7 @@ func (co *core) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, erro
 		return wire.FloorRequest{}, false, nil
 	}
 	floor, _ := co.store.Floor()
-	t, head, err := co.store.Promise(ctx, now.Add(-co.retention))
+	t, head, err := co.store.Promise(ctx, target)
 	if err != nil {
 		return wire.FloorRequest{}, false, fmt.Errorf("promise a floor: %w", err)
 	}
@@ -53,6 +56,12 @@ func (co *core) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, erro
 	co.floorRound.proposed = t
 	co.mu.Unlock()
 	return wire.FloorRequest{Identity: co.pair.me, Floor: t, Head: head}, t.After(floor), nil
+}
+
+// mayAgreeOnFloor reports whether each node has all of the other's jobs, and their clocks roughly agree; mu is held.
+func (co *core) mayAgreeOnFloor(r jobs.Reading) bool {
+	isComplete := co.state.complete && co.state.peerComplete && !r.Amnesia && !r.Cursor.Refilling()
+	return isComplete && co.state.session >= SessionCatchup && co.peer.skew.Abs() < co.retention/4
 }
 
 // AcceptFloor answers the peer's proposal with a promise to create no more rows below a time, which is at most the
@@ -64,6 +73,7 @@ func (co *core) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.Fl
 	r := co.store.Reading()
 	co.mu.Lock()
 	complete := co.state.complete
+	maxFloor := co.targetFloor(co.now(), max(co.retention-co.retention/4, co.minRetention))
 	co.mu.Unlock()
 	if !complete || r.Amnesia || r.Cursor.Refilling() {
 		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "this node is still catching up")
@@ -73,7 +83,7 @@ func (co *core) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.Fl
 	}
 	floor, _ := co.store.Floor()
 	upTo := req.Floor
-	if maxFloor := co.now().Add(co.retention/4 - co.retention); upTo.After(maxFloor) {
+	if upTo.After(maxFloor) {
 		upTo = maxFloor // so that a proposer with a shorter retention or a faster clock cannot delete rows too early
 	}
 	t, head, err := co.store.Promise(ctx, upTo)
@@ -126,7 +136,7 @@ func (co *core) RaiseAlone(ctx context.Context) error {
 	if co.pair.Paired() {
 		return nil
 	}
-	t, _, err := co.store.Promise(ctx, co.now().Add(-co.retention))
+	t, _, err := co.store.Promise(ctx, co.TargetFloor())
 	if err == nil {
 		err = co.store.Raise(ctx, t)
 	}

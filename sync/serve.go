@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/sync/wire"
 )
 
@@ -354,6 +355,11 @@ func (s *server) serveFloor(w http.ResponseWriter, r *http.Request) {
 	if err = s.admit(r, req.Identity, err); err != nil {
 		s.writeError(w, err)
 		return
+	}
+	for waited := time.Duration(0); waited < proposalWait && s.store.Reading().Cursor.At < req.Head; waited += stepInterval {
+		if ctxtime.Sleep(r.Context(), stepInterval) != nil {
+			return
+		}
 	}
 	reply, err := s.core.AcceptFloor(r.Context(), req)
 	if err != nil {

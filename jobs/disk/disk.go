@@ -31,8 +31,14 @@ func spaceOf(s *syscall.Statfs_t) Space {
 }
 
 // Reserve returns the bytes kept for results, checkpoints and SQLite's WAL: 2% of the file
-// system, at most 256 MiB. A node with less free space refuses new jobs and blobs.
+// system, at most 256 MiB. A node with less free space refuses blobs; for jobs, see IsFull.
 func (s Space) Reserve() int64 { return min(s.Total/50, 256<<20) }
+
+// IsFull reports whether a node must refuse new jobs, given the reusable bytes inside its database file. Those may make
+// up only half of the reserve, because the WAL cannot use them.
+func (s Space) IsFull(reusable int64) bool {
+	return s.Free+min(reusable, s.Reserve()/2) < s.Reserve()
+}
 
 // Same reports whether two paths share the same free space.
 func Same(a, b string) bool {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -9,24 +10,30 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// diskReadInterval is how long the measured disk usage is cached.
-const diskReadInterval = 200 * time.Millisecond
+const (
+	// diskReadInterval is how long the measured disk usage is cached. Clients could fill lowDiskBytes in that time, so
+	// with less free space it is cached for lowDiskReadInterval.
+	diskReadInterval    = 200 * time.Millisecond
+	lowDiskReadInterval = 5 * time.Millisecond
+	lowDiskBytes        = 32 << 20
+)
 
 // Disk is the space that the store uses and the space that is left.
 type Disk struct {
 	StoreBytes, WALBytes, FreeBytes int64
 	// Full is why new jobs are rejected, nil if they are not.
 	Full error
-	// Short means that Full is due to a lack of free disk space, not to the store's size limit.
+	// Short means that half of the disk's reserve is used up too. Until then a full node still stores its peer's rows,
+	// without which the two cannot agree to delete anything.
 	Short bool
 }
 
-// diskWatch reads the disk usage at most once in diskReadInterval.
+// diskWatch caches the disk usage.
 type diskWatch struct {
-	dir           string
-	limit         int64                                // Limits.StoreBytes
-	stat          func(dir string) (disk.Space, error) // if nil, disk.Stat is used
-	freePageBytes func() int64                         // free bytes inside the database file
+	dir       string
+	limit     int64 // Limits.StoreBytes
+	stat      func(dir string) (disk.Space, error)
+	usedBytes func() int64 // see Usage.Used
 
 	mu   sync.Mutex // guards the rest
 	at   time.Time
@@ -36,45 +43,80 @@ type diskWatch struct {
 func (d *diskWatch) usage() Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if now := time.Now(); now.Sub(d.at) >= diskReadInterval || now.Before(d.at) {
+	interval := diskReadInterval
+	if d.last.FreeBytes < lowDiskBytes {
+		interval = lowDiskReadInterval
+	}
+	if now := time.Now(); now.Sub(d.at) >= interval || now.Before(d.at) {
 		d.at, d.last = now, d.read()
 	}
 	return d.last
 }
 
 func (d *diskWatch) read() Disk {
-	k := Disk{StoreBytes: datadir.FileSize(d.dir, datadir.Database), WALBytes: datadir.FileSize(d.dir, datadir.Database+"-wal")}
-	stat := disk.Stat
-	if d.stat != nil {
-		stat = d.stat
-	}
-	space, err := stat(d.dir)
+	k := Disk{StoreBytes: datadir.FileSize(d.dir, datadir.Database), WALBytes: d.walBytes()}
+	space, err := d.stat(d.dir)
 	if err != nil {
 		return k // keep accepting jobs; if the disk is full, the write itself fails
 	}
 	k.FreeBytes = space.Free
 	reserve := space.Reserve()
+	exceedsLimit := d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit
+	if !exceedsLimit && space.Free-k.WALBytes >= reserve {
+		return k // saves the query
+	}
+	reusable := k.StoreBytes - d.usedBytes() // negative if the next checkpoint will extend the file
 	switch {
-	case k.FreeBytes < reserve:
-		k.Short = true
+	case space.IsFull(reusable):
+		free := max(space.Free+min(reusable, 0), 0)
+		k.Short = free < reserve/2
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
-			k.FreeBytes>>20, (reserve+1<<20-1)>>20).Retry(fullRetryAfter)
-	case d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit && k.StoreBytes+k.WALBytes-d.freePageBytes() > d.limit:
+			free>>20, (reserve+1<<20-1)>>20).Retry(fullRetryAfter)
+	case exceedsLimit && k.StoreBytes+k.WALBytes-reusable > d.limit:
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, or wait for retention",
 			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
 	}
 	return k
 }
 
+func (d *diskWatch) walBytes() int64 { return datadir.FileSize(d.dir, datadir.Database+"-wal") }
+
 // Disk returns the space that the store uses and the space that is left. It may be 0.2 s old.
 func (s *core) Disk() Disk { return s.disk.usage() }
 
-// freePageBytes returns the free bytes inside the database file: deleting expired jobs frees pages
-// in the file, which does not shrink.
-func (s *core) freePageBytes() int64 {
+// Usage compares the contents of the database with the room for them. All sizes are in bytes.
+type Usage struct {
+	Space disk.Space // zero if unknown
+	// Used is the size of the pages that hold data. Reusable is the rest of the file, which deleting jobs does not shrink.
+	Used, Reusable int64
+	// Share is the size beyond which the history yields to new jobs, or 0 if it is unknown. It is a fifth of the file
+	// system, which leaves room for blobs, a backup and its successor, and for the days on which the peer is down.
+	// Under Limits.StoreBytes, it is at most four fifths of what the WAL leaves.
+	Share int64
+}
+
+// Usage measures the database and its file system.
+func (s *core) Usage() Usage {
+	u := Usage{Used: s.usedBytes()}
+	u.Reusable = max(datadir.FileSize(s.dir, datadir.Database)-u.Used, 0)
+	if space, err := s.disk.stat(s.dir); err == nil {
+		u.Space = space
+		u.Share = space.Total / 5
+	}
+	if s.disk.limit > 0 {
+		ofLimit := max((s.disk.limit-s.disk.walBytes())/5*4, 1)
+		u.Share = min(cmp.Or(u.Share, ofLimit), ofLimit)
+	}
+	return u
+}
+
+const usedBytesSQL = `
+SELECT (c.page_count - f.freelist_count) * p.page_size FROM pragma_page_count AS c, pragma_freelist_count AS f, pragma_page_size AS p`
+
+func (s *core) usedBytes() int64 {
 	var n int64
-	if err := s.read.QueryRow("SELECT f.freelist_count * p.page_size FROM pragma_freelist_count AS f, pragma_page_size AS p").Scan(&n); err != nil {
-		return 0 // free pages then count as used, so the size limit is reached a little early
+	if err := s.read.QueryRow(usedBytesSQL).Scan(&n); err != nil {
+		return datadir.FileSize(s.dir, datadir.Database) // free pages then count as used, so the limits are reached early
 	}
 	return n
 }

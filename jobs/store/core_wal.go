@@ -77,7 +77,7 @@ func (w *walWriter) blockingCheckpoint(ctx context.Context, mode string) (busy i
 }
 
 func (w *walWriter) truncateIfDue(ctx context.Context) {
-	if w.hasPurged && !time.Now().Before(w.truncateAfter) && w.isWritable() {
+	if w.hasPurged && !time.Now().Before(w.truncateAfter) {
 		w.truncate(ctx)
 	}
 }
@@ -86,10 +86,14 @@ func (w *walWriter) truncateIfDue(ctx context.Context) {
 // overwritten by a purge. If a reader prevents the truncation, it is retried by Tidy, or by the first
 // commit after truncateInterval has passed.
 func (w *walWriter) truncate(ctx context.Context) {
+	if !w.isWritable() {
+		return
+	}
 	busy, err := w.blockingCheckpoint(ctx, "TRUNCATE")
 	switch {
 	case err != nil && isFatal(err):
 		w.fail(translateError("truncate the WAL", err))
+	case !w.hasPurged:
 	case err != nil || busy != 0:
 		w.truncateAfter = time.Now().Add(truncateInterval)
 		w.opt.Log.Warn("WAL not truncated after a purge, will be retried", "busy", busy, "err", err)

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -15,7 +16,12 @@ const (
 	expiredSQL = `
 SELECT n, rank, pulled, home, rseq, kind FROM jobs
 WHERE created_at < ?1 AND gc_after < ?1 AND rank > 0 ORDER BY created_at LIMIT ?2`
-	dropSQL = `DELETE FROM jobs WHERE n = ?`
+	// oldestEndedSQL selects when the oldest ended job was created. Rather than search through a backlog of older
+	// open jobs, it settles for an earlier time.
+	oldestEndedSQL = `
+SELECT coalesce(min(created_at) FILTER (WHERE rank > 0), max(created_at), 0)
+FROM (SELECT created_at, rank FROM jobs ORDER BY created_at LIMIT 256)`
+	dropSQL        = `DELETE FROM jobs WHERE n = ?`
 	// highWaterMarksSQL records the newest lseq, the newest rseq, and the highest rseq of a deleted row.
 	highWaterMarksSQL = `
 INSERT INTO meta (k, v) VALUES ('lseq_high', ?1), ('rseq_high', ?2), ('rseq_gone', ?3)
@@ -28,6 +34,19 @@ func (s *JobTable) HasEndedBefore(ctx context.Context, t time.Time) (found bool,
 	return found, s.readError("look for expired jobs", err)
 }
 
+// HistoryStart returns the time from which all ended jobs are kept: the later of the floor and the creation of the
+// oldest ended job. It is zero if there is no ended job.
+func (s *JobTable) HistoryStart(ctx context.Context) (time.Time, error) {
+	c := s.Counts()
+	hasEnded := func(k jobs.KindCount) bool { return k.Completed+k.Failed+k.Cancelled > 0 }
+	if c.Total() == c.Open && !slices.ContainsFunc(s.Kinds(), hasEnded) {
+		return time.Time{}, nil
+	}
+	var oldest int64
+	err := s.lookup(ctx, oldestEndedSQL).Scan(&oldest)
+	return fromMicros(max(oldest, s.floor.Load())), s.readError("look for the oldest job", err)
+}
+
 // Expire deletes ended jobs whose retention key (the later of created_at and gc_after) is below the floor, at most
 // expireBatchSize of them, and returns how many. An open job is never deleted. The highest sequence numbers are
 // recorded in the same commit, so that none is ever assigned again.
@@ -36,15 +55,20 @@ func (s *JobTable) Expire(ctx context.Context) (int, error) {
 	if floor.IsZero() {
 		return 0, s.Err()
 	}
-	var dropped int
-	err := s.write(ctx, expireBatchSize, func(w *writer) (err error) {
-		dropped, err = w.jobs.expire(floor)
-		return err
-	})
-	return dropped, err
+	for limit := expireBatchSize; ; limit /= 10 {
+		var dropped int
+		err := s.write(ctx, limit, func(w *writer) (err error) {
+			dropped, err = w.jobs.expire(floor, limit)
+			return err
+		})
+		if jobs.CodeOf(err) != jobs.CodeDiskFull || limit < 10 {
+			return dropped, err
+		}
+		s.truncateWAL(ctx) // deleting needs room in the WAL
+	}
 }
 
-func (w *jobWriter) expire(before time.Time) (int, error) {
+func (w *jobWriter) expire(before time.Time, limit int) (int, error) {
 	ctx := context.Background()
 	var expired, programRows []int64
 	var highest int64
@@ -70,7 +94,7 @@ func (w *jobWriter) expire(before time.Time) (int, error) {
 			c.Pulled--
 		}
 		return nil
-	}, micros(before), expireBatchSize)
+	}, micros(before), limit)
 	if err != nil {
 		return 0, err
 	}

@@ -101,7 +101,7 @@ func (w *peerWriter) load(ctx context.Context) error {
 // Receive commits a chunk, one batch of the peer's feed (retention floor, rows and cursor), in a single transaction, and
 // returns the changed rows. A chunk that is not from the known peer changes nothing.
 func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error) {
-	if d := s.disk.usage(); d.Full != nil && d.Short && len(c.Rows) > 0 { // only a full disk refuses the peer's rows; the size limit applies to clients
+	if d := s.disk.usage(); d.Short && len(c.Rows) > 0 { // only a full disk refuses the peer's rows; the size limit applies to clients
 		return nil, d.Full
 	}
 	var changed []jobs.Changed

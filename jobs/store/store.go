@@ -40,7 +40,7 @@ func newStore(dir string, lock *os.File, opt Options) *Store {
 		stop:   make(chan struct{}),
 		failed: make(chan struct{}),
 	}
-	c.disk.freePageBytes, c.clock.source = c.freePageBytes, opt.Now
+	c.disk.usedBytes, c.clock.source = c.usedBytes, opt.Now
 	s := &Store{core: c, lock: lock}
 	s.Blobs = &Blobs{core: c}
 	s.Browser = &Browser{core: c}

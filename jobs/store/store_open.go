@@ -110,6 +110,9 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if opt.KeepContents == 0 {
 		opt.KeepContents = DefaultKeep
 	}
+	if opt.StatDisk == nil {
+		opt.StatDisk = disk.Stat
+	}
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}

@@ -34,14 +34,15 @@ const (
 // lease table has this node's next jobs and their leases in memory, and the window bounds its size. The verifier
 // recomputes results, and quarantines workers that report wrong ones. Queue is safe for concurrent use.
 type Queue struct {
-	node       string
-	advertise  string        // API address as host:port; empty or without a host if unknown
-	scheme     string        // URL scheme of both nodes, http:// or https://
-	checkpoint time.Duration // see Config.CheckpointInterval
-	retention  time.Duration
-	now        func() time.Time
-	log        *slog.Logger
-	fleetState func() []byte // returns the state for the peer's scheduler
+	node         string
+	advertise    string        // API address as host:port; empty or without a host if unknown
+	scheme       string        // URL scheme of both nodes, http:// or https://
+	checkpoint   time.Duration // see Config.CheckpointInterval
+	retention    time.Duration
+	minRetention time.Duration
+	now          func() time.Time
+	log          *slog.Logger
+	fleetState   func() []byte // returns the state for the peer's scheduler
 
 	beforeCancel func(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
 
@@ -102,7 +103,9 @@ type Config struct {
 	// API is the host:port at which the peer and the workers reach this node.
 	API       string
 	Retention time.Duration
-	Store     StoreParts
+	// MinRetention, if not zero, is the age from which an ended job may be deleted to make room.
+	MinRetention time.Duration
+	Store        StoreParts
 	// Commit must write to the same store as Store.
 	Commit *commit.Committer
 	Now    func() time.Time
@@ -127,7 +130,8 @@ func New(cfg Config, l *Listener) (*Queue, error) {
 	s := cfg.Store
 	q := &Queue{
 		node: cfg.Node, advertise: cfg.API, store: s, now: cfg.Now, log: cfg.Log,
-		cache: newCache(cfg.CacheEntries, cfg.CacheApart), checkpoint: cfg.CheckpointInterval, retention: cfg.Retention,
+		cache: newCache(cfg.CacheEntries, cfg.CacheApart), checkpoint: cfg.CheckpointInterval,
+		retention: cfg.Retention, minRetention: cfg.MinRetention,
 		pair: cfg.Commit.Pair, commit: cfg.Commit,
 		scheme: "http://", fleetState: cfg.Fleet, beforeCancel: cfg.BeforeCancel,
 		stopping: make(chan struct{}), refill: make(chan struct{}, 1), takeOverSlot: make(chan struct{}, 1),

@@ -28,7 +28,7 @@ func openQueue(t testing.TB, dir string, change func(*store.Options, *Config)) *
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() }) // it may be closed already
-	pair := peersync.New(peersync.Config{Node: cfg.Node, Retention: cfg.Retention, CompareInterval: time.Hour, Now: cfg.Now, Log: cfg.Log}, s.Replica, l)
+	pair := peersync.New(peersync.Config{Node: cfg.Node, Retention: cfg.Retention, MinRetention: cfg.MinRetention, CompareInterval: time.Hour, Now: cfg.Now, Log: cfg.Log}, s.Replica, l)
 	cfg.Store = StoreParts{
 		JobTable: s.JobTable, ResultQueue: s.ResultQueue, TaskTable: s.TaskTable,
 		Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,

@@ -204,6 +204,8 @@ const (
 	helloStorage
 	helloStale
 	helloBehind
+	helloMinRetention // microseconds
+	helloWantedFloor
 )
 
 var helloNames = []string{
@@ -214,6 +216,7 @@ var helloNames = []string{
 	helloWaiting: "waiting", helloRemaining: "remaining", helloLeased: "leased", helloFreeLanes: "free_lanes",
 	helloWorkers: "workers", helloFleet: "fleet", helloRate: "rate", helloDone: "done", helloArriving: "arriving", helloIncoming: "incoming",
 	helloParked: "parked", helloParkedFor: "parked_for", helloStorage: "storage", helloStale: "stale", helloBehind: "behind",
+	helloMinRetention: "min_retention", helloWantedFloor: "wanted_floor",
 }
 
 // AppendHello appends the frame of h.
@@ -376,6 +379,8 @@ func appendLoad(b []byte, l *Load) []byte {
 	b = appendUint(b, helloStorage, uint64(l.Storage))
 	b = appendFlag(b, helloStale, l.IsStale)
 	b = appendFlag(b, helloBehind, l.IsBehind)
+	b = appendUint(b, helloMinRetention, uint64(l.MinRetention.Microseconds()))
+	b = appendTime(b, helloWantedFloor, l.WantedFloor)
 	return b
 }
 
@@ -405,9 +410,11 @@ func (l *Load) decodeField(key uint64, val []byte) (err error) {
 	case helloParked:
 		l.Parked, err = readNumber[int64](val, math.MaxInt64)
 	case helloParkedFor:
-		var us int64
-		us, err = readNumber[int64](val, math.MaxInt64/1000)
-		l.ParkedFor = time.Duration(us) * time.Microsecond
+		l.ParkedFor, err = readMicroseconds(val)
+	case helloMinRetention:
+		l.MinRetention, err = readMicroseconds(val)
+	case helloWantedFloor:
+		l.WantedFloor, err = readTime(val)
 	case helloStorage:
 		var n int
 		n, err = readNumber[int](val, math.MaxUint8)
@@ -423,6 +430,11 @@ func (l *Load) decodeField(key uint64, val []byte) (err error) {
 		l.Fleet = bytes.Clone(val)
 	}
 	return err
+}
+
+func readMicroseconds(val []byte) (time.Duration, error) {
+	us, err := readNumber[int64](val, math.MaxInt64/1000)
+	return time.Duration(us) * time.Microsecond, err
 }
 
 // The keys of END.

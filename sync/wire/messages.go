@@ -94,6 +94,9 @@ type Load struct {
 	Storage  Storage
 	IsBehind bool // the node leaves all decisions to the receiver; never set by an earlier release
 	IsStale  bool // the node is behind because it could not store the receiver's rows
+
+	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never, and up to 0.8.0
+	WantedFloor  time.Time     // the floor at which the node's database would fit its disk; zero if it fits
 }
 
 // Storage is whether a node can store its peer's rows.

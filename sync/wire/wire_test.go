@@ -181,7 +181,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		return max(0, rng.Int64N(math.MaxInt64)>>(1+rng.UintN(63))-1)
 	}
 	for range 2000 {
-		load := Load{Waiting: num(), Remaining: jobs.Work{Hi: uint64(num()), Lo: rng.Uint64()}, Leased: num(), FreeLanes: num(), Workers: num(), Rate: num(), Done: num(), Arriving: num(), Incoming: num()}
+		load := Load{MinRetention: time.Duration(rng.IntN(3)) * time.Hour, WantedFloor: at(), Waiting: num(), Remaining: jobs.Work{Hi: uint64(num()), Lo: rng.Uint64()}, Leased: num(), FreeLanes: num(), Workers: num(), Rate: num(), Done: num(), Arriving: num(), Incoming: num()}
 		if n := rng.IntN(4); n > 0 {
 			load.Fleet = make([]byte, (n-1)*maxFleet/2)
 		}

@@ -36,6 +36,7 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 			&cli.IntFlag{Name: "workers", Usage: "compute hash jobs on `N` cores; 0 disables the built-in workers", Value: def.Workers, DefaultText: "one per CPU, 0 with a fleet"},
 			&cli.StringFlag{Name: "binaries", Usage: "`DIR` with workmanager-linux-arm64 and -amd64, for instances whose architecture differs from this machine's"},
 			&cli.DurationFlag{Name: "retention", Usage: "keep finished jobs and their values for `DURATION`", Value: def.Retention},
+			&cli.DurationFlag{Name: "min-retention", Usage: "if the database outgrows a fifth of the disk, delete the oldest finished jobs early, but keep each for `DURATION`", DefaultText: "never early"},
 			&cli.DurationFlag{Name: "keep-outputs", Usage: "keep the outputs of program jobs, and the inputs of failed jobs, for `DURATION`", Value: def.KeepOutputs},
 			&cli.BoolFlag{Name: "keep-inputs", Usage: "keep a completed job's input of up to 4 KiB as long as its output", DisableDefaultText: true},
 			&cli.StringFlag{Name: "gossip", Usage: "listen for gossip at `HOST:PORT`, on UDP and TCP", Value: defaultGossip, Category: term.GroupPair},
@@ -88,6 +89,7 @@ func nodeConfig(c *cli.Context) node.Config {
 	cfg.DataDir = c.String("data-dir")
 	cfg.Workers = c.Int("workers")
 	cfg.Retention = c.Duration("retention")
+	cfg.MinRetention = c.Duration("min-retention")
 	cfg.CacheEntries = c.Int("cache")
 	cfg.CheckpointInterval, cfg.AuditRate = c.Duration("checkpoint-interval"), c.Float64("audit-rate")
 	cfg.Gossip = c.String("gossip")
