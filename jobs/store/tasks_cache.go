@@ -22,6 +22,10 @@ const (
 	maxCachedLeases = 16384
 	// maxCachedAction is the size of the largest action that is kept with its task.
 	maxCachedAction = 4 << 10
+	// minReclaimedBytes is how much a row must shrink to be deleted and inserted, instead of updated. SQLite merges
+	// sparse pages after a DELETE, but not after an UPDATE or a REPLACE, and new rows go only to the last page.
+	// A smaller gain is not worth rewriting the row's index entries.
+	minReclaimedBytes = 400
 )
 
 // cachedTask is a task in memory. The embedded taskRow is kept in the form that scanTask would return; see normalize.
@@ -33,6 +37,8 @@ type cachedTask struct {
 	created   int64  // tasks.created_at
 	name      string // tasks.name
 	groupKey  string // tasks.group_key
+
+	storedBytes int // variableBytes of the row in the database
 
 	unsaved   taskChanges
 	newTurn   int64 // the unsaved value of tasks.turn, or 0; see turnOrder
@@ -66,11 +72,15 @@ UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, outp
   small_input = ?11, small_output = ?12 WHERE n = ?1`
 	renameTaskSQL = `UPDATE OR ROLLBACK tasks SET created_at = ?2, name = ?3 WHERE n = ?1`
 	setGroupSQL   = `UPDATE OR ROLLBACK tasks SET group_key = ?2 WHERE n = ?1`
+	turnSQL       = `SELECT coalesce(turn, ?2) FROM tasks WHERE n = ?1`
+	deleteTaskSQL = `DELETE FROM tasks WHERE n = ?`
 
 	insertActionSQL = `INSERT OR ROLLBACK INTO actions (n, action) VALUES (?, ?)`
 	actionSQL       = `SELECT action FROM actions WHERE n = ?`
 	stderrSQL       = `SELECT stderr FROM actions WHERE n = ?`
-	saveStderrSQL   = `INSERT OR ROLLBACK INTO actions (stderr, n, action) VALUES (?, ?, x'') ON CONFLICT (n) DO UPDATE SET stderr = excluded.stderr`
+	saveStderrSQL   = `INSERT OR ROLLBACK INTO actions (stderr, n, action) VALUES (?, ?, coalesce(?, x'')) ON CONFLICT (n) DO UPDATE SET stderr = excluded.stderr`
+
+	deleteLongStderrSQL = `DELETE FROM actions WHERE n = ? AND length(stderr) >= ? RETURNING action`
 )
 
 var insertTasksSQL = insertsByRowCount(func(rows int) string {
@@ -167,11 +177,12 @@ func scanCachedTask(r scanner, first ...any) (t *cachedTask, err error) {
 	t = new(cachedTask)
 	var id []byte
 	var actionBytes int
-	err = t.scan(r, append(first, &id, &t.action, &actionBytes, &t.hasStderr, &t.created, &t.name))
+	infoBytes, err := t.scan(r, append(first, &id, &t.action, &actionBytes, &t.hasStderr, &t.created, &t.name))
 	if err != nil {
 		return nil, err
 	}
 	copy(t.id[:], id)
+	t.storedBytes = t.variableBytes(infoBytes)
 	t.groupKey = t.Group.Key
 	if actionBytes == 0 {
 		t.action = t.plainAction()
@@ -321,8 +332,15 @@ func (w *taskWriter) saveStderr(n int64, tail []byte) error {
 	if t == nil {
 		return err
 	}
+	var action []byte // set if the row is deleted and inserted
+	if t.hasStderr {
+		err := w.db.scan(&action, deleteLongStderrSQL, n, len(tail)+minReclaimedBytes)
+		if err != nil && err != sql.ErrNoRows {
+			return err
+		}
+	}
 	t.hasStderr = true
-	return w.db.exec(saveStderrSQL, tail, n)
+	return w.db.exec(saveStderrSQL, tail, n, action)
 }
 
 // drop deletes a task and its action.
@@ -332,7 +350,7 @@ func (w *taskWriter) drop(t *cachedTask) error {
 	if err := w.members.update(t.member(), member{}); err != nil {
 		return err
 	}
-	if err := w.db.exec("DELETE FROM tasks WHERE n = ?", t.n); err != nil {
+	if err := w.db.exec(deleteTaskSQL, t.n); err != nil {
 		return err
 	}
 	return w.db.exec("DELETE FROM actions WHERE n = ?", t.n)
@@ -377,6 +395,15 @@ func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
 }
 
 func (w *taskWriter) updateTask(t *cachedTask) error {
+	oldBytes := t.storedBytes
+	var space [12]any
+	args, err := t.appendLeaseArgs(space[:0])
+	if err != nil {
+		return err
+	}
+	if oldBytes-t.storedBytes >= minReclaimedBytes {
+		return w.reinsertTask(t)
+	}
 	if t.groupKey != t.Group.Key { // a merge has changed the group
 		t.groupKey = t.Group.Key
 		if err := w.db.exec(setGroupSQL, t.n, textIf(t.groupKey != "", t.groupKey)); err != nil {
@@ -387,11 +414,6 @@ func (w *taskWriter) updateTask(t *cachedTask) error {
 		if err := w.db.exec(setLaneSQL, t.n, int64(t.lane())); err != nil {
 			return err
 		}
-	}
-	var space [12]any
-	args, err := t.appendLeaseArgs(space[:0])
-	if err != nil {
-		return err
 	}
 	if turn := t.newTurn; turn != 0 {
 		t.newTurn = 0
@@ -408,9 +430,27 @@ func (w *taskWriter) updateTask(t *cachedTask) error {
 	return w.db.exec(renameTaskSQL, t.n, t.created, t.name)
 }
 
-// appendLeaseArgs appends the arguments of updateLeaseSQL.
+// reinsertTask saves a task by deleting and inserting its row; see minReclaimedBytes. The turn is the only column
+// that does not follow from t.
+func (w *taskWriter) reinsertTask(t *cachedTask) error {
+	if err := w.db.scan(&t.newTurn, turnSQL, t.n, t.newTurn); err != nil {
+		return err
+	}
+	if err := w.db.exec(deleteTaskSQL, t.n); err != nil {
+		return err
+	}
+	return w.insertTasks([]*cachedTask{t})
+}
+
+// variableBytes returns the size of the columns that can shrink. infoBytes is the size of the column "info".
+func (t *taskRow) variableBytes(infoBytes int) int {
+	return infoBytes + len(t.smallInput) + len(t.smallOutput)
+}
+
+// appendLeaseArgs appends the arguments of updateLeaseSQL. It updates t.storedBytes, so the caller must write the row.
 func (t *cachedTask) appendLeaseArgs(args []any) ([]any, error) {
 	info, err := json.Marshal(&t.Task)
+	t.storedBytes = t.variableBytes(len(info))
 	return append(args, t.n, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), int64(t.Attempt), string(info)), err
 }
 

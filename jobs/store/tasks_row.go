@@ -47,26 +47,26 @@ const (
 // scanTask reads taskColumns. The argument first has the destinations of any preceding columns.
 func scanTask(r scanner, first ...any) (taskRow, error) {
 	var t taskRow
-	if err := t.scan(r, first); err != nil {
+	if _, err := t.scan(r, first); err != nil {
 		return taskRow{}, err
 	}
 	return t, nil
 }
 
-// scan is scanTask into t, which must be zero.
-func (t *taskRow) scan(r scanner, first []any) error {
+// scan is scanTask into t, which must be zero. It returns the size of the column "info".
+func (t *taskRow) scan(r scanner, first []any) (infoBytes int, err error) {
 	var owner sql.NullString
 	var due sql.NullInt64
 	var info []byte
 	if err := r.Scan(append(first, &t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info, &t.tally, &t.smallInput, &t.smallOutput)...); err != nil {
-		return err
+		return 0, err
 	}
 	if err := json.Unmarshal(info, &t.Task); err != nil {
-		return fmt.Errorf("decode a program job: %w", err)
+		return 0, fmt.Errorf("decode a program job: %w", err)
 	}
 	t.owner, t.Due = owner.String, fromMicros(due.Int64)
 	t.normalize()
-	return nil
+	return len(info), nil
 }
 
 // scanTaskWithID reads a job's ID and taskColumns.
