@@ -63,7 +63,7 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 	_, err := s.JobTable.Record(s.t.Context(), facts)
 	s.must(err)
 	s.must(s.write(s.t.Context(), 1, func(w *writer) error {
-		_, err := w.jobs.expire(time.Now().Add(time.Hour))
+		_, err := w.jobs.expire(time.Now().Add(time.Hour), expireBatchSize)
 		return err
 	}))
 }
