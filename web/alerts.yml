@@ -104,6 +104,13 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} will be full within a day at this rate.
           runbook: web/docs/alerts.md#workmanagerdiskfillsup
+      - alert: WorkmanagerHistoryOutgrowsDisk
+        expr: workmanager_store_space_warning == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The database of {{ $labels.instance }} is running out of space; its status names the retention or disk that would fit.
+          runbook: web/docs/alerts.md#workmanagerhistoryoutgrowsdisk
       # A backup of either node counts, even if that node is now down. Without any, the age counts from the nodes' start.
       - alert: WorkmanagerBackupOld
         expr: time() - (max by (job, cluster) (max_over_time(workmanager_last_backup_timestamp_seconds[30h])) > 0 or min by (job, cluster) (workmanager_start_time_seconds and workmanager_last_backup_timestamp_seconds)) > 30 * 3600

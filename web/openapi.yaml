@@ -4344,6 +4344,10 @@ components:
         lane_rate: {type: number, minimum: 0, description: 'Iterations per second for a single job, as measured by this node''s workers; 0 if unknown.'}
         retention: {type: string, minLength: 1, description: 'How long a job is kept after its end, such as 720h0m0s.'}
         retention_seconds: {type: number, minimum: 0}
+        min_retention_seconds: {type: number, minimum: 0, description: How long ended jobs are kept when space is short; absent without `--min-retention`.}
+        history_since: {type: string, format: date-time, description: How far back the ended jobs reach; absent if there are none.}
+        space_warning: {$ref: '#/components/schemas/SpaceWarning'}
+        reusable_bytes: {type: integer, minimum: 0, description: 'The part of `store_bytes` that is free for new jobs, but not for blobs or backups.'}
         store_bytes: {type: integer, minimum: 0}
         wal_bytes: {type: integer, minimum: 0}
         disk_free_bytes: {type: integer, minimum: 0}
@@ -4925,6 +4929,13 @@ components:
         worker_names: {type: array, items: {type: string}, description: The names of the workers; some may be omitted.}
         limit: {$ref: '#/components/schemas/KindLimit'}
         at_limit: {type: boolean, description: 'The due jobs wait for `limit`, so more workers would not help.'}
+    SpaceWarning:
+      type: object
+      description: The database has almost no room left, or will outgrow its room before retention levels it off.
+      required: [problem, advice]
+      properties:
+        problem: {type: string}
+        advice: {type: string, description: The disk or the retention that would fit.}
     Stranded:
       type: object
       description: The due jobs that have no worker, and for which one cause keeps the fleet from launching any.

@@ -47,6 +47,7 @@ func busyStatus() api.Status {
 		RemainingIterations: 1.25e10, OldestQueuedAt: &oldest,
 		RateIterations: 6.4e6, RateCompleted: 6.3, RateEnqueued: 0.4,
 		Retention: "720h0m0s", RetentionSecs: 2592000, StoreBytes: 41 << 20, WALBytes: 2 << 20, DiskFreeBytes: 88 << 30,
+		SpaceWarning: &api.SpaceWarning{Problem: "the database will outgrow the disk", Advice: "set --retention to 2d"},
 		LastBackupAt: api.Instant(time.Unix(1_700_000_000, 0)),
 		Writable:     true, Cache: api.CacheStatus{Enabled: true, Entries: 5, Max: 1000, Hits: 21, Misses: 34},
 		WorkerList:  []api.WorkerStatus{{Name: "a/0", Cores: 1, Leases: 4, Rate: 3.2e6, SeenAt: now}, {Name: "a/1", Cores: 1, Leases: 3, Rate: 3.2e6, SeenAt: now}},

@@ -5,6 +5,7 @@
 //	programs.go       adds the program jobs by kind, and their forecast
 //	forecast.go       the forecast of hash jobs
 //	history.go        the history of the queue
+//	space.go          whether the database will outgrow the disk; growth.go estimates its growth
 //	replication.go    whether the nodes are in sync
 //	fleet.go          describes the fleet, and why it launches no worker
 //	stranded.go       jobs that no worker will take

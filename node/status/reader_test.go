@@ -30,10 +30,13 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func newFixture(t *testing.T) *fixture {
+func newFixture(t *testing.T) *fixture { return newFixtureWith(t, store.Options{}) }
+
+func newFixtureWith(t *testing.T, opt store.Options) *fixture {
 	f := &fixture{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	now := func() time.Time { return f.now }
-	n := taskstest.Open(t, t.TempDir(), store.Options{Now: now}, tasks.Config{})
+	opt.Now = now
+	n := taskstest.Open(t, t.TempDir(), opt, tasks.Config{})
 	t.Cleanup(func() { _ = n.Store.Close() })
 	f.tasks = n.Tasks
 	f.Reader = New(Config{

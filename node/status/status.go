@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/hex"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,8 +45,10 @@ type Config struct {
 	StartedAt     time.Time
 	Retention     time.Duration
 	MaxClientJobs int64
+	MaxStoreBytes int64
 	IsPrivate     bool // see api.Status.Private
 	Now           func() time.Time
+	Log           *slog.Logger
 	Queue         *queue.Queue
 	Store         StoreParts
 	Pair          *peersync.Engine
@@ -89,6 +92,7 @@ type Reader struct {
 	history *history
 
 	unservedSince atomic.Pointer[time.Time] // see api.KindTotals
+	warnedAt      time.Time                 // when Run last logged a lack of space
 
 	mu            sync.Mutex // guards the rest
 	oldest        *time.Time // the cached result of oldestQueued
@@ -98,6 +102,8 @@ type Reader struct {
 	failuresCount int64     // failed jobs at failuresAt
 	failuresAt    time.Time // zero until the failures are first read
 	programRate   rateMeter // completion rate of program jobs
+	sizes         sizes
+	sizedAt       time.Time // when sizes[0] was read
 }
 
 func New(cfg Config) *Reader {
@@ -221,7 +227,8 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if r.cfg.Stall != nil {
 		st.Stranded = findStranded(&st, r.cfg.Stall())
 	}
-	return st, nil
+	err = r.addSpace(ctx, &st)
+	return st, err
 }
 
 // laneRate returns the average speed of one hash job on the workers, in iterations per second. Each core of a worker
@@ -364,6 +371,7 @@ func (r *Reader) sample(ctx context.Context, now time.Time) {
 	if err != nil { // the store logs its own errors
 		return
 	}
+	r.watchSpace(&st)
 	r.mu.Lock()
 	rate := r.programRate.add(now, st.AllKinds.Jobs.Completed, st.Peer.Refilling)
 	r.mu.Unlock()

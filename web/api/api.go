@@ -385,6 +385,15 @@ type Status struct {
 	Alarms        int64       `json:"alarms"` // number of conflicting values for a job, plus the number of ProgramConflicts
 	Cache         CacheStatus `json:"cache"`
 
+	// HistorySince is how far back the ended jobs reach. It is nil if there are none.
+	HistorySince *time.Time `json:"history_since,omitempty"`
+	// MinRetentionSecs is how long ended jobs are kept when space is short. It is 0 without --min-retention.
+	MinRetentionSecs float64 `json:"min_retention_seconds,omitempty"`
+	// ReusableBytes is the part of StoreBytes that is free for new jobs, but not for blobs or backups.
+	ReusableBytes int64 `json:"reusable_bytes,omitempty"`
+	// SpaceWarning is nil while the database has enough room.
+	SpaceWarning *SpaceWarning `json:"space_warning,omitempty"`
+
 	WorkerList []WorkerStatus `json:"workers_list"` // this node's workers
 	Audit      AuditStatus    `json:"audit"`        // this node's verification of worker reports
 	Fleet      FleetStatus    `json:"fleet"`
@@ -416,6 +425,13 @@ type Status struct {
 	Certificate *CertificateStatus `json:"certificate,omitempty"` // nil without TLS
 
 	SinceStart SinceStart `json:"since_start"`
+}
+
+// SpaceWarning reports that a node's database has almost no room left, or will outgrow its room before retention
+// levels it off.
+type SpaceWarning struct {
+	Problem string `json:"problem"`
+	Advice  string `json:"advice"` // the disk or the retention that would fit
 }
 
 // KeyScope has the values from which, with an idempotency key, a node derives the ID of the caller's job. See jobs.KeyID.

@@ -113,6 +113,7 @@ export function PolledForecast({ s }) {
 export function listProblems(s) {
   const list = [];
   if (!s.writable) list.push("New jobs are refused: " + (s.write_problem || "the store cannot be written") + ". Reads still work.");
+  if (s.space_warning) list.push(`Space is running out: ${s.space_warning.problem}. To make room, ${s.space_warning.advice}.`);
   const conflicts = s.program_conflicts ?? [];
   for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is used; add the correct program again.");
   if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": conflicting values for a job. See this node's log.");
@@ -139,6 +140,12 @@ export function Trouble({ s }) {
   return html`<section class="card bad" id="trouble" aria-label="Problems">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${plain(t)}</p>`)}</section>`;
 }
 
+/** How long ended jobs are kept: a range, if they may be deleted early. */
+function describeRetention(s) {
+  const least = s.min_retention_seconds < s.retention_seconds ? about(s.min_retention_seconds) + " to " : "";
+  return "kept " + least + about(s.retention_seconds);
+}
+
 /** Sums hash jobs and program jobs. Operators get tiles from the same snapshot as the forecast; clients count their own jobs. */
 const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "failed", "cancelled"].map((key) => [key, (s.kinds ?? []).reduce((n, k) => n + k[key], s[key])]));
 
@@ -161,7 +168,7 @@ function Tiles({ s, t, oldest, list }) {
     ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : plural(workerCount(s), "worker"))}
     ${hasPrograms && tile("Retrying", jobsURL({ state: "retrying" }), count(retrying), retrying ? "▲ see why" : "none", retrying)}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
-    ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
+    ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || describeRetention(s))}
     ${f?.kind === "ec2" && (!instanceCount(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", instanceCount(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
   </nav>`;
 }

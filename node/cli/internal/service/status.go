@@ -197,6 +197,9 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	for _, stranded := range s.Stranded {
 		fmt.Fprintf(stdout, "%s. %s\n", doctor.DescribeStranded(stranded), stranded.Advice)
 	}
+	if w := s.SpaceWarning; w != nil {
+		fmt.Fprintf(stdout, "Space is running out: %s.\nTo make room, %s.\n", w.Problem, w.Advice)
+	}
 	cache := "off"
 	if s.Cache.Enabled {
 		cache = fmt.Sprintf("%s/%s", display.Number(float64(s.Cache.Entries)), display.Number(float64(s.Cache.Max)))
@@ -213,6 +216,9 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 		[]string{"NODE", "STATE", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "STORE", "DISK FREE", "CACHE", "UP", "VERSION"}, nodes)
 	if err != nil {
 		return err
+	}
+	if since := s.HistorySince; since != nil {
+		fmt.Fprintf(stdout, "The history reaches back %s, to %s.\n", display.Duration(max(s.Now.Sub(*since), 0)), since.Local().Format(time.DateTime))
 	}
 	if s.Workers > 0 && s.AllKinds.Workers > 0 {
 		fmt.Fprintf(stdout, "%s: %s (one per core) and %s more for program jobs.\n",

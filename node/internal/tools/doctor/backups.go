@@ -14,14 +14,12 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node"
 	"workmanager/node/internal/display"
+	"workmanager/node/status"
 )
 
 const (
 	// DefaultBackupDir is where workmanager-backup.service writes.
 	DefaultBackupDir = "/var/backups/workmanager"
-	// maxBackupAge is the age at which a backup is overdue. It exceeds the daily period of the systemd timer
-	// plus the timer's random delay.
-	maxBackupAge = 30 * time.Hour
 
 	backupFix = "run 'systemctl start workmanager-backup' or your own backup command; 'journalctl -u workmanager-backup' shows why a backup failed"
 )
@@ -37,7 +35,7 @@ func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now t
 	switch {
 	case !isSet && isElsewhere:
 		state, age := OK, max(now.Sub(last), 0)
-		if age > maxBackupAge {
+		if age > status.MaxBackupAge {
 			state = Warn
 		}
 		d.add("backups", state, backupFix, "the last backup of %s is %s old", d.DataDir, display.Duration(age))
@@ -67,7 +65,7 @@ func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now t
 	switch age := max(now.Sub(newest.MadeAt), 0); {
 	case !newest.Complete:
 		d.add("backups", Warn, backupFix, "%s; the newest, %s, is incomplete", what, newest.Path)
-	case age > maxBackupAge:
+	case age > status.MaxBackupAge:
 		d.add("backups", Warn, backupFix, "%s; the newest is %s old", what, display.Duration(age))
 	default:
 		d.add("backups", OK, "", "%s; the newest is %s old", what, display.Duration(age))

@@ -159,6 +159,9 @@ func (d *doctor) checkExpiry(check, what string, at time.Time, fix string) {
 	}
 }
 
+// lowSpace is the free space below which a large disk is nearly full.
+const lowSpace = 1 << 30
+
 // checkDataDir checks the permissions and the free space of the node's data directory.
 func (d *doctor) checkDataDir(dir string, isSet bool) {
 	fi, err := os.Stat(dir)
@@ -189,11 +192,13 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 	}
 	free, all := space.Free, space.Total
 	what := fmt.Sprintf("%s has %s of %s free; the database takes %s", dir, humanize.IBytes(uint64(free)), humanize.IBytes(uint64(all)), humanize.IBytes(uint64(bytes)))
-	fix := "free disk space or enlarge the disk; a shorter --retention shrinks the database over time"
+	fix := "free disk space or enlarge the disk; a shorter --retention makes room for new jobs, but a large database file does not shrink"
 	switch {
-	case free < space.Reserve():
+	case space.IsFull(bytes): // only the node knows how many of these bytes are reusable; see checkStatus
 		d.add("disk", Fail, fix, "%s: new jobs are refused", what)
-	case free < min(all/10, 1<<30):
+	case space.IsFull(0):
+		d.add("disk", Warn, fix, "%s: new jobs fit only in the space of deleted ones", what)
+	case free < min(all/10, lowSpace):
 		d.add("disk", Warn, fix, "%s", what)
 	default:
 		d.add("disk", OK, "", "%s", what)

@@ -112,6 +112,31 @@ func TestCheckStatus_fixDependsOnWriteProblem(t *testing.T) {
 	}
 }
 
+func TestCheckStatus_advisesOnSpace(t *testing.T) {
+	for name, tc := range map[string]struct {
+		status api.Status
+		want   string
+	}{
+		"forecast":             {api.Status{SpaceWarning: &api.SpaceWarning{Advice: "enlarge"}}, "enlarge"},
+		"free_pages_fill_disk": {api.Status{StoreBytes: 15 << 30, ReusableBytes: 12 << 30, DiskFreeBytes: 1 << 28}, shrinkFix},
+		"no_room_for_backups":  {api.Status{StoreBytes: 12 << 30, ReusableBytes: 9 << 30, DiskFreeBytes: 4 << 30}, shrinkFix},
+		"room_for_backups":     {api.Status{StoreBytes: 9 << 30, ReusableBytes: 8 << 30, DiskFreeBytes: 7 << 30}, ""},
+		"little_to_gain":       {api.Status{StoreBytes: 9 << 30, ReusableBytes: 1 << 20, DiskFreeBytes: 1 << 28}, ""},
+	} {
+		d, got := &doctor{}, ""
+		tc.status.Writable = true
+		d.checkStatus(tc.status)
+		for _, f := range d.findings {
+			if f.Check == "database" || f.Check == "history" {
+				got += f.Next
+			}
+		}
+		if got != tc.want {
+			t.Errorf("%s: the fix is %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
 func TestIsLoopbackName(t *testing.T) {
 	for _, tc := range []struct {
 		host, addr string

@@ -84,6 +84,9 @@ func CheckHealth(s api.Status, maxQueueAge, maxLag time.Duration, nodes int) Hea
 	addIf(&warnings, display.Seconds(s.Peer.SkewSeconds).Abs() >= FailSkew, "the clocks of the two nodes differ by %s", display.Duration(display.Seconds(s.Peer.SkewSeconds).Abs()))
 	addIf(&warnings, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	addIf(&warnings, s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
+	if w := s.SpaceWarning; w != nil {
+		warnings = append(warnings, fmt.Sprintf("%s (%s)", w.Problem, w.Advice))
+	}
 	for _, stranded := range s.Stranded {
 		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeStranded(stranded), stranded.Advice))
 	}

@@ -48,6 +48,9 @@ func TestCheckHealth(t *testing.T) {
 		"paused":            {func(s *api.Status) { s.Fleet = api.FleetStatus{Leader: true, Paused: "an operator asked for it"} }, 1, HealthWarning, "launches are paused"},
 		"paused_follower":   {func(s *api.Status) { s.Fleet.Paused = api.PausedForNow }, 1, HealthWarning, "launches are paused"},
 		"programs":          {func(s *api.Status) { s.Alarms, s.ProgramConflicts = 1, []string{"v@1"} }, 1, HealthCritical, "alarm: v@1 was registered as two"},
+		"space": {func(s *api.Status) {
+			s.SpaceWarning = &api.SpaceWarning{Problem: "no room", Advice: "enlarge the disk"}
+		}, 1, HealthWarning, "no room (enlarge the disk)"},
 		"stranded": {func(s *api.Status) {
 			s.Stranded = []api.Stranded{{Jobs: 2, Cause: "a blocked version", Program: "app@1", Advice: "Add another."}}
 		}, 1, HealthWarning, "2 due jobs without a worker, and the fleet launches none because of a blocked version, app@1 (Add another.)"},

@@ -271,6 +271,11 @@ func (d *doctor) checkClock(what string, skew, margin time.Duration) {
 	}
 }
 
+// shrinkFix is the advice for a database file that the node cannot compact. A backup omits the free pages.
+const shrinkFix = "enlarge the disk, or shrink the file, one node at a time: stop the node, " +
+	"run 'workmanager backup --data-dir DIR --out FILE' with FILE on another disk, and 'workmanager backup verify FILE'; " +
+	"if both succeed, empty DIR, run 'workmanager restore FILE --data-dir DIR', and start the node"
+
 func (d *doctor) checkStatus(st api.Status) {
 	name := "node " + st.Node
 	k := st.AllKinds.Jobs
@@ -285,6 +290,15 @@ func (d *doctor) checkStatus(st api.Status) {
 			fix = "stop one of the two nodes with this name, then restart this node if you kept it"
 		}
 		d.add("database", Fail, fix, "%s rejects new jobs: %s", name, st.WriteProblem)
+	}
+	if w := st.SpaceWarning; w != nil {
+		d.add("history", Warn, w.Advice, "%s: %s", name, w.Problem)
+	}
+	// Backups need twice the used bytes. Without that, free pages matter if they exceed the disk's free space.
+	isShort := !st.Writable || st.DiskFreeBytes < max(2*(st.StoreBytes-st.ReusableBytes), lowSpace)
+	if isShort && st.ReusableBytes > st.DiskFreeBytes && !st.Private {
+		d.add("database", Warn, shrinkFix, "%s: %s of the database file are free for new jobs, but not for large inputs, outputs or backups",
+			name, humanize.IBytes(uint64(st.ReusableBytes)))
 	}
 	for _, kind := range st.ProgramConflicts {
 		d.add("programs", Fail, "'workmanager program ls' shows the version in effect", "%s: %s", name, jobs.DescribeConflict(kind))
