@@ -21,7 +21,7 @@ WHERE created_at < ?1 AND gc_after < ?1 AND rank > 0 ORDER BY created_at LIMIT ?
 	oldestEndedSQL = `
 SELECT coalesce(min(created_at) FILTER (WHERE rank > 0), max(created_at), 0)
 FROM (SELECT created_at, rank FROM jobs ORDER BY created_at LIMIT 256)`
-	dropSQL        = `DELETE FROM jobs WHERE n = ?`
+	dropSQL = `DELETE FROM jobs WHERE n = ?`
 	// highWaterMarksSQL records the newest lseq, the newest rseq, and the highest rseq of a deleted row.
 	highWaterMarksSQL = `
 INSERT INTO meta (k, v) VALUES ('lseq_high', ?1), ('rseq_high', ?2), ('rseq_gone', ?3)
