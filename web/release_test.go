@@ -14,11 +14,13 @@ import (
 func TestRelease_sameNumberEverywhere(t *testing.T) {
 	t.Parallel()
 	for path, line := range map[string]string{
-		"clients/pyproject.toml":              fmt.Sprintf("version = %q", client.Version),
-		"clients/source/python/__init__.py":   fmt.Sprintf("__version__ = %q", client.Version),
-		"clients/package.json":                fmt.Sprintf(`  "version": %q,`, client.Version),
-		"clients/source/javascript/index.mjs": fmt.Sprintf("export const VERSION = %q;", client.Version),
-		"docs/operations.md":                  fmt.Sprintf("| %s | this one | %d |", client.Version, store.LatestSchema()),
+		"clients/pyproject.toml":                fmt.Sprintf("version = %q", client.Version),
+		"clients/source/python/__init__.py":     fmt.Sprintf("__version__ = %q", client.Version),
+		"clients/workmanager_celery/private.py": fmt.Sprintf("__version__ = %q", client.Version),
+		"clients/workmanager_django/private.py": fmt.Sprintf("__version__ = %q", client.Version),
+		"clients/package.json":                  fmt.Sprintf(`  "version": %q,`, client.Version),
+		"clients/source/javascript/index.mjs":   fmt.Sprintf("export const VERSION = %q;", client.Version),
+		"docs/operations.md":                    fmt.Sprintf("| %s | this one | %d |", client.Version, store.LatestSchema()),
 	} {
 		text, err := os.ReadFile(path)
 		if err != nil {

@@ -23,7 +23,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "8b53eec8"
+const lastRelease = "35f7402f"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 const releaseWithSchema9 = "26caa0c4"
@@ -61,6 +61,20 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	}
 }
 
+// The schemas are equal, so the data directories stay in place, as operations.md says.
+//
+// Guarantee: deployment.
+func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	released := buildCommit(t, lastRelease)
+	p := newReleasePair(t, map[string]string{}, "--keep-inputs")
+	p.beginWork("upgraded", releaseFeatures)
+	p.install("a", released)
+	p.install("b", released)
+	p.finishWork()
+}
+
 // Guarantee: deployment.
 func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 	tier.Long(t)
@@ -72,6 +86,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 	}{
 		{releaseWithSchema9, schema9Features, nil},
 		{releaseWithoutHeaders, schema10Features, []string{"--keep-inputs"}},
+		{releaseWithoutFairKinds, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()
@@ -166,11 +181,14 @@ func (p *releasePair) as(role string, n *node) *node {
 }
 
 // upgrade restarts a node with the build under test.
-func (p *releasePair) upgrade(name string) {
+func (p *releasePair) upgrade(name string) { p.install(name, binary) }
+
+// install restarts a node with another program.
+func (p *releasePair) install(name, program string) {
 	n := map[string]*pairNode{"a": p.a, "b": p.b}[name]
 	p.checkReplicas()
 	n.stop()
-	delete(p.closed.builds, name)
+	p.closed.builds[name] = program
 	n.node = p.as("client", p.closed.up(name))
 	p.restarted = time.Now()
 	p.awaitRedundant()

@@ -3896,4 +3896,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.8.0";
+export const VERSION = "0.9.0";
