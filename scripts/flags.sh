@@ -47,7 +47,8 @@ usage: scripts/setup.sh [flags]
   --no-smoke-worker       skip that test
 
 For a new deployment, the defaults of --max-workers, --types and --node-type shrink to fit the
-account's vCPU quota. The plan shows the result.
+account's vCPU quota. The plan shows the result. A new deployment also gets min-retention=24h,
+unless its retention is shorter; --set min-retention=0 turns that off.
 
 Settings are saved in the state folder and need not be repeated. "none" clears --allow-cidr, --ami,
 --worker-packages, --worker-egress, --worker-profile, --max-input-bytes, --budget-per-day, --kms-key,
@@ -318,6 +319,7 @@ keep_flags() {
 	save account "$account"
 	save own_subnets "$own_subnets" # which cannot change once the ID is saved
 	save smoke_worker "$smoke_worker" # until it has passed
+	save default_min_retention "$default_min_retention" # which only a new deployment gets
 	[ "$(saved cluster)" = "$cluster" ] || save cluster "$cluster"
 	save allow "$allow"
 	save ssh_cidr "$ssh_cidr"

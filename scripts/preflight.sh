@@ -21,6 +21,7 @@ preflight() {
 	choose_zones
 	check_prices
 	check_given_settings
+	settle_min_retention
 	find_groups
 	find_dns_servers
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||

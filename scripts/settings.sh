@@ -45,6 +45,29 @@ settle_settings() {
 # setting NAME prints a value of --set.
 setting() { sed -n "s/^$1=//p" "$tmp/set"; }
 
+# settle_min_retention sets $default_min_retention, which a new deployment gets and keeps until
+# --set names min-retention. $min_retention is that default if the nodes accept it, or else empty.
+settle_min_retention() {
+	min_retention=''
+	default_min_retention=$(saved default_min_retention)
+	[ -z "$new" ] || default_min_retention=24h
+	if say "$given_settings" | cat - "$tmp/set" | grep -q '^min-retention='; then default_min_retention=''; fi
+	[ -n "$default_min_retention" ] || return 0
+
+	checker=${binaries:-$tmp}/workmanager # check_given_settings builds it if there is a --set
+	if "$checker" node --help >"$tmp/help" 2>/dev/null; then
+		if ! grep -q -e '--min-retention ' "$tmp/help"; then
+			[ -z "$new" ] || default_min_retention='' # an upgrade must not turn it on
+			return 0
+		fi
+		if [ -s "$tmp/set" ] && ! check_settings "$checker" "--min-retention=$default_min_retention"; then
+			: >"$tmp/err" # the retention is shorter
+			return 0
+		fi
+	fi
+	min_retention=$default_min_retention
+}
+
 refuse_reserved() {
 	case $1 in
 	prices) return ;;
@@ -73,10 +96,10 @@ keep_settings() {
 	mv "$state/settings.new" "$state/settings"
 }
 
-# check_settings BINARY lets a binary validate the settings, and leaves its error in $tmp/err.
+# check_settings BINARY [FLAG] lets a binary validate the settings, and leaves its error in $tmp/err.
 # Settings from --set are passed as flags, so that an unknown name is an error too.
 check_settings() {
-	checker=$1
+	checker=$1 extra_flag=${2:-}
 	"$checker" node --help >"$tmp/help" 2>"$tmp/err" || return
 	if ! grep -q -e '--check ' "$tmp/help"; then
 		note "this build has no 'node --check', so the settings are not checked before a node restarts"
@@ -86,6 +109,7 @@ check_settings() {
 	set --
 	while IFS= read -r line; do set -- "$@" "$line"; done <"$tmp/own"
 	set -- "$@" "$checker" node --check --log-format text
+	[ -z "$extra_flag" ] || set -- "$@" "$extra_flag"
 	while IFS= read -r line; do set -- "$@" "--$line"; done <"$tmp/set"
 	env -i "PATH=$PATH" "$@" >/dev/null 2>"$tmp/err" || return
 	: >"$tmp/err"
@@ -148,6 +172,7 @@ own_config() {
 # a worker gets the job, and min-workers is left out, so that the worker terminates.
 config() {
 	own_config "$1" "$2" | sed '/^[A-Z_]*=$/d'
+	[ -z "$min_retention" ] || say "WORKMANAGER_MIN_RETENTION=$min_retention"
 	while IFS= read -r line; do
 		case $phase:${line%%=*} in *:prices | worker_test:min-workers) continue ;; esac
 		say "WORKMANAGER_$(say "${line%%=*}" | LC_ALL=C tr 'a-z-' 'A-Z_')=$(quote "${line#*=}")"

@@ -34,6 +34,8 @@ var firstFlags = []string{"--ssh-cidr", "203.0.113.7/32", "--node-type", "t3.sma
 const (
 	failsToStart = `[ "$*" != node ] || { echo 'panic: bad build' >&2; exit 2; }`
 	newerSchema  = `[ "$1" != version ] || { echo '{"schema": 99}'; exit; }`
+
+	lacksMinRetention = `case $* in 'node --help') echo '--check '; exit ;; *--min-retention*) exit 2 ;; esac`
 )
 
 // newBuild returns a folder for --binaries. Its programs run the commands, and then the real binary.
@@ -151,6 +153,13 @@ func TestDeploy_laterRuns(t *testing.T) {
 		wantRun(t, d.setup(t), 0, "binaries from "+good, "node a: no change", "node b: no change", "Ready in")
 		wantRun(t, d.setup(t, "--binaries", "none"), 1, "go is not installed")
 	})
+	t.Run("the_default_min_retention_is_remembered", func(t *testing.T) {
+		for _, node := range []string{"a", "b"} {
+			if env := d.installed(t, node); !strings.Contains(env, "\nWORKMANAGER_MIN_RETENTION=24h\n") {
+				t.Errorf("node %s lacks the default: %s", node, env)
+			}
+		}
+	})
 	t.Run("pauses_stay", func(t *testing.T) {
 		d.operate(t, "fleet pause")
 		d.operate(t, "queue pause")
@@ -224,10 +233,13 @@ func TestDeploy_laterRuns(t *testing.T) {
 		if !strings.Contains(d.installed(t, "a"), newerSchema) {
 			t.Error("node a has its previous binary")
 		}
-		r = d.setup(t, "--binaries", good, "--budget-per-day", "5", "--set", "allow-host=")
+		r = d.setup(t, "--binaries", good, "--budget-per-day", "5", "--set", "allow-host=", "--set", "min-retention=")
 		wantRun(t, r, 0, "node a: changed", "Ready in")
 		if env := d.installed(t, "a"); strings.Contains(env, "ALLOW_HOST") || !strings.Contains(env, "c5.large=0.085") {
 			t.Errorf("want only the cleared setting gone: %s", env)
+		}
+		if env := d.installed(t, "a"); strings.Contains(env, "MIN_RETENTION") {
+			t.Errorf("the cleared default stays: %s", env)
 		}
 	})
 	t.Run("revocations_stay", func(t *testing.T) {
@@ -272,6 +284,60 @@ func TestDeploy_errorFormatOfTheAWSCLIDoesNotMatter(t *testing.T) {
 	wantRun(t, d.run(t, p, "teardown.sh", "--yes"), 0, "0 left")
 }
 
+func TestDeploy_onlyANewDeploymentGetsTheDefaultMinRetention(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, false, "awk", "ssh-keygen")
+	bin := t.TempDir()
+	// The account has the deployment abc123. Setup ends at its first step, once it has saved its settings.
+	const cli = quotaCLI + `case "$*" in *Name=tag-key*) echo abc123 ;; *describe-images*) exit 1 ;; esac`
+	if err := writeExecutable(filepath.Join(bin, "aws"), []byte(cli)); err != nil {
+		t.Fatal(err)
+	}
+	mac := newMacTools(t)
+	build, older := newBuild(t), newBuild(t, lacksMinRetention)
+	const (
+		existing    = "cluster=abc123\n" // without instances, so its nodes are replaced
+		withDefault = existing + "default_min_retention=24h\n"
+	)
+	for _, tc := range []struct {
+		name, settings, flag   string
+		wantPlanned, wantSaved string
+	}{
+		{"new", "", "", "24h", "24h"},
+		{"new with a short retention", "", "--set=retention=12h", "", "24h"},
+		{"new and turned off", "", "--set=min-retention=0", "0", ""},
+		{"new with an older build", "", "--binaries=" + older, "", ""},
+		{"existing", existing, "", "", ""},
+		{"lost state", "", "--cluster=abc123", "", ""},
+		{"long retention", withDefault, "--set=retention=48h", "24h", "24h"},
+		{"short retention", withDefault, "--set=retention=12h", "", "24h"},
+		{"overridden", withDefault, "--set=min-retention=6h", "6h", ""},
+		{"cleared", withDefault, "--set=min-retention=", "", ""},
+		{"rolled back", withDefault, "--binaries=" + older, "", "24h"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			p := place{t.TempDir()}
+			if tc.settings != "" {
+				writeText(t, filepath.Join(p.state, "settings"), tc.settings)
+			}
+			args := []string{"../../scripts/setup.sh", "--yes", "--state", p.state, "--ssh-cidr", "203.0.113.7/32", "--binaries", build}
+			cmd := exec.CommandContext(t.Context(), mac.sh, slices.Concat(args, strings.Fields(tc.flag))...)
+			cmd.Env = []string{"PATH=" + bin + ":" + mac.path, "HOME=" + t.TempDir(), "AWS_REGION=us-east-1", "QUOTA=100"}
+			out, _ := cmd.CombinedOutput() // the exit code is checked below
+			r := scriptRun{code: cmd.ProcessState.ExitCode(), out: string(out)}
+			wantRun(t, r, 1, "step 1/10")
+			var planned string
+			for _, m := range regexp.MustCompile(`  min-retention=(\w+)`).FindAllStringSubmatch(r.out, -1) {
+				planned += m[1]
+			}
+			if saved := p.setting(t, "default_min_retention"); planned != tc.wantPlanned || saved != tc.wantSaved {
+				t.Errorf("planned %q and saved %q, want %q and %q: %s", planned, saved, tc.wantPlanned, tc.wantSaved, r)
+			}
+		})
+	}
+}
+
 func TestDeploy_planChecksSettings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -302,6 +368,7 @@ func TestDeploy_planChecksSettings(t *testing.T) {
 		{"--set=retention=$(echo 1h)", 2, "$(echo 1h)"},
 		{"--set=retention=1h\nWORKMANAGER_INSECURE=true", 2, "line break"},
 		{"--set=retention=1h\r", 2, "line break"},
+		{"--set=retention=12h;--set=min-retention=24h", 2, "--min-retention"},
 		{"--set=Insecure=true", 2, "always use TLS"},
 		{"--set=WORKMANAGER_MAX_WORKERS=3", 2, "use --max-workers\n"},
 		{"--set=spot=", 2, "use --spot\n"},

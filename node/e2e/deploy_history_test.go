@@ -127,7 +127,7 @@ var flagChoices = map[string][]string{
 	"--budget-per-day=":      {"none", "5"},
 	"--kms-key=":             {"none", "arn:aws:kms:us-east-1:123456789012:key/1"},
 	"--set=min-workers=":     {"", "1"},
-	"--set=retention=":       {"", "48h"},
+	"--set=retention=":       {"", "12h"},
 	"--set=trusted-proxies=": {"", "10.0.0.0/8, 192.168.0.0/16"},
 	"--set=prices=":          {"", "c7i.large=0.1"},
 }

@@ -83,6 +83,8 @@ spec:
             - --join=workmanager-0.workmanager-nodes.$(NAMESPACE).svc:7946
             - --join=workmanager-1.workmanager-nodes.$(NAMESPACE).svc:7946
             - --workers=1
+            # Delete ended jobs early if the database outgrows its share of the disk, but keep them this long.
+            # - --min-retention=24h
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
