@@ -154,6 +154,9 @@ func (in spaceInput) advice(daily float64) string {
 	if in.isPaired {
 		text += ", on both nodes"
 	}
+	if in.age > 0 && in.age < day {
+		text += "; this assumes that the load of the last " + formatEstimate(in.age.Seconds()) + " continues"
+	}
 	return text
 }
 

@@ -29,6 +29,22 @@ func pairStatus(change func(*api.Status)) api.Status {
 	return s
 }
 
+func TestPrintStatus_showsHistoryAndSpaceWarning(t *testing.T) {
+	s := pairStatus(func(s *api.Status) {
+		s.HistorySince = api.Instant(s.Now.Add(-40 * time.Second))
+		s.SpaceWarning = &api.SpaceWarning{Problem: "no room", Advice: "enlarge the disk"}
+	})
+	var out strings.Builder
+	if err := printStatus(&out, term.FormatTable, s, statusDetails{}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"The history reaches back 40s", "no room.\nTo make room, enlarge the disk."} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in\n%s", want, &out)
+		}
+	}
+}
+
 func TestPeerTrouble(t *testing.T) {
 	for name, row := range map[string]struct {
 		change func(*api.Status)
