@@ -190,6 +190,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	if r.cfg.IsPrivate {
 		return nil
 	}
+	in.Space.Free -= max(in.Used-st.StoreBytes, 0) // the next checkpoint extends the file
 	if !start.IsZero() {
 		in.age = st.Now.Sub(start)
 	}
