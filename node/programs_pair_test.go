@@ -158,6 +158,7 @@ type virtualNode struct {
 	runErr      error        // the result of Run, after stop
 	clockOffset atomic.Int64 // a time.Duration
 	readDelay   atomic.Int64 // a time.Duration; see setReadDelay
+	diskBytes   atomic.Int64 // if not 0, the size of the disk; the free space stays large
 	lastFreeze  atomic.Pointer[timeSpan]
 	fuse        fuse
 	isShort     atomic.Bool // the disk is within its reserve

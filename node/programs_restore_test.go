@@ -45,13 +45,18 @@ func (n *virtualNode) backUp() *pairBackup {
 // restore starts the node on the backup. Its retention is short, so that its old rows are soon due
 // for a refresh. The floor stays, because the peer's longer retention applies to both nodes.
 func (b *pairBackup) restore() {
+	b.restoreFiles()
+	b.of.restartWith(shortRetention)
+}
+
+// restoreFiles stops the node, and replaces its data directory with the backup.
+func (b *pairBackup) restoreFiles() {
 	n := b.of
 	n.crash()
 	n.p.logf("restore %s", n)
 	n.p.must(os.RemoveAll(n.cfg.DataDir))
 	_, err := Restore(n.p.ctx, b.file, n.cfg.DataDir)
 	n.p.must(err)
-	n.restartWith(shortRetention)
 }
 
 func (n *virtualNode) restartWith(retention time.Duration) {

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ import (
 const noticeTime = 1500 * time.Millisecond
 
 func (n *virtualNode) statDisk(string) (disk.Space, error) {
-	space := disk.Space{Free: 1 << 30, Total: 1 << 30}
+	space := disk.Space{Free: 1 << 30, Total: cmp.Or(n.diskBytes.Load(), 1<<30)}
 	if n.isShort.Load() {
 		space.Free = space.Reserve()/2 - 1
 	}
