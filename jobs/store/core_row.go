@@ -118,6 +118,7 @@ type heads struct {
 	committed atomic.Int64 // latest position in the replication feed (lseq)
 	results   atomic.Int64 // latest position in the completion order of results (rseq)
 	purged    atomic.Int64 // lseq of the newest commit with a purge
+	inserted  atomic.Int64 // rows inserted since the start, including those that were rolled back
 }
 
 // Head returns the newest lseq committed.

@@ -7,15 +7,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// expireBatchSize bounds the rows that one transaction deletes.
-const expireBatchSize = 1000
-
 const (
-	expiredSQL = `
-SELECT n, rank, pulled, home, rseq, kind FROM jobs
-WHERE created_at < ?1 AND gc_after < ?1 AND rank > 0 ORDER BY created_at LIMIT ?2`
+	isExpired       = `created_at < ?1 AND gc_after < ?1 AND rank > 0`
+	expiredSQL      = `SELECT n FROM jobs WHERE ` + isExpired + ` ORDER BY created_at LIMIT ?2`
+	expiredAmongSQL = `SELECT n, id, rank, pulled, home, rseq, kind FROM jobs NOT INDEXED WHERE ` + isExpired + ` AND n IN (SELECT value FROM json_each(?2))`
 	// oldestEndedSQL selects when the oldest ended job was created. Rather than search through a backlog of older
 	// open jobs, it settles for an earlier time.
 	oldestEndedSQL = `
@@ -48,35 +46,34 @@ func (s *JobTable) HistoryStart(ctx context.Context) (time.Time, error) {
 }
 
 // Expire deletes ended jobs whose retention key (the later of created_at and gc_after) is below the floor, at most
-// expireBatchSize of them, and returns how many. An open job is never deleted. The highest sequence numbers are
+// maxBackgroundRows of them, and returns how many. An open job is never deleted. The highest sequence numbers are
 // recorded in the same commit, so that none is ever assigned again.
 func (s *JobTable) Expire(ctx context.Context) (int, error) {
 	floor, _ := s.Floor()
 	if floor.IsZero() {
 		return 0, s.Err()
 	}
-	for limit := expireBatchSize; ; limit /= 10 {
-		var dropped int
-		err := s.write(ctx, limit, func(w *writer) (err error) {
-			dropped, err = w.jobs.expire(floor, limit)
-			return err
-		})
-		if jobs.CodeOf(err) != jobs.CodeDiskFull || limit < 10 {
-			return dropped, err
-		}
-		s.truncateWAL(ctx) // deleting needs room in the WAL
+	rows, err := sqlrows.Collect(ctx, s.query, expiredSQL, sqlrows.Column[int64], micros(floor), maxBackgroundRows)
+	if err != nil {
+		return 0, s.readError("look for expired jobs", err)
 	}
+	dropped, err := s.changeInBackground(ctx, rows, func(w *writer, rows []int64) (int, error) { return w.jobs.expire(floor, rows) })
+	if err != nil {
+		return dropped, err
+	}
+	return dropped, s.write(ctx, 1, func(w *writer) error { return w.db.exec("DELETE FROM pulls WHERE at < ?", micros(floor)) })
 }
 
-func (w *jobWriter) expire(before time.Time, limit int) (int, error) {
-	ctx := context.Background()
+// expire deletes the jobs among rows that ended before the given time.
+func (w *jobWriter) expire(before time.Time, rows []int64) (int, error) {
 	var expired, programRows []int64
 	var highest int64
-	err := w.db.eachRow(expiredSQL, func(from scanner) error {
+	err := w.db.eachRow(expiredAmongSQL, func(from scanner) error {
 		var r row
+		var id []byte
 		var rseq *int64
 		var kind sql.NullString
-		if err := from.Scan(&r.n, &r.job.Rank, &r.job.Pulled, &r.job.Home, &rseq, &kind); err != nil {
+		if err := from.Scan(&r.n, &id, &r.job.Rank, &r.job.Pulled, &r.job.Home, &rseq, &kind); err != nil {
 			return err
 		}
 		if rseq != nil {
@@ -85,6 +82,8 @@ func (w *jobWriter) expire(before time.Time, limit int) (int, error) {
 		expired = append(expired, r.n)
 		if r.job.Kind = kind.String; r.job.Kind != "" {
 			programRows = append(programRows, r.n)
+			copy(r.job.ID[:], id)
+			w.parked.markForRecheck(r.job.ID) // a version from the peer that is waiting for its blobs is dropped with the row
 			w.kinds.count(&r.job, &jobs.Job{})
 			return nil
 		}
@@ -94,19 +93,11 @@ func (w *jobWriter) expire(before time.Time, limit int) (int, error) {
 			c.Pulled--
 		}
 		return nil
-	}, micros(before), limit)
-	if err != nil {
-		return 0, err
-	}
-	if _, err := w.db.conn.ExecContext(ctx, "DELETE FROM pulls WHERE at < ?", micros(before)); err != nil || len(expired) == 0 {
+	}, micros(before), jsonArray(rows))
+	if err != nil || len(expired) == 0 {
 		return 0, err
 	}
 	for _, n := range programRows {
-		r, err := scanRow(w.db.row(rowByNSQL, n))
-		if err != nil {
-			return 0, err
-		}
-		w.parked.markForRecheck(r.job.ID) // a version from the peer that is waiting for its blobs is dropped with the row
 		if err := w.eraseTask(n); err != nil {
 			return 0, err
 		}

@@ -166,6 +166,7 @@ func (w *rowWriter) insertHashRows(rows []row) (known []row, err error) {
 // acceptInsert makes an inserted row part of the transaction, and advances the writer's sequence numbers to the row's.
 func (w *rowWriter) acceptInsert(r *row) {
 	w.lseq, w.rseq = r.lseq, max(w.rseq, r.rseq)
+	w.heads.inserted.Add(1)
 	w.counts.count(jobs.Job{}, r.job)
 	if r.job.Kind == "" { // a program job is not cached: leasing it reads the row together with its task
 		w.cacheRow(*r)

@@ -15,8 +15,9 @@ import (
 // and for a scheduled job (4) its start, both by the wall clock.
 
 const (
-	dueSQL    = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = ?1 AND t.due <= ?2 ORDER BY t.due LIMIT ?3`
-	hasDueSQL = `SELECT EXISTS (SELECT 1 FROM tasks WHERE phase = ?1 AND due <= ?2)`
+	dueSQL     = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = ?1 AND t.due <= ?2 ORDER BY t.due LIMIT ?3`
+	dueRowsSQL = `SELECT n FROM tasks WHERE phase = ?1 AND due <= ?2 ORDER BY due LIMIT ?3`
+	hasDueSQL  = `SELECT EXISTS (SELECT 1 FROM tasks WHERE phase = ?1 AND due <= ?2)`
 	// timedTasksSQL selects the tasks whose deadline is in LeaseTime: those that are leased, or in a retry delay or snooze.
 	timedTasksSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase IN (1, 2) AND t.due IS NOT NULL`
 
@@ -82,9 +83,21 @@ func (w *leaseWriter) expire(e *expiryPass, t *taskRow) error {
 }
 
 // ExpireBlobs deletes the outputs, and the inputs of ended jobs, that are older than
-// Options.KeepContents at now. If there are none, it writes nothing.
+// Options.KeepContents at now, for at most maxBackgroundRows jobs. If there are none, it writes nothing.
 func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
-	return s.changeDue(ctx, jobs.Over, now, math.MaxInt, s.w.jobs.expireBlobs)
+	rows, err := sqlrows.Collect(ctx, s.shortQuery, dueRowsSQL, sqlrows.Column[int64], int64(jobs.Over), micros(now), maxBackgroundRows)
+	if err != nil {
+		return s.readError("look for expired outputs", err)
+	}
+	_, err = s.changeInBackground(ctx, rows, func(w *writer, rows []int64) (int, error) {
+		for _, n := range rows {
+			if err := w.jobs.expireBlobs(n, now); err != nil {
+				return 0, err
+			}
+		}
+		return len(rows), nil
+	})
+	return err
 }
 
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
@@ -99,7 +112,15 @@ func (w *peerWriter) keepUntil(doneAt time.Time) time.Time {
 	return doneAt.Add(w.opt.KeepContents)
 }
 
-func (w *jobWriter) expireBlobs(t *taskRow) error {
+// expireBlobs deletes the blobs of row n, if they are due by now.
+func (w *jobWriter) expireBlobs(n int64, now time.Time) error {
+	t, found, err := w.tasks.get(n)
+	if !found || t.Phase != jobs.Over {
+		return err
+	}
+	if t.Due.IsZero() || t.Due.After(now) {
+		return nil
+	}
 	if t.output != nil && !t.Expired { // change the row, so that the expiry is replicated
 		r, err := scanRow(w.db.row(rowByNSQL, t.n))
 		if err != nil {
@@ -108,12 +129,12 @@ func (w *jobWriter) expireBlobs(t *taskRow) error {
 		_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}
-	if err := w.refs.dropAll(t); err != nil {
+	if err := w.refs.dropAll(&t); err != nil {
 		return err
 	}
 	t.Expired = t.output != nil
 	t.Due = time.Time{}
-	return w.tasks.save(t)
+	return w.tasks.save(&t)
 }
 
 // changeDue applies change to the tasks of a phase that are due by now, in at most maxBatches

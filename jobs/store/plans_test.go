@@ -131,8 +131,10 @@ func TestPlans(t *testing.T) {
 			"CO-ROUTINE y; SCAN tallies USING COVERING INDEX sqlite_autoindex_tallies_1; USE TEMP B-TREE FOR GROUP BY; SCAN y; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); CORRELATED LIST SUBQUERY 3; " +
 				"SEARCH t USING COVERING INDEX tasks_listed (tally=?); CORRELATED LIST SUBQUERY 2; SCAN json_each VIRTUAL TABLE INDEX 1:; USE TEMP B-TREE FOR ORDER BY; USE TEMP B-TREE FOR ORDER BY"},
 
-		"expired": {expiredSQL, "SEARCH jobs USING INDEX jobs_created (created_at<?)"},
-		"names":   {mayHaveNamesSQL, "SCAN w VIRTUAL TABLE INDEX 1:; CORRELATED SCALAR SUBQUERY 2; CO-ROUTINE (subquery-1); SEARCH tasks USING INDEX tasks_rare_name (name=?); SCAN (subquery-1)"},
+		"due_rows":      {dueRowsSQL, "SEARCH tasks USING COVERING INDEX tasks_due (phase=? AND due<?)"},
+		"expired_among": {expiredAmongSQL, "SEARCH jobs USING INTEGER PRIMARY KEY (rowid=?); LIST SUBQUERY 1; SCAN json_each VIRTUAL TABLE INDEX 1:"},
+		"expired":       {expiredSQL, "SEARCH jobs USING INDEX jobs_created (created_at<?)"},
+		"names":         {mayHaveNamesSQL, "SCAN w VIRTUAL TABLE INDEX 1:; CORRELATED SCALAR SUBQUERY 2; CO-ROUTINE (subquery-1); SEARCH tasks USING INDEX tasks_rare_name (name=?); SCAN (subquery-1)"},
 	} {
 		if got := plan(t, s, c.sql); got != c.want {
 			t.Errorf("%s: plan %q, want %q", name, got, c.want)

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // quotaStore is a store to which clients submit program jobs.
@@ -63,7 +64,10 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 	_, err := s.JobTable.Record(s.t.Context(), facts)
 	s.must(err)
 	s.must(s.write(s.t.Context(), 1, func(w *writer) error {
-		_, err := w.jobs.expire(time.Now().Add(time.Hour), expireBatchSize)
+		rows, err := sqlrows.Collect(s.t.Context(), w.db.query, "SELECT n FROM jobs", sqlrows.Column[int64])
+		if err == nil {
+			_, err = w.jobs.expire(time.Now().Add(time.Hour), rows)
+		}
 		return err
 	}))
 }

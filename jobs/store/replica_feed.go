@@ -27,6 +27,8 @@ WHERE lseq > ?1 AND lseq <= ?2 AND (via IS NOT ?3 OR lseq % 31 = 0) ORDER BY lse
 const (
 	// rowBytes is the approximate size of a row on the network.
 	rowBytes = 250
+	// maxBackfillRows bounds the old rows of a chunk, because new jobs at both nodes wait while the peer commits it.
+	maxBackfillRows = 128
 	// maxFeedTime is how long Feed reads before it ends a chunk early.
 	maxFeedTime = 2 * time.Second
 )
@@ -73,6 +75,7 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	c.More = to < head
 	back := at.BackAt
 	if at.Refilling() && budget.hasRoom() {
+		budget.rows = min(budget.rows, maxBackfillRows)
 		if back, err = s.readRange(ctx, tx, &c, at.BackAt, at.BackTo, q.Me, &budget); err != nil {
 			return jobs.Chunk{}, err
 		}

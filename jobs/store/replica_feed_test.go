@@ -111,3 +111,12 @@ func TestFeed_slowNewRowsDoNotStarveTheBackfill(t *testing.T) {
 		t.Errorf("the cursor is %+v, want %+v", c.Next, want)
 	}
 }
+
+func TestFeed_boundsTheBackfillButNotTheNewRows(t *testing.T) {
+	s := newSlowFeed(t)
+	mustEnqueue(t, s.Store, storetest.HashJobs(t, 600, 9))
+	c, _ := s.chunk(t, jobs.Cursor{Boot: s.Boot(), At: 300, SeenHead: 300, BackTo: 300})
+	if c.Next.At != 600 || c.Next.BackAt != 128 {
+		t.Errorf("the cursor is %+v, want all new rows and 128 old ones", c.Next)
+	}
+}

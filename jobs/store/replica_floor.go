@@ -2,7 +2,9 @@ package store
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -44,10 +46,10 @@ SELECT coalesce(min((
 
 	// belowSQL and tasksBelowSQL select the open hash jobs and program jobs whose retention key is before a given time.
 	belowSQL = `
-SELECT ` + rowColumns + ` FROM jobs
+SELECT n FROM jobs
 WHERE ` + inOpenIndex + ` AND home = ?1 AND priority = ?2 AND created_at < ?3 AND gc_after < ?3 ORDER BY created_at LIMIT ?4`
 	tasksBelowSQL = `
-SELECT ` + rowColumns + `
+SELECT n
 FROM (SELECT n AS task FROM tasks INDEXED BY tasks_listed WHERE tally IN ` + openTallies + ` AND created_at < ?1) CROSS JOIN jobs ON n = task
 WHERE rank = 0 AND home = '' AND created_at < ?1 AND gc_after < ?1 LIMIT ?2`
 )
@@ -175,45 +177,52 @@ func (w *floorWriter) set(floor time.Time) (hasRisen bool, err error) {
 	return true, nil
 }
 
-// changeBelowFloor applies change to all open rows below the floor. That function must end the job or raise its
-// retention key, or the same rows would be found again.
+// changeBelowFloor applies change to all open rows below the floor.
 func (w *floorWriter) changeBelowFloor(change func(jobs.Job) jobs.Job) error {
-	for {
-		n, err := w.changeBelow(w.counts.openHomes(), w.retention.floor.Load(), expireBatchSize, change)
-		if err != nil || n < expireBatchSize {
-			return err
-		}
+	if err := w.tasks.flush(); err != nil {
+		return err
 	}
+	floor := w.retention.floor.Load()
+	rows, err := openBelow(context.Background(), w.db.query, w.counts.openHomes(), floor, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	_, err = w.changeBelow(rows, floor, change)
+	return err
 }
 
-// changeBelow changes up to limit of the rows that openBelow finds, and returns their number.
-func (w *floorWriter) changeBelow(homes []string, below int64, limit int, change func(jobs.Job) jobs.Job) (int, error) {
-	found, err := w.openBelow(homes, below, limit)
-	if err != nil {
-		return 0, err
-	}
-	for _, old := range found {
+// changeBelow changes the open jobs among rows whose retention key is earlier than the time below, and counts them.
+func (w *floorWriter) changeBelow(rows []int64, below int64, change func(jobs.Job) jobs.Job) (int, error) {
+	changed := 0
+	for _, n := range rows {
+		old, err := scanRow(w.db.row(rowByNSQL, n))
+		if err == sql.ErrNoRows {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		if old.job.Ended() || micros(old.job.Key()) >= below {
+			continue
+		}
 		if err := w.jobs.put(old, &row{job: change(old.job), n: old.n, ext: old.ext}, false); err != nil {
 			return 0, err
 		}
+		changed++
 	}
-	return len(found), nil
+	return changed, nil
 }
 
-// openBelow returns up to limit open rows whose retention key is earlier than the time below. It considers all
-// program jobs, and the hash jobs whose home is in homes.
-func (w *floorWriter) openBelow(homes []string, below int64, limit int) ([]row, error) {
-	if err := w.tasks.flush(); err != nil {
-		return nil, err
-	}
-	ctx := context.Background()
-	found, err := sqlrows.Collect(ctx, w.db.query, tasksBelowSQL, scanRow, below, limit)
+// openBelow returns the numbers of up to limit open rows whose retention key is earlier than the time below. It
+// considers all program jobs, and the hash jobs whose home is in homes.
+func openBelow(ctx context.Context, query sqlrows.QueryFunc, homes []string, below int64, limit int) ([]int64, error) {
+	found, err := sqlrows.Collect(ctx, query, tasksBelowSQL, sqlrows.Column[int64], below, limit)
 	if err != nil {
 		return nil, err
 	}
 	for _, home := range homes {
 		for p := range jobs.MaxPriority + 1 {
-			rows, err := sqlrows.Collect(ctx, w.db.query, belowSQL, scanRow, home, p, below, limit-len(found))
+			rows, err := sqlrows.Collect(ctx, query, belowSQL, sqlrows.Column[int64], home, p, below, limit-len(found))
 			if err != nil {
 				return nil, err
 			}
@@ -227,13 +236,14 @@ func (w *floorWriter) openBelow(homes []string, below int64, limit int) ([]row, 
 // number. It considers all program jobs, and the hash jobs whose home is this node. Without it, an old open job would
 // keep the floor from rising forever.
 func (s *Replica) Refresh(ctx context.Context, before time.Time, limit int) (int, error) {
-	var n int
-	err := s.write(ctx, limit, func(w *writer) (err error) {
-		n, err = w.floor.changeBelow([]string{s.opt.Node}, micros(before), limit, func(j jobs.Job) jobs.Job {
+	rows, err := openBelow(ctx, s.query, []string{s.opt.Node}, micros(before), limit)
+	if err != nil {
+		return 0, s.readError("look for old open jobs", err)
+	}
+	return s.changeInBackground(ctx, rows, func(w *writer, rows []int64) (int, error) {
+		return w.floor.changeBelow(rows, micros(before), func(j jobs.Job) jobs.Job {
 			j.GCAfter = w.rows.stamp()
 			return j
 		})
-		return err
 	})
-	return n, err
 }

@@ -170,7 +170,7 @@ func TestExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := now.Add(-time.Minute)
-	for _, want := range []int{1000, 400, 0} {
+	for _, want := range []int{1400, 0} {
 		if n := expire(t, s, before); n != want {
 			t.Errorf("Expire() = %d, want %d", n, want)
 		}

@@ -11,15 +11,16 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
 
-// A bulk action cancels, purges, retries or reschedules many jobs in the background, a page per commit. Progress is kept in
+// A bulk action cancels, purges, retries or reschedules many jobs in the background, a few per commit. Progress is kept in
 // this node's memory, and the peer can query the progress. The changes are durable, so repeating an interrupted
 // action finishes the work.
 
 const (
-	actionPageSize    = 500         // jobs per commit
+	actionPageSize    = 500         // jobs per search
 	maxRunningActions = 4           // concurrent actions per caller
 	actionWait        = time.Second // how long Act waits, so short actions need no polling
 
@@ -29,7 +30,8 @@ const (
 
 type action struct {
 	api.Action
-	owner string
+	owner      string
+	commitTime time.Duration // of the last commit; only applyPage uses it
 
 	// Only for a reschedule: from selects the jobs by their reason for waiting, and runAt is their new start time.
 	from  jobs.Waiting
@@ -250,7 +252,25 @@ func (a *action) skip(why error) {
 	a.Why = cmp.Or(a.Why, why.Error())
 }
 
-func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) (err error) {
+// applyPage changes jobs in small commits, so that other writes wait little. A job that is not yet cancelled may start,
+// so it does not rest, and it takes larger steps if commits are slow.
+func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) error {
+	if a.Do == api.DoPurge || len(ids) == 0 { // each commit of a purge scans the whole file
+		return b.applyCommit(ctx, a, ids)
+	}
+	for len(ids) > 0 {
+		size := min(max(int(a.commitTime/store.BackgroundPace), store.BackgroundRows), len(ids))
+		began := time.Now()
+		if err := b.applyCommit(ctx, a, ids[:size]); err != nil {
+			return err
+		}
+		a.commitTime = time.Since(began)
+		ids = ids[size:]
+	}
+	return nil
+}
+
+func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (err error) {
 	var out []jobs.Outcome
 	switch {
 	case b.isStopping():

@@ -141,6 +141,16 @@ func TestAct_changesAllPagesUnlessMoreJobsMatchThanExpected(t *testing.T) {
 	}
 }
 
+func TestAct_cancelsAPageInSeveralCommits(t *testing.T) {
+	f := newFixture(t)
+	f.submit(100, 0)
+	before := f.Store.Browser.Commits().Count
+	a := must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{}))
+	if commits := f.Store.Browser.Commits().Count - before; a.Changed != 100 || commits < 2 {
+		t.Errorf("%d jobs were cancelled in %d commits, want 100 in several", a.Changed, commits)
+	}
+}
+
 func TestAct_leavesJobsOfOtherClientsAlone(t *testing.T) {
 	f := newFixture(t)
 	ids := []jobs.ID{f.submit(1, 0), f.submit(1, 0)}

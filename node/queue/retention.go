@@ -12,10 +12,8 @@ import (
 const (
 	// retentionInterval is how often ended jobs are checked for expiry. A short retention shortens the interval.
 	retentionInterval = time.Minute
-	// refreshBatch bounds the open jobs whose retention one transaction renews.
-	refreshBatch = 1000
-	// maxRefreshBatches bounds the transactions that renew retention in one check.
-	maxRefreshBatches = 60
+	// maxRefreshed bounds the open jobs whose retention one check renews.
+	maxRefreshed = 60_000
 	// minYield is the least part of the history that is deleted early at a time.
 	minYield = 0.01
 )
@@ -101,13 +99,8 @@ func (q *Queue) refreshRetention(ctx context.Context) error {
 	if floor, _ := q.store.JobTable.Floor(); q.minRetention > 0 {
 		age = max(min(age, now.Sub(floor)), q.minRetention)
 	}
-	for range maxRefreshBatches {
-		done, err := q.store.Replica.Refresh(ctx, now.Add(-age/2), refreshBatch)
-		if err != nil || done < refreshBatch {
-			return err
-		}
-	}
-	return nil
+	_, err := q.store.Replica.Refresh(ctx, now.Add(-age/2), maxRefreshed)
+	return err
 }
 
 // raiseFloorIfUnpaired raises the floor of a node without a peer, but only if its history begins before the target.

@@ -107,10 +107,11 @@ func (t *Tasks) Run(ctx context.Context) error {
 	wg.Go(func() { t.Cron.fireSlots(ctx) })
 	wg.Go(func() { t.Cron.watchFailing(ctx) })
 	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.sortFair(ctx) }) })
+	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.expireBlobs(ctx) }) })
 	// Reading the clock separately keeps a slow Step from looking like a frozen process.
 	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.expirer.freezes.observe(t.cfg.Now) }) })
 	runEvery(ctx, stepInterval, func() {
-		if err := t.Step(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Leases.Err() == nil {
+		if err := t.stepLeases(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Leases.Err() == nil {
 			t.cfg.Log.Warn("cannot check the leases of program jobs; will retry", "err", err)
 		}
 	})
@@ -126,9 +127,21 @@ func (t *Tasks) sortFair(ctx context.Context) {
 	}
 }
 
+// expireBlobs runs apart from stepLeases, so that many old outputs do not delay the expiry of a lease.
+func (t *Tasks) expireBlobs(ctx context.Context) {
+	if err := t.Blobs.expire(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Leases.Err() == nil {
+		t.cfg.Log.Warn("cannot delete expired outputs; will retry", "err", err)
+	}
+}
+
 // Step does the periodic work of the parts once. Above all, it expires leases, retry delays, blobs and
 // unused uploads.
 func (t *Tasks) Step(ctx context.Context) error {
+	return errors.Join(t.stepLeases(ctx), t.Blobs.expire(ctx))
+}
+
+// stepLeases is Step without the expiry of blobs.
+func (t *Tasks) stepLeases(ctx context.Context) error {
 	t.cfg.Store.Blobs.ExpireUploads()
 	t.Workers.prune()
 	t.Dispatcher.prune()
@@ -140,11 +153,11 @@ func (t *Tasks) Step(ctx context.Context) error {
 	if !pair.MayLease() { // another node has this node's name
 		return nil
 	}
-	return errors.Join(t.Dispatcher.step(ctx), t.Workers.step(ctx), t.expirer.expireLeases(ctx), t.Blobs.expire(ctx))
+	return errors.Join(t.Dispatcher.step(ctx), t.Workers.step(ctx), t.expirer.expireLeases(ctx))
 }
 
-// stepWhileBehind is Step for a node that is behind, and so may not know of the renewals and reports that the peer has
-// received. It ends no lease and fails no job, but still frees disk space.
+// stepWhileBehind is stepLeases for a node that is behind, and so may not know of the renewals and reports that the peer has
+// received. It ends no lease and fails no job.
 func (t *Tasks) stepWhileBehind(ctx context.Context) error {
 	t.Dispatcher.Ready("", "") // ends the long polls, so that the workers switch to the peer
 	if t.cfg.Commit.Pair.IsRecovering() {
@@ -152,7 +165,7 @@ func (t *Tasks) stepWhileBehind(ctx context.Context) error {
 	} else {
 		t.expirer.freezes.recordCatchUp()
 	}
-	return errors.Join(t.Dispatcher.limiters.step(ctx), t.Blobs.expire(ctx))
+	return t.Dispatcher.limiters.step(ctx)
 }
 
 // Stop ends all long polls, and the leasing of jobs to workers.

@@ -1,0 +1,64 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+)
+
+const (
+	// BackgroundRows is how many rows a transaction of background work changes, so that other writes wait only a few
+	// milliseconds. bulkRows is the bound for work that must hurry.
+	BackgroundRows = 32
+	bulkRows       = 1000
+	// BackgroundPace is the most time that background work should take per row, including its waits.
+	BackgroundPace = time.Second / 2000
+	// maxBackgroundRows bounds the rows that background work selects at a time.
+	maxBackgroundRows = 20_000
+)
+
+// changeInBackground passes row numbers to apply, a few per transaction, and returns the sum of its results. The caller
+// selects the rows on a reader, where the search delays no write, so apply must check them again.
+//
+// After each transaction, other writes get the writer for as long as it took. Work that is slower than
+// BackgroundPace does not rest. If new jobs outpace it, or the disk is full, it also takes larger steps.
+func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(*writer, []int64) (int, error)) (int, error) {
+	start, insertedBefore := time.Now(), s.inserted.Load()
+	changed, maxRows := 0, bulkRows
+	var rest time.Duration
+	for done := 0; done < len(rows); {
+		arrears := int(s.inserted.Load()-insertedBefore)*5/4 - done // the work must outpace the new jobs
+		if !s.running.Load() || s.Disk().Full != nil {
+			arrears = bulkRows
+		}
+		rest = min(rest, time.Duration(done)*BackgroundPace-time.Since(start))
+		if arrears <= BackgroundRows && rest > 0 {
+			_ = ctxtime.Sleep(ctx, rest)
+		}
+		if err := ctx.Err(); err != nil {
+			return changed, err
+		}
+		size := min(max(arrears, BackgroundRows), maxRows, len(rows)-done)
+		var n int
+		var began time.Time
+		err := s.write(ctx, size, func(w *writer) (err error) {
+			began = time.Now()
+			n, err = apply(w, rows[done:done+size])
+			return err
+		})
+		if jobs.CodeOf(err) == jobs.CodeDiskFull && size > 1 { // even a deletion needs room in the WAL
+			s.truncateWAL(ctx)
+			maxRows = max(size/10, 1)
+			continue
+		}
+		if err != nil {
+			return changed, err
+		}
+		rest = time.Since(began)
+		done += size
+		changed += n
+	}
+	return changed, nil
+}
