@@ -42,11 +42,29 @@ func (queryCall) MaxBody() int64 { return 8 << 20 }
 // The error is the handler's *jobs.Error, or has jobs.CodeNotFound if the node has no peer or the
 // peer's release lacks the topic, or has jobs.CodeUnavailable.
 func (cl *client) Query(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
+	return cl.query(ctx, topic, arg, func() bool { return false })
+}
+
+// SlowQuery is Query without a timeout for as long as the peer is connected.
+func (cl *client) SlowQuery(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
+	return cl.query(ctx, topic, arg, cl.peer.Connected)
+}
+
+func (cl *client) query(ctx context.Context, topic, arg string, shouldWait func() bool) (io.ReadCloser, error) {
 	if !cl.pair.Paired() {
 		return nil, jobs.Errorf(jobs.CodeNotFound, "this node has no peer")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	watchdog := time.AfterFunc(queryTimeout, func() { cancel(errPeerTimeout) })
+	watchdog := time.AfterFunc(queryTimeout, func() {
+		for shouldWait() {
+			select {
+			case <-time.After(queryTimeout):
+			case <-ctx.Done():
+				return
+			}
+		}
+		cancel(errPeerTimeout)
+	})
 	body, err := cl.sendQuery(ctx, queryCall{cl.net.caller, topic, arg, jobs.OwnerOf(ctx), jobs.ViewOf(ctx)})
 	watchdog.Stop()
 	if err == nil {

@@ -20,6 +20,9 @@ import (
 
 // Browser lists, groups and changes many jobs at once, limited to the jobs visible to the caller.
 type Browser interface {
+	// Admit waits for a slot in which to list or count jobs. Scans, which may be slow, have slots of their own.
+	// Act takes its slots itself.
+	Admit(ctx context.Context, isScan bool) (release func(), err error)
 	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
 	// MayHaveNames reports for each name whether a job of a kind may have it. Only false is certain.
 	MayHaveNames(ctx context.Context, kind string, names []string) ([]bool, error)

@@ -38,6 +38,7 @@
 //	results*.go           the feeds of results and of ended jobs, and POST /pullCompleted
 //	blobs_*.go            upload attached files; download a job's input, output and stderr
 //	browse.go             filters; runs and kinds; bulk actions; pauses
+//	browse_slots.go       which lists are scans, and which are lookups
 //	browse_failures.go    failed and retrying jobs, by cause
 //	browse_*.go           a kind's activity, a run's heartbeats, logs, and timelines
 //	schedules.go          cron schedules

@@ -24,6 +24,7 @@ type Pair interface {
 	// Behind returns nil unless this node lacks changes of a live peer, and so refuses some requests.
 	Behind() error
 	Query(ctx context.Context, topic, arg string) (io.ReadCloser, error)
+	SlowQuery(ctx context.Context, topic, arg string) (io.ReadCloser, error)
 }
 
 // queryHandler serves a query from the peer. It is sync.QueryHandler.
@@ -37,17 +38,14 @@ const pageTopic = "jobs"
 
 // listJobs serves GET /v1/jobs.
 func (s *jobServer) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
+	_, node, _ := strings.Cut(req.after, ".")
+	if node == "" || node == s.node || !s.pair.Paired() {
+		return withSlot(s.browser, isListScan, s.localPage)(ctx, req)
+	}
 	if err := reserve(ctx, req.limit, jobItemBytes); err != nil {
 		return list, err
 	}
-	if req.idSuffix != nil {
-		return s.listByIDSuffix(ctx, req.idSuffix)
-	}
-	_, node, _ := strings.Cut(req.after, ".")
-	if node == "" || node == s.node || !s.pair.Paired() {
-		return s.localPage(ctx, req)
-	}
-	body, err := s.pair.Query(ctx, pageTopic, req.query)
+	body, err := s.pair.SlowQuery(ctx, pageTopic, req.query)
 	if jobs.CodeOf(err) == jobs.CodeInvalid {
 		return list, err
 	}
@@ -63,6 +61,12 @@ func (s *jobServer) listJobs(ctx context.Context, req listRequest) (list api.Job
 
 // localPage returns a page from this node's database.
 func (s *jobServer) localPage(ctx context.Context, req listRequest) (api.JobList, error) {
+	if err := reserve(ctx, req.limit, jobItemBytes); err != nil {
+		return api.JobList{}, err
+	}
+	if req.idSuffix != nil {
+		return s.listByIDSuffix(ctx, req.idSuffix)
+	}
 	suffix := "." + s.node
 	req.after = strings.TrimSuffix(req.after, suffix) // the store rejects any other suffix
 	list, err := s.readPage(ctx, req)
@@ -80,7 +84,7 @@ func (s *jobServer) servePage(ctx context.Context, query string) (io.ReadCloser,
 	if err := p.problems.err(); err != nil {
 		return nil, err
 	}
-	list, err := s.localPage(ctx, req)
+	list, err := withSlot(s.browser, isListScan, s.localPage)(ctx, req)
 	if err != nil {
 		return nil, err
 	}

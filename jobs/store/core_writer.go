@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"runtime"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -39,6 +40,8 @@ type op struct {
 	kind  opKind
 	apply func(*writer) error
 	done  chan error // capacity 1
+
+	isFromPeer bool // it waits in core.peerOps, and rows is 0
 }
 
 // opKind classifies an op's apply. An op with new jobs only adds them to a list, so that jobs of different
@@ -153,25 +156,37 @@ func (s *Store) Run(ctx context.Context) error {
 		case o := <-s.ops:
 			runtime.Gosched() // lets concurrent writers enqueue first: fewer, larger commits, and no wait if there are none
 			batch = s.fill(append(batch[:0], o))
-			s.commitBatch(batch)
-			clear(batch)
+		case o := <-s.peerOps:
+			runtime.Gosched()
+			batch = s.fill(append(batch[:0], o))
 		case <-s.failed:
 			s.rejectWaiting()
 			return s.failure
 		case <-ctx.Done():
-			for n := len(s.ops); n > 0; n -= len(batch) { // drain only the writes already queued, so that the loop terminates
-				batch = s.fill(append(batch[:0], <-s.ops))
+			for n := len(s.ops) + len(s.peerOps); n > 0; n -= len(batch) { // drain only as many writes as are queued, so that the loop terminates
+				batch = s.fill(batch[:0])
 				s.commitBatch(batch)
 			}
 			return s.Err()
 		}
+		s.commitBatch(batch)
+		clear(batch)
 	}
 }
 
 // fill adds the waiting writes to batch, within the bounds of a transaction. It
 // adds no delay: the next batch gathers during a commit.
+//
+// A chunk from the peer skips the queue, because a node takes a slow commit of a chunk for a stalled disk. Its rows do not
+// count against the bounds, so that it cannot starve the other writes.
 func (s *core) fill(batch []*op) []*op {
-	rows := batch[0].rows
+	rows := 0
+	if len(batch) > 0 {
+		rows = batch[0].rows
+	}
+	if len(s.peerOps) > 0 {
+		batch = slices.Insert(batch, 0, <-s.peerOps)
+	}
 	for len(batch) < maxBatchOps && rows < maxBatchRows {
 		select {
 		case o := <-s.ops:
@@ -245,9 +260,13 @@ func (s *core) await(ctx context.Context, o *op) error {
 		s.commitBatch([]*op{o})
 		return <-o.done
 	}
+	queue := s.ops
+	if o.isFromPeer {
+		queue = s.peerOps
+	}
 	if o.kind != opEnqueue {
 		select {
-		case s.ops <- o:
+		case queue <- o:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-s.failed:
@@ -257,7 +276,7 @@ func (s *core) await(ctx context.Context, o *op) error {
 		}
 	} else {
 		select {
-		case s.ops <- o:
+		case queue <- o:
 		default:
 			return jobs.Errorf(jobs.CodeBusy, "%d writes are waiting for the disk: try again", maxQueuedOps).Retry(busyRetryAfter)
 		}

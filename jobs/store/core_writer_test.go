@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -93,4 +94,21 @@ func TestPromiseOfAFailedBatch(t *testing.T) {
 	if _, promise := s.Floor(); !promise.Equal(upTo) {
 		t.Errorf("the promise on the disk is %v, %v was given", promise, upTo)
 	}
+}
+
+func TestReceive_skipsTheQueueAndSharesItsTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := must(Open(t.Context(), t.TempDir(), Options{Node: "a"}))(t)
+		defer s.Close()
+		s.running.Store(true) // the test takes the place of Run
+		defer close(s.stop)
+		for range 3 {
+			s.ops <- &op{rows: maxBatchRows}
+		}
+		go s.Replica.Receive(t.Context(), jobs.Chunk{Rows: make([]jobs.Row, maxBatchRows)})
+		synctest.Wait()
+		if batch := s.fill(nil); len(batch) != 2 || !batch[0].isFromPeer {
+			t.Errorf("the transaction has %d writes, want the chunk and then one other", len(batch))
+		}
+	})
 }

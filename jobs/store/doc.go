@@ -159,6 +159,7 @@
 // [Browser] answers the queries of the dashboard and the command line:
 //
 //	browser_find.go            lists, counts and groups jobs by a filter
+//	browser_slots.go           limits the concurrent lists and counts
 //	browser_latest.go          the newest jobs of many kinds at once
 //	browser_id_suffix.go       finds jobs by the end of their ID
 //	browser_filter.go          turns a filter into SQL

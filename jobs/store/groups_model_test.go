@@ -75,6 +75,7 @@ func (n *groupNode) feedFrom(peer *groupNode, limit int) write {
 
 // together makes the calls so that their first writes share a transaction, in order.
 func (n *groupNode) together(calls ...write) {
+	n.peerOps = n.ops
 	n.running.Store(true) // the test takes the place of Run
 	defer n.running.Store(false)
 	done := make(chan string)

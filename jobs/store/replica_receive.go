@@ -105,7 +105,7 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 		return nil, d.Full
 	}
 	var changed []jobs.Changed
-	err := s.writeOrWait(ctx, len(c.Rows)+1, func(w *writer) error { // the caller detects a stall itself
+	apply := func(w *writer) error {
 		changed = nil
 		_, w.merge.isCurrentChunk = w.peer.reading.Take(c)
 		if c.Peer != w.peer.reading.Peer {
@@ -125,8 +125,8 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 		}
 		changed = append(changed, w.rows.changed[from:]...)
 		return w.merge.advance(c)
-	})
-	if err != nil {
+	}
+	if err := s.await(ctx, &op{apply: apply, isFromPeer: true}); err != nil { // the caller detects a stall itself
 		return nil, err
 	}
 	for i := range c.Rows {

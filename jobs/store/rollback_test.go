@@ -62,6 +62,7 @@ func failWrites(s *Store, call write, atCommit bool) {
 	commit := stmts.commit
 	stmts.commit = stmts.begin // fails inside a transaction
 	defer func() { stmts.commit = commit }()
+	s.peerOps = s.ops
 	s.running.Store(true) // the test takes the place of Run
 	defer s.running.Store(false)
 	done := make(chan string)

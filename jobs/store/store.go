@@ -35,15 +35,18 @@ type Store struct {
 func newStore(dir string, lock *os.File, opt Options) *Store {
 	c := &core{
 		opt: opt, dir: dir,
-		disk:   diskWatch{dir: dir, limit: opt.Limits.StoreBytes, stat: opt.StatDisk},
-		ops:    make(chan *op, maxQueuedOps),
-		stop:   make(chan struct{}),
-		failed: make(chan struct{}),
+		disk:    diskWatch{dir: dir, limit: opt.Limits.StoreBytes, stat: opt.StatDisk},
+		ops:     make(chan *op, maxQueuedOps),
+		peerOps: make(chan *op, 1),
+		stop:    make(chan struct{}),
+		failed:  make(chan struct{}),
 	}
 	c.disk.usedBytes, c.clock.source = c.usedBytes, opt.Now
 	s := &Store{core: c, lock: lock}
 	s.Blobs = &Blobs{core: c}
 	s.Browser = &Browser{core: c}
+	s.Browser.scans.all = make(chan struct{}, scanSlots)
+	s.Browser.lookups.all = make(chan struct{}, lookupSlots)
 	s.ResultQueue = &ResultQueue{core: c}
 	s.JobTable = &JobTable{core: c, browser: s.Browser}
 	s.Registry = &Registry{core: c, blobs: s.Blobs}
@@ -71,6 +74,7 @@ type core struct {
 	fair    fairKinds
 
 	ops     chan *op
+	peerOps chan *op // the chunks of the peer's feed, which go ahead of ops
 	running atomic.Bool
 	stop    chan struct{} // closed when Run no longer accepts writes
 
@@ -159,7 +163,8 @@ type Replica struct {
 // Browser filters, counts and groups jobs, and tracks the runs that are in progress.
 type Browser struct {
 	*core
-	heartbeats Heartbeats
+	heartbeats     Heartbeats
+	scans, lookups slotPool
 }
 
 // Registry reads the registered programs and the pauses.

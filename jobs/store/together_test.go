@@ -170,6 +170,7 @@ func byID(changed []jobs.Changed) []jobs.Changed {
 func together(s *Store, calls []write) []string {
 	out := make([]string, len(calls))
 	var wg sync.WaitGroup
+	s.peerOps = s.ops
 	s.running.Store(true) // they wait for Run, and share a transaction instead
 	for i, call := range calls {
 		wg.Go(func() { out[i] = call(s) })

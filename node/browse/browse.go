@@ -72,6 +72,21 @@ func (b *Browser) Queries() map[string]peersync.QueryHandler {
 	return map[string]peersync.QueryHandler{actionTopic: b.serveAction, logTopic: b.serveLog}
 }
 
+// Admit waits for a slot in which to list or count jobs. See web.Browser.
+func (b *Browser) Admit(ctx context.Context, isScan bool) (release func(), _ error) {
+	return b.Store.Browser.Admit(ctx, isScan)
+}
+
+// inSlot calls read while it holds a slot of Admit.
+func inSlot[T any](ctx context.Context, b *Browser, isScan bool, read func() (T, error)) (none T, _ error) {
+	release, err := b.Admit(ctx, isScan)
+	if err != nil {
+		return none, err
+	}
+	defer release()
+	return read()
+}
+
 // Totals counts the jobs matching f, including the unsubmitted inputs of live runs.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	f, visible := f.For(ctx)
