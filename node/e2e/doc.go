@@ -26,6 +26,8 @@
 //	WORKMANAGER_E2E_ORACLE=1-500  the seeds, or one seed, with which run is compared to a shell loop
 //	WORKMANAGER_E2E_DASH=1        measure the cost of an open dashboard with a million jobs; takes 15 minutes
 //	WORKMANAGER_E2E_DASH_JOBS, WORKMANAGER_E2E_DASH_SECONDS   that test's number of jobs, and how long it measures
+//	WORKMANAGER_E2E_HISTORY_JOBS=300000   finished jobs in the store of BenchmarkHistory
+//	WORKMANAGER_E2E_HISTORY_DIR=/dir      keep that store in /dir/300000, and reuse it
 //	WORKMANAGER_E2E_PAIR_ROUNDS=3 rounds of the pair's kill loops
 //	WORKMANAGER_E2E_TAKEOVERS=4   rounds of the take-over test
 package e2e

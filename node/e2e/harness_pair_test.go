@@ -129,6 +129,16 @@ func (s *pairNode) argv() []string {
 func (s *pairNode) up(flags ...string) {
 	t := s.p.t
 	t.Helper()
+	s.launch(flags...)
+	if s.serves() {
+		t.Fatalf("node %s: %s is taken by another program", s.label, s.addr)
+	}
+}
+
+// launch is up without the wait.
+func (s *pairNode) launch(flags ...string) {
+	t := s.p.t
+	t.Helper()
 	start := startHere
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
 	if s.host != nil {
@@ -138,9 +148,6 @@ func (s *pairNode) up(flags ...string) {
 	proc := launchBy(t, start, fmt.Sprintf("node %s (start %d)", s.label, starts.Add(1)), append(s.argv(), flags...)...)
 	s.node = &node{process: proc, dir: s.dir, addr: s.addr, http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}
 	t.Cleanup(s.http.CloseIdleConnections)
-	if s.serves() {
-		t.Fatalf("node %s: %s is taken by another program", s.label, s.addr)
-	}
 }
 
 // wipe removes the half's disk.

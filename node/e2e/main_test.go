@@ -97,7 +97,7 @@ var recordInputs = sync.OnceFunc(func() {
 })
 
 // number returns an environment variable, or def if it is not set.
-func number(t *testing.T, name string, def int) int {
+func number(t testing.TB, name string, def int) int {
 	t.Helper()
 	s := os.Getenv(name)
 	if s == "" {
