@@ -63,7 +63,7 @@ func (s *Browser) OpenAttempts(ctx context.Context, f jobs.Filter, limit int, vi
 // an SQL condition on the rank of their tallies.
 func (s *Browser) eachInTallies(ctx context.Context, f jobs.Filter, ranks string, minLeases, limit int, visit func(JobAttempts)) error {
 	sel := &selection{Filter: f}
-	query := "SELECT id FROM tallies WHERE " + ranks + " AND " + sel.tallies() + " ORDER BY rank, last_at DESC"
+	query := "SELECT id FROM tallies WHERE +" + ranks + " AND " + sel.tallies() + " ORDER BY +rank, last_at DESC"
 	tallies, err := sqlrows.Collect(ctx, s.query, query, sqlrows.Column[int64], sel.args...)
 	for _, tally := range tallies {
 		position := [2]int64{math.MaxInt64, math.MaxInt64}

@@ -104,11 +104,26 @@ func (sel *selection) times(column string) (where string) {
 
 // tallies returns the condition that a row of the table "tallies" may have matching jobs.
 func (sel *selection) tallies() string {
-	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", toValidUTF8(sel.Label)) + sel.tallyErrors()
+	rank, owner := sel.tallyColumns()
+	where := rank + sel.ranks() + sel.equal(owner, sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", toValidUTF8(sel.Label)) + sel.tallyErrors()
 	if sel.Run != "" { // also matches RUN~SUFFIX, which separates runs with the same name
 		where += fmt.Sprintf(" AND (run = %[1]s OR run > %[1]s || '~' AND run < %[1]s || char(127))", sel.arg(toValidUTF8(sel.Run)))
 	}
 	return where
+}
+
+// tallyColumns returns the expressions for a tally's rank and owner, which make SQLite use the index tallies_rank only
+// where it skips most tallies. That index has neither runs nor labels.
+func (sel *selection) tallyColumns() (rank, owner string) {
+	switch {
+	case sel.Run != "" || sel.Label != "":
+		return "+rank", "owner"
+	case sel.Kind != "":
+		return "rank", "owner"
+	case sel.state == "" || sel.state == jobs.StateCompleted:
+		return "+rank", "owner"
+	}
+	return "rank", "+owner"
 }
 
 // tasks returns the condition that task t matches the filter, ignoring Search.

@@ -161,7 +161,7 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 	hasHashCounts := hashJobs.Total() == 0 || matchesAllHashJobs // hashJobs already counts exactly the matching hash jobs
 	if !needsRows && hasHashCounts {
 		t = jobs.Totals{Queued: hashJobs.Open, Completed: hashJobs.Completed, Failed: hashJobs.Failed, Cancelled: hashJobs.Cancelled}
-		query := "SELECT rank, sum(jobs) FROM " + sel.matchingTallies() + " GROUP BY rank"
+		query := "SELECT rank, sum(jobs) FROM " + sel.matchingTallies() + " GROUP BY +rank"
 		err = s.eachRow(ctx, query, func(r scanner) error {
 			var rank jobs.Rank
 			var n int64

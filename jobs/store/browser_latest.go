@@ -7,7 +7,7 @@ import (
 )
 
 // LatestByKind calls visit for the tasks that Latest returns for each of the kinds, newest first. It reads the tallies
-// once. No index finds them by kind, so a call of Latest for each kind would read all of them each time.
+// once, whereas a call of Latest for each kind may read all of them each time.
 func (s *Browser) LatestByKind(ctx context.Context, f jobs.Filter, state jobs.State, kinds []string, limit int, visit func(kind string, t *jobs.Task)) error {
 	sel := &selection{Filter: f, state: state}
 	query := latestByKindSQL(sel, kinds, limit)

@@ -61,6 +61,20 @@ func (w *tallyWriter) load(ctx context.Context) (err error) {
 	return wrap("count the runs of owners", err)
 }
 
+// indexTalliesSQL creates the index that finds tallies by their rank and kind. The index contains no
+// counter, so it changes only when a tally is inserted or deleted. It belongs to no migration, so that the previous
+// release still opens the database. A full disk postpones it, so no query may name it in INDEXED BY.
+const indexTalliesSQL = `CREATE INDEX IF NOT EXISTS tallies_rank ON tallies (rank, kind, owner, error)`
+
+func (w *writer) indexTallies(ctx context.Context) error {
+	_, err := w.db.conn.ExecContext(ctx, indexTalliesSQL)
+	if err != nil && isDiskFull(err) {
+		w.s.opt.Log.Warn("the disk is full; job counts are indexed at the next start", "err", err)
+		return nil
+	}
+	return wrap("index the job counts", err)
+}
+
 // countRow records that the open transaction has inserted or deleted a tally.
 func (w *tallyWriter) countRow(id int64, owner string, by int64) {
 	c := w.changes[id]

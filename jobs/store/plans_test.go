@@ -19,7 +19,7 @@ func TestPlans(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	const tallies = "COMPOUND QUERY; LEFT-MOST SUBQUERY; SCAN tallies USING COVERING INDEX sqlite_autoindex_tallies_1; UNION ALL; SCAN CONSTANT ROW; "
+	const tallies = "COMPOUND QUERY; LEFT-MOST SUBQUERY; SEARCH tallies USING COVERING INDEX tallies_rank (rank=?); UNION ALL; SCAN CONSTANT ROW; "
 	namedArg := regexp.MustCompile(`:a\d+`)
 	const id, byN = "SEARCH jobs USING INDEX sqlite_autoindex_jobs_1 (id=?)", "SEARCH jobs USING INTEGER PRIMARY KEY (rowid=?)"
 	for name, c := range map[string]struct{ sql, want string }{
@@ -128,7 +128,7 @@ func TestPlans(t *testing.T) {
 		"id_suffix": {idSuffixSQL, "SCAN i USING COVERING INDEX sqlite_autoindex_jobs_1; SEARCH j USING INTEGER PRIMARY KEY (rowid=?); USE TEMP B-TREE FOR ORDER BY"},
 		// The tallies are read once, however many kinds there are.
 		"latest_by_kind": {namedArg.ReplaceAllString(latestByKindSQL(&selection{state: jobs.StateCompleted}, []string{"a", "b"}, 50), "?"),
-			"CO-ROUTINE y; SCAN tallies USING COVERING INDEX sqlite_autoindex_tallies_1; USE TEMP B-TREE FOR GROUP BY; SCAN y; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); CORRELATED LIST SUBQUERY 3; " +
+			"CO-ROUTINE y; SCAN tallies USING COVERING INDEX tallies_rank; USE TEMP B-TREE FOR GROUP BY; SCAN y; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); CORRELATED LIST SUBQUERY 3; " +
 				"SEARCH t USING COVERING INDEX tasks_listed (tally=?); CORRELATED LIST SUBQUERY 2; SCAN json_each VIRTUAL TABLE INDEX 1:; USE TEMP B-TREE FOR ORDER BY; USE TEMP B-TREE FOR ORDER BY"},
 
 		"due_rows":      {dueRowsSQL, "SEARCH tasks USING COVERING INDEX tasks_due (phase=? AND due<?)"},

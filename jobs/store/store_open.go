@@ -299,7 +299,7 @@ func (w *writer) start(ctx context.Context, path string, version int) error {
 		func(ctx context.Context) error { return w.s.release.load(ctx, w.db) },
 		func(ctx context.Context) error { return w.s.fair.load(ctx, w.db) },
 		w.peer.load, w.kinds.load, w.counts.load, w.rows.load, w.tasks.load, w.refs.load, w.floor.load,
-		w.newBoot, w.numberOldEnds, w.regroupFailures,
+		w.newBoot, w.numberOldEnds, w.regroupFailures, w.indexTallies,
 		w.tallies.load, // counts the tallies that regroupFailures has left
 	} {
 		if err := step(ctx); err != nil {

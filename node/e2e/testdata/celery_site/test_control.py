@@ -9,12 +9,13 @@ import sys
 import time
 import unittest
 from typing import Any
+from unittest import mock
 
 import support
 import workmanager
 from celery import Task, chord, signals, uuid
 from kombu.exceptions import OperationalError
-from workmanager_celery import control
+from workmanager_celery import control, private
 
 app = support.make_app("test_control", task_default_queue="control")
 client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
@@ -174,6 +175,13 @@ class ControlTest(unittest.TestCase):
     def test_worker_is_listed_for_old_senders_and_as_listening(self) -> None:
         self.start_blocking_task()
         self.assertEqual(control.find_workers({}), ({WORKER}, {WORKER}))  # a sender of 0.7.0 answers for the first
+
+    def test_probe_does_not_list_all_kinds(self) -> None:
+        support.wait_for(lambda: control.find_workers({}) == ({WORKER}, {WORKER}))
+        for destination, lists_all in ([WORKER], False), ([WORKER, "absent"], True), (None, True):
+            with mock.patch.object(private, "list_kinds", wraps=private.list_kinds) as list_kinds:
+                self.assertEqual(control.find_workers({"destination": destination}), ({WORKER}, {WORKER}))
+            self.assertEqual(any("kind" not in call.kwargs for call in list_kinds.call_args_list), lists_all)
 
     def test_command_line(self) -> None:
         def celery(*args: str) -> str:
