@@ -17,7 +17,7 @@ const (
 	maxCommitTime = time.Minute
 	// notifyInterval is how often the node sends a status to the service manager.
 	notifyInterval = 5 * time.Second
-	// timeoutExtension is how much more time a migrating node requests from the service manager. The last
+	// timeoutExtension is how much more time a starting node requests from the service manager. The last
 	// request also covers the rest of the start.
 	timeoutExtension = 90 * time.Second
 )
@@ -90,19 +90,19 @@ func (n *Node) notify(ctx context.Context) error {
 	}
 }
 
-// extendTimeout reports a migration to the service manager and requests more time, until done is closed.
+// extendTimeout regularly requests more time from the service manager, until done is closed.
 func (n *Node) extendTimeout(done <-chan struct{}) {
-	state := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=Migrating the database.", timeoutExtension.Microseconds())
+	state := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", timeoutExtension.Microseconds())
 	failed := false
 	for {
-		if err := n.notifier.send(state); err != nil && !failed {
-			failed = true
-			n.log.Warn("cannot extend the service manager's timeout for the migration", "err", err)
-		}
 		select {
 		case <-done:
 			return
 		case <-time.After(notifyInterval):
+		}
+		if err := n.notifier.send(state); err != nil && !failed {
+			failed = true
+			n.log.Warn("cannot extend the service manager's timeout for the start", "err", err)
 		}
 	}
 }

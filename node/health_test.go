@@ -134,7 +134,7 @@ func (slowLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestNew_extendsTimeoutOnlyDuringMigration(t *testing.T) {
+func TestNew_extendsTimeoutWhileTheStoreOpens(t *testing.T) {
 	openNode(t, Parts{}, nil) // the first store configures SQLite's locks, which must precede sql.Open
 	schema9, err := os.ReadFile("../jobs/store/testdata/v9.sql")
 	if err != nil {
@@ -149,22 +149,32 @@ func TestNew_extendsTimeoutOnlyDuringMigration(t *testing.T) {
 	if err := errors.Join(err, db.Close()); err != nil {
 		t.Fatal(err)
 	}
-	const extend = "EXTEND_TIMEOUT_USEC=90000000\nSTATUS=Migrating the database."
+	const extend = "EXTEND_TIMEOUT_USEC=90000000"
 	for _, c := range []struct {
 		name, dir string
+		delay     time.Duration // of the first reading of the clock
 		want      []string
 	}{
-		{"new database", t.TempDir(), nil},
-		{"schema 9", dir, []string{"0s " + extend, "5s " + extend, "10s " + extend}},
-		{"migrated", dir, nil},
+		{"new database", t.TempDir(), 0, nil},
+		{"schema 9", dir, 0, []string{"0s STATUS=Migrating the database.", "5s " + extend, "10s " + extend}},
+		{"migrated", dir, 0, nil},
+		{"slow start", dir, 7 * time.Second, []string{"5s " + extend}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
+			var mu sync.Mutex // guards sent
 			var sent []string
 			began := time.Now()
 			parts := Parts{Log: slog.New(slog.NewTextHandler(slowLog{}, nil)), Notify: func(state string) error {
+				mu.Lock()
+				defer mu.Unlock()
 				sent = append(sent, time.Since(began).String()+" "+state)
 				return nil
 			}}
+			stall := sync.OnceFunc(func() { time.Sleep(c.delay) })
+			parts.Now = func() time.Time {
+				stall()
+				return time.Now()
+			}
 			openNode(t, parts, func(cfg *Config) { cfg.Name, cfg.DataDir = "a", c.dir })
 			time.Sleep(time.Minute)
 			if !slices.Equal(sent, c.want) {

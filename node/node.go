@@ -289,8 +289,7 @@ func listen(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// openStore opens the store. From the first step of a migration until the store is open, it extends the service
-// manager's timeout. Any other start remains subject to that timeout.
+// openStore opens the store, and extends the service manager's timeout meanwhile.
 func (n *Node) openStore(opt store.Options) (*store.Store, error) {
 	var extender sync.WaitGroup
 	defer extender.Wait()
@@ -298,8 +297,9 @@ func (n *Node) openStore(opt store.Options) (*store.Store, error) {
 	defer close(opened)
 	if n.notifier.send != nil {
 		opt.OnMigrate = sync.OnceFunc(func() {
-			extender.Go(func() { n.extendTimeout(opened) })
+			_ = n.notifier.send("STATUS=Migrating the database.") // extendTimeout logs failures
 		})
+		extender.Go(func() { n.extendTimeout(opened) })
 	}
 	return store.Open(context.Background(), n.cfg.DataDir, opt)
 }

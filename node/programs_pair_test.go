@@ -164,6 +164,7 @@ type virtualNode struct {
 	isShort     atomic.Bool // the disk is within its reserve
 	uplink      link        // to the peer
 	protocol    int         // announced from the next start; 0 means the newest
+	dsn         string      // more options for the store, from the next start
 	startedAt   time.Time
 
 	mu        sync.Mutex               // guards the rest
@@ -206,7 +207,7 @@ func (n *virtualNode) start() {
 	n.startedAt = time.Now()
 	pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	node, err := New(n.cfg, Parts{
-		StoreDSN: unsyncedDSN, Log: log, Owner: &n.fuse, statDisk: n.statDisk, protocol: n.protocol,
+		StoreDSN: unsyncedDSN + n.dsn, Log: log, Owner: &n.fuse, statDisk: n.statDisk, protocol: n.protocol,
 		Now:  func() time.Time { return n.systemNow().Add(time.Duration(n.clockOffset.Load())) },
 		dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.peer.connect(ctx, n) },
 

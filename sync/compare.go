@@ -44,6 +44,9 @@ type CompareStatus struct {
 	Err      string        `json:"-"` // why the comparison failed
 }
 
+// compareRest is the least wait between two comparisons, as a multiple of the time that the first one worked.
+const compareRest = 20
+
 // repairer compares this node's rows with the peer's, and repairs those that differ.
 type repairer struct {
 	interval time.Duration
@@ -60,6 +63,7 @@ type repairer struct {
 	last        CompareStatus
 	peerEpoch   compareKey       // as last seen; a change abandons the comparison in progress
 	due         time.Time        // when the next comparison starts, or a paused one resumes
+	rest        time.Duration    // the least wait after the last comparison
 	busy        bool             // a time slice is running, and has exclusive use of active
 	active      *comparison      // the comparison in progress, or nil
 	repairedIDs map[jobs.ID]bool // rows that the last finished comparison repaired
@@ -148,6 +152,9 @@ func (rp *repairer) Compare(ctx context.Context, ask func(context.Context, Summa
 	}
 	walk.rows, walk.send = rows, ask
 	ended, err := walk.runSlice(ctx)
+	if err == nil { // a timeout is not work
+		walk.worked += max(rp.now().Sub(now), 0)
+	}
 	return rp.finishSlice(ctx, walk, ended, err)
 }
 
@@ -176,7 +183,7 @@ func (rp *repairer) claimComparison(now time.Time, age time.Duration, r jobs.Rea
 		rp.abandon("the peer has restarted")
 		rp.peerEpoch, rp.due = key, now.Add(age) // wait until the resent rows are old enough to compare
 	}
-	if rp.due.Sub(now) > max(rp.interval, age, compareRetry) { // the clock was set back
+	if rp.due.Sub(now) > max(rp.interval, age, compareRetry, rp.rest) { // the clock was set back
 		rp.due = now
 	}
 	isRunning := rp.active != nil && !rp.active.began.IsZero() // began is zero while the comparison is paused
@@ -216,6 +223,7 @@ func (rp *repairer) finishSlice(ctx context.Context, w *comparison, ended bool, 
 	rp.busy = false
 	rp.countCompared(w.status, w.counted)
 	w.counted = w.status
+	rp.rest = compareRest * w.worked
 	refused, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
 	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != wire.RefusedMalformed: // the comparison resumes later
@@ -223,13 +231,14 @@ func (rp *repairer) finishSlice(ctx context.Context, w *comparison, ended bool, 
 		rp.last.Err, rp.due = err.Error(), now.Add(min(rp.interval, compareRetry))
 	case err != nil:
 		rp.abandon(err.Error())
-		rp.due = now.Add(min(rp.interval, compareRetry))
+		retry := min(rp.interval, compareRetry)
+		rp.due = now.Add(max(retry, rp.rest))
 		return fmt.Errorf("compare rows: %w", err)
 	case ended:
 		rp.last = w.status
 		rp.active = nil
 		rp.repairedIDs = w.repairedIDs
-		rp.due = now.Add(rp.interval)
+		rp.due = now.Add(max(rp.interval, rp.rest))
 		if s := w.status; s.Differed > 0 {
 			rp.mon.log.Warn("the two nodes held different rows", "ranges", s.Differed, "rows", s.Repaired, "alarms", s.Alarms)
 		}

@@ -17,6 +17,8 @@ import (
 type InputCache interface {
 	// UncachedJobs returns up to limit failed jobs whose inputs are to be fetched, and their total.
 	UncachedJobs(limit int) (ids []jobs.ID, total int)
+	// HasAllInputs reports whether it is known that no inputs are to be fetched.
+	HasAllInputs() bool
 	// CacheInputs stores the missing inputs of a failed job, and does nothing if fetch returns
 	// fs.ErrNotExist.
 	CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) error
@@ -68,21 +70,12 @@ func (co *core) startCaching() {
 	co.isCaching = co.inputs != nil
 }
 
-// uncachedJobs returns the number of failed jobs whose inputs Run has yet to fetch; mu is held.
-func (co *core) uncachedJobs() int {
-	if !co.isCaching {
-		return 0
-	}
-	_, n := co.inputs.UncachedJobs(0)
-	return n
-}
-
 // isComplete reports whether this node has caught up with the peer. After a start, that includes fetching the inputs of
 // failed jobs. Otherwise an operator might replace the peer's disk while it has their only copy. mu is held.
 func (co *core) isComplete() bool {
 	if !co.hasCaughtUp() {
 		return false
 	}
-	co.isCacheFilled = co.isCacheFilled || co.uncachedJobs() == 0
+	co.isCacheFilled = co.isCacheFilled || !co.isCaching || co.inputs.HasAllInputs()
 	return co.isCacheFilled
 }

@@ -73,6 +73,15 @@ func TestInputCache_failedJobsInputIsCopied(t *testing.T) {
 		if p.b.e.Peer().Complete || p.a.e.Peer().PeerComplete {
 			t.Error("node b counts as complete without the input")
 		}
+		p.b.close()
+		p.b.open()
+		p.b.e.isCaching = true
+		p.meet()
+		p.feed()
+		if p.b.e.Peer().Complete {
+			t.Error("after a restart, node b counts as complete before it has looked for missing inputs")
+		}
+		p.b.inspect()
 		p.spoil = func(_ string, b []byte) []byte { b[0]++; return b }
 		if err := p.b.cacheAll(); err == nil {
 			t.Error("a damaged copy was accepted")

@@ -61,9 +61,10 @@ type comparison struct {
 	age  time.Duration // how long a row must be unchanged to be compared
 	boot jobs.ID       // the peer's boot
 
-	began       time.Time // when this round began; zero while paused
-	bounds      []int64   // boundaries of the next ranges; the rows after the last boundary are not split yet
-	floor       int64     // the highest floor seen on either node
+	began       time.Time     // when this round began; zero while paused
+	worked      time.Duration // the total of its time slices
+	bounds      []int64       // boundaries of the next ranges; the rows after the last boundary are not split yet
+	floor       int64         // the highest floor seen on either node
 	status      CompareStatus
 	counted     CompareStatus // the part of status already added to repairer.total
 	repairs     int           // rows repaired in this round

@@ -523,3 +523,37 @@ func TestCompareUpgraded(t *testing.T) {
 		p.sane()
 	}
 }
+
+func TestCompare_slowComparisonIsFollowedByALongerRest(t *testing.T) {
+	p := newComparedPair(t)
+	p.fill(20)
+	p.pass(3*p.interval, true)
+	const took = 5 * time.Second // its rest exceeds compareRetry
+	calls := 0
+	compareAfter := func(d time.Duration) {
+		p.now = p.now.Add(d)
+		p.pass(3*p.interval, false)
+		err := p.a.e.Compare(t.Context(), func(ctx context.Context, call SummaryCall) (reply SummaryReply, err error) {
+			err = p.a.e.net.call(ctx, summaryTimeout, http.MethodPost, "/peer/summary", call, &reply)
+			if calls == 0 {
+				p.now = p.now.Add(took)
+			}
+			calls++
+			return reply, err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	compareAfter(0)
+	first := calls
+	compareAfter(0)
+	compareAfter((compareRest - 2) * took)
+	if calls != first {
+		t.Error("a comparison ran during the rest")
+	}
+	compareAfter(took)
+	if calls == first {
+		t.Error("no comparison ran after the rest")
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -22,6 +23,8 @@ const maxCacheTries = 3
 
 // uncachedJobs is the set of failed jobs whose inputs must be fetched, safe for concurrent use.
 type uncachedJobs struct {
+	isPartial atomic.Bool // the jobs that failed before the start are yet to be added
+
 	mu       sync.Mutex      // guards failures
 	failures map[jobs.ID]int // the number of failed fetches of each job in the set
 }
@@ -66,13 +69,20 @@ const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
 
+// mayLackInputs reports whether the peer may have inputs that this node lacks.
+func (s *Blobs) mayLackInputs() bool { return s.Reading().Peer != "" && s.HasProgramJobs() }
+
 // findUncached schedules a fetch for each recently failed job whose inputs this node lacks.
 func (s *Blobs) findUncached(ctx context.Context) error {
-	if s.Reading().Peer == "" || !s.HasProgramJobs() {
+	if !s.mayLackInputs() {
+		s.uncached.isPartial.Store(false)
 		return nil
 	}
 	ids, err := sqlrows.Collect(ctx, s.query, uncachedSQL, scanID, micros(s.opt.Now().Add(-s.opt.KeepContents)))
 	s.uncached.add(ids...)
+	if err == nil {
+		s.uncached.isPartial.Store(false)
+	}
 	return s.readError("list failed jobs without their inputs", err)
 }
 

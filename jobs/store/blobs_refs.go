@@ -85,10 +85,8 @@ const (
 	inlineBlobSQL   = `SELECT bytes FROM contents WHERE sum = ?`
 	saveInlineSQL   = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
 	blobUsageSQL    = `
-SELECT owner, sum(size) FROM (
-  SELECT owner, max(size) AS size FROM names GROUP BY sum, owner
-  UNION ALL SELECT owner, coalesce(length(small_input), 0) + coalesce(length(small_output), 0) FROM tasks WHERE owner IS NOT NULL
-) WHERE owner <> '' GROUP BY owner HAVING sum(size) > 0`
+SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner)
+WHERE owner <> '' GROUP BY owner HAVING sum(size) > 0`
 	fileSumsSQL = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
@@ -102,7 +100,8 @@ type refWriter struct {
 	uploads *uploads
 	blobs   *Blobs
 
-	usage map[string]int64 // bytes per client as of the last commit
+	usage     map[string]int64 // bytes per client as of the last commit
+	uncounted rowRange         // the tasks whose small blobs are not yet in usage
 
 	// The remaining fields describe the open transaction.
 	used             map[string]int64 // the change in usage
@@ -117,6 +116,10 @@ type refWriter struct {
 func (w *refWriter) load(ctx context.Context) (err error) {
 	w.used, w.arrived = map[string]int64{}, map[jobs.Value][]byte{}
 	w.usage, err = countsByKey(ctx, w.db.conn.QueryContext, blobUsageSQL)
+	if err == nil {
+		w.uncounted = rowRange{last: w.tasks.lastTask}
+		err = w.countPage(ctx)
+	}
 	return wrap("read the blob usage of clients", err)
 }
 

@@ -66,7 +66,9 @@ func (w *refWriter) setSmallBlob(t *cachedTask, sum []byte, as role, b []byte) {
 	if *column == nil && b == nil {
 		return
 	}
-	w.used[t.owner] += int64(len(b) - len(*column))
+	if !w.uncounted.contains(t.n) {
+		w.used[t.owner] += int64(len(b) - len(*column))
+	}
 	*column = b
 	t.unsaved |= taskChanged
 }

@@ -22,6 +22,9 @@ const (
 	// WatchBlobs reads verifyBytes per interval, at verifyRate bytes per second.
 	verifyBytes = 256 << 20
 	verifyRate  = 32 << 20
+	// The rests after CheckBlobs and after each page of countUsage, as multiples of the time that the work took.
+	checkRest = 20
+	usageRest = 4
 )
 
 // blobsSQL selects a page of the referenced blobs after the hash ?1, with the fields of referencedBlob.
@@ -34,25 +37,33 @@ type referencedBlob struct {
 	isRowMissing bool // an inline blob that is not in the database
 }
 
-// WatchBlobs calls CheckBlobs and VerifyBlobs every interval until ctx is done.
+// WatchBlobs first does the reads that would delay a start. Then it calls VerifyBlobs every interval until ctx is done,
+// and CheckBlobs too, unless that is still resting.
 func (s *Blobs) WatchBlobs(ctx context.Context, interval time.Duration) error {
 	var next jobs.Value
 	// Start at a random hash, so that every blob is verified eventually even if the node restarts often. Read never fails.
 	_, _ = rand.Read(next[:])
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+	var checkAt time.Time
+	err := s.findUncached(ctx)
 	for {
+		err = errors.Join(err, s.countUsage(ctx))
+		if err != nil && ctx.Err() == nil && s.Err() == nil {
+			s.opt.Log.Error("cannot check inputs and outputs; will try again", "err", err)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
-		checkErr := s.CheckBlobs(ctx)
-		var err error
-		next, err = s.VerifyBlobs(ctx, next, verifyBytes)
-		if err = errors.Join(checkErr, err); err != nil && ctx.Err() == nil && s.Err() == nil {
-			s.opt.Log.Error("cannot check inputs and outputs; will try again", "err", err)
+		var checkErr error
+		if began := time.Now(); !began.Before(checkAt) {
+			checkErr = s.CheckBlobs(ctx)
+			checkAt = time.Now().Add(checkRest * time.Since(began))
 		}
+		next, err = s.VerifyBlobs(ctx, next, verifyBytes)
+		err = errors.Join(checkErr, err)
 	}
 }
 

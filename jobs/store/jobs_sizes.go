@@ -76,7 +76,7 @@ func (z *sizeTracker) commit() {
 func (z *sizeTracker) rollback() { z.changes = z.changes[:0] }
 
 // sizesSQL selects the size of each open hash job, that is, its remaining iterations.
-const sizesSQL = "SELECT iterations - max(ck_done, 1) FROM jobs WHERE rank = 0 AND kind IS NULL"
+const sizesSQL = "SELECT iterations - max(ck_done, 1) FROM jobs WHERE " + inOpenIndex + " AND kind IS NULL"
 
 // Size reads the remaining iterations of every open job, of both homes; each later commit updates the
 // totals, so that Sizes has a constant cost. Size blocks only the caller.

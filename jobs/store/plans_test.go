@@ -31,6 +31,7 @@ func TestPlans(t *testing.T) {
 
 		"open":       {openSQL, "SEARCH jobs USING INDEX jobs_open (home=? AND priority=? AND created_at>?)"},
 		"open_plain": {openPlainSQL, "SEARCH jobs USING INDEX jobs_open (home=? AND priority=? AND created_at>?)"},
+		"sizes":      {sizesSQL, "SCAN jobs USING INDEX jobs_open"},
 		"near":       {prefetchSQL, id},
 		"oldest":     {oldestOpenSQL, "SEARCH jobs USING COVERING INDEX jobs_open (home=? AND priority=?)"},
 

@@ -22,6 +22,15 @@ func (s *Replica) UncachedJobs(limit int) (ids []jobs.ID, total int) {
 	return ids, len(s.blobs.uncached.failures)
 }
 
+// HasAllInputs reports whether no failed job's inputs are left to fetch. After a start, it is false until WatchBlobs has checked.
+func (s *Replica) HasAllInputs() bool {
+	if s.blobs.uncached.isPartial.Load() {
+		return false
+	}
+	_, total := s.UncachedJobs(0)
+	return total == 0
+}
+
 // CacheInputs fetches and keeps the input and attached files of a failed job.
 func (s *Replica) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
 	defer func() { s.blobs.uncached.finish(id, err) }()

@@ -192,9 +192,10 @@ func (s *Store) open(ctx context.Context) error {
 	if _, err := s.prepared(getSQL); err != nil {
 		return wrapOpenError(path, err)
 	}
-	if err := errors.Join(s.Leases.loadTicketKeys(ctx), s.w.parked.load(ctx), s.Blobs.openBlobs(ctx), s.Replica.recheckAllParked(ctx), s.Blobs.findUncached(ctx)); err != nil {
+	if err := errors.Join(s.Leases.loadTicketKeys(ctx), s.w.parked.load(ctx), s.Blobs.openBlobs(ctx), s.Replica.recheckAllParked(ctx)); err != nil {
 		return wrapOpenError(path, err)
 	}
+	s.Blobs.uncached.isPartial.Store(s.Blobs.mayLackInputs())
 	return wrapOpenError(path, s.startScrub(ctx))
 }
 
