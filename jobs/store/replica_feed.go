@@ -27,8 +27,9 @@ WHERE lseq > ?1 AND lseq <= ?2 AND (via IS NOT ?3 OR lseq % 31 = 0) ORDER BY lse
 const (
 	// rowBytes is the approximate size of a row on the network.
 	rowBytes = 250
-	// maxBackfillRows bounds the old rows of a chunk, because new jobs at both nodes wait while the peer commits it.
-	maxBackfillRows = 128
+	// maxBackfillPrograms bounds the old program jobs of a chunk, because new jobs at both nodes wait while the peer
+	// commits it. Half as many would make filling a peer over a third slower. Hash jobs cost much less.
+	maxBackfillPrograms = 256
 	// maxFeedTime is how long Feed reads before it ends a chunk early.
 	maxFeedTime = 2 * time.Second
 )
@@ -36,10 +37,11 @@ const (
 // feedBudget limits the rest of a chunk.
 type feedBudget struct {
 	rows, bytes int
+	programs    int // rows of program jobs
 	deadline    time.Time
 }
 
-func (b *feedBudget) hasRoom() bool { return b.rows > 0 && b.bytes > 0 }
+func (b *feedBudget) hasRoom() bool { return b.rows > 0 && b.bytes > 0 && b.programs > 0 }
 
 // Feed returns the rows after a cursor, and the next cursor. New rows come first. Any remaining room is used for the
 // backfill, the range of older rows that the peer has yet to read. All rows come from a single snapshot of the
@@ -68,6 +70,7 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	at, reset := s.chain.Resume(q.Cursor, head)
 	c.Reset = reset
 	budget := feedBudget{rows: max(min(q.Rows, q.Bytes/rowBytes), 1), bytes: max(q.Bytes, 1), deadline: s.opt.Now().Add(maxFeedTime)}
+	budget.programs = budget.rows
 	to, err := s.readRange(ctx, tx, &c, at.At, head, q.Me, &budget)
 	if err != nil {
 		return jobs.Chunk{}, err
@@ -75,7 +78,9 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	c.More = to < head
 	back := at.BackAt
 	if at.Refilling() && budget.hasRoom() {
-		budget.rows = min(budget.rows, maxBackfillRows)
+		if head > at.BackTo { // the pair is in use
+			budget.programs = maxBackfillPrograms
+		}
 		if back, err = s.readRange(ctx, tx, &c, at.BackAt, at.BackTo, q.Me, &budget); err != nil {
 			return jobs.Chunk{}, err
 		}
@@ -110,6 +115,9 @@ func (s *Replica) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from
 				return err
 			}
 			budget.rows--
+			if r.job.Kind != "" {
+				budget.programs--
+			}
 			budget.bytes -= rowBytes + added.ExtraBytes()
 		}
 		if budget.hasRoom() && s.opt.Now().Before(budget.deadline) {

@@ -114,9 +114,11 @@ func TestFeed_slowNewRowsDoNotStarveTheBackfill(t *testing.T) {
 
 func TestFeed_boundsTheBackfillButNotTheNewRows(t *testing.T) {
 	s := newSlowFeed(t)
-	mustEnqueue(t, s.Store, storetest.HashJobs(t, 600, 9))
+	programs := foreign(programVersions(t, 600)...)
+	programs.Boot = jobs.ID{0xc} // rows of an earlier boot are sent back
+	mustReceive(t, s.Store, programs)
 	c, _ := s.chunk(t, jobs.Cursor{Boot: s.Boot(), At: 300, SeenHead: 300, BackTo: 300})
-	if c.Next.At != 600 || c.Next.BackAt != 128 {
-		t.Errorf("the cursor is %+v, want all new rows and 128 old ones", c.Next)
+	if c.Next.At != 600 || c.Next.BackAt != 256 {
+		t.Errorf("the cursor is %+v, want all new rows and 256 old ones", c.Next)
 	}
 }
