@@ -114,9 +114,13 @@ func TestFeed_slowNewRowsDoNotStarveTheBackfill(t *testing.T) {
 
 func TestFeed_boundsTheBackfillButNotTheNewRows(t *testing.T) {
 	s := newSlowFeed(t)
-	programs := foreign(programVersions(t, 600)...)
-	programs.Boot = jobs.ID{0xc} // rows of an earlier boot are sent back
-	mustReceive(t, s.Store, programs)
+	var orders []jobs.Order
+	for _, j := range storetest.HashJobs(t, 600, 9) {
+		orders = append(orders, jobs.Order{ID: j.ID, Action: jobs.Action{Kind: "x"}})
+	}
+	if _, err := s.TaskTable.Submit(t.Context(), orders); err != nil {
+		t.Fatal(err)
+	}
 	c, _ := s.chunk(t, jobs.Cursor{Boot: s.Boot(), At: 300, SeenHead: 300, BackTo: 300})
 	if c.Next.At != 600 || c.Next.BackAt != 256 {
 		t.Errorf("the cursor is %+v, want all new rows and 256 old ones", c.Next)
