@@ -17,13 +17,23 @@ func (s *Scheduler) applyDecision(ctx context.Context, now time.Time, d Decision
 	var outcome []string
 	var toTerminate []string
 	var toLaunch []Slot
+	orders := Orders{Idle: map[string]time.Duration{}}
 	s.mu.Lock()
+	for _, w := range s.foreignWorkers(now) {
+		if !s.unlistedMachine(now, w).drainAt.IsZero() {
+			orders.Drain = append(orders.Drain, w.Instance)
+		}
+	}
 	for _, a := range d.Actions {
 		switch a.Do {
 		case Launch:
 			toLaunch = append(toLaunch, a.Slot)
 		case Drain:
-			s.machines[a.Instance].drainAt = now
+			if m := s.machines[a.Instance]; m != nil {
+				m.drainAt = now
+			} else { // see Machine.Foreign
+				orders.Drain = append(orders.Drain, a.Instance)
+			}
 		case Terminate:
 			m := s.machines[a.Instance]
 			m.surplus = m.surplus || !m.isTerminating && m.suspectSince.IsZero()
@@ -34,9 +44,10 @@ func (s *Scheduler) applyDecision(ctx context.Context, now time.Time, d Decision
 			s.deps.Log.Info("fleet "+string(a.Do), "instance", a.Instance, "why", a.Why)
 		}
 	}
-	orders := Orders{Idle: map[string]time.Duration{}}
 	for id, ttl := range d.Idle {
-		if minAge := s.cfg.minAge(); ttl > 0 && ttl < minAge && now.Sub(s.machines[id].LaunchedAt) < minAge {
+		m, minAge := s.machines[id], s.cfg.minAge()
+		isYoung := m != nil && now.Sub(m.LaunchedAt) < minAge
+		if isYoung && ttl > 0 && ttl < minAge {
 			// A shorter timeout could end the instance before the minimum age, which is billed anyway.
 			ttl = minAge
 		}

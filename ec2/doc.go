@@ -43,6 +43,7 @@
 //	rollout.go    the progress of a new version that an operator waits for
 //	stall.go      the warning that a limit has prevented all launches for minutes
 //	orders.go     operators' orders to drain, terminate, pause and resume
+//	follower.go   the leader's decision, as the follower shows it
 //	share.go      the state that is sent to the peer, and the state that survives a restart
 //
 // admit.go authenticates a worker by its instance's address. refusal.go classifies EC2's error codes, and

@@ -47,14 +47,10 @@ func (p *planner) whyNoChange() string {
 			boot, since = boot+1, max(since, p.now.Sub(m.LaunchedAt))
 		}
 	}
-	workers := jobs.Plural(p.out.Have-boot, "worker")
-	switch {
-	case boot == p.out.Have:
-		workers = jobs.Plural(boot, "booting instance")
-	case boot > 0:
-		workers += " and " + jobs.Plural(boot, "booting instance")
+	why := p.describeNeed("the backlog")
+	if boot > 0 {
+		why += "; waiting for " + jobs.Plural(boot, "booting instance")
 	}
-	why := fmt.Sprintf("%s can finish the jobs, which take %.0f s in all, within %s", workers, p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)))
 	if boot > 0 && since > p.in.Boot {
 		why += fmt.Sprintf("; one has not registered since its launch %s ago, and is terminated after %s", seconds(since), seconds(p.cfg.Scaled(registerLimit)))
 	}
@@ -73,6 +69,13 @@ func (p *planner) whyLaunch() string {
 	if p.out.Work <= p.out.Capacity {
 		return fmt.Sprintf("--min-workers is %d", p.cfg.Min)
 	}
-	return fmt.Sprintf("the jobs take %.0f s in all and are due in %s, in which %s can do %.0f s of them",
-		p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)), jobs.Plural(p.out.Have, "worker"), p.out.Capacity)
+	return p.describeNeed("the backlog")
+}
+
+// describeNeed states Decision.Want, with backlog as the subject.
+func (p *planner) describeNeed(backlog string) string {
+	if p.in.Rate > 0 {
+		backlog += ", with the jobs that are expected,"
+	}
+	return backlog + " needs " + jobs.Plural(p.out.Want, "worker")
 }

@@ -413,7 +413,9 @@ func TestHandlers_followerKnowsTheBlockAndTheLeadersRelease(t *testing.T) {
 	a.nodes = []*ec2.Scheduler{a.node(member("a", &alive)), follower}
 	a.pass(5 * time.Minute)
 	a.expect("under a leader without handlers", 3, 0)
-	said(t, follower, "the other node leads the fleet and launches nothing for handlers: upgrade it")
+	if k := follower.Fleet(a.now).Kinds; len(k) != 1 || !strings.Contains(k[0].Why, "launches nothing for handlers: upgrade it") {
+		t.Errorf("the follower's kinds: %+v", k)
+	}
 
 	if err := follower.Receive(a.now, leader.Share(a.now)); err != nil {
 		t.Fatal(err)

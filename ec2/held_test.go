@@ -44,7 +44,7 @@ func TestPlan_held(t *testing.T) {
 			if d.Held != c.want {
 				t.Errorf("held by %q, want %q: %s", d.Held, c.want, d.Why)
 			}
-			if said := strings.Contains(d.Why, " launches are made"); said != (c.want != "") {
+			if said := d.whyHeld != "" && strings.Contains(d.Why, d.whyHeld); said != (c.want != "") {
 				t.Errorf("held by %q, and it says %s", d.Held, d.Why)
 			}
 		})

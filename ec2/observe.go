@@ -115,7 +115,7 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d D
 			reported[w.Instance] = w
 		}
 	}
-	var lanes, rate, known float64
+	live := s.foreignWorkers(now)
 	for id, w := range reported {
 		m := s.machines[id]
 		if m == nil {
@@ -137,7 +137,13 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d D
 			took := min(max(w.LeasedAt.Sub(m.LaunchedAt), s.cfg.MinBoot), s.cfg.MaxBoot)
 			s.est.boot += time.Duration(bootWeight * float64(took-s.est.boot))
 		}
-		if w.Lanes > 0 && w.Rate > 0 && !m.isDead() {
+		if !m.isDead() {
+			live = append(live, w)
+		}
+	}
+	var lanes, rate, known float64
+	for _, w := range live {
+		if w.Lanes > 0 && w.Rate > 0 {
 			known, lanes, rate = known+1, lanes+float64(w.Lanes), rate+w.Rate
 		}
 	}

@@ -119,6 +119,9 @@ type Machine struct {
 	Instance
 	// Worker is nil until the worker has registered.
 	Worker *Worker
+	// Foreign means a connected process that the other node launched. It counts like any machine, but this node
+	// cannot terminate it, only drain it.
+	Foreign bool
 	// DrainAt is the time of the drain order.
 	DrainAt time.Time
 	// Suspect is when the machine began to seem lost.
@@ -271,6 +274,17 @@ func (p *planner) removeUnusable() {
 		p.alive++
 		age := p.now.Sub(m.LaunchedAt)
 		switch {
+		case m.Foreign:
+			switch {
+			case !m.DrainAt.IsZero():
+			case m.Ordered != "":
+				p.addAction(Drain, m, OperatorPause)
+			case m.Quarantined != "":
+				p.addAction(Drain, m, "its worker is quarantined: %s", m.Quarantined)
+			default:
+				usable = append(usable, m)
+			}
+			continue
 		case m.Ending:
 			p.addAction(Terminate, m, "its termination is not confirmed")
 			continue
@@ -418,7 +432,6 @@ func (p *planner) planLaunches() {
 	if m = common + missing; m == 0 {
 		return
 	}
-	wanted := m
 	limit := func(held Limit, allowed int, format string, args ...any) {
 		if allowed = max(allowed, 0); allowed < m {
 			m, p.out.Held = allowed, held
@@ -477,8 +490,8 @@ func (p *planner) planLaunches() {
 	free := slices.Concat(restricted, pickFreeSlots(p.in.Slots, p.occupied, common))
 	p.out.restricted = restricted
 	limit(HeldSlots, len(free), "no slot is usable: all are taken or in cooldown")
-	if m < wanted {
-		p.addReason("so %d of %d launches are made", m, wanted)
+	if extra := min(m, n+m-max(p.out.Want, p.cfg.Min)); extra > 0 && p.programs.extraLaunchReason == "" && missing == 0 {
+		p.addReason("the boot time calls for %d more", extra)
 	}
 	for _, s := range free[:m] {
 		p.out.Actions = append(p.out.Actions, Action{Do: Launch, Slot: s, Why: p.whyLaunch()})
@@ -530,11 +543,11 @@ func (p *planner) drainSurplus() {
 		p.out.SurplusSince = p.now
 	}
 	if left := p.cfg.hold() - p.now.Sub(p.out.SurplusSince); left > 0 {
-		p.addReason("%d more than needed; they drain if that lasts %s more", surplus, seconds(left))
+		p.addReason("a surplus of %s is drained in %s", jobs.Plural(surplus, "worker"), seconds(left))
 		return
 	}
 	if p.in.PeerAway {
-		p.addReason("%d more than needed; none is drained while the other node is away", surplus)
+		p.addReason("the fleet has %s too many, but none is drained while the other node is away", jobs.Plural(surplus, "worker"))
 		return
 	}
 	var candidates []*Machine

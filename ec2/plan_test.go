@@ -78,15 +78,15 @@ func TestPlan(t *testing.T) {
 			}, "", "hold at 2"},
 		"one that boots does no work": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 30*time.Second)} }, "",
-			"hold at 1: 1 booting instance can finish the jobs, which take 99 s in all, within 5m0s"},
+			"hold at 1: the backlog needs 1 worker; waiting for 1 booting instance"},
 		"one that was never heard of": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 4*time.Minute)} }, "",
-			"within 5m0s; one has not registered since its launch 4m0s ago, and is terminated after 10m0s"},
+			"booting instance; one has not registered since its launch 4m0s ago, and is terminated after 10m0s"},
 		"one that works, one that boots": {
 			func(_ *Config, in *Input) {
 				backlog(in, 20, 99)
 				in.Machines = []Machine{worked(0, min2, 16), booting(1, 30*time.Second)}
-			}, "", "hold at 2: 1 worker and 1 booting instance can finish the jobs"},
+			}, "", "; waiting for 1 booting instance"},
 		"those that have nearly booted count for more": {
 			func(_ *Config, in *Input) { backlog(in, 1000, 4.5); in.Machines = []Machine{booting(0, time.Minute)} }, "", "hold at 1"},
 		"those that drain do not": {
@@ -103,10 +103,10 @@ func TestPlan(t *testing.T) {
 				m := worked(0, min2, 4)
 				m.DrainAt = noon.Add(-time.Second)
 				in.Machines, in.Slots = []Machine{m}, in.Slots[:2]
-			}, "launch 1", "--max-workers is 2; so 1 of 2 launches are made"},
+			}, "launch 1", "--max-workers is 2"},
 		"work that keeps coming in": {func(_ *Config, in *Input) { in.Rate = 40 }, "launch 0, launch 1, launch 2, launch 3", ""},
 		"a drain time below three boots is raised": {
-			func(c *Config, in *Input) { c.Drain = time.Minute; in.Jobs, in.Queued, in.Capped = 600, 600, 6000 }, "launch 0, launch 1, launch 2", "in 3m15s"},
+			func(c *Config, in *Input) { c.Drain = time.Minute; in.Jobs, in.Queued, in.Capped = 600, 600, 6000 }, "launch 0, launch 1, launch 2", "launch 3: the backlog needs 2 workers; the boot time calls for 1 more"},
 		"least workers": {func(c *Config, _ *Input) { c.Min = 2 }, "launch 0, launch 1", "--min-workers is 2"},
 
 		"cap of workers":          {func(c *Config, in *Input) { c.Max = 3; backlog(in, 9999, 99); in.Slots = in.Slots[:3] }, "launch 0, launch 1, launch 2", "--max-workers is 3"},
@@ -141,7 +141,7 @@ func TestPlan(t *testing.T) {
 		"too many, but not for long": {func(_ *Config, in *Input) {
 			in.Machines = []Machine{worked(0, min2, 0)}
 			in.SurplusSince = noon.Add(-59 * time.Second)
-		}, "", "they drain if that lasts 1s more"},
+		}, "", "is drained in 1s"},
 		"too many for a minute": {func(_ *Config, in *Input) {
 			in.Machines = []Machine{worked(0, min2, 0)}
 			in.SurplusSince = noon.Add(-time.Minute)

@@ -366,6 +366,5 @@ func (p *planner) whyPrograms() string {
 	if p.out.Work == 0 {
 		return what
 	}
-	return fmt.Sprintf("%s: %.0f machine-seconds are needed within %s, against a capacity of %.0f on %s",
-		what, p.out.Work/p.lanes, seconds(p.cfg.DrainTime(p.in.Boot)), p.out.Capacity/p.lanes, jobs.Plural(p.out.Have, "worker"))
+	return p.describeNeed("the backlog of " + what)
 }

@@ -169,6 +169,12 @@ type peerState struct {
 	stalledBy    Limit  // see Stall.Limit
 	nextLaunchAt time.Time
 
+	receivedAt time.Time       // when the peer's state last arrived
+	leaderName string          // the peer's name if this node yields to it, or ""
+	leads      bool            // the peer has reported that it leads
+	decision   *sharedDecision // see Scheduler.leaderDecision
+	recordedAt time.Time       // sharedDecision.At of the last decision that was logged
+
 	leadsWithoutHandlers bool // the peer runs an older release, or has --fleet-runs programs
 	leadsWithoutRollouts bool
 }
@@ -283,9 +289,10 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	s.trackNewest(demand.Handlers)
 	s.dropOldRollouts(now)
 	since := now.Sub(s.listing.listedAt)
-	// A follower lists more often while there are program jobs, because it reports their cost too.
-	programs := len(s.programs.backlog)+len(s.lastDecision.Kinds) > 0
-	shouldList := leads || since >= s.cfg.Scaled(followerListInterval) || (s.listing.refreshSoon || programs) && since >= s.cfg.interval()
+	// A follower lists more often while there are jobs or workers, because it reports them too.
+	hasJobs := len(s.programs.backlog) > 0 || demand.Open != nil && demand.Open.Jobs() > 0
+	isBusy := hasJobs || len(s.lastDecision.Kinds)+s.lastDecision.Want+s.lastDecision.Have > 0
+	shouldList := leads || since >= s.cfg.Scaled(followerListInterval) || (s.listing.refreshSoon || isBusy) && since >= s.cfg.interval()
 	peerOrders := s.peer.orders
 	s.mu.Unlock()
 	if !leads {
@@ -294,6 +301,7 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 		}
 	}
 	if !shouldList {
+		s.recordNotLeading(now)
 		return nil
 	}
 	seen, isComplete, err := s.listInstances(ctx, now, demand.Workers)
@@ -316,9 +324,7 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	s.workerCount.Store(int64(d.Have))
 	s.mu.Unlock()
 	if !leads {
-		d.Actions = nil
-		d.Why = "the other node leads; this one would: " + d.Why
-		s.recordDecision(Entry{Decision: d, Times: 1, Last: now})
+		s.recordNotLeading(now)
 		return nil
 	}
 	s.recordDecision(Entry{Decision: d, Times: 1, Last: now, Leader: true, Outcome: s.applyDecision(ctx, now, d)})
@@ -342,8 +348,10 @@ func (s *Scheduler) updateLeadership(now time.Time) bool {
 	others := slices.DeleteFunc(slices.Clone(m.Alive), func(name string) bool { return name == m.Self })
 	s.peer.isUnreachable = m.Pair && len(others) == 0
 	first := !slices.ContainsFunc(others, func(name string) bool { return s.yieldsTo(name, m.Self) })
+	s.peer.leaderName = ""
 	switch {
 	case !first:
+		s.peer.leaderName = others[0]
 		s.leadSince = time.Time{}
 	case s.leadSince.IsZero() || now.Before(s.leadSince):
 		s.leadSince = now
@@ -433,9 +441,18 @@ func (s *Scheduler) buildInput(now time.Time, d Demand) Input {
 		Failures: s.versions.failures(), LeaderLacksHandlers: s.leaderLacksHandlers(),
 		Allowed: s.allowance.eligibleVersions(now),
 	}
-	// A worker on a machine that this node cannot list will try the awaited versions, so no launch is needed.
-	if len(s.unlistedWorkers(now)) == 0 {
+	foreign := s.foreignWorkers(now)
+	// A worker on an instance that is not listed yet will try the awaited versions, so no launch is needed.
+	if len(s.unlistedWorkers(now)) == len(foreign) {
 		in.Awaited = s.awaitedVersions()
+	}
+	for _, w := range foreign {
+		m := s.unlistedMachine(now, w)
+		m.Offer = s.cfg.Offer(0)
+		in.Machines = append(in.Machines, Machine{
+			Instance: m.Instance, Worker: m.worker, Foreign: true, DrainAt: m.drainAt,
+			Ordered: s.operatorOrders[m.ID].do, Quarantined: d.Quarantined[m.ID], Versions: s.unlistedVersions[m.ID],
+		})
 	}
 	in.NextLaunchAt = s.nextLaunchAt()
 	if s.paused.blocked != "" {

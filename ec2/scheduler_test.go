@@ -723,7 +723,7 @@ func TestScheduler_follower(t *testing.T) {
 			t.Errorf("the follower acts: %+v", e)
 		}
 	}
-	said(t, b, "the other node leads; this one would")
+	said(t, b, "node a starts to scale the fleet")
 	alive = []string{"b"}
 	w.wanted = 3
 	w.step(b)

@@ -51,6 +51,8 @@ type sharedState struct {
 	StalledBy  Limit `json:"stall,omitempty"` // the leader's Stall.Limit
 	NextLaunch int   `json:"next,omitempty"`  // seconds until the leader's hourly limit allows a launch
 
+	Decision *sharedDecision `json:"decision,omitempty"` // only from a leader, and not from an older release
+
 	Handlers bool           `json:"h,omitempty"` // the node launches for handler programs
 	Versions versionRecords `json:"r,omitempty"`
 
@@ -147,6 +149,7 @@ func (s *Scheduler) Share(now time.Time) []byte {
 	}
 	if out.Leads = s.leading; s.leading {
 		out.Drain = s.orders.Drain
+		out.Decision = s.shareDecision()
 		pause := s.pauseReason(now)
 		out.FreePlan = pause == freePlanPause
 		out.Unverified = pause == unverifiedPause
@@ -168,6 +171,8 @@ func (s *Scheduler) Share(now time.Time) []byte {
 		// The state is too large, which can happen because long names hardly compress. Drop the least important part and
 		// retry.
 		switch {
+		case out.Decision != nil:
+			out.Decision = nil
 		case out.Versions.dropText():
 		case shortenRollouts(out.Rollouts):
 		case len(unlisted) > 0:
@@ -188,8 +193,11 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	if err != nil {
 		return err
 	}
+	defer s.recordLeaderDecision(now) // after the unlock
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.peer.receivedAt = now
+	s.peer.leads, s.peer.decision = in.Leads, in.Decision
 	for k, m := range in.Marks {
 		s.ledger.advance(k, m)
 	}

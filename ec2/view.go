@@ -28,7 +28,9 @@ func (s *Scheduler) recordDecision(e Entry) {
 
 func (e *Entry) isRepeatOf(last *Entry) bool {
 	hasNoActions := len(e.Actions)+len(e.Outcome)+len(last.Actions)+len(last.Outcome) == 0
-	isSameType := strings.HasPrefix(e.Why, "no decision") == strings.HasPrefix(last.Why, "no decision")
+	summary, _, _ := strings.Cut(e.Why, ":") // such as "hold at 2" or "no decision"
+	lastSummary, _, _ := strings.Cut(last.Why, ":")
+	isSameType := summary == lastSummary
 	return hasNoActions && isSameType && e.Leader == last.Leader && e.Have == last.Have && e.Held == last.Held
 }
 
@@ -101,6 +103,10 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		DrainTime: s.cfg.DrainTime(s.est.boot), SeenAt: s.listing.listedAt,
 		Launched: s.counts.launched, Refused: s.counts.refused, Failures: s.versions.failures(),
 	}
+	if d := s.leaderDecision(); d != nil {
+		f.Want, f.Have = d.Want, d.Have
+		f.Boot, f.DrainTime = d.Boot, s.cfg.DrainTime(d.Boot)
+	}
 	f.Spent, f.Unpriced = s.spentToday(now)
 	f.Paused = s.pauseReason(now)
 	if s.isPausedByOperator() {
@@ -121,11 +127,16 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		f.Machines = append(f.Machines, x)
 	}
 	f.Kinds, f.MachineSeconds, f.Cost = s.lastDecision.Kinds, s.lastDecision.MachineSeconds, s.programsCost(f.Machines)
+	running := map[string]int{} // program jobs, by worker
+	for _, k := range s.programs.backlog {
+		for _, j := range k.Running {
+			running[j.Worker]++
+		}
+	}
 	for _, w := range s.unlistedWorkers(now) {
-		f.Machines = append(f.Machines, FleetMachine{
-			Instance: Instance{ID: w.Instance, State: Running, Slot: -1, Gen: -1}, Worker: w, Phase: (&machine{worker: &w}).phase(now),
-			Versions: s.unlistedVersions[w.Instance],
-		})
+		w.Leases += running[w.Instance]
+		m := s.unlistedMachine(now, w)
+		f.Machines = append(f.Machines, FleetMachine{Instance: m.Instance, Worker: w, Phase: m.phase(now), Versions: s.unlistedVersions[m.ID]})
 	}
 	slices.SortFunc(f.Machines, func(a, b FleetMachine) int {
 		return cmp.Or(cmp.Compare(a.Slot, b.Slot), a.LaunchedAt.Compare(b.LaunchedAt), cmp.Compare(a.ID, b.ID))
@@ -146,9 +157,25 @@ func (s *Scheduler) unlistedWorkers(now time.Time) []Worker {
 		add(w)
 	}
 	for _, w := range s.peer.workers {
-		add(w)
+		if !w.SeenAt.Before(s.peer.receivedAt) { // the peer still reports it
+			add(w)
+		}
 	}
 	return out
+}
+
+// unlistedMachine returns what is known of an unlisted worker's machine.
+func (s *Scheduler) unlistedMachine(now time.Time, w Worker) *machine {
+	m := &machine{Instance: Instance{ID: w.Instance, State: Running, Slot: -1, Gen: -1}, worker: &w}
+	if slices.Contains(s.orders.Drain, m.ID) || slices.Contains(s.peer.orders.Drain, m.ID) {
+		m.drainAt = now
+	}
+	return m
+}
+
+// foreignWorkers returns the connected processes that the other node launched. See Machine.Foreign.
+func (s *Scheduler) foreignWorkers(now time.Time) []Worker {
+	return slices.DeleteFunc(s.unlistedWorkers(now), func(w Worker) bool { return !strings.HasPrefix(w.Instance, ProcessPrefix) })
 }
 
 func (m *machine) phase(now time.Time) string {

@@ -33,7 +33,7 @@ func TestFleet_page(t *testing.T) {
 			return cells && cells[0].innerText.includes("working") && +cells[1].innerText > 0 && /^[\d.,]+( [kMG])?$/.test(cells[2].innerText) && / s$/.test(cells[3].innerText) && cells[4].innerText === "n/a"; })()`)
 	}
 	b.until(10*time.Second, "#fleet", "2 running, of at most 2", is[0].Address)
-	b.until(10*time.Second, "#decisions", "launch", "s in all and are due in", "launch into slot 0 (process): "+is[0].ID)
+	b.until(10*time.Second, "#decisions", "launch", "the backlog needs", "launch into slot 0 (process): "+is[0].ID)
 
 	// One is drained, behind a question; what came of it is said as it happens.
 	b.press("Drain " + is[0].ID)

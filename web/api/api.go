@@ -656,7 +656,7 @@ type FleetDecision struct {
 	At      time.Time     `json:"at"`
 	LastAt  time.Time     `json:"last_at"`
 	Times   int           `json:"times"`  // number of consecutive decisions merged into this one
-	Leader  bool          `json:"leader"` // if false, the decision was not carried out
+	Leader  bool          `json:"leader"` // if false, this node did not carry out the decision
 	Want    int           `json:"want"`
 	Have    int           `json:"have"`
 	Why     string        `json:"why"`

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -91,6 +92,13 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if i.Spot {
 			market = "Spot"
 		}
+		slot := strconv.Itoa(i.Slot)
+		if i.Slot < 0 {
+			slot = "unknown"
+		}
+		if i.Type == "" { // known only from its worker's reports
+			market = ""
+		}
 		age, seen := "", ""
 		if i.LaunchedAt != nil {
 			age = display.Duration(now.Sub(*i.LaunchedAt))
@@ -98,7 +106,7 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if i.SeenAt != nil {
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
-		rows[n] = []any{i.ID, i.State, i.Slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, formatHourlyPrice(i.PricePerHour)}
+		rows[n] = []any{i.ID, i.State, slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, formatHourlyPrice(i.PricePerHour)}
 		if hasHandlers {
 			rows[n] = append(rows[n], display.Printable(i.Handlers))
 		}
