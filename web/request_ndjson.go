@@ -40,7 +40,7 @@ func explainLine(line []byte, err error) error {
 	}
 	if hasPrefix(line, "{") {
 		switch first := json.NewDecoder(bytes.NewReader(line)).Decode(new(struct{})); {
-		case first == nil:
+		case first == nil && !json.Valid(line):
 			return errJoinedLines
 		case errors.Is(first, io.ErrUnexpectedEOF):
 			return errSplitObject

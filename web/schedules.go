@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs/cron"
 	"workmanager/web/admission"
 	"workmanager/web/api"
+	"workmanager/web/upload"
 	"workmanager/web/wire"
 )
 
@@ -270,7 +271,7 @@ func decodeScheduleInput(raw []byte, maxInput int64) ([]byte, error) {
 	}
 	input, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
-		return nil, jobs.Invalid("body", "data", "value_error.base64", "is not padded standard base64; example: aGVsbG8=")
+		return nil, upload.ErrBase64
 	}
 	if int64(len(input)) > maxInput {
 		return nil, jobs.Invalid("body", "data", "value_error.any_str.max_length", "has %d bytes, and a schedule's input has at most %d; let the job fetch larger data", len(input), maxInput)

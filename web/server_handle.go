@@ -3,6 +3,7 @@ package web
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"io"
@@ -139,6 +140,9 @@ func translateJSONError(err error) error {
 			want = wholeInRange
 		}
 		return jobs.Invalid("body", name, kind, "a JSON %s is not %s", jobs.Clip(te.Value), want)
+	}
+	if errors.As(err, new(base64.CorruptInputError)) { // encoding/json does not name the field
+		return jobs.Errorf(jobs.CodeMalformed, "a field that holds bytes %s", upload.Base64Advice)
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok { // encoding/json has no error type for this
 		return jobs.Invalid("body", jobs.Clip(strings.Trim(name, `"`)), "value_error.extra", "no such field")

@@ -99,3 +99,22 @@ func TestLineRoutes_nameTheMistake(t *testing.T) {
 		s.do("POST", path, strings.NewReader(form), "Content-Type: "+contentType).refused(t, 415, jobs.CodeUnsupported, "--data-binary")
 	}
 }
+
+func TestInvalidBase64_errorShowsWhatToSend(t *testing.T) {
+	t.Parallel()
+	s := startNode(t)
+	for request, body := range map[string]string{
+		"PUT /enqueue?iterations=1": `{"data":"hello"}`,
+		"PUT /enqueue?kind=k":       `{"data":"hello"}`,
+		"PUT /v1/run/k":             `{"data":"hello"}`,
+		"POST /v1/jobs":             `{"kind":"k","data":"hello"}`,
+		"POST /v1/jobs/batch":       `{"iterations":1,"data":"hello"}`,
+		"PUT /v1/schedules/s":       `{"kind":"k","cron":"@daily","data":"hello"}`,
+		"POST /v1/leases":           `{"lease":"x","output":"hello"}`,
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		if a := s.do(method, path, strings.NewReader(body), "Content-Type: application/json"); !strings.Contains(a.body, "aGVsbG8=") {
+			t.Errorf("%s: %d %s, want an example of base64", request, a.status, a.body)
+		}
+	}
+}

@@ -24,12 +24,15 @@ func (d *base64Decoder) begin() {
 
 // reject marks the data as invalid base64.
 func (d *base64Decoder) reject() {
-	d.data.invalidErr = errBase64
+	d.data.invalidErr = ErrBase64
 	d.carryLen = 0
 }
 
-var errBase64 = jobs.Invalid("body", "data", "value_error.base64",
-	"value is not a string of standard base64 with padding (RFC 4648, section 4)")
+// Base64Advice follows the name of a field that is not valid base64.
+const Base64Advice = `must be base64 with padding: for hello, send "aGVsbG8=" (printf hello | base64)`
+
+// ErrBase64 is the error for a JSON member data that is not base64.
+var ErrBase64 = jobs.Invalid("body", "data", "value_error.base64", "%s", Base64Advice)
 
 // write decodes the next chunk. ok is false for invalid base64. An error, such as exceeding the
 // size limit, ends the request.
