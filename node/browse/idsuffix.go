@@ -19,7 +19,7 @@ func (b *Browser) JobsWithIDSuffix(ctx context.Context, suffix []byte) ([]jobs.V
 	defer cancel()
 	ids, err := b.Store.Browser.IDsWithSuffix(scan, suffix, jobs.ViewOf(ctx), maxIDSuffixJobs)
 	if err != nil && scan.Err() != nil && ctx.Err() == nil {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "the search by short ID timed out after %v; give the whole ID or its start", idSuffixTimeout)
+		return nil, jobs.Errorf(jobs.CodeUnavailable, "the search by short ID timed out after %v; give the whole ID", idSuffixTimeout)
 	}
 	if err != nil {
 		return nil, err

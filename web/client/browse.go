@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -48,6 +50,20 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 		l.Matched = jobs.Matched(*out.Matched)
 	}
 	return l, totals, err
+}
+
+// FindByShortID returns up to 20 jobs whose IDs end in the given 8 hexadecimal digits, which the dashboard shows.
+// If the node ignores the digits, FindByShortID fails with ErrOldNode.
+func (c *Client) FindByShortID(ctx context.Context, digits string) (jobs.List, error) {
+	digits = strings.ToLower(digits)
+	out, err := fetchJSON[api.JobList](ctx, c, request{method: http.MethodGet, path: "/v1/jobs", query: url.Values{"id_suffix": {digits}}, isScan: true})
+	if err != nil {
+		return jobs.List{}, err
+	}
+	if slices.ContainsFunc(out.Jobs, func(j api.Job) bool { return !strings.HasSuffix(j.ID, digits) }) {
+		return jobs.List{}, oldFilterError("short ID")
+	}
+	return toList(out)
 }
 
 // Details returns a job with the command, the media types of input and output, and the tail of stderr.

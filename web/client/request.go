@@ -26,6 +26,7 @@ type request struct {
 	data         Data // nil: no body
 	isLongPoll   bool // the response may take as long as a long poll
 	isBlob       bool // the response is a blob of any size
+	isScan       bool // the request is costly, so each node is tried only once
 	decode       func(io.Reader) error
 	onSuccess    func(*http.Response) error // checks a 2xx before decode; may be nil
 	mayLackRoute bool                       // the route is not yet known to exist; see needsContinue
@@ -136,6 +137,9 @@ func (c *Client) newCall(ctx context.Context, r request) (*call, error) {
 		http:     c.shortHTTP,
 		token:    c.token(),
 		nodeErrs: make([]error, len(nodes)),
+	}
+	if r.isScan {
+		k.rounds = 1
 	}
 	if r.isLongPoll {
 		k.http = c.longPollHTTP

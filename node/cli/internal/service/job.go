@@ -24,7 +24,8 @@ func JobCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 	return &cli.Command{
 		Name:  "job",
 		Usage: "inspect, wait for, cancel, retry and list jobs",
-		Description: "--node @own selects the private node, which has the jobs of your local runs. It is the\n" +
+		Description: "An ID may be shortened to its last 8 digits, as on the dashboard, unless a job has that name.\n\n" +
+			"--node @own selects the private node, which has the jobs of your local runs. It is the\n" +
 			"default when no node listens at " + term.DefaultNode + ".",
 		Subcommands: withPrivateHint(private, append([]*cli.Command{
 			{
@@ -70,7 +71,7 @@ func JobCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 func jobGet(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
-	ids, err := readJobs(c, ui, cl)
+	ids, err := readJobs(c, ui, cl, idsOrNames)
 	if err != nil {
 		return err
 	}
@@ -90,12 +91,12 @@ func jobCancel(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		action = api.DoPurge
 	}
 	return applyAction(c, ui, private, api.ActionRequest{Do: action}, func(c *cli.Context) error {
-		ids, err := readIDs(c, ui)
+		cl, done := clientOrPrivate(c, private)
+		defer done()
+		ids, err := readJobs(c, ui, cl, idsOnly)
 		if err != nil {
 			return err
 		}
-		cl, done := clientOrPrivate(c, private)
-		defer done()
 		order, err := cancelOrder(c.Context, cl, ids)
 		if err != nil {
 			return err
@@ -137,12 +138,12 @@ func jobReceipt(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.NArg() != 1 {
 		return term.Usagef("job receipt needs one ID, got %d arguments", c.NArg())
 	}
-	id, err := jobs.ParseID(c.Args().First())
-	if err != nil {
-		return term.Usagef("%w", err)
-	}
 	cl, done := clientOrPrivate(c, private)
 	defer done()
+	id, err := resolveJob(c, ui, cl, c.Args().First(), idsOnly)
+	if err != nil {
+		return err
+	}
 	r, err := cl.Receipt(c.Context, id)
 	if err != nil {
 		return err
@@ -248,14 +249,14 @@ func reasonSuffix(s string) string {
 }
 
 func jobWait(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
-	ids, err := readIDs(c, ui)
+	cl, done := clientOrPrivate(c, private)
+	defer done()
+	ids, err := readJobs(c, ui, cl, idsOnly)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs keep running; repeat the command to wait again")
 	defer cancel()
-	cl, done := clientOrPrivate(c, private)
-	defer done()
 	m, stopMeter := ui.StartMeter(c, "jobs", len(ids))
 	var list jobs.List
 	err = awaitAll(ctx, ui, cl, ids, m, func(_ int, v jobs.View) error {

@@ -20,6 +20,25 @@ import (
 // idPattern matches a job ID, including a truncated ID or one with a typo near the end.
 var idPattern = lazyregexp.New(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
 
+// shortIDPattern matches a short ID: the last 8 digits of an ID, with or without the ellipsis that the dashboard shows.
+var shortIDPattern = lazyregexp.New(`^(?:…|\.{3})?([[:xdigit:]]{8})$`)
+
+// nameRule determines whether a command accepts the names of jobs.
+type nameRule bool
+
+const (
+	idsOnly    nameRule = false
+	idsOrNames nameRule = true
+)
+
+// needsLookup reports whether only a node can resolve arg.
+func (r nameRule) needsLookup(arg string) bool {
+	if r == idsOnly {
+		return shortIDPattern.MatchString(arg)
+	}
+	return isJobName(arg) // also true of a short ID
+}
+
 var errUnknownName = errors.New("no job has that name")
 
 // isJobName reports whether arg should be treated as a job name rather than as IDs. A name may contain an ID.
@@ -32,53 +51,87 @@ func jobArg(c *cli.Context, ui *term.Terminal, cl *client.Client) (jobs.ID, erro
 	if c.NArg() != 1 {
 		return jobs.ID{}, term.Usagef("job %s needs one ID or name, got %d arguments", c.Command.Name, c.NArg())
 	}
-	if isJobName(c.Args().First()) {
-		return findJobByName(c, ui, cl, c.Args().First())
+	return resolveJob(c, ui, cl, c.Args().First(), idsOrNames)
+}
+
+// resolveJob returns the job that an ID, a name or a short ID stands for. A job's name is never read as a short ID,
+// even under idsOnly, so that an argument cannot mean different jobs to different commands.
+func resolveJob(c *cli.Context, ui *term.Terminal, cl *client.Client, arg string, rule nameRule) (jobs.ID, error) {
+	if !rule.needsLookup(arg) {
+		id, err := jobs.ParseID(arg)
+		if err != nil {
+			return id, term.Usagef("%w", err)
+		}
+		return id, nil
 	}
-	id, err := jobs.ParseID(c.Args().First())
-	if err != nil {
-		return id, term.Usagef("%w", err)
+	id, count, err := findJobByName(c, cl, arg)
+	short := shortIDPattern.FindStringSubmatch(arg)
+	switch {
+	case short != nil && errors.Is(err, errUnknownName):
+		return findJobByShortID(c, cl, short[1])
+	case err != nil:
+		return jobs.ID{}, err
+	case rule == idsOnly:
+		return jobs.ID{}, term.Usagef("%q is the name of job %s; give the whole ID", arg, id)
+	case count > 1:
+		ui.Say("%s have this name; using the newest", jobs.Plural(count, "job"))
 	}
 	return id, nil
 }
 
-// findJobByName returns the newest job with the given name, preferring a case-sensitive match.
+// findJobByShortID returns the only job whose ID ends in digits. A failure is a usage error, as for a mistyped ID.
+func findJobByShortID(c *cli.Context, cl *client.Client, digits string) (jobs.ID, error) {
+	l, err := cl.FindByShortID(c.Context, digits)
+	switch {
+	case c.Context.Err() != nil:
+		return jobs.ID{}, c.Context.Err()
+	case err != nil:
+		return jobs.ID{}, term.Usagef("cannot look up the short ID %s: %v", digits, err)
+	case len(l.Jobs) == 0:
+		return jobs.ID{}, term.Usagef("no job ID ends in %s, and %w%s", digits, errUnknownName, reasonSuffix(l.Apart))
+	case len(l.Jobs) == 1:
+		return l.Jobs[0].ID, nil
+	}
+	var ids []string
+	for _, v := range l.Jobs {
+		ids = append(ids, v.ID.String())
+	}
+	return jobs.ID{}, term.Usagef("the short ID %s is ambiguous; give one of %s", digits, strings.Join(ids, ", "))
+}
+
+// findJobByName returns the newest job with the given name, preferring a case-sensitive match, and the number of such jobs.
 // An unknown name may be a mistyped ID, so it is a usage error.
-func findJobByName(c *cli.Context, ui *term.Terminal, cl *client.Client, name string) (jobs.ID, error) {
+func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int64, error) {
 	name = clipName(name)
 	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
 	_, parseErr := jobs.ParseID(name)
 	switch {
 	case errors.Is(err, client.ErrOldNode):
-		return jobs.ID{}, term.Usagef("%w; the node runs an earlier release that cannot find jobs by name", parseErr)
+		return jobs.ID{}, 0, term.Usagef("%w; the node runs an earlier release that cannot find jobs by name", parseErr)
+	case err != nil && c.Context.Err() == nil && shortIDPattern.MatchString(name):
+		return jobs.ID{}, 0, term.Usagef("cannot look up the short ID %s: %v", name, err)
 	case err != nil && c.Context.Err() == nil && strings.Trim(strings.ToLower(name), "0123456789abcdef-") == "":
-		return jobs.ID{}, term.Usagef("%w; lookup by name failed: %v", parseErr, err)
+		return jobs.ID{}, 0, term.Usagef("%w; lookup by name failed: %v", parseErr, err)
 	case err != nil:
-		return jobs.ID{}, err
+		return jobs.ID{}, 0, err
 	case len(l.Jobs) == 0:
-		return jobs.ID{}, term.Usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reasonSuffix(l.Apart))
+		return jobs.ID{}, 0, term.Usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reasonSuffix(l.Apart))
 	}
 	n := totals.Of("")
 	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {
 		n, l.Jobs = n-int64(len(l.Jobs)-len(exact)), exact
 	}
-	if n > 1 {
-		ui.Say("%s have this name; using the newest", jobs.Plural(n, "job"))
-	}
-	return l.Jobs[0].ID, nil
+	return l.Jobs[0].ID, n, nil
 }
 
-// readIDs parses the job IDs in the arguments; "-" reads IDs from stdin. White space and commas
-// separate IDs. Invalid IDs are reported before any request is sent.
-func readIDs(c *cli.Context, ui *term.Terminal) ([]jobs.ID, error) { return readJobs(c, ui, nil) }
-
-// readJobs is like readIDs, but also resolves job names if cl is not nil.
-func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client) ([]jobs.ID, error) {
+// readJobs resolves the arguments to job IDs; "-" reads whole IDs from stdin. White space and commas
+// separate IDs. Invalid IDs are reported before any job is changed.
+func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule nameRule) ([]jobs.ID, error) {
 	var ids []jobs.ID
 	var invalid []error
 	for _, arg := range c.Args().Slice() {
-		if cl != nil && isJobName(arg) {
-			id, err := findJobByName(c, ui, cl, arg)
+		if rule.needsLookup(arg) {
+			id, err := resolveJob(c, ui, cl, arg, rule)
 			if err != nil {
 				return nil, err
 			}

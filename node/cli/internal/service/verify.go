@@ -162,7 +162,7 @@ func buildClaim(c *cli.Context, ui *term.Terminal, private PrivateNode) (*claim,
 	}
 	switch {
 	case cl.id != "":
-		if err := fetchClaim(c, private, cl); err != nil {
+		if err := fetchClaim(c, ui, private, cl); err != nil {
 			return nil, err
 		}
 	case !hasReceipt:
@@ -196,13 +196,14 @@ func isID(s string) bool {
 }
 
 // fetchClaim fetches the job and its checkpoints from the node, and compares them with any receipt.
-func fetchClaim(c *cli.Context, private PrivateNode, cl *claim) error {
-	id, err := jobs.ParseID(cl.id)
-	if err != nil {
-		return term.Usagef("%w", err)
-	}
+func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *claim) error {
 	node := newClient(c, private)
 	defer node.Close()
+	id, err := resolveJob(c, ui, node, cl.id, idsOnly)
+	if err != nil {
+		return err
+	}
+	cl.id = id.String()
 	v, err := node.Job(c.Context, id, 0)
 	if err != nil {
 		return err
