@@ -31,6 +31,7 @@ import (
 	peersync "workmanager/sync"
 	"workmanager/web"
 	"workmanager/web/auth"
+	"workmanager/web/client"
 )
 
 // Parts are a node's external dependencies. The zero value uses the real clock and discards the log.
@@ -195,8 +196,9 @@ func New(cfg Config, parts Parts) (*Node, error) {
 			JobTable: st.JobTable, TaskTable: st.TaskTable, Leases: st.Leases, Blobs: st.Blobs,
 			Replica: st.Replica, Browser: st.Browser, Registry: st.Registry,
 		},
-		Node: cfg.Name, Cluster: cfg.Cluster, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
-		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
+		Node: cfg.Name, Cluster: cfg.Cluster, Version: Version(), Release: client.Version,
+		ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
+		StartedAt:  parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
 		MaxStoreBytes: cfg.Limits.StoreBytes, Log: parts.Log,
 		IsPrivate: cfg.Inbox != "" && strings.HasPrefix(cfg.Listen, "unix:"),
 		Now:       parts.Now, Queue: n.queue, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Workers.Kinds, Offers: n.tasks.Workers.Offers,

@@ -4312,6 +4312,7 @@ components:
         Workers: {type: integer, minimum: 0, description: 'Live workers for hash jobs at both nodes, one per core.'}
         node: {type: string, minLength: 1, description: This node's name.}
         version: {type: string, minLength: 1}
+        release: {type: string, minLength: 1, description: The release number of the source. Absent before 0.9.0.}
         boot: {type: string, minLength: 1, description: Identifies this start of the node.}
         state:
           type: string

@@ -16,7 +16,9 @@ import (
 	"workmanager/node/cli/internal/service"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/cli/internal/tools"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/hosts/link"
+	"workmanager/web/client"
 )
 
 // Main runs the command in args, where args[0] is the program's name, and returns the exit code:
@@ -150,7 +152,7 @@ func newApp(ui *term.Terminal, commands ...*cli.Command) *cli.App {
 		HelpName:             "workmanager",
 		Usage:                "run the background jobs of your application, and batches from your shell",
 		Description:          introductionHelp,
-		Version:              node.Version(),
+		Version:              display.Version(node.Version(), client.Version),
 		Commands:             commands,
 		Flags:                []cli.Flag{cli.HelpFlag}, // urfave/cli omits this flag if there is a help command
 		Reader:               ui.Stdin,

@@ -7,11 +7,13 @@ import (
 
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
+	"workmanager/web/client"
 )
 
 func init() { // urfave/cli has no other hook for --version
 	cli.VersionPrinter = func(c *cli.Context) {
-		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, node.FindVersion())
+		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, display.Version(node.FindVersion(), client.Version))
 	}
 }
 

@@ -140,7 +140,7 @@ func TestBrowse_failuresAreGroupedRetriedAndPurged(t *testing.T) {
 	o.mustWork(alice, "conv", "w2", fmt.Errorf("exit 1: no space left%s", odd))
 	o.awaitTotals("ep", jobs.Totals{Completed: 2, Failed: 2}, 8)
 
-	said := o.expect("alice@b", 0, "input or dependency\n", "job", "ls", "--by", "error")
+	said := o.expect("alice@b", 0, "several workers\n", "job", "ls", "--by", "error")
 	said += o.expect("alice@b", 0, "w2\n", "job", "ls", "--by", "error", "--error", "SPACE")
 	said += o.expect(alice, 0, "the input looks like HTML; same error on 2 workers\n", "job", "get", "page.jpg")
 	said += o.expect("alice@b", 0, "out.png", "job", "get", "good.jpg")

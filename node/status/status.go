@@ -40,6 +40,7 @@ type StoreParts struct {
 
 type Config struct {
 	Node, Version string
+	Release       string
 	Cluster       string
 	ReceiptKey    ed25519.PublicKey
 	StartedAt     time.Time
@@ -164,7 +165,8 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	localLeased := min(int64(q.Leased), localOpen)
 	st := api.Status{
 		Jobs: localOpen - localLeased + peer.Waiting,
-		Node: r.cfg.Node, Private: r.cfg.IsPrivate, Version: r.cfg.Version, Boot: r.store.JobTable.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
+		Node: r.cfg.Node, Private: r.cfg.IsPrivate, Version: r.cfg.Version, Release: r.cfg.Release,
+		Boot: r.store.JobTable.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
 		ReceiptKey: hex.EncodeToString(r.cfg.ReceiptKey), KeyScope: api.KeyScope{Cluster: r.cfg.Cluster},
 		Leased: localLeased + peer.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled, Pulled: c.Pulled,
 		RemainingIterations: max(c.Remaining.Float()-q.Unsaved.Float(), 0), OldestQueuedAt: oldest,

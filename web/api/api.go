@@ -348,6 +348,7 @@ type Status struct {
 
 	Node    string `json:"node"`
 	Version string `json:"version"`
+	Release string `json:"release,omitempty"` // release number of the source; empty before 0.9.0
 	Boot    string `json:"boot"`
 	// State is NodeCurrent, NodeBehind or NodeAlone. It is empty if the node runs an earlier release.
 	State string `json:"state,omitempty"`

@@ -95,7 +95,8 @@ function Page({ s }) {
 }
 
 function Foot({ s }) {
-  return html`<footer><p>${s ? html`${s.private ? "Private node" : "Node " + s.node}, version ${s.version}` : "–"}</p>
+  const release = s?.version === "devel" && s.release ? ` (release ${s.release})` : "";
+  return html`<footer><p>${s ? html`${s.private ? "Private node" : "Node " + s.node}, version ${s.version}${release}` : "–"}</p>
     <p><a href="docs">API reference</a> · <a href="v1/openapi.yaml">OpenAPI</a> · <a href="v1/status">Status</a> · <a href="metrics">Metrics</a> · <a href="assets/lib/LICENSES.txt">Licences</a></p></footer>`;
 }
 

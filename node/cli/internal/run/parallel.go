@@ -23,6 +23,7 @@ import (
 	"workmanager/node/run/own/legacy"
 	"workmanager/node/run/own/private"
 	"workmanager/node/run/parallel"
+	"workmanager/web/client"
 )
 
 // ParallelName is the name of the command "parallel", which parses its own arguments.
@@ -157,7 +158,7 @@ func parallelInfo(c *cli.Context, ui *term.Terminal, opts *parallel.Options) (co
 	case "help":
 		err = cli.ShowCommandHelp(c.Lineage()[1], ParallelName)
 	case "version":
-		_, err = fmt.Fprint(ui.Stdout, parallel.VersionText(node.Version()))
+		_, err = fmt.Fprint(ui.Stdout, parallel.VersionText(display.Version(node.Version(), client.Version)))
 	case "minversion":
 		_, err = fmt.Fprintln(ui.Stdout, parallel.GNUVersion)
 		if opts.MinVersion > parallel.GNUVersion {

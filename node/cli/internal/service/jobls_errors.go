@@ -73,15 +73,15 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 		return nil
 	}
 	const exampleColumn = 3
-	head := []string{"JOBS", "KIND", "ERROR", "EXAMPLE", "LAST", "LIKELY CAUSE"}
+	head := []string{"JOBS", "KIND", "ERROR", "EXAMPLE", "LAST", "FAILS ON"}
 	var rows [][]any
 	hasExamples := false
 	for _, failure := range failures {
 		for _, k := range kindsOfFailure(&failure) {
-			cause := map[string]string{api.VerdictFiles: "input or dependency", api.VerdictMachine: strings.Join(k.Workers, ", ")}[k.Verdict]
+			place := map[string]string{api.VerdictFiles: "several workers", api.VerdictMachine: "only " + strings.Join(k.Workers, ", ")}[k.Verdict]
 			example := exampleOf(failure.ErrorKey, &k)
 			hasExamples = hasExamples || example != ""
-			rows = append(rows, []any{k.Jobs, k.Kind, formatCell(failure.ErrorKey), formatCell(example), formatLocalTime(k.LastAt, "15:04"), formatCell(cause)})
+			rows = append(rows, []any{k.Jobs, k.Kind, formatCell(failure.ErrorKey), formatCell(example), formatLocalTime(k.LastAt, "15:04"), formatCell(place)})
 		}
 	}
 	if !hasExamples {

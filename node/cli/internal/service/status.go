@@ -208,7 +208,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	here := s.Workers - peer.Workers // the hash workers of this node
 	all := s.AllJobs()               // program jobs are not split by node, so they are all counted in this node's table row
 	nodes := [][]any{{s.Node, nodeState(s), all.Queued - peer.Waiting, all.Leased - peer.Leased, s.AllWorkers() - peer.Workers, all.Completed, all.Failed, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
-		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, display.Duration(s.Now.Sub(s.StartedAt)), s.Version}}
+		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, display.Duration(s.Now.Sub(s.StartedAt)), display.Version(s.Version, s.Release)}}
 	if peer.Session != api.SessionNone {
 		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), peer.Waiting, peer.Leased, peer.Workers})
 	}

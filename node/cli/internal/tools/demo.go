@@ -55,16 +55,16 @@ func printDemo(ui *term.Terminal, format string, r demo.Result) error {
 		})
 	}
 	return term.PrintTable(ui.Stdout, []string{"METRIC", "VALUE", ""}, [][]any{
-		{"jobs", r.Jobs, ""},
+		{"hash jobs", r.Jobs, ""},
 		{"on both disks", r.Jobs - r.Local, "when acknowledged"},
 		{"on one disk", r.Local, "acknowledged while the peer was down, replicated later"},
 		{"client errors", len(r.ClientErrors), ""},
 		{"longest stall", display.Duration(r.LongestStall), "slowest client request around the kill"},
-		{"taken over", r.TakenOver, "jobs of the dead node"},
+		{"taken over", r.TakenOver, "hash jobs of the dead node"},
 		{"time to take over", display.Duration(r.TakeOver), "from the kill until those jobs could be leased"},
 		{"time to resync", display.Duration(r.Resync), "from the restart until both nodes had the same jobs"},
 		{"values checked", r.ValuesChecked, "hash jobs"},
-		{"outputs checked", r.OutputsChecked, "program jobs"},
+		{"outputs checked", r.OutputsChecked, "program jobs, one for each file"},
 		{"wrong", r.Wrong, ""},
 		{"lost", r.Lost, ""},
 	})

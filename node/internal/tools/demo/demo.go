@@ -141,8 +141,9 @@ func (d *demo) run(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
-	d.logf("submitted %d hash jobs of %s iterations to node a; %d are on both disks", count, jobs.Commas(int64(iterations)), onBoth)
+	d.logf("submitted a batch of %d hash jobs of %s iterations to node a; %d are on both disks", count, jobs.Commas(int64(iterations)), onBoth)
 
+	d.logf("starting %d clients that keep submitting hash jobs", numClients)
 	stopClients := d.startClients(ctx)
 	defer stopClients()
 	if err := d.waitStatus(ctx, b, func(done, _ int64) bool { return done >= int64(count)*35/100 }); err != nil {
@@ -170,7 +171,7 @@ func (d *demo) run(ctx context.Context, count int) error {
 		return err
 	}
 	numSubmitted := stopClients()
-	d.logf("clients kept submitting: %s around the kill, the slowest request took %s", jobs.Plural(numSubmitted, "job"), display.Duration(d.result.LongestStall))
+	d.logf("clients submitted %s around the kill; the slowest request took %s", jobs.Plural(numSubmitted, "more hash job"), display.Duration(d.result.LongestStall))
 	if err := d.resubmitLost(ctx, b); err != nil {
 		return err
 	}
@@ -195,9 +196,11 @@ func (d *demo) run(ctx context.Context, count int) error {
 	}
 	r := &d.result
 	r.TakeOver, r.Resync = detectionTime, time.Since(restartedAt)
-	d.logf("restarted node a with an empty disk; it has caught up and has the same %d hash jobs", len(values))
+	d.logf("restarted node a with an empty disk; it has caught up with node b")
 
-	d.logf("recomputing every value")
+	numProbes := len(d.jobs) - count - numSubmitted // from waitInSync
+	d.logf("recomputing all %s: %s from the batch, %s from the clients, and %d that tested replication",
+		jobs.Plural(len(d.jobs), "hash job"), jobs.Commas(int64(count)), jobs.Commas(int64(numSubmitted)), numProbes)
 	lost, wrong, err := d.checkValues(ctx, values)
 	if err != nil {
 		return err
@@ -402,7 +405,7 @@ func (d *demo) waitStatus(ctx context.Context, n *node, isReached func(done, ope
 		}
 		if time.Since(printedAt) > time.Second {
 			printedAt = time.Now()
-			d.logf("  %s done, %d to go", jobs.Plural(s.Completed, "job"), open)
+			d.logf("  %s left", jobs.Plural(open, "hash job"))
 		}
 		return false, nil
 	})

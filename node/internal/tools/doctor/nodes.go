@@ -75,13 +75,14 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	}
 	versions := map[string][]string{}
 	for name, st := range seen {
-		versions[st.Version] = append(versions[st.Version], name)
+		version := display.Version(st.Version, st.Release)
+		versions[version] = append(versions[version], name)
 	}
 	switch {
 	case len(versions) > 1:
 		d.add("versions", Warn, "finish the upgrade: stop, replace and start the nodes one after the other", "the nodes run different versions: %s", listVersions(versions))
 	case len(versions) == 1:
-		d.add("versions", OK, "", "%s; this program is %s", listVersions(versions), node.Version())
+		d.add("versions", OK, "", "%s; this program is %s", listVersions(versions), display.Version(node.Version(), client.Version))
 	}
 }
 
