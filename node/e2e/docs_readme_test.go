@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"workmanager/web/api"
 )
 
 // repoPath returns the absolute path of a file of the repository.
@@ -41,7 +39,7 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 		}
 		return lines[i]
 	}
-	greet, schedule := commandWith("/greet/run"), commandWith("?delay=")
+	greet := commandWith("/greet/run")
 	enqueue, pull := commandWith("/enqueue"), commandWith("/pullCompleted")
 
 	n := start(t, t.TempDir(), nil)
@@ -61,30 +59,29 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 	if got := shell(greet); string(got) != "Hello, Ann" {
 		t.Errorf("%s printed %q", greet, got)
 	}
-	var delayed api.Job
-	if out := shell(schedule); json.Unmarshal(out, &delayed) != nil || delayed.Delayed != "scheduled" {
-		t.Errorf("%s printed %s, want a scheduled job", schedule, out)
-	}
 
-	var submitted map[string]string
-	if out := shell(enqueue); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
-		t.Fatalf("%s: %s", enqueue, out)
-	}
 	sum := sha512.Sum512([]byte("hello"))
 	for range 1000 - 1 {
 		sum = sha512.Sum512(sum[:])
 	}
-	if shown := fmt.Sprintf("%x…", sum[:8]); !strings.Contains(pull, shown) {
-		t.Errorf("%s: the comment does not show %s", pull, shown)
+	if shown := fmt.Sprintf("%x…", sum[:8]); !strings.Contains(readme, shown) {
+		t.Errorf("the README does not show %s", shown)
 	}
-	want := fmt.Sprintf(`{"Work ID":%q,"Value":"%x"}`, submitted["Work ID"], sum)
-	for range 2 { // a pull removes nothing
-		poll(t, upTimeout, "the hash is pulled", func() string {
-			if out := string(shell(pull)); !strings.Contains(out, want) {
-				return "pulled " + out
-			}
-			return ""
-		})
+	jsonBody := regexp.MustCompile(`--json '\{"data":[^']*'`).FindString(readme)
+	for _, line := range []string{enqueue, strings.Replace(enqueue, "-d data=hello", jsonBody, 1)} {
+		var submitted map[string]string
+		if out := shell(line); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
+			t.Fatalf("%s: %s", line, out)
+		}
+		want := fmt.Sprintf(`{"Work ID":%q,"Value":"%x"}`, submitted["Work ID"], sum)
+		for range 2 { // a pull removes nothing
+			poll(t, upTimeout, "the hash is pulled", func() string {
+				if out := string(shell(pull)); !strings.Contains(out, want) {
+					return "pulled " + out
+				}
+				return ""
+			})
+		}
 	}
 	n.stop()
 }
