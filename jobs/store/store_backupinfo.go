@@ -28,6 +28,10 @@ type BackupInfo struct {
 	ContentBytes int64 `json:"content_bytes,omitempty"`
 	Lacking      int64 `json:"-"` // blobs that jobs reference and the backup lacks
 	DamagedJobs  int64 `json:"-"` // jobs whose row or action does not match its hash
+
+	// Jobs and Open include the rows that store settings: schedules, programs, pauses and limits. These count those rows.
+	Settings     int64 `json:"-"`
+	OpenSettings int64 `json:"-"`
 }
 
 // LastBackup returns the time of the last complete backup of the data directory dir, or zero if none

@@ -211,9 +211,9 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 // has the totals of hash jobs, "kinds" has those of ended program jobs, and "names" lists the blobs that jobs
 // reference.
 func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error) {
-	scan := func(query string, to any) {
+	scan := func(query string, to any, args ...any) {
 		if err == nil {
-			if err = db.QueryRowContext(ctx, query).Scan(to); err != nil {
+			if err = db.QueryRowContext(ctx, query, args...).Scan(to); err != nil {
 				err = fmt.Errorf("%s: %w", query, err)
 			}
 		}
@@ -234,6 +234,10 @@ func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error
 		scan(fmt.Sprintf("SELECT count(DISTINCT sum) FROM names WHERE size > %d", content.SmallBytes), &contents)
 		scan("SELECT count(*) FROM jobs WHERE rank = 0 AND kind IS NOT NULL", &open)
 		scan("SELECT coalesce(sum(completed), 0) FROM kinds", &completed)
+		reserved := []any{jobs.CronKind, jobs.ProgramKind, jobs.PauseKind, jobs.LimitKind}
+		scan("SELECT count(*) FROM jobs WHERE rank = 0 AND kind IN (?, ?, ?, ?)", &b.OpenSettings, reserved...)
+		scan("SELECT coalesce(sum(failed + cancelled + completed), 0) FROM kinds WHERE kind IN (?, ?, ?, ?)", &b.Settings, reserved...)
+		b.Settings += b.OpenSettings
 	}
 	b.Open, b.Results, b.Lacking = b.Open+open, b.Results+completed, contents-b.Contents
 	return err

@@ -56,7 +56,9 @@ func unpack(ctx context.Context, src *source, part *os.File, sink blobSink) (Rep
 	r.SHA256 = want.SHA256
 	r.Contents, r.ContentBytes = blobs.count, blobs.bytes
 	r.Lacking -= blobs.count
-	want.Lacking = r.Lacking // not in the trailer
+	// These are not in the trailer.
+	want.Lacking = r.Lacking
+	want.Settings, want.OpenSettings = r.Settings, r.OpenSettings
 	if r.Info != want.Info {
 		return Report{}, fmt.Errorf("%s is damaged: it does not match its trailer: found %+v, want %+v", src.name, r.Info, want.Info)
 	}

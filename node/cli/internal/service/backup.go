@@ -93,6 +93,9 @@ type backupReport struct {
 	ContentBytes int64 `json:"content_bytes"`
 	Lacking      int64 `json:"lacking"`
 	DamagedJobs  int64 `json:"damaged_jobs,omitempty"`
+	// The parts of Jobs and Open that are schedules, programs, pauses and limits.
+	Settings     int64 `json:"settings,omitempty"`
+	OpenSettings int64 `json:"open_settings,omitempty"`
 	// Lost is set only by restore --skip-damaged.
 	Lost []lossReport `json:"lost,omitzero"`
 }
@@ -106,12 +109,12 @@ type lossReport struct {
 }
 
 func newBackupReport(file, dir string, b node.BackupInfo) backupReport {
-	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking, b.DamagedJobs, nil}
+	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking, b.DamagedJobs, b.Settings, b.OpenSettings, nil}
 }
 
 func (k backupReport) String() string {
 	s := fmt.Sprintf("node %s at %s: %s (%s open), %s, %s", k.Node, k.MadeAt.Format(time.RFC3339),
-		jobs.Plural(k.Jobs, "job"), jobs.Commas(k.Open), jobs.Plural(k.Results, "result"), humanize.IBytes(uint64(k.Bytes)))
+		jobs.Plural(k.Jobs-k.Settings, "job"), jobs.Commas(k.Open-k.OpenSettings), jobs.Plural(k.Results, "result"), humanize.IBytes(uint64(k.Bytes)))
 	if k.Contents > 0 {
 		s += fmt.Sprintf(", including %s", jobs.Plural(k.Contents, "blob"))
 	}
