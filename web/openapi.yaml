@@ -4930,6 +4930,7 @@ components:
         worker_names: {type: array, items: {type: string}, description: The names of the workers; some may be omitted.}
         limit: {$ref: '#/components/schemas/KindLimit'}
         at_limit: {type: boolean, description: 'The due jobs wait for `limit`, so more workers would not help.'}
+        fair: {type: boolean, description: The labels of the kind's jobs take turns.}
     SpaceWarning:
       type: object
       description: The database has almost no room left, or will outgrow its room before retention levels it off.
@@ -4961,6 +4962,7 @@ components:
       properties:
         jobs: {$ref: '#/components/schemas/Totals'}
         workers: {type: integer, minimum: 0, description: Program workers not included in `Workers`.}
+        program_workers: {type: integer, minimum: 0, description: All program workers of both nodes.}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
         unserved: {type: integer, minimum: 0, description: 'Due program jobs that no present worker may lease, unless their kind is paused.'}
         delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}

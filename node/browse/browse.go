@@ -182,9 +182,9 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 			if err != nil {
 				return l, err
 			}
-			late := b.findOverdue(running, jobs.Filter{Owner: g.Owner, Run: g.Key}, mean(recent.durations))
-			r.Overdue = min(late.count, g.Leased)
-			r.LeftSeconds = late.adjustEstimate(secondsLeft(g.Totals, recent.durations, recent.workers), g.Queued)
+			estimate := b.estimate(running, jobs.Filter{Owner: g.Owner, Run: g.Key}, mean(recent.durations))
+			r.Overdue = min(estimate.Overdue, g.Leased)
+			r.LeftSeconds = secondsLeft(g.Totals, estimate, recent.workers)
 		}
 		l.Runs = append(l.Runs, r)
 	}
@@ -247,14 +247,13 @@ func mean(all []float64) (m float64) {
 }
 
 // secondsLeft estimates the time until all jobs finish, or returns 0 if no job is leased or the total is unknown. latest
-// has the workers of recent jobs, newest first. The concurrency is taken to be the number of leases or of recent
-// workers, whichever is larger, since a worker may be between two jobs.
-func secondsLeft(t jobs.Totals, durations []float64, latest []string) float64 {
+// has the workers of recent jobs, newest first.
+func secondsLeft(t jobs.Totals, e *store.Estimate, latest []string) float64 {
 	if t.Leased == 0 || t.Growing {
 		return 0
 	}
 	workers := slices.Compact(slices.Sorted(slices.Values(latest[:min(len(latest), 4*int(t.Leased))])))
-	return mean(durations) * (0.5 + float64(t.Queued)/float64(max(t.Leased, int64(len(workers)))))
+	return e.SecondsLeft(t.Queued, t.Leased, len(workers))
 }
 
 func areLocalOnly(all []jobs.Task) bool {

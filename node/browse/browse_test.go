@@ -200,7 +200,8 @@ func TestRuns_estimatesTimeLeftFromRecentDurations(t *testing.T) {
 	f.submit(5, 0)
 	f.work("w", "")
 	must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
-	if got := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0].LeftSeconds; got != 14 {
-		t.Errorf("%v s left, want 14: three queued jobs and half a leased job of 4 s each", got)
+	f.now = f.now.Add(3 * time.Second)
+	if got := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0].LeftSeconds; got != 13 {
+		t.Errorf("%v s left, want 13: three queued jobs and a quarter of a leased job of 4 s each", got)
 	}
 }

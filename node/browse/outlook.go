@@ -3,7 +3,6 @@ package browse
 import (
 	"context"
 	"strings"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
@@ -29,9 +28,9 @@ func (b *Browser) addForecast(ctx context.Context, k *api.Kind, f jobs.Filter, c
 	}
 	each := mean(k.RunSeconds) // seconds per job
 	k.Unserved = service.Unserved
-	late := b.findOverdue(census.Running, f, each)
-	k.Overdue = min(late.count, due.Leased)
-	left := late.adjustEstimate(secondsLeft(due, k.RunSeconds, latest), due.Queued)
+	estimate := b.estimate(census.Running, f, each)
+	k.Overdue = min(estimate.Overdue, due.Leased)
+	left := secondsLeft(due, estimate, latest)
 	if left > 0 && k.Unserved == 0 {
 		k.LeftSeconds = max(left, limit.MinSeconds(due.Queued, each*float64(due.Queued)))
 	}
@@ -76,18 +75,9 @@ func (b *Browser) countReady(ctx context.Context, kind, owner string) (total int
 	return total, true, nil
 }
 
-// overdue describes the attempts that have run far longer than usual.
-type overdue struct {
-	count   int64
-	longest time.Duration
-
-	// projected is the longest time left, in seconds, among the slow attempts that report progress. It is extrapolated
-	// from their progress. These attempts are not included in count.
-	projected float64
-}
-
-// findOverdue returns the overdue attempts with f's owner, run and kind, given the mean duration.
-func (b *Browser) findOverdue(running []store.RunningAttempt, f jobs.Filter, meanSeconds float64) (o overdue) {
+// estimate returns an estimate that has the running attempts with f's owner, run and kind.
+func (b *Browser) estimate(running []store.RunningAttempt, f jobs.Filter, meanSeconds float64) *store.Estimate {
+	e := &store.Estimate{MeanSeconds: meanSeconds}
 	matches := func(want, got string) bool { return want == "" || want == got }
 	now := b.Store.Browser.Invocations().Now
 	for _, a := range running {
@@ -95,24 +85,7 @@ func (b *Browser) findOverdue(running []store.RunningAttempt, f jobs.Filter, mea
 		if !isInRun || !matches(f.Owner, a.Owner) || !matches(f.Kind, a.Kind) {
 			continue
 		}
-		o.projected = max(o.projected, a.ProjectedSeconds(now, meanSeconds))
-		if a.IsOverdue(now, meanSeconds) {
-			o.count++
-			o.longest = max(o.longest, now.Sub(a.Since))
-		}
+		e.Add(a, now)
 	}
-	return o
-}
-
-// adjustEstimate corrects left, the estimated seconds until all jobs finish, for overdue attempts. In the argument and
-// the result, 0 means unknown. An overdue attempt is assumed to need as much time again as it has already run. If no job
-// is queued, that guess would be the whole estimate, so none is given.
-func (o overdue) adjustEstimate(left float64, queued int64) float64 {
-	if left == 0 {
-		return 0
-	}
-	if o.count > 0 && queued == 0 {
-		return 0
-	}
-	return max(left, o.longest.Seconds(), o.projected)
+	return e
 }

@@ -261,8 +261,8 @@ func TestDashboard_pages(t *testing.T) {
 		b.says("#failures li", "2", "no key '…'", `For example: no key "k`)
 		page := ask[string](b, `location.hash`)
 		b.open("#/")
-		b.says("#machines", "hash workers (one per core) and 1 more for program jobs")
-		b.holds(30*time.Second, `new Set([".tiles", "#machines"].map((s) => document.querySelector(s).innerText.match(/\d+ workers/)?.[0])).size === 1`)
+		b.says("#machines", "1 program worker, 2 cores for hash jobs")
+		b.says(".tiles", "1 program worker, 2 cores for hash jobs")
 		b.open(page)
 		if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -281,7 +281,7 @@ func TestDashboard_pages(t *testing.T) {
 
 	run("a lost node is said", func(t *testing.T) {
 		p.b.kill()
-		b.until(30*time.Second, "#forecast-text", "b unreachable for", "still accepted here")
+		b.until(30*time.Second, "#forecast-text", "Node b has been unreachable for", "still accepts jobs")
 		b.open("#/machines")
 		b.says("#nodes-table tbody td:nth-child(3)", "down")
 		b.holds(10*time.Second, `!document.querySelector("#nodes-table tbody td:nth-child(2) .bad")`) // the column of this node

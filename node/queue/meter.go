@@ -55,15 +55,17 @@ func (m *meter) lastFlow() Flow {
 }
 
 // tick takes a sample, and must be called once a second. open is true if this node has open jobs.
-func (m *meter) tick(now time.Time, open bool) {
+func (m *meter) tick(now time.Time, open bool, workers workerTotals) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.tracker.tick(m.sampleAt(now), open)
+	s := m.sampleAt(now)
+	s.workers = workers
+	m.tracker.tick(s, open)
 	m.flow = m.tracker.flow()
 }
 
 func (m *meter) sampleAt(now time.Time) sample {
-	return sample{now, m.enqueued.Load(), m.completed.Load(), m.iterations.Load(), m.incoming}
+	return sample{at: now, enqueued: m.enqueued.Load(), completed: m.completed.Load(), iterations: m.iterations.Load(), incoming: m.incoming}
 }
 
 // rates returns the rates of the last ten seconds. They are 0 before the first sample.

@@ -10,6 +10,7 @@ import (
 type flowTracker struct {
 	samples      []sample  // one sample per second, oldest first
 	openSince    time.Time // start of the current period with open jobs; zero if there are none
+	resizedAt    time.Time // when the number of cores last changed by over a quarter
 	lastProgress time.Time // when anything was last computed or completed
 }
 
@@ -19,6 +20,13 @@ type sample struct {
 	enqueued, completed int64
 	iterations          uint64
 	incoming            float64 // iterations of new jobs
+	workers             workerTotals
+}
+
+// workerTotals sums the connected workers.
+type workerTotals struct {
+	cores int
+	rate  float64 // iterations per second, as reported by those with leases
 }
 
 const (
@@ -27,8 +35,8 @@ const (
 	arrivalStep   = 5 * time.Second // arrivals are counted in intervals of this length
 	arrivalSteps  = int(arrivalWindow / arrivalStep)
 	maxSamples    = int(arrivalWindow/time.Second) + 2
-	// MinMeasured is the shortest period of work for a valid rate.
-	MinMeasured = 10 * time.Second
+	// minMeasured is the shortest period of work for a valid rate. Until then, the workers' own figure is used.
+	minMeasured = 10 * time.Second
 )
 
 // Flow holds rates per second of hash jobs: Completed and Arriving in jobs, Iterations and Incoming in
@@ -46,9 +54,13 @@ func (p *flowTracker) tick(b sample, open bool) {
 		last := p.samples[n-1]
 		// The clock was set back, so the earlier samples are useless.
 		if b.at.Before(last.at) {
-			p.samples, p.openSince = p.samples[:0], time.Time{}
+			*p = flowTracker{}
 		} else if b.iterations != last.iterations || b.completed != last.completed {
 			p.lastProgress = b.at
+		}
+		// The rate of far fewer or far more workers, or of none, does not predict the rate of the present ones.
+		if was, is := last.workers.cores, b.workers.cores; 4*max(was, is) > 5*min(was, is) {
+			p.resizedAt = b.at
 		}
 	}
 	switch {
@@ -80,10 +92,16 @@ func (p *flowTracker) flow() (f Flow) {
 		if p.openSince.After(from) {
 			from = p.openSince
 		}
+		if p.resizedAt.After(from) {
+			from = p.resizedAt
+		}
 		old := p.sampleFrom(from)
 		if f.Over = last.at.Sub(old.at); f.Over > 0 {
 			s := f.Over.Seconds()
 			f.Iterations, f.Completed = float64(last.iterations-old.iterations)/s, float64(last.completed-old.completed)/s
+		}
+		if f.Over < minMeasured && last.workers.rate > 0 {
+			f.Iterations = last.workers.rate
 		}
 	}
 	var arrivals, work [arrivalSteps]float64 // new jobs and their iterations in each arrivalStep, newest first

@@ -124,3 +124,18 @@ func TestPace(t *testing.T) {
 		}
 	})
 }
+
+// The peer gets the same Flow, so this holds for the forecast at both nodes.
+func TestFlow_followsTheWorkersThatArePresent(t *testing.T) {
+	var p flowTracker
+	s := sample{at: time.Unix(1e9, 0)}
+	for _, cores := range []int{0, 1, 2, 8, 3, 0} {
+		s.workers = workerTotals{cores: cores, rate: 1000 * float64(cores)}
+		for range 20 {
+			p.tick(s, true)
+			wantNear(t, "iterations", p.flow().Iterations, s.workers.rate)
+			s.at = s.at.Add(time.Second)
+			s.iterations += uint64(s.workers.rate)
+		}
+	}
+}

@@ -59,7 +59,7 @@ func (q *Queue) Load() peersync.Load {
 	defer q.mu.Unlock()
 	l := peersync.Load{
 		Leased: int64(q.table.Leased()), Remaining: localCounts.Remaining, Storage: storage,
-		Rate: int64(f.Iterations), Done: int64(f.Completed * 1000), Arriving: int64(f.Arriving * 1000), Incoming: int64(min(f.Incoming, 1<<62)),
+		Rate: int64(min(f.Iterations, 1<<62)), Done: int64(f.Completed * 1000), Arriving: int64(f.Arriving * 1000), Incoming: int64(min(f.Incoming, 1<<62)),
 	}
 	if q.fleetState != nil {
 		l.Fleet = q.fleetState()

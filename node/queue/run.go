@@ -30,7 +30,7 @@ func (q *Queue) Run(ctx context.Context) error {
 			now := q.now()
 			if now.Sub(sampled) >= time.Second || now.Before(sampled) {
 				sampled = now
-				q.meter.tick(now, q.store.JobTable.CountsOf(q.node).Open > 0)
+				q.meter.tick(now, q.store.JobTable.CountsOf(q.node).Open > 0, q.sumWorkers())
 				err = q.loadLowerPriorities(ctx)
 			}
 			err = errors.Join(q.step(ctx, now), q.savePeerRelease(ctx), q.FollowPauses(ctx), err)

@@ -64,6 +64,18 @@ func (q *Queue) Stats(now time.Time) Stats {
 	return s
 }
 
+func (q *Queue) sumWorkers() (t workerTotals) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for key, k := range q.workers {
+		t.cores += max(k.worker.Cores, 1)
+		if q.table.LeasesOf(key) > 0 {
+			t.rate += k.worker.Rate
+		}
+	}
+	return t
+}
+
 // OldestWaiting returns when the oldest waiting job of this node was submitted, or the zero time if none waits. The
 // cost is linear in the jobs in memory.
 func (q *Queue) OldestWaiting(ctx context.Context) (time.Time, error) {

@@ -174,7 +174,7 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w queuePositio
 		addReason(e, "%s.", f.Text)
 	}
 	if st.Workers > 0 {
-		addReason(e, "%s connected. Higher priorities go first (this job has %d), then shorter jobs; no job waits forever.", jobs.Plural(st.Workers, hashWorkerNoun(st.AllKinds.Workers > 0)), v.Priority)
+		addReason(e, "%s connected. Higher priorities go first (this job has %d), then shorter jobs; no job waits forever.", jobs.Plural(st.Workers, "core"), v.Priority)
 	}
 	if f.Paused != "" && st.Workers > 0 {
 		addReason(e, "%s", pausedReason(f))

@@ -20,7 +20,7 @@ func TestExplainWait_namesMainObstacle(t *testing.T) {
 		want []string
 		wait float64
 	}{
-		"next":      {alive, queuePosition{isHome: true}, v, []string{"Next in the queue, waiting for a free worker.", "4 workers connected. Higher priorities go first (this job has 3)"}, 0},
+		"next":      {alive, queuePosition{isHome: true}, v, []string{"Next in the queue, waiting for a free worker.", "4 cores connected. Higher priorities go first (this job has 3)"}, 0},
 		"one ahead": {alive, queuePosition{isHome: true, Place: queue.Place{Ahead: 1, Work: 2e6}}, v, []string{"Queued behind 1 job.", "The jobs ahead have 2.00 M iterations left, about 2 s at 1.00 M/s."}, 2},
 		"growing": {api.Status{Workers: 4, Forecast: api.Forecast{State: "growing", Text: "9 jobs queued and growing by 2/s", RateIterations: 1e6}}, queuePosition{isHome: true, Place: queue.Place{Ahead: 1, Work: 2e6}}, v,
 			[]string{"about 2 s at 1.00 M/s.", "9 jobs queued and growing by 2/s."}, 2},

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -18,7 +19,6 @@ type forecastInput struct {
 	local, peer      queue.Flow    // local is measured by this node; peer is reported by the peer
 	longestRemaining float64       // remaining iterations of the longest job
 	jobRate          float64       // iterations per second of a single job, 0 if unknown
-	reportedRate     float64       // iterations per second, as reported by the busy workers
 	unreachableFor   time.Duration // how long the peer has been unreachable
 
 	hasProgramWorkers bool
@@ -40,13 +40,17 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	if p.Session != "down" || p.Node == "" || o.unreachableFor < partitionThreshold {
 		return f
 	}
-	wait := "all jobs of this node are on both disks"
+	wait := "All its jobs are on both disks"
 	if p.UnderReplicated > 0 {
-		wait = jobs.Plural(p.UnderReplicated, "job") + " may be on this disk only"
+		wait = "Up to " + jobs.Plural(p.UnderReplicated, "job") + " may be on its disk only"
+	}
+	accepts := "still accepts jobs"
+	if s.WriteProblem != "" {
+		accepts = "is read-only"
 	}
 	queue := f.Text + ". " + f.Reason
 	f.State = api.ForecastSplit
-	f.Text = fmt.Sprintf("%s unreachable for %s: new jobs are still accepted here, %s", p.Node, formatAge(o.unreachableFor), wait)
+	f.Text = fmt.Sprintf("Node %s has been unreachable for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, wait)
 	f.Reason = strings.TrimSpace(queue)
 	return f
 }
@@ -59,19 +63,19 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		RateCompleted: finiteRate(o.local.Completed + o.peer.Completed), RateArriving: finiteRate(o.local.Arriving + o.peer.Arriving),
 	}
 	speed := o.local.Iterations + o.peer.Iterations
-	measuredFor := max(o.local.Over, o.peer.Over)
-	if measuredFor < queue.MinMeasured && o.reportedRate+o.peer.Iterations > 0 {
-		speed = o.reportedRate + o.peer.Iterations // the measurement is too short yet
-	}
 	f.RateIterations = finiteRate(speed)
 	incoming := o.local.Incoming + o.peer.Incoming
 	open := s.Queued + s.Leased
-	queued := jobs.Plural(s.Queued, "job") + " queued"
+	job := "job"
+	if o.hasPrograms { // the totals on the same screen include them
+		job = "hash job"
+	}
+	queued := jobs.Plural(s.Queued, job) + " queued"
 	if s.Queued == 0 {
-		queued = jobs.Plural(s.Leased, "job") + " running"
+		queued = jobs.Plural(s.Leased, job) + " running"
 	}
 	worker := hashWorkerNoun(o.hasProgramWorkers)
-	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, worker))
+	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "core"))
 	switch {
 	case open == 0:
 		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms || o.hasProgramWorkers)
@@ -90,7 +94,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 			f.Text, f.Reason = queued+", and no "+worker+" is connected", noWorkerReason(s)
 		} else {
 			f.Text = fmt.Sprintf("%s, and no progress for %s", queued, formatAge(o.local.Idle))
-			f.Reason = jobs.Plural(s.Workers, worker) + " connected. " + stalledReason(s)
+			f.Reason = jobs.Plural(s.Workers, "core") + " connected. " + stalledReason(s)
 		}
 		if s.OldestQueuedAt != nil {
 			f.Reason = "The oldest has waited " + formatAge(s.Now.Sub(*s.OldestQueuedAt)) + ". " + f.Reason
@@ -138,12 +142,25 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		at := s.Now.Add(time.Duration(left * float64(time.Second))).UTC().Truncate(time.Second)
 		f.DoneAt = &at
 	}
-	f.Text = jobs.Plural(open, "job") + " left, about " + formatEstimate(left)
+	f.Text = jobs.Plural(open, job) + " left, about " + formatEstimate(left)
 	if left < 1 {
-		f.Text = jobs.Plural(open, "job") + " left, under 1 s"
+		f.Text = jobs.Plural(open, job) + " left, under 1 s"
 	}
 	f.Reason = reason + drainReason(s, left)
 	return f
+}
+
+// DescribeWorkers counts the workers of both nodes: "2 program workers, 4 cores for hash jobs". The two figures have no
+// sum, because one process may count in both, and a node knows only the cores of its peer's hash workers.
+func DescribeWorkers(s *api.Status) string {
+	var parts []string
+	if n := max(s.AllKinds.ProgramWorkers, s.AllKinds.Workers); n > 0 { // an earlier release has only Workers
+		parts = append(parts, jobs.Plural(n, "program worker"))
+	}
+	if s.Workers > 0 {
+		parts = append(parts, jobs.Plural(s.Workers, "core")+" for hash jobs")
+	}
+	return cmp.Or(strings.Join(parts, ", "), "no workers")
 }
 
 // hashWorkerNoun names the workers that Status.Workers counts. If there are also program workers, the noun must

@@ -87,7 +87,7 @@ func (u *limitUsage) isBottleneck() bool {
 // kind is not marked AtLimit.
 func (u *limitUsage) apply(k *api.KindStatus) {
 	k.AtLimit = k.Due() > k.Unserved && u.isBottleneck() && !isBlockedByOverdue(k)
-	if k.LeftSecs > 0 {
+	if k.LeftSecs > 0 && u.due > 0 {
 		k.LeftSecs = max(k.LeftSecs, u.MinSeconds(u.due, u.seconds))
 	}
 }

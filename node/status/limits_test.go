@@ -71,7 +71,7 @@ func TestExplain_fairKindCountsOnlyTheLabelAndEstimatesNoWait(t *testing.T) {
 func TestStatus_fairKindIsNotLimited(t *testing.T) {
 	f, _ := limited(t, jobs.KindLimit{Fair: true})
 	must(0, f.store.TaskTable.SortFair(t.Context()))
-	if st := f.status(); st.OldestQueuedAt == nil || st.Kinds[0].AtLimit || st.Kinds[0].Limit != nil {
-		t.Errorf("oldest %v, kinds %+v; want an old job and no limit", st.OldestQueuedAt, st.Kinds)
+	if st := f.status(); st.OldestQueuedAt == nil || st.Kinds[0].AtLimit || st.Kinds[0].Limit != nil || !st.Kinds[0].Fair {
+		t.Errorf("oldest %v, kinds %+v; want an old job, and a fair kind without a limit", st.OldestQueuedAt, st.Kinds)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -27,7 +28,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	if len(counts) == 0 {
 		return nil
 	}
-	late, err := r.findLateAttempts(ctx, counts)
+	estimates, err := r.estimates(ctx, counts)
 	if err != nil {
 		return err
 	}
@@ -37,15 +38,15 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	}
 	limited := sumByLimit(counts)
 	for _, c := range counts {
+		estimate := estimates[c.Kind]
 		k := api.KindStatus{
 			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
-			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing,
-			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: late[c.Kind].overdue, Limit: wire.LimitStatusOf(c.Limit),
+			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing, Fair: r.store.TaskTable.IsFair(c.Kind),
+			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: estimate.Overdue, Limit: wire.LimitStatusOf(c.Limit),
 		}
 		k.Demand = wire.Demand(k.Leased, k.Due(), pauses.Of(k.Kind) != nil, c.Limit)
-		k.LeftSecs = secondsLeft(&k)
-		if k.LeftSecs > 0 {
-			k.LeftSecs = max(k.LeftSecs, late[c.Kind].projected)
+		if !k.Growing && !isUnserved(&k) && !isBlockedByOverdue(&k) {
+			k.LeftSecs = estimate.SecondsLeft(k.Due(), k.Leased, k.Workers)
 		}
 		if c.Limit != nil {
 			limited[c.Limit.Kind].apply(&k)
@@ -57,44 +58,23 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	return nil
 }
 
-// lateAttempts describes the attempts that have run far longer than usual.
-type lateAttempts struct {
-	overdue   int64   // number of late attempts that report no progress
-	projected float64 // longest projected time left, in seconds, among those that do report progress
-}
-
-// findLateAttempts returns the late attempts of each kind.
-func (r *Reader) findLateAttempts(ctx context.Context, counts []jobs.KindCount) (map[string]lateAttempts, error) {
-	mean := map[string]float64{}
+// estimates returns the estimate of each kind.
+func (r *Reader) estimates(ctx context.Context, counts []jobs.KindCount) (map[string]*store.Estimate, error) {
+	byKind := map[string]*store.Estimate{}
 	for _, c := range counts {
-		if c.Leased > 0 && c.Seconds > 0 {
-			mean[c.Kind] = c.Seconds
-		}
+		byKind[c.Kind] = &store.Estimate{MeanSeconds: c.Seconds}
 	}
-	if len(mean) == 0 {
-		return nil, nil
+	if !slices.ContainsFunc(counts, func(c jobs.KindCount) bool { return c.Leased > 0 && c.Seconds > 0 }) {
+		return byKind, nil
 	}
 	running, err := r.store.Browser.RunningAttempts(ctx)
-	late, now := map[string]lateAttempts{}, r.cfg.Now()
+	now := r.cfg.Now()
 	for _, a := range running {
-		l := late[a.Kind]
-		if a.IsOverdue(now, mean[a.Kind]) {
-			l.overdue++
+		if e := byKind[a.Kind]; e != nil {
+			e.Add(a, now)
 		}
-		l.projected = max(l.projected, a.ProjectedSeconds(now, mean[a.Kind]))
-		late[a.Kind] = l
 	}
-	return late, err
-}
-
-// secondsLeft estimates the time until the due and running jobs of a kind have finished, ignoring any limit on the kind.
-// It returns 0 if there is no estimate.
-func secondsLeft(k *api.KindStatus) float64 {
-	slots := max(int64(k.Workers), k.Leased)
-	if slots == 0 || k.Growing || k.Unserved > 0 || isBlockedByOverdue(k) {
-		return 0
-	}
-	return k.RunSeconds * float64(k.Due()+k.Leased) / float64(slots)
+	return byKind, err
 }
 
 // isBlockedByOverdue reports whether the end of a kind's work depends on overdue jobs, which no estimate covers.
@@ -121,6 +101,7 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 	}
 	if r.cfg.ProgramWorkers != nil {
 		names := r.cfg.ProgramWorkers()
+		all.ProgramWorkers = len(names)
 		for _, w := range st.WorkerList {
 			delete(names, w.Name)
 		}

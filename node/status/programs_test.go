@@ -148,3 +148,27 @@ func TestExplain_givesTimeLeftBeforeEnforcedTimeout(t *testing.T) {
 	must(f.store.Leases.LeaseTask(t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false }))
 	f.expect(id, "The attempt fails in 10 min")
 }
+
+func TestStatus_timeLeftFallsWhileAJobRunsAndIgnoresIdleWorkers(t *testing.T) {
+	f := newFixture(t)
+	f.lease("idle")
+	f.order(jobs.Order{})
+	f.finish(f.lease("w"), "")
+	f.order(jobs.Order{})
+	f.lease("w")
+	for _, want := range []float64{4, 3, 2, 1} {
+		if got := f.status().Kinds[0].LeftSecs; got != want {
+			t.Errorf("%v s left, want %v", got, want)
+		}
+		f.now = f.now.Add(time.Second)
+	}
+}
+
+func TestDescribeWorkers_isTheSameAtBothNodes(t *testing.T) {
+	// Two workers with two cores each take both types of job. Only their own node knows that they are the same.
+	for _, others := range []int{0, 2} {
+		s := api.Status{Workers: 4, AllKinds: api.KindTotals{Workers: others, ProgramWorkers: 2}}
+		wantText(t, DescribeWorkers(&s), "2 program workers, 4 cores for hash jobs")
+	}
+	wantText(t, DescribeWorkers(&api.Status{}), "no workers")
+}

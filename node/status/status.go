@@ -344,11 +344,6 @@ func (r *Reader) forecastInput(now time.Time, q *queue.Stats, st *api.Status) fo
 	if st.Peer.Since != nil {
 		o.unreachableFor = now.Sub(*st.Peer.Since)
 	}
-	for _, w := range st.WorkerList {
-		if w.Leases > 0 {
-			o.reportedRate += w.Rate
-		}
-	}
 	return o
 }
 

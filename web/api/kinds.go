@@ -25,6 +25,7 @@ type KindStatus struct {
 	WorkerNames []string   `json:"worker_names,omitempty"` // may omit some of Workers
 	Limit       *KindLimit `json:"limit,omitempty"`
 	AtLimit     bool       `json:"at_limit,omitempty"` // Limit is holding back the due jobs, so more workers would not help
+	Fair        bool       `json:"fair,omitempty"`     // the labels of the kind's jobs take turns
 	Overdue     int64      `json:"overdue,omitempty"`  // the leased jobs that have run far longer than RunSeconds
 }
 
@@ -36,6 +37,8 @@ type KindTotals struct {
 	Jobs Totals `json:"jobs"`
 	// Workers counts the program workers not included in Status.Workers.
 	Workers int `json:"workers,omitempty"`
+	// ProgramWorkers counts the program workers of both nodes. It is 0 if the node runs an earlier release.
+	ProgramWorkers int `json:"program_workers,omitempty"`
 	// RateCompleted is in jobs per second, between the last two points of the history.
 	RateCompleted float64 `json:"rate_completed,omitempty"`
 	// Delayed counts the queued jobs that wait for their start, a retry, the end of a snooze or their group.

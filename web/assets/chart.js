@@ -1,6 +1,7 @@
 // Open jobs and workers over time, from the node's history.
 import { html, useState } from "./lib/preact-htm.js";
 import { clock, count, short } from "./format.js";
+import { state } from "./store.js";
 import { useData } from "./data.js";
 import { Card, Choice } from "./parts.js";
 
@@ -27,7 +28,7 @@ function Plot({ h }) {
       <svg viewBox="0 0 100 100" preserveAspectRatio="none"><path class="rule" d=${[0, 25, 50, 75, 100].map((y) => `M0 ${y}H100`).join("") + (i < last ? `M${x(i)} 0V100` : "")} />
         <path class="area" d=${`M0 100L${line}V100`} /><path class="depth" d=${"M" + line} />
         <path class="steps" d=${h.workers.map((n, i) => (i ? `H${x(i)}V` : "M0 ") + y(n, topWorkers)).join("")} /></svg></svg></div>
-    <p class="legend" aria-hidden="true"><span>${time(h.at[i])}</span><span><i class="key area"></i>open jobs ${count(open[i])}</span><span><i class="key steps"></i>workers ${count(h.workers[i])}</span></p>`;
+    <p class="legend" aria-hidden="true"><span>${time(h.at[i])}</span><span><i class="key area"></i>open jobs ${count(open[i])}</span><span><i class="key steps"></i>workers ${count(h.workers[i])}${state.status?.Workers > 0 && " (each core for hash jobs counts as one)"}</span></p>`;
 }
 
 export function Chart() {

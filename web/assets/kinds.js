@@ -52,7 +52,8 @@ function statusOf(k) {
   if (k.overdue && k.overdue >= t.leased) return [["▲", "warn"], "overdue"];
   if (t.queued + t.leased === (k.delayed ?? 0)) return k.retrying ? [["▲", "warn"], "retrying"] : [["○", "soft"], "idle"];
   if (isPrivate() && !k.workers.length) return [["○", "soft"], "waiting"];
-  return [["▶", "busy"], "active", k.left_seconds >= 5 && about(k.left_seconds) + " left"];
+  const left = (state.status?.kinds?.find(({ kind }) => kind === k.kind) ?? k).left_seconds; // the headline's figure; a client's status has no kinds
+  return [["▶", "busy"], "active", left >= 5 && about(left) + " left"];
 }
 
 export function KindStatus({ k }) {
@@ -115,7 +116,7 @@ export function KindList({ list, error, most }) {
 
 export function Offers({ kinds }) {
   const workers = [...new Set(kinds.flatMap((k) => k.workers))].sort();
-  const unlisted = (state.status?.all_kinds?.workers ?? 0) - workers.length;
+  const unlisted = (state.status?.all_kinds?.program_workers ?? 0) - workers.length;
   return (workers.length > 0 || unlisted > 0) && !isPrivate() && html`<${Card} id="offers" title="Program workers">${workers.length > 0 && html`<${Scroll} label="Table of workers and kinds" tall>
     <table class="wrap"><caption class="hidden">Workers and their kinds</caption><thead><tr><th scope="col">Worker</th><th scope="col">Kinds</th></tr></thead>
       <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${abridgeList(kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind), 6)}</td></tr>`)}</tbody></table><//>`}

@@ -9,15 +9,13 @@ import { Offers } from "./kinds.js";
 /** The number of instances. Clients get counts but no list. */
 export const instanceCount = (f) => f.instances.length || f.running + f.booting;
 
-/** The number of workers of both nodes, as in the chart and in "workmanager status". */
-export const workerCount = (s) => s.Workers + (s.all_kinds?.workers ?? 0);
-
 /** Reports whether the nodes have hash workers, or hash jobs that need some. */
 const usesHashWorkers = (s) => s.Workers + s.queued + s.leased > 0;
 
+/** Counts the workers of both nodes, as "workmanager status" does. */
 export function describeWorkers(s) {
-  const all = workerCount(s), others = all - s.Workers;
-  return plural(all, "worker") + (s.Workers && others ? `: ${plural(s.Workers, "hash worker")} (one per core) and ${count(others)} more for program jobs.` : ".");
+  const programs = s.all_kinds?.program_workers;
+  return [programs && plural(programs, "program worker"), s.Workers && plural(s.Workers, "core") + " for hash jobs"].filter(Boolean).join(", ") || "no workers";
 }
 
 // ---- the two nodes ---------------------------------------------------------
@@ -72,8 +70,8 @@ export function Nodes({ s }) {
   const skew = Math.abs(p.clock_skew_seconds);
   const lag = p.lag_seconds >= 20 ? "over 20 s" : p.lag_seconds > 0 ? about(p.lag_seconds) + " old" : "";
   const hashRows = [
-    ["Hash jobs queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
-    ["Hash workers", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
+    ["Hash jobs queued, running", `${count(s.queued)}, ${count(s.leased)}`, "shared"],
+    ["Cores for hash jobs", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
   ];
   const rows = [
     ["State", mark(nodeState(s)), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
@@ -103,7 +101,7 @@ export function Nodes({ s }) {
 
 export function Workers({ s }) {
   const list = s.workers_list ?? [], here = s.Workers - s.peer.workers;
-  return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${count(here)} at this node, one per core</span>`}>
+  return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${plural(here, "core")} at this node</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
         <caption class="hidden">Connected workers with their running jobs and rates</caption>
@@ -116,7 +114,7 @@ export function Workers({ s }) {
         })}</tbody>
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
-    : here ? html`<p class="live">${plural(here, "hash worker")} connected here. Only operators can see the list.</p>`
+    : here ? html`<p class="live">${plural(here, "core")} connected here. Only operators can see the list.</p>`
     : html`<p class="empty">No hash worker is connected to this node. ${s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
@@ -237,7 +235,7 @@ export function Decisions({ s }) {
 }
 
 function AllWorkers({ s, kinds }) {
-  if (workerCount(s) === 0 && !usesHashWorkers(s)) {
+  if (!s.all_kinds?.program_workers && !usesHashWorkers(s)) {
     return html`<${Card} id="workers" title="Workers"><p class="empty">No worker is connected. <a href="docs/workers">How to start one</a></p><//>`;
   }
   return html`<div class="column"><${Offers} kinds=${kinds} />${usesHashWorkers(s) && html`<${Workers} s=${s} />`}</div>`;

@@ -8,7 +8,7 @@ import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
 import { describeRetrying, hasNoWorker, KindList, useKinds } from "./kinds.js";
-import { describeWorkers, instanceCount, perHour, session, workerCount } from "./machines.js";
+import { describeWorkers, instanceCount, perHour, session } from "./machines.js";
 import { Card, Problem, text, Tile } from "./parts.js";
 import { Runs } from "./runs.js";
 import { Schedules } from "./schedules.js";
@@ -165,7 +165,7 @@ function Tiles({ s, t, oldest, list }) {
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, Math.min(delayed, t.queued)) : "none")}
-    ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : plural(workerCount(s), "worker"))}
+    ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : describeWorkers(s))}
     ${hasPrograms && tile("Retrying", jobsURL({ state: "retrying" }), count(retrying), retrying ? "▲ see why" : "none", retrying)}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || describeRetention(s))}
@@ -176,7 +176,7 @@ function Tiles({ s, t, oldest, list }) {
 function Summary({ s }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">All machines</a>`}><p class="live">
-    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && describeWorkers(s)}${f.kind !== "none" && ` The fleet runs ${count(f.running)} of at most ${plural(f.max, "instance")}.`}</p><//>`;
+    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && `Connected: ${describeWorkers(s)}.`}${f.kind !== "none" && ` The fleet runs ${count(f.running)} of at most ${plural(f.max, "instance")}.`}</p><//>`;
 }
 
 const chart = html`<${Chart} />`; // reusing the element stops each snapshot from re-rendering the chart

@@ -61,8 +61,8 @@ func TestStatus_of_a_client(t *testing.T) {
 				line = l
 			}
 		}
-		if f := strings.Fields(line); len(f) < 5 || f[4] != "2" {
-			t.Errorf("%s: %q, want 2 workers at node a", name, line)
+		if f := strings.Fields(line); len(f) < 5 || f[2] != "2" {
+			t.Errorf("%s: %q, want 2 cores at node a", name, line)
 		}
 		if has := strings.Contains(out.String(), "KERNEL"); has != (name == "operator") {
 			t.Errorf("%s: a table of workers: %t", name, has)

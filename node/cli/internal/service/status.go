@@ -205,24 +205,28 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 		cache = fmt.Sprintf("%s/%s", display.Number(float64(s.Cache.Entries)), display.Number(float64(s.Cache.Max)))
 	}
 	peer := s.Peer
-	here := s.Workers - peer.Workers // the hash workers of this node
-	all := s.AllJobs()               // program jobs are not split by node, so they are all counted in this node's table row
-	nodes := [][]any{{s.Node, nodeState(s), all.Queued - peer.Waiting, all.Leased - peer.Leased, s.AllWorkers() - peer.Workers, all.Completed, all.Failed, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
+	here := s.Workers - peer.Workers // the cores of this node's hash workers
+	all := s.AllJobs()               // both nodes have every job, so jobs are not listed by node
+	totals := [][]any{{all.Queued, all.Leased, all.Completed, all.Failed, all.Cancelled, status.DescribeWorkers(&s)}}
+	if err := term.PrintTable(stdout, []string{"QUEUED", "LEASED", "COMPLETED", "FAILED", "CANCELLED", "WORKERS"}, totals); err != nil {
+		return err
+	}
+	nodes := [][]any{{s.Node, nodeState(s), here, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
 		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, display.Duration(s.Now.Sub(s.StartedAt)), display.Version(s.Version, s.Release)}}
 	if peer.Session != api.SessionNone {
-		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), peer.Waiting, peer.Leased, peer.Workers})
+		var cores any = "unknown"
+		if peer.Heard {
+			cores = peer.Workers
+		}
+		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), cores})
 	}
 	err := term.PrintTable(stdout,
-		[]string{"NODE", "STATE", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "STORE", "DISK FREE", "CACHE", "UP", "VERSION"}, nodes)
+		[]string{"NODE", "STATE", "HASH CORES", "STORE", "DISK FREE", "CACHE", "UP", "VERSION"}, nodes)
 	if err != nil {
 		return err
 	}
 	if since := s.HistorySince; since != nil {
 		fmt.Fprintf(stdout, "The history reaches back %s, to %s.\n", display.Duration(max(s.Now.Sub(*since), 0)), since.Local().Format(time.DateTime))
-	}
-	if s.Workers > 0 && s.AllKinds.Workers > 0 {
-		fmt.Fprintf(stdout, "%s: %s (one per core) and %s more for program jobs.\n",
-			jobs.Plural(s.AllWorkers(), "worker"), jobs.Plural(s.Workers, "hash worker"), jobs.Commas(int64(s.AllKinds.Workers)))
 	}
 	if peer.Session != api.SessionNone {
 		if err := printPeer(stdout, s); err != nil {
@@ -362,14 +366,14 @@ func formatEndTime(now, at time.Time) string {
 }
 
 // kindTable returns the KIND table of "status". It has the column DELAYED only if some kind has delayed jobs, and
-// LIMIT only if some kind has a limit. Delayed jobs are also counted in QUEUED.
+// LIMIT only if some kind has a limit or is fair. Delayed jobs are also counted in QUEUED.
 func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
 	head = []string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
 	hasDelayed := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Delayed > 0 })
 	if hasDelayed {
 		head = append(head, "DELAYED")
 	}
-	hasLimit := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Limit != nil })
+	hasLimit := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Limit != nil || k.Fair })
 	if hasLimit {
 		head = append(head, "LIMIT")
 	}
@@ -383,7 +387,11 @@ func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
 			row = append(row, k.Delayed)
 		}
 		if hasLimit {
-			row = append(row, cmp.Or(status.DescribeLimit(k.Limit), "-"))
+			limit := status.DescribeLimit(k.Limit)
+			if k.Fair {
+				limit = strings.TrimPrefix(limit+", fair", ", ")
+			}
+			row = append(row, cmp.Or(limit, "-"))
 		}
 		rows = append(rows, row)
 	}

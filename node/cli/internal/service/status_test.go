@@ -105,32 +105,35 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		want   []string
 		not    string
 	}{
-		"sync": {nil, []string{"a healthy 20 4 2 9", "b healthy 10 1 1", "b sync 12s 0 0s 0 complete not yet in step"}, "down"},
+		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a healthy 2 ", "b healthy 1 ", "b sync 12s 0 0s 0 complete not yet in step"}, "down"},
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
-		}, []string{"Node b has been down for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet unknown"}, "healthy 10"},
+		}, []string{"Node b has been down for 12 s; up to 3 jobs", "b gone unknown", "b down 12s 3 1.5s 0 complete not yet unknown"}, "b healthy"},
+		"fair": {func(s *api.Status) {
+			s.Kinds = []api.KindStatus{{Kind: "x", Fair: true}, {Kind: "y", Fair: true, Limit: &api.KindLimit{Concurrency: 2}}}
+		}, []string{"LIMIT x 0 0 0 0 0 - fair y", "2 at once, fair"}, ""},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
 		"compared": {func(s *api.Status) {
 			at := s.Now.Add(-3 * time.Minute)
 			s.Peer.Compare = api.CompareStatus{At: &at, Running: true}
 		}, []string{"complete 3m00s ago in step"}, "not yet"},
-		"current": {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a healthy 20"}, "leases no jobs"},
+		"current": {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a healthy 2 "}, "leases no jobs"},
 		"behind": {func(s *api.Status) {
 			s.State, s.Peer.Stale = api.NodeBehind, "it is catching up"
 			s.Peer.Complete, s.Peer.Behind = false, 7
-		}, []string{"a behind 20", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a healthy"},
+		}, []string{"a behind 2 ", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a healthy"},
 		"behind and full": {func(s *api.Status) {
 			s.State, s.Peer.Stale, s.Writable = api.NodeBehind, "its disk is full", false
 			s.Peer.Behind, s.Peer.BehindSeconds = 7, 5
-		}, []string{"a read only, behind 20", "Its disk is full."}, "still copying"},
+		}, []string{"a read only, behind 2 ", "Its disk is full."}, "still copying"},
 		"behind an unknown peer": {func(s *api.Status) {
 			s.State, s.Peer = api.NodeBehind, api.PeerStatus{Session: "down", Stale: "it has just started"}
-		}, []string{"a behind 30", "until it has caught up with the peer."}, "a healthy"},
-		"cut off":   {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 20"}, "leases no jobs"},
+		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a healthy"},
+		"cut off":   {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
 		"comparing": {func(s *api.Status) { s.Peer.Compare.Running = true }, []string{"complete running in step"}, "not yet"},
-		"alone":     {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"a healthy 30 5 2 9"}, "PEER"},
+		"alone":     {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := show(pairStatus(row.change))
@@ -160,7 +163,7 @@ func TestDescribeClientLimit(t *testing.T) {
 	}
 }
 
-func TestStatus_nodeRowIncludesPrograms(t *testing.T) {
+func TestStatus_totalsIncludePrograms(t *testing.T) {
 	t.Parallel()
 	s := api.Status{Node: "a", Writable: true, Queued: 1, Leased: 2, Workers: 3, Completed: 4, Failed: 5, Peer: api.PeerStatus{Session: api.SessionNone},
 		AllKinds: api.KindTotals{Jobs: api.Totals{Queued: 10, Leased: 20, Completed: 40, Failed: 50}, Workers: 30}}
@@ -168,7 +171,7 @@ func TestStatus_nodeRowIncludesPrograms(t *testing.T) {
 	if err := printStatus(&out, term.FormatTable, s, statusDetails{}); err != nil {
 		t.Fatal(err)
 	}
-	if want := "a healthy 11 22 33 44 55 "; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+	if want := "11 22 44 55 0 30 program workers, 3 cores"; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 		t.Errorf("no row %q in\n%s", want, out.String())
 	}
 }
@@ -180,7 +183,7 @@ func TestPrintStatus_explainsTheWorkerCountAndListsMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(out.String()), " ")
-	for _, want := range []string{"4 workers: 3 hash workers (one per core) and 1 more for program jobs.", "MACHINE SLOTS RUN big", "8 nap"} {
+	for _, want := range []string{"1 program worker, 3 cores for hash jobs", "MACHINE SLOTS RUN big", "8 nap"} {
 		if !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
 			t.Errorf("the status lacks %q or has an escape:\n%s", want, &out)
 		}

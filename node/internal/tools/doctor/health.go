@@ -57,7 +57,7 @@ func CheckHealth(s api.Status, maxQueueAge, maxLag time.Duration, nodes int) Hea
 	}
 	addIf(&critical, s.Peer.Compare.Alarms > 0, "%s damaged", jobs.Plural(s.Peer.Compare.Alarms, "row"))
 	addIf(&critical, status.BlobAlarm(&s) != "", "%s", status.BlobAlarm(&s))
-	addIf(&critical, open > 0 && s.Workers == 0, "%s and no worker", jobs.Plural(open, "job"))
+	addIf(&critical, open > 0 && s.Workers == 0, "%s and no hash worker", jobs.Plural(open, "hash job"))
 	addIf(&critical, up < nodes, "only %d of %d nodes is up", up, nodes)
 	if c := s.Certificate; c != nil {
 		left := min(c.DaysLeft, c.CADaysLeft)
@@ -106,7 +106,7 @@ func CheckHealth(s api.Status, maxQueueAge, maxLag time.Duration, nodes int) Hea
 	if n := s.AllKinds.Delayed; n > 0 {
 		queued += " (" + jobs.Commas(n) + " delayed)"
 	}
-	figures := fmt.Sprintf("node %s, %s, %d leased, %s", s.Node, queued, all.Leased, jobs.Plural(s.AllWorkers(), "worker"))
+	figures := fmt.Sprintf("node %s, %s, %d leased, %s", s.Node, queued, all.Leased, status.DescribeWorkers(&s))
 	return Health{State: healthStates[code], Code: code, Problems: problems, Summary: strings.Join(append(problems, figures), "; ")}
 }
 

@@ -17,12 +17,12 @@ func TestCheckHealth(t *testing.T) {
 		code   int
 		want   string
 	}{
-		"healthy":           {func(*api.Status) {}, 2, HealthOK, "node a, 3 jobs queued, 0 leased, 2 workers"},
+		"healthy":           {func(*api.Status) {}, 2, HealthOK, "node a, 3 jobs queued, 0 leased, 2 cores for hash jobs"},
 		"alone_by_choice":   {func(s *api.Status) { s.Peer = api.PeerStatus{Session: "none"} }, 1, HealthOK, ""},
 		"disk_full":         {func(s *api.Status) { s.Writable, s.WriteProblem = false, "the disk is full" }, 1, HealthCritical, "new jobs are refused: the disk is full"},
 		"alarm":             {func(s *api.Status) { s.Alarms = 1 }, 1, HealthCritical, "1 conflicting value detected"},
 		"damaged":           {func(s *api.Status) { s.Peer.Compare.Alarms = 2 }, 1, HealthCritical, "2 rows damaged"},
-		"no_worker":         {func(s *api.Status) { s.Workers = 0 }, 1, HealthCritical, "3 jobs and no worker"},
+		"no_worker":         {func(s *api.Status) { s.Workers = 0 }, 1, HealthCritical, "3 hash jobs and no hash worker"},
 		"no_worker_no_work": {func(s *api.Status) { s.Workers, s.Queued = 0, 0 }, 1, HealthOK, ""},
 		"peer_down":         {func(s *api.Status) { s.Peer = api.PeerStatus{Session: "down"} }, 1, HealthWarning, "no peer has ever connected"},
 		"peer_refills": {func(s *api.Status) { s.Peer.PeerComplete, s.Peer.UnderReplicated = false, 98_000 }, 2, HealthWarning,
