@@ -164,7 +164,7 @@ func (s *Scheduler) unlistedWorkers(now time.Time) []Worker {
 	return out
 }
 
-// unlistedMachine returns what is known of an unlisted worker's machine.
+// unlistedMachine returns a placeholder for an unlisted worker's machine.
 func (s *Scheduler) unlistedMachine(now time.Time, w Worker) *machine {
 	m := &machine{Instance: Instance{ID: w.Instance, State: Running, Slot: -1, Gen: -1}, worker: &w}
 	if slices.Contains(s.orders.Drain, m.ID) || slices.Contains(s.peer.orders.Drain, m.ID) {
