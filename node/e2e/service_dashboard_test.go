@@ -95,7 +95,7 @@ func TestDashboard_pages(t *testing.T) {
 		id := b.submit(inputFile(t, "late.bin", "late"), "900_000_000_000_000")
 		b.until(30*time.Second, row(id), "queued", "ahead")
 		b.press("Explain job " + id)
-		b.until(30*time.Second, row(id), "Queued behind", "workers connected")
+		b.until(30*time.Second, row(id), "Queued behind", "cores connected")
 		b.press("Cancel job " + id)
 		if q := b.until(10*time.Second, "dialog[open]", "Cancel job "+id); !strings.Contains(q, "900,000,000,000,000") {
 			t.Errorf("the question does not say what would be lost: %s", q)
