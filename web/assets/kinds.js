@@ -35,7 +35,9 @@ export function useKinds(interval) {
   const omitted = (list.more && state.status?.kinds || []).filter((k) => !listed.has(k.kind))
     .map((k) => ({ ...k, totals: k, workers: k.worker_names ?? [], run_seconds: [], paused: pauseOf(k.kind) ?? pauseOf() }))
     .filter((k) => measures.some((measure) => measure(k)));
-  const kinds = [...list.kinds, ...selectKinds(omitted, limit)];
+  // The counts come from the same snapshot as the headline and the tiles, if it has them.
+  const snapshot = new Map(state.status?.kinds?.map((k) => [k.kind, { totals: k, delayed: k.delayed }]));
+  const kinds = [...list.kinds.map((k) => ({ ...k, ...snapshot.get(k.kind) })), ...selectKinds(omitted, limit)];
   return [{ ...list, kinds: kinds.sort(byAttention) }, error];
 }
 
