@@ -1,0 +1,208 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest"
+	"workmanager/web/api"
+)
+
+// readmePair is a shell that runs the README's example of a pair, a few lines at a time.
+type readmePair struct {
+	t     *testing.T
+	dir   string // the working directory of the shell, the nodes and the workers
+	shell *process
+	stdin io.WriteCloser
+	lines []string // not yet run
+	a, b  *node
+}
+
+// newReadmePair gives the example free ports and shorter jobs. The built binary stands in for "go build".
+func newReadmePair(t *testing.T) *readmePair {
+	t.Helper()
+	p := &readmePair{t: t, dir: t.TempDir()}
+	if err := errors.Join(
+		os.Symlink(repoPath(t, "web"), filepath.Join(p.dir, "web")),
+		os.Symlink(binary, filepath.Join(p.dir, "workmanager")),
+	); err != nil {
+		t.Fatal(err)
+	}
+	addrA, addrB := jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)
+	changes := strings.NewReplacer(
+		"127.0.0.1:5001", addrA, "127.0.0.1:7951", jobstest.ReserveAddr(t),
+		"127.0.0.1:5002", addrB, "127.0.0.1:7952", jobstest.ReserveAddr(t),
+		"go build .", "true", "--iterations 10M", "--iterations 100000",
+	)
+	for _, m := range block.FindAllStringSubmatch(pageText(t, "../../README.md"), -1) {
+		if strings.Contains(m[3], "--fleet process") {
+			p.lines = slices.Collect(strings.Lines(changes.Replace(m[3])))
+		}
+	}
+	t.Cleanup(func() {
+		for pid := range p.processes() {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
+		}
+	})
+	p.shell = launchBy(t, func(cmd *exec.Cmd) (err error) {
+		cmd.Dir = p.dir
+		cmd.WaitDelay = time.Second // after a failure, the nodes keep the shell's stdout open
+		if p.stdin, err = cmd.StdinPipe(); err != nil {
+			return err
+		}
+		return startHere(cmd)
+	}, "shell", "env", "TMPDIR="+p.dir, "bash", "-e")
+	p.a = &node{process: p.shell, addr: addrA, http: &http.Client{}}
+	p.b = &node{process: p.shell, addr: addrB, http: &http.Client{}}
+	return p
+}
+
+// runThrough runs the lines up to and including the next one that contains text.
+func (p *readmePair) runThrough(text string) {
+	p.t.Helper()
+	n := 1 + slices.IndexFunc(p.lines, func(line string) bool { return strings.Contains(line, text) })
+	if n == 0 {
+		p.t.Fatalf("no line has %q: %q", text, p.lines)
+	}
+	marker := "finished " + text
+	fmt.Fprintf(p.stdin, "%secho %s\n", strings.Join(p.lines[:n], ""), shellWord(marker))
+	p.lines = p.lines[n:]
+	poll(p.t, upTimeout, marker, func() string {
+		if !p.shell.running() {
+			p.t.Fatalf("the shell exited before it had %s", marker)
+		}
+		if out := p.shell.out.String(); !strings.Contains(out, marker) {
+			return "stdout: " + out
+		}
+		return ""
+	})
+}
+
+// processes returns the arguments of the example's live processes, by PID.
+func (p *readmePair) processes() map[int][]string {
+	found := map[int][]string{}
+	dir, _ := filepath.EvalSymlinks(p.dir)    // it exists
+	procs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
+	for _, proc := range procs {
+		if cwd, err := os.Readlink(proc + "/cwd"); err != nil || cwd != dir {
+			continue
+		}
+		pid, _ := strconv.Atoi(filepath.Base(proc))
+		if line, err := os.ReadFile(proc + "/cmdline"); err == nil {
+			found[pid] = strings.Split(string(line), "\x00")
+		}
+	}
+	return found
+}
+
+// workers returns the names of the worker processes.
+func (p *readmePair) workers() (names []string) {
+	for _, args := range p.processes() {
+		if slices.Contains(args, "worker") {
+			names = append(names, args[slices.Index(args, "--name")+1])
+		}
+	}
+	return names
+}
+
+func (p *readmePair) fleet(n *node) (f api.FleetStatus) {
+	p.t.Helper()
+	decode(p.t, n.must(http.StatusOK, "GET", "/v1/fleet", nil), &f)
+	return f
+}
+
+// screen returns what a command prints on a terminal.
+func (p *readmePair) screen(n *node, args ...string) string {
+	p.t.Helper()
+	return command(p.t, append(args, "-o", "table", "--node", n.url(""))...).out.String()
+}
+
+// awaitScreen waits until the output of a command matches every pattern.
+func (p *readmePair) awaitScreen(n *node, line string, patterns ...string) {
+	p.t.Helper()
+	pollSlowly(p.t, upTimeout, line+" at "+n.addr, func() string {
+		out := p.screen(n, strings.Fields(line)...)
+		for _, pattern := range patterns {
+			if !regexp.MustCompile(pattern).MatchString(out) {
+				return fmt.Sprintf("no match for %q in\n%s", pattern, out)
+			}
+		}
+		return ""
+	})
+}
+
+// awaitBusyScreens waits until n shows these numbers of jobs, and the two worker processes with every lane in use.
+func (p *readmePair) awaitBusyScreens(n *node, open, completed int) {
+	p.t.Helper()
+	p.awaitScreen(n, "fleet ls", `^2 running, [1-9]\d* wanted, limit 2 workers`, `(?s) working .* working `)
+	workers := p.workers()
+	if len(workers) != 2 {
+		p.t.Fatalf("the worker processes are %v, want 2", workers)
+	}
+	lanes := p.fleet(n).Instances[0].Lanes
+	for _, name := range workers {
+		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +\w.* %d/%[2]d `, name, lanes))
+	}
+	p.awaitScreen(n, "fleet explain --limit 1", `hold at 2: the backlog.* needs [1-9]`)
+	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-2*lanes, 2*lanes, completed))
+}
+
+// TestDocs_readmePair runs the README's example of a pair. Between its lines, it compares the screens of both nodes
+// with the jobs that were submitted and the processes that exist.
+func TestDocs_readmePair(t *testing.T) {
+	heavy(t)
+	need(t, false, "bash")
+	p := newReadmePair(t)
+	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
+	p.runThrough(" enqueue ")
+
+	// These jobs never finish, so the counts are stable on a machine of any speed.
+	endless := make([]string, 40)
+	for i := range endless {
+		endless[i] = p.a.enqueue(strconv.Itoa(i), 1e11)
+	}
+	p.runThrough("working")
+	p.awaitBusyScreens(p.a, len(endless), len(files))
+	p.awaitBusyScreens(p.b, len(endless), len(files))
+
+	p.runThrough("kill -9")
+	p.awaitScreen(p.b, "status", `Node a has been unreachable`)
+	pollSlowly(t, upTimeout, "node b scales the fleet", func() string {
+		if last := p.fleet(p.b).Decisions[0]; !last.Leader {
+			return "its last decision is: " + last.Why
+		}
+		return ""
+	})
+	p.awaitBusyScreens(p.b, len(endless), len(files))
+
+	p.screen(p.b, append([]string{"job", "cancel"}, endless...)...)
+	p.runThrough("job wait")
+	pulled := string(p.b.must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil).body)
+	for _, file := range files {
+		if !strings.Contains(pulled, chain(pageText(t, file), 100000)) {
+			t.Errorf("node b lacks the result for %s", file)
+		}
+	}
+	p.awaitScreen(p.b, "status", fmt.Sprintf(`WORKERS\n *0 +0 +%d +0 +%d `, len(files), len(endless)))
+
+	p.runThrough("kill $b")
+	if workers := p.workers(); len(workers)+len(p.lines) > 0 {
+		t.Errorf("at the end, the workers %v and the lines %q are left", workers, p.lines)
+	}
+	fmt.Fprintln(p.stdin, "wait $b; exit")
+	if code := p.shell.wait(downTimeout); code != 0 {
+		t.Errorf("node b exited with code %d", code)
+	}
+}
