@@ -126,7 +126,7 @@ func (p *readmePair) fleet(n *node) (f api.FleetStatus) {
 // screen returns what a command prints on a terminal.
 func (p *readmePair) screen(n *node, args ...string) string {
 	p.t.Helper()
-	return command(p.t, append(args, "-o", "table", "--node", n.url(""))...).out.String()
+	return (&fleetNode{node: n}).cli(append(args, "-o", "table")...)
 }
 
 // awaitScreen waits until the output of a command matches every pattern.
