@@ -17,7 +17,7 @@ func IsStandard(name string) bool {
 }
 
 // StandardVCPUs returns the vCPUs that an instance of the type takes from a standard quota. It
-// returns 0 for other families, and if the name does not imply a size. scripts/quota.sh has the same rule.
+// returns 0 for other families, and if the name does not imply a size. scripts/setup/quota.sh has the same rule.
 func StandardVCPUs(name string) int {
 	if !IsStandard(name) {
 		return 0

@@ -18,7 +18,7 @@ func TestStandardVCPUs_agreesWithSetup(t *testing.T) {
 		if got := ec2.StandardVCPUs(name); got != want {
 			t.Errorf("StandardVCPUs(%s) = %d, want %d", name, got, want)
 		}
-		out, err := exec.CommandContext(t.Context(), "sh", "-c", `. ../scripts/quota.sh; vcpus "$0"`, name).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", `. ../scripts/setup/quota.sh; vcpus "$0"`, name).CombinedOutput()
 		if err != nil || strings.TrimSpace(string(out)) != strconv.Itoa(want) {
 			t.Errorf("quota.sh: vcpus %s = %q, %v, want %d", name, out, err, want)
 		}

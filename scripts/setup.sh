@@ -9,32 +9,32 @@ set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
 . "$here/lib.sh"
-# shellcheck source=scripts/quota.sh
-. "$here/quota.sh"
-# shellcheck source=scripts/settings.sh
-. "$here/settings.sh"
-# shellcheck source=scripts/network.sh
-. "$here/network.sh"
-# shellcheck source=scripts/nodes.sh
-. "$here/nodes.sh"
-# shellcheck source=scripts/flags.sh
-. "$here/flags.sh"
-# shellcheck source=scripts/preflight.sh
-. "$here/preflight.sh"
-# shellcheck source=scripts/zones.sh
-. "$here/zones.sh"
-# shellcheck source=scripts/plan.sh
-. "$here/plan.sh"
-# shellcheck source=scripts/binaries.sh
-. "$here/binaries.sh"
-# shellcheck source=scripts/groups.sh
-. "$here/groups.sh"
-# shellcheck source=scripts/role.sh
-. "$here/role.sh"
-# shellcheck source=scripts/instances.sh
-. "$here/instances.sh"
-# shellcheck source=scripts/addresses.sh
-. "$here/addresses.sh"
+# shellcheck source=scripts/setup/quota.sh
+. "$here/setup/quota.sh"
+# shellcheck source=scripts/setup/settings.sh
+. "$here/setup/settings.sh"
+# shellcheck source=scripts/setup/network.sh
+. "$here/setup/network.sh"
+# shellcheck source=scripts/setup/nodes.sh
+. "$here/setup/nodes.sh"
+# shellcheck source=scripts/setup/flags.sh
+. "$here/setup/flags.sh"
+# shellcheck source=scripts/setup/preflight.sh
+. "$here/setup/preflight.sh"
+# shellcheck source=scripts/setup/zones.sh
+. "$here/setup/zones.sh"
+# shellcheck source=scripts/setup/plan.sh
+. "$here/setup/plan.sh"
+# shellcheck source=scripts/setup/binaries.sh
+. "$here/setup/binaries.sh"
+# shellcheck source=scripts/setup/groups.sh
+. "$here/setup/groups.sh"
+# shellcheck source=scripts/setup/role.sh
+. "$here/setup/role.sh"
+# shellcheck source=scripts/setup/instances.sh
+. "$here/setup/instances.sh"
+# shellcheck source=scripts/setup/addresses.sh
+. "$here/setup/addresses.sh"
 
 api=5000
 gossip=7946

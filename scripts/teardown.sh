@@ -4,8 +4,8 @@ set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
 . "$here/lib.sh"
-# shellcheck source=scripts/groups.sh
-. "$here/groups.sh"
+# shellcheck source=scripts/setup/groups.sh
+. "$here/setup/groups.sh"
 
 usage() {
 	cat <<'USAGE'

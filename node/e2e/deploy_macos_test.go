@@ -85,7 +85,11 @@ func deployScripts(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return name == "lint.sh" })
+	parts, err := fs.Glob(os.DirFS("../../scripts"), "setup/*.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.DeleteFunc(slices.Concat(names, parts), func(name string) bool { return name == "lint.sh" })
 }
 
 func TestDeploy_scriptsRunOnMacOS(t *testing.T) {
