@@ -40,17 +40,15 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	if p.Session != "down" || p.Node == "" || o.unreachableFor < partitionThreshold {
 		return f
 	}
-	wait := "All its jobs are on both disks"
-	if p.UnderReplicated > 0 {
-		wait = "Up to " + jobs.Plural(p.UnderReplicated, "job") + " may be on its disk only"
-	}
+	copies := describeCopies(p)
+	copies = strings.ToUpper(copies[:1]) + copies[1:]
 	accepts := "still accepts jobs"
 	if s.WriteProblem != "" {
 		accepts = "is read-only"
 	}
 	queue := f.Text + ". " + f.Reason
 	f.State = api.ForecastSplit
-	f.Text = fmt.Sprintf("Node %s has been unreachable for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, wait)
+	f.Text = fmt.Sprintf("Node %s has been unreachable for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, copies)
 	f.Reason = strings.TrimSpace(queue)
 	return f
 }

@@ -29,10 +29,7 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	name := PeerName(p)
-	copies := "all jobs of this node are on both disks"
-	if n := p.UnderReplicated + p.PeerArriving; n > 0 {
-		copies = "up to " + jobs.Plural(n, "job") + " may be on this node's disk only"
-	}
+	copies := describeCopies(p)
 	lagging := func(rows int64, complete bool, seconds float64) bool {
 		return rows > 0 && (!complete || time.Duration(seconds*float64(time.Second)) > inFlight)
 	}
@@ -71,6 +68,14 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 		add("this node is still copying jobs from %s: up to %s left", name, jobs.Plural(p.Behind, "row"))
 	}
 	return out
+}
+
+// describeCopies reports how many of this node's jobs the peer may lack.
+func describeCopies(p *api.PeerStatus) string {
+	if n := p.UnderReplicated + p.PeerArriving; n > 0 {
+		return "up to " + jobs.Plural(n, "job") + " may be on this node's disk only"
+	}
+	return "all jobs of this node are on both disks"
 }
 
 // PeerName returns "node NAME", or "the peer" until the name is known.

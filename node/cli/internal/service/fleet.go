@@ -96,7 +96,7 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if i.Slot < 0 {
 			slot = "unknown"
 		}
-		if i.Type == "" { // known only from its worker's reports
+		if fleet.Kind == node.FleetProcess || i.Type == "" { // an instance without a type is known only from its worker's reports
 			market = ""
 		}
 		age, seen := "", ""

@@ -44,6 +44,19 @@ func TestFleet_held(t *testing.T) {
 	}
 }
 
+func TestFleet_onlyEC2HasAMarket(t *testing.T) {
+	for kind, want := range map[string]bool{"ec2": true, "process": false} {
+		var out bytes.Buffer
+		f := api.FleetStatus{Kind: kind, Instances: []api.Instance{{ID: "x", Type: "y"}}}
+		if err := printFleet(&term.Terminal{Stdout: &out}, term.FormatTable, f); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(out.String(), "on demand"); got != want {
+			t.Errorf("%s: shows a market = %t, want %t:\n%s", kind, got, want, &out)
+		}
+	}
+}
+
 // TestStatus_of_a_client: the workers of this node are counted though it is not
 // told which they are.
 func TestStatus_of_a_client(t *testing.T) {

@@ -166,6 +166,15 @@ func hostRows(runs []api.Run) (rows [][]any) {
 	return rows
 }
 
+// otherPeerProblems returns the problems with the peer that the forecast does not already report.
+func otherPeerProblems(s api.Status) []string {
+	problems := doctor.PeerProblems(s)
+	if p := s.Peer; s.Forecast.State == api.ForecastSplit && p.Session == "down" && p.Refused == "" {
+		return problems[1:] // the first reports that the peer is down
+	}
+	return problems
+}
+
 func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails) error {
 	if f != term.FormatTable {
 		return term.PrintJSON(stdout, f, s)
@@ -191,7 +200,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if n := s.Audit.Disputed + s.Audit.Doubted; n > 0 {
 		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(n, "value"))
 	}
-	for _, line := range append(append(describeClientLimit(s), doctor.PeerProblems(s)...), doctor.CertificateProblems(s)...) {
+	for _, line := range slices.Concat(describeClientLimit(s), otherPeerProblems(s), doctor.CertificateProblems(s)) {
 		fmt.Fprintln(stdout, line)
 	}
 	for _, stranded := range s.Stranded {

@@ -110,6 +110,12 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
 		}, []string{"Node b has been down for 12 s; up to 3 jobs", "b gone unknown", "b down 12s 3 1.5s 0 complete not yet unknown"}, "b healthy"},
+		"split": {func(s *api.Status) {
+			s.Peer.Session, s.Forecast = "down", api.Forecast{State: api.ForecastSplit, Text: "Node b is unreachable"}
+		}, []string{"Node b is unreachable"}, "has been down"},
+		"split and refused": {func(s *api.Status) {
+			s.Peer.Session, s.Peer.Refused, s.Forecast.State = "down", "another cluster", api.ForecastSplit
+		}, []string{"is refused: another cluster"}, ""},
 		"fair": {func(s *api.Status) {
 			s.Kinds = []api.KindStatus{{Kind: "x", Fair: true}, {Kind: "y", Fair: true, Limit: &api.KindLimit{Concurrency: 2}}}
 		}, []string{"LIMIT x 0 0 0 0 0 - fair y", "2 at once, fair"}, ""},
