@@ -164,7 +164,7 @@ func TestStatus_pauseBecomesForecastOnlyIfAllJobsAreHeld(t *testing.T) {
 	hash := jobs.Job{ID: jobs.ID{50}, V1: jobs.Value{1}, Iterations: 1000}
 	must(f.queue.Enqueue(t.Context(), []jobs.Job{hash}, jobs.AckDefault))
 	f.expect(hash.ID, "Waiting: no worker is connected.")
-	wantText(t, must(f.Status(t.Context())).Forecast.Text, "1 job queued, and no worker is connected")
+	wantText(t, must(f.Status(t.Context())).Forecast.Text, "1 hash job queued, and no worker is connected")
 	f.sample(t.Context(), f.now)
 	if got := f.History(false).Queued; len(got) != 1 || got[0] != 2 {
 		t.Errorf("history has %v queued, want the hash job and the program job", got)
