@@ -100,7 +100,7 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 	})
 	t.Run("nothing_secret_is_told", func(t *testing.T) {
 		secrets := map[string]string{}
-		for _, name := range []string{"client.token", "operator.token", "worker.token", "a/node.key", "a/gossip.key", "b/credential.key", "ca.key"} {
+		for _, name := range []string{"client.token", "operator.token", "worker.token", "a/node.key", "a/gossip.key", "b/node.key", "b/credential.key", "ca.key", "../ssh_key"} {
 			b, err := os.ReadFile(filepath.Join(one.state, "keys", name))
 			if err != nil {
 				t.Fatal(err)
@@ -111,13 +111,16 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 			}
 			secrets[name] = text
 		}
-		log, err := os.ReadFile(filepath.Join(one.state, "log"))
-		if err != nil {
-			t.Fatal(err)
+		logs := map[string]string{"setup's output": up.out, "setup's log": fileText(t, one.state, "log")}
+		for _, host := range d.hosts(t) {
+			logs["the node's log on "+host] = fileText(t, d.folder, host, "log")
+			logs["sudo's log on "+host] = fileText(t, d.folder, host, "sudo.log")
 		}
 		for name, secret := range secrets {
-			if strings.Contains(up.out, secret) || strings.Contains(string(log), secret) {
-				t.Errorf("%s is told", name)
+			for where, log := range logs {
+				if strings.Contains(log, secret) {
+					t.Errorf("%s is in %s", name, where)
+				}
 			}
 			for _, c := range up.calls {
 				if strings.Contains(c.body, secret) {
@@ -125,7 +128,7 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 				}
 			}
 		}
-		err = filepath.WalkDir(one.state, func(name string, e os.DirEntry, err error) error {
+		err := filepath.WalkDir(one.state, func(name string, e os.DirEntry, err error) error {
 			if err != nil || strings.Contains(name, "/bin") {
 				return err
 			}

@@ -21,11 +21,13 @@ remote() {
 run_installer() { remote "$1" "flock -o . sudo sh -s $2" <"$parts/install.sh" 2>"$tmp/err"; }
 
 # ask NODE COMMAND... runs a command of the program on a node, with the operator's token.
-# Standard input is the command's.
+# Standard input is the command's. The token is read after sudo, which logs its arguments
+# and the variables that it preserves.
 ask() {
 	on=$1
 	shift
-	{ token_of operator && cat; } | remote "$on" "IFS= read -r WORKMANAGER_TOKEN && export WORKMANAGER_TOKEN && sudo --preserve-env=WORKMANAGER_TOKEN /usr/local/bin/workmanager $* --node https://$(node_field "$on" private_ip):$api --ca /etc/workmanager/keys/ca.crt" 2>"$tmp/err"
+	with_token='IFS= read -r WORKMANAGER_TOKEN && export WORKMANAGER_TOKEN && exec "$@"'
+	{ token_of operator && cat; } | remote "$on" "sudo sh -c '$with_token' sh /usr/local/bin/workmanager $* --node https://$(node_field "$on" private_ip):$api --ca /etc/workmanager/keys/ca.crt" 2>"$tmp/err"
 }
 
 # await TRIES COMMAND... repeats a command until it succeeds.
