@@ -15,6 +15,9 @@ cluster=''
 tmp=''
 step='start'
 given_prices='' # TYPE=DOLLARS,...
+# Numbers, ranges and sorting must not depend on the locale. The AWS CLI keeps the user's, in which it reads its files.
+user_locale=${LC_ALL:-}
+export LC_ALL=C
 # The scripts parse the AWS CLI's output and errors. These variables override its config file too.
 export AWS_PAGER='' AWS_CLI_AUTO_PROMPT=off AWS_CLI_ERROR_FORMAT=legacy AWS_CLI_OUTPUT_ENCODING=utf-8 AWS_DEFAULT_OUTPUT=text
 export AWS_EC2_METADATA_DISABLED="${AWS_EC2_METADATA_DISABLED:-true}"
@@ -63,7 +66,7 @@ call() {
 		;;
 	esac
 	printf '%s aws %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$*" >>"$log"
-	aws --region "$region" --output text "$@" 2>"$tmp/err" || {
+	LC_ALL=$user_locale aws --region "$region" --output text "$@" 2>"$tmp/err" || {
 		printf '  %s\n' "$(cat "$tmp/err")" >>"$log"
 		return 1
 	}
@@ -155,7 +158,7 @@ find_region() {
 		usage_error "--region $region: $state is the state of a deployment in $home_region; use another --state"
 	[ -n "$region" ] || region=$home_region
 	[ -n "$region" ] || region=${AWS_REGION:-${AWS_DEFAULT_REGION:-}}
-	[ -n "$region" ] || region=$(aws configure get region 2>/dev/null) || true
+	[ -n "$region" ] || region=$(LC_ALL=$user_locale aws configure get region 2>/dev/null) || true
 	[ -n "$region" ] || usage_error "no region: pass --region, such as eu-central-1"
 	case $region in *[!a-z0-9-]*) usage_error "--region $region: expected a name such as eu-central-1" ;; esac
 }
@@ -267,7 +270,7 @@ profile_of() {
 }
 
 # is_valid VALUE REGEXP reports whether a value is empty, or matches as a whole.
-is_valid() { [ -z "$1" ] || printf '%s' "$1" | LC_ALL=C tr '\n' ' ' | LC_ALL=C grep -Eqx "($2)"; }
+is_valid() { [ -z "$1" ] || printf '%s' "$1" | tr '\n' ' ' | grep -Eqx "($2)"; }
 
 # words_not_in LIST WORDS prints the words that the list lacks.
 words_not_in() {

@@ -21,6 +21,9 @@ func TestDeploy_plans(t *testing.T) {
 	} {
 		t.Run(row.region, func(t *testing.T) {
 			d := newDeployer(t, row.region)
+			if row.region == "eu-central-1" {
+				d.useGermanLocale(t)
+			}
 			p := d.place(row.region)
 			r := d.runBare(t, p, "setup.sh", append([]string{"--dry-run", "--region", row.region}, strings.Fields(row.flags)...)...)
 			if r.code != 0 || len(writes(r.calls)) > 0 {

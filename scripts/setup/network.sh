@@ -9,7 +9,7 @@ settle_subnets() {
 		usage_error "--subnets must be two subnet IDs, such as subnet-0123abcd,subnet-4567cdef: $own_subnets given"
 	[ -n "$own_subnets" ] || return 0
 	[ "${own_subnets%,*}" != "${own_subnets#*,}" ] || usage_error "--subnets must be two different subnets: $own_subnets given"
-	own_subnets=$(say "$own_subnets" | tr ',' '\n' | LC_ALL=C sort | tr '\n' ',')
+	own_subnets=$(say "$own_subnets" | tr ',' '\n' | sort | tr '\n' ',')
 	own_subnets=${own_subnets%,}
 	[ -z "$(saved cluster)" ] || [ "$own_subnets" = "$was" ] ||
 		usage_error "--subnets $own_subnets: $state is the state of a deployment in ${was:-the default VPC}, which cannot move; use another --state, or tear it down first"

@@ -21,7 +21,7 @@ add_setting() {
 }
 
 # flag_names converts --min-workers and WORKMANAGER_MIN_WORKERS to min-workers.
-flag_names() { LC_ALL=C tr 'A-Z_' 'a-z-' | sed 's/^--//; s/^workmanager-//'; }
+flag_names() { tr 'A-Z_' 'a-z-' | sed 's/^--//; s/^workmanager-//'; }
 
 # settle_settings merges --set into the saved settings, and reads those that the plan needs.
 settle_settings() {
@@ -30,7 +30,7 @@ settle_settings() {
 	{
 		sed -n 's/^set\.//p' "$state/settings" 2>/dev/null || true
 		printf '%s' "$given_settings"
-	} | awk -F = '{ last[$1] = $0 } END { for (name in last) if (last[name] != name "=") print last[name] }' | LC_ALL=C sort >"$tmp/set"
+	} | awk -F = '{ last[$1] = $0 } END { for (name in last) if (last[name] != name "=") print last[name] }' | sort >"$tmp/set"
 
 	given_prices=$(setting prices)
 	one_price='[a-z][a-z0-9-]*\.[a-z0-9-]+=[0-9]*\.?[0-9]+'
@@ -175,7 +175,7 @@ config() {
 	[ -z "$min_retention" ] || say "WORKMANAGER_MIN_RETENTION=$min_retention"
 	while IFS= read -r line; do
 		case $phase:${line%%=*} in *:prices | worker_test:min-workers) continue ;; esac
-		say "WORKMANAGER_$(say "${line%%=*}" | LC_ALL=C tr 'a-z-' 'A-Z_')=$(quote "${line#*=}")"
+		say "WORKMANAGER_$(say "${line%%=*}" | tr 'a-z-' 'A-Z_')=$(quote "${line#*=}")"
 	done <"$tmp/set"
 }
 
@@ -184,6 +184,6 @@ quote() {
 	if is_valid "$1" '[A-Za-z0-9_.,:/=+-]+'; then
 		say "$1"
 	else
-		say "\"$(say "$1" | LC_ALL=C sed 's/[\\"`$]/\\&/g')\""
+		say "\"$(say "$1" | sed 's/[\\"`$]/\\&/g')\""
 	fi
 }
