@@ -32,7 +32,7 @@ type UserData struct {
 	Args []string
 	// Packages are installed with apt before the worker starts.
 	Packages []string
-	// Region is put in the worker's environment, for handlers. It may be empty.
+	// Region is set only if the worker runs handlers. The worker then has it in its environment, and a user in /etc/passwd.
 	Region string
 	// FetchTime is how long the download is retried. The default is five minutes.
 	FetchTime time.Duration

@@ -15,12 +15,14 @@ import (
 )
 
 // TestDeploy_nodeUnitSandboxesItsWorkers boots systemd in unprivileged namespaces and runs a registered
-// program, with a library of its own, on the process fleet of the packaged unit.
+// program, with a library of its own, on the process fleet of the packaged unit. The data directory has been
+// moved in node.env, and the backup's unit must follow.
 func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	need(t, true, "gcc")
-	bootSystemd(t, "boot.sh", "RESULT operator /job nobody no-keys\n", "../../scripts/workmanager.service")
+	bootSystemd(t, "boot.sh", "RESULT operator /job nobody no-keys\nBACKUP recorded\n",
+		"../../scripts/workmanager.service", "../../scripts/deploy/workmanager-backup.service")
 }
 
 // TestDeploy_instanceUnitLetsHandlersWork runs a stand-in for a handler under real systemd, in the unit
@@ -29,12 +31,12 @@ func TestDeploy_instanceUnitLetsHandlersWork(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	need(t, true, "/usr/bin/python3")
-	bootSystemd(t, "instance.sh", "RESULT eu-central-1 eu-central-1 E: no such package\n", "../../ec2/awscloud/testdata/userdata-handlers.sh")
+	bootSystemd(t, "instance.sh", "RESULT workmanager-worker eu-central-1 eu-central-1 E: no such package\n", "../../ec2/awscloud/testdata/userdata-handlers.sh")
 }
 
 // bootSystemd runs a script of testdata/unit as process 1 of new namespaces, beside the binary and
-// a copy of file, and checks that the script's log contains want.
-func bootSystemd(t *testing.T, script, want, file string) {
+// copies of files, and checks that the script's log contains want.
+func bootSystemd(t *testing.T, script, want string, files ...string) {
 	t.Helper()
 	need(t, true, "/lib/systemd/systemd")
 	const root = 1 << 20 // the host's ID for root in the namespace
@@ -45,7 +47,8 @@ func bootSystemd(t *testing.T, script, want, file string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	outputIn(t, ".", `cp "$2" "$1/workmanager"; cp testdata/unit/* "$3" "$1"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, binary, file)
+	outputIn(t, ".", `cp testdata/unit/* "$@"`, append(files, dir)...)
+	outputIn(t, ".", `cp "$2" "$1/workmanager"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, binary)
 
 	parent := outputIn(t, ".", `echo "$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)"`)
 	if _, err := os.Stat(filepath.Join(parent, "cgroup.controllers")); err != nil {

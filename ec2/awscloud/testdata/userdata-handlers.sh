@@ -106,6 +106,9 @@ timeout -k 10 300 sh "$dir/install" "$pause" 'python3-pil' 'libstdc++6' </dev/nu
 	tail -n 15 "$dir/install.log" | tee "$prefix/run/workmanager-packages.log" >&2
 }
 
+# ssh and getpwuid need a user with a name. DynamicUser takes the one named after its unit, if it exists.
+echo 'u workmanager-worker -' | systemd-sysusers --root="$prefix/" -
+
 flags=''
 for node in $nodes; do
 	flags="$flags --node $node"

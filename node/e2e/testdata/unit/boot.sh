@@ -8,7 +8,7 @@ mkdir /run/test /run/units
 mount --bind . /run/test
 cd /run/test
 for dir in /tmp /var/tmp; do mount -t tmpfs tmpfs $dir; done
-for dir in /var/lib /usr/local/bin; do mount -t tmpfs -o mode=755 tmpfs $dir; done
+for dir in /var/lib /var/backups /usr/local/bin; do mount -t tmpfs -o mode=755 tmpfs $dir; done
 cp workmanager /usr/local/bin/
 printf 'root:x:0:0::/:/bin/sh\nworkmanager:x:900:900::/:/bin/sh\n' >/run/passwd
 printf 'root:x:0:\nworkmanager:x:900:\n' >/run/group
@@ -19,7 +19,9 @@ workmanager token create --keys /run/keys --role operator --name ops >/run/token
 chown -R workmanager /run/keys
 touch log
 
-cp workmanager.service /run/units/
+install -d -m 700 -o workmanager /var/lib/moved /var/backups/workmanager
+echo WORKMANAGER_DATA_DIR=/var/lib/moved >/run/node.env
+for unit in *.service; do sed 's|/etc/workmanager/|/run/|' "$unit" >"/run/units/$unit"; done
 cd /run/units
 mkdir workmanager.service.d
 cat >workmanager.service.d/test.conf <<UNIT
@@ -29,11 +31,19 @@ DefaultDependencies=no
 Environment=WORKMANAGER_KEYS=/run/keys/a WORKMANAGER_LISTEN=127.0.0.1:5077 WORKMANAGER_FLEET=process
 StandardOutput=append:/run/test/log
 Restart=no
+ReadWritePaths=/var/lib/moved
+UNIT
+cat >>workmanager-backup.service <<UNIT
+StandardOutput=append:/run/test/log
+[Unit]
+DefaultDependencies=no
+After=workmanager.service
+Before=test.service
 UNIT
 cat >test.service <<UNIT
 [Unit]
 DefaultDependencies=no
-Wants=workmanager.service
+Wants=workmanager.service workmanager-backup.service
 After=workmanager.service
 SuccessAction=exit-force
 FailureAction=exit-force

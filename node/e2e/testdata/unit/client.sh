@@ -11,4 +11,6 @@ echo RESULT "$(./tool)" "$PWD" "$(id -un)" "$(test -e /run/keys || echo no-keys)
 SCRIPT
 workmanager program add probe ./probe --with tool --with libfoo.so
 echo input >input
-workmanager run input -- probe
+result=$(workmanager run input -- probe)
+test -s /var/lib/moved/last-backup
+printf '%s\nBACKUP recorded\n' "$result"

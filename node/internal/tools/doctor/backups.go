@@ -26,14 +26,16 @@ const (
 
 // checkBackups checks the age, size and completeness of the backups in a directory. isSet reports whether the user named
 // the directory. If not, dir is the default and need not exist; and if the node's last backup went to a stream or to
-// another directory, only the age of that backup is checked.
+// another directory, only the age of that backup is checked. The same holds if dir has a complete backup that the
+// data directory does not record, since it may be of another database.
 func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now time.Time) {
 	list, err := node.ListBackups(ctx, dir)
 	last := store.LastBackup(d.DataDir)
 	// isElsewhere means that the node's last backup is not in dir.
 	isElsewhere := !last.IsZero() && !slices.ContainsFunc(list, func(b node.BackupFile) bool { return !b.MadeAt.Before(last) })
+	hasUnrecorded := !last.IsZero() && slices.ContainsFunc(list, func(b node.BackupFile) bool { return b.Complete && b.MadeAt.After(last) })
 	switch {
-	case !isSet && isElsewhere:
+	case hasUnrecorded, !isSet && isElsewhere:
 		state, age := OK, max(now.Sub(last), 0)
 		if age > status.MaxBackupAge {
 			state = Warn

@@ -26,6 +26,11 @@ func TestCheckBackups(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(streamed, "last-backup"), []byte(now.Add(48*time.Hour).Format(time.RFC3339)), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	// The folder's backups are of the directory from which the data was moved.
+	moved := t.TempDir()
+	if err := os.WriteFile(filepath.Join(moved, "last-backup"), []byte(now.Add(-48*time.Hour).Format(time.RFC3339)), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	missing := filepath.Join(folder, "missing")
 	for _, tc := range []struct {
 		data, folder string
@@ -42,6 +47,8 @@ func TestCheckBackups(t *testing.T) {
 		{streamed, t.TempDir(), false, 50 * time.Hour, OK, "the last backup"},
 		{streamed, missing, false, 79 * time.Hour, Warn, "the last backup"},
 		{streamed, folder, true, 50 * time.Hour, Warn, "has 1 backup in"},
+		{moved, folder, false, 0, Warn, "the last backup"},
+		{moved, folder, true, 0, Warn, "the last backup"},
 	} {
 		d := newDoctor(Config{DataDir: tc.data})
 		d.checkBackups(t.Context(), tc.folder, tc.isSet, now.Add(tc.later))
