@@ -14,7 +14,7 @@ The logger "workmanager" gets warnings, and an error for each job that fails for
 from typing import TYPE_CHECKING
 
 from .client import Client
-from .errors import Error, JobFailed, Permanent, Retry, Snooze, Unavailable
+from .errors import Error, JobFailed, Permanent, Retry, Snooze, SubmitFailed, Unavailable
 from .execution import Attempt, Handler
 from .fake import FakeClient
 from .models import Action, Filter, Job, Schedule, ScheduleSlot, Submission
@@ -37,6 +37,7 @@ __all__ = [
     "ScheduleSlot",
     "Snooze",
     "Submission",
+    "SubmitFailed",
     "Unavailable",
 ]
 

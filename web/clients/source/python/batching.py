@@ -29,6 +29,7 @@ _MAX_GATHERING_WAIT = 2 * _RESPONSE_TIMEOUT  # for a request in flight and the n
 _MAX_BATCH_LINES = 128
 _MAX_BATCH_BYTES = 512 << 10  # half of nginx's default limit
 _SUBMITS_IN_FLIGHT = 2  # requests; further calls are gathered
+_MAX_GATHERED_INPUT = 16 << 10
 _MAX_GATHERED_OPTIONS = 2 << 10
 
 _NDJSON = {"Content-Type": "application/x-ndjson"}
@@ -48,11 +49,11 @@ class _LineQueue(Generic[_Item]):
         self.items: deque[_Item] = deque()
         self._max_bytes = _MAX_BATCH_BYTES
 
-    def fill(self, first: _Item) -> list[_Item]:
+    def fill(self, first: _Item, max_lines: int = _MAX_BATCH_LINES) -> list[_Item]:
         """Return a batch of first and the oldest items that fit, which it removes."""
         batch = [first]
         size = len(first.line)
-        while self.items and len(batch) < _MAX_BATCH_LINES:
+        while self.items and len(batch) < max_lines:
             size += len(self.items[0].line)
             if size > self._max_bytes:
                 break
@@ -86,6 +87,7 @@ class _SubmitCall:
     """A call of submit, both as a request of its own and as a line of a batch."""
 
     def __init__(self, submission: Submission) -> None:
+        self.submission = submission
         options = _options_to_send(submission)
         for name in options.keys() & ("timeout", "delay", "max_backoff"):
             options[name] = _duration(options[name])
@@ -222,8 +224,7 @@ class _Submitter:
         return None
 
     def _send_batch(self, node: _Node, batch: list[_SubmitCall]) -> _Failure | None:
-        request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
-        request.headers = {**request.headers, "Prefer": "return=minimal"}
+        request = _submit_request(batch)
         try:
             result = node.request(request, self._client._authorization(), _RESPONSE_TIMEOUT)
         except Error as error:
@@ -234,9 +235,20 @@ class _Submitter:
         if isinstance(result, _Failure):
             return result
         for call, reply in zip(batch, result):
-            call.job = _expand_job(reply, call) if reply.get("partial") else reply.get("job")
+            call.job = _replied_job(reply, call)
             call.request.has_stored_headers = request.has_stored_headers
         return None
+
+
+def _submit_request(batch: Sequence[_SubmitCall]) -> _Request:
+    """Return the request for calls that have lines and equal ack."""
+    request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
+    request.headers = {**request.headers, "Prefer": "return=minimal"}
+    return request
+
+
+def _replied_job(reply: dict[str, Any], call: _SubmitCall) -> Job | None:
+    return _expand_job(reply, call) if reply.get("partial") else reply.get("job")
 
 
 def _expand_job(reply: dict[str, Any], call: _SubmitCall) -> Job:

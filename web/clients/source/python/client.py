@@ -11,12 +11,13 @@ import random
 import re
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, cast, overload
 
-from .batching import _SubmitCall, _Submitter
+from .batching import _MAX_GATHERED_INPUT, _SubmitCall, _Submitter
+from .bulk import _BulkSubmit
 from .encoding import (
     _base64,
     _duration,
@@ -71,8 +72,6 @@ if TYPE_CHECKING:
 _POLL = 5.0  # the long poll for a job's end or the feed
 _ACTION_POLL = 0.25  # between requests for the progress of an action
 _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
-
-_MAX_GATHERED_INPUT = 16 << 10
 
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
@@ -183,6 +182,19 @@ class Client:
             "headers": self._header_source.collect(headers),
         }
         return self._take_submission(_new_submission(kind, data, **options))
+
+    def submit_many(
+        self, jobs: Iterable[Mapping[str, Any]], *, ack: Literal["both", "local"] | None = None
+    ) -> list[Job]:
+        """Submit jobs in order, in few requests, and return them in that order.
+
+        Each job has the arguments of submit except ack, as in {"kind": "mail", "data": user, "retries": 5}.
+        All are encoded before the first is sent.
+
+        After a refusal or an outage, it sends no further request and raises SubmitFailed. The later jobs
+        of the same request may be stored, but none that its group orders after a job that is not.
+        """
+        return _BulkSubmit(self, (self._listed_submission(job, ack) for job in jobs)).run()
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""
@@ -409,6 +421,18 @@ class Client:
         config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
         await self._work_async_with(config)
 
+    def _listed_submission(self, job: Mapping[str, Any], ack: str | None) -> Submission:
+        """Return the submission for one job of submit_many."""
+        if not isinstance(job, Mapping) or "kind" not in job:
+            raise TypeError('each job must be a mapping with a kind; example: [{"kind": "mail", "data": user}]')
+        if "ack" in job:
+            raise TypeError("ack is an option of submit_many, not of one job")
+        for name in job:
+            if name not in _SUBMIT_ARGUMENTS:
+                raise TypeError(f"unknown option {name!r}")
+        arguments = {**job, "ack": ack, "headers": self._header_source.collect(job.get("headers"))}
+        return _new_submission(**arguments)
+
     def _take_submission(self, submission: Submission) -> Job:
         deadline = time.monotonic() + self._retry_for
         call = _SubmitCall(submission)
@@ -416,8 +440,12 @@ class Client:
             key = os.getpid(), submission.options.get("ack")
             submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
             submitter.try_once(call)
-        job = call.job or _decode_json(self._try_nodes(call.request, retry_for=deadline - time.monotonic()))
-        if "headers" in submission.options:
+        return self._finish_submit(call, deadline - time.monotonic())
+
+    def _finish_submit(self, call: _SubmitCall, retry_for: float | None = None) -> Job:
+        """Return the job of a call, which is sent alone if it has none yet."""
+        job = call.job or _decode_json(self._try_nodes(call.request, retry_for=retry_for))
+        if "headers" in call.submission.options:
             self._header_source.record(call.request.has_stored_headers)
         return job
 
@@ -563,3 +591,6 @@ class Client:
         if re.search(r"[^ -~]", token):  # the error of http.client would show the token
             raise ValueError("invalid token: it must be one line of printable ASCII")
         return {"Authorization": "Bearer " + token} if token else {}
+
+
+_SUBMIT_ARGUMENTS = frozenset(("kind", "data", *(Client.submit.__kwdefaults__ or ())))

@@ -44,6 +44,27 @@ class JobFailed(Error):
         return _reduce_error(self)
 
 
+class SubmitFailed(Error):
+    """submit_many stopped. status and code are those of __cause__.
+
+    The index of each job is in one of stored, refused, unknown and unsent. An unknown job may be stored.
+    """
+
+    def __init__(
+        self, cause: Exception, stored: dict[int, Job], refused: dict[int, Error], unknown: list[int], unsent: list[int]
+    ) -> None:
+        counts = f"{len(stored)} stored, {len(refused)} refused, {len(unknown)} unknown, {len(unsent)} unsent"
+        message = f"cannot submit the job at index {min(refused or unknown)} ({counts}): {cause}"
+        super().__init__(message, getattr(cause, "status", 0), getattr(cause, "code", ""))
+        self.stored = stored
+        self.refused = refused
+        self.unknown = unknown
+        self.unsent = unsent
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _reduce_error(self)
+
+
 class Snooze(Exception):
     """Raise it in a handler to run the job again after a delay, without using a retry.
 

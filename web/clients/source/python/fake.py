@@ -13,6 +13,7 @@ from datetime import datetime, timezone
 from functools import partial
 from typing import Any, Literal, cast
 
+from .batching import _SubmitCall
 from .client import _DELAYED_STATES, _WAITING_STATES, Client
 from .encoding import _Content, _encode, _new_key, _parse_delay
 from .errors import _ERROR_GAP, _MIN_LONG_ERROR, Error, Snooze, _invalid, _truncate
@@ -158,10 +159,16 @@ class FakeClient(Client):
                 yield job.copy(), str(number)
 
     def _take_submission(self, submission: Submission) -> Job:
+        return self._add(submission, _encode(submission.data).body)
+
+    def _finish_submit(self, call: _SubmitCall, retry_for: float | None = None) -> Job:
+        """Store a job of submit_many, which sends each alone because no node has offered batches."""
+        return self._add(call.submission, call.request.body)
+
+    def _add(self, submission: Submission, body: bytes) -> Job:
         _check_submission(submission)
         kind = submission.kind
         options = _options_to_send(submission)
-        body = _encode(submission.data).body
         key = str(options.get("key") or _new_key())
         job = Job(
             id=str(uuid.uuid4()),
