@@ -59,7 +59,7 @@ func TestFleet_ends_instances_whose_worker_is_quarantined(t *testing.T) {
 		t.Errorf("%d of %d jobs are leased, want those of the two others", leased, len(ids))
 	}
 	f := d.a.fleetNow()
-	if f.Paused != "" || f.Held != "" && f.Held != "its maximum" {
+	if f.Paused != "" || f.Held != "" && f.Held != "the fleet's maximum size" {
 		t.Errorf("after one quarantine it is held by %q, paused %q", f.Held, f.Paused)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"workmanager/jobs/worker"
+	"workmanager/node/internal/display"
+	"workmanager/web/client"
 )
 
 const (
@@ -214,6 +216,7 @@ func (n *Node) runLocalWorker(ctx context.Context) error {
 		return nil
 	}
 	return worker.Run(ctx, worker.Config{
-		Name: n.cfg.Name, Version: Version(), Cores: cores, HeartbeatInterval: heartbeat, Nice: true, Log: n.log, Now: n.now,
+		Name: n.cfg.Name, Version: display.Version(Version(), client.Version),
+		Cores: cores, HeartbeatInterval: heartbeat, Nice: true, Log: n.log, Now: n.now,
 	}, n.queue)
 }

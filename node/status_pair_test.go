@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
@@ -34,6 +35,27 @@ func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
 	orPanic(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "new", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
 	if got := orPanic(a.status.Status(ctx)).Peer.UnderReplicated; got != 1 {
 		t.Errorf("%d unreplicated jobs after one was submitted and leased, want 1", got)
+	}
+}
+
+func TestStatus_bothNodesCountProgressAndWorkersOnce(t *testing.T) {
+	d := newNodePair(t, false, nil)
+	w := jobstest.Far("1")
+	d.enqueue(d.a, 1, 1000, jobs.AckBoth)
+	l, ok := jobstest.LeaseTo(t, d.a.queue, w)
+	if !ok {
+		t.Fatal("no lease")
+	}
+	d.until("each node has the other's load", func() bool {
+		jobstest.Says(t, d.a.queue, w, l, jobs.ReportProgress, 400, jobs.Value{4})
+		jobstest.LeaseTo(t, d.b.queue, w)
+		return d.b.pair.Peer().Load.LongestLeft == 600 && d.a.pair.Peer().Load.Workers > 0
+	})
+	for _, n := range []*testNode{d.a, d.b} {
+		d.until("600 iterations are left, and the worker counts once", func() bool {
+			st := orPanic(n.status.Status(t.Context()))
+			return st.RemainingIterations == 600 && st.Workers == max(w.Cores, 1) && st.Peer.Workers == st.Workers
+		})
 	}
 }
 

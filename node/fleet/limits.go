@@ -4,7 +4,7 @@ import "workmanager/ec2"
 
 // limitHelp has a description and a remedy for each limit that can keep the nodes from launching workers.
 var limitHelp = map[ec2.Limit]struct{ description, remedy string }{
-	ec2.HeldMax:          {"its maximum", "Raise --max-workers at both nodes, or see under Machines why the current workers are idle."},
+	ec2.HeldMax:          {"the fleet's maximum size", "Raise --max-workers at both nodes, or see under Machines why the current workers are idle."},
 	ec2.HeldQuota:        {"the account's quota", "The fleet retries automatically; ask AWS for a higher quota to get more workers."},
 	ec2.HeldHour:         {"the hourly launch limit", "Wait, or raise --max-launches-per-hour at both nodes."},
 	ec2.HeldBudget:       {"the day's budget", "Launches resume at 00:00 UTC; raise --budget-per-day at both nodes to resume now."},

@@ -3,7 +3,9 @@ package queue
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"slices"
+	"time"
 
 	"workmanager/jobs"
 	peersync "workmanager/sync"
@@ -64,11 +66,14 @@ func (q *Queue) Load() peersync.Load {
 	if q.fleetState != nil {
 		l.Fleet = q.fleetState()
 	}
+	d := q.loadDetails()
+	l.Unsaved, l.LongestLeft, l.JobRate = d.unsaved, d.longestLeft, d.jobRate
 	l.Waiting = max(localCounts.Open-l.Leased, 0)
 	// A node that is behind grants no leases, so it reports no workers. A peer of an earlier release then steals the jobs.
 	if isBehind {
 		return l
 	}
+	l.WorkerHashes = d.workerHashes
 	for key, s := range q.workers {
 		cores := int64(max(s.worker.Cores, 1))
 		l.Workers += cores
@@ -78,6 +83,37 @@ func (q *Queue) Load() peersync.Load {
 		l.FreeLanes += max(cores-int64(q.table.LeasesOf(key)), 0)
 	}
 	return l
+}
+
+// loadDetails is the part of a Load that is too costly to compute after every commit.
+type loadDetails struct {
+	at                            time.Time
+	unsaved, longestLeft, jobRate uint64
+	workerHashes                  []uint32
+}
+
+const loadDetailsTTL = 50 * time.Millisecond
+
+// loadDetails scans the leases and the workers, unless it has just done so. q.mu is held.
+func (q *Queue) loadDetails() loadDetails {
+	now := q.now()
+	if now.Sub(q.lastDetails.at).Abs() < loadDetailsTTL {
+		return q.lastDetails
+	}
+	longest, rate := q.table.Longest()
+	d := loadDetails{at: now, unsaved: q.table.Unsaved().Clamp(), longestLeft: longest, jobRate: uint64(min(rate, 1<<62))}
+	for _, s := range q.workers {
+		if s.worker.Instance != "" {
+			d.workerHashes = append(d.workerHashes, WorkerHash(s.worker.Name, s.worker.Instance))
+		}
+	}
+	q.lastDetails = d
+	return d
+}
+
+// WorkerHash identifies a worker in Load.WorkerHashes.
+func WorkerHash(name, instance string) uint32 {
+	return crc32.ChecksumIEEE([]byte(name + "/" + instance))
 }
 
 // Arrived is called after rows of the peer were committed. See sync.Host.

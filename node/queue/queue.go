@@ -71,11 +71,12 @@ type Queue struct {
 	window         window
 	reads          map[*pageRead]struct{} // reads in progress, whose jobs will enter the table
 	workers        map[string]*workerInfo // keyed by jobs.Worker.Key
-	rollbacks      []rollback             // rollbacks that are not committed yet
-	paused         bool                   // an operator has paused hash jobs
-	leasingBlocked bool                   // the state of replication forbids new leases; see sync.Engine.MayLease
-	wake           chan struct{}          // closed when a job becomes available; nil if no worker waits
-	waiters        int                    // long polls waiting on wake
+	lastDetails    loadDetails
+	rollbacks      []rollback    // rollbacks that are not committed yet
+	paused         bool          // an operator has paused hash jobs
+	leasingBlocked bool          // the state of replication forbids new leases; see sync.Engine.MayLease
+	wake           chan struct{} // closed when a job becomes available; nil if no worker waits
+	waiters        int           // long polls waiting on wake
 	lastStep       time.Time
 	hadOutage      bool      // workers could not renew their leases since the last step, so the next step extends them all
 	stallCheckedAt time.Time // when leases were last checked for progress

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/fleet"
 	"workmanager/node/queue"
 	"workmanager/web/api"
 )
@@ -79,7 +80,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms || o.hasProgramWorkers)
 		return f
 	case s.Workers == 0 && isAwaitingScheduler(s):
-		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", the scheduler is about to decide", "No worker is connected yet."
+		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", waiting for the scheduler", "No worker is connected yet."
 		return f
 	case s.Workers == 0 && countBooting(s) > 0:
 		f.State = api.ForecastStarting
@@ -174,8 +175,12 @@ func idleReason(s *api.Status, hasPrograms bool) string {
 	if s.Private {
 		return ""
 	}
+	noun := "instance"
+	if s.Fleet.Kind == fleet.Process {
+		noun = "local worker"
+	}
 	if n := len(s.Fleet.Instances); n > 0 {
-		return jobs.Plural(n, "instance") + " still running; the scheduler terminates idle instances."
+		return jobs.Plural(n, noun) + " still running; the scheduler terminates idle " + noun + "s."
 	}
 	if s.Workers == 0 && hasNoFleet(&s.Fleet) && !hasPrograms {
 		return "No worker is connected: a new job would wait. " + noWorkerReason(s)
@@ -184,7 +189,7 @@ func idleReason(s *api.Status, hasPrograms bool) string {
 		return "Submit a file to get started."
 	}
 	if s.Workers == 0 && !hasNoFleet(&s.Fleet) {
-		return "No instance is running; instances are launched when jobs are queued."
+		return "No " + noun + " is running; " + noun + "s are launched when jobs are queued."
 	}
 	return ""
 }

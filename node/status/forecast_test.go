@@ -49,6 +49,8 @@ func TestForecast(t *testing.T) {
 		"new":  {&api.Status{Now: now, Workers: 2}, forecastInput{}, "idle", "Nothing queued", "Submit a file to get started.", 0},
 		"idle, instances running": {&api.Status{Now: now, Completed: 1, Fleet: api.FleetStatus{Kind: "ec2", Instances: booting}}, forecastInput{}, "idle", "Nothing queued",
 			"3 instances still running; the scheduler terminates idle instances.", 0},
+		"idle, processes running": {&api.Status{Now: now, Fleet: api.FleetStatus{Kind: "process", Instances: booting}}, forecastInput{}, "idle", "Nothing queued",
+			"3 local workers still running", 0},
 		"no worker": {work(func(s *api.Status) { s.Workers = 0 }), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
 			"The oldest has waited 4 min 0 s. Start a worker with 'workmanager worker --node URL'", 0},
 		"no worker, fleet paused": {work(func(s *api.Status) { fleet(api.FleetStatus{Paused: "an operator paused it"})(s); s.Workers = 0 }), forecastInput{}, "stalled",
@@ -71,7 +73,7 @@ func TestForecast(t *testing.T) {
 			at := now.Add(-2 * time.Second)
 			fleet(api.FleetStatus{Max: 8, Decisions: refused})(s)
 			s.Workers, s.OldestQueuedAt = 0, &at
-		}), forecastInput{}, "starting", "12,470 jobs queued, the scheduler is about to decide", "No worker is connected yet.", 0},
+		}), forecastInput{}, "starting", "12,470 jobs queued, waiting for the scheduler", "No worker is connected yet.", 0},
 		"new, no worker":         {&api.Status{Now: now}, forecastInput{}, "idle", "Nothing queued", "No worker is connected: a new job would wait. Start a worker with 'workmanager worker --node URL'", 0},
 		"only programs have run": {&api.Status{Now: now, Workers: 2}, forecastInput{hasPrograms: true}, "idle", "Nothing queued", "", 0},
 		"private node":           {&api.Status{Now: now, Private: true}, forecastInput{}, "idle", "Nothing queued", "", 0},

@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"encoding/hex"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -143,6 +144,10 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	c, disk := r.store.JobTable.Counts(), r.store.JobTable.Disk()
 	q := r.queue.Stats(now)
 	peer := r.peer()
+	var peerLoad peersync.Load
+	if peer.Heard {
+		peerLoad = r.pair.Peer().Load
+	}
 	peer.Counters.TakenOver = q.TakenOver
 	if err := r.countUnreplicated(ctx, &peer); err != nil {
 		return api.Status{}, err
@@ -169,7 +174,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		Boot: r.store.JobTable.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
 		ReceiptKey: hex.EncodeToString(r.cfg.ReceiptKey), KeyScope: api.KeyScope{Cluster: r.cfg.Cluster},
 		Leased: localLeased + peer.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled, Pulled: c.Pulled,
-		RemainingIterations: max(c.Remaining.Float()-q.Unsaved.Float(), 0), OldestQueuedAt: oldest,
+		RemainingIterations: max(c.Remaining.Float()-q.Unsaved.Add(peerLoad.Unsaved).Float(), 0), OldestQueuedAt: oldest,
 		RateIterations: q.PerSecond.Iterations, RateCompleted: q.PerSecond.Completed, RateEnqueued: q.PerSecond.Enqueued,
 		Retention: r.cfg.Retention.String(), RetentionSecs: r.cfg.Retention.Seconds(),
 		StoreBytes: disk.StoreBytes, WALBytes: disk.WALBytes, DiskFreeBytes: disk.FreeBytes,
@@ -194,7 +199,9 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full))
 	st.Queued, st.Workers, st.LaneRate = st.Jobs, peer.Workers, laneRate(q.Workers)
 	for _, w := range q.Workers {
-		st.Workers += w.Cores
+		if !slices.Contains(peerLoad.WorkerHashes, queue.WorkerHash(w.Name, w.Instance)) { // a worker may call both nodes
+			st.Workers += w.Cores
+		}
 	}
 	st.Unconfined = r.unconfined()
 	st.FailingSchedules = r.failingSchedules()
@@ -340,6 +347,10 @@ func (r *Reader) forecastInput(now time.Time, q *queue.Stats, st *api.Status) fo
 			Iterations: float64(p.Load.Rate), Completed: float64(p.Load.Done) / 1000,
 			Arriving: float64(p.Load.Arriving) / 1000, Incoming: float64(p.Load.Incoming),
 		}
+		if p.Load.LongestLeft > q.LongestLeft {
+			o.longestRemaining, o.jobRate = float64(p.Load.LongestLeft), float64(p.Load.JobRate)
+		}
+		o.jobRate = cmp.Or(o.jobRate, q.JobRate, float64(p.Load.JobRate)) // the longest job's node may be running none
 	}
 	if st.Peer.Since != nil {
 		o.unreachableFor = now.Sub(*st.Peer.Since)

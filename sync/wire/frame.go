@@ -206,6 +206,10 @@ const (
 	helloBehind
 	helloMinRetention // microseconds
 	helloWantedFloor
+	helloUnsaved
+	helloLongestLeft
+	helloJobRate
+	helloWorkerHashes // 4 bytes each
 )
 
 var helloNames = []string{
@@ -217,6 +221,7 @@ var helloNames = []string{
 	helloWorkers: "workers", helloFleet: "fleet", helloRate: "rate", helloDone: "done", helloArriving: "arriving", helloIncoming: "incoming",
 	helloParked: "parked", helloParkedFor: "parked_for", helloStorage: "storage", helloStale: "stale", helloBehind: "behind",
 	helloMinRetention: "min_retention", helloWantedFloor: "wanted_floor",
+	helloUnsaved: "unsaved", helloLongestLeft: "longest_left", helloJobRate: "job_rate", helloWorkerHashes: "worker_hashes",
 }
 
 // AppendHello appends the frame of h.
@@ -381,7 +386,14 @@ func appendLoad(b []byte, l *Load) []byte {
 	b = appendFlag(b, helloBehind, l.IsBehind)
 	b = appendUint(b, helloMinRetention, uint64(l.MinRetention.Microseconds()))
 	b = appendTime(b, helloWantedFloor, l.WantedFloor)
-	return b
+	b = appendUint(b, helloUnsaved, l.Unsaved)
+	b = appendUint(b, helloLongestLeft, l.LongestLeft)
+	b = appendUint(b, helloJobRate, l.JobRate)
+	var hashes []byte
+	for _, h := range l.WorkerHashes[:min(len(l.WorkerHashes), maxWorkerHashes)] {
+		hashes = binary.LittleEndian.AppendUint32(hashes, h)
+	}
+	return appendBytes(b, helloWorkerHashes, hashes)
 }
 
 // decodeField decodes one field of a Load and skips other keys.
@@ -415,6 +427,16 @@ func (l *Load) decodeField(key uint64, val []byte) (err error) {
 		l.MinRetention, err = readMicroseconds(val)
 	case helloWantedFloor:
 		l.WantedFloor, err = readTime(val)
+	case helloUnsaved:
+		l.Unsaved, err = readNumber[uint64](val, math.MaxUint64)
+	case helloLongestLeft:
+		l.LongestLeft, err = readNumber[uint64](val, math.MaxUint64)
+	case helloJobRate:
+		l.JobRate, err = readNumber[uint64](val, math.MaxUint64)
+	case helloWorkerHashes:
+		for ; len(val) >= 4 && len(l.WorkerHashes) < maxWorkerHashes; val = val[4:] {
+			l.WorkerHashes = append(l.WorkerHashes, binary.LittleEndian.Uint32(val))
+		}
 	case helloStorage:
 		var n int
 		n, err = readNumber[int](val, math.MaxUint8)

@@ -97,7 +97,16 @@ type Load struct {
 
 	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never, and up to 0.8.0
 	WantedFloor  time.Time     // the floor at which the node's database would fit its disk; zero if it fits
+
+	// The remaining fields are only for the status, and are zero up to 0.8.0.
+	Unsaved      uint64   // iterations that were done under leases and are not in the rows yet
+	LongestLeft  uint64   // iterations left in the longest job
+	JobRate      uint64   // iterations per second of one job, or 0 if unknown
+	WorkerHashes []uint32 // identify the remote workers that Workers counts; at most maxWorkerHashes are sent
 }
+
+// maxWorkerHashes bounds the size of a heartbeat.
+const maxWorkerHashes = 1024
 
 // Storage is whether a node can store its peer's rows.
 type Storage uint8

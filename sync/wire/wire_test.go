@@ -184,6 +184,8 @@ func TestMessagesRoundTrip(t *testing.T) {
 		load := Load{MinRetention: time.Duration(rng.IntN(3)) * time.Hour, WantedFloor: at(), Waiting: num(), Remaining: jobs.Work{Hi: uint64(num()), Lo: rng.Uint64()}, Leased: num(), FreeLanes: num(), Workers: num(), Rate: num(), Done: num(), Arriving: num(), Incoming: num()}
 		if n := rng.IntN(4); n > 0 {
 			load.Fleet = make([]byte, (n-1)*maxFleet/2)
+			load.Unsaved, load.LongestLeft, load.JobRate = rng.Uint64(), rng.Uint64(), rng.Uint64()
+			load.WorkerHashes = append(make([]uint32, maxWorkerHashes/n-1), rng.Uint32())
 		}
 		live := jobs.LSeq(num())
 		hello := Hello{Identity: wireIdentity(), Features: rng.Uint64(), Head: live + jobs.LSeq(rng.Int64N(int64(math.MaxInt64-live))),

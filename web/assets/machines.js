@@ -100,7 +100,9 @@ export function Nodes({ s }) {
 // ---- workers, fleet, decisions -----------------------------------------------
 
 export function Workers({ s }) {
-  const list = s.workers_list ?? [], here = s.Workers - s.peer.workers;
+  const list = s.workers_list ?? [];
+  // The peer may count some of the listed workers too.
+  const here = Math.max(list.reduce((sum, w) => sum + w.cores, 0), s.Workers - s.peer.workers);
   return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${plural(here, "core")} at this node</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">

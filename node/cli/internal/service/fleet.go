@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -99,14 +100,18 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if fleet.Kind == node.FleetProcess || i.Type == "" { // an instance without a type is known only from its worker's reports
 			market = ""
 		}
-		age, seen := "", ""
+		instanceType := cmp.Or(i.Type, "unknown")
+		if fleet.Kind == node.FleetProcess {
+			instanceType = node.FleetProcess
+		}
+		age, seen := "unknown", ""
 		if i.LaunchedAt != nil {
 			age = display.Duration(now.Sub(*i.LaunchedAt))
 		}
 		if i.SeenAt != nil {
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
-		rows[n] = []any{i.ID, i.State, slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, formatHourlyPrice(i.PricePerHour)}
+		rows[n] = []any{i.ID, i.State, slot, instanceType, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, formatHourlyPrice(i.PricePerHour)}
 		if hasHandlers {
 			rows[n] = append(rows[n], display.Printable(i.Handlers))
 		}

@@ -82,3 +82,16 @@ func TestStatus_of_a_client(t *testing.T) {
 		}
 	}
 }
+
+func TestFleet_followerLeavesNoTypeOrAgeEmpty(t *testing.T) {
+	for kind, want := range map[string]string{"ec2": "unknown", "process": "process"} {
+		var out bytes.Buffer
+		f := api.FleetStatus{Kind: kind, Instances: []api.Instance{{ID: "x"}}}
+		if err := printFleet(&term.Terminal{Stdout: &out}, term.FormatTable, f); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, want+" 0/0 0 it/s unknown") {
+			t.Errorf("%s: want the type %s and an unknown age:\n%s", kind, want, &out)
+		}
+	}
+}

@@ -214,8 +214,12 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 		cache = fmt.Sprintf("%s/%s", display.Number(float64(s.Cache.Entries)), display.Number(float64(s.Cache.Max)))
 	}
 	peer := s.Peer
-	here := s.Workers - peer.Workers // the cores of this node's hash workers
-	all := s.AllJobs()               // both nodes have every job, so jobs are not listed by node
+	here := 0 // the cores of this node's hash workers, which the peer may count too
+	for _, w := range s.WorkerList {
+		here += w.Cores
+	}
+	here = max(here, s.Workers-peer.Workers) // only operators see the list of workers
+	all := s.AllJobs()                       // both nodes have every job, so jobs are not listed by node
 	totals := [][]any{{all.Queued, all.Leased, all.Completed, all.Failed, all.Cancelled, status.DescribeWorkers(&s)}}
 	if err := term.PrintTable(stdout, []string{"QUEUED", "LEASED", "COMPLETED", "FAILED", "CANCELLED", "WORKERS"}, totals); err != nil {
 		return err
@@ -252,14 +256,14 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if err := term.PrintTable(stdout, []string{"MACHINE", "SLOTS", "RUN"}, hostRows(details.runs)); err != nil {
 		return err
 	}
-	if len(s.WorkerList) == 0 && here > 0 { // only operators see the list of workers
-		return nil
+	if peer.Workers > 0 {
+		fmt.Fprintf(stdout, "Each node lists only its own hash workers and leases; see also the status of node %s.\n", peer.Node)
 	}
 	rows := make([][]any, len(s.WorkerList))
 	for i, w := range s.WorkerList {
 		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, display.Number(w.Rate) + " it/s", w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
 	}
-	return term.PrintTable(stdout, []string{"WORKER", "INSTANCE", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
+	return term.PrintTable(stdout, []string{"WORKER", "START ID", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
 }
 
 // describeClientLimit describes the calling client's open jobs and their limit.

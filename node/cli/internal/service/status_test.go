@@ -137,9 +137,10 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"behind an unknown peer": {func(s *api.Status) {
 			s.State, s.Peer = api.NodeBehind, api.PeerStatus{Session: "down", Stale: "it has just started"}
 		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a healthy"},
-		"cut off":   {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
-		"comparing": {func(s *api.Status) { s.Peer.Compare.Running = true }, []string{"complete running in step"}, "not yet"},
-		"alone":     {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
+		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
+		"comparing":              {func(s *api.Status) { s.Peer.Compare.Running = true }, []string{"complete running in step"}, "not yet"},
+		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, "healthy" }, []string{"a healthy 2", "see also the status of node b"}, "3 cores"},
+		"alone":                  {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := show(pairStatus(row.change))

@@ -19,7 +19,9 @@ import (
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
 	"workmanager/node/worker"
+	"workmanager/web/client"
 	"workmanager/web/workloop"
 )
 
@@ -160,7 +162,7 @@ type workerStarted struct {
 
 func workerConfig(c *cli.Context) (hashworker.Config, error) {
 	cfg := hashworker.Config{
-		Name: c.String("name"), Version: node.Version(), Cores: c.Int("cores"), Lanes: c.Int("lanes"),
+		Name: c.String("name"), Version: display.Version(node.Version(), client.Version), Cores: c.Int("cores"), Lanes: c.Int("lanes"),
 		IdleTimeout: c.Duration("idle-timeout"), CutoffTimeout: c.Duration("cutoff-timeout"),
 		HeartbeatInterval: workerHeartbeat, Nice: true, Measure: true,
 	}
