@@ -67,7 +67,8 @@ func (q *Queue) Load() peersync.Load {
 		l.Fleet = q.fleetState()
 	}
 	d := q.loadDetails()
-	l.Unsaved, l.LongestLeft, l.JobRate = d.unsaved, d.longestLeft, d.jobRate
+	l.Unsaved = d.unsaved
+	l.LongestLeft, l.JobRate = d.longestLeft, d.jobRate
 	l.Waiting = max(localCounts.Open-l.Leased, 0)
 	// A node that is behind grants no leases, so it reports no workers. A peer of an earlier release then steals the jobs.
 	if isBehind {

@@ -64,7 +64,7 @@ export function Nodes({ s }) {
   const p = s?.peer;
   if (!s) return html`<${Card} id="nodes" title="Nodes"><p class="empty">Waiting for the first snapshot.</p><//>`;
   const paired = p.session !== "none", isDown = p.session === "down";
-  const here = s.Workers - p.workers, programs = s.all_kinds?.jobs;
+  const here = localCores(s), programs = s.all_kinds?.jobs;
   const mark = ([m, level, word]) => html`<span class=${level}><span aria-hidden="true">${m}</span> ${word}</span>`;
   const heard = p.heard_at ? seconds(s.now) - seconds(p.heard_at) : 0;
   const skew = Math.abs(p.clock_skew_seconds);
@@ -99,10 +99,14 @@ export function Nodes({ s }) {
 
 // ---- workers, fleet, decisions -----------------------------------------------
 
+/** Counts the cores of this node's hash workers, which the peer may count too. Only operators get the list. */
+function localCores(s) {
+  const listed = (s.workers_list ?? []).reduce((sum, w) => sum + w.cores, 0);
+  return Math.max(listed, s.Workers - s.peer.workers);
+}
+
 export function Workers({ s }) {
-  const list = s.workers_list ?? [];
-  // The peer may count some of the listed workers too.
-  const here = Math.max(list.reduce((sum, w) => sum + w.cores, 0), s.Workers - s.peer.workers);
+  const list = s.workers_list ?? [], here = localCores(s);
   return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${plural(here, "core")} at this node</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
