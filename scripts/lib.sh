@@ -14,6 +14,7 @@ region=''
 cluster=''
 tmp=''
 step='start'
+awaited='' # see wait_for
 given_prices='' # TYPE=DOLLARS,...
 # Numbers, ranges and sorting must not depend on the locale. The AWS CLI keeps the user's, in which it reads its files.
 user_locale=${LC_ALL:-}
@@ -33,7 +34,7 @@ usage_error() {
 # begin creates the temporary folder, which is deleted on exit.
 begin() {
 	umask 077
-	for tool in aws awk sed "$@"; do
+	for tool in aws awk cut grep head mktemp sed sort tr "$@"; do
 		command -v "$tool" >/dev/null 2>&1 || {
 			note "$tool is not installed"
 			exit 1
@@ -75,6 +76,13 @@ call() {
 # code prints the AWS error code of the last call, if any.
 code() { sed -n 's/.*An error occurred (\([A-Za-z0-9.]*\)).*/\1/p' "$tmp/err" | head -n 1; }
 
+# wait_for WHAT [SECONDS] sleeps between two polls. It prints what for, once per wait.
+wait_for() {
+	[ "$awaited" = "$step $1" ] || say "        waiting for $1" >&2
+	awaited="$step $1"
+	sleep "${2:-$pause}"
+}
+
 # soon ARGS... is call with retries, for a resource that was just created. AWS is
 # eventually consistent.
 soon() {
@@ -83,7 +91,7 @@ soon() {
 		case $(code) in InvalidGroup.NotFound | InvalidSecurityGroupID.NotFound | InvalidKeyPair.NotFound | NoSuchEntity) ;; *) return 1 ;; esac
 		calls=$((calls + 1))
 		[ "$calls" -lt 24 ] || return 1
-		sleep "$pause"
+		wait_for 'AWS to list a new resource'
 	done
 }
 
@@ -95,25 +103,44 @@ sha256() {
 # price TYPE prints dollars an hour, or nothing if the type has no given or listed price.
 price() { say "$given_prices" | tr ',=' '\n ' | awk -v n="$1" '$1 == n { dollars = $2 } END { if (dollars != "") print dollars }' "$parts/prices" -; }
 
-# The instance types of AWS's Free plan, and the best of them for workers.
+# The instance types of AWS's Free plan. check_free_plan replaces them with the region's.
 free_types='c7i-flex.large m7i-flex.large t3.small t3.micro t4g.small t4g.micro'
-free_worker_types=c7i-flex.large,m7i-flex.large
+
+# free_among TYPE... prints the types that the Free plan allows, and fails if there are none.
+free_among() { words_not_in "$(words_not_in "$free_types" "$*")" "$*" | sed 's/ $//' | grep .; }
+
+# free_node_type and free_worker_types print the best choices on the Free plan.
+free_node_type() { free_among t4g.small || free_among t3.small || say "${free_types%% *}"; }
+free_worker_types() { free_among c7i-flex.large m7i-flex.large || free_node_type; }
 
 free_plan_advice() {
 	say "The account is on AWS's Free plan, which allows only these types:"
 	for t in $free_types; do say "  $t $(price "$t" | sed 's|.*|$&/h|')"; done
-	say "Use --node-type t4g.small --types $free_worker_types, or upgrade the account to the Paid plan."
+	say "Use --node-type $(free_node_type) --types $(list_of "$(free_worker_types)"), or upgrade the account to the Paid plan."
 }
 
 unverified='AWS is still verifying the account for this region (PendingVerification), which usually takes minutes and can take 4 hours.'
 
-# explain prints advice for the error of the last call.
+# is_region_disabled reports whether the last call rejected credentials that work in us-east-1,
+# which is always enabled. AWS has the same errors for a disabled region as for bad credentials.
+is_region_disabled() {
+	case $(code) in AuthFailure | InvalidClientTokenId) ;; *) return 1 ;; esac
+	case $region in us-* | cn-* | eusc-* | *-iso*) return 1 ;; esac # always enabled, or in another partition
+	call sts get-caller-identity --region us-east-1 >/dev/null
+}
+
+# explain prints advice for the error of the last call, which it may overwrite.
 explain() {
 	case $(code) in
 	UnauthorizedOperation | AccessDenied | AccessDeniedException)
 		say "These credentials lack a permission: ask the account's administrator to allow the action named above." ;;
 	AuthFailure | InvalidClientTokenId | SignatureDoesNotMatch | ExpiredToken | RequestExpired)
-		say "AWS rejected these credentials: sign in again, or check 'aws sts get-caller-identity'." ;;
+		if is_region_disabled; then
+			say "These credentials work in us-east-1, so $region is probably not enabled for the account: choose another --region, or run 'aws account enable-region --region-name $region --region us-east-1'."
+		else
+			say "AWS rejected these credentials: sign in again, or check 'aws sts get-caller-identity'."
+		fi
+		;;
 	VcpuLimitExceeded | InstanceLimitExceeded)
 		say "The account's quota of vCPUs in this region is used up; a new account may have 1 to 32, and two nodes take 4: ask AWS for more ('Service Quotas', EC2), or terminate other instances." ;;
 	InsufficientInstanceCapacity | Unsupported)

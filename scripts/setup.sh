@@ -49,7 +49,7 @@ images=136693071363 # the account that Debian's images come from
 
 main() {
 	read_flags "$@"
-	begin ssh scp ssh-keygen "$(command -v shasum || say sha256sum)"
+	begin cmp od ssh scp ssh-keygen tail wc "$(command -v shasum || say sha256sum)"
 	trap finish EXIT
 	trap 'exit 130' INT
 	trap 'exit 143' TERM HUP

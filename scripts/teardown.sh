@@ -232,7 +232,7 @@ until_gone() {
 			trouble "not terminated in time:$left"
 			return 0
 		}
-		sleep "$pause"
+		wait_for 'the instances to terminate'
 	done
 }
 
@@ -268,7 +268,9 @@ end_instances() {
 		else
 			clear=once
 			# An interface without an instance means that a setup was interrupted, perhaps just now.
-			if [ "$rounds$silent" != 0 ] || grep -q '^network-interface eni-' "$tmp/all"; then sleep "$settle"; fi
+			if [ "$rounds$silent" != 0 ] || grep -q '^network-interface eni-' "$tmp/all"; then
+				wait_for 'AWS to list any recent launch' "$settle"
+			fi
 		fi
 	done
 }
@@ -285,7 +287,7 @@ delete_when_free() {
 		*)
 			looks=$((looks + 1))
 			if [ "$looks" -lt "$patience" ]; then
-				sleep "$pause"
+				wait_for "AWS to allow the deletion ($(code))"
 				continue
 			fi
 			;;

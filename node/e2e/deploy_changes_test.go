@@ -3,6 +3,7 @@ package e2e
 import (
 	"debug/elf"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -137,7 +138,7 @@ func wantNotReady(t *testing.T, r scriptRun, reason string) {
 	}
 }
 
-// Each subtest changes one running deployment, and ends with a pair that works.
+// Each subtest changes one running deployment, and all but the last end with a pair that works.
 //
 // Guarantee: deployment.
 func TestDeploy_laterRuns(t *testing.T) {
@@ -270,6 +271,23 @@ func TestDeploy_laterRuns(t *testing.T) {
 			t.Fatalf("%s: %v: %s", hint[1], err, out)
 		}
 		wantRun(t, d.setup(t), 0, "Ready in")
+	})
+	t.Run("a_rollback_reports_no_loss", func(t *testing.T) {
+		terminate := func(node string) {
+			_, instance := d.nodeOf(t, d.setting(t, "cluster"), node)
+			d.ask(t, url.Values{"Action": {"TerminateInstances"}, "InstanceId.1": {instance}})
+		}
+		job := d.operate(t, "enqueue -n 1 -o id "+filepath.Join(d.state, "settings"))
+		older := newBuild(t, `[ "$WORKMANAGER_NAME" != b ] || `+failsToStart) // b has the newer schema
+		terminate("a")
+		wantRun(t, d.setup(t, "--binaries", older), 1, "node a: changed", "node b does not start")
+		terminate("b")
+		d.operate(t, "job get "+job)
+		r := d.setup(t, "--dry-run")
+		wantRun(t, r, 0, "Will create   node b,")
+		if strings.Contains(r.out, "jobs are lost") {
+			t.Errorf("node a has the jobs: %s", r)
+		}
 	})
 }
 

@@ -35,6 +35,7 @@ case "$*" in
 *InstanceLifecycle*) printf "$RUNNING" ;;
 *describe-instances*role,Values=node*) printf "$NODES" ;;
 *describe-vpcs* | *describe-security-groups*VpcId*) echo vpc-1 ;;
+*describe-route-tables*) echo igw-1 ;;
 *describe-subnets*) printf "subnet-1\tzone-a\nsubnet-2\tzone-b\n$SUBNET" ;;
 *offerings*)
 	for t in t4g.small c6g.medium c8a.large c7a.large c7i-flex.large m7i-flex.large $SMALL $LARGE; do
@@ -123,6 +124,7 @@ func TestDeploy_quotaShrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(state, "settings"), []byte(row.settings), 0o600); err != nil {
 				t.Fatal(err)
 			}
+			writeSSHKey(t, state)
 			args := []string{"../../scripts/setup.sh", "--dry-run", "--state", state, "--ssh-cidr", "203.0.113.7/32"}
 			cmd := exec.CommandContext(t.Context(), mac.sh, append(args, strings.Fields(row.flags)...)...)
 			cmd.Env = []string{"PATH=" + bin + ":" + mac.path, "HOME=" + state, "AWS_REGION=us-east-1", "SMALL=c8a.medium c7a.medium"}

@@ -32,6 +32,7 @@ func testElsewhere(t *testing.T, d *deployer, p place) {
 		{"teardown, another account", p, "teardown.sh", []string{"--yes"}, "210987654321", 1, []string{"210987654321", "123456789012", "AWS_PROFILE"}},
 		{"setup, another account", p, "setup.sh", []string{"--yes"}, "210987654321", 1, []string{"210987654321", "123456789012", "AWS_PROFILE"}},
 		{"teardown, no state and no region", lost, "teardown.sh", []string{"--yes", "--cluster", "abcdef"}, "", 1, []string{"deployment abcdef not found in us-east-1", "--region"}},
+		{"setup, no state but nodes", lost, "setup.sh", []string{"--yes", "--ssh-cidr", "198.51.100.9/32", "--cluster", cluster}, "", 1, []string{"lacks the ssh key of node a"}},
 		{"setup, no state and nothing there", lost, "setup.sh", []string{"--yes", "--ssh-cidr", "203.0.113.7/32", "--cluster", "abcdef"}, "", 1, []string{"deployment abcdef not found in us-east-1", "--region"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -111,7 +111,6 @@ func TestDeploy_planListsRemovedAndForeignRules(t *testing.T) {
 					got = append(got, line)
 				}
 			}
-			want = append(want, fmt.Sprintf("Removes key pair wm-%s, if it exists, and creates another: its private key is not in %s", p.setting(t, "cluster"), p.state))
 			slices.Sort(got)
 			slices.Sort(want)
 			if !slices.Equal(got, want) {

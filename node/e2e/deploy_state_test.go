@@ -74,6 +74,7 @@ case "$*" in
 *get-caller-identity*) printf '1\tarn:aws:iam::1:user/x\n' ;;
 *get-account-plan-state*) case "$*" in *free-region*) echo FREE ;; esac ;;
 *describe-vpcs*) echo vpc-1 ;;
+*describe-route-tables*) echo igw-1 ;;
 *describe-subnets*) printf 'subnet-1\tzone-a\nsubnet-2\tzone-b\n' ;;
 *offerings*) for t in t4g.small c8a.large m8a.large c7a.large c8i.large c7i.large c6i.large c7i-flex.large m7i-flex.large; do printf "$t\tzone-a\n$t\tzone-b\n"; done ;;
 esac

@@ -155,6 +155,9 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 		if r.code != 0 || strings.Count(r.out, "no change, not restarted") != 2 {
 			t.Fatalf("exit code %d: %s", r.code, r)
 		}
+		wantRun(t, r, 0, "Restarts      node a", "Restarts      node b", "Will create   no node\n")
+		moved := d.run(t, one, "setup.sh", "--dry-run", "--allow-cidr", "198.51.100.9/32")
+		wantRun(t, moved, 0, "port 22 to 198.51.100.9/32")
 		for _, c := range writes(r.calls) {
 			if !strings.Contains(c, "SecurityGroupIngress") && c != "PutRolePolicy" { // port 22, and the same policy again
 				t.Errorf("it asks for %s", c)

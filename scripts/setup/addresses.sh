@@ -40,7 +40,7 @@ restore_address() {
 		: >"$tmp/err"
 	elif [ -z "$interface" ]; then
 		ensure_address "$1"
-		sleep "$settle" # until the instance is listed with this address
+		wait_for "AWS to list node $1 with this address" "$settle"
 	elif [ "$interface_ip" != "$(node_field "$1" private_ip)" ] && [ "$(node_field "$1" private_ip)" != None ]; then
 		moved=$(awk -v interface="$interface" '$2 == interface { print $1; exit }' "$tmp/addresses")
 		failed "the Elastic IP $moved of node $1 was moved to $interface: disassociate it, or delete its workmanager tags to give the node a new one"
@@ -72,7 +72,7 @@ create_address() {
 		allocation=$(call ec2 allocate-address --domain vpc --tag-specifications "ResourceType=elastic-ip,Tags=$address_tags" --query AllocationId) || return 1
 	fi
 	# Any error is retried: a resource that AWS does not know yet has no tags, so it is also denied.
-	await 24 try_associate "$1"
+	await 24 "AWS to associate the Elastic IP of node $1" try_associate "$1"
 }
 
 try_associate() {

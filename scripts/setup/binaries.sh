@@ -1,6 +1,21 @@
 # shellcheck shell=sh disable=SC2034,SC2154
 # The part of setup.sh that builds or copies the binaries.
 
+# check_binaries fails if prepare_binaries lacks Go or a file. A dry run only warns.
+check_binaries() {
+	problem=''
+	if [ -n "$binaries" ]; then
+		for arch in $node_arch $worker_arch; do
+			[ -f "$binaries/workmanager-linux-$arch" ] || problem="$binaries/workmanager-linux-$arch: no such file"
+		done
+	elif ! command -v go >/dev/null 2>&1; then
+		problem='go is not installed: install Go, or pass --binaries with a folder of prebuilt binaries'
+	fi
+	[ -n "$problem" ] || return 0
+	[ -n "$dry_run" ] || failed "$problem"
+	note "warning: $problem"
+}
+
 # prepare_binaries puts the programs of the nodes, the workers and this machine in
 # the state folder.
 prepare_binaries() {
@@ -20,7 +35,6 @@ prepare_binaries() {
 }
 
 take() {
-	[ -f "$1" ] || failed "$1: no such file"
 	cmp -s "$1" "$state/bin/$2" && return
 	cp "$1" "$state/bin/$2.new" || failed "cannot copy $1"
 	chmod 755 "$state/bin/$2.new"
@@ -29,7 +43,7 @@ take() {
 
 # build FILE ARCH builds this checkout for Linux, or without ARCH for this machine.
 build() {
-	command -v go >/dev/null 2>&1 || failed 'go is not installed: install Go, or pass --binaries with a folder of prebuilt binaries'
+	found "building ${1##*/}, which takes minutes the first time" >&2
 	(
 		cd "$here/.."
 		[ -z "$2" ] || export GOOS=linux GOARCH="$2"

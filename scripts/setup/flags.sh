@@ -9,13 +9,13 @@ usage: scripts/setup.sh [flags]
   --yes                   do not ask for confirmation
   --region REGION         default: from the environment or the AWS profile
   --state FOLDER          keys, settings and log of this deployment; default ~/.workmanager/prod
-  --cluster ID            resume a deployment whose state folder is lost
+  --cluster ID            resume a deployment whose state folder is lost, and which has no nodes
   --subnets A,B           two public subnets of one VPC, in two zones, for a new deployment;
                           default: two subnets of the default VPC
   --allow-cidr CIDR       open the API to this range; may be repeated; default: closed
   --ssh-cidr A.B.C.D/32   this machine's public address, allowed on port 22 while setup runs;
                           default: a single-address --allow-cidr, or else this machine's own
-                          address. A private address (behind a NAT) is refused
+                          address. A private address (behind a NAT) is refused. Saved only if given
   --keep-ssh              leave port 22 open to that address afterwards
   --node-type TYPE        default t4g.small; existing nodes keep their type (see the plan)
   --node-workers N        cores per node for hash jobs; default 0: only workers compute
@@ -121,7 +121,8 @@ read_flags() {
 settle_flags() {
 	asked_node_type=$node_type asked_node_workers=$node_workers asked_max_workers=$max_workers asked_smoke_worker=$smoke_worker
 	[ -n "$allow" ] || allow=$(saved allow)
-	[ -n "$ssh_cidr" ] || ssh_cidr=$(saved ssh_cidr)
+	[ -n "$ssh_cidr" ] || ssh_cidr=$(saved_ssh_cidr)
+	given_ssh_cidr=$ssh_cidr
 	[ -n "$node_type" ] || node_type=$(saved node_type)
 	[ -n "$node_workers" ] || node_workers=$(saved node_workers)
 	[ -n "$max_workers" ] || max_workers=$(saved max_workers)
@@ -193,6 +194,16 @@ settle_flags() {
 			usage_error "--types: all workers start from one image, and $t is for $(arch_of "$t") while the others are for $worker_arch"
 		worker_arch=$(arch_of "$t")
 	done
+}
+
+# saved_ssh_cidr prints the --ssh-cidr of an earlier run. Releases up to 0.8.0 also saved one that
+# they derived from --allow-cidr, and wrote no ssh_cidr_given.
+saved_ssh_cidr() {
+	if [ -n "$(saved ssh_cidr_given)" ]; then
+		saved ssh_cidr
+	else
+		words_not_in "$(saved allow)" "$(saved ssh_cidr)" | tr -d ' '
+	fi
 }
 
 # settle_handler_flags fills in and checks the flags for handlers. An empty $fleet_runs
@@ -321,8 +332,9 @@ keep_flags() {
 	save smoke_worker "$smoke_worker" # until it has passed
 	save default_min_retention "$default_min_retention" # which only a new deployment gets
 	[ "$(saved cluster)" = "$cluster" ] || save cluster "$cluster"
-	save allow "$allow"
-	save ssh_cidr "$ssh_cidr"
+	save ssh_cidr "$given_ssh_cidr"
+	save ssh_cidr_given "${given_ssh_cidr:+yes}"
+	save allow "$allow" # after ssh_cidr, which saved_ssh_cidr compares with the previous ranges
 	save node_type "$node_type"
 	save node_workers "$node_workers"
 	save types "$(list_of "$types")"

@@ -62,7 +62,7 @@ made_before() {
 	while [ "$(code)" = InvalidGroup.Duplicate ]; do
 		looks=$((looks + 1))
 		[ "$looks" -lt "$patience" ] || return 1
-		sleep "$pause"
+		wait_for "AWS to list security group $1"
 		id=$(call ec2 describe-security-groups --filters "$(ours)" "Name=group-name,Values=$1" --query 'SecurityGroups[].GroupId') || return 1
 		[ -z "$id" ] || return 0
 		printf 'An error occurred (InvalidGroup.Duplicate)\n' >"$tmp/err"

@@ -30,25 +30,34 @@ pin_images() {
 	[ -z "$new" ] || create_group node --dry-run >/dev/null || check_dry_run ec2:CreateSecurityGroup
 }
 
+# find_key_pair sets $key_pair to the name of the deployment's key pair, if it exists.
+find_key_pair() {
+	call ec2 describe-key-pairs --filters "$(ours)" --query "KeyPairs[].[KeyName,Tags[?Key=='workmanager:sum']|[0].Value]" >"$tmp/pair" || failed 'cannot list the key pairs'
+	read -r key_pair key_pair_sum <"$tmp/pair" || key_pair=''
+}
+
+# is_own_key_pair reports whether the key pair exists, and the state folder has its private key.
+is_own_key_pair() {
+	[ -n "$key_pair" ] && [ -f "$state/ssh_key" ] || return 1
+	[ "$key_pair_sum" = "$(sha256 <"$state/ssh_key.pub")" ]
+}
+
 ensure_key_pair() {
 	[ -f "$state/ssh_key" ] || {
 		ssh-keygen -q -t ed25519 -N '' -C "workmanager $cluster" -f "$state/ssh_key.new" </dev/null || failed 'ssh-keygen failed'
 		mv "$state/ssh_key.new.pub" "$state/ssh_key.pub"
 		mv "$state/ssh_key.new" "$state/ssh_key"
 	}
-	mine=$(sha256 <"$state/ssh_key.pub")
-	call ec2 describe-key-pairs --filters "$(ours)" --query "KeyPairs[].[KeyName,Tags[?Key=='workmanager:sum']|[0].Value]" >"$tmp/pair" || failed 'cannot list the key pairs'
-	read -r name sum <"$tmp/pair" || name=''
-	if [ -n "$name" ] && [ "$sum" = "$mine" ]; then
-		found "$name exists"
+	if is_own_key_pair; then
+		found "$key_pair exists"
 		return
 	fi
-	if [ -n "$name" ]; then # its other half is lost, with a state folder
-		call ec2 delete-key-pair --key-name "$name" >/dev/null || failed "cannot delete key pair $name"
-		note "replacing a key pair whose private key is lost: nodes launched with it cannot be reached by ssh"
+	if [ -n "$key_pair" ]; then
+		call ec2 delete-key-pair --key-name "$key_pair" >/dev/null || failed "cannot delete key pair $key_pair"
+		found "deleted $key_pair, whose private key is not in $state"
 	fi
 	call ec2 import-key-pair --key-name "wm-$cluster" --public-key-material "fileb://$state/ssh_key.pub" \
-		--tag-specifications "ResourceType=key-pair,Tags=$(tags node workmanager:sum "$mine")" >/dev/null || failed 'cannot create the key pair'
+		--tag-specifications "ResourceType=key-pair,Tags=$(tags node workmanager:sum "$(sha256 <"$state/ssh_key.pub")")" >/dev/null || failed 'cannot create the key pair'
 	found "created wm-$cluster; the private key stays in $state"
 }
 
@@ -137,7 +146,7 @@ ensure_nodes() {
 		looks=$((looks + 1))
 		: >"$tmp/err"
 		[ "$looks" -lt "$patience" ] || failed "the nodes are not running: $(tr '\t\n' ' ,' <"$tmp/nodes")"
-		sleep "$pause"
+		wait_for 'both instances to run'
 	done
 	for node in a b; do
 		found "node $node $(node_field "$node" id) is running, $(node_field "$node" private_ip), $(node_field "$node" public_ip)"
@@ -185,17 +194,17 @@ wait_to_retry() {
 	case $(code):$(cat "$tmp/err") in
 	InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidNetworkInterfaceID.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
 		[ "$tries" -lt 24 ] || return 1
-		sleep "$pause"
+		wait_for "AWS to accept the new resources in a launch ($(code))"
 		;;
-	InvalidNetworkInterface.InUse:*) # until the previous instance has terminated
+	InvalidNetworkInterface.InUse:*)
 		[ "$tries" -lt 48 ] || return 1
-		sleep "$pause"
+		wait_for 'the previous instance to release its network interface'
 		;;
 	PendingVerification:*)
 		[ "$verification_tries" -gt 0 ] || found "$unverified Retrying for 15 minutes; you can also interrupt setup and run it again later."
 		verification_tries=$((verification_tries + 1))
 		[ "$verification_tries" -le 15 ] || return 1
-		sleep "$settle"
+		wait_for "the account's verification" "$settle"
 		;;
 	*) return 1 ;;
 	esac
@@ -217,7 +226,7 @@ launch() {
 		IdempotentParameterMismatch:*)
 			if [ -z "$waited" ]; then # the token may belong to an instance that is not listed yet
 				waited=yes
-				sleep "$settle"
+				wait_for "AWS to list an earlier launch of node $1" "$settle"
 				look_at_nodes || failed 'cannot list the nodes'
 				[ -z "$(node_field "$1" state)" ] || return 0
 			fi

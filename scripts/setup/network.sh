@@ -1,6 +1,8 @@
 # shellcheck shell=sh disable=SC2034,SC2154
 # The part of setup.sh that finds the subnets.
 
+no_route='it has no active route for 0.0.0.0/0 to an internet gateway'
+
 # settle_subnets fills in and checks --subnets. An empty $own_subnets means the default VPC.
 settle_subnets() {
 	was=$(saved own_subnets)
@@ -29,7 +31,30 @@ find_default_subnets() {
 	vpc=$(call ec2 describe-vpcs --filters Name=is-default,Values=true --query 'Vpcs[0].VpcId') || failed 'cannot list the VPCs'
 	[ "$vpc" != None ] || failed "region $region has no default VPC: pass two public subnets as --subnets A,B, or create one with 'aws ec2 create-default-vpc --region $region'"
 	call ec2 describe-subnets --filters "Name=vpc-id,Values=$vpc" Name=default-for-az,Values=true Name=state,Values=available \
-		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'cannot list the subnets of the default VPC'
+		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone,BlockPublicAccessStates.InternetGatewayBlockMode]' >"$tmp/default_subnets" ||
+		failed 'cannot list the subnets of the default VPC'
+	cut -f 1,2 "$tmp/default_subnets" >"$tmp/subnets"
+}
+
+# check_default_subnets refuses chosen default subnets that are not public. It only warns if the
+# routes cannot be read, or if the deployment exists, since that may work through a firewall.
+check_default_subnets() {
+	[ -z "$own_subnets" ] || return 0
+	for subnet in $(subnet_of a) $(subnet_of b); do
+		if grep -q "^${subnet}[[:space:]].*block-" "$tmp/default_subnets"; then
+			problem='VPC Block Public Access applies to it'
+		elif gateway=$(gateway_of "$subnet"); then
+			case $gateway in igw-*) continue ;; esac
+			problem=$no_route
+		else
+			note "warning: cannot check that $subnet is public: ec2:DescribeRouteTables failed ($(code))"
+			: >"$tmp/err"
+			continue
+		fi
+		problem="default subnet $subnet is not public: $problem"
+		[ -z "$new" ] || failed "$problem. Change that, or pass two public subnets as --subnets A,B"
+		note "warning: $problem"
+	done
 }
 
 # check_own_subnets refuses anything but two public subnets of one VPC, in two zones.
@@ -51,14 +76,19 @@ check_own_subnets() {
 	cut -f 1,2 "$tmp/own_subnets" >"$tmp/subnets"
 }
 
-# check_public SUBNET refuses a subnet without a default route to an internet gateway. A subnet
-# that no route table lists uses the main one.
+# check_public SUBNET refuses one of --subnets without a default route to an internet gateway.
 check_public() {
-	table="RouteTables[?Associations[?SubnetId=='$1']] || RouteTables[?Associations[?Main]] | [0]"
-	gateway=$(call ec2 describe-route-tables --filters "Name=vpc-id,Values=$vpc" \
-		--query "$table.Routes[?DestinationCidrBlock=='0.0.0.0/0' && State=='active'].GatewayId") || failed "cannot list the route tables of $vpc"
+	gateway=$(gateway_of "$1") || failed "cannot list the route tables of $vpc"
 	case $gateway in igw-*) return 0 ;; esac
-	usage_error "--subnets: $1 is not public: it has no active route for 0.0.0.0/0 to an internet gateway. Choose public subnets; workers there can still reach the VPC's private ones"
+	usage_error "--subnets: $1 is not public: $no_route. Choose public subnets; workers there can still reach the VPC's private ones"
+}
+
+# gateway_of SUBNET prints the gateway of its default route. A subnet that no route table lists
+# uses the main one.
+gateway_of() {
+	table="RouteTables[?Associations[?SubnetId=='$1']] || RouteTables[?Associations[?Main]] | [0]"
+	call ec2 describe-route-tables --filters "Name=vpc-id,Values=$vpc" \
+		--query "$table.Routes[?DestinationCidrBlock=='0.0.0.0/0' && State=='active'].GatewayId"
 }
 
 # subnet_of NODE prints the subnet for a new node.

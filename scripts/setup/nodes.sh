@@ -30,14 +30,14 @@ ask() {
 	{ token_of operator && cat; } | remote "$on" "sudo sh -c '$with_token' sh /usr/local/bin/workmanager $* --node https://$(node_field "$on" private_ip):$api --ca /etc/workmanager/keys/ca.crt" 2>"$tmp/err"
 }
 
-# await TRIES COMMAND... repeats a command until it succeeds.
+# await TRIES WHAT COMMAND... repeats a command until it succeeds.
 await() {
-	tries_left=$1
-	shift
+	tries_left=$1 goal=$2
+	shift 2
 	until "$@"; do
 		tries_left=$((tries_left - 1))
 		[ "$tries_left" -gt 0 ] || return 1
-		sleep "$pause"
+		wait_for "$goal"
 	done
 	: >"$tmp/err"
 }
@@ -45,7 +45,7 @@ await() {
 peer_of() { if [ "$1" = a ]; then say b; else say a; fi; }
 
 # survey NODE reads what a node has. has NODE LINE and surveyed NODE WORD look it up.
-survey() { await "$patience" try_survey "$1" || failed "cannot connect to node $1 by ssh; if $operator is not this machine's public address, pass --ssh-cidr"; }
+survey() { await "$patience" "ssh on node $1, from $operator" try_survey "$1" || failed "cannot connect to node $1 by ssh; if $operator is not this machine's public address, pass --ssh-cidr"; }
 try_survey() { run_installer "$1" survey >"$tmp/survey.$1"; }
 has() { grep -qxF "$2" "$tmp/survey.$1"; }
 surveyed() { sed -n "s/^$2 //p" "$tmp/survey.$1" | tr '\n' ' '; }
@@ -190,11 +190,17 @@ deliver() {
 	if has a running && ! has b running; then first=b; fi
 	update_node "$first"
 	update_node "$(peer_of "$first")"
-	for node in a b; do
-		await "$patience" in_step "$node" || failed "$(not_in_step "$node")"
+	await_sync a b
+	found 'the nodes are in sync'
+}
+
+# await_sync NODE... waits until these nodes report that every job is on both disks, and records
+# that a replacement has copied them.
+await_sync() {
+	for node in "$@"; do
+		await "$patience" "node $node to be in sync" in_step "$node" || failed "$(not_in_step "$node")"
 	done
 	[ "$(saved replaced)" = ab ] || save replaced '' # done_in reports the loss of both
-	found 'the nodes are in sync'
 }
 
 update_node() {
@@ -211,19 +217,22 @@ update_node() {
 
 	# A node that replicates is restarted only when all rows are on both disks, and must replicate again.
 	health_check=answers
-	if has "$1" running && has "$peer" running && await $((patience / 10)) in_session "$peer"; then
+	session_tries=$((patience / 10))
+	[ "$(saved replaced)" != "$peer" ] || session_tries=$patience # it copies all jobs first
+	if has "$1" running && has "$peer" running && await "$session_tries" "node $peer to replicate" in_session "$peer"; then
 		health_check=in_step
-		await "$patience" in_step "$peer" || failed "$(not_in_step "$peer")"
+		await_sync "$peer"
 	fi
 	# A node that is full may stay so, unless an unfinished installation may be the cause.
 	write_check=is_writable
 	if has "$1" running && ! has "$1" unfinished && answers "$1" && grep -q '"writable": *false' "$tmp/status"; then
 		write_check=true
 	fi
+	found "uploading to node $1, and starting it"
 	upload "$1"
 	run_installer "$1" 'service wm-delivery' >"$tmp/outcome" || restore_node "$1" 'does not start'
-	await "$patience" "$health_check" "$1" || restore_node "$1" 'does not answer, or does not replicate,'
-	await $((patience / 10)) "$write_check" "$1" || restore_node "$1" "refuses new jobs ($(json_string write_problem "$tmp/status"))"
+	await "$patience" "node $1 to start" "$health_check" "$1" || restore_node "$1" 'does not answer, or does not replicate,'
+	await $((patience / 10)) "node $1 to accept jobs" "$write_check" "$1" || restore_node "$1" "refuses new jobs ($(json_string write_problem "$tmp/status"))"
 	run_installer "$1" confirm || failed "cannot finish the installation on node $1"
 	found "node $1: $(cat "$tmp/outcome"), $packed files sent"
 	survey "$1"
@@ -281,7 +290,7 @@ postpone_worker_test() {
 check_fleet() {
 	obstacle=''
 	for node in a b; do
-		await "$patience" has_settled "$node" || failed "the fleet on node $node cannot launch: ${paused:-$(last_decision "$node")}"
+		await "$patience" "the fleet on node $node" has_settled "$node" || failed "the fleet on node $node cannot launch: ${paused:-$(last_decision "$node")}"
 		case $paused in
 		'') ;;
 		'an operator'*) obstacle="the fleet stays paused, as an operator asked; 'workmanager fleet resume' resumes it" ;;
@@ -346,7 +355,7 @@ prove() {
 		found 'no worker was tested; --smoke-worker tests one'
 		return
 	fi
-	found 'a worker booted and computed the job; waiting for it to terminate after 90 s idle'
+	found 'a worker booted and computed the job'
 	outcome='the worker has terminated'
 	looks=0
 	while :; do
@@ -358,7 +367,7 @@ prove() {
 		fi
 		looks=$((looks + 1))
 		[ "$looks" -lt $((patience * 4)) ] || failed "the worker did not terminate; see 'workmanager fleet explain'"
-		sleep "$pause"
+		wait_for 'the worker to terminate after 90 s idle'
 	done
 	save smoke_worker ''
 	found "$outcome"

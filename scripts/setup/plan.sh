@@ -58,15 +58,46 @@ not_changed() {
 	done
 }
 
+# missing_resources lists what setup creates before the nodes.
+missing_resources() {
+	is_own_key_pair || printf '1 key pair, '
+	case ${node_group:+x}${worker_group:+x} in
+	'') printf '2 security groups, ' ;;
+	x) printf '1 security group, ' ;;
+	esac
+	[ -z "$given_profile" ] || return 0
+	if [ -n "$new" ] || ! profile_of || [ -z "$profile_role" ]; then printf '1 role with its instance profile'; fi
+	: >"$tmp/err"
+}
+
+# show_resources prints the plan's lines about what exists, and what setup creates.
+show_resources() {
+	absent=''
+	for node in a b; do
+		description="node $node, $(node_field "$node" id) ($(type_of "$node"), $(node_field "$node" state))"
+		case $(node_field "$node" state) in
+		'') absent=$absent$node ;;
+		stopped) say "Starts        $description" ;;
+		*) say "Restarts      $description, if its build or settings change; one node at a time" ;;
+		esac
+	done
+	{
+		say "$(missing_resources)" | sed 's/, $//; /^$/d'
+		case $absent in
+		ab) say "2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB" ;;
+		'') say 'no node' ;;
+		*) say "node $absent, $node_type, with an encrypted volume of $volume GiB" ;;
+		esac
+		[ -z "$given_profile" ] || say "using instance profile $given_profile"
+	} | sed '1s/^/Will create   /; 1!s/^/              /'
+}
+
 show_plan() {
 	market='on demand'
 	[ -z "$spot" ] || market='Spot, then on demand'
 	say "Checking      $arn, $region"
 	say "Deployment    ${cluster:-(a new ID)}${new:+, new}; state in $state"
-	if [ -n "$given_profile" ]; then say "Will create   1 key pair, 2 security groups; using instance profile $given_profile"; else
-		say "Will create   1 key pair, 2 security groups, 1 role with its instance profile"
-	fi
-	say "              2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB"
+	show_resources
 	[ -z "$own_subnets" ] || say "              in $vpc: $(subnet_of a) and $(subnet_of b)"
 	show_addresses
 	not_changed
@@ -88,7 +119,7 @@ show_plan() {
 	{ idle_cost && surplus; } | sed 's/^/              /'
 	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
 	show_rules
-	[ -n "$new" ] || [ -f "$state/ssh_key" ] || say "Removes       key pair wm-$cluster, if it exists, and creates another: its private key is not in $state"
+	[ -z "$key_pair" ] || is_own_key_pair || say "Removes       key pair $key_pair, and creates another: its private key is not in $state"
 	[ "$(replaced_nodes)" != ab ] || say "WARNING       both nodes are replaced by empty ones, so their jobs are lost. $restore_hint"
 }
 

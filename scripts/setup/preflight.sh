@@ -5,6 +5,7 @@ preflight() {
 	step='checking the account'
 	find_account
 	partition=$(printf '%s' "$arn" | cut -d : -f 2)
+	check_ssh
 	find_subnets
 	check_free_plan
 	check_ami
@@ -15,17 +16,47 @@ preflight() {
 	tr '\t' '\n' <"$tmp/list" >"$tmp/others"
 	[ -z "$lost" ] || grep -qx "$cluster" "$tmp/others" || exit_not_found
 	look_at_running
+	check_ssh_key
 	list_offers
 	check_quota
 	find_zero_limit # the quota may have lowered --max-workers
 	choose_zones
+	check_default_subnets
+	check_binaries
 	check_prices
 	check_given_settings
 	settle_min_retention
 	find_groups
 	find_dns_servers
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||
-		note "$region already has deployments: $(tr '\n' ' ' <"$tmp/others")- creating another; --cluster ID resumes an existing one"
+		note "$region already has deployments: $(tr '\n' ' ' <"$tmp/others")- creating another; to change an existing one, pass its state folder as --state"
+}
+
+# check_ssh refuses an ssh that lacks an option of remote.
+check_ssh() {
+	if ssh -o StrictHostKeyChecking=accept-new -V 2>&1 | grep -q 'unsupported option'; then
+		failed 'ssh is too old: install OpenSSH 7.6 or later'
+	fi
+}
+
+# check_ssh_key fails unless the state folder has the ssh key of each node that exists. A node
+# keeps the key of its launch, so a replaced key pair does not matter to a known host.
+check_ssh_key() {
+	key_pair=''
+	[ -z "$new" ] || return 0
+	find_key_pair
+	for node in a b; do
+		id=$(node_field "$node" id)
+		[ -n "$id" ] || continue
+		if [ -f "$state/ssh_key" ] && [ -f "$state/ssh_key.pub" ]; then
+			if [ -z "$key_pair" ] || is_own_key_pair; then continue; fi
+			if ssh-keygen -F "$id" -f "$state/known_hosts" >/dev/null 2>&1; then continue; fi
+		fi
+		note "$state lacks the ssh key of node $node ($id): ssh_key and ssh_key.pub. Nothing was changed"
+		note "hint: get the state folder from the owner of deployment $cluster, and pass it as --state"
+		note "if it is lost, this deletes the deployment with all its jobs: scripts/teardown.sh --cluster $cluster --region $region --state $state"
+		exit 1
+	done
 }
 
 # check_free_plan refuses the types that an account on the Free plan cannot launch, and
@@ -43,7 +74,7 @@ check_free_plan() {
 	[ -z "${eligible% }" ] || free_types=${eligible% }
 	# The saved types of an earlier run may be the defaults, less any that the region lacks.
 	if [ -z "$asked_types" ] && [ -z "$(words_not_in "$(say "$default_types" | tr ',' ' ')" "$types")" ]; then
-		types=$(say "$free_worker_types" | tr ',' ' ')
+		types=$(free_worker_types)
 	fi
 	excluded=$(words_not_in "$free_types" "$node_type $types")
 	[ -z "$excluded" ] || failed "cannot launch $(list_of "${excluded% }"). $(free_plan_advice)"
@@ -84,7 +115,7 @@ check_given_settings() {
 	[ -s "$tmp/set" ] || return 0
 	checker=$binaries/workmanager
 	if [ -z "$binaries" ]; then
-		command -v go >/dev/null 2>&1 || return 0 # step 2 reports it
+		command -v go >/dev/null 2>&1 || return 0 # a dry run; see check_binaries
 		checker=$tmp/workmanager
 		build "$checker" ''
 	fi

@@ -45,7 +45,7 @@ check_quota() {
 	[ -z "$new" ] || fit_defaults
 
 	if [ "$(node_vcpus)" -gt "$on_demand_free" ] && [ "$(node_field a state) $(node_field b state)" != 'running running' ]; then
-		quota_failed 'the nodes do not fit' "terminate other instances, or choose a --node-type with one vCPU, such as $small_node_type"
+		quota_failed 'the nodes do not fit' "$(no_nodes_advice)"
 	fi
 	room=$(workers_that_fit)
 	[ "$room" -lt "$max_workers" ] || return 0
@@ -161,6 +161,14 @@ choose_sizes() {
 	node_type=$usual_node_type
 	types=$usual_types
 	return 1
+}
+
+no_nodes_advice() {
+	if [ -z "$free_plan" ] && [ "$on_demand_free" -ge 2 ] && offered "$small_node_type" >/dev/null; then
+		say "terminate other instances, or choose a --node-type with one vCPU, such as $small_node_type"
+	else
+		say 'terminate other instances, or choose another --region'
+	fi
 }
 
 no_worker_advice() {
