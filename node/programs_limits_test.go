@@ -113,6 +113,28 @@ var limitScenarios = []scenario{
 		p.require(peak == 2 && len(starts) >= 40, "%d jobs ran, at most %d together; want about 60 and 2", len(starts), peak)
 	}, nil},
 
+	{"a job is not passed over after a permit for it was returned", func(p *virtualPair) {
+		for _, n := range p.nodes() {
+			for _, holder := range p.nodes() {
+				kind, ids := n.limitedKind(2, jobs.Rate{}, 1)
+				permits := []jobs.Permit{{ID: ids[0], Kind: kind, Attempt: 1}}
+				_, err := holder.tasks.Dispatcher.Admit(p.ctx, permits, nil)
+				p.must(err)
+				n.leaseAll(kind, time.Hour, 0)
+				_, err = holder.tasks.Dispatcher.Admit(p.ctx, nil, permits)
+				p.must(err)
+				p.sleep(10 * time.Millisecond)
+				p.must(n.endLease(n.leaseAll(kind, time.Hour, 1)[0]))
+			}
+		}
+	}, nil},
+
+	{"workers at both nodes pass over no job", func(p *virtualPair) {
+		kind, ids := p.x.limitedKind(2, jobs.Rate{}, 60)
+		starts, _ := p.work(kind, 2*time.Second)
+		p.require(len(starts) == len(ids), "%d of %d jobs ran before a claim could expire", len(starts), len(ids))
+	}, nil},
+
 	{"workers at both nodes reach the rate, and no window exceeds it", func(p *virtualPair) {
 		rate := jobs.Rate{Count: 5, Per: 130 * time.Millisecond}
 		kind, _ := p.x.limitedKind(0, rate, 60)

@@ -206,13 +206,13 @@ func (ls *limiters) isPending(kind string, id jobs.ID) (isPending bool) {
 	return isPending
 }
 
-// recordPeerAdmission pauses the requests for a kind whose limit is reached at the peer, for longer each time.
+// recordPeerAdmission pauses the requests for a kind after a refusal by the peer, for longer each time.
 func (ls *limiters) recordPeerAdmission(kind string, a jobs.Admission) {
 	ls.withLimiter(kind, func(l *limiter, now time.Time) {
 		switch {
 		case a == jobs.Admitted:
 			l.backoff = 0
-		case a == jobs.LimitReached && l.remainingBackoff(now) == 0:
+		case l.remainingBackoff(now) == 0:
 			l.backoff = min(max(2*l.backoff, time.Millisecond), stepInterval)
 			l.retryAt = now.Add(l.backoff)
 		}

@@ -53,13 +53,20 @@ func (d *Dispatcher) isClaimed(c jobs.Claim) bool {
 	return c.Attempt <= d.claims[c.ID].Attempt
 }
 
-// unclaim withdraws a claim at this node that has led to no lease.
+// unclaim withdraws a claim at this node that has led to no lease. The job's earlier attempts stay claimed, since a peer
+// that lags may still ask for them.
 func (d *Dispatcher) unclaim(c jobs.Claim) {
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
-	if d.claims[c.ID].Claim == c {
-		delete(d.claims, c.ID)
+	if held := d.claims[c.ID]; held.Claim == c {
+		held.Attempt--
+		d.claims[c.ID] = held
 	}
+}
+
+// decidesClaims reports whether a claim at this node is enough to keep the peer, if any, from leasing an attempt.
+func (d *Dispatcher) decidesClaims() bool {
+	return (!d.pair.Paired() || d.pair.IsArbiter()) && d.pair.MayLease()
 }
 
 // expireClaims deletes a claim once each node has read the other's feed up to claimTTL after the claim. By then both

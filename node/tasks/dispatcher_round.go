@@ -255,8 +255,11 @@ func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 		if w.err = err; err == nil && leases[i] != nil {
 			w.leases = append(w.leases, *leases[i])
 			w.turns.RecordLease(r.grants[i].Job)
-		} else {
-			r.hasSkipped = true // the job may still be ready when the claim expires
+			continue
+		}
+		r.hasSkipped = true // the job may still be ready
+		if r.dispatcher.decidesClaims() {
+			r.dispatcher.unclaim(claimOf(r.grants[i].Job))
 		}
 	}
 	return leases

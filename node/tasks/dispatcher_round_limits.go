@@ -72,15 +72,14 @@ func (r *round) permitGrants(ctx context.Context) (acquired []jobs.Permit) {
 			r.drop(i)
 			continue
 		}
-		if admissions[k] == jobs.LimitReached {
+		// A job whose permit is taken must not be claimed: that would make the permit's holder fail too. If the holder
+		// leases the job, its own permits and claims cover the lease until it is replicated.
+		if admissions[k] != jobs.Admitted {
 			r.drop(i)
 			continue
 		}
-		isClaimed := r.dispatcher.Claim([]jobs.Claim{claimOf(r.grants[i].Job)})[0] // claim it even if the peer has, because the next round must skip the job
-		if admissions[k] == jobs.Admitted {
-			acquired = append(acquired, permits[k])
-		}
-		if admissions[k] != jobs.Admitted || !isClaimed {
+		acquired = append(acquired, permits[k])
+		if !r.dispatcher.Claim([]jobs.Claim{claimOf(r.grants[i].Job)})[0] {
 			r.drop(i)
 		}
 	}
