@@ -52,7 +52,7 @@ const regenerate = " (then run go generate ./web)"
 
 // driverRequest is a line on a driver's stdin. The driver answers each with a driverReply on stdout.
 type driverRequest struct {
-	// Call is submit, reschedule, schedule, or gather, which submits the job in a batch with another.
+	// Call is submit, reschedule, schedule, gather or many. The last two submit the job in a batch with another.
 	Call     string  `json:"call"`
 	IsFake   bool    `json:"fake"` // use FakeClient
 	Kind     string  `json:"kind"`
@@ -151,14 +151,16 @@ func TestOptions_ofForeignClientsArriveOrAreRefused(t *testing.T) {
 			p.checkSender(t, sender{c.name + " alone", "submit in " + calls, input, func(t *testing.T, _ string, options members) (string, error) {
 				return d.call(t, newRequest("submit", options)).outcome()
 			}})
-			p.checkSender(t, sender{c.name + " gathered", "submit and " + batchLine, input, func(t *testing.T, _ string, options members) (string, error) {
-				before := batches.Load()
-				id, err := d.call(t, newRequest("gather", options)).outcome()
-				if err == nil && batches.Load() == before {
-					t.Errorf("the job was sent alone; see %s", batchLine)
-				}
-				return id, err
-			}})
+			for _, call := range []string{"gather", "many"} {
+				p.checkSender(t, sender{c.name + " " + call, "submit and " + batchLine, input, func(t *testing.T, _ string, options members) (string, error) {
+					before := batches.Load()
+					id, err := d.call(t, newRequest(call, options)).outcome()
+					if err == nil && batches.Load() == before {
+						t.Errorf("the job was sent alone; see %s", batchLine)
+					}
+					return id, err
+				}})
+			}
 			p.checkSender(t, sender{c.name + " schedule", "the schedule call in " + calls, input, func(t *testing.T, schedule string, options members) (string, error) {
 				return d.call(t, newRequest("schedule", merged(options, members{"schedule": schedule}))).outcome()
 			}})

@@ -45,7 +45,10 @@ async function openWorkmanager() {
   const client = new Client({ nodes: settings.url, token: settings.secret, ca: settings.ca });
   return {
     submit: (input, key) => client.submit(KIND, input, key ? { key } : {}),
-    submitMany: (inputs) => Promise.all(inputs.map((input) => client.submit(KIND, input))),
+    submitMany(inputs) {
+      if (!client.submitMany) return Promise.all(inputs.map((input) => client.submit(KIND, input))); // an earlier commit
+      return client.submitMany(inputs.map((data) => ({ kind: KIND, data })));
+    },
     work: (handler) => client.work(KIND, handler, { concurrency: CONCURRENCY }),
   };
 }

@@ -10,7 +10,7 @@ var javaScript = language{
 	dir:    clientsDir + "/source/javascript",
 	output: "workmanager.mjs",
 	modules: []string{
-		"models", "errors", "encoding", "options", "signals", "transport", "batching", "execution", "leasing", "worker",
+		"models", "errors", "encoding", "options", "signals", "transport", "batching", "bulk", "execution", "leasing", "worker",
 		"handler_process", "client", "fake", "index",
 	},
 	comment:     "//",

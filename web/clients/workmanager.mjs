@@ -211,6 +211,13 @@ import { inspect, types } from "node:util";
  * @typedef {[data: Payload, options?: SubmitOptions] | (undefined extends Payload ? [] : never)} SubmitArguments
  */
 
+/**
+ * A job of submitMany. The data may be omitted if its type allows undefined.
+ * @template [Kinds=Record<string, any>]
+ * @template {keyof Kinds} [Kind=keyof Kinds]
+ * @typedef {{[K in Kind]: {kind: K} & ({data: Kinds[K]} | (undefined extends Kinds[K] ? {data?: undefined} : never)) & Omit<SubmitOptions, "ack">}[Kind]} NewJob
+ */
+
 /** @typedef {Record<string, string | undefined>} JobHeaders At most 2 KiB in all. An undefined value is omitted. */
 
 /**
@@ -329,6 +336,28 @@ export class JobFailed extends WorkmanagerError {
   }
 }
 
+/**
+ * submitMany stopped. status and code are those of the cause. The index of each job is in one of stored, refused,
+ * unknown and unsent. An unknown job may be stored.
+ */
+export class SubmitFailed extends WorkmanagerError {
+  /**
+   * @param {unknown} cause
+   * @param {{stored: Map<number, Job>, refused: Map<number, WorkmanagerError>, unknown: number[], unsent: number[]}} jobs
+   */
+  constructor(cause, { stored, refused, unknown, unsent }) {
+    const [first] = [...refused.keys(), ...unknown];
+    const counts = `${stored.size} stored, ${refused.size} refused, ${unknown.length} unknown, ${unsent.length} unsent`;
+    const { status, code } = cause instanceof WorkmanagerError ? cause : { status: 0, code: "" };
+    super(`cannot submit the job at index ${first} (${counts}): ${property(cause, "message")}`, status, code);
+    this.cause = cause;
+    this.stored = stored;
+    this.refused = refused;
+    this.unknown = unknown;
+    this.unsent = unsent;
+  }
+}
+
 /** Throw it in a handler to run the job again after a delay, without using a retry. */
 export class Snooze extends Error {
   /** @param {Duration | null} [delay] 60 s by default. */
@@ -358,7 +387,7 @@ export class Permanent extends Error {}
 
 // A process may load this module several times: as ESM, as CommonJS, or in a test's realm. A mark from
 // the global symbol registry lets instanceof recognise the errors of every copy.
-for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFailed, Snooze, Retry, Permanent })) {
+for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFailed, SubmitFailed, Snooze, Retry, Permanent })) {
   const mark = Symbol.for(`workmanager.${name}`);
   Object.defineProperty(type.prototype, mark, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {
@@ -1654,10 +1683,10 @@ class Submitter {
    */
   submit(submission) {
     const isLarge = submission.input.body.length > MAX_GATHERED_INPUT;
-    if (isLarge || this.#transport.preferred.batches === "no") return this.#sendAlone(submission);
+    if (isLarge || this.#transport.preferred.batches === "no") return this.sendAlone(submission);
     if (this.#inFlight === 0 && !this.#isFlushDue) return this.#sendFirst(submission);
     const line = batchLine(submission);
-    if (!line) return this.#sendAlone(submission);
+    if (!line) return this.sendAlone(submission);
     return new Promise((resolve) => {
       this.#queue.items.push({ submission, line, resolve });
       this.#scheduleFlush();
@@ -1669,7 +1698,7 @@ class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async #sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
+  async sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": input.type };
@@ -1688,7 +1717,7 @@ class Submitter {
   async #sendFirst(submission) {
     const finish = this.#beginRequest();
     try {
-      return await this.#sendAlone(submission, { onFailure: finish });
+      return await this.sendAlone(submission, { onFailure: finish });
     } finally {
       finish();
     }
@@ -1724,7 +1753,7 @@ class Submitter {
    * @param {RequestOptions} [options]
    */
   #scatter(calls, options) {
-    for (const call of calls) call.resolve(runDetached(() => this.#sendAlone(call.submission, options)));
+    for (const call of calls) call.resolve(runDetached(() => this.sendAlone(call.submission, options)));
   }
 
   /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
@@ -1751,14 +1780,7 @@ class Submitter {
   /** @param {GatheredCall[]} calls */
   async #sendBatch(calls) {
     const finish = this.#beginRequest();
-    const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
-    /** @type {RequestOptions} */
-    const options = {
-      body: joinLines(calls),
-      headers: SUBMIT_BATCH_HEADERS,
-      isSubmit: true,
-      parse: (body) => parseReplies(body, calls.length),
-    };
+    const { target, options } = submitRequest(calls);
     let result;
     try {
       result = await this.#transport.send(this.#transport.preferred, "POST", target, options, RESPONSE_TIMEOUT);
@@ -1775,7 +1797,7 @@ class Submitter {
     for (const [index, reply] of result.value.entries()) {
       const call = calls[index];
       if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
-      if (reply.job) call.resolve(reply.partial ? expandJob(reply, call.submission) : reply.job);
+      if (reply.job) call.resolve(repliedJob(reply, call.submission));
       else unserved.push(call);
     }
     finish(undefined, unserved);
@@ -1784,12 +1806,46 @@ class Submitter {
 }
 
 /**
- * Returns the whole job of a partial reply, which omits what the submission and the line already tell.
+ * Checks and encodes the arguments of submit.
+ * @param {string} kind
+ * @param {unknown} data
+ * @param {SubmitOptions} options
+ * @param {HeaderSource} headerSource
+ * @returns {Promise<Submission>}
+ */
+async function newSubmission(kind, data, options, headerSource) {
+  const query = submitQuery(options);
+  segment(kind); // fails now, whether or not the call is gathered
+  const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+  const headers = headerSource.collect(options.headers);
+  const input = await encode(data);
+  return { kind, key, query, headers, input, start: now() };
+}
+
+/**
+ * Returns the request for calls of equal ack.
+ * @param {{submission: Submission, line: string}[]} calls
+ */
+function submitRequest(calls) {
+  const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+  /** @type {RequestOptions} */
+  const options = {
+    body: joinLines(calls),
+    headers: SUBMIT_BATCH_HEADERS,
+    isSubmit: true,
+    parse: (body) => parseReplies(body, calls.length),
+  };
+  return { target, options };
+}
+
+/**
+ * Returns the whole job of a reply. A partial reply omits what the submission and the line already tell.
  * @param {any} reply
  * @param {Submission} submission
  * @returns {Job}
  */
-function expandJob({ id, state, durability, job }, { kind, input }) {
+function repliedJob({ id, state, durability, partial, job }, { kind, input }) {
+  if (!partial) return job;
   const replicated = durability === "both";
   const known = { id, state, iterations: 1, done: 0, priority: 0, durability, replicated, attempts: 0, kind, input_bytes: input.body.length };
   return Object.assign(known, job);
@@ -1858,6 +1914,153 @@ function parseReplies(body, count) {
     throw new Error(`expected ${count} replies`);
   }
   return replies;
+}
+
+// ---- web/clients/source/javascript/bulk.mjs
+// Sends the jobs of submitMany in order, one request at a time.
+
+/**
+ * A job of submitMany.
+ * @typedef {object} BulkCall
+ * @property {number} index
+ * @property {{data: unknown, options: SubmitOptions}} given What FakeClient records.
+ * @property {Submission} submission
+ * @property {string} line Empty if the job is sent alone.
+ */
+
+/**
+ * Checks and encodes the arguments of submitMany.
+ * @param {Iterable<any>} jobs
+ * @param {Pick<SubmitOptions, "ack">} callOptions
+ * @param {HeaderSource} headers
+ */
+async function bulkCalls(jobs, { ack, ...unknown }, headers) {
+  rejectUnknown(unknown);
+  /** @type {BulkCall[]} */
+  const calls = [];
+  // The caller may empty its array without awaiting the call.
+  for (const job of Array.isArray(jobs) ? [...jobs] : jobs) {
+    if (job?.kind === undefined) throw new TypeError('each job must be an object with a kind; example: [{ kind: "mail", data: user }]');
+    const { kind, data, ...options } = job;
+    if ("ack" in options) throw new TypeError("ack is an option of submitMany, not of one job");
+    if (ack !== undefined) options.ack = ack;
+    const submission = await newSubmission(kind, data, options, headers);
+    const { input } = submission;
+    if (ArrayBuffer.isView(data) || types.isAnyArrayBuffer(data)) input.body = Buffer.from(input.body); // a generator may reuse it
+    const line = input.body.length > MAX_GATHERED_INPUT ? undefined : batchLine(submission);
+    calls.push({ index: calls.length, given: { data, options }, submission, line: line ?? "" });
+  }
+  return calls;
+}
+
+/** One call of submitMany. */
+class BulkSubmit {
+  #transport;
+  #headers;
+  #indexes;
+  /** @type {LineQueue<BulkCall>} */
+  #queue = new LineQueue();
+  /** @type {Set<number>} */
+  #sent = new Set();
+  /** @type {Map<number, Job>} */
+  #stored = new Map();
+  /** @type {Map<number, WorkmanagerError>} */
+  #refused = new Map();
+
+  /**
+   * @param {Transport} transport
+   * @param {HeaderSource} headers
+   * @param {BulkCall[]} calls
+   */
+  constructor(transport, headers, calls) {
+    this.#transport = transport;
+    this.#headers = headers;
+    this.#indexes = [...calls.keys()];
+    this.#queue.items = calls;
+  }
+
+  async run() {
+    const submitter = new Submitter(this.#transport, this.#headers);
+    const { retryFor } = this.#transport; // for each request
+    while (this.#queue.items.length > 0) {
+      const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items) : 1;
+      const batch = this.#queue.take(count);
+      for (const { index } of batch) this.#sent.add(index);
+      try {
+        if (batch.length > 1) await this.#sendBatch(batch);
+        else this.#stored.set(batch[0].index, await submitter.sendAlone(batch[0].submission, { retryFor }));
+      } catch (error) {
+        if (!(error instanceof WorkmanagerError) || !isRefusal(error)) throw this.#failure(error);
+        for (const { index } of batch) this.#refused.set(index, error);
+      }
+      const [refusal] = this.#refused.values();
+      if (refusal) throw this.#failure(refusal);
+    }
+    return this.#indexes.map((index) => /** @type {Job} */ (this.#stored.get(index)));
+  }
+
+  /**
+   * Sends a batch, and queues again the jobs that it neither stores nor refuses.
+   * @param {BulkCall[]} batch
+   */
+  async #sendBatch(batch) {
+    const { target, options } = submitRequest(batch);
+    if (batch.some((call) => call.submission.headers)) options.onSuccess = (headers) => this.#headers.confirm(headers);
+    let replies;
+    try {
+      replies = await this.#transport.request("POST", target, options);
+    } catch (error) {
+      if (!isTooLarge(error)) throw error;
+      this.#queue.halve(batch);
+      this.#queue.items.unshift(...batch);
+      return;
+    }
+    const unserved = [];
+    for (const [position, call] of batch.entries()) {
+      const reply = replies[position];
+      const problem = reply.error && new WorkmanagerError(reply.error.detail, reply.error.status, reply.error.code);
+      const isRefused = problem && isRefusal(problem) && !isTooLarge(problem); // a line has a lower limit than a job
+      if (reply.job) this.#stored.set(call.index, repliedJob(reply, call.submission));
+      else if (isRefused) this.#refused.set(call.index, problem);
+      else unserved.push(call);
+    }
+    if (unserved.length === 0) return;
+    unserved[0].line = ""; // alone, it waits for a busy node or fails over
+    this.#queue.items.unshift(...unserved);
+  }
+
+  /** @param {unknown} cause */
+  #failure(cause) {
+    const unknown = [...this.#sent].filter((index) => !this.#stored.has(index) && !this.#refused.has(index));
+    const unsent = this.#indexes.filter((index) => !this.#sent.has(index));
+    return new SubmitFailed(cause, { stored: this.#stored, refused: this.#refused, unknown, unsent });
+  }
+}
+
+/**
+ * Returns how many of the first calls may share a request. A node accepts a line after a refused one, so the jobs
+ * of a group share a request only if all are parallel.
+ * @param {BulkCall[]} calls
+ */
+function countBatchable(calls) {
+  const isParallel = new Map(); // by group
+  let count = 0;
+  for (const { line, submission } of calls) {
+    const { group, parallel } = submission.query;
+    if (!line || count === MAX_BATCH_LINES) break;
+    if (isParallel.has(group) && !(isParallel.get(group) && parallel)) break;
+    if (group) isParallel.set(group, parallel);
+    count++;
+  }
+  return count;
+}
+
+/**
+ * Reports whether a request is at fault. After any other error, some try may have stored its jobs.
+ * @param {WorkmanagerError} error
+ */
+function isRefusal(error) {
+  return ![0, ...TEMPORARY_STATUSES, ...NODE_STATUSES].includes(error.status) && !(error instanceof Unavailable);
 }
 
 // ---- web/clients/source/javascript/execution.mjs
@@ -3023,17 +3226,29 @@ export class Client {
    */
   async submit(kind, ...args) {
     const [data, options = {}] = args;
-    const query = submitQuery(options);
-    segment(kind); // fails now, whether or not the call is gathered
-    const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
-    const headers = this.#headers.collect(options.headers);
-    const input = await encode(data);
-    let submitter = this.#submitters.get(query.ack);
+    const submission = await newSubmission(kind, data, options, this.#headers);
+    const { ack } = submission.query;
+    let submitter = this.#submitters.get(ack);
     if (!submitter) {
       submitter = new Submitter(this.#transport, this.#headers);
-      this.#submitters.set(query.ack, submitter);
+      this.#submitters.set(ack, submitter);
     }
-    return submitter.submit({ kind, key, query, headers, input, start: now() });
+    return submitter.submit(submission);
+  }
+
+  /**
+   * Submits jobs in order, in few requests, and returns them in that order. All are encoded before the first is sent.
+   *
+   * After a refusal or an outage, it sends no further request and throws SubmitFailed. The later jobs of the same
+   * request may be stored, but none that its group orders after a job that is not.
+   * @template {keyof Kinds & string} Kind
+   * @param {Iterable<NewJob<Kinds, Kind>>} jobs Such as [{ kind: "mail", data: user, retries: 5 }].
+   * @param {Pick<SubmitOptions, "ack">} [options]
+   * @returns {Promise<Job[]>}
+   */
+  async submitMany(jobs, options = {}) {
+    const calls = await bulkCalls(jobs, options, this.#headers);
+    return new BulkSubmit(this.#transport, this.#headers, calls).run();
   }
 
   /**
@@ -3450,13 +3665,36 @@ export class FakeClient extends Client {
   }
 
   /**
+   * Stores the jobs up to the first that a node would refuse.
+   * @template {keyof Kinds & string} Kind
+   * @param {Iterable<NewJob<Kinds, Kind>>} jobs
+   * @param {Pick<SubmitOptions, "ack">} [options]
+   * @returns {Promise<Job[]>}
+   */
+  async submitMany(jobs, options = {}) {
+    const calls = await bulkCalls(jobs, options, this.#headers);
+    const stored = new Map();
+    for (const { index, submission, given } of calls) {
+      try {
+        stored.set(index, await this.#add(submission.kind, given.data, given.options, submission.headers, submission.input.body));
+      } catch (error) {
+        if (!(error instanceof WorkmanagerError)) throw error;
+        const unsent = [...calls.keys()].slice(index + 1);
+        throw new SubmitFailed(error, { stored, refused: new Map([[index, error]]), unknown: [], unsent });
+      }
+    }
+    return [...stored.values()];
+  }
+
+  /**
    * @param {string} kind
    * @param {unknown} data
    * @param {SubmitOptions} options
    * @param {Record<string, string>} [headers] They replace those of the options.
+   * @param {Buffer} [body] The data, if it is already encoded.
    * @returns {Promise<Job>}
    */
-  async #add(kind, data, options, headers) {
+  async #add(kind, data, options, headers, body) {
     const query = submitQuery(options);
     checkKind(kind);
     segment(kind); // a Client sends the kind in a path
@@ -3466,7 +3704,7 @@ export class FakeClient extends Client {
     const grouping = checkGrouping(options);
     const key = String(options.key || randomUUID());
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
-    const input = Buffer.from((await encode(data)).body);
+    const input = body ?? Buffer.from((await encode(data)).body);
     const old = this.#byKey.get(key);
     if (old) {
       const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);

@@ -13,6 +13,9 @@ const calls = {
     const [id] = await Promise.all([calls.submit(queue, request), ...fillers]);
     return id;
   },
+  async many(queue, { kind, data, options }) {
+    return (await queue.submitMany([{ kind: "filler" }, { kind, data, ...options }, { kind: "filler" }]))[1].id;
+  },
   async reschedule(queue, { kind, options }) {
     return (await queue.reschedule(await queue.submit(kind, "", { delay: "1h" }), options)).id;
   },

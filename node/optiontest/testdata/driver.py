@@ -27,6 +27,12 @@ def gather(queue, request):
         return calls[0].result()
 
 
+def many(queue, request):
+    """The first job goes alone, and the two that follow it share a batch."""
+    job = {"kind": request["kind"], "data": request["data"], **request["options"]}
+    return queue.submit_many([{"kind": "filler"}, job, {"kind": "filler"}])[1]["id"]
+
+
 def reschedule(queue, request):
     job = queue.submit(request["kind"], delay="1h")
     return queue.reschedule(job, **request["options"])["id"]
@@ -37,7 +43,7 @@ def schedule(queue, request):
     return stored["name"]
 
 
-CALLS = {"submit": submit, "gather": gather, "reschedule": reschedule, "schedule": schedule}
+CALLS = {"submit": submit, "gather": gather, "many": many, "reschedule": reschedule, "schedule": schedule}
 
 for line in sys.stdin:
     request = json.loads(line)

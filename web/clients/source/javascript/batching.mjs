@@ -4,21 +4,22 @@ import { AsyncResource } from "node:async_hooks";
 import { Buffer } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { now, parseTimeout, segment } from "./encoding.mjs";
+import { encode, newKey, now, parseTimeout, segment } from "./encoding.mjs";
 import { isTooLarge } from "./errors.mjs";
+import { submitQuery } from "./options.mjs";
 import { queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
 
-/** @import { Job } from "./models.mjs" */
-/** @import { HeaderSource, submitQuery } from "./options.mjs" */
+/** @import { Job, SubmitOptions } from "./models.mjs" */
+/** @import { HeaderSource } from "./options.mjs" */
 /** @import { Failure, RequestOptions, Transport } from "./transport.mjs" */
 
 const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took this long
 
-const MAX_BATCH_LINES = 256;
+export const MAX_BATCH_LINES = 256;
 const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
 export const BATCHES_IN_FLIGHT = 2;
 const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
-const MAX_GATHERED_INPUT = 16 << 10;
+export const MAX_GATHERED_INPUT = 16 << 10;
 const MAX_GATHERED_OPTIONS = 2 << 10;
 
 export const NDJSON = { "Content-Type": "application/x-ndjson" };
@@ -77,10 +78,10 @@ export class Submitter {
    */
   submit(submission) {
     const isLarge = submission.input.body.length > MAX_GATHERED_INPUT;
-    if (isLarge || this.#transport.preferred.batches === "no") return this.#sendAlone(submission);
+    if (isLarge || this.#transport.preferred.batches === "no") return this.sendAlone(submission);
     if (this.#inFlight === 0 && !this.#isFlushDue) return this.#sendFirst(submission);
     const line = batchLine(submission);
-    if (!line) return this.#sendAlone(submission);
+    if (!line) return this.sendAlone(submission);
     return new Promise((resolve) => {
       this.#queue.items.push({ submission, line, resolve });
       this.#scheduleFlush();
@@ -92,7 +93,7 @@ export class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async #sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
+  async sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": input.type };
@@ -111,7 +112,7 @@ export class Submitter {
   async #sendFirst(submission) {
     const finish = this.#beginRequest();
     try {
-      return await this.#sendAlone(submission, { onFailure: finish });
+      return await this.sendAlone(submission, { onFailure: finish });
     } finally {
       finish();
     }
@@ -147,7 +148,7 @@ export class Submitter {
    * @param {RequestOptions} [options]
    */
   #scatter(calls, options) {
-    for (const call of calls) call.resolve(runDetached(() => this.#sendAlone(call.submission, options)));
+    for (const call of calls) call.resolve(runDetached(() => this.sendAlone(call.submission, options)));
   }
 
   /** Flushes at the end of this turn of the event loop, so that its calls share a request. */
@@ -174,14 +175,7 @@ export class Submitter {
   /** @param {GatheredCall[]} calls */
   async #sendBatch(calls) {
     const finish = this.#beginRequest();
-    const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
-    /** @type {RequestOptions} */
-    const options = {
-      body: joinLines(calls),
-      headers: SUBMIT_BATCH_HEADERS,
-      isSubmit: true,
-      parse: (body) => parseReplies(body, calls.length),
-    };
+    const { target, options } = submitRequest(calls);
     let result;
     try {
       result = await this.#transport.send(this.#transport.preferred, "POST", target, options, RESPONSE_TIMEOUT);
@@ -198,7 +192,7 @@ export class Submitter {
     for (const [index, reply] of result.value.entries()) {
       const call = calls[index];
       if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
-      if (reply.job) call.resolve(reply.partial ? expandJob(reply, call.submission) : reply.job);
+      if (reply.job) call.resolve(repliedJob(reply, call.submission));
       else unserved.push(call);
     }
     finish(undefined, unserved);
@@ -207,12 +201,46 @@ export class Submitter {
 }
 
 /**
- * Returns the whole job of a partial reply, which omits what the submission and the line already tell.
+ * Checks and encodes the arguments of submit.
+ * @param {string} kind
+ * @param {unknown} data
+ * @param {SubmitOptions} options
+ * @param {HeaderSource} headerSource
+ * @returns {Promise<Submission>}
+ */
+export async function newSubmission(kind, data, options, headerSource) {
+  const query = submitQuery(options);
+  segment(kind); // fails now, whether or not the call is gathered
+  const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+  const headers = headerSource.collect(options.headers);
+  const input = await encode(data);
+  return { kind, key, query, headers, input, start: now() };
+}
+
+/**
+ * Returns the request for calls of equal ack.
+ * @param {{submission: Submission, line: string}[]} calls
+ */
+export function submitRequest(calls) {
+  const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+  /** @type {RequestOptions} */
+  const options = {
+    body: joinLines(calls),
+    headers: SUBMIT_BATCH_HEADERS,
+    isSubmit: true,
+    parse: (body) => parseReplies(body, calls.length),
+  };
+  return { target, options };
+}
+
+/**
+ * Returns the whole job of a reply. A partial reply omits what the submission and the line already tell.
  * @param {any} reply
  * @param {Submission} submission
  * @returns {Job}
  */
-function expandJob({ id, state, durability, job }, { kind, input }) {
+export function repliedJob({ id, state, durability, partial, job }, { kind, input }) {
+  if (!partial) return job;
   const replicated = durability === "both";
   const known = { id, state, iterations: 1, done: 0, priority: 0, durability, replicated, attempts: 0, kind, input_bytes: input.body.length };
   return Object.assign(known, job);
@@ -222,7 +250,7 @@ function expandJob({ id, state, durability, job }, { kind, input }) {
  * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
  * @param {Submission} submission
  */
-function batchLine({ kind, key, query, headers, input }) {
+export function batchLine({ kind, key, query, headers, input }) {
   const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
   const timeout = parseTimeout(query.timeout);
   if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..

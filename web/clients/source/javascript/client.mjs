@@ -2,8 +2,9 @@
 
 import process from "node:process";
 
-import { Submitter } from "./batching.mjs";
-import { encode, isDue, jobPath, newKey, now, segment, sleep } from "./encoding.mjs";
+import { newSubmission, Submitter } from "./batching.mjs";
+import { bulkCalls, BulkSubmit } from "./bulk.mjs";
+import { isDue, jobPath, newKey, now, segment, sleep } from "./encoding.mjs";
 import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
@@ -14,7 +15,6 @@ import {
   rejectUnknown,
   rescheduleQuery,
   scheduleSpec,
-  submitQuery,
 } from "./options.mjs";
 import { withOwnSignal } from "./signals.mjs";
 import { splitNodes, Transport } from "./transport.mjs";
@@ -23,7 +23,7 @@ import { Worker } from "./worker.mjs";
 /** @import { Buffer } from "node:buffer" */
 /** @import { Action, ActionOptions, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
 /** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
-/** @import { WorkOptions } from "./models.mjs" */
+/** @import { NewJob, SubmitOptions, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
 
 const POLL = 5; // the long poll for a job's end or the feed
@@ -86,17 +86,29 @@ export class Client {
    */
   async submit(kind, ...args) {
     const [data, options = {}] = args;
-    const query = submitQuery(options);
-    segment(kind); // fails now, whether or not the call is gathered
-    const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
-    const headers = this.#headers.collect(options.headers);
-    const input = await encode(data);
-    let submitter = this.#submitters.get(query.ack);
+    const submission = await newSubmission(kind, data, options, this.#headers);
+    const { ack } = submission.query;
+    let submitter = this.#submitters.get(ack);
     if (!submitter) {
       submitter = new Submitter(this.#transport, this.#headers);
-      this.#submitters.set(query.ack, submitter);
+      this.#submitters.set(ack, submitter);
     }
-    return submitter.submit({ kind, key, query, headers, input, start: now() });
+    return submitter.submit(submission);
+  }
+
+  /**
+   * Submits jobs in order, in few requests, and returns them in that order. All are encoded before the first is sent.
+   *
+   * After a refusal or an outage, it sends no further request and throws SubmitFailed. The later jobs of the same
+   * request may be stored, but none that its group orders after a job that is not.
+   * @template {keyof Kinds & string} Kind
+   * @param {Iterable<NewJob<Kinds, Kind>>} jobs Such as [{ kind: "mail", data: user, retries: 5 }].
+   * @param {Pick<SubmitOptions, "ack">} [options]
+   * @returns {Promise<Job[]>}
+   */
+  async submitMany(jobs, options = {}) {
+    const calls = await bulkCalls(jobs, options, this.#headers);
+    return new BulkSubmit(this.#transport, this.#headers, calls).run();
   }
 
   /**

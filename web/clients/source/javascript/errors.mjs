@@ -34,6 +34,28 @@ export class JobFailed extends WorkmanagerError {
   }
 }
 
+/**
+ * submitMany stopped. status and code are those of the cause. The index of each job is in one of stored, refused,
+ * unknown and unsent. An unknown job may be stored.
+ */
+export class SubmitFailed extends WorkmanagerError {
+  /**
+   * @param {unknown} cause
+   * @param {{stored: Map<number, Job>, refused: Map<number, WorkmanagerError>, unknown: number[], unsent: number[]}} jobs
+   */
+  constructor(cause, { stored, refused, unknown, unsent }) {
+    const [first] = [...refused.keys(), ...unknown];
+    const counts = `${stored.size} stored, ${refused.size} refused, ${unknown.length} unknown, ${unsent.length} unsent`;
+    const { status, code } = cause instanceof WorkmanagerError ? cause : { status: 0, code: "" };
+    super(`cannot submit the job at index ${first} (${counts}): ${property(cause, "message")}`, status, code);
+    this.cause = cause;
+    this.stored = stored;
+    this.refused = refused;
+    this.unknown = unknown;
+    this.unsent = unsent;
+  }
+}
+
 /** Throw it in a handler to run the job again after a delay, without using a retry. */
 export class Snooze extends Error {
   /** @param {Duration | null} [delay] 60 s by default. */
@@ -63,7 +85,7 @@ export class Permanent extends Error {}
 
 // A process may load this module several times: as ESM, as CommonJS, or in a test's realm. A mark from
 // the global symbol registry lets instanceof recognise the errors of every copy.
-for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFailed, Snooze, Retry, Permanent })) {
+for (const [name, type] of Object.entries({ WorkmanagerError, Unavailable, JobFailed, SubmitFailed, Snooze, Retry, Permanent })) {
   const mark = Symbol.for(`workmanager.${name}`);
   Object.defineProperty(type.prototype, mark, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {

@@ -4,6 +4,7 @@ import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 
+import { bulkCalls } from "./bulk.mjs";
 import { Client, DELAYED_STATES, fakeAccess, WAITING_STATES } from "./client.mjs";
 import { encode, isDue, parseDelay, segment } from "./encoding.mjs";
 import {
@@ -12,6 +13,7 @@ import {
   JobFailed,
   lastBytes,
   MIN_LONG_ERROR,
+  SubmitFailed,
   timeoutError,
   truncate,
   warnOnStderr,
@@ -42,7 +44,7 @@ import {
 
 /** @import { ActionName, JobAccess } from "./client.mjs" */
 /** @import { Handler, Handlers, Job, JobHeaders, Schedule, SubmitArguments, SubmitOptions } from "./models.mjs" */
-/** @import { WorkOptions } from "./models.mjs" */
+/** @import { NewJob, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
 
 // A node's limits, which FakeClient enforces.
@@ -124,13 +126,36 @@ export class FakeClient extends Client {
   }
 
   /**
+   * Stores the jobs up to the first that a node would refuse.
+   * @template {keyof Kinds & string} Kind
+   * @param {Iterable<NewJob<Kinds, Kind>>} jobs
+   * @param {Pick<SubmitOptions, "ack">} [options]
+   * @returns {Promise<Job[]>}
+   */
+  async submitMany(jobs, options = {}) {
+    const calls = await bulkCalls(jobs, options, this.#headers);
+    const stored = new Map();
+    for (const { index, submission, given } of calls) {
+      try {
+        stored.set(index, await this.#add(submission.kind, given.data, given.options, submission.headers, submission.input.body));
+      } catch (error) {
+        if (!(error instanceof WorkmanagerError)) throw error;
+        const unsent = [...calls.keys()].slice(index + 1);
+        throw new SubmitFailed(error, { stored, refused: new Map([[index, error]]), unknown: [], unsent });
+      }
+    }
+    return [...stored.values()];
+  }
+
+  /**
    * @param {string} kind
    * @param {unknown} data
    * @param {SubmitOptions} options
    * @param {Record<string, string>} [headers] They replace those of the options.
+   * @param {Buffer} [body] The data, if it is already encoded.
    * @returns {Promise<Job>}
    */
-  async #add(kind, data, options, headers) {
+  async #add(kind, data, options, headers, body) {
     const query = submitQuery(options);
     checkKind(kind);
     segment(kind); // a Client sends the kind in a path
@@ -140,7 +165,7 @@ export class FakeClient extends Client {
     const grouping = checkGrouping(options);
     const key = String(options.key || randomUUID());
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
-    const input = Buffer.from((await encode(data)).body);
+    const input = body ?? Buffer.from((await encode(data)).body);
     const old = this.#byKey.get(key);
     if (old) {
       const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);

@@ -180,6 +180,13 @@
  * @typedef {[data: Payload, options?: SubmitOptions] | (undefined extends Payload ? [] : never)} SubmitArguments
  */
 
+/**
+ * A job of submitMany. The data may be omitted if its type allows undefined.
+ * @template [Kinds=Record<string, any>]
+ * @template {keyof Kinds} [Kind=keyof Kinds]
+ * @typedef {{[K in Kind]: {kind: K} & ({data: Kinds[K]} | (undefined extends Kinds[K] ? {data?: undefined} : never)) & Omit<SubmitOptions, "ack">}[Kind]} NewJob
+ */
+
 /** @typedef {Record<string, string | undefined>} JobHeaders At most 2 KiB in all. An undefined value is omitted. */
 
 /**

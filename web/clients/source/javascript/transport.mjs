@@ -19,7 +19,7 @@ const LARGE_BODY = 1 << 20;
 
 export const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
 const GATEWAY_STATUSES = [502, 503, 504]; // from a proxy that cannot reach its node
-const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
+export const NODE_STATUSES = [401, 405, 421, 500, 507]; // waiting does not help, but the other node may
 
 /**
  * Returns a parser for a JSON response that has the given member.

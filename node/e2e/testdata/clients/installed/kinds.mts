@@ -17,6 +17,15 @@ export async function typed(queue: Client<Kinds>) {
   // @ts-expect-error no data
   await queue.submit("mail");
 
+  await queue.submitMany([{ kind: "mail", data: { to: "ann@example.com" }, retries: 5 }, { kind: "sweep" }], { ack: "both" });
+  await queue.submitMany([1, 2].map((cents) => ({ kind: "charge", data: { cents } })));
+  // @ts-expect-error the data of another kind
+  await queue.submitMany([{ kind: "mail", data: { cents: 5 } }, { kind: "charge", data: { cents: 5 } }]);
+  // @ts-expect-error no data
+  await queue.submitMany([{ kind: "mail" }]);
+  // @ts-expect-error ack belongs to the call
+  await queue.submitMany([{ kind: "sweep", ack: "both" }]);
+
   await queue.work("mail", (job) => job.json().to.toLowerCase());
   await queue.work({ charge: (job) => job.json().cents.toFixed(), sweep: (job) => job.retriesLeft });
   // @ts-expect-error unknown kind
@@ -53,6 +62,7 @@ export async function faked() {
 
 export async function untyped(queue: Client, kind: string, handlers: Handlers) {
   await queue.submit(kind);
+  await queue.submitMany([{ kind }, { kind: "any", data: 1 }]);
   await queue.work(kind, (job) => job.json().anything);
   await queue.work(handlers);
   await queue.retry({ kind });
