@@ -141,9 +141,14 @@ func (l *lease) newLeased(info *api.BatchJob, action jobs.Action) (j Leased, err
 // errLeaseLost is the cause with which a job's context is cancelled when its lease ends.
 var errLeaseLost = errors.New("lease lost")
 
+// maxRenewalInterval bounds how long a handler keeps running after its job is cancelled.
+const maxRenewalInterval = 3 * time.Second
+
+func renewalInterval(ttl time.Duration) time.Duration { return min(ttl/3, maxRenewalInterval) }
+
 // keepAlive renews the lease until ctx ends.
 func (l *lease) keepAlive(ctx context.Context, lost context.CancelCauseFunc) {
-	for ctxtime.Sleep(ctx, l.ttl/3) == nil {
+	for ctxtime.Sleep(ctx, renewalInterval(l.ttl)) == nil {
 		if err := l.renew(ctx); isLeaseLost(err) {
 			lost(fmt.Errorf("%w: %w", errLeaseLost, err))
 			return

@@ -33,6 +33,7 @@ const (
 
 // Handler executes a job and returns its output, which may be nil. An error fails the attempt; see
 // also [Snooze], [RetryAfter] and [Permanent]. A job may be executed more than once.
+// [JSONHandler] makes a Handler from a function with typed arguments.
 type Handler func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)
 
 // ServeOptions configures Serve. The zero value is valid.
@@ -52,7 +53,7 @@ type ServeOptions struct {
 // reports many jobs per request, and waits for unreachable nodes. While jobs are short it prefetches up
 // to 50 ms of work, and releases any job that cannot start within 200 ms.
 //
-// The handler's context ends when the job is cancelled, its lease is lost or its timeout passes. A
+// The handler's context ends at the job's timeout, and within 3 s of its cancellation or the loss of its lease. A
 // panic in the handler fails the attempt. So does a handler that has not returned a second after its timeout.
 // It keeps its slot until it returns, and its result is discarded; see [ErrStuck].
 //
@@ -375,7 +376,7 @@ func (p *pool) collect(r *poolReport) (batch []*poolReport) {
 func (p *pool) renewLeases(ctx context.Context) {
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
-	for ctxtime.Sleep(ctx, p.options.Lease/3) == nil {
+	for ctxtime.Sleep(ctx, renewalInterval(p.options.Lease)) == nil {
 		p.mu.Lock()
 		leases := maps.Clone(p.leases)
 		p.mu.Unlock()
