@@ -125,6 +125,8 @@ func TestDashboard_longNamesFit(t *testing.T) {
 	m.submitJob("mara", dotted, "delay=1h&name="+dotted, "")
 	m.login("operator")
 	m.phone(false)
+	m.open("#/kind/..")
+	m.says("#dot-kind", "queue limit --kind ..")
 	m.open("#/kind/" + dotted)
 	m.says("#scheduled", dotted)
 	m.checkNames("#scheduled", "!isCut(el)")

@@ -162,6 +162,17 @@ function ProgramKind({ k }) {
     <${Schedules} kind=${k.kind} />`;
 }
 
+/**
+ * Replaces ProgramKind for the kinds . and .., which a browser removes from a path even if they are escaped.
+ * @param {{k: Kind}} props
+ */
+function DotKind({ k }) {
+  return html`<p class="hint" id="dot-kind">A browser cannot request the charts or limits of a kind with this name.
+      Use <code>workmanager queue limit --kind ${k.kind}</code>, or see <a href=${jobsURL({ kind: k.kind })}>its jobs</a>.</p>
+    ${!isPrivate() && html`<${Workers} k=${k} />`}
+    <${Schedules} kind=${k.kind} />`;
+}
+
 /** @param {{kind: string}} props */
 export function KindPage({ kind }) {
   const [list, error] = useData("v1/kinds" + query({ kind }));
@@ -170,11 +181,12 @@ export function KindPage({ kind }) {
   const kinds = list.kinds;
   const none = { queued: 0, leased: 0, failed: 0, completed: 0, cancelled: 0 };
   const k = kinds.find((other) => other.kind === kind) ?? { kind, totals: none, workers: [] };
+  const Details = kind === "." || kind === ".." ? DotKind : ProgramKind;
   return html`<p class="crumb"><a href="#/kinds">← Kinds</a></p>
     <section class="card live" id="kind" aria-label="The kind">
       <div class="split"><div><h2 class="title">${breakable(plain(k.program ?? kind))}</h2><${KindStatus} k=${k} /></div><${Pause} kind=${kind} large /></div>
       <${NoWorker} k=${k} /><${Problem} error=${error} />
     </section>
     <${Tiles} k=${k} />
-    ${kind === hashKind ? html`<${Chart} />` : html`<${ProgramKind} k=${k} />`}`;
+    ${kind === hashKind ? html`<${Chart} />` : html`<${Details} k=${k} />`}`;
 }
