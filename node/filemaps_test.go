@@ -25,7 +25,9 @@ func TestFileMaps(t *testing.T) {
 		dir, base := path.Dir(name), path.Base(name)
 		switch {
 		case base == "doc.go":
-			comments[dir] = f.Doc.Text()
+			for _, group := range f.Comments {
+				comments[dir] += group.Text()
+			}
 		case !strings.HasSuffix(base, "_test.go"):
 			files[dir] = append(files[dir], base)
 		}

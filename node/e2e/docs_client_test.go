@@ -43,7 +43,7 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 	nodes, example := "WORKMANAGER_NODE="+n.url(""), filepath.Join(dir, "example")
 	launch(t, "worker", "env", nodes, example)
 	p := launch(t, "submitter", "env", nodes, example, "Ann")
-	if exit := p.wait(downTimeout); exit != 0 || p.out.String() != "Hello, Ann" {
+	if exit := p.wait(downTimeout); exit != 0 || p.out.String() != `"Hello, Ann"` {
 		t.Errorf("exit code %d, output %q: %s", exit, p.out.String(), p.log.String())
 	}
 }

@@ -68,7 +68,7 @@ func (c *Client) RunSchedule(ctx context.Context, owner, name string) (jobs.View
 
 // checkScheduleName rejects the names that would select another route. The node checks the others.
 func checkScheduleName(name string) error {
-	if name == "" || name == "." || name == ".." || name == "/" {
+	if name == "" || isDotSegment(name) || name == "/" {
 		return jobs.Invalid("path", "name", "value_error.str.regex", "%q is not a valid name of a schedule; example: nightly", name)
 	}
 	return nil

@@ -1,6 +1,28 @@
-// Package client is the Go client of the public HTTP API, used by the command
-// line, remote workers and tests. It takes and returns the types of package
-// jobs; an error response is returned as the *jobs.Error that the node sent.
+// Package client submits jobs to workmanager nodes, and runs workers for them.
+//
+// # Submitting jobs
+//
+//	c := &client.Client{URLs: []string{"http://127.0.0.1:5000"}}
+//	job, err := c.Submit(ctx, client.Task{Kind: "greet", Input: client.JSON(GreetArgs{Name: "Ann"})})
+//
+// [Client.Submit] returns once the job is stored. [Client.Job] waits for it,
+// [Client.Output] downloads its output, and [Client.Run] does all three.
+// [Task] has a job's options. [Client.Batch] submits many jobs.
+//
+// # Running a worker
+//
+//	greet := func(ctx context.Context, args GreetArgs, job client.Leased) (string, error) {
+//		return "Hello, " + args.Name, nil
+//	}
+//	err := c.Serve(ctx, "greet", client.ServeOptions{Concurrency: 4}, client.JSONHandler(greet))
+//
+// [Client.Serve] calls the handler for each job until ctx is done. An error
+// fails the attempt; see also [Snooze], [RetryAfter] and [Permanent]. A job may
+// run more than once.
+//
+// # Errors and failover
+//
+// An error response is returned as the [*jobs.Error] that the node sent.
 //
 // A Client may be given both nodes of a pair. A call fails over immediately if
 // a node is down, stopping or busy, and after half a second if it hangs. When
@@ -8,8 +30,9 @@
 // times. Unless Task.Unique is set, a job carries an Idempotency-Key, so a retry
 // never creates a second job. If no node can be reached, the error is
 // [ErrUnreachable].
-//
-// # Files
+package client
+
+// This map of files is for contributors, so it is not part of the package comment.
 //
 // Every call passes through these:
 //
@@ -31,6 +54,7 @@
 //	enqueue.go  one hash job
 //	batch.go    a stream of jobs of both types
 //	data.go     sources of a job's data
+//	json.go     typed inputs and handlers
 //	cron.go     schedules
 //
 // Reading and changing jobs:
@@ -66,4 +90,3 @@
 //	ended.go      the ended jobs of a run
 //	heartbeat.go  the progress of a run
 //	timeline.go   the attempts of a run by host and slot
-package client

@@ -44,6 +44,25 @@ func ExampleClient_Serve() {
 	// Output: Hello, Ada
 }
 
+// A job with typed arguments and a typed result.
+func ExampleJSONHandler() {
+	c, stop := newExampleClient()
+	defer stop()
+
+	type AddArgs struct{ A, B int }
+	add := func(_ context.Context, args AddArgs, _ client.Leased) (int, error) {
+		return args.A + args.B, nil
+	}
+	stopWorker := startWorker(c, "add", client.JSONHandler(add))
+	defer stopWorker()
+
+	task := client.Task{Kind: "add", Input: client.JSON(AddArgs{A: 2, B: 3})}
+	if _, err := c.Run(context.Background(), task, os.Stdout); err != nil {
+		log.Fatal(err)
+	}
+	// Output: 5
+}
+
 // Several kinds share the slots of one worker. The higher priority goes first, whatever its kind.
 func ExampleClient_ServeKinds() {
 	c, stop := newExampleClient()

@@ -72,12 +72,24 @@ func TestEnqueue_permanentErrorIsNotRetried(t *testing.T) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for key, want := range map[string]string{"valid": "certificate", "line\nbreak": "invalid header"} {
-		_, _, err := c.Enqueue(ctx, client.Bytes([]byte("x")), 1, client.EnqueueOptions{Key: key})
-		if !errors.Is(err, client.ErrUnreachable) || !strings.Contains(err.Error(), want) {
-			t.Errorf("key %q: %v, want an error with %q", key, err, want)
-		}
+	_, _, err := c.Enqueue(ctx, client.Bytes([]byte("x")), 1, client.EnqueueOptions{})
+	if !errors.Is(err, client.ErrUnreachable) || !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("Enqueue = %v, want an error about the certificate", err)
 	}
+}
+
+// The manual states these times.
+func TestSubmit_retriesForItsRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for rounds, want := range map[int]time.Duration{0: 1500 * time.Millisecond, 12: 31300 * time.Millisecond} {
+			c := &client.Client{URLs: []string{"a", "b"}, Rounds: rounds, HTTP: &http.Client{Transport: inProcess{}}}
+			start := time.Now()
+			_, err := c.Submit(t.Context(), client.Task{Kind: "k", Input: client.Bytes([]byte("x"))})
+			if !errors.Is(err, client.ErrUnreachable) || time.Since(start) != want {
+				t.Errorf("%d rounds: %v after %v, want ErrUnreachable after %v", rounds, err, time.Since(start), want)
+			}
+		}
+	})
 }
 
 func TestStatus_redirectLoopIsNotRetried(t *testing.T) {

@@ -163,7 +163,7 @@ func reportForOldNode(report api.HandlerReport) api.HandlerReport {
 
 // ReadFile writes a file of the version NAME@VERSION of a handler program to w.
 func (h *HandlerNodes) ReadFile(ctx context.Context, kind string, f TaskFile, w io.Writer) error {
-	path := handlersPath + "/" + url.PathEscape(kind) + "/files/" + f.Sum.String()
+	path := handlersPath + "/" + escapeKind(kind) + "/files/" + f.Sum.String()
 	err := h.client.download(ctx, path, fmt.Sprintf("file %s of %s", f.Path, kind), f.Sum, w)
 	if err != nil {
 		h.client.rotateNode() // try the other node next: the program may not have been replicated to this one

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -34,5 +33,5 @@ func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit)
 }
 
 func kindPath(kind, resource string) string {
-	return "/v1/kinds/" + url.PathEscape(kind) + "/" + resource
+	return "/v1/kinds/" + escapeKind(kind) + "/" + resource
 }

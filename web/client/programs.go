@@ -21,7 +21,7 @@ func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 // files of p first. AddProgram requires operator rights and is idempotent. A node whose release has no
 // handler programs refuses one with ErrOldNode.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
-	added, err := fetchJSON[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+url.PathEscape(kind), p))
+	added, err := fetchJSON[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+escapeKind(kind), p))
 	if len(p.Serves) > 0 && isUnknownField(err) {
 		err = fmt.Errorf("register a handler program: %w", ErrOldNode)
 	}
@@ -40,12 +40,12 @@ func hasProblem(err error, problemType string) bool {
 // RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed programs.
 // RemoveProgram requires operator rights.
 func (c *Client) RemoveProgram(ctx context.Context, kind string) (api.ProgramList, error) {
-	return fetchJSON[api.ProgramList](ctx, c, request{method: http.MethodDelete, path: "/v1/programs/" + url.PathEscape(kind)})
+	return fetchJSON[api.ProgramList](ctx, c, request{method: http.MethodDelete, path: "/v1/programs/" + escapeKind(kind)})
 }
 
 // RemoveRegistration is like RemoveProgram for exactly p, and never removes a later registration of the same version.
 func (c *Client) RemoveRegistration(ctx context.Context, p api.Program) (api.ProgramList, error) {
-	r := request{method: http.MethodDelete, path: "/v1/programs/" + url.PathEscape(p.Kind), query: url.Values{"registration": {p.ID}}}
+	r := request{method: http.MethodDelete, path: "/v1/programs/" + escapeKind(p.Kind), query: url.Values{"registration": {p.ID}}}
 	return fetchJSON[api.ProgramList](ctx, c, r)
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/web/api"
 )
 
 // request describes one call, independent of nodes and retries.
@@ -127,6 +128,9 @@ func (c *Client) newCall(ctx context.Context, r request) (*call, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
+	if err := checkKey(r.header.Get(api.HeaderIdempotencyKey)); err != nil {
+		return nil, err
+	}
 	nodes, at := c.nodes()
 	if len(r.oldNodes) > 0 {
 		at = max(0, slices.IndexFunc(nodes, func(u *url.URL) bool { return !slices.Contains(r.oldNodes, *u) }))
@@ -147,6 +151,17 @@ func (c *Client) newCall(ctx context.Context, r request) (*call, error) {
 	var err error
 	k.credential, err = c.credential(ctx, r.path)
 	return k, err
+}
+
+// checkKey rejects the idempotency keys that net/http cannot send in a header. The node checks the others.
+func checkKey(key string) error {
+	for i, b := range []byte(key) {
+		isControl := b < ' ' || b == 0x7f
+		if isControl && b != '\t' {
+			return jobs.Invalid("header", api.HeaderIdempotencyKey, "value_error.str", "character %d is not visible ASCII", i+1)
+		}
+	}
+	return nil
 }
 
 func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
@@ -307,12 +322,7 @@ func postJSON[T any](ctx context.Context, c *Client, path string, in any) (T, er
 
 // jsonRequest returns a request whose body is the JSON encoding of the value in. An encoding error fails the call.
 func jsonRequest(method, path string, in any) request {
-	text, err := json.Marshal(in)
-	data := Bytes(text)
-	if err != nil {
-		data = func() (io.ReadCloser, int64, error) { return nil, 0, fmt.Errorf("%s %s: %w", method, path, err) }
-	}
-	return request{method: method, path: path, header: http.Header{"Content-Type": {"application/json"}}, data: data}
+	return request{method: method, path: path, header: http.Header{"Content-Type": {"application/json"}}, data: JSON(in)}
 }
 
 // setHeader sets a header, unless value is empty.
@@ -323,6 +333,17 @@ func (r *request) setHeader(name, value string) {
 		}
 		r.header.Set(name, value)
 	}
+}
+
+// isDotSegment reports whether s is "." or "..", which are valid kinds but are removed when a path is cleaned.
+func isDotSegment(s string) bool { return s == "." || s == ".." }
+
+// escapeKind returns a kind as a segment of a path.
+func escapeKind(kind string) string {
+	if isDotSegment(kind) {
+		return strings.Repeat("%2E", len(kind))
+	}
+	return url.PathEscape(kind)
 }
 
 func setNonEmpty(q url.Values, all map[string]string) {

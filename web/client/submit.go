@@ -38,7 +38,8 @@ func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 }
 
 // Submit submits a program job. The input is streamed, and is sent again if a node does not respond. The
-// idempotency key prevents a duplicate job, unless Task.Unique is set.
+// idempotency key prevents a duplicate job, unless Task.Unique is set. While all nodes refuse connections, Submit
+// retries for 1.5 s by default; see Client.Rounds.
 func (c *Client) Submit(ctx context.Context, t Task) (jobs.View, error) {
 	job, _, err := c.submitTask(ctx, t, nil)
 	if err != nil {

@@ -18,12 +18,12 @@ type Task struct {
 	Program  string // command name, or the Path of an entry in Files; defaults to Kind
 	Args     []string
 	Env      map[string]string
-	Input    Data       // standard input; nil means empty
+	Input    Data       // standard input, from JSON, Bytes or File; nil means empty
 	Files    []TaskFile // attachments; Upload each first
 	Needs    Needs      // requirements on the worker's machine
 	Priority int        // 0..jobs.MaxPriority
 	Retries  int        // retries after a failure; 0 means jobs.DefaultRetries, -1 none
-	Key      string     // idempotency key; random if empty
+	Key      string     // idempotency key, of up to 255 visible ASCII characters; random if empty
 	Ack      jobs.Ack   // the durability required before the response
 
 	Run        string // groups the jobs of a batch; lists show the part before the last '~'

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -309,8 +308,11 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	switch {
 	case kind != "" && o.Own:
 		r.query.Set("kind", kind)
+	case isDotSegment(kind):
+		// Send a list. A proxy may remove even an escaped dot, and the remaining path leases jobs of any kind.
+		r.path += "/" + kind + "," + kind
 	case kind != "":
-		r.path += "/" + url.PathEscape(kind)
+		r.path += "/" + escapeKind(kind)
 	}
 	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined, "as": o.As, "arch": o.Has.Arch})
 	if o.Has.Cores > 0 {
