@@ -17,6 +17,13 @@ func TestCelery_sendsTasksAsJobs(t *testing.T) {
 	site.unittest("test_sending")
 }
 
+func TestCelery_sendsGroupsInBatches(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_groups")
+}
+
 func TestCelery_killedNodeNeitherLosesNorDoublesATask(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -42,7 +42,7 @@ func TestBench_compareMeasuresCeleryOnOurSide(t *testing.T) {
 	t.Parallel()
 	celeryPython(t)
 	dir := t.TempDir()
-	parts := []string{"celery-rtt", "celery-latency-pair"}
+	parts := []string{"celery-rtt", "celery-group", "celery-latency-pair"}
 	p := startCompare(t, dir, append([]string{"--rounds", "1", "--scale", "0.03"}, parts...)...)
 	if code := p.wait(celeryTimeout); code != 0 {
 		t.Fatalf("exit code %d", code)

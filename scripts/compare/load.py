@@ -27,6 +27,7 @@ LATENCY_TIMEOUT = 120  # seconds; the first task also waits for the worker's sta
 
 class Library(NamedTuple):
     submit: Callable[[object], object]
+    submit_many: Callable[[list[object]], object]
     work: Callable[[], object]
 
 
@@ -46,6 +47,7 @@ def open_workmanager(settings: dict[str, Any]) -> Library:
     client = workmanager.Client(settings["url"])
     return Library(
         submit=lambda data: client.submit(KIND, data),
+        submit_many=lambda inputs: client.submit_many({"kind": KIND, "data": data} for data in inputs),
         work=lambda: client.work(KIND, do_nothing, concurrency=CONCURRENCY),
     )
 
@@ -57,7 +59,8 @@ def open_celery(settings: dict[str, Any]) -> Library:
         sys.path.insert(0, settings["path"])
         os.environ["WORKMANAGER_NODE"] = settings["url"]
         broker = "workmanager.celery://"
-    app = importlib.import_module("celery").Celery(broker=broker)  # mypy runs without Celery
+    celery = importlib.import_module("celery")  # mypy runs without Celery
+    app = celery.Celery(broker=broker)
     app.conf.update(
         task_acks_late=settings["acks_late"],
         task_ignore_result=True,
@@ -76,7 +79,11 @@ def open_celery(settings: dict[str, Any]) -> Library:
     if settings["workload"] == "latency":
         task = timed_task
     flags = ["--pool=prefork", "--without-gossip", "--without-mingle", "--without-heartbeat"]
-    return Library(submit=task.delay, work=lambda: app.worker_main(["worker", *flags]))
+    return Library(
+        submit=task.delay,
+        submit_many=lambda inputs: celery.group(task.s(data) for data in inputs).delay(),
+        work=lambda: app.worker_main(["worker", *flags]),
+    )
 
 
 def submit_each(library: Library, inputs: list[object], threads: int) -> None:
@@ -124,10 +131,12 @@ def main() -> None:
         measure_latency(library, inputs, warm_up)
         return
     threads = 1 if settings["workload"] == "single" else SUBMITTERS
-    submit_each(library, inputs[:warm_up], threads)
-    report()
-    submit_each(library, inputs[warm_up:], threads)
-    report()
+    for share in inputs[:warm_up], inputs[warm_up:]:
+        if settings["workload"] == "group":
+            library.submit_many(share)
+        else:
+            submit_each(library, share, threads)
+        report()
 
 
 if __name__ == "__main__":

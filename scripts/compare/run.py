@@ -85,6 +85,7 @@ def list_parts() -> Iterator[Part]:
         early("celery-rtt", round_trip=0.001, summary="celery-early with 1 ms added to the worker's round trips"),
         early("celery-10ms", task_seconds=0.01, jobs=500, warm_up=50, summary="celery-early with tasks of 10 ms"),
         celery("celery-delay", workload="single", jobs=1000, summary="one delay() at a time, mean"),
+        celery("celery-group", workload="group", jobs=1500, summary="sending one group, written as a generator"),
         celery("celery-latency", workload="latency", jobs=100, warm_up=20, summary="from delay() to the task, median"),
     ]:
         yield part

@@ -5,10 +5,11 @@ Celery's own worker and pool run the tasks, and each task's outcome becomes its 
 
 from celery import signals
 
-from . import private, worker  # noqa: F401 (private is first, since it checks the client's version)
+from . import groups, internals, worker  # internals imports private, which checks the client's version
 from .transport import Transport
 
 __all__ = ["Transport"]
 
 # A worker resolves its broker's URL, and so imports this package, before it sends the signal.
 signals.worker_init.connect(worker.attach, weak=False)
+internals.wrap_groups(groups.gather)

@@ -8,14 +8,18 @@ import sys
 import time
 from collections import ChainMap
 from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
 from functools import partial
+from types import FrameType
 from typing import Any, NamedTuple
 
 import kombu
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
-from celery import Celery, _state, signals, states
+from celery import Celery, _state, group, signals, states
 from celery.concurrency import prefork
 from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
+from celery.result import AsyncResult
+from celery.utils import objects
 from celery.worker import control, pidbox, state
 from celery.worker.request import Request
 
@@ -62,6 +66,48 @@ def _has_path(owner: object, path: str) -> bool:
 def connected_apps() -> list[Celery]:
     """Return the applications of this process that have used a broker. Others may not be configured yet."""
     return [app for app in _state._get_active_apps() if "amqp" in vars(app)]
+
+
+def wrap_groups(wrapper: Callable[[Callable[[str], bool]], AbstractContextManager[None]]) -> None:
+    """Publish each group inside wrapper, which gets _may_defer for that group. With other internals, do nothing.
+
+    A process's first group imports this package from within group._apply_tasks, too late to replace that method.
+    So this wraps the context in which the method holds its producer, and which it has yet to enter.
+    """
+    code = getattr(getattr(group, "_apply_tasks", None), "__code__", None)
+    has_names = _has_path(objects, "FallbackContext.__enter__") and _has_path(signals, "task_sent.receivers")
+    if code is None or not has_names:
+        return
+    original_enter, original_exit = objects.FallbackContext.__enter__, objects.FallbackContext.__exit__
+
+    def enter(context: Any) -> Any:
+        producer = original_enter(context)
+        caller = sys._getframe(1)
+        if caller.f_code is code:
+            with ExitStack() as stack:
+                stack.push(partial(original_exit, context))
+                stack.enter_context(wrapper(partial(_may_defer, caller)))
+                context.workmanager_stack = stack.pop_all()
+        return producer
+
+    def leave(context: Any, *exc_info: Any) -> Any:
+        stack = vars(context).pop("workmanager_stack", None)
+        return stack.__exit__(*exc_info) if stack else original_exit(context, *exc_info)
+
+    objects.FallbackContext.__exit__ = leave
+    objects.FallbackContext.__enter__ = enter
+
+
+def _may_defer(apply_tasks: FrameType, task_id: str) -> bool:
+    """Report whether the group itself is publishing the task, and no receiver expects to find it stored."""
+    if signals.after_task_publish.receivers or signals.task_sent.receivers:
+        return False
+    result = apply_tasks.f_locals.get("res")
+    while isinstance(result, AsyncResult):
+        if result.id == task_id:
+            return True
+        result = result.parent  # a chain publishes its first step
+    return False
 
 
 def tag_of(context: Any) -> str | None:

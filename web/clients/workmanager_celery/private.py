@@ -23,7 +23,7 @@ GONE_STATUSES = (404, 409, 410)  # of a request for a job or an input that the n
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
 _NAMES = """_Failed _append_cause _claim_handler_socket _decode_json _encode_result
     _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig
-    Client._new_worker Client._request Client._try_nodes
+    Client._new_worker Client._request Client._try_nodes Client.submit_many
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
 
 

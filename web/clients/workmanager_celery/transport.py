@@ -18,7 +18,7 @@ from kombu.transport import virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 from kombu.utils.url import maybe_sanitize_url
 
-from . import broadcast, channels, clients, messages, private
+from . import broadcast, channels, clients, groups, messages, private
 from .clients import URL
 from .loop import Loop
 
@@ -172,7 +172,7 @@ class Channel(virtual.Channel):
             )
         for queue in queues:
             job = messages.encode(message, queue, self._max_priority(queue, configured))
-            clients.current().submit(job.kind, job.data, **job.options)
+            groups.submit(message["headers"]["id"], job)
 
     def _route(self, exchange: str, routing_key: str, configured: list[Queue]) -> list[str]:
         """Return the queues that match. The workers' bindings are not stored, so the configured ones stand in."""

@@ -27,6 +27,7 @@ from datetime import datetime, timedelta, timezone
 from fractions import Fraction
 from typing import Any, NamedTuple
 
+import differential_groups
 from celery import Signature, Task, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject
 from celery.worker.control import control_command
@@ -564,7 +565,10 @@ def check_failover(received: list[dict[str, Any]]) -> None:
     held = [f"failover-held-{n}" for n in range(SLOTS)]
     start_held("prefork", held)
     for fault in ("kill-a", "start-a", "kill-b", "start-b"):
-        request_fault(fault)
+        if fault.startswith("kill") and "--all-pools" in sys.argv:
+            differential_groups.send_during(fault, request_fault)
+        else:
+            request_fault(fault)
         observations[f"commands after {fault}"] = [ask("prefork", "ping"), ask("prefork", "echo", text=fault)]
     release(held)
     check_events(received, "after-failover")
@@ -680,6 +684,7 @@ def observe(task_id: str) -> dict[str, Any]:
 def main() -> None:
     run_prefork()
     if "--all-pools" in sys.argv:
+        observations.update(differential_groups.run())
         run_solo()
         run_pool("threads")
         run_pool("gevent")
