@@ -33,6 +33,9 @@ var errNoSlot = errors.New("all slots are busy")
 // short and the node has a backlog, the worker also prefetches jobs, so that one request serves many jobs.
 // While a job waits for resources, the worker requests no other jobs, so that a large job cannot starve.
 //
+// No job overtakes one that is released for lack of a slot: all later prefetched jobs are released too, including
+// those of a request in flight, and the next request waits until the node has them back.
+//
 // A scheduler is safe for concurrent use, but only one goroutine may call beginRequest.
 type scheduler struct {
 	resources    client.Needs
@@ -50,6 +53,9 @@ type scheduler struct {
 	queue  []*reservation // leased jobs without a slot
 	held   int            // leased jobs that have not been reported
 
+	evicted    int // jobs that evict has removed from the queue, and that have not been reported
+	generation int // increases when a job has waited too long for a slot
+
 	requests, requested int  // lease requests in flight, and the total of jobs that they ask for
 	isUnbatched         bool // the node leases one job per request
 	hasBacklog          bool // the last request got all the jobs that it asked for
@@ -64,6 +70,7 @@ type scheduler struct {
 type request struct {
 	jobs       int
 	isPrefetch bool // there is no free slot for some of the jobs
+	generation int  // of the scheduler, when the request began
 }
 
 // reservation is a leased job's place in the queue.
@@ -72,7 +79,8 @@ type reservation struct {
 	memory     int64
 	isPrefetch bool
 	wasLost    bool          // the lease of the job's previous attempt expired
-	granted    chan struct{} // closed when slot is set
+	isEvicted  bool          // the job gets no slot, and must be released
+	decided    chan struct{} // closed when slot or isEvicted is set
 	slot       *slot
 	number     int // slot number, counted from 1: the lowest that was free
 }
@@ -99,7 +107,11 @@ func (s *scheduler) prefetchCount() int {
 
 // nextRequest returns the lease request to send now, or the zero request if none is due. s.mu is held.
 func (s *scheduler) nextRequest() request {
-	ahead, free, maxRequests := s.prefetchCount(), (s.size-s.cores+s.jobCores-1)/s.jobCores, s.targets()
+	if s.evicted > 0 {
+		return request{}
+	}
+	ahead, free := s.prefetchCount(), (s.size-s.cores+s.jobCores-1)/s.jobCores
+	maxRequests := min(s.targets(), s.resources.Cores) // one slot keeps the order, which concurrent responses could swap
 	if s.isUnbatched {
 		maxRequests = s.resources.Cores
 	}
@@ -111,7 +123,7 @@ func (s *scheduler) nextRequest() request {
 		return request{}
 	}
 	share := (n-1)/(maxRequests-s.requests) + 1
-	return request{jobs: min(share, api.MaxBatchJobs), isPrefetch: ahead > 0}
+	return request{jobs: min(share, api.MaxBatchJobs), isPrefetch: ahead > 0, generation: s.generation}
 }
 
 // beginRequest waits until the worker should lease jobs. It returns false if ctx ends first.
@@ -147,15 +159,30 @@ func (s *scheduler) endRequest(r request, leased []*client.Taken) []*reservation
 	}
 	reservations := make([]*reservation, len(leased))
 	for i, job := range leased {
-		t := &reservation{cores: min(max(job.Needs.Cores, 1), s.resources.Cores), memory: job.Needs.Memory, isPrefetch: r.isPrefetch, wasLost: job.WasLost, granted: make(chan struct{})}
+		t := &reservation{cores: min(max(job.Needs.Cores, 1), s.resources.Cores), memory: job.Needs.Memory, isPrefetch: r.isPrefetch, wasLost: job.WasLost, decided: make(chan struct{})}
 		if s.resources.Memory > 0 {
 			t.memory = min(t.memory, s.resources.Memory)
 		}
 		reservations[i], s.jobCores, s.isUnbatched = t, t.cores, !job.IsBatched
 	}
 	s.queue = append(s.queue, reservations...)
+	if r.generation != s.generation {
+		s.evict(len(s.queue) - len(reservations))
+	}
 	s.dispatch()
 	return reservations
+}
+
+// evict removes the prefetched jobs from s.queue[from:], so that their calls of acquire fail. s.mu is held.
+func (s *scheduler) evict(from int) {
+	for _, t := range s.queue[from:] {
+		if t.isPrefetch {
+			t.isEvicted = true
+			s.evicted++
+			close(t.decided)
+		}
+	}
+	s.queue = slices.DeleteFunc(s.queue, func(t *reservation) bool { return t.isEvicted })
 }
 
 // dispatch gives slots to the first jobs of the queue, and wakes beginRequest. s.mu is held.
@@ -180,7 +207,7 @@ func (s *scheduler) dispatch() {
 			t.number = len(s.isBusy)
 		}
 		s.isBusy[t.number-1] = true
-		close(t.granted)
+		close(t.decided)
 	}
 	if s.nextRequest().jobs > 0 {
 		select {
@@ -204,7 +231,7 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *reservation) (*slot
 		expired = timer.C
 	}
 	select {
-	case <-t.granted:
+	case <-t.decided:
 	case <-expired:
 	case <-ctx.Done():
 	case <-leasing.Done():
@@ -213,6 +240,11 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *reservation) (*slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case t.isEvicted:
+	case t.slot == nil && err == nil:
+		s.evict(slices.Index(s.queue, t))
+		s.generation++
+		s.streak = 0
 	case t.slot == nil:
 		s.queue, s.streak = slices.DeleteFunc(s.queue, func(other *reservation) bool { return other == t }), 0
 	case err != nil:
@@ -248,10 +280,13 @@ func (s *scheduler) free(t *reservation, d time.Duration, isSmallSuccess bool) {
 }
 
 // markReported records that a job has been reported.
-func (s *scheduler) markReported() {
+func (s *scheduler) markReported(t *reservation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held--
+	if t.isEvicted {
+		s.evicted--
+	}
 	s.dispatch()
 }
 

@@ -53,7 +53,7 @@ func (s *testScheduler) finish(d time.Duration, tickets ...*reservation) {
 			s.t.Fatal("the job has no slot")
 		}
 		s.free(t, d, true)
-		s.markReported()
+		s.markReported(t)
 	}
 }
 
@@ -89,16 +89,16 @@ func TestScheduler_leasesAheadOnlyForABacklogOfShortJobs(t *testing.T) {
 		then func(*testScheduler)
 		want request
 	}{
-		"short jobs":    {func(*testScheduler) {}, request{2 + 100, true}},
-		"longer jobs":   {func(s *testScheduler) { s.warmUp(prefetchTime * 9 / 10) }, request{2 + 2, true}},
-		"long jobs":     {func(s *testScheduler) { s.finish(2*prefetchTime, s.lease()...) }, request{2, false}},
-		"no backlog":    {func(s *testScheduler) { s.finish(time.Millisecond, s.lease(client.Needs{})...) }, request{2, false}},
-		"an older node": {func(s *testScheduler) { s.isUnbatched = true }, request{1, false}},
+		"short jobs":    {func(*testScheduler) {}, request{jobs: 2 + 100, isPrefetch: true}},
+		"longer jobs":   {func(s *testScheduler) { s.warmUp(prefetchTime * 9 / 10) }, request{jobs: 2 + 2, isPrefetch: true}},
+		"long jobs":     {func(s *testScheduler) { s.finish(2*prefetchTime, s.lease()...) }, request{jobs: 2}},
+		"no backlog":    {func(s *testScheduler) { s.finish(time.Millisecond, s.lease(client.Needs{})...) }, request{jobs: 2}},
+		"an older node": {func(s *testScheduler) { s.isUnbatched = true }, request{jobs: 1}},
 		"a pause": {func(s *testScheduler) {
 			time.Sleep(2 * streakTimeout)
 			s.finish(time.Millisecond, s.lease(client.Needs{})...)
 			s.hasBacklog = true
-		}, request{2, false}},
+		}, request{jobs: 2}},
 		"no response to reports": {func(s *testScheduler) {
 			for s.due().jobs > 0 {
 				for _, t := range s.lease() {
@@ -125,20 +125,56 @@ func TestScheduler_jobLeasedAheadDoesNotWaitOrStartInVain(t *testing.T) {
 		s, ctx := newTestScheduler(t, client.Needs{Cores: 1}), t.Context()
 		s.warmUp(time.Millisecond)
 		all, start := s.lease(), time.Now() // the first job keeps the slot
-		all[1].wasLost = true
-		if _, err := s.acquire(ctx, ctx, all[1]); err != errNoSlot || time.Since(start) > 0 {
+		all[4].wasLost = true
+		if _, err := s.acquire(ctx, ctx, all[4]); err != errNoSlot || time.Since(start) > 0 {
 			t.Errorf("a job that was lost before: %v after %s", err, time.Since(start))
 		}
-		if _, err := s.acquire(ctx, ctx, all[2]); err != errNoSlot || time.Since(start) != prefetchWaitFactor*prefetchTime {
+		if _, err := s.acquire(ctx, ctx, all[3]); err != errNoSlot || time.Since(start) != prefetchWaitFactor*prefetchTime {
 			t.Errorf("behind a long job: %v after %s", err, time.Since(start))
 		}
 		cancelled, cancel := context.WithCancelCause(ctx)
 		cancel(ErrLeaseLost)
 		s.finish(time.Hour, all[0])
-		if _, err := s.acquire(cancelled, ctx, all[3]); !errors.Is(err, ErrLeaseLost) || all[4].slot == nil {
+		if _, err := s.acquire(cancelled, ctx, all[1]); !errors.Is(err, ErrLeaseLost) || all[2].slot == nil {
 			t.Errorf("a cancelled job whose turn has come: %v", err)
 		}
 	})
+}
+
+func TestScheduler_noJobOvertakesAReleasedOne(t *testing.T) {
+	for _, wasLost := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, ctx := newTestScheduler(t, client.Needs{Cores: 1}), t.Context()
+			s.targets = func() int { return 2 }
+			s.warmUp(time.Millisecond)
+			all := s.lease()
+			long := len(all) - 3
+			s.finish(time.Millisecond, all[:long]...)
+			inFlight, _ := s.beginRequest(ctx)
+			if s.due().jobs > 0 {
+				t.Error("one slot has two requests in flight")
+			}
+			overdue, waiting := all[long+1], all[long+2]
+			overdue.wasLost = wasLost
+			if _, err := s.acquire(ctx, ctx, overdue); err != errNoSlot {
+				t.Fatalf("behind a long job: %v", err)
+			}
+			s.markReported(overdue)
+			s.finish(time.Second, all[long])
+			late := s.endRequest(inFlight, []*client.Taken{{IsBatched: true}})[0]
+			s.streak, s.hasBacklog = maxPrefetch, true // as after short jobs that preceded the released ones
+			for _, job := range []*reservation{waiting, late} {
+				if _, err := s.acquire(ctx, ctx, job); err != errNoSlot {
+					t.Fatalf("behind a released job: %v", err)
+				}
+				if s.due().jobs > 0 {
+					t.Error("jobs are requested before the node has all releases")
+				}
+				s.markReported(job)
+			}
+			s.finish(time.Millisecond, s.lease()...)
+		})
+	}
 }
 
 func TestScheduler_closesIdleSlots(t *testing.T) {

@@ -232,7 +232,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 	leasedAt := time.Now()
 	for i, t := range w.scheduler.endRequest(r, leased) {
 		working.Go(func() {
-			defer w.scheduler.markReported()
+			defer w.scheduler.markReported(t)
 			kind, _ := w.kindOf(target, leased[i])
 			err := w.runJob(ctx, leasing, kind, leased[i], t)
 			if !errors.Is(err, errWorkerFault) {

@@ -71,13 +71,18 @@ func TestReportOwn_marksOnlyUnstartedReleases(t *testing.T) {
 	}
 }
 
-func TestServe_releasedPrefetchKeepsItsFirstAttempt(t *testing.T) {
+func TestServe_releasedPrefetchKeepsItsPlaceAndFirstAttempt(t *testing.T) {
 	c := newNodeClient(t)
 	var ids []jobs.ID
 	for range 60 {
 		ids = append(ids, submitToK(t, c, client.Task{}))
 	}
-	startServe(t, c, client.ServeOptions{}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+	next := 0
+	startServe(t, c, client.ServeOptions{Concurrency: 1}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+		if job.ID != ids[next] {
+			t.Errorf("job %s runs in the place of number %d", job.ID, next)
+		}
+		next++
 		if job.Attempt != 1 {
 			t.Errorf("job %s first runs as attempt %d", job.ID, job.Attempt)
 		}

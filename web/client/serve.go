@@ -243,6 +243,7 @@ func (p *pool) serveJob(running, leasing context.Context, t *Taken, turn slotWai
 	} else {
 		t.Lease.SetUnstarted()
 		err = p.release(running, leased, t)
+		p.slots.markReleased()
 	}
 	switch {
 	case err == nil:

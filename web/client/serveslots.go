@@ -19,8 +19,12 @@ const (
 )
 
 // poolSlots decides how many jobs a pool leases, and limits how many run. For each leased job, call the
-// methods add and acquire. If acquire succeeds, call free when the job has run. Call markReported after the job's
-// report. poolSlots is safe for concurrent use, but only one goroutine may call awaitDemand.
+// methods add and acquire. If acquire succeeds, call free when the job has run; otherwise release the job and call
+// markReleased. Call markReported after the job's report. poolSlots is safe for concurrent use, but only one
+// goroutine may call awaitDemand and add.
+//
+// No job overtakes a released one: all later jobs are released too, including those of a request in flight, and the
+// next request waits until the node has them back.
 type poolSlots struct {
 	busy chan struct{} // has an element for each running job
 	wake chan struct{} // wakes awaitDemand
@@ -28,6 +32,8 @@ type poolSlots struct {
 	mu           sync.Mutex    // guards the rest
 	unfinished   int           // jobs that run or wait for a slot
 	unreported   int           // jobs not yet reported, including the unfinished ones
+	unstarted    int           // jobs that wait for a slot, or whose release is not yet reported
+	isReleasing  bool          // a job was released since the last request began
 	shortJobs    int           // consecutive short jobs
 	meanDuration time.Duration // mean duration of those jobs
 	lastWaiter   slotWaiter    // the job that was added last
@@ -56,6 +62,10 @@ func (s *poolSlots) awaitDemand(ctx context.Context, hasBacklog bool) int {
 func (s *poolSlots) demand(hasBacklog bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.isReleasing && s.unstarted > 0 {
+		return 0
+	}
+	s.isReleasing = false
 	ahead := 0 // jobs to prefetch
 	if hasBacklog {
 		perSlot := int(min(prefetchTime/max(s.meanDuration, 1), maxPrefetch))
@@ -79,14 +89,15 @@ func (s *poolSlots) add() (t slotWaiter) {
 	s.update(func() {
 		s.unfinished++
 		s.unreported++
+		s.unstarted++
 		t = slotWaiter{previousDone: s.lastWaiter.done, done: make(chan struct{})}
 		s.lastWaiter = t
 	})
 	return t
 }
 
-// acquire waits for a slot. It reports false if ctx ends, or if no slot is free within maxSlotWait, which means
-// that the job is waiting behind long jobs.
+// acquire waits for a slot. It reports false if ctx ends, if an earlier job was released, or if no slot is free
+// within maxSlotWait, which means that the job is waiting behind long jobs.
 func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 	defer close(t.done)
 	timeout := time.After(maxSlotWait)
@@ -97,9 +108,15 @@ func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 	if len(s.busy) < cap(s.busy) {
 		timeout = nil
 	}
-	if ctx.Err() == nil {
+	s.mu.Lock()
+	isReleasing := s.isReleasing
+	s.mu.Unlock()
+	if ctx.Err() == nil && !isReleasing {
 		select {
 		case s.busy <- struct{}{}:
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.unstarted--
 			return true
 		case <-timeout:
 		case <-ctx.Done():
@@ -108,6 +125,7 @@ func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 	s.update(func() {
 		s.unfinished--
 		s.shortJobs = 0
+		s.isReleasing = true
 	})
 	return false
 }
@@ -125,6 +143,8 @@ func (s *poolSlots) free(d time.Duration) {
 		s.meanDuration += (d - s.meanDuration) / time.Duration(min(s.shortJobs, 16))
 	})
 }
+
+func (s *poolSlots) markReleased() { s.update(func() { s.unstarted-- }) }
 
 func (s *poolSlots) markReported() { s.update(func() { s.unreported-- }) }
 
