@@ -28,6 +28,21 @@ test("lone calls and large inputs go alone, and concurrent calls of equal ack sh
   assert.equal(requests.filter((request) => !isBatch(request)).length, 7);
 });
 
+// It runs alone too, since it blocks the event loop.
+test("one slot runs jobs in order, although those behind a long job are released", async (t) => {
+  const jobs = [];
+  for (let i = 0; i < 90; i++) jobs.push(await direct.submit("ordered", i));
+  const started = [];
+  startWorker(t, direct, {
+    ordered(job) {
+      started.push(job.id);
+      if (started.length % 20 === 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 210);
+    },
+  });
+  await direct.wait(jobs.at(-1));
+  assert.deepEqual(started, jobs.map((job) => job.id));
+});
+
 describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () => {
   test("errors and warnings omit the password of a URL", async (t) => {
     const isClean = (error) => !inspect(error).includes("s3cret");

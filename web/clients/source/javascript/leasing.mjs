@@ -85,7 +85,7 @@ export class Demand {
     this.#slots = slots;
   }
 
-  /** @param {number} seconds How long a job has occupied a slot, or waited for one in vain. */
+  /** @param {number} seconds How long a job has occupied a slot, or Infinity if it got none. */
   record(seconds) {
     if (seconds > AHEAD_TIME) {
       this.#streak = 0;

@@ -54,6 +54,10 @@ export class Worker {
   #demand;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
   #waiting = [];
+  /** Whether a waiting job was released since the last lease request began. No later job may overtake it. */
+  #isReleasing = false;
+  /** @type {Set<Lease>} The waiting jobs that were released, until the node has them back. */
+  #released = new Set();
   /** @type {Set<Lease>} The jobs that occupy a slot. A cancelled handler keeps its slot until it returns. */
   #slots = new Set();
   /** @type {Map<string, Lease>} The started jobs whose outcome is still open, by ticket. */
@@ -209,7 +213,8 @@ export class Worker {
     const rotation = new KindRotation([...handlers.keys()]);
     while (!this.#shouldStop()) {
       const jobs = this.#demand.count(this.#slots.size + this.#waiting.length, this.#held.size);
-      if (jobs === 0) {
+      if (this.#waiting.length === 0 && this.#released.size === 0) this.#isReleasing = false;
+      if (jobs === 0 || this.#isReleasing) {
         await this.#mayLease.wait();
         continue;
       }
@@ -267,17 +272,19 @@ export class Worker {
     this.#waiting.push(lease);
   }
 
-  /** Starts waiting jobs in the free slots, and releases those that cannot start in time. */
+  /** Starts waiting jobs in the free slots, and releases them all once the first cannot start in time. */
   #dispatch() {
     const time = now();
     while (this.#waiting.length > 0) {
       const lease = this.#waiting[0];
-      const waited = time - lease.leasedAt;
-      const mustRelease = this.#shouldStop() || (lease.isAhead && waited > MAX_SLOT_WAIT);
+      const isOverdue = lease.isAhead && time - lease.leasedAt > MAX_SLOT_WAIT;
+      const mustRelease = this.#shouldStop() || this.#isReleasing || isOverdue;
       if (!mustRelease && this.#slots.size === this.#config.concurrency) break;
       this.#waiting.shift();
       if (mustRelease) {
-        this.#demand.record(waited);
+        this.#isReleasing = true;
+        this.#released.add(lease);
+        this.#demand.record(Infinity);
         this.#report(lease, { back: true });
       } else {
         this.#watch(this.#occupySlot(lease).then(() => this.#dispatch()));
@@ -374,6 +381,7 @@ export class Worker {
    */
   #forget(lease) {
     this.#held.delete(lease.ticket);
+    this.#released.delete(lease);
     this.#mayLease.notify();
   }
 
