@@ -67,17 +67,18 @@ def send_command(message: Payload, exchange: str) -> None:
     """Send a command to the workers, and open the inbox for its replies."""
     content_type = message["content-type"]
     command = _decode(message, content_type)
-    # Both come before the broadcast: a worker that is listed as listening by then is sure to get the ping.
-    revoked = control.record(command)
-    listed, listening = control.find_workers(command) if command["method"] == "ping" else (set(), set())
+    method = command["method"]
+    # This comes before the broadcast: a worker that is listed as listening by then is sure to get the ping.
+    listed, listening = control.find_workers(command) if method == "ping" else (set(), set())
 
     reader = None
-    try:
-        channels.publish(exchange, message, command.get("destination") or ())
-        reader = channels.Reader(command.get("ticket", ""), replay=True)  # each command has a channel for replies
-    except workmanager.Error as error:
-        if command["method"] not in ("ping", "revoke", "terminate"):
-            raise OperationalError(f"workmanager cannot send the command {command['method']!r}: {error}") from error
+    with control.revoking(command) as revoked:
+        try:
+            channels.publish(exchange, message, command.get("destination") or ())
+            reader = channels.Reader(command.get("ticket", ""), replay=True)  # each command has a channel for replies
+        except workmanager.Error as error:
+            if method not in ("ping", "revoke", "terminate"):
+                raise OperationalError(f"workmanager cannot send the command {method!r}: {error}") from error
     reply_to = command.get("reply_to")
     if not reply_to:
         return

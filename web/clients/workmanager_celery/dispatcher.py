@@ -189,7 +189,10 @@ class Dispatcher:
 
     def _after_check(self, delivery: Delivery, proceed: Callable[[], None]) -> None:
         """Call proceed, now or later, when the look for a revocation is recent."""
-        if time.monotonic() - delivery.checked_at > _MAX_CHECK_AGE:
+        if self._controller.is_revoked(delivery.envelope.task_id):  # by a command, perhaps since the last look
+            self._mark_revoked(delivery)
+            proceed()
+        elif time.monotonic() - delivery.checked_at > _MAX_CHECK_AGE:
             _continue_in_thread(delivery, partial(self._check_revocation, delivery, proceed))
         else:
             proceed()

@@ -179,6 +179,9 @@ class Controller:
     def add_revoked(self, task_id: str) -> None:
         state.revoked.add(task_id)
 
+    def is_revoked(self, task_id: str) -> bool:
+        return task_id in state.revoked
+
     def missing_built_names(self) -> list[str]:
         """Like missing_names, for the parts that the worker has at its start."""
         return _missing("WorkController", self._worker, _BUILT_WORKER_NAMES)

@@ -69,7 +69,10 @@ class _BatchWorker(workmanager._Worker):
         self.on_rejected = self._on_rejected
 
     def _room(self) -> int:
-        return self._consumer.reserve.room(self._config.concurrency - len(self._slots), time.monotonic())
+        free = self._config.concurrency - len(self._slots)
+        if self._config.concurrency <= 1:  # it runs tasks in order, but a held task could overtake a released one
+            return max(free, 0)
+        return self._consumer.reserve.room(free, time.monotonic())
 
     def _accept(self, leases: list[workmanager._Lease]) -> None:
         if leases and self._admit(leases):

@@ -205,6 +205,12 @@ def block(self: Task) -> None:
     wait_for(lambda: records("unblock"), TIMEOUT)
 
 
+@app.task(name="nap")
+def nap(series: str, number: int, seconds: float) -> None:
+    record("nap", series, number=number)
+    time.sleep(seconds)
+
+
 @app.task(name="limited", rate_limit="1/s")
 def limited() -> None:
     pass
@@ -639,6 +645,33 @@ def run_solo() -> None:
         assert sorted(starts, key=starts.get) == expected, f"{queue} ran its priorities at {starts}"
 
 
+def check_order() -> None:
+    """Check the order of short tasks, among which some outlast the wait of a prefetched task."""
+    count = 120
+    group(nap.s("ordered", n, 0 if n % 20 else 0.3) for n in range(count)).apply_async(queue="lone")
+    wait_for(lambda: len(records("ordered")) >= count, TIMEOUT)
+    observations["order in a pool of one"] = [entry["number"] for entry in records("ordered")]
+
+
+def check_group_revocation() -> None:
+    """Revoke a running group. Its last tasks are listed first, so that a slow sender cannot keep ahead."""
+    result = group(nap.s("revoked group", n, 0.2) for n in range(200)).apply_async(queue="lone")
+    result.results.reverse()
+    started = len(wait_for(lambda: records("revoked group"), TIMEOUT))
+    result.revoke()
+    nap.apply_async(("after the group", 0, 0), queue="lone")
+    wait_for(lambda: records("after the group"), TIMEOUT)
+    ran = len(records("revoked group"))
+    assert ran - started <= 25, f"{ran - started} tasks started after their group was revoked"
+    observations["rest of a revoked group"] = sorted({task.state for task in result.results[:-ran]})
+
+
+def run_pool_of_one() -> None:
+    with start_worker("prefork", "lone", "--concurrency=1"):
+        check_order()
+        check_group_revocation()
+
+
 def run_pool(pool: str) -> None:
     with start_worker(pool, pool, f"--concurrency={SLOTS}"):
         case(f"{pool}-succeeds", add.s(1, 2), SUCCEEDS, queue=pool).delay()
@@ -688,6 +721,7 @@ def main() -> None:
         run_solo()
         run_pool("threads")
         run_pool("gevent")
+        run_pool_of_one()
     check_expectations()  # nothing ran again afterwards
     compared = expectations.keys() - deliberate_differences
     observations["runs of the custom command"] = [entry["text"] for entry in records("every echo")]

@@ -175,6 +175,17 @@ class Holding(Case):
         self.assertEqual([type(body.result) for body in bodies], [ChordError] * 2)
         self.assertEqual(self.runs([task.id for task in (cancelled, terminated, *bodies)]), [])
 
+    def test_revoke_of_a_held_task_keeps_the_success_of_its_id(self) -> None:
+        task_id = str(uuid.uuid4())
+        app.backend.mark_as_done(task_id, None)
+        with self.worker("first"):
+            with self.blocked_slots():
+                stored.apply_async(queue=self.queue, task_id=task_id)
+                self.wait_until_held(1)
+                app.control.revoke(task_id, destination=[self.hostname("first")], reply=True, timeout=60)
+            self.wait_for_drain()
+        self.assertEqual((app.AsyncResult(task_id).state, self.runs([task_id])), ("SUCCESS", []))
+
     def test_stop_releases_the_held_tasks(self) -> None:
         with self.worker("first") as process:
             with self.blocked_slots():

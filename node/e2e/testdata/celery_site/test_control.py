@@ -15,7 +15,7 @@ import support
 import workmanager
 from celery import Task, chord, signals, uuid
 from kombu.exceptions import OperationalError
-from workmanager_celery import control, private
+from workmanager_celery import control, messages, private
 
 app = support.make_app("test_control", task_default_queue="control")
 client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
@@ -91,6 +91,31 @@ class ControlTest(unittest.TestCase):
         self.assertEqual(app.AsyncResult(future_id).state, "PENDING")
         self.assert_discarded(delayed)
         self.assert_discarded(nothing.apply_async(task_id=future_id))
+
+    def assert_recorded(self, prefix: str, task_ids: list[str]) -> None:
+        where: Any = {"kind": messages.REVOKED_KIND, "search": prefix}
+        support.wait_for(lambda: all(job["state"] == "cancelled" for job in client.jobs(**where)))
+        self.assertCountEqual([job["name"] for job in client.jobs(**where)], task_ids)
+
+    def test_revoke_of_a_list_tells_the_workers_after_a_few_requests(self) -> None:
+        task_ids = [f"listed-{n}" for n in range(200)]
+        send = workmanager.Client._try_nodes
+        with mock.patch.object(workmanager.Client, "_try_nodes", autospec=True, side_effect=send) as spy:
+            app.control.revoke(task_ids)
+        paths = [call.args[1].path for call in spy.call_args_list]
+        broadcast = next(i for i, path in enumerate(paths) if path.startswith("/v1/channels/"))
+        self.assertIn(broadcast, range(1, 5))
+        self.assertLess(len(paths), len(task_ids) + 10)
+        self.assert_recorded("listed-", task_ids)
+
+    def test_record_holds_before_it_is_cancelled_and_broadcast(self) -> None:
+        with control.revoking({"method": "revoke", "arguments": {"task_id": uuid()}}) as [task_id]:
+            self.assert_discarded(nothing.apply_async(task_id=task_id))
+
+    def test_refused_id_leaves_no_record_queued(self) -> None:
+        with self.assertRaises(OperationalError):
+            app.control.revoke(["refused-1", "refused-2", "refused-3" * 100])
+        self.assert_recorded("refused-", ["refused-1", "refused-2"])
 
     def test_revoke_and_terminate_find_labelled_tasks(self) -> None:
         headers = {"workmanager_label": "acct-7"}
