@@ -34,7 +34,7 @@ var errNoSlot = errors.New("all slots are busy")
 // While a job waits for resources, the worker requests no other jobs, so that a large job cannot starve.
 //
 // No job overtakes one that is released for lack of a slot: all later prefetched jobs are released too, including
-// those of a request in flight, and the next request waits until the node has them back.
+// any from a request in flight, and the next request waits until the node has them back.
 //
 // A scheduler is safe for concurrent use, but only one goroutine may call beginRequest.
 type scheduler struct {

@@ -23,7 +23,7 @@ const (
 // markReleased. Call markReported after the job's report. poolSlots is safe for concurrent use, but only one
 // goroutine may call awaitDemand and add.
 //
-// No job overtakes a released one: all later jobs are released too, including those of a request in flight, and the
+// No job overtakes a released one: all later jobs are released too, including any from a request in flight, and the
 // next request waits until the node has them back.
 type poolSlots struct {
 	busy chan struct{} // has an element for each running job

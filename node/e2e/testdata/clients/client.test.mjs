@@ -29,17 +29,21 @@ test("lone calls and large inputs go alone, and concurrent calls of equal ack sh
 });
 
 // It runs alone too, since it blocks the event loop.
-test("one slot runs jobs in order, although those behind a long job are released", async (t) => {
+test("one slot runs jobs in order, although waiting jobs are released during a lease request", async (t) => {
   const jobs = [];
   for (let i = 0; i < 90; i++) jobs.push(await direct.submit("ordered", i));
   const started = [];
-  startWorker(t, direct, {
-    ordered(job) {
-      started.push(job.id);
-      if (started.length % 20 === 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 210);
+  let stallAt = 20;
+  const { queue } = await startProxy(t, {
+    intercept({ url }) {
+      if (!url.startsWith("/v1/work") || started.length < stallAt) return;
+      stallAt += 25;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 210); // longer than a job waits for a slot
     },
   });
+  const stopWorker = startWorker(t, queue, { ordered: (job) => sleep(3, started.push(job.id)) });
   await direct.wait(jobs.at(-1));
+  await stopWorker(); // before the proxy
   assert.deepEqual(started, jobs.map((job) => job.id));
 });
 
