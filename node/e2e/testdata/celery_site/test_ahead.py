@@ -13,6 +13,7 @@ import uuid
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import support
 import workmanager
@@ -239,6 +240,14 @@ class Settings(unittest.TestCase):
             with self.subTest(**options, **conf):
                 worker = support.make_app("settings", **conf).WorkController(**options)
                 self.assertEqual(internals.Controller(worker).may_lease_ahead(), expected)
+
+    def test_pool_of_one_leases_nothing_ahead(self) -> None:
+        consumer = mock.Mock()
+        consumer.reserve.room.return_value = HELD
+        leaser = private.Leaser(client, consumer, ["k"], SLOTS, name="unstarted", stop=mock.Mock())
+        for size, room in (1, 1), (2, HELD):
+            leaser.reconfigure(["k"], size)
+            self.assertEqual(leaser._worker._room(), room)
 
 
 class Kills(Case):
