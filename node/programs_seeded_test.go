@@ -3,11 +3,14 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -18,11 +21,15 @@ import (
 // steps, though not the order of goroutines. WORKMANAGER_PAIR_SEEDS=N runs N seeds.
 //
 // Guarantee: lost-disks, readers.
-func TestPrograms_seeded(t *testing.T) {
+func TestPrograms_seeded(t *testing.T) { runRandomWalks(t, false) }
+
+func TestPrograms_idleWorkersSeeded(t *testing.T) { runRandomWalks(t, true) }
+
+func runRandomWalks(t *testing.T, hasIdleWorkers bool) {
 	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) {
-				w := randomWalk{virtualPair: p}
+				w := randomWalk{virtualPair: p, hasIdleWorkers: hasIdleWorkers}
 				w.steps(40)
 				p.settle()
 				s := faultScenarios[seed/2%len(faultScenarios)] // at either node
@@ -55,7 +62,8 @@ type randomWalk struct {
 	newDisk *virtualNode             // the node whose disk was replaced last
 	backups []*pairBackup
 
-	ticketWalk ticketWalk
+	ticketWalk     ticketWalk
+	hasIdleWorkers bool // see submitBesideWorkers
 }
 
 func (w *randomWalk) steps(n int) {
@@ -89,7 +97,7 @@ func (w *randomWalk) callErr(n *virtualNode) error {
 		j.mayFail = true // its leases may expire again and again
 		j.input, j.output = w.randomBlob(), w.randomBlob()
 		w.own = append(w.own, j)
-		return n.submit(j)
+		return w.submitBesideWorkers(n, j)
 	}
 	j := pick(w.rng, w.own[max(len(w.own)-3, 0):]...)
 	if len(w.tickets[j]) == 0 && w.rng.IntN(4) > 0 {
@@ -106,7 +114,7 @@ func (w *randomWalk) callErr(n *virtualNode) error {
 	case step < 5:
 		return n.retry(j)
 	case step < 7:
-		return n.submit(j)
+		return w.submitBesideWorkers(n, j)
 	case step < 9 || len(w.tickets[j]) == 0:
 		w.lease(n, j)
 		return nil
@@ -124,8 +132,43 @@ func (w *randomWalk) randomBlob() []byte {
 	return w.newBlob(pick(w.rng, smallBlob, largeBlob, largeBlob))
 }
 
+// submitBesideWorkers submits j. With w.hasIdleWorkers, a worker already waits for it at each node.
+func (w *randomWalk) submitBesideWorkers(n *virtualNode, j *programJob) error {
+	if !w.hasIdleWorkers {
+		return n.submit(j)
+	}
+	isHealthy := func() bool { return w.x.isInSync() && w.y.isInSync() }
+	wasHealthy, began := isHealthy(), time.Now()
+	ctx, leave := context.WithCancel(w.ctx)
+	var workers sync.WaitGroup
+	var leases [2]*jobs.TaskLease
+	for i, at := range w.nodes() {
+		q := jobs.LeaseQuery{Kind: j.kind, Worker: fmt.Sprint("w", i+1), TTL: leaseTTL, Wait: time.Minute}
+		workers.Go(func() { leases[i], _ = at.tasks.Dispatcher.Lease(ctx, q) }) // a node that is behind refuses
+	}
+	synctest.Wait()
+	err := n.submit(j)
+	leave()
+	workers.Wait()
+	synctest.Wait()
+	if wasHealthy && isHealthy() && time.Since(began) == 0 { // no call to the peer has timed out
+		w.require(leases[0] == nil || leases[1] == nil, "both nodes leased %s", j)
+	}
+	for i, l := range leases {
+		if l != nil {
+			w.logf("the idle worker at %s got %s: attempt %d", w.nodes()[i], j, l.Task.Attempt)
+			w.keepTicket(j, l.Ticket)
+		}
+	}
+	return err
+}
+
 func (w *randomWalk) lease(n *virtualNode, j *programJob) {
-	if ticket := n.lease(j, pick(w.rng, "w1", "w2")); ticket != "" {
+	w.keepTicket(j, n.lease(j, pick(w.rng, "w1", "w2")))
+}
+
+func (w *randomWalk) keepTicket(j *programJob, ticket string) {
+	if ticket != "" {
 		if w.tickets == nil {
 			w.tickets = map[*programJob][]string{}
 		}
@@ -154,7 +197,7 @@ func (w *randomWalk) fault(n *virtualNode) {
 		n.fuse.Store(beforeNextCommit)
 		j := w.newJob()
 		w.own, j.mayFail = append(w.own, j), true
-		_ = n.submit(j) // accepted only if another commit came first and survived
+		_ = w.submitBesideWorkers(n, j) // accepted only if another commit came first and survived
 		n.restart()
 	case w.newDisk != n.peer || n.peer.pair.HasCaughtUp(): // otherwise both copies would be lost
 		w.forgetLocalWrites()

@@ -85,7 +85,7 @@ func (o *outbound) publish(changed []jobs.Changed) bool {
 		o.dueToken = o.ackToken
 		o.wakeRequests()
 	}
-	return hasNewRows && o.state.session != SessionSync
+	return paired && hasNewRows && o.state.session != SessionSync
 }
 
 // isUnawaitedLease reports whether c is a leased program job for which no write waits; mu is held.

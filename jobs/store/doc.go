@@ -98,6 +98,7 @@
 //	tasks_cache.go             caches the tasks that a transaction changes
 //	tasks_prefetch.go          reads many tasks for one transaction
 //	tasks_ready.go             searches for the next jobs, and leases them
+//	tasks_handoff.go           leases a new job in the commit that stores it
 //	tasks_turns.go             makes kinds of equal priority take turns
 //	tasks_fair.go              sorts the jobs of fair kinds into lanes, by label
 //	tasks_fair_search.go       makes those lanes take turns
@@ -106,6 +107,7 @@
 //	tasks_kind_list.go         the counts of all kinds in memory
 //	tasks_waiting.go           whose jobs wait or run, and what they need
 //	tasks_backlog.go           splits the backlog by owner
+//	tasks_estimate.go          the time that the open jobs will take
 //	tasks_group_advance.go     decides which jobs of a group are ready, and which are held
 //	tasks_group_members.go     the open jobs of each group
 //	tasks_group_state.go       reads the state of groups
@@ -133,6 +135,7 @@
 //	blobs_read.go              opens a job's input, output or stderr
 //	blobs_refs.go              counts the references, and deletes unused blobs
 //	blobs_small.go             small blobs, which are stored in the database
+//	blobs_usage.go             sums the small blobs of each owner after a start
 //	blobs_output_reserve.go    keeps one client's outputs from filling the disk
 //	blobs_input_cache.go       keeps the inputs of failed jobs for a retry
 //	blobs_kept_inputs.go       keeps the small inputs of completed jobs

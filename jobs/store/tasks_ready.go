@@ -192,7 +192,8 @@ func (s *Search) Take(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, ski
 		}
 		return err
 	})
-	if err == nil && next != nil && turns != nil && s.tasks.IsFair(next.Kind) {
+	isStored := next != nil && next.n != 0 // see NewSearchFor
+	if err == nil && isStored && turns != nil && s.tasks.IsFair(next.Kind) {
 		next, err = s.nextInTurn(ctx, q, turns, next, skip)
 	}
 	if err != nil || next == nil {
@@ -306,12 +307,18 @@ func (w *leaseWriter) leaseReady(g *Grant) (*jobs.TaskLease, error) {
 	if t.Action, err = w.tasks.actionOf(c); err != nil {
 		return nil, err
 	}
-	w.rows.cacheRow(r)
+	lease := w.grant(g, &r, &t)
+	return lease, w.tasks.saveAndReplicate(&t)
+}
+
+// grant leases t, the task of row r. The caller must save t.
+func (w *leaseWriter) grant(g *Grant, r *row, t *taskRow) *jobs.TaskLease {
+	w.rows.cacheRow(*r)
 	t.Task = t.Lease(g.Worker, w.clock.now(), g.TTL)
 	if g.EnforceTimeout {
 		t.Task = t.EnforceTimeout()
 	}
-	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.issueTicket(&r.job, &t.Task)}, w.tasks.saveAndReplicate(&t)
+	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.issueTicket(&r.job, &t.Task)}
 }
 
 // LeaseTask is Take and LeaseReady for a single job. The lease is nil if no job matches.

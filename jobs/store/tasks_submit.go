@@ -12,6 +12,11 @@ import (
 // stored job for a known ID and rejects jobs over a limit. The caller must hold the uploads until
 // Submit returns.
 func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
+	return s.SubmitTo(ctx, batch, nil)
+}
+
+// SubmitTo is Submit, and hands off the batch's only job unless h is nil.
+func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff) ([]jobs.Outcome, error) {
 	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
 	out := make([]jobs.Outcome, len(batch))
 	for i := range batch {
@@ -26,11 +31,14 @@ func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outc
 	valid := make([]submission, 0, len(batch))
 	for i := range batch {
 		if out[i].Err == nil {
-			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i]})
+			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], handOff: h})
 		}
 	}
 	linkSequences(valid, batch, out)
 	err := s.do(ctx, &op{rows: 3 * len(batch), kind: opSubmit, apply: func(w *writer) error {
+		if h != nil {
+			h.Lease = nil // an earlier transaction may have been rolled back
+		}
 		w.intake.submissions = append(w.intake.submissions, valid...)
 		return nil
 	}})
@@ -72,6 +80,7 @@ type submission struct {
 	out    *jobs.Outcome
 
 	previous *jobs.Outcome // see linkSequences
+	handOff  *HandOff      // may be nil
 }
 
 // submitPending stores the program jobs gathered from the ops so far.
@@ -119,7 +128,7 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 		if refusal != nil {
 			return i, w.rows.dropRows()
 		}
-		*s.out, err = w.addTask(s.order, &rows[i], s.action)
+		*s.out, err = w.addTask(s.order, &rows[i], s.action, s.handOff)
 		if err != nil {
 			return i, err
 		}
@@ -145,7 +154,7 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Ou
 			return jobs.Outcome{}, err
 		}
 		if isNew {
-			return w.addTask(o, &rows[0], action)
+			return w.addTask(o, &rows[0], action, nil)
 		}
 	}
 	if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
@@ -235,19 +244,16 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 }
 
 // addTask confirms a row that insertProgramRows has inserted (see keepRow), and adds the job's task and blobs.
-func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Outcome, err error) {
+func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff) (_ jobs.Outcome, err error) {
 	if err := w.jobs.keepRow(r); err != nil {
 		return jobs.Outcome{}, err
 	}
-	j, input := &r.job, jobs.EmptyContent
-	if o.Input != nil {
-		input = o.Input.Content()
-	}
+	j := &r.job
 	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: toValidUTF8(o.Name), taskRow: taskRow{
-		Task: jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input, Headers: o.Headers},
+		Task: newTask(o),
 		n:    r.n, kind: j.Kind, owner: j.Owner, priority: o.Priority, files: fileSums(o),
 	}}
-	if input.Size > 0 {
+	if input := t.Input; input.Size > 0 {
 		t.input = input.Sum[:]
 	}
 	if t.Group, err = w.members.assignPlace(j.Owner, o.Group, t.created); err != nil {
@@ -263,6 +269,9 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Out
 		w.rows.cacheRow(*r)
 		ticket = w.leases.issueTicket(j, &t.Task)
 	}
+	if h != nil {
+		w.handOff(h, r, t, action)
+	}
 	if t.tally, err = w.tallies.addJob(&r.job, &t.Task); err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -276,6 +285,15 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte) (_ jobs.Out
 	}
 	w.parked.markForRecheck(j.ID)
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.attachBriefToLastChange(r)
+}
+
+// newTask returns the task of an order, without its group and its times.
+func newTask(o *jobs.Order) jobs.Task {
+	input := jobs.EmptyContent
+	if o.Input != nil {
+		input = o.Input.Content()
+	}
+	return jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input, Headers: o.Headers}
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.

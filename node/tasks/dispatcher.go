@@ -94,7 +94,7 @@ func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ac
 		}
 	}
 	out, err := d.commitWithSubmitterLeases(ctx, batch, func() ([]jobs.Outcome, error) {
-		return d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return d.taskTable.Submit(ctx, batch) })
+		return d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return d.commitOrders(ctx, batch) })
 	})
 	for i := range out {
 		d.retryDispute(&out[i], batch[i].Group)

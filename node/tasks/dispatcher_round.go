@@ -19,6 +19,7 @@ type round struct {
 	queue      *waitQueue
 	search     *store.Search
 	choice     chooser
+	newKind    string // in a hand-off, the kind of the new job
 
 	grants       []store.Grant
 	grantWaiters []*waiter         // the waiter of each grant
@@ -34,6 +35,16 @@ type capacity struct {
 	resources jobs.Needs
 }
 
+func (d *Dispatcher) newRound(q *waitQueue, search *store.Search) *round {
+	return &round{
+		dispatcher: d,
+		queue:      q,
+		search:     search,
+		choice:     chooser{workers: d.workers, now: d.now(), queue: &q.jobFilter},
+		unserved:   map[capacity]bool{},
+	}
+}
+
 // runRound runs a round. The caller must have received the token from q.turn. ctx names the caller's role,
 // which all waiters of the queue share.
 func (d *Dispatcher) runRound(ctx context.Context, q *waitQueue) {
@@ -43,13 +54,7 @@ func (d *Dispatcher) runRound(ctx context.Context, q *waitQueue) {
 	for _, w := range arrived {
 		want += w.query.Max
 	}
-	r := &round{
-		dispatcher: d,
-		queue:      q,
-		search:     d.taskTable.NewSearch(min(want, maxGrants)),
-		choice:     chooser{workers: d.workers, now: d.now(), queue: &q.jobFilter},
-		unserved:   map[capacity]bool{},
-	}
+	r := d.newRound(q, d.taskTable.NewSearch(min(want, maxGrants)))
 	defer func() {
 		r.held = append(r.held, arrived...)
 		q.endRound(&r.roundResult)
@@ -121,7 +126,15 @@ func (r *round) restrictKinds(ctx context.Context, q *jobs.LeaseQuery) (err erro
 	if r.queue.isList() {
 		q.Kind = ""
 	}
-	if q.Kinds, err = r.dispatcher.catalog.kindsFor(ctx, r.queue.jobFilter, q.Has); err != nil {
+	switch {
+	case r.newKind == "":
+		q.Kinds, err = r.dispatcher.catalog.kindsFor(ctx, r.queue.jobFilter, q.Has)
+	case r.limits.Of(r.newKind) == nil:
+		q.Kinds = []string{r.newKind}
+	default: // a hand-off acquires no permit
+		q.Kinds = []string{}
+	}
+	if err != nil {
 		return err
 	}
 	return r.dispatcher.catalog.excludePaused(ctx, q)

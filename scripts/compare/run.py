@@ -65,6 +65,9 @@ def list_parts() -> Iterator[Part]:
     yield replace(submit, name="js-submit-pair", nodes=2, summary="js-submit on a pair; Redis has no replica")
     yield js("js-single", workload="single", jobs=2000, warm_up=2000, summary="one submit at a time, mean")
     yield js("js-batch", workload="batch", jobs=50_000, summary="submitMany or addBulk of 500, four at a time")
+    latency = js("js-latency", workload="latency", jobs=200, warm_up=100, summary="from submit to start, median")
+    yield latency
+    yield on_pair(latency)
     yield drain
     yield replace(submit, name="js-submit-tls", transport="tls", summary="js-submit with TLS, and a token or password")
     yield replace(drain, name="js-drain-tls", transport="tls", summary="js-drain with TLS, and a token or password")
