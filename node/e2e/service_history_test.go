@@ -41,7 +41,7 @@ func (ns *namespace) backUp(n *node) error {
 }
 
 // Guarantee: full-disks.
-func TestHistory_yieldsToNewJobs(t *testing.T) {
+func TestDisk_historyYieldsToNewJobs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const diskBytes, outputBytes, batchJobs = 48 << 20, 4000, 100
@@ -137,7 +137,7 @@ func TestHistory_yieldsToNewJobs(t *testing.T) {
 }
 
 // Guarantee: full-disks.
-func TestHistory_shorterRetentionFreesAFullDisk(t *testing.T) {
+func TestDisk_shorterRetentionFreesAFullDisk(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for name, count := range map[string]int{"one node": 1, "a pair": 2} {
