@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The history yields to new jobs if a node wants a higher floor than the retention gives. Each node tells the other
-// which floor it wants, and its minimum retention. The later floor and the longer minimum count. The floor still rises
+// The history yields to new jobs if a node wants a higher floor than the retention gives. Each node reports
+// the floor that it wants, and its minimum retention. The later floor and the longer minimum count. The floor still rises
 // only in the rounds of floor.go.
 
 // WantFloor asks for the jobs that ended before t to be deleted early. The zero time withdraws the request.

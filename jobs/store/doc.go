@@ -52,7 +52,7 @@
 // The core is shared by all parts:
 //
 //	core_writer.go             the single writer, group commit, and Store.Run
-//	core_background.go         paces the writes that nobody waits for
+//	core_background.go         paces background writes
 //	core_conn.go               the writing connection and its statements
 //	core_query.go              reads on the read-only connections
 //	core_row.go                the columns of the table jobs

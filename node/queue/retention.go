@@ -46,7 +46,7 @@ func (q *Queue) Retain(ctx context.Context) error {
 // Expire deletes the ended jobs older than the floor, a cutoff time. It advances the floor only on a node without a
 // peer. An old open job would hold the floor back, so Expire first restarts the retention of such jobs.
 func (q *Queue) Expire(ctx context.Context) error {
-	// A full disk may keep the floor from rising, but what is already below it must still be deleted.
+	// A full disk may keep the floor from rising, but the jobs below it must still be deleted.
 	raiseErr := errors.Join(q.refreshRetention(ctx), q.raiseFloorIfUnpaired(ctx))
 	floor, _ := q.store.JobTable.Floor()
 	total := 0

@@ -66,7 +66,8 @@ func (d *Dispatcher) unclaim(c jobs.Claim) {
 
 // decidesClaims reports whether a claim at this node is enough to keep the peer, if any, from leasing an attempt.
 func (d *Dispatcher) decidesClaims() bool {
-	return (!d.pair.Paired() || d.pair.IsArbiter()) && d.pair.MayLease()
+	isArbiter := !d.pair.Paired() || d.pair.IsArbiter()
+	return isArbiter && d.pair.MayLease()
 }
 
 // expireClaims deletes a claim once each node has read the other's feed up to claimTTL after the claim. By then both
