@@ -29,7 +29,8 @@ func isListScan(q listRequest) bool {
 	return q.filter.Sort != "" || q.filter.ByError() && !isLostWorkerSearch(q.filter)
 }
 
-func isKindsScan(q groupRequest) bool { return q.filter.ByError() || q.filter.Kind == "" }
+// isKindsScan takes the list of all kinds for a lookup, because Celery's probe of 0.8.0 requests it.
+func isKindsScan(q groupRequest) bool { return q.filter.ByError() }
 
 func isFailuresScan(q failuresRequest) bool { return !isLostWorkerSearch(&q.filter) }
 

@@ -7,7 +7,7 @@ import (
 	"workmanager/jobs"
 )
 
-// The numbers of concurrent browsing requests. A scan may read every job, or summarize all kinds. A lookup reads only
+// The numbers of concurrent browsing requests. A scan may read every job, or summarize all runs. A lookup reads only
 // tallies and a bounded number of jobs. Workers and autoscalers depend on lookups, which therefore never wait for scans.
 const (
 	scanSlots   = 2

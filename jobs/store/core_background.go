@@ -22,18 +22,21 @@ const (
 // changeInBackground passes row numbers to apply, a few per transaction, and returns the sum of its results. The caller
 // selects the rows on a reader, where the search delays no write, so apply must check them again.
 //
-// After each transaction, other writes get the writer for as long as it took. Work that is slower than
-// BackgroundPace does not rest. If new jobs outpace it, or the disk is full, it also takes larger steps.
+// After each transaction, other writes get the writer for as long as it took. Work has fallen behind if it is
+// slower than BackgroundPace or than the new jobs, or if the disk is full. It then takes larger steps, without rest.
 func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(*writer, []int64) (int, error)) (int, error) {
 	start, insertedBefore := time.Now(), s.inserted.Load()
 	changed, maxRows := 0, bulkRows
-	var rest time.Duration
+	var took time.Duration
 	for done := 0; done < len(rows); {
 		arrears := int(s.inserted.Load()-insertedBefore)*5/4 - done // the work must outpace the new jobs
 		if !s.running.Load() || s.Disk().Full != nil {
 			arrears = bulkRows
 		}
-		rest = min(rest, time.Duration(done)*BackgroundPace-time.Since(start))
+		rest := min(took, time.Duration(done)*BackgroundPace-time.Since(start))
+		if rest < 0 {
+			arrears = max(arrears, int(took/BackgroundPace))
+		}
 		if arrears <= BackgroundRows && rest > 0 {
 			_ = ctxtime.Sleep(ctx, rest)
 		}
@@ -56,7 +59,7 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 		if err != nil {
 			return changed, err
 		}
-		rest = time.Since(began)
+		took = time.Since(began)
 		done += size
 		changed += n
 	}

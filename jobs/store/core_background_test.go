@@ -19,7 +19,7 @@ func TestChangeInBackground_restsUnlessItMustHurry(t *testing.T) {
 		rests               int
 	}{
 		"few new jobs": {1 << 30, 10, time.Millisecond, []int{32, 32, 32, 32, 32}, 4},
-		"a slow disk":  {1 << 30, 10, 20 * time.Millisecond, []int{32, 32, 32, 32, 32}, 0},
+		"a slow disk":  {1 << 30, 10, 30 * time.Millisecond, []int{32, 60, 60, 8}, 0},
 		"a flood":      {1 << 30, 80, time.Millisecond, []int{32, 68, 60}, 0},
 		"a full disk":  {0, 0, time.Millisecond, []int{160}, 0},
 	} {

@@ -52,12 +52,13 @@ func TestSlots_requestWaitsOnlyForItsOwnClass(t *testing.T) {
 	requests := map[bool][]string{
 		true: {
 			"/v1/jobs?sort=cpu", "/v1/jobs?error=x", "/v1/jobs?error_key=x", "/v1/jobs?id_suffix=abcdef01", "/v1/jobs?sort=cpu&" + lost,
-			"/v1/kinds", "/v1/kinds?kind=gzip&error=x", "/v1/runs", "/v1/failures", "/v1/timeline?run=logs", "/v1/kinds/gzip/activity",
-			`{"do":"purge","filter":{},"dry_run":true}`, `{"do":"retry","filter":{"error":"x"}}`, "sort=cpu",
+			"/v1/kinds?kind=gzip&error=x", "/v1/runs", "/v1/failures", "/v1/timeline?run=logs", "/v1/kinds/gzip/activity",
+			`{"do":"purge","filter":{"error":"x"},"dry_run":true}`, `{"do":"retry","filter":{"error":"x"}}`, "sort=cpu",
 		},
 		false: {
 			"/v1/jobs", "/v1/jobs?q=task+", "/v1/jobs?kind=celery-revoked&name=task", "/v1/kinds?kind=gzip",
 			"/v1/failures?" + lost, "/v1/jobs?state=failed&" + lost, "kind=gzip",
+			"/v1/kinds", `{"do":"cancel","filter":{"kind":"gzip"},"dry_run":true}`,
 		},
 	}
 	synctest.Test(t, func(t *testing.T) {
