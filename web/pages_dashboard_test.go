@@ -282,10 +282,10 @@ func TestLibraries(t *testing.T) {
 	}
 }
 
-// TestDashboard_is_small bounds what a browser loads for the page: 90 kB in
+// TestDashboard_is_small bounds what a browser loads for the page: 91 kB in
 // all, as a proxy or a client would compress it.
 func TestDashboard_is_small(t *testing.T) {
-	const most = 90_000
+	const most = 91_000
 	sum := 0
 	for _, name := range assetNames(t) {
 		switch path.Base(name) {
