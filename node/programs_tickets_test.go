@@ -26,6 +26,11 @@ type heldTicket struct {
 	input  []byte
 	action jobs.Value
 
+	attempt int
+	// isForgotten means that a restore has taken the job back to an earlier attempt. The ticket then looks like one that
+	// is not replicated yet, and is valid whenever the job is open.
+	isForgotten bool
+
 	// These have the stores that ended the lease. A store is known by its key, which a new disk changes.
 	refusedBy, givenBackTo map[string]bool
 }
@@ -56,7 +61,7 @@ func (n *virtualNode) leaseCopy(key string, ttl time.Duration) *heldTicket {
 	input, err := readBlob(n.tasks.Blobs.Input(n.p.ctx, l.Job.ID))
 	n.p.must(err)
 	n.p.logf("lease %s with input %s at %s: attempt %d, ticket %s", key, input, n, l.Task.Attempt, l.Ticket[len(l.Ticket)-4:])
-	return &heldTicket{id: l.Job.ID, ticket: l.Ticket, input: input, action: l.Job.V1, refusedBy: map[string]bool{}, givenBackTo: map[string]bool{}}
+	return &heldTicket{id: l.Job.ID, ticket: l.Ticket, input: input, action: l.Job.V1, attempt: l.Task.Attempt, refusedBy: map[string]bool{}, givenBackTo: map[string]bool{}}
 }
 
 // ticketCall is a request with a ticket.
@@ -125,7 +130,7 @@ func (n *virtualNode) use(h *heldTicket, call ticketCall) error {
 	case call == callOutput:
 		isOwnJob := row.V1 == h.action && row.Rank != jobs.Cancelled
 		p.require(err == nil || code != jobs.CodeLeaseEnded || !isOwnJob || len(h.givenBackTo) > 0, "%s refused a late output", n)
-	case h.refusedBy[key]:
+	case h.refusedBy[key] && !h.isForgotten:
 		p.require(err != nil, "%s accepted a lease that it had called ended", n)
 	}
 	switch {
@@ -189,6 +194,11 @@ func (w *randomWalk) hold(h *heldTicket) {
 // forgetRefusals records that n has gone back to an earlier state of its disk.
 func (t *ticketWalk) forgetRefusals(n *virtualNode) {
 	for _, h := range t.held {
+		tasks, err := n.store.TaskTable.Tasks(n.p.ctx, []jobs.ID{h.id})
+		n.p.must(err)
+		if task, found := tasks[h.id]; found && task.Attempt < h.attempt {
+			h.isForgotten = true
+		}
 		delete(h.refusedBy, n.storeKey())
 		if h.givenBackTo[n.storeKey()] {
 			h.givenBackTo[n.storeKey()] = false
