@@ -58,6 +58,11 @@ for off in cpu.avx512f=off cpu.avx512f=off,cpu.bmi2=off cpu.avx512f=off,cpu.avx2
 	GODEBUG=$off go test -vet=off -short ./jobs/hashchain
 done
 
+# setup.sh deploys on Linux on arm64 by default. go vet sees each file of that platform, on this machine or for macOS.
+say 'the types of the whole program on arm64, for Linux and macOS'
+go run ./scripts/typecheck linux arm64
+go run ./scripts/typecheck darwin arm64
+
 # go vet compiles all imports, which takes minutes for the EC2 SDK. So this omits the tests, and
 # in a package that imports the SDK all but the platform files. --long checks everything.
 say 'go vet for macOS on arm64: the packages with platform files'
