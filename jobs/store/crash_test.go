@@ -24,6 +24,7 @@ type recording struct {
 	ops   []diskOp
 	acks  []int
 	rows  []map[jobs.ID]jobs.Job // rows[i] after i acknowledged calls
+	pulls []map[string]keyedPull // indexed like rows
 	seeds uint64
 }
 
@@ -32,7 +33,7 @@ type recording struct {
 func record(t *testing.T, dsn string, seed uint64, steps int) *recording {
 	t.Helper()
 	dir := storetest.FastDir(t)
-	rec := &recording{rows: []map[jobs.ID]jobs.Job{{}}, seeds: seed}
+	rec := &recording{rows: []map[jobs.ID]jobs.Job{{}}, pulls: []map[string]keyedPull{{}}, seeds: seed}
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		if op.kind != opOpen {
 			op.data = append([]byte(nil), op.data...)
@@ -51,6 +52,7 @@ func record(t *testing.T, dsn string, seed uint64, steps int) *recording {
 		}
 		rec.acks = append(rec.acks, len(rec.ops))
 		rec.rows = append(rec.rows, maps.Clone(d.rows))
+		rec.pulls = append(rec.pulls, maps.Clone(d.pulls))
 	}
 	crashed := *rec // Close continues to write, to rec
 	mustClose(t, d.s)
@@ -137,6 +139,15 @@ func (r *recording) verdict(dir string, n int) string {
 		}
 		if q.After = next; !more {
 			break
+		}
+	}
+	later := r.pulls[min(acked+1, len(r.acks))]
+	for key, p := range r.pulls[acked] {
+		if _, ok := later[key]; !ok {
+			continue // the call in progress expires the key
+		}
+		if err := p.check(s, key); err != nil {
+			return fmt.Sprintf("has lost the key of a pull: %v", err)
 		}
 	}
 	if maps.Equal(got, r.rows[acked]) || acked+1 < len(r.rows) && maps.Equal(got, r.rows[acked+1]) {

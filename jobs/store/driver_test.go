@@ -38,6 +38,8 @@ type driver struct {
 	touched []jobs.ID // by the present call
 	expires bool      // whether step may expire
 
+	pulls map[string]keyedPull // by key
+
 	completes bool // whether most facts complete
 }
 
@@ -45,6 +47,7 @@ func newDriver(tb testing.TB, dir, dsn string, seed uint64) *driver {
 	return &driver{
 		tb: tb, rng: rand.New(rand.NewPCG(seed, 0)), dir: dir, dsn: dsn,
 		now: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC), rows: map[jobs.ID]jobs.Job{},
+		pulls: map[string]keyedPull{},
 	}
 }
 
@@ -138,7 +141,7 @@ func (d *driver) step() error {
 	case n < 18 && d.expires:
 		return d.expire()
 	}
-	return d.consume(d.rng.IntN(6))
+	return d.pull(d.rng.IntN(6))
 }
 
 // enqueue enqueues n jobs: open and done, new and known, some twice in it.
@@ -306,7 +309,8 @@ func (d *driver) apply(n int, pick func() jobs.ID) error {
 	return nil
 }
 
-func (d *driver) consume(top int) error {
+// pull consumes up to top results, which must be the oldest.
+func (d *driver) pull(top int) error {
 	var open []jobs.Job
 	owner := owners[d.rng.IntN(3)]
 	for _, j := range d.rows {
@@ -320,22 +324,81 @@ func (d *driver) consume(top int) error {
 	for _, j := range open {
 		d.touched = append(d.touched, j.ID)
 	}
+	var want []jobs.Result
+	for _, j := range open {
+		want = append(want, jobs.Result{ID: j.ID, Value: j.Result, Iterations: j.Iterations, DoneAt: j.DoneAt})
+	}
 	key := ""
 	if d.rng.IntN(2) == 0 {
 		key = fmt.Sprint(d.rng.Uint64())
 	}
-	got, err := d.s.ResultQueue.Consume(context.Background(), owner, top, key)
+	var got []jobs.Result
+	var err error
+	if d.rng.IntN(5) == 0 { // as beside a peer of 0.1.0
+		got, err = d.s.ResultQueue.Consume(context.Background(), owner, top, key)
+	} else {
+		got, err = d.deliver(owner, top, key)
+	}
 	if err != nil {
 		return err
 	}
-	var want []jobs.Result
+	if !slices.Equal(got, want) {
+		d.tb.Errorf("pull(%d) = %v, want %v", top, got, want)
+	}
 	for _, j := range open {
-		want = append(want, jobs.Result{ID: j.ID, Value: j.Result, Iterations: j.Iterations, DoneAt: j.DoneAt})
 		j.Pulled = true
 		d.set(j)
 	}
-	if !slices.Equal(got, want) {
-		d.tb.Errorf("Consume(%d) = %v, want %v", top, got, want)
+	return nil
+}
+
+// deliver makes the calls of package pull: it holds results, stores their list under the key, and marks them.
+func (d *driver) deliver(owner string, top int, key string) ([]jobs.Result, error) {
+	ctx, queue := context.Background(), d.s.ResultQueue
+	if d.rng.IntN(3) == 0 { // an earlier response was interrupted
+		held, err := queue.Hold(ctx, owner, top)
+		if err != nil {
+			return nil, err
+		}
+		queue.Release(held.N)
+	}
+	held, err := queue.Hold(ctx, owner, top)
+	if err != nil {
+		return nil, err
+	}
+	defer queue.Release(held.N)
+	var ids []jobs.ID
+	for _, r := range held.Results {
+		ids = append(ids, r.ID)
+	}
+	if key != "" {
+		if _, err := queue.NotePull(ctx, owner, key, ids, false); err != nil {
+			return nil, err
+		}
+		d.pulls[key] = keyedPull{owner: owner, ids: ids, at: d.now}
+	}
+	missing, err := queue.MarkPulled(ctx, ids)
+	if len(missing) > 0 {
+		d.tb.Errorf("MarkPulled(%v) reports %v as missing", ids, missing)
+	}
+	return held.Results, err
+}
+
+// keyedPull is a pull with an idempotency key.
+type keyedPull struct {
+	owner string
+	ids   []jobs.ID
+	at    time.Time
+}
+
+// check returns an error unless the store has the pull's list under key.
+func (p keyedPull) check(s *store.Store, key string) error {
+	got, err := s.ResultQueue.PullList(context.Background(), p.owner, key)
+	if err != nil {
+		return err
+	}
+	if !got.Known || !got.Whole || !slices.Equal(got.IDs, p.ids) {
+		return fmt.Errorf("PullList(%s) = %+v, want %v", key, got, p.ids)
 	}
 	return nil
 }
@@ -419,6 +482,7 @@ func (d *driver) expire() error {
 	if n != len(d.touched) {
 		d.tb.Errorf("Expire() below %v = %d, want %d", before, n, len(d.touched))
 	}
+	maps.DeleteFunc(d.pulls, func(_ string, p keyedPull) bool { return p.at.Before(before) })
 	for _, id := range d.touched {
 		delete(d.rows, id)
 		d.results = slices.DeleteFunc(d.results, func(r jobs.ID) bool { return r == id })
@@ -444,6 +508,11 @@ func (d *driver) check() {
 	d.tb.Helper()
 	if got := storetest.AllJobs(d.tb, d.s); !maps.Equal(got, d.rows) {
 		d.tb.Fatalf("%d rows in the store, want %d; different: %v", len(got), len(d.rows), differing(got, d.rows))
+	}
+	for key, p := range d.pulls {
+		if err := p.check(d.s, key); err != nil {
+			d.tb.Error(err)
+		}
 	}
 	db := peek(d.tb, d.dir)
 	defer db.Close()
