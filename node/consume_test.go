@@ -6,13 +6,11 @@ import (
 	"testing"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest"
 )
 
 // Both nodes store the results of a key before the response reports durability "both". So a repeated
 // request gets the same results after the first node has died, and concurrent requests agree.
 func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
-	jobstest.SkipIfRace(t)
 	d := newNodePair(t, false, nil)
 	fill := func() {
 		for _, s := range []*testNode{d.a, d.b} {

@@ -20,7 +20,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -163,7 +162,6 @@ func TestBatch_interactive(t *testing.T) {
 
 // TestBatch_simple_client sends everything before it reads anything.
 func TestBatch_simple_client(t *testing.T) {
-	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const n = 200_000
 	f := &fake{spill: t.TempDir()}
@@ -514,7 +512,6 @@ func TestBatch_stop(t *testing.T) {
 // TestSpool_without_a_file holds that replies wait, in order and none lost,
 // where no file can be had.
 func TestSpool_without_a_file(t *testing.T) {
-	jobstest.SkipIfRace(t)
 	t.Parallel()
 	f := &fake{spill: "/nowhere/at/all"}
 	s := serve(t, f.server(t))

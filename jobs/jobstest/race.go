@@ -13,7 +13,8 @@ func IsRace() bool {
 }
 
 // SkipIfRace skips a test that is slow under the race detector. Use it only if smaller tests in the
-// same package exercise the same goroutines, so that those are still checked for races.
+// same package exercise the same goroutines, so that those are still checked for races. A test of
+// concurrent calls never uses it.
 func SkipIfRace(t testing.TB) {
 	t.Helper()
 	if IsRace() {
