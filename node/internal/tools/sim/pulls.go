@@ -26,8 +26,8 @@ type pullKey struct {
 	key         string
 	isAckedBoth bool
 	ids         []jobs.ID
-	at          [2]int64 // when the pull was acknowledged, by each node's clock
-	diskFaults  int      // the number of disk faults at the time
+	at          [2]int64 // when the key was first used, by each node's clock; a repetition does not extend its retention
+	diskFaults  int      // the number of disk faults at the acknowledgment
 }
 
 // latePull is a call to a frozen node, which executes it when it resumes, after the caller has timed out.
@@ -139,6 +139,9 @@ func (w *world) stepPulls() {
 		k = p.keys[max(len(p.keys)-1-p.rng.IntN(5), 0)]
 	case x < 6:
 		k = &pullKey{key: fmt.Sprint("key ", len(p.keys))}
+		for i, x := range w.nodes {
+			k.at[i] = micros(x.now())
+		}
 		p.keys = append(p.keys, k)
 	}
 	n.call(func() {
@@ -219,9 +222,6 @@ func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 	}
 	if a.Durability.Both && (!k.isAckedBoth || mayBeLost) {
 		k.isAckedBoth, k.ids, k.diskFaults = true, ids, w.totalDiskFaults()
-		for i, x := range w.nodes {
-			k.at[i] = micros(x.now())
-		}
 	}
 }
 
