@@ -43,7 +43,7 @@ var rules = []mutant{
 	{jobs.RuleCoveredRow, "both because the row exists", 1, 2000},
 	{jobs.RuleCopyMovesNothing, "a copy moves the cursor", 1, 2000},
 	{jobs.RuleCopyConfirmsNothing, "a copy confirms", 1, 2000},
-	{jobs.RuleCopyAboveFloor, "a copy is taken below the floor", 8265, 5000},
+	{jobs.RuleCopyAboveFloor, "a copy is taken below the floor", 351, 5000},
 	{jobs.RuleResultsCovered, "results covered by the feed's place", 1, 5000},
 	{jobs.RulePurgeWins, "a purge is a state like the others", 493, 5000},
 	{jobs.RuleLateChunk, "a late chunk moves the cursor", 1, 500},
@@ -116,7 +116,8 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// checkMutantCaught breaks a rule and fails unless one of the seeds finds a violation.
+// checkMutantCaught breaks a rule and fails unless one of the seeds finds a violation, and passes with the
+// rule intact. The other tests run fewer seeds, so this is also where the same bug in the real code would fail.
 func checkMutantCaught(t *testing.T, rule, broken string, c Config, from, runs uint64) {
 	jobs.Break = rule
 	defer func() { jobs.Break = "" }()
@@ -153,6 +154,11 @@ func checkMutantCaught(t *testing.T, rule, broken string, c Config, from, runs u
 	all.Wait()
 	if first == nil {
 		t.Fatalf("%s: not noticed in %d runs", broken, most)
+	}
+	jobs.Break = ""
+	run(t, c, first.Seed, 1)
+	if t.Failed() {
+		t.Fatalf("%s: seed %d also fails without the mutant", broken, first.Seed)
 	}
 	t.Logf("%s: %d of %d runs; %.200s", broken, seen.Load(), min(next.Load(), most), first)
 }
