@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/node/fleet"
 )
 
@@ -74,6 +75,7 @@ func (s *testNode) start() {
 		log = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("on", s.cfg.Name)
 	}
 	now := func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) }
+	dbtest.Init(s.t, s.cfg.DataDir)
 	n, err := New(s.cfg, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)", Log: log, cloud: s.cloud})
 	if err != nil {
 		s.t.Fatal(err)

@@ -26,6 +26,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	peersync "workmanager/sync"
 	"workmanager/web/client"
 )
@@ -46,6 +47,7 @@ const (
 
 // virtualPair is two nodes in a synctest bubble, and the jobs that a test has submitted.
 type virtualPair struct {
+	t    *testing.T
 	ctx  context.Context
 	rng  *rand.Rand
 	x, y *virtualNode // the seed decides which is node a
@@ -71,7 +73,7 @@ type violation string
 func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &virtualPair{ctx: ctx, rng: rand.New(rand.NewPCG(uint64(seed), 0))}
+		p := &virtualPair{t: t, ctx: ctx, rng: rand.New(rand.NewPCG(uint64(seed), 0))}
 		p.x, p.y = newVirtualNode(p, "a", t.TempDir()), newVirtualNode(p, "b", t.TempDir())
 		if p.x.peer, p.y.peer = p.y, p.x; seed%2 == 0 {
 			p.x, p.y = p.y, p.x
@@ -288,6 +290,7 @@ func (n *virtualNode) replaceDisk() {
 	n.crash()
 	n.p.logf("replace the disk of %s", n)
 	n.p.must(os.RemoveAll(n.cfg.DataDir))
+	dbtest.Init(n.p.t, n.cfg.DataDir)
 	s, err := store.Open(n.p.ctx, n.cfg.DataDir, store.Options{Node: n.cfg.Name, DSN: unsyncedDSN})
 	n.p.must(err)
 	n.p.must(s.Replica.SetPeer(n.p.ctx, n.peer.cfg.Name, n.peer.cfg.Advertise, ""))

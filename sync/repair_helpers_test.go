@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 )
 
 // lap is how often a pair checks its clock: rarely, for the race detector, and
@@ -69,7 +70,7 @@ type comparedPair struct {
 
 func newComparedPair(t testing.TB) *comparedPair {
 	p := &comparedPair{t: t, now: time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC), interval: time.Second}
-	p.a, p.b = &comparedNode{p: p, name: "a", dir: t.TempDir()}, &comparedNode{p: p, name: "b", dir: t.TempDir()}
+	p.a, p.b = &comparedNode{p: p, name: "a", dir: dbtest.Dir(t)}, &comparedNode{p: p, name: "b", dir: dbtest.Dir(t)}
 	p.a.open()
 	p.b.open()
 	p.meet()

@@ -22,6 +22,7 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/node"
 	"workmanager/node/keys"
 	peersync "workmanager/sync"
@@ -194,7 +195,7 @@ func startClosed(t testing.TB, change ...func(*node.Config)) *closed {
 	c := &closed{log: &jobstest.Buffer{}, clock: &clock{}}
 	c.dir, c.made = makeKeys(t, keys.NodeTTL, time.Now().Add(-24*time.Hour))
 	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = t.TempDir(), "127.0.0.1:0", 0
+	cfg.DataDir, cfg.Listen, cfg.Workers = dbtest.Dir(t), "127.0.0.1:0", 0
 	cfg.Keys = keys.Files{Dir: filepath.Join(c.dir, "a")}
 	cfg.Limits.Tries = 0 // tests show very many tokens that are not known
 	for _, f := range change {

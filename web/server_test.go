@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -42,7 +43,7 @@ func startNode(t testing.TB, change ...func(*node.Config)) *service {
 func startBare(t testing.TB, wrap func(http.Handler) http.Handler, change ...func(*node.Config)) *service {
 	t.Helper()
 	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = t.TempDir(), jobstest.ReserveAddr(t), 1
+	cfg.DataDir, cfg.Listen, cfg.Workers = dbtest.Dir(t), jobstest.ReserveAddr(t), 1
 	for _, f := range change {
 		f(&cfg)
 	}

@@ -12,13 +12,14 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 )
 
 // mixedStore returns a store with count jobs in all states, in runs of the given size.
 func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 	t.Helper()
 	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 1))
-	s, err := store.Open(ctx, t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	s, err := store.Open(ctx, dbtest.Dir(t), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/dbtest"
 )
 
 // openUnsynced opens a store that the caller must close.
 func openUnsynced(t *testing.T, dir, dsn string) *Store {
 	t.Helper()
+	dbtest.Init(t, dir)
 	s, err := Open(t.Context(), dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)" + dsn})
 	if err != nil {
 		t.Fatal(err)

@@ -9,10 +9,12 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 )
 
 // openUnsynced opens a store whose data is discarded.
 func openUnsynced(tb testing.TB, dir string) *store.Store {
+	dbtest.Init(tb, dir)
 	s, err := store.Open(tb.Context(), dir, store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		tb.Fatal(err)

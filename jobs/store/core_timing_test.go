@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/dbtest"
 )
 
 // TestCommits counts every transaction with its rows, in the bucket of its time.
 func TestCommits(t *testing.T) {
-	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		t.Fatal(err)
 	}

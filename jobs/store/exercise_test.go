@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/storetest"
 )
 
@@ -29,6 +30,7 @@ type disk struct {
 
 func (d *disk) Open(o jobstest.Options) jobstest.Store {
 	d.t.Helper()
+	dbtest.Init(d.t, d.dir)
 	s, err := store.Open(context.Background(), d.dir, store.Options{
 		Node: o.Node, Now: o.Now, OnStamp: o.OnStamp, OnCommit: o.OnCommit, DSN: "&_pragma=synchronous(OFF)",
 	})

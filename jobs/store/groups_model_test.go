@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -43,7 +44,7 @@ func must[T any](v T, err error) func(testing.TB) T {
 }
 
 func newGroupNode(t *testing.T, name string, skew time.Duration) *groupNode {
-	n := &groupNode{t: t, name: name, dir: t.TempDir(), woken: map[readyKind]bool{}, seen: map[jobs.ID]seenTask{}}
+	n := &groupNode{t: t, name: name, dir: dbtest.Dir(t), woken: map[readyKind]bool{}, seen: map[jobs.ID]seenTask{}}
 	n.now = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(skew)
 	n.open()
 	t.Cleanup(func() { n.ok(n.Close()) })

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/dbtest"
 )
 
 // Near maxHeld a pull takes the remaining room and stops scanning, and the next pull is rejected.
@@ -14,7 +15,7 @@ import (
 func TestHold_limit(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
-	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Microsecond); return now }})
+	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Microsecond); return now }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/dbtest"
 )
 
 func TestFailures_group_the_newest_by_error(t *testing.T) {
 	now := time.Date(2026, 11, 25, 12, 0, 0, 0, time.UTC)
-	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Second); return now }})
+	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Second); return now }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestFailures_group_the_newest_by_error(t *testing.T) {
 
 func TestAhead_counts_the_more_urgent_and_the_older(t *testing.T) {
 	now := time.Date(2026, 11, 25, 12, 0, 0, 0, time.UTC)
-	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Second); return now }})
+	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Second); return now }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -21,7 +22,7 @@ type quotaStore struct {
 }
 
 func newQuotaStore(t testing.TB) *quotaStore {
-	s := &quotaStore{t: t, dir: t.TempDir()}
+	s := &quotaStore{t: t, dir: dbtest.Dir(t)}
 	s.reopen()
 	t.Cleanup(func() { s.must(s.Close()) })
 	return s

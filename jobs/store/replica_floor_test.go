@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -118,7 +119,7 @@ func (f *openJobsFixture) retain(ctx context.Context) {
 func TestOpenProgramJobs_floorAndListsAgreeWithAScan(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	f := &openJobsFixture{t: t, rng: rand.New(rand.NewPCG(1, 2)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
-	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return f.now }})
+	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return f.now }})
 	f.check(nil, err)
 	f.Store = s
 	t.Cleanup(func() { f.check(nil, s.Close()) })

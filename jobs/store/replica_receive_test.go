@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/storetest"
 )
 
@@ -38,7 +39,7 @@ func foreignRows(tb testing.TB, n int, iterations uint64) []jobs.Row {
 // gone from the files.
 func TestPurgeByCopyErases(t *testing.T) {
 	tier.Long(t)
-	dir := t.TempDir()
+	dir := dbtest.Dir(t)
 	s := storetest.Open(t, dir, store.Options{})
 	_, _ = churn(t, s, 2000)
 	pairWithB(t, s)
@@ -79,7 +80,7 @@ func TestPurgeByCopyErases(t *testing.T) {
 func TestReceive_one_job_twice(t *testing.T) {
 	for name, there := range map[string]bool{"new": false, "known": true} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
+			dir := dbtest.Dir(t)
 			s := storetest.Open(t, dir, store.Options{})
 			pairWithB(t, s)
 			rows := foreignRows(t, 20, 9)
@@ -115,7 +116,7 @@ func TestReceive_one_job_twice(t *testing.T) {
 func TestRaiseIsRepeatable(t *testing.T) {
 	var want []jobs.LSeq
 	for try := range 6 {
-		s := mustOpen(t, t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+		s := mustOpen(t, dbtest.Dir(t), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 		pairWithB(t, s)
 		rows := foreignRows(t, 24, 9)
 		for i := range rows {

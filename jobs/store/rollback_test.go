@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/dbtest"
 )
 
 // order returns a program job with a small or a large input, which it uploads to f.
@@ -118,7 +119,7 @@ func TestRollback_cachesEqualThoseOfAFreshStore(t *testing.T) {
 			f.check(nil, s.JobTable.Size(t.Context()))
 			return f
 		}
-		f, peer := open(t.TempDir(), "a"), open(t.TempDir(), "b")
+		f, peer := open(dbtest.Dir(t), "a"), open(dbtest.Dir(t), "b")
 		t.Cleanup(func() { f.check(nil, errors.Join(f.Close(), peer.Close())) })
 		f.check(nil, f.Replica.SetPeer(t.Context(), "b", "", ""))
 		for step := range 40 {

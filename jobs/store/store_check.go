@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/store/internal/datadir"
+	"workmanager/jobs/store/migrations"
 )
 
 // After an unclean stop the store checks the whole file for corrupt pages. The check takes a second
@@ -31,7 +32,7 @@ var errCheck = errors.New("quick_check")
 // mustCheck reports whether the file, whose schema has the given version, must be checked before serving.
 func (s *Store) mustCheck(version int) bool {
 	_, err := os.Stat(filepath.Join(s.dir, damageMarkerName))
-	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations())
+	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations.Steps())
 }
 
 // unmarkDamaged removes the damage marker after a successful check, or for a new database.

@@ -3,38 +3,16 @@ package store
 import (
 	"cmp"
 	"context"
-	"embed"
 	"fmt"
-	"io/fs"
 	"strings"
-	"sync"
 	"time"
+
+	"workmanager/jobs/store/migrations"
 )
-
-//go:embed migrations/*.sql
-var migrationFiles embed.FS
-
-// migrations lists the schema migrations in order; step i leads to version i+1. A released migration is
-// never edited, and none changes lseq, which would replicate the whole table again.
-var migrations = sync.OnceValue(func() []string {
-	names, err := fs.Glob(migrationFiles, "migrations/*.sql") // sorted by name
-	if err != nil {
-		panic("store: " + err.Error()) // the pattern is constant
-	}
-	var steps []string
-	for _, name := range names {
-		b, err := migrationFiles.ReadFile(name)
-		if err != nil {
-			panic("store: " + err.Error()) // the file is embedded
-		}
-		steps = append(steps, string(b))
-	}
-	return steps
-})
 
 // migrate brings the schema from version to the newest, in one transaction per step.
 func (w *writer) migrate(ctx context.Context, version int) error {
-	for next := version + 1; next <= len(migrations()); next++ {
+	for next := version + 1; next <= len(migrations.Steps()); next++ {
 		apply := func(ctx context.Context) error { return w.db.applySchema(ctx, next) }
 		var err error
 		if version == 0 { // a new database
@@ -56,7 +34,7 @@ func (w *writeConn) applySchema(ctx context.Context, version int) error {
 		return err
 	}
 	defer tx.Rollback() //nolint:errcheck // does nothing after the commit
-	if _, err := tx.ExecContext(ctx, migrations()[version-1]+fmt.Sprintf("\nPRAGMA user_version = %d;", version)); err != nil {
+	if _, err := tx.ExecContext(ctx, migrations.Steps()[version-1]+fmt.Sprintf("\nPRAGMA user_version = %d;", version)); err != nil {
 		return err
 	}
 	return tx.Commit()
@@ -95,4 +73,4 @@ func (s *core) announceMigrationStep(step string) {
 }
 
 // LatestSchema returns the newest schema that this release can open.
-func LatestSchema() int { return len(migrations()) }
+func LatestSchema() int { return len(migrations.Steps()) }

@@ -15,8 +15,11 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/datadir"
+	"workmanager/jobs/store/migrations"
 )
 
 // schema7Store returns a data directory of schema 7 with n program jobs, on which it has also run extraSQL.
@@ -39,7 +42,7 @@ func schema7Store(t *testing.T, n int, extraSQL string) string {
 	}
 	defer db.Close()
 	numbers := fmt.Sprintf("CREATE TEMP TABLE numbers AS WITH s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s LIMIT %d) SELECT n FROM s;", n)
-	if _, err := db.Exec(strings.Join(migrations()[:7], "") + numbers + string(fill) + "PRAGMA user_version = 7;" + extraSQL); err != nil {
+	if _, err := db.Exec(strings.Join(migrations.Steps()[:7], "") + numbers + string(fill) + "PRAGMA user_version = 7;" + extraSQL); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -127,5 +130,26 @@ func TestMigration_oldJobsGetLanes(t *testing.T) {
 		if err := n.read.QueryRow(query).Scan(&got); err != nil || got != want {
 			t.Errorf("%s = %q, %v, want %q", query, got, err, want)
 		}
+	}
+}
+
+func TestOpen_templateEqualsANewDatabaseAndHasNoIdentity(t *testing.T) {
+	const describeSQL = `SELECT (SELECT user_version FROM pragma_user_version)
+		|| (SELECT group_concat(sql ORDER BY name) FROM sqlite_schema) || (SELECT group_concat(k ORDER BY k) FROM meta)
+		|| (SELECT count(*) FROM boots)`
+	descriptions, ids := map[string]bool{}, map[jobs.ID]bool{}
+	for node, dir := range map[string]string{"a": dbtest.Dir(t), "b": dbtest.Dir(t), "new": t.TempDir()} {
+		s := must(Open(t.Context(), dir, Options{Node: node, DSN: "&_pragma=synchronous(OFF)"}))(t)
+		var description string
+		if err := s.w.db.scan(&description, describeSQL); err != nil {
+			t.Error(err)
+		}
+		descriptions[description], ids[s.Replica.id] = true, true
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(descriptions) != 1 || len(ids) != 3 {
+		t.Errorf("3 stores have %d schemas and %d IDs, want 1 and 3", len(descriptions), len(ids))
 	}
 }

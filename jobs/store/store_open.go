@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 	"workmanager/jobs/store/internal/datadir"
+	"workmanager/jobs/store/migrations"
 )
 
 const (
@@ -253,8 +254,8 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	if err != nil {
 		return 0, wrapOpenError(path, err)
 	}
-	if version > len(migrations()) {
-		return 0, fmt.Errorf("database %s has schema %d, this release knows up to %d: start the newer release that wrote it, or restore an older backup", path, version, len(migrations()))
+	if version > len(migrations.Steps()) {
+		return 0, fmt.Errorf("database %s has schema %d, this release knows up to %d: start the newer release that wrote it, or restore an older backup", path, version, len(migrations.Steps()))
 	}
 	if version == 0 {
 		return 0, nil
@@ -262,7 +263,7 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	verdict := "ok"
 	scan("SELECT coalesce((SELECT v FROM meta WHERE k = 'clean'), 0)", &clean) // the key is absent if the node was killed before committing its first boot
 	if clean == 0 && err == nil {
-		if version < len(migrations()) {
+		if version < len(migrations.Steps()) {
 			s.announceMigrationStep("check the file")
 		}
 		if s.mustCheck(version) {

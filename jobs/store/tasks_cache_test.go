@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/dbtest"
 )
 
 // cacheFixture is a store with the program job id.
@@ -19,7 +20,7 @@ type cacheFixture struct {
 }
 
 func newCacheFixture(t *testing.T, isPaired bool, o jobs.Order) *cacheFixture {
-	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return time.Now().UTC() }})
+	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return time.Now().UTC() }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/storetest"
 )
 
@@ -34,7 +35,7 @@ type taskStore struct {
 func newTaskStore(t *testing.T) *taskStore { return newLimitedTaskStore(t, jobs.Limits{}) }
 
 func newLimitedTaskStore(t *testing.T, limits jobs.Limits) *taskStore {
-	k := &taskStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir(), limits: limits, attached: map[jobs.ID][][]byte{}}
+	k := &taskStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: dbtest.Dir(t), limits: limits, attached: map[jobs.ID][][]byte{}}
 	k.open()
 	return k
 }

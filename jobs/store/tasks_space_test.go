@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/dbtest"
 )
 
 // spaceFixture is a store, and a peer that reads its feed.
@@ -18,7 +19,7 @@ type spaceFixture struct {
 
 func newSpaceFixture(t *testing.T) spaceFixture {
 	s := keptInputStore{newQuotaStore(t)}
-	peer, err := Open(t.Context(), t.TempDir(), Options{Node: "b", DSN: "&_pragma=synchronous(OFF)"})
+	peer, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "b", DSN: "&_pragma=synchronous(OFF)"})
 	s.must(err)
 	t.Cleanup(func() { s.must(peer.Close()) })
 	s.must(s.Replica.SetPeer(t.Context(), "b", "", ""))

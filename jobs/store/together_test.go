@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/dbtest"
 )
 
 // write is one call to a store; its response is compared as text.
@@ -247,7 +248,7 @@ func parting(a, b string) (string, string) {
 func TestOneCommitOfMany(t *testing.T) {
 	for seed := range uint64(tier.Repeats(1, 24)) {
 		w := newWrites(seed)
-		dirs := [2]string{t.TempDir(), t.TempDir()}
+		dirs := [2]string{dbtest.Dir(t), dbtest.Dir(t)}
 		var s [2]*Store
 		open := func() {
 			for i := range s {

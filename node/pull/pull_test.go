@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	peersync "workmanager/sync"
 )
 
@@ -33,7 +34,7 @@ func (o *fakePeer) ReadTo(context.Context, jobs.LSeq) bool { return true }
 func TestSettle_marksResultsAtLaggingPeer(t *testing.T) {
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	open := func(name, peer string) *store.Store {
-		s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: name, Now: func() time.Time { return now }})
+		s, err := store.Open(t.Context(), dbtest.Dir(t), store.Options{Node: name, Now: func() time.Time { return now }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +113,7 @@ func (failingPeer) Pull(context.Context, peersync.PullCall) (peersync.PullReply,
 }
 
 func TestBegin_returnsLocalResultsIfPeerFails(t *testing.T) {
-	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a"})
+	s, err := store.Open(t.Context(), dbtest.Dir(t), store.Options{Node: "a"})
 	if err != nil {
 		t.Fatal(err)
 	}

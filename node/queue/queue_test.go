@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/node/commit"
 	peersync "workmanager/sync"
 )
@@ -23,6 +24,7 @@ func openQueue(t testing.TB, dir string, change func(*store.Options, *Config)) *
 	if change != nil {
 		change(&o, &cfg)
 	}
+	dbtest.Init(t, dir)
 	s, err := store.Open(t.Context(), dir, o)
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/node/commit"
 	peersync "workmanager/sync"
 )
@@ -22,7 +23,7 @@ func (noQuarantines) QuarantineReason(jobs.Worker) string { return "" }
 // openStore returns a store, and a Config that has none of its parts yet.
 func openStore(t *testing.T) (*store.Store, *Config) {
 	t.Helper()
-	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	s, err := store.Open(t.Context(), dbtest.Dir(t), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		t.Fatal(err)
 	}

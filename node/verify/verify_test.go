@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	peersync "workmanager/sync"
 )
 
@@ -38,7 +39,7 @@ func (h *fakeHost) Revoke(match func(worker string) bool, locked func()) int {
 // newVerifier returns a verifier for node a, its host and its log.
 func newVerifier(t *testing.T, rate float64) (*Verifier, *fakeHost, *strings.Builder) {
 	t.Helper()
-	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	s, err := store.Open(t.Context(), dbtest.Dir(t), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		t.Fatal(err)
 	}

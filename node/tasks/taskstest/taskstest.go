@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/node/commit"
 	"workmanager/node/queue"
 	"workmanager/node/tasks"
@@ -35,6 +36,7 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 			stamp(changed)
 		}
 	}
+	dbtest.Init(tb, dir)
 	s, err := store.Open(tb.Context(), dir, opt)
 	if err != nil {
 		tb.Fatal(err)
