@@ -141,7 +141,7 @@ func serveUntilAborted(h http.Handler, w http.ResponseWriter, r *http.Request) {
 // A response that takes longer than upload.DrainTimeout must not cancel later requests on its connection.
 func TestSlowResponse_leavesConnectionUsable(t *testing.T) {
 	t.Parallel()
-	k := newTasks()
+	k := newTasks(t)
 	node := (&fake{tasks: k, job: k.view}).server(t)
 	s := &service{t: t, Server: serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		node.ServeHTTP(w, r)

@@ -159,7 +159,7 @@ func TestPanic_costs_one_request(t *testing.T) {
 	}
 }
 
-type panickingReceive struct{ *fakeTasks }
+type panickingReceive struct{ *taskQueue }
 
 func (panickingReceive) Receive(context.Context, io.Reader) (jobs.Upload, error) {
 	panic("of the store")
@@ -176,7 +176,7 @@ func (slowLog) Write(p []byte) (int, error) {
 // The panic is logged first, so the replies end before the batch is aborted.
 func TestBatch_lateAbortStillBreaksTheResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{tasks: panickingReceive{newTasks()}, log: slog.New(slog.NewTextHandler(slowLog{}, nil))}
+		f := &fake{tasks: panickingReceive{newTasks(t)}, log: slog.New(slog.NewTextHandler(slowLog{}, nil))}
 		body := strings.NewReader(`{"kind":"k","data":"eA=="}` + "\n")
 		defer func() {
 			if p := recover(); p != http.ErrAbortHandler {

@@ -172,7 +172,7 @@ func FuzzRequests(f *testing.F) {
 		}
 		return jobs.List{}, nil
 	}
-	x.tasks = newTasks()
+	x.tasks = newTasks(f)
 	s := x.server(f)
 	f.Fuzz(func(t *testing.T, method, target, name, value string, body []byte) {
 		if !strings.HasPrefix(target, "/") || strings.Contains(target, "run") && !strings.Contains(target, "wait=1ms") || strings.HasPrefix(target, "/v1/events") || strings.Contains(target, "wait=") && !strings.Contains(target, "wait=1ms") {

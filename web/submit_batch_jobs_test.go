@@ -118,17 +118,17 @@ func TestBatchJobs_lineEqualsSingleSubmission(t *testing.T) {
 }
 
 // oldPeerTasks refuses a list with a delayed job, as a node does whose peer lacks delays.
-type oldPeerTasks struct{ *fakeTasks }
+type oldPeerTasks struct{ *taskQueue }
 
 func (k oldPeerTasks) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
 	if slices.ContainsFunc(orders, func(o jobs.Order) bool { return !o.RunAt.IsZero() }) {
 		return nil, jobs.Errorf(jobs.CodeUnavailable, "upgrade the peer first")
 	}
-	return k.fakeTasks.Submit(ctx, orders, ack)
+	return k.taskQueue.Submit(ctx, orders, ack)
 }
 
 func TestBatchJobs_unschedulableLineFailsAlone(t *testing.T) {
-	s, _ := startTasks(t, func(f *fake) { f.tasks = oldPeerTasks{f.tasks.(*fakeTasks)} })
+	s, _ := startTasks(t, func(f *fake) { f.tasks = oldPeerTasks{f.tasks.(*taskQueue)} })
 	const plain, delayed = `{"kind":"k","data":"eA=="}`, `{"kind":"k","data":"eA==","delay":60}`
 	lines := []string{plain, delayed, plain, plain, delayed}
 	for i, reply := range s.submitLines(lines...) {

@@ -119,13 +119,13 @@ func TestBatch_groupsKeepTheirOrder(t *testing.T) {
 
 // firstChunkFails applies a fault to the first call of Submit, slowly enough that a concurrent chunk would overtake it.
 type firstChunkFails struct {
-	*fakeTasks
+	*taskQueue
 	calls *atomic.Int64
 	fault func([]jobs.Outcome) error
 }
 
 func (k firstChunkFails) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
-	out, err := k.fakeTasks.Submit(ctx, orders, ack)
+	out, err := k.taskQueue.Submit(ctx, orders, ack)
 	if k.calls.Add(1) == 1 {
 		time.Sleep(50 * time.Millisecond)
 		err = k.fault(out)
@@ -141,7 +141,7 @@ func TestBatch_failedCommitRefusesTheRestOfItsGroup(t *testing.T) {
 			return nil
 		},
 	} {
-		s, _ := startTasks(t, func(f *fake) { f.tasks = firstChunkFails{f.tasks.(*fakeTasks), new(atomic.Int64), fault} })
+		s, _ := startTasks(t, func(f *fake) { f.tasks = firstChunkFails{f.tasks.(*taskQueue), new(atomic.Int64), fault} })
 		lines := append(slices.Repeat([]string{`{"kind":"k","group":"a"}`}, 1100), `{"kind":"k","group":"b"}`)
 		for i, reply := range s.streamLines(rand.New(rand.NewPCG(1, 0)), lines) {
 			if isAccepted := reply.Error == nil; isAccepted != (i == len(lines)-1) {
@@ -153,7 +153,7 @@ func TestBatch_failedCommitRefusesTheRestOfItsGroup(t *testing.T) {
 
 // heldSubmits counts the calls of Submit, and holds each until release is closed.
 type heldSubmits struct {
-	*fakeTasks
+	*taskQueue
 	calls   *atomic.Int64
 	release chan struct{}
 }
@@ -161,12 +161,12 @@ type heldSubmits struct {
 func (k heldSubmits) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
 	k.calls.Add(1)
 	<-k.release
-	return k.fakeTasks.Submit(ctx, orders, ack)
+	return k.taskQueue.Submit(ctx, orders, ack)
 }
 
 func TestBatch_waitingChunksAreDroppedWhenTheClientIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tasks := heldSubmits{newTasks(), new(atomic.Int64), make(chan struct{})}
+		tasks := heldSubmits{newTasks(t), new(atomic.Int64), make(chan struct{})}
 		conn := bubble(t, (&fake{tasks: tasks, job: tasks.view}).server(t))()
 		write := func(text string) {
 			if _, err := io.WriteString(conn, text); err != nil {
@@ -185,7 +185,7 @@ func TestBatch_waitingChunksAreDroppedWhenTheClientIsGone(t *testing.T) {
 		synctest.Wait()
 		close(tasks.release)
 		synctest.Wait()
-		if calls, holds := tasks.calls.Load(), tasks.holds(); calls != 1 || holds != 0 {
+		if calls, holds := tasks.calls.Load(), tasks.held.Load(); calls != 1 || holds != 0 {
 			t.Errorf("%d chunks were submitted and %d inputs are held, want 1 and 0", calls, holds)
 		}
 	})

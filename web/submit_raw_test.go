@@ -28,7 +28,7 @@ func TestClient_Submit_sendsInputRaw(t *testing.T) {
 	input := strings.Repeat("\x00\xff\n", 200_000)
 	needs := client.Needs{Cores: 2, Memory: 1 << 20, Timeout: 1500 * time.Millisecond, Arch: "arm64"}
 	for _, isOldNode := range []bool{false, true} {
-		k := newTasks()
+		k := newTasks(t)
 		h := validated(t, (&fake{tasks: k, job: k.view}).server(t))
 		var received, refused atomic.Int64
 		s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -59,9 +59,11 @@ func TestClient_Submit_sendsInputRaw(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := k.find(t, v.ID.String())
-			action, err := jobs.DecodeAction(got.Action)
-			if err != nil || string(got.input) != input || got.Needs != needs || len(action.Args) != len(task.Args) || len(action.Files) != len(task.Files) || action.Env["A"] != task.Env["A"] {
-				t.Errorf("old node %v, job %d: stored %.200s with %+v and %d bytes (%v)", isOldNode, i, got.Action, got.Needs, len(got.input), err)
+			gotInput := k.input(t, v.ID.String())
+			encoded := k.action(t, v.ID)
+			action, err := jobs.DecodeAction(encoded)
+			if err != nil || gotInput != input || got.Needs != needs || len(action.Args) != len(task.Args) || len(action.Files) != len(task.Files) || action.Env["A"] != task.Env["A"] {
+				t.Errorf("old node %v, job %d: stored %.200s with %+v and %d bytes (%v)", isOldNode, i, encoded, got.Needs, len(gotInput), err)
 			}
 			if isRaw := received.Load() < int64(len(input))*11/10; isRaw == isOldNode {
 				t.Errorf("old node %v, job %d: %d bytes were sent for %d", isOldNode, i, received.Load(), len(input))

@@ -153,9 +153,9 @@ func TestTask_batchOfReportsIsAppliedPerLine(t *testing.T) {
 	if got := s.do("GET", "/v1/jobs/"+jobs[2].ID+"/stderr", nil); got.body != "no" {
 		t.Errorf("stderr is %d %q", got.status, got.body)
 	}
-	// The released job can be leased again, once.
+	// The released job can be leased again, by one worker.
 	for i, leased := range []bool{true, false} {
-		got := s.do("POST", "/v1/jobs/"+jobs[3].ID+"/lease?worker=w2", nil)
+		got := s.do("POST", fmt.Sprintf("/v1/jobs/%s/lease?worker=w%d", jobs[3].ID, i+2), nil)
 		if got.status != http.StatusOK || (got.header.Get(api.HeaderLease) != "") != leased {
 			t.Errorf("call %d for the lease of a job: %d %v, want a lease: %v", i+1, got.status, got.header, leased)
 		}
@@ -192,15 +192,15 @@ func TestTask_inputIsIntactInEveryEncoding(t *testing.T) {
 	} {
 		ct, body := part(c.disposition, "bytes")
 		got := k.find(t, s.do("PUT", "/enqueue?kind=k"+c.query, strings.NewReader(body), "Content-Type: "+ct).id(t))
-		if got.Name != c.name || string(got.input) != "bytes" {
-			t.Errorf("%s%s: the job is called %q with input %q, want %q", c.disposition, c.query, got.Name, got.input, c.name)
+		if got.Name != c.name || k.input(t, got.ID.String()) != "bytes" {
+			t.Errorf("%s%s: the job is called %q with input %q, want %q", c.disposition, c.query, got.Name, k.input(t, got.ID.String()), c.name)
 		}
 	}
 	// With two files, the last wins and the first is discarded.
 	two := "--b\r\nContent-Disposition: form-data; name=file; filename=1\r\n\r\none\r\n--b\r\nContent-Disposition: form-data; name=file; filename=2\r\n\r\ntwo\r\n--b--\r\n"
 	id := s.do("PUT", "/enqueue?kind=k", strings.NewReader(two), "Content-Type: multipart/form-data; boundary=b").id(t)
-	if got := k.find(t, id); got.Name != "2" || string(got.input) != "two" {
-		t.Errorf("two files: job %q with input %q, want the last", got.Name, got.input)
+	if got := k.find(t, id); got.Name != "2" || k.input(t, id) != "two" {
+		t.Errorf("two files: job %q with input %q, want the last", got.Name, k.input(t, id))
 	}
 }
 
@@ -229,7 +229,7 @@ func TestTask_acceptsJSONMembersInAnyOrder(t *testing.T) {
 	var j api.Job
 	s.do("POST", "/v1/jobs", strings.NewReader(`{"data":"aGVsbG8=","args":["-b","\u00fc",{"base64":"/w=="}],"env":{"LANG":"C"},"retries":0,"priority":3,"name":"n","key":"one","kind":"k"}`), "Content-Type: application/json").into(t, &j)
 	got := k.find(t, j.ID)
-	a, err := jobs.DecodeAction(got.Action)
+	a, err := jobs.DecodeAction(k.action(t, got.ID))
 	if err != nil || !slices.Equal(a.Args, []jobs.Arg{"-b", "ü", "\xff"}) || a.Env["LANG"] != "C" || got.Task.Retries != 0 || got.Job.Priority != 3 || got.Name != "n" {
 		t.Errorf("the job is %+v with %+v, %v", got, a, err)
 	}
@@ -247,11 +247,11 @@ func TestTask_invalidRequestsAreRejected(t *testing.T) {
 	s, k := startTasks(t, func(f *fake) {
 		f.limits = func(l *jobs.Limits) { l.InputBytes = 100_000 }
 	})
-	_, lease := s.submitAndLease("done", "", "x")
+	_, lease := s.submitAndLease("done", "", "in")
 	if a := s.do("PUT", lease, strings.NewReader("y")); a.status != http.StatusOK {
 		t.Fatal(a.status, a.body)
 	}
-	before := len(k.jobs)
+	before := k.countJobs(t)
 	const asJSON = "Content-Type: application/json"
 	long := strings.Repeat("QUJD", 25_000) // 75,000 bytes
 	for _, c := range []struct {
@@ -328,7 +328,7 @@ func TestTask_invalidRequestsAreRejected(t *testing.T) {
 		{"PUT", "/v1/leases/none/stderr", "x", "", 404, "no such lease"},
 		{"PUT", lease, strings.Repeat("x", 100_001), "", 413, "--max-input-bytes"},
 		{"PUT", lease, "x", "Content-Encoding: gzip", 415, "gzip"},
-		{"POST", lease, "", "", 410, "not leased"},
+		{"POST", lease, "", "", 410, "already completed"},
 		{"POST", lease + "?lease=0", "", "", 422, "not from 1s to 24h"},
 		{"POST", lease, `{"done":1.5}`, "", 422, "done: 1.5 is more than 1"},
 		{"POST", lease, `{"part":1}`, "", 422, "part: no such field"},
@@ -336,7 +336,7 @@ func TestTask_invalidRequestsAreRejected(t *testing.T) {
 		{"DELETE", lease + "?final=true&back=true", "", "", 422, "not both"},
 		{"DELETE", lease + "?final=yes", "", "", 422, "final: "},
 		{"GET", "/v1/jobs/x/output", "", "", 404, "not a job ID"},
-		{"GET", "/v1/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801/output", "", "", 404, "not known"},
+		{"GET", "/v1/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801/output", "", "", 404, "never existed"},
 	} {
 		var headers []string
 		if c.header != "" {
@@ -347,7 +347,7 @@ func TestTask_invalidRequestsAreRejected(t *testing.T) {
 			t.Errorf("%s %.80s %.60s: %d %s, want %d and %q", c.method, c.path, c.body, a.status, a.body, c.status, c.words)
 		}
 	}
-	if now := len(k.jobs); now != before {
+	if now := k.countJobs(t); now != before {
 		t.Errorf("%d jobs, %d before the bad requests", now, before)
 	}
 }
@@ -369,8 +369,8 @@ func TestTask_mixedBatchKeepsResponseOrder(t *testing.T) {
 		if chain.Error != nil || task.Error != nil || wrong.Error == nil || task.Line != int64(3*i+2) {
 			t.Fatalf("lines %d to %d: %+v %+v %+v", 3*i+1, 3*i+3, chain, task, wrong)
 		}
-		if j := k.find(t, task.ID); string(j.input) != fmt.Sprint(i) || j.Name != fmt.Sprintf("n%d", i) {
-			t.Errorf("line %d is job %q with input %q", task.Line, j.Name, j.input)
+		if j := k.find(t, task.ID); k.input(t, task.ID) != fmt.Sprint(i) || j.Name != fmt.Sprintf("n%d", i) {
+			t.Errorf("line %d is job %q with input %q", task.Line, j.Name, k.input(t, task.ID))
 		}
 	}
 }
@@ -411,9 +411,9 @@ func TestRunRoute_returnsOutputOrJobError(t *testing.T) {
 	if again := s.do("PUT", "/v1/run/late?wait=1ms", strings.NewReader("in"), "Idempotency-Key: once"); again.status != 200 || again.body != "" || again.header.Get(api.HeaderJob) != id {
 		t.Errorf("the same key again: %d %q %v, want the empty output of job %s", again.status, again.body, again.header, id)
 	}
-	s.do("PUT", "/v1/run/late?wait=1ms", strings.NewReader("other"), "Idempotency-Key: once").refused(t, 409, jobs.CodeConflict, "other data")
+	s.do("PUT", "/v1/run/late?wait=1ms", strings.NewReader("other"), "Idempotency-Key: once").refused(t, 409, jobs.CodeConflict, "another kind, command or input")
 	gone := s.do("PUT", "/v1/run/gone?wait=0", strings.NewReader("in"), "Idempotency-Key: gone")
-	k.cancel(gone.header.Get(api.HeaderJob))
+	k.cancel(t, gone.header.Get(api.HeaderJob))
 	s.do("PUT", "/v1/run/gone?wait=0", strings.NewReader("in"), "Idempotency-Key: gone").refused(t, 422, jobs.CodeFailed, "was cancelled")
 }
 
@@ -443,7 +443,7 @@ func TestLease_acceptsReportsUntilJobEnds(t *testing.T) {
 	if j.State != "queued" || len(j.Tries) != 0 {
 		t.Errorf("handed back: %+v", j)
 	}
-	s.do("PUT", lease, strings.NewReader("late")).refused(t, 410, jobs.CodeLeaseEnded, "not leased")
+	s.do("PUT", lease, strings.NewReader("late")).refused(t, 410, jobs.CodeLeaseEnded, "given back")
 	a := s.do("POST", "/v1/work/k?worker=w2", nil)
 	if a.header.Get(api.HeaderJob) != id || a.header.Get(api.HeaderAttempt) != "2" || a.header.Get(api.HeaderLeaseSeconds) != "60" {
 		t.Errorf("the second worker: %d %v", a.status, a.header)
@@ -458,7 +458,7 @@ func TestLease_acceptsReportsUntilJobEnds(t *testing.T) {
 	if j.State != "queued" || len(j.Tries) != 1 || j.Tries[0].Error != "the last line" || j.Tries[0].Worker != "w2" {
 		t.Errorf("failed once: %+v", j)
 	}
-	if got := string(k.find(t, id).message); got != stderr[len(stderr)-jobs.MaxStderrBytes:] {
+	if got := s.do("GET", "/v1/jobs/"+id+"/stderr", nil).body; got != stderr[len(stderr)-jobs.MaxStderrBytes:] {
 		t.Errorf("%d bytes of stderr are kept, want the last %d of %d", len(got), jobs.MaxStderrBytes, len(stderr))
 	}
 	// The first output wins. After a cancel, every report is rejected.
@@ -472,13 +472,13 @@ func TestLease_acceptsReportsUntilJobEnds(t *testing.T) {
 			t.Errorf("an empty output: %+v", j)
 		}
 	}
-	if a := s.do("GET", "/v1/jobs/"+id+"/stderr", nil); a.body != "a warning" || a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
+	if a := s.do("GET", "/v1/jobs/"+id+"/stderr", nil); a.body != "a warning" || a.header.Get("Content-Type") != "text/plain" {
 		t.Errorf("stderr: %d %q %v", a.status, a.body, a.header)
 	}
 	id, lease = s.submitAndLease("late", "", "in")
-	k.cancel(id)
+	k.cancel(t, id)
 	for _, method := range []string{"GET", "PUT", "POST", "DELETE"} {
-		s.do(method, lease, strings.NewReader("")).refused(t, 410, jobs.CodeLeaseEnded, "not leased")
+		s.do(method, lease, strings.NewReader("")).refused(t, 410, jobs.CodeLeaseEnded, "was cancelled")
 	}
 	s.do("GET", "/v1/jobs/"+id+"/output", nil).refused(t, 409, jobs.CodeNotCompleted, "cancelled")
 }
@@ -505,7 +505,7 @@ func TestLease_isReleasedWhenWorkerDisconnects(t *testing.T) {
 func TestUpload_interruptedBodyIsDiscarded(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
-	_, lease := s.submitAndLease("k", "", "in")
+	id, lease := s.submitAndLease("k", "", "in")
 	for _, head := range []string{
 		"PUT /enqueue?kind=k HTTP/1.1\r\nContent-Length: 100\r\n", "PUT /v1/run/k HTTP/1.1\r\nContent-Length: 100000\r\n", "PUT " + lease + " HTTP/1.1\r\nContent-Length: 100\r\n",
 		"PUT /enqueue?kind=k HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n", "PUT /enqueue?kind=k HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 1000\r\n",
@@ -521,8 +521,8 @@ func TestUpload_interruptedBodyIsDiscarded(t *testing.T) {
 		body, _ := io.ReadAll(resp.Body)
 		answer{resp.StatusCode, resp.Header, string(body)}.refused(t, 400, jobs.CodeMalformed, "bytes")
 	}
-	if len(k.jobs) != 1 || k.find(t, k.order[0].String()).Phase != jobs.Leased {
-		t.Errorf("%d jobs, want the first one only, leased", len(k.jobs))
+	if k.countJobs(t) != 1 || k.find(t, id).Phase != jobs.Leased {
+		t.Errorf("%d jobs, want the first one only, leased", k.countJobs(t))
 	}
 }
 
@@ -622,7 +622,7 @@ func TestResults_filterByKind(t *testing.T) {
 // times out.
 func TestTask_onlyStalledTransfersTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newTasks()
+		k := newTasks(t)
 		dial := bubble(t, (&fake{tasks: k, job: k.view}).server(t))
 		const seconds, piece = 600, 64 << 10
 		in := dial()

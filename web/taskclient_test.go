@@ -72,7 +72,7 @@ func TestClient_Run(t *testing.T) {
 // connection.
 func TestClient_Upload(t *testing.T) {
 	t.Parallel()
-	k := newTasks()
+	k := newTasks(t)
 	f := &fake{tasks: k, job: k.view}
 	h := validated(t, f.server(t))
 	var puts, gets atomic.Int32
@@ -192,7 +192,7 @@ func TestClient_Work_fails(t *testing.T) {
 	}
 	id = submit("cancelled")
 	if err := work(t.Context(), "cancelled", client.WorkOptions{Lease: jobs.MinTaskLease}, func(ctx context.Context, _ io.Reader, _ client.Leased) (io.Reader, error) {
-		k.cancel(id)
+		k.cancel(t, id)
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}); err != nil {
@@ -206,7 +206,7 @@ func TestClient_Work_fails(t *testing.T) {
 // Output also reports errors from the destination writer.
 func TestClient_outputResumesAfterDisconnect(t *testing.T) {
 	t.Parallel()
-	k := newTasks()
+	k := newTasks(t)
 	f := &fake{tasks: k, job: k.view}
 	h := f.server(t)
 	var broken atomic.Int32
@@ -238,7 +238,7 @@ func TestClient_outputResumesAfterDisconnect(t *testing.T) {
 // Guarantee: damaged-blobs.
 func TestClient_damagedDownloadIsRejected(t *testing.T) {
 	t.Parallel()
-	k := newTasks()
+	k := newTasks(t)
 	h := (&fake{tasks: k, job: k.view}).server(t)
 	var damagedPath atomic.Value
 	damagedPath.Store("/v1/work/")
@@ -328,7 +328,7 @@ func TestClient_batchMixesHashAndProgramJobs(t *testing.T) {
 		}
 		if n == 2 {
 			j := k.find(t, got.ID.String())
-			if a, err := jobs.DecodeAction(j.Action); err != nil || string(j.input) != "in" || j.Name != "<n>" || !slices.Equal(a.Args, []jobs.Arg{"\xff", "&"}) {
+			if a, err := jobs.DecodeAction(k.action(t, j.ID)); err != nil || k.input(t, j.ID.String()) != "in" || j.Name != "<n>" || !slices.Equal(a.Args, []jobs.Arg{"\xff", "&"}) {
 				t.Errorf("the job is %+v with %+v, %v", j, a, err)
 			}
 		}
