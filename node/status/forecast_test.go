@@ -114,7 +114,7 @@ func TestForecast(t *testing.T) {
 		"few jobs but larger ones arrive": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 1, Incoming: 18e6, Over: time.Minute}}, "growing",
 			"12,470 jobs queued and growing by 12.0 M iterations/s", "", 0},
 		"split": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down", UnderReplicated: 118} }), with(steady, 20*time.Minute), "split",
-			"Node b has been unreachable for 20 min 0 s. This node still accepts jobs. Up to 118 jobs may be on this node's disk only", "12,480 jobs left, about 35 min. 6.3/s completed", 12480e6 / 5.9e6},
+			"Node b has been unreachable for 20 min 0 s. This node still accepts jobs. The latest state of up to 118 jobs may be on this node's disk only", "12,480 jobs left, about 35 min. 6.3/s completed", 12480e6 / 5.9e6},
 		"split, idle": {&api.Status{Now: now, Workers: 1, Completed: 1, Peer: api.PeerStatus{Node: "b", Session: "down"}}, with(forecastInput{}, time.Minute), "split",
 			"Node b has been unreachable for 1 min 0 s. This node still accepts jobs. All jobs of this node are on both disks", "Nothing queued.", 0},
 		"not split before five seconds":   {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down"} }), with(steady, 4*time.Second), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},

@@ -70,10 +70,10 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	return out
 }
 
-// describeCopies reports how many of this node's jobs the peer may lack.
+// describeCopies reports how many jobs the peer may lack, or have only in an earlier state.
 func describeCopies(p *api.PeerStatus) string {
 	if n := p.UnderReplicated + p.PeerArriving; n > 0 {
-		return "up to " + jobs.Plural(n, "job") + " may be on this node's disk only"
+		return "the latest state of up to " + jobs.Plural(n, "job") + " may be on this node's disk only"
 	}
 	return "all jobs of this node are on both disks"
 }

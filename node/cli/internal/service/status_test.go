@@ -53,22 +53,22 @@ func TestPeerTrouble(t *testing.T) {
 		"sync":  {nil, ""},
 		"alone": {func(s *api.Status) { s.Peer = api.PeerStatus{Session: api.SessionNone} }, ""},
 		"down": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "down", 34 },
-			"Node b has been down for 12 s; up to 34 jobs may be on this node's disk only."},
+			"Node b has been down for 12 s; the latest state of up to 34 jobs may be on this node's disk only."},
 		"down, all is there": {func(s *api.Status) { s.Peer.Session = "down" },
 			"Node b has been down for 12 s; all jobs of this node are on both disks."},
 		"never met": {func(s *api.Status) {
 			s.Peer = api.PeerStatus{Session: "down", Complete: true, UnderReplicated: 1}
 		}, "No peer has ever connected: every job is on this node's disk only."},
 		"connected": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "connected", 2 },
-			"Replication with node b works in one direction only; up to 2 jobs may be on this node's disk only."},
+			"Replication with node b works in one direction only; the latest state of up to 2 jobs may be on this node's disk only."},
 		"catchup": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "catchup", 1234 },
-			"Node b is catching up; up to 1,234 jobs may be on this node's disk only."},
+			"Node b is catching up; the latest state of up to 1,234 jobs may be on this node's disk only."},
 		"refused": {func(s *api.Status) { s.Peer.Session, s.Peer.Refused = "down", `node b is of cluster "x"` },
 			`Replication with node b is refused: node b is of cluster "x"; all jobs of this node are on both disks.`},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 70000 },
 			"This node is still copying jobs from node b: up to 70,000 rows left."},
 		"the other refills": {func(s *api.Status) { s.Peer.PeerComplete, s.Peer.UnderReplicated = false, 98_000 },
-			"Node b is still reading the jobs of this node; up to 98,000 jobs may be on this node's disk only."},
+			"Node b is still reading the jobs of this node; the latest state of up to 98,000 jobs may be on this node's disk only."},
 		"incomplete": {func(s *api.Status) { s.Peer.Complete = false },
 			"This node has not caught up with node b since starting, so some jobs may be missing here."},
 		"behind after a start": {func(s *api.Status) { s.Peer.Complete, s.Peer.Behind = false, 1 },
@@ -109,7 +109,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
-		}, []string{"Node b has been down for 12 s; up to 3 jobs", "b gone unknown", "b down 12s 3 1.5s 0 complete not yet unknown"}, "b healthy"},
+		}, []string{"Node b has been down for 12 s; the latest state of up to 3 jobs", "b gone unknown", "b down 12s 3 1.5s 0 complete not yet unknown"}, "b healthy"},
 		"split": {func(s *api.Status) {
 			s.Peer.Session, s.Forecast = "down", api.Forecast{State: api.ForecastSplit, Text: "Node b is unreachable"}
 		}, []string{"Node b is unreachable"}, "has been down"},

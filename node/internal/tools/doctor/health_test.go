@@ -26,7 +26,7 @@ func TestCheckHealth(t *testing.T) {
 		"no_worker_no_work": {func(s *api.Status) { s.Workers, s.Queued = 0, 0 }, 1, HealthOK, ""},
 		"peer_down":         {func(s *api.Status) { s.Peer = api.PeerStatus{Session: "down"} }, 1, HealthWarning, "no peer has ever connected"},
 		"peer_refills": {func(s *api.Status) { s.Peer.PeerComplete, s.Peer.UnderReplicated = false, 98_000 }, 2, HealthWarning,
-			"node b is still reading the jobs of this node; up to 98,000 jobs may be on this node's disk only"},
+			"node b is still reading the jobs of this node; the latest state of up to 98,000 jobs may be on this node's disk only"},
 		"refills":             {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 98_000 }, 2, HealthWarning, "up to 98,000 rows left"},
 		"in_flight":           {func(s *api.Status) { s.Peer.UnderReplicated, s.Peer.Behind, s.Peer.LagSeconds = 40, 40, .2 }, 2, HealthOK, ""},
 		"one_way":             {func(s *api.Status) { s.Peer.Session = "connected" }, 2, HealthWarning, "in one direction only"},
