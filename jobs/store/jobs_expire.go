@@ -19,7 +19,8 @@ const (
 	oldestEndedSQL = `
 SELECT coalesce(min(created_at) FILTER (WHERE rank > 0), max(created_at), 0)
 FROM (SELECT created_at, rank FROM jobs ORDER BY created_at LIMIT 256)`
-	dropSQL = `DELETE FROM jobs WHERE n = ?`
+	nthCreatedSQL = `SELECT created_at FROM jobs WHERE created_at > ? ORDER BY created_at LIMIT 1 OFFSET ?`
+	dropSQL       = `DELETE FROM jobs WHERE n = ?`
 	// highWaterMarksSQL records the newest lseq, the newest rseq, and the highest rseq of a deleted row.
 	highWaterMarksSQL = `
 INSERT INTO meta (k, v) VALUES ('lseq_high', ?1), ('rseq_high', ?2), ('rseq_gone', ?3)
@@ -43,6 +44,22 @@ func (s *JobTable) HistoryStart(ctx context.Context) (time.Time, error) {
 	var oldest int64
 	err := s.lookup(ctx, oldestEndedSQL).Scan(&oldest)
 	return fromMicros(max(oldest, s.floor.Load())), s.readError("look for the oldest job", err)
+}
+
+// CutHistory returns a floor that would delete about the given part of the history from start. That is this part of its
+// time or of its jobs, whichever ends first, so that a burst is not deleted as a whole.
+func (s *JobTable) CutHistory(ctx context.Context, start time.Time, part float64) (time.Time, error) {
+	total := s.Counts().Total()
+	for _, k := range s.Kinds() {
+		total += k.Queued + k.Completed + k.Failed + k.Cancelled
+	}
+	byTime := start.Add(time.Duration(part * float64(s.opt.Now().Sub(start))))
+	var byCount int64
+	err := s.read.QueryRowContext(ctx, nthCreatedSQL, micros(start), int64(part*float64(total))).Scan(&byCount)
+	if err == sql.ErrNoRows {
+		return byTime, nil
+	}
+	return fromMicros(min(micros(byTime), byCount)), s.readError("look for the oldest jobs", err)
 }
 
 // Expire deletes ended jobs whose retention key (the later of created_at and gc_after) is below the floor, at most

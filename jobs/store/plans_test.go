@@ -132,6 +132,7 @@ func TestPlans(t *testing.T) {
 			"CO-ROUTINE y; SCAN tallies USING COVERING INDEX tallies_rank; USE TEMP B-TREE FOR GROUP BY; SCAN y; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); CORRELATED LIST SUBQUERY 3; " +
 				"SEARCH t USING COVERING INDEX tasks_listed (tally=?); CORRELATED LIST SUBQUERY 2; SCAN json_each VIRTUAL TABLE INDEX 1:; USE TEMP B-TREE FOR ORDER BY; USE TEMP B-TREE FOR ORDER BY"},
 
+		"nth_created":   {nthCreatedSQL, "SEARCH jobs USING COVERING INDEX jobs_created (created_at>?)"},
 		"due_rows":      {dueRowsSQL, "SEARCH tasks USING COVERING INDEX tasks_due (phase=? AND due<?)"},
 		"expired_among": {expiredAmongSQL, "SEARCH jobs USING INTEGER PRIMARY KEY (rowid=?); LIST SUBQUERY 1; SCAN json_each VIRTUAL TABLE INDEX 1:"},
 		"expired":       {expiredSQL, "SEARCH jobs USING INDEX jobs_created (created_at<?)"},

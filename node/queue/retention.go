@@ -67,7 +67,7 @@ func (q *Queue) Expire(ctx context.Context) error {
 }
 
 // requestRoom asks for a higher floor if the database exceeds its share of the disk: if a tenth of the database is too
-// much, the oldest tenth of the history's span is to go.
+// much, the oldest tenth of the history is to go.
 func (q *Queue) requestRoom(ctx context.Context) error {
 	if q.minRetention == 0 {
 		return nil
@@ -83,10 +83,10 @@ func (q *Queue) requestRoom(ctx context.Context) error {
 	var wanted time.Time
 	if u := q.store.JobTable.Usage(); u.Share > 0 && u.Used > u.Share && !start.IsZero() {
 		excess := max(float64(u.Used-u.Share)/float64(u.Used), minYield)
-		wanted = start.Add(time.Duration(excess * float64(q.now().Sub(start))))
+		wanted, err = q.store.JobTable.CutHistory(ctx, start, excess)
 	}
 	q.pair.WantFloor(wanted)
-	return nil
+	return err
 }
 
 // refreshRetention restarts the retention of the open jobs that are over half as old as the floor is, or should be.

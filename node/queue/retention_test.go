@@ -55,3 +55,27 @@ func TestExpire_deletesEarlyOnlyWhatExceedsTheShareAndTheMinimum(t *testing.T) {
 		})
 	}
 }
+
+func TestExpire_keepsThePartOfAnOldBurstThatFits(t *testing.T) {
+	jobstest.SkipIfRace(t)
+	var days atomic.Int64
+	q := openQueue(t, t.TempDir(), func(o *store.Options, cfg *Config) {
+		o.Now = func() time.Time { return time.Now().AddDate(0, 0, int(days.Load())) }
+		o.StatDisk = func(string) (disk.Space, error) { return disk.Space{Free: 3 << 20, Total: 3 << 20}, nil }
+		cfg.Now, cfg.MinRetention = o.Now, time.Hour
+	})
+	for range 30 {
+		if _, err := q.Cancel(t.Context(), jobstest.Enqueue(t, q, 100, 0), false, jobs.AckDefault); err != nil {
+			t.Fatal(err)
+		}
+	}
+	days.Store(10)
+	for range 40 {
+		if err := q.Expire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if u := q.store.JobTable.Usage(); u.Used > u.Share || u.Used < u.Share*4/5 {
+		t.Errorf("the database uses %d bytes, want just under its share of %d", u.Used, u.Share)
+	}
+}
