@@ -220,6 +220,7 @@ func (w *historyWalk) awaitDeletion() {
 func (w *historyWalk) crashInCommit(n *virtualNode) {
 	n.fuse.Store(1 + w.rng.Int64N(12))
 	w.sleep(time.Second)
+	n.fuse.Store(0) // if it blew in Close, the database would stay open
 	n.restart()
 	if w.rng.IntN(2) == 0 {
 		n.peer.restart()
