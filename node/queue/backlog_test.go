@@ -9,6 +9,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store"
 )
 
 // fleetWorker returns the worker of an instance.
@@ -159,4 +160,23 @@ func TestBacklog_a_waiting_worker_drains_at_once(t *testing.T) {
 			t.Errorf("one that does not understand asks again after %v, want no sooner than it waits", d)
 		}
 	})
+}
+
+func TestStep_forgetsADrainedWorkerEarly(t *testing.T) {
+	now := time.Now()
+	q := openQueue(t, t.TempDir(), func(_ *store.Options, cfg *Config) { cfg.Now = func() time.Time { return now } })
+	if err := q.Order(t.Context(), ec2.Orders{Drain: []string{"i-1", "i-2"}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"i-1", "i-2", "i-3"} {
+		q.recordWorker(now, fleetWorker(name, "x"))
+	}
+	q.Orders(fleetWorker("i-1", "x")) // only this worker receives its order
+	now = now.Add(drainedTimeout + time.Second)
+	if err := q.step(t.Context(), now); err != nil {
+		t.Fatal(err)
+	}
+	if left := q.Stats(now).Workers; len(left) != 2 || left[0].Name != "i-2" {
+		t.Errorf("the workers are %+v, want i-2 and i-3", left)
+	}
 }

@@ -20,6 +20,8 @@ import (
 const (
 	// workerTimeout is how long a worker counts as connected after the last request.
 	workerTimeout = 15 * time.Second
+	// drainedTimeout replaces workerTimeout after an order to drain, upon which a worker exits.
+	drainedTimeout = 2 * time.Second
 	// leaseTTL is how long a remote worker's lease lasts without renewal, which is a few heartbeats. Leases of a
 	// worker in this process do not expire.
 	leaseTTL = 7 * time.Second
@@ -392,7 +394,11 @@ func (q *Queue) step(ctx context.Context, now time.Time) error {
 	stalled := q.endStalledLeases(now)
 	q.updateCapacityEstimate(open.Remaining)
 	for key, s := range q.workers {
-		if now.Sub(s.at) > workerTimeout && q.table.LeasesOf(key) == 0 {
+		timeout := workerTimeout
+		if _, isSent := q.roster.Draining(s.worker); isSent {
+			timeout = drainedTimeout
+		}
+		if now.Sub(s.at) > timeout && q.table.LeasesOf(key) == 0 {
 			delete(q.workers, key)
 			q.table.WorkerLeft(key)
 		}

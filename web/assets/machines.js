@@ -200,7 +200,7 @@ export function Fleet({ s }) {
           const [m, level] = phases[i.state] ?? ["○", "soft"];
           return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
             <td><span class=${level}><span aria-hidden="true">${m}</span> ${i.state}</span></td>
-            <td class="num">${count(i.leases)}</td><td class="num">${i.rate > 0 ? short(i.rate) : "–"}</td>
+            <td class="num">${count(i.leases)}</td><td class="num">${i.leases > 0 && i.rate > 0 ? short(i.rate) : "–"}</td>
             <td class="num">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
             <td class="num">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>
             ${operator ? html`<td class="acts">${button("Drain", () => asks.drain(i), i.id)} ${button("Terminate", () => asks.end(i), i.id)}</td>` : null}</tr>`;

@@ -111,7 +111,7 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if i.SeenAt != nil {
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
-		rows[n] = []any{i.ID, i.State, slot, instanceType, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, formatHourlyPrice(i.PricePerHour)}
+		rows[n] = []any{i.ID, i.State, slot, instanceType, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), formatHashRate(i.Rate, i.Leases), age, seen, formatHourlyPrice(i.PricePerHour)}
 		if hasHandlers {
 			rows[n] = append(rows[n], display.Printable(i.Handlers))
 		}

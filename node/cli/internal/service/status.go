@@ -261,7 +261,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	}
 	rows := make([][]any, len(s.WorkerList))
 	for i, w := range s.WorkerList {
-		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, display.Number(w.Rate) + " it/s", w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
+		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, formatHashRate(w.Rate, w.Leases), w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
 	}
 	return term.PrintTable(stdout, []string{"WORKER", "START ID", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
 }
@@ -423,4 +423,12 @@ func programWorkerRows(kinds []api.KindStatus) (rows [][]any) {
 		rows = append(rows, []any{formatCell(name), formatCell(strings.Join(kindsOf[name], ", "))})
 	}
 	return rows
+}
+
+// formatHashRate formats a worker's current rate. An idle worker still reports the rate of its last jobs.
+func formatHashRate(rate float64, leases int) string {
+	if leases == 0 {
+		rate = 0
+	}
+	return display.Number(rate) + " it/s"
 }
