@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -21,48 +22,48 @@ import (
 func TestDeploy_loadBalancer(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "haproxy")
+	harness.Need(t, false, "haproxy")
 	const name = "queue.example.com"
 	dir := t.TempDir()
 	keys := filepath.Join(dir, "keys")
-	token := initKeys(t, keys).Tokens["client"]
-	if p := command(t, "init", "--out", keys, "--renew", "--node", "a=127.0.0.1,"+name, "--node", "b=127.0.0.1,"+name); p.code != 0 {
-		t.Fatalf("init --renew: exit code %d: %s", p.code, p.log.String())
+	token := harness.InitKeys(t, keys).Tokens["client"]
+	if p := harness.Command(t, "init", "--out", keys, "--renew", "--node", "a=127.0.0.1,"+name, "--node", "b=127.0.0.1,"+name); p.Code != 0 {
+		t.Fatalf("init --renew: exit code %d: %s", p.Code, p.Log.String())
 	}
 	nodes := startKeyedPair(t, keys, keys, func(string) []string { return nil })
 
-	_, config, _ := strings.Cut(pageText(t, "../../web/docs/pair.md"), "```haproxy\n")
+	_, config, _ := strings.Cut(harness.ReadText(t, "../../web/docs/pair.md"), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	front, file := jobstest.ReserveAddr(t), filepath.Join(dir, "haproxy.cfg")
-	config = strings.NewReplacer(":443", front, "10.0.0.1:5000", nodes[0].addr, "10.0.0.2:5000", nodes[1].addr, "/etc/haproxy", keys).Replace(config)
+	config = strings.NewReplacer(":443", front, "10.0.0.1:5000", nodes[0].Addr, "10.0.0.2:5000", nodes[1].Addr, "/etc/haproxy", keys).Replace(config)
 	if err := os.WriteFile(file, []byte("global\n  maxconn 100\n"+config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	tlsConfig := secureConfig(t, keys)
+	tlsConfig := harness.TLSConfig(t, keys)
 	tlsConfig.ServerName = name
-	balancer := &node{process: launch(t, "haproxy", "haproxy", "-db", "-f", file), addr: front,
-		http: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}}
-	poll(t, upTimeout, "HAProxy forwards", func() string {
-		if !balancer.running() {
-			t.Fatalf("HAProxy exited: %s", balancer.log.String())
+	balancer := &harness.Node{Process: harness.Launch(t, "haproxy", "haproxy", "-db", "-f", file), Addr: front,
+		HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}}
+	harness.Poll(t, harness.UpTimeout, "HAProxy forwards", func() string {
+		if !balancer.Running() {
+			t.Fatalf("HAProxy exited: %s", balancer.Log.String())
 		}
-		return balancer.answers("", "GET", "/readyz", 200)
+		return balancer.Answers("", "GET", "/readyz", 200)
 	})
-	do := func(want int, method, path, body string) reply {
+	do := func(want int, method, path, body string) harness.Reply {
 		t.Helper()
 		contentType := "application/octet-stream"
 		if strings.HasPrefix(body, "{") {
 			contentType = "application/json"
 		}
-		r, err := balancer.askAt("https://"+front+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", contentType)
-		if err != nil || r.status != want {
+		r, err := balancer.AskAt("https://"+front+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", contentType)
+		if err != nil || r.Status != want {
 			t.Fatalf("%s %s: %v, %v; want %d", method, path, r, err, want)
 		}
 		return r
 	}
 	var first, second api.Status
-	decode(t, do(200, "GET", "/status", ""), &first)
-	decode(t, do(200, "GET", "/status", ""), &second)
+	harness.Decode(t, do(200, "GET", "/status", ""), &first)
+	harness.Decode(t, do(200, "GET", "/status", ""), &second)
 	if first.Node == second.Node {
 		t.Fatalf("two requests in a row reached node %s", first.Node)
 	}
@@ -72,27 +73,27 @@ func TestDeploy_loadBalancer(t *testing.T) {
 		sum := fmt.Sprintf("%x", sha512.Sum512([]byte(blob)))
 		do(204, "PUT", "/v1/contents/"+sum, blob)
 		var job api.Job
-		decode(t, do(201, "POST", "/v1/jobs", `{"kind":"k","files":[{"path":"f","sha512":"`+sum+`"}]}`), &job)
+		harness.Decode(t, do(201, "POST", "/v1/jobs", `{"kind":"k","files":[{"path":"f","sha512":"`+sum+`"}]}`), &job)
 		var action api.Action
-		decode(t, do(200, "POST", "/v1/jobs/actions", `{"do":"cancel","ids":["`+job.ID+`"]}`), &action)
-		poll(t, upTimeout, "the action ends", func() string {
-			if decode(t, do(200, "GET", "/v1/actions/"+action.ID, ""), &action); !action.Ended || action.Changed != 1 {
+		harness.Decode(t, do(200, "POST", "/v1/jobs/actions", `{"do":"cancel","ids":["`+job.ID+`"]}`), &action)
+		harness.Poll(t, harness.UpTimeout, "the action ends", func() string {
+			if harness.Decode(t, do(200, "GET", "/v1/actions/"+action.ID, ""), &action); !action.Ended || action.Changed != 1 {
 				return fmt.Sprintf("%+v", action)
 			}
 			return ""
 		})
 		var submitted map[string]string
-		decode(t, do(200, "PUT", "/enqueue?iterations=1", blob), &submitted)
-		if decode(t, do(200, "GET", "/v1/jobs/"+submitted["Work ID"]+"?wait=50s", ""), &job); job.Value != sum {
+		harness.Decode(t, do(200, "PUT", "/enqueue?iterations=1", blob), &submitted)
+		if harness.Decode(t, do(200, "GET", "/v1/jobs/"+submitted["Work ID"]+"?wait=50s", ""), &job); job.Value != sum {
 			t.Errorf("value %s, want %s", job.Value, sum)
 		}
 	}
 	useQueue(strings.Repeat("both nodes", 100_000))
 
-	nodes[0].kill()
+	nodes[0].Kill()
 	useQueue("one node")
-	poll(t, upTimeout, "the health check notices", func() string {
-		if log := balancer.log.String(); !strings.Contains(log, "workmanager/a is DOWN") || strings.Contains(log, "workmanager/b is DOWN") {
+	harness.Poll(t, harness.UpTimeout, "the health check notices", func() string {
+		if log := balancer.Log.String(); !strings.Contains(log, "workmanager/a is DOWN") || strings.Contains(log, "workmanager/b is DOWN") {
 			return log
 		}
 		return ""
@@ -100,9 +101,9 @@ func TestDeploy_loadBalancer(t *testing.T) {
 }
 
 // notReady returns the reasons that /readyz lists, "" if there are none.
-func notReady(n *node) string {
-	r, err := n.tlsAsk("GET", "/readyz", "", "")
-	if err != nil || r.status != http.StatusOK || strings.Contains(string(r.body), "reasons") {
+func notReady(n *harness.Node) string {
+	r, err := n.AskTLS("GET", "/readyz", "", "")
+	if err != nil || r.Status != http.StatusOK || strings.Contains(string(r.Body), "reasons") {
 		return fmt.Sprint(r, err)
 	}
 	return ""

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 )
 
 // TestDeploy_containers builds the image, and runs it as install.md and the files in scripts/container describe.
@@ -19,9 +21,9 @@ import (
 func TestDeploy_containers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "buildah", "unshare", "bash")
-	canSwitch(t)
-	if raced {
+	harness.Need(t, true, "buildah", "unshare", "bash")
+	netsim.Need(t)
+	if harness.Raced {
 		t.Skip("tier: needs a static binary")
 	}
 	im := buildImage(t)
@@ -35,30 +37,30 @@ func testImage(t *testing.T, im *containerImage) {
 	if _, ok := im.config.Volumes[data]; !ok || parseUser(t, im.config.User).Uid == 0 {
 		t.Errorf("want a volume at %s and a user other than root: %+v", data, im.config)
 	}
-	if roots := pageText(t, filepath.Join(im.root, "etc/ssl/certs/ca-certificates.crt")); !x509.NewCertPool().AppendCertsFromPEM([]byte(roots)) {
+	if roots := harness.ReadText(t, filepath.Join(im.root, "etc/ssl/certs/ca-certificates.crt")); !x509.NewCertPool().AppendCertsFromPEM([]byte(roots)) {
 		t.Error("the image has no CA roots")
 	}
-	h := newNet(t, 1).Host(hostIP(1))
+	h := netsim.New(t, 1).Host(hostIP(1))
 	volume := im.newVolume(t, data)
-	run := func(argv ...string) *process {
+	run := func(argv ...string) *harness.Process {
 		// Host.Start creates a PID namespace, and buildah needs a /proc that matches it.
 		prefix := slices.Concat([]string{"unshare", "--mount-proc"}, im.buildah, []string{"run", "--isolation", "chroot", "--volume", volume + ":" + data, im.name})
-		return launchBy(t, h.Start, "buildah run", append(prefix, argv...)...)
+		return harness.LaunchBy(t, h.Start, "buildah run", append(prefix, argv...)...)
 	}
 	start := slices.Concat(im.config.Entrypoint, im.config.Cmd)
-	if p := run(start...); p.wait(downTimeout) != 2 { // buildah may lose the stderr of a short process
-		t.Errorf("without keys: exit code %d, want 2: %s", p.code, p.log.String())
+	if p := run(start...); p.Wait(harness.DownTimeout) != 2 { // buildah may lose the stderr of a short process
+		t.Errorf("without keys: exit code %d, want 2: %s", p.Code, p.Log.String())
 	}
 	if check := im.config.Healthcheck.Test; len(check) == 0 || check[0] != "CMD" {
 		t.Fatalf("the health check is %q, want a command that needs no shell", check)
 	}
-	if code := run(im.config.Healthcheck.Test[1:]...).wait(downTimeout); code != 1 {
+	if code := run(im.config.Healthcheck.Test[1:]...).Wait(harness.DownTimeout); code != 1 {
 		t.Errorf("the health check without a node: exit code %d, want 1", code)
 	}
 
 	node := run(append(start, "--insecure")...)
-	poll(t, upTimeout, "the node runs", func() string {
-		if log := node.log.String(); !strings.Contains(log, `"msg":"node runs"`) {
+	harness.Poll(t, harness.UpTimeout, "the node runs", func() string {
+		if log := node.Log.String(); !strings.Contains(log, `"msg":"node runs"`) {
 			return "its log has: " + log
 		}
 		return ""
@@ -68,11 +70,11 @@ func testImage(t *testing.T, im *containerImage) {
 		{"workmanager", "enqueue", "/usr/share/doc/workmanager/copyright", "-n", "5", "--wait"},
 		{"workmanager", "schedule", "set", "report", "--cron", "@daily", "--zone", "Pacific/Chatham", "--kind", "report"},
 	} {
-		if p := run(argv...); p.wait(downTimeout) != 0 {
-			t.Errorf("%q: exit code %d: %s", argv, p.code, p.log.String())
+		if p := run(argv...); p.Wait(harness.DownTimeout) != 0 {
+			t.Errorf("%q: exit code %d: %s", argv, p.Code, p.Log.String())
 		}
 	}
-	if owners := outputIn(t, volume, `stat -c %u:%g * | sort -u`); owners != im.config.User {
+	if owners := harness.OutputIn(t, volume, `stat -c %u:%g * | sort -u`); owners != im.config.User {
 		t.Errorf("the files of the volume belong to %q, want %s", owners, im.config.User)
 	}
 }
@@ -129,12 +131,12 @@ func (p *composeProject) spec(t *testing.T, im *containerImage, name string) con
 
 func testCompose(t *testing.T, im *containerImage) {
 	t.Parallel()
-	need(t, true, "docker-compose")
-	network := newNet(t, 1)
+	harness.Need(t, true, "docker-compose")
+	network := netsim.New(t, 1)
 	shell := newUserShell(t, network.Host(hostIP(1)))
 	setup, use, _ := strings.Cut(manualBlock(t, "docker compose up"), "docker compose up -d\n")
 	const user = "1000" // neither root nor the image's user
-	shell.output(`cp "$1" .; id() { echo `+user+"; }\n"+setup+"chown -R "+user+" keys", repoPath(t, "scripts/container/compose.yaml"))
+	shell.output(`cp "$1" .; id() { echo `+user+"; }\n"+setup+"chown -R "+user+" keys", harness.RepoPath("scripts/container/compose.yaml"))
 	var project composeProject
 	parseJSON(t, shell.output("DOCKER_HOST=unix://$PWD/no-engine docker-compose config --format json"), &project)
 

@@ -17,6 +17,8 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 	"workmanager/node/keys"
 )
 
@@ -26,10 +28,10 @@ type finding struct{ Check, State, What, Next string }
 // doctor runs it, by a command that runs the binary, and returns what it found.
 func doctor(t *testing.T, prefix []string, args ...string) (found []finding, code int) {
 	t.Helper()
-	argv := append(append([]string{}, prefix...), append([]string{binary, "doctor", "-o", "json"}, args...)...)
-	p := launch(t, "doctor", argv...)
-	code = p.wait(downTimeout)
-	return findings(t, p.out.String(), code), code
+	argv := append(append([]string{}, prefix...), append([]string{harness.Binary, "doctor", "-o", "json"}, args...)...)
+	p := harness.Launch(t, "doctor", argv...)
+	code = p.Wait(harness.DownTimeout)
+	return findings(t, p.Out.String(), code), code
 }
 
 func findings(t *testing.T, text string, code int) []finding {
@@ -75,7 +77,7 @@ func TestDoctor_pair(t *testing.T) {
 	p := newNetPair(t)
 	look := func() []finding {
 		t.Helper()
-		out, err := p.a.host.Run(binary, "doctor", "-o", "json", "--node", p.a.addr, "--node", p.b.addr, "--data-dir", p.a.dir, "--timeout", "1s")
+		out, err := p.a.host.Run(harness.Binary, "doctor", "-o", "json", "--node", p.a.Addr, "--node", p.b.Addr, "--data-dir", p.a.Dir, "--timeout", "1s")
 		code := 0
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			code = exit.ExitCode()
@@ -85,7 +87,7 @@ func TestDoctor_pair(t *testing.T) {
 		return findings(t, string(out), code)
 	}
 	var found []finding
-	poll(t, syncTimeout, "nothing is found of a pair that is well", func() string { // a busy machine may be late with an answer
+	harness.Poll(t, harness.SyncTimeout, "nothing is found of a pair that is well", func() string { // a busy machine may be late with an answer
 		found = look()
 		for _, f := range found {
 			if f.State == "fail" || f.State == "warn" {
@@ -97,10 +99,10 @@ func TestDoctor_pair(t *testing.T) {
 	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" responds over UDP", "")
 	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" responds over TCP", "")
 	told(t, found, "peer", "ok", "node a and node b are in sync", "")
-	told(t, found, "disk", "ok", p.a.dir, "")
+	told(t, found, "disk", "ok", p.a.Dir, "")
 
-	p.net.Both(p.a.host, p.b.host, Rule{Cut: true, Match: udpOnly})
-	poll(t, syncTimeout, "TCP is found to be open all the same", func() string { // as above
+	p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true, Match: netsim.UDPOnly})
+	harness.Poll(t, harness.SyncTimeout, "TCP is found to be open all the same", func() string { // as above
 		found = look()
 		for _, f := range found {
 			if f.Check == "port" && f.State == "fail" && strings.Contains(f.What, "TCP") {
@@ -113,16 +115,16 @@ func TestDoctor_pair(t *testing.T) {
 	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" responds over TCP", "")
 	p.net.Heal()
 
-	p.b.kill()
-	poll(t, syncTimeout, "node a misses node b", func() string {
-		if s := p.a.session(); s != "down" {
+	p.b.Kill()
+	harness.Poll(t, harness.SyncTimeout, "node a misses node b", func() string {
+		if s := p.a.Session(); s != "down" {
 			return s
 		}
 		return ""
 	})
 	found = look()
 	told(t, found, "peer", "fail", "node a: Node b has been down for", "is the other node running?")
-	told(t, found, "port", "fail", "the API at "+p.b.addr+", TCP: ", "")
+	told(t, found, "port", "fail", "the API at "+p.b.Addr+", TCP: ", "")
 }
 
 // TestDoctor_keys meets what can be wrong with the keys of a node and with what a
@@ -133,11 +135,11 @@ func TestDoctor_keys(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, dir)
+	made := harness.InitKeys(t, dir)
 	a := filepath.Join(dir, "a")
 	n := startClosed(t, dir, "a")
 	token := []string{"env", "WORKMANAGER_TOKEN=" + made.Tokens["client"]}
-	url := "https://" + n.addr
+	url := "https://" + n.Addr
 
 	found, _ := doctor(t, token, "--keys", a, "--node", url)
 	told(t, found, "keys", "ok", a, "")
@@ -193,16 +195,16 @@ func TestDoctor_keys(t *testing.T) {
 }
 
 // startClosed runs a node of dir over TLS.
-func startClosed(t *testing.T, dir, name string) *node {
+func startClosed(t *testing.T, dir, name string) *harness.Node {
 	t.Helper()
 	addr := jobstest.ReserveAddr(t)
-	p := launch(t, "node "+name, binary, "node", "--keys", filepath.Join(dir, name), "--listen", addr, "--gossip", "", "--data-dir", filepath.Join(t.TempDir(), "data"), "--workers", "0", "--log-format", "text")
-	n := &node{process: p, addr: addr, http: secure(t, dir)}
-	poll(t, upTimeout, p.name+" serves", func() string {
-		if !n.running() {
-			t.Fatalf("%s ended at its start: %s", p.name, n.log.String())
+	p := harness.Launch(t, "node "+name, harness.Binary, "node", "--keys", filepath.Join(dir, name), "--listen", addr, "--gossip", "", "--data-dir", filepath.Join(t.TempDir(), "data"), "--workers", "0", "--log-format", "text")
+	n := &harness.Node{Process: p, Addr: addr, HTTP: harness.TLSClient(t, dir)}
+	harness.Poll(t, harness.UpTimeout, p.Name+" serves", func() string {
+		if !n.Running() {
+			t.Fatalf("%s ended at its start: %s", p.Name, n.Log.String())
 		}
-		return n.answers("", "GET", "/readyz", 200)
+		return n.Answers("", "GET", "/readyz", 200)
 	})
 	return n
 }

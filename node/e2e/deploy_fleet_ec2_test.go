@@ -14,6 +14,7 @@ import (
 
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -24,7 +25,7 @@ const ec2Hurry = 10
 // ec2Pair is a closed pair with a fleet of instances, which run here.
 type ec2Pair struct {
 	*closedPair
-	guests *guests
+	guests *harness.Guests
 }
 
 // asClientOf lets all processes of the test ask that EC2, with keys that are
@@ -61,18 +62,18 @@ func newEC2Pair(t *testing.T, deaf func(n int) bool, flags ...string) (*ec2Pair,
 	t.Helper()
 	fake, endpoint := fakeEC2(t)
 	p := newClosedPair(t, slices.Concat(ec2Flags, flags)...)
-	return &ec2Pair{closedPair: p, guests: startGuests(t, endpoint, ec2Hurry, deaf)}, fake
+	return &ec2Pair{closedPair: p, guests: harness.StartGuests(t, endpoint, ec2Hurry, deaf)}, fake
 }
 
 // fleet asks a node as an operator.
-func (p *ec2Pair) fleet(n *node) (st api.FleetStatus) {
+func (p *ec2Pair) fleet(n *harness.Node) (st api.FleetStatus) {
 	p.t.Helper()
-	r, err := n.tlsAsk("GET", "/v1/fleet", "", p.made.Tokens["operator"])
+	r, err := n.AskTLS("GET", "/v1/fleet", "", p.made.Tokens["operator"])
 	if err == nil {
-		err = json.Unmarshal(r.body, &st)
+		err = json.Unmarshal(r.Body, &st)
 	}
 	if err != nil {
-		p.t.Fatalf("fleet of %s: %v", n.name, err)
+		p.t.Fatalf("fleet of %s: %v", n.Name, err)
 	}
 	return st
 }
@@ -81,7 +82,7 @@ func (p *ec2Pair) fleet(n *node) (st api.FleetStatus) {
 // that another node launched have no slot here until this one has looked.
 func (p *ec2Pair) working(n int) (is []api.Instance) {
 	p.t.Helper()
-	pollSlowly(p.t, 3*time.Minute, fmt.Sprintf("%d instances are at work", n), func() string {
+	harness.PollSlowly(p.t, 3*time.Minute, fmt.Sprintf("%d instances are at work", n), func() string {
 		is = slices.DeleteFunc(p.fleet(p.a).Instances, func(i api.Instance) bool { return i.State != "working" || i.Slot < 0 })
 		if len(is) == n {
 			return ""
@@ -92,25 +93,25 @@ func (p *ec2Pair) working(n int) (is []api.Instance) {
 }
 
 // submit enqueues a job at a node, perhaps with more parameters, and returns its ID.
-func (p *ec2Pair) submit(n *node, data string, iterations uint64, more ...string) string {
+func (p *ec2Pair) submit(n *harness.Node, data string, iterations uint64, more ...string) string {
 	p.t.Helper()
-	r, err := n.tlsAsk("PUT", fmt.Sprintf("/enqueue?iterations=%d%s", iterations, strings.Join(more, "")), data, p.made.Tokens["client"])
-	if err != nil || r.status != http.StatusOK {
+	r, err := n.AskTLS("PUT", fmt.Sprintf("/enqueue?iterations=%d%s", iterations, strings.Join(more, "")), data, p.made.Tokens["client"])
+	if err != nil || r.Status != http.StatusOK {
 		p.t.Fatalf("enqueue: %v, %v", r, err)
 	}
 	var w api.WorkID
-	decode(p.t, r, &w)
+	harness.Decode(p.t, r, &w)
 	return w.ID
 }
 
 // submitAll enqueues the lines of a batch, so many, and returns their IDs.
-func (p *ec2Pair) submitAll(n *node, lines string, count int) (ids []string) {
+func (p *ec2Pair) submitAll(n *harness.Node, lines string, count int) (ids []string) {
 	p.t.Helper()
-	r, err := n.tlsAsk("POST", "/v1/jobs/batch", lines, p.made.Tokens["client"])
-	if err != nil || r.status != http.StatusOK {
+	r, err := n.AskTLS("POST", "/v1/jobs/batch", lines, p.made.Tokens["client"])
+	if err != nil || r.Status != http.StatusOK {
 		p.t.Fatalf("batch: %v, %v", r, err)
 	}
-	for text := range strings.Lines(string(r.body)) {
+	for text := range strings.Lines(string(r.Body)) {
 		var l api.BatchLine
 		if err := json.Unmarshal([]byte(text), &l); err != nil || l.Error != nil {
 			p.t.Fatalf("batch: %v: %s", err, text)
@@ -123,28 +124,28 @@ func (p *ec2Pair) submitAll(n *node, lines string, count int) (ids []string) {
 	return ids
 }
 
-func (p *ec2Pair) job(n *node, id string) (j api.Job) {
+func (p *ec2Pair) job(n *harness.Node, id string) (j api.Job) {
 	p.t.Helper()
-	r, err := n.tlsAsk("GET", "/v1/jobs/"+id, "", p.made.Tokens["client"])
+	r, err := n.AskTLS("GET", "/v1/jobs/"+id, "", p.made.Tokens["client"])
 	if err == nil {
-		err = json.Unmarshal(r.body, &j)
+		err = json.Unmarshal(r.Body, &j)
 	}
 	if err != nil {
-		p.t.Fatalf("job %s at %s: %v", id, n.name, err)
+		p.t.Fatalf("job %s at %s: %v", id, n.Name, err)
 	}
 	return j
 }
 
 // completed waits until a node has the right value of a job.
-func (p *ec2Pair) completed(n *node, id, value string) {
+func (p *ec2Pair) completed(n *harness.Node, id, value string) {
 	p.t.Helper()
-	pollSlowly(p.t, 3*time.Minute, "job "+id+" is computed", func() string {
+	harness.PollSlowly(p.t, 3*time.Minute, "job "+id+" is computed", func() string {
 		j := p.job(n, id)
 		if j.State != "completed" {
 			return fmt.Sprintf("%+v", j)
 		}
 		if j.Value != value {
-			p.t.Fatalf("%s: job %s has the value %s, want %s", n.name, id, j.Value, value)
+			p.t.Fatalf("%s: job %s has the value %s, want %s", n.Name, id, j.Value, value)
 		}
 		return ""
 	})
@@ -153,7 +154,7 @@ func (p *ec2Pair) completed(n *node, id, value string) {
 func (p *ec2Pair) cancel(ids []string) {
 	p.t.Helper()
 	for _, id := range ids {
-		if r, err := p.a.tlsAsk("DELETE", "/v1/jobs/"+id, "", p.made.Tokens["client"]); err != nil || r.status != http.StatusOK {
+		if r, err := p.a.AskTLS("DELETE", "/v1/jobs/"+id, "", p.made.Tokens["client"]); err != nil || r.Status != http.StatusOK {
 			p.t.Fatalf("cancel %s: %v, %v", id, r, err)
 		}
 	}
@@ -162,7 +163,7 @@ func (p *ec2Pair) cancel(ids []string) {
 // left waits until no instance is left, and no process of one.
 func (p *ec2Pair) left() {
 	p.t.Helper()
-	pollSlowly(p.t, 3*time.Minute, "all instances are gone", p.guests.gone)
+	harness.PollSlowly(p.t, 3*time.Minute, "all instances are gone", p.guests.Gone)
 }
 
 // TestFleet_onEC2: with a backlog instances are launched and boot from what the
@@ -185,7 +186,7 @@ func TestFleet_onEC2(t *testing.T) {
 	ids := p.submitAll(p.a, batch.String(), short+endlessly)
 	want, long := map[string]string{}, ids[short:]
 	for i, id := range ids[:short] {
-		want[id] = chain(fmt.Sprintf("%s/%d", t.Name(), i), 200_000)
+		want[id] = harness.Chain(fmt.Sprintf("%s/%d", t.Name(), i), 200_000)
 	}
 	for _, i := range p.working(2) {
 		if i.Type != "c7a.large" || !strings.HasPrefix(i.Zone, "zone-") || i.Address != "127.0.0.1" || i.Lanes == 0 {
@@ -205,13 +206,13 @@ func TestFleet_onEC2(t *testing.T) {
 	if n := len(fake.All()); n != 2 {
 		t.Errorf("%d instances were launched, want 2", n)
 	}
-	for _, x := range p.guests.all() {
-		if calls := x.read("calls"); !strings.Contains(calls, "workmanager-worker.service ended with 0") || !strings.Contains(calls, "poweroff") {
-			t.Errorf("guest %s did:\n%s", x.id, calls)
+	for _, x := range p.guests.All() {
+		if calls := x.Read("calls"); !strings.Contains(calls, "workmanager-worker.service ended with 0") || !strings.Contains(calls, "poweroff") {
+			t.Errorf("guest %s did:\n%s", x.ID, calls)
 		}
 	}
-	for _, n := range []*node{p.a, p.b} {
-		n.stop()
+	for _, n := range []*harness.Node{p.a, p.b} {
+		n.Stop()
 	}
 }
 
@@ -229,20 +230,20 @@ func TestFleet_onEC2WithDeletedImage(t *testing.T) {
 	t.Cleanup(server.Close)
 	asClientOf(t, server.URL)
 	p := &ec2Pair{closedPair: newClosedPair(t, slices.Concat(ec2Flags, []string{"--min-workers", "1", "--workers", "1"})...)}
-	await := func(n *node, code int, want string, args ...string) {
+	await := func(n *harness.Node, code int, want string, args ...string) {
 		t.Helper()
-		args = append(args, "--node", "https://"+n.addr, "--ca", filepath.Join(p.keys, "ca.crt"), "--token", p.made.Tokens["operator"])
-		pollSlowly(t, time.Minute, n.name+" prints "+want, func() string {
-			if c := command(t, args...); c.code != code || !strings.Contains(c.out.String(), want) {
-				return fmt.Sprintf("exit code %d: %s%s", c.code, c.out.String(), c.log.String())
+		args = append(args, "--node", "https://"+n.Addr, "--ca", filepath.Join(p.keys, "ca.crt"), "--token", p.made.Tokens["operator"])
+		harness.PollSlowly(t, time.Minute, n.Name+" prints "+want, func() string {
+			if c := harness.Command(t, args...); c.Code != code || !strings.Contains(c.Out.String(), want) {
+				return fmt.Sprintf("exit code %d: %s%s", c.Code, c.Out.String(), c.Log.String())
 			}
 			return ""
 		})
 	}
-	for _, n := range []*node{p.a, p.b} {
+	for _, n := range []*harness.Node{p.a, p.b} {
 		await(n, 1, "no image ami-1 exists", "status", "--check")
-		if r, err := n.tlsAsk("GET", "/metrics", "", p.made.Tokens["client"]); err != nil || !strings.Contains(string(r.body), "\nworkmanager_fleet_paused 1\n") {
-			t.Errorf("%s: workmanager_fleet_paused is not 1: %v", n.name, err)
+		if r, err := n.AskTLS("GET", "/metrics", "", p.made.Tokens["client"]); err != nil || !strings.Contains(string(r.Body), "\nworkmanager_fleet_paused 1\n") {
+			t.Errorf("%s: workmanager_fleet_paused is not 1: %v", n.Name, err)
 		}
 	}
 	await(p.b, 0, "", "fleet", "pause")
@@ -253,7 +254,7 @@ func TestFleet_onEC2WithDeletedImage(t *testing.T) {
 		t.Errorf("%d launches without an image", n)
 	}
 	isRestored.Store(true)
-	pollSlowly(t, time.Minute, "the fleet launches", func() string {
+	harness.PollSlowly(t, time.Minute, "the fleet launches", func() string {
 		if paused := p.fleet(p.a).Paused + p.fleet(p.b).Paused; paused != "" || len(fake.All()) == 0 {
 			return "not yet: " + paused
 		}

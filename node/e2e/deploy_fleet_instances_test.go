@@ -20,6 +20,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -31,12 +32,12 @@ const instanceHurry = 15
 // otherBuild is a program that does the same and has another sum.
 func otherBuild(t *testing.T) string {
 	t.Helper()
-	b, err := os.ReadFile(binary)
+	b, err := os.ReadFile(harness.Binary)
 	if err != nil {
 		t.Fatal(err)
 	}
 	name := filepath.Join(t.TempDir(), "workmanager")
-	if err := writeExecutable(name, append(b, 'x')); err != nil {
+	if err := harness.WriteExecutable(name, append(b, 'x')); err != nil {
 		t.Fatal(err)
 	}
 	return name
@@ -56,20 +57,20 @@ func newInstances(t *testing.T, endpoint string, nodes []string, deaf func(n int
 			p.flags = append(p.flags, "--worker-node", "https://"+p.addr[name])
 		}
 	})
-	return &ec2Pair{closedPair: p, guests: startGuests(t, endpoint, instanceHurry, deaf)}
+	return &ec2Pair{closedPair: p, guests: harness.StartGuests(t, endpoint, instanceHurry, deaf)}
 }
 
 // pulled waits until a node hands out all values, and compares those that are
 // known.
-func (p *ec2Pair) pulled(n *node, want map[string]string) {
+func (p *ec2Pair) pulled(n *harness.Node, want map[string]string) {
 	p.t.Helper()
-	pollSlowly(p.t, 8*time.Minute, "every value is pulled from "+n.name, func() string {
-		r, err := n.tlsAsk("POST", "/pullCompleted?top=1000", "", p.made.Tokens["client"])
+	harness.PollSlowly(p.t, 8*time.Minute, "every value is pulled from "+n.Name, func() string {
+		r, err := n.AskTLS("POST", "/pullCompleted?top=1000", "", p.made.Tokens["client"])
 		if err != nil {
 			return err.Error()
 		}
 		var list []api.PulledResult
-		if err := json.Unmarshal(r.body, &list); err != nil {
+		if err := json.Unmarshal(r.Body, &list); err != nil {
 			return r.String()
 		}
 		got := map[string]string{}
@@ -93,13 +94,13 @@ func (p *ec2Pair) pulled(n *node, want map[string]string) {
 }
 
 // busy waits until a guest that is none of those computes.
-func (p *ec2Pair) busy(not ...*guest) *guest {
+func (p *ec2Pair) busy(not ...*harness.Guest) *harness.Guest {
 	p.t.Helper()
-	var found *guest
-	pollEvery(p.t, 50*time.Millisecond, 3*time.Minute, "an instance computes", func() string {
+	var found *harness.Guest
+	harness.PollEvery(p.t, 50*time.Millisecond, 3*time.Minute, "an instance computes", func() string {
 		st := p.fleet(p.a)
 		for _, i := range st.Instances {
-			if x := p.guests.of(i.ID); i.State == "working" && x != nil && !slices.Contains(not, x) {
+			if x := p.guests.Of(i.ID); i.State == "working" && x != nil && !slices.Contains(not, x) {
 				found = x
 				return ""
 			}
@@ -110,11 +111,11 @@ func (p *ec2Pair) busy(not ...*guest) *guest {
 }
 
 // said tells whether a decision has ended an instance for a reason.
-func (p *ec2Pair) said(x *guest, why string) bool {
+func (p *ec2Pair) said(x *harness.Guest, why string) bool {
 	p.t.Helper()
 	for _, d := range p.fleet(p.a).Decisions {
 		for _, a := range d.Actions {
-			if a.Instance == x.id && strings.Contains(a.Why, why) {
+			if a.Instance == x.ID && strings.Contains(a.Why, why) {
 				return true
 			}
 		}
@@ -136,9 +137,9 @@ func TestFleet_onEC2ToTheEnd(t *testing.T) {
 		data := fmt.Sprintf("job %d", i)
 		switch {
 		case i < 8:
-			want[p.submit(p.a, data, short, first)] = chain(data, short)
+			want[p.submit(p.a, data, short, first)] = harness.Chain(data, short)
 		case i < 10:
-			want[p.submit(p.a, data, long, first)] = chain(data, long)
+			want[p.submit(p.a, data, long, first)] = harness.Chain(data, long)
 		default:
 			want[p.submit(p.a, data, long, first)] = ""
 		}
@@ -148,22 +149,22 @@ func TestFleet_onEC2ToTheEnd(t *testing.T) {
 		rest = append(rest, p.submit(p.a, fmt.Sprintf("a chain without an end %d", i), endless))
 	}
 	killed := p.busy()
-	t.Logf("killed: %s", killed.id)
-	killed.deaf.Store(true) // its machine goes on, with nothing in it
-	killed.kill()
+	t.Logf("killed: %s", killed.ID)
+	killed.Deaf.Store(true) // its machine goes on, with nothing in it
+	killed.Kill()
 	taken := p.busy(killed)
 	noticed := time.Now()
-	taken.interrupt()
-	pollSlowly(t, time.Minute, "the instance that is taken back has ended", func() string { return strings.Join(taken.processes(), ", ") })
-	t.Logf("taken back: %s, %v from the notice to its end", taken.id, time.Since(noticed).Round(time.Millisecond))
-	if log := taken.read("log"); !strings.Contains(log, "Spot notice") || !strings.Contains(log, "worker stopped") {
-		t.Errorf("the instance that was taken back says:\n%s", tail(log, 4000))
+	taken.Interrupt()
+	harness.PollSlowly(t, time.Minute, "the instance that is taken back has ended", func() string { return strings.Join(taken.Processes(), ", ") })
+	t.Logf("taken back: %s, %v from the notice to its end", taken.ID, time.Since(noticed).Round(time.Millisecond))
+	if log := taken.Read("log"); !strings.Contains(log, "Spot notice") || !strings.Contains(log, "worker stopped") {
+		t.Errorf("the instance that was taken back says:\n%s", harness.Tail(log, 4000))
 	}
 
 	p.pulled(p.b, want)
-	all := p.guests.all()
-	for x, why := range map[*guest]string{killed: "its worker has not reported for", all[1]: "it has not registered in"} {
-		pollSlowly(t, 3*time.Minute, x.id+" is terminated because "+why, func() string {
+	all := p.guests.All()
+	for x, why := range map[*harness.Guest]string{killed: "its worker has not reported for", all[1]: "it has not registered in"} {
+		harness.PollSlowly(t, 3*time.Minute, x.ID+" is terminated because "+why, func() string {
 			if !p.said(x, why) {
 				return fmt.Sprintf("%+v", p.fleet(p.a))
 			}
@@ -172,22 +173,22 @@ func TestFleet_onEC2ToTheEnd(t *testing.T) {
 	}
 	p.cancel(rest)
 	p.left()
-	all = p.guests.all()
+	all = p.guests.All()
 	t.Logf("%d instances came and went", len(all))
 	for _, x := range all {
-		calls, log := x.read("calls"), x.read("log")
-		if x.deaf.Load() && x != killed {
+		calls, log := x.Read("calls"), x.Read("log")
+		if x.Deaf.Load() && x != killed {
 			continue
 		}
 		if !strings.HasPrefix(calls, "systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl poweroff\n") {
-			t.Errorf("%s does not begin with its end:\n%s", x.id, calls)
+			t.Errorf("%s does not begin with its end:\n%s", x.ID, calls)
 		}
 		if strings.Contains(log, "worker started") && !strings.Contains(log, "served a binary with the wrong SHA-256") {
-			t.Errorf("%s took the binary of the node that has another one:\n%s", x.id, tail(log, 2000))
+			t.Errorf("%s took the binary of the node that has another one:\n%s", x.ID, harness.Tail(log, 2000))
 		}
 		for _, secret := range []string{p.made.Tokens["worker"], p.made.Tokens["client"], "wmc_"} {
-			if text := x.read("user-data") + log; secret == "" || strings.Contains(text, secret) {
-				t.Errorf("%s has a secret in its user data or its log", x.id)
+			if text := x.Read("user-data") + log; secret == "" || strings.Contains(text, secret) {
+				t.Errorf("%s has a secret in its user data or its log", x.ID)
 			}
 		}
 	}
@@ -195,10 +196,10 @@ func TestFleet_onEC2ToTheEnd(t *testing.T) {
 	t.Run("both_nodes_die", func(t *testing.T) {
 		p.submit(p.a, "no end", endless)
 		p.busy(all...)
-		p.a.kill()
-		p.b.kill()
+		p.a.Kill()
+		p.b.Kill()
 		died := time.Now()
-		pollSlowly(t, 3*time.Minute, "instances without a node end", p.guests.gone)
+		harness.PollSlowly(t, 3*time.Minute, "instances without a node end", p.guests.Gone)
 		t.Logf("%v from the death of the nodes to the end of their instances", time.Since(died).Round(100*time.Millisecond))
 	})
 }
@@ -225,22 +226,22 @@ func TestFleet_onEC2WithWrongBinary(t *testing.T) {
 	_, endpoint := fakeEC2(t)
 	p := newInstances(t, endpoint, []string{"b"}, nil, "--ami", "ami-1", "--subnets", "subnet-a=zone-1", "--worker-sg", "sg-1", "--max-workers", "1")
 	p.submit(p.a, "x", endless)
-	pollSlowly(t, 3*time.Minute, "an instance has ended", func() string {
-		for _, x := range p.guests.all() {
-			if strings.Contains(x.read("calls"), "poweroff") && len(x.processes()) == 0 {
+	harness.PollSlowly(t, 3*time.Minute, "an instance has ended", func() string {
+		for _, x := range p.guests.All() {
+			if strings.Contains(x.Read("calls"), "poweroff") && len(x.Processes()) == 0 {
 				return ""
 			}
 		}
 		return "none has"
 	})
-	x := p.guests.all()[0]
-	if log := x.read("log"); strings.Count(log, "wrong SHA-256") != 3 || !strings.Contains(log, "no node has the expected binary") {
+	x := p.guests.All()[0]
+	if log := x.Read("log"); strings.Count(log, "wrong SHA-256") != 3 || !strings.Contains(log, "no node has the expected binary") {
 		t.Errorf("it says:\n%s", log)
 	}
-	if _, err := os.Stat(filepath.Join(x.dir, "root/opt/workmanager/workmanager")); err == nil {
+	if _, err := os.Stat(filepath.Join(x.Dir, "root/opt/workmanager/workmanager")); err == nil {
 		t.Error("the binary is installed")
 	}
-	pollSlowly(t, 3*time.Minute, "launches that never register are counted", func() string {
+	harness.PollSlowly(t, 3*time.Minute, "launches that never register are counted", func() string {
 		if st := p.fleet(p.a); !strings.Contains(fmt.Sprintf("%+v", st), "never registered") {
 			return fmt.Sprintf("%+v", st)
 		}
@@ -252,17 +253,17 @@ func TestFleet_onEC2WithWrongBinary(t *testing.T) {
 // TestFleet_onMoto is the plain part of it on moto, which others have made.
 func TestFleet_onMoto(t *testing.T) {
 	heavy(t)
-	need(t, false, "moto_server")
+	harness.Need(t, false, "moto_server")
 	at := jobstest.ReserveAddr(t)
 	_, port, err := net.SplitHostPort(at)
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := launch(t, "moto", "moto_server", "-H", "127.0.0.1", "-p", port)
+	server := harness.Launch(t, "moto", "moto_server", "-H", "127.0.0.1", "-p", port)
 	target := &url.URL{Scheme: "http", Host: at}
-	pollSlowly(t, 3*time.Minute, "moto serves", func() string {
-		if !server.running() {
-			t.Fatalf("moto_server has exited: %s", tail(server.log.String(), 500))
+	harness.PollSlowly(t, 3*time.Minute, "moto serves", func() string {
+		if !server.Running() {
+			t.Fatalf("moto_server has exited: %s", harness.Tail(server.Log.String(), 500))
 		}
 		res, err := http.Get("http://" + at + "/moto-api/")
 		if err == nil {
@@ -291,17 +292,17 @@ func TestFleet_onMoto(t *testing.T) {
 		},
 	})
 	t.Cleanup(front.Close)
-	ec2 := ec2API{front.URL}
+	ec2 := harness.EC2API{Endpoint: front.URL}
 	var images struct {
 		IDs []string `xml:"imagesSet>item>imageId"`
 	}
-	if err := ec2.call("DescribeImages", url.Values{"Filter.1.Name": {"architecture"}, "Filter.1.Value.1": {"x86_64"}, "Owner.1": {"amazon"}}, &images); err != nil || len(images.IDs) == 0 {
+	if err := ec2.Call("DescribeImages", url.Values{"Filter.1.Name": {"architecture"}, "Filter.1.Value.1": {"x86_64"}, "Owner.1": {"amazon"}}, &images); err != nil || len(images.IDs) == 0 {
 		t.Fatalf("no image: %v", err)
 	}
 	var group struct {
 		ID string `xml:"groupId"`
 	}
-	if err := ec2.call("CreateSecurityGroup", url.Values{
+	if err := ec2.Call("CreateSecurityGroup", url.Values{
 		"GroupName": {"workers"}, "GroupDescription": {"workers"}, "TagSpecification.1.ResourceType": {"security-group"},
 		"TagSpecification.1.Tag.1.Key": {"workmanager:cluster"}, "TagSpecification.1.Tag.1.Value": {"test"},
 		"TagSpecification.1.Tag.2.Key": {"workmanager:role"}, "TagSpecification.1.Tag.2.Value": {"worker"},
@@ -315,10 +316,10 @@ func TestFleet_onMoto(t *testing.T) {
 		data := fmt.Sprintf("moto %d", i)
 		want[p.submit(p.a, data, 500_000)] = ""
 		if i < 4 {
-			want[p.submit(p.a, data+" again", 500_000)] = chain(data+" again", 500_000)
+			want[p.submit(p.a, data+" again", 500_000)] = harness.Chain(data+" again", 500_000)
 		}
 	}
 	p.pulled(p.b, want)
 	p.left()
-	t.Logf("%d instances came and went", len(p.guests.all()))
+	t.Logf("%d instances came and went", len(p.guests.All()))
 }

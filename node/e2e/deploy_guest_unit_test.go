@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestDeploy_workerUnit makes an instance's worker exit in each possible way, and checks how the
@@ -18,7 +19,7 @@ import (
 func TestDeploy_workerUnit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "awk", "sed")
+	harness.Need(t, false, "awk", "sed")
 	script, err := os.ReadFile("../../ec2/awscloud/testdata/userdata.sh")
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +55,7 @@ func TestDeploy_workerUnit(t *testing.T) {
 			}
 			worker := filepath.Join(dir, "worker")
 			text := fmt.Sprintf("#!/bin/sh\necho run >>%s/runs\nset -- %s\nn=$(wc -l <%s/runs)\nwhile [ $# -gt 1 ] && [ \"$n\" -gt 1 ]; do shift; n=$((n - 1)); done\nexit $1\n", dir, row.codes, dir)
-			if err := writeExecutable(worker, []byte(text)); err != nil {
+			if err := harness.WriteExecutable(worker, []byte(text)); err != nil {
 				t.Fatal(err)
 			}
 			var lines []string
@@ -70,13 +71,13 @@ func TestDeploy_workerUnit(t *testing.T) {
 			cmd := exec.Command(filepath.Join(stubs, "systemctl"), "start", "workmanager-worker.service")
 			cmd.Env = []string{"PATH=" + stubs + ":" + os.Getenv("PATH"), "GUEST_DIR=" + dir, "GUEST_HURRY=1000", "WORKMANAGER_PREFIX=" + filepath.Join(dir, "root")}
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-			if err := startHere(cmd); err != nil {
+			if err := harness.StartHere(cmd); err != nil {
 				t.Fatal(err)
 			}
 			group := cmd.Process.Pid
 			t.Cleanup(func() { _ = syscall.Kill(-group, syscall.SIGKILL) }) // normally already powered off
 			_ = cmd.Wait()                                                  // its children keep running
-			poll(t, time.Minute, "the instance ends", func() string {
+			harness.Poll(t, time.Minute, "the instance ends", func() string {
 				calls, _ := os.ReadFile(filepath.Join(dir, "calls")) // created by the first call
 				if !strings.Contains(string(calls), "\npoweroff\n") {
 					return string(calls)

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 	"workmanager/web/api"
 )
 
@@ -19,12 +21,12 @@ import (
 // manual's commands. The jobs survive only if those wait for each node to catch up.
 func testKubernetes(t *testing.T, im *containerImage) {
 	t.Parallel()
-	need(t, true, "kubectl", "kube-apiserver", "kube-controller-manager", "etcd")
-	network := newNet(t, 1)
+	harness.Need(t, true, "kubectl", "kube-apiserver", "kube-controller-manager", "etcd")
+	network := netsim.New(t, 1)
 	shell := newUserShell(t, network.Host(hostIP(1)))
 	startControlPlane(shell)
 	shell.output("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
-	shell.output(`cp "$1" .; set -o pipefail`+"\n"+manualBlock(t, "kubernetes.yaml"), repoPath(t, "scripts/container/kubernetes.yaml"))
+	shell.output(`cp "$1" .; set -o pipefail`+"\n"+manualBlock(t, "kubernetes.yaml"), harness.RepoPath("scripts/container/kubernetes.yaml"))
 	shell.output("kubectl wait --timeout=2m --for=jsonpath={.status.expectedPods}=2 poddisruptionbudget/workmanager") // though neither pod is ready
 
 	k := &kubelet{t: t, shell: shell, image: im, net: network, hosts: filepath.Join(t.TempDir(), "hosts"), running: map[string]*container{}}
@@ -40,27 +42,27 @@ func testKubernetes(t *testing.T, im *containerImage) {
 	shell.output(client + fmt.Sprintf("seq %d | split -l 1 - job.; workmanager enqueue job.* -n 5 --wait --node https://workmanager.default.svc:5000", jobs))
 
 	// The first new pod cannot reach its peer until the rollout has been told to wait.
-	network.Both(k.running["workmanager-0"].host, k.nextHost, Rule{Cut: true})
+	network.Both(k.running["workmanager-0"].host, k.nextHost, netsim.Rule{Cut: true})
 	heal := sync.OnceFunc(network.Heal)
 	rollout := shell.start("ns=default\n" + manualBlock(t, "caught_up"))
-	pollSlowly(t, 2*convergeTimeout, "the rollout ends", func() string {
+	harness.PollSlowly(t, 2*convergeTimeout, "the rollout ends", func() string {
 		k.sync()
-		if strings.Contains(rollout.log.String(), "ServiceUnavailable") {
+		if strings.Contains(rollout.Log.String(), "ServiceUnavailable") {
 			heal()
 		}
-		if rollout.running() {
-			return "it still runs: " + rollout.log.String()
+		if rollout.Running() {
+			return "it still runs: " + rollout.Log.String()
 		}
 		return ""
 	})
-	if rollout.code != 0 || k.started != 4 {
-		t.Fatalf("the rollout: exit code %d, %d pods started, want 0 and 4", rollout.code, k.started)
+	if rollout.Code != 0 || k.started != 4 {
+		t.Fatalf("the rollout: exit code %d, %d pods started, want 0 and 4", rollout.Code, k.started)
 	}
 	for _, c := range k.running {
 		var st api.Status
-		parseJSON(t, shell.output(client+"workmanager status -o json --node https://"+c.name+".workmanager-nodes.default.svc:5000"), &st)
-		if st.Node != c.name || st.Completed != jobs {
-			t.Errorf("pod %s is node %s with %d completed jobs, want %d", c.name, st.Node, st.Completed, jobs)
+		parseJSON(t, shell.output(client+"workmanager status -o json --node https://"+c.Name+".workmanager-nodes.default.svc:5000"), &st)
+		if st.Node != c.Name || st.Completed != jobs {
+			t.Errorf("pod %s is node %s with %d completed jobs, want %d", c.Name, st.Node, st.Completed, jobs)
 		}
 		c.checkModes(t)
 		c.checkBackup(t, shell)
@@ -131,11 +133,11 @@ type kubelet struct {
 	t        *testing.T
 	shell    *userShell
 	image    *containerImage
-	net      *Net
+	net      *netsim.Net
 	hosts    string                // the DNS records, as /etc/hosts
 	running  map[string]*container // by the pod's name
 	started  int
-	nextHost *Host // for the next pod
+	nextHost *netsim.Host // for the next pod
 }
 
 // sync stops the containers of deleted pods, and starts those of new pods.
@@ -165,7 +167,7 @@ func (k *kubelet) start(p *pod) *container {
 	c := k.image.start(k.t, p.Metadata.Name, h, k.spec(p, h.IP))
 	k.probe(p, c)
 	status := fmt.Sprintf(`{"status": {"phase": "Running", "podIP": %[1]q, "podIPs": [{"ip": %[1]q}], "conditions": [{"type": "Ready", "status": "True"}]}}`, h.IP)
-	k.shell.output(`kubectl patch pod "$1" --subresource status --patch "$2"`, c.name, status)
+	k.shell.output(`kubectl patch pod "$1" --subresource status --patch "$2"`, c.Name, status)
 	for _, service := range []string{"workmanager", "workmanager-nodes"} {
 		k.shell.await("kubectl get endpoints " + service + " -o json | grep -F '\"" + h.IP + "\"'")
 	}
@@ -208,17 +210,17 @@ func (k *kubelet) newVolume(v podVolume, group uint32) string {
 	dir := k.t.TempDir()
 	switch {
 	case v.PersistentVolumeClaim != nil:
-		outputIn(k.t, dir, "mkdir -m 700 lost+found")
+		harness.OutputIn(k.t, dir, "mkdir -m 700 lost+found")
 	case v.Secret != nil:
 		var secret struct{ Data map[string][]byte }
 		parseJSON(k.t, k.shell.output(`kubectl get secret "$1" -o json`, v.Secret.SecretName), &secret)
-		outputIn(k.t, dir, "mkdir -m 755 ..data")
+		harness.OutputIn(k.t, dir, "mkdir -m 755 ..data")
 		for name, data := range secret.Data {
-			writeText(k.t, filepath.Join(dir, "..data", name), string(data))
-			outputIn(k.t, dir, `chmod "$1" "..data/$2"; ln -s "..data/$2" .`, fmt.Sprintf("%o", v.Secret.DefaultMode|0o440), name)
+			harness.WriteText(k.t, filepath.Join(dir, "..data", name), string(data))
+			harness.OutputIn(k.t, dir, `chmod "$1" "..data/$2"; ln -s "..data/$2" .`, fmt.Sprintf("%o", v.Secret.DefaultMode|0o440), name)
 		}
 	}
-	outputIn(k.t, dir, `chgrp -R "$1" .; chmod 2775 .`, fmt.Sprint(group))
+	harness.OutputIn(k.t, dir, `chgrp -R "$1" .; chmod 2775 .`, fmt.Sprint(group))
 	return dir
 }
 
@@ -230,12 +232,12 @@ func (k *kubelet) probe(p *pod, c *container) {
 		ports[port.Name] = port.ContainerPort
 	}
 	transport := &http.Transport{DialContext: k.shell.host.Dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
-	client := &http.Client{Transport: transport, Timeout: upTimeout}
+	client := &http.Client{Transport: transport, Timeout: harness.UpTimeout}
 	for _, get := range []struct{ Scheme, Port, Path string }{spec.StartupProbe.HTTPGet, spec.LivenessProbe.HTTPGet, spec.ReadinessProbe.HTTPGet} {
 		url := fmt.Sprintf("%s://%s:%d%s", get.Scheme, c.host.IP, ports[get.Port], get.Path)
-		poll(k.t, upTimeout, url, func() string {
-			if !c.running() {
-				k.t.Fatalf("%s has exited", c.name)
+		harness.Poll(k.t, harness.UpTimeout, url, func() string {
+			if !c.Running() {
+				k.t.Fatalf("%s has exited", c.Name)
 			}
 			res, err := client.Get(url)
 			if err != nil {

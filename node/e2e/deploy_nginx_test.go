@@ -23,6 +23,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/node/keys/keystest"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -45,51 +46,51 @@ func onLoopback(template x509.Certificate) x509.Certificate {
 
 // startKeyedPair starts nodes a and b on loopback, and waits until they are in sync. trust is the directory
 // with the ca.crt that verifies them.
-func startKeyedPair(t *testing.T, keys, trust string, flags func(label string) []string) []*node {
+func startKeyedPair(t *testing.T, keys, trust string, flags func(label string) []string) []*harness.Node {
 	gossip := []string{jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)}
-	var nodes []*node
+	var nodes []*harness.Node
 	for i, label := range []string{"a", "b"} {
 		addr := jobstest.ReserveAddr(t)
-		argv := []string{binary, "node", "--keys", filepath.Join(keys, label), "--listen", addr,
+		argv := []string{harness.Binary, "node", "--keys", filepath.Join(keys, label), "--listen", addr,
 			"--gossip", gossip[i], "--join", gossip[1-i], "--data-dir", t.TempDir(), "--workers", "1"}
-		nodes = append(nodes, &node{process: launch(t, "node "+label, append(argv, flags(label)...)...), addr: addr, http: secure(t, trust)})
+		nodes = append(nodes, &harness.Node{Process: harness.Launch(t, "node "+label, append(argv, flags(label)...)...), Addr: addr, HTTP: harness.TLSClient(t, trust)})
 	}
 	for _, n := range nodes {
-		poll(t, syncTimeout, n.name+" is in sync", func() string { return notReady(n) })
+		harness.Poll(t, harness.SyncTimeout, n.Name+" is in sync", func() string { return notReady(n) })
 	}
 	return nodes
 }
 
 // useClients runs a job through the command line, its worker, and the Python and JavaScript clients.
 func useClients(t *testing.T, env ...string) {
-	need(t, false, "python3", "node")
+	harness.Need(t, false, "python3", "node")
 	dir := t.TempDir()
-	begin := func(argv ...string) *process {
-		return launchBy(t, func(cmd *exec.Cmd) error {
+	begin := func(argv ...string) *harness.Process {
+		return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 			cmd.Dir = dir
-			cmd.Env = append(append(cmd.Env, env...), "PYTHONPATH="+repoPath(t, "web/clients"), "XDG_STATE_HOME="+dir, "XDG_CACHE_HOME="+dir)
-			return startHere(cmd)
+			cmd.Env = append(append(cmd.Env, env...), "PYTHONPATH="+harness.RepoPath("web/clients"), "XDG_STATE_HOME="+dir, "XDG_CACHE_HOME="+dir)
+			return harness.StartHere(cmd)
 		}, argv[0], argv...)
 	}
-	worker := begin(binary, "worker", "--kind", "upper=tr a-z A-Z", "--cores", "1")
+	worker := begin(harness.Binary, "worker", "--kind", "upper=tr a-z A-Z", "--cores", "1")
 	large := strings.Repeat("large\n", 400_000)
-	writeText(t, filepath.Join(dir, "input"), large)
-	for _, p := range []*process{
-		begin(binary, "enqueue", "--kind", "upper", "--wait", "input"),
+	harness.WriteText(t, filepath.Join(dir, "input"), large)
+	for _, p := range []*harness.Process{
+		begin(harness.Binary, "enqueue", "--kind", "upper", "--wait", "input"),
 		begin("python3", "-B", "-c", `import workmanager
 queue = workmanager.Client()
 print(queue.output(queue.submit("upper", open("input").read()), timeout=120).decode(), end="")`),
-		begin("node", "--input-type=module", "-e", `import { Client } from `+quoted(repoPath(t, "web/clients/workmanager.mjs"))+`;
+		begin("node", "--input-type=module", "-e", `import { Client } from `+quoted(harness.RepoPath("web/clients/workmanager.mjs"))+`;
 import { readFileSync } from "node:fs";
 const queue = new Client();
 process.stdout.write(await queue.output(await queue.submit("upper", readFileSync("input")), { timeout: 120 }));`),
 	} {
-		if code := p.wait(3 * time.Minute); code != 0 || p.out.String() != strings.ToUpper(large) {
-			t.Errorf("%s: exit code %d, output %q", p.name, code, tail(p.out.String(), 100))
+		if code := p.Wait(3 * time.Minute); code != 0 || p.Out.String() != strings.ToUpper(large) {
+			t.Errorf("%s: exit code %d, output %q", p.Name, code, harness.Tail(p.Out.String(), 100))
 		}
 	}
-	worker.signal(syscall.SIGTERM)
-	worker.wait(downTimeout)
+	worker.Signal(syscall.SIGTERM)
+	worker.Wait(harness.DownTimeout)
 }
 
 // Both nodes have chains from one authority of the user, and an API certificate from another.
@@ -99,7 +100,7 @@ func TestDeploy_apiCertificate(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	keys, pairDir, apiDir := filepath.Join(t.TempDir(), "keys"), t.TempDir(), t.TempDir()
-	token := initKeys(t, keys).Tokens["client"]
+	token := harness.InitKeys(t, keys).Tokens["client"]
 	pairCA, apiCA := companyCA(t, pairDir), companyCA(t, apiDir)
 	cert, key := filepath.Join(apiDir, "fullchain.pem"), filepath.Join(apiDir, "privkey.pem")
 	template := onLoopback(keystest.Server("localhost")) // the one name that resolves everywhere
@@ -110,7 +111,7 @@ func TestDeploy_apiCertificate(t *testing.T) {
 		return []string{"--tls-cert", own + ".crt", "--tls-key", own + ".key", "--tls-ca", filepath.Join(pairDir, "ca.crt"), "--api-cert", cert, "--api-key", key}
 	})
 	a := nodes[0]
-	url, root := "https://"+strings.Replace(a.addr, "127.0.0.1", "localhost", 1), filepath.Join(apiDir, "ca.crt")
+	url, root := "https://"+strings.Replace(a.Addr, "127.0.0.1", "localhost", 1), filepath.Join(apiDir, "ca.crt")
 	env := []string{"WORKMANAGER_TOKEN=" + token, "WORKMANAGER_NODE=" + url}
 	t.Run("system_roots", func(t *testing.T) { useClients(t, append(env, "SSL_CERT_FILE="+root, "NODE_EXTRA_CA_CERTS="+root)...) })
 	t.Run("company_root", func(t *testing.T) { useClients(t, append(env, "WORKMANAGER_CA="+root)...) })
@@ -118,71 +119,71 @@ func TestDeploy_apiCertificate(t *testing.T) {
 	template.NotAfter = time.Now().Add(10*24*time.Hour + time.Hour)
 	renewed := keystest.Issue(t, apiCA, template, nil)
 	renewed.Write(t, cert, key)
-	poll(t, upTimeout, "the node loads the new certificate", func() string {
-		r, err := a.tlsAsk("GET", "/metrics", "", token)
-		if !bytes.Contains(r.body, fmt.Appendf(nil, `{certificate="api"} %v`, float64(renewed.NotAfter.Unix()))) {
+	harness.Poll(t, harness.UpTimeout, "the node loads the new certificate", func() string {
+		r, err := a.AskTLS("GET", "/metrics", "", token)
+		if !bytes.Contains(r.Body, fmt.Appendf(nil, `{certificate="api"} %v`, float64(renewed.NotAfter.Unix()))) {
 			return fmt.Sprint(r, err)
 		}
 		return ""
 	})
-	if p := command(t, "status", "-o", "table", "--node", url, "--ca", root, "--token", token); !strings.Contains(p.out.String(), "The API certificate of a expires in 10 days") {
-		t.Errorf("status: %s%s", p.out.String(), p.log.String())
+	if p := harness.Command(t, "status", "-o", "table", "--node", url, "--ca", root, "--token", token); !strings.Contains(p.Out.String(), "The API certificate of a expires in 10 days") {
+		t.Errorf("status: %s%s", p.Out.String(), p.Log.String())
 	}
 }
 
 // proxiedPair is a pair behind nginx, as the manual sets it up.
 type proxiedPair struct {
-	nodes  []*node
-	front  *node  // nginx; its client connects from 127.0.0.7
-	base   string // the URL, with the prefix
-	root   string // the file with the root of nginx's certificate
+	nodes  []*harness.Node
+	front  *harness.Node // nginx; its client connects from 127.0.0.7
+	base   string        // the URL, with the prefix
+	root   string        // the file with the root of nginx's certificate
 	tokens map[string]string
 }
 
 func startProxiedPair(t *testing.T) *proxiedPair {
-	need(t, false, "nginx")
+	harness.Need(t, false, "nginx")
 	keys, dir, company := filepath.Join(t.TempDir(), "keys"), t.TempDir(), t.TempDir()
-	p := &proxiedPair{tokens: initKeys(t, keys).Tokens, root: filepath.Join(company, "ca.crt")}
+	p := &proxiedPair{tokens: harness.InitKeys(t, keys).Tokens, root: filepath.Join(company, "ca.crt")}
 	p.nodes = startKeyedPair(t, keys, keys, func(string) []string {
 		return []string{"--trusted-proxies", "127.0.0.1", "--max-input-bytes", "20MiB"}
 	})
 	keystest.Issue(t, companyCA(t, company), onLoopback(keystest.Server("queue.example.com")), nil).
 		Write(t, filepath.Join(keys, "fullchain.pem"), filepath.Join(keys, "privkey.pem"))
 
-	_, config, _ := strings.Cut(pageText(t, "../../web/docs/pair.md"), "```nginx\n")
+	_, config, _ := strings.Cut(harness.ReadText(t, "../../web/docs/pair.md"), "```nginx\n")
 	config, _, _ = strings.Cut(config, "```")
 	addr := jobstest.ReserveAddr(t)
-	config = strings.NewReplacer("443", addr, "10.0.0.1:5000", p.nodes[0].addr, "10.0.0.2:5000", p.nodes[1].addr, "/etc/nginx/workmanager", keys).Replace(config)
-	writeText(t, filepath.Join(dir, "nginx.conf"), `daemon off; master_process off; pid pid; error_log stderr;
+	config = strings.NewReplacer("443", addr, "10.0.0.1:5000", p.nodes[0].Addr, "10.0.0.2:5000", p.nodes[1].Addr, "/etc/nginx/workmanager", keys).Replace(config)
+	harness.WriteText(t, filepath.Join(dir, "nginx.conf"), `daemon off; master_process off; pid pid; error_log stderr;
 events {}
 http {
 	access_log off; gzip on;
 	client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
 `+config+"}")
 	transport := &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: secureConfig(t, company).RootCAs, ServerName: "queue.example.com"},
+		TLSClientConfig: &tls.Config{RootCAs: harness.TLSConfig(t, company).RootCAs, ServerName: "queue.example.com"},
 		DialContext:     (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IP{127, 0, 0, 7}}}).DialContext,
 	}
 	t.Cleanup(transport.CloseIdleConnections)
 	p.base = "https://" + addr + "/queue"
-	p.front = &node{
-		process: launch(t, "nginx", "nginx", "-e", "stderr", "-p", dir, "-c", "nginx.conf"),
-		addr:    addr, http: &http.Client{Transport: transport, Timeout: 3 * time.Minute},
+	p.front = &harness.Node{
+		Process: harness.Launch(t, "nginx", "nginx", "-e", "stderr", "-p", dir, "-c", "nginx.conf"),
+		Addr:    addr, HTTP: &http.Client{Transport: transport, Timeout: 3 * time.Minute},
 	}
-	poll(t, upTimeout, "nginx forwards", func() string { return p.front.answers("", "GET", "/queue/readyz", 200) })
+	harness.Poll(t, harness.UpTimeout, "nginx forwards", func() string { return p.front.Answers("", "GET", "/queue/readyz", 200) })
 	return p
 }
 
 // send makes a request through nginx, as the operator.
-func (p *proxiedPair) send(method, path string, body io.Reader, headers ...string) (reply, error) {
+func (p *proxiedPair) send(method, path string, body io.Reader, headers ...string) (harness.Reply, error) {
 	headers = append([]string{"Authorization", "Bearer " + p.tokens["operator"], "Content-Type", "application/octet-stream"}, headers...)
-	return p.front.askAt(p.base+path, method, body, headers...)
+	return p.front.AskAt(p.base+path, method, body, headers...)
 }
 
-func (p *proxiedPair) must(t *testing.T, status int, method, path string, body io.Reader, headers ...string) reply {
+func (p *proxiedPair) must(t *testing.T, status int, method, path string, body io.Reader, headers ...string) harness.Reply {
 	t.Helper()
 	r, err := p.send(method, path, body, headers...)
-	if err != nil || r.status != status {
+	if err != nil || r.Status != status {
 		t.Fatalf("%s %s: %v, %v; want %d", method, path, r, err, status)
 	}
 	return r
@@ -229,8 +230,8 @@ func TestDeploy_nginx(t *testing.T) {
 func (p *proxiedPair) testPrefix(t *testing.T) {
 	r := p.must(t, 201, "POST", "/v1/kinds/idle@1/jobs", strings.NewReader("x"))
 	var job api.Job
-	decode(t, r, &job)
-	if got := r.header.Get("Location"); got != "/queue/v1/jobs/"+job.ID {
+	harness.Decode(t, r, &job)
+	if got := r.Header.Get("Location"); got != "/queue/v1/jobs/"+job.ID {
 		t.Errorf("Location is %q", got)
 	}
 	for _, path := range []string{"", "/v1/status/", "/redoc", "/docs/pair", "/openapi.json", "/clients/workmanager.py"} {
@@ -239,7 +240,7 @@ func (p *proxiedPair) testPrefix(t *testing.T) {
 	// The caller's own key counts, and a unique job gets none.
 	first := p.must(t, 200, "PUT", "/enqueue?iterations=1", strings.NewReader("x"), "Idempotency-Key", "k")
 	again := p.must(t, 200, "PUT", "/enqueue?iterations=1", strings.NewReader("x"), "Idempotency-Key", "k")
-	if !bytes.Equal(first.body, again.body) {
+	if !bytes.Equal(first.Body, again.Body) {
 		t.Errorf("one key made two jobs: %v, %v", first, again)
 	}
 	p.serveEcho(t, "unique")
@@ -251,11 +252,11 @@ func (p *proxiedPair) testAddresses(t *testing.T) {
 	p.must(t, 401, "GET", "/v1/status", nil, "Authorization", "Bearer wm_unknown", "X-Forwarded-For", "192.0.2.1")
 	var logs []byte
 	for _, n := range p.nodes {
-		r, err := n.tlsAsk("GET", "/v1/audit", "", p.tokens["operator"])
+		r, err := n.AskTLS("GET", "/v1/audit", "", p.tokens["operator"])
 		if err != nil {
 			t.Fatal(err)
 		}
-		logs = append(logs, r.body...)
+		logs = append(logs, r.Body...)
 	}
 	if !bytes.Contains(logs, []byte(`"address":"127.0.0.7"`)) {
 		t.Errorf("the audit logs lack the caller's address: %s", logs)
@@ -273,7 +274,7 @@ func (p *proxiedPair) testWaiting(t *testing.T) {
 		t.Fatal(err)
 	}
 	req.Header.Set("Authorization", "Bearer "+p.tokens["operator"])
-	resp, err := p.front.http.Do(req)
+	resp, err := p.front.HTTP.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,8 +299,8 @@ func (p *proxiedPair) testLargeBodies(t *testing.T) {
 	p.serveEcho(t, "echo")
 	data := bytes.Repeat([]byte("0123456789abcdef"), 1<<20)
 	chunked := io.MultiReader(bytes.NewReader(data))
-	if r := p.must(t, 200, "PUT", "/v1/run/echo", chunked); !bytes.Equal(r.body, data) {
-		t.Errorf("the output has %d bytes, and differs from the input", len(r.body))
+	if r := p.must(t, 200, "PUT", "/v1/run/echo", chunked); !bytes.Equal(r.Body, data) {
+		t.Errorf("the output has %d bytes, and differs from the input", len(r.Body))
 	}
 	tooLarge := client.Task{Kind: "echo", Input: client.Bytes(bytes.Repeat(data, 2))}
 	if _, err := p.client(t).Submit(t.Context(), tooLarge); jobs.CodeOf(err) != jobs.CodeTooLarge || !strings.Contains(err.Error(), "--max-input-bytes") {
@@ -313,7 +314,7 @@ func (p *proxiedPair) testBatches(t *testing.T) {
 	data := strings.Repeat("x", 16<<10)
 	line := fmt.Sprintf(`{"data":%q,"iterations":1}`+"\n", data)
 	r := p.must(t, 200, "POST", "/v1/jobs/batch", strings.NewReader(strings.Repeat(line, count)), "Content-Type", api.MediaNDJSON)
-	if got := bytes.Count(r.body, []byte(`"id"`)); got != count {
+	if got := bytes.Count(r.Body, []byte(`"id"`)); got != count {
 		t.Errorf("%d of %d lines were accepted: %v", got, count, r)
 	}
 
@@ -352,7 +353,7 @@ func (p *proxiedPair) testDashboard(t *testing.T) {
 	b.leave(chromedp.SendKeys("#token", p.tokens["operator"]), chromedp.KeyEvent(kb.Enter))
 	b.until(20*time.Second, "#age-text", "live")
 	id := b.submit(inputFile(t, "nginx.bin", "nginx"), "2")
-	b.until(30*time.Second, row(id), "completed", chain("nginx", 2)[:20])
+	b.until(30*time.Second, row(id), "completed", harness.Chain("nginx", 2)[:20])
 	b.leave(chromedp.Click(`nav a[href="docs/index"]`))
 	b.says("article", "workmanager run")
 }
@@ -368,14 +369,14 @@ func (p *proxiedPair) testNodeFails(t *testing.T) {
 		}()
 	}
 	hasEachOnce := func() string {
-		r, err := p.nodes[1].tlsAsk("GET", "/v1/jobs?kind=once", "", p.tokens["operator"])
-		if got := bytes.Count(r.body, []byte(`"id"`)); got != count {
+		r, err := p.nodes[1].AskTLS("GET", "/v1/jobs?kind=once", "", p.tokens["operator"])
+		if got := bytes.Count(r.Body, []byte(`"id"`)); got != count {
 			return fmt.Sprintf("b has %d jobs, want %d: %v", got, count, err)
 		}
 		return ""
 	}
-	poll(t, syncTimeout, "b has the jobs", hasEachOnce)
-	p.nodes[0].kill()
+	harness.Poll(t, harness.SyncTimeout, "b has the jobs", hasEachOnce)
+	p.nodes[0].Kill()
 	p.serveEcho(t, "once")
 	for range count {
 		if got := <-replies; !strings.HasPrefix(got, "200 input") {

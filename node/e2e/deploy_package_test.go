@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"debug/elf"
 	"os"
 	"os/exec"
@@ -9,26 +8,11 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
-
-// outputIn runs a shell script in dir, which must succeed, and returns its output.
-func outputIn(t *testing.T, dir, script string, args ...string) string {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
-	defer cancel()
-	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, "sh", append([]string{"-euc", script, "sh"}, args...)...)
-	cmd.Dir, cmd.Env, cmd.Stderr, cmd.WaitDelay = dir, environment(), &stderr, time.Minute
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s\n%s", script, err, out, &stderr)
-	}
-	return strings.TrimSpace(string(out))
-}
 
 // TestDeploy_package installs and uses the output of scripts/package inside a directory.
 //
@@ -36,7 +20,7 @@ func outputIn(t *testing.T, dir, script string, args ...string) string {
 func TestDeploy_package(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "dpkg-deb", "git", "sha256sum")
+	harness.Need(t, false, "dpkg-deb", "git", "sha256sum")
 	if _, err := os.Stat("../../.git"); err != nil {
 		t.Skipf("needs a git checkout: %v", err)
 	}
@@ -47,25 +31,25 @@ func TestDeploy_package(t *testing.T) {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	prints := func(t *testing.T, script string, wants ...string) {
 		t.Helper()
-		got := outputIn(t, dir, script)
+		got := harness.OutputIn(t, dir, script)
 		for _, want := range wants {
 			if !strings.Contains(got, want) {
-				t.Errorf("%s printed %q, want %q in it", script, tail(got, 2000), want)
+				t.Errorf("%s printed %q, want %q in it", script, harness.Tail(got, 2000), want)
 			}
 		}
 	}
-	outputIn(t, "../..", `GOFLAGS="$(go env GOFLAGS) -trimpath=false" scripts/package --out "$1/dist" "$2"`, dir, "linux/"+runtime.GOARCH)
-	outputIn(t, dir, `chmod 755 .; dpkg-deb -x dist/*.deb deb; mkdir tar; tar -xzf dist/*.tar.gz -C tar --strip-components=1`)
+	harness.OutputIn(t, "../..", `GOFLAGS="$(go env GOFLAGS) -trimpath=false" scripts/package --out "$1/dist" "$2"`, dir, "linux/"+runtime.GOARCH)
+	harness.OutputIn(t, dir, `chmod 755 .; dpkg-deb -x dist/*.deb deb; mkdir tar; tar -xzf dist/*.tar.gz -C tar --strip-components=1`)
 
 	t.Run("one_version_in_all", func(t *testing.T) {
-		version := strings.TrimPrefix(outputIn(t, dir, `PATH= deb/usr/bin/workmanager --version`), "workmanager version ")
-		if want := outputIn(t, "../..", `git describe --tags --exact-match --match 'v[0-9]*' || git rev-parse --short=12 HEAD`); !strings.Contains(version, want) {
+		version := strings.TrimPrefix(harness.OutputIn(t, dir, `PATH= deb/usr/bin/workmanager --version`), "workmanager version ")
+		if want := harness.OutputIn(t, "../..", `git describe --tags --exact-match --match 'v[0-9]*' || git rev-parse --short=12 HEAD`); !strings.Contains(version, want) {
 			t.Errorf("version %q, want %q in it", version, want)
 		}
 		name := "workmanager-" + version + "-linux-" + runtime.GOARCH
 		debian := strings.ReplaceAll(strings.Replace(version[1:], "-", "~", 1), "-", ".")
 		prints(t, "cd dist; LC_ALL=C sha256sum -c workmanager-"+version+".sha256", name+": OK", name+".tar.gz: OK", "_"+runtime.GOARCH+".deb: OK")
-		if names := outputIn(t, dir, "ls dist"); strings.Contains(names, "~") {
+		if names := harness.OutputIn(t, dir, "ls dist"); strings.Contains(names, "~") {
 			t.Errorf("GitHub renames an asset with '~', which the checksums then miss:\n%s", names)
 		}
 		if _, err := exec.LookPath("buildah"); err == nil && os.Geteuid() == 0 {
@@ -73,12 +57,12 @@ func TestDeploy_package(t *testing.T) {
 		}
 		prints(t, `dpkg-deb -f dist/*.deb Version`, debian)
 		prints(t, `tar/bin/workmanager version`, version, ", release "+client.Version)
-		isTagged := outputIn(t, "../..", `git tag --points-at HEAD 'v[0-9]*'`) != ""
+		isTagged := harness.OutputIn(t, "../..", `git tag --points-at HEAD 'v[0-9]*'`) != ""
 		if _, err := exec.LookPath("npm"); err == nil && !isTagged {
 			prints(t, "ls dist", "workmanager-"+client.Version+".tgz")
 		}
 		prints(t, `zcat deb/usr/share/man/man1/workmanager.1.gz`, version, ".SS workmanager job wait", `\-\-lines`)
-		if got := outputIn(t, "../..", `go run . help`); !strings.Contains(got, version) {
+		if got := harness.OutputIn(t, "../..", `go run . help`); !strings.Contains(got, version) {
 			t.Errorf("go run . help printed %q, want %q in it", got, version)
 		}
 	})
@@ -97,14 +81,14 @@ func TestDeploy_package(t *testing.T) {
 			prints(t, "cat "+root+"/lib/systemd/system/*", start+"node", start+"backup", "OnCalendar=daily")
 			prints(t, "cd "+root+"/share; cat bash-completion/*/workmanager zsh/*/_workmanager fish/*/workmanager.fish doc/workmanager/install.md",
 				"\n_workmanager() {", "#compdef workmanager", "complete -c workmanager", "# Install")
-			outputIn(t, "../..", `cmp web/alerts.yml "$1/share/workmanager/alerts.yml"`, filepath.Join(dir, root))
+			harness.OutputIn(t, "../..", `cmp web/alerts.yml "$1/share/workmanager/alerts.yml"`, filepath.Join(dir, root))
 		}
 	})
 
 	t.Run("any_user_runs_a_command_over_files", func(t *testing.T) {
 		user := ""
 		if os.Geteuid() == 0 {
-			need(t, true, "setpriv")
+			harness.Need(t, true, "setpriv")
 			user = "setpriv --reuid 65534 --regid 65534 --clear-groups"
 		}
 		prints(t, `umask 022; mkdir -m 777 home; cd home; echo one >a; echo two >b; `+user+
@@ -112,22 +96,22 @@ func TestDeploy_package(t *testing.T) {
 	})
 
 	t.Run("install_upgrade_purge", func(t *testing.T) {
-		need(t, true, "dpkg", "systemd-sysusers", "systemd-tmpfiles", "deb-systemd-helper")
+		harness.Need(t, true, "dpkg", "systemd-sysusers", "systemd-tmpfiles", "deb-systemd-helper")
 		const dpkg = `dpkg --root="$PWD/root" --log=dpkg.log --force-script-chrootless --force-depends `
 		prints(t, `mkdir -p root/var/lib/dpkg; `+dpkg+`-i dist/*.deb; find root/etc/systemd -type l`,
 			"multi-user.target.wants/workmanager.service", "timers.target.wants/workmanager-backup.timer")
-		owner := outputIn(t, dir, `grep ^workmanager: root/etc/passwd | cut -d: -f3`) + " 700"
+		owner := harness.OutputIn(t, dir, `grep ^workmanager: root/etc/passwd | cut -d: -f3`) + " 700"
 		prints(t, `stat -c '%u %a' root/var/lib/workmanager root/var/backups/workmanager`, owner+"\n"+owner)
 
 		const enabled = "root/etc/systemd/system/multi-user.target.wants/workmanager.service"
-		outputIn(t, dir, `echo WORKMANAGER_NAME=mine >>root/etc/workmanager/node.env; echo my jobs >root/var/lib/workmanager/data; rm `+enabled)
+		harness.OutputIn(t, dir, `echo WORKMANAGER_NAME=mine >>root/etc/workmanager/node.env; echo my jobs >root/var/lib/workmanager/data; rm `+enabled)
 		// The AppArmor profile is installed only where AppArmor can parse it.
 		const profile = "root/etc/apparmor.d/workmanager"
-		outputIn(t, dir, `test ! -L `+profile+`; mkdir -p root/etc/apparmor.d/abi; touch root/etc/apparmor.d/abi/4.0`)
+		harness.OutputIn(t, dir, `test ! -L `+profile+`; mkdir -p root/etc/apparmor.d/abi; touch root/etc/apparmor.d/abi/4.0`)
 		prints(t, dpkg+`-i dist/*.deb; test ! -L `+enabled+`; cat root/etc/workmanager/node.env`, "WORKMANAGER_NAME=mine")
 		prints(t, `cat "root$(readlink `+profile+`)"`, "profile workmanager /usr/{,local/}bin/workmanager", "userns,")
 		prints(t, dpkg+`--purge workmanager; cat root/var/lib/workmanager/data`, "my jobs")
-		if left := outputIn(t, dir, `find root -path root/var -prune -o -name 'workmanager*' -print`); left != "" {
+		if left := harness.OutputIn(t, dir, `find root -path root/var -prune -o -name 'workmanager*' -print`); left != "" {
 			t.Errorf("the purge left %s", left)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestDeploy_nodeUnitSandboxesItsWorkers boots systemd in unprivileged namespaces and runs a registered
@@ -20,7 +21,7 @@ import (
 func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "gcc")
+	harness.Need(t, true, "gcc")
 	bootSystemd(t, "boot.sh", "RESULT operator /job nobody no-keys\nBACKUP recorded\n",
 		"../../scripts/workmanager.service", "../../scripts/deploy/workmanager-backup.service")
 }
@@ -30,7 +31,7 @@ func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
 func TestDeploy_instanceUnitLetsHandlersWork(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "/usr/bin/python3")
+	harness.Need(t, true, "/usr/bin/python3")
 	bootSystemd(t, "instance.sh", "RESULT workmanager-worker eu-central-1 eu-central-1 E: no such package\n", "../../ec2/awscloud/testdata/userdata-handlers.sh")
 }
 
@@ -38,7 +39,7 @@ func TestDeploy_instanceUnitLetsHandlersWork(t *testing.T) {
 // copies of files, and checks that the script's log contains want.
 func bootSystemd(t *testing.T, script, want string, files ...string) {
 	t.Helper()
-	need(t, true, "/lib/systemd/systemd")
+	harness.Need(t, true, "/lib/systemd/systemd")
 	const root = 1 << 20 // the host's ID for root in the namespace
 
 	// The namespace's root cannot enter a t.TempDir.
@@ -47,10 +48,10 @@ func bootSystemd(t *testing.T, script, want string, files ...string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	outputIn(t, ".", `cp testdata/unit/* "$@"`, append(files, dir)...)
-	outputIn(t, ".", `cp "$2" "$1/workmanager"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, binary)
+	harness.OutputIn(t, ".", `cp testdata/unit/* "$@"`, append(files, dir)...)
+	harness.OutputIn(t, ".", `cp "$2" "$1/workmanager"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, harness.Binary)
 
-	parent := outputIn(t, ".", `echo "$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)"`)
+	parent := harness.OutputIn(t, ".", `echo "$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)"`)
 	if _, err := os.Stat(filepath.Join(parent, "cgroup.controllers")); err != nil {
 		t.Skipf("unsupported: needs cgroup2: %v", err)
 	}
@@ -58,8 +59,8 @@ func bootSystemd(t *testing.T, script, want string, files ...string) {
 	if err != nil {
 		t.Skipf("unsupported: needs a cgroup: %v", err)
 	}
-	defer outputIn(t, ".", `find "$1" -depth -type d -exec rmdir {} +`, group)
-	outputIn(t, ".", `chmod 755 "$1"; chown -R 1048576:1048576 "$1"`, group)
+	defer harness.OutputIn(t, ".", `find "$1" -depth -type d -exec rmdir {} +`, group)
+	harness.OutputIn(t, ".", `chmod 755 "$1"; chown -R 1048576:1048576 "$1"`, group)
 	fd, err := os.Open(group)
 	if err != nil {
 		t.Fatal(err)

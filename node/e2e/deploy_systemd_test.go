@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestDeploy_systemd is what systemd hears of a node: READY when it serves, then that it
@@ -29,7 +30,7 @@ func TestDeploy_systemd(t *testing.T) {
 	next := func() string {
 		t.Helper()
 		b := make([]byte, 4096)
-		if err := l.SetReadDeadline(time.Now().Add(upTimeout)); err != nil {
+		if err := l.SetReadDeadline(time.Now().Add(harness.UpTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		n, err := l.Read(b)
@@ -38,20 +39,20 @@ func TestDeploy_systemd(t *testing.T) {
 		}
 		return string(b[:n])
 	}
-	n := start(t, filepath.Join(dir, "data"), []string{"env", "NOTIFY_SOCKET=" + sock, "WATCHDOG_USEC=600000"})
+	n := harness.StartNode(t, filepath.Join(dir, "data"), []string{"env", "NOTIFY_SOCKET=" + sock, "WATCHDOG_USEC=600000"})
 	first := next()
 	for _, want := range []string{"READY=1", "WATCHDOG=1", "STATUS="} {
 		if !strings.Contains("\n"+first, "\n"+want) {
 			t.Errorf("first %q, want %s in it", first, want)
 		}
 	}
-	n.signal(syscall.SIGHUP) // systemctl reload
+	n.Signal(syscall.SIGHUP) // systemctl reload
 	for range 3 {
 		if got := next(); !strings.Contains(got, "WATCHDOG=1") || strings.Contains(got, "READY") {
 			t.Errorf("then %q, want that it works", got)
 		}
 	}
-	n.stop()
+	n.Stop()
 	for got := next(); ; got = next() {
 		if strings.HasPrefix(got, "STOPPING=1") {
 			break
@@ -66,7 +67,7 @@ func TestDeploy_systemd(t *testing.T) {
 func TestDeploy_nodeUnit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "systemd-analyze")
+	harness.Need(t, false, "systemd-analyze")
 	for _, name := range []string{"../../scripts/workmanager.service", "../../scripts/deploy/workmanager-backup.service"} {
 		b, err := os.ReadFile(name)
 		if err != nil {
@@ -79,7 +80,7 @@ func TestDeploy_nodeUnit(t *testing.T) {
 			}
 		}
 		unit := filepath.Join(t.TempDir(), filepath.Base(name))
-		text = strings.ReplaceAll(text, "/usr/local/bin/workmanager", binary)
+		text = strings.ReplaceAll(text, "/usr/local/bin/workmanager", harness.Binary)
 		if err := os.WriteFile(unit, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

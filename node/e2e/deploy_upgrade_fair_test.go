@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // releaseWithoutFairKinds is the last release with schema 10.
@@ -19,29 +20,29 @@ func TestUpgrade_rollbackKeepsTheJobsAndTheSettingOfAFairKind(t *testing.T) {
 	t.Parallel()
 	released := buildCommit(t, releaseWithoutFairKinds)
 	p := newPair(t, "--workers", "0")
-	p.a.putJSON("/v1/kinds/export/limit", `{"fair": true}`)
+	p.a.PutJSON("/v1/kinds/export/limit", `{"fair": true}`)
 	for _, input := range []string{"flood 1", "flood 2", "flood 3", "flood 4", "flood 5", "flood 6", "small 1"} {
 		label, _, _ := strings.Cut(input, " ")
-		p.a.submitWith("export", "label="+label, input)
+		p.a.SubmitWith("export", "label="+label, input)
 	}
 	run := func(n *pairNode, inputs ...string) {
 		t.Helper()
 		for _, want := range inputs {
-			lease, r := n.take("export", "lease=10m")
-			if string(r.body) != want {
+			lease, r := n.Take("export", "lease=10m")
+			if string(r.Body) != want {
 				t.Fatalf("node %s leased %v, want %q", n.label, r, want)
 			}
-			n.must(http.StatusOK, "PUT", lease, nil)
+			n.Must(http.StatusOK, "PUT", lease, nil)
 		}
 	}
 
 	for _, n := range p.nodes() {
 		p.awaitRedundant()
-		n.stop()
+		n.Stop()
 		n.binary = released
-		old := launch(t, "the release", n.argv()...)
-		if code := old.wait(downTimeout); code == 0 || !strings.Contains(old.log.String(), "this release knows up to 10") {
-			t.Fatalf("the release on the new database: exit code %d, %s", code, old.log.String())
+		old := harness.Launch(t, "the release", n.argv()...)
+		if code := old.Wait(harness.DownTimeout); code == 0 || !strings.Contains(old.Log.String(), "this release knows up to 10") {
+			t.Fatalf("the release on the new database: exit code %d, %s", code, old.Log.String())
 		}
 		n.wipe()
 		n.up()
@@ -50,9 +51,9 @@ func TestUpgrade_rollbackKeepsTheJobsAndTheSettingOfAFairKind(t *testing.T) {
 	run(p.a, "flood 1", "flood 2")
 
 	p.b.upgrade()
-	small := p.b.submitWith("export", "label=small", "small 2")
-	poll(t, syncTimeout, "node b has sorted the kind", func() string {
-		if r := p.b.must(http.StatusOK, "GET", "/v1/jobs/"+small+"/explain", nil); !strings.Contains(string(r.body), "take turns") {
+	small := p.b.SubmitWith("export", "label=small", "small 2")
+	harness.Poll(t, harness.SyncTimeout, "node b has sorted the kind", func() string {
+		if r := p.b.Must(http.StatusOK, "GET", "/v1/jobs/"+small+"/explain", nil); !strings.Contains(string(r.Body), "take turns") {
 			return r.String()
 		}
 		return ""

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // releaseWithoutGroups is the last release without groups and cron schedules.
@@ -37,39 +38,39 @@ func TestUpgrade_groupsAndSchedulesWaitForBothNodes(t *testing.T) {
 	p.a.upgrade()
 	checkJobsRunAtEitherNode(t, p)
 	for _, r := range schema9Requests {
-		got := p.a.must(http.StatusServiceUnavailable, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
-		if !strings.Contains(problem(t, got).Detail, "lacks groups and cron schedules: upgrade the peer") {
+		got := p.a.Must(http.StatusServiceUnavailable, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
+		if !strings.Contains(harness.Problem(t, got).Detail, "lacks groups and cron schedules: upgrade the peer") {
 			t.Errorf("%s %s: %v, want advice to upgrade", r.method, r.path, got)
 		}
 	}
-	p.b.must(http.StatusUnprocessableEntity, "POST", "/v1/kinds/idle/jobs?group=g", strings.NewReader("{}"))
+	p.b.Must(http.StatusUnprocessableEntity, "POST", "/v1/kinds/idle/jobs?group=g", strings.NewReader("{}"))
 
 	p.b.upgrade()
 	for _, n := range p.nodes() {
 		for _, r := range schema9Requests {
-			n.must(r.status, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
+			n.Must(r.status, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
 		}
-		n.must(http.StatusCreated, "POST", "/v1/kinds/mail/jobs?group=acct-7", strings.NewReader("from "+n.label))
+		n.Must(http.StatusCreated, "POST", "/v1/kinds/mail/jobs?group=acct-7", strings.NewReader("from "+n.label))
 		p.awaitRedundant()
 	}
 	for _, n := range p.nodes() {
-		lease, got := n.other().take("mail", "")
-		if string(got.body) != "from "+n.label {
+		lease, got := n.other().Take("mail", "")
+		if string(got.Body) != "from "+n.label {
 			t.Fatalf("leased %v, want the job from node %s", got, n.label)
 		}
-		n.must(http.StatusNoContent, "POST", "/v1/work/mail", nil)
-		n.other().must(http.StatusOK, "PUT", lease, strings.NewReader("sent"))
+		n.Must(http.StatusNoContent, "POST", "/v1/work/mail", nil)
+		n.other().Must(http.StatusOK, "PUT", lease, strings.NewReader("sent"))
 	}
 
 	// Also after a restart, a node that has stored groups refuses the earlier release.
-	p.b.stop()
+	p.b.Stop()
 	p.b.wipe()
-	p.a.stop()
+	p.a.Stop()
 	p.a.up()
 	p.b.binary = released
 	p.b.up()
-	poll(t, syncTimeout, "node b logs the refusal", func() string {
-		if log := p.b.log.String(); !strings.Contains(log, "node a needs groups and cron schedules") {
+	harness.Poll(t, harness.SyncTimeout, "node b logs the refusal", func() string {
+		if log := p.b.Log.String(); !strings.Contains(log, "node a needs groups and cron schedules") {
 			return "its log is: " + log
 		}
 		return ""

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -21,19 +22,19 @@ func TestUpgrade_oldNodeKeepsAHandlerProgramAndNeverRunsIt(t *testing.T) {
 	released := buildCommit(t, releaseWithoutHandlers)
 	s := newSite(t)
 	restart := func(n *pairNode, binary string, flags ...string) {
-		n.stop()
+		n.Stop()
 		n.binary, n.flags = binary, flags
 		s.start(n)
 		s.awaitRedundant()
 	}
 	withHandlers := []string{"--fleet", "process", "--max-workers", "0", "--fleet-runs", "both"}
 	restart(s.a, "", withHandlers...)
-	s.b.dir = t.TempDir() // the release cannot open the newer schema
+	s.b.Dir = t.TempDir() // the release cannot open the newer schema
 	restart(s.b, released)
-	expect := func(n *pairNode, token, method, path, body string, status int) reply {
+	expect := func(n *pairNode, token, method, path, body string, status int) harness.Reply {
 		t.Helper()
-		r, err := n.askAt("https://"+n.addr+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", "application/json")
-		if err != nil || r.status != status {
+		r, err := n.AskAt("https://"+n.Addr+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", "application/json")
+		if err != nil || r.Status != status {
 			t.Fatalf("node %s, %s %s: %v %v, want %d", n.label, method, path, r, err, status)
 		}
 		return r
@@ -47,12 +48,12 @@ func TestUpgrade_oldNodeKeepsAHandlerProgramAndNeverRunsIt(t *testing.T) {
 	}
 
 	const registration = `{"command":["cat"],"serves":["thumb"],"as":"init"}`
-	add := launchBy(t, func(cmd *exec.Cmd) error {
+	add := harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 		cmd.Env = append(cmd.Env, "WORKMANAGER_TOKEN="+s.tokens["operator"], "WORKMANAGER_CA="+filepath.Join(s.keys, "ca.crt"))
 		return s.desk.Start(cmd)
-	}, "program add", binary, "program", "add", "--node", "https://"+s.b.addr, "--serves", "thumb", "--as", "init", "app", "cat")
-	if code := add.wait(upTimeout); code == 0 || !strings.Contains(add.log.String(), "upgrade") {
-		t.Errorf("program add at the old node: exit code %d, %s", code, add.log.String())
+	}, "program add", harness.Binary, "program", "add", "--node", "https://"+s.b.Addr, "--serves", "thumb", "--as", "init", "app", "cat")
+	if code := add.Wait(harness.UpTimeout); code == 0 || !strings.Contains(add.Log.String(), "upgrade") {
+		t.Errorf("program add at the old node: exit code %d, %s", code, add.Log.String())
 	}
 	expect(s.a, s.tokens["operator"], "PUT", "/v1/programs/app", registration, http.StatusOK)
 	s.awaitRedundant()
@@ -63,7 +64,7 @@ func TestUpgrade_oldNodeKeepsAHandlerProgramAndNeverRunsIt(t *testing.T) {
 	}
 	expect(s.b, s.tokens["client"], "POST", "/v1/jobs", `{"kind":"#app"}`, http.StatusUnprocessableEntity)
 	var worker api.EnrolResponse
-	decode(t, expect(s.b, s.tokens["worker"], "POST", "/worker/enrol", `{"name":"w"}`, http.StatusOK), &worker)
+	harness.Decode(t, expect(s.b, s.tokens["worker"], "POST", "/worker/enrol", `{"name":"w"}`, http.StatusOK), &worker)
 	for _, path := range []string{"/v1/work", "/v1/work/app", "/v1/work/app@1", "/v1/work/thumb?as=init"} {
 		expect(s.b, worker.Credential, "POST", path, "", http.StatusNoContent)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -14,22 +15,22 @@ const releaseWithoutHeaders = "ef5a8a64"
 
 // submitTraced submits a job with the header "trace", and checks the response's Workmanager-Headers-Stored.
 func (s *pairNode) submitTraced(kind, wantStored string) {
-	s.t.Helper()
-	r := s.must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?label=gold", strings.NewReader("in"), api.HeaderHeaders, "trace=7f3a")
-	if got := r.header.Get(api.HeaderHeadersStored); got != wantStored {
-		s.t.Fatalf("node %s: %s is %q, want %q", s.label, api.HeaderHeadersStored, got, wantStored)
+	s.T.Helper()
+	r := s.Must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?label=gold", strings.NewReader("in"), api.HeaderHeaders, "trace=7f3a")
+	if got := r.Header.Get(api.HeaderHeadersStored); got != wantStored {
+		s.T.Fatalf("node %s: %s is %q, want %q", s.label, api.HeaderHeadersStored, got, wantStored)
 	}
 	s.p.awaitRedundant()
 }
 
 // takeTraced leases a job from submitTraced, checks its header, and returns the lease's path.
-func (n *node) takeTraced(kind, wantTrace string) string {
-	n.t.Helper()
-	lease, r := n.take(kind, "lease=10m")
+func takeTraced(n *harness.Node, kind, wantTrace string) string {
+	n.T.Helper()
+	lease, r := n.Take(kind, "lease=10m")
 	var job api.LeasedJob
-	decode(n.t, n.must(http.StatusOK, "GET", lease, nil), &job)
-	if job.Headers["trace"] != wantTrace || r.header.Get(api.HeaderLabel) != "gold" {
-		n.t.Fatalf("node %s leased %s with the headers %v and the label %q, want the trace %q", n.addr, kind, job.Headers, r.header.Get(api.HeaderLabel), wantTrace)
+	harness.Decode(n.T, n.Must(http.StatusOK, "GET", lease, nil), &job)
+	if job.Headers["trace"] != wantTrace || r.Header.Get(api.HeaderLabel) != "gold" {
+		n.T.Fatalf("node %s leased %s with the headers %v and the label %q, want the trace %q", n.Addr, kind, job.Headers, r.Header.Get(api.HeaderLabel), wantTrace)
 	}
 	return lease
 }
@@ -46,7 +47,7 @@ func TestUpgrade_headersNeverCostAJobOrThePeer(t *testing.T) {
 	p.inStep()
 	finish := func(n *pairNode, kind, wantTrace string) {
 		t.Helper()
-		n.must(http.StatusOK, "PUT", n.takeTraced(kind, wantTrace), strings.NewReader("out"))
+		n.Must(http.StatusOK, "PUT", takeTraced(n.Node, kind, wantTrace), strings.NewReader("out"))
 	}
 
 	p.a.submitTraced("mixed", "false")
@@ -62,12 +63,12 @@ func TestUpgrade_headersNeverCostAJobOrThePeer(t *testing.T) {
 
 	// After a downgrade, the earlier release gets the stored jobs, and its rows do not erase their headers.
 	p.a.submitTraced("stored", "true")
-	p.b.stop()
+	p.b.Stop()
 	p.b.wipe()
 	p.b.binary = released
 	p.b.up()
 	p.awaitRedundant()
-	p.b.must(http.StatusOK, "DELETE", p.b.takeTraced("stored", "")+"?back=true", nil)
+	p.b.Must(http.StatusOK, "DELETE", takeTraced(p.b.Node, "stored", "")+"?back=true", nil)
 	p.awaitRedundant()
 	finish(p.a, "stored", "7f3a")
 	p.a.submitTraced("downgraded", "false")

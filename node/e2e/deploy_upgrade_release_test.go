@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -103,7 +104,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 
 // features lists, by name, what a pair stores and replicates. Each function leaves unfinished work at
 // node n, under a kind of its own, and returns the function that finishes and checks that work.
-type features map[string]func(p *releasePair, n *node, kind string) (finish func(*node))
+type features map[string]func(p *releasePair, n *harness.Node, kind string) (finish func(*harness.Node))
 
 // with returns the features of both lists.
 func (f features) with(more features) features {
@@ -154,8 +155,8 @@ func newReleasePair(t *testing.T, builds map[string]string, flags ...string) *re
 		c.builds = builds
 		c.flags = append([]string{"--workers", "0", "--compare-interval", "1s"}, flags...)
 	})
-	p.a = &pairNode{node: p.as("client", p.closed.a), label: "a", p: p.pair}
-	p.b = &pairNode{node: p.as("client", p.closed.b), label: "b", p: p.pair}
+	p.a = &pairNode{Node: p.as("client", p.closed.a), label: "a", p: p.pair}
+	p.b = &pairNode{Node: p.as("client", p.closed.b), label: "b", p: p.pair}
 	p.restarted = time.Now()
 	return p
 }
@@ -174,22 +175,22 @@ func (t tokenTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // as returns a node whose requests have the token of a role.
-func (p *releasePair) as(role string, n *node) *node {
-	c := secure(p.t, p.closed.keys)
+func (p *releasePair) as(role string, n *harness.Node) *harness.Node {
+	c := harness.TLSClient(p.t, p.closed.keys)
 	c.Transport = tokenTransport{c.Transport, p.closed.made.Tokens[role]}
-	return &node{process: n.process, dir: n.dir, addr: n.addr, http: c}
+	return &harness.Node{Process: n.Process, Dir: n.Dir, Addr: n.Addr, HTTP: c}
 }
 
 // upgrade restarts a node with the build under test.
-func (p *releasePair) upgrade(name string) { p.install(name, binary) }
+func (p *releasePair) upgrade(name string) { p.install(name, harness.Binary) }
 
 // install restarts a node with another program.
 func (p *releasePair) install(name, program string) {
 	n := map[string]*pairNode{"a": p.a, "b": p.b}[name]
 	p.checkReplicas()
-	n.stop()
+	n.Stop()
 	p.closed.builds[name] = program
-	n.node = p.as("client", p.closed.up(name))
+	n.Node = p.as("client", p.closed.up(name))
 	p.restarted = time.Now()
 	p.awaitRedundant()
 }
@@ -198,8 +199,8 @@ func (p *releasePair) install(name, program string) {
 func (p *releasePair) beginWork(stage string, all features) {
 	for _, n := range p.nodes() {
 		for name, begin := range all {
-			finish := begin(p, n.node, name+"-"+stage+"-at-"+n.label)
-			p.unfinished = append(p.unfinished, func() { finish(n.other().node) })
+			finish := begin(p, n.Node, name+"-"+stage+"-at-"+n.label)
+			p.unfinished = append(p.unfinished, func() { finish(n.other().Node) })
 		}
 	}
 	p.awaitRedundant()
@@ -218,8 +219,8 @@ func (p *releasePair) checkReplicas() {
 	p.equal()
 	since := time.Now()
 	for _, n := range p.nodes() {
-		poll(p.t, syncTimeout, "node "+n.label+" compares its rows without an alarm", func() string {
-			s := n.status()
+		harness.Poll(p.t, harness.SyncTimeout, "node "+n.label+" compares its rows without an alarm", func() string {
+			s := n.Status()
 			c := s.Peer.Compare
 			if c.At == nil || c.At.Before(since) || c.Error != "" || s.Alarms+c.Alarms > 0 {
 				return fmt.Sprintf("%d alarms, %+v", s.Alarms, c)
@@ -229,120 +230,106 @@ func (p *releasePair) checkReplicas() {
 	}
 }
 
-// submitWith submits a job with the options of a query, and returns its ID.
-func (n *node) submitWith(kind, query, input string) string {
-	n.t.Helper()
-	var job api.Job
-	decode(n.t, n.must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?"+query, strings.NewReader(input)), &job)
-	return job.ID
-}
-
-// putJSON stores a setting.
-func (n *node) putJSON(path, body string) {
-	n.t.Helper()
-	n.must(http.StatusOK, "PUT", path, strings.NewReader(body), "Content-Type", "application/json")
-}
-
 // checkNoneReady checks that neither node leases a job of a kind.
 func (p *releasePair) checkNoneReady(kind string) {
 	p.t.Helper()
 	for _, n := range p.nodes() {
-		n.must(http.StatusNoContent, "POST", "/v1/work/"+kind, nil)
+		n.Must(http.StatusNoContent, "POST", "/v1/work/"+kind, nil)
 	}
 }
 
 // runOnlyJob completes the one job of a kind that is ready, and checks its input and output.
-func (p *releasePair) runOnlyJob(n *node, kind, input string) {
+func (p *releasePair) runOnlyJob(n *harness.Node, kind, input string) {
 	p.t.Helper()
-	lease, r := n.take(kind, "lease=10m")
-	if string(r.body) != input {
-		p.t.Fatalf("%s: leased %v, want %q", kind, r, tail(input, 100))
+	lease, r := n.Take(kind, "lease=10m")
+	if string(r.Body) != input {
+		p.t.Fatalf("%s: leased %v, want %q", kind, r, harness.Tail(input, 100))
 	}
 	p.checkNoneReady(kind)
-	n.must(http.StatusOK, "PUT", lease, strings.NewReader(strings.ToUpper(input)))
-	p.checkOutput(r.header.Get(api.HeaderJob), strings.ToUpper(input))
+	n.Must(http.StatusOK, "PUT", lease, strings.NewReader(strings.ToUpper(input)))
+	p.checkOutput(r.Header.Get(api.HeaderJob), strings.ToUpper(input))
 }
 
 func (p *releasePair) checkOutput(id, want string) {
 	p.t.Helper()
 	for _, n := range p.nodes() {
-		n.awaitOutput(id, want)
+		n.AwaitOutput(id, want)
 	}
 }
 
-func (p *releasePair) beginHashJob(n *node, data string) func(*node) {
+func (p *releasePair) beginHashJob(n *harness.Node, data string) func(*harness.Node) {
 	const iterations = 100_000
-	id := n.enqueue(data, iterations)
-	return func(n *node) {
-		worker := launch(p.t, "worker", binary, "worker", "--cores", "1", "--node", "https://"+n.addr,
+	id := n.Enqueue(data, iterations)
+	return func(n *harness.Node) {
+		worker := harness.Launch(p.t, "worker", harness.Binary, "worker", "--cores", "1", "--node", "https://"+n.Addr,
 			"--ca", filepath.Join(p.closed.keys, "ca.crt"), "--token", p.closed.made.Tokens["worker"])
 		for _, n := range p.nodes() {
-			n.completed(id, chain(data, iterations))
+			n.Completed(id, harness.Chain(data, iterations))
 		}
-		worker.signal(syscall.SIGTERM)
-		worker.wait(downTimeout) // if an earlier worker did the job, the signal may precede its handler
+		worker.Signal(syscall.SIGTERM)
+		worker.Wait(harness.DownTimeout) // if an earlier worker did the job, the signal may precede its handler
 	}
 }
 
 // beginLargeJobs leaves a completed, a failed, a leased and a queued job, whose blobs are files.
-func (p *releasePair) beginLargeJobs(n *node, kind string) func(*node) {
+func (p *releasePair) beginLargeJobs(n *harness.Node, kind string) func(*harness.Node) {
 	blob := func(name string) string { return fileSized(kind + " " + name) }
-	completed := n.submit(kind, blob("completed"))
+	completed := n.Submit(kind, blob("completed"))
 	p.runOnlyJob(n, kind, blob("completed"))
-	failed := n.submit(kind, blob("failed"))
-	lease, _ := n.take(kind, "")
-	n.must(http.StatusOK, "DELETE", lease+"?final=true", nil)
-	leased := n.submit(kind, blob("leased"))
-	lease, _ = n.take(kind, "lease=10m")
-	n.submit(kind, blob("queued"))
-	return func(n *node) {
+	failed := n.Submit(kind, blob("failed"))
+	lease, _ := n.Take(kind, "")
+	n.Must(http.StatusOK, "DELETE", lease+"?final=true", nil)
+	leased := n.Submit(kind, blob("leased"))
+	lease, _ = n.Take(kind, "lease=10m")
+	n.Submit(kind, blob("queued"))
+	return func(n *harness.Node) {
 		p.checkOutput(completed, strings.ToUpper(blob("completed")))
-		n.must(http.StatusOK, "PUT", lease, strings.NewReader(blob("output")))
+		n.Must(http.StatusOK, "PUT", lease, strings.NewReader(blob("output")))
 		p.checkOutput(leased, blob("output"))
 		p.runOnlyJob(n, kind, blob("queued"))
-		n.must(http.StatusOK, "POST", "/v1/jobs/"+failed+"/retry", nil)
+		n.Must(http.StatusOK, "POST", "/v1/jobs/"+failed+"/retry", nil)
 		p.runOnlyJob(n, kind, blob("failed"))
 	}
 }
 
-func (p *releasePair) beginGroup(n *node, kind string) func(*node) {
-	n.submitWith(kind, "group="+kind, "first")
-	n.submitWith(kind, "group="+kind, "second")
-	return func(n *node) {
-		n.submitWith(kind, "group="+kind, "third")
+func (p *releasePair) beginGroup(n *harness.Node, kind string) func(*harness.Node) {
+	n.SubmitWith(kind, "group="+kind, "first")
+	n.SubmitWith(kind, "group="+kind, "second")
+	return func(n *harness.Node) {
+		n.SubmitWith(kind, "group="+kind, "third")
 		for _, input := range []string{"first", "second", "third"} {
 			p.runOnlyJob(n, kind, input)
 		}
 	}
 }
 
-func (p *releasePair) beginUniqueJobs(n *node, kind string) func(*node) {
-	replaced := n.submitWith(kind, "unique=true&delay=1h&group="+kind, "replaced")
-	return func(n *node) {
-		n.submitWith(kind, "unique=true&group="+kind, "newest")
+func (p *releasePair) beginUniqueJobs(n *harness.Node, kind string) func(*harness.Node) {
+	replaced := n.SubmitWith(kind, "unique=true&delay=1h&group="+kind, "replaced")
+	return func(n *harness.Node) {
+		n.SubmitWith(kind, "unique=true&group="+kind, "newest")
 		for _, n := range p.nodes() {
-			n.awaitJob(replaced, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
+			n.AwaitJob(replaced, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
 		}
 		p.runOnlyJob(n, kind, "newest")
 	}
 }
 
 // Both nodes submit the job of a slot, so their builds must give it the same ID.
-func (p *releasePair) beginSchedule(n *node, kind string) func(*node) {
-	n.putJSON("/v1/schedules/"+kind, `{"cron": "* * * * *", "kind": "`+kind+`"}`)
-	return func(n *node) {
+func (p *releasePair) beginSchedule(n *harness.Node, kind string) func(*harness.Node) {
+	n.PutJSON("/v1/schedules/"+kind, `{"cron": "* * * * *", "kind": "`+kind+`"}`)
+	return func(n *harness.Node) {
 		list := func() []api.Job {
 			var page api.JobList
-			decode(p.t, n.must(http.StatusOK, "GET", "/v1/jobs?kind="+kind, nil), &page)
+			harness.Decode(p.t, n.Must(http.StatusOK, "GET", "/v1/jobs?kind="+kind, nil), &page)
 			return page.Jobs
 		}
-		pollSlowly(p.t, convergeTimeout, kind+" submits a job after the latest restart", func() string {
+		harness.PollSlowly(p.t, convergeTimeout, kind+" submits a job after the latest restart", func() string {
 			if !slices.ContainsFunc(list(), func(j api.Job) bool { return j.CreatedAt.After(p.restarted) }) {
 				return "no such job"
 			}
 			return ""
 		})
-		n.must(http.StatusNoContent, "DELETE", "/v1/schedules/"+kind, nil)
+		n.Must(http.StatusNoContent, "DELETE", "/v1/schedules/"+kind, nil)
 		p.awaitRedundant()
 		slots := map[string]bool{}
 		for _, j := range list() {
@@ -352,33 +339,33 @@ func (p *releasePair) beginSchedule(n *node, kind string) func(*node) {
 			slots[j.Name] = true
 		}
 		for _, n := range p.nodes() {
-			n.must(http.StatusNotFound, "GET", "/v1/schedules/"+kind, nil)
+			n.Must(http.StatusNotFound, "GET", "/v1/schedules/"+kind, nil)
 		}
 	}
 }
 
-func (p *releasePair) beginDelayedJob(n *node, kind string) func(*node) {
-	id := n.submitWith(kind, "delay=1h", "later")
-	want := *n.job(id).RunAt
-	return func(n *node) {
-		if got := n.job(id).RunAt; got == nil || !got.Equal(want) {
+func (p *releasePair) beginDelayedJob(n *harness.Node, kind string) func(*harness.Node) {
+	id := n.SubmitWith(kind, "delay=1h", "later")
+	want := *n.Job(id).RunAt
+	return func(n *harness.Node) {
+		if got := n.Job(id).RunAt; got == nil || !got.Equal(want) {
 			p.t.Errorf("%s: the job starts at %v, want %v", kind, got, want)
 		}
 		p.checkNoneReady(kind)
-		n.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/reschedule", nil)
+		n.Must(http.StatusOK, "POST", "/v1/jobs/"+id+"/reschedule", nil)
 		p.runOnlyJob(n, kind, "later")
 	}
 }
 
-func (p *releasePair) beginRegisteredProgram(n *node, kind string) func(*node) {
+func (p *releasePair) beginRegisteredProgram(n *harness.Node, kind string) func(*harness.Node) {
 	script := "#!/bin/sh\n" + fileSized("# "+kind)
 	operator := p.as("operator", n)
-	sum := chain(script, 1)
-	operator.must(http.StatusNoContent, "PUT", "/v1/contents/"+sum, strings.NewReader(script))
-	operator.putJSON("/v1/programs/"+kind, `{"command": ["tool", "-v"], "files": [{"path": "tool", "sha512": "`+sum+`", "executable": true}]}`)
-	id := n.submit(kind, "in")
-	return func(n *node) {
-		worker := &client.Client{URLs: []string{"https://" + n.addr}, CAFile: filepath.Join(p.closed.keys, "ca.crt"), Token: p.closed.made.Tokens["worker"], Worker: kind}
+	sum := harness.Chain(script, 1)
+	operator.Must(http.StatusNoContent, "PUT", "/v1/contents/"+sum, strings.NewReader(script))
+	operator.PutJSON("/v1/programs/"+kind, `{"command": ["tool", "-v"], "files": [{"path": "tool", "sha512": "`+sum+`", "executable": true}]}`)
+	id := n.Submit(kind, "in")
+	return func(n *harness.Node) {
+		worker := &client.Client{URLs: []string{"https://" + n.Addr}, CAFile: filepath.Join(p.closed.keys, "ca.crt"), Token: p.closed.made.Tokens["worker"], Worker: kind}
 		defer worker.Close()
 		printProgram := func(ctx context.Context, _ io.Reader, j client.Leased) (io.Reader, error) {
 			var out bytes.Buffer
@@ -393,11 +380,11 @@ func (p *releasePair) beginRegisteredProgram(n *node, kind string) func(*node) {
 	}
 }
 
-func (p *releasePair) beginLimitedJobs(n *node, kind string) func(*node) {
-	p.as("operator", n).putJSON("/v1/kinds/"+kind+"/limit", `{"concurrency": 1}`)
-	n.submit(kind, "limited")
-	return func(n *node) {
-		n.submit(kind, "limited")
+func (p *releasePair) beginLimitedJobs(n *harness.Node, kind string) func(*harness.Node) {
+	p.as("operator", n).PutJSON("/v1/kinds/"+kind+"/limit", `{"concurrency": 1}`)
+	n.Submit(kind, "limited")
+	return func(n *harness.Node) {
+		n.Submit(kind, "limited")
 		p.awaitRedundant()
 		p.runOnlyJob(n, kind, "limited")
 		p.runOnlyJob(n, kind, "limited")
@@ -409,9 +396,9 @@ func (p *releasePair) checkListed(filter string, want ...string) {
 	p.t.Helper()
 	want = slices.Sorted(slices.Values(want))
 	for _, n := range p.nodes() {
-		poll(p.t, syncTimeout, fmt.Sprintf("node %s lists %v for %s", n.label, want, filter), func() string {
+		harness.Poll(p.t, harness.SyncTimeout, fmt.Sprintf("node %s lists %v for %s", n.label, want, filter), func() string {
 			var page api.JobList
-			decode(p.t, n.must(http.StatusOK, "GET", "/v1/jobs?"+filter, nil), &page)
+			harness.Decode(p.t, n.Must(http.StatusOK, "GET", "/v1/jobs?"+filter, nil), &page)
 			var got []string
 			for _, j := range page.Jobs {
 				got = append(got, j.ID)
@@ -426,81 +413,81 @@ func (p *releasePair) checkListed(filter string, want ...string) {
 }
 
 // endAttempt leases the next job of a kind, and ends the attempt without a result, as the query says.
-func (n *node) endAttempt(kind, query string, headers ...string) {
-	n.t.Helper()
-	lease, _ := n.take(kind, "")
-	n.must(http.StatusOK, "DELETE", lease+"?"+query, nil, headers...)
+func endAttempt(n *harness.Node, kind, query string, headers ...string) {
+	n.T.Helper()
+	lease, _ := n.Take(kind, "")
+	n.Must(http.StatusOK, "DELETE", lease+"?"+query, nil, headers...)
 }
 
 // beginFailedJobs leaves three failed jobs with two causes. One error is longer than a key.
-func (p *releasePair) beginFailedJobs(n *node, kind string) func(*node) {
+func (p *releasePair) beginFailedJobs(n *harness.Node, kind string) func(*harness.Node) {
 	fail := func(reason string) string {
-		id := n.submit(kind, "failed")
-		n.endAttempt(kind, "final=true&reason="+url.QueryEscape(reason))
+		id := n.Submit(kind, "failed")
+		endAttempt(n, kind, "final=true&reason="+url.QueryEscape(reason))
 		return id
 	}
 	declined := []string{fail("card of customer 100234 declined"), fail("card of customer 100777 declined")}
 	deadlocked := fail("deadlock in" + strings.Repeat(" SELECT id FROM orders;", 15))
-	return func(n *node) {
+	return func(n *harness.Node) {
 		p.checkListed("kind="+kind+"&error=declined", declined...)
 		p.checkListed("kind="+kind+"&error=deadlock", deadlocked)
 		var list api.FailureList
-		decode(p.t, n.must(http.StatusOK, "GET", "/v1/failures?kind="+kind, nil), &list)
+		harness.Decode(p.t, n.Must(http.StatusOK, "GET", "/v1/failures?kind="+kind, nil), &list)
 		if len(list.Failures) != 2 || list.Failures[0].Jobs != 2 || list.Failures[1].Jobs != 1 {
 			p.t.Fatalf("%s: the failures are %+v, want groups of 2 jobs and 1", kind, list.Failures)
 		}
 		byKey := "kind=" + kind + "&error_key=" + url.QueryEscape(list.Failures[0].ErrorKey)
 		p.checkListed(byKey, declined...)
-		n.must(http.StatusOK, "POST", "/v1/jobs/"+deadlocked+"/retry", nil)
+		n.Must(http.StatusOK, "POST", "/v1/jobs/"+deadlocked+"/retry", nil)
 		p.runOnlyJob(n, kind, "failed")
 		p.checkListed("kind="+kind+"&state=failed", declined...)
 	}
 }
 
 // beginWaitingJobs leaves a job for each reason to wait, and a group in which one job has ended.
-func (p *releasePair) beginWaitingJobs(n *node, kind string) func(*node) {
-	ended := n.submitWith(kind, "group="+kind, "ended")
+func (p *releasePair) beginWaitingJobs(n *harness.Node, kind string) func(*harness.Node) {
+	ended := n.SubmitWith(kind, "group="+kind, "ended")
 	p.runOnlyJob(n, kind, "ended")
-	retrying := n.submitWith(kind, "group="+kind, "retrying")
-	n.endAttempt(kind, "retry_after=1h&reason=connection+refused")
-	held := n.submitWith(kind, "group="+kind, "held")
-	snoozed := n.submit(kind, "snoozed")
-	n.endAttempt(kind, "retry_after=1h&back=true")
-	scheduled := n.submitWith(kind, "delay=1h", "scheduled")
-	return func(n *node) {
+	retrying := n.SubmitWith(kind, "group="+kind, "retrying")
+	endAttempt(n, kind, "retry_after=1h&reason=connection+refused")
+	held := n.SubmitWith(kind, "group="+kind, "held")
+	snoozed := n.Submit(kind, "snoozed")
+	endAttempt(n, kind, "retry_after=1h&back=true")
+	scheduled := n.SubmitWith(kind, "delay=1h", "scheduled")
+	return func(n *harness.Node) {
 		p.checkListed("group="+kind, ended, retrying, held)
 		p.checkListed("kind="+kind+"&state=retrying&error=refused", retrying)
 		p.checkListed("kind="+kind+"&state=held", held)
 		p.checkListed("kind="+kind+"&state=snoozed", snoozed)
 		p.checkListed("kind="+kind+"&state=scheduled", scheduled)
 		p.checkNoneReady(kind)
-		n.must(http.StatusOK, "POST", "/v1/jobs/"+retrying+"/reschedule", nil)
+		n.Must(http.StatusOK, "POST", "/v1/jobs/"+retrying+"/reschedule", nil)
 		p.runOnlyJob(n, kind, "retrying")
 		p.runOnlyJob(n, kind, "held")
 	}
 }
 
 // Jobs of priority 0 are found through another index than the rest.
-func (p *releasePair) beginPrioritizedJobs(n *node, kind string) func(*node) {
-	n.submit(kind, "usual")
-	n.submitWith(kind, "priority=5", "urgent")
-	return func(n *node) {
+func (p *releasePair) beginPrioritizedJobs(n *harness.Node, kind string) func(*harness.Node) {
+	n.Submit(kind, "usual")
+	n.SubmitWith(kind, "priority=5", "urgent")
+	return func(n *harness.Node) {
 		for _, want := range []string{"urgent", "usual"} {
-			lease, r := n.take(kind, "lease=10m")
-			if string(r.body) != want {
+			lease, r := n.Take(kind, "lease=10m")
+			if string(r.Body) != want {
 				p.t.Errorf("%s: leased %v, want %q", kind, r, want)
 			}
-			n.must(http.StatusOK, "PUT", lease, nil)
+			n.Must(http.StatusOK, "PUT", lease, nil)
 		}
 	}
 }
 
-func (p *releasePair) beginKeptInput(n *node, kind string) func(*node) {
-	id := n.submit(kind, "kept")
+func (p *releasePair) beginKeptInput(n *harness.Node, kind string) func(*harness.Node) {
+	id := n.Submit(kind, "kept")
 	p.runOnlyJob(n, kind, "kept")
-	return func(*node) {
+	return func(*harness.Node) {
 		for _, n := range p.nodes() {
-			if r := n.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/input", nil); string(r.body) != "kept" {
+			if r := n.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/input", nil); string(r.Body) != "kept" {
 				p.t.Errorf("%s: the input at node %s is %v", kind, n.label, r)
 			}
 		}
@@ -508,48 +495,48 @@ func (p *releasePair) beginKeptInput(n *node, kind string) func(*node) {
 }
 
 // beginUnstartedJob releases a job that no handler has seen, so its second lease is its first attempt.
-func (p *releasePair) beginUnstartedJob(n *node, kind string) func(*node) {
-	n.submit(kind, "unstarted")
-	n.endAttempt(kind, "back=true", api.HeaderUnstarted, "1")
-	return func(n *node) {
-		lease, r := n.take(kind, "lease=10m")
-		leases, attempts := r.header.Get(api.HeaderAttempt), r.header.Get(api.HeaderRunAttempt)
+func (p *releasePair) beginUnstartedJob(n *harness.Node, kind string) func(*harness.Node) {
+	n.Submit(kind, "unstarted")
+	endAttempt(n, kind, "back=true", api.HeaderUnstarted, "1")
+	return func(n *harness.Node) {
+		lease, r := n.Take(kind, "lease=10m")
+		leases, attempts := r.Header.Get(api.HeaderAttempt), r.Header.Get(api.HeaderRunAttempt)
 		if leases != "2" || attempts != "1" {
 			p.t.Errorf("%s: lease %s is attempt %s, want 2 and 1", kind, leases, attempts)
 		}
-		n.must(http.StatusOK, "PUT", lease, nil)
+		n.Must(http.StatusOK, "PUT", lease, nil)
 	}
 }
 
-func (p *releasePair) beginJobWithHeaders(n *node, kind string) func(*node) {
-	n.must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?label=gold", strings.NewReader("in"), api.HeaderHeaders, "trace=7f3a")
-	return func(n *node) {
-		n.must(http.StatusOK, "PUT", n.takeTraced(kind, "7f3a"), nil)
+func (p *releasePair) beginJobWithHeaders(n *harness.Node, kind string) func(*harness.Node) {
+	n.Must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?label=gold", strings.NewReader("in"), api.HeaderHeaders, "trace=7f3a")
+	return func(n *harness.Node) {
+		n.Must(http.StatusOK, "PUT", takeTraced(n, kind, "7f3a"), nil)
 	}
 }
 
 // beginStartedJob fails an attempt that has reported its start, so the start of the next attempt is refused.
-func (p *releasePair) beginStartedJob(n *node, kind string) func(*node) {
-	n.submit(kind, "started")
-	lease, _ := n.take(kind, "lease=10m")
-	n.reportStart(lease, "")
-	n.must(http.StatusOK, "DELETE", lease+"?reason=lost", nil)
-	return func(n *node) {
-		lease, _ := n.take(kind, "lease=10m")
-		n.reportStart(lease, jobs.CodeAlreadyStarted)
-		n.must(http.StatusOK, "PUT", lease, nil)
+func (p *releasePair) beginStartedJob(n *harness.Node, kind string) func(*harness.Node) {
+	n.Submit(kind, "started")
+	lease, _ := n.Take(kind, "lease=10m")
+	reportStart(n, lease, "")
+	n.Must(http.StatusOK, "DELETE", lease+"?reason=lost", nil)
+	return func(n *harness.Node) {
+		lease, _ := n.Take(kind, "lease=10m")
+		reportStart(n, lease, jobs.CodeAlreadyStarted)
+		n.Must(http.StatusOK, "PUT", lease, nil)
 	}
 }
 
 // The jobs of a schedule form a group, so both builds must give it the same key.
-func (p *releasePair) beginScheduleRun(n *node, kind string) func(*node) {
+func (p *releasePair) beginScheduleRun(n *harness.Node, kind string) func(*harness.Node) {
 	path := "/v1/schedules/" + kind
-	n.putJSON(path, `{"cron": "0 0 29 2 *", "kind": "`+kind+`"}`)
-	n.must(http.StatusCreated, "POST", path+"/run", nil)
-	return func(n *node) {
-		n.must(http.StatusCreated, "POST", path+"/run", nil)
+	n.PutJSON(path, `{"cron": "0 0 29 2 *", "kind": "`+kind+`"}`)
+	n.Must(http.StatusCreated, "POST", path+"/run", nil)
+	return func(n *harness.Node) {
+		n.Must(http.StatusCreated, "POST", path+"/run", nil)
 		p.runOnlyJob(n, kind, "")
 		p.runOnlyJob(n, kind, "")
-		n.must(http.StatusNoContent, "DELETE", path, nil)
+		n.Must(http.StatusNoContent, "DELETE", path, nil)
 	}
 }

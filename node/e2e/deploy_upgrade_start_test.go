@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -18,17 +19,17 @@ import (
 const releaseWithoutStarts = "ef5a8a64"
 
 // reportStart reports the start of a lease from take, and checks the code of the line's error.
-func (n *node) reportStart(lease string, want jobs.Code) {
-	n.t.Helper()
+func reportStart(n *harness.Node, lease string, want jobs.Code) {
+	n.T.Helper()
 	body := fmt.Sprintf(`{"lease":%q,"start":true}`, path.Base(lease))
 	var line api.BatchLine
-	decode(n.t, n.must(http.StatusOK, "POST", "/v1/leases", strings.NewReader(body), "Content-Type", "application/x-ndjson"), &line)
+	harness.Decode(n.T, n.Must(http.StatusOK, "POST", "/v1/leases", strings.NewReader(body), "Content-Type", "application/x-ndjson"), &line)
 	var got jobs.Code
 	if line.Error != nil {
 		got = jobs.Code(line.Error.Code)
 	}
 	if got != want {
-		n.t.Fatalf("a start at node %s: %+v, want the code %q", n.addr, line.Error, want)
+		n.T.Fatalf("a start at node %s: %+v, want the code %q", n.Addr, line.Error, want)
 	}
 }
 
@@ -45,26 +46,26 @@ func TestUpgrade_startsNeverCostAJobOrThePeer(t *testing.T) {
 	// run starts a job at node a, fails the attempt at failAt, and completes the next attempt at node b.
 	run := func(kind string, failAt *pairNode, wantSecond jobs.Code) {
 		t.Helper()
-		id := p.b.submit(kind, "in")
-		lease, _ := p.b.take(kind, "lease=10m")
+		id := p.b.Submit(kind, "in")
+		lease, _ := p.b.Take(kind, "lease=10m")
 		p.awaitRedundant()
-		p.a.reportStart(lease, "")
+		reportStart(p.a.Node, lease, "")
 		p.awaitRedundant()
-		failAt.must(http.StatusOK, "DELETE", lease+"?reason=lost", nil)
+		failAt.Must(http.StatusOK, "DELETE", lease+"?reason=lost", nil)
 		p.awaitRedundant()
-		lease, _ = p.a.take(kind, "lease=10m")
-		p.a.reportStart(lease, wantSecond)
+		lease, _ = p.a.Take(kind, "lease=10m")
+		reportStart(p.a.Node, lease, wantSecond)
 		p.awaitRedundant()
-		p.b.must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-		p.a.awaitOutput(id, "out")
+		p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+		p.a.AwaitOutput(id, "out")
 	}
 	run("kept", p.a, jobs.CodeAlreadyStarted)
 	run("dropped", p.b, "") // the earlier release drops the start when it changes the job
 
-	p.b.submit("refused", "in")
-	lease, _ := p.b.take("refused", "lease=10m")
-	p.b.reportStart(lease, jobs.CodeInvalid)
-	p.b.must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+	p.b.Submit("refused", "in")
+	lease, _ := p.b.Take("refused", "lease=10m")
+	reportStart(p.b.Node, lease, jobs.CodeInvalid)
+	p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
 
 	p.b.upgrade()
 	run("upgraded", p.b, jobs.CodeAlreadyStarted)
@@ -84,22 +85,22 @@ func TestUpgrade_eitherNodeKeepsAndClearsAStartBesideTheLastRelease(t *testing.T
 
 	for _, n := range p.nodes() {
 		kind, other := "started-at-"+n.label, n.other()
-		id := n.submit(kind, "in")
+		id := n.Submit(kind, "in")
 		// attempt starts the job at n, and ends the attempt at the other node.
 		attempt := func(want jobs.Code, ending string) {
 			t.Helper()
 			p.awaitRedundant()
-			lease, _ := n.take(kind, "lease=10m")
-			n.reportStart(lease, want)
+			lease, _ := n.Take(kind, "lease=10m")
+			reportStart(n.Node, lease, want)
 			p.awaitRedundant()
-			other.must(http.StatusOK, "DELETE", lease+"?"+ending, nil)
+			other.Must(http.StatusOK, "DELETE", lease+"?"+ending, nil)
 		}
 		attempt("", "back=true")
 		attempt("", "reason=lost&retry_after=0.01")
 		attempt(jobs.CodeAlreadyStarted, "back=true")
 		attempt(jobs.CodeAlreadyStarted, "reason=lost&final=true")
 		p.awaitRedundant()
-		other.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil)
+		other.Must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil)
 		attempt("", "reason=lost&final=true")
 	}
 	p.awaitRedundant()
@@ -133,26 +134,26 @@ func TestUpgrade_busyWorkerOfTheLastReleaseStartsAtThePeerOfANodeThatIsBehind(t 
 	canMount(t, "python3")
 	dir := t.TempDir()
 	script, proceed := filepath.Join(dir, "worker.py"), filepath.Join(dir, "proceed")
-	writeText(t, filepath.Join(dir, "workmanager.py"), releasedLibrary(t, lastRelease, ".py"))
-	writeText(t, script, startingWorker)
+	harness.WriteText(t, filepath.Join(dir, "workmanager.py"), releasedLibrary(t, lastRelease, ".py"))
+	harness.WriteText(t, script, startingWorker)
 	ns, mnt := newNamespace(t), t.TempDir()
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", mnt); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}
 	p := idlePair(t, "--workers", "0")
-	p.b.dir, p.b.prefix = filepath.Join(mnt, "data"), ns.enter()
+	p.b.Dir, p.b.prefix = filepath.Join(mnt, "data"), ns.enter()
 	p.a.up()
 	p.b.up()
 	p.inStep()
-	fresh, cancelled := p.a.submit("starting", "fresh"), p.a.submit("starting", "cancelled")
+	fresh, cancelled := p.a.Submit("starting", "fresh"), p.a.Submit("starting", "cancelled")
 	p.awaitRedundant()
 
-	worker := launch(t, "worker", "python3", "-B", script, proceed, p.b.url(""), p.a.url(""))
+	worker := harness.Launch(t, "worker", "python3", "-B", script, proceed, p.b.URL(""), p.a.URL(""))
 	awaitLine := func(line string, count int) {
 		t.Helper()
-		poll(t, convergeTimeout, "the worker prints "+line, func() string {
-			if out := worker.out.String(); strings.Count(out, line+"\n") < count {
-				return "it has printed: " + out + worker.log.String()
+		harness.Poll(t, convergeTimeout, "the worker prints "+line, func() string {
+			if out := worker.Out.String(); strings.Count(out, line+"\n") < count {
+				return "it has printed: " + out + worker.Log.String()
 			}
 			return ""
 		})
@@ -162,22 +163,22 @@ func TestUpgrade_busyWorkerOfTheLastReleaseStartsAtThePeerOfANodeThatIsBehind(t 
 
 	// Within its reserve, node b stores the worker's reports but not the changes of node a.
 	spare := ns.path(filepath.Join(mnt, "spare"))
-	writeText(t, spare, strings.Repeat("x", 1<<20))
+	harness.WriteText(t, spare, strings.Repeat("x", 1<<20))
 	fill(t, ns.path(filepath.Join(mnt, "ballast")))
 	if err := os.Remove(spare); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, convergeTimeout, "node b is behind", func() string {
-		p.a.submit("unread", "in")
-		if state := p.b.status().State; state != "behind" {
+	harness.Poll(t, convergeTimeout, "node b is behind", func() string {
+		p.a.Submit("unread", "in")
+		if state := p.b.Status().State; state != "behind" {
 			return "it is " + state
 		}
 		return ""
 	})
-	p.a.must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
+	p.a.Must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
 
-	writeText(t, proceed, "")
+	harness.WriteText(t, proceed, "")
 	awaitLine(fresh+" started", 1)
 	awaitLine(cancelled+" lease_ended", 1)
-	p.a.awaitOutput(fresh, "started")
+	p.a.AwaitOutput(fresh, "started")
 }

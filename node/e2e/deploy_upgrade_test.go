@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -34,7 +35,7 @@ func needCommit(t *testing.T, commit string) string {
 	if commit != lastRelease {
 		tier.Soak(t)
 	}
-	need(t, false, "git", "tar")
+	harness.Need(t, false, "git", "tar")
 	hash, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", commit+"^{commit}").Output()
 	if err != nil {
 		t.Skipf("the history has no commit %s: %v", commit, err)
@@ -45,7 +46,7 @@ func needCommit(t *testing.T, commit string) string {
 // releasedLibrary returns the source of a commit's client, given the extension of its file.
 func releasedLibrary(t *testing.T, commit, extension string) string {
 	t.Helper()
-	return outputIn(t, ".", `git show "$1"`, needCommit(t, commit)+":web/clients/workmanager"+extension) + "\n"
+	return harness.OutputIn(t, ".", `git show "$1"`, needCommit(t, commit)+":web/clients/workmanager"+extension) + "\n"
 }
 
 // buildCommit returns the program of a commit. All test processes share it in the user's cache
@@ -60,7 +61,7 @@ func buildCommit(t *testing.T, commit string) string {
 	}
 	source := filepath.Join(cache, "workmanager-e2e", hash)
 	if _, err := os.Stat(source); err != nil {
-		extractCommit(t, repoPath(t, "."), commit, source)
+		extractCommit(t, harness.RepoPath("."), commit, source)
 	}
 	lock, err := os.Open(source)
 	if err != nil {
@@ -97,7 +98,7 @@ func extractCommit(t *testing.T, root, commit, dir string) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(tmp)
-	outputIn(t, root, `git archive "$1" | tar -x -C "$2"`, commit, tmp)
+	harness.OutputIn(t, root, `git archive "$1" | tar -x -C "$2"`, commit, tmp)
 	if err := os.Rename(tmp, dir); err != nil && !os.IsExist(err) { // another test may have been faster
 		t.Fatal(err)
 	}
@@ -113,25 +114,25 @@ func TestUpgrade_oneNodeAtATime(t *testing.T) {
 // It checks that clients see no error at the node that runs, that the two builds replicate each other's jobs, and
 // that every value is right in the end. It calls checkMixed while only node a is upgraded.
 func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {
-	if raced {
+	if harness.Raced {
 		t.Skip("tier: two more builds with the race detector take too long")
 	}
-	rng := random(t)
+	rng := harness.Random(t)
 	p, b := idlePair(t, "--workers", "1"), newPairLedger()
 	p.a.binary, p.b.binary = old, old
 	p.a.up()
 	p.b.up()
 	p.inStep()
 	const rest = 20 * time.Millisecond
-	was := p.a.status().Version
+	was := p.a.Status().Version
 
 	clients := b.paced(p.b, rng, 2, true, rest)
 	b.awaitAcks(t, 20)
-	p.a.stop()
+	p.a.Stop()
 	p.a.binary = ""
 	p.a.up()
-	poll(t, syncTimeout, "node a catches up with the former build", func() string {
-		if r, err := p.a.askAt(p.a.url("/readyz?sync=true"), "GET", nil); err != nil || r.status != http.StatusOK {
+	harness.Poll(t, harness.SyncTimeout, "node a catches up with the former build", func() string {
+		if r, err := p.a.AskAt(p.a.URL("/readyz?sync=true"), "GET", nil); err != nil || r.Status != http.StatusOK {
 			return fmt.Sprint(r, err)
 		}
 		return ""
@@ -139,15 +140,15 @@ func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {
 	p.inStep()
 	b.awaitAcks(t, 20)
 	for _, s := range p.nodes() { // the two builds confirm each other's jobs
-		s.both(syncTimeout)
+		s.Both(harness.SyncTimeout)
 	}
 	checkMixed(p)
-	t.Logf("node a %s, node b %s: in step", p.a.status().Version, was)
+	t.Logf("node a %s, node b %s: in step", p.a.Status().Version, was)
 	clients.stop()
 
 	clients = b.paced(p.a, rng, 2, true, rest)
 	b.awaitAcks(t, 20)
-	p.b.stop()
+	p.b.Stop()
 	p.b.binary = ""
 	p.b.up()
 	p.inStep()
@@ -163,22 +164,22 @@ func TestUpgrade_fromTheFormerBuildCannotBeUndone(t *testing.T) {
 	tier.Long(t)
 	old := former(t)
 	p := upgradeUnderLoad(t, old, func(p *pair) {
-		if r := p.a.must(http.StatusServiceUnavailable, "PUT", "/v1/run/x?wait=0", strings.NewReader("in")); !strings.Contains(string(r.body), "upgrade the peer first") {
+		if r := p.a.Must(http.StatusServiceUnavailable, "PUT", "/v1/run/x?wait=0", strings.NewReader("in")); !strings.Contains(string(r.Body), "upgrade the peer first") {
 			t.Errorf("a job of a kind beside the former build: %v", r)
 		}
 	})
 
-	p.a.submitBoth(fileSized("in"))
-	p.a.stop()
+	p.a.SubmitBoth(fileSized("in"))
+	p.a.Stop()
 	p.a.binary = old
-	back := launch(t, "the former build", p.a.argv()...)
-	if code := back.wait(downTimeout); code == 0 || !strings.Contains(back.log.String(), "this release knows up to") {
-		t.Errorf("the former build on the new database: exit code %d, %s", code, back.log.String())
+	back := harness.Launch(t, "the former build", p.a.argv()...)
+	if code := back.Wait(harness.DownTimeout); code == 0 || !strings.Contains(back.Log.String(), "this release knows up to") {
+		t.Errorf("the former build on the new database: exit code %d, %s", code, back.Log.String())
 	}
 	p.a.wipe() // nor on an empty one, now that there is a job of a kind
 	p.a.up()
-	poll(t, syncTimeout, "the former build is refused", func() string {
-		if s := p.a.status().Peer; !strings.Contains(s.Refused, "upgrade a") {
+	harness.Poll(t, harness.SyncTimeout, "the former build is refused", func() string {
+		if s := p.a.Status().Peer; !strings.Contains(s.Refused, "upgrade a") {
 			return fmt.Sprintf("%+v", s)
 		}
 		return ""
@@ -204,15 +205,15 @@ func TestUpgrade_delaysAndLimitsWaitForBothNodes(t *testing.T) {
 			p.inStep()
 			first := p.nodes()[i]
 			second := first.other()
-			failed := []string{first.failJob(), second.failJob()}
+			failed := []string{failJob(first.Node), failJob(second.Node)}
 
 			first.upgrade()
 			checkJobsRunAtEitherNode(t, p)
 			checkSnoozeReachesThePeer(t, first)
-			failed = append(failed, first.failJob(), second.failJob())
+			failed = append(failed, failJob(first.Node), failJob(second.Node))
 			for _, r := range schema8Requests {
-				got := first.must(http.StatusServiceUnavailable, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
-				if !strings.Contains(problem(t, got).Detail, "upgrade") {
+				got := first.Must(http.StatusServiceUnavailable, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
+				if !strings.Contains(harness.Problem(t, got).Detail, "upgrade") {
 					t.Errorf("%s %s: %v, want advice to upgrade", r.method, r.path, got)
 				}
 			}
@@ -220,20 +221,20 @@ func TestUpgrade_delaysAndLimitsWaitForBothNodes(t *testing.T) {
 			second.upgrade()
 			for _, n := range p.nodes() {
 				for _, r := range schema8Requests {
-					n.must(r.status, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
+					n.Must(r.status, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
 				}
-				feed := n.must(http.StatusOK, "GET", "/v1/ended?kind=failing", nil)
+				feed := n.Must(http.StatusOK, "GET", "/v1/ended?kind=failing", nil)
 				for _, id := range failed {
-					if !strings.Contains(string(feed.body), id) {
+					if !strings.Contains(string(feed.Body), id) {
 						t.Errorf("the feed of node %s lacks job %s, which failed before the upgrade: %v", n.label, id, feed)
 					}
 				}
 			}
 			p.awaitRedundant()
-			first.take("limited", "")
+			first.Take("limited", "")
 			for _, n := range p.nodes() {
-				n.must(http.StatusNoContent, "POST", "/v1/work/delayed", nil)
-				n.must(http.StatusNoContent, "POST", "/v1/work/limited", nil)
+				n.Must(http.StatusNoContent, "POST", "/v1/work/delayed", nil)
+				n.Must(http.StatusNoContent, "POST", "/v1/work/limited", nil)
 			}
 		})
 	}
@@ -250,18 +251,18 @@ func TestUpgrade_rescheduleReachesAnEarlierPeer(t *testing.T) {
 	}
 	p.inStep()
 	var job api.Job
-	decode(t, p.a.must(http.StatusCreated, "POST", "/v1/kinds/later/jobs?delay=1h&ack=both", strings.NewReader("in")), &job)
+	harness.Decode(t, p.a.Must(http.StatusCreated, "POST", "/v1/kinds/later/jobs?delay=1h&ack=both", strings.NewReader("in")), &job)
 	path := "/v1/jobs/" + job.ID
-	p.b.must(http.StatusOK, "POST", path+"/reschedule?delay=48h&ack=both", nil)
+	p.b.Must(http.StatusOK, "POST", path+"/reschedule?delay=48h&ack=both", nil)
 	p.awaitRedundant()
 	for _, n := range p.nodes() {
-		decode(t, n.must(http.StatusOK, "GET", path, nil), &job)
+		harness.Decode(t, n.Must(http.StatusOK, "GET", path, nil), &job)
 		if job.RunAt == nil || time.Until(*job.RunAt) < 47*time.Hour {
 			t.Errorf("node %s starts the job at %v, want in two days", n.label, job.RunAt)
 		}
 	}
-	p.b.must(http.StatusOK, "POST", path+"/reschedule?ack=both", nil)
-	p.a.take("later", "")
+	p.b.Must(http.StatusOK, "POST", path+"/reschedule?ack=both", nil)
+	p.a.Take("later", "")
 }
 
 // schema8Requests store what releaseWithoutDelays would ignore. status is that of an upgraded pair.
@@ -277,20 +278,20 @@ var schema8Requests = []struct {
 
 // upgrade restarts a node with the build under test.
 func (s *pairNode) upgrade() {
-	s.t.Helper()
+	s.T.Helper()
 	s.p.awaitRedundant()
-	s.stop()
+	s.Stop()
 	s.binary = ""
 	s.up()
 	s.p.awaitRedundant()
 }
 
 // failJob returns the ID of a new failed job of the kind "failing".
-func (n *node) failJob() string {
-	n.t.Helper()
-	id := n.submit("failing", "in")
-	lease, _ := n.take("failing", "")
-	n.must(http.StatusOK, "DELETE", lease+"?final=true&reason=broken", nil)
+func failJob(n *harness.Node) string {
+	n.T.Helper()
+	id := n.Submit("failing", "in")
+	lease, _ := n.Take("failing", "")
+	n.Must(http.StatusOK, "DELETE", lease+"?final=true&reason=broken", nil)
 	return id
 }
 
@@ -298,11 +299,11 @@ func checkJobsRunAtEitherNode(t *testing.T, p *pair) {
 	t.Helper()
 	for _, submitter := range p.nodes() {
 		for _, worker := range p.nodes() {
-			id := submitter.submitBoth("in")
-			lease, _ := worker.take("x", "")
-			worker.must(http.StatusOK, "POST", lease, nil)
-			worker.must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-			submitter.awaitOutput(id, "out")
+			id := submitter.SubmitBoth("in")
+			lease, _ := worker.Take("x", "")
+			worker.Must(http.StatusOK, "POST", lease, nil)
+			worker.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+			submitter.AwaitOutput(id, "out")
 		}
 	}
 }
@@ -311,14 +312,14 @@ func checkJobsRunAtEitherNode(t *testing.T, p *pair) {
 func checkSnoozeReachesThePeer(t *testing.T, n *pairNode) {
 	t.Helper()
 	var job api.Job
-	decode(t, n.must(http.StatusCreated, "POST", "/v1/kinds/snoozing/jobs?retries=0", strings.NewReader("in")), &job)
-	lease, _ := n.take("snoozing", "")
+	harness.Decode(t, n.Must(http.StatusCreated, "POST", "/v1/kinds/snoozing/jobs?retries=0", strings.NewReader("in")), &job)
+	lease, _ := n.Take("snoozing", "")
 	snoozedAt := time.Now()
-	n.must(http.StatusOK, "DELETE", lease+"?back=true&retry_after=2s", nil)
-	lease, _ = n.other().take("snoozing", "")
+	n.Must(http.StatusOK, "DELETE", lease+"?back=true&retry_after=2s", nil)
+	lease, _ = n.other().Take("snoozing", "")
 	if delay := time.Since(snoozedAt); delay < 1900*time.Millisecond {
 		t.Errorf("the peer leased the job after %v, want 2 s", delay)
 	}
-	n.other().must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-	n.awaitOutput(job.ID, "out")
+	n.other().Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+	n.AwaitOutput(job.ID, "out")
 }

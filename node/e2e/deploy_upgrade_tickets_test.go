@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -23,8 +24,8 @@ func TestUpgrade_ticketsWorkAtBothNodes(t *testing.T) {
 		n.up()
 	}
 	p.inStep()
-	id := p.a.submit("old", "in")
-	oldLease, _ := p.a.take("old", "lease=10m")
+	id := p.a.Submit("old", "in")
+	oldLease, _ := p.a.Take("old", "lease=10m")
 
 	p.a.upgrade()
 	checkJobsRunAtEitherNode(t, p)
@@ -32,9 +33,9 @@ func TestUpgrade_ticketsWorkAtBothNodes(t *testing.T) {
 
 	p.b.upgrade()
 	checkJobsRunAtEitherNode(t, p)
-	p.b.must(http.StatusOK, "POST", oldLease, nil)
-	p.b.must(http.StatusOK, "PUT", oldLease, strings.NewReader("out"))
-	p.a.awaitOutput(id, "out")
+	p.b.Must(http.StatusOK, "POST", oldLease, nil)
+	p.b.Must(http.StatusOK, "PUT", oldLease, strings.NewReader("out"))
+	p.a.AwaitOutput(id, "out")
 }
 
 // checkShortTicketOfDroppedInput sends two keys to both nodes while they are apart, with the inputs
@@ -45,14 +46,14 @@ func checkShortTicketOfDroppedInput(t *testing.T, p *pair) {
 	leaseAlone := func(n *pairNode, inputs ...string) (all []leased) {
 		for i, key := range []string{"first", "second"} {
 			var job api.Job
-			decode(t, n.must(http.StatusCreated, "POST", "/v1/kinds/pay/jobs", strings.NewReader(inputs[i]), "Idempotency-Key", key), &job)
-			lease, _ := n.take("pay", "lease=10m")
+			harness.Decode(t, n.Must(http.StatusCreated, "POST", "/v1/kinds/pay/jobs", strings.NewReader(inputs[i]), "Idempotency-Key", key), &job)
+			lease, _ := n.Take("pay", "lease=10m")
 			all = append(all, leased{job.ID, lease, inputs[i]})
 		}
-		n.stop()
+		n.Stop()
 		return all
 	}
-	p.b.stop()
+	p.b.Stop()
 	atA := leaseAlone(p.a, "pay 10", "pay 99")
 	p.b.up()
 	atB := leaseAlone(p.b, "pay 99", "pay 10")
@@ -61,12 +62,12 @@ func checkShortTicketOfDroppedInput(t *testing.T, p *pair) {
 	p.inStep()
 	p.awaitRedundant()
 	for i, kept := range atB {
-		if input := p.a.must(http.StatusOK, "GET", "/v1/jobs/"+kept.id+"/input", nil); string(input.body) == kept.input {
-			p.a.must(http.StatusGone, "PUT", atA[i].lease, strings.NewReader(atA[i].input))
+		if input := p.a.Must(http.StatusOK, "GET", "/v1/jobs/"+kept.id+"/input", nil); string(input.Body) == kept.input {
+			p.a.Must(http.StatusGone, "PUT", atA[i].lease, strings.NewReader(atA[i].input))
 		} else {
 			kept = atA[i]
 		}
-		p.a.must(http.StatusOK, "PUT", kept.lease, strings.NewReader(kept.input))
-		p.b.awaitOutput(kept.id, kept.input)
+		p.a.Must(http.StatusOK, "PUT", kept.lease, strings.NewReader(kept.input))
+		p.b.AwaitOutput(kept.id, kept.input)
 	}
 }

@@ -3,10 +3,12 @@
 // parser. Whatever can be tested in one process is tested in its own package;
 // the tests here need a process that can be killed.
 //
-// The name of a file begins with its subject: service, run, deploy or docs. The
-// harness_* files have the shared helpers. The name of a test begins with its subject
-// too, so -run Fleet selects the fleet's tests. A test that saturates the CPU calls
-// the helper heavy, which makes it run alone.
+// Package oracle compares the runner with a shell loop and GNU parallel, and package setup tests the deployment on AWS.
+// Packages harness and netsim provide processes and a faulty network.
+//
+// Here, the name of a file begins with its subject: service, run, deploy or docs. The harness_* files have the
+// helpers that only this package needs. The name of a test begins with its subject too, so -run Fleet selects
+// the fleet's tests. A test that saturates the CPU calls the helper heavy, which makes it run alone.
 //
 // TestMain builds the binary once. Every node listens on loopback only and
 // dies with the test. Each wait is a poll with a deadline, and a test that

@@ -18,6 +18,7 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 const (
@@ -40,12 +41,12 @@ type prometheusServer struct {
 // targets, the intervals and the waits of the rules differ.
 func startPrometheus(t *testing.T, dir string, p *closedPair) *prometheusServer {
 	t.Helper()
-	config := prometheusConfig.FindStringSubmatch(pageText(t, alertsPage))[1]
+	config := prometheusConfig.FindStringSubmatch(harness.ReadText(t, alertsPage))[1]
 	config = strings.NewReplacer("10.0.0.1:5000", p.addr["a"], "10.0.0.2:5000", p.addr["b"], "15s", "1s").Replace(config)
-	writeText(t, filepath.Join(dir, "prometheus.yml"), config)
-	writeText(t, filepath.Join(dir, "alerts.yml"), alertWait.ReplaceAllString(pageText(t, "../../web/alerts.yml"), "$1 0s"))
+	harness.WriteText(t, filepath.Join(dir, "prometheus.yml"), config)
+	harness.WriteText(t, filepath.Join(dir, "alerts.yml"), alertWait.ReplaceAllString(harness.ReadText(t, "../../web/alerts.yml"), "$1 0s"))
 	s := &prometheusServer{t: t, addr: jobstest.ReserveAddr(t)}
-	launch(t, "prometheus", "prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"),
+	harness.Launch(t, "prometheus", "prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", t.TempDir(), "--web.listen-address", s.addr)
 	return s
 }
@@ -73,7 +74,7 @@ func (s *prometheusServer) query(expr string) ([]any, error) {
 // await waits until an expression matches a series.
 func (s *prometheusServer) await(expr string) {
 	s.t.Helper()
-	pollSlowly(s.t, alertTimeout, expr, func() string {
+	harness.PollSlowly(s.t, alertTimeout, expr, func() string {
 		if series, err := s.query(expr); len(series) == 0 {
 			return fmt.Sprintf("no series, error %v", err)
 		}
@@ -86,7 +87,7 @@ func (s *prometheusServer) awaitEvaluation() {
 	s.t.Helper()
 	s.await(fmt.Sprintf("count(timestamp(workmanager_writable) > %d / 1000) == 2", time.Now().UnixMilli()))
 	scrapedAt := time.Now()
-	pollSlowly(s.t, alertTimeout, "the rules are evaluated", func() string {
+	harness.PollSlowly(s.t, alertTimeout, "the rules are evaluated", func() string {
 		var data struct {
 			Groups []struct {
 				LastEvaluation time.Time
@@ -128,7 +129,7 @@ func (s *prometheusServer) awaitFiring(alert string) {
 func TestDocs_alertsFireForProgramJobs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "prometheus")
+	harness.Need(t, false, "prometheus")
 
 	var isImageDeleted atomic.Bool
 	cloud := httptest.NewServer(ec2test.New(ec2test.Options{Fault: func(c ec2test.Call) *ec2test.Fault {
@@ -146,17 +147,17 @@ func TestDocs_alertsFireForProgramJobs(t *testing.T) {
 	p.flags = slices.Concat(ec2Flags, []string{"--min-workers", "1", "--max-workers", "2", "--prices", "c7a.large=0.1"})
 
 	dir := filepath.Dir(p.keys)
-	commands := block.FindStringSubmatch(pageText(t, alertsPage))[3]
-	setup := launch(t, "setup", "sh", "-ec", fmt.Sprintf("cd %s\nworkmanager() { %s \"$@\"; }\n%s", shellWord(dir), shellWord(binary), commands))
-	if code := setup.wait(time.Minute); code != 0 {
+	commands := harness.CodeBlock.FindStringSubmatch(harness.ReadText(t, alertsPage))[3]
+	setup := harness.Launch(t, "setup", "sh", "-ec", fmt.Sprintf("cd %s\nworkmanager() { %s \"$@\"; }\n%s", shellWord(dir), shellWord(harness.Binary), commands))
+	if code := setup.Wait(time.Minute); code != 0 {
 		t.Fatalf("the manual's commands: exit code %d", code)
 	}
 	p.a, p.b = p.up("a"), p.up("b")
 	prom := startPrometheus(t, dir, p.closedPair)
-	submit := func(n *node, query string, count int) {
+	submit := func(n *harness.Node, query string, count int) {
 		t.Helper()
 		for range count {
-			if problem := n.answers(p.made.Tokens["client"], "PUT", "/enqueue?"+query, http.StatusOK); problem != "" {
+			if problem := n.Answers(p.made.Tokens["client"], "PUT", "/enqueue?"+query, http.StatusOK); problem != "" {
 				t.Fatal(problem)
 			}
 		}
@@ -180,7 +181,7 @@ func TestDocs_alertsFireForProgramJobs(t *testing.T) {
 	prom.awaitFiring("FleetIdle")
 
 	t.Log("A job fails.")
-	worker := launch(t, "worker", p.as("client", "worker", "--cores", "25", "--kind", "broken=exit 1", "--kind", "mail=exec sleep 300")...)
+	worker := harness.Launch(t, "worker", p.as("client", "worker", "--cores", "25", "--kind", "broken=exit 1", "--kind", "mail=exec sleep 300")...)
 	prom.requireSilent("JobsFail")
 	submit(p.a, "kind=broken&retries=0", 1)
 	prom.awaitFiring("JobsFail")
@@ -190,18 +191,18 @@ func TestDocs_alertsFireForProgramJobs(t *testing.T) {
 	submit(p.b, "kind=mail", 12)
 	prom.await(`workmanager_kind_jobs{kind="mail", state="leased"} == 25`)
 	prom.requireSilent("LeasesLost", "QueueOld", "FleetPaused")
-	worker.signal(syscall.SIGKILL)
+	worker.Signal(syscall.SIGKILL)
 	prom.awaitFiring("LeasesLost")
 
 	t.Log("The nodes restart an hour later, and the workers' image has been deleted.")
 	isImageDeleted.Store(true)
-	for _, n := range []*node{p.a, p.b} {
-		n.stop()
-		execute(t, n.dir, fmt.Sprintf("UPDATE tasks SET created_at = created_at - %d WHERE kind = 'report'", time.Hour.Microseconds()))
+	for _, n := range []*harness.Node{p.a, p.b} {
+		n.Stop()
+		execute(t, n.Dir, fmt.Sprintf("UPDATE tasks SET created_at = created_at - %d WHERE kind = 'report'", time.Hour.Microseconds()))
 	}
 	p.a, p.b = p.up("a"), p.up("b")
-	for _, n := range []*node{p.a, p.b} {
-		pollSlowly(t, alertTimeout, n.name+" reports the image", func() string {
+	for _, n := range []*harness.Node{p.a, p.b} {
+		harness.PollSlowly(t, alertTimeout, n.Name+" reports the image", func() string {
 			if reason := p.fleet(n).Paused; !strings.Contains(reason, "image") {
 				return "paused: " + reason
 			}

@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -65,7 +66,7 @@ func (g *gallery) thumbnails(photo string) []string {
 // awaitPublished waits until the gallery has accepted n photos.
 func (g *gallery) awaitPublished(t *testing.T, n int) {
 	t.Helper()
-	poll(t, syncTimeout, fmt.Sprintf("the gallery has %d photos", n), func() string {
+	harness.Poll(t, harness.SyncTimeout, fmt.Sprintf("the gallery has %d photos", n), func() string {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if len(g.published) < n {
@@ -83,38 +84,38 @@ func (g *gallery) awaitPublished(t *testing.T, n int) {
 func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "python3")
+	harness.Need(t, false, "python3")
 	p := newPair(t, "--workers", "0")
 	g := &gallery{requests: map[string]int{}, published: map[string][]string{}}
 	galleryServer := httptest.NewServer(g)
 	t.Cleanup(galleryServer.Close)
-	site := &node{addr: jobstest.ReserveAddr(t), http: &http.Client{}}
+	site := &harness.Node{Addr: jobstest.ReserveAddr(t), HTTP: &http.Client{}}
 
 	dir := t.TempDir()
-	_, port, _ := strings.Cut(site.addr, ":")
+	_, port, _ := strings.Cut(site.Addr, ":")
 	adapt := strings.NewReplacer("8000", port, "http://127.0.0.1:8001", galleryServer.URL, "timeout=20", "timeout=600", "timeout=25", "timeout=600")
 	for name, source := range sourceFiles(t, applicationsPage) {
-		writeText(t, filepath.Join(dir, name), adapt.Replace(source))
+		harness.WriteText(t, filepath.Join(dir, name), adapt.Replace(source))
 	}
-	writeText(t, filepath.Join(dir, "workmanager.py"), string(p.a.must(http.StatusOK, "GET", "/clients/workmanager.py", nil).body))
-	python := func(args ...string) *process {
-		return launchBy(t, func(cmd *exec.Cmd) error {
+	harness.WriteText(t, filepath.Join(dir, "workmanager.py"), string(p.a.Must(http.StatusOK, "GET", "/clients/workmanager.py", nil).Body))
+	python := func(args ...string) *harness.Process {
+		return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 			cmd.Dir = dir
 			cmd.Env = append(cmd.Env, p.nodeVariable())
-			return startHere(cmd)
+			return harness.StartHere(cmd)
 		}, strings.Join(args, " "), append([]string{"python3"}, args...)...)
 	}
 	awaitStatus := func(photo, want string) {
 		t.Helper()
-		poll(t, syncTimeout, "the user sees "+want, func() string {
-			if r, err := site.ask("GET", "/photos/"+photo, nil); err != nil || string(r.body) != want+"\n" {
+		harness.Poll(t, harness.SyncTimeout, "the user sees "+want, func() string {
+			if r, err := site.Ask("GET", "/photos/"+photo, nil); err != nil || string(r.Body) != want+"\n" {
 				return fmt.Sprint(r, err)
 			}
 			return ""
 		})
 	}
 	upload := func(image string) string {
-		return strings.TrimSpace(string(site.must(http.StatusAccepted, "POST", "/photos", strings.NewReader(image)).body))
+		return strings.TrimSpace(string(site.Must(http.StatusAccepted, "POST", "/photos", strings.NewReader(image)).Body))
 	}
 	want := map[string]string{} // the thumbnails, by photo
 	uploadPhotos := func(n int) {
@@ -124,11 +125,11 @@ func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 		}
 	}
 
-	site.process = python("app.py")
+	site.Process = python("app.py")
 	python("worker.py", "thumbnail")
 	old := python("worker.py", "publish")
 	awaitStatus("none", "no such photo")
-	p.a.must(http.StatusOK, "PUT", "/v1/kinds/publish/limit", strings.NewReader(`{"concurrency": 3, "rate": "20/1s"}`), "Content-Type", "application/json")
+	p.a.Must(http.StatusOK, "PUT", "/v1/kinds/publish/limit", strings.NewReader(`{"concurrency": 3, "rate": "20/1s"}`), "Content-Type", "application/json")
 	awaitStatus(upload("not an image"), "thumbnail failed: this is not a PPM image")
 
 	// Three photos have reached the gallery, and their handlers wait for its response.
@@ -138,18 +139,18 @@ func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 	uploadPhotos(6)
 	g.awaitPublished(t, 3)
 	p.awaitRedundant()
-	p.a.kill()
+	p.a.Kill()
 	uploadPhotos(3)
 
 	python("worker.py", "publish")
-	old.signal(syscall.SIGTERM)
-	old.awaitText("for 3 running jobs")
-	site.kill()
+	old.Signal(syscall.SIGTERM)
+	old.AwaitText("for 3 running jobs")
+	site.Kill()
 	respond()
-	old.mustSucceed()
+	old.MustSucceed()
 	g.awaitPublished(t, len(want))
 
-	site.process = python("app.py")
+	site.Process = python("app.py")
 	for photo, thumbnail := range want {
 		awaitStatus(photo, "published")
 		if got := g.thumbnails(photo); len(got) != 1 || got[0] != thumbnail {
@@ -167,12 +168,12 @@ func TestDocs_albumsRunInOrderWithKeys(t *testing.T) {
 	t.Parallel()
 	f := newProcessFleet(t, nil)
 	for name, source := range sourceFiles(t, applicationsPage) {
-		writeText(t, filepath.Join(f.dir, "app", name), source)
+		harness.WriteText(t, filepath.Join(f.dir, "app", name), source)
 	}
 	worker := f.start("web", "python3", "-B", "app/album_worker.py")
 	f.run("web", "python3", "-B", "app/albums.py")
-	worker.signal(syscall.SIGTERM)
-	worker.mustSucceed()
+	worker.Signal(syscall.SIGTERM)
+	worker.MustSucceed()
 
 	for pattern, want := range map[string]string{
 		`(?m)^(import|archive)`: "import import import archive",
@@ -180,7 +181,7 @@ func TestDocs_albumsRunInOrderWithKeys(t *testing.T) {
 		`(?m)^reindex (.*)`:     "customer-7",
 	} {
 		var runs []string
-		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(worker.out.String(), -1) {
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(worker.Out.String(), -1) {
 			runs = append(runs, match[1])
 		}
 		if got := strings.Join(runs, " "); got != want {

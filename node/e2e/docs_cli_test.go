@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // BenchmarkStartUp measures the CPU time of commands that do nothing but start.
@@ -19,8 +20,8 @@ func BenchmarkStartUp(b *testing.B) {
 		b.Run(args[0], func(b *testing.B) {
 			var took time.Duration
 			for b.Loop() {
-				cmd := exec.CommandContext(b.Context(), binary, args...)
-				cmd.Env = environment()
+				cmd := exec.CommandContext(b.Context(), harness.Binary, args...)
+				cmd.Env = harness.Environment()
 				if out, err := cmd.CombinedOutput(); err != nil {
 					b.Fatalf("%v: %v: %s", args, err, out)
 				}
@@ -36,14 +37,14 @@ func BenchmarkStartUp(b *testing.B) {
 func TestDocs_shellCompletion(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, filepath.Join(t.TempDir(), "data"), nil, "--workers", "0")
-	id := n.enqueue("completion", 5)
-	name := filepath.Base(binary)
+	n := harness.StartNode(t, filepath.Join(t.TempDir(), "data"), nil, "--workers", "0")
+	id := n.Enqueue("completion", 5)
+	name := filepath.Base(harness.Binary)
 	ask := func(t *testing.T, shell string, args ...string) string {
 		t.Helper()
-		need(t, false, shell)
+		harness.Need(t, false, shell)
 		cmd := exec.CommandContext(t.Context(), shell, args...)
-		cmd.Env = append(environment(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "WORKMANAGER_NODE="+n.addr, "HOME="+t.TempDir())
+		cmd.Env = append(harness.Environment(), "PATH="+filepath.Dir(harness.Binary)+":"+os.Getenv("PATH"), "WORKMANAGER_NODE="+n.Addr, "HOME="+t.TempDir())
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v: %s", shell, err, out)
@@ -54,7 +55,7 @@ func TestDocs_shellCompletion(t *testing.T) {
 	// wait for a node, and presses it again.
 	offered := func(t *testing.T, words []string, want string, complete func() string) {
 		t.Helper()
-		poll(t, upTimeout, fmt.Sprintf("%q offers %s", words, want), func() string {
+		harness.Poll(t, harness.UpTimeout, fmt.Sprintf("%q offers %s", words, want), func() string {
 			if got := complete(); !strings.Contains("\n"+got, "\n"+want) {
 				return fmt.Sprintf("%q", got)
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // codeBlock returns the first block of a page in the given language.
@@ -20,17 +21,17 @@ func codeBlock(page, language string) string {
 func TestDocs_goClientExampleRuns(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "go")
-	page := pageText(t, "../../web/docs/go-client.md")
+	harness.Need(t, false, "go")
+	page := harness.ReadText(t, "../../web/docs/go-client.md")
 	_, testSection, _ := strings.Cut(page, "## Test a handler")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"main.go":      codeBlock(page, "go"),
 		"main_test.go": codeBlock(testSection, "go"),
-		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "../workmanager", repoPath(t, "."), 1),
-		"go.sum":       pageText(t, "../../go.sum"),
+		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "../workmanager", harness.RepoPath("."), 1),
+		"go.sum":       harness.ReadText(t, "../../go.sum"),
 	} {
-		writeText(t, filepath.Join(dir, name), text)
+		harness.WriteText(t, filepath.Join(dir, name), text)
 	}
 	for _, verb := range []string{"build", "test"} {
 		cmd := exec.CommandContext(t.Context(), "go", verb, "-mod=mod", ".")
@@ -39,11 +40,11 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 			t.Fatalf("go %s: %v\n%s", verb, err, out)
 		}
 	}
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	nodes, example := "WORKMANAGER_NODE="+n.url(""), filepath.Join(dir, "example")
-	launch(t, "worker", "env", nodes, example)
-	p := launch(t, "submitter", "env", nodes, example, "Ann")
-	if exit := p.wait(downTimeout); exit != 0 || p.out.String() != `"Hello, Ann"` {
-		t.Errorf("exit code %d, output %q: %s", exit, p.out.String(), p.log.String())
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	nodes, example := "WORKMANAGER_NODE="+n.URL(""), filepath.Join(dir, "example")
+	harness.Launch(t, "worker", "env", nodes, example)
+	p := harness.Launch(t, "submitter", "env", nodes, example, "Ann")
+	if exit := p.Wait(harness.DownTimeout); exit != 0 || p.Out.String() != `"Hello, Ann"` {
+		t.Errorf("exit code %d, output %q: %s", exit, p.Out.String(), p.Log.String())
 	}
 }

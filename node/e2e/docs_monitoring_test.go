@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // A sentryEvent is an error or a transaction.
@@ -238,7 +239,7 @@ func monitoredProject(t *testing.T, npm string) string {
 		t.Fatal(err)
 	}
 	for name, source := range sourceFiles(t, "../../web/docs/monitoring.md") {
-		writeText(t, filepath.Join(dir, name), source)
+		harness.WriteText(t, filepath.Join(dir, name), source)
 	}
 	return dir
 }
@@ -247,7 +248,7 @@ func monitoredProject(t *testing.T, npm string) string {
 func TestDocs_monitoringReportsEachFailedJobInItsRequestsTrace(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "node")
+	harness.Need(t, false, "node")
 	python, npm := os.Getenv("WORKMANAGER_E2E_DJANGO"), os.Getenv("WORKMANAGER_E2E_NPM")
 	if python == "" || npm == "" {
 		t.Skip("set WORKMANAGER_E2E_DJANGO and WORKMANAGER_E2E_NPM as .ci/install prints them")
@@ -256,7 +257,7 @@ func TestDocs_monitoringReportsEachFailedJobInItsRequestsTrace(t *testing.T) {
 	pythonWorker := []string{python, "worker.py"}
 	djangoWorker := []string{python, "-m", "django", "workmanager_worker", "--concurrency", "4"}
 	isolated := func(argv ...string) []string {
-		return append([]string{binary, "worker", "--handlers", "-j", "1", "--"}, argv...)
+		return append([]string{harness.Binary, "worker", "--handlers", "-j", "1", "--"}, argv...)
 	}
 	const django, async = "DJANGO_SETTINGS_MODULE=project", "ASYNC=true"
 	for name, mode := range map[string]struct{ request, worker, env []string }{
@@ -279,12 +280,12 @@ func TestDocs_monitoringReportsEachFailedJobInItsRequestsTrace(t *testing.T) {
 				}
 			}))
 			defer server.Close()
-			n := start(t, t.TempDir(), nil, "--workers", "0")
+			n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 			dir := monitoredProject(t, npm)
 			// The SDKs get no other variables and detect no cloud, so they contact only the receiver.
 			env := slices.Concat([]string{
 				"env", "-i", "-C", dir, "PATH=" + os.Getenv("PATH"), "HOME=" + dir, "PYTHONPATH=" + dir,
-				"WORKMANAGER_NODE=" + n.url(""),
+				"WORKMANAGER_NODE=" + n.URL(""),
 				"SENTRY_DSN=http://key@" + server.Listener.Addr().String() + "/1",
 				"OTEL_EXPORTER_OTLP_ENDPOINT=" + server.URL,
 				"OTEL_EXPERIMENTAL_RESOURCE_DETECTORS=otel", "OTEL_NODE_RESOURCE_DETECTORS=none", "AWS_EC2_METADATA_DISABLED=true",
@@ -297,16 +298,16 @@ func TestDocs_monitoringReportsEachFailedJobInItsRequestsTrace(t *testing.T) {
 			}
 			orders = append(orders, monitoredOrder{Outcome: "permanent"}, monitoredOrder{Outcome: "error"})
 			argument, _ := json.Marshal(orders) // strings always encode
-			worker := launch(t, "worker", slices.Concat(env, mode.worker)...)
-			request := launch(t, "request", slices.Concat(env, mode.request, []string{string(argument)})...)
-			if code := request.wait(3 * time.Minute); code != 0 {
+			worker := harness.Launch(t, "worker", slices.Concat(env, mode.worker)...)
+			request := harness.Launch(t, "request", slices.Concat(env, mode.request, []string{string(argument)})...)
+			if code := request.Wait(3 * time.Minute); code != 0 {
 				t.Fatalf("the requests ended with exit code %d", code)
 			}
-			if err := json.Unmarshal([]byte(request.out.String()), &orders); err != nil {
+			if err := json.Unmarshal([]byte(request.Out.String()), &orders); err != nil {
 				t.Fatal(err)
 			}
-			worker.signal(syscall.SIGTERM)
-			worker.mustSucceed()
+			worker.Signal(syscall.SIGTERM)
+			worker.MustSucceed()
 			server.Close() // all must have been sent by now
 
 			for _, order := range orders {

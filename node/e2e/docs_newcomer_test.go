@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -47,20 +48,20 @@ const (
 func TestDocs_newcomer(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, filepath.Join(t.TempDir(), "made", "by", "the", "node"), nil)
+	n := harness.StartNode(t, filepath.Join(t.TempDir(), "made", "by", "the", "node"), nil)
 
 	type sent struct{ name, id, value string }
 	var all []sent
 	for _, g := range golden {
 		for _, f := range forms {
-			r := n.must(http.StatusOK, "PUT", fmt.Sprintf("/enqueue?iterations=%d", g.iterations),
+			r := n.Must(http.StatusOK, "PUT", fmt.Sprintf("/enqueue?iterations=%d", g.iterations),
 				strings.NewReader(f.encode(g.data)), "Content-Type", f.contentType)
 			var w api.WorkID
-			decode(t, r, &w)
-			if got, want := string(r.body), `{"Work ID":"`+w.ID+`"}`; got != want || len(w.ID) != 36 {
+			harness.Decode(t, r, &w)
+			if got, want := string(r.Body), `{"Work ID":"`+w.ID+`"}`; got != want || len(w.ID) != 36 {
 				t.Errorf("%s as %s: got body %s, want exactly %s", g.name, f.name, got, want)
 			}
-			if got := r.header.Get(api.HeaderDurability); got != "local" {
+			if got := r.Header.Get(api.HeaderDurability); got != "local" {
 				t.Errorf("%s as %s: durability %q, want local: there is no peer", g.name, f.name, got)
 			}
 			all = append(all, sent{g.name + " as " + f.name, w.ID, g.value})
@@ -68,19 +69,19 @@ func TestDocs_newcomer(t *testing.T) {
 	}
 	for i, want := range []string{emptyOnce, emptyTwice} {
 		var w api.WorkID
-		decode(t, n.must(http.StatusOK, "PUT", fmt.Sprintf("/enqueue?iterations=%d", i+1),
+		harness.Decode(t, n.Must(http.StatusOK, "PUT", fmt.Sprintf("/enqueue?iterations=%d", i+1),
 			strings.NewReader(forms[0].encode("")), "Content-Type", forms[0].contentType), &w)
 		all = append(all, sent{"empty file", w.ID, want})
 	}
 	// What curl -d data=… sends, blanks as plus signs.
 	var w api.WorkID
-	decode(t, n.must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader("data=a+b%20c"),
+	harness.Decode(t, n.Must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader("data=a+b%20c"),
 		"Content-Type", "application/x-www-form-urlencoded"), &w)
 	all = append(all, sent{"blanks_1 as curl -d", w.ID, golden[len(golden)-1].value})
 
 	want := map[string]string{}
 	for _, s := range all {
-		n.completed(s.id, s.value)
+		n.Completed(s.id, s.value)
 		if _, twice := want[s.id]; twice {
 			t.Errorf("%s: Work ID %s was given before", s.name, s.id)
 		}
@@ -89,7 +90,7 @@ func TestDocs_newcomer(t *testing.T) {
 
 	var pulled []api.PulledResult
 	for range 2 { // a pull removes nothing
-		decode(t, n.must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil), &pulled)
+		harness.Decode(t, n.Must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil), &pulled)
 		if len(pulled) != len(want) {
 			t.Errorf("pull: got %d results, want %d", len(pulled), len(want))
 		}
@@ -100,12 +101,12 @@ func TestDocs_newcomer(t *testing.T) {
 		}
 	}
 	newest := pulled[0]
-	decode(t, n.must(http.StatusOK, "POST", "/pullCompleted?top=1", nil), &pulled)
+	harness.Decode(t, n.Must(http.StatusOK, "POST", "/pullCompleted?top=1", nil), &pulled)
 	if len(pulled) != 1 || pulled[0] != newest {
 		t.Errorf("pull of 1: got %v, want the newest, %v", pulled, newest)
 	}
 
-	list, cursor := n.results("")
+	list, cursor := n.Results("")
 	if len(list) != len(want) {
 		t.Errorf("results: got %d, want %d", len(list), len(want))
 	}
@@ -114,13 +115,13 @@ func TestDocs_newcomer(t *testing.T) {
 			t.Errorf("results: job %s has %s, want %s", r.ID, r.Value, want[r.ID])
 		}
 	}
-	if again, _ := n.results(cursor); len(again) != 0 {
+	if again, _ := n.Results(cursor); len(again) != 0 {
 		t.Errorf("results behind the end: got %d, want none", len(again))
 	}
 
-	s := n.status()
+	s := n.Status()
 	if s.Jobs != 0 || s.Workers < 1 || s.Completed != int64(len(want)) || !s.Writable {
 		t.Errorf("status: got %+v, want 0 jobs, some workers, %d completed, writable", s, len(want))
 	}
-	n.stop()
+	n.Stop()
 }

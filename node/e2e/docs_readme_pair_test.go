@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -24,10 +25,10 @@ import (
 type readmePair struct {
 	t     *testing.T
 	dir   string // the working directory of the shell, the nodes and the workers
-	shell *process
+	shell *harness.Process
 	stdin io.WriteCloser
 	lines []string // not yet run
-	a, b  *node
+	a, b  *harness.Node
 }
 
 // newReadmePair gives the example free ports and shorter jobs. The built binary stands in for "go build".
@@ -35,8 +36,8 @@ func newReadmePair(t *testing.T) *readmePair {
 	t.Helper()
 	p := &readmePair{t: t, dir: t.TempDir()}
 	if err := errors.Join(
-		os.Symlink(repoPath(t, "web"), filepath.Join(p.dir, "web")),
-		os.Symlink(binary, filepath.Join(p.dir, "workmanager")),
+		os.Symlink(harness.RepoPath("web"), filepath.Join(p.dir, "web")),
+		os.Symlink(harness.Binary, filepath.Join(p.dir, "workmanager")),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func newReadmePair(t *testing.T) *readmePair {
 		"127.0.0.1:5002", addrB, "127.0.0.1:7952", jobstest.ReserveAddr(t),
 		"go build .", "true", "--iterations 10M", "--iterations 100000",
 	)
-	for _, m := range block.FindAllStringSubmatch(pageText(t, "../../README.md"), -1) {
+	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, "../../README.md"), -1) {
 		if strings.Contains(m[3], "--fleet process") {
 			p.lines = slices.Collect(strings.Lines(changes.Replace(m[3])))
 		}
@@ -56,16 +57,16 @@ func newReadmePair(t *testing.T) *readmePair {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
 		}
 	})
-	p.shell = launchBy(t, func(cmd *exec.Cmd) (err error) {
+	p.shell = harness.LaunchBy(t, func(cmd *exec.Cmd) (err error) {
 		cmd.Dir = p.dir
 		cmd.WaitDelay = time.Second // after a failure, the nodes keep the shell's stdout open
 		if p.stdin, err = cmd.StdinPipe(); err != nil {
 			return err
 		}
-		return startHere(cmd)
+		return harness.StartHere(cmd)
 	}, "shell", "env", "TMPDIR="+p.dir, "bash", "-e")
-	p.a = &node{process: p.shell, addr: addrA, http: &http.Client{}}
-	p.b = &node{process: p.shell, addr: addrB, http: &http.Client{}}
+	p.a = &harness.Node{Process: p.shell, Addr: addrA, HTTP: &http.Client{}}
+	p.b = &harness.Node{Process: p.shell, Addr: addrB, HTTP: &http.Client{}}
 	return p
 }
 
@@ -79,11 +80,11 @@ func (p *readmePair) runThrough(text string) {
 	marker := "finished " + text
 	fmt.Fprintf(p.stdin, "%secho %s\n", strings.Join(p.lines[:n], ""), shellWord(marker))
 	p.lines = p.lines[n:]
-	poll(p.t, upTimeout, marker, func() string {
-		if !p.shell.running() {
+	harness.Poll(p.t, harness.UpTimeout, marker, func() string {
+		if !p.shell.Running() {
 			p.t.Fatalf("the shell exited before it had %s", marker)
 		}
-		if out := p.shell.out.String(); !strings.Contains(out, marker) {
+		if out := p.shell.Out.String(); !strings.Contains(out, marker) {
 			return "stdout: " + out
 		}
 		return ""
@@ -117,22 +118,22 @@ func (p *readmePair) workers() (names []string) {
 	return names
 }
 
-func (p *readmePair) fleet(n *node) (f api.FleetStatus) {
+func (p *readmePair) fleet(n *harness.Node) (f api.FleetStatus) {
 	p.t.Helper()
-	decode(p.t, n.must(http.StatusOK, "GET", "/v1/fleet", nil), &f)
+	harness.Decode(p.t, n.Must(http.StatusOK, "GET", "/v1/fleet", nil), &f)
 	return f
 }
 
 // screen returns what a command prints on a terminal.
-func (p *readmePair) screen(n *node, args ...string) string {
+func (p *readmePair) screen(n *harness.Node, args ...string) string {
 	p.t.Helper()
-	return (&fleetNode{node: n}).cli(append(args, "-o", "table")...)
+	return (&fleetNode{Node: n}).cli(append(args, "-o", "table")...)
 }
 
 // awaitScreen waits until the output of a command matches every pattern.
-func (p *readmePair) awaitScreen(n *node, line string, patterns ...string) {
+func (p *readmePair) awaitScreen(n *harness.Node, line string, patterns ...string) {
 	p.t.Helper()
-	pollSlowly(p.t, upTimeout, line+" at "+n.addr, func() string {
+	harness.PollSlowly(p.t, harness.UpTimeout, line+" at "+n.Addr, func() string {
 		out := p.screen(n, strings.Fields(line)...)
 		for _, pattern := range patterns {
 			if !regexp.MustCompile(pattern).MatchString(out) {
@@ -144,7 +145,7 @@ func (p *readmePair) awaitScreen(n *node, line string, patterns ...string) {
 }
 
 // awaitBusyScreens waits until n shows these numbers of jobs, and the two worker processes with every lane in use.
-func (p *readmePair) awaitBusyScreens(n *node, open, completed int) {
+func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	p.t.Helper()
 	p.awaitScreen(n, "fleet ls", `^2 running, [1-9]\d* wanted, limit 2 workers`, `(?s) working .* working `)
 	workers := p.workers()
@@ -163,7 +164,7 @@ func (p *readmePair) awaitBusyScreens(n *node, open, completed int) {
 // with the jobs that were submitted and the processes that exist.
 func TestDocs_readmePair(t *testing.T) {
 	heavy(t)
-	need(t, false, "bash")
+	harness.Need(t, false, "bash")
 	p := newReadmePair(t)
 	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
 	p.runThrough(" enqueue ")
@@ -171,7 +172,7 @@ func TestDocs_readmePair(t *testing.T) {
 	// These jobs never finish, so the counts are stable on a machine of any speed.
 	endless := make([]string, 40)
 	for i := range endless {
-		endless[i] = p.a.enqueue(strconv.Itoa(i), 1e11)
+		endless[i] = p.a.Enqueue(strconv.Itoa(i), 1e11)
 	}
 	p.runThrough("working")
 	p.awaitBusyScreens(p.a, len(endless), len(files))
@@ -179,7 +180,7 @@ func TestDocs_readmePair(t *testing.T) {
 
 	p.runThrough("kill -9")
 	p.awaitScreen(p.b, "status", `Node a has been unreachable`)
-	pollSlowly(t, upTimeout, "node b scales the fleet", func() string {
+	harness.PollSlowly(t, harness.UpTimeout, "node b scales the fleet", func() string {
 		if last := p.fleet(p.b).Decisions[0]; !last.Leader {
 			return "its last decision is: " + last.Why
 		}
@@ -189,9 +190,9 @@ func TestDocs_readmePair(t *testing.T) {
 
 	p.screen(p.b, append([]string{"job", "cancel"}, endless...)...)
 	p.runThrough("job wait")
-	pulled := string(p.b.must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil).body)
+	pulled := string(p.b.Must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil).Body)
 	for _, file := range files {
-		if !strings.Contains(pulled, chain(pageText(t, file), 100000)) {
+		if !strings.Contains(pulled, harness.Chain(harness.ReadText(t, file), 100000)) {
 			t.Errorf("node b lacks the result for %s", file)
 		}
 	}
@@ -202,7 +203,7 @@ func TestDocs_readmePair(t *testing.T) {
 		t.Errorf("at the end, the workers %v and the lines %q are left", workers, p.lines)
 	}
 	fmt.Fprintln(p.stdin, "wait $b; exit")
-	if code := p.shell.wait(downTimeout); code != 0 {
+	if code := p.shell.Wait(harness.DownTimeout); code != 0 {
 		t.Errorf("node b exited with code %d", code)
 	}
 }

@@ -5,31 +5,22 @@ import (
 	"encoding/json"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-)
 
-// repoPath returns the absolute path of a file of the repository.
-func repoPath(t *testing.T, name string) string {
-	t.Helper()
-	path, err := filepath.Abs(filepath.Join("../..", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
+	"workmanager/node/e2e/harness"
+)
 
 // TestDocs_readmeFirstScreen runs the introductory commands and checks their output.
 // Only the port differs, and the built binary stands in for "go run . node".
 func TestDocs_readmeFirstScreen(t *testing.T) {
 	t.Parallel()
-	need(t, false, "bash", "curl", "python3")
-	readme := pageText(t, "../../README.md")
+	harness.Need(t, false, "bash", "curl", "python3")
+	readme := harness.ReadText(t, "../../README.md")
 	var lines []string
-	for _, m := range block.FindAllStringSubmatch(readme, -1) {
+	for _, m := range harness.CodeBlock.FindAllStringSubmatch(readme, -1) {
 		lines = append(lines, strings.Split(m[3], "\n")...)
 	}
 	commandWith := func(text string) string {
@@ -42,11 +33,11 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 	greet := commandWith("/greet/run")
 	enqueue, pull := commandWith("/enqueue"), commandWith("/pullCompleted")
 
-	n := start(t, t.TempDir(), nil)
+	n := harness.StartNode(t, t.TempDir(), nil)
 	shell := func(line string) []byte {
-		cmd := exec.CommandContext(t.Context(), "bash", "-c", strings.ReplaceAll(line, "127.0.0.1:5000", n.addr))
+		cmd := exec.CommandContext(t.Context(), "bash", "-c", strings.ReplaceAll(line, "127.0.0.1:5000", n.Addr))
 		var stderr strings.Builder
-		cmd.Env, cmd.Stderr = environment(), &stderr
+		cmd.Env, cmd.Stderr = harness.Environment(), &stderr
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", line, err, stderr.String())
@@ -54,8 +45,8 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 		return out
 	}
 
-	worker := "cd " + shellWord(repoPath(t, ".")) + "; exec env " + strings.TrimSuffix(commandWith(".work("), "&")
-	launch(t, "worker", "env", "WORKMANAGER_NODE="+n.url(""), "bash", "-c", worker)
+	worker := "cd " + shellWord(harness.RepoPath(".")) + "; exec env " + strings.TrimSuffix(commandWith(".work("), "&")
+	harness.Launch(t, "worker", "env", "WORKMANAGER_NODE="+n.URL(""), "bash", "-c", worker)
 	if got := shell(greet); string(got) != "Hello, Ann" {
 		t.Errorf("%s printed %q", greet, got)
 	}
@@ -75,7 +66,7 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 		}
 		want := fmt.Sprintf(`{"Work ID":%q,"Value":"%x"}`, submitted["Work ID"], sum)
 		for range 2 { // a pull removes nothing
-			poll(t, upTimeout, "the hash is pulled", func() string {
+			harness.Poll(t, harness.UpTimeout, "the hash is pulled", func() string {
 				if out := string(shell(pull)); !strings.Contains(out, want) {
 					return "pulled " + out
 				}
@@ -83,7 +74,7 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 			})
 		}
 	}
-	n.stop()
+	n.Stop()
 }
 
 // Without -f, curl saves an error message as if it were the output.
@@ -92,7 +83,7 @@ func TestDocs_curlThatSavesUsesFail(t *testing.T) {
 	saves := regexp.MustCompile(`\bcurl [^|;` + "`" + `\n]*(?: -o| >) ?[\w"$][^|;` + "`" + `\n]*`)
 	fails := regexp.MustCompile(` (-[a-zA-Z]*f[a-zA-Z]*|--fail\S*) `)
 	for _, page := range pages {
-		for _, line := range saves.FindAllString(pageText(t, page), -1) {
+		for _, line := range saves.FindAllString(harness.ReadText(t, page), -1) {
 			if !fails.MatchString(line) {
 				t.Errorf("%s: %s: add -f", page, line)
 			}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -28,19 +29,19 @@ import (
 //	WORKMANAGER_E2E_SHOTS=web/screenshots go test -timeout 2h -run Screenshots ./node/e2e
 func TestScreenshots_runs(t *testing.T) {
 	dir := shotsDir(t)
-	need(t, false, "python3", "gzip", "xz")
+	harness.Need(t, false, "python3", "gzip", "xz")
 	p := newPair(t, "--workers", "0")
-	b := browse(t, p.a.url("/"))
-	worker := func(name string, kinds ...string) *process {
-		argv := []string{binary, "worker", "--node", p.a.url(""), "--name", name, "--cores", "1"}
+	b := browse(t, p.a.URL("/"))
+	worker := func(name string, kinds ...string) *harness.Process {
+		argv := []string{harness.Binary, "worker", "--node", p.a.URL(""), "--name", name, "--cores", "1"}
 		for _, kind := range kinds {
 			argv = append(argv, "--kind", kind)
 		}
-		return launch(t, name, argv...)
+		return harness.Launch(t, name, argv...)
 	}
 	submit := func(kind, name string, n int, input func(int) string) {
 		for i := range n {
-			p.a.submit(kind+"&name="+url.QueryEscape(fmt.Sprintf(name, i+1)), input(i))
+			p.a.Submit(kind+"&name="+url.QueryEscape(fmt.Sprintf(name, i+1)), input(i))
 		}
 	}
 	log := func(i int) string { return strings.Repeat(fmt.Sprintln("GET /page", i), 500*(i+1)) }
@@ -49,8 +50,8 @@ func TestScreenshots_runs(t *testing.T) {
 	full := worker("attic", `xz=sh -c "xz >/dev/full"`)
 	submit("xz&run=logs-november&retries=0", "error-%02d.log", 4, log)
 	b.says("#runs", "4 failed")
-	full.signal(syscall.SIGTERM)
-	full.wait(downTimeout)
+	full.Signal(syscall.SIGTERM)
+	full.Wait(harness.DownTimeout)
 	for _, name := range []string{"studio", "laptop"} {
 		worker(name, "xz=xz", "gunzip=gzip -d", "render=python3 "+inputFile(t, "render.py", renderProgram))
 	}
@@ -59,12 +60,12 @@ func TestScreenshots_runs(t *testing.T) {
 	submit("gunzip&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
 	b.until(time.Minute, "#runs", "6 failed")
 	submit("render&run=julia-film", "frame-%03d.txt", 240, func(i int) string { return fmt.Sprint(i) })
-	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
+	harness.Pause(time.Duration(harness.EnvInt(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
 
 	b.shootPage(dir, "#/", ".plot", "runs-light")
 	worker("attic")
-	p.a.enqueue("a long chain", 500_000_000)
-	p.b.kill()
+	p.a.Enqueue("a long chain", 500_000_000)
+	p.b.Kill()
 	b.shootPage(dir, "#/machines", "[data-state=split]", "split-dark")
 }
 
@@ -72,11 +73,11 @@ func TestScreenshots_runs(t *testing.T) {
 // unless WORKMANAGER_E2E_SHOTS_AFTER gives other seconds.
 func TestScreenshots_service(t *testing.T) {
 	dir := shotsDir(t)
-	need(t, false, "python3")
+	harness.Need(t, false, "python3")
 	p := newPair(t, "--workers", "0")
-	launch(t, "shop", "env", "PYTHONPATH=../../web/clients", "python3", "-B", "testdata/shop.py", p.a.url(""))
-	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 3600)) * time.Second)
-	b := browse(t, p.a.url("/"))
+	harness.Launch(t, "shop", "env", "PYTHONPATH=../../web/clients", "python3", "-B", "testdata/shop.py", p.a.URL(""))
+	harness.Pause(time.Duration(harness.EnvInt(t, "WORKMANAGER_E2E_SHOTS_AFTER", 3600)) * time.Second)
+	b := browse(t, p.a.URL("/"))
 	b.shootPage(dir, "#/", ".plot", "busy-light", "busy-dark", "busy-phone")
 	b.shootPage(dir, "#/kind/mail", "#duration-chart", "kind-light")
 }
@@ -111,7 +112,7 @@ sys.stdout.buffer.write(b"\x89PNG\r\n\x1a\n" + b"".join(map(chunk, [b"IHDR" + st
 func TestScreenshots_fleet(t *testing.T) {
 	dir := shotsDir(t)
 	f := newFleetNode(t, "--name", "c", "--max-workers", "4", "--drain-seconds", "5")
-	b := browse(t, f.url("/#/machines"))
+	b := browse(t, f.URL("/#/machines"))
 	shoot := func(name string) { t.Helper(); b.shoot(dir, name) }
 	b.phone(false)
 	b.dark(false)
@@ -120,13 +121,13 @@ func TestScreenshots_fleet(t *testing.T) {
 	for i := range 400 {
 		fmt.Fprintf(&lines, "{\"data\":\"%s\",\"iterations\":%d}\n", "YWJj"+fmt.Sprintf("%04d", i), 60_000_000+i*500)
 	}
-	f.must(200, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
+	f.Must(200, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
 	is := f.state(time.Minute, "four are at work", func(is []api.Instance) bool { return len(working(is)) == 4 })
-	pause(20 * time.Second)
+	harness.Pause(20 * time.Second)
 	b.press("Drain " + is[1].ID)
 	b.do(chromedp.Click("dialog[open] .danger"))
 	b.until(20*time.Second, "#decisions", "drain "+is[1].ID)
-	pause(2 * time.Second)
+	harness.Pause(2 * time.Second)
 	shoot("fleet-light")
 }
 
@@ -150,7 +151,7 @@ func shotsDir(t *testing.T) string {
 func (b *tab) shoot(dir, name string) {
 	b.t.Helper()
 	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement?.blur(); scrollTo(0, 0)`))
-	pause(300 * time.Millisecond)
+	harness.Pause(300 * time.Millisecond)
 	picture, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
 	if err == nil {
 		picture, err = fewColours(picture)

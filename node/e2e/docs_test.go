@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // pages are those for people, from this folder.
@@ -24,15 +25,6 @@ var pages = func() []string {
 	manual, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
 	return append(manual, "../../README.md", "../../node/CONTRIBUTING.md")
 }()
-
-func pageText(t *testing.T, page string) string {
-	t.Helper()
-	b, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
 
 var (
 	testNamed = regexp.MustCompile("`(Test[A-Za-z0-9_]+)`")
@@ -77,7 +69,7 @@ func TestDocs_name_what_there_is(t *testing.T) {
 		return out
 	}
 	for _, page := range pages {
-		text := pageText(t, page)
+		text := harness.ReadText(t, page)
 		for _, m := range testNamed.FindAllStringSubmatch(text, -1) {
 			if !known[m[1]] {
 				t.Errorf("%s names %s, which is no test", page, m[1])
@@ -102,9 +94,6 @@ func TestDocs_name_what_there_is(t *testing.T) {
 	}
 }
 
-// block is what stands in a page to be run, with the comment before it.
-var block = regexp.MustCompile("(?s)(<!-- not run: ([^>]*) -->\n+)?```sh\n(.*?)```")
-
 // sourceBlock matches a block of code whose first line is a comment with its file name.
 var sourceBlock = regexp.MustCompile("(?s)```(?:python|js|perl)\n((?:#|//) (\\w+\\.\\w+)\n.*?)```")
 
@@ -112,7 +101,7 @@ var sourceBlock = regexp.MustCompile("(?s)```(?:python|js|perl)\n((?:#|//) (\\w+
 func sourceFiles(t *testing.T, page string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
-	for _, m := range sourceBlock.FindAllStringSubmatch(pageText(t, page), -1) {
+	for _, m := range sourceBlock.FindAllStringSubmatch(harness.ReadText(t, page), -1) {
 		files[m[2]] = m[1]
 	}
 	return files
@@ -159,10 +148,10 @@ trap finish EXIT
 n=0 pids=
 `)
 	n := 0
-	if strings.Contains(pageText(t, page), "(security.md#create-keys-and-tokens)") { // the reader follows the link first
-		b.WriteString(block.FindStringSubmatch(pageText(t, "../../web/docs/security.md"))[3])
+	if strings.Contains(harness.ReadText(t, page), "(security.md#create-keys-and-tokens)") { // the reader follows the link first
+		b.WriteString(harness.CodeBlock.FindStringSubmatch(harness.ReadText(t, "../../web/docs/security.md"))[3])
 	}
-	for _, m := range block.FindAllStringSubmatch(pageText(t, page), -1) {
+	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, page), -1) {
 		if m[2] != "" {
 			t.Logf("%s: not run, %s: %q", filepath.Base(page), m[2], strings.SplitN(m[3], "\n", 2)[0])
 			continue
@@ -208,7 +197,7 @@ func celeryExports(t *testing.T) string {
 		t.Skip("set WORKMANAGER_E2E_CELERY to a Python interpreter with its packages of .ci/tools")
 	}
 	return fmt.Sprintf("export PATH=%s:$PATH PYTHONPATH=%s PYTHONDONTWRITEBYTECODE=1\n",
-		shellWord(filepath.Dir(python)), shellWord(repoPath(t, "web/clients")))
+		shellWord(filepath.Dir(python)), shellWord(harness.RepoPath("web/clients")))
 }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
@@ -220,11 +209,11 @@ var withoutCommands = []string{"CONTRIBUTING.md", "aws.md", "cli.md", "django.md
 func TestDocs_commands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "unshare", "ip", "bash", "curl", "jq")
+	harness.Need(t, true, "unshare", "ip", "bash", "curl", "jq")
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "-p", "--fork", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no network of its own can be had: %v: %s", err, out)
 	}
-	readme := pageText(t, "../../README.md")
+	readme := harness.ReadText(t, "../../README.md")
 	for _, page := range pages {
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
@@ -244,34 +233,34 @@ func TestDocs_commands(t *testing.T) {
 				maps.Copy(sources, sourceFiles(t, applicationsPage))
 			}
 			for name, source := range sources {
-				need(t, false, cmp.Or(interpreters[filepath.Ext(name)], "perl")) // Perl has no client
-				writeText(t, filepath.Join(dir, name), source)
+				harness.Need(t, false, cmp.Or(interpreters[filepath.Ext(name)], "perl")) // Perl has no client
+				harness.WriteText(t, filepath.Join(dir, name), source)
 			}
 			text = strings.Replace(text, "n=0 pids=\n", "n=0 pids=\nserve './workmanager node'\n", 1) // pages are for whoever has one
 			for _, err := range []error{
 				os.WriteFile(filepath.Join(dir, "README.md"), []byte(readme), 0o600),
-				os.Symlink(repoPath(t, "web"), filepath.Join(dir, "web")),
-				os.Link(binary, filepath.Join(dir, "workmanager")),
+				os.Symlink(harness.RepoPath("web"), filepath.Join(dir, "web")),
+				os.Link(harness.Binary, filepath.Join(dir, "workmanager")),
 				os.WriteFile(filepath.Join(dir, "page.sh"), []byte(text), 0o600),
 			} {
 				if err != nil && !errors.Is(err, fs.ErrExist) {
 					t.Fatal(err)
 				}
 			}
-			p := launch(t, page, "unshare", "-n", "-p", "--fork", "--kill-child=KILL", "bash", "-c",
+			p := harness.Launch(t, page, "unshare", "-n", "-p", "--fork", "--kill-child=KILL", "bash", "-c",
 				"ip link set lo up; ip addr add 10.0.0.1/32 dev lo; ip addr add 10.0.0.2/32 dev lo; cd "+shellWord(dir)+"; PATH="+shellWord(dir)+":$PATH exec bash page.sh")
 			select {
-			case <-p.exited:
+			case <-p.Exited:
 			case <-time.After(10 * time.Minute):
 				t.Errorf("%s is not done in 10 minutes", page)
-				_ = p.cmd.Process.Kill() // told above
-				<-p.exited
+				_ = p.Cmd.Process.Kill() // told above
+				<-p.Exited
 			}
-			if p.code != 0 {
-				t.Errorf("%s: exit code %d\n%s\n%s", page, p.code, tail(p.out.String(), 4000), tail(p.log.String(), 4000))
+			if p.Code != 0 {
+				t.Errorf("%s: exit code %d\n%s\n%s", page, p.Code, harness.Tail(p.Out.String(), 4000), harness.Tail(p.Log.String(), 4000))
 			}
 			isRunPage := strings.HasPrefix(filepath.Base(page), "run")
-			if log := p.log.String(); isRunPage && strings.Contains(strings.ToLower(log), "warning:") {
+			if log := p.Log.String(); isRunPage && strings.Contains(strings.ToLower(log), "warning:") {
 				t.Errorf("%s: an example warns\n%s", page, log)
 			}
 		})

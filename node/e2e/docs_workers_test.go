@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -19,22 +20,22 @@ import (
 func TestDocs_httpWorkerCommands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "bash", "curl", "gzip", "python3")
-	readme := pageText(t, "../../README.md")
-	_, section, found := strings.Cut(pageText(t, "../../web/docs/protocol.md"), "\n## Workers over HTTP\n")
+	harness.Need(t, false, "bash", "curl", "gzip", "python3")
+	readme := harness.ReadText(t, "../../README.md")
+	_, section, found := strings.Cut(harness.ReadText(t, "../../web/docs/protocol.md"), "\n## Workers over HTTP\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	blocks := block.FindAllStringSubmatch(section, -1)
+	blocks := harness.CodeBlock.FindAllStringSubmatch(section, -1)
 	if !found || len(blocks) != 2 {
 		t.Fatalf("the section has %d blocks to run, want 2", len(blocks))
 	}
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	dir := t.TempDir()
 	web, err := filepath.Abs("../../web")
 	if err != nil {
 		t.Fatal(err)
 	}
-	script := "set -e\nexport WORKMANAGER_NODE=" + n.url("") + "\n"
-	for line := range strings.SplitSeq(strings.ReplaceAll(blocks[0][3]+blocks[1][3], "127.0.0.1:5000", n.addr), "\n") {
+	script := "set -e\nexport WORKMANAGER_NODE=" + n.URL("") + "\n"
+	for line := range strings.SplitSeq(strings.ReplaceAll(blocks[0][3]+blocks[1][3], "127.0.0.1:5000", n.Addr), "\n") {
 		script += line + "\n"
 		if strings.Contains(line, "ls -l") {
 			script += "gzip -dc small.gz | cmp - README.md; rm small.gz; echo as it should be\n"
@@ -49,20 +50,20 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := launchBy(t, func(cmd *exec.Cmd) error {
+	p := harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 		cmd.Dir, cmd.SysProcAttr.Setpgid = dir, true
-		return startHere(cmd)
+		return harness.StartHere(cmd)
 	}, "README", "bash", "lines.sh")
-	t.Cleanup(func() { _ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) }) // any children of the killed worker
-	code := p.wait(downTimeout)
-	if ok := strings.Count(p.out.String(), "as it should be\n"); code != 0 || ok != 2 {
-		t.Fatalf("exit code %d, %d files made smaller, want 0 and 2:\n%s\n%s", code, ok, p.out.String(), p.log.String())
+	t.Cleanup(func() { _ = syscall.Kill(-p.Cmd.Process.Pid, syscall.SIGKILL) }) // any children of the killed worker
+	code := p.Wait(harness.DownTimeout)
+	if ok := strings.Count(p.Out.String(), "as it should be\n"); code != 0 || ok != 2 {
+		t.Fatalf("exit code %d, %d files made smaller, want 0 and 2:\n%s\n%s", code, ok, p.Out.String(), p.Log.String())
 	}
 	var list api.JobList
-	decode(t, n.must(http.StatusOK, "GET", "/v1/jobs?state=completed", nil), &list)
+	harness.Decode(t, n.Must(http.StatusOK, "GET", "/v1/jobs?state=completed", nil), &list)
 	lost := 0
 	for _, j := range list.Jobs {
-		for _, try := range n.job(j.ID).Tries {
+		for _, try := range n.Job(j.ID).Tries {
 			if strings.Contains(try.Error, "the lease expired") {
 				lost++
 			}
@@ -71,5 +72,5 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 	if len(list.Jobs) != 2 || lost != 1 {
 		t.Errorf("%d jobs completed, %d workers lost, want 2 and 1", len(list.Jobs), lost)
 	}
-	n.stop()
+	n.Stop()
 }

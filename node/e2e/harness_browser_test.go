@@ -14,6 +14,8 @@ import (
 	"github.com/chromedp/cdproto"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"workmanager/node/e2e/harness"
 )
 
 // tab is a page in a browser without a window. Its console must stay empty:
@@ -104,7 +106,7 @@ func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	for _, step := range steps {
 		err := chromedp.Do(ctx, step)
 		for replaced(err) && ctx.Err() == nil {
-			pause(10 * time.Millisecond)
+			harness.Pause(10 * time.Millisecond)
 			err = chromedp.Do(ctx, step)
 		}
 		if err != nil {
@@ -158,7 +160,7 @@ func ask[T any](b *tab, expression string) T {
 	b.t.Helper()
 	v, err := chromedp.Run(b.ctx, chromedp.Evaluate[T](expression))
 	for err != nil && b.ctx.Err() == nil && (replaced(err) || strings.Contains(err.Error(), "target navigated")) {
-		pause(10 * time.Millisecond)
+		harness.Pause(10 * time.Millisecond)
 		v, err = chromedp.Run(b.ctx, chromedp.Evaluate[T](expression))
 	}
 	if err != nil {
@@ -176,11 +178,11 @@ func quoted(s string) string {
 func (b *tab) until(d time.Duration, selector string, words ...string) string {
 	b.t.Helper()
 	var got string
-	poll(b.t, d, selector+" says "+strings.Join(words, ", "), func() string {
+	harness.Poll(b.t, d, selector+" says "+strings.Join(words, ", "), func() string {
 		got = b.text(selector)
 		for _, w := range words {
 			if !strings.Contains(got, w) {
-				return got + "\n\nand the page:\n" + tail(b.all(), 3000)
+				return got + "\n\nand the page:\n" + harness.Tail(b.all(), 3000)
 			}
 		}
 		return ""
@@ -191,11 +193,11 @@ func (b *tab) until(d time.Duration, selector string, words ...string) string {
 // holds waits until an expression is true in the page.
 func (b *tab) holds(d time.Duration, expression string) {
 	b.t.Helper()
-	poll(b.t, d, expression, func() string {
+	harness.Poll(b.t, d, expression, func() string {
 		if ask[bool](b, "Boolean("+expression+")") {
 			return ""
 		}
-		return tail(b.all(), 3000)
+		return harness.Tail(b.all(), 3000)
 	})
 }
 
@@ -245,11 +247,11 @@ func (b *tab) submit(path, iterations string) string {
 // accepted waits for another job than before was.
 func (b *tab) accepted(before string) string {
 	b.t.Helper()
-	poll(b.t, 20*time.Second, "a job is accepted", func() string {
+	harness.Poll(b.t, 20*time.Second, "a job is accepted", func() string {
 		if now := b.text("#submit-sent"); now != "" && now != before {
 			return ""
 		}
-		return b.text("#submit-error") + tail(b.all(), 2000)
+		return b.text("#submit-error") + harness.Tail(b.all(), 2000)
 	})
 	return ask[string](b, `document.querySelector("#submit-sent code").textContent`)
 }

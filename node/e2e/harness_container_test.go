@@ -18,6 +18,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 )
 
 // containerImage is the output of scripts/container/build, unpacked by buildah.
@@ -37,25 +40,25 @@ type containerImage struct {
 func buildImage(t *testing.T) *containerImage {
 	t.Helper()
 	dir := t.TempDir()
-	outputIn(t, dir, `"$1" "$2" "$3" v1.2.3 image.tar`, repoPath(t, "scripts/container/build"), binary, runtime.GOARCH)
+	harness.OutputIn(t, dir, `"$1" "$2" "$3" v1.2.3 image.tar`, harness.RepoPath("scripts/container/build"), harness.Binary, runtime.GOARCH)
 	im := &containerImage{buildah: []string{"buildah", "--root", dir + "/storage", "--runroot", dir + "/run", "--storage-driver", "vfs"}}
-	im.name = outputIn(t, dir, `"$@" from --quiet docker-archive:image.tar`, im.buildah...)
-	im.root = outputIn(t, dir, `"$@" mount `+im.name, im.buildah...)
-	parseJSON(t, outputIn(t, dir, `"$@" inspect --format '{{printf "%s" .Config}}' `+im.name, im.buildah...), &struct{ Config any }{&im.config})
+	im.name = harness.OutputIn(t, dir, `"$@" from --quiet docker-archive:image.tar`, im.buildah...)
+	im.root = harness.OutputIn(t, dir, `"$@" mount `+im.name, im.buildah...)
+	parseJSON(t, harness.OutputIn(t, dir, `"$@" inspect --format '{{printf "%s" .Config}}' `+im.name, im.buildah...), &struct{ Config any }{&im.config})
 	return im
 }
 
 func parseJSON(t *testing.T, text string, out any) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(text), out); err != nil {
-		t.Fatalf("%v in %s", err, tail(text, 2000))
+		t.Fatalf("%v in %s", err, harness.Tail(text, 2000))
 	}
 }
 
 // newVolume returns a directory like a new volume of Docker, which has the owner and mode of the image's directory.
 func (im *containerImage) newVolume(t *testing.T, target string) string {
 	dir := filepath.Join(t.TempDir(), "volume")
-	outputIn(t, "/", `cp -a "$1" "$2"`, filepath.Join(im.root, target), dir)
+	harness.OutputIn(t, "/", `cp -a "$1" "$2"`, filepath.Join(im.root, target), dir)
 	return dir
 }
 
@@ -83,19 +86,19 @@ func parseUser(t *testing.T, s string) (user syscall.Credential) {
 
 // container is a process that runs as PID 1 on its own host, in the image's read-only root.
 type container struct {
-	*process
+	*harness.Process
 	image *containerImage
 	spec  containerSpec
-	host  *Host
+	host  *netsim.Host
 	root  string
 }
 
-func (im *containerImage) start(t *testing.T, name string, h *Host, spec containerSpec) *container {
+func (im *containerImage) start(t *testing.T, name string, h *netsim.Host, spec containerSpec) *container {
 	t.Helper()
 	c := &container{image: im, spec: spec, host: h, root: t.TempDir()}
 	mounts := slices.Concat([]bindMount{{im.root, "/", true}, {"/proc", "/proc", false}, {"/dev/null", "/dev/null", false}}, spec.mounts)
 	for _, m := range mounts {
-		outputIn(t, "/", `umask 022; if [ -d "$1" ]; then mkdir -p "$2"; else mkdir -p "${2%/*}"; touch "$2"; fi`, m.source, filepath.Join(im.root, m.target))
+		harness.OutputIn(t, "/", `umask 022; if [ -d "$1" ]; then mkdir -p "$2"; else mkdir -p "${2%/*}"; touch "$2"; fi`, m.source, filepath.Join(im.root, m.target))
 		var err error
 		h.Do(func() {
 			target := filepath.Join(c.root, m.target)
@@ -108,13 +111,13 @@ func (im *containerImage) start(t *testing.T, name string, h *Host, spec contain
 			t.Fatalf("mount %s: %v", m.target, err)
 		}
 	}
-	c.process = c.exec(t, name, slices.Concat(im.config.Entrypoint, spec.args))
+	c.Process = c.exec(t, name, slices.Concat(im.config.Entrypoint, spec.args))
 	return c
 }
 
-func (c *container) exec(t *testing.T, name string, argv []string) *process {
+func (c *container) exec(t *testing.T, name string, argv []string) *harness.Process {
 	t.Helper()
-	return launchBy(t, func(cmd *exec.Cmd) error {
+	return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 		cmd.Dir = "/"
 		cmd.Env = slices.Concat(c.image.config.Env, c.spec.env, []string{"AWS_EC2_METADATA_DISABLED=true"})
 		cmd.SysProcAttr.Chroot = c.root
@@ -127,26 +130,26 @@ func (c *container) exec(t *testing.T, name string, argv []string) *process {
 func (c *container) checkBackup(t *testing.T, shell *userShell) {
 	t.Helper()
 	manualBlock(t, "workmanager backup --out - >queue.backup")
-	p := c.exec(t, c.name+" backup", slices.Concat(c.image.config.Entrypoint, []string{"backup", "--out", "-"}))
-	<-p.exited
-	if p.code != 0 {
-		t.Fatalf("the backup in %s: exit code %d: %s", c.name, p.code, p.log.String())
+	p := c.exec(t, c.Name+" backup", slices.Concat(c.image.config.Entrypoint, []string{"backup", "--out", "-"}))
+	<-p.Exited
+	if p.Code != 0 {
+		t.Fatalf("the backup in %s: exit code %d: %s", c.Name, p.Code, p.Log.String())
 	}
 	file := filepath.Join(t.TempDir(), "queue.backup")
-	writeText(t, file, p.out.String())
+	harness.WriteText(t, file, p.Out.String())
 	shell.output(`workmanager backup verify "$1"`, file)
 }
 
 // awaitHealthy runs the image's health check until it passes.
 func (c *container) awaitHealthy(t *testing.T) {
 	t.Helper()
-	pollSlowly(t, upTimeout, c.name+" is healthy", func() string {
-		if !c.running() {
-			t.Fatalf("%s has exited", c.name)
+	harness.PollSlowly(t, harness.UpTimeout, c.Name+" is healthy", func() string {
+		if !c.Running() {
+			t.Fatalf("%s has exited", c.Name)
 		}
 		p := c.exec(t, "health check", c.image.config.Healthcheck.Test[1:])
-		if p.wait(downTimeout) != 0 {
-			return p.log.String()
+		if p.Wait(harness.DownTimeout) != 0 {
+			return p.Log.String()
 		}
 		return ""
 	})
@@ -156,25 +159,25 @@ func (c *container) awaitHealthy(t *testing.T) {
 func (c *container) checkModes(t *testing.T) {
 	t.Helper()
 	p := c.exec(t, "doctor", slices.Concat(c.image.config.Entrypoint, []string{"doctor", "--keys", "/keys"}))
-	p.wait(downTimeout)
-	if out := p.out.String(); strings.Contains(out, "chmod") || !strings.Contains(out, "/keys is complete") {
-		t.Errorf("doctor in %s:\n%s", c.name, out)
+	p.Wait(harness.DownTimeout)
+	if out := p.Out.String(); strings.Contains(out, "chmod") || !strings.Contains(out, "/keys is complete") {
+		t.Errorf("doctor in %s:\n%s", c.Name, out)
 	}
 }
 
 // stop ends the container as an engine does, and checks its log.
 func (c *container) stop(t *testing.T) {
 	t.Helper()
-	c.signal(syscall.SIGTERM)
-	if code := c.wait(c.spec.grace); code != 0 {
-		t.Errorf("%s: exit code %d after SIGTERM", c.name, code)
+	c.Signal(syscall.SIGTERM)
+	if code := c.Wait(c.spec.grace); code != 0 {
+		t.Errorf("%s: exit code %d after SIGTERM", c.Name, code)
 	}
-	for line := range strings.Lines(c.log.String()) {
+	for line := range strings.Lines(c.Log.String()) {
 		var record struct{ Level, Msg string }
 		parseJSON(t, line, &record)
 		for _, mistake := range []string{"environment variable", "key file", "certificate", "insecure"} {
 			if record.Level != "INFO" && strings.Contains(record.Msg, mistake) {
-				t.Errorf("%s: %s", c.name, line)
+				t.Errorf("%s: %s", c.Name, line)
 			}
 		}
 	}
@@ -183,7 +186,7 @@ func (c *container) stop(t *testing.T) {
 // manualBlock returns the commands of install.md that contain text.
 func manualBlock(t *testing.T, text string) string {
 	t.Helper()
-	for _, m := range block.FindAllStringSubmatch(pageText(t, "../../web/docs/install.md"), -1) {
+	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, "../../web/docs/install.md"), -1) {
 		if strings.Contains(m[3], text) {
 			return m[3]
 		}
@@ -195,24 +198,24 @@ func manualBlock(t *testing.T, text string) string {
 // userShell runs a user's commands on a host, in one directory.
 type userShell struct {
 	t    *testing.T
-	host *Host
+	host *netsim.Host
 	dir  string
 	env  []string
 }
 
-func newUserShell(t *testing.T, h *Host) *userShell {
+func newUserShell(t *testing.T, h *netsim.Host) *userShell {
 	t.Helper()
 	s := &userShell{t: t, host: h, dir: t.TempDir()}
-	if err := os.Symlink(binary, filepath.Join(s.dir, "workmanager")); err != nil {
+	if err := os.Symlink(harness.Binary, filepath.Join(s.dir, "workmanager")); err != nil {
 		t.Fatal(err)
 	}
 	s.env = []string{"HOME=" + s.dir, "PATH=" + s.dir + ":" + os.Getenv("PATH"), "AWS_EC2_METADATA_DISABLED=true"}
 	return s
 }
 
-func (s *userShell) start(script string, args ...string) *process {
+func (s *userShell) start(script string, args ...string) *harness.Process {
 	s.t.Helper()
-	return launchBy(s.t, func(cmd *exec.Cmd) error {
+	return harness.LaunchBy(s.t, func(cmd *exec.Cmd) error {
 		cmd.Dir, cmd.Env = s.dir, s.env
 		return s.host.Start(cmd)
 	}, "shell", append([]string{"bash", "-euc", script, "bash"}, args...)...)
@@ -222,10 +225,10 @@ func (s *userShell) start(script string, args ...string) *process {
 func (s *userShell) output(script string, args ...string) string {
 	s.t.Helper()
 	p := s.start(script, args...)
-	if code := p.wait(convergeTimeout); code != 0 {
-		s.t.Fatalf("%s: exit code %d: %s", script, code, p.log.String())
+	if code := p.Wait(convergeTimeout); code != 0 {
+		s.t.Fatalf("%s: exit code %d: %s", script, code, p.Log.String())
 	}
-	return strings.TrimSpace(p.out.String())
+	return strings.TrimSpace(p.Out.String())
 }
 
 // await repeats a command until it succeeds.
@@ -248,7 +251,7 @@ func (s *userShell) useHosts(file string) {
 func hostIP(n int) string { return "10.9.0." + strconv.Itoa(n) }
 
 // publishPort forwards the connections to an address of h, as Docker's proxy does.
-func publishPort(t *testing.T, h *Host, from, to string) {
+func publishPort(t *testing.T, h *netsim.Host, from, to string) {
 	t.Helper()
 	var l net.Listener
 	var err error

@@ -8,22 +8,23 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // .ci/install runs with a table of its own, and with installers that record their calls.
 func TestHarness_installFallsBackCachesAndNamesAMissingTool(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "timeout")
+	harness.Need(t, false, "timeout")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"install":    pageText(t, "../../.ci/install"),
+		"install":    harness.ReadText(t, "../../.ci/install"),
 		"tools":      "wm-found npm found\nwm-found conda found\nwm-absent npm absent\n",
 		"npm":        "#!/bin/sh\necho npm >>calls; exit 1",
 		"micromamba": "#!/bin/sh\necho conda >>calls; mkdir -p \"$5/bin\"; touch \"$5/bin/wm-found\"",
 		"sleep":      "#!/bin/sh",
 	} {
-		if err := writeExecutable(filepath.Join(dir, name), []byte(text)); err != nil {
+		if err := harness.WriteExecutable(filepath.Join(dir, name), []byte(text)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -34,7 +35,7 @@ var values sync.Map
 func (o order) value() string {
 	v, ok := values.Load(o)
 	if !ok {
-		v, _ = values.LoadOrStore(o, chain(o.name, o.iterations))
+		v, _ = values.LoadOrStore(o, harness.Chain(o.name, o.iterations))
 	}
 	return v.(string)
 }
@@ -112,8 +113,8 @@ func (l *ledger) len() int {
 // write submits jobs to n until ctx is done or the node has gone, in the three
 // ways there are. A refusal (5xx) is no promise; every other answer but 2xx is a
 // fault.
-func (l *ledger) write(ctx context.Context, n *node, rng *rand.Rand) {
-	for ctx.Err() == nil && n.running() {
+func (l *ledger) write(ctx context.Context, n *harness.Node, rng *rand.Rand) {
+	for ctx.Err() == nil && n.Running() {
 		var ok bool
 		switch rng.IntN(3) {
 		case 0:
@@ -124,13 +125,13 @@ func (l *ledger) write(ctx context.Context, n *node, rng *rand.Rand) {
 			ok = l.batch(ctx, n, rng)
 		}
 		if !ok {
-			pause(time.Duration(1+rng.IntN(10)) * time.Millisecond) // the node is gone or refuses; do not spin
+			harness.Pause(time.Duration(1+rng.IntN(10)) * time.Millisecond) // the node is gone or refuses; do not spin
 		}
 	}
 }
 
 // writers runs k of them; the function returned ends and awaits them.
-func (l *ledger) writers(n *node, rng *rand.Rand, k int) (end func()) {
+func (l *ledger) writers(n *harness.Node, rng *rand.Rand, k int) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for range k {
@@ -141,8 +142,8 @@ func (l *ledger) writers(n *node, rng *rand.Rand, k int) (end func()) {
 }
 
 // send sends one request and reads a 2xx into out.
-func (l *ledger) send(ctx context.Context, n *node, method, path, contentType string, body io.Reader, key string, out any) bool {
-	req, err := http.NewRequestWithContext(ctx, method, n.url(path), body)
+func (l *ledger) send(ctx context.Context, n *harness.Node, method, path, contentType string, body io.Reader, key string, out any) bool {
+	req, err := http.NewRequestWithContext(ctx, method, n.URL(path), body)
 	if err != nil {
 		l.fault("%v", err)
 		return false
@@ -151,7 +152,7 @@ func (l *ledger) send(ctx context.Context, n *node, method, path, contentType st
 	if key != "" {
 		req.Header.Set(api.HeaderIdempotencyKey, key)
 	}
-	res, err := n.http.Do(req)
+	res, err := n.HTTP.Do(req)
 	if err != nil {
 		l.mu.Lock()
 		l.why = err.Error()
@@ -183,7 +184,7 @@ func (l *ledger) send(ctx context.Context, n *node, method, path, contentType st
 	return true
 }
 
-func (l *ledger) put(ctx context.Context, n *node, rng *rand.Rand) bool {
+func (l *ledger) put(ctx context.Context, n *harness.Node, rng *rand.Rand) bool {
 	o := l.order(rng, false)
 	f := forms[rng.IntN(len(forms))]
 	var w api.WorkID
@@ -194,7 +195,7 @@ func (l *ledger) put(ctx context.Context, n *node, rng *rand.Rand) bool {
 	return true
 }
 
-func (l *ledger) post(ctx context.Context, n *node, rng *rand.Rand) bool {
+func (l *ledger) post(ctx context.Context, n *harness.Node, rng *rand.Rand) bool {
 	o := l.order(rng, true)
 	body := fmt.Sprintf(`{"data":"%s","iterations":%d}`, base64.StdEncoding.EncodeToString([]byte(o.name)), o.iterations)
 	var j api.Job
@@ -206,7 +207,7 @@ func (l *ledger) post(ctx context.Context, n *node, rng *rand.Rand) bool {
 	return true
 }
 
-func (l *ledger) batch(ctx context.Context, n *node, rng *rand.Rand) bool {
+func (l *ledger) batch(ctx context.Context, n *harness.Node, rng *rand.Rand) bool {
 	orders := make([]order, 1+rng.IntN(60))
 	var body bytes.Buffer
 	for i := range orders {
@@ -224,12 +225,12 @@ func (l *ledger) batch(ctx context.Context, n *node, rng *rand.Rand) bool {
 			l.unanswered(o)
 		}
 	}()
-	req, err := http.NewRequestWithContext(ctx, "POST", n.url("/v1/jobs/batch"), &body)
+	req, err := http.NewRequestWithContext(ctx, "POST", n.URL("/v1/jobs/batch"), &body)
 	if err != nil {
 		l.fault("%v", err)
 		return false
 	}
-	res, err := n.http.Do(req)
+	res, err := n.HTTP.Do(req)
 	if err != nil {
 		return false
 	}
@@ -277,16 +278,16 @@ type follower struct {
 // follow reads results from one process until ctx is done, the process has gone
 // or, with toEnd, there are no more. While one process serves, no result may
 // come twice.
-func (f *follower) follow(ctx context.Context, n *node, toEnd bool) {
+func (f *follower) follow(ctx context.Context, n *harness.Node, toEnd bool) {
 	here := map[string]bool{}
-	for ctx.Err() == nil && n.running() && len(f.faults) < 100 {
-		req, err := http.NewRequestWithContext(ctx, "GET", n.url("/v1/results?limit=500&wait=1s&after="+url.QueryEscape(f.cursor)), nil)
+	for ctx.Err() == nil && n.Running() && len(f.faults) < 100 {
+		req, err := http.NewRequestWithContext(ctx, "GET", n.URL("/v1/results?limit=500&wait=1s&after="+url.QueryEscape(f.cursor)), nil)
 		if err != nil {
 			f.faults = append(f.faults, err.Error())
 			return
 		}
 		var page api.ResultList
-		res, err := n.http.Do(req)
+		res, err := n.HTTP.Do(req)
 		if err == nil {
 			err = json.NewDecoder(res.Body).Decode(&page)
 			_ = res.Body.Close() // read to its end, or of no use
@@ -295,7 +296,7 @@ func (f *follower) follow(ctx context.Context, n *node, toEnd bool) {
 			}
 		}
 		if err != nil {
-			pause(5 * time.Millisecond) // the page is asked for again, from the same cursor
+			harness.Pause(5 * time.Millisecond) // the page is asked for again, from the same cursor
 			continue
 		}
 		if page.Restarted {
@@ -320,11 +321,11 @@ func (f *follower) follow(ctx context.Context, n *node, toEnd bool) {
 }
 
 // check compares what n holds with what was promised, once nothing is open.
-func (l *ledger) check(t testing.TB, n *node) {
+func (l *ledger) check(t testing.TB, n *harness.Node) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list, _ := n.results("")
+	list, _ := n.Results("")
 	got := make(map[string]string, len(list))
 	of := map[string]string{} // value: id
 	for _, r := range list {
@@ -343,7 +344,7 @@ func (l *ledger) check(t testing.TB, n *node) {
 		switch v, ok := got[id]; {
 		case !ok:
 			if lost++; lost <= 5 {
-				r, err := n.ask("GET", "/v1/jobs/"+id, nil)
+				r, err := n.Ask("GET", "/v1/jobs/"+id, nil)
 				t.Errorf("job %s (%v) was acknowledged and has no result: %v %v", id, o, r, err)
 			}
 		case v != want:
@@ -364,7 +365,7 @@ func (l *ledger) check(t testing.TB, n *node) {
 
 // settle repeats every keyed order that got no answer, and those that did: each
 // must be one job.
-func (l *ledger) settle(t testing.TB, n *node) {
+func (l *ledger) settle(t testing.TB, n *harness.Node) {
 	t.Helper()
 	l.mu.Lock()
 	var again []order
@@ -396,7 +397,7 @@ func (l *ledger) settle(t testing.TB, n *node) {
 }
 
 // repeat sends a keyed order again. Like a client, it retries for a while if the node refuses.
-func (l *ledger) repeat(n *node, o order) error {
+func (l *ledger) repeat(n *harness.Node, o order) error {
 	body := fmt.Sprintf(`{"data":"%s","iterations":%d}`, base64.StdEncoding.EncodeToString([]byte(o.name)), o.iterations)
 	var j api.Job
 	for end := time.Now().Add(30 * time.Second); !l.send(context.Background(), n, "POST", "/v1/jobs", "application/json", strings.NewReader(body), o.name, &j); {
@@ -406,7 +407,7 @@ func (l *ledger) repeat(n *node, o order) error {
 		if len(faults) > 0 || time.Now().After(end) {
 			return fmt.Errorf("%v: not accepted when repeated: %s, %v", o, why, faults)
 		}
-		pause(20 * time.Millisecond)
+		harness.Pause(20 * time.Millisecond)
 	}
 	l.answered(o, j.ID)
 	return nil

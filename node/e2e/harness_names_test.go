@@ -20,6 +20,11 @@ func TestHarness_namesBeginWithASubject(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	below, err := filepath.Glob("*/*_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files = append(files, below...)
 	declaration := regexp.MustCompile(`(?m)^func Test(\w+)\(t `)
 	for _, file := range files {
 		source, err := os.ReadFile(file)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/node/e2e/harness"
 )
 
 // nginx is a real proxy with the default body limit of 1 MB.
@@ -38,13 +39,13 @@ http {
 	}
 }`
 
-func startNginx(t *testing.T, n *node) *nginx {
+func startNginx(t *testing.T, n *harness.Node) *nginx {
 	t.Helper()
-	need(t, false, "nginx")
+	harness.Need(t, false, "nginx")
 	x := &nginx{t: t, dir: t.TempDir(), addr: jobstest.ReserveAddr(t)}
-	writeText(t, filepath.Join(x.dir, "nginx.conf"), fmt.Sprintf(nginxConfig, x.addr, n.url("")))
-	launch(t, "nginx", "nginx", "-e", "stderr", "-p", x.dir, "-c", "nginx.conf")
-	poll(t, upTimeout, "nginx listens", func() string {
+	harness.WriteText(t, filepath.Join(x.dir, "nginx.conf"), fmt.Sprintf(nginxConfig, x.addr, n.URL("")))
+	harness.Launch(t, "nginx", "nginx", "-e", "stderr", "-p", x.dir, "-c", "nginx.conf")
+	harness.Poll(t, harness.UpTimeout, "nginx listens", func() string {
 		conn, err := net.Dial("tcp", x.addr)
 		if err != nil {
 			return err.Error()
@@ -58,7 +59,7 @@ func startNginx(t *testing.T, n *node) *nginx {
 // servePage answers all requests with one of nginxPages, until restore is called.
 func (x *nginx) servePage(status string) (restore func()) {
 	file := filepath.Join(x.dir, status)
-	writeText(x.t, file, "")
+	harness.WriteText(x.t, file, "")
 	return func() {
 		if err := os.Remove(file); err != nil {
 			x.t.Fatal(err)
@@ -69,9 +70,9 @@ func (x *nginx) servePage(status string) (restore func()) {
 // awaitPage waits until the proxy has itself answered a request whose path has a prefix.
 func (x *nginx) awaitPage(status, prefix string) {
 	x.t.Helper()
-	poll(x.t, syncTimeout, "nginx answers "+prefix+" with "+status, func() string {
-		if log := pageText(x.t, filepath.Join(x.dir, "access.log")); !strings.Contains(log, status+" - "+prefix) {
-			return "its log ends with " + tail(log, 300)
+	harness.Poll(x.t, harness.SyncTimeout, "nginx answers "+prefix+" with "+status, func() string {
+		if log := harness.ReadText(x.t, filepath.Join(x.dir, "access.log")); !strings.Contains(log, status+" - "+prefix) {
+			return "its log ends with " + harness.Tail(log, 300)
 		}
 		return ""
 	})

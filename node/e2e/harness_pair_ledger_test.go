@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -73,7 +74,7 @@ func (b *pairLedger) checkKept(t testing.TB, s *pairNode) {
 	b.mu.Lock()
 	both, local := maps.Clone(b.both), maps.Clone(b.local) // snapshot first; clients are still submitting
 	b.mu.Unlock()
-	h, err := s.holds()
+	h, err := holdingOf(s.Node)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +103,7 @@ func (b *pairLedger) checkKept(t testing.TB, s *pairNode) {
 // and are not at its peer.
 func (b *pairLedger) forgetLost(t testing.TB, gone *pairNode) (n int) {
 	t.Helper()
-	h, err := gone.other().holds()
+	h, err := holdingOf(gone.other().Node)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +125,7 @@ func (b *pairLedger) forgetLost(t testing.TB, gone *pairNode) (n int) {
 
 // submit sends a submission in a random form to a node. Any response other than an acknowledgment
 // is an error.
-func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand) error {
+func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *harness.Node, rng *rand.Rand) error {
 	kind := rng.IntN(3)
 	var orders []order
 	for k := 1 + kind/2*rng.IntN(1+rng.IntN(60)); k > 0; k-- { // small batches are likelier
@@ -141,31 +142,31 @@ func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *node, rng *rand
 	switch kind {
 	case 0:
 		f := forms[rng.IntN(len(forms))]
-		r, err := n.send(ctx, "PUT", fmt.Sprintf("/enqueue?iterations=%d", o.iterations), f.encode(o.name), "Content-Type", f.contentType)
+		r, err := n.Send(ctx, "PUT", fmt.Sprintf("/enqueue?iterations=%d", o.iterations), f.encode(o.name), "Content-Type", f.contentType)
 		if err != nil {
 			return err
 		}
 		var w api.WorkID
-		if err := json.Unmarshal(r.body, &w); err != nil {
+		if err := json.Unmarshal(r.Body, &w); err != nil {
 			return fmt.Errorf("%v: %w", r, err)
 		}
 		answered = 1
-		b.recordAck(o, w.ID, s.label, r.header.Get(api.HeaderDurability), r.header.Get(api.HeaderDurabilityReason))
+		b.recordAck(o, w.ID, s.label, r.Header.Get(api.HeaderDurability), r.Header.Get(api.HeaderDurabilityReason))
 	case 1:
-		r, err := n.send(ctx, "POST", "/v1/jobs", fmt.Sprintf(`{"data":"%s","iterations":%d}`, encoded(o), o.iterations),
+		r, err := n.Send(ctx, "POST", "/v1/jobs", fmt.Sprintf(`{"data":"%s","iterations":%d}`, encoded(o), o.iterations),
 			"Content-Type", "application/json", api.HeaderIdempotencyKey, o.name)
 		if err != nil {
 			return err
 		}
 		var j api.Job
-		if err := json.Unmarshal(r.body, &j); err != nil {
+		if err := json.Unmarshal(r.Body, &j); err != nil {
 			return fmt.Errorf("%v: %w", r, err)
 		}
-		if j.Durability != r.header.Get(api.HeaderDurability) {
-			b.fault("POST /v1/jobs: %q in the body, %q in the header", j.Durability, r.header.Get(api.HeaderDurability))
+		if j.Durability != r.Header.Get(api.HeaderDurability) {
+			b.fault("POST /v1/jobs: %q in the body, %q in the header", j.Durability, r.Header.Get(api.HeaderDurability))
 		}
 		answered = 1
-		b.recordAck(o, j.ID, s.label, j.Durability, r.header.Get(api.HeaderDurabilityReason))
+		b.recordAck(o, j.ID, s.label, j.Durability, r.Header.Get(api.HeaderDurabilityReason))
 	case 2:
 		var body bytes.Buffer
 		for _, o := range orders {
@@ -175,8 +176,8 @@ func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *node, rng *rand
 			}
 			fmt.Fprintf(&body, `{"data":"%s","iterations":%d%s}`+"\n", encoded(o), o.iterations, key)
 		}
-		r, err := n.send(ctx, "POST", "/v1/jobs/batch", body.String(), "Content-Type", api.MediaNDJSON)
-		lines := bufio.NewReader(bytes.NewReader(r.body)) // lines before an error are acknowledgments too
+		r, err := n.Send(ctx, "POST", "/v1/jobs/batch", body.String(), "Content-Type", api.MediaNDJSON)
+		lines := bufio.NewReader(bytes.NewReader(r.Body)) // lines before an error are acknowledgments too
 		for answered < len(orders) {
 			text, cut := lines.ReadBytes('\n')
 			if cut != nil {
@@ -197,21 +198,11 @@ func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *node, rng *rand
 	return nil
 }
 
-// send is like ask with a context, but a non-2xx response is an error. It also returns the
-// received part of an interrupted body.
-func (n *node) send(ctx context.Context, method, path, body string, headers ...string) (reply, error) {
-	r, err := n.do(ctx, n.url(path), method, strings.NewReader(body), headers...)
-	if err == nil && r.status/100 != 2 {
-		err = errors.New(r.String())
-	}
-	return r, err
-}
-
 // load is a set of clients that submit to one node.
 type load struct {
 	b       *pairLedger
 	half    *pairNode
-	node    *node // the node's process when the clients started
+	node    *harness.Node // the node's process when the clients started
 	ending  chan struct{}
 	rest    time.Duration
 	clients sync.WaitGroup
@@ -231,7 +222,7 @@ type call struct {
 // paced starts k clients of a node, which pause for rest between calls so that the workers keep
 // up. Set strict if the node stays up: any error is then a fault.
 func (b *pairLedger) paced(s *pairNode, rng *rand.Rand, k int, strict bool, rest time.Duration) *load {
-	l := &load{b: b, half: s, node: s.node, ending: make(chan struct{}), strict: strict, rest: rest}
+	l := &load{b: b, half: s, node: s.Node, ending: make(chan struct{}), strict: strict, rest: rest}
 	for range k {
 		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
 		l.clients.Go(func() { l.work(own) })
@@ -256,15 +247,15 @@ func (l *load) work(rng *rand.Rand) {
 		}
 		l.mu.Unlock()
 		if err == nil {
-			pause(l.rest)
+			harness.Pause(l.rest)
 			continue
 		}
 		if l.strict {
 			l.b.fault("node %s, which lives, after %v: %v", l.half.label, took, err)
-		} else if !l.node.running() {
+		} else if !l.node.Running() {
 			return
 		}
-		pause(5 * time.Millisecond)
+		harness.Pause(5 * time.Millisecond)
 	}
 }
 
@@ -291,7 +282,7 @@ func (l *load) longest(from, to time.Time) (longest time.Duration, n int) {
 func (b *pairLedger) awaitAcks(t testing.TB, n int) {
 	t.Helper()
 	before := b.len()
-	poll(t, convergeTimeout, fmt.Sprintf("%d more jobs are acknowledged", n), func() string {
+	harness.Poll(t, convergeTimeout, fmt.Sprintf("%d more jobs are acknowledged", n), func() string {
 		if got := b.len() - before; got < n {
 			return fmt.Sprint(got)
 		}

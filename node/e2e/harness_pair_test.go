@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -16,13 +14,13 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 	"workmanager/web/api"
 )
 
 const (
-	// syncTimeout is how long a pair may take to be in step again, and
-	// convergeTimeout until both hold the same.
-	syncTimeout     = 60 * time.Second
+	// convergeTimeout is how long a pair may take until both nodes hold the same jobs.
 	convergeTimeout = 2 * time.Minute
 	// promisedStall and promisedTakeover are the product's; what is measured
 	// here may be slack times as much, for the load of the machine. A stall may
@@ -33,7 +31,7 @@ const (
 
 // slack is the factor that the load of the machine is good for.
 func slack() time.Duration {
-	if raced {
+	if harness.Raced {
 		return 10
 	}
 	return 20
@@ -42,14 +40,14 @@ func slack() time.Duration {
 // pairNode is one of the two places of a pair: it stays where it is while the
 // processes in it come and go.
 type pairNode struct {
-	*node         // the last process
-	host   *Host  // nil is this machine
-	label  string // the node's name
-	gossip string
-	prefix []string
-	flags  []string
-	binary string // "" is the one under test
-	p      *pair
+	*harness.Node              // the last process
+	host          *netsim.Host // nil is this machine
+	label         string       // the node's name
+	gossip        string
+	prefix        []string
+	flags         []string
+	binary        string // "" is the one under test
+	p             *pair
 }
 
 // pair is two nodes that know each other.
@@ -79,17 +77,17 @@ func idlePair(t testing.TB, flags ...string) *pair {
 
 func (p *pair) node(label string) *pairNode {
 	return &pairNode{
-		node: &node{dir: filepath.Join(p.t.TempDir(), label), addr: jobstest.ReserveAddr(p.t)}, label: label, gossip: jobstest.ReserveAddr(p.t), p: p,
+		Node: &harness.Node{Dir: filepath.Join(p.t.TempDir(), label), Addr: jobstest.ReserveAddr(p.t)}, label: label, gossip: jobstest.ReserveAddr(p.t), p: p,
 	}
 }
 
 // newPairOn is idlePair with each node on a host of its own.
-func newPairOn(t testing.TB, a, b *Host, flags ...string) *pair {
+func newPairOn(t testing.TB, a, b *netsim.Host, flags ...string) *pair {
 	t.Helper()
 	p := &pair{t: t, flags: flags}
-	for i, h := range []*Host{a, b} {
+	for i, h := range []*netsim.Host{a, b} {
 		s := &pairNode{
-			node: &node{dir: filepath.Join(t.TempDir(), string(rune('a'+i))), addr: h.IP + ":5000"},
+			Node: &harness.Node{Dir: filepath.Join(t.TempDir(), string(rune('a'+i))), Addr: h.IP + ":5000"},
 			host: h, label: string(rune('a' + i)), gossip: h.IP + ":7946", p: p,
 		}
 		if i == 0 {
@@ -114,8 +112,8 @@ func (p *pair) nodes() []*pairNode { return []*pairNode{p.a, p.b} }
 
 // argv is the command line of a half's node.
 func (s *pairNode) argv() []string {
-	argv := append(slices.Clone(s.prefix), cmp.Or(s.binary, binary), "node", "--name", s.label, "--listen", s.addr, "--gossip", s.gossip,
-		"--join", s.other().gossip, "--data-dir", s.dir, "--log-format", "text")
+	argv := append(slices.Clone(s.prefix), cmp.Or(s.binary, harness.Binary), "node", "--name", s.label, "--listen", s.Addr, "--gossip", s.gossip,
+		"--join", s.other().gossip, "--data-dir", s.Dir, "--log-format", "text")
 	if strings.HasPrefix(s.p.t.Name(), mutedTest) {
 		argv = append(argv, "--gossip-muted")
 	}
@@ -130,8 +128,8 @@ func (s *pairNode) up(flags ...string) {
 	t := s.p.t
 	t.Helper()
 	s.launch(flags...)
-	if s.serves() {
-		t.Fatalf("node %s: %s is taken by another program", s.label, s.addr)
+	if s.Serves() {
+		t.Fatalf("node %s: %s is taken by another program", s.label, s.Addr)
 	}
 }
 
@@ -139,49 +137,37 @@ func (s *pairNode) up(flags ...string) {
 func (s *pairNode) launch(flags ...string) {
 	t := s.p.t
 	t.Helper()
-	start := startHere
+	start := harness.StartHere
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
 	if s.host != nil {
 		start = s.host.Start
 		transport.DialContext = s.host.Dial
 	}
-	proc := launchBy(t, start, fmt.Sprintf("node %s (start %d)", s.label, starts.Add(1)), append(s.argv(), flags...)...)
-	s.node = &node{process: proc, dir: s.dir, addr: s.addr, http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}
-	t.Cleanup(s.http.CloseIdleConnections)
+	proc := harness.LaunchBy(t, start, fmt.Sprintf("node %s (start %d)", s.label, harness.NodeCount.Add(1)), append(s.argv(), flags...)...)
+	s.Node = &harness.Node{Process: proc, Dir: s.Dir, Addr: s.Addr, HTTP: &http.Client{Transport: transport, Timeout: 30 * time.Second}}
+	t.Cleanup(s.HTTP.CloseIdleConnections)
 }
 
 // wipe removes the half's disk.
 func (s *pairNode) wipe() {
 	s.p.t.Helper()
-	if err := os.RemoveAll(s.dir); err != nil {
+	if err := os.RemoveAll(s.Dir); err != nil {
 		s.p.t.Fatal(err)
 	}
 }
 
 // pauseProcess stops the process in its tracks; resume lets it go on.
-func (s *pairNode) pauseProcess() { s.signal(syscall.SIGSTOP) }
-func (s *pairNode) resume()       { s.signal(syscall.SIGCONT) }
-
-// session is how a node stands with its peer, by its log.
-func (n *node) session() string {
-	log := n.log.String()
-	i := strings.LastIndex(log, "msg=session ")
-	if i < 0 {
-		return "down"
-	}
-	_, rest, _ := strings.Cut(log[i:], " is=")
-	is, _, _ := strings.Cut(rest, " ")
-	return is
-}
+func (s *pairNode) pauseProcess() { s.Signal(syscall.SIGSTOP) }
+func (s *pairNode) resume()       { s.Signal(syscall.SIGCONT) }
 
 // inStep waits until writes at either node are confirmed by the other.
 func (p *pair) inStep() {
 	p.t.Helper()
-	poll(p.t, syncTimeout, "both nodes are in step", func() string {
-		if a, b := p.a.session(), p.b.session(); a != "sync" || b != "sync" {
+	harness.Poll(p.t, harness.SyncTimeout, "both nodes are in step", func() string {
+		if a, b := p.a.Session(), p.b.Session(); a != "sync" || b != "sync" {
 			return fmt.Sprintf("a is %s, b is %s", a, b)
 		}
-		return p.a.status().Peer.Stale + p.b.status().Peer.Stale // why a node is behind
+		return p.a.Status().Peer.Stale + p.b.Status().Peer.Stale // why a node is behind
 	})
 }
 
@@ -191,12 +177,12 @@ type holding struct {
 	results map[string]string
 }
 
-// holds reads all that a node has.
-func (n *node) holds() (holding, error) {
+// holdingOf reads all that a node has.
+func holdingOf(n *harness.Node) (holding, error) {
 	h := holding{jobs: map[string]string{}, results: map[string]string{}}
 	for after, more := "", true; more; {
 		var page api.JobList
-		if err := n.page("/v1/jobs?limit=1000&after="+url.QueryEscape(after), &page); err != nil {
+		if err := n.Page("/v1/jobs?limit=1000&after="+url.QueryEscape(after), &page); err != nil {
 			return h, err
 		}
 		for _, j := range page.Jobs {
@@ -216,7 +202,7 @@ func (n *node) holds() (holding, error) {
 	}
 	for after, more := "", true; more; {
 		var page api.ResultList
-		if err := n.page("/v1/results?limit=1000&after="+url.QueryEscape(after), &page); err != nil {
+		if err := n.Page("/v1/results?limit=1000&after="+url.QueryEscape(after), &page); err != nil {
 			return h, err
 		}
 		for _, r := range page.Results {
@@ -225,17 +211,6 @@ func (n *node) holds() (holding, error) {
 		after, more = page.Cursor, page.More
 	}
 	return h, nil
-}
-
-func (n *node) page(path string, out any) error {
-	r, err := n.ask("GET", path, nil)
-	if err == nil && r.status != http.StatusOK {
-		err = errors.New(r.String())
-	}
-	if err == nil {
-		err = json.Unmarshal(r.body, out)
-	}
-	return err
 }
 
 // difference says what two nodes do not agree on, "" if they do.
@@ -274,19 +249,19 @@ func difference(a, b holding) string {
 func (p *pair) equal() (h holding) {
 	p.t.Helper()
 	p.inStep()
-	poll(p.t, convergeTimeout, "both nodes hold the same", func() string {
-		a, err := p.a.holds()
+	harness.Poll(p.t, convergeTimeout, "both nodes hold the same", func() string {
+		a, err := holdingOf(p.a.Node)
 		if err != nil {
 			return "a: " + err.Error()
 		}
-		b, err := p.b.holds()
+		b, err := holdingOf(p.b.Node)
 		if err != nil {
 			return "b: " + err.Error()
 		}
 		h = a
 		d := difference(a, b)
 		if d != "" {
-			pause(100 * time.Millisecond)
+			harness.Pause(100 * time.Millisecond)
 		}
 		return d
 	})
@@ -297,56 +272,20 @@ func (p *pair) equal() (h holding) {
 func (p *pair) settled() holding {
 	p.t.Helper()
 	for _, s := range p.nodes() {
-		s.idle(2 * convergeTimeout)
+		s.Idle(2 * convergeTimeout)
 	}
 	return p.equal()
-}
-
-// both waits until a job written at n is answered with both, and returns how
-// long that took.
-func (n *node) both(d time.Duration) time.Duration {
-	n.t.Helper()
-	begin := time.Now()
-	poll(n.t, d, n.name+" answers both", func() string {
-		r, err := n.ask("PUT", "/enqueue?iterations=1", strings.NewReader(fmt.Sprint("probe ", time.Now().UnixNano())), "Content-Type", "application/octet-stream")
-		if err != nil {
-			return err.Error()
-		}
-		if got := r.header.Get(api.HeaderDurability); r.status != http.StatusOK || got != "both" {
-			return fmt.Sprint(r, " ", got, " ", r.header.Get(api.HeaderDurabilityReason))
-		}
-		return ""
-	})
-	return time.Since(begin)
-}
-
-// local waits until a job written at n is answered with local for a reason, and
-// returns it.
-func (n *node) local(d time.Duration) (reason string) {
-	n.t.Helper()
-	poll(n.t, d, n.name+" answers local", func() string {
-		r, err := n.ask("PUT", "/enqueue?iterations=1", strings.NewReader(fmt.Sprint("probe ", time.Now().UnixNano())), "Content-Type", "application/octet-stream")
-		if err != nil {
-			return err.Error()
-		}
-		reason = r.header.Get(api.HeaderDurabilityReason)
-		if got := r.header.Get(api.HeaderDurability); r.status != http.StatusOK || got != "local" || reason == "" {
-			return fmt.Sprint(r, " ", got, " ", reason)
-		}
-		return ""
-	})
-	return reason
 }
 
 // audit ends a test: nothing is open, both nodes hold the same, and each holds
 // all that was promised with the right value.
 func (p *pair) audit(b *pairLedger) {
 	p.t.Helper()
-	b.settle(p.t, p.a.node)
+	b.settle(p.t, p.a.Node)
 	h := p.settled()
 	for _, s := range p.nodes() {
-		b.check(p.t, s.node)
-		s.sound()
+		b.check(p.t, s.Node)
+		s.CheckLog()
 	}
 	p.t.Logf("%v; both nodes hold the same %d jobs and %d results", b, len(h.jobs), len(h.results))
 }

@@ -17,14 +17,16 @@ import (
 	"time"
 
 	"workmanager/jobs/content"
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 	"workmanager/web/api"
 )
 
 // site simulates two machines that each run a node with keys, and a user's machine.
 type site struct {
 	*pair
-	net    *Net
-	desk   *Host
+	net    *netsim.Net
+	desk   *netsim.Host
 	rng    *rand.Rand
 	keys   string
 	tokens map[string]string
@@ -33,14 +35,14 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	need(t, true, "sh", "tr")
-	rng := random(t)
-	n, a, b := twoHosts(t, rng.Uint64())
+	harness.Need(t, true, "sh", "tr")
+	rng := harness.Random(t)
+	n, a, b := netsim.TwoHosts(t, rng.Uint64())
 	s := &site{pair: newPairOn(t, a, b), net: n, desk: n.Host("10.9.0.3"), rng: rng, keys: filepath.Join(t.TempDir(), "keys"), held: map[string]bool{}}
-	var made keysMade
-	p := command(t, "init", "--out", s.keys, "--node", "a="+a.IP, "--node", "b="+b.IP, "-o", "json")
-	if err := json.Unmarshal([]byte(p.out.String()), &made); err != nil {
-		t.Fatalf("init: %v: %s", err, p.log.String())
+	var made harness.Keys
+	p := harness.Command(t, "init", "--out", s.keys, "--node", "a="+a.IP, "--node", "b="+b.IP, "-o", "json")
+	if err := json.Unmarshal([]byte(p.Out.String()), &made); err != nil {
+		t.Fatalf("init: %v: %s", err, p.Log.String())
 	}
 	s.tokens = made.Tokens
 	s.start(s.a)
@@ -53,38 +55,38 @@ func newSite(t *testing.T) *site {
 func (s *site) start(n *pairNode) {
 	s.t.Helper()
 	argv := slices.DeleteFunc(n.argv(), func(word string) bool { return word == "--insecure" })
-	p := launchBy(s.t, n.host.Start, "node "+n.label, append(argv, "--keys", filepath.Join(s.keys, n.label), "--workers", "0")...)
-	n.node = &node{process: p, dir: n.dir, addr: n.addr, http: secure(s.t, s.keys)}
-	n.http.Transport.(*http.Transport).DialContext = n.host.Dial
-	poll(s.t, upTimeout, n.name+" serves", func() string { return n.answers("", "GET", "/healthz", http.StatusOK) })
+	p := harness.LaunchBy(s.t, n.host.Start, "node "+n.label, append(argv, "--keys", filepath.Join(s.keys, n.label), "--workers", "0")...)
+	n.Node = &harness.Node{Process: p, Dir: n.Dir, Addr: n.Addr, HTTP: harness.TLSClient(s.t, s.keys)}
+	n.HTTP.Transport.(*http.Transport).DialContext = n.host.Dial
+	harness.Poll(s.t, harness.UpTimeout, n.Name+" serves", func() string { return n.Answers("", "GET", "/healthz", http.StatusOK) })
 }
 
 // client starts a user's command in dir, with the addresses of nodes.
-func (s *site) client(h *Host, dir, name string, nodes []*pairNode, args ...string) *process {
+func (s *site) client(h *netsim.Host, dir, name string, nodes []*pairNode, args ...string) *harness.Process {
 	s.t.Helper()
-	argv := []string{binary, name, "--ca", filepath.Join(s.keys, "ca.crt")}
+	argv := []string{harness.Binary, name, "--ca", filepath.Join(s.keys, "ca.crt")}
 	for _, n := range nodes {
-		argv = append(argv, "--node", "https://"+n.addr)
+		argv = append(argv, "--node", "https://"+n.Addr)
 	}
-	return launchBy(s.t, func(cmd *exec.Cmd) error {
+	return harness.LaunchBy(s.t, func(cmd *exec.Cmd) error {
 		cmd.Dir, cmd.Env = dir, append(cmd.Env, "WORKMANAGER_TOKEN="+s.tokens["client"], "XDG_STATE_HOME="+dir, "TMPDIR="+dir)
 		return h.Start(cmd)
 	}, name, append(argv, args...)...)
 }
 
 // worker starts a worker that is given only one node's address.
-func (s *site) worker(h *Host, name string, n *pairNode) *process {
+func (s *site) worker(h *netsim.Host, name string, n *pairNode) *harness.Process {
 	return s.client(h, s.t.TempDir(), "worker", []*pairNode{n}, "--programs", "--name", name, "--cores", "1", "--log-format", "text", "--log-level", "warn")
 }
 
 func (s *site) read(n *pairNode, path string, out any) {
 	s.t.Helper()
-	poll(s.t, upTimeout, "GET "+path, func() string {
-		r, err := n.tlsAsk("GET", path, "", s.tokens["operator"])
-		if err != nil || r.status != http.StatusOK {
+	harness.Poll(s.t, harness.UpTimeout, "GET "+path, func() string {
+		r, err := n.AskTLS("GET", path, "", s.tokens["operator"])
+		if err != nil || r.Status != http.StatusOK {
 			return fmt.Sprint(r, err)
 		}
-		decode(s.t, r, out)
+		harness.Decode(s.t, r, out)
 		return ""
 	})
 }
@@ -92,7 +94,7 @@ func (s *site) read(n *pairNode, path string, out any) {
 // awaitRedundant waits until both nodes report that either disk may be lost.
 func (s *site) awaitRedundant() {
 	s.t.Helper()
-	poll(s.t, convergeTimeout, "the nodes are in step", func() string {
+	harness.Poll(s.t, convergeTimeout, "the nodes are in step", func() string {
 		for _, n := range s.nodes() {
 			var st api.Status
 			if s.read(n, "/v1/status", &st); !st.Peer.InStep {
@@ -106,7 +108,7 @@ func (s *site) awaitRedundant() {
 // awaitStatus waits until ok accepts the job counts of a node.
 func (s *site) awaitStatus(n *pairNode, what string, ok func(api.KindStatus) bool) {
 	s.t.Helper()
-	poll(s.t, convergeTimeout, what, func() string {
+	harness.Poll(s.t, convergeTimeout, what, func() string {
 		var st api.Status
 		if s.read(n, "/v1/status", &st); len(st.Kinds) != 1 || !ok(st.Kinds[0]) {
 			return fmt.Sprintf("%+v", st.Kinds)
@@ -120,7 +122,7 @@ func (s *site) awaitStatus(n *pairNode, what string, ok func(api.KindStatus) boo
 func (s *site) awaitClean() {
 	s.t.Helper()
 	s.awaitRedundant()
-	poll(s.t, convergeTimeout, "both nodes have the files that their jobs name", func() string {
+	harness.Poll(s.t, convergeTimeout, "both nodes have the files that their jobs name", func() string {
 		var values [2]map[string]string
 		for i, n := range s.nodes() {
 			values[i] = map[string]string{}
@@ -146,7 +148,7 @@ func (s *site) awaitClean() {
 				}
 				after, more = page.Cursor, page.More
 			}
-			files, _ := filepath.Glob(filepath.Join(n.dir, "content", "*", "*")) // the pattern is valid
+			files, _ := filepath.Glob(filepath.Join(n.Dir, "content", "*", "*")) // the pattern is valid
 			for _, f := range files {
 				sum := filepath.Base(f)
 				if !named[sum] && !s.held[sum] {
@@ -198,7 +200,7 @@ func (s *site) newWorkload(count int, first string) *upperWorkload {
 }
 
 // run starts 'workmanager run FILES line' on the user's machine.
-func (s *site) run(w *upperWorkload, line string, nodes ...*pairNode) *process {
+func (s *site) run(w *upperWorkload, line string, nodes ...*pairNode) *harness.Process {
 	if strings.HasSuffix(line, "{}") {
 		for _, text := range w.texts {
 			s.held[fmt.Sprintf("%x", sha512.Sum512(text))] = true
@@ -208,14 +210,14 @@ func (s *site) run(w *upperWorkload, line string, nodes ...*pairNode) *process {
 }
 
 // check waits for the end of a run, and compares every output.
-func (w *upperWorkload) check(run *process) {
-	t := run.t
+func (w *upperWorkload) check(run *harness.Process) {
+	t := run.T
 	t.Helper()
-	if code := run.wait(3 * time.Minute); code != 0 {
-		t.Fatalf("run: exit code %d: %s", code, tail(run.log.String(), 2000))
+	if code := run.Wait(3 * time.Minute); code != 0 {
+		t.Fatalf("run: exit code %d: %s", code, harness.Tail(run.Log.String(), 2000))
 	}
-	if !slices.Contains(run.cmd.Args, "--out") {
-		if got, want := run.out.String(), bytes.ToUpper(bytes.Join(w.texts, nil)); got != string(want) {
+	if !slices.Contains(run.Cmd.Args, "--out") {
+		if got, want := run.Out.String(), bytes.ToUpper(bytes.Join(w.texts, nil)); got != string(want) {
 			t.Fatalf("run has printed %d bytes, which are not the %d of the outputs", len(got), len(want))
 		}
 		return

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/node/internal/tools/bench"
 )
 
@@ -17,12 +18,12 @@ func TestBench_programsMeasuresEveryPart(t *testing.T) {
 	tier.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
-	p := launch(t, "bench", binary, "bench", "programs", "--scale", "0.002", "--dir", dir, "-o", "json")
-	if code := p.wait(10 * time.Minute); code != 0 {
+	p := harness.Launch(t, "bench", harness.Binary, "bench", "programs", "--scale", "0.002", "--dir", dir, "-o", "json")
+	if code := p.Wait(10 * time.Minute); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
 	var report struct{ Figures []bench.Figure }
-	if err := json.Unmarshal([]byte(p.out.String()), &report); err != nil {
+	if err := json.Unmarshal([]byte(p.Out.String()), &report); err != nil {
 		t.Fatal(err)
 	}
 	parts := map[string]bool{}
@@ -45,12 +46,12 @@ func TestBench_smallMeasuresEveryPart(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
-	p := launch(t, "bench", binary, "bench", "small", "--scale", "0.003", "--dir", dir, "-o", "json")
-	if code := p.wait(10 * time.Minute); code != 0 {
+	p := harness.Launch(t, "bench", harness.Binary, "bench", "small", "--scale", "0.003", "--dir", dir, "-o", "json")
+	if code := p.Wait(10 * time.Minute); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
 	var report struct{ Figures []bench.Figure }
-	if err := json.Unmarshal([]byte(p.out.String()), &report); err != nil {
+	if err := json.Unmarshal([]byte(p.Out.String()), &report); err != nil {
 		t.Fatal(err)
 	}
 	parts, withBoth := map[string]bool{}, map[string]bool{}
@@ -74,15 +75,15 @@ func TestBench_interruptEndsAllProcesses(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
-	p := launch(t, "bench", binary, "bench", "programs", "--scale", "0.02", "--only", "slots", "--only", "wide", "--dir", dir)
-	poll(t, time.Minute, "a node and a run", func() string {
+	p := harness.Launch(t, "bench", harness.Binary, "bench", "programs", "--scale", "0.02", "--only", "slots", "--only", "wide", "--dir", dir)
+	harness.Poll(t, time.Minute, "a node and a run", func() string {
 		if len(processesIn(dir)) < 2 {
 			return "fewer than two processes"
 		}
 		return ""
 	})
-	p.signal(syscall.SIGINT)
-	if code := p.wait(time.Minute); code != 130 {
+	p.Signal(syscall.SIGINT)
+	if code := p.Wait(time.Minute); code != 130 {
 		t.Errorf("exit code %d, want 130", code)
 	}
 	checkBenchLeftNothing(t, dir)
@@ -93,7 +94,7 @@ func checkBenchLeftNothing(t *testing.T, dir string) {
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("files left: %v, %v", left, err)
 	}
-	poll(t, time.Minute, "the end of all processes", func() string { return strings.Join(processesIn(dir), ", ") })
+	harness.Poll(t, time.Minute, "the end of all processes", func() string { return strings.Join(processesIn(dir), ", ") })
 }
 
 // processesIn lists the processes whose working directory is below dir.

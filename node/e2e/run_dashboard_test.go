@@ -14,16 +14,17 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // The node moves from the dashboard to a run (Ctrl-Z), back, and to another run (Ctrl-C).
 func TestRun_dashboardShowsRunsAcrossHandovers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "ps")
+	harness.Need(t, true, "ps")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
-	dashboard := exec.CommandContext(t.Context(), binary, "dashboard")
-	dashboard.Env = append(environment(), "XDG_STATE_HOME="+r.state, "WORKMANAGER_LISTEN=meant-for-a-node")
+	dashboard := exec.CommandContext(t.Context(), harness.Binary, "dashboard")
+	dashboard.Env = append(harness.Environment(), "XDG_STATE_HOME="+r.state, "WORKMANAGER_LISTEN=meant-for-a-node")
 	dashboard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdout, err := dashboard.StdoutPipe()
 	if err != nil {
@@ -67,7 +68,7 @@ func TestRun_dashboardShowsRunsAcrossHandovers(t *testing.T) {
 	b.says("#runs", "alpha", "0 of 1")
 
 	_ = dashboard.Process.Signal(syscall.SIGTSTP) // Wait reports a dead process
-	poll(t, 30*time.Second, "the dashboard is stopped", func() string {
+	harness.Poll(t, 30*time.Second, "the dashboard is stopped", func() string {
 		if state, _ := exec.Command("ps", "-o", "state=", "-p", strconv.Itoa(dashboard.Process.Pid)).Output(); !strings.Contains(string(state), "T") {
 			return "state " + string(state)
 		}

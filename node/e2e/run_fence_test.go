@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // slowToStop writes "old" until it is killed. A later attempt writes "new", and leaves time for the first to show.
@@ -29,34 +30,34 @@ func TestRun_nextAttemptWaitsUntilTheLastIsDead(t *testing.T) {
 	// The far end is in a session of its own, so that the end of the link does not continue it.
 	onHost := []string{"--via", "1/setsid -w sh; true", "--shared-fs", "--elsewhere"}
 	type scene struct {
-		run    *process
+		run    *harness.Process
 		parent int // of the supervisor
-		resume func(flags ...string) *process
+		resume func(flags ...string) *harness.Process
 	}
 	for name, tc := range map[string]struct {
 		flags []string
-		fault func(*testing.T, scene) *process // returns the process that finishes the job
+		fault func(*testing.T, scene) *harness.Process // returns the process that finishes the job
 	}{
-		"a killed run with a slow supervisor": {nil, func(t *testing.T, s scene) *process {
+		"a killed run with a slow supervisor": {nil, func(t *testing.T, s scene) *harness.Process {
 			// The supervisor acts once the run's end of their socket is closed, and this copy keeps it open.
 			defer holdSockets(t, s.parent)()
-			s.run.signal(syscall.SIGKILL)
+			s.run.Signal(syscall.SIGKILL)
 			awaitDeath(t, s.run)
 			next := s.resume()
-			poll(t, 20*time.Second, "the run says what it waits for", func() string {
-				if log := next.log.String(); !strings.Contains(log, "waiting for the programs of process") {
+			harness.Poll(t, 20*time.Second, "the run says what it waits for", func() string {
+				if log := next.Log.String(); !strings.Contains(log, "waiting for the programs of process") {
 					return "stderr: " + log
 				}
 				return ""
 			})
 			return next
 		}},
-		"a killed run with a host": {onHost, func(t *testing.T, s scene) *process {
-			s.run.signal(syscall.SIGKILL)
+		"a killed run with a host": {onHost, func(t *testing.T, s scene) *harness.Process {
+			s.run.Signal(syscall.SIGKILL)
 			awaitDeath(t, s.run)
 			return s.resume("--fresh")
 		}},
-		"a frozen far end": {onHost, func(t *testing.T, s scene) *process {
+		"a frozen far end": {onHost, func(t *testing.T, s scene) *harness.Process {
 			syscall.Kill(s.parent, syscall.SIGSTOP)
 			t.Cleanup(func() { syscall.Kill(s.parent, syscall.SIGCONT) })
 			return s.run
@@ -68,12 +69,12 @@ func TestRun_nextAttemptWaitsUntilTheLastIsDead(t *testing.T) {
 			r := runner{dir: t.TempDir(), state: t.TempDir()}
 			r.write(t, "a")
 			var s scene
-			s.resume = func(flags ...string) *process {
-				prefix := []string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, "XDG_CACHE_HOME=" + r.state, binary, "run", "a"}
-				return launch(t, "run", slices.Concat(prefix, tc.flags, flags, []string{"--", "sh", "-c", slowToStop})...)
+			s.resume = func(flags ...string) *harness.Process {
+				prefix := []string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, "XDG_CACHE_HOME=" + r.state, harness.Binary, "run", "a"}
+				return harness.Launch(t, "run", slices.Concat(prefix, tc.flags, flags, []string{"--", "sh", "-c", slowToStop})...)
 			}
 			s.run = s.resume()
-			poll(t, 30*time.Second, "the first attempt runs", func() string {
+			harness.Poll(t, 30*time.Second, "the first attempt runs", func() string {
 				text, _ := os.ReadFile(filepath.Join(r.dir, "parent"))
 				if _, err := fmt.Sscan(string(text), &s.parent); err != nil {
 					return err.Error()
@@ -81,19 +82,19 @@ func TestRun_nextAttemptWaitsUntilTheLastIsDead(t *testing.T) {
 				return ""
 			})
 			last := tc.fault(t, s)
-			code := last.wait(time.Minute)
+			code := last.Wait(time.Minute)
 			log, _ := os.ReadFile(filepath.Join(r.dir, "log"))
 			if code != 0 || !strings.HasSuffix(string(log), "old\nnew\n") {
-				t.Errorf("exit %d, and the log ends with %q\n%s", code, tail(string(log), 5), last.log.String())
+				t.Errorf("exit %d, and the log ends with %q\n%s", code, harness.Tail(string(log), 5), last.Log.String())
 			}
 		})
 	}
 }
 
 // awaitDeath waits for a killed process, whose descendants may still hold its stderr.
-func awaitDeath(t *testing.T, p *process) {
-	poll(t, downTimeout, "the process is dead", func() string {
-		if syscall.Kill(p.cmd.Process.Pid, 0) == nil {
+func awaitDeath(t *testing.T, p *harness.Process) {
+	harness.Poll(t, harness.DownTimeout, "the process is dead", func() string {
+		if syscall.Kill(p.Cmd.Process.Pid, 0) == nil {
 			return "it exists"
 		}
 		return ""

@@ -52,7 +52,7 @@ func BenchmarkHosts_memory(b *testing.B) {
 		}
 		b.ReportMetric(run, "run-MB")
 		b.ReportMetric(all, "with-ssh-MB")
-		if !p.running() {
+		if !p.Running() {
 			b.Fatal("the run has ended")
 		}
 	}

@@ -16,6 +16,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 )
 
 // sshTimeout bounds every wait in an ssh lab.
@@ -25,7 +28,7 @@ const sshTimeout = 2 * time.Minute
 // loopback device of a private network. The user ann has a key for both hosts, and the password sesame.
 type sshLab struct {
 	t           testing.TB
-	network     *Host
+	network     *netsim.Host
 	lap, h1, h2 *sshMachine
 }
 
@@ -34,7 +37,7 @@ type sshMachine struct {
 	t    testing.TB
 	dir  string
 	ip   string
-	init *process
+	init *harness.Process
 }
 
 const (
@@ -98,13 +101,13 @@ func newSSHLab(t testing.TB) *sshLab {
 	if err := os.WriteFile(script, []byte(sshMachineScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.network = startNet(t, 1).Host("10.77.0.1")
+	l.network = netsim.Start(t, 1).Host("10.77.0.1")
 	start := func(name, ip string) *sshMachine {
 		m := &sshMachine{t: t, dir: filepath.Join(dir, name), ip: ip}
 		if err := os.Mkdir(m.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		m.init = launchBy(t, l.network.Start, name, "unshare", "--mount", "--uts", "--mount-proc", "sh", "-e", script, m.dir, name, binary)
+		m.init = harness.LaunchBy(t, l.network.Start, name, "unshare", "--mount", "--uts", "--mount-proc", "sh", "-e", script, m.dir, name, harness.Binary)
 		awaitOutput(m.init, "ready")
 		return m
 	}
@@ -121,7 +124,7 @@ func newSSHLab(t testing.TB) *sshLab {
 
 // cachedBinary returns the path of the binary on a host, relative to the home directory.
 var cachedBinary = sync.OnceValue(func() string {
-	b, _ := os.ReadFile(binary) // every other use fails too
+	b, _ := os.ReadFile(harness.Binary) // every other use fails too
 	return fmt.Sprintf(".cache/workmanager/bin/%.16x/workmanager", sha256.Sum256(b))
 })
 
@@ -131,7 +134,7 @@ func (m *sshMachine) startSSHD() {
 
 // enter returns a command that runs args in the machine, in a session without a terminal.
 func (m *sshMachine) enter(args ...string) []string {
-	return append([]string{"nsenter", "-t", strconv.Itoa(m.init.cmd.Process.Pid), "-n", "-m", "-u", "-p", "setsid", "-w"}, args...)
+	return append([]string{"nsenter", "-t", strconv.Itoa(m.init.Cmd.Process.Pid), "-n", "-m", "-u", "-p", "setsid", "-w"}, args...)
 }
 
 func (m *sshMachine) asUser(script string, args ...string) []string {
@@ -140,15 +143,15 @@ func (m *sshMachine) asUser(script string, args ...string) []string {
 }
 
 // start starts a script as ann.
-func (m *sshMachine) start(script string, args ...string) *process {
-	return m.startBy(startHere, script, args...)
+func (m *sshMachine) start(script string, args ...string) *harness.Process {
+	return m.startBy(harness.StartHere, script, args...)
 }
 
-func (m *sshMachine) startBy(start func(*exec.Cmd) error, script string, args ...string) *process {
-	p := launchBy(m.t, start, m.init.name, m.asUser(script, args...)...)
+func (m *sshMachine) startBy(start func(*exec.Cmd) error, script string, args ...string) *harness.Process {
+	p := harness.LaunchBy(m.t, start, m.init.Name, m.asUser(script, args...)...)
 	m.t.Cleanup(func() { // killing p would end only nsenter, which has to reap the script
-		_, _ = m.init.cmd.Process.Kill(), p.cmd.Process.Signal(syscall.SIGCONT) // both may have ended
-		<-p.exited
+		_, _ = m.init.Cmd.Process.Kill(), p.Cmd.Process.Signal(syscall.SIGCONT) // both may have ended
+		<-p.Exited
 	})
 	return p
 }
@@ -173,7 +176,7 @@ func (m *sshMachine) output(args []string) string {
 	cmd.Stderr, cmd.WaitDelay = &stderr, sshTimeout
 	out, err := cmd.Output()
 	if err != nil {
-		m.t.Fatalf("%s: %v\n%s", m.init.name, err, &stderr)
+		m.t.Fatalf("%s: %v\n%s", m.init.Name, err, &stderr)
 	}
 	return strings.TrimSpace(string(out))
 }
@@ -186,7 +189,7 @@ func (m *sshMachine) lines(name string) []string {
 
 func (m *sshMachine) awaitLines(name string, n int) {
 	m.t.Helper()
-	poll(m.t, sshTimeout, fmt.Sprintf("%s has %d lines in %s", m.init.name, n, name), func() string {
+	harness.Poll(m.t, sshTimeout, fmt.Sprintf("%s has %d lines in %s", m.init.Name, n, name), func() string {
 		if got := m.lines(name); len(got) < n {
 			return fmt.Sprint(got)
 		}
@@ -197,7 +200,7 @@ func (m *sshMachine) awaitLines(name string, n int) {
 // processes returns the "(name) state" of the machine's live processes by their ID on the real
 // machine, without the first process and its sleep.
 func (m *sshMachine) processes() map[int]string {
-	first := m.init.cmd.Process.Pid
+	first := m.init.Cmd.Process.Pid
 	own, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", first))
 	if err != nil {
 		m.t.Fatal(err)
@@ -233,7 +236,7 @@ func (m *sshMachine) signalAll(s syscall.Signal) {
 // awaitClean waits until the machine has no process but those of sshd, and no temporary file.
 func (m *sshMachine) awaitClean() {
 	m.t.Helper()
-	pollSlowly(m.t, sshTimeout, m.init.name+" is clean", func() string {
+	harness.PollSlowly(m.t, sshTimeout, m.init.Name+" is clean", func() string {
 		left, _ := filepath.Glob(m.dir + "/*tmp/*") // the pattern is valid
 		running := m.processes()
 		maps.DeleteFunc(running, func(_ int, name string) bool { return strings.HasPrefix(name, "(sshd") })
@@ -244,30 +247,30 @@ func (m *sshMachine) awaitClean() {
 	})
 }
 
-// awaitOutput waits until the stdout or stderr of p has the text.
-func awaitOutput(p *process, text string) {
-	p.t.Helper()
-	poll(p.t, sshTimeout, fmt.Sprintf("the output has %q", text), func() string {
-		isRunning := p.running()
-		all := p.out.String() + p.log.String()
+// AwaitOutput waits until the stdout or stderr of p has the text.
+func awaitOutput(p *harness.Process, text string) {
+	p.T.Helper()
+	harness.Poll(p.T, sshTimeout, fmt.Sprintf("the output has %q", text), func() string {
+		isRunning := p.Running()
+		all := p.Out.String() + p.Log.String()
 		if strings.Contains(all, text) {
 			return ""
 		} else if !isRunning {
-			p.t.Fatalf("%s ended without printing %q:\n%s", p.name, text, all)
+			p.T.Fatalf("%s ended without printing %q:\n%s", p.Name, text, all)
 		}
 		return fmt.Sprintf("%q", all)
 	})
 }
 
 // expectExit waits for p, and checks its exit code, the words of its stdout, and parts of its stderr.
-func expectExit(p *process, code int, stdout string, stderr ...string) {
-	p.t.Helper()
-	if got := p.wait(sshTimeout); got != code || strings.Join(strings.Fields(p.out.String()), " ") != stdout {
-		p.t.Fatalf("exit code %d and stdout %q, want %d and %q", got, p.out.String(), code, stdout)
+func expectExit(p *harness.Process, code int, stdout string, stderr ...string) {
+	p.T.Helper()
+	if got := p.Wait(sshTimeout); got != code || strings.Join(strings.Fields(p.Out.String()), " ") != stdout {
+		p.T.Fatalf("exit code %d and stdout %q, want %d and %q", got, p.Out.String(), code, stdout)
 	}
 	for _, want := range stderr {
-		if !strings.Contains(p.log.String(), want) {
-			p.t.Errorf("stderr lacks %q", want)
+		if !strings.Contains(p.Log.String(), want) {
+			p.T.Errorf("stderr lacks %q", want)
 		}
 	}
 }
@@ -321,16 +324,16 @@ func copyDelayed(to, from net.Conn, delay time.Duration, bytesPerSecond int) {
 	}()
 	defer to.Close()
 	for c := range chunks {
-		pause(time.Until(c.due))
+		harness.Pause(time.Until(c.due))
 		_, _ = to.Write(c.data) // the other direction then closes from
 		if bytesPerSecond > 0 {
-			pause(time.Duration(len(c.data)) * time.Second / time.Duration(bytesPerSecond))
+			harness.Pause(time.Duration(len(c.data)) * time.Second / time.Duration(bytesPerSecond))
 		}
 	}
 }
 
 // terminal starts an interactive shell on a pseudo-terminal of the laptop, and returns its keyboard.
-func (l *sshLab) terminal() (screen *process, typeKeys func(string)) {
+func (l *sshLab) terminal() (screen *harness.Process, typeKeys func(string)) {
 	if _, err := exec.LookPath("script"); err != nil {
 		l.t.Skip("needs script, which is not installed")
 	}
@@ -339,7 +342,7 @@ func (l *sshLab) terminal() (screen *process, typeKeys func(string)) {
 		if keyboard, err = cmd.StdinPipe(); err != nil {
 			return err
 		}
-		return startHere(cmd)
+		return harness.StartHere(cmd)
 	}, `exec script -qfec 'stty cols 120 rows 40; PS1="ready> " exec bash --norc --noediting -i' /dev/null`)
 	awaitOutput(screen, "ready> ")
 	return screen, func(keys string) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // gatedRun runs four jobs without retries. A job records its start in ~/started, and waits for
@@ -52,7 +53,7 @@ func TestHosts_start(t *testing.T) {
 			l.h1.sh(`cmp "$1" /srv/bin/workmanager`, cachedBinary())
 		},
 		"other_login_shells": func(t *testing.T, l *sshLab) {
-			need(t, true, "tcsh", "fish")
+			harness.Need(t, true, "tcsh", "fish")
 			for _, shell := range []string{"tcsh", "fish"} {
 				l.h1.root(`users=$(sed "/^ann:/s#[^:]*\$#$(command -v "$1")#" /etc/passwd); echo "$users" >/etc/passwd`, shell)
 				l.h1.sh(`echo 'echo hello' >.cshrc; mkdir -p .local/share/fish/generated_completions`)
@@ -87,7 +88,7 @@ func TestHosts_start(t *testing.T) {
 			l.h1.sh(`echo 'echo x >>logins; until [ -e open ]; do sleep 0.2; done' >.bashrc`)
 			p := l.lap.start(gatedRun, "--ssh", strings.Repeat("1/h1,", 10))
 			l.h1.awaitLines("logins", 8)
-			pause(time.Second) // time for a ninth login
+			harness.Pause(time.Second) // time for a ninth login
 			if n := len(l.h1.lines("logins")); n != 8 {
 				t.Errorf("%d logins at once, want 8", n)
 			}
@@ -110,14 +111,14 @@ func TestHosts_terminal(t *testing.T) {
 			screen, typeKeys := l.terminal()
 			typeKeys("seq 4 | workmanager run --elsewhere --lines --ssh 1/h1-new,1/h2-new,h1:1 -- " + gatedJob + "; echo exit=$?\n")
 			for i, prompt := range []string{"[fingerprint])? ", "password: ", "[fingerprint])? ", "password: "} {
-				poll(t, sshTimeout, "the prompt "+prompt, func() string {
-					if text := screen.out.String(); strings.Count(text, prompt) <= i/2 {
+				harness.Poll(t, sshTimeout, "the prompt "+prompt, func() string {
+					if text := screen.Out.String(); strings.Count(text, prompt) <= i/2 {
 						return fmt.Sprintf("%q", text)
 					}
 					return ""
 				})
-				pause(time.Second) // time for the progress bar, a notice or another prompt to interfere
-				if text := screen.out.String(); !strings.HasSuffix(text, prompt) || strings.Count(text, prompt) != i/2+1 {
+				harness.Pause(time.Second) // time for the progress bar, a notice or another prompt to interfere
+				if text := screen.Out.String(); !strings.HasSuffix(text, prompt) || strings.Count(text, prompt) != i/2+1 {
 					t.Fatalf("the screen does not end with one new prompt %q: %q", prompt, text)
 				}
 				typeKeys([]string{"yes\n", "sesame\n"}[i%2])
@@ -128,7 +129,7 @@ func TestHosts_terminal(t *testing.T) {
 			l.h1.sh(`touch go`)
 			l.h2.sh(`touch go`)
 			awaitOutput(screen, "exit=0")
-			if text := screen.out.String(); strings.Contains(text, "sesame") {
+			if text := screen.Out.String(); strings.Contains(text, "sesame") {
 				t.Errorf("the password was echoed: %q", text)
 			}
 		},
@@ -137,8 +138,8 @@ func TestHosts_terminal(t *testing.T) {
 			typeKeys("echo x | workmanager run --elsewhere --lines --ssh bob@h1 -- cat\n")
 			awaitOutput(screen, "password: ")
 			typeKeys("\x03")
-			poll(t, sshTimeout, "the shell's prompt", func() string {
-				if text := screen.out.String(); strings.Count(text, "ready> ") < 2 {
+			harness.Poll(t, sshTimeout, "the shell's prompt", func() string {
+				if text := screen.Out.String(); strings.Count(text, "ready> ") < 2 {
 					return fmt.Sprintf("%q", text)
 				}
 				return ""
@@ -153,7 +154,7 @@ func TestHosts_terminal(t *testing.T) {
 			l.h1.awaitLines("started", 1)
 			typeKeys("\x1a")
 			awaitOutput(screen, "Stopped")
-			pause(11 * time.Second) // longer than a link may be silent
+			harness.Pause(11 * time.Second) // longer than a link may be silent
 			// A shell is in state D if its child was stopped before the exec.
 			if states := fmt.Sprint(l.h1.processes()); !strings.Contains(states, "(sh) T") && !strings.Contains(states, "(sh) D") {
 				t.Errorf("no program is stopped: %s", states)
@@ -162,7 +163,7 @@ func TestHosts_terminal(t *testing.T) {
 			typeKeys("fg; echo exit=$?\n")
 			awaitOutput(screen, "exit=0")
 			if started := l.h1.lines("started"); len(started) != 1 {
-				t.Errorf("the job started %d times, want once:\n%s", len(started), screen.out.String())
+				t.Errorf("the job started %d times, want once:\n%s", len(started), screen.Out.String())
 			}
 		},
 	})
@@ -201,7 +202,7 @@ func TestHosts_faults(t *testing.T) {
 			l.h1.awaitLines("started", 4)
 			awaitOutput(p, "1\n2\n")
 			l.lap.sh(kill)
-			p.wait(sshTimeout)
+			p.Wait(sshTimeout)
 			l.h1.awaitClean()
 			l.lap.awaitClean()
 			l.h2.sh(`touch go`)
@@ -221,12 +222,12 @@ func TestHosts_faults(t *testing.T) {
 			p := l.lap.start(gatedRun, "--ssh", "1/h1,1/h2")
 			l.h1.awaitLines("started", 1)
 			awaitOutput(p, "h2: ssh: connect to host 127.0.0.12 port 22: Connection refused")
-			pause(time.Second) // time for further attempts
+			harness.Pause(time.Second) // time for further attempts
 			l.h2.sh(`touch go`)
 			l.h2.startSSHD()
 			l.h2.awaitLines("started", 1)
 			l.h1.sh(`touch go`)
-			if expectExit(p, 0, "1 2 3 4"); strings.Count(p.log.String(), "workmanager: h2: ssh:") != 1 {
+			if expectExit(p, 0, "1 2 3 4"); strings.Count(p.Log.String(), "workmanager: h2: ssh:") != 1 {
 				t.Error("want one line about the unreachable host")
 			}
 		},
@@ -244,7 +245,7 @@ func TestHosts_faults(t *testing.T) {
 			l.h1.sh(`mkdir bin; printf '#!/bin/sh\nuntil [ -e ~/go ]; do sleep 0.1; done; hostname\n' >bin/sim; chmod +x bin/sim; echo 'PATH=~/bin:$PATH' >.bashrc`)
 			p := l.lap.start(`seq 12 | workmanager run --elsewhere --retries 0 --lines --ssh 1/h1,4/h2 -- sim`)
 			awaitOutput(p, "h2 cannot run")
-			pause(time.Second) // time for two more failures
+			harness.Pause(time.Second) // time for two more failures
 			l.h1.sh(`touch go`)
 			expectExit(p, 0, strings.TrimSpace(strings.Repeat("h1 ", 12)), "sim is not installed", "h2 is set aside")
 		},
@@ -258,7 +259,7 @@ func TestHosts_faults(t *testing.T) {
 			l.h1.awaitClean()
 			l.h1.sh(`touch go`)
 			l.lap.signalAll(syscall.SIGCONT)
-			_ = p.cmd.Process.Signal(syscall.SIGCONT) // nsenter stops with its child; wait reports a dead process
+			_ = p.Cmd.Process.Signal(syscall.SIGCONT) // nsenter stops with its child; wait reports a dead process
 			expectExit(p, 0, "1 2 3 4")
 			if started := slices.Sorted(slices.Values(l.h1.lines("started"))); !slices.Equal(started, []string{"1", "2", "3", "3", "4", "4"}) {
 				t.Errorf("started %v, want only jobs 3 and 4 twice", started)
@@ -267,7 +268,7 @@ func TestHosts_faults(t *testing.T) {
 		"slow_link_is_not_a_loss": func(t *testing.T, l *sshLab) {
 			l.relay(20*time.Millisecond, 100_000) // the upload takes longer than a link may be silent
 			p := l.lap.start(`head -c 1100000 /dev/urandom >big; workmanager run --elsewhere --ssh h1-slow big -- wc -c`)
-			if expectExit(p, 0, "1100000"); strings.Contains(p.log.String(), "lost") {
+			if expectExit(p, 0, "1100000"); strings.Contains(p.Log.String(), "lost") {
 				t.Error("the link was lost")
 			}
 		},

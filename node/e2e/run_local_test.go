@@ -9,22 +9,23 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // Only the run has the job's input, so no worker may lease the job after it is released.
 func TestRun_localOnlyJobIsNotLeasedToWorkers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
-	args := []string{"--node", "http://" + n.addr, "--lines", "--", "sh", "-c", "test -e begun || { touch begun; sleep 600; }; cat"}
+	args := []string{"--node", "http://" + n.Addr, "--lines", "--", "sh", "-c", "test -e begun || { touch begun; sleep 600; }; cat"}
 	first, _, _ := r.command(args...)
 	first.Stdin = strings.NewReader("a line\n")
 	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = first.Process.Kill() }) // may have exited
-	poll(t, 20*time.Second, "the program runs", func() string {
+	harness.Poll(t, 20*time.Second, "the program runs", func() string {
 		if _, err := os.Stat(filepath.Join(r.dir, "begun")); err != nil {
 			return err.Error()
 		}
@@ -35,7 +36,7 @@ func TestRun_localOnlyJobIsNotLeasedToWorkers(t *testing.T) {
 	}
 	_ = first.Wait() // interrupted
 	for _, has := range []string{"", "&arch=amd64", "&arch=none"} {
-		n.must(http.StatusNoContent, "POST", "/v1/work/sh?wait=0s"+has, nil)
+		n.Must(http.StatusNoContent, "POST", "/v1/work/sh?wait=0s"+has, nil)
 	}
 	away, _, log := r.command(append([]string{"--detach"}, args...)...)
 	away.Stdin = strings.NewReader("a line\n")
@@ -47,17 +48,17 @@ func TestRun_localOnlyJobIsNotLeasedToWorkers(t *testing.T) {
 	if err := again.Run(); err != nil || out.String() != "a line\n" {
 		t.Errorf("the same line again: %v, %q\n%s", err, out, log)
 	}
-	n.stop()
+	n.Stop()
 }
 
 // On a node without tokens too, repeating the command without --detach collects the outputs.
 func TestRun_collectsDetachedOutputs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	line := func(flags ...string) string {
-		cmd, out, log := r.command(append(flags, "--node", "http://"+n.addr, "--lines", "--", "cat")...)
+		cmd, out, log := r.command(append(flags, "--node", "http://"+n.Addr, "--lines", "--", "cat")...)
 		cmd.Stdin = strings.NewReader("a line\n")
 		if err := cmd.Run(); err != nil {
 			t.Fatalf("%q: %v\n%s", flags, err, log)
@@ -66,10 +67,10 @@ func TestRun_collectsDetachedOutputs(t *testing.T) {
 	}
 	line("--detach")
 	const want = "of a worker"
-	lease, _ := n.take("cat", "")
-	n.must(http.StatusOK, "PUT", lease, strings.NewReader(want))
+	lease, _ := n.Take("cat", "")
+	n.Must(http.StatusOK, "PUT", lease, strings.NewReader(want))
 	if got := line(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	n.stop()
+	n.Stop()
 }

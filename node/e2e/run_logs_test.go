@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -19,21 +20,21 @@ func TestRun_jobLogsFollowsPrivateRun(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
-	start := func(args ...string) *process {
-		argv := []string{"sh", "-c", `cd "$0" && exec env "$@"`, r.dir, "XDG_STATE_HOME=" + r.state, binary}
-		return launch(t, args[0], append(argv, args...)...)
+	start := func(args ...string) *harness.Process {
+		argv := []string{"sh", "-c", `cd "$0" && exec env "$@"`, r.dir, "XDG_STATE_HOME=" + r.state, harness.Binary}
+		return harness.Launch(t, args[0], append(argv, args...)...)
 	}
 	await := func(stream fmt.Stringer, want string) {
 		t.Helper()
-		poll(t, upTimeout, "the follower prints "+want, func() string {
+		harness.Poll(t, harness.UpTimeout, "the follower prints "+want, func() string {
 			if got := stream.String(); !strings.Contains(got, want) {
 				return fmt.Sprintf("it has printed %q", got)
 			}
 			return ""
 		})
 	}
-	follow := func(name string) *process {
-		poll(t, upTimeout, "the program has started", func() string {
+	follow := func(name string) *harness.Process {
+		harness.Poll(t, harness.UpTimeout, "the program has started", func() string {
 			if _, err := os.Stat(filepath.Join(r.dir, name+".started")); err != nil {
 				return err.Error()
 			}
@@ -47,27 +48,27 @@ func TestRun_jobLogsFollowsPrivateRun(t *testing.T) {
 	// The node ends with the run, which deletes the output.
 	run := start("run", "a", "--", "sh", "-c", script)
 	follower := follow("a")
-	await(&follower.out, "early\n")
+	await(&follower.Out, "early\n")
 	r.write(t, "a.go")
-	if code := follower.wait(upTimeout); code != 0 || run.wait(upTimeout) != 0 || !strings.HasPrefix(follower.out.String(), "early\n") {
-		t.Fatalf("the follower exited with %d: %q\n%s", code, &follower.out, &follower.log)
+	if code := follower.Wait(harness.UpTimeout); code != 0 || run.Wait(harness.UpTimeout) != 0 || !strings.HasPrefix(follower.Out.String(), "early\n") {
+		t.Fatalf("the follower exited with %d: %q\n%s", code, &follower.Out, &follower.Log)
 	}
 	// A run waits only briefly for a follower, which then has to say what is missing.
-	if !strings.Contains(follower.log.String(), "oops") || follower.out.String() != "early\nlast\033" && !strings.Contains(follower.log.String(), "was deleted") {
-		t.Errorf("the follower printed %q and %q", &follower.out, &follower.log)
+	if !strings.Contains(follower.Log.String(), "oops") || follower.Out.String() != "early\nlast\033" && !strings.Contains(follower.Log.String(), "was deleted") {
+		t.Errorf("the follower printed %q and %q", &follower.Out, &follower.Log)
 	}
 
 	// The follower takes over the node of a killed run, and follows the resumed run.
 	run = start("run", "b", "--", "sh", "-c", script)
 	follower = follow("b")
-	await(&follower.out, "early\n")
-	run.signal(syscall.SIGKILL)
-	await(&follower.log, "Waiting for the 'workmanager run'")
+	await(&follower.Out, "early\n")
+	run.Signal(syscall.SIGKILL)
+	await(&follower.Log, "Waiting for the 'workmanager run'")
 	start("run", "b", "--", "sh", "-c", script)
-	await(&follower.out, "early\nearly\n")
+	await(&follower.Out, "early\nearly\n")
 	r.write(t, "b.go")
-	if code := follower.wait(upTimeout); code != 0 || follower.out.String() != "early\nearly\nlast\033" || !strings.Contains(follower.log.String(), "a new attempt has started") {
-		t.Errorf("the follower exited with %d: %q\n%s", code, &follower.out, &follower.log)
+	if code := follower.Wait(harness.UpTimeout); code != 0 || follower.Out.String() != "early\nearly\nlast\033" || !strings.Contains(follower.Log.String(), "a new attempt has started") {
+		t.Errorf("the follower exited with %d: %q\n%s", code, &follower.Out, &follower.Log)
 	}
 }
 
@@ -77,10 +78,10 @@ func (m *team) checkLiveLog(t *testing.T, markup string) {
 	r.write(t, "watched")
 	script := `printf '%s\033[2J\n' "$0"; echo warning >&2; ` + awaitFile("go") + `; echo later; ` + awaitFile("end") + `; exit 3`
 	argv := append([]string{"sh", "-c", `cd "$0" && exec env "$@"`, r.dir, "XDG_STATE_HOME=" + r.state}, m.shellEnv("mara")...)
-	launch(t, "run", append(argv, binary, "run", "watched", "--node", m.url, "--retries", "0", "--", "sh", "-c", script, markup)...)
+	harness.Launch(t, "run", append(argv, harness.Binary, "run", "watched", "--node", m.url, "--retries", "0", "--", "sh", "-c", script, markup)...)
 	var list api.JobList
-	poll(t, upTimeout, "the job exists", func() string {
-		if decode(t, m.call("mara", "GET", "v1/jobs?name=watched", ""), &list); len(list.Jobs) == 0 {
+	harness.Poll(t, harness.UpTimeout, "the job exists", func() string {
+		if harness.Decode(t, m.call("mara", "GET", "v1/jobs?name=watched", ""), &list); len(list.Jobs) == 0 {
 			return "no job"
 		}
 		return ""

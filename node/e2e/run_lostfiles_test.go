@@ -7,14 +7,15 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestRun_filesWrittenOnAWorkerAreNotLostSilently(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n, keys, clients := closedNode(t, "alice")
-	access := []string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}
-	launch(t, "worker", append([]string{binary, "worker", "--programs", "--cores", "2", "--log-format", "text"}, access...)...)
+	n, keys, clients := harness.StartClosedNode(t, "alice")
+	access := []string{"--node", "https://" + n.Addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}
+	harness.Launch(t, "worker", append([]string{harness.Binary, "worker", "--programs", "--cores", "2", "--log-format", "text"}, access...)...)
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	names := []string{"a", "b", "c", "d"}
 	r.write(t, names...)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // nightlyPrelude creates the files for nightlyLines, and defines the command "run".
@@ -68,13 +69,13 @@ var nightlyLines = []string{
 func TestRun_nightlyLinesDoNotWarn(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "bash", "gzip", "tar")
+	harness.Need(t, true, "bash", "gzip", "tar")
 	for i, line := range nightlyLines {
 		t.Run(strconv.Itoa(i+1), func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "bash", "-c", nightlyPrelude+strings.Repeat(line+"\n", 3))
 			cmd.Dir = t.TempDir()
-			cmd.Env = append(environment(), "XDG_STATE_HOME="+t.TempDir(), "THUMBS="+t.TempDir(), "WM="+binary)
+			cmd.Env = append(harness.Environment(), "XDG_STATE_HOME="+t.TempDir(), "THUMBS="+t.TempDir(), "WM="+harness.Binary)
 			cmd.WaitDelay = time.Second
 			out, err := cmd.CombinedOutput()
 			if err != nil || strings.Contains(strings.ToLower(string(out)), "warning") {

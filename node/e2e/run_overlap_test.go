@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func (r *runner) write(t *testing.T, names ...string) {
@@ -33,11 +34,11 @@ func TestRun_overlappingInvocationsRunEachJobOnce(t *testing.T) {
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	r.write(t, "a", "b", "c")
 	command := []string{"--jobs", "2", "--", "sh", "-c", "echo {} >>log; until test {} != b || test -e free; do sleep 0.02; done; cat {}"}
-	start := func(names ...string) *process {
-		return launch(t, "run", slices.Concat([]string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, binary, "run"}, names, command)...)
+	start := func(names ...string) *harness.Process {
+		return harness.Launch(t, "run", slices.Concat([]string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, harness.Binary, "run"}, names, command)...)
 	}
 	first := start("a", "b")
-	poll(t, 20*time.Second, "the first invocation runs b", func() string {
+	harness.Poll(t, 20*time.Second, "the first invocation runs b", func() string {
 		if got := r.logLines(); got != "a,b" {
 			return "started: " + got
 		}
@@ -47,19 +48,19 @@ func TestRun_overlappingInvocationsRunEachJobOnce(t *testing.T) {
 		t.Errorf("the same inputs were not refused: %s", log)
 	}
 	second := start("b", "c")
-	poll(t, 20*time.Second, "the second invocation names the holder of b", func() string {
-		if log := second.log.String(); !strings.Contains(log, "Waiting for process") {
+	harness.Poll(t, 20*time.Second, "the second invocation names the holder of b", func() string {
+		if log := second.Log.String(); !strings.Contains(log, "Waiting for process") {
 			return "stderr: " + log
 		}
 		return ""
 	})
-	second.signal(syscall.SIGINT)
-	second.wait(downTimeout)
+	second.Signal(syscall.SIGINT)
+	second.Wait(harness.DownTimeout)
 	r.write(t, "free")
-	first.wait(downTimeout)
+	first.Wait(harness.DownTimeout)
 	// The first invocation has forgotten b, and must have kept c.
 	last, out, log := r.command(append([]string{"c"}, command...)...)
-	if err := last.Run(); err != nil || first.out.String() != "a\nb\n" || out.String() != "c\n" || r.logLines() != "a,b,c" {
-		t.Errorf("%v; printed %q and %q, started %s\n%s", err, first.out.String(), out, r.logLines(), log)
+	if err := last.Run(); err != nil || first.Out.String() != "a\nb\n" || out.String() != "c\n" || r.logLines() != "a,b,c" {
+		t.Errorf("%v; printed %q and %q, started %s\n%s", err, first.Out.String(), out, r.logLines(), log)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestRun_detachedAtOneNodeIsCollectedAtTheOther(t *testing.T) {
@@ -19,8 +20,8 @@ func TestRun_detachedAtOneNodeIsCollectedAtTheOther(t *testing.T) {
 	w := s.newWorkload(2, "")
 	ids := func(nodes ...*pairNode) string {
 		run := s.run(w, "--detach -- ./shout", nodes...)
-		run.wait(downTimeout)
-		return run.out.String()
+		run.Wait(harness.DownTimeout)
+		return run.Out.String()
 	}
 	if a, b, both := ids(s.a), ids(s.b), ids(s.b, s.a); a != b || a != both || strings.Count(a, "\n") != 2 {
 		t.Errorf("the jobs are %q at a, %q at b and %q at both", a, b, both)
@@ -45,11 +46,11 @@ func filesWith(t *testing.T, dir, text string) (found []string) {
 func TestRun_onASharedNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n, keys, clients := closedNode(t, "alice")
+	n, keys, clients := harness.StartClosedNode(t, "alice")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	const secret = "correct-horse-battery-staple"
 	invoke := func(args ...string) (stdout, stderr string, err error) {
-		cmd, out, log := r.command(slices.Concat([]string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token, "--retries", "0"}, args)...)
+		cmd, out, log := r.command(slices.Concat([]string{"--node", "https://" + n.Addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token, "--retries", "0"}, args)...)
 		cmd.Env = append(cmd.Env, "SECRET="+secret)
 		err = cmd.Run()
 		return out.String(), log.String(), err
@@ -58,14 +59,14 @@ func TestRun_onASharedNode(t *testing.T) {
 	t.Run("the values of --env are purged after the last output", func(t *testing.T) {
 		r.write(t, "a", "b")
 		args := []string{"a", "b", "--env", "SECRET", "--", "sh", "-c", "test {} = a || test -e free && cat {}"}
-		if _, log, err := invoke(args...); err == nil || len(filesWith(t, n.dir, secret)) == 0 {
+		if _, log, err := invoke(args...); err == nil || len(filesWith(t, n.Dir, secret)) == 0 {
 			t.Fatalf("the unfinished run has no secret at the node, so this test would find nothing: %v\n%s", err, log)
 		}
 		r.write(t, "free")
 		if out, log, err := invoke(args...); err != nil || out != "a\nb\n" {
 			t.Fatalf("%v, %q\n%s", err, out, log)
 		}
-		if found := append(filesWith(t, n.dir, secret), filesWith(t, r.state, secret)...); len(found) > 0 {
+		if found := append(filesWith(t, n.Dir, secret), filesWith(t, r.state, secret)...); len(found) > 0 {
 			t.Errorf("the secret is in %q", found)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // The test simulates a power loss during a run, discarding the page cache. Every output that
@@ -45,7 +46,7 @@ func runPowerLoss(t *testing.T) {
 	// The outputs cover each storage size class. The last job waits for the outage.
 	sizes := []int{100, 20_000, 200_000, 1_200_000}
 	script := fmt.Sprintf(`n=$0; echo $n >>%s; test $n != %d || test -e %s || sleep 600; shift $((n %% 4)); yes $n | head -c $1`, ran, count, after)
-	line := []string{"env", "-C", mnt, "XDG_STATE_HOME=" + mnt, binary, "run", "--lines", list, "--jobs", "2", "--out", "out/{}", "--", "sh", "-c", script, "{}"}
+	line := []string{"env", "-C", mnt, "XDG_STATE_HOME=" + mnt, harness.Binary, "run", "--lines", list, "--jobs", "2", "--out", "out/{}", "--", "sh", "-c", script, "{}"}
 	for _, size := range sizes {
 		line = append(line, strconv.Itoa(size))
 	}
@@ -63,16 +64,16 @@ func runPowerLoss(t *testing.T) {
 		return found
 	}
 
-	p := launch(t, "run", append(ns.enter(), line...)...)
-	some := 1 + random(t).IntN(count-1)
-	poll(t, 30*time.Second, "outputs are written", func() string {
-		if strings.Count(p.out.String(), "\n") < some {
-			return "too few: " + p.log.String()
+	p := harness.Launch(t, "run", append(ns.enter(), line...)...)
+	some := 1 + harness.Random(t).IntN(count-1)
+	harness.Poll(t, 30*time.Second, "outputs are written", func() string {
+		if strings.Count(p.Out.String(), "\n") < some {
+			return "too few: " + p.Log.String()
 		}
 		return ""
 	})
-	p.signal(syscall.SIGKILL)
-	p.wait(downTimeout) // the disk is quiescent only after the last sync
+	p.Signal(syscall.SIGKILL)
+	p.Wait(harness.DownTimeout) // the disk is quiescent only after the last sync
 	must("cp", "--sparse=always", img, after)
 	must("umount", "--lazy", mnt)
 	must("mount", "-o", "loop", after, mnt)
@@ -91,7 +92,7 @@ func runPowerLoss(t *testing.T) {
 	for n := range strings.FieldsSeq(string(did)) {
 		times["out/"+n]++
 	}
-	for name := range strings.FieldsSeq(p.out.String()) {
+	for name := range strings.FieldsSeq(p.Out.String()) {
 		if times[name] != 1 {
 			t.Errorf("%s was told as done before the outage, and its program ran %d times", name, times[name])
 		}

@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -23,12 +24,12 @@ func TestRun_twoMachinesShareOneRun(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	keys := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, keys)
+	made := harness.InitKeys(t, keys)
 	addr := jobstest.ReserveAddr(t)
-	n := &node{addr: addr, dir: t.TempDir(), http: secure(t, keys)}
-	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "",
-		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
-	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
+	n := &harness.Node{Addr: addr, Dir: t.TempDir(), HTTP: harness.TLSClient(t, keys)}
+	n.Process = harness.Launch(t, "node", harness.Binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "",
+		"--data-dir", n.Dir, "--workers", "0", "--log-format", "text")
+	harness.Poll(t, harness.UpTimeout, "the node serves", func() string { return n.Answers("", "GET", "/readyz", 200) })
 
 	dir, log := t.TempDir(), filepath.Join(t.TempDir(), "log") // one directory, as on a network file system
 	const files = 24
@@ -61,7 +62,7 @@ func TestRun_twoMachinesShareOneRun(t *testing.T) {
 	dies, died, kill := machine(line...)
 	begin()
 	dies()
-	pause(500 * time.Millisecond) // usually mid-run; any timing must pass
+	harness.Pause(500 * time.Millisecond) // usually mid-run; any timing must pass
 	kill()
 	_, _, _ = died() // killed or finished
 	if out, said, err := end(); err != nil || out != want {
@@ -91,7 +92,7 @@ func TestRun_twoMachinesShareOneRun(t *testing.T) {
 	if out, said, err := end(); err != nil || strings.Count(out, "\n") != files {
 		t.Errorf("--detach: %v, %q\n%s", err, out, said)
 	}
-	n.stop()
+	n.Stop()
 }
 
 // A run reports jobs that remote workers cannot execute. If the node is down for longer than the
@@ -99,10 +100,10 @@ func TestRun_twoMachinesShareOneRun(t *testing.T) {
 func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n, keys, clients := closedNode(t, "alice")
+	n, keys, clients := harness.StartClosedNode(t, "alice")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	line := func(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
-		return r.command(append([]string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}, args...)...)
+		return r.command(append([]string{"--node", "https://" + n.Addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}, args...)...)
 	}
 	// Anything that cannot be uploaded is reported, never silently replaced.
 	for _, name := range []string{"tool", "\xff", "a,b"} {
@@ -125,8 +126,8 @@ func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(r.dir, "lib", "words"), []byte("words\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+clients["alice"].Token, binary, "worker", "--programs",
-		"--node", "https://"+n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--cores", "1", "--log-format", "text")
+	harness.Launch(t, "worker", "env", "WORKMANAGER_TOKEN="+clients["alice"].Token, harness.Binary, "worker", "--programs",
+		"--node", "https://"+n.Addr, "--ca", filepath.Join(keys, "ca.crt"), "--cores", "1", "--log-format", "text")
 	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" || !strings.Contains(log.String(), "uploaded for workers: lib/words\n") {
 		t.Errorf("a folder: %s%s", out, log)
 	}
@@ -161,18 +162,18 @@ func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, 30*time.Second, "the run has submitted a job", func() string {
+	harness.Poll(t, 30*time.Second, "the run has submitted a job", func() string {
 		if list, _, err := clients["alice"].Find(t.Context(), client.Search{JobFilter: api.JobFilter{Kind: "sh"}}); err != nil || len(list.Jobs) == 0 {
 			return fmt.Sprint("none is listed: ", err)
 		}
 		return ""
 	})
-	n.kill()
-	pause(5 * time.Second) // the length of the outage
-	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.addr, "--gossip", "",
-		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
+	n.Kill()
+	harness.Pause(5 * time.Second) // the length of the outage
+	n.Process = harness.Launch(t, "node", harness.Binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.Addr, "--gossip", "",
+		"--data-dir", n.Dir, "--workers", "0", "--log-format", "text")
 	if err := cmd.Wait(); err != nil || out.String() != lines.String() {
 		t.Errorf("%v, %q\n%s", err, out, log)
 	}
-	n.stop()
+	n.Stop()
 }

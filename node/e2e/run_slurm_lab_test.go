@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/node/e2e/harness"
 )
 
 // slurmConf has three nodes for one test at a time, and partitions for the tests that run meanwhile.
@@ -110,25 +112,25 @@ func newSlurmLab(t testing.TB) *slurmLab {
 	if err := os.WriteFile(filepath.Join(l.dir, "slurm.conf"), []byte(slurmConf), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	p := launch(t, "lab", append(unshare, "env", "-i", "PATH="+os.Getenv("PATH"), "sh", "-ec", slurmInit, "sh", l.dir, binary)...)
-	poll(t, slurmTimeout, "start Slurm", func() string {
-		if !p.running() {
+	p := harness.Launch(t, "lab", append(unshare, "env", "-i", "PATH="+os.Getenv("PATH"), "sh", "-ec", slurmInit, "sh", l.dir, harness.Binary)...)
+	harness.Poll(t, slurmTimeout, "start Slurm", func() string {
+		if !p.Running() {
 			t.Fatal("the lab has exited")
-		} else if !strings.Contains(p.out.String(), "ready") {
+		} else if !strings.Contains(p.Out.String(), "ready") {
 			return "the nodes are not idle"
 		}
 		return ""
 	})
-	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.cmd.Process.Pid))
+	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.pid = strings.TrimSpace(string(children))
 	t.Cleanup(func() { // process 1 exits last, so nothing writes to the directory afterwards
-		if pid, err := strconv.Atoi(l.pid); err == nil && p.running() {
+		if pid, err := strconv.Atoi(l.pid); err == nil && p.Running() {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // wait reports a failure
 		}
-		p.wait(slurmTimeout)
+		p.Wait(slurmTimeout)
 	})
 	return l
 }
@@ -165,28 +167,28 @@ func (s *slurmSession) root(script string) string {
 }
 
 // start runs a script as the user, in a process group whose ID is in the file CWD.pid.
-func (s *slurmSession) start(script string) *process {
+func (s *slurmSession) start(script string) *harness.Process {
 	s.t.Helper()
 	argv := []string{"setsid", "setpriv", "--reuid", s.user, "--regid", "lab", "--clear-groups", "env", "HOME=/home/" + s.user, "XDG_STATE_HOME=" + s.cwd + ".state",
 		"sh", "-ec", fmt.Sprintf("cd %s; echo $$ >%[1]s.pid; %s", s.cwd, script)}
 	if s.isLaptop {
 		argv = append([]string{"unshare", "--mount", "sh", "-ec", `mount -t tmpfs laptop "$0"; exec "$@"`, s.cwd}, argv...)
 	}
-	return launch(s.t, "script", s.enter(argv...)...)
+	return harness.Launch(s.t, "script", s.enter(argv...)...)
 }
 
 // finish checks the exit code and stderr of a script, and returns its trimmed stdout.
-func (s *slurmSession) finish(p *process, code int, stderr ...string) string {
+func (s *slurmSession) finish(p *harness.Process, code int, stderr ...string) string {
 	s.t.Helper()
-	if got := p.wait(slurmTimeout); got != code {
-		s.t.Fatalf("exit code %d, want %d; stdout:\n%s", got, code, tail(p.out.String(), 2000))
+	if got := p.Wait(slurmTimeout); got != code {
+		s.t.Fatalf("exit code %d, want %d; stdout:\n%s", got, code, harness.Tail(p.Out.String(), 2000))
 	}
 	for _, want := range stderr {
-		if !strings.Contains(p.log.String(), want) {
+		if !strings.Contains(p.Log.String(), want) {
 			s.t.Errorf("stderr lacks %q", want)
 		}
 	}
-	return strings.TrimSpace(p.out.String())
+	return strings.TrimSpace(p.Out.String())
 }
 
 // expect runs a script that must succeed and print want.
@@ -200,7 +202,7 @@ func (s *slurmSession) expect(script, want string, stderr ...string) {
 // await waits until a script of root prints want.
 func (s *slurmSession) await(script, want string) {
 	s.t.Helper()
-	pollSlowly(s.t, slurmTimeout, script, func() string {
+	harness.PollSlowly(s.t, slurmTimeout, script, func() string {
 		if got := s.root(script); got != want {
 			return fmt.Sprintf("got %q, want %q", got, want)
 		}
@@ -215,10 +217,10 @@ func (s *slurmSession) lines(name string) []string {
 }
 
 // awaitLine waits until a file in the working directory has n lines, and returns line n.
-func (s *slurmSession) awaitLine(p *process, name string, n int) string {
+func (s *slurmSession) awaitLine(p *harness.Process, name string, n int) string {
 	s.t.Helper()
-	pollSlowly(s.t, slurmTimeout, name, func() string {
-		if isRunning, got := p.running(), len(s.lines(name)); got < n && !isRunning {
+	harness.PollSlowly(s.t, slurmTimeout, name, func() string {
+		if isRunning, got := p.Running(), len(s.lines(name)); got < n && !isRunning {
 			s.t.Fatalf("the script has exited, and %s has %d lines, want %d", name, got, n)
 		} else if got < n {
 			return fmt.Sprintf("%d lines, want %d", got, n)
@@ -228,10 +230,10 @@ func (s *slurmSession) awaitLine(p *process, name string, n int) string {
 	return s.lines(name)[n-1]
 }
 
-func (s *slurmSession) awaitStderr(p *process, want string) {
+func (s *slurmSession) awaitStderr(p *harness.Process, want string) {
 	s.t.Helper()
-	poll(s.t, slurmTimeout, "stderr", func() string {
-		if isRunning := p.running(); strings.Contains(p.log.String(), want) {
+	harness.Poll(s.t, slurmTimeout, "stderr", func() string {
+		if isRunning := p.Running(); strings.Contains(p.Log.String(), want) {
 			return ""
 		} else if !isRunning {
 			s.t.Fatalf("the script has exited without printing %q", want)

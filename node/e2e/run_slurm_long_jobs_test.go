@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"workmanager/node/e2e/harness"
 )
 
 // This file has the cases of TestSlurm_cluster about interruptions, outages, cores and GPUs.
@@ -21,7 +23,7 @@ func slurmSuspend(s *slurmSession) {
 		if script == run {
 			s.awaitStderr(p, "Slurm has suspended the allocation")
 		}
-		pause(12 * time.Second)
+		harness.Pause(12 * time.Second)
 		s.root("scontrol resume " + id + "; touch go")
 		s.finish(p, 0)
 		if started := s.lines("started"); len(started) != 1 {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"workmanager/node/e2e/harness"
 	hostlink "workmanager/node/run/hosts/link"
 )
 
@@ -57,7 +58,7 @@ echo $SLURM_JOB_ID >log
 func slurmCheckpoint(s *slurmSession) {
 	const preempt = "sbatch -Q -p rush -c 2 -o /dev/null --wrap true"
 	s.root("echo " + shellWord(checkpointScript) + " >job; chmod 644 job")
-	start := func(options, command, end string) *process {
+	start := func(options, command, end string) *harness.Process {
 		s.root("rm -f go log")
 		p := s.start("echo 1 >list; exec workmanager run --slurm 2 --slurm-args '-p grace " + options + "' --retries 0 --lines list -- " + command)
 		s.root("id=" + s.awaitLine(p, "log", 1) + "; touch go; " + end)

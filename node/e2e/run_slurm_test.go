@@ -200,7 +200,7 @@ func slurmInterrupt(s *slurmSession) {
 			s.await("grep -sc '[23]' started; true", "1")
 			s.await("squeue -h -u ann -o %t | sort | xargs", "PD R")
 			s.root(kill + "$(cat $PWD.pid)")
-			p.wait(slurmTimeout)
+			p.Wait(slurmTimeout)
 			s.awaitClean()
 		}
 		s.root("touch go")

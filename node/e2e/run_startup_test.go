@@ -5,13 +5,15 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"workmanager/node/e2e/harness"
 )
 
 // Every command and every supervisor pays for package initialization. Unlike time, allocations do
 // not depend on the machine's load.
 func TestRun_startupAllocatesLittle(t *testing.T) {
 	const maxAllocs, maxBytes = 200, 20 << 10 // for each package
-	cmd := exec.CommandContext(t.Context(), binary, "--help")
+	cmd := exec.CommandContext(t.Context(), harness.Binary, "--help")
 	cmd.Env = []string{"GODEBUG=inittrace=1", "GOGC=off"}
 	trace, err := cmd.CombinedOutput()
 	if err != nil {

@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestRun_ctrlZStopsPrograms(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "ps")
+	harness.Need(t, true, "ps")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	first, out, log := r.command("--lines", "--", "sh", "-c", "echo $$ >>pids; until [ -e go ]; do sleep 0.05; done; cat")
 	first.Stdin, first.SysProcAttr = strings.NewReader("one\n"), &syscall.SysProcAttr{Setpgid: true}
@@ -25,7 +26,7 @@ func TestRun_ctrlZStopsPrograms(t *testing.T) {
 	}
 	defer first.Process.Kill()
 	var program []byte
-	poll(t, 20*time.Second, "the program runs", func() string {
+	harness.Poll(t, 20*time.Second, "the program runs", func() string {
 		if program, _ = os.ReadFile(filepath.Join(r.dir, "pids")); len(program) == 0 {
 			return "no process ID"
 		}
@@ -35,7 +36,7 @@ func TestRun_ctrlZStopsPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, pid := range []string{fmt.Sprint(first.Process.Pid), strings.TrimSpace(string(program))} {
-		poll(t, 20*time.Second, "process "+pid+" is stopped", func() string {
+		harness.Poll(t, 20*time.Second, "process "+pid+" is stopped", func() string {
 			// A shell is in state D if its child was stopped before the exec.
 			if state, _ := exec.Command("ps", "-o", "state=", "-p", pid).Output(); !strings.ContainsAny(string(state), "TD") {
 				return "state " + string(state)
@@ -64,13 +65,13 @@ func TestRun_ctrlZStopsPrograms(t *testing.T) {
 func TestRun_worksWhereFlockFails(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "strace")
+	harness.Need(t, true, "strace")
 	if out, err := exec.Command("strace", "-o", os.DevNull, "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: strace cannot trace: %v: %s", err, out)
 	}
 	cmd := exec.CommandContext(t.Context(), "strace", "-f", "--seccomp-bpf", "-o", os.DevNull, "-e", "trace=flock", "-e", "inject=flock:error=ENOSYS",
-		"sh", "-c", `for i in 1 2 3; do seq 5 | "$0" run -q --label $i --lines -- cat >out$i & done; wait; cat out?`, binary)
-	cmd.Dir, cmd.Env = t.TempDir(), append(environment(), "XDG_STATE_HOME="+t.TempDir())
+		"sh", "-c", `for i in 1 2 3; do seq 5 | "$0" run -q --label $i --lines -- cat >out$i & done; wait; cat out?`, harness.Binary)
+	cmd.Dir, cmd.Env = t.TempDir(), append(harness.Environment(), "XDG_STATE_HOME="+t.TempDir())
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != strings.Repeat("1\n2\n3\n4\n5\n", 3) {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -14,15 +14,16 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // runner runs 'workmanager run' in a directory, with its own state directory.
 type runner struct{ dir, state string }
 
 func (r *runner) command(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
-	cmd := exec.Command(binary, append([]string{"run"}, args...)...)
+	cmd := exec.Command(harness.Binary, append([]string{"run"}, args...)...)
 	cmd.Dir = r.dir
-	cmd.Env = append(environment(), "XDG_STATE_HOME="+r.state)
+	cmd.Env = append(harness.Environment(), "XDG_STATE_HOME="+r.state)
 	var out, log bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &log
 	return cmd, &out, &log
@@ -34,7 +35,7 @@ func (r *runner) command(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffe
 // Guarantee: run.
 func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
-	rng := random(t)
+	rng := harness.Random(t)
 	const files = 30
 	for kills := tier.Rounds(3, 10, 100); kills > 0; {
 		r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -98,7 +99,7 @@ func TestRun_leasesOfKilledRunExpire(t *testing.T) {
 	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, 20*time.Second, "a program runs", func() string {
+	harness.Poll(t, 20*time.Second, "a program runs", func() string {
 		if _, err := os.Stat(filepath.Join(r.dir, "begun")); err != nil {
 			return err.Error()
 		}
@@ -124,14 +125,14 @@ func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	r.write(t, "a", "b")
 	command := []string{"--", "sh", "-c", `echo {} >>log; until test {} != a || test -e free; do sleep 0.02; done; cat {}`}
-	stopped := launch(t, "run", slices.Concat([]string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, binary, "run", "a"}, command)...)
-	poll(t, 20*time.Second, "the first run has started its job", func() string {
+	stopped := harness.Launch(t, "run", slices.Concat([]string{"env", "-C", r.dir, "XDG_STATE_HOME=" + r.state, harness.Binary, "run", "a"}, command)...)
+	harness.Poll(t, 20*time.Second, "the first run has started its job", func() string {
 		if got := r.logLines(); got != "a" {
 			return "started: " + got
 		}
 		return ""
 	})
-	stopped.signal(syscall.SIGSTOP)
+	stopped.Signal(syscall.SIGSTOP)
 	for _, args := range [][]string{append([]string{"b"}, command...), {"b", "--", "cat"}} {
 		other, out, log := r.command(args...)
 		timer := time.AfterFunc(time.Minute, func() { _ = other.Process.Kill() }) // ends a hang
@@ -141,9 +142,9 @@ func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 		timer.Stop()
 	}
 	r.write(t, "free")
-	stopped.signal(syscall.SIGCONT)
-	if code := stopped.wait(downTimeout); code != 0 || stopped.out.String() != "a\n" {
-		t.Errorf("the stopped run exited with %d: %q\n%s", code, &stopped.out, &stopped.log)
+	stopped.Signal(syscall.SIGCONT)
+	if code := stopped.Wait(harness.DownTimeout); code != 0 || stopped.Out.String() != "a\n" {
+		t.Errorf("the stopped run exited with %d: %q\n%s", code, &stopped.Out, &stopped.Log)
 	}
 	if _, err := os.Stat(filepath.Join(r.state, "workmanager", "node")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a run has started the private node: %v", err)
@@ -156,7 +157,7 @@ func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "unshare", "strace", "hostname")
+	harness.Need(t, true, "unshare", "strace", "hostname")
 	if out, err := exec.Command("unshare", "-u", "strace", "-o", os.DevNull, "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no host name of its own can be had: %v: %s", err, out)
 	}
@@ -166,8 +167,8 @@ func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
 	const job = `echo {} >>log; true >"on-$(hostname)"; until test $(ls on-* | wc -l) = 3; do sleep 0.02; done; echo {}`
 	const host = `hostname $1; seq $2 | exec strace -f --seccomp-bpf -o /dev/null -e trace=flock -e inject=flock:retval=0 "$0" run -q -j 2 --key k --lines -- sh -c "$3" >$1.out`
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", `for h in h1 h2 h3; do timeout 120 unshare -u sh -c "$1" "$0" $h $2 "$3" & done; wait; cat h?.out | wc -l`,
-		binary, host, fmt.Sprint(count), job)
-	cmd.Dir, cmd.Env = r.dir, append(environment(), "XDG_STATE_HOME="+r.state)
+		harness.Binary, host, fmt.Sprint(count), job)
+	cmd.Dir, cmd.Env = r.dir, append(harness.Environment(), "XDG_STATE_HOME="+r.state)
 	out, err := cmd.CombinedOutput()
 	if started := strings.Split(r.logLines(), ","); err != nil || strings.TrimSpace(string(out)) != fmt.Sprint(3*count) || len(started) != count {
 		t.Errorf("%v: %s\nstarted %d of %d jobs: %s", err, out, len(started), count, started)
@@ -187,10 +188,10 @@ func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
 	}
 	for _, before := range []string{":", `cat /dev/zero >"$XDG_STATE_HOME/fill" 2>/dev/null`} {
 		script := before + `; "$0" parallel -k -j2 'head -c 3000000 /dev/zero #' ::: 1 2 3 4 | wc -c`
-		argv := append(ns.enter(), "env", "XDG_STATE_HOME="+state, "TMPDIR="+t.TempDir(), "sh", "-c", script, binary)
+		argv := append(ns.enter(), "env", "XDG_STATE_HOME="+state, "TMPDIR="+t.TempDir(), "sh", "-c", script, harness.Binary)
 		cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 		var log bytes.Buffer
-		cmd.Env, cmd.Stderr = environment(), &log
+		cmd.Env, cmd.Stderr = harness.Environment(), &log
 		out, err := cmd.Output()
 		if err != nil || strings.TrimSpace(string(out)) != "12000000" || strings.Count(log.String(), "continuing without a record") != 1 {
 			t.Errorf("after %q: %v, %s bytes\n%s", before, err, out, &log)
@@ -208,7 +209,7 @@ func TestRun_stopsIfALargeOutputFillsTheStateDirectory(t *testing.T) {
 	}
 	r := runner{dir: t.TempDir()}
 	r.write(t, "a", "b")
-	err := ns.run("env", "-C", r.dir, "XDG_STATE_HOME="+state, binary, "run", "-j1", "a", "b", "--", "sh", "-c", "echo {} >>log; seq 1000000")
+	err := ns.run("env", "-C", r.dir, "XDG_STATE_HOME="+state, harness.Binary, "run", "-j1", "a", "b", "--", "sh", "-c", "echo {} >>log; seq 1000000")
 	if err == nil || !strings.Contains(err.Error(), "the disk is full") || r.logLines() != "a" {
 		t.Errorf("started %s, and got %v", r.logLines(), err)
 	}
@@ -236,7 +237,7 @@ func TestRun_historyIsKeptUnlessTurnedOff(t *testing.T) {
 func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, true, "unshare", "ip", "bash")
+	harness.Need(t, true, "unshare", "ip", "bash")
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no network of its own can be had: %v: %s", err, out)
 	}
@@ -245,8 +246,8 @@ func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "-n", "bash", "-ec",
-		`ip link set lo up; "$0" run "some words" -- wc -w; "$0" job ls -o table; "$0" status -o table; "$0" job output --node @own "$("$0" job ls -o id)"`, binary)
-	cmd.Dir, cmd.Env = dir, append(environment(), "XDG_STATE_HOME="+t.TempDir())
+		`ip link set lo up; "$0" run "some words" -- wc -w; "$0" job ls -o table; "$0" status -o table; "$0" job output --node @own "$("$0" job ls -o id)"`, harness.Binary)
+	cmd.Dir, cmd.Env = dir, append(harness.Environment(), "XDG_STATE_HOME="+t.TempDir())
 	out, err := cmd.CombinedOutput()
 	for _, want := range []string{"\n3\n", "some words  wc    completed", "wc         0       0        0          1       0"} {
 		if err != nil || !strings.Contains("\n"+string(out), want) {
@@ -274,7 +275,7 @@ func TestRun_diskFull(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd.Path, cmd.Args = path, append(enter, append([]string{"env", "-C", r.dir, binary}, cmd.Args[1:]...)...)
+		cmd.Path, cmd.Args = path, append(enter, append([]string{"env", "-C", r.dir, harness.Binary}, cmd.Args[1:]...)...)
 		cmd.Stdin = strings.NewReader(lines)
 		timer := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // may have exited
 		defer timer.Stop()
@@ -311,7 +312,7 @@ func TestRun_interruptWhileReadingInput(t *testing.T) {
 	if _, err := fmt.Fprintln(lines, "1"); err != nil { // shorter than a byte order mark
 		t.Fatal(err)
 	}
-	poll(t, 10*time.Second, "the first line is done", func() string {
+	harness.Poll(t, 10*time.Second, "the first line is done", func() string {
 		if _, err := os.Stat(filepath.Join(r.dir, "1")); err != nil {
 			return err.Error()
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"workmanager/node/e2e/harness"
 )
 
 // releasesWithRun are the releases that have `run`, oldest first. Each has an archive in testdata/run_state.
@@ -47,7 +49,7 @@ var archivedRuns = []struct {
 // Guarantee: run, deployment.
 func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 	t.Parallel()
-	need(t, false, "unshare", "mount", "hostname", "tar", "gzip")
+	harness.Need(t, false, "unshare", "mount", "hostname", "tar", "gzip")
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-Urmu", "true").CombinedOutput(); err != nil {
 		t.Skipf("needs user namespaces: %v: %s", err, out)
 	}
@@ -56,29 +58,29 @@ func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 	}
 	for _, commit := range releasesWithRun {
 		t.Run(commit, func(t *testing.T) {
-			archive := repoPath(t, "node/e2e/testdata/run_state/"+commit+".tar.gz")
-			if *update {
+			archive := harness.RepoPath("node/e2e/testdata/run_state/" + commit + ".tar.gz")
+			if *harness.Update {
 				archiveRuns(t, commit, archive)
 			}
 			root := t.TempDir()
 			// Retention counts from the modification times of the state's files, so they are renewed.
-			outputIn(t, root, `tar -xzf "$1"; find state -exec touch {} +; touch free`, archive)
+			harness.OutputIn(t, root, `tar -xzf "$1"; find state -exec touch {} +; touch free`, archive)
 			for _, run := range archivedRuns {
 				if !isReleasedSince(commit, run.since) {
 					continue
 				}
-				got, stderr, err := runInFixedRoot(t, root, binary, run.args)
+				got, stderr, err := runInFixedRoot(t, root, harness.Binary, run.args)
 				if err != nil || strings.Contains(stderr, "warning") {
 					t.Fatalf("%s: %v\n%s", run.name, err, stderr)
 				}
-				if starts := outputIn(t, root, "cat log; rm log"); starts != "c" {
+				if starts := harness.OutputIn(t, root, "cat log; rm log"); starts != "c" {
 					t.Errorf("%s: started %q, want only c\n%s", run.name, starts, stderr)
 				}
 				if run.results != "" {
-					got = outputIn(t, root, "cat work/"+run.results) + "\n"
+					got = harness.OutputIn(t, root, "cat work/"+run.results) + "\n"
 				}
 				if got != run.want {
-					t.Errorf("%s: got %d bytes, want %d: %q", run.name, len(got), len(run.want), tail(got, 100))
+					t.Errorf("%s: got %d bytes, want %d: %q", run.name, len(got), len(run.want), harness.Tail(got, 100))
 				}
 			}
 		})
@@ -93,7 +95,7 @@ func isReleasedSince(commit, first string) bool {
 // archiveRuns starts archivedRuns with a release, and archives the state directory and the working directory.
 func archiveRuns(t *testing.T, commit, archive string) {
 	released, root := buildCommit(t, commit), t.TempDir()
-	outputIn(t, root, `mkdir work; cd work; printf %s "$1" >job; chmod +x job; echo A >a.in; echo B >b.in; echo C >c.in`, archivedJob)
+	harness.OutputIn(t, root, `mkdir work; cd work; printf %s "$1" >job; chmod +x job; echo A >a.in; echo B >b.in; echo C >c.in`, archivedJob)
 	for _, run := range archivedRuns {
 		if !isReleasedSince(commit, run.since) {
 			continue
@@ -106,7 +108,7 @@ func archiveRuns(t *testing.T, commit, archive string) {
 		t.Fatal(err)
 	}
 	// The POSIX format keeps the nanoseconds of modification times.
-	outputIn(t, root, `tar -czf "$1" --format=posix --sort=name --owner=0 --group=0 --numeric-owner state work`, archive)
+	harness.OutputIn(t, root, `tar -czf "$1" --format=posix --sort=name --owner=0 --group=0 --numeric-owner state work`, archive)
 }
 
 // runInFixedRoot calls `run` with the lines a, b and c on stdin. A run's identity includes its directory and its host's
@@ -122,7 +124,7 @@ cd /tmp/work
 exec env -i PATH=/usr/bin:/bin HOME=/tmp XDG_STATE_HOME=/tmp/state /tmp/workmanager run --retries 0 "$@"`
 	cmd := exec.CommandContext(t.Context(), "unshare", slices.Concat([]string{"-Urmu", "sh", "-euc", script, program}, strings.Fields(args))...)
 	var log strings.Builder
-	cmd.Dir, cmd.Env = root, environment()
+	cmd.Dir, cmd.Env = root, harness.Environment()
 	cmd.Stdin, cmd.Stderr = strings.NewReader("a\nb\nc\n"), &log
 	out, err := cmd.Output()
 	return string(out), log.String(), err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // A job fails under commit fdbaff2, and this build finishes the run: first the failed job alone,
@@ -42,10 +43,10 @@ func TestRun_resumesARunOfTheFirstRelease(t *testing.T) {
 				t.Fatalf("the released build: %v\n%s", err, log)
 			}
 			r.write(t, "free")
-			if _, log, err := invoke(binary, "last"); err != nil {
+			if _, log, err := invoke(harness.Binary, "last"); err != nil {
 				t.Fatalf("one file alone: %v\n%s", err, log)
 			}
-			out, log, err := invoke(binary, all...)
+			out, log, err := invoke(harness.Binary, all...)
 			if err != nil || !strings.HasPrefix(r.logLines(), "a,b c,last") || tc.stdout != "" && out != tc.stdout {
 				t.Errorf("%v; printed %q and started %s\n%s", err, out, r.logLines(), log)
 			}
@@ -236,7 +237,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				cmd := exec.CommandContext(ctx, "sh", "-xc", upgradePrelude+tc.script)
-				cmd.Env = append(environment(), "XDG_STATE_HOME="+r.state, "OLD="+released, "NEW="+binary)
+				cmd.Env = append(harness.Environment(), "XDG_STATE_HOME="+r.state, "OLD="+released, "NEW="+harness.Binary)
 				var stderr strings.Builder
 				cmd.Dir, cmd.Stderr, cmd.WaitDelay = r.dir, &stderr, time.Second
 				cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -257,11 +258,11 @@ func TestRun_collectsAJobSubmittedWithoutItsEmptyCell(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	released := buildCommit(t, releaseWithoutDoubts)
-	n, keys, clients := closedNode(t, "alice")
-	connection := []string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}
-	launch(t, "worker", slices.Concat([]string{"env", "XDG_CACHE_HOME=" + t.TempDir(), binary, "worker", "--programs"}, connection)...)
+	n, keys, clients := harness.StartClosedNode(t, "alice")
+	connection := []string{"--node", "https://" + n.Addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}
+	harness.Launch(t, "worker", slices.Concat([]string{"env", "XDG_CACHE_HOME=" + t.TempDir(), harness.Binary, "worker", "--programs"}, connection)...)
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
-	writeText(t, filepath.Join(r.dir, "rows"), "a b,,1\n")
+	harness.WriteText(t, filepath.Join(r.dir, "rows"), "a b,,1\n")
 	invoke := func(program, mode string) (stdout, stderr string) {
 		cmd, out, log := r.command(slices.Concat(connection, []string{mode, "--csv", "rows", "--", "sh", "-c", "printf '<%s>' {1} {2} {3}"})...)
 		cmd.Path = program
@@ -271,7 +272,7 @@ func TestRun_collectsAJobSubmittedWithoutItsEmptyCell(t *testing.T) {
 		return out.String(), log.String()
 	}
 	invoke(released, "--detach")
-	if out, log := invoke(binary, "--elsewhere"); out != "<a b><1>" || !strings.Contains(log, "the quoting of empty cells changed") {
+	if out, log := invoke(harness.Binary, "--elsewhere"); out != "<a b><1>" || !strings.Contains(log, "the quoting of empty cells changed") {
 		t.Errorf("printed %q\n%s", out, log)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestBlobs_skippedInARestoreAreFetchedFromThePeer(t *testing.T) {
@@ -18,17 +19,17 @@ func TestBlobs_skippedInARestoreAreFetchedFromThePeer(t *testing.T) {
 	p := newPair(t, "--workers", "0")
 	outputs := map[string]string{}
 	for _, output := range []string{"a small output", fileSized("large")} {
-		id := p.a.submitBoth("input")
-		lease, _ := p.a.take("x", "lease=1h")
-		p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(output))
+		id := p.a.SubmitBoth("input")
+		lease, _ := p.a.Take("x", "lease=1h")
+		p.a.Must(http.StatusOK, "PUT", lease, strings.NewReader(output))
 		outputs[id] = output
 	}
 	const input = "a small input"
-	p.a.submitBoth(input)
+	p.a.SubmitBoth(input)
 	p.awaitRedundant()
 	file := filepath.Join(t.TempDir(), "copy")
-	if c := command(t, "backup", "--data-dir", p.a.dir, "--out", file); c.code != 0 {
-		t.Fatalf("backup: %s", c.log.String())
+	if c := harness.Command(t, "backup", "--data-dir", p.a.Dir, "--out", file); c.Code != 0 {
+		t.Fatalf("backup: %s", c.Log.String())
 	}
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -37,17 +38,17 @@ func TestBlobs_skippedInARestoreAreFetchedFromThePeer(t *testing.T) {
 	for _, blob := range []string{input, "a small output", fileSized("large")} {
 		b[bytes.Index(b, []byte(blob))] ^= 1
 	}
-	writeText(t, file, string(b))
-	p.a.kill()
+	harness.WriteText(t, file, string(b))
+	p.a.Kill()
 	p.a.wipe()
 
-	if c := command(t, "restore", file, "--data-dir", p.a.dir); c.code != 1 || !strings.Contains(c.log.String(), "--skip-damaged") {
-		t.Fatalf("restore: exit code %d: %s", c.code, c.log.String())
+	if c := harness.Command(t, "restore", file, "--data-dir", p.a.Dir); c.Code != 1 || !strings.Contains(c.Log.String(), "--skip-damaged") {
+		t.Fatalf("restore: exit code %d: %s", c.Code, c.Log.String())
 	}
-	c := command(t, "restore", file, "--data-dir", p.a.dir, "--skip-damaged", "-o", "json")
+	c := harness.Command(t, "restore", file, "--data-dir", p.a.Dir, "--skip-damaged", "-o", "json")
 	var report struct{ Lost []struct{ ID, Part string } }
-	if err := json.Unmarshal([]byte(c.out.String()), &report); err != nil || c.code != 3 || len(report.Lost) != 3 {
-		t.Fatalf("restore --skip-damaged: exit code %d: %s%s", c.code, c.out.String(), c.log.String())
+	if err := json.Unmarshal([]byte(c.Out.String()), &report); err != nil || c.Code != 3 || len(report.Lost) != 3 {
+		t.Fatalf("restore --skip-damaged: exit code %d: %s%s", c.Code, c.Out.String(), c.Log.String())
 	}
 	for _, l := range report.Lost {
 		if (l.Part == "output") != (outputs[l.ID] != "") {
@@ -57,11 +58,11 @@ func TestBlobs_skippedInARestoreAreFetchedFromThePeer(t *testing.T) {
 
 	p.a.up()
 	p.awaitRedundant()
-	p.b.kill()
+	p.b.Kill()
 	for id, output := range outputs {
-		p.a.awaitOutput(id, output)
+		p.a.AwaitOutput(id, output)
 	}
-	if _, r := p.a.take("x", "lease=1h"); string(r.body) != input {
+	if _, r := p.a.Take("x", "lease=1h"); string(r.Body) != input {
 		t.Errorf("the restored input: %v", r)
 	}
 }

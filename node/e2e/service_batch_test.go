@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -64,15 +65,15 @@ func checkReplies(r io.Reader, n int) error {
 }
 
 // streamed sends a batch as a program does that reads replies while it sends.
-func streamed(n *node, name string, lines int) error {
+func streamed(n *harness.Node, name string, lines int) error {
 	pr, pw := io.Pipe()
 	go func() { pw.CloseWithError(writeLines(pw, name, lines)) }()
-	req, err := http.NewRequest("POST", n.url("/v1/jobs/batch"), pr)
+	req, err := http.NewRequest("POST", n.URL("/v1/jobs/batch"), pr)
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/x-ndjson")
-	res, err := n.http.Do(req)
+	res, err := n.HTTP.Do(req)
 	if err != nil {
 		return err
 	}
@@ -85,8 +86,8 @@ func streamed(n *node, name string, lines int) error {
 
 // naive sends a batch as a simple program does: all of it before it reads a
 // single reply.
-func naive(n *node, name string, lines int) error {
-	conn, err := net.Dial("tcp", n.addr)
+func naive(n *harness.Node, name string, lines int) error {
+	conn, err := net.Dial("tcp", n.Addr)
 	if err != nil {
 		return err
 	}
@@ -113,11 +114,11 @@ func naive(n *node, name string, lines int) error {
 }
 
 // inStep sends a line only after the reply to the one before.
-func inStep(n *node, name string, lines int) error {
+func inStep(n *harness.Node, name string, lines int) error {
 	lines = min(lines, 50)
 	pr, pw := io.Pipe()
 	defer pw.Close()
-	req, err := http.NewRequest("POST", n.url("/v1/jobs/batch"), pr)
+	req, err := http.NewRequest("POST", n.URL("/v1/jobs/batch"), pr)
 	if err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func inStep(n *node, name string, lines int) error {
 		_, err := io.WriteString(pw, line(name+"/0", 2))
 		first <- err
 	}()
-	res, err := n.http.Do(req)
+	res, err := n.HTTP.Do(req)
 	if err != nil {
 		return err
 	}
@@ -161,8 +162,8 @@ func inStep(n *node, name string, lines int) error {
 }
 
 // vanish sends some of a batch and goes away in the middle of a line.
-func vanish(n *node, name string, lines int) error {
-	conn, err := net.Dial("tcp", n.addr)
+func vanish(n *harness.Node, name string, lines int) error {
+	conn, err := net.Dial("tcp", n.Addr)
 	if err != nil {
 		return err
 	}
@@ -188,12 +189,12 @@ func vanish(n *node, name string, lines int) error {
 // shapes are the ways of clients with a batch.
 var shapes = []struct {
 	name string
-	send func(n *node, name string, lines int) error
+	send func(n *harness.Node, name string, lines int) error
 }{{"streamed", streamed}, {"naive", naive}, {"in_step", inStep}, {"vanish", vanish}}
 
 // within runs f, and dumps the node's goroutines if it hangs.
-func (n *node) within(what string, f func() error) {
-	n.t.Helper()
+func within(n *harness.Node, what string, f func() error) {
+	n.T.Helper()
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	timer := time.NewTimer(batchTimeout)
@@ -201,16 +202,16 @@ func (n *node) within(what string, f func() error) {
 	select {
 	case err := <-done:
 		if err != nil {
-			n.t.Errorf("%s: %v", what, err)
+			n.T.Errorf("%s: %v", what, err)
 		}
 	case <-timer.C:
-		n.signal(syscall.SIGQUIT)
-		<-n.exited
+		n.Signal(syscall.SIGQUIT)
+		<-n.Exited
 		name := filepath.Join(os.TempDir(), fmt.Sprintf("workmanager-e2e-hang-%d.txt", os.Getpid()))
-		if err := os.WriteFile(name, []byte(n.log.String()), 0o600); err != nil {
-			n.t.Error(err)
+		if err := os.WriteFile(name, []byte(n.Log.String()), 0o600); err != nil {
+			n.T.Error(err)
 		}
-		n.t.Fatalf("%s: hangs for %v; what the node was doing is in %s", what, batchTimeout, name)
+		n.T.Fatalf("%s: hangs for %v; what the node was doing is in %s", what, batchTimeout, name)
 	}
 }
 
@@ -219,17 +220,17 @@ func (n *node) within(what string, f func() error) {
 func TestNode_batch(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	times := number(t, "WORKMANAGER_E2E_BATCHES", 4)
+	times := harness.EnvInt(t, "WORKMANAGER_E2E_BATCHES", 4)
 	for _, workers := range []string{"0", "1"} {
 		t.Run("workers_"+workers, func(t *testing.T) {
-			n := start(t, t.TempDir(), nil, "--workers", workers)
+			n := harness.StartNode(t, t.TempDir(), nil, "--workers", workers)
 			for _, s := range shapes {
 				for i := range times {
 					name := fmt.Sprintf("%s/%d", s.name, i)
-					n.within(name, func() error { return s.send(n, name, 2000) })
+					within(n, name, func() error { return s.send(n, name, 2000) })
 				}
 			}
-			n.within("all at once", func() error {
+			within(n, "all at once", func() error {
 				var wg sync.WaitGroup
 				errs := make(chan error, times*len(shapes))
 				for i := range times {
@@ -246,22 +247,22 @@ func TestNode_batch(t *testing.T) {
 				close(errs)
 				return <-errs
 			})
-			n.forgotten()
-			n.stop()
+			forgotten(n)
+			n.Stop()
 		})
 	}
 }
 
 // forgotten waits until the node holds nothing of clients that went away: no
 // connection but ours, no file without a name, nothing in the folder for them.
-func (n *node) forgotten() {
-	n.t.Helper()
-	poll(n.t, 10*time.Second, "the node forgets clients that went away", func() string {
-		n.must(http.StatusOK, "GET", "/readyz", nil) // what connected before has been accepted now
-		n.http.CloseIdleConnections()
+func forgotten(n *harness.Node) {
+	n.T.Helper()
+	harness.Poll(n.T, 10*time.Second, "the node forgets clients that went away", func() string {
+		n.Must(http.StatusOK, "GET", "/readyz", nil) // what connected before has been accepted now
+		n.HTTP.CloseIdleConnections()
 		var left []string
 		sockets := 0
-		for _, f := range n.files() {
+		for _, f := range n.OpenFiles() {
 			switch {
 			case strings.Contains(f, "deleted"):
 				left = append(left, f)
@@ -272,7 +273,7 @@ func (n *node) forgotten() {
 		if sockets > 1 { // the listener
 			left = append(left, fmt.Sprintf("%d connections", sockets-1))
 		}
-		tmp, err := os.ReadDir(filepath.Join(n.dir, "tmp"))
+		tmp, err := os.ReadDir(filepath.Join(n.Dir, "tmp"))
 		if err != nil {
 			return err.Error()
 		}
@@ -288,9 +289,9 @@ func (n *node) forgotten() {
 func TestNode_batchOfVanishedClient(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	goroutines := func() (k int) {
-		for line := range strings.Lines(string(n.must(http.StatusOK, "GET", "/metrics", nil).body)) {
+		for line := range strings.Lines(string(n.Must(http.StatusOK, "GET", "/metrics", nil).Body)) {
 			if _, err := fmt.Sscanf(line, "go_goroutines %d", &k); err == nil {
 				return k
 			}
@@ -301,17 +302,17 @@ func TestNode_batchOfVanishedClient(t *testing.T) {
 	before := goroutines()
 	for i := range 10 {
 		name := fmt.Sprintf("gone/%d", i)
-		n.within(name, func() error { return vanish(n, name, 2000) })
+		within(n, name, func() error { return vanish(n, name, 2000) })
 	}
 	// One that never reads, so that replies pile up, and goes then.
-	n.within("deaf", func() error { return vanish(n, "deaf", 60_000) })
-	n.forgotten()
+	within(n, "deaf", func() error { return vanish(n, "deaf", 60_000) })
+	forgotten(n)
 	// net/http closes a connection at the first write that fails; the handler ends
 	// when what it had handed to the writer is committed.
 	var last [2]int64
 	lastCommit := time.Now()
-	poll(t, time.Minute, "the last commits end", func() string {
-		now := [2]int64{n.status().Queued, int64(goroutines())}
+	harness.Poll(t, time.Minute, "the last commits end", func() string {
+		now := [2]int64{n.Status().Queued, int64(goroutines())}
 		if now[0] != last[0] {
 			lastCommit = time.Now()
 		}
@@ -323,11 +324,11 @@ func TestNode_batchOfVanishedClient(t *testing.T) {
 		return ""
 	})
 	t.Logf("%d goroutines, %d before", last[1], before)
-	n.signal(syscall.SIGQUIT) // Go prints every goroutine and exits with 2
-	<-n.exited
-	log := n.log.String()
-	if !strings.Contains(log, "goroutine ") || n.code != 2 {
-		t.Fatalf("no goroutine dump, exit code %d", n.code)
+	n.Signal(syscall.SIGQUIT) // Go prints every goroutine and exits with 2
+	<-n.Exited
+	log := n.Log.String()
+	if !strings.Contains(log, "goroutine ") || n.Code != 2 {
+		t.Fatalf("no goroutine dump, exit code %d", n.Code)
 	}
 	for _, left := range []string{"workmanager/web.(*batchRun)", "workmanager/web.(*Server)"} {
 		if k := strings.Count(log, left); k > 0 {

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"workmanager/node/e2e/harness"
 )
 
 // Benchmarks of blobs on a pair: go test -run '^$' -bench Blobs -benchtime 1x ./node/e2e
@@ -16,7 +18,7 @@ import (
 var inputsSent atomic.Int64
 
 // sendInputs submits count distinct inputs with ack=both from 8 clients.
-func (n *node) sendInputs(count, size int) {
+func sendInputs(n *harness.Node, count, size int) {
 	filler := strings.Repeat("x", size-10)
 	var next atomic.Int64
 	var clients sync.WaitGroup
@@ -24,8 +26,8 @@ func (n *node) sendInputs(count, size int) {
 		clients.Go(func() {
 			for next.Add(1) <= int64(count) {
 				body := io.MultiReader(strings.NewReader(fmt.Sprintf("%10d", inputsSent.Add(1))), strings.NewReader(filler))
-				if r, err := n.ask("PUT", "/enqueue?kind=x&ack=both", body, "Content-Type", "application/octet-stream"); err != nil || r.status != http.StatusOK {
-					n.t.Error(r, err)
+				if r, err := n.Ask("PUT", "/enqueue?kind=x&ack=both", body, "Content-Type", "application/octet-stream"); err != nil || r.Status != http.StatusOK {
+					n.T.Error(r, err)
 					return
 				}
 			}
@@ -38,7 +40,7 @@ func BenchmarkBlobs_submit(b *testing.B) {
 	p := newPair(b, "--workers", "0")
 	b.SetBytes(500 << 20)
 	for b.Loop() {
-		p.a.sendInputs(500, 1<<20)
+		sendInputs(p.a.Node, 500, 1<<20)
 	}
 }
 
@@ -48,10 +50,10 @@ func BenchmarkBlobs_behindLargeTransfer(b *testing.B) {
 	var took []time.Duration
 	for b.Loop() {
 		for i := range 10 {
-			p.a.must(http.StatusOK, "PUT", "/enqueue?kind=x&ack=local", strings.NewReader(fmt.Sprintf("%10d", len(took)+i)+strings.Repeat("x", 64<<20-10)))
-			for more := true; more; more = p.b.status().Peer.Arriving > 0 {
+			p.a.Must(http.StatusOK, "PUT", "/enqueue?kind=x&ack=local", strings.NewReader(fmt.Sprintf("%10d", len(took)+i)+strings.Repeat("x", 64<<20-10)))
+			for more := true; more; more = p.b.Status().Peer.Arriving > 0 {
 				begin := time.Now()
-				p.a.sendInputs(1, 20<<10)
+				sendInputs(p.a.Node, 1, 20<<10)
 				took = append(took, time.Since(begin))
 			}
 		}
@@ -63,16 +65,16 @@ func BenchmarkBlobs_behindLargeTransfer(b *testing.B) {
 
 func BenchmarkBlobs_refill(b *testing.B) {
 	p := newPair(b, "--workers", "0")
-	p.a.sendInputs(10_000, 100<<10)
+	sendInputs(p.a.Node, 10_000, 100<<10)
 	for b.Loop() {
 		b.StopTimer()
-		p.b.kill()
+		p.b.Kill()
 		p.b.wipe()
 		b.StartTimer()
 		p.b.up()
 		p.awaitRedundant()
 	}
-	if whole, _ := listBlobs(b, p.b.dir); len(whole) != 10_000 {
+	if whole, _ := listBlobs(b, p.b.Dir); len(whole) != 10_000 {
 		b.Errorf("%d contents have come", len(whole))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -19,34 +20,11 @@ import (
 func (p *pair) awaitRedundant() {
 	p.t.Helper()
 	p.inStep()
-	poll(p.t, convergeTimeout, "all is on two disks", func() string {
+	harness.Poll(p.t, convergeTimeout, "all is on two disks", func() string {
 		for _, n := range p.nodes() {
-			if s := n.status().Peer; !s.InStep || s.Arriving+s.UnderReplicated > 0 {
+			if s := n.Status().Peer; !s.InStep || s.Arriving+s.UnderReplicated > 0 {
 				return fmt.Sprintf("node %s: %+v", n.label, s)
 			}
-		}
-		return ""
-	})
-}
-
-// submitBoth submits an "x" job and waits until it is on both disks.
-func (n *node) submitBoth(input string) string {
-	n.t.Helper()
-	id := n.submit("x", input)
-	n.awaitReplicated(id)
-	return id
-}
-
-func (n *node) awaitReplicated(id string) {
-	n.t.Helper()
-	n.awaitJob(id, "on both disks", func(j api.Job) bool { return j.Replicated })
-}
-
-func (n *node) awaitJob(id, what string, is func(api.Job) bool) {
-	n.t.Helper()
-	poll(n.t, syncTimeout, "the job is "+what, func() string {
-		if j := n.job(id); !is(j) {
-			return fmt.Sprintf("%+v", j)
 		}
 		return ""
 	})
@@ -60,41 +38,41 @@ func TestBlobs_leaseSurvivesDiskLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
-	id := p.a.submitBoth(fileSized("in"))
-	first, _ := p.a.take("x", "worker=one")
-	p.b.must(http.StatusNoContent, "POST", "/v1/work/x", nil)
-	p.b.awaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "one" })
-	p.b.must(http.StatusOK, "DELETE", first+"?final=true", strings.NewReader("out of luck"))
-	p.a.awaitJob(id, "failed", func(j api.Job) bool { return j.State == "failed" && len(j.Tries) == 1 })
-	if r := p.a.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/stderr", nil); string(r.body) != "out of luck" {
+	id := p.a.SubmitBoth(fileSized("in"))
+	first, _ := p.a.Take("x", "worker=one")
+	p.b.Must(http.StatusNoContent, "POST", "/v1/work/x", nil)
+	p.b.AwaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "one" })
+	p.b.Must(http.StatusOK, "DELETE", first+"?final=true", strings.NewReader("out of luck"))
+	p.a.AwaitJob(id, "failed", func(j api.Job) bool { return j.State == "failed" && len(j.Tries) == 1 })
+	if r := p.a.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/stderr", nil); string(r.Body) != "out of luck" {
 		t.Errorf("stderr at the other node: %v", r)
 	}
 	p.awaitRedundant()
-	p.a.kill()
+	p.a.Kill()
 	p.a.wipe()
 	p.a.up()
 	p.awaitRedundant()
-	p.a.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil) // node a has to fetch the input
-	second, r := p.a.take("x", "worker=two")
-	if string(r.body) != fileSized("in") {
+	p.a.Must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil) // node a has to fetch the input
+	second, r := p.a.Take("x", "worker=two")
+	if string(r.Body) != fileSized("in") {
 		t.Errorf("the input after the retry: %v", r)
 	}
-	p.b.awaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "two" })
-	p.b.must(http.StatusOK, "POST", second, nil)
-	p.a.kill()
+	p.b.AwaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "two" })
+	p.b.Must(http.StatusOK, "POST", second, nil)
+	p.a.Kill()
 	p.a.wipe()
-	p.b.must(http.StatusOK, "PUT", second, strings.NewReader(fileSized("out")))
+	p.b.Must(http.StatusOK, "PUT", second, strings.NewReader(fileSized("out")))
 	p.a.up()
 	p.awaitRedundant()
 	for _, n := range p.nodes() {
-		if j := n.awaitOutput(id, fileSized("out")); len(j.Tries) != 2 {
+		if j := n.AwaitOutput(id, fileSized("out")); len(j.Tries) != 2 {
 			t.Errorf("node %s knows the tries %+v, want 2", n.label, j.Tries)
 		}
-		n.awaitBlobs(fileSized("out"))
+		awaitBlobs(n.Node, fileSized("out"))
 	}
-	p.a.must(http.StatusOK, "DELETE", "/v1/jobs/"+id+"?purge=true", nil)
-	p.a.awaitBlobs()
-	p.b.awaitBlobs()
+	p.a.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id+"?purge=true", nil)
+	awaitBlobs(p.a.Node)
+	awaitBlobs(p.b.Node)
 }
 
 // Workers at both nodes of a synchronized pair lease each job once.
@@ -115,23 +93,23 @@ func TestBlobs_pairLeasesEachJobOnce(t *testing.T) {
 func leaseAtBothNodes(t *testing.T, p *pair, kind string) bool {
 	const count = 40
 	for i := range count {
-		p.nodes()[i%2].submit(kind, fmt.Sprint(i))
+		p.nodes()[i%2].Submit(kind, fmt.Sprint(i))
 	}
 	p.awaitRedundant()
-	since := func() string { return fmt.Sprint(p.a.status().Peer.Since, p.b.status().Peer.Since) }
+	since := func() string { return fmt.Sprint(p.a.Status().Peer.Since, p.b.Status().Peer.Since) }
 	before := since()
 	got := make(chan string, 2*count)
 	var workers sync.WaitGroup
 	for i := range 8 {
 		workers.Go(func() {
 			for len(got) < count {
-				r, err := p.nodes()[i%2].ask("POST", "/v1/work/"+kind+"?lease=1h&wait=0.1", nil)
-				if err != nil || r.status/100 != 2 {
+				r, err := p.nodes()[i%2].Ask("POST", "/v1/work/"+kind+"?lease=1h&wait=0.1", nil)
+				if err != nil || r.Status/100 != 2 {
 					t.Error(r, err)
 					return
 				}
-				if r.status == http.StatusOK {
-					got <- string(r.body)
+				if r.Status == http.StatusOK {
+					got <- string(r.Body)
 				}
 			}
 		})
@@ -164,62 +142,62 @@ func TestBlobs_fullPeerCatchesUp(t *testing.T) {
 		t.Skipf("unsupported: %v", err)
 	}
 	p := idlePair(t, "--workers", "0")
-	p.b.dir, p.b.prefix = filepath.Join(mnt, "b"), ns.enter()
+	p.b.Dir, p.b.prefix = filepath.Join(mnt, "b"), ns.enter()
 	p.a.up()
 	p.b.up()
 	p.awaitRedundant()
 	large := func(name string) string { return name + strings.Repeat("x", 17<<20) }
-	if r := p.a.must(http.StatusInsufficientStorage, "PUT", "/v1/run/x?wait=0", strings.NewReader(large("in"))); !strings.Contains(string(r.body), "at node b") {
+	if r := p.a.Must(http.StatusInsufficientStorage, "PUT", "/v1/run/x?wait=0", strings.NewReader(large("in"))); !strings.Contains(string(r.Body), "at node b") {
 		t.Errorf("the refusal does not name the fuller node: %v", r)
 	}
-	done := p.a.submitBoth(fileSized("in"))
-	lease, _ := p.a.take("x", "")
-	if r := p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(large("out"))); r.header.Get(api.HeaderDurability) != "local" {
-		t.Errorf("an output that is on one disk is answered %v", r.header)
+	done := p.a.SubmitBoth(fileSized("in"))
+	lease, _ := p.a.Take("x", "")
+	if r := p.a.Must(http.StatusOK, "PUT", lease, strings.NewReader(large("out"))); r.Header.Get(api.HeaderDurability) != "local" {
+		t.Errorf("an output that is on one disk is answered %v", r.Header)
 	}
-	p.b.stop() // a peer that is down imposes no limit
-	poll(t, syncTimeout, "node b is missed", func() string { return strings.TrimPrefix(p.a.session(), "down") })
-	open, cancelled := p.a.submit("y", large("in")), p.a.submit("y", large("in"))
+	p.b.Stop() // a peer that is down imposes no limit
+	harness.Poll(t, harness.SyncTimeout, "node b is missed", func() string { return strings.TrimPrefix(p.a.Session(), "down") })
+	open, cancelled := p.a.Submit("y", large("in")), p.a.Submit("y", large("in"))
 	p.b.up()
 	p.inStep()
 	for id, what := range map[string]string{done: "the output (17,825,795 bytes)", open: "the input (", cancelled: "the input ("} {
-		poll(t, syncTimeout, "explain names the content", func() string {
-			if r := p.b.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/explain", nil); !strings.Contains(string(r.body), what) || !strings.Contains(string(r.body), "no room") {
+		harness.Poll(t, harness.SyncTimeout, "explain names the content", func() string {
+			if r := p.b.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/explain", nil); !strings.Contains(string(r.Body), what) || !strings.Contains(string(r.Body), "no room") {
 				return r.String()
 			}
 			return ""
 		})
-		if j := p.b.job(id); !j.Arriving || j.ArrivingFrom != "a" || j.FinishedAt != nil || p.a.job(id).Replicated {
-			t.Errorf("at node b %+v, at node a %+v", j, p.a.job(id))
+		if j := p.b.Job(id); !j.Arriving || j.ArrivingFrom != "a" || j.FinishedAt != nil || p.a.Job(id).Replicated {
+			t.Errorf("at node b %+v, at node a %+v", j, p.a.Job(id))
 		}
 	}
-	p.b.must(http.StatusNoContent, "POST", "/v1/work/y", nil)
-	if r := p.b.must(http.StatusOK, "GET", "/v1/jobs/"+done+"/output", nil); string(r.body) != large("out") {
-		t.Errorf("the output from the peer has %d bytes", len(r.body))
+	p.b.Must(http.StatusNoContent, "POST", "/v1/work/y", nil)
+	if r := p.b.Must(http.StatusOK, "GET", "/v1/jobs/"+done+"/output", nil); string(r.Body) != large("out") {
+		t.Errorf("the output from the peer has %d bytes", len(r.Body))
 	}
-	if r := p.b.must(http.StatusPartialContent, "GET", "/v1/jobs/"+done+"/output", nil, "Range", "bytes=1-4"); string(r.body) != "utxx" {
+	if r := p.b.Must(http.StatusPartialContent, "GET", "/v1/jobs/"+done+"/output", nil, "Range", "bytes=1-4"); string(r.Body) != "utxx" {
 		t.Errorf("a range of it: %v", r)
 	}
-	p.b.must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
-	p.a.awaitJob(cancelled, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
-	p.a.both(syncTimeout) // hash jobs are not affected
-	p.a.submitBoth("no file")
+	p.b.Must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
+	p.a.AwaitJob(cancelled, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
+	p.a.Both(harness.SyncTimeout) // hash jobs are not affected
+	p.a.SubmitBoth("no file")
 	for _, n := range p.nodes() {
-		if c := command(t, "status", "--check", "--node", n.url("")); c.code == 0 || n.status().Peer.InStep {
-			t.Errorf("node %s is content with outputs on one disk: %s", n.label, c.log.String())
+		if c := harness.Command(t, "status", "--check", "--node", n.URL("")); c.Code == 0 || n.Status().Peer.InStep {
+			t.Errorf("node %s is content with outputs on one disk: %s", n.label, c.Log.String())
 		}
 	}
-	p.a.stop()
-	p.b.must(http.StatusServiceUnavailable, "GET", "/v1/jobs/"+done+"/output", nil)
+	p.a.Stop()
+	p.b.Must(http.StatusServiceUnavailable, "GET", "/v1/jobs/"+done+"/output", nil)
 	p.a.up()
 	if err := ns.run("mount", "-o", "remount,size=200m", mnt); err != nil {
 		t.Fatal(err)
 	}
 	p.awaitRedundant()
-	p.a.kill()
-	p.b.awaitOutput(done, large("out"))
-	if _, r := p.b.take("y", ""); string(r.body) != large("in") {
-		t.Errorf("the input has %d bytes", len(r.body))
+	p.a.Kill()
+	p.b.AwaitOutput(done, large("out"))
+	if _, r := p.b.Take("y", ""); string(r.Body) != large("in") {
+		t.Errorf("the input has %d bytes", len(r.Body))
 	}
 }
 
@@ -231,32 +209,32 @@ func TestBlobs_damagedFileIsNeverServed(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	damage := func(n *pairNode, content string) {
-		sum := chain(content, 1)
-		if err := os.WriteFile(filepath.Join(n.dir, "content", sum[:2], sum), []byte("?"+content[1:]), 0o600); err != nil {
+		sum := harness.Chain(content, 1)
+		if err := os.WriteFile(filepath.Join(n.Dir, "content", sum[:2], sum), []byte("?"+content[1:]), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	id := p.a.submitBoth("in")
-	lease, _ := p.a.take("x", "")
-	p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out")))
+	id := p.a.SubmitBoth("in")
+	lease, _ := p.a.Take("x", "")
+	p.a.Must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out")))
 	p.awaitRedundant()
 	damage(p.a, fileSized("out"))
-	p.a.awaitOutput(id, fileSized("out"))
+	p.a.AwaitOutput(id, fileSized("out"))
 	p.awaitRedundant()
-	p.b.stop()
-	p.a.awaitOutput(id, fileSized("out"))
+	p.b.Stop()
+	p.a.AwaitOutput(id, fileSized("out"))
 
-	id = p.a.submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k")
-	p.a.stop()
+	id = p.a.Submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k")
+	p.a.Stop()
 	damage(p.a, fileSized("alone"))
 	p.a.up()
 	p.b.up()
 	p.inStep()
 	for _, n := range p.nodes() {
-		n.awaitJob(id, "lost", func(j api.Job) bool { return j.Lost && j.State == "failed" })
+		n.AwaitJob(id, "lost", func(j api.Job) bool { return j.Lost && j.State == "failed" })
 	}
-	p.b.awaitReplicated(p.b.submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k"))
-	if _, r := p.a.take("x", ""); string(r.body) != fileSized("alone") {
+	p.b.AwaitReplicated(p.b.Submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k"))
+	if _, r := p.a.Take("x", ""); string(r.Body) != fileSized("alone") {
 		t.Errorf("the input: %v", r)
 	}
 }
@@ -267,9 +245,9 @@ func TestBlobs_jobIsVisibleWhileItsDamageIsRecorded(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	p.inStep()
-	p.b.stop() // otherwise the peer would answer
+	p.b.Stop() // otherwise the peer would answer
 	status := func(path string) int {
-		resp, err := http.Get(p.a.url(path))
+		resp, err := http.Get(p.a.URL(path))
 		if err != nil {
 			t.Error(err)
 			return 0
@@ -280,8 +258,8 @@ func TestBlobs_jobIsVisibleWhileItsDamageIsRecorded(t *testing.T) {
 	}
 	for i := range 40 {
 		input := fileSized(fmt.Sprint("in", i))
-		id, sum := p.a.submit("x", input), chain(input, 1)
-		if err := os.WriteFile(filepath.Join(p.a.dir, "content", sum[:2], sum), []byte("?"+input[1:]), 0o600); err != nil {
+		id, sum := p.a.Submit("x", input), harness.Chain(input, 1)
+		if err := os.WriteFile(filepath.Join(p.a.Dir, "content", sum[:2], sum), []byte("?"+input[1:]), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		var isRecorded atomic.Bool
@@ -310,31 +288,31 @@ func TestBlobs_jobIsVisibleWhileItsDamageIsRecorded(t *testing.T) {
 func TestBlobs_restoredNodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	p := idlePair(t, "--workers", "0")
-	alone := start(t, p.a.dir, nil, "--name", "a", "--workers", "0")
-	old := alone.submit("x", fileSized("old"))
-	lease, _ := alone.take("x", "lease=1h")
-	alone.stop()
+	alone := harness.StartNode(t, p.a.Dir, nil, "--name", "a", "--workers", "0")
+	old := alone.Submit("x", fileSized("old"))
+	lease, _ := alone.Take("x", "lease=1h")
+	alone.Stop()
 	p.a.up()
 	p.b.up()
 	p.awaitRedundant()
 	backup := filepath.Join(t.TempDir(), "copy")
-	if c := command(t, "backup", "--data-dir", p.a.dir, "--out", backup); c.code != 0 {
-		t.Fatalf("backup: %s", c.log.String())
+	if c := harness.Command(t, "backup", "--data-dir", p.a.Dir, "--out", backup); c.Code != 0 {
+		t.Fatalf("backup: %s", c.Log.String())
 	}
-	p.b.must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out")))
-	p.a.submitBoth(fileSized("new"))
-	p.a.kill()
+	p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out")))
+	p.a.SubmitBoth(fileSized("new"))
+	p.a.Kill()
 	p.a.wipe()
-	if c := command(t, "restore", backup, "--data-dir", p.a.dir); c.code != 0 {
-		t.Fatalf("restore: %s", c.log.String())
+	if c := harness.Command(t, "restore", backup, "--data-dir", p.a.Dir); c.Code != 0 {
+		t.Fatalf("restore: %s", c.Log.String())
 	}
 	// Checked before the node starts, because the peer would replace a missing blob.
-	if blobs, _ := listBlobs(t, p.a.dir); len(blobs) != 1 || blobs[0] != chain(fileSized("old"), 1) {
+	if blobs, _ := listBlobs(t, p.a.Dir); len(blobs) != 1 || blobs[0] != harness.Chain(fileSized("old"), 1) {
 		t.Errorf("restored blobs: %v, want only the input of the open job", blobs)
 	}
 	p.a.up()
 	p.awaitRedundant()
-	p.b.kill()
-	p.a.awaitOutput(old, fileSized("out"))
-	p.a.awaitBlobs(fileSized("out"), fileSized("new"))
+	p.b.Kill()
+	p.a.AwaitOutput(old, fileSized("out"))
+	awaitBlobs(p.a.Node, fileSized("out"), fileSized("new"))
 }

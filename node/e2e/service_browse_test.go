@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -33,7 +34,7 @@ func newTenantPair(t *testing.T, flags ...string) *tenantPair {
 	o.closedPair = newClosedPairBy(t, func(p *closedPair) {
 		p.flags = append(flags, "--workers", "1")
 		for _, name := range []string{"alice", "bob"} {
-			p.made.Tokens[name] = strings.TrimSpace(command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", name).out.String())
+			p.made.Tokens[name] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", name).Out.String())
 		}
 	})
 	for who, token := range o.made.Tokens {
@@ -51,14 +52,14 @@ func newTenantPair(t *testing.T, flags ...string) *tenantPair {
 func (o *tenantPair) expect(who string, code int, want string, args ...string) string {
 	o.t.Helper()
 	c := o.clients[who]
-	p := launchBy(o.t, func(cmd *exec.Cmd) error {
+	p := harness.LaunchBy(o.t, func(cmd *exec.Cmd) error {
 		cmd.Dir = o.data
 		cmd.Env = append(cmd.Env, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_CA="+c.CAFile, "WORKMANAGER_TOKEN="+c.Token, "XDG_STATE_HOME="+o.data,
 			"WORKMANAGER_OUTPUT=table", "WORKMANAGER_KIND=other", "WORKMANAGER_NAME=other")
-		return startHere(cmd)
-	}, args[0], append([]string{binary}, args...)...)
-	got := p.wait(convergeTimeout)
-	said := p.out.String() + p.log.String()
+		return harness.StartHere(cmd)
+	}, args[0], append([]string{harness.Binary}, args...)...)
+	got := p.Wait(convergeTimeout)
+	said := p.Out.String() + p.Log.String()
 	if got != code || !strings.Contains(said, want) || strings.ContainsAny(said, "\x1b\u202e\u061c") {
 		o.t.Errorf("%s %q: exit code %d, %q; want %d, %q", who, args, got, said, code, want)
 	}
@@ -84,7 +85,7 @@ func (o *tenantPair) tryWork(who, kind, worker string, why error) bool {
 
 func (o *tenantPair) mustWork(who, kind, worker string, why error) {
 	o.t.Helper()
-	poll(o.t, convergeTimeout, worker+" gets a job of "+kind, func() string {
+	harness.Poll(o.t, convergeTimeout, worker+" gets a job of "+kind, func() string {
 		return map[bool]string{false: "none"}[o.tryWork(who, kind, worker, why)]
 	})
 }
@@ -93,7 +94,7 @@ func (o *tenantPair) mustWork(who, kind, worker string, why error) {
 func (o *tenantPair) awaitTotals(run string, want jobs.Totals, outputs int64) {
 	o.t.Helper()
 	ctx, f := o.t.Context(), api.JobFilter{Run: run}
-	poll(o.t, convergeTimeout, "the tallies of "+run, func() string {
+	harness.Poll(o.t, convergeTimeout, "the tallies of "+run, func() string {
 		var errs []string
 		for _, at := range []string{"a", "b"} {
 			c := o.clients["operator@"+at]
@@ -160,10 +161,10 @@ func TestBrowse_failuresAreGroupedRetriedAndPurged(t *testing.T) {
 	for _, path := range []string{"/v1/runs?", "/v1/failures?", "/v1/kinds?", "/v1/jobs?order=newest", "/v1/jobs?run=ep", "/v1/jobs?q=" + full.String(), "/v1/jobs/" + full.String() + "?details=true"} {
 		for _, path := range []string{path, path + "&owner=alice"} {
 			for who, sees := range map[string]bool{"alice": true, "operator": true, "bob": false, "worker": false} {
-				r, err := o.b.tlsAsk("GET", path, "", o.made.Tokens[who])
+				r, err := o.b.AskTLS("GET", path, "", o.made.Tokens[who])
 				var l api.JobList
-				_ = json.Unmarshal(r.body, &l) // only lists have totals
-				if err != nil || (bytes.Contains(r.body, []byte(`"conv"`)) || l.Totals != nil && l.Totals.Failed > 0) != sees {
+				_ = json.Unmarshal(r.Body, &l) // only lists have totals
+				if err != nil || (bytes.Contains(r.Body, []byte(`"conv"`)) || l.Totals != nil && l.Totals.Failed > 0) != sees {
 					t.Errorf("%s gets %s: %v, %v", who, path, r, err)
 				}
 			}
@@ -178,8 +179,8 @@ func TestBrowse_failuresAreGroupedRetriedAndPurged(t *testing.T) {
 	o.awaitTotals("ep", left, 4)
 	o.expect("alice@b", 2, "no job has that name", "job", "get", "gone.jpg")
 
-	o.b.kill()
-	if err := os.RemoveAll(o.b.dir); err != nil {
+	o.b.Kill()
+	if err := os.RemoveAll(o.b.Dir); err != nil {
 		t.Fatal(err)
 	}
 	o.b = o.up("b")
@@ -199,7 +200,7 @@ func TestBrowse_failuresAreGroupedRetriedAndPurged(t *testing.T) {
 	// job ls follows the cursor over several pages.
 	const n = 1100
 	batch := strings.Repeat(`{"kind":"conv","label":"l"}`+"\n", n)
-	if r, err := o.a.askAt("https://"+o.a.addr+"/v1/jobs/batch", "POST", strings.NewReader(batch), "Authorization", "Bearer "+o.made.Tokens["alice"], "Content-Type", "application/x-ndjson"); err != nil || r.status != 200 {
+	if r, err := o.a.AskAt("https://"+o.a.Addr+"/v1/jobs/batch", "POST", strings.NewReader(batch), "Authorization", "Bearer "+o.made.Tokens["alice"], "Content-Type", "application/x-ndjson"); err != nil || r.Status != 200 {
 		t.Fatal(r, err)
 	}
 	ids := strings.Fields(o.expect(alice, 0, "", "job", "ls", "--label", "l", "--limit", "5000", "-o", "id"))
@@ -231,8 +232,8 @@ func TestBrowse_pauseSurvivesRestartAndRetention(t *testing.T) {
 	o.expect("alice@a", 4, "operator", "queue", "pause")
 	o.expect("operator@a", 0, "PAUSED: the whole queue", "queue", "pause", "--reason", "new disks")
 	id := o.submit("alice@a", client.Task{Kind: "conv", Name: "held", Run: "r"})
-	for _, n := range []*node{o.b, o.a} {
-		if r, err := n.tlsAsk("PUT", "/enqueue?iterations=1000", n.name, o.made.Tokens["bob"]); err != nil || r.status != 200 {
+	for _, n := range []*harness.Node{o.b, o.a} {
+		if r, err := n.AskTLS("PUT", "/enqueue?iterations=1000", n.Name, o.made.Tokens["bob"]); err != nil || r.Status != 200 {
 			t.Fatal(r, err)
 		}
 	}
@@ -259,8 +260,8 @@ func TestBrowse_pauseSurvivesRestartAndRetention(t *testing.T) {
 	o.expect("alice@b", 0, "PAUSED: the whole queue", "status")
 	o.expect("alice@b", 0, "new disks", "job", "explain", "held")
 	holds("at first", 2)
-	o.a.kill()
-	o.b.kill()
+	o.a.Kill()
+	o.b.Kill()
 	o.a, o.b = o.up("a"), o.up("b")
 	o.inStep()
 	holds("after a restart", 2)
@@ -273,7 +274,7 @@ func TestBrowse_pauseSurvivesRestartAndRetention(t *testing.T) {
 
 	o.expect("operator@b", 0, "Nothing is paused", "queue", "resume")
 	o.expect("operator@b", 0, "PAUSED: conv", "queue", "pause", "--kind", "conv")
-	poll(t, convergeTimeout, "the chains go on", func() string { return strings.Repeat("queued ", len(chains("a"))+len(chains("b"))) })
+	harness.Poll(t, convergeTimeout, "the chains go on", func() string { return strings.Repeat("queued ", len(chains("a"))+len(chains("b"))) })
 	o.submit("alice@a", client.Task{Kind: "conv@1"}) // a version of the paused kind
 	holds("with one kind paused", 0)
 	o.submit("alice@a", client.Task{Kind: "free"})
@@ -284,7 +285,7 @@ func TestBrowse_pauseSurvivesRestartAndRetention(t *testing.T) {
 			func(_ context.Context, in io.Reader, _ client.Leased) (io.Reader, error) { return in, nil })
 		woken <- fmt.Sprint(done, err)
 	}()
-	poll(t, convergeTimeout, "the worker waits", func() string {
+	harness.Poll(t, convergeTimeout, "the worker waits", func() string {
 		l, err := o.clients["alice@b"].Kinds(t.Context(), api.JobFilter{Kind: "conv"}, 0)
 		return map[bool]string{false: fmt.Sprint(l, err)}[len(l.Kinds) == 1 && l.Kinds[0].Paused && slices.Contains(l.Kinds[0].Workers, "waits")]
 	})
@@ -302,16 +303,16 @@ func TestBrowse_filterIsRejectedForOldNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	addr := jobstest.ReserveAddr(t)
-	launch(t, "former", former(t), "node", "--listen", addr, "--gossip", jobstest.ReserveAddr(t), "--data-dir", t.TempDir(), "--workers", "0")
-	poll(t, upTimeout, "it lists jobs", func() string {
-		if p := command(t, "job", "ls", "--node", addr); p.code != 0 { // a success may print a hint
-			return p.log.String()
+	harness.Launch(t, "former", former(t), "node", "--listen", addr, "--gossip", jobstest.ReserveAddr(t), "--data-dir", t.TempDir(), "--workers", "0")
+	harness.Poll(t, harness.UpTimeout, "it lists jobs", func() string {
+		if p := harness.Command(t, "job", "ls", "--node", addr); p.Code != 0 { // a success may print a hint
+			return p.Log.String()
 		}
 		return ""
 	})
 	for line, code := range map[string]int{"job ls --kind k": 1, "job ls --kind k --after x": 1, "job ls --by error": 1, "job cancel --run r": 1, "job retry --failed": 1, "queue pause": 1, "job get a.wav": 2} {
-		if p := command(t, append(strings.Fields(line), "--node", addr)...); p.code != code || !strings.Contains(p.log.String(), "earlier release") {
-			t.Errorf("%s: exit code %d, %s", line, p.code, p.log.String())
+		if p := harness.Command(t, append(strings.Fields(line), "--node", addr)...); p.Code != code || !strings.Contains(p.Log.String(), "earlier release") {
+			t.Errorf("%s: exit code %d, %s", line, p.Code, p.Log.String())
 		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -78,7 +79,7 @@ var largeResponses = map[string]struct{ query, body string }{
 
 // loadNode is a node with jobs that make responses large.
 type loadNode struct {
-	*node
+	*harness.Node
 	spec   apiSpec
 	values *strings.Replacer // fills in paths and bodies
 	other  *http.Client      // a second caller, at another loopback address
@@ -100,12 +101,12 @@ func TestNode_memoryBudget(t *testing.T) {
 			}
 			method = strings.ToUpper(method)
 			t.Run(method+" "+path, func(t *testing.T) {
-				logged := len(n.log.String())
+				logged := len(n.Log.String())
 				if op.RequestBody != nil {
 					n.loadBodies(t, method, path, n.spec.resolve(op.RequestBody))
 				}
 				n.loadResponses(t, method, path, op)
-				if line := regexp.MustCompile(`.*\b(ERROR|WARN)\b.*`).FindString(n.log.String()[logged:]); line != "" {
+				if line := regexp.MustCompile(`.*\b(ERROR|WARN)\b.*`).FindString(n.Log.String()[logged:]); line != "" {
 					t.Errorf("the node logged %s", line)
 				}
 			})
@@ -114,24 +115,24 @@ func TestNode_memoryBudget(t *testing.T) {
 }
 
 func startLoadNode(t *testing.T) *loadNode {
-	n := &loadNode{node: start(t, t.TempDir(), nil, "--workers", "0")}
+	n := &loadNode{Node: harness.StartNode(t, t.TempDir(), nil, "--workers", "0")}
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
 	n.other = &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext}}
 	t.Cleanup(n.other.CloseIdleConnections)
-	decode(t, n.must(http.StatusOK, "GET", "/openapi.json", nil), &n.spec)
+	harness.Decode(t, n.Must(http.StatusOK, "GET", "/openapi.json", nil), &n.spec)
 
 	submit := func(line string, count int) {
-		n.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(strings.Repeat(line+"\n", count)))
+		n.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(strings.Repeat(line+"\n", count)))
 	}
 	finish := func(kind, members string) (ids []string) {
 		var leased api.LeaseBatch
-		decode(t, n.must(http.StatusCreated, "POST", "/v1/work/"+kind+"?jobs=256", nil), &leased)
+		harness.Decode(t, n.Must(http.StatusCreated, "POST", "/v1/work/"+kind+"?jobs=256", nil), &leased)
 		var reports strings.Builder
 		for _, j := range leased.Jobs {
 			ids = append(ids, j.ID)
 			fmt.Fprintf(&reports, "{\"lease\":%q,%s}\n", j.Lease, members)
 		}
-		n.must(http.StatusOK, "POST", "/v1/leases", strings.NewReader(reports.String()))
+		n.Must(http.StatusOK, "POST", "/v1/leases", strings.NewReader(reports.String()))
 		return ids
 	}
 	output := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte("x"), 64<<10))
@@ -144,7 +145,7 @@ func startLoadNode(t *testing.T) *loadNode {
 	}
 	submit(fmt.Sprintf(`{"kind":"open","args":[%q]}`, output[:30<<10]), 1024)
 	submit(`{"kind":"leased"}`, 1)
-	ticket := n.must(http.StatusOK, "POST", "/v1/work/leased?lease=1h", nil).header.Get(api.HeaderLease)
+	ticket := n.Must(http.StatusOK, "POST", "/v1/work/leased?lease=1h", nil).Header.Get(api.HeaderLease)
 	n.values = strings.NewReplacer("{id}", ids[0], "{ids}", strings.Join(ids, `","`), "{kind}", "open", "{lease}", ticket,
 		"{sha512}", strings.Repeat("0", 128), "{action}", "none", "{name}", "limits", "{arch}", "amd64")
 	return n
@@ -159,11 +160,11 @@ func (n *loadNode) head(t *testing.T, method, path, query, mediaType string, len
 	if strings.Contains(path+"/", "/run/") {
 		query += "&wait=0" // no worker runs the job
 	}
-	return fmt.Appendf(nil, "%s %s?%s HTTP/1.1\r\nHost: %s\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n", method, path, query, n.addr, mediaType, length)
+	return fmt.Appendf(nil, "%s %s?%s HTTP/1.1\r\nHost: %s\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n", method, path, query, n.Addr, mediaType, length)
 }
 
 func (n *loadNode) dial(t *testing.T) net.Conn {
-	conn, err := net.Dial("tcp", n.addr)
+	conn, err := net.Dial("tcp", n.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,10 +190,10 @@ func (n *loadNode) sendAlone(t *testing.T, head, body []byte) (*http.Response, s
 
 // metric returns a value of /metrics.
 func (n *loadNode) metric(name string) float64 {
-	_, rest, _ := strings.Cut(string(n.must(http.StatusOK, "GET", "/metrics", nil).body), "\n"+name+" ")
+	_, rest, _ := strings.Cut(string(n.Must(http.StatusOK, "GET", "/metrics", nil).Body), "\n"+name+" ")
 	value, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
 	return value
 }
@@ -271,8 +272,8 @@ func (n *loadNode) loadResponses(t *testing.T, method, path string, op *specNode
 
 // load sends a request on many connections, which stay open until the node makes no more progress.
 func (n *loadNode) load(t *testing.T, name string, count int, head, body []byte) {
-	before := n.memory("VmRSS")
-	peak := before + n.growth(func() {
+	before := n.Memory("VmRSS")
+	peak := before + n.Growth(func() {
 		var wg sync.WaitGroup
 		for range count {
 			conn := n.dial(t)
@@ -289,7 +290,7 @@ func (n *loadNode) load(t *testing.T, name string, count int, head, body []byte)
 	if count > 4 {
 		t.Logf("%s: %d connections, %d MiB", name, count, peak>>20)
 	}
-	if !raced && peak > memoryCap && peak > before+memoryCap/16 { // the memory of an earlier failure stays for a while
+	if !harness.Raced && peak > memoryCap && peak > before+memoryCap/16 { // the memory of an earlier failure stays for a while
 		t.Errorf("%s: %d connections raised the node to %d MiB, want at most %d", name, count, peak>>20, memoryCap>>20)
 	}
 }
@@ -310,7 +311,7 @@ func (n *loadNode) awaitQuiet() {
 	const allocated, quietBytes = "go_memstats_alloc_bytes_total", 1 << 20
 	last := n.metric(allocated)
 	for end := time.Now().Add(4 * time.Second); time.Now().Before(end); {
-		pause(30 * time.Millisecond)
+		harness.Pause(30 * time.Millisecond)
 		now := n.metric(allocated)
 		if now-last < quietBytes {
 			return
@@ -324,7 +325,7 @@ func (n *loadNode) checkOtherCaller(t *testing.T, load string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	for path, body := range map[string]string{"/v1/leases": strings.Repeat(" ", 200<<10), "/pullCompleted?top=5000": ""} {
-		req, _ := http.NewRequestWithContext(ctx, "POST", n.url(path), strings.NewReader(body))
+		req, _ := http.NewRequestWithContext(ctx, "POST", n.URL(path), strings.NewReader(body))
 		resp, err := n.other.Do(req)
 		if err != nil {
 			t.Fatalf("%s: the second caller: %v", load, err)

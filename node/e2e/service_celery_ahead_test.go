@@ -5,19 +5,20 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_leasesAheadWithoutHoldingUpTasks(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_ahead.Holding test_ahead.Settings")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_ahead.Holding test_ahead.Settings")
 }
 
 func TestCelery_killDuringADrainRepeatsNoTask(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	site := newCelerySite(t, "WORKMANAGER_NODE="+n.url(""), "SITE_KILLS="+strconv.Itoa(tier.Repeats(1, 10)))
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	site := newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_KILLS="+strconv.Itoa(tier.Repeats(1, 10)))
 	site.unittest("test_ahead.Kills")
 }

@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_channelsCarryCommandsAndEvents(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_channels")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_channels")
 }
 
 func TestCelery_workerExecutesCommands(t *testing.T) {
@@ -20,6 +21,6 @@ func TestCelery_workerExecutesCommands(t *testing.T) {
 	if tier.IsSoak() { // in the gate, the comparison with Redis covers a pair
 		tests = "test_commands"
 	}
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url(""), "SITE_BINARY="+binary).unittest(tests)
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest(tests)
 }

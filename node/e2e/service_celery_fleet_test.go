@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_fleetGoesFromZeroWorkersToZero(t *testing.T) {
@@ -14,7 +15,7 @@ func TestCelery_fleetGoesFromZeroWorkersToZero(t *testing.T) {
 	t.Parallel()
 	site := newCelerySite(t)
 	f := newProcessFleet(t, nil, "--max-workers", "1")
-	writeText(t, filepath.Join(f.dir, "app", "start.sh"), "#!/bin/sh\n"+
+	harness.WriteText(t, filepath.Join(f.dir, "app", "start.sh"), "#!/bin/sh\n"+
 		"export SITE_DIRECTORY="+shellWord(site.dir)+" PYTHONPATH="+shellWord(site.dir)+"\n"+
 		"exec "+shellWord(site.python)+" -m celery -A test_fleet worker -c 2\n")
 	f.operate("workmanager program add app --serves celery.celery --slots 2 --per-process 2 --as web --with app -- sh app/start.sh")

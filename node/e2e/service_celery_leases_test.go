@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_blockedWorkerKeepsItsLeasesAndAbandonedTaskFails(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_leases")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_leases")
 }

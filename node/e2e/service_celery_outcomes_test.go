@@ -4,18 +4,19 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_jobStateIsTaskOutcome(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_outcomes")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_outcomes")
 }
 
 func TestCelery_revokesAndPings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_control")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_control")
 }

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_sendsTasksAsJobs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	site := newCelerySite(t, "SITE_BINARY="+binary)
-	_, _, clients := closedNode(t, "web")
+	site := newCelerySite(t, "SITE_BINARY="+harness.Binary)
+	_, _, clients := harness.StartClosedNode(t, "web")
 	c := clients["web"]
 	site.env = append(site.env, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_TOKEN="+c.Token, "WORKMANAGER_CA="+c.CAFile)
 	site.unittest("test_sending")
@@ -20,8 +21,8 @@ func TestCelery_sendsTasksAsJobs(t *testing.T) {
 func TestCelery_sendsGroupsInBatches(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_groups")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_groups")
 }
 
 func TestCelery_killedNodeNeitherLosesNorDoublesATask(t *testing.T) {
@@ -31,10 +32,10 @@ func TestCelery_killedNodeNeitherLosesNorDoublesATask(t *testing.T) {
 	p := newPair(t, "--workers", "0")
 	site.env = append(site.env, p.nodeVariable())
 	sender := site.start("", "-m unittest test_failover")
-	sender.awaitText("sending")
-	p.a.kill()
-	writeText(t, filepath.Join(site.dir, "killed"), "")
-	if code := sender.wait(celeryTimeout); code != 0 {
-		t.Errorf("exit code %d:\n%s", code, tail(sender.log.String(), 20_000))
+	sender.AwaitText("sending")
+	p.a.Kill()
+	harness.WriteText(t, filepath.Join(site.dir, "killed"), "")
+	if code := sender.Wait(celeryTimeout); code != 0 {
+		t.Errorf("exit code %d:\n%s", code, harness.Tail(sender.Log.String(), 20_000))
 	}
 }

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 func TestCelery_workerChecksItsSettings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil)
-	newCelerySite(t, "WORKMANAGER_NODE="+n.url("")).unittest("test_settings")
-	n.stop()
+	n := harness.StartNode(t, t.TempDir(), nil)
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_settings")
+	n.Stop()
 }

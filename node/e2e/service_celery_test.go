@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // celeryTimeout is how long a script of the site may take on a busy machine.
@@ -44,7 +45,7 @@ type celerySite struct {
 func newCelerySite(t *testing.T, env ...string) celerySite {
 	t.Helper()
 	python := celeryPython(t)
-	need(t, false, "setpriv")
+	harness.Need(t, false, "setpriv")
 	dir := t.TempDir()
 	for _, source := range []string{"testdata/celery_site", "../../web/clients"} {
 		if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
@@ -58,32 +59,32 @@ func newCelerySite(t *testing.T, env ...string) celerySite {
 }
 
 // start runs Python in the site's directory, with a prefix before the command line. The shell splits both.
-func (s celerySite) start(prefix, args string) *process {
+func (s celerySite) start(prefix, args string) *harness.Process {
 	s.t.Helper()
 	line := "exec " + prefix + " " + shellWord(s.python) + " " + args
-	return launch(s.t, "python "+args, slices.Concat([]string{"env", "-C", s.dir}, s.env, []string{"sh", "-c", line})...)
+	return harness.Launch(s.t, "python "+args, slices.Concat([]string{"env", "-C", s.dir}, s.env, []string{"sh", "-c", line})...)
 }
 
 // unittest runs a module of the site's tests, which must pass.
 func (s celerySite) unittest(module string) {
 	s.t.Helper()
 	tests := s.start("", "-m unittest -v "+module)
-	if code := tests.wait(celeryTimeout); code != 0 {
-		s.t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
+	if code := tests.Wait(celeryTimeout); code != 0 {
+		s.t.Errorf("exit code %d:\n%s", code, harness.Tail(tests.Log.String(), 20_000))
 	}
 }
 
 // startRedis starts a Redis server without persistence, and returns its URL.
 func startRedis(t *testing.T) string {
 	t.Helper()
-	need(t, false, "redis-server")
+	harness.Need(t, false, "redis-server")
 	addr := jobstest.ReserveAddr(t)
 	host, port, _ := net.SplitHostPort(addr) // the address is valid
-	server := launch(t, "redis-server", "redis-server", "--bind", host, "--port", port, "--dir", t.TempDir(), "--save", "")
-	poll(t, upTimeout, "Redis listens", func() string {
+	server := harness.Launch(t, "redis-server", "redis-server", "--bind", host, "--port", port, "--dir", t.TempDir(), "--save", "")
+	harness.Poll(t, harness.UpTimeout, "Redis listens", func() string {
 		conn, err := net.Dial("tcp", addr)
 		if err != nil {
-			return err.Error() + "\n" + server.out.String()
+			return err.Error() + "\n" + server.Out.String()
 		}
 		_ = conn.Close() // nothing was sent
 		return ""
@@ -118,9 +119,9 @@ func TestCelery_oldestVersionBehavesAsOnRedis(t *testing.T) {
 // compareOnOneNode compares the brokers with the prefork pool, and with results in SQLite.
 func compareOnOneNode(t *testing.T, python string) {
 	t.Helper()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	onRedis := newDifferentialSite(t, python, startRedis(t)).start("", "differential.py")
-	onNode := newDifferentialSite(t, python, celeryBroker, "WORKMANAGER_NODE="+n.url("")).start("", "differential.py")
+	onNode := newDifferentialSite(t, python, celeryBroker, "WORKMANAGER_NODE="+n.URL("")).start("", "differential.py")
 	compareCeleryOutcomes(t, onRedis, onNode)
 }
 
@@ -140,24 +141,24 @@ func compareOnPair(t *testing.T, python string) {
 	onPair := site.start("", script+" --faults")
 
 	onRequest := func(fault string, inject func()) {
-		poll(t, celeryTimeout, "the script requests "+fault, func() string {
-			if !onPair.running() {
-				t.Fatalf("the script exited before %s:\n%s", fault, tail(onPair.log.String(), 20_000))
+		harness.Poll(t, celeryTimeout, "the script requests "+fault, func() string {
+			if !onPair.Running() {
+				t.Fatalf("the script exited before %s:\n%s", fault, harness.Tail(onPair.Log.String(), 20_000))
 			}
-			if !strings.Contains(onPair.log.String(), "fault: "+fault) {
+			if !strings.Contains(onPair.Log.String(), "fault: "+fault) {
 				return "it has not"
 			}
 			return ""
 		})
 		inject()
-		writeText(t, filepath.Join(site.dir, fault), "")
+		harness.WriteText(t, filepath.Join(site.dir, fault), "")
 	}
-	onRequest("kill-a", p.a.kill)
+	onRequest("kill-a", p.a.Kill)
 	onRequest("start-a", func() {
 		p.a = p.up("a")
 		p.inStep()
 	})
-	onRequest("kill-b", p.b.kill)
+	onRequest("kill-b", p.b.Kill)
 	onRequest("start-b", func() {
 		p.b = p.up("b")
 		p.inStep()
@@ -175,7 +176,7 @@ func newDifferentialSite(t *testing.T, python, broker string, env ...string) cel
 }
 
 // compareCeleryOutcomes waits for two runs of differential.py, whose reports must be equal.
-func compareCeleryOutcomes(t *testing.T, onRedis, onNodes *process) {
+func compareCeleryOutcomes(t *testing.T, onRedis, onNodes *harness.Process) {
 	t.Helper()
 	want, got := celeryOutcomes(t, "Redis", onRedis), celeryOutcomes(t, "workmanager", onNodes)
 	if len(got) != len(want) {
@@ -189,14 +190,14 @@ func compareCeleryOutcomes(t *testing.T, onRedis, onNodes *process) {
 }
 
 // celeryOutcomes waits for a run of differential.py, and returns its report by case.
-func celeryOutcomes(t *testing.T, broker string, script *process) map[string]json.RawMessage {
+func celeryOutcomes(t *testing.T, broker string, script *harness.Process) map[string]json.RawMessage {
 	t.Helper()
-	if code := script.wait(celeryTimeout); code != 0 {
-		t.Fatalf("on %s: exit code %d:\n%s", broker, code, tail(script.log.String(), 20_000))
+	if code := script.Wait(celeryTimeout); code != 0 {
+		t.Fatalf("on %s: exit code %d:\n%s", broker, code, harness.Tail(script.Log.String(), 20_000))
 	}
 	var outcomes map[string]json.RawMessage
-	if err := json.Unmarshal([]byte(script.out.String()), &outcomes); err != nil || len(outcomes) == 0 {
-		t.Fatalf("on %s: no report (%v) in %q", broker, err, script.out.String())
+	if err := json.Unmarshal([]byte(script.Out.String()), &outcomes); err != nil || len(outcomes) == 0 {
+		t.Fatalf("on %s: no report (%v) in %q", broker, err, script.Out.String())
 	}
 	return outcomes
 }

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
 
@@ -91,7 +92,7 @@ func (w *conformanceWorker) handle(ctx context.Context, input io.Reader, job cli
 			if _, err := os.Stat(argument); err == nil {
 				return input, nil
 			}
-			pause(20 * time.Millisecond)
+			harness.Pause(20 * time.Millisecond)
 		}
 	case "echo":
 	default:
@@ -119,7 +120,7 @@ func (w *conformanceWorker) act(ctx context.Context, action, argument string, jo
 	case "print later":
 		go func() {
 			for _, err := os.Stat(argument); err != nil; _, err = os.Stat(argument) {
-				pause(20 * time.Millisecond)
+				harness.Pause(20 * time.Millisecond)
 			}
 			fmt.Println("between jobs")
 		}()

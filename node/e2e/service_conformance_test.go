@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -54,7 +55,7 @@ func TestClients_conform(t *testing.T) {
 	for _, route := range allRoutes {
 		t.Run(route, func(t *testing.T) {
 			t.Parallel()
-			program := binary
+			program := harness.Binary
 			switch route {
 			case toLastRelease:
 				program = buildCommit(t, lastRelease)
@@ -85,25 +86,25 @@ type conformance struct {
 	driver
 	language string
 	route    string
-	node     *node
+	node     *harness.Node
 	proxy    *nginx // or nil
 }
 
 func newConformance(t *testing.T, language, route, program string) *conformance {
 	c := &conformance{driver: driver{t: t, argv: []string{os.Args[0], "conformance"}}, language: language, route: route}
 	if language != ".go" {
-		library := pageText(t, "../../web/clients/workmanager"+language)
+		library := harness.ReadText(t, "../../web/clients/workmanager"+language)
 		c.driver = newDriver(t, "conformance"+language, strings.Replace(library, "STUCK_LIMIT = 60", "STUCK_LIMIT = 3", 1))
 	}
 	if route == oneNodeDown {
 		p := newPair(t, "--workers", "0")
-		p.a.kill()
-		c.node, c.driver = p.b.node, c.with(p.nodeVariable())
+		p.a.Kill()
+		c.node, c.driver = p.b.Node, c.with(p.nodeVariable())
 		return c
 	}
 	replaceProgram := []string{"sh", "-c", `shift; exec "$0" "$@"`, program}
-	c.node = start(t, t.TempDir(), replaceProgram, "--workers", "0")
-	addr := c.node.addr
+	c.node = harness.StartNode(t, t.TempDir(), replaceProgram, "--workers", "0")
+	addr := c.node.Addr
 	if route == throughNginx {
 		c.proxy = startNginx(t, c.node)
 		addr = c.proxy.addr
@@ -113,7 +114,7 @@ func newConformance(t *testing.T, language, route, program string) *conformance 
 }
 
 // startWorker starts the program with the given number of slots.
-func (c *conformance) startWorker(slots string) *process {
+func (c *conformance) startWorker(slots string) *harness.Process {
 	if c.route == throughWorker {
 		return c.isolated("-j", slots, "--per-process", slots).start("work", slots)
 	}
@@ -124,14 +125,14 @@ func (c *conformance) startWorker(slots string) *process {
 func (c *conformance) add(kind, action, argument, options, input string) (id string) {
 	var job api.Job
 	query := url.Values{"arg": {action, argument}}.Encode() + "&" + options
-	decode(c.t, c.node.must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?"+query, strings.NewReader(input)), &job)
+	harness.Decode(c.t, c.node.Must(http.StatusCreated, "POST", "/v1/kinds/"+kind+"/jobs?"+query, strings.NewReader(input)), &job)
 	return job.ID
 }
 
-func (c *conformance) checkStarts(worker *process, id string, want int) {
+func (c *conformance) checkStarts(worker *harness.Process, id string, want int) {
 	c.t.Helper()
-	poll(c.t, syncTimeout, "the handler has run as often as it should", func() string {
-		if out := worker.out.String() + worker.log.String(); strings.Count(out, "started "+id) != want {
+	harness.Poll(c.t, harness.SyncTimeout, "the handler has run as often as it should", func() string {
+		if out := worker.Out.String() + worker.Log.String(); strings.Count(out, "started "+id) != want {
 			return id + " in " + out
 		}
 		return ""
@@ -176,17 +177,17 @@ func (c *conformance) outcomes() {
 	}
 	worker := c.startWorker("20")
 	for i, o := range cases {
-		c.node.awaitJob(ids[i], o.state+" after "+o.action+" "+o.argument, func(j api.Job) bool { return j.State == o.state && j.Delayed == o.delayed })
+		c.node.AwaitJob(ids[i], o.state+" after "+o.action+" "+o.argument, func(j api.Job) bool { return j.State == o.state && j.Delayed == o.delayed })
 		if o.state == "completed" {
-			c.node.awaitOutput(ids[i], o.input)
+			c.node.AwaitOutput(ids[i], o.input)
 		}
 		c.checkStarts(worker, ids[i], o.starts)
-		reason := c.node.job(ids[i]).Error
+		reason := c.node.Job(ids[i]).Error
 		if !strings.Contains(reason, o.reason) {
 			c.t.Errorf("%s %s: the error is %q, want %q in it", o.action, o.argument, reason, o.reason)
 		}
-		stderr, err := c.node.ask("GET", "/v1/jobs/"+ids[i]+"/stderr", nil)
-		if err != nil || strings.Contains(reason+string(stderr.body)+worker.log.String(), "hunter2") {
+		stderr, err := c.node.Ask("GET", "/v1/jobs/"+ids[i]+"/stderr", nil)
+		if err != nil || strings.Contains(reason+string(stderr.Body)+worker.Log.String(), "hunter2") {
 			c.t.Errorf("%s %s: a secret is stored or logged: %v, %v", o.action, o.argument, stderr, err)
 		}
 	}
@@ -200,11 +201,11 @@ func (c *conformance) manyOutputs() {
 	}
 	worker := c.startWorker("40")
 	for _, id := range ids {
-		worker.awaitText("started " + id)
+		worker.AwaitText("started " + id)
 	}
-	writeText(c.t, finish, "")
+	harness.WriteText(c.t, finish, "")
 	for _, id := range ids {
-		c.node.awaitOutput(id, output)
+		c.node.AwaitOutput(id, output)
 		c.checkStarts(worker, id, 1)
 	}
 }
@@ -216,7 +217,7 @@ func (c *conformance) concurrentSubmits() {
 		c.t.Fatalf("the calls returned %s, want only number 7 refused", first)
 	}
 	for n, id := range ids {
-		if n != 7 && string(c.node.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/input", nil).body) != numberedInput(n) {
+		if n != 7 && string(c.node.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/input", nil).Body) != numberedInput(n) {
 			c.t.Errorf("call %d got the job of another call", n)
 		}
 	}
@@ -233,13 +234,13 @@ func (c *conformance) severalKinds() {
 	urgent := c.add("b", "echo", "", "priority=9", "")
 	worker := c.startWorker("1")
 	for _, id := range ids {
-		worker.awaitText("started " + id)
+		worker.AwaitText("started " + id)
 	}
 	// A worker that leases ahead may give a job back, which changes the later turns.
-	if got, want := worker.out.String(), "started "+urgent+" b\nstarted "+ids[0]+" a\n"; !strings.HasPrefix(got, want) {
+	if got, want := worker.Out.String(), "started "+urgent+" b\nstarted "+ids[0]+" a\n"; !strings.HasPrefix(got, want) {
 		c.t.Errorf("the order is\n%swant it to begin with\n%s", got, want)
 	}
-	if got := worker.out.String(); strings.Index(got, ids[3]) > strings.Index(got, ids[2]) {
+	if got := worker.Out.String(); strings.Index(got, ids[3]) > strings.Index(got, ids[2]) {
 		c.t.Errorf("the kinds do not take turns:\n%s", got)
 	}
 }
@@ -247,9 +248,9 @@ func (c *conformance) severalKinds() {
 func (c *conformance) progress() {
 	id := c.add("a", "await", "/none", "", "")
 	c.startWorker("1")
-	c.node.awaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
-	c.node.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
-	c.node.awaitOutput(c.add("b", "echo", "", "", "the slot is free"), "the slot is free")
+	c.node.AwaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
+	c.node.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+	c.node.AwaitOutput(c.add("b", "echo", "", "", "the slot is free"), "the slot is free")
 }
 
 func (c *conformance) proxyPages() {
@@ -258,17 +259,17 @@ func (c *conformance) proxyPages() {
 	for _, status := range nginxPages {
 		finish := filepath.Join(c.t.TempDir(), "finish")
 		running := c.add("a", "await", finish, "", "kept")
-		worker.awaitText("started " + running)
+		worker.AwaitText("started " + running)
 
 		restore := c.proxy.servePage(status)
-		writeText(c.t, finish, "")
+		harness.WriteText(c.t, finish, "")
 		next := c.add("b", "echo", "", "retries=0", input)
 		c.proxy.awaitPage(status, "/v1/leases")
 		c.proxy.awaitPage(status, "/v1/work")
 		restore()
 
-		c.node.awaitOutput(running, "kept")
-		c.node.awaitOutput(next, input)
+		c.node.AwaitOutput(running, "kept")
+		c.node.AwaitOutput(next, input)
 		c.checkStarts(worker, running, 1)
 	}
 }
@@ -277,10 +278,10 @@ func (c *conformance) stuckSlots() {
 	const options = "timeout=1s&retries=0"
 	c.add("a", "hang", "", options, "")
 	worker := c.startWorker("2")
-	worker.awaitText("stuck")
-	c.node.awaitOutput(c.add("b", "echo", "", "", "one slot works"), "one slot works")
+	worker.AwaitText("stuck")
+	c.node.AwaitOutput(c.add("b", "echo", "", "", "one slot works"), "one slot works")
 	c.add("b", "hang", "", options, "")
-	if code := worker.wait(3 * syncTimeout); code != 1 {
+	if code := worker.Wait(3 * harness.SyncTimeout); code != 1 {
 		c.t.Errorf("exit code %d, want 1", code)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestNode_kill9 kills a node again and again while clients write to it and follow
@@ -19,26 +20,26 @@ import (
 // Guarantee: kills.
 func TestNode_kill9(t *testing.T) {
 	t.Parallel()
-	rng := random(t)
+	rng := harness.Random(t)
 	dir := t.TempDir()
 	l := newLedger()
 	f := &follower{seen: map[string]string{}}
 	flags := []string{"--workers", "1", "--checkpoint-interval", "200ms"}
-	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 6, 15)) {
-		n := start(t, dir, nil, flags...)
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 6, 15)) {
+		n := harness.StartNode(t, dir, nil, flags...)
 		ctx, cancel := context.WithCancel(context.Background())
 		var following sync.WaitGroup
 		following.Go(func() { f.follow(ctx, n, false) })
 		before := l.len()
 		end := l.writers(n, rng, 4)
-		poll(t, 20*time.Second, "the first job of the round is acknowledged", func() string {
+		harness.Poll(t, 20*time.Second, "the first job of the round is acknowledged", func() string {
 			if l.len() == before {
 				return "none yet"
 			}
 			return ""
 		})
-		pause(time.Duration(rng.IntN(250)) * time.Millisecond)
-		n.kill()
+		harness.Pause(time.Duration(rng.IntN(250)) * time.Millisecond)
+		n.Kill()
 		end()
 		cancel()
 		following.Wait()
@@ -47,9 +48,9 @@ func TestNode_kill9(t *testing.T) {
 		}
 	}
 
-	n := start(t, dir, nil, flags...)
+	n := harness.StartNode(t, dir, nil, flags...)
 	l.settle(t, n)
-	n.idle(60 * time.Second)
+	n.Idle(60 * time.Second)
 	l.check(t, n)
 	f.follow(context.Background(), n, true)
 	for i, fault := range f.faults {
@@ -69,7 +70,7 @@ func TestNode_kill9(t *testing.T) {
 		t.Errorf("the cursor missed %d of %d results", missed, len(l.acked))
 	}
 	t.Logf("%d jobs acknowledged, %d results followed, %d refusals", len(l.acked), len(f.seen), l.refused)
-	n.stop()
+	n.Stop()
 }
 
 // TestNode_resumesAfterKill9 shows that a chain goes on from its last checkpoint, not from its
@@ -80,16 +81,16 @@ func TestNode_resumesAfterKill9(t *testing.T) {
 	iterations := lasting(12 * time.Second) // measured while others compute: it may be a fourth of that
 	dir := t.TempDir()
 	flags := []string{"--workers", "1", "--checkpoint-interval", "200ms"}
-	n := start(t, dir, nil, flags...)
-	id := n.enqueue("a long chain", iterations)
+	n := harness.StartNode(t, dir, nil, flags...)
+	id := n.Enqueue("a long chain", iterations)
 
 	// A worker reports one thing after the other, so of three reports seen the
 	// first two are on the disk.
 	var seen []uint64
 	progress := func(reports int) {
 		seen = seen[:0]
-		poll(t, 60*time.Second, "progress", func() string {
-			j := n.job(id)
+		harness.Poll(t, 60*time.Second, "progress", func() string {
+			j := n.Job(id)
 			if j.Done > 1 && (len(seen) == 0 || j.Done > seen[len(seen)-1]) {
 				seen = append(seen, j.Done)
 			}
@@ -104,20 +105,20 @@ func TestNode_resumesAfterKill9(t *testing.T) {
 		t.Fatalf("%d iterations were too few: reports at %v", iterations, seen)
 	}
 	durable := seen[1]
-	n.kill()
+	n.Kill()
 
-	n = start(t, dir, nil, "--workers", "0") // nobody computes: what is shown is on the disk
-	j := n.job(id)
+	n = harness.StartNode(t, dir, nil, "--workers", "0") // nobody computes: what is shown is on the disk
+	j := n.Job(id)
 	if j.Done < durable || j.Done >= iterations || j.State != "queued" {
 		t.Errorf("after kill -9: got %s at %d of %d, want queued at %d or more", j.State, j.Done, j.Iterations, durable)
 	}
 	t.Logf("reports at %v, after kill -9 at %d", seen, j.Done)
 	resumed := j.Done
-	n.kill()
+	n.Kill()
 
-	n = start(t, dir, nil, flags...)
-	poll(t, 60*time.Second, "the chain goes on", func() string {
-		if j = n.job(id); j.Done < resumed {
+	n = harness.StartNode(t, dir, nil, flags...)
+	harness.Poll(t, 60*time.Second, "the chain goes on", func() string {
+		if j = n.Job(id); j.Done < resumed {
 			t.Fatalf("the chain went back from %d to %d", resumed, j.Done)
 		}
 		if j.Done == resumed {
@@ -125,11 +126,11 @@ func TestNode_resumesAfterKill9(t *testing.T) {
 		}
 		return ""
 	})
-	j = n.completed(id, chain("a long chain", iterations))
+	j = n.Completed(id, harness.Chain("a long chain", iterations))
 	if j.Attempts < 2 {
 		t.Errorf("attempts: got %d, want 2 or more", j.Attempts)
 	}
-	n.stop()
+	n.Stop()
 }
 
 // lasting returns how many iterations take about d here by the reference, if

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,8 @@ import (
 	"github.com/chromedp/cdproto/performance"
 	"github.com/chromedp/cdproto/systeminfo"
 	"github.com/chromedp/chromedp"
+
+	"workmanager/node/e2e/harness"
 )
 
 const (
@@ -44,25 +45,25 @@ func TestDashboard_cost(t *testing.T) {
 	if os.Getenv("WORKMANAGER_E2E_DASH") == "" {
 		t.Skip("measurement: measures for a quarter of an hour only where WORKMANAGER_E2E_DASH=1 is set")
 	}
-	need(t, false, "nice")
-	waiting := number(t, "WORKMANAGER_E2E_DASH_JOBS", 1_000_000)
-	watch := time.Duration(number(t, "WORKMANAGER_E2E_DASH_SECONDS", 360)) * time.Second
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	b := browseFor(t, time.Hour, n.url("/"))
+	harness.Need(t, false, "nice")
+	waiting := harness.EnvInt(t, "WORKMANAGER_E2E_DASH_JOBS", 1_000_000)
+	watch := time.Duration(harness.EnvInt(t, "WORKMANAGER_E2E_DASH_SECONDS", 360)) * time.Second
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	b := browseFor(t, time.Hour, n.URL("/"))
 	b.until(20*time.Second, "#age-text", "live")
 	t.Logf("first paint, nothing queued: %s", b.firstPaints(11))
 
-	n.backlog(waiting + waiting/20) // some are done meanwhile
-	if got := n.status().Queued; got < int64(waiting) {
+	addBacklog(n, waiting+waiting/20) // some are done meanwhile
+	if got := n.Status().Queued; got < int64(waiting) {
 		t.Fatalf("%d jobs wait, want %d", got, waiting)
 	}
-	launch(t, "worker", "nice", "-n", "19", binary, "worker", "--name", "w", "--cores", "1", "--log-format", "text", "--node", n.url(""))
-	stop := n.busy()
+	harness.Launch(t, "worker", "nice", "-n", "19", harness.Binary, "worker", "--name", "w", "--cores", "1", "--log-format", "text", "--node", n.URL(""))
+	stop := keepBusy(n)
 	defer stop()
 	// Jobs of this browser, behind all others: each is asked for its place.
 	var mine []string
 	for i := range 5 {
-		mine = append(mine, n.enqueue(fmt.Sprint("mine", i), 2*dashSize))
+		mine = append(mine, n.Enqueue(fmt.Sprint("mine", i), 2*dashSize))
 	}
 	kept, err := json.Marshal(mine)
 	if err != nil {
@@ -70,8 +71,8 @@ func TestDashboard_cost(t *testing.T) {
 	}
 	b.do(chromedp.Evaluate[chromedp.Void](`localStorage.setItem("workmanager.jobs", `+quoted(string(kept))+`)`), chromedp.Reload())
 	b.until(30*time.Second, "#mine", "ahead")
-	poll(t, time.Minute, "the queue is busy", func() string {
-		if f := n.status().Forecast; f.RateCompleted < dashPace*0.8 {
+	harness.Poll(t, time.Minute, "the queue is busy", func() string {
+		if f := n.Status().Forecast; f.RateCompleted < dashPace*0.8 {
 			return fmt.Sprintf("%.0f jobs/s done", f.RateCompleted)
 		}
 		return ""
@@ -81,12 +82,12 @@ func TestDashboard_cost(t *testing.T) {
 	var without, with []float64
 	for range dashPairs {
 		b.do(chromedp.Navigate("about:blank"))
-		pause(3 * time.Second)
-		without = append(without, n.cores(dashWindow))
-		b.do(chromedp.Navigate(n.url("/")))
+		harness.Pause(3 * time.Second)
+		without = append(without, n.Cores(dashWindow))
+		b.do(chromedp.Navigate(n.URL("/")))
 		b.until(20*time.Second, "#mine", "ahead")
-		pause(3 * time.Second)
-		with = append(with, n.cores(dashWindow))
+		harness.Pause(3 * time.Second)
+		with = append(with, n.Cores(dashWindow))
 	}
 	cost := mean(with) - mean(without)
 	t.Logf("node, of a core: %s without the page, %s with it: the page costs %.2f %%, one window differs from the next by %.2f %%",
@@ -99,12 +100,12 @@ func TestDashboard_cost(t *testing.T) {
 	if _, err := chromedp.Call(b.ctx, performance.Enable, performance.EnableParams{}); err != nil {
 		t.Fatal(err)
 	}
-	pause(30 * time.Second)
+	harness.Pause(30 * time.Second)
 	var heap, nodes []float64
 	before, at := b.processor(), time.Now()
-	status := n.status()
+	status := n.Status()
 	for time.Since(at) < watch {
-		pause(15 * time.Second)
+		harness.Pause(15 * time.Second)
 		m := b.metrics()
 		heap, nodes = append(heap, m["JSHeapUsedSize"]), append(nodes, m["Nodes"])
 		if age := b.text("#age-text"); !strings.HasPrefix(age, "live") {
@@ -115,7 +116,7 @@ func TestDashboard_cost(t *testing.T) {
 	for kind, sum := range b.processor() {
 		t.Logf("browser, of a core: %s %.2f %%", kind, 100*(sum-before[kind])/took.Seconds())
 	}
-	after := n.status()
+	after := n.Status()
 	t.Logf("in %.0f s: %d jobs waited at the end, %.0f/s came in, %.0f/s were done", took.Seconds(), after.Queued,
 		float64(after.SinceStart.Enqueued-status.SinceStart.Enqueued)/took.Seconds(), float64(after.SinceStart.Completed-status.SinceStart.Completed)/took.Seconds())
 	third := max(len(heap)/3, 1)
@@ -138,16 +139,16 @@ func TestDashboard_pace(t *testing.T) {
 	if os.Getenv("WORKMANAGER_E2E_DASH") == "" {
 		t.Skip("measurement: measures only where WORKMANAGER_E2E_DASH=1 is set")
 	}
-	n := start(t, t.TempDir(), nil, "--workers", "1")
-	b := browse(t, n.url("/"))
-	defer n.busy()()
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "1")
+	b := browse(t, n.URL("/"))
+	defer keepBusy(n)()
 	for _, page := range []string{"#/machines", "#/kinds", "#/jobs", "#/"} {
 		b.open(page)
-		pause(3 * time.Second)
-		before, done, at := b.processor()["renderer"], n.status().Completed, time.Now()
-		pause(dashWindow)
+		harness.Pause(3 * time.Second)
+		before, done, at := b.processor()["renderer"], n.Status().Completed, time.Now()
+		harness.Pause(dashWindow)
 		took := time.Since(at).Seconds()
-		t.Logf("%s: %.1f %% of a core at %.0f jobs/s", page, 100*(b.processor()["renderer"]-before)/took, float64(n.status().Completed-done)/took)
+		t.Logf("%s: %.1f %% of a core at %.0f jobs/s", page, 100*(b.processor()["renderer"]-before)/took, float64(n.Status().Completed-done)/took)
 		b.says("#age-text", "live")
 	}
 }
@@ -155,8 +156,8 @@ func TestDashboard_pace(t *testing.T) {
 // BenchmarkDashboardPaint measures the time from a reload to the first paint. The
 // goal is 100 ms.
 func BenchmarkDashboardPaint(b *testing.B) {
-	n := start(b, b.TempDir(), nil, "--workers", "1")
-	page := browse(b, n.url("/"))
+	n := harness.StartNode(b, b.TempDir(), nil, "--workers", "1")
+	page := browse(b, n.URL("/"))
 	var all []float64
 	for b.Loop() {
 		all = append(all, page.firstPaint())
@@ -165,9 +166,9 @@ func BenchmarkDashboardPaint(b *testing.B) {
 	b.ReportMetric(0, "ns/op") // it includes waiting for the page to go live
 }
 
-// backlog enqueues so many jobs of some size.
-func (n *node) backlog(jobs int) {
-	n.t.Helper()
+// addBacklog enqueues so many jobs of some size.
+func addBacklog(n *harness.Node, jobs int) {
+	n.T.Helper()
 	const each = 50_000
 	var lines strings.Builder
 	for done := 0; done < jobs; done += each {
@@ -175,12 +176,12 @@ func (n *node) backlog(jobs int) {
 		for i := done; i < min(done+each, jobs); i++ {
 			lines.WriteString(line(fmt.Sprintf("backlog/%d", i), dashSize))
 		}
-		n.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
+		n.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
 	}
 }
 
-// busy sends small jobs, before all others, at a steady pace until it is told to stop.
-func (n *node) busy() (stop func()) {
+// keepBusy sends small jobs, before all others, at a steady pace until it is told to stop.
+func keepBusy(n *harness.Node) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	var sent atomic.Int64
@@ -197,41 +198,13 @@ func (n *node) busy() (stop func()) {
 			for range dashPace / dashBeat {
 				fmt.Fprintf(&lines, `{"data":"%s","iterations":1000,"priority":9}`+"\n", base64.StdEncoding.EncodeToString(fmt.Append(nil, "busy/", sent.Add(1))))
 			}
-			if r, err := n.send(ctx, "POST", "/v1/jobs/batch", lines.String(), "Content-Type", "application/x-ndjson"); ctx.Err() == nil && (err != nil || r.status != http.StatusOK) {
-				n.t.Errorf("send jobs: %v %v", r, err)
+			if r, err := n.Send(ctx, "POST", "/v1/jobs/batch", lines.String(), "Content-Type", "application/x-ndjson"); ctx.Err() == nil && (err != nil || r.Status != http.StatusOK) {
+				n.T.Errorf("send jobs: %v %v", r, err)
 				return
 			}
 		}
 	})
 	return func() { cancel(); wg.Wait() }
-}
-
-// processor returns the seconds that a process has computed.
-func (p *process) processor() float64 {
-	p.t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(b), ") ") // behind the name
-	fields := strings.Fields(rest)
-	var ticks float64
-	for _, f := range fields[11:13] { // utime and stime, of a hundredth of a second
-		v, err := strconv.ParseFloat(f, 64)
-		if err != nil {
-			p.t.Fatal(err)
-		}
-		ticks += v
-	}
-	return ticks / 100
-}
-
-// cores returns how many cores a process takes for a while.
-func (p *process) cores(d time.Duration) float64 {
-	p.t.Helper()
-	before, at := p.processor(), time.Now()
-	pause(d)
-	return (p.processor() - before) / time.Since(at).Seconds()
 }
 
 // processor returns the seconds that the processes of the browser have computed,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -16,7 +17,7 @@ func TestDashboard_screensOfKinds(t *testing.T) {
 	m := newTeam(t)
 	submit := func(query, input string) string {
 		var j api.Job
-		decode(t, m.call("mara", "POST", "v1/kinds/mail/jobs?"+query, input, "Content-Type", "application/json"), &j)
+		harness.Decode(t, m.call("mara", "POST", "v1/kinds/mail/jobs?"+query, input, "Content-Type", "application/json"), &j)
 		return j.ID
 	}
 	scheduled := submit("delay=3h&name=reminder", `{"id":12345678901234567890,"b":[],"a":"<b>\\"}`)
@@ -97,7 +98,7 @@ func TestDashboard_screensOfKinds(t *testing.T) {
 func TestDashboard_retriesGroupsAndSchedules(t *testing.T) {
 	m := newTeam(t)
 	var first api.Job
-	decode(t, m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7&retries=10", `{"event":"<b>paid</b>"}`), &first)
+	harness.Decode(t, m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7&retries=10", `{"event":"<b>paid</b>"}`), &first)
 	m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7", "second event")
 	m.call("mara", "PUT", "v1/schedules/nightly", `{"cron":"30 2 1 1 *","zone":"Europe/Berlin","kind":"hook"}`, "Content-Type", "application/json")
 	for i := range 7 {

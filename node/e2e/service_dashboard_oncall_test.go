@@ -11,6 +11,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -18,7 +19,7 @@ import (
 func (m *team) submitJob(who, kind, query, input string) string {
 	m.t.Helper()
 	var j api.Job
-	decode(m.t, m.call(who, "POST", "v1/kinds/"+kind+"/jobs?"+query, input), &j)
+	harness.Decode(m.t, m.call(who, "POST", "v1/kinds/"+kind+"/jobs?"+query, input), &j)
 	return j.ID
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -44,7 +45,7 @@ func (m *team) checkKindsWithManyLabels() {
 		}
 	}
 	var list api.KindList
-	decode(m.t, m.call("mara", "GET", "v1/kinds", ""), &list)
+	harness.Decode(m.t, m.call("mara", "GET", "v1/kinds", ""), &list)
 	for _, k := range list.Kinds {
 		if len(k.RunSeconds) != labels[k.Kind] {
 			m.t.Errorf("%s has the durations %v, want %d", k.Kind, k.RunSeconds, labels[k.Kind])

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -25,7 +26,7 @@ import (
 func TestDashboard_pages(t *testing.T) {
 	tier.Long(t)
 	p := newPair(t, "--workers", "1")
-	b := browse(t, p.a.url("/"))
+	b := browse(t, p.a.URL("/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
 	b.says("#kinds", "No jobs yet")
 	b.click("Hash job")
@@ -45,7 +46,7 @@ func TestDashboard_pages(t *testing.T) {
 	more("submit by the file chooser, watch it to its end, verify it", func(t *testing.T) {
 		text := "a block header"
 		id := b.submit(inputFile(t, "header.bin", text), "150_000")
-		b.until(time.Minute, row(id), "completed", chain(text, 150_000)[:20])
+		b.until(time.Minute, row(id), "completed", harness.Chain(text, 150_000)[:20])
 		b.press("Verify job " + id)
 		b.press("Verify here the value of job " + id)
 		b.until(time.Minute, row(id), "Verified: 150,000 iterations")
@@ -61,7 +62,7 @@ func TestDashboard_pages(t *testing.T) {
 		b.fill("#iterations", "1000")
 		b.do(chromedp.Click("#enqueue"))
 		id := b.accepted(before)
-		b.until(30*time.Second, row(id), "completed", chain("dropped", 1000)[:20])
+		b.until(30*time.Second, row(id), "completed", harness.Chain("dropped", 1000)[:20])
 	})
 
 	more("submit by paste", func(t *testing.T) {
@@ -70,7 +71,7 @@ func TestDashboard_pages(t *testing.T) {
 		b.until(10*time.Second, "#file-name", "pasted.txt", "12 B")
 		b.do(chromedp.Click("#enqueue"))
 		id := b.accepted(before)
-		b.until(30*time.Second, row(id), "completed", chain("pasted words", 1000)[:20])
+		b.until(30*time.Second, row(id), "completed", harness.Chain("pasted words", 1000)[:20])
 	})
 
 	run("what is refused is said, with the value and the limit", func(t *testing.T) {
@@ -81,15 +82,15 @@ func TestDashboard_pages(t *testing.T) {
 	})
 
 	more("the line for a shell is the same request", func(t *testing.T) {
-		b.until(10*time.Second, ".same", "workmanager enqueue pasted.txt -n 1000000 --wait --node "+p.a.url(""))
+		b.until(10*time.Second, ".same", "workmanager enqueue pasted.txt -n 1000000 --wait --node "+p.a.URL(""))
 		b.do(chromedp.Evaluate[chromedp.Void](`[...document.querySelectorAll(".same button")].find((x) => x.textContent === "curl").click()`))
-		b.until(10*time.Second, ".same", "curl -T pasted.txt '"+p.a.url("/enqueue?iterations=1000000")+"'")
+		b.until(10*time.Second, ".same", "curl -T pasted.txt '"+p.a.URL("/enqueue?iterations=1000000")+"'")
 	})
 
 	// Work that lasts: each job takes hours, and one waits behind many.
 	var long []string
 	for i := range 60 {
-		long = append(long, p.a.enqueue(fmt.Sprint("long", i), 1<<40))
+		long = append(long, p.a.Enqueue(fmt.Sprint("long", i), 1<<40))
 	}
 	run("progress, explain, and cancel with a question", func(t *testing.T) {
 		id := b.submit(inputFile(t, "late.bin", "late"), "900_000_000_000_000")
@@ -102,13 +103,13 @@ func TestDashboard_pages(t *testing.T) {
 		}
 		b.do(chromedp.KeyEvent(kb.Escape))
 		b.holds(10*time.Second, `!document.querySelector("dialog")`)
-		if j := p.a.job(id); j.State != "queued" {
+		if j := p.a.Job(id); j.State != "queued" {
 			t.Errorf("job %s is %s after the question was left, want queued", id, j.State)
 		}
 		b.press("Cancel job " + id)
 		b.do(chromedp.Click("dialog[open] .danger"))
 		b.until(20*time.Second, row(id), "cancelled")
-		if j := p.a.job(id); j.State != "cancelled" {
+		if j := p.a.Job(id); j.State != "cancelled" {
 			t.Errorf("job %s is %s, want cancelled", id, j.State)
 		}
 	})
@@ -123,7 +124,7 @@ func TestDashboard_pages(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				decode(t, p.a.must(200, "POST", path, bytes.NewReader(text), "Content-Type", "application/json"), to)
+				harness.Decode(t, p.a.Must(200, "POST", path, bytes.NewReader(text), "Content-Type", "application/json"), to)
 			}
 			send("/worker/lease", api.LeaseRequest{Worker: w, Jobs: 100, Iterations: 1 << 62}, &got)
 			said := api.ReportRequest{Worker: w}
@@ -141,13 +142,13 @@ func TestDashboard_pages(t *testing.T) {
 		b.press("Retry job " + id)
 		b.do(chromedp.Click("dialog[open] .danger"))
 		b.until(20*time.Second, row(id), "queued")
-		p.a.must(200, "DELETE", "/v1/jobs/"+id, nil)
+		p.a.Must(200, "DELETE", "/v1/jobs/"+id, nil)
 	})
 
 	run("sentence, tiles, status and command line agree", func(t *testing.T) {
-		poll(t, time.Minute, "the page and the node say the same", func() string {
-			s := p.a.status()
-			cli := command(t, "status", "-o", "table", "--node", p.a.url("")).out.String()
+		harness.Poll(t, time.Minute, "the page and the node say the same", func() string {
+			s := p.a.Status()
+			cli := harness.Command(t, "status", "-o", "table", "--node", p.a.URL("")).Out.String()
 			text, reason := b.text("#forecast-text"), b.text("#forecast-reason")
 			for _, said := range []string{text, cli} {
 				if !strings.HasPrefix(said, s.Forecast.Text) {
@@ -162,18 +163,18 @@ func TestDashboard_pages(t *testing.T) {
 	})
 
 	for _, id := range long {
-		p.a.must(200, "DELETE", "/v1/jobs/"+id, nil)
+		p.a.Must(200, "DELETE", "/v1/jobs/"+id, nil)
 	}
 	more("a job's page: progress, checkpoints, receipt, verify with the data", func(t *testing.T) {
 		text := "with checkpoints"
 		var sent api.Job
-		decode(t, p.a.must(201, "POST", "/v1/jobs", strings.NewReader(`{"data":"d2l0aCBjaGVja3BvaW50cw==","iterations":100000,"checkpoints":9,"priority":9}`), "Content-Type", "application/json"), &sent)
+		harness.Decode(t, p.a.Must(201, "POST", "/v1/jobs", strings.NewReader(`{"data":"d2l0aCBjaGVja3BvaW50cw==","iterations":100000,"checkpoints":9,"priority":9}`), "Content-Type", "application/json"), &sent)
 		b.fill("#search", "0193a2c4")
 		b.do(chromedp.KeyEvent(kb.Enter))
 		b.until(10*time.Second, "#list", "No job matches")
 		b.fill("#search", sent.ID)
 		b.do(chromedp.KeyEvent(kb.Enter))
-		b.until(time.Minute, "#job", sent.ID, "completed", chain(text, 100000))
+		b.until(time.Minute, "#job", sent.ID, "completed", harness.Chain(text, 100000))
 		b.until(20*time.Second, "#checkpoints", "11 checkpoints", "50,000")
 		b.until(20*time.Second, "#receipt", "node a")
 		b.do(chromedp.SetUploadFiles("#verify-file", []string{inputFile(t, "other.bin", "other")}))
@@ -182,9 +183,9 @@ func TestDashboard_pages(t *testing.T) {
 		b.do(chromedp.SetUploadFiles("#verify-file", []string{inputFile(t, "right.bin", text)}))
 		b.press("Verify here the value of job " + sent.ID)
 		b.until(time.Minute, "#verify .verdict", "Verified: 100,000 iterations from right.bin")
-		b.do(chromedp.Navigate(p.a.url("/") + "#/job/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"))
+		b.do(chromedp.Navigate(p.a.URL("/") + "#/job/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"))
 		b.until(20*time.Second, "#main", "Job not found")
-		b.do(chromedp.Navigate(p.a.url("/") + "#/"))
+		b.do(chromedp.Navigate(p.a.URL("/") + "#/"))
 		b.until(20*time.Second, "#machines", "in sync")
 	})
 
@@ -197,7 +198,7 @@ func TestDashboard_pages(t *testing.T) {
 		axe := axeCore(t)
 		job := ask[string](b, `document.querySelector("#mine code").textContent`)
 		for page, there := range map[string]string{"#/machines": "#nodes-table", "#/": "#chart svg", "#/job/" + job: "#receipt .facts, #why-text strong"} {
-			b.do(chromedp.Navigate(p.a.url("/") + page))
+			b.do(chromedp.Navigate(p.a.URL("/") + page))
 			b.holds(20*time.Second, `document.querySelector(`+quoted(there)+`)`) // of this page: the other one may still be there
 			for _, dark := range []bool{false, true} {
 				b.dark(dark)
@@ -205,7 +206,7 @@ func TestDashboard_pages(t *testing.T) {
 			}
 		}
 		b.dark(false)
-		b.do(chromedp.Navigate(p.a.url("/") + "#/"))
+		b.do(chromedp.Navigate(p.a.URL("/") + "#/"))
 	})
 
 	more("the keyboard alone submits and asks why", func(t *testing.T) {
@@ -233,7 +234,7 @@ func TestDashboard_pages(t *testing.T) {
 
 	more("three tabs at once are live", func(t *testing.T) {
 		for range 2 {
-			other := b.another(t, p.a.url("/"))
+			other := b.another(t, p.a.URL("/"))
 			other.until(20*time.Second, "#age-text", "live")
 			other.until(20*time.Second, "#machines", "in sync")
 		}
@@ -247,7 +248,7 @@ func TestDashboard_pages(t *testing.T) {
 			large) text=$(head -c 30000000 /dev/zero | tr '\0' x);;
 			*) echo "no key \"$name\"" >&2; exit 1;;
 		esac`
-		cmd, _, _ := r.command("--node", p.a.url(""), "-j", "2", "--retries", "0", "--lines", "--", "sh", "-c", program)
+		cmd, _, _ := r.command("--node", p.a.URL(""), "-j", "2", "--retries", "0", "--lines", "--", "sh", "-c", program)
 		cmd.Stdin = strings.NewReader("slow\nlarge\nk1\nk2\n")
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
@@ -280,7 +281,7 @@ func TestDashboard_pages(t *testing.T) {
 	})
 
 	run("a lost node is said", func(t *testing.T) {
-		p.b.kill()
+		p.b.Kill()
 		b.until(30*time.Second, "#forecast-text", "Node b has been unreachable for", "still accepts jobs")
 		b.open("#/machines")
 		b.says("#nodes-table tbody td:nth-child(3)", "down")

@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"workmanager/node/e2e/harness"
 )
 
 // check reports an error unless an expression is true in the page now.
 func (b *tab) check(what, expression string) {
 	b.t.Helper()
 	if !ask[bool](b, "Boolean("+expression+")") {
-		b.t.Errorf("not true: %s; the page says:\n%s", what, tail(b.all(), 1500))
+		b.t.Errorf("not true: %s; the page says:\n%s", what, harness.Tail(b.all(), 1500))
 	}
 }
 

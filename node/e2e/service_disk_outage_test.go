@@ -10,24 +10,25 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // startOnSmallDisk starts a node on a disk of its own. fillFor keeps that disk full for a time, and
 // calls meanwhile once the disk is full.
-func startOnSmallDisk(t *testing.T) (n *node, fillFor func(d time.Duration, meanwhile func())) {
+func startOnSmallDisk(t *testing.T) (n *harness.Node, fillFor func(d time.Duration, meanwhile func())) {
 	canMount(t)
 	ns, mnt := newNamespace(t), t.TempDir()
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}
-	n = start(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
+	n = harness.StartNode(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
 	return n, func(d time.Duration, meanwhile func()) {
 		ballast := ns.path(filepath.Join(mnt, "ballast"))
 		fill(t, ballast)
 		end := time.Now().Add(d)
 		meanwhile()
-		pause(time.Until(end))
+		harness.Pause(time.Until(end))
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
@@ -35,11 +36,11 @@ func startOnSmallDisk(t *testing.T) (n *node, fillFor func(d time.Duration, mean
 }
 
 // expectOneAttempt waits until a job has ended in a state, and checks that it was leased only once.
-func (n *node) expectOneAttempt(id, state string) {
-	n.t.Helper()
-	n.awaitJob(id, state, func(j api.Job) bool { return j.State == state })
-	if j := n.job(id); j.Attempts != 1 {
-		n.t.Errorf("job %s had %d attempts, want 1: %+v", id, j.Attempts, j)
+func expectOneAttempt(n *harness.Node, id, state string) {
+	n.T.Helper()
+	n.AwaitJob(id, state, func(j api.Job) bool { return j.State == state })
+	if j := n.Job(id); j.Attempts != 1 {
+		n.T.Errorf("job %s had %d attempts, want 1: %+v", id, j.Attempts, j)
 	}
 }
 
@@ -51,25 +52,25 @@ func TestDisk_fullRepeatsNoProgramOfAWorker(t *testing.T) {
 	dir := t.TempDir()
 	script := fmt.Sprintf("x=cd %s; read gate size code; echo >>started; until test -e $gate; do sleep 0.1; done; head -c $size /dev/zero; exit $code", dir)
 	for _, name := range []string{"a", "b", "c", "d", "idle"} {
-		n.kindWorker(name, script)
+		startKindWorker(n, name, script)
 	}
-	continues, small, large := n.submit("x", "after 1 0\n"), n.submit("x", "during 1 0\n"), n.submit("x", "during 100000 0\n")
+	continues, small, large := n.Submit("x", "after 1 0\n"), n.Submit("x", "during 1 0\n"), n.Submit("x", "during 100000 0\n")
 	var fails api.WorkID
-	decode(t, n.must(http.StatusOK, "PUT", "/enqueue?kind=x&retries=0", strings.NewReader("during 0 3\n"), "Content-Type", "application/octet-stream"), &fails)
-	poll(t, syncTimeout, "all programs run", func() string {
+	harness.Decode(t, n.Must(http.StatusOK, "PUT", "/enqueue?kind=x&retries=0", strings.NewReader("during 0 3\n"), "Content-Type", "application/octet-stream"), &fails)
+	harness.Poll(t, harness.SyncTimeout, "all programs run", func() string {
 		if started, _ := os.ReadFile(filepath.Join(dir, "started")); len(started) < 4 {
 			return fmt.Sprint(len(started))
 		}
 		return ""
 	})
-	fillFor(15*time.Second, func() { writeText(t, filepath.Join(dir, "during"), "") })
-	n.expectOneAttempt(small, "completed")
-	n.expectOneAttempt(large, "completed")
-	n.expectOneAttempt(fails.ID, "failed")
-	writeText(t, filepath.Join(dir, "after"), "")
-	n.expectOneAttempt(continues, "completed")
-	if lines := strings.Count(n.log.String(), "the disk is full"); lines > 10 {
-		t.Errorf("the node logged the full disk %d times:\n%s", lines, tail(n.log.String(), 2000))
+	fillFor(15*time.Second, func() { harness.WriteText(t, filepath.Join(dir, "during"), "") })
+	expectOneAttempt(n, small, "completed")
+	expectOneAttempt(n, large, "completed")
+	expectOneAttempt(n, fails.ID, "failed")
+	harness.WriteText(t, filepath.Join(dir, "after"), "")
+	expectOneAttempt(n, continues, "completed")
+	if lines := strings.Count(n.Log.String(), "the disk is full"); lines > 10 {
+		t.Errorf("the node logged the full disk %d times:\n%s", lines, harness.Tail(n.Log.String(), 2000))
 	}
 }
 
@@ -77,22 +78,22 @@ func TestDisk_fullRepeatsNoJobOfAClient(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {
 		n, fillFor := startOnSmallDisk(t)
-		d = d.with("WORKMANAGER_NODE=" + n.url(""))
+		d = d.with("WORKMANAGER_NODE=" + n.URL(""))
 		worker := d.start("work", "x", "0")
 		continues, finishAfter := d.submitAwaiting("small")
 		small, finishSmall := d.submitAwaiting("small")
 		large, finishLarge := d.submitAwaiting(strings.Repeat("large", 100_000))
 		for _, id := range []string{continues, small, large} {
-			worker.awaitText("started " + id)
+			worker.AwaitText("started " + id)
 		}
 		fillFor(15*time.Second, func() {
 			finishSmall()
 			finishLarge()
 		})
-		n.expectOneAttempt(small, "completed")
-		n.expectOneAttempt(large, "completed")
+		expectOneAttempt(n, small, "completed")
+		expectOneAttempt(n, large, "completed")
 		finishAfter()
-		n.expectOneAttempt(continues, "completed")
+		expectOneAttempt(n, continues, "completed")
 	})
 }
 
@@ -105,20 +106,20 @@ func TestDisk_fullMakesRunWait(t *testing.T) {
 		fmt.Fprintln(&inputs, i)
 	}
 	dir := t.TempDir()
-	writeText(t, filepath.Join(dir, "inputs"), inputs.String())
+	harness.WriteText(t, filepath.Join(dir, "inputs"), inputs.String())
 	script := `cd "$1"; exec "$0" run --node "$2" --jobs 2 --lines -- sh -c 'echo >>started; sleep 0.02; echo {}' <inputs`
-	p := launch(t, "run", "env", "XDG_STATE_HOME="+t.TempDir(), "sh", "-c", script, binary, dir, n.url(""))
-	p.awaitText("3\n")
+	p := harness.Launch(t, "run", "env", "XDG_STATE_HOME="+t.TempDir(), "sh", "-c", script, harness.Binary, dir, n.URL(""))
+	p.AwaitText("3\n")
 	fillFor(5*time.Second, func() {
-		poll(t, 30*time.Second, "the run says why it waits", func() string {
-			if log := p.log.String(); !strings.Contains(log, "the disk is full") {
+		harness.Poll(t, 30*time.Second, "the run says why it waits", func() string {
+			if log := p.Log.String(); !strings.Contains(log, "the disk is full") {
 				return "it has printed: " + log
 			}
 			return ""
 		})
 	})
-	p.mustSucceed()
-	if started, _ := os.ReadFile(filepath.Join(dir, "started")); p.out.String() != inputs.String() || len(started) != 200 {
-		t.Errorf("%d programs ran and printed %q", len(started), p.out.String())
+	p.MustSucceed()
+	if started, _ := os.ReadFile(filepath.Join(dir, "started")); p.Out.String() != inputs.String() || len(started) != 200 {
+		t.Errorf("%d programs ran and printed %q", len(started), p.Out.String())
 	}
 }

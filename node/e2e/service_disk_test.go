@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -26,17 +27,17 @@ type namespace struct {
 // newNamespace returns one, or skips the test where there can be none.
 func newNamespace(t testing.TB) *namespace {
 	t.Helper()
-	p := launch(t, "namespace", "unshare", "-m", "--propagation", "private", "sh", "-c", "echo ready; exec sleep 1000000")
-	poll(t, upTimeout, "a mount namespace", func() string {
-		if !p.running() {
-			return "unshare: " + p.log.String()
+	p := harness.Launch(t, "namespace", "unshare", "-m", "--propagation", "private", "sh", "-c", "echo ready; exec sleep 1000000")
+	harness.Poll(t, harness.UpTimeout, "a mount namespace", func() string {
+		if !p.Running() {
+			return "unshare: " + p.Log.String()
 		}
-		if p.out.String() == "" {
+		if p.Out.String() == "" {
 			return "no word of it"
 		}
 		return ""
 	})
-	return &namespace{t, strconv.Itoa(p.cmd.Process.Pid)}
+	return &namespace{t, strconv.Itoa(p.Cmd.Process.Pid)}
 }
 
 // enter is the command that runs another one inside.
@@ -57,7 +58,7 @@ func (ns *namespace) path(name string) string { return "/proc/" + ns.pid + "/roo
 // canMount skips the test unless mounts of its own work here.
 func canMount(t *testing.T, tools ...string) {
 	t.Helper()
-	need(t, true, append(tools, "unshare", "nsenter", "mount", "umount")...)
+	harness.Need(t, true, append(tools, "unshare", "nsenter", "mount", "umount")...)
 	if out, err := exec.Command("unshare", "-m", "--propagation", "private", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no mount namespace can be had: %v: %s", err, out)
 	}
@@ -72,23 +73,23 @@ func TestDisk_full(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	canMount(t)
-	rng := random(t)
+	rng := harness.Random(t)
 	ns := newNamespace(t)
 	mnt := t.TempDir()
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}
 	dir := filepath.Join(mnt, "data")
-	n := start(t, dir, ns.enter(), "--workers", "1")
+	n := harness.StartNode(t, dir, ns.enter(), "--workers", "1")
 	iterations := lasting(300 * time.Millisecond)
 	values := map[string]string{} // by data; computed now, because the writers would run meanwhile
 	for i := range 6 {
 		data := fmt.Sprintf("under way %d", i)
-		values[data] = chain(data, iterations)
+		values[data] = harness.Chain(data, iterations)
 	}
 	l := newLedger()
 	end := l.writers(n, rng, 2)
-	poll(t, 20*time.Second, "jobs are acknowledged", func() string {
+	harness.Poll(t, 20*time.Second, "jobs are acknowledged", func() string {
 		if l.len() < 200 {
 			return fmt.Sprint(l.len())
 		}
@@ -97,9 +98,9 @@ func TestDisk_full(t *testing.T) {
 	// Some of these end while the disk is full.
 	under := map[string]string{}
 	for data, value := range values {
-		under[n.enqueue(data, iterations)] = value
+		under[n.Enqueue(data, iterations)] = value
 	}
-	done := n.enqueue("done before", 1)
+	done := n.Enqueue("done before", 1)
 
 	ballast := ns.path(filepath.Join(mnt, "ballast"))
 	fill(t, ballast)
@@ -107,20 +108,20 @@ func TestDisk_full(t *testing.T) {
 	full := func(method, path string, f form) {
 		t.Helper()
 		var p api.Problem
-		poll(t, 10*time.Second, method+" "+path+" is refused", func() string {
+		harness.Poll(t, 10*time.Second, method+" "+path+" is refused", func() string {
 			try++
 			body := f.encode(fmt.Sprintf("no room for %s %d", path, try))
-			r, err := n.ask(method, path, strings.NewReader(body), "Content-Type", f.contentType)
+			r, err := n.Ask(method, path, strings.NewReader(body), "Content-Type", f.contentType)
 			if err != nil {
 				t.Fatalf("%s %s: %v", method, path, err)
 			}
-			if r.status/100 == 2 { // the disk is looked at five times a second
+			if r.Status/100 == 2 { // the disk is looked at five times a second
 				return r.String()
 			}
-			if r.status != http.StatusInsufficientStorage {
+			if r.Status != http.StatusInsufficientStorage {
 				t.Fatalf("%s %s: got %v, want 507", method, path, r)
 			}
-			if p = problem(t, r); r.header.Get("Retry-After") == "" {
+			if p = harness.Problem(t, r); r.Header.Get("Retry-After") == "" {
 				t.Errorf("%s %s: 507 without Retry-After", method, path)
 			}
 			return ""
@@ -133,60 +134,60 @@ func TestDisk_full(t *testing.T) {
 		full("PUT", "/enqueue?iterations=5", f)
 	}
 	full("POST", "/v1/jobs?iterations=5", forms[3])
-	r := n.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(line("no room", 5)))
+	r := n.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(line("no room", 5)))
 	var reply api.BatchLine
-	decode(t, r, &reply)
+	harness.Decode(t, r, &reply)
 	if reply.Error == nil || reply.Error.Status != http.StatusInsufficientStorage {
 		t.Errorf("batch on a full disk: got %v, want a line with 507", r)
 	}
 	refused := time.Now()
 	for time.Since(refused) < 2*time.Second { // long enough for values to find no room
-		if j := n.job(done); j.Value != chain("done before", 1) {
+		if j := n.Job(done); j.Value != harness.Chain("done before", 1) {
 			t.Fatalf("read on a full disk: got %+v", j)
 		}
-		n.must(http.StatusOK, "POST", "/pullCompleted?top=10", nil)
-		n.must(http.StatusOK, "GET", "/v1/results?limit=10", nil)
-		n.must(http.StatusOK, "GET", "/v1/jobs?limit=10", nil)
+		n.Must(http.StatusOK, "POST", "/pullCompleted?top=10", nil)
+		n.Must(http.StatusOK, "GET", "/v1/results?limit=10", nil)
+		n.Must(http.StatusOK, "GET", "/v1/jobs?limit=10", nil)
 		isSettled := time.Since(refused) > time.Second // before the request, whose response may be late
-		if s := n.status(); isSettled && (s.Writable || s.WriteProblem == "") {
+		if s := n.Status(); isSettled && (s.Writable || s.WriteProblem == "") {
 			t.Errorf("status on a full disk: writable %v, %q", s.Writable, s.WriteProblem)
 		}
-		n.must(http.StatusOK, "GET", "/healthz", nil)
+		n.Must(http.StatusOK, "GET", "/healthz", nil)
 	}
 
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
 	before := l.len()
-	poll(t, 30*time.Second, "jobs are acknowledged again", func() string {
+	harness.Poll(t, 30*time.Second, "jobs are acknowledged again", func() string {
 		if l.len() <= before {
 			return "none"
 		}
 		return ""
 	})
 	end()
-	n.idle(60 * time.Second)
+	n.Idle(60 * time.Second)
 	for id, value := range under {
-		n.completed(id, value)
+		n.Completed(id, value)
 	}
-	under[done] = chain("done before", 1)
-	n.check(l, under)
+	under[done] = harness.Chain("done before", 1)
+	checkNode(n, l, under)
 	if l.refused == 0 {
 		t.Error("no writer was refused while the disk was full")
 	}
-	n.kill()
-	n = start(t, dir, ns.enter(), "--workers", "1")
-	n.check(l, under)
-	n.stop()
+	n.Kill()
+	n = harness.StartNode(t, dir, ns.enter(), "--workers", "1")
+	checkNode(n, l, under)
+	n.Stop()
 }
 
-// check checks the ledger and the jobs beside it.
-func (n *node) check(l *ledger, others map[string]string) {
-	n.t.Helper()
-	l.check(n.t, n)
+// checkNode checks the ledger and the jobs beside it.
+func checkNode(n *harness.Node, l *ledger, others map[string]string) {
+	n.T.Helper()
+	l.check(n.T, n)
 	for id, value := range others {
-		if j := n.job(id); j.State != "completed" || j.Value != value {
-			n.t.Errorf("job %s: got %+v, want completed with %s", id, j, value)
+		if j := n.Job(id); j.State != "completed" || j.Value != value {
+			n.T.Errorf("job %s: got %+v, want completed with %s", id, j, value)
 		}
 	}
 }
@@ -218,47 +219,47 @@ func fill(t testing.TB, name string) {
 func TestDisk_error(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "strace")
+	harness.Need(t, false, "strace")
 	for _, call := range []string{"fsync,fdatasync", "pwrite64"} {
 		t.Run(strings.ReplaceAll(call, ",", "_"), func(t *testing.T) {
 			t.Parallel()
-			rng := random(t)
+			rng := harness.Random(t)
 			dir := t.TempDir()
-			n := start(t, dir, nil, "--workers", "1")
+			n := harness.StartNode(t, dir, nil, "--workers", "1")
 			l := newLedger()
 			l.failing = true
 			end := l.writers(n, rng, 3)
 			defer end()
-			poll(t, 20*time.Second, "jobs are acknowledged", func() string {
+			harness.Poll(t, 20*time.Second, "jobs are acknowledged", func() string {
 				if l.len() < 100 {
 					return fmt.Sprint(l.len())
 				}
 				return ""
 			})
-			tracer := launch(t, "strace", "strace", "-f", "-o", "/dev/null", "-p", strconv.Itoa(n.cmd.Process.Pid),
+			tracer := harness.Launch(t, "strace", "strace", "-f", "-o", "/dev/null", "-p", strconv.Itoa(n.Cmd.Process.Pid),
 				"-e", "trace="+call, "-e", "inject="+call+":error=EIO")
-			poll(t, 60*time.Second, "the node ends", func() string {
-				if strings.Contains(tracer.log.String(), "not permitted") {
-					t.Skipf("unsupported: this machine does not let strace attach: %s", tracer.log.String())
+			harness.Poll(t, 60*time.Second, "the node ends", func() string {
+				if strings.Contains(tracer.Log.String(), "not permitted") {
+					t.Skipf("unsupported: this machine does not let strace attach: %s", tracer.Log.String())
 				}
-				if n.running() {
-					return "it runs with a disk that fails; strace says " + tracer.log.String()
+				if n.Running() {
+					return "it runs with a disk that fails; strace says " + tracer.Log.String()
 				}
 				return ""
 			})
-			if code := n.wait(downTimeout); code != 1 {
+			if code := n.Wait(harness.DownTimeout); code != 1 {
 				t.Errorf("exit code %d, want 1", code)
 			}
-			log := n.log.String()
+			log := n.Log.String()
 			if !strings.Contains(log, "workmanager: ") || !strings.Contains(log, "the disk failed") {
-				t.Errorf("stderr does not say that the disk failed: %q", tail(log, 2000))
+				t.Errorf("stderr does not say that the disk failed: %q", harness.Tail(log, 2000))
 			}
 			end()
-			n = start(t, dir, nil, "--workers", "1")
-			n.idle(60 * time.Second)
+			n = harness.StartNode(t, dir, nil, "--workers", "1")
+			n.Idle(60 * time.Second)
 			l.check(t, n)
 			t.Logf("%d jobs acknowledged, %d refused; the last words: %s", l.len(), l.refused, last(log))
-			n.stop()
+			n.Stop()
 		})
 	}
 }
@@ -284,7 +285,7 @@ func TestDisk_powerLoss(t *testing.T) {
 }
 
 func powerLoss(t *testing.T) {
-	rng := random(t)
+	rng := harness.Random(t)
 	dir := t.TempDir()
 	img, after := filepath.Join(dir, "img"), filepath.Join(dir, "after")
 	mnt := filepath.Join(dir, "mnt")
@@ -300,21 +301,21 @@ func powerLoss(t *testing.T) {
 	if err := ns.run("mount", "-o", "loop", img, mnt); err != nil {
 		t.Skipf("unsupported: no loop device can be had: %v", err)
 	}
-	n := start(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "1")
+	n := harness.StartNode(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "1")
 	l := newLedger()
 	end := l.writers(n, rng, 4)
-	poll(t, 30*time.Second, "jobs are acknowledged", func() string {
+	harness.Poll(t, 30*time.Second, "jobs are acknowledged", func() string {
 		if l.len() < 500 {
 			return fmt.Sprint(l.len())
 		}
 		return ""
 	})
-	pause(time.Duration(rng.IntN(200)) * time.Millisecond)
-	n.signal(syscall.SIGSTOP)
+	harness.Pause(time.Duration(rng.IntN(200)) * time.Millisecond)
+	n.Signal(syscall.SIGSTOP)
 	if out, err := exec.Command("cp", "--sparse=always", img, after).CombinedOutput(); err != nil {
 		t.Fatalf("copy the disk: %v: %s", err, out)
 	}
-	n.kill()
+	n.Kill()
 	end()
 	if err := ns.run("umount", mnt); err != nil {
 		t.Fatal(err)
@@ -323,12 +324,12 @@ func powerLoss(t *testing.T) {
 		t.Fatalf("the disk after the outage: %v", err)
 	}
 	acked := l.len()
-	n = start(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "1")
+	n = harness.StartNode(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "1")
 	l.settle(t, n)
-	n.idle(60 * time.Second)
+	n.Idle(60 * time.Second)
 	l.check(t, n)
 	t.Logf("%d jobs acknowledged before the outage", acked)
-	n.stop()
+	n.Stop()
 	if err := ns.run("umount", mnt); err != nil {
 		t.Error(err)
 	}

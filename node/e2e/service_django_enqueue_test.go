@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // The ID that Django predicts in a transaction depends on the cluster and on the token's owner, so each version
@@ -14,21 +15,21 @@ func TestDjango_enqueues(t *testing.T) {
 	t.Parallel()
 	runTests := func(t *testing.T, site djangoSite, environment string) {
 		tests := site.manageUnder("env "+environment, "test --noinput shop.test_enqueue")
-		if code := tests.wait(10 * time.Minute); code != 0 {
-			t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
+		if code := tests.Wait(10 * time.Minute); code != 0 {
+			t.Errorf("exit code %d:\n%s", code, harness.Tail(tests.Log.String(), 20_000))
 		}
 	}
 	t.Run("6 with a token", func(t *testing.T) {
 		t.Parallel()
 		site := newDjangoSite(t)
-		_, _, clients := closedNode(t, "alice")
+		_, _, clients := harness.StartClosedNode(t, "alice")
 		c := clients["alice"]
 		runTests(t, site, "WORKMANAGER_NODE="+c.URLs[0]+" WORKMANAGER_TOKEN="+shellWord(c.Token)+" WORKMANAGER_CA="+shellWord(c.CAFile))
 	})
 	t.Run("5.2 with a cluster", func(t *testing.T) {
 		t.Parallel()
 		site := newDjangoSiteWith(t, "WORKMANAGER_E2E_DJANGO5")
-		n := start(t, t.TempDir(), nil, "--workers", "0", "--cluster", "shop")
-		runTests(t, site, "WORKMANAGER_NODE="+n.url(""))
+		n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0", "--cluster", "shop")
+		runTests(t, site, "WORKMANAGER_NODE="+n.URL(""))
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // djangoSite is a copy of the project in testdata/django_site, with a node of its own.
@@ -16,7 +17,7 @@ type djangoSite struct {
 	t      *testing.T
 	python string
 	dir    string
-	node   *node
+	node   *harness.Node
 	prefix string // of the command line of the tests' worker
 }
 
@@ -38,19 +39,19 @@ func newDjangoSiteWith(t *testing.T, variable string) djangoSite {
 			t.Fatal(err)
 		}
 	}
-	return djangoSite{t: t, python: python, dir: dir, node: start(t, t.TempDir(), nil, "--workers", "0")}
+	return djangoSite{t: t, python: python, dir: dir, node: harness.StartNode(t, t.TempDir(), nil, "--workers", "0")}
 }
 
 // manage starts a management command. The shell splits args.
-func (s djangoSite) manage(args string) *process {
+func (s djangoSite) manage(args string) *harness.Process {
 	s.t.Helper()
 	return s.manageUnder("", args)
 }
 
 // manageUnder is like manage, with a prefix before the command line.
-func (s djangoSite) manageUnder(prefix, args string) *process {
+func (s djangoSite) manageUnder(prefix, args string) *harness.Process {
 	s.t.Helper()
-	return launch(s.t, "manage.py "+args, "env", "-C", s.dir, "DJANGO_SETTINGS_MODULE=settings", "WORKMANAGER_NODE="+s.node.url(""),
+	return harness.Launch(s.t, "manage.py "+args, "env", "-C", s.dir, "DJANGO_SETTINGS_MODULE=settings", "WORKMANAGER_NODE="+s.node.URL(""),
 		"WORKER_PREFIX="+s.prefix, "sh", "-c", "exec "+prefix+" "+shellWord(s.python)+" -m django "+args)
 }
 
@@ -58,8 +59,8 @@ func (s djangoSite) manageUnder(prefix, args string) *process {
 func (s djangoSite) shell(script string) string {
 	s.t.Helper()
 	p := s.manage("shell -v 0 -c " + shellWord("from django.tasks import default_task_backend as backend\n"+script))
-	p.mustSucceed()
-	return strings.TrimSpace(p.out.String())
+	p.MustSucceed()
+	return strings.TrimSpace(p.Out.String())
 }
 
 // readMail returns all that the site's file backend for mail has written.
@@ -68,14 +69,14 @@ func (s djangoSite) readMail() string {
 	files, _ := filepath.Glob(filepath.Join(s.dir, "mail", "*")) // the pattern is valid
 	var mail strings.Builder
 	for _, file := range files {
-		mail.WriteString(pageText(s.t, file))
+		mail.WriteString(harness.ReadText(s.t, file))
 	}
 	return mail.String()
 }
 
 // workerPrefixes returns the prefix of a worker's command line for each route.
 func workerPrefixes() map[string]string {
-	return map[string]string{directly: "", throughWorker: shellWord(binary) + " worker --handlers -j 1 --"}
+	return map[string]string{directly: "", throughWorker: shellWord(harness.Binary) + " worker --handlers -j 1 --"}
 }
 
 func TestDjango_followsDjangosDocumentation(t *testing.T) {
@@ -102,8 +103,8 @@ func testDjangoModule(t *testing.T, module string) {
 				site := newDjangoSiteWith(t, variable)
 				site.prefix = prefix
 				tests := site.manage("test --noinput " + module)
-				if code := tests.wait(10 * time.Minute); code != 0 {
-					t.Errorf("exit code %d:\n%s", code, tail(tests.log.String(), 20_000))
+				if code := tests.Wait(10 * time.Minute); code != 0 {
+					t.Errorf("exit code %d:\n%s", code, harness.Tail(tests.Log.String(), 20_000))
 				}
 			})
 		}
@@ -127,10 +128,10 @@ EMAIL_FILE_PATH = "mail"
 			t.Parallel()
 			site := newDjangoSite(t)
 			files := sourceFiles(t, page)
-			writeText(t, filepath.Join(site.dir, "settings.py"), projectSettings+files["settings.py"])
-			writeText(t, filepath.Join(site.dir, "shop", "tasks.py"), files["tasks.py"])
-			var worker *process
-			for line := range strings.Lines(pageText(t, page)) {
+			harness.WriteText(t, filepath.Join(site.dir, "settings.py"), projectSettings+files["settings.py"])
+			harness.WriteText(t, filepath.Join(site.dir, "shop", "tasks.py"), files["tasks.py"])
+			var worker *harness.Process
+			for line := range strings.Lines(harness.ReadText(t, page)) {
 				args, ok := strings.CutPrefix(strings.TrimSpace(line), "python manage.py ")
 				if !ok {
 					continue
@@ -138,11 +139,11 @@ EMAIL_FILE_PATH = "mail"
 				if args, ok := strings.CutSuffix(args, " &"); ok {
 					worker = site.manageUnder(prefix, args)
 				} else {
-					site.manage(args).mustSucceed()
+					site.manage(args).MustSucceed()
 				}
 			}
-			worker.awaitText("total: 6")
-			poll(t, syncTimeout, "the timeout is mailed", func() string {
+			worker.AwaitText("total: 6")
+			harness.Poll(t, harness.SyncTimeout, "the timeout is mailed", func() string {
 				if mail := site.readMail(); !strings.Contains(mail, "timed out after 2 s") {
 					return "the mail is: " + mail
 				}
@@ -159,8 +160,8 @@ print(schedule["kind"], schedule["priority"], schedule["retries"], backend.get_r
 			if want := "django.default 7 2 6"; nightly != want {
 				t.Errorf("the kind, priority, retries and total of the schedule are %q, want %q", nightly, want)
 			}
-			worker.signal(syscall.SIGTERM)
-			worker.mustSucceed()
+			worker.Signal(syscall.SIGTERM)
+			worker.MustSucceed()
 			if mail := site.readMail(); strings.Count(mail, "\nSubject: ") != 1 {
 				t.Errorf("want one mail, got:\n%s", mail)
 			}
@@ -176,7 +177,7 @@ func TestDjango_sharesJobsWithTheLastRelease(t *testing.T) {
 	released.dir = t.TempDir()
 	commit := needCommit(t, lastRelease)
 	for _, source := range []string{"node/e2e/testdata/django_site", "web/clients"} {
-		outputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, commit+":"+source, released.dir)
+		harness.OutputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, commit+":"+source, released.dir)
 	}
 	for _, sites := range [][2]djangoSite{{released, current}, {current, released}} {
 		producer, consumer := sites[0], sites[1]
@@ -189,7 +190,7 @@ print(renamed.get_result(result.id).return_value)`)
 		if got != "42" {
 			t.Errorf("the task returned %q, want 42", got)
 		}
-		worker.signal(syscall.SIGTERM)
-		worker.mustSucceed()
+		worker.Signal(syscall.SIGTERM)
+		worker.MustSucceed()
 	}
 }

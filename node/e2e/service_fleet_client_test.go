@@ -11,6 +11,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -21,32 +22,32 @@ func TestFleet_pageOfAClient(t *testing.T) {
 	tier.Long(t)
 	chromium(t)
 	dir := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, dir)
+	made := harness.InitKeys(t, dir)
 	f := newFleetNode(t)
-	f.stop()
-	f.flags, f.http = []string{"--keys", filepath.Join(dir, "a"), "--max-workers", "2", "--min-workers", "1"}, secure(t, dir)
-	f.dir = t.TempDir()
-	f.process = launch(t, "closed node", append([]string{binary, "node", "--listen", f.addr, "--gossip", "", "--data-dir", f.dir, "--log-format", "text", "--fleet", "process"}, f.flags...)...)
-	poll(t, upTimeout, "it serves", func() string { return f.answers("", "GET", "/readyz", 200) })
+	f.Stop()
+	f.flags, f.HTTP = []string{"--keys", filepath.Join(dir, "a"), "--max-workers", "2", "--min-workers", "1"}, harness.TLSClient(t, dir)
+	f.Dir = t.TempDir()
+	f.Process = harness.Launch(t, "closed node", append([]string{harness.Binary, "node", "--listen", f.Addr, "--gossip", "", "--data-dir", f.Dir, "--log-format", "text", "--fleet", "process"}, f.flags...)...)
+	harness.Poll(t, harness.UpTimeout, "it serves", func() string { return f.Answers("", "GET", "/readyz", 200) })
 
 	var there api.FleetStatus
-	poll(t, 30*time.Second, "its worker is connected", func() string {
-		r, err := f.tlsAsk("GET", "/v1/fleet", "", made.Tokens["operator"])
-		if err != nil || json.Unmarshal(r.body, &there) != nil {
+	harness.Poll(t, 30*time.Second, "its worker is connected", func() string {
+		r, err := f.AskTLS("GET", "/v1/fleet", "", made.Tokens["operator"])
+		if err != nil || json.Unmarshal(r.Body, &there) != nil {
 			t.Fatalf("fleet: %v, %v", r, err)
 		}
 		if there.Running == 1 {
 			return ""
 		}
-		return string(r.body)
+		return string(r.Body)
 	})
 	id := there.Instances[0].ID
 
-	r, err := f.tlsAsk("GET", "/v1/status", "", made.Tokens["client"])
-	if err != nil || strings.Contains(string(r.body), id) || !strings.Contains(string(r.body), `"running":1`) {
-		t.Errorf("a client's status: %s, %v: want that one instance runs, and not %s", r.body, err, id)
+	r, err := f.AskTLS("GET", "/v1/status", "", made.Tokens["client"])
+	if err != nil || strings.Contains(string(r.Body), id) || !strings.Contains(string(r.Body), `"running":1`) {
+		t.Errorf("a client's status: %s, %v: want that one instance runs, and not %s", r.Body, err, id)
 	}
-	b := browse(t, "https://"+f.addr+"/", chromedp.IgnoreCertErrors)
+	b := browse(t, "https://"+f.Addr+"/", chromedp.IgnoreCertErrors)
 	login := func(token string) {
 		t.Helper()
 		b.until(20*time.Second, "#main", "Log in")

@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -40,13 +41,13 @@ type handlerFleet struct {
 // worker.py. Unlike newClosedPair it submits no job, for which a worker might be launched.
 func startHandlerFleet(t *testing.T, p *ec2Pair) *handlerFleet {
 	t.Helper()
-	need(t, false, "python3")
+	harness.Need(t, false, "python3")
 	f := &handlerFleet{ec2Pair: p, dir: t.TempDir()}
 	f.prefix = []string{"env", "WORKMANAGER_FLEET_RUNS=handlers"} // an older release would refuse the flag
 	f.a, f.b = f.up("a"), f.up("b")
-	f.nodes = "https://" + f.b.addr + ",https://" + f.a.addr
-	outputIn(t, f.dir, `mkdir app; cp "$1" app`, repoPath(t, "web/clients/workmanager.py"))
-	outputIn(t, f.dir, pageLine(t, "printf '#!/bin/sh"))
+	f.nodes = "https://" + f.b.Addr + ",https://" + f.a.Addr
+	harness.OutputIn(t, f.dir, `mkdir app; cp "$1" app`, harness.RepoPath("web/clients/workmanager.py"))
+	harness.OutputIn(t, f.dir, pageLine(t, "printf '#!/bin/sh"))
 	f.createWebToken()
 	f.awaitReplicated()
 	return f
@@ -65,7 +66,7 @@ func newProcessFleet(t *testing.T, builds map[string]string, flags ...string) *h
 		if t.Failed() {
 			for _, name := range []string{"a", "b"} {
 				log, _ := os.ReadFile(filepath.Join(p.data, name, "workers.log")) // the node may not have started
-				t.Logf("workers of node %s:\n%s", name, tail(string(log), 8000))
+				t.Logf("workers of node %s:\n%s", name, harness.Tail(string(log), 8000))
 			}
 		}
 	})
@@ -87,7 +88,7 @@ func fleetWorkers(keys string) (pids []int) {
 // pageLine returns the line of fleet.md that starts with prefix.
 func pageLine(t *testing.T, prefix string) string {
 	t.Helper()
-	for line := range strings.Lines(pageText(t, fleetPage)) {
+	for line := range strings.Lines(harness.ReadText(t, fleetPage)) {
 		if strings.HasPrefix(line, prefix) {
 			return line
 		}
@@ -99,22 +100,22 @@ func pageLine(t *testing.T, prefix string) string {
 // createWebToken gives the client web a new token, and waits until both nodes accept it.
 func (f *handlerFleet) createWebToken() {
 	f.t.Helper()
-	token := strings.TrimSpace(f.run("operator", binary, "token", "create", "--keys", f.keys, "--role", "client", "--name", "web"))
+	token := strings.TrimSpace(f.run("operator", harness.Binary, "token", "create", "--keys", f.keys, "--role", "client", "--name", "web"))
 	f.made.Tokens["web"] = token
-	for _, n := range []*node{f.a, f.b} {
-		poll(f.t, syncTimeout, n.name+" accepts the token", func() string { return n.answers(token, "GET", "/v1/status", http.StatusOK) })
+	for _, n := range []*harness.Node{f.a, f.b} {
+		harness.Poll(f.t, harness.SyncTimeout, n.Name+" accepts the token", func() string { return n.Answers(token, "GET", "/v1/status", http.StatusOK) })
 	}
 }
 
 // start starts a command in the user's directory, with the token of a role or of web.
-func (f *handlerFleet) start(token string, argv ...string) *process {
+func (f *handlerFleet) start(token string, argv ...string) *harness.Process {
 	f.t.Helper()
-	return launchBy(f.t, func(cmd *exec.Cmd) error {
+	return harness.LaunchBy(f.t, func(cmd *exec.Cmd) error {
 		cmd.Dir = f.dir
 		cmd.Env = append(cmd.Env, "WORKMANAGER_NODE="+f.nodes,
 			"WORKMANAGER_CA="+filepath.Join(f.keys, "ca.crt"), "WORKMANAGER_TOKEN="+f.made.Tokens[token],
-			"PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"))
-		return startHere(cmd)
+			"PATH="+filepath.Dir(harness.Binary)+":"+os.Getenv("PATH"))
+		return harness.StartHere(cmd)
 	}, filepath.Base(argv[0]), argv...)
 }
 
@@ -122,8 +123,8 @@ func (f *handlerFleet) start(token string, argv ...string) *process {
 func (f *handlerFleet) run(token string, argv ...string) string {
 	f.t.Helper()
 	p := f.start(token, argv...)
-	p.mustSucceed()
-	return p.out.String()
+	p.MustSucceed()
+	return p.Out.String()
 }
 
 // operate runs a shell command as the operator.
@@ -135,7 +136,7 @@ func (f *handlerFleet) operate(line string) string {
 // deploy registers a script as the next version of app, with the command of fleet.md.
 func (f *handlerFleet) deploy(t *testing.T, script string) {
 	t.Helper()
-	writeText(t, filepath.Join(f.dir, "app", "worker.py"), script)
+	harness.WriteText(t, filepath.Join(f.dir, "app", "worker.py"), script)
 	f.operate(`ops() { workmanager "$@"; }; ` + pageLine(t, "deploy()") + "deploy")
 }
 
@@ -146,13 +147,13 @@ func (f *handlerFleet) awaitExplanation(want string) string {
 }
 
 // awaitWarning waits until "status --check" at a node exits with a warning that contains want.
-func (f *handlerFleet) awaitWarning(n *node, token, want string) {
+func (f *handlerFleet) awaitWarning(n *harness.Node, token, want string) {
 	f.t.Helper()
-	pollSlowly(f.t, fleetTimeout, n.name+" warns of "+want, func() string {
-		p := f.start(token, binary, "status", "--check", "--node", "https://"+n.addr)
-		<-p.exited
-		if p.code != 1 || !strings.Contains(p.out.String(), want) {
-			return fmt.Sprintf("exit code %d: %s", p.code, p.out.String())
+	harness.PollSlowly(f.t, fleetTimeout, n.Name+" warns of "+want, func() string {
+		p := f.start(token, harness.Binary, "status", "--check", "--node", "https://"+n.Addr)
+		<-p.Exited
+		if p.Code != 1 || !strings.Contains(p.Out.String(), want) {
+			return fmt.Sprintf("exit code %d: %s", p.Code, p.Out.String())
 		}
 		return ""
 	})
@@ -161,30 +162,30 @@ func (f *handlerFleet) awaitWarning(n *node, token, want string) {
 // get decodes the response of node b to a request with a token.
 func (f *handlerFleet) get(token, path string, out any) {
 	f.t.Helper()
-	r, err := f.b.tlsAsk("GET", path, "", f.made.Tokens[token])
-	if err != nil || r.status != http.StatusOK {
+	r, err := f.b.AskTLS("GET", path, "", f.made.Tokens[token])
+	if err != nil || r.Status != http.StatusOK {
 		f.t.Fatalf("GET %s: %v, %v", path, r, err)
 	}
-	decode(f.t, r, out)
+	harness.Decode(f.t, r, out)
 }
 
 // submitThumbnail submits a job that gets no retry.
 func (f *handlerFleet) submitThumbnail(token string) (id string) {
 	f.t.Helper()
-	r, err := f.b.tlsAsk("POST", "/v1/kinds/thumbnail/jobs?retries=0", "", f.made.Tokens[token])
-	if err != nil || r.status/100 != 2 {
+	r, err := f.b.AskTLS("POST", "/v1/kinds/thumbnail/jobs?retries=0", "", f.made.Tokens[token])
+	if err != nil || r.Status/100 != 2 {
 		f.t.Fatalf("submit: %v, %v", r, err)
 	}
 	var j api.Job
-	decode(f.t, r, &j)
+	harness.Decode(f.t, r, &j)
 	return j.ID
 }
 
-// awaitJob waits until a job has completed at its first attempt, and returns its output.
+// AwaitJob waits until a job has completed at its first attempt, and returns its output.
 func (f *handlerFleet) awaitJob(id string) (output string) {
 	f.t.Helper()
 	var j api.Job
-	pollSlowly(f.t, fleetTimeout, "job "+id+" has ended", func() string {
+	harness.PollSlowly(f.t, fleetTimeout, "job "+id+" has ended", func() string {
 		f.get("operator", "/v1/jobs/"+id, &j)
 		if j.FinishedAt == nil {
 			return fmt.Sprintf("%+v", j)
@@ -194,11 +195,11 @@ func (f *handlerFleet) awaitJob(id string) (output string) {
 	if j.State != "completed" || len(j.Tries) != 1 { // Attempts also counts a lease that was released unused
 		f.t.Fatalf("job %s did not complete at its first attempt: %+v", id, j)
 	}
-	r, err := f.b.tlsAsk("GET", "/v1/jobs/"+id+"/output", "", f.made.Tokens["operator"])
-	if err != nil || r.status != http.StatusOK {
+	r, err := f.b.AskTLS("GET", "/v1/jobs/"+id+"/output", "", f.made.Tokens["operator"])
+	if err != nil || r.Status != http.StatusOK {
 		f.t.Fatalf("output of job %s: %v, %v", id, r, err)
 	}
-	return string(r.body)
+	return string(r.Body)
 }
 
 // mustBeUntouched checks that a job is queued and has had no attempt.
@@ -211,13 +212,13 @@ func (f *handlerFleet) mustBeUntouched(id string) {
 	}
 }
 
-// awaitReplicated waits until the pair would survive the loss of either disk.
+// AwaitReplicated waits until the pair would survive the loss of either disk.
 func (f *handlerFleet) awaitReplicated() {
 	f.t.Helper()
-	pollSlowly(f.t, convergeTimeout, "all is on two disks", func() string {
-		for _, n := range []*node{f.a, f.b} {
+	harness.PollSlowly(f.t, convergeTimeout, "all is on two disks", func() string {
+		for _, n := range []*harness.Node{f.a, f.b} {
 			if s := f.status(n).Peer; !s.InStep || s.Arriving+s.UnderReplicated > 0 {
-				return fmt.Sprintf("%s: %+v", n.name, s)
+				return fmt.Sprintf("%s: %+v", n.Name, s)
 			}
 		}
 		return ""
@@ -227,7 +228,7 @@ func (f *handlerFleet) awaitReplicated() {
 // awaitNoWorkers waits until no process of --fleet process is left.
 func (f *handlerFleet) awaitNoWorkers() {
 	f.t.Helper()
-	pollSlowly(f.t, fleetTimeout, "all workers have exited", func() string {
+	harness.PollSlowly(f.t, fleetTimeout, "all workers have exited", func() string {
 		if pids := fleetWorkers(f.keys); len(pids) > 0 {
 			return fmt.Sprintf("processes %v run", pids)
 		}
@@ -250,7 +251,7 @@ type photoService struct {
 	*handlerFleet
 	t       *testing.T
 	gallery *gallery
-	site    *node
+	site    *harness.Node
 	script  string            // worker.py
 	want    map[string]string // the thumbnails, by photo
 	held    sync.Map          // by photo, a channel whose closing lets the gallery respond
@@ -272,14 +273,14 @@ func startPhotoService(t *testing.T, f *handlerFleet) *photoService {
 	s.gallery = &gallery{requests: map[string]int{}, published: map[string][]string{}}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
-	s.site = &node{addr: jobstest.ReserveAddr(t), http: &http.Client{}}
+	s.site = &harness.Node{Addr: jobstest.ReserveAddr(t), HTTP: &http.Client{}}
 
-	_, port, _ := strings.Cut(s.site.addr, ":")
+	_, port, _ := strings.Cut(s.site.Addr, ":")
 	adapt := strings.NewReplacer("8000", port, "http://127.0.0.1:8001", server.URL, "timeout=20", "timeout=600")
 	files := sourceFiles(t, applicationsPage)
 	s.script = adapt.Replace(files["worker.py"])
-	writeText(t, filepath.Join(f.dir, "app.py"), adapt.Replace(files["app.py"]))
-	s.site.process = f.start("web", "env", "PYTHONPATH=app", "python3", "-B", "app.py")
+	harness.WriteText(t, filepath.Join(f.dir, "app.py"), adapt.Replace(files["app.py"]))
+	s.site.Process = f.start("web", "env", "PYTHONPATH=app", "python3", "-B", "app.py")
 	s.awaitStatus("none", "no such photo")
 	f.deploy(t, s.script)
 	return s
@@ -288,8 +289,8 @@ func startPhotoService(t *testing.T, f *handlerFleet) *photoService {
 // awaitStatus waits for what the user sees, which the web server takes from its feed.
 func (s *photoService) awaitStatus(photo, want string) {
 	s.t.Helper()
-	pollSlowly(s.t, fleetTimeout, "the user sees "+want, func() string {
-		if r, err := s.site.ask("GET", "/photos/"+photo, nil); err != nil || string(r.body) != want+"\n" {
+	harness.PollSlowly(s.t, fleetTimeout, "the user sees "+want, func() string {
+		if r, err := s.site.Ask("GET", "/photos/"+photo, nil); err != nil || string(r.Body) != want+"\n" {
 			return fmt.Sprint(r, err)
 		}
 		return ""
@@ -301,7 +302,7 @@ func (s *photoService) upload() string {
 	s.t.Helper()
 	pixel := fmt.Sprintf("%03d", len(s.want)%1000)
 	image := "P6 128 96 255\n" + strings.Repeat(pixel, 128*96)
-	photo := strings.TrimSpace(string(s.site.must(http.StatusAccepted, "POST", "/photos", strings.NewReader(image)).body))
+	photo := strings.TrimSpace(string(s.site.Must(http.StatusAccepted, "POST", "/photos", strings.NewReader(image)).Body))
 	s.want[photo] = "P6 64 48 255\n" + strings.Repeat(pixel, 64*48)
 	return photo
 }
@@ -318,7 +319,7 @@ func (s *photoService) holdPhotos(n int) (respond func()) {
 		s.held.Store(photos[i], released)
 	}
 	for _, photo := range photos {
-		pollSlowly(s.t, fleetTimeout, "the gallery has photo "+photo, func() string {
+		harness.PollSlowly(s.t, fleetTimeout, "the gallery has photo "+photo, func() string {
 			if len(s.gallery.thumbnails(photo)) == 0 {
 				return "it has not"
 			}
@@ -332,7 +333,7 @@ func (s *photoService) holdPhotos(n int) (respond func()) {
 func (s *photoService) rollOut() {
 	s.t.Helper()
 	s.deploy(s.t, strings.Replace(s.script, "return small", `return "second version"`, 1))
-	pollEvery(s.t, time.Second/2, fleetTimeout, "the second version runs", func() string {
+	harness.PollEvery(s.t, time.Second/2, fleetTimeout, "the second version runs", func() string {
 		if s.awaitJob(s.upload()) != "second version" {
 			return "the first version has made the thumbnail"
 		}
@@ -362,7 +363,7 @@ func (s *photoService) runThroughFaults() {
 	respond := s.holdPhotos(3)
 	s.rollOut()
 	s.awaitReplicated()
-	s.a.kill()
+	s.a.Kill()
 	s.awaitJob(s.upload())
 	respond()
 	s.checkPhotos()
@@ -395,12 +396,12 @@ func TestFleet_handlersServeOnlyTheirClient(t *testing.T) {
 		t.Fatalf("fleet explain names no command:\n%s", explanation)
 	}
 	foreign := f.submitThumbnail("client")
-	writeText(t, filepath.Join(f.dir, "app", "worker.py"), scriptReturning("os.environ['WORKMANAGER_TOKEN']"))
+	harness.WriteText(t, filepath.Join(f.dir, "app", "worker.py"), scriptReturning("os.environ['WORKMANAGER_TOKEN']"))
 	f.operate(strings.NewReplacer("NAME", "app", "DIR", "app", "COMMAND", "python3 app/worker.py").Replace(hint[1]))
 	credential := f.awaitJob(first)
 	f.awaitExplanation("serves only the jobs of client web")
 	for id, status := range map[string]int{first: http.StatusOK, foreign: http.StatusNotFound} {
-		poll(t, syncTimeout, "the handlers see only the jobs of web", func() string { return f.b.answers(credential, "GET", "/v1/jobs/"+id, status) })
+		harness.Poll(t, harness.SyncTimeout, "the handlers see only the jobs of web", func() string { return f.b.Answers(credential, "GET", "/v1/jobs/"+id, status) })
 	}
 
 	// The job is submitted while the token is valid, and is due only after the revocation.
@@ -408,8 +409,8 @@ func TestFleet_handlersServeOnlyTheirClient(t *testing.T) {
 	second := f.submitThumbnail("web")
 	tokenID := strings.Split(f.made.Tokens["web"], "_")[2]
 	f.operate("workmanager token revoke --keys " + shellWord(f.keys) + " " + tokenID)
-	for _, n := range []*node{f.a, f.b} {
-		poll(t, syncTimeout, n.name+" refuses the credential", func() string { return n.answers(credential, "GET", "/v1/status", http.StatusUnauthorized) })
+	for _, n := range []*harness.Node{f.a, f.b} {
+		harness.Poll(t, harness.SyncTimeout, n.Name+" refuses the credential", func() string { return n.Answers(credential, "GET", "/v1/status", http.StatusUnauthorized) })
 	}
 	f.operate("workmanager queue resume --kind thumbnail")
 	f.awaitExplanation("has no valid token")
@@ -417,7 +418,7 @@ func TestFleet_handlersServeOnlyTheirClient(t *testing.T) {
 
 	f.createWebToken()
 	credential = f.awaitJob(second)
-	if wrong := f.b.answers(credential, "GET", "/v1/jobs/"+second, http.StatusOK); wrong != "" {
+	if wrong := f.b.Answers(credential, "GET", "/v1/jobs/"+second, http.StatusOK); wrong != "" {
 		t.Errorf("with the handlers' new credential: %s", wrong)
 	}
 	f.mustBeUntouched(foreign)
@@ -442,7 +443,7 @@ func TestFleet_versionThatNeverStartsFailsNoJob(t *testing.T) {
 	}
 	f.awaitNoWorkers()
 	const stranded = "30 due jobs without a worker, and the fleet launches none because of a blocked version"
-	for _, n := range []*node{f.a, f.b} {
+	for _, n := range []*harness.Node{f.a, f.b} {
 		f.awaitWarning(n, "operator", stranded+", app@1 (")
 		f.awaitWarning(n, "web", stranded+" (")
 	}
@@ -467,10 +468,10 @@ func TestFleet_takesOnlyTheOverflowOfAnOutsideWorker(t *testing.T) {
 	t.Parallel()
 	f := newProcessFleet(t, nil, "--max-workers", "1", "--drain-seconds", "30")
 	f.deploy(t, scriptReturning("'done'"))
-	outside := f.start("web", binary, "worker", "--name", "outside", "--handlers", "-j", "2", "--", "python3", "-B", "app/worker.py")
-	outside.awaitText("handlers are ready")
+	outside := f.start("web", harness.Binary, "worker", "--name", "outside", "--handlers", "-j", "2", "--", "python3", "-B", "app/worker.py")
+	outside.AwaitText("handlers are ready")
 	start := time.Now()
-	pollSlowly(t, fleetTimeout, "the scheduler has seen a trickle of jobs", func() string {
+	harness.PollSlowly(t, fleetTimeout, "the scheduler has seen a trickle of jobs", func() string {
 		f.awaitJob(f.submitThumbnail("web"))
 		if last := f.fleet(f.a).SeenAt; last == nil || last.Sub(start) < 5*time.Second {
 			return fmt.Sprint("it last looked at ", last)
@@ -481,8 +482,8 @@ func TestFleet_takesOnlyTheOverflowOfAnOutsideWorker(t *testing.T) {
 		t.Errorf("%d workers were launched for jobs that the outside worker finishes:\n%s", n, f.operate("workmanager fleet explain -o table"))
 	}
 
-	outside.signal(syscall.SIGTERM)
-	outside.mustSucceed()
+	outside.Signal(syscall.SIGTERM)
+	outside.MustSucceed()
 	f.awaitJob(f.submitThumbnail("web")) // now only the fleet can run it
 }
 
@@ -496,9 +497,9 @@ func TestFleet_handlersBesideAnOlderRelease(t *testing.T) {
 	t.Run("old leader", func(t *testing.T) {
 		t.Parallel()
 		f := newProcessFleet(t, map[string]string{"a": old}, "--max-workers", "1")
-		refused := f.start("operator", binary, "program", "add", "app", "--node", "https://"+f.a.addr, "--serves", "thumbnail", "--as", "web", "--", "true")
-		if code := refused.wait(syncTimeout); code == 0 || !strings.Contains(refused.log.String(), "upgrade") {
-			t.Errorf("program add at the older node: exit code %d, want a hint to upgrade: %s", code, refused.log.String())
+		refused := f.start("operator", harness.Binary, "program", "add", "app", "--node", "https://"+f.a.Addr, "--serves", "thumbnail", "--as", "web", "--", "true")
+		if code := refused.Wait(harness.SyncTimeout); code == 0 || !strings.Contains(refused.Log.String(), "upgrade") {
+			t.Errorf("program add at the older node: exit code %d, want a hint to upgrade: %s", code, refused.Log.String())
 		}
 		f.deploy(t, script)
 		id := f.submitThumbnail("web")
@@ -507,7 +508,7 @@ func TestFleet_handlersBesideAnOlderRelease(t *testing.T) {
 
 		// The upgraded node runs the program that it has stored as an older release.
 		f.awaitReplicated()
-		f.a.stop()
+		f.a.Stop()
 		f.builds = nil
 		f.a = f.up("a")
 		f.awaitJob(id)
@@ -516,15 +517,15 @@ func TestFleet_handlersBesideAnOlderRelease(t *testing.T) {
 	t.Run("new leader", func(t *testing.T) {
 		t.Parallel()
 		f := newProcessFleet(t, map[string]string{"b": old}, "--max-workers", "1")
-		f.nodes = "https://" + f.a.addr
+		f.nodes = "https://" + f.a.Addr
 		f.deploy(t, script)
 		namedLikeProgram := strings.TrimSpace(f.run("client", "sh", "-c", "echo | workmanager enqueue --kind app -o id -"))
 		nodes, followUp, _ := strings.Cut(f.awaitJob(f.submitThumbnail("web")), " ")
 		if nodes != f.nodes {
 			t.Errorf("the handlers got the nodes %s, want only the new one, %s", nodes, f.nodes)
 		}
-		poll(t, syncTimeout, "the older node has the follow-up job", func() string {
-			return f.b.answers(f.made.Tokens["web"], "GET", "/v1/jobs/"+followUp, http.StatusOK)
+		harness.Poll(t, harness.SyncTimeout, "the older node has the follow-up job", func() string {
+			return f.b.Answers(f.made.Tokens["web"], "GET", "/v1/jobs/"+followUp, http.StatusOK)
 		})
 		f.mustBeUntouched(namedLikeProgram)
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -18,13 +19,13 @@ import (
 func TestFleet_page(t *testing.T) {
 	heavy(t)
 	f := newFleetNode(t, "--max-workers", "2", "--drain-seconds", "2")
-	b := browse(t, f.url("/#/machines"))
+	b := browse(t, f.URL("/#/machines"))
 	b.until(20*time.Second, "#fleet", "0 running, of at most 2", "No instance is running", "The first is launched when jobs are queued")
 	b.until(20*time.Second, "#decisions", "hold at 0", "nothing is queued or running")
 
 	var long []string
 	for i := range 30 { // more than the lanes of two workers would take at once
-		long = append(long, f.enqueue(fmt.Sprint("a chain without an end ", i), endless))
+		long = append(long, f.Enqueue(fmt.Sprint("a chain without an end ", i), endless))
 	}
 	is := f.state(40*time.Second, "two workers are at work", func(is []api.Instance) bool { return len(working(is)) == 2 })
 	for _, i := range is {
@@ -83,9 +84,9 @@ func TestFleet_page(t *testing.T) {
 		}
 	})
 	for _, id := range long {
-		f.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+		f.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 	}
 	b.until(30*time.Second, "#forecast-text", "Nothing queued")
-	poll(t, 60*time.Second, "all workers are gone", func() string { return strings.Join(f.alive(), " ") })
+	harness.Poll(t, 60*time.Second, "all workers are gone", func() string { return strings.Join(f.alive(), " ") })
 	b.until(20*time.Second, "#fleet", "No instance is running")
 }

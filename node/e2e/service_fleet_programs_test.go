@@ -12,25 +12,26 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // as returns a command line that calls node b with a role's token.
 func (p *ec2Pair) as(role string, args ...string) []string {
-	return append([]string{"env", "HOME=" + p.t.TempDir(), "WORKMANAGER_NODE=https://" + p.b.addr, "WORKMANAGER_CA=" + filepath.Join(p.keys, "ca.crt"),
-		"WORKMANAGER_TOKEN=" + p.made.Tokens[role], binary}, args...)
+	return append([]string{"env", "HOME=" + p.t.TempDir(), "WORKMANAGER_NODE=https://" + p.b.Addr, "WORKMANAGER_CA=" + filepath.Join(p.keys, "ca.crt"),
+		"WORKMANAGER_TOKEN=" + p.made.Tokens[role], harness.Binary}, args...)
 }
 
-// awaitOutput repeats a command until it prints want, and returns its output.
+// AwaitOutput repeats a command until it prints want, and returns its output.
 func (p *ec2Pair) awaitOutput(role, want string, args ...string) (out string) {
 	p.t.Helper()
-	poll(p.t, 2*time.Minute, fmt.Sprintf("%q says %q", args, want), func() string {
-		c := launch(p.t, args[0], p.as(role, args...)...)
-		if c.wait(time.Minute); c.code != 0 {
-			p.t.Fatalf("%q: exit code %d: %s", args, c.code, c.log.String())
+	harness.Poll(p.t, 2*time.Minute, fmt.Sprintf("%q says %q", args, want), func() string {
+		c := harness.Launch(p.t, args[0], p.as(role, args...)...)
+		if c.Wait(time.Minute); c.Code != 0 {
+			p.t.Fatalf("%q: exit code %d: %s", args, c.Code, c.Log.String())
 		}
-		if out = c.out.String(); !strings.Contains(out, want) {
-			pause(time.Second / 4)
+		if out = c.Out.String(); !strings.Contains(out, want) {
+			harness.Pause(time.Second / 4)
 			return "it says: " + out
 		}
 		return ""
@@ -55,11 +56,11 @@ func (p *ec2Pair) startUpperRun(files int, seconds string) (done func()) {
 	for i := range files {
 		args, want = append(args, write(fmt.Sprint(i, ".txt"), fmt.Sprintln("file", i))), want+fmt.Sprintln("FILE", i)
 	}
-	run := launch(p.t, "run", p.as("client", append(args, "--", "shout")...)...)
+	run := harness.Launch(p.t, "run", p.as("client", append(args, "--", "shout")...)...)
 	return func() {
 		p.t.Helper()
-		if run.wait(5 * time.Minute); run.code != 0 || run.out.String() != want {
-			p.t.Fatalf("run: exit code %d, %s\n%s", run.code, run.log.String(), tail(run.out.String(), 500))
+		if run.Wait(5 * time.Minute); run.Code != 0 || run.Out.String() != want {
+			p.t.Fatalf("run: exit code %d, %s\n%s", run.Code, run.Log.String(), harness.Tail(run.Out.String(), 500))
 		}
 	}
 }
@@ -70,18 +71,18 @@ func TestFleet_programs(t *testing.T) {
 	t.Parallel()
 	needSandbox(t)
 	keys, addr := filepath.Join(t.TempDir(), "keys"), jobstest.ReserveAddr(t)
-	p := &ec2Pair{closedPair: &closedPair{t: t, keys: keys, made: initKeys(t, keys), b: &node{addr: addr, http: secure(t, keys)}}} // a single node leads immediately
-	p.b.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(),
+	p := &ec2Pair{closedPair: &closedPair{t: t, keys: keys, made: harness.InitKeys(t, keys), b: &harness.Node{Addr: addr, HTTP: harness.TLSClient(t, keys)}}} // a single node leads immediately
+	p.b.Process = harness.Launch(t, "node", harness.Binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(),
 		"--fleet", "process", "--max-workers", "1")
-	defer p.b.stop() // also stops its workers
-	poll(t, upTimeout, "the node serves", func() string { return p.b.answers("", "GET", "/readyz", 200) })
+	defer p.b.Stop() // also stops its workers
+	harness.Poll(t, harness.UpTimeout, "the node serves", func() string { return p.b.Answers("", "GET", "/readyz", 200) })
 	submit := func(query string) string {
-		r, err := p.b.tlsAsk("PUT", "/enqueue?kind=shout"+query, "x", p.made.Tokens["client"])
+		r, err := p.b.AskTLS("PUT", "/enqueue?kind=shout"+query, "x", p.made.Tokens["client"])
 		if err != nil {
 			t.Fatal(err)
 		}
 		var w api.WorkID
-		decode(t, r, &w)
+		harness.Decode(t, r, &w)
 		return w.ID
 	}
 	p.awaitOutput("operator", "", "fleet", "pause")
@@ -109,7 +110,7 @@ func TestFleet_programsAreBilled(t *testing.T) {
 	p, fake := newEC2Pair(t, nil, "--max-workers", "4", "--prices", fmt.Sprint("c7a.large=", price))
 	done := p.startUpperRun(150, "1.5")
 	var said, bill float64
-	poll(t, 3*time.Minute, "runs have ended, and the cost is said", func() string {
+	harness.Poll(t, 3*time.Minute, "runs have ended, and the cost is said", func() string {
 		f := p.fleet(p.a)
 		if f.Programs == nil || f.Programs.Dollars == nil || !f.Programs.Kinds[0].Measured {
 			return fmt.Sprintf("%+v", f)
@@ -118,13 +119,13 @@ func TestFleet_programsAreBilled(t *testing.T) {
 		return ""
 	})
 	for role, priced := range map[string]bool{"operator": true, "client": false} {
-		poll(t, time.Minute, "what a run costs is shown to operators only", func() string {
-			r, err := p.b.tlsAsk("GET", "/v1/kinds", "", p.made.Tokens[role])
+		harness.Poll(t, time.Minute, "what a run costs is shown to operators only", func() string {
+			r, err := p.b.AskTLS("GET", "/v1/kinds", "", p.made.Tokens[role])
 			if err != nil {
 				return err.Error()
 			}
 			var l api.KindList
-			decode(t, r, &l)
+			harness.Decode(t, r, &l)
 			const least = price / 2 * 1.5 / 3600 // one of two cores for 1.5 s
 			if len(l.Kinds) == 0 || len(l.Kinds[0].RunSeconds) == 0 || priced && l.Kinds[0].Cost < least || !priced && l.Kinds[0].Cost != 0 {
 				return fmt.Sprintf("%s: %+v", role, l)
@@ -149,17 +150,17 @@ func TestFleet_programsSurviveInstanceFaults(t *testing.T) {
 	p, fake := newEC2Pair(t, nil, "--max-workers", "5", "--max-launches-per-hour", "100")
 	done := p.startUpperRun(300, "0.6")
 	killed := p.busy()
-	killed.kill()
+	killed.Kill()
 	hung := p.busy(killed)
-	if err := syscall.Kill(-int(hung.pgid.Load()), syscall.SIGSTOP); err != nil {
+	if err := syscall.Kill(-int(hung.Pgid.Load()), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	taken := p.busy(killed, hung)
-	taken.interrupt()
+	taken.Interrupt()
 	done()
 	p.left()
-	if log := taken.read("log"); !strings.Contains(log, "Spot notice") {
-		t.Errorf("the instance that was taken back says:\n%s", tail(log, 4000))
+	if log := taken.Read("log"); !strings.Contains(log, "Spot notice") {
+		t.Errorf("the instance that was taken back says:\n%s", harness.Tail(log, 4000))
 	}
 	t.Logf("%d instances came and went", len(fake.All()))
 }

@@ -10,22 +10,23 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // startRollout starts "program add --wait" for a script.
-func (f *handlerFleet) startRollout(t *testing.T, script string, flags ...string) *process {
+func (f *handlerFleet) startRollout(t *testing.T, script string, flags ...string) *harness.Process {
 	t.Helper()
-	writeText(t, filepath.Join(f.dir, "app", "worker.py"), script)
-	add := []string{binary, "program", "add", "app", "--serves", "thumbnail", "--as", "web", "--with", "app", "--wait"}
+	harness.WriteText(t, filepath.Join(f.dir, "app", "worker.py"), script)
+	add := []string{harness.Binary, "program", "add", "app", "--serves", "thumbnail", "--as", "web", "--with", "app", "--wait"}
 	return f.start("operator", slices.Concat(add, flags, []string{"--", "./app/start.sh"})...)
 }
 
 // expectRollout checks the exit code and the stderr of a rollout, and the versions that are then registered.
-func (f *handlerFleet) expectRollout(p *process, code int, stderr, versions string) {
+func (f *handlerFleet) expectRollout(p *harness.Process, code int, stderr, versions string) {
 	f.t.Helper()
-	if got := p.wait(fleetTimeout); got != code || !strings.Contains(p.log.String(), stderr) {
-		f.t.Fatalf("exit code %d, want %d and %q:\n%s", got, code, stderr, p.log.String())
+	if got := p.Wait(fleetTimeout); got != code || !strings.Contains(p.Log.String(), stderr) {
+		f.t.Fatalf("exit code %d, want %d and %q:\n%s", got, code, stderr, p.Log.String())
 	}
 	if got := strings.Fields(f.operate("workmanager program ls -o id")); strings.Join(got, " ") != versions {
 		f.t.Fatalf("registered: %q, want %q", got, versions)
@@ -36,12 +37,12 @@ func (f *handlerFleet) expectRollout(p *process, code int, stderr, versions stri
 func TestDocs_rolloutScriptDeploysToAnEmptyFleet(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	_, section, _ := strings.Cut(pageText(t, fleetPage), "\n### Deploy from a script\n")
-	script := block.FindStringSubmatch(section)[3]
+	_, section, _ := strings.Cut(harness.ReadText(t, fleetPage), "\n### Deploy from a script\n")
+	script := harness.CodeBlock.FindStringSubmatch(section)[3]
 	f := newProcessFleet(t, nil, "--max-workers", "2", "--max-launches-per-hour", "1")
-	f.nodes = "https://" + f.b.addr
-	writeText(t, filepath.Join(f.dir, "worker.py"), scriptReturning("'done'"))
-	emptyFleetFirst := `fleet() { command workmanager fleet "$@" --node https://` + f.a.addr + `; }
+	f.nodes = "https://" + f.b.Addr
+	harness.WriteText(t, filepath.Join(f.dir, "worker.py"), scriptReturning("'done'"))
+	emptyFleetFirst := `fleet() { command workmanager fleet "$@" --node https://` + f.a.Addr + `; }
 workmanager() {
 	while id=$(fleet ls -o id); [ "$id" ]; do fleet drain $id >/dev/null 2>&1 || true; sleep 0.5; done
 	command workmanager "$@"
@@ -49,8 +50,8 @@ workmanager() {
 `
 	p := f.start("operator", "sh", "-c", emptyFleetFirst+script)
 	f.expectRollout(p, 0, "removed app@2; app@1 serves", "app@1 app@2")
-	if !strings.Contains(p.log.String(), "No module named 'missing_library'") {
-		t.Errorf("the start's output is missing:\n%s", p.log.String())
+	if !strings.Contains(p.Log.String(), "No module named 'missing_library'") {
+		t.Errorf("the start's output is missing:\n%s", p.Log.String())
 	}
 	if n := f.launches(); n != 3 {
 		t.Errorf("%d workers were launched, want 3", n)
@@ -67,11 +68,11 @@ func TestFleet_rolloutRemovesOnlyItsOwnFailure(t *testing.T) {
 	const hangs = "import time; time.sleep(600)\n"
 	f.expectRollout(f.startRollout(t, hangs, "--timeout", "1s"), 7, "app@1 stays registered", "app@1")
 	p := f.startRollout(t, hangs)
-	p.awaitText("waiting for")
-	p.signal(syscall.SIGINT)
+	p.AwaitText("waiting for")
+	p.Signal(syscall.SIGINT)
 	f.expectRollout(p, 130, "app@1 stays registered", "app@1")
 	p = f.startRollout(t, hangs)
-	p.awaitText("waiting for")
+	p.AwaitText("waiting for")
 	f.operate("workmanager program rm app@1")
 	f.expectRollout(p, 6, "has been removed", "")
 
@@ -91,7 +92,7 @@ func TestFleet_rolloutFailsAtOnceWithoutLaunches(t *testing.T) {
 	f := newProcessFleet(t, nil, "--max-launches-per-hour", "0")
 	script := scriptReturning("'done'")
 	f.expectRollout(f.startRollout(t, script), 1, "--max-launches-per-hour is 0", "")
-	f.run("operator", binary, "program", "add", "app", "--serves", "thumbnail", "--as", "web", "--with", "app", "--", "./app/start.sh")
+	f.run("operator", harness.Binary, "program", "add", "app", "--serves", "thumbnail", "--as", "web", "--with", "app", "--", "./app/start.sh")
 	f.expectRollout(f.startRollout(t, script), 1, "app@1 was registered before this command", "app@1")
 	f.operate("workmanager fleet pause")
 	f.expectRollout(f.startRollout(t, script+"\n"), 1, "launches are paused", "app@1")
@@ -105,7 +106,7 @@ func TestUpgrade_rolloutBesideTheLastRelease(t *testing.T) {
 		t.Run(older+" is older", func(t *testing.T) {
 			t.Parallel()
 			f := newProcessFleet(t, map[string]string{older: released}, "--max-workers", "1")
-			f.nodes = "https://" + f.b.addr // a leads
+			f.nodes = "https://" + f.b.Addr // a leads
 			f.expectRollout(f.startRollout(t, scriptReturning("'done'")), 0, "app@1 is ready", "app@1")
 		})
 	}
@@ -124,11 +125,11 @@ func TestUpgrade_rolloutBesideAReleaseWithoutRollouts(t *testing.T) {
 		f := newProcessFleet(t, map[string]string{"a": old}, "--max-workers", "1")
 		f.deploy(t, script)
 		f.awaitJob(f.submitThumbnail("web"))
-		pollSlowly(t, fleetTimeout, "b has learned that a leads", func() string {
-			return f.b.answers(f.made.Tokens["operator"], "POST", "/v1/fleet?do=rollout", http.StatusConflict)
+		harness.PollSlowly(t, fleetTimeout, "b has learned that a leads", func() string {
+			return f.b.Answers(f.made.Tokens["operator"], "POST", "/v1/fleet?do=rollout", http.StatusConflict)
 		})
 		f.expectRollout(f.startRollout(t, script+"\n"), 1, "its release cannot wait for a rollout", "app@1")
-		f.nodes = "https://" + f.a.addr
+		f.nodes = "https://" + f.a.Addr
 		f.expectRollout(f.startRollout(t, script+"\n"), 1, "upgrade it", "app@1")
 	})
 

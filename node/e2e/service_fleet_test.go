@@ -20,13 +20,14 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // fleetNode is a node whose fleet is processes, which outlive it when it is
 // killed: those that were seen end with the test.
 type fleetNode struct {
-	*node
+	*harness.Node
 	flags []string
 
 	mu   sync.Mutex // guards seen
@@ -38,7 +39,7 @@ func newFleetNode(t *testing.T, flags ...string) *fleetNode {
 	if runtime.GOOS != "linux" {
 		t.Skip("unsupported: which processes run is read from /proc")
 	}
-	f := &fleetNode{node: &node{dir: t.TempDir(), addr: jobstest.ReserveAddr(t), http: &http.Client{}}, flags: flags, seen: map[string]int{}}
+	f := &fleetNode{Node: &harness.Node{Dir: t.TempDir(), Addr: jobstest.ReserveAddr(t), HTTP: &http.Client{}}, flags: flags, seen: map[string]int{}}
 	t.Cleanup(func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -55,10 +56,10 @@ func newFleetNode(t *testing.T, flags ...string) *fleetNode {
 // up starts the node, again where it was.
 func (f *fleetNode) up(t *testing.T) {
 	t.Helper()
-	argv := append([]string{binary, "node", "--listen", f.addr, "--gossip", "", "--data-dir", f.dir, "--log-format", "text", "--fleet", "process"}, f.flags...)
-	f.process = launch(t, fmt.Sprintf("node %d", starts.Add(1)), argv...)
-	if f.serves() {
-		t.Fatalf("%s is taken", f.addr)
+	argv := append([]string{harness.Binary, "node", "--listen", f.Addr, "--gossip", "", "--data-dir", f.Dir, "--log-format", "text", "--fleet", "process"}, f.flags...)
+	f.Process = harness.Launch(t, fmt.Sprintf("node %d", harness.NodeCount.Add(1)), argv...)
+	if f.Serves() {
+		t.Fatalf("%s is taken", f.Addr)
 	}
 }
 
@@ -70,9 +71,9 @@ func computes(id string, pid int) bool {
 
 // fleet asks the command line what there is, as an operator does.
 func (f *fleetNode) fleet() (out api.FleetStatus) {
-	f.t.Helper()
+	f.T.Helper()
 	if err := json.Unmarshal([]byte(f.cli("fleet", "ls", "-o", "json")), &out); err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,24 +87,24 @@ func (f *fleetNode) fleet() (out api.FleetStatus) {
 
 // cli runs a command of the program at the node and returns what it prints.
 func (f *fleetNode) cli(args ...string) string {
-	f.t.Helper()
+	f.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, append(args, "--node", f.url(""))...)
-	cmd.Env = environment()
+	cmd := exec.CommandContext(ctx, harness.Binary, append(args, "--node", f.URL(""))...)
+	cmd.Env = harness.Environment()
 	var problem bytes.Buffer
 	cmd.Stderr = &problem
 	out, err := cmd.Output()
 	if err != nil {
-		f.t.Fatalf("workmanager %s: %v: %s", strings.Join(args, " "), err, problem.String())
+		f.T.Fatalf("workmanager %s: %v: %s", strings.Join(args, " "), err, problem.String())
 	}
 	return string(out)
 }
 
 // state waits until the instances are so.
 func (f *fleetNode) state(d time.Duration, what string, ok func(is []api.Instance) bool) (is []api.Instance) {
-	f.t.Helper()
-	pollSlowly(f.t, d, what, func() string {
+	f.T.Helper()
+	harness.PollSlowly(f.T, d, what, func() string {
 		if is = f.fleet().Instances; ok(is) {
 			return ""
 		}
@@ -141,7 +142,7 @@ func TestFleet_processes(t *testing.T) {
 	heavy(t)
 	left := newFleetNode(t, "--max-workers", "1", "--min-workers", "1")
 	left.state(30*time.Second, "a worker of --min-workers is there", func(is []api.Instance) bool { return len(is) == 1 && is[0].State == "idle" })
-	left.kill()
+	left.Kill()
 	deadAt := time.Now()
 
 	f := newFleetNode(t, "--max-workers", "3", "--drain-seconds", "2", "--checkpoint-interval", "1s")
@@ -151,15 +152,15 @@ func TestFleet_processes(t *testing.T) {
 	want := map[string]order{}
 	for i := range 24 {
 		o := order{name: fmt.Sprintf("%s/%d", t.Name(), i), iterations: 200_000}
-		want[f.enqueue(o.name, o.iterations)] = o
+		want[f.Enqueue(o.name, o.iterations)] = o
 	}
 	var long []string
 	for i := range 8 * hashchain.Lanes() { // far more than two workers take at once, however wide the kernel
-		long = append(long, f.enqueue(fmt.Sprintf("a chain without an end %d", i), endless))
+		long = append(long, f.Enqueue(fmt.Sprintf("a chain without an end %d", i), endless))
 	}
 	is := f.state(40*time.Second, "three workers are at work", func(is []api.Instance) bool { return len(working(is)) == 3 })
 	for id, o := range want {
-		f.completed(id, o.value())
+		f.Completed(id, o.value())
 	}
 
 	// One is drained: it hands back and is gone, and its work goes on elsewhere.
@@ -174,17 +175,17 @@ func TestFleet_processes(t *testing.T) {
 	if computes(first.ID, f.seen[first.ID]) {
 		t.Error("its process runs")
 	}
-	if n := f.status().Fleet; n.Kind != "process" || n.PricePerHour != nil || len(n.Decisions) == 0 {
+	if n := f.Status().Fleet; n.Kind != "process" || n.PricePerHour != nil || len(n.Decisions) == 0 {
 		t.Errorf("the status has a fleet of %+v", n)
 	}
 	before := f.state(20*time.Second, "another has come in its place", func(is []api.Instance) bool { return len(working(is)) == 3 })
 	done := map[string]uint64{}
 	for _, id := range long {
-		done[id] = f.job(id).Done
+		done[id] = f.Job(id).Done
 	}
 
 	// The node is killed: its workers go on, and it finds them again.
-	f.kill()
+	f.Kill()
 	if n := len(f.alive()); n != 3 {
 		t.Errorf("%d processes are left of a killed node, want 3", n)
 	}
@@ -196,21 +197,21 @@ func TestFleet_processes(t *testing.T) {
 		}
 	}
 	for _, id := range long {
-		if now := f.job(id); now.State == "leased" && now.Done+1 < done[id]/2 {
+		if now := f.Job(id); now.State == "leased" && now.Done+1 < done[id]/2 {
 			t.Errorf("job %s is at %d iterations, was at %d", id, now.Done, done[id])
 		}
 	}
 
 	// No work, no workers.
 	for _, id := range long {
-		f.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+		f.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 	}
-	pollSlowly(t, 60*time.Second, "all workers are gone", func() string {
+	harness.PollSlowly(t, 60*time.Second, "all workers are gone", func() string {
 		return strings.Join(append(f.alive(), working(f.fleet().Instances)...), " ")
 	})
 	f.fleet()
-	f.stop()
-	poll(t, time.Until(deadAt.Add(70*time.Second)), "the worker of the node that stayed dead is gone", func() string { return strings.Join(left.alive(), " ") })
+	f.Stop()
+	harness.Poll(t, time.Until(deadAt.Add(70*time.Second)), "the worker of the node that stayed dead is gone", func() string { return strings.Join(left.alive(), " ") })
 }
 
 // TestFleet_processesOfAClosedNode: a worker is let in by what its node gives
@@ -218,34 +219,34 @@ func TestFleet_processes(t *testing.T) {
 func TestFleet_processesOfAClosedNode(t *testing.T) {
 	tier.Long(t)
 	dir := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, dir)
+	made := harness.InitKeys(t, dir)
 	f := newFleetNode(t)
-	f.stop()
-	f.flags, f.http = []string{"--keys", filepath.Join(dir, "a"), "--max-workers", "1", "--min-workers", "1"}, secure(t, dir)
-	f.dir = t.TempDir()
-	f.process = launch(t, "closed node", append([]string{binary, "node", "--listen", f.addr, "--gossip", "", "--data-dir", f.dir, "--log-format", "text", "--fleet", "process"}, f.flags...)...)
-	poll(t, upTimeout, "it serves", func() string { return f.answers("", "GET", "/readyz", 200) })
+	f.Stop()
+	f.flags, f.HTTP = []string{"--keys", filepath.Join(dir, "a"), "--max-workers", "1", "--min-workers", "1"}, harness.TLSClient(t, dir)
+	f.Dir = t.TempDir()
+	f.Process = harness.Launch(t, "closed node", append([]string{harness.Binary, "node", "--listen", f.Addr, "--gossip", "", "--data-dir", f.Dir, "--log-format", "text", "--fleet", "process"}, f.flags...)...)
+	harness.Poll(t, harness.UpTimeout, "it serves", func() string { return f.Answers("", "GET", "/readyz", 200) })
 
-	r, err := f.tlsAsk("PUT", "/enqueue?iterations=1000", "some data", made.Tokens["client"])
-	if err != nil || r.status != http.StatusOK {
+	r, err := f.AskTLS("PUT", "/enqueue?iterations=1000", "some data", made.Tokens["client"])
+	if err != nil || r.Status != http.StatusOK {
 		t.Fatalf("enqueue: %v, %v", r, err)
 	}
 	var w api.WorkID
-	decode(t, r, &w)
-	poll(t, 30*time.Second, "the job is computed", func() string {
-		r, err := f.tlsAsk("GET", "/v1/jobs/"+w.ID, "", made.Tokens["client"])
+	harness.Decode(t, r, &w)
+	harness.Poll(t, 30*time.Second, "the job is computed", func() string {
+		r, err := f.AskTLS("GET", "/v1/jobs/"+w.ID, "", made.Tokens["client"])
 		var j api.Job
-		if err != nil || json.Unmarshal(r.body, &j) != nil || j.State != "completed" {
+		if err != nil || json.Unmarshal(r.Body, &j) != nil || j.State != "completed" {
 			return fmt.Sprint(r, err)
 		}
-		if want := chain("some data", 1000); j.Value != want {
+		if want := harness.Chain("some data", 1000); j.Value != want {
 			t.Errorf("value %s, want %s", j.Value, want)
 		}
 		return ""
 	})
 	var fleet api.FleetStatus
-	r, err = f.tlsAsk("GET", "/v1/fleet", "", made.Tokens["operator"])
-	if err != nil || json.Unmarshal(r.body, &fleet) != nil || len(fleet.Instances) != 1 {
+	r, err = f.AskTLS("GET", "/v1/fleet", "", made.Tokens["operator"])
+	if err != nil || json.Unmarshal(r.Body, &fleet) != nil || len(fleet.Instances) != 1 {
 		t.Fatalf("fleet: %v, %v", r, err)
 	}
 	pid, err := strconv.Atoi(strings.TrimPrefix(fleet.Instances[0].Address, "pid "))
@@ -263,11 +264,11 @@ func TestFleet_processesOfAClosedNode(t *testing.T) {
 	}
 	_, pass, _ := strings.Cut(string(env), "WORKMANAGER_TOKEN=")
 	pass, _, _ = strings.Cut(pass, "\x00")
-	if pass == "" || strings.Contains(string(line), pass) || strings.Contains(f.log.String(), pass) {
+	if pass == "" || strings.Contains(string(line), pass) || strings.Contains(f.Log.String(), pass) {
 		t.Errorf("its pass has %d characters, and is in its arguments or in the log", len(pass))
 	}
-	f.signal(syscall.SIGTERM)
-	if code := f.wait(10 * time.Second); code != 0 {
+	f.Signal(syscall.SIGTERM)
+	if code := f.Wait(10 * time.Second); code != 0 {
 		t.Errorf("the node ended with exit code %d", code)
 	}
 	if left := f.alive(); len(left) > 0 {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -62,7 +63,7 @@ func runHandlerScenarios(t *testing.T, scenarios []handlerScenario) {
 		for _, language := range s.languages {
 			t.Run(s.name+language, func(t *testing.T) {
 				t.Parallel()
-				s.run(newConformance(t, language, directly, binary))
+				s.run(newConformance(t, language, directly, harness.Binary))
 			})
 		}
 	}
@@ -70,20 +71,20 @@ func runHandlerScenarios(t *testing.T, scenarios []handlerScenario) {
 
 // isolated returns a driver that runs the program under a worker with the given flags.
 func (d driver) isolated(flags ...string) driver {
-	d.argv = slices.Concat([]string{binary, "worker", "--handlers"}, flags, []string{"--"}, d.argv)
+	d.argv = slices.Concat([]string{harness.Binary, "worker", "--handlers"}, flags, []string{"--"}, d.argv)
 	return d
 }
 
 // startIsolated starts a worker with one handler process.
-func (c *conformance) startIsolated(flags ...string) *process {
+func (c *conformance) startIsolated(flags ...string) *harness.Process {
 	return c.isolated(append(flags, "-j", "1")...).start("work", "4")
 }
 
 // await returns a job that must end in the given state.
 func (c *conformance) await(id, state string) api.Job {
 	c.t.Helper()
-	c.node.awaitJob(id, "finished", func(j api.Job) bool { return j.State != "queued" && j.State != "leased" })
-	job := c.node.job(id)
+	c.node.AwaitJob(id, "finished", func(j api.Job) bool { return j.State != "queued" && j.State != "leased" })
+	job := c.node.Job(id)
 	if job.State != state {
 		c.t.Fatalf("the job has %s, want %s: %s", job.State, state, job.Error)
 	}
@@ -99,7 +100,7 @@ func (c *conformance) perform(action, argument string) string {
 // file returns a job's "output" or "stderr".
 func (c *conformance) file(id, name string) string {
 	c.t.Helper()
-	return string(c.node.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/"+name, nil).body)
+	return string(c.node.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/"+name, nil).Body)
 }
 
 func (c *conformance) handlerPID() int {
@@ -114,7 +115,7 @@ func (c *conformance) handlerPID() int {
 func (c *conformance) checkContains(what, text, want string) {
 	c.t.Helper()
 	if !strings.Contains(text, want) {
-		c.t.Errorf("%s is %q, want %q in it", what, tail(text, 2000), want)
+		c.t.Errorf("%s is %q, want %q in it", what, harness.Tail(text, 2000), want)
 	}
 }
 
@@ -122,7 +123,7 @@ func (c *conformance) segfault() {
 	finish := filepath.Join(c.t.TempDir(), "finish")
 	healthy := c.add("a", "await", finish, "retries=0", "healthy")
 	worker := c.isolated("-j", "2").start("work", "4") // the script's concurrency shares no process
-	worker.awaitText("started " + healthy)
+	worker.AwaitText("started " + healthy)
 	crashed := c.await(c.add("a", "crash", "", "retries=0", ""), "failed")
 	log := c.file(crashed.ID, "stderr")
 	c.checkContains("the log", log, "started "+crashed.ID)
@@ -132,24 +133,24 @@ func (c *conformance) segfault() {
 		c.checkContains("the error", crashed.Error, "segmentation fault")
 	}
 	c.perform("echo", "")
-	writeText(c.t, finish, "")
-	c.node.awaitOutput(healthy, "healthy")
+	harness.WriteText(c.t, finish, "")
+	c.node.AwaitOutput(healthy, "healthy")
 	c.checkStarts(worker, healthy, 1)
 }
 
 func (c *conformance) jobAndEnvironment() {
 	c.driver = c.with("DATABASE_URL=postgres:")
 	c.startIsolated()
-	described := c.node.awaitOutput(c.add("a", "describe", "", "name=a.jpg&timeout=90.5s", ""), `["a.jpg",1,90.5]`)
+	described := c.node.AwaitOutput(c.add("a", "describe", "", "name=a.jpg&timeout=90.5s", ""), `["a.jpg",1,90.5]`)
 	if want := "application/json"; described.OutputType != want && c.language != ".go" { // a Go handler returns bytes
 		c.t.Errorf("the media type is %q, want %q", described.OutputType, want)
 	}
 	const inherited = `printf %s "$DATABASE_URL" "$WORKMANAGER_HANDLER_FD"; find /proc/$$/fd -lname 'socket:*' ! -name '[012]'`
-	c.node.awaitOutput(c.perform("shell", inherited), "postgres:")
+	c.node.AwaitOutput(c.perform("shell", inherited), "postgres:")
 	if c.language == ".py" {
-		c.node.awaitOutput(c.perform("fork", ""), "-15")
+		c.node.AwaitOutput(c.perform("fork", ""), "-15")
 	}
-	if next := c.node.job(c.file(c.perform("submit", "next"), "output")); next.Kind != "next" {
+	if next := c.node.Job(c.file(c.perform("submit", "next"), "output")); next.Kind != "next" {
 		c.t.Errorf("the follow-up job is %+v", next)
 	}
 	c.checkContains("the error of a second call", c.await(c.add("a", "work", "", "retries=0", ""), "failed").Error, "only once")
@@ -160,14 +161,14 @@ func (c *conformance) ownOutput() {
 	first := c.add("a", "print later", trigger, "", "")
 	worker := c.startIsolated()
 	c.await(first, "completed")
-	writeText(c.t, trigger, "")
-	worker.awaitText("starting")
-	worker.awaitText("between jobs")
+	harness.WriteText(c.t, trigger, "")
+	worker.AwaitText("starting")
+	worker.AwaitText("between jobs")
 	second := c.perform("echo", "")
 	flood := c.add("a", "flood", "", "", "")
 	for _, id := range []string{first, second, c.perform("echo", "")} {
 		if got, want := c.file(id, "stderr"), "started "+id+" a\n"; got != want {
-			c.t.Errorf("the log is %q, want %q", tail(got, 200), want)
+			c.t.Errorf("the log is %q, want %q", harness.Tail(got, 200), want)
 		}
 	}
 	c.await(flood, "completed")
@@ -193,7 +194,7 @@ func (c *conformance) blockedInterpreter() {
 	worker := c.isolated("-j", "2").start("work", "1")
 	id := c.perform("block", "10") // a lease lasts 7 s
 	c.checkStarts(worker, id, 1)
-	if attempts := c.node.job(id).Attempts; attempts != 1 {
+	if attempts := c.node.Job(id).Attempts; attempts != 1 {
 		c.t.Errorf("the job took %d attempts", attempts)
 	}
 }
@@ -205,8 +206,8 @@ func (c *conformance) blockedLoop() {
 	blocker := c.add("a", "shell", "until [ -e '"+gate+"' ]; do sleep 0.1; done", "retries=0", "")
 	c.checkStarts(worker, blocker, 1)
 	id := c.add("b", "describe", "", "retries=0&timeout=2s&name=late", "")
-	poll(c.t, syncTimeout, "the job is released or has failed", func() string {
-		if log := worker.log.String(); !strings.Contains(log, "job released") && !strings.Contains(log, "job failed") {
+	harness.Poll(c.t, harness.SyncTimeout, "the job is released or has failed", func() string {
+		if log := worker.Log.String(); !strings.Contains(log, "job released") && !strings.Contains(log, "job failed") {
 			return "the log is " + log
 		}
 		return ""
@@ -228,8 +229,8 @@ func (c *conformance) cancellation() {
 	worker := c.startIsolated()
 	before := c.handlerPID()
 	id := c.add("a", "await", "/none", "", "")
-	worker.awaitText("started " + id)
-	c.node.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+	worker.AwaitText("started " + id)
+	c.node.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 	if c.handlerPID() != before {
 		c.t.Error("the process was replaced")
 	}
@@ -239,11 +240,11 @@ func (c *conformance) liveLog() {
 	finish := filepath.Join(c.t.TempDir(), "finish")
 	id := c.add("a", "await", finish, "", "")
 	c.startIsolated()
-	c.node.awaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
-	logs := launch(c.t, "job logs", binary, "job", "logs", "-f", id, "--node", c.node.url(""))
-	logs.awaitText("started " + id)
-	writeText(c.t, finish, "")
-	logs.mustSucceed()
+	c.node.AwaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
+	logs := harness.Launch(c.t, "job logs", harness.Binary, "job", "logs", "-f", id, "--node", c.node.URL(""))
+	logs.AwaitText("started " + id)
+	harness.WriteText(c.t, finish, "")
+	logs.MustSucceed()
 	c.checkStarts(logs, id, 1)
 }
 
@@ -265,16 +266,16 @@ func (c *conformance) signals() {
 	pid := c.handlerPID()
 	finish := filepath.Join(c.t.TempDir(), "finish")
 	id := c.add("a", "await", finish, "retries=0", "finished")
-	worker.awaitText("started " + id)
+	worker.AwaitText("started " + id)
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		if err := syscall.Kill(pid, signal); err != nil {
 			c.t.Fatal(err)
 		}
 	}
-	worker.signal(syscall.SIGTERM)
-	writeText(c.t, finish, "")
+	worker.Signal(syscall.SIGTERM)
+	harness.WriteText(c.t, finish, "")
 	c.await(id, "completed")
-	worker.mustSucceed()
+	worker.MustSucceed()
 	if syscall.Kill(pid, 0) == nil {
 		c.t.Error("the handler process has outlived the worker")
 	}
@@ -301,12 +302,12 @@ func (c *conformance) coroutines() {
 		worker := c.isolated("-j", "1").start(command, "4")
 		before := c.handlerPID()
 		c.await(c.add("a", "count loops", "3600", "retries=0&timeout=1s", ""), "failed")
-		c.node.awaitOutput(c.perform("count loops", "0"), "1")
+		c.node.AwaitOutput(c.perform("count loops", "0"), "1")
 		if c.handlerPID() != before {
 			c.t.Errorf("%s: the coroutine was not cancelled", command)
 		}
-		worker.signal(syscall.SIGTERM)
-		worker.mustSucceed()
+		worker.Signal(syscall.SIGTERM)
+		worker.MustSucceed()
 	}
 }
 
@@ -327,14 +328,14 @@ func (c *conformance) hungThread() {
 func (c *conformance) mainThread() {
 	worker := c.isolated("-j", "2", "--per-process", "2").start("work", "4")
 	for range 3 {
-		c.node.awaitOutput(c.perform("alarm", ""), "interrupted")
+		c.node.AwaitOutput(c.perform("alarm", ""), "interrupted")
 	}
 	finish := filepath.Join(c.t.TempDir(), "finish")
 	first := c.add("a", "await", finish, "retries=0", "")
-	worker.awaitText("started " + first)
+	worker.AwaitText("started " + first)
 	second := c.await(c.add("a", "alarm", "", "retries=0", ""), "failed")
 	c.checkContains("the error of a second job in the process", second.Error, "main thread")
-	writeText(c.t, finish, "")
+	harness.WriteText(c.t, finish, "")
 	c.await(first, "completed")
 	c.perform("alarm", "")
 }
@@ -346,5 +347,5 @@ func (c *conformance) closedSocket() {
 
 func (c *conformance) releasedClient() {
 	old := newDriver(c.t, "driver"+c.language, releasedLibrary(c.t, releaseWithoutHandlers, c.language)).with(c.env...)
-	old.isolated("-j", "1").start("work", "x", "1").awaitText("client file")
+	old.isolated("-j", "1").start("work", "x", "1").AwaitText("client file")
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -27,13 +28,13 @@ const historyWindow = 8 * time.Second
 // The rows share one copy of the store, and those that change it most come last. Each can run alone, but only once
 // in a process. A kept store serves for five days, until its outputs begin to expire.
 func BenchmarkHistory(b *testing.B) {
-	h := historyBench{dir: b.TempDir(), size: number(b, "WORKMANAGER_E2E_HISTORY_JOBS", 300_000)}
+	h := historyBench{dir: b.TempDir(), size: harness.EnvInt(b, "WORKMANAGER_E2E_HISTORY_JOBS", 300_000)}
 	if kept := os.Getenv("WORKMANAGER_E2E_HISTORY_DIR"); kept == "" {
 		h.dir = ensureHistory(b, h.dir, h.size)
 	} else if err := os.CopyFS(h.dir, os.DirFS(ensureHistory(b, kept, h.size))); err != nil {
 		b.Fatal(err)
 	}
-	h.start(b).stop() // the first start flushes the copy, and may build indexes
+	h.start(b).Stop() // the first start flushes the copy, and may build indexes
 	run := func(name string, measure func(*testing.B)) {
 		b.Run(name, func(b *testing.B) {
 			if b.N > 1 {
@@ -57,16 +58,16 @@ type historyBench struct {
 	size int
 }
 
-func (h historyBench) start(b *testing.B, flags ...string) *node {
-	return start(b, h.dir, nil, append(flags, "--name", "a", "--workers", "0")...)
+func (h historyBench) start(b *testing.B, flags ...string) *harness.Node {
+	return harness.StartNode(b, h.dir, nil, append(flags, "--name", "a", "--workers", "0")...)
 }
 
 func (h historyBench) restart(b *testing.B) {
 	begin := time.Now()
 	n := h.start(b)
-	defer n.stop()
+	defer n.Stop()
 	reportMillis(b, "ready", time.Since(begin))
-	b.ReportMetric(n.processor()*1000, "cpu-ms")
+	b.ReportMetric(n.CPUTime()*1000, "cpu-ms")
 }
 
 // polls replays the periodic requests of Celery and KEDA.
@@ -74,8 +75,8 @@ func (h historyBench) polls(b *testing.B) {
 	const revoked, control = "/v1/kinds?kind=celery-revoked", "/v1/kinds?kind=celery-control"
 	lost := "/v1/failures?error=" + url.QueryEscape("the job may be killing its worker")
 	n := h.start(b)
-	defer n.stop()
-	n.awaitIdleCPU()
+	defer n.Stop()
+	awaitIdleCPU(n)
 	for _, c := range []struct {
 		name  string
 		paths []string
@@ -86,29 +87,29 @@ func (h historyBench) polls(b *testing.B) {
 		{"keda", []string{"/v1/kinds?kind=celery.queue0"}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			n.t = b
-			before := n.processor()
+			n.T = b
+			before := n.CPUTime()
 			took := timeCalls(time.Second, nil, func() {
 				for _, path := range c.paths {
-					n.must(http.StatusOK, "GET", path, nil)
+					n.Must(http.StatusOK, "GET", path, nil)
 				}
 			})
-			b.ReportMetric((n.processor()-before)*1000/float64(len(took)), "cpu-ms")
+			b.ReportMetric((n.CPUTime()-before)*1000/float64(len(took)), "cpu-ms")
 			b.ReportMetric(0, "ns/op")
 			reportMillis(b, "p50", percentile(took, 0.5))
 		})
-		n.t = b
+		n.T = b
 	}
 }
 
 func (h historyBench) leaseBesideLists(b *testing.B) {
 	n := h.start(b)
-	defer n.stop()
-	n.awaitIdleCPU()
-	n.submit("leased", celeryMessage("leased"))
+	defer n.Stop()
+	awaitIdleCPU(n)
+	n.Submit("leased", celeryMessage("leased"))
 	leaseAndRelease := func() {
-		lease, _ := n.take("leased", "worker=w&lease=10m")
-		n.must(http.StatusOK, "DELETE", lease+"?back=true", nil)
+		lease, _ := n.Take("leased", "worker=w&lease=10m")
+		n.Must(http.StatusOK, "DELETE", lease+"?back=true", nil)
 	}
 	idle := timeCalls(time.Second, nil, leaseAndRelease)
 
@@ -120,11 +121,11 @@ func (h historyBench) leaseBesideLists(b *testing.B) {
 	for _, key := range []string{"time", "cpu", "memory", "host"} {
 		clients.Go(func() {
 			for {
-				r, err := n.do(ctx, n.url("/v1/jobs?limit=50&sort="+key), "GET", nil)
+				r, err := n.Do(ctx, n.URL("/v1/jobs?limit=50&sort="+key), "GET", nil)
 				if ctx.Err() != nil {
 					return
 				}
-				if err != nil || r.status != http.StatusOK {
+				if err != nil || r.Status != http.StatusOK {
 					b.Error(r, err)
 					return
 				}
@@ -140,51 +141,51 @@ func (h historyBench) leaseBesideLists(b *testing.B) {
 func (h historyBench) retention(b *testing.B) {
 	n := h.start(b)
 	var oldest api.JobList
-	decode(b, n.must(http.StatusOK, "GET", "/v1/jobs?order=oldest&limit=1", nil), &oldest)
-	n.stop()
+	harness.Decode(b, n.Must(http.StatusOK, "GET", "/v1/jobs?order=oldest&limit=1", nil), &oldest)
+	n.Stop()
 	age := time.Since(oldest.Jobs[0].CreatedAt) - historyGap/2
 	n = h.start(b, "--retention", age.Round(time.Second).String())
-	defer n.stop()
-	n.awaitIdleCPU()
-	idle := n.timeSubmits(time.Second, nil)
-	before := n.finishedJobs()
-	deleted := func() int { return before - n.finishedJobs() }
-	pollSlowly(b, upTimeout, "retention begins", func() string {
+	defer n.Stop()
+	awaitIdleCPU(n)
+	idle := timeSubmits(n, time.Second, nil)
+	before := finishedJobs(n)
+	deleted := func() int { return before - finishedJobs(n) }
+	harness.PollSlowly(b, harness.UpTimeout, "retention begins", func() string {
 		if deleted() == 0 {
 			return "no job is deleted"
 		}
 		return ""
 	})
 	rate := startRate(deleted)
-	busy := n.timeSubmits(historyWindow, func() bool { return deleted() >= oldestJobs(h.size) })
+	busy := timeSubmits(n, historyWindow, func() bool { return deleted() >= oldestJobs(h.size) })
 	b.ReportMetric(rate(), "jobs/s")
 	reportLatency(b, "", idle, busy)
 }
 
 func (h historyBench) cancel(b *testing.B) {
 	n := h.start(b)
-	defer n.stop()
+	defer n.Stop()
 	count := min(100_000, h.size)
-	n.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(programBatch("unwanted", count)))
-	n.awaitIdleCPU()
-	idle := n.timeSubmits(time.Second, nil)
-	cancelled := func() int { return int(n.status().AllKinds.Jobs.Cancelled) }
+	n.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(programBatch("unwanted", count)))
+	awaitIdleCPU(n)
+	idle := timeSubmits(n, time.Second, nil)
+	cancelled := func() int { return int(n.Status().AllKinds.Jobs.Cancelled) }
 	rate := startRate(cancelled)
 	var request sync.WaitGroup
 	defer request.Wait()
 	request.Go(func() { // the response takes up to a second
 		body := strings.NewReader(`{"do":"cancel","filter":{"kind":"unwanted"}}`)
-		if r, err := n.ask("POST", "/v1/jobs/actions", body, "Content-Type", "application/json"); err != nil || r.status/100 != 2 {
+		if r, err := n.Ask("POST", "/v1/jobs/actions", body, "Content-Type", "application/json"); err != nil || r.Status/100 != 2 {
 			b.Error(r, err)
 		}
 	})
-	poll(b, upTimeout, "the action begins", func() string {
+	harness.Poll(b, harness.UpTimeout, "the action begins", func() string {
 		if cancelled() == 0 {
 			return "no job is cancelled"
 		}
 		return ""
 	})
-	busy := n.timeSubmits(historyWindow, func() bool { return cancelled() >= count })
+	busy := timeSubmits(n, historyWindow, func() bool { return cancelled() >= count })
 	b.ReportMetric(rate(), "jobs/s")
 	reportLatency(b, "", idle, busy)
 }
@@ -193,33 +194,33 @@ func (h historyBench) cancel(b *testing.B) {
 // The idle time is that of an empty pair.
 func (h historyBench) fillPeer(b *testing.B) {
 	p := newPair(b, "--workers", "0")
-	idle := p.a.timeSubmits(time.Second, nil)
-	p.a.stop()
-	p.b.stop()
-	p.a.dir = h.dir
+	idle := timeSubmits(p.a.Node, time.Second, nil)
+	p.a.Stop()
+	p.b.Stop()
+	p.a.Dir = h.dir
 	p.a.up()
-	defer p.a.stop()
-	p.a.awaitIdleCPU()
-	total := p.a.finishedJobs()
-	isFull := func() bool { return p.b.finishedJobs() >= total }
+	defer p.a.Stop()
+	awaitIdleCPU(p.a.Node)
+	total := finishedJobs(p.a.Node)
+	isFull := func() bool { return finishedJobs(p.b.Node) >= total }
 	fill := func(unit string, meanwhile func()) {
 		p.b.wipe()
 		p.b.launch()
-		defer p.b.stop()
-		poll(b, syncTimeout, "the peer receives jobs", func() string {
+		defer p.b.Stop()
+		harness.Poll(b, harness.SyncTimeout, "the peer receives jobs", func() string {
 			var s api.Status
-			if err := p.b.page("/status", &s); err != nil || s.AllKinds.Jobs.Completed+s.AllKinds.Jobs.Cancelled == 0 {
+			if err := p.b.Page("/status", &s); err != nil || s.AllKinds.Jobs.Completed+s.AllKinds.Jobs.Cancelled == 0 {
 				return fmt.Sprint("no jobs; error: ", err)
 			}
 			return ""
 		})
-		rate := startRate(p.b.finishedJobs)
+		rate := startRate(func() int { return finishedJobs(p.b.Node) })
 		meanwhile()
 		b.ReportMetric(rate(), unit)
 	}
-	fill("quiet-jobs/s", func() { timeCalls(historyWindow, isFull, func() { pause(100 * time.Millisecond) }) })
-	fill("full-jobs/s", func() { reportLatency(b, "full-", idle, p.a.timeSubmits(historyWindow, isFull)) })
-	fill("empty-jobs/s", func() { reportLatency(b, "empty-", idle, p.b.timeSubmits(historyWindow, isFull)) })
+	fill("quiet-jobs/s", func() { timeCalls(historyWindow, isFull, func() { harness.Pause(100 * time.Millisecond) }) })
+	fill("full-jobs/s", func() { reportLatency(b, "full-", idle, timeSubmits(p.a.Node, historyWindow, isFull)) })
+	fill("empty-jobs/s", func() { reportLatency(b, "empty-", idle, timeSubmits(p.b.Node, historyWindow, isFull)) })
 }
 
 // floodPair sends batches from 16 clients to each node. The pair starts empty: filling a peer takes too long, and it is
@@ -231,14 +232,14 @@ func floodPair(b *testing.B) {
 	defer clients.Wait()
 	defer cancel()
 	batch := programBatch("flood", 20_000)
-	rate := startRate(func() int { return int(p.a.status().AllKinds.Jobs.Queued) })
+	rate := startRate(func() int { return int(p.a.Status().AllKinds.Jobs.Queued) })
 	for _, n := range p.nodes() {
 		for range 16 {
 			clients.Go(func() {
 				for ctx.Err() == nil {
-					r, err := n.do(ctx, n.url("/v1/jobs/batch"), "POST", strings.NewReader(batch))
-					if err != nil || r.status != http.StatusOK { // an overloaded node may refuse
-						pause(100 * time.Millisecond)
+					r, err := n.Do(ctx, n.URL("/v1/jobs/batch"), "POST", strings.NewReader(batch))
+					if err != nil || r.Status != http.StatusOK { // an overloaded node may refuse
+						harness.Pause(100 * time.Millisecond)
 					}
 				}
 			})
@@ -246,11 +247,11 @@ func floodPair(b *testing.B) {
 	}
 	var one, both longestSpan
 	for ctx.Err() == nil {
-		isABehind := p.a.status().State == api.NodeBehind
-		isBBehind := p.b.status().State == api.NodeBehind
+		isABehind := p.a.Status().State == api.NodeBehind
+		isBBehind := p.b.Status().State == api.NodeBehind
 		one.observe(isABehind || isBBehind)
 		both.observe(isABehind && isBBehind)
-		pause(50 * time.Millisecond)
+		harness.Pause(50 * time.Millisecond)
 	}
 	b.ReportMetric(rate(), "jobs/s")
 	reportMillis(b, "any-behind", one.longest)
@@ -279,17 +280,17 @@ func programBatch(kind string, count int) string {
 	return strings.Repeat(fmt.Sprintf(`{"kind":%q,"data":"aGVsbG8="}`+"\n", kind), count)
 }
 
-func (n *node) finishedJobs() int {
-	s := n.status().AllKinds.Jobs
+func finishedJobs(n *harness.Node) int {
+	s := n.Status().AllKinds.Jobs
 	return int(s.Completed + s.Failed + s.Cancelled)
 }
 
 // awaitIdleCPU waits for the end of the background work that follows a start.
-func (n *node) awaitIdleCPU() {
-	poll(n.t, upTimeout, n.name+" is idle", func() string {
-		before := n.processor()
-		pause(500 * time.Millisecond)
-		if used := n.processor() - before; used > 0.025 {
+func awaitIdleCPU(n *harness.Node) {
+	harness.Poll(n.T, harness.UpTimeout, n.Name+" is idle", func() string {
+		before := n.CPUTime()
+		harness.Pause(500 * time.Millisecond)
+		if used := n.CPUTime() - before; used > 0.025 {
 			return fmt.Sprintf("%.2f s of CPU time in 0.5 s", used)
 		}
 		return ""
@@ -297,8 +298,8 @@ func (n *node) awaitIdleCPU() {
 }
 
 // timeSubmits is timeCalls for single submits.
-func (n *node) timeSubmits(limit time.Duration, isDone func() bool) []time.Duration {
-	return timeCalls(limit, isDone, func() { n.submit("celery.queue0", celeryMessage(time.Now().String())) })
+func timeSubmits(n *harness.Node, limit time.Duration, isDone func() bool) []time.Duration {
+	return timeCalls(limit, isDone, func() { n.Submit("celery.queue0", celeryMessage(time.Now().String())) })
 }
 
 // timeCalls repeats call until limit has passed or the optional isDone returns true, and returns the durations.
@@ -315,7 +316,7 @@ func timeCalls(limit time.Duration, isDone func() bool, call func()) (took []tim
 			}
 			checkedAt = time.Now()
 		}
-		pause(rand.N(40 * time.Millisecond))
+		harness.Pause(rand.N(40 * time.Millisecond))
 	}
 	return took
 }

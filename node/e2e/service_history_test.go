@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -30,14 +31,14 @@ func pairOnSmallDisks(t *testing.T, size int, flags ...string) (*pair, *namespac
 		if err := ns.run("mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", size), "tmpfs", mnt); err != nil {
 			t.Skipf("unsupported: %v", err)
 		}
-		n.dir, n.prefix = filepath.Join(mnt, "data"), ns.enter()
+		n.Dir, n.prefix = filepath.Join(mnt, "data"), ns.enter()
 	}
 	return p, ns
 }
 
 // backUp writes a backup to the node's own disk, as a deployment's timer does.
-func (ns *namespace) backUp(n *node) error {
-	return ns.run("sh", "-c", `mkdir -p "$1-backups" && "$0" backup --data-dir "$1" --out "$1-backups" --keep 7`, binary, n.dir)
+func (ns *namespace) backUp(n *harness.Node) error {
+	return ns.run("sh", "-c", `mkdir -p "$1-backups" && "$0" backup --data-dir "$1" --out "$1-backups" --keep 7`, harness.Binary, n.Dir)
 }
 
 // Guarantee: full-disks.
@@ -49,7 +50,7 @@ func TestDisk_historyYieldsToNewJobs(t *testing.T) {
 	p.a.up()
 	p.b.up()
 	p.inStep()
-	c := &client.Client{URLs: []string{p.b.url(""), p.a.url("")}}
+	c := &client.Client{URLs: []string{p.b.URL(""), p.a.URL("")}}
 	defer c.Close()
 
 	var mu sync.Mutex
@@ -84,9 +85,9 @@ func TestDisk_historyYieldsToNewJobs(t *testing.T) {
 	batch := slices.Repeat([]client.Submission{{Data: make([]byte, 900), Task: &client.Task{Kind: "x"}}}, batchJobs)
 	for i := range tier.Repeats(1, 10) * diskBytes / outputBytes / batchJobs {
 		<-pace.C
-		poll(t, time.Minute, "the history has yielded", func() string { // a busy machine may delay that by seconds
+		harness.Poll(t, time.Minute, "the history has yielded", func() string { // a busy machine may delay that by seconds
 			for _, n := range p.nodes() {
-				if kept := n.status().AllKinds.Jobs.Completed; kept*outputBytes > diskBytes/5 && !tier.IsSoak() {
+				if kept := n.Status().AllKinds.Jobs.Completed; kept*outputBytes > diskBytes/5 && !tier.IsSoak() {
 					return fmt.Sprintf("%s keeps %d jobs", n.label, kept)
 				}
 			}
@@ -99,7 +100,7 @@ func TestDisk_historyYieldsToNewJobs(t *testing.T) {
 			}
 			ids = append(ids, s.ID)
 		}
-		poll(t, time.Minute, "the batch has run", func() string {
+		harness.Poll(t, time.Minute, "the batch has run", func() string {
 			mu.Lock()
 			defer mu.Unlock()
 			if at := slices.IndexFunc(ids, func(id jobs.ID) bool { return runs[id] == 0 }); at >= 0 {
@@ -111,16 +112,16 @@ func TestDisk_historyYieldsToNewJobs(t *testing.T) {
 			continue
 		}
 		for _, n := range p.nodes() {
-			size := n.status().StoreBytes
+			size := n.Status().StoreBytes
 			t.Logf("%d jobs: the database of %s has %d KiB", (i+1)*batchJobs, n.label, size>>10)
-			if err := ns.backUp(n.node); err != nil || size > diskBytes/3 {
+			if err := ns.backUp(n.Node); err != nil || size > diskBytes/3 {
 				t.Fatalf("the database has %d bytes, on a disk of %d; backup: %v", size, diskBytes, err)
 			}
 		}
 	}
 
 	for _, n := range p.nodes() {
-		if j := n.job(delayed.ID.String()); j.State != "queued" {
+		if j := n.Job(delayed.ID.String()); j.State != "queued" {
 			t.Errorf("the delayed job is %s at %s", j.State, n.label)
 		}
 	}
@@ -146,7 +147,7 @@ func TestDisk_shorterRetentionFreesAFullDisk(t *testing.T) {
 			nodes := p.nodes()[:count]
 			up := func(flags ...string) {
 				if count == 1 {
-					p.a.node = start(t, p.a.dir, p.a.prefix, flags...)
+					p.a.Node = harness.StartNode(t, p.a.Dir, p.a.prefix, flags...)
 					return
 				}
 				p.a.up(flags...)
@@ -159,8 +160,8 @@ func TestDisk_shorterRetentionFreesAFullDisk(t *testing.T) {
 			for _, n := range nodes {
 				clients.Go(func() {
 					for range 1000 {
-						r, err := n.ask("POST", "/v1/jobs/batch", strings.NewReader(batch), "Content-Type", "application/x-ndjson")
-						if err == nil && bytes.Contains(r.body, []byte("the disk is full")) {
+						r, err := n.Ask("POST", "/v1/jobs/batch", strings.NewReader(batch), "Content-Type", "application/x-ndjson")
+						if err == nil && bytes.Contains(r.Body, []byte("the disk is full")) {
 							return
 						}
 					}
@@ -169,22 +170,22 @@ func TestDisk_shorterRetentionFreesAFullDisk(t *testing.T) {
 			}
 			clients.Wait()
 			for _, n := range nodes {
-				n.stop()
+				n.Stop()
 			}
 
 			up("--retention", "1s")
 			for _, n := range nodes {
-				poll(t, time.Minute, "the space is back", func() string {
-					if s := n.status(); s.Completed > 0 || !s.Writable || s.StoreBytes > 6<<20 {
+				harness.Poll(t, time.Minute, "the space is back", func() string {
+					if s := n.Status(); s.Completed > 0 || !s.Writable || s.StoreBytes > 6<<20 {
 						return fmt.Sprintf("%d jobs in %d bytes; %s", s.Completed, s.StoreBytes, s.WriteProblem)
 					}
 					return ""
 				})
 			}
 			for _, n := range nodes {
-				n.must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader("small"))
-				n.submit("x", strings.Repeat(n.label, 100_000))
-				if err := ns.backUp(n.node); err != nil {
+				n.Must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader("small"))
+				n.Submit("x", strings.Repeat(n.label, 100_000))
+				if err := ns.backUp(n.Node); err != nil {
 					t.Error(err)
 				}
 			}

@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"bufio"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,13 +14,14 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 const mib = 1 << 20
 
 // answer reads one answer off the connection.
-func (c *raw) answer() reply {
+func (c *raw) answer() harness.Reply {
 	c.t.Helper()
 	res, err := http.ReadResponse(c.r, nil)
 	if err != nil {
@@ -29,7 +32,7 @@ func (c *raw) answer() reply {
 	if err != nil {
 		c.t.Fatalf("half an answer: %v: %s", err, b)
 	}
-	return reply{res.StatusCode, res.Header, b}
+	return harness.Reply{Status: res.StatusCode, Header: res.Header, Body: b}
 }
 
 // TestNode_badInput sends what clients get wrong, as bytes. Each has a clear answer,
@@ -38,7 +41,7 @@ func (c *raw) answer() reply {
 // Guarantee: size-limits.
 func TestNode_badInput(t *testing.T) {
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "1", "--max-data-bytes", "1MiB")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "1", "--max-data-bytes", "1MiB")
 
 	const octets = "Content-Type: application/octet-stream\r\n"
 	bad := func(path string) string {
@@ -93,31 +96,31 @@ func TestNode_badInput(t *testing.T) {
 		{"state_unknown", "GET /v1/jobs?state=lost HTTP/1.1\r\nHost: localhost\r\n\r\n", 422, "invalid", []string{"state"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			conn := dial(t, n.addr)
+			conn := dial(t, n.Addr)
 			conn.write(c.request)
 			r := conn.answer()
-			if r.status != c.status {
+			if r.Status != c.status {
 				t.Fatalf("got %v, want %d", r, c.status)
 			}
-			p := problem(t, r)
+			p := harness.Problem(t, r)
 			if c.code != "" && p.Code != c.code {
 				t.Errorf("code %q, want %q: %v", p.Code, c.code, r)
 			}
-			says(t, string(r.body), c.says...)
+			says(t, string(r.Body), c.says...)
 			if c.status == http.StatusUnprocessableEntity && len(p.Errors) == 0 {
 				t.Errorf("422 without its list of errors: %v", r)
 			}
-			if c.status == http.StatusMethodNotAllowed && r.header.Get("Allow") != "PUT" {
-				t.Errorf("Allow: got %q, want PUT", r.header.Get("Allow"))
+			if c.status == http.StatusMethodNotAllowed && r.Header.Get("Allow") != "PUT" {
+				t.Errorf("Allow: got %q, want PUT", r.Header.Get("Allow"))
 			}
-			if r.header.Get("Connection") == "close" {
+			if r.Header.Get("Connection") == "close" {
 				if got := conn.rest(); got != "" {
 					t.Errorf("after the answer came %q", got)
 				}
 				return
 			}
 			conn.write("GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n") // it can be used on
-			if r := conn.answer(); r.status != http.StatusOK {
+			if r := conn.answer(); r.Status != http.StatusOK {
 				t.Errorf("the next request on the connection: got %v", r)
 			}
 		})
@@ -128,7 +131,7 @@ func TestNode_badInput(t *testing.T) {
 			"PUT /enqueue?iterations=1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: minus one\r\n\r\n",
 			"PUT /enqueue?iterations=1 HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\n",
 			"GET /status HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 200<<10) + "\r\n\r\n"} {
-			conn := dial(t, n.addr)
+			conn := dial(t, n.Addr)
 			if _, err := io.WriteString(conn.conn, text); err == nil { // the node may have ended it already
 				_ = conn.conn.CloseWrite() // as above
 			}
@@ -145,30 +148,30 @@ func TestNode_badInput(t *testing.T) {
 			"POST /v1/jobs HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{\"data\":\"aGVsbG8=\"",
 			"PUT /enqueue?iterations=5 HTTP/1.1\r\nHost: localhost\r\nContent-Type: " + forms[0].contentType + "\r\nContent-Length: 1000\r\n\r\n" + forms[0].encode("hello"),
 		} {
-			before := n.status()
-			conn := dial(t, n.addr)
+			before := n.Status()
+			conn := dial(t, n.Addr)
 			conn.write(request)
 			if err := conn.conn.CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
 			r := conn.answer()
-			if p := problem(t, r); r.status != http.StatusBadRequest || p.Code != "malformed" {
+			if p := harness.Problem(t, r); r.Status != http.StatusBadRequest || p.Code != "malformed" {
 				t.Errorf("%q: got %v, want 400", request, r)
 			}
 			conn.rest()
-			if s := n.status(); s.Completed+s.Jobs+s.Leased != before.Completed+before.Jobs+before.Leased {
+			if s := n.Status(); s.Completed+s.Jobs+s.Leased != before.Completed+before.Jobs+before.Leased {
 				t.Errorf("%q: half a body became a job", request)
 			}
 		}
 	})
 	t.Run("batch", func(t *testing.T) {
-		r := n.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(
+		r := n.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(
 			line("good", 1)+"nonsense\n"+`{"iterations":1}`+"\n"+line("bad", 0)+"\n"+`{"data":"`+strings.Repeat("A", 2*mib)+`","iterations":1}`+"\n"+line("good too", 1)))
 		var got []string
-		sc := bufio.NewScanner(strings.NewReader(string(r.body)))
+		sc := bufio.NewScanner(strings.NewReader(string(r.Body)))
 		for sc.Scan() {
 			var l api.BatchLine
-			decode(t, reply{body: sc.Bytes()}, &l)
+			harness.Decode(t, harness.Reply{Body: sc.Bytes()}, &l)
 			status := 201
 			if l.Error != nil {
 				status = l.Error.Status
@@ -176,11 +179,11 @@ func TestNode_badInput(t *testing.T) {
 			got = append(got, fmt.Sprintf("%d:%d", l.Line, status))
 		}
 		if want := "1:201 2:400 3:422 4:422 6:413 7:201"; strings.Join(got, " ") != want {
-			t.Errorf("line:status: got %v, want %s: %s", got, want, r.body)
+			t.Errorf("line:status: got %v, want %s: %s", got, want, r.Body)
 		}
 	})
-	n.forgotten()
-	n.stop()
+	forgotten(n)
+	n.Stop()
 }
 
 // TestNode_tooLarge shows that a body over the limit is answered before it has been
@@ -190,14 +193,14 @@ func TestNode_badInput(t *testing.T) {
 func TestNode_tooLarge(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0", "--max-data-bytes", "1MiB")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0", "--max-data-bytes", "1MiB")
 	check := func(t *testing.T, conn *raw) {
 		t.Helper()
 		if err := conn.conn.SetDeadline(time.Now().Add(15 * time.Second)); err != nil { // less than the node waits for a body
 			t.Fatal(err)
 		}
 		r := conn.answer()
-		if p := problem(t, r); r.status != http.StatusRequestEntityTooLarge || p.Code != "too_large" || !strings.Contains(p.Detail, "1048576") {
+		if p := harness.Problem(t, r); r.Status != http.StatusRequestEntityTooLarge || p.Code != "too_large" || !strings.Contains(p.Detail, "1048576") {
 			t.Errorf("got %v, want 413 that names the limit", r)
 		}
 	}
@@ -206,7 +209,7 @@ func TestNode_tooLarge(t *testing.T) {
 		// All a client sends before it waits: the limit, what the form adds to it, and some.
 		whole := f.encode(strings.Repeat("x", mib+64<<10))
 		t.Run(f.name+"/chunked", func(t *testing.T) {
-			conn := dial(t, n.addr)
+			conn := dial(t, n.Addr)
 			conn.write(head + "Transfer-Encoding: chunked\r\n\r\n")
 			for sent := 0; sent < len(whole); {
 				piece := whole[sent:min(len(whole), sent+32<<10)]
@@ -234,25 +237,25 @@ func TestNode_tooLarge(t *testing.T) {
 			}
 		})
 		t.Run(f.name+"/length", func(t *testing.T) {
-			conn := dial(t, n.addr)
+			conn := dial(t, n.Addr)
 			conn.write(fmt.Sprintf("%sContent-Length: %d\r\n\r\n", head, 100*mib))
 			check(t, conn) // no byte of it was sent
 			conn.rest()
 		})
 		t.Run(f.name+"/expect", func(t *testing.T) {
-			conn := dial(t, n.addr)
+			conn := dial(t, n.Addr)
 			conn.write(fmt.Sprintf("%sContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", head, 100*mib))
 			check(t, conn) // and not asked for
 			conn.rest()
 		})
 		t.Run(f.name+"/at_the_limit", func(t *testing.T) {
-			r := n.must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader(f.encode(strings.Repeat("y", mib))), "Content-Type", f.contentType)
+			r := n.Must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader(f.encode(strings.Repeat("y", mib))), "Content-Type", f.contentType)
 			var w api.WorkID
-			decode(t, r, &w)
-			n.completed(w.ID, chain(strings.Repeat("y", mib), 1))
+			harness.Decode(t, r, &w)
+			n.Completed(w.ID, harness.Chain(strings.Repeat("y", mib), 1))
 		})
 	}
-	n.stop()
+	n.Stop()
 }
 
 // TestNode_slowClients holds many connections with clients that say little. Others
@@ -262,14 +265,14 @@ func TestNode_tooLarge(t *testing.T) {
 func TestNode_slowClients(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "1")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "1")
 	const most = 10*time.Second + 10*time.Second // the node's bound for a header, and room for a busy machine
 	var loris, bodies []*raw
 	for range 50 {
-		c := dial(t, n.addr)
+		c := dial(t, n.Addr)
 		c.write("GET /status HTTP/1.1\r\nHost: localhost\r\nX-Slow: ")
 		loris = append(loris, c)
-		c = dial(t, n.addr)
+		c = dial(t, n.Addr)
 		c.write("PUT /enqueue?iterations=1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\nslowly")
 		bodies = append(bodies, c)
 	}
@@ -290,7 +293,7 @@ func TestNode_slowClients(t *testing.T) {
 					if _, err := io.WriteString(c.conn, "x"); err != nil {
 						return
 					}
-					pause(200 * time.Millisecond)
+					harness.Pause(200 * time.Millisecond)
 				}
 			})
 			drain(c.r)
@@ -311,23 +314,50 @@ func TestNode_slowClients(t *testing.T) {
 		if time.Since(begin) > most {
 			t.Fatalf("connections without a request are open after %v", most)
 		}
-		id := n.enqueue(fmt.Sprint("beside slow clients ", served), 2)
-		n.completed(id, chain(fmt.Sprint("beside slow clients ", served), 2))
+		id := n.Enqueue(fmt.Sprint("beside slow clients ", served), 2)
+		n.Completed(id, harness.Chain(fmt.Sprint("beside slow clients ", served), 2))
 		if served == 0 && isAnyClosed.Load() {
 			t.Error("another client was served only after a slow connection was closed")
 		}
 		served++
-		pause(20 * time.Millisecond)
+		harness.Pause(20 * time.Millisecond)
 	}
 	for _, c := range bodies { // within their bound they still can
 		c.write(strings.Repeat("y", 1_000_000-len("slowly")))
 		r := c.answer()
-		if r.status != http.StatusOK {
+		if r.Status != http.StatusOK {
 			t.Errorf("a slow body that ended in time: got %v", r)
 		}
 		_ = c.conn.Close() // the answer is read
 	}
 	t.Logf("%d jobs for other clients in %v", served, time.Since(begin).Round(time.Second))
-	n.forgotten()
-	n.stop()
+	forgotten(n)
+	n.Stop()
 }
+
+// form is one way to send data.
+type form struct {
+	name        string
+	contentType string
+	encode      func(data string) string
+}
+
+const boundary = "e2e-boundary"
+
+// part returns a multipart body with data in the field data.
+func part(disposition, data string) string {
+	return "--" + boundary + "\r\nContent-Disposition: form-data; name=\"data\"" + disposition + "\r\n\r\n" + data + "\r\n--" + boundary + "--\r\n"
+}
+
+var forms = []form{
+	{"multipart_file", "multipart/form-data; boundary=" + boundary, func(d string) string { return part(`; filename="f"`, d) }},
+	{"multipart_text", "multipart/form-data; boundary=" + boundary, func(d string) string { return part("", d) }},
+	{"urlencoded", "application/x-www-form-urlencoded", func(d string) string { return "data=" + url.QueryEscape(d) }},
+	{"json", "application/json", func(d string) string {
+		return `{"data":"` + base64.StdEncoding.EncodeToString([]byte(d)) + `"}`
+	}},
+	{"raw", "application/octet-stream", func(d string) string { return d }},
+}
+
+// drain reads r to its end and forgets it.
+func drain(r io.Reader) { _, _ = io.Copy(io.Discard, r) }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestClients_javaScript runs the tests of gathered submits, leasing ahead, error classes and FakeClient.
@@ -24,10 +25,10 @@ func TestClients_javaScriptInProduction(t *testing.T) {
 // runJavaScriptTests runs a file of testdata/clients against a new node.
 func runJavaScriptTests(t *testing.T, file string) {
 	t.Helper()
-	need(t, false, "node")
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	harness.Need(t, false, "node")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	cmd := exec.CommandContext(t.Context(), "node", "testdata/clients/"+file)
-	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.url(""), "WORKMANAGER_BINARY="+binary)
+	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.URL(""), "WORKMANAGER_BINARY="+harness.Binary)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -22,26 +23,26 @@ func TestNode_retention(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
-	n := start(t, dir, nil, "--workers", "1", "--retention", "1s")
-	open := n.enqueue("without an end", 1_000_000_000_000)
-	cancelled := n.enqueue("to be cancelled", 1_000_000_000_000)
+	n := harness.StartNode(t, dir, nil, "--workers", "1", "--retention", "1s")
+	open := n.Enqueue("without an end", 1_000_000_000_000)
+	cancelled := n.Enqueue("to be cancelled", 1_000_000_000_000)
 	var done api.Job // as it is answered: a second later it may have gone
-	decode(t, n.must(http.StatusCreated, "POST", "/v1/jobs", strings.NewReader(`{"data":"aGVsbG8=","iterations":1}`), "Content-Type", "application/json"), &done)
-	if done.State != "completed" || done.Value != chain("hello", 1) {
+	harness.Decode(t, n.Must(http.StatusCreated, "POST", "/v1/jobs", strings.NewReader(`{"data":"aGVsbG8=","iterations":1}`), "Content-Type", "application/json"), &done)
+	if done.State != "completed" || done.Value != harness.Chain("hello", 1) {
 		t.Errorf("a job just ended: got %+v, want completed", done)
 	}
 	begin := time.Now()
-	n.must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
+	n.Must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
 	for _, id := range []string{done.ID, cancelled} {
-		poll(t, 20*time.Second, "job "+id+" goes", func() string {
-			r, err := n.ask("GET", "/v1/jobs/"+id, nil)
+		harness.Poll(t, 20*time.Second, "job "+id+" goes", func() string {
+			r, err := n.Ask("GET", "/v1/jobs/"+id, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if r.status == http.StatusOK {
+			if r.Status == http.StatusOK {
 				return r.String()
 			}
-			if p := problem(t, r); r.status != http.StatusNotFound || !strings.Contains(p.Detail, "retention") {
+			if p := harness.Problem(t, r); r.Status != http.StatusNotFound || !strings.Contains(p.Detail, "retention") {
 				t.Errorf("a job that went: got %v, want 404 that names retention", r)
 			}
 			return ""
@@ -50,22 +51,22 @@ func TestNode_retention(t *testing.T) {
 	if took := time.Since(begin); took < 500*time.Millisecond {
 		t.Errorf("ended jobs went after %v, want about 1s", took)
 	}
-	if list, _ := n.results(""); len(list) != 0 {
+	if list, _ := n.Results(""); len(list) != 0 {
 		t.Errorf("results: got %v, want none", list)
 	}
-	if j := n.job(open); j.State != "leased" && j.State != "queued" {
+	if j := n.Job(open); j.State != "leased" && j.State != "queued" {
 		t.Errorf("the open job: got %+v", j)
 	}
-	s := n.status()
+	s := n.Status()
 	if s.RetentionSecs != 1 || s.Completed != 0 || s.Cancelled != 0 || s.Queued+s.Leased != 1 {
 		t.Errorf("status: got %+v, want 1 s, 1 open job and no other", s)
 	}
-	n.kill()
-	n = start(t, dir, nil, "--workers", "0", "--retention", "1s")
-	if j := n.job(open); j.State != "queued" {
+	n.Kill()
+	n = harness.StartNode(t, dir, nil, "--workers", "0", "--retention", "1s")
+	if j := n.Job(open); j.State != "queued" {
 		t.Errorf("the open job after a restart: got %+v", j)
 	}
-	n.stop()
+	n.Stop()
 }
 
 // TestNode_purge shows that the bytes of a purged job are in no file of the node,
@@ -77,14 +78,14 @@ func TestNode_purge(t *testing.T) {
 		t.Run(end, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			n := start(t, dir, nil, "--workers", "1", "--checkpoint-interval", "100ms")
+			n := harness.StartNode(t, dir, nil, "--workers", "1", "--checkpoint-interval", "100ms")
 			type purged struct{ id, data, v1, value string }
 			var all []purged
 			for i := range 300 { // enough for rows to move between pages
 				data := fmt.Sprintf("secret %d", i)
-				all = append(all, purged{n.enqueue(data, 50), data, chain(data, 1), chain(data, 50)})
+				all = append(all, purged{n.Enqueue(data, 50), data, harness.Chain(data, 1), harness.Chain(data, 50)})
 			}
-			n.idle(60 * time.Second)
+			n.Idle(60 * time.Second)
 			found := func(p purged) []string {
 				return append(grep(t, dir, p.v1, p.data), grep(t, dir, p.value, "")...)
 			}
@@ -95,7 +96,7 @@ func TestNode_purge(t *testing.T) {
 				}
 			}
 			for _, p := range victims {
-				n.must(http.StatusOK, "DELETE", "/v1/jobs/"+p.id+"?purge=true", nil)
+				n.Must(http.StatusOK, "DELETE", "/v1/jobs/"+p.id+"?purge=true", nil)
 			}
 			gone := func(when string) {
 				t.Helper()
@@ -109,26 +110,26 @@ func TestNode_purge(t *testing.T) {
 				}
 			}
 			gone("after the answer")
-			j := n.job(victims[0].id)
+			j := n.Job(victims[0].id)
 			if !j.Purged || j.Value != "" {
 				t.Errorf("a purged job: got %+v, want purged without value", j)
 			}
-			if list, _ := n.results(""); len(list) != len(all)-len(victims) {
+			if list, _ := n.Results(""); len(list) != len(all)-len(victims) {
 				t.Errorf("results: got %d, want %d", len(list), len(all)-len(victims))
 			}
 			if end == "stop" {
-				n.stop()
+				n.Stop()
 			} else {
-				n.kill()
+				n.Kill()
 			}
 			gone("after " + end)
-			if log := n.log.String(); strings.Contains(log, victims[0].value[:32]) || strings.Contains(log, victims[0].v1[:32]) {
+			if log := n.Log.String(); strings.Contains(log, victims[0].value[:32]) || strings.Contains(log, victims[0].v1[:32]) {
 				t.Error("the log has a value in it")
 			}
-			n = start(t, dir, nil, "--workers", "1")
-			n.completed(all[1].id, all[1].value)
+			n = harness.StartNode(t, dir, nil, "--workers", "1")
+			n.Completed(all[1].id, all[1].value)
 			gone("after the next start")
-			n.stop()
+			n.Stop()
 		})
 	}
 }
@@ -170,14 +171,14 @@ func TestNode_cache(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	iterations := lasting(600 * time.Millisecond)
-	want := chain("work done twice", iterations)
+	want := harness.Chain("work done twice", iterations)
 	dir := t.TempDir()
-	n := start(t, dir, nil, "--workers", "1")
-	n.completed(n.enqueue("work done twice", iterations), want)
-	again := func(n *node) string {
+	n := harness.StartNode(t, dir, nil, "--workers", "1")
+	n.Completed(n.Enqueue("work done twice", iterations), want)
+	again := func(n *harness.Node) string {
 		t.Helper()
-		id := n.enqueue("work done twice", iterations)
-		j := n.job(id)
+		id := n.Enqueue("work done twice", iterations)
+		j := n.Job(id)
 		if j.State == "completed" && (j.Value != want || j.Done != iterations) {
 			t.Errorf("got %+v, want value %s", j, want)
 		}
@@ -186,29 +187,29 @@ func TestNode_cache(t *testing.T) {
 	if got := again(n); got != "completed" {
 		t.Errorf("the same work again: got %s, want completed at once", got)
 	}
-	if s := n.status().Cache; !s.Enabled || s.Hits != 1 || s.Entries != 1 {
+	if s := n.Status().Cache; !s.Enabled || s.Hits != 1 || s.Entries != 1 {
 		t.Errorf("status of the cache: got %+v, want 1 hit and 1 entry", s)
 	}
-	n.completed(n.enqueue("work done twice", iterations-1), chain("work done twice", iterations-1)) // other work
-	n.stop()
+	n.Completed(n.Enqueue("work done twice", iterations-1), harness.Chain("work done twice", iterations-1)) // other work
+	n.Stop()
 
-	n = start(t, dir, nil, "--workers", "0")
-	poll(t, 10*time.Second, "the cache is warm after a restart", func() string {
+	n = harness.StartNode(t, dir, nil, "--workers", "0")
+	harness.Poll(t, 10*time.Second, "the cache is warm after a restart", func() string {
 		if again(n) != "completed" {
-			return fmt.Sprintf("%+v", n.status().Cache)
+			return fmt.Sprintf("%+v", n.Status().Cache)
 		}
 		return ""
 	})
-	n.stop()
+	n.Stop()
 
-	n = start(t, dir, nil, "--workers", "1", "--cache", "0")
-	n.completed(n.enqueue("work done twice", iterations), want) // so that a cache would know it
+	n = harness.StartNode(t, dir, nil, "--workers", "1", "--cache", "0")
+	n.Completed(n.Enqueue("work done twice", iterations), want) // so that a cache would know it
 	if got := again(n); got == "completed" {
 		t.Errorf("the same work with the cache off: got %s at once", got)
 	}
-	n.idle(60 * time.Second)
-	if s := n.status().Cache; s.Enabled || s.Hits != 0 {
+	n.Idle(60 * time.Second)
+	if s := n.Status().Cache; s.Enabled || s.Hits != 0 {
 		t.Errorf("status of the cache: got %+v, want it off", s)
 	}
-	n.stop()
+	n.Stop()
 }

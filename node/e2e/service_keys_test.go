@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -26,42 +26,42 @@ import (
 func TestSecurity_keys(t *testing.T) {
 	tier.Long(t)
 	dir := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, dir)
+	made := harness.InitKeys(t, dir)
 	addrs := map[string]string{"a": jobstest.ReserveAddr(t), "b": strings.Replace(jobstest.ReserveAddr(t), "127.0.0.1", "127.0.0.2", 1)}
 	gossip := map[string]string{"a": jobstest.ReserveAddr(t), "b": strings.Replace(jobstest.ReserveAddr(t), "127.0.0.1", "127.0.0.2", 1)}
 	data := t.TempDir()
-	up := func(name, other, keys string) *node {
-		p := launch(t, "node "+name, binary, "node", "--keys", filepath.Join(keys, name), "--listen", addrs[name], "--gossip", gossip[name],
+	up := func(name, other, keys string) *harness.Node {
+		p := harness.Launch(t, "node "+name, harness.Binary, "node", "--keys", filepath.Join(keys, name), "--listen", addrs[name], "--gossip", gossip[name],
 			"--join", gossip[other], "--data-dir", filepath.Join(data, name), "--workers", "0", "--log-level", "debug", "--log-format", "text")
-		n := &node{process: p, addr: addrs[name], http: secure(t, dir)}
-		poll(t, upTimeout, p.name+" serves", func() string {
-			if !n.running() {
-				t.Fatalf("%s ended at its start: %s", p.name, n.log.String())
+		n := &harness.Node{Process: p, Addr: addrs[name], HTTP: harness.TLSClient(t, dir)}
+		harness.Poll(t, harness.UpTimeout, p.Name+" serves", func() string {
+			if !n.Running() {
+				t.Fatalf("%s ended at its start: %s", p.Name, n.Log.String())
 			}
-			return n.answers("", "GET", "/readyz", 200)
+			return n.Answers("", "GET", "/readyz", 200)
 		})
 		return n
 	}
 	a, b := up("a", "b", dir), up("b", "a", dir)
-	nodes := []*node{a, b}
+	nodes := []*harness.Node{a, b}
 
 	marker := fmt.Sprintf("secret input %d", time.Now().UnixNano())
-	enqueue := func(n *node, token string) string {
-		r, err := n.tlsAsk("PUT", "/enqueue?iterations=1000&ack=both", marker, token)
+	enqueue := func(n *harness.Node, token string) string {
+		r, err := n.AskTLS("PUT", "/enqueue?iterations=1000&ack=both", marker, token)
 		if err != nil {
 			return err.Error()
 		}
-		if r.status != http.StatusOK || r.header.Get(api.HeaderDurability) != "both" {
+		if r.Status != http.StatusOK || r.Header.Get(api.HeaderDurability) != "both" {
 			return r.String()
 		}
 		return ""
 	}
 	for _, n := range nodes {
-		poll(t, syncTimeout, n.name+" has jobs on both disks", func() string { return enqueue(n, made.Tokens["client"]) })
+		harness.Poll(t, harness.SyncTimeout, n.Name+" has jobs on both disks", func() string { return enqueue(n, made.Tokens["client"]) })
 	}
 
 	t.Run("each_role_may_what_it_may", func(t *testing.T) {
-		other := initKeys(t, filepath.Join(t.TempDir(), "keys"))
+		other := harness.InitKeys(t, filepath.Join(t.TempDir(), "keys"))
 		wrong := made.Tokens["client"][:len(made.Tokens["client"])-4] + "AAAA"
 		for _, row := range []struct {
 			who, token, method, path string
@@ -75,8 +75,8 @@ func TestSecurity_keys(t *testing.T) {
 			{"worker", made.Tokens["worker"], "PUT", "/enqueue?iterations=5", 403}, {"worker", made.Tokens["worker"], "GET", "/v1/results", 403},
 		} {
 			for _, n := range nodes {
-				if said := n.answers(row.token, row.method, row.path, row.want); said != "" {
-					t.Errorf("%s, %s: %s", n.name, row.who, said)
+				if said := n.Answers(row.token, row.method, row.path, row.want); said != "" {
+					t.Errorf("%s, %s: %s", n.Name, row.who, said)
 				}
 			}
 		}
@@ -87,12 +87,12 @@ func TestSecurity_keys(t *testing.T) {
 		if err := os.WriteFile(file, []byte(made.Tokens["worker"]+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w := launch(t, "worker", binary, "worker", "--name", "w1", "--cores", "1", "--node", "https://"+addrs["a"], "--node", "https://"+addrs["b"],
+		w := harness.Launch(t, "worker", harness.Binary, "worker", "--name", "w1", "--cores", "1", "--node", "https://"+addrs["a"], "--node", "https://"+addrs["b"],
 			"--ca", filepath.Join(dir, "ca.crt"), "--token", "@"+file, "--log-level", "debug", "--log-format", "text")
 		for _, n := range nodes { // one at each: the worker knows both
-			poll(t, upTimeout, "jobs at "+n.name+" are computed", func() string {
-				r, err := n.tlsAsk("GET", "/v1/jobs?state=completed", "", made.Tokens["client"])
-				if err == nil && !strings.Contains(string(r.body), `"state":"completed"`) {
+			harness.Poll(t, harness.UpTimeout, "jobs at "+n.Name+" are computed", func() string {
+				r, err := n.AskTLS("GET", "/v1/jobs?state=completed", "", made.Tokens["client"])
+				if err == nil && !strings.Contains(string(r.Body), `"state":"completed"`) {
 					return "none is"
 				}
 				if err != nil {
@@ -101,18 +101,18 @@ func TestSecurity_keys(t *testing.T) {
 				return ""
 			})
 		}
-		w.signal(syscall.SIGTERM)
-		if code := w.wait(downTimeout); code != 0 {
+		w.Signal(syscall.SIGTERM)
+		if code := w.Wait(harness.DownTimeout); code != 0 {
 			t.Errorf("the worker ended with exit code %d", code)
 		}
-		if token := made.Tokens["worker"]; strings.Contains(w.log.String(), token[len(token)-20:]) || strings.Contains(w.log.String(), "wmc_") {
+		if token := made.Tokens["worker"]; strings.Contains(w.Log.String(), token[len(token)-20:]) || strings.Contains(w.Log.String(), "wmc_") {
 			t.Error("a token or a credential is in the log of the worker")
 		}
 	})
 
 	t.Run("certificates_and_tokens_change_while_it_runs", func(t *testing.T) {
-		serial := func(n *node) string {
-			c, err := tls.Dial("tcp", n.addr, n.http.Transport.(*http.Transport).TLSClientConfig)
+		serial := func(n *harness.Node) string {
+			c, err := tls.Dial("tcp", n.Addr, n.HTTP.Transport.(*http.Transport).TLSClientConfig)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -120,34 +120,34 @@ func TestSecurity_keys(t *testing.T) {
 			return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
 		}
 		before := []string{serial(a), serial(b)}
-		if p := command(t, "init", "--out", dir, "--renew"); p.code != 0 {
-			t.Fatalf("renew: exit code %d: %s", p.code, p.log.String())
+		if p := harness.Command(t, "init", "--out", dir, "--renew"); p.Code != 0 {
+			t.Fatalf("renew: exit code %d: %s", p.Code, p.Log.String())
 		}
 		extra := strings.TrimSpace(func() string {
-			p := command(t, "token", "create", "--keys", dir, "--role", "operator", "--name", "second")
-			return p.out.String()
+			p := harness.Command(t, "token", "create", "--keys", dir, "--role", "operator", "--name", "second")
+			return p.Out.String()
 		}())
 		for i, n := range nodes {
-			poll(t, upTimeout, n.name+" goes by its new certificate", func() string {
+			harness.Poll(t, harness.UpTimeout, n.Name+" goes by its new certificate", func() string {
 				if serial(n) == before[i] {
 					return "it has the old one"
 				}
 				return ""
 			})
-			poll(t, upTimeout, n.name+" takes the new token", func() string { return n.answers(extra, "GET", "/v1/fleet", 200) })
-			poll(t, syncTimeout, n.name+", renewed, has jobs on both disks", func() string { return enqueue(n, made.Tokens["client"]) })
+			harness.Poll(t, harness.UpTimeout, n.Name+" takes the new token", func() string { return n.Answers(extra, "GET", "/v1/fleet", 200) })
+			harness.Poll(t, harness.SyncTimeout, n.Name+", renewed, has jobs on both disks", func() string { return enqueue(n, made.Tokens["client"]) })
 		}
-		if p := command(t, "token", "revoke", "--keys", dir, extra); p.code != 0 {
-			t.Fatalf("revoke: exit code %d: %s", p.code, p.log.String())
+		if p := harness.Command(t, "token", "revoke", "--keys", dir, extra); p.Code != 0 {
+			t.Fatalf("revoke: exit code %d: %s", p.Code, p.Log.String())
 		}
 		for _, n := range nodes {
-			poll(t, upTimeout, n.name+" no longer takes the token", func() string { return n.answers(extra, "GET", "/v1/fleet", 401) })
+			harness.Poll(t, harness.UpTimeout, n.Name+" no longer takes the token", func() string { return n.Answers(extra, "GET", "/v1/fleet", 401) })
 		}
-		poll(t, syncTimeout, "the status says that all is well", func() string {
-			r, err := a.tlsAsk("GET", "/v1/status", "", made.Tokens["client"])
+		harness.Poll(t, harness.SyncTimeout, "the status says that all is well", func() string {
+			r, err := a.AskTLS("GET", "/v1/status", "", made.Tokens["client"])
 			var st api.Status
 			if err == nil {
-				err = json.Unmarshal(r.body, &st)
+				err = json.Unmarshal(r.Body, &st)
 			}
 			if err != nil || st.Certificate == nil || st.Certificate.DaysLeft < 364 || st.Certificate.CADaysLeft < 3600 || st.Peer.Session != "sync" {
 				return fmt.Sprintf("%v, certificate %+v, session %s", err, st.Certificate, st.Peer.Session)
@@ -158,35 +158,35 @@ func TestSecurity_keys(t *testing.T) {
 	})
 
 	t.Run("one_that_comes_back_with_a_new_certificate_is_known", func(t *testing.T) {
-		b.kill()
+		b.Kill()
 		b = up("b", "a", dir)
 		nodes[1] = b
-		poll(t, syncTimeout, "jobs are on both disks again", func() string { return enqueue(a, made.Tokens["client"]) })
+		harness.Poll(t, harness.SyncTimeout, "jobs are on both disks again", func() string { return enqueue(a, made.Tokens["client"]) })
 	})
 
 	t.Run("a_stranger_is_kept_out", func(t *testing.T) {
 		strange := filepath.Join(t.TempDir(), "keys")
-		initKeys(t, strange)
-		p := launch(t, "stranger", binary, "node", "--keys", filepath.Join(strange, "b"), "--listen", jobstest.ReserveAddr(t), "--gossip", jobstest.ReserveAddr(t),
+		harness.InitKeys(t, strange)
+		p := harness.Launch(t, "stranger", harness.Binary, "node", "--keys", filepath.Join(strange, "b"), "--listen", jobstest.ReserveAddr(t), "--gossip", jobstest.ReserveAddr(t),
 			"--join", gossip["a"], "--data-dir", t.TempDir(), "--workers", "0", "--log-format", "text")
-		plain := launch(t, "plain stranger", binary, "node", "--name", "c", "--listen", jobstest.ReserveAddr(t), "--gossip", jobstest.ReserveAddr(t),
+		plain := harness.Launch(t, "plain stranger", harness.Binary, "node", "--name", "c", "--listen", jobstest.ReserveAddr(t), "--gossip", jobstest.ReserveAddr(t),
 			"--join", gossip["a"], "--data-dir", t.TempDir(), "--workers", "0", "--log-format", "text")
-		poll(t, upTimeout, "the strangers have tried", func() string {
-			if !strings.Contains(p.log.String(), "gossip reaches no peer") || !strings.Contains(plain.log.String(), "gossip reaches no peer") {
+		harness.Poll(t, harness.UpTimeout, "the strangers have tried", func() string {
+			if !strings.Contains(p.Log.String(), "gossip reaches no peer") || !strings.Contains(plain.Log.String(), "gossip reaches no peer") {
 				return "they have not said so"
 			}
 			return ""
 		})
-		for _, x := range []*process{p, plain} {
-			if strings.Contains(x.log.String(), "peer found") {
-				t.Errorf("%s found a peer", x.name)
+		for _, x := range []*harness.Process{p, plain} {
+			if strings.Contains(x.Log.String(), "peer found") {
+				t.Errorf("%s found a peer", x.Name)
 			}
 		}
-		poll(t, syncTimeout, "the pair has jobs on both disks beside them", func() string { return enqueue(a, made.Tokens["client"]) })
+		harness.Poll(t, harness.SyncTimeout, "the pair has jobs on both disks beside them", func() string { return enqueue(a, made.Tokens["client"]) })
 	})
 
 	for _, n := range nodes {
-		n.stop()
+		n.Stop()
 	}
 	secrets := map[string]string{"the data of a job": marker}
 	for role, text := range made.Tokens {
@@ -200,9 +200,9 @@ func TestSecurity_keys(t *testing.T) {
 		secrets[name] = strings.TrimSpace(string(text))
 	}
 	for what, secret := range secrets {
-		for _, n := range []*node{a, b} {
-			if strings.Contains(n.log.String()+n.out.String(), secret) {
-				t.Errorf("%s is in the log of %s", what, n.name)
+		for _, n := range []*harness.Node{a, b} {
+			if strings.Contains(n.Log.String()+n.Out.String(), secret) {
+				t.Errorf("%s is in the log of %s", what, n.Name)
 			}
 		}
 	}
@@ -225,57 +225,4 @@ func TestSecurity_keys(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-}
-
-// keysMade is what workmanager init prints.
-type keysMade struct {
-	Tokens map[string]string `json:"tokens"`
-}
-
-func initKeys(t testing.TB, dir string) (made keysMade) {
-	t.Helper()
-	p := command(t, "init", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=127.0.0.2", "-o", "json")
-	if err := json.Unmarshal([]byte(p.out.String()), &made); p.code != 0 || err != nil || len(made.Tokens) != 3 {
-		t.Fatalf("init: exit code %d, %v: %s", p.code, err, p.log.String())
-	}
-	return made
-}
-
-// secure returns a client that knows the authority of a pair.
-func secure(t testing.TB, dir string) *http.Client {
-	t.Helper()
-	tr := &http.Transport{TLSClientConfig: secureConfig(t, dir)}
-	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: 30 * time.Second}
-}
-
-func secureConfig(t testing.TB, dir string) *tls.Config {
-	t.Helper()
-	pool := x509.NewCertPool()
-	ca, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
-	if err != nil || !pool.AppendCertsFromPEM(ca) {
-		t.Error("no authority", err)
-	}
-	return &tls.Config{RootCAs: pool}
-}
-
-func (n *node) tlsAsk(method, path, body, token string) (reply, error) {
-	headers := []string{"Content-Type", "application/octet-stream"}
-	if token != "" {
-		headers = append(headers, "Authorization", "Bearer "+token)
-	}
-	return n.askAt("https://"+n.addr+path, method, strings.NewReader(body), headers...)
-}
-
-// answers says what is wrong with the answer of one request, "" if it has the
-// status.
-func (n *node) answers(token, method, path string, status int) string {
-	r, err := n.tlsAsk(method, path, "", token)
-	if err != nil {
-		return err.Error()
-	}
-	if r.status != status {
-		return fmt.Sprintf("%s %s: %v, want %d", method, path, r, status)
-	}
-	return ""
 }

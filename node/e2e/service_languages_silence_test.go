@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -22,11 +23,11 @@ func TestClients_silentWorkerLosesItsLease(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	// Each fault starts a worker, and silences it once it has leased the job.
-	faults := map[string]func(d driver, n *node, id string){
-		"killed in the job": func(d driver, n *node, id string) {
-			worker := d.with("WORKMANAGER_NODE="+n.url("")).start("work", "x", "0")
-			worker.awaitText("started " + id)
-			worker.signal(syscall.SIGKILL)
+	faults := map[string]func(d driver, n *harness.Node, id string){
+		"killed in the job": func(d driver, n *harness.Node, id string) {
+			worker := d.with("WORKMANAGER_NODE="+n.URL("")).start("work", "x", "0")
+			worker.AwaitText("started " + id)
+			worker.Signal(syscall.SIGKILL)
 		},
 		"frozen before the job": freezeAtLease,
 	}
@@ -34,28 +35,28 @@ func TestClients_silentWorkerLosesItsLease(t *testing.T) {
 		for name, fault := range faults {
 			t.Run(interpreter+" "+name, func(t *testing.T) {
 				t.Parallel()
-				n := start(t, t.TempDir(), nil, "--workers", "0")
-				d := newDriver(t, "driver"+extension, pageText(t, repoPath(t, "web/clients/workmanager"+extension)))
-				direct := d.with("WORKMANAGER_NODE=" + n.url(""))
+				n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+				d := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+				direct := d.with("WORKMANAGER_NODE=" + n.URL(""))
 				finish := filepath.Join(t.TempDir(), "finish")
 				id := direct.submit("", fmt.Sprintf(`{"args": ["await", %q], "timeout": 8, "retries": 0}`, finish))
 				fault(d, n, id)
 
-				writeText(t, finish, "")
+				harness.WriteText(t, finish, "")
 				second := direct.start("work", "x", "0")
-				n.awaitJob(id, "over", func(j api.Job) bool { return j.FinishedAt != nil })
-				if j := n.job(id); j.State != "completed" {
+				n.AwaitJob(id, "over", func(j api.Job) bool { return j.FinishedAt != nil })
+				if j := n.Job(id); j.State != "completed" {
 					t.Fatalf("the job is %s with the error %q, want completed", j.State, j.Error)
 				}
-				second.awaitText("started " + id)
+				second.AwaitText("started " + id)
 			})
 		}
 	}
 }
 
 // freezeAtLease starts a worker, and stops it just before it receives its first lease.
-func freezeAtLease(d driver, n *node, id string) {
-	target, err := url.Parse(n.url(""))
+func freezeAtLease(d driver, n *harness.Node, id string) {
+	target, err := url.Parse(n.URL(""))
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -73,7 +74,7 @@ func freezeAtLease(d driver, n *node, id string) {
 	server := httptest.NewServer(proxy)
 	d.t.Cleanup(server.Close)
 	worker := d.with("WORKMANAGER_NODE="+server.URL).start("work", "x", "0")
-	n.awaitJob(id, "leased", func(j api.Job) bool { return j.State == "leased" })
-	worker.signal(syscall.SIGSTOP)
+	n.AwaitJob(id, "leased", func(j api.Job) bool { return j.State == "leased" })
+	worker.Signal(syscall.SIGSTOP)
 	close(frozen)
 }

@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -38,7 +39,7 @@ func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 		library := "web/clients/workmanager" + extension
 		t.Run(interpreter, func(t *testing.T) {
 			t.Parallel()
-			test(t, newDriver(t, "driver"+extension, pageText(t, repoPath(t, library))))
+			test(t, newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath(library))))
 		})
 		for _, commit := range []string{releaseWithoutHandlers, lastRelease} {
 			t.Run(interpreter+" of "+commit, func(t *testing.T) {
@@ -53,17 +54,10 @@ func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 // newDriver puts a program of testdata/clients beside the source of a client.
 func newDriver(t *testing.T, name, library string) driver {
 	extension, dir := filepath.Ext(name), t.TempDir()
-	need(t, false, interpreters[extension])
-	writeText(t, filepath.Join(dir, "workmanager"+extension), library)
-	writeText(t, filepath.Join(dir, name), pageText(t, "testdata/clients/"+name))
+	harness.Need(t, false, interpreters[extension])
+	harness.WriteText(t, filepath.Join(dir, "workmanager"+extension), library)
+	harness.WriteText(t, filepath.Join(dir, name), harness.ReadText(t, "testdata/clients/"+name))
 	return driver{t: t, argv: []string{interpreters[extension], filepath.Join(dir, name)}}
-}
-
-func writeText(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // with returns a driver with more environment variables.
@@ -74,28 +68,28 @@ func (d driver) with(env ...string) driver {
 
 // nodeVariable lists both nodes for a client, which tries node a first.
 func (p *pair) nodeVariable() string {
-	return "WORKMANAGER_NODE=" + p.a.url("") + "," + p.b.url("")
+	return "WORKMANAGER_NODE=" + p.a.URL("") + "," + p.b.URL("")
 }
 
-func (d driver) start(args ...string) *process {
+func (d driver) start(args ...string) *harness.Process {
 	d.t.Helper()
-	return launch(d.t, "client "+args[0], slices.Concat([]string{"env"}, d.env, d.argv, args)...)
+	return harness.Launch(d.t, "client "+args[0], slices.Concat([]string{"env"}, d.env, d.argv, args)...)
 }
 
 // run returns the stdout of a command that must succeed.
 func (d driver) run(args ...string) string {
 	d.t.Helper()
 	p := d.start(args...)
-	p.mustSucceed()
-	return p.out.String()
+	p.MustSucceed()
+	return p.Out.String()
 }
 
 // mustFail checks that a command fails with a message.
 func (d driver) mustFail(message string, args ...string) {
 	d.t.Helper()
 	p := d.start(args...)
-	if code := p.wait(syncTimeout); code != 1 || !strings.Contains(p.log.String(), message) {
-		d.t.Errorf("%v: exit code %d, want 1 and %q:\n%s", args, code, message, p.log.String())
+	if code := p.Wait(harness.SyncTimeout); code != 1 || !strings.Contains(p.Log.String(), message) {
+		d.t.Errorf("%v: exit code %d, want 1 and %q:\n%s", args, code, message, p.Log.String())
 	}
 }
 
@@ -110,25 +104,7 @@ func (d driver) submitAwaiting(input string) (id string, finish func()) {
 	d.t.Helper()
 	file := filepath.Join(d.t.TempDir(), "finish")
 	id = d.submit(input, fmt.Sprintf(`{"args": ["await", %q]}`, file))
-	return id, func() { writeText(d.t, file, "") }
-}
-
-func (p *process) mustSucceed() {
-	p.t.Helper()
-	if code := p.wait(syncTimeout); code != 0 {
-		p.t.Fatalf("%s: exit code %d, want 0", p.name, code)
-	}
-}
-
-// awaitText waits until the process has written text to stdout or stderr.
-func (p *process) awaitText(text string) {
-	p.t.Helper()
-	poll(p.t, syncTimeout, p.name+" prints "+text, func() string {
-		if all := p.out.String() + p.log.String(); !strings.Contains(all, text) {
-			return "it has printed: " + all
-		}
-		return ""
-	})
+	return id, func() { harness.WriteText(d.t, file, "") }
 }
 
 // Guarantee: applications.
@@ -155,7 +131,7 @@ func reportEveryOutcome(t *testing.T, d driver) {
 	if got, want := d.run("values", "x"), "żółć\n"+`{"data":"x","n":[1]}`+"\n\n"; got != want {
 		t.Errorf("text, JSON and no input gave the outputs %q, want %q", got, want)
 	}
-	p.a.kill()
+	p.a.Kill()
 
 	large := strings.Repeat("data=\x00\xff", 300_000)
 	cases := []struct {
@@ -183,18 +159,18 @@ func reportEveryOutcome(t *testing.T, d driver) {
 	}
 	for _, tc := range cases {
 		id := ids[tc.name]
-		p.b.awaitJob(id, "at the end of the case "+tc.name, func(j api.Job) bool { return j.State == tc.state && j.Delayed == tc.delayed })
+		p.b.AwaitJob(id, "at the end of the case "+tc.name, func(j api.Job) bool { return j.State == tc.state && j.Delayed == tc.delayed })
 		if tc.state == "failed" {
 			d.mustFail(tc.reason, "output", id, "30")
 		}
 		if tc.output != "" && d.run("output", id, "30") != tc.output {
-			t.Errorf("%s: the output is not %q", tc.name, tail(tc.output, 50))
+			t.Errorf("%s: the output is not %q", tc.name, harness.Tail(tc.output, 50))
 		}
-		if got := strings.Count(worker.out.String(), "started "+id); got != tc.starts {
+		if got := strings.Count(worker.Out.String(), "started "+id); got != tc.starts {
 			t.Errorf("%s: the handler ran %d times, want %d", tc.name, got, tc.starts)
 		}
 	}
-	worker.awaitText("cancelled " + ids["timed out"])
+	worker.AwaitText("cancelled " + ids["timed out"])
 	d.mustFail("TimeoutError", "output", ids["delay"], "0.1")
 	d.mustFail("run_at", "submit", "x", os.DevNull, `{"run_at": "2030-01-01T09:00:00"}`)
 
@@ -215,23 +191,23 @@ func reportEveryOutcome(t *testing.T, d driver) {
 func TestClients_runningJobSurvivesItsNode(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {
-		for name, fault := range map[string]func(*pairNode){"killed": func(n *pairNode) { n.kill() }, "frozen": (*pairNode).pauseProcess} {
+		for name, fault := range map[string]func(*pairNode){"killed": func(n *pairNode) { n.Kill() }, "frozen": (*pairNode).pauseProcess} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				p := newPair(t, "--workers", "0")
 				d := driver{t: t, argv: d.argv}.with(p.nodeVariable())
 				worker := d.start("work", "x", "0")
 				id, finish := d.submitAwaiting("kept")
-				p.b.awaitJob(id, "leased", func(j api.Job) bool { return j.State == "leased" })
+				p.b.AwaitJob(id, "leased", func(j api.Job) bool { return j.State == "leased" })
 				waiting := d.start("output", id, "100")
 				fault(p.a)
 
-				p.b.awaitOutput(d.submit("new", `{}`), "new")
-				p.b.awaitJob(id, "older than its first lease", func(j api.Job) bool { return j.RunSeconds > 11 })
+				p.b.AwaitOutput(d.submit("new", `{}`), "new")
+				p.b.AwaitJob(id, "older than its first lease", func(j api.Job) bool { return j.RunSeconds > 11 })
 				finish()
-				waiting.mustSucceed()
-				if starts := strings.Count(worker.out.String(), "started "+id); starts != 1 || waiting.out.String() != "kept" {
-					t.Errorf("the job ran %d times and gave %q, want once and %q", starts, waiting.out.String(), "kept")
+				waiting.MustSucceed()
+				if starts := strings.Count(worker.Out.String(), "started "+id); starts != 1 || waiting.Out.String() != "kept" {
+					t.Errorf("the job ran %d times and gave %q, want once and %q", starts, waiting.Out.String(), "kept")
 				}
 			})
 		}
@@ -241,30 +217,30 @@ func TestClients_runningJobSurvivesItsNode(t *testing.T) {
 func TestClients_cancelAndStop(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {
-		n := start(t, t.TempDir(), nil, "--workers", "0")
-		d = d.with("WORKMANAGER_NODE=" + n.url(""))
+		n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+		d = d.with("WORKMANAGER_NODE=" + n.URL(""))
 		worker := d.start("work", "x", "600")
 		cancelled, _ := d.submitAwaiting("")
-		worker.awaitText("started " + cancelled)
+		worker.AwaitText("started " + cancelled)
 		d.run("cancel", cancelled)
-		worker.awaitText("cancelled " + cancelled)
+		worker.AwaitText("cancelled " + cancelled)
 
 		// The first signal lets handlers finish, and the second releases the remaining jobs.
 		finished, finish := d.submitAwaiting("whole")
 		interrupted, _ := d.submitAwaiting("")
 		hung := d.submit("", `{"args": ["hang"]}`)
 		for _, id := range []string{finished, interrupted, hung} {
-			worker.awaitText("started " + id)
+			worker.AwaitText("started " + id)
 		}
-		worker.signal(syscall.SIGTERM)
-		worker.awaitText("stopping: waiting up to 600 s for 3 running jobs")
+		worker.Signal(syscall.SIGTERM)
+		worker.AwaitText("stopping: waiting up to 600 s for 3 running jobs")
 		late := d.submit("", `{}`)
 		finish()
-		n.awaitOutput(finished, "whole")
-		worker.signal(syscall.SIGINT)
-		worker.mustSucceed()
+		n.AwaitOutput(finished, "whole")
+		worker.Signal(syscall.SIGINT)
+		worker.MustSucceed()
 		for _, id := range []string{interrupted, hung, late} {
-			if j := n.job(id); j.State != "queued" || len(j.Tries) != 0 {
+			if j := n.Job(id); j.State != "queued" || len(j.Tries) != 0 {
 				t.Errorf("after the stop a job is %+v, want queued without a failed attempt", j)
 			}
 		}
@@ -275,12 +251,12 @@ func TestClients_credentials(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {
 		keys, otherKeys := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "keys")
-		token := initKeys(t, keys).Tokens["client"]
-		otherToken := initKeys(t, otherKeys).Tokens["client"]
+		token := harness.InitKeys(t, keys).Tokens["client"]
+		otherToken := harness.InitKeys(t, otherKeys).Tokens["client"]
 		addr := jobstest.ReserveAddr(t)
-		launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "",
+		harness.Launch(t, "node", harness.Binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "",
 			"--data-dir", t.TempDir(), "--workers", "0", "--max-input-bytes", "1MiB")
-		for line := range strings.Lines(pageText(t, filepath.Join(keys, "client.env"))) {
+		for line := range strings.Lines(harness.ReadText(t, filepath.Join(keys, "client.env"))) {
 			if strings.HasPrefix(line, "WORKMANAGER_") {
 				d = d.with(strings.TrimSpace(line))
 			}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -26,14 +27,14 @@ const maxIdleConn = 40 << 10
 // asked: they cost little, and others are served as if they were not there.
 func TestNode_idleConnections(t *testing.T) {
 	tier.Long(t)
-	conns := number(t, "WORKMANAGER_E2E_CONNS", 10_000)
+	conns := harness.EnvInt(t, "WORKMANAGER_E2E_CONNS", 10_000)
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < uint64(conns+1000) { // Go has raised it as far as it may
 		t.Skipf("unsupported: needs %d open files, may have %d (%v)", conns+1000, files.Cur, err)
 	}
-	n := start(t, t.TempDir(), nil, "--workers", "0", "--max-connections", strconv.Itoa(conns+500))
-	n.enqueue("before", 1)
-	sockets := len(n.files())
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0", "--max-connections", strconv.Itoa(conns+500))
+	n.Enqueue("before", 1)
+	sockets := len(n.OpenFiles())
 	open := make([]net.Conn, conns)
 	closeAll := func() {
 		for _, c := range open {
@@ -43,13 +44,13 @@ func TestNode_idleConnections(t *testing.T) {
 		}
 	}
 	defer closeAll()
-	grown := n.growth(func() {
+	grown := n.Growth(func() {
 		var wg sync.WaitGroup
 		const hands = 20
 		for hand := range hands {
 			wg.Go(func() {
 				for i := hand; i < conns; i += hands {
-					c, err := net.Dial("tcp", n.addr)
+					c, err := net.Dial("tcp", n.Addr)
 					if err != nil {
 						t.Error(err)
 						return
@@ -74,31 +75,31 @@ func TestNode_idleConnections(t *testing.T) {
 		return
 	}
 	t.Logf("%d idle connections: memory grew by %d MiB, %d bytes each", conns, grown>>20, grown/int64(conns))
-	if !raced && grown > int64(conns)*maxIdleConn {
+	if !harness.Raced && grown > int64(conns)*maxIdleConn {
 		t.Errorf("memory grew by %d bytes a connection, want at most %d", grown/int64(conns), maxIdleConn)
 	}
-	if got := len(n.files()) - sockets; got < conns {
+	if got := len(n.OpenFiles()) - sockets; got < conns {
 		t.Fatalf("%d connections are open, want %d", got, conns)
 	}
 	var took []time.Duration
 	for i := range 100 {
 		began := time.Now()
-		n.enqueue(fmt.Sprint(i), 1)
+		n.Enqueue(fmt.Sprint(i), 1)
 		took = append(took, time.Since(began))
 	}
 	slices.Sort(took)
 	t.Logf("others meanwhile: a job is taken in %v, the slowest of 100 in %v", took[50], took[99])
-	if !raced && took[50] > time.Second {
+	if !harness.Raced && took[50] > time.Second {
 		t.Errorf("a job is taken in %v while others do nothing", took[50])
 	}
 	closeAll()
-	poll(t, 30*time.Second, "the connections are given back", func() string {
-		if left := len(n.files()) - sockets; left > 100 {
+	harness.Poll(t, 30*time.Second, "the connections are given back", func() string {
+		if left := len(n.OpenFiles()) - sockets; left > 100 {
 			return fmt.Sprintf("%d are open", left)
 		}
 		return ""
 	})
-	n.stop()
+	n.Stop()
 }
 
 // TestNode_overload offers very many times what the node can compute, with few open
@@ -110,40 +111,40 @@ func TestNode_overload(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const iterations, openJobs, clients = 40_000, 500, 64
-	n := start(t, t.TempDir(), nil, "--workers", "1", "--max-open-jobs", strconv.Itoa(openJobs))
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "1", "--max-open-jobs", strconv.Itoa(openJobs))
 	for i := range 200 { // what is made once is made
-		n.enqueue(fmt.Sprint("warm", i), 2)
+		n.Enqueue(fmt.Sprint("warm", i), 2)
 	}
-	n.idle(time.Minute)
-	done := n.status().Completed
+	n.Idle(time.Minute)
+	done := n.Status().Completed
 
 	var taken sync.Map // Work ID: data
 	var accepted, refused atomic.Int64
 	load := 4 * time.Second
-	grown := n.growth(func() {
+	grown := n.Growth(func() {
 		end := time.Now().Add(load)
 		var wg sync.WaitGroup
 		for c := range clients {
 			wg.Go(func() {
 				for i := 0; time.Now().Before(end); i++ {
 					data := fmt.Sprintf("%d/%d", c, i)
-					r, err := n.ask("PUT", fmt.Sprintf("/enqueue?iterations=%d", iterations), strings.NewReader(data), "Content-Type", "application/octet-stream")
+					r, err := n.Ask("PUT", fmt.Sprintf("/enqueue?iterations=%d", iterations), strings.NewReader(data), "Content-Type", "application/octet-stream")
 					switch {
 					case err != nil:
 						t.Errorf("a client under overload: %v", err)
 						return
-					case r.status == http.StatusOK:
+					case r.Status == http.StatusOK:
 						var w api.WorkID
-						decode(t, r, &w)
+						harness.Decode(t, r, &w)
 						taken.Store(w.ID, data)
 						accepted.Add(1)
-					case r.status == http.StatusServiceUnavailable && r.header.Get("Retry-After") != "":
+					case r.Status == http.StatusServiceUnavailable && r.Header.Get("Retry-After") != "":
 						refused.Add(1)
-						if refused.Load() == 1 && problem(t, r).Code != "busy" {
+						if refused.Load() == 1 && harness.Problem(t, r).Code != "busy" {
 							t.Errorf("refused as %v, want busy", r)
 						}
 					default:
-						t.Errorf("a client under overload: %v, %v", r, r.header)
+						t.Errorf("a client under overload: %v, %v", r, r.Header)
 						return
 					}
 				}
@@ -151,31 +152,31 @@ func TestNode_overload(t *testing.T) {
 		}
 		wg.Wait()
 	})
-	computed := n.status().Completed - done
+	computed := n.Status().Completed - done
 	began := time.Now()
-	n.idle(2 * time.Minute)
-	alone := float64(n.status().Completed-done-computed) / time.Since(began).Seconds()
+	n.Idle(2 * time.Minute)
+	alone := float64(n.Status().Completed-done-computed) / time.Since(began).Seconds()
 	t.Logf("offered %d jobs in %v: %d taken, %d refused; %.0f computed a second meanwhile, %.0f with nobody asking; memory grew by %d KiB",
 		accepted.Load()+refused.Load(), load, accepted.Load(), refused.Load(), float64(computed)/load.Seconds(), alone, grown>>10)
-	if offered, can := accepted.Load()+refused.Load(), computed; !raced && offered < 10*can {
+	if offered, can := accepted.Load()+refused.Load(), computed; !harness.Raced && offered < 10*can {
 		t.Logf("this machine offers only %d times what it computes", offered/max(can, 1))
 	}
 	if refused.Load() == 0 {
 		t.Fatal("nobody was refused: this was no overload")
 	}
-	if !raced && grown > maxBatchGrowth {
+	if !harness.Raced && grown > maxBatchGrowth {
 		t.Errorf("memory grew by %d MiB, want at most %d", grown>>20, maxBatchGrowth>>20)
 	}
-	if got := n.status(); got.Completed-done != accepted.Load() || got.Failed+got.Cancelled+got.Queued+got.Leased != 0 {
+	if got := n.Status(); got.Completed-done != accepted.Load() || got.Failed+got.Cancelled+got.Queued+got.Leased != 0 {
 		t.Errorf("%d jobs were taken: %d completed, %d failed, %d cancelled, %d open", accepted.Load(), got.Completed-done, got.Failed, got.Cancelled, got.Queued+got.Leased)
 	}
 	checked := 0
 	taken.Range(func(id, data any) bool {
-		j := n.job(id.(string))
-		if checked++; j.State != "completed" || checked <= 50 && j.Value != chain(data.(string), iterations) {
+		j := n.Job(id.(string))
+		if checked++; j.State != "completed" || checked <= 50 && j.Value != harness.Chain(data.(string), iterations) {
 			t.Errorf("job %s of %q: %+v, want it completed with its value", id, data, j)
 		}
 		return true
 	})
-	n.stop()
+	n.Stop()
 }

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestDashboard_login holds the page of a closed node to its tokens: nothing is
@@ -18,11 +19,11 @@ func TestDashboard_login(t *testing.T) {
 	tier.Long(t)
 	chromium(t)
 	dir := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, dir)
+	made := harness.InitKeys(t, dir)
 	addr := jobstest.ReserveAddr(t)
-	p := launch(t, "closed node", binary, "node", "--name", "a", "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(), "--log-format", "text", "--keys", filepath.Join(dir, "a"), "--workers", "1")
-	n := &node{process: p, addr: addr, http: secure(t, dir)}
-	poll(t, upTimeout, "the closed node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
+	p := harness.Launch(t, "closed node", harness.Binary, "node", "--name", "a", "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(), "--log-format", "text", "--keys", filepath.Join(dir, "a"), "--workers", "1")
+	n := &harness.Node{Process: p, Addr: addr, HTTP: harness.TLSClient(t, dir)}
+	harness.Poll(t, harness.UpTimeout, "the closed node serves", func() string { return n.Answers("", "GET", "/readyz", 200) })
 	page := "https://" + addr + "/"
 	b := browse(t, page, chromedp.IgnoreCertErrors)
 	login := func(token string) {
@@ -42,7 +43,7 @@ func TestDashboard_login(t *testing.T) {
 		t.Errorf("the page can read its session: %s", secret)
 	}
 	id := b.submit(inputFile(t, "closed.bin", "closed"), "20000")
-	b.until(30*time.Second, row(id), "completed", chain("closed", 20000)[:20])
+	b.until(30*time.Second, row(id), "completed", harness.Chain("closed", 20000)[:20])
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
 	b.until(time.Minute, row(id), "Verified: 20,000 iterations")

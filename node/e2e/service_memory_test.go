@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -31,7 +32,7 @@ const (
 func grew(t testing.TB, what string, got, max int64) {
 	t.Helper()
 	t.Logf("%s: memory grew by %d KiB", what, got>>10)
-	if !raced && got > max {
+	if !harness.Raced && got > max {
 		t.Errorf("%s: memory grew by %d MiB, want at most %d", what, got>>20, max>>20)
 	}
 }
@@ -56,7 +57,7 @@ func (p *pattern) Read(b []byte) (int, error) {
 func TestNode_largeBodies(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	const size = 64 << 20
 	piece := strings.Repeat(strings.Repeat("0123456789abcdef", 3)[:48], 1024) // 48 KiB: whole groups of base64
 	data := func() *pattern { return &pattern{piece: piece, n: size} }
@@ -66,7 +67,7 @@ func TestNode_largeBodies(t *testing.T) {
 	}
 	want := hex.EncodeToString(h.Sum(nil))
 	for _, f := range forms { // what is made once is made before it counts
-		n.must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader(f.encode(strings.Repeat("w", 256<<10))), "Content-Type", f.contentType)
+		n.Must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader(f.encode(strings.Repeat("w", 256<<10))), "Content-Type", f.contentType)
 	}
 	for _, f := range forms {
 		t.Run(f.name, func(t *testing.T) {
@@ -88,16 +89,16 @@ func TestNode_largeBodies(t *testing.T) {
 				}
 			}
 			var w api.WorkID
-			grew(t, f.name, n.growth(func() {
-				decode(t, n.must(http.StatusOK, "PUT", "/enqueue?iterations=1",
+			grew(t, f.name, n.Growth(func() {
+				harness.Decode(t, n.Must(http.StatusOK, "PUT", "/enqueue?iterations=1",
 					io.MultiReader(strings.NewReader(before), body, strings.NewReader(after)), "Content-Type", f.contentType), &w)
 			}), maxBodyGrowth)
-			if j := n.job(w.ID); j.Value != want {
+			if j := n.Job(w.ID); j.Value != want {
 				t.Errorf("value: got %s, want %s", j.Value, want)
 			}
 		})
 	}
-	n.stop()
+	n.Stop()
 }
 
 // TestNode_largeBatches sends very many lines, to a client that reads as it sends
@@ -106,24 +107,24 @@ func TestNode_largeBodies(t *testing.T) {
 func TestNode_largeBatches(t *testing.T) {
 	tier.Soak(t)
 	t.Parallel()
-	lines := number(t, "WORKMANAGER_E2E_LINES", 200_000)
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	lines := harness.EnvInt(t, "WORKMANAGER_E2E_LINES", 200_000)
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	half := lines / 2
-	t.Logf("%d lines, streamed, and two times %d at once fill the window and the caches: memory grew by %d KiB", lines, half, n.growth(func() {
-		n.within("streamed", func() error { return streamed(n, "streamed", lines) })
+	t.Logf("%d lines, streamed, and two times %d at once fill the window and the caches: memory grew by %d KiB", lines, half, n.Growth(func() {
+		within(n, "streamed", func() error { return streamed(n, "streamed", lines) })
 		var wg sync.WaitGroup
 		errs := make([]error, 2)
 		wg.Go(func() { errs[0] = streamed(n, "at once/streamed", half) })
 		wg.Go(func() { errs[1] = naive(n, "at once/naive", half) })
-		n.within("at once", func() error { wg.Wait(); return errors.Join(errs...) })
+		within(n, "at once", func() error { wg.Wait(); return errors.Join(errs...) })
 	})>>10)
-	grew(t, fmt.Sprintf("%d lines before a reply is read", lines), n.growth(func() {
-		n.within("naive", func() error { return naive(n, "naive", lines) })
+	grew(t, fmt.Sprintf("%d lines before a reply is read", lines), n.Growth(func() {
+		within(n, "naive", func() error { return naive(n, "naive", lines) })
 	}), maxBatchGrowth)
-	if got, want := n.status().Queued, int64(2*lines+2*half); got != want {
+	if got, want := n.Status().Queued, int64(2*lines+2*half); got != want {
 		t.Errorf("queued: got %d, want %d", got, want)
 	}
-	grew(t, "in all, from nothing", n.memory("VmRSS"), maxResident)
-	n.forgotten()
-	n.stop()
+	grew(t, "in all, from nothing", n.Memory("VmRSS"), maxResident)
+	forgotten(n)
+	n.Stop()
 }

@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
 
@@ -72,12 +73,12 @@ func encodeUTF16(text string, order binaryenc.AppendByteOrder) string {
 // ordinaryInputs starts a node with TLS and tokens, and returns the inputs for it.
 func ordinaryInputs(t *testing.T) []ordinaryInput {
 	keys := filepath.Join(t.TempDir(), "keys")
-	token := initKeys(t, keys).Tokens["client"]
+	token := harness.InitKeys(t, keys).Tokens["client"]
 	ca := filepath.Join(keys, "ca.crt")
 	addr := jobstest.ReserveAddr(t)
-	p := launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(), "--workers", "0")
-	n := &node{process: p, addr: addr, http: secure(t, keys)}
-	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
+	p := harness.Launch(t, "node", harness.Binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(), "--workers", "0")
+	n := &harness.Node{Process: p, Addr: addr, HTTP: harness.TLSClient(t, keys)}
+	harness.Poll(t, harness.UpTimeout, "the node serves", func() string { return n.Answers("", "GET", "/readyz", 200) })
 	base := "https://" + addr
 
 	inputs := []ordinaryInput{
@@ -89,7 +90,7 @@ func ordinaryInputs(t *testing.T) []ordinaryInput {
 		{name: "empty token file", Token: "@" + inputFile(t, "token", "\r\n"), wantError: "token"},
 		{name: "quoted token", Token: `"` + token + `"`},
 		{name: "quoted CA", CA: `'` + ca + `'`},
-		{name: "CA with text around it", CA: inputFile(t, "ca.crt", "subject=CN = Büro\n"+pageText(t, ca)+"\nvalid for ten years\n")},
+		{name: "CA with text around it", CA: inputFile(t, "ca.crt", "subject=CN = Büro\n"+harness.ReadText(t, ca)+"\nvalid for ten years\n")},
 	}
 	crlf := func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }
 	for name, encode := range map[string]func(string) string{
@@ -101,7 +102,7 @@ func ordinaryInputs(t *testing.T) []ordinaryInput {
 	} {
 		inputs = append(inputs,
 			ordinaryInput{name: "token file with " + name, Token: "@" + inputFile(t, "token", encode(token+"\n"))},
-			ordinaryInput{name: "CA with " + name, CA: inputFile(t, "ca.crt", encode(pageText(t, ca)))})
+			ordinaryInput{name: "CA with " + name, CA: inputFile(t, "ca.crt", encode(harness.ReadText(t, ca)))})
 	}
 	lists := [][]string{
 		{addr}, {base + "/"}, {"HTTPS://" + addr}, {"https://ann:secret@" + addr}, {" " + base + "\r\n"},
@@ -110,7 +111,7 @@ func ordinaryInputs(t *testing.T) []ordinaryInput {
 	}
 	if listener, err := net.Listen("tcp", "[::1]:0"); err == nil { // the node's certificate has no IPv6 address
 		proxy := httptest.NewUnstartedServer(&httputil.ReverseProxy{
-			Transport: n.http.Transport,
+			Transport: n.HTTP.Transport,
 			Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "https", Host: addr}) },
 		})
 		proxy.Listener.Close()
@@ -158,11 +159,11 @@ func TestClients_acceptTheSameOrdinaryInput(t *testing.T) {
 	t.Run("command line", func(t *testing.T) {
 		file := inputFile(t, "input", "input")
 		for _, in := range inputs {
-			p := launch(t, in.name, "env", "WORKMANAGER_NODE="+strings.Join(in.Nodes, ","), "WORKMANAGER_TOKEN="+in.Token, "WORKMANAGER_CA="+in.CA,
-				binary, "enqueue", "--kind", "k", "--delay", fmt.Sprint(in.Delay), file)
+			p := harness.Launch(t, in.name, "env", "WORKMANAGER_NODE="+strings.Join(in.Nodes, ","), "WORKMANAGER_TOKEN="+in.Token, "WORKMANAGER_CA="+in.CA,
+				harness.Binary, "enqueue", "--kind", "k", "--delay", fmt.Sprint(in.Delay), file)
 			gotError := ""
-			if code := p.wait(downTimeout); code != 0 {
-				gotError = fmt.Sprintf("exit code %d: %s", code, p.log.String())
+			if code := p.Wait(harness.DownTimeout); code != 0 {
+				gotError = fmt.Sprintf("exit code %d: %s", code, p.Log.String())
 			}
 			in.check(t, gotError)
 		}
@@ -173,14 +174,14 @@ func TestClients_acceptTheSameOrdinaryInput(t *testing.T) {
 	}
 	for extension, program := range ordinaryInputPrograms {
 		t.Run(interpreters[extension], func(t *testing.T) {
-			need(t, false, interpreters[extension])
+			harness.Need(t, false, interpreters[extension])
 			path := inputFile(t, "submit"+extension, program)
-			writeText(t, filepath.Join(filepath.Dir(path), "workmanager"+extension), pageText(t, repoPath(t, "web/clients/workmanager"+extension)))
-			p := launch(t, "client", interpreters[extension], path, inputFile(t, "inputs.json", string(text)))
-			code := p.wait(4 * downTimeout)
+			harness.WriteText(t, filepath.Join(filepath.Dir(path), "workmanager"+extension), harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+			p := harness.Launch(t, "client", interpreters[extension], path, inputFile(t, "inputs.json", string(text)))
+			code := p.Wait(4 * harness.DownTimeout)
 			var gotErrors []string
-			if err := json.Unmarshal([]byte(p.out.String()), &gotErrors); code != 0 || err != nil || len(gotErrors) != len(inputs) {
-				t.Fatalf("exit code %d, %v: %s", code, err, p.out.String())
+			if err := json.Unmarshal([]byte(p.Out.String()), &gotErrors); code != 0 || err != nil || len(gotErrors) != len(inputs) {
+				t.Fatalf("exit code %d, %v: %s", code, err, p.Out.String())
 			}
 			for i, in := range inputs {
 				in.check(t, gotErrors[i])

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestPair_diskFull fills the disk of one node. The other one goes on answering,
@@ -16,14 +17,14 @@ import (
 func TestPair_diskFull(t *testing.T) {
 	tier.Long(t)
 	canMount(t)
-	rng := random(t)
+	rng := harness.Random(t)
 	ns := newNamespace(t)
 	mnt := t.TempDir()
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=24m", "tmpfs", mnt); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}
 	p := idlePair(t, "--workers", "1", "--checkpoint-interval", "200ms")
-	p.b.dir, p.b.prefix = filepath.Join(mnt, "data"), ns.enter()
+	p.b.Dir, p.b.prefix = filepath.Join(mnt, "data"), ns.enter()
 	p.a.up()
 	p.b.up()
 	p.inStep()
@@ -35,24 +36,24 @@ func TestPair_diskFull(t *testing.T) {
 	l := b.paced(p.a, rng, 4, true, 40*time.Millisecond)
 	b.awaitAcks(t, 300)
 	begin := time.Now()
-	pause(2 * time.Second)
+	harness.Pause(2 * time.Second)
 	well := rate(l, begin)
 	before, _ := l.longest(time.Time{}, time.Now())
 
 	ballast := ns.path(filepath.Join(mnt, "ballast"))
 	fill(t, ballast)
 	begin = time.Now()
-	reason := p.a.local(20 * time.Second)
+	reason := p.a.Local(20 * time.Second)
 	turned := time.Since(begin)
 	settled := time.Now()
-	pause(4 * time.Second)
+	harness.Pause(4 * time.Second)
 	full := rate(l, settled)
 	stall, _ := l.longest(begin, time.Now())
 	t.Logf("calls/s in step %.0f, with the peer's disk full %.0f; local after %v (%s), longest call %v", well, full, turned, reason, stall)
 	if stall > promisedStall*slack()+before {
 		t.Errorf("longest call: %v, promised are %v; before it took %v", stall, promisedStall, before)
 	}
-	if s := p.b.status(); s.Writable {
+	if s := p.b.Status(); s.Writable {
 		t.Errorf("the full node's status: writable %v, %q", s.Writable, s.WriteProblem)
 	}
 	b.checkNoFaults(t)
@@ -63,9 +64,9 @@ func TestPair_diskFull(t *testing.T) {
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	again := p.a.both(convergeTimeout)
+	again := p.a.Both(convergeTimeout)
 	begin = time.Now()
-	pause(2 * time.Second)
+	harness.Pause(2 * time.Second)
 	mended := rate(l, begin)
 	if full < min(well, mended)/2 { // the machine may have got busy, or idle, meanwhile
 		t.Errorf("%.0f calls/s with the peer's disk full, %.0f before and %.0f after", full, well, mended)

@@ -10,20 +10,21 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // sendEarly sends a request without a body to a node that may be frozen, and returns a function that waits for the
 // response. The node finds the request when it wakes.
-func (n *node) sendEarly(method, path string) (await func() *http.Response) {
-	t := n.t
+func sendEarly(n *harness.Node, method, path string) (await func() *http.Response) {
+	t := n.T
 	t.Helper()
-	conn, err := net.Dial("tcp", n.addr)
+	conn, err := net.Dial("tcp", n.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	req, err := http.NewRequest(method, n.url(path), nil)
+	req, err := http.NewRequest(method, n.URL(path), nil)
 	if err == nil {
 		err = req.Write(conn)
 	}
@@ -32,7 +33,7 @@ func (n *node) sendEarly(method, path string) (await func() *http.Response) {
 	}
 	return func() *http.Response {
 		t.Helper()
-		_ = conn.SetReadDeadline(time.Now().Add(syncTimeout)) // the read fails too if the connection is closed
+		_ = conn.SetReadDeadline(time.Now().Add(harness.SyncTimeout)) // the read fails too if the connection is closed
 		res, err := http.ReadResponse(bufio.NewReader(conn), req)
 		if err != nil {
 			t.Fatalf("%s %s: %v", method, path, err)
@@ -55,35 +56,35 @@ func TestPair_frozenNodeWakesBehind(t *testing.T) {
 	for round, frozen := range []*pairNode{p.b, p.a} {
 		awake, kind := frozen.other(), fmt.Sprint("done", round)
 		for i := range completed {
-			awake.submit(kind, fmt.Sprint(i))
+			awake.Submit(kind, fmt.Sprint(i))
 		}
 		p.equal()
-		wasBehind := strings.Count(frozen.log.String(), "is=behind")
+		wasBehind := strings.Count(frozen.Log.String(), "is=behind")
 		frozen.pauseProcess()
 		wakeAt := time.Now().Add(freeze)
-		awake.local(syncTimeout)
+		awake.Local(harness.SyncTimeout)
 		for range completed {
-			lease, _ := awake.take(kind, "lease=10m")
-			awake.must(http.StatusOK, "PUT", lease, strings.NewReader("output"))
+			lease, _ := awake.Take(kind, "lease=10m")
+			awake.Must(http.StatusOK, "PUT", lease, strings.NewReader("output"))
 		}
 		for i := range added {
-			awake.submit(fmt.Sprint("new", round), fmt.Sprint(i))
+			awake.Submit(fmt.Sprint("new", round), fmt.Sprint(i))
 		}
-		pause(time.Until(wakeAt))
+		harness.Pause(time.Until(wakeAt))
 		var leases []func() *http.Response
 		for range completed {
-			leases = append(leases, frozen.sendEarly("POST", "/v1/work/"+kind))
+			leases = append(leases, sendEarly(frozen.Node, "POST", "/v1/work/"+kind))
 		}
 		frozen.resume()
 
-		poll(t, syncTimeout, frozen.label+" is ready", func() string {
-			if r, err := frozen.ask("GET", "/readyz?sync=true", nil); err != nil || r.status != http.StatusOK {
+		harness.Poll(t, harness.SyncTimeout, frozen.label+" is ready", func() string {
+			if r, err := frozen.Ask("GET", "/readyz?sync=true", nil); err != nil || r.Status != http.StatusOK {
 				return fmt.Sprint(r, err)
 			}
 			return ""
 		})
 		var list api.JobList
-		decode(t, frozen.must(http.StatusOK, "GET", fmt.Sprint("/v1/jobs?limit=1000&kind=new", round), nil), &list)
+		harness.Decode(t, frozen.Must(http.StatusOK, "GET", fmt.Sprint("/v1/jobs?limit=1000&kind=new", round), nil), &list)
 		if len(list.Jobs) != added {
 			t.Errorf("%s is ready with %d of %d new jobs", frozen.label, len(list.Jobs), added)
 		}
@@ -92,7 +93,7 @@ func TestPair_frozenNodeWakesBehind(t *testing.T) {
 				t.Errorf("%s answered a lease request with %s, job %q; all jobs were completed", frozen.label, res.Status, res.Header.Get(api.HeaderJob))
 			}
 		}
-		if strings.Count(frozen.log.String(), "is=behind") == wasBehind {
+		if strings.Count(frozen.Log.String(), "is=behind") == wasBehind {
 			t.Errorf("%s was never behind", frozen.label)
 		}
 	}

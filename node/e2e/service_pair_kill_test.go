@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -20,19 +21,19 @@ import (
 func TestPair_diskLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	rng := random(t)
+	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
 	b := newPairLedger()
 	forgiven, wiped := 0, 0
-	rounds := number(t, "WORKMANAGER_E2E_PAIR_ROUNDS", 3)
+	rounds := harness.EnvInt(t, "WORKMANAGER_E2E_PAIR_ROUNDS", 3)
 	for round := range rounds {
 		p.inStep()
 		victim := p.nodes()[rng.IntN(2)]
 		survivor := victim.other()
 		lives, dies := b.paced(survivor, rng, 3, true, 60*time.Millisecond), b.paced(victim, rng, 3, false, 20*time.Millisecond)
 		b.awaitAcks(t, 300)
-		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
-		victim.kill()
+		harness.Pause(time.Duration(rng.IntN(300)) * time.Millisecond)
+		victim.Kill()
 		dies.stop()
 		b.checkKept(t, survivor)
 		disk := rng.IntN(3) > 0
@@ -41,9 +42,9 @@ func TestPair_diskLoss(t *testing.T) {
 			victim.wipe()
 			forgiven += b.forgetLost(t, victim)
 		}
-		pause(time.Duration(rng.IntN(1000)) * time.Millisecond) // some rounds with a take-over, some without
+		harness.Pause(time.Duration(rng.IntN(1000)) * time.Millisecond) // some rounds with a take-over, some without
 		victim.up()
-		took := survivor.node.both(syncTimeout)
+		took := survivor.Node.Both(harness.SyncTimeout)
 		b.checkKept(t, survivor)
 		lives.stop()
 		p.equal() // the next loss is covered from here on
@@ -65,7 +66,7 @@ func TestPair_diskLoss(t *testing.T) {
 // Guarantee: kills.
 func TestPair_peerKilled(t *testing.T) {
 	tier.Long(t)
-	rng := random(t)
+	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
 	b := newPairLedger()
 	for round := range tier.Rounds(0, 2, 4) {
@@ -75,8 +76,8 @@ func TestPair_peerKilled(t *testing.T) {
 		b.awaitAcks(t, 500)
 		before, n := l.longest(time.Time{}, time.Now())
 		killed := time.Now()
-		victim.kill()
-		reason := survivor.local(syncTimeout)
+		victim.Kill()
+		reason := survivor.Local(harness.SyncTimeout)
 		turned := time.Since(killed)
 		if !strings.HasPrefix(reason, "peer_") {
 			t.Errorf("reason: got %q, want one that begins with peer_", reason)
@@ -85,7 +86,7 @@ func TestPair_peerKilled(t *testing.T) {
 		stall, _ := l.longest(killed, time.Now())
 		begin := time.Now()
 		victim.up()
-		again := survivor.node.both(syncTimeout)
+		again := survivor.Node.Both(harness.SyncTimeout)
 		b.awaitAcks(t, 200)
 		back, _ := l.longest(begin, time.Now())
 		l.stop()
@@ -106,14 +107,14 @@ func TestPair_peerKilled(t *testing.T) {
 // One at a time: of several that wait an idle peer would steal some. On a busy
 // machine it may be quicker than a worker here with one, too: then another is sent.
 func (s *pairNode) underWay(data string, iterations uint64) string {
-	s.t.Helper()
-	id := s.enqueue(data, iterations)
-	poll(s.t, syncTimeout, "a job is under way at node "+s.label, func() string {
-		j := s.job(id)
+	s.T.Helper()
+	id := s.Enqueue(data, iterations)
+	harness.Poll(s.T, harness.SyncTimeout, "a job is under way at node "+s.label, func() string {
+		j := s.Job(id)
 		if j.Node != s.label {
-			s.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+			s.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 			data += " again"
-			id = s.enqueue(data, iterations)
+			id = s.Enqueue(data, iterations)
 		} else if j.State == "leased" && j.Durability == "both" {
 			return ""
 		}
@@ -130,7 +131,7 @@ func TestPair_takeOver(t *testing.T) {
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "100ms")
 	const width = 4
 	var first, last []time.Duration
-	for round := range number(t, "WORKMANAGER_E2E_TAKEOVERS", tier.Of(1, 4)) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_TAKEOVERS", tier.Of(1, 4)) {
 		p.inStep()
 		victim := p.nodes()[round%2]
 		survivor := victim.other()
@@ -139,14 +140,14 @@ func TestPair_takeOver(t *testing.T) {
 			ids = append(ids, victim.underWay(fmt.Sprintf("long %d %d", round, i), 1_000_000_000_000))
 		}
 		begin := time.Now()
-		victim.kill()
+		victim.Kill()
 		took := map[string]time.Duration{}
-		poll(t, 20*time.Second, "the jobs are under way at node "+survivor.label, func() string {
+		harness.Poll(t, 20*time.Second, "the jobs are under way at node "+survivor.label, func() string {
 			for _, id := range ids {
 				if _, ok := took[id]; ok {
 					continue
 				}
-				if j := survivor.job(id); j.State == "leased" && j.Node == survivor.label {
+				if j := survivor.Job(id); j.State == "leased" && j.Node == survivor.label {
 					took[id] = time.Since(begin)
 				}
 			}
@@ -163,10 +164,10 @@ func TestPair_takeOver(t *testing.T) {
 		victim.up()
 		p.inStep()
 		for _, id := range ids {
-			if j := survivor.job(id); j.State != "leased" || j.Node != survivor.label {
+			if j := survivor.Job(id); j.State != "leased" || j.Node != survivor.label {
 				t.Errorf("round %d: job %s after the return of the dead: got %+v, want leased at %s", round, id, j, survivor.label)
 			}
-			survivor.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+			survivor.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 		}
 		p.equal()
 	}
@@ -184,7 +185,7 @@ func TestPair_takeOver(t *testing.T) {
 // Guarantee: hung-nodes.
 func TestPair_paused(t *testing.T) {
 	tier.Long(t)
-	rng := random(t)
+	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "100ms")
 	b := newPairLedger()
 	iterations := lasting(20 * time.Second)
@@ -203,14 +204,14 @@ func TestPair_paused(t *testing.T) {
 		sleeper.pauseProcess()
 		var reason string
 		if d > time.Second {
-			reason = awake.local(10 * time.Second)
+			reason = awake.Local(10 * time.Second)
 		}
 		turned := time.Since(begin)
 		var moved time.Duration
 		if d > 2*time.Second {
-			poll(t, 20*time.Second, "a long job is taken over", func() string {
+			harness.Poll(t, 20*time.Second, "a long job is taken over", func() string {
 				for _, id := range ids {
-					if j := awake.job(id); j.State == "leased" && j.Node == awake.label {
+					if j := awake.Job(id); j.State == "leased" && j.Node == awake.label {
 						moved = time.Since(begin)
 						return ""
 					}
@@ -221,10 +222,10 @@ func TestPair_paused(t *testing.T) {
 				t.Errorf("the first job of the node that hangs was taken over after %v", moved)
 			}
 		}
-		pause(time.Until(begin.Add(d)))
+		harness.Pause(time.Until(begin.Add(d)))
 		stall, n := l.longest(begin, time.Now())
 		sleeper.resume()
-		again := awake.node.both(syncTimeout)
+		again := awake.Node.Both(harness.SyncTimeout)
 		b.awaitAcks(t, 200)
 		l.stop()
 		b.checkNoFaults(t)
@@ -236,17 +237,17 @@ func TestPair_paused(t *testing.T) {
 		}
 		twice := 0
 		for _, id := range ids {
-			if j := awake.job(id); j.Attempts > 1 {
+			if j := awake.Job(id); j.Attempts > 1 {
 				twice++
 			}
-			awake.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
+			awake.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 		}
 		t.Logf("%d of 3 long jobs were leased again", twice)
 	}
 	h := p.settled()
 	again := 0
 	for id := range b.acked {
-		if j := p.a.job(id); j.Attempts > 1 {
+		if j := p.a.Job(id); j.Attempts > 1 {
 			again++
 		}
 	}
@@ -265,45 +266,45 @@ func TestPair_amnesia(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "1")
-	id := p.a.enqueue("kept", 1)
+	id := p.a.Enqueue("kept", 1)
 	var lines strings.Builder
 	const many = 30_000
 	for i := range many {
 		lines.WriteString(line(fmt.Sprintf("many %d", i), 1))
 	}
-	r := p.a.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
-	if n := strings.Count(string(r.body), "\n"); n != many {
+	r := p.a.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
+	if n := strings.Count(string(r.Body), "\n"); n != many {
 		t.Fatalf("batch: %d lines answered of %d", n, many)
 	}
 	p.equal()
 	unknown := "01890a5d-ac96-774b-bcce-b302099a8057"
-	look := func(id string) reply {
+	look := func(id string) harness.Reply {
 		t.Helper()
-		r, err := p.b.ask("GET", "/v1/jobs/"+id, nil)
+		r, err := p.b.Ask("GET", "/v1/jobs/"+id, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r
 	}
-	if r := look(unknown); r.status != http.StatusNotFound {
+	if r := look(unknown); r.Status != http.StatusNotFound {
 		t.Errorf("an unknown id in step: got %v, want 404", r)
 	}
 
-	p.b.kill()
+	p.b.Kill()
 	p.b.wipe()
-	p.a.kill()
+	p.a.Kill()
 	p.b.up()
 	for _, id := range []string{id, unknown} {
-		if r := look(id); r.status != http.StatusServiceUnavailable || r.header.Get("Retry-After") == "" {
+		if r := look(id); r.Status != http.StatusServiceUnavailable || r.Header.Get("Retry-After") == "" {
 			t.Errorf("job %s at an empty node whose peer is down: got %v, want 503 with Retry-After", id, r)
 		}
 	}
-	if reason := p.b.local(syncTimeout); !strings.HasPrefix(reason, "peer_down") {
+	if reason := p.b.Local(harness.SyncTimeout); !strings.HasPrefix(reason, "peer_down") {
 		t.Errorf("reason: got %q, want peer_down", reason)
 	}
 	p.a.up()
-	again := p.b.both(syncTimeout)
-	if r := look(id); r.status != http.StatusOK {
+	again := p.b.Both(harness.SyncTimeout)
+	if r := look(id); r.Status != http.StatusOK {
 		t.Errorf("a job of the peer, during the refill: got %v, want 200", r)
 	}
 	begin := time.Now()
@@ -311,23 +312,23 @@ func TestPair_amnesia(t *testing.T) {
 	t.Logf("both %v after the peer serves; the same %d jobs %v later", again, len(h.jobs), time.Since(begin))
 
 	// The other way round: the disk goes under a running pair, the peer stays.
-	p.b.kill()
+	p.b.Kill()
 	p.b.wipe()
 	p.b.up()
-	again = p.b.both(syncTimeout)
-	if r := look(id); r.status != http.StatusOK {
+	again = p.b.Both(harness.SyncTimeout)
+	if r := look(id); r.Status != http.StatusOK {
 		t.Errorf("a job of the peer, during the refill: got %v, want 200", r)
 	}
 	t.Logf("both %v after the empty node serves", again)
 	p.equal()
-	poll(t, syncTimeout, "a node that is no longer behind answers 404", func() string {
-		if r := look(unknown); r.status != http.StatusNotFound {
+	harness.Poll(t, harness.SyncTimeout, "a node that is no longer behind answers 404", func() string {
+		if r := look(unknown); r.Status != http.StatusNotFound {
 			return fmt.Sprint(r)
 		}
 		return ""
 	})
-	p.a.sound()
-	p.b.sound()
+	p.a.CheckLog()
+	p.b.CheckLog()
 }
 
 // hopper follows the results at both nodes in turn.
@@ -342,18 +343,18 @@ type hopper struct {
 }
 
 // follow reads pages of one node until stop says so or the node is gone.
-func (f *hopper) follow(n *node, stop func() bool) {
+func (f *hopper) follow(n *harness.Node, stop func() bool) {
 	here := map[string]bool{}
-	for !stop() && n.running() {
+	for !stop() && n.Running() {
 		var page api.ResultList
-		if err := n.page("/v1/results?limit=200&wait=100ms&after="+f.cursor, &page); err != nil {
-			pause(5 * time.Millisecond)
+		if err := n.Page("/v1/results?limit=200&wait=100ms&after="+f.cursor, &page); err != nil {
+			harness.Pause(5 * time.Millisecond)
 			continue
 		}
 		if page.Restarted {
 			f.restarted++
 			if f.made {
-				f.faults = append(f.faults, fmt.Sprintf("cursor %s was not known at %s", f.cursor, n.name))
+				f.faults = append(f.faults, fmt.Sprintf("cursor %s was not known at %s", f.cursor, n.Name))
 			}
 			clear(here)
 		}
@@ -379,7 +380,7 @@ func (f *hopper) follow(n *node, stop func() bool) {
 func TestPair_results(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	rng := random(t)
+	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
 	b := newPairLedger()
 	f := &hopper{seen: map[string]string{}}
@@ -387,7 +388,7 @@ func TestPair_results(t *testing.T) {
 		end := time.Now().Add(d)
 		return func() bool { return time.Now().After(end) }
 	}
-	for round := range number(t, "WORKMANAGER_E2E_PAIR_ROUNDS", 3) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_PAIR_ROUNDS", 3) {
 		p.settled()
 		f.steady = round > 0 // both have read results of the other: from here on a cursor is good at either
 		victim := p.nodes()[rng.IntN(2)]
@@ -395,21 +396,21 @@ func TestPair_results(t *testing.T) {
 		lives, dies := b.paced(survivor, rng, 2, true, 50*time.Millisecond), b.paced(victim, rng, 2, false, 20*time.Millisecond)
 		b.awaitAcks(t, 200)
 		for range 6 {
-			f.follow(p.nodes()[rng.IntN(2)].node, upto(time.Duration(rng.IntN(200))*time.Millisecond))
+			f.follow(p.nodes()[rng.IntN(2)].Node, upto(time.Duration(rng.IntN(200))*time.Millisecond))
 		}
 		var following sync.WaitGroup
 		if rng.IntN(2) == 0 { // it is at the victim when that dies
-			n := victim.node
+			n := victim.Node
 			following.Go(func() { f.follow(n, upto(10*time.Second)) })
 		}
-		pause(time.Duration(rng.IntN(200)) * time.Millisecond)
-		victim.kill()
+		harness.Pause(time.Duration(rng.IntN(200)) * time.Millisecond)
+		victim.Kill()
 		following.Wait()
 		dies.stop()
-		f.follow(survivor.node, upto(time.Duration(rng.IntN(500))*time.Millisecond))
+		f.follow(survivor.Node, upto(time.Duration(rng.IntN(500))*time.Millisecond))
 		victim.up()
 		for range 4 {
-			f.follow(p.nodes()[rng.IntN(2)].node, upto(time.Duration(rng.IntN(200))*time.Millisecond))
+			f.follow(p.nodes()[rng.IntN(2)].Node, upto(time.Duration(rng.IntN(200))*time.Millisecond))
 		}
 		lives.stop()
 		b.checkNoFaults(t)
@@ -420,7 +421,7 @@ func TestPair_results(t *testing.T) {
 	p.audit(b)
 	for range 2 { // to the end at both
 		for _, s := range p.nodes() {
-			f.follow(s.node, upto(2*time.Second))
+			f.follow(s.Node, upto(2*time.Second))
 		}
 	}
 	missed := 0

@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 	"workmanager/web/api"
 )
 
 // netPair is a pair whose nodes are hosts of a network of their own.
 type netPair struct {
 	*pair
-	net  *Net
+	net  *netsim.Net
 	book *pairLedger
 	rng  *rand.Rand
 }
@@ -24,8 +26,8 @@ type netPair struct {
 // newNetPair starts one, in step, or skips the test.
 func newNetPair(t *testing.T, flags ...string) *netPair {
 	t.Helper()
-	rng := random(t)
-	n, a, b := twoHosts(t, rng.Uint64())
+	rng := harness.Random(t)
+	n, a, b := netsim.TwoHosts(t, rng.Uint64())
 	p := newPairOn(t, a, b, append([]string{"--workers", "1", "--checkpoint-interval", "200ms"}, flags...)...)
 	p.a.up()
 	p.b.up()
@@ -34,8 +36,8 @@ func newNetPair(t *testing.T, flags ...string) *netPair {
 }
 
 // gossipOnly matches what gossip sends, udp and tcp; httpOnly all the rest.
-func gossipOnly(p []byte) bool { return udpOnly(p) || tcpPort(7946)(p) }
-func httpOnly(p []byte) bool   { return p[9] == syscall.IPPROTO_TCP && !tcpPort(7946)(p) }
+func gossipOnly(p []byte) bool { return netsim.UDPOnly(p) || netsim.TCPPort(7946)(p) }
+func httpOnly(p []byte) bool   { return p[9] == syscall.IPPROTO_TCP && !netsim.TCPPort(7946)(p) }
 
 // under runs clients at both nodes for d with the rules set, heals, and returns
 // the longest call before and meanwhile, and how long it took until both nodes say
@@ -53,11 +55,11 @@ func (p *netPair) under(d time.Duration, set func()) (before, stall, again time.
 	}
 	begin := time.Now()
 	set()
-	pause(d)
+	harness.Pause(d)
 	p.net.Heal()
 	healed := time.Now()
 	for _, s := range p.nodes() {
-		s.both(syncTimeout)
+		s.Both(harness.SyncTimeout)
 	}
 	again = time.Since(healed)
 	for _, l := range loads {
@@ -80,20 +82,20 @@ func TestPair_partition(t *testing.T) {
 		cut  time.Duration
 		set  func(p *netPair)
 	}{
-		{name: "full_2s", cut: 2 * time.Second, set: func(p *netPair) { p.net.Both(p.a.host, p.b.host, Rule{Cut: true}) }},
-		{name: "full_35s", cut: 35 * time.Second, set: func(p *netPair) { p.net.Both(p.a.host, p.b.host, Rule{Cut: true}) }},
-		{name: "one_way", cut: 5 * time.Second, set: func(p *netPair) { p.net.Set(p.a.host, p.b.host, Rule{Cut: true}) }},
-		{name: "other_way", cut: 5 * time.Second, set: func(p *netPair) { p.net.Set(p.b.host, p.a.host, Rule{Cut: true}) }},
-		{name: "udp", cut: 5 * time.Second, set: func(p *netPair) { p.net.Both(p.a.host, p.b.host, Rule{Cut: true, Match: udpOnly}) }},
+		{name: "full_2s", cut: 2 * time.Second, set: func(p *netPair) { p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true}) }},
+		{name: "full_35s", cut: 35 * time.Second, set: func(p *netPair) { p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true}) }},
+		{name: "one_way", cut: 5 * time.Second, set: func(p *netPair) { p.net.Set(p.a.host, p.b.host, netsim.Rule{Cut: true}) }},
+		{name: "other_way", cut: 5 * time.Second, set: func(p *netPair) { p.net.Set(p.b.host, p.a.host, netsim.Rule{Cut: true}) }},
+		{name: "udp", cut: 5 * time.Second, set: func(p *netPair) { p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true, Match: netsim.UDPOnly}) }},
 		{name: "large_packets", cut: 5 * time.Second, set: func(p *netPair) {
-			p.net.Both(p.a.host, p.b.host, Rule{Cut: true, Match: func(b []byte) bool { return len(b) > 600 }})
+			p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true, Match: func(b []byte) bool { return len(b) > 600 }})
 		}},
 		{name: "flapping", cut: 5 * time.Second, set: func(p *netPair) {
 			for range 12 {
-				p.net.Both(p.a.host, p.b.host, Rule{Cut: true})
-				pause(time.Duration(p.rng.IntN(700)) * time.Millisecond)
+				p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true})
+				harness.Pause(time.Duration(p.rng.IntN(700)) * time.Millisecond)
 				p.net.Heal()
-				pause(time.Duration(p.rng.IntN(700)) * time.Millisecond)
+				harness.Pause(time.Duration(p.rng.IntN(700)) * time.Millisecond)
 			}
 		}},
 	} {
@@ -118,10 +120,10 @@ func TestPair_badNetwork(t *testing.T) {
 	tier.Long(t)
 	for _, c := range []struct {
 		name string
-		rule Rule
+		rule netsim.Rule
 	}{
-		{"loss_20_delay_50ms", Rule{Loss: .2, Delay: 50 * time.Millisecond}},
-		{"reordered_and_doubled", Rule{Delay: 5 * time.Millisecond, Jitter: 20 * time.Millisecond, Dup: .1, Reorder: .1, Loss: .01}},
+		{"loss_20_delay_50ms", netsim.Rule{Loss: .2, Delay: 50 * time.Millisecond}},
+		{"reordered_and_doubled", netsim.Rule{Delay: 5 * time.Millisecond, Jitter: 20 * time.Millisecond, Dup: .1, Reorder: .1, Loss: .01}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newNetPair(t)
@@ -142,28 +144,28 @@ func TestPair_badNetwork(t *testing.T) {
 func TestPair_httpCut(t *testing.T) {
 	tier.Long(t)
 	p := newNetPair(t, "--workers", "0")
-	p.net.Both(p.a.host, p.b.host, Rule{Cut: true, Match: httpOnly})
-	p.a.local(syncTimeout)
-	p.b.local(syncTimeout)
+	p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true, Match: httpOnly})
+	p.a.Local(harness.SyncTimeout)
+	p.b.Local(harness.SyncTimeout)
 	shown := 0
 	for i := range 100 {
 		s := p.nodes()[i%2]
-		r := s.must(http.StatusOK, "PUT", "/enqueue?iterations=50", strings.NewReader(fmt.Sprint("copied ", i)), "Content-Type", "application/octet-stream")
-		if got := r.header.Get(api.HeaderDurability); got != "local" {
+		r := s.Must(http.StatusOK, "PUT", "/enqueue?iterations=50", strings.NewReader(fmt.Sprint("copied ", i)), "Content-Type", "application/octet-stream")
+		if got := r.Header.Get(api.HeaderDurability); got != "local" {
 			t.Errorf("HTTP cut: node %s answers %q, want local", s.label, got)
 		}
 		var w api.WorkID
-		decode(t, r, &w)
+		harness.Decode(t, r, &w)
 		end := time.Now().Add(time.Second)
 		for time.Now().Before(end) {
-			if r, err := s.other().ask("GET", "/v1/jobs/"+w.ID, nil); err == nil && r.status == http.StatusOK {
+			if r, err := s.other().Ask("GET", "/v1/jobs/"+w.ID, nil); err == nil && r.Status == http.StatusOK {
 				shown++
 				break
 			}
-			pause(5 * time.Millisecond)
+			harness.Pause(5 * time.Millisecond)
 		}
 		var j api.Job
-		decode(t, s.must(http.StatusOK, "GET", "/v1/jobs/"+w.ID, nil), &j)
+		harness.Decode(t, s.Must(http.StatusOK, "GET", "/v1/jobs/"+w.ID, nil), &j)
 		if j.Durability != "local" {
 			t.Errorf("a job of which the peer has a copy: durability %q, want local", j.Durability)
 		}
@@ -174,11 +176,11 @@ func TestPair_httpCut(t *testing.T) {
 	}
 	p.net.Heal()
 	for _, s := range p.nodes() {
-		s.both(syncTimeout)
+		s.Both(harness.SyncTimeout)
 	}
 	p.equal()
-	p.a.sound()
-	p.b.sound()
+	p.a.CheckLog()
+	p.b.CheckLog()
 }
 
 // TestPair_gossipCut cuts gossip and leaves what must arrive: writes are on both
@@ -198,22 +200,22 @@ func TestPair_gossipCut(t *testing.T) {
 				local, all := 0, 0
 				for begin := time.Now(); time.Since(begin) < d; {
 					s := p.nodes()[n%2]
-					r := s.must(http.StatusOK, "PUT", "/enqueue?iterations=50", strings.NewReader(fmt.Sprint("without gossip ", n)), "Content-Type", "application/octet-stream")
-					if got := r.header.Get(api.HeaderDurability); got != "both" {
-						late[r.header.Get(api.HeaderDurabilityReason)]++
+					r := s.Must(http.StatusOK, "PUT", "/enqueue?iterations=50", strings.NewReader(fmt.Sprint("without gossip ", n)), "Content-Type", "application/octet-stream")
+					if got := r.Header.Get(api.HeaderDurability); got != "both" {
+						late[r.Header.Get(api.HeaderDurabilityReason)]++
 						local++
 					}
 					n++
 					all++
-					pause(5 * time.Millisecond)
+					harness.Pause(5 * time.Millisecond)
 				}
 				return late, float64(local) / float64(all)
 			}
 			_, before := writes(3 * time.Second) // the peer's address is noted meanwhile
-			p.net.Both(p.a.host, p.b.host, Rule{Cut: true, Match: gossipOnly})
-			pause(3 * time.Second) // long enough for gossip to give the peer up
+			p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true, Match: gossipOnly})
+			harness.Pause(3 * time.Second) // long enough for gossip to give the peer up
 			if restart {
-				p.b.kill()
+				p.b.Kill()
 				p.b.up()
 				p.inStep()
 			}
@@ -227,7 +229,7 @@ func TestPair_gossipCut(t *testing.T) {
 			for i := range 60 {
 				lines.WriteString(line(fmt.Sprintf("stolen %d", i), iterations))
 			}
-			p.a.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
+			p.a.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
 			p.settled()
 			homes := p.homes()
 			t.Logf("computed by %v", homes)
@@ -241,9 +243,9 @@ func TestPair_gossipCut(t *testing.T) {
 func TestPair_splitKeys(t *testing.T) {
 	tier.Long(t)
 	p := newNetPair(t)
-	p.net.Both(p.a.host, p.b.host, Rule{Cut: true})
-	p.a.local(syncTimeout)
-	p.b.local(syncTimeout)
+	p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true})
+	p.a.Local(harness.SyncTimeout)
+	p.b.Local(harness.SyncTimeout)
 	ids := map[string]string{}
 	for i := range 60 {
 		key := fmt.Sprint("key-", i)
@@ -252,29 +254,29 @@ func TestPair_splitKeys(t *testing.T) {
 			data[1] = key
 		}
 		for k, s := range p.nodes() {
-			id := s.enqueue(data[k], 40, api.HeaderIdempotencyKey, key)
+			id := s.Enqueue(data[k], 40, api.HeaderIdempotencyKey, key)
 			if ids[key] != "" && ids[key] != id {
 				t.Errorf("%s: job %s at a, %s at b", key, ids[key], id)
 			}
 			ids[key] = id
 		}
 	}
-	pause(2 * time.Second) // both have computed their own
+	harness.Pause(2 * time.Second) // both have computed their own
 	p.net.Heal()
 	h := p.settled()
 	for i := range 60 {
 		key := fmt.Sprint("key-", i)
-		want := chain(key, 40)
-		if i%3 == 0 && chain(key+" at b", 1) < chain(key, 1) {
-			want = chain(key+" at b", 40)
+		want := harness.Chain(key, 40)
+		if i%3 == 0 && harness.Chain(key+" at b", 1) < harness.Chain(key, 1) {
+			want = harness.Chain(key+" at b", 40)
 		}
 		if got := h.results[ids[key]]; got != want {
 			t.Errorf("%s: got %q, want %q", key, got, want)
 		}
 	}
-	if a := p.a.status().Alarms + p.b.status().Alarms; a != 0 {
+	if a := p.a.Status().Alarms + p.b.Status().Alarms; a != 0 {
 		t.Errorf("%d alarms: a client's keys are none", a)
 	}
-	p.a.sound()
-	p.b.sound()
+	p.a.CheckLog()
+	p.b.CheckLog()
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -19,12 +20,12 @@ import (
 // each without its peer, and then together. Both run when it begins.
 func (p *pair) apart(atA, atB func()) {
 	p.t.Helper()
-	p.b.kill()
-	p.a.local(syncTimeout)
+	p.b.Kill()
+	p.a.Local(harness.SyncTimeout)
 	atA()
-	p.a.kill()
+	p.a.Kill()
 	p.b.up()
-	p.b.local(syncTimeout)
+	p.b.Local(harness.SyncTimeout)
 	atB()
 	p.a.up()
 	p.inStep()
@@ -37,7 +38,7 @@ func TestPair_keys(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "1")
 	put := func(s *pairNode, key, data string, iterations uint64) string {
-		return s.enqueue(data, iterations, api.HeaderIdempotencyKey, key)
+		return s.Enqueue(data, iterations, api.HeaderIdempotencyKey, key)
 	}
 	ids := map[string][2]string{}
 	p.apart(func() {
@@ -66,20 +67,20 @@ func TestPair_keys(t *testing.T) {
 	})
 	h := p.settled()
 	for key, id := range ids {
-		want := chain(key, 20)
+		want := harness.Chain(key, 20)
 		switch key {
 		case "other":
-			want = min(chain("one", 1), chain("two", 1)) // the smaller work
-			if want == chain("one", 1) {
-				want = chain("one", 20)
+			want = min(harness.Chain("one", 1), harness.Chain("two", 1)) // the smaller work
+			if want == harness.Chain("one", 1) {
+				want = harness.Chain("one", 20)
 			} else {
-				want = chain("two", 20)
+				want = harness.Chain("two", 20)
 			}
 		case "longer":
-			want = chain("equal", 20)
+			want = harness.Chain("equal", 20)
 		}
 		for _, s := range p.nodes() {
-			if j := s.job(id[0]); j.State != "completed" || j.Value != want {
+			if j := s.Job(id[0]); j.State != "completed" || j.Value != want {
 				t.Errorf("key %s at %s: got %+v, want completed with %s", key, s.label, j, want)
 			}
 		}
@@ -91,18 +92,18 @@ func TestPair_keys(t *testing.T) {
 	// What is remembered is right, too.
 	for _, data := range []string{"one", "two"} {
 		for _, s := range p.nodes() {
-			s.completed(s.enqueue(data, 20), chain(data, 20))
+			s.Completed(s.Enqueue(data, 20), harness.Chain(data, 20))
 		}
 	}
 	// It is settled: the key is the job of the work that won, and no other.
-	r, err := p.a.ask("PUT", "/enqueue?iterations=30", strings.NewReader("equal"), "Content-Type", "application/octet-stream", api.HeaderIdempotencyKey, "longer")
-	if err != nil || r.status != http.StatusConflict {
+	r, err := p.a.Ask("PUT", "/enqueue?iterations=30", strings.NewReader("equal"), "Content-Type", "application/octet-stream", api.HeaderIdempotencyKey, "longer")
+	if err != nil || r.Status != http.StatusConflict {
 		t.Errorf("the work that lost, sent again: got %v %v, want 409", r, err)
 	}
 	counted := int64(0)
 	for _, s := range p.nodes() {
-		s.sound()
-		counted += s.status().Peer.Counters.Conflicts
+		s.CheckLog()
+		counted += s.Status().Peer.Counters.Conflicts
 	}
 	if counted == 0 {
 		t.Error("no node counts the keys that came with different work")
@@ -121,35 +122,35 @@ func TestPair_keysUnderWay(t *testing.T) {
 	p.b.up()
 	p.inStep()
 	small, large := "one", "two"
-	if chain(small, 1) > chain(large, 1) {
+	if harness.Chain(small, 1) > harness.Chain(large, 1) {
 		small, large = large, small
 	}
 	iterations := lasting(3 * time.Second)
 	var id string
 	p.apart(func() {
-		id = p.a.enqueue(small, iterations, api.HeaderIdempotencyKey, "key")
+		id = p.a.Enqueue(small, iterations, api.HeaderIdempotencyKey, "key")
 	}, func() {
-		if got := p.b.enqueue(large, iterations, api.HeaderIdempotencyKey, "key"); got != id {
+		if got := p.b.Enqueue(large, iterations, api.HeaderIdempotencyKey, "key"); got != id {
 			t.Fatalf("one key, two jobs: %s and %s", id, got)
 		}
-		poll(t, 20*time.Second, "node b computes", func() string {
-			if j := p.b.job(id); j.State != "leased" {
+		harness.Poll(t, 20*time.Second, "node b computes", func() string {
+			if j := p.b.Job(id); j.State != "leased" {
 				return fmt.Sprintf("%+v", j)
 			}
 			return ""
 		})
 	})
-	want := chain(small, iterations)
+	want := harness.Chain(small, iterations)
 	for _, s := range p.nodes() {
-		s.completed(id, want)
+		s.Completed(id, want)
 	}
 	p.settled()
 	for _, s := range p.nodes() {
-		if j := s.job(id); j.Value != want {
+		if j := s.Job(id); j.Value != want {
 			t.Errorf("node %s, after all: got value %s, want %s", s.label, j.Value, want)
 		}
-		again := s.enqueue(small, iterations) // what is remembered is right, too
-		s.completed(again, want)
+		again := s.Enqueue(small, iterations) // what is remembered is right, too
+		s.Completed(again, want)
 	}
 }
 
@@ -164,16 +165,16 @@ func TestPair_consume(t *testing.T) {
 		for i := range n {
 			s := p.nodes()[i%2]
 			data := fmt.Sprintf("consume %d %d", len(want), i)
-			want[s.enqueue(data, 10)] = chain(data, 10)
+			want[s.Enqueue(data, 10)] = harness.Chain(data, 10)
 		}
 		p.settled()
 	}
 	got := map[string]int{}
 	took := func(s *pairNode, top int, headers ...string) (ids []string) {
 		t.Helper()
-		r := s.must(http.StatusOK, "POST", fmt.Sprintf("/pullCompleted?consume=true&top=%d", top), nil, headers...)
+		r := s.Must(http.StatusOK, "POST", fmt.Sprintf("/pullCompleted?consume=true&top=%d", top), nil, headers...)
 		var list []api.PulledResult
-		decode(t, r, &list)
+		harness.Decode(t, r, &list)
 		for _, x := range list {
 			ids = append(ids, x.ID)
 			if want[x.ID] != x.Value {
@@ -268,13 +269,13 @@ func TestPair_purge(t *testing.T) {
 	var all []purged
 	for i := range 300 {
 		data := fmt.Sprintf("secret %d", i)
-		all = append(all, purged{p.nodes()[i%2].enqueue(data, 50), data, chain(data, 1), chain(data, 50)})
+		all = append(all, purged{p.nodes()[i%2].Enqueue(data, 50), data, harness.Chain(data, 1), harness.Chain(data, 50)})
 	}
 	p.settled()
 	places := func(x purged) (in []string) {
 		for _, s := range p.nodes() {
-			in = append(in, grep(t, s.dir, x.v1, x.data)...)
-			in = append(in, grep(t, s.dir, x.value, "")...)
+			in = append(in, grep(t, s.Dir, x.v1, x.data)...)
+			in = append(in, grep(t, s.Dir, x.value, "")...)
 		}
 		return in
 	}
@@ -286,10 +287,10 @@ func TestPair_purge(t *testing.T) {
 	}
 	for i, x := range victims {
 		s := p.nodes()[i/2%2]
-		poll(t, syncTimeout, "purge is answered as both", func() string { // a busy machine may say local first
-			r := s.must(http.StatusOK, "DELETE", "/v1/jobs/"+x.id+"?purge=true", nil)
-			if got := r.header.Get(api.HeaderDurability); got != "both" {
-				return got + ", " + r.header.Get(api.HeaderDurabilityReason)
+		harness.Poll(t, harness.SyncTimeout, "purge is answered as both", func() string { // a busy machine may say local first
+			r := s.Must(http.StatusOK, "DELETE", "/v1/jobs/"+x.id+"?purge=true", nil)
+			if got := r.Header.Get(api.HeaderDurability); got != "both" {
+				return got + ", " + r.Header.Get(api.HeaderDurabilityReason)
 			}
 			return ""
 		})
@@ -310,15 +311,15 @@ func TestPair_purge(t *testing.T) {
 	}
 	gone("after the answers")
 	p.equal()
-	p.a.kill()
-	p.b.kill()
+	p.a.Kill()
+	p.b.Kill()
 	gone("after kill -9")
 	p.a.up()
 	p.b.up()
 	p.equal()
 	gone("after the next start")
 	for _, s := range p.nodes() {
-		if j := s.job(victims[0].id); !j.Purged || j.Value != "" {
+		if j := s.Job(victims[0].id); !j.Purged || j.Value != "" {
 			t.Errorf("a purged job at %s: got %+v, want purged without value", s.label, j)
 		}
 	}
@@ -344,8 +345,8 @@ func TestPair_refusals(t *testing.T) {
 		{name: "a_namesake", setup: func(t *testing.T, p *pair, odd *pairNode) { odd.label = "b" },
 			own: []string{"name"}, pair: []string{"name"}, twin: true},
 		{name: "a_cloned_disk", setup: func(t *testing.T, p *pair, odd *pairNode) {
-			p.b.stop()
-			if err := os.CopyFS(odd.dir, os.DirFS(p.b.dir)); err != nil {
+			p.b.Stop()
+			if err := os.CopyFS(odd.Dir, os.DirFS(p.b.Dir)); err != nil {
 				t.Fatal(err)
 			}
 			p.b.up()
@@ -356,17 +357,17 @@ func TestPair_refusals(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, "--workers", "1")
-			p.a.completed(p.a.enqueue("before", 20), chain("before", 20))
+			p.a.Completed(p.a.Enqueue("before", 20), harness.Chain("before", 20))
 			before := p.localShare(2 * time.Second)
 			odd := p.node("c")
 			if c.setup != nil {
 				c.setup(t, p, odd)
 			}
-			o := &pairNode{node: odd.node, label: odd.label, gossip: odd.gossip, p: &pair{t: t, flags: p.flags}}
+			o := &pairNode{Node: odd.Node, label: odd.label, gossip: odd.gossip, p: &pair{t: t, flags: p.flags}}
 			o.p.a, o.p.b = o, p.a // it takes node a for its peer
 			o.up(append(c.flags, "--join", p.b.gossip)...)
-			said := func(n *node, words []string) string {
-				for text := range strings.Lines(n.log.String()) {
+			said := func(n *harness.Node, words []string) string {
+				for text := range strings.Lines(n.Log.String()) {
 					for _, w := range words {
 						if strings.Contains(strings.ToLower(text), w) && strings.Contains(text, "level=WARN") {
 							return strings.TrimSpace(text)
@@ -375,35 +376,35 @@ func TestPair_refusals(t *testing.T) {
 				}
 				return ""
 			}
-			poll(t, 30*time.Second, "the odd node says why", func() string {
-				if said(o.node, c.own) == "" {
-					return tail(o.log.String(), 600)
+			harness.Poll(t, 30*time.Second, "the odd node says why", func() string {
+				if said(o.Node, c.own) == "" {
+					return harness.Tail(o.Log.String(), 600)
 				}
 				return ""
 			})
-			poll(t, 30*time.Second, "the pair says why", func() string {
-				if said(p.a.node, c.pair) == "" && said(p.b.node, c.pair) == "" {
-					return tail(p.a.log.String(), 600)
+			harness.Poll(t, 30*time.Second, "the pair says why", func() string {
+				if said(p.a.Node, c.pair) == "" && said(p.b.Node, c.pair) == "" {
+					return harness.Tail(p.a.Log.String(), 600)
 				}
 				return ""
 			})
-			t.Logf("the odd node: %s", said(o.node, c.own))
-			t.Logf("node a: %s", said(p.a.node, c.pair))
-			t.Logf("node b: %s", said(p.b.node, c.pair))
+			t.Logf("the odd node: %s", said(o.Node, c.own))
+			t.Logf("node a: %s", said(p.a.Node, c.pair))
+			t.Logf("node b: %s", said(p.b.Node, c.pair))
 			strange := "01890a5d-ac96-774b-bcce-b302099a8057"
 			if c.twin {
-				poll(t, 30*time.Second, "the odd node takes no jobs", func() string {
-					r, err := o.ask("PUT", "/enqueue?iterations=5", strings.NewReader("strange"))
-					if err != nil || r.status != http.StatusServiceUnavailable {
+				harness.Poll(t, 30*time.Second, "the odd node takes no jobs", func() string {
+					r, err := o.Ask("PUT", "/enqueue?iterations=5", strings.NewReader("strange"))
+					if err != nil || r.Status != http.StatusServiceUnavailable {
 						return fmt.Sprint(r, err)
 					}
 					return ""
 				})
 			} else { // It serves by itself, and answers local with a reason.
-				if reason := o.local(syncTimeout); reason == "" {
+				if reason := o.Local(harness.SyncTimeout); reason == "" {
 					t.Error("the odd node gives no reason")
 				}
-				strange = o.enqueue("strange", 20)
+				strange = o.Enqueue("strange", 20)
 			}
 			// A busy machine is late at times. Harm from the odd node would show in every window.
 			tolerated, late := .1+2*before, 1.0
@@ -418,13 +419,13 @@ func TestPair_refusals(t *testing.T) {
 				t.Errorf("beside %s %.1f %% of jobs are not on both disks in time, %.1f %% before", c.name, 100*late, 100*before)
 			}
 			for _, s := range p.nodes() {
-				s.both(syncTimeout)
-				if r, err := s.ask("GET", "/v1/jobs/"+strange, nil); err != nil || r.status != http.StatusNotFound {
+				s.Both(harness.SyncTimeout)
+				if r, err := s.Ask("GET", "/v1/jobs/"+strange, nil); err != nil || r.Status != http.StatusNotFound {
 					t.Errorf("a job of the odd node at %s: got %v %v, want 404", s.label, r, err)
 				}
-				s.sound()
+				s.CheckLog()
 			}
-			o.stop()
+			o.Stop()
 			p.settled()
 		})
 	}

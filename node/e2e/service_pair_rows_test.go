@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -21,15 +22,15 @@ func (p *pair) localShare(d time.Duration) float64 {
 	n, late := 0, 0
 	for begin := time.Now(); time.Since(begin) < d; {
 		s := p.nodes()[n%2]
-		r := s.must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader(fmt.Sprint("written ", time.Now().UnixNano())), "Content-Type", "application/octet-stream")
-		if got := r.header.Get(api.HeaderDurability); got != "both" {
+		r := s.Must(http.StatusOK, "PUT", "/enqueue?iterations=1", strings.NewReader(fmt.Sprint("written ", time.Now().UnixNano())), "Content-Type", "application/octet-stream")
+		if got := r.Header.Get(api.HeaderDurability); got != "both" {
 			late++
-			if reason := r.header.Get(api.HeaderDurabilityReason); !strings.HasPrefix(reason, "peer_") && !strings.HasPrefix(reason, "catchup") {
+			if reason := r.Header.Get(api.HeaderDurabilityReason); !strings.HasPrefix(reason, "peer_") && !strings.HasPrefix(reason, "catchup") {
 				p.t.Fatalf("node %s answers %s: %s", s.label, got, reason)
 			}
 		}
 		n++
-		pause(20 * time.Millisecond)
+		harness.Pause(20 * time.Millisecond)
 	}
 	return float64(late) / float64(n)
 }
@@ -40,16 +41,16 @@ func TestPair_retention(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "1", "--retention", "2s")
-	open := p.a.enqueue("without an end", 1_000_000_000_000)
+	open := p.a.Enqueue("without an end", 1_000_000_000_000)
 	var ids []string
 	for i := range 40 {
-		ids = append(ids, p.nodes()[i%2].enqueue(fmt.Sprint("short ", i), 10))
+		ids = append(ids, p.nodes()[i%2].Enqueue(fmt.Sprint("short ", i), 10))
 	}
 	gone := func(when string, ids ...string) {
 		t.Helper()
 		for _, s := range p.nodes() {
-			poll(t, 40*time.Second, when+": ended jobs go at node "+s.label, func() string {
-				h, err := s.holds()
+			harness.Poll(t, 40*time.Second, when+": ended jobs go at node "+s.label, func() string {
+				h, err := holdingOf(s.Node)
 				if err != nil {
 					return err.Error()
 				}
@@ -69,28 +70,28 @@ func TestPair_retention(t *testing.T) {
 	// Node b stops while it has ended jobs. They are dropped only after it returns.
 	var later []string
 	for i := range 40 {
-		later = append(later, p.nodes()[i%2].enqueue(fmt.Sprint("later ", i), 10))
+		later = append(later, p.nodes()[i%2].Enqueue(fmt.Sprint("later ", i), 10))
 	}
 	for _, id := range later {
-		poll(t, 20*time.Second, "job "+id+" ends", func() string {
-			r, err := p.a.ask("GET", "/v1/jobs/"+id, nil)
+		harness.Poll(t, 20*time.Second, "job "+id+" ends", func() string {
+			r, err := p.a.Ask("GET", "/v1/jobs/"+id, nil)
 			if err != nil {
 				return err.Error()
 			}
-			if strings.Contains(string(r.body), `"queued"`) || strings.Contains(string(r.body), `"leased"`) {
+			if strings.Contains(string(r.Body), `"queued"`) || strings.Contains(string(r.Body), `"leased"`) {
 				return r.String()
 			}
 			return ""
 		})
 	}
-	p.b.kill()
-	pause(6 * time.Second) // three times the retention
+	p.b.Kill()
+	harness.Pause(6 * time.Second) // three times the retention
 	p.b.up()
 	p.inStep()
 	gone("after one was away", later...)
 	for range 20 { // the jobs must not reappear
 		for _, s := range p.nodes() {
-			h, err := s.holds()
+			h, err := holdingOf(s.Node)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -103,7 +104,7 @@ func TestPair_retention(t *testing.T) {
 				t.Fatalf("the open job is not at %s", s.label)
 			}
 		}
-		pause(100 * time.Millisecond)
+		harness.Pause(100 * time.Millisecond)
 	}
 	p.equal()
 }
@@ -120,19 +121,19 @@ func TestPair_compare(t *testing.T) {
 	var ids []string
 	for i := range 60 {
 		data := fmt.Sprint("compared ", i)
-		ids = append(ids, p.a.enqueue(data, 50))
-		want[ids[i]] = chain(data, 50)
+		ids = append(ids, p.a.Enqueue(data, 50))
+		want[ids[i]] = harness.Chain(data, 50)
 	}
 	p.settled()
-	p.b.stop()
+	p.b.Stop()
 	row := func(id string) string { return "id = x'" + strings.ReplaceAll(id, "-", "") + "'" }
-	home := p.a.job(ids[0]).Node
-	execute(t, p.b.dir, "UPDATE jobs SET rank = 0, result = NULL, done_at = NULL, rseq = NULL, rhash = rhash + 1 WHERE "+row(ids[0]))
-	execute(t, p.b.dir, "UPDATE counts SET open = open + 1, completed = completed - 1 WHERE home = '"+home+"'")
-	execute(t, p.b.dir, "DELETE FROM jobs WHERE "+row(ids[1]))
-	execute(t, p.b.dir, "UPDATE counts SET completed = completed - 1 WHERE home = '"+p.a.job(ids[1]).Node+"'")
+	home := p.a.Job(ids[0]).Node
+	execute(t, p.b.Dir, "UPDATE jobs SET rank = 0, result = NULL, done_at = NULL, rseq = NULL, rhash = rhash + 1 WHERE "+row(ids[0]))
+	execute(t, p.b.Dir, "UPDATE counts SET open = open + 1, completed = completed - 1 WHERE home = '"+home+"'")
+	execute(t, p.b.Dir, "DELETE FROM jobs WHERE "+row(ids[1]))
+	execute(t, p.b.Dir, "UPDATE counts SET completed = completed - 1 WHERE home = '"+p.a.Job(ids[1]).Node+"'")
 	// Read the file directly, because a running node may already have repaired the row.
-	db := open(t, p.b.dir)
+	db := open(t, p.b.Dir)
 	var opened, kept int
 	err := db.QueryRow("SELECT count(*) FILTER (WHERE rank = 0 AND "+row(ids[0])+"), count(*) FROM jobs").Scan(&opened, &kept)
 	if err = errors.Join(err, db.Close()); err != nil || opened != 1 || kept != len(ids)-1 {
@@ -141,13 +142,13 @@ func TestPair_compare(t *testing.T) {
 	p.b.up("--workers", "0")
 	p.inStep()
 	begin := time.Now()
-	poll(t, 3*time.Minute, "both nodes hold the same again", func() string {
-		pause(200 * time.Millisecond)
-		a, err := p.a.holds()
+	harness.Poll(t, 3*time.Minute, "both nodes hold the same again", func() string {
+		harness.Pause(200 * time.Millisecond)
+		a, err := holdingOf(p.a.Node)
 		if err != nil {
 			return err.Error()
 		}
-		b, err := p.b.holds()
+		b, err := holdingOf(p.b.Node)
 		if err != nil {
 			return err.Error()
 		}
@@ -155,14 +156,14 @@ func TestPair_compare(t *testing.T) {
 	})
 	for id, v := range want {
 		for _, s := range p.nodes() {
-			if j := s.job(id); j.State != "completed" || j.Value != v {
+			if j := s.Job(id); j.State != "completed" || j.Value != v {
 				t.Errorf("job %s at %s: got %+v, want completed with %s", id, s.label, j, v)
 			}
 		}
 	}
 	repaired := int64(0)
 	for _, s := range p.nodes() {
-		c := s.status().Peer.Compare
+		c := s.Status().Peer.Compare
 		repaired += c.Repaired
 		t.Logf("node %s, %v after the start: %+v", s.label, time.Since(begin), c)
 	}
@@ -182,7 +183,7 @@ func TestPair_steal(t *testing.T) {
 		p.b.up()
 		p.inStep()
 		b := newPairLedger()
-		l := b.paced(p.a, random(t), 2, true, 50*time.Millisecond)
+		l := b.paced(p.a, harness.Random(t), 2, true, 50*time.Millisecond)
 		b.awaitAcks(t, 1000)
 		l.stop()
 		begin := time.Now()
@@ -201,7 +202,7 @@ func TestPair_steal(t *testing.T) {
 		for i := range many {
 			lines.WriteString(line(fmt.Sprintf("stolen %d", i), int(iterations)))
 		}
-		p.a.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
+		p.a.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
 		p.settled()
 		homes := p.homes()
 		if homes["a"] < many/10 || homes["b"] < many/10 {
@@ -216,10 +217,10 @@ func TestPair_steal(t *testing.T) {
 		for i := range many {
 			lines.WriteString(line(fmt.Sprintf("long %d", i), jobs.MaxIterations))
 		}
-		p.a.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
+		p.a.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()))
 		begin := time.Now()
-		poll(t, 30*time.Second, "every job runs", func() string {
-			if a, b := p.a.status(), p.b.status(); a.Queued > 0 || a.Leased != int64(many) {
+		harness.Poll(t, 30*time.Second, "every job runs", func() string {
+			if a, b := p.a.Status(), p.b.Status(); a.Queued > 0 || a.Leased != int64(many) {
 				return fmt.Sprintf("%d jobs wait and %d run as node a says, %d and %d as node b does", a.Queued, a.Leased, b.Queued, b.Leased)
 			}
 			return ""
@@ -234,7 +235,7 @@ func (p *pair) homes() map[string]int {
 	n := map[string]int{}
 	for after, more := "", true; more; {
 		var page api.JobList
-		if err := p.a.page("/v1/jobs?limit=1000&state=completed&after="+after, &page); err != nil {
+		if err := p.a.Page("/v1/jobs?limit=1000&state=completed&after="+after, &page); err != nil {
 			p.t.Fatal(err)
 		}
 		for _, j := range page.Jobs {

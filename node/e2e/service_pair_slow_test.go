@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // releaseWithOneHello sends one hello in a reply, and no frame while it reads the rows.
@@ -18,7 +19,7 @@ const releaseWithOneHello = "ef5a8a64"
 func TestPair_restoredNodeCatchesUpBesideASlowDisk(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "strace")
+	harness.Need(t, false, "strace")
 	released := buildCommit(t, releaseWithOneHello)
 	for _, name := range []string{"a", "b"} {
 		t.Run(name+" is restored", func(t *testing.T) {
@@ -31,38 +32,38 @@ func TestPair_restoredNodeCatchesUpBesideASlowDisk(t *testing.T) {
 			var ids []string
 			enqueue := func(n int) {
 				for range n {
-					ids = append(ids, p.a.enqueue(strconv.Itoa(len(ids)), 1))
+					ids = append(ids, p.a.Enqueue(strconv.Itoa(len(ids)), 1))
 				}
 				p.equal()
 			}
 			restored := map[string]*pairNode{"a": p.a, "b": p.b}[name]
 			enqueue(400)
 			backup := filepath.Join(t.TempDir(), "copy")
-			runAs(t, restored, "backup", "--data-dir", restored.dir, "--out", backup)
+			runAs(t, restored, "backup", "--data-dir", restored.Dir, "--out", backup)
 			enqueue(400)
-			p.b.stop()
-			p.a.stop()
+			p.b.Stop()
+			p.a.Stop()
 			restored.wipe()
-			runAs(t, restored, "restore", backup, "--data-dir", restored.dir)
+			runAs(t, restored, "restore", backup, "--data-dir", restored.Dir)
 
 			p.a.up()
-			tracer := slowReads(t, p.a.node)
+			tracer := slowReads(t, p.a.Node)
 			p.b.up()
-			poll(t, syncTimeout, "b reads the feed of a", func() string {
-				if log := p.b.log.String(); !strings.Contains(log, "all jobs of the peer are replicated") {
-					return tail(log, 1000)
+			harness.Poll(t, harness.SyncTimeout, "b reads the feed of a", func() string {
+				if log := p.b.Log.String(); !strings.Contains(log, "all jobs of the peer are replicated") {
+					return harness.Tail(log, 1000)
 				}
 				return ""
 			})
-			tracer.signal(syscall.SIGTERM)
+			tracer.Signal(syscall.SIGTERM)
 			// The first reply is due at once, so its length is unknown only if frames went out during the read.
-			_, header, _ := strings.Cut(tracer.log.String(), "application/x-workmanager-frames")
+			_, header, _ := strings.Cut(tracer.Log.String(), "application/x-workmanager-frames")
 			if header, _, _ = strings.Cut(header, "\n"); !strings.Contains(header, "chunked") {
 				t.Errorf("no frame went out during the read of the first reply: %s", header)
 			}
 			p.equal()
 			for _, id := range ids {
-				restored.job(id)
+				restored.Job(id)
 			}
 		})
 	}
@@ -71,19 +72,19 @@ func TestPair_restoredNodeCatchesUpBesideASlowDisk(t *testing.T) {
 // runAs runs a command with the build of node n.
 func runAs(t *testing.T, n *pairNode, args ...string) {
 	t.Helper()
-	c := launch(t, args[0], append([]string{n.argv()[0]}, args...)...)
-	if c.wait(downTimeout) != 0 {
-		t.Fatalf("%s: %s", args[0], c.log.String())
+	c := harness.Launch(t, args[0], append([]string{n.argv()[0]}, args...)...)
+	if c.Wait(harness.DownTimeout) != 0 {
+		t.Fatalf("%s: %s", args[0], c.Log.String())
 	}
 }
 
 // slowReads delays each read of n's database by 50 ms until the returned process ends. Its log shows what n writes.
-func slowReads(t *testing.T, n *node) *process {
+func slowReads(t *testing.T, n *harness.Node) *harness.Process {
 	t.Helper()
-	tracer := launch(t, "strace", "strace", "-f", "-s", "200", "-p", strconv.Itoa(n.cmd.Process.Pid),
+	tracer := harness.Launch(t, "strace", "strace", "-f", "-s", "200", "-p", strconv.Itoa(n.Cmd.Process.Pid),
 		"-e", "trace=pread64,write", "-e", "raw=pread64", "-e", "inject=pread64:delay_enter=50000")
-	poll(t, upTimeout, "strace attaches", func() string {
-		log := tracer.log.String()
+	harness.Poll(t, harness.UpTimeout, "strace attaches", func() string {
+		log := tracer.Log.String()
 		if strings.Contains(log, "not permitted") {
 			t.Skipf("unsupported: this machine does not let strace attach: %s", log)
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"workmanager/node/e2e/harness"
 )
 
 // The disk fills up during the upload of an input and an output. Both are rejected with the reason
@@ -21,21 +23,21 @@ func TestProgramJobs_fullDiskRejectsUploads(t *testing.T) {
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}
-	n := start(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
-	n.dir = ns.path(n.dir) // the path from outside the namespace
-	id := n.submit("x", fileSized("in"))
-	lease, _ := n.take("x", "")
+	n := harness.StartNode(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
+	n.Dir = ns.path(n.Dir) // the path from outside the namespace
+	id := n.Submit("x", fileSized("in"))
+	lease, _ := n.Take("x", "")
 
 	const head = " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4000000\r\n\r\n"
 	ways := []string{"PUT /v1/run/x", "PUT " + lease}
 	var under []*raw
 	for i, way := range ways {
-		c := dial(t, n.addr)
+		c := dial(t, n.Addr)
 		c.write(way + head + strings.Repeat("x", 1_000_000+i))
 		under = append(under, c)
 	}
-	poll(t, 20*time.Second, "both are on their way", func() string {
-		if _, partial := listBlobs(t, n.dir); len(partial) != len(ways) {
+	harness.Poll(t, 20*time.Second, "both are on their way", func() string {
+		if _, partial := listBlobs(t, n.Dir); len(partial) != len(ways) {
 			return strings.Join(partial, " ")
 		}
 		return ""
@@ -45,25 +47,25 @@ func TestProgramJobs_fullDiskRejectsUploads(t *testing.T) {
 	for i, c := range under {
 		c.write(strings.Repeat("x", 3_000_000-i))
 		r := c.answer()
-		if p := problem(t, r); r.status != http.StatusInsufficientStorage || !strings.Contains(p.Detail, "free some space") || r.header.Get("Retry-After") == "" {
+		if p := harness.Problem(t, r); r.Status != http.StatusInsufficientStorage || !strings.Contains(p.Detail, "free some space") || r.Header.Get("Retry-After") == "" {
 			t.Errorf("%s on a full disk: got %v, want 507, what to do and when to try again", ways[i], r)
 		}
 	}
-	n.awaitBlobs(fileSized("in"))
-	n.must(http.StatusOK, "GET", "/v1/jobs/"+id, nil)
+	awaitBlobs(n, fileSized("in"))
+	n.Must(http.StatusOK, "GET", "/v1/jobs/"+id, nil)
 
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, 20*time.Second, "the output is taken", func() string {
-		r, err := n.ask("PUT", lease, strings.NewReader(fileSized("out")))
-		if err != nil || r.status != http.StatusOK {
+	harness.Poll(t, 20*time.Second, "the output is taken", func() string {
+		r, err := n.Ask("PUT", lease, strings.NewReader(fileSized("out")))
+		if err != nil || r.Status != http.StatusOK {
 			return r.String()
 		}
 		return ""
 	})
-	n.awaitOutput(id, fileSized("out"))
-	n.submit("x", fileSized("in again"))
-	n.awaitBlobs(fileSized("out"), fileSized("in again"))
-	n.stop()
+	n.AwaitOutput(id, fileSized("out"))
+	n.Submit("x", fileSized("in again"))
+	awaitBlobs(n, fileSized("out"), fileSized("in again"))
+	n.Stop()
 }

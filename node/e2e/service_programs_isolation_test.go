@@ -11,45 +11,21 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
-
-// closedNode starts a node that requires tokens, and returns it with its keys and the named
-// clients.
-func closedNode(t *testing.T, names ...string) (n *node, keys string, clients map[string]*client.Client) {
-	t.Helper()
-	keys = filepath.Join(t.TempDir(), "keys")
-	initKeys(t, keys)
-	addr := jobstest.ReserveAddr(t)
-	clients = map[string]*client.Client{}
-	for _, name := range names {
-		p := command(t, "token", "create", "--keys", keys, "--role", "client", "--name", name)
-		if p.code != 0 {
-			t.Fatalf("token create: exit code %d: %s", p.code, p.log.String())
-		}
-		c := &client.Client{URLs: []string{"https://" + addr}, Token: strings.TrimSpace(p.out.String()), CAFile: filepath.Join(keys, "ca.crt")}
-		t.Cleanup(c.Close)
-		clients[name] = c
-	}
-	n = &node{addr: addr, dir: t.TempDir(), http: secure(t, keys)}
-	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.addr, "--gossip", "",
-		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
-	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
-	return n, keys, clients
-}
 
 // Two clients each have a worker that accepts any kind. Each client's jobs run with the programs
 // that it attached, and neither client can access the other's data.
 func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "sh")
-	n, keys, clients := closedNode(t, "alice", "bob")
-	var workers []*process
+	harness.Need(t, false, "sh")
+	n, keys, clients := harness.StartClosedNode(t, "alice", "bob")
+	var workers []*harness.Process
 	for name, c := range clients {
-		workers = append(workers, launch(t, name+"'s worker", "env", "WORKMANAGER_TOKEN="+c.Token, "SECRET=of the worker", binary, "worker", "--programs",
+		workers = append(workers, harness.Launch(t, name+"'s worker", "env", "WORKMANAGER_TOKEN="+c.Token, "SECRET=of the worker", harness.Binary, "worker", "--programs",
 			"--node", c.URLs[0], "--ca", filepath.Join(keys, "ca.crt"), "--name", name+"s", "--cores", "2", "--log-format", "text"))
 	}
 	upload := func(c *client.Client, path, text string) client.TaskFile {
@@ -145,22 +121,22 @@ func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 	}
 
 	for _, w := range workers {
-		w.signal(syscall.SIGTERM)
-		if code := w.wait(downTimeout); code != 0 {
-			t.Errorf("%s ended with exit code %d: %s", w.name, code, w.log.String())
+		w.Signal(syscall.SIGTERM)
+		if code := w.Wait(harness.DownTimeout); code != 0 {
+			t.Errorf("%s ended with exit code %d: %s", w.Name, code, w.Log.String())
 		}
 	}
-	n.stop()
+	n.Stop()
 }
 
 // A worker for one kind runs only the program of that name, with the job's arguments.
 func TestProgramJobs_workerRunsOnlyItsKind(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	need(t, false, "printf")
-	_, keys, clients := closedNode(t, "alice")
+	harness.Need(t, false, "printf")
+	_, keys, clients := harness.StartClosedNode(t, "alice")
 	c := clients["alice"]
-	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+c.Token, binary, "worker", "--kind", "printf", "--node", c.URLs[0], "--ca", filepath.Join(keys, "ca.crt"), "--name", "w1", "--cores", "1")
+	harness.Launch(t, "worker", "env", "WORKMANAGER_TOKEN="+c.Token, harness.Binary, "worker", "--kind", "printf", "--node", c.URLs[0], "--ca", filepath.Join(keys, "ca.crt"), "--name", "w1", "--cores", "1")
 	var out bytes.Buffer
 	if _, err := c.Run(t.Context(), client.Task{Kind: "printf", Args: []string{"<%s>", "a", "b c"}}, &out); err != nil || out.String() != "<a><b c>" {
 		t.Errorf("printf: %q, %v", out.String(), err)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -57,20 +58,20 @@ func (l *programLedger) fault(format string, args ...any) {
 
 // ask sends a request and reports whether it got a response. A response that a killed node cannot
 // explain is recorded as a fault.
-func (l *programLedger) ask(ctx context.Context, n *node, method, path, body string, ok []int, headers ...string) (reply, bool) {
-	r, err := n.do(ctx, n.url(path), method, strings.NewReader(body), headers...)
-	if err != nil || r.status == http.StatusServiceUnavailable {
-		pause(2 * time.Millisecond) // the node is gone; do not spin
+func (l *programLedger) ask(ctx context.Context, n *harness.Node, method, path, body string, ok []int, headers ...string) (harness.Reply, bool) {
+	r, err := n.Do(ctx, n.URL(path), method, strings.NewReader(body), headers...)
+	if err != nil || r.Status == http.StatusServiceUnavailable {
+		harness.Pause(2 * time.Millisecond) // the node is gone; do not spin
 		return r, false
 	}
-	if !slices.Contains(ok, r.status) {
+	if !slices.Contains(ok, r.Status) {
 		l.fault("%s %s: %v", method, path, r)
 	}
-	return r, r.status == ok[0]
+	return r, r.Status == ok[0]
 }
 
 // submit submits a new job, or repeats a submission whose response was lost.
-func (l *programLedger) submit(ctx context.Context, n *node) {
+func (l *programLedger) submit(ctx context.Context, n *harness.Node) {
 	l.mu.Lock()
 	name := strconv.Itoa(l.next)
 	if last := len(l.pending) - 1; last >= 0 {
@@ -82,7 +83,7 @@ func (l *programLedger) submit(ctx context.Context, n *node) {
 	var w api.WorkID
 	r, ok := l.ask(ctx, n, "PUT", "/enqueue?kind=x&retries=100&name="+name, inputOf(name), []int{200},
 		"Content-Type", "application/octet-stream", api.HeaderIdempotencyKey, name)
-	ok = ok && json.Unmarshal(r.body, &w) == nil
+	ok = ok && json.Unmarshal(r.Body, &w) == nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !ok {
@@ -97,17 +98,17 @@ func (l *programLedger) submit(ctx context.Context, n *node) {
 }
 
 // work acts as a worker. It usually uploads the output, but sometimes fails or abandons the job.
-func (l *programLedger) work(ctx context.Context, n *node, rng *rand.Rand) {
+func (l *programLedger) work(ctx context.Context, n *harness.Node, rng *rand.Rand) {
 	r, ok := l.ask(ctx, n, "POST", "/v1/work/x?lease=1s&wait=100ms&worker=w"+strconv.Itoa(rng.IntN(1000)), "", []int{200, 204})
 	if !ok {
 		return
 	}
-	name, id, lease := r.header.Get("Workmanager-Name"), r.header.Get(api.HeaderJob), "/v1/leases/"+r.header.Get(api.HeaderLease)
-	if string(r.body) != inputOf(name) {
-		l.fault("job %s has an input of %d bytes, want %d", name, len(r.body), len(inputOf(name)))
+	name, id, lease := r.Header.Get("Workmanager-Name"), r.Header.Get(api.HeaderJob), "/v1/leases/"+r.Header.Get(api.HeaderLease)
+	if string(r.Body) != inputOf(name) {
+		l.fault("job %s has an input of %d bytes, want %d", name, len(r.Body), len(inputOf(name)))
 	}
 	// From its third attempt on a job succeeds: a fourth failure would make it wait a minute.
-	attempt, err := strconv.Atoi(r.header.Get(api.HeaderAttempt))
+	attempt, err := strconv.Atoi(r.Header.Get(api.HeaderAttempt))
 	if err != nil {
 		l.fault("job %s: attempt: %v", name, err)
 	}
@@ -125,7 +126,7 @@ func (l *programLedger) work(ctx context.Context, n *node, rng *rand.Rand) {
 }
 
 // cancel cancels a random job.
-func (l *programLedger) cancel(ctx context.Context, n *node, rng *rand.Rand) {
+func (l *programLedger) cancel(ctx context.Context, n *harness.Node, rng *rand.Rand) {
 	l.mu.Lock()
 	id := ""
 	if len(l.ids) > 0 {
@@ -137,16 +138,16 @@ func (l *programLedger) cancel(ctx context.Context, n *node, rng *rand.Rand) {
 		return
 	}
 	var j api.Job
-	if r, ok := l.ask(ctx, n, "DELETE", "/v1/jobs/"+id, "", []int{200, 409}); ok && json.Unmarshal(r.body, &j) == nil && j.State == "cancelled" {
+	if r, ok := l.ask(ctx, n, "DELETE", "/v1/jobs/"+id, "", []int{200, 409}); ok && json.Unmarshal(r.Body, &j) == nil && j.State == "cancelled" {
 		l.mu.Lock()
 		l.cancelled[id] = true
 		l.mu.Unlock()
 	}
-	pause(10 * time.Millisecond)
+	harness.Pause(10 * time.Millisecond)
 }
 
 // load runs clients and workers until end is called.
-func (l *programLedger) load(n *node, rng *rand.Rand) (end func()) {
+func (l *programLedger) load(n *harness.Node, rng *rand.Rand) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, step := range []func(*rand.Rand){
@@ -156,7 +157,7 @@ func (l *programLedger) load(n *node, rng *rand.Rand) (end func()) {
 	} {
 		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
 		wg.Go(func() {
-			for ctx.Err() == nil && n.running() {
+			for ctx.Err() == nil && n.Running() {
 				step(own)
 			}
 		})
@@ -166,26 +167,26 @@ func (l *programLedger) load(n *node, rng *rand.Rand) (end func()) {
 
 // check compares an idle node's state with the acknowledgments, and returns the number of open
 // jobs.
-func (l *programLedger) check(t testing.TB, n *node) (open int) {
+func (l *programLedger) check(t testing.TB, n *harness.Node) (open int) {
 	t.Helper()
 	got := map[string]api.Job{}
 	var files []string
 	for after := ""; ; {
 		var page api.JobList
-		decode(t, n.must(http.StatusOK, "GET", "/v1/jobs?limit=1000&after="+url.QueryEscape(after), nil), &page)
+		harness.Decode(t, n.Must(http.StatusOK, "GET", "/v1/jobs?limit=1000&after="+url.QueryEscape(after), nil), &page)
 		for _, j := range page.Jobs {
 			got[j.ID] = j
 			need := ""
 			switch j.State {
 			case "completed":
-				if need = outputOf(j.Name); j.Value != chain(need, 1) {
+				if need = outputOf(j.Name); j.Value != harness.Chain(need, 1) {
 					t.Errorf("job %s has the value %s, want that of its output", j.Name, j.Value)
 				}
 			case "queued", "leased", "failed":
 				need = inputOf(j.Name)
 			}
 			if len(need) > 4096 {
-				files = append(files, chain(need, 1))
+				files = append(files, harness.Chain(need, 1))
 			}
 			if j.State == "queued" || j.State == "leased" {
 				open++
@@ -196,8 +197,8 @@ func (l *programLedger) check(t testing.TB, n *node) (open int) {
 		}
 	}
 	slices.Sort(files)
-	poll(t, 20*time.Second, "the folder has the files that jobs need, and no other", func() string {
-		whole, partial := listBlobs(t, n.dir)
+	harness.Poll(t, 20*time.Second, "the folder has the files that jobs need, and no other", func() string {
+		whole, partial := listBlobs(t, n.Dir)
 		if slices.Sort(whole); len(partial) > 0 || !slices.Equal(whole, files) {
 			return fmt.Sprintf("%d files and the parts %q, want %d", len(whole), partial, len(files))
 		}
@@ -228,15 +229,15 @@ func (l *programLedger) check(t testing.TB, n *node) (open int) {
 // Guarantee: kills.
 func TestProgramJobs_surviveKill9(t *testing.T) {
 	t.Parallel()
-	rng := random(t)
+	rng := harness.Random(t)
 	dir := t.TempDir()
 	l := &programLedger{acked: map[string]string{}, completed: map[string]bool{}, cancelled: map[string]bool{}, asked: map[string]bool{}}
-	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 12, 40)) {
-		n := start(t, dir, nil, "--workers", "0")
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 12, 40)) {
+		n := harness.StartNode(t, dir, nil, "--workers", "0")
 		l.check(t, n)
 		before := len(l.completed)
 		end := l.load(n, rng)
-		poll(t, 20*time.Second, "some outputs are taken", func() string {
+		harness.Poll(t, 20*time.Second, "some outputs are taken", func() string {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if len(l.completed) < before+20 && len(l.faults) == 0 {
@@ -244,22 +245,22 @@ func TestProgramJobs_surviveKill9(t *testing.T) {
 			}
 			return ""
 		})
-		pause(time.Duration(rng.IntN(100)) * time.Millisecond)
-		n.kill()
+		harness.Pause(time.Duration(rng.IntN(100)) * time.Millisecond)
+		n.Kill()
 		end()
 		if t.Failed() {
 			t.Fatalf("round %d", round)
 		}
 	}
 
-	n := start(t, dir, nil, "--workers", "0")
+	n := harness.StartNode(t, dir, nil, "--workers", "0")
 	for len(l.pending) > 0 { // resubmit as clients would; no duplicates may result
 		l.submit(t.Context(), n)
 	}
-	poll(t, 60*time.Second, "all jobs end", func() string {
+	harness.Poll(t, 60*time.Second, "all jobs end", func() string {
 		l.work(t.Context(), n, rng)
-		if k := n.status().Kinds[0]; k.Queued+k.Leased > 0 {
-			return fmt.Sprintf("%+v: %s", k, n.must(http.StatusOK, "GET", "/v1/jobs?state=queued&limit=1", nil).body)
+		if k := n.Status().Kinds[0]; k.Queued+k.Leased > 0 {
+			return fmt.Sprintf("%+v: %s", k, n.Must(http.StatusOK, "GET", "/v1/jobs?state=queued&limit=1", nil).Body)
 		}
 		return ""
 	})
@@ -267,11 +268,11 @@ func TestProgramJobs_surviveKill9(t *testing.T) {
 		t.Errorf("%d jobs are open, and the status says that none is", open)
 	}
 	for id := range l.completed {
-		r := n.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/output", nil)
-		if name := l.acked[id]; name != "" && string(r.body) != outputOf(name) {
-			t.Errorf("the output of job %s has %d bytes, want %d", name, len(r.body), len(outputOf(name)))
+		r := n.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/output", nil)
+		if name := l.acked[id]; name != "" && string(r.Body) != outputOf(name) {
+			t.Errorf("the output of job %s has %d bytes, want %d", name, len(r.Body), len(outputOf(name)))
 		}
 	}
 	t.Logf("%d jobs acknowledged, %d outputs taken, %d cancelled", len(l.acked), len(l.completed), len(l.cancelled))
-	n.stop()
+	n.Stop()
 }

@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
 
@@ -22,23 +23,23 @@ func TestProgramJobs_workerGetsRegisteredVersion(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	ctx := t.Context()
-	n, keys, clients := closedNode(t, "alice")
+	n, keys, clients := harness.StartClosedNode(t, "alice")
 	alice := clients["alice"]
 	token := func(role string) string {
-		return strings.TrimSpace(command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).out.String())
+		return strings.TrimSpace(harness.Command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).Out.String())
 	}
 	worker := &client.Client{URLs: alice.URLs, CAFile: alice.CAFile, Token: token("worker"), Worker: "w"}
 	defer worker.Close()
 	operator := token("operator")
-	poll(t, upTimeout, "the node knows the tokens", func() string {
-		pause(time.Second / 2) // unknown tokens are rate-limited
-		return n.answers(operator, "GET", "/v1/audit", 200)
+	harness.Poll(t, harness.UpTimeout, "the node knows the tokens", func() string {
+		harness.Pause(time.Second / 2) // unknown tokens are rate-limited
+		return n.Answers(operator, "GET", "/v1/audit", 200)
 	})
 	says := func(token string, code int, want string, args ...string) {
 		t.Helper()
-		p := command(t, append(args, "--node", alice.URLs[0], "--ca", alice.CAFile, "--token", token)...)
-		if said := p.out.String() + p.log.String(); p.code != code || !strings.Contains(said, want) {
-			t.Fatalf("%q: exit code %d, %s; want %d, %s", args, p.code, said, code, want)
+		p := harness.Command(t, append(args, "--node", alice.URLs[0], "--ca", alice.CAFile, "--token", token)...)
+		if said := p.Out.String() + p.Log.String(); p.Code != code || !strings.Contains(said, want) {
+			t.Fatalf("%q: exit code %d, %s; want %d, %s", args, p.Code, said, code, want)
 		}
 	}
 	script := func(text string) string {
@@ -97,8 +98,8 @@ func TestProgramJobs_workerGetsRegisteredVersion(t *testing.T) {
 	if l, err := ops.Jobs(ctx, jobs.ListQuery{Limit: 100}); err != nil || len(l.Jobs) != 4 {
 		t.Errorf("%d jobs are listed, want those 4 and no registration (%v)", len(l.Jobs), err)
 	}
-	r, err := n.askAt(alice.URLs[0]+"/v1/audit", "GET", nil, "Authorization", "Bearer "+operator)
-	if err != nil || !bytes.Contains(r.body, []byte(`"register"`)) || !bytes.Contains(r.body, []byte(`"unregister"`)) {
+	r, err := n.AskAt(alice.URLs[0]+"/v1/audit", "GET", nil, "Authorization", "Bearer "+operator)
+	if err != nil || !bytes.Contains(r.Body, []byte(`"register"`)) || !bytes.Contains(r.Body, []byte(`"unregister"`)) {
 		t.Errorf("the audit log: %v, %v", r, err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
 
@@ -34,14 +35,14 @@ func newSandboxSite(t *testing.T) *sandboxSite {
 	if out, err := exec.Command("unshare", "-Urpnmf", "--mount-proc", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: namespaces are not allowed here: %v: %s", err, out)
 	}
-	n, keys, clients := closedNode(t, "alice")
+	n, keys, clients := harness.StartClosedNode(t, "alice")
 	s := &sandboxSite{t, keys, clients["alice"], map[string]string{}}
 	for _, role := range []string{"worker", "operator"} {
-		s.tokens[role] = strings.TrimSpace(command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).out.String())
+		s.tokens[role] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).Out.String())
 	}
-	poll(t, upTimeout, "the node knows the tokens", func() string {
-		pause(time.Second / 2) // unknown tokens are rate-limited
-		return n.answers(s.tokens["operator"], "GET", "/v1/audit", 200)
+	harness.Poll(t, harness.UpTimeout, "the node knows the tokens", func() string {
+		harness.Pause(time.Second / 2) // unknown tokens are rate-limited
+		return n.Answers(s.tokens["operator"], "GET", "/v1/audit", 200)
 	})
 	s.register("script", "#!/bin/sh\neval \"$1\"\n")
 	return s
@@ -57,15 +58,15 @@ func (s *sandboxSite) register(name, text string) {
 	if err := os.WriteFile(file, []byte(text), 0o700); err != nil {
 		s.t.Fatal(err)
 	}
-	if p := command(s.t, s.as("operator", "program", "add", name, file)...); p.code != 0 {
-		s.t.Fatal(p.log.String())
+	if p := harness.Command(s.t, s.as("operator", "program", "add", name, file)...); p.Code != 0 {
+		s.t.Fatal(p.Log.String())
 	}
 }
 
 // expectResult runs a job once and looks for want in its output or failure reason.
 func (s *sandboxSite) expectResult(kind, script, want string) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), upTimeout)
+	ctx, cancel := context.WithTimeout(s.t.Context(), harness.UpTimeout)
 	defer cancel()
 	var out bytes.Buffer
 	if _, err := s.alice.Run(ctx, client.Task{Kind: kind, Args: []string{script}, Input: client.Bytes([]byte("input")), Needs: client.Needs{Memory: 32 << 20}, Retries: -1}, &out); err != nil {
@@ -85,7 +86,7 @@ func TestSandbox_confinesClientJobs(t *testing.T) {
 			t.Parallel()
 			s := newSandboxSite(t)
 			s.register("odd", "#!/usr/bin/no-such-shell\n")
-			launch(t, "worker", s.as("worker", binary, "worker", flag)...)
+			harness.Launch(t, "worker", s.as("worker", harness.Binary, "worker", flag)...)
 			if s.expectResult("script", "cat /dev/stdin; pwd; nproc; test -e "+s.keys+" || echo no keys", "input/job\n1\nno keys\n"); t.Failed() {
 				return
 			}
@@ -107,7 +108,7 @@ func (s *sandboxSite) submit(script string) jobs.ID {
 
 func (s *sandboxSite) awaitState(d time.Duration, id jobs.ID, state jobs.State) {
 	s.t.Helper()
-	poll(s.t, d, fmt.Sprint("the job is ", state), func() string {
+	harness.Poll(s.t, d, fmt.Sprint("the job is ", state), func() string {
 		if v, err := s.alice.Job(s.t.Context(), id, 0); err != nil || v.State() != state {
 			return fmt.Sprint(v.State(), err)
 		}
@@ -121,7 +122,7 @@ func (s *sandboxSite) startBlocked() (id jobs.ID, finish func()) {
 	mark := "trap 'exit 0' USR1; : >ready; sleep 600 & wait # " + s.t.TempDir()
 	id = s.submit(mark)
 	pid := 0
-	poll(s.t, upTimeout, "the program runs", func() string {
+	harness.Poll(s.t, harness.UpTimeout, "the program runs", func() string {
 		all, _ := filepath.Glob("/proc/[0-9]*")
 		for _, dir := range all {
 			if line, _ := os.ReadFile(dir + "/cmdline"); bytes.Contains(line, []byte(mark)) {
@@ -136,13 +137,13 @@ func (s *sandboxSite) startBlocked() (id jobs.ID, finish func()) {
 	return id, func() { _ = syscall.Kill(-pid, syscall.SIGUSR1) }
 }
 
-func (s *sandboxSite) logs(p *process, want string) {
+func (s *sandboxSite) logs(p *harness.Process, want string) {
 	s.t.Helper()
-	poll(s.t, upTimeout, "the log has "+want, func() string {
-		if strings.Contains(p.log.String(), want) {
+	harness.Poll(s.t, harness.UpTimeout, "the log has "+want, func() string {
+		if strings.Contains(p.Log.String(), want) {
 			return ""
 		}
-		return "it has: " + p.log.String()
+		return "it has: " + p.Log.String()
 	})
 }
 
@@ -166,24 +167,24 @@ func TestSandbox_workerExitsDuringProgram(t *testing.T) {
 				}
 			}))
 			defer metadata.Close()
-			w := launch(t, "worker", s.as("worker", "env", "AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+metadata.URL,
-				binary, "worker", "--registered", "--spot-notice", "--cores", "1")...)
+			w := harness.Launch(t, "worker", s.as("worker", "env", "AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+metadata.URL,
+				harness.Binary, "worker", "--registered", "--spot-notice", "--cores", "1")...)
 			id, finish := s.startBlocked()
 			next := s.submit("true")
 			chain, _, err := s.alice.Enqueue(t.Context(), client.Bytes([]byte("x")), 100_000, client.EnqueueOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.awaitState(upTimeout, chain, jobs.StateCompleted)
+			s.awaitState(harness.UpTimeout, chain, jobs.StateCompleted)
 			want := jobs.StateQueued
 			if noticed.Store(left > 0); left == 0 {
-				w.signal(syscall.SIGTERM)
+				w.Signal(syscall.SIGTERM)
 			} else if s.logs(w, "Spot notice"); left == time.Hour {
-				pause(time.Second) // the program must survive this long
+				harness.Pause(time.Second) // the program must survive this long
 				finish()
 				want = jobs.StateCompleted
 			}
-			if code := w.wait(upTimeout); code != 0 {
+			if code := w.Wait(harness.UpTimeout); code != 0 {
 				t.Errorf("exit code %d", code)
 			}
 			s.awaitState(0, id, want)
@@ -197,7 +198,7 @@ func TestSandbox_idleTimeoutStartsAfterProgram(t *testing.T) {
 	t.Parallel()
 	s := newSandboxSite(t)
 	first, second := s.submit("sleep 6"), s.submit("true")
-	launch(t, "worker", s.as("worker", binary, "worker", "--registered", "--cores", "1", "--idle-timeout", "4s")...).wait(time.Minute)
+	harness.Launch(t, "worker", s.as("worker", harness.Binary, "worker", "--registered", "--cores", "1", "--idle-timeout", "4s")...).Wait(time.Minute)
 	s.awaitState(0, first, jobs.StateCompleted)
 	s.awaitState(0, second, jobs.StateCompleted)
 }
@@ -208,17 +209,17 @@ func TestSandbox_withoutNamespaces(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSandboxSite(t)
-	w := launch(t, "worker", s.as("worker", "unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh", binary, "worker", "--registered")...)
+	w := harness.Launch(t, "worker", s.as("worker", "unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh", harness.Binary, "worker", "--registered")...)
 	s.logs(w, "cannot create a sandbox")
-	if strings.Contains(w.log.String(), "this instance takes no programs") {
+	if strings.Contains(w.Log.String(), "this instance takes no programs") {
 		t.Skip("unsupported: this machine is an instance")
 	}
 	s.logs(w, "WITHOUT a sandbox")
 	s.expectResult("script", "cat", "has no sandbox")
 	for _, args := range [][]string{{"status", "--check"}, {"doctor"}} {
-		p := command(t, s.as("operator", args...)...)
-		if want := "without a sandbox on 1 worker: sysctl user.max_user_namespaces"; !strings.Contains(p.out.String(), want) {
-			t.Errorf("%s printed %q, want %q in it", args, p.out.String(), want)
+		p := harness.Command(t, s.as("operator", args...)...)
+		if want := "without a sandbox on 1 worker: sysctl user.max_user_namespaces"; !strings.Contains(p.Out.String(), want) {
+			t.Errorf("%s printed %q, want %q in it", args, p.Out.String(), want)
 		}
 	}
 	s.register("plain", "#!/bin/sh\ncat\n")
@@ -237,7 +238,7 @@ func TestSandbox_removedProgramRequeuesJob(t *testing.T) {
 	w := &client.Client{URLs: s.alice.URLs, CAFile: s.alice.CAFile, Token: s.tokens["worker"], Worker: "w"}
 	defer w.Close()
 	did, err := w.Work(t.Context(), "", client.WorkOptions{}, func(ctx context.Context, _ io.Reader, j client.Leased) (io.Reader, error) {
-		command(t, s.as("operator", "program", "rm", "script")...)
+		harness.Command(t, s.as("operator", "program", "rm", "script")...)
 		return nil, j.ReadFile(ctx, j.Files[0], io.Discard)
 	})
 	if !did {

@@ -16,28 +16,13 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/web/api"
+	"workmanager/node/e2e/harness"
 )
-
-// submit submits a program job and returns its ID.
-func (n *node) submit(kind, input string, headers ...string) string {
-	n.t.Helper()
-	var w api.WorkID
-	decode(n.t, n.must(http.StatusOK, "PUT", "/enqueue?kind="+kind, strings.NewReader(input), append([]string{"Content-Type", "application/octet-stream"}, headers...)...), &w)
-	return w.ID
-}
-
-// take leases the next job of the given kind, which must exist, and returns the lease's path.
-func (n *node) take(kind, query string) (lease string, r reply) {
-	n.t.Helper()
-	r = n.must(http.StatusOK, "POST", "/v1/work/"+kind+"?wait=20s&"+query, nil)
-	return "/v1/leases/" + r.header.Get(api.HeaderLease), r
-}
 
 // exampleWorkers returns the commands that run the workers in web/client/examples.
 func exampleWorkers(t *testing.T) map[string][]string {
 	t.Helper()
-	need(t, false, "python3", "sh")
+	harness.Need(t, false, "python3", "sh")
 	script, err := filepath.Abs("../../web/client/examples/worker.py")
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +42,8 @@ func TestProgramJobs_exampleWorkers(t *testing.T) {
 	for name, worker := range exampleWorkers(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := start(t, t.TempDir(), nil, "--workers", "0")
-			to, err := url.Parse(n.url(""))
+			n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+			to, err := url.Parse(n.URL(""))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -77,32 +62,32 @@ func TestProgramJobs_exampleWorkers(t *testing.T) {
 				bad) echo "no such word" >&2; exit 3 ;;
 				long) until [ -e ` + open + ` ]; do sleep 0.02; done ;;
 			esac; echo $word | tr a-z A-Z`
-			up := func() *process {
-				return launch(t, name, append(append([]string{"env", "WORKMANAGER_NODE=" + front.URL}, worker...), "shout", "sh", "-c", program)...)
+			up := func() *harness.Process {
+				return harness.Launch(t, name, append(append([]string{"env", "WORKMANAGER_NODE=" + front.URL}, worker...), "shout", "sh", "-c", program)...)
 			}
 
 			w := up()
-			if r := n.must(http.StatusOK, "PUT", "/v1/run/shout?wait=50s", strings.NewReader("hello\n")); string(r.body) != "HELLO\n" {
-				t.Errorf("the output is %q, want %q", r.body, "HELLO\n")
+			if r := n.Must(http.StatusOK, "PUT", "/v1/run/shout?wait=50s", strings.NewReader("hello\n")); string(r.Body) != "HELLO\n" {
+				t.Errorf("the output is %q, want %q", r.Body, "HELLO\n")
 			}
-			r := n.must(http.StatusUnprocessableEntity, "PUT", "/v1/run/shout?wait=50s&retries=0", strings.NewReader("bad\n"))
-			if p := problem(t, r); p.Code != "failed" || !strings.Contains(p.Detail, "exit") || !strings.Contains(p.Detail, "3") {
+			r := n.Must(http.StatusUnprocessableEntity, "PUT", "/v1/run/shout?wait=50s&retries=0", strings.NewReader("bad\n"))
+			if p := harness.Problem(t, r); p.Code != "failed" || !strings.Contains(p.Detail, "exit") || !strings.Contains(p.Detail, "3") {
 				t.Errorf("a program that fails: got %v, want its exit code", r)
 			}
 
-			id := n.submit("shout", "long\n")
+			id := n.Submit("shout", "long\n")
 			before := renewed.Load()
-			poll(t, upTimeout, "the worker renews its lease", func() string {
+			harness.Poll(t, harness.UpTimeout, "the worker renews its lease", func() string {
 				if renewed.Load() == before {
 					return "it has not"
 				}
 				return ""
 			})
-			w.signal(syscall.SIGINT)
-			if code := w.wait(downTimeout); code != 0 {
+			w.Signal(syscall.SIGINT)
+			if code := w.Wait(harness.DownTimeout); code != 0 {
 				t.Errorf("exit code %d after Ctrl-C, want 0", code)
 			}
-			if j := n.job(id); j.State != "queued" || len(j.Tries) != 0 {
+			if j := n.Job(id); j.State != "queued" || len(j.Tries) != 0 {
 				t.Errorf("after Ctrl-C the job is %+v, want queued, and no try that counts", j)
 			}
 
@@ -110,22 +95,12 @@ func TestProgramJobs_exampleWorkers(t *testing.T) {
 				t.Fatal(err)
 			}
 			w = up()
-			n.awaitOutput(id, "LONG\n")
-			w.signal(syscall.SIGTERM) // while it waits for a job
-			if code := w.wait(downTimeout); code != 0 {
+			n.AwaitOutput(id, "LONG\n")
+			w.Signal(syscall.SIGTERM) // while it waits for a job
+			if code := w.Wait(harness.DownTimeout); code != 0 {
 				t.Errorf("exit code %d after SIGTERM, want 0", code)
 			}
-			n.stop()
+			n.Stop()
 		})
 	}
-}
-
-// awaitOutput waits for a job to end and checks its output.
-func (n *node) awaitOutput(id, want string) api.Job {
-	n.t.Helper()
-	j := n.completed(id, chain(want, 1))
-	if r := n.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/output", nil); string(r.body) != want {
-		n.t.Errorf("job %s: the output is %q, want %q", id, tail(string(r.body), 200), tail(want, 200))
-	}
-	return j
 }

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // proxied is a reverse proxy that serves a node at /queue, next to unrelated pages.
@@ -62,12 +63,12 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 	tier.Long(t)
 	chromium(t)
 	dir := filepath.Join(t.TempDir(), "keys")
-	made := initKeys(t, dir)
+	made := harness.InitKeys(t, dir)
 	addr := jobstest.ReserveAddr(t)
-	n := &node{process: launch(t, "closed node", binary, "node", "--name", "a", "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(), "--log-format", "text", "--keys", filepath.Join(dir, "a"), "--workers", "1"),
-		addr: addr, http: secure(t, dir)}
-	poll(t, upTimeout, "the closed node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
-	p := proxy(t, "https://"+addr, n.http.Transport)
+	n := &harness.Node{Process: harness.Launch(t, "closed node", harness.Binary, "node", "--name", "a", "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(), "--log-format", "text", "--keys", filepath.Join(dir, "a"), "--workers", "1"),
+		Addr: addr, HTTP: harness.TLSClient(t, dir)}
+	harness.Poll(t, harness.UpTimeout, "the closed node serves", func() string { return n.Answers("", "GET", "/readyz", 200) })
+	p := proxy(t, "https://"+addr, n.HTTP.Transport)
 
 	const job = "#/job/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"
 	b := browse(t, p.URL+"/queue"+job, chromedp.IgnoreCertErrors)
@@ -86,7 +87,7 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 	b.do(chromedp.Navigate(p.URL + "/queue/#/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
 	id := b.submit(inputFile(t, "prefix.bin", "prefix"), "20000")
-	b.until(30*time.Second, row(id), "completed", chain("prefix", 20000)[:20])
+	b.until(30*time.Second, row(id), "completed", harness.Chain("prefix", 20000)[:20])
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
 	b.until(time.Minute, row(id), "Verified: 20,000 iterations")
@@ -113,8 +114,8 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 // not open a stream.
 func TestDashboard_backgroundTabOpensNoStream(t *testing.T) {
 	tier.Long(t)
-	n := start(t, t.TempDir(), nil, "--workers", "0")
-	p := proxy(t, "http://"+n.addr, nil)
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	p := proxy(t, "http://"+n.Addr, nil)
 	b := browse(t, "about:blank", chromedp.IgnoreCertErrors)
 	b.do(chromedp.Func(func(ctx context.Context, _ *chromedp.Target) error {
 		_, err := chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{
@@ -142,7 +143,7 @@ func TestDashboard_backgroundTabOpensNoStream(t *testing.T) {
 		t.Errorf("the link to the other node goes to %s", to)
 	}
 	b.do(chromedp.Evaluate[chromedp.Void](`look(false)`))
-	poll(t, time.Minute, "a tab that was left gives its connection back", func() string {
+	harness.Poll(t, time.Minute, "a tab that was left gives its connection back", func() string {
 		if p.streams.Load() > 0 {
 			return "it has one"
 		}

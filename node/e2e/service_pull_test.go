@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
+	"workmanager/node/e2e/netsim"
 	"workmanager/web/api"
 )
 
@@ -30,8 +32,8 @@ func (c *pulls) fill(s *pairNode, n int) {
 		c.made++
 		fmt.Fprintf(&lines, "{\"data\":\"cHVsbA==\",\"iterations\":1,\"key\":\"pull-%d\"}\n", c.made)
 	}
-	r := s.must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
-	for line := range strings.Lines(string(r.body)) {
+	r := s.Must(http.StatusOK, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
+	for line := range strings.Lines(string(r.Body)) {
 		var got struct{ ID string }
 		if err := json.Unmarshal([]byte(line), &got); err == nil && got.ID != "" {
 			c.owed[got.ID] = true
@@ -45,17 +47,17 @@ func (c *pulls) fill(s *pairNode, n int) {
 // pull consumes results at a node and reports whether the response was complete.
 func (c *pulls) pull(s *pairNode, top int, headers ...string) bool {
 	begin := time.Now()
-	r, err := s.ask("POST", fmt.Sprintf("/pullCompleted?consume=true&top=%d", top), nil, headers...)
+	r, err := s.Ask("POST", fmt.Sprintf("/pullCompleted?consume=true&top=%d", top), nil, headers...)
 	c.slow = max(c.slow, time.Since(begin))
 	if err != nil {
 		return false
 	}
-	if r.status != http.StatusOK {
+	if r.Status != http.StatusOK {
 		c.t.Errorf("consume at %s: %v", s.label, r)
 		return false
 	}
 	var list []api.PulledResult
-	decode(c.t, r, &list)
+	harness.Decode(c.t, r, &list)
 	for _, x := range list {
 		delete(c.owed, x.ID)
 	}
@@ -65,7 +67,7 @@ func (c *pulls) pull(s *pairNode, top int, headers ...string) bool {
 // drain pulls until every result has arrived, so a lost result fails the test.
 func (c *pulls) drain() {
 	c.t.Helper()
-	poll(c.t, syncTimeout, "every result is handed out", func() string {
+	harness.Poll(c.t, harness.SyncTimeout, "every result is handed out", func() string {
 		for _, s := range c.nodes() {
 			c.pull(s, 5000)
 		}
@@ -81,15 +83,15 @@ func (c *pulls) drain() {
 func TestPair_pull(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	rng := random(t)
+	rng := harness.Random(t)
 	faults := []string{"frozen", "killed", "answering", "cut", "frozen"}
-	net, a, b := twoHosts(t, rng.Uint64())
+	net, a, b := netsim.TwoHosts(t, rng.Uint64())
 	p := newPairOn(t, a, b, "--workers", "0")
 	p.a.up()
 	p.b.up()
 	p.inStep()
 	c := &pulls{pair: p, rng: rng, owed: map[string]bool{}}
-	for round := range number(t, "WORKMANAGER_E2E_PULLS", tier.Repeats(8, 60)) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_PULLS", tier.Repeats(8, 60)) {
 		at := p.nodes()[rng.IntN(2)]
 		c.fill(at.other(), 200+rng.IntN(1000))
 		if rng.IntN(2) == 0 {
@@ -106,7 +108,7 @@ func TestPair_pull(t *testing.T) {
 		}()
 		<-began
 		if moment := time.Duration(round%8) * time.Millisecond; moment > 0 {
-			pause(moment)
+			harness.Pause(moment)
 		}
 		fault := faults[round%len(faults)]
 		victim := at.other()
@@ -114,12 +116,12 @@ func TestPair_pull(t *testing.T) {
 		case "frozen":
 			victim.pauseProcess()
 		case "killed":
-			victim.kill()
+			victim.Kill()
 		case "cut":
-			net.Both(p.a.host, p.b.host, Rule{Cut: true})
+			net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true})
 		case "answering":
 			victim = at
-			victim.kill()
+			victim.Kill()
 		}
 		got := <-over
 		if !got && fault != "answering" {

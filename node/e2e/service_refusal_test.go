@@ -13,10 +13,11 @@ import (
 	"strings"
 	"testing"
 
-	_ "modernc.org/sqlite" // the database is changed behind a node's back
+	_ "modernc.org/sqlite"
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 const database = "workmanager.db"
@@ -24,11 +25,11 @@ const database = "workmanager.db"
 // refused runs a node that must not start. It returns what stderr says.
 func refused(t testing.TB, code int, flags ...string) string {
 	t.Helper()
-	p := command(t, append([]string{"node", "--log-format", "text"}, flags...)...)
-	if p.code != code {
-		t.Errorf("node %v: exit code %d, want %d: %s", flags, p.code, code, p.log.String())
+	p := harness.Command(t, append([]string{"node", "--log-format", "text"}, flags...)...)
+	if p.Code != code {
+		t.Errorf("node %v: exit code %d, want %d: %s", flags, p.Code, code, p.Log.String())
 	}
-	return p.log.String()
+	return p.Log.String()
 }
 
 // says fails the test unless the text has all of the words.
@@ -45,17 +46,17 @@ func says(t testing.TB, text string, words ...string) {
 func made(t testing.TB, clean bool, count int) (dir string, l *ledger) {
 	t.Helper()
 	dir = t.TempDir()
-	n := start(t, dir, nil, "--workers", "1")
+	n := harness.StartNode(t, dir, nil, "--workers", "1")
 	l = newLedger()
 	for i := range count {
 		o := order{name: fmt.Sprintf("made/%d", i), iterations: 2}
-		l.answered(o, n.enqueue(o.name, o.iterations))
+		l.answered(o, n.Enqueue(o.name, o.iterations))
 	}
-	n.idle(upTimeout)
+	n.Idle(harness.UpTimeout)
 	if clean {
-		n.stop()
+		n.Stop()
 	} else {
-		n.kill()
+		n.Kill()
 	}
 	return dir, l
 }
@@ -66,13 +67,13 @@ func TestNode_refusesStart(t *testing.T) {
 	t.Run("data_in_use", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		n := start(t, dir, nil)
-		id := n.enqueue("hello", 5)
+		n := harness.StartNode(t, dir, nil)
+		id := n.Enqueue("hello", 5)
 		says(t, refused(t, 1, "--data-dir", dir, "--listen", jobstest.ReserveAddr(t)),
-			dir, fmt.Sprintf("process %d", n.cmd.Process.Pid), "stop that node, or give another --data-dir")
-		n.completed(id, golden[2].value) // the first node does not suffer
-		n.kill()
-		start(t, dir, nil).stop() // a lock dies with its holder
+			dir, fmt.Sprintf("process %d", n.Cmd.Process.Pid), "stop that node, or give another --data-dir")
+		n.Completed(id, golden[2].value) // the first node does not suffer
+		n.Kill()
+		harness.StartNode(t, dir, nil).Stop() // a lock dies with its holder
 	})
 	t.Run("port_in_use", func(t *testing.T) {
 		t.Parallel()
@@ -83,7 +84,7 @@ func TestNode_refusesStart(t *testing.T) {
 		defer l.Close()
 		dir := t.TempDir()
 		says(t, refused(t, 1, "--data-dir", dir, "--listen", l.Addr().String()), l.Addr().String(), "address already in use")
-		start(t, dir, nil).stop() // and has left the folder usable
+		harness.StartNode(t, dir, nil).Stop() // and has left the folder usable
 	})
 	t.Run("newer_schema", func(t *testing.T) {
 		t.Parallel()
@@ -107,9 +108,9 @@ func TestNode_refusesStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		execute(t, dir, fmt.Sprintf("PRAGMA user_version = %d", known))
-		n := start(t, dir, nil)
+		n := harness.StartNode(t, dir, nil)
 		l.check(t, n)
-		n.stop()
+		n.Stop()
 	})
 	t.Run("other_name", func(t *testing.T) {
 		t.Parallel()
@@ -225,9 +226,9 @@ func TestNode_garbageLog(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, database+"-wal"), bytes.Repeat([]byte("garbage "), 10_000), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := start(t, dir, nil)
+	n := harness.StartNode(t, dir, nil)
 	l.check(t, n)
-	n.stop()
+	n.Stop()
 }
 
 func open(t testing.TB, dir string) *sql.DB {

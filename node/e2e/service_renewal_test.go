@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -31,7 +32,7 @@ import (
 func TestSecurity_renewal(t *testing.T) {
 	tier.Long(t)
 	p := newClosedPair(t, "--workers", "0")
-	nodes := []*node{p.a, p.b}
+	nodes := []*harness.Node{p.a, p.b}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var clients sync.WaitGroup
@@ -41,10 +42,10 @@ func TestSecurity_renewal(t *testing.T) {
 	for _, n := range nodes {
 		for _, kept := range []bool{true, false} {
 			clients.Go(func() {
-				h := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{TLSClientConfig: secureConfig(t, p.keys), DisableKeepAlives: !kept}}
+				h := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{TLSClientConfig: harness.TLSConfig(t, p.keys), DisableKeepAlives: !kept}}
 				defer h.CloseIdleConnections()
 				for i := 0; ctx.Err() == nil; i++ {
-					r, err := http.NewRequest("PUT", "https://"+n.addr+"/enqueue?iterations=1000", strings.NewReader(fmt.Sprint(n.name, kept, i)))
+					r, err := http.NewRequest("PUT", "https://"+n.Addr+"/enqueue?iterations=1000", strings.NewReader(fmt.Sprint(n.Name, kept, i)))
 					if err != nil {
 						panic(err)
 					}
@@ -64,32 +65,32 @@ func TestSecurity_renewal(t *testing.T) {
 					}
 					if err != nil {
 						mu.Lock()
-						faults = append(faults, fmt.Sprintf("%s, connection kept: %v: %v", n.name, kept, err))
+						faults = append(faults, fmt.Sprintf("%s, connection kept: %v: %v", n.Name, kept, err))
 						mu.Unlock()
 					}
 					sent.Add(1)
-					pause(5 * time.Millisecond)
+					harness.Pause(5 * time.Millisecond)
 				}
 			})
 		}
 	}
 
-	serial := func(n *node) string {
-		c, err := tls.Dial("tcp", n.addr, secureConfig(t, p.keys))
+	serial := func(n *harness.Node) string {
+		c, err := tls.Dial("tcp", n.Addr, harness.TLSConfig(t, p.keys))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
-	said := func(n *node, text string) int { return strings.Count(n.log.String(), text) }
+	said := func(n *harness.Node, text string) int { return strings.Count(n.Log.String(), text) }
 	for round := range 2 {
-		before := map[*node]string{p.a: serial(p.a), p.b: serial(p.b)}
-		if c := command(t, "init", "--out", p.keys, "--renew"); c.code != 0 {
-			t.Fatalf("renew: exit code %d: %s", c.code, c.log.String())
+		before := map[*harness.Node]string{p.a: serial(p.a), p.b: serial(p.b)}
+		if c := harness.Command(t, "init", "--out", p.keys, "--renew"); c.Code != 0 {
+			t.Fatalf("renew: exit code %d: %s", c.Code, c.Log.String())
 		}
 		for _, n := range nodes {
-			poll(t, upTimeout, fmt.Sprintf("%s goes by its new certificate, round %d", n.name, round), func() string {
+			harness.Poll(t, harness.UpTimeout, fmt.Sprintf("%s goes by its new certificate, round %d", n.Name, round), func() string {
 				if serial(n) == before[n] {
 					return "it has the old one"
 				}
@@ -109,7 +110,7 @@ func TestSecurity_renewal(t *testing.T) {
 	_, _ = rand.Read(key[:]) // never fails
 	fresh := []byte(base64.StdEncoding.EncodeToString(key[:]) + "\n")
 	for step, ring := range [][]byte{bytes.Join([][]byte{old, fresh}, nil), bytes.Join([][]byte{fresh, old}, nil), fresh} {
-		for name, n := range map[string]*node{"a": p.a, "b": p.b} {
+		for name, n := range map[string]*harness.Node{"a": p.a, "b": p.b} {
 			before := said(n, "gossip key reloaded")
 			file := filepath.Join(p.keys, name, "gossip.key")
 			if err := os.WriteFile(file+".new", ring, 0o600); err != nil {
@@ -118,7 +119,7 @@ func TestSecurity_renewal(t *testing.T) {
 			if err := os.Rename(file+".new", file); err != nil {
 				t.Fatal(err)
 			}
-			poll(t, upTimeout, fmt.Sprintf("%s has read the key of step %d", n.name, step), func() string {
+			harness.Poll(t, harness.UpTimeout, fmt.Sprintf("%s has read the key of step %d", n.Name, step), func() string {
 				if said(n, "gossip key reloaded") == before {
 					return "it has not"
 				}
@@ -126,7 +127,7 @@ func TestSecurity_renewal(t *testing.T) {
 			})
 		}
 	}
-	pause(3 * time.Second) // long enough for gossip to find a node dead that it no longer understands
+	harness.Pause(3 * time.Second) // long enough for gossip to find a node dead that it no longer understands
 	cancel()
 	clients.Wait()
 	t.Logf("%d jobs, %d of them while certificates changed; %d local", sent.Load(), certified, local.Load())
@@ -138,7 +139,7 @@ func TestSecurity_renewal(t *testing.T) {
 	}
 	p.inStep()
 	for _, n := range nodes {
-		poll(t, syncTimeout, n.name+" is in step, and its peer alive by gossip", func() string {
+		harness.Poll(t, harness.SyncTimeout, n.Name+" is in step, and its peer alive by gossip", func() string {
 			if st := p.status(n).Peer; !st.Alive || st.Session != "sync" {
 				return fmt.Sprintf("session %s, alive by gossip: %v", st.Session, st.Alive)
 			}
@@ -146,10 +147,10 @@ func TestSecurity_renewal(t *testing.T) {
 		})
 		for _, text := range []string{"No installed keys", "bad certificate", "peer_down"} {
 			if said(n, text) > 0 {
-				t.Errorf("%s has said %q", n.name, text)
+				t.Errorf("%s has said %q", n.Name, text)
 			}
 		}
-		n.sound()
+		n.CheckLog()
 	}
 
 	t.Run("revoked_at_both_nodes_while_it_lasts", func(t *testing.T) { p.revoked(t) })
@@ -157,18 +158,18 @@ func TestSecurity_renewal(t *testing.T) {
 
 // revoked holds that streams and long polls end with their token, everywhere.
 func (p *closedPair) revoked(t *testing.T) {
-	nodes := []*node{p.a, p.b}
-	text := strings.TrimSpace(command(t, "token", "create", "--keys", p.keys, "--role", "operator", "--name", "short").out.String())
+	nodes := []*harness.Node{p.a, p.b}
+	text := strings.TrimSpace(harness.Command(t, "token", "create", "--keys", p.keys, "--role", "operator", "--name", "short").Out.String())
 	ends := make(chan string)
 	for _, n := range nodes {
-		poll(t, upTimeout, n.name+" takes the token", func() string { return n.answers(text, "GET", "/v1/status", 200) })
+		harness.Poll(t, harness.UpTimeout, n.Name+" takes the token", func() string { return n.Answers(text, "GET", "/v1/status", 200) })
 		open := func(path string) *http.Response {
-			r, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+n.addr+path, nil)
+			r, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+n.Addr+path, nil)
 			if err != nil {
 				panic(err)
 			}
 			r.Header.Set("Authorization", "Bearer "+text)
-			h := http.Client{Transport: n.http.Transport}
+			h := http.Client{Transport: n.HTTP.Transport}
 			resp, err := h.Do(r)
 			if err != nil {
 				return &http.Response{Status: err.Error(), Body: http.NoBody}
@@ -188,26 +189,26 @@ func (p *closedPair) revoked(t *testing.T) {
 				}
 			}
 		}()
-		r, err := n.tlsAsk("GET", "/v1/results", "", text)
+		r, err := n.AskTLS("GET", "/v1/results", "", text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, cursor, _ := strings.Cut(string(r.body), `"cursor":"`)
+		_, cursor, _ := strings.Cut(string(r.Body), `"cursor":"`)
 		cursor, _, _ = strings.Cut(cursor, `"`)
 		go func() {
 			resp := open("/v1/results?wait=60s&after=" + cursor)
 			defer resp.Body.Close()
 			if resp.StatusCode != 401 {
-				ends <- fmt.Sprintf("%s: the long poll ended with %s", n.name, resp.Status)
+				ends <- fmt.Sprintf("%s: the long poll ended with %s", n.Name, resp.Status)
 				return
 			}
 			ends <- ""
 		}()
 	}
-	pause(200 * time.Millisecond) // the polls are at their nodes
+	harness.Pause(200 * time.Millisecond) // the polls are at their nodes
 	begun := time.Now()
-	if c := command(t, "token", "revoke", "--keys", p.keys, text); c.code != 0 {
-		t.Fatalf("revoke: exit code %d: %s", c.code, c.log.String())
+	if c := harness.Command(t, "token", "revoke", "--keys", p.keys, text); c.Code != 0 {
+		t.Fatalf("revoke: exit code %d: %s", c.Code, c.Log.String())
 	}
 	late := time.NewTimer(3 * time.Second * 5 * slack()) // 3 s is promised, on a machine that is not busy
 	defer late.Stop()
@@ -223,7 +224,7 @@ func (p *closedPair) revoked(t *testing.T) {
 	}
 	t.Logf("all ended within %v", time.Since(begun).Round(10*time.Millisecond))
 	for _, n := range nodes {
-		if said := n.answers(text, "GET", "/v1/status", 401); said != "" {
+		if said := n.Answers(text, "GET", "/v1/status", 401); said != "" {
 			t.Error(said)
 		}
 	}

@@ -23,13 +23,14 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // team is a node with TLS, the clients mara and jonas, an operator, and a browser.
 type team struct {
 	*tab
-	node   *node
+	node   *harness.Node
 	keys   string
 	tokens map[string]string
 }
@@ -40,15 +41,15 @@ func newTeam(t *testing.T, flags ...string) *team {
 	tier.Long(t)
 	chromium(t)
 	m := &team{keys: filepath.Join(t.TempDir(), "keys")}
-	m.tokens = initKeys(t, m.keys).Tokens
+	m.tokens = harness.InitKeys(t, m.keys).Tokens
 	for _, name := range []string{"mara", "jonas"} {
-		m.tokens[name] = strings.TrimSpace(command(t, "token", "create", "--keys", m.keys, "--role", "client", "--name", name).out.String())
+		m.tokens[name] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", m.keys, "--role", "client", "--name", name).Out.String())
 	}
-	n := &node{addr: jobstest.ReserveAddr(t), http: secure(t, m.keys)}
-	argv := []string{binary, "node", "--keys", filepath.Join(m.keys, "a"), "--listen", n.addr, "--gossip", "", "--data-dir", t.TempDir(), "--workers", "0", "--log-format", "text"}
-	n.process = launch(t, "node", append(argv, flags...)...)
-	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
-	m.node, m.tab = n, browse(t, "https://"+n.addr+"/", chromedp.IgnoreCertErrors)
+	n := &harness.Node{Addr: jobstest.ReserveAddr(t), HTTP: harness.TLSClient(t, m.keys)}
+	argv := []string{harness.Binary, "node", "--keys", filepath.Join(m.keys, "a"), "--listen", n.Addr, "--gossip", "", "--data-dir", t.TempDir(), "--workers", "0", "--log-format", "text"}
+	n.Process = harness.Launch(t, "node", append(argv, flags...)...)
+	harness.Poll(t, harness.UpTimeout, "the node serves", func() string { return n.Answers("", "GET", "/readyz", 200) })
+	m.node, m.tab = n, browse(t, "https://"+n.Addr+"/", chromedp.IgnoreCertErrors)
 	return m
 }
 
@@ -72,14 +73,14 @@ func (m *team) endSession() {
 		m.t.Fatalf("cookies: got %v, %v; want the session's", jar, err)
 	}
 	session := jar.Cookies[0]
-	if _, err := m.node.askAt(m.url+"logout", "POST", nil, "Cookie", session.Name+"="+session.Value); err != nil {
+	if _, err := m.node.AskAt(m.url+"logout", "POST", nil, "Cookie", session.Name+"="+session.Value); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
 // shellEnv returns the environment that authenticates the command line as who.
 func (m *team) shellEnv(who string) []string {
-	return []string{"WORKMANAGER_CA=" + filepath.Join(m.keys, "ca.crt"), "WORKMANAGER_TOKEN=" + m.tokens[who], "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
+	return []string{"WORKMANAGER_CA=" + filepath.Join(m.keys, "ca.crt"), "WORKMANAGER_TOKEN=" + m.tokens[who], "PATH=" + filepath.Dir(harness.Binary) + ":" + os.Getenv("PATH")}
 }
 
 // runSnippet runs an element's text in a shell and returns what it printed or wrote.
@@ -93,7 +94,7 @@ func (m *team) runScript(who, script string) string {
 	m.t.Helper()
 	sh := exec.CommandContext(m.ctx, "bash", "-eo", "pipefail", "-O", "nullglob", "-c", script)
 	var said bytes.Buffer
-	sh.Dir, sh.Env, sh.Stderr = m.t.TempDir(), append(environment(), m.shellEnv(who)...), &said
+	sh.Dir, sh.Env, sh.Stderr = m.t.TempDir(), append(harness.Environment(), m.shellEnv(who)...), &said
 	out, err := sh.Output()
 	if err != nil {
 		m.t.Errorf("%s: %v: %s", sh, err, &said)
@@ -101,10 +102,10 @@ func (m *team) runScript(who, script string) string {
 	return string(out)
 }
 
-func (m *team) call(who, method, path, body string, headers ...string) reply {
+func (m *team) call(who, method, path, body string, headers ...string) harness.Reply {
 	m.t.Helper()
-	r, err := m.node.askAt(m.url+path, method, strings.NewReader(body), append(headers, "Authorization", "Bearer "+m.tokens[who])...)
-	if err != nil || r.status >= 300 {
+	r, err := m.node.AskAt(m.url+path, method, strings.NewReader(body), append(headers, "Authorization", "Bearer "+m.tokens[who])...)
+	if err != nil || r.Status >= 300 {
 		m.t.Fatalf("%s, %s %s: %v, %v", who, method, path, r, err)
 	}
 	return r
@@ -113,20 +114,20 @@ func (m *team) call(who, method, path, body string, headers ...string) reply {
 func (m *team) enqueue(who, query, input string) string {
 	m.t.Helper()
 	var w api.WorkID
-	decode(m.t, m.call(who, "PUT", "enqueue?"+query, input, "Content-Type", "application/octet-stream"), &w)
+	harness.Decode(m.t, m.call(who, "PUT", "enqueue?"+query, input, "Content-Type", "application/octet-stream"), &w)
 	return w.ID
 }
 
 // lease leases the next job of the given kind as a worker, and returns the lease's path.
 func (m *team) lease(kind, worker string) string {
 	m.t.Helper()
-	return "v1/leases/" + m.call("operator", "POST", "v1/work/"+kind+"?wait=25s&worker="+worker, "").header.Get(api.HeaderLease)
+	return "v1/leases/" + m.call("operator", "POST", "v1/work/"+kind+"?wait=25s&worker="+worker, "").Header.Get(api.HeaderLease)
 }
 
 func (m *team) awaitTotals(query string, want api.Totals) {
 	m.t.Helper()
 	var list api.JobList
-	if decode(m.t, m.call("operator", "GET", "v1/jobs?"+query, ""), &list); *list.Totals != want {
+	if harness.Decode(m.t, m.call("operator", "GET", "v1/jobs?"+query, ""), &list); *list.Totals != want {
 		m.t.Errorf("jobs of %s: got %+v, want %+v", query, *list.Totals, want)
 	}
 }
@@ -159,7 +160,7 @@ func (m *team) download(button string) map[string]string {
 	}
 	m.click(button)
 	var archive []byte
-	poll(m.t, time.Minute, "the archive is saved", func() string {
+	harness.Poll(m.t, time.Minute, "the archive is saved", func() string {
 		names, _ := filepath.Glob(filepath.Join(dir, "*.tar")) // the pattern is well formed
 		for _, name := range names {
 			if archive, _ = os.ReadFile(name); len(archive) > 0 { // otherwise poll again
@@ -196,7 +197,7 @@ func TestDashboard_screens(t *testing.T) {
 	m.says("#runs", "tr 'a-z ' A-Z_", "0 of 2 completed", "no worker offers tr")
 	m.click("Start a worker")
 	m.says("#kinds", "workmanager worker --kind tr")
-	launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), "bash", "-c", "exec "+m.text(".alone .line"))...)
+	harness.Launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), "bash", "-c", "exec "+m.text(".alone .line"))...)
 	m.open("#/run/tr")
 	m.says("#run", "2 of 2 completed")
 	if got, want := m.download("Download 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
@@ -265,7 +266,7 @@ func TestDashboard_screens(t *testing.T) {
 	m.says("dialog[open]", "Reason")
 	m.fill("#ask-field", "new disks"+kb.Enter)
 	m.says("#forecast-text", "Paused by init: new disks")
-	if r := m.call("jonas", "POST", "v1/work/ocr", ""); r.status != 204 {
+	if r := m.call("jonas", "POST", "v1/work/ocr", ""); r.Status != 204 {
 		t.Errorf("a worker gets %v during the pause, want nothing", r)
 	}
 	m.says("#chart", "open jobs 55")

@@ -25,6 +25,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 )
 
 // TestSecurity_secrets does with a closed pair all that there is to do, rightly and
@@ -36,11 +37,11 @@ func TestSecurity_secrets(t *testing.T) {
 	open := `umask 0; exec "$@"` // files are closed because they are made so
 	dir, data := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "data")
 	p := &closedPair{t: t, keys: dir, data: data, addr: map[string]string{}, gossip: map[string]string{}}
-	init := launch(t, "init", "sh", "-c", open, "sh", binary, "init", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=127.0.0.2", "-o", "json")
-	if code := init.wait(downTimeout); code != 0 {
-		t.Fatalf("init: exit code %d: %s", code, init.log.String())
+	init := harness.Launch(t, "init", "sh", "-c", open, "sh", harness.Binary, "init", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=127.0.0.2", "-o", "json")
+	if code := init.Wait(harness.DownTimeout); code != 0 {
+		t.Fatalf("init: exit code %d: %s", code, init.Log.String())
 	}
-	if err := json.Unmarshal([]byte(init.out.String()), &p.made); err != nil {
+	if err := json.Unmarshal([]byte(init.Out.String()), &p.made); err != nil {
 		t.Fatal(err)
 	}
 	for name, ip := range map[string]string{"a": "127.0.0.1", "b": "127.0.0.2"} {
@@ -51,7 +52,7 @@ func TestSecurity_secrets(t *testing.T) {
 	p.flags = []string{"--workers", "0"}
 	p.a, p.b = p.up("a"), p.up("b")
 	p.inStep()
-	nodes := []*node{p.a, p.b}
+	nodes := []*harness.Node{p.a, p.b}
 	client, operator := p.made.Tokens["client"], p.made.Tokens["operator"]
 
 	secrets := map[string]string{}
@@ -98,12 +99,12 @@ func TestSecurity_secrets(t *testing.T) {
 	defer cancel()
 	streams := make(chan struct{}, len(nodes))
 	for _, n := range nodes {
-		r, err := http.NewRequestWithContext(ctx, "GET", "https://"+n.addr+"/v1/events", nil)
+		r, err := http.NewRequestWithContext(ctx, "GET", "https://"+n.Addr+"/v1/events", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.Header.Set("Authorization", "Bearer "+client)
-		stream := *n.http
+		stream := *n.HTTP
 		stream.Timeout = 0
 		resp, err := stream.Do(r)
 		if err != nil || resp.StatusCode != 200 {
@@ -118,11 +119,11 @@ func TestSecurity_secrets(t *testing.T) {
 	look := func() {
 		for _, n := range nodes {
 			for _, path := range []string{"/metrics", "/status", "/v1/status", "/v1/fleet", "/healthz", "/readyz"} {
-				r, err := n.tlsAsk("GET", path, "", operator)
-				if err != nil || r.status != 200 {
+				r, err := n.AskTLS("GET", path, "", operator)
+				if err != nil || r.Status != 200 {
 					t.Errorf("%s: %v, %v", path, r, err)
 				}
-				_, _ = told.Write(r.body) // of a buffer
+				_, _ = told.Write(r.Body) // of a buffer
 			}
 		}
 	}
@@ -155,12 +156,12 @@ func TestSecurity_secrets(t *testing.T) {
 			line := `{"data":"` + base64.StdEncoding.EncodeToString([]byte(text)) + `","iterations":`
 			body = line + "2}\n" + line + "0}\n" + line + "\n"
 		}
-		r, err := nodes[n%2].askAt("https://"+nodes[n%2].addr+path, method, strings.NewReader(body), "Content-Type", ct, "Authorization", "Bearer "+client)
-		if err != nil || r.status != 200 {
+		r, err := nodes[n%2].AskAt("https://"+nodes[n%2].Addr+path, method, strings.NewReader(body), "Content-Type", ct, "Authorization", "Bearer "+client)
+		if err != nil || r.Status != 200 {
 			t.Fatalf("%s: %v, %v", form, r, err)
 		}
 		if n == 0 {
-			ids["job"] = strings.Split(string(r.body), `"`)[3]
+			ids["job"] = strings.Split(string(r.Body), `"`)[3]
 		}
 	}
 	look()
@@ -177,16 +178,16 @@ func TestSecurity_secrets(t *testing.T) {
 			{"POST", "/login", "token=" + wrong, ""}, {"POST", "/peer/steal", `{"node":"b"}`, operator}, {"POST", "/v1/fleet?do=nosuch&instance=i-1", "", operator},
 			{"PUT", "/enqueue?iterations=2&priority=x", "input that is refused, of a customer", client}, {"DELETE", "/v1/jobs/" + client, "", client},
 		} {
-			if r, err := n.tlsAsk(row.method, row.path, row.body, row.token); err != nil || r.status >= 500 || r.status < 300 && row.path != "/login" { // which leads back to its page
+			if r, err := n.AskTLS(row.method, row.path, row.body, row.token); err != nil || r.Status >= 500 || r.Status < 300 && row.path != "/login" { // which leads back to its page
 				t.Errorf("%s %.30s: %v, %v", row.method, row.path, r, err)
 			}
 		}
-		plain, err := tls.Dial("tcp", n.addr, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS10}) //nolint:gosec // it is to be refused
+		plain, err := tls.Dial("tcp", n.Addr, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS10}) //nolint:gosec // it is to be refused
 		if err == nil {
 			plain.Close()
 			t.Error("TLS 1.1 is taken")
 		}
-		if r, err := n.askAt("http://"+n.addr+"/v1/status?token="+client, "GET", nil, "Authorization", "Bearer "+client); err != nil || r.status != 400 {
+		if r, err := n.AskAt("http://"+n.Addr+"/v1/status?token="+client, "GET", nil, "Authorization", "Bearer "+client); err != nil || r.Status != 400 {
 			t.Errorf("in the clear: %v, %v", r, err)
 		}
 	}
@@ -194,9 +195,9 @@ func TestSecurity_secrets(t *testing.T) {
 
 	// The dashboard, and a worker's credential.
 	form := url.Values{"token": {operator}}.Encode()
-	h := *p.a.http
+	h := *p.a.HTTP
 	h.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	resp, err := h.Post("https://"+p.a.addr+"/login", "application/x-www-form-urlencoded", strings.NewReader(form))
+	resp, err := h.Post("https://"+p.a.Addr+"/login", "application/x-www-form-urlencoded", strings.NewReader(form))
 	if err != nil || len(resp.Cookies()) != 1 {
 		t.Fatalf("login: %v, %v", resp, err)
 	}
@@ -204,19 +205,19 @@ func TestSecurity_secrets(t *testing.T) {
 	cookie := resp.Cookies()[0]
 	token("a login", cookie.Value)
 	for path, status := range map[string]int{"/": 200, "/v1/status": 200, "/login": 200, "/docs": 200, "/v1/fleet": 200} {
-		r, err := p.a.askAt("https://"+p.a.addr+path, "GET", nil, "Cookie", cookie.Name+"="+cookie.Value)
-		if err != nil || r.status != status {
+		r, err := p.a.AskAt("https://"+p.a.Addr+path, "GET", nil, "Cookie", cookie.Name+"="+cookie.Value)
+		if err != nil || r.Status != status {
 			t.Errorf("logged in, %s: %.300v, %v", path, r, err)
 		}
-		_, _ = told.Write(r.body) // of a buffer
+		_, _ = told.Write(r.Body) // of a buffer
 	}
-	if r, err := p.a.askAt("https://"+p.a.addr+"/logout", "POST", nil, "Cookie", cookie.Name+"="+cookie.Value); err != nil || r.status != 200 { // of the page of the login
+	if r, err := p.a.AskAt("https://"+p.a.Addr+"/logout", "POST", nil, "Cookie", cookie.Name+"="+cookie.Value); err != nil || r.Status != 200 { // of the page of the login
 		t.Errorf("logout: %v, %v", r, err)
 	}
-	r, err := p.b.tlsAsk("POST", "/worker/enrol", `{"name":"by-hand"}`, p.made.Tokens["worker"])
+	r, err := p.b.AskTLS("POST", "/worker/enrol", `{"name":"by-hand"}`, p.made.Tokens["worker"])
 	var enrolled struct{ Credential string }
 	if err == nil {
-		err = json.Unmarshal(r.body, &enrolled)
+		err = json.Unmarshal(r.Body, &enrolled)
 	}
 	if err != nil || enrolled.Credential == "" {
 		t.Fatalf("enrol: %v, %v", r, err)
@@ -228,54 +229,54 @@ func TestSecurity_secrets(t *testing.T) {
 	if err := os.WriteFile(file, []byte(p.made.Tokens["worker"]+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	logs := map[string]*process{"node a": p.a.process, "node b": p.b.process}
+	logs := map[string]*harness.Process{"node a": p.a.Process, "node b": p.b.Process}
 	urls := []string{"--node", "https://" + p.addr["a"], "--node", "https://" + p.addr["b"], "--ca", filepath.Join(dir, "ca.crt")}
-	w := launch(t, "worker", slices.Concat([]string{binary, "worker", "--name", "w1", "--cores", "1", "--token", "@" + file, "--log-level", "debug", "--log-format", "text"}, urls)...)
+	w := harness.Launch(t, "worker", slices.Concat([]string{harness.Binary, "worker", "--name", "w1", "--cores", "1", "--token", "@" + file, "--log-level", "debug", "--log-format", "text"}, urls)...)
 	logs["worker"] = w
-	created := command(t, "token", "create", "--keys", dir, "--role", "client", "--name", "short")
-	short := strings.TrimSpace(created.out.String())
+	created := harness.Command(t, "token", "create", "--keys", dir, "--role", "client", "--name", "short")
+	short := strings.TrimSpace(created.Out.String())
 	token("a token made later", short)
 	shortFile := filepath.Join(t.TempDir(), "short")
 	if err := os.WriteFile(shortFile, []byte(short), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, upTimeout, "the new token is taken, and the jobs are computed", func() string {
-		r, err := p.a.tlsAsk("GET", "/v1/jobs?limit=1", "", short)
-		if err != nil || r.status != 200 {
-			return fmt.Sprint(r.status, err)
+	harness.Poll(t, harness.UpTimeout, "the new token is taken, and the jobs are computed", func() string {
+		r, err := p.a.AskTLS("GET", "/v1/jobs?limit=1", "", short)
+		if err != nil || r.Status != 200 {
+			return fmt.Sprint(r.Status, err)
 		}
-		if r, err = p.a.tlsAsk("GET", "/v1/jobs?state=completed&limit=100", "", p.made.Tokens["operator"]); err != nil {
+		if r, err = p.a.AskTLS("GET", "/v1/jobs?state=completed&limit=100", "", p.made.Tokens["operator"]); err != nil {
 			return err.Error()
 		}
-		if n := strings.Count(string(r.body), `"state":"completed"`); n < 5 {
-			return fmt.Sprintf("%d %d are", r.status, n)
+		if n := strings.Count(string(r.Body), `"state":"completed"`); n < 5 {
+			return fmt.Sprintf("%d %d are", r.Status, n)
 		}
 		return ""
 	})
 	for n, args := range [][]string{
 		{"status"}, {"job", "get", ids["job"]}, {"job", "ls"}, {"results"}, {"pull", "--top", "3"}, {"job", "receipt", ids["job"]}, {"fleet", "ls"}, {"enqueue", file, "-n", "2", "--wait"}, {"job", "get", "nosuch"},
 	} {
-		c := launch(t, args[0], slices.Concat([]string{binary}, args, []string{"--token", "@" + shortFile}, urls)...)
-		c.wait(downTimeout)
+		c := harness.Launch(t, args[0], slices.Concat([]string{harness.Binary}, args, []string{"--token", "@" + shortFile}, urls)...)
+		c.Wait(harness.DownTimeout)
 		logs[fmt.Sprint("command ", n, " ", args[0])] = c
 	}
-	if c := command(t, "token", "revoke", "--keys", dir, short); c.code != 0 {
-		t.Errorf("revoke: exit code %d", c.code)
+	if c := harness.Command(t, "token", "revoke", "--keys", dir, short); c.Code != 0 {
+		t.Errorf("revoke: exit code %d", c.Code)
 	} else {
 		logs["token revoke"] = c
 	}
-	c := command(t, "token", "ls", "--keys", dir, "-o", "json")
+	c := harness.Command(t, "token", "ls", "--keys", dir, "-o", "json")
 	logs["token ls"] = c
-	_, _ = told.Write([]byte(c.out.String())) // of a buffer
+	_, _ = told.Write([]byte(c.Out.String())) // of a buffer
 
 	// A batch whose replies nobody takes: they are spooled.
 	spooled := p.spool(p.a, client)
 	look()
 
 	// As they run: command lines, environments, open files.
-	for _, x := range []*process{p.a.process, p.b.process, w} {
+	for _, x := range []*harness.Process{p.a.Process, p.b.Process, w} {
 		for _, name := range []string{"cmdline", "environ"} {
-			b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", x.cmd.Process.Pid, name))
+			b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", x.Cmd.Process.Pid, name))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -284,7 +285,7 @@ func TestSecurity_secrets(t *testing.T) {
 	}
 	deleted := 0
 	for _, n := range nodes {
-		fds := fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)
+		fds := fmt.Sprintf("/proc/%d/fd", n.Cmd.Process.Pid)
 		entries, err := os.ReadDir(fds)
 		if err != nil {
 			t.Fatal(err)
@@ -299,7 +300,7 @@ func TestSecurity_secrets(t *testing.T) {
 				deleted++
 			}
 			if fi.Mode().Perm()&0o077 != 0 {
-				t.Errorf("%s has %s open, which others may open: %v", n.name, name, fi.Mode())
+				t.Errorf("%s has %s open, which others may open: %v", n.Name, name, fi.Mode())
 			}
 		}
 	}
@@ -334,12 +335,12 @@ func TestSecurity_secrets(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	w.signal(syscall.SIGTERM)
-	if code := w.wait(downTimeout); code != 0 {
+	w.Signal(syscall.SIGTERM)
+	if code := w.Wait(harness.DownTimeout); code != 0 {
 		t.Errorf("the worker ended with exit code %d", code)
 	}
 	for _, n := range nodes {
-		n.stop()
+		n.Stop()
 	}
 	cancel()
 	for range nodes {
@@ -348,7 +349,7 @@ func TestSecurity_secrets(t *testing.T) {
 
 	for what, text := range secrets {
 		for _, of := range slices.Sorted(maps.Keys(logs)) {
-			if strings.Contains(logs[of].log.String(), text) {
+			if strings.Contains(logs[of].Log.String(), text) {
 				t.Errorf("%s is in the log of %s", what, of)
 			}
 		}
@@ -358,7 +359,7 @@ func TestSecurity_secrets(t *testing.T) {
 	}
 	for what, text := range stored {
 		for _, of := range slices.Sorted(maps.Keys(logs)) {
-			if strings.Contains(logs[of].log.String(), text) {
+			if strings.Contains(logs[of].Log.String(), text) {
 				t.Errorf("%s is in the log of %s", what, of)
 			}
 		}
@@ -368,7 +369,7 @@ func TestSecurity_secrets(t *testing.T) {
 	}
 	// The same eyes see what is there: a search that finds nothing may look nowhere.
 	for what, text := range map[string]string{"requests": "path=/enqueue", "a read of the tokens": "tokens reloaded"} {
-		if !strings.Contains(p.a.log.String(), text) {
+		if !strings.Contains(p.a.Log.String(), text) {
 			t.Errorf("the log of node a has no %s", what)
 		}
 	}
@@ -377,21 +378,21 @@ func TestSecurity_secrets(t *testing.T) {
 			t.Errorf("what was read has no %s", what)
 		}
 	}
-	t.Logf("%d secrets looked for in %d logs, %d bytes of them, and %d bytes that were told", len(secrets)+len(stored), len(logs), len(p.a.log.String())+len(p.b.log.String()), len(told.String()))
+	t.Logf("%d secrets looked for in %d logs, %d bytes of them, and %d bytes that were told", len(secrets)+len(stored), len(logs), len(p.a.Log.String())+len(p.b.Log.String()), len(told.String()))
 }
 
 // spool sends a node a batch and takes no reply until the node has put some
 // into a file. The connection stays as it is until it is closed.
-func (p *closedPair) spool(n *node, token string) io.Closer {
+func (p *closedPair) spool(n *harness.Node, token string) io.Closer {
 	p.t.Helper()
-	cfg := n.http.Transport.(*http.Transport).TLSClientConfig.Clone()
-	conn, err := tls.Dial("tcp", n.addr, cfg)
+	cfg := n.HTTP.Transport.(*http.Transport).TLSClientConfig.Clone()
+	conn, err := tls.Dial("tcp", n.Addr, cfg)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	go func() { // ends with the connection
 		w := &chunks{conn}
-		_, _ = fmt.Fprintf(conn, "POST /v1/jobs/batch HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nTransfer-Encoding: chunked\r\n\r\n", n.addr, token)
+		_, _ = fmt.Fprintf(conn, "POST /v1/jobs/batch HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nTransfer-Encoding: chunked\r\n\r\n", n.Addr, token)
 		lines := []byte(strings.Repeat(`{"data":"QQ==","iterations":0}`+"\n", 500))
 		for {
 			if _, err := w.Write(lines); err != nil {
@@ -399,8 +400,8 @@ func (p *closedPair) spool(n *node, token string) io.Closer {
 			}
 		}
 	}()
-	poll(p.t, upTimeout, "replies are spooled", func() string {
-		for _, name := range n.files() {
+	harness.Poll(p.t, harness.UpTimeout, "replies are spooled", func() string {
+		for _, name := range n.OpenFiles() {
 			if strings.Contains(name, "/tmp/replies-") {
 				return ""
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -20,22 +21,22 @@ func TestNode_clientShare(t *testing.T) {
 	p := newClosedPair(t, "--workers", "0", "--max-client-jobs", fmt.Sprint(share))
 	token := map[string]string{}
 	for _, name := range []string{"alice", "bob"} {
-		token[name] = strings.TrimSpace(command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", name).out.String())
-		for _, n := range []*node{p.a, p.b} {
-			poll(t, upTimeout, n.name+" knows "+name, func() string { return n.answers(token[name], "GET", "/v1/status", 200) })
+		token[name] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", name).Out.String())
+		for _, n := range []*harness.Node{p.a, p.b} {
+			harness.Poll(t, harness.UpTimeout, n.Name+" knows "+name, func() string { return n.Answers(token[name], "GET", "/v1/status", 200) })
 		}
 	}
-	batch := func(n *node, lines int) (taken, refused []string) {
+	batch := func(n *harness.Node, lines int) (taken, refused []string) {
 		t.Helper()
 		var body strings.Builder
 		for i := range lines {
 			fmt.Fprintf(&body, `{"data":"aGVsbG8=","iterations":%d}`+"\n", 1<<40+i)
 		}
-		r, err := n.tlsAsk("POST", "/v1/jobs/batch", body.String(), token["alice"])
-		if err != nil || r.status != 200 {
-			t.Fatalf("batch at %s: %v, %v", n.name, r, err)
+		r, err := n.AskTLS("POST", "/v1/jobs/batch", body.String(), token["alice"])
+		if err != nil || r.Status != 200 {
+			t.Fatalf("batch at %s: %v, %v", n.Name, r, err)
 		}
-		for line := range strings.Lines(string(r.body)) {
+		for line := range strings.Lines(string(r.Body)) {
 			var l api.BatchLine
 			if err := json.Unmarshal([]byte(line), &l); err != nil {
 				t.Fatal(err)
@@ -46,22 +47,22 @@ func TestNode_clientShare(t *testing.T) {
 			case l.Error.Status == 429:
 				refused = append(refused, l.Error.Detail)
 			default:
-				t.Fatalf("at %s: %s", n.name, line)
+				t.Fatalf("at %s: %s", n.Name, line)
 			}
 		}
 		return taken, refused
 	}
 	open := func(want int64) {
 		t.Helper()
-		for _, n := range []*node{p.a, p.b} {
-			poll(t, syncTimeout, n.name+" counts what alice has open", func() string {
-				r, err := n.tlsAsk("GET", "/v1/status", "", token["alice"])
+		for _, n := range []*harness.Node{p.a, p.b} {
+			harness.Poll(t, harness.SyncTimeout, n.Name+" counts what alice has open", func() string {
+				r, err := n.AskTLS("GET", "/v1/status", "", token["alice"])
 				var st api.Status
 				if err == nil {
-					err = json.Unmarshal(r.body, &st)
+					err = json.Unmarshal(r.Body, &st)
 				}
 				if err != nil || st.Clients.OwnOpenJobs == nil || *st.Clients.OwnOpenJobs != want {
-					return fmt.Sprintf("%s, %v, want %d", r.body, err, want)
+					return fmt.Sprintf("%s, %v, want %d", r.Body, err, want)
 				}
 				return ""
 			})
@@ -69,13 +70,13 @@ func TestNode_clientShare(t *testing.T) {
 	}
 	full := func() {
 		t.Helper()
-		for _, n := range []*node{p.a, p.b} {
-			r, err := n.tlsAsk("PUT", "/enqueue?iterations=5", "one more", token["alice"])
-			if err != nil || r.status != 429 || r.header.Get("Retry-After") == "" || !strings.Contains(string(r.body), "2000 open jobs") {
-				t.Errorf("over the share at %s: %v, %v, want 429 with both numbers and Retry-After", n.name, r, err)
+		for _, n := range []*harness.Node{p.a, p.b} {
+			r, err := n.AskTLS("PUT", "/enqueue?iterations=5", "one more", token["alice"])
+			if err != nil || r.Status != 429 || r.Header.Get("Retry-After") == "" || !strings.Contains(string(r.Body), "2000 open jobs") {
+				t.Errorf("over the share at %s: %v, %v, want 429 with both numbers and Retry-After", n.Name, r, err)
 			}
-			if r, err := n.tlsAsk("PUT", "/enqueue?iterations=5", "bob's", token["bob"]); err != nil || r.status != 200 {
-				t.Errorf("bob beside a full share, at %s: %v, %v", n.name, r, err)
+			if r, err := n.AskTLS("PUT", "/enqueue?iterations=5", "bob's", token["bob"]); err != nil || r.Status != 200 {
+				t.Errorf("bob beside a full share, at %s: %v, %v", n.Name, r, err)
 			}
 		}
 	}
@@ -92,8 +93,8 @@ func TestNode_clientShare(t *testing.T) {
 	open(share)
 	full()
 
-	p.a.kill()
-	p.b.kill()
+	p.a.Kill()
+	p.b.Kill()
 	p.a, p.b = p.up("a"), p.up("b")
 	p.inStep()
 	open(share)
@@ -104,7 +105,7 @@ func TestNode_clientShare(t *testing.T) {
 		if i == 2 {
 			path += "?purge=true"
 		}
-		if said := p.b.answers(token["alice"], "DELETE", path, 200); said != "" {
+		if said := p.b.Answers(token["alice"], "DELETE", path, 200); said != "" {
 			t.Fatal(said)
 		}
 	}
@@ -112,10 +113,10 @@ func TestNode_clientShare(t *testing.T) {
 	if taken, _ := batch(p.a, 9); len(taken) != 3 {
 		t.Errorf("%d lines taken after 3 were withdrawn at the other node", len(taken))
 	}
-	for _, n := range []*node{p.a, p.b} {
-		n.stop()
-		if strings.Contains(n.log.String(), token["alice"]) {
-			t.Errorf("alice's token is in the log of %s", n.name)
+	for _, n := range []*harness.Node{p.a, p.b} {
+		n.Stop()
+		if strings.Contains(n.Log.String(), token["alice"]) {
+			t.Errorf("alice's token is in the log of %s", n.Name)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -26,13 +27,13 @@ const shutdown = 20 * time.Second
 // of the chain it was computing.
 func TestNode_sigterm(t *testing.T) {
 	tier.Long(t)
-	rng := random(t)
+	rng := harness.Random(t)
 	dir := t.TempDir()
-	n := start(t, dir, nil, "--workers", "1", "--checkpoint-interval", "1h") // only the hand-back saves progress
-	long := n.enqueue("a chain without an end", 1_000_000_000_000)
+	n := harness.StartNode(t, dir, nil, "--workers", "1", "--checkpoint-interval", "1h") // only the hand-back saves progress
+	long := n.Enqueue("a chain without an end", 1_000_000_000_000)
 	var before api.Job
-	poll(t, 30*time.Second, "the chain makes progress", func() string {
-		if before = n.job(long); before.Done <= 1 {
+	harness.Poll(t, 30*time.Second, "the chain makes progress", func() string {
+		if before = n.Job(long); before.Done <= 1 {
 			return before.State
 		}
 		return ""
@@ -42,7 +43,7 @@ func TestNode_sigterm(t *testing.T) {
 
 	type answer struct {
 		what string
-		r    reply
+		r    harness.Reply
 		err  error
 	}
 	answers := make(chan answer, 16)
@@ -50,16 +51,16 @@ func TestNode_sigterm(t *testing.T) {
 	for _, path := range []string{"/v1/jobs/" + long + "?wait=60s", "/v1/results?wait=60s&after="} {
 		for range 4 {
 			if strings.Contains(path, "results") { // from the present end on
-				_, cursor := n.results("")
+				_, cursor := n.Results("")
 				path = "/v1/results?wait=60s&after=" + cursor
 			}
 			waiting.Go(func() {
-				r, err := n.ask("GET", path, nil)
+				r, err := n.Ask("GET", path, nil)
 				answers <- answer{path, r, err}
 			})
 		}
 	}
-	events, err := n.http.Get(n.url("/v1/events"))
+	events, err := n.HTTP.Get(n.URL("/v1/events"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,15 +73,15 @@ func TestNode_sigterm(t *testing.T) {
 		_, err := io.Copy(io.Discard, events.Body)
 		streamed <- err
 	}()
-	slow := dial(t, n.addr)
+	slow := dial(t, n.Addr)
 	slow.write("PUT /enqueue?iterations=1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nhalf of it")
-	silent := dial(t, n.addr) // not even a request
-	batch := dial(t, n.addr)
+	silent := dial(t, n.Addr) // not even a request
+	batch := dial(t, n.Addr)
 	batch.write("POST /v1/jobs/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\n" + line("in an open batch", 3))
 	if got := batch.until(`"line":1,`); !strings.Contains(got, "200 OK") {
 		t.Fatalf("open batch: %s", got)
 	}
-	poll(t, 20*time.Second, "jobs are acknowledged", func() string {
+	harness.Poll(t, 20*time.Second, "jobs are acknowledged", func() string {
 		if l.len() < 100 {
 			return fmt.Sprint(l.len())
 		}
@@ -88,8 +89,8 @@ func TestNode_sigterm(t *testing.T) {
 	})
 
 	begin := time.Now()
-	n.signal(syscall.SIGTERM)
-	code := n.wait(downTimeout)
+	n.Signal(syscall.SIGTERM)
+	code := n.Wait(harness.DownTimeout)
 	took := time.Since(begin)
 	if code != 0 {
 		t.Errorf("exit code %d, want 0", code)
@@ -101,7 +102,7 @@ func TestNode_sigterm(t *testing.T) {
 	waiting.Wait()
 	close(answers)
 	for a := range answers {
-		if a.err != nil || a.r.status != http.StatusOK {
+		if a.err != nil || a.r.Status != http.StatusOK {
 			t.Errorf("long poll of %s: got %v, %v, want an answer as things stand", a.what, a.r, a.err)
 		}
 	}
@@ -115,17 +116,17 @@ func TestNode_sigterm(t *testing.T) {
 	silent.rest()
 	t.Logf("ended in %v with %d jobs acknowledged and %d refused", took, l.len(), l.refused)
 
-	n = start(t, dir, nil, "--workers", "0")
-	j := n.job(long)
+	n = harness.StartNode(t, dir, nil, "--workers", "0")
+	j := n.Job(long)
 	if j.Done < before.Done || j.Done <= 1 || j.State != "queued" {
 		t.Errorf("the chain after the restart: got %s at %d, want queued at %d or more", j.State, j.Done, before.Done)
 	}
-	n.must(http.StatusOK, "DELETE", "/v1/jobs/"+long, nil)
-	n.stop()
-	n = start(t, dir, nil, "--workers", "1")
-	n.idle(60 * time.Second)
+	n.Must(http.StatusOK, "DELETE", "/v1/jobs/"+long, nil)
+	n.Stop()
+	n = harness.StartNode(t, dir, nil, "--workers", "1")
+	n.Idle(60 * time.Second)
 	l.check(t, n)
-	n.stop()
+	n.Stop()
 }
 
 // TestNode_sigtermWhenIdle shows that a node without work ends at once, again and again.
@@ -134,9 +135,9 @@ func TestNode_sigtermWhenIdle(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for range 3 {
-		n := start(t, dir, nil)
+		n := harness.StartNode(t, dir, nil)
 		ctx, cancel := context.WithTimeout(context.Background(), shutdown)
-		n.stop()
+		n.Stop()
 		if ctx.Err() != nil {
 			t.Errorf("took more than %v to end", shutdown)
 		}

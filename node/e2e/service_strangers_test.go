@@ -22,6 +22,7 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -66,13 +67,13 @@ func TestSecurity_strangers(t *testing.T) {
 					_ = s.list.SendBestEffort(m, []byte("\x01garbage")) // it may be refused
 					_ = s.list.SendReliable(m, []byte("\x02garbage"))
 				}
-				pause(50 * time.Millisecond)
+				harness.Pause(50 * time.Millisecond)
 			}
-			for _, n := range []*node{p.a, p.b} {
-				poll(t, syncTimeout, "jobs are on both disks meanwhile", func() string { return p.enqueue(n, row.name, "both") })
+			for _, n := range []*harness.Node{p.a, p.b} {
+				harness.Poll(t, harness.SyncTimeout, "jobs are on both disks meanwhile", func() string { return p.enqueue(n, row.name, "both") })
 			}
 			if row.sees {
-				poll(t, syncTimeout, "it joins both and lists others", func() string {
+				harness.Poll(t, harness.SyncTimeout, "it joins both and lists others", func() string {
 					if len(joins) == 2 && listed > 0 {
 						return ""
 					}
@@ -82,19 +83,19 @@ func TestSecurity_strangers(t *testing.T) {
 			} else if look(); len(joins) > 0 || listed > 0 {
 				t.Errorf("it joins %v and lists %d others: %v", joins, listed, s.list.Members())
 			}
-			for _, n := range []*node{p.a, p.b} {
+			for _, n := range []*harness.Node{p.a, p.b} {
 				st := p.status(n).Peer
-				if want := map[*node]string{p.a: "b", p.b: "a"}[n]; st.Node != want || st.API != p.addr[want] || st.Gossip != p.gossip[want] {
-					t.Errorf("%s is in session %s with %q at %s, gossip %s", n.name, st.Session, st.Node, st.API, st.Gossip)
+				if want := map[*harness.Node]string{p.a: "b", p.b: "a"}[n]; st.Node != want || st.API != p.addr[want] || st.Gossip != p.gossip[want] {
+					t.Errorf("%s is in session %s with %q at %s, gossip %s", n.Name, st.Session, st.Node, st.API, st.Gossip)
 				}
 			}
 		})
 	}
-	for _, n := range []*node{p.a, p.b} {
-		n.sound()
-		for line := range strings.Lines(n.log.String()) {
+	for _, n := range []*harness.Node{p.a, p.b} {
+		n.CheckLog()
+		for line := range strings.Lines(n.Log.String()) {
 			if strings.Contains(line, "msg=session") && !strings.Contains(line, "peer=a") && !strings.Contains(line, "peer=b") {
-				t.Errorf("%s has had a session with a stranger: %s", n.name, line)
+				t.Errorf("%s has had a session with a stranger: %s", n.Name, line)
 			}
 		}
 	}
@@ -160,7 +161,7 @@ func (p *closedPair) gossipKey() []byte {
 // into believing that a node that was killed still lives.
 func TestSecurity_replay(t *testing.T) {
 	tier.Long(t)
-	need(t, true)
+	harness.Need(t, true)
 	p := newClosedPair(t, "--workers", "1")
 	heard := record(t, p.gossip)
 	// How many of n jobs are only on one disk is the machine's affair, as long as
@@ -174,13 +175,13 @@ func TestSecurity_replay(t *testing.T) {
 			} else if said != "" {
 				t.Errorf("%s, job %d: %s", what, i, said)
 			}
-			pause(20 * time.Millisecond)
+			harness.Pause(20 * time.Millisecond)
 		}
 		t.Logf("%s: %d jobs, %d of them local for now", what, n, local)
-		poll(t, syncTimeout, "jobs are on both disks: "+what, func() string { return p.enqueue(p.a, "once more", "both") })
+		harness.Poll(t, harness.SyncTimeout, "jobs are on both disks: "+what, func() string { return p.enqueue(p.a, "once more", "both") })
 	}
 	enqueue("recorded", 60) // heads that move, so that there are hints and copies
-	poll(t, syncTimeout, "both kinds were recorded, and an exchange of states", func() string {
+	harness.Poll(t, harness.SyncTimeout, "both kinds were recorded, and an exchange of states", func() string {
 		heard.mu.Lock()
 		defer heard.mu.Unlock()
 		if len(heard.packets) < 100 || len(heard.streams) == 0 {
@@ -191,7 +192,7 @@ func TestSecurity_replay(t *testing.T) {
 	t.Run("while_both_are_there", func(t *testing.T) {
 		again := heard.replay(t)
 		enqueue("under replay", 100)
-		poll(t, syncTimeout, "a stream that is played again is answered, and so taken for something", func() string {
+		harness.Poll(t, harness.SyncTimeout, "a stream that is played again is answered, and so taken for something", func() string {
 			if again.answers.Load() == 0 {
 				return "none is"
 			}
@@ -200,16 +201,16 @@ func TestSecurity_replay(t *testing.T) {
 		t.Log("played again:", again.stop())
 	})
 	t.Run("of_a_boot_that_is_over", func(t *testing.T) {
-		p.b.kill()
+		p.b.Kill()
 		p.b = p.up("b")
 		again := heard.replay(t)
-		poll(t, syncTimeout, "jobs are on both disks again", func() string { return p.enqueue(p.a, "again", "both") })
+		harness.Poll(t, harness.SyncTimeout, "jobs are on both disks again", func() string { return p.enqueue(p.a, "again", "both") })
 		enqueue("under replay of the boot before", 100)
 		t.Log("played again:", again.stop())
 	})
 	t.Run("of_a_node_that_is_dead", func(t *testing.T) {
 		fresh := record(t, p.gossip)
-		poll(t, syncTimeout, "the new boot was recorded too", func() string {
+		harness.Poll(t, harness.SyncTimeout, "the new boot was recorded too", func() string {
 			fresh.mu.Lock()
 			defer fresh.mu.Unlock()
 			if len(fresh.packets) < 50 || len(fresh.streams) == 0 {
@@ -217,22 +218,22 @@ func TestSecurity_replay(t *testing.T) {
 			}
 			return ""
 		})
-		r, err := p.b.tlsAsk("PUT", "/enqueue?iterations=300000000", "left behind", p.made.Tokens["client"]) // about a minute of work
+		r, err := p.b.AskTLS("PUT", "/enqueue?iterations=300000000", "left behind", p.made.Tokens["client"]) // about a minute of work
 		var left api.WorkID
 		if err == nil {
-			err = json.Unmarshal(r.body, &left)
+			err = json.Unmarshal(r.Body, &left)
 		}
-		if err != nil || r.header.Get(api.HeaderDurability) != "both" {
+		if err != nil || r.Header.Get(api.HeaderDurability) != "both" {
 			t.Fatalf("enqueue at b: %v, %v", r, err)
 		}
-		p.b.kill()
+		p.b.Kill()
 		again := fresh.replay(t)
 		begun := time.Now()
-		poll(t, 20*time.Second, "the job of the dead node is leased at the other", func() string {
-			r, err := p.a.tlsAsk("GET", "/v1/jobs/"+left.ID, "", p.made.Tokens["client"])
+		harness.Poll(t, 20*time.Second, "the job of the dead node is leased at the other", func() string {
+			r, err := p.a.AskTLS("GET", "/v1/jobs/"+left.ID, "", p.made.Tokens["client"])
 			var j api.Job
 			if err == nil {
-				err = json.Unmarshal(r.body, &j)
+				err = json.Unmarshal(r.Body, &j)
 			}
 			if err != nil || j.State != "leased" || !strings.HasPrefix(j.Worker, "a") {
 				return fmt.Sprintf("%s at %q, %v; peer %+v", j.State, j.Worker, err, p.status(p.a).Peer)
@@ -241,7 +242,7 @@ func TestSecurity_replay(t *testing.T) {
 		})
 		t.Logf("taken over after %v, replay or not", time.Since(begun).Round(10*time.Millisecond))
 		flickers := 0
-		for end := begun.Add(13 * time.Second); time.Now().Before(end); pause(100 * time.Millisecond) { // beyond the time after which memberlist forgets the dead
+		for end := begun.Add(13 * time.Second); time.Now().Before(end); harness.Pause(100 * time.Millisecond) { // beyond the time after which memberlist forgets the dead
 			began := time.Now()
 			if said := p.enqueue(p.a, fmt.Sprint(began), "local"); said != "" {
 				t.Errorf("with a dead peer: %s", said)
@@ -264,18 +265,18 @@ func TestSecurity_replay(t *testing.T) {
 		}
 		t.Logf("gossip thought it alive at %d looks", flickers)
 		t.Log("played again:", again.stop())
-		poll(t, syncTimeout, "the dead is known to be dead again, and its job is still here", func() string {
-			r, err := p.a.tlsAsk("GET", "/v1/jobs/"+left.ID, "", p.made.Tokens["client"])
+		harness.Poll(t, harness.SyncTimeout, "the dead is known to be dead again, and its job is still here", func() string {
+			r, err := p.a.AskTLS("GET", "/v1/jobs/"+left.ID, "", p.made.Tokens["client"])
 			var j api.Job
 			if err == nil {
-				err = json.Unmarshal(r.body, &j)
+				err = json.Unmarshal(r.Body, &j)
 			}
 			if st := p.status(p.a).Peer; err != nil || st.Alive || !st.Gone || !strings.HasPrefix(j.Worker, "a") {
 				return fmt.Sprintf("gone: %v, alive: %v; %s at %q, %v", st.Gone, st.Alive, j.State, j.Worker, err)
 			}
 			return ""
 		})
-		p.a.sound()
+		p.a.CheckLog()
 	})
 }
 

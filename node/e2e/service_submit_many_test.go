@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
@@ -98,14 +99,14 @@ var manyCases = []manyCase{
 func TestClients_submitManyConforms(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := start(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	for _, language := range []string{".py", ".mjs"} {
 		for i, c := range manyCases {
 			t.Run(c.name+language, func(t *testing.T) {
 				proxy := &submitProxy{t: t, target: n, fault: c.fault}
 				server := httptest.NewServer(proxy)
 				defer server.Close()
-				d := newDriver(t, "client_many"+language, pageText(t, "../../web/clients/workmanager"+language))
+				d := newDriver(t, "client_many"+language, harness.ReadText(t, "../../web/clients/workmanager"+language))
 				file := c.writeJobs(t, fmt.Sprint("k", i, language))
 				c.check(t, d.with("WORKMANAGER_NODE="+server.URL).run(cmp.Or(c.mode, "node"), file, cmp.Or(c.retryFor, "30")))
 				server.Close()
@@ -173,7 +174,7 @@ func (c manyCase) check(t *testing.T, output string) {
 // submitProxy records the requests of submit_many, and passes them to a fault, if any.
 type submitProxy struct {
 	t      *testing.T
-	target *node
+	target *harness.Node
 	fault  submitFault
 
 	mu       sync.Mutex // guards requests
@@ -181,7 +182,7 @@ type submitProxy struct {
 }
 
 func (p *submitProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: p.target.addr}) }}
+	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: p.target.Addr}) }}
 	if r.Method != http.MethodPost || strings.Contains(r.URL.Path, "filler") {
 		forward.ServeHTTP(w, r)
 		return

@@ -1,0 +1,12 @@
+package oracle
+
+import (
+	"os"
+	"testing"
+
+	"workmanager/node/e2e/harness"
+)
+
+func TestMain(m *testing.M) {
+	os.Exit(harness.Main(m))
+}
