@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node"
+	"workmanager/node/cli/internal/machine"
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/service"
 	"workmanager/node/cli/internal/term"
@@ -96,8 +97,8 @@ func appFor(ui *term.Terminal, privateNode *run.PrivateNode, hangup *term.Hangup
 func fullApp(ui *term.Terminal, privateNode *run.PrivateNode, hangup *term.Hangup) *cli.App {
 	groups := []commandGroup{
 		{"For applications", []*cli.Command{
-			service.NodeCommand(ui, hangup),
-			service.WorkerCommand(ui, privateNode),
+			machine.NodeCommand(ui, hangup),
+			machine.WorkerCommand(ui, privateNode),
 			service.EnqueueCommand(ui, privateNode),
 			service.JobCommand(ui, privateNode),
 			service.ResultsCommand(ui, privateNode),
@@ -114,12 +115,12 @@ func fullApp(ui *term.Terminal, privateNode *run.PrivateNode, hangup *term.Hangu
 		{"For operators", []*cli.Command{
 			service.StatusCommand(ui, privateNode),
 			tools.DoctorCommand(ui, tools.DoctorDeps{PrivateClient: privateNode.Client, CheckEnvironment: checkEnvironment}),
-			service.InitCommand(ui),
-			service.TokenCommand(ui),
+			machine.InitCommand(ui),
+			machine.TokenCommand(ui),
 			service.FleetCommand(ui, privateNode),
 			service.QuarantineCommand(ui, privateNode),
-			service.BackupCommand(ui),
-			service.RestoreCommand(ui),
+			machine.BackupCommand(ui),
+			machine.RestoreCommand(ui),
 		}},
 		{"For hash jobs, the built-in iterated SHA-512", []*cli.Command{
 			service.PullCommand(ui, privateNode),

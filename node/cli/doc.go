@@ -1,6 +1,6 @@
 // Package cli implements the workmanager command. Each subcommand turns its flags into a
 // Config or a client request, and prints the result. This package lists the commands and parses
-// the command line; the commands are in internal/service, internal/run and internal/tools.
+// the command line; the commands are in internal/machine, internal/service, internal/run and internal/tools.
 //
 // Stdout holds only the result, and JSON output only ever gains fields. Flags may precede or
 // follow the arguments, and can be set in WORKMANAGER_ environment variables. The exit code

@@ -29,7 +29,7 @@ func statusCheck(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if nodes < 1 || nodes > 2 {
 		return term.Usagef("--min-nodes must be 1 or 2: %d given", nodes)
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.Context, checkTimeout)
 	defer cancel()

@@ -22,8 +22,8 @@ import (
 
 // PrivateNode is the node of --node @own, which lists the user's local runs. The runner implements it.
 type PrivateNode interface {
+	term.PrivateNode
 	Exists() bool
-	Client(*cli.Context) *client.Client
 	// HasOtherRuns reports whether the node may have runs, and the command has not used it.
 	HasOtherRuns(*cli.Context) bool
 	// ResolveRunID returns the name of the local run with this ID, or else text.
@@ -33,14 +33,6 @@ type PrivateNode interface {
 // clientAction returns the action of a command that takes --node.
 func clientAction(ui *term.Terminal, private PrivateNode, f func(*cli.Context, *term.Terminal, PrivateNode) error) cli.ActionFunc {
 	return func(c *cli.Context) error { return f(c, ui, private) }
-}
-
-// newClient returns the client for the nodes that --node names.
-func newClient(c *cli.Context, private PrivateNode) *client.Client {
-	if term.IsPrivateNodeSelected(c) {
-		return private.Client(c)
-	}
-	return term.NewClient(c, term.Nodes(c))
 }
 
 // printClientTokenHint explains an empty result if cl has a client's token. items is "jobs" or "schedules".
@@ -60,7 +52,7 @@ const defaultNodeDialTimeout = time.Second
 // clientOrPrivate returns a client and a function that closes it. If --node is not set and nothing
 // listens at the default address, the client connects to the private node.
 func clientOrPrivate(c *cli.Context, private PrivateNode) (*client.Client, func()) {
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	if !c.IsSet("node") && private.Exists() && isDefaultNodeAbsent() {
 		cl = private.Client(c)
 	}
@@ -82,10 +74,10 @@ func startPrivateWorker(c *cli.Context, ui *term.Terminal, private PrivateNode) 
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(c.Context)
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	cfg := worker.Config{
 		Name: "own-" + strconv.Itoa(os.Getpid()), Instance: strconv.FormatInt(time.Now().UnixNano(), 16), Version: node.Version(), Cores: worker.CPUs(),
-		HeartbeatInterval: workerHeartbeat, Nice: true, Log: slog.New(slog.DiscardHandler),
+		HeartbeatInterval: term.WorkerHeartbeat, Nice: true, Log: slog.New(slog.DiscardHandler),
 	}
 	var computing sync.WaitGroup
 	computing.Go(func() {

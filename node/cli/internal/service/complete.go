@@ -32,7 +32,7 @@ func printRecentIDs(c *cli.Context, ui *term.Terminal, private PrivateNode) {
 	}
 	ctx, cancel := context.WithTimeout(c.Context, completionTimeout)
 	defer cancel()
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	cl.Rounds = 1
 	defer cl.Close()
 	for _, state := range []jobs.State{jobs.StateLeased, jobs.StateQueued} {

@@ -106,7 +106,7 @@ func setSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 			return err
 		}
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	s, err := cl.SetSchedule(c.Context, c.String("owner"), c.Args().First(), spec)
 	if err != nil {
@@ -140,7 +140,7 @@ func readScheduleInput(stdin io.Reader, name string) ([]byte, error) {
 }
 
 func listSchedules(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	list, err := cl.Schedules(c.Context, c.String("owner"))
 	switch {
@@ -217,7 +217,7 @@ func runSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.NArg() != 1 {
 		return term.Usagef("schedule run needs the NAME of one schedule")
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	v, err := cl.RunSchedule(c.Context, c.String("owner"), c.Args().First())
 	if err != nil {
@@ -238,7 +238,7 @@ func removeSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) erro
 	if c.NArg() != 1 {
 		return term.Usagef("schedule rm needs the NAME of one schedule")
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	name := c.Args().First()
 	if err := cl.RemoveSchedule(c.Context, c.String("owner"), name); err != nil {

@@ -1,15 +1,6 @@
-// Package service implements the commands that start nodes and workers, and those that are clients of a node.
+// Package service implements the commands that are clients of a node.
 //
-// A file has a command's flags, its action and its output. These commands start or set up processes:
-//
-//	node.go          node; fleetflags.go has the flags of its fleet, and sandbox.go checks that fleet's sandbox
-//	logrepeats.go    limits repeated lines in the log
-//	worker*.go       worker, with its --kind and --handlers
-//	init.go          init
-//	token.go         token
-//	backup.go        backup and restore
-//
-// These are clients of a node:
+// A file has a command's flags, its action and its output:
 //
 //	enqueue.go       enqueue; input.go opens the data
 //	enqueue_kind.go  the options of a program job

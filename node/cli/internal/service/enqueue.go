@@ -96,7 +96,7 @@ func enqueue(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	defer cleanup()
 	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the submitted jobs keep running; wait for them with 'workmanager job wait ID'")
 	defer cancel()
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 
 	if o.Key == "" {

@@ -45,7 +45,7 @@ func FleetCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 }
 
 func fleetList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	f, err := cl.Fleet(c.Context)
 	if err != nil {
@@ -158,7 +158,7 @@ func fleetExplain(c *cli.Context, ui *term.Terminal, private PrivateNode) error 
 	if limit < 1 {
 		return term.Usagef("--limit must be at least 1: %d given", limit)
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	f, err := cl.Fleet(c.Context)
 	if err != nil {
@@ -274,13 +274,13 @@ func printExplanation(stdout io.Writer, d api.FleetDecision) {
 func fleetAction(c *cli.Context, ui *term.Terminal, private PrivateNode, action string, takesInstances bool) error {
 	instances := []string{""}
 	if takesInstances {
-		if instances = listArgs(c); len(instances) == 0 {
+		if instances = term.ListArgs(c); len(instances) == 0 {
 			return term.Usagef("%s needs instance IDs; 'workmanager fleet ls' lists them", action)
 		}
 	} else if err := term.NoArgs(c); err != nil {
 		return err
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	var f api.FleetStatus
 	for _, id := range instances {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/urfave/cli/v2"
 
@@ -43,7 +42,7 @@ var errUnknownName = errors.New("no job has that name")
 
 // isJobName reports whether arg should be treated as a job name rather than as IDs. A name may contain an ID.
 func isJobName(arg string) bool {
-	return arg != "-" && slices.ContainsFunc(splitList(arg), func(word string) bool { return !idPattern.MatchString(word) })
+	return arg != "-" && slices.ContainsFunc(term.SplitList(arg), func(word string) bool { return !idPattern.MatchString(word) })
 }
 
 // jobArg resolves the command's only argument, an ID or a name, to a job ID.
@@ -147,7 +146,7 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule nameRul
 		} else if strings.TrimSpace(arg) == "" {
 			return nil, term.Usagef("a job ID is empty")
 		}
-		for _, word := range splitList(arg) {
+		for _, word := range term.SplitList(arg) {
 			id, err := jobs.ParseID(word)
 			if err != nil {
 				invalid = append(invalid, err)
@@ -165,16 +164,6 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule nameRul
 		return nil, term.Usagef("%s needs a job ID, or - to read them from stdin", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "))
 	}
 	return ids, nil
-}
-
-// listArgs returns the IDs or names in the arguments. One argument may hold several, as in
-// "$(workmanager fleet ls)".
-func listArgs(c *cli.Context) []string { return splitList(strings.Join(c.Args().Slice(), "\n")) }
-
-func splitList(s string) []string {
-	return strings.FieldsFunc(s, func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\uFEFF", r)
-	})
 }
 
 // clipName shortens a name as "workmanager run" does when it submits a job: to the node's limit, keeping the end.

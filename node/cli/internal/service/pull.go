@@ -46,7 +46,7 @@ func pull(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if key != "" && !c.Bool("consume") {
 		return term.Usagef("--key needs --consume")
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	out := pulledOutput{ui: ui, format: term.Format(c)}
 	if !c.Bool("consume") {

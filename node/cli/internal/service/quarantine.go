@@ -37,7 +37,7 @@ func QuarantineCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 }
 
 func quarantineList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	l, err := cl.Quarantines(c.Context)
 	if err != nil {
@@ -83,14 +83,14 @@ func printQuarantines(c *cli.Context, ui *term.Terminal, l api.QuarantineList, a
 }
 
 func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, action string) error {
-	if len(listArgs(c)) == 0 {
+	if len(term.ListArgs(c)) == 0 {
 		return term.Usagef("%s needs worker names; 'workmanager status' lists them", action)
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	var workers []string
 	for _, arg := range c.Args().Slice() {
-		names := splitList(arg)
+		names := term.SplitList(arg)
 		if !slices.Contains(names, arg) && isKnownWorker(c.Context, cl, arg) { // its name has a separator
 			names = []string{arg}
 		}

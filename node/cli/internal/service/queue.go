@@ -39,7 +39,7 @@ func pauseOrResume(c *cli.Context, ui *term.Terminal, private PrivateNode) error
 		return err
 	}
 	// Do not fall back to the private node. A pause there blocks every local run, so the user must ask for it with --node @own.
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	var l api.PauseList
 	if c.Command.Name == "pause" {

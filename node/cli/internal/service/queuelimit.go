@@ -48,7 +48,7 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err := jobs.CheckKind("flag", kind); err != nil {
 		return term.Usagef("%w", err)
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	limit, err := applyLimitFlags(c, cl, kind)
 	if err != nil {

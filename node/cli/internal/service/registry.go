@@ -81,7 +81,7 @@ func programAdd(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err := setHandlers(c, &in); err != nil {
 		return err
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	var wait *rollout
 	if c.Bool("wait") {
@@ -146,7 +146,7 @@ func collectProgramFiles(c *cli.Context, ui *term.Terminal, in *api.Registration
 
 // setHandlers adds the flags of a handler program to a registration.
 func setHandlers(c *cli.Context, in *api.Registration) error {
-	kinds, err := servedKinds(c)
+	kinds, err := term.ServedKinds(c)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func setHandlers(c *cli.Context, in *api.Registration) error {
 	if c.IsSet("cores") || c.IsSet("memory") {
 		return term.Usagef("--cores and --memory do not apply with --serves: size a handler program with --slots and --max-rss")
 	}
-	if err := checkHandlerLimits(c, "slots"); err != nil {
+	if err := term.CheckHandlerLimits(c, "slots"); err != nil {
 		return err
 	}
 	in.Cores, in.Arch = 0, ""
@@ -197,7 +197,7 @@ func checkRunnable(name string, info os.FileInfo) error {
 }
 
 func programList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	all, err := cl.Programs(c.Context)
 	if err != nil {
@@ -212,11 +212,11 @@ func programList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 }
 
 func programRemove(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
-	kinds := listArgs(c)
+	kinds := term.ListArgs(c)
 	if len(kinds) == 0 {
 		return term.Usagef("rm needs program names; 'workmanager program ls' lists them")
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	var all api.ProgramList
 	for _, kind := range kinds {

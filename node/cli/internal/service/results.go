@@ -62,7 +62,7 @@ func listResults(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	case follow && f == term.FormatJSON:
 		return term.Usagef("-o json cannot be used with --follow; use -o jsonl")
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	if follow && !term.IsPrivateNodeSelected(c) && c.Bool("ended") {
 		defer cl.FindPeer(c.Context)()

@@ -197,7 +197,7 @@ func isID(s string) bool {
 
 // fetchClaim fetches the job and its checkpoints from the node, and compares them with any receipt.
 func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *claim) error {
-	node := newClient(c, private)
+	node := term.SelectedClient(c, private)
 	defer node.Close()
 	id, err := resolveJob(c, ui, node, cl.id, idsOnly)
 	if err != nil {

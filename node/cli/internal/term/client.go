@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -18,6 +19,9 @@ import (
 )
 
 const DefaultNode = "http://127.0.0.1:5000"
+
+// WorkerHeartbeat is how often a remote worker renews its leases, which last for 7 s.
+const WorkerHeartbeat = 2 * time.Second
 
 func NodeFlag() cli.Flag {
 	return &cli.StringSliceFlag{
@@ -135,4 +139,17 @@ const PrivateAddress = "@own"
 
 func IsPrivateNodeSelected(c *cli.Context) bool {
 	return slices.Equal(c.StringSlice("node"), []string{PrivateAddress})
+}
+
+// PrivateNode is the node that PrivateAddress selects.
+type PrivateNode interface {
+	Client(*cli.Context) *client.Client
+}
+
+// SelectedClient returns the client for the nodes that --node names.
+func SelectedClient(c *cli.Context, private PrivateNode) *client.Client {
+	if IsPrivateNodeSelected(c) {
+		return private.Client(c)
+	}
+	return NewClient(c, Nodes(c))
 }

@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
 )
 
 // SetEnvVariable makes f read the WORKMANAGER_ environment variable named after it. A StringSliceFlag that already
@@ -89,4 +92,44 @@ const GroupFilter = "JOB FILTERS (not read from the environment)"
 func IsFilterFlag(f cli.Flag) bool {
 	c, ok := f.(cli.CategorizableFlag)
 	return ok && c.GetCategory() == GroupFilter
+}
+
+// ServedKinds returns the kinds of --serves.
+func ServedKinds(c *cli.Context) ([]string, error) {
+	var kinds []string
+	for _, list := range c.StringSlice("serves") {
+		for kind := range strings.SplitSeq(list, ",") {
+			kind = strings.TrimSpace(kind)
+			if err := jobs.CheckKind("query", kind); err != nil {
+				return nil, Usagef("--serves: %v", err)
+			}
+			kinds = append(kinds, kind)
+		}
+	}
+	return kinds, nil
+}
+
+// CheckHandlerLimits checks --per-process, --max-rss, and the flag with the number of slots.
+func CheckHandlerLimits(c *cli.Context, slotsFlag string) error {
+	for _, name := range []string{slotsFlag, "per-process"} {
+		n := c.Int(name)
+		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
+		if c.IsSet(name) && !isInRange {
+			return Usagef("--%s must be from 1 to %d: %d given", name, jobs.MaxHandlerSlots, n)
+		}
+	}
+	if rss := c.Generic("max-rss").(*Size).Bytes; 0 < rss && rss < 1<<20 {
+		return Usagef("--max-rss is only %d bytes, so every job would need a new process; give at least 1MiB, as in 500MiB", rss)
+	}
+	return nil
+}
+
+// ListArgs returns the IDs or names in the arguments. One argument may hold several, as in
+// "$(workmanager fleet ls)".
+func ListArgs(c *cli.Context) []string { return SplitList(strings.Join(c.Args().Slice(), "\n")) }
+
+func SplitList(s string) []string {
+	return strings.FieldsFunc(s, func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\uFEFF", r)
+	})
 }

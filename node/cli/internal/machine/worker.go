@@ -1,4 +1,4 @@
-package service
+package machine
 
 import (
 	"cmp"
@@ -25,14 +25,10 @@ import (
 	"workmanager/web/workloop"
 )
 
-const (
-	// workerHeartbeat is how often a remote worker renews its leases, which last for 7 s.
-	workerHeartbeat = 2 * time.Second
-	// ioThreads is the number of threads added to the computing threads, for requests to the nodes.
-	ioThreads = 2
-)
+// ioThreads is the number of threads added to the computing threads, for requests to the nodes.
+const ioThreads = 2
 
-func WorkerCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
+func WorkerCommand(ui *term.Terminal, private term.PrivateNode) *cli.Command {
 	return &cli.Command{
 		Name:      "worker",
 		ArgsUsage: "[-- COMMAND [ARG...]]",
@@ -74,11 +70,11 @@ func WorkerCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 			logLevelFlag(),
 			term.ReportFlag(),
 		},
-		Action: clientAction(ui, private, runWorker),
+		Action: func(c *cli.Context) error { return runWorker(c, ui, private) },
 	}
 }
 
-func runWorker(c *cli.Context, ui *term.Terminal, private PrivateNode) (err error) {
+func runWorker(c *cli.Context, ui *term.Terminal, private term.PrivateNode) (err error) {
 	cfg := worker.Config{Programs: c.Bool("programs"), Registered: c.Bool("registered") || c.Bool("ec2"), EC2: c.Bool("ec2"), SpotNotice: c.Bool("spot-notice")}
 	if cfg.Handlers, err = workerHandlers(c); err != nil {
 		return err
@@ -94,7 +90,7 @@ func runWorker(c *cli.Context, ui *term.Terminal, private PrivateNode) (err erro
 	if cfg.Options, err = workerOptions(c, cfg.Kinds); err != nil {
 		return err
 	}
-	cl := newClient(c, private)
+	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	cfg.Client = cl
 	if len(cfg.Kinds) == 0 && cfg.Handlers == nil { // program workers authenticate as clients
@@ -164,7 +160,7 @@ func workerConfig(c *cli.Context) (hashworker.Config, error) {
 	cfg := hashworker.Config{
 		Name: c.String("name"), Version: display.Version(node.Version(), client.Version), Cores: c.Int("cores"), Lanes: c.Int("lanes"),
 		IdleTimeout: c.Duration("idle-timeout"), CutoffTimeout: c.Duration("cutoff-timeout"),
-		HeartbeatInterval: workerHeartbeat, Nice: true, Measure: true,
+		HeartbeatInterval: term.WorkerHeartbeat, Nice: true, Measure: true,
 	}
 	if cfg.Name == "" {
 		cfg.Name = term.WorkerName(term.Hostname())

@@ -1,4 +1,4 @@
-package service
+package machine
 
 import (
 	"errors"
@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/keys"
 )
@@ -88,7 +87,7 @@ func tokenCreate(c *cli.Context, ui *term.Terminal) error {
 	if role := c.Generic("role").(*term.Choice).Value; c.String("worker") != "" && role != keys.Worker {
 		return term.Usagef("--worker %s needs --role %s: %s tokens cannot enrol workers", c.String("worker"), keys.Worker, role)
 	}
-	kinds, err := servedKinds(c)
+	kinds, err := term.ServedKinds(c)
 	if err != nil {
 		return err
 	}
@@ -110,21 +109,6 @@ func tokenCreate(c *cli.Context, ui *term.Terminal) error {
 	}
 	fmt.Fprintln(ui.Stdout, text)
 	return nil
-}
-
-// servedKinds returns the kinds of --serves.
-func servedKinds(c *cli.Context) ([]string, error) {
-	var kinds []string
-	for _, list := range c.StringSlice("serves") {
-		for kind := range strings.SplitSeq(list, ",") {
-			kind = strings.TrimSpace(kind)
-			if err := jobs.CheckKind("query", kind); err != nil {
-				return nil, term.Usagef("--serves: %v", err)
-			}
-			kinds = append(kinds, kind)
-		}
-	}
-	return kinds, nil
 }
 
 func tokenList(c *cli.Context, ui *term.Terminal) error {
@@ -172,7 +156,7 @@ func tokenRevoke(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
-	ids := listArgs(c)
+	ids := term.ListArgs(c)
 	if len(ids) == 0 {
 		return term.Usagef("revoke needs token IDs; 'workmanager token ls' lists them")
 	}

@@ -1,4 +1,4 @@
-package service
+package machine
 
 import (
 	"runtime"
@@ -7,7 +7,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
 )
@@ -30,7 +29,7 @@ func workerHandlers(c *cli.Context) (*worker.Handlers, error) {
 			return nil, term.Usagef("--handlers cannot be used with --%s: the handlers name their kinds, and decide what a job does", name)
 		}
 	}
-	if err := checkHandlerLimits(c, "jobs"); err != nil {
+	if err := term.CheckHandlerLimits(c, "jobs"); err != nil {
 		return nil, err
 	}
 	h := &worker.Handlers{Command: c.Args().Slice(), PerProcess: c.Int("per-process"), MaxRSS: c.Generic("max-rss").(*term.Size).Bytes}
@@ -45,19 +44,4 @@ func workerHandlers(c *cli.Context) (*worker.Handlers, error) {
 		return nil, term.Usagef("--handlers needs a client token, which the handlers get too; a worker token cannot lease their jobs")
 	}
 	return h, nil
-}
-
-// checkHandlerLimits checks --per-process, --max-rss, and the flag with the number of slots.
-func checkHandlerLimits(c *cli.Context, slotsFlag string) error {
-	for _, name := range []string{slotsFlag, "per-process"} {
-		n := c.Int(name)
-		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
-		if c.IsSet(name) && !isInRange {
-			return term.Usagef("--%s must be from 1 to %d: %d given", name, jobs.MaxHandlerSlots, n)
-		}
-	}
-	if rss := c.Generic("max-rss").(*term.Size).Bytes; 0 < rss && rss < 1<<20 {
-		return term.Usagef("--max-rss is only %d bytes, so every job would need a new process; give at least 1MiB, as in 500MiB", rss)
-	}
-	return nil
 }
