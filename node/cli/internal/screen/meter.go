@@ -20,8 +20,9 @@ type Meter struct {
 	count   int
 	began   time.Time
 
-	mu    sync.Mutex // guards items and their fields
-	items []*Item
+	mu     sync.Mutex // guards the rest, and the fields of the items
+	items  []*Item
+	isWait bool // see SetWaiting
 }
 
 // Item is the progress of one file, job or computation.
@@ -52,6 +53,14 @@ func (m *Meter) Stop() { m.console.Stop() }
 func (m *Meter) Stdout() io.Writer { return m.console.SafeStdout() }
 
 func (m *Meter) Println(line string) { m.console.Print([]string{line}, nil) }
+
+// SetWaiting marks the items as jobs that run elsewhere. The meter then estimates no time, because the jobs did not start
+// with it. Of more than maxBars jobs it counts the finished ones, because it knows the progress of only a few.
+func (m *Meter) SetWaiting() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isWait = true
+}
 
 // Add adds an item. total is 0 if not known yet.
 func (m *Meter) Add(label string, total uint64) *Item {
@@ -107,12 +116,25 @@ func (m *Meter) totals() (finished int, fraction float64) {
 		}
 		done, total = done+float64(t.done), total+float64(t.total)
 	}
+	if m.isWait && (m.count > maxBars || total == 0) { // a program job has no total
+		done, total = float64(finished), float64(m.count)
+	}
 	return finished, ratio(done, total)
+}
+
+// totalETA is eta for all items together.
+func (m *Meter) totalETA(sep string, now time.Time, fraction float64) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isWait {
+		return ""
+	}
+	return eta(sep, now.Sub(m.began), fraction)
 }
 
 func (m *Meter) logLine(now time.Time) string {
 	finished, fraction := m.totals()
-	return fmt.Sprintf("workmanager: %d of %d %s done, %d%%%s", finished, m.count, m.noun, int(100*fraction), eta(", ", now.Sub(m.began), fraction))
+	return fmt.Sprintf("workmanager: %d of %d %s done, %d%%%s", finished, m.count, m.noun, int(100*fraction), m.totalETA(", ", now, fraction))
 }
 
 // bars returns the lines for a terminal of the given width.
@@ -125,7 +147,7 @@ func (m *Meter) bars(now time.Time, width int) (lines []string) {
 	if m.count > maxBars {
 		finished, _ := m.totals()
 		fraction := ratio(float64(finished), float64(m.count))
-		add(fraction, fmt.Sprintf("%d of %d %s%s", finished, m.count, m.noun, eta("  ", now.Sub(m.began), fraction)))
+		add(fraction, fmt.Sprintf("%d of %d %s%s", finished, m.count, m.noun, m.totalETA("  ", now, fraction)))
 		return lines
 	}
 	m.mu.Lock()

@@ -22,6 +22,12 @@ func TestMeter_barsAndLogLine(t *testing.T) {
 	check(m.bars(now, 16)[0], " 50%  a [2…ding")
 	m.count = 10
 	check(strings.Join(m.bars(now, 61), "\n"), "[#---------]   10%  1 of 10 files  ETA 27s")
+
+	m.SetWaiting()
+	check(m.bars(now, 61)[0], "[#---------]   10%  1 of 10 files")
+	check(m.logLine(now), "workmanager: 1 of 10 files done, 10%")
+	m.count = 2
+	check(m.logLine(now), "workmanager: 1 of 2 files done, 75%")
 }
 
 func TestConsole_erasesBarBeforeOtherOutput(t *testing.T) {

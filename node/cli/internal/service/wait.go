@@ -96,6 +96,7 @@ func showJob(t *screen.Item, v jobs.View) {
 // awaitAll waits for the jobs and passes each ended job to done, in the order of ids. The first
 // error ends the wait; a failed job is not an error.
 func awaitAll(ctx context.Context, ui *term.Terminal, cl *client.Client, ids []jobs.ID, m *screen.Meter, done func(i int, v jobs.View) error) error {
+	m.SetWaiting()
 	items := make([]*screen.Item, len(ids))
 	for i, id := range ids {
 		items[i] = m.Add(id.String(), 0)
