@@ -116,7 +116,8 @@ func (m *Meter) totals() (finished int, fraction float64) {
 		}
 		done, total = done+float64(t.done), total+float64(t.total)
 	}
-	if m.isWait && (m.count > maxBars || total == 0) { // a program job has no total
+	isWorkUnknown := m.count > maxBars || total == 0 // a program job has no total
+	if m.isWait && isWorkUnknown {
 		done, total = float64(finished), float64(m.count)
 	}
 	return finished, ratio(done, total)
