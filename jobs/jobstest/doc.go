@@ -13,6 +13,8 @@
 //
 //	addr.go      ReserveAddr
 //	buffer.go    a buffer that is safe for concurrent use
+//	check.go     Check and Must, for unexpected errors
 //	queue.go     enqueues, leases and reports hash jobs
 //	race.go      whether the race detector is on
+//	wait.go      Eventually, Await and Poll, which wait for a state
 package jobstest
