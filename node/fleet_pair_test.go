@@ -12,6 +12,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/fleet"
 	"workmanager/web/api"
@@ -178,11 +179,7 @@ func TestFleet_one_of_a_pair_leads_and_both_take_orders(t *testing.T) {
 
 func (d *nodePair) within(most time.Duration, what string, ok func() bool) {
 	d.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(most); !ok(); <-tick.C {
-		if time.Now().After(end) {
-			d.t.Fatalf("not reached in %v: %s; a: %+v, b: %+v", most, what, d.a.fleetNow(), d.b.fleetNow())
-		}
+	if !jobstest.Poll(most, ok) {
+		d.t.Fatalf("not reached in %v: %s; a: %+v, b: %+v", most, what, d.a.fleetNow(), d.b.fleetNow())
 	}
 }

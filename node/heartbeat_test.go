@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -30,13 +31,6 @@ func clientOf(s *testNode) *client.Client {
 	return c
 }
 
-func orPanic[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func startRun(s *testNode, tag string, submitted int) *fakeRun {
 	r := &fakeRun{t: s.t, client: clientOf(s), beat: api.RunHeartbeat{
 		Run: tag, Invocation: "first", Kind: "nap", Label: "night", Worker: "run-host", Slots: 2, Total: 25, Program: "./bin/nap", Stdin: api.StdinLine,
@@ -50,7 +44,7 @@ func (r *fakeRun) submit(n int) {
 	for range n {
 		name := fmt.Sprint("line", len(r.owned))
 		task := client.Task{Kind: "nap", Name: name, Key: r.beat.Run + name, Run: r.beat.Run, Label: "night", OutputName: "a.out", Retries: -1, Needs: client.Needs{Arch: jobs.NoArch}}
-		r.owned = append(r.owned, orPanic(r.client.SubmitOwnBatch(r.t.Context(), []client.Task{task}, "run-host", time.Hour))...)
+		r.owned = append(r.owned, jobstest.Must(r.client.SubmitOwnBatch(r.t.Context(), []client.Task{task}, "run-host", time.Hour))...)
 		if err := r.owned[len(r.owned)-1].Err; err != nil {
 			r.t.Fatal(err)
 		}
@@ -63,24 +57,24 @@ func (r *fakeRun) send(running ...int) api.RunControl {
 	for _, i := range running {
 		r.beat.Running = append(r.beat.Running, api.RunningJob{ID: r.owned[i].ID.String(), Seconds: 40})
 	}
-	return orPanic(r.client.Heartbeat(r.t.Context(), r.beat))
+	return jobstest.Must(r.client.Heartbeat(r.t.Context(), r.beat))
 }
 
 func (r *fakeRun) report(i int, report client.OwnReport) error {
 	report.Lease = r.owned[i].Lease
-	return orPanic(r.client.ReportOwn(r.t.Context(), []client.OwnReport{report}))[0]
+	return jobstest.Must(r.client.ReportOwn(r.t.Context(), []client.OwnReport{report}))[0]
 }
 
 // queuedAndRunning returns the queued and running jobs of the kind "nap" in every view of a node.
 func queuedAndRunning(t *testing.T, c *client.Client) map[string][2]int64 {
 	ctx, views := t.Context(), map[string][2]int64{}
-	for _, r := range orPanic(c.Runs(ctx, api.JobFilter{}, 0)).Runs {
+	for _, r := range jobstest.Must(c.Runs(ctx, api.JobFilter{}, 0)).Runs {
 		views["runs"] = [2]int64{r.Totals.Queued, r.Totals.Leased}
 	}
-	for _, k := range orPanic(c.Kinds(ctx, api.JobFilter{}, 0)).Kinds {
+	for _, k := range jobstest.Must(c.Kinds(ctx, api.JobFilter{}, 0)).Kinds {
 		views["kinds"] = [2]int64{k.Totals.Queued, k.Totals.Leased}
 	}
-	for _, k := range orPanic(c.Status(ctx)).Kinds {
+	for _, k := range jobstest.Must(c.Status(ctx)).Kinds {
 		views["status"] = [2]int64{k.Queued, k.Leased}
 	}
 	for name, f := range map[string]api.JobFilter{"all": {}, "run": {Run: "nap"}, "kind": {Kind: "nap"}, "recent": {Since: "1h"}} {
@@ -122,10 +116,10 @@ func TestHeartbeat_everyViewIsTrueAtBothNodes(t *testing.T) {
 			t.Fatalf("node %s: want %d queued and %d running, got %v", s.cfg.Name, queued, running, views)
 		}
 		expect(23, 2, 0, 1)
-		if v := orPanic(c.Job(t.Context(), r.owned[0].ID, 0)); !v.Leased || time.Since(v.Task.Since) < 40*time.Second {
+		if v := jobstest.Must(c.Job(t.Context(), r.owned[0].ID, 0)); !v.Leased || time.Since(v.Task.Since) < 40*time.Second {
 			t.Errorf("a running job: leased %v since %v", v.Leased, v.Task.Since)
 		}
-		if e := orPanic(c.Explain(t.Context(), r.owned[5].ID)); e.State != "queued" || !strings.Contains(e.Text, "free slot") {
+		if e := jobstest.Must(c.Explain(t.Context(), r.owned[5].ID)); e.State != "queued" || !strings.Contains(e.Text, "free slot") {
 			t.Errorf("a job that is leased ahead: %+v", e)
 		}
 		if _, totals, _ := c.Find(t.Context(), client.Search{JobFilter: api.JobFilter{Search: "line"}}); totals != (jobs.Totals{Queued: 8, Leased: 2}) {
@@ -141,7 +135,7 @@ func TestHeartbeat_everyViewIsTrueAtBothNodes(t *testing.T) {
 func TestHeartbeat_totalIgnoresLagAndOlderJobs(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	r := startRun(d.a, "nap~1", 4)
-	run := func() api.Run { return orPanic(r.client.Runs(t.Context(), api.JobFilter{}, 0)).Runs[0] }
+	run := func() api.Run { return jobstest.Must(r.client.Runs(t.Context(), api.JobFilter{}, 0)).Runs[0] }
 	for i := range 3 {
 		if err := r.report(i, client.OwnReport{}); err != nil {
 			t.Fatal(err)
@@ -184,7 +178,7 @@ func TestHeartbeat_cancelAtEitherNodeStopsCoveredRuns(t *testing.T) {
 	} {
 		for _, s := range []*testNode{d.a, d.b} {
 			r := startRun(d.a, fmt.Sprint("nap~", i, s.cfg.Name), test.submitted)
-			orPanic(clientOf(s).Act(t.Context(), api.ActionRequest{Do: api.DoCancel, Filter: &test.filter, DryRun: test.dryRun}, func(api.Action) {}))
+			jobstest.Must(clientOf(s).Act(t.Context(), api.ActionRequest{Do: api.DoCancel, Filter: &test.filter, DryRun: test.dryRun}, func(api.Action) {}))
 			if got := r.send().Cancelled; got != test.stops {
 				t.Errorf("%+v at node %s: cancelled is %v", test, s.cfg.Name, got)
 			}
@@ -205,18 +199,18 @@ func TestHeartbeat_cancelAtEitherNodeStopsCoveredRuns(t *testing.T) {
 func TestHeartbeat_clientNeitherSeesNorStopsRunsOfOthers(t *testing.T) {
 	b := newNodePair(t, false, nil).a.browser
 	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "ann", Run: "nap~1", ID: "1"}, Kind: "nap", Total: 25}
-	orPanic(b.Heartbeat(t.Context(), beat))
+	jobstest.Must(b.Heartbeat(t.Context(), beat))
 	for _, name := range []string{"bob", "ann"} {
 		ctx, isOwner := jobs.WithView(jobs.WithOwner(t.Context(), name), name), name == "ann"
 		for _, f := range []jobs.Filter{{}, {Owner: "ann"}} {
-			if runs := orPanic(b.Runs(ctx, f, 5)).Runs; (len(runs) > 0) != isOwner || (orPanic(b.Totals(ctx, f)).Queued > 0) != isOwner {
+			if runs := jobstest.Must(b.Runs(ctx, f, 5)).Runs; (len(runs) > 0) != isOwner || (jobstest.Must(b.Totals(ctx, f)).Queued > 0) != isOwner {
 				t.Errorf("%s sees %+v", name, runs)
 			}
 		}
 		for _, f := range []jobs.Filter{{}, {Owner: "ann"}} {
-			orPanic(b.Act(ctx, api.ActionRequest{Do: api.DoCancel}, nil, jobs.ListQuery{Filter: &f}))
+			jobstest.Must(b.Act(ctx, api.ActionRequest{Do: api.DoCancel}, nil, jobs.ListQuery{Filter: &f}))
 		}
-		if got := orPanic(b.Heartbeat(t.Context(), beat)).Cancelled; got != isOwner {
+		if got := jobstest.Must(b.Heartbeat(t.Context(), beat)).Cancelled; got != isOwner {
 			t.Errorf("after a cancel by %s: cancelled is %v", name, got)
 		}
 	}
@@ -224,13 +218,13 @@ func TestHeartbeat_clientNeitherSeesNorStopsRunsOfOthers(t *testing.T) {
 
 func TestHeartbeat_reportsPausesAndCancelledJobs(t *testing.T) {
 	r := startRun(newNodePair(t, false, nil).a, "nap~1", 2)
-	orPanic(r.client.Cancel(t.Context(), r.owned[1].ID, false, jobs.AckDefault))
+	jobstest.Must(r.client.Cancel(t.Context(), r.owned[1].ID, false, jobs.AckDefault))
 	for _, kind := range []string{"other", "nap", ""} {
-		orPanic(r.client.Pause(t.Context(), kind, ""))
+		jobstest.Must(r.client.Pause(t.Context(), kind, ""))
 		if got, want := r.send(), (api.RunControl{Paused: kind != "other", CancelledJobs: 1}); got != want {
 			t.Errorf("with a pause of %q: got %+v, want %+v", kind, got, want)
 		}
-		orPanic(r.client.Resume(t.Context(), ""))
+		jobstest.Must(r.client.Resume(t.Context(), ""))
 	}
 }
 
@@ -247,12 +241,12 @@ func TestReport_timingIsRecordedForEveryKindOfReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, o := range r.owned {
-		v := orPanic(r.client.Job(ctx, o.ID, 0))
+		v := jobstest.Must(r.client.Job(ctx, o.ID, 0))
 		if try := v.Task.Tries[0]; i < 3 && (try.Secs != took.Seconds() || !try.At.After(v.CreatedAt)) || try.Secs > time.Since(v.CreatedAt).Seconds() {
 			t.Errorf("job %d, created at %v: %+v", i, v.CreatedAt, try)
 		}
 	}
-	if got := orPanic(r.client.Status(ctx)).Kinds[0].RunSeconds; math.Abs(got-took.Seconds()) > 1e-9 {
+	if got := jobstest.Must(r.client.Status(ctx)).Kinds[0].RunSeconds; math.Abs(got-took.Seconds()) > 1e-9 {
 		t.Errorf("mean duration: %v", got)
 	}
 }
@@ -271,13 +265,13 @@ func TestReport_deliveredOutputIsNotStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := r.owned[0].ID
-	if v := orPanic(r.client.Job(t.Context(), id, 0)); v.Rank != jobs.Completed || v.Task.Output != output || !v.Expired || !v.Task.Delivered {
+	if v := jobstest.Must(r.client.Job(t.Context(), id, 0)); v.Rank != jobs.Completed || v.Task.Output != output || !v.Expired || !v.Task.Delivered {
 		t.Errorf("job: %+v, task: %+v", v, v.Task)
 	}
 	if err := r.client.Output(t.Context(), id, io.Discard); err == nil || !strings.Contains(err.Error(), `--out file "a.out"`) {
 		t.Errorf("output: %v", err)
 	}
-	if used := orPanic(r.client.Status(t.Context())).Content.Bytes; used != 0 {
+	if used := jobstest.Must(r.client.Status(t.Context())).Content.Bytes; used != 0 {
 		t.Errorf("the node stores %d bytes", used)
 	}
 }
@@ -303,11 +297,11 @@ func TestLocalJob_keepsItsCommandAndIsNotRetried(t *testing.T) {
 	if d.view(d.a, r.owned[1].ID).Leased {
 		t.Error("a job of the run that died with its private node is shown as running")
 	}
-	a := orPanic(r.client.Act(ctx, api.ActionRequest{Do: api.DoRetry, Filter: &api.JobFilter{}}, func(api.Action) {}))
+	a := jobstest.Must(r.client.Act(ctx, api.ActionRequest{Do: api.DoRetry, Filter: &api.JobFilter{}}, func(api.Action) {}))
 	if a.Changed != 0 || a.Skipped != 1 || !strings.Contains(a.Why, "command again") {
 		t.Errorf("retry: %+v", a)
 	}
-	if !orPanic(r.client.Runs(ctx, api.JobFilter{}, 0)).Runs[0].LocalOnly || !orPanic(r.client.Failures(ctx, api.JobFilter{}, 0)).Failures[0].LocalOnly {
+	if !jobstest.Must(r.client.Runs(ctx, api.JobFilter{}, 0)).Runs[0].LocalOnly || !jobstest.Must(r.client.Failures(ctx, api.JobFilter{}, 0)).Failures[0].LocalOnly {
 		t.Error("the run or the failure is not marked as local")
 	}
 }

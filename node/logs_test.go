@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -49,7 +50,7 @@ func testLogs(t *testing.T, r *roundRobin) {
 	ctx, run := t.Context(), startRun(r.a, "logs~1", 2)
 	follow := func(id jobs.ID) *logFollower {
 		r.until("both nodes have the job's state", func() bool {
-			ours, theirs := orPanic(r.a.queue.Job(ctx, id, 0)), orPanic(r.b.queue.Job(ctx, id, 0))
+			ours, theirs := jobstest.Must(r.a.queue.Job(ctx, id, 0)), jobstest.Must(r.b.queue.Job(ctx, id, 0))
 			return theirs.Arriving == "" && ours.Rank == theirs.Rank && ours.Task.Revision == theirs.Task.Revision
 		})
 		return &logFollower{roundRobin: r, id: id}
@@ -57,7 +58,7 @@ func testLogs(t *testing.T, r *roundRobin) {
 	upload := func(id jobs.ID, sequence, offset int64, stdout string, isLast bool) {
 		t.Helper()
 		up := api.LogUpload{ID: id.String(), Worker: "run-host", Sequence: sequence, Stdout: api.LogChunk{Offset: offset, Data: []byte(stdout)}, Ended: isLast}
-		if got := orPanic(run.client.UploadLog(ctx, up)); got.Stdout != up.Stdout.End() {
+		if got := jobstest.Must(run.client.UploadLog(ctx, up)); got.Stdout != up.Stdout.End() {
 			t.Fatalf("the upload of %q gave %+v", stdout, got)
 		}
 	}
@@ -75,7 +76,7 @@ func testLogs(t *testing.T, r *roundRobin) {
 	id := run.owned[0].ID
 	f := follow(id)
 	r.until("a read at the peer reaches the run", func() bool {
-		orPanic(clientOf(r.b).Logs(ctx, id, ""))
+		jobstest.Must(clientOf(r.b).Logs(ctx, id, ""))
 		return run.send().Logs != nil
 	})
 	upload(id, 1, 0, "one", false)
@@ -91,17 +92,17 @@ func testLogs(t *testing.T, r *roundRobin) {
 	id = run.owned[1].ID
 	f = follow(id)
 	f.expect("")
-	orPanic(run.client.Logs(ctx, id, ""))
+	jobstest.Must(run.client.Logs(ctx, id, ""))
 	upload(id, 3, 0, "one", false)
 	f.expect("[out one]")
-	orPanic(run.client.Cancel(ctx, id, false, jobs.AckDefault))
+	jobstest.Must(run.client.Cancel(ctx, id, false, jobs.AckDefault))
 	upload(id, 3, 3, "stopped", true)
 	f.expect("[out stopped][ended]")
 
 	// A worker's attempts.
-	id = orPanic(run.client.Submit(ctx, client.Task{Kind: "logged", Retries: -1})).ID
+	id = jobstest.Must(run.client.Submit(ctx, client.Task{Kind: "logged", Retries: -1})).ID
 	take := func() *client.Lease {
-		return orPanic(run.client.Take(ctx, "logged", client.WorkOptions{Worker: "w1", Wait: time.Minute})).Lease
+		return jobstest.Must(run.client.Take(ctx, "logged", client.WorkOptions{Worker: "w1", Wait: time.Minute})).Lease
 	}
 	lease := take()
 	f = follow(id)
@@ -117,7 +118,7 @@ func testLogs(t *testing.T, r *roundRobin) {
 	if got, _ := r.do(200, "GET", "/v1/jobs/"+id.String()+"/stderr", ""); got != "end\noops" {
 		t.Errorf("stderr %q, want both streams", got)
 	}
-	orPanic(run.client.Retry(ctx, id, jobs.AckDefault))
+	jobstest.Must(run.client.Retry(ctx, id, jobs.AckDefault))
 	if err := take().Complete(ctx, client.Bytes([]byte("done")), []byte("warning")); err != nil {
 		t.Fatal(err)
 	}
@@ -126,14 +127,14 @@ func testLogs(t *testing.T, r *roundRobin) {
 	if err := run.client.DropOutput(ctx, id); err != nil {
 		t.Fatal(err)
 	}
-	if got := orPanic(run.client.Logs(ctx, id, "")); !strings.Contains(got.Stdout.Note, "(4 bytes) was deleted") || string(got.Stderr.Data) != "warning" {
+	if got := jobstest.Must(run.client.Logs(ctx, id, "")); !strings.Contains(got.Stdout.Note, "(4 bytes) was deleted") || string(got.Stderr.Data) != "warning" {
 		t.Errorf("a deleted output: %+v", got)
 	}
 	r.do(422, "GET", "/v1/jobs/"+id.String()+"/logs?after=1-1-1--5-0-false-0-0", "")
 
 	// A worker's live log. Its requests go to both nodes in turn, so each gets every part.
 	for _, isLast := range []bool{true, false} {
-		id = orPanic(run.client.Submit(ctx, client.Task{Kind: "logged"})).ID
+		id = jobstest.Must(run.client.Submit(ctx, client.Task{Kind: "logged"})).ID
 		_, head := r.do(200, "POST", "/v1/work/logged?wait=50s&lease=1h", "")
 		ticket := head.Get(api.HeaderLease)
 		f = follow(id)
@@ -150,7 +151,7 @@ func testLogs(t *testing.T, r *roundRobin) {
 			t.Helper()
 			part := api.LeaseLog{Stderr: api.LogChunk{Offset: offset, Data: []byte(text)}, Ended: isLast}
 			for range 2 {
-				got := roundRobinJSON[api.LogReceipt](r, 200, "POST", "/v1/leases/"+ticket+"/log", string(orPanic(json.Marshal(part))))
+				got := roundRobinJSON[api.LogReceipt](r, 200, "POST", "/v1/leases/"+ticket+"/log", string(jobstest.Must(json.Marshal(part))))
 				if !got.Watched || got.Stderr != part.Stderr.End() {
 					t.Fatalf("the upload of %q gave %+v", text, got)
 				}

@@ -110,14 +110,8 @@ func (s *testNode) kill() {
 // until polls ok, and fails the test if it stays false.
 func (d *nodePair) until(what string, ok func() bool) {
 	d.t.Helper()
-	deadline := time.Now().Add(5 * time.Minute)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			d.t.Fatalf("not reached in five minutes: %s; a sees %+v, b sees %+v", what, d.a.pair.Peer(), d.b.pair.Peer())
-		}
-		<-tick.C
+	if !jobstest.Poll(5*time.Minute, ok) {
+		d.t.Fatalf("not reached in five minutes: %s; a sees %+v, b sees %+v", what, d.a.pair.Peer(), d.b.pair.Peer())
 	}
 }
 

@@ -11,15 +11,16 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
 // leaseProgramJob submits a job with an input at a node, and waits until the other has it.
 func (d *nodePair) leaseProgramJob(s *testNode) jobs.Outcome {
 	ctx := d.t.Context()
-	input := orPanic(s.tasks.Blobs.Receive(ctx, strings.NewReader(rand.Text())))
+	input := jobstest.Must(s.tasks.Blobs.Receive(ctx, strings.NewReader(rand.Text())))
 	defer input.Release()
-	order := jobs.Order{ID: orPanic(s.newID(ctx, "")), Action: jobs.Action{Kind: "k"}, Input: input, Worker: "w", TTL: time.Hour}
+	order := jobs.Order{ID: jobstest.Must(s.newID(ctx, "")), Action: jobs.Action{Kind: "k"}, Input: input, Worker: "w", TTL: time.Hour}
 	var out []jobs.Outcome
 	d.until("a submit", func() bool {
 		out, _ = s.tasks.Dispatcher.Submit(ctx, []jobs.Order{order}, jobs.AckDefault)
@@ -31,9 +32,9 @@ func (d *nodePair) leaseProgramJob(s *testNode) jobs.Outcome {
 
 // sendOutput reports an output that is too large to be replicated with its row.
 func sendOutput(s *testNode, ticket string) error {
-	output := orPanic(s.tasks.Blobs.Receive(s.t.Context(), bytes.NewReader(bytes.Repeat([]byte(rand.Text()), 400))))
+	output := jobstest.Must(s.tasks.Blobs.Receive(s.t.Context(), bytes.NewReader(bytes.Repeat([]byte(rand.Text()), 400))))
 	defer output.Release()
-	return orPanic(s.tasks.Dispatcher.Report(s.t.Context(), []jobs.TaskReport{{Ticket: ticket, Output: output}}))[0].Err
+	return jobstest.Must(s.tasks.Dispatcher.Report(s.t.Context(), []jobs.TaskReport{{Ticket: ticket, Output: output}}))[0].Err
 }
 
 // Guarantee: clocks.
@@ -41,7 +42,7 @@ func TestClockJump_keepsBlobs(t *testing.T) {
 	const jump = 8 * 24 * time.Hour
 	d, ctx := newNodePair(t, false, nil), t.Context()
 	completed, failed, late := d.leaseProgramJob(d.a), d.leaseProgramJob(d.a), d.leaseProgramJob(d.b)
-	orPanic(d.a.tasks.Dispatcher.Report(ctx, []jobs.TaskReport{{Ticket: failed.Ticket, Error: "exit 1", Final: true}}))
+	jobstest.Must(d.a.tasks.Dispatcher.Report(ctx, []jobs.TaskReport{{Ticket: failed.Ticket, Error: "exit 1", Final: true}}))
 	if err := sendOutput(d.a, completed.Ticket); err != nil {
 		t.Fatal(err)
 	}
@@ -106,10 +107,10 @@ func TestCancel_racesCompletionAtPeer(t *testing.T) {
 	c := clientOf(d.b)
 	cancels := map[string]func(jobs.ID) (isCancelled bool){
 		"single": func(id jobs.ID) bool {
-			return orPanic(c.Cancel(ctx, id, false, jobs.AckDefault)).Rank == jobs.Cancelled
+			return jobstest.Must(c.Cancel(ctx, id, false, jobs.AckDefault)).Rank == jobs.Cancelled
 		},
 		"bulk": func(id jobs.ID) bool {
-			return orPanic(c.Act(ctx, api.ActionRequest{Do: api.DoCancel, IDs: []string{id.String()}}, func(api.Action) {})).Changed == 1
+			return jobstest.Must(c.Act(ctx, api.ActionRequest{Do: api.DoCancel, IDs: []string{id.String()}}, func(api.Action) {})).Changed == 1
 		},
 	}
 	for name, cancel := range cancels {

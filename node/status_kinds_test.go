@@ -50,8 +50,8 @@ func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
 	now := func() time.Time { return start.Add(time.Duration(n.elapsed.Load())) }
 	var err error
 	n.Node, err = New(cfg, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)", Log: slog.New(slog.DiscardHandler)})
-	n.must(err)
-	tb.Cleanup(func() { n.must(n.Run(tb.Context())) }) // the context is done, so Run only shuts down
+	jobstest.Check(n.tb, err)
+	tb.Cleanup(func() { jobstest.Check(n.tb, n.Run(tb.Context())) }) // the context is done, so Run only shuts down
 
 	for w, owner := range load.workers {
 		q := jobs.LeaseQuery{Worker: fmt.Sprint("worker-", w)}
@@ -59,7 +59,7 @@ func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
 			q.Kinds = append(q.Kinds, fmt.Sprint("k", i))
 		}
 		_, err := n.tasks.Dispatcher.Lease(jobs.WithView(tb.Context(), owner), q)
-		n.must(err)
+		jobstest.Check(n.tb, err)
 	}
 	var first []jobs.ID
 	for _, owner := range load.owners {
@@ -69,15 +69,8 @@ func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
 	}
 	n.elapsed.Add(int64(time.Second))
 	_, err = n.queue.Cancel(tb.Context(), first, false, jobs.AckDefault)
-	n.must(err)
+	jobstest.Check(n.tb, err)
 	return n
-}
-
-func (n *loadedNode) must(err error) {
-	n.tb.Helper()
-	if err != nil {
-		n.tb.Fatal(err)
-	}
 }
 
 func (n *loadedNode) submitToEachKind(owner string, kinds int) (ids []jobs.ID) {
@@ -89,9 +82,9 @@ func (n *loadedNode) submitToEachKind(owner string, kinds int) (ids []jobs.ID) {
 		orders = append(orders, jobs.Order{ID: id, Owner: owner, Action: jobs.Action{Kind: kind}, Group: jobs.Group{Key: kind}})
 	}
 	outcomes, err := n.tasks.Dispatcher.Submit(n.tb.Context(), orders, jobs.AckDefault)
-	n.must(err)
+	jobstest.Check(n.tb, err)
 	for _, o := range outcomes {
-		n.must(o.Err)
+		jobstest.Check(n.tb, o.Err)
 	}
 	return ids
 }
@@ -165,7 +158,7 @@ func BenchmarkManyKinds(b *testing.B) {
 			}
 			benchmarkCPU(b, "backlog", func() {
 				_, err := n.tasks.Workers.Backlog(b.Context())
-				n.must(err)
+				jobstest.Check(n.tb, err)
 			})
 		})
 	}

@@ -19,21 +19,21 @@ func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
 	for i := range byte(10) {
 		batch = append(batch, jobs.Order{ID: jobs.ID{i + 1}, Action: jobs.Action{Kind: "k"}})
 	}
-	orPanic(a.tasks.Dispatcher.Submit(ctx, batch, jobs.AckDefault))
-	l := orPanic(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
+	jobstest.Must(a.tasks.Dispatcher.Submit(ctx, batch, jobs.AckDefault))
+	l := jobstest.Must(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
 	d.until("the peer has all rows", func() bool { return a.pair.Peer().UnderReplicated == 0 })
 	d.b.kill()
 	d.until("the peer is down", func() bool { return !a.pair.Connected() })
 	for i := 0; i < 100 && a.pair.Peer().UnderReplicated < 5; i++ {
-		orPanic(a.tasks.Dispatcher.Renew(ctx, l.Ticket, time.Duration(i+2)*time.Minute, 0))
+		jobstest.Must(a.tasks.Dispatcher.Renew(ctx, l.Ticket, time.Duration(i+2)*time.Minute, 0))
 	}
 	changes := a.pair.Peer().UnderReplicated
-	if got := orPanic(a.status.Status(ctx)).Peer.UnderReplicated; got != 0 || changes < 5 {
+	if got := jobstest.Must(a.status.Status(ctx)).Peer.UnderReplicated; got != 0 || changes < 5 {
 		t.Errorf("%d unreplicated jobs after %d renewals, want 0", got, changes)
 	}
-	orPanic(a.tasks.Dispatcher.Submit(ctx, []jobs.Order{{ID: jobs.ID{99}, Action: jobs.Action{Kind: "new"}}}, jobs.AckDefault))
-	orPanic(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "new", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
-	if got := orPanic(a.status.Status(ctx)).Peer.UnderReplicated; got != 1 {
+	jobstest.Must(a.tasks.Dispatcher.Submit(ctx, []jobs.Order{{ID: jobs.ID{99}, Action: jobs.Action{Kind: "new"}}}, jobs.AckDefault))
+	jobstest.Must(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "new", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
+	if got := jobstest.Must(a.status.Status(ctx)).Peer.UnderReplicated; got != 1 {
 		t.Errorf("%d unreplicated jobs after one was submitted and leased, want 1", got)
 	}
 }
@@ -53,7 +53,7 @@ func TestStatus_bothNodesCountProgressAndWorkersOnce(t *testing.T) {
 	})
 	for _, n := range []*testNode{d.a, d.b} {
 		d.until("600 iterations are left, and the worker counts once", func() bool {
-			st := orPanic(n.status.Status(t.Context()))
+			st := jobstest.Must(n.status.Status(t.Context()))
 			return st.RemainingIterations == 600 && st.Workers == max(w.Cores, 1) && st.Peer.Workers == st.Workers
 		})
 	}
@@ -64,7 +64,7 @@ func TestStatus_showsTheStateThroughAFailureAndARestart(t *testing.T) {
 	a := d.a
 	awaitState := func(want string) {
 		t.Helper()
-		d.until("a is "+want, func() bool { return orPanic(a.status.Status(t.Context())).State == want })
+		d.until("a is "+want, func() bool { return jobstest.Must(a.status.Status(t.Context())).State == want })
 	}
 	awaitState(api.NodeCurrent)
 	d.b.kill()
@@ -72,9 +72,9 @@ func TestStatus_showsTheStateThroughAFailureAndARestart(t *testing.T) {
 
 	// A node that has been created but does not run has read nothing, and stays behind.
 	a.stop()
-	n := orPanic(New(a.cfg, Parts{Log: slog.New(slog.DiscardHandler)}))
+	n := jobstest.Must(New(a.cfg, Parts{Log: slog.New(slog.DiscardHandler)}))
 	t.Cleanup(func() { _ = n.Run(t.Context()) }) // the context is done, so Run only shuts down
-	if st := orPanic(n.status.Status(t.Context())); st.State != api.NodeBehind || st.Peer.Stale == "" {
+	if st := jobstest.Must(n.status.Status(t.Context())); st.State != api.NodeBehind || st.Peer.Stale == "" {
 		t.Errorf("after a start the state is %q with the reason %q, want behind", st.State, st.Peer.Stale)
 	}
 	for path, want := range map[string]int{"/readyz": http.StatusOK, "/readyz?sync=true": http.StatusServiceUnavailable} {

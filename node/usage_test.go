@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"
@@ -32,7 +33,7 @@ func TestReport_usageIsListedAndSortedAtBothNodes(t *testing.T) {
 	}
 	clients := []*client.Client{r.client, clientOf(d.b)}
 	for i, u := range usages {
-		v := orPanic(clients[1].Job(ctx, r.owned[i].ID, jobs.MaxWait))
+		v := jobstest.Must(clients[1].Job(ctx, r.owned[i].ID, jobs.MaxWait))
 		if j := wire.JobOf(v); v.Task.LastTry().Usage != u || j.Seconds != j.Tries[0].Seconds || j.CPUSeconds != u.CPUSeconds || j.MaxRSSBytes != u.MaxRSSBytes || j.Host != u.Host {
 			t.Errorf("job %d at the peer: %+v", i, j)
 		}
@@ -63,7 +64,7 @@ func TestReport_usageIsListedAndSortedAtBothNodes(t *testing.T) {
 
 	r.beat.Host, r.beat.Hosts = "laptop", []api.HostSlots{{Host: "h1", Slots: 1}, {Host: "h1", Slots: 1}}
 	r.send(4)
-	if a := orPanic(r.client.Runs(ctx, api.JobFilter{}, 0)).Runs[0].Active; a == nil || a.Host != "laptop" || !slices.Equal(a.Hosts, []api.HostSlots{{Host: "h1", Slots: 2}}) {
+	if a := jobstest.Must(r.client.Runs(ctx, api.JobFilter{}, 0)).Runs[0].Active; a == nil || a.Host != "laptop" || !slices.Equal(a.Hosts, []api.HostSlots{{Host: "h1", Slots: 2}}) {
 		t.Errorf("the active run: %+v", a)
 	}
 
@@ -72,15 +73,15 @@ func TestReport_usageIsListedAndSortedAtBothNodes(t *testing.T) {
 		tasks = append(tasks, client.Task{Kind: "many", Key: fmt.Sprint(i)})
 	}
 	var reports []client.OwnReport
-	owned := orPanic(r.client.SubmitOwnBatch(ctx, tasks, "w", time.Hour))
+	owned := jobstest.Must(r.client.SubmitOwnBatch(ctx, tasks, "w", time.Hour))
 	for i, o := range owned {
 		o.Lease.SetUsage(jobs.Usage{Host: fmt.Sprint(i, strings.Repeat("é", 48))})
 		reports = append(reports, client.OwnReport{Lease: o.Lease})
 	}
-	if refused := orPanic(r.client.ReportOwn(ctx, reports)); len(refused) != len(reports) || errors.Join(refused...) != nil {
+	if refused := jobstest.Must(r.client.ReportOwn(ctx, reports)); len(refused) != len(reports) || errors.Join(refused...) != nil {
 		t.Errorf("a large batch: %v", refused)
 	}
-	if try := orPanic(r.client.Job(ctx, owned[len(owned)-1].ID, 0)).Task.LastTry(); !strings.HasPrefix(try.Host, fmt.Sprint(len(owned)-1)) {
+	if try := jobstest.Must(r.client.Job(ctx, owned[len(owned)-1].ID, 0)).Task.LastTry(); !strings.HasPrefix(try.Host, fmt.Sprint(len(owned)-1)) {
 		t.Errorf("the last job of a large batch: %+v", try)
 	}
 }

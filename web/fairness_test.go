@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/api"
 )
@@ -49,7 +50,7 @@ func TestOutputs_lastQuarterIsKeptForOthers(t *testing.T) {
 
 	o.must("alice", "DELETE", "/v1/jobs/"+id+"/output", "")
 	o.must("bob", "POST", "/v1/jobs/actions", `{"do":"purge","filter":{"kind":"k"}}`, "Content-Type", "application/json")
-	eventually(t, func() int { status, _ := o.do("alice", "PUT", refused, output(6)); return status }, func(status int) bool { return status == http.StatusOK })
+	jobstest.Await(t, func() int { status, _ := o.do("alice", "PUT", refused, output(6)); return status }, func(status int) bool { return status == http.StatusOK })
 }
 
 func TestExplain_positionLeavesOutOtherClients(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web"
 	"workmanager/web/api"
 	"workmanager/web/upload"
@@ -123,7 +124,7 @@ func TestErrors_each_code_has_its_status(t *testing.T) {
 // Guarantee: hung-nodes.
 func TestPanic_costs_one_request(t *testing.T) {
 	t.Parallel()
-	var log bytes.Buffer
+	var log jobstest.Buffer
 	f := &fake{enqueue: func(_ context.Context, batch []jobs.Job, _ jobs.Ack) ([]jobs.Outcome, error) {
 		if batch[0].Iterations == 13 {
 			panic("secret of the store")
@@ -132,8 +133,7 @@ func TestPanic_costs_one_request(t *testing.T) {
 	}}
 	f.status = func() (api.Status, error) { panic("of the status") }
 	f.job = func(context.Context, jobs.ID, time.Duration) (jobs.View, error) { panic("secret of the store") }
-	var mu sync.Mutex
-	f.log = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil))
+	f.log = slog.New(slog.NewTextHandler(&log, nil))
 	s := serve(t, validated(t, f.server(t)))
 	for range 2 {
 		a := send(t, s, "PUT", "/enqueue?iterations=13", strings.NewReader("x"))
@@ -152,8 +152,6 @@ func TestPanic_costs_one_request(t *testing.T) {
 	if _, err = trySend(t.Context(), s, "GET", "/v1/events?job=0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", nil); err == nil {
 		t.Error("an event stream with a panic in it ends as if it were whole")
 	}
-	mu.Lock()
-	defer mu.Unlock()
 	if n := strings.Count(log.String(), "secret of the store"); n != 4 || !strings.Contains(log.String(), "stack=") {
 		t.Errorf("%d panics in the log, want 4, each with its stack: %s", n, log.String())
 	}
@@ -185,17 +183,6 @@ func TestBatch_lateAbortStillBreaksTheResponse(t *testing.T) {
 		}()
 		f.server(t).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "http://localhost/v1/jobs/batch", body))
 	})
-}
-
-type lockedWriter struct {
-	mu *sync.Mutex
-	w  io.Writer
-}
-
-func (l lockedWriter) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.w.Write(p)
 }
 
 // TestTooLarge checks that too much is refused before it is read whole.
@@ -555,17 +542,14 @@ func TestCrossOrigin_is_refused(t *testing.T) {
 
 func TestLog_has_no_data(t *testing.T) {
 	t.Parallel()
-	var log bytes.Buffer
-	var mu sync.Mutex
-	f := &fake{log: slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, &slog.HandlerOptions{Level: slog.LevelDebug}))}
+	var log jobstest.Buffer
+	f := &fake{log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	s := serve(t, f.server(t))
 	const secret = "correct-horse-battery"
 	send(t, s, "PUT", "/enqueue?iterations=1", strings.NewReader(secret), "Idempotency-Key: "+secret).id(t)
 	send(t, s, "PUT", "/enqueue?iterations="+secret, strings.NewReader(secret))
 	send(t, s, "POST", "/v1/jobs", strings.NewReader(`{"data":"`+secret+`"}`), "Content-Type: application/json")
 	send(t, s, "POST", "/v1/jobs/batch", strings.NewReader(`{"data":"`+secret+`"}`+"\n"+secret))
-	mu.Lock()
-	defer mu.Unlock()
 	if text := log.String(); strings.Contains(text, secret) || strings.Contains(text, valueOf(secret)) || !strings.Contains(text, "path=/enqueue") {
 		t.Errorf("the log has the data, or no line a request: %s", text)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
@@ -43,7 +44,7 @@ func TestReschedule_movesADelayedJob(t *testing.T) {
 		}
 		leased := make(chan answer)
 		go func() { leased <- s.do("POST", "/v1/work/"+why+"?wait=50s", nil) }()
-		eventually(t, s.snapshot, func(st api.Status) bool {
+		jobstest.Await(t, s.snapshot, func(st api.Status) bool {
 			return slices.ContainsFunc(st.Kinds, func(k api.KindStatus) bool { return k.Kind == why && k.Workers > 0 })
 		})
 		after := decodeAnswer[api.Job](t, s.mustDo("POST "+job+"/reschedule", ""))

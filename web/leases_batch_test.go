@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -128,7 +129,7 @@ func TestLeaseBatch_reportsLimits(t *testing.T) {
 			t.Error("a limit that was set during the poll is not reported")
 		}
 	})
-	eventually(t, func() string {
+	jobstest.Await(t, func() string {
 		_, body := o.must("alice", "GET", "/v1/kinds?kind=late", "")
 		return body
 	}, func(body string) bool { return strings.Contains(body, "poller") })
@@ -140,10 +141,10 @@ func TestLeaseBatch_findsANameThatWasSubmittedAtThePeer(t *testing.T) {
 	t.Parallel()
 	startA, startB := pair(t, func(*node.Config) {})
 	a, b := startA(), startB()
-	eventually(t, a.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" && st.Peer.Complete })
+	jobstest.Await(t, a.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" && st.Peer.Complete })
 	a.do("POST", "/v1/kinds/revoked/jobs?name=id1", nil)
 	a.do("POST", "/v1/kinds/mail/jobs?name=id1+send", nil)
-	leased := eventually(t, func() answer {
+	leased := jobstest.Await(t, func() answer {
 		return b.do("POST", "/v1/work/mail?jobs=1", nil, api.HeaderLookup+": revoked")
 	}, func(a answer) bool { return a.status == http.StatusCreated })
 	var batch api.LeaseBatch

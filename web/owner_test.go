@@ -129,7 +129,7 @@ func (o *owners) submit(who, data string, iterations uint64, header ...string) s
 // until waits for a job's state.
 func (o *owners) until(who, id, state string) {
 	o.t.Helper()
-	eventually(o.t, func() string {
+	jobstest.Await(o.t, func() string {
 		_, body := o.do(who, "GET", "/v1/jobs/"+id, "")
 		return body
 	}, func(body string) bool { return strings.Contains(body, `"state":"`+state+`"`) })
@@ -487,7 +487,7 @@ func TestOwners_of_one_name(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.tokens["alice"] = token
-	eventually(t, func() int { status, _ := o.do("alice", "GET", "/v1/jobs/"+first, ""); return status }, func(status int) bool { return status == 200 })
+	jobstest.Await(t, func() int { status, _ := o.do("alice", "GET", "/v1/jobs/"+first, ""); return status }, func(status int) bool { return status == 200 })
 	if again := o.submit("alice", "x", endless, "Idempotency-Key", "k"); again != first {
 		t.Errorf("alice's key with her new token: job %s, want %s", again, first)
 	}

@@ -32,25 +32,6 @@ func (s *service) snapshot() (st api.Status) {
 	return st
 }
 
-// eventually looks until ok, for at most two minutes, and returns what it saw last.
-func eventually[T any](t testing.TB, look func() T, ok func(T) bool) T {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(2 * time.Minute)
-	for {
-		got := look()
-		if ok(got) {
-			return got
-		}
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("not within two minutes; last seen: %+v", got)
-		}
-	}
-}
-
 // TestPair_status: both nodes give the same totals once they are in step, and
 // the survivor goes on to count the jobs of the one that is gone.
 func TestPair_status(t *testing.T) {
@@ -58,7 +39,7 @@ func TestPair_status(t *testing.T) {
 	startA, startB := pair(t, func(c *node.Config) { c.Workers = 1 })
 	a, b := startA(), startB()
 	for _, s := range []*service{a, b} {
-		eventually(t, s.snapshot, func(st api.Status) bool {
+		jobstest.Await(t, s.snapshot, func(st api.Status) bool {
 			return st.Peer.Session == "sync" && st.Peer.Heard && st.Peer.Complete && st.Workers == 2
 		})
 	}
@@ -75,7 +56,7 @@ func TestPair_status(t *testing.T) {
 		return totals{st.Jobs, st.Queued, st.Leased, int64(st.Workers), st.Queued + st.Leased}
 	}
 	// The two are asked one after the other, so all of it is looked at until it fits.
-	eventually(t, func() [2]api.Status { return [2]api.Status{a.snapshot(), b.snapshot()} }, func(same [2]api.Status) bool {
+	jobstest.Await(t, func() [2]api.Status { return [2]api.Status{a.snapshot(), b.snapshot()} }, func(same [2]api.Status) bool {
 		for i, other := range []string{"b", "a"} {
 			st, theirs := same[i], same[1-i].Peer
 			p, x := st.Peer, of(st)
@@ -109,14 +90,14 @@ func TestPair_status(t *testing.T) {
 	// Of both nodes, or of one that the other took for dead on a busy machine. Workers take
 	// more of them meanwhile, so it is looked at until it fits.
 	for _, s := range []*service{a, b} {
-		eventually(t, func() [2]int64 {
+		jobstest.Await(t, func() [2]int64 {
 			got := homes(s)
 			return [2]int64{int64(got["a"] + got["b"]), s.snapshot().Queued}
 		}, func(listed [2]int64) bool { return listed[0] == listed[1] })
 	}
 
 	b.stop()
-	eventually(t, a.snapshot, func(st api.Status) bool {
+	jobstest.Await(t, a.snapshot, func(st api.Status) bool {
 		got := of(st)
 		return st.Peer.Session == "down" && !st.Peer.Heard && got.open == 17 && got.workers == 1 && got.jobs == got.queued &&
 			st.Peer.Leased == 0 && strings.HasPrefix(st.Peer.Reason, "peer_down")

@@ -257,7 +257,7 @@ func TestHandlers_credentialIsTheClientsUntilItsTokenEnds(t *testing.T) {
 	if err := keys.RevokeToken(o.dir, first.TokenID); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() int { return len(o.orders("instance")) }, func(n int) bool { return n == 0 })
+	jobstest.Await(t, func() int { return len(o.orders("instance")) }, func(n int) bool { return n == 0 })
 	if status, _ := o.do("handler", "GET", "/v1/jobs/"+id, ""); status != http.StatusUnauthorized {
 		t.Errorf("the credential of a revoked token: %d", status)
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/web/api"
@@ -276,7 +277,7 @@ func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
 	startA, startB := pair(t, func(cfg *node.Config) { c.URLs = append(c.URLs, "http://"+cfg.Listen) })
 	a, b := startA(), startB()
 	for _, s := range []*service{a, b} {
-		eventually(t, s.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" })
+		jobstest.Await(t, s.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" })
 	}
 	const lines, groups = 300, 20
 	nameOf := func(i int) string { return fmt.Sprintf("%d/%d", i%groups, i) }
@@ -312,7 +313,7 @@ func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
 		}
 	}
 	got, count := map[string][]string{}, 0
-	eventually(t, func() int {
+	jobstest.Await(t, func() int {
 		for group, names := range b.drainGroups(t, "k") {
 			got[group] = append(got[group], names...)
 			count += len(names)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
@@ -495,7 +496,7 @@ func TestLease_isReleasedWhenWorkerDisconnects(t *testing.T) {
 		t.Fatalf("phase %d while the input is sent, want leased", phase)
 	}
 	conn.Close() //nolint:errcheck // test code
-	eventually(t, func() jobs.Phase { return k.find(t, id).Phase }, func(p jobs.Phase) bool { return p == jobs.Ready })
+	jobstest.Await(t, func() jobs.Phase { return k.find(t, id).Phase }, func(p jobs.Phase) bool { return p == jobs.Ready })
 	if got := k.find(t, id); len(got.Tries) != 0 {
 		t.Errorf("the try counts: %+v", got.Tries)
 	}

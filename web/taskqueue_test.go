@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -50,7 +51,7 @@ func startTasks(t testing.TB, change ...func(*fake)) (*service, *taskQueue) {
 	}
 	s := &service{t: t, Server: serve(t, validated(t, f.server(t)))}
 	t.Cleanup(func() {
-		eventually(t, k.held.Load, func(n int64) bool { return n == 0 }) // every upload must be released
+		jobstest.Await(t, k.held.Load, func(n int64) bool { return n == 0 }) // every upload must be released
 	})
 	return s, k
 }

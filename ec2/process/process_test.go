@@ -16,6 +16,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
 	"workmanager/ec2/process"
+	"workmanager/jobs/jobstest"
 )
 
 // script returns a command of sh, whose name is its last argument.
@@ -116,18 +117,8 @@ func TestProcesses_are_found_again(t *testing.T) {
 // until waits for what the processes look like.
 func until(t *testing.T, p *process.Cloud, what string, ok func([]ec2.Instance) bool) []ec2.Instance {
 	t.Helper()
-	for tick, end := time.NewTicker(5*time.Millisecond), time.Now().Add(30*time.Second); ; <-tick.C {
-		all, err := p.Instances(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if ok(all) {
-			return all
-		}
-		if time.Now().After(end) {
-			t.Fatalf("not %s: %+v", what, all)
-		}
-	}
+	t.Log("waiting until", what)
+	return jobstest.Await(t, func() []ec2.Instance { return jobstest.Must(p.Instances(t.Context())) }, ok)
 }
 
 func pid(t *testing.T, i ec2.Instance) int {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"workmanager/jobs/jobstest"
 )
 
 // Each of these scripts starts a child and prints its PID on stderr when it runs sleep.
@@ -33,19 +35,10 @@ func stateOf(pid int) string {
 	return strings.Trim(rest[:min(1, len(rest))], "ZX")
 }
 
-func eventually(t *testing.T, what string, isDone func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !isDone(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("timeout: " + what)
-		}
-	}
-}
-
 func awaitState(t *testing.T, want string, pids ...int) {
 	t.Helper()
 	for _, pid := range pids {
-		eventually(t, fmt.Sprintf("process %d in state %q", pid, want), func() bool { return stateOf(pid) == want })
+		jobstest.Eventually(t, fmt.Sprintf("process %d in state %q", pid, want), func() bool { return stateOf(pid) == want })
 	}
 }
 
@@ -132,7 +125,7 @@ func TestRunner_timeoutAndCancellationEndTheWait(t *testing.T) {
 			r.clock.setPaused(true) // until the script has come to its last command
 			pids, wait := background(t, ctx, &r, c, limits, 3)
 			if test.end == "" {
-				eventually(t, "the program is reaped", func() bool { return syscall.Kill(pids[2], 0) != nil })
+				jobstest.Eventually(t, "the program is reaped", func() bool { return syscall.Kill(pids[2], 0) != nil })
 			}
 			if r.clock.setPaused(test.cancel); test.cancel {
 				cancel()
@@ -163,7 +156,7 @@ func TestRunner_suspendStopsDescendantsAndTheTimeout(t *testing.T) {
 	limits := testLimits
 	limits.Timeout = time.Millisecond
 	_, waitLate := background(t, t.Context(), &r, script(t, "exec sleep 600"), limits, 0)
-	eventually(t, "a program that starts now is stopped for longer than its timeout", func() bool { return r.clock.pausedTime() > 200*time.Millisecond })
+	jobstest.Eventually(t, "a program that starts now is stopped for longer than its timeout", func() bool { return r.clock.pausedTime() > 200*time.Millisecond })
 	resumed := time.Now()
 	r.Resume()
 	awaitState(t, "S", pids...)

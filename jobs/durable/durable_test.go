@@ -7,14 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-)
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
+	"workmanager/jobs/jobstest"
+)
 
 func TestReplace_failedWriteKeepsTheOldFile(t *testing.T) {
 	dir := t.TempDir()
@@ -22,11 +17,11 @@ func TestReplace_failedWriteKeepsTheOldFile(t *testing.T) {
 	if err := errors.Join(os.WriteFile(name, []byte("first"), 0o644), WriteFile(name, []byte("second"))); err != nil {
 		t.Fatal(err)
 	}
-	err := Replace(name, must(os.CreateTemp(dir, "")), func(w io.Writer) error {
-		must(io.WriteString(w, "partial"))
+	err := Replace(name, jobstest.Must(os.CreateTemp(dir, "")), func(w io.Writer) error {
+		jobstest.Must(io.WriteString(w, "partial"))
 		return io.ErrUnexpectedEOF
 	})
-	data, mode, entries := must(os.ReadFile(name)), must(os.Stat(name)).Mode(), must(os.ReadDir(dir))
+	data, mode, entries := jobstest.Must(os.ReadFile(name)), jobstest.Must(os.Stat(name)).Mode(), jobstest.Must(os.ReadDir(dir))
 	if err != io.ErrUnexpectedEOF || string(data) != "second" || mode != 0o600 || len(entries) != 1 {
 		t.Errorf("got %v, %q with mode %v, entries %v", err, data, mode, entries)
 	}
@@ -41,7 +36,7 @@ func TestSyncDir_missingDirectory(t *testing.T) {
 
 func TestTryLock_exclusiveConflictsUntilClose(t *testing.T) {
 	dir := t.TempDir()
-	a, b := must(os.Open(dir)), must(os.Open(dir))
+	a, b := jobstest.Must(os.Open(dir)), jobstest.Must(os.Open(dir))
 	defer b.Close()
 	if err := errors.Join(TryLock(a, Shared), TryLock(b, Shared)); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/jobstest"
 )
 
 // keptInputStore is a store with Options.KeepInputs, for the jobs of the client "ann".
@@ -25,7 +26,7 @@ func newKeptInputStore(t *testing.T) keptInputStore {
 
 func (s keptInputStore) upload(blob string) *Upload {
 	u, err := s.Blobs.Upload(s.t.Context(), strings.NewReader(blob), 1<<20)
-	s.must(err)
+	jobstest.Check(s.t, err)
 	return u
 }
 
@@ -45,12 +46,12 @@ func (s keptInputStore) submit(input string, files ...string) jobs.ID {
 
 func (s keptInputStore) complete(id jobs.ID, output string) jobs.Job {
 	lease, err := s.Leases.LeaseJob(s.t.Context(), id, "w", time.Minute)
-	s.must(err)
+	jobstest.Check(s.t, err)
 	u := s.upload(output)
 	defer u.Release()
 	out, err := s.Leases.Report(s.t.Context(), []jobs.TaskReport{{Ticket: lease.Ticket, Output: u}})
-	s.must(err)
-	s.must(out[0].Err)
+	jobstest.Check(s.t, err)
+	jobstest.Check(s.t, out[0].Err)
 	return out[0].Job
 }
 
@@ -58,7 +59,7 @@ func (s keptInputStore) complete(id jobs.ID, output string) jobs.Job {
 func (s keptInputStore) wantBlob(id jobs.ID, what string, want *string) {
 	s.t.Helper()
 	j, _, err := s.Job(s.t.Context(), id)
-	s.must(err)
+	jobstest.Check(s.t, err)
 	open := s.Blobs.Input
 	if what == "output" {
 		open = s.Blobs.Output
@@ -70,7 +71,7 @@ func (s keptInputStore) wantBlob(id jobs.ID, what string, want *string) {
 		}
 		return
 	}
-	s.must(err)
+	jobstest.Check(s.t, err)
 	defer f.Body.Close()
 	if got, err := io.ReadAll(f.Body); err != nil || string(got) != *want {
 		s.t.Errorf("%s: got %.20q (%v), want %.20q", what, got, err, *want)
@@ -107,13 +108,13 @@ func TestKeepInputs_keepsASmallInputAsLongAsTheOutput(t *testing.T) {
 				usage += len(c.input)
 			}
 			for range 2 {
-				s.must(s.Leases.ExpireBlobs(t.Context(), time.Now().Add(DefaultKeep-time.Hour)))
+				jobstest.Check(t, s.Leases.ExpireBlobs(t.Context(), time.Now().Add(DefaultKeep-time.Hour)))
 				s.wantBlob(id, "input", input)
 				s.wantUsage(usage)
 				s.reopen() // without the option, which affects only later completions
 			}
 
-			s.must(s.Leases.ExpireBlobs(t.Context(), time.Now().Add(DefaultKeep+time.Hour)))
+			jobstest.Check(t, s.Leases.ExpireBlobs(t.Context(), time.Now().Add(DefaultKeep+time.Hour)))
 			s.wantBlob(id, "input", nil)
 			s.wantUsage(0)
 			if c.output == "" {
@@ -127,13 +128,13 @@ func TestKeepInputs_deletingTheOutputOrCancellingDeletesTheInput(t *testing.T) {
 	s := newKeptInputStore(t)
 	completed := s.complete(s.submit("first"), "out").ID
 	_, err := s.Leases.DropOutputs(t.Context(), []jobs.ID{completed})
-	s.must(err)
+	jobstest.Check(t, err)
 	s.wantBlob(completed, "input", nil)
 
 	cancelled := s.submit("second")
 	cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 	_, err = s.JobTable.Record(t.Context(), []Fact{{ID: cancelled, Apply: cancel}})
-	s.must(err)
+	jobstest.Check(t, err)
 	s.wantBlob(cancelled, "input", nil)
 	s.wantUsage(0)
 }
@@ -143,10 +144,10 @@ func TestKeepInputs_purgeErasesTheInput(t *testing.T) {
 	s := newKeptInputStore(t)
 	isOnDisk := func() bool {
 		files, err := filepath.Glob(filepath.Join(s.dir, "workmanager.db*"))
-		s.must(err)
+		jobstest.Check(t, err)
 		for _, file := range files {
 			b, err := os.ReadFile(file)
-			s.must(err)
+			jobstest.Check(t, err)
 			if bytes.Contains(b, []byte(input)) {
 				return true
 			}
@@ -159,7 +160,7 @@ func TestKeepInputs_purgeErasesTheInput(t *testing.T) {
 	}
 	purge := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Purge(at()) }
 	_, err := s.JobTable.Record(t.Context(), []Fact{{ID: id, Apply: purge}})
-	s.must(err)
+	jobstest.Check(t, err)
 	if isOnDisk() {
 		t.Error("the input is in the database after the purge")
 	}
@@ -171,13 +172,13 @@ func TestKeepInputs_lossOfTheInputLeavesTheJobAlone(t *testing.T) {
 		for _, output := range []string{"", "out", "in"} {
 			s := newKeptInputStore(t)
 			before := s.complete(s.submit("in"), output)
-			s.must(s.write(t.Context(), 1, func(w *writer) error { return w.db.exec("UPDATE tasks SET small_input = " + damage) }))
+			jobstest.Check(t, s.write(t.Context(), 1, func(w *writer) error { return w.db.exec("UPDATE tasks SET small_input = " + damage) }))
 			s.reopen()
 
 			if losses, err := FindLosses(t.Context(), s.read, LatestSchema()); err != nil || len(losses) > 0 {
 				t.Errorf("input %s, output %q: a backup has the losses %+v (%v)", damage, output, losses, err)
 			}
-			s.must(s.Blobs.verifySmallBlobs(t.Context(), 10))
+			jobstest.Check(t, s.Blobs.verifySmallBlobs(t.Context(), 10))
 			if output != "in" { // an equal output supplies the bytes
 				s.wantBlob(before.ID, "input", nil)
 				s.wantUsage(len(output))

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestCountUsage_changesDuringTheCountAreCountedOnce(t *testing.T) {
@@ -16,7 +17,7 @@ func TestCountUsage_changesDuringTheCountAreCountedOnce(t *testing.T) {
 		orders[i].Input = input
 	}
 	_, err := s.TaskTable.Submit(t.Context(), orders)
-	s.must(err)
+	jobstest.Check(t, err)
 	s.reopen()
 	s.wantUsage(2 * blobPage)
 
@@ -27,12 +28,12 @@ func TestCountUsage_changesDuringTheCountAreCountedOnce(t *testing.T) {
 		s.complete(orders[i].ID, "output")
 		want += len("output") - len("in")
 	}
-	s.must(s.w.refs.countPage(t.Context()))
+	jobstest.Check(t, s.w.refs.countPage(t.Context()))
 	s.complete(orders[blobPage+1].ID, "output")
 	s.expire() // the five completed jobs, of which one is uncounted
 	want -= 4*len("output") + len("in")
 	s.complete(orders[2*blobPage].ID, "longer output")
 	want += len("longer output") - len("in")
-	s.must(s.Blobs.countUsage(t.Context()))
+	jobstest.Check(t, s.Blobs.countUsage(t.Context()))
 	s.wantUsage(want)
 }

@@ -8,20 +8,15 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	open := func() *Store {
 		s, err := Open(ctx, dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-		check(err)
+		jobstest.Check(t, err)
 		return s
 	}
 	const many = maxErrors + 20
@@ -47,18 +42,18 @@ func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
 		fail(hashJobs[i].ID, fmt.Sprintf(`no kernel "v%d"`, i))
 	}
 	s := open()
-	defer func() { check(s.Close()) }()
+	defer func() { jobstest.Check(t, s.Close()) }()
 	_, err := s.TaskTable.Submit(ctx, orders)
-	check(err)
+	jobstest.Check(t, err)
 	_, err = s.JobTable.Enqueue(ctx, hashJobs)
-	check(err)
+	jobstest.Check(t, err)
 	_, err = s.JobTable.Record(ctx, facts)
-	check(err)
+	jobstest.Check(t, err)
 
 	verify := func(when string) {
 		groups := func(f jobs.Filter) (byKey map[string]int64, sum int64) {
 			all, _, err := s.Browser.Errors(ctx, f, 200)
-			check(err)
+			jobstest.Check(t, err)
 			byKey = map[string]int64{}
 			for _, g := range all {
 				byKey[g.ErrorKey] += g.Jobs
@@ -86,9 +81,9 @@ func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
 			{jobs.Filter{Run: "r", Error: "absent"}, 0},
 		} {
 			totals, err := s.Browser.Totals(ctx, c.Filter)
-			check(err)
+			jobstest.Check(t, err)
 			page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &c.Filter, Limit: 200})
-			check(err)
+			jobstest.Check(t, err)
 			if _, grouped := groups(c.Filter); totals.Failed != c.want || int64(len(page)) != c.want || grouped != c.want {
 				t.Errorf("%s: error %q, keys %q: %d counted, %d listed, %d grouped; want %d", when, c.Error, c.ErrorKeys, totals.Failed, len(page), grouped, c.want)
 			}
@@ -104,8 +99,8 @@ func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
 	_, err = s.w.db.conn.ExecContext(ctx, fmt.Sprint(`DELETE FROM tallies;
 INSERT INTO tallies SELECT n, '', 'r', '', 'k', 1, iif(n <= `, maxErrors, `, `, literalKey, `, 'other errors'), 1, 0, 1, 1, 1 FROM tasks AS t WHERE n <= `, maxErrors+1, `;
 UPDATE tasks SET tally = min(n, `, maxErrors+1, `)`))
-	check(err)
-	check(s.Close())
+	jobstest.Check(t, err)
+	jobstest.Check(t, s.Close())
 	s = open()
 	verify("jobs of an earlier release")
 }
@@ -113,15 +108,9 @@ UPDATE tasks SET tally = min(n, `, maxErrors+1, `)`))
 func TestErrorKeys_longErrorsKeepEarlierKeysAndOverflowIsSearched(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	open := func() *Store {
 		s, err := Open(ctx, dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-		check(err)
+		jobstest.Check(t, err)
 		return s
 	}
 	const many = maxErrors + 20
@@ -139,25 +128,25 @@ func TestErrorKeys_longErrorsKeepEarlierKeysAndOverflowIsSearched(t *testing.T) 
 		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
 	}
 	s := open()
-	defer func() { check(s.Close()) }()
+	defer func() { jobstest.Check(t, s.Close()) }()
 	_, err := s.TaskTable.Submit(ctx, orders)
-	check(err)
+	jobstest.Check(t, err)
 	_, err = s.JobTable.Record(ctx, facts)
-	check(err)
+	jobstest.Check(t, err)
 
 	verify := func(when string) {
 		count := func(f jobs.Filter) int64 {
 			totals, err := s.Browser.Totals(ctx, f)
-			check(err)
+			jobstest.Check(t, err)
 			page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &f, Limit: 200})
-			check(err)
+			jobstest.Check(t, err)
 			if int64(len(page)) != totals.Failed {
 				t.Errorf("%s: error %q, keys %q: %d counted, but %d listed", when, f.Error, f.ErrorKeys, totals.Failed, len(page))
 			}
 			return totals.Failed
 		}
 		groups, _, err := s.Browser.Errors(ctx, jobs.Filter{}, 200)
-		check(err)
+		jobstest.Check(t, err)
 		if len(groups) != maxErrors+1 || groups[0].ErrorKey != otherErrors {
 			t.Fatalf("%s: %d groups, want %d and %q", when, len(groups), maxErrors, otherErrors)
 		}
@@ -183,8 +172,8 @@ func TestErrorKeys_longErrorsKeepEarlierKeysAndOverflowIsSearched(t *testing.T) 
 	_, err = s.w.db.conn.ExecContext(ctx, fmt.Sprintf(`DELETE FROM tallies;
 INSERT INTO tallies VALUES (1, '', '', '', 'k', 1, '%[1]s', %[2]d, 0, 1, 1, 1), (2, '', '', '', 'k', 1, '%[1]syy', 1, 0, 1, 1, 1);
 UPDATE tasks SET tally = iif(n <= %[2]d, 1, 2)`, earlierKey, many))
-	check(err)
-	check(s.Close())
+	jobstest.Check(t, err)
+	jobstest.Check(t, s.Close())
 	s = open()
 	verify("jobs of the previous release")
 }
@@ -200,28 +189,21 @@ type failedJobs struct {
 func newFailedJobs(t *testing.T) *failedJobs {
 	f := &failedJobs{t: t, dir: t.TempDir()}
 	f.open()
-	t.Cleanup(func() { f.check(f.Close()) })
+	t.Cleanup(func() { jobstest.Check(t, f.Close()) })
 	return f
-}
-
-func (f *failedJobs) check(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
 }
 
 func (f *failedJobs) open() {
 	s, err := Open(f.t.Context(), f.dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-	f.check(err)
+	jobstest.Check(f.t, err)
 	f.Store = s
 }
 
 // reopenAfter runs an SQL statement, and restarts the store.
 func (f *failedJobs) reopenAfter(query string) {
 	_, err := f.w.db.conn.ExecContext(f.t.Context(), query)
-	f.check(err)
-	f.check(f.Close())
+	jobstest.Check(f.t, err)
+	jobstest.Check(f.t, f.Close())
 	f.open()
 }
 
@@ -241,15 +223,15 @@ func (f *failedJobs) add(run string, errs ...string) {
 		}})
 	}
 	_, err := f.TaskTable.Submit(f.t.Context(), orders)
-	f.check(err)
+	jobstest.Check(f.t, err)
 	_, err = f.JobTable.Record(f.t.Context(), facts)
-	f.check(err)
+	jobstest.Check(f.t, err)
 }
 
 // groups returns the number of matching jobs by their error key.
 func (f *failedJobs) groups(filter jobs.Filter) map[string]int64 {
 	all, _, err := f.Browser.Errors(f.t.Context(), filter, 200)
-	f.check(err)
+	jobstest.Check(f.t, err)
 	byKey := map[string]int64{}
 	for _, g := range all {
 		byKey[g.ErrorKey] += g.Jobs
@@ -331,10 +313,10 @@ func TestErrorFilter_matchesLiteralAndMaskedText(t *testing.T) {
 		} {
 			filter.Error = text
 			totals, err := f.Browser.Totals(t.Context(), filter)
-			f.check(err)
+			jobstest.Check(t, err)
 			counted := totals.Failed + totals.Queued
 			page, _, _, err := f.Browser.Find(t.Context(), jobs.ListQuery{Filter: &filter, Limit: 200})
-			f.check(err)
+			jobstest.Check(t, err)
 			var grouped int64
 			for _, count := range f.groups(filter) {
 				grouped += count

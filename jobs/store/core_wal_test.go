@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
@@ -11,9 +12,9 @@ func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
 	const checkpointAt = 100
 	f.w.wal.checkpointAt, f.w.wal.pagesLeft = checkpointAt, 0
 	for id := range byte(100) {
-		f.check(f.TaskTable.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2, id}, Action: jobs.Action{Kind: "k"}}}))
+		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2, id}, Action: jobs.Action{Kind: "k"}}}))
 		var busy, pages, moved int
-		f.check(nil, f.w.db.stmts.walSize.QueryRowContext(t.Context()).Scan(&busy, &pages, &moved))
+		jobstest.Check(f.t, f.w.db.stmts.walSize.QueryRowContext(t.Context()).Scan(&busy, &pages, &moved))
 		if pages >= checkpointAt && moved < pages {
 			t.Fatalf("after %d commits the WAL has %d pages, of which %d are in the database", id+1, pages, moved)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // TestRunEndsThoughWritesGoOn: a Run whose context has ended commits the writes
@@ -98,7 +99,7 @@ func TestPromiseOfAFailedBatch(t *testing.T) {
 
 func TestReceive_skipsTheQueueAndSharesItsTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := must(Open(t.Context(), t.TempDir(), Options{Node: "a"}))(t)
+		s := jobstest.Must(Open(t.Context(), t.TempDir(), Options{Node: "a"}))
 		defer s.Close()
 		s.running.Store(true) // the test takes the place of Run
 		defer close(s.stop)

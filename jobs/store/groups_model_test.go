@@ -33,44 +33,27 @@ type seenTask struct {
 	id jobs.ID
 }
 
-func must[T any](v T, err error) func(testing.TB) T {
-	return func(tb testing.TB) T {
-		tb.Helper()
-		if err != nil {
-			tb.Fatal(err)
-		}
-		return v
-	}
-}
-
 func newGroupNode(t *testing.T, name string, skew time.Duration) *groupNode {
 	n := &groupNode{t: t, name: name, dir: dbtest.Dir(t), woken: map[readyKind]bool{}, seen: map[jobs.ID]seenTask{}}
 	n.now = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(skew)
 	n.open()
-	t.Cleanup(func() { n.ok(n.Close()) })
+	t.Cleanup(func() { jobstest.Check(t, n.Close()) })
 	return n
 }
 
-func (n *groupNode) ok(err error) {
-	n.t.Helper()
-	if err != nil {
-		n.t.Fatal(err)
-	}
-}
-
 func (n *groupNode) open() {
-	n.Store = must(Open(n.t.Context(), n.dir, Options{
+	n.Store = jobstest.Must(Open(n.t.Context(), n.dir, Options{
 		Node:    n.name,
 		DSN:     "&_pragma=synchronous(OFF)",
 		Now:     func() time.Time { return n.now },
 		OnReady: func(kind, owner string) { n.woken[readyKind{kind, owner}] = true },
-	}))(n.t)
+	}))
 }
 
 // feedFrom returns the call that receives up to limit of the peer's rows.
 func (n *groupNode) feedFrom(peer *groupNode, limit int) write {
 	q := jobs.FeedQuery{Cursor: n.Reading().Cursor, Me: n.boot, Rows: limit, Bytes: 1 << 24}
-	c := must(peer.Replica.Feed(n.t.Context(), q))(n.t)
+	c := jobstest.Must(peer.Replica.Feed(n.t.Context(), q))
 	return func(s *Store) string { return fmt.Sprint(s.Replica.Receive(n.t.Context(), c)) }
 }
 
@@ -153,7 +136,7 @@ func (n *groupNode) hasReplacement(t seenTask) bool {
 func (n *groupNode) check() (before map[jobs.ID]seenTask) {
 	n.t.Helper()
 	before, n.seen = n.seen, map[jobs.ID]seenTask{}
-	n.ok(n.eachRow(n.t.Context(), "SELECT j.id, "+taskColumns+" FROM tasks AS t JOIN jobs AS j ON j.n = t.n", func(r scanner) error {
+	jobstest.Check(n.t, n.eachRow(n.t.Context(), "SELECT j.id, "+taskColumns+" FROM tasks AS t JOIN jobs AS j ON j.n = t.n", func(r scanner) error {
 		id, t, err := scanTaskWithID(r)
 		if !isRegistryKind(t.kind) {
 			n.seen[id] = seenTask{t, id}
@@ -188,8 +171,8 @@ SELECT json_array(coalesce(t.owner, ''), info ->> '$.group.key',
   CASE WHEN info ->> '$.group.mode' = 2 THEN 1 WHEN phase IN (0, 1) THEN 0 WHEN phase = 4 THEN 3 ELSE 2 END,
   info ->> '$.group.place', hex(j.id), t.n, iif(info ->> '$.group.mode' = 1 AND attempt = 0, t.kind, NULL))
 FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE j.rank = 0 AND info -> 'group' IS NOT NULL ORDER BY t.n`
-	got := must(sqlrows.Collect(n.t.Context(), n.shortQuery, stored, sqlrows.Column[string]))(n.t)
-	want := must(sqlrows.Collect(n.t.Context(), n.shortQuery, derived, sqlrows.Column[string]))(n.t)
+	got := jobstest.Must(sqlrows.Collect(n.t.Context(), n.shortQuery, stored, sqlrows.Column[string]))
+	want := jobstest.Must(sqlrows.Collect(n.t.Context(), n.shortQuery, derived, sqlrows.Column[string]))
 	if !slices.Equal(got, want) {
 		n.t.Fatalf("node %s: members has\n%s\nwant\n%s", n.name, got, want)
 	}
@@ -198,7 +181,7 @@ FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE j.rank = 0 AND info -> 'group'
 
 // grant returns the call that leases a job which is ready now, if there is one, and stores the ticket.
 func (n *groupNode) grant(kind string, skip func(*ReadyJob) bool, ticket *string) write {
-	j := must(n.TaskTable.NewSearch(1).Take(n.t.Context(), &jobs.LeaseQuery{Kind: kind}, nil, skip))(n.t)
+	j := jobstest.Must(n.TaskTable.NewSearch(1).Take(n.t.Context(), &jobs.LeaseQuery{Kind: kind}, nil, skip))
 	return func(s *Store) string {
 		if j == nil {
 			return ""
@@ -299,14 +282,14 @@ func (m *groupModel) step() {
 	n, peer := m.nodes[i], m.nodes[1-i]
 	switch m.IntN(40) {
 	case 0:
-		n.ok(n.Close())
+		jobstest.Check(n.t, n.Close())
 		n.open()
 	case 1, 2, 3:
 		failWrites(n.Store, m.call(n, peer), m.IntN(2) == 0)
 	case 4, 5, 6, 7:
 		n.now = n.now.Add(time.Duration(m.IntN(12)) * time.Second)
 		if m.IntN(4) > 0 {
-			n.ok(n.Leases.ExpireLeases(m.t.Context(), n.LeaseTime()))
+			jobstest.Check(n.t, n.Leases.ExpireLeases(m.t.Context(), n.LeaseTime()))
 		}
 	case 8, 9, 10, 11, 12:
 		m.submitAndCheck(n)
@@ -354,9 +337,9 @@ func (m *groupModel) drain() {
 			peer := m.nodes[1-i]
 			n.feedFrom(peer, 10_000)(n.Store)
 			n.now = n.now.Add(time.Minute)
-			n.ok(n.Leases.ExpireLeases(ctx, n.LeaseTime()))
+			jobstest.Check(n.t, n.Leases.ExpireLeases(ctx, n.LeaseTime()))
 			isRefused := func(j *ReadyJob) bool {
-				return !must(peer.TaskTable.ReadyAttempts(ctx, []jobs.ID{j.ID}))(m.t)[jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}]
+				return !jobstest.Must(peer.TaskTable.ReadyAttempts(ctx, []jobs.ID{j.ID}))[jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}]
 			}
 			for _, kind := range modelKinds {
 				var ticket string
@@ -378,10 +361,10 @@ func (m *groupModel) drain() {
 
 func newGroupPair(t *testing.T) (a, b *groupNode) {
 	a, b = newGroupNode(t, "a", 0), newGroupNode(t, "b", -3*time.Second)
-	a.ok(a.Replica.SetPeer(t.Context(), "b", "", ""))
-	b.ok(b.Replica.SetPeer(t.Context(), "a", "", ""))
-	a.ok(a.Leases.TrustTicketKeys(t.Context(), b.Leases.TicketKeys()))
-	b.ok(b.Leases.TrustTicketKeys(t.Context(), a.Leases.TicketKeys()))
+	jobstest.Check(t, a.Replica.SetPeer(t.Context(), "b", "", ""))
+	jobstest.Check(t, b.Replica.SetPeer(t.Context(), "a", "", ""))
+	jobstest.Check(t, a.Leases.TrustTicketKeys(t.Context(), b.Leases.TicketKeys()))
+	jobstest.Check(t, b.Leases.TrustTicketKeys(t.Context(), a.Leases.TicketKeys()))
 	return a, b
 }
 
@@ -413,7 +396,7 @@ func TestGroup_jobOvertakenInTheSameTransactionIsNotLeasedOrRevived(t *testing.T
 			if how == "renewal" {
 				start(a.Store)
 				a.now = a.now.Add(time.Minute)
-				a.ok(a.Leases.ExpireLeases(t.Context(), a.LeaseTime()))
+				jobstest.Check(t, a.Leases.ExpireLeases(t.Context(), a.LeaseTime()))
 				start = func(s *Store) string { return fmt.Sprint(s.Leases.RenewTask(t.Context(), ticket, time.Minute, -1)) }
 			}
 			a.together(a.feedFrom(b, 10), start)
@@ -483,7 +466,7 @@ func TestGroups_releaseStoresTheSameWhetherOrNotTheTaskIsLoaded(t *testing.T) {
 		n.together(calls...)
 		n.check()
 		const readyTurns = `SELECT n || ' ' || turn FROM tasks WHERE phase = 0 ORDER BY n`
-		return n.seen, must(sqlrows.Collect(t.Context(), n.shortQuery, readyTurns, sqlrows.Column[string]))(t)
+		return n.seen, jobstest.Must(sqlrows.Collect(t.Context(), n.shortQuery, readyTurns, sqlrows.Column[string]))
 	}
 	got, gotTurns := release(false)
 	want, wantTurns := release(true)

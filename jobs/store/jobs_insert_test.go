@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestExecInsert_bothStatementsStoreTheSameRow(t *testing.T) {
@@ -25,7 +26,7 @@ func TestExecInsert_bothStatementsStoreTheSameRow(t *testing.T) {
 			t.Fatalf("row %d: the test does not reach both statements", i)
 		}
 		var stored []row
-		f.check(nil, f.write(t.Context(), 3, func(w *writer) error {
+		jobstest.Check(f.t, f.write(t.Context(), 3, func(w *writer) error {
 			for _, rows := range [][]row{{r}, {r, other}} {
 				if _, err := w.rows.execInsert(rows); err != nil {
 					return err

@@ -24,24 +24,17 @@ type quotaStore struct {
 func newQuotaStore(t testing.TB) *quotaStore {
 	s := &quotaStore{t: t, dir: dbtest.Dir(t)}
 	s.reopen()
-	t.Cleanup(func() { s.must(s.Close()) })
+	t.Cleanup(func() { jobstest.Check(s.t, s.Close()) })
 	return s
-}
-
-func (s *quotaStore) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
 }
 
 func (s *quotaStore) reopen() {
 	if s.Store != nil {
-		s.must(s.Close())
+		jobstest.Check(s.t, s.Close())
 	}
 	var err error
 	s.Store, err = Open(s.t.Context(), s.dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-	s.must(err)
+	jobstest.Check(s.t, err)
 }
 
 func (s *quotaStore) order(owner, kind, run string) jobs.Order {
@@ -63,8 +56,8 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }})
 	}
 	_, err := s.JobTable.Record(s.t.Context(), facts)
-	s.must(err)
-	s.must(s.write(s.t.Context(), 1, func(w *writer) error {
+	jobstest.Check(s.t, err)
+	jobstest.Check(s.t, s.write(s.t.Context(), 1, func(w *writer) error {
 		rows, err := sqlrows.Collect(s.t.Context(), w.db.query, "SELECT n FROM jobs", sqlrows.Column[int64])
 		if err == nil {
 			_, err = w.jobs.expire(time.Now().Add(time.Hour), rows)
@@ -82,7 +75,7 @@ func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
 		batch = append(batch, s.order("ann", fmt.Sprint("k", i), ""))
 	}
 	_, err := s.TaskTable.Submit(t.Context(), batch)
-	s.must(err)
+	jobstest.Check(t, err)
 	s.reopen()
 	s.want(jobs.CodeLimited, s.order("ann", "new", ""))
 	s.want("", batch[0])
@@ -90,7 +83,7 @@ func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
 
 	s.expire(batch[:3]...) // k0 has another job
 	var stored int
-	s.must(s.read.QueryRowContext(t.Context(), "SELECT count(*) FROM kinds").Scan(&stored))
+	jobstest.Check(t, s.read.QueryRowContext(t.Context(), "SELECT count(*) FROM kinds").Scan(&stored))
 	if want := share - 2; stored != want || len(s.w.kinds.byKind) != want || len(s.Kinds()) != want {
 		t.Errorf("%d kinds are stored, %d cached and %d listed, want %d", stored, len(s.w.kinds.byKind), len(s.Kinds()), want)
 	}
@@ -109,7 +102,7 @@ func TestOldestTaskOf_manyKindsGiveTheOldestReadyJob(t *testing.T) {
 	}
 	s.want("", s.order("ann", "a", ""))
 	want, err := s.TaskTable.OldestTask(t.Context(), kinds[1])
-	s.must(err)
+	jobstest.Check(t, err)
 	slices.Sort(kinds)
 	if got, err := s.TaskTable.OldestTaskOf(t.Context(), kinds); err != nil || !got.Equal(want) {
 		t.Errorf("got %v (%v), want %v", got, err, want)
@@ -178,7 +171,7 @@ func TestOldestTask_findsTheOldestJobInAnyClassAndPriority(t *testing.T) {
 		o := s.order("ann", "a", "")
 		o.Priority, o.Needs = priority, needs
 		out, err := s.TaskTable.Submit(t.Context(), []jobs.Order{o})
-		s.must(err)
+		jobstest.Check(t, err)
 		return out[0].Job.CreatedAt
 	}
 	submit(0, jobs.Needs{Arch: jobs.NoArch})
@@ -195,7 +188,7 @@ func TestKinds_openJobsAreCountedWithoutWritingTheTable(t *testing.T) {
 	s := newQuotaStore(t)
 	first := s.order("ann", "k", "")
 	s.want("", first)
-	s.must(s.w.db.exec("CREATE TEMP TRIGGER unchanged BEFORE UPDATE ON kinds BEGIN SELECT raise(FAIL, 'kinds was written'); END"))
+	jobstest.Check(t, s.w.db.exec("CREATE TEMP TRIGGER unchanged BEFORE UPDATE ON kinds BEGIN SELECT raise(FAIL, 'kinds was written'); END"))
 	s.want("", s.order("bob", "k", "run"))
 	s.want("", s.order("ann", "k", ""))
 	s.want("", s.order("", jobs.PauseKind, ""))
@@ -207,9 +200,9 @@ func TestKinds_openJobsAreCountedWithoutWritingTheTable(t *testing.T) {
 		}
 	}
 	wantOpen("after a restart", 3)
-	s.must(s.w.db.exec("DELETE FROM jobs WHERE id = ?", first.ID[:]))
+	jobstest.Check(t, s.w.db.exec("DELETE FROM jobs WHERE id = ?", first.ID[:]))
 	for range 2 {
-		s.must(s.Replica.Recount(t.Context()))
+		jobstest.Check(t, s.Replica.Recount(t.Context()))
 		wantOpen("after a recount", 2)
 	}
 	s.reopen()

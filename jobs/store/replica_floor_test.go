@@ -23,13 +23,6 @@ type openJobsFixture struct {
 	orders []jobs.Order
 }
 
-func (f *openJobsFixture) check(_ any, err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func (f *openJobsFixture) submit() {
 	o := jobs.Order{ID: jobs.ID{1, byte(len(f.orders) >> 8), byte(len(f.orders))}, Priority: f.rng.IntN(2) * f.rng.IntN(jobs.MaxPriority+1)}
 	o.Action.Kind = []string{"a", "b", jobs.PauseKind}[f.rng.IntN(3)]
@@ -41,14 +34,14 @@ func (f *openJobsFixture) submit() {
 	case 1:
 		o.Worker, o.TTL = "w", time.Hour
 	}
-	f.check(f.TaskTable.Submit(f.t.Context(), []jobs.Order{o}))
+	jobstest.Must(f.TaskTable.Submit(f.t.Context(), []jobs.Order{o}))
 	f.orders = append(f.orders, o)
 }
 
 // change changes a random job. It then promises in the same transaction, whose tasks are not yet written.
 func (f *openJobsFixture) change(fact func(jobs.Job) (jobs.Job, bool)) {
 	id := f.orders[f.rng.IntN(len(f.orders))].ID
-	f.check(nil, f.write(f.t.Context(), 1, func(w *writer) error {
+	jobstest.Check(f.t, f.write(f.t.Context(), 1, func(w *writer) error {
 		if _, _, _, err := w.jobs.change(id, fact); err != nil {
 			return err
 		}
@@ -68,7 +61,7 @@ func (f *openJobsFixture) change(fact func(jobs.Job) (jobs.Job, bool)) {
 // scan returns the IDs of the open jobs that meet a condition, without the help of an index.
 func (f *openJobsFixture) scan(where string, args ...any) []jobs.ID {
 	ids, err := sqlrows.Collect(f.t.Context(), f.query, "SELECT id FROM jobs NOT INDEXED WHERE rank = 0 AND "+where, scanID, args...)
-	f.check(nil, err)
+	jobstest.Check(f.t, err)
 	return ids
 }
 
@@ -80,7 +73,7 @@ func (f *openJobsFixture) wantList(filter *jobs.Filter, order string) {
 		var page []jobs.Row
 		var err error
 		page, q.After, more, err = f.JobTable.List(f.t.Context(), "a", q)
-		f.check(nil, err)
+		jobstest.Check(f.t, err)
 		for _, r := range page {
 			got = append(got, r.Job.ID)
 		}
@@ -102,27 +95,27 @@ func (f *openJobsFixture) retain(ctx context.Context) {
 		return
 	case 1:
 		promised, _, err := f.Replica.Promise(ctx, before)
-		f.check(nil, err)
+		jobstest.Check(f.t, err)
 		if passed := f.scan(below, micros(promised)); len(passed) > 0 {
 			f.t.Fatalf("the promise has passed the open jobs %v", passed)
 		}
 		before = promised
 	}
-	f.check(nil, f.Replica.Raise(ctx, before))
+	jobstest.Check(f.t, f.Replica.Raise(ctx, before))
 	floor, _ := f.Floor()
 	if passed := f.scan(below, micros(floor)); len(passed) > 0 {
 		f.t.Fatalf("the floor has passed the open jobs %v", passed)
 	}
-	f.check(f.JobTable.Expire(ctx))
+	jobstest.Must(f.JobTable.Expire(ctx))
 }
 
 func TestOpenProgramJobs_floorAndListsAgreeWithAScan(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	f := &openJobsFixture{t: t, rng: rand.New(rand.NewPCG(1, 2)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return f.now }})
-	f.check(nil, err)
+	jobstest.Check(f.t, err)
 	f.Store = s
-	t.Cleanup(func() { f.check(nil, s.Close()) })
+	t.Cleanup(func() { jobstest.Check(f.t, s.Close()) })
 	for range 200 {
 		f.now = f.now.Add(time.Minute)
 		f.submit()

@@ -20,7 +20,7 @@ import (
 func (w *writes) order(f *cacheFixture) jobs.Order {
 	input := strings.Repeat(fmt.Sprint(w.IntN(9)), 1+w.IntN(2)*content.SmallBytes)
 	u, err := f.Blobs.Upload(f.t.Context(), strings.NewReader(input), 1<<20)
-	f.check(nil, err)
+	jobstest.Check(f.t, err)
 	f.t.Cleanup(u.Release)
 	o := jobs.Order{ID: w.id(), Owner: "ann", Input: u, MaxBackoff: time.Minute}
 	o.Action.Kind = fmt.Sprint("k", w.IntN(3))
@@ -39,15 +39,15 @@ func (w *writes) anyCall(f, peer *cacheFixture) write {
 		o := w.order(f)
 		o.Worker, o.TTL = "w", time.Minute
 		out, err := f.TaskTable.Submit(ctx, []jobs.Order{o, w.order(f)})
-		f.check(nil, err)
+		jobstest.Check(f.t, err)
 		report := jobs.TaskReport{Ticket: out[0].Ticket, Output: w.order(f).Input}
 		return func(s *Store) string { return fmt.Sprint(s.Leases.Report(ctx, []jobs.TaskReport{report})) }
 	case 3: // a job with a large input is parked
 		o := w.order(peer)
 		o.ID[1] = byte(peer.Head() + 1) // a new ID: a start would merge the job with a local one
-		f.check(peer.TaskTable.Submit(ctx, []jobs.Order{o}))
+		jobstest.Must(peer.TaskTable.Submit(ctx, []jobs.Order{o}))
 		c, err := peer.Replica.Feed(ctx, jobs.FeedQuery{Cursor: f.Reading().Cursor, Me: f.boot, Rows: 100, Bytes: 1 << 20})
-		f.check(nil, err)
+		jobstest.Check(f.t, err)
 		return func(s *Store) string { return fmt.Sprint(s.Replica.Receive(ctx, c)) }
 	case 4:
 		return func(s *Store) string { return fmt.Sprint(s.Replica.Raise(ctx, w.at.Add(-time.Minute))) }
@@ -85,12 +85,12 @@ func failWrites(s *Store, call write, atCommit bool) {
 func (f *cacheFixture) caches(ids []jobs.ID) string {
 	var b strings.Builder
 	// This commit also publishes whatever a rollback has left behind.
-	f.check(nil, f.write(f.t.Context(), 1, func(w *writer) error {
+	jobstest.Check(f.t, f.write(f.t.Context(), 1, func(w *writer) error {
 		for _, id := range ids {
 			r, _, err := w.rows.get(id)
-			f.check(nil, err)
+			jobstest.Check(f.t, err)
 			task, _, err := w.tasks.get(r.n)
-			f.check(nil, err)
+			jobstest.Check(f.t, err)
 			fmt.Fprintln(&b, id, r.lseq, r.job.Hash(), task.Phase, task.Attempt, task.tally)
 		}
 		return nil
@@ -115,22 +115,22 @@ func TestRollback_cachesEqualThoseOfAFreshStore(t *testing.T) {
 		open := func(dir, node string) *cacheFixture {
 			s, err := Open(t.Context(), dir, Options{Node: node, Now: func() time.Time { return w.at }, DSN: "&_pragma=synchronous(OFF)"})
 			f := &cacheFixture{Store: s, t: t}
-			f.check(nil, err)
-			f.check(nil, s.JobTable.Size(t.Context()))
+			jobstest.Check(f.t, err)
+			jobstest.Check(f.t, s.JobTable.Size(t.Context()))
 			return f
 		}
 		f, peer := open(dbtest.Dir(t), "a"), open(dbtest.Dir(t), "b")
-		t.Cleanup(func() { f.check(nil, errors.Join(f.Close(), peer.Close())) })
-		f.check(nil, f.Replica.SetPeer(t.Context(), "b", "", ""))
+		t.Cleanup(func() { jobstest.Check(f.t, errors.Join(f.Close(), peer.Close())) })
+		jobstest.Check(f.t, f.Replica.SetPeer(t.Context(), "b", "", ""))
 		for step := range 40 {
 			w.at = w.at.Add(10 * time.Second)
 			call := w.anyCall(f, peer)
 			dir := t.TempDir()
 			f.w.wal.truncate(t.Context()) // less to copy
-			f.check(nil, os.CopyFS(dir, os.DirFS(f.dir)))
+			jobstest.Check(f.t, os.CopyFS(dir, os.DirFS(f.dir)))
 			fresh := open(dir, "a")
 			want := fresh.caches(w.ids)
-			f.check(nil, fresh.Close())
+			jobstest.Check(f.t, fresh.Close())
 			for _, atCommit := range []bool{false, true} {
 				failWrites(f.Store, call, atCommit)
 				if got := f.caches(w.ids); got != want {

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/datadir"
@@ -139,7 +140,7 @@ func TestOpen_templateEqualsANewDatabaseAndHasNoIdentity(t *testing.T) {
 		|| (SELECT count(*) FROM boots)`
 	descriptions, ids := map[string]bool{}, map[jobs.ID]bool{}
 	for node, dir := range map[string]string{"a": dbtest.Dir(t), "b": dbtest.Dir(t), "new": t.TempDir()} {
-		s := must(Open(t.Context(), dir, Options{Node: node, DSN: "&_pragma=synchronous(OFF)"}))(t)
+		s := jobstest.Must(Open(t.Context(), dir, Options{Node: node, DSN: "&_pragma=synchronous(OFF)"}))
 		var description string
 		if err := s.w.db.scan(&description, describeSQL); err != nil {
 			t.Error(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store/dbtest"
 )
 
@@ -25,32 +26,25 @@ func newCacheFixture(t *testing.T, isPaired bool, o jobs.Order) *cacheFixture {
 		t.Fatal(err)
 	}
 	f := &cacheFixture{s, t, jobs.ID{1}}
-	t.Cleanup(func() { f.check(nil, s.Close()) })
+	t.Cleanup(func() { jobstest.Check(f.t, s.Close()) })
 	if isPaired {
-		f.check(nil, s.Replica.SetPeer(t.Context(), "b", "", ""))
+		jobstest.Check(f.t, s.Replica.SetPeer(t.Context(), "b", "", ""))
 	}
 	o.ID, o.Action.Kind = f.id, "k"
-	f.check(s.TaskTable.Submit(t.Context(), []jobs.Order{o}))
+	jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.Order{o}))
 	return f
-}
-
-func (f *cacheFixture) check(_ any, err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
 }
 
 func (f *cacheFixture) lease() (ticket string) {
 	out, err := f.Leases.LeaseJob(f.t.Context(), f.id, "w", time.Minute)
-	f.check(nil, err)
+	jobstest.Check(f.t, err)
 	return out.Ticket
 }
 
 func (f *cacheFixture) report(r jobs.TaskReport) {
 	out, err := f.Leases.Report(f.t.Context(), []jobs.TaskReport{r})
-	f.check(nil, err)
-	f.check(nil, out[0].Err)
+	jobstest.Check(f.t, err)
+	jobstest.Check(f.t, out[0].Err)
 }
 
 // wantCached fails unless the cache has the job exactly as the database has it, or, without isCached, not at all.
@@ -64,9 +58,9 @@ func (f *cacheFixture) wantCached(after string, isCached bool) {
 		return
 	}
 	r, err := scanRow(f.lookup(f.t.Context(), getSQL, f.id[:]))
-	f.check(nil, err)
+	jobstest.Check(f.t, err)
 	task, err := scanTask(f.lookup(f.t.Context(), taskByIDSQL, f.id[:]))
-	f.check(nil, err)
+	jobstest.Check(f.t, err)
 	if !reflect.DeepEqual(l.row.toReplicated(), r.toReplicated()) || !reflect.DeepEqual(l.task.taskRow, task) {
 		f.t.Errorf("after %s the cache has\n%+v\n%+v\nand the database\n%+v\n%+v", after, l.row, l.task.taskRow, r, task)
 	}
@@ -77,18 +71,18 @@ func TestLeaseCache_equalsTheDatabaseAfterEachChange(t *testing.T) {
 		f, ctx := newCacheFixture(t, isPaired, jobs.Order{Name: "caf\xe9", Retries: 3, Worker: "w", TTL: time.Minute}), t.Context()
 		f.wantCached("a submission with a lease", true)
 		ticket := f.lease()
-		f.check(f.Leases.RenewTask(ctx, ticket, time.Hour, 0.5))
+		jobstest.Must(f.Leases.RenewTask(ctx, ticket, time.Hour, 0.5))
 		f.wantCached("a renewal", true)
-		f.check(f.TaskTable.Submit(ctx, []jobs.Order{{ID: f.id, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Cores: 2}}}))
+		jobstest.Must(f.TaskTable.Submit(ctx, []jobs.Order{{ID: f.id, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Cores: 2}}}))
 		f.wantCached("new needs", true)
 		f.report(jobs.TaskReport{Ticket: ticket, Error: "exit 1"})
 		f.wantCached("a failure", false)
 		f.lease()
 		f.wantCached("a second lease", true)
-		f.check(nil, f.Leases.ExpireLeases(ctx, f.LeaseTime().Add(time.Hour)))
+		jobstest.Check(f.t, f.Leases.ExpireLeases(ctx, f.LeaseTime().Add(time.Hour)))
 		f.wantCached("an expiry", false)
 		f.lease()
-		f.check(f.JobTable.Record(ctx, []Fact{{ID: f.id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }}}))
+		jobstest.Must(f.JobTable.Record(ctx, []Fact{{ID: f.id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }}}))
 		f.wantCached("a cancellation", false)
 	}
 }
@@ -97,8 +91,8 @@ func TestLeaseCache_ignoresARolledBackChange(t *testing.T) {
 	f := newCacheFixture(t, false, jobs.Order{})
 	err := f.write(t.Context(), 1, func(w *writer) error {
 		r, _, err := w.rows.get(f.id)
-		f.check(nil, err)
-		f.check(w.leases.leaseTo(&jobs.Order{Worker: "w", TTL: time.Minute}, r))
+		jobstest.Check(f.t, err)
+		jobstest.Must(w.leases.leaseTo(&jobs.Order{Worker: "w", TTL: time.Minute}, r))
 		return fmt.Errorf("a later write fails")
 	})
 	if task, _, _ := f.TaskTable.Task(t.Context(), f.id); err == nil || task.Phase != jobs.Ready {
@@ -117,7 +111,7 @@ func TestLeasedTask_readsOnlyALargeActionFromTheDatabase(t *testing.T) {
 		if l, err := f.Leases.LeasedTask(t.Context(), ticket); err != nil || !strings.Contains(string(l.Task.Action), arg) {
 			t.Errorf("argument of %d bytes: action of %d bytes, %v", size, len(l.Task.Action), err)
 		}
-		f.check(nil, f.read.Close())
+		jobstest.Check(f.t, f.read.Close())
 		if _, err := f.Leases.LeasedTask(t.Context(), ticket); (err != nil) != needsDatabase {
 			t.Errorf("argument of %d bytes, without readers: %v", size, err)
 		}
@@ -127,7 +121,7 @@ func TestLeasedTask_readsOnlyALargeActionFromTheDatabase(t *testing.T) {
 func TestReport_completionWritesTheTaskOnce(t *testing.T) {
 	f := newCacheFixture(t, true, jobs.Order{Name: "a"})
 	ticket := f.lease()
-	f.check(f.w.db.conn.ExecContext(t.Context(), `
+	jobstest.Must(f.w.db.conn.ExecContext(t.Context(), `
 CREATE TEMP TABLE updates (n);
 CREATE TEMP TRIGGER count_updates AFTER UPDATE ON tasks BEGIN INSERT INTO updates VALUES (new.n); END`))
 	f.report(jobs.TaskReport{Ticket: ticket, Output: jobs.Delivered(jobs.EmptyContent)})
@@ -141,25 +135,25 @@ func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
 	for name, forget := range map[string]func(*cacheFixture){
 		"rolled back": func(f *cacheFixture) {
 			j, action, err := order.Job()
-			f.check(nil, err)
+			jobstest.Check(f.t, err)
 			_ = f.write(t.Context(), 1, func(w *writer) error { // fails on purpose
-				f.check(w.intake.submit(&order, j, action))
+				jobstest.Must(w.intake.submit(&order, j, action))
 				return fmt.Errorf("a later write fails")
 			})
 		},
 		"deleted": func(f *cacheFixture) {
 			earlier := order
 			earlier.ID = jobs.ID{3}
-			f.check(f.TaskTable.Submit(t.Context(), []jobs.Order{earlier}))
+			jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{earlier}))
 			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
-			f.check(f.JobTable.Record(t.Context(), []Fact{{ID: earlier.ID, Apply: cancel}}))
+			jobstest.Must(f.JobTable.Record(t.Context(), []Fact{{ID: earlier.ID, Apply: cancel}}))
 		},
 	} {
 		f := newCacheFixture(t, false, jobs.Order{})
 		forget(f)
-		f.check(f.TaskTable.Submit(t.Context(), []jobs.Order{order}))
+		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{order}))
 		var counted int
-		f.check(nil, f.read.QueryRow("SELECT coalesce(sum(jobs), 0) FROM tallies WHERE run = 'r' AND rank = 0").Scan(&counted))
+		jobstest.Check(f.t, f.read.QueryRow("SELECT coalesce(sum(jobs), 0) FROM tallies WHERE run = 'r' AND rank = 0").Scan(&counted))
 		if counted != 1 {
 			t.Errorf("%s: the run has %d open jobs in its tally, want 1", name, counted)
 		}
@@ -196,7 +190,7 @@ func TestCommitBatch_aChangeSeesTheJobsGatheredBeforeIt(t *testing.T) {
 	}
 	f.commitBatch(batch)
 	for range batch {
-		f.check(nil, <-errs)
+		jobstest.Check(f.t, <-errs)
 	}
 	if want := []int{3, 5}; !slices.Equal(seen, want) {
 		t.Errorf("the changes saw %v jobs, want %v", seen, want)

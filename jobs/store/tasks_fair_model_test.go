@@ -77,7 +77,7 @@ func (m *fairModel) readyJobs(n *groupNode) (ready []queuedJob) {
 	const query = `
 SELECT j.id, t.kind, t.priority, t.class, coalesce(t.owner, ''), coalesce(t.info ->> '$.tags.label', ''), coalesce(t.lane, 0)
 FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 0 AND t.kind != ? ORDER BY ` + turnOrder
-	n.ok(n.eachRow(m.t.Context(), query, func(r scanner) error {
+	jobstest.Check(n.t, n.eachRow(m.t.Context(), query, func(r scanner) error {
 		var j queuedJob
 		var id []byte
 		var got lane
@@ -112,7 +112,7 @@ func (m *fairModel) submitLabelled(n *groupNode) {
 func (m *fairModel) setFair(n *groupNode, kind string, isFair bool) {
 	m.settings++
 	l := jobs.KindLimit{ID: jobs.ID{0, 0, 0, 2, byte(m.settings)}, Kind: kind, Fair: isFair}
-	n.ok(must(n.TaskTable.Submit(m.t.Context(), []jobs.Order{l.Order()}))(m.t)[0].Err)
+	jobstest.Check(n.t, jobstest.Must(n.TaskTable.Submit(m.t.Context(), []jobs.Order{l.Order()}))[0].Err)
 }
 
 // lease runs a round as the dispatcher does. Sometimes its last jobs get no permit.
@@ -123,7 +123,7 @@ func (m *fairModel) lease(n *groupNode, w *modelWorker) {
 	search := n.TaskTable.NewSearch(want)
 	var grants []Grant
 	for range min(want, len(ready)+1) {
-		j := must(search.Take(ctx, &w.query, w.turns, func(*ReadyJob) bool { return false }))(m.t)
+		j := jobstest.Must(search.Take(ctx, &w.query, w.turns, func(*ReadyJob) bool { return false }))
 		if j != nil {
 			search.Record(w.turns, j)
 			grants = append(grants, Grant{Job: j, Worker: "w", TTL: 10 * time.Second})
@@ -135,7 +135,7 @@ func (m *fairModel) lease(n *groupNode, w *modelWorker) {
 	if m.IntN(4) == 0 {
 		grants = grants[:m.IntN(len(grants)+1)]
 	}
-	for i, l := range must(n.Leases.LeaseReady(ctx, grants))(m.t) {
+	for i, l := range jobstest.Must(n.Leases.LeaseReady(ctx, grants)) {
 		at := slices.IndexFunc(ready, func(j queuedJob) bool { return j.id == grants[i].Job.ID })
 		if at < 0 {
 			m.t.Fatalf("node %s: %+v got job %s, which is not among %+v", n.name, w.query, grants[i].Job.ID, ready)
@@ -185,8 +185,8 @@ func (m *fairModel) checkStart(n *groupNode, w *modelWorker, ready []queuedJob, 
 
 // sort calls SortFair, and checks that exactly the kinds with the setting are fair.
 func (m *fairModel) sort(n *groupNode) {
-	n.ok(n.TaskTable.SortFair(m.t.Context()))
-	settings := jobs.KindLimits(must(n.Registry.LimitSettings(m.t.Context()))(m.t))
+	jobstest.Check(n.t, n.TaskTable.SortFair(m.t.Context()))
+	settings := jobs.KindLimits(jobstest.Must(n.Registry.LimitSettings(m.t.Context())))
 	for _, kind := range modelKinds {
 		if got, want := n.TaskTable.IsFair(kind), settings.Of(kind) != nil; got != want {
 			m.t.Fatalf("node %s: IsFair(%q) = %t with the settings %+v", n.name, kind, got, settings)
@@ -216,7 +216,7 @@ func (m *fairModel) sortAmidCalls(n, peer *groupNode) {
 			n.commitBatch([]*op{o})
 		case err := <-done:
 			if !hasFailed {
-				n.ok(err)
+				jobstest.Check(n.t, err)
 			}
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // laneNode is a store with jobs of the kind "k". A job's name is its label, which is one letter, and a digit.
@@ -21,8 +22,8 @@ func (n *laneNode) add(o jobs.Order) jobs.Job {
 	n.count++
 	n.now = n.now.Add(time.Millisecond)
 	o.ID = jobs.ID{n.count}
-	out := must(n.TaskTable.Submit(n.t.Context(), []jobs.Order{o}))(n.t)
-	n.ok(out[0].Err)
+	out := jobstest.Must(n.TaskTable.Submit(n.t.Context(), []jobs.Order{o}))
+	jobstest.Check(n.t, out[0].Err)
 	return out[0].Job
 }
 
@@ -42,7 +43,7 @@ func (n *laneNode) addAll(names string, o jobs.Order) (last jobs.Job) {
 func (n *laneNode) setFair(isFair bool) {
 	n.t.Helper()
 	n.add(jobs.KindLimit{Kind: "k", Fair: isFair}.Order())
-	n.ok(n.TaskTable.SortFair(n.t.Context()))
+	jobstest.Check(n.t, n.TaskTable.SortFair(n.t.Context()))
 }
 
 // round leases up to limit jobs in one search, and returns their names.
@@ -51,14 +52,14 @@ func (n *laneNode) round(q jobs.LeaseQuery, turns *Turns, limit int) (names []st
 	search := n.TaskTable.NewSearch(limit)
 	var grants []Grant
 	for len(grants) < limit {
-		j := must(search.Take(n.t.Context(), &q, turns, func(j *ReadyJob) bool { return j.Task.Name[0] == 'x' }))(n.t)
+		j := jobstest.Must(search.Take(n.t.Context(), &q, turns, func(j *ReadyJob) bool { return j.Task.Name[0] == 'x' }))
 		if j == nil {
 			break
 		}
 		search.Record(turns, j)
 		grants = append(grants, Grant{Job: j, Worker: "w", TTL: time.Hour})
 	}
-	for i, l := range must(n.Leases.LeaseReady(n.t.Context(), grants))(n.t) {
+	for i, l := range jobstest.Must(n.Leases.LeaseReady(n.t.Context(), grants)) {
 		turns.RecordLease(grants[i].Job)
 		names = append(names, l.Task.Name)
 	}
@@ -99,7 +100,7 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 		{"after a restart", func(n *laneNode) {
 			n.setFair(true)
 			n.addAll("a1 a2", plain)
-			n.ok(n.Close())
+			jobstest.Check(t, n.Close())
 			n.open()
 			n.addAll("b1", plain)
 		}, ofKind, "a1 b1 a2"},
@@ -107,7 +108,7 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 			n.setFair(true)
 			n.addAll("a1 a2 b1", plain)
 			n.setFair(false)
-			n.ok(n.Close())
+			jobstest.Check(t, n.Close())
 			n.open()
 		}, ofKind, "a1 a2 b1"},
 		{"priority first", func(n *laneNode) {
@@ -152,7 +153,7 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 			n.setFair(true)
 			for range 2 { // the lease, and then any retry delay
 				n.now = n.now.Add(time.Hour)
-				n.ok(n.Leases.ExpireLeases(n.t.Context(), n.LeaseTime()))
+				jobstest.Check(t, n.Leases.ExpireLeases(n.t.Context(), n.LeaseTime()))
 			}
 		}, ofKind, "a1 b1 a2"},
 		{"held at the switch", func(n *laneNode) {
@@ -161,7 +162,7 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 			n.addAll("b2", jobs.Order{Group: jobs.Group{Key: "g"}})
 			n.setFair(true)
 			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
-			must(n.JobTable.Record(n.t.Context(), []Fact{{ID: first.ID, Apply: cancel}}))(n.t)
+			jobstest.Must(n.JobTable.Record(n.t.Context(), []Fact{{ID: first.ID, Apply: cancel}}))
 		}, ofKind, "a1 b2 a2"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -180,7 +181,7 @@ func TestFair_refusedLeaseCostsNoTurn(t *testing.T) {
 	n.addAll("a1 a2 b1", jobs.Order{})
 	n.round(q, turns, 1)
 	search := n.TaskTable.NewSearch(1)
-	search.Record(turns, must(search.Take(t.Context(), &q, turns, func(*ReadyJob) bool { return false }))(t))
+	search.Record(turns, jobstest.Must(search.Take(t.Context(), &q, turns, func(*ReadyJob) bool { return false })))
 	if got := n.round(q, turns, 1); got[0] != "b1" {
 		t.Errorf("leased %s, want b1", got)
 	}
@@ -194,7 +195,7 @@ func TestAheadOfTask_fairKindCountsOwnLabelAndHigherPriorities(t *testing.T) {
 	n.addAll("b3", jobs.Order{Owner: "ann"})
 	n.setFair(true)
 	for owner, want := range map[string]int{"": 3, "ann": 2} {
-		if got := must(n.TaskTable.AheadOfTask(t.Context(), j, owner, 100))(t); got != want {
+		if got := jobstest.Must(n.TaskTable.AheadOfTask(t.Context(), j, owner, 100)); got != want {
 			t.Errorf("owner %q: %d jobs ahead, want %d", owner, got, want)
 		}
 	}

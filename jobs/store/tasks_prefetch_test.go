@@ -25,12 +25,12 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 		}},
 		{name: "leased", change: func(s *quotaStore, o jobs.Order) {
 			_, err := s.Leases.LeaseJob(s.t.Context(), o.ID, "other", time.Hour)
-			s.must(err)
+			jobstest.Check(t, err)
 		}},
 		{name: "cancelled", change: func(s *quotaStore, o jobs.Order) {
 			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 			_, err := s.JobTable.Record(s.t.Context(), []Fact{{ID: o.ID, Apply: cancel}})
-			s.must(err)
+			jobstest.Check(t, err)
 		}},
 		{name: "deleted, and its row number reused", change: func(s *quotaStore, o jobs.Order) {
 			s.expire(o)
@@ -42,12 +42,12 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 			o := s.order("", "k", "")
 			s.want("", o)
 			j, err := s.TaskTable.NewSearch(1).Take(t.Context(), &jobs.LeaseQuery{Kind: "k"}, nil, func(*ReadyJob) bool { return false })
-			s.must(err)
+			jobstest.Check(t, err)
 			c.change(s, o)
 
 			grant := Grant{Job: j, Worker: "w", TTL: time.Hour}
 			leases, err := s.Leases.LeaseReady(t.Context(), []Grant{grant, grant})
-			s.must(err)
+			jobstest.Check(t, err)
 			if isLeased := leases[0] != nil; isLeased != c.isLeased {
 				t.Fatalf("leased: %v, want %v", isLeased, c.isLeased)
 			}
@@ -69,9 +69,9 @@ func TestPrefetch_readsTheSameAsSingleQueries(t *testing.T) {
 		m.step()
 	}
 	n := m.nodes[0]
-	n.ok(n.Close()) // empties the caches
+	jobstest.Check(t, n.Close()) // empties the caches
 	n.open()
-	n.ok(n.write(t.Context(), 1, func(w *writer) error {
+	jobstest.Check(t, n.write(t.Context(), 1, func(w *writer) error {
 		if err := w.tasks.prefetch(m.ids); err != nil {
 			return err
 		}
@@ -79,12 +79,12 @@ func TestPrefetch_readsTheSameAsSingleQueries(t *testing.T) {
 			t.Errorf("prefetched %d of %d tasks, and %d rows", len(w.tasks.order), len(n.seen), len(w.rows.cache))
 		}
 		for _, got := range w.tasks.order {
-			if want := must(scanCachedTask(w.db.row(taskSQL, got.n)))(t); !reflect.DeepEqual(got, want) {
+			if want := jobstest.Must(scanCachedTask(w.db.row(taskSQL, got.n))); !reflect.DeepEqual(got, want) {
 				t.Errorf("prefetched the task\n%+v, want\n%+v", got, want)
 			}
 		}
 		for id, got := range w.rows.cache {
-			if want := must(scanRow(w.db.row(getSQL, id[:])))(t); !reflect.DeepEqual(got, want) {
+			if want := jobstest.Must(scanRow(w.db.row(getSQL, id[:]))); !reflect.DeepEqual(got, want) {
 				t.Errorf("prefetched the row\n%+v, want\n%+v", got, want)
 			}
 		}

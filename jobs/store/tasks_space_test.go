@@ -20,18 +20,18 @@ type spaceFixture struct {
 func newSpaceFixture(t *testing.T) spaceFixture {
 	s := keptInputStore{newQuotaStore(t)}
 	peer, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "b", DSN: "&_pragma=synchronous(OFF)"})
-	s.must(err)
-	t.Cleanup(func() { s.must(peer.Close()) })
-	s.must(s.Replica.SetPeer(t.Context(), "b", "", ""))
-	s.must(peer.Replica.SetPeer(t.Context(), "a", "", ""))
+	jobstest.Check(t, err)
+	t.Cleanup(func() { jobstest.Check(t, peer.Close()) })
+	jobstest.Check(t, s.Replica.SetPeer(t.Context(), "b", "", ""))
+	jobstest.Check(t, peer.Replica.SetPeer(t.Context(), "a", "", ""))
 	return spaceFixture{s, peer}
 }
 
 func (s spaceFixture) replicate() {
 	c, err := s.Replica.Feed(s.t.Context(), jobs.FeedQuery{Cursor: s.peer.Reading().Cursor, Me: s.peer.Boot(), Rows: 1000, Bytes: 8 << 20})
-	s.must(err)
+	jobstest.Check(s.t, err)
 	_, err = s.peer.Replica.Receive(s.t.Context(), c)
-	s.must(err)
+	jobstest.Check(s.t, err)
 }
 
 // drain starts and ends n jobs behind a backlog of 20, and then lets their blobs expire.
@@ -51,7 +51,7 @@ func (s spaceFixture) drain(n int, start func() jobs.ID, end func(jobs.ID)) {
 	}
 	for _, node := range []*Store{s.Store, s.peer} {
 		s.replicate()
-		s.must(node.Leases.ExpireBlobs(s.t.Context(), time.Now().Add(2*DefaultKeep)))
+		jobstest.Check(s.t, node.Leases.ExpireBlobs(s.t.Context(), time.Now().Add(2*DefaultKeep)))
 	}
 }
 
@@ -73,16 +73,16 @@ func (s spaceFixture) submitAndFail(stderr string) jobs.ID {
 
 func (s spaceFixture) fail(id jobs.ID, stderr string) {
 	lease, err := s.Leases.LeaseJob(s.t.Context(), id, "w", time.Minute)
-	s.must(err)
+	jobstest.Check(s.t, err)
 	out, err := s.Leases.Report(s.t.Context(), []jobs.TaskReport{{Ticket: lease.Ticket, Error: "exit 1", Stderr: []byte(stderr)}})
-	s.must(err)
-	s.must(out[0].Err)
+	jobstest.Check(s.t, err)
+	jobstest.Check(s.t, out[0].Err)
 }
 
 func (s spaceFixture) record(id jobs.ID, change func(jobs.Job, time.Time) (jobs.Job, bool)) {
 	apply := func(j jobs.Job, at Clock) (jobs.Job, bool) { return change(j, at()) }
 	_, err := s.JobTable.Record(s.t.Context(), []Fact{{ID: id, Apply: apply}})
-	s.must(err)
+	jobstest.Check(s.t, err)
 }
 
 func TestSpace_deletedValuesFreeTheirPagesAtBothNodes(t *testing.T) {
@@ -94,7 +94,7 @@ func TestSpace_deletedValuesFreeTheirPagesAtBothNodes(t *testing.T) {
 	fail := func(s spaceFixture, id jobs.ID) { s.fail(id, "short") }
 	dropOutput := func(s spaceFixture, id jobs.ID) {
 		_, err := s.Leases.DropOutputs(s.t.Context(), []jobs.ID{id})
-		s.must(err)
+		jobstest.Check(t, err)
 	}
 	for name, c := range map[string]struct {
 		start      func(spaceFixture, string) jobs.ID
@@ -130,7 +130,7 @@ func TestSpace_deletedValuesFreeTheirPagesAtBothNodes(t *testing.T) {
 func (s spaceFixture) wantDensePages(node *Store, n int) {
 	s.t.Helper()
 	var count, used, payload int
-	s.must(node.read.QueryRow(`
+	jobstest.Check(s.t, node.read.QueryRow(`
 SELECT (SELECT count(*) FROM jobs), sum(pgsize), sum(payload) FROM dbstat
 WHERE name IN ('tasks', 'actions') AND pagetype <> 'internal'`).Scan(&count, &used, &payload))
 	if count != n || (used-payload)/n > 500 {
@@ -152,7 +152,7 @@ func TestReinsertTask_keepsEveryColumn(t *testing.T) {
 	order.Input = s.upload("input")
 	defer order.Input.Release()
 	s.want("", order)
-	s.must(s.write(t.Context(), 1, func(w *writer) error {
+	jobstest.Check(t, s.write(t.Context(), 1, func(w *writer) error {
 		_, err := w.db.conn.ExecContext(t.Context(), "UPDATE tasks SET turn = 7; CREATE TEMP TABLE earlier AS SELECT * FROM tasks")
 		if err != nil {
 			return err

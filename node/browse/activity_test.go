@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
@@ -23,7 +24,7 @@ func TestActivity_countsTheJobsOfEachStep(t *testing.T) {
 		f.work("w", failure)
 	}
 
-	hour := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute))
+	hour := jobstest.Must(f.Activity(f.alice, "gzip", time.Hour, time.Minute))
 	want := api.Period{At: hour.Steps[0].At, Completed: 3, Failed: 1, FailedAttempts: 1, Wait: &api.Quantiles{Median: 64, P95: 192}, Duration: &api.Quantiles{Median: 4, P95: 4}}
 	if !reflect.DeepEqual(hour.Total, want) || hour.Sampled {
 		t.Errorf("the hour has %+v with waits of %+v, want %+v", hour.Total, hour.Total.Wait, want)
@@ -35,10 +36,10 @@ func TestActivity_countsTheJobsOfEachStep(t *testing.T) {
 			t.Errorf("minute %d has %v completed and failed jobs, want %v", minute, got, want)
 		}
 	}
-	if day := must(f.Activity(f.alice, "gzip", 24*time.Hour, time.Hour)); day.Total.Completed != 4 {
+	if day := jobstest.Must(f.Activity(f.alice, "gzip", 24*time.Hour, time.Hour)); day.Total.Completed != 4 {
 		t.Errorf("the day has %d completed jobs, want 4", day.Total.Completed)
 	}
-	if other := must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)).Total; other.Completed+other.Failed > 0 {
+	if other := jobstest.Must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)).Total; other.Completed+other.Failed > 0 {
 		t.Errorf("another client sees %+v", other)
 	}
 }
@@ -46,31 +47,31 @@ func TestActivity_countsTheJobsOfEachStep(t *testing.T) {
 func TestActivity_listsDelayedJobsWhoseDelayIsNoWait(t *testing.T) {
 	f := newFixture(t)
 	retried := f.submit(1, 1)
-	l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
-	must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{{Ticket: l.Ticket, Error: "busy"}}))
+	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{{Ticket: l.Ticket, Error: "busy"}}))
 	var orders []jobs.Order
 	for i, name := range []string{"late", "soon"} {
 		runAt := f.now.Add(time.Duration(20-10*i) * time.Minute)
 		orders = append(orders, jobs.Order{ID: jobs.ID{9, byte(i)}, Owner: "alice", Name: name, RunAt: runAt, Action: jobs.Action{Kind: "gzip"}})
 	}
-	must(f.tasks.Dispatcher.Submit(f.alice, orders, jobs.AckDefault))
+	jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, orders, jobs.AckDefault))
 
-	a := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute))
+	a := jobstest.Must(f.Activity(f.alice, "gzip", time.Hour, time.Minute))
 	if len(a.Scheduled) != 2 || a.Scheduled[0].Name != "soon" || !a.Scheduled[0].RunAt.Equal(orders[1].RunAt) {
 		t.Errorf("scheduled: %+v, want soon and late", a.Scheduled)
 	}
 	if len(a.Retrying) != 1 || a.Retrying[0].ID != retried.String() || a.Retrying[0].Error != "busy" {
 		t.Errorf("retrying: %+v, want the job that was busy", a.Retrying)
 	}
-	if other := must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)); len(other.Scheduled)+len(other.Retrying) > 0 {
+	if other := jobstest.Must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)); len(other.Scheduled)+len(other.Retrying) > 0 {
 		t.Errorf("another client sees %+v and %+v", other.Scheduled, other.Retrying)
 	}
 
 	f.now = orders[1].RunAt
-	must(0, f.tasks.Step(t.Context()))
+	jobstest.Must(0, f.tasks.Step(t.Context()))
 	f.work("w", "")
 	f.work("w", "")
-	if wait := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)).Total.Wait; wait.P95 != 64 {
+	if wait := jobstest.Must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)).Total.Wait; wait.P95 != 64 {
 		t.Errorf("the longest wait is %v s, want the 64 s since the job was due", wait.P95)
 	}
 }
@@ -83,10 +84,10 @@ func TestActivity_samplesOnlyTheNumerousJobs(t *testing.T) {
 		for range n / batch {
 			f.submit(batch, 0)
 			var reports []jobs.TaskReport
-			for _, l := range must(f.tasks.Dispatcher.LeaseMany(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute, Max: batch})) {
-				reports = append(reports, jobs.TaskReport{Ticket: l.Ticket, Output: must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("")))})
+			for _, l := range jobstest.Must(f.tasks.Dispatcher.LeaseMany(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute, Max: batch})) {
+				reports = append(reports, jobs.TaskReport{Ticket: l.Ticket, Output: jobstest.Must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("")))})
 			}
-			must(f.tasks.Dispatcher.Report(f.alice, reports))
+			jobstest.Must(f.tasks.Dispatcher.Report(f.alice, reports))
 		}
 	}
 	const many = store.MaxEnds + 2*batch
@@ -96,11 +97,11 @@ func TestActivity_samplesOnlyTheNumerousJobs(t *testing.T) {
 	f.now = f.now.Add(2 * time.Hour)
 	complete(batch)
 
-	day := must(f.Activity(f.alice, "gzip", 24*time.Hour, time.Hour))
+	day := jobstest.Must(f.Activity(f.alice, "gzip", 24*time.Hour, time.Hour))
 	if got := day.Total.Completed; !day.Sampled || got < many*97/100 || got > many*105/100 || day.Total.Failed != 1 {
 		t.Errorf("the day has %+v, sampled: %v; want a sample of %d jobs, and exactly 1 failure", day.Total, day.Sampled, many+batch)
 	}
-	if hour := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)); hour.Sampled || hour.Total.Completed != batch {
+	if hour := jobstest.Must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)); hour.Sampled || hour.Total.Completed != batch {
 		t.Errorf("the hour has %+v, sampled: %v; want exactly %d jobs", hour.Total, hour.Sampled, batch)
 	}
 }
@@ -138,13 +139,13 @@ func TestAttempts_ofAnOpenJobAreCountedOnce(t *testing.T) {
 		{Error: "refused"},
 		{Error: "refused", RetryAfter: time.Hour},
 	} {
-		l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Second}))
+		l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Second}))
 		if r != nil {
 			r.Ticket = l.Ticket
-			must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{*r}))
+			jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{*r}))
 		}
 		f.now = f.now.Add(time.Minute)
-		must(0, f.Store.Leases.ExpireLeases(t.Context(), f.now))
+		jobstest.Must(0, f.Store.Leases.ExpireLeases(t.Context(), f.now))
 	}
 
 	want := jobs.AttemptStats{Failed: 3, Lost: 1, Snoozed: 1}
@@ -152,16 +153,16 @@ func TestAttempts_ofAnOpenJobAreCountedOnce(t *testing.T) {
 	if got := f.Store.TaskTable.Kind("gzip").Attempts; got != want {
 		t.Errorf("the store has counted %+v, want %+v", got, want)
 	}
-	if got := must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)).Total; got.FailedAttempts != 4 || got.Failed != 0 {
+	if got := jobstest.Must(f.Activity(f.alice, "gzip", time.Hour, time.Minute)).Total; got.FailedAttempts != 4 || got.Failed != 0 {
 		t.Errorf("the hour has %+v, want 4 failed attempts and no failed job", got)
 	}
-	if k := must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds[0]; k.Retrying != 1 || k.FailedAttempts != 3 {
+	if k := jobstest.Must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds[0]; k.Retrying != 1 || k.FailedAttempts != 3 {
 		t.Errorf("the kind has %d retrying jobs after %d failures, want 1 after 3", k.Retrying, k.FailedAttempts)
 	}
-	if n := must(f.Kinds(f.alice, jobs.Filter{}, 1)).Retrying; n != 1 {
+	if n := jobstest.Must(f.Kinds(f.alice, jobs.Filter{}, 1)).Retrying; n != 1 {
 		t.Errorf("all kinds have %d retrying jobs, want 1", n)
 	}
-	if other := must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)).Total; other.FailedAttempts > 0 {
+	if other := jobstest.Must(f.Activity(f.bob, "gzip", time.Hour, time.Minute)).Total; other.FailedAttempts > 0 {
 		t.Errorf("another client sees %+v", other)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -22,13 +23,6 @@ type fixture struct {
 	alice, bob context.Context
 	now        time.Time
 	submitted  int
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -59,20 +53,20 @@ func (f *fixture) submit(n, retries int) jobs.ID {
 			Tags: jobs.Tags{Run: "logs~1"}, Action: jobs.Action{Kind: "gzip", Args: []jobs.Arg{"-9"}},
 		}
 	}
-	return must(f.tasks.Dispatcher.Submit(f.alice, batch, jobs.AckDefault))[0].Job.ID
+	return jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, batch, jobs.AckDefault))[0].Job.ID
 }
 
 // work executes the next job in 4 s and lets any retry delay pass. An empty failure means success.
 func (f *fixture) work(worker, failure string) {
-	l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: worker, TTL: time.Minute}))
+	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: worker, TTL: time.Minute}))
 	r := jobs.TaskReport{Ticket: l.Ticket, Error: failure, Stderr: []byte(failure)}
 	if failure == "" {
-		r.Output = must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("out")))
+		r.Output = jobstest.Must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("out")))
 	}
 	f.now = f.now.Add(4 * time.Second)
-	must(0, must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{r}))[0].Err)
+	jobstest.Must(0, jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{r}))[0].Err)
 	f.now = f.now.Add(time.Minute)
-	must(0, f.tasks.Step(f.t.Context()))
+	jobstest.Must(0, f.tasks.Step(f.t.Context()))
 }
 
 // act applies an action to the jobs that match filter and returns the final progress.
@@ -86,7 +80,7 @@ func (f *fixture) act(ctx context.Context, req api.ActionRequest, filter jobs.Fi
 
 func (f *fixture) wantTotals(want jobs.Totals) {
 	f.t.Helper()
-	if got := must(f.Totals(f.alice, jobs.Filter{})); got != want {
+	if got := jobstest.Must(f.Totals(f.alice, jobs.Filter{})); got != want {
 		f.t.Errorf("totals = %+v, want %+v", got, want)
 	}
 }
@@ -103,22 +97,22 @@ func TestFailures_blamesInputOrMachineAndRetriesOneGroup(t *testing.T) {
 	f.work("w2", "no space for 'a'")
 	f.work("w2", `no space for "b"`)
 
-	l := must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
+	l := jobstest.Must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
 	if len(l) != 2 || l[0].Jobs != 2 || l[0].Verdict != api.VerdictMachine || l[1].Verdict != api.VerdictFiles {
 		t.Fatalf("failures = %+v, want 2 jobs on a bad machine and 1 bad input", l)
 	}
 	if l[0].ErrorKey != "no space for '…'" || !slices.Contains([]string{"'a'", `"b"`}, l[0].Example) || l[1].Example != "" {
 		t.Errorf("failures = %+v, want an example for the group with quoted values only", l)
 	}
-	k := must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds
+	k := jobstest.Must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds
 	if len(k) != 1 || k[0].Totals.Failed != 3 || !slices.Equal(k[0].RunSeconds, []float64{4}) {
 		t.Errorf("kinds = %+v, want 3 failures and a duration of 4 s", k)
 	}
-	d := must(f.Details(f.alice, new(must(f.Queue.Job(f.alice, id, 0)))))
+	d := jobstest.Must(f.Details(f.alice, new(jobstest.Must(f.Queue.Job(f.alice, id, 0)))))
 	if !slices.Equal(d.Command, []string{"gzip", "-9"}) || d.StderrTail != "bad header" || d.ErrorKey != l[1].ErrorKey {
 		t.Errorf("details = %+v", d)
 	}
-	must(f.act(f.alice, api.ActionRequest{Do: api.DoRetry}, jobs.Filter{ErrorKeys: []string{l[0].ErrorKey}}))
+	jobstest.Must(f.act(f.alice, api.ActionRequest{Do: api.DoRetry}, jobs.Filter{ErrorKeys: []string{l[0].ErrorKey}}))
 	f.wantTotals(jobs.Totals{Queued: 2, Completed: 1, Failed: 1})
 }
 
@@ -130,11 +124,11 @@ func TestAct_changesAllPagesUnlessMoreJobsMatchThanExpected(t *testing.T) {
 	if _, err := f.act(f.alice, req, jobs.Filter{}); jobs.CodeOf(err) != jobs.CodeConflict {
 		t.Errorf("with more jobs than expected: %v, want a conflict", err)
 	}
-	must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel, DryRun: true}, jobs.Filter{}))
+	jobstest.Must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel, DryRun: true}, jobs.Filter{}))
 	f.wantTotals(jobs.Totals{Queued: n})
 	*req.Expect = n
 	for _, req.Do = range []string{api.DoCancel, api.DoPurge} {
-		a := must(f.act(f.alice, req, jobs.Filter{}))
+		a := jobstest.Must(f.act(f.alice, req, jobs.Filter{}))
 		if _, err := f.localAction(f.bob, a.ID); a.Changed != n || !a.Ended || err == nil {
 			t.Errorf("%+v, want %d changed; another client gets error %v, want not found", a, n, err)
 		}
@@ -145,7 +139,7 @@ func TestAct_cancelsAPageInSeveralCommits(t *testing.T) {
 	f := newFixture(t)
 	f.submit(100, 0)
 	before := f.Store.Browser.Commits().Count
-	a := must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{}))
+	a := jobstest.Must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{}))
 	if commits := f.Store.Browser.Commits().Count - before; a.Changed != 100 || commits < 2 {
 		t.Errorf("%d jobs were cancelled in %d commits, want 100 in several", a.Changed, commits)
 	}
@@ -156,9 +150,9 @@ func TestAct_leavesJobsOfOtherClientsAlone(t *testing.T) {
 	ids := []jobs.ID{f.submit(1, 0), f.submit(1, 0)}
 	f.work("w", "bad header")
 	for _, do := range []string{api.DoRetry, api.DoCancel, api.DoPurge} {
-		must(f.Act(f.bob, api.ActionRequest{Do: do}, ids, jobs.ListQuery{}))
+		jobstest.Must(f.Act(f.bob, api.ActionRequest{Do: do}, ids, jobs.ListQuery{}))
 		for _, filter := range []jobs.Filter{{}, {Owner: "alice"}} {
-			if a := must(f.act(f.bob, api.ActionRequest{Do: do}, filter)); a.Jobs != 0 {
+			if a := jobstest.Must(f.act(f.bob, api.ActionRequest{Do: do}, filter)); a.Jobs != 0 {
 				t.Errorf("bob's %s of %+v matches %d jobs", do, filter, a.Jobs)
 			}
 		}
@@ -169,16 +163,16 @@ func TestAct_leavesJobsOfOtherClientsAlone(t *testing.T) {
 func TestRuns_liveRunCountsUnsubmittedInputsUntilCancelled(t *testing.T) {
 	f := newFixture(t)
 	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "alice", Run: "logs~1", ID: "i"}, Kind: "gzip", Total: 10}
-	must(f.Heartbeat(f.alice, beat))
+	jobstest.Must(f.Heartbeat(f.alice, beat))
 	f.submit(3, 0)
-	if l := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs; len(l) != 1 || l[0].Name != "logs" || l[0].Active == nil || l[0].Totals.Queued != 10 {
+	if l := jobstest.Must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs; len(l) != 1 || l[0].Name != "logs" || l[0].Active == nil || l[0].Totals.Queued != 10 {
 		t.Errorf("runs = %+v, want an active run with 10 queued", l)
 	}
-	if a := must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{Run: "logs"})); a.Changed != 3 || a.Unsubmitted != 7 {
+	if a := jobstest.Must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{Run: "logs"})); a.Changed != 3 || a.Unsubmitted != 7 {
 		t.Errorf("cancel = %+v, want 3 jobs and 7 unsubmitted inputs", a)
 	}
 	f.submit(1, 0) // before the run has noticed
-	if beat.Ended = true; !must(f.Heartbeat(f.alice, beat)).Cancelled {
+	if beat.Ended = true; !jobstest.Must(f.Heartbeat(f.alice, beat)).Cancelled {
 		t.Error("the run is not told to stop")
 	}
 	f.wantTotals(jobs.Totals{Cancelled: 4})
@@ -189,7 +183,7 @@ func TestAct_isRefusedAfterShutdown(t *testing.T) {
 	f.submit(1, 0)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	must(0, f.Run(ctx))
+	jobstest.Must(0, f.Run(ctx))
 	if _, err := f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{}); jobs.CodeOf(err) != jobs.CodeStopping {
 		t.Errorf("got %v, want %s", err, jobs.CodeStopping)
 	}
@@ -199,9 +193,9 @@ func TestRuns_estimatesTimeLeftFromRecentDurations(t *testing.T) {
 	f := newFixture(t)
 	f.submit(5, 0)
 	f.work("w", "")
-	must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
 	f.now = f.now.Add(3 * time.Second)
-	if got := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0].LeftSeconds; got != 13 {
+	if got := jobstest.Must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0].LeftSeconds; got != 13 {
 		t.Errorf("%v s left, want 13: three queued jobs and a quarter of a leased job of 4 s each", got)
 	}
 }

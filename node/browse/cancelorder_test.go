@@ -32,7 +32,7 @@ func newGroupModel(t *testing.T, seed uint64) *groupModel {
 	m := &groupModel{filterModel: newFilterModel(t, rand.New(rand.NewPCG(79, seed)))}
 	m.afterCommit = m.leaseReady
 	s := m.Commit.Store
-	m.Queue = must(queue.New(queue.Config{
+	m.Queue = jobstest.Must(queue.New(queue.Config{
 		Store: queue.StoreParts{
 			JobTable: s.JobTable, ResultQueue: s.ResultQueue, TaskTable: s.TaskTable,
 			Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,
@@ -44,7 +44,7 @@ func newGroupModel(t *testing.T, seed uint64) *groupModel {
 }
 
 func (m *groupModel) lease() []jobs.TaskLease {
-	return must(m.tasks.Dispatcher.LeaseMany(m.t.Context(), jobs.LeaseQuery{Kind: "mail", Worker: "w", TTL: time.Hour, Max: 10}))
+	return jobstest.Must(m.tasks.Dispatcher.LeaseMany(m.t.Context(), jobs.LeaseQuery{Kind: "mail", Worker: "w", TTL: time.Hour, Max: 10}))
 }
 
 // leaseReady leases ready jobs and never reports, so only an action can release a held job.
@@ -60,8 +60,8 @@ func (m *groupModel) add(n int, o jobs.Order) {
 	for i := range orders {
 		binary.BigEndian.PutUint64(orders[i].ID[:], m.rng.Uint64())
 	}
-	for _, out := range must(m.tasks.Dispatcher.Submit(m.t.Context(), orders, jobs.AckDefault)) {
-		must(0, out.Err)
+	for _, out := range jobstest.Must(m.tasks.Dispatcher.Submit(m.t.Context(), orders, jobs.AckDefault)) {
+		jobstest.Must(0, out.Err)
 	}
 }
 
@@ -81,8 +81,8 @@ func (m *groupModel) holdBehindNewerJob(o jobs.Order, n int) {
 	m.add(1, o)
 	m.lease()
 	m.now = m.now.Add(2 * time.Second)
-	for must(m.Totals(m.alice, jobs.Filter{Waiting: jobs.WaitScheduled})).Queued > 0 {
-		must(0, m.tasks.Step(m.t.Context()))
+	for jobstest.Must(m.Totals(m.alice, jobs.Filter{Waiting: jobs.WaitScheduled})).Queued > 0 {
+		jobstest.Must(0, m.tasks.Step(m.t.Context()))
 	}
 }
 
@@ -99,7 +99,7 @@ var groupShapes = []struct {
 	{"behind a snoozed job", func(m *groupModel, o jobs.Order, n int) {
 		m.add(1+n, o)
 		for _, l := range m.lease() {
-			must(m.tasks.Dispatcher.Report(m.t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: time.Hour}}))
+			jobstest.Must(m.tasks.Dispatcher.Report(m.t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: time.Hour}}))
 		}
 	}},
 	{"behind a newer leased job", (*groupModel).holdBehindNewerJob},
@@ -118,7 +118,7 @@ var groupShapes = []struct {
 func (m *groupModel) load() {
 	m.all = nil
 	for page := (jobs.List{More: true}); page.More; {
-		page = must(m.Queue.Jobs(m.t.Context(), jobs.ListQuery{Limit: 1000, After: page.Cursor}))
+		page = jobstest.Must(m.Queue.Jobs(m.t.Context(), jobs.ListQuery{Limit: 1000, After: page.Cursor}))
 		m.all = append(m.all, page.Jobs...)
 	}
 }
@@ -219,7 +219,7 @@ func TestAct_cancelOfQueuedJobsReleasesNoTarget(t *testing.T) {
 	m := newGroupModel(t, 0)
 	m.add(1, member("acct-7", ""))
 	ticket := m.lease()[0].Ticket
-	must(m.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: ticket, Error: "no space"}}))
+	jobstest.Must(m.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: ticket, Error: "no space"}}))
 	m.add(actionPageSize+10, member("acct-7", ""))
 	m.check(api.DoCancel, api.JobFilter{State: "queued"}, false)
 }
@@ -244,7 +244,7 @@ func TestAct_jobThatMatchesLaterDisplacesNoTarget(t *testing.T) {
 	leases := m.lease()
 	m.afterCommit = sync.OnceFunc(func() {
 		for _, l := range leases {
-			must(m.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true}}))
+			jobstest.Must(m.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true}}))
 		}
 	})
 	a, _ := m.post(api.ActionRequest{Do: api.DoCancel, Filter: &api.JobFilter{State: "queued"}})
@@ -258,12 +258,12 @@ func TestHeartbeat_cancelledRunReleasesNoneOfItsJobs(t *testing.T) {
 	t.Parallel()
 	m := newGroupModel(t, 0)
 	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "alice", Run: "logs~1", ID: "i"}, Kind: "mail", Total: 1000}
-	must(m.Heartbeat(m.alice, beat))
-	must(m.act(m.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{Run: "logs"}))
+	jobstest.Must(m.Heartbeat(m.alice, beat))
+	jobstest.Must(m.act(m.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{Run: "logs"}))
 	m.add(actionPageSize+10, member("acct-7", ""))
 	m.lease()
 	beat.Ended = true
-	must(m.Heartbeat(m.alice, beat))
+	jobstest.Must(m.Heartbeat(m.alice, beat))
 	m.wantTotals(jobs.Totals{Cancelled: actionPageSize + 10})
 	if len(m.leased) > 0 {
 		t.Errorf("the worker got %d held jobs", len(m.leased))

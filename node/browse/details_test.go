@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // submitToGroup adds a gzip job to an owner's group "acct-7".
@@ -15,16 +16,16 @@ func (f *fixture) submitToGroup(owner string, mode jobs.GroupMode, runAt time.Ti
 		ID: jobs.ID{0, byte(f.submitted)}, Owner: owner, Retries: 1, RunAt: runAt,
 		Group: jobs.Group{Key: "acct-7", Mode: mode}, Action: jobs.Action{Kind: "gzip"},
 	}
-	out := must(f.tasks.Dispatcher.Submit(jobs.WithOwner(f.t.Context(), owner), []jobs.Order{order}, jobs.AckDefault))[0]
-	return must(out.Job.ID, out.Err)
+	out := jobstest.Must(f.tasks.Dispatcher.Submit(jobs.WithOwner(f.t.Context(), owner), []jobs.Order{order}, jobs.AckDefault))[0]
+	return jobstest.Must(out.Job.ID, out.Err)
 }
 
 func (f *fixture) wantBehind(when string, ids []jobs.ID, want ...int64) {
 	f.t.Helper()
 	var got []int64
 	for _, id := range ids {
-		view := must(f.Queue.Job(f.alice, id, 0))
-		got = append(got, must(f.Details(f.alice, &view)).Behind)
+		view := jobstest.Must(f.Queue.Job(f.alice, id, 0))
+		got = append(got, jobstest.Must(f.Details(f.alice, &view)).Behind)
 	}
 	if !slices.Equal(got, want) {
 		f.t.Errorf("%s: %v jobs are behind, want %v", when, got, want)
@@ -40,10 +41,10 @@ func TestDetails_countsHeldJobsBehindTheFirstOfAGroup(t *testing.T) {
 	}
 	f.wantBehind("queued", ids, 2, 0, 0, 0)
 
-	l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Owner: "alice", Worker: "w", TTL: time.Minute}))
+	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Owner: "alice", Worker: "w", TTL: time.Minute}))
 	f.wantBehind("leased", ids, 2, 0, 0, 0)
 
-	must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{{Ticket: l.Ticket, Error: "timeout"}}))
+	jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{{Ticket: l.Ticket, Error: "timeout"}}))
 	f.wantBehind("retrying", ids, 2, 0, 0, 0)
 }
 

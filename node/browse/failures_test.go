@@ -24,18 +24,18 @@ func (f *fixture) finish(o jobs.Order, worker string, failures ...string) {
 		orders = append(orders, o)
 	}
 	ctx := f.t.Context()
-	must(f.tasks.Dispatcher.Submit(ctx, orders, jobs.AckDefault))
+	jobstest.Must(f.tasks.Dispatcher.Submit(ctx, orders, jobs.AckDefault))
 	var reports []jobs.TaskReport
 	for _, failure := range failures {
-		lease := must(f.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: o.Action.Kind, Worker: worker, TTL: time.Hour}))
+		lease := jobstest.Must(f.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: o.Action.Kind, Worker: worker, TTL: time.Hour}))
 		r := jobs.TaskReport{Ticket: lease.Ticket, Error: failure}
 		if failure == "" {
-			r.Output = must(f.tasks.Blobs.Receive(ctx, strings.NewReader("out")))
+			r.Output = jobstest.Must(f.tasks.Blobs.Receive(ctx, strings.NewReader("out")))
 		}
 		reports = append(reports, r)
 	}
-	for _, outcome := range must(f.tasks.Dispatcher.Report(ctx, reports)) {
-		must(0, outcome.Err)
+	for _, outcome := range jobstest.Must(f.tasks.Dispatcher.Report(ctx, reports)) {
+		jobstest.Must(0, outcome.Err)
 	}
 	f.now = f.now.Add(time.Millisecond)
 }
@@ -60,7 +60,7 @@ func BenchmarkFailures(b *testing.B) {
 	for name, filter := range map[string]jobs.Filter{"all": {}, "since": {Since: since}} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				must(f.Failures(b.Context(), filter, 20))
+				jobstest.Must(f.Failures(b.Context(), filter, 20))
 			}
 		})
 	}
@@ -77,7 +77,7 @@ func TestFailures_readsABoundedNumberOfJobs(t *testing.T) {
 		}
 	}
 	read := 0
-	for _, failure := range must(f.Failures(t.Context(), jobs.Filter{}, errors)).Failures {
+	for _, failure := range jobstest.Must(f.Failures(t.Context(), jobs.Filter{}, errors)).Failures {
 		for _, k := range failure.ByKind {
 			read += len(k.Workers)
 			if k.Jobs != each || !slices.Contains(k.Workers, "w5") {
@@ -88,7 +88,7 @@ func TestFailures_readsABoundedNumberOfJobs(t *testing.T) {
 	if read != 1000 {
 		t.Errorf("read %d jobs, want 1000", read)
 	}
-	one := must(f.Failures(t.Context(), jobs.Filter{Kind: "kind0"}, 1)).Failures[0]
+	one := jobstest.Must(f.Failures(t.Context(), jobs.Filter{Kind: "kind0"}, 1)).Failures[0]
 	if len(one.Workers) != each {
 		t.Errorf("a narrow request has the workers %q, want all %d", one.Workers, each)
 	}
@@ -103,8 +103,8 @@ func TestFailures_sinceSelectsCountsAndExamples(t *testing.T) {
 		}
 		m.submitted++
 		hashJob := jobs.Job{ID: jobs.ID{9, byte(m.submitted)}, V1: jobs.Value{1}, Iterations: 9}
-		must(m.Queue.Enqueue(t.Context(), []jobs.Job{hashJob}, jobs.AckDefault))
-		must(m.Commit.Update(t.Context(), []jobs.ID{hashJob.ID}, jobs.AckDefault, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
+		jobstest.Must(m.Queue.Enqueue(t.Context(), []jobs.Job{hashJob}, jobs.AckDefault))
+		jobstest.Must(m.Commit.Update(t.Context(), []jobs.ID{hashJob.ID}, jobs.AckDefault, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 			return j.Fail(failures[0], at())
 		}, nil))
 		m.now = m.now.Add(time.Millisecond)

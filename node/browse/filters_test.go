@@ -84,25 +84,25 @@ func (m *filterModel) seed() {
 				toCancel = append(toCancel, o.ID)
 			}
 		}
-		for _, out := range must(m.tasks.Dispatcher.Submit(ctx, orders, jobs.AckDefault)) {
-			must(0, out.Err)
+		for _, out := range jobstest.Must(m.tasks.Dispatcher.Submit(ctx, orders, jobs.AckDefault)) {
+			jobstest.Must(0, out.Err)
 		}
-		must(m.Queue.Enqueue(ctx, hashJobs, jobs.AckDefault))
+		jobstest.Must(m.Queue.Enqueue(ctx, hashJobs, jobs.AckDefault))
 	}
-	must(m.Commit.Update(ctx, toFail, jobs.AckDefault, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
+	jobstest.Must(m.Commit.Update(ctx, toFail, jobs.AckDefault, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		return j.Fail(pick(rng, modelErrors...), at())
 	}, nil))
-	must(m.Queue.Cancel(ctx, toCancel, false, jobs.AckDefault))
-	must(m.Queue.Cancel(ctx, toCancel[:4], true, jobs.AckDefault))
+	jobstest.Must(m.Queue.Cancel(ctx, toCancel, false, jobs.AckDefault))
+	jobstest.Must(m.Queue.Cancel(ctx, toCancel[:4], true, jobs.AckDefault))
 	var reports []jobs.TaskReport
 	for range 70 {
-		lease := must(m.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kinds: []string{"mail", "charge"}, Worker: "w", TTL: time.Hour}))
+		lease := jobstest.Must(m.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kinds: []string{"mail", "charge"}, Worker: "w", TTL: time.Hour}))
 		r := jobs.TaskReport{Ticket: lease.Ticket}
 		switch rng.IntN(7) {
 		case 0:
 			continue
 		case 1:
-			r.Output = must(m.tasks.Blobs.Receive(ctx, strings.NewReader("out")))
+			r.Output = jobstest.Must(m.tasks.Blobs.Receive(ctx, strings.NewReader("out")))
 		case 2:
 			r.Back, r.RetryAfter = true, time.Hour
 		default:
@@ -111,7 +111,7 @@ func (m *filterModel) seed() {
 		}
 		reports = append(reports, r)
 	}
-	must(m.tasks.Dispatcher.Report(ctx, reports))
+	jobstest.Must(m.tasks.Dispatcher.Report(ctx, reports))
 	m.load()
 }
 
@@ -132,7 +132,7 @@ func (m *filterModel) randomOrder(id jobs.ID) jobs.Order {
 }
 
 func (m *filterModel) load() {
-	m.all = must(m.Queue.Jobs(m.t.Context(), jobs.ListQuery{Limit: 1000})).Jobs
+	m.all = jobstest.Must(m.Queue.Jobs(m.t.Context(), jobs.ListQuery{Limit: 1000})).Jobs
 }
 
 func taskOf(v *jobs.View) jobs.Task { return *cmp.Or(v.Task, &jobs.Task{}) }
@@ -249,7 +249,7 @@ func filterLike(rng *rand.Rand, v *jobs.View, state string, params []string) api
 }
 
 func (m *filterModel) request(method, target string, body, out any) (status int) {
-	r := httptest.NewRequest(method, target, bytes.NewReader(must(json.Marshal(body))))
+	r := httptest.NewRequest(method, target, bytes.NewReader(jobstest.Must(json.Marshal(body))))
 	if body == nil {
 		r = httptest.NewRequest(method, target, nil)
 	}
@@ -257,7 +257,7 @@ func (m *filterModel) request(method, target string, body, out any) (status int)
 	w := httptest.NewRecorder()
 	m.handler.ServeHTTP(w, r)
 	if w.Code == http.StatusOK {
-		must(0, json.Unmarshal(w.Body.Bytes(), out))
+		jobstest.Must(0, json.Unmarshal(w.Body.Bytes(), out))
 	} else if w.Code != http.StatusUnprocessableEntity {
 		m.t.Fatalf("%s %s: %d %s", method, target, w.Code, w.Body)
 	}
@@ -500,8 +500,8 @@ func TestAct_cancelByErrorLeavesJobsWithOtherNumbers(t *testing.T) {
 	var ids []string
 	for _, why := range []string{"customer 100234 not found", "customer 100777 not found", "port 5432 refused"} {
 		ids = append(ids, m.submit(1, 1).String())
-		lease := must(m.tasks.Dispatcher.Lease(m.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
-		must(m.tasks.Dispatcher.Report(m.alice, []jobs.TaskReport{{Ticket: lease.Ticket, Error: why}}))
+		lease := jobstest.Must(m.tasks.Dispatcher.Lease(m.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+		jobstest.Must(m.tasks.Dispatcher.Report(m.alice, []jobs.TaskReport{{Ticket: lease.Ticket, Error: why}}))
 	}
 	m.post(api.ActionRequest{Do: api.DoCancel, Filter: &api.JobFilter{State: "retrying", Error: "100234"}})
 	m.load()
@@ -588,11 +588,11 @@ func TestJobFilter_paramsHasEveryField(t *testing.T) {
 func TestAct_filterByGroupOrWaitingStopsNoRun(t *testing.T) {
 	f := newFixture(t)
 	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "alice", Run: "logs~1", ID: "i"}, Kind: "gzip", Total: 10}
-	must(f.Heartbeat(f.alice, beat))
+	jobstest.Must(f.Heartbeat(f.alice, beat))
 	for _, filter := range []jobs.Filter{{Group: "acct-7"}, {Waiting: jobs.WaitHeld}} {
-		a := must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, filter))
-		totals := must(f.Totals(f.alice, filter))
-		if a.Runs != 0 || totals.Queued != 0 || must(f.Heartbeat(f.alice, beat)).Cancelled {
+		a := jobstest.Must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, filter))
+		totals := jobstest.Must(f.Totals(f.alice, filter))
+		if a.Runs != 0 || totals.Queued != 0 || jobstest.Must(f.Heartbeat(f.alice, beat)).Cancelled {
 			t.Errorf("%+v covers the run: %+v, %+v", filter, a, totals)
 		}
 	}
@@ -600,20 +600,20 @@ func TestAct_filterByGroupOrWaitingStopsNoRun(t *testing.T) {
 
 func TestAct_dryRunExcludesJobsWhoseInputHasExpired(t *testing.T) {
 	f := newFixture(t)
-	input := must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("in")))
+	input := jobstest.Must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("in")))
 	order := jobs.Order{ID: jobs.ID{9}, Owner: "alice", Action: jobs.Action{Kind: "gzip"}, Input: input}
-	must(f.tasks.Dispatcher.Submit(f.alice, []jobs.Order{order}, jobs.AckDefault))
+	jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, []jobs.Order{order}, jobs.AckDefault))
 	withoutInput := f.submit(1, 0)
 	f.work("w", "bad header")
 	f.work("w", "bad header")
-	must(0, f.Store.Leases.ExpireBlobs(t.Context(), f.now.AddDate(10, 0, 0)))
+	jobstest.Must(0, f.Store.Leases.ExpireBlobs(t.Context(), f.now.AddDate(10, 0, 0)))
 
 	req := api.ActionRequest{Do: api.DoRetry, DryRun: true}
-	byFilter := must(f.act(f.alice, req, jobs.Filter{}))
-	byID := must(f.Act(f.alice, req, []jobs.ID{order.ID, withoutInput, {8}}, jobs.ListQuery{}))
-	ofOthers := must(f.Act(f.bob, req, []jobs.ID{withoutInput}, jobs.ListQuery{}))
+	byFilter := jobstest.Must(f.act(f.alice, req, jobs.Filter{}))
+	byID := jobstest.Must(f.Act(f.alice, req, []jobs.ID{order.ID, withoutInput, {8}}, jobs.ListQuery{}))
+	ofOthers := jobstest.Must(f.Act(f.bob, req, []jobs.ID{withoutInput}, jobs.ListQuery{}))
 	req.DryRun = false
-	changed := must(f.act(f.alice, req, jobs.Filter{})).Changed
+	changed := jobstest.Must(f.act(f.alice, req, jobs.Filter{})).Changed
 	if got := []int64{*byFilter.WouldChange, *byID.WouldChange, *ofOthers.WouldChange, changed}; !slices.Equal(got, []int64{1, 1, 0, 1}) {
 		t.Errorf("by filter, by ID, for another client and in fact: %d jobs change, want 1, 1, 0 and 1", got)
 	}
@@ -654,10 +654,10 @@ func TestCountRetries_countsUnreadJobsAsChanging(t *testing.T) {
 		ids = append(ids, f.submit(1, 0))
 		f.work("w", fmt.Sprint("error ", i))
 	}
-	must(f.Queue.Cancel(f.alice, []jobs.ID{ids[0], ids[6]}, true, jobs.AckDefault))
+	jobstest.Must(f.Queue.Cancel(f.alice, []jobs.ID{ids[0], ids[6]}, true, jobs.AckDefault))
 	q := jobs.ListQuery{Limit: 2, Filter: &jobs.Filter{Exhaustive: true}} // without a state, the purged jobs are listed
 	for limit, want := range map[int64]int64{4: 6, 8: 5} {
-		if got := must(f.countRetries(f.alice, q, 7, limit)); got != want {
+		if got := jobstest.Must(f.countRetries(f.alice, q, 7, limit)); got != want {
 			t.Errorf("with the limit %d, %d jobs would change, want %d", limit, got, want)
 		}
 	}
@@ -685,7 +685,7 @@ func TestFailures_samplesRetryingJobs(t *testing.T) {
 	m := newFilterModel(t, rand.New(rand.NewPCG(72, 0)))
 	m.seed()
 	filter := jobs.Filter{Waiting: jobs.WaitRetrying, Error: "locale"}
-	l := must(m.Failures(t.Context(), filter, 10)).Failures
+	l := jobstest.Must(m.Failures(t.Context(), filter, 10)).Failures
 	if len(l) != 1 || l[0].Example != "'locale'" || !slices.Equal(l[0].Workers, []string{"w"}) {
 		t.Errorf("failures = %+v, want one with an example and a worker", l)
 	}

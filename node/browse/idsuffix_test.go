@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
@@ -17,13 +18,13 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 	idOf := func(first byte) jobs.ID { return jobs.ID(slices.Concat([]byte{first}, make([]byte, 11), suffix)) }
 	submit := func(owner string, id jobs.ID) {
 		f.now = f.now.Add(time.Second)
-		must(f.tasks.Dispatcher.Submit(jobs.WithOwner(t.Context(), owner), []jobs.Order{{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+		jobstest.Must(f.tasks.Dispatcher.Submit(jobs.WithOwner(t.Context(), owner), []jobs.Order{{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 	}
 	submit("alice", idOf(2))
 	submit("alice", idOf(1))
 	submit("bob", idOf(3))
 	submit("alice", jobs.ID(slices.Concat(suffix, make([]byte, 12))))
-	must(f.SetPause(t.Context(), jobs.Pause{ID: idOf(4)}, true)) // a row that is not a job
+	jobstest.Must(f.SetPause(t.Context(), jobs.Pause{ID: idOf(4)}, true)) // a row that is not a job
 
 	for name, c := range map[string]struct {
 		caller context.Context
@@ -34,7 +35,7 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 		"operator": {t.Context(), []jobs.ID{idOf(3), idOf(1), idOf(2)}},
 	} {
 		var got []jobs.ID
-		for _, v := range must(f.JobsWithIDSuffix(c.caller, suffix)) {
+		for _, v := range jobstest.Must(f.JobsWithIDSuffix(c.caller, suffix)) {
 			got = append(got, v.ID)
 		}
 		if !slices.Equal(got, c.want) {
@@ -46,7 +47,7 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 func TestListJobs_idSuffixStandsAloneAndLeavesSearchUnchanged(t *testing.T) {
 	m := newFilterModel(t, nil)
 	id := jobs.ID{1, 12: 0xab, 0xcd, 0xef, 1}
-	must(m.tasks.Dispatcher.Submit(m.alice, []jobs.Order{{ID: id, Owner: "alice", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+	jobstest.Must(m.tasks.Dispatcher.Submit(m.alice, []jobs.Order{{ID: id, Owner: "alice", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 	const refused = -1
 	for query, want := range map[string]int{
 		"id_suffix=abcdef01": 1, "id_suffix=ABCDEF01": 1, "id_suffix=abcdef02": 0, "q=abcdef01": 0,

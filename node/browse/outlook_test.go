@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
 
 func (f *fixture) kind(ctx context.Context) api.Kind {
-	return must(f.Kinds(ctx, jobs.Filter{}, 10)).Kinds[0]
+	return jobstest.Must(f.Kinds(ctx, jobs.Filter{}, 10)).Kinds[0]
 }
 
 func TestKinds_eachCallerSeesItsOwnDelayedAndUnservedJobs(t *testing.T) {
@@ -19,12 +20,12 @@ func TestKinds_eachCallerSeesItsOwnDelayedAndUnservedJobs(t *testing.T) {
 	const many = store.MaxReadyCount + 5
 	f.submit(many, 0)
 	gzip := jobs.Action{Kind: "gzip"}
-	must(f.tasks.Dispatcher.Submit(f.bob, []jobs.Order{
+	jobstest.Must(f.tasks.Dispatcher.Submit(f.bob, []jobs.Order{
 		{ID: jobs.ID{255, 1}, Owner: "bob", Action: gzip},
 		{ID: jobs.ID{255, 2}, Owner: "bob", Action: gzip},
 		{ID: jobs.ID{255, 3}, Owner: "bob", Action: gzip, RunAt: f.now.Add(time.Hour)},
 	}, jobs.AckDefault))
-	must(f.tasks.Dispatcher.Lease(f.bob, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	jobstest.Must(f.tasks.Dispatcher.Lease(f.bob, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
 	if k := f.kind(f.alice); k.Unserved != many || k.Delayed != 0 {
 		t.Errorf("alice sees %+v, want all her jobs unserved", k)
 	}
@@ -40,9 +41,9 @@ func TestRuns_hungJobIsOverdue(t *testing.T) {
 	f := newFixture(t)
 	f.submit(2, 0)
 	f.work("w", "")
-	must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
+	jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
 	for _, overdue := range []int64{0, 1} {
-		r, k := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
+		r, k := jobstest.Must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
 		if r.Overdue != overdue || (r.LeftSeconds == 0) != (overdue > 0) || k.Overdue != overdue || (k.LeftSeconds == 0) != (overdue > 0) {
 			t.Errorf("run %+v, kind %+v; want %d overdue, and an estimate only without", r, k, overdue)
 		}
@@ -54,11 +55,11 @@ func TestRuns_jobWithProgressIsNotOverdue(t *testing.T) {
 	f := newFixture(t)
 	f.submit(2, 0)
 	f.work("w", "")
-	l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
-	must(f.tasks.Dispatcher.Renew(f.alice, l.Ticket, time.Hour, 0.25))
-	must(f.tasks.Dispatcher.RenewBatch(f.alice, []string{l.Ticket}, time.Hour)) // keeps the progress
+	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
+	jobstest.Must(f.tasks.Dispatcher.Renew(f.alice, l.Ticket, time.Hour, 0.25))
+	jobstest.Must(f.tasks.Dispatcher.RenewBatch(f.alice, []string{l.Ticket}, time.Hour)) // keeps the progress
 	f.now = f.now.Add(time.Minute)
-	r, k := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
+	r, k := jobstest.Must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
 	if r.Overdue != 0 || r.LeftSeconds != 180 || k.Overdue != 0 || k.LeftSeconds != 180 {
 		t.Errorf("run %+v, kind %+v; want none overdue, and 3 minutes left", r, k)
 	}

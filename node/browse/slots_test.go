@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web"
 )
 
@@ -91,7 +92,7 @@ func TestSlots_clientLeavesOneForOthers(t *testing.T) {
 		f := newFixture(t)
 		for _, isScan := range []bool{false, true} {
 			release := f.holdSlots(f.alice, isScan)
-			must(f.Admit(f.bob, isScan))()
+			jobstest.Must(f.Admit(f.bob, isScan))()
 			release()
 		}
 	})
@@ -109,6 +110,6 @@ func TestSlots_pageOfBulkActionWaits(t *testing.T) {
 			t.Error("the page took no slot")
 		}
 		release()
-		must(0, <-done)
+		jobstest.Must(0, <-done)
 	})
 }

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
 func (f *fixture) wantAttempts(want api.AttemptCounts) api.Timeline {
 	f.t.Helper()
-	got := must(f.Timeline(f.alice, api.TimelineQuery{Run: "logs"}))
+	got := jobstest.Must(f.Timeline(f.alice, api.TimelineQuery{Run: "logs"}))
 	if got.Attempts != want {
 		f.t.Errorf("attempts = %+v, want %+v", got.Attempts, want)
 	}
@@ -32,27 +33,27 @@ func TestTimeline_followsChangesOfCachedRun(t *testing.T) {
 	if got := f.wantAttempts(api.AttemptCounts{Completed: 4, Failed: 1}).Failures; len(got) != 1 || got[0].Error != "disk full" || got[0].Retried {
 		t.Errorf("failures = %+v, want a failed job", got)
 	}
-	must(f.act(f.alice, api.ActionRequest{Do: api.DoRetry}, jobs.Filter{}))
-	must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Second}))
+	jobstest.Must(f.act(f.alice, api.ActionRequest{Do: api.DoRetry}, jobs.Filter{}))
+	jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Second}))
 	if got := f.wantAttempts(api.AttemptCounts{Completed: 4, Failed: 1, Running: 1}).Failures; len(got) != 1 || !got[0].Retried {
 		t.Errorf("failures = %+v, want a retried job", got)
 	}
 	for range 10 { // after a larger step the node would extend the lease
 		f.now = f.now.Add(time.Second / 4)
-		must(0, f.tasks.Step(t.Context()))
+		jobstest.Must(0, f.tasks.Step(t.Context()))
 	}
 	f.wantAttempts(api.AttemptCounts{Completed: 4, Failed: 1, Lost: 1})
 
-	must(f.Act(f.alice, api.ActionRequest{Do: api.DoPurge}, []jobs.ID{first}, jobs.ListQuery{}))
+	jobstest.Must(f.Act(f.alice, api.ActionRequest{Do: api.DoPurge}, []jobs.ID{first}, jobs.ListQuery{}))
 	f.running.Wait()
 	f.work("w", "")
 	f.wantAttempts(api.AttemptCounts{Completed: 4, Failed: 1, Lost: 1})
-	if got := must(f.Timeline(f.bob, api.TimelineQuery{Run: "logs"})); len(got.Bars) > 0 {
+	if got := jobstest.Must(f.Timeline(f.bob, api.TimelineQuery{Run: "logs"})); len(got.Bars) > 0 {
 		t.Errorf("bob sees %+v", got)
 	}
 
-	must(0, f.Commit.Store.Replica.Raise(t.Context(), f.now.Add(-time.Second)))
-	if must(f.Commit.Store.JobTable.Expire(t.Context())) == 0 {
+	jobstest.Must(0, f.Commit.Store.Replica.Raise(t.Context(), f.now.Add(-time.Second)))
+	if jobstest.Must(f.Commit.Store.JobTable.Expire(t.Context())) == 0 {
 		t.Fatal("no job has expired")
 	}
 	f.wantAttempts(api.AttemptCounts{})
@@ -63,12 +64,12 @@ func TestTimeline_showsOnlyStartedJobsOfLiveRun(t *testing.T) {
 	f.submit(3, 0)
 	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "alice", Run: "logs~1", ID: "i"}, Kind: "gzip", Worker: "run-x", Total: 3}
 	for i := range 3 {
-		l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: beat.Worker, TTL: time.Minute}))
+		l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: beat.Worker, TTL: time.Minute}))
 		if i < 2 { // the second job waits on the host, and the third for a slot
 			beat.Running = append(beat.Running, jobs.StartedJob{ID: l.Job.ID, For: time.Duration(2-i) * time.Second, Host: "h1", Slot: 7})
 		}
 	}
-	must(f.Heartbeat(f.alice, beat))
+	jobstest.Must(f.Heartbeat(f.alice, beat))
 	if got := f.wantAttempts(api.AttemptCounts{Running: 1}); got.Hosts[0].Name != "h1" || got.Hosts[0].Slots[0] != 7 || got.Bars[0].Seconds != 2 {
 		t.Errorf("got %+v, want 2 s in slot 7 of h1", got)
 	}
@@ -77,7 +78,7 @@ func TestTimeline_showsOnlyStartedJobsOfLiveRun(t *testing.T) {
 // complete adds n completed jobs to alice's run, as if 2,000 slots on 100 hosts had executed them.
 func (f *fixture) complete(n int) {
 	const slots = 2000
-	output := must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("")))
+	output := jobstest.Must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("")))
 	for ; n > 0; n -= slots {
 		orders := make([]jobs.Order, min(n, slots))
 		for i := range orders {
@@ -86,12 +87,12 @@ func (f *fixture) complete(n int) {
 			orders[i] = jobs.Order{ID: jobs.KeyID("", "", name), Owner: "alice", Name: name, Tags: jobs.Tags{Run: "logs~1"}, Action: jobs.Action{Kind: "gzip"}, Worker: "w", TTL: time.Minute}
 		}
 		var reports []jobs.TaskReport
-		for i, o := range must(f.tasks.Dispatcher.Submit(f.alice, orders, jobs.AckDefault)) {
+		for i, o := range jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, orders, jobs.AckDefault)) {
 			usage := jobs.Usage{Host: fmt.Sprint("node", i%100), Slot: i/100 + 1, CPUSeconds: 3.5, MaxRSSBytes: 64 << 20}
 			reports = append(reports, jobs.TaskReport{Ticket: o.Ticket, Output: output, Usage: usage})
 		}
 		f.now = f.now.Add(4 * time.Second)
-		must(f.tasks.Dispatcher.Report(f.alice, reports))
+		jobstest.Must(f.tasks.Dispatcher.Report(f.alice, reports))
 	}
 }
 
@@ -108,7 +109,7 @@ func BenchmarkTimeline(b *testing.B) {
 				b.StopTimer()
 				bc.before()
 				b.StartTimer()
-				text := must(json.Marshal(must(f.Timeline(f.alice, api.TimelineQuery{Run: "logs"}))))
+				text := jobstest.Must(json.Marshal(jobstest.Must(f.Timeline(f.alice, api.TimelineQuery{Run: "logs"}))))
 				b.ReportMetric(float64(len(text)), "response-bytes")
 			}
 		})

@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
 // failPermanently fails the next job without a retry.
 func (f *fixture) failPermanently(worker, failure string) {
-	l := must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: worker, TTL: time.Minute}))
+	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: worker, TTL: time.Minute}))
 	report := jobs.TaskReport{Ticket: l.Ticket, Error: failure, Final: true}
-	must(0, must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{report}))[0].Err)
+	jobstest.Must(0, jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{report}))[0].Err)
 }
 
 func TestVerdict_blamesAMachineOnlyOnEvidence(t *testing.T) {
@@ -44,7 +45,7 @@ func TestVerdict_blamesAMachineOnlyOnEvidence(t *testing.T) {
 				f.submit(1, 0)
 				f.work("w1", failure)
 			}
-			failures := must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
+			failures := jobstest.Must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
 			if len(failures) != 1 || failures[0].Verdict != c.want {
 				t.Errorf("failures = %+v, want the verdict %q", failures, c.want)
 			}

@@ -175,15 +175,13 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 
 // poll tries f until it returns nil, for at most 90 s.
 func poll(ts *testscript.TestScript, f func() error) {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(90 * time.Second)
-	for err := f(); err != nil; err = f() {
-		select {
-		case <-tick.C:
-		case <-end:
-			ts.Fatalf("not within 90 s: %v", err)
-		}
+	var err error
+	ok := jobstest.Poll(90*time.Second, func() bool {
+		err = f()
+		return err == nil
+	})
+	if !ok {
+		ts.Fatalf("not within 90 s: %v", err)
 	}
 }
 

@@ -25,13 +25,6 @@ import (
 	"workmanager/node/keys/keystest"
 )
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func openFiles(f Files) (*Keys, *jobstest.Buffer, error) {
 	log := &jobstest.Buffer{}
 	k, err := Open(f, func() time.Time { return testNow }, slog.New(slog.NewTextHandler(log, nil)))
@@ -59,7 +52,7 @@ func ownFiles(t *testing.T, root, leaf *keystest.Cert) Files {
 
 // handshake serves one connection that dial makes, and returns what the server saw.
 func handshake(t *testing.T, server *Keys, dial func(addr string) (net.Conn, error)) (tls.ConnectionState, error) {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := jobstest.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
 	dialed := make(chan error, 1)
 	go func() {
@@ -69,7 +62,7 @@ func handshake(t *testing.T, server *Keys, dial func(addr string) (net.Conn, err
 		}
 		dialed <- err
 	}()
-	c := tls.Server(must(l.Accept()), server.Server())
+	c := tls.Server(jobstest.Must(l.Accept()), server.Server())
 	defer c.Close()
 	err := c.HandshakeContext(t.Context())
 	return c.ConnectionState(), errors.Join(err, <-dialed)
@@ -88,23 +81,23 @@ func peerSeenBy(t *testing.T, server, client *Keys) string {
 // served returns the common name of the certificate that a caller gets for a server name.
 func served(t *testing.T, k *Keys, name string) string {
 	t.Helper()
-	cfg := must(k.Server().GetConfigForClient(&tls.ClientHelloInfo{ServerName: name}))
+	cfg := jobstest.Must(k.Server().GetConfigForClient(&tls.ClientHelloInfo{ServerName: name}))
 	return cfg.Certificates[0].Leaf.Subject.CommonName
 }
 
 func TestOpen_acceptsChainsAndKeyFormats(t *testing.T) {
-	rsaKey := must(rsa.GenerateKey(rand.Reader, 2048))
-	ecKey := must(ecdsa.GenerateKey(elliptic.P384(), rand.Reader))
+	rsaKey := jobstest.Must(rsa.GenerateKey(rand.Reader, 2048))
+	ecKey := jobstest.Must(ecdsa.GenerateKey(elliptic.P384(), rand.Reader))
 	edKey := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	block := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
-	pkcs8 := func(key any) []byte { return block("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))) }
+	pkcs8 := func(key any) []byte { return block("PRIVATE KEY", jobstest.Must(x509.MarshalPKCS8PrivateKey(key))) }
 	keys := map[string]struct {
 		crypto.Signer
 		text []byte
 	}{
 		"rsa_pkcs1": {rsaKey, block("RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(rsaKey))},
 		"rsa_pkcs8": {rsaKey, pkcs8(rsaKey)},
-		"ec_sec1":   {ecKey, slices.Concat(block("EC PARAMETERS", []byte{6, 5, 43, 129, 4, 0, 34}), block("EC PRIVATE KEY", must(x509.MarshalECPrivateKey(ecKey))))},
+		"ec_sec1":   {ecKey, slices.Concat(block("EC PARAMETERS", []byte{6, 5, 43, 129, 4, 0, 34}), block("EC PRIVATE KEY", jobstest.Must(x509.MarshalECPrivateKey(ecKey))))},
 		"ed25519":   {edKey, pkcs8(edKey)},
 	}
 	root, issuer := authorities(t, 3)
@@ -257,7 +250,7 @@ func TestServer_choosesCertificateByServerName(t *testing.T) {
 
 	// A certificate for node b from the API's authority identifies nobody, under either name.
 	other := keystest.Issue(t, issuer, keystest.Node("b"), nil)
-	shown := must(tls.X509KeyPair(slices.Concat(other.Chain...), must(keyPEM(other.Key))))
+	shown := jobstest.Must(tls.X509KeyPair(slices.Concat(other.Chain...), jobstest.Must(keyPEM(other.Key))))
 	roots := a.tls.Load().roots.Clone()
 	roots.AddCert(root.Certificate)
 	for name, wantServed := range map[string]bool{api: true, peerHost("a"): false} {
@@ -312,7 +305,7 @@ func TestReload_renewsTheAPICertificate(t *testing.T) {
 
 	// The remedy changes neither time nor size, as with chown.
 	issue(80).Write(t, f.APICert, f.APIKey)
-	key := must(os.ReadFile(f.APIKey))
+	key := jobstest.Must(os.ReadFile(f.APIKey))
 	replaceKey := func(text []byte) {
 		keystest.WriteFile(t, f.APIKey, text)
 		if err := os.Chtimes(f.APIKey, testNow, testNow); err != nil {

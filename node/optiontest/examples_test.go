@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/client"
 )
 
@@ -42,23 +43,16 @@ type members = map[string]any
 func readExamples(t *testing.T) (all examples) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/options.json")
-	check(t, err)
+	jobstest.Check(t, err)
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	check(t, d.Decode(&all))
+	jobstest.Check(t, d.Decode(&all))
 	for i, e := range all.Options {
 		if e.JSON == "run_at" {
 			all.Options[i].Value = time.Now().Add(durationOf(t, e.Value)).UTC().Format(time.RFC3339)
 		}
 	}
 	return all
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // members returns the option, together with those that it needs.
@@ -96,14 +90,14 @@ func durationOf(t *testing.T, value any) time.Duration {
 		return time.Duration(secs * float64(time.Second))
 	}
 	d, err := time.ParseDuration(value.(string))
-	check(t, err)
+	jobstest.Check(t, err)
 	return d
 }
 
 func jsonOf(t *testing.T, value any) []byte {
 	t.Helper()
 	text, err := json.Marshal(value)
-	check(t, err)
+	jobstest.Check(t, err)
 	return text
 }
 
@@ -114,7 +108,7 @@ func assign(t *testing.T, field reflect.Value, value any) {
 		field.SetInt(int64(durationOf(t, value)))
 		return
 	}
-	check(t, json.Unmarshal(jsonOf(t, value), field.Addr().Interface()))
+	jobstest.Check(t, json.Unmarshal(jsonOf(t, value), field.Addr().Interface()))
 }
 
 // fieldAt returns the field with a path such as Needs.Cores. The result is not valid if there is none.

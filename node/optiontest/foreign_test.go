@@ -22,6 +22,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/api"
 )
@@ -105,18 +106,18 @@ func (c foreignClient) start(t *testing.T, nodeURL string) driver {
 	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+nodeURL, "WORKMANAGER_TOKEN=", "PYTHONPATH="+clientsDir)
 	cmd.Stderr = t.Output()
 	stdin, err := cmd.StdinPipe()
-	check(t, err)
+	jobstest.Check(t, err)
 	stdout, err := cmd.StdoutPipe()
-	check(t, err)
-	check(t, cmd.Start())
+	jobstest.Check(t, err)
+	jobstest.Check(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
 	return driver{json.NewEncoder(stdin), json.NewDecoder(stdout)}
 }
 
 func (d driver) call(t *testing.T, request driverRequest) (reply driverReply) {
 	t.Helper()
-	check(t, d.requests.Encode(request))
-	check(t, d.replies.Decode(&reply))
+	jobstest.Check(t, d.requests.Encode(request))
+	jobstest.Check(t, d.replies.Decode(&reply))
 	return reply
 }
 
@@ -124,7 +125,7 @@ func (d driver) call(t *testing.T, request driverRequest) (reply driverReply) {
 func startBatchCounter(t *testing.T, nodeURL string) (proxyURL string, batches *atomic.Int64) {
 	t.Helper()
 	target, err := url.Parse(nodeURL)
-	check(t, err)
+	jobstest.Check(t, err)
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	batches = new(atomic.Int64)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -246,7 +247,7 @@ func TestClients_typesHaveEveryField(t *testing.T) {
 	addMembers(types, reflect.TypeFor[api.Schedule]())
 	for _, c := range foreignClients {
 		source, err := os.ReadFile(clientsDir + "/workmanager" + c.ext)
-		check(t, err)
+		jobstest.Check(t, err)
 		for typeName, sent := range types {
 			declared := c.fieldsOf(string(source), typeName)
 			for _, name := range sent {

@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/api"
 )
@@ -72,7 +73,7 @@ type arrival struct {
 func (a arrival) checkJob(text string) {
 	t, here, peer := a.t, a.pair.here, a.pair.peer
 	id, err := jobs.ParseID(text)
-	check(t, err)
+	jobstest.Check(t, err)
 	a.checkField("the stored job", a.storedJob(here, id), a.sender.where+", jobs.Task and jobs/store/tasks_submit.go")
 	a.checkField("the peer's job", a.storedJob(peer, id), "jobs/brief.go, jobs/runstate.go, sync/wire/program.go and sync/wire/row.go")
 	a.checkBrief(id)
@@ -81,7 +82,7 @@ func (a arrival) checkJob(text string) {
 	}
 	if isInDetails := strings.HasPrefix(a.Field, "Action.") || a.Field == "Files"; len(a.shown()) > 0 && !isInDetails {
 		v, err := a.pair.client.Job(t.Context(), id, 0)
-		check(t, err)
+		jobstest.Check(t, err)
 		a.checkField("the Go client's view", jobFields{Task: *v.Task, Priority: int(v.Priority)}, "toTask in web/client")
 	}
 }
@@ -97,21 +98,21 @@ type jobFields struct {
 func (a arrival) storedJob(n testNode, id jobs.ID) (f jobFields) {
 	t := a.t
 	var task jobs.Task
-	waitFor(t, "the node has the job", func() (isFound bool) {
+	jobstest.Eventually(t, "the node has the job", func() (isFound bool) {
 		var err error
 		task, isFound, err = n.store().TaskTable.Task(t.Context(), id)
-		check(t, err)
+		jobstest.Check(t, err)
 		return isFound
 	})
 	if task.Input.Size != int64(len(a.sender.input)) {
 		t.Errorf("the input has %d bytes, want %q", task.Input.Size, a.sender.input)
 	}
-	check(t, json.Unmarshal(jsonOf(t, task), &f.Task)) // the task may come from a cache, and only its JSON is on disk
+	jobstest.Check(t, json.Unmarshal(jsonOf(t, task), &f.Task)) // the task may come from a cache, and only its JSON is on disk
 	row, err := n.store().Replica.Version(t.Context(), id)
-	check(t, err)
+	jobstest.Check(t, err)
 	f.Priority = int(row.Job.Priority)
 	f.Action, err = jobs.DecodeAction(row.Brief.Action)
-	check(t, err)
+	jobstest.Check(t, err)
 	for _, file := range f.Action.Files {
 		f.Files = append(f.Files, api.JobFile{Path: file.Path, SHA512: file.Sum, Executable: file.Executable})
 	}
@@ -125,7 +126,7 @@ func (a arrival) checkBrief(id jobs.ID) {
 		return // these are part of jobs.Job, or of its hash
 	}
 	with, err := a.pair.here.store().Replica.Version(a.t.Context(), id)
-	check(a.t, err)
+	jobstest.Check(a.t, err)
 
 	var again jobs.Order
 	fieldAt(reflect.ValueOf(&again).Elem(), a.Field).Set(fieldAt(reflect.ValueOf(*with.Brief), a.Field))
@@ -143,16 +144,16 @@ func (a arrival) checkBrief(id jobs.ID) {
 func (a arrival) checkSchedule(name string) {
 	for _, n := range []testNode{a.pair.here, a.pair.peer} {
 		var r response
-		waitFor(a.t, "the node has the schedule", func() bool {
+		jobstest.Eventually(a.t, "the node has the schedule", func() bool {
 			r = n.get(a.t, "/v1/schedules/"+name)
 			return r.status == http.StatusOK
 		})
 		rows, err := n.store().Registry.CronRows(a.t.Context())
-		check(a.t, err)
+		jobstest.Check(a.t, err)
 		var job jobs.Order
 		for id, action := range rows {
 			s, err := cron.Decode(id, action)
-			check(a.t, err)
+			jobstest.Check(a.t, err)
 			if s.Name == name {
 				job = s.Job("", cron.Slot{})
 			}
@@ -160,7 +161,7 @@ func (a arrival) checkSchedule(name string) {
 		a.checkField("the schedule's job", job, a.sender.where+", decodeSchedule in web/schedules.go, and Spec and Schedule.Job in jobs/cron/schedule.go")
 		a.checkShown(r, members{a.JSON: a.Value}, "api.ScheduleSpec, and scheduleOf in web/schedules.go")
 	}
-	check(a.t, a.pair.client.RemoveSchedule(a.t.Context(), "", name))
+	jobstest.Check(a.t, a.pair.client.RemoveSchedule(a.t.Context(), "", name))
 }
 
 // checkField compares the option's field in a struct with the example.
@@ -220,7 +221,7 @@ func TestOptions_areDeclaredInTheAPI(t *testing.T) {
 		}
 	}
 	n := startNode(t, func(*node.Config) {})
-	check(t, json.Unmarshal(jsonOf(t, n.get(t, "/openapi.json").members), &doc))
+	jobstest.Check(t, json.Unmarshal(jsonOf(t, n.get(t, "/openapi.json").members), &doc))
 	for _, e := range readExamples(t).Options {
 		names := map[reflect.Type][]string{reflect.TypeFor[api.SubmitJob](): {e.JSON}, reflect.TypeFor[api.Job](): slices.Collect(maps.Keys(e.shown()))}
 		if !e.mayBeRefusedBy("route schedule") {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"testing"
-	"time"
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
@@ -36,7 +35,7 @@ func startNode(t *testing.T, change func(*node.Config)) testNode {
 	cfg.Listen, cfg.DataDir, cfg.Workers = jobstest.ReserveAddr(t), t.TempDir(), 0
 	change(&cfg)
 	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler), StoreDSN: "&_pragma=synchronous(OFF)"})
-	check(t, err)
+	jobstest.Check(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
@@ -57,23 +56,14 @@ func startPair(t *testing.T) *pair {
 	p.peer = startNode(t, func(c *node.Config) {
 		c.Name, c.Gossip, c.Join = "b", jobstest.ReserveAddr(t), []string{p.here.GossipAddr()}
 	})
-	waitFor(t, "the nodes are in sync", func() bool {
+	jobstest.Eventually(t, "the nodes are in sync", func() bool {
 		return p.here.Queue().Pair().Unsynced() == "" && p.peer.Queue().Pair().Unsynced() == ""
 	})
 	p.client = &client.Client{URLs: []string{p.here.url}}
 	t.Cleanup(p.client.Close)
 	_, err := p.client.Upload(t.Context(), client.Bytes([]byte("attached")))
-	check(t, err)
+	jobstest.Check(t, err)
 	return p
-}
-
-func waitFor(t *testing.T, state string, isReached func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !isReached(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not reached in a minute: %s", state)
-		}
-	}
 }
 
 func (n testNode) store() *store.Store {
@@ -92,19 +82,19 @@ type response struct {
 func (n testNode) do(t *testing.T, method, path, mediaType string, body []byte) response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, n.url+path, bytes.NewReader(body))
-	check(t, err)
+	jobstest.Check(t, err)
 	req.Header.Set("Content-Type", mediaType)
 	resp, err := http.DefaultClient.Do(req)
-	check(t, err)
+	jobstest.Check(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	check(t, err)
+	jobstest.Check(t, err)
 	r := response{status: resp.StatusCode, header: resp.Header}
-	check(t, json.Unmarshal(text, &r.members))
+	jobstest.Check(t, json.Unmarshal(text, &r.members))
 	if r.status >= 300 {
-		check(t, json.Unmarshal(text, &r.problem))
+		jobstest.Check(t, json.Unmarshal(text, &r.problem))
 	} else if problem, isRefusedLine := r.members["error"].(members); isRefusedLine {
-		check(t, json.Unmarshal(jsonOf(t, problem), &r.problem))
+		jobstest.Check(t, json.Unmarshal(jsonOf(t, problem), &r.problem))
 	}
 	return r
 }

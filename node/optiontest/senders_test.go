@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/cli"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -114,10 +115,10 @@ func taskOf(t *testing.T, options members) (client.Task, error) {
 			task.Retries = -1
 		case name == "files":
 			var files []api.JobFile
-			check(t, json.Unmarshal(jsonOf(t, value), &files))
+			jobstest.Check(t, json.Unmarshal(jsonOf(t, value), &files))
 			for _, f := range files {
 				sum, err := jobs.ParseValue(f.SHA512)
-				check(t, err)
+				jobstest.Check(t, err)
 				task.Files = append(task.Files, client.TaskFile{Path: f.Path, Sum: sum, Executable: f.Executable})
 			}
 		default:
@@ -174,7 +175,7 @@ func (p *pair) goSenders() []sender {
 				}
 			}
 			spec := api.ScheduleSpec{Cron: yearly, Kind: kind}
-			check(t, json.Unmarshal(jsonOf(t, options), &spec))
+			jobstest.Check(t, json.Unmarshal(jsonOf(t, options), &spec))
 			_, err := p.client.SetSchedule(t.Context(), "", schedule, spec)
 			return "", err
 		}},

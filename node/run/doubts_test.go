@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/template"
@@ -25,7 +26,7 @@ func (m *testbed) runLogged(t *testing.T, cfg Config, script, wantRan string, wa
 	}
 	writeFile(t, "ran", "")
 	sum := m.run(t, failed, cfg, "sh", "-c", `test {} != /dev/null || exit 1; echo {} >>ran; `+script)
-	if ran := slices.Compact(slices.Sorted(strings.FieldsSeq(string(must(os.ReadFile("ran")))))); strings.Join(ran, "") != wantRan {
+	if ran := slices.Compact(slices.Sorted(strings.FieldsSeq(string(jobstest.Must(os.ReadFile("ran")))))); strings.Join(ran, "") != wantRan {
 		t.Fatalf("ran %q, want %q\n%s", ran, wantRan, &m.messages)
 	}
 	if !slices.EqualFunc(sum.Doubts, warnings, strings.Contains) {

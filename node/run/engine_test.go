@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/internal/exec"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
@@ -147,8 +148,8 @@ func TestResume(t *testing.T) {
 			f.queue.change("b", func(j *fakeJob) { j.Task.Expired = true })
 			return
 		}
-		outputs := filepath.Join(must(journal.Segments(f.state))[0].Dir, "outputs")
-		writeFile(t, outputs, strings.Replace(string(must(os.ReadFile(outputs))), "b;", "x;", 1))
+		outputs := filepath.Join(jobstest.Must(journal.Segments(f.state))[0].Dir, "outputs")
+		writeFile(t, outputs, strings.Replace(string(jobstest.Must(os.ReadFile(outputs))), "b;", "x;", 1))
 	}
 	reopen := func(_ *testing.T, f *fixture) { f.queue.change("b", func(j *fakeJob) { j.Rank = jobs.Open }) }
 	edit := func(t *testing.T, _ *fixture) { overwrite(t, "b", "B") }
@@ -415,10 +416,10 @@ func TestHeartbeat_hasTheTotalAndOnlyRunningPrograms(t *testing.T) {
 
 // cancelLocalJob cancels the jobs of the latest invocation that have the given name, as the private node does.
 func cancelLocalJob(state, name string) error {
-	segments := must(journal.Segments(state))
+	segments := jobstest.Must(journal.Segments(state))
 	latest := segments[len(segments)-1]
 	var control journal.Control
-	must(latest.Read(0, func(e journal.Entry) error {
+	jobstest.Must(latest.Read(0, func(e journal.Entry) error {
 		if e.Record != nil && e.Record.Name == name {
 			control.CancelledJobs = append(control.CancelledJobs, e.Record.ID)
 		}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
@@ -64,7 +65,7 @@ func (f *refuser) RoundTrip(r *http.Request) (*http.Response, error) {
 func startSharedNode(t *testing.T) string {
 	cfg := node.Default()
 	cfg.DataDir, cfg.Listen, cfg.Gossip, cfg.Workers = t.TempDir(), "127.0.0.1:0", "", 0
-	n := must(node.New(cfg, node.Parts{StoreDSN: "&_pragma=synchronous(OFF)"}))
+	n := jobstest.Must(node.New(cfg, node.Parts{StoreDSN: "&_pragma=synchronous(OFF)"}))
 	worker := &client.Client{URLs: []string{n.Addr()}}
 	var running sync.WaitGroup
 	running.Go(func() { _ = n.Run(t.Context()) })

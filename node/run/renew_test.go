@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -27,7 +28,7 @@ func (m *testbed) passDays(t *testing.T, days int) {
 		}
 		isLog := filepath.Base(filepath.Dir(filepath.Dir(path))) == "results"
 		if isLog || info.Name() == "journal" {
-			writeFile(t, path, string(ageFrames(must(os.ReadFile(path)), d)))
+			writeFile(t, path, string(ageFrames(jobstest.Must(os.ReadFile(path)), d)))
 		}
 		return os.Chtimes(path, time.Time{}, info.ModTime().Add(-d))
 	})

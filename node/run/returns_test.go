@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
 )
@@ -43,7 +44,7 @@ func TestRun_returnsMayBeOutside(t *testing.T) {
 func TestDryRun_limitsWhereReturnsLead(t *testing.T) {
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
-		here, outside := must(os.Getwd()), t.TempDir()
+		here, outside := jobstest.Must(os.Getwd()), t.TempDir()
 		writeFile(t, outside+"/in/a.txt", "")
 		for link, target := range map[string]string{"here": here, "parent": filepath.Dir(here), "in/away": t.TempDir()} {
 			if err := os.Symlink(target, filepath.Join(outside, link)); err != nil {

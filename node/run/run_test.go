@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
 	. "workmanager/node/run"
@@ -134,7 +135,7 @@ func (m *testbed) expectLargest(t *testing.T, sum Summary, host string) {
 	if m.client == nil {
 		return
 	}
-	if try := must(m.client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
+	if try := jobstest.Must(m.client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
 		t.Errorf("the node has %+v, want %+v", try, p)
 	}
 }
@@ -291,8 +292,8 @@ func TestRun_resume(t *testing.T) { withTestbeds(t, testResume) }
 
 func testResume(t *testing.T, m *testbed) {
 	unfinished := func(t *testing.T) []journal.Info {
-		dir, _ := filepath.EvalSymlinks(must(os.Getwd()))
-		return slices.DeleteFunc(must(journal.List(m.base.State)), func(r journal.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
+		dir, _ := filepath.EvalSymlinks(jobstest.Must(os.Getwd()))
+		return slices.DeleteFunc(jobstest.Must(journal.List(m.base.State)), func(r journal.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
 	}
 	m.test(t, "one file alone does not erase the larger run", func(t *testing.T) {
 		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
@@ -377,17 +378,10 @@ type cancelAtExit struct {
 func (c cancelAtExit) Stopped(input.Record) {
 	if node := c.client; node != nil {
 		page, _, err := node.Find(c.t.Context(), client.Search{JobFilter: api.JobFilter{Label: "late"}})
-		must(node.Cancel(c.t.Context(), must(page, err).Jobs[0].ID, false, jobs.AckDefault))
+		jobstest.Must(node.Cancel(c.t.Context(), jobstest.Must(page, err).Jobs[0].ID, false, jobs.AckDefault))
 		return
 	}
 	if err := cancelLocalJob(c.base.State, "a"); err != nil {
 		c.t.Error(err)
 	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

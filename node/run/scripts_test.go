@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	. "workmanager/node/run"
 )
 
@@ -16,7 +17,7 @@ func TestRun_wildcardAfterCommentIsWatched(t *testing.T) {
 				cfg.Inputs = lines("s")
 				writeFile(t, "s_R1.fq", reads)
 				expectWarning(t, m.run(t, 0, cfg, sh("# the sample's reads\ncat {}_R*.fq")...), "")
-				if got := string(must(os.ReadFile("s.out"))); got != reads {
+				if got := string(jobstest.Must(os.ReadFile("s.out"))); got != reads {
 					t.Errorf("got %q, want %q", got, reads)
 				}
 			}

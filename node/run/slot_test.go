@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	. "workmanager/node/run"
 )
 
@@ -30,7 +31,7 @@ func TestRun_stdinMayOnlyGrow(t *testing.T) {
 
 func testChangingStdin(t *testing.T, m *testbed, run func(t *testing.T, failed int, cfg Config, script string) Summary) {
 	// afterReading returns a script that copies its stdin, and then runs a command in the user's directory.
-	afterReading := func(command string) string { return "cat; cd '" + must(os.Getwd()) + "'; " + command }
+	afterReading := func(command string) string { return "cat; cd '" + jobstest.Must(os.Getwd()) + "'; " + command }
 	expectWarning := func(t *testing.T, sum Summary, want string) {
 		t.Helper()
 		if len(sum.Doubts) != 1 || !strings.Contains(sum.Doubts[0], want) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/fleet"
 	"workmanager/web/api"
 )
@@ -14,13 +15,13 @@ func TestExplain_jobOfAServedKind(t *testing.T) {
 	f.fleet = api.FleetStatus{Kind: fleet.Process, Max: 2}
 	submit := func(n byte, owner string) jobs.ID {
 		o := jobs.Order{ID: jobs.ID{n}, Owner: owner, Action: jobs.Action{Kind: "thumbnail"}}
-		return must(f.tasks.Dispatcher.Submit(ctx, []jobs.Order{o}, jobs.AckDefault))[0].Job.ID
+		return jobstest.Must(f.tasks.Dispatcher.Submit(ctx, []jobs.Order{o}, jobs.AckDefault))[0].Job.ID
 	}
 	own, other := submit(1, "shop"), submit(2, "anna")
 	f.expect(own, "'workmanager program add NAME --serves thumbnail --as shop")
 
-	row := must(jobs.Program{ID: jobs.ID{9}, Name: "app", Version: "1", Command: []string{"true"}, Serves: []string{"thumbnail"}, As: "shop"}.Order(nil))
-	must(f.tasks.Dispatcher.Submit(ctx, []jobs.Order{row}, jobs.AckDefault))
+	row := jobstest.Must(jobs.Program{ID: jobs.ID{9}, Name: "app", Version: "1", Command: []string{"true"}, Serves: []string{"thumbnail"}, As: "shop"}.Order(nil))
+	jobstest.Must(f.tasks.Dispatcher.Submit(ctx, []jobs.Order{row}, jobs.AckDefault))
 	f.cfg.Unfit = func(handler *jobs.Program, _ jobs.Needs) string { return handler.Kind() + " is blocked" }
 	f.expect(own, "runs the handler program app@1", "The fleet launches nothing for this job: app@1 is blocked.")
 	f.expect(other, "the fleet runs only the thumbnail jobs of client shop")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // limited returns a node with one running and 10 queued jobs of 4 s, and a limit.
@@ -17,7 +18,7 @@ func limited(t *testing.T, limit jobs.KindLimit) (f *fixture, last jobs.ID) {
 	f.finish(f.lease("w"), "")
 	f.lease("w")
 	limit.ID, limit.Kind = jobs.ID{99}, "gzip"
-	must(f.tasks.Registrar.SetLimit(t.Context(), limit))
+	jobstest.Must(f.tasks.Registrar.SetLimit(t.Context(), limit))
 	return f, last
 }
 
@@ -59,10 +60,10 @@ func TestExplain_fairKindCountsOnlyTheLabelAndEstimatesNoWait(t *testing.T) {
 	} {
 		f, last := limited(t, limit)
 		other := f.order(jobs.Order{Tags: jobs.Tags{Label: "other"}})
-		must(0, f.store.TaskTable.SortFair(t.Context()))
+		jobstest.Must(0, f.store.TaskTable.SortFair(t.Context()))
 		f.expect(last, want, "Queued behind 9 jobs with its label or a higher priority; the labels of gzip take turns.")
 		f.expect(other, want, "Next of its label")
-		if e := must(f.Explain(t.Context(), last)); !e.AtLeast || e.WaitSeconds != 0 {
+		if e := jobstest.Must(f.Explain(t.Context(), last)); !e.AtLeast || e.WaitSeconds != 0 {
 			t.Errorf("got %+v; want a lower bound and no estimate", e)
 		}
 	}
@@ -70,7 +71,7 @@ func TestExplain_fairKindCountsOnlyTheLabelAndEstimatesNoWait(t *testing.T) {
 
 func TestStatus_fairKindIsNotLimited(t *testing.T) {
 	f, _ := limited(t, jobs.KindLimit{Fair: true})
-	must(0, f.store.TaskTable.SortFair(t.Context()))
+	jobstest.Must(0, f.store.TaskTable.SortFair(t.Context()))
 	if st := f.status(); st.OldestQueuedAt == nil || st.Kinds[0].AtLimit || st.Kinds[0].Limit != nil || !st.Kinds[0].Fair {
 		t.Errorf("oldest %v, kinds %+v; want an old job, and a fair kind without a limit", st.OldestQueuedAt, st.Kinds)
 	}

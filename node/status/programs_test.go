@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
 func (f *fixture) order(o jobs.Order) jobs.ID {
 	f.lastID++
 	o.ID, o.Action.Kind = jobs.ID{f.lastID}, "gzip"
-	out := must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0]
-	must(0, out.Err)
+	out := jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0]
+	jobstest.Must(0, out.Err)
 	return out.Job.ID
 }
 
@@ -23,7 +24,7 @@ func (f *fixture) asClient(name string) context.Context {
 	return jobs.WithView(jobs.WithOwner(f.t.Context(), name), name)
 }
 
-func (f *fixture) status() api.Status { return must(f.Status(f.t.Context())) }
+func (f *fixture) status() api.Status { return jobstest.Must(f.Status(f.t.Context())) }
 
 // Every combination of a worker and a job: the status must count the worker exactly if it gets the lease.
 func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
@@ -45,11 +46,11 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 				if programCores > 0 {
 					p := jobs.Program{ID: jobs.ID{99}, Name: "gzip", Command: []string{"cat"}, Needs: jobs.Needs{Cores: programCores}}
 					_, _, err := f.tasks.Registrar.AddProgram(t.Context(), p, nil)
-					must(0, err)
+					jobstest.Must(0, err)
 				}
 				ctx, kind := worker(f)
 				lease := func() bool {
-					return must(f.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: kind, Worker: "w", Has: small, TTL: time.Minute})) != nil
+					return jobstest.Must(f.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: kind, Worker: "w", Has: small, TTL: time.Minute})) != nil
 				}
 				lease() // the worker is now present
 				for _, owner := range []string{"", "alice"} {
@@ -59,7 +60,7 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 						if got := lease(); got != (k.Unserved == 0) || got != (k.Workers == 1) {
 							t.Errorf("job of %q with %+v: leased %v, but the status is %+v", owner, n, got, k)
 						}
-						must(f.queue.Cancel(t.Context(), []jobs.ID{id}, false, jobs.AckDefault))
+						jobstest.Must(f.queue.Cancel(t.Context(), []jobs.ID{id}, false, jobs.AckDefault))
 					}
 				}
 			})
@@ -75,7 +76,7 @@ func TestStatus_workerOfAnotherClientDoesNotHideWaitingJobs(t *testing.T) {
 	for range 3 {
 		f.order(jobs.Order{Owner: "bob"})
 	}
-	must(f.tasks.Dispatcher.Lease(f.asClient("bob"), jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	jobstest.Must(f.tasks.Dispatcher.Lease(f.asClient("bob"), jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
 	st := f.status()
 	if st.AllKinds.Unserved != 2 || st.Forecast.State != api.ForecastStalled || st.Plain.State != api.ForecastStalled {
 		t.Errorf("%d unserved, forecast %+v; want 2 and stalled", st.AllKinds.Unserved, st.Forecast)
@@ -116,7 +117,7 @@ func TestStatus_jobWithProgressIsNotOverdue(t *testing.T) {
 	f.order(jobs.Order{})
 	f.finish(f.lease("w"), "")
 	id := f.order(jobs.Order{})
-	must(f.tasks.Dispatcher.Renew(t.Context(), f.lease("w").Ticket, time.Hour, 0.5))
+	jobstest.Must(f.tasks.Dispatcher.Renew(t.Context(), f.lease("w").Ticket, time.Hour, 0.5))
 	f.now = f.now.Add(20 * time.Second)
 	if k := f.status().Kinds[0]; k.Overdue != 0 || k.LeftSecs != 20 {
 		t.Errorf("kind = %+v, want no overdue job and 20 s left", k)
@@ -129,7 +130,7 @@ func TestStatus_delayedJobsAreNotDue(t *testing.T) {
 	f := newFixture(t)
 	f.order(jobs.Order{})
 	l := f.lease("w")
-	must(f.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: 4 * time.Hour}}))
+	jobstest.Must(f.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: 4 * time.Hour}}))
 	scheduled := f.order(jobs.Order{RunAt: f.now.Add(5 * time.Hour)})
 	f.now = f.now.Add(2 * time.Hour) // the worker is gone
 	st := f.status()
@@ -145,7 +146,7 @@ func TestExplain_givesTimeLeftBeforeEnforcedTimeout(t *testing.T) {
 	f := newFixture(t)
 	id := f.order(jobs.Order{Needs: jobs.Needs{Timeout: 10 * time.Minute}})
 	q := jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute, EnforceTimeout: true}
-	must(f.store.Leases.LeaseTask(t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false }))
+	jobstest.Must(f.store.Leases.LeaseTask(t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false }))
 	f.expect(id, "The attempt fails in 10 min")
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -21,13 +22,6 @@ type fixture struct {
 	now    time.Time
 	fleet  api.FleetStatus
 	lastID byte
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 func newFixture(t *testing.T) *fixture { return newFixtureWith(t, store.Options{}) }
@@ -53,13 +47,13 @@ func newFixtureWith(t *testing.T, opt store.Options) *fixture {
 func (f *fixture) submit(kind string, needs jobs.Needs) jobs.ID {
 	f.lastID++
 	o := jobs.Order{ID: jobs.ID{f.lastID}, Action: jobs.Action{Kind: kind}, Needs: needs, Retries: 1}
-	return must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0].Job.ID
+	return jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0].Job.ID
 }
 
 // lease requests a gzip job for a worker with 2 cores and 1 GiB.
 func (f *fixture) lease(worker string) *jobs.TaskLease {
 	has := jobs.Needs{Cores: 2, Memory: 1 << 30, Arch: "amd64"}
-	return must(f.tasks.Dispatcher.Lease(f.t.Context(), jobs.LeaseQuery{Kind: "gzip", Worker: worker, Has: has, TTL: 30 * time.Second}))
+	return jobstest.Must(f.tasks.Dispatcher.Lease(f.t.Context(), jobs.LeaseQuery{Kind: "gzip", Worker: worker, Has: has, TTL: 30 * time.Second}))
 }
 
 // finish reports the result of a lease after 4 s. An empty failure means success.
@@ -67,13 +61,13 @@ func (f *fixture) finish(l *jobs.TaskLease, failure string) {
 	f.now = f.now.Add(4 * time.Second)
 	r := jobs.TaskReport{Ticket: l.Ticket, Error: failure}
 	if failure == "" {
-		r.Output = must(f.tasks.Blobs.Receive(f.t.Context(), strings.NewReader("out")))
+		r.Output = jobstest.Must(f.tasks.Blobs.Receive(f.t.Context(), strings.NewReader("out")))
 	}
-	must(0, must(f.tasks.Dispatcher.Report(f.t.Context(), []jobs.TaskReport{r}))[0].Err)
+	jobstest.Must(0, jobstest.Must(f.tasks.Dispatcher.Report(f.t.Context(), []jobs.TaskReport{r}))[0].Err)
 }
 
 func (f *fixture) explain(ctx context.Context, id jobs.ID) string {
-	e := must(f.Explain(ctx, id))
+	e := jobstest.Must(f.Explain(ctx, id))
 	return e.Text + "\n" + strings.Join(e.Reasons, "\n")
 }
 
@@ -96,7 +90,7 @@ func TestExplain_namesHostOfRunningJob(t *testing.T) {
 	id := f.submit("gzip", jobs.Needs{})
 	f.lease("run-laptop")
 	f.expect(id, "Running on worker run-laptop")
-	must(f.store.Browser.Heartbeats().Put(jobs.Invocation{
+	jobstest.Must(f.store.Browser.Heartbeats().Put(jobs.Invocation{
 		Kind: "gzip", Worker: "run-laptop", FirstAt: f.now, LastAt: f.now, Running: []jobs.StartedJob{{ID: id, Host: "h2"}},
 	}))
 	f.expect(id, "Running on h2")
@@ -112,16 +106,16 @@ func TestExplain_followsProgramJobThroughItsStates(t *testing.T) {
 	f.expect(good, "Completed 4 s after submission.")
 	f.expect(bad, "Next in the queue")
 	f.expect(last, "Queued behind 1 gzip job.", "Each job takes about 4 s")
-	must(f.queue.Cancel(t.Context(), []jobs.ID{last}, false, jobs.AckDefault))
+	jobstest.Must(f.queue.Cancel(t.Context(), []jobs.ID{last}, false, jobs.AckDefault))
 	f.expect(last, "Cancelled", "after submission.")
 
 	f.finish(f.lease("w1"), "bad header")
 	f.expect(bad, "retrying in", "Attempt 2 of 2", "Attempt 1 on worker w1 failed after 4 s: bad header")
 	f.now = f.now.Add(time.Minute)
-	must(0, f.tasks.Step(t.Context()))
+	jobstest.Must(0, f.tasks.Step(t.Context()))
 	f.finish(f.lease("w2"), "bad header")
 	f.expect(bad, "Failed: bad header", "The job failed on 2 workers, so check its input")
-	if groups := must(f.Status(t.Context())).Failures.Groups; len(groups) != 1 || groups[0].Example != bad.String() {
+	if groups := jobstest.Must(f.Status(t.Context())).Failures.Groups; len(groups) != 1 || groups[0].Example != bad.String() {
 		t.Errorf("failures = %+v, want job %v", groups, bad)
 	}
 }
@@ -142,10 +136,10 @@ func TestExplain_namesUnmetNeed(t *testing.T) {
 func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
 	f := newFixture(t)
 	_, _, err := f.tasks.Registrar.AddProgram(t.Context(), jobs.Program{ID: jobs.ID{99}, Name: "secret", Command: []string{"cat"}}, nil)
-	must(0, err)
+	jobstest.Must(0, err)
 	id := f.submit("secret", jobs.Needs{})
 	f.fleet = api.FleetStatus{Kind: "ec2", Max: 3, Decisions: []api.FleetDecision{{LastAt: f.now, Why: "account 1234", Held: "quota"}}}
-	st := must(f.Status(t.Context()))
+	st := jobstest.Must(f.Status(t.Context()))
 	wantText(t, st.Forecast.Text, "1 secret job queued")
 	wantText(t, st.Plain.Text, "1 program job queued")
 	f.expect(id, "account 1234")
@@ -157,14 +151,14 @@ func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
 func TestStatus_pauseBecomesForecastOnlyIfAllJobsAreHeld(t *testing.T) {
 	f := newFixture(t)
 	id := f.submit("gzip", jobs.Needs{})
-	must(f.tasks.Registrar.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{99}, Kind: "gzip", By: "ops", Reason: "new disks"}, true))
+	jobstest.Must(f.tasks.Registrar.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{99}, Kind: "gzip", By: "ops", Reason: "new disks"}, true))
 	f.expect(id, "Waiting: gzip is paused by ops: new disks.")
-	wantText(t, must(f.Status(t.Context())).Forecast.Text, "Paused by ops: new disks")
+	wantText(t, jobstest.Must(f.Status(t.Context())).Forecast.Text, "Paused by ops: new disks")
 
 	hash := jobs.Job{ID: jobs.ID{50}, V1: jobs.Value{1}, Iterations: 1000}
-	must(f.queue.Enqueue(t.Context(), []jobs.Job{hash}, jobs.AckDefault))
+	jobstest.Must(f.queue.Enqueue(t.Context(), []jobs.Job{hash}, jobs.AckDefault))
 	f.expect(hash.ID, "Waiting: no worker is connected.")
-	wantText(t, must(f.Status(t.Context())).Forecast.Text, "1 hash job queued, and no worker is connected")
+	wantText(t, jobstest.Must(f.Status(t.Context())).Forecast.Text, "1 hash job queued, and no worker is connected")
 	f.sample(t.Context(), f.now)
 	if got := f.History(false).Queued; len(got) != 1 || got[0] != 2 {
 		t.Errorf("history has %v queued, want the hash job and the program job", got)

@@ -95,14 +95,14 @@ func (m diskModel) checkAdvice(t *testing.T, advice string) {
 	m.peerDownAt = 0
 	larger := m
 	if s := advisedDisk.FindStringSubmatch(advice); s != nil {
-		larger.total = int64(must(strconv.Atoi(s[1]))) * gib
+		larger.total = int64(jobstest.Must(strconv.Atoi(s[1]))) * gib
 	}
 	if s := advisedLimit.FindStringSubmatch(advice); s != nil {
-		larger.limit = int64(must(strconv.Atoi(s[1]))) * gib
+		larger.limit = int64(jobstest.Must(strconv.Atoi(s[1]))) * gib
 	}
 	models := []diskModel{larger}
 	if s := advisedRetention.FindStringSubmatch(advice); s != nil {
-		hours := must(strconv.Atoi(s[2])) * map[string]int{"d": 24, "h": 1}[s[3]]
+		hours := jobstest.Must(strconv.Atoi(s[2])) * map[string]int{"d": 24, "h": 1}[s[3]]
 		if strings.Contains(s[1], "--retention") {
 			m.retention = hours
 		}
@@ -206,7 +206,7 @@ func TestStatus_nearlyFullDiskWarnsBeforeJobsAreRefused(t *testing.T) {
 	f.cfg.Log, f.cfg.Retention = slog.New(slog.NewTextHandler(&log, nil)), 30*day
 	f.submit("gzip", jobs.Needs{})
 	f.finish(f.lease("w"), "")
-	if st := must(f.Status(t.Context())); !st.Writable || st.SpaceWarning == nil || st.HistorySince == nil {
+	if st := jobstest.Must(f.Status(t.Context())); !st.Writable || st.SpaceWarning == nil || st.HistorySince == nil {
 		t.Fatalf("writable: %t, warning: %v, history since %v", st.Writable, st.SpaceWarning, st.HistorySince)
 	}
 	for range 4 {
@@ -221,7 +221,7 @@ func TestStatus_nearlyFullDiskWarnsBeforeJobsAreRefused(t *testing.T) {
 		t.Error("a refill counts as growth")
 	}
 	f.cfg.IsPrivate = true
-	if w := must(f.Status(t.Context())).SpaceWarning; w != nil {
+	if w := jobstest.Must(f.Status(t.Context())).SpaceWarning; w != nil {
 		t.Errorf("the private node warns: %v", w)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
@@ -50,12 +51,12 @@ func TestStatus_strandedJobsEndWithAWorker(t *testing.T) {
 	}
 	f.submit("gzip", jobs.Needs{})
 	f.submit("gzip", jobs.Needs{})
-	if got := must(f.Status(t.Context())).Stranded; len(got) != 1 || got[0].Jobs != 2 || !strings.Contains(got[0].Advice, "--prices") {
+	if got := jobstest.Must(f.Status(t.Context())).Stranded; len(got) != 1 || got[0].Jobs != 2 || !strings.Contains(got[0].Advice, "--prices") {
 		t.Errorf("without a worker: %+v", got)
 	}
 	f.lease("w")
 	f.now = f.now.Add(5 * time.Second)
-	if got := must(f.Status(t.Context())).Stranded; got != nil {
+	if got := jobstest.Must(f.Status(t.Context())).Stranded; got != nil {
 		t.Errorf("with a worker: %+v", got)
 	}
 }

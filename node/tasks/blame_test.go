@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // askMany returns the leases that a worker with four free slots gets now.
 func (f *fixture) askMany(worker string, ttl time.Duration) []jobs.TaskLease {
 	f.t.Helper()
 	leases, err := f.LeaseMany(f.t.Context(), jobs.LeaseQuery{Kind: "k", Worker: worker, TTL: ttl, Max: 4, EnforceTimeout: true})
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return leases
 }
 

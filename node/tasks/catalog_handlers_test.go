@@ -8,6 +8,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // startFleet returns a node whose client "web" has a token.
@@ -25,9 +26,9 @@ func (f *fixture) replicate(id byte, name, version, client string, serves ...str
 	p := jobs.Program{ID: jobs.ID{0xff, id}, Name: name, Version: version, Command: []string{"cat"}, Serves: serves, As: client}
 	p.Needs.Timeout = time.Minute
 	o, err := p.Order(nil)
-	f.must(err)
+	jobstest.Check(f.t, err)
 	_, err = f.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault)
-	f.must(err)
+	jobstest.Check(f.t, err)
 	f.pass(time.Second)
 }
 
@@ -51,7 +52,7 @@ func TestHandlers_modeHoldsForAReplicatedProgram(t *testing.T) {
 	f.want("leases", len(f.leaseServed("web", "i-1", 0)), 0)
 	f.want("offers", len(f.Offers(j, false)), 0)
 	programs, err := f.HandlerPrograms(f.handlersOf("web", "i-1"))
-	f.must(err)
+	jobstest.Check(t, err)
 	f.want("programs to run", len(programs), 0)
 }
 
@@ -61,25 +62,25 @@ func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
 	for id := range byte(3) {
 		f.submit(id+1, "web", "k")
 	}
-	f.must(f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
-	f.must(f.OrderQuarantine(ctx, "add", "i-bad", "ops", ""))
+	jobstest.Check(t, f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
+	jobstest.Check(t, f.OrderQuarantine(ctx, "add", "i-bad", "ops", ""))
 	f.want("leases of a draining worker", len(f.leaseServed("web", "i-drains", 0)), 0)
 	f.want("leases of a quarantined worker", len(f.leaseServed("web", "i-bad", 0)), 0)
 	f.want("their offers", len(f.Offers(jobs.Job{Kind: "k", Owner: "web"}, false)), 0)
 
 	_, err := f.SetPause(ctx, jobs.Pause{ID: jobs.ID{10}, Kind: "k"}, true)
-	f.must(err)
+	jobstest.Check(t, err)
 	f.want("leases while paused", len(f.leaseServed("web", "i-1", 0)), 0)
 	_, err = f.SetPause(ctx, jobs.Pause{Kind: "k"}, false)
-	f.must(err)
+	jobstest.Check(t, err)
 	_, err = f.SetLimit(ctx, jobs.KindLimit{ID: jobs.ID{11}, Kind: "k", Concurrency: 2})
-	f.must(err)
+	jobstest.Check(t, err)
 	leases := f.leaseServed("web", "i-1", 0)
 	if len(leases) != 2 {
 		t.Fatalf("%d leases under a limit of 2", len(leases))
 	}
 	a, err := jobs.DecodeAction(leases[0].Task.Action)
-	f.must(err)
+	jobstest.Check(t, err)
 	f.want("the program of the action", a.Program, "")
 	f.want("timeout", leases[0].Task.Needs.Timeout, time.Minute)
 	f.want("offers for web", len(f.Offers(jobs.Job{Kind: "k", Owner: "web"}, false)), 1)
@@ -126,7 +127,7 @@ func TestHandlers_laterRegistrationOfAKindWins(t *testing.T) {
 		}
 		f.replicate(byte(i), step.name, step.version, client, step.serves...)
 		all, err := f.Programs(t.Context())
-		f.must(err)
+		jobstest.Check(t, err)
 		var got []string
 		for _, p := range []*jobs.Program{all.Find("k"), all.Serving("k")} {
 			if p != nil {

@@ -9,14 +9,15 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/jobstest"
 )
 
 // wantOutcome compares the schedule's last slot, its last ended slot, and whether it is failing.
 func (f *fixture) wantOutcome(what, want string) {
 	f.t.Helper()
 	s, err := f.Cron.Get(f.t.Context(), "web", "s")
-	f.must(err)
-	f.must(f.Cron.UpdateFailing(f.t.Context()))
+	jobstest.Check(f.t, err)
+	jobstest.Check(f.t, f.Cron.UpdateFailing(f.t.Context()))
 	got := describeSlot(s.Last) + ", " + describeSlot(s.LastEnded)
 	for _, failing := range f.Cron.Failing() {
 		got += "; failing " + failing.Name
@@ -38,7 +39,7 @@ func describeSlot(j *cron.SlotJob) string {
 func (f *fixture) runSchedule(key string) jobs.Outcome {
 	f.t.Helper()
 	out, err := f.Cron.Run(f.t.Context(), "web", "s", key)
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return out
 }
 
@@ -80,7 +81,7 @@ func TestCron_lastSlotSurvivesAnEditAndIgnoresSimilarNames(t *testing.T) {
 	f.mustEnd(f.ask("w", time.Hour), "broken")
 	for _, other := range [][2]string{{"web", "S"}, {"web", "s2"}, {"shop", "s"}} {
 		_, _, err := f.Cron.Set(t.Context(), other[0], other[1], cron.Spec{Cron: "* * * * *", Zone: "UTC", Kind: "other"})
-		f.must(err)
+		jobstest.Check(t, err)
 	}
 	f.tick(time.Minute)
 	f.order(jobs.Order{ID: jobs.ID{1}, Owner: "web", Name: "cron s 2026-01-01T09:00+00:00 UTC", RunAt: f.clock().Add(time.Hour)})
@@ -114,10 +115,10 @@ func TestCron_runTakesItsTurnAndIsNoSlot(t *testing.T) {
 	l := f.ask("w", time.Hour)
 	f.want("the next job", l.Task.Name+" of "+l.Job.Owner, "schedule run s of web")
 	file, err := f.Input(t.Context(), l.Job.ID)
-	f.must(err)
+	jobstest.Check(t, err)
 	input, err := io.ReadAll(file.Body)
-	f.must(err)
-	f.must(file.Body.Close())
+	jobstest.Check(t, err)
+	jobstest.Check(t, file.Body.Close())
 	f.want("its input", string(input), "input")
 	f.mustEnd(l, "broken")
 	f.wantSlots("afterwards", "03:00")

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/jobstest"
 )
 
 // The fixture's clock starts at midnight.
@@ -17,14 +18,14 @@ var hourly = cron.Spec{Cron: "0 * * * *", Zone: "UTC", CatchUp: cron.DefaultCatc
 func (f *fixture) setSchedule(spec cron.Spec) {
 	f.t.Helper()
 	_, _, err := f.Cron.Set(f.t.Context(), "web", "s", spec)
-	f.must(err)
+	jobstest.Check(f.t, err)
 }
 
 // tick moves the clock, and lets the schedules fire.
 func (f *fixture) tick(d time.Duration) {
 	f.t.Helper()
 	f.pass(d)
-	f.must(f.Cron.Step(f.t.Context()))
+	jobstest.Check(f.t, f.Cron.Step(f.t.Context()))
 }
 
 // wantSlots runs all jobs, and compares the times of day in their names.
@@ -49,7 +50,7 @@ func (f *fixture) restartAfter(outage time.Duration) {
 func (f *fixture) scheduleProblem() string {
 	f.t.Helper()
 	s, err := f.Cron.Get(f.t.Context(), "web", "s")
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return s.Problem
 }
 
@@ -68,10 +69,10 @@ func TestCron_slotGivesOneJobWithTheOptions(t *testing.T) {
 	got := fmt.Sprintf("%s|%s|%s|%d|%d|%s", l.Task.Name, l.Job.Owner, l.Task.Tags.Label, l.Job.Priority, l.Task.Retries, l.Task.Group.Key)
 	f.want("the job", got, "cron s 2026-01-01T01:00+00:00 UTC|web|l|3|7|cron:s")
 	file, err := f.Input(t.Context(), l.Job.ID)
-	f.must(err)
+	jobstest.Check(t, err)
 	input, err := io.ReadAll(file.Body)
-	f.must(err)
-	f.must(file.Body.Close())
+	jobstest.Check(t, err)
+	jobstest.Check(t, file.Body.Close())
 	f.want("its input", string(input), "input")
 	f.mustEnd(l, "")
 	f.restartAfter(time.Second)
@@ -110,9 +111,9 @@ func TestCron_catchUpEndsWithTheRetention(t *testing.T) {
 // deleteHistory raises the floor to the given age, and deletes the ended jobs below it.
 func (f *fixture) deleteHistory(age time.Duration) {
 	f.t.Helper()
-	f.must(f.store.Replica.Raise(f.t.Context(), f.clock().Add(-age)))
+	jobstest.Check(f.t, f.store.Replica.Raise(f.t.Context(), f.clock().Add(-age)))
 	_, err := f.store.JobTable.Expire(f.t.Context())
-	f.must(err)
+	jobstest.Check(f.t, err)
 }
 
 func TestCron_slotOfADeletedJobDoesNotFireAgain(t *testing.T) {
@@ -171,7 +172,7 @@ func TestCron_editAndRemovalLeaveNoRows(t *testing.T) {
 	f := start(t)
 	rows := func() int {
 		all, err := f.store.Registry.CronRows(t.Context())
-		f.must(err)
+		jobstest.Check(t, err)
 		return len(all)
 	}
 	f.setSchedule(hourly)
@@ -185,7 +186,7 @@ func TestCron_editAndRemovalLeaveNoRows(t *testing.T) {
 	f.want("rows after the edit", rows(), 1)
 	f.tick(50 * time.Minute)
 	_, err := f.Cron.Remove(t.Context(), "web", "s")
-	f.must(err)
+	jobstest.Check(t, err)
 	f.tick(time.Hour)
 	f.wantSlots("after the edit", "02:30")
 	f.want("rows after the removal", rows(), 0)
@@ -229,12 +230,12 @@ func TestCron_pausedKindKeepsTheFirstAndTheLatestJob(t *testing.T) {
 	f := start(t)
 	f.setSchedule(hourly)
 	_, err := f.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{1}, Kind: "k"}, true)
-	f.must(err)
+	jobstest.Check(t, err)
 	for range 4 {
 		f.tick(time.Hour)
 	}
 	_, err = f.SetPause(t.Context(), jobs.Pause{Kind: "k"}, false)
-	f.must(err)
+	jobstest.Check(t, err)
 	f.wantSlots("after the pause", "01:00 04:00")
 }
 
@@ -244,7 +245,7 @@ func TestCron_refusedSlotIsShownAndRetried(t *testing.T) {
 	spec.Kind = "k@2"
 	f.setSchedule(spec)
 	_, _, err := f.AddProgram(t.Context(), jobs.Program{ID: jobs.ID{1}, Name: "k", Version: "1", Command: []string{"true"}}, nil)
-	f.must(err)
+	jobstest.Check(t, err)
 	_, _, err = f.Cron.Set(t.Context(), "web", "other", spec)
 	f.want("a new schedule of an unregistered version", code(err), jobs.CodeInvalid)
 	f.tick(time.Hour)
@@ -252,7 +253,7 @@ func TestCron_refusedSlotIsShownAndRetried(t *testing.T) {
 		t.Errorf("the problem is %q", problem)
 	}
 	_, _, err = f.RemoveProgram(t.Context(), "k")
-	f.must(err)
+	jobstest.Check(t, err)
 	f.tick(5 * time.Second)
 	f.want("the problem after a retry", f.scheduleProblem(), "")
 	f.want("open kinds", fmt.Sprint(f.store.OpenKinds("k@2")), "[k@2]")
@@ -295,7 +296,7 @@ func (f *fixture) wantLabels(what, want string) {
 func (f *fixture) removeSchedule() {
 	f.t.Helper()
 	_, err := f.Cron.Remove(f.t.Context(), "web", "s")
-	f.must(err)
+	jobstest.Check(f.t, err)
 }
 
 func TestCron_dueSlotBelongsToTheScheduleAsItWas(t *testing.T) {
@@ -360,7 +361,7 @@ func TestCron_scheduleFromAClockThatWasAheadRuns(t *testing.T) {
 	f.tick(-year + 10*time.Minute)
 	f.wantSlots("when the clock is set back", "")
 	s, err := f.Cron.Get(t.Context(), "web", "s")
-	f.must(err)
+	jobstest.Check(t, err)
 	f.want("the next slot", s.Next[0].Format(time.DateTime), "2026-01-01 01:00:00")
 	f.restartAfter(time.Hour)
 	f.tick(0)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -25,7 +26,7 @@ func (f *fixture) leaseAround(ctx context.Context, q jobs.LeaseQuery, submit fun
 	synctest.Wait()
 	submit()
 	worker.Wait()
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return l
 }
 
@@ -33,8 +34,8 @@ func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
 	limit := func(l jobs.KindLimit) func(*fixture) {
 		return func(f *fixture) {
 			_, err := f.SetLimit(f.t.Context(), l)
-			f.must(err)
-			f.must(f.store.TaskTable.SortFair(f.t.Context()))
+			jobstest.Check(t, err)
+			jobstest.Check(t, f.store.TaskTable.SortFair(f.t.Context()))
 			f.submit(2, "", "k")
 			f.ask("other", time.Hour)
 		}
@@ -64,12 +65,12 @@ func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
 		"below a limit":        {before: limit(jobs.KindLimit{Kind: "k", Concurrency: 2}), want: round},
 		"at a limit":           {before: limit(jobs.KindLimit{Kind: "k", Concurrency: 1})},
 		"a fair kind":          {before: limit(jobs.KindLimit{Kind: "k", Fair: true}), want: round},
-		"quarantined":          {before: func(f *fixture) { f.must(f.OrderQuarantine(f.t.Context(), "add", "w", "ops", "")) }},
+		"quarantined":          {before: func(f *fixture) { jobstest.Check(t, f.OrderQuarantine(f.t.Context(), "add", "w", "ops", "")) }},
 		"set aside":            {before: func(f *fixture) { f.setAside("w", "other") }},
 		"claimed by the peer":  {before: func(f *fixture) { f.Claim([]jobs.Claim{{ID: jobs.ID{1}, Attempt: 1}}) }},
 		"paused": {before: func(f *fixture) {
 			_, err := f.SetPause(f.t.Context(), jobs.Pause{ID: jobs.ID{9}, Kind: "k"}, true)
-			f.must(err)
+			jobstest.Check(t, err)
 		}},
 		"a repeated key": {before: func(f *fixture) {
 			f.submit(1, "", "k")
@@ -117,10 +118,10 @@ func TestHandOff_workerKeepsWaitingIfTheCommitFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		db, err := sql.Open("sqlite", filepath.Join(f.dir, "workmanager.db"))
-		f.must(err)
+		jobstest.Check(t, err)
 		defer db.Close()
 		_, err = db.ExecContext(t.Context(), "CREATE TRIGGER refuse BEFORE INSERT ON tasks WHEN new.name = 'bad' BEGIN SELECT raise(ABORT, 'refused'); END")
-		f.must(err)
+		jobstest.Check(t, err)
 		l := f.leaseAround(t.Context(), jobs.LeaseQuery{Kind: "k"}, func() {
 			_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Name: "bad", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
 			f.want("the commit failed", err != nil, true)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	peersync "workmanager/sync"
 )
 
@@ -42,7 +43,7 @@ func TestReport_firstOutputWins(t *testing.T) {
 		{Ticket: late.Ticket, Output: f.upload("repeated")},
 		{Ticket: second.Ticket, Output: f.upload("second")},
 	})
-	f.must(err)
+	jobstest.Check(t, err)
 	for i, want := range []jobs.Code{jobs.CodeNotFound, jobs.CodeInvalid, "", "", ""} {
 		f.want("report", code(out[i].Err), want)
 	}
@@ -60,7 +61,7 @@ func TestReport_rejectsOutputOfCancelledJob(t *testing.T) {
 		f.order(jobs.Order{ID: jobs.ID{1}})
 		l := f.ask("w", time.Hour)
 		_, err := f.queue.Cancel(t.Context(), []jobs.ID{l.Job.ID}, purge, jobs.AckDefault)
-		f.must(err)
+		jobstest.Check(t, err)
 		if err := f.end(l, ""); jobs.CodeOf(err) != jobs.CodeLeaseEnded || !strings.Contains(err.Error(), want) {
 			t.Errorf("purge = %v: %v", purge, err)
 		}
@@ -72,9 +73,9 @@ func TestRights_otherCallersCannotUseALease(t *testing.T) {
 	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(ctx, name), name) }
 	anna, ben, file := client("anna"), client("ben"), f.upload("anna's file")
 	sum := file.Content().Sum
-	f.must(f.Keep(anna, file))
+	jobstest.Check(t, f.Keep(anna, file))
 	held, err := f.Hold(anna, sum)
-	f.must(err)
+	jobstest.Check(t, err)
 	defer held.Release()
 	_, err = f.Hold(ben, sum)
 	f.want("Hold by another client", code(err), jobs.CodeNotUploaded)
@@ -103,7 +104,7 @@ func TestRights_otherCallersCannotUseALease(t *testing.T) {
 func TestSetPause_stopsLeasesOfOneKind(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	_, err := f.SetPause(ctx, jobs.Pause{ID: jobs.ID{9}, Kind: "k"}, true)
-	f.must(err)
+	jobstest.Check(t, err)
 	if own := f.order(jobs.Order{ID: jobs.ID{1}, Worker: "w", TTL: time.Hour}); own.Ticket != "" || f.ask("w", time.Hour) != nil {
 		t.Error("a paused job was leased")
 	}
@@ -124,9 +125,9 @@ func TestExchange_peerClaimsAndWorkersCount(t *testing.T) {
 		t.Errorf("an attempt was granted twice: %v", granted)
 	}
 	ours, err := f.Exchange(ctx, peersync.Dispatch{Workers: []jobs.WorkerOffer{{Kind: "k", Worker: "there"}}})
-	f.must(err)
+	jobstest.Check(t, err)
 	kinds, err := f.Kinds(ctx)
-	f.must(err)
+	jobstest.Check(t, err)
 	if len(ours.Workers) != 1 || kinds[0].Workers != 2 || kinds[0].Queued != 1 || !f.AllWorkers()["there"] {
 		t.Errorf("sent %+v; kinds %+v", ours.Workers, kinds)
 	}
@@ -141,9 +142,9 @@ func TestExchange_sendsOnlyAChangedListOfWorkers(t *testing.T) {
 	exchange := func(step string, wantSent, wantKnown int) {
 		t.Helper()
 		fromA, err := a.Exchange(t.Context(), fromB)
-		a.must(err)
+		jobstest.Check(t, err)
 		fromB, err = b.Exchange(t.Context(), fromA)
-		a.must(err)
+		jobstest.Check(t, err)
 		if len(fromA.Workers) != wantSent || len(b.AllWorkers()) != wantKnown {
 			t.Errorf("%s: a sent %d workers and b knows %d, want %d and %d", step, len(fromA.Workers), len(b.AllWorkers()), wantSent, wantKnown)
 		}
@@ -167,8 +168,8 @@ func TestExchange_sendsOnlyAChangedListOfWorkers(t *testing.T) {
 func TestAdopt_takesFilesFromTheInboxOnly(t *testing.T) {
 	f := start(t)
 	inbox := filepath.Join(f.dir, "inbox")
-	f.must(os.Mkdir(inbox, 0o700))
-	f.must(os.WriteFile(filepath.Join(inbox, "out"), []byte("abc"), 0o600))
+	jobstest.Check(t, os.Mkdir(inbox, 0o700))
+	jobstest.Check(t, os.WriteFile(filepath.Join(inbox, "out"), []byte("abc"), 0o600))
 	_, errs := f.Adopt(t.Context(), []string{"out"})
 	f.want("without an inbox", code(errs[0]), jobs.CodeInvalid)
 	f.close()
@@ -176,7 +177,7 @@ func TestAdopt_takesFilesFromTheInboxOnly(t *testing.T) {
 	_, errs = f.Adopt(t.Context(), []string{"../inbox/out"})
 	f.want("a path", code(errs[0]), jobs.CodeInvalid)
 	uploads, errs := f.Adopt(t.Context(), []string{"out"})
-	f.must(errs[0])
+	jobstest.Check(t, errs[0])
 	defer uploads[0].Release()
 	f.want("size", uploads[0].Content().Size, int64(3))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/commit"
 )
 
@@ -48,11 +49,7 @@ func (p *polls) start(queries ...jobs.LeaseQuery) {
 
 func (p *polls) awaitIdle(n int) {
 	p.f.t.Helper()
-	for deadline := time.Now().Add(time.Minute); p.f.IdleWaiters() != n; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			p.f.t.Fatalf("%d polls are idle, want %d", p.f.IdleWaiters(), n)
-		}
-	}
+	jobstest.Await(p.f.t, p.f.IdleWaiters, func(idle int) bool { return idle == n })
 }
 
 func (p *polls) next() jobs.TaskLease {
@@ -81,7 +78,7 @@ func (f *fixture) submitMany(n int) {
 		batch[i] = jobs.Order{ID: jobs.ID{0xff, byte(i >> 8), byte(i)}, Action: jobs.Action{Kind: "k"}, Priority: i % 10}
 	}
 	_, err := f.Submit(f.t.Context(), batch, jobs.AckDefault)
-	f.must(err)
+	jobstest.Check(f.t, err)
 }
 
 // countingList counts the workers whose quarantine is checked, as it is for each waiter that is considered.
@@ -132,7 +129,7 @@ func TestLeaseMany_leasesUpToMaxInOneCommit(t *testing.T) {
 	for _, want := range [][]uint8{{9, 8, 7, 6, 5, 4, 3, 2}, {1, 1, 0, 0}, nil} {
 		before := f.store.Commits().Count
 		leases, err := f.LeaseMany(t.Context(), jobs.LeaseQuery{Kind: "k", Max: 8})
-		f.must(err)
+		jobstest.Check(t, err)
 		var got []uint8
 		for _, l := range leases {
 			got = append(got, l.Job.Priority)
@@ -165,7 +162,7 @@ func TestLease_jobThatTheFirstWaiterCannotTakeReachesTheSecond(t *testing.T) {
 		"too few cores":     {has: jobs.Needs{Cores: 1}, after: submit},
 		"a byte too little": {has: jobs.Needs{Memory: 1<<30 - 1}, after: submit},
 		"quarantined while waiting": {after: func(f *fixture) {
-			f.must(f.OrderQuarantine(f.t.Context(), "add", "first", "ops", ""))
+			jobstest.Check(t, f.OrderQuarantine(f.t.Context(), "add", "first", "ops", ""))
 			submit(f)
 		}},
 		"failed at the job": {
@@ -196,14 +193,14 @@ func TestLease_idleWaiterGetsTheJobWhenTheObstacleIsGone(t *testing.T) {
 		"pause": func(f *fixture) func() {
 			set := func(on bool) {
 				_, err := f.SetPause(f.t.Context(), jobs.Pause{ID: jobs.ID{9}, Kind: "k"}, on)
-				f.must(err)
+				jobstest.Check(t, err)
 			}
 			set(true)
 			return func() { set(false) }
 		},
 		"quarantine": func(f *fixture) func() {
-			f.must(f.OrderQuarantine(f.t.Context(), "add", "w", "ops", ""))
-			return func() { f.must(f.OrderQuarantine(f.t.Context(), "lift", "w", "ops", "")) }
+			jobstest.Check(t, f.OrderQuarantine(f.t.Context(), "add", "w", "ops", ""))
+			return func() { jobstest.Check(t, f.OrderQuarantine(f.t.Context(), "lift", "w", "ops", "")) }
 		},
 		"claim of the peer": func(f *fixture) func() {
 			f.Claim([]jobs.Claim{{ID: jobs.ID{1}, Attempt: 1}})

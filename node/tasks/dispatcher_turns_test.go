@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // orderModel is the lease order for a list of kinds.
@@ -52,18 +53,18 @@ func TestLeaseMany_listFollowsTheModel(t *testing.T) {
 				m.paused[kind] = !m.paused[kind]
 				pause := jobs.Pause{ID: jobs.ID{2, byte(step)}, Kind: kind}
 				_, err := f.SetPause(t.Context(), pause, m.paused[kind])
-				f.must(err)
+				jobstest.Check(t, err)
 			case op < 14:
 				o := jobs.Order{ID: jobs.ID{1, byte(step)}, Action: jobs.Action{Kind: kind}, Priority: rng.IntN(len(m.served))}
 				o.Needs.Cores = 1 + rng.IntN(2)
 				_, err := f.Submit(t.Context(), []jobs.Order{o}, jobs.AckDefault)
-				f.must(err)
+				jobstest.Check(t, err)
 				m.queued = append(m.queued, o)
 			default:
 				rng.Shuffle(len(list), func(i, k int) { list[i], list[k] = list[k], list[i] })
 				n := 1 + rng.IntN(1+int(seed)) // always 1 for the first seed
 				leases, err := f.LeaseMany(t.Context(), jobs.LeaseQuery{Kinds: list, Worker: fmt.Sprint("w", step), TTL: time.Hour, Max: n})
-				f.must(err)
+				jobstest.Check(t, err)
 				var got []jobs.ID
 				for _, l := range leases {
 					got = append(got, l.Job.ID)

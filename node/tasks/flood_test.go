@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/node/browse"
@@ -64,7 +65,7 @@ func (n *sharedNode) submitEach(client string, names []string, change func(o *jo
 func (n *sharedNode) mustBeLimit(err error) {
 	n.t.Helper()
 	if jobs.CodeOf(err) != jobs.CodeLimited {
-		n.must(err)
+		jobstest.Check(n.t, err)
 	}
 }
 
@@ -88,13 +89,13 @@ func (n *sharedNode) countInvocations() int { return len(n.store.Browser.Invocat
 func (n *sharedNode) askForKinds(client string, names []string) {
 	for _, name := range names {
 		_, err := n.Lease(n.as(client), jobs.LeaseQuery{Kind: name, Worker: name})
-		n.must(err)
+		jobstest.Check(n.t, err)
 	}
 }
 
 func (n *sharedNode) listedKinds() []jobs.KindCount {
 	kinds, err := n.Kinds(n.t.Context())
-	n.must(err)
+	jobstest.Check(n.t, err)
 	return kinds
 }
 
@@ -132,7 +133,7 @@ var sharedTables = map[string]struct {
 				reports = append(reports, jobs.TaskReport{Ticket: o.Ticket, Error: "exit status 1"})
 			}
 			_, err := n.Report(n.as(client), reports)
-			n.must(err)
+			jobstest.Check(n.t, err)
 		},
 		has:  func(n *sharedNode, client, name string) bool { return n.HasRecord(name, client, "k") },
 		size: func(n *sharedNode) int { return n.TableSizes()["records"] },
@@ -201,7 +202,7 @@ var sharedTables = map[string]struct {
 		add: func(n *sharedNode, client string, names []string) {
 			for _, name := range names {
 				a, err := n.browser.Act(n.as(client), api.ActionRequest{Do: api.DoCancel}, []jobs.ID{entryID(name)}, jobs.ListQuery{})
-				n.must(err)
+				jobstest.Check(n.t, err)
 				n.actions[name] = a.ID
 			}
 		},
@@ -213,7 +214,7 @@ var sharedTables = map[string]struct {
 		add: func(n *sharedNode, client string, names []string) {
 			for _, name := range names {
 				u := n.upload(name)
-				n.must(n.Keep(n.as(client), u))
+				jobstest.Check(n.t, n.Keep(n.as(client), u))
 				n.uploads[name] = u.Content().Sum
 				u.Release()
 			}
@@ -225,7 +226,7 @@ var sharedTables = map[string]struct {
 
 func (n *sharedNode) watched() []string {
 	control, err := n.browser.Heartbeat(n.as("bob"), n.invocation("bob", "r"))
-	n.must(err)
+	jobstest.Check(n.t, err)
 	return control.Logs.Jobs
 }
 
@@ -297,21 +298,21 @@ func TestExchange_floodLeavesRoomForOtherClients(t *testing.T) {
 	for _, client := range []string{"a", "b", "c", "d"} {
 		for i := range 5000 {
 			_, err := n.Lease(n.as(client), jobs.LeaseQuery{Kind: "k", Worker: fmt.Sprint(long, i)})
-			n.must(err)
+			jobstest.Check(t, err)
 		}
 		for i := range 250 {
 			v := n.invocation(client, fmt.Sprint(i))
 			v.Hosts = slices.Repeat([]jobs.HostSlots{{Host: long}}, api.MaxRunHosts)
 			_, _, err := n.Heartbeat(n.as(client), v)
-			n.must(err)
+			jobstest.Check(t, err)
 		}
 	}
 	n.askForKinds("bob", []string{"gzip"})
 	_, _, err := n.Heartbeat(n.as("bob"), n.invocation("bob", "r"))
-	n.must(err)
+	jobstest.Check(t, err)
 
 	dispatch, err := n.Exchange(t.Context(), peersync.Dispatch{})
-	n.must(err)
+	jobstest.Check(t, err)
 	runs := n.ExchangeRuns(peersync.Runs{})
 	if !slices.ContainsFunc(dispatch.Workers, func(o jobs.WorkerOffer) bool { return o.Owner == "bob" }) {
 		t.Error("the peer does not get bob's worker")

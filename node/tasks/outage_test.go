@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -27,10 +28,10 @@ func TestStep_refusedWritesGiveAFullPeriod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, l := startLeased(t)
 			db, err := sql.Open("sqlite", "file:"+filepath.Join(f.dir, "workmanager.db"))
-			f.must(err)
+			jobstest.Check(t, err)
 			defer db.Close()
 			_, err = db.Exec("CREATE TRIGGER refuse BEFORE UPDATE ON tasks BEGIN SELECT raise(ABORT, 'refused'); END")
-			f.must(err)
+			jobstest.Check(t, err)
 			for range c.outage / time.Second {
 				f.pass(time.Second)
 				if c.renews {
@@ -41,7 +42,7 @@ func TestStep_refusedWritesGiveAFullPeriod(t *testing.T) {
 				_ = f.Step(t.Context()) // fails if it has to write
 			}
 			_, err = db.Exec("DROP TRIGGER refuse")
-			f.must(err)
+			jobstest.Check(t, err)
 			f.expectReadyAfter(l, period)
 		})
 	}
@@ -83,7 +84,7 @@ func TestStep_stalledWriterDoesNotCountAgainstALease(t *testing.T) {
 					}
 				}
 				_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Retries: 5, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
-				f.must(err)
+				jobstest.Check(t, err)
 				f.ask("w", period)
 				delay.Store(int64(c.commit))
 				for i := range c.commits {
@@ -129,7 +130,7 @@ func TestStep_freezeDuringACommitCountsOnce(t *testing.T) {
 		f.step()
 
 		task, _, err := f.store.TaskTable.Task(t.Context(), jobs.ID{1})
-		f.must(err)
+		jobstest.Check(t, err)
 		if by := task.Due.Sub(due).Round(time.Second); by != freeze {
 			t.Errorf("the deadline has moved by %v, want %v", by, freeze)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // The rows are submitted directly, as replication would add them after a partition.
@@ -19,7 +20,7 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 			if err == nil {
 				_, err = f.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 			}
-			f.must(err)
+			jobstest.Check(t, err)
 			f.pass(time.Second)
 		}
 		check := func(programs, conflicts []string) {
@@ -45,7 +46,7 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 		} else {
 			_, _, err = f.RemoveProgram(ctx, "v@1")
 		}
-		f.must(err)
+		jobstest.Check(t, err)
 		check(want, nil)
 	}
 }
@@ -58,7 +59,7 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 	f.order(jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Env: map[string]string{"A": "b"}}}) // before the registration
 	for range 2 {
 		added, _, err := f.AddProgram(ctx, p, files)
-		f.must(err)
+		jobstest.Check(t, err)
 		f.want("version", added.Kind(), "k@1")
 	}
 	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{8}, Name: "k", Version: "1", Command: []string{"cat"}}, nil)
@@ -90,12 +91,12 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 	}
 	ticket := f.ask("w", time.Hour).Ticket
 	l, err := f.Leased(worker, ticket)
-	f.must(err)
+	jobstest.Check(t, err)
 	if a, _ := jobs.DecodeAction(l.Task.Action); a.Program != "k.sh" || !slices.Equal(a.Args, []jobs.Arg{"first", "x"}) || l.Task.Needs.Cores != 2 {
 		t.Errorf("the worker gets %+v with %+v", a, l.Task.Needs)
 	}
 	f.want("script", read(f.File(worker, ticket, script.Content().Sum)), "#!/bin/sh\n")
 	_, _, err = f.RemoveProgram(ctx, "k")
-	f.must(err)
+	jobstest.Check(t, err)
 	f.want("script after removal", read(f.File(worker, ticket, script.Content().Sum)), "lease_ended")
 }

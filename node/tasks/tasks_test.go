@@ -9,6 +9,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/queue"
 	"workmanager/node/tasks"
@@ -80,7 +81,7 @@ func (f *fixture) use(n *taskstest.Node) {
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {
 	f.t.Helper()
 	out, err := f.Submit(f.t.Context(), []jobs.Order{{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}}}, jobs.AckDefault)
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return out[0].Job
 }
 
@@ -88,7 +89,7 @@ func (f *fixture) submit(id byte, owner, kind string) jobs.Job {
 func (f *fixture) ask(worker string, ttl time.Duration) *jobs.TaskLease {
 	f.t.Helper()
 	l, err := f.Lease(f.t.Context(), jobs.LeaseQuery{Kind: "k", Worker: worker, TTL: ttl})
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return l
 }
 
@@ -104,7 +105,7 @@ func (f *fixture) advance(d time.Duration) {
 func (f *fixture) view(id jobs.ID) jobs.View {
 	f.t.Helper()
 	v, err := f.queue.Job(f.t.Context(), id, 0)
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return v
 }
 
@@ -112,7 +113,7 @@ func (f *fixture) order(o jobs.Order) jobs.Outcome {
 	f.t.Helper()
 	o.Action.Kind = "k"
 	out, err := f.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault)
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return out[0]
 }
 
@@ -127,33 +128,26 @@ func (f *fixture) end(l *jobs.TaskLease, reason string) error {
 		report.Output = f.upload("")
 	}
 	out, err := f.Report(f.t.Context(), []jobs.TaskReport{report})
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return out[0].Err
 }
 
 func (f *fixture) mustEnd(l *jobs.TaskLease, reason string) {
 	f.t.Helper()
-	f.must(f.end(l, reason))
+	jobstest.Check(f.t, f.end(l, reason))
 }
 
 func (f *fixture) step() {
 	f.t.Helper()
-	f.must(f.Step(f.t.Context()))
+	jobstest.Check(f.t, f.Step(f.t.Context()))
 }
 
 // upload stores a blob until the node is closed.
 func (f *fixture) upload(text string) jobs.Upload {
 	f.t.Helper()
 	u, err := f.Receive(f.t.Context(), strings.NewReader(text))
-	f.must(err)
+	jobstest.Check(f.t, err)
 	return u
-}
-
-func (f *fixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
 }
 
 func (f *fixture) want(what string, got, want any) {
@@ -234,21 +228,21 @@ func TestOffers_renewalsKeepAWorkerPresent(t *testing.T) {
 func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"cat"}, Needs: jobs.Needs{Cores: 2}, Expect: time.Hour}, nil)
-	f.must(err)
+	jobstest.Check(t, err)
 	for id, kind := range []string{"k", "k", "k", "not-registered"} {
 		f.submit(byte(id+1), "anna", kind)
 	}
 	_, err = f.Submit(ctx, []jobs.Order{{ID: jobs.ID{8}, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: jobs.NoArch}}}, jobs.AckDefault)
-	f.must(err)
-	f.must(f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
-	f.must(f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
+	jobstest.Check(t, err)
+	jobstest.Check(t, f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
+	jobstest.Check(t, f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
 	for name, want := range map[string]bool{"i-drains": false, "i-wrong": false, "i-good": true} {
 		if l, err := f.Lease(jobs.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
 			t.Errorf("%s gets %v (%v)", name, l, err)
 		}
 	}
 	all, err := f.Backlog(ctx)
-	f.must(err)
+	jobstest.Check(t, err)
 	if len(all) != 2 || all[1].Unserved != (jobs.UnservedJobs{Count: 1, Owner: "anna"}) || len(all[1].Queued) > 0 {
 		t.Fatalf("the backlog is %+v", all)
 	}

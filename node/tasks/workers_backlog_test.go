@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -28,11 +29,11 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 			batch[i] = o
 		}
 		_, err := f.Submit(ctx, batch, jobs.AckDefault)
-		f.must(err)
+		jobstest.Check(t, err)
 	}
 	lease := func(owner string) *jobs.TaskLease {
 		l, err := f.Lease(jobs.WithView(ctx, owner), jobs.LeaseQuery{Kind: "k", Worker: owner + "-laptop", TTL: time.Hour})
-		f.must(err)
+		jobstest.Check(t, err)
 		return l
 	}
 	backlog := func() (b jobs.ProgramBacklog, queued int64) {
@@ -51,12 +52,12 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 	}
 
 	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{9}, Name: "app", Command: []string{"true"}, Serves: []string{"k"}, As: "web"}, nil)
-	f.must(err)
+	jobstest.Check(t, err)
 	submit(7, jobs.Order{Owner: "anna"})
 	submit(2, jobs.Order{Owner: "web", RunAt: f.clock().Add(time.Hour)})
 	for _, owner := range []string{"web", "anna"} {
 		_, err := f.Report(ctx, []jobs.TaskReport{{Ticket: lease(owner).Ticket, Error: "no", Final: true}})
-		f.must(err)
+		jobstest.Check(t, err)
 		lease(owner)
 	}
 	b, queued := backlog()

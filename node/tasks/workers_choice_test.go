@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 // Guarantee: failing-jobs.
@@ -105,7 +106,7 @@ func TestQuarantine_endsLeases(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	j := f.submit(1, "", "k")
 	l := f.ask("dead", jobs.MaxTaskLease)
-	f.must(f.OrderQuarantine(ctx, "add", "dead", "ops", ""))
+	jobstest.Check(t, f.OrderQuarantine(ctx, "add", "dead", "ops", ""))
 	if _, err := f.Renew(ctx, l.Ticket, time.Hour, -1); jobs.CodeOf(err) != jobs.CodeLeaseEnded || jobs.CodeOf(f.end(l, "")) != jobs.CodeLeaseEnded {
 		t.Errorf("the renewal (%v) or the output of a quarantined worker was accepted", err)
 	}
@@ -121,7 +122,7 @@ func TestQuarantine_endsLeases(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.advance(time.Millisecond)
-	f.must(f.OrderQuarantine(ctx, "lift", "dead", "ops", ""))
+	jobstest.Check(t, f.OrderQuarantine(ctx, "lift", "dead", "ops", ""))
 	f.mustEnd(f.ask("dead", time.Hour), "") // the job has no retries
 }
 
@@ -144,7 +145,7 @@ func TestLease_afterARestartRetryWaitsForABusyWorker(t *testing.T) {
 			held.ID, held.TTL = jobs.ID{1}, time.Hour
 			held.Worker, held.Action.Kind = cmp.Or(held.Worker, "good"), cmp.Or(held.Action.Kind, "k")
 			busy, err := f.Submit(t.Context(), []jobs.Order{held}, jobs.AckDefault)
-			f.must(err)
+			jobstest.Check(t, err)
 			f.order(jobs.Order{ID: jobs.ID{2}, Owner: "ann", Retries: 5})
 			f.mustEnd(f.ask("bad", time.Hour), "no module")
 			f.close()
@@ -152,7 +153,7 @@ func TestLease_afterARestartRetryWaitsForABusyWorker(t *testing.T) {
 			f.advance(20 * time.Second)
 			askAsBad := func() *jobs.TaskLease {
 				l, err := f.Lease(f.as(c.client), jobs.LeaseQuery{Kind: "k", Worker: "bad"})
-				f.must(err)
+				jobstest.Check(t, err)
 				return l
 			}
 			if waits := askAsBad() == nil; waits != c.waits {
@@ -203,7 +204,7 @@ func TestLease_groupRetryDoesNotWaitForAWorkerThatCannotStartIt(t *testing.T) {
 		"submitter": func(f *fixture) {
 			run := jobs.Invocation{InvocationKey: jobs.InvocationKey{Run: "r", ID: "1"}, Kind: "k", Worker: "run-host", Slots: 1}
 			_, _, err := f.Heartbeat(f.t.Context(), run)
-			f.must(err)
+			jobstest.Check(t, err)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -240,7 +241,7 @@ func TestExclusions_putNoShellCodeIntoACommand(t *testing.T) {
 	f := start(t)
 	j := f.submit(1, "", "k")
 	f.ask("$(id)", jobs.MaxTaskLease)
-	f.must(f.OrderQuarantine(t.Context(), "add", "$(id)", "ops", ""))
+	jobstest.Check(t, f.OrderQuarantine(t.Context(), "add", "$(id)", "ops", ""))
 	if told := f.Exclusions(j, new(jobs.Task), false); len(told) != 1 || !strings.Contains(told[0], "quarantine lift WORKER'") {
 		t.Errorf("got %q, want a placeholder for the name", told)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestOffers_workerOfTheSameNameKeepsOnlyBusyOffersAlive(t *testing.T) {
@@ -13,7 +14,7 @@ func TestOffers_workerOfTheSameNameKeepsOnlyBusyOffersAlive(t *testing.T) {
 	f.submit(1, "", "k")
 	f.ask("host", time.Hour)
 	_, err := f.Lease(t.Context(), jobs.LeaseQuery{Kind: "gone", Worker: "host"})
-	f.must(err)
+	jobstest.Check(t, err)
 	f.pass(10 * time.Minute)
 
 	ctx, cancel := context.WithCancel(t.Context())

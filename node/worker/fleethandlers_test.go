@@ -103,7 +103,7 @@ func (f *testFleet) remove(kind string) {
 // awaitStates waits for a report such as "app@2 failed, app@1 ready", and returns its versions.
 func (f *testFleet) awaitStates(want string) (versions []api.HandlerVersion) {
 	f.t.Helper()
-	eventually(f.t, "the report "+want, func() bool {
+	jobstest.Eventually(f.t, "the report "+want, func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		versions = f.report.Versions
@@ -201,7 +201,7 @@ func TestFleetHandlers_failedVersionIsReportedAndTheOldOneStays(t *testing.T) {
 	}
 	f.remove("app@2")
 	f.add("2", "", "c") // the number is used again
-	eventually(t, "the next failure", func() bool {
+	jobstest.Eventually(t, "the next failure", func() bool {
 		return strings.Contains(f.awaitStates("app@2 failed, app@1 ready")[0].Error, "no handler for the kind c")
 	})
 	if got := f.getenv("VERSION"); got != "1" {
@@ -218,7 +218,7 @@ func TestFleetHandlers_numberThatIsUsedAgainIsANewVersion(t *testing.T) {
 	}
 	f.remove("app@1")
 	f.add("1", "test ! -e left-behind || exit")
-	eventually(t, "the second registration", func() bool { return f.awaitStates("app@1 ready")[0].ID != first.ID })
+	jobstest.Eventually(t, "the second registration", func() bool { return f.awaitStates("app@1 ready")[0].ID != first.ID })
 
 	_, err := f.operator.RemoveRegistration(t.Context(), api.Program{Kind: first.Kind, ID: first.ID})
 	if jobs.CodeOf(err) != jobs.CodeNotFound {

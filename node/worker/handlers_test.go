@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"
@@ -75,25 +76,16 @@ func pidOf(t *testing.T, c *client.Client, action string) int {
 	return pid
 }
 
-func eventually(t *testing.T, what string, isTrue func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !isTrue(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 func awaitExit(t *testing.T, pid int) {
 	t.Helper()
-	eventually(t, "the end of a process", func() bool { return syscall.Kill(pid, 0) == syscall.ESRCH })
+	jobstest.Eventually(t, "the end of a process", func() bool { return syscall.Kill(pid, 0) == syscall.ESRCH })
 }
 
 // suspend stops a process. Its threads may still run, and read a job, when kill returns.
 func suspend(t *testing.T, pid int) {
 	t.Helper()
 	_ = syscall.Kill(pid, syscall.SIGSTOP) // a failure shows in the state
-	eventually(t, "a stopped process", func() bool {
+	jobstest.Eventually(t, "a stopped process", func() bool {
 		if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); err == nil {
 			return bytes.Contains(status, []byte("State:\tT"))
 		}
@@ -120,7 +112,7 @@ func (g gate) runs() []string {
 
 func (g gate) awaitRuns(t *testing.T, n int) {
 	t.Helper()
-	eventually(t, fmt.Sprint(n, " starts"), func() bool { return len(g.runs()) >= n })
+	jobstest.Eventually(t, fmt.Sprint(n, " starts"), func() bool { return len(g.runs()) >= n })
 }
 
 func (g gate) open(t *testing.T) {
@@ -240,7 +232,7 @@ func TestHandlers_jobThatNeverBeginsIsReleased(t *testing.T) {
 	task := g.job()
 	task.Needs.Timeout = time.Millisecond
 	id := submit(t, c, task)
-	eventually(t, "a second process", func() bool { return len(g.runs()) >= 2 })
+	jobstest.Eventually(t, "a second process", func() bool { return len(g.runs()) >= 2 })
 	g.open(t)
 	if got := awaitHandled(t, c, id); got.Rank != jobs.Completed {
 		t.Errorf("got %q", got.Err)
@@ -320,12 +312,12 @@ func TestHandlers_renewalsCarryProgressLogAndCancellation(t *testing.T) {
 		cursor = logs.Cursor
 		return logs.Ended
 	}
-	eventually(t, "the live log", func() bool { return follow() || log == "waiting\n" })
+	jobstest.Eventually(t, "the live log", func() bool { return follow() || log == "waiting\n" })
 	awaitJob(t, c, id, func(v jobs.View) bool { return v.Task.Done == 0.25 })
 	pid, _ := strconv.Atoi(cancelled.runs()[0])
 	awaitExit(t, pid)
 	watched.open(t)
-	eventually(t, "the end of the log", follow)
+	jobstest.Eventually(t, "the end of the log", follow)
 	if log != "waiting\ndone\n" {
 		t.Errorf("the log is %q", log)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
 )
@@ -29,7 +30,7 @@ func TestRegistered_instanceWithoutSandboxAsksOnlyForHandlers(t *testing.T) {
 	var log strings.Builder
 	r := Registered{Config: hashworker.Config{Cores: 1, Log: slog.New(slog.NewTextHandler(&log, nil))}, Client: cl, IsInstance: true}
 	err := r.Run(t.Context(), t.Context(), func(hashworker.Config) error {
-		eventually(t, "a request for handler programs", hasAsked.Load)
+		jobstest.Eventually(t, "a request for handler programs", hasAsked.Load)
 		return nil
 	})
 	// A loop for programs would log a second error, about the directory.

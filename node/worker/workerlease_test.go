@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
 )
@@ -84,15 +85,11 @@ func submitAll(t *testing.T, c *client.Client, n int, task func(int) client.Task
 // awaitJob waits until a job satisfies isDone.
 func awaitJob(t *testing.T, c *client.Client, id jobs.ID, isDone func(jobs.View) bool) jobs.View {
 	t.Helper()
-	for ; ; time.Sleep(time.Millisecond) {
+	return jobstest.Await(t, func() jobs.View {
 		v, err := c.Job(t.Context(), id, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if isDone(v) {
-			return v
-		}
-	}
+		jobstest.Check(t, err)
+		return v
+	}, isDone)
 }
 
 func hasEnded(v jobs.View) bool { return v.Ended() }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/client"
 )
 
@@ -56,15 +57,11 @@ func submitToK(t *testing.T, c *client.Client, task client.Task) jobs.ID {
 
 func awaitView(t *testing.T, c *client.Client, id jobs.ID, isReached func(jobs.View) bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; {
-		v, err := c.Job(t.Context(), id, 20*time.Millisecond)
-		if err == nil && isReached(v) {
-			return
-		}
-		if err != nil || time.Now().After(deadline) {
-			t.Fatalf("job is %s, %q, %+v: %v", v.State(), v.Err, v.Task, err)
-		}
-	}
+	jobstest.Await(t, func() jobs.View {
+		v, err := c.Job(t.Context(), id, 0)
+		jobstest.Check(t, err)
+		return v
+	}, isReached)
 }
 
 func isCompleted(v jobs.View) bool { return v.Rank == jobs.Completed }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
@@ -108,7 +109,7 @@ func TestStream_asRootLeavesOnlyFilesOfTheNodesUser(t *testing.T) {
 		t.Skip("needs root")
 	}
 	dir := sampleStore(t)
-	check(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+	jobstest.Check(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Chown(path, nobody, nobody))
 	}))
 	// A file in a temporary directory may be root's: the directory's owner can delete it.
@@ -126,7 +127,7 @@ func TestStream_asRootLeavesOnlyFilesOfTheNodesUser(t *testing.T) {
 		checkOwners("*", "*/lock", "content/*", "content/*/lock") // what a kill would leave
 		return len(p), nil
 	}), time.Now())
-	check(t, err)
+	jobstest.Check(t, err)
 	checkOwners("*")
 	if store.LastBackup(dir).IsZero() {
 		t.Error("the backup is not recorded")
@@ -139,13 +140,13 @@ func TestRestore_asRootLeavesOnlyFilesOfTheNodesUser(t *testing.T) {
 	}
 	var stream bytes.Buffer
 	_, err := backup.Stream(t.Context(), sampleStore(t), &stream, time.Now())
-	check(t, err)
+	jobstest.Check(t, err)
 	for _, below := range []string{"", "new/data/"} {
 		home := t.TempDir()
-		check(t, os.Chown(home, nobody, nobody))
+		jobstest.Check(t, os.Chown(home, nobody, nobody))
 		_, err = backup.RestoreStream(t.Context(), bytes.NewReader(stream.Bytes()), home+"/"+below)
-		check(t, err)
-		check(t, filepath.Walk(home, func(name string, fi fs.FileInfo, err error) error {
+		jobstest.Check(t, err)
+		jobstest.Check(t, filepath.Walk(home, func(name string, fi fs.FileInfo, err error) error {
 			if err == nil && fi.Sys().(*syscall.Stat_t).Uid != nobody {
 				t.Errorf("%s does not belong to the node's user", name)
 			}

@@ -53,17 +53,10 @@ var sampleBlobs = func() (all []sampleBlob) {
 	return append(all, sampleBlob{jobs.ID{7}, "input", all[5].data})
 }()
 
-func check(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func openStore(t *testing.T, dir string) *store.Store {
 	t.Helper()
 	s, err := store.Open(t.Context(), dir, store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Log: slog.New(slog.DiscardHandler)})
-	check(t, err)
+	jobstest.Check(t, err)
 	return s
 }
 
@@ -73,7 +66,7 @@ func sampleStore(t *testing.T) string {
 	s := openStore(t, dir)
 	for _, b := range sampleBlobs {
 		u, err := s.Blobs.Upload(t.Context(), bytes.NewReader(b.data), 1<<20)
-		check(t, err)
+		jobstest.Check(t, err)
 		order := jobs.Order{ID: b.job, Name: b.name(), Action: jobs.Action{Kind: "copy", Args: []jobs.Arg{"--fast"}}}
 		switch b.role {
 		case "input":
@@ -82,17 +75,17 @@ func sampleStore(t *testing.T) string {
 			order.Files = []jobs.OrderFile{{Path: "file", Upload: u}}
 		}
 		_, err = s.TaskTable.Submit(t.Context(), []jobs.Order{order})
-		check(t, err)
+		jobstest.Check(t, err)
 		if b.role == "output" {
 			leased, err := s.Leases.LeaseJob(t.Context(), b.job, "w", time.Hour)
-			check(t, err)
+			jobstest.Check(t, err)
 			_, err = storetest.Report(t.Context(), s, jobs.TaskReport{Ticket: leased.Ticket, Output: u})
-			check(t, err)
+			jobstest.Check(t, err)
 		}
 		u.Release()
 	}
 	_, err := s.JobTable.Enqueue(t.Context(), storetest.HashJobs(t, 1, 9))
-	check(t, err, s.Close())
+	jobstest.Check(t, err, s.Close())
 	return dir
 }
 
@@ -100,22 +93,22 @@ func sampleStore(t *testing.T) string {
 func execSQL(t *testing.T, dir, statements string) string {
 	t.Helper()
 	db, err := sql.Open("sqlite", filepath.Join(dir, "workmanager.db")+"?_pragma=synchronous(OFF)")
-	check(t, err)
+	jobstest.Check(t, err)
 	_, err = db.Exec(statements)
-	check(t, err, db.Close())
+	jobstest.Check(t, err, db.Close())
 	return dir
 }
 
 // fixtureStore returns a data directory with the database of an earlier release.
 func fixtureStore(t *testing.T, name string) string {
 	text, err := os.ReadFile(filepath.Join("..", "testdata", name))
-	check(t, err)
+	jobstest.Check(t, err)
 	return execSQL(t, storetest.FastDir(t), string(text))
 }
 
 func TestCreate_everySchemaIsCompleteIfIntact(t *testing.T) {
 	names, err := filepath.Glob("../testdata/v*.sql")
-	check(t, err)
+	jobstest.Check(t, err)
 	for _, name := range names {
 		file := filepath.Join(storetest.FastDir(t), "copy")
 		info, err := backup.Create(t.Context(), fixtureStore(t, filepath.Base(name)), file, time.Now())
@@ -176,7 +169,7 @@ func TestCreate_damagedIndexIsRebuilt(t *testing.T) {
 	file := filepath.Join(storetest.FastDir(t), "copy")
 	_, err := backup.Create(t.Context(), dir, file, time.Now())
 	_, checkErr := backup.Check(t.Context(), file)
-	check(t, err, checkErr)
+	jobstest.Check(t, err, checkErr)
 }
 
 // backupBytes returns a backup of dir, which may be incomplete.
@@ -184,10 +177,10 @@ func backupBytes(t *testing.T, dir string) []byte {
 	file := filepath.Join(storetest.FastDir(t), "copy")
 	_, err := backup.Create(t.Context(), dir, file, firstBackupDay)
 	if _, isIncomplete := errors.AsType[*backup.IncompleteError](err); !isIncomplete {
-		check(t, err)
+		jobstest.Check(t, err)
 	}
 	b, err := os.ReadFile(file)
-	check(t, err)
+	jobstest.Check(t, err)
 	return b
 }
 
@@ -207,7 +200,7 @@ func salvage(t *testing.T, whole []byte, bit int, offsets ...int) (dir string, l
 	}
 	folder := storetest.FastDir(t)
 	file, dir := filepath.Join(folder, "copy"), filepath.Join(folder, "data")
-	check(t, os.WriteFile(file, b, 0o600))
+	jobstest.Check(t, os.WriteFile(file, b, 0o600))
 	_, plainErr := backup.Restore(t.Context(), file, dir)
 	report, err := backup.Salvage(t.Context(), file, dir)
 	if _, isOffered := errors.AsType[*backup.DamagedBlobsError](plainErr); plainErr == nil || isOffered != (err == nil) {
@@ -220,7 +213,7 @@ func salvage(t *testing.T, whole []byte, bit int, offsets ...int) (dir string, l
 		lost = append(lost, l.String())
 	}
 	slices.Sort(lost)
-	check(t, os.Remove(file))
+	jobstest.Check(t, os.Remove(file))
 	return dir, lost, err
 }
 
@@ -260,14 +253,14 @@ func checkSalvaged(t *testing.T, dir string, lost []string) {
 			t.Errorf("the %s of %s: readable and listed are both %v", b.role, b.name(), isListed)
 		}
 	}
-	check(t, submitInput(s, jobs.ID{99}, sampleBlobs[5].data))
+	jobstest.Check(t, submitInput(s, jobs.ID{99}, sampleBlobs[5].data))
 }
 
 func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	complete := backupBytes(t, sampleStore(t))
 	dir, gone := sampleStore(t), sampleBlobs[4]
-	check(t, os.Remove(blobPath(dir, gone.data)))
+	jobstest.Check(t, os.Remove(blobPath(dir, gone.data)))
 	incomplete := backupBytes(t, dir)
 
 	for name, whole := range map[string][]byte{
@@ -312,7 +305,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 				if err == nil {
 					checkSalvaged(t, dir, lost)
 				}
-				check(t, os.RemoveAll(dir))
+				jobstest.Check(t, os.RemoveAll(dir))
 			}
 		})
 	}
@@ -350,7 +343,7 @@ func TestSalvage_smallBlobInSchema7(t *testing.T) {
 	if want := (sampleBlob{job: jobs.ID{1}, role: "output"}).loss("is damaged"); err != nil || !slices.Equal(lost, []string{want}) {
 		t.Fatalf("Salvage() = %q, %v; want %q", lost, err, want)
 	}
-	check(t, openStore(t, dir).Close())
+	jobstest.Check(t, openStore(t, dir).Close())
 }
 
 func TestSalvage_groupContinuesInOrderAfterAJobWithoutInput(t *testing.T) {
@@ -358,7 +351,7 @@ func TestSalvage_groupContinuesInOrderAfterAJobWithoutInput(t *testing.T) {
 	dir := storetest.FastDir(t)
 	s := openStore(t, dir)
 	u, err := s.Blobs.Upload(t.Context(), bytes.NewReader([]byte(input)), 1<<20)
-	check(t, err)
+	jobstest.Check(t, err)
 	var orders []jobs.Order
 	for _, id := range []jobs.ID{{3}, {2}, {1}} {
 		orders = append(orders, jobs.Order{ID: id, Action: jobs.Action{Kind: "copy"}, Group: jobs.Group{Key: "g"}})
@@ -366,11 +359,11 @@ func TestSalvage_groupContinuesInOrderAfterAJobWithoutInput(t *testing.T) {
 	orders[0].Input = u
 	_, err = s.TaskTable.Submit(t.Context(), orders)
 	u.Release()
-	check(t, err, s.Close())
+	jobstest.Check(t, err, s.Close())
 
 	whole := backupBytes(t, dir)
 	dir, _, err = salvage(t, whole, 0, bytes.Index(whole, []byte(input)))
-	check(t, err)
+	jobstest.Check(t, err)
 	s = openStore(t, dir)
 	defer s.Close()
 	for id, want := range map[jobs.ID]jobs.Phase{{3}: jobs.Over, {2}: jobs.Ready, {1}: jobs.Held} {

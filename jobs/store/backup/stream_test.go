@@ -70,16 +70,16 @@ func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	large := numbered(1, 3<<20)
 	for name, prepare := range map[string]func() string{
-		"no_jobs":    func() string { dir := storetest.FastDir(t); check(t, inputs(dir, 0, 0)); return dir },
+		"no_jobs":    func() string { dir := storetest.FastDir(t); jobstest.Check(t, inputs(dir, 0, 0)); return dir },
 		"every_role": func() string { return sampleStore(t) },
 		"large_blobs": func() string {
 			dir := storetest.FastDir(t)
-			check(t, inputs(dir, 2, len(large)))
+			jobstest.Check(t, inputs(dir, 2, len(large)))
 			return dir
 		},
 		"lost_blobs": func() string {
 			dir := sampleStore(t)
-			check(t, os.Remove(blobPath(dir, sampleBlobs[3].data)), os.WriteFile(blobPath(dir, sampleBlobs[4].data), large[:6000], 0o600))
+			jobstest.Check(t, os.Remove(blobPath(dir, sampleBlobs[3].data)), os.WriteFile(blobPath(dir, sampleBlobs[4].data), large[:6000], 0o600))
 			return dir
 		},
 	} {
@@ -111,7 +111,7 @@ func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
 func TestStream_memoryDoesNotGrowWithABlob(t *testing.T) {
 	const size = 16 << 20
 	dir, to := storetest.FastDir(t), storetest.FastDir(t)
-	check(t, inputs(dir, 1, size))
+	jobstest.Check(t, inputs(dir, 1, size))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	r, w := io.Pipe()
@@ -121,7 +121,7 @@ func TestStream_memoryDoesNotGrowWithABlob(t *testing.T) {
 		w.CloseWithError(err)
 	}()
 	_, err := backup.RestoreStream(t.Context(), r, to)
-	check(t, err)
+	jobstest.Check(t, err)
 	runtime.ReadMemStats(&after)
 	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > size/2 {
 		t.Errorf("allocated %d bytes for a blob of %d", allocated, size)
@@ -169,7 +169,7 @@ func TestRestoreStream_refusesOtherInput(t *testing.T) {
 	var gzipped, archive bytes.Buffer
 	zw, tw := gzip.NewWriter(&gzipped), tar.NewWriter(&archive)
 	_, err := zw.Write(whole)
-	check(t, err, zw.Close(), tw.WriteHeader(&tar.Header{Name: "../outside", Mode: 0o600}), tw.Close())
+	jobstest.Check(t, err, zw.Close(), tw.WriteHeader(&tar.Header{Name: "../outside", Mode: 0o600}), tw.Close())
 	foreign := slices.Concat(make([]byte, blobHeaderBytes-1), []byte{3}, []byte("abc"))
 	for _, c := range []struct {
 		name   string
@@ -204,7 +204,7 @@ func TestSalvageStream_restoresAllButADamagedBlob(t *testing.T) {
 
 func TestRestoreStream_failedReadLeavesNothingAndCanBeRepeated(t *testing.T) {
 	dir, to := storetest.FastDir(t), storetest.FastDir(t)
-	check(t, inputs(dir, 20, 100_000))
+	jobstest.Check(t, inputs(dir, 20, 100_000))
 	whole := backupBytes(t, dir)
 	for _, cause := range []error{context.Canceled, syscall.EIO} {
 		in := io.MultiReader(bytes.NewReader(whole[:len(whole)-200_000]), iotest.ErrReader(cause))
@@ -216,19 +216,19 @@ func TestRestoreStream_failedReadLeavesNothingAndCanBeRepeated(t *testing.T) {
 		}
 	}
 	_, err := backup.RestoreStream(t.Context(), bytes.NewReader(whole), to)
-	check(t, err)
+	jobstest.Check(t, err)
 }
 
 func TestRestoreStream_nodeRefusesTheRemainsOfAKill(t *testing.T) {
 	dir, to := storetest.FastDir(t), storetest.FastDir(t)
-	check(t, inputs(dir, 1, 100))
-	check(t, os.WriteFile(filepath.Join(to, "restore.part"), []byte("SQLite"), 0o600))
-	check(t, os.Chmod(to, 0o755))
+	jobstest.Check(t, inputs(dir, 1, 100))
+	jobstest.Check(t, os.WriteFile(filepath.Join(to, "restore.part"), []byte("SQLite"), 0o600))
+	jobstest.Check(t, os.Chmod(to, 0o755))
 	if _, err := store.Open(t.Context(), to, store.Options{Node: "a"}); err == nil || !strings.Contains(err.Error(), "interrupted restore") {
 		t.Fatalf("Open() = %v, want an error about the restore", err)
 	}
 	_, err := backup.RestoreStream(t.Context(), bytes.NewReader(backupBytes(t, dir)), to)
-	check(t, err)
+	jobstest.Check(t, err)
 	if info, err := os.Stat(to); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("the directory is %v, %v, want mode 0700", info, err)
 	}
@@ -246,11 +246,11 @@ func TestStream_keepsBlobsThatTheNodeDeletesMeanwhile(t *testing.T) {
 	var out bytes.Buffer
 	purging := writerFunc(func(p []byte) (int, error) {
 		_, err := s.JobTable.Record(t.Context(), []store.Fact{{ID: jobs.ID{1}, Apply: storetest.Purge}})
-		check(t, err, os.RemoveAll(blobPath(dir, numbered(1, 6000))))
+		jobstest.Check(t, err, os.RemoveAll(blobPath(dir, numbered(1, 6000))))
 		return out.Write(p)
 	})
 	_, err := backup.Stream(t.Context(), dir, purging, time.Now())
-	check(t, err)
+	jobstest.Check(t, err)
 	if info, err := backup.CheckStream(t.Context(), &out); err != nil || info.Contents != 1 {
 		t.Errorf("CheckStream() = %+v, %v", info, err)
 	}
@@ -289,11 +289,11 @@ func TestLastBackup_movesOnlyWithACompleteBackup(t *testing.T) {
 		t.Errorf("Stream() to a closed pipe = %v", err)
 	}
 	expect("a closed pipe", day(3))
-	check(t, os.Remove(blobPath(dir, sampleBlobs[3].data)))
+	jobstest.Check(t, os.Remove(blobPath(dir, sampleBlobs[3].data)))
 	_, _ = backup.Stream(t.Context(), dir, io.Discard, day(6))
 	expect("an incomplete backup", day(3))
 
-	check(t, os.Mkdir(filepath.Join(dir, ".workmanager-stream-1"), 0o700), openStore(t, dir).Close())
+	jobstest.Check(t, os.Mkdir(filepath.Join(dir, ".workmanager-stream-1"), 0o700), openStore(t, dir).Close())
 	expect("a killed backup and a start", day(3))
 }
 
@@ -303,7 +303,7 @@ func TestStream_deletesWhatAKillLeftInTMPDIR(t *testing.T) {
 	whole := backupBytes(t, dir)
 	killed := filepath.Join(temp, ".workmanager-stream-1")
 	link, starting := filepath.Join(temp, ".workmanager-stream-2"), filepath.Join(temp, ".workmanager-stream-3")
-	check(t, os.WriteFile(filepath.Join(foreign, "lock"), []byte("keep"), 0o600), os.Symlink(foreign, link), os.Mkdir(starting, 0o700))
+	jobstest.Check(t, os.WriteFile(filepath.Join(foreign, "lock"), []byte("keep"), 0o600), os.Symlink(foreign, link), os.Mkdir(starting, 0o700))
 	stream := func(w io.Writer) error {
 		_, err := backup.Stream(t.Context(), dir, w, firstBackupDay)
 		return err
@@ -325,7 +325,7 @@ func TestStream_deletesWhatAKillLeftInTMPDIR(t *testing.T) {
 			return verify(r)
 		},
 	} {
-		check(t, os.MkdirAll(killed, 0o700), os.WriteFile(filepath.Join(killed, "lock"), []byte("123"), 0o600), run())
+		jobstest.Check(t, os.MkdirAll(killed, 0o700), os.WriteFile(filepath.Join(killed, "lock"), []byte("123"), 0o600), run())
 		if left, _ := filepath.Glob(filepath.Join(temp, ".*")); !slices.Equal(left, []string{link, starting}) {
 			t.Errorf("%s left %v", name, left)
 		}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest"
 )
 
 // fill sets most fields of a value at random.
@@ -85,15 +87,15 @@ func FuzzSegment(f *testing.F) {
 	f.Add([]byte(`I{"run":"other"}`))
 	state := f.TempDir()
 	s := newSegment(state, testRun, "segment")
-	check(f, os.MkdirAll(s.Dir, 0o700), os.WriteFile(s.path(outputsName), []byte("output"), 0o600))
+	jobstest.Check(f, os.MkdirAll(s.Dir, 0o700), os.WriteFile(s.path(outputsName), []byte("output"), 0o600))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		sealed := fillFrameHeader(append(make([]byte, frameHeaderSize), data...))
 		text := slices.Concat(encodeJSON(typeInvocation, Invocation{Run: testRun}), sealed, data)
-		check(t, os.WriteFile(s.path(journalName), text, 0o600))
+		jobstest.Check(t, os.WriteFile(s.path(journalName), text, 0o600))
 		j, err := Open(state, testRun, testRun)
-		check(t, err)
+		jobstest.Check(t, err)
 		_, err = List(state)
-		check(t, err)
+		jobstest.Check(t, err)
 		end, err := s.Read(0, func(e Entry) error {
 			if r := e.Record; r != nil {
 				j.Peek(r.Job)
@@ -126,12 +128,12 @@ func TestOpen_damageNeverYieldsAWrongRecordOrOutput(t *testing.T) {
 	for _, name := range []string{"a", "bb", "ccc"} {
 		records = append(records, complete(t, first, name, "output of "+name))
 	}
-	check(t, first.Close(KeepNothing))
+	jobstest.Check(t, first.Close(KeepNothing))
 
 	// verify returns the number of jobs whose record and output are readable.
 	verify := func() (intact int) {
 		j, err := Open(state, testRun, testRun)
-		check(t, err)
+		jobstest.Check(t, err)
 		for _, want := range records {
 			got := j.Peek(want.Job)
 			if got == nil {
@@ -156,10 +158,10 @@ func TestOpen_damageNeverYieldsAWrongRecordOrOutput(t *testing.T) {
 	for _, name := range []string{journalName, outputsName} {
 		path := first.Writer.path(name)
 		whole, err := os.ReadFile(path)
-		check(t, err)
+		jobstest.Check(t, err)
 		before := 0
 		for i := range whole {
-			check(t, os.WriteFile(path, whole[:i], 0o600))
+			jobstest.Check(t, os.WriteFile(path, whole[:i], 0o600))
 			intact := verify()
 			if intact < before || intact == len(records) {
 				t.Fatalf("%s cut at %d has %d jobs, and one byte less has %d", name, i, intact, before)
@@ -168,13 +170,13 @@ func TestOpen_damageNeverYieldsAWrongRecordOrOutput(t *testing.T) {
 			for _, mask := range []byte{0x01, 0xff} {
 				flipped := bytes.Clone(whole)
 				flipped[i] ^= mask
-				check(t, os.WriteFile(path, flipped, 0o600))
+				jobstest.Check(t, os.WriteFile(path, flipped, 0o600))
 				if intact := verify(); intact < before {
 					t.Fatalf("%s flipped at %d has %d jobs, and cut there it has %d", name, i, intact, before)
 				}
 			}
 		}
-		check(t, os.WriteFile(path, whole, 0o600))
+		jobstest.Check(t, os.WriteFile(path, whole, 0o600))
 		if verify() != len(records) {
 			t.Fatal("the whole segment lacks a job")
 		}
@@ -189,7 +191,7 @@ func TestOpenBlob_verifiesALargeOutput(t *testing.T) {
 		t.Fatalf("got %d bytes and %v", len(got), err)
 	}
 	path, _ := j.Writer.blobPath(blob)
-	check(t, overwrite(path, 100, []byte("y")))
+	jobstest.Check(t, overwrite(path, 100, []byte("y")))
 	if _, err := readBlob(j.Writer.Segment, blob); err != ErrDamaged {
 		t.Errorf("after a change: %v", err)
 	}

@@ -16,16 +16,10 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 const testRun = "0123456789abcdef0123456789abcdef"
-
-func check(t testing.TB, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
 
 func hashOf(name string) Hash {
 	sum := sha256.Sum256([]byte(name))
@@ -40,9 +34,9 @@ func begin(t *testing.T, state, run string, inv Invocation) *Journal {
 		scope = KeyScope(inv.Key)
 	}
 	j, err := Open(state, scope, run)
-	check(t, err)
+	jobstest.Check(t, err)
 	inv.Command = []jobs.Arg{"program"}
-	check(t, j.Begin(inv))
+	jobstest.Check(t, j.Begin(inv))
 	t.Cleanup(j.Writer.Close)
 	return j
 }
@@ -51,7 +45,7 @@ func begin(t *testing.T, state, run string, inv Invocation) *Journal {
 func beginOnHost(t *testing.T, state, run, host, key string) *Journal {
 	t.Helper()
 	j := begin(t, state, run, Invocation{IsImported: true, Time: time.Now(), Host: host, PID: 7, Key: key})
-	check(t, syscall.Flock(int(j.Writer.live.Fd()), syscall.LOCK_UN))
+	jobstest.Check(t, syscall.Flock(int(j.Writer.live.Fd()), syscall.LOCK_UN))
 	j.view.isLocal, j.view.listedStamp = false, Stamp{}
 	return j
 }
@@ -65,14 +59,14 @@ func complete(t *testing.T, j *Journal, name, output string) Record {
 	t.Helper()
 	blob, err := j.Writer.Store(strings.NewReader(output))
 	r := Record{Job: hashOf(name), ID: JobID(name), State: Done, Revision: 1, Name: name, Output: blob}
-	check(t, err, j.Writer.Append(r))
+	jobstest.Check(t, err, j.Writer.Append(r))
 	return r
 }
 
 func finish(t *testing.T, j *Journal) {
 	t.Helper()
 	_, err := j.Finish(FinishOptions{})
-	check(t, err)
+	jobstest.Check(t, err)
 }
 
 func isBusy(err error) bool {
@@ -147,19 +141,19 @@ func TestClaim_concurrentInvocationsRunEachJobOnce(t *testing.T) {
 func TestClaim_evictsAStaleHost(t *testing.T) {
 	state := t.TempDir()
 	frozen := beginOnHost(t, state, testRun, "frozen", "")
-	check(t, frozen.Claim(claimOf("a")))
+	jobstest.Check(t, frozen.Claim(claimOf("a")))
 	other := begin(t, state, testRun, Invocation{})
 	if err := other.Claim(claimOf("a")); !isBusy(err) || !strings.Contains(err.Error(), "process 7 on frozen") {
 		t.Fatalf("while the host is alive: %v", err)
 	}
 
 	lastHeartbeat := time.Now().Add(-2 * staleAfter)
-	check(t, os.Chtimes(frozen.Writer.path(liveName), lastHeartbeat, lastHeartbeat))
+	jobstest.Check(t, os.Chtimes(frozen.Writer.path(liveName), lastHeartbeat, lastHeartbeat))
 	_, err := List(state)
-	if check(t, err); !Stat(frozen.Writer.path(liveName)).Exists() {
+	if jobstest.Check(t, err); !Stat(frozen.Writer.path(liveName)).Exists() {
 		t.Fatal("a list has evicted the host")
 	}
-	check(t, other.Claim(claimOf("a")))
+	jobstest.Check(t, other.Claim(claimOf("a")))
 	frozen.Writer.lastHeartbeat.Store(lastHeartbeat.UnixNano())
 	if err := frozen.Writer.Append(Record{Job: hashOf("a"), State: Done, Revision: 1}); !errors.Is(err, ErrEvicted) {
 		t.Errorf("the evicted host's record: %v", err)
@@ -172,22 +166,22 @@ func TestClaim_evictsAStaleHost(t *testing.T) {
 func TestLock_lastsUntilTheInvocationEnds(t *testing.T) {
 	state := t.TempDir()
 	first := begin(t, state, testRun, Invocation{})
-	check(t, first.Lock("inputs"))
-	check(t, first.Writer.Append(Record{Job: hashOf("a"), State: Done, Origin: Imported, Revision: 1})) // has no ID, like a lock
+	jobstest.Check(t, first.Lock("inputs"))
+	jobstest.Check(t, first.Writer.Append(Record{Job: hashOf("a"), State: Done, Origin: Imported, Revision: 1})) // has no ID, like a lock
 	second := begin(t, state, testRun, Invocation{})
-	check(t, second.Lock("other inputs"))
+	jobstest.Check(t, second.Lock("other inputs"))
 	if err := second.Lock("inputs"); !isBusy(err) {
 		t.Fatalf("got %v", err)
 	}
 	first.Writer.Close()
-	check(t, second.Lock("inputs"))
+	jobstest.Check(t, second.Lock("inputs"))
 }
 
 func TestCheckFormat_refusesANewerFormat(t *testing.T) {
 	state := t.TempDir()
 	j := begin(t, state, testRun, Invocation{})
 	finish(t, j)
-	check(t, CheckFormat(state), os.WriteFile(filepath.Join(state, formatName), fmt.Appendln(nil, Format+1), 0o600))
+	jobstest.Check(t, CheckFormat(state), os.WriteFile(filepath.Join(state, formatName), fmt.Appendln(nil, Format+1), 0o600))
 	_, openErr := Open(state, testRun, testRun)
 	_, listErr := List(state)
 	_, historyErr := ListHistory(state)
@@ -206,7 +200,7 @@ func TestCheckFormat_refusesANewerFormat(t *testing.T) {
 // containsText reports whether any file below dir contains text.
 func containsText(t *testing.T, dir, text string) (isFound bool) {
 	t.Helper()
-	check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	jobstest.Check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
@@ -224,16 +218,16 @@ func TestPurge_leavesNoByteOfTheJob(t *testing.T) {
 	for _, name := range []string{"SECRET", "public"} {
 		r := claimOf(name)
 		r.Name, r.Args, r.OutputName = name, []string{name}, name
-		check(t, j.Claim(r))
+		jobstest.Check(t, j.Claim(r))
 		log, err := w.StoreBytes([]byte(name))
-		check(t, err)
+		jobstest.Check(t, err)
 		r.State, r.Log, r.Attempt.Error, r.Inline, r.LostFiles = Retrying, log, name, []byte(name), []string{name}
-		check(t, w.Append(r), w.WriteLiveLog(r.ID, LiveLog{Stdout: LiveStream{Note: name}}))
+		jobstest.Check(t, w.Append(r), w.WriteLiveLog(r.ID, LiveLog{Stdout: LiveStream{Note: name}}))
 		complete(t, j, name, name)
 		complete(t, j, name, strings.Repeat(name, MaxSmallOutput))
 	}
 	remaining, err := w.Purge(func(id jobs.ID) bool { return id == JobID("SECRET") })
-	if check(t, err); remaining != 4 || containsText(t, state, "SECRET") {
+	if jobstest.Check(t, err); remaining != 4 || containsText(t, state, "SECRET") {
 		t.Errorf("%d records remain, or a file has the purged job's data", remaining)
 	}
 	complete(t, j, "later", "later")

@@ -63,12 +63,12 @@ func (m *model) step() {
 		m.finish(inv)
 	case n == 3:
 		m.Logf("%s closes", inv.Writer.Name)
-		check(m, inv.Close(KeepRecords))
+		jobstest.Check(m, inv.Close(KeepRecords))
 		m.end(inv)
 	case n == 4:
 		m.Logf("%s is killed in the middle of a record", inv.Writer.Name)
 		frame := appendRecord(nil, &Record{Job: hashOf(name), State: Done, Revision: 1 << 20})
-		check(m, inv.Writer.write(frame[:m.rng.IntN(len(frame))]), inv.Writer.live.Close())
+		jobstest.Check(m, inv.Writer.write(frame[:m.rng.IntN(len(frame))]), inv.Writer.live.Close())
 		m.end(inv)
 	case isRunning:
 		m.record(inv, name, []State{Done, Done, Failed}[m.rng.IntN(3)])
@@ -89,23 +89,23 @@ func (m *model) isRunning(name string) bool {
 // begin starts an invocation, which may have --fresh for the whole run or for one job.
 func (m *model) begin() {
 	j, err := Open(m.state, testRun, testRun)
-	check(m, err)
+	jobstest.Check(m, err)
 	fresh := m.rng.IntN(8)
 	if fresh == 0 {
 		name := j.Name
 		isDiscarded, err := j.Discard(KeepRecords)
-		if check(m, err); isDiscarded != (len(m.live) == 0) || isDiscarded == (j.Name == name) {
+		if jobstest.Check(m, err); isDiscarded != (len(m.live) == 0) || isDiscarded == (j.Name == name) {
 			m.Fatalf("Discard gives %v with %d live invocations", isDiscarded, len(m.live))
 		}
 		if isDiscarded {
 			clear(m.jobs)
 		}
 	}
-	check(m, j.Begin(Invocation{}))
+	jobstest.Check(m, j.Begin(Invocation{}))
 	m.Cleanup(j.Writer.Close)
 	m.Logf("%s begins (%d)", j.Writer.Name, fresh)
 	if fresh == 1 && !m.isRunning("a") {
-		check(m, j.Forget([]Hash{hashOf("a")}))
+		jobstest.Check(m, j.Forget([]Hash{hashOf("a")}))
 		delete(m.jobs, "a")
 	}
 	m.live = append(m.live, &modelInvocation{j, map[string]Record{}, map[string]bool{}, map[string]bool{}})
@@ -137,7 +137,7 @@ func (m *model) start(inv *modelInvocation, name string) {
 		if errors.Is(err, ErrOutdated) {
 			continue
 		}
-		if check(m, err); m.jobs[name].state == Done && !hasChanged {
+		if jobstest.Check(m, err); m.jobs[name].state == Done && !hasChanged {
 			m.Fatalf("job %s runs again", name)
 		}
 		m.attempts++
@@ -152,14 +152,14 @@ func (m *model) record(inv *modelInvocation, name string, s State) {
 	m.Logf("%s records %s in state %d", inv.Writer.Name, name, s)
 	r := inv.running[name]
 	r.State = s
-	check(m, inv.Writer.Append(r))
+	jobstest.Check(m, inv.Writer.Append(r))
 	m.jobs[name] = modelJob{s, r.Generation, inv}
 }
 
 func (m *model) finish(inv *modelInvocation) {
 	m.Logf("%s finishes", inv.Writer.Name)
 	isRetired, err := inv.Finish(FinishOptions{})
-	check(m, err)
+	jobstest.Check(m, err)
 	m.end(inv)
 	maps.DeleteFunc(m.jobs, func(name string, job modelJob) bool {
 		return job.writer == inv || inv.taken[name] && !m.isRunning(name)
@@ -172,7 +172,7 @@ func (m *model) finish(inv *modelInvocation) {
 // compare checks what a new invocation and List see.
 func (m *model) compare() {
 	j, err := Open(m.state, testRun, testRun)
-	check(m, err)
+	jobstest.Check(m, err)
 	var want Info
 	for _, name := range modelJobs {
 		got, job := j.Peek(hashOf(name)), m.jobs[name]
@@ -192,7 +192,7 @@ func (m *model) compare() {
 		}
 	}
 	runs, err := List(m.state)
-	if check(m, err); (len(runs) > 0) != (len(m.jobs) > 0 || len(m.live) > 0) {
+	if jobstest.Check(m, err); (len(runs) > 0) != (len(m.jobs) > 0 || len(m.live) > 0) {
 		m.Fatalf("List has %d runs with the jobs %v and %d live invocations", len(runs), m.jobs, len(m.live))
 	}
 	for _, got := range runs {

@@ -130,17 +130,11 @@ func TestResults_seeded(t *testing.T) {
 func TestResults_followTheirDirectory(t *testing.T) {
 	state, parent := t.TempDir(), t.TempDir()
 	dir, renamed := filepath.Join(parent, "a"), filepath.Join(parent, "b")
-	mustSucceed := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	mustSucceed(os.Mkdir(dir, 0o700))
+	jobstest.Check(t, os.Mkdir(dir, 0o700))
 	w := beginResults(t, state, dir)
 	w.write(t, Started, "r", 0, time.Now())
 	w.end()
-	mustSucceed(os.Rename(dir, renamed))
+	jobstest.Check(t, os.Rename(dir, renamed))
 	if findState(state, renamed, "r", 1) != Started {
 		t.Error("a rename has lost the record")
 	}
@@ -149,8 +143,8 @@ func TestResults_followTheirDirectory(t *testing.T) {
 		return
 	}
 	for dir = renamed; disk.BirthTime(dir) == born; { // many file systems reuse the inode
-		mustSucceed(os.Remove(dir))
-		mustSucceed(os.Mkdir(dir, 0o700))
+		jobstest.Check(t, os.Remove(dir))
+		jobstest.Check(t, os.Mkdir(dir, 0o700))
 	}
 	if findState(state, dir, "r", 1) != 0 {
 		t.Error("a new directory has the record of a removed one")
@@ -209,7 +203,7 @@ func TestResults_renewKeepsTheOrder(t *testing.T) {
 			at := time.Now().Add(time.Duration(i-24) * day)
 			a := &Attempt{Author: w.author, State: []State{Done, Failed}[r.IntN(2)], Began: at, Time: at, Patterns: []string{names[r.IntN(6)]}}
 			a.Files = []File{{Name: names[r.IntN(6)]}, {Name: names[r.IntN(6)]}}
-			check(t, w.Append(w.writer, a, false))
+			jobstest.Check(t, w.Append(w.writer, a, false))
 		}
 		w.end()
 		lookUp := func(results *Results) (all []*Attempt) {
@@ -222,7 +216,7 @@ func TestResults_renewKeepsTheOrder(t *testing.T) {
 		before := lookUp(results)
 		retained := r.IntN(len(before))
 		results.Retain(before[retained])
-		check(t, results.Renew())
+		jobstest.Check(t, results.Renew())
 		for i, a := range lookUp(OpenResults(state, dir)) {
 			if a == nil && before[i] == nil {
 				continue
@@ -255,8 +249,8 @@ func TestResults_renewYieldsToOtherInvocations(t *testing.T) {
 	other.write(t, Done, "rewritten", 2, time.Now())
 	other.write(t, Started, "started", 0, time.Now())
 	other.end()
-	check(t, other.Erase(func(a *Attempt) bool { return a.Patterns[0] == "erased" }))
-	check(t, results.Renew())
+	jobstest.Check(t, other.Erase(func(a *Attempt) bool { return a.Patterns[0] == "erased" }))
+	jobstest.Check(t, results.Renew())
 	sweepResults(state, time.Now().Add(20*day), historyBudget)
 	got := []State{
 		findState(state, dir, "kept", 1), findState(state, dir, "rewritten", 2), findState(state, dir, "started", 2),

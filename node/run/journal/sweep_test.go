@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest"
 )
 
 const day = 24 * time.Hour
@@ -15,7 +17,7 @@ const day = 24 * time.Hour
 func describeSegment(t *testing.T, state, name string) string {
 	t.Helper()
 	segments, err := Segments(state)
-	check(t, err)
+	jobstest.Check(t, err)
 	i := slices.IndexFunc(segments, func(s *Segment) bool { return s.Name == name })
 	if i < 0 {
 		return "nothing"
@@ -28,7 +30,7 @@ func describeSegment(t *testing.T, state, name string) string {
 
 func TestSweep_enforcesTheRetention(t *testing.T) {
 	ages := []time.Duration{time.Minute, 6 * day, 8 * day, 31 * day}
-	stop := func(t *testing.T, j *Journal) { check(t, j.Close(KeepNothing)) }
+	stop := func(t *testing.T, j *Journal) { jobstest.Check(t, j.Close(KeepNothing)) }
 	for name, tc := range map[string]struct {
 		key  string
 		end  func(*testing.T, *Journal)
@@ -40,11 +42,11 @@ func TestSweep_enforcesTheRetention(t *testing.T) {
 		"unfinished key": {"k", stop, "all all all all"},
 		"live":           {"", func(*testing.T, *Journal) {}, "all all all all"},
 		"killed before its retirement": {"", func(t *testing.T, j *Journal) {
-			check(t, j.Writer.AppendEvent(Event{Type: EventFinished}))
+			jobstest.Check(t, j.Writer.AppendEvent(Event{Type: EventFinished}))
 			j.Writer.Close()
 		}, "all nothing nothing nothing"},
 		"no journal": {"k", func(t *testing.T, j *Journal) {
-			check(t, os.Remove(j.Writer.path(journalName)))
+			jobstest.Check(t, os.Remove(j.Writer.path(journalName)))
 			j.Writer.Close()
 		}, "all nothing nothing nothing"},
 	} {
@@ -74,7 +76,7 @@ func TestSweep_keepsAKeyThatIsOnlyReused(t *testing.T) {
 	complete(t, j, "a", "output")
 	finish(t, j)
 	old := time.Now().Add(-40 * day)
-	check(t, os.Chtimes(j.Writer.path(journalName), old, old), os.Chtimes(scopeDir(state, j.Writer.Scope), old, old))
+	jobstest.Check(t, os.Chtimes(j.Writer.path(journalName), old, old), os.Chtimes(scopeDir(state, j.Writer.Scope), old, old))
 	finish(t, begin(t, state, testRun, Invocation{Key: "k"}))
 	Sweep(state, time.Now().Add(day), 0)
 	if got := describeSegment(t, state, j.Writer.Name); got != "records" {
@@ -92,7 +94,7 @@ func TestSweepHistory_deletesTheOldestOutputsAndThenRecords(t *testing.T) {
 		ended := time.Now().Add(time.Duration(i-3) * time.Minute)
 		finish(t, j)
 		s := newSegment(state, "", j.Writer.Name)
-		check(t, os.Chtimes(s.path(journalName), ended, ended))
+		jobstest.Check(t, os.Chtimes(s.path(journalName), ended, ended))
 		names = append(names, s.Name)
 		records += s.JournalStamp().Size
 	}
@@ -120,15 +122,15 @@ func TestSweep_deletesLeftoversWhenItIsDue(t *testing.T) {
 	state := t.TempDir()
 	j := begin(t, state, testRun, Invocation{})
 	id := complete(t, j, "a", "output").ID
-	check(t, j.Close(KeepNothing))
+	jobstest.Check(t, j.Close(KeepNothing))
 	now := time.Now().Add(2 * leftoverGracePeriod)
 	Sweep(state, now, 0)
 
-	check(t, j.Writer.WriteLiveLog(id, LiveLog{}))
+	jobstest.Check(t, j.Writer.WriteLiveLog(id, LiveLog{}))
 	leftovers := []string{j.Writer.path(logPrefix + id.String())}
 	for _, name := range []string{"output-1", "workmanager-output-2", StagingPrefix + "3"} {
 		leftovers = append(leftovers, filepath.Join(state, name))
-		check(t, os.WriteFile(filepath.Join(state, name), nil, 0o600))
+		jobstest.Check(t, os.WriteFile(filepath.Join(state, name), nil, 0o600))
 	}
 	for i, isDue := range []bool{false, true} { // the sizes of the two invocations add up
 		Sweep(state, now.Add(time.Minute), 40<<20)

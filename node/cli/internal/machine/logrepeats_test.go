@@ -4,32 +4,16 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"workmanager/jobs/jobstest"
 )
-
-type lockedLog struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *lockedLog) Write(line []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(line)
-}
-
-func (l *lockedLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
 
 func TestRepeatLimiter_summarizesRepeatedFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var out lockedLog
+		var out jobstest.Buffer
 		log := slog.New(newRepeatLimiter(slog.NewTextHandler(&out, nil)))
 		warn := func(free int) { log.Warn("cannot write", "err", fmt.Errorf("%d MiB are free", free)) }
 		for i := range 50 {
@@ -66,7 +50,7 @@ func TestRepeatLimiter_passesDistinctLines(t *testing.T) {
 		"other error":     func(l *slog.Logger, i int) { l.Warn("failed", "err", strings.Repeat("x", i)) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var out lockedLog
+			var out jobstest.Buffer
 			log := slog.New(newRepeatLimiter(slog.NewTextHandler(&out, nil)))
 			for i := range n {
 				write(log, i)

@@ -10,20 +10,15 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 func TestProgramFiles_addTree(t *testing.T) {
 	t.Chdir(t.TempDir())
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	write := func(name string, mode os.FileMode) {
 		t.Helper()
-		must(os.MkdirAll(filepath.Dir(name), 0o700))
-		must(os.WriteFile(name, nil, mode))
+		jobstest.Check(t, os.MkdirAll(filepath.Dir(name), 0o700))
+		jobstest.Check(t, os.WriteFile(name, nil, mode))
 	}
 	write("app/start.sh", 0o700)
 	for _, name := range []string{"app/.env", "app/pkg/__init__.py", "app/pkg/__pycache__/x.pyc", "app/.git/HEAD", "shared/util.py", "loop/x", "broken/x", "pipe/x", "empty/.git/HEAD"} {
@@ -32,19 +27,19 @@ func TestProgramFiles_addTree(t *testing.T) {
 	for i := range 400 {
 		write(fmt.Sprintf("large/%03d.js", i), 0o600)
 	}
-	must(os.Symlink("../shared", "app/shared"))
-	must(os.Symlink("start.sh", "app/run"))
-	must(os.Symlink(".", "loop/self"))
-	must(os.Symlink("nowhere", "broken/link"))
-	must(syscall.Mkfifo("pipe/fifo", 0o600))
+	jobstest.Check(t, os.Symlink("../shared", "app/shared"))
+	jobstest.Check(t, os.Symlink("start.sh", "app/run"))
+	jobstest.Check(t, os.Symlink(".", "loop/self"))
+	jobstest.Check(t, os.Symlink("nowhere", "broken/link"))
+	jobstest.Check(t, syscall.Mkfifo("pipe/fifo", 0o600))
 
 	var files programFiles
-	must(files.addTree("./app/start.sh"))
-	must(files.addTree("app/"))
+	jobstest.Check(t, files.addTree("./app/start.sh"))
+	jobstest.Check(t, files.addTree("app/"))
 	var got []string
 	for _, f := range files.list {
 		got = append(got, fmt.Sprint(f.Path, " ", f.Executable))
-		must(jobs.CheckPath("body", f.Path))
+		jobstest.Check(t, jobs.CheckPath("body", f.Path))
 	}
 	want := []string{"app/start.sh true", "app/.env false", "app/pkg/__init__.py false", "app/run true", "app/shared/util.py false"}
 	if !slices.Equal(got, want) {

@@ -101,7 +101,7 @@ func TestDemo_cleansUpAfterSignal(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {
 		t.Run(sig.String(), func(t *testing.T) {
 			cmd, stdout, stderr, dir := startDemo(t, binary)
-			within(t, 2*time.Minute, func() bool { return strings.Contains(stderr.String(), "hash jobs of") })
+			jobstest.Eventually(t, "the first jobs", func() bool { return strings.Contains(stderr.String(), "hash jobs of") })
 			if len(running(t, dir)) < 6 {
 				t.Fatalf("processes of the demo: %v, want nodes and workers", running(t, dir))
 			}
@@ -110,7 +110,7 @@ func TestDemo_cleansUpAfterSignal(t *testing.T) {
 			}
 			err := cmd.Wait()
 			if sig == syscall.SIGKILL {
-				within(t, time.Minute, func() bool { return len(running(t, dir)) == 0 }) // by Pdeathsig
+				jobstest.Eventually(t, "the end of all processes", func() bool { return len(running(t, dir)) == 0 }) // by Pdeathsig
 				return
 			}
 			if code := cmd.ProcessState.ExitCode(); code != 130 {
@@ -118,17 +118,5 @@ func TestDemo_cleansUpAfterSignal(t *testing.T) {
 			}
 			checkCleanedUp(t, dir)
 		})
-	}
-}
-
-// within waits until done.
-func within(t *testing.T, d time.Duration, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(d); !done(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v", d)
-		}
 	}
 }

@@ -1,7 +1,6 @@
 package legacy
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/durable"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/own/private"
 	"workmanager/web/client"
@@ -22,45 +22,38 @@ const (
 	runName = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 )
 
-func check(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // writeRun writes the files of a release's run. A run without lines has no journal.
 func writeRun(t *testing.T, state string, lines ...string) {
 	t.Helper()
 	path := filepath.Join(state, runID)
-	check(t, os.WriteFile(path, fmt.Appendf(nil, "%s %-10d\n", runName, 4242), 0o600))
+	jobstest.Check(t, os.WriteFile(path, fmt.Appendf(nil, "%s %-10d\n", runName, 4242), 0o600))
 	if len(lines) > 0 {
-		check(t, os.WriteFile(path+suffix, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+		jobstest.Check(t, os.WriteFile(path+suffix, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	}
 }
 
 // storeJob completes a job in the database, as a release would. The job's name is its key.
 func storeJob(t *testing.T, state, hash, key, output string) {
 	t.Helper()
-	check(t, os.MkdirAll(filepath.Join(state, "node"), 0o700)) // a database that this build has not created
+	jobstest.Check(t, os.MkdirAll(filepath.Join(state, "node"), 0o700)) // a database that this build has not created
 	db, err := openDatabase(t.Context(), state, func(string) {})
-	check(t, err)
+	jobstest.Check(t, err)
 	defer db.close()
 	owned, err := db.client.SubmitOwnBatch(t.Context(), []client.Task{{Kind: "cat", Name: key, Key: key, Run: "cat~" + hash}}, "run-test", time.Minute)
-	check(t, err)
+	jobstest.Check(t, err)
 	errs, err := db.client.ReportOwn(t.Context(), []client.OwnReport{{Lease: owned[0].Lease, Output: []byte(output)}})
-	check(t, append(errs, err)...)
+	jobstest.Check(t, append(errs, err)...)
 }
 
 func importAndOpen(t *testing.T, state, key string) *journal.Journal {
 	t.Helper()
-	check(t, Import(t.Context(), state, key, func(string) {}))
+	jobstest.Check(t, Import(t.Context(), state, key, func(string) {}))
 	scope := runID
 	if key != "" {
 		scope = journal.KeyScope(keyHash(key))
 	}
 	j, err := journal.Open(state, scope, runID)
-	check(t, err)
+	jobstest.Check(t, err)
 	return j
 }
 
@@ -70,10 +63,10 @@ func readOutput(t *testing.T, r *journal.Record) string {
 		t.Fatal("the job has no record")
 	}
 	blob, err := r.Source.OpenBlob(r.Output)
-	check(t, err)
+	jobstest.Check(t, err)
 	defer blob.Close()
 	output, err := io.ReadAll(blob)
-	check(t, err)
+	jobstest.Check(t, err)
 	return string(output)
 }
 
@@ -124,7 +117,7 @@ func TestImport_isIdempotent(t *testing.T) {
 	writeRun(t, state, twoVersions...)
 	saved := t.TempDir()
 	for _, name := range []string{runID, runID + suffix} {
-		check(t, os.Link(filepath.Join(state, name), filepath.Join(saved, name)))
+		jobstest.Check(t, os.Link(filepath.Join(state, name), filepath.Join(saved, name)))
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, 4)
@@ -132,10 +125,10 @@ func TestImport_isIdempotent(t *testing.T) {
 		wg.Go(func() { errs[i] = Import(t.Context(), state, "", func(string) {}) })
 	}
 	wg.Wait()
-	check(t, errs...)
+	jobstest.Check(t, errs...)
 
 	// A crash has left the old files.
-	check(t, os.Link(filepath.Join(saved, runID+suffix), filepath.Join(state, runID+suffix)))
+	jobstest.Check(t, os.Link(filepath.Join(saved, runID+suffix), filepath.Join(state, runID+suffix)))
 	writeRun(t, state)
 	importAndOpen(t, state, "")
 	if segments, err := journal.Segments(state); len(segments) != 3 || private.HasDatabase(state) {
@@ -173,7 +166,7 @@ func TestImport_opensTheDatabaseOnlyForChangesAndNewKeys(t *testing.T) {
 		{true, "", true}, {false, "", false}, {false, "daily", true},
 	} {
 		if step.isChanged {
-			check(t, os.WriteFile(lock, []byte("1"), 0o600))
+			jobstest.Check(t, os.WriteFile(lock, []byte("1"), 0o600))
 		}
 		before := journal.Stat(lock)
 		j := importAndOpen(t, state, step.key)
@@ -193,7 +186,7 @@ func TestImport_leavesAnActiveRun(t *testing.T) {
 	state := t.TempDir()
 	writeRun(t, state, twoVersions...)
 	f, err := os.Open(filepath.Join(state, runID))
-	check(t, err, durable.TryLock(f, durable.Shared))
+	jobstest.Check(t, err, durable.TryLock(f, durable.Shared))
 	defer f.Close()
 	if j := importAndOpen(t, state, ""); !j.Past().Began.IsZero() {
 		t.Error("the run was imported")
@@ -201,7 +194,7 @@ func TestImport_leavesAnActiveRun(t *testing.T) {
 	if err := CheckInactive(state, runID); err == nil || !strings.Contains(err.Error(), "already active in process 4242;") {
 		t.Errorf("got %v", err)
 	}
-	check(t, f.Close())
+	jobstest.Check(t, f.Close())
 	importAndOpen(t, state, "")
-	check(t, CheckInactive(state, runID))
+	jobstest.Check(t, CheckInactive(state, runID))
 }

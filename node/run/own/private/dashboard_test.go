@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest"
 )
 
 func TestLoopbackAddress(t *testing.T) {
@@ -34,22 +36,22 @@ type session struct {
 func (s *session) get(t *testing.T, path string) *http.Response {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.base+path, nil)
-	must(t, err)
+	jobstest.Check(t, err)
 	if s.cookie != nil {
 		r.AddCookie(s.cookie)
 	}
 	resp, err := http.DefaultTransport.RoundTrip(r)
-	must(t, err)
+	jobstest.Check(t, err)
 	return resp
 }
 
 // serveDashboard serves d until the end of the test.
 func serveDashboard(t *testing.T, d *Dashboard) *session {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	jobstest.Check(t, err)
 	urls, ended := make(chan string, 2), make(chan error, 1)
 	go func() { ended <- d.Serve(t.Context(), l, func(url string) { urls <- url }) }()
-	t.Cleanup(func() { must(t, <-ended) })
+	t.Cleanup(func() { jobstest.Check(t, <-ended) })
 	resp := new(session).get(t, <-urls)
 	defer resp.Body.Close()
 	return &session{base: "http://" + l.Addr().String() + resp.Header.Get("Location"), cookie: resp.Cookies()[0]}
@@ -61,7 +63,7 @@ func (s *session) await(t *testing.T, path string, status int, text string) {
 	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
 		resp := s.get(t, path)
 		body, err := io.ReadAll(resp.Body)
-		must(t, errors.Join(err, resp.Body.Close()))
+		jobstest.Check(t, errors.Join(err, resp.Body.Close()))
 		if resp.StatusCode == status && strings.Contains(string(body), text) {
 			return
 		}
@@ -94,7 +96,7 @@ func TestDashboard_followsTheNodeAndReleasesItWhenIdle(t *testing.T) {
 		t.Error("the dashboard has started the node without a request")
 	}
 	job, err := run.submit(t.Context())
-	must(t, err)
+	jobstest.Check(t, err)
 	s.await(t, "", http.StatusOK, "<title>workmanager</title>")
 
 	events := s.openEvents(t)
@@ -104,21 +106,21 @@ func TestDashboard_followsTheNodeAndReleasesItWhenIdle(t *testing.T) {
 	events = s.openEvents(t) // the dashboard hosts
 	s.await(t, "v1/jobs", http.StatusOK, job.ID.String())
 	run = newProcess(t, dir, "a")
-	must(t, <-run.submitAsync(t))
+	jobstest.Check(t, <-run.submitAsync(t))
 	run.Close()
 
 	own.Suspend()
 	events.Close()
-	must(t, own.Resume(t.Context())) // takes the directory without a request
+	jobstest.Check(t, own.Resume(t.Context())) // takes the directory without a request
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	job, err = otherHost.submit(ctx)
-	must(t, err)
+	jobstest.Check(t, err)
 	otherHost.Close()
 	s.await(t, "v1/jobs", http.StatusOK, job.ID.String())
 
 	own.release()
-	must(t, os.RemoveAll(dir))
+	jobstest.Check(t, os.RemoveAll(dir))
 	s.await(t, "v1/jobs", http.StatusOK, `"jobs":[]`)
 }
 
@@ -126,7 +128,7 @@ func TestDashboard_namesTheHostThatHasTheDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	own, otherHost := newProcess(t, dir, "a"), newProcess(t, dir, "b")
-	must(t, otherHost.Start(t.Context()))
+	jobstest.Check(t, otherHost.Start(t.Context()))
 	d := NewDashboard(own.Node)
 	d.connectTimeout = noticeAfter + 2*ownerPoll
 	s := serveDashboard(t, d)

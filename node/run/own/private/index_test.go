@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/own/index"
@@ -74,16 +75,9 @@ func begin(t testing.TB, dir string, change ...func(*journal.Invocation)) *invoc
 	return &invocation{t: t, Writer: w, revision: 1}
 }
 
-func (v *invocation) check(err error) {
-	if err != nil {
-		v.t.Helper()
-		v.t.Fatal(err)
-	}
-}
-
 func (v *invocation) write(name string, r journal.Record) {
 	r.ID, r.Name, r.Revision, r.IsFile = journal.JobID(name), name, v.revision, true
-	v.check(v.Append(r))
+	jobstest.Check(v.t, v.Append(r))
 }
 
 func (v *invocation) claim(name string) {
@@ -104,9 +98,9 @@ func (v *invocation) end(name string, state journal.State, try jobs.Try, stdout,
 	}
 	var err error
 	r.Output, err = v.Store(strings.NewReader(stdout))
-	v.check(err)
+	jobstest.Check(v.t, err)
 	r.Log, err = v.StoreBytes([]byte(stderr))
-	v.check(err)
+	jobstest.Check(v.t, err)
 	v.write(name, r)
 }
 
@@ -117,14 +111,14 @@ func (v *invocation) run(name string, state journal.State, stdout, stderr string
 
 func (v *invocation) retire(how journal.Disposal) {
 	v.Close()
-	v.check(journal.Retire([]*journal.Segment{v.Segment}, how))
+	jobstest.Check(v.t, journal.Retire([]*journal.Segment{v.Segment}, how))
 }
 
 // wantStates compares the list of all jobs with "NAME:STATE ...".
 func (x *indexed) wantStates(want string) {
 	x.t.Helper()
 	list, _, err := x.Find(x.t.Context(), client.Search{JobFilter: api.JobFilter{Run: testRun}})
-	must(x.t, err)
+	jobstest.Check(x.t, err)
 	var got []string
 	for _, v := range list.Jobs {
 		got = append(got, fmt.Sprintf("%s:%s", v.Task.Name, v.State()))
@@ -138,7 +132,7 @@ func (x *indexed) wantStates(want string) {
 func (x *indexed) job(name string) (jobs.View, api.JobDetails) {
 	x.t.Helper()
 	v, details, err := x.Details(x.t.Context(), journal.JobID(name))
-	must(x.t, err)
+	jobstest.Check(x.t, err)
 	return v, details
 }
 
@@ -151,7 +145,7 @@ func (x *indexed) output(name string) (string, error) {
 func (x *indexed) cancel(name string, purge bool) {
 	x.t.Helper()
 	_, err := x.Cancel(x.t.Context(), journal.JobID(name), purge, jobs.AckDefault)
-	must(x.t, err)
+	jobstest.Check(x.t, err)
 }
 
 func (x *indexed) control() journal.Control {
@@ -163,7 +157,7 @@ func (x *indexed) control() journal.Control {
 func (x *indexed) wantErased(texts ...string) {
 	x.t.Helper()
 	x.restart() // closing a file of an open database would drop its locks
-	must(x.t, filepath.WalkDir(x.dir, func(path string, d fs.DirEntry, err error) error {
+	jobstest.Check(x.t, filepath.WalkDir(x.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
@@ -193,13 +187,13 @@ func TestIndex_showsJobsOfLiveRun(t *testing.T) {
 	run.start("running")
 	run.claim("waiting")
 	run.write("adopted", journal.Record{State: journal.Done, Origin: journal.Adopted})
-	run.check(run.AppendEvent(journal.Event{Type: journal.EventProgress, Progress: journal.Progress{Total: 10, Done: 1, Failed: 1, Slots: []journal.Slots{{Host: "h", Count: 2}}}}))
+	jobstest.Check(t, run.AppendEvent(journal.Event{Type: journal.EventProgress, Progress: journal.Progress{Total: 10, Done: 1, Failed: 1, Slots: []journal.Slots{{Host: "h", Count: 2}}}}))
 	begin(t, x.dir, func(inv *journal.Invocation) { inv.Node = "http://shared" }).claim("remote")
 
 	for range 2 {
 		x.wantStates("done:completed failed:failed running:leased waiting:queued")
 		runs, err := x.Runs(t.Context(), api.JobFilter{}, 10)
-		must(t, err)
+		jobstest.Check(t, err)
 		if len(runs.Runs) != 1 || runs.Runs[0].Active == nil || runs.Runs[0].Active.Slots != 2 || runs.Runs[0].Totals.Queued != 7 || runs.Runs[0].Totals.Leased != 1 {
 			t.Errorf("the runs are %+v", runs.Runs)
 		}
@@ -300,7 +294,7 @@ func TestIndex_cancelReachesRun(t *testing.T) {
 	run.start("a") // before the run has noticed
 	x.wantStates("a:cancelled b:queued")
 	action, err := x.Act(t.Context(), api.ActionRequest{Do: api.DoCancel, Filter: &api.JobFilter{Run: "cat"}}, func(api.Action) {})
-	must(t, err)
+	jobstest.Check(t, err)
 	if got := x.control(); action.Runs != 1 || len(got.CancelledJobs) != 2 || !slices.Equal(got.CancelledSegments, []string{run.Name}) {
 		t.Errorf("after the cancel of %d runs, the control file has %+v", action.Runs, got)
 	}
@@ -315,17 +309,17 @@ func TestIndex_pauseReachesRuns(t *testing.T) {
 		}
 	}
 	_, err := x.Pause(t.Context(), "cat", "")
-	must(t, err)
+	jobstest.Check(t, err)
 	want(true, false)
 	_, err = x.Pause(t.Context(), "", "")
-	must(t, err)
+	jobstest.Check(t, err)
 	want(true, true)
 	x.restart()
-	must(t, journal.WritePause(x.dir, journal.Pause{})) // as if a release had paused the queue
-	must(t, x.node.CatchUp(t.Context()))
+	jobstest.Check(t, journal.WritePause(x.dir, journal.Pause{})) // as if a release had paused the queue
+	jobstest.Check(t, x.node.CatchUp(t.Context()))
 	want(true, true)
 	_, err = x.Resume(t.Context(), "")
-	must(t, err)
+	jobstest.Check(t, err)
 	want(false, false)
 }
 
@@ -342,7 +336,7 @@ func TestIndex_purgeErasesJournal(t *testing.T) {
 	x.wantStates("kept:completed")
 	x.wantErased("secret")
 
-	must(t, os.RemoveAll(filepath.Join(x.dir, dataName)))
+	jobstest.Check(t, os.RemoveAll(filepath.Join(x.dir, dataName)))
 	x.wantStates("kept:completed")
 	if got, err := x.output("kept"); got != "kept output" {
 		t.Errorf("the other job's output is %q: %v", got, err)
@@ -356,7 +350,7 @@ func TestIndex_purgeErasesJournal(t *testing.T) {
 func TestIndex_dropOutputErasesJournal(t *testing.T) {
 	x := newIndexed(t)
 	begin(t, x.dir).run("a", journal.Done, "secret", "")
-	must(t, x.DropOutput(t.Context(), journal.JobID("a")))
+	jobstest.Check(t, x.DropOutput(t.Context(), journal.JobID("a")))
 	if v, _ := x.job("a"); !v.Task.Expired {
 		t.Error("the output has not expired")
 	}
@@ -401,8 +395,8 @@ func TestIndex_jobsLeaveWithTheirSegment(t *testing.T) {
 	other.run("kept", journal.Done, "", "")
 	x.wantStates("kept:completed secret:completed")
 	x.restart()
-	must(t, old.InHistory().Remove())
-	must(t, x.node.CatchUp(t.Context()))
+	jobstest.Check(t, old.InHistory().Remove())
+	jobstest.Check(t, x.node.CatchUp(t.Context()))
 	x.wantErased("secret")
 	x.wantStates("kept:completed")
 	if status, err := x.Status(t.Context()); err != nil || len(status.Kinds) != 1 || status.Kinds[0].Completed != 1 {
@@ -415,7 +409,7 @@ func TestIndex_continuesJobsOfRelease(t *testing.T) {
 	imported := begin(t, x.dir, func(inv *journal.Invocation) { inv.IsImported = true })
 	for _, name := range []string{"a", "b"} {
 		_, err := x.Submit(t.Context(), client.Task{Kind: "cat", Name: name, Key: name, Run: testRun, Needs: client.Needs{Arch: jobs.NoArch}})
-		must(t, err)
+		jobstest.Check(t, err)
 		imported.write(name, journal.Record{State: journal.Started})
 	}
 	imported.Close()
@@ -424,7 +418,7 @@ func TestIndex_continuesJobsOfRelease(t *testing.T) {
 	resumed.run("a", journal.Done, "out", "")
 	imported.retire(journal.KeepSmallOutputs)
 	x.wantStates("a:completed b:cancelled")
-	must(t, imported.InHistory().Remove())
+	jobstest.Check(t, imported.InHistory().Remove())
 	x.wantStates("a:completed")
 }
 
@@ -445,7 +439,7 @@ func testLiveLog(t *testing.T, isLogFirst bool) {
 		t.Helper()
 		var err error
 		part, err = x.Logs(t.Context(), id, part.Cursor)
-		must(t, err)
+		jobstest.Check(t, err)
 		stdout += string(part.Stdout.Data)
 	}
 	follow()
@@ -456,10 +450,10 @@ func testLiveLog(t *testing.T, isLogFirst bool) {
 	for i, state := range []journal.State{journal.Retrying, journal.Done} {
 		try := run.start("a")
 		log := journal.LiveLog{Sequence: int64(i + 1), Stdout: journal.LiveStream{Data: []byte("early ")}}
-		run.check(run.WriteLiveLog(id, log))
+		jobstest.Check(t, run.WriteLiveLog(id, log))
 		follow()
 		log.Stdout.Data, log.HasEnded = []byte("early last\n"), true
-		run.check(run.WriteLiveLog(id, log))
+		jobstest.Check(t, run.WriteLiveLog(id, log))
 		if isLogFirst {
 			follow()
 		}
@@ -503,12 +497,12 @@ func BenchmarkIndex(b *testing.B) {
 			n := New(Config{Dir: dir, MaxOutput: 1, Log: slog.New(slog.DiscardHandler), Notice: func(string) {}})
 			defer n.Close()
 			began := time.Now()
-			run.check(n.Start(b.Context()))
-			run.check(n.CatchUp(b.Context()))
+			jobstest.Check(run.t, n.Start(b.Context()))
+			jobstest.Check(run.t, n.CatchUp(b.Context()))
 			return time.Since(began)
 		}
 		imports += request()
-		run.check(run.InHistory().Remove())
+		jobstest.Check(run.t, run.InHistory().Remove())
 		removals += request()
 	}
 	b.ReportMetric(imports.Seconds()/float64(b.N), "s/import")

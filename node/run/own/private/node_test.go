@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/web/client"
 )
@@ -39,13 +40,6 @@ func newProcess(t *testing.T, dir, host string) *process {
 	p.owner.self.host, p.owner.self.boot = host, "boot-"+host
 	t.Cleanup(p.Close)
 	return p
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (p *process) submit(ctx context.Context) (jobs.View, error) {
@@ -83,44 +77,44 @@ func (p *process) wantNotice(t *testing.T, done <-chan error, words ...string) {
 
 func deadPID(t *testing.T) int {
 	cmd := exec.Command("true")
-	must(t, cmd.Run())
+	jobstest.Check(t, cmd.Run())
 	return cmd.Process.Pid
 }
 
 func writeFile(t *testing.T, path, text string) {
 	t.Helper()
-	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	must(t, os.WriteFile(path, []byte(text), 0o600))
+	jobstest.Check(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	jobstest.Check(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func TestNode_secondHostWaitsForAllProcessesOfTheFirst(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	a1, a2, b := newProcess(t, dir, "a"), newProcess(t, dir, "a"), newProcess(t, dir, "b")
-	must(t, a1.Start(t.Context()))
-	must(t, a2.Start(t.Context()))
+	jobstest.Check(t, a1.Start(t.Context()))
+	jobstest.Check(t, a2.Start(t.Context()))
 	done := b.submitAsync(t)
 	a1.Close()
 	b.wantNotice(t, done, fmt.Sprintf("process %d on a", os.Getpid()))
 	job, err := a2.submit(t.Context()) // takes the node over
-	must(t, err)
+	jobstest.Check(t, err)
 	a2.Close()
-	must(t, <-done)
+	jobstest.Check(t, <-done)
 	_, err = b.Client().Job(t.Context(), job.ID, 0)
-	must(t, err)
+	jobstest.Check(t, err)
 }
 
 func TestNode_suspendHandsOverAndResumeReconnects(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 30)) // too long for a socket
 	a, b := newProcess(t, dir, "a"), newProcess(t, dir, "b")
-	must(t, a.Start(t.Context()))
+	jobstest.Check(t, a.Start(t.Context()))
 	a.Suspend()
 	done := a.submitAsync(t)
-	must(t, <-b.submitAsync(t))
+	jobstest.Check(t, <-b.submitAsync(t))
 	b.Close()
-	must(t, a.Resume(t.Context()))
-	must(t, <-done)
+	jobstest.Check(t, a.Resume(t.Context()))
+	jobstest.Check(t, <-done)
 }
 
 func TestNode_namesHolderWithoutRecord(t *testing.T) {
@@ -129,16 +123,16 @@ func TestNode_namesHolderWithoutRecord(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
 			dir, err := os.MkdirTemp("", "state") // short enough for a socket
-			must(t, err)
+			jobstest.Check(t, err)
 			t.Cleanup(func() { os.RemoveAll(dir) })
 			writeFile(t, filepath.Join(dir, lockName), fmt.Sprint(os.Getppid()))
 			lock, err := os.Open(filepath.Join(dir, lockName))
-			must(t, err)
-			must(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+			jobstest.Check(t, err)
+			jobstest.Check(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 			defer lock.Close()
 			if isListening {
 				l, err := net.Listen("unix", filepath.Join(dir, socketName))
-				must(t, err)
+				jobstest.Check(t, err)
 				defer l.Close()
 			}
 			p := newProcess(t, dir, "a")
@@ -151,18 +145,18 @@ func TestNode_writesNothingAfterLosingItsRecord(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	a := newProcess(t, dir, "a")
-	must(t, <-a.submitAsync(t))
+	jobstest.Check(t, <-a.submitAsync(t))
 	database := func() map[string]string {
 		files := map[string]string{}
 		for _, name := range []string{"workmanager.db", "workmanager.db-wal"} {
 			text, err := os.ReadFile(filepath.Join(dir, dataName, name))
-			must(t, err)
+			jobstest.Check(t, err)
 			files[name] = string(text)
 		}
 		return files
 	}
 	before := database()
-	must(t, os.Remove(a.owner.path(a.owner.self)))
+	jobstest.Check(t, os.Remove(a.owner.path(a.owner.self)))
 	a.owner.lastHeartbeat.Store(new(time.Now().Add(-time.Minute))) // as after a stop
 	if _, err := a.submit(t.Context()); err == nil || !a.isLost.Load() {
 		t.Errorf("submit: %v; loss reported: %t", err, a.isLost.Load())
@@ -175,15 +169,15 @@ func TestNode_writesNothingAfterLosingItsRecord(t *testing.T) {
 func TestNode_evictsFrozenHostThatHoldsAllLocks(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "state") // short enough for a socket
-	must(t, err)
+	jobstest.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	a, b := newProcess(t, dir, "a"), newProcess(t, dir, "b")
 	a.owner.interval, b.owner.interval = time.Hour, 50*time.Millisecond // a's heartbeat stands still
 	job, err := a.submit(t.Context())
-	must(t, err)
+	jobstest.Check(t, err)
 	for _, name := range []string{"workmanager.db", "workmanager.db-wal"} {
 		held, err := os.OpenFile(filepath.Join(dir, dataName, name), os.O_WRONLY, 0)
-		must(t, err)
+		jobstest.Check(t, err)
 		defer held.Close()
 		defer func() {
 			before, _ := held.Stat()
@@ -192,7 +186,7 @@ func TestNode_evictsFrozenHostThatHoldsAllLocks(t *testing.T) {
 			}
 		}()
 	}
-	must(t, b.Start(t.Context()))
+	jobstest.Check(t, b.Start(t.Context()))
 	a.owner.lastHeartbeat.Store(new(time.Time{}))
 	if _, err := b.Client().Job(t.Context(), job.ID, 0); err != nil || b.hostedNode == nil {
 		t.Errorf("the job of a: %v; b hosts the node: %t", err, b.hostedNode != nil)
@@ -201,7 +195,7 @@ func TestNode_evictsFrozenHostThatHoldsAllLocks(t *testing.T) {
 
 func newOwner(t *testing.T, dir, host string) *owner {
 	p := newProcess(t, dir, host)
-	must(t, p.prepare())
+	jobstest.Check(t, p.prepare())
 	p.owner.isLocal = false
 	return p.owner
 }
@@ -230,11 +224,11 @@ func TestOwner_takesOver(t *testing.T) {
 			o := newOwner(t, t.TempDir(), "a")
 			o.interval, o.isLocal = interval, tc.isLocal
 			writeFile(t, o.path(tc.other), "heartbeat")
-			must(t, os.Chtimes(o.path(tc.other), time.Time{}, time.Now().Add(-tc.age)))
+			jobstest.Check(t, os.Chtimes(o.path(tc.other), time.Time{}, time.Now().Add(-tc.age)))
 			began, polls := time.Now(), 0
 			for ; ; polls++ {
 				holder, err := o.tryAcquire()
-				if must(t, err); holder == nil {
+				if jobstest.Check(t, err); holder == nil {
 					break
 				}
 				time.Sleep(interval / 4)
@@ -253,10 +247,10 @@ func TestOwner_changingHeartbeatIsNeverStale(t *testing.T) {
 	a, b := newOwner(t, dir, "a"), newOwner(t, dir, "b")
 	b.interval = time.Nanosecond // every poll counts as a heartbeat
 	_, err := a.tryAcquire()
-	must(t, err)
+	jobstest.Check(t, err)
 	for range 3 * staleHeartbeats {
-		must(t, a.renewRecord())
-		must(t, os.Chtimes(a.path(a.self), time.Time{}, time.Unix(1, 0)))
+		jobstest.Check(t, a.renewRecord())
+		jobstest.Check(t, os.Chtimes(a.path(a.self), time.Time{}, time.Unix(1, 0)))
 		if holder, err := b.tryAcquire(); holder == nil {
 			t.Fatalf("b took over: %v", err)
 		}
@@ -307,7 +301,7 @@ func TestStart_expiresAndShrinks(t *testing.T) {
 			cfg := node.Default()
 			cfg.Name, cfg.DataDir, cfg.Listen, cfg.Workers = "own", filepath.Join(dir, dataName), "127.0.0.1:0", 0
 			past, err := node.New(cfg, node.Parts{Now: func() time.Time { return time.Now().Add(-age) }})
-			must(t, err)
+			jobstest.Check(t, err)
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			ended := make(chan error, 1)
@@ -318,21 +312,21 @@ func TestStart_expiresAndShrinks(t *testing.T) {
 				tasks = append(tasks, client.Task{Kind: "k", Key: rand.Text()})
 			}
 			owned, err := cl.SubmitOwnBatch(ctx, tasks, "w", time.Minute)
-			must(t, err)
+			jobstest.Check(t, err)
 			unfinished := owned[0]
 			var reports []client.OwnReport
 			for i, o := range owned[1:] { // the first output is a file, and the others are rows
 				reports = append(reports, client.OwnReport{Lease: o.Lease, Output: fmt.Appendf(nil, "%*d", 4000+50_000/(50_000*i+1), i)})
 			}
 			refused, err := cl.ReportOwn(ctx, reports)
-			must(t, errors.Join(append(refused, err)...))
+			jobstest.Check(t, errors.Join(append(refused, err)...))
 			cl.Close()
 			stop()
-			must(t, <-ended)
+			jobstest.Check(t, <-ended)
 
 			usage := func() (size int64, blobs int) {
 				info, err := os.Stat(filepath.Join(cfg.DataDir, "workmanager.db"))
-				must(t, err)
+				jobstest.Check(t, err)
 				files, _ := filepath.Glob(filepath.Join(cfg.DataDir, "*", "??", "*"))
 				return info.Size(), len(files)
 			}
@@ -340,7 +334,7 @@ func TestStart_expiresAndShrinks(t *testing.T) {
 			p := newProcess(t, dir, "a")
 			cl = p.Client()
 			_, err = cl.Job(t.Context(), unfinished.ID, 0)
-			must(t, err)
+			jobstest.Check(t, err)
 			_, err = cl.Job(t.Context(), owned[1].ID, 0)
 			cl.Close()
 			p.Close()
